@@ -1,13 +1,19 @@
 #!lua name=locks
--- Locks with fencing tokens, and leader election: redis-cli -x FUNCTION LOAD < examples/locks.lua
+-- Locks with fencing tokens, and leader election. Load the library with:
+--   redis-cli -x FUNCTION LOAD < examples/locks.lua
 --
---   FCALL lock 1 NAME OWNER MS     the token, if it was free or is OWNER's, who has it for MS from now; else nil
---   FCALL unlock 1 NAME TOKEN      1; or 0, if that token's time was over
---   FCALL_RO holder 1 NAME         owner and token, or nil
+--   FCALL lock 1 NAME OWNER MS   Acquires or renews the lock for MS milliseconds and returns its
+--                                token. Returns nil if another owner holds the lock.
+--   FCALL unlock 1 NAME TOKEN    Releases the lock and returns 1. Returns 0 if the token's lock has
+--                                already expired or been released.
+--   FCALL_RO holder 1 NAME       Returns the owner and the token, or nil if the lock is free.
 --
--- A token is greater than all before it, whichever nodes have died. Whatever the lock guards should refuse a token below the greatest
--- that it has seen: a holder may have been paused beyond its time (Kleppmann, "How to do distributed locking", 2016).
--- To elect a leader, all candidates call `lock` every third of MS; who gets a token leads, and the token is its term.
+-- Each new token is greater than all earlier ones, even across node failures. A holder can be
+-- paused past its expiry, so the protected resource should reject any token lower than the highest
+-- that it has seen (Kleppmann, "How to do distributed locking", 2016).
+--
+-- To elect a leader, every candidate calls `lock` every MS/3 milliseconds. The candidate that
+-- receives a token is the leader, and the token is its term.
 
 redis.register_function('lock', function(keys, args)
     local name, owner, ms = keys[1], args[1], tonumber(args[2])

@@ -1,4 +1,5 @@
--- For each word, the keys whose string has it, in order, with blanks between.
+-- Builds an inverted index: for each word, the sorted, space-separated list of the keys whose
+-- string value contains it.
 --   JOB SUBMIT index MAP LUA "$(cat inverted_index.lua)" MATCH doc:* TYPE string INTO word:
 function map(key, text, emit)
   local seen = {}

@@ -1,6 +1,7 @@
--- Orders with the name of who ordered: order:N {user, sum} and user:N {id, name}, joined on the user's id.
+-- Joins the hashes order:N {user, sum} and user:N {id, name} on the user id, and emits each order
+-- with its customer's name.
 --   JOB SUBMIT joined MAP LUA "$(cat join.lua)" MATCH *:* TYPE hash INTO bill:
--- A user's orders may come before the user: they are kept until then, which is what an inner join costs.
+-- Values reach reduce in any order, so it buffers a user's orders until it has read all rows.
 function map(key, row, emit)
   if key:sub(1, 6) == "order:" then
     emit(row.user, "o" .. key:sub(7) .. "=" .. row.sum)

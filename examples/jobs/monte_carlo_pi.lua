@@ -1,7 +1,7 @@
--- Pi by throwing darts: no keys are read, n tasks throw a million each.
+-- Estimates pi by the Monte Carlo method. The job reads no keys; each task samples a million points.
 --   JOB SUBMIT pi TASKS 64 LUA "$(cat monte_carlo_pi.lua)" RETURN
--- math.random is seeded by the task's number: tasks differ, and a task that runs again throws the same darts. Hits are whole numbers, so their
--- sum is the same in whatever order it is made; that of fractions would not be.
+-- math.random is seeded with the task number, so tasks differ and a retried task repeats its points.
+-- Tasks emit integer counts, because a sum of fractions would depend on the order of addition.
 local throws = 1000000
 
 function task(i, n, emit)

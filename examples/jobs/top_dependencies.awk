@@ -1,5 +1,6 @@
-# The answer of top_dependencies.lua from the file itself, without any database: paragraphs of a package index, the last one of each
-# package. Prints "count name", the most frequent first:
+# Computes the result of top_dependencies.lua directly from a Debian package index, without a
+# database. If a package has several entries, the last one counts. Prints "count name" lines; sort
+# them to get the ranking:
 #   LC_ALL=C awk -f examples/jobs/top_dependencies.awk FILE | LC_ALL=C sort -k1,1nr -k2,2 | head
 BEGIN { RS = ""; FS = "\n" }
 {

@@ -1,7 +1,9 @@
--- Which packages are named most often in what others depend on. Keys pkg:NAME are hashes with a field `Depends`, as `synod demo` loads
--- them: "libc6 (>= 2.36), libfoo | libbar". A package counts a name once, and each of its alternatives.
+-- Finds the ten packages that most other packages depend on. The demo loads hashes pkg:NAME with a
+-- field `Depends`, such as "libc6 (>= 2.36), libfoo | libbar". Every alternative counts as a
+-- dependency, and each name counts once per package.
 --   synod job run examples/jobs/top_dependencies.lua --match 'pkg:*' --partitions 1
--- One partition, so that one reduce sees all names. Rows come in the order of their keys, which begin with the rank for that.
+-- With one partition, a single reduce task sees all names. Result rows are sorted by key, so each
+-- key starts with the rank.
 function map(key, package, emit)
   local seen = {}
   for name in (package.Depends or ""):gmatch("([%w.+-]+)[^,|]*") do

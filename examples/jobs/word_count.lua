@@ -1,6 +1,6 @@
--- How often each word occurs in the strings, or in the values of the hashes, lists and sets, of all keys that match.
+-- Counts the words in all matching keys: in strings, and in the values of hashes, lists and sets.
 --   JOB SUBMIT words MAP LUA "$(cat word_count.lua)" COMBINE SUM REDUCE SUM MATCH doc:* INTO count:
--- COMBINE SUM and REDUCE SUM do in C what combine and reduce below do in Lua.
+-- COMBINE SUM and REDUCE SUM are built-in equivalents of the combine and reduce functions below.
 local function words(text, emit)
   for word in text:gmatch("%a+") do
     emit(word:lower(), 1)

@@ -1,13 +1,14 @@
-/* Assertions that are on in every build.
+/* Assertions, enabled in every build.
  *
- * ASSERT states what only a bug of ours could break: never what a peer, a client or a disk sent us
- * (those are errors with a name). It may be used in the pure layers: assert_fail is the one symbol
- * they may call that does not return. */
+ * Use ASSERT only for conditions that a bug in synod could break. Bad input from a peer, a client
+ * or a disk must produce a named error instead. Pure layers (code without I/O) may use ASSERT:
+ * assert_fail is the only non-returning function that they may call. */
 #ifndef SYNOD_BASE_ASSERT_H
 #define SYNOD_BASE_ASSERT_H
 
-/* Prints the expression, the place and, where a trace is at hand (base/trace.h), its last events,
- * then aborts. */
+/* Prints the failed expression, its location and the thread's recent trace events (base/trace.h),
+ * then aborts the process. Inside an assertion scope (base/assert_scope.h), unwinds to that scope
+ * instead. */
 _Noreturn void assert_fail(const char *expression, const char *file, int line);
 
 #define ASSERT(expression)                                                                         \

@@ -3,7 +3,9 @@
  * A scope is only for code whose whole state its caller can discard (redis/command/contain.h). The
  * failure unwinds by longjmp, so memory that the abandoned functions owned is leaked. Calls from a
  * scope into code with lasting state must be enclosed in assert_suspend and assert_resume, which
- * keeps assertions there fatal. Threading: a scope belongs to the thread that entered it. */
+ * keeps assertions there fatal.
+ *
+ * Threading: a scope belongs to the thread that entered it. */
 #ifndef SYNOD_BASE_ASSERT_SCOPE_H
 #define SYNOD_BASE_ASSERT_SCOPE_H
 
@@ -13,18 +15,20 @@
 #define ASSERT_FRAMES_MAX 24
 
 struct assert_failure {
-    const char *expression, *file; /* constant texts */
+    const char *expression, *file; /* static strings */
     int line, frame_count;
-    void *frames[ASSERT_FRAMES_MAX]; /* from backtrace(3) */
+    void *frames[ASSERT_FRAMES_MAX]; /* return addresses from backtrace(3) */
 };
 
 struct assert_scope;
-extern _Thread_local struct assert_scope *assert_scope_current; /* NULL: assertions are fatal */
+/* The calling thread's innermost scope, or NULL if a failed assertion is fatal. */
+extern _Thread_local struct assert_scope *assert_scope_current;
 
 /* Calls fn(ctx) in a new scope. Returns false, with *failure filled, if an assertion failed. */
 bool assert_try(void (*fn)(void *ctx), void *ctx, struct assert_failure *failure);
 
-/* Makes assertions fatal until assert_resume gets the result, which is NULL outside of a scope. */
+/* Leaves the current scope, so that failed assertions are fatal again. Returns that scope, or NULL
+ * if there was none; pass the result to assert_resume. */
 static inline struct assert_scope *assert_suspend(void)
 {
     struct assert_scope *scope = assert_scope_current;
@@ -40,6 +44,7 @@ static inline void assert_resume(struct assert_scope *scope)
 /* Calls back into the code of a suspended scope. If an assertion fails there, returns false, so
  * that the functions in between can return normally. The caller must then call assert_unwind. */
 bool assert_try_callback(struct assert_scope *scope, void (*fn)(void *ctx), void *ctx);
+/* Jumps back to the assert_try call that created `scope`, which then returns false. */
 _Noreturn void assert_unwind(struct assert_scope *scope);
 
 #endif

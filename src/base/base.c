@@ -1,4 +1,4 @@
-/* Assertions, memory, traces: the parts of base that touch the C library. */
+/* The parts of src/base that call the C library: assertions, memory allocation and tracing. */
 #include "base/assert.h"
 #include "base/assert_scope.h"
 #include "base/mem.h"
@@ -89,8 +89,8 @@ _Noreturn void assert_fail(const char *expression, const char *file, int line)
 #define HUGE_PAGE                 ((uintptr_t)2 << 20)
 #define HUGE_PAGE_ALLOC_BYTES_MIN (256u << 10)
 
-/* The first touch of a page costs more than copying it. So where large buffers lie, the pages are
- * huge, if the kernel has any for who asks. */
+/* Requests transparent huge pages for a large allocation, because the first page fault on a page
+ * costs more than copying the page. The kernel may ignore the request. */
 static void advise_huge_pages(const void *p, size_t size)
 {
     uintptr_t lo = (uintptr_t)p & ~(HUGE_PAGE - 1),
@@ -112,7 +112,8 @@ static void *mem_check(void *p, size_t size)
     if (p && size >= HUGE_PAGE_ALLOC_BYTES_MIN) advise_huge_pages(p, size);
     if (p || size == 0) return p;
     fprintf(stderr,
-            "synod: out of memory for %zu bytes; give the machine more, or the node less data\n",
+            "synod: out of memory: cannot allocate %zu bytes; add memory to this machine or lower "
+            "--memory\n",
             size);
     abort();
 }

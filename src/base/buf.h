@@ -1,9 +1,13 @@
-/* A growing byte buffer and the reader that takes apart what it wrote: integers little-endian,
- * varints LEB128.
+/* A growable byte buffer, and a reader that decodes its contents. Fixed-size integers are
+ * little-endian; varints are LEB128.
  *
- * struct buf owns its memory; {0} is a valid empty one. Pointers into it live until the next
- * append. struct reader never reads past its end: the first short read sets `bad`, and from then on
- * every get returns 0 or empty, so a decoder checks once at the end. */
+ * A struct buf owns its memory, and {0} is a valid empty buffer. Pointers into a buffer are valid
+ * until the next append.
+ *
+ * A struct reader never reads past the end of its input. The first short read sets `bad`, and every
+ * later read returns 0 or empty bytes, so a decoder needs to check `bad` only once, at the end.
+ *
+ * Threading: not thread-safe. */
 #ifndef SYNOD_BASE_BUF_H
 #define SYNOD_BASE_BUF_H
 
@@ -16,9 +20,12 @@ struct buf {
 };
 
 void buf_deinit(struct buf *b);
-void buf_clear(struct buf *b);       /* empties, keeps the memory */
-struct buf buf_copy(struct bytes s); /* a new one of just this size */
-/* Room for `size` more bytes; returns where they go. Does not move `size`. */
+void buf_clear(struct buf *b); /* Empties the buffer but keeps its memory. */
+/* Returns a new buffer that holds a copy of `s` and has no spare capacity. The caller owns it. */
+struct buf buf_copy(struct bytes s);
+/* Enlarges the buffer so that `size` more bytes fit, and returns the address at which to write
+ * them. The caller adds the number of bytes written to b->size. Normally called through
+ * buf_reserve. */
 uint8_t *buf_grow(struct buf *b, size_t size);
 static inline uint8_t *buf_reserve(struct buf *b, size_t size)
 {
@@ -31,7 +38,7 @@ static inline void buf_append(struct buf *b, const void *data, size_t size)
     memcpy(buf_reserve(b, size), data, size);
     b->size += size;
 }
-/* Removes the first `size` bytes (memmove). */
+/* Removes the first `size` bytes and moves the remaining bytes to the front. */
 void buf_drop_front(struct buf *b, size_t size);
 void buf_printf(struct buf *b, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
@@ -58,14 +65,15 @@ static inline uint32_t varint_size(uint64_t v)
     while (v >>= 7) size++;
     return size;
 }
-/* Where there is room for it; returns what lies behind. */
+/* Writes `v` as a varint at `at`, which must have space for varint_size(v) bytes. Returns the
+ * address after the last byte written. */
 static inline uint8_t *varint_write(uint8_t *at, uint64_t v)
 {
     for (; v >= 0x80; v >>= 7) *at++ = (uint8_t)(v | 0x80);
     *at++ = (uint8_t)v;
     return at;
 }
-/* varint length, then the bytes. */
+/* Appends the length of `s` as a varint, followed by its bytes. reader_blob decodes this. */
 void buf_blob(struct buf *b, struct bytes s);
 
 struct reader {
@@ -89,10 +97,13 @@ uint64_t reader_u64(struct reader *r);
 uint64_t reader_long_varint(struct reader *r);
 static inline uint64_t reader_varint(struct reader *r)
 {
-    if (!r->bad && r->at < r->end && *r->at < 0x80) return *r->at++; /* most are small */
+    if (!r->bad && r->at < r->end && *r->at < 0x80) return *r->at++; /* fast path: one byte */
     return reader_long_varint(r);
 }
-uint64_t reader_bounded(struct reader *r, uint64_t max); /* a varint; above max: bad, and 0 */
+/* Reads a varint. If the value exceeds `max`, sets r->bad and returns 0. */
+uint64_t reader_bounded(struct reader *r, uint64_t max);
+/* Consumes `size` bytes and returns them without copying. If fewer remain, sets r->bad and returns
+ * empty bytes. */
 struct bytes reader_take(struct reader *r, size_t size);
 static inline struct bytes reader_blob(struct reader *r)
 {
@@ -106,12 +117,15 @@ static inline struct bytes reader_blob(struct reader *r)
     return s;
 }
 
-/* Appends all of `from`, which is empty then. Where `to` was, much is not copied. */
+/* Appends the contents of `from` to `to` and empties `from`. If `to` is empty and `from` is large,
+ * transfers the memory instead of copying it. */
 void buf_move(struct buf *to, struct buf *from);
-/* Takes back what was appended behind the first `size` bytes, with its memory if that is much. */
+/* Truncates the buffer to its first `size` bytes. Also frees the spare memory if the buffer is
+ * large and now mostly unused. */
 void buf_truncate(struct buf *b, size_t size);
 
-/* Lets go of what was taken from the front of a queue, *at bytes, when that is worth it. */
+/* For a buffer used as a queue whose first *at bytes have been consumed. Discards those bytes and
+ * resets *at to 0 if the queue is empty, or if they exceed both 256 KiB and half of the queue. */
 static inline void buf_drop_consumed(struct buf *queue, size_t *at)
 {
     if (*at == queue->size) {

@@ -55,7 +55,8 @@ bool bytes_to_hex64(struct bytes text, uint64_t *out)
 
 bool bytes_to_double(struct bytes text, long double *out)
 {
-    char copy[5 * 1024], *end; /* Redis writes long doubles out in full: up to 4951 characters */
+    /* Redis formats long doubles in full, which takes up to 4951 characters. */
+    char copy[5 * 1024], *end;
     if (text.size == 0 || text.size >= sizeof copy || isspace(text.data[0])) return false;
     memcpy(copy, text.data, text.size);
     copy[text.size] = 0;
@@ -63,7 +64,7 @@ bool bytes_to_double(struct bytes text, long double *out)
     long double v = strtold(copy, &end);
     if (end != copy + text.size || isnan(v)) return false;
     if (errno == ERANGE && (isinf(v) || (double)v == 0))
-        return false; /* "inf" is a number, 1e5000 is not */
+        return false; /* "inf" is accepted, but an out-of-range value such as 1e5000 is not. */
     *out = v;
     return true;
 }

@@ -1,5 +1,5 @@
-/* A borrowed run of bytes, and the few things every layer does with one. Never NUL-terminated.
- * Pure. */
+/* A borrowed byte string (pointer and length, not NUL-terminated), with functions to compare, parse
+ * and format it. The functions keep no state and do not allocate. */
 #ifndef SYNOD_BASE_BYTES_H
 #define SYNOD_BASE_BYTES_H
 
@@ -10,7 +10,7 @@
 #include <string.h>
 
 struct bytes {
-    const uint8_t *data; /* may be NULL iff size is 0 */
+    const uint8_t *data; /* may be NULL only if size is 0 */
     size_t size;
 };
 
@@ -24,7 +24,7 @@ static inline struct bytes bytes_str(const char *text)
     return (struct bytes){(const uint8_t *)text, strlen(text)};
 }
 
-/* A string literal as bytes. */
+/* Converts a string literal to struct bytes, without its trailing NUL. */
 #define BYTES(literal) ((struct bytes){(const uint8_t *)("" literal), sizeof(literal) - 1})
 
 static inline bool bytes_equal(struct bytes a, struct bytes b)
@@ -32,7 +32,8 @@ static inline bool bytes_equal(struct bytes a, struct bytes b)
     return a.size == b.size && (a.size == 0 || memcmp(a.data, b.data, a.size) == 0);
 }
 
-/* memcmp order, shorter first on a common prefix: < 0, 0, > 0. */
+/* Compares in memcmp order; a prefix sorts before a longer string. Returns a negative value, 0 or a
+ * positive value. */
 static inline int bytes_compare(struct bytes a, struct bytes b)
 {
     size_t common = a.size < b.size ? a.size : b.size;
@@ -46,25 +47,26 @@ static inline bool bytes_starts_with(struct bytes a, const char *prefix)
     return a.size >= size && memcmp(a.data, prefix, size) == 0;
 }
 
-/* ASCII letters compared without case, as Redis compares command and option names. */
+/* Compares with a C string and ignores ASCII case, as Redis does for command and option names. */
 bool bytes_equal_nocase(struct bytes a, const char *text);
-/* The order of names that are the same whatever their case. */
+/* Like bytes_compare, but ignores ASCII case. */
 int bytes_compare_nocase(struct bytes a, struct bytes b);
 
-/* Strict decimal, as Redis's string2ll: no spaces, no plus, no leading zeros, whole range of int64.
- * False leaves *out alone. */
+/* Parses a decimal int64 as strictly as Redis's string2ll: no spaces, plus sign or leading zeros.
+ * On failure, returns false and leaves *out unchanged. */
 bool bytes_to_i64(struct bytes text, int64_t *out);
 
-/* Exactly 16 hexadecimal digits, in any case. False leaves *out alone. */
+/* Parses exactly 16 hexadecimal digits of either case. On failure, returns false and leaves *out
+ * unchanged. */
 bool bytes_to_hex64(struct bytes text, uint64_t *out);
 
-/* Strict floating point, as Redis's string2ld accepts it (no spaces, no NaN). False leaves *out
- * alone. */
+/* Parses a floating-point number as Redis's string2ld does: no spaces and no NaN. On failure,
+ * returns false and leaves *out unchanged. */
 bool bytes_to_double(struct bytes text, long double *out);
 
-/* The shortest decimal that reads back as v, or inf, nan; whole numbers below 1e17 without an
- * exponent. Returns its size, below BYTES_DOUBLE_MAX;
- * a NUL follows. */
+/* bytes_put_double writes the shortest decimal text that parses back to `v`, or "inf" or "nan",
+ * followed by a NUL. Integers below 1e17 get no exponent. It returns the length of the text, which
+ * is less than BYTES_DOUBLE_MAX. */
 #define BYTES_DOUBLE_MAX 32
 size_t bytes_put_double(char text[BYTES_DOUBLE_MAX], double v);
 
@@ -73,11 +75,13 @@ static inline uint8_t bytes_lower(uint8_t c) /* ASCII only */
     return c >= 'A' && c <= 'Z' ? (uint8_t)(c + 32) : c;
 }
 
-/* Glob match with *, ?, [a-z], [^x] and backslash, as Redis's KEYS. May take pattern.size *
- * text.size steps: if a client chooses the pattern, charge that beforehand or use base/glob.h. */
+/* Matches a glob pattern with *, ?, [a-z], [^x] and backslash escapes, as Redis's KEYS does. A
+ * match may take pattern.size * text.size steps. If a client supplies the pattern, account for that
+ * cost first or use base/glob.h. */
 bool bytes_glob(struct bytes pattern, struct bytes text, bool nocase);
 
-/* Big-endian, so that memcmp order is number order. The caller provides the room. */
+/* Big-endian integer encoding, in which memcmp order equals numeric order. `p` must point to at
+ * least 2 or 8 bytes. */
 static inline void be16_put(uint8_t *p, uint16_t v)
 {
     p[0] = (uint8_t)(v >> 8);

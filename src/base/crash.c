@@ -1,5 +1,5 @@
 /* The handler runs in a process whose heap may be damaged, so it does not allocate or use stdio
- * streams. dladdr and backtrace take a lock of the dynamic loader; an alarm ends the process if the
+ * streams. dladdr and backtrace take a lock of the dynamic loader; SIGALRM ends the process if the
  * report hangs for that or any other reason. */
 #include "base/crash.h"
 #include "base/mem.h"
@@ -25,7 +25,7 @@ static const int fatal_signals[] = {SIGSEGV, SIGBUS, SIGILL, SIGFPE, SIGABRT, SI
 
 _Thread_local struct crash_note *crash_note_current;
 
-/* ---- names of functions ---- */
+/* ---- symbol lookup ---- */
 
 /* `image` is the running program's own file, so its tables are trusted. */
 static void symbol_find(const char *image, uintptr_t offset, char *name, size_t name_size)
@@ -42,7 +42,8 @@ static void symbol_find(const char *image, uintptr_t offset, char *name, size_t 
     }
 }
 
-/* dladdr knows exported functions only, and the program exports none. */
+/* Looks up a function in the executable's symbol table. dladdr cannot do this, because it finds
+ * only exported functions and the program exports none. */
 static void program_symbol(uintptr_t offset, char *name, size_t name_size)
 {
     struct stat file;
@@ -58,7 +59,7 @@ static void program_symbol(uintptr_t offset, char *name, size_t name_size)
 
 void crash_describe_frame(const void *address, char out[CRASH_FRAME_TEXT_SIZE])
 {
-    const char *call = (const char *)address - 1; /* a return address is behind its call */
+    const char *call = (const char *)address - 1; /* a return address points past its call */
     char name[100] = "?";
     struct link_map *object;
     Dl_info info, program;
@@ -89,7 +90,7 @@ __attribute__((format(printf, 1, 2))) static void report_line(const char *format
     (void)written; /* there is no other place for the report */
 }
 
-/* The innermost command comes first; a script or an EXEC follows it. */
+/* Prints the innermost command first, then the script or EXEC that called it. */
 static void report_commands(void)
 {
     const char *last = NULL;
@@ -122,8 +123,9 @@ static void report(int number)
 static void on_fatal_signal(int number)
 {
     static atomic_flag reporting = ATOMIC_FLAG_INIT;
+    /* The thread that crashed first ends the process, or its SIGALRM does. */
     if (atomic_flag_test_and_set(&reporting))
-        for (;;) pause(); /* the thread that crashed first ends the process, or its alarm does */
+        for (;;) pause();
     alarm(REPORT_TIMEOUT_S);
     report(number);
     for (const struct crash_note *note = crash_note_current; note; note = note->outer)
@@ -132,7 +134,7 @@ static void on_fatal_signal(int number)
     raise(number); /* delivered on return, so a core dump shows the original frame */
 }
 
-/* ---- setting up ---- */
+/* ---- installation ---- */
 
 void *crash_thread_begin(void)
 {
@@ -158,7 +160,7 @@ void crash_signals_remove(sigset_t *mask)
 
 void crash_install(void)
 {
-    /* With all signals but the alarm blocked, a fault in the handler ends the process at once. */
+    /* With all signals except SIGALRM blocked, a fault in the handler ends the process at once. */
     struct sigaction action = {.sa_handler = on_fatal_signal, .sa_flags = SA_ONSTACK};
     void *frame;
     sigfillset(&action.sa_mask);

@@ -1,7 +1,8 @@
 /* Crash reports. A fatal signal, including the abort after a failed assertion and a stack overflow,
  * writes the version, the running command and a backtrace to standard error. The process then dies
- * of that signal, so core dumps and exit statuses are unchanged. A report contains names of
- * commands and functions, and never keys, values or other arguments.
+ * of that signal, so core dumps and exit statuses are unchanged.
+ *
+ * A report contains names of commands and functions, and never keys, values or other arguments.
  *
  * Threading: the handlers are process-wide; notes and signal stacks belong to their thread. */
 #ifndef SYNOD_BASE_CRASH_H
@@ -10,18 +11,22 @@
 #include <signal.h>
 #include <stddef.h>
 
-/* Installs the handlers and calls crash_thread_begin. Call it once, before other threads start. */
+/* Installs the fatal-signal handlers and calls crash_thread_begin. Call it once, before other
+ * threads start. */
 void crash_install(void);
 /* Gives the calling thread a separate stack for the handler, so that a stack overflow is reported.
  * Pass the result to crash_thread_end before the thread exits. */
 void *crash_thread_begin(void);
 void crash_thread_end(void *stack);
-/* Removes the fatal signals from a mask. The kernel skips the handler of a blocked fault. */
+/* Removes the fatal signals from a set of signals to block, because the kernel kills the process
+ * without running the handler if a fault signal is blocked. */
 void crash_signals_remove(sigset_t *mask);
 
-/* Names the command that a thread is running. Notes live on the stack and nest. */
+/* Records which command a thread is running, for the crash report. Notes live on the stack and
+ * nest. */
 struct crash_note {
-    const char *command, *container; /* constant texts; either may be NULL */
+    /* Static strings, either of which may be NULL. `container` is the parent of a subcommand. */
+    const char *command, *container;
     /* May be NULL. Called from the signal handler after the report, if this thread crashes. */
     void (*on_crash)(void *ctx);
     void *ctx;

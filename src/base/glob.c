@@ -1,9 +1,9 @@
 #include "base/glob.h"
 
-#define FREE_STEPS_PER_BYTE 8 /* of the text, in glob_metered */
+#define FREE_STEPS_PER_BYTE 8 /* uncharged steps per text byte in glob_metered */
 
-/* One [class] at *p (which stands on the '['); moves *p to its last byte. Redis: ']' ends it, '\'
- * quotes, a-z in any order. */
+/* Matches `c` against the [class] whose '[' is at *p, and advances *p to the last byte of the
+ * class. As in Redis, ']' ends the class, a backslash escapes, and a range may be reversed. */
 static bool glob_class(struct bytes pat, size_t *p, uint8_t c, bool nocase)
 {
     size_t i = *p + 1;

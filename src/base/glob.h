@@ -1,6 +1,8 @@
-/* Glob matching (see bytes_glob) with bounded work, for patterns that clients choose. A match is
- * not recursive and allocates nothing, but may take pattern.size * text.size steps. A step examines
- * one byte of the pattern and takes one to three nanoseconds. Pure. */
+/* Glob matching (see bytes_glob) with bounded work, for patterns that clients choose.
+ *
+ * A match is not recursive and allocates nothing, but may take pattern.size * text.size steps. A
+ * step examines one byte of the pattern and takes one to three nanoseconds. There is no global
+ * state. */
 #ifndef SYNOD_BASE_GLOB_H
 #define SYNOD_BASE_GLOB_H
 
@@ -9,8 +11,8 @@
 /* The position of a match that can be suspended. Zero it before the first call of glob_run. */
 struct glob {
     size_t pattern_at, text_at;
-    size_t star_end;  /* in the pattern, after the last '*' so far; 0: none */
-    size_t star_text; /* in the text, where the bytes that this '*' covers end */
+    size_t star_end;  /* pattern offset after the latest '*'; 0 if there is none yet */
+    size_t star_text; /* text offset at which the bytes matched by that '*' end */
 };
 
 enum glob_result { GLOB_MISMATCH, GLOB_MATCH, GLOB_SUSPENDED };
@@ -21,8 +23,9 @@ enum glob_result { GLOB_MISMATCH, GLOB_MATCH, GLOB_SUSPENDED };
 enum glob_result glob_run(struct glob *g, struct bytes pattern, struct bytes text, bool nocase,
                           int64_t *steps);
 
-/* Bounds all matches of one command. Work that is linear in the text is free, so ordinary patterns
- * never exhaust the meter; the rest shares GLOB_EXCESS_MAX steps. Zero it before use. */
+/* Limits the total work of all glob matches in one command. Work that is linear in the length of
+ * the text is not counted, so ordinary patterns never exhaust the meter. All further work shares
+ * GLOB_EXCESS_MAX steps. Zero the struct before use. */
 struct glob_meter {
     int64_t excess;
     bool exhausted;
@@ -31,7 +34,8 @@ struct glob_meter {
 #define GLOB_EXCESS_MAX 8000000
 #define GLOB_TOO_COSTLY "ERR matching the pattern takes too long; use a simpler pattern"
 
-/* As bytes_glob. Returns false once m->exhausted is set; the command must then fail. */
+/* Matches like bytes_glob and charges the work to `m`. Returns false once m->exhausted is set; the
+ * command must then fail with GLOB_TOO_COSTLY. */
 bool glob_metered(struct glob_meter *m, struct bytes pattern, struct bytes text, bool nocase);
 
 #endif

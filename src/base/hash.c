@@ -3,7 +3,7 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
-#ifdef WITH_XXH_DISPATCH /* the library's, by the widest vectors that this processor has */
+#ifdef WITH_XXH_DISPATCH /* xxHash selects the widest SIMD instructions at run time */
 uint64_t XXH3_64bits_withSeed_dispatch(const void *data, size_t size, uint64_t seed);
 XXH_errorcode XXH3_64bits_update_dispatch(XXH3_state_t *state, const void *data, size_t size);
 #else

@@ -1,14 +1,15 @@
-/* Checksums and hashes: xxHash's XXH3 (64 bits) for both, the library's code behind one name. Pure.
- */
+/* Checksums and hash functions. Both use the 64-bit XXH3 from the xxHash library. Stateless and
+ * thread-safe. */
 #ifndef SYNOD_BASE_HASH_H
 #define SYNOD_BASE_HASH_H
 
 #include "base/bytes.h"
 
 uint64_t hash64(struct bytes s, uint64_t seed);
-uint64_t hash64_concat(struct bytes s, struct bytes suffix,
-                       uint64_t seed); /* as if they were one */
+/* Returns the hash64 of `s` followed by `suffix`, without concatenating them in memory. */
+uint64_t hash64_concat(struct bytes s, struct bytes suffix, uint64_t seed);
 
+/* Scrambles a 64-bit integer with the splitmix64 finalizer. */
 static inline uint64_t hash_mix(uint64_t x)
 {
     x ^= x >> 30;

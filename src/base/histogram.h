@@ -1,5 +1,5 @@
-/* How long things took: a histogram of microseconds, each bucket twice as wide as the one before.
- */
+/* A histogram of durations in microseconds. Each bucket is twice as wide as the previous one. A
+ * zeroed struct is empty. Not thread-safe. */
 #ifndef SYNOD_BASE_HISTOGRAM_H
 #define SYNOD_BASE_HISTOGRAM_H
 
@@ -9,7 +9,8 @@
 
 struct latency_histogram {
     uint64_t count, sum_us;
-    uint64_t bucket[LATENCY_BUCKETS]; /* [b]: up to 1 << b */
+    /* bucket[b] counts durations above 2^(b-1) and up to 2^b microseconds. */
+    uint64_t bucket[LATENCY_BUCKETS];
 };
 
 static inline void latency_histogram_add(struct latency_histogram *h, uint64_t duration_us)

@@ -1,19 +1,21 @@
-/* The completion interface: everything a node wants from the world outside it, and the only way it
- * gets it.
+/* The asynchronous I/O interface. A node reaches clocks, randomness, sockets, files and worker
+ * threads only through a struct io. Three backends implement it: io_uring and epoll (src/host), and
+ * the simulator (src/sim).
  *
- * Three backends implement it: io_uring and epoll (src/host) and the simulator (src/sim). A node is
- * one object on one `struct io`, driven by one thread; nothing here may be called from another
- * thread (the functions given to io_work excepted, which may call nothing of this header but
- * io_file_* marked "any thread"). Many nodes, each with its own io, may live in one process.
+ * Threading: one thread runs the event loop of a struct io, and only that thread may call these
+ * functions, except those marked "any thread". A function passed to io_work may call only the
+ * io_file_* functions marked "any thread". One process may hold many nodes, each with its own io.
  *
- * The shape of a turn. A backend waits until something is ready, then (1) calls the handlers of all
- * that is ready, (2) calls the node's `turn` once, (3) hands all that was appended to out-buffers
- * and all file writes to the system: one write per connection and turn at most, one read per
- * connection and turn at most. So what one turn produces leaves together.
+ * In each event loop iteration, the backend waits until something is ready and then:
+ * 1. Calls the handlers of all ready events.
+ * 2. Calls the node's `end_iteration` once.
+ * 3. Submits all buffered connection output and all file writes to the kernel.
+ * A connection gets at most one read and one write per iteration, so the output of an iteration is
+ * sent as a batch.
  *
- * Ownership. Buffers given to writes stay the caller's and must not change until `done` is called.
- * Every operation gets exactly one `done`, except that none is called after the io itself is freed.
- * Nothing calls back from inside the call that started it.
+ * Ownership: a buffer passed to a write stays the caller's and must not change until `done` is
+ * called. Every operation gets exactly one `done` call, unless the io is freed first. No callback
+ * runs inside the call that started its operation.
  *
  * Errors are negative errno values. */
 #ifndef SYNOD_BASE_IO_H
@@ -26,100 +28,115 @@ struct io_conn;
 struct io_listener;
 struct io_file;
 
-/* ---- the node's side ---- */
+/* ---- callbacks and requests of the node ---- */
 
 struct io_client {
-    /* Called once per turn after all handlers; `now` is io_now at this moment. Returns the time
-     * (io_now scale) at which to be called again even if nothing happens; UINT64_MAX for never. */
+    /* Called once per event loop iteration, after all handlers; `now` is the current io_now.
+     * Returns the io_now time at which to be called again even if no event occurs, or UINT64_MAX
+     * for never. */
     uint64_t (*end_iteration)(void *ctx, uint64_t now);
     void *ctx;
 };
 
-/* What happens on a stream connection. `user` is what the handler stored with io_conn_set_user
- * (NULL at first). */
+/* Callbacks for the events on a stream connection. A handler can attach its own state to the
+ * connection with io_conn_set_user; c->user is NULL at first. */
 struct io_handler {
-    /* A listener accepted, or a connect succeeded. */
+    /* Called when a listener has accepted the connection, or when io_connect has succeeded. */
     void (*opened)(void *ctx, struct io_conn *c);
-    /* Bytes arrived; `in` holds all that is unconsumed. Returns how many bytes are done with; the
-     * rest is given again, with more behind it, when more arrives. in.size never exceeds the limit
-     * given by io_conn_set_limit: at the limit, with nothing consumed, the connection is closed
-     * with -EMSGSIZE. The handler may pause or close the connection. */
+    /* Called when bytes arrive; `in` holds all unconsumed input. Returns the number of bytes
+     * consumed. The remainder is passed again, together with the new bytes, when more arrive.
+     * in.size never exceeds the limit set by io_conn_set_limit; if the handler consumes nothing at
+     * that limit, the connection is closed with -EMSGSIZE. The handler may pause or close the
+     * connection. */
     size_t (*data)(void *ctx, struct io_conn *c, struct bytes in);
-    /* The out-buffer, having been above IO_OUT_HIGH, fell below IO_OUT_LOW. May be NULL. */
+    /* Called when the unsent output, having exceeded IO_OUT_HIGH, falls below IO_OUT_LOW. May be
+     * NULL. */
     void (*drained)(void *ctx, struct io_conn *c);
-    /* The connection is gone (error < 0, or 0 for end of stream), or a connect failed (opened was
-     * never called). Not called after io_conn_close. The io_conn is freed when this returns. */
+    /* Called when the connection has ended (`error` is negative, or 0 for end of stream), or when
+     * io_connect has failed, in which case `opened` was never called. Not called after
+     * io_conn_close. The io_conn is freed when this callback returns. */
     void (*closed)(void *ctx, struct io_conn *c, int error);
-    /* The other end will send nothing more; c->ended is set. `closed` follows as soon as the
-     * connection is not paused, so the handler can pause it to send more. May be NULL. */
+    /* Called when the remote end has finished sending; c->ended is set. `closed` follows as soon as
+     * the connection is not paused, so the handler can pause it in order to send more. May be
+     * NULL. */
     void (*ended)(void *ctx, struct io_conn *c);
 };
 
-#define IO_OUT_HIGH                                                                                \
-    (1u << 20) /* a polite writer stops producing when this much waits to be sent                  \
-                */
-#define IO_OUT_LOW (1u << 18)
+#define IO_OUT_HIGH (1u << 20) /* writers should stop producing at this many unsent bytes */
+#define IO_OUT_LOW  (1u << 18)
 
+/* A request for io_file_write. It must stay valid until `done` is called. */
 struct io_write {
-    const void *data; /* aligned to IO_BLOCK, as is size and offset, so that O_DIRECT works */
+    const void *data; /* `data`, `size` and `offset` must be aligned to IO_BLOCK, for O_DIRECT. */
     size_t size;
     uint64_t offset;
-    void (*done)(void *ctx, int error); /* 0: every byte is on stable storage; else a negative
-                                           errno, and nothing is known */
+    /* `error` is 0 if every byte is on stable storage. Otherwise it is a negative errno, and the
+     * contents of the range are unknown. */
+    void (*done)(void *ctx, int error);
     void *ctx;
-    void *backend[4]; /* the backend's own */
+    void *backend[4]; /* private to the backend */
 };
 
+/* A request for io_file_read. It must stay valid until `done` is called. */
 struct io_read {
-    void *data; /* aligned to IO_BLOCK, as are size and offset */
+    void *data; /* `data`, `size` and `offset` must be aligned to IO_BLOCK. */
     size_t size;
     uint64_t offset;
-    void (*done)(
-        void *ctx,
-        int64_t result); /* bytes read (short only at the end of the file) or a negative errno */
+    void (*done)(void *ctx,
+                 /* `result` is the number of bytes read, which is short only at the end of the
+                  * file, or a negative errno. */
+                 int64_t result);
     void *ctx;
     void *backend[4];
 };
 
 #define IO_BLOCK 4096u
 
-/* A function to run off the reactor: on a pool thread in the real world, later on the same thread
- * in the simulator. It must not touch anything the node touches meanwhile. `done` runs on the
- * reactor. */
+/* A function to run outside the event loop. `run` executes on a pool thread (in the simulator,
+ * later on the same thread) and must not access data that the node uses meanwhile. `done` then runs
+ * on the event loop. */
 struct io_work {
     void (*run)(void *ctx);
     void (*done)(void *ctx);
     void *ctx;
-    bool batch; /* a long computation: on threads of their own, which nothing else waits for, at low
-                   priority. They live as long as the backend does */
-    bool client_waiting; /* a client waits for it, and it may take long: on threads of their own,
-                            too */
+    /* Set for a long computation. Such work runs at low priority on separate threads, so it delays
+     * no other work. These threads live as long as the backend. */
+    bool batch;
+    /* Set if a client is waiting for the result and the work may take long. Such work also has
+     * separate threads. */
+    bool client_waiting;
     void *backend[4];
 };
 
-/* A turn as the backend saw it, from waking up until it has nothing left to do. */
+/* Measurements of one event loop iteration, from wake-up until no work is left. */
 struct io_iteration {
-    uint64_t ns, cpu_ns;  /* by the clock; of the processor, for it may have been somebody else's */
-    uint64_t ended_at;    /* io_now */
-    const char *activity; /* the longest part of it, as io_doing named it; NULL: no such turn */
-    uint32_t group;       /* UINT32_MAX: none */
+    /* Elapsed time and the thread's CPU time. They differ if the thread was not running. */
+    uint64_t ns, cpu_ns;
+    uint64_t ended_at; /* io_now at the end of the iteration */
+    /* The longest activity of the iteration, as named by io_set_activity. NULL if no iteration was
+     * recorded. */
+    const char *activity;
+    uint32_t group; /* the group of that activity, or UINT32_MAX for none */
 };
 
-#define IO_STALL_NS (10 * 1000000ull) /* ns: none should be */
+/* An event loop iteration that takes this long counts as a stall. */
+#define IO_STALL_NS (10 * 1000000ull)
 
 struct io_loop_stats {
-    uint64_t stall_count;                        /* of long ones */
-    struct io_iteration longest, longest_recent; /* lately: the longest of the last minute or two */
+    uint64_t stall_count; /* iterations of IO_STALL_NS or more */
+    /* The longest iteration overall, and the longest of the last one to two minutes. */
+    struct io_iteration longest, longest_recent;
 };
 
-/* ---- the backend's side ---- */
+/* ---- backend interface ---- */
 
 struct io_ops {
-    uint64_t (*now)(struct io *); /* ns, CLOCK_BOOTTIME: goes on while the machine is suspended; a
-                                     fresh reading each time */
-    int64_t (*wall_ms)(struct io *); /* ms since 1970; may jump */
+    /* Reads a monotonic clock in nanoseconds, without caching. The clock is CLOCK_BOOTTIME, which
+     * keeps running while the machine is suspended. */
+    uint64_t (*now)(struct io *);
+    int64_t (*wall_ms)(struct io *); /* Unix time in milliseconds; may jump */
     uint64_t (*random)(struct io *);
-    void (*wake)(struct io *); /* any thread: make a turn happen soon */
+    void (*wake)(struct io *); /* Wakes the event loop. Any thread. */
 
     int (*listen)(struct io *, const char *address, const struct io_handler *, void *ctx,
                   struct io_listener **out);
@@ -130,8 +147,8 @@ struct io_ops {
     void (*conn_pause)(struct io *, struct io_conn *, bool paused);
     bool (*conn_has_ended)(struct io *, struct io_conn *);
     void (*conn_send_last)(struct io *, struct io_conn *, struct bytes); /* may be NULL */
-    void (*conn_dirty)(struct io *,
-                       struct io_conn *); /* its out-buffer has got something to send this turn */
+    /* Schedules the connection's output buffer to be sent at the end of this iteration. */
+    void (*conn_dirty)(struct io *, struct io_conn *);
 
     int (*file_open)(struct io *, const char *name, uint64_t create_size, struct io_file **out);
     void (*file_close)(struct io *, struct io_file *);
@@ -146,43 +163,48 @@ struct io_ops {
     int (*file_remove)(struct io *, const char *name);
     int (*file_list)(struct io *, const char *prefix, void (*each)(void *ctx, const char *name),
                      void *ctx);
-    int64_t (*disk_free_bytes)(struct io *); /* bytes free where the files live */
+    /* Returns the free bytes on the data directory's file system, or a negative errno. */
+    int64_t (*disk_free_bytes)(struct io *);
 
     void (*work)(struct io *, struct io_work *);
 
-    /* Both NULL where nobody measures turns. */
+    /* The next two are NULL if the backend does not measure event loop iterations. */
     void (*set_activity)(struct io *, const char *activity, uint32_t group);
-    void (*loop_stats)(struct io *, struct io_loop_stats *out); /* NULL: forget them */
+    /* Copies the statistics to *out, or resets them if `out` is NULL. */
+    void (*loop_stats)(struct io *, struct io_loop_stats *out);
 };
 
 struct io {
     const struct io_ops *ops;
     struct io_client client;
-    size_t input_memory;     /* memory of what has arrived on connections and is not consumed */
-    size_t input_memory_max; /* above it paused connections are not read; 0: no bound */
+    size_t input_memory; /* Bytes allocated for unconsumed input, over all connections. */
+    /* Paused connections are not read while input_memory is at or above this. 0 means no limit. */
+    size_t input_memory_max;
 };
 
-/* What a backend embeds at the front of its own connection. */
+/* The public part of a connection. A backend embeds it as the first member of its own connection
+ * struct. */
 struct io_conn {
     struct io *io;
     const struct io_handler *handler;
     void *ctx;
     void *user;
-    struct buf out;          /* bytes to send; the backend takes them away */
-    size_t sending;          /* bytes that the backend took out of `out` and has not sent yet */
+    struct buf out;          /* bytes to send; the backend removes them */
+    size_t sending;          /* bytes taken from `out` but not yet sent */
     size_t in_limit;         /* see io_handler.data; default 64 KiB */
-    size_t paused_input_max; /* see io_conn_set_keep */
-    size_t input_bytes;      /* bytes that have arrived and are not consumed */
+    size_t paused_input_max; /* see io_conn_set_paused_input_max */
+    size_t input_bytes;      /* bytes received but not yet consumed */
     size_t input_memory;
-    char peer[64];         /* "address:port" of the other side */
-    bool tls;              /* it speaks TLS */
-    const char *cert_user; /* the user that the other side's certificate names; NULL: none */
-    bool ended;            /* the other end has sent all that it will (io_handler.ended) */
-    bool dirty,
-        wants_drained; /* the backend's own: queued for sending; out was above IO_OUT_HIGH */
+    char peer[64];         /* "address:port" of the remote end */
+    bool tls;              /* the connection uses TLS */
+    const char *cert_user; /* user named by the remote certificate, or NULL */
+    bool ended;            /* the remote end has finished sending (io_handler.ended) */
+    /* Private to the backend: the connection is queued for sending; `drained` is to be called once
+     * the output falls below IO_OUT_LOW. */
+    bool dirty, wants_drained;
 };
 
-/* ---- calls (thin, so that a backend is one table) ---- */
+/* ---- wrappers around io_ops ---- */
 
 static inline uint64_t io_now(struct io *io)
 {
@@ -201,7 +223,8 @@ static inline void io_wake(struct io *io)
     io->ops->wake(io);
 }
 
-/* Listens on "host:port" (numeric host). Accepted connections get handler and ctx. */
+/* Listens on "host:port", where the host is a numeric address. Accepted connections use handler `h`
+ * and `ctx`. Returns 0 or a negative errno. */
 static inline int io_listen(struct io *io, const char *address, const struct io_handler *h,
                             void *ctx, struct io_listener **out)
 {
@@ -212,42 +235,46 @@ static inline void io_unlisten(struct io *io, struct io_listener *l)
     io->ops->unlisten(io, l);
 }
 
-/* Starts connecting to "host:port", the host a number or a name; never fails at once: `opened` or
- * `closed` follows in a later turn. Bytes appended before `opened` are sent after it. */
+/* Starts connecting to "host:port", where the host is a numeric address or a DNS name. Never fails
+ * immediately: `opened` or `closed` is called in a later event loop iteration. Bytes appended
+ * before `opened` are sent after it. */
 static inline struct io_conn *io_connect(struct io *io, const char *address,
                                          const struct io_handler *h, void *ctx)
 {
     return io->ops->connect(io, address, h, ctx);
 }
-/* Where to append bytes for the other side; they leave at the end of this turn. Valid until the
- * next call on this connection. */
+/* Returns the connection's output buffer. Bytes appended to it are sent at the end of this event
+ * loop iteration. The pointer is valid until the next call on this connection. */
 static inline struct buf *io_conn_out(struct io_conn *c)
 {
     if (!c->dirty) c->io->ops->conn_dirty(c->io, c);
     return &c->out;
 }
-/* Bytes that were appended and not sent yet: all that the other side makes us keep. */
+/* Returns the number of output bytes that have been appended but not yet sent, which grows if the
+ * remote end reads slowly. */
 static inline size_t io_conn_backlog(const struct io_conn *c)
 {
     return c->out.size + c->sending;
 }
-/* `drained` is called when the out-buffer falls below IO_OUT_LOW, where it is above now, even if it
- * never was above IO_OUT_HIGH. */
+/* Requests a call of the `drained` handler when the unsent output falls below IO_OUT_LOW, even if
+ * it never exceeded IO_OUT_HIGH. The output must currently be above IO_OUT_LOW. */
 static inline void io_conn_request_drained(struct io_conn *c)
 {
     c->wants_drained = true;
 }
-/* No callback follows, and c may not be used again. flush: try to send what is in the out-buffer
- * first (for a last error message; bounded in time by the backend). May be called from inside c's
- * own handlers. */
+/* Closes the connection. No callback follows, and `c` must not be used again. If `flush` is true,
+ * the backend first tries for a limited time to send the buffered output, such as a final error
+ * message. May be called from the connection's own handlers. */
 static inline void io_conn_close(struct io_conn *c, bool flush)
 {
     c->io->ops->conn_close(c->io, c, flush);
 }
-/* Stops and starts calls of `data`, and of `closed` for the end of the stream. On resuming,
- * unconsumed bytes are given to `data` again in a later step of the loop; so a handler that pauses
- * and resumes gives way to others. While paused nothing is read, but for what io_conn_set_keep
- * allows; pausing it once more looks whether there is room again for that. */
+/* Pauses or resumes calls of the `data` handler, and of `closed` for an end of stream. After
+ * resuming, unconsumed bytes are passed to `data` in a later step of the event loop, so a handler
+ * can yield to other connections by pausing and resuming.
+ *
+ * A paused connection reads only as much as io_conn_set_paused_input_max allows. Pausing it again
+ * rechecks whether the memory limits allow more reading. */
 static inline void io_conn_pause(struct io_conn *c, bool paused)
 {
     c->io->ops->conn_pause(c->io, c, paused);
@@ -258,9 +285,9 @@ static inline bool io_conn_has_ended(struct io_conn *c)
 {
     return c->ended || c->io->ops->conn_has_ended(c->io, c);
 }
-/* Only for a process that is crashing: tries to send a short message at once, ahead of the
- * out-buffer, which is never sent. Does nothing if that could split an earlier message. Blocks for
- * some milliseconds. */
+/* Only for a process that is crashing: tries to send a short message at once, ahead of the output
+ * buffer, which is never sent. Does nothing if that could split an earlier message. Blocks for some
+ * milliseconds. */
 static inline void io_conn_send_last(struct io_conn *c, struct bytes message)
 {
     if (c->io->ops->conn_send_last) c->io->ops->conn_send_last(c->io, c, message);
@@ -273,30 +300,35 @@ static inline void io_conn_set_limit(struct io_conn *c, size_t bytes_max)
 {
     c->in_limit = bytes_max;
 }
-/* How many bytes to read on and keep while the connection is paused; default 0. For those who write
- * all they have to say before they read an answer. */
+/* Sets how many bytes the backend keeps reading and buffering while the connection is paused; the
+ * default is 0. This prevents a deadlock with clients that write their whole pipeline before they
+ * read any reply. */
 static inline void io_conn_set_paused_input_max(struct io_conn *c, size_t bytes)
 {
     c->paused_input_max = bytes;
 }
-/* What has arrived is `kept` bytes now, in so much memory. For backends. */
+/* For backends: records that the connection now has `input_bytes` of unconsumed input, in a buffer
+ * of `memory` bytes, and updates the total in struct io. */
 static inline void io_conn_account_input(struct io_conn *c, size_t input_bytes, size_t memory)
 {
     c->io->input_memory += memory - c->input_memory;
     c->input_memory = memory;
     c->input_bytes = input_bytes;
 }
-/* Is a connection to be read although it is paused? For backends. */
+/* For backends: returns true if the connection should still be read while paused, because both its
+ * own input limit and the total limit allow more. */
 static inline bool io_conn_reads_while_paused(const struct io_conn *c)
 {
     return c->input_bytes < c->paused_input_max &&
            (!c->io->input_memory_max || c->io->input_memory < c->io->input_memory_max);
 }
 
-/* Files live in the node's data directory; names are plain (no '/'). create_size > 0: if the file
- * is missing, create it of that size, zero-filled on disk (not sparse), itself and its directory
- * entry durable; slow, so call it from io_work except at start. create_size == 0: -ENOENT when
- * missing. Any thread. */
+/* Opens a file in the node's data directory; `name` must not contain '/'. Returns 0 or a negative
+ * errno. Any thread.
+ *
+ * If the file is missing and create_size is 0, returns -ENOENT. If it is missing and create_size is
+ * positive, creates it with that many bytes of zeros (not sparse), and makes the file and its
+ * directory entry durable. Creation is slow, so do it from io_work except at startup. */
 static inline int io_file_open(struct io *io, const char *name, uint64_t create_size,
                                struct io_file **out)
 {
@@ -310,8 +342,8 @@ static inline uint64_t io_file_size(struct io *io, struct io_file *f)
 {
     return io->ops->file_size(io, f);
 }
-/* Starts a write that is complete only when durable (O_DIRECT|O_DSYNC, or write and fdatasync).
- * Begins at the end of the turn. */
+/* Starts a write that completes only when the data is durable (O_DIRECT|O_DSYNC, or write and
+ * fdatasync). The write is submitted at the end of the event loop iteration. */
 static inline void io_file_write(struct io *io, struct io_file *f, struct io_write *w)
 {
     io->ops->file_write(io, f, w);
@@ -320,9 +352,10 @@ static inline void io_file_read(struct io *io, struct io_file *f, struct io_read
 {
     io->ops->file_read(io, f, r);
 }
-/* Blocking forms for start-up and for io_work functions: bytes read or -errno; 0 or -errno once
- * durable. Any thread, any alignment. The first read of a file after opening sees only durable
- * bytes (the backend fsyncs on open). */
+/* Blocking read and write, for startup and for io_work functions. The read returns the number of
+ * bytes read; the write returns 0 once the data is durable. Both return a negative errno on
+ * failure. Any thread, any alignment. The first read after opening a file sees only durable bytes,
+ * because the backend fsyncs on open. */
 static inline int64_t io_file_read_blocking(struct io *io, struct io_file *f, void *data,
                                             size_t size, uint64_t offset)
 {
@@ -333,7 +366,8 @@ static inline int io_file_write_blocking(struct io *io, struct io_file *f, const
 {
     return io->ops->file_write_blocking(io, f, data, size, offset);
 }
-/* Durable when they return (the directory is synced). Any thread. */
+/* Rename and remove sync the directory, so the change is durable when they return. They return 0 or
+ * a negative errno. Any thread. */
 static inline int io_file_rename(struct io *io, const char *from, const char *to)
 {
     return io->ops->file_rename(io, from, to);
@@ -357,8 +391,9 @@ static inline void io_work(struct io *io, struct io_work *w)
     io->ops->work(io, w);
 }
 
-/* Says what is done from now on, so that somebody can say why a turn was long. `what` is a constant
- * text; group: UINT32_MAX: none. */
+/* Names the activity that the event loop is starting, so that a slow iteration can be attributed to
+ * it. `activity` must be a static string. `group` is the group concerned, or UINT32_MAX for
+ * none. */
 static inline void io_set_activity(struct io *io, const char *activity, uint32_t group)
 {
     if (io->ops->set_activity) io->ops->set_activity(io, activity, group);
@@ -373,7 +408,7 @@ static inline void io_reset_loop_stats(struct io *io)
     if (io->ops->loop_stats) io->ops->loop_stats(io, NULL);
 }
 
-/* Of "host:port", the host in numbers. */
+/* Returns true if the numeric "host:port" address is a loopback address. */
 static inline bool io_is_loopback(const char *address)
 {
     struct bytes a = bytes_str(address);

@@ -1,5 +1,5 @@
-/* An intrusive doubly linked ring. The head is a link whose neighbours are the first and the last.
- * Pure. */
+/* An intrusive, circular, doubly linked list. The head is a sentinel link between the last and the
+ * first element. Does not allocate. Not thread-safe. */
 #ifndef SYNOD_BASE_LIST_H
 #define SYNOD_BASE_LIST_H
 
@@ -20,7 +20,7 @@ static inline bool list_empty(const struct list *head)
 {
     return head->next == head;
 }
-static inline void list_push(struct list *head, struct list *link) /* at the back */
+static inline void list_push(struct list *head, struct list *link) /* appends at the back */
 {
     link->prev = head->prev;
     link->next = head;
@@ -29,17 +29,17 @@ static inline void list_push(struct list *head, struct list *link) /* at the bac
 }
 static inline void list_push_front(struct list *head, struct list *link)
 {
-    list_push(head->next, link); /* before the first */
+    list_push(head->next, link); /* inserts before the first element */
 }
-static inline void
-list_remove(struct list *link) /* leaves the link pointing at itself: removing again is harmless */
+/* Unlinks `link` and makes it point to itself, so removing it again is harmless. */
+static inline void list_remove(struct list *link)
 {
     link->prev->next = link->next;
     link->next->prev = link->prev;
     link->next = link->prev = link;
 }
-static inline void list_join(struct list *head,
-                             struct list *other) /* at the back; other is empty */
+/* Moves all links of `other` to the back of the list, leaving `other` empty. */
+static inline void list_join(struct list *head, struct list *other)
 {
     if (list_empty(other)) return;
     head->prev->next = other->next;
@@ -48,7 +48,7 @@ static inline void list_join(struct list *head,
     head->prev = other->prev;
     list_init(other);
 }
-static inline struct list *list_pop(struct list *head) /* NULL when empty */
+static inline struct list *list_pop(struct list *head) /* removes the first link; NULL if empty */
 {
     struct list *link = head->next;
     if (link == head) return NULL;

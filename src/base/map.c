@@ -9,7 +9,8 @@ void map_deinit(struct map *m)
     *m = (struct map){0};
 }
 
-/* The slot that holds key, or the free one where it would go. The table is never full. */
+/* Returns the index of the entry that holds `key`, or of the free entry where it would be inserted.
+ * The table is never full, so the search ends. */
 static size_t map_find(const struct map *m, uint64_t key)
 {
     size_t i = (size_t)hash_mix(key) & m->mask;

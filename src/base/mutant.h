@@ -1,290 +1,515 @@
-/* Planted bugs, for testing the tests (`make canary`; docs/internals/testing.md).
+/* Mutants: deliberate bugs that verify that the tests can detect bugs (`make canary`;
+ * docs/internals/testing.md). Each enumerator's comment describes the bug that it enables.
  *
- * MUTANT(MUTANT_X) is false, and costs nothing, in every build except those with SYNOD_MUTANTS
- * (explorer, simulator, canary), where it is true while mutant_active == MUTANT_X. It wraps single
- * decision points: `if (MUTANT(MUTANT_X) || rule)`. A suite that does not fail with a mutant
- * switched on has a hole. Never reuse a number: runs are repeated by it. */
+ * In normal builds MUTANT(MUTANT_X) is the constant 0 and costs nothing. In builds with
+ * SYNOD_MUTANTS (model checker, simulator, canary) it is true while mutant_active == MUTANT_X. It
+ * wraps a single decision, as in `if (MUTANT(MUTANT_X) || rule)`. A test suite that still passes
+ * with a mutant enabled has a gap.
+ *
+ * Never reuse a number, because runs are reproduced by it. */
 #ifndef SYNOD_BASE_MUTANT_H
 #define SYNOD_BASE_MUTANT_H
 
 enum mutant {
     MUTANT_NONE = 0,
-    /* consensus core (src/paxos) */
-    MUTANT_SKIP_SYNC_WAIT = 1, /* promises and accepted replies leave before they are on disk */
-    MUTANT_REUSE_BALLOT =
-        2, /* a candidate asks for promises without having written its ballot down */
-    MUTANT_IGNORE_BASE = 3,     /* effects are applied on whatever state there is */
-    MUTANT_TRUNCATE_SUFFIX = 4, /* accepting at a new ballot drops what was accepted above */
-    MUTANT_COMMIT_OWN_VALUE =
-        5, /* a commit notice applies what is there, at whatever ballot it was accepted */
-    MUTANT_MAJORITY_MINUS_ONE = 6, /* chosen one vote too early */
-    MUTANT_FORGET_PROMISE = 7,     /* promises are not restored */
-    MUTANT_GAP_ACCEPT = 8,         /* an accept is taken although one before it is missing */
-    MUTANT_NOOP_OVER_ACCEPTED = 9, /* a new leader ignores the entries that promises carry */
-    MUTANT_SERVE_BEFORE_BARRIER =
-        10,                     /* a new leader serves before it knows what was chosen before it */
-    MUTANT_OWN_VOTE_EARLY = 11, /* the leader counts its own accept before it is on disk */
-    MUTANT_LOWEST_BALLOT_WINS = 12,   /* of two accepted entries, the older is adopted */
-    MUTANT_ACCEPT_BELOW_PROMISE = 13, /* an accept at a ballot below the promise is taken */
-    MUTANT_STALE_CONFIRM = 14,        /* a read is confirmed by answers to an earlier round */
-    /* leases (src/paxos/lease.c and read.c) */
-    MUTANT_NO_RESTART_WAIT =
-        20,                     /* a restarted node promises at once, having forgotten its grants */
-    MUTANT_LEASE_NO_DRIFT = 21, /* the sender trusts all clocks to run alike */
-    MUTANT_LEASE_FROM_RECEIPT = 22, /* the lease is counted from when the answer came */
-    MUTANT_GRANT_IGNORED = 23,      /* groups are promised away in spite of a grant */
-    MUTANT_LEASE_MARK_IGNORED =
-        24, /* support is counted although the peer promised groups away meanwhile */
-    MUTANT_LEASE_MINORITY = 25,         /* one supporter less than a quorum makes a lease */
-    MUTANT_LEASE_KEPT_ON_TRANSFER = 26, /* the lease lives on after it was handed over */
-    /* reconfiguration (src/paxos) */
-    MUTANT_CONFIG_ON_ACCEPT = 27,  /* a configuration is in force when its entry is accepted */
-    MUTANT_LEARNER_VOTES = 28,     /* a learner's vote counts */
-    MUTANT_NO_CONFIG_BARRIER = 29, /* entries are proposed above an unchosen configuration */
-    MUTANT_SKIP_PHASE1 =
-        30, /* an adopted configuration is chosen, and its leader goes on at once */
-    MUTANT_CONFIG_BASE_IGNORED = 31, /* a configuration replaces whatever there is */
-    MUTANT_PEERS_BY_INDEX = 32, /* matches and marks stay at their index when the members change */
-    MUTANT_LEASE_OVER_CONFIG = 33, /* the lease goes on while a configuration is unchosen */
-    MUTANT_LOW_BALLOT = 34,      /* a candidate may take a ballot below that of its configuration */
-    MUTANT_NON_MEMBER_MARK = 35, /* support is claimed for a leader whose node is not known */
-    MUTANT_UNMARKED_SUPPORT = 36, /* a new member's support counts before it answered */
-    MUTANT_RESIGN_WITH_LATER_CHOSEN =
-        37, /* a follower resigns with what it has learnt since it led */
-    /* node (src/node) */
-    MUTANT_LEASE_BEFORE_READ =
-        40, /* the lease is checked with a clock read before the read was asked for */
-    MUTANT_LOST_DISK_REJOIN = 41,       /* a replica that lost its log votes again under its old id:
-                                           a founder's disk is the one it came with last */
-    MUTANT_REPLY_BEFORE_CHOSEN = 42,    /* replies leave before what they saw is chosen */
-    MUTANT_KEEP_PENDING = 43,           /* speculative writes survive the loss of leadership */
-    MUTANT_INCARNATION_ID_IGNORED = 44, /* a disk that went back is known by how often it was
-                                 started, which the copy's next start says as well */
-    /* log (src/store) */
-    MUTANT_SKIP_WAL_SYNC = 60, /* "on disk" is reported without a sync */
-    MUTANT_WAL_TRUNCATE_CORRUPT =
-        61, /* damage below synced_upto is cut off as if it were a torn tail */
-    /* replicas in the engine (src/shard) */
-    MUTANT_INSTALL_NO_MARKER = 62, /* an install begins without saying so durably */
-    MUTANT_SPLIT_CHILD_OPENED_EARLY =
-        63,                      /* what a split bore is opened before the engine has its record */
-    MUTANT_NO_TOMBSTONE = 64,    /* a dropped replica leaves no tombstone */
-    MUTANT_INSTALL_NO_WIPE = 65, /* an install leaves what was there before */
-    /* nodes that come and go (src/node, src/redis/internal/cluster_map.c) */
-    MUTANT_TOMBSTONE_IGNORED = 70,       /* a replica that died here is made again under its id */
-    MUTANT_DROP_BEFORE_MAP = 71,         /* a replica goes once its own configuration lacks it */
-    MUTANT_PROMOTE_LAGGING_LEARNER = 72, /* a learner becomes a voter whatever it has */
-    MUTANT_SERVE_SPLIT_OFF_SLOTS = 73,   /* a leader serves what a split has taken from its group */
-    MUTANT_MAP_ACCEPTS_OLDER_ROW = 74,   /* a row of the map gives way to an older one */
-    MUTANT_SERVE_LOG_BELOW_SNAPSHOT =
-        75, /* what the log has below a snapshot is served as chosen */
-    MUTANT_NEW_REPLICA_SKIPS_SNAPSHOT = 76, /* a new replica is fed the log from its beginning */
-    MUTANT_SNAPSHOT_ONLY_WHEN_SERVING = 77, /* a leader sends no snapshot before it serves */
-    MUTANT_DISK_TWO_IDS = 79,               /* who asks twice to join gets two ids */
-    MUTANT_SEALED_SERVES = 80, /* a sealed group is read while its neighbour takes it over */
-    MUTANT_MERGED_DROPPED_EARLY =
-        81, /* what was taken over is forgotten before the heir has it on disk */
-    MUTANT_WITNESS_FORGETS = 82, /* the log lets go of what only a witness could tell a member */
-    /* transactions (src/redis/command/multi.c) */
-    MUTANT_WATCH_MISSES_EXEC = 90, /* writes in transactions leave no trace for WATCH */
-    /* transactions over groups (src/txn, src/redis/internal/participant.c, src/node) */
-    MUTANT_TXN_TOKEN_UNCHECKED = 91, /* G1: an owner is taken for the one that another leader had */
-    MUTANT_TXN_PREPARE_AFTER_DENIAL = 92, /* G3: who was said not to be prepared may still be */
-    MUTANT_TXN_UNKNOWN_AS_ABORTED = 93,   /* G4: what the anchor does not know is told as aborted */
-    MUTANT_TXN_COMMIT_WITHOUT_PRIMARY =
-        94, /* G5: who is prepared for long commits without the anchor's word */
-    MUTANT_TXN_DECISION_BEFORE_CHOSEN = 95, /* G6: a decision is told before it is chosen */
-    MUTANT_TXN_SKIP_VALIDATION = 96,    /* who was only read is not asked whether it still holds */
-    MUTANT_TXN_LOCKS_NOT_RESTORED = 97, /* a new leader does not know who is prepared */
-    MUTANT_TXN_COMMAND_IGNORES_LOCKS = 98,  /* commands of one group do not look at locks */
-    MUTANT_TXN_SPLIT_IGNORES_PREPARED = 99, /* a split does not wait for who is prepared */
-    MUTANT_TXN_FORGET_EARLY = 100,          /* a group forgets its decision before all know */
-    /* ... that leave each of them whole, and not apart from the others */
-    MUTANT_TXN_WRITE_SKEW =
-        101, /* who writes somewhere does not ask whether what it read still holds */
-    MUTANT_TXN_SHARED_LOCK_IGNORED = 102, /* a lock to read keeps nobody out */
-    MUTANT_TXN_PREPARE_DROPS_LOCKS = 103, /* who is prepared has no locks any more */
-    MUTANT_TXN_UNILATERAL_ABORT =
-        106, /* G2: who is in doubt has it ended without asking the others */
-    MUTANT_TXN_DIRTY_READ =
-        107, /* who is only read says that it holds, though what was read may go */
-    MUTANT_TXN_READ_IGNORES_PREPARED =
-        113, /* who reads one group passes who is prepared, as who is open */
-    MUTANT_SCAN_IGNORES_PREPARED = 108, /* KEYS and the like do not wait for what is prepared */
-    MUTANT_OFFLOAD_IGNORES_PREPARED =
-        119, /* a long read does not look who is prepared in what it reads */
-    /* READONLY connections (src/node) */
-    MUTANT_FOLLOWER_READ_IGNORES_SESSION =
-        109, /* a replica answers although the client saw, or wrote, more */
-    MUTANT_FOLLOWER_READ_IGNORES_PREPARED =
-        118, /* ... although what the client wrote is only prepared there */
-    /* cuts of the whole database (src/txn, src/redis/internal/db_snapshot.c, src/node) */
-    MUTANT_FREEZE_SKIPS_READS = 110,  /* replies to reads are not held */
-    MUTANT_FREEZE_ENDS_AT_SNAP = 111, /* a group lets go once its own SNAP is applied */
-    MUTANT_FREEZE_FALSELY_CONFIRMED =
-        112, /* a leader that holds nothing (any more) says that it does */
-    MUTANT_DB_SNAPSHOT_NO_OVERLAY = 114, /* what is prepared in the cut, and in it, is not read */
-    MUTANT_DB_SNAPSHOT_ONLY_DECIDED =
-        115, /* what is prepared everywhere in the cut counts only if decided */
-    MUTANT_DB_SNAPSHOT_SLOTS_UNCHECKED = 116,  /* nobody looks whether the groups have all slots */
-    MUTANT_FREEZE_ALLOWS_FOLLOWER_READS = 117, /* READONLY replicas go on while a group is held */
-    /* exactly-once requests (src/redis/command/idempotency.c) */
-    MUTANT_IDEMPOTENCY_NOT_STORED = 104,  /* an answer is not kept with what was done */
-    MUTANT_IDEMPOTENCY_NOT_CHECKED = 105, /* a coordinator does not look whether it was done */
-    /* jobs (src/job, src/redis/internal/job.c, src/node/job_*.c) */
-    MUTANT_JOB_ANY_ATTEMPT = 120,     /* J1: what an attempt of an older owner reports counts */
-    MUTANT_JOB_REDUCE_EARLY = 121,    /* J3: reduces start before all maps' winners are on record */
-    MUTANT_JOB_DROP_EARLY = 122,      /* J5: staging is dropped before the end is on record */
-    MUTANT_JOB_WINNER_REPLACED = 123, /* J2: a second attempt's report replaces the winner */
-    MUTANT_JOB_PUBLISH_UNCHECKED = 124, /* J4: a publication does not look at the record */
-    MUTANT_JOB_BASE_IGNORED = 125,      /* a record is taken whatever it builds on */
-    MUTANT_JOB_RECORD_AFTER_END = 126,  /* J6: a record follows one that says how the job ended */
-    MUTANT_JOB_EPOCH_REUSED = 127,      /* a new owner is given the epoch that the last one has */
-    MUTANT_JOB_STAGE_ANY = 128,         /* attempts of older owners may stage */
-    MUTANT_JOB_CLEANUP_DROPS_RESULT = 129, /* what is cleaned is the result as well */
-    MUTANT_JOB_STAGING_STAYS = 130,        /* what losers staged is not cleaned */
-    MUTANT_JOB_NAME_TWICE = 131,           /* submitted twice, it is two jobs */
-    MUTANT_JOB_FORGET_PART = 132,          /* what is forgotten leaves what it had staged */
-    MUTANT_JOB_LOST_OUTPUT_AS_EMPTY =
-        133,                         /* a map's output that is gone is an empty one to a reduce */
-    MUTANT_JOB_RANGES_OVERLAP = 134, /* a new owner divides the snapshot in another way */
-    MUTANT_JOB_NEW_DB_SNAPSHOT =
-        135,                  /* a new owner makes a snapshot of its own, and keeps winners */
-    MUTANT_JOB_ORPHANS = 136, /* snapshots of jobs that are no more stay */
-    MUTANT_JOB_WAITS_FOR_DEAD_NODES = 137, /* who waits for nodes that are gone waits for ever */
-    MUTANT_JOB_PIECE_TWICE = 138,          /* a piece that comes again is taken again */
-    /* what a node goes by (src/node/core/clock.c) */
-    MUTANT_WALL_CLOCK = 150, /* its own wall clock, whatever that and others say */
-    /* stores that fail (src/store, src/shard, src/node) */
-    MUTANT_READ_ERROR_AS_ABSENT = 160, /* a row that cannot be read is none */
-    MUTANT_CHECKSUM_MISMATCH_IGNORED =
-        161,                            /* who has applied something else than the others goes on */
-    MUTANT_FLUSH_FAILURE_IGNORED = 162, /* what the store did not take is flushed all the same */
-    MUTANT_LAST_COPY_REBUILT = 163, /* a replica is rebuilt although nobody else has its state */
-    /* collections (src/redis) */
-    MUTANT_RUN_UNCOUNTED = 170, /* a run that takes its neighbour in is said to have what it had */
-    MUTANT_RUN_KEY = 171,       /* ... and keeps the first key of that, which may be wrong */
-    MUTANT_RUN_RANK = 172,    /* who stands before a run's first entry is told the rank behind it */
-    MUTANT_ZSET_INDEX = 173,  /* members removed by their ranks keep their scores */
-    MUTANT_STREAM_LAST = 174, /* a group does not remember what it gave its consumers */
-    MUTANT_STREAM_ACKED = 175,           /* what is acknowledged is still its consumer's */
-    MUTANT_FIELD_KEEPS_OLD_EXPIRY = 176, /* a field that is to live on goes when it was to */
-    MUTANT_EXPIRED_FIELD_REAPPEARS =
-        177, /* a field that was seen gone is there by a slower clock */
-    /* clients that wait for keys (src/node/frontend/blocked.c) */
-    MUTANT_WAKEUP_NOT_PASSED_ON =
-        180,                          /* who was told and takes nothing, or not all, tells nobody */
-    MUTANT_WAITER_AGE_LOST = 181,     /* with a new leader all begin to wait at the same time */
-    MUTANT_BLOCK_TIMEOUT_EARLY = 182, /* nil is said before all groups were heard */
-    MUTANT_WAKEUP_ON_PREPARE =
-        183, /* who waits is woken when a transaction is prepared, not applied */
-    MUTANT_POP_FOR_CLOSED_CLIENT = 184, /* who has hung up waits on, and takes what comes */
-    /* what is sent again (src/node/router) */
-    MUTANT_RESENT_LATE = 185, /* ... behind a transaction that its client asked for later */
-    /* versions (src/node/cluster) */
-    MUTANT_CLUSTER_VERSION_RAISED_EARLY = 186, /* the level rises while a node is away */
-    /* publish and subscribe (src/node/frontend/pubsub_bus.c) */
-    MUTANT_PUBLISH_UNCOMMITTED = 190,      /* what may not have been done is published */
-    MUTANT_SUBSCRIBED_EARLY = 191,         /* SUBSCRIBE is answered before other nodes know */
-    MUTANT_SUBSCRIPTIONS_NOT_RESENT = 192, /* a node that comes back is told of changes only */
-    MUTANT_EXPIRED_EARLY = 193,            /* an expiry is told before it is chosen */
-    MUTANT_CLUSTER_SETTING_EARLY_REPLY =
-        194,                           /* a change for all nodes is answered before they have it */
-                                       /* users */
-    MUTANT_USER_ID_LOST = 195,         /* a forwarded command has all rights */
-    MUTANT_EXEC_SKIPS_ACL_CHECK = 196, /* what was queued is done though the right to it is gone */
-                                       /* numbered databases */
-    MUTANT_DB_RESENT = 200,            /* what is sent again goes to where its client is by now */
-    MUTANT_DB_SHARED_WAIT_QUEUE =
-        201, /* who waits for a key stands behind those of other databases */
-    MUTANT_DB_WRITES_UNREPORTED =
-        202, /* a transaction does not tell leaders which databases it writes to */
-    /* reads beside transactions, and walks in them */
-    MUTANT_TXN_READERS_NOT_BLOCKED =
-        210, /* who reads passes a transaction that has left the groups which it only read */
-    MUTANT_DB_SNAPSHOT_IGNORES_VALIDATED = 211, /* ... and so does a cut */
-    MUTANT_SCAN_PHANTOM_BY_COMMAND =
-        212, /* a command makes a key beside a transaction that has walked over all */
-    MUTANT_SCAN_PHANTOM_BY_TXN = 213, /* ... or another transaction does */
-    MUTANT_STAGED_COPY_SWEPT = 214,   /* what a copy has staged is swept while it is under way */
-    /* clients that cache */
-    MUTANT_INVALIDATION_LATE = 215, /* a writer is answered before they are told */
-    MUTANT_INVALIDATION_SKIPS_ELEMENTS =
-        216, /* they are not told of a change that leaves its key's record as it is */
-    MUTANT_INVALIDATION_BEFORE_REPLY = 217, /* they are told before the reply that it makes stale */
-    MUTANT_INVALIDATION_IGNORES_PARTITION =
-        218, /* they keep what they have though their node does not hear a leader */
-    MUTANT_EXPIRED_LOCKED =
-        219, /* a key is told to have expired that a transaction is about to keep */
-    /* overload */
-    MUTANT_WAKE_ALL = 258,                /* every lock release retries every waiter */
-    MUTANT_ADMISSION_NONE = 259,          /* transactions on contended keys all start at once */
-    MUTANT_ADMISSION_DECLARED_ONLY = 260, /* scripts do not queue for undeclared keys */
-    MUTANT_ADMISSION_UNBOUNDED = 261,     /* a request is refused only at its deadline */
-    MUTANT_ADMISSION_BLOCKS_FREE_KEYS =
-        262,                        /* one blocked key fills the queues of available keys */
-    MUTANT_ADMISSION_NO_WAKE = 263, /* the head of a queue is not woken when its key is released */
-    MUTANT_TIMEOUT_CLUSTERDOWN = 264, /* every timeout is reported as a missing leader */
-    /* counters that only rise, and snapshot leases (docs/reference/limits.md) */
-    MUTANT_RUN_ID_32 = 243,            /* an inner run's reference to a run is read as 32 bits */
-    MUTANT_RUN_ID_UNGATED = 244,       /* long run ids are written before all nodes can read them */
-    MUTANT_WAL_SEQUENCE_32 = 245,      /* the log's index takes a segment's tag for its sequence */
-    MUTANT_HEARTBEAT_CARRY = 246,      /* the heartbeat count overflows into the incarnation */
-    MUTANT_REPLICA_ID_UNCHECKED = 247, /* replica ids are issued beyond their limit */
-    MUTANT_MERGE_SKIPS_IDS = 248, /* each merge skips as many object ids as the group has used */
-    MUTANT_PIN_NOT_RENEWED = 249, /* replicas release a snapshot although it was renewed */
-    MUTANT_PIN_ORPHANED = 250,    /* replicas keep a snapshot that group 0 does not list */
-    /* status during an outage */
-    MUTANT_LEADER_NEVER_RETRACTS = 281, /* a leader that stepped down is still reported */
-    /* what is large */
-    MUTANT_LARGE_FRAME_FIRST = 220,    /* small frames wait behind all of a large one */
-    MUTANT_REPLY_CREDIT_IGNORED = 221, /* a leader sends replies for which nobody has room */
-    MUTANT_STAGED_STRING_UNCHECKED =
-        222,                     /* what was written ahead, and wiped, is given to its key */
-    MUTANT_BUDGET_IGNORED = 223, /* commands are taken beyond the memory budget */
-    MUTANT_WRITE_SET_SWEPT =
-        224, /* rows that were written ahead, and swept, are given to their key */
-    MUTANT_WRITE_SET_UNLOCKED =
-        225,                      /* what another thread made is done though its locks were lost */
-    MUTANT_WRITE_SET_EARLY = 226, /* ... or it is made before all that was pending is applied */
-    MUTANT_WRITE_SET_DBS_UNREPORTED = 227,  /* ... or nobody is told in which databases it writes */
-    MUTANT_WRITE_SET_UNDECLARED_KEYS = 228, /* ... or keys that it comes to are not locked */
-    /* commands and their memory */
-    MUTANT_SORT_HASH = 230,              /* SORT accepts a hash */
-    MUTANT_REPLY_UNCHECKED = 231,        /* a reply grows without limit while nothing is read */
-    MUTANT_MEMORY_UNCHECKED = 232,       /* a command's working memory has no limit */
-    MUTANT_OFFLOAD_ROWS_UNCHECKED = 233, /* a command on another thread keeps any number of rows */
-    /* waiting for locks (src/node/replica/lock_order.c, src/node/coordinator/txn_stall.c) */
-    MUTANT_LOCK_OVERTAKES = 265,           /* a younger LOCK overtakes a waiting request */
-    MUTANT_LOCK_WRITER_OLDEST = 266,       /* a waiting command is older than the present owners */
-    MUTANT_LOCK_READER_STAYS = 267,        /* a writer never aborts a reader */
-    MUTANT_LOCK_READER_NOT_ABORTED = 268,  /* a reader loses its locks but may still commit */
-    MUTANT_LOCK_STALLED_CLAIMS = 269,      /* a stalled request keeps others from its free keys */
-    MUTANT_LOCK_STALLED_KEEPS_LOCKS = 270, /* a stalled transaction keeps its locks */
-    MUTANT_TXN_LATE_RELEASE = 271,   /* a coordinator releases locks after it has sent PREPARE */
-    MUTANT_LOCK_SPLIT_FIRST = 272,   /* a split aborts older transactions, and delays later */
-    MUTANT_LOCK_POP_OVERTAKES = 273, /* a pop that waited for a lock overtakes a woken client */
-    /* idempotency tokens, and clients that disconnect */
-    MUTANT_IDEMPOTENCY_FLUSHED = 235, /* FLUSHDB deletes the tokens of database 0 */
-    MUTANT_IDEMPOTENCY_ANY_USER =
-        236,                       /* only the fingerprint keeps a stored reply from other users */
-    MUTANT_BLOCK_UNPROBED = 237,   /* a woken command runs although its client has disconnected */
-    MUTANT_BLOCK_AT_LEADER = 238,  /* ... or runs later, if it is queued at a remote leader */
-    MUTANT_BLOCK_IN_TXN = 239,     /* ... or commits, if it is a transaction over groups */
-    MUTANT_BLOCK_PIPELINE = 240,   /* commands behind an abandoned blocking command run */
-    MUTANT_BLOCK_HALF_CLOSE = 241, /* a half-closed connection loses its outstanding replies */
-    /* expiry and disk space */
-    MUTANT_SWEEP_FORGETS_NEW_ROW = 251, /* a row that is put behind the sweep is never visited */
-    MUTANT_SWEEP_FORGETS_LOCKED = 252,  /* a key that was locked during a visit is not retried */
-    MUTANT_SWEEP_PREFETCHES_ONE = 253,  /* each cold slot costs a prefetch of its own */
-    MUTANT_SWEEP_COUNTS_MISSED = 254,   /* expired_keys counts evaluations that were discarded */
-    MUTANT_SHADOW_NEVER_FLUSHED = 255,  /* deletions stay in a small memtable */
-    MUTANT_SHADOW_ALWAYS_FLUSHED = 256, /* a memtable is flushed early for any small change */
-    MUTANT_RECLAIM_IGNORES_SNAPSHOTS = 257, /* garbage that a snapshot needs is compacted in vain */
+
+    /* Consensus core (src/paxos). */
+
+    /* An acceptor sends PROMISE and ACCEPTED before its log write is durable. */
+    MUTANT_SKIP_SYNC_WAIT = 1,
+    /* A candidate sends PREPARE without first writing its ballot to disk. */
+    MUTANT_REUSE_BALLOT = 2,
+    /* A replica applies an entry even if it was evaluated on a different state. */
+    MUTANT_IGNORE_BASE = 3,
+    /* Accepting an entry at a new ballot discards the entries accepted at higher positions. */
+    MUTANT_TRUNCATE_SUFFIX = 4,
+    /* A COMMIT message applies the locally accepted entry, even if it has another ballot. */
+    MUTANT_COMMIT_OWN_VALUE = 5,
+    /* An entry counts as chosen with one vote less than a majority. */
+    MUTANT_MAJORITY_MINUS_ONE = 6,
+    /* A restarted replica does not restore its promise. */
+    MUTANT_FORGET_PROMISE = 7,
+    /* A follower accepts an entry although the previous position is missing. */
+    MUTANT_GAP_ACCEPT = 8,
+    /* A new leader ignores the accepted entries in PROMISE messages. */
+    MUTANT_NOOP_OVER_ACCEPTED = 9,
+    /* A new leader serves requests before it knows which earlier entries were chosen. */
+    MUTANT_SERVE_BEFORE_BARRIER = 10,
+    /* The leader counts its own vote before the entry is on its disk. */
+    MUTANT_OWN_VOTE_EARLY = 11,
+    /* Of two entries accepted at one position, a new leader adopts the lower ballot. */
+    MUTANT_LOWEST_BALLOT_WINS = 12,
+    /* An acceptor accepts an entry whose ballot is below its promise. */
+    MUTANT_ACCEPT_BELOW_PROMISE = 13,
+    /* Replies to an earlier confirmation round confirm a read. */
+    MUTANT_STALE_CONFIRM = 14,
+
+    /* Leases (src/paxos/lease.c and read.c). */
+
+    /* A restarted node makes promises at once, although it has forgotten its lease grants. */
+    MUTANT_NO_RESTART_WAIT = 20,
+    /* The lease holder makes no allowance for clock drift. */
+    MUTANT_LEASE_NO_DRIFT = 21,
+    /* A lease is measured from the arrival of the heartbeat reply, not from the send time. */
+    MUTANT_LEASE_FROM_RECEIPT = 22,
+    /* A replica promises to a new candidate while its lease grant to the leader is valid. */
+    MUTANT_GRANT_IGNORED = 23,
+    /* A peer counts toward a lease although it has since promised groups to other leaders. */
+    MUTANT_LEASE_MARK_IGNORED = 24,
+    /* A lease needs one supporter less than a quorum. */
+    MUTANT_LEASE_MINORITY = 25,
+    /* A leader keeps using its lease after releasing it for a leadership transfer. */
+    MUTANT_LEASE_KEPT_ON_TRANSFER = 26,
+
+    /* Reconfiguration (src/paxos). */
+
+    /* A configuration takes effect when its entry is accepted, before it is chosen. */
+    MUTANT_CONFIG_ON_ACCEPT = 27,
+    /* A learner's vote counts toward a quorum. */
+    MUTANT_LEARNER_VOTES = 28,
+    /* The leader proposes entries after a configuration entry that is not yet chosen. */
+    MUTANT_NO_CONFIG_BARRIER = 29,
+    /* After an earlier leader's configuration entry is chosen, the leader skips phase 1. */
+    MUTANT_SKIP_PHASE1 = 30,
+    /* A configuration entry takes effect even if it was proposed on another configuration. */
+    MUTANT_CONFIG_BASE_IGNORED = 31,
+    /* After a membership change, per-peer progress and lease marks keep their old index. */
+    MUTANT_PEERS_BY_INDEX = 32,
+    /* The leader uses its lease while a configuration entry is not yet chosen. */
+    MUTANT_LEASE_OVER_CONFIG = 33,
+    /* A candidate may use a ballot below the one that proposed its configuration. */
+    MUTANT_LOW_BALLOT = 34,
+    /* A replica claims lease support for a leader whose node it does not know. */
+    MUTANT_NON_MEMBER_MARK = 35,
+    /* A new member counts toward the lease before it has replied. */
+    MUTANT_UNMARKED_SUPPORT = 36,
+    /* A former leader's RESIGNED message reports positions that it learned later as a follower. */
+    MUTANT_RESIGN_WITH_LATER_CHOSEN = 37,
+
+    /* Node (src/node). */
+
+    /* The lease is checked against a clock value taken before the read arrived. */
+    MUTANT_LEASE_BEFORE_READ = 40,
+    /* A replica that lost its log votes again under its old id, because peers accept a new disk for
+     * a bootstrap node. */
+    MUTANT_LOST_DISK_REJOIN = 41,
+    /* A reply is sent before the writes that it depends on are chosen. */
+    MUTANT_REPLY_BEFORE_CHOSEN = 42,
+    /* Speculative writes survive a loss of leadership. */
+    MUTANT_KEEP_PENDING = 43,
+    /* A disk rollback is detected only by the start count, which a restored copy reaches again at
+     * its next start. */
+    MUTANT_INCARNATION_ID_IGNORED = 44,
+
+    /* Write-ahead log (src/store). */
+
+    /* The WAL reports a write as durable without syncing it. */
+    MUTANT_SKIP_WAL_SYNC = 60,
+    /* Recovery truncates corruption below synced_upto as if it were a torn tail. */
+    MUTANT_WAL_TRUNCATE_CORRUPT = 61,
+
+    /* Replica records in the storage engine (src/shard). */
+
+    /* A snapshot installation starts without a durable marker. */
+    MUTANT_INSTALL_NO_MARKER = 62,
+    /* A split child is opened before its replica record is in the engine. */
+    MUTANT_SPLIT_CHILD_OPENED_EARLY = 63,
+    /* A dropped replica leaves no tombstone. */
+    MUTANT_NO_TOMBSTONE = 64,
+    /* A snapshot installation does not delete the previous data. */
+    MUTANT_INSTALL_NO_WIPE = 65,
+
+    /* Cluster membership (src/node, src/redis/internal/cluster_map.c). */
+
+    /* A replica that was dropped on this node is created again with the same id. */
+    MUTANT_TOMBSTONE_IGNORED = 70,
+    /* A replica is dropped as soon as its own configuration excludes it, without waiting for the
+     * cluster map. */
+    MUTANT_DROP_BEFORE_MAP = 71,
+    /* A learner is promoted to voter before it has caught up. */
+    MUTANT_PROMOTE_LAGGING_LEARNER = 72,
+    /* A leader serves slots that a split has removed from its group. */
+    MUTANT_SERVE_SPLIT_OFF_SLOTS = 73,
+    /* An older row of the cluster map overwrites a newer one. */
+    MUTANT_MAP_ACCEPTS_OLDER_ROW = 74,
+    /* Log entries below an installed snapshot are sent to peers as chosen. */
+    MUTANT_SERVE_LOG_BELOW_SNAPSHOT = 75,
+    /* A new replica receives the log from the beginning instead of a snapshot. */
+    MUTANT_NEW_REPLICA_SKIPS_SNAPSHOT = 76,
+    /* A leader sends no snapshot until it is serving. */
+    MUTANT_SNAPSHOT_ONLY_WHEN_SERVING = 77,
+    /* A node that sends its join request twice gets two ids. */
+    MUTANT_DISK_TWO_IDS = 79,
+    /* A sealed group serves reads while its neighbour merges it. */
+    MUTANT_SEALED_SERVES = 80,
+    /* A merged replica is dropped before the group that absorbed it has flushed the merge. */
+    MUTANT_MERGED_DROPPED_EARLY = 81,
+    /* The log discards entries that a member could only get from the witness. */
+    MUTANT_WITNESS_FORGETS = 82,
+
+    /* Transactions in one group (src/redis/command/multi.c). */
+
+    /* Writes inside a transaction do not invalidate WATCH. */
+    MUTANT_WATCH_MISSES_EXEC = 90,
+
+    /* Cross-group transactions (src/txn, src/redis/internal/participant.c, src/node). G1 to G8 are
+     * the guards in docs/internals/two-phase-commit.md. */
+
+    /* G1: a leader accepts a lock token that a previous leader issued. */
+    MUTANT_TXN_TOKEN_UNCHECKED = 91,
+    /* G3: a participant can still prepare after reporting that it is not prepared. */
+    MUTANT_TXN_PREPARE_AFTER_DENIAL = 92,
+    /* G4: a transaction of which the primary has no record is reported as aborted. */
+    MUTANT_TXN_UNKNOWN_AS_ABORTED = 93,
+    /* G5: a long-prepared participant commits without the primary's decision. */
+    MUTANT_TXN_COMMIT_WITHOUT_PRIMARY = 94,
+    /* G6: a decision is reported before it is chosen. */
+    MUTANT_TXN_DECISION_BEFORE_CHOSEN = 95,
+    /* The coordinator does not validate the locks in groups that were only read. */
+    MUTANT_TXN_SKIP_VALIDATION = 96,
+    /* A new leader does not restore the locks of prepared transactions. */
+    MUTANT_TXN_LOCKS_NOT_RESTORED = 97,
+    /* Single-group commands ignore locks. */
+    MUTANT_TXN_COMMAND_IGNORES_LOCKS = 98,
+    /* A split does not wait for prepared transactions. */
+    MUTANT_TXN_SPLIT_IGNORES_PREPARED = 99,
+    /* The primary forgets a decision before all participants know it. */
+    MUTANT_TXN_FORGET_EARLY = 100,
+
+    /* The next mutants keep transactions atomic but break isolation. */
+
+    /* A transaction that writes does not validate its read locks. */
+    MUTANT_TXN_WRITE_SKEW = 101,
+    /* A shared lock blocks no writer. */
+    MUTANT_TXN_SHARED_LOCK_IGNORED = 102,
+    /* A transaction loses its locks when it prepares. */
+    MUTANT_TXN_PREPARE_DROPS_LOCKS = 103,
+    /* G2: an in-doubt participant aborts the transaction without querying the others. */
+    MUTANT_TXN_UNILATERAL_ABORT = 106,
+    /* A read-only participant validates although the data read is not yet chosen. */
+    MUTANT_TXN_DIRTY_READ = 107,
+    /* A single-group read ignores the locks of prepared transactions. */
+    MUTANT_TXN_READ_IGNORES_PREPARED = 113,
+    /* KEYS and similar commands do not wait for prepared transactions. */
+    MUTANT_SCAN_IGNORES_PREPARED = 108,
+    /* An offloaded read does not check its snapshot for prepared transactions. */
+    MUTANT_OFFLOAD_IGNORES_PREPARED = 119,
+
+    /* Follower reads on READONLY connections (src/node). */
+
+    /* A follower serves a read although the client has already seen or written newer data. */
+    MUTANT_FOLLOWER_READ_IGNORES_SESSION = 109,
+    /* A follower serves a read although the client's own transaction is only prepared there. */
+    MUTANT_FOLLOWER_READ_IGNORES_PREPARED = 118,
+
+    /* Database snapshots (src/txn, src/redis/internal/db_snapshot.c, src/node). */
+
+    /* A frozen group does not delay replies to reads. */
+    MUTANT_FREEZE_SKIPS_READS = 110,
+    /* A group unfreezes as soon as its own SNAP entry is applied. */
+    MUTANT_FREEZE_ENDS_AT_SNAP = 111,
+    /* A leader confirms a freeze that has ended or never began. */
+    MUTANT_FREEZE_FALSELY_CONFIRMED = 112,
+    /* Snapshot reads omit the writes of prepared transactions that the snapshot includes. */
+    MUTANT_DB_SNAPSHOT_NO_OVERLAY = 114,
+    /* A transaction prepared in all its groups is included only if it is also decided. */
+    MUTANT_DB_SNAPSHOT_ONLY_DECIDED = 115,
+    /* The coordinator does not check that the frozen groups cover all slots. */
+    MUTANT_DB_SNAPSHOT_SLOTS_UNCHECKED = 116,
+    /* Follower reads continue while a group is frozen. */
+    MUTANT_FREEZE_ALLOWS_FOLLOWER_READS = 117,
+
+    /* Idempotent requests (src/redis/command/idempotency.c). */
+
+    /* The reply is not stored together with the request's writes. */
+    MUTANT_IDEMPOTENCY_NOT_STORED = 104,
+    /* A coordinator does not check whether the request has already run. */
+    MUTANT_IDEMPOTENCY_NOT_CHECKED = 105,
+
+    /* Jobs (src/job, src/redis/internal/job.c, src/node/jobs). */
+
+    /* J1: a report from an attempt of a previous job owner is accepted. */
+    MUTANT_JOB_ANY_ATTEMPT = 120,
+    /* J3: reduce tasks start before the winning attempts of all map tasks are recorded. */
+    MUTANT_JOB_REDUCE_EARLY = 121,
+    /* J5: staged output is dropped before the end of the job is recorded. */
+    MUTANT_JOB_DROP_EARLY = 122,
+    /* J2: the report of a second attempt replaces the winning attempt. */
+    MUTANT_JOB_WINNER_REPLACED = 123,
+    /* J4: a result is published without checking the job record. */
+    MUTANT_JOB_PUBLISH_UNCHECKED = 124,
+    /* A job record is accepted without checking the record that it builds on. */
+    MUTANT_JOB_BASE_IGNORED = 125,
+    /* J6: a job record is accepted after the final one. */
+    MUTANT_JOB_RECORD_AFTER_END = 126,
+    /* A new job owner gets the same epoch as the previous owner. */
+    MUTANT_JOB_EPOCH_REUSED = 127,
+    /* Attempts of previous job owners may stage output. */
+    MUTANT_JOB_STAGE_ANY = 128,
+    /* Cleanup also deletes the job's result. */
+    MUTANT_JOB_CLEANUP_DROPS_RESULT = 129,
+    /* Output staged by losing attempts is never deleted. */
+    MUTANT_JOB_STAGING_STAYS = 130,
+    /* Submitting a job twice creates two jobs. */
+    MUTANT_JOB_NAME_TWICE = 131,
+    /* Forgetting a job leaves its staged output behind. */
+    MUTANT_JOB_FORGET_PART = 132,
+    /* A reduce task treats lost map output as empty. */
+    MUTANT_JOB_LOST_OUTPUT_AS_EMPTY = 133,
+    /* A new job owner divides the snapshot into different ranges. */
+    MUTANT_JOB_RANGES_OVERLAP = 134,
+    /* A new job owner creates a new database snapshot but keeps the finished tasks. */
+    MUTANT_JOB_NEW_DB_SNAPSHOT = 135,
+    /* Snapshots of jobs that no longer exist are never dropped. */
+    MUTANT_JOB_ORPHANS = 136,
+    /* A job waits forever for dead nodes. */
+    MUTANT_JOB_WAITS_FOR_DEAD_NODES = 137,
+    /* A duplicate piece of output is accepted twice. */
+    MUTANT_JOB_PIECE_TWICE = 138,
+
+    /* Cluster time (src/node/core/clock.c). */
+
+    /* A node uses its own wall clock, even if it jumps or disagrees with other nodes. */
+    MUTANT_WALL_CLOCK = 150,
+
+    /* Storage failures (src/store, src/shard, src/node). */
+
+    /* A row that cannot be read is treated as absent. */
+    MUTANT_READ_ERROR_AS_ABSENT = 160,
+    /* A replica keeps running although its state checksum differs from the others'. */
+    MUTANT_CHECKSUM_MISMATCH_IGNORED = 161,
+    /* A flush that the engine rejected counts as complete. */
+    MUTANT_FLUSH_FAILURE_IGNORED = 162,
+    /* A replica is rebuilt although no other replica has its state. */
+    MUTANT_LAST_COPY_REBUILT = 163,
+
+    /* Collections (src/redis). A run is one node of a counted map
+     * (redis/encoding/counted_map.h). */
+
+    /* A run that absorbs its neighbour keeps its old entry count. */
+    MUTANT_RUN_UNCOUNTED = 170,
+    /* A merge of two runs keeps the wrong first key. */
+    MUTANT_RUN_KEY = 171,
+    /* A search that ends before a run's first entry returns a rank that is one too high. */
+    MUTANT_RUN_RANK = 172,
+    /* Members removed by rank keep their score entries. */
+    MUTANT_ZSET_INDEX = 173,
+    /* A consumer group does not record which entries it has delivered. */
+    MUTANT_STREAM_LAST = 174,
+    /* An acknowledged stream entry stays pending for its consumer. */
+    MUTANT_STREAM_ACKED = 175,
+    /* A hash field whose expiry was removed is still deleted at the old time. */
+    MUTANT_FIELD_KEEPS_OLD_EXPIRY = 176,
+    /* An expired hash field reappears under a leader with a slower clock. */
+    MUTANT_EXPIRED_FIELD_REAPPEARS = 177,
+
+    /* Blocking commands (src/node/frontend/blocked.c). */
+
+    /* A woken client that leaves items behind does not wake the next waiter. */
+    MUTANT_WAKEUP_NOT_PASSED_ON = 180,
+    /* Waiters lose their arrival order when the leader changes. */
+    MUTANT_WAITER_AGE_LOST = 181,
+    /* A timeout returns nil before all groups have replied. */
+    MUTANT_BLOCK_TIMEOUT_EARLY = 182,
+    /* A waiter is woken when a transaction is prepared instead of when it is applied. */
+    MUTANT_WAKEUP_ON_PREPARE = 183,
+    /* A disconnected client keeps waiting and consumes the next item. */
+    MUTANT_POP_FOR_CLOSED_CLIENT = 184,
+
+    /* Retried requests (src/node/router). */
+
+    /* A retried command runs after a transaction that its client sent later. */
+    MUTANT_RESENT_LATE = 185,
+
+    /* Cluster version (src/node/cluster). */
+
+    /* The cluster version rises while a node is unreachable. */
+    MUTANT_CLUSTER_VERSION_RAISED_EARLY = 186,
+
+    /* Publish and subscribe (src/node/frontend/pubsub_bus.c). */
+
+    /* Messages are published for a command whose outcome is unknown. */
+    MUTANT_PUBLISH_UNCOMMITTED = 190,
+    /* SUBSCRIBE replies before other nodes know of the subscription. */
+    MUTANT_SUBSCRIBED_EARLY = 191,
+    /* A reconnected node receives only changes to subscriptions, not the full set. */
+    MUTANT_SUBSCRIPTIONS_NOT_RESENT = 192,
+    /* An expiry event is published before the deletion is chosen. */
+    MUTANT_EXPIRED_EARLY = 193,
+    /* A cluster setting is acknowledged before all nodes have it. */
+    MUTANT_CLUSTER_SETTING_EARLY_REPLY = 194,
+    /* Access control. */
+    /* A forwarded command runs with all permissions. */
+    MUTANT_USER_ID_LOST = 195,
+    /* EXEC runs queued commands although their permission was revoked. */
+    MUTANT_EXEC_SKIPS_ACL_CHECK = 196,
+
+    /* Numbered databases. */
+
+    /* A retried command runs in the database that its client has selected since. */
+    MUTANT_DB_RESENT = 200,
+    /* Waiters for the same key name in different databases share one queue. */
+    MUTANT_DB_SHARED_WAIT_QUEUE = 201,
+    /* A transaction does not report to the leaders which databases it writes. */
+    MUTANT_DB_WRITES_UNREPORTED = 202,
+
+    /* Reads concurrent with transactions, and key scans inside transactions. */
+
+    /* G8: a read bypasses a transaction that has already validated its read-only groups. */
+    MUTANT_TXN_READERS_NOT_BLOCKED = 210,
+    /* G8: a database snapshot bypasses such a transaction instead of aborting it. */
+    MUTANT_DB_SNAPSHOT_IGNORES_VALIDATED = 211,
+    /* A command creates a key while a transaction that scanned all keys is open. */
+    MUTANT_SCAN_PHANTOM_BY_COMMAND = 212,
+    /* A transaction creates a key while another one that scanned all keys is open. */
+    MUTANT_SCAN_PHANTOM_BY_TXN = 213,
+    /* The sweep deletes the staged rows of a copy that is still in progress. */
+    MUTANT_STAGED_COPY_SWEPT = 214,
+
+    /* Client-side caching. */
+
+    /* A writer gets its reply before the invalidation messages are delivered. */
+    MUTANT_INVALIDATION_LATE = 215,
+    /* No invalidation is sent for a change that leaves the key's own record unchanged. */
+    MUTANT_INVALIDATION_SKIPS_ELEMENTS = 216,
+    /* An invalidation is sent before the reply that it invalidates. */
+    MUTANT_INVALIDATION_BEFORE_REPLY = 217,
+    /* Clients keep their caches although their node cannot reach a leader. */
+    MUTANT_INVALIDATION_IGNORES_PARTITION = 218,
+    /* A key is reported as expired while a transaction is about to extend its life. */
+    MUTANT_EXPIRED_LOCKED = 219,
+
+    /* Overload. */
+
+    /* Every lock release retries every waiter. */
+    MUTANT_WAKE_ALL = 258,
+    /* Transactions on contended keys all start at once. */
+    MUTANT_ADMISSION_NONE = 259,
+    /* Scripts do not queue for undeclared keys. */
+    MUTANT_ADMISSION_DECLARED_ONLY = 260,
+    /* A request is rejected only at its deadline. */
+    MUTANT_ADMISSION_UNBOUNDED = 261,
+    /* One blocked key fills the queues of available keys. */
+    MUTANT_ADMISSION_BLOCKS_FREE_KEYS = 262,
+    /* The head of a queue is not woken when its key is released. */
+    MUTANT_ADMISSION_NO_WAKE = 263,
+    /* Every timeout is reported as a missing leader. */
+    MUTANT_TIMEOUT_CLUSTERDOWN = 264,
+
+    /* Monotonic counters and snapshot leases (docs/reference/limits.md). */
+
+    /* An inner run's reference to a child run is read as 32 bits. */
+    MUTANT_RUN_ID_32 = 243,
+    /* Long run ids are written before all nodes can read them. */
+    MUTANT_RUN_ID_UNGATED = 244,
+    /* The WAL index mistakes a segment's tag for its sequence number. */
+    MUTANT_WAL_SEQUENCE_32 = 245,
+    /* The heartbeat count overflows into the incarnation. */
+    MUTANT_HEARTBEAT_CARRY = 246,
+    /* Replica ids are issued beyond their limit. */
+    MUTANT_REPLICA_ID_UNCHECKED = 247,
+    /* Each merge skips as many object ids as the group has used. */
+    MUTANT_MERGE_SKIPS_IDS = 248,
+    /* Replicas release a snapshot although it was renewed. */
+    MUTANT_PIN_NOT_RENEWED = 249,
+    /* Replicas keep a snapshot that group 0 does not list. */
+    MUTANT_PIN_ORPHANED = 250,
+
+    /* Status during an outage. */
+
+    /* A leader that stepped down is still reported as the leader. */
+    MUTANT_LEADER_NEVER_RETRACTS = 281,
+
+    /* Large values and long-running commands. */
+
+    /* Small frames wait until a whole large frame has been sent. */
+    MUTANT_LARGE_FRAME_FIRST = 220,
+    /* A leader sends replies without reply credit from the receiving node. */
+    MUTANT_REPLY_CREDIT_IGNORED = 221,
+    /* Staged parts of a string are attached to their key although they were deleted. */
+    MUTANT_STAGED_STRING_UNCHECKED = 222,
+    /* Commands are admitted beyond the memory budget. */
+    MUTANT_BUDGET_IGNORED = 223,
+    /* Staged rows are attached to their key although the sweep deleted them. */
+    MUTANT_WRITE_SET_SWEPT = 224,
+    /* An offloaded command's write set is applied although its locks were lost. */
+    MUTANT_WRITE_SET_UNLOCKED = 225,
+    /* An offloaded command is evaluated before all pending writes are applied. */
+    MUTANT_WRITE_SET_EARLY = 226,
+    /* An offloaded command does not report which databases it writes. */
+    MUTANT_WRITE_SET_DBS_UNREPORTED = 227,
+    /* An offloaded command uses undeclared keys without locking them. */
+    MUTANT_WRITE_SET_UNDECLARED_KEYS = 228,
+
+    /* Memory use of commands. */
+
+    /* SORT accepts a hash. */
+    MUTANT_SORT_HASH = 230,
+    /* A reply grows without limit while the command reads no rows. */
+    MUTANT_REPLY_UNCHECKED = 231,
+    /* A command's working memory has no limit. */
+    MUTANT_MEMORY_UNCHECKED = 232,
+    /* An offloaded command keeps any number of rows in memory. */
+    MUTANT_OFFLOAD_ROWS_UNCHECKED = 233,
+
+    /* Lock waits (src/node/replica/lock_order.c, src/node/coordinator/txn_stall.c). */
+
+    /* A younger LOCK overtakes a waiting request. */
+    MUTANT_LOCK_OVERTAKES = 265,
+    /* A waiting command counts as older than the current lock owners. */
+    MUTANT_LOCK_WRITER_OLDEST = 266,
+    /* A writer never aborts a reader. */
+    MUTANT_LOCK_READER_STAYS = 267,
+    /* A reader loses its locks but may still commit. */
+    MUTANT_LOCK_READER_NOT_ABORTED = 268,
+    /* A stalled request blocks others from its unlocked keys. */
+    MUTANT_LOCK_STALLED_CLAIMS = 269,
+    /* A stalled transaction keeps its locks. */
+    MUTANT_LOCK_STALLED_KEEPS_LOCKS = 270,
+    /* A coordinator releases locks after it has sent PREPARE. */
+    MUTANT_TXN_LATE_RELEASE = 271,
+    /* A split aborts older transactions and delays later ones. */
+    MUTANT_LOCK_SPLIT_FIRST = 272,
+    /* A pop that waited for a lock overtakes a woken client. */
+    MUTANT_LOCK_POP_OVERTAKES = 273,
+
+    /* Idempotency tokens, and clients that disconnect. */
+
+    /* FLUSHDB deletes the tokens of database 0. */
+    MUTANT_IDEMPOTENCY_FLUSHED = 235,
+    /* Only the request fingerprint protects a stored reply from other users. */
+    MUTANT_IDEMPOTENCY_ANY_USER = 236,
+    /* A woken command runs although its client has disconnected. */
+    MUTANT_BLOCK_UNPROBED = 237,
+    /* A disconnected client's woken command runs if it is queued at a remote leader. */
+    MUTANT_BLOCK_AT_LEADER = 238,
+    /* A disconnected client's woken command commits if it is a cross-group transaction. */
+    MUTANT_BLOCK_IN_TXN = 239,
+    /* Commands pipelined after an abandoned blocking command still run. */
+    MUTANT_BLOCK_PIPELINE = 240,
+    /* A half-closed connection loses its outstanding replies. */
+    MUTANT_BLOCK_HALF_CLOSE = 241,
+
+    /* Expiry and disk space. */
+
+    /* A row inserted behind the sweep's cursor is never visited. */
+    MUTANT_SWEEP_FORGETS_NEW_ROW = 251,
+    /* A key that was locked during a sweep is not retried. */
+    MUTANT_SWEEP_FORGETS_LOCKED = 252,
+    /* Each uncached slot needs its own prefetch. */
+    MUTANT_SWEEP_PREFETCHES_ONE = 253,
+    /* expired_keys counts evaluations that were discarded. */
+    MUTANT_SWEEP_COUNTS_MISSED = 254,
+    /* Deletions stay in a small memtable that is never flushed. */
+    MUTANT_SHADOW_NEVER_FLUSHED = 255,
+    /* A memtable is flushed early for any small change. */
+    MUTANT_SHADOW_ALWAYS_FLUSHED = 256,
+    /* Compaction runs in vain on garbage that a snapshot still needs. */
+    MUTANT_RECLAIM_IGNORES_SNAPSHOTS = 257,
 };
 
 #ifdef SYNOD_MUTANTS
-extern int mutant_active; /* defined once, by the program that plants the bug */
+extern int mutant_active; /* defined by the program that enables mutants */
 #define MUTANT(id) (mutant_active == (int)(id))
 #else
 #define MUTANT(id) 0

@@ -1,5 +1,5 @@
-/* A seeded random generator (xoshiro256**, seeded by splitmix64). Same seed, same numbers, on every
- * machine. Pure. */
+/* A deterministic pseudo-random generator (xoshiro256**, seeded by splitmix64). The same seed gives
+ * the same numbers on every machine. Not for cryptography. Not thread-safe. */
 #ifndef SYNOD_BASE_PRNG_H
 #define SYNOD_BASE_PRNG_H
 
@@ -12,9 +12,9 @@ struct prng {
 
 void prng_init(struct prng *r, uint64_t seed);
 uint64_t prng_u64(struct prng *r);
-/* Uniform in [0, bound); 0 for bound 0. */
+/* Returns a uniform random number in [0, bound), or 0 if `bound` is 0. */
 uint64_t prng_below(struct prng *r, uint64_t bound);
-/* True `ppm` times in a million. */
+/* Returns true with a probability of `ppm` parts per million. */
 bool prng_chance(struct prng *r, uint32_t ppm);
 
 #endif

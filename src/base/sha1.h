@@ -1,5 +1,5 @@
-/* SHA-1 (RFC 3174), which is how Redis names scripts. Not for anything that must resist an
- * attacker who may choose both of two texts. Pure. */
+/* SHA-1 (RFC 3174), which Redis uses to name scripts. Do not use it where collision resistance
+ * matters. Stateless. */
 #ifndef SYNOD_BASE_SHA1_H
 #define SYNOD_BASE_SHA1_H
 

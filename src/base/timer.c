@@ -8,7 +8,7 @@ static void heap_put(struct timer_heap *timers, struct timer *timer, uint32_t in
     timer->heap_index = index;
 }
 
-/* From a place that is free, up or down to where it belongs. */
+/* Inserts the timer at the free heap position `index`, sifting it up or down as needed. */
 static void sift(struct timer_heap *timers, struct timer *timer, uint32_t index)
 {
     struct timer **heap = timers->heap;

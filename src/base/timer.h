@@ -1,28 +1,36 @@
-/* Deadlines in a binary heap. An alarm is a part of whatever waits, which clears it before it is
- * freed. Times are the caller's. Setting and clearing take O(log n); of equal times the order
- * depends on the history of calls alone. */
+/* One-shot timers, kept in a binary heap ordered by deadline.
+ *
+ * A timer is embedded in the object that waits for it, and must be cancelled before that object is
+ * freed. The caller supplies all times, in any unit. Setting and cancelling take O(log n). Timers
+ * with equal deadlines fire in an order that depends only on the sequence of calls. Not
+ * thread-safe. */
 #ifndef SYNOD_BASE_TIMER_H
 #define SYNOD_BASE_TIMER_H
 
 #include <stdint.h>
 
 struct timer {
-    void (*fire)(struct timer *timer); /* it is not set any more, and may be set again */
+    /* Called at the deadline. The timer is no longer set and may be set again. */
+    void (*fire)(struct timer *timer);
     uint64_t at;
-    uint32_t heap_index; /* in the heap; 0: not set */
+    uint32_t heap_index; /* 0 if the timer is not set */
 };
 
-struct timer_heap {      /* {0} is empty */
-    struct timer **heap; /* from [1] on */
+struct timer_heap {      /* {0} is an empty heap */
+    struct timer **heap; /* indexed from 1 */
     uint32_t count, capacity;
-    uint64_t earliest_allowed; /* that one may be set to */
+    uint64_t earliest_allowed; /* timer_set raises earlier deadlines to this time */
 };
 
-/* It rings at `at`, or sooner if it was set to. UINT64_MAX: never. */
+/* Makes the timer fire at `at`. If the timer is already set to an earlier time, it keeps that time.
+ * An `at` of UINT64_MAX has no effect. */
 void timer_set(struct timer_heap *timers, struct timer *timer, uint64_t at);
+/* Cancels the timer. Does nothing if the timer is not set. */
 void timer_cancel(struct timer_heap *timers, struct timer *timer);
-/* Rings those that are due, `most` at most. What they set waits for a later `now`. */
+/* Fires at most `count_max` of the timers that are due at `now`. A timer that a callback sets fires
+ * only in a call with a later `now`. */
 void timer_heap_fire(struct timer_heap *timers, uint64_t now, uint32_t count_max);
+/* Returns the earliest deadline, or UINT64_MAX if no timer is set. */
 static inline uint64_t timer_heap_next(const struct timer_heap *timers)
 {
     return timers->count ? timers->heap[1]->at : UINT64_MAX;

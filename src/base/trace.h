@@ -1,8 +1,8 @@
-/* The last events of a run, kept in memory for the moment an assertion fails.
+/* An in-memory circular buffer of recent events, which is printed when an assertion fails.
  *
- * Each thread points at the trace of the node it is running (trace_use); TRACE writes one line into
- * that ring, or nowhere. A sink, where set, also sees every line at once: `synod sim --verbose` and
- * the tests that compare traces use it. */
+ * Each thread selects the trace of the node that it is running with trace_use. trace_line appends
+ * one line to that trace, or does nothing if none is selected. An optional sink also receives every
+ * line immediately; the simulator's --verbose option and tests that compare traces use it. */
 #ifndef SYNOD_BASE_TRACE_H
 #define SYNOD_BASE_TRACE_H
 
@@ -13,12 +13,12 @@
 
 struct trace {
     char line[TRACE_LINES][TRACE_LINE_BYTES];
-    uint64_t count; /* lines ever written */
+    uint64_t count; /* total number of lines written */
     void (*sink)(void *ctx, const char *line);
     void *sink_ctx;
 };
 
-void trace_use(struct trace *t); /* this thread's trace from now on; NULL: none */
+void trace_use(struct trace *t); /* Selects the calling thread's trace. NULL turns tracing off. */
 void trace_line(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
 #endif

@@ -1,6 +1,6 @@
-/* The life of a connection, the same for both pollers: accepting and connecting, offering what
- * arrived, sending what was appended, closing. What the client must be told is told from a step of
- * the loop, never from inside its own calls (H3). */
+/* The connection lifecycle, shared by both pollers: accepting, connecting, delivering input,
+ * sending output and closing. Handlers are called only from a step of the event loop, never from
+ * inside an io_* call (invariant H3 in internal.h). */
 #include "base/assert.h"
 #include "base/mem.h"
 #include "host/internal.h"
@@ -63,7 +63,7 @@ uint16_t host_listener_port(const struct io_listener *l)
     return ntohs(a.any.sa_family == AF_INET6 ? a.v6.sin6_port : a.v4.sin_port);
 }
 
-/* ---- buffers: those that are small serve again, so that an idle connection owns none ---- */
+/* ---- buffer recycling: small buffers are shared, so an idle connection owns none ---- */
 
 struct buf conn_buf_take(struct host *h)
 {
@@ -117,8 +117,8 @@ static struct conn *conn_new(struct host *h, enum conn_state state, int fd,
     return c;
 }
 
-/* Nothing more will happen on c. It is freed in conn_reap, when the kernel is done with its memory
- * too (H1, H4). */
+/* Marks the connection dead. conn_reap frees it once the kernel no longer uses its memory (H1,
+ * H4). */
 static void conn_kill(struct host *h, struct conn *c)
 {
     conn_set_state(c, CONN_DEAD);
@@ -129,7 +129,8 @@ static void conn_kill(struct host *h, struct conn *c)
     if (c->ops_in_flight) h->ops->cancel(h, c);
 }
 
-/* Sends what is left within HOST_CLOSE_NS, reading and throwing away what comes in. */
+/* Sends the remaining output for at most HOST_CLOSE_NS and then closes. Input is read and discarded
+ * meanwhile. */
 static void conn_flush_and_kill(struct host *h, struct conn *c)
 {
     conn_set_state(c, CONN_FLUSHING);
@@ -140,8 +141,9 @@ static void conn_flush_and_kill(struct host *h, struct conn *c)
     conn_make_ready(h, c);
 }
 
-/* The connection ended by itself: the one call of `closed`. After an end of stream, what was
- * appended before still leaves: the other side may have shut only its sending half. */
+/* Ends a connection that the handler did not close, and calls `closed` once. After an end of
+ * stream, buffered output is still sent, because the remote end may have closed only its sending
+ * half. */
 static void conn_finish(struct host *h, struct conn *c, int error)
 {
     if (error == 0 && io_conn_backlog(&c->io) > 0)
@@ -193,8 +195,9 @@ void conn_reap(struct host *h)
 
 /* ---- receiving ---- */
 
-/* Offers s in portions of at most the limit; returns how much the client is done with. Bytes it
- * left are offered again at once only if the limit had cut them off from what is behind. */
+/* Passes `s` to the data handler in portions of at most in_limit bytes, and returns the number of
+ * bytes consumed. Unconsumed bytes are passed again immediately only if the limit hid further
+ * input. */
 static size_t conn_offer(struct conn *c, struct bytes s)
 {
     size_t used = 0;
@@ -217,7 +220,7 @@ static void conn_offer_buffered(struct host *h, struct conn *c)
     if (c->in_at == c->in.size) {
         c->in_at = 0;
         conn_buf_recycle(h, &c->in);
-    } else if (c->in_at > c->in.size / 2) { /* so that each byte is moved at most once on average */
+    } else if (c->in_at > c->in.size / 2) { /* amortized: each byte moves at most once */
         buf_drop_front(&c->in, c->in_at);
         c->in_at = 0;
     }
@@ -271,7 +274,7 @@ void conn_pause(struct io *io, struct io_conn *ic, bool paused)
 {
     struct conn *c = conn_of(ic);
     ASSERT(c->state <= CONN_OPEN);
-    bool again = c->paused && paused; /* there may be room to read on */
+    bool again = c->paused && paused; /* the input limits may allow more reading now */
     if (c->paused && !paused) c->resumed = true;
     c->paused = paused;
     if (c->resumed || again) conn_make_ready(host_of(io), c);
@@ -297,15 +300,15 @@ void conn_dirty(struct io *io, struct io_conn *ic)
     if (c->io.out.capacity == 0) c->io.out = conn_buf_take(h);
 }
 
-/* All is sent of a connection the client has closed: shut our half and wait for the other side to
- * have seen it. */
+/* Called when all output of a closed connection has been sent. Shuts down the sending half and
+ * waits for the remote end to close. */
 static void conn_flushed(struct host *h, struct conn *c)
 {
     conn_set_state(c, CONN_LINGERING);
     if (c->eof || shutdown(c->fd, SHUT_WR) != 0) conn_kill(h, c);
 }
 
-/* At the end of a turn: the one send of this connection in it. */
+/* Starts this connection's single send at the end of an event loop iteration. */
 static void conn_flush(struct host *h, struct conn *c)
 {
     if (c->state != CONN_OPEN && c->state != CONN_FLUSHING) return;
@@ -320,8 +323,8 @@ static void conn_flush(struct host *h, struct conn *c)
         if (c->state == CONN_FLUSHING) conn_flushed(h, c);
         return;
     }
-    if (c->tls && c->sending.size == 0) return; /* until the handshake is done */
-    if (c->sending.size == 0) { /* nothing is under way, so the two may change places (H2) */
+    if (c->tls && c->sending.size == 0) return; /* waiting for the TLS handshake */
+    if (c->sending.size == 0) {                 /* no send is in flight, so swap the buffers (H2) */
         struct buf empty = c->sending;
         c->sending = c->io.out;
         c->io.out = empty;
@@ -363,7 +366,7 @@ void conn_sent(struct conn *c, size_t size)
     if ((backlog || c->state == CONN_FLUSHING) && !c->send_busy) conn_dirty(&h->io, &c->io);
 }
 
-/* The pause lets the other side read the message before it sees this process's connections end. */
+/* The pause lets the remote end read the message before this process's connections close. */
 #define SEND_LAST_PAUSE_MS 100
 
 void conn_send_last(struct io *io, struct io_conn *ic, struct bytes message)
@@ -371,7 +374,8 @@ void conn_send_last(struct io *io, struct io_conn *ic, struct bytes message)
     struct conn *c = conn_of(ic);
     (void)io;
     if (c->state != CONN_OPEN || c->on_pool_thread || c->io.sending) return;
-    if (c->tls) { /* allocates: on a damaged heap the process dies without sending */
+    /* Encryption allocates, so with a damaged heap the process may die without sending. */
+    if (c->tls) {
         c->io.out = buf_copy(message);
         tls_conn_encrypt(c);
         message = buf_bytes(&c->sending);
@@ -389,8 +393,8 @@ static void conn_opened(struct host *h, struct conn *c, enum tls_role role)
     role ? tls_conn_begin(h, c, role) : c->io.handler->opened(c->io.ctx, &c->io);
 }
 
-/* Keepalive finds dead peers of idle connections in about two minutes. Accepted sockets have it
- * from their listener. */
+/* Sets TCP_NODELAY and keepalive, which detects a dead peer on an idle connection in about two
+ * minutes. Accepted sockets inherit the options from their listener. */
 static void conn_tune(int fd)
 {
     int on = 1, idle = 60, interval = 15, count = 4;
@@ -440,6 +444,8 @@ void conn_connected(struct conn *c, int error)
     conn_opened(host_of(c->io.io), c, host_of(c->io.io)->connect_role);
 }
 
+/* Frees a descriptor by dropping the oldest closing connection, or else the oldest unfinished TLS
+ * handshake. */
 static void conn_evict_one(struct host *h)
 {
     if (!list_empty(&h->closing))
@@ -452,8 +458,8 @@ void conn_accepted(struct io_listener *l, int fd)
 {
     struct host *h = l->host;
     if (fd < 0) {
-        /* A client that gave up while it waited is no trouble of ours; anything else (no
-         * descriptors, no memory) will not pass by asking again at once. */
+        /* A client that disconnected before the accept is harmless. Other errors (out of
+         * descriptors or memory) would recur on an immediate retry, so pause accepting. */
         if (l->stopped || fd == -ECONNABORTED || fd == -EINTR || fd == -EAGAIN || fd == -ECANCELED)
             return;
         if (!l->paused_until) h->stats.accept_pauses++;
@@ -507,7 +513,7 @@ int conn_listen(struct io *io, const char *address, const struct io_handler *han
     struct io_listener *l = mem_zalloc(sizeof *l);
     *l = (struct io_listener){.host = h, .handler = handler, .ctx = ctx, .fd = fd, .role = role};
     list_push(&h->listeners, &l->link);
-    *out = l; /* accepting begins in the next step */
+    *out = l; /* accepting begins in the next step of the event loop */
     return 0;
 }
 
@@ -521,13 +527,14 @@ void conn_unlisten(struct io *io, struct io_listener *l)
     if (l->armed) h->ops->unlisten(h, l);
 }
 
-/* ---- closing, and the steps of the loop ---- */
+/* ---- closing, and event loop steps ---- */
 
 void conn_close(struct io *io, struct io_conn *ic, bool flush)
 {
     struct host *h = host_of(io);
     struct conn *c = conn_of(ic);
-    ASSERT(c->state <= CONN_OPEN); /* else the client was told, or closed it before */
+    /* Fails if `closed` was already called, or if the connection is closed twice. */
+    ASSERT(c->state <= CONN_OPEN);
     if (flush && c->state == CONN_OPEN && !c->error)
         conn_flush_and_kill(h, c);
     else
@@ -553,7 +560,7 @@ static void conn_step_open(struct host *h, struct conn *c)
         c->resumed = false;
         conn_offer_buffered(h, c);
         if (c->state != CONN_OPEN) return;
-        if (c->eof) conn_make_ready(h, c); /* the end comes a turn after the last bytes */
+        if (c->eof) conn_make_ready(h, c); /* report the end one iteration after the last bytes */
         c->last_input_iteration = h->stats.iterations;
     }
     if (c->error) {
@@ -604,7 +611,8 @@ static void conn_step(struct host *h, struct conn *c)
 
 void conn_step_all(struct host *h, uint64_t now)
 {
-    /* What becomes ready meanwhile waits for the next turn, so a turn ends. */
+    /* Connections that become ready meanwhile wait for the next iteration, so that this one
+     * ends. */
     struct list ready;
     list_init(&ready);
     for (struct list *link; (link = list_pop(&h->ready));) list_push(&ready, link);
@@ -612,8 +620,8 @@ void conn_step_all(struct host *h, uint64_t now)
         conn_step(h, LIST_OF(link, struct conn, ready));
 
     tls_conn_step_all(h, now);
-    while (!list_empty(
-        &h->closing)) { /* in order of their deadlines: the time allowed is the same for all */
+    /* The list is sorted by deadline, because all connections get the same timeout. */
+    while (!list_empty(&h->closing)) {
         struct conn *c = LIST_OF(h->closing.next, struct conn, state_link);
         if (c->deadline > now) break;
         conn_kill(h, c);
@@ -637,7 +645,7 @@ uint64_t conn_deadline(struct host *h)
     for (struct list *link = h->listeners.next; link != &h->listeners; link = link->next) {
         const struct io_listener *l = LIST_OF(link, struct io_listener, link);
         if (!l->armed && l->paused_until < deadline)
-            deadline = l->paused_until; /* 0: begin at once */
+            deadline = l->paused_until; /* 0: start accepting at once */
     }
     return deadline;
 }

@@ -3,8 +3,8 @@
  *
  * A lookup can take many seconds and cannot be cancelled, whereas a node abandons a dial after one
  * second and dials again. Therefore each address has at most one lookup in flight, on a thread of
- * its own, and all dials of the address share it. The answer of a slow lookup is kept briefly, or
- * else no dial might live long enough to use it. */
+ * its own, and all dials of the address share it. The result of a slow lookup is cached briefly,
+ * because otherwise no dial might live long enough to use it. */
 #include "base/mem.h"
 #include "host/internal.h"
 
@@ -14,28 +14,29 @@
 
 #define SECOND_NS     1000000000ull
 #define SLOW_NS       (SECOND_NS / 2)
-#define CACHE_NS      (5 * SECOND_NS)  /* the answer of a slow lookup */
-#define WARN_EVERY_NS (60 * SECOND_NS) /* for one address */
+#define CACHE_NS      (5 * SECOND_NS)  /* how long the result of a slow lookup is cached */
+#define WARN_EVERY_NS (60 * SECOND_NS) /* per address */
 
 struct dns_entry {
     struct pool_job job;
-    struct list link; /* host.names */
+    struct list link; /* in host.dns_entries */
     struct host *host;
     char hostname[256], port[8];
     struct list waiters;
     bool in_flight;
-    uint64_t started_at, cached_until, quiet_until; /* host_now() */
+    uint64_t started_at, cached_until, quiet_until; /* host_now() times */
     /* These belong to the pool thread while the lookup is in flight. */
-    union host_address address; /* family 0: none was found */
-    int error;                  /* of getaddrinfo */
+    union host_address address; /* family is 0 if no address was found */
+    int error;                  /* result of getaddrinfo */
 };
 
 struct waiter {
     struct list link;
-    struct conn *conn; /* `lent`, so it is not freed */
+    struct conn *conn; /* marked on_pool_thread, so it is not freed */
 };
 
-/* Nodes listen on IPv4 unless they are told otherwise, so that goes first. */
+/* Runs the lookup on a pool thread. Prefers an IPv4 address, because nodes listen on IPv4 by
+ * default. */
 static void lookup_run(struct pool_job *job)
 {
     struct dns_entry *n = (struct dns_entry *)job;
@@ -56,11 +57,12 @@ static void warn(struct dns_entry *n, const char *outcome, const char *reason)
     uint64_t now = host_now();
     if (now < n->quiet_until) return;
     n->quiet_until = now + WARN_EVERY_NS;
-    host_log(n->host, LOG_LEVEL_WARN, "the DNS lookup of %s %s after %llu ms: %s", n->hostname,
-             outcome, (unsigned long long)((now - n->started_at) / 1000000), reason);
+    host_log(n->host, LOG_LEVEL_WARN,
+             "the DNS lookup of %s %s after %llu ms: %s; check the host name and the DNS server",
+             n->hostname, outcome, (unsigned long long)((now - n->started_at) / 1000000), reason);
 }
 
-/* Returns the waiter's connection, which may be freed from now on if it is dead. */
+/* Frees the waiter and returns its connection, which may be freed from now on if it is dead. */
 static struct conn *waiter_free(struct waiter *w)
 {
     struct conn *c = w->conn;
@@ -111,7 +113,7 @@ static void drop_dead_waiters(struct dns_entry *n)
     }
 }
 
-/* Returns the entry for an address, which is made if needed. Frees the expired entries. */
+/* Returns the entry for an address, creating it if needed. Also frees expired entries. */
 static struct dns_entry *dns_entry_for(struct host *h, const char *hostname, const char *port)
 {
     uint64_t now = host_now();

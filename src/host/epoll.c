@@ -1,9 +1,9 @@
-/* The poller for where io_uring is not allowed: epoll, edge-triggered, so that a descriptor is
- * registered once and never again.
+/* The epoll poller, used where io_uring is not available.
  *
- * An edge is remembered in the connection (readable, send_busy) until a short read or write shows
- * that the next one will come. Files go to a pool of their own: a log write must not wait behind
- * slow io_work. */
+ * Connections are edge-triggered, so each descriptor is registered only once. The connection
+ * remembers its readiness (`readable`, `send_busy`) until a short read or write shows that another
+ * edge will come. File operations run on a separate thread pool, so that a WAL write never waits
+ * behind slow io_work. */
 #include "base/assert.h"
 #include "base/mem.h"
 #include "host/internal.h"
@@ -16,16 +16,17 @@
 #include <unistd.h>
 
 #define EPOLL_EVENTS  256
-#define EPOLL_ACCEPTS 64 /* of one listener in a turn */
+#define EPOLL_ACCEPTS 64 /* maximum accepts per listener and iteration */
 
 struct poller {
     int fd;
-    int timer_fd; /* -1 while epoll_pwait2 serves */
+    int timer_fd; /* -1 unless epoll_pwait2 is unavailable */
     struct epoll_event events[EPOLL_EVENTS];
-    uint8_t data[HOST_READ_BYTES]; /* what all connections read into */
+    uint8_t data[HOST_READ_BYTES]; /* read buffer shared by all connections */
 };
 
-/* data.ptr of an event is a connection, or one of these with a low bit set. */
+/* An event's data.ptr is a connection, a listener with the EPOLL_LISTENER bit set, or the address
+ * of one of the two markers below. */
 #define EPOLL_LISTENER 1u
 static char epoll_wake_mark, epoll_timer_mark;
 
@@ -66,8 +67,8 @@ static void host_epoll_nothing(struct host *h)
 
 /* ---- waiting ---- */
 
-/* Kernels before 5.11 have no epoll_pwait2, and epoll_wait knows only milliseconds: a timer
- * descriptor is exact. */
+/* Waits with a timerfd for an exact timeout. Kernels before 5.11 lack epoll_pwait2, and epoll_wait
+ * has only millisecond resolution. */
 static int host_epoll_wait_by_timer(struct poller *p, uint64_t left)
 {
     if (p->timer_fd < 0) {
@@ -103,8 +104,8 @@ static void host_epoll_accept(struct io_listener *l)
         conn_accepted(l, fd < 0 ? -errno : fd);
         if (l->stopped) return;
         if (!l->paused_until) continue;
-        /* Level-triggered, it would report the waiting client without end: silence it until the
-         * pause is over. */
+        /* The listener is level-triggered and would report the waiting client continuously, so
+         * unregister it until the pause ends. */
         struct epoll_event none = {0};
         (void)epoll_ctl(l->host->poller->fd, EPOLL_CTL_DEL, l->fd, &none);
         l->armed = false;
@@ -122,14 +123,14 @@ static int host_epoll_socket_error(int fd)
 
 static void host_epoll_event(struct host *h, struct conn *c, uint32_t events)
 {
-    if (c->state == CONN_DEAD) return; /* by a handler earlier in this turn */
+    if (c->state == CONN_DEAD) return; /* closed by a handler earlier in this iteration */
     if (c->state == CONN_CONNECTING) {
         if (!(events & (EPOLLOUT | EPOLLERR | EPOLLHUP))) return;
         c->send_busy = false;
         conn_connected(c, host_epoll_socket_error(c->fd));
         if (c->state != CONN_OPEN) return;
     }
-    if (events & EPOLLERR) { /* told at once, also to those who have paused reading */
+    if (events & EPOLLERR) { /* reported at once, even if reading is paused */
         int error = host_epoll_socket_error(c->fd);
         conn_broken(c, error ? error : -EIO);
         return;
@@ -141,7 +142,7 @@ static void host_epoll_event(struct host *h, struct conn *c, uint32_t events)
     }
     if (events & (EPOLLOUT | EPOLLHUP) && c->send_busy) {
         c->send_busy = false;
-        conn_dirty(&h->io, &c->io); /* sent at the end of the turn, with what this turn adds */
+        conn_dirty(&h->io, &c->io); /* sent at the end of this iteration, with any new output */
     }
 }
 
@@ -190,13 +191,12 @@ static void host_epoll_connect(struct host *h, struct conn *c)
         return;
     }
     c->send_busy = true;
-    host_epoll_add(h->poller, c->fd, EPOLL_CONN,
-                   c); /* reports at once where it is connected already */
+    host_epoll_add(h->poller, c->fd, EPOLL_CONN, c); /* fires at once if already connected */
 }
 
 static void host_epoll_attach(struct host *h, struct conn *c)
 {
-    /* A connection of ours was registered to learn when it is made. */
+    /* An outgoing connection is already registered by host_epoll_connect, hence EEXIST. */
     struct epoll_event e = {.events = EPOLL_CONN, .data.ptr = c};
     if (epoll_ctl(h->poller->fd, EPOLL_CTL_ADD, c->fd, &e) != 0 && errno != EEXIST)
         conn_broken(c, -errno);
@@ -217,9 +217,8 @@ static void host_epoll_read(struct host *h, struct conn *c)
         conn_eof(c);
         return;
     }
-    /* A short read emptied the socket, and the next byte will be an edge; but the end of stream
-     * that came with these bytes was reported with them, so after a hang-up it is to be looked for.
-     */
+    /* After a short read the socket is empty and the next byte causes a new edge. An end of stream
+     * that arrived with these bytes causes no further edge, so keep reading after a hang-up. */
     c->readable = (size_t)n == sizeof h->poller->data || c->hung_up;
     if (c->readable) conn_make_ready(h, c);
     conn_received(c, data, (size_t)n);
@@ -234,15 +233,15 @@ static void host_epoll_send(struct host *h, struct conn *c)
         conn_broken(c, -errno);
         return;
     }
-    c->send_busy = n < (ssize_t)left; /* until there is room, which will be an edge */
+    c->send_busy = n < (ssize_t)left; /* until EPOLLOUT reports buffer space */
     if (n > 0) conn_sent(c, (size_t)n);
 }
 
 static void host_epoll_cancel(struct host *h, struct conn *c)
 {
     (void)h;
-    ASSERT(c->ops_in_flight ==
-           0); /* here nothing is ever under way: closing the descriptor is all */
+    /* With epoll there are no operations in flight; closing the descriptor is enough. */
+    ASSERT(c->ops_in_flight == 0);
 }
 
 const struct poller_ops epoll_ops = {

@@ -1,4 +1,4 @@
-/* Planted faults: the words of host_options.fault. */
+/* Fault injection for tests: parses host_options.fault and fails writes accordingly. */
 #include "host/internal.h"
 
 #include <stdio.h>
@@ -28,7 +28,7 @@ bool fault_parse(struct fault *f, const char *text, char *error, size_t error_si
                      fault_set(f, bytes_of(text, name), (uint64_t)value);
         if (!known) {
             (void)snprintf(error, error_size,
-                           "unknown fault '%.*s'; there are write-eio-after=N, enospc-room=BYTES, "
+                           "unknown fault '%.*s'; use write-eio-after=N, enospc-room=BYTES or "
                            "dsync-delay-ms=N",
                            (int)(size < 100 ? size : 100), text);
             return false;

@@ -1,12 +1,13 @@
-/* File operations by threads that block: all of them under epoll, which knows no files; under
- * io_uring the writes, if the disk needs a flush behind each and this node computes.
+/* File operations on blocking threads. The epoll backend uses them for all file I/O, because epoll
+ * does not support files. The io_uring backend uses them for writes only if the disk needs a cache
+ * flush after each write and this node is running batch work.
  *
- * Such a disk keeps writes in a cache of its own and cannot be told to keep one out of it (FUA).
- * Linux ends an asynchronous O_DSYNC write there in a kernel thread, which flushes, and which
- * stands in the scheduler beside the whole session of this process: where that computes, the kernel
- * thread waits until the session's time slice is over. A thread of our own that writes and flushes
- * belongs to the session, where what computes is SCHED_IDLE (pool.h) and gives way. Where
- * no flush is needed, or nothing computes, io_uring is the shorter way. */
+ * Such a disk has a volatile write cache and no force-unit-access (FUA) writes. Linux completes an
+ * asynchronous O_DSYNC write on it in a kernel thread, which issues the flush. The scheduler weighs
+ * that thread against this process's whole session, so while the session is busy, the flush waits
+ * for the end of the session's time slice. One of our own threads belongs to the session instead,
+ * and preempts the batch threads, which are SCHED_IDLE (pool.h). In all other cases io_uring is
+ * faster. */
 #include "base/mem.h"
 #include "host/internal.h"
 
@@ -16,13 +17,14 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
-/* So long after computing was last given out it is taken to go on: on this machine, if not in this
- * node, for a job ends on one node before it ends on another. */
+/* Batch work is assumed to continue for this long after it was last submitted. It may still be
+ * running in another node on this machine, because a job ends at different times on different
+ * nodes. */
 #define FILE_POOL_AFTER_BATCH_NS 5000000000u
 
-/* ---- the choice ---- */
+/* ---- choosing between threads and io_uring ---- */
 
-/* "" if there is no such file. */
+/* Reads the first line of a sysfs file into `value`, or "" if the file is missing. */
 static void read_sysfs_value(const char *queue, const char *name, char value[32])
 {
     char path[512];
@@ -51,7 +53,8 @@ bool file_pool_disk_needs_flush(int dir_fd)
         snprintf(queue, sizeof queue, "/sys/dev/block/%u:%u/", major(st.st_dev), minor(st.st_dev));
     (void)snprintf(queue + n, sizeof queue - (size_t)n, "queue");
     if (file_pool_queue_needs_flush(queue)) return true;
-    (void)snprintf(queue + n, sizeof queue - (size_t)n, "../queue"); /* of a partition */
+    /* a partition uses its parent's queue */
+    (void)snprintf(queue + n, sizeof queue - (size_t)n, "../queue");
     return file_pool_queue_needs_flush(queue);
 }
 
@@ -65,9 +68,9 @@ bool file_pool_handles_writes(const struct host *h, uint64_t now)
 /* ---- operations ---- */
 
 struct file_op {
-    struct pool_job job; /* first */
+    struct pool_job job; /* must be first */
     struct io_file *file;
-    struct io_write *write; /* either of the two */
+    struct io_write *write; /* exactly one of `write` and `read` is set */
     struct io_read *read;
     uint64_t since;
     int64_t result;

@@ -1,10 +1,12 @@
-/* The data directory: its lock, its files, and what makes both durable.
+/* The data directory: its lock, its files and their durability.
  *
- * Files are opened O_DIRECT|O_DSYNC, so a write that is done is on stable storage; where the file
- * system refuses O_DIRECT (tmpfs), O_DSYNC alone. A file is made under a name that begins with
- * ".new-" and renamed when all its zeros are on disk, so that a crash leaves either no file or a
- * whole one. Opening an old file syncs it before anything is read from it: what a crashed process
- * left in the page cache may be read only once it cannot vanish any more. */
+ * Files are opened with O_DIRECT|O_DSYNC, so a completed write is on stable storage. If the file
+ * system rejects O_DIRECT (tmpfs), they use O_DSYNC alone.
+ *
+ * A new file is created under a name that begins with ".new-" and gets its final name once all its
+ * zeros are on disk, so a crash leaves either no file or a complete one. An existing file is synced
+ * on open, so that data which a crashed process left in the page cache is durable before it is
+ * read. */
 #include "base/assert.h"
 #include "base/mem.h"
 #include "host/internal.h"
@@ -29,7 +31,7 @@
 
 /* ---- the directory ---- */
 
-/* Makes every missing part of the path; each new name is synced into its parent. */
+/* Creates every missing directory of the path, and syncs the parent of each. */
 static int files_make_dir(const char *path)
 {
     char part[PATH_MAX];
@@ -61,19 +63,21 @@ static int files_lock(struct host *h, const char *dir, char *error, size_t error
     h->lock_fd = openat(h->dir_fd, FILES_LOCK, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (h->lock_fd < 0) {
         int failed = -errno;
-        (void)snprintf(error, error_size, "cannot write in data directory '%s': %s", dir,
-                       strerror(-failed));
+        (void)snprintf(
+            error, error_size,
+            "cannot write in data directory '%s': %s; check its owner, permissions and free space",
+            dir, strerror(-failed));
         return failed;
     }
     int locked = flock(h->lock_fd, LOCK_EX | LOCK_NB);
     for (int i = 0; i < LOCK_TRIES && locked != 0 && errno == EWOULDBLOCK; i++) {
-        (void)usleep(LOCK_PAUSE_US); /* one that was killed keeps it until the kernel is done */
+        (void)usleep(LOCK_PAUSE_US); /* a killed process holds the lock until it has exited */
         locked = flock(h->lock_fd, LOCK_EX | LOCK_NB);
     }
     if (locked == 0) {
         int n = snprintf(pid, sizeof pid, "%ld\n", (long)getpid());
         if (ftruncate(h->lock_fd, 0) == 0)
-            (void)!pwrite(h->lock_fd, pid, (size_t)n, 0); /* only for the message below */
+            (void)!pwrite(h->lock_fd, pid, (size_t)n, 0); /* only for the error message below */
         return 0;
     }
     int failed = -errno;
@@ -81,11 +85,14 @@ static int files_lock(struct host *h, const char *dir, char *error, size_t error
     pid[n > 0 ? strcspn(pid, "\n") : 0] = 0;
     if (failed == -EWOULDBLOCK)
         (void)snprintf(error, error_size,
-                       "data directory '%s' is in use by another process (pid %s)", dir,
-                       *pid ? pid : "?");
+                       "data directory '%s' is in use by another process (pid %s); stop that "
+                       "process or choose another directory with --data",
+                       dir, *pid ? pid : "?");
     else
-        (void)snprintf(error, error_size, "cannot lock data directory '%s': %s", dir,
-                       strerror(-failed));
+        (void)snprintf(
+            error, error_size,
+            "cannot lock data directory '%s': %s; use a local file system that supports flock", dir,
+            strerror(-failed));
     return failed;
 }
 
@@ -101,8 +108,8 @@ static bool files_is_plain(int dir_fd, const struct dirent *entry)
     return fstatat(dir_fd, entry->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISREG(st.st_mode);
 }
 
-/* All plain files whose names begin with prefix, sorted; the caller frees each name and the array.
- */
+/* Lists the regular files whose names begin with `prefix`, in sorted order. The caller frees each
+ * name and the array. */
 static int files_collect(struct host *h, const char *prefix, char ***names, size_t *count)
 {
     *names = NULL;
@@ -147,8 +154,10 @@ static void files_make_private(struct host *h, const char *dir)
     if (fstat(h->dir_fd, &st) != 0 || !(st.st_mode & (S_IRWXG | S_IRWXO))) return;
     unsigned mode = st.st_mode & 07777;
     if (!(mode & S_ISVTX) && fchmod(h->dir_fd, mode & ~(unsigned)(S_IRWXG | S_IRWXO)) == 0)
-        host_log(h, LOG_LEVEL_INFO,
-                 "data directory '%s' had mode %04o; only its owner has access now", dir, mode);
+        host_log(
+            h, LOG_LEVEL_INFO,
+            "data directory '%s' had mode %04o; removed access for all accounts except its owner",
+            dir, mode);
     else
         host_log(h, LOG_LEVEL_WARN,
                  "data directory '%s' has mode %04o and stays open to other accounts; use a "
@@ -166,8 +175,10 @@ int files_start(struct host *h, const char *dir, char *error, size_t error_size)
         if (h->dir_fd < 0) failed = -errno;
     }
     if (failed) {
-        (void)snprintf(error, error_size, "cannot use data directory '%s': %s", dir,
-                       strerror(-failed));
+        (void)snprintf(error, error_size,
+                       "cannot create or open data directory '%s': %s; check the --data path and "
+                       "its permissions",
+                       dir, strerror(-failed));
         return failed;
     }
     failed = files_lock(h, dir, error, error_size);
@@ -176,10 +187,11 @@ int files_start(struct host *h, const char *dir, char *error, size_t error_size)
 
     failed = files_collect(h, FILES_NEW, &names, &count);
     if (failed)
-        (void)snprintf(error, error_size, "cannot read data directory '%s': %s", dir,
-                       strerror(-failed));
+        (void)snprintf(error, error_size,
+                       "cannot list data directory '%s': %s; check its permissions and the disk",
+                       dir, strerror(-failed));
     for (size_t i = 0; i < count; i++)
-        (void)unlinkat(h->dir_fd, names[i], 0); /* a crash left them half made */
+        (void)unlinkat(h->dir_fd, names[i], 0); /* incomplete files left by a crash */
     files_free_names(names, count);
     return failed;
 }
@@ -200,12 +212,13 @@ static uint8_t *files_bounce(size_t size)
     return p;
 }
 
-/* Written, not only allocated: a block that is allocated and unwritten costs a journal commit when
- * the log first writes it. Past the page cache where that can be, for pages there would have to be
- * thrown out under the log's own writes; and piece by piece, for those wait behind these. */
+/* Writes the zeros instead of only allocating, because the first WAL write to an allocated but
+ * unwritten block costs a file system journal commit. The writes bypass the page cache if possible,
+ * because the WAL's direct writes would have to evict those pages. They go in chunks, because WAL
+ * writes queue behind them. */
 static int files_fill_with_zeros(int fd, uint64_t size)
 {
-    int failed = posix_fallocate(fd, 0, (off_t)size); /* -ENOSPC now, rather than half way */
+    int failed = posix_fallocate(fd, 0, (off_t)size); /* get ENOSPC now rather than halfway */
     if (failed && failed != EOPNOTSUPP && failed != EINVAL) return -failed;
     uint8_t *zeros = files_bounce(FILES_CHUNK);
     memset(zeros, 0, FILES_CHUNK);
@@ -226,7 +239,7 @@ static int files_fill_with_zeros(int fd, uint64_t size)
 
 static int files_create(struct host *h, const char *name, uint64_t size)
 {
-    /* The name carries a number, for two threads may be making the same file. */
+    /* The temporary name includes the thread id, because two threads may create the same file. */
     char fresh[FILES_NAME_MAX + 64];
     const int flags = O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC;
     (void)snprintf(fresh, sizeof fresh, FILES_NEW "%s-%lx", name, (unsigned long)pthread_self());
@@ -298,7 +311,7 @@ static void files_release(struct io_file *f)
 void files_close(struct io *io, struct io_file *f)
 {
     (void)io;
-    files_release(f); /* operations under way keep it until they are done */
+    files_release(f); /* operations in flight keep the file open until they complete */
 }
 
 uint64_t files_size(struct io *io, struct io_file *f)
@@ -334,8 +347,8 @@ int64_t files_read_whole(struct io_file *f, void *data, size_t size, uint64_t of
             at += (size_t)n;
         else if (errno != EINTR)
             return -errno;
-        /* A short read that is no multiple of a block ended at the end of the file; O_DIRECT would
-         * refuse to go on there. */
+        /* A read that is not a multiple of the block size has reached the end of the file, and
+         * O_DIRECT would reject a further read at that offset. */
         if (n > 0 && f->direct && n % IO_BLOCK) break;
     }
     return (int64_t)at;
@@ -374,8 +387,7 @@ int64_t files_read_blocking(struct io *io, struct io_file *f, void *data, size_t
     return done;
 }
 
-/* Writes one aligned window that holds [offset, offset + size), keeping what else is in its blocks.
- */
+/* Read-modify-write of the aligned `window` bytes that contain [offset, offset + size). */
 static int files_write_window(struct io_file *f, uint8_t *bounce, size_t window, const void *data,
                               size_t size, uint64_t offset)
 {
@@ -405,7 +417,7 @@ static int files_write_unaligned(struct io_file *f, const void *data, size_t siz
         at += take;
     }
     free(bounce);
-    /* Whole blocks may have made the file longer than was asked for. */
+    /* Writing whole blocks may have extended the file beyond the requested size. */
     uint64_t wanted = end > old_size ? end : old_size;
     if (!failed && written > wanted && (ftruncate(f->fd, (off_t)wanted) != 0 || fsync(f->fd) != 0))
         failed = -errno;
@@ -421,10 +433,10 @@ int files_write_blocking(struct io *io, struct io_file *f, const void *data, siz
     return files_write_unaligned(f, data, size, offset);
 }
 
-/* ---- operations of the reactor ---- */
+/* ---- asynchronous operations ---- */
 
-/* A write whose report waits: it is to fail without having been tried, or it is done and planted to
- * be slow. */
+/* A write whose completion is delayed by fault injection: it either fails without being tried, or
+ * has finished and is reported late. */
 struct delayed_write {
     struct list link;
     struct io_write *write;
@@ -501,7 +513,7 @@ void files_read_done(struct io_file *f, struct io_read *r, int64_t result)
     r->done(r->ctx, result);
 }
 
-/* ---- names ---- */
+/* ---- directory operations ---- */
 
 int files_rename(struct io *io, const char *from, const char *to)
 {
@@ -551,5 +563,5 @@ void files_stop(struct host *h)
     for (struct list *link; (link = list_pop(&h->files));)
         files_free(LIST_OF(link, struct io_file, link));
     if (h->dir_fd >= 0) close(h->dir_fd);
-    if (h->lock_fd >= 0) close(h->lock_fd); /* and with it the lock */
+    if (h->lock_fd >= 0) close(h->lock_fd); /* releases the lock */
 }

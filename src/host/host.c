@@ -1,4 +1,4 @@
-/* The loop, the clocks, and the table that makes it all a struct io. */
+/* The event loop, the clocks, and the io_ops table that implements struct io. */
 #include "host/internal.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -40,8 +40,8 @@ static uint64_t host_io_random(struct io *io)
     return prng_u64(&host_of(io)->prng);
 }
 
-/* The flag spares a system call while an earlier wake is still to be seen. The reactor clears it
- * before it looks at what there is to do, so work announced after that look finds it clear and
+/* Wakes the event loop. `wake_sent` saves the system call while an earlier wake-up is pending. The
+ * event loop clears the flag before it collects work, so work announced later finds it clear and
  * writes again. */
 void host_wake(struct host *h)
 {
@@ -49,7 +49,7 @@ void host_wake(struct host *h)
     uint64_t one = 1;
     int saved = errno;
     ssize_t n = write(h->wake_fd, &one, sizeof one);
-    (void)n; /* it fails only when the counter is full, and then the reactor is awake already */
+    (void)n; /* fails only if the counter is full, and then the event loop is already awake */
     errno = saved;
 }
 
@@ -64,7 +64,7 @@ static void host_pool_wake(void *ctx)
 }
 
 struct host_work {
-    struct pool_job job; /* first */
+    struct pool_job job; /* must be first */
     struct io_work *work;
 };
 
@@ -128,7 +128,7 @@ static const struct io_ops host_io_ops = {
 void host_log(struct host *h, enum log_level level, const char *format, ...)
 {
     if (!h->log) return;
-    char line[256];
+    char line[512];
     va_list args;
     va_start(args, format);
     (void)vsnprintf(line, sizeof line, format, args);
@@ -136,9 +136,10 @@ void host_log(struct host *h, enum log_level level, const char *format, ...)
     h->log(h->log_ctx, level, line);
 }
 
-/* ---- birth and death ---- */
+/* ---- creation and destruction ---- */
 
-/* Returns how many of them connections may have: files need the rest. */
+/* Raises the open-file limit to its maximum. Returns how many descriptors connections may use; the
+ * rest are reserved for files. */
 static uint64_t host_raise_descriptors(void)
 {
     struct rlimit limit;
@@ -157,21 +158,23 @@ static int host_start_poller(struct host *h, enum host_backend backend, char *er
         int refused = h->ops->start(h, reason, sizeof reason);
         if (refused == 0) return 0;
         if (backend == HOST_URING) {
-            (void)snprintf(error, error_size, "io_uring cannot be used: %s: %s; use epoll", reason,
+            (void)snprintf(error, error_size,
+                           "io_uring cannot be used: %s: %s; start with --io epoll", reason,
                            strerror(-refused));
             return refused;
         }
         host_log(h, LOG_LEVEL_WARN,
-                 "io_uring cannot be used: %s: %s (often a container's seccomp profile or "
-                 "kernel.io_uring_disabled); "
-                 "using epoll",
+                 "io_uring cannot be used: %s: %s (often because of a container's seccomp profile "
+                 "or kernel.io_uring_disabled); using epoll instead, no action is needed",
                  reason, strerror(-refused));
     }
     h->ops = &epoll_ops;
     int failed = h->ops->start(h, reason, sizeof reason);
     if (failed)
-        (void)snprintf(error, error_size, "epoll cannot be used: %s: %s", reason,
-                       strerror(-failed));
+        (void)snprintf(
+            error, error_size,
+            "epoll cannot be used: %s: %s; check the open-file limit and any seccomp profile",
+            reason, strerror(-failed));
     return failed;
 }
 
@@ -204,7 +207,9 @@ struct host *host_new(const struct host_options *options, char *error, size_t er
     h->wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
 
     if (h->wake_fd < 0 || getrandom(&seed, sizeof seed, 0) != sizeof seed) {
-        (void)snprintf(error, error_size, "the system gives no eventfd or no random numbers: %s",
+        (void)snprintf(error, error_size,
+                       "cannot start the event loop: eventfd or getrandom failed: %s; check the "
+                       "open-file limit and any seccomp profile",
                        strerror(errno));
         goto fail;
     }
@@ -227,7 +232,7 @@ void host_free(struct host *h)
 {
     if (!h) return;
     ASSERT(!h->entered || pthread_equal(h->thread, pthread_self()));
-    pool_free(h->dns_pool), pool_free(h->tls_pool); /* connections wait for them */
+    pool_free(h->dns_pool), pool_free(h->tls_pool); /* these pools still use connections */
     dns_free(h);
     if (h->poller) {
         conn_drop_all(h);
@@ -263,7 +268,7 @@ void host_stats(const struct host *h, struct host_stats *out)
     *out = h->stats;
 }
 
-/* ---- the loop ---- */
+/* ---- event loop ---- */
 
 static uint64_t host_earliest(struct host *h, uint64_t deadline)
 {
@@ -276,7 +281,7 @@ static uint64_t host_earliest(struct host *h, uint64_t deadline)
 static void host_collect(struct host *h)
 {
     h->woken = false;
-    atomic_store(&h->wake_sent, false); /* before looking: see host_wake */
+    atomic_store(&h->wake_sent, false); /* must precede collecting; see host_wake */
     pool_collect(h->pool);
     pool_collect(h->batch_pool);
     pool_collect(h->client_pool);
@@ -295,7 +300,7 @@ void host_run(struct host *h)
 
     while (!atomic_load(&h->stopping)) {
         h->stats.waits++;
-        h->ops->wait(h, host_earliest(h, deadline)); /* it calls turns_begin */
+        h->ops->wait(h, host_earliest(h, deadline)); /* calls loop_stats_begin */
         if (h->woken) host_collect(h);
         uint64_t now = host_now();
         conn_step_all(h, now);

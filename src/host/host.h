@@ -1,6 +1,8 @@
-/* The real world under a node: one event loop (reactor) on io_uring or epoll, a small pool for
- * blocking work, files in a data directory, sockets. The only place with syscalls, threads and
- * atomics. See base/io.h for the contract it implements. */
+/* The operating system backend of struct io (base/io.h has the contract): one event loop on
+ * io_uring or epoll, thread pools for blocking work, sockets, and the files of a data directory. A
+ * node's system calls for I/O and its threads are confined to this layer.
+ *
+ * Threading: call these functions from the thread that runs host_run, unless noted otherwise. */
 #ifndef SYNOD_HOST_H
 #define SYNOD_HOST_H
 
@@ -8,85 +10,96 @@
 #include "base/log_level.h"
 
 enum host_backend { HOST_AUTO, HOST_URING, HOST_EPOLL };
-/* Who writes files under io_uring: whichever suits the disk and the moment (file_pool.c), or always
- * the one. */
+/* How the io_uring backend writes files: through io_uring, on blocking threads, or (AUTO) by
+ * choosing per write, depending on the disk and the load (file_pool.c). */
 enum host_writes { HOST_WRITES_AUTO, HOST_WRITES_BY_URING, HOST_WRITES_BY_THREADS };
 
 struct host_options {
-    const char *data_dir; /* made if missing; locked (flock on "LOCK") while the host lives; NULL:
-                             no files (clients, tests) */
+    /* Created if missing, and locked (flock on the file "LOCK") until host_free. NULL means no file
+     * access, as for clients and tests. */
+    const char *data_dir;
     enum host_backend backend;
     enum host_writes writes;
-    unsigned pool_threads;  /* 0: two */
-    unsigned batch_threads; /* of io_work.batch; 0: two */
-    /* One line for the operator, without newline (for example: why io_uring is not used). */
+    unsigned pool_threads;  /* threads for io_work; 0 means 2 */
+    unsigned batch_threads; /* threads for io_work with `batch` set; 0 means 2 */
+    /* Receives log messages for the operator, such as the reason why io_uring is not used. May be
+     * NULL. */
     log_line_fn *log;
     void *log_ctx;
-    /* Faults to plant, for tests of real processes; NULL: none. Comma-separated, unknown ones are
-     * an error of host_new: write-eio-after=N     every file write after the first N fails with
-     * -EIO, writing nothing enospc-room=BYTES     io_room never says more than this
-     *   dsync-delay-ms=N      a finished io_file_write is reported N ms later */
+    /* Faults to inject in tests of real processes, or NULL. A comma-separated list; an unknown name
+     * makes host_new fail.
+     * - write-eio-after=N: every file write after the first N fails with -EIO and writes nothing.
+     * - enospc-room=BYTES: io_disk_free_bytes never returns more than BYTES.
+     * - dsync-delay-ms=N: the completion of io_file_write is reported N ms late. */
     const char *fault;
 };
 
 struct host;
 
-/* NULL on failure, with one line in `error` that says what failed and what to do: directory not
- * writable, locked by another process, io_uring asked for but forbidden, and so on. HOST_AUTO falls
- * back to epoll with one log line. */
+/* Creates a host; free it with host_free. On failure, returns NULL and writes the cause and the
+ * remedy to `error`: for example, the data directory is not writable or is locked by another
+ * process, or io_uring was requested but is forbidden. With HOST_AUTO, the host falls back to epoll
+ * and logs a warning. */
 struct host *host_new(const struct host_options *options, char *error, size_t error_size);
-/* Ends the host: waits for file operations under way, drops connections without a word, calls
- * nothing back. Called by the thread that ran it (or by any, if none did). Files still open need no
- * io_file_close, and must not be used after it. */
+/* Waits for file operations in flight, closes all connections without flushing them, and frees the
+ * host. Calls no callbacks. Must be called by the thread that ran host_run, if any did. Open files
+ * need no io_file_close and must not be used afterwards. */
 void host_free(struct host *h);
 
 struct io *host_io(struct host *h);
 const char *host_backend_name(const struct host *h); /* "io_uring" or "epoll" */
 
-/* Runs turns until host_stop, calling io->client.turn (if there is one) in each. May be called
- * again, by the same thread. What the last turn appended to out-buffers is still handed to the
- * system. */
+/* Runs the event loop until host_stop, and calls io->client.end_iteration, if set, in each
+ * iteration. Output from the last iteration is still submitted to the kernel. The same thread may
+ * call host_run again. */
 void host_run(struct host *h);
-/* Any thread or signal handler: host_run returns after the present turn. */
+/* Makes host_run return after the current event loop iteration. Safe to call from any thread or
+ * from a signal handler. */
 void host_stop(struct host *h);
 
-/* Before the address of a listener: it speaks TLS, to clients; or to who shows a node's
- * certificate. */
+/* Prefixes for an io_listen address. HOST_TLS accepts TLS connections from clients. HOST_TLS_NODES
+ * accepts only peers that present a node's certificate (mutual TLS). */
 #define HOST_TLS       "tls://"
 #define HOST_TLS_NODES "mtls://"
 
 enum host_certs { HOST_CERTS_NO, HOST_CERTS_YES, HOST_CERTS_OPTIONAL };
 
 struct host_tls {
-    const char *cert_file, *key_file;               /* PEM; the chain follows the certificate */
-    const char *key_password;                       /* may be NULL */
-    const char *protocols, *ciphers, *ciphersuites; /* as Redis has them; NULL: ours */
-    const char *ca_file, *crl_file;                 /* by which others' are judged; may be NULL */
-    enum host_certs client_certs;                   /* must clients show one? */
-    bool certs_name_users;                          /* its common name becomes io_conn.certified */
-    bool prefer_client_ciphers;                     /* the cipher */
-    bool cluster; /* whoever is dialled is a node, and speaks TLS */
+    /* PEM files. In cert_file, any intermediate certificates follow the node's own. */
+    const char *cert_file, *key_file;
+    const char *key_password; /* may be NULL */
+    /* As in Redis's tls-* options. NULL selects synod's default. */
+    const char *protocols, *ciphers, *ciphersuites;
+    const char *ca_file, *crl_file; /* Used to verify remote certificates. Either may be NULL. */
+    enum host_certs client_certs;   /* whether clients must present a certificate */
+    /* If set, the common name of a remote certificate becomes io_conn.cert_user. */
+    bool certs_name_users;
+    bool prefer_client_ciphers; /* If set, the client's order of preference decides the cipher. */
+    bool cluster;               /* If set, all outgoing connections go to nodes and use TLS. */
 };
-/* Reads the files, for connections from now on; *ends_s: when the certificate does, since 1970.
- * False: a line is in `error`, and all is as it was. */
+/* Loads the certificate and key files and uses them for new connections. Sets *expiry_s to the
+ * certificate's expiry in Unix seconds. On failure, returns false, writes a message to `error` and
+ * keeps the previous TLS configuration. */
 bool host_configure_tls(struct host *h, const struct host_tls *options, int64_t *expiry_s,
                         char *error, size_t error_size);
 
-/* The port a listener got, for one that asked for port 0. */
+/* Returns the port to which a listener is bound, which is useful after listening on port 0. */
 uint16_t host_listener_port(const struct io_listener *l);
 
-/* Counters for INFO and bench; read by the thread that runs the host. */
+/* Counters for INFO and benchmarks. Read them only on the event loop's thread. */
 struct host_stats {
-    uint64_t iterations; /* calls of client.turn */
-    uint64_t waits;      /* visits to the kernel to wait; each at least one system call */
-    uint64_t reads;      /* arrivals of bytes */
-    uint64_t writes;     /* sends started */
+    uint64_t iterations; /* event loop iterations */
+    uint64_t waits;      /* waits for events; each is at least one system call */
+    uint64_t reads;      /* socket reads that returned data */
+    uint64_t writes;     /* socket sends started */
     uint64_t accepts;
-    uint64_t
-        accept_pauses; /* times accepting was put off for 100 ms: no descriptors or memory left */
-    uint64_t file_writes; /* io_file_write that are done, with their times from call to done */
+    /* Times that accepting was paused for 100 ms, because descriptors or memory ran out. */
+    uint64_t accept_pauses;
+    /* Completed io_file_write calls. The next two fields measure them from call to completion. */
+    uint64_t file_writes;
     uint64_t file_write_ns_total, file_write_ns_max;
-    uint64_t connections; /* now, those being closed or connected included */
+    /* Current connections, including those that are connecting or closing. */
+    uint64_t connections;
 };
 void host_stats(const struct host *h, struct host_stats *out);
 

@@ -1,22 +1,25 @@
-/* What the parts of src/host share: the reactor, its connections, and what a poller (uring.c,
- * epoll.c) must do for them.
+/* Declarations shared within src/host: the host, its connections, and the interface of a poller
+ * (uring.c, epoll.c).
  *
- * Who does what. host.c runs the loop and owns the table of io_ops. conn.c is the life of a
- * connection: what was received, what waits to be sent, when it may be freed; it never waits and
- * makes few system calls. A poller waits, moves bytes, and reports to conn.c. files.c knows the
- * data directory, pool.c the threads, fault.c the planted faults, loop_stats.c how long turns take,
- * dns.c the names of hosts.
+ * - host.c runs the event loop and owns the io_ops table.
+ * - conn.c manages each connection's input, output and lifetime. It never blocks and makes few
+ *   system calls.
+ * - A poller waits for events, transfers bytes and reports to conn.c.
+ * - files.c manages the data directory, pool.c the threads, fault.c fault injection, loop_stats.c
+ *   the timing of event loop iterations, and dns.c name lookups.
  *
- * Threads. Everything belongs to the thread in host_run but: host_wake and host_stop (any thread),
- * struct pool (its own mutex), struct io_file (immutable but for its count of users) and struct
- * fault's counter.
+ * Threading: everything belongs to the thread in host_run, except host_wake and host_stop (any
+ * thread), struct pool (has a mutex), struct io_file (immutable except for its reference count) and
+ * the write counter of struct fault.
  *
  * Invariants of a connection, checked by conn.c:
- *   H1  Its memory, `sending` and descriptor live while `ops` > 0: the kernel may still use them.
- *   H2  `sending` does not change while a send is under way; what is appended meanwhile goes to
- * `out`. H3  A handler is called only in state OPEN (closed: on leaving it), and never from inside
- * a call of the client's. H4  A connection is freed only in conn_reap, so it stays valid for the
- * rest of the turn in which it died. */
+ * H1. Its memory, `sending` buffer and descriptor stay alive while `ops_in_flight` > 0, because the
+ *     kernel may still use them.
+ * H2. `sending` does not change while a send is in flight. New output goes to `out`.
+ * H3. A handler is called only in state CONN_OPEN (`closed`: on leaving that state), and never from
+ *     inside an io_* call.
+ * H4. A connection is freed only in conn_reap, so it stays valid for the rest of the iteration in
+ *     which it died. */
 #ifndef SYNOD_HOST_INTERNAL_H
 #define SYNOD_HOST_INTERNAL_H
 
@@ -31,10 +34,10 @@
 #include <stdatomic.h>
 #include <sys/socket.h>
 
-#define HOST_READ_BYTES      (64u << 10) /* the most that one read of a connection takes in a turn */
-#define HOST_SPARE_BYTES     (16u << 10) /* a buffer above this is freed rather than kept */
+#define HOST_READ_BYTES      (64u << 10) /* maximum size of one socket read */
+#define HOST_SPARE_BYTES     (16u << 10) /* larger buffers are freed instead of recycled */
 #define HOST_SPARES          256u
-#define HOST_CLOSE_NS        (5 * 1000000000ull) /* how long a closed connection may take to flush */
+#define HOST_CLOSE_NS        (5 * 1000000000ull) /* time limit for flushing after a close */
 #define HOST_ACCEPT_PAUSE_NS (100 * 1000000ull)
 
 struct poller;
@@ -45,50 +48,53 @@ union host_address {
     struct sockaddr_in6 v6;
 };
 
-/* "1.2.3.4:5" or "[::1]:5", numeric only; port 0 is allowed. False, and *out alone, on anything
- * else. */
+/* Parses a numeric address such as "1.2.3.4:5" or "[::1]:5"; port 0 is allowed. On failure, returns
+ * false and leaves *out unchanged. */
 bool host_address_parse(const char *text, union host_address *out, socklen_t *size);
 void host_address_print(const union host_address *a, char *out, size_t size);
 
 enum conn_state {
-    CONN_STARTING,   /* io_connect was called; the poller has not begun */
+    CONN_STARTING,   /* io_connect was called; the poller has not started yet */
     CONN_CONNECTING, /* the poller is connecting */
     CONN_OPEN,
-    CONN_FLUSHING,  /* the client is done with it; its last bytes are being sent */
-    CONN_LINGERING, /* all sent and our half shut; waiting for the other side's, lest a reset
-                       destroys what we sent */
-    CONN_DEAD,      /* nothing more happens; freed once `ops` is 0 */
+    CONN_FLUSHING, /* closed by its handler; the remaining output is being sent */
+    /* All output is sent and the sending half is shut down. Waiting for the remote end to close,
+     * because a TCP reset could destroy the sent data. */
+    CONN_LINGERING,
+    CONN_DEAD, /* closed; freed once ops_in_flight is 0 */
     CONN_STATES,
 };
 
 struct conn {
-    struct io_conn io; /* first: the client's pointer is ours */
+    struct io_conn io; /* must be first, so that conn_of can cast */
     int fd;
-    int error;             /* to be reported by the next step */
+    int error;             /* negative errno to report in the next step, or 0 */
     uint8_t state;         /* enum conn_state */
-    uint8_t ops_in_flight; /* operations of the poller under way (H1) */
-    bool eof : 1;          /* the other side will send no more */
+    uint8_t ops_in_flight; /* poller operations not yet completed (H1) */
+    bool eof : 1;          /* the remote end has finished sending */
     bool paused : 1;
-    bool resumed : 1;           /* offer held bytes again in the next step */
-    bool drained : 1;           /* tell the client in the next step */
-    bool send_busy : 1;         /* the poller is sending, or waits for room to */
-    bool recv_armed : 1;        /* uring: a receive is under way */
-    bool recv_stopping : 1;     /* uring: and it is being cancelled */
-    bool readable : 1;          /* epoll: there may be something to read */
-    bool hung_up : 1;           /* epoll: read on until the end of stream */
-    bool on_pool_thread : 1;    /* to a thread: for its host's name (dns.c), or a handshake */
-    bool unannounced : 1;       /* its handler knows nothing of it yet */
-    struct tls_conn *tls;       /* NULL: it speaks no TLS */
-    union host_address address; /* to connect to */
-    struct list dirty;          /* in host.dirty: flush it at the end of the turn */
-    struct list ready;          /* in host.ready: conn_step it in the next turn */
-    struct list state_link;     /* in host.conns, .closing or .dead */
-    struct buf in;              /* received, not consumed; in_at bytes of it are consumed */
+    bool resumed : 1;       /* deliver the buffered input in the next step */
+    bool drained : 1;       /* call the `drained` handler in the next step */
+    bool send_busy : 1;     /* a send is in flight, or waits for socket buffer space */
+    bool recv_armed : 1;    /* io_uring: a receive is in flight */
+    bool recv_stopping : 1; /* io_uring: that receive is being cancelled */
+    bool readable : 1;      /* epoll: the socket may have input */
+    bool hung_up : 1;       /* epoll: the remote end hung up; read until end of stream */
+    /* A pool thread is running a DNS lookup or a TLS handshake step for this connection. */
+    bool on_pool_thread : 1;
+    /* The handler's `opened` has not been called yet, so `closed` must not be called. */
+    bool unannounced : 1;
+    struct tls_conn *tls;       /* NULL without TLS */
+    union host_address address; /* the remote address */
+    struct list dirty;          /* in host.dirty: flushed at the end of this iteration */
+    struct list ready;          /* in host.ready: stepped in the next iteration */
+    struct list state_link;     /* in host.conns, .handshaking, .closing or .dead */
+    struct buf in;              /* buffered input; the first in_at bytes are consumed */
     size_t in_at;
-    struct buf sending; /* being sent; `sent` bytes of it are */
+    struct buf sending; /* output being sent; the first `sent` bytes are done */
     size_t sent;
-    uint64_t last_input_iteration; /* the turn in which bytes last arrived */
-    uint64_t deadline;             /* in host.closing */
+    uint64_t last_input_iteration; /* iteration in which input last arrived */
+    uint64_t deadline;             /* when closing or the TLS handshake times out */
 };
 
 struct io_listener {
@@ -98,112 +104,122 @@ struct io_listener {
     int fd;
     enum tls_role role;
     bool armed, stopped;
-    uint64_t paused_until; /* 0: accepting */
-    struct list link;      /* in host.listeners, or .dead_listeners */
+    uint64_t paused_until; /* when to resume accepting; 0 if not paused */
+    struct list link;      /* in host.listeners or .dead_listeners */
 };
 
 struct io_file {
     struct host *host;
     int fd;
     bool direct;       /* opened with O_DIRECT */
-    atomic_uint users; /* the opener, and each operation under way */
+    atomic_uint users; /* reference count: the opener and each operation in flight */
     struct list link;  /* in host.files */
 };
 
 struct fault {
-    uint64_t write_eio_after; /* UINT64_MAX: never */
+    uint64_t write_eio_after; /* writes that succeed before all fail; UINT64_MAX: no limit */
     uint64_t disk_free_bytes_max;
     uint64_t dsync_delay_ns;
     atomic_uint_fast64_t writes;
 };
 
-/* What a poller does. All are called by the thread that runs the host, but start and stop. */
+/* The interface of a poller (io_uring or epoll). All functions except `start` and `stop` are called
+ * on the event loop's thread. */
 struct poller_ops {
     const char *name;
-    /* 0, or -errno with `why` filled. On success h->poller is set. */
+    /* Creates the poller and sets h->poller. Returns 0, or a negative errno with the failed step in
+     * `reason`. */
     int (*start)(struct host *h, char *reason, size_t why_size);
-    /* Cancels and waits until nothing is under way, reporting nothing. */
+    /* Cancels all operations and waits for them to end, without reporting their results. */
     void (*stop)(struct host *h);
-    /* host_run begins on this thread. */
+    /* Called when host_run starts, on its thread. */
     void (*enter)(struct host *h);
-    /* Submits what is queued, waits until `deadline` at most (0: not at all) and reports what
-     * happened. */
+    /* Submits queued operations, waits for events until `deadline` at the latest (0: does not
+     * wait), and reports them. */
     void (*wait)(struct host *h, uint64_t deadline);
-    /* Submits what is queued; host_run is about to return. */
+    /* Submits queued operations just before host_run returns. */
     void (*submit)(struct host *h);
 
-    void (*listen)(struct host *h, struct io_listener *l); /* (again) accept on l->fd */
+    /* Starts or resumes accepting on l->fd. */
+    void (*listen)(struct host *h, struct io_listener *l);
     void (*unlisten)(
         struct host *h,
-        struct io_listener *l); /* clears l->armed, now or when the kernel is done with it */
-    void (*connect)(struct host *h,
-                    struct conn *c); /* conn_connected follows, perhaps from inside */
-    void (*attach)(struct host *h, struct conn *c); /* c->fd is connected */
-    void (*read)(struct host *h,
-                 struct conn *c); /* reading is wanted: read what is there, or see to it */
-    void (*send)(struct host *h,
-                 struct conn *c); /* send c->sending from c->sent on; conn_sent follows */
-    void (*cancel)(struct host *h, struct conn *c); /* c is dead: bring c->ops to 0, now or later */
-    void (*file_write)(struct host *h, struct io_file *f,
-                       struct io_write *w); /* files_write_done follows */
-    void (*file_read)(struct host *h, struct io_file *f,
-                      struct io_read *r); /* files_read_done follows */
-    int socket_flags;                     /* for socket and accept: SOCK_NONBLOCK or 0 */
+        /* Stops accepting. Clears l->armed, either now or when the kernel has finished with it. */
+        struct io_listener *l);
+    /* Starts connecting. Reports the result later or before it returns (conn_connected). */
+    void (*connect)(struct host *h, struct conn *c);
+    void (*attach)(struct host *h, struct conn *c); /* Starts polling c->fd, which is connected. */
+    /* Reads the available input, or arranges to read it when it arrives. */
+    void (*read)(struct host *h, struct conn *c);
+    /* Sends c->sending from offset c->sent, and reports progress with conn_sent. */
+    void (*send)(struct host *h, struct conn *c);
+    /* Cancels a dead connection's operations, so that c->ops_in_flight reaches 0 now or later. */
+    void (*cancel)(struct host *h, struct conn *c);
+    /* Starts a file write, and reports the result with files_write_done. */
+    void (*file_write)(struct host *h, struct io_file *f, struct io_write *w);
+    /* Starts a file read, and reports the result with files_read_done. */
+    void (*file_read)(struct host *h, struct io_file *f, struct io_read *r);
+    int socket_flags; /* flags for new sockets: SOCK_NONBLOCK or 0 */
 };
 
 extern const struct poller_ops uring_ops, epoll_ops;
 
-struct host_loop_stats {                        /* loop_stats.c; times in ns */
-    uint64_t began_at;                          /* the present one */
-    uint64_t cpu_at, cpu_ns, busy_since_cpu_ns; /* the thread's processor time, when it was last
-                                           read, and what turns took since, by the clock */
-    const char *activity, *longest_activity;    /* what it does now, and did longest in this turn */
+struct host_loop_stats { /* state of loop_stats.c; times in ns */
+    uint64_t began_at;   /* start of the current iteration */
+    /* When the thread's CPU time was last sampled, that sample, and the elapsed time of all
+     * iterations since. */
+    uint64_t cpu_at, cpu_ns, busy_since_cpu_ns;
+    /* The current activity, and the longest activity of this iteration. */
+    const char *activity, *longest_activity;
     uint32_t activity_group, longest_group;
-    uint64_t activity_began_at, longest_activity_ns; /* by the coarse clock */
-    struct io_loop_stats total;                      /* without `lately` */
-    struct io_iteration minute,
-        previous_minute; /* the longest of each; the minute began at minute_at */
+    uint64_t activity_began_at, longest_activity_ns; /* measured with the coarse clock */
+    struct io_loop_stats total;                      /* `longest_recent` is not maintained here */
+    /* The longest iteration of the minute that began at minute_at, and of the minute before. */
+    struct io_iteration minute, previous_minute;
     uint64_t minute_at, warned_at;
-    unsigned suppressed_warnings; /* log lines since warned_at */
+    unsigned suppressed_warnings; /* warnings skipped since warned_at */
 };
 
 struct host {
-    struct io io; /* first: the client's pointer is ours */
+    struct io io; /* must be first, so that host_of can cast */
     const struct poller_ops *ops;
     struct poller *poller;
     struct prng prng;
     log_line_fn *log;
     void *log_ctx;
     atomic_bool stopping, wake_sent;
-    int wake_fd; /* an eventfd, never read: each write is an edge */
+    int wake_fd; /* an eventfd that is never read; each write triggers an event */
     bool entered;
-    bool woken;       /* a wake arrived and is to be looked after */
-    pthread_t thread; /* of host_run, once entered */
+    bool woken;       /* a wake-up arrived and is not yet handled */
+    pthread_t thread; /* the thread that called host_run, once `entered` is set */
     struct list conns, closing, dead, dirty, ready, listeners, dead_listeners;
-    struct list delayed_writes; /* file operations whose report is due later (struct files_held) */
+    struct list delayed_writes; /* struct delayed_write, for fault injection */
     struct buf spare[HOST_SPARES];
     unsigned spares;
-    uint64_t conns_max;        /* beyond it those go that their handlers do not count */
-    struct pool *pool;         /* io_work */
-    struct pool *batch_pool;   /* ... that is `batch` */
-    struct pool *client_pool;  /* ... that is `asked` */
-    struct pool *dns_pool;     /* dns.c */
-    struct list dns_entries;   /* dns.c: those dialled recently */
-    struct pool *file_pool;    /* file_pool.c: never behind slow work */
-    enum host_writes writes;   /* AUTO: by threads for a while after computed_at */
-    uint64_t batch_started_at; /* when work that is `batch` was last given out; 0: never */
-    struct tls_context *tls;   /* from here on: tls_conn.c */
+    /* Above this many connections, each accept drops one that is closing or handshaking. */
+    uint64_t conns_max;
+    struct pool *pool;        /* ordinary io_work */
+    struct pool *batch_pool;  /* io_work with `batch` set */
+    struct pool *client_pool; /* io_work with `client_waiting` set */
+    struct pool *dns_pool;    /* DNS lookups */
+    struct list dns_entries;  /* recently dialled host names (dns.c) */
+    struct pool *file_pool;   /* file I/O, kept apart from slow work (file_pool.c) */
+    /* With HOST_WRITES_AUTO, threads write for a while after batch_started_at. */
+    enum host_writes writes;
+    uint64_t batch_started_at; /* when batch work was last submitted; 0: never */
+    struct tls_context *tls;   /* The fields from here to `plain` belong to tls_conn.c. */
     enum tls_role connect_role;
     struct pool *tls_pool;
-    struct list handshaking; /* by their deadlines */
+    struct list handshaking; /* connections in a TLS handshake, sorted by deadline */
     unsigned handshakes;
-    size_t handshake_shared_bytes; /* in use, of HANDSHAKE_SHARED_BYTES (tls_conn.c) */
+    size_t handshake_shared_bytes; /* bytes in use, out of HANDSHAKE_SHARED_BYTES */
     uint64_t tls_warn_at;
-    struct buf plain; /* of what has just come */
+    struct buf plain; /* scratch buffer for decrypted input */
 
     struct fault fault;
-    int dir_fd, lock_fd;         /* -1: no files */
-    pthread_mutex_t files_mutex; /* over `files`: any thread opens and closes */
+    int dir_fd, lock_fd; /* -1 without a data directory */
+    /* Protects `files`, because any thread may open and close files. */
+    pthread_mutex_t files_mutex;
     struct list files;
     struct host_stats stats;
     struct host_loop_stats loop_stats;
@@ -218,10 +234,11 @@ static inline struct conn *conn_of(struct io_conn *c)
     return (struct conn *)(void *)c;
 }
 uint64_t host_now(void);
-void host_wake(struct host *h); /* any thread, or a signal handler */
+/* Wakes the event loop. Safe to call from any thread or from a signal handler. */
+void host_wake(struct host *h);
 void host_log(struct host *h, enum log_level level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* The loop has something to do at once. */
+/* Returns true if the event loop has work to do and must not wait for events. */
 static inline bool host_has_ready_work(const struct host *h)
 {
     return h->woken || !list_empty(&h->ready) || !list_empty(&h->dirty);
@@ -229,13 +246,15 @@ static inline bool host_has_ready_work(const struct host *h)
 
 /* ---- conn.c ---- */
 
-/* Reports of the poller. conn_received may call the client's handler, so it is for poller_ops.wait
- * and .read alone. */
-void conn_accepted(struct io_listener *l, int fd); /* fd -errno: accepting failed */
-void conn_connected(struct conn *c, int error);    /* 0 or -errno */
+/* A poller reports socket events with the following functions. conn_received may call the
+ * connection's handler, so only poller_ops.wait and poller_ops.read may call it. */
+void conn_accepted(struct io_listener *l, int fd); /* fd is a negative errno if accept failed */
+void conn_connected(struct conn *c, int error);    /* error is 0 or a negative errno */
 void conn_received(struct conn *c, const void *data, size_t size);
 void conn_eof(struct conn *c);
-void conn_broken(struct conn *c, int error); /* -errno; told to the client in a later step */
+/* Records a connection error (a negative errno). The handler receives it in a later step of the
+ * event loop. */
+void conn_broken(struct conn *c, int error);
 void conn_sent(struct conn *c, size_t size);
 static inline bool conn_reading(const struct conn *c)
 {
@@ -248,14 +267,15 @@ static inline void conn_make_ready(struct host *h, struct conn *c)
     if (list_empty(&c->ready)) list_push(&h->ready, &c->ready);
 }
 
-/* For tls_conn.c. */
+/* Delivers plaintext input to the connection's handler, or buffers it. This and the next three
+ * functions are for tls_conn.c. */
 void conn_deliver(struct conn *c, struct bytes plain);
-void conn_reject(struct host *h, struct conn *c,
-                 int error); /* ends it, behind what waits to be sent */
+/* Closes the connection with `error`, after trying to send its buffered output. */
+void conn_reject(struct host *h, struct conn *c, int error);
 struct buf conn_buf_take(struct host *h);
 void conn_buf_recycle(struct host *h, struct buf *b);
 
-/* For host.c. */
+/* The remaining functions of conn.c are for host.c: event loop steps and io_ops entries. */
 void conn_step_all(struct host *h, uint64_t now);
 void conn_flush_all(struct host *h);
 void conn_reap(struct host *h);
@@ -276,14 +296,15 @@ void conn_dirty(struct io *io, struct io_conn *c);
 
 void tls_conn_begin(struct host *h, struct conn *c, enum tls_role role);
 void tls_conn_received(struct conn *c, struct bytes in);
-void tls_conn_encrypt(
-    struct conn *c); /* fills `sending`, if that is empty; counts io.sending anew */
+/* Encrypts buffered output into c->sending if that is empty, and updates io.sending. */
+void tls_conn_encrypt(struct conn *c);
 void tls_conn_step_all(struct host *h, uint64_t now);
-void tls_conn_free(struct tls_conn *s); /* may be NULL */
+void tls_conn_free(struct tls_conn *s); /* accepts NULL */
 
 /* ---- loop_stats.c ---- */
 
-/* A poller woke up; called again before turns_end, the turn begins anew (nothing happened). */
+/* Marks the start of an event loop iteration; a poller calls it on waking up. A second call before
+ * loop_stats_end restarts the measurement, which is for wake-ups that brought no work. */
 void loop_stats_begin(struct host *h, uint64_t now);
 void loop_stats_end(struct host *h, uint64_t now);
 void loop_stats_set_activity(struct io *io, const char *activity, uint32_t group);
@@ -292,21 +313,25 @@ void loop_stats_get(struct io *io, struct io_loop_stats *out);
 /* ---- dns.c ---- */
 
 #define DNS_THREADS_MAX 64     /* one for each node of the largest cluster */
-void dns_free(struct host *h); /* after the name pool is freed */
-/* Finds c's address, "name:port", and makes it ready. False: no such address. */
+void dns_free(struct host *h); /* call after freeing host.dns_pool */
+/* Starts resolving `address` ("name:port") for connection `c`, which proceeds when the lookup has
+ * finished. Returns false if the address is malformed. */
 bool dns_resolve(struct host *h, struct conn *c, const char *address);
 
 /* ---- files.c ---- */
 
 int files_start(struct host *h, const char *dir, char *error, size_t error_size);
 void files_stop(struct host *h);
-void files_step(struct host *h, uint64_t now); /* reports what was held and is due */
+/* Completes the delayed writes (fault injection) that are due. */
+void files_step(struct host *h, uint64_t now);
 uint64_t files_deadline(struct host *h);
-/* Reports of the poller: every byte written or read (written: durable), or -errno. Gives back its
- * use of f. */
+/* A poller reports a finished file operation with these two functions. Success means that the whole
+ * range was written durably, or read; failure is a negative errno. Both release the operation's
+ * reference to `f`. */
 void files_write_done(struct io_file *f, struct io_write *w, uint64_t since, int error);
 void files_read_done(struct io_file *f, struct io_read *r, int64_t result);
-/* The whole of it, however many system calls it takes: 0 or bytes read, or -errno. Any thread. */
+/* Blocking write and read of a whole range, repeating the system call as needed. The write returns
+ * 0 and the read returns the byte count; both return a negative errno on failure. Any thread. */
 int files_write_whole(struct io_file *f, const void *data, size_t size, uint64_t offset);
 int64_t files_read_whole(struct io_file *f, void *data, size_t size, uint64_t offset);
 
@@ -327,19 +352,20 @@ int64_t files_disk_free_bytes(struct io *io);
 
 /* ---- fault.c ---- */
 
-/* False, with the unknown word in `error`. */
+/* Parses host_options.fault into *f. On failure, returns false and names the unknown fault in
+ * `error`. */
 bool fault_parse(struct fault *f, const char *text, char *error, size_t error_size);
-/* Counts a write; true if it is to fail. Any thread. */
+/* Counts a file write, and returns true if fault injection should fail it. Any thread. */
 bool fault_write_fails(struct fault *f);
 
-/* ---- file_pool.c: files_write_done or files_read_done follows ---- */
+/* ---- file_pool.c: results are reported with files_write_done or files_read_done ---- */
 
 void file_pool_write(struct host *h, struct io_file *f, struct io_write *w);
 void file_pool_read(struct host *h, struct io_file *f, struct io_read *r);
-/* Whether a write is theirs under io_uring too. */
+/* Returns true if the io_uring backend should currently pass file writes to the thread pool. */
 bool file_pool_handles_writes(const struct host *h, uint64_t now);
-/* Whether the disk under this directory needs a flush behind each synchronous write; and the same
- * of what Linux says of a disk in this directory of sysfs (".../queue"). */
+/* Both return true if a disk needs a cache flush after each synchronous write. The first checks the
+ * disk that holds a directory; the second takes the disk's sysfs directory (".../queue"). */
 bool file_pool_disk_needs_flush(int dir_fd);
 bool file_pool_queue_needs_flush(const char *queue);
 

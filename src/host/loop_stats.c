@@ -1,10 +1,11 @@
-/* How long turns take, and what they did. A node that computes for long answers nobody meanwhile,
- * its peers included, who then elect others.
+/* Measures how long event loop iterations take, and which activity took longest. This matters
+ * because a stalled node replies neither to clients nor to peers, and its peers then elect new
+ * leaders.
  *
- * The clock is read once more a turn. The thread's processor time costs a system call, so it is
- * read only behind a long turn, and now and then before one: what turns in between took by the
- * clock is subtracted, for a short one takes as much of the processor. What the client says it does
- * (io_doing) is timed by the coarse clock, which costs next to nothing and is right to some
+ * Each iteration costs one extra clock read. Reading the thread's CPU time is a system call, so it
+ * is sampled only after a long iteration and every 100 ms otherwise. The elapsed time of the short
+ * iterations in between is subtracted, on the assumption that they ran without waiting. Activities
+ * (io_set_activity) are timed with the coarse clock, which is nearly free and accurate to a few
  * milliseconds. */
 #include "host/internal.h"
 
@@ -25,7 +26,7 @@ static uint64_t clock_ns(clockid_t clock)
     return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
 }
 
-/* ---- parts of a turn ---- */
+/* ---- activities ---- */
 
 static void activity_end(struct host_loop_stats *t, uint64_t now)
 {
@@ -45,7 +46,7 @@ void loop_stats_set_activity(struct io *io, const char *activity, uint32_t group
     t->activity_began_at = now;
 }
 
-/* ---- whole ones ---- */
+/* ---- iterations ---- */
 
 void loop_stats_begin(struct host *h, uint64_t now)
 {
@@ -74,11 +75,14 @@ static void warn(struct host *h, const struct io_iteration *iteration)
     if (iteration->group != UINT32_MAX)
         (void)snprintf(group, sizeof group, ", group %u", iteration->group);
     if (t->suppressed_warnings)
-        (void)snprintf(more, sizeof more, "; %u more since the last such line",
+        (void)snprintf(more, sizeof more, "; %u more stalls since the last warning",
                        t->suppressed_warnings);
-    host_log(
-        h, LOG_LEVEL_WARN, "a turn took %" PRIu64 " ms, %" PRIu64 " ms of the processor: %s%s%s",
-        iteration->ns / 1000000, iteration->cpu_ns / 1000000, iteration->activity, group, more);
+    host_log(h, LOG_LEVEL_WARN,
+             "event loop stalled for %" PRIu64 " ms (%" PRIu64
+             " ms of CPU time), delaying all clients of this node; check for slow commands or an "
+             "overloaded machine; longest activity: %s%s%s",
+             iteration->ns / 1000000, iteration->cpu_ns / 1000000, iteration->activity, group,
+             more);
     t->warned_at = iteration->ended_at;
     t->suppressed_warnings = 0;
 }
@@ -112,12 +116,13 @@ void loop_stats_end(struct host *h, uint64_t now)
     cpu_sample(t, now);
     uint64_t used = t->cpu_ns - before;
     used = used > others ? used - others : 0;
-    iteration_record(h, &(struct io_iteration){
-                            .ns = took,
-                            .cpu_ns = used < took ? used : took,
-                            .ended_at = now,
-                            .activity = t->longest_activity ? t->longest_activity : "the host",
-                            .group = t->longest_activity ? t->longest_group : UINT32_MAX});
+    iteration_record(
+        h, &(struct io_iteration){.ns = took,
+                                  .cpu_ns = used < took ? used : took,
+                                  .ended_at = now,
+                                  .activity = t->longest_activity ? t->longest_activity
+                                                                  : "network and file I/O",
+                                  .group = t->longest_activity ? t->longest_group : UINT32_MAX});
 }
 
 void loop_stats_get(struct io *io, struct io_loop_stats *out)

@@ -13,10 +13,10 @@
 struct pool {
     pthread_mutex_t mutex;
     pthread_cond_t arrived;
-    struct list waiting, done; /* under the mutex, as is `ending` */
+    struct list waiting, done; /* protected by the mutex, as is `stopping` */
     bool stopping;
     unsigned threads, started;
-    size_t pending; /* jobs that wait or run; under the mutex */
+    size_t pending; /* jobs waiting or running; protected by the mutex */
     bool low_priority;
     void (*wake)(void *ctx);
     void *ctx;
@@ -41,7 +41,7 @@ static void *pool_thread(void *arg)
 {
     struct pool *p = arg;
     void *signal_stack = crash_thread_begin();
-    /* Of this thread alone: Linux has it so. Without it things go on all the same. */
+    /* On Linux this affects only the calling thread. A failure is harmless. */
     if (p->low_priority) (void)sched_setscheduler(gettid(), SCHED_IDLE, &(struct sched_param){0});
     pthread_mutex_lock(&p->mutex);
     for (;;) {
@@ -54,7 +54,7 @@ static void *pool_thread(void *arg)
         pthread_mutex_lock(&p->mutex);
         p->pending--;
 
-        /* One wake serves all that is done until the reactor collects. */
+        /* One wake-up covers all jobs that finish before the event loop collects them. */
         bool first = list_empty(&p->done);
         list_push(&p->done, &job->link);
         if (first) p->wake(p->ctx);
@@ -64,7 +64,8 @@ static void *pool_thread(void *arg)
     return NULL;
 }
 
-/* Signals are for the thread that runs the host: pool threads block all but their own faults. */
+/* Starts a thread with all signals blocked except fatal ones, because the event loop's thread
+ * handles signals. */
 static void pool_add_thread(struct pool *p)
 {
     sigset_t all, old;
@@ -73,7 +74,7 @@ static void pool_add_thread(struct pool *p)
     pthread_sigmask(SIG_SETMASK, &all, &old);
     if (pthread_create(&p->thread[p->started], NULL, pool_thread, p) == 0) p->started++;
     pthread_sigmask(SIG_SETMASK, &old, NULL);
-    ASSERT(p->started > 0); /* without a thread nothing could ever finish */
+    ASSERT(p->started > 0); /* without a thread no job could ever finish */
 }
 
 void pool_push(struct pool *p, struct pool_job *job)

@@ -1,8 +1,9 @@
-/* A few threads for what blocks. Jobs run in the order they came, as threads are free; each is
- * finished on the reactor.
+/* A thread pool for blocking work. Jobs start in FIFO order as threads become free, and each job is
+ * finished on the event loop's thread. A thread is created only when a job finds all existing ones
+ * busy, so an unused pool has no threads.
  *
- * A thread starts when a job finds all others busy, so a host that never blocks has none. pool_push
- * and pool_collect belong to the reactor; `wake` is called from pool threads. */
+ * Threading: call pool_push and pool_collect only from the event loop. The `wake` callback is
+ * called from pool threads. */
 #ifndef SYNOD_HOST_POOL_H
 #define SYNOD_HOST_POOL_H
 
@@ -12,19 +13,22 @@ struct pool;
 
 struct pool_job {
     struct list link;
-    void (*run)(struct pool_job *job); /* on a pool thread */
-    void (*finish)(
-        struct pool_job *job); /* on the reactor, from pool_collect; owns the job from then on */
-    void (*drop)(struct pool_job *job); /* instead of finish, when the pool is freed first */
+    void (*run)(struct pool_job *job); /* runs on a pool thread */
+    /* Runs on the event loop, from pool_collect, and takes ownership of the job. */
+    void (*finish)(struct pool_job *job);
+    /* Called instead of `finish` if the pool is freed first. */
+    void (*drop)(struct pool_job *job);
 };
 
-/* idle: its threads compute (SCHED_IDLE): whatever else wakes up in the process's session or
- * control group takes the processor from them when the kernel next looks. */
+/* Creates a pool of at most `threads` threads. `wake` is called when finished jobs are ready for
+ * pool_collect. With `low_priority`, the threads run as SCHED_IDLE, so any other thread in the
+ * process's session or control group preempts them. */
 struct pool *pool_new(unsigned threads, bool low_priority, void (*wake)(void *ctx), void *ctx);
-/* Waits for running jobs; those that wait or are unfinished are dropped. */
+/* Waits for the running jobs, calls `drop` for every job that has not been finished, and frees the
+ * pool. Accepts NULL. */
 void pool_free(struct pool *p);
 void pool_push(struct pool *p, struct pool_job *job);
-/* Finishes what has run. */
+/* Calls `finish` for every job whose `run` has returned. */
 void pool_collect(struct pool *p);
 
 #endif

@@ -11,18 +11,19 @@
 
 struct tls_context {
     SSL_CTX *ctx;
-    int verify; /* of clients */
+    int verify; /* OpenSSL verification mode for clients */
     bool certs_name_users;
 };
 
-/* The queue is the thread's: what stays in it would fail the next connection. */
+/* Returns the first queued OpenSSL error and clears the queue. The queue is per thread, so a
+ * leftover error would fail the next connection. */
 static const char *take_error(void)
 {
     unsigned long e = ERR_get_error();
     const char *reason =
         ERR_SYSTEM_ERROR(e) ? strerror(ERR_GET_REASON(e)) : ERR_reason_error_string(e);
     ERR_clear_error();
-    return reason ? reason : "no reason is given";
+    return reason ? reason : "OpenSSL reported no reason";
 }
 
 /* ---- certificates ---- */
@@ -35,10 +36,10 @@ static bool load_crl(SSL_CTX *ctx, const char *path)
            X509_STORE_set_flags(store, X509_V_FLAG_CRL_CHECK);
 }
 
-/* Returns the file that is of no use, or NULL. */
+/* Returns the name of the first file that cannot be loaded, or NULL on success. */
 static const char *load_files(SSL_CTX *ctx, const struct host_tls *o)
 {
-    /* Never none: nobody is there to be asked. */
+    /* Always set a password, because OpenSSL would otherwise prompt on the terminal. */
     SSL_CTX_set_default_passwd_cb_userdata(ctx, (void *)(o->key_password ? o->key_password : ""));
     if (!SSL_CTX_use_certificate_chain_file(ctx, o->cert_file)) return o->cert_file;
     if (!SSL_CTX_use_PrivateKey_file(ctx, o->key_file, SSL_FILETYPE_PEM) ||
@@ -48,7 +49,8 @@ static const char *load_files(SSL_CTX *ctx, const struct host_tls *o)
     return o->crl_file && !load_crl(ctx, o->crl_file) ? o->crl_file : NULL;
 }
 
-/* In so many words: one that says nothing of its use may be a client's. */
+/* Requires an explicit serverAuth usage, because a certificate without extendedKeyUsage may belong
+ * to a client. */
 static bool is_server_cert(X509 *c)
 {
     return X509_get_extension_flags(c) & EXFLAG_XKUSAGE &&
@@ -58,19 +60,21 @@ static bool is_server_cert(X509 *c)
 static const char *cert_problem(X509 *own, const struct host_tls *o)
 {
     if (X509_cmp_current_time(X509_get0_notAfter(own)) < 0)
-        return "it has expired, or this machine's clock is ahead";
+        return "the certificate has expired; renew it, or correct this machine's clock";
     if (X509_cmp_current_time(X509_get0_notBefore(own)) > 0)
-        return "it is not valid yet, or this machine's clock is behind";
-    return o->cluster && !is_server_cert(own) ? "between nodes it needs extendedKeyUsage=serverAuth"
-                                              : NULL;
+        return "the certificate is not valid yet; check its start date and this machine's clock";
+    return o->cluster && !is_server_cert(own)
+               ? "the certificate lacks extendedKeyUsage=serverAuth, which --tls-cluster needs; "
+                 "reissue it with that usage"
+               : NULL;
 }
 
-/* Returns the option that is of no use, or NULL. */
+/* Returns the name of the first invalid option, or NULL on success. */
 static const char *set_protocol_options(SSL_CTX *ctx, const struct host_tls *o)
 {
     bool two = !o->protocols || strcasestr(o->protocols, "TLSv1.2"),
          three = !o->protocols || strcasestr(o->protocols, "TLSv1.3");
-    if (!two && !three) return "--tls-protocols, which names neither TLSv1.2 nor TLSv1.3";
+    if (!two && !three) return "--tls-protocols (it must include TLSv1.2 or TLSv1.3)";
     SSL_CTX_set_min_proto_version(ctx, two ? TLS1_2_VERSION : TLS1_3_VERSION);
     SSL_CTX_set_max_proto_version(ctx, three ? 0 : TLS1_2_VERSION);
     if (!SSL_CTX_set_cipher_list(ctx, o->ciphers ? o->ciphers : "ECDHE+AESGCM:ECDHE+CHACHA20"))
@@ -94,7 +98,7 @@ struct tls_context *tls_context_new(const struct host_tls *o, char *error, size_
         SSL_CTX_free(ctx);
         return NULL;
     }
-    /* Clients of Redis resume no sessions. */
+    /* Redis clients do not resume sessions, so tickets and the session cache are disabled. */
     SSL_CTX_set_options(ctx, SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION |
                                  (o->prefer_client_ciphers ? 0 : SSL_OP_CIPHER_SERVER_PREFERENCE));
     SSL_CTX_set_default_passwd_cb_userdata(ctx, "");
@@ -119,7 +123,7 @@ int64_t tls_context_expiry_s(const struct tls_context *x)
     return timegm(&end);
 }
 
-/* ---- OpenSSL's way to `in` and `out` ---- */
+/* ---- an OpenSSL BIO over tls.in and tls.out ---- */
 
 static int bio_read(BIO *b, char *to, size_t size, size_t *done)
 {
@@ -143,7 +147,7 @@ static long bio_control(BIO *b, int command, long number, void *pointer)
     return command == BIO_CTRL_FLUSH;
 }
 
-static BIO_METHOD *method; /* constant, once it is made */
+static BIO_METHOD *method; /* constant after method_create */
 
 static void method_create(void)
 {
@@ -154,7 +158,7 @@ static void method_create(void)
     BIO_meth_set_ctrl(method, bio_control);
 }
 
-/* ---- a session ---- */
+/* ---- sessions ---- */
 
 void tls_init(struct tls *t, struct tls_context *x, enum tls_role role)
 {
@@ -166,7 +170,7 @@ void tls_init(struct tls *t, struct tls_context *x, enum tls_role role)
     ASSERT(b && t->ssl);
     BIO_set_data(b, t);
     BIO_set_init(b, 1);
-    BIO_set_retry_read(b); /* there is no other reason for it to fail */
+    BIO_set_retry_read(b); /* a read can only fail for lack of input */
     SSL_set_bio(t->ssl, b, b);
     SSL_set_verify(t->ssl,
                    role == TLS_ACCEPT_CLIENT ? x->verify
@@ -192,7 +196,8 @@ static enum tls_result classify_failure(struct tls *t, int result)
     return error == SSL_ERROR_ZERO_RETURN ? TLS_CLOSED : TLS_FAILED;
 }
 
-/* One common name, whole and without a zero byte; else none. */
+/* Copies the subject's common name to t->cert_user. Leaves it empty unless there is exactly one
+ * common name, which fits and has no NUL byte. */
 static void read_common_name(struct tls *t, const X509_NAME *subject)
 {
     int at = X509_NAME_get_index_by_NID(subject, NID_commonName, -1);
@@ -208,7 +213,8 @@ enum tls_result tls_handshake(struct tls *t)
     if (result != 1) return classify_failure(t, result);
     X509 *other = SSL_get0_peer_certificate(t->ssl);
     if (t->role != TLS_ACCEPT_CLIENT && !(other && is_server_cert(other)))
-        return t->error = "its certificate is no node's: it lacks extendedKeyUsage=serverAuth",
+        return t->error = "the peer did not present a node certificate, which needs "
+                          "extendedKeyUsage=serverAuth",
                TLS_FAILED;
     if (other && t->certs_name_users) read_common_name(t, X509_get_subject_name(other));
     return TLS_DONE;
@@ -228,7 +234,7 @@ void tls_abandon(struct tls *t)
     t->ssl = NULL;
 }
 
-/* OpenSSL does not read ahead, so nothing is left with it but a part of a record. */
+/* OpenSSL does not read ahead, so it retains at most one partial record. */
 enum tls_result tls_read(struct tls *t, struct buf *plain)
 {
     while (t->in.size) {

@@ -1,5 +1,6 @@
-/* TLS 1.2 and 1.3 by OpenSSL, from buffer to buffer: it knows no sockets. tls.c has certificates
- * and records; tls_conn.c puts them between a connection and its handler. */
+/* TLS 1.2 and 1.3 sessions on memory buffers, using OpenSSL. This interface does no socket I/O.
+ * tls.c handles certificates and records; tls_conn.c inserts a session between a connection and its
+ * handler. */
 #ifndef SYNOD_HOST_TLS_H
 #define SYNOD_HOST_TLS_H
 
@@ -7,43 +8,54 @@
 
 enum tls_role {
     TLS_NONE,
-    TLS_ACCEPT_CLIENT, /* clients */
-    TLS_ACCEPT_NODE,   /* nodes: both sides show a server's certificate of the authority */
-    TLS_CONNECT_NODE,  /* ... and the other end of that */
+    TLS_ACCEPT_CLIENT, /* server side of a client connection */
+    /* Server side of a connection between nodes. Both ends present a server certificate signed by
+     * the CA. */
+    TLS_ACCEPT_NODE,
+    TLS_CONNECT_NODE, /* client side of a connection between nodes */
 };
 
 struct tls_context;
 
-/* Reads the files. NULL: a line in `error` says what is wrong with which. */
+/* Loads the certificate, key, CA and CRL files. On failure, returns NULL and writes the file and
+ * the problem to `error`. */
 struct tls_context *tls_context_new(const struct host_tls *options, char *error, size_t error_size);
-void tls_context_free(struct tls_context *x);              /* may be NULL; its sessions live on */
-int64_t tls_context_expiry_s(const struct tls_context *x); /* of its certificate, since 1970 */
+/* Frees the context. Sessions created from it stay valid. Accepts NULL. */
+void tls_context_free(struct tls_context *x);
+/* Returns the expiry time of the context's certificate in Unix seconds. */
+int64_t tls_context_expiry_s(const struct tls_context *x);
 
-/* Of one thread at a time; it may not be moved. */
+/* One TLS session. Only one thread may use it at a time, and it must not move in memory after
+ * tls_init. */
 struct tls {
     struct ssl_st *ssl;
-    struct bytes in;   /* what has come: set by the caller, and used up from the front */
-    struct buf out;    /* what is to be sent: taken away by the caller */
-    const char *error; /* it has failed */
-    char
-        cert_user[129]; /* of the other side's certificate, if that is to name a user; else empty */
+    /* Received ciphertext. The caller sets it, and the session consumes it from the front. */
+    struct bytes in;
+    struct buf out;    /* ciphertext to send; the caller removes it */
+    const char *error; /* reason for the last failure */
+    /* Common name of the remote certificate if certificates name users; otherwise empty. */
+    char cert_user[129];
     uint8_t role;
     bool certs_name_users;
 };
 
-enum tls_result { TLS_DONE, TLS_WANT_INPUT, TLS_CLOSED, TLS_FAILED }; /* WANTS: more to come */
+/* TLS_WANT_INPUT means that the operation needs more bytes in tls.in. */
+enum tls_result { TLS_DONE, TLS_WANT_INPUT, TLS_CLOSED, TLS_FAILED };
 
 void tls_init(struct tls *t, struct tls_context *x, enum tls_role role);
 void tls_deinit(struct tls *t);
 enum tls_result tls_handshake(struct tls *t);
 /* Returns an upper bound on the bytes that OpenSSL has allocated for a long handshake message that
- * has not arrived in full; 0 if it waits for no such message. */
+ * has not arrived in full, or 0 if the session is not waiting for such a message. */
 size_t tls_handshake_reserved(const struct tls *t);
 /* Frees the session but keeps `out`. Only tls_deinit may be called afterwards. */
 void tls_abandon(struct tls *t);
-/* Appends the plain text of all whole records; never DONE. */
+/* Decrypts all complete records in t->in and appends the plaintext to `plain`. Never returns
+ * TLS_DONE. */
 enum tls_result tls_read(struct tls *t, struct buf *plain);
+/* Encrypts `plain` and appends it to t->out. On failure, returns false and sets t->error. */
 bool tls_write(struct tls *t, struct bytes plain);
-void tls_shutdown(struct tls *t); /* says, once, that nothing more will be written */
+/* Appends a close_notify alert to t->out, unless one was already sent. */
+void tls_shutdown(struct tls *t);
 
 #endif

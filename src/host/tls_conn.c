@@ -1,34 +1,37 @@
-/* A connection that speaks TLS. Its handler hears of it once the handshake is done, whose steps
- * compute on a thread of their own; meanwhile the connection is `lent`, and not read. */
+/* TLS on a connection. The handler's `opened` is called only after the handshake has completed.
+ * Handshake steps run on a separate thread; during a step the connection is marked `on_pool_thread`
+ * and is not read. */
 #include "base/mem.h"
 #include "host/internal.h"
 
 #include <errno.h>
 
 #define HANDSHAKE_TIMEOUT_NS (10 * 1000000000ull)
-#define HANDSHAKES_MAX       4096u /* at once: then the oldest goes */
-/* Memory that unauthenticated peers can make handshakes hold, beyond the fixed cost of a session.
- * An ordinary handshake stays within its own allowance, so large ones cannot lock it out. */
+#define HANDSHAKES_MAX       4096u /* concurrent handshakes; beyond this the oldest is dropped */
+/* Limits on the memory that unauthenticated peers can tie up in handshakes, beyond the fixed cost
+ * of a session. An ordinary handshake stays within its own allowance, so large ones cannot lock it
+ * out. */
 #define HANDSHAKE_OWN_BYTES    (8u << 10)   /* allowance of each handshake */
-#define HANDSHAKE_SHARED_BYTES (32u << 20)  /* all excesses over that allowance together */
-#define HANDSHAKE_BYTES_MAX    (64u << 10)  /* received by one handshake that is still unfinished */
-#define ENCRYPT_CHUNK_BYTES    (128u << 10) /* are encrypted at a time */
+#define HANDSHAKE_SHARED_BYTES (32u << 20)  /* total use beyond those allowances */
+#define HANDSHAKE_BYTES_MAX    (64u << 10)  /* input limit for an unfinished handshake */
+#define ENCRYPT_CHUNK_BYTES    (128u << 10) /* plaintext encrypted per send */
 #define WARN_EVERY_NS          1000000000ull
 
 enum tls_conn_state { TLS_CONN_HANDSHAKING, TLS_CONN_OPEN, TLS_CONN_FAILED };
 
 struct tls_conn {
-    struct pool_job job; /* first */
+    struct pool_job job; /* must be first */
     struct conn *conn;
     enum tls_conn_state state;
-    struct tls tls; /* these three are the thread's while it is lent */
+    /* The pool thread owns `tls`, `step_input` and `result` during a handshake step. */
+    struct tls tls;
     struct buf step_input;
     enum tls_result result;
-    struct buf queued_input; /* during the handshake, and not given yet */
-    struct buf plain;        /* taken from io.out; sealed up to plain_at */
+    struct buf queued_input; /* handshake input not yet passed to a step */
+    struct buf plain;        /* output taken from io.out; encrypted up to plain_at */
     size_t plain_at;
-    size_t received; /* bytes, during the handshake */
-    size_t reserved; /* bytes, see tls_handshake_reserved; as of the last step */
+    size_t received; /* bytes received during the handshake */
+    size_t reserved; /* tls_handshake_reserved after the last step */
     size_t shared;   /* this handshake's part of host.handshake_shared_bytes */
 };
 
@@ -50,7 +53,8 @@ static void set_state(struct tls_conn *s, enum tls_conn_state to)
     s->state = to;
 }
 
-/* Frees the handshake's input and returns its share of the memory. The connection is not lent. */
+/* Frees the handshake's input and returns its share of the memory. No handshake step may be
+ * running. */
 static void handshake_release(struct tls_conn *s)
 {
     buf_deinit(&s->step_input), buf_deinit(&s->queued_input);
@@ -58,16 +62,20 @@ static void handshake_release(struct tls_conn *s)
     s->shared = 0;
 }
 
-/* The alert, which tells the other side why, still leaves. */
+/* Logs the failure, at most once a second, and closes the connection. The TLS alert with the reason
+ * is still sent. */
 static void fail(struct host *h, struct conn *c, const char *reason)
 {
     uint64_t now = host_now();
     if (now >= h->tls_warn_at) {
         h->tls_warn_at = now + WARN_EVERY_NS;
-        host_log(h, LOG_LEVEL_WARN, "TLS with %s failed: %s", c->io.peer, reason);
+        host_log(h, LOG_LEVEL_WARN,
+                 "TLS with %s failed: %s; closing the connection; check the certificates and TLS "
+                 "settings at both ends",
+                 c->io.peer, reason);
     }
-    if (c->tls->state == TLS_CONN_HANDSHAKING &&
-        !c->on_pool_thread) { /* the socket may linger for seconds */
+    /* Free the memory now; the socket may linger for seconds. */
+    if (c->tls->state == TLS_CONN_HANDSHAKING && !c->on_pool_thread) {
         tls_abandon(&c->tls->tls);
         handshake_release(c->tls);
     }
@@ -104,7 +112,7 @@ static void decrypt_records(struct host *h, struct conn *c, struct bytes in)
     if (c->state != CONN_OPEN) return;
     if (result == TLS_CLOSED) conn_eof(c);
     if (result == TLS_FAILED || t->out.size > ENCRYPT_CHUNK_BYTES)
-        fail(h, c, t->error ? t->error : "it reads nothing");
+        fail(h, c, t->error ? t->error : "the remote end keeps sending but does not read");
 }
 
 static void start_handshake_step(struct host *h, struct tls_conn *s)
@@ -195,7 +203,7 @@ void tls_conn_step_all(struct host *h, uint64_t now)
     while (!list_empty(&h->handshaking)) {
         struct conn *c = LIST_OF(h->handshaking.next, struct conn, state_link);
         if (c->deadline > now && h->handshakes <= HANDSHAKES_MAX) return;
-        fail(h, c, "the handshake takes too long");
+        fail(h, c, "the handshake took over 10 s, or too many handshakes are in progress");
     }
 }
 

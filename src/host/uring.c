@@ -1,14 +1,14 @@
-/* The poller on io_uring: one ring, one io_uring_enter per turn for all that is to be sent, written
- * and waited for.
+/* The io_uring poller. It uses one ring, and one io_uring_enter per event loop iteration for all
+ * sends, file writes and waiting.
  *
- * Receiving is multishot into a ring of buffers that all connections share: an idle connection owns
- * no memory, and a receive is armed once in its life. Where the kernel (before 6.0) has no
- * multishot, each receive is armed again; the code is the same, for a multishot receive may end at
- * any time too (no buffer left, CQ full).
+ * Receives are multishot and use a buffer ring shared by all connections, so an idle connection
+ * owns no memory and a receive is normally armed only once. Kernels before 6.0 have no multishot
+ * receive, so each receive is re-armed. The code is the same, because a multishot receive can also
+ * end at any time (no buffer left, completion queue full).
  *
- * user_data is a pointer with the kind of operation in its low three bits. Every operation that
- * names a connection counts in conn.ops until its last completion (H1); `under_way` counts all of
- * them, for uring_stop. */
+ * user_data is a pointer with the operation's tag in its low three bits. An operation on a
+ * connection counts in conn.ops_in_flight until its last completion (H1). poller.ops_in_flight
+ * counts all operations, for uring_stop. */
 #include "base/assert.h"
 #include "base/mem.h"
 #include "host/internal.h"
@@ -21,14 +21,13 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#define URING_SQ 1024u
-#define URING_CQ                                                                                   \
-    (8 * URING_SQ) /* more completions than this at once are kept by the kernel, at a cost */
+#define URING_SQ            1024u
+#define URING_CQ            (8 * URING_SQ) /* the kernel buffers any overflow, at a cost */
 #define URING_BUFFERS       512u
 #define URING_BUFFERS_FIRST 8u
 #define URING_BUFFER_BYTES  65536u
 #define URING_GROUP         0
-#define URING_SEND_MAX      (1u << 30) /* lengths on the ring have 32 bits */
+#define URING_SEND_MAX      (1u << 30) /* io_uring lengths have 32 bits */
 
 enum uring_tag {
     TAG_NONE,
@@ -45,17 +44,17 @@ struct poller {
     struct io_uring ring;
     struct io_uring_buf_ring *buffers;
     uint8_t *memory;
-    unsigned buffers_provided; /* of the buffers, so many go round */
-    bool starved;              /* they were too few in this wait */
+    unsigned buffers_provided; /* receive buffers in circulation */
+    bool starved;              /* the receive buffers ran out during this wait */
     bool multishot, enabled, wake_armed;
-    bool has_events; /* this wait brought something the loop has to look at */
+    bool has_events; /* this wait produced work for the event loop */
     size_t ops_in_flight;
-    struct list writes,
-        reads; /* io_write and io_read to be started, linked through their backend words */
+    /* File operations not yet started, linked through their `backend` fields. */
+    struct list writes, reads;
 };
 
-/* How the backend words of an io_write or io_read are used: the link until it is started, then the
- * progress. */
+/* The layout of the `backend` field of an io_write or io_read. It holds a list link until the
+ * operation starts, and the number of bytes transferred afterwards. */
 struct uring_op {
     union {
         struct list link;
@@ -65,9 +64,9 @@ struct uring_op {
     uint64_t since;
 };
 _Static_assert(sizeof(struct uring_op) <= sizeof((struct io_write *)0)->backend,
-               "fits the words io.h sets aside");
+               "struct uring_op must fit in the backend field");
 _Static_assert(sizeof((struct io_read *)0)->backend == sizeof((struct io_write *)0)->backend,
-               "for both");
+               "io_read and io_write must have backend fields of the same size");
 
 static struct uring_op *uring_write_op(struct io_write *w)
 {
@@ -79,10 +78,10 @@ static struct uring_op *uring_read_op(struct io_read *r)
     return (struct uring_op *)(void *)r->backend;
 }
 
-/* ---- birth ---- */
+/* ---- setup ---- */
 
-/* From the best to what any kernel with buffer rings knows. R_DISABLED puts off the choice of the
- * ring's one thread to host_run. */
+/* Tries the setup flags from the fastest combination down to one that any kernel with buffer rings
+ * supports. IORING_SETUP_R_DISABLED defers binding the ring to a thread until host_run. */
 static int uring_setup(struct poller *p)
 {
     static const unsigned flags[] = {
@@ -97,7 +96,8 @@ static int uring_setup(struct poller *p)
                                                   IORING_SETUP_R_DISABLED,
                                          .cq_entries = URING_CQ};
         error = io_uring_queue_init_params(URING_SQ, &p->ring, &params);
-        p->multishot = flags[i] & IORING_SETUP_SINGLE_ISSUER; /* both came with 6.0 */
+        /* both features arrived in Linux 6.0 */
+        p->multishot = flags[i] & IORING_SETUP_SINGLE_ISSUER;
     }
     if (error) return error;
     if ((p->ring.features & IORING_FEAT_NODROP) && (p->ring.features & IORING_FEAT_EXT_ARG))
@@ -114,8 +114,9 @@ static void uring_give_buffer(struct poller *p, unsigned id)
     io_uring_buf_ring_advance(p->buffers, 1);
 }
 
-/* The kernel takes them in turn, so the fewer go round, the likelier one is in the processor's
- * cache; the others are not even in memory. */
+/* Puts up to `count` receive buffers into circulation. The kernel uses them round-robin, so with
+ * fewer buffers each is more likely to be in the CPU cache. Unused buffers take no physical
+ * memory. */
 static void uring_provide_buffers(struct poller *p, unsigned count)
 {
     while (p->buffers_provided < count && p->buffers_provided < URING_BUFFERS)
@@ -165,7 +166,7 @@ static int uring_start(struct host *h, char *reason, size_t why_size)
     h->poller = p;
     error = uring_setup_buffers(p);
     if (error) {
-        (void)snprintf(reason, why_size, "no ring of shared buffers");
+        (void)snprintf(reason, why_size, "registering the receive buffers");
         uring_free(h);
     }
     return error;
@@ -180,11 +181,11 @@ static struct io_uring_sqe *uring_sqe(struct poller *p, enum uring_tag tag, void
         int n = io_uring_submit(&p->ring);
         ASSERT(n >= 0 || n == -EAGAIN || n == -EBUSY || n == -EINTR);
         if (n == -EAGAIN || n == -EBUSY)
-            (void)io_uring_get_events(&p->ring); /* lets the kernel make room */
+            (void)io_uring_get_events(&p->ring); /* lets the kernel drain its completion backlog */
     }
     ASSERT(((uintptr_t)ptr & 7) == 0);
     p->ops_in_flight++;
-    sqe->user_data = (uintptr_t)ptr | tag; /* the prep functions leave it alone */
+    sqe->user_data = (uintptr_t)ptr | tag; /* the io_uring_prep_* functions preserve it */
     return sqe;
 }
 
@@ -210,8 +211,8 @@ static void uring_start_read(struct poller *p, struct io_read *r)
                        (unsigned)(r->size - op->moved), r->offset + op->moved);
 }
 
-/* What was asked for before host_run waits in a list, for the ring may be used by one thread only.
- */
+/* Starts the queued file operations. Those requested before host_run wait in the lists, because
+ * only the event loop's thread may use the ring. */
 static void uring_start_files(struct poller *p)
 {
     for (struct list *link; (link = list_pop(&p->writes));) {
@@ -255,8 +256,7 @@ static void uring_listen(struct host *h, struct io_listener *l)
                                    SOCK_CLOEXEC);
 }
 
-/* Operations that are being cancelled complete like any other, with an error or with what they had
- * done by then. */
+/* A cancelled operation completes like any other, with an error or a partial result. */
 static void uring_cancel_fd(struct poller *p, int fd)
 {
     struct io_uring_sqe *sqe = uring_sqe(p, TAG_NONE, NULL);
@@ -299,9 +299,9 @@ static void uring_read(struct host *h, struct conn *c)
     if (!c->recv_armed && !c->eof) uring_arm_recv(h->poller, c);
 }
 
-/* Through the ring, measured equal to a send() of its own for one connection and a little cheaper
- * for many; and the file writes of the turn, queued before it, are on their way to the disk when
- * the kernel begins with the sends. */
+/* Sends through the ring. Measurements show the same cost as a direct send() for one connection,
+ * and slightly less for many. This iteration's file writes were queued earlier, so they reach the
+ * disk before the kernel starts the sends. */
 static void uring_send(struct host *h, struct conn *c)
 {
     size_t left = c->sending.size - c->sent;
@@ -316,7 +316,7 @@ static void uring_send(struct host *h, struct conn *c)
 static void uring_on_accept(struct io_listener *l, const struct io_uring_cqe *cqe)
 {
     if (!(cqe->flags & IORING_CQE_F_MORE))
-        l->armed = false; /* the next step arms it again, or frees it */
+        l->armed = false; /* the next step re-arms or frees the listener */
     conn_accepted(l, cqe->res);
 }
 
@@ -341,9 +341,9 @@ static void uring_on_recv(struct host *h, struct conn *c, const struct io_uring_
     }
     if (c->state == CONN_DEAD || c->error) return;
     if (conn_reading(c)) {
-        if (!c->recv_armed) conn_make_ready(h, c); /* to be armed in the coming step */
+        if (!c->recv_armed) conn_make_ready(h, c); /* the next step re-arms the receive */
     } else if (c->recv_armed && !c->recv_stopping && !c->eof) {
-        /* Paused: only now that bytes come is it worth telling the kernel. */
+        /* The connection is paused. The receive is cancelled lazily, now that input has arrived. */
         c->recv_stopping = true;
         io_uring_prep_cancel64(uring_sqe(p, TAG_NONE, NULL), (uintptr_t)c | TAG_RECV, 0);
     }
@@ -378,7 +378,7 @@ static void uring_on_read(struct poller *p, struct io_read *r, int result)
     struct uring_op *op = uring_read_op(r);
     if (result > 0) op->moved += (size_t)result;
     ASSERT(op->moved <= r->size);
-    /* A rest that is not aligned lies past the end of the file. */
+    /* An unaligned total means that the read has reached the end of the file. */
     bool more = result > 0 && op->moved < r->size && op->moved % IO_BLOCK == 0;
     if (more || result == -EINTR || result == -EAGAIN) {
         uring_start_read(p, r);
@@ -447,8 +447,8 @@ static void uring_sleep(struct poller *p, uint64_t deadline)
     ASSERT(n >= 0 || n == -EINTR || n == -ETIME || n == -EAGAIN || n == -EBUSY);
 }
 
-/* Completed sends alone are no reason for a turn: it waits on until something is there to look at.
- */
+/* Completed sends alone do not start an event loop iteration; the wait continues until there is
+ * other work. */
 static void uring_wait(struct host *h, uint64_t deadline)
 {
     struct poller *p = h->poller;
@@ -476,13 +476,14 @@ static void uring_enter(struct host *h)
     long failed =
         syscall(__NR_io_uring_register, p->ring.ring_fd, IORING_REGISTER_ENABLE_RINGS, NULL, 0);
     ASSERT(!failed);
-    (void)io_uring_register_ring_fd(&p->ring); /* spares a look-up per system call; fine without */
+    /* optional; saves a descriptor lookup per system call */
+    (void)io_uring_register_ring_fd(&p->ring);
     p->enabled = true;
     uring_start_files(p);
 }
 
-/* The kernel may write into our memory until the last completion is seen, so all is cancelled and
- * waited for. */
+/* Cancels all operations and waits for them, because the kernel may write to our memory until the
+ * last completion. */
 static void uring_stop(struct host *h)
 {
     struct poller *p = h->poller;

@@ -1,4 +1,5 @@
-/* DISTINCT: a set of hashes while it is small, HyperLogLog from then on. */
+/* The DISTINCT query. It keeps an exact set of value hashes while the set is small, and then
+ * switches to HyperLogLog. */
 #include "job/aggregate_impl.h"
 #include "base/hash.h"
 
@@ -13,9 +14,11 @@ enum {
 
 struct distinct {
     uint64_t values;
-    uint64_t *set; /* SLOTS of them; 0: free. NULL: none yet, or past it */
+    /* Hash set of SLOTS entries; 0 marks a free slot. NULL before the first value and after the
+     * switch. */
+    uint64_t *set;
     uint32_t count;
-    uint8_t *rank; /* REGISTERS; NULL: still exact */
+    uint8_t *rank; /* The HyperLogLog registers. NULL while the count is exact. */
 };
 
 static void deinit(struct aggregate *a)
@@ -65,14 +68,15 @@ static void value(struct aggregate *a, const struct record *r, const struct reco
     struct distinct *d = a->state;
     char text[40];
     d->values++;
-    bool member = r->type == RECORD_ZSET && !a->query.field.size; /* of a whole zset: its members */
+    /* Without FIELD, the values of a sorted set are its members. */
+    bool member = r->type == RECORD_ZSET && !a->query.field.size;
     struct bytes v = member                   ? item->name
                      : r->type == RECORD_ZSET ? agg_double(item->score, text)
                                               : item->value;
     add(d, hash64(v, 0));
 }
 
-/* values, exact:1, then count and hashes, or the registers. */
+/* Encoding: number of values, exact:1, then either a count and the hashes, or the registers. */
 static void encode(const struct aggregate *a, uint32_t partition, uint32_t partitions,
                    struct buf *out)
 {
@@ -139,7 +143,8 @@ static double tau(double x)
     return z / 3;
 }
 
-/* Ertl's "improved raw estimator": right over the whole range, without tables. */
+/* Ertl's "improved raw estimator", which is accurate over the whole range without correction
+ * tables. */
 static uint64_t estimate(const struct distinct *d)
 {
     uint32_t with[RANK_MAX + 1] = {0};

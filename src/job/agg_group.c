@@ -1,5 +1,6 @@
-/* GROUP: numbers for each group, by a hash's field or a part of the key; JOIN: for each value of a
- * field the keys of both sides that have it. Both go where that value hashes. */
+/* The GROUP and JOIN queries. GROUP keeps statistics per group, where the group is a hash field's
+ * value or a part of the key. JOIN keeps, for each value of a field, the keys on both sides that
+ * have it. Both choose the reduce partition by hashing that value. */
 #include "job/aggregate_impl.h"
 
 #include <stdlib.h>
@@ -8,7 +9,7 @@
 
 struct groups {
     struct key_table tab;
-    struct numbers *numbers; /* by index */
+    struct numbers *numbers; /* Indexed like the entries of `tab`. */
     uint32_t capacity;
 };
 
@@ -30,7 +31,8 @@ static struct numbers *group_of(struct groups *g, struct bytes key)
     return &g->numbers[i];
 }
 
-/* The n-th part between colons, from 1. */
+/* Finds the n-th colon-separated part of `key`, counting from 1. Returns false if there are fewer
+ * parts. */
 static bool key_part(struct bytes key, uint32_t n, struct bytes *out)
 {
     const uint8_t *at = key.data, *end = key.data + key.size;
@@ -67,7 +69,7 @@ static bool group_record(struct aggregate *a, const struct record *r)
     return true;
 }
 
-/* key, numbers; to the end. */
+/* Encoding: a sequence of (group key, statistics). */
 static void group_encode(const struct aggregate *a, uint32_t partition, uint32_t partitions,
                          struct buf *out)
 {
@@ -122,15 +124,15 @@ const struct agg_kind agg_group = {.partitioned = true,
 
 enum { LEFT = 1, RIGHT = 2 };
 
-struct join_entry { /* a key that has the value */
-    uint32_t next;  /* + 1; 0: the last */
+struct join_entry { /* One key in the linked list of keys that share a join value. */
+    uint32_t next;  /* Index + 1 of the next entry, or 0 at the end of the list. */
     uint32_t key;
     uint8_t side;
 };
 
 struct join {
     struct key_table value, key;
-    uint32_t *first; /* of each value: mate + 1 */
+    uint32_t *first; /* For each join value, the index + 1 of its first entry. */
     uint32_t first_capacity;
     struct join_entry *entry;
     uint32_t entry_count, entry_capacity;
@@ -175,7 +177,7 @@ static bool join_record(struct aggregate *a, const struct record *r)
     return true;
 }
 
-/* value, key, side:1; to the end. */
+/* Encoding: a sequence of (join value, key, side:1). */
 static void join_encode(const struct aggregate *a, uint32_t partition, uint32_t partitions,
                         struct buf *out)
 {
@@ -201,7 +203,7 @@ static void join_merge(struct aggregate *a, struct reader *r)
     }
 }
 
-/* The mates of one value on one side, by key. */
+/* Stores in `out` the keys of one join value that are on `side`, and returns their count. */
 static uint32_t keys_on_side(const struct join *j, uint32_t first, uint8_t side, struct bytes *out)
 {
     uint32_t n = 0;

@@ -1,6 +1,6 @@
-/* HISTOGRAM: buckets [i * width, (i + 1) * width), width = step * 2^doubled. The number of
- * doublings is the least at which all values seen fit into BUCKETS: so it does not matter in which
- * order they, or partials, came. */
+/* The HISTOGRAM query. Bucket i covers [i * width, (i + 1) * width), where width = step *
+ * 2^doublings. The number of doublings is the smallest at which all values fit into BUCKETS
+ * buckets, so the result does not depend on the order of values or of partial results. */
 #include "job/aggregate_impl.h"
 
 #include <math.h>
@@ -15,16 +15,18 @@ struct bucket {
 struct histogram {
     uint32_t doublings, count;
     uint64_t values;
-    struct bucket bucket[BUCKETS + 1]; /* by index; one more before it doubles */
+    /* Sorted by index. The extra element holds the overflow just before the width doubles. */
+    struct bucket bucket[BUCKETS + 1];
 };
 
-/* The bucket of an index after `by` doublings: rounded down, below zero too. */
+/* Returns the bucket that `index` falls into after `by` doublings. Rounds toward negative
+ * infinity. */
 static int64_t scaled_index(int64_t index, uint64_t by)
 {
     return index >> (by > 63 ? 63 : by);
 }
 
-/* Of equal neighbours one. */
+/* Doubles the bucket width and merges the neighbouring buckets that now have the same index. */
 static void double_width(struct histogram *h)
 {
     uint32_t n = 0;
@@ -71,7 +73,7 @@ static void number(struct aggregate *a, const struct record *r, const struct rec
     add(h, scaled_index((int64_t)at, h->doublings), 1);
 }
 
-/* doubled, count, then (index:8, count) of each. */
+/* Encoding: doublings, number of buckets, then (index:8, count) for each bucket. */
 static void encode(const struct aggregate *a, uint32_t partition, uint32_t partitions,
                    struct buf *out)
 {

@@ -1,4 +1,4 @@
-/* COUNT, SUM, MIN, MAX, AVG. */
+/* The COUNT, SUM, MIN, MAX and AVG queries. */
 #include "job/aggregate_impl.h"
 
 #include <math.h>
@@ -87,7 +87,7 @@ static void add(void *ctx, const struct number *v)
     numbers_add(ctx, v);
 }
 
-/* COUNT looks at values only if a field is asked for. */
+/* COUNT examines a record's values only if the query has FIELD. */
 static bool feed_record(struct aggregate *a, const struct record *r)
 {
     struct record_item item;

@@ -1,6 +1,6 @@
-/* QUANTILES: a KLL sketch. Level h holds values that stand for 2^h each; a level over its capacity
- * is sorted, and every other value, from the first or the second on by the toss of a coin, goes one
- * level up. */
+/* The QUANTILES query, as a KLL sketch. Each value on level h represents 2^h input values. When a
+ * level exceeds its capacity, it is sorted and every second value is promoted to the next level. A
+ * random bit chooses whether promotion starts at the first or the second value. */
 #include "job/aggregate_impl.h"
 #include "base/assert.h"
 #include "base/prng.h"
@@ -17,7 +17,7 @@ struct level {
 
 struct kll {
     struct prng prng;
-    bool seeded; /* `coin` is seeded */
+    bool seeded; /* True once `prng` is initialized. */
     uint64_t count;
     double min, max;
     uint32_t levels;
@@ -30,7 +30,7 @@ static void deinit(struct aggregate *a)
     for (uint32_t h = 0; h < LEVELS; h++) mem_free(s->level[h].v);
 }
 
-/* The highest level has K, each below it two thirds of the one above. */
+/* The top level holds K values. Each lower level holds two thirds as many as the level above it. */
 static uint32_t capacity(const struct kll *s, uint32_t h)
 {
     double c = K * pow(2.0 / 3, s->levels - 1 - h);
@@ -52,7 +52,7 @@ static int compare(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-/* An odd one out stays. */
+/* Promotes half of the values of level `h`. If their count is odd, one value stays on the level. */
 static void compact(struct kll *s, uint32_t h)
 {
     struct level *l = &s->level[h];
@@ -93,7 +93,7 @@ static void number(struct aggregate *a, const struct record *r, const struct rec
     if (s->level[0].count > capacity(s, 0)) compress(s);
 }
 
-/* count min max levels, then of each level its count and values. */
+/* Encoding: count, min, max, number of levels, then each level's count and values. */
 static void encode(const struct aggregate *a, uint32_t partition, uint32_t partitions,
                    struct buf *out)
 {
@@ -147,7 +147,7 @@ static int compare_weighted(const void *a, const void *b)
     return compare(&((const struct weighted *)a)->v, &((const struct weighted *)b)->v);
 }
 
-/* All values with what they stand for, sorted. */
+/* Returns all retained values with their weights, sorted by value. The caller frees the array. */
 static struct weighted *flatten(const struct kll *s, size_t *count, uint64_t *total)
 {
     size_t n = 0;

@@ -1,9 +1,10 @@
-/* TOP and GREP: rows kept as they are. */
+/* The TOP and GREP queries, whose state is a list of result rows. */
 #include "job/aggregate_impl.h"
 
 #include <stdlib.h>
 
-struct stored_row { /* owns its bytes: key, then name, then shown */
+/* The row owns `bytes`, which holds the key, the field name and the excerpt, in that order. */
+struct stored_row {
     double v;
     uint8_t *bytes;
     uint32_t key, name, excerpt;
@@ -12,7 +13,7 @@ struct stored_row { /* owns its bytes: key, then name, then shown */
 struct rows {
     struct stored_row *row;
     uint32_t count, capacity;
-    size_t total_bytes; /* bytes of all rows */
+    size_t total_bytes; /* Approximate memory used by all rows, in bytes. */
 };
 
 static struct bytes key_of(const struct stored_row *k)
@@ -79,9 +80,9 @@ static int by_name(const struct stored_row *a, const struct stored_row *b)
     return order ? order : bytes_compare(excerpt_of(a), excerpt_of(b));
 }
 
-/* ---- TOP: a heap whose root is the one to go first ---- */
+/* ---- TOP: a heap with the lowest-ranked row at its root ---- */
 
-/* < 0: a stands before b in the result. */
+/* Returns a negative number if `a` precedes `b` in the result. */
 static int rank(const struct stored_row *a, const struct stored_row *b)
 {
     if (a->v != b->v) return a->v > b->v ? -1 : 1;
@@ -137,7 +138,7 @@ static void top_number(struct aggregate *a, const struct record *r, const struct
     top_add(a, v->d, r->key, item->name);
 }
 
-/* value:8, key, name; to the end. */
+/* Encoding: a sequence of (value:8, key, field name). */
 static void top_encode(const struct aggregate *a, uint32_t partition, uint32_t partitions,
                        struct buf *out)
 {
@@ -190,13 +191,13 @@ static void grep_value(struct aggregate *a, const struct record *r, const struct
     struct bytes text = member ? item->name : item->value, find = a->query.argument;
     const uint8_t *at = text.size ? memmem(text.data, text.size, find.data, find.size) : NULL;
     if (!at) return;
-    /* What is shown begins at what was found if all does not fit. */
+    /* If the value is too long to return whole, the excerpt starts at the match. */
     if (text.size > AGGREGATE_EXCERPT_MAX)
         text = bytes_of(at, (size_t)(text.data + text.size - at));
     append(a->state, stored_row_new(0, r->key, member ? (struct bytes){0} : item->name, text));
 }
 
-/* key, name, shown; to the end. */
+/* Encoding: a sequence of (key, field name, excerpt). */
 static void grep_encode(const struct aggregate *a, uint32_t partition, uint32_t partitions,
                         struct buf *out)
 {

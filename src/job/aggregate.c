@@ -1,5 +1,6 @@
-/* What the built-in queries have in common: records to values, partials' head, rows.
- * A partial: version:1  op:1  records skipped (varints), then what the query keeps. */
+/* Code common to all built-in queries: extracting values from records, framing partial results and
+ * emitting rows. A partial result is version:1, op:1, the counts of records and of skipped values
+ * (varints), and then the query's own state. */
 #include "job/aggregate_impl.h"
 #include "base/assert.h"
 #include "base/hash.h"
@@ -48,7 +49,7 @@ void aggregate_free(struct aggregate *a)
     mem_free(a);
 }
 
-/* Whole numbers of up to 18 digits, the most of all, without the library's help. */
+/* Fast path for the most common input, an integer of up to 18 digits, which cannot overflow. */
 static bool parse_short_integer(struct bytes t, int64_t *out)
 {
     size_t i = t.size && t.data[0] == '-', from = i;
@@ -145,7 +146,8 @@ enum aggregate_result aggregate_feed(struct aggregate *a, const struct record *r
     return too_large(a) ? AGGREGATE_E_FULL : AGGREGATE_OK;
 }
 
-/* What is not of a key (records, skipped) goes with partition 0. */
+/* The counts of records and of skipped values belong to no key, so only partition 0 carries
+ * them. */
 void aggregate_encode(const struct aggregate *a, uint32_t partition, uint32_t partitions,
                       struct buf *out)
 {

@@ -1,69 +1,80 @@
-/* The built-in queries (spec.h) over records: feed, merge, encode a partial for the shuffle, finish
- * into rows. One object is used by one thread at a time.
+/* Computes the built-in queries of a job (spec.h). A map task feeds records (keys with their
+ * values) into an aggregate and encodes its state as a partial result. A reduce task merges the
+ * partial results and turns them into result rows. Only one thread at a time may use an aggregate.
  *
- *   query       partial                              result
- *   COUNT       a number                             exact
- *   SUM, AVG    whole numbers apart, in 128 bits     exact for them; others to a few 1e-16 of the
- *                                                    sum of their magnitudes
- *   MIN, MAX    a double                             exact (of whole numbers, up to 2^53)
- *   TOP n       the n largest                        exact; of equal ones the smaller keys
- *   DISTINCT    hashes up to AGGREGATE_EXACT, then   "exact" (but for equal 64-bit hashes), then
- *               HyperLogLog of 2^14 registers        "estimate", within 2 % (standard error 0.81 %)
- *   QUANTILES   KLL sketch, k = 1000                 rank within 0.005 of what is asked
- *   HISTOGRAM   at most 1024 buckets of one width,   exact counts; the width is the step, doubled
- *               which doubles when there are more    until the buckets are few enough
- *   GROUP       the numbers of each group            as COUNT .. AVG
- *   JOIN        keys of both sides, for each value   exact
- *   GREP        what was found                       exact
+ *   query      partial result                      accuracy
+ *   COUNT      a counter                           exact
+ *   SUM, AVG   integers summed apart, in 128 bits  exact for integers; otherwise within a
+ *                                                  few 1e-16 of the sum of magnitudes
+ *   MIN, MAX   a double                            exact (integers up to 2^53)
+ *   TOP n      the n largest values                exact; the smaller key wins a tie
+ *   DISTINCT   up to 65,536 hashes, then a         exact apart from 64-bit hash collisions,
+ *              HyperLogLog of 2^14 registers       then within 2 % (standard error 0.81 %)
+ *   QUANTILES  a KLL sketch with k = 1000          rank within 0.005 of the requested one
+ *   HISTOGRAM  at most 1024 equally wide buckets   exact counts; the width is STEP, doubled
+ *                                                  until 1024 buckets are enough
+ *   GROUP      count, sum, min and max per group   as COUNT to AVG
+ *   JOIN       both sides' keys per joined value   exact
+ *   GREP       the matches                         exact
  *
- * COUNT counts records (keys); with FIELD, values. Values that are no numbers are left out of what
- * needs numbers, and counted (`skipped`). Merging is associative and commutative, but for QUANTILES
- * (within its error) and the rounding of fractions. Past `memory_max` (JOIN, GREP, GROUP, TOP)
- * there is an error that says so, and no result.
+ * COUNT counts keys, or values if the query has FIELD. Numeric queries skip values that are not
+ * numbers and report their count as `skipped`. Merging is associative and commutative, except for
+ * QUANTILES (within its error bound) and floating-point rounding. JOIN, GREP, GROUP and TOP return
+ * an error instead of a result if their state exceeds `memory_max`.
  *
- * KLL: Karnin, Lang, Liberty, "Optimal Quantile Approximation in Streams", 2016. HyperLogLog:
- * Flajolet et al. 2007, with the estimator of Ertl, arXiv:1702.01284, section 2.4. */
+ * Sources: Karnin, Lang and Liberty, "Optimal Quantile Approximation in Streams", 2016 (KLL);
+ * Flajolet et al., 2007 (HyperLogLog), with the estimator of Ertl, arXiv:1702.01284, section
+ * 2.4. */
 #ifndef SYNOD_JOB_AGGREGATE_H
 #define SYNOD_JOB_AGGREGATE_H
 
 #include "job/records.h"
 #include "job/spec.h"
 
-#define AGGREGATE_EXACT_MAX   65536
-#define AGGREGATE_CELLS_MAX   3
-#define AGGREGATE_EXCERPT_MAX 256 /* bytes of a value that GREP found */
+#define AGGREGATE_EXACT_MAX 65536
+#define AGGREGATE_CELLS_MAX 3
+/* GREP returns at most this many bytes of each matching value. */
+#define AGGREGATE_EXCERPT_MAX 256
 
 struct aggregate;
 
 enum aggregate_result {
     AGGREGATE_OK,
-    AGGREGATE_E_CORRUPT, /* broken records or partials */
-    AGGREGATE_E_FULL     /* more than memory_max */
+    AGGREGATE_E_CORRUPT, /* A record or a partial result is malformed. */
+    AGGREGATE_E_FULL     /* The query's state exceeds `memory_max`. */
 };
 
-/* Copies what it needs of the spec (JOB_KIND_QUERY). */
+/* Creates the state of the query in `spec`, whose kind must be JOB_KIND_QUERY. Copies the parts of
+ * `spec` that it needs. `memory_max` is in bytes. Free the result with aggregate_free(). */
 struct aggregate *aggregate_new(const struct job_spec *spec, size_t memory_max);
 void aggregate_free(struct aggregate *a);
 
-/* After anything but OK the object is only good for aggregate_free. Records that do not match are
- * the caller's to leave out (job_spec_wants). */
+/* Adds one input record to the query's state. The caller must filter out records that the job does
+ * not select (job_spec_matches()). After any result other than AGGREGATE_OK, the only valid call is
+ * aggregate_free(). */
 enum aggregate_result aggregate_feed(struct aggregate *a, const struct record *r);
 
-/* The partial's part for one of `partitions`, appended: groups and joins go where their key hashes,
- * all else to partition 0. Nothing appended: there is nothing for it. */
+/* Appends to `out` the share of the partial result that belongs to reduce partition `partition` of
+ * `partitions`. GROUP and JOIN spread their state over the partitions by hash. All other queries
+ * use only partition 0 and append nothing for the others. */
 void aggregate_encode(const struct aggregate *a, uint32_t partition, uint32_t partitions,
                       struct buf *out);
-/* Takes in what an aggregate of the same spec encoded. */
+/* Merges a partial result into `a`. The partial result must come from aggregate_encode() for the
+ * same query. */
 enum aggregate_result aggregate_merge(struct aggregate *a, struct bytes partial);
 
 struct aggregate_row {
-    bool note; /* not of the result but about it: (name, value) */
+    /* True if the row is a (name, value) note about the result, such as the count of skipped
+     * values. */
+    bool note;
     uint8_t count;
-    struct bytes cell[AGGREGATE_CELLS_MAX]; /* until the sink returns */
+    /* The cells are valid only until the sink callback returns. */
+    struct bytes cell[AGGREGATE_CELLS_MAX];
 };
 typedef void aggregate_sink(void *ctx, const struct aggregate_row *row);
 
-/* The rows in order, then notes: records, and where it applies skipped, values, method, width. */
+/* Passes the result rows to `sink` in order, followed by notes about the result: `records` and,
+ * where they apply, `skipped`, `values`, `method` and `width`. */
 void aggregate_finish(struct aggregate *a, aggregate_sink *sink, void *ctx);
 
 #endif

@@ -1,22 +1,26 @@
-/* What the files of the built-in queries share. */
+/* Private interface between aggregate.c and the files that implement the individual built-in
+ * queries (agg_*.c). */
 #ifndef SYNOD_JOB_AGGREGATE_IMPL_H
 #define SYNOD_JOB_AGGREGATE_IMPL_H
 
 #include "job/aggregate.h"
 #include "base/mem.h"
 
-/* Numbers seen, and what COUNT .. AVG make of them. */
+/* Running statistics of a series of numbers, from which COUNT, SUM, MIN, MAX and AVG are
+ * computed. */
 struct numbers {
     uint64_t count;
-    __int128 integer_sum;           /* the sum of those that are whole */
-    double float_sum, compensation; /* of the others; what rounding took from it (Neumaier 1974) */
+    __int128 integer_sum; /* Exact sum of the integer values. */
+    /* Sum of the other values, and its accumulated rounding error (compensated summation, Neumaier
+     * 1974). */
+    double float_sum, compensation;
     double min, max;
 };
 
 struct number {
     bool is_integer;
     int64_t i;
-    double d; /* always set */
+    double d; /* The value as a double. Set for integers too. */
 };
 
 void numbers_add(struct numbers *n, const struct number *v);
@@ -24,38 +28,45 @@ void numbers_merge(struct numbers *n, const struct numbers *other);
 void numbers_put(const struct numbers *n, struct buf *out);
 void numbers_get(struct numbers *n, struct reader *r);
 
-/* A table from bytes to small numbers 0, 1, ... in the order of their first coming. */
+/* A hash table that interns byte strings: each distinct string gets an index 0, 1, ... in insertion
+ * order. A zeroed struct is an empty table. */
 struct key_table {
-    uint32_t *slot; /* index + 1 of an entry; 0: free */
-    uint32_t mask;  /* slots - 1, or 0 when there is no table */
+    /* Open-addressing slots. Each holds an entry's index + 1, or 0 if it is free. */
+    uint32_t *slot;
+    uint32_t mask; /* Number of slots - 1, or 0 before the first insertion. */
     struct key_table_entry {
         uint32_t hash, size;
-        uint64_t at; /* in `text` */
+        uint64_t at; /* Offset of the string in `text`. */
     } * entry;
     uint32_t count, capacity;
     struct buf text;
 };
 void key_table_deinit(struct key_table *t);
-uint32_t key_table_add(struct key_table *t, struct bytes key); /* the one it has, or a new one */
+/* Returns the index of `key`, after inserting a copy if the key is new. */
+uint32_t key_table_add(struct key_table *t, struct bytes key);
 struct bytes key_table_key(const struct key_table *t, uint32_t index);
 size_t key_table_memory(const struct key_table *t);
-/* The indices in the order of their keys; the caller's to free. */
+/* Returns an array of all entry indices, sorted by their strings. The caller frees it. */
 uint32_t *key_table_sorted(const struct key_table *t);
 
 struct agg_kind {
     bool partitioned;
     size_t state_size;
     void (*deinit)(struct aggregate *a);
-    /* One of the two: of each record, or of each of its values that is a number, or any. */
-    bool (*record)(struct aggregate *a, const struct record *r); /* false: broken */
+    /* A query implements one of three input callbacks: `record` receives each whole record,
+     * `number` each numeric value, and `value` each value of any kind. */
+    /* Returns false if the record is malformed. */
+    bool (*record)(struct aggregate *a, const struct record *r);
     void (*number)(struct aggregate *a, const struct record *r, const struct record_item *item,
                    const struct number *v);
     void (*value)(struct aggregate *a, const struct record *r, const struct record_item *item);
     void (*encode)(const struct aggregate *a, uint32_t partition, uint32_t partitions,
                    struct buf *out);
-    void (*merge)(struct aggregate *a, struct reader *r); /* r->bad: broken */
+    /* Sets r->bad if the partial result is malformed. */
+    void (*merge)(struct aggregate *a, struct reader *r);
     void (*finish)(struct aggregate *a);
-    size_t (*memory)(const struct aggregate *a); /* NULL: it is bounded by itself */
+    /* Returns the size of the state in bytes. NULL if the state has a fixed upper bound. */
+    size_t (*memory)(const struct aggregate *a);
 };
 
 extern const struct agg_kind agg_numbers, agg_top, agg_distinct, agg_quantiles, agg_histogram,
@@ -63,23 +74,25 @@ extern const struct agg_kind agg_numbers, agg_top, agg_distinct, agg_quantiles, 
 
 struct aggregate {
     const struct agg_kind *kind;
-    struct job_query query; /* its bytes are in `own` */
+    struct job_query query; /* The query's strings point into `query_bytes`. */
     struct bytes match;
     struct buf query_bytes;
     size_t memory_max;
     uint64_t records, skipped;
     void *state;
-    aggregate_sink *sink; /* while finishing */
+    aggregate_sink *sink; /* Set only during aggregate_finish(). */
     void *sink_ctx;
 };
 
-/* Calls kind->number or kind->value for each value that FIELD lets through; `fn` in place of the
- * kind's own if given. False: broken. */
+/* agg_numbers_of() calls `fn` for each numeric value of the record that the query's FIELD clause
+ * selects. If `fn` is NULL, it calls the query's `number` callback instead. It returns false if the
+ * record is malformed. */
 typedef void agg_number_fn(void *ctx, const struct number *v);
 bool agg_numbers_of(struct aggregate *a, const struct record *r, agg_number_fn *fn, void *ctx);
 bool agg_item_selected(const struct aggregate *a, const struct record *r,
                        const struct record_item *item);
-/* A hash's field, or a zset's score as text: false if there is none. `text` holds 40 bytes. */
+/* Looks up a field of a hash record, or the score of a sorted-set member formatted into the 40-byte
+ * buffer `text`. Returns false if the record has no such field or member. */
 bool agg_field(const struct record *r, struct bytes field, char *text, struct bytes *out);
 
 void agg_row(struct aggregate *a, struct bytes c0, struct bytes c1);
@@ -87,10 +100,11 @@ void agg_row3(struct aggregate *a, struct bytes c0, struct bytes c1, struct byte
 void agg_note(struct aggregate *a, const char *name, struct bytes value);
 void agg_note_number(struct aggregate *a, const char *name, uint64_t value);
 
-/* The shortest text that reads back as `v`; `text` holds 40 bytes. */
+/* Formats `v` into the 40-byte buffer `text`, as the shortest string that parses back to `v`. */
 struct bytes agg_double(double v, char *text);
 struct bytes agg_int128(__int128 v, char *text);
-/* What `op` makes of numbers; false: there were none. */
+/* Formats the result of `op` (COUNT, SUM, MIN, MAX or AVG) into the 40-byte buffer `text` and
+ * points `out` at it. Returns false for the MIN, MAX or AVG of no numbers. */
 bool agg_numbers_result(const struct numbers *n, uint8_t op, char *text, struct bytes *out);
 
 uint32_t agg_partition(struct bytes key, uint32_t partitions);

@@ -7,18 +7,19 @@
 #include <stdio.h>
 #include <unistd.h>
 
-enum { EVENTS_MAX = 64 }; /* of a worker, in one pump */
+enum { EVENTS_MAX = 64 }; /* Maximum number of worker events handled in one pump. */
 
 struct task_engine {
     struct task_engine_options o;
-    struct worker *worker; /* one of the two, unless it failed at once */
+    /* Exactly one of `worker` and `run` is set, unless the task failed to start. */
+    struct worker *worker;
     struct task_run *run;
     int spill_fd;
-    bool direct; /* records need no framing */
-    bool ended;  /* no more input */
+    bool direct; /* Records go straight to the query, without being encoded as frames. */
+    bool ended;  /* task_engine_end() has been called. */
     bool done, failed;
-    struct task_counts counts; /* a worker's */
-    struct buf frames;         /* of the record that is being fed */
+    struct task_counts counts; /* The counters that the worker last reported. */
+    struct buf frames;         /* Encoding buffer for the record being fed. */
     char error[TASK_ERROR_MAX];
 };
 
@@ -29,7 +30,7 @@ static void fail(struct task_engine *e, const char *text)
     (void)snprintf(e->error, sizeof e->error, "%s", text);
 }
 
-/* Looks whether the run has failed. */
+/* Fails the engine if the in-process task has failed. */
 static void check_run(struct task_engine *e)
 {
     const char *error = task_run_error(e->run);
@@ -52,8 +53,10 @@ struct task_engine *task_engine_new(const struct task_engine_options *o)
     if (!query && o->dir) {
         char text[TASK_ERROR_MAX];
         e->spill_fd = worker_spill_open(o->dir);
-        (void)snprintf(text, sizeof text, "no spill file can be made in %s (%s)", o->dir,
-                       strerror(errno));
+        (void)snprintf(
+            text, sizeof text,
+            "cannot create a spill file in %s (%s); check the disk's free space and permissions",
+            o->dir, strerror(errno));
         if (e->spill_fd < 0) fail(e, text);
     }
     if (e->failed) return e;
@@ -96,7 +99,8 @@ void task_engine_feed(struct task_engine *e, struct bytes piece)
     }
 }
 
-/* False: an item is too large for any record. */
+/* Encodes a collection as one or more frames. Returns false if a single item exceeds the frame
+ * limit. */
 static bool put_items(struct buf *out, const struct record *r)
 {
     struct record_item item;
@@ -129,7 +133,8 @@ void task_engine_record(struct task_engine *e, const struct record *r)
     } else {
         char text[TASK_ERROR_MAX];
         (void)snprintf(text, sizeof text,
-                       "the value of key '%.*s' is larger than 64 MiB, which no job can read",
+                       "the value of key '%.*s' is larger than 64 MiB, the limit for jobs; exclude "
+                       "it with MATCH",
                        (int)(r->key.size < 100 ? r->key.size : 100), (const char *)r->key.data);
         fail(e, text);
     }
@@ -143,7 +148,7 @@ void task_engine_end(struct task_engine *e)
     if (e->worker) worker_end(e->worker);
 }
 
-/* ---- going on ---- */
+/* ---- execution ---- */
 
 static void on_event(struct task_engine *e, const struct worker_event *ev)
 {

@@ -1,46 +1,57 @@
-/* What computes one attempt, in one of two ways behind one interface: users' Lua in a process of
- * its own (worker.h), built-in queries (trusted C, and much faster without a pipe) where they are.
- * Lua runs in this process too if no nursery is given.
+/* Executes one attempt of a map or reduce task, and hides where the computation runs. User Lua code
+ * runs in a sandboxed worker process (worker.h). Built-in queries run in the calling process,
+ * because they are trusted C code and much faster without a pipe. Lua also runs in the calling
+ * process if no fork server is given.
  *
- * One thread at a time. Each call does a bounded amount of work and returns, but for the last pump
- * of an engine in this process, which does what is left when all input is there. */
+ * The caller alternates between feeding input and calling task_engine_pump(). Each call does a
+ * bounded amount of work, except that the first pump after the end of input finishes an in-process
+ * task completely. Only one thread at a time may use an engine. */
 #ifndef SYNOD_JOB_ENGINE_H
 #define SYNOD_JOB_ENGINE_H
 
 #include "job/task_run.h"
 
-#define TASK_ENGINE_PIECE                                                                          \
-    (256u << 10) /* so much of a stream can always be fed where there is room */
+/* The caller may feed this many bytes whenever task_engine_can_feed() is true. */
+#define TASK_ENGINE_PIECE (256u << 10)
 
 struct task_engine;
-struct fork_server; /* job/fork_server.h */
+struct fork_server; /* Defined in job/fork_server.h. */
 
 struct task_engine_options {
-    const struct job_spec *spec; /* borrowed until task_engine_free */
+    const struct job_spec *spec; /* Borrowed until task_engine_free(). */
     struct worker_task task;
-    struct fork_server *fork_server; /* of workers for users' Lua; NULL: in this process */
-    const char *dir;                 /* for the spill file; NULL: there is none */
+    /* Starts the worker process for Lua code. If NULL, Lua runs in this process. */
+    struct fork_server *fork_server;
+    const char *dir; /* Directory for the spill file. If NULL, the task cannot spill to disk. */
     task_out *out;
     void *ctx;
 };
 
-/* What is wrong is known from the first pump on. */
+/* Creates an engine and starts the task. Never returns NULL: the first task_engine_pump() reports a
+ * failure to start. */
 struct task_engine *task_engine_new(const struct task_engine_options *o);
-void task_engine_free(struct task_engine *e); /* kills its process, if there is one */
+/* Frees the engine and kills its worker process, if it has one. */
+void task_engine_free(struct task_engine *e);
 
-/* May something be fed now? If not: pump. */
+/* Returns true if the engine accepts more input now. Otherwise call task_engine_pump() to let the
+ * worker drain its queue. */
 bool task_engine_can_feed(const struct task_engine *e);
-/* Of a map: one record, of whatever size; large collections are divided where that is needed. */
+/* Feeds one record (a key and its value) to a map task. A large collection is split into parts
+ * before it is sent to a worker process. A string over 64 MiB fails a Lua task. */
 void task_engine_record(struct task_engine *e, const struct record *r);
-/* Of a reduce: a piece of the pairs, cut anywhere. */
+/* Feeds a reduce task the next bytes of its stream of encoded key-value pairs. A piece may end in
+ * the middle of a pair. */
 void task_engine_feed(struct task_engine *e, struct bytes piece);
-void task_engine_end(struct task_engine *e); /* no more input */
+void task_engine_end(struct task_engine *e); /* Signals the end of input. */
 
 enum task_engine_state { TASK_ENGINE_RUNS, TASK_ENGINE_DONE, TASK_ENGINE_FAILED };
-/* Goes on: output may come. Waits for a process, but no longer than wait_ms. */
+/* Advances the task and returns its state. May pass output to the `out` callback. Waits at most
+ * `wait_ms` for the worker process. */
 enum task_engine_state task_engine_pump(struct task_engine *e, int wait_ms);
 
-const char *task_engine_error(const struct task_engine *e);         /* FAILED: one line */
-struct task_counts task_engine_counts(const struct task_engine *e); /* of a process: a second old */
+/* Returns a one-line error message after TASK_ENGINE_FAILED. */
+const char *task_engine_error(const struct task_engine *e);
+/* Returns the task's input and output counters. Those of a worker process can be one second old. */
+struct task_counts task_engine_counts(const struct task_engine *e);
 
 #endif

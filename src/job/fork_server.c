@@ -22,17 +22,18 @@ enum { CONTROL_FD = 3, TIMEOUT_S = 10 };
 struct fork_server {
     const char *program;
     pthread_mutex_t mutex;
-    pid_t pid; /* 0: none */
+    pid_t pid; /* 0 if the server is not running. */
     int fd;
 };
 
-/* Of a birth: one byte, with the descriptors; the answer is the pid, or a negative errno. */
+/* Control-message buffer of a spawn request. The request is one byte with the descriptors attached.
+ * The reply is the worker's pid or a negative errno. */
 union control {
     char space[CMSG_SPACE(2 * sizeof(int))];
     struct cmsghdr align;
 };
 
-/* ---- the parent's side ---- */
+/* ---- parent side ---- */
 
 struct fork_server *fork_server_new(const char *program)
 {
@@ -88,7 +89,8 @@ static int server_start(struct fork_server *n)
     int pair[2];
     if (n->pid) return 0;
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair)) return errno;
-    /* Above what the child will use, so that no dup2 covers it. */
+    /* Move the descriptor above the numbers that the child uses, so that no dup2() overwrites
+     * it. */
     int child = fcntl(pair[1], F_DUPFD_CLOEXEC, 16), bad = child < 0 ? errno : 0;
     if (!bad && setsockopt(pair[0], SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout)) bad = errno;
     if (!bad) bad = spawn(n, child);
@@ -103,7 +105,8 @@ static int server_start(struct fork_server *n)
     return bad;
 }
 
-/* The pid, a negative errno, or 0: the nursery is gone, or as good as gone. */
+/* Sends a spawn request. Returns the pid, a negative errno, or 0 if the server has died or timed
+ * out. */
 static pid_t request_spawn(struct fork_server *n, int socket_fd, int spill_fd)
 {
     union control control = {{0}};
@@ -137,20 +140,23 @@ pid_t fork_server_spawn(struct fork_server *n, int socket_fd, int spill_fd, char
     }
     pthread_mutex_unlock(&n->mutex);
     if (pid > 0) return pid;
-    (void)snprintf(error, error_size, "the worker %s cannot be started (%s)", n->program,
-                   bad       ? strerror(bad)
-                   : pid < 0 ? strerror(-pid)
-                             : "it ends at once, or does not answer");
+    (void)snprintf(
+        error, error_size,
+        "cannot start a worker process from %s (%s); check the node's process and memory limits",
+        n->program,
+        bad       ? strerror(bad)
+        : pid < 0 ? strerror(-pid)
+                  : "the fork server exited or timed out");
     return -1;
 }
 
-/* ---- the process ---- */
+/* ---- server process ---- */
 
 struct spawn_request {
-    int fd[2]; /* -1: none */
+    int fd[2]; /* The socket and the spill file; -1 if absent. */
 };
 
-/* False: the parent is gone. */
+/* Receives a spawn request. Returns false if the parent has closed the socket. */
 static bool receive(struct spawn_request *b)
 {
     union control control;
@@ -169,7 +175,7 @@ static bool receive(struct spawn_request *b)
     return true;
 }
 
-/* Moves them where a worker looks for them. */
+/* Moves the descriptors to the numbers that a worker expects, and runs the worker. */
 static int run_worker(const struct spawn_request *b)
 {
     int socket_fd = fcntl(b->fd[0], F_DUPFD_CLOEXEC, 16);
@@ -183,7 +189,8 @@ static int run_worker(const struct spawn_request *b)
     return worker_main();
 }
 
-/* Born of a child that ends at once, so that it is the parent's. `pid`: shared with that child. */
+/* Forks the worker from an intermediate child that exits at once, so that the worker is reparented
+ * to the node. `pid` points to memory shared with the intermediate child. */
 static int32_t double_fork(const struct spawn_request *b, volatile int32_t *pid)
 {
     *pid = -ECHILD;

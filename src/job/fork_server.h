@@ -1,10 +1,11 @@
-/* A process that workers are born of. To start the program for each attempt takes 7 ms of a
- * processor, nearly all of it to link it, and a small job has more attempts than work. So one
- * process does that once, does nothing more, and forks.
+/* The fork server is a helper process that creates worker processes for job tasks. Executing the
+ * program anew costs 7 ms of CPU time, nearly all for dynamic linking, which is more than the tasks
+ * of a small job need. The server pays that cost once and then only forks.
  *
- * A worker that is born is a child of this process all the same (which becomes a subreaper:
- * PR_SET_CHILD_SUBREAPER), to be killed and waited for by it. The nursery starts with the first
- * birth, is started again if it is gone, and ends with its parent. */
+ * Each worker is reparented to the calling process, which becomes a subreaper
+ * (PR_SET_CHILD_SUBREAPER), so the caller kills and reaps its workers itself. The server starts on
+ * the first spawn request, is restarted if it has died, and exits with its parent. Spawn requests
+ * are thread-safe. */
 #ifndef SYNOD_JOB_FORK_SERVER_H
 #define SYNOD_JOB_FORK_SERVER_H
 
@@ -13,17 +14,21 @@
 
 struct fork_server;
 
-/* program: calls nursery_main when started with this as its only argument. Borrowed. */
+/* When `program` is started with this as its only argument, it must call fork_server_main(). */
 #define FORK_SERVER_ARGUMENT "job-nursery"
+/* Creates the handle without starting the server process. `program` is the path of the executable,
+ * borrowed until fork_server_free(). */
 struct fork_server *fork_server_new(const char *program);
-void fork_server_free(struct fork_server *n); /* NULL is fine. Workers live on */
-/* A worker with these descriptors as WORKER_FD and WORKER_SPILL_FD (-1: none); both stay the
- * caller's. Any thread. Waits for it, a millisecond on the whole. Its pid, or -1: `error` says why.
- */
+/* Kills the server process, but not the workers that it started. Accepts NULL. */
+void fork_server_free(struct fork_server *n);
+/* Starts a worker process that inherits `socket_fd` as WORKER_FD and `spill_fd` (-1 for none) as
+ * WORKER_SPILL_FD. The caller still owns both descriptors. Thread-safe; typically blocks for about
+ * 1 ms. Returns the worker's pid, or -1 with a message in `error`. */
 pid_t fork_server_spawn(struct fork_server *n, int socket_fd, int spill_fd, char *error,
                         size_t error_size);
 
-/* The process, and then in each child the worker's. */
+/* Entry point of the fork server process. Serves spawn requests until the parent closes the socket,
+ * and runs worker_main() in each forked worker. Returns the exit status. */
 int fork_server_main(void);
 
 #endif

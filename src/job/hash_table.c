@@ -1,3 +1,5 @@
+/* The string-interning hash table of the GROUP and JOIN queries (aggregate_impl.h). It uses open
+ * addressing with linear probing. */
 #include "job/aggregate_impl.h"
 #include "base/hash.h"
 

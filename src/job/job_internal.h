@@ -1,4 +1,5 @@
-/* What the files of the job's machine share. */
+/* Private interface between the job state machine (job_state.c) and its task scheduler
+ * (job_plan.c). */
 #ifndef SYNOD_JOB_JOB_INTERNAL_H
 #define SYNOD_JOB_JOB_INTERNAL_H
 
@@ -12,12 +13,15 @@ struct job_step_ctx {
 
 void job_emit(struct job_step_ctx *t, struct job_effect fx);
 
-/* job_plan.c: which task runs where. */
+/* Assigns waiting tasks to nodes with free worker slots, and emits a JOB_FX_START effect for each.
+ * Also starts second attempts of unusually slow tasks. */
 void job_schedule(struct job_step_ctx *t);
-/* Ends run `r` of a task: its worker's slot is free. The caller says KILL if the worker lives. */
+/* Marks the attempt in `task->run[r]` as ended and frees its worker slot. Does not stop the worker:
+ * use job_run_kill() if the worker may still be running. */
 void job_run_end(struct job *j, struct job_task *task, int r);
 void job_run_kill(struct job_step_ctx *t, uint32_t task, int r);
-/* An attempt took so long. */
+/* Records the duration of a finished attempt. The scheduler uses the median duration to detect slow
+ * tasks. */
 void job_add_duration(struct job *j, int64_t ms);
 struct job_node *job_node_find(struct job *j, uint32_t id);
 

@@ -1,5 +1,5 @@
-/* Which task runs where: data first, then the freest node; and a second attempt for a task that
- * lags. */
+/* The task scheduler. It places each task on the least busy node that has the task's data, and
+ * starts a speculative second attempt for a straggler. */
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "job/job_internal.h"
@@ -29,7 +29,8 @@ void job_run_kill(struct job_step_ctx *t, uint32_t task, int r)
     job_run_end(t->j, &t->j->task[task], r);
 }
 
-/* Eight buckets to an octave of milliseconds: within an eighth of the truth. */
+/* Returns the histogram bucket of a duration. There are eight buckets per power of two, so the
+ * error is at most one eighth. */
 static uint32_t duration_bucket(int64_t ms)
 {
     uint64_t v = ms < 8 ? 8 : (uint64_t)ms;
@@ -44,7 +45,7 @@ void job_add_duration(struct job *j, int64_t ms)
     j->duration_count++;
 }
 
-/* The upper edge of the bucket of the median; at least 8 ms. */
+/* Returns the upper bound of the bucket that contains the median duration, at least 8 ms. */
 static int64_t median_ms(const struct job *j)
 {
     uint32_t seen = 0, b = 0;
@@ -76,7 +77,8 @@ static struct job_node *less_busy(struct job_node *a, struct job_node *b)
     return b->slots - b->busy > a->slots - a->busy ? b : a;
 }
 
-/* The freest follower; the leader of the range only if no follower has room. */
+/* Picks the least busy follower of the task's range. Picks the leader only if no follower has a
+ * free slot. */
 static struct job_node *pick_holder(struct job *j, const struct job_task *task, uint32_t avoid)
 {
     struct job_node *best = NULL;
@@ -106,7 +108,7 @@ static bool is_holder(const struct job_task *task, uint32_t node)
     return false;
 }
 
-/* Somebody else can run it, now or when it has room. */
+/* Returns true if a node other than `avoid` can run the task, now or once it has a free slot. */
 static bool has_other_candidate(const struct job *j, uint32_t task, uint32_t avoid)
 {
     const struct job_task *t = &j->task[task];
@@ -118,8 +120,9 @@ static bool has_other_candidate(const struct job *j, uint32_t task, uint32_t avo
     return false;
 }
 
-/* Not where it failed last, if there is another place, even one that has no room yet: a sick node,
- * on which all fails at once, is a free one. */
+/* Avoids the node where the task last failed if another node can run it, even one that is busy now.
+ * Otherwise an unhealthy node would attract all retries, because its tasks fail at once and leave
+ * its slots free. */
 static struct job_node *pick(struct job *j, uint32_t task)
 {
     uint32_t avoid = j->task[task].avoid;
@@ -180,8 +183,8 @@ static void schedule_range(struct job_step_ctx *t, uint32_t first, uint32_t coun
     if (left) speculate(t, first, count, done);
 }
 
-/* Map tasks run in REDUCE too: those whose output was lost. A reduce starts once all are there, in
- * a written record (J3). */
+/* Map tasks whose output was lost run again during the REDUCE phase. A reduce task starts only when
+ * a written job record lists all map tasks as done (J3). */
 void job_schedule(struct job_step_ctx *t)
 {
     struct job *j = t->j;

@@ -3,7 +3,8 @@
 
 enum { DROPPED = 1 };
 
-/* While a publication is under way: the record as its transaction writes it. */
+/* During publication, this encodes the record that the publishing transaction writes: phase DONE at
+ * the next revision. */
 static void head_put(const struct job *j, struct buf *out)
 {
     buf_u8(out, JOB_RECORD_VERSION);
@@ -82,7 +83,8 @@ static bool task_get(struct reader *r, struct job_task *t)
     return !r->bad && (t->state == JOB_TASK_DONE || t->state == JOB_TASK_WAITING);
 }
 
-/* The reader of what the checksum covers; bad if it is not the right one. */
+/* Returns a reader over the record without its checksum. The reader is marked bad if the checksum
+ * does not match. */
 static struct reader verified_reader(struct bytes record)
 {
     struct reader r = {.bad = true}, sum;
@@ -125,7 +127,8 @@ bool job_record_decode(struct job *j, struct bytes record)
     if (h.error.size) memcpy(j->error, h.error.data, h.error.size);
     j->base_epoch = h.epoch;
     j->base_revision = h.revision;
-    j->revision = h.revision; /* written under another epoch: not by us */
+    /* An earlier owner wrote this revision, so it does not count as written in this epoch. */
+    j->revision = h.revision;
     j->maps_done = h.maps_done;
     j->reduces_done = h.reduces_done;
     return true;

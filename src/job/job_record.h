@@ -1,15 +1,20 @@
-/* A job's record: the row of its home group from which any node goes on with it. Written whole, by
- * its owner, under (epoch, revision). The job's spec (spec.h) is another row, which never changes.
+/* Encodes and decodes the job record: the persistent state of one job, from which any node can
+ * resume the job after a failover. The record is a row in the meta group (group 0). The job's owner
+ * rewrites it whole, versioned by (epoch, revision). The job's specification (spec.h) is a
+ * separate, immutable row.
  *
- *   version:1  phase:1  flags:1                    integers are LEB128 below
+ * Format (`name:n` is n bytes; other integers are LEB128):
+ *
+ *   version:1  phase:1  flags:1
  *   epoch revision snapshot submitted_ms spent_ms error:blob maps reduces
- *   then for each task, maps first:
+ *   for each task, map tasks first:
  *     state:1 (WAITING or DONE)  failures:1
- *     DONE: winner's epoch, number, node, records, bytes
- *     holder count:1, unfit:1, then each holder
- *   checksum:8, XXH3 of all before it
+ *     if DONE: the winning attempt's epoch, number, node, records, bytes
+ *     holder count:1  unfit:1  each holder's node id
+ *   checksum:8 (XXH3 of all preceding bytes)
  *
- * Valid: counts within JOB_TASKS_MAX and the room, states and phases known, nothing left over. */
+ * A record is valid if its task counts fit JOB_TASKS_MAX and the reader's task array, all states
+ * and phases are known, and no bytes are left over. */
 #ifndef SYNOD_JOB_JOB_RECORD_H
 #define SYNOD_JOB_JOB_RECORD_H
 
@@ -18,24 +23,29 @@
 
 #define JOB_RECORD_VERSION 1
 
-/* Appends the record. A task that is REPORTED is written as done: that is what the write is for. */
+/* Appends the job's persistent record to `out`. A task in state JOB_TASK_REPORTED is encoded as
+ * done, because writing the record is the step that makes its completion durable. */
 void job_record_encode(const struct job *j, struct buf *out);
 
-struct job_record_head { /* what is known without the tasks: for lists, and for fencing */
+/* A summary of a job record without its per-task entries. It is enough to list jobs and to reject
+ * writes from an outdated owner. */
+struct job_record_head {
     uint8_t phase;
     bool dropped;
     uint64_t epoch, revision, snapshot;
     int64_t submitted_ms, spent_ms;
-    struct bytes error; /* borrowed from the record */
+    struct bytes error; /* Points into the record's bytes. */
     uint32_t maps, reduces, maps_done, reduces_done;
 };
 
-/* False: damaged, or of a version unknown. Needs no memory. */
+/* Validates an encoded job record and fills `head` with its summary, without allocating. Returns
+ * false if the record is corrupt or has an unknown version. */
 bool job_record_peek(struct bytes record, struct job_record_head *head);
 
-/* Makes `j`, on which job_init was called with this owner's epoch (above the record's) and the
- * job's spec, go on from the record. Tasks that ran wait again. False, and `j` is to be thrown
- * away: damaged, or no room for its tasks. Then JOB_EV_BEGIN. */
+/* Restores a job's state from its record when a new owner takes over. First call job_init() on `j`
+ * with the job's options and an epoch higher than the record's. Afterwards send JOB_EV_BEGIN. Tasks
+ * that were running become waiting. Returns false if the record is corrupt or its tasks do not fit
+ * the task array; the caller must then discard `j`. */
 bool job_record_decode(struct job *j, struct bytes record);
 
 #endif

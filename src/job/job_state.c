@@ -52,7 +52,7 @@ static void recount(struct job *j)
             (*(job_is_map(j, i) ? &j->maps_done : &j->reduces_done))++;
 }
 
-/* All of a range are done, or will be by the next record. */
+/* Returns true if every task in the range is done, or will be once the next record is written. */
 static bool all_reported(const struct job *j, uint32_t first, uint32_t count)
 {
     for (uint32_t i = first; i < first + count; i++)
@@ -92,7 +92,8 @@ static void back_off(struct job *j)
     j->retry_at_ms = j->now_ms + JOB_BACKOFF_MS;
 }
 
-/* While a publication is under way nobody knows yet whether there is anything left to cancel. */
+/* If a publication is in flight, cancellation waits for its outcome, because the job may already be
+ * done. */
 static void cancel(struct job_step_ctx *t)
 {
     if (job_ended(t->j)) return;
@@ -106,7 +107,8 @@ static void finish(struct job_step_ctx *t)
     job_emit(t, (struct job_effect){.type = JOB_FX_FINISHED});
 }
 
-/* Another owner has begun, and fences what runs here; to end it at once saves work, no more. */
+/* Another owner has taken over and will fence this owner's attempts. Killing them now only saves
+ * work. */
 static void deposed(struct job_step_ctx *t)
 {
     kill_all(t);
@@ -139,7 +141,8 @@ static void requeue_if_idle(struct job_task *task)
         task->state = JOB_TASK_WAITING;
 }
 
-/* A phase ends once its last task is reported: one record says both. */
+/* A phase ends as soon as its last task is reported, so that one record write covers both
+ * changes. */
 static void advance(struct job_step_ctx *t)
 {
     struct job *j = t->j;
@@ -150,14 +153,15 @@ static void advance(struct job_step_ctx *t)
         j->dirty = true;
     }
     if (j->phase == JOB_REDUCE && all_reported(j, j->maps, j->reduces)) {
-        kill_all(t); /* maps that ran again for a reduce that had what it needed */
+        kill_all(t); /* Kill repeated map tasks whose output no reduce task needs any longer. */
         for (uint32_t i = 0; i < j->maps; i++) requeue_if_idle(&j->task[i]);
         j->phase = JOB_COMMITTING;
         j->dirty = true;
     }
 }
 
-/* What follows from a state that is on record. */
+/* Starts the next action of the current phase, but only if the written record matches the current
+ * state. */
 static void act_on_written_state(struct job_step_ctx *t)
 {
     struct job *j = t->j;
@@ -209,7 +213,8 @@ static void on_snapshot_created(struct job_step_ctx *t, uint64_t snapshot)
 {
     struct job *j = t->j;
     j->creating_snapshot = false;
-    if (j->phase != JOB_SNAPSHOT) { /* ended meanwhile: the record names what DROP is to drop */
+    /* The job ended meanwhile. Record the snapshot anyway, so that cleanup deletes it. */
+    if (j->phase != JOB_SNAPSHOT) {
         j->snapshot = snapshot;
         j->dirty = true;
         return;
@@ -236,7 +241,8 @@ static void written(struct job *j, uint64_t revision, uint8_t phase)
     recount(j);
 }
 
-/* The live run of the attempt that an event is of; -1: nobody's (J1). */
+/* Returns the index in `run` of the live attempt that the event refers to, or -1 if the event is
+ * stale (J1). */
 static int run_of(const struct job *j, const struct job_event *ev)
 {
     bool other = ev->attempt.epoch != j->epoch && !MUTANT(MUTANT_JOB_ANY_ATTEMPT);
@@ -280,8 +286,8 @@ static void task_done(struct job_step_ctx *t, const struct job_event *ev, int r)
 }
 
 #define TEXT_NO_SNAPSHOT                                                                           \
-    "no node has the job's snapshot any more (nodes restarted, or it took too long); submit the "  \
-    "job again"
+    "no node has the job's snapshot any more, because nodes restarted or the snapshot expired; "   \
+    "submit the job again"
 
 static void task_unfit(struct job_step_ctx *t, uint32_t i, int r)
 {
@@ -292,7 +298,9 @@ static void task_unfit(struct job_step_ctx *t, uint32_t i, int r)
     for (int h = 0; h < task->holder_count; h++)
         if (task->holder[h] == node) task->unfit |= (uint8_t)(1u << h), held = true;
     if (!held || !job_is_map(t->j, i)) {
-        attempt_failed(t, i, r, BYTES("a node cannot run a task that any node should"));
+        attempt_failed(t, i, r,
+                       BYTES("a node rejected a task that every node should be able to run; check "
+                             "that node's log"));
         return;
     }
     job_run_end(t->j, task, r);
@@ -301,7 +309,7 @@ static void task_unfit(struct job_step_ctx *t, uint32_t i, int r)
     if ((task->unfit & all) == all) fail(t, BYTES(TEXT_NO_SNAPSHOT));
 }
 
-/* A map task's output is gone. */
+/* Schedules a map task again, because its output was lost. */
 static void requeue_map(struct job *j, uint32_t i)
 {
     j->task[i].state = JOB_TASK_WAITING;
@@ -319,7 +327,9 @@ static void input_lost(struct job_step_ctx *t, const struct job_event *ev, int r
         map->winner.number != ev->winner.number)
         return;
     requeue_map(j, ev->input);
-    task_failed(t, ev->input, BYTES("the output of a map task was lost again and again"));
+    task_failed(t, ev->input,
+                BYTES("the output of a map task was lost too many times; check for restarting or "
+                      "unreachable nodes and submit the job again"));
     recount(j);
 }
 
@@ -350,7 +360,7 @@ static void node_lost(struct job *j, uint32_t id)
     if (n) n->up = false;
 }
 
-/* Does it wait for nodes that are not there? */
+/* Returns true if task `i` is a waiting map task and all nodes that could run it are down. */
 static bool is_stranded(struct job *j, uint32_t i)
 {
     const struct job_task *task = &j->task[i];
@@ -362,7 +372,8 @@ static bool is_stranded(struct job *j, uint32_t i)
     return waits;
 }
 
-/* A node that comes back has lost its snapshots, unless it was only cut off. */
+/* Fails the job if a map task stays stranded for too long. Waiting longer rarely helps: a node
+ * loses its snapshots when it restarts, and keeps them only across a network partition. */
 static void check_stranded(struct job_step_ctx *t)
 {
     struct job *j = t->j;
@@ -386,7 +397,9 @@ static void tick(struct job_step_ctx *t)
             if (!run->live || j->now_ms - run->last_report_ms <= JOB_ATTEMPT_TIMEOUT_MS) continue;
             j->task[i].avoid = run->node;
             job_run_kill(t, i, r);
-            task_failed(t, i, BYTES("an attempt said nothing for 30 s: its node or worker hangs"));
+            task_failed(t, i,
+                        BYTES("a task reported no progress for 30 s, because its node or worker "
+                              "process is unresponsive; check the nodes and submit the job again"));
         }
 }
 
@@ -484,7 +497,7 @@ void job_step(struct job *j, const struct job_event *ev, job_sink *sink, void *c
     handle(&t, ev);
     if (!j->begun) return;
     if (j->limit_ms && j->spent_ms + j->now_ms - j->began_ms > j->limit_ms)
-        fail(&t, BYTES("it took longer than its limit (LIMITS TIME)"));
+        fail(&t, BYTES("the job exceeded its time limit; raise LIMITS TIME and submit it again"));
     run_transitions(&t);
     job_check(j);
 }

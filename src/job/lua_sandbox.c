@@ -33,7 +33,7 @@ static int contains(const char *const *names, const char *name)
     return 0;
 }
 
-/* Removes from the table on top what is not among `names`. */
+/* Removes every field that is not listed in `names` from the table on top of the stack. */
 static void keep_only(lua_State *l, const char *const *names)
 {
     lua_pushnil(l);
@@ -42,13 +42,13 @@ static void keep_only(lua_State *l, const char *const *names)
         if (lua_type(l, -1) == LUA_TSTRING && contains(names, lua_tostring(l, -1))) continue;
         lua_pushvalue(l, -1);
         lua_pushnil(l);
-        lua_rawset(l, -4); /* to clear a field while walking is allowed */
+        lua_rawset(l, -4); /* Lua permits clearing a field during a traversal. */
     }
 }
 
 static int open_all(lua_State *l)
 {
-    luaL_openlibs(l); /* the one of jit switches the compiler on */
+    luaL_openlibs(l); /* Opening the jit library enables the compiler. */
     lua_getglobal(l, "os");
     keep_only(l, os_names);
     lua_getglobal(l, "string");
@@ -56,7 +56,8 @@ static int open_all(lua_State *l)
     lua_setfield(l, -2, "dump");
     lua_pushvalue(l, LUA_GLOBALSINDEX);
     keep_only(l, globals);
-    lua_pushnil(l); /* what require and the debugger found there */
+    /* Remove the registry tables through which require and the debug library reach modules. */
+    lua_pushnil(l);
     lua_setfield(l, LUA_REGISTRYINDEX, "_LOADED");
     lua_pushnil(l);
     lua_setfield(l, LUA_REGISTRYINDEX, "_PRELOAD");

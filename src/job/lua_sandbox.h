@@ -1,6 +1,7 @@
-/* A LuaJIT state for code that nobody trusts: memory bounded by its allocator, and of the standard
- * libraries only what computes. No io, debug, ffi, package; of os time and clock; nothing that
- * loads code, and no bytecode. */
+/* Creates a LuaJIT state for the untrusted code of jobs. A custom allocator bounds its memory, and
+ * only the purely computational standard libraries are available. The state has no io, debug, ffi
+ * or package library, and only os.time and os.clock from os. Lua code cannot load other code or
+ * bytecode. */
 #ifndef SYNOD_JOB_LUA_SANDBOX_H
 #define SYNOD_JOB_LUA_SANDBOX_H
 
@@ -14,11 +15,12 @@ struct lua_heap {
     size_t used, max;
 };
 
-/* NULL: this LuaJIT takes no allocator (it was built without GC64), or there is no memory. `heap`
- * is the caller's until lua_close. */
+/* Returns a new sandboxed Lua state whose memory is counted in `heap` and limited to `heap->max`
+ * bytes. `heap` must outlive the state. Returns NULL if memory runs out, or if LuaJIT was built
+ * without GC64 and so accepts no custom allocator. */
 struct lua_State *lua_sandbox_new(struct lua_heap *heap);
-/* Compiles source text (never bytecode) and leaves the function on the stack, or an error message.
- * 0: a function. */
+/* Compiles Lua source text and rejects bytecode. On success, pushes the compiled function and
+ * returns 0. Otherwise pushes an error message and returns a Lua error code. */
 int lua_sandbox_load(struct lua_State *l, struct bytes source, const char *name);
 
 #endif

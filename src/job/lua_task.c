@@ -18,24 +18,32 @@ struct lua_task {
     struct lua_heap heap;
     lua_State *l;
     struct sorter *sorter;
-    int map, combine, reduce, emit; /* references; LUA_NOREF: none */
-    int type[RECORD_TYPES];         /* their names */
+    /* Lua registry references; LUA_NOREF if the function is not defined. */
+    int map, combine, reduce, emit;
+    int type[RECORD_TYPES]; /* Registry references to the names of the record types. */
     uint8_t combine_op, reduce_op;
     enum phase phase;
-    struct bytes key; /* what is worked on; for errors, and for combine */
+    /* The current key, for error messages and to check the key that combine emits. */
+    struct bytes key;
     bool has_key;
-    struct sorter_run *run; /* combining into this; NULL: into the output */
+    /* The sorted run that receives the output of combine. If NULL, that output goes to the task's
+     * output. */
+    struct sorter_run *run;
     uint32_t partition;
-    struct groups *groups; /* whose values `values` gives */
-    uint64_t group;        /* which; a `values` of an earlier one is empty */
-    struct buf value[2];   /* [1]: while combining, for that may happen within an emit of map */
+    struct groups *groups; /* The iterator that the Lua function `values` reads from. */
+    /* Sequence number of the current key. A `values` function kept from an earlier key returns
+     * nothing. */
+    uint64_t group;
+    /* Encoding buffers. Combine uses the second one, because it can run inside an emit call of
+     * map. */
+    struct buf value[2];
     bool failed;
     char error[LUA_TASK_ERROR_MAX];
 };
 
-static const char *const phase_names[] = {"the source", "map", "combine", "reduce"};
+static const char *const phase_names[] = {"loading the Lua source", "map", "combine", "reduce"};
 
-/* The first reason stays. */
+/* Fails the task and returns false. Only the first error message is kept. */
 static bool fail(struct lua_task *t, const char *format, ...)
 {
     va_list args;
@@ -52,7 +60,7 @@ static bool fail_sorter(struct lua_task *t)
     return fail(t, "%s (task %u, attempt %u)", sorter_error(t->sorter), t->o.task, t->o.attempt);
 }
 
-/* "map failed at key 'k': map:3: ... (task 1, attempt 2)" */
+/* Fails the task with a message such as "map failed at key 'k': map:3: ... (task 1, attempt 2)". */
 static bool fail_in(struct lua_task *t, const char *function, const char *text)
 {
     char key[80] = "";
@@ -63,14 +71,15 @@ static bool fail_in(struct lua_task *t, const char *function, const char *text)
     }
     bool memory = strstr(text, "not enough memory") != NULL;
     return fail(t, "%s failed%s: %.300s%s (task %u, attempt %u)", function, key, text,
-                memory ? "; raise LIMITS MEMORY, or keep less" : "", t->o.task, t->o.attempt);
+                memory ? "; raise LIMITS MEMORY or keep less data in Lua" : "", t->o.task,
+                t->o.attempt);
 }
 
-/* What is on top of the stack is the reason. */
+/* Fails the task with the Lua error on top of the stack. */
 static bool fail_lua(struct lua_task *t, lua_State *l, const char *function)
 {
     const char *text = lua_tostring(l, -1);
-    (void)fail_in(t, function, text ? text : "an error that is not a string");
+    (void)fail_in(t, function, text ? text : "the code raised an error value that is not a string");
     lua_pop(l, 1);
     return false;
 }
@@ -80,7 +89,7 @@ static bool fail_lua(struct lua_task *t, lua_State *l, const char *function)
 static void push_value(lua_State *l, struct bytes data)
 {
     struct task_value v;
-    if (!task_value_get(data, &v)) luaL_error(l, "a value came damaged from another task");
+    if (!task_value_get(data, &v)) luaL_error(l, "received a corrupt value from another task");
     if (v.kind == TASK_NUMBER)
         lua_pushnumber(l, v.number);
     else if (v.kind == TASK_TRUE || v.kind == TASK_FALSE)
@@ -107,11 +116,12 @@ static struct bytes take_value(struct lua_task *t, lua_State *l, int at)
     case LUA_TSTRING:
         text = lua_tolstring(l, at, &size);
         if (size >= SORTER_VALUE_MAX)
-            luaL_error(l, "emit was given a value of %d MiB; at most 64", (int)(size >> 20));
+            luaL_error(l, "emit was given a value of %d MiB; the limit is 64 MiB",
+                       (int)(size >> 20));
         task_value_put_string(to, TASK_STRING, bytes_of(text, size));
         break;
     default:
-        luaL_error(l, "emit was given a %s for a value; it takes strings, numbers and booleans",
+        luaL_error(l, "emit was given a %s for a value; use a string, number or boolean",
                    luaL_typename(l, at));
     }
     return buf_bytes(to);
@@ -122,11 +132,11 @@ static struct bytes take_key(lua_State *l, int at)
     size_t size;
     int type = lua_type(l, at);
     if (type != LUA_TSTRING && type != LUA_TNUMBER)
-        luaL_error(l, "emit was given a %s for a key; it takes strings and numbers",
+        luaL_error(l, "emit was given a %s for a key; use a string or number",
                    luaL_typename(l, at));
     const char *text = lua_tolstring(l, at, &size);
     if (size > SORTER_KEY_MAX)
-        luaL_error(l, "emit was given a key of %d bytes; at most 65536", (int)size);
+        luaL_error(l, "emit was given a key of %d bytes; the limit is 65536 bytes", (int)size);
     return bytes_of(text, size);
 }
 
@@ -154,19 +164,20 @@ static struct lua_task *task_of(lua_State *l)
     return lua_touserdata(l, lua_upvalueindex(1));
 }
 
-/* Errors that user code may not catch and go on from are in t->failed. */
+/* Fatal errors also set t->failed, so that user code cannot catch them with pcall and continue. */
 static int emit(lua_State *l)
 {
     struct lua_task *t = task_of(l);
-    if (t->failed) return luaL_error(l, "the task has failed already");
-    if (t->phase == IDLE) return luaL_error(l, "emit is for map, combine, reduce and task only");
+    if (t->failed) return luaL_error(l, "the task has already failed");
+    if (t->phase == IDLE)
+        return luaL_error(l, "emit may only be called from map, combine, reduce or task");
     struct bytes key = take_key(l, 1), value = take_value(t, l, 2);
     if (t->phase == COMBINING && !bytes_equal(key, t->key))
-        return luaL_error(l, "combine may emit under the key it was called with only");
+        return luaL_error(l, "combine may only emit the key that it was called with");
     return put(t, key, value) ? 0 : luaL_error(l, "the task has failed");
 }
 
-/* ---- calls ---- */
+/* ---- calls into Lua ---- */
 
 static void push_ref(lua_State *l, int ref)
 {
@@ -194,7 +205,8 @@ static bool call(struct lua_task *t, lua_State *l, int args, const char *functio
     return !t->failed;
 }
 
-/* f(key, values, emit). For lua_cpcall: pushing may run out of memory. */
+/* Arguments for calling f(key, values, emit) under lua_cpcall(), which is needed because pushing
+ * the arguments can run out of memory. */
 struct group_call {
     struct lua_task *t;
     int function;
@@ -221,8 +233,8 @@ static bool group_in_lua(struct lua_task *t, int function, const char *name)
     return !t->failed;
 }
 
-/* SUM, COUNT, MIN, MAX in C. A COUNT that was combined is summed from then on: so combine with
- * COUNT makes numbers that reduce with SUM counts. */
+/* Implements the SUM, COUNT, MIN and MAX clauses in C. Counts that were already combined must be
+ * summed, not counted again, which is why COMBINE does not offer COUNT. */
 static bool group_in_c(struct lua_task *t, uint8_t op, const char *name)
 {
     struct bytes data;
@@ -233,8 +245,11 @@ static bool group_in_c(struct lua_task *t, uint8_t op, const char *name)
     while ((r = groups_value(t->groups, &data)) > 0) {
         bool number = task_value_get(data, &v) && v.kind == TASK_NUMBER;
         if (!number && op != JOB_OP_COUNT) {
-            return fail_in(t, name,
-                           op == JOB_OP_SUM ? "SUM takes numbers" : "MIN and MAX take numbers");
+            return fail_in(
+                t, name,
+                op == JOB_OP_SUM
+                    ? "SUM requires numbers; convert the emitted values with tonumber()"
+                    : "MIN and MAX require numbers; convert the emitted values with tonumber()");
         }
         if (op == JOB_OP_COUNT)
             sum += 1;
@@ -261,7 +276,8 @@ static bool group(struct lua_task *t, struct groups *g, struct bytes key)
               : group_in_lua(t, reduces ? t->reduce : t->combine, reduces ? "reduce" : "combine");
 }
 
-/* The sorter's: while it spills in the midst of a map, or merges at the end. */
+/* The sorter's combine callback. It runs when the sorter spills during a map call, and during the
+ * final merge. */
 static bool combine_run(void *ctx, struct groups *g, uint32_t partition, struct bytes key,
                         struct sorter_run *out)
 {
@@ -298,7 +314,7 @@ static void push_collection(lua_State *l, const struct record *r)
         else
             lua_rawset(l, -3);
     }
-    if (at.bad) luaL_error(l, "the record is damaged");
+    if (at.bad) luaL_error(l, "the input record is corrupt");
 }
 
 struct map_call {
@@ -353,8 +369,10 @@ bool lua_task_pair(struct lua_task *t, struct bytes key, struct bytes value)
     struct task_value v;
     if (t->failed) return false;
     if (key.size > SORTER_KEY_MAX || value.size > SORTER_VALUE_MAX || !task_value_get(value, &v))
-        return fail(t, "a pair came damaged from another task (task %u, attempt %u)", t->o.task,
-                    t->o.attempt);
+        return fail(
+            t,
+            "received a corrupt pair from another task (task %u, attempt %u); submit the job again",
+            t->o.task, t->o.attempt);
     return sorter_add(t->sorter, 0, key, value) || fail_sorter(t);
 }
 
@@ -389,7 +407,7 @@ bool lua_task_end(struct lua_task *t)
     return good;
 }
 
-/* ---- beginning ---- */
+/* ---- initialization ---- */
 
 static bool run_source(struct lua_task *t, struct bytes source, const char *name)
 {
@@ -398,7 +416,7 @@ static bool run_source(struct lua_task *t, struct bytes source, const char *name
     return call(t, t->l, 0, phase_names[IDLE]);
 }
 
-/* The global function of this name; LUA_NOREF: there is none. */
+/* Returns a registry reference to the global function `name`, or LUA_NOREF if it is not defined. */
 static int function(struct lua_task *t, const char *name)
 {
     lua_getglobal(t->l, name);
@@ -418,11 +436,14 @@ static bool take_functions(struct lua_task *t)
     t->combine_op = s->combine.size ? JOB_OP_NONE : s->combine_op;
     t->reduce_op = s->reduce.size ? JOB_OP_NONE : s->reduce_op;
     if (!t->o.reduces && t->map == LUA_NOREF)
-        return fail(t, "the source defines no function %s", name);
+        return fail(t, "the Lua source defines no function %s; define it as a global function",
+                    name);
     if (!t->reduce_op && t->reduce == LUA_NOREF)
-        return fail(t, "the source defines no function reduce, and there is no REDUCE clause");
+        return fail(t,
+                    "the Lua source defines no function reduce; define it or add a REDUCE clause");
     if (s->combine.size && t->combine == LUA_NOREF)
-        return fail(t, "the source of COMBINE defines no function combine");
+        return fail(t, "the Lua source of COMBINE defines no function combine; define it as a "
+                       "global function");
     return true;
 }
 
@@ -462,8 +483,9 @@ struct lua_task *lua_task_new(const struct lua_task_options *o)
     t->heap.max = o->memory_max / 2;
     t->l = lua_sandbox_new(&t->heap);
     if (!t->l) {
-        fail(t,
-             "no Lua state could be made: LIMITS MEMORY is too low, or LuaJIT is not a GC64 build");
+        fail(
+            t,
+            "cannot create a Lua state; raise LIMITS MEMORY, or check that LuaJIT is a GC64 build");
         return t;
     }
     if (lua_cpcall(t->l, prepare, t)) fail_lua(t, t->l, phase_names[IDLE]);

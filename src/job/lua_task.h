@@ -1,20 +1,24 @@
-/* One attempt of a task of a Lua job: the user's functions in a LuaJIT state, compiled, behind a
- * sandbox of globals; their pairs through a sorter (sorter.h). For worker processes: what runs too
- * long is stopped from outside.
+/* Runs the user's Lua functions for one attempt of a map or reduce task, in a sandboxed LuaJIT
+ * state. Key-value pairs pass through an external sorter (sorter.h). This module has no time limit,
+ * so it is meant for a worker process that can be killed. Only one thread at a time may use a task.
  *
- *   map(key, value, emit, type)     once a record. value: a string; a hash's table by field; a
- * list's or set's array; a zset's table from member to score. A collection of more than
- * RECORD_PART_BYTES comes in several calls combine(key, values, emit)      for the values of one
- * key within a task, whenever memory is full and at the end; may emit under that key only, any
- * number of times reduce(key, values, emit)       once for all values of a key task(i, n, emit)
- * task i of n, from 0
+ * The user defines these functions:
+ * - map(key, value, emit, type) is called once per key. `value` is a string, a table of fields for
+ *   a hash, an array for a list or set, or a table from member to score for a sorted set. A
+ *   collection larger than RECORD_PART_BYTES arrives in several calls.
+ * - combine(key, values, emit) pre-aggregates one key's values within a map task, whenever memory
+ *   is full and again at the end. It may emit any number of pairs, but only with that key.
+ * - reduce(key, values, emit) is called once with all values of a key.
+ * - task(i, n, emit) replaces map in a job that reads no keys. It is called once for task i of n,
+ *   counting from 0.
  *
- * `values` is a function that returns the next value, then nil: for v in values do ... end. So a
- * giant key takes no more memory than one value. emit(key, value): a key is a string or a number, a
- * value a string, a number or a boolean. The output of a map goes to partition
- * hash64(key) % partitions, sorted by key; that of a reduce leaves in the order it was emitted.
+ * `values` is an iterator (`for v in values do ... end`), so only one value needs to be in memory
+ * at a time. In emit(key, value), the key is a string or number, and the value is a string, number
+ * or boolean. Map output goes to partition hash64(key) % partitions, sorted by key. Reduce output
+ * keeps the order in which it was emitted.
  *
- * math.random is seeded by the task's number: an attempt repeats what the one before it did. */
+ * math.random is seeded with the task number, so that a retry repeats the previous attempt
+ * exactly. */
 #ifndef SYNOD_JOB_LUA_TASK_H
 #define SYNOD_JOB_LUA_TASK_H
 
@@ -26,33 +30,42 @@
 
 struct lua_task;
 
-/* Takes a pair of the output; borrowed until it returns. False: the task is to fail with what `why`
- * then says (at most LUA_TASK_ERROR_MAX, NUL-terminated). */
+/* Receives one key-value pair of the task's output. `key` and `value` are valid only during the
+ * call. To fail the task, write a NUL-terminated message of at most LUA_TASK_ERROR_MAX bytes to
+ * `error` and return false. */
 typedef bool lua_task_out(void *ctx, uint32_t partition, struct bytes key, struct bytes value,
                           char *error);
 
 struct lua_task_options {
-    const struct job_spec *spec; /* borrowed until lua_task_free */
+    const struct job_spec *spec; /* Borrowed until lua_task_free(). */
     bool reduces;
-    uint32_t task, attempt; /* the task's number within its phase: for errors and math.random */
-    uint32_t partitions;    /* of a map's output */
-    size_t memory_max;      /* half for Lua, half for the sorter */
-    int spill_fd;           /* -1: none */
+    /* The task's number within its phase, and the attempt's number. Both appear in error messages,
+     * and `task` seeds math.random. */
+    uint32_t task, attempt;
+    uint32_t partitions; /* The number of partitions of a map task's output. */
+    size_t memory_max;   /* In bytes. Lua and the sorter each get half. */
+    int spill_fd;        /* The file for pairs that do not fit in memory, or -1. */
     uint64_t spill_max;
     lua_task_out *out;
     void *ctx;
 };
 
-/* All but _new return false on an error, which lua_task_error tells; only lua_task_free then. It
- * names the function, the line, the key where there is one, the task and the attempt. */
-struct lua_task *
-lua_task_new(const struct lua_task_options *o); /* sources are read: look at _error */
+/* The functions below that return bool return false on error. lua_task_error() then returns a
+ * message with the Lua function, line, key (if any), task and attempt, and the task can only be
+ * freed. */
+/* Loads and runs the job's Lua source. Check lua_task_error() afterwards. */
+struct lua_task *lua_task_new(const struct lua_task_options *o);
 void lua_task_free(struct lua_task *t);
-bool lua_task_record(struct lua_task *t, const struct record *r);             /* map */
-bool lua_task_pair(struct lua_task *t, struct bytes key, struct bytes value); /* reduce's input */
-bool lua_task_number(struct lua_task *t, uint32_t count);                     /* task */
-bool lua_task_end(struct lua_task *t);                /* no more input: out gets all */
-const char *lua_task_error(const struct lua_task *t); /* NULL: none */
+/* Calls the user's map function on one input record. */
+bool lua_task_record(struct lua_task *t, const struct record *r);
+/* Adds one key-value pair to the input of a reduce task. */
+bool lua_task_pair(struct lua_task *t, struct bytes key, struct bytes value);
+/* Calls the user's task(i, n, emit) function with n = `count`. */
+bool lua_task_number(struct lua_task *t, uint32_t count);
+/* Ends the input, runs combine or reduce, and passes all output to the `out` callback. */
+bool lua_task_end(struct lua_task *t);
+/* Returns the error message, or NULL if the task has not failed. */
+const char *lua_task_error(const struct lua_task *t);
 uint64_t lua_task_spilled(const struct lua_task *t);
 
 #endif

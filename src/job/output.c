@@ -9,11 +9,12 @@
 
 struct job_output {
     struct job_output_options o;
-    uint32_t refs, last; /* last: the partition that is being written */
-    int fd;              /* -1: all is in memory */
-    uint64_t file_bytes; /* bytes in the file; what follows is in `memory` */
+    uint32_t refs, last; /* `last` is the partition being written. */
+    int fd;              /* The temporary file, or -1 if all output is in memory. */
+    uint64_t file_bytes; /* Bytes written to the file. Later bytes are in `memory`. */
     struct buf memory;
-    uint64_t *partition_start; /* [partitions + 1] */
+    /* The start offset of each partition, followed by the total size. */
+    uint64_t *partition_start;
 };
 
 struct job_output *job_output_new(const struct job_output_options *o)
@@ -57,15 +58,17 @@ bool job_output_in_memory(const struct job_output *o)
 
 static bool fail_errno(char *error, const char *what)
 {
-    (void)snprintf(error, TASK_ERROR_MAX, "the output cannot be %s (%s)", what, strerror(errno));
+    (void)snprintf(error, TASK_ERROR_MAX,
+                   "the task's output cannot be %s (%s); check the node's disk", what,
+                   strerror(errno));
     return false;
 }
 
-/* All of the memory goes to the end of the file. */
+/* Appends the in-memory bytes to the file, and creates the file if necessary. */
 static bool to_file(struct job_output *o, char *error)
 {
     if (o->fd < 0) o->fd = worker_spill_open(o->o.dir);
-    if (o->fd < 0) return fail_errno(error, "kept in a file");
+    if (o->fd < 0) return fail_errno(error, "stored in a temporary file");
     for (size_t at = 0; at < o->memory.size;) {
         ssize_t n =
             pwrite(o->fd, o->memory.data + at, o->memory.size - at, (off_t)(o->file_bytes + at));
@@ -83,14 +86,16 @@ bool job_output_put(void *ctx, uint32_t partition, struct bytes pairs, char *err
 {
     struct job_output *o = ctx;
     if (partition >= o->o.partitions || partition < o->last) {
-        (void)snprintf(error, TASK_ERROR_MAX, "the output came out of order");
+        (void)snprintf(error, TASK_ERROR_MAX,
+                       "the task wrote its output partitions out of order; this is a bug in synod, "
+                       "please report it");
         return false;
     }
     if (job_output_bytes(o) + pairs.size > o->o.bytes_max) {
-        (void)snprintf(error, TASK_ERROR_MAX,
-                       "more than %llu bytes of output would be kept; raise LIMITS SPILL, or emit "
-                       "less",
-                       (unsigned long long)o->o.bytes_max);
+        (void)snprintf(
+            error, TASK_ERROR_MAX,
+            "the task produced more than %llu bytes of output; raise LIMITS SPILL or emit less",
+            (unsigned long long)o->o.bytes_max);
         return false;
     }
     while (o->last < partition) o->partition_start[++o->last] = job_output_bytes(o);

@@ -1,9 +1,11 @@
-/* What an attempt gave: pairs by partition, in memory up to a bound, then in an unnamed file that
- * is gone with the output. Written once, by one thread, partitions in rising order; then read by
- * any, at any place.
+/* Stores the output of one task attempt: encoded key-value pairs, grouped by reduce partition. The
+ * output stays in memory up to a limit and then moves to an unnamed temporary file, which
+ * disappears when the output is freed.
  *
- * It is counted who uses it: by one thread (the node's), which lets a reader on another one go on
- * while it is given up. */
+ * One thread writes the output once, in ascending partition order. Afterwards any thread may read
+ * it at any offset. The output is reference-counted, so that a read on another thread can finish
+ * after the attempt has been discarded. Only the node's event loop thread may change the reference
+ * count. */
 #ifndef SYNOD_JOB_OUTPUT_H
 #define SYNOD_JOB_OUTPUT_H
 
@@ -12,26 +14,31 @@
 struct job_output;
 
 struct job_output_options {
-    const char *dir; /* NULL: all stays in memory */
+    const char *dir; /* Directory for the temporary file. If NULL, all output stays in memory. */
     uint32_t partitions;
     size_t memory_max;
-    uint64_t bytes_max; /* more, and the task fails */
+    uint64_t bytes_max; /* The task fails if its output exceeds this size. */
 };
 
-struct job_output *job_output_new(const struct job_output_options *o); /* one use */
+/* Creates an empty output with a reference count of 1. */
+struct job_output *job_output_new(const struct job_output_options *o);
 struct job_output *job_output_retain(struct job_output *o);
-void job_output_release(struct job_output *o); /* NULL is fine; the last one frees it */
+/* Drops one reference, and frees the output with the last one. Accepts NULL. */
+void job_output_release(struct job_output *o);
 
-task_out job_output_put; /* ctx: the output */
-/* No more: what is to be in the file goes there. False: `why` as with job_output_put. */
+task_out job_output_put; /* A task_out callback that appends pairs to the output given as `ctx`. */
+/* Finishes writing. If the output exceeds its memory limit, writes the remainder to the temporary
+ * file. On failure, returns false with a message in `error` (TASK_ERROR_MAX bytes). */
 bool job_output_end(struct job_output *o, char *error);
 
-/* Appends at most `max` bytes of a partition from `offset` on to `out`; *end: those were its last.
- * False: the file cannot be read. */
+/* Appends to `out` up to `max` bytes of one partition, starting `offset` bytes into it. Sets `*end`
+ * if the read reached the end of the partition. Returns false if reading the temporary file
+ * fails. */
 bool job_output_read(const struct job_output *o, uint32_t partition, uint64_t offset, size_t max,
                      struct buf *out, bool *end);
 uint64_t job_output_bytes(const struct job_output *o);
 size_t job_output_memory(const struct job_output *o);
-bool job_output_in_memory(const struct job_output *o); /* reading it does not block */
+/* Returns true if the output is entirely in memory, so that reading it cannot block. */
+bool job_output_in_memory(const struct job_output *o);
 
 #endif

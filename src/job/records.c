@@ -16,7 +16,7 @@ static bool parse(struct reader r, struct record *out)
     out->key = reader_blob(&r);
     if (out->type != RECORD_STRING) out->count = reader_u32(&r);
     out->rest = bytes_of(r.at, reader_remaining(&r));
-    /* An item has a byte at least. */
+    /* Every item takes at least one byte, which bounds the count. */
     return !r.bad && out->type < RECORD_TYPES &&
            (out->type == RECORD_STRING || out->count <= out->rest.size);
 }
@@ -50,7 +50,7 @@ static double get_double(struct reader *r)
 bool record_item(const struct record *r, struct reader *at, struct record_item *item)
 {
     if (at->bad || at->at == at->end) {
-        /* An empty string is one item, as any other. */
+        /* An empty string still counts as one item. */
         if (r->type != RECORD_STRING || r->rest.size || at->at == NULL) return false;
     }
     *item = (struct record_item){0};

@@ -1,53 +1,62 @@
-/* What a map task reads: a stream of records (key, type, value), in a framing that a pipe carries
- * and that is read where it lies.
+/* The input format of a map task: a stream of records, each with a key, its type and its value. The
+ * frames can be sent through a pipe and parsed in place without copying. This module does no I/O
+ * and has no state.
  *
- *   size:4  of all that follows, little-endian as all integers here
- *   type:1  enum record_type; + 0x80: a further part of the key before (a large collection)
- *   key:    varint length, bytes
- *   string: the rest is its value
- *   others: count:4, then so many items:
- *             hash       name: varint length, bytes;  value: varint length, bytes
- *             list, set  value
- *             zset       member (as a name), score:8 (IEEE double)
+ *   size:4   bytes that follow; fixed-size integers are little-endian
+ *   type:1   enum record_type, plus 0x80 if the frame continues the
+ *            previous frame's key (a large collection)
+ *   key      varint length, bytes
+ *   a string: the remaining bytes are its value
+ *   other types: count:4, then that many items:
+ *     hash       name and value, each as varint length, bytes
+ *     list, set  value
+ *     zset       member (encoded as a name), score:8 (IEEE double)
  *
- * Valid: size at most RECORD_BYTES_MAX, a known type, items that fill the frame exactly. A frame is
- * checked as a whole by record_next, item by item by record_item. Pure. */
+ * A frame is valid if its size is at most RECORD_BYTES_MAX, its type is known and its items fill it
+ * exactly. record_next() checks the framing, and record_item() checks each item. */
 #ifndef SYNOD_JOB_RECORDS_H
 #define SYNOD_JOB_RECORDS_H
 
 #include "base/buf.h"
 
-#define RECORD_BYTES_MAX  (64u << 20) /* of one frame: strings above cannot be in a job */
-#define RECORD_PART_BYTES (1u << 20)  /* a collection goes on in a further part past this */
+/* Maximum size of one frame. A job cannot read a larger string. */
+#define RECORD_BYTES_MAX (64u << 20)
+/* When a collection's frame reaches this size, the collection continues in another frame. */
+#define RECORD_PART_BYTES (1u << 20)
 
 enum record_type { RECORD_STRING, RECORD_HASH, RECORD_LIST, RECORD_SET, RECORD_ZSET, RECORD_TYPES };
 
 struct record {
     uint8_t type;
-    bool continuation; /* the same key as the one before */
-    uint32_t count;    /* of items; 1 for a string */
-    struct bytes key;  /* borrowed from the stream, as all below */
-    struct bytes rest; /* a string's value; else the items */
+    bool continuation; /* True if this record holds more items of the previous record's key. */
+    uint32_t count;    /* The number of items; 1 for a string. */
+    struct bytes key;  /* `key` and `rest` point into the stream's buffer. */
+    struct bytes rest; /* The value of a string, or the encoded items of a collection. */
 };
 
 struct record_item {
-    struct bytes name;  /* of a hash's field, a zset's member; else empty */
-    struct bytes value; /* else a zset's */
+    struct bytes name;  /* The hash field or sorted-set member; empty for other types. */
+    struct bytes value; /* The item's value. A sorted-set item uses `score` instead. */
     double score;
 };
 
 enum record_result { RECORD_OK, RECORD_PARTIAL, RECORD_BAD };
 
-/* Takes one record off the front of `stream`. PARTIAL: more bytes are needed, nothing is taken.
- * BAD: the stream is not one of records. */
+/* Parses the first record of `stream` into `out` and advances `stream` past it. Returns
+ * RECORD_PARTIAL, consuming nothing, if the frame is incomplete, and RECORD_BAD if it is
+ * malformed. */
 enum record_result record_next(struct bytes *stream, struct record *out);
 
-/* Walks the items: struct reader at = record_items(&r); while (record_item(&r, &at, &item)) ...;
- * then at.bad says whether they were broken off. */
+/* Iterates over the items of a record. After the loop, `at.bad` is true if the items were truncated
+ * or malformed.
+ *
+ *   struct reader at = record_items(&r);
+ *   while (record_item(&r, &at, &item)) ... */
 struct reader record_items(const struct record *r);
 bool record_item(const struct record *r, struct reader *at, struct record_item *item);
 
-/* Appends a string's record. False, nothing appended: it is too large. */
+/* Appends a record for a string key to `out`. Returns false, and appends nothing, if the frame
+ * would exceed RECORD_BYTES_MAX. */
 bool record_put_string(struct buf *out, struct bytes key, struct bytes value);
 
 struct record_writer {
@@ -56,12 +65,15 @@ struct record_writer {
     uint32_t count;
     uint8_t type;
 };
-/* A collection: begin, items, end. `out` belongs to the writer meanwhile. */
+/* Starts a record for a collection in `out`. Add items with record_put_item() and finish with
+ * record_end(). Nothing else may write to `out` in between. */
 struct record_writer record_begin(struct buf *out, enum record_type type, struct bytes key,
                                   bool continuation);
-/* False, nothing appended: with this item the frame would be too large. */
+/* Appends one item to the collection record. Returns false, and appends nothing, if the frame would
+ * exceed RECORD_BYTES_MAX. */
 bool record_put_item(struct record_writer *w, const struct record_item *item);
-/* Enough for one part: end it and begin a further one. */
+/* Returns true if the frame has reached RECORD_PART_BYTES. The caller should then end it and begin
+ * a continuation record for the same key. */
 static inline bool record_part_full(const struct record_writer *w)
 {
     return w->out->size - w->start >= RECORD_PART_BYTES;

@@ -17,7 +17,7 @@ enum { TIMEOUT_S = 20, PAYLOADS_MAX = 1000 };
 struct restore_worker {
     struct fork_server *fork_server;
     pthread_mutex_t mutex;
-    pid_t pid; /* 0: none */
+    pid_t pid; /* 0 if no worker process is running. */
     int fd;
     unsigned payloads;
 };
@@ -91,7 +91,7 @@ static bool receive_all(int fd, uint8_t *to, size_t size)
     return true;
 }
 
-/* Frames are as worker.h has them. */
+/* Sends one payload and receives the reply, in the frame format of worker.h. */
 static enum restore_worker_result exchange(struct restore_worker *u, struct bytes payload,
                                            int64_t now_ms, struct buf *out)
 {
@@ -114,7 +114,8 @@ static enum restore_worker_result exchange(struct restore_worker *u, struct byte
     return RESTORE_WORKER_E_FORMAT;
 }
 
-/* One that ends over its first payload does so over this one; an older one may have been ended. */
+/* If a fresh process dies on its first payload, the payload is the cause. An older process may have
+ * died for another reason, so the payload is retried in a fresh one. */
 static enum restore_worker_result parse_in_process(struct restore_worker *u, struct bytes payload,
                                                    int64_t now_ms, struct buf *out)
 {

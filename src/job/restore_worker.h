@@ -1,23 +1,29 @@
-/* Values that clients RESTORE, in Redis's dump format (rdb/read.h), are read by a process that has
- * locked itself in: strangers made them, and the format has a record. One process reads a thousand
- * of them, then another one takes over. */
+/* Parses the payloads of RESTORE commands (Redis's dump format, rdb/read.h) in a sandboxed worker
+ * process. The isolation is needed because the payloads are untrusted and parsers of this format
+ * have a history of vulnerabilities. The process is replaced after 1,000 payloads. Parsing is
+ * thread-safe, and concurrent calls run one at a time. */
 #ifndef SYNOD_JOB_RESTORE_WORKER_H
 #define SYNOD_JOB_RESTORE_WORKER_H
 
 #include "base/buf.h"
 
-#define RESTORE_WORKER_OUTPUT_MAX (32u << 20) /* bytes of a value's commands */
+/* Maximum size in bytes of the commands generated from one payload. */
+#define RESTORE_WORKER_OUTPUT_MAX (32u << 20)
 
 struct restore_worker;
-struct fork_server; /* job/fork_server.h */
+struct fork_server; /* Defined in job/fork_server.h. */
 
-/* nursery: that its processes are born of; NULL: it reads them itself, for simulations. */
+/* Creates a parser that starts its worker processes through the fork server `n`. If `n` is NULL,
+ * payloads are parsed in this process, as the simulator requires. */
 struct restore_worker *restore_worker_new(struct fork_server *n);
-void restore_worker_free(struct restore_worker *u); /* NULL is fine */
+/* Kills the worker process and frees the parser. Accepts NULL. */
+void restore_worker_free(struct restore_worker *u);
 
 enum restore_worker_result { RESTORE_WORKER_OK, RESTORE_WORKER_E_FORMAT, RESTORE_WORKER_E_PROCESS };
-/* Appends the commands that make the value (rdb_payload_commands) of a payload whose sum is right.
- * Waits for them. Any thread. */
+/* Converts a DUMP payload into the Redis commands that recreate its value, and appends them to
+ * `out` in the format of rdb_payload_commands(). The caller must have verified the payload's
+ * checksum. Thread-safe; blocks until the worker replies. Returns RESTORE_WORKER_E_FORMAT for an
+ * invalid payload and RESTORE_WORKER_E_PROCESS if no worker can be started. */
 enum restore_worker_result restore_worker_parse(struct restore_worker *u, struct bytes payload,
                                                 int64_t now_ms, struct buf *out);
 

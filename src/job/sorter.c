@@ -13,10 +13,10 @@ struct pair {
     struct bytes key, value;
 };
 
-struct slot {        /* of a pair in memory; 16 bytes */
-    uint64_t prefix; /* the key's first eight, so that most comparisons look no further */
+struct slot {        /* The 16-byte sort entry of a pair in memory. */
+    uint64_t prefix; /* The first eight bytes of the key, which decide most comparisons. */
     uint32_t partition;
-    uint32_t at; /* of key size, value size (varints), key, value in `data` */
+    uint32_t at; /* Offset in `data` of the key size and value size (varints), key and value. */
 };
 
 struct run {
@@ -25,24 +25,24 @@ struct run {
 
 struct run_reader {
     int fd;
-    uint64_t at, left; /* what is not in `data` yet */
+    uint64_t at, left; /* File offset and size of the part of the run that is not buffered yet. */
     struct buf data;
     size_t used;
     bool at_end;
-    struct pair pair; /* the one it stands at */
+    struct pair pair; /* The current pair. */
 };
 
 struct groups {
     struct sorter *s;
-    /* Over memory: */
+    /* When iterating over memory: the index of the next slot. */
     size_t next;
-    /* Over runs: a heap of readers, the least first. */
+    /* When iterating over runs: a min-heap of run readers. */
     struct run_reader *reader;
     uint32_t heap[FAN_IN], readers;
-    /* The pair it stands at; not yet given out if `fresh`. */
+    /* The current pair. `fresh` is true until it has been returned to the caller. */
     struct pair pair;
     bool fresh, more, in_group, failed;
-    struct buf key; /* the group's */
+    struct buf key; /* A copy of the current group's key. */
     uint32_t partition;
 };
 
@@ -105,7 +105,7 @@ uint64_t sorter_spilled(const struct sorter *s)
     return s->spilled;
 }
 
-/* ---- order ---- */
+/* ---- sorting ---- */
 
 static struct pair pair_at(const struct sorter *s, const struct slot *slot)
 {
@@ -121,7 +121,7 @@ static uint64_t prefix_of(struct bytes key)
     return be64_get(p);
 }
 
-/* a is not after b. */
+/* Returns true if `a` sorts before `b` or equal to it. */
 static bool in_order(const struct sorter *s, const struct slot *a, const struct slot *b)
 {
     if (a->partition != b->partition) return a->partition < b->partition;
@@ -137,7 +137,7 @@ static void merge_halves(const struct sorter *s, struct slot *from, struct slot 
         to[i] = b >= hi || (a < mid && in_order(s, &from[a], &from[b])) ? from[a++] : from[b++];
 }
 
-/* Short pieces by insertion, then merged from below: stable, and without a recursion. */
+/* A stable, non-recursive sort: insertion sort on short pieces, then bottom-up merging. */
 static void sort(struct sorter *s)
 {
     enum { PIECE = 12 };
@@ -180,7 +180,7 @@ static void flush(struct sorter_run *out)
     if (s->spilled + out->data.size > s->o.spill_max) {
         (void)snprintf(
             s->error, sizeof s->error,
-            "more than %llu bytes would be spilled to disk; raise LIMITS SPILL, or emit less",
+            "more than %llu bytes would be spilled to disk; raise LIMITS SPILL or emit less",
             (unsigned long long)s->o.spill_max);
         out->failed = true;
     }
@@ -195,8 +195,8 @@ static void flush(struct sorter_run *out)
         }
         (void)snprintf(
             s->error, sizeof s->error,
-            "the spill file cannot be written after %llu bytes (%s); free disk space, or emit less",
-            from + at, n ? strerror(errno) : "no room");
+            "the spill file cannot be written after %llu bytes (%s); free disk space or emit less",
+            from + at, n ? strerror(errno) : "no space left");
         out->failed = true;
     }
     s->spilled += at;
@@ -214,8 +214,7 @@ void sorter_write(struct sorter_run *out, uint32_t partition, struct bytes key, 
     if (out->data.size >= WRITE_BYTES) flush(out);
 }
 
-/* The rest of a reader's data and more after it, until `size` bytes are there or the run is over.
- */
+/* Discards the consumed bytes, and reads until `size` bytes are buffered or the run ends. */
 static bool refill(struct sorter *s, struct run_reader *r, size_t size)
 {
     buf_drop_front(&r->data, r->used);
@@ -226,8 +225,9 @@ static bool refill(struct sorter *s, struct run_reader *r, size_t size)
         ssize_t n = pread(r->fd, buf_reserve(&r->data, want), want, (off_t)r->at);
         if (n < 0 && errno == EINTR) continue;
         if (n <= 0) {
-            (void)snprintf(s->error, sizeof s->error, "the spill file cannot be read (%s)",
-                           n ? strerror(errno) : "it is shorter than what was written");
+            (void)snprintf(s->error, sizeof s->error,
+                           "the spill file cannot be read (%s); check the node's disk",
+                           n ? strerror(errno) : "unexpected end of file");
             return false;
         }
         r->data.size += (size_t)n;
@@ -239,12 +239,11 @@ static bool refill(struct sorter *s, struct run_reader *r, size_t size)
 
 static bool damaged(struct sorter *s)
 {
-    (void)snprintf(s->error, sizeof s->error,
-                   "the spill file is damaged: what is read is not what was written");
+    (void)snprintf(s->error, sizeof s->error, "the spill file is corrupt; check the node's disk");
     return false;
 }
 
-/* Moves a reader to its next pair, or to its end. */
+/* Advances a reader to its next pair, or marks the end of its run. */
 static bool advance(struct sorter *s, struct run_reader *r)
 {
     if (r->data.size - r->used < 24 && r->left && !refill(s, r, 24)) return false;
@@ -264,9 +263,10 @@ static bool advance(struct sorter *s, struct run_reader *r)
     return true;
 }
 
-/* ---- the walk ---- */
+/* ---- iteration ---- */
 
-/* Runs are numbered by age, so of equal keys the older run's come first. */
+/* Runs are numbered from oldest to newest. Breaking ties by number keeps equal keys in insertion
+ * order. */
 static bool before(const struct groups *g, uint32_t a, uint32_t b)
 {
     int order = compare_pairs(&g->reader[a].pair, &g->reader[b].pair);
@@ -301,7 +301,8 @@ static bool open_runs(struct groups *g, struct sorter *s, const struct run *run,
     return true;
 }
 
-/* The reader of the pair that was given out moves on only now: the pair lay in its buffer. */
+/* The reader of the previously returned pair advances only now, because that pair pointed into its
+ * buffer. */
 static bool step_runs(struct groups *g)
 {
     if (g->more) {
@@ -398,7 +399,8 @@ static bool spill(struct sorter *s)
     struct sorter_run out = {.s = s, .run = {.at = s->spilled}};
     if (s->o.spill_fd < 0) {
         (void)snprintf(s->error, sizeof s->error,
-                       "what was emitted does not fit into memory, and there is no spill file");
+                       "the emitted pairs do not fit in memory and there is no spill file; raise "
+                       "LIMITS MEMORY or emit less");
         return false;
     }
     sort(s);
@@ -412,7 +414,7 @@ static bool spill(struct sorter *s)
     return true;
 }
 
-/* The oldest FAN_IN runs become one, which is the oldest then. */
+/* Merges the FAN_IN oldest runs into one run, which takes their place as the oldest. */
 static bool merge_oldest(struct sorter *s)
 {
     struct groups g;
@@ -434,7 +436,8 @@ static void grow_slots(struct sorter *s)
     s->scratch = mem_realloc(s->scratch, s->capacity * sizeof *s->scratch);
 }
 
-/* Buffers double when they grow: what they would take after that is what counts. */
+/* Returns the memory needed after adding `more` bytes. Buffers double when they grow, so the
+ * doubled size counts. */
 static size_t memory_with(const struct sorter *s, size_t more)
 {
     size_t data = s->data.capacity, slots = s->capacity;

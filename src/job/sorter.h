@@ -1,11 +1,11 @@
-/* Pairs (partition, key, value) in, in any order and any amount; groups of equal keys out, sorted,
- * in bounded memory: an external merge sort. Values of a key come in the order in which they were
- * added.
+/* An external merge sort in bounded memory (Knuth, TAOCP 3, section 5.4). The caller adds any
+ * number of (partition, key, value) pairs in any order, and then iterates over the groups of equal
+ * keys, sorted by partition and key. The values of a key keep their insertion order.
  *
- * What does not fit into memory is sorted, combined (if there is a function for it), and written as
- * a run to the spill file; at the end all runs are merged, FAN_IN at a time. Knuth, TAOCP 3, 5.4.
- *
- * A run: pairs, each  partition, key size, value size (varints), key, value. One thread. */
+ * When memory is full, the pairs are sorted, passed through the optional combine callback, and
+ * written to the spill file as a sorted run. At the end all runs are merged, 64 at a time. A run
+ * stores each pair as partition, key size and value size (varints), followed by the key and the
+ * value. Only one thread may use a sorter. */
 #ifndef SYNOD_JOB_SORTER_H
 #define SYNOD_JOB_SORTER_H
 
@@ -16,38 +16,48 @@
 #define SORTER_ERROR_MAX 200
 
 struct sorter;
-struct groups; /* a walk over sorted pairs */
+struct groups; /* An iterator over the sorted pairs, grouped by key. */
 struct sorter_run;
 
-/* Called for each group of a run before it is written: reads the values and says what is to stand
- * in their place, by sorter_write. False: the sort fails, with the caller's own reason. */
+/* Optional callback that shrinks the data before it is spilled to disk. It is called for each key,
+ * reads the key's values with groups_value(), and writes their replacement with sorter_write().
+ * Returning false aborts the sort, and the callback must then record its own error message. */
 typedef bool sorter_combine(void *ctx, struct groups *g, uint32_t partition, struct bytes key,
                             struct sorter_run *out);
 
 struct sorter_options {
-    size_t memory_max;       /* of the pairs held, about; at least 1 MiB is used */
-    int spill_fd;            /* a file of our own, for reading and writing; -1: there is none */
-    uint64_t spill_max;      /* bytes */
-    sorter_combine *combine; /* may be NULL */
+    /* Approximate limit in bytes on the pairs kept in memory. Values below 1 MiB are raised to 1
+     * MiB. */
+    size_t memory_max;
+    /* A read-write file for the sorter's exclusive use, or -1 to fail instead of spilling. */
+    int spill_fd;
+    uint64_t spill_max;      /* Limit on the total bytes written to the spill file. */
+    sorter_combine *combine; /* May be NULL. */
     void *ctx;
 };
 
 struct sorter *sorter_new(const struct sorter_options *o);
 void sorter_free(struct sorter *s);
 
-/* Copies key and value (within the bounds above). False: sorter_error says why, nothing goes on. */
+/* Adds a copy of one pair. The key and value must not exceed SORTER_KEY_MAX and SORTER_VALUE_MAX.
+ * Returns false if spilling to disk fails; sorter_error() then has the reason, and the sorter is
+ * unusable. */
 bool sorter_add(struct sorter *s, uint32_t partition, struct bytes key, struct bytes value);
 void sorter_write(struct sorter_run *out, uint32_t partition, struct bytes key, struct bytes value);
-/* No more will be added: the walk over all, the sorter's own. NULL: sorter_error. */
+/* Ends the input and returns an iterator over all pairs in sorted order. The sorter owns the
+ * iterator. Returns NULL on error; see sorter_error(). */
 struct groups *sorter_groups(struct sorter *s);
 
-/* 1: the next group (what is left of the one before is passed over); its key is good until the next
- * call. 0: that was all. -1: the spill file could not be read (sorter_error). */
+/* Advances to the next distinct key, skipping any unread values of the current key. Returns 1 and
+ * sets `partition` and `key`, which is valid until the next groups_next(). Returns 0 at the end, or
+ * -1 if reading the spill file fails (see sorter_error()). */
 int groups_next(struct groups *g, uint32_t *partition, struct bytes *key);
-/* 1: the next value of this group, good until the next call. 0: no more. -1: as above. */
+/* Reads the next value of the current key. Returns 1 and sets `value`, which is valid until the
+ * next call. Returns 0 after the key's last value, or -1 if reading the spill file fails. */
 int groups_value(struct groups *g, struct bytes *value);
 
 const char *sorter_error(const struct sorter *s);
-uint64_t sorter_spilled(const struct sorter *s); /* bytes written to the spill file */
+/* Returns the number of bytes written to the spill file. */
+uint64_t sorter_spilled(const struct sorter *s);
 
 #endif

@@ -26,7 +26,8 @@ static size_t put(char *to, size_t at, size_t capacity, struct bytes s, bool quo
     return at;
 }
 
-/* "`what` 'word', `expected`": the word that is meant, as far as it is short. Always false. */
+/* Sets the error to "problem 'arg'; expected", with `arg` optional and truncated to 40 bytes.
+ * Always returns false. */
 static bool parse_error(struct parse *p, const char *problem, const struct bytes *arg,
                         const char *expected)
 {
@@ -59,13 +60,16 @@ static bool accept_word(struct parse *p, const char *w)
 static bool text(struct parse *p, const char *of, size_t max, struct bytes *out)
 {
     struct bytes name = bytes_str(of);
-    if (!more(p)) return parse_error(p, "nothing follows", &name, "it takes an argument");
+    if (!more(p)) return parse_error(p, "missing argument for", &name, "add a value after it");
     *out = p->arg[p->at++];
     if (out->size <= max) return true;
-    return parse_error(p, "too long an argument for", &name, "see docs/JOBS.md, limits");
+    return parse_error(p, "argument too long for", &name,
+                       "the limits are 128 bytes for a name, 1 MiB for Lua source, 64 bytes for "
+                       "STEP and 1 KiB for others");
 }
 
-/* A number from lo to hi, or with k, m or g behind it (of 1024); `of` says which it takes. */
+/* Parses an integer from `lo` to `hi`, with an optional suffix k, m or g (powers of 1024). `of`
+ * describes the valid range for error messages. */
 static bool number(struct parse *p, const char *of, int64_t lo, int64_t hi, uint64_t *out)
 {
     struct bytes t = {0};
@@ -78,7 +82,7 @@ static bool number(struct parse *p, const char *of, int64_t lo, int64_t hi, uint
         shift = last == 'k' ? 10 : last == 'm' ? 20 : last == 'g' ? 30 : 0;
         if (shift) t.size--;
     }
-    if (!bytes_to_i64(t, &v)) return parse_error(p, "not a whole number:", &shown, of);
+    if (!bytes_to_i64(t, &v)) return parse_error(p, "not an integer:", &shown, of);
     if (v > hi >> shift || v < 0 || v << shift < lo)
         return parse_error(p, "out of range:", &shown, of);
     *out = (uint64_t)v << shift;
@@ -89,13 +93,15 @@ static bool source(struct parse *p, struct bytes *out)
 {
     if (!text(p, "LUA", JOB_SOURCE_MAX, out)) return false;
     if (out->size && out->data[0] == 27)
-        return parse_error(p, "LUA was given bytecode", NULL, "give the source");
+        return parse_error(p, "LUA was given bytecode", NULL, "pass the source text instead");
     if (!out->size)
-        return parse_error(p, "LUA was given an empty source", NULL, "it defines functions");
+        return parse_error(p, "LUA was given an empty source", NULL,
+                           "pass code that defines the job's functions");
     return true;
 }
 
-/* What C does with the values of a key. What is combined is combined again: so no COUNT there. */
+/* Parses the built-in operation of a COMBINE or REDUCE clause. COMBINE excludes COUNT, because its
+ * output may be combined again. */
 static uint8_t value_op(struct parse *p, enum job_op first)
 {
     for (unsigned op = first; op <= JOB_OP_MAX; op++)
@@ -125,7 +131,7 @@ static bool step(struct parse *p, struct job_query *q)
     long double v;
     if (!text(p, "STEP", 64, &t)) return false;
     if (!bytes_to_double(t, &v) || !(v >= 1e-300L && v <= 1e290L))
-        return parse_error(p, "not a width:", &t, "STEP takes a number above 0");
+        return parse_error(p, "invalid bucket width", &t, "STEP takes a number above 0");
     q->step = (double)v;
     return true;
 }
@@ -155,7 +161,8 @@ static bool query_head(struct parse *p, struct job_query *q)
     return true;
 }
 
-/* FIELD, BY, STEP; 0: none of them, -1: wrong. */
+/* Parses a FIELD, BY or STEP clause. Returns 1 on success, 0 if the next argument starts none of
+ * them, and -1 on error. */
 static int query_clause(struct parse *p, struct job_query *q)
 {
     if (accept_word(p, "FIELD")) return text(p, "FIELD", JOB_FIELD_MAX, &q->field) ? 1 : -1;
@@ -172,13 +179,13 @@ static bool query_end(struct parse *p, struct job_query *q)
     }
     struct bytes name = bytes_str(job_op_name(q->op));
     if (q->op == JOB_OP_GROUP && !q->by)
-        return parse_error(p, "GROUP does not say by what", NULL, "add BY field, or BY PART n");
+        return parse_error(p, "GROUP requires a BY clause", NULL, "add BY field or BY PART n");
     if (q->op != JOB_OP_GROUP && q->by)
-        return parse_error(p, "BY is not for", &name,
-                           "it is for GROUP, COUNT, SUM, MIN, MAX and AVG");
+        return parse_error(p, "BY cannot be used with", &name,
+                           "use it with GROUP, COUNT, SUM, MIN, MAX or AVG");
     if (q->op == JOB_OP_JOIN && !q->field.size)
-        return parse_error(p, "JOIN does not say on what", NULL,
-                           "add FIELD f: records with equal f are joined");
+        return parse_error(p, "JOIN requires a FIELD clause", NULL,
+                           "add FIELD f to join the keys that have equal values in field f");
     return true;
 }
 
@@ -189,7 +196,7 @@ static bool type(struct parse *p)
             p->s->type = (uint8_t)(t + 1);
             return true;
         }
-    return parse_error(p, more(p) ? "unknown type" : "TYPE lacks its argument",
+    return parse_error(p, more(p) ? "unknown type" : "TYPE requires an argument",
                        more(p) ? &p->arg[p->at] : NULL, "expected string, hash, list, set or zset");
 }
 
@@ -217,24 +224,25 @@ static bool limits(struct parse *p)
             }
     }
     if (p->at > from) return true;
-    return parse_error(p, more(p) ? "unknown limit" : "LIMITS lacks its arguments",
+    return parse_error(p, more(p) ? "unknown limit" : "LIMITS requires arguments",
                        more(p) ? &p->arg[p->at] : NULL,
-                       "expected TIME, CPU, MEMORY, SPILL or OUTPUT, and a number");
+                       "expected TIME, CPU, MEMORY, SPILL or OUTPUT, followed by a number");
 }
 
-/* An id as people see it (redis/internal/db_snapshot.h). */
+/* Parses a snapshot id in the hexadecimal form that clients see (redis/internal/db_snapshot.h). */
 static bool snapshot(struct parse *p)
 {
     static const char of[] =
-        "SNAPSHOT takes an id as SNAPSHOT CREATE gives it, 16 hexadecimal digits";
+        "SNAPSHOT takes the 16 hexadecimal digits that SNAPSHOT CREATE returned";
     struct bytes t;
-    if (!more(p)) return parse_error(p, "an id is missing", NULL, of);
+    if (!more(p)) return parse_error(p, "the snapshot id is missing", NULL, of);
     t = p->arg[p->at++];
     bool good = bytes_to_hex64(t, &p->s->snapshot) && p->s->snapshot;
-    return good || parse_error(p, "not an id:", &t, of);
+    return good || parse_error(p, "invalid snapshot id", &t, of);
 }
 
-/* What SUBMIT and RUN have in common; 0: none of it, -1: wrong. */
+/* Parses a clause that both SUBMIT and RUN accept. Returns 1 on success, 0 if the next argument
+ * starts no such clause, and -1 on error. */
 static int common_clause(struct parse *p)
 {
     struct job_spec *s = p->s;
@@ -251,7 +259,7 @@ static bool step_clause(struct parse *p, bool combine, uint8_t *op, struct bytes
     if (accept_word(p, "LUA")) return source(p, lua);
     *op = value_op(p, combine ? JOB_OP_SUM : JOB_OP_COUNT);
     if (*op) return true;
-    return parse_error(p, "what follows is no way to", &name,
+    return parse_error(p, "invalid argument for", &name,
                        combine ? "expected LUA source, SUM, MIN or MAX"
                                : "expected LUA source, SUM, COUNT, MIN or MAX");
 }
@@ -288,7 +296,7 @@ static bool clauses(struct parse *p, bool submit)
         if (!found && p->s->kind == JOB_KIND_QUERY) found = query_clause(p, &p->s->query);
         if (found < 0) return false;
         if (found) continue;
-        return parse_error(p, "unknown word", &p->arg[p->at],
+        return parse_error(p, "unknown option", &p->arg[p->at],
                            submit
                                ? "expected COMBINE, REDUCE, MATCH, TYPE, SNAPSHOT, INTO, RETURN, "
                                  "PARTITIONS, LIMITS (and for queries FIELD, BY)"
@@ -308,28 +316,28 @@ static bool parse_job_kind(struct parse *p)
             return false;
         s->tasks = (uint32_t)n;
         if (accept_word(p, "LUA")) return source(p, &s->map);
-        return parse_error(p, "TASKS does not say what to do", NULL, "expected TASKS n LUA source");
+        return parse_error(p, "TASKS requires Lua source", NULL, "expected TASKS n LUA source");
     }
     if (!accept_word(p, "MAP"))
         return parse_error(
-            p, "what to do is missing", NULL,
+            p, "the job has no MAP or TASKS clause", NULL,
             "expected MAP LUA source, MAP query or TASKS n LUA source after the name");
     if (accept_word(p, "LUA")) return source(p, &s->map);
     s->kind = JOB_KIND_QUERY;
     return query_head(p, &s->query);
 }
 
-/* What does not go together. */
+/* Rejects clauses that cannot be used together. */
 static bool check_combination(struct parse *p)
 {
     const struct job_spec *s = p->s;
     if (s->kind == JOB_KIND_QUERY &&
         (s->combine.size || s->reduce.size || s->combine_op || s->reduce_op))
-        return parse_error(p, "COMBINE and REDUCE are not for queries", NULL,
-                           "a query brings its own");
+        return parse_error(p, "COMBINE and REDUCE cannot be used with a built-in query", NULL,
+                           "remove these clauses");
     if (s->kind == JOB_KIND_TASKS && (s->type || s->snapshot || !bytes_equal(s->match, BYTES("*"))))
-        return parse_error(p, "MATCH, TYPE and SNAPSHOT are not for TASKS", NULL,
-                           "its tasks read no keys");
+        return parse_error(p, "MATCH, TYPE and SNAPSHOT cannot be used with TASKS", NULL,
+                           "remove these clauses, because a TASKS job reads no keys");
     return true;
 }
 
@@ -350,7 +358,8 @@ bool job_spec_submit(const struct bytes *args, size_t count, struct job_spec *ou
     struct parse p = {args, 0, count, out, error};
     defaults(out);
     if (!text(&p, "JOB SUBMIT", JOB_NAME_MAX, &out->name)) return false;
-    if (!out->name.size) return parse_error(&p, "the job's name is empty", NULL, "give it one");
+    if (!out->name.size)
+        return parse_error(&p, "the job's name is empty", NULL, "use a name of 1 to 128 bytes");
     return parse_job_kind(&p) && clauses(&p, true) && check_combination(&p);
 }
 

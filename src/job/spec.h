@@ -1,21 +1,26 @@
-/* What a job is to do, as asked for by JOB SUBMIT and JOB RUN.
+/* Parses and serializes a job specification: the arguments of JOB SUBMIT and JOB RUN. This module
+ * does no I/O or allocation of its own. All strings in a parsed or decoded specification point into
+ * the input, which must outlive it.
  *
  *   JOB SUBMIT name  MAP LUA source | MAP query | TASKS n LUA source
- *       [COMBINE LUA source | SUM | MIN | MAX]   [REDUCE LUA source | SUM | COUNT | MIN |
- * MAX] [MATCH pattern] [TYPE string|hash|list|set|zset] [SNAPSHOT id] [INTO key-prefix | RETURN]
- * [PARTITIONS n] [LIMITS TIME ms | CPU ms | MEMORY bytes | SPILL bytes | OUTPUT bytes  ...] JOB RUN
- * query  [MATCH pattern] [TYPE type] [SNAPSHOT id] [LIMITS ...]
+ *       [COMBINE LUA source | SUM | MIN | MAX]
+ *       [REDUCE LUA source | SUM | COUNT | MIN | MAX]
+ *       [MATCH pattern] [TYPE string|hash|list|set|zset] [SNAPSHOT id]
+ *       [INTO key-prefix | RETURN] [PARTITIONS n]
+ *       [LIMITS TIME ms | CPU ms | MEMORY bytes | SPILL bytes | OUTPUT bytes ...]
+ *   JOB RUN query [MATCH pattern] [TYPE type] [SNAPSHOT id] [LIMITS ...]
  *
- *   query:  COUNT | SUM | MIN | MAX | AVG | TOP n | DISTINCT | QUANTILES | HISTOGRAM [STEP width]
- *           | GROUP [COUNT|SUM|MIN|MAX|AVG] | JOIN pattern | GREP text
- *           [FIELD f]    hash: this field; zset: this member's score. Else every value of a record
- *           [BY PART n | BY field]   groups: by the n-th part of the key (from 1, between ':'), or
- *                                    by a hash's field. COUNT, SUM, MIN, MAX and AVG take it as
- * well
+ *   query: COUNT | SUM | MIN | MAX | AVG | TOP n | DISTINCT | QUANTILES
+ *          | HISTOGRAM [STEP width] | GROUP [COUNT|SUM|MIN|MAX|AVG]
+ *          | JOIN pattern | GREP text
+ *          [FIELD f] [BY PART n | BY field]
  *
- * The source of MAP may define combine and reduce too; the clauses replace them. Words in any case,
- * clauses after the first in any order. All bytes of a spec are borrowed from what it was parsed or
- * decoded from. Pure. */
+ * FIELD selects one field of a hash or one member's score in a sorted set; without it, a query
+ * reads every value. BY groups by the n-th colon-separated part of the key (from 1) or by a hash
+ * field. It applies to GROUP, COUNT, SUM, MIN, MAX and AVG.
+ *
+ * The MAP source may also define combine and reduce; the COMBINE and REDUCE clauses override them.
+ * Keywords are case-insensitive, and the clauses after the first may come in any order. */
 #ifndef SYNOD_JOB_SPEC_H
 #define SYNOD_JOB_SPEC_H
 
@@ -27,7 +32,8 @@
 #define JOB_FIELD_MAX      1024
 #define JOB_PARTITIONS_MAX 1024
 #define JOB_TOP_MAX        100000
-#define JOB_SPEC_MAX       (4u * 1024 * 1024) /* encoded */
+/* Maximum size of an encoded specification, in bytes. */
+#define JOB_SPEC_MAX (4u * 1024 * 1024)
 
 enum job_op {
     JOB_OP_NONE,
@@ -50,55 +56,68 @@ enum job_by { JOB_BY_NOTHING, JOB_BY_FIELD, JOB_BY_PART };
 
 struct job_query {
     uint8_t op;
-    uint8_t group_op; /* GROUP: COUNT .. AVG */
+    /* For GROUP: the operation applied to each group, from JOB_OP_COUNT to JOB_OP_AVG. */
+    uint8_t group_op;
     uint8_t by;
-    uint32_t n;         /* TOP's, BY PART's */
-    double step;        /* HISTOGRAM's; 1 unless said */
-    struct bytes field; /* empty: all values */
+    uint32_t n;         /* The n of `TOP n` or of `BY PART n`. */
+    double step;        /* The initial bucket width of HISTOGRAM; 1 by default. */
+    struct bytes field; /* The FIELD argument. If empty, the query reads all values. */
     struct bytes by_field;
-    struct bytes argument; /* JOIN's other pattern, GREP's text */
+    struct bytes argument; /* JOIN's second key pattern, or GREP's search text. */
 };
 
 enum job_kind { JOB_KIND_LUA, JOB_KIND_QUERY, JOB_KIND_TASKS };
 
 struct job_limits {
-    uint64_t time_ms, cpu_ms; /* of the job; of one attempt */
-    uint64_t memory, spill;   /* bytes, of one attempt */
-    uint64_t output;          /* bytes, of the job */
+    /* Wall-clock limit of the whole job, and CPU time limit of one task attempt. */
+    uint64_t time_ms, cpu_ms;
+    uint64_t memory, spill; /* Memory and temporary disk limits of one task attempt, in bytes. */
+    uint64_t output;        /* Limit on the output of each reduce task, in bytes. */
 };
 
 struct job_spec {
-    struct bytes name; /* empty: RUN */
+    struct bytes name; /* Empty for JOB RUN. */
     uint8_t kind;
-    struct job_query query;            /* JOB_KIND_QUERY */
-    struct bytes map, combine, reduce; /* sources; empty: MAP's own, if it has any */
-    uint8_t combine_op, reduce_op;     /* SUM, COUNT, MIN, MAX; NONE */
-    struct bytes match;                /* of the keys; "*" unless said */
-    uint8_t type;                      /* a record_type + 1; 0: any */
-    bool into;                         /* else rows are returned */
+    struct job_query query; /* Valid if `kind` is JOB_KIND_QUERY. */
+    /* Lua sources. If `combine` or `reduce` is empty, the function of that name from the map source
+     * is used, if it exists. */
+    struct bytes map, combine, reduce;
+    /* The built-in operation of the COMBINE and REDUCE clauses, or JOB_OP_NONE. */
+    uint8_t combine_op, reduce_op;
+    struct bytes match; /* Glob pattern of the keys to read; "*" by default. */
+    uint8_t type; /* Restricts the input to one type: enum record_type + 1, or 0 for all types. */
+    /* If true, the result is written to keys that start with `prefix`. Otherwise it is returned as
+     * rows. */
+    bool into;
     struct bytes prefix;
-    uint32_t partitions; /* 0: as many as the cluster likes */
-    uint32_t tasks;      /* JOB_KIND_TASKS */
-    uint64_t snapshot;   /* 0: the job makes its own */
+    uint32_t partitions; /* The number of reduce tasks, or 0 for the default. */
+    uint32_t tasks;      /* The n of `TASKS n`. Valid if `kind` is JOB_KIND_TASKS. */
+    /* The id of an existing database snapshot to read. If 0, the job creates its own. */
+    uint64_t snapshot;
     struct job_limits limits;
 };
 
 struct job_spec_error {
-    char text[256]; /* one line: what is wrong, and what is expected. NUL-terminated */
+    /* A NUL-terminated, one-line message that states the problem and the expected syntax. */
+    char text[256];
 };
 
-/* `args` after the words JOB SUBMIT, or JOB RUN. False: error->text, and *out is not to be used. */
+/* These two functions parse the arguments that follow `JOB SUBMIT` and `JOB RUN`, respectively. On
+ * a syntax error they return false, set `error->text`, and leave `out` undefined. */
 bool job_spec_submit(const struct bytes *args, size_t count, struct job_spec *out,
                      struct job_spec_error *error);
 bool job_spec_run(const struct bytes *args, size_t count, struct job_spec *out,
                   struct job_spec_error *error);
 
-/* version:1, then all fields in the order above: numbers as varints, bytes as blobs. */
+/* Appends the serialized specification to `out`: a version byte, then all fields in declaration
+ * order, with numbers as varints and strings prefixed by their length. */
 void job_spec_encode(const struct job_spec *s, struct buf *out);
-/* False: damaged, of an unknown version, or out of the bounds that the parser keeps. */
+/* Decodes the output of job_spec_encode(). Returns false if the data is corrupt, has an unknown
+ * version, or exceeds the limits that the parser enforces. */
 bool job_spec_decode(struct bytes data, struct job_spec *out);
 
-/* Is this key one that the job reads? `type` is a record_type. */
+/* Returns true if the job reads this key, according to its TYPE and MATCH clauses and any JOIN
+ * pattern. `type` is an enum record_type. */
 bool job_spec_matches(const struct job_spec *s, struct bytes key, uint8_t type);
 
 const char *job_op_name(unsigned op);

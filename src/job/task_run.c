@@ -9,7 +9,8 @@
 
 struct task_run {
     struct task_run_options o;
-    struct buf stream; /* what is left of the input */
+    /* An incomplete record or pair left over from the previous piece of input. */
+    struct buf stream;
     struct buf out;
     uint32_t out_partition;
     struct lua_task *lua;
@@ -55,9 +56,10 @@ static bool put_pair(void *ctx, uint32_t partition, struct bytes key, struct byt
     t->counts.pairs_out++;
     t->counts.bytes_out += t->out.size - was;
     if (t->counts.bytes_out <= t->o.spec->limits.output || !t->o.task.reduces) return true;
-    (void)snprintf(error, LUA_TASK_ERROR_MAX,
-                   "the output is more than %llu bytes; raise LIMITS OUTPUT, or emit less",
-                   (unsigned long long)t->o.spec->limits.output);
+    (void)snprintf(
+        error, LUA_TASK_ERROR_MAX,
+        "the reduce task's output is more than %llu bytes; raise LIMITS OUTPUT or emit less",
+        (unsigned long long)t->o.spec->limits.output);
     return false;
 }
 
@@ -67,10 +69,11 @@ static bool query_result(struct task_run *t, enum aggregate_result result, const
 {
     if (result == AGGREGATE_OK) return true;
     if (result == AGGREGATE_E_CORRUPT)
-        return fail(t, "%s came damaged (task %u)", what, t->o.task.task);
+        return fail(t, "the query received %s that is corrupt (task %u); submit the job again",
+                    what, t->o.task.task);
     return fail(t,
                 "the query needs more memory than %llu bytes (task %u, attempt %u); raise LIMITS "
-                "MEMORY, or narrow MATCH",
+                "MEMORY or narrow MATCH",
                 (unsigned long long)t->o.spec->limits.memory, t->o.task.task, t->o.task.attempt);
 }
 
@@ -84,8 +87,7 @@ static bool query_partials(struct task_run *t)
         buf_u8(&value, TASK_PARTIAL);
         aggregate_encode(t->query, p, t->o.task.partitions, &value);
         if (value.size > SORTER_VALUE_MAX)
-            good = fail(
-                t, "a partial result is over 64 MiB; ask for more PARTITIONS, or narrow MATCH");
+            good = fail(t, "a partial result exceeds 64 MiB; raise PARTITIONS or narrow MATCH");
         else if (value.size > 1 && !put_pair(t, p, (struct bytes){0}, buf_bytes(&value), error))
             good = fail(t, "%s", error);
     }
@@ -127,13 +129,16 @@ static bool one_pair(struct task_run *t, struct bytes key, struct bytes value)
     return query_result(t, aggregate_merge(t->query, v.bytes), "a partial");
 }
 
-/* All whole pairs off the front. A length above its bound is no length. */
+/* Consumes all complete pairs at the start of `s`. A remainder larger than any valid pair means
+ * that a length is corrupt. */
 static bool consume_pairs(struct task_run *t, struct bytes *s)
 {
     for (;;) {
         struct reader r = reader_of(*s);
         struct bytes key = reader_blob(&r), value = reader_blob(&r);
-        if (r.bad) return s->size <= TASK_INPUT_MAX || fail(t, "the input came damaged");
+        if (r.bad)
+            return s->size <= TASK_INPUT_MAX ||
+                   fail(t, "the task's input is corrupt; submit the job again");
         if (!one_pair(t, key, value)) return false;
         *s = bytes_of(r.at, reader_remaining(&r));
     }
@@ -145,10 +150,10 @@ static bool consume_records(struct task_run *t, struct bytes *s)
     enum record_result result;
     while ((result = record_next(s, &r)) == RECORD_OK)
         if (!task_run_record(t, &r)) return false;
-    return result == RECORD_PARTIAL || fail(t, "the input came damaged");
+    return result == RECORD_PARTIAL || fail(t, "the task's input is corrupt; submit the job again");
 }
 
-/* What is left over waits for the next piece. */
+/* Buffers an incomplete record or pair until the next piece arrives. */
 bool task_run_feed(struct task_run *t, struct bytes piece)
 {
     struct bytes s = piece;
@@ -170,7 +175,8 @@ bool task_run_end(struct task_run *t)
 {
     char error[TASK_ERROR_MAX];
     if (t->failed) return false;
-    if (t->stream.size) return fail(t, "the input broke off in the midst of a record");
+    if (t->stream.size)
+        return fail(t, "the task's input ended in the middle of a record; submit the job again");
     if (t->o.spec->kind == JOB_KIND_TASKS && !t->o.task.reduces &&
         !lua_task_number(t->lua, t->o.task.tasks))
         return fail(t, "%s", lua_task_error(t->lua));
@@ -181,7 +187,7 @@ bool task_run_end(struct task_run *t)
     return flush_out(t, error) || fail(t, "%s", error);
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 struct task_run *task_run_new(const struct task_run_options *o)
 {
@@ -189,7 +195,8 @@ struct task_run *task_run_new(const struct task_run_options *o)
     const struct job_limits *l = &o->spec->limits;
     t->o = *o;
     if (o->spec->kind == JOB_KIND_QUERY) {
-        t->query = aggregate_new(o->spec, l->memory / 2); /* buffers double */
+        /* Use half of the limit, because buffers double when they grow. */
+        t->query = aggregate_new(o->spec, l->memory / 2);
         return t;
     }
     t->lua = lua_task_new(&(struct lua_task_options){.spec = o->spec,

@@ -1,10 +1,12 @@
-/* One attempt of a task, computed in the process that calls: records or pairs in, pairs out. What a
- * worker does between its frames (worker.h), and what a node does by itself with built-in queries
- * (engine.h).
+/* Computes one attempt of a map or reduce task in the calling process. The input is records for a
+ * map and key-value pairs for a reduce; the output is key-value pairs. Worker processes (worker.h)
+ * use this module for Lua jobs, and the node uses it directly for built-in queries (engine.h).
  *
- * A map of a query sends one pair for each partition that has something: an empty key and the
- * partial. Its reduce takes such pairs and sends rows. One thread at a time; each call does as much
- * as its input is large, but for task_run_end, which does all that is left. */
+ * A query's map task emits one pair per non-empty partition, with an empty key and the partial
+ * result as the value. A query's reduce task merges those pairs and emits the result rows.
+ *
+ * Only one thread at a time may use a task. Each call does work proportional to its input, except
+ * task_run_end(), which does all remaining work. */
 #ifndef SYNOD_JOB_TASK_RUN_H
 #define SYNOD_JOB_TASK_RUN_H
 
@@ -12,45 +14,55 @@
 #include "job/spec.h"
 
 #define TASK_ERROR_MAX 700
-#define TASK_INPUT_MAX (68u << 20) /* one pair at its largest */
-#define TASK_OUT_BYTES (64u << 10) /* of pairs that are put out together, but for a larger one */
+#define TASK_INPUT_MAX (68u << 20) /* Maximum encoded size of one input pair, in bytes. */
+/* Output pairs are passed on in batches of up to this many bytes. A larger pair is passed on
+ * alone. */
+#define TASK_OUT_BYTES (64u << 10)
 
 struct task_run;
 
-/* Which task, as those who compute it want to know it. */
+/* Identifies a task attempt to the code that computes it. */
 struct worker_task {
-    uint32_t task, attempt; /* of its phase */
-    uint32_t tasks;         /* JOB_KIND_TASKS: how many */
-    uint32_t partitions;    /* of a map's output */
+    /* The task's number among the job's maps or among its reduces, and the attempt's number. */
+    uint32_t task, attempt;
+    uint32_t tasks;      /* For JOB_KIND_TASKS: the total number of map tasks. */
+    uint32_t partitions; /* The number of partitions of a map task's output. */
     bool reduces;
 };
 
-/* Takes whole pairs of the output, partitions in rising order; borrowed until it returns. False:
- * the task is to fail with what `why` (TASK_ERROR_MAX) then says. */
+/* Receives a batch of complete, encoded output pairs. Partitions arrive in ascending order, and
+ * `pairs` is valid only during the call. To fail the task, write a message of at most
+ * TASK_ERROR_MAX bytes to `error` and return false. */
 typedef bool task_out(void *ctx, uint32_t partition, struct bytes pairs, char *error);
 
 struct task_run_options {
-    const struct job_spec *spec; /* borrowed until task_run_free */
+    const struct job_spec *spec; /* Borrowed until task_run_free(). */
     struct worker_task task;
-    int spill_fd; /* -1: none. The caller's */
+    int spill_fd; /* The file for pairs that do not fit in memory, or -1. The caller owns it. */
     task_out *out;
     void *ctx;
 };
 
 struct task_counts {
-    uint64_t records, bytes; /* of input */
+    uint64_t records, bytes; /* The amount of input consumed. */
     uint64_t pairs_out, bytes_out;
 };
 
-/* Look at task_run_error. All below return false once there is an error. */
+/* Creates a task and loads its Lua source, if any. Never returns NULL; check task_run_error() for a
+ * failure. After any error, the functions below that return bool return false. */
 struct task_run *task_run_new(const struct task_run_options *o);
 void task_run_free(struct task_run *t);
-bool task_run_record(struct task_run *t, const struct record *r); /* of a map */
-/* A piece of the input stream, cut anywhere: records for a map, pairs for a reduce. */
+/* Feeds one parsed record to a map task. */
+bool task_run_record(struct task_run *t, const struct record *r);
+/* Feeds the next bytes of the encoded input stream: records for a map task, pairs for a reduce
+ * task. A piece may end in the middle of a record or pair. */
 bool task_run_feed(struct task_run *t, struct bytes piece);
-bool task_run_end(struct task_run *t); /* no more input: the rest of the output comes */
-const char *task_run_error(const struct task_run *t); /* NULL: none */
-/* These are read by a signal's handler, too. */
+/* Ends the input, finishes the computation and emits the remaining output. */
+bool task_run_end(struct task_run *t);
+/* Returns the error message, or NULL if the task has not failed. */
+const char *task_run_error(const struct task_run *t);
+/* These two functions return the task's progress counters. The worker's heartbeat calls them from a
+ * signal handler, so they must stay async-signal-safe. */
 const struct task_counts *task_run_counts(const struct task_run *t);
 uint64_t task_run_spilled(const struct task_run *t);
 

@@ -1,13 +1,13 @@
-/* Pairs and their values, as tasks emit them and as they travel: key and value are blobs (varint
- * length, bytes); a value begins with its kind:
+/* The encoding of the key-value pairs that job tasks emit and exchange. The key and the value are
+ * each a blob (a varint length, then the bytes). The first byte of a value is its kind:
  *
- *   's' bytes    a string
- *   'n' double   a number, 8 bytes
- *   't', 'f'     true, false
- *   'p' bytes    the partial of a built-in query (aggregate.h); its key is empty
- *   'r' note:1, then blobs   a row of a built-in query; its key is the row's first cell
+ *   's' bytes          a string
+ *   'n' double         a number, in 8 bytes
+ *   't', 'f'           true, false
+ *   'p' bytes          a built-in query's partial result (aggregate.h); the key is empty
+ *   'r' note:1, blobs  a built-in query's result row; the key is the row's first cell
  *
- * Pure but for the buffer. */
+ * These functions have no state, and change only the buffers passed to them. */
 #ifndef SYNOD_JOB_TASK_VALUE_H
 #define SYNOD_JOB_TASK_VALUE_H
 
@@ -25,15 +25,18 @@ enum task_value_kind {
 struct task_value {
     uint8_t kind;
     double number;
-    struct bytes bytes; /* of the others: all after the kind; borrowed */
+    /* For strings, partial results and rows: the bytes after the kind. Points into the decoded
+     * data. */
+    struct bytes bytes;
 };
 
-/* False: no value. */
+/* Decodes one value of a pair. Returns false if `data` is not a valid encoding. */
 bool task_value_get(struct bytes data, struct task_value *out);
 void task_value_put_number(struct buf *out, double v);
 void task_value_put_string(struct buf *out, uint8_t kind, struct bytes s);
-/* As a Redis client would write it: numbers without exponent where they are whole. `text` holds 40
- * bytes. Of a row: its second cell. */
+/* Returns the value as text, in the form that a Redis client would write: integers have no
+ * exponent. For a query's result row, returns the second cell. `text` is a 40-byte buffer that the
+ * result may point into. */
 struct bytes task_value_text(const struct task_value *v, char *text);
 
 #endif

@@ -1,4 +1,4 @@
-/* The parent's side of a worker. */
+/* The parent's side of a worker process: starting it, sending input and decoding its events. */
 #include "job/worker.h"
 #include "base/mem.h"
 #include "job/fork_server.h"
@@ -18,7 +18,7 @@ struct worker {
     pid_t pid;
     int fd;
     bool reaped, finished, killed;
-    struct buf out; /* to the worker */
+    struct buf out; /* Frames queued for the worker. */
     size_t sent;
     struct buf in;
     size_t used;
@@ -56,7 +56,10 @@ struct worker *worker_spawn(const struct worker_options *o, const struct job_spe
 {
     int pair[2];
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair)) {
-        (void)snprintf(error, WORKER_ERROR_MAX, "no socket for a worker (%s)", strerror(errno));
+        (void)snprintf(error, WORKER_ERROR_MAX,
+                       "cannot create a socket for a worker process (%s); check the node's limit "
+                       "on open files",
+                       strerror(errno));
         return NULL;
     }
     struct worker *w = mem_zalloc(sizeof *w);
@@ -161,23 +164,27 @@ static struct worker_event failed(struct worker *w, bool user, const char *forma
     return (struct worker_event){.type = WORKER_EV_FAILED, .user = user, .error = w->error};
 }
 
-/* It is gone without a last word. */
+/* The worker exited without sending DONE or ERROR. Derives the failure from its exit status. */
 static struct worker_event exit_event(struct worker *w)
 {
     int status = reap(w), sig = WIFSIGNALED(status) ? WTERMSIG(status) : 0;
     if (w->killed) return failed(w, false, "the worker was killed");
     if (sig == SIGSYS)
         return failed(w, true,
-                      "the task made a system call that is forbidden to it, and was killed");
+                      "the task made a forbidden system call and was killed; job code may only "
+                      "compute on its input");
     if (sig == SIGXCPU)
         return failed(w, true, "the task used more than %llu ms of CPU time; raise LIMITS CPU",
                       (unsigned long long)w->limits.cpu_ms);
     if (sig == SIGABRT)
-        return failed(w, true, "the task ran out of memory (LIMITS MEMORY is %llu bytes)",
+        return failed(w, true,
+                      "the task ran out of memory (LIMITS MEMORY is %llu bytes); raise that limit",
                       (unsigned long long)w->limits.memory);
     if (sig)
-        return failed(w, false, "the worker was killed by signal %d (%s)", sig, strsignal(sig));
-    return failed(w, false, "the worker ended without a word (exit status %d)",
+        return failed(w, false,
+                      "the worker was killed by signal %d (%s); check the node's system log", sig,
+                      strsignal(sig));
+    return failed(w, false, "the worker exited unexpectedly (exit status %d); check the node's log",
                   WEXITSTATUS(status));
 }
 
@@ -187,7 +194,7 @@ static struct worker_event counts_event(struct worker *w, enum worker_frame type
     struct reader r = reader_of(payload);
     struct worker_event ev = {.records = reader_u64(&r), .bytes = reader_u64(&r)};
     uint64_t a = reader_u64(&r), b = type == WORKER_DONE ? reader_u64(&r) : 0;
-    if (r.bad) return failed(w, false, "a frame of the worker is damaged");
+    if (r.bad) return failed(w, false, "the worker sent a malformed frame; submit the job again");
     if (type == WORKER_DONE) {
         w->finished = true;
         ev.type = WORKER_EV_DONE;
@@ -218,18 +225,17 @@ static struct worker_event frame_event(struct worker *w, uint8_t type, struct by
                       (int)(payload.size < WORKER_ERROR_MAX ? payload.size : WORKER_ERROR_MAX),
                       (const char *)payload.data);
     }
-    return failed(w, false, "a frame of the worker is damaged");
+    return failed(w, false, "the worker sent a malformed frame; submit the job again");
 }
 
-/* A worker is as little to be trusted as what runs in it: its frames are bounded before room is
- * made for them. */
+/* The worker runs untrusted code, so a frame's size is checked before the frame is buffered. */
 static bool next_frame(struct worker *w, struct worker_event *ev)
 {
     struct reader r = reader_of(bytes_of(w->in.data + w->used, w->in.size - w->used));
     uint32_t size = reader_u32(&r);
     if (r.bad) return false;
     if (size == 0 || size > WORKER_FRAME_MAX) {
-        *ev = failed(w, false, "a frame of the worker is damaged");
+        *ev = failed(w, false, "the worker sent a malformed frame; submit the job again");
         return true;
     }
     if (reader_remaining(&r) < size) return false;

@@ -1,22 +1,29 @@
-/* A worker: a process of its own for one attempt of one task, and what its parent does with it.
+/* A worker is a sandboxed process that runs one attempt of one job task. This header defines the
+ * worker's entry point, the parent's interface to it, and their protocol.
  *
- * They talk over one socket pair, in frames:  size:4 (of type and payload)  type:1  payload
+ * The two processes exchange frames over a socket pair: size:4 (of type and payload), type:1,
+ * payload. The parent sends:
+ * - START: task, attempt, tasks, partitions (varints), reduces:1, then the job specification.
+ * - INPUT: the next bytes of the input stream, split at any point. These are records (records.h)
+ *   for a map and pairs (task_value.h) for a reduce.
+ * - END: there is no more input.
+ * - RESTORE: now_ms:8 and a DUMP payload to parse, instead of a task (restore_worker.h). The worker
+ *   replies with OUT or ERROR and then accepts another RESTORE.
  *
- *   to the worker     START   task, attempt, tasks, partitions (varints), reduces:1, spec (the
- * rest) INPUT   a piece of the input stream: records (records.h) for a map, pairs (task_value.h)
- * for a reduce; pieces may be cut anywhere END     no more input UNDUMP  in place of all these
- * (restore_worker.h): now_ms:8, a payload of DUMP's; OUT or ERROR follows, and then it may be said
- * again to the parent     OUT     partition (varint), then whole pairs PROGRESS  records, bytes of
- * input, bytes spilled (varints); once a second DONE    records, bytes of input, pairs and bytes of
- * output (varints). The last ERROR   one line of text. The last
+ * The worker sends:
+ * - OUT: a partition (varint), then complete pairs.
+ * - PROGRESS, once per second: input records, input bytes and spilled bytes (8 bytes each).
+ * - DONE, as the last frame: input records, input bytes, output pairs and output bytes (8 bytes
+ *   each).
+ * - ERROR, as the last frame: one line of text.
  *
- * The process: worker_main gets the socket as fd WORKER_FD and the spill file, opened by the parent
- * before, as fd WORKER_SPILL_FD; all other descriptors are closed, then it locks itself in
- * (worker_sandbox.h). Memory is bounded by RLIMIT_AS, CPU time by RLIMIT_CPU, the spill file by
- * RLIMIT_FSIZE and the spec.
+ * The worker inherits the socket as WORKER_FD and a spill file, opened by the parent, as
+ * WORKER_SPILL_FD. It closes all other descriptors and enters the sandbox (worker_sandbox.h).
+ * RLIMIT_AS bounds its memory and RLIMIT_CPU its CPU time. RLIMIT_FSIZE and the job's SPILL limit
+ * bound the spill file.
  *
- * The parent: nothing here blocks but worker_spawn, for a moment, and worker_free, which kills and
- * reaps. One thread at a time. */
+ * On the parent's side, worker_spawn() blocks briefly and worker_free() blocks while it kills and
+ * reaps the process. Only one thread at a time may use a worker. */
 #ifndef SYNOD_JOB_WORKER_H
 #define SYNOD_JOB_WORKER_H
 
@@ -27,9 +34,10 @@
 #define WORKER_FD        3
 #define WORKER_SPILL_FD  4
 #define WORKER_FRAME_MAX TASK_INPUT_MAX
-#define WORKER_INPUT_MAX (256u << 10) /* of one INPUT frame */
+#define WORKER_INPUT_MAX (256u << 10) /* Maximum payload of one INPUT frame, in bytes. */
 #define WORKER_ERROR_MAX TASK_ERROR_MAX
-#define WORKER_QUEUE_MAX (1u << 20) /* input that waits in the parent */
+/* Maximum input that the parent should queue for the worker, in bytes. */
+#define WORKER_QUEUE_MAX (1u << 20)
 
 enum worker_frame {
     WORKER_START = 1,
@@ -42,56 +50,70 @@ enum worker_frame {
     WORKER_RESTORE
 };
 
-/* The process: never returns to what the parent was. 0: it did what was asked, or said why not. */
+/* Entry point of the worker process; never returns. The process exits with status 0 if it completed
+ * the task or reported an error to the parent. */
 int worker_main(void);
 
 struct worker;
-struct fork_server; /* job/fork_server.h */
+struct fork_server; /* Defined in job/fork_server.h. */
 
 struct worker_options {
-    struct fork_server *fork_server; /* that it is born of */
-    int spill_fd; /* worker_spill_open; -1: none. Stays the caller's, who may close it after the
-                     spawn */
+    struct fork_server *fork_server; /* The fork server that creates the worker process. */
+    /* A file from worker_spill_open(), or -1. The caller still owns it and may close it after
+     * worker_spawn(). */
+    int spill_fd;
 };
 
-/* An unnamed file in `dir`, gone when all have closed it. -1: errno. */
+/* Creates an unnamed temporary file in `dir`, which disappears when its last descriptor is closed.
+ * Returns the descriptor, or -1 with errno set. */
 int worker_spill_open(const char *dir);
 
-/* Starts a worker and queues START. NULL: `error` (WORKER_ERROR_MAX) says why. */
+/* Starts a worker process and queues its START frame. On failure, returns NULL with a message in
+ * `error` (WORKER_ERROR_MAX bytes). */
 struct worker *worker_spawn(const struct worker_options *o, const struct job_spec *spec,
                             const struct worker_task *task, char *error);
-void worker_kill(struct worker *w); /* SIGKILL; events go on until FAILED */
+/* Sends SIGKILL to the worker. worker_next() still returns buffered events, and finally
+ * WORKER_EV_FAILED. */
+void worker_kill(struct worker *w);
 void worker_free(struct worker *w);
 
 int worker_pid(const struct worker *w);
-/* To wait for: readable always, writable too while worker_wants_write. */
+/* Returns the socket to poll. Always poll it for reading, and also for writing while
+ * worker_wants_write() is true. */
 int worker_fd(const struct worker *w);
 bool worker_wants_write(const struct worker *w);
-/* How many bytes of input may be queued now; 0: write first. */
+/* Returns how many more bytes of input the caller may queue. If 0, call worker_write() first. */
 size_t worker_queue_free(const struct worker *w);
-void worker_input(struct worker *w, struct bytes piece); /* copies */
+/* Queues a copy of `piece` as input for the worker. */
+void worker_input(struct worker *w, struct bytes piece);
 void worker_end(struct worker *w);
-/* Writes what the socket takes. False: the worker is gone (worker_next says why). */
+/* Writes as much queued input as the socket accepts without blocking. Returns false if the worker
+ * has exited; worker_next() then reports the reason. */
 bool worker_write(struct worker *w);
 
 enum worker_event_type {
-    WORKER_EV_NOTHING,  /* for now: wait */
-    WORKER_EV_OUT,      /* partition, pairs */
-    WORKER_EV_PROGRESS, /* records, bytes, spilled */
-    WORKER_EV_DONE,     /* records, bytes, pairs_out, bytes_out; no more events */
-    WORKER_EV_FAILED /* error; no more events. `user`: the task's own fault, told by the worker */
+    WORKER_EV_NOTHING,  /* No event is available yet; poll the socket again. */
+    WORKER_EV_OUT,      /* The worker produced the output `pairs` for `partition`. */
+    WORKER_EV_PROGRESS, /* A heartbeat with the counters `records`, `bytes` and `spilled`. */
+    /* The task succeeded, with the final `records`, `bytes`, `pairs_out` and `bytes_out`. No events
+     * follow. */
+    WORKER_EV_DONE,
+    /* The task failed with the message `error`. `user` is true if the task caused the failure
+     * itself, for example by a Lua error or by exceeding a limit. No events follow. */
+    WORKER_EV_FAILED
 };
 
 struct worker_event {
     uint8_t type;
     bool user;
     uint32_t partition;
-    struct bytes pairs; /* until the next call */
+    struct bytes pairs; /* Valid until the next call of worker_next(). */
     uint64_t records, bytes, spilled, pairs_out, bytes_out;
     const char *error;
 };
 
-/* Reads at most once, and returns the next event. */
+/* Returns the worker's next event, or WORKER_EV_NOTHING. Performs at most one non-blocking read of
+ * the socket. */
 struct worker_event worker_next(struct worker *w);
 
 #endif

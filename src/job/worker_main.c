@@ -1,4 +1,4 @@
-/* The worker's side: one attempt, from START to DONE or ERROR. */
+/* The worker process: runs one task attempt, from the START frame to DONE or ERROR. */
 #include "job/task_run.h"
 #include "job/restore_worker.h"
 #include "job/worker.h"
@@ -23,13 +23,15 @@ enum { READ_BYTES = 64 << 10 };
 struct work {
     struct worker_task task;
     struct job_spec spec;
-    struct buf start, in, frame; /* START's payload; frames that came; the one that goes */
-    size_t used;                 /* of `in` */
+    /* The START payload, the received frames, and the frame being sent. */
+    struct buf start, in, frame;
+    size_t used; /* The bytes of `in` that have been consumed. */
     struct task_run *volatile run;
     int spill_fd;
-    volatile sig_atomic_t writing; /* a frame: no other may come between */
+    /* Set while a frame is being sent, so that the heartbeat does not interleave with it. */
+    volatile sig_atomic_t writing;
     bool failed, ended;
-    bool restore_mode; /* it does that, and nothing else */
+    bool restore_mode; /* The process parses RESTORE payloads instead of running a task. */
 };
 
 static void write_all(const void *data, size_t size)
@@ -38,7 +40,7 @@ static void write_all(const void *data, size_t size)
     while (size) {
         ssize_t n = write(WORKER_FD, at, size);
         if (n < 0 && errno == EINTR) continue;
-        if (n <= 0) _exit(1); /* the parent is gone */
+        if (n <= 0) _exit(1); /* The parent has closed the socket. */
         at += n;
         size -= (size_t)n;
     }
@@ -86,7 +88,7 @@ static void counts_put(uint8_t *to, uint64_t v)
     for (int i = 0; i < 8; i++) to[i] = (uint8_t)(v >> 8 * i);
 }
 
-/* PROGRESS or DONE, without any memory: the heartbeat is a signal's. */
+/* Sends PROGRESS or DONE without allocating, because the heartbeat runs in a signal handler. */
 static void send_counts(enum worker_frame type, const uint64_t *v, int count)
 {
     uint8_t frame[5 + 4 * 8] = {(uint8_t)(1 + 8 * count), 0, 0, 0, (uint8_t)type};
@@ -94,11 +96,11 @@ static void send_counts(enum worker_frame type, const uint64_t *v, int count)
     write_all(frame, 5 + 8 * (size_t)count);
 }
 
-/* The only global: a signal has no other way to what it is about. */
+/* This is a global because a signal handler receives no context pointer. */
 static struct work *heartbeat_work;
 
-/* Once a second, whatever the user's code is at: the worker lives, and is so far. Not in the midst
- * of another frame. */
+/* SIGALRM handler that reports liveness and progress once per second, even while user code runs.
+ * Skips the report while another frame is being sent. */
 static void send_heartbeat(int signal_number)
 {
     const struct work *w = heartbeat_work;
@@ -139,12 +141,12 @@ static bool finish(struct work *w)
 {
     if (!task_run_end(w->run)) return failed(w);
     const struct task_counts *c = task_run_counts(w->run);
-    w->ended = true; /* no heartbeat after the last word */
+    w->ended = true; /* No heartbeat may follow the DONE frame. */
     send_counts(WORKER_DONE, (uint64_t[]){c->records, c->bytes, c->pairs_out, c->bytes_out}, 4);
     return true;
 }
 
-/* ---- beginning ---- */
+/* ---- startup ---- */
 
 static bool decode_start(struct work *w)
 {
@@ -162,34 +164,43 @@ static bool decode_start(struct work *w)
 static bool begin(struct work *w, struct bytes payload)
 {
     const char *step;
-    /* By now it is the child of who wrote this, and not of the nursery's (fork_server.h). */
+    /* When START arrives, the process has been reparented to the node (fork_server.h), so this
+     * signal is tied to the node's exit. */
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     buf_append_bytes(&w->start, payload);
-    if (!decode_start(w)) return fail(w, "the task came damaged, or from another version");
+    if (!decode_start(w))
+        return fail(w, "the worker received a corrupt task, or one from another synod version; "
+                       "restart the node if its program file was replaced");
     const struct job_limits *l = &w->spec.limits;
     uint64_t file = w->spill_fd < 0 ? 0 : l->spill;
     struct worker_limits limits = {
         .memory = l->memory + (64u << 20), .cpu_ms = l->cpu_ms, .file = file};
     if (!worker_sandbox(&limits, &step))
-        return fail(w, "a worker cannot lock itself in (%s: %s); it does not run without that",
+        return fail(w,
+                    "the worker cannot enter its sandbox (%s: %s) and will not run without it; "
+                    "allow seccomp and setrlimit for the node",
                     step, strerror(errno));
     w->run = task_run_new(&(struct task_run_options){
         .spec = &w->spec, .task = w->task, .spill_fd = w->spill_fd, .out = send_pairs, .ctx = w});
     return !task_run_error(w->run) || failed(w);
 }
 
-/* One value after the other; no heartbeat, for each is short. */
+/* Parses one RESTORE payload. This mode sends no heartbeats, because each payload takes little
+ * time. */
 static bool read_dump(struct work *w, struct bytes payload)
 {
     static const struct worker_limits limits = {.memory = 1u << 30, .cpu_ms = 600 * 1000};
     const char *step;
     struct buf commands = {0};
-    char error[RDB_ERROR_MAX] = "its checksum is wrong";
+    char error[RDB_ERROR_MAX] = "the payload's version or checksum is wrong";
     if (!w->restore_mode) {
         (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
         (void)setitimer(ITIMER_REAL, &(struct itimerval){{0, 0}, {0, 0}}, NULL);
         if (!worker_sandbox(&limits, &step))
-            return fail(w, "a worker cannot lock itself in (%s: %s)", step, strerror(errno));
+            return fail(w,
+                        "the worker cannot enter its sandbox (%s: %s); allow seccomp and setrlimit "
+                        "for the node",
+                        step, strerror(errno));
         w->restore_mode = true;
     }
     struct reader r = reader_of(payload);
@@ -211,17 +222,18 @@ static bool on_frame(struct work *w, uint8_t type, struct bytes payload)
     if (type == WORKER_START && !begun) return begin(w, payload);
     if (type == WORKER_INPUT && begun) return task_run_feed(w->run, payload) || failed(w);
     if (type == WORKER_END && begun) return finish(w);
-    return fail(w, "an unknown message came from the node");
+    return fail(w, "the worker received an unknown message from the node; submit the job again");
 }
 
-/* Handles all whole frames that are there. False: it is over. */
+/* Handles all complete frames in the input buffer. Returns false when the task has finished or
+ * failed. */
 static bool frames(struct work *w)
 {
     for (;;) {
         struct reader r = reader_of(bytes_of(w->in.data + w->used, w->in.size - w->used));
         uint32_t size = reader_u32(&r);
         if (!r.bad && (size == 0 || size > WORKER_FRAME_MAX))
-            return fail(w, "a frame came damaged");
+            return fail(w, "the worker received a malformed frame; submit the job again");
         if (r.bad || reader_remaining(&r) < size) break;
         w->used += 4 + size;
         if (!on_frame(w, r.at[0], bytes_of(r.at + 1, size - 1)) || w->ended || w->failed)
@@ -232,7 +244,7 @@ static bool frames(struct work *w)
     return true;
 }
 
-/* False: the parent is gone. */
+/* Reads more input. Returns false if the parent has closed the socket. */
 static bool receive(struct work *w)
 {
     ssize_t n = read(WORKER_FD, buf_reserve(&w->in, READ_BYTES), READ_BYTES);
@@ -250,8 +262,10 @@ int worker_main(void)
 {
     struct work w = {.spill_fd = lseek(WORKER_SPILL_FD, 0, SEEK_CUR) < 0 ? -1 : WORKER_SPILL_FD};
     close_others(w.spill_fd);
-    (void)setenv("TZ", "UTC0", 1); /* else the C library would look for a file */
-    (void)sched_setscheduler(0, SCHED_IDLE, &(struct sched_param){0}); /* see host/pool.h */
+    /* Otherwise the C library would open a time zone file, which the sandbox forbids. */
+    (void)setenv("TZ", "UTC0", 1);
+    /* Run at idle priority; see host/pool.h. */
+    (void)sched_setscheduler(0, SCHED_IDLE, &(struct sched_param){0});
     tzset();
     if (!start_heartbeat(&w)) _exit(1);
     while (frames(&w) && receive(&w)) continue;

@@ -10,15 +10,15 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-/* Under the address sanitizer a process maps terabytes that it never uses. */
+/* AddressSanitizer maps terabytes of unused address space, so RLIMIT_AS cannot be used with it. */
 #if defined(__SANITIZE_ADDRESS__)
 #define BOUND_MEMORY 0
 #else
 #define BOUND_MEMORY 1
 #endif
 
-/* Memory, clocks, the descriptors that are there, threads' locks, signals and the end. mprotect and
- * mmap with PROT_EXEC are what the compiler of Lua needs. */
+/* The allowed system calls cover memory, clocks, existing descriptors, locks, signals and exit.
+ * LuaJIT's compiler needs mprotect and mmap with PROT_EXEC. */
 static const int allowed[] = {SCMP_SYS(read),           SCMP_SYS(write),
                               SCMP_SYS(readv),          SCMP_SYS(writev),
                               SCMP_SYS(pread64),        SCMP_SYS(pwrite64),
@@ -55,13 +55,13 @@ static bool set_limits(const struct worker_limits *l)
 {
     uint64_t now = mapped_now();
     if (BOUND_MEMORY && now && !limit(RLIMIT_AS, now + l->memory)) return false;
-    struct rlimit cpu = {(l->cpu_ms + 999) / 1000,
-                         (l->cpu_ms + 999) / 1000 + 1}; /* SIGXCPU, SIGKILL */
+    /* The soft limit raises SIGXCPU, and the hard limit SIGKILL. */
+    struct rlimit cpu = {(l->cpu_ms + 999) / 1000, (l->cpu_ms + 999) / 1000 + 1};
     return setrlimit(RLIMIT_CPU, &cpu) == 0 && limit(RLIMIT_FSIZE, l->file) &&
            limit(RLIMIT_CORE, 0) && limit(RLIMIT_NOFILE, 16);
 }
 
-/* abort() sends a signal to its own thread, and to no other. */
+/* Also allows tgkill within this process only, because abort() needs it. */
 static int add_rules(scmp_filter_ctx filter)
 {
     int bad = 0;

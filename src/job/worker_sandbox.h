@@ -1,6 +1,7 @@
-/* What a worker may do once it has what it needs: compute, and read and write the descriptors it
- * has. No file, socket, process or program can be opened or started; who tries is killed with
- * SIGSYS. Irreversible, for the whole process. */
+/* Confines the calling process with resource limits and a seccomp filter. Afterwards the process
+ * can only compute, and read and write the descriptors that it already has. Any attempt to open a
+ * file or socket, or to start a process, kills it with SIGSYS. The confinement applies to the whole
+ * process and cannot be undone. */
 #ifndef SYNOD_JOB_WORKER_SANDBOX_H
 #define SYNOD_JOB_WORKER_SANDBOX_H
 
@@ -8,12 +9,14 @@
 #include <stdint.h>
 
 struct worker_limits {
-    uint64_t memory; /* bytes of address space on top of what is mapped now */
-    uint64_t cpu_ms; /* rounded up to seconds; past it SIGXCPU */
-    uint64_t file;   /* bytes: no write goes past it in any file */
+    uint64_t memory; /* Bytes of address space allowed in addition to the current mappings. */
+    /* CPU time limit, rounded up to whole seconds. Exceeding it raises SIGXCPU. */
+    uint64_t cpu_ms;
+    uint64_t file; /* Maximum size of any file that the process writes, in bytes. */
 };
 
-/* False: errno, and `*step` names what was refused. */
+/* Applies the limits and installs the seccomp filter. On failure, returns false, sets errno, and
+ * points `*step` at the name of the step that failed. */
 bool worker_sandbox(const struct worker_limits *limits, const char **step);
 
 #endif

@@ -1,15 +1,16 @@
-/* The turn of a node: propose what was evaluated, write the log, release replies; and ring the
- * alarms that are due. */
+/* One iteration of the node's event loop: fire the due timers, propose the evaluated writes, write
+ * the WAL and release replies. */
 #include "node/frontend/frontend.h"
 #include "node/loop.h"
 #include "base/mem.h"
 
-#define TIMERS_PER_ITERATION_MAX 256 /* alarms in one turn */
+#define TIMERS_PER_ITERATION_MAX 256 /* bounds the work of one iteration */
 #define SCRATCH_BYTES_MAX        (4u << 20)
-#define WAL_PROBE_INTERVAL       (1000 * MS) /* a write to an idle log, to know that the device lives */
+/* An idle WAL is written this often, to detect a failed or slow device. */
+#define WAL_PROBE_INTERVAL (1000 * MS)
 
-/* Others wait for it: for what a split bore, for the record of a seal or a merge; or a merge waits,
- * which a wipe in memory would hide. */
+/* Returns true if other work waits for this group's memtable to be flushed: the child of a split,
+ * the record of a seal or a merge, or a pending merge whose data an unflushed wipe would hide. */
 static bool needs_flush(const struct group *g)
 {
     const struct shard *s = g->shard;
@@ -17,15 +18,14 @@ static bool needs_flush(const struct group *g)
            (g->row.merge_id && s->wiped > s->flushed);
 }
 
-/* Each part does what is due, and says by itself when it wants to be looked at again (group_due).
- */
+/* Each module does its due work and schedules its own next tick (group_due). */
 void group_on_timer(struct timer *a)
 {
     struct group *g = LIST_OF(a, struct group, tick_timer);
     if (g->node->dead) return;
-    io_set_activity(g->node->io, "looking after a group", g->id);
+    io_set_activity(g->node->io, "running the tick of a group", g->id);
     g->busy = false;
-    g->report_due |= g->leading; /* is its lease held? */
+    g->report_due |= g->leading; /* the lease may have expired or been renewed */
     group_signal(g, WAIT_ANY_REASON);
     replica_lifecycle_tick(g);
     pins_tick(g);
@@ -41,7 +41,7 @@ void group_on_timer(struct timer *a)
     group_freeze_tick(g);
     reconcile(g);
     if (g->shard->batch.size || g->desired_config.size)
-        group_wake(g); /* a full window, or a transfer, held it back */
+        group_wake(g); /* a full Paxos window or a leadership transfer delayed it */
 }
 
 static void update_rates(struct node *n)
@@ -61,21 +61,22 @@ static void update_rates(struct node *n)
     }
 }
 
-/* The same for the rooms' chores (node_due). */
+/* Each module does its due work and schedules its own next tick (node_due). */
 void node_on_timer(struct timer *a)
 {
     struct node *n = LIST_OF(a, struct node, tick_timer);
     if (n->dead) return;
-    io_set_activity(n->io, "looking after the node", UINT32_MAX);
+    io_set_activity(n->io, "running the tick of the node", UINT32_MAX);
     n->ticked_at = n->now;
     n->campaigns_started = 0;
-    n->replies_ready = true; /* an answer's time may be over */
+    n->replies_ready = true; /* a queued reply may have timed out */
     enum wal_space_state space = wal_space_state(n->wal);
     bool full = space != WAL_SPACE_OK;
     if (full != n->wal_full)
         node_log(n, full ? LOG_LEVEL_ERROR : LOG_LEVEL_INFO,
-                 full ? "the disk is nearly full: writes are refused until there is room"
-                      : "there is room on the disk again: writes are accepted");
+                 full ? "this node's disk is nearly full: writes are rejected until there is free "
+                        "space; delete data or enlarge the disk"
+                      : "this node's disk has free space again: writes are accepted");
     n->wal_full = full;
     n->wal_blocked = space == WAL_SPACE_NONE;
     if (peers_changed(n))
@@ -111,13 +112,14 @@ static void release_replies(struct node *n)
 {
     struct list *next;
     n->replies_ready = false;
-    io_set_activity(n->io, "giving replies", UINT32_MAX);
+    io_set_activity(n->io, "sending replies", UINT32_MAX);
     slice_begin(n);
     request_release_evaluated(n);
     slice_begin(n);
     for (struct list *l = n->clients_with_replies.next; l != &n->clients_with_replies; l = next) {
         next = l->next;
-        if (slice_is_over(n)) { /* the list begins with this one next time */
+        /* rotate the list, so that this client is served first next time */
+        if (slice_is_over(n)) {
             list_remove(&n->clients_with_replies);
             list_push(l, &n->clients_with_replies);
             n->replies_ready = true;
@@ -128,7 +130,7 @@ static void release_replies(struct node *n)
     }
 }
 
-/* What a group's turn wakes again waits for the next one. */
+/* A group that becomes ready again during this pass is handled in the next iteration. */
 static void groups_end_iteration(struct node *n)
 {
     for (struct list *l; !wal_is_batching(n->wal, n->now) && (l = list_pop(&n->batching_groups));)
@@ -145,7 +147,7 @@ static void groups_end_iteration(struct node *n)
     }
 }
 
-/* One huge value should not keep its memory here for ever. */
+/* Frees scratch buffers that a single huge value has enlarged. */
 static void scratch_trim(struct node *n)
 {
     struct buf *scratch[] = {&n->scratch, &n->scratch2, &n->view.effects, &n->view.messages,
@@ -180,17 +182,15 @@ uint64_t loop_iterate(void *ctx, uint64_t now)
     scratch_trim(n);
     trace_use(NULL);
 
-    slice_begin(n); /* for what arrives */
+    slice_begin(n); /* a fresh time slice for the I/O handlers */
     n->last_iteration_at = now;
     n->had_event = false;
     if (!n->state_at) node_schedule_tick(n, 0);
     uint64_t deadline = timer_heap_next(&n->timers), wal_at = wal_deadline(n->wal);
     if (wal_at < deadline) deadline = wal_at;
     if (n->node_id_max > 1 && n->heartbeat_at < deadline) deadline = n->heartbeat_at;
-    return n->replies_ready || n->ready_groups || more ||
-                   !list_empty(&n->slice.clients_with_replies)
-               ? now
-               : deadline;
+    return n->replies_ready || n->ready_groups || more || !list_empty(&n->slice.waiting) ? now
+                                                                                         : deadline;
 }
 
 void node_check(struct node *n)

@@ -1,4 +1,5 @@
-/* What the backend calls once in each turn (base/io.h); ctx is the node. */
+/* The node's entry points for the event loop (base/io.h). They run on the event loop's thread
+ * only. */
 #ifndef SYNOD_NODE_LOOP_H
 #define SYNOD_NODE_LOOP_H
 
@@ -6,9 +7,14 @@
 
 #include <stdint.h>
 
+/* Ends one iteration of the event loop, after the I/O handlers have run: fires due timers, proposes
+ * the open batches, starts the WAL write, releases replies and flushes peer connections. `ctx` is
+ * the node. `now` and the result are monotonic times in ns; the result is the latest time at which
+ * the backend must call again. */
 uint64_t loop_iterate(void *ctx, uint64_t now);
 
-/* What the alarms of a node and of a group ring. */
+/* Timer callbacks that run the periodic work (the tick) of the node and of one group. The argument
+ * is the tick_timer field of that node or group. */
 void node_on_timer(struct timer *a);
 void group_on_timer(struct timer *a);
 

@@ -1,4 +1,5 @@
-/* The life of a node: it recovers, starts its rooms and tells them of each other, and ends. */
+/* Startup and teardown of a node: recovers its state, initializes its modules and connects their
+ * hooks. */
 #include "node/loop.h"
 #include "node/frontend/frontend.h"
 #include "base/assert.h"
@@ -11,7 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define WITNESS_SEGMENTS 4 /* of a witness's log, before it wants to be rid of the oldest */
+#define WITNESS_SEGMENTS 4 /* WAL quota of a witness, in segments */
 
 /* ---- configuration ---- */
 
@@ -47,7 +48,8 @@ static void config_defaults(struct node_config *c)
     default_u32(&c->dead_node_timeout_ms, 300000);
 }
 
-/* An entry is a batch and the last command's effects: both together fit a log segment. */
+/* A log entry holds a full batch plus the last command's effects, and must fit in one WAL
+ * segment. */
 static void set_entry_limits(struct node *n)
 {
     size_t segment = (size_t)n->config.wal_segment_bytes;
@@ -67,17 +69,17 @@ static void on_wal_synced(void *ctx, uint64_t wal_lsn)
 {
     struct node *n = ctx;
     node_begin_event(n);
-    /* The marks of one group are in order, so the last one counts: gather it, then step each group
-     * once. */
+    /* A group's marks are in order, so only its last synced one matters. Collect those first, then
+     * step each group once. */
     struct group *touched = NULL;
     while (n->mark_count && n->marks[n->mark_head].wal_lsn <= wal_lsn) {
         struct append_mark *m = &n->marks[n->mark_head];
         if (m->group && !m->group->synced_next) {
             m->group->synced_next =
-                touched ? touched : m->group; /* the last of the chain points at itself */
+                touched ? touched : m->group; /* the end of the chain points to itself */
             touched = m->group;
         }
-        if (m->group) m->group->synced_to = m->lsn; /* else its replica is gone */
+        if (m->group) m->group->synced_to = m->lsn; /* NULL: the replica was dropped */
         n->mark_head = (n->mark_head + 1) % n->mark_capacity;
         n->mark_count--;
     }
@@ -94,8 +96,7 @@ static void on_wal_failed(void *ctx, const char *reason)
     node_fatal(ctx, "%s", reason);
 }
 
-/* A witness has nothing to write elsewhere before it can let go of its log, so a short one will do.
- */
+/* A witness needs no flush before it can truncate its WAL, so a small quota is enough. */
 static uint64_t wal_quota(const struct node *n)
 {
     uint64_t quota = n->config.wal_quota_bytes,
@@ -123,15 +124,15 @@ static bool open_state(struct node *n, char *error, size_t error_size)
     for (uint32_t i = 0; i < n->group_count; i++)
         if (n->group[i]->px) group_skip_wal_before_snapshot(n->group[i]);
     for (uint32_t i = 0; i < NODE_GROUPS_MAX;
-         i++) /* of replicas that left, whose death was cut short */
+         i++) /* finish replica drops that a crash interrupted */
         if (wal_has_group(n->wal, i) && (i >= n->group_count || !n->group[i]->px))
             wal_drop_group(n->wal, i);
     return true;
 }
 
-/* ---- life ---- */
+/* ---- startup and teardown ---- */
 
-/* All that a room tells the rooms above it. */
+/* All calls from a lower module to a higher one go through these tables. */
 static const struct replica_hooks replica_hooks = {.map_row = ring_row_stored,
                                                    .split_applied = replica_on_split_child,
                                                    .can_apply = merge_before_apply,
@@ -186,7 +187,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     list_init(&n->spare_requests);
     list_init(&n->evaluated_requests);
     list_init(&n->credit_waiters);
-    list_init(&n->memory.clients_with_replies[0]), list_init(&n->memory.clients_with_replies[1]);
+    list_init(&n->memory.waiting[0]), list_init(&n->memory.waiting[1]);
     list_init(&n->memory.waiting_with_locks);
     list_init(&n->learns);
     list_init(&n->batching_groups);
@@ -196,7 +197,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     list_init(&n->http_clients);
     list_init(&n->traces);
     list_init(&n->txns);
-    list_init(&n->slice.clients_with_replies);
+    list_init(&n->slice.waiting);
     list_init(&n->db_snapshots);
     jobs_init(n);
     list_init(&n->snapshot_opens);
@@ -235,7 +236,7 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
     if (!identity_open(n, &fresh, error, error_size) || !open_state(n, error, error_size))
         goto fail;
     pubsub_init(n);
-    bool has_map = n->identity.node && n->ring_known; /* else any node that it is told of does */
+    bool has_map = n->identity.node && n->ring_known; /* otherwise fetch it from any known node */
     if (!has_map && !join_start(n, error, error_size)) goto fail;
     const char *peer = config->bind_peer ? config->bind_peer : n->peer_address;
     const char *client = config->bind_client ? config->bind_client : n->listen;

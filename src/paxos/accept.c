@@ -1,20 +1,21 @@
-/* Phase 2: the leader proposes, acceptors accept in position order, a majority on disk makes an
- * entry chosen.
+/* Paxos phase 2. The leader proposes entries, acceptors accept them in position order, and an entry
+ * is chosen once it is on disk at a majority.
  *
- * Accepts are pipelined up to a window and sent while the leader's own log write is still under
- * way, which counts as one acceptor among the others once it is on disk. Since a
- * follower accepts the entries of one ballot without gaps, one number says all it has, and "chosen"
- * is the quorum-th highest of these numbers. */
+ * ACCEPT messages are pipelined up to the in-flight limit. They are sent while the leader's own log
+ * write is still in progress; the leader counts as one acceptor once that write is durable. A
+ * follower accepts the entries of one ballot without gaps, so a single position describes its
+ * progress. The chosen position is the highest one that a quorum has reached. */
 #include "paxos/internal.h"
 
-/* ---- the leader ---- */
+/* ---- leader ---- */
 
 static uint64_t wait_min(const struct paxos *px)
 {
     return px->opt.election_timeout_ns / 8;
 }
 
-/* Sends peer i all from its `next` to `streamed`, in as few messages as fit. */
+/* Sends peer i all entries from its `next` position up to `streamed`, in as few ACCEPT messages as
+ * possible. */
 void leader_stream(struct step_ctx *t, int i)
 {
     struct paxos *px = t->px;
@@ -22,8 +23,8 @@ void leader_stream(struct step_ctx *t, int i)
     ASSERT(px->role == PAXOS_LEADER && i != px->self);
     ASSERT(peer->next > px->chosen || peer->next > px->floor);
 
-    if (peer->match >= px->chosen &&
-        peer->next == peer->match + 1) { /* it was up to date: its clock starts now */
+    /* The peer was up to date, so its resend timer starts now. */
+    if (peer->match >= px->chosen && peer->next == peer->match + 1) {
         peer->resend_wait = wait_min(px);
         peer->resend_at = t->now + peer->resend_wait;
     }
@@ -52,15 +53,15 @@ static void stream_all(struct step_ctx *t)
         struct paxos_peer *peer = &px->peer[i];
         if (i == px->self || peer->paused) continue;
         leader_stream(t, i);
-        /* One that does not keep up gets no more until it answers; what it misses by then is
-         * repaired. */
+        /* Pause a peer that falls too far behind until it replies. Catch-up then sends the entries
+         * that it missed. */
         if (peer->next - peer->match > 2ull * px->opt.inflight_entries_max + 8) peer->paused = true;
     }
 }
 
-/* The entry for a position of the new leadership: of what this replica and its promisers accepted
- * there, that of the highest ballot (P4); if nobody accepted anything, nothing can have been
- * chosen, and a no-op fills the gap. */
+/* Re-proposes one position at the new leader's ballot. Of the entries that this replica and its
+ * quorum accepted there, takes the one with the highest ballot (P4). If none accepted an entry,
+ * none can have been chosen, and a no-op fills the gap. */
 static void adopt(struct step_ctx *t, uint64_t position)
 {
     struct paxos *px = t->px;
@@ -77,7 +78,7 @@ static void adopt(struct step_ctx *t, uint64_t position)
         s->pending = (struct paxos_entry){0};
     } else if (own) {
         e = s->entry;
-        s->entry.value = NULL; /* moves to the new acceptance */
+        s->entry.value = NULL; /* ownership moves to the re-proposed entry */
     }
     ASSERT(e.ballot < px->ballot && e.position == position);
     e.ballot = px->ballot;
@@ -92,22 +93,24 @@ static void barrier_place(struct step_ctx *t)
 {
     struct paxos *px = t->px;
     const struct paxos_entry *top = px->last > px->chosen ? log_window_entry(px, px->last) : NULL;
-    /* A no-op that an earlier leadership left on top does as well: it is of my ballot now, and all
-     * else is below it. */
+    /* A no-op that an earlier leader left in the last position can serve as the barrier, because it
+     * now has this ballot and all other entries precede it. */
     if (!top || top->kind != PAXOS_NOOP) {
         bool reserved = log_window_reserve(t, px->last + 1);
-        ASSERT(reserved); /* paxos_ring_wanted keeps one slot for it */
+        ASSERT(reserved); /* paxos_window_needed reserves one cell for the barrier */
         adopt(t, px->last + 1);
     }
     px->barrier = px->last;
     ASSERT(px->barrier > px->chosen);
 }
 
-/* Everything above the chosen watermark is proposed again at this ballot, position by position and
- * with its birth kept, then a barrier; once that is chosen the state is known, and evaluation may
- * begin on it (P5, P7). But what is above a CONFIG entry that counts is not for the members who
- * promised to choose: the leader stops there, leaves what else it holds as it is, and asks the next
- * members once that entry is chosen (P15). */
+/* Re-proposes every entry above the chosen position at this ballot, keeping its origin ballot, and
+ * then proposes a no-op barrier. Once the barrier is chosen, the state is known and commands may be
+ * evaluated on it (P5, P7).
+ *
+ * Adoption stops at a valid CONFIG entry, because the members that promised cannot decide the
+ * positions after it. The leader leaves those entries unchanged and runs phase 1 with the new
+ * members once the CONFIG entry is chosen (P15). */
 static void adopt_all(struct step_ctx *t)
 {
     struct paxos *px = t->px;
@@ -120,7 +123,7 @@ static void adopt_all(struct step_ctx *t)
             px->config_at = p;
     }
     if (px->config_at) {
-        px->barrier = px->config_at + 1; /* out of this ballot's reach */
+        px->barrier = px->config_at + 1; /* unreachable at this ballot */
         px->streamed = px->config_at;
         log_window_clear_pending(t);
     } else {
@@ -130,7 +133,7 @@ static void adopt_all(struct step_ctx *t)
     px->followed_ballot = px->ballot;
 }
 
-/* Phase 1 is complete. */
+/* Makes this candidate the leader, after a quorum has promised its ballot. */
 void leader_begin(struct step_ctx *t)
 {
     struct paxos *px = t->px;
@@ -171,7 +174,8 @@ void leader_begin(struct step_ctx *t)
     leader_advance(t);
 }
 
-/* A replica that stays a member stays on its node: leases are of nodes (P17). */
+/* Checks that the entry holds a valid configuration in which no replica changes its node, because
+ * leases are per node (P17). */
 static bool config_proposable(const struct paxos *px, const struct paxos_entry *e)
 {
     struct paxos_config next;
@@ -183,9 +187,12 @@ static bool config_proposable(const struct paxos *px, const struct paxos_entry *
     return true;
 }
 
-/* A proposal stands on the last valid entry below it; as the leader's own proposals are all valid
- * if they are chosen at all in this order, that is the one it proposed last (P7). A configuration
- * stands on the one in force, and nothing stands above it until it is chosen (P13, P14). */
+/* Appends a DATA or CONFIG entry and sends it to the peers.
+ *
+ * The base of a DATA entry is the last valid entry below it. That is the leader's previous
+ * proposal, because its own proposals are all valid if they are chosen in this order (P7). The base
+ * of a CONFIG entry is the current configuration, and nothing is proposed after it until it is
+ * chosen (P13, P14). */
 void leader_propose(struct step_ctx *t, const struct paxos_event *ev)
 {
     struct paxos *px = t->px;
@@ -193,7 +200,7 @@ void leader_propose(struct step_ctx *t, const struct paxos_event *ev)
     ASSERT(config ? paxos_can_reconfigure(px) : paxos_can_propose(px, ev->size));
     ASSERT((ev->size == 0) == (ev->value == NULL));
     bool reserved = log_window_reserve(t, px->last + 1);
-    ASSERT(reserved); /* the caller asked paxos_ring_wanted */
+    ASSERT(reserved); /* the caller has checked paxos_window_needed */
 
     struct paxos_entry e = {.position = px->last + 1,
                             .ballot = px->ballot,
@@ -215,7 +222,7 @@ void leader_propose(struct step_ctx *t, const struct paxos_event *ev)
     if (MUTANT(MUTANT_OWN_VOTE_EARLY)) leader_advance(t);
 }
 
-/* How far my own log is on disk, at this ballot. */
+/* Returns the highest position up to which the leader's own log is durable at this ballot. */
 static uint64_t own_match(const struct paxos *px)
 {
     uint64_t p = px->streamed;
@@ -232,8 +239,8 @@ static void start_serving(struct step_ctx *t)
     paxos_emit(t, (struct paxos_effect){.type = PAXOS_FX_SERVING});
 }
 
-/* With nothing more to carry the watermark, it goes by itself, at once: followers' reads and memory
- * wait for it. */
+/* Sends COMMIT when no further ACCEPT will carry the chosen position. Followers need it promptly to
+ * serve reads and to free memory. */
 static void broadcast_chosen(struct step_ctx *t)
 {
     struct paxos *px = t->px;
@@ -244,7 +251,9 @@ static void broadcast_chosen(struct step_ctx *t)
                            .type = PAXOS_COMMIT, .ballot = px->ballot, .chosen = px->chosen});
 }
 
-/* A configuration that I proposed is chosen, and in force (those who left were told). */
+/* Called when a configuration that this leader proposed has been chosen and is in force. Removed
+ * members have already been notified. `adopted` is true if the entry came from an earlier
+ * ballot. */
 static void leader_reconfigured(struct step_ctx *t, bool adopted)
 {
     struct paxos *px = t->px;
@@ -257,21 +266,23 @@ static void leader_reconfigured(struct step_ctx *t, bool adopted)
         return;
     }
     if (adopted && !MUTANT(MUTANT_SKIP_PHASE1)) {
-        /* Others may lead, or have led, above it under a ballot below mine: ask its members. */
+        /* Another replica may lead, or have led, the new configuration at a lower ballot, so run
+         * phase 1 with its members. */
         election_step_down(t, false);
         election_prepare(t);
         return;
     }
     if (adopted) adopt_all(t), stream_all(t);
-    /* It is mine, so nobody can have led above it below my ballot (P15): the leadership goes on.
-     * What was known of the old members' support is not of the new ones'. */
+    /* The entry originated at this ballot, so no lower ballot can have led the new configuration
+     * (P15), and the leadership continues. The quorum check and any read round start again, because
+     * support from the old members does not count for the new ones. */
     px->leader_since = px->quorum_at = px->checked_at = t->now;
     if (px->round_open) px->round_open = false, read_start(t);
     log_window_trim(t);
     election_transfer_ready(t);
 }
 
-/* Moves the chosen watermark to where a quorum's disks are. */
+/* Advances the chosen position to the highest one that is durable at a quorum. */
 void leader_advance(struct step_ctx *t)
 {
     struct paxos *px = t->px;
@@ -301,7 +312,8 @@ void leader_advance(struct step_ctx *t)
 void leader_on_accepted(struct step_ctx *t, const struct paxos_message *m)
 {
     struct paxos *px = t->px;
-    /* Above an adopted CONFIG entry a member may have more than this leader proposes. */
+    /* A member may have entries beyond an adopted CONFIG entry, which this leader has not
+     * proposed. */
     uint64_t position = m->position;
     if (px->config_at && position > px->config_at && m->chosen >= px->config_at)
         position = px->config_at;
@@ -320,7 +332,7 @@ void leader_on_accepted(struct step_ctx *t, const struct paxos_message *m)
     if (peer->next <= peer->match) peer->next = peer->match + 1;
     peer->mark = m->mark;
     peer->marked = peer->live = true;
-    /* A peer that was paused and now has all it was sent goes on from there. */
+    /* Resume a paused peer once it has acknowledged everything that was sent to it. */
     if (peer->match == px->streamed)
         peer->paused = false;
     else if (peer->paused && peer->match + 1 >= peer->next)
@@ -331,11 +343,11 @@ void leader_on_accepted(struct step_ctx *t, const struct paxos_message *m)
     log_window_trim(t);
 }
 
-/* ---- the follower ---- */
+/* ---- follower ---- */
 
-/* Emits what `chosen`, said by the leader of `follow`, covers of what was accepted at that very
- * ballot (P6: a value of another ballot at the same position may be another value).
- */
+/* Handles a chosen position reported by the leader of `followed_ballot`. Only entries accepted at
+ * that same ballot become chosen, because an entry of another ballot at the same position may have
+ * a different value (P6). */
 void follower_commit(struct step_ctx *t, uint64_t chosen)
 {
     struct paxos *px = t->px;
@@ -373,7 +385,7 @@ static void accept_next(struct step_ctx *t, struct paxos_entry *e, uint64_t chos
     follower_commit(t, chosen);
 }
 
-/* Accepts what was held until its turn came. */
+/* Accepts the pending entries, which arrived out of order, as far as they are now contiguous. */
 void follower_accept_pending(struct step_ctx *t)
 {
     struct paxos *px = t->px;
@@ -401,10 +413,12 @@ static void accept_entry(struct step_ctx *t, struct paxos_entry *e, uint64_t cho
         log_window_set_pending(t, e);
 }
 
-/* ballot is that of a leader: a quorum has promised it. So no older leader has a lease any more,
- * whatever this replica granted: a lease needs a quorum's support too, the two quorums share a
- * member, and that member promised only when its grant was over or released (P8). Hence no lease is
- * asked here. */
+/* Starts or continues following the sender's ballot. Returns false if the message is malformed or
+ * its ballot is below the promise.
+ *
+ * No lease check is needed. The sender is a leader, so a quorum has promised its ballot. An older
+ * leader's lease also needs a quorum; the two quorums share a member, and that member promised only
+ * after its grant had expired or been released (P8). */
 static bool follow_ballot(struct step_ctx *t, const struct paxos_message *m)
 {
     struct paxos *px = t->px;
@@ -431,7 +445,7 @@ static bool follow_ballot(struct step_ctx *t, const struct paxos_message *m)
         px->followed_ballot = m->ballot;
         px->leader_chosen = 0;
         px->streamed = px->chosen;
-        /* After a restart, some of this ballot is there already. */
+        /* After a restart, the log may already hold entries of this ballot. */
         while (px->streamed < px->last &&
                log_window_entry(px, px->streamed + 1)->ballot == m->ballot)
             px->streamed += 1;
@@ -439,8 +453,8 @@ static bool follow_ballot(struct step_ctx *t, const struct paxos_message *m)
     return true;
 }
 
-/* Phase 2a arrives. All or nothing of its entries must be of its ballot; they are accepted strictly
- * in order, which keeps "all up to here" a single number (P5). */
+/* Handles ACCEPT (phase 2a). All its entries must have the message's ballot. They are accepted
+ * strictly in order, so that one position describes this replica's progress (P5). */
 void follower_on_accept(struct step_ctx *t, const struct paxos_message *m)
 {
     struct paxos *px = t->px;
@@ -462,8 +476,9 @@ void follower_on_accept(struct step_ctx *t, const struct paxos_message *m)
                                   .position = px->streamed,
                                   .chosen = px->chosen,
                                   .mark = paxos_mark_for(px, m->from)};
-    /* A gap that a snapshot is about to fill is not named; one above what is chosen is: nobody else
-     * may have that entry, and a leader that does not serve yet sends no snapshot. */
+    /* Do not report a gap that the snapshot being installed will fill. Do report a gap above the
+     * chosen position, because no other replica may have that entry, and a leader that is not
+     * serving yet sends no snapshot. */
     if (px->streamed < end && (!px->installing || px->streamed >= m->chosen)) {
         reply.type = PAXOS_NACK;
         reply.flags = PAXOS_F_GAP;

@@ -1,14 +1,14 @@
-/* Followers that lack something: lost accepts, entries chosen while they were away.
+/* Catch-up for followers that missed entries, through lost messages or downtime.
  *
- * The leader keeps, for each peer, what it has (match) and what was sent (next), as in Raft's
- * progress (Ongaro, "Consensus: Bridging Theory and Practice", 2014, section 10.2). A peer says
- * where its gap begins; what is chosen of the rest goes as LEARN, what is not as ACCEPT, both from
- * the ring if it reaches back so far, and then the stream goes on: sent in one breath, so nothing
- * fits between. If the ring does not, the node reads from its log (SERVE_FETCH), until the gap's
- * end is in the ring. */
+ * For each peer the leader tracks the acknowledged position (`match`) and the next one to send
+ * (`next`), as in Raft (Ongaro, "Consensus: Bridging Theory and Practice", 2014, section 10.2). A
+ * peer reports where its gap begins. If the in-memory log window reaches back that far, the leader
+ * sends the chosen entries as LEARN and the rest as ACCEPT, in one step so that nothing is
+ * interleaved, and resumes streaming. Otherwise the caller reads the entries from disk
+ * (PAXOS_FX_SERVE_FETCH) until the rest of the gap is within the window. */
 #include "paxos/internal.h"
 
-/* ---- the side that has ---- */
+/* ---- sending missing entries ---- */
 
 static void learn_from_window(struct step_ctx *t, int i, uint64_t from)
 {
@@ -40,7 +40,7 @@ static void serve_fetch(struct step_ctx *t, uint16_t to, uint64_t from)
                    .type = PAXOS_FX_SERVE_FETCH, .to = to, .position = from, .chosen = px->chosen});
 }
 
-/* Peer i misses all from `missing` on. */
+/* Repairs peer i, which lacks all entries from position `missing` on. */
 void catchup_on_gap(struct step_ctx *t, int i, uint64_t missing)
 {
     struct paxos *px = t->px;
@@ -51,7 +51,8 @@ void catchup_on_gap(struct step_ctx *t, int i, uint64_t missing)
         return;
     }
     peer->live = true;
-    /* Many accepts behind one lost one all tell of the same gap. */
+    /* Every ACCEPT after a lost one triggers a report of the same gap. Repair it only once per
+     * resend interval. */
     if (missing == peer->repaired && t->now < peer->resend_at) return;
     peer->repaired = missing;
     peer->resend_at = t->now + peer->resend_wait;
@@ -75,8 +76,8 @@ void catchup_on_gap(struct step_ctx *t, int i, uint64_t missing)
     }
 }
 
-/* Anybody may be asked, by anybody. The leader treats a member's wish as a gap; nobody else has a
- * stream to resume. */
+/* Handles FETCH, which any replica may send to any other. A leader treats a member's FETCH as a gap
+ * report, so that streaming resumes; in all other cases the entries are read from disk. */
 void catchup_on_fetch(struct step_ctx *t, const struct paxos_message *m)
 {
     struct paxos *px = t->px;
@@ -88,7 +89,7 @@ void catchup_on_fetch(struct step_ctx *t, const struct paxos_message *m)
         serve_fetch(t, m->from, m->position);
 }
 
-/* ---- the side that lacks ---- */
+/* ---- requesting missing entries ---- */
 
 static void fetch(struct step_ctx *t, uint16_t from, uint64_t position)
 {
@@ -100,18 +101,20 @@ static void fetch(struct step_ctx *t, uint16_t from, uint64_t position)
         (struct paxos_message){.type = PAXOS_FETCH, .position = position, .chosen = px->chosen});
 }
 
-/* `from` has chosen entries up to `chosen`. Ask for what is missing: at once, or when it has not
- * come by itself for a while. */
+/* Records that replica `from` has chosen entries up to `chosen`. If this replica lacks some,
+ * fetches them immediately if `at_once` is set, or else after a delay in which they may arrive
+ * anyway. */
 void catchup_note_chosen(struct step_ctx *t, uint16_t from, uint64_t chosen, bool at_once)
 {
     struct paxos *px = t->px;
     if (chosen > px->known_chosen) px->known_chosen = chosen;
     if (chosen <= px->chosen || px->role == PAXOS_LEADER) return;
-    if (px->installing) { /* first the snapshot */
+    if (px->installing) { /* the snapshot must be installed first */
         px->fetch_from = from;
         return;
     }
-    if (px->fetch_at && t->now < px->fetch_at && px->fetch_from == from) return; /* asked already */
+    /* already requested */
+    if (px->fetch_at && t->now < px->fetch_at && px->fetch_from == from) return;
     if (at_once) {
         fetch(t, from, px->chosen + 1);
     } else {
@@ -120,7 +123,8 @@ void catchup_note_chosen(struct step_ctx *t, uint16_t from, uint64_t chosen, boo
     }
 }
 
-/* Asks for the next there is: "I have all that you have". */
+/* Reports that this replica has caught up, by sending FETCH for the position after its last
+ * entry. */
 static void report_caught_up(struct step_ctx *t, uint16_t from)
 {
     struct paxos *px = t->px;
@@ -129,17 +133,18 @@ static void report_caught_up(struct step_ctx *t, uint16_t from)
                    .type = PAXOS_FETCH, .position = px->streamed + 1, .chosen = px->chosen});
 }
 
-/* Entries that the sender knows to be chosen: they replace whatever was accepted at their
- * positions, whoever led (P10). Each record says of itself that it is chosen, so that a restart
- * does not take an entry of a low ballot for a mere vote. */
+/* Handles LEARN. The sender knows that the entries are chosen, so they replace any entries accepted
+ * at their positions, at any ballot (P10). Each log record marks its own entry as chosen, so that
+ * recovery does not mistake an entry with a low ballot for a mere vote. */
 void catchup_on_learn(struct step_ctx *t, const struct paxos_message *m)
 {
     struct paxos *px = t->px;
     if (m->entry_count == 0 && m->chosen <= px->chosen) {
-        report_caught_up(t, m->from); /* it reminds me of what I know: it may be silent (P18) */
+        /* acknowledge the reminder, so that the sender stops (P18) */
+        report_caught_up(t, m->from);
         return;
     }
-    if (px->role == PAXOS_LEADER) return; /* what it lacks it is about to choose itself */
+    if (px->role == PAXOS_LEADER) return; /* a leader will choose the missing entries itself */
     if (m->entry_count && m->entries[m->entry_count - 1].position > m->chosen) {
         px->stats.malformed += 1;
         return;
@@ -166,21 +171,21 @@ void catchup_on_learn(struct step_ctx *t, const struct paxos_message *m)
     } else if (m->from == px->leader && !stream) {
         report_caught_up(t, m->from);
     }
-    /* A candidate that had to learn first may ask again now. */
+    /* A candidate that was rejected for being behind may campaign again now. */
     if (px->role == PAXOS_FOLLOWER && px->leader == 0 && px->chosen >= px->known_chosen &&
         px->chosen > before && px->attempts)
         px->campaign_at = t->now;
 }
 
-/* ---- time ---- */
+/* ---- timers ---- */
 
 static bool lags(const struct paxos *px, const struct paxos_peer *peer)
 {
     return peer->match < px->streamed || peer->chosen < px->chosen;
 }
 
-/* Asks peers that lag whether they have all: the answer is what they have, or where their gap
- * begins. Nothing is sent twice on suspicion alone, and nothing at all to a node that is silent. */
+/* Sends an empty ACCEPT to each lagging peer, which replies with its position or the start of its
+ * gap. Entries are never resent on a timeout alone, and nothing is sent to an unreachable node. */
 static void probe_peers(struct step_ctx *t)
 {
     struct paxos *px = t->px;
@@ -193,7 +198,8 @@ static void probe_peers(struct step_ctx *t)
                                      px->leader_since, t->now);
         if (!peer->live) {
             peer->paused = true;
-            if (t->now >= peer->resend_at) peer->resend_at = t->now + timeout; /* to look again */
+            /* check again later */
+            if (t->now >= peer->resend_at) peer->resend_at = t->now + timeout;
         }
         if (peer->live && !was) peer->resend_wait = timeout / 8, peer->resend_at = t->now;
         if (!peer->live || !lags(px, peer) || t->now < peer->resend_at) continue;
@@ -223,7 +229,8 @@ void catchup_tick(struct step_ctx *t)
              can_fetch(px))
         fetch(t, px->leader ? px->leader : px->fetch_from, px->chosen + 1);
 
-    /* A hint for recovery, once the group is quiet: else each entry's record carries one. */
+    /* Once the group is idle, write the chosen position as a hint for recovery. In a busy group,
+     * each entry's record carries the hint. */
     if (px->chosen_hint < px->chosen && px->chosen == px->last &&
         t->now - px->busy_at >= px->opt.election_timeout_ns / 4) {
         px->chosen_hint = px->chosen;

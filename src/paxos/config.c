@@ -1,17 +1,17 @@
-/* Who the members are, whose votes count, and the switch from one configuration to the next.
+/* Group membership: quorums, and the switch from one configuration to the next.
  *
- * A CONFIG entry at position i is chosen by the members before it; the configuration it carries is
- * in force above i, at once and whole (docs/internals/paxos.md, P13 to P19; Lamport, Malkhi and
- * Zhou, "Reconfiguring a State Machine", 2010, with a window of one: nothing is proposed above an
- * unchosen one). What a machine calls its configuration is the one in force above its watermark, or
- * a younger one that it was born with.
+ * A CONFIG entry at position i is chosen by the previous members. The configuration in it takes
+ * effect for all positions above i, in a single step (docs/internals/paxos.md, P13 to P19). This
+ * follows Lamport, Malkhi and Zhou, "Reconfiguring a State Machine", 2010, with alpha = 1: nothing
+ * is proposed after an unchosen CONFIG entry. A replica's current configuration is the one in force
+ * above its chosen position, or a newer one with which the replica was created.
  *
- * The value of a CONFIG entry, integers little-endian:
+ * The value of a CONFIG entry, with little-endian integers:
  *
  *   u8 version (1) | u8 count | u16 next_replica | count times: u16 replica | u16 node | u8 role
  *
- * Valid: 1 to PAXOS_MEMBERS_MAX members, replicas and nodes distinct and not 0, replicas below
- * next_replica, roles known, a voter among them, nothing left over. */
+ * A valid value has 1 to PAXOS_MEMBERS_MAX members, distinct nonzero replica ids and node ids,
+ * replica ids below next_replica, known roles, at least one voter, and no trailing bytes. */
 #include "paxos/internal.h"
 
 #include <string.h>
@@ -52,7 +52,7 @@ bool paxos_config_decode(struct bytes in, struct paxos_config *out)
     return true;
 }
 
-/* The configuration that a CONFIG entry carries; false: none that could be in force. */
+/* Decodes the configuration in a CONFIG entry. Returns false if it is invalid. */
 bool config_read(const struct paxos *px, const struct paxos_entry *e, struct paxos_config *out)
 {
     ASSERT(e->kind == PAXOS_CONFIG);
@@ -79,9 +79,10 @@ uint16_t paxos_node_of(const struct paxos *px, uint16_t replica)
     return i < 0 ? 0 : px->opt.config.member[i].node;
 }
 
-/* The node whose lease a promise to `replica` may have to respect. One that is no voter of my
- * configuration has none: if it led, it stepped down before that configuration was known to be
- * chosen; if it leads under a younger one, I claimed no support for it (P17). */
+/* Returns the node whose lease may have to be respected after a promise to `replica`, or 0 if that
+ * replica is not a voter in the current configuration. A non-voter has no lease. If it led earlier,
+ * it stopped using its lease before this configuration was known to be chosen. If it leads a newer
+ * configuration, this replica has claimed no support for it (P17). */
 uint16_t paxos_lease_holder(const struct paxos *px, uint16_t replica)
 {
     int i = paxos_member_of(px, replica);
@@ -89,8 +90,8 @@ uint16_t paxos_lease_holder(const struct paxos *px, uint16_t replica)
     return px->opt.config.member[i].node;
 }
 
-/* My lease mark towards a replica's node. Where a grant would not be kept, none is claimed: 0 is
- * nobody's mark (P17). */
+/* Returns this node's lease mark for the node of `replica`. Returns 0, which matches no mark, if
+ * this replica would not honour a grant to it (P17). */
 uint64_t paxos_mark_for(const struct paxos *px, uint16_t replica)
 {
     uint16_t node = paxos_lease_holder(px, replica);
@@ -107,7 +108,7 @@ static bool votes(const struct paxos_member *m)
     return m->role != PAXOS_LEARNER || MUTANT(MUTANT_LEARNER_VOTES);
 }
 
-/* Does member i's vote count? */
+/* Returns true if the vote of member i counts toward a quorum. */
 bool paxos_member_votes(const struct paxos *px, int i)
 {
     return votes(&px->opt.config.member[i]);
@@ -120,9 +121,8 @@ static uint32_t majority(const struct paxos_config *c)
     return voting / 2 + 1;
 }
 
-/* The two quorums need only meet each other (Howard, Malkhi and Spiegelman, "Flexible Paxos",
- * 2016); both are majorities here, and kept apart so that a configuration may come to say
- * otherwise. */
+/* The phase 1 and phase 2 quorums only need to intersect (Howard, Malkhi and Spiegelman, "Flexible
+ * Paxos", 2016). Both are majorities here; they are separate functions so that this can change. */
 uint32_t paxos_quorum_prepare(const struct paxos_config *c)
 {
     return majority(c);
@@ -153,7 +153,7 @@ uint64_t paxos_quorum_value(const struct paxos_config *c, const uint64_t *value,
     return best;
 }
 
-/* Is mine the only vote? */
+/* Returns true if this replica is a voter and no other member has a vote. */
 bool paxos_is_sole_voter(const struct paxos *px)
 {
     if (!paxos_is_voter(px)) return false;
@@ -162,22 +162,24 @@ bool paxos_is_sole_voter(const struct paxos *px)
     return true;
 }
 
-/* May ever ask for votes, as things stand (P16, P19). */
+/* Returns true if this replica is a voter and is not installing a snapshot (P16, P19). */
 bool paxos_may_campaign(const struct paxos *px)
 {
     return paxos_is_voter(px) && !px->installing;
 }
 
-/* Knows all that is chosen under configurations before its own: it may lead under that one only if
- * it has nothing to propose below it (P13). */
+/* Returns true if this replica may campaign and also has all entries up to the one that set its
+ * configuration. A leader must not propose at positions that belong to an earlier configuration
+ * (P13). */
 bool paxos_may_lead(const struct paxos *px)
 {
     return paxos_may_campaign(px) && px->chosen >= px->opt.config_id.position;
 }
 
-/* ---- the switch ---- */
+/* ---- switching configurations ---- */
 
-/* Would `e`, chosen at its position, follow the configuration in force? */
+/* Returns true if `e` is a CONFIG entry that would replace the current configuration when
+ * chosen. */
 bool config_follows(const struct paxos *px, const struct paxos_entry *e)
 {
     const struct paxos_id *id = &px->opt.config_id;
@@ -186,8 +188,8 @@ bool config_follows(const struct paxos *px, const struct paxos_entry *e)
     return e->base.position == id->position && e->base.origin == id->origin;
 }
 
-/* What the leader knows of a member stays with its replica id; of a new one it knows nothing, its
- * lease mark least of all (P17). */
+/* Moves the per-peer state to each replica's index in the new configuration. A new member starts
+ * with no progress and no lease mark (P17). */
 static void peers_remap(struct step_ctx *t, const struct paxos_config *from)
 {
     struct paxos *px = t->px;
@@ -205,7 +207,8 @@ static void peers_remap(struct step_ctx *t, const struct paxos_config *from)
     }
 }
 
-/* Those who leave hear of it once from the leader; nobody will speak to them again. */
+/* Sends removed members one last COMMIT, so that they learn of their removal. They get no further
+ * messages. */
 static void notify_removed_members(struct step_ctx *t, const struct paxos_config *from)
 {
     struct paxos *px = t->px;
@@ -217,8 +220,8 @@ static void notify_removed_members(struct step_ctx *t, const struct paxos_config
                            .type = PAXOS_COMMIT, .ballot = px->ballot, .chosen = px->chosen});
 }
 
-/* From here on `next`, set by entry `id`, is the configuration. What follows from it for the role
- * is for config_settle, or leader_advance, to say. */
+/* Makes `next`, set by the entry `id`, the current configuration. config_update_role or
+ * leader_advance adjusts the role afterwards. */
 void config_switch(struct step_ctx *t, const struct paxos_config *next, struct paxos_id id)
 {
     struct paxos *px = t->px;
@@ -236,7 +239,7 @@ void config_switch(struct step_ctx *t, const struct paxos_config *next, struct p
     if (px->role == PAXOS_LEADER) notify_removed_members(t, &from);
 }
 
-/* After a step in which the configuration changed under a replica that does not lead. */
+/* Adjusts the role of a non-leader at the end of a step in which the configuration changed. */
 void config_update_role(struct step_ctx *t)
 {
     struct paxos *px = t->px;
@@ -246,13 +249,13 @@ void config_update_role(struct step_ctx *t)
     px->config_switched = false;
     if (px->role != PAXOS_FOLLOWER) election_step_down(t, px->role == PAXOS_CANDIDATE);
     bool leads = paxos_lease_holder(px, px->leader) != 0;
-    /* A leader that I do not know, while I know that I lack something, may be of a configuration
-     * still to come. */
+    /* If this replica is behind, a leader that it does not know may belong to a later
+     * configuration, so keep following it. */
     if (!leads && (px->leader == 0 || px->known_chosen <= px->chosen)) election_restart(t);
     if (px->remind_wait) config_remind(t, px->remind_wait);
 }
 
-/* ---- reminding (P18) ---- */
+/* ---- reminders (P18) ---- */
 
 void config_remind(struct step_ctx *t, uint64_t wait)
 {
@@ -260,8 +263,9 @@ void config_remind(struct step_ctx *t, uint64_t wait)
     t->px->remind_at = t->now + wait;
 }
 
-/* A word from one who can campaign in the configuration, and has what it takes: no reminder needed.
- * A member hears of it when somebody leads; until then the one that asked may yet be lost. */
+/* Stops or postpones the reminders when a message shows that a voter has the current configuration
+ * and its entries. While there is no leader, a member only postpones them, because that voter may
+ * still fail. */
 void config_on_message(struct step_ctx *t, const struct paxos_message *m)
 {
     struct paxos *px = t->px;
@@ -275,9 +279,10 @@ void config_on_message(struct step_ctx *t, const struct paxos_message *m)
         config_remind(t, 4 * px->opt.election_timeout_ns);
 }
 
-/* The new voters may not know that they are: whoever chose the entry that says so may have told
- * nobody else and stopped. So those that know, and cannot lead themselves, remind them, ever less
- * often, until one shows that it knows. Where somebody leads that is at once. */
+/* Sends reminders about the current configuration to its voters. They may not know that they are
+ * voters, because the leader that chose the entry may have stopped before notifying them. Replicas
+ * that know the configuration but cannot lead therefore send empty LEARN messages, with back-off,
+ * until a voter shows that it has the configuration. If there is a leader, that happens at once. */
 void config_tick(struct step_ctx *t)
 {
     struct paxos *px = t->px;

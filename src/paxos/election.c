@@ -1,15 +1,14 @@
-/* Who leads: pre-vote, phase 1, stepping down, transfer.
+/* Leader election: pre-vote, Paxos phase 1, stepping down and leadership transfer.
  *
- * Phase 1 runs once per leadership, over all positions above the candidate's chosen watermark
- * (Lamport, "Paxos Made Simple", section 3: one Prepare for infinitely many instances). A campaign
- * begins only if the leader's node is silent, and first asks without changing anything
- * (pre-vote and quorum check are both needed under partial connectivity). */
+ * Phase 1 runs once per leader term and covers all positions above the candidate's chosen position
+ * (Lamport, "Paxos Made Simple", section 3). A campaign starts only when the leader's node has
+ * stopped sending heartbeats. It begins with a pre-vote, which changes no durable state. Under
+ * partial connectivity, both the pre-vote and the quorum check (read.c) are needed. */
 #include "paxos/internal.h"
 
 #include <string.h>
 
-#define PREVOTES_BEFORE_LEARNERS                                                                   \
-    3 /* pre-votes among those that vote, before others are asked as well */
+#define PREVOTES_BEFORE_LEARNERS 3 /* after this many pre-votes, learners get them too */
 
 /* ---- helpers ---- */
 
@@ -22,24 +21,24 @@ static void role_set(struct step_ctx *t, enum paxos_role role, uint16_t leader)
     if (!same) paxos_emit(t, (struct paxos_effect){.type = PAXOS_FX_ROLE});
 }
 
-/* A ballot of mine at which I neither lead nor may come to lead: whoever is bound to it is free
- * (P9). */
+/* Returns this replica's last ballot if it neither leads nor campaigns at it, or else 0. Replicas
+ * that promised an abandoned ballot need not wait for its lease (P9). */
 static paxos_ballot abandoned_ballot(const struct paxos *px)
 {
     return px->role == PAXOS_LEADER || px->role == PAXOS_CANDIDATE ? 0 : px->ballot;
 }
 
-/* What is known to be led no more, and binds this replica; else my own dead ballot, which may bind
- * others. */
+/* Returns the ballot for a message's `released` field: the promised ballot if it is known to be
+ * released, or else this replica's own abandoned ballot, which others may have promised. */
 static paxos_ballot released_ballot(const struct paxos *px)
 {
     return px->released && px->released == px->promised ? px->released : abandoned_ballot(px);
 }
 
-/* May this replica promise the group to `candidate`? Only a promise to somebody else binds, and
- * only while that somebody may lead under a lease that counts on it (P8). Of a holder that is no
- * voter only a grant from before a restart can matter: this replica may have known a configuration
- * that it has forgotten (P17). */
+/* Returns true if no lease prevents a promise to `candidate`. Only a promise to another replica can
+ * prevent it, and only while that replica may still hold a lease that depends on it (P8). If that
+ * replica is not a voter, only the wait after a restart applies, because this replica may have
+ * forgotten a configuration in which it was one (P17). */
 bool election_permits(const struct paxos *px, uint16_t candidate, paxos_ballot released,
                       uint64_t now)
 {
@@ -58,7 +57,8 @@ static bool leader_alive(const struct paxos *px, uint64_t now)
                            px->opt.election_timeout_ns, px->leader_since, now);
 }
 
-/* Does the sender lead at `ballot` still, or is the message from before it gave up, or left? */
+/* Returns false if the message predates the sender's resignation from `ballot` or its removal from
+ * the voters. */
 static bool sender_may_lead(const struct paxos *px, const struct paxos_message *m,
                             paxos_ballot ballot)
 {
@@ -66,7 +66,7 @@ static bool sender_may_lead(const struct paxos *px, const struct paxos_message *
     return paxos_lease_holder(px, m->from) || m->config > px->opt.config_id.position;
 }
 
-/* The sender leads at `ballot`: stop thinking of campaigns. */
+/* Recognizes the sender as the leader at `ballot`, and cancels any campaign. */
 void election_follow(struct step_ctx *t, const struct paxos_message *m, paxos_ballot ballot)
 {
     struct paxos *px = t->px;
@@ -75,15 +75,16 @@ void election_follow(struct step_ctx *t, const struct paxos_message *m, paxos_ba
     if (!sender_may_lead(px, m, ballot)) return;
 
     if (px->role != PAXOS_FOLLOWER) election_step_down(t, false);
-    /* The node of a leader that is not in my configuration is not watched: its word counts. */
+    /* Heartbeats of a leader outside the configuration are not monitored, so its messages count as
+     * signs of life. */
     if (px->leader != leader || paxos_member_of(px, leader) < 0) px->leader_since = t->now;
     px->campaign_at = UINT64_MAX;
     px->attempts = 0;
     role_set(t, PAXOS_FOLLOWER, leader);
 }
 
-/* Nobody leads as far as known: campaign after `delay` unless somebody else does first; or, who is
- * no voter, see to it that one of those knows that it is. */
+/* Records that no leader is known. A voter campaigns after `delay` ns unless another replica does
+ * so first. A non-voter starts reminding the voters of the configuration (P18). */
 void election_leaderless(struct step_ctx *t, uint64_t delay)
 {
     struct paxos *px = t->px;
@@ -93,8 +94,8 @@ void election_leaderless(struct step_ctx *t, uint64_t delay)
     if (!paxos_is_voter(px) && !px->remind_wait) config_remind(t, px->opt.election_timeout_ns);
 }
 
-/* The first attempt is spread by replica id, so that usually one candidate is alone; later ones
- * back off at random. */
+/* Staggers the first campaign by member index, so that there is usually a single candidate. Retries
+ * use random back-off. */
 static uint64_t first_delay(struct step_ctx *t)
 {
     uint64_t unit = t->px->opt.election_timeout_ns / 8;
@@ -114,8 +115,9 @@ static uint64_t retry_delay(struct step_ctx *t)
     return timeout / 8 + paxos_random(t, spread);
 }
 
-/* Only a leader vouches for `chosen`: what a follower learnt since may differ from what others
- * accepted under its old ballot. */
+/* Sends RESIGNED to all members. Only a leader that is stepping down reports its chosen position.
+ * Entries that it learned later as a follower may differ from those that others accepted at its old
+ * ballot. */
 void election_send_resigned(struct step_ctx *t, uint64_t after_lsn, paxos_ballot released)
 {
     const struct paxos *px = t->px;
@@ -128,8 +130,8 @@ void election_send_resigned(struct step_ctx *t, uint64_t after_lsn, paxos_ballot
         if (i != px->self) paxos_send(t, px->opt.config.member[i].replica, after_lsn, m);
 }
 
-/* Leaves CANDIDATE or LEADER (or PRECANDIDATE) for FOLLOWER. tell: the others should know that
- * nobody leads this ballot. */
+/* Returns to the follower role. If `announce` is set, a leader or candidate notifies the other
+ * members that its ballot is released. */
 void election_step_down(struct step_ctx *t, bool announce)
 {
     struct paxos *px = t->px;
@@ -146,18 +148,21 @@ void election_step_down(struct step_ctx *t, bool announce)
     px->votes = px->confirms = 0;
     role_set(t, PAXOS_FOLLOWER, 0);
     log_window_clear_pending(t);
-    log_window_trim(t); /* followers retain nothing */
+    log_window_trim(t); /* followers keep no chosen entries in memory */
     if (was != PAXOS_PRECANDIDATE && announce) election_send_resigned(t, 0, 0);
-    /* A leader that gave up lets the others go first. */
+    /* A former leader waits longer, so that other replicas campaign first. */
     uint64_t timeout = px->opt.election_timeout_ns;
     px->campaign_at =
         t->now + (was == PAXOS_LEADER ? 2 * timeout + paxos_random(t, timeout) : retry_delay(t));
     ASSERT(px->role == PAXOS_FOLLOWER && px->floor == px->chosen);
 }
 
-/* Binds this replica to `ballot`. Durable before anybody hears of it: replies wait for paxos_after
- * (P2). A holder that released the group counts on it no more, so nothing was taken from it: else
- * each hand-over would cost it the marks of all its other groups (L3). */
+/* Promises `ballot`. Replies wait for paxos_reply_lsn, so the promise is durable before any peer
+ * learns of it (P2).
+ *
+ * If the previous leader released its ballot, the lease mark stays unchanged, because that leader
+ * no longer relies on this group's lease. Otherwise every leadership transfer would suspend the
+ * leases of all its other groups (L3). */
 void election_promise(struct step_ctx *t, paxos_ballot ballot)
 {
     struct paxos *px = t->px;
@@ -169,7 +174,7 @@ void election_promise(struct step_ctx *t, paxos_ballot ballot)
     paxos_append_promise(t, ballot);
 }
 
-/* ---- the candidate ---- */
+/* ---- candidate ---- */
 
 static void request_votes(struct step_ctx *t)
 {
@@ -181,7 +186,8 @@ static void request_votes(struct step_ctx *t)
                               .released = pre ? released_ballot(px) : px->released,
                               .position = px->chosen,
                               .chosen = px->chosen};
-    /* In vain: somebody may be a voter by now, and one that never campaigns (seed 9000809). */
+    /* After repeated failures, include learners: one may have gained a vote in a newer
+     * configuration, as a member that never campaigns itself. */
     bool include_learners = !paxos_may_lead(px) || (pre && px->attempts > PREVOTES_BEFORE_LEARNERS);
     for (int i = 0; i < px->opt.config.count; i++)
         if (i != px->self && !(px->votes >> i & 1) &&
@@ -190,8 +196,8 @@ static void request_votes(struct step_ctx *t)
     px->vote_resend_at = t->now + px->opt.election_timeout_ns / 8;
 }
 
-/* Above all that I know of, and above the ballot that chose my configuration: its leader went on
- * under it without asking anybody (P15). */
+/* Returns a ballot above all known ballots, including the one that proposed the current
+ * configuration, because that leader continued without a new phase 1 (P15). */
 static paxos_ballot next_ballot(const struct paxos *px)
 {
     paxos_ballot top = px->promised > px->highest_seen ? px->promised : px->highest_seen;
@@ -208,14 +214,15 @@ static bool has_prepare_quorum(const struct paxos *px)
     return paxos_count_votes(px, px->votes) >= paxos_quorum_prepare(&px->opt.config);
 }
 
-/* One that is behind its own configuration asks for the sake of the refusals, which say who has
- * what it lacks. */
+/* A replica whose log is behind its own configuration cannot vote for itself. It still sends
+ * pre-votes, because the rejections show which peer has the missing entries. */
 static bool may_vote_for_self(struct step_ctx *t)
 {
     return paxos_may_lead(t->px) && election_permits(t->px, t->px->opt.replica, 0, t->now);
 }
 
-/* "Would you promise?" Asks everybody, itself first, and changes nothing that lasts. */
+/* Starts a pre-vote: checks whether a quorum, including this replica, would promise a new ballot.
+ * Changes no durable state. */
 void election_prevote(struct step_ctx *t)
 {
     struct paxos *px = t->px;
@@ -228,8 +235,8 @@ void election_prevote(struct step_ctx *t)
     }
     px->prevote_ballot = next_ballot(px);
     px->attempts += 1;
-    /* Where a lease binds this replica itself, it asks all the same: the answers may say that the
-     * lease's holder gave up. */
+    /* Send the pre-vote even if a lease prevents this replica's own vote, because the replies may
+     * report that the lease was released. */
     px->votes = (uint8_t)(may_vote_for_self(t) << px->self);
     role_set(t, PAXOS_PRECANDIDATE, 0);
     px->candidate_until =
@@ -237,8 +244,8 @@ void election_prevote(struct step_ctx *t)
     request_votes(t);
 }
 
-/* Phase 1a. PREPARE leaves only once the own promise is on disk, so a restart never uses this
- * ballot again (P3). */
+/* Starts phase 1a. PREPARE is sent only after this replica's own promise is durable, so the ballot
+ * is never reused after a restart (P3). */
 void election_prepare(struct step_ctx *t)
 {
     struct paxos *px = t->px;
@@ -260,7 +267,7 @@ void election_prepare(struct step_ctx *t)
     election_on_synced(t);
 }
 
-/* My promise to myself counts once it is on disk. */
+/* Counts the candidate's own vote once its promise is durable. */
 void election_on_synced(struct step_ctx *t)
 {
     struct paxos *px = t->px;
@@ -275,8 +282,8 @@ void election_on_prevote_ok(struct step_ctx *t, const struct paxos_message *m)
     if (px->role != PAXOS_PRECANDIDATE || m->ballot != px->prevote_ballot) return;
 
     px->votes |= (uint8_t)(1u << paxos_member_of(px, m->from));
-    /* My own yes is asked again each time: a lease may have ended, been released, or been renewed
-     * meanwhile. */
+    /* Re-evaluate this replica's own vote each time, because a lease may have expired, been
+     * released or been renewed. */
     uint8_t mine = (uint8_t)(1u << px->self);
     if (may_vote_for_self(t))
         px->votes = (uint8_t)(px->votes | mine);
@@ -285,9 +292,9 @@ void election_on_prevote_ok(struct step_ctx *t, const struct paxos_message *m)
     if (has_prepare_quorum(px) && px->votes & mine) election_prepare(t);
 }
 
-/* Phase 1b arrives. Of the entries that a position was accepted with anywhere in the quorum, the
- * one of the highest ballot is adopted (P4); they wait as `pending`, for this replica has not
- * accepted them. */
+/* Handles PROMISE (phase 1b). For each position, keeps the entry with the highest ballot in the
+ * quorum (P4). Such entries are stored as `pending`, because this replica has not accepted them
+ * yet. */
 void election_on_promise(struct step_ctx *t, const struct paxos_message *m)
 {
     struct paxos *px = t->px;
@@ -304,7 +311,7 @@ void election_on_promise(struct step_ctx *t, const struct paxos_message *m)
             return;
         }
         if (e->position > px->chosen && !log_window_reserve(t, e->position))
-            return; /* a vote counts with all it says, or not at all */
+            return; /* a promise counts only if all its entries fit */
     }
     for (uint32_t k = 0; k < m->entry_count && !MUTANT(MUTANT_NOOP_OVER_ACCEPTED); k++)
         if (m->entries[k].position > px->chosen) log_window_set_pending(t, &m->entries[k]);
@@ -316,7 +323,8 @@ void election_on_promise(struct step_ctx *t, const struct paxos_message *m)
     if (has_prepare_quorum(px)) leader_begin(t);
 }
 
-/* Told no: by a higher ballot, a lease, or because I am behind. */
+/* Handles a NACK during a campaign. The cause is a higher ballot, a lease, or this replica being
+ * behind. */
 static void candidate_rejected(struct step_ctx *t, const struct paxos_message *m)
 {
     struct paxos *px = t->px;
@@ -324,8 +332,8 @@ static void candidate_rejected(struct step_ctx *t, const struct paxos_message *m
     if (m->ballot != (pre ? px->prevote_ballot : px->ballot)) return;
 
     if (m->flags & PAXOS_F_BEHIND) {
-        /* In a chain of members the one that can win may lack what its neighbour has: it learns
-         * that first, then asks again. */
+        /* Under partial connectivity, the only replica that can reach a quorum may be behind a
+         * neighbour. It fetches the missing entries and then campaigns again. */
         catchup_note_chosen(t, m->from, m->position, true);
         if (px->known_chosen > px->chosen) election_step_down(t, false);
     } else if (m->flags & PAXOS_F_LEADER && pre && m->promised >= px->promised &&
@@ -335,11 +343,13 @@ static void candidate_rejected(struct step_ctx *t, const struct paxos_message *m
     } else if (m->promised > m->ballot) {
         election_step_down(t, !pre);
     }
-    /* A lease: others may still make the quorum; candidate_until ends it otherwise. */
+    /* If a lease caused the rejection, the other members may still form a quorum. Otherwise the
+     * campaign times out at candidate_until. */
 }
 
-/* A member is bound above my ballot, perhaps by a campaign that failed: it can accept nothing of
- * mine any more. Lead it from above, at once, for nobody else is known to want to. */
+/* Called when a member has promised a higher ballot, perhaps in a failed campaign, and therefore
+ * rejects this leader's entries. Starts phase 1 at once with a still higher ballot, because no
+ * other candidate is known. */
 static void campaign_with_higher_ballot(struct step_ctx *t)
 {
     election_step_down(t, false);
@@ -356,7 +366,7 @@ void election_on_nack(struct step_ctx *t, const struct paxos_message *m)
     int i = paxos_member_of(px, m->from);
     if (px->role != PAXOS_LEADER || m->ballot != px->ballot) return;
     if (m->flags & PAXOS_F_BEHIND && m->config > px->opt.config_id.position) {
-        /* The group has moved on, perhaps without me. */
+        /* The group has a newer configuration, which may exclude this replica. */
         election_step_down(t, true);
         catchup_note_chosen(t, m->from, m->position, true);
     } else if (i < 0) {
@@ -368,7 +378,7 @@ void election_on_nack(struct step_ctx *t, const struct paxos_message *m)
     }
 }
 
-/* ---- the others ---- */
+/* ---- acceptor ---- */
 
 void election_reject(struct step_ctx *t, const struct paxos_message *m, uint8_t flags)
 {
@@ -428,9 +438,9 @@ static void promise_send(struct step_ctx *t, const struct paxos_message *m)
                                       .entries = entries});
 }
 
-/* Phase 1a arrives: an acceptor promises to accept nothing below `ballot` any more (P1), unless a
- * lease that counts on it may still be in use (P8), or the candidate lacks what is chosen: it would
- * ask for positions whose values are gone from here. */
+/* Handles PREPARE (phase 1a). The acceptor promises to accept nothing below the ballot (P1). It
+ * rejects the request if a lease that depends on it may still be in use (P8). It also rejects a
+ * candidate that lacks chosen entries, because their values are no longer in memory here. */
 void election_on_prepare(struct step_ctx *t, const struct paxos_message *m)
 {
     struct paxos *px = t->px;
@@ -456,10 +466,10 @@ void election_on_prepare(struct step_ctx *t, const struct paxos_message *m)
     }
 }
 
-/* ---- leaving ---- */
+/* ---- leadership transfer and resignation ---- */
 
-/* Transfer: drain, then hand over the lease and the word to campaign, in this
- * order. */
+/* Starts a leadership transfer. The leader waits until all its entries are chosen and the target
+ * has them, then releases its lease, and only then sends TIMEOUT_NOW. */
 void election_on_transfer(struct step_ctx *t, uint16_t to)
 {
     struct paxos *px = t->px;
@@ -498,7 +508,8 @@ void election_on_timeout_now(struct step_ctx *t, const struct paxos_message *m)
     }
     px->released = m->ballot;
     election_leaderless(t, 0);
-    /* What the old leader had chosen is accepted here at its ballot: no need to fetch it first. */
+    /* The old leader's chosen entries are already accepted here at its ballot, so no fetch is
+     * needed. */
     if (px->followed_ballot == m->ballot) follower_commit(t, m->chosen);
     if (paxos_may_lead(px) && !px->config_switched) election_prepare(t);
 }
@@ -514,21 +525,22 @@ void election_on_resigned(struct step_ctx *t, const struct paxos_message *m)
     if (px->followed_ballot == m->ballot) follower_commit(t, m->chosen);
     if (px->role == PAXOS_FOLLOWER && (px->leader == m->from || px->leader == 0) &&
         m->ballot >= px->promised) {
-        uint64_t due = px->leader ? UINT64_MAX : px->campaign_at; /* it may be said often */
+        /* RESIGNED may be repeated; never postpone a campaign because of it. */
+        uint64_t due = px->leader ? UINT64_MAX : px->campaign_at;
         election_restart(t);
         if (due < px->campaign_at) px->campaign_at = due;
     }
     catchup_note_chosen(t, m->from, m->chosen, px->followed_ballot != m->ballot);
 }
 
-/* A leader that gave its lease away and was not replaced wants it back. Nothing less than a new
- * ballot does: the word that the old one is released is out. */
+/* Handles a transfer that timed out. A leader that has already released its lease needs a new
+ * ballot to regain it, because other replicas may know that the old ballot is released. */
 static void transfer_tick(struct step_ctx *t)
 {
     struct paxos *px = t->px;
     if (!px->transfer_to || t->now < px->transfer_until) return;
     px->transfer_to = 0;
-    if (!px->lease_released) return; /* the target never caught up: go on as before */
+    if (!px->lease_released) return; /* the target never caught up; keep leading */
     election_step_down(t, false);
     election_prepare(t);
 }

@@ -1,7 +1,6 @@
-/* Leases between nodes: lease.h says what they promise; docs/internals/paxos.md L1..L5 say why that
- * suffices. Every function is a few comparisons of clock readings, all of one machine each: no
- * clock is ever compared with another's, only rates are trusted, to within drift_ppm. (Gray and
- * Cheriton, "Leases", SOSP 1989, section 5, on clock rates.) */
+/* Leases between nodes. lease.h has the contract, and rules L1 to L5 in docs/internals/paxos.md
+ * explain why it is safe. Clock readings of different machines are never compared; only clock rates
+ * are trusted, to within drift_ppm (Gray and Cheriton, "Leases", SOSP 1989, section 5). */
 #include "paxos/lease.h"
 
 #include <string.h>
@@ -9,8 +8,9 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 
-/* A mark or a heartbeat number: the incarnation's tag above a count that wraps. The tag is the
- * incarnation up to 2^32 - 1 and then starts again at 1, because a result of 0 means "none". */
+/* Builds a mark or a heartbeat number: an incarnation tag in the high 32 bits and a wrapping count
+ * in the low 32 bits. The tag equals the incarnation up to 2^32 - 1 and then restarts at 1, because
+ * a result of 0 means "none". */
 static uint64_t tagged(uint64_t incarnation, uint32_t count)
 {
     return ((incarnation - 1) % UINT32_MAX + 1) << 32 | count;
@@ -27,8 +27,8 @@ void lease_init(struct lease_table *t, uint16_t self, uint64_t incarnation, uint
     t->incarnation = incarnation;
     t->duration = duration_ns;
     t->drift_ppm = drift_ppm;
-    /* Grants are volatile: whom this node granted what before it stopped, it does not know, so it
-     * behaves as if it had granted everything to everybody just now (L4). */
+    /* Grants are not persisted, so a restarted node acts as if it had just granted a lease to every
+     * node (L4). */
     if (!fresh && !MUTANT(MUTANT_NO_RESTART_WAIT)) t->no_promise_until = now + duration_ns;
 }
 
@@ -38,31 +38,33 @@ struct lease_heartbeat lease_send(struct lease_table *t, uint16_t peer, uint64_t
     ASSERT(peer != t->self);
 
     struct lease_peer *p = &t->peer[peer];
-    /* Numbers carry the incarnation: an answer to what this node sent before it restarted speaks of
-     * another clock (L5). */
+    /* Sequence numbers include the incarnation, because a reply to a heartbeat from before a
+     * restart may refer to a different clock (L5). */
     uint32_t count = (uint32_t)p->seq + 1;
     p->seq =
         MUTANT(MUTANT_HEARTBEAT_CARRY) && p->seq >> 32 ? p->seq + 1 : tagged(t->incarnation, count);
     return (struct lease_heartbeat){.incarnation = t->incarnation, .seq = p->seq, .t_send = now};
 }
 
-/* The peer granted `duration` of its clock from the heartbeat's receipt, which is after t_send;
- * over that time our clock may have run faster than its by the drift of both (L2). */
+/* The peer granted `duration` on its clock, starting when it received the heartbeat, which was
+ * after t_send. The two clocks may differ in rate by twice the drift, so that much is subtracted
+ * (L2). */
 void lease_on_reply(struct lease_table *t, uint16_t peer, const struct lease_reply *a, uint64_t now)
 {
-    if (peer >= LEASE_NODES_MAX || peer == t->self) return; /* hostile */
+    if (peer >= LEASE_NODES_MAX || peer == t->self) return; /* invalid sender */
     struct lease_peer *p = &t->peer[peer];
-    /* An answer to a heartbeat that this incarnation did not send, or sent in the future, is a lie
-     * or a left-over. */
+    /* Ignore a reply to a heartbeat that this incarnation did not send, or whose send time is in
+     * the future. It is stale or forged. */
     bool mine = a->seq == tagged(t->incarnation, (uint32_t)a->seq);
-    bool sent = p->seq && (uint32_t)(p->seq - a->seq) <= INT32_MAX; /* RFC 1982 */
+    /* serial arithmetic, RFC 1982 */
+    bool sent = p->seq && (uint32_t)(p->seq - a->seq) <= INT32_MAX;
     if (!mine || !sent || a->t_send > now) return;
 
     uint64_t slack = MUTANT(MUTANT_LEASE_NO_DRIFT) ? 0 : t->duration / 1000000 * 2 * t->drift_ppm;
     uint64_t from = MUTANT(MUTANT_LEASE_FROM_RECEIPT) ? now : a->t_send;
     uint64_t until = from + t->duration - slack;
     p->replied_at = now;
-    /* Answers may overtake each other. The later end wins; with equal ends the later mark does. */
+    /* Replies may be reordered. Keep the latest expiry, and for equal expiries the latest mark. */
     if (until > p->supported_until ||
         (until == p->supported_until && a->mark > p->supported_mark)) {
         p->supported_until = until;
@@ -84,8 +86,8 @@ struct lease_reply lease_on_heartbeat(struct lease_table *t, uint16_t peer,
     if (peer >= LEASE_NODES_MAX || peer == t->self) return (struct lease_reply){0};
     struct lease_peer *p = &t->peer[peer];
 
-    /* A left-over of an incarnation that has ended earns no grant; support for an old incarnation
-     * ends when it runs out, never earlier, so granted_until only rises. */
+    /* A delayed heartbeat from an earlier incarnation gets no grant. A grant to an earlier
+     * incarnation still runs its full time, so granted_until never decreases. */
     if (hb->incarnation < p->incarnation) return (struct lease_reply){0};
     p->incarnation = hb->incarnation;
     p->heartbeat_at = now;

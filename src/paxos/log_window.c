@@ -1,5 +1,6 @@
-/* The slots of one group's log in memory: who owns which value, what is retained, and the one place
- * where an entry becomes chosen. See the picture in internal.h. */
+/* The log window: the in-memory part of one group's log (see the diagram in internal.h). This file
+ * manages ownership of entry values, retains chosen entries for lagging peers, and marks entries as
+ * chosen. */
 #include "paxos/internal.h"
 
 #include <string.h>
@@ -18,9 +19,9 @@ struct paxos_entry *log_window_entry(const struct paxos *px, uint64_t position)
     return e->position ? e : NULL;
 }
 
-/* The leader has at most `window` data entries, a CONFIG entry and one barrier above what is
- * chosen, and a follower hears of each choice before it is sent what this lets in; so more than
- * that is never needed (docs/internals/paxos.md, P12). */
+/* A leader has at most inflight_entries_max DATA entries, one CONFIG entry and one barrier above
+ * its chosen position. A follower learns each new chosen position before it receives the entries
+ * that this admits, so it never needs more space (docs/internals/paxos.md, P12). */
 uint64_t log_window_limit(const struct paxos *px)
 {
     return px->chosen + px->opt.inflight_entries_max + 3;
@@ -47,7 +48,7 @@ static void pending_drop(struct step_ctx *t, struct paxos_cell *s)
     s->pending = (struct paxos_entry){0};
 }
 
-/* Lets go of the lowest retained entry. */
+/* Drops the oldest retained entry. */
 static void floor_raise(struct step_ctx *t)
 {
     struct paxos *px = t->px;
@@ -72,7 +73,7 @@ static void switch_to(struct step_ctx *t, const struct paxos_entry *e)
 {
     struct paxos_config c;
     bool valid = config_read(t->px, e, &c);
-    ASSERT(valid); /* message_plausible, leader_propose and paxos_restore_entry saw to it */
+    ASSERT(valid); /* checked by message_well_formed, leader_propose and paxos_restore_entry */
     config_switch(t, &c, (struct paxos_id){e->position, e->origin});
 }
 
@@ -117,16 +118,16 @@ void log_window_clear_pending(struct step_ctx *t)
     for (uint32_t i = 0; i < t->px->capacity; i++) pending_drop(t, &t->px->window[i]);
 }
 
-/* Is `e` the entry that set the present configuration? */
+/* Returns true if `e` is the entry that set the current configuration. */
 static bool sets_config(const struct paxos *px, const struct paxos_entry *e)
 {
     return e->kind == PAXOS_CONFIG && e->position == px->opt.config_id.position &&
            e->origin == px->opt.config_id.origin;
 }
 
-/* The one place where an entry becomes chosen. Validity is a function of the chosen entries below
- * alone, hence the same on every replica: that is the effect chain (Zab's primary
- * order, Junqueira et al., DSN 2011, by another road). */
+/* This is the only place where an entry becomes chosen. Its validity depends only on the chosen
+ * entries before it, so every replica computes the same result (P7). The outcome equals Zab's
+ * primary order (Junqueira et al., DSN 2011), reached by a different mechanism. */
 void log_window_choose(struct step_ctx *t)
 {
     struct paxos *px = t->px;
@@ -171,8 +172,8 @@ void log_window_trim(struct step_ctx *t)
         if (i != px->self && px->peer[i].live && px->peer[i].match < needed)
             needed = px->peer[i].match;
 
-    uint64_t retained_max = px->opt.inflight_entries_max +
-                            4; /* so that a full window always fits beside what is retained */
+    /* Leave enough space for the maximum number of in-flight entries. */
+    uint64_t retained_max = px->opt.inflight_entries_max + 4;
     while (px->floor < px->chosen &&
            (px->floor < needed || px->retained_bytes > px->opt.retained_bytes_max ||
             px->chosen - px->floor > retained_max))

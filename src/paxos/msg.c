@@ -1,13 +1,15 @@
-/* The byte form of a paxos message. Integers little-endian, v: LEB128 varint.
+/* The wire format of a Paxos message. Integers are little-endian; v is a LEB128 varint.
  *
- *   u8  type | u8 flags | u16 from | u16 to
- *   v   ballot | v promised | v released | v position | v chosen | v seq | v mark | v config
- *   v   number of entries, then each:
- *       v position | v ballot | v born | v base.position | v base.born | u64 hash | u8 kind | v
- * size the entries' values, in their order
+ *   u8 type | u8 flags | u16 from | u16 to
+ *   v ballot | v promised | v released | v position | v chosen | v seq | v mark | v config
+ *   v number of entries
+ *   for each entry:
+ *       v position | v ballot | v origin | v base.position | v base.origin
+ *       u64 hash | u8 kind | v size
+ *   the values of the entries, in order
  *
- * Valid: type and kind are known, size is 0 for a no-op, nothing is left over. Whether the content
- * makes sense is for paxos_step to say. Of a configuration: config.c. */
+ * The decoder requires a known type and kind, size 0 for a no-op, and no trailing bytes. paxos_step
+ * checks the meaning of the fields. config.c has the format of a configuration. */
 #include "paxos/msg.h"
 
 static void entry_encode(const struct paxos_entry *e, struct buf *out)

@@ -1,15 +1,18 @@
-/* The machine's outside: birth, recovery, the one entrance, views, invariants. The protocol's parts
- * are in
+/* The public interface of the state machine: initialization, recovery, paxos_step, queries and
+ * invariant checks. The protocol is in these files:
  *
- *   election.c  pre-vote, phase 1, stepping down, transfer          accept.c  phase 2, both sides
- *   catchup.c   followers that lack something                       read.c    confirmation rounds,
- * what a lease is worth log_window.c      the log in memory, and the moment of choice lease.c
- * grants between nodes    config.c  whose votes count, and how that changes */
+ * - election.c: pre-vote, phase 1, stepping down and leadership transfer.
+ * - accept.c: phase 2, for both the leader and the followers.
+ * - catchup.c: repair of followers that missed entries.
+ * - read.c: read confirmation rounds and the expiry of a group's lease.
+ * - log_window.c: the in-memory log, and marking entries as chosen.
+ * - lease.c: lease grants between nodes.
+ * - config.c: quorums and membership changes. */
 #include "paxos/internal.h"
 
 #include <string.h>
 
-/* ---- what every part uses ---- */
+/* ---- shared helpers ---- */
 
 void paxos_emit(struct step_ctx *t, struct paxos_effect fx)
 {
@@ -27,7 +30,8 @@ void paxos_send(struct step_ctx *t, uint16_t to, uint64_t after_lsn, struct paxo
                       .type = PAXOS_FX_SEND, .to = to, .after_lsn = after_lsn, .message = &m});
 }
 
-/* In [0, bound]. Each use draws on from the event's bits, so that two uses in one step differ. */
+/* Returns a random number in [0, bound]. Each call advances the event's random bits, so two calls
+ * in one step differ. */
 uint64_t paxos_random(struct step_ctx *t, uint64_t bound)
 {
     t->random = hash_mix(t->random + 0x9e3779b97f4a7c15u);
@@ -49,7 +53,7 @@ uint64_t paxos_reply_lsn(const struct paxos *px)
     return px->lsn > px->synced ? px->lsn : 0;
 }
 
-/* ---- birth ---- */
+/* ---- initialization ---- */
 
 size_t paxos_size(void)
 {
@@ -77,7 +81,8 @@ void paxos_init(struct paxos *px, const struct paxos_options *options, struct pa
     px->capacity = capacity;
     px->campaign_at = UINT64_MAX;
     px->self = (int8_t)paxos_member_of(px, options->replica);
-    px->known_chosen = options->config_id.position; /* it was chosen, and all below it */
+    /* that entry and all earlier ones are chosen */
+    px->known_chosen = options->config_id.position;
 }
 
 uint32_t paxos_window_max(const struct paxos_options *options)
@@ -96,7 +101,7 @@ static uint32_t capacity_for(const struct paxos *px, uint64_t top, uint32_t max)
 
 uint32_t paxos_window_needed(const struct paxos *px, const struct paxos_event *ev)
 {
-    uint64_t top = px->last + 1; /* a proposal, or the barrier of a leadership that begins */
+    uint64_t top = px->last + 1; /* space for a proposal or a new leader's barrier */
     if (ev && ev->type == PAXOS_EV_MESSAGE) {
         const struct paxos_message *m = ev->message;
         uint64_t base = m->type == PAXOS_ACCEPT && m->chosen > px->chosen ? m->chosen : px->chosen;
@@ -151,7 +156,7 @@ void paxos_restore_promise(struct paxos *px, paxos_ballot promised)
     ASSERT(!px->started);
     if (MUTANT(MUTANT_FORGET_PROMISE)) return;
     if (promised > px->promised) px->promised = promised;
-    /* A ballot of my own that was ever written down may have been used: never again (P3). */
+    /* A logged ballot of this replica may have been used, so it must never be used again (P3). */
     if (paxos_ballot_replica(promised) == px->opt.replica && promised > px->ballot)
         px->ballot = promised;
 }
@@ -166,12 +171,12 @@ static void restore_emit(struct step_ctx *t)
 
 uint32_t paxos_restore_window_needed(const struct paxos *px, uint64_t position)
 {
-    uint64_t floor = px->chosen; /* what may be emitted makes room */
+    uint64_t floor = px->chosen; /* emitting chosen entries frees their cells */
     while (!px->installing && floor < px->chosen_hint && floor < px->last &&
            log_window_entry(px, floor + 1))
         floor++;
-    /* Where the log brings young entries before old ones, more than paxos_ring_max may have to wait
-     * for the old. */
+    /* If the log returns newer entries before older ones, more than paxos_window_max entries may
+     * have to wait. */
     return position <= floor ? px->capacity
                              : capacity_for(px, px->floor + (position - floor), 1u << 30);
 }
@@ -183,15 +188,15 @@ void paxos_restore_entry(struct paxos *px, const struct paxos_entry *entry,
     ASSERT(!px->started && entry_well_formed(entry));
     ASSERT(entry->kind != PAXOS_CONFIG || config_read(px, entry, &c));
     struct step_ctx t = {px, sink, 0, 0};
-    /* To have accepted at a ballot was to promise it (P2). */
+    /* Accepting an entry at a ballot implies a promise of that ballot (P2). */
     paxos_restore_promise(px, entry->ballot);
     if (entry->position - px->floor > px->capacity && entry->position > px->floor) restore_emit(&t);
     if (entry->position <= px->chosen) {
         log_window_release(&t, entry->value);
         return;
     }
-    /* A log may move old entries behind younger ones, so a hole may be filled later; by the start
-     * it is (paxos_start). */
+    /* The log may have moved old entries behind newer ones, so a gap can be filled later.
+     * paxos_start checks that none remains. */
     ASSERT(entry->position - px->floor <= px->capacity);
 
     struct paxos_cell *s = log_window_at(px, entry->position);
@@ -224,20 +229,19 @@ void paxos_restore_installing(struct paxos *px)
     px->installing = true;
 }
 
-/* When to campaign, of one that was just started and may. */
+/* Returns the time of the first campaign after startup. */
 static uint64_t first_campaign(struct step_ctx *t)
 {
     struct paxos *px = t->px;
     uint64_t timeout = px->opt.election_timeout_ns, rank = px->self < 0 ? 0 : (uint64_t)px->self;
     if (px->promised == 0 && px->last == 0) {
-        /* Founding: the preferred replica first, the others spread behind it, all well before an
-         * election timeout. */
+        /* A new group: the preferred replica goes first and the others are staggered after it, all
+         * well within an election timeout. */
         bool first = px->opt.preferred ? px->opt.preferred == px->opt.replica : rank == 0;
         return t->now + (first ? 0 : timeout / 4 + rank * timeout / 8) +
                paxos_random(t, timeout / 32);
     }
-    /* My own last promise was to myself: nobody I know of leads, and no lease but mine is in the
-     * way. */
+    /* The last promise was to this replica itself, so no other leader or lease is known. */
     if (paxos_ballot_replica(px->promised) == px->opt.replica)
         return t->now + paxos_random(t, timeout / 8);
     return t->now + timeout + paxos_random(t, timeout);
@@ -249,8 +253,8 @@ void paxos_start(struct paxos *px, uint64_t now, uint64_t random, uint64_t lsn_b
     ASSERT(!px->started);
     struct step_ctx t = {px, sink, now, random};
     restore_emit(&t);
-    /* Entries were accepted without holes, so a hole here is a log that lost records: not ours to
-     * paper over. */
+    /* Entries are accepted without gaps, so a gap means that the log has lost records. That must
+     * not be hidden. */
     for (uint64_t p = px->chosen + 1; p <= px->last; p++) ASSERT(log_window_entry(px, p));
     px->started = true;
     px->lsn = px->synced = lsn_base;
@@ -261,7 +265,7 @@ void paxos_start(struct paxos *px, uint64_t now, uint64_t random, uint64_t lsn_b
     px->config_switched = false;
     if (!paxos_is_voter(px)) config_remind(&t, px->opt.election_timeout_ns);
     if (paxos_is_sole_voter(px) && paxos_may_lead(px))
-        election_prepare(&t); /* nobody else to ask */
+        election_prepare(&t); /* this replica is a quorum by itself */
     else
         px->campaign_at = first_campaign(&t);
     paxos_check(px);
@@ -278,7 +282,7 @@ void paxos_install_begin(struct paxos *px, const struct paxos_sink *sink)
     paxos_check(px);
 }
 
-/* All up to `position` is in the state now. */
+/* Skips ahead after a snapshot that includes all entries up to `position`. */
 static void skip_to(struct step_ctx *t, uint64_t position, struct paxos_id last_valid)
 {
     struct paxos *px = t->px;
@@ -306,10 +310,11 @@ void paxos_installed(struct paxos *px, uint64_t position, struct paxos_id last_v
     ASSERT(px->started && last_valid.position <= position);
     if (px->role == PAXOS_LEADER) return;
     px->installing = false;
-    /* Not behind: one that a crash cut short left the position here, not what it stands on. */
+    /* Skip on an equal position too: after a crash during an installation, the position is restored
+     * but last_valid is not. */
     if (position >= px->chosen) skip_to(&t, position, last_valid);
     if (config_id.position > px->opt.config_id.position) config_switch(&t, config, config_id);
-    px->fetch_at = 1; /* on the next tick, if anything is missing */
+    px->fetch_at = 1; /* fetch any missing entries on the next tick */
     paxos_check(px);
 }
 
@@ -324,17 +329,17 @@ void paxos_deinit(struct paxos *px, const struct paxos_sink *sink)
     px->started = false;
 }
 
-/* ---- the one entrance ---- */
+/* ---- paxos_step ---- */
 
-/* Nothing an honest member sends fails here; what does is counted and dropped (never asserted: it
- * came over a wire). */
+/* Every message from a correct member passes these checks. Others are counted and dropped rather
+ * than asserted, because they came from the network. */
 static bool message_well_formed(const struct paxos *px, const struct paxos_message *m)
 {
     if (m->from == 0 || m->from == px->opt.replica || m->to != px->opt.replica) return false;
     if (m->type >= PAXOS_MESSAGE_TYPES || m->entry_count > PAXOS_ENTRIES_MAX) return false;
     if (m->position >= UINT64_MAX / 2 || m->chosen >= UINT64_MAX / 2) return false;
     if (m->config >= UINT64_MAX / 2) return false;
-    /* Rounds near the end of their 48 bits would leave no ballot to the next candidate. */
+    /* A round near the 48-bit limit would leave no higher ballot for the next candidate. */
     if (paxos_ballot_round(m->ballot) >> 47 || paxos_ballot_round(m->promised) >> 47) return false;
     bool carries = m->type == PAXOS_PROMISE || m->type == PAXOS_ACCEPT || m->type == PAXOS_LEARN;
     if (m->entry_count && !carries) return false;
@@ -349,10 +354,13 @@ static bool message_well_formed(const struct paxos *px, const struct paxos_messa
     return true;
 }
 
-/* Is a message of a replica that is not in my configuration to be taken? One of us two lags (P16).
- * If I may, its word is as good as a member's, but for votes, which are counted by member. If it
- * does, and asks for votes, it is told that it is behind: it fetches, and learns that it left. What
- * is chosen, and what ballot is dead, anybody may say. */
+/* Decides whether to process a message from a replica outside this replica's configuration, which
+ * means that one of the two is behind (P16).
+ *
+ * If this replica may be the one behind, the sender is treated as a member, except that its votes
+ * do not count. If the sender is behind, its requests are rejected with PAXOS_F_BEHIND, so that it
+ * fetches entries and learns of its removal. FETCH, LEARN and RESIGNED are accepted from any
+ * replica. */
 static bool non_member_admitted(struct step_ctx *t, const struct paxos_message *m)
 {
     struct paxos *px = t->px;
@@ -383,8 +391,8 @@ static void step_message(struct step_ctx *t, const struct paxos_message *m)
 
     if (paxos_member_of(px, m->from) < 0 && !non_member_admitted(t, m)) return;
     if (m->promised > px->highest_seen) px->highest_seen = m->promised;
-    /* Word that the ballot which binds me, or a later one of the same replica, is led no more: then
-     * neither is this one. About my own ballots I know better. */
+    /* If the promised ballot, or a later ballot of the same replica, is released, then the promised
+     * ballot is released. Reports about this replica's own ballots are ignored. */
     uint16_t holder = paxos_ballot_replica(px->promised);
     if (m->released >= px->promised && paxos_ballot_replica(m->released) == holder &&
         holder != px->opt.replica)
@@ -404,10 +412,10 @@ static void step_message(struct step_ctx *t, const struct paxos_message *m)
     case PAXOS_CONFIRMED: read_on_confirmed(t, m); break;
     case PAXOS_TIMEOUT_NOW: election_on_timeout_now(t, m); break;
     case PAXOS_RESIGNED: election_on_resigned(t, m); break;
-    default: ASSERT(!"message_plausible lets no other type pass");
+    default: ASSERT(!"message_well_formed rejects unknown message types");
     }
     if (px->remind_wait) config_on_message(t, m);
-    /* What set the sender's configuration is chosen, wherever it knows that from. */
+    /* The entry that set the sender's configuration must be chosen, so fetch up to it. */
     if (m->config > px->opt.config_id.position) catchup_note_chosen(t, m->from, m->config, false);
 }
 
@@ -417,7 +425,7 @@ static void step_event_message(struct step_ctx *t, const struct paxos_message *m
         step_message(t, m);
     else
         t->px->stats.malformed += 1;
-    /* What no rule took is given back. */
+    /* Release the values that no handler took. */
     for (uint32_t i = 0; i < m->entry_count; i++) {
         log_window_release(t, m->entries[i].value);
         m->entries[i].value = NULL;
@@ -464,12 +472,12 @@ void paxos_step(struct paxos *px, const struct paxos_event *ev, const struct pax
         else if (px->role == PAXOS_FOLLOWER && px->ballot)
             election_send_resigned(&t, paxos_reply_lsn(px), px->ballot);
         break;
-    default: ASSERT(!"an event has one of the types above");
+    default: ASSERT(!"unknown event type");
     }
     config_update_role(&t);
 }
 
-/* ---- views ---- */
+/* ---- queries ---- */
 
 enum paxos_role paxos_role(const struct paxos *px)
 {
@@ -569,7 +577,8 @@ bool paxos_is_quiescent(const struct paxos *px, uint64_t now)
     if (px->last > px->floor || px->remind_at || catchup_deadline(px) != UINT64_MAX) return false;
     if (px->role == PAXOS_LEADER)
         return px->serving && !px->transfer_to && !px->round_open && read_support_end(px) > now;
-    /* Silence is told only of a node that was heard of before. */
+    /* The caller reports a node as unreachable only if it has received a heartbeat from it
+     * before. */
     uint16_t node = px->leader ? paxos_node_of(px, px->leader) : 0;
     return px->role == PAXOS_FOLLOWER && node && px->opt.leases->peer[node].heartbeat_at &&
            election_deadline(px) > now;
@@ -580,54 +589,62 @@ const struct paxos_stats *paxos_stats(const struct paxos *px)
     return &px->stats;
 }
 
-/* ---- invariants (numbers: docs/internals/paxos.md) ---- */
+/* ---- invariants ---- */
 
 static void check_window(const struct paxos *px)
 {
     uint64_t retained = 0, inflight = 0;
     for (uint64_t p = px->floor + 1; p <= px->floor + px->capacity; p++) {
         const struct paxos_cell *s = &px->window[p & (px->capacity - 1)];
-        ASSERT(s->entry.position == (p <= px->last ? p : 0)); /* I1: no hole, nothing beyond */
+        /* I1: no gaps up to `last`, and no entries after it */
+        ASSERT(s->entry.position == (p <= px->last ? p : 0));
         ASSERT(s->pending.position == 0 || (s->pending.position == p && p > px->chosen));
         ASSERT(s->lsn <= px->lsn);
         if (p > px->last) continue;
         ASSERT(s->entry.ballot <= px->promised || p <= px->chosen || !px->started ||
-               MUTANT(MUTANT_FORGET_PROMISE)); /* I2 */
+               MUTANT(MUTANT_FORGET_PROMISE)); /* I2: no unchosen entry is above the promise */
+        /* I3: streamed entries have the followed ballot */
         if (p > px->chosen && p <= px->streamed)
-            ASSERT(s->entry.ballot == px->followed_ballot || MUTANT(MUTANT_GAP_ACCEPT)); /* I3 */
+            ASSERT(s->entry.ballot == px->followed_ballot || MUTANT(MUTANT_GAP_ACCEPT));
         if (p <= px->chosen)
             retained += s->entry.size;
         else
             inflight += s->entry.size;
     }
-    ASSERT(retained == px->retained_bytes && inflight == px->inflight_bytes); /* I4 */
+    /* I4: the byte counts are exact */
+    ASSERT(retained == px->retained_bytes && inflight == px->inflight_bytes);
 }
 
 static void check_config(const struct paxos *px)
 {
-    ASSERT(px->self == paxos_member_of(px, px->opt.replica));     /* I9 */
-    ASSERT(px->role == PAXOS_FOLLOWER || paxos_may_campaign(px)); /* I10 */
+    /* I9: `self` matches the configuration */
+    ASSERT(px->self == paxos_member_of(px, px->opt.replica));
+    /* I10: only eligible voters campaign or lead */
+    ASSERT(px->role == PAXOS_FOLLOWER || paxos_may_campaign(px));
     ASSERT(px->role < PAXOS_CANDIDATE || paxos_may_lead(px));
     ASSERT(!px->installing || px->floor == px->chosen);
     if (!px->config_at) return;
-    ASSERT(px->role == PAXOS_LEADER && px->chosen < px->config_at); /* I11 */
+    /* I11: proposals end at an unchosen CONFIG entry */
+    ASSERT(px->role == PAXOS_LEADER && px->chosen < px->config_at);
     ASSERT(px->config_at == px->streamed || MUTANT(MUTANT_NO_CONFIG_BARRIER));
     ASSERT(log_window_entry(px, px->config_at)->kind == PAXOS_CONFIG);
 }
 
 void paxos_check(const struct paxos *px)
 {
-    ASSERT(px->floor <= px->chosen && px->chosen <= px->streamed &&
-           px->streamed <= px->last); /* I5 */
+    /* I5: the window's positions are ordered. */
+    ASSERT(px->floor <= px->chosen && px->chosen <= px->streamed && px->streamed <= px->last);
     ASSERT(px->synced <= px->lsn && px->last_valid.position <= px->chosen);
     ASSERT(px->last - px->floor <= px->capacity);
-    ASSERT(px->role == PAXOS_LEADER || px->floor == px->chosen); /* I6: only a leader retains */
+    /* I6: only a leader retains chosen entries */
+    ASSERT(px->role == PAXOS_LEADER || px->floor == px->chosen);
     ASSERT(!px->serving || px->role == PAXOS_LEADER);
     if (px->role == PAXOS_LEADER) {
-        ASSERT(px->promised == px->ballot && px->leader == px->opt.replica); /* I7 */
+        /* I7: a leader has promised its own ballot */
+        ASSERT(px->promised == px->ballot && px->leader == px->opt.replica);
         ASSERT(px->followed_ballot == px->ballot && (px->streamed == px->last || px->config_at));
-        ASSERT(px->serving == (px->chosen >= px->barrier) ||
-               MUTANT(MUTANT_SERVE_BEFORE_BARRIER)); /* I8 */
+        /* I8: a leader serves exactly when its barrier is chosen */
+        ASSERT(px->serving == (px->chosen >= px->barrier) || MUTANT(MUTANT_SERVE_BEFORE_BARRIER));
         for (int i = 0; i < px->opt.config.count; i++)
             ASSERT(i == px->self ||
                    (px->peer[i].match <= px->streamed && px->peer[i].next <= px->streamed + 1));

@@ -1,21 +1,28 @@
-/* Multi-Paxos for one group, as a pure machine: an event goes in, effects come out.
+/* Multi-Paxos for one replica of one group, as a pure state machine: paxos_step takes an event and
+ * emits effects, which are actions for the caller to perform.
  *
- * The machine sees no clock, file, thread, allocator or random source. Time, randomness and "it is
- * on disk now" arrive in events; what must be written, sent or applied leaves as effects, in the
- * order in which they were emitted. The same code therefore runs in the server, in the simulator
- * and in the explorer. (docs/internals/paxos.md has the rules P1.. that the code and the tests
- * cite; Lamport, "Paxos Made Simple", 2001; van Renesse and Altinbuken, "Paxos Made Moderately
- * Complex", 2015.)
+ * The machine uses no clock, file, thread, allocator or random source. Time, random bits and
+ * completed disk writes arrive as events. Log appends, messages and chosen entries leave as
+ * effects, which the caller must handle in order. The server, the simulator and the model checker
+ * therefore run the same code.
  *
- * Words: position (index in the group's log, from 1), ballot, promise, accepted, chosen (a majority
- * accepted it at one ballot), valid (its base is the state it was evaluated on), leader, follower,
- * learner, witness, configuration. See docs/reference/glossary.md.
+ * docs/internals/paxos.md has the numbered rules (P1 and following) that the code and the tests
+ * cite. Sources: Lamport, "Paxos Made Simple", 2001; van Renesse and Altinbuken, "Paxos Made
+ * Moderately Complex", 2015.
  *
- * Values are opaque handles. A handle given to the machine in an event is the machine's from then
- * on; it gives each one back exactly once, by a RELEASE effect, or by a CHOSEN effect whose
- * `take_value` is true. NULL handles are never given back.
+ * Terms, with their Raft equivalents (see also docs/reference/glossary.md):
+ * - position: the index of an entry in the group's log, starting at 1.
+ * - ballot: the number under which a replica leads, like a term.
+ * - promise: an acceptor's durable commitment to reject lower ballots, like a vote.
+ * - chosen: accepted by a majority at one ballot, like committed.
+ * - valid: chosen directly after the state on which the entry was evaluated. Only valid entries are
+ *   applied.
  *
- * Threading: none; one machine belongs to one thread. Nothing here is global. */
+ * Ownership: entry values are opaque handles. A handle passed in an event belongs to the machine,
+ * which returns it exactly once: by PAXOS_FX_RELEASE, or by PAXOS_FX_CHOSEN with `take_value` set.
+ * NULL handles are never returned.
+ *
+ * Threading: each machine belongs to one thread. There is no global state. */
 #ifndef SYNOD_PAXOS_H
 #define SYNOD_PAXOS_H
 
@@ -24,10 +31,10 @@
 struct lease_table;
 
 #define PAXOS_MEMBERS_MAX    7
-#define PAXOS_CONFIG_VERSION 1 /* of a configuration's byte form (config.c) */
+#define PAXOS_CONFIG_VERSION 1 /* version of the configuration encoding (config.c) */
 
-/* (round << 16 | replica id of the proposer); 0 is "none". Replica ids are issued once and never
- * used again. */
+/* A ballot is (round << 16 | replica id of the proposer); 0 means none. Replica ids are never
+ * reused, so each ballot belongs to one replica. */
 typedef uint64_t paxos_ballot;
 
 static inline paxos_ballot paxos_ballot_make(uint64_t round, uint16_t replica)
@@ -43,58 +50,63 @@ static inline uint16_t paxos_ballot_replica(paxos_ballot b)
     return (uint16_t)b;
 }
 
-/* Which entry: its position and the ballot that first evaluated it. {0, 0} is the empty state
- * before the first entry. */
+/* Identifies a log entry by its position and the ballot at which it was first proposed. {0, 0}
+ * denotes the empty state before the first entry. */
 struct paxos_id {
     uint64_t position;
     paxos_ballot origin;
 };
 
 enum paxos_kind {
-    PAXOS_NOOP, /* fills a gap, or opens a leadership; never valid nor invalid: it leaves the effect
-                   chain alone */
-    PAXOS_DATA, /* effects evaluated on the state `base` */
-    PAXOS_CONFIG, /* who the members are at the positions above it; its value is an encoded
-                     struct paxos_config, its `base` the identity of the configuration it follows */
+    /* Fills a gap or starts a leader term. It changes no state and is never the base of an
+     * entry. */
+    PAXOS_NOOP,
+    PAXOS_DATA, /* Writes that the leader computed from the state after entry `base`. */
+    /* Sets the members for all later positions. Its value is an encoded struct paxos_config, and
+     * its `base` identifies the configuration that it replaces. */
+    PAXOS_CONFIG,
 };
 
-/* One log entry. The effect chain: a DATA entry is valid, and applied, exactly
- * if `base` is the identity of the last valid entry below it; else every replica skips it. A CONFIG
- * entry is valid exactly if its `base` is the identity of the configuration in force at its
- * position (P13), and leaves the chain of DATA alone. `born` and `base` survive re-proposal,
- * `ballot` does not. */
+/* One log entry.
+ *
+ * A DATA entry holds writes that were computed from the state after entry `base`. It is valid, and
+ * is applied, only if `base` is the last valid DATA entry before it; otherwise every replica skips
+ * it (P7). A CONFIG entry is valid only if `base` identifies the configuration in force at its
+ * position (P13), and does not affect the validity of DATA entries.
+ *
+ * When a new leader re-proposes an entry, `ballot` changes, but `origin` and `base` do not. */
 struct paxos_entry {
     uint64_t position;
-    paxos_ballot ballot; /* the ballot at which it was proposed or accepted (vbal) */
-    paxos_ballot origin; /* b0 */
+    paxos_ballot ballot; /* ballot at which it was last proposed or accepted */
+    paxos_ballot origin; /* ballot at which it was first proposed */
     struct paxos_id base;
-    uint64_t hash; /* of the value; compared where two entries must be the same */
-    uint32_t size; /* of the value in bytes; counts against the window */
+    uint64_t hash; /* hash of the value, for checking that two entries are equal */
+    uint32_t size; /* bytes in the value; counts toward inflight_bytes_max */
     uint8_t kind;  /* enum paxos_kind */
-    void *value;   /* opaque; NULL iff size is 0 */
+    void *value;   /* opaque handle; NULL exactly if size is 0 */
 };
 
 enum paxos_member_role {
-    PAXOS_VOTER,   /* votes, and may lead */
-    PAXOS_LEARNER, /* gets the stream, and has no vote */
-    PAXOS_WITNESS, /* votes, and never campaigns or leads */
+    PAXOS_VOTER,   /* votes and may lead */
+    PAXOS_LEARNER, /* receives the log but does not vote */
+    PAXOS_WITNESS, /* votes but never campaigns or leads */
 };
 
 struct paxos_member {
-    uint16_t replica; /* 0: free */
-    uint16_t node;    /* the node it lives on, never another; leases are per node */
+    uint16_t replica; /* replica id; 0 if this element is unused */
+    uint16_t node;    /* The replica's node. It never changes, because leases are per node. */
     uint8_t role;     /* enum paxos_member_role */
 };
 
-/* The members of a group, at the positions above the CONFIG entry that set it. Quorums are
- * majorities of voters and witnesses. */
+/* The members of a group. A configuration applies to the log positions after the CONFIG entry that
+ * set it. A quorum is a majority of the voters and witnesses. */
 struct paxos_config {
     uint8_t count;
-    uint16_t next_replica; /* the lowest replica id never issued yet */
+    uint16_t next_replica; /* the lowest replica id that has never been issued */
     struct paxos_member member[PAXOS_MEMBERS_MAX];
 };
 
-/* The index of the member that lives on the node, or -1. */
+/* Returns the index of the member on `node`, or -1 if there is none. */
 static inline int paxos_config_member(const struct paxos_config *c, uint16_t node)
 {
     for (int i = 0; i < c->count; i++)
@@ -102,55 +114,70 @@ static inline int paxos_config_member(const struct paxos_config *c, uint16_t nod
     return -1;
 }
 
-/* How many of the voting members make a quorum of phase 1, and of phase 2. */
+/* Return the number of votes needed for a quorum in Paxos phase 1 (prepare) and in phase 2
+ * (accept). */
 uint32_t paxos_quorum_prepare(const struct paxos_config *c);
 uint32_t paxos_quorum_accept(const struct paxos_config *c);
-/* The highest value that at least `quorum` of the voting members' values reach; value[i] is member
- * i's. */
+/* Returns the highest value that at least `quorum` voting members have reached, where value[i]
+ * belongs to member i. For example, the members' log positions give the chosen position. */
 uint64_t paxos_quorum_value(const struct paxos_config *c, const uint64_t *value, uint32_t quorum);
 
-/* The byte form (config.c; its other half is paxos_config_encode in msg.h). False: malformed, or
- * not 1 to PAXOS_MEMBERS_MAX members of distinct replicas and nodes, none of them 0, replicas below
- * next_replica, with a voter among them; *out is then unchanged. */
+/* Decodes a configuration encoded by paxos_config_encode (msg.h). It must have 1 to
+ * PAXOS_MEMBERS_MAX members, distinct nonzero replica ids and node ids, replica ids below
+ * next_replica, and at least one voter. Otherwise returns false and leaves *out unchanged. */
 bool paxos_config_decode(struct bytes in, struct paxos_config *out);
 
 enum paxos_message_type {
-    PAXOS_PREVOTE, /* would you promise `ballot`? position: my chosen. Changes nothing */
+    /* Checks whether the receiver would promise `ballot`, without changing its durable state.
+     * `position` is the sender's chosen position. */
+    PAXOS_PREVOTE,
     PAXOS_PREVOTE_OK,
-    PAXOS_PREPARE,  /* phase 1a. position: my chosen */
-    PAXOS_PROMISE,  /* phase 1b. chosen: mine; entries: all I accepted above the candidate's chosen
-                     */
-    PAXOS_ACCEPT,   /* phase 2a. entries in position order, position: the one before the first;
-                     * chosen: the leader's   watermark at this ballot. Without entries: a probe,
-                     * "have   you all up to `position`?" */
-    PAXOS_ACCEPTED, /* phase 2b. position: all up to here accepted at `ballot` (or chosen); chosen:
-                       mine */
-    PAXOS_NACK,   /* ballot: the refused one; promised: what binds me; position: my chosen, or with
-                   * PAXOS_F_GAP the first   position I miss; flags say why */
-    PAXOS_COMMIT, /* commit notice: (ballot, chosen). Apply only what was accepted at this ballot */
-    PAXOS_FETCH,  /* send me chosen entries from `position` on */
-    PAXOS_LEARN,  /* entries, each known chosen by the sender, in order; chosen: the sender's
-                   * watermark (of the answer to a SERVE_FETCH: as in that effect). Without entries:
-                   * a reminder, "is that known to you who vote?" */
-    PAXOS_CONFIRM, /* is `ballot` still your promise? seq: the round (ReadIndex) */
+    /* Phase 1a: requests a promise for `ballot`. `position` is the sender's chosen position. */
+    PAXOS_PREPARE,
+    /* Phase 1b: grants the promise. `chosen` is the sender's chosen position; `entries` are all
+     * that it has accepted above the candidate's chosen position. */
+    PAXOS_PROMISE,
+    /* Phase 2a: proposes consecutive `entries`, which follow `position`. `chosen` is the leader's
+     * chosen position. Without entries, it probes whether the receiver has everything up to
+     * `position`. */
+    PAXOS_ACCEPT,
+    /* Phase 2b: the sender has all entries up to `position`, accepted at `ballot` or chosen.
+     * `chosen` is its chosen position. */
+    PAXOS_ACCEPTED,
+    /* Rejects `ballot`; `flags` give the reason. `promised` is the sender's promise. `position` is
+     * its chosen position, or with PAXOS_F_GAP the first position that it lacks. */
+    PAXOS_NACK,
+    /* Announces that positions up to `chosen` are chosen. The receiver applies only entries that it
+     * accepted at `ballot`. */
+    PAXOS_COMMIT,
+    PAXOS_FETCH, /* Requests the chosen entries from `position` on. */
+    /* Carries consecutive entries that the sender knows to be chosen. `chosen` is the sender's
+     * chosen position; for PAXOS_FX_SERVE_FETCH, use that effect's. Without entries, it reminds a
+     * voter of a chosen configuration (P18). */
+    PAXOS_LEARN,
+    /* Checks that the receiver's promise is still `ballot`, like Raft's ReadIndex. `seq` is the
+     * round number. */
+    PAXOS_CONFIRM,
     PAXOS_CONFIRMED,
-    PAXOS_TIMEOUT_NOW, /* leadership transfer: campaign now; ballot: mine, whose lease I have given
-                          up */
-    PAXOS_RESIGNED,    /* nobody leads, or will ever lead again, at `ballot`, which is mine */
+    /* Leadership transfer: the receiver should campaign now. The sender has released the lease of
+     * its `ballot`. */
+    PAXOS_TIMEOUT_NOW,
+    PAXOS_RESIGNED, /* The sender does not lead at its `ballot` and never will again. */
 };
 #define PAXOS_MESSAGE_TYPES (PAXOS_RESIGNED + 1)
 
-/* Entries in one message at most: what a window can hold, a barrier, and the one a gap may add. */
+/* PAXOS_INFLIGHT_MAX bounds the unchosen entries of a group. PAXOS_ENTRIES_MAX bounds the entries
+ * in one message: all in-flight entries, plus slack for a barrier no-op and a gap. */
 #define PAXOS_INFLIGHT_MAX 256
 #define PAXOS_ENTRIES_MAX  (PAXOS_INFLIGHT_MAX + 8)
 
 enum {
-    PAXOS_F_LEADER = 1, /* NACK: I lead, at ballot `promised` */
-    PAXOS_F_LEASE = 2,  /* NACK: bound by a lease or by a leader that is alive, ask again later */
-    PAXOS_F_BEHIND = 4, /* NACK: you are behind my chosen watermark: fetch first */
-    PAXOS_F_GAP = 8,    /* NACK: accepts must come in order; position is the first I miss */
-    PAXOS_F_STREAM =
-        16, /* LEARN: the accepts that follow it are on their way, so do not ask for them */
+    PAXOS_F_LEADER = 1, /* NACK: the sender is the leader, at ballot `promised`. */
+    PAXOS_F_LEASE = 2,  /* NACK: a lease or a live leader prevents the promise; retry later. */
+    PAXOS_F_BEHIND = 4, /* NACK: the receiver lacks chosen entries and must fetch them first. */
+    PAXOS_F_GAP = 8,    /* NACK: entries are missing, starting at `position`. */
+    /* LEARN: the following entries are already being sent; do not fetch them. */
+    PAXOS_F_STREAM = 16,
 };
 
 struct paxos_message {
@@ -159,43 +186,52 @@ struct paxos_message {
     uint16_t from, to; /* replica ids */
     paxos_ballot ballot;
     paxos_ballot promised;
-    paxos_ballot released; /* known to lead no more, nor ever again: no lease protects it
-                              (PREVOTE.., PREPARE, NACK); or 0 */
+    /* A ballot that is known never to lead again, so that no lease protects it; or 0. Used in
+     * PREVOTE, PREVOTE_OK, PREPARE and NACK. */
+    paxos_ballot released;
     uint64_t position;
     uint64_t chosen;
     uint64_t seq;
-    uint64_t mark;   /* lease mark of the sender towards the receiver (lease.h); PROMISE, ACCEPTED,
-                        CONFIRMED; 0: it does not know the receiver's node, and supports it not */
+    /* The sender's lease mark for the receiver (lease.h), in PROMISE, ACCEPTED and CONFIRMED. 0
+     * means that the sender does not know the receiver's node and does not support its lease. */
+    uint64_t mark;
     uint64_t config; /* position of the CONFIG entry that set the sender's configuration */
     uint32_t entry_count;
-    /* Borrowed for the call. In an effect the handles are lent for the call. In an event they pass
-     * to the machine, which sets each to NULL in this array as it takes it, or releases it. */
+    /* The array is borrowed for the call. In an effect, the value handles are borrowed too. In an
+     * event, the machine takes or releases each handle and sets it to NULL in this array. */
     struct paxos_entry *entries;
 };
 
 enum paxos_event_type {
-    PAXOS_EV_TICK, /* time passed; every 10 to 50 ms while anything is going on in the group, else
-                      rarely */
-    PAXOS_EV_MESSAGE, /* message: from a peer; the handles of its entries pass to the machine */
-    PAXOS_EV_SYNCED,  /* lsn: all appends up to this one are on disk */
-    PAXOS_EV_PROPOSE, /* only while paxos_can_propose: value, size, hash; becomes one DATA entry at
-                         paxos_next_position */
-    PAXOS_EV_READ, /* serving leader only (else ignored): seq, rising; answered by READ_READY once a
-                    * quorum confirmed this ballot after now. A lost leadership (ROLE) answers no
-                    * more reads */
-    PAXOS_EV_CAMPAIGN, /* try to become leader now (start of a single node, operator, tests) */
-    PAXOS_EV_TRANSFER, /* leader only: to = replica that should lead; ignored if it is no
-                          voter, or while a CONFIG entry is unchosen */
-    PAXOS_EV_RESIGN,   /* a leader steps down (slow disk, shut-down); a follower says that its last
-                          ballot is dead (P9), as one must that cannot campaign */
-    PAXOS_EV_RECONFIGURE, /* only while paxos_can_reconfigure: value (an encoded configuration),
-                             size, hash; becomes one CONFIG entry at paxos_next_position. A replica
-                             that stays keeps its node */
+    /* Time has passed. Send it every 10 to 50 ms while the group is active, and rarely
+     * otherwise. */
+    PAXOS_EV_TICK,
+    /* `message` arrived from a peer. The machine takes ownership of its entries' values. */
+    PAXOS_EV_MESSAGE,
+    PAXOS_EV_SYNCED, /* All appends up to number `lsn` are on disk. */
+    /* Proposes `value`, `size` and `hash` as a DATA entry at paxos_next_position. Allowed only
+     * while paxos_can_propose is true. */
+    PAXOS_EV_PROPOSE,
+    /* Requests a linearizable read with the increasing number `seq`. PAXOS_FX_READ_READY follows
+     * once a quorum has confirmed this ballot after the request, unless leadership is lost first.
+     * Ignored unless the replica is a serving leader. */
+    PAXOS_EV_READ,
+    PAXOS_EV_CAMPAIGN, /* Starts an election now (single-node startup, operator request, tests). */
+    /* Transfers leadership to replica `to`. Ignored unless this replica leads, `to` is a voter, and
+     * no CONFIG entry is unchosen. */
+    PAXOS_EV_TRANSFER,
+    /* A leader steps down (slow disk, shutdown). A follower announces that its last ballot is
+     * released (P9), which is necessary if it cannot campaign. */
+    PAXOS_EV_RESIGN,
+    /* Proposes `value` (an encoded configuration), `size` and `hash` as a CONFIG entry at
+     * paxos_next_position. Allowed only while paxos_can_reconfigure is true. Remaining replicas
+     * must keep their nodes. */
+    PAXOS_EV_RECONFIGURE,
 };
 
 struct paxos_event {
     uint8_t type;
-    uint64_t now;    /* ns, the lease clock */
+    uint64_t now;    /* ns, on the same clock as the leases */
     uint64_t random; /* fresh random bits, for back-off */
     const struct paxos_message *message;
     uint64_t lsn;
@@ -207,35 +243,41 @@ struct paxos_event {
 };
 
 enum paxos_effect_type {
-    PAXOS_FX_APPEND_PROMISE, /* write {promised ballot}; it is append number lsn */
-    PAXOS_FX_APPEND_ENTRY,  /* write {entry, chosen}, one record; it is append number lsn; the value
-                             * is lent until RELEASE or  CHOSEN. chosen may be the entry's own
-                             * position (it was learned). On recovery: restore_entry, then
-                             * restore_chosen(chosen) */
-    PAXOS_FX_APPEND_CHOSEN, /* write {chosen}: a hint, has no lsn, needs no sync (rare: when a group
-                               goes idle) */
-    PAXOS_FX_SEND,   /* send message to message->to once all appends up to after_lsn are on disk (0:
-                        now) */
-    PAXOS_FX_CHOSEN, /* entry is chosen and next in order; apply it if valid. take_value: the handle
-                        is yours now. A valid CONFIG: the machine has switched right before this
-                        effect; look at paxos_config after the step */
-    PAXOS_FX_RELEASE,     /* value: the machine is done with this handle */
-    PAXOS_FX_ROLE,        /* role changed: see paxos_role(), paxos_leader() */
-    PAXOS_FX_SERVING,     /* this leadership may serve: an entry of its own ballot is chosen and all
-                             below was emitted */
-    PAXOS_FX_READ_READY,  /* all reads up to seq are confirmed; serve them once applied >= position
-                           */
-    PAXOS_FX_SERVE_FETCH, /* peer `to` wants chosen entries from `position` to `chosen`: read them
-                             from the log, send LEARN */
-    PAXOS_FX_DROPPED, /* leadership lost: entries proposed by me at or above position may never be
-                         chosen */
+    PAXOS_FX_APPEND_PROMISE, /* Write the ballot `promised` to the log, as append number `lsn`. */
+    /* Write `entry` and `chosen` to the log in one record, as append number `lsn`. The value stays
+     * valid until RELEASE or CHOSEN returns it. `chosen` is the entry's own position if it came
+     * from LEARN. On recovery, call paxos_restore_entry and then paxos_restore_chosen. */
+    PAXOS_FX_APPEND_ENTRY,
+    /* Write `chosen` to the log as a recovery hint. It has no append number and needs no sync.
+     * Emitted when a group becomes idle. */
+    PAXOS_FX_APPEND_CHOSEN,
+    /* Send `message` to message->to once all appends up to `after_lsn` are on disk (0: at once). */
+    PAXOS_FX_SEND,
+    /* `entry` is the next chosen entry; apply it if `valid` is set. With `take_value`, the caller
+     * now owns the value. For a valid CONFIG entry the machine has already switched; read
+     * paxos_config after the step. */
+    PAXOS_FX_CHOSEN,
+    PAXOS_FX_RELEASE, /* The machine returns ownership of the handle `value`. */
+    PAXOS_FX_ROLE,    /* The role or the leader changed; see paxos_role and paxos_leader. */
+    /* The leader may now serve requests: an entry of its ballot is chosen, and all earlier entries
+     * have been emitted. */
+    PAXOS_FX_SERVING,
+    /* All reads up to `seq` are confirmed. Serve them once `position` has been applied. */
+    PAXOS_FX_READ_READY,
+    /* Read the chosen entries from `position` to `chosen` from the log, and send them to peer `to`
+     * as LEARN. */
+    PAXOS_FX_SERVE_FETCH,
+    /* Leadership is lost. This replica's proposals from `position` on may never be chosen. */
+    PAXOS_FX_DROPPED,
 };
 
 struct paxos_effect {
     uint8_t type;
-    bool valid;      /* CHOSEN: DATA on its base; a NOOP is never valid. CONFIG: it is, or set, the
-                        configuration in force; of one below paxos_config_id false, whatever it was */
-    bool take_value; /* CHOSEN */
+    /* For CHOSEN. A DATA entry is valid if it follows its base, and a NOOP never is. A CONFIG entry
+     * is valid if it set the current configuration, so it is false for any below
+     * paxos_config_id. */
+    bool valid;
+    bool take_value; /* for CHOSEN: the caller now owns the entry's value */
     uint16_t to;
     uint64_t lsn;
     uint64_t after_lsn;
@@ -248,7 +290,7 @@ struct paxos_effect {
     const struct paxos_message *message; /* borrowed for the call */
 };
 
-/* Where effects go, in order. May not call back into the machine. */
+/* Receives the effects of a step, in order. `emit` must not call back into the state machine. */
 struct paxos_sink {
     void (*emit)(void *ctx, const struct paxos_effect *fx);
     void *ctx;
@@ -257,135 +299,165 @@ struct paxos_sink {
 enum paxos_role { PAXOS_FOLLOWER, PAXOS_PRECANDIDATE, PAXOS_CANDIDATE, PAXOS_LEADER };
 
 struct paxos_options {
-    uint16_t replica;           /* mine; not in config if it was removed */
-    struct paxos_config config; /* at a restart that of the restored state (the log above it brings
-                                   the younger ones); ahead of the state only at birth, of a replica
-                                   that has yet to reach the entry that named it */
-    struct paxos_id config_id;  /* of the CONFIG entry that set it; {0, 0}: the founding one */
-    struct bytes (*value_of)(void *handle); /* bytes of a CONFIG entry's value, borrowed for the
-                                               step; NULL: such entries are refused as hostile */
-    struct lease_table
-        *leases; /* of this node, shared by all its groups; borrowed for the machine's life */
-    uint64_t election_timeout_ns; /* how long without a leader's support before campaigning, plus up
-                                     to as much at random */
-    uint16_t preferred; /* replica that campaigns first in a group that never promised anything; 0:
-                           the lowest */
-    uint64_t round_start;          /* for tests: this replica's ballots have higher rounds */
-    uint32_t inflight_entries_max; /* unchosen entries in flight at most (1 to PAXOS_WINDOW_MAX) */
-    uint32_t inflight_bytes_max;   /* and their bytes (8 MiB); one entry is always allowed */
-    uint32_t
-        retained_bytes_max; /* chosen entries kept for peers that are slightly behind (4 MiB) */
+    uint16_t replica; /* this replica's id; absent from `config` if it was removed */
+    /* At a restart, the configuration of the restored state; the log supplies any newer ones. Only
+     * a newly created replica may have a configuration that is ahead of its state. */
+    struct paxos_config config;
+    /* The CONFIG entry that set `config`; {0, 0} for the initial configuration. */
+    struct paxos_id config_id;
+    /* Returns the bytes of a CONFIG entry's value, which must stay valid during the step. If NULL,
+     * CONFIG entries are rejected as malformed. */
+    struct bytes (*value_of)(void *handle);
+    /* The node's lease table, shared by all its groups. It must outlive the machine. */
+    struct lease_table *leases;
+    /* How long a follower waits without a heartbeat from the leader before it campaigns. A random
+     * delay of up to the same length is added. */
+    uint64_t election_timeout_ns;
+    /* The replica that campaigns first in a new group; 0 selects the first member. */
+    uint16_t preferred;
+    uint64_t round_start; /* for tests: this replica's ballots use rounds above this */
+    /* Maximum number of unchosen entries, from 1 to PAXOS_INFLIGHT_MAX. */
+    uint32_t inflight_entries_max;
+    /* Maximum size of the unchosen entries (typically 8 MiB). One entry is always allowed. */
+    uint32_t inflight_bytes_max;
+    /* Maximum size of the chosen entries kept in memory for lagging peers (typically 4 MiB). */
+    uint32_t retained_bytes_max;
 };
 
-/* The machine. The fields are private to src/paxos (the explorer copies it whole, so it holds no
- * pointers into itself; `ring` is the caller's memory). */
+/* The state machine of one replica. Its fields are private to src/paxos. It holds no pointers into
+ * itself, so the model checker can copy it. The log window is separate memory that the caller
+ * owns. */
 struct paxos;
 
-/* Memory is the caller's: paxos_size() bytes for the machine, and a ring of slots that can be
- * replaced by another at any time between steps. Before each step, while paxos_ring_wanted(px)
- * > the present capacity, give a larger one (power of two). */
+/* The caller provides all memory: paxos_size() bytes for the state machine, and a log window, which
+ * is a circular buffer of `capacity` cells of paxos_cell_size() bytes for recent entries. The
+ * capacity is a power of two. Before each step, if paxos_window_needed exceeds the capacity,
+ * provide a larger window with paxos_window_replace. */
 size_t paxos_size(void);
 struct paxos_cell;
 size_t paxos_cell_size(void);
 void paxos_init(struct paxos *px, const struct paxos_options *options, struct paxos_cell *window,
                 uint32_t capacity);
-/* Capacity (a power of two) with which the next event fits; ev NULL: what is held now. At most
- * paxos_ring_max. A ring smaller than that is never unsafe: what finds no room is refused, and
- * repeated by its sender. */
+/* Returns the log window capacity needed to process `ev`, or to hold the current entries if `ev` is
+ * NULL. The result is a power of two, at most paxos_window_max. A smaller window is still safe:
+ * entries that do not fit are rejected and their sender resends them. */
 uint32_t paxos_window_needed(const struct paxos *px, const struct paxos_event *ev);
 uint32_t paxos_window_max(const struct paxos_options *options);
-/* Capacity of the smallest ring that holds what is held now. O(capacity). */
+/* Returns the smallest log window capacity that holds the current entries. Takes O(capacity)
+ * time. */
 uint32_t paxos_window_min(const struct paxos *px);
-/* Moves to another ring, no smaller than paxos_ring_least; returns the old one, for the caller to
- * free. */
+/* Moves the entries to a new log window, whose capacity must be at least paxos_window_min. Returns
+ * the old window for the caller to free. Call it only between steps. */
 struct paxos_cell *paxos_window_replace(struct paxos *px, struct paxos_cell *window,
                                         uint32_t capacity);
 
-/* Recovery, between paxos_init and paxos_start, in log order. `restore_applied` first: what the
- * engine has on disk. An entry at or below the applied position is ignored (its handle is released
- * through `sink`). restore_chosen: a hint from the log, true of the entries restored before it; the
- * machine emits CHOSEN for what it covers during paxos_start. */
+/* Recovery. Call the paxos_restore_* functions between paxos_init and paxos_start. First call
+ * paxos_restore_applied with the position that the storage engine has on disk, then replay the log
+ * records in order.
+ *
+ * An entry at or below the applied position is ignored, and its handle is released through `sink`.
+ * paxos_restore_chosen replays a hint about the entries restored before it; paxos_start emits
+ * PAXOS_FX_CHOSEN for the entries that the hint covers. */
 void paxos_restore_applied(struct paxos *px, uint64_t position, struct paxos_id last_valid);
 void paxos_restore_promise(struct paxos *px, paxos_ballot promised);
-/* Takes the entry's handle. Emits CHOSEN for what hints cover already if room is short; before it,
- * while paxos_restore_ring_wanted > the present capacity, give a larger ring. */
+/* Replays one logged entry and takes ownership of its value. If the log window is full, first emits
+ * the entries already known to be chosen. Before the call, enlarge the window if
+ * paxos_restore_window_needed exceeds its capacity. */
 void paxos_restore_entry(struct paxos *px, const struct paxos_entry *entry,
                          const struct paxos_sink *sink);
 uint32_t paxos_restore_window_needed(const struct paxos *px, uint64_t position);
 void paxos_restore_chosen(struct paxos *px, uint64_t chosen);
-/* May be called repeatedly during recovery too, to emit CHOSEN for a restored prefix so that the
- * ring stays small. */
+/* Emits PAXOS_FX_CHOSEN for the restored entries known to be chosen. It may be called repeatedly
+ * during recovery to keep the log window small. */
 void paxos_restore_emit(struct paxos *px, const struct paxos_sink *sink);
-/* After it the machine takes part. lsn_base: appends are numbered from lsn_base + 1. */
+/* Ends recovery and starts participating in the group. Log appends are numbered from lsn_base +
+ * 1. */
 void paxos_start(struct paxos *px, uint64_t now, uint64_t random, uint64_t lsn_base,
                  const struct paxos_sink *sink);
 
-/* A snapshot of the group's state takes the place of this replica's, which is of no use until it is
- * complete. From paxos_install_begin to paxos_installed nothing is emitted as chosen and nobody
- * campaigns; the acceptor goes on: it promises, and accepts what finds room above its watermark.
- * A leader lacks nothing and ignores both: see paxos_installing. Only outside paxos_step.
+/* Snapshot installation: the replica's state is replaced, and is unusable until the installation
+ * completes. Call these functions only outside paxos_step. A leader lacks nothing and ignores them;
+ * check paxos_installing.
  *
- * paxos_installed, also without _begin: the state is that at `position` (chosen): jump there,
- * releasing what is below; not if that is behind. `config` and its identity are those of the
- * snapshot, taken if they are younger than the present ones. What is still missing is fetched on
- * the next tick.
+ * Between paxos_install_begin and paxos_installed, the replica emits no chosen entries and does not
+ * campaign. It still makes promises and accepts the entries that fit in its log window.
  *
- * After a crash in between: paxos_restore_applied with what was applied when the installation began
- * (the log above that is still needed), paxos_restore_installing, then the log. */
+ * paxos_installed, which may also be called without paxos_install_begin, reports that the state now
+ * reflects the chosen `position`. Unless that is behind, the machine skips to it and releases
+ * earlier entries. It adopts the snapshot's `config` if that is newer, and fetches any missing
+ * entries on the next tick.
+ *
+ * After a crash during an installation, call paxos_restore_applied with the position applied when
+ * the installation began, then paxos_restore_installing, and then replay the log above that
+ * position. */
 void paxos_install_begin(struct paxos *px, const struct paxos_sink *sink);
 void paxos_installed(struct paxos *px, uint64_t position, struct paxos_id last_valid,
                      const struct paxos_config *config, struct paxos_id config_id,
                      const struct paxos_sink *sink);
 void paxos_restore_installing(struct paxos *px);
 
-/* The one entrance. Hostile or stale messages are ignored or nacked; they never assert. */
+/* Processes one event and emits its effects to `sink`. Malformed or stale messages are ignored or
+ * rejected with NACK; they never fail an assertion. */
 void paxos_step(struct paxos *px, const struct paxos_event *ev, const struct paxos_sink *sink);
 
-/* Gives back every handle still held, by RELEASE effects; the machine is dead after it. */
+/* Returns all entry values that the machine still owns, through PAXOS_FX_RELEASE effects. The
+ * machine must not be used afterwards. */
 void paxos_deinit(struct paxos *px, const struct paxos_sink *sink);
 
-/* Views of the state. */
+/* ---- queries ---- */
 enum paxos_role paxos_role(const struct paxos *px);
-bool paxos_serving(const struct paxos *px); /* leader, and SERVING was emitted */
-/* Serving, window not full, no transfer under way, no CONFIG entry unchosen. */
+/* Returns true if this replica leads and has emitted PAXOS_FX_SERVING. */
+bool paxos_serving(const struct paxos *px);
+/* Returns true if an entry of `size` bytes may be proposed: the leader is serving, the in-flight
+ * limits allow it, no leadership transfer is in progress, and no CONFIG entry is unchosen. */
 bool paxos_can_propose(const struct paxos *px, uint32_t size);
-/* A leader that hands its leadership over: what is begun now may not be finished by it. */
+/* Returns true while this leader is transferring its leadership, in which case it may be unable to
+ * finish new work. */
 bool paxos_transferring(const struct paxos *px);
-/* Serving, no CONFIG entry unchosen, no transfer under way. Entries below may be outstanding. */
+/* Returns true if a new configuration may be proposed: the leader is serving, no CONFIG entry is
+ * unchosen, and no leadership transfer is in progress. DATA entries may be in flight. */
 bool paxos_can_reconfigure(const struct paxos *px);
-const struct paxos_config *paxos_config(const struct paxos *px); /* the newest known */
-struct paxos_id paxos_config_id(const struct paxos *px);         /* of the entry that set it */
-bool paxos_is_voter(const struct paxos *px); /* in it; neither learner, witness nor removed */
+/* Returns the newest configuration that this replica knows to be chosen. */
+const struct paxos_config *paxos_config(const struct paxos *px);
+/* Returns the identity of the CONFIG entry that set the current configuration. */
+struct paxos_id paxos_config_id(const struct paxos *px);
+/* Returns true if this replica is a voter, and false for a learner, a witness or a removed
+ * replica. */
+bool paxos_is_voter(const struct paxos *px);
 bool paxos_installing(const struct paxos *px);
-uint64_t paxos_next_position(const struct paxos *px); /* where the next PROPOSE will go */
-uint16_t
-paxos_leader(const struct paxos *px); /* replica id of the leader as far as known; 0: unknown */
+/* Returns the log position that the next proposal will get. */
+uint64_t paxos_next_position(const struct paxos *px);
+uint16_t paxos_leader(const struct paxos *px); /* replica id of the known leader, or 0 */
 paxos_ballot paxos_promised(const struct paxos *px);
 uint64_t paxos_chosen(const struct paxos *px);
-struct paxos_id paxos_last_valid(const struct paxos *px); /* at paxos_chosen */
-/* Until when (lease clock) this leader may answer reads alone; 0: not, as while a CONFIG entry is
- * unchosen. Compare with a clock read AFTER the read. */
+/* Returns the last valid DATA entry at or below the chosen position. */
+struct paxos_id paxos_last_valid(const struct paxos *px);
+/* Returns the time until which this leader may serve reads without contacting a quorum. Returns 0
+ * if it has no lease, for example while a CONFIG entry is unchosen. Compare the result with a clock
+ * value taken AFTER the read. */
 uint64_t paxos_lease_end(const struct paxos *px);
-/* Highest position that member `replica`, of any role, is known to have accepted (leader only). */
+/* Returns the highest position that member `replica`, of any role, is known to have accepted.
+ * Returns 0 unless this replica is the leader. */
 uint64_t paxos_match(const struct paxos *px, uint16_t replica);
-/* Earliest time at which a TICK could matter; UINT64_MAX: only messages matter. */
+/* Returns the earliest time at which PAXOS_EV_TICK is needed, or UINT64_MAX if no timer is
+ * pending. */
 uint64_t paxos_deadline(const struct paxos *px);
-/* Nothing is under way, and a TICK could matter only after a node fell silent or came back, or its
- * support ended or changed its mark (lease.h). Whoever watches the nodes need not tick until then.
- */
+/* Returns true if the group is idle and needs no ticks until a node becomes unreachable or
+ * reachable again, or a node's lease support expires or changes its mark (lease.h). A caller that
+ * monitors nodes for these changes can stop ticking the group. */
 bool paxos_is_quiescent(const struct paxos *px, uint64_t now);
-/* Counters for status and tests. */
+/* Counters for status reports and tests. */
 struct paxos_stats {
-    uint64_t malformed; /* messages ignored because no honest member sends them */
-    uint64_t stale;     /* messages ignored because their time has passed */
-    uint64_t campaigns; /* times this replica asked for promises */
-    uint64_t elected;   /* times it got them */
-    uint64_t repairs;   /* gaps of peers repaired from memory */
-    uint64_t can_fetch; /* gaps of peers handed to the log (SERVE_FETCH) */
-    uint64_t learned;   /* entries learned as chosen */
+    uint64_t malformed; /* messages ignored because no correct member would send them */
+    uint64_t stale;     /* messages ignored because they were outdated */
+    uint64_t campaigns; /* times this replica started phase 1 */
+    uint64_t elected;   /* elections that it won */
+    uint64_t repairs;   /* gaps in peers' logs repaired from memory */
+    uint64_t can_fetch; /* gaps in peers' logs repaired from disk (PAXOS_FX_SERVE_FETCH) */
+    uint64_t learned;   /* chosen entries received through LEARN */
 };
 const struct paxos_stats *paxos_stats(const struct paxos *px);
-/* Walks all invariants of the state (docs/internals/paxos.md), ASSERTing each. */
+/* Asserts all invariants of the state machine (I1 to I11 in paxos.c). */
 void paxos_check(const struct paxos *px);
 
 #endif

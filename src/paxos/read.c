@@ -1,13 +1,13 @@
-/* Reads that need no log entry: a round of confirmations (ReadIndex; Ongaro 2014, section 6.4), or
- * a lease.
+/* Linearizable reads without a log entry, by a confirmation round (ReadIndex; Ongaro 2014, section
+ * 6.4) or by a lease.
  *
- * One round serves all reads that arrived before it began; those that come later wait for the next.
- * A lease's end is only computed here: whoever uses it compares it with a clock read after the
- * read. */
+ * One round serves all reads that arrived before it began; later reads wait for the next round.
+ * This file only computes when a lease ends. The caller compares that time with a clock value taken
+ * after the read. */
 #include "paxos/internal.h"
 
-/* The time up to which a quorum supports me: each member's support ends sometime, mine never (P8,
- * L3). */
+/* Returns the time until which a quorum supports this leader's lease. The leader's own support
+ * never expires (P8, L3). */
 uint64_t read_support_end(const struct paxos *px)
 {
     uint64_t end[PAXOS_MEMBERS_MAX];
@@ -60,8 +60,8 @@ static void round_close_if_confirmed(struct step_ctx *t)
     if (px->read_requested > px->read_done) read_start(t);
 }
 
-/* Opens a round for all reads that wait. The position is taken now: all that was answered before
- * these reads came is below it. */
+/* Starts a confirmation round for all waiting reads. The read position is the current chosen
+ * position, which covers every write acknowledged before those reads arrived. */
 void read_start(struct step_ctx *t)
 {
     struct paxos *px = t->px;
@@ -73,7 +73,7 @@ void read_start(struct step_ctx *t)
     px->round_started = t->now;
     px->confirms = (uint8_t)(1u << px->self);
     confirm_send(t);
-    round_close_if_confirmed(t); /* alone, I am the quorum */
+    round_close_if_confirmed(t); /* a sole voter is a quorum by itself */
 }
 
 void read_request(struct step_ctx *t, uint64_t seq)
@@ -84,7 +84,8 @@ void read_request(struct step_ctx *t, uint64_t seq)
     if (!px->round_open && px->read_requested > px->read_done) read_start(t);
 }
 
-/* Is this ballot still what binds me? Then nobody else can have led up to now. */
+/* Handles CONFIRM. Replies CONFIRMED if the sender's ballot is still the promised one. A quorum of
+ * such replies proves that no newer leader has been elected. */
 void read_on_confirm(struct step_ctx *t, const struct paxos_message *m)
 {
     struct paxos *px = t->px;
@@ -127,9 +128,9 @@ void read_on_confirmed(struct step_ctx *t, const struct paxos_message *m)
     round_close_if_confirmed(t);
 }
 
-/* Quorum check: a leader that has had no quorum's support for a lease and an election timeout gives
- * up, for it cannot know how long others have been waiting. Support lost because a peer promised
- * other groups away comes back by asking. */
+/* The quorum check: a leader steps down if no quorum has supported it for a lease duration plus an
+ * election timeout, because it cannot know how long the others have been waiting. A confirmation
+ * round restores support that lapsed only because a peer's lease mark changed. */
 void read_tick(struct step_ctx *t)
 {
     struct paxos *px = t->px;
@@ -137,7 +138,8 @@ void read_tick(struct step_ctx *t)
 
     uint64_t timeout = px->opt.election_timeout_ns;
     bool supported = read_support_end(px) > t->now;
-    /* Time in which nobody looked (rare ticks, a paused process) proves nothing: it starts anew. */
+    /* A period without checks (rare ticks, a paused process) is no evidence of a lost quorum, so
+     * restart the timeout. */
     if (supported || t->now - px->checked_at > timeout) px->quorum_at = t->now;
     px->checked_at = t->now;
     if (t->now - px->quorum_at > px->opt.leases->duration + timeout) {

@@ -3,16 +3,18 @@
 #include <lzf.h>
 #include <stdio.h>
 
-#define ENCODED    0xc0 /* and which: 0 to 2 are numbers */
+/* Marks a specially encoded string. Adding 0, 1 or 2 selects an integer encoding. */
+#define ENCODED    0xc0
 #define COMPRESSED 0xc3
 #define POLYNOMIAL 0x95ac9329ac4bc9b5u
-/* A step of LZF makes three bytes 264 at most. */
+/* The maximum expansion of LZF: three compressed bytes yield at most 264 bytes. */
 #define LZF_FACTOR 88
-/* What is shorter would hardly get smaller, what is longer is not worth the time. */
+/* Only strings in this size range are compressed. Shorter ones barely shrink, and longer ones take
+ * too long. */
 #define COMPRESS_MIN 64
 #define COMPRESS_MAX (64u << 20)
 
-/* ---- the checksum ---- */
+/* ---- checksum ---- */
 
 #define CRC_TABLE_MIN_BYTES 4096
 
@@ -22,7 +24,8 @@ static uint64_t shift(uint64_t crc)
     return crc;
 }
 
-/* table[k][b]: what the byte b does to the sum when k more bytes have followed it. */
+/* table[k][b] is the contribution of byte b to the CRC when k more bytes follow it
+ * (slicing-by-8). */
 static void tables_make(uint64_t table[8][256])
 {
     for (unsigned b = 0; b < 256; b++) table[0][b] = shift(b);

@@ -1,36 +1,44 @@
-/* Redis's dump format (RDB): what is made of it at the bottom, and its codes.
+/* Constants and low-level encodings of RDB, the dump format of Redis and Valkey. All input is
+ * treated as untrusted. The functions have no shared state. In the grammar, `name:n` is n bytes.
  *
- *   file     "REDIS" and four digits, or "VALKEY" and three: the version
- *            records
- *            0xff, CRC64 of all before:8 little-endian (from version 5 on; 0: none was made)
- *   record   type:1  key string  value          with, before it, what is said of the key:
- *            0xfc ms:8 little-endian | 0xfd seconds:4 | 0xf8 idle length | 0xf9 frequency:1
- *            or 0xfe database length | 0xf5 code of a library, a string | and others that say
- *            nothing of the data
- *   length   00xxxxxx | 01xxxxxx and a byte | 0x80 and 4 bytes | 0x81 and 8 bytes, big-endian
- *   string   length and its bytes | 0xc0, 0xc1, 0xc2 and a number of 1, 2, 4 bytes, little-endian
- *            | 0xc3, length compressed, length, LZF
+ *   file     "REDIS" and 4 version digits, or "VALKEY" and 3; then records; then 0xff
+ *            and, from version 5, a little-endian CRC64:8 of all preceding bytes
+ *            (0 if the writer computed none)
+ *   record   type:1, key (string), value; optionally preceded by attributes of the key:
+ *            0xfc expiry in ms:8 (little-endian) | 0xfd expiry in seconds:4
+ *            | 0xf8 idle time (length) | 0xf9 access frequency:1
+ *            Other records: 0xfe database number (length), 0xf5 function library
+ *            (string), and several that carry no data.
+ *   length   00xxxxxx | 01xxxxxx and 1 byte | 0x80 and 4 bytes | 0x81 and 8 bytes,
+ *            big-endian
+ *   string   length and bytes
+ *            | 0xc0, 0xc1 or 0xc2 and a little-endian integer of 1, 2 or 4 bytes
+ *            | 0xc3, compressed length, original length, LZF data
  *
- * The payload of DUMP is  type:1  value  version:2  CRC64:8. Values: read.c, pack.h, stream.c.
- * Nothing here trusts a byte of it. */
+ * The payload of DUMP is type:1, value, version:2, CRC64:8. The value encodings are in read.c,
+ * pack.h and stream.c. */
 #ifndef SYNOD_RDB_FORMAT_H
 #define SYNOD_RDB_FORMAT_H
 
 #include "base/buf.h"
 
-#define RDB_VERSION           10           /* that we write: Redis 7.0 */
-#define RDB_VERSION_FIELD_TTL 12           /* the same, if fields of hashes expire: Redis 7.4 */
-#define RDB_VALKEY            80           /* from here on versions are Valkey's */
-#define RDB_STRING_MAX        (512u << 20) /* as Redis has it */
-#define RDB_ID                16           /* bytes of a stream's id where it is raw: big-endian */
+/* The RDB version that synod normally writes, that of Redis 7.0. */
+#define RDB_VERSION 10
+/* The RDB version that synod writes if hash fields have expiry times, that of Redis 7.4. */
+#define RDB_VERSION_FIELD_TTL 12
+#define RDB_VALKEY            80 /* RDB versions from this number upward belong to Valkey. */
+/* Maximum string size in bytes, the same as in Redis. */
+#define RDB_STRING_MAX (512u << 20)
+/* Size in bytes of a stream entry id in its raw, big-endian form. */
+#define RDB_ID 16
 
 enum rdb_type {
     RDB_STRING = 0,
     RDB_LIST = 1,
     RDB_SET = 2,
-    RDB_ZSET_TEXT = 3, /* scores in decimal */
+    RDB_ZSET_TEXT = 3, /* A sorted set with scores as decimal text. */
     RDB_HASH = 4,
-    RDB_ZSET = 5, /* scores as 8 bytes */
+    RDB_ZSET = 5, /* A sorted set with scores as 8-byte doubles. */
     RDB_MODULE = 7,
     RDB_HASH_ZIPMAP = 9,
     RDB_LIST_ZIPLIST = 10,
@@ -45,17 +53,21 @@ enum rdb_type {
     RDB_STREAM_2 = 19,
     RDB_SET_LISTPACK = 20,
     RDB_STREAM_3 = 21,
-    RDB_HASH_TTL_OLD = 22,          /* Redis's */
-    RDB_HASH_LISTPACK_TTL_OLD = 23, /* " */
+    /* In Redis dumps: the earlier encoding of a hash with field expiry times. */
+    RDB_HASH_TTL_OLD = 22,
+    /* In Redis dumps: the earlier listpack encoding of a hash with field expiry times. */
+    RDB_HASH_LISTPACK_TTL_OLD = 23,
     RDB_HASH_TTL = 24,
     RDB_HASH_LISTPACK_TTL = 25,
     RDB_STREAM_4 = 26,
     RDB_STREAM_5 = 27,
-    RDB_HASH_VALKEY = 22 /* Valkey's */
+    /* In Valkey dumps, type 22 is Valkey's own encoding of a hash with field expiry times. */
+    RDB_HASH_VALKEY = 22
 };
 
 enum rdb_opcode {
-    RDB_OP_KEY_META = 243, /* Redis's; Valkey's: a slot that is on its way */
+    /* In Redis dumps, module metadata about a key. In Valkey dumps, a slot import in progress. */
+    RDB_OP_KEY_META = 243,
     RDB_OP_SLOT = 244,
     RDB_OP_FUNCTION = 245,
     RDB_OP_FUNCTION_OLD = 246,
@@ -70,18 +82,22 @@ enum rdb_opcode {
     RDB_OP_END = 255
 };
 
-/* The CRC-64 of Jones, as Redis has it: begins with 0. */
+/* Extends `crc` over the bytes `s`, using Redis's CRC-64 (Jones polynomial). Start with `crc` =
+ * 0. */
 uint64_t rdb_crc64(uint64_t crc, struct bytes s);
 
-/* Each sets r->bad where there is none. */
+/* Decodes an RDB length. Like the other rdb_get functions, sets `r->bad` if the input is truncated
+ * or malformed. */
 uint64_t rdb_get_length(struct reader *r);
-/* Borrowed from what is read or, if it was a number or compressed, from `plain`. */
+/* Decodes an RDB string. The result points into the input, or into the scratch buffer `plain` if
+ * the string was stored compressed or as an integer. */
 struct bytes rdb_get_string(struct reader *r, struct buf *plain);
-/* The same of at most `max` bytes, which compressed ones are before they are unpacked. */
+/* Like rdb_get_string(), but sets `r->bad` if the string is longer than `max` bytes. A compressed
+ * string's size is checked before it is decompressed. */
 struct bytes rdb_get_string_bounded(struct reader *r, struct buf *plain, size_t max);
 
 void rdb_put_length(struct buf *out, uint64_t length);
-/* Compressed, where that makes it smaller. */
+/* Appends `s` as an RDB string, compressed with LZF if that saves space. */
 void rdb_put_string(struct buf *out, struct bytes s);
 
 #endif

@@ -22,7 +22,7 @@ struct rdb_pack rdb_pack_of(enum rdb_pack_kind kind, struct bytes s)
 
 /* ---- items ---- */
 
-/* A number of so many bytes, little-endian, with its sign. */
+/* Reads a signed little-endian integer of `bytes` bytes. */
 static int64_t get_signed(struct reader *r, int bytes)
 {
     uint64_t v = 0;
@@ -62,8 +62,8 @@ static struct bytes ziplist_item(struct rdb_pack *p)
     return number(p, code - 0xf1);
 }
 
-/* The size of an item behind it, seven bits a byte, to be read backwards. Redis takes one byte more
- * than it needs for 16383, and so on. */
+/* Encodes the size that follows a listpack item, at seven bits per byte, for backward traversal.
+ * Like Redis, uses one byte more than necessary at the boundaries (16383 and so on). */
 static unsigned put_backlen(uint8_t out[5], size_t size)
 {
     unsigned count = 1;
@@ -175,7 +175,8 @@ void rdb_listpack_string(struct buf *out, struct bytes s)
 {
     size_t from = out->size;
     int64_t v;
-    if (bytes_to_i64(s, &v)) { /* as Redis would: it compares numbers with numbers */
+    /* Store integers as integers, as Redis does, because its lookups depend on that. */
+    if (bytes_to_i64(s, &v)) {
         rdb_listpack_number(out, v);
         return;
     }

@@ -1,13 +1,16 @@
-/* Redis's packed collections: one string with all items, one behind the other. Items are strings or
- * numbers, which are given in decimal.
+/* Reads Redis's compact collection encodings, and writes listpacks. Each encoding stores all items
+ * of a collection consecutively in one string. An item is a string or an integer; the reader
+ * returns integers as decimal text. In the layouts, `name:n` is n bytes.
  *
- *   ziplist   size:4 tail:4 count:2  items  0xff   item: size of the one before, encoding, bytes
- *   listpack  size:4 count:2  items  0xff          item: encoding, bytes, size of both
- *   intset    width:4 count:4  numbers
- *   zipmap    count:1  items  0xff                 field: size, bytes; value: size, free:1, bytes,
- *                                                  as many bytes of nothing as `free` says
+ *   ziplist   size:4 tail:4 count:2, items, 0xff
+ *             item: size of the previous item, encoding, bytes
+ *   listpack  size:4 count:2, items, 0xff
+ *             item: encoding, bytes, size of those two
+ *   intset    width:4 count:4, integers
+ *   zipmap    count:1, items, 0xff
+ *             field: size, bytes; value: size, free:1, bytes, `free` unused bytes
  *
- * Little-endian, but for sizes of strings in ziplists. */
+ * Integers are little-endian, except for string sizes in ziplists. */
 #ifndef SYNOD_RDB_PACK_H
 #define SYNOD_RDB_PACK_H
 
@@ -18,23 +21,26 @@ enum rdb_pack_kind { RDB_PACK_ZIPLIST, RDB_PACK_LISTPACK, RDB_PACK_INTSET, RDB_P
 struct rdb_pack {
     struct reader in;
     uint8_t kind;
-    uint8_t width; /* of an intset's numbers */
-    bool value;    /* of a zipmap: it comes next */
+    uint8_t width; /* For an intset: the size of each integer in bytes. */
+    bool value; /* For a zipmap: true if the next item is a value, false if it is a field name. */
     bool ended, odd;
-    char number[2][24]; /* the last two that were given */
+    char number[2][24]; /* Text buffers for the two most recently returned integers. */
 };
 
-/* Borrows `s`. */
+/* Returns an iterator over the encoded collection `s`, which it borrows. The iterator's `in.bad` is
+ * set if the collection's header is invalid. */
 struct rdb_pack rdb_pack_of(enum rdb_pack_kind kind, struct bytes s);
-/* The next item; it lives until the next but one is asked for, and no longer than `p` and its
- * bytes. False: the end, or it is malformed: p->in.bad. */
+/* Reads the next item. Returns false at the end, or with `p->in.bad` set if the data is malformed.
+ * The item stays valid during one further call, and no longer than `p` and the underlying bytes. */
 bool rdb_pack_next(struct rdb_pack *p, struct bytes *item);
-/* No more items, and well. */
+/* Returns true if all items have been read and the collection is properly terminated. */
 bool rdb_pack_ends(const struct rdb_pack *p);
-/* The next, which must be a number. */
+/* Reads the next item as an integer. If it is missing or not an integer, returns false and sets
+ * `p->in.bad`. */
 bool rdb_pack_number(struct rdb_pack *p, int64_t *v);
 
-/* Writes a listpack: begin, items, end. */
+/* Clears `out` and starts a listpack in it. Append items with rdb_listpack_string() and
+ * rdb_listpack_number(), then call rdb_listpack_end() with the number of items. */
 void rdb_listpack_begin(struct buf *out);
 void rdb_listpack_string(struct buf *out, struct bytes s);
 void rdb_listpack_number(struct buf *out, int64_t v);

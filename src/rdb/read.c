@@ -1,4 +1,5 @@
-/* Records and values. A value that is one string with all its items is a pack (pack.h). */
+/* Parses the records and values of a dump. Collections that are encoded as a single string are
+ * decoded by pack.h. */
 #include "rdb/read_internal.h"
 
 #include "base/assert.h"
@@ -9,10 +10,10 @@
 
 #define NEWEST_REDIS  17
 #define NEWEST_VALKEY 81
-#define CHECKED_FROM  5 /* versions end with a sum */
+#define CHECKED_FROM  5 /* Dumps of this version and later end with a checksum. */
 #define FOOTER        10
 
-/* ---- saying it ---- */
+/* ---- errors and command output ---- */
 
 bool rdb_fail(struct rdb_parse *p, const char *format, ...)
 {
@@ -37,7 +38,7 @@ bool rdb_fail(struct rdb_parse *p, const char *format, ...)
 
 bool rdb_check_reader(struct rdb_parse *p, const struct reader *r, const char *subject)
 {
-    return !r->bad || rdb_fail(p, "%s is cut off or damaged", subject);
+    return !r->bad || rdb_fail(p, "%s is truncated or corrupt", subject);
 }
 
 void rdb_begin(struct rdb_parse *p, const char *verb)
@@ -76,7 +77,7 @@ static bool emit_command(struct rdb_parse *p, uint32_t count, struct bytes *arg)
     return !p->stopped;
 }
 
-/* "XGROUP CREATE" is two words before the key. */
+/* A two-word command such as "XGROUP CREATE" becomes two arguments before the key. */
 bool rdb_end(struct rdb_parse *p)
 {
     const char *space = strchr(p->command, ' ');
@@ -111,7 +112,7 @@ static bool emit_field_ttls(struct rdb_parse *p)
     return true;
 }
 
-/* An item is whole: the command ends if it has enough of them. */
+/* Counts a completed item, and emits the current command if it has reached its size limit. */
 static bool item_end(struct rdb_parse *p)
 {
     const char *verb = p->command;
@@ -128,7 +129,7 @@ static struct bytes get_string(struct rdb_parse *p, int which)
     return rdb_get_string(&p->in, &p->plain[which]);
 }
 
-/* Items of a list or set, as they are. */
+/* Reads the items of a list or set that are stored as individual strings. */
 static bool read_plain(struct rdb_parse *p)
 {
     for (uint64_t n = rdb_get_length(&p->in); n && !p->in.bad; n--) {
@@ -144,8 +145,8 @@ static bool get_pack(struct rdb_parse *p, enum rdb_pack_kind kind, struct rdb_pa
 {
     struct bytes s = rdb_get_string(&p->in, &p->pack);
     *pack = rdb_pack_of(kind, s);
-    return rdb_check_reader(p, &p->in, "a string of items") &&
-           rdb_check_reader(p, &pack->in, "its head");
+    return rdb_check_reader(p, &p->in, "a packed collection") &&
+           rdb_check_reader(p, &pack->in, "the header of a packed collection");
 }
 
 static bool read_pack(struct rdb_parse *p, enum rdb_pack_kind kind)
@@ -157,7 +158,7 @@ static bool read_pack(struct rdb_parse *p, enum rdb_pack_kind kind)
         rdb_arg(p, item);
         if (!item_end(p)) return false;
     }
-    return rdb_check_reader(p, &pack.in, "a string of items");
+    return rdb_check_reader(p, &pack.in, "a packed collection");
 }
 
 static bool read_quicklist(struct rdb_parse *p, bool second)
@@ -169,7 +170,7 @@ static bool read_quicklist(struct rdb_parse *p, bool second)
             rdb_arg(p, get_string(p, 0));
             if (!rdb_check_reader(p, &p->in, "an item") || !item_end(p)) return false;
         } else if (kind != 2) {
-            return rdb_fail(p, "a list has a part of unknown kind");
+            return rdb_fail(p, "a list node has an unknown container type");
         } else if (!read_pack(p, second ? RDB_PACK_LISTPACK : RDB_PACK_ZIPLIST)) {
             return false;
         }
@@ -182,7 +183,8 @@ static bool read_quicklist(struct rdb_parse *p, bool second)
 static bool put_field(struct rdb_parse *p, struct bytes name, struct bytes value, int64_t expire_ms)
 {
     if (expire_ms > 0 && expire_ms < p->to->now_ms) {
-        p->items++; /* the hash is not empty: its time has come */
+        /* Count the expired field, so that the hash is not reported as empty in the dump. */
+        p->items++;
         return true;
     }
     rdb_arg(p, name);
@@ -196,7 +198,8 @@ static bool put_field(struct rdb_parse *p, struct bytes name, struct bytes value
     return item_end(p);
 }
 
-/* The time of a field, where there is one before it: from `least` on, 0: never. */
+/* Reads a hash field's expiry time, for the types that store it before the field. In the newer type
+ * it is relative to `least`. Returns 0 if the field never expires. */
 static int64_t get_time(struct rdb_parse *p, uint8_t type, int64_t least)
 {
     if (type != RDB_HASH_TTL && (type != RDB_HASH_TTL_OLD || rdb_is_valkey(p))) return 0;
@@ -213,7 +216,8 @@ static bool read_hash(struct rdb_parse *p, uint8_t type)
     for (uint64_t n = rdb_get_length(&p->in); n && !p->in.bad; n--) {
         int64_t time = get_time(p, type, least);
         struct bytes name = get_string(p, 0), value = get_string(p, 1);
-        if (valkey) time = (int64_t)reader_u64(&p->in); /* -1: never */
+        /* -1 means that the field never expires. */
+        if (valkey) time = (int64_t)reader_u64(&p->in);
         if (p->in.bad) break;
         if (!put_field(p, name, value, time)) return false;
     }
@@ -228,8 +232,10 @@ static bool read_hash_pack(struct rdb_parse *p, enum rdb_pack_kind kind, bool ti
     while (rdb_pack_next(&pack, &name)) {
         int64_t time = 0;
         struct buf keep = {0};
-        if (!rdb_pack_next(&pack, &value)) return rdb_fail(p, "a field has no value");
-        if (times) { /* a third item: the first may be a number, whose text it would cover */
+        if (!rdb_pack_next(&pack, &value)) return rdb_fail(p, "a hash field has no value");
+        /* Copy the name first. If it is an integer, reading a third item could overwrite its text
+         * buffer. */
+        if (times) {
             keep = buf_copy(name);
             name = buf_bytes(&keep);
             if (!rdb_pack_number(&pack, &time)) time = 0;
@@ -246,7 +252,7 @@ static bool read_hash_pack(struct rdb_parse *p, enum rdb_pack_kind kind, bool ti
 static bool put_member(struct rdb_parse *p, struct bytes score, struct bytes member)
 {
     long double v;
-    if (!bytes_to_double(score, &v)) return rdb_fail(p, "a score is no number");
+    if (!bytes_to_double(score, &v)) return rdb_fail(p, "a sorted set score is not a number");
     rdb_arg(p, score);
     rdb_arg(p, member);
     return item_end(p);
@@ -260,7 +266,8 @@ static struct bytes text_of(double v, char text[BYTES_DOUBLE_MAX])
     return bytes_of(text, size);
 }
 
-/* Its size, below 253, and in decimal; or a word for what is none. */
+/* Reads a score stored as a size byte and decimal text. The sizes 253, 254 and 255 stand for NaN,
+ * inf and -inf. */
 static struct bytes get_score_text(struct reader *r)
 {
     uint8_t size = reader_u8(r);
@@ -295,7 +302,7 @@ static bool read_zset_pack(struct rdb_parse *p, enum rdb_pack_kind kind)
     struct bytes member, score;
     if (!get_pack(p, kind, &pack)) return false;
     while (rdb_pack_next(&pack, &member)) {
-        if (!rdb_pack_next(&pack, &score)) return rdb_fail(p, "a member has no score");
+        if (!rdb_pack_next(&pack, &score)) return rdb_fail(p, "a sorted set member has no score");
         if (!put_member(p, score, member)) return false;
     }
     return rdb_check_reader(p, &pack.in, "a sorted set");
@@ -318,21 +325,21 @@ static bool read_string(struct rdb_parse *p)
     return rdb_end(p);
 }
 
-/* A value of a module, or what one has to say beside keys: an id, then numbers and strings, each
- * behind what it is, up to a 0. */
+/* Skips a module's value or auxiliary data: a sequence of numbers and strings, each preceded by a
+ * type code, and terminated by code 0. */
 static bool skip_module(struct rdb_parse *p)
 {
     for (;;) {
         switch (rdb_get_length(&p->in)) {
-        case 0: return rdb_check_reader(p, &p->in, "data of a module");
+        case 0: return rdb_check_reader(p, &p->in, "module data");
         case 1:
         case 2: (void)rdb_get_length(&p->in); break;
         case 3: (void)reader_take(&p->in, 4); break;
         case 4: (void)reader_take(&p->in, 8); break;
         case 5: (void)get_string(p, 0); break;
-        default: return rdb_fail(p, "data of a module is damaged");
+        default: return rdb_fail(p, "module data is corrupt");
         }
-        if (p->in.bad) return rdb_check_reader(p, &p->in, "data of a module");
+        if (p->in.bad) return rdb_check_reader(p, &p->in, "module data");
     }
 }
 
@@ -397,7 +404,9 @@ static bool read_items(struct rdb_parse *p, uint8_t type)
 static bool read_value(struct rdb_parse *p, uint8_t type)
 {
     int kind = kind_of(p, type);
-    if (kind < 0) return rdb_fail(p, "a value of a type that is not known here (%u)", type);
+    if (kind < 0)
+        return rdb_fail(
+            p, "unsupported value type %u; the dump is corrupt or comes from a newer server", type);
     p->kind = (uint8_t)kind;
     p->items = 0;
     if (kind == RDB_KIND_STRING) return read_string(p);
@@ -418,7 +427,7 @@ static bool take_nothing(void *ctx, const struct rdb_command *c)
     return true;
 }
 
-/* Reads it, and says nothing. */
+/* Parses the value of an expired key without emitting commands. */
 static bool skip_value(struct rdb_parse *p, uint8_t type)
 {
     struct rdb_reading *to = p->to, discard = {.on_command = take_nothing};
@@ -470,19 +479,20 @@ static bool read_function(struct rdb_parse *p)
 static bool read_meta(struct rdb_parse *p)
 {
     if (rdb_is_valkey(p))
-        return rdb_fail(p, "slots were on their way into this node when the file was written: some "
-                           "of their keys are not in it");
+        return rdb_fail(p, "the dump was written during a slot import, so it lacks some keys; save "
+                           "it again after the migration");
     for (uint64_t n = rdb_get_length(&p->in); n && !p->in.bad; n--) {
         (void)reader_u32(&p->in);
         if (!skip_module(p)) return false;
         p->to->skipped.meta++;
     }
-    return rdb_check_reader(p, &p->in, "what modules say of a key");
+    return rdb_check_reader(p, &p->in, "the module metadata of a key");
 }
 
 static void expires(struct rdb_parse *p, uint64_t ms)
 {
-    p->expire_ms = ms > INT64_MAX ? 0 : (int64_t)ms; /* Redis: it was over long ago */
+    /* Redis reads such a value as negative, so the key expired long ago. */
+    p->expire_ms = ms > INT64_MAX ? 0 : (int64_t)ms;
 }
 
 static bool read_record(struct rdb_parse *p, uint8_t code)
@@ -491,7 +501,9 @@ static bool read_record(struct rdb_parse *p, uint8_t code)
     switch (code) {
     case RDB_OP_KEY_META: return read_meta(p);
     case RDB_OP_FUNCTION: return read_function(p);
-    case RDB_OP_FUNCTION_OLD: return rdb_fail(p, "functions of a candidate for Redis 7.0");
+    case RDB_OP_FUNCTION_OLD:
+        return rdb_fail(p, "functions in the format of a Redis 7.0 release candidate are not "
+                           "supported; save the dump with a released version");
     case RDB_OP_MODULE:
         (void)rdb_get_length(r);
         p->to->skipped.meta++;
@@ -506,10 +518,10 @@ static bool read_record(struct rdb_parse *p, uint8_t code)
     case RDB_OP_DATABASE: p->database = rdb_get_length(r); break;
     default: return read_key(p, code);
     }
-    return rdb_check_reader(p, r, "what is said of keys");
+    return rdb_check_reader(p, r, "a metadata record");
 }
 
-/* ---- the whole ---- */
+/* ---- files and payloads ---- */
 
 static void parse_begin(struct rdb_parse *p, struct bytes in, struct rdb_reading *to)
 {
@@ -536,7 +548,8 @@ static uint32_t digits(struct bytes s)
     return v;
 }
 
-/* 0: it is none, or newer than we know. */
+/* Reads the file header and returns the RDB version. Returns 0 if the file is not a dump or its
+ * version is too new. */
 static uint32_t get_version(struct reader *r, char error[RDB_ERROR_MAX])
 {
     struct bytes head = reader_take(r, 9);
@@ -545,9 +558,12 @@ static uint32_t get_version(struct reader *r, char error[RDB_ERROR_MAX])
     uint32_t version = redis || valkey ? digits(bytes_of(head.data + word, head.size - word)) : 0;
     bool valid = valkey == (version >= RDB_VALKEY);
     if (!version || !valid)
-        (void)snprintf(error, RDB_ERROR_MAX, "it is no dump of Redis's or Valkey's");
+        (void)snprintf(error, RDB_ERROR_MAX,
+                       "not a Redis or Valkey RDB dump; pass a file that SAVE, BGSAVE or redis-cli "
+                       "--rdb wrote");
     else if (version > (valkey ? NEWEST_VALKEY : NEWEST_REDIS))
-        (void)snprintf(error, RDB_ERROR_MAX, "its version, %u, is newer than is known here",
+        (void)snprintf(error, RDB_ERROR_MAX,
+                       "RDB version %u is newer than this synod release supports; upgrade synod",
                        version);
     else
         return version;
@@ -561,14 +577,17 @@ bool rdb_check(struct bytes file, char error[RDB_ERROR_MAX])
     if (!version) return false;
     if (version < CHECKED_FROM) return true;
     if (reader_remaining(&r) < 9) {
-        (void)snprintf(error, RDB_ERROR_MAX, "it ends after its head");
+        (void)snprintf(error, RDB_ERROR_MAX,
+                       "the dump is truncated after its header; copy or save it again");
         return false;
     }
     struct bytes body = bytes_of(file.data, file.size - 8);
     struct reader end = reader_of(bytes_of(body.data + body.size, 8));
     uint64_t sum = reader_u64(&end);
     if (sum == 0 || sum == rdb_crc64(0, body)) return true;
-    (void)snprintf(error, RDB_ERROR_MAX, "it is damaged, or not all there: its checksum is wrong");
+    (void)snprintf(
+        error, RDB_ERROR_MAX,
+        "the dump is corrupt or truncated: its checksum is wrong; copy or save it again");
     return false;
 }
 
@@ -586,7 +605,7 @@ bool rdb_read(struct bytes file, struct rdb_reading *to)
                (code == RDB_OP_END || read_record(&p, code));
     }
     if (good && reader_remaining(&p.in) != (p.version < CHECKED_FROM ? 0 : 8))
-        good = rdb_fail(&p, "something else follows the dump");
+        good = rdb_fail(&p, "unexpected data follows the end of the dump");
     parse_end(&p);
     return good;
 }
@@ -612,7 +631,8 @@ bool rdb_payload_read(struct bytes payload, struct bytes key, struct rdb_reading
     p.key = key.size ? key : BYTES("");
     uint8_t type = reader_u8(&p.in);
     bool good = rdb_check_reader(&p, &p.in, "the payload") && read_value(&p, type);
-    if (good && (reader_remaining(&p.in) || !p.items)) good = rdb_fail(&p, "it is none");
+    if (good && (reader_remaining(&p.in) || !p.items))
+        good = rdb_fail(&p, "the payload does not contain exactly one non-empty value");
     parse_end(&p);
     return good;
 }
@@ -637,7 +657,7 @@ bool rdb_payload_commands(struct bytes payload, int64_t now_ms, size_t max_bytes
     struct writing w = {.out = out, .max_bytes = max_bytes};
     struct rdb_reading r = {.now_ms = now_ms, .on_command = write_command, .ctx = &w};
     bool good = rdb_payload_read(payload, (struct bytes){0}, &r);
-    const char *why = r.error[0] ? r.error : "it is larger than a value may be";
+    const char *why = r.error[0] ? r.error : "the value exceeds the size limit for RESTORE";
     if (!good) (void)snprintf(error, RDB_ERROR_MAX, "%s", why);
     buf_deinit(&w.args);
     return good;

@@ -1,20 +1,21 @@
-/* Reads a dump of Redis's or Valkey's and says it as plain commands, so that nobody else needs to
- * know the format: SET, RPUSH, SADD, HSET, HPEXPIREAT, ZADD, XADD, XSETID, XGROUP, XCLAIM,
- * PEXPIREAT, FUNCTION LOAD. Those of a key follow each other; in that order, and done once each,
- * they make it, if it was not there.
+/* Converts a Redis or Valkey dump (RDB) into plain Redis commands, so that no other module needs to
+ * parse the format. The commands are SET, RPUSH, SADD, HSET, HPEXPIREAT, ZADD, XADD, XSETID,
+ * XGROUP, XCLAIM, PEXPIREAT and FUNCTION LOAD. The commands for one key are consecutive. Executing
+ * each once, in order, recreates the key if it did not exist.
  *
- * The dump is in memory, or mapped into it; what of it is under way is one item and a few hundred
- * words. Whatever the bytes are, the end is true, or false with a line that says where and why; but
- * what they cost is bounded by the process alone (worker_sandbox), which should be one that has
- * nothing to lose. */
+ * The dump must be in memory or memory-mapped. The reader buffers only one item and one command of
+ * a few hundred arguments. For any input, it either succeeds or returns an error with the position
+ * and the cause. It does not bound the time or memory that a malicious dump can consume, so run it
+ * in a disposable, sandboxed process (worker_sandbox()). The functions have no shared state. */
 #ifndef SYNOD_RDB_READ_H
 #define SYNOD_RDB_READ_H
 
 #include "base/buf.h"
 
 #define RDB_ERROR_MAX 256
-#define RDB_ITEMS     256u         /* of a command */
-#define RDB_BYTES     (256u << 10) /* of its items, but for the last one */
+#define RDB_ITEMS     256u /* Maximum number of collection items in one generated command. */
+/* A generated command ends with the item that takes its size past this many bytes. */
+#define RDB_BYTES (256u << 10)
 
 enum rdb_kind {
     RDB_KIND_STRING,
@@ -23,46 +24,58 @@ enum rdb_kind {
     RDB_KIND_ZSET,
     RDB_KIND_HASH,
     RDB_KIND_STREAM,
-    RDB_KIND_FUNCTION, /* not a key */
+    RDB_KIND_FUNCTION, /* A function library, which has no key. */
     RDB_KINDS
 };
 
+/* One Redis command generated from a dump, or a marker for the end of a key's commands. */
 struct rdb_command {
-    uint8_t kind;      /* enum rdb_kind */
-    uint64_t database; /* SELECT */
-    struct bytes key;  /* of functions: none */
-    uint32_t count;    /* of words; 0: this was all of the key */
-    struct bytes *arg; /* until take returns */
-    uint64_t at;       /* how much of the dump has been read */
+    uint8_t kind;      /* An enum rdb_kind. */
+    uint64_t database; /* The key's database number, as in SELECT. */
+    struct bytes key;  /* Empty for a function library. */
+    /* The number of arguments, including the command name. 0 marks the end of this key's
+     * commands. */
+    uint32_t count;
+    struct bytes *arg; /* The arguments, valid only until the callback returns. */
+    uint64_t at;       /* The number of dump bytes read so far. */
 };
 
-/* What the dump holds and commands do not say. */
+/* Counts the contents of a dump that were skipped instead of being converted to commands. */
 struct rdb_skipped {
-    uint64_t expired; /* keys whose time was over */
-    uint64_t empty;   /* collections without items */
-    uint64_t modules; /* values of modules */
-    uint64_t meta;    /* modules' notes about keys, or about the whole */
+    uint64_t expired; /* Keys that had already expired. */
+    uint64_t empty;   /* Empty collections. */
+    uint64_t modules; /* Values of a type defined by a Redis module. */
+    uint64_t meta;    /* Module metadata about a key or about the whole dump. */
 };
 
 struct rdb_reading {
-    int64_t now_ms; /* what expired before is left out; 0: nothing is */
-    bool (*on_command)(void *ctx, const struct rdb_command *c); /* false: to stop */
+    /* Input: keys and hash fields that expired before this Unix time are skipped. 0 skips
+     * nothing. */
+    int64_t now_ms;
+    /* Input: called for each generated command. Returning false stops the reader. */
+    bool (*on_command)(void *ctx, const struct rdb_command *c);
     void *ctx;
-    struct rdb_skipped skipped; /* is set */
-    char error[RDB_ERROR_MAX];  /* is set */
+    struct rdb_skipped skipped; /* Output: counts of the skipped contents. */
+    char error[RDB_ERROR_MAX];  /* Output: the error message if the dump is invalid. */
 };
 
-/* Is it a dump, of a version that is known, and all there? Reads it once. */
+/* Verifies that `file` is an RDB dump of a supported version with a correct checksum, in one pass
+ * over the file. Returns false with a message in `error` otherwise. */
 bool rdb_check(struct bytes file, char error[RDB_ERROR_MAX]);
-/* All of it. The sum is rdb_check's matter. */
+/* Parses a whole dump file and passes each generated command to the callback in `r`. Does not
+ * verify the checksum, so call rdb_check() first. Returns false if the dump is malformed (see
+ * `r->error`) or the callback stopped the reader. */
 bool rdb_read(struct bytes file, struct rdb_reading *r);
 
-/* Of DUMP's payload, "DUMP payload version or checksum are wrong" apart from what else may be. */
+/* Verifies only the version and checksum of a DUMP payload. This check is separate from parsing
+ * because RESTORE has a distinct error for it, "DUMP payload version or checksum are wrong". */
 bool rdb_payload_check(struct bytes payload);
-/* One value, as it is in a payload that was checked, under this key. */
+/* Converts the single value in a DUMP payload into commands that create it under `key`, and passes
+ * them to the callback in `r`. The payload must have passed rdb_payload_check(). */
 bool rdb_payload_read(struct bytes payload, struct bytes key, struct rdb_reading *r);
-/* The same as bytes, of `most` at most: each command a blob, in it its words as blobs, the key
- * being empty. */
+/* Like rdb_payload_read() with an empty key, but serializes the commands into `out`. Each command
+ * is a length-prefixed blob that contains its arguments as blobs. Returns false with a message in
+ * `error` if the payload is malformed or `out` grows beyond `max_bytes`. */
 bool rdb_payload_commands(struct bytes payload, int64_t now_ms, size_t max_bytes, struct buf *out,
                           char error[RDB_ERROR_MAX]);
 

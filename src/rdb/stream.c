@@ -1,18 +1,21 @@
-/* Streams.
+/* Parses Redis streams in a dump. "v2" to "v5" are the types RDB_STREAM_2 to RDB_STREAM_5, and a
+ * field marked with one exists from that version on.
  *
- *   nodes:length, and each: its id, a string of 16 bytes; a listpack:
- *       entries, deleted ones, fields, their names, 0         what most of its entries have
- *       flags, ms, seq (on top of the node's), then           an entry; 1: deleted, 2: those names
- *           values | fields, names and values by turns; how many items that were
- *   entries, last id; from the second version on: first id, greatest deleted id, entries ever
- *   groups:length, and each: name, last id, from the second on: entries read;
- *       pending:length, and each: id:16 ms:8 deliveries
- *       consumers:length, and each: name, seen ms:8, from the third on: active ms:8,
- *           pending:length, and their ids:16
- *       from the fifth on: pending, and no consumer's any more:length, and their ids:16
- *   from the fourth on: what producers have sent of late, to know it again
+ *   node count, then for each node: its base id (a 16-byte string) and a listpack:
+ *       master entry: entry count, deleted count, field count, field names, 0
+ *       each entry: flags (1 deleted, 2 uses the master's field names),
+ *           ms and seq relative to the base id,
+ *           either the values, or a field count and alternating names and values,
+ *           the number of listpack items in the entry
+ *   entry count, last id; v2: first id, greatest deleted id, entries ever added
+ *   group count, then for each consumer group: name, last id; v2: entries read;
+ *       pending count, then for each: id:16, delivery ms:8, delivery count
+ *       consumer count, then for each: name, seen ms:8; v3: active ms:8;
+ *           pending count, ids:16
+ *       v5: the count and ids:16 of pending entries without a consumer
+ *   v4: the ids that producers sent recently, for deduplication
  *
- * Ids are two lengths, where they are not raw. */
+ * An id that is not in the raw 16-byte form is two RDB lengths. */
 #include "rdb/read_internal.h"
 
 #include "base/mem.h"
@@ -33,7 +36,7 @@ struct pending {
 
 struct group {
     struct bytes name;
-    struct pending *pending; /* by id */
+    struct pending *pending; /* Sorted by id. */
     size_t count;
 };
 
@@ -64,7 +67,8 @@ static void arg_id(struct rdb_parse *p, struct id id)
 
 /* ---- entries ---- */
 
-/* What a node says of its entries. `names` stands on the first name. */
+/* The header of one stream node. `names` is an iterator positioned at the master entry's first
+ * field name. */
 struct node {
     struct id id;
     int64_t fields;
@@ -76,7 +80,7 @@ static bool node_begin(struct rdb_parse *p, struct node *n)
     int64_t count, deleted, zero;
     struct bytes id = rdb_get_string(&p->in, &p->plain[0]), name;
     if (!rdb_check_reader(p, &p->in, "a stream") || id.size != RDB_ID)
-        return rdb_fail(p, "a part of a stream has no id");
+        return rdb_fail(p, "a stream node has no valid id");
     n->id = raw_id(id);
     n->pack = rdb_pack_of(RDB_PACK_LISTPACK, rdb_get_string(&p->in, &p->pack));
     if (!rdb_check_reader(p, &p->in, "a stream")) return false;
@@ -87,7 +91,7 @@ static bool node_begin(struct rdb_parse *p, struct node *n)
     for (int64_t i = 0; i < n->fields && rdb_pack_next(&n->pack, &name); i++) continue;
     (void)rdb_pack_number(&n->pack, &zero);
     if (n->fields < 0 || zero) n->pack.in.bad = true;
-    return rdb_check_reader(p, &n->pack.in, "a part of a stream");
+    return rdb_check_reader(p, &n->pack.in, "a stream node");
 }
 
 static void entry_fields(struct rdb_parse *p, struct node *n, int64_t flags)
@@ -121,7 +125,7 @@ static bool read_node(struct rdb_parse *p)
         rdb_begin(p, "XADD");
         arg_id(p, (struct id){n.id.ms + (uint64_t)ms, n.id.seq + (uint64_t)seq});
         entry_fields(p, &n, flags);
-        if (!rdb_check_reader(p, &n.pack.in, "an entry of a stream")) return false;
+        if (!rdb_check_reader(p, &n.pack.in, "a stream entry")) return false;
         if (flags & DELETED) continue;
         p->items++;
         if (!rdb_end(p)) return false;
@@ -129,7 +133,7 @@ static bool read_node(struct rdb_parse *p)
     return true;
 }
 
-/* ---- groups ---- */
+/* ---- consumer groups ---- */
 
 static int by_id(const void *a, const void *b)
 {
@@ -141,7 +145,7 @@ static bool read_pending(struct rdb_parse *p, struct group *g)
     uint64_t count = rdb_get_length(&p->in);
     if (p->in.bad || count > reader_remaining(&p->in) / (RDB_ID + 8 + 1)) {
         p->in.bad = true;
-        return rdb_check_reader(p, &p->in, "what is pending in a group");
+        return rdb_check_reader(p, &p->in, "the pending list of a consumer group");
     }
     g->pending = mem_alloc((size_t)(count + 1) * sizeof *g->pending);
     for (; g->count < count; g->count++) {
@@ -153,7 +157,7 @@ static bool read_pending(struct rdb_parse *p, struct group *g)
         e->deliveries = rdb_get_length(&p->in);
     }
     if (g->count) qsort(g->pending, g->count, sizeof *g->pending, by_id);
-    return rdb_check_reader(p, &p->in, "what is pending in a group");
+    return rdb_check_reader(p, &p->in, "the pending list of a consumer group");
 }
 
 static bool claim(struct rdb_parse *p, const struct group *g, struct bytes consumer, struct id id)
@@ -161,7 +165,7 @@ static bool claim(struct rdb_parse *p, const struct group *g, struct bytes consu
     const struct pending key = {.id = id},
                          *e = g->count ? bsearch(&key, g->pending, g->count, sizeof key, by_id)
                                        : NULL;
-    if (!e) return rdb_fail(p, "a consumer has what is not pending in its group");
+    if (!e) return rdb_fail(p, "a consumer owns an entry that is not in its group's pending list");
     rdb_begin(p, "XCLAIM");
     rdb_arg(p, g->name);
     rdb_arg(p, consumer);
@@ -188,7 +192,8 @@ static bool read_claims(struct rdb_parse *p, const struct group *g, struct bytes
 static bool read_consumer(struct rdb_parse *p, const struct group *g, uint8_t type)
 {
     struct bytes name = rdb_get_string(&p->in, &p->plain[1]);
-    (void)reader_take(&p->in, type >= RDB_STREAM_3 ? 16 : 8); /* when it was seen */
+    /* Skip the consumer's seen and active times. */
+    (void)reader_take(&p->in, type >= RDB_STREAM_3 ? 16 : 8);
     if (!rdb_check_reader(p, &p->in, "a consumer")) return false;
     rdb_begin(p, "XGROUP CREATECONSUMER");
     rdb_arg(p, g->name);
@@ -205,22 +210,24 @@ static bool read_group(struct rdb_parse *p, uint8_t type)
     rdb_begin(p, "XGROUP CREATE");
     rdb_arg(p, g.name);
     arg_id(p, last);
-    if (entries_read <= INT64_MAX) { /* else nobody knows */
+    if (entries_read <= INT64_MAX) { /* A larger value means that the count is unknown. */
         rdb_arg_str(p, "ENTRIESREAD");
         rdb_arg_u64(p, entries_read);
     }
     bool good = rdb_end(p) && read_pending(p, &g);
     for (uint64_t n = good ? rdb_get_length(&p->in) : 0; good && n && !p->in.bad; n--)
         good = read_consumer(p, &g, type);
-    /* What a consumer gave back (XNACK): XPENDING shows it with an empty name. */
+    /* Entries that a consumer released with XNACK. XPENDING shows them with an empty consumer
+     * name. */
     if (good && type >= RDB_STREAM_5) good = read_claims(p, &g, BYTES(""));
     mem_free(g.pending);
     return good && rdb_check_reader(p, &p->in, "a group");
 }
 
-/* ---- the whole ---- */
+/* ---- stream metadata ---- */
 
-/* A stream without entries is made by a group that goes again. */
+/* Creates an empty stream by creating a consumer group with MKSTREAM and destroying the group
+ * again. */
 static bool make_empty(struct rdb_parse *p)
 {
     rdb_begin(p, "XGROUP CREATE");
@@ -243,9 +250,9 @@ static bool read_head(struct rdb_parse *p, uint8_t type)
         entries_added = rdb_get_length(&p->in);
     }
     if (!rdb_check_reader(p, &p->in, "a stream")) return false;
-    if (count != p->items) return rdb_fail(p, "a stream has not as many entries as it says");
+    if (count != p->items) return rdb_fail(p, "a stream's entry count does not match its entries");
     if (!count && !make_empty(p)) return false;
-    p->items++; /* it is there, with entries or without */
+    p->items++; /* A stream exists even if it has no entries. */
     rdb_begin(p, "XSETID");
     arg_id(p, last);
     rdb_arg_str(p, "ENTRIESADDED");
@@ -255,8 +262,9 @@ static bool read_head(struct rdb_parse *p, uint8_t type)
     return rdb_end(p);
 }
 
-/* Ids that producers gave: two numbers; producers, and each: name, length, and each: id, id of the
- * entry; two numbers. No command says these. */
+/* Skips the producers' deduplication state, because no command can restore it. The layout is two
+ * numbers, a list of producers, and two more numbers. Each producer has a name and a list of
+ * (producer's id, entry id). */
 static bool skip_producers(struct rdb_parse *p)
 {
     (void)rdb_get_length(&p->in), (void)rdb_get_length(&p->in);

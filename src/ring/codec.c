@@ -1,10 +1,11 @@
-/* Rows of the cluster map as bytes: version:1, type:1, then the fields as LEB128 numbers and blobs
- * in the order in which they are written here (docs/internals/formats.md). */
+/* Encodes and decodes the rows of the cluster map. A row is a version byte, a type byte, and then
+ * the fields as LEB128 numbers and blobs in the order in which this file writes them
+ * (docs/internals/formats.md). */
 #include "ring/ring.h"
 
 #include <string.h>
 
-#define ROW_VERSION 2 /* 1 has nothing of merges, and is read */
+#define ROW_VERSION 2 /* version 1 lacks the merge fields and can still be decoded */
 
 /* Flags of a node's row. */
 enum { NODE_DRAINED = 1, NODE_WITNESS = 2 };

@@ -1,28 +1,26 @@
-/* Planning goes through five phases on the state in placement_impl.h:
+/* The planner runs five phases on the state in placement_impl.h:
  *
- *  1. keep:    each group keeps its voters on holding nodes and those that are down (R2), and how
- *              many it shall have and how far it can spread is settled (R3, R4). From that follow
- *              the weights and each node's fair share (shares.h).
- *  2. trim:    voters too many, or too many in one zone, are given up, those on the fullest nodes
- *              first.
- *  3. fill:    groups that lack replicas get them, the heaviest group first, each on the emptiest
- *              node where it may be (Graham's longest-processing-time rule, 1969: small groups at
- *              the end level out what large ones left uneven). The tree of shares.h finds that node
- *              by asking for the lowest of all but the ranges that R1 and R4 forbid: O(log nodes).
- *  4. balance: nodes still off by more than the tolerance give or take single replicas, or exchange
- *              two, until they are within half of it (placement_balance.c). So movement is what
- *              phases 2 and 3 could not avoid plus what nodes off balance lack or have too much.
- *  5. leaders: placement_leaders.c.
+ * 1. Keep. Each group keeps its voters on active and down nodes (R2). Its replica count and its
+ *    limit per zone are fixed (R3, R4). The weights and the nodes' fair shares follow (shares.h).
+ * 2. Trim. Surplus voters, in the group or in one zone, are removed, fullest nodes first.
+ * 3. Fill. Groups that lack replicas get them, heaviest group first, each on the emptiest allowed
+ *    node. This is Graham's longest-processing-time rule (1969): the small groups at the end even
+ *    out the imbalance that large ones leave. The tree of shares.h finds the node in O(log nodes),
+ *    by searching the ranges that R1 and R4 do not forbid.
+ * 4. Balance. Nodes that still deviate by more than the tolerance give, take or exchange replicas
+ *    until they are within half of it (placement_balance.c). The total movement is thus the
+ *    unavoidable moves of phases 2 and 3, plus the deficit or excess of unbalanced nodes.
+ * 5. Leaders. See placement_leaders.c.
  *
- * Why a plan is final. Phases 1 to 3 do nothing to a group that obeys R1 to R4. Phase 4 acts only
- * on nodes beyond the tolerance, ends when none of them can be helped, and whether one can be
- * helped depends on where replicas are and on nothing else, such as the order in which they got
- * there: so a second run finds the same nodes, and can help none. Phase 5 likewise.
+ * A plan is a fixed point. Phases 1 to 3 do not change a group that obeys R1 to R4. Phase 4 acts
+ * only on nodes beyond the tolerance and ends when none of them can be improved. Whether a node can
+ * be improved depends only on where the replicas are, not on the order in which they got there. A
+ * second run therefore finds the same nodes and can improve none. The same holds for phase 5.
  *
- * Why balancing ends. A step never makes the pair of nodes it touches worse: in the list of all
- * deviations from fair share, largest first and those within the goal counted as the goal, the
- * larger of the two falls. Such a list cannot fall for ever; a bound on steps (cut_short) guards
- * the time. */
+ * Balancing terminates. Consider the list of all deviations from the fair share, sorted in
+ * descending order, with deviations within the goal counted as the goal. Each step lowers the
+ * larger deviation of the two nodes that it touches, so the list decreases, and it cannot decrease
+ * forever. A step limit (work_exhausted) also bounds the time. */
 #include "ring/placement_impl.h"
 
 #include <string.h>
@@ -30,7 +28,7 @@
 #define WORK_PER_REPLICA 4
 #define CLIP_ROUNDS      16
 
-/* ---- memory ---- */
+/* ---- scratch memory ---- */
 
 static size_t aligned_size(size_t count, size_t size)
 {
@@ -76,7 +74,7 @@ static void lay_out(struct plan *pl, void *scratch)
     ASSERT((size_t)(at - (uint8_t *)scratch) == placement_scratch_size(nodes, groups));
 }
 
-/* ---- small things ---- */
+/* ---- helpers ---- */
 
 static void sift_down(uint64_t *key, size_t i, size_t count)
 {
@@ -124,7 +122,7 @@ bool plan_node_is_active(const struct plan *pl, uint16_t place)
     return pl->shares.capacity[place] != 0;
 }
 
-/* As a place for data; a witness node is none. */
+/* Returns the node's role for data replicas. A witness node or an unknown node counts as dead. */
 static enum placement_role role_of(const struct plan *pl, uint16_t place)
 {
     if (place == SHARES_NONE || node_at(pl, place)->witness) return PLACEMENT_DEAD;
@@ -183,9 +181,9 @@ void plan_unlink(struct plan *pl, uint32_t replica)
     if (after != PLAN_REPLICA_NONE) pl->prev[after] = before;
 }
 
-/* ---- nodes, zones ---- */
+/* ---- nodes and zones ---- */
 
-/* Places are nodes by zone, then id. */
+/* Assigns places by sorting the nodes by zone and then by id. */
 static void index_nodes(struct plan *pl)
 {
     const struct placement_node *nodes = pl->in->nodes;
@@ -217,7 +215,8 @@ static void index_nodes(struct plan *pl)
     }
 }
 
-/* How many replicas of a group fit on holding nodes, by the most that one zone may have. */
+/* fits[k] is the number of replicas of one group that fit on active nodes with at most k per
+ * zone. */
 struct spread {
     size_t fits[PLACEMENT_REPLICAS_MAX + 1];
 };
@@ -233,7 +232,8 @@ static struct spread spread_of_active(const struct plan *pl)
     return s;
 }
 
-/* The smallest such bound for a group: its voters that are down have room of their own. */
+/* Returns the smallest per-zone limit with which the group's desired replicas fit. Its voters on
+ * down nodes add space of their own. */
 static uint8_t spread_for(const struct plan *pl, const struct spread *s, uint32_t g)
 {
     const struct plan_group *group = &pl->group[g];
@@ -263,7 +263,7 @@ static void remove_replica(struct plan *pl, uint32_t g, uint32_t index)
     group->count--;
 }
 
-/* Seats the group's voters of one role. */
+/* Adds the group's current voters whose nodes have this role to the plan. */
 static void add_voters(struct plan *pl, uint32_t g, enum placement_role role)
 {
     const struct placement_group *now = &pl->in->groups[g];
@@ -300,7 +300,7 @@ static void keep_group(struct plan *pl, const struct spread *s, uint32_t g)
     group->spread = spread_for(pl, s, g);
 }
 
-/* `part` of what one has of all. */
+/* Returns part * own / all without overflow. */
 static uint64_t fraction(uint64_t own, unsigned __int128 all, uint64_t part)
 {
     return (uint64_t)((unsigned __int128)own * part / all);
@@ -339,7 +339,7 @@ static void weigh(struct plan *pl)
     }
 }
 
-/* Each node's share, for the weights as they are. */
+/* Computes each node's fair share for the current group weights. */
 static void compute_shares(struct plan *pl)
 {
     uint64_t total = 0, all = 0, spread = 0;
@@ -362,7 +362,8 @@ static void compute_shares(struct plan *pl)
     shares_compute_targets(&pl->shares, pl->zone, pl->zone_count, total);
 }
 
-/* A hair more is not too much: where every node has every group, one is a whole share. */
+/* Allows a small excess, because one group is exactly a whole share when every node holds every
+ * group. */
 bool plan_clip(uint64_t *weight, uint64_t largest)
 {
     if (*weight <= largest + largest / 1024 + 1) return false;
@@ -407,8 +408,9 @@ static void keep(struct plan *pl)
 
 /* ---- 2. trim ---- */
 
-/* Which holding seat to give up, in `zone` or (LEVELS_NONE) anywhere: one in a crowded zone before
- * others, not the leader if another will do, on the fullest node. The group's count: none. */
+/* Chooses a replica on an active node to remove, within `zone` or in any zone (SHARES_NONE). It
+ * prefers a replica in a crowded zone, then one that is not the leader, then the one on the fullest
+ * node. Returns its index, or the group's replica count if there is none. */
 static uint32_t replica_to_remove(const struct plan *pl, uint32_t g, uint16_t zone)
 {
     const struct plan_group *group = &pl->group[g];
@@ -452,16 +454,17 @@ static void trim(struct plan *pl)
             uint16_t zone = pl->zone_of[pl->replica_place[plan_replica_of(g, i)]];
             if (replicas_in_zone(pl, g, zone) <= group->spread) continue;
             uint32_t index = replica_to_remove(pl, g, zone);
-            if (index == group->count) continue; /* all of them are down, and stay */
+            /* all replicas in this zone are on down nodes, so they stay */
+            if (index == group->count) continue;
             trim_replica(pl, g, index);
-            i = UINT32_MAX; /* from the start */
+            i = UINT32_MAX; /* restart the loop */
         }
     }
 }
 
 /* ---- 3. fill ---- */
 
-/* Ranges of places where a group may not get another seat, ascending, apart. */
+/* Ranges of places where a group may not get another replica, sorted and disjoint. */
 struct ranges {
     unsigned count;
     uint32_t first[2 * PLACEMENT_REPLICAS_MAX], end[2 * PLACEMENT_REPLICAS_MAX];
@@ -513,7 +516,7 @@ static void fill_group(struct plan *pl, uint32_t g)
     struct plan_group *group = &pl->group[g];
     while (group->count < group->desired) {
         uint16_t place = emptiest_for(pl, g);
-        ASSERT(place != SHARES_NONE); /* by the choice of want and spread */
+        ASSERT(place != SHARES_NONE); /* guaranteed by the choice of `desired` and `spread` */
         ASSERT(plan_may_place(pl, g, place, group->count));
         pl->replica_place[plan_replica_of(g, group->count++)] = place;
         shares_set_load(&pl->shares, place, pl->shares.load[place] + group->weight);
@@ -535,7 +538,8 @@ static void fill(struct plan *pl)
 
 /* ---- witnesses (R8) ---- */
 
-/* The node of the group's witness, if it gets one; 0: there is none. */
+/* Returns the node id for the group's witness, in case it needs one, or 0 if no node is
+ * available. */
 static uint16_t witness_for(const struct plan *pl, uint32_t g)
 {
     const struct placement_group *now = &pl->in->groups[g];
@@ -561,16 +565,16 @@ static uint16_t witness_beside(const struct plan *pl, uint32_t g, unsigned count
     return tie ? witness_for(pl, g) : 0;
 }
 
-/* How many replicas with data the group shall have: one that a witness stands for is not missed. */
+/* Returns the number of data replicas that the group needs. A witness can stand in for one. */
 static unsigned data_replicas_desired(const struct plan *pl, uint32_t g)
 {
     unsigned replicas = pl->in->options.replicas, count = pl->group[g].count;
     return replicas - (count + 1 == replicas && witness_beside(pl, g, count));
 }
 
-/* ---- what had to move; how well it went ---- */
+/* ---- summary ---- */
 
-/* Between trim and fill: see weight_minimum in placement.h. */
+/* Computes weight_minimum (placement.h). Must run between the trim and fill phases. */
 static void summarize_minimum(struct plan *pl)
 {
     uint64_t holes = 0, initial = 0, lack = 0, excess = 0;
@@ -624,7 +628,7 @@ static void summarize_group(struct plan *pl, uint32_t g)
     sum->groups_lost += group->lost;
 }
 
-/* ---- the plan, written out ---- */
+/* ---- output ---- */
 
 static void add_target(const struct placement_group *now, struct placement_target *t, uint16_t node)
 {
@@ -639,8 +643,8 @@ bool plan_draining_leader_stays(const struct plan *pl, uint32_t g)
            role_of(pl, place_of_node(pl, now->leader)) == PLACEMENT_DRAINING;
 }
 
-/* Voters that stay in the order given; leaving ones, a leader before others, as long as replicas
- * are wanting (R2). */
+/* Writes the voters that stay, in input order. Draining voters stay while replicas are missing, the
+ * leader before the others (R2). */
 static void write_kept(struct plan *pl, uint32_t g, struct placement_target *t)
 {
     const struct placement_group *now = &pl->in->groups[g];
@@ -667,7 +671,8 @@ static uint16_t leader_of(const struct plan *pl, uint32_t g, const struct placem
     const struct plan_group *group = &pl->group[g];
     if (group->leader < group->count)
         return node_at(pl, pl->replica_place[plan_replica_of(g, group->leader)])->id;
-    uint16_t found = 0; /* only leaving voters can lead: the present one, else the first */
+    /* only draining voters can lead: prefer the current leader, then the first */
+    uint16_t found = 0;
     for (unsigned i = t->count; i-- > 0;)
         if (role_of(pl, place_of_node(pl, t->node[i])) == PLACEMENT_DRAINING) found = t->node[i];
     for (unsigned i = 0; i < t->count; i++)

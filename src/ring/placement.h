@@ -1,53 +1,57 @@
-/* Where the replicas and the leaders of groups should live.
+/* Computes which nodes should hold the replicas of each group, and which replica should lead.
  *
- * placement_plan compares the cluster as it is (nodes, and groups with the nodes of their voters)
- * with the rules below and says, for each group, on which nodes it should be and which of them
- * should lead. placement_first_moves picks, from a plan, the few changes to make now; the caller
- * makes them (learner, snapshot, promote, remove), and plans again when one has ended or a node has
- * changed. A plan is never stored: it is a pure function of the cluster map and the groups' sizes
- * and leaders, so every node that computes it from the same gets the same plan, bit for bit.
+ * placement_plan takes the current cluster (the nodes, and the nodes of each group's voters),
+ * applies the rules below, and returns target nodes and a leader for each group.
+ * placement_first_moves picks from that plan the few changes to start now. The caller carries them
+ * out (add a learner, send a snapshot, promote the learner, remove the old voter) and plans again
+ * when a move ends or a node changes state. A plan is never stored. It is a pure function of the
+ * cluster map and of the groups' sizes and leaders, so equal input gives a bit-identical plan on
+ * every node.
  *
- * The rules of a plan, the stronger first:
+ * The rules, in order of priority (node roles are in enum placement_role):
  *
- *  R1  No node has two replicas of a group.
- *  R2  Nothing new goes to a node that is not PLACEMENT_HOLDS. A voter that is PLACEMENT_DEAD, or
- *      whose node is not among the nodes, is dropped; one that is PLACEMENT_KEEPS is kept, unless
- *      live ones suffice without it; one that LEAVES is replaced where a holding node can take its
- *      place, else kept (groups_stay). Of too many, dead voters go first, then leaving, then down.
- *  R3  A group gets min(options.replicas, holding nodes + its voters that are KEEPS) replicas.
- *  R4  No zone has two replicas of a group while there are as many zones as replicas. With fewer
- *      zones the most in one zone is as small as zones and their nodes allow. (Voters that are
- *      KEEPS stay even if two of them share a zone.)
- *  R5  A group keeps every voter that R2 to R4 do not take from it, but for R6.
- *  R6  A node's weight should be its fair share. Only a node off by more than the tolerance is
- *      mended, and it ends within half of it if that can be had: so a small drift moves nothing and
- *      a mended node stays quiet. Two voters change places only if that shifts an eighth of what it
- *      copies. A voter is not moved for R6 out of a group with a voter that is down.
- *  R7  Leaders are on holding nodes where the group has a voter on one. A leader is moved for
- *      balance only off (or onto) a node whose leaders' load is beyond the tolerance, and all
- *      changes of known leaders are at most a quarter of the groups, but for those whose present
- *      leader may lead no more.
- *  R8  A group that has fewer replicas than wanted, for want of holding nodes, and an even number
- *      of them, two or more, gets a witness: its present one as long as that node is up or down
- *      within grace, else one on a holding witness node, by the group's number. So three replicas
- *      are two and a witness where only two nodes take data; and one that leaves need not stay if
- *      with a witness nothing is wanting. (To an odd number a witness would add nothing but one
- * vote more that a majority needs.) Nothing else goes to a witness node; a witness weighs nothing.
+ * R1. No node holds two replicas of one group.
+ * R2. Only active nodes receive new replicas. A voter on a dead or unknown node is dropped. A voter
+ *     on a down node is kept unless the live voters suffice without it. A voter on a draining node
+ *     is replaced if an active node can take it, and is kept otherwise (groups_drain_blocked). If a
+ *     group has too many voters, dead ones go first, then draining ones, then down ones.
+ * R3. A group gets min(options.replicas, active nodes + its voters on down nodes) replicas.
+ * R4. No zone holds two replicas of one group if there are at least as many zones as replicas. With
+ *     fewer zones, the largest number in one zone is as small as the zones and their nodes allow.
+ *     Voters on down nodes stay even if two of them share a zone.
+ * R5. A group keeps every voter that R2 to R4 do not remove, unless R6 moves it.
+ * R6. Each node's weight should equal its fair share. A node is rebalanced only if it deviates by
+ *     more than the tolerance, and then to within half the tolerance if possible. A small drift
+ *     therefore moves nothing, and a rebalanced node stays stable. Two voters are exchanged only if
+ *     the net weight shifted is at least an eighth of the weight copied. This rule moves no voter
+ *     of a group that has a voter on a down node.
+ * R7. A group's leader is on an active node if the group has a voter on one. For balance, a leader
+ *     moves only from or to a node whose leader load deviates by more than the tolerance. One plan
+ *     changes the known leaders of at most a quarter of the groups, apart from leaders that may no
+ *     longer lead.
+ * R8. A group gets a witness (a replica that votes but stores no data) if it has fewer replicas
+ *     than desired because active nodes are lacking, and its replica count is even and at least
+ *     two. It keeps its current witness while that node is up or down but not dead. Otherwise the
+ *     group id selects one of the active witness nodes. With only two data nodes, three replicas
+ *     thus become two replicas and a witness. A draining voter need not stay if a witness makes up
+ *     for it. An odd count gets no witness, because the extra vote would only enlarge the majority.
+ *     Witness nodes receive nothing else, and a witness has no weight.
  *
- * Weight. A group's weight is a mix, by the options, of its part of all size, its part of all load
- * and an equal part for being a group; all together weigh PLACEMENT_WEIGHT_ALL. A group heavier
- * than the largest node's share counts as just that: whatever is done, its node is full
- * (groups_heavy; such a group should split).
+ * Weight. A group's weight combines its fraction of the total size, its fraction of the total load,
+ * and an equal amount per group, in the ratio that the options give. All weights sum to
+ * PLACEMENT_WEIGHT_ALL. The weight of a group is capped at the largest node's share, because a
+ * heavier group fills any node (groups_heavy; such a group should be split).
  *
- * Fair share. Proportional to capacity, except that no node can have more than one replica of each
- * group and no zone more than R4 allows: what the capped cannot take, the others share. With three
- * zones and three replicas each zone's share is one replica of all, whatever its capacity.
+ * Fair share. A node's share is proportional to its capacity, except that a node holds at most one
+ * replica of each group and a zone at most as many as R4 allows. The other nodes share the excess.
+ * With three zones and three replicas, each zone's share is one replica of every group, regardless
+ * of its capacity.
  *
- * A plan is final: planning for the cluster as the plan would make it changes nothing, except where
- * `leaders_held` or `cut_short` says that there was more to do.
+ * A plan is a fixed point: planning again for the resulting cluster changes nothing, unless
+ * `leaders_capped` or `work_exhausted` reports unfinished work.
  *
- * Nothing is allocated. Everything is borrowed for the call; nothing is kept, so a call needs no
- * other to have happened. Threading: none, nothing here is global. */
+ * The functions allocate nothing, borrow their arguments only for the call, and keep no state. They
+ * may be called from any thread. */
 #ifndef SYNOD_RING_PLACEMENT_H
 #define SYNOD_RING_PLACEMENT_H
 
@@ -60,116 +64,148 @@
 #define PLACEMENT_GROUPS_MAX   (1u << 20)
 #define PLACEMENT_WEIGHT_ALL   ((uint64_t)1 << 38)
 
+/* How the planner treats a node. */
 enum placement_role {
-    PLACEMENT_ACTIVE,   /* may have and get replicas */
-    PLACEMENT_DRAINING, /* draining: loses all it has */
-    PLACEMENT_DEAD,     /* gone past its grace time: its replicas are rebuilt elsewhere */
-    PLACEMENT_DOWN,     /* down, within grace: keeps what it has, gets nothing, leads nothing */
+    PLACEMENT_ACTIVE,   /* the node is up; it keeps its replicas and may receive more */
+    PLACEMENT_DRAINING, /* the node is being drained; all its replicas move away */
+    /* The node has been unreachable for longer than the dead-node timeout. Its replicas are rebuilt
+     * on other nodes. */
+    PLACEMENT_DEAD,
+    /* The node is unreachable, but the dead-node timeout has not expired. It keeps its replicas,
+     * receives no new ones, and leads no group. */
+    PLACEMENT_DOWN,
 };
 
 struct placement_node {
-    uint16_t id;       /* not 0 */
+    uint16_t id;       /* node id; never 0 */
     uint8_t role;      /* enum placement_role */
-    uint16_t zone;     /* equal numbers: same zone */
-    uint32_t capacity; /* relative weight, 100 = one share; 0 is taken as 1 */
-    bool witness;      /* takes witnesses (R8), and no data */
+    uint16_t zone;     /* nodes with equal numbers are in the same zone */
+    uint32_t capacity; /* relative weight; 100 is a standard node, and 0 is treated as 1 */
+    bool witness;      /* the node holds only witness replicas, which vote but store no data (R8) */
 };
 
 struct placement_group {
     uint32_t id;
-    uint64_t size;                         /* bytes or keys, any one unit */
-    uint64_t load;                         /* ops/s */
-    uint8_t count;                         /* 0: the group is being founded */
-    uint16_t node[PLACEMENT_REPLICAS_MAX]; /* ids of nodes with a voter now, each once */
-    uint16_t leader;                       /* node; 0 unknown */
+    uint64_t size; /* in bytes or in keys; all groups must use the same unit */
+    uint64_t load; /* commands per second */
+    uint8_t count; /* number of entries in `node`; 0 for a group that has no replicas yet */
+    uint16_t node[PLACEMENT_REPLICAS_MAX]; /* distinct ids of the nodes that hold a voter now */
+    uint16_t leader;                       /* node id of the current leader; 0 if unknown */
 };
 
 struct placement_options {
-    uint8_t replicas; /* wanted of each group, 1 to PLACEMENT_REPLICAS_MAX */
-    uint16_t
-        tolerance_permille; /* how far from its share a node may be before anything moves (50) */
-    /* How much size, load and being a group count in a group's weight, as ratios (3, 1, 1).
-     * All 0 is as 0, 0, 1. What no group has (no size yet, no load yet) counts nothing. */
+    uint8_t replicas; /* desired replicas per group, from 1 to PLACEMENT_REPLICAS_MAX */
+    /* How far a node's weight may deviate from its fair share, in thousandths, before replicas are
+     * moved for balance. A typical value is 50. */
+    uint16_t tolerance_permille;
+    /* The ratio in which data size, command load and a constant amount per group contribute to a
+     * group's weight, for example 3:1:1. All zeros mean 0:0:1. Size or load is ignored if it is
+     * zero for every group. */
     uint16_t size_part, load_part, count_part;
 };
 
-/* The cluster as it is; a group with a move under way as that will leave it, else two plans can
- * undo each other for ever. Borrowed for the call. */
+/* The current state of the cluster, as input for the planner. A group with a move in progress must
+ * be given as it will be after the move; otherwise two plans can undo each other forever. The
+ * arrays are borrowed for the call. */
 struct placement_input {
-    const struct placement_node *nodes;   /* by ascending id, each once */
+    const struct placement_node *nodes;   /* sorted by ascending id, without duplicates */
     size_t node_count;                    /* at most PLACEMENT_NODES_MAX */
-    const struct placement_group *groups; /* by ascending id, each once */
+    const struct placement_group *groups; /* sorted by ascending id, without duplicates */
     size_t group_count;                   /* at most PLACEMENT_GROUPS_MAX */
     struct placement_options options;
 };
 
+/* The planned replica nodes and leader of one group. */
 struct placement_target {
     uint8_t count;
-    uint16_t node[PLACEMENT_REPLICAS_MAX]; /* voters that stay in the order given, then new ones */
-    uint16_t leader;                       /* one of node, or 0 if none of them may lead */
-    bool changed;                          /* node is not the set of the voters now */
+    /* Node ids: first the voters that stay, in input order, and then the new ones. */
+    uint16_t node[PLACEMENT_REPLICAS_MAX];
+    uint16_t leader; /* node id of the planned leader, from `node`; 0 if none of them may lead */
+    bool changed;    /* `node` differs from the group's current set of voters */
 };
 
+/* Statistics about a placement plan. */
 struct placement_summary {
     size_t groups_changed;
-    size_t leaders_changed; /* of known leaders */
-    /* New replicas of groups that exist (founding ones copy nothing). */
+    size_t leaders_changed; /* counts only groups whose current leader is known */
+    /* The number of replicas that the plan adds to existing groups. The first replicas of a new
+     * group are not counted, because they copy no data. */
     size_t replicas_moved;
     uint64_t size_moved;
-    uint64_t weight_moved; /* of PLACEMENT_WEIGHT_ALL */
-    /* A lower bound of weight_moved for any plan that keeps the rules, the largest of: what R2 to
-     * R4 demand (of a leaving node: all it has); what nodes below tolerance lack to their shares
-     * (of a joining node: its share); what nodes above tolerance have beyond theirs. A plan may
-     * stay below it by the tolerance. */
+    /* total weight of those replicas; all groups weigh PLACEMENT_WEIGHT_ALL */
+    uint64_t weight_moved;
+    /* A lower bound on weight_moved for any plan that obeys the placement rules. It is the largest
+     * of three amounts: the weight that R2 to R4 force to move (such as all replicas of a draining
+     * node), the weight that underloaded nodes lack (such as the whole share of a new node), and
+     * the excess weight of overloaded nodes. Only nodes beyond the tolerance count. A plan may stay
+     * below this bound by up to the tolerance. */
     uint64_t weight_minimum;
-    /* The largest |weight / share - 1| of a holding node, in per mille, before and after. */
+    /* The largest |weight / fair share - 1| of any active node, in thousandths, before and after
+     * the plan. */
     uint32_t imbalance_before, imbalance_after;
     uint32_t leader_imbalance_before, leader_imbalance_after;
-    /* Why nothing better is possible where it is. */
-    size_t groups_under_replicated; /* fewer replicas than wanted: too few holding nodes (R3) */
-    size_t groups_crowded; /* two replicas in one zone: fewer zones than replicas, or KEEPS (R4) */
-    size_t
-        groups_drain_blocked; /* a leaving voter stays: no holding node can take its place (R2) */
-    size_t groups_lost;       /* every voter is DEAD: left as it is, for there is nothing to copy */
-    size_t groups_heavy;      /* weigh more than a node's share: should split */
-    size_t nodes_stuck;  /* beyond tolerance, and no move nor exchange with another node helps */
-    bool leaders_capped; /* more leaders would have changed, but for the quarter (R7) */
-    bool work_exhausted; /* the bound on work was met: plan again */
+    /* The remaining fields explain why the plan could not do better. */
+    /* Groups with fewer replicas than desired, because there are too few active nodes (R3). */
+    size_t groups_under_replicated;
+    /* Groups with two replicas in one zone, because there are fewer zones than replicas or because
+     * voters on down nodes stay (R4). */
+    size_t groups_crowded;
+    /* Groups that keep a voter on a draining node, because no active node can take it (R2). */
+    size_t groups_drain_blocked;
+    /* Groups whose voters are all on dead nodes. They are left unchanged, because there is no data
+     * to copy. */
+    size_t groups_lost;
+    /* groups that weigh more than one node's fair share and should be split */
+    size_t groups_heavy;
+    /* Nodes beyond the balance tolerance that no move or exchange of replicas can help. */
+    size_t nodes_stuck;
+    /* More leaders would have moved, but one plan may change at most a quarter of them (R7). */
+    bool leaders_capped;
+    bool work_exhausted; /* the planner reached its step limit, so the caller should plan again */
 };
 
-/* Bytes of scratch memory that a call for so many nodes and groups needs. */
+/* Returns the number of bytes of scratch memory that placement_plan and placement_first_moves need
+ * for this many nodes and groups. */
 size_t placement_scratch_size(size_t nodes, size_t groups);
 
-/* Plans. `scratch`: placement_scratch_size bytes aligned as by malloc, in any state. `targets`: one
- * for each group, in their order. Input that breaks the comments above (unsorted, a voter twice) is
- * a bug of the caller and ASSERTed. Time is about O(replicas log nodes), plus, for each replica
- * moved for balance, O(replicas of two nodes). */
+/* Computes the target nodes and the leader of every group.
+ *
+ * `scratch` must have placement_scratch_size bytes, aligned as by malloc; its contents do not
+ * matter. `targets` receives one element per input group, in input order. Invalid input, such as
+ * unsorted ids or a duplicate voter, is a bug in the caller and fails an assertion. The time is
+ * about O(replicas * log nodes), plus O(replicas on two nodes) for each replica that is moved for
+ * balance. */
 void placement_plan(const struct placement_input *in, void *scratch,
                     struct placement_target *targets, struct placement_summary *summary);
 
-/* One step of changing a group: a replica is added, or one is removed, or one takes the place of
- * another. The group's other differences from its target are for later steps. */
+/* One step in changing a group's membership: it adds a replica, removes a replica, or replaces one
+ * replica by another. Further differences between the group and its planned target need later
+ * steps. */
 struct placement_move {
-    uint32_t group;  /* id */
-    uint16_t source; /* node that has the data to copy: its leader, if that is up; 0: no add */
-    uint16_t add;    /* node to get a replica; 0: none */
-    uint16_t drop;   /* node to lose its replica, once the new one votes; 0: none */
+    uint32_t group; /* group id */
+    /* Node from which the data is copied, which is the leader if it is up; 0 if no replica is
+     * added. */
+    uint16_t source;
+    uint16_t add;  /* node that receives a replica; 0: none */
+    uint16_t drop; /* node that loses its replica once the new replica votes; 0: none */
 };
 
 struct placement_limits {
-    uint16_t total;    /* moves under way at once, in the cluster */
-    uint16_t per_node; /* and those that one node sends or receives */
+    uint16_t total;    /* maximum number of concurrent moves in the cluster */
+    uint16_t per_node; /* maximum number of concurrent moves that one node sends or receives */
 };
 
-/* Which moves to start now, the most urgent first: groups with a dead voter or too few (those
- * nearest to losing their majority first), then those with a voter that leaves, then the rest.
- * `running` are the moves under way, which count against the limits; their groups are left alone.
- * So are groups that exist nowhere yet, and those without a majority of voters on nodes that are
- * up, which cannot agree on a change. Moves that only remove send nothing: `total` alone limits
- * them.
+/* Selects the replica moves to start now from a plan (`targets`), most urgent first. Groups with a
+ * dead voter or too few voters come first, ordered by how close they are to losing their majority.
+ * Groups with a voter on a draining node follow, and then all others.
  *
- * Returns how many were written to `moves`, which has room for limits.total. `scratch` as for
- * placement_plan. */
+ * `running` lists the moves in progress. They count against the limits, and their groups are
+ * skipped. Groups without any replica are skipped too, and so are groups without a majority of
+ * voters up, because they cannot commit a membership change. A move that only removes a replica
+ * copies no data, so only limits.total applies to it.
+ *
+ * Returns the number of moves written to `moves`, which must have space for limits.total elements.
+ * `scratch` is as for placement_plan. */
 size_t placement_first_moves(const struct placement_input *in,
                              const struct placement_target *targets,
                              const struct placement_move *running, size_t running_count,

@@ -1,20 +1,23 @@
-/* Phase 4: nodes that are off by more than the tolerance are brought within half of it (R6).
+/* Phase 4: brings nodes that deviate by more than the tolerance to within half of it (R6).
  *
- * One step mends one node a little, with one partner. Partners are tried in order of what they have
- * to give or room for. First single replicas are tried. A step is GOOD if the partner stays at its
- * goal (or no worse than it was): the first partner with a good step is taken, and there the step
- * that helps most, but before all others one that only puts a replica elsewhere which this very
- * plan has placed, for that copies nothing. Only a node beyond the tolerance may do more: make a
- * partner worse, if less so than the node itself is now; or, failing that, exchange two replicas of
- * unequal weight, which moves the weight of both to shift their difference. */
+ * Each step improves one node, the subject, with the help of one partner node. Partners are tried
+ * in order of their excess weight or their free space. Moves of single replicas are tried first. A
+ * step is PLAN_GOOD if the partner stays within the goal or is no worse than before. The search
+ * stops at the first partner with a good step and takes the step that helps most. A step that only
+ * relocates a replica which this plan added is always preferred, because it copies nothing extra.
+ *
+ * Only a node beyond the tolerance may do more. It may make a partner worse, provided that the
+ * partner ends up better than the subject is now. Failing that, it may exchange two replicas of
+ * unequal weight, which copies both in order to shift their difference. */
 #include "ring/placement_impl.h"
 
-/* Partners looked at in one step, at most, anywhere and again in the node's own zone. */
+/* Maximum number of partners examined per step: once in the whole cluster, and once more in the
+ * node's own zone. */
 #define PARTNERS_MAX 16
-/* Steps that help less than this are not worth a replica's copying. */
+/* A step with a smaller gain is not worth copying a replica. */
 #define GAIN_MIN (SHARES_FILL_ONE / 1024)
-/* An exchange shifts at least this part of what it copies: or two groups of nearly one size would
- * change places with every key that makes the other one the larger (seed 70413). */
+/* An exchange may copy at most this many times the weight that it shifts. Otherwise two groups of
+ * nearly equal size would swap nodes whenever one outgrows the other (seed 70413). */
 #define EXCHANGE_COPY_FACTOR_MAX 8
 
 static uint64_t larger(uint64_t a, uint64_t b)
@@ -62,14 +65,15 @@ struct plan_outcome plan_evaluate_shift(const struct plan *pl, uint16_t subject,
     return o;
 }
 
-/* ---- steps to choose from ---- */
+/* ---- candidate steps ---- */
 
 struct step {
     struct plan_outcome outcome;
-    uint64_t copied;        /* weight of voters that it moves */
-    bool leads;             /* the seat that moves is the leader's now */
-    uint32_t replica, back; /* the seat that moves; the one it is exchanged for, or SEAT_NONE */
-    uint16_t to;            /* where seat goes; back goes where seat was */
+    uint64_t copied; /* weight of the existing voters that the step moves */
+    bool leads;      /* a replica that moves is its group's current leader */
+    /* The replica that moves, and the replica that it is exchanged for or PLAN_REPLICA_NONE. */
+    uint32_t replica, back;
+    uint16_t to; /* destination of `replica`; `back` moves the opposite way */
 };
 
 static bool step_is_better(const struct plan *pl, const struct step *a, const struct step *b)
@@ -86,7 +90,7 @@ static bool step_is_better(const struct plan *pl, const struct step *a, const st
     return a->leads != b->leads ? b->leads : a->copied < b->copied;
 }
 
-/* R6: a voter stays in a group with a voter that is down. */
+/* R6: existing voters do not move while their group has a voter on a down node. */
 static bool may_move(const struct plan *pl, uint32_t replica)
 {
     return pl->group[plan_replica_group(replica)].down == 0 || plan_replica_is_new(pl, replica);
@@ -178,7 +182,7 @@ static void try_partners(struct plan *pl, uint16_t subject, uint32_t first, uint
     shares_show(l, subject);
 }
 
-/* With as many zones as replicas a replica can move within its zone only. */
+/* With as many zones as replicas, a replica can move only within its zone. */
 static struct step best_step(struct plan *pl, uint16_t subject, consider_fn *consider)
 {
     const struct shares_zone *z = &pl->zone[pl->zone_of[subject]];
@@ -213,7 +217,7 @@ static bool rebalance_replicas(struct plan *pl, uint16_t place)
     return true;
 }
 
-/* ---- for replicas and leaders alike ---- */
+/* ---- shared by replica and leader balancing ---- */
 
 static void rebalance_place(struct plan *pl, uint16_t place,
                             bool (*rebalance)(struct plan *, uint16_t), bool *progress)

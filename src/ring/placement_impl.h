@@ -1,4 +1,6 @@
-/* The planner's state, shared by placement*.c and by nobody else. See placement.c. */
+/* The internal state of the replica placement planner, for use by placement*.c only. placement.c
+ * describes the algorithm, and placement.h states the rules R1 to R8. A "place" is a node's index
+ * when the nodes are sorted by zone and then by id. */
 #ifndef SYNOD_RING_PLACEMENT_IMPL_H
 #define SYNOD_RING_PLACEMENT_IMPL_H
 
@@ -8,7 +10,8 @@
 
 #define PLAN_REPLICA_NONE UINT32_MAX
 
-/* A seat is one replica of a group as planned: group * PLACEMENT_REPLICAS_MAX + index. */
+/* Returns the number that identifies a planned replica across all groups: group *
+ * PLACEMENT_REPLICAS_MAX + the replica's index within its group. */
 static inline uint32_t plan_replica_of(uint32_t group, uint32_t index)
 {
     return group * PLACEMENT_REPLICAS_MAX + index;
@@ -18,16 +21,18 @@ static inline uint32_t plan_replica_group(uint32_t replica)
     return replica / PLACEMENT_REPLICAS_MAX;
 }
 
-/* A group as planned so far: on holding nodes and nodes that keep. */
+/* The planner's working state for one group. It counts only the replicas that are planned on active
+ * nodes or kept on down nodes. */
 struct plan_group {
     uint64_t weight;
-    uint64_t leader_weight; /* what leading it weighs */
-    uint8_t count;          /* of its seats */
-    uint8_t desired;        /* seats it shall have (R3) */
-    uint8_t spread;         /* at most so many in one zone (R4) */
-    uint8_t down;           /* seats on nodes that are down; they come first */
-    uint8_t draining;       /* voters on leaving nodes now */
-    uint8_t leader;         /* index of the leading seat; want: none */
+    uint64_t leader_weight; /* weight that leading this group adds to a node's leader load */
+    uint8_t count;          /* number of replicas planned so far */
+    uint8_t desired;        /* number of replicas that the group should get (R3) */
+    uint8_t spread;         /* maximum number of its replicas in one zone (R4) */
+    /* Number of its replicas on down nodes. These have the lowest indexes in the group. */
+    uint8_t down;
+    uint8_t draining; /* number of its current voters on draining nodes */
+    uint8_t leader;   /* index of the replica planned as leader; equals `count` if there is none */
     bool lost, heavy;
 };
 
@@ -37,77 +42,101 @@ struct plan {
     uint32_t group_count;
     uint16_t place_count;
     size_t zone_count, active, active_zones;
-    size_t witnesses;                           /* holding witness nodes */
-    uint64_t tolerance, goal;                   /* deviations, in units of LEVEL_ONE */
-    size_t work;                                /* steps that balancing may yet take */
-    size_t leaders_changed, leader_changes_max; /* of known leaders; R7 */
+    size_t witnesses; /* number of active witness nodes */
+    /* Deviations from the fair share, where SHARES_FILL_ONE is 100%. Rebalancing starts on a node
+     * beyond `tolerance` and stops at `goal`. */
+    uint64_t tolerance, goal;
+    size_t work; /* remaining number of steps that rebalancing may take */
+    /* How many known leaders the plan has changed so far, and the limit for that (R7). */
+    size_t leaders_changed, leader_changes_max;
 
     struct shares shares;
     struct shares_zone *zone;
-    uint16_t *zone_of;     /* by place */
-    uint16_t *zone_active; /* by zone: how many of its nodes hold */
-    uint16_t *node_of;     /* by place: index in in->nodes */
-    uint16_t *place_of;    /* by index in in->nodes */
+    uint16_t *zone_of;     /* zone index of each node, indexed by place (position in zone order) */
+    uint16_t *zone_active; /* number of active nodes in each zone */
+    uint16_t *node_of;     /* maps a place (position in zone order) to an index into in->nodes */
+    uint16_t *place_of;    /* maps an index into in->nodes to a place (position in zone order) */
     struct plan_group *group;
-    uint16_t *replica_place; /* by seat: its place */
-    /* The seats of a place, as a list. */
+    /* the node (place) of each planned replica, indexed by plan_replica_of */
+    uint16_t *replica_place;
+    /* A doubly linked list of the planned replicas on each node. `head` is indexed by node (place);
+     * `next` and `prev` are indexed by replica. */
     uint32_t *head, *next, *prev;
-    uint64_t *sorted;  /* keys being sorted; one a group or a node */
-    bool *rebalancing; /* by place: off by more than the tolerance, to be brought to the goal */
+    uint64_t *sorted; /* scratch array of sort keys, one per group or one per node */
+    /* Per node (place): true if the node has exceeded the balance tolerance and must be brought to
+     * within `goal` of its fair share. */
+    bool *rebalancing;
 };
 
-/* Ascending; heap sort. */
+/* Sorts `key` in ascending order, in place, with heap sort. */
 void plan_sort(uint64_t *key, size_t count);
 
-/* A change that shall mend one place, at the cost of a partner (in a chain, two): is it better? */
+/* Rates a proposed rebalancing step. A step helps one unbalanced node (the subject) by shifting
+ * weight to or from one or two other nodes (the partners). */
 enum plan_verdict {
     PLAN_WORSE,
-    PLAN_BETTER, /* the worst of them is better off, but a partner is no longer at its goal */
-    PLAN_GOOD,   /* the place is better off, each partner at its goal or no worse than it was */
+    /* The worst deviation among these nodes shrinks, but a partner ends up further from its fair
+     * share than the goal allows. */
+    PLAN_BETTER,
+    /* The unbalanced node improves, and each partner either stays within the goal or is no worse
+     * than before. */
+    PLAN_GOOD,
 };
 
 struct plan_outcome {
     enum plan_verdict verdict;
-    uint64_t subject, partner; /* deviations then: of the place, of its worst partner */
+    /* Deviations from the fair share after the step: of the unbalanced node, and of its worst
+     * partner. */
+    uint64_t subject, partner;
 };
 
-/* A partner that would be off by so much is at its goal or no worse than it is now. */
+/* Returns true if a deviation of `then` from its fair share is acceptable for node `partner`: it is
+ * within the balancing goal, or no larger than the node's current deviation. */
 bool plan_is_unharmed(const struct plan *pl, uint16_t partner, uint64_t then);
-/* From the deviations in `o`. */
+/* Rates a rebalancing step for node `subject` from the deviations in `o`, which the step would
+ * produce. `unharmed` is true if plan_is_unharmed holds for every partner node. */
 enum plan_verdict plan_verdict(const struct plan *pl, uint16_t subject,
                                const struct plan_outcome *o, bool unharmed);
-/* `weight` goes between the place to be mended and one partner, away from the place if that is too
- * full. */
+/* Rates shifting `weight` between the unbalanced node `subject` and node `partner`. The weight
+ * leaves `subject` if that node is above its fair share, and goes to it otherwise. */
 struct plan_outcome plan_evaluate_shift(const struct plan *pl, uint16_t subject, uint16_t partner,
                                         uint64_t weight);
-/* Too full, rather than too empty. */
+/* Returns true if the node's load is above its fair share. */
 bool plan_is_over(const struct plan *pl, uint16_t place);
+/* Returns true if the node may receive data replicas: it is active and not a witness node. */
 bool plan_node_is_active(const struct plan *pl, uint16_t place);
-/* Shares out, then clips what each group counts to the largest share, which makes the shares
- * smaller in turn, by ever less. `clips` clips one group's weight (with plan_clip) and says if it
- * did. */
+/* Computes the nodes' fair shares with the callback `shares`, then caps each group's weight at the
+ * largest share. Capping shrinks the shares, so both steps repeat until nothing is capped, for a
+ * bounded number of rounds. The callback `clips` caps one group's weight with plan_clip and returns
+ * true if it changed the weight. */
 void plan_compute_shares_and_clip(struct plan *pl, void (*shares)(struct plan *),
                                   bool (*clips)(struct plan_group *, uint64_t));
 bool plan_clip(uint64_t *weight, uint64_t largest);
-/* The seat is not one of the group's voters now. */
+/* Returns true if this planned replica is on a node that holds none of the group's current
+ * voters. */
 bool plan_replica_is_new(const struct plan *pl, uint32_t replica);
-/* R1 and R4: may group g have a seat at `place`, its seat of index `leaving` (if any) being given
- * up? */
+/* Returns true if group `g` may get a replica on node `place` without having two replicas on one
+ * node (R1) or too many in one zone (R4). `leaving` is the index of the replica that would be
+ * removed in exchange; pass an unused index if there is none. */
 bool plan_may_place(const struct plan *pl, uint32_t g, uint16_t place, uint32_t leaving);
-/* The group's leader is leaving, and stays for want of replicas (R2). */
+/* Returns true if the group's leader is on a draining node but must stay there, because the group
+ * would otherwise lack replicas (R2). */
 bool plan_draining_leader_stays(const struct plan *pl, uint32_t g);
+/* Assigns a planned replica to node `place` and adds it to that node's list. plan_unlink removes it
+ * from the list. */
 void plan_link(struct plan *pl, uint32_t replica, uint16_t place);
 void plan_unlink(struct plan *pl, uint32_t replica);
 
-/* Brings every place that is off by more than the tolerance to the goal, or as near as `mend`
- * can: mend makes one step for a place and says whether it could. Places for which it can not are
- * counted in *stuck. */
+/* Brings every node that deviates from its fair share by more than the tolerance to within the
+ * goal, or as close as possible. The callback `rebalance` makes one step for a node and returns
+ * false if it finds none. *stuck receives the number of nodes that remain beyond the tolerance. */
 void plan_rebalance_all(struct plan *pl, bool (*rebalance)(struct plan *pl, uint16_t place),
                         size_t *stuck);
-/* The largest deviation of a holding node, in per mille. */
+/* Returns the largest deviation of an active node from its fair share, in thousandths. */
 uint32_t plan_imbalance(const struct plan *pl);
 
-void plan_balance(struct plan *pl); /* R6 */
-void plan_leaders(struct plan *pl); /* R7 */
+/* moves replicas to balance the nodes (rule R6 of placement.h) */
+void plan_balance(struct plan *pl);
+void plan_leaders(struct plan *pl); /* chooses and balances the leaders (rule R7 of placement.h) */
 
 #endif

@@ -1,10 +1,12 @@
-/* Phase 5: who leads (R7).
+/* Phase 5: chooses the leaders (R7).
  *
- * Leading weighs a group's load, and something for being a group; size is nothing to it. A node's
- * share of leading is by capacity, but no more than if it led all that it has. Groups whose leader
- * may lead no more (or is unknown) get theirs first, the heaviest first, each on the voter with the
- * lowest level; then nodes beyond the tolerance give leaders to, or take them from, other voters of
- * the same groups, step by step as replicas are balanced. */
+ * A leader's weight consists of its group's load and a constant per group; data size does not
+ * count. A node's fair share of leader weight is proportional to its capacity, but at most the
+ * weight of leading every group that it holds.
+ *
+ * Groups whose leader is unknown or may no longer lead come first, heaviest first. Each gets the
+ * voter on the emptiest node. Nodes beyond the tolerance then give leaderships to other voters of
+ * the same groups, or take leaderships from them, step by step as in replica balancing. */
 #include "ring/placement_impl.h"
 
 static uint16_t place_of_leader(const struct plan *pl, uint32_t g)
@@ -19,7 +21,7 @@ static uint16_t node_id(const struct plan *pl, uint16_t place)
     return place == SHARES_NONE ? 0 : pl->in->nodes[pl->node_of[place]].id;
 }
 
-/* Would `place` as the leader be a change of a known one? */
+/* Returns true if leading from `place` would replace the group's known current leader. */
 static bool is_change(const struct plan *pl, uint32_t g, uint16_t place)
 {
     uint16_t now = pl->in->groups[g].leader;
@@ -41,7 +43,7 @@ static void set_leader(struct plan *pl, uint32_t g, uint32_t index)
     pl->leaders_changed += is_change(pl, g, after);
 }
 
-/* ---- shares ---- */
+/* ---- fair shares ---- */
 
 static void compute_shares(struct plan *pl)
 {
@@ -67,8 +69,8 @@ static bool clip(struct plan_group *group, uint64_t largest)
 
 #define NO_GROUP UINT32_MAX
 
-/* A way to mend a place: the leader of `group` goes to its seat `index`; in a chain, that of
- * `second` goes to its seat `second_index` as well. */
+/* A rebalancing step: the leadership of `group` moves to its replica `index`. In a chain, the
+ * leadership of group `second` also moves, to its replica `second_index`. */
 struct change {
     struct plan_outcome outcome;
     uint32_t group, index, second, second_index;
@@ -81,14 +83,14 @@ static uint64_t worst_of(const struct plan *pl, const struct plan_outcome *o)
     return worst > pl->goal ? worst : pl->goal;
 }
 
-/* By how many it raises the number of changed leaders. */
+/* Returns by how much this move raises the number of changed leaders. */
 static int cost_of(const struct plan *pl, uint32_t g, uint32_t index)
 {
     return (int)is_change(pl, g, pl->replica_place[plan_replica_of(g, index)]) -
            (int)is_change(pl, g, place_of_leader(pl, g));
 }
 
-/* Takes a change as the best so far, if it is, and if the quarter (R7) has room for it. */
+/* Stores the change in `best` if it is better and stays within the limit on leader changes (R7). */
 static void offer(struct plan *pl, const struct change *c, struct change *best)
 {
     enum plan_verdict verdict = c->outcome.verdict;
@@ -99,19 +101,21 @@ static void offer(struct plan *pl, const struct change *c, struct change *best)
     int cost = cost_of(pl, c->group, c->index);
     if (c->second != NO_GROUP) cost += cost_of(pl, c->second, c->second_index);
     if (cost > (int)pl->leader_changes_max)
-        return; /* of few groups a quarter never has room for two */
+        return; /* with few groups, the limit never allows two changes */
     if (cost > 0 && pl->leaders_changed + (size_t)cost > pl->leader_changes_max)
         pl->sum->leaders_capped = true;
     else
         *best = *c;
 }
 
-/* All ways in which a place can give one leader away (gives), or get one. */
+/* An iterator over all ways in which a node can give away one leadership (`gives`) or receive
+ * one. */
 struct walk {
     uint16_t place;
     bool gives;
-    uint32_t replica, index; /* of the way that next_way found: where the leader would sit */
-    uint16_t other;          /* the place at the other end */
+    /* the current replica on `place`, and the index of the proposed leader in its group */
+    uint32_t replica, index;
+    uint16_t other; /* the node that receives or gives the leadership */
 };
 
 static struct walk walk_of(const struct plan *pl, uint16_t place, bool gives)
@@ -139,10 +143,10 @@ static bool next_candidate(const struct plan *pl, struct walk *w, uint32_t *i)
     return false;
 }
 
-/* Ways looked at in one step, once one that is good was found: to look at all of ten thousand
- * groups in each step takes seconds where thousands of leaders are to move. */
+/* Maximum number of candidates examined per step once a good one is known. Examining ten thousand
+ * groups in every step takes seconds when thousands of leaders must move. */
 #define SINGLES_MAX 512
-/* Chains looked at in one step, good or not. */
+/* Maximum number of chains examined per step, whether or not a good one is known. */
 #define CHAINS_MAX (1u << 17)
 
 static void find_single(struct plan *pl, uint16_t place, struct change *best)
@@ -158,8 +162,8 @@ static void find_single(struct plan *pl, uint16_t place, struct change *best)
     }
 }
 
-/* What a chain does to its three places: `place` gives (or gets) `first`, the middle hands on
- * `second` in the same direction, and the end gets (or gives) that. */
+/* Rates a chain over three nodes. `place` gives (or receives) weight `first`, `middle` passes on
+ * weight `second` in the same direction, and `end` receives (or gives) that weight. */
 static struct plan_outcome evaluate_chain(const struct plan *pl, uint16_t place, uint16_t middle,
                                           uint16_t end, uint64_t first, uint64_t second)
 {
@@ -177,8 +181,8 @@ static struct plan_outcome evaluate_chain(const struct plan *pl, uint16_t place,
     return o;
 }
 
-/* Where nobody has room for (or spares) just what is needed, a neighbour may hand something on. The
- * first good chain will do; and with the quarter used up there is no need to look. */
+/* If no single move fits, a middle node may pass another leadership on to a third node. The first
+ * good chain is accepted. The search is skipped once the limit on leader changes is reached. */
 static void find_chain(struct plan *pl, uint16_t place, struct change *best)
 {
     bool gives = plan_is_over(pl, place);
@@ -216,9 +220,9 @@ static bool rebalance_leaders(struct plan *pl, uint16_t place)
     return true;
 }
 
-/* ---- the phase ---- */
+/* ---- phase entry point ---- */
 
-/* Leaders that may stay. */
+/* Keeps each current leader that is still a voter on an active node. */
 static void keep_leaders(struct plan *pl)
 {
     struct shares *l = &pl->shares;
@@ -226,7 +230,8 @@ static void keep_leaders(struct plan *pl)
     for (uint32_t g = 0; g < pl->group_count; g++) {
         struct plan_group *group = &pl->group[g];
         group->leader = group->count;
-        /* No holding voter: nobody to choose here, but the change counts. */
+        /* Without a voter on an active node there is no leader to choose, but the change still
+         * counts. */
         if (!group->lost && group->count == group->down && !plan_draining_leader_stays(pl, g))
             pl->leaders_changed += pl->in->groups[g].leader != 0;
         for (uint32_t i = group->down; i < group->count; i++) {

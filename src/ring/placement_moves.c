@@ -1,16 +1,17 @@
+/* Selects the replica moves to start now from a placement plan, most urgent first. */
 #include "ring/placement_impl.h"
 
 #include <string.h>
 
-/* Urgency: 0 to SPARE_MAX for groups in danger, by how many voters they can lose before they have
- * no majority. */
+/* Urgency ranks, lowest first. Ranks 0 to SPARE_MAX are for groups with a dead or missing voter;
+ * the rank is the number of further voters that the group can lose and still have a majority. */
 #define SPARE_MAX 3u
 enum { RANK_DRAINING = SPARE_MAX + 1, RANK_REST, RANKS, RANK_NONE = RANKS };
 
 struct moves {
     const struct placement_input *in;
     struct placement_limits limits;
-    uint16_t *busy; /* by node's index: moves that it sends or receives */
+    uint16_t *busy; /* per node index: the number of moves that the node sends or receives */
     struct placement_move *out;
     size_t count, running;
 };
@@ -64,7 +65,7 @@ static unsigned rank_of(const struct placement_input *in, const struct placement
     return draining ? RANK_DRAINING : RANK_REST;
 }
 
-/* The leader, if it is up; else the first voter that is. */
+/* Returns the node to copy from: the leader if it is up, otherwise the first voter that is up. */
 static uint16_t source_of(const struct placement_input *in, const struct placement_group *g)
 {
     if (has(g->node, g->count, g->leader) && is_up(in, g->leader)) return g->leader;
@@ -85,7 +86,8 @@ static void occupy(struct moves *m, uint16_t id)
     if (i < m->in->node_count) m->busy[i]++;
 }
 
-/* Dead before down before leaving before holding, the leader last. */
+/* Chooses the voter to remove: dead first, then down, then draining, then active. Among equals the
+ * leader comes last. */
 static uint16_t drop_of(const struct placement_input *in, const struct placement_group *g,
                         const struct placement_target *t)
 {
@@ -105,7 +107,7 @@ static uint16_t drop_of(const struct placement_input *in, const struct placement
     return best;
 }
 
-/* False if there is no room for it now. */
+/* Returns false if the per-node limits do not allow the move now. */
 static bool start_move(struct moves *m, const struct placement_group *g,
                        const struct placement_target *t)
 {

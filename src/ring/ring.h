@@ -1,13 +1,17 @@
-/* The cluster map: which nodes there are, which groups, and who holds what. Group 0 keeps it as
- * rows among its own data (shard/key_layout.h, KEYS_SYSTEM), so that it is replicated, snapshotted
- * and moved like any state; every node holds a copy and learns newer rows from its peers
- * (node/cluster/map_sync.c). Pure.
+/* The cluster map lists the nodes, the replication groups, and the nodes that hold each group's
+ * replicas. Group 0, the meta group, stores the map as rows among its own data (shard/key_layout.h,
+ * KEYS_SYSTEM), so the map is replicated, snapshotted and moved like any other state. Every node
+ * keeps a copy and fetches newer rows from its peers (node/cluster/map_sync.c).
  *
- * Each row carries the epoch of its last change; the settings row carries the highest. Whoever has
- * all rows up to epoch E needs only those above it.
+ * The map's epoch is a counter that grows with every change. Each row carries the epoch of its last
+ * change, and the settings row carries the highest epoch. A node that has all rows up to epoch E
+ * therefore needs only the rows above E.
  *
- * The map says where groups *are to be found*, for routing and for the driver. Who votes in a group
- * is said by that group's own log alone (paxos, CONFIG entries); the map's row follows it. */
+ * The map locates groups for request routing and for the placement driver. It does not decide which
+ * replicas vote: only the CONFIG entries in a group's own Paxos log do, and the group's row follows
+ * them with some delay.
+ *
+ * The functions here are pure and may be called from any thread. */
 #ifndef SYNOD_RING_RING_H
 #define SYNOD_RING_RING_H
 
@@ -15,85 +19,108 @@
 #include "paxos/paxos.h"
 #include "ring/slot.h"
 
-#define RING_NODES_MAX                                                                             \
-    63 /* node ids are 1 to this (one bit each in a word; lease.h has the same) */
+/* Node ids are 1 to this, so that a set of nodes fits in 64 bits (as in lease.h). */
+#define RING_NODES_MAX     63
 #define RING_GROUPS_MAX    16384
 #define RING_ADDRESS_BYTES 64
 #define RING_ZONE_BYTES    32
 
-/* Versions live together by the cluster's level: what is new on the wire, in the log or on disk is
- * used only from the level on that brought it, which rises once every node says that it can, and
- * never falls. docs/internals/formats.md, "Levels", says what each has. */
-#define CLUSTER_VERSION 3 /* the highest that this version knows */
+/* The cluster version lets different releases run together during a rolling upgrade. A new wire,
+ * log or disk format is used only once the cluster version has reached the version that introduced
+ * the format. The cluster version rises when every node reports support for the higher version, and
+ * it never falls. docs/internals/formats.md lists the features of each version. */
+#define CLUSTER_VERSION 3 /* the highest cluster version that this build supports */
 
 enum ring_node_state {
-    RING_NODE_FREE,     /* no such node */
-    RING_NODE_JOINING,  /* has a row, was not yet heard of */
-    RING_NODE_SERVING,  /* holds replicas, gets more */
-    RING_NODE_DRAINING, /* asked to leave: loses its replicas one by one */
-    RING_NODE_DOWN,     /* silent; keeps its place until the grace time is over */
-    RING_NODE_DEAD, /* silent for longer: its replicas are rebuilt elsewhere; welcome back, empty */
-    RING_NODE_REMOVED, /* for good: its disk is refused; the row keeps its id from being used again
-                        */
+    RING_NODE_FREE, /* no node has this id */
+    /* The node has a row in the map, but the placement driver has not reached it yet. */
+    RING_NODE_JOINING,
+    RING_NODE_SERVING, /* the node holds replicas and may receive more */
+    /* An operator is draining the node, so its replicas move to other nodes one by one. */
+    RING_NODE_DRAINING,
+    /* The node is unreachable. It keeps its replicas until the dead-node timeout expires. */
+    RING_NODE_DOWN,
+    /* The node has been unreachable for longer than the dead-node timeout, so its replicas are
+     * rebuilt on other nodes. It may still return, without those replicas. */
+    RING_NODE_DEAD,
+    /* The node was removed permanently, and peers reject its data directory. The row remains so
+     * that the node id is not reused. */
+    RING_NODE_REMOVED,
 };
 
+/* One node's row in the cluster map. */
 struct ring_node {
     uint16_t id;
-    uint8_t state;     /* enum ring_node_state */
-    bool drained;      /* DOWN or GONE: it was draining before */
-    bool witness;      /* has votes and a log, and no data: its replicas are witnesses; for ever */
-    uint32_t capacity; /* weight; 100 is one share */
-    uint64_t disk;     /* of its data directory; 0: not known yet */
-    uint64_t epoch;    /* of this row */
-    int64_t since_ms;  /* of the state, in group 0's time */
+    uint8_t state; /* enum ring_node_state */
+    bool drained;  /* for a DOWN or DEAD node: it was draining before it became unreachable */
+    /* All replicas on this node are witnesses, which vote and keep the Paxos log but store no data.
+     * The flag never changes. */
+    bool witness;
+    uint32_t capacity; /* relative weight for placement; 100 is a standard node */
+    uint64_t disk;     /* random id of the node's data directory; 0 if not known yet */
+    uint64_t epoch;    /* map epoch of this row's last change */
+    int64_t since_ms;  /* when the node entered `state`, in ms by the clock of group 0 */
     char peer[RING_ADDRESS_BYTES], client[RING_ADDRESS_BYTES], http[RING_ADDRESS_BYTES],
         zone[RING_ZONE_BYTES];
 };
 
 enum ring_group_state {
-    RING_GROUP_FREE,     /* no such group, or merged away */
-    RING_GROUP_CREATING, /* its id is given out, its parent is to split */
+    RING_GROUP_FREE, /* no group has this id, or the group was merged into its neighbour */
+    /* The id is reserved for a split child, and the parent group has not split yet. */
+    RING_GROUP_CREATING,
     RING_GROUP_SERVING,
 };
 
+/* One group's row in the cluster map: its slots and members, and any requested move, split or
+ * merge. */
 struct ring_group {
     uint32_t id;
     uint8_t state; /* enum ring_group_state */
     uint64_t epoch;
-    uint16_t slot_lo, slot_hi; /* [lo, hi) */
-    uint64_t config_position;  /* of the configuration below, in the group's log */
+    uint16_t slot_lo, slot_hi; /* the group owns the slots [slot_lo, slot_hi) */
+    uint64_t config_position;  /* position of `config` in the group's Paxos log */
     struct paxos_config config;
-    uint8_t target_count; /* nodes that are to hold its voters; 0: as it is */
+    /* Number of entries in `target`, the nodes that should hold the group's voters. 0 means that no
+     * move is requested. */
+    uint8_t target_count;
     uint16_t target[PAXOS_MEMBERS_MAX];
-    uint16_t leader;   /* node that is to lead; 0: whoever does */
-    uint32_t split_id; /* slots from split_at on are to become this group; 0: no split */
+    uint16_t leader;   /* preferred leader's node id; 0: no preference */
+    uint32_t split_id; /* id of the new group that takes the slots from split_at on; 0: no split */
     uint16_t split_at;
-    uint32_t merge_id; /* its right neighbour, whose slots it is to take over; 0: none */
-    bool merging;      /* its left neighbour is to take it over */
-    uint64_t sealed;   /* then: its log's position from which on it is sealed, on disk at all of its
-                          members; 0: not yet, and the merge may be called off */
+    /* Id of the right neighbour whose slots this group is to take over in a merge; 0: no merge. */
+    uint32_t merge_id;
+    bool merging; /* this group is being merged into its left neighbour */
+    /* While `merging`: the log position of the entry that sealed this group against reads and
+     * writes. It is set once every member has that entry on disk. Until then it is 0, and the merge
+     * can be cancelled. */
+    uint64_t sealed;
 };
 
+/* The settings row of the cluster map. Its epoch is the epoch of the whole map. */
 struct ring_settings {
     uint64_t cluster, epoch;
-    uint32_t replicas;   /* voters a group is to have, as far as there are nodes */
-    uint32_t next_group; /* the lowest group id never given out */
+    uint32_t replicas;   /* desired number of voters per group, if there are enough nodes */
+    uint32_t next_group; /* the lowest group id that has never been assigned */
     uint16_t next_node;
     uint8_t cluster_version;
-    uint16_t events;               /* notify-keyspace-events (redis/command/notify.h) */
-    uint32_t dead_node_timeout_ms; /* DOWN for longer is GONE */
-    uint32_t moves_max;            /* groups that change members at once */
-    uint64_t split_keys;           /* a group with more keys than this is split; 0: never */
-    uint64_t split_ops;            /* or one that does more commands a second than this; 0: never */
-    uint64_t merge_keys; /* two neighbours that have fewer keys together are merged; 0: never */
+    uint16_t events; /* flags of the notify-keyspace-events setting (redis/command/notify.h) */
+    uint32_t dead_node_timeout_ms; /* a node that is DOWN for longer than this becomes DEAD */
+    uint32_t moves_max;  /* maximum number of groups that change members at the same time */
+    uint64_t split_keys; /* a group with more keys than this is split; 0 disables this rule */
+    /* a group with more commands per second than this is split; 0 disables this rule */
+    uint64_t split_ops;
+    /* Two neighbouring groups with fewer keys than this in total are merged; 0 disables this
+     * rule. */
+    uint64_t merge_keys;
 };
 
+/* The row of the cluster map that holds the ACL users. */
 struct ring_users {
     uint64_t epoch;
-    struct bytes list; /* redis/acl/users.h; borrowed from what was decoded */
+    struct bytes list; /* encoded users (redis/acl/users.h); points into the decoded input */
 };
 
-/* ---- rows as bytes (docs/internals/formats.md) ---- */
+/* ---- row encoding (docs/internals/formats.md) ---- */
 
 enum ring_row_type {
     RING_ROW_SETTINGS = 's',
@@ -112,18 +139,23 @@ struct ring_row {
     };
 };
 
-/* The key of a row within the system rows; clears `out`. id is not used for the settings. */
+/* Replaces the contents of `out` with the key under which group 0 stores a map row, without the
+ * prefix that all system rows share. `type` is an enum ring_row_type. `id` is the node or group id
+ * and is ignored for the settings row. */
 void ring_row_key(struct buf *out, uint8_t type, uint32_t id);
-void ring_row_encode(const struct ring_row *row, struct buf *out); /* appends */
-/* False: not a row of this version. Every field is checked against its bounds. */
+/* appends the encoded row to `out` */
+void ring_row_encode(const struct ring_row *row, struct buf *out);
+/* Decodes one map row and checks every field against its bounds. Returns false if the input is
+ * malformed or has an unknown format version. A users row borrows from `in`. */
 bool ring_row_decode(struct bytes in, struct ring_row *row);
+/* Returns the map epoch at which the row last changed. */
 uint64_t ring_row_epoch(const struct ring_row *row);
 
-/* ---- facts ---- */
+/* ---- queries ---- */
 
-/* Replica ids are part of ballots and are never reused. A group issues ids below
- * RING_REPLICA_ID_END; the rest is kept so that `synod group recover`, which skips that many, still
- * works once. */
+/* Replica ids are part of Paxos ballots and are never reused. A group issues ids below
+ * RING_REPLICA_ID_END. The ids above that are reserved so that `synod group recover`, which skips
+ * RING_REPLICA_IDS_SKIPPED ids, still works once. */
 #define RING_REPLICA_IDS_SKIPPED 256
 #define RING_REPLICA_ID_END      (UINT16_MAX - RING_REPLICA_IDS_SKIPPED)
 /* Returns true if the group has a replica id left for a new member. */
@@ -133,17 +165,23 @@ static inline bool ring_node_is_live(const struct ring_node *n)
 {
     return n->state == RING_NODE_SERVING || n->state == RING_NODE_DRAINING;
 }
+/* Returns the name of an enum ring_node_state as a static string, or "?" for an invalid state. */
 const char *ring_node_state_name(uint8_t state);
+/* Returns true if `node` is one of the nodes that the group's requested move should end on. */
 bool ring_group_is_target(const struct ring_group *g, uint16_t node);
+/* Returns true if the group once existed and has been merged into its left neighbour. */
 static inline bool ring_is_merged_away(const struct ring_group *g)
 {
     return g->state == RING_GROUP_FREE && g->epoch > 0;
 }
-/* Its members or its slots are to change: one thing at a time. */
+/* Returns true if the group is not serving, or if a move, split or merge is pending. A group
+ * undergoes only one such change at a time. */
 bool ring_group_is_changing(const struct ring_group *g);
-/* Are both on the same nodes, in the same roles, without learners? */
+/* Returns true if both configurations have their members on the same nodes with the same roles, and
+ * neither has a learner. */
 bool ring_same_nodes(const struct paxos_config *a, const struct paxos_config *b);
-/* Are the members of `c` exactly the voters that the group's target wants? */
+/* Returns true if the group's requested move is complete: configuration `c` has no learner, and its
+ * members are exactly the target nodes. */
 bool ring_group_target_reached(const struct ring_group *g, const struct paxos_config *c);
 
 #endif

@@ -3,7 +3,8 @@
 #include "base/assert.h"
 #include "base/hash.h"
 
-/* Capacities are scaled to at most this, and the water mark has as many bits of fraction. */
+/* Capacities are scaled to at most 2^CAPACITY_BITS, and the water mark has this many fractional
+ * bits. */
 #define CAPACITY_BITS 16
 #define MARK_MAX      ((uint64_t)1 << 60)
 
@@ -37,10 +38,10 @@ void shares_init(struct shares *l, size_t count, void *memory)
     l->high = l->low + (size_t)2 * l->width;
 }
 
-/* ---- shares ---- */
+/* ---- fair shares ---- */
 
-/* What a place holds when the water stands at `mark` (weight per capacity, CAPACITY_BITS of
- * fraction). */
+/* Returns a node's share at water mark `mark`, which is weight per unit of capacity with
+ * CAPACITY_BITS fractional bits. */
 static uint64_t share_at(const struct shares *l, uint32_t place, uint64_t mark, uint32_t scale)
 {
     uint64_t capacity = ((uint64_t)l->capacity[place] << CAPACITY_BITS) / scale;
@@ -68,8 +69,8 @@ static uint64_t all_share_at(const struct shares *l, const struct shares_zone *z
     return sum;
 }
 
-/* The highest mark at which one zone (or, with count > 1, all with their limits) holds no more than
- * `amount`. */
+/* Returns the highest water mark at which the zones hold no more than `amount`. Zone limits apply
+ * only if count > 1. */
 static uint64_t mark_for(const struct shares *l, const struct shares_zone *zones, size_t count,
                          uint64_t amount, uint32_t scale)
 {
@@ -104,7 +105,7 @@ void shares_compute_targets(struct shares *l, const struct shares_zone *zones, s
     }
 }
 
-/* ---- the tree ---- */
+/* ---- segment tree ---- */
 
 uint16_t shares_lower(const struct shares *l, uint16_t a, uint16_t b)
 {

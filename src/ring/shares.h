@@ -1,14 +1,17 @@
-/* The fair shares of nodes, how full each is, and which of a range is the emptiest or the fullest.
+/* Tracks each node's fair share of a load and its actual load, and finds the emptiest or fullest
+ * node in a range of nodes. The replica placement planner uses it.
  *
- * Nodes are numbered 0 to count - 1 ("places"), those of a zone side by side. A node's level is its
- * load in units of its target: LEVEL_ONE is exactly its share. A tree over the places answers for
- * the lowest and the highest level of any range in O(log count); changing a load costs as much.
+ * Nodes are numbered from 0 to count - 1, with the nodes of one zone next to each other. Such a
+ * number is called a place. A node's fill is its load divided by its target load, in fixed point:
+ * SHARES_FILL_ONE means exactly its fair share. A segment tree over the places finds the lowest or
+ * highest fill of any range in O(log count). Changing a load has the same cost.
  *
- * Among nodes whose levels differ by less than a thousandth, a hash of place and load decides. It
- * changes with every load, so that groups of equal weight, dealt out in turn, do not always meet on
- * the same nodes: when a node dies, many others then share the work of rebuilding it.
+ * Fills that differ by less than about a thousandth are ordered by a hash of place and load. The
+ * hash changes with every load, so groups of equal weight do not always land on the same set of
+ * nodes. When a node dies, many nodes then share the work of rebuilding its replicas.
  *
- * Pure. Memory is the caller's. No floating point, for all nodes must compute the same. */
+ * The caller provides all memory, and there is no global state. The code uses no floating point,
+ * because all nodes must compute identical results. */
 #ifndef SYNOD_RING_SHARES_H
 #define SYNOD_RING_SHARES_H
 
@@ -19,54 +22,67 @@
 #define SHARES_FILL_ONE ((uint64_t)1 << 20)
 #define SHARES_NONE     UINT16_MAX
 
-/* Loads, and their sums over all nodes, stay below this. */
+/* Upper bound (exclusive) for each node's load and for the sum of all loads. */
 #define SHARES_LOAD_MAX ((uint64_t)1 << 43)
 
 struct shares {
     uint16_t count;
-    uint32_t width;                        /* leaves of the tree: a power of two */
-    uint64_t *load, *target, *fill, *rank; /* by place; rank: level, with ties broken */
-    uint64_t *limit;                       /* the most a place can ever hold */
-    uint32_t *capacity;                    /* 0: not a holding node; in no answer */
-    uint16_t *low, *high;                  /* the tree; LEVELS_NONE where a range is empty */
+    uint32_t width; /* number of leaves in the segment tree, a power of two */
+    /* Arrays with one element per node: actual load, fair share, their ratio in fixed point, and
+     * that ratio with a tie-breaking hash in its low bits. */
+    uint64_t *load, *target, *fill, *rank;
+    uint64_t *limit; /* per node: the largest load that it can ever hold */
+    /* per node: its relative capacity; queries never return a node with capacity 0 */
+    uint32_t *capacity;
+    /* The segment tree: the emptiest and the fullest node of each range, or SHARES_NONE if the
+     * range has no node. */
+    uint16_t *low, *high;
 };
 
-/* A zone: places first to end - 1, and the most they may hold together. */
+/* A zone consists of the nodes with indexes [first, end). `limit` is the largest load that they may
+ * hold together. */
 struct shares_zone {
     uint16_t first, end;
     uint64_t limit;
 };
 
+/* Returns the number of bytes that shares_init needs for `count` nodes. */
 size_t shares_size(size_t count);
-/* Lays the arrays out in `memory` (levels_size bytes, aligned to 8); capacity, load, limit: 0. */
+/* Lays out the arrays for `count` nodes in `memory`, which the caller owns. The memory must have
+ * shares_size(count) bytes and be aligned to 8. All capacities, loads and limits start at 0. */
 void shares_init(struct shares *l, size_t count, void *memory);
 
-/* Sets the targets: `total` shared out by capacity, but no place above its limit and no zone above
- * its own; what those cannot take, the others share ("water filling"). */
+/* Computes each node's target load by dividing `total` in proportion to capacity. No node and no
+ * zone gets more than its limit; the other nodes share the excess (the water-filling algorithm). */
 void shares_compute_targets(struct shares *l, const struct shares_zone *zones, size_t zone_count,
                             uint64_t total);
-/* Computes level and tree anew from load and target of all. */
+/* Recomputes every node's fill (load divided by target load) and rebuilds the search tree. */
 void shares_rebuild(struct shares *l);
-/* Changes one load. */
+/* Sets the load of the node with index `place` and updates the search tree in O(log count). */
 void shares_set_load(struct shares *l, uint16_t place, uint64_t load);
-/* Takes a place out of all answers, and puts it back. */
+/* shares_hide excludes the node with index `place` from the emptiest and fullest queries.
+ * shares_show includes it again. */
 void shares_hide(struct shares *l, uint16_t place);
 void shares_show(struct shares *l, uint16_t place);
 
-/* The place with the lowest (highest) level of first to end - 1; LEVELS_NONE if there is none. */
+/* Return the index of the emptiest or the fullest node, relative to its fair share, among the
+ * indexes [first, end). Both return SHARES_NONE if the range has no eligible node. */
 uint16_t shares_lowest(const struct shares *l, uint32_t first, uint32_t end);
 uint16_t shares_highest(const struct shares *l, uint32_t first, uint32_t end);
-/* The lower (higher) of two answers. */
+/* Return the emptier or the fuller of the nodes with indexes `a` and `b`. If one index is
+ * SHARES_NONE, both return the other index. */
 uint16_t shares_lower(const struct shares *l, uint16_t a, uint16_t b);
 uint16_t shares_higher(const struct shares *l, uint16_t a, uint16_t b);
 
+/* Returns load / target in fixed point, where SHARES_FILL_ONE stands for 1. */
 static inline uint64_t shares_fill(uint64_t load, uint64_t target)
 {
     if (!target) return load ? SHARES_LOAD_MAX * SHARES_FILL_ONE : SHARES_FILL_ONE;
     return load * SHARES_FILL_ONE / target;
 }
 
-/* How far from its share, either way, a place would be with this load. */
+/* Returns how far the node with index `place` would be above or below its fair share if it had this
+ * load. The result is a fraction of the share, where SHARES_FILL_ONE stands for 100%. */
 static inline uint64_t shares_deviation(const struct shares *l, uint16_t place, uint64_t load)
 {
     uint64_t fill = shares_fill(load, l->target[place]);

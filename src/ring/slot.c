@@ -1,6 +1,7 @@
 #include "ring/slot.h"
 
-/* CRC-16/XMODEM: polynomial 0x1021, start 0, no reflection; one table entry a byte. */
+/* CRC-16/XMODEM: polynomial 0x1021, initial value 0, no reflection. The table has one entry per
+ * byte value. */
 static const uint16_t crc_table[256] = {
     0x0000, 0x1021, 0x2042, 0x3063, 0x4084, 0x50a5, 0x60c6, 0x70e7, 0x8108, 0x9129, 0xa14a, 0xb16b,
     0xc18c, 0xd1ad, 0xe1ce, 0xf1ef, 0x1231, 0x0210, 0x3273, 0x2252, 0x52b5, 0x4294, 0x72f7, 0x62d6,
@@ -27,7 +28,7 @@ static const uint16_t crc_table[256] = {
 
 uint16_t slot_crc16(struct bytes s)
 {
-    uint32_t crc = 0; /* what is shifted beyond 16 bits is never looked at */
+    uint32_t crc = 0; /* bits above the low 16 are ignored */
     for (const uint8_t *at = s.data; s.size--; at++)
         crc = crc << 8 ^ crc_table[(uint8_t)(crc >> 8) ^ *at];
     return (uint16_t)crc;

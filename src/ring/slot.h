@@ -1,5 +1,6 @@
-/* Key -> slot, exactly as Redis Cluster: CRC16 (XMODEM) of the key, or of what stands between the
- * first { and the next } if that is not empty, modulo 16384. Pure. */
+/* Maps a key to its hash slot exactly as Redis Cluster does: the CRC16 (XMODEM) of the key, modulo
+ * 16384. If the key has a hash tag, which is a non-empty text between the first { and the next },
+ * only the tag is hashed. The functions are pure and may be called from any thread. */
 #ifndef SYNOD_RING_SLOT_H
 #define SYNOD_RING_SLOT_H
 
@@ -7,7 +8,9 @@
 
 #define SLOT_COUNT 16384
 
+/* Returns the CRC-16/XMODEM checksum of `s`, as defined in the Redis Cluster specification. */
 uint16_t slot_crc16(struct bytes s);
+/* Returns the hash slot of `key`, from 0 to SLOT_COUNT - 1. Hash tags are honoured. */
 uint16_t slot_of(struct bytes key);
 
 #endif

@@ -1,4 +1,4 @@
-/* The table `redis`. */
+/* The `redis` table that scripts use: redis.call, redis.pcall and the helper functions. */
 #include "base/mem.h"
 #include "redis/command/message.h"
 #include "redis/command/scan_txn.h"
@@ -11,17 +11,17 @@
 #include <stdio.h>
 #include <string.h>
 
-#define REDIS_VERSION     "7.2.0" /* as INFO says */
+#define REDIS_VERSION     "7.2.0" /* Must match the version that INFO reports. */
 #define REDIS_VERSION_NUM 0x00070200
 #define REPL_NONE         0
 #define REPL_AOF          1
 #define REPL_REPLICA      2
 #define REPL_ALL          3
-#define LOG_TEXT_MAX      1024u /* bytes of one redis.log() that are passed on */
+#define LOG_TEXT_MAX      1024u /* Maximum bytes that one redis.log() call passes to the node. */
 
 /* ---- errors ---- */
 
-/* A table {err = text}; what has no code gets ERR. */
+/* Pushes the table {err = text}, and prefixes "ERR " if the text has no error code. */
 static void push_error(lua_State *L, struct bytes text)
 {
     bool coded = text.size && memchr(text.data, ' ', text.size) != NULL;
@@ -38,7 +38,7 @@ int api_error(lua_State *L, const char *text)
     return lua_error(L);
 }
 
-/* Raises it, or returns it to the script. */
+/* Raises the error (redis.call) or returns it to the script (redis.pcall). */
 static int call_error(lua_State *L, bool raise, const char *text)
 {
     push_error(L, bytes_str(text));
@@ -47,7 +47,8 @@ static int call_error(lua_State *L, bool raise, const char *text)
 
 /* ---- redis.call ---- */
 
-/* Puts numbers as Redis does, and makes slices of all arguments, which the stack keeps. */
+/* Converts numeric arguments to strings as Redis does, and points e->args at the strings on the Lua
+ * stack. Returns false for an argument of another type. */
 static bool take_args(struct script_engine *e, lua_State *L, uint32_t count)
 {
     if (count > e->args_capacity) {
@@ -71,7 +72,8 @@ static bool take_args(struct script_engine *e, lua_State *L, uint32_t count)
     return true;
 }
 
-/* One Lua string can be passed thousands of times, and a command may copy each argument. */
+/* Bounds the total size of the arguments. A script can pass one Lua string thousands of times, and
+ * a command may copy each argument. */
 static bool args_fit(const struct script_engine *e, const struct cmd_args *a)
 {
     size_t size = 0;
@@ -92,7 +94,8 @@ static void touch_key(void *ctx, struct bytes key)
         message_put(&t->view->messages, &(struct message){MESSAGE_KEY_READ, key});
 }
 
-/* What a node answers by itself, and a script may ask. */
+/* Executes the few keyless server commands that scripts may call, such as PING, ECHO, TIME and
+ * SELECT. */
 static void run_local(struct script_engine *e, const struct command *c, const struct cmd_args *a,
                       struct reply *out)
 {
@@ -111,7 +114,8 @@ static void run_local(struct script_engine *e, const struct command *c, const st
     }
 }
 
-/* The command's reply is in e->reply. Does not return if the view missed. */
+/* Executes the command and leaves its reply in e->reply. On a miss, either guesses the reply or
+ * stops the run without returning. */
 static void run_command(struct script_engine *e, lua_State *L, const struct command *c,
                         const struct cmd_args *a)
 {
@@ -133,7 +137,8 @@ static void run_command(struct script_engine *e, lua_State *L, const struct comm
     key_discovery_record_reply(&e->key_discovery, c, buf_bytes(&e->reply));
 }
 
-/* A library that is being loaded has no such function. */
+/* Raises an error unless a script or function is running. The function `name` is unavailable while
+ * a library loads. */
 static void need_call(lua_State *L, const char *name)
 {
     const struct script_engine *e = engine_of(L);
@@ -154,7 +159,9 @@ static int call(lua_State *L, bool raise)
                           "ERR Lua redis lib command arguments must be strings or integers");
     struct cmd_args a = {e->args, count};
     if (!args_fit(e, &a))
-        return call_error(L, raise, "ERR the arguments are larger than a script's memory limit");
+        return call_error(L, raise,
+                          "ERR the arguments of redis.call are larger than a script's memory "
+                          "limit; pass fewer or smaller arguments");
     const struct command *c = command_find(&a, NULL);
     struct reply out = {&e->reply, e->version};
     engine_charge(e, L, 20);
@@ -164,7 +171,7 @@ static int call(lua_State *L, bool raise)
                              .db = e->view->db};
     if (admission_check(&gate, c, &a, &out) && command_check_keys(c, &a, &out))
         c->fn ? run_command(e, L, c, &a) : run_local(e, c, &a, &out);
-    lua_settop(L, 0); /* the arguments may be as many as a stack takes */
+    lua_settop(L, 0); /* Free stack space, because the arguments may have filled the stack. */
     convert_to_lua(e, L, buf_bytes(&e->reply));
     bool failed = e->reply.size && e->reply.data[0] == '-';
     return raise && failed ? lua_error(L) : 1;
@@ -180,7 +187,7 @@ static int api_pcall(lua_State *L)
     return call(L, false);
 }
 
-/* ---- the others ---- */
+/* ---- helper functions ---- */
 
 static int wrong_arguments(lua_State *L)
 {
@@ -270,7 +277,7 @@ static int api_setresp(lua_State *L)
     return 0;
 }
 
-/* Effects are replicated, all of them. */
+/* synod replicates all writes of a script, so only REPL_ALL is accepted. */
 static int api_set_repl(lua_State *L)
 {
     double flags = lua_tonumber(L, 1);
@@ -280,8 +287,8 @@ static int api_set_repl(lua_State *L)
         return api_error(
             L, "ERR Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.");
     if (flags != REPL_ALL)
-        return api_error(L,
-                         "ERR whatever a script writes is replicated: only REPL_ALL is possible");
+        return api_error(L, "ERR redis.set_repl() supports only REPL_ALL, because synod replicates "
+                            "every write of a script");
     return 0;
 }
 
@@ -291,7 +298,7 @@ static int api_true(lua_State *L)
     return 1;
 }
 
-/* ---- the table ---- */
+/* ---- registration ---- */
 
 static void set_number(lua_State *L, const char *name, int value)
 {

@@ -1,11 +1,12 @@
-/* bit, as Redis has it (the API of Lua BitOp): operations on the lowest 32 bits of numbers, whose
- * results are signed. */
+/* The `bit` library as in Redis (the Lua BitOp API). It operates on the low 32 bits of numbers and
+ * returns signed results. */
 #include "script/internal.h"
 
 #include <stdio.h>
 #include <string.h>
 
-/* Between 2^52 and 2^53 a double's last bit is worth one: the sum is the number, rounded. */
+/* Between 2^52 and 2^53, the last bit of a double is worth 1. After the addition, the low bits
+ * therefore hold the rounded integer. */
 static uint32_t word_at(lua_State *L, int at)
 {
     uint64_t bits;
@@ -86,7 +87,8 @@ static int bit_ror(lua_State *L)
     return push_result(L, word >> by % 32 | word << -by % 32);
 }
 
-/* tohex(x, n): the last |n| digits, eight at most; in capitals if n is negative. */
+/* tohex(x, n) returns the last |n| hexadecimal digits, at most eight, in upper case if n is
+ * negative. */
 static int bit_tohex(lua_State *L)
 {
     char text[9];

@@ -1,5 +1,5 @@
-/* Code that was met, found by a hash of its bytes (an evaluation has the code) and by its SHA1
- * (EVALSHA). The latest ones are kept, compiled once they have run. */
+/* An LRU cache of script and library sources, with their compiled functions once they have run.
+ * Entries are indexed by a hash of the source (for EVAL) and by SHA1 (for EVALSHA). */
 #include "base/hash.h"
 #include "base/mem.h"
 #include "script/internal.h"
@@ -78,7 +78,8 @@ static bool push_text(lua_State *L, struct buf *text)
     return false;
 }
 
-/* Its first line is what it says of itself, not Lua; errors name lines as they are in the whole. */
+/* Separates the `#!lua` line, which is not Lua code, from the body. Line numbers in errors still
+ * refer to the whole source. */
 static bool split_head(struct script_engine *e, lua_State *L, struct chunk *c, struct shebang *head)
 {
     buf_clear(&e->text);
@@ -103,13 +104,14 @@ bool chunk_push(struct script_engine *e, lua_State *L, struct chunk *c)
     if (!engine_compile(e, L, head.body, name[c->kind])) {
         lua_pushfstring(L, ERR_COMPILING, kind_name[c->kind], lua_tostring(L, -1));
         lua_remove(L, -2);
-        chunk_drop(e, c); /* what does not compile is not known */
+        chunk_drop(e, c); /* Do not cache code that fails to compile. */
         return false;
     }
     c->flags = head.flags;
     c->declared = head.present;
     lua_pushvalue(L, -1);
-    e->unbounded = true; /* a table that fails to grow may lose what it had */
+    /* Suspend the memory limit, because a Lua table that fails to grow can lose its contents. */
+    e->unbounded = true;
     c->ref = luaL_ref(L, LUA_REGISTRYINDEX);
     e->unbounded = false;
     return true;

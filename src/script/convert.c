@@ -1,15 +1,16 @@
-/* Replies as Lua values, and Lua values as replies, by Redis's rules ("Redis Lua API reference",
- * data type conversion). In a script that has not asked for RESP3 by redis.setresp(3) there is no
- * nil, and no map. */
+/* Converts RESP replies to Lua values and back, by Redis's rules ("Redis Lua API reference", data
+ * type conversion). Unless the script has called redis.setresp(3), replies produce neither nil nor
+ * maps. */
 #include "base/assert.h"
 #include "script/internal.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-/* ---- to Lua ---- */
+/* ---- reply to Lua ---- */
 
-/* Takes a line off, without its end. The reply is one of our own: it is sound. */
+/* Consumes one line and returns it without the CRLF. The reply comes from synod itself, so it is
+ * well formed. */
 static struct bytes take_line(struct bytes *in)
 {
     const uint8_t *end = memchr(in->data, '\r', in->size);
@@ -32,7 +33,7 @@ static void push_bytes(lua_State *L, struct bytes s)
     lua_pushlstring(L, s.size ? (const char *)s.data : "", s.size);
 }
 
-/* A table with one field. */
+/* Pushes a table with the single field `name`. */
 static void push_field(lua_State *L, const char *name, struct bytes s)
 {
     lua_createtable(L, 0, 1);
@@ -140,7 +141,7 @@ void convert_to_lua(struct script_engine *e, lua_State *L, struct bytes reply)
     push_value(e, L, &reply);
 }
 
-/* ---- to a reply ---- */
+/* ---- Lua to reply ---- */
 
 struct writer {
     struct script_engine *e;
@@ -151,7 +152,8 @@ struct writer {
 
 static void put_value(struct writer *w, int at);
 
-/* Pushes a field, if it is of that type. */
+/* Pushes the table's field `name` and returns true if it has the given type. Otherwise pushes
+ * nothing. */
 static bool field(lua_State *L, int at, const char *name, int type)
 {
     lua_pushstring(L, name);
@@ -168,7 +170,7 @@ static struct bytes string_at(lua_State *L, int at)
     return bytes_of(text, size);
 }
 
-/* "+text" or "-text": one line. */
+/* Writes a one-line reply such as "+text" or "-text", with line breaks replaced by spaces. */
 static void put_line(struct writer *w, uint8_t type, struct bytes text)
 {
     struct buf *out = w->out->out;
@@ -229,7 +231,7 @@ static void put_array(struct writer *w, int at)
     }
 }
 
-/* Both parts are on the stack. */
+/* `format` and `text` point to strings on the Lua stack. */
 static void put_verbatim(struct writer *w, struct bytes format, struct bytes text)
 {
     if (w->out->version < 3) {
@@ -243,7 +245,7 @@ static void put_verbatim(struct writer *w, struct bytes format, struct bytes tex
     buf_append(w->out->out, "\r\n", 2);
 }
 
-/* On one line, as in Redis, whatever it is. */
+/* Replaces line breaks with spaces but does not validate the digits, as in Redis. */
 static void put_big_number(struct writer *w, struct bytes digits)
 {
     if (w->out->version > 2) {
@@ -267,7 +269,8 @@ static bool put_as_verbatim(struct writer *w, int at)
     return true;
 }
 
-/* A table that stands for something else than an array. */
+/* Writes a table that represents a reply other than an array, such as {err = ...}. Returns false
+ * for an ordinary table. */
 static bool put_special(struct writer *w, int at)
 {
     lua_State *L = w->L;

@@ -2,20 +2,27 @@
 #include "base/mem.h"
 #include "script/internal.h"
 
-#define STRIDE_MAX 200u /* instructions between two looks at the limits; */
+#define STRIDE_MAX 200u /* The maximum number of instructions between two checks of the limits. */
 #define STRIDE_MIN 4u
-#define STRIDE_BYTES                                                                               \
-    (32u << 20)           /* ... and what they may go through, if each takes the largest value */
-#define PARSE_BYTES 1024u /* of text between two looks */
-#define GARBAGE_MAX (8u << 20) /* bytes of garbage that a run may leave */
-#define ERR_NO_LUA  "ERR the Lua library of this node makes no state; scripts are not run here"
+/* The bytes that may be processed between two checks, if every instruction processes the largest
+ * value. */
+#define STRIDE_BYTES (32u << 20)
+#define PARSE_BYTES  1024u /* The bytes of source that are parsed between two checks. */
+/* The bytes of garbage that may accumulate before a full collection follows a run. */
+#define GARBAGE_MAX (8u << 20)
+#define ERR_NO_LUA                                                                                 \
+    "ERR cannot create a Lua state on this node, so it cannot run scripts; check its Lua 5.1 "     \
+    "library"
 
-#define SHARED_TIME_LIMITS 2  /* times limits.time_ns, for all the code of one evaluation */
-#define FREE_NS_PER_BYTE   32 /* of code; this much of a run is not charged to the evaluation */
+/* All scripts of one command together may take this multiple of limits.time_ns. */
+#define SHARED_TIME_LIMITS 2
+/* For each byte of source, this much of a run's time is not charged to the shared limit. */
+#define FREE_NS_PER_BYTE 32
 
 /* ---- memory ---- */
 
-/* One instruction may take as long as a value is large. */
+/* Checks the limits more often after a large allocation, because one instruction can take time
+ * proportional to the size of its operand. */
 static void shorten_stride(struct script_engine *e, size_t size)
 {
     e->stride = size < STRIDE_BYTES / STRIDE_MIN ? (uint32_t)(STRIDE_BYTES / size) : STRIDE_MIN;
@@ -43,7 +50,8 @@ static void *allocate(void *ctx, void *old, size_t had, size_t wanted)
 
 /* ---- limits ---- */
 
-/* Counts them. False: the run must end, and e->ending says why. */
+/* Adds `steps` to the run's instruction count. Returns false, with the reason in e->stop_reason, if
+ * the run must stop. */
 static bool charge_steps(struct script_engine *e, uint64_t steps)
 {
     e->steps += steps;
@@ -95,19 +103,22 @@ static const char *next_text(lua_State *L, void *ctx, size_t *size)
 bool engine_compile(struct script_engine *e, lua_State *L, struct bytes text, const char *name)
 {
     struct reader r = reader_of(text);
-    if (text.size && text.data[0] == LUA_SIGNATURE[0]) { /* by which Lua tells it, too */
-        lua_pushliteral(L, "bytecode is not loaded");
+    /* Lua also recognizes bytecode by this first byte. */
+    if (text.size && text.data[0] == LUA_SIGNATURE[0]) {
+        lua_pushliteral(L, "bytecode is not loaded; pass Lua source text");
         return false;
     }
-    /* The parser does not keep the name from the collector. Equal strings are one, so this does. */
+    /* Lua's parser does not protect the chunk name from the garbage collector. Strings are
+     * interned, so this copy on the stack does. */
     lua_pushstring(L, name);
     bool ok = lua_load(L, next_text, &r, name) == 0;
     lua_remove(L, -2);
-    engine_charge(e, L, 1); /* what was cut short at a limit is not the text */
+    /* Stop here if a limit cut the source short, because the compiled code would be incomplete. */
+    engine_charge(e, L, 1);
     return ok;
 }
 
-/* ---- the state ---- */
+/* ---- Lua state ---- */
 
 static int make_sandbox(lua_State *L)
 {
@@ -133,13 +144,14 @@ bool engine_open(struct script_engine *e)
     return true;
 }
 
-/* Why engine_open has failed. */
+/* Returns the error reply for a failure of engine_open(). */
 static const char *open_error(const struct script_engine *e)
 {
     return e->host.disabled ? SCRIPT_DISABLED : ERR_NO_LUA;
 }
 
-/* Calls fn within the limits. False: an error is on top. */
+/* Resets the per-run state and calls `fn` under the limits. On failure, returns false with the
+ * error on top of the stack. */
 static bool run_bounded(struct script_engine *e, lua_CFunction fn)
 {
     e->stop_reason = STOP_NONE;
@@ -155,7 +167,7 @@ static bool run_bounded(struct script_engine *e, lua_CFunction fn)
     engine_watch(e, e->lua);
     e->unbounded = false;
     bool ok = lua_cpcall(e->lua, fn, NULL) == 0;
-    e->unbounded = true; /* nobody would catch an error from here on */
+    e->unbounded = true; /* An allocation failure outside protected mode would be fatal. */
     return ok;
 }
 
@@ -170,10 +182,10 @@ static void run_end(struct script_engine *e)
     if (e->text.capacity > GARBAGE_MAX) buf_deinit(&e->text);
 }
 
-/* ---- the time that the scripts of one EXEC, or the libraries of one FUNCTION RESTORE, share ----
- */
+/* ---- time limit shared by the scripts of one EXEC or the libraries of one FUNCTION RESTORE
+ * ---- */
 
-/* Returns false, and refuses the view, if no further code may start in this evaluation. */
+/* Returns false, and fails the whole command, if its scripts have used up their shared time. */
 static bool shared_time_left(const struct script_engine *e, struct view *v)
 {
     if (v->meters.script_ns <= SHARED_TIME_LIMITS * e->limits.time_ns) return true;
@@ -181,9 +193,10 @@ static bool shared_time_left(const struct script_engine *e, struct view *v)
     return false;
 }
 
-/* Charges the run that has just ended. Instructions count as well as the clock, which stands still
- * in the simulator. The free part grows with the code, whose total size a request bounds, so that
- * job libraries can still send thousands of short calls of a long script in one EXEC. */
+/* Charges the finished run to the shared limit. Instructions count as well as elapsed time, because
+ * the clock stands still in the simulator. The free allowance grows with the source size, which the
+ * request size bounds. This lets job-queue libraries send thousands of short calls of a long script
+ * in one EXEC. */
 static void shared_time_charge(const struct script_engine *e, struct view *v, struct bytes code)
 {
     uint64_t ns = e->steps * (SCRIPT_TIME_NS / 1000) / (SCRIPT_STEPS / 1000);
@@ -195,7 +208,8 @@ static void shared_time_charge(const struct script_engine *e, struct view *v, st
 
 /* ---- errors ---- */
 
-/* What is on top, as an error reply's text: a string, or Redis's {err, source, line}. */
+/* Formats the error on top of the stack as the text of an error reply. The error is a string or a
+ * Redis-style table {err, source, line}. */
 static void error_text(lua_State *L, const char *name, struct buf *text)
 {
     size_t size = 0;
@@ -226,16 +240,17 @@ static void limit_text(const struct script_engine *e, struct buf *text)
     else if (e->stop_reason == STOP_TIME)
         buf_printf(text,
                    "ERR the script ran for more than %llu ms and was stopped; nothing was changed. "
-                   "Let it do less at once, or raise lua-time-limit (CONFIG SET)",
+                   "Do less work per call, or raise lua-time-limit with CONFIG SET",
                    (unsigned long long)(e->limits.time_ns / 1000000));
     else
-        buf_printf(text,
-                   "ERR the script ran for more than %llu million instructions and was stopped; "
-                   "nothing was changed. Let it do less at once",
-                   (unsigned long long)(e->limits.steps / 1000000));
+        buf_printf(
+            text,
+            "ERR the script ran for more than %llu million instructions and was stopped; nothing "
+            "was changed. Do less work per call, or raise lua-time-limit with CONFIG SET",
+            (unsigned long long)(e->limits.steps / 1000000));
 }
 
-/* An error reply is one line. */
+/* Writes an error reply, which must be a single line. */
 static void reply_text(struct reply *out, struct buf *text)
 {
     for (size_t i = 0; i < text->size; i++)
@@ -260,9 +275,9 @@ bool engine_protected(struct script_engine *e, lua_CFunction fn, struct buf *err
     return ok;
 }
 
-/* ---- a run ---- */
+/* ---- running a script ---- */
 
-/* Pushes what is to be called and its arguments; returns how many. */
+/* Pushes the function to call and its arguments, and returns the number of arguments. */
 static int push_script(struct script_engine *e, lua_State *L)
 {
     const struct script_call *call = e->call;
@@ -311,7 +326,7 @@ static int run_protected(lua_State *L)
     put_name(e, name);
     buf_clear(&e->text);
     error_text(L, name, &e->text);
-    lua_pushnil(L); /* the text is in e->text */
+    lua_pushnil(L); /* A nil error value signals that the message is in e->text. */
     return lua_error(L);
 }
 
@@ -337,7 +352,10 @@ static void engine_run(struct script_runner *r, struct view *v, const struct scr
     struct view_mark mark = view_mark(v);
     size_t before = out->out->size;
     if (call->code.size > SCRIPT_CODE_MAX) {
-        reply_errorf(out, "ERR a script has at most %u KiB", SCRIPT_CODE_MAX >> 10);
+        reply_errorf(
+            out,
+            "ERR the script is too large: a script has at most %u KiB; pass data in ARGV instead",
+            SCRIPT_CODE_MAX >> 10);
         return;
     }
     if (!engine_open(e)) {
@@ -357,7 +375,7 @@ static void engine_run(struct script_runner *r, struct view *v, const struct scr
     e->view = NULL, e->call = NULL, e->out = NULL;
 }
 
-/* ---- does it compile? ---- */
+/* ---- validation without running ---- */
 
 static int compile_protected(lua_State *L)
 {
@@ -386,7 +404,7 @@ static bool engine_describes(struct script_runner *r, struct view *v, struct byt
     return ok;
 }
 
-/* ---- making and ending ---- */
+/* ---- lifecycle ---- */
 
 struct script_engine *script_engine_new(const struct script_host *host)
 {

@@ -1,15 +1,18 @@
-/* Runs Lua scripts and functions (docs/concepts/scripts.md): one Lua 5.1 state, which a node owns
- * and hands to its views as a struct script_runner. A run is a pure function of view and arguments:
- * it may be thrown away at any call that misses and be made again from the start, so nothing of a
- * run is seen by the next one, and nothing of it stays but compiled code.
+/* Runs Lua scripts (EVAL) and functions (FCALL); see docs/concepts/scripts.md. Each node owns one
+ * engine with one Lua 5.1 state, and uses it only on the event loop thread. Commands reach the
+ * engine through a struct script_runner in their view, the object through which a command reads
+ * keys and buffers its writes.
  *
- * INV-SCRIPT-1: what a script can reach is as it was before the run, whatever the run before did.
- * INV-SCRIPT-2: a run that must end (a view that missed, a limit) ends: nothing in Lua catches it.
- * INV-SCRIPT-3: a run that ends by an error leaves no effects in the view.
- * INV-SCRIPT-4: a run that was given a guess for a reply (key_discovery.c) ends with a view that
- * missed.
+ * A run is a pure function of the view and the arguments. If the script needs a key that is not in
+ * memory or not locked (a miss), the run is discarded and later restarted from the beginning. Only
+ * compiled code is therefore kept between runs.
  *
- * Threading: the reactor's. */
+ * Invariants:
+ * - INV-SCRIPT-1: Every run starts with the same Lua environment. No earlier run can change it.
+ * - INV-SCRIPT-2: Lua code cannot catch the error that stops a run after a miss or at a limit.
+ * - INV-SCRIPT-3: A run that ends with an error leaves no writes in the view.
+ * - INV-SCRIPT-4: A run that received a guessed reply (key_discovery.c) ends as a miss, so it is
+ *   discarded. */
 #ifndef SYNOD_SCRIPT_ENGINE_H
 #define SYNOD_SCRIPT_ENGINE_H
 
@@ -18,44 +21,62 @@
 enum script_log { SCRIPT_LOG_DEBUG, SCRIPT_LOG_VERBOSE, SCRIPT_LOG_NOTICE, SCRIPT_LOG_WARNING };
 
 struct script_limits {
-    uint64_t time_ns;   /* of one run, by `now`; not looked at where that is NULL */
-    uint64_t steps;     /* instructions of the interpreter, about; and what costs as much */
-    size_t memory;      /* bytes that one run may have allocated at a time */
-    size_t cache_bytes; /* of code that is kept; */
+    /* Time limit of one run, measured with script_host.now. Not enforced if that callback is
+     * NULL. */
+    uint64_t time_ns;
+    /* Approximate limit on the Lua instructions of one run. Work done in C is charged in the same
+     * unit. */
+    uint64_t steps;
+    size_t memory;      /* Limit on the bytes that one run may have allocated at any moment. */
+    size_t cache_bytes; /* Limit on the total source size of the cached scripts, in bytes. */
     uint32_t cache_count;
 };
-#define SCRIPT_TIME_NS (200 * 1000000ull) /* others campaign after 300 ms of silence */
+/* The default time limit. A script blocks the event loop, and other nodes start an election after
+ * 300 ms without a heartbeat. */
+#define SCRIPT_TIME_NS (200 * 1000000ull)
 #define SCRIPT_STEPS   (80 * 1000000ull)
 #define SCRIPT_MEMORY  (64u << 20)
 #define SCRIPT_CACHE   (16u << 20)
 #define SCRIPT_COUNT   1000u
 
 struct script_host {
-    uint64_t (*now)(void *ctx); /* ns; NULL: a run is bounded by its steps alone */
-    void (*log)(void *ctx, enum script_log level, struct bytes text); /* NULL: nobody listens */
+    /* Returns the time in nanoseconds. If NULL, only the instruction limit bounds a run. */
+    uint64_t (*now)(void *ctx);
+    /* Receives the output of redis.log(). If NULL, the output is discarded. */
+    void (*log)(void *ctx, enum script_log level, struct bytes text);
     void *ctx;
-    bool disabled; /* no Lua state is ever made; running and compiling fail with an error */
+    /* Disables scripting: no Lua state is created, and running or compiling code returns an
+     * error. */
+    bool disabled;
 };
 
-struct script_engine; /* opaque */
+struct script_engine;
 
-/* A state is made with the first run. */
+/* Creates a script engine with default limits, and copies `host`. The Lua state is created on first
+ * use. */
 struct script_engine *script_engine_new(const struct script_host *host);
 void script_engine_free(struct script_engine *e);
-/* What views are given; valid as long as the engine. */
+/* Returns the interface through which commands run scripts on this engine. It is valid until the
+ * engine is freed. */
 struct script_runner *script_engine_runner(struct script_engine *e);
-/* All are set after _new, to the values above; may be changed between runs. */
+/* Returns the engine's limits, which start at the SCRIPT_* defaults. The caller may modify them
+ * between runs. */
 struct script_limits *script_engine_limits(struct script_engine *e);
 
-/* Bodies that were met, by their SHA1 as 40 hexadecimal digits, any case: the latest ones, within
- * the limits. _body: valid until something else is kept or run. */
+/* The engine caches recently used script sources, within the limits. script_engine_cache_add() adds
+ * a source. script_engine_body() looks one up by its SHA1 (40 hexadecimal digits in either case)
+ * and returns false if it is not cached. The returned source is valid until the next script is
+ * cached or run. */
 void script_engine_cache_add(struct script_engine *e, struct bytes body);
 bool script_engine_body(struct script_engine *e, struct bytes sha, struct bytes *body);
-void script_engine_cache_clear(struct script_engine *e); /* all of them */
-/* Notes of a body that it comes to keys of other groups, or not; is that known? */
+void script_engine_cache_clear(struct script_engine *e); /* Empties the script cache. */
+/* These two functions set and query a cached hint: whether the script with this source accessed
+ * keys outside its replication group. Such a script is started as a cross-group transaction next
+ * time. */
 void script_engine_set_cross_group(struct script_engine *e, struct bytes body, bool cross_group);
 bool script_engine_is_cross_group(struct script_engine *e, struct bytes body);
 uint32_t script_engine_count(const struct script_engine *e);
-size_t script_engine_memory(const struct script_engine *e); /* bytes that Lua has */
+/* Returns the bytes that the Lua state has allocated. */
+size_t script_engine_memory(const struct script_engine *e);
 
 #endif

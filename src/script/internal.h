@@ -1,12 +1,18 @@
-/* What the files of src/script share.
- *   engine.c   the state, a run, its limits      cache.c    code that was met, by hash and by SHA1
- *   sandbox.c  what scripts can reach            api.c      redis.call and the other redis.*
- *   convert.c  replies to Lua values and back    library.c  what a library registers
- *   safe_stdlib.c    Lua's functions, made safe        match.c    string.find and its like
- *   key_discovery.c    which keys a run will come to
- *   json.c, msgpack.c, struct.c, bit.c  cjson, cmsgpack, struct, bit
+/* Private declarations of the Lua script engine.
  *
- * Lua's stack does not grow by itself: who pushes more than LUA_MINSTACK values asks first. */
+ *   engine.c         the Lua state, running a script, and its limits
+ *   cache.c          the cache of script sources and compiled code
+ *   sandbox.c        the global environment that scripts see
+ *   safe_stdlib.c    safe replacements for Lua's library functions
+ *   api.c            redis.call and the other redis.* functions
+ *   convert.c        conversion between RESP replies and Lua values
+ *   library.c        function libraries (FUNCTION LOAD and FCALL)
+ *   match.c          string.find and the other pattern functions
+ *   key_discovery.c  predicting the undeclared keys that a script will access
+ *   json.c, msgpack.c, struct.c, bit.c   cjson, cmsgpack, struct and bit
+ *
+ * Lua's C stack does not grow automatically. Call lua_checkstack() before pushing more than
+ * LUA_MINSTACK values. */
 #ifndef SYNOD_SCRIPT_INTERNAL_H
 #define SYNOD_SCRIPT_INTERNAL_H
 
@@ -19,34 +25,42 @@
 #include <lua.h>
 #include <lualib.h>
 
-#define OUTPUT_MAX        (64u << 20) /* bytes of a reply, where the view does not say */
+/* Maximum size of a script's reply in bytes, unless the calling command sets its own limit. */
+#define OUTPUT_MAX        (64u << 20)
 #define SCRIPT_ERR_WRITES "ERR Can not execute a script with write flag using *_ro command."
 #define SCRIPT_READ_ONLY  "Attempt to modify a readonly table"
 #define RANDOM_UNSEEDED   UINT64_MAX
-#define DEPTH_MAX         1000 /* of tables in each other */
+#define DEPTH_MAX         1000 /* Maximum nesting depth of Lua tables in replies and encoders. */
 
+/* The reason why the engine stopped a script early. */
 enum stop_reason {
     STOP_NONE,
-    STOP_VIEW, /* the view missed or refused: there is no answer */
-    STOP_TIME, /* the limits */
+    /* The script needed a key that is not in memory or not locked, or the access was rejected. The
+     * run produces no reply. */
+    STOP_VIEW,
+    /* The script exceeded its time limit. STOP_STEPS is the same for the instruction limit. */
+    STOP_TIME,
     STOP_STEPS,
 };
 
 enum chunk_kind { CHUNK_SCRIPT, CHUNK_LIBRARY };
 
-struct chunk {        /* code that was met */
-    struct list used; /* engine->chunks, the latest first */
+struct chunk { /* A cached script or function library. */
+    /* Link in engine->chunks, which is ordered from most to least recently used. */
+    struct list used;
     uint64_t hash;
     uint8_t kind;
     char sha[SHA1_HEX];
-    struct bytes code; /* own copy */
-    int ref;           /* compiled, in Lua's registry; LUA_NOREF: not yet */
-    uint8_t flags;     /* enum script_flag; once compiled */
-    bool declared;     /* it says what it does, by its flags */
-    bool cross_group;  /* it comes to keys of other groups */
+    struct bytes code; /* The source text, owned by the chunk. */
+    /* Lua registry reference to the compiled function, or LUA_NOREF before compilation. */
+    int ref;
+    /* The enum script_flag bits from the script's `#!lua` line. Set at compilation. */
+    uint8_t flags;
+    bool declared;    /* The source has a `#!lua` line, so `flags` declares its behaviour. */
+    bool cross_group; /* The script has accessed keys outside its replication group. */
 };
 
-/* Of cjson. */
+/* The settings of the cjson library. They are reset for each run. */
 struct json_options {
     bool sparse_convert, decode_invalid;
     int sparse_ratio, sparse_safe, encode_depth, decode_depth, precision;
@@ -54,53 +68,69 @@ struct json_options {
 };
 
 #define KEY_DISCOVERY_SAMPLES 16
+/* The state of key discovery, in which a script continues on guessed replies to reveal more keys
+ * that need locks (key_discovery.c). */
 struct key_discovery {
-    bool active;                         /* the run is one */
-    uint32_t commands;                   /* that were really done */
-    uint32_t guesses;                    /* the view's, at the last guess */
-    uint64_t step_budget, step_deadline; /* steps that it has for a new key; at which it ends */
+    /* The current run has received a guessed reply, so its result will be discarded. */
+    bool active;
+    uint32_t commands; /* The number of commands that this run has actually executed. */
+    /* The value of view->guesses at the latest guessed reply. A decrease shows that a new key was
+     * found. */
+    uint32_t guesses;
+    /* The number of instructions allowed for finding each new key, and the instruction count at
+     * which the run stops. */
+    uint64_t step_budget, step_deadline;
     uint32_t samples;
     struct {
         const struct command *command;
-        struct buf reply; /* its last */
+        struct buf reply; /* The command's most recent real reply, which serves as the guess. */
     } sample[KEY_DISCOVERY_SAMPLES];
 };
 
 struct script_engine {
-    struct script_runner runner; /* first */
+    /* Must be the first field, because the runner pointer is cast to the engine. */
+    struct script_runner runner;
     struct script_host host;
     struct script_limits limits;
-    lua_State *lua; /* NULL: not made yet */
-    size_t used;    /* bytes that Lua has */
+    lua_State *lua; /* NULL until the first script is run or compiled. */
+    size_t used;    /* The bytes that the Lua state has allocated. */
     size_t used_max, used_after_gc;
-    bool unbounded;       /* used_max does not count: Lua could not bear a failure now */
-    int globals, handler; /* references: what is behind _G, who sees errors first (sandbox.c) */
+    /* Suspends the memory limit, during operations in which Lua cannot survive a failed
+     * allocation. */
+    bool unbounded;
+    /* Registry references to the real table behind the read-only _G, and to the error handler
+     * (sandbox.c). */
+    int globals, handler;
 
     struct list chunks;
     struct map by_hash, by_sha;
     uint32_t chunk_count;
     size_t chunk_bytes;
 
-    /* of the run */
+    /* The state of the current run. */
     struct view *view;
     const struct script_call *call;
     struct reply *out;
     size_t out_max;
-    uint8_t stop_reason; /* enum ending */
-    lua_State *running;  /* `lua`, or a coroutine */
-    uint32_t stride;     /* steps between two looks at the limits */
+    uint8_t stop_reason; /* An enum stop_reason. */
+    /* The Lua thread that is executing: the main state `lua` or a coroutine. */
+    lua_State *running;
+    uint32_t stride; /* The number of instructions between two checks of the limits. */
     bool read_only, loading;
-    uint8_t version; /* of RESP, by redis.setresp */
+    /* The RESP version of the replies that the script receives, set by redis.setresp(). */
+    uint8_t version;
     uint64_t steps, check_at, began;
-    uint64_t random; /* math.random's 48 bits; RANDOM_UNSEEDED */
+    uint64_t random; /* The 48-bit state of math.random, or RANDOM_UNSEEDED. */
     uint32_t registered;
     struct json_options json;
     struct key_discovery key_discovery;
 
-    struct bytes *args; /* of the command that is called */
+    struct bytes *args; /* The arguments of the current redis.call(). */
     uint32_t args_capacity;
-    struct buf reply, text; /* of that command; of the encoder at work */
-    struct buf *described;  /* a library is being described: what it registers */
+    /* The reply of the current redis.call(), and a scratch buffer for encoders and error text. */
+    struct buf reply, text;
+    /* During FUNCTION LOAD, receives the list of functions that the library registers. */
+    struct buf *described;
 };
 
 static inline struct script_engine *engine_of(lua_State *L)
@@ -110,73 +140,90 @@ static inline struct script_engine *engine_of(lua_State *L)
     return e;
 }
 
-/* engine.c */
-/* Counts what costs as much as so many instructions. Does not return if that is too much, or if the
- * run has ended already. */
+/* Defined in engine.c. */
+/* Charges the running script for C work that costs as much as `steps` Lua instructions. Raises a
+ * Lua error, and does not return, if the script exceeds a limit or is already being stopped. */
 void engine_charge(struct script_engine *e, lua_State *L, uint64_t steps);
-/* It is L that runs from now on: its instructions are counted. */
+/* Makes `L` (the main state or a coroutine) the running Lua thread, and installs the hook that
+ * counts its instructions. */
 void engine_watch(struct script_engine *e, lua_State *L);
-/* Pushes the function that a text is. False: it does not compile, or is bytecode; pushes why. Does
- * not return at a limit. */
+/* Compiles Lua source and pushes the resulting function. If the text has a syntax error or is
+ * bytecode, pushes an error message and returns false. Raises a Lua error if compiling exceeds the
+ * run's limits. */
 bool engine_compile(struct script_engine *e, lua_State *L, struct bytes text, const char *name);
-/* Ends the run; does not return. */
+/* Stops the running script for the reason `why`, by raising a Lua error that scripts cannot catch.
+ * Does not return. */
 int engine_stop(struct script_engine *e, lua_State *L, enum stop_reason why);
-/* Calls fn in protected mode with the engine's state; false: an error's text is in `error`. */
+/* Calls `fn` in Lua's protected mode, under the engine's time and memory limits. On error, appends
+ * the message to `error` and returns false. */
 bool engine_protected(struct script_engine *e, lua_CFunction fn, struct buf *error);
+/* Creates the Lua state if it does not exist yet. Returns false if scripting is disabled or
+ * creation fails. */
 bool engine_open(struct script_engine *e);
 
-/* cache.c */
+/* Defined in cache.c. */
 void chunks_init(struct script_engine *e);
 void chunks_clear(struct script_engine *e);
 struct chunk *chunk_of(struct script_engine *e, enum chunk_kind kind, struct bytes code);
-/* Pushes the function. False: it does not compile; pushes the error's text instead. May raise what
- * Lua raises. */
+/* Pushes the compiled function of a cached script, and compiles it on first use. If compilation
+ * fails, pushes the error message instead, frees `c` and returns false. May raise a Lua error. */
 bool chunk_push(struct script_engine *e, lua_State *L, struct chunk *c);
 
-/* sandbox.c */
-void sandbox_make(struct script_engine *e, lua_State *L); /* may raise */
-/* Makes the globals what a run begins with: a script's have KEYS and ARGV. May raise. */
+/* Defined in sandbox.c. */
+/* Builds the read-only global environment of a new Lua state. May raise a Lua error. */
+void sandbox_make(struct script_engine *e, lua_State *L);
+/* Sets the globals KEYS and ARGV for a new run. Pass NULL for a function library, which has
+ * neither. May raise a Lua error. */
 void sandbox_begin(struct script_engine *e, lua_State *L, const struct cmd_args *keys,
                    const struct cmd_args *args);
-/* If the value is a proxy, pushes the table behind it, which no script may get hold of. */
+/* If the value at stack index `at` is a read-only proxy table, pushes the real table behind it and
+ * returns true. The caller must never expose the real table to a script. */
 bool sandbox_push_hidden(lua_State *L, int at);
 void sandbox_push_list(lua_State *L, const struct cmd_args *a);
 
-/* safe_stdlib.c: replaces functions in Lua's libraries, which are open. */
+/* Replaces the unsafe functions of Lua's standard libraries with guarded versions (safe_stdlib.c).
+ * The libraries must already be open. */
 void safe_stdlib_install(lua_State *L);
 
-/* api.c */
-void api_push(lua_State *L); /* the table `redis` */
-/* Raises {err = text}, without a place. */
+/* Defined in api.c. */
+void api_push(lua_State *L); /* Pushes a new table with the redis.* functions and constants. */
+/* Raises the Lua error {err = text}, without a source position. Does not return. */
 int api_error(lua_State *L, const char *text);
 
-/* key_discovery.c */
-void key_discovery_begin(struct key_discovery *s); /* with each run */
+/* Defined in key_discovery.c. */
+/* Resets key discovery at the start of each run. */
+void key_discovery_begin(struct key_discovery *s);
+/* Remembers the real reply of an executed command, as the guess for later calls of the same
+ * command. */
 void key_discovery_record_reply(struct key_discovery *s, const struct command *c,
-                                struct bytes reply); /* it was done */
-/* The view has missed as the command's keys were announced. True: the run goes on all the same,
- * with the reply in e->reply. */
+                                struct bytes reply);
+/* Call this when the script's command `c` needs a key that is not locked yet. Returns true if the
+ * script may continue with a guessed reply, which is placed in `e->reply`. Returns false if the run
+ * must stop. */
 bool key_discovery_guess(struct script_engine *e, const struct command *c);
 void key_discovery_end(const struct key_discovery *s, struct view *v);
 void key_discovery_deinit(struct key_discovery *s);
 
-/* convert.c */
+/* Defined in convert.c. */
 void convert_to_lua(struct script_engine *e, lua_State *L, struct bytes reply);
 void convert_to_reply(struct script_engine *e, lua_State *L, int at);
 
-/* library.c */
+/* Defined in library.c. */
 int library_register(lua_State *L);
-/* Runs the library's code and pushes the function. Raises an error's text. */
+/* Executes the function library of the current FCALL, so that it registers its functions, and
+ * pushes the requested function. Raises a Lua error on failure. */
 void library_push(struct script_engine *e, lua_State *L);
 bool library_describe(struct script_runner *r, struct bytes code, struct buf *functions,
                       struct buf *error);
 
-/* json.c, msgpack.c, struct.c, bit.c, match.c: push a table of functions. */
+/* The following *_push functions each push a new table with one Lua library: cjson, cmsgpack,
+ * struct or bit. json_begin() resets the cjson settings to their defaults. */
 void json_begin(struct json_options *o);
 void json_push(lua_State *L);
 void msgpack_push(lua_State *L);
 void struct_push(lua_State *L);
 void bit_push(lua_State *L);
-void match_register(lua_State *L); /* into the table on top, which is `string` */
+/* Adds find, match, gmatch and gsub to the `string` table on top of the stack. */
+void match_register(lua_State *L);
 
 #endif

@@ -1,6 +1,6 @@
-/* cjson, as Redis has it (lua-cjson 2.1.0): what it accepts, what it writes, its errors. Written
- * anew because that library's memory has no bound: a table that holds another one twice, thirty
- * levels deep, would take all there is. */
+/* The `cjson` library, compatible with the lua-cjson 2.1.0 in Redis in its input, output and
+ * errors. It is reimplemented because the original does not bound its memory: encoding 30 levels of
+ * tables that each contain the next one twice would exhaust the machine. */
 #include "script/internal.h"
 
 #include <math.h>
@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* ---- writing ---- */
+/* ---- encoding ---- */
 
 struct encoder {
     struct script_engine *e;
@@ -23,7 +23,7 @@ static int encode_error(struct encoder *j, int at, const char *why)
     return luaL_error(j->L, "Cannot serialise %s: %s", luaL_typename(j->L, at), why);
 }
 
-/* Before each value: what grows here is not Lua's. */
+/* Checks the limits before each value, because Lua's allocator does not count the output buffer. */
 static void encode_bound(struct encoder *j)
 {
     engine_charge(j->e, j->L, 3);
@@ -66,7 +66,7 @@ static void encode_number(struct encoder *j, int at)
     }
 }
 
-/* How many elements it has as an array; -1: it is an object. */
+/* Returns the length of the table as a JSON array, or -1 if it must be encoded as an object. */
 static lua_Number array_size(struct encoder *j)
 {
     lua_State *L = j->L;
@@ -168,7 +168,7 @@ static int json_encode(lua_State *L)
     return 1;
 }
 
-/* ---- reading ---- */
+/* ---- decoding ---- */
 
 enum token_type {
     T_OBJ_BEGIN,
@@ -191,8 +191,8 @@ static const char *const token_name[] = {"T_OBJ_BEGIN", "T_OBJ_END", "T_ARR_BEGI
 struct decoder {
     struct script_engine *e;
     lua_State *L;
-    const char *text, *at, *end; /* a NUL stands at the end */
-    enum token_type type;        /* the token before `at`, which began at `token` */
+    const char *text, *at, *end; /* The text is NUL-terminated at `end`. */
+    enum token_type type; /* The type of the current token, which spans from `token` to `at`. */
     const char *token, *error;
     double number;
     bool truth;
@@ -238,7 +238,8 @@ static void put_utf8(struct buf *out, uint32_t c)
     }
 }
 
-/* "uXXXX", and its other half where there are two. False: wrong. */
+/* Decodes the escape "uXXXX", including the second half of a surrogate pair. Returns false if it is
+ * invalid. */
 static bool take_unicode(struct decoder *d)
 {
     int high = hex4(d->at + 1), low;
@@ -275,7 +276,7 @@ static bool take_escape(struct decoder *d)
     return true;
 }
 
-/* Its bytes are in engine->text then. */
+/* Decodes a string token into engine->text. */
 static void take_string(struct decoder *d)
 {
     struct buf *text = &d->e->text;
@@ -433,7 +434,7 @@ static int json_decode(lua_State *L)
     return 1;
 }
 
-/* ---- options, which last for the run ---- */
+/* ---- settings, which last for one run ---- */
 
 void json_begin(struct json_options *o)
 {

@@ -1,16 +1,19 @@
-/* A run that comes to a key that is not locked is lost. If it ended there, a script would take a
- * round trip and a run for each key that it has not declared. So it goes on as a *scout*, only to
- * announce more keys, which are then locked together: commands over locked keys are done, the
- * others are answered what the same command was answered last. (Reconnaissance queries: Thomson et
+/* Discovers several undeclared keys of a script in one run. A run that accesses an unlocked key
+ * must be discarded and repeated once the key is locked. Stopping immediately would cost one round
+ * trip and one run per undeclared key. Instead the run continues, only to collect more keys, which
+ * are then locked together. Commands on locked keys execute normally. Other commands receive a
+ * guess: the last real reply of the same command. (See the reconnaissance queries in Thomson et
  * al., "Calvin", 2012, section 3.2.1.)
  *
- * A wrong guess locks a key in vain, and nothing else: however a scout ends, its view has missed,
- * so nothing of it is kept or told (INV-SCRIPT-4). It ends when the view wants no more keys, and
- * when it finds none for a while, as one does whose keys follow from the values that it lacks. */
+ * A wrong guess only locks a key unnecessarily, because the run always ends as a miss and its
+ * writes and reply are discarded (INV-SCRIPT-4). The run stops when the view accepts no more keys,
+ * or when it finds no new key for a while. The latter happens when each key depends on a value that
+ * the script has not read yet. */
 #include "script/internal.h"
 
-#define SAMPLE_BYTES       (16u << 10)
-#define STEP_BUDGET_FACTOR 16 /* times the steps between two commands so far, without a new key */
+#define SAMPLE_BYTES (16u << 10)
+/* Discovery stops after this multiple of the average instructions per command without a new key. */
+#define STEP_BUDGET_FACTOR 16
 
 void key_discovery_begin(struct key_discovery *s)
 {
@@ -23,7 +26,7 @@ void key_discovery_deinit(struct key_discovery *s)
     for (uint32_t i = 0; i < KEY_DISCOVERY_SAMPLES; i++) buf_deinit(&s->sample[i].reply);
 }
 
-/* s->samples: there is none. */
+/* Returns the index of the command's sample, or s->samples if it has none. */
 static uint32_t sample_of(const struct key_discovery *s, const struct command *c)
 {
     uint32_t i = 0;
@@ -52,7 +55,7 @@ bool key_discovery_guess(struct script_engine *e, const struct command *c)
     if (!s->active || v->guesses < s->guesses) s->step_deadline = e->steps + s->step_budget;
     s->active = true;
     s->guesses = v->guesses;
-    v->missed = v->touch_denied = false; /* until scout_end */
+    v->missed = v->touch_denied = false; /* key_discovery_end() sets both flags again. */
     buf_append_bytes(&e->reply, buf_bytes(&s->sample[i].reply));
     return true;
 }

@@ -1,8 +1,7 @@
-/* Libraries: code whose first lines register functions. The code is run anew for each call, so what
- * it keeps in local variables is not there in the next one (INV-SCRIPT-1).
- *
- * The table of what is registered, name -> {callback, flags, description}, is in Lua's registry
- * while the library is being run. */
+/* Function libraries: Lua code whose top level registers functions. The top level runs again for
+ * each FCALL, so a library's local variables do not persist between calls (INV-SCRIPT-1). During a
+ * run, Lua's registry holds the table of registered functions, name -> {callback, flags,
+ * description}. */
 #include "base/assert.h"
 #include "redis/command/script.h"
 #include "script/internal.h"
@@ -18,7 +17,7 @@ struct registering {
     uint8_t flags;
 };
 
-/* The flags in the list on top. */
+/* Parses the list of flag names on top of the stack. */
 static void take_flags(lua_State *L, struct registering *r)
 {
     int list = lua_gettop(L);
@@ -35,8 +34,8 @@ static void take_flags(lua_State *L, struct registering *r)
     lua_settop(L, list);
 }
 
-/* One named argument: its key at -2, its value at -1. Leaves name, callback, description at 2, 3,
- * 4. */
+/* Parses one named argument, with its key at stack index -2 and its value at -1. Stores the name,
+ * callback and description at indices 2, 3 and 4. */
 static void take_named(lua_State *L, struct registering *r)
 {
     const char *key = lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) : "";
@@ -67,7 +66,7 @@ static void take_named(lua_State *L, struct registering *r)
 static void take_table(lua_State *L, struct registering *r)
 {
     lua_settop(L, 1);
-    lua_settop(L, 4); /* name, callback, description */
+    lua_settop(L, 4); /* Reserve stack slots for the name, callback and description. */
     if (!lua_istable(L, 1)) {
         r->error = "ERR calling redis.register_function with a single argument is only applicable "
                    "to Lua table (representing named arguments).";
@@ -88,7 +87,7 @@ static void take_two(lua_State *L, struct registering *r)
         r->error = "ERR first argument to redis.register_function must be a string";
     else if (!lua_isfunction(L, 2))
         r->error = "ERR second argument to redis.register_function must be a function";
-    lua_pushnil(L), lua_insert(L, 1); /* the same places as in take_table */
+    lua_pushnil(L), lua_insert(L, 1); /* Use the same stack layout as take_table(). */
     lua_pushnil(L);
 }
 
@@ -121,7 +120,8 @@ int library_register(lua_State *L)
     else
         take_two(L, &r);
     check_name(L, &r);
-    if (!r.error && ++e->registered > FUNCTIONS_MAX) r.error = "ERR too many functions";
+    if (!r.error && ++e->registered > FUNCTIONS_MAX)
+        r.error = "ERR too many functions in one library; the limit is 10000, so split the library";
     if (r.error) return api_error(L, r.error);
     lua_getfield(L, LUA_REGISTRYINDEX, REGISTRY);
     lua_pushvalue(L, 2);
@@ -133,7 +133,7 @@ int library_register(lua_State *L)
     return 0;
 }
 
-/* Runs the library's first lines; the table of what they registered is on top then. */
+/* Runs the library's top-level code, and pushes the table of the functions that it registered. */
 static void load_library(struct script_engine *e, lua_State *L, struct bytes code)
 {
     e->registered = 0;
@@ -177,16 +177,19 @@ static struct bytes string_of(lua_State *L, int at)
     return bytes_of(text, size);
 }
 
-/* Name at -2, {callback, flags, description} at -1. Many functions may share one long description
- * in Lua, but each gets a copy here, so the size is checked first. */
+/* Serializes one function, with its name at stack index -2 and {callback, flags, description} at
+ * -1. Many functions may share one long description in Lua, but each gets a copy here, so the size
+ * is checked first. */
 static void put_function(lua_State *L, struct buf *out)
 {
     int entry = lua_gettop(L);
     lua_rawgeti(L, entry, 2);
     lua_rawgeti(L, entry, 3);
     if (out->size + string_of(L, -1).size > SCRIPT_ROWS_MAX) {
-        lua_pushfstring(L, "ERR the descriptions of the library's functions are larger than %d MiB",
-                        (int)(SCRIPT_ROWS_MAX >> 20));
+        lua_pushfstring(
+            L,
+            "ERR the descriptions of the library's functions are larger than %d MiB; shorten them",
+            (int)(SCRIPT_ROWS_MAX >> 20));
         (void)lua_error(L);
     }
     script_function_put(out, &(struct script_function){.name = string_of(L, entry - 1),

@@ -1,6 +1,6 @@
-/* string.find, match, gmatch and gsub: Lua's patterns (Lua 5.1 Reference Manual, 5.4.1), matched by
- * backtracking like everywhere, but counted: a pattern such as ("a-"):rep(30) takes for ever,
- * inside one instruction, where the interpreter looks at no limit. */
+/* string.find, match, gmatch and gsub for Lua patterns (Lua 5.1 Reference Manual, 5.4.1). The
+ * matcher backtracks like Lua's own, but charges its work to the script's limits. Lua's matcher
+ * runs within a single instruction, so no limit could interrupt an expensive pattern. */
 #include "script/internal.h"
 
 #include <ctype.h>
@@ -8,13 +8,14 @@
 
 #define CAPTURES_MAX 32
 #define NESTING_MAX  200
-#define OPEN         (-1) /* sizes of captures that are not over; that are positions */
-#define POSITION     (-2)
+/* Special capture sizes: OPEN marks an unfinished capture, and POSITION a position capture. */
+#define OPEN     (-1)
+#define POSITION (-2)
 
 struct matcher {
     lua_State *L;
     struct script_engine *e;
-    const uint8_t *from, *end; /* the subject */
+    const uint8_t *from, *end; /* The string being searched. */
     const uint8_t *pattern_end;
     int level, depth;
     struct {
@@ -25,9 +26,9 @@ struct matcher {
 
 static const uint8_t *match_here(struct matcher *m, const uint8_t *s, const uint8_t *p);
 
-/* ---- classes of characters ---- */
+/* ---- character classes ---- */
 
-/* Behind the class that begins at p. */
+/* Returns the pattern position just after the character class that starts at `p`. */
 static const uint8_t *class_end(struct matcher *m, const uint8_t *p)
 {
     const uint8_t *end = m->pattern_end;
@@ -64,7 +65,7 @@ static bool in_class(uint8_t c, uint8_t class)
     return isupper(class) ? !is : is;
 }
 
-/* p at '[', last at ']'. */
+/* Tests `c` against a set; `p` points to its '[' and `last` to its ']'. */
 static bool in_set(uint8_t c, const uint8_t *p, const uint8_t *last)
 {
     bool found = true;
@@ -82,7 +83,7 @@ static bool in_set(uint8_t c, const uint8_t *p, const uint8_t *last)
     return !found;
 }
 
-/* Is there a character at s, of the class [p, end)? */
+/* Returns true if the string has a character at `s` that matches the class [p, end). */
 static bool single(struct matcher *m, const uint8_t *s, const uint8_t *p, const uint8_t *end)
 {
     engine_charge(m->e, m->L, 1);
@@ -95,7 +96,7 @@ static bool single(struct matcher *m, const uint8_t *s, const uint8_t *p, const 
     }
 }
 
-/* ---- items ---- */
+/* ---- pattern items ---- */
 
 static const uint8_t *match_greedy(struct matcher *m, const uint8_t *s, const uint8_t *p,
                                    const uint8_t *end)
@@ -119,7 +120,7 @@ static const uint8_t *match_lazy(struct matcher *m, const uint8_t *s, const uint
     }
 }
 
-/* %bxy */
+/* Matches %bxy, a balanced pair of delimiters. */
 static const uint8_t *balanced(struct matcher *m, const uint8_t *s, const uint8_t *p)
 {
     if (m->pattern_end - p < 2) (void)luaL_error(m->L, "unbalanced pattern");
@@ -136,7 +137,7 @@ static const uint8_t *balanced(struct matcher *m, const uint8_t *s, const uint8_
     return NULL;
 }
 
-/* %f[set] */
+/* Matches %f[set], the frontier pattern. */
 static const uint8_t *frontier(struct matcher *m, const uint8_t *s, const uint8_t *p)
 {
     if (p == m->pattern_end || *p != '[')
@@ -170,7 +171,7 @@ static const uint8_t *capture_end(struct matcher *m, const uint8_t *s, const uin
     return to;
 }
 
-/* %1: what was captured, again. */
+/* Matches a back-reference, %1 to %9. */
 static const uint8_t *match_backreference(struct matcher *m, const uint8_t *s, uint8_t digit)
 {
     int i = digit - '1';
@@ -182,8 +183,8 @@ static const uint8_t *match_backreference(struct matcher *m, const uint8_t *s, u
     return s + size;
 }
 
-/* An item that is a class, and how often it may come. *more: where to go on from, else what is
- * returned is the end. */
+/* Matches a character class with its optional quantifier. If `*more` is set, matching continues
+ * from the updated `*s` and `*p`. Otherwise the return value is the final result. */
 static const uint8_t *class_item(struct matcher *m, const uint8_t **s, const uint8_t **p,
                                  bool *more)
 {
@@ -208,7 +209,7 @@ static const uint8_t *class_item(struct matcher *m, const uint8_t **s, const uin
     }
 }
 
-/* The end of a match of the pattern from p on, at s; NULL: none. */
+/* Matches the pattern from `p` against the string at `s`. Returns the end of the match, or NULL. */
 static const uint8_t *match_items(struct matcher *m, const uint8_t *s, const uint8_t *p)
 {
     for (bool more = true; more;) {
@@ -260,7 +261,8 @@ static void push_capture(struct matcher *m, int i, const uint8_t *s, const uint8
     }
 }
 
-/* All of them; without any the whole match, if that is wanted. */
+/* Pushes all captures and returns their count. If there are none and `whole` is set, pushes the
+ * whole match. */
 static int push_captures(struct matcher *m, const uint8_t *s, const uint8_t *to, bool whole)
 {
     int count = m->level == 0 && whole ? 1 : m->level;
@@ -269,7 +271,7 @@ static int push_captures(struct matcher *m, const uint8_t *s, const uint8_t *to,
     return count;
 }
 
-/* ---- the functions ---- */
+/* ---- library functions ---- */
 
 static const uint8_t *string_arg(lua_State *L, int at, size_t *size)
 {
@@ -368,8 +370,7 @@ static int string_gmatch(lua_State *L)
     return 1;
 }
 
-/* What stands for a match, at index 3: a string with %0 .. %9, a table, a function. Pushes its
- * value. */
+/* Pushes the replacement for a match, computed by the table or function at stack index 3. */
 static void push_substitute(struct matcher *m, const uint8_t *s, const uint8_t *to)
 {
     lua_State *L = m->L;

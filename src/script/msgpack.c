@@ -1,10 +1,11 @@
-/* cmsgpack, as Redis has it (lua-cmsgpack 0.4.0): MessagePack of Lua values and back. */
+/* The `cmsgpack` library as in Redis (lua-cmsgpack 0.4.0), which converts between Lua values and
+ * MessagePack. */
 #include "script/internal.h"
 
 #include <math.h>
 #include <string.h>
 
-#define NESTING_MAX 16 /* deeper tables are packed as nil */
+#define NESTING_MAX 16 /* Tables nested deeper than this are packed as nil. */
 
 /* ---- packing ---- */
 
@@ -84,7 +85,7 @@ static void pack_string(struct packer *p)
 
 static void pack_value(struct packer *p, int depth);
 
-/* Keys are 1 .. count? */
+/* Returns true if the keys of the table on top of the stack are exactly 1 to `*count`. */
 static bool is_array(struct packer *p, uint64_t *count)
 {
     lua_Number max = 0;
@@ -198,7 +199,7 @@ static void unpack_string(struct unpacker *u, uint64_t size)
     lua_pushlstring(u->L, s.size ? (const char *)s.data : "", s.size);
 }
 
-/* No more is made at once than the input can hold. */
+/* The table is not preallocated, because `count` is untrusted and may exceed the input. */
 static void unpack_array(struct unpacker *u, uint64_t count, int depth)
 {
     lua_newtable(u->L);
@@ -277,7 +278,8 @@ static void unpack_value(struct unpacker *u, int depth)
         (void)bad_format(u);
 }
 
-/* limit 0: all. With a limit, or of one: the offset of what follows (-1: the end) comes first. */
+/* Unpacks up to `limit` values, or all if `limit` is 0. If `returns_offset` is set, the first
+ * result is the offset of the remaining input, or -1 at its end. */
 static int unpack(lua_State *L, int limit, int64_t offset, bool returns_offset)
 {
     size_t size;

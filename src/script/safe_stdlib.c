@@ -1,23 +1,25 @@
-/* Functions of Lua's library that cannot be handed to scripts as they are. Redis has changed its
- * copy of Lua; synod links the system's, so a *guard* stands in the place of each that
- *   - catches errors, for nobody may catch the end of a run (INV-SCRIPT-2);
- *   - passes by metatables, and so by what makes tables read-only (INV-SCRIPT-1);
- *   - loops for as long as its arguments say, inside one instruction, where no limit is looked at;
- *   - trusts its arguments, or that there is memory.
- * A guard's first upvalue is the function that it stands for. */
+/* Guards for the Lua library functions that are unsafe for untrusted scripts. Redis patches its own
+ * copy of Lua. synod links the system's Lua, so it wraps each function that:
+ * - catches errors, because scripts must not catch the error that stops a run (INV-SCRIPT-2);
+ * - bypasses metatables, and with them the read-only protection of tables (INV-SCRIPT-1);
+ * - loops as long as its arguments demand within one instruction, where no limit is checked;
+ * - trusts its arguments, or assumes that allocation succeeds.
+ *
+ * A guard's first upvalue is the original function. */
 #include "script/internal.h"
 
 #include <string.h>
 
-#define CATCH_STEPS 100 /* an error that is caught, or a switch of coroutines, is as dear */
+#define CATCH_STEPS 100 /* The cost, in instructions, of a caught error or a coroutine switch. */
 
-/* In the guard's own frame, so that errors have the name and line that they have in Redis. */
+/* Calls the original function within the guard's own frame, so that errors show the same name and
+ * line as in Redis. */
 static int original(lua_State *L)
 {
     return lua_tocfunction(L, lua_upvalueindex(1))(L);
 }
 
-/* Calls the first upvalue with all arguments. */
+/* Calls the first upvalue with all arguments, and returns its first result. */
 static int call_upvalue(lua_State *L)
 {
     lua_pushvalue(L, lua_upvalueindex(1));
@@ -26,7 +28,7 @@ static int call_upvalue(lua_State *L)
     return 1;
 }
 
-/* ---- what catches errors ---- */
+/* ---- functions that catch errors ---- */
 
 static int catching(lua_State *L)
 {
@@ -35,7 +37,7 @@ static int catching(lua_State *L)
     return count;
 }
 
-/* As in Redis, it gives the text of an error that has one. */
+/* As in Redis, pcall returns the message of an {err = ...} error instead of the table. */
 static int guard_pcall(lua_State *L)
 {
     int count = catching(L);
@@ -45,8 +47,8 @@ static int guard_pcall(lua_State *L)
     return count;
 }
 
-/* A handler runs before its error is caught, that is inside the hook that has ended the run, where
- * no hook looks at it: so it does not run then. */
+/* Skips the script's error handler if the run is being stopped. The handler would run inside the
+ * hook that raised the error, where Lua disables hooks, so no limit would apply to it. */
 static int handle_unless_stopping(lua_State *L)
 {
     return engine_of(L)->stop_reason ? 1 : call_upvalue(L);
@@ -61,8 +63,8 @@ static int guard_xpcall(lua_State *L)
     return catching(L);
 }
 
-/* A coroutine that does not run has nobody to catch its errors, so its stack must not fail to
- * grow: by that much the limit may be passed, once. */
+/* Grows a suspended coroutine's stack with the memory limit lifted, because nothing could catch an
+ * allocation error there. A script can exceed its limit by that amount, once. */
 static void reserve_stack(struct script_engine *e, lua_State *L, lua_State *coroutine, int values)
 {
     if (e->used > e->used_max) (void)luaL_error(L, "not enough memory");
@@ -79,7 +81,7 @@ static int guard_resume(lua_State *L)
     luaL_argcheck(L, coroutine, 1, "coroutine expected");
     reserve_stack(e, L, coroutine, lua_gettop(L));
     engine_watch(e, coroutine);
-    /* Protected, for whatever happens it is L that goes on. */
+    /* Use a protected call, so that `L` is restored as the running thread after any error. */
     lua_pushvalue(L, lua_upvalueindex(1));
     lua_insert(L, 1);
     int failed = lua_pcall(L, lua_gettop(L) - 1, LUA_MULTRET, 0);
@@ -88,7 +90,7 @@ static int guard_resume(lua_State *L)
     return failed ? lua_error(L) : lua_gettop(L);
 }
 
-/* Upvalues: Lua's resume, a coroutine. */
+/* The function that coroutine.wrap returns. Its upvalues are Lua's resume and the coroutine. */
 static int resume_wrapped(lua_State *L)
 {
     lua_pushvalue(L, lua_upvalueindex(2));
@@ -103,7 +105,7 @@ static int resume_wrapped(lua_State *L)
     return lua_error(L);
 }
 
-/* Its upvalue is Lua's resume. */
+/* Replaces coroutine.wrap. Its upvalue is Lua's resume. */
 static int guard_wrap(lua_State *L)
 {
     luaL_argcheck(L, lua_isfunction(L, 1) && !lua_iscfunction(L, 1), 1, "Lua function expected");
@@ -115,7 +117,7 @@ static int guard_wrap(lua_State *L)
     return 1;
 }
 
-/* ---- what passes by metatables ---- */
+/* ---- functions that bypass metatables ---- */
 
 static int guard_write(lua_State *L)
 {
@@ -128,7 +130,7 @@ static int guard_next(lua_State *L)
     return original(L);
 }
 
-/* Its upvalue is Lua's next. */
+/* Replaces pairs. Its upvalue is Lua's next. */
 static int guard_pairs(lua_State *L)
 {
     luaL_checktype(L, 1, LUA_TTABLE);
@@ -140,15 +142,16 @@ static int guard_pairs(lua_State *L)
     return 3;
 }
 
-/* ---- what loops ---- */
+/* ---- functions that loop ---- */
 
-/* For the elements of a list (1) from a position (2) on, which are about to be moved. */
+/* Charges for shifting the elements of a list (argument 1) from a position (argument 2) onward. */
 static void charge_moves(lua_State *L)
 {
     luaL_checktype(L, 1, LUA_TTABLE);
     int64_t moves = (int64_t)lua_objlen(L, 1) - luaL_checkint(L, 2);
     if (moves > 0) engine_charge(engine_of(L), L, (uint64_t)moves);
-    /* More than a list in memory can have: they are holes, each of which is far dearer. */
+    /* Reject more moves than the list can have elements in memory. The rest would be holes, which
+     * are far more expensive to move. */
     luaL_argcheck(L, moves <= (int64_t)(engine_of(L)->used / sizeof(lua_Number)), 2,
                   "position out of bounds");
 }
@@ -178,7 +181,8 @@ static int counted_less(lua_State *L)
     return 1;
 }
 
-/* Of those that call their second argument again and again: one in C has no instructions. */
+/* Guards functions that call their second argument repeatedly. A C callback executes no Lua
+ * instructions, so each of its calls is charged explicitly. */
 static int guard_each(lua_State *L)
 {
     if (lua_iscfunction(L, 2)) {
@@ -196,7 +200,8 @@ static int guard_sort(lua_State *L)
     return original(L);
 }
 
-/* By doubling: Lua's own goes byte by byte, and round by round even if there are none. */
+/* Builds the result by doubling. Lua's own string.rep copies byte by byte, and loops even for an
+ * empty string. */
 static int guard_rep(lua_State *L)
 {
     struct script_engine *e = engine_of(L);
@@ -215,9 +220,9 @@ static int guard_rep(lua_State *L)
     return 1;
 }
 
-/* ---- what trusts ---- */
+/* ---- functions that trust their arguments ---- */
 
-/* Lua counts the results in an int. */
+/* Checks the range first, because Lua counts the results in an int. */
 static int guard_unpack(lua_State *L)
 {
     luaL_checktype(L, 1, LUA_TTABLE);
@@ -226,7 +231,8 @@ static int guard_unpack(lua_State *L)
     return original(L);
 }
 
-/* Of the text on top: its function, or nil and why not. */
+/* Compiles the source on top of the stack. Returns the function to Lua, or nil and an error
+ * message. */
 static int compile(lua_State *L, const char *name)
 {
     size_t size;
@@ -244,7 +250,8 @@ static int guard_loadstring(lua_State *L)
     return compile(L, name);
 }
 
-/* All of the text is gathered first: no script runs while the parser does. */
+/* Collects the whole source before compiling, so that no script code runs while the parser is
+ * active. */
 static int guard_load(lua_State *L)
 {
     luaL_Buffer text;
@@ -264,7 +271,7 @@ static int guard_load(lua_State *L)
     return compile(L, name);
 }
 
-/* Only what is asked for; when memory is given back is the engine's business. */
+/* Supports only "count". The engine alone decides when to collect garbage. */
 static int guard_collectgarbage(lua_State *L)
 {
     bool count = strcmp(luaL_optstring(L, 1, "collect"), "count") == 0;
@@ -272,12 +279,14 @@ static int guard_collectgarbage(lua_State *L)
     return 1;
 }
 
-/* ---- putting them in place ---- */
+/* ---- installation ---- */
 
 static const struct guard {
     const char *library, *name;
     lua_CFunction fn;
-    const char *upvalue; /* if it is another function, which is replaced later */
+    /* The function to use as the upvalue, if it is not `name`. Its own guard must come later in
+     * this table. */
+    const char *upvalue;
 } guards[] = {
     {"_G", "pcall", guard_pcall},
     {"_G", "xpcall", guard_xpcall},
@@ -301,7 +310,8 @@ static const struct guard {
 
 void safe_stdlib_install(lua_State *L)
 {
-    /* Lua makes these texts where nobody catches errors; while they exist that takes no memory. */
+    /* Lua creates these strings outside protected mode. Keeping them interned means that it needs
+     * no allocation there. */
     static const char *const kept[] = {"C stack overflow", "error in error handling",
                                        "cannot resume non-suspended coroutine"};
     for (size_t i = 0; i < sizeof kept / sizeof *kept; i++)

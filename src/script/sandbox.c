@@ -1,17 +1,16 @@
-/* What scripts can reach: the names of Redis's Lua, and no others. Every table of it is behind a
- * *proxy*, an empty table that reads through and refuses to be written, so nothing a script does is
- * there in the next run (INV-SCRIPT-1). What passes by metatables is guarded (safe_stdlib.c).
- *
- * Nothing here makes userdata, so no script has a finalizer: none of it runs inside the collector,
- * or after its run. */
+/* The global environment of scripts, which contains only names that Redis also provides. Every
+ * table in it is hidden behind a proxy: an empty table that forwards reads and rejects writes. A
+ * script therefore cannot affect later runs (INV-SCRIPT-1). Functions that bypass metatables are
+ * guarded in safe_stdlib.c. Scripts cannot create userdata and so have no finalizers, which means
+ * that no script code runs in the garbage collector or after its run. */
 #include "script/internal.h"
 
 #include <math.h>
 
 /* ---- errors ---- */
 
-/* An error's text and the place where it was raised, as Redis has them: {err, source, line}. In a
- * new table, for the one that was raised may be a proxy. */
+/* The error handler. Returns the message and its source position as Redis's table {err, source,
+ * line}. It builds a new table, because the raised one may be a read-only proxy. */
 static int handle_error(lua_State *L)
 {
     lua_Debug ar = {0};
@@ -42,15 +41,16 @@ static int refuse_unknown(lua_State *L)
                       lua_tostring(L, 2) ? lua_tostring(L, 2) : luaL_typename(L, 2));
 }
 
-/* ---- chance ---- */
+/* ---- random numbers ---- */
 
-/* drand48, as in Redis: the same seed gives the same numbers as there. Without one they are the
- * evaluation's. A library's first lines must do in each call what they did when it was loaded. */
+/* Implements drand48, so that a seed yields the same numbers as in Redis. Without a seed, the state
+ * comes from the view's generator. A library's top level uses a fixed seed, because it must behave
+ * on every call as it did in FUNCTION LOAD. */
 static double random_next(struct script_engine *e)
 {
     if (e->random == RANDOM_UNSEEDED) e->random = e->loading ? 0 : prng_u64(&e->view->random);
     e->random = (e->random * 0x5deece66dull + 0xb) & ((1ull << 48) - 1);
-    uint64_t high = e->random >> 17; /* 31 bits */
+    uint64_t high = e->random >> 17; /* Keep the top 31 bits. */
     return (double)(high % 0x7fffffff) / (double)0x7fffffff;
 }
 
@@ -78,11 +78,11 @@ static int math_seed(lua_State *L)
 
 /* ---- proxies ---- */
 
-/* Replaces the table on top by its proxy. */
+/* Replaces the table on top of the stack with a read-only proxy for it. */
 static void protect(lua_State *L)
 {
     int real = lua_gettop(L);
-    lua_newtable(L); /* the proxy */
+    lua_newtable(L); /* The proxy. */
     lua_createtable(L, 0, 3);
     lua_pushvalue(L, real), lua_setfield(L, -2, "__index");
     lua_pushcfunction(L, refuse_write), lua_setfield(L, -2, "__newindex");
@@ -99,9 +99,10 @@ bool sandbox_push_hidden(lua_State *L, int at)
     return proxy && luaL_getmetafield(L, at, "__index");
 }
 
-/* ---- putting it together ---- */
+/* ---- building the environment ---- */
 
-/* Pushes a new table with these fields of one of Lua's libraries. NULL: the end. */
+/* Pushes a new table with the listed fields of one of Lua's libraries. The list `name` ends with
+ * NULL. */
 static void pick(lua_State *L, const char *library, const char *const *name)
 {
     lua_createtable(L, 0, 32);
@@ -150,7 +151,7 @@ static void string_push(lua_State *L)
                                         "rep",  "reverse", "sub",  "upper",  NULL};
     pick(L, "string", names);
     match_register(L);
-    /* Strings have these as methods, and their metatable is nobody's. */
+    /* Make these functions the methods of strings, and hide the string metatable from scripts. */
     lua_pushliteral(L, "");
     (void)lua_getmetatable(L, -1);
     lua_pushvalue(L, -3), lua_setfield(L, -2, "__index");
@@ -206,7 +207,9 @@ void sandbox_make(struct script_engine *e, lua_State *L)
     lua_pushvalue(L, -1);
     protect(L);
     lua_pushvalue(L, -1), lua_setfield(L, -3, "_G");
-    lua_replace(L, LUA_GLOBALSINDEX); /* of all that is compiled from now on, in coroutines too */
+    /* The proxy becomes the environment of all code compiled from now on, including in
+     * coroutines. */
+    lua_replace(L, LUA_GLOBALSINDEX);
     e->globals = luaL_ref(L, LUA_REGISTRYINDEX);
     lua_pushcfunction(L, handle_error);
     e->handler = luaL_ref(L, LUA_REGISTRYINDEX);

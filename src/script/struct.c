@@ -1,7 +1,14 @@
-/* struct, as Redis has it: values as bytes of a C structure, and back. A format is a row of
- *   < > little, big-endian   ! [n] alignment   b B h H l L T integers of 1, 1, 2, 2, 8, 8, 8 bytes
- *   i I [n] of n   f d   s (ends with NUL)   c [n] n bytes (c0: as many as the value before says)
- *   x a byte of padding; blanks are skipped */
+/* The `struct` library as in Redis, which packs Lua values into binary C structures and unpacks
+ * them. A format is a sequence of these options; spaces are ignored.
+ *
+ *   < >            little-endian, big-endian
+ *   ![n]           maximum alignment
+ *   b B h H l L T  integers of 1, 1, 2, 2, 8, 8 and 8 bytes
+ *   i[n] I[n]      integers of n bytes
+ *   f d            float, double
+ *   s              NUL-terminated string
+ *   c[n]           n bytes; in unpack, c0 takes its length from the previous value
+ *   x              one byte of padding */
 #include "script/internal.h"
 
 #include <ctype.h>
@@ -19,7 +26,7 @@ struct format {
 
 struct field {
     char type;
-    uint32_t size, padding; /* padding before it, at the offset that was said */
+    uint32_t size, padding; /* `padding` is the number of alignment bytes before the field. */
 };
 
 static uint32_t take_number(struct format *f, uint32_t otherwise)
@@ -42,7 +49,8 @@ static uint32_t integer_size(struct format *f)
     return size;
 }
 
-/* Settings change the format; what remains is a field. False: the end. */
+/* Applies any endianness and alignment options, and parses the next field, to be placed at
+ * `offset`. Returns false at the end of the format. */
 static bool next_field(struct format *f, size_t offset, struct field *field)
 {
     for (;;) {

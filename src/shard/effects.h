@@ -1,15 +1,29 @@
-/* Effects: what a command changes, as bytes. A log entry's value is a sequence of them
- * (docs/internals/formats.md); followers apply them blindly.
+/* The encoding of effects. An effect is one change to a group's state that a command produced, such
+ * as a put or a delete. The leader evaluates commands and replicates only their effects. A log
+ * entry's value is a sequence of effects (docs/internals/formats.md), which followers apply without
+ * running the commands.
  *
- *   op:1 then  PUT: key blob, value blob · DEL: key blob · TRASH: prefix blob · WIPE: nothing ·
- *              COUNT: slot:2, zigzag varint · SPLIT: group:4, at:2, config blob ·
- *              SEAL: on:1 · MERGE: group:4, sealed:8 · SNAP: cut:8, ttl_ms:8 ·
- *              COUNT_IN: db:1, then as COUNT, which is of database 0 · MERGE_DENSE: as MERGE
+ * Each effect is an opcode byte followed by these fields (name:size in bytes; a blob is a LEB128
+ * length and the bytes):
  *
- * (blob: LEB128 length, bytes.) Counts travel as differences, never as sums. SPLIT, SEAL and MERGE
- * are alone in their entries. A SPLIT names the new group's configuration, for replicas may know a
- * later one by then. SNAP changes nothing: each replica keeps the state behind its entry, for a
- * snapshot (docs/internals/snapshots.md). */
+ *   PUT          key blob, value blob
+ *   DEL          key blob
+ *   TRASH        prefix blob              all keys with this prefix are garbage
+ *   WIPE         nothing                  deletes all data of the group
+ *   COUNT        slot:2, zigzag varint    change in the slot's key count, in database 0
+ *   COUNT_IN     db:1, then as COUNT      the same in another database
+ *   SPLIT        group:4, at:2, config blob
+ *   SEAL         on:1                     stops or resumes service before a merge
+ *   MERGE        group:4, sealed:8
+ *   MERGE_DENSE  as MERGE
+ *   DB_SNAPSHOT  snapshot_id:8, ttl_ms:8
+ *
+ * Key counts are sent as differences, never as totals. SPLIT, SEAL and MERGE must each be the only
+ * effect of their entry. A SPLIT carries the new group's configuration, because a replica may
+ * already know a later one when it applies the split. DB_SNAPSHOT changes no data: each replica
+ * pins its state as of that entry for a database snapshot (docs/internals/snapshots.md).
+ *
+ * The functions have no state, so any thread may call them. */
 #ifndef SYNOD_SHARD_EFFECTS_H
 #define SYNOD_SHARD_EFFECTS_H
 
@@ -25,24 +39,27 @@ enum effect_op {
     EFFECT_SEAL,
     EFFECT_MERGE,
     EFFECT_DB_SNAPSHOT,
-    EFFECT_COUNT_IN,   /* is read as a COUNT */
-    EFFECT_MERGE_DENSE /* is read as a MERGE with dense_ids */
+    EFFECT_COUNT_IN,   /* Decoded as EFFECT_COUNT with `db` set. */
+    EFFECT_MERGE_DENSE /* Decoded as EFFECT_MERGE with dense_ids set. */
 };
 #define EFFECT_MERGE_DENSE_VERSION 3
 
 struct effect {
     uint8_t op;
-    uint8_t db;    /* COUNT */
-    uint16_t slot; /* SPLIT: where the new group begins */
+    uint8_t db;    /* COUNT: the database number. */
+    uint16_t slot; /* COUNT: the hash slot. SPLIT: the first slot of the new group. */
     uint32_t group;
-    uint64_t sealed; /* MERGE: where the other group was sealed; SEAL: 1, or 0 to open it again */
-    bool dense_ids;  /* MERGE: the merged group skips no more object ids than it must */
-    uint64_t snapshot_id; /* SNAP */
-    uint64_t ttl_ms;      /* SNAP; 0: what was kept for it is let go of */
+    /* MERGE: the log position at which the other group was sealed. SEAL: 1 to seal, 0 to unseal. */
+    uint64_t sealed;
+    bool dense_ids;       /* MERGE: the merged group skips only as many object ids as necessary. */
+    uint64_t snapshot_id; /* DB_SNAPSHOT: the id of the database snapshot. */
+    uint64_t ttl_ms;      /* DB_SNAPSHOT: how long to pin the state; 0 releases the pin. */
     int64_t delta;
-    struct bytes key, value; /* TRASH: key is the prefix; SPLIT: value is the configuration */
+    /* For TRASH, `key` is the prefix. For SPLIT, `value` is the new group's configuration. */
+    struct bytes key, value;
 };
 
+/* Each of these functions appends one encoded effect to `out`. */
 void effects_put(struct buf *out, struct bytes key, struct bytes value);
 void effects_del(struct buf *out, struct bytes key);
 void effects_trash(struct buf *out, struct bytes prefix);
@@ -58,7 +75,8 @@ static inline bool effect_needs_own_entry(const struct effect *e)
     return e->op >= EFFECT_SPLIT && e->op <= EFFECT_MERGE;
 }
 
-/* Reads the next effect: 1; 0 at the end; -1 malformed. Slices borrow from the reader's bytes. */
+/* Decodes the next effect into *e. Returns 1 on success, 0 at the end of the input, and -1 if it is
+ * malformed. The key and value point into the reader's bytes. */
 int effects_next(struct reader *r, struct effect *e);
 
 #endif

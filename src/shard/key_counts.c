@@ -64,7 +64,8 @@ void key_counts_resize(struct key_counts *t, uint16_t slot_hi)
     t->slot_hi = slot_hi;
 }
 
-/* The last database has a count, if only of 0: whoever reads them knows that the group is mixed. */
+/* The highest database always gets a count, even if it is 0, so that key_counts_is_mixed survives
+ * decoding. */
 void key_counts_encode(const struct key_counts *t, uint16_t lo, uint16_t hi, struct buf *out)
 {
     for (uint8_t db = 0; db < t->dbs; db++) {

@@ -1,42 +1,52 @@
-/* How many live keys a group has in each database, and of these in each slot: DBSIZE needs the one,
- * a split the other. A database costs memory from its first count on. */
+/* The number of keys that a group holds, per Redis database and per hash slot. DBSIZE uses the
+ * counts per database, and a split uses the counts per slot. A database uses memory only once a key
+ * has been counted in it.
+ *
+ * Threading: event loop only. */
 #ifndef SYNOD_SHARD_KEY_COUNTS_H
 #define SYNOD_SHARD_KEY_COUNTS_H
 
 #include "base/buf.h"
 
 struct key_counts_db {
-    int64_t keys;    /* applied */
-    int64_t pending; /* at the leader: the difference that pending writes make */
-    int64_t *slot;   /* [slot - slot_lo], applied; NULL: all 0 */
+    int64_t keys;    /* The key count at the applied position. */
+    int64_t pending; /* At the leader: the change from writes that are not applied yet. */
+    int64_t *slot;   /* Applied key counts, indexed by slot - slot_lo. NULL if all are 0. */
 };
 
-struct key_counts { /* with its slots, and else {0}, it is empty */
+struct key_counts { /* To initialize, set the slot range and zero the rest. */
     uint16_t slot_lo, slot_hi;
-    uint8_t dbs; /* no database from this one on was ever counted here. It never falls */
+    uint8_t dbs; /* One more than the highest database that was ever counted. Never decreases. */
     struct key_counts_db *db;
 };
 
 void key_counts_deinit(struct key_counts *t);
-/* Of an entry that is applied; own: it was pending. */
+/* Adds `delta` to a slot's key count when a log entry is applied. was_pending is true if this
+ * leader has already counted the change with key_counts_add_pending. */
 void key_counts_add(struct key_counts *t, uint8_t db, uint16_t slot, int64_t delta,
                     bool was_pending);
+/* Sets all applied key counts to zero when a wipe (FLUSHALL) is applied. */
 void key_counts_wipe(struct key_counts *t, bool was_pending);
-/* The same of what a leader has evaluated; and: nothing is pending any more. */
+/* Count the writes that a leader has evaluated but not applied yet. key_counts_drop_pending
+ * discards these changes when a leader term begins or ends. */
 void key_counts_add_pending(struct key_counts *t, uint8_t db, int64_t delta);
 void key_counts_wipe_pending(struct key_counts *t);
 void key_counts_drop_pending(struct key_counts *t);
-/* Slots are added, without keys, or taken away with theirs. */
+/* Moves the upper end of the slot range, for a merge or split. Added slots have no keys, and the
+ * keys of removed slots are subtracted. */
 void key_counts_resize(struct key_counts *t, uint16_t slot_hi);
-/* Appends the counts of the slots [lo, hi), as a record has them (shard/metadata.h). */
+/* Appends the key counts of the slots [lo, hi) in the format of a replica's applied record
+ * (shard/metadata.h). */
 void key_counts_encode(const struct key_counts *t, uint16_t lo, uint16_t hi, struct buf *out);
-int64_t key_counts_sum(const struct key_counts *t, uint16_t lo, uint16_t hi); /* of all databases */
+/* Returns the number of keys in the slots [lo, hi), over all databases. */
+int64_t key_counts_sum(const struct key_counts *t, uint16_t lo, uint16_t hi);
 
 static inline struct key_counts_db key_counts_get(const struct key_counts *t, uint8_t db)
 {
     return db < t->dbs ? t->db[db] : (struct key_counts_db){0};
 }
-/* Returns true if the group ever had a database other than 0, or view_prevent_wipe was called. */
+/* Returns true if the group ever had keys in a database other than 0, or view_prevent_wipe was
+ * called. FLUSHDB must then delete keys one by one instead of wiping the group. */
 static inline bool key_counts_is_mixed(const struct key_counts *t)
 {
     return t->dbs > 1;

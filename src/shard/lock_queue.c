@@ -11,8 +11,8 @@ struct key_queue {
 };
 
 struct claim_entry {
-    struct list link;         /* in one list of its line */
-    struct claim_entry *next; /* of the same claim */
+    struct list link;         /* In the shared or the exclusive list of its key. */
+    struct claim_entry *next; /* The claim's next entry. */
     struct key_queue *key_queue;
     struct lock_claim *claim;
 };
@@ -39,7 +39,8 @@ static struct key_queue *key_queue_get_or_add(struct lock_queue *q, uint64_t has
 static void entry_add(void *ctx, enum lock_mode mode, struct bytes key)
 {
     struct lock_claim *claim = ctx;
-    if (mode == LOCK_GROUP) return; /* a walk closes the group in its own way (txn_locks.c) */
+    /* txn_locks.c handles waiting for a lock on the whole group. */
+    if (mode == LOCK_GROUP) return;
     struct key_queue *key_queue = key_queue_get_or_add(claim->queue, hash64(key, 0));
     struct list *head = mode == LOCK_SHARED ? &key_queue->shared : &key_queue->exclusive,
                 *before = head;

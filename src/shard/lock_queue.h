@@ -1,57 +1,65 @@
-/* The requests that wait for locks in one group, in the memory of the group's leader
- * (docs/internals/two-phase-commit.md, "Waiting for locks"). The queue keeps new transactions from
- * starving a request that waits.
+/* The queue of requests that wait for key locks in one group, kept in the memory of the group's
+ * leader (docs/internals/two-phase-commit.md). It prevents new transactions from starving a waiting
+ * request.
  *
  * A waiting request has a *claim* on its keys. A claim is not a lock and protects no data. It only
- * makes younger requests for conflicting locks wait behind it. Every wait therefore points to
- * something older or to a prepared transaction, so there is no deadlock.
+ * makes younger requests for conflicting locks wait behind it. A request therefore waits only for
+ * an older request or for a prepared transaction, so there is no deadlock.
  *
- * A *stalled* claim cannot proceed soon. It covers only those of its keys that are locked against
- * it, so that one slow transaction does not block the free keys of everything that waits for it.
+ * A *stalled* claim is one that is not expected to proceed soon. It covers only those of its keys
+ * on which another transaction holds a conflicting lock. One slow transaction therefore does not
+ * block the free keys of every request that waits for it.
  *
- * Keys are compared by hash; a collision only makes a younger request wait. The queue belongs to
- * the event loop, and iteration depends on the history of calls alone. */
+ * Keys are compared by hash; a collision only makes a younger request wait. Iteration order is
+ * deterministic.
+ *
+ * Threading: event loop only. */
 #ifndef SYNOD_SHARD_LOCK_QUEUE_H
 #define SYNOD_SHARD_LOCK_QUEUE_H
 
 #include "shard/lock_table.h"
 
-/* {0} is empty, and an empty queue owns no memory. */
+/* A zeroed struct is an empty queue, and an empty queue owns no memory. */
 struct lock_queue {
-    struct map keys; /* by a hash of the key */
+    struct map keys; /* Maps the hash of a key to the claims on it. */
     uint32_t claims;
-    uint32_t pops; /* claims of blocking pops */
+    uint32_t pops; /* The number of claims of blocking pops, such as BLPOP. */
 };
 
 struct claim_entry;
 
 struct lock_claim {
     struct lock_queue *queue;
-    struct lock_request request; /* its items are `items` */
+    struct lock_request request; /* request.items points into `items`. */
     struct buf items;
     struct claim_entry *entries;
-    bool pops;        /* it is a blocking pop's */
-    bool has_waiters; /* a younger request has waited behind it */
-    /* The remaining fields are set by the caller, and begin as zero. */
-    uint64_t stalls_at;                   /* ns: the claim is stalled from then on */
-    uint64_t since;                       /* ns: when it began to wait */
-    uint64_t deferred_until, deferred_by; /* a pop that lets a woken client go first */
+    bool pops;        /* The claim belongs to a blocking pop, such as BLPOP. */
+    bool has_waiters; /* A younger request has waited behind this claim. */
+    /* The remaining fields start at zero and are set by the caller. */
+    uint64_t stalls_at; /* The time (ns) from which the claim counts as stalled. */
+    uint64_t since;     /* The time (ns) at which the request began to wait. */
+    /* Used by a blocking pop that lets a woken client go first. */
+    uint64_t deferred_until, deferred_by;
 };
 
-/* Adds a claim with a copy of the request. The caller ends it with lock_queue_remove. */
+/* Queues a waiting lock request, which is copied, and returns its claim. The caller ends the claim
+ * with lock_queue_remove. */
 struct lock_claim *lock_queue_add(struct lock_queue *q, const struct lock_request *request,
                                   bool pops);
-/* Adds sound items (shard/lock_table.h) to a claim. */
+/* Adds more keys to a waiting request's claim. `items` must be a valid list of lock items
+ * (shard/lock_table.h). */
 void lock_queue_extend(struct lock_claim *claim, struct bytes items);
-void lock_queue_remove(struct lock_claim *claim); /* and frees it */
+/* Removes the claim from its queue and frees it. */
+void lock_queue_remove(struct lock_claim *claim);
 
-/* Returns an older claim that the request must wait behind, or NULL. A request does not wait for a
- * lock that its transaction already has in `locks`. */
+/* Returns an older waiting request (claim) that this request must queue behind, or NULL if there is
+ * none. A request does not queue for a lock that its transaction already holds in `locks`. */
 struct lock_claim *lock_queue_find_blocker(const struct lock_queue *q,
                                            const struct lock_table *locks,
                                            const struct lock_request *request, uint64_t now);
 
-/* Visits the claims of blocking pops on the key. `each` must not add or remove claims. */
+/* Calls `each` for the claims of blocking pops (such as BLPOP) that wait for a lock on the key.
+ * `each` must not add or remove claims. */
 void lock_queue_pops(const struct lock_queue *q, struct bytes key,
                      void (*each)(void *ctx, struct lock_claim *claim), void *ctx);
 

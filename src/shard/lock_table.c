@@ -6,15 +6,15 @@
 
 #define BUCKETS_MIN 16u
 
-/* The strongest mode in which an owner has a key: there is one for each of the two. */
+/* One owner's lock on one key, in the strongest mode that it has requested. */
 struct lock {
-    struct lock *chain; /* in its bucket */
-    struct lock *next;  /* of its owner */
+    struct lock *chain; /* Next lock in the hash bucket. */
+    struct lock *next;  /* Next lock of the same owner. */
     struct lock_owner *owner;
-    uint64_t hash; /* of the key */
+    uint64_t hash; /* Hash of the key. */
     size_t size;
     uint8_t mode;
-    bool revocable; /* see locks_note_command */
+    bool revocable; /* See locks_note_command. */
     uint8_t key[];
 };
 
@@ -113,7 +113,7 @@ static void owner_unindex(struct lock_table *l, struct lock_owner *o)
 
 static void owner_set_record(struct lock_owner *o, struct bytes record)
 {
-    void *copy = mem_dup(record.data, record.size); /* record may be a part of the old one */
+    void *copy = mem_dup(record.data, record.size); /* `record` may point into the old record. */
     mem_free((void *)o->record.data);
     o->record = bytes_of(copy, record.size);
 }
@@ -125,7 +125,7 @@ static struct lock **bucket_of(const struct lock_table *l, uint64_t hash)
     return &l->bucket[hash & l->mask];
 }
 
-/* The first of the item's key, or the one that follows `after`. */
+/* Returns the next lock on the item's key after `after`, or the first if `after` is NULL. */
 static struct lock *lock_next(const struct lock_table *l, const struct item *i,
                               const struct lock *after)
 {
@@ -142,7 +142,8 @@ static bool modes_compatible(uint8_t held, enum lock_mode requested)
            (requested == LOCK_SHARED || MUTANT(MUTANT_TXN_SHARED_LOCK_IGNORED));
 }
 
-/* As lock_next, of those that keep o (NULL: a newcomer) from having the item. */
+/* Like lock_next, but returns only locks that prevent `o` from acquiring the item. `o` is NULL for
+ * a requester without locks. */
 static struct lock *conflict(const struct lock_table *l, const struct item *i,
                              const struct lock_owner *o, const struct lock *after)
 {
@@ -219,7 +220,7 @@ static void release_all(struct lock_table *l, struct lock_owner *o)
     o->scans = o->writes = false;
 }
 
-/* ---- what owners do ---- */
+/* ---- operations ---- */
 
 static bool has_priority(const struct lock_owner *o, const struct lock_request *request)
 {
@@ -249,7 +250,7 @@ static void group_use_add(struct group_use *use, const struct item *i)
 }
 
 /* A lock on all keys conflicts with every writer. It also conflicts with another lock on all keys,
- * because overlapping walks would otherwise starve the writers. */
+ * because overlapping scans would otherwise starve the writers. */
 static bool group_conflict(const struct lock_owner *o, struct group_use use, struct txn_id id)
 {
     bool conflicts = (use.scans && (o->writes || o->scans)) || (use.writes && o->scans);
@@ -401,7 +402,7 @@ bool locks_conflict(const struct lock_table *l, struct bytes key, enum lock_mode
 {
     if (l->scanners && mode == LOCK_EXCLUSIVE && !MUTANT(MUTANT_SCAN_PHANTOM_BY_COMMAND))
         return true;
-    if (!l->held) return false; /* as nearly always: no hash is needed */
+    if (!l->held) return false; /* The common case needs no hashing. */
     struct item i = item_of(mode, key);
     struct lock *k = conflict(l, &i, NULL, NULL);
     if (mode == LOCK_SHARED)
@@ -446,7 +447,8 @@ bool locks_any_committing_by(const struct lock_table *l, uint64_t at)
     return o;
 }
 
-/* Tokens go on: what was addressed to an owner of the last leadership meets none of the next. */
+/* The token counter is kept, so that a request for an owner of the previous leader term matches no
+ * owner of the next. */
 void locks_clear(struct lock_table *l)
 {
     while (l->first) locks_drop(l, l->first);
@@ -465,7 +467,7 @@ static uint32_t owner_check(const struct lock_table *l, const struct lock_owner 
     for (const struct lock *k = o->locks; k; k = k->next, held++) {
         struct item i = item_of(k->mode, bytes_of(k->key, k->size));
         ASSERT(k->owner == o && k->mode <= LOCK_RECORD && k->hash == i.hash);
-        ASSERT(lock_of(l, &i, o) == k); /* it is found, and the only one */
+        ASSERT(lock_of(l, &i, o) == k); /* The lock is reachable and unique. */
         ASSERT(!conflict(l, &i, o, NULL));
     }
     return held;

@@ -1,25 +1,31 @@
-/* Who has which keys of a group locked: transactions over several groups, in the memory of the
- * group's leader (docs/internals/two-phase-commit.md). Commands of one group hold no locks; they
- * only ask whether a key is free, and wait holding nothing. The order of waiting requests is kept
- * in shard/lock_queue.h.
+/* The lock table of one group: the key locks of cross-group transactions, kept in the memory of the
+ * group's leader (docs/internals/two-phase-commit.md). Single-group commands take no locks. They
+ * only check that their keys are free, and otherwise wait while holding nothing. shard/lock_queue.h
+ * orders the waiting requests.
  *
- * An owner is *open* while its coordinator still collects locks and evaluates, *prepared* once its
- * Prepared record is evaluated (its locks then follow from that record, and outlive the leader), or
- * *decided*: the anchor keeps its decision, and it has no locks any more.
+ * A transaction in the table is an *owner*, in one of three states:
  *
- * Deadlock is avoided by wound-wait: whoever meets an open owner that began later ends it, and
- * takes its keys; whoever meets one that began earlier, or is prepared, waits. A prepared owner
- * waits for nothing. "Earlier" is (start, id), which a transaction keeps when it is tried again.
+ * - open: its coordinator is still acquiring locks and evaluating commands;
+ * - prepared: the leader has evaluated its Prepared record, from which a new leader restores the
+ *   locks;
+ * - decided: its primary group keeps the commit decision, and it holds no locks.
  *
- * Iteration depends on the history of calls alone. All bytes are copied. */
+ * Wound-wait prevents deadlock. A request that conflicts with a younger open owner aborts that
+ * owner and takes the lock. A request that conflicts with an older or a prepared owner waits. A
+ * prepared owner never waits. Age is the pair (start, id), and a retried transaction keeps its
+ * start.
+ *
+ * Iteration order is deterministic. The table copies all bytes passed to it.
+ *
+ * Threading: event loop only. */
 #ifndef SYNOD_SHARD_LOCK_TABLE_H
 #define SYNOD_SHARD_LOCK_TABLE_H
 
 #include "base/buf.h"
 #include "base/map.h"
 
-/* A try of a transaction: never used twice. who: its coordinator's node << 48 | that node's
- * incarnation (its lower 48 bits). */
+/* The id of one attempt of a transaction; never reused. `coordinator` is the coordinator's node id
+ * << 48, plus the low 48 bits of that node's incarnation number. */
 struct txn_id {
     uint64_t coordinator, seq;
 };
@@ -32,140 +38,162 @@ static inline bool txn_equal(struct txn_id a, struct txn_id b)
     return a.coordinator == b.coordinator && a.seq == b.seq;
 }
 
-/* RECORD: exclusive too, of no user's key but of a row of the engine, which is named by its key.
- * GROUP: to read all keys, also those that are not there; it is named by a slot:2 of the group.
- */
+/* LOCK_SHARED and LOCK_EXCLUSIVE lock a user key. LOCK_RECORD exclusively locks an internal row,
+ * identified by its engine key. LOCK_GROUP is a read lock on all keys of the group, including
+ * absent ones; its key is any of the group's slots, as 2 bytes. */
 enum lock_mode { LOCK_SHARED, LOCK_EXCLUSIVE, LOCK_RECORD, LOCK_GROUP };
 enum lock_state { LOCK_OPEN, LOCK_PREPARED, LOCK_DECIDED };
 
-struct lock; /* of one key, by one owner */
+struct lock; /* One owner's lock on one key. */
 
+/* A transaction that holds locks in this group, or whose commit decision is stored here. */
 struct lock_owner {
     struct txn_id id;
-    uint64_t start;         /* of its first try: who is older wins */
-    uint64_t token;         /* this owner's, and no other's in this table's life; never 0 */
-    uint64_t at;            /* when it last did something (the caller's clock) */
-    uint64_t began_at;      /* when it took its first lock here */
-    uint64_t active_at;     /* when its client last ran a command (locks_note_command) */
-    uint64_t committing_at; /* since when; 0: since before this table */
-    int64_t since_ms;       /* the group's time when it first read; 0: not known */
-    uint64_t read_position; /* OPEN: position of the last entry that it read of (the caller's; 0:
-                               none) */
+    /* Start time of the transaction's first attempt. The older transaction wins a conflict. */
+    uint64_t start;
+    uint64_t token;     /* Identifies this owner. Never 0, and never reused by this table. */
+    uint64_t at;        /* Time of the owner's last activity, on the caller's clock. */
+    uint64_t began_at;  /* Time at which it took its first lock in this group. */
+    uint64_t active_at; /* Time at which its client last ran a command (locks_note_command). */
+    /* Time at which `committing` was set; 0 if it was restored from an earlier leader. */
+    uint64_t committing_at;
+    int64_t since_ms; /* The group's clock when the transaction first read here; 0 if unknown. */
+    /* While open: the highest log position that it has read from, or 0. Set by the caller. */
+    uint64_t read_position;
     uint8_t state;
-    bool scans, writes;  /* it has LOCK_GROUP; some LOCK_EXCLUSIVE */
-    bool committing;     /* who reads what it writes must wait: it is prepared, or about to be
-                            (locks_firm) */
-    struct bytes record; /* PREPARED, DECIDED: the record's bytes, the owner's copy */
+    bool scans, writes; /* scans: it holds LOCK_GROUP. writes: it holds a LOCK_EXCLUSIVE. */
+    /* The transaction is prepared or about to be (locks_mark_committing), so readers of its write
+     * keys must wait. */
+    bool committing;
+    struct bytes record; /* If prepared or decided: a copy of its transaction record. */
     struct lock *locks;
-    struct lock_owner *next, *previous; /* in struct locks, in the order in which they began */
-    struct lock_owner *hash_next;       /* the next one whose id has this one's hash */
+    struct lock_owner *next, *previous; /* The list of all owners, in order of creation. */
+    struct lock_owner *hash_next;       /* The next owner whose id has the same hash. */
 };
 
 struct lock_table {
-    struct lock_owner *first, *last; /* all owners */
-    struct map ids;                  /* the owners, by a hash of their id */
+    struct lock_owner *first, *last; /* The list of all owners. */
+    struct map ids;                  /* Maps the hash of a transaction id to its owner. */
     uint32_t owners;
-    uint32_t held,
-        scanners; /* locks of all owners; who has LOCK_GROUP. Both 0: every key is free */
+    /* The number of key locks, and of owners with LOCK_GROUP. If both are 0, every key is free. */
+    uint32_t held, scanners;
     struct lock **bucket;
     uint32_t mask;
-    uint64_t newest; /* the greatest start of any request so far; the caller may raise it */
-    uint64_t tokens; /* the last one given */
+    uint64_t newest; /* The latest start time of any request so far. The caller may raise it. */
+    uint64_t tokens; /* The last token issued. */
 };
 
-/* {0} is empty. */
-void locks_clear(struct lock_table *l); /* the leadership is over: everybody is forgotten */
+/* A zeroed struct lock_table is an empty table. */
+/* Drops all owners and locks. Call when the leader term ends. */
+void locks_clear(struct lock_table *l);
 
-/* `to` is empty. All who have locks, as open owners: for locks_bar (exclusive) and locks_read_by.
- */
+/* Copies all lock holders into the empty table `to`, as open owners. The copy is valid only for
+ * locks_conflict with LOCK_EXCLUSIVE and for locks_read_by. */
 void locks_copy(struct lock_table *to, const struct lock_table *from);
 
-struct lock_owner *locks_find(const struct lock_table *l, struct txn_id id); /* NULL: not there */
+/* Returns the transaction's entry in the table, or NULL. */
+struct lock_owner *locks_find(const struct lock_table *l, struct txn_id id);
 
 enum locks_result { LOCKS_TAKEN, LOCKS_WAIT };
 
-/* Items: a lock_mode (1), a key (blob), and again. False: malformed (a row's key has its slot at
- * least). */
+/* Returns true if `items` is a well-formed list of lock items. Each item is a lock_mode byte
+ * followed by a length-prefixed key. The key of a LOCK_RECORD or LOCK_GROUP item must have at least
+ * its 2-byte slot. */
 bool locks_items_valid(struct bytes items);
 void locks_put_item(struct buf *out, enum lock_mode mode, struct bytes key);
-/* Visits them; items are sound. */
+/* Calls `each` with the mode and key of each lock item. The list must be valid
+ * (locks_items_valid). */
 void locks_items(struct bytes items, void (*each)(void *ctx, enum lock_mode mode, struct bytes key),
                  void *ctx);
 
-/* All items for this owner, which is begun if it is not there, or none of them: WAIT, if one of
- * them conflicts with a prepared owner or an older open one. Younger open ones in the way are
- * dropped. Having a key in a mode already is fine; to have it exclusively after shared is a new
- * lock, that conflicts with other sharers. A new owner gets the next token, and `start`; an old one
- * keeps its own. On WAIT nothing changes, and nobody is dropped. */
+/* Acquires all the locks in `items` for a transaction, or none of them. Returns LOCKS_WAIT,
+ * changing nothing, if one conflicts with a prepared or an older transaction. Otherwise aborts the
+ * conflicting younger transactions (wound-wait) and returns LOCKS_TAKEN.
+ *
+ * Requesting a lock that is already held succeeds. An upgrade from shared to exclusive conflicts
+ * with the other shared holders. A transaction that is new to the table gets the next token and the
+ * start time `start`; an existing one keeps its own. */
 enum locks_result locks_take(struct lock_table *l, struct txn_id id, uint64_t start,
                              struct bytes items, uint64_t now);
 
-/* A request for locks, or for keys to be free. */
+/* A request to acquire key locks, or to wait until keys are free of conflicting locks. */
 struct lock_request {
-    struct txn_id id; /* {0}: a command of this group alone */
+    struct txn_id id; /* Zero for a single-group command. */
     uint64_t start;
-    struct bytes items; /* sound */
-    /* The request will take the locks. Otherwise its shared items conflict only with firm owners,
-     * as in locks_bar. */
+    struct bytes items; /* A valid list of lock items (locks_items_valid). */
+    /* The request will acquire the locks. If false, its shared items conflict only with committing
+     * transactions, as in locks_conflict. */
     bool acquires;
-    /* An older owner gives way too if the conflicting lock is revocable and the owner's active_at
-     * is before this time. 0: never. */
+    /* Lets the request also abort an older transaction if the conflicting lock is a revocable read
+     * lock and that transaction's last command (active_at) was before this time. 0 disables
+     * this. */
     uint64_t aborts_readers_before;
 };
-/* The order of wound-wait: by start, then by id. */
+/* Returns true if `a` is older than `b` in the wound-wait order: by start time, then by transaction
+ * id. */
 bool locks_older(const struct lock_request *a, const struct lock_request *b);
-/* Returns true if the request must wait for an owner. *began is then the earliest began_at of the
- * owners that it waits for. */
+/* Returns true if the request must wait for a transaction that holds a conflicting lock. *began is
+ * then the earliest time at which one of those transactions took its first lock here. */
 bool locks_blocked(const struct lock_table *l, const struct lock_request *request, uint64_t *began);
-/* Drops the owners that conflict with a request that is not blocked. Their tokens become invalid,
- * so they cannot commit. Returns how many of them were older readers. */
+/* Aborts the transactions whose locks conflict with the request, which must not be blocked
+ * (locks_blocked). Their tokens become invalid, so they cannot commit. Returns how many of them
+ * were older transactions that lost a revocable read lock. */
 uint32_t locks_wound(struct lock_table *l, const struct lock_request *request);
-/* Returns true if the transaction has the key in this mode or a stronger one. */
+/* Returns true if the transaction holds a lock on the key in this mode or a stronger one. */
 bool locks_has(const struct lock_table *l, struct txn_id id, struct bytes key, enum lock_mode mode);
-/* Records a command of an open owner whose client decides when it ends (BEGIN). The command has
- * just locked `items`. The shared ones become revocable, and so do the exclusive ones if the
- * command only reads, because it then locked them only to delete expired keys. */
+/* Records a command of an open interactive transaction (BEGIN), which has just locked `items`. The
+ * shared locks become revocable, so that a writer can abort the transaction if its client goes
+ * idle. The exclusive locks become revocable too if the command only reads, because it then took
+ * them only to delete expired keys. */
 void locks_note_command(struct lock_table *l, struct lock_owner *o, struct bytes items,
                         bool only_reads, uint64_t now);
 
-/* After a change of leader: an owner as a Prepared record tells (its items cannot conflict), or a
- * decision (items empty). */
+/* Restores a transaction from its stored record after a leader change. A prepared transaction gets
+ * its locks back, and these cannot conflict with any others. For a decided transaction, `items`
+ * must be empty. */
 struct lock_owner *locks_restore(struct lock_table *l, struct txn_id id, uint64_t start,
                                  enum lock_state state, struct bytes items, struct bytes record,
                                  uint64_t now);
-/* An open owner becomes prepared, or a prepared one decided (its locks are let go of). */
+/* Moves a transaction from open to prepared, or from prepared to decided, and stores a copy of its
+ * record. A decided transaction releases its locks. */
 void locks_advance(struct lock_table *l, struct lock_owner *o, enum lock_state state,
                    struct bytes record, uint64_t now);
-/* An open owner has evaluated, and wants no more locks. */
+/* Marks an open transaction that has finished evaluating and needs no more locks. From now on,
+ * readers wait for the keys that it writes. */
 void locks_mark_committing(struct lock_owner *o, uint64_t now);
+/* Releases all locks of a transaction, removes it from the table and frees `o`. */
 void locks_drop(struct lock_table *l, struct lock_owner *o);
 
-/* Would a command of this group alone, which reads (or, exclusive, writes) the key, meet somebody's
- * lock? Who reads meets none of an owner that is not firm: nothing of that one's is there yet, so
- * who reads now comes before it. */
+/* Returns true if a single-group command that reads (LOCK_SHARED) or writes (LOCK_EXCLUSIVE) the
+ * key must wait for a transaction's lock. A read waits only for committing transactions. Any other
+ * transaction has written nothing yet, so the read is serialized before it. */
 bool locks_conflict(const struct lock_table *l, struct bytes key, enum lock_mode mode);
 
-/* Has somebody the key, or all, who may have read it at that time of the group, or before? */
+/* Returns true if a transaction that holds a lock on the key, or on the whole group, may have read
+ * the key at or before the group time `ms`. */
 bool locks_read_by(const struct lock_table *l, struct bytes key, int64_t ms);
 
-/* A key that a request waits for because another owner holds it exclusively. While
- * locks_still_block is true, retrying the request is certain to fail. Waits for any other reason
- * (shared or revocable locks, LOCK_GROUP) are not recorded. {0} records nothing. */
+/* The kind of request that waits for another transaction's exclusive lock. A struct lock_wait
+ * records such a wait, and retrying the request is certain to fail while locks_still_block is true.
+ * Waits for shared locks, revocable locks or LOCK_GROUP are not recorded. A zeroed struct records
+ * no wait. */
 enum lock_waiter { LOCK_WAITER_NONE, LOCK_WAITER_READ, LOCK_WAITER_WRITE, LOCK_WAITER_TXN };
 struct lock_wait {
     uint64_t key_hash;
-    uint64_t start; /* LOCK_WAITER_TXN: the age of the waiting transaction */
-    uint8_t waiter; /* enum lock_waiter; READ and WRITE are single-group commands */
+    uint64_t start; /* For LOCK_WAITER_TXN: the start time of the waiting transaction. */
+    uint8_t waiter; /* An enum lock_waiter. READ and WRITE are single-group commands. */
 };
-/* Records the key in *w if it blocks this waiter now and *w is still empty. The waiter must not
- * own locks in this table. */
+/* Records the key in *w if an exclusive lock on it blocks this waiter now and *w is still empty.
+ * The waiter must hold no locks in this table. */
 void locks_note_wait(const struct lock_table *l, struct bytes key, enum lock_waiter waiter,
                      uint64_t start, struct lock_wait *w);
-bool locks_still_block(const struct lock_table *l, const struct lock_wait *w); /* O(1) */
+/* Returns true if the key recorded in *w still blocks its waiter. Takes constant time. */
+bool locks_still_block(const struct lock_table *l, const struct lock_wait *w);
 
-/* Is somebody firm who was so at that time? It ends soon, whoever is so later. */
+/* Returns true if a transaction that was already committing at the time `at` is still committing.
+ * Later transactions do not count, so a caller that waits for false cannot starve. */
 bool locks_any_committing_by(const struct lock_table *l, uint64_t at);
 
-void locks_check(const struct lock_table *l); /* asserts what must hold */
+void locks_check(const struct lock_table *l); /* Asserts the invariants of the table. */
 
 #endif

@@ -1,13 +1,17 @@
-/* Applied record, the value of `0xffff 'a' group:4` (little-endian):
+/* The applied record is the value of the engine key `0xffff 'a' group:4`. Numbers are
+ * little-endian.
  *
  *   version:1 (3), state:1, replica:2
- *   unless DEAD: slot_lo:2, slot_hi:2, applied:8, last_valid 8 + 8, now_ms:8, sealed:8,
- *     objid_base:8, installed:8, trail 8 + 8, recovered_ms:8 (these not in version 2), config_id 8
- * + 8, config blob, then for each slot with keys slot:2, varint count
- *     of database 0, and of each other one slot:2 with bit 15 set, db:1, varint count
+ *   unless DEAD:
+ *     slot_lo:2, slot_hi:2, applied:8, last_valid:8+8, now_ms:8, sealed:8, objid_base:8,
+ *     installed:8, checksum:8+8 and recovered_ms:8 (both absent in version 2), config_id:8+8,
+ *     config blob
+ *   then for each slot with keys:
+ *     in database 0:      slot:2, varint count
+ *     in other databases: slot:2 with bit 15 set, db:1, varint count
  *
- * Valid: the state is known, the replica not 0, slot_lo < slot_hi <= 16384, counts name rising
- * databases and in each rising slots of the range, and nothing follows. */
+ * A record is valid if its state is known, its replica id is not 0, slot_lo < slot_hi <= 16384, its
+ * counts ascend by database and then by slot within the range, and no bytes follow. */
 #include "shard/metadata.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -22,7 +26,7 @@
 #define RECORD_VERSION 3
 #define COUNT_HAS_DB   0x8000
 
-/* ---- bytes ---- */
+/* ---- encoding ---- */
 
 static void put_id(struct buf *out, struct paxos_id id)
 {
@@ -123,9 +127,10 @@ bool shard_record_decode(uint32_t group, struct bytes value, struct shard_record
     return r->state == SHARD_DEAD ? reader_remaining(&in) == 0 : counts_valid(r, in);
 }
 
-/* ---- all records of an engine ---- */
+/* ---- listing records ---- */
 
-/* Visits all of them. A damaged one ends it, with *group saying whose and *value what is there. */
+/* Calls `each` for every record. Stops at a damaged one, and sets *damaged to its group and
+ * *version to its version byte. */
 static enum engine_result records_visit(struct engine *e,
                                         void (*each)(void *ctx, const struct shard_record *r),
                                         void *ctx, uint32_t *damaged, uint8_t *version)
@@ -164,28 +169,28 @@ bool shard_list(struct engine *e, void (*each)(void *ctx, const struct shard_rec
     if (records_visit(e, each, ctx, &group, &version) == ENGINE_FOUND) return true;
     if (group == UINT32_MAX)
         snprintf(error, error_size,
-                 "the engine cannot read the replicas' records; move this data directory away and "
-                 "let the node join as a new one");
+                 "cannot read the replica metadata from the storage engine; check the disk, or "
+                 "move this data directory away and join the node again as a new node");
     else if (version == 1)
         snprintf(error, error_size,
-                 "group %u: the record is of an older version of synod, which this one cannot "
-                 "read; start the older version, or move this data directory away and let the "
-                 "node join as a new one",
+                 "group %u: the replica metadata was written by an older version of synod that "
+                 "this version cannot read; run the older version, or move this data directory "
+                 "away and join the node again as a new node",
                  group);
     else
         snprintf(error, error_size,
-                 "group %u: the engine's applied record is damaged; move this data directory away "
-                 "and let the node join as a new one",
+                 "group %u: the replica metadata in the storage engine is damaged; move this data "
+                 "directory away and join the node again as a new node",
                  group);
     return false;
 }
 
-/* ---- what may be written ---- */
+/* ---- checking the invariants ---- */
 
 struct check {
     const struct shard_record *record;
     uint32_t record_count;
-    struct shard_record *range; /* of replicas that there will be */
+    struct shard_record *range; /* The replicas that will exist after the write. */
     size_t count, capacity;
     int error;
 };
@@ -210,7 +215,7 @@ static void check_each(void *ctx, const struct shard_record *old)
                     new->state != SHARD_DEAD &&new->replica == old->replica &&
                     !MUTANT(MUTANT_TOMBSTONE_IGNORED);
         if (new->replica < old->replica || used) c->error = -ESTALE;
-        return; /* replaced: its range does not count */
+        return; /* This record is being replaced, so its range does not count. */
     }
     check_range(c, old);
 }
@@ -237,7 +242,7 @@ int shard_records_check(struct engine *e, const struct shard_record *records, ui
 /* ---- writing ---- */
 
 struct write_item {
-    struct buf key, value, lo, hi; /* lo, hi: what is wiped; empty: nothing */
+    struct buf key, value, lo, hi; /* lo, hi: the key range to wipe; empty for none. */
     struct shard_record record;
 };
 
@@ -246,7 +251,7 @@ struct shard_write {
     struct engine *engine;
     void (*done)(void *ctx, int error);
     void *ctx;
-    struct write_item *item; /* by rising key */
+    struct write_item *item; /* Sorted by key. */
     uint32_t count, at;
     bool repairs;
     int error;
@@ -362,7 +367,8 @@ struct shard_write *shard_write_records(struct io *io, struct engine *e,
     return w;
 }
 
-/* The record as it will be; its configuration stays in `value`. */
+/* Reads the replica's record and changes it to INSTALLING. Its configuration is borrowed from
+ * `value`. */
 static int record_lost(struct engine *e, const struct shard_loss *loss, struct buf *value,
                        struct shard_record *r)
 {
@@ -402,7 +408,7 @@ int shard_repair(struct engine *e, const struct shard_loss *loss, uint32_t count
     return error;
 }
 
-/* ---- the worst day ---- */
+/* ---- unsafe recovery ---- */
 
 struct one_record {
     struct buf key, value;

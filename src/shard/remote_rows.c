@@ -4,35 +4,36 @@
 #include "base/map.h"
 #include "base/mem.h"
 
-/* A key that came alone, as most do: found by its hash, and by who asks for just this key. Ranges
- * do not know of it: whoever needs one asks for all of it. What is asked for is locked, so a row is
- * the same however often it comes. */
+/* A key that was fetched individually, as most are. It is found by hash and serves only point
+ * reads, so a range read fetches it again. Fetched keys are locked, so both fetches return the same
+ * row. */
 struct point {
-    struct point *hash_next; /* the next one with this hash */
+    struct point *hash_next; /* The next point with the same hash. */
     size_t key_size, value_size;
-    bool found; /* else it is known to be absent */
+    bool found; /* If false, the key is known to be absent. */
     uint8_t data[];
 };
 
 struct row {
-    uint8_t *data; /* the key, then the value */
+    uint8_t *data; /* The key, then the value. */
     size_t key_size, value_size;
 };
 
-struct known_range { /* no row in [lo, hi) but those we have; lo < hi */
+struct known_range { /* All rows in [lo, hi) have been fetched; lo < hi. */
     struct buf lo, hi;
 };
 
 struct remote_rows {
-    struct map points; /* by hash64(key, 0) */
-    struct row *row;   /* by key, each inside a known range */
+    struct map points; /* Keyed by hash64(key, 0). */
+    struct row *row;   /* Sorted by key. Each row is inside a known range. */
     size_t row_count, row_capacity;
-    struct known_range *known; /* rising; between any two there is a gap */
+    struct known_range *known; /* Sorted, with a gap between any two. */
     size_t known_count, known_capacity;
     size_t bytes;
 };
 
-/* Makes room for `added` items in place of the `removed` ones at `at`. Returns the array. */
+/* Replaces `removed` items at index `at` with space for `added` items. Returns the array, which may
+ * have moved. */
 static void *splice(void *array, size_t *count, size_t *capacity, size_t item, size_t at,
                     size_t removed, size_t added)
 {
@@ -55,7 +56,7 @@ static struct bytes point_key(const struct point *p)
     return bytes_of(p->data, p->key_size);
 }
 
-/* [key, key 0x00) */
+/* Returns true if the range is [key, key 0x00), which contains a single key. */
 static bool is_point(struct bytes lo, struct bytes hi)
 {
     return hi.size == lo.size + 1 && !hi.data[lo.size] &&
@@ -75,7 +76,7 @@ static void point_drop(struct remote_rows *r, struct point *p)
     mem_free(p);
 }
 
-/* In place of what was known of it. value: NULL: it is absent. */
+/* Adds or replaces a single key. `value` is NULL if the key is absent. */
 static void point_add(struct remote_rows *r, struct bytes key, const struct bytes *value)
 {
     size_t size = value ? value->size : 0;
@@ -120,7 +121,7 @@ static struct bytes row_value(const struct row *w)
     return bytes_of(w->data + w->key_size, w->value_size);
 }
 
-/* The first whose key is not below `key`; row_count if there is none. */
+/* Returns the index of the first row with a key >= `key`, or row_count if there is none. */
 static size_t row_find(const struct remote_rows *r, struct bytes key)
 {
     size_t a = 0, b = r->row_count;
@@ -149,7 +150,7 @@ static void row_drop(struct remote_rows *r, struct row *w)
     mem_free(w->data);
 }
 
-/* Takes the rows in [lo, hi) out and makes room for `count` others: the first of these. */
+/* Replaces the rows in [lo, hi) with space for `count` rows. Returns the index of the first. */
 static size_t rows_replace(struct remote_rows *r, struct bytes lo, struct bytes hi, size_t count)
 {
     size_t at = row_find(r, lo), end = row_find(r, hi);
@@ -158,9 +159,9 @@ static size_t rows_replace(struct remote_rows *r, struct bytes lo, struct bytes 
     return at;
 }
 
-/* ---- what is known ---- */
+/* ---- fetched ranges ---- */
 
-/* The first range that ends at `key` or behind it; known_count if there is none. */
+/* Returns the index of the first range with hi >= `key`, or known_count if there is none. */
 static size_t known_find(const struct remote_rows *r, struct bytes key)
 {
     size_t a = 0, b = r->known_count;
@@ -174,7 +175,7 @@ static size_t known_find(const struct remote_rows *r, struct bytes key)
     return a;
 }
 
-/* The first range that ends behind `key`. */
+/* Returns the index of the first range with hi > `key`. */
 static size_t known_after(const struct remote_rows *r, struct bytes key)
 {
     size_t i = known_find(r, key);
@@ -186,7 +187,7 @@ static bool known_begins_below(const struct remote_rows *r, size_t i, struct byt
     return i < r->known_count && bytes_compare(buf_bytes(&r->known[i].lo), key) < 0;
 }
 
-/* The range that `key` itself lies in, or NULL. */
+/* Returns the range that contains `key`, or NULL. */
 static const struct known_range *known_from(const struct remote_rows *r, struct bytes key)
 {
     size_t i = known_after(r, key);
@@ -194,7 +195,7 @@ static const struct known_range *known_from(const struct remote_rows *r, struct 
     return &r->known[i];
 }
 
-/* The range that what is just below `key` lies in, or NULL. */
+/* Returns the range that contains the keys immediately below `key`, or NULL. */
 static const struct known_range *known_below(const struct remote_rows *r, struct bytes key)
 {
     size_t i = known_find(r, key);
@@ -208,7 +209,7 @@ static void known_drop(struct remote_rows *r, struct known_range *k)
     buf_deinit(&k->hi);
 }
 
-/* Puts [lo, hi) in place of all that it overlaps or touches, widened by them. */
+/* Adds [lo, hi), merging it with all ranges that overlap or touch it. */
 static void known_add(struct remote_rows *r, struct bytes lo, struct bytes hi)
 {
     size_t at = known_find(r, lo), end = at;
@@ -225,7 +226,7 @@ static void known_add(struct remote_rows *r, struct bytes lo, struct bytes hi)
     r->known[at] = k;
 }
 
-/* ---- the whole ---- */
+/* ---- lifecycle ---- */
 
 struct remote_rows *remote_rows_new(void)
 {
@@ -255,9 +256,9 @@ size_t remote_rows_bytes(const struct remote_rows *r)
     return r->bytes;
 }
 
-/* ---- taking an answer ---- */
+/* ---- decoding a fetch result ---- */
 
-/* Reads over `count` rows: whether they are there, their keys rising and in [lo, hi). */
+/* Reads `count` rows. Returns true if they are complete and their keys ascend within [lo, hi). */
 static bool rows_valid(struct reader *in, struct bytes lo, struct bytes hi, uint32_t count)
 {
     struct bytes last = {0};
@@ -277,11 +278,13 @@ bool remote_rows_add(struct remote_rows *r, struct reader *in, bool keys)
     struct bytes lo = reader_blob(in), hi = reader_blob(in);
     uint32_t count = reader_u32(in);
     struct reader again = *in;
-    if (!rows_valid(in, lo, hi, count)) return false; /* so `count` is bounded by what is there */
+    /* This also bounds `count` by the size of the input. */
+    if (!rows_valid(in, lo, hi, count)) return false;
 
     if (keys && is_point(lo, hi)) {
         struct bytes value = {0};
-        if (count) (void)reader_blob(&again), value = reader_blob(&again); /* the key is lo */
+        /* The key equals `lo`. */
+        if (count) (void)reader_blob(&again), value = reader_blob(&again);
         point_add(r, lo, count ? &value : NULL);
         return true;
     }
@@ -294,12 +297,12 @@ bool remote_rows_add(struct remote_rows *r, struct reader *in, bool keys)
     return true;
 }
 
-/* ---- making one ---- */
+/* ---- encoding a fetch result ---- */
 
 struct collected {
-    struct buf rows; /* as they travel, but in the order in which they were visited */
-    struct buf last; /* key */
-    size_t *end;     /* of each, in rows */
+    struct buf rows; /* The encoded rows, in the order in which they were visited. */
+    struct buf last; /* The last key visited. */
+    size_t *end;     /* The end offset of each row in `rows`. */
     size_t count, capacity, bytes_max;
 };
 
@@ -329,7 +332,7 @@ static void collected_write(const struct collected *t, bool reverse, struct buf 
     }
 }
 
-/* The least key above `key`; borrowed from `out`. */
+/* Returns the lowest key above `key`, borrowed from `out`. */
 static struct bytes key_above(struct buf *out, struct bytes key)
 {
     buf_append_bytes(out, key);
@@ -337,7 +340,7 @@ static struct bytes key_above(struct buf *out, struct bytes key)
     return buf_bytes(out);
 }
 
-/* A range that is empty (lo >= hi) is answered as it was asked; rows_add refuses it. */
+/* An empty range (lo >= hi) is encoded unchanged, and remote_rows_add rejects it. */
 bool remote_rows_encode(struct view *v, struct bytes lo, struct bytes hi, bool reverse,
                         size_t bytes_max, struct buf *out)
 {
@@ -351,7 +354,8 @@ bool remote_rows_encode(struct view *v, struct bytes lo, struct bytes hi, bool r
         hi = key_above(&end, lo);
     } else {
         result = view_range(v, lo, hi, reverse, collect_row, &t);
-        bool truncated = result == VIEW_FOUND; /* by take(), which had at least one */
+        /* collect_row stopped the scan, after at least one row. */
+        bool truncated = result == VIEW_FOUND;
         if (truncated && reverse) lo = buf_bytes(&t.last);
         if (truncated && !reverse) hi = key_above(&end, buf_bytes(&t.last));
     }
@@ -376,7 +380,7 @@ void remote_rows_encode_one(struct bytes key, struct bytes value, struct buf *ou
     buf_deinit(&end);
 }
 
-/* ---- as a view's source ---- */
+/* ---- the view source ---- */
 
 static enum view_result source_get(void *ctx, struct bytes key, struct bytes *value)
 {
@@ -443,14 +447,13 @@ static void missing_ascending(const struct remote_rows *r, struct buf *lo, struc
 
 static void missing_descending(const struct remote_rows *r, struct buf *lo, struct buf *hi)
 {
-    size_t i = known_find(r, buf_bytes(hi)); /* the one before ends below hi */
+    size_t i = known_find(r, buf_bytes(hi)); /* The range before index i ends below `hi`. */
     if (known_below(r, buf_bytes(hi))) rewrite(hi, buf_bytes(&r->known[i].lo));
     if (i > 0 && bytes_compare(buf_bytes(&r->known[i - 1].hi), buf_bytes(lo)) > 0)
         rewrite(lo, buf_bytes(&r->known[i - 1].hi));
 }
 
-/* Skips what is known where the reading begins, then ends where something is known again. If
- * nothing is missing, both are empty. */
+/* Skips the fetched data at the start of the read, and ends at the next fetched range. */
 void remote_rows_missing(const struct remote_rows *r, struct buf *lo, struct buf *hi, bool reverse)
 {
     if (hi->size == 0) {

@@ -11,15 +11,15 @@
 #define VALUE_VERSION 1
 #define VALUE_HEAD    9
 
-/* A replica that a split bore and that waits for its flush. */
+/* A replica that a split has created and whose record is not flushed yet. */
 struct split_child {
-    uint64_t position; /* of the split */
+    uint64_t position; /* Log position of the split. */
     uint32_t group;
     struct buf record;
 };
 
 struct shard_owner {
-    struct shard shard; /* first: a shard is freed by its owner's address */
+    struct shard shard; /* Must be first, because owner_of casts a shard to its owner. */
     struct split_child *children;
     uint32_t child_count;
     void (*flushed)(void *ctx, struct shard *s, int error);
@@ -36,9 +36,9 @@ static struct shard_owner *owner_of(struct shard *s)
     return (struct shard_owner *)s;
 }
 
-/* ---- the record ---- */
+/* ---- the applied record ---- */
 
-/* Counts are sound (birth_decode). */
+/* Adds a record's key counts, which shard_record_decode has validated. */
 static void counts_load(struct shard *s, const struct shard_record *r, struct reader counts)
 {
     for (struct shard_slot_count c; shard_record_next_count(r, &counts, &c) == 1;) {
@@ -68,7 +68,7 @@ static void record_encode(const struct shard *s, struct buf *out)
     key_counts_encode(&s->key_counts, s->slot_lo, s->slot_hi, out);
 }
 
-/* Takes the state over from the record: the slots' memory is made here. */
+/* Initializes the shard from its applied record, and allocates the per-slot state. */
 static bool record_decode(struct shard *s, struct bytes in)
 {
     struct shard_record r;
@@ -94,9 +94,10 @@ static bool record_decode(struct shard *s, struct bytes in)
     return true;
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
-/* The newborns that a flush up to `position` brought, in the order of their splits. */
+/* Reports the split children that a flush up to `position` has stored, in the order of their
+ * splits. */
 static void report_children(struct shard_owner *o, uint64_t position)
 {
     while (o->child_count && o->children[0].position <= position) {
@@ -162,11 +163,12 @@ struct shard *shard_new(const struct shard_options *options, char *error, size_t
     if (ok)
         shard_open_layers(s, options, buf_bytes(&key), buf_bytes(&record));
     else if (r == ENGINE_ABSENT)
-        snprintf(error, error_size, "group %u has no replica on this disk", s->group);
+        snprintf(error, error_size, "cannot open group %u: this node's disk has no replica of it",
+                 s->group);
     else
         snprintf(error, error_size,
-                 "group %u: the engine's applied record is unreadable or damaged; move this data "
-                 "directory away and rebuild the node from its peers",
+                 "group %u: the replica metadata in the storage engine is unreadable or damaged; "
+                 "move this data directory away and join the node again as a new node",
                  s->group);
     buf_deinit(&key), buf_deinit(&record);
     if (ok) return s;
@@ -231,8 +233,9 @@ static bool structural_effect_valid(const struct shard *s, const struct effect *
     }
 }
 
-/* Every effect decodes and lies in the group, one that must be alone is, and a sealed shard only
- * opens: checked whole before anything is written. *alone: that effect, or op 0. */
+/* Validates a whole entry before any of it is applied. Every effect must decode and lie in the
+ * group's slots. A split, seal or merge must be the only effect, and a sealed shard accepts only
+ * SEAL. Sets *structural to the split, seal or merge, or its op to 0. */
 static bool effects_valid(const struct shard *s, struct reader r, struct effect *structural)
 {
     struct effect e;
@@ -250,7 +253,7 @@ static bool effects_valid(const struct shard *s, struct reader r, struct effect 
     return more == 0 && (!structural->op || count == 1);
 }
 
-/* Rows that are no user's. */
+/* Reports a change to a cluster map row or a transaction record to the owner's callbacks. */
 static void report_internal_row(struct shard *s, const struct effect *e)
 {
     struct shard_owner *o = owner_of(s);
@@ -262,9 +265,9 @@ static void report_internal_row(struct shard *s, const struct effect *e)
     if (o->txn) o->txn(o->ctx, s, e->key, e->value, e->op == EFFECT_DEL);
 }
 
-/* What applying an entry found in it that is done once it is applied. */
+/* Effects of an entry that are carried out after the applied position has advanced. */
 struct deferred_effects {
-    struct effect structural; /* op 0: none */
+    struct effect structural; /* A split, seal or merge; op is 0 if there is none. */
     bool has_db_snapshot;
 };
 
@@ -298,7 +301,7 @@ static bool apply_value(struct shard *s, uint64_t position, struct bytes value, 
     return true;
 }
 
-/* The newborn's state is all that the shard held of its slots at the split. */
+/* Creates the split child, which inherits the shard's data and key counts in its slots. */
 static void child_add(struct shard *s, const struct shard_record *r)
 {
     struct shard_owner *o = owner_of(s);
@@ -315,7 +318,7 @@ static void child_add(struct shard *s, const struct shard_record *r)
     if (MUTANT(MUTANT_SPLIT_CHILD_OPENED_EARLY)) report_children(o, r->applied);
 }
 
-/* Nothing is pending: at the leader nothing was evaluated since the split was. */
+/* No writes are pending, because the leader evaluates none after a split. */
 static void shard_split(struct shard *s, const struct paxos_entry *e, const struct effect *split)
 {
     struct paxos_id id = {e->position, e->origin};
@@ -327,7 +330,8 @@ static void shard_split(struct shard *s, const struct paxos_entry *e, const stru
                              .applied = e->position,
                              .last_valid = id,
                              .now_ms = s->now_ms,
-                             .objid_base = s->objid_base, /* its positions go on from here */
+                             /* The child's log continues from this position. */
+                             .objid_base = s->objid_base,
                              .checksum = s->checksum,
                              .recovered_ms = s->recovered_ms,
                              .config_id = id,
@@ -339,10 +343,10 @@ static void shard_split(struct shard *s, const struct paxos_entry *e, const stru
     s->slot_hi = split->slot;
 }
 
-/* ---- taking the right neighbour over ---- */
+/* ---- merging the right-hand neighbour ---- */
 
-/* The other replica's record as the engine has it, its bytes in `value`; false: not as a merge
- * needs it. */
+/* Reads the neighbour's applied record from the engine into `value` and decodes it. Returns false
+ * unless that replica is live, adjacent and sealed at the expected position. */
 static bool neighbour_read(struct shard *s, const struct effect *e, struct buf *value,
                            struct shard_record *r, struct reader *counts)
 {
@@ -380,7 +384,7 @@ bool shard_merge_ready(struct shard *s, uint32_t group, uint64_t sealed)
     return ready;
 }
 
-/* New slots without keys behind those there are. */
+/* Extends the slot range with empty slots. */
 static void slots_grow(struct shard *s, uint16_t slot_hi)
 {
     size_t had = (size_t)(s->slot_hi - s->slot_lo);
@@ -398,8 +402,8 @@ static void objids_merge(struct shard *s, const struct shard_record *right, bool
     if (s->objid_base + position < used) s->objid_base = used - position;
 }
 
-/* All replicas find the same there: a sealed group's state does not change. Object ids go on above
- * those of both groups. */
+/* All replicas read the same record, because a sealed group's state does not change. New object ids
+ * continue above those of both groups. */
 static bool shard_merge(struct shard *s, const struct effect *e)
 {
     struct shard_record r;
@@ -424,7 +428,7 @@ static bool shard_merge(struct shard *s, const struct effect *e)
     return good;
 }
 
-/* ---- the trail ---- */
+/* ---- the state checksum ---- */
 
 static void checksum_checkpoint(struct shard *s)
 {
@@ -451,8 +455,8 @@ void shard_checksum_adopt(struct shard *s, uint64_t origin, uint64_t delta)
 
 /* ---- applying an entry ---- */
 
-/* A joiner was born with the configuration that made it a member: what came before that is history
- * when it catches up. */
+/* A new replica is created with the configuration that added it. It ignores older configurations
+ * while it catches up. */
 static void apply_config(struct shard *s, const struct paxos_entry *e, struct bytes value)
 {
     if (e->position <= s->config_id.position) return;
@@ -502,7 +506,7 @@ void shard_begin_leading(struct shard *s, uint64_t next)
     s->boundary = s->pending_config = 0;
 }
 
-/* One large batch should not hold its memory for ever. */
+/* Empties the batch, and frees its buffer if it has grown unusually large. */
 static void batch_reset(struct shard *s)
 {
     if (s->batch.capacity > 2 * SHARD_BATCH_MAX)
@@ -525,7 +529,7 @@ struct source {
     struct shard *shard;
     bool block, failed;
     uint64_t pending_position;
-    uint64_t newest; /* nothing that was read was written later */
+    uint64_t newest; /* An upper bound on the log position of all data that was read. */
 };
 
 static enum view_result view_result_of(struct source *c, enum engine_result r)
@@ -547,16 +551,16 @@ static enum view_result source_get(void *ctx, struct bytes key, struct bytes *va
     struct source *c = ctx;
     struct shard *s = c->shard;
     uint64_t at;
-    ASSERT(key_is_ours(s, key)); /* the view refuses others */
+    ASSERT(key_is_ours(s, key)); /* The view rejects other keys. */
     enum engine_result result = layers_get_at(s->layers, key, c->block, value, &at);
     if (at > s->applied && at > c->pending_position) c->pending_position = at;
-    if (at < s->flushed) at = s->flushed; /* the engine does not say when */
+    if (at < s->flushed) at = s->flushed; /* The engine does not record the position of a write. */
     if (at > c->newest) c->newest = at;
     return view_result_of(c, result);
 }
 
-/* A range saw whatever is pending anywhere in the group: coarse, but a range rarely meets a busy
- * group. */
+/* A range read depends on all pending writes of the group. This is coarse, but range reads on a
+ * busy group are rare. */
 static enum view_result source_range(void *ctx, struct bytes lo, struct bytes hi, bool reverse,
                                      view_each *each, void *each_ctx)
 {
@@ -617,8 +621,9 @@ static void task_run(const struct shard *s, struct view *v, const struct shard_t
     task->run(task->ctx, v);
 }
 
-/* A split is alone in its entry, carries the configuration of its position, and nothing is
- * evaluated behind it until it is applied. */
+/* A split, seal or merge must be alone in its entry, and no write may follow until it is applied.
+ * It also waits for a pending configuration change, because a split carries the configuration at
+ * its position. */
 static bool must_wait(const struct shard *s, const struct view *v)
 {
     return s->boundary || (v->structural && (s->batch.size || s->pending_config));
@@ -687,11 +692,12 @@ void shard_proposed_config(struct shard *s)
     s->pending_config = s->next++;
 }
 
-/* ---- the rest ---- */
+/* ---- flushing, internal rows and checks ---- */
 
 bool shard_flush(struct shard *s)
 {
-    bool flushed_to_seal = s->sealed && s->flushed >= s->sealed; /* and may be closed any time */
+    /* Such a shard may be closed at any time. */
+    bool flushed_to_seal = s->sealed && s->flushed >= s->sealed;
     if (layers_flushing(s->layers) || s->applied == s->flushed || s->state != SHARD_LIVE ||
         flushed_to_seal)
         return false;
@@ -710,7 +716,7 @@ bool shard_has_unflushed_child(const struct shard *s)
 struct row_walk {
     void (*each)(void *ctx, struct bytes key, struct bytes value);
     void *ctx;
-    size_t head; /* bytes of the key that are left away */
+    size_t head; /* Bytes to strip from the start of each key. */
     uint64_t rows;
 };
 
@@ -756,7 +762,8 @@ int64_t shard_slot_keys(const struct shard *s, uint16_t slot)
                                                    : 0;
 }
 
-/* Counts change only as entries are applied, and a check comes far more often than those. */
+/* Verifies the counts once per applied position, because checks are far more frequent than
+ * entries. */
 static void check_counts(struct shard *s)
 {
     int64_t sum = 0;

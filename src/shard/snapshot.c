@@ -1,11 +1,13 @@
-/* Header: version:1 (1), group:4, applied record blob, checksum:8
- * Chunk:  version:1 (1), flags:1 (1: the last), after blob, then pairs of key blob, value blob;
- *         checksum:8
+/* The snapshot format, with little-endian numbers:
  *
- * Little-endian. Checksums are XXH3 of all that precedes them, the header's with seed 0, a chunk's
- * with the header's checksum as seed: a chunk of another snapshot counts as damaged. `after` is the
- * key before the chunk's first, empty at the start: so chunks can neither be lost, repeated nor
- * change places, wherever the sender began again. */
+ *   header: version:1 (1), group:4, applied record blob, checksum:8
+ *   chunk:  version:1 (1), flags:1 (1 in the last chunk), after blob,
+ *           pairs of key blob and value blob, checksum:8
+ *
+ * A checksum is the XXH3 of all preceding bytes. The header's seed is 0. A chunk's seed is the
+ * header's checksum, so a chunk of another snapshot fails verification. `after` is the last key
+ * before the chunk, or empty in the first chunk. The receiver therefore detects lost, repeated and
+ * reordered chunks, wherever the sender resumed. */
 #include "shard/snapshot.h"
 #include "base/assert.h"
 #include "base/hash.h"
@@ -20,14 +22,14 @@
 #define CHUNK_LAST     1
 #define CHECKSUM_SIZE  8
 
-/* ---- bytes ---- */
+/* ---- encoding ---- */
 
 static void append_checksum(struct buf *b, uint64_t seed)
 {
     buf_u64(b, hash64(buf_bytes(b), seed));
 }
 
-/* What the checksum stands behind, if it is right; else empty. */
+/* Returns the bytes before the trailing checksum if it is correct, and otherwise an empty slice. */
 static struct bytes strip_checksum(struct bytes b, uint64_t seed)
 {
     if (b.size <= CHECKSUM_SIZE) return (struct bytes){0};
@@ -43,7 +45,7 @@ static uint64_t checksum_of(struct bytes bytes_with_checksum)
     return reader_u64(&r);
 }
 
-/* *counts: the per-slot counts that end the record, as they are. */
+/* Decodes a header. Sets *counts to the encoded per-slot key counts at the end of the record. */
 static bool header_open(uint32_t group, struct bytes header, struct shard_record *record,
                         struct bytes *counts)
 {
@@ -64,7 +66,7 @@ bool snapshot_header_read(uint32_t group, struct bytes header, struct shard_reco
     return header_open(group, header, r, &counts);
 }
 
-/* ---- source ---- */
+/* ---- sender ---- */
 
 struct snapshot_out {
     struct io *io;
@@ -73,9 +75,9 @@ struct snapshot_out {
     struct buf header;
     uint64_t position;
     struct buf lo, hi;
-    struct buf after; /* the last key read */
+    struct buf after; /* The last key read. */
     bool seek, ended;
-    /* the call under way */
+    /* State of the call in progress. */
     struct io_work work;
     bool busy, freed;
     struct buf chunk;
@@ -168,7 +170,7 @@ bool snapshot_out_seek(struct snapshot_out *o, struct bytes after)
     return true;
 }
 
-/* The key after `after` is that with a zero byte behind it. */
+/* The lowest key above `after` is `after` followed by a zero byte. */
 static void out_seek(struct snapshot_out *o)
 {
     struct buf from = {0};
@@ -227,11 +229,11 @@ void snapshot_out_next(struct snapshot_out *o,
     io_work(o->io, &o->work);
 }
 
-/* ---- target ---- */
+/* ---- receiver ---- */
 
 struct buffered_chunk {
     struct buf chunk;
-    struct bytes pairs; /* in it */
+    struct bytes pairs; /* Points into `chunk`. */
 };
 
 struct snapshot_in {
@@ -243,19 +245,19 @@ struct snapshot_in {
     uint64_t watermark;
     size_t ingest_bytes;
     struct buf header;
-    struct shard_record record; /* the header's */
-    struct bytes counts;        /* in header */
-    struct buf lo, hi, key;     /* key: of the record */
+    struct shard_record record; /* Decoded from the header. */
+    struct bytes counts;        /* Points into `header`. */
+    struct buf lo, hi, key;     /* key: the engine key of the applied record. */
     struct buf after;
-    struct buffered_chunk *buffered; /* checked, not ingested yet */
+    struct buffered_chunk *buffered; /* Chunks that are verified but not ingested yet. */
     uint32_t buffered_count, buffered_capacity;
     size_t buffered_bytes;
     bool begun, complete, live;
-    /* the call under way */
+    /* State of the call in progress. */
     struct io_work work;
     bool busy, freed;
     struct buf chunk;
-    struct buf old_lo, old_hi; /* what the replica had before */
+    struct buf old_lo, old_hi; /* The replica's key range before the installation. */
     int error;
     void (*done)(void *ctx, int error);
     void *ctx;
@@ -330,11 +332,11 @@ static void in_start(struct snapshot_in *in, void (*run)(void *ctx),
     io_work(in->io, &in->work);
 }
 
-/* The gathered pairs in order, then the record. */
+/* Yields the buffered rows in order, then the applied record. */
 struct pairs {
     struct reader in;
-    const struct buffered_chunk *next, *end; /* what follows `in` */
-    struct bytes key, record;                /* record empty: none */
+    const struct buffered_chunk *next, *end; /* The chunks after `in`. */
+    struct bytes key, record;                /* `record` is empty if there is none to write. */
 };
 
 static bool pairs_next(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
@@ -355,9 +357,9 @@ static bool pairs_next(void *ctx, struct bytes *key, struct bytes *value, bool *
     return true;
 }
 
-/* ---- beginning ---- */
+/* ---- starting an installation ---- */
 
-/* What the engine says of the replica itself; its bytes stay in `value`. */
+/* Reads the receiving replica's current record, whose bytes are kept in `value`. */
 static int own_record(struct snapshot_in *in, struct buf *value, struct shard_record *own)
 {
     struct reader counts;
@@ -423,7 +425,8 @@ struct snapshot_in *snapshot_in_new(const struct snapshot_in_options *options)
         snapshot_in_abandon(in);
         return NULL;
     }
-    if (options->witness) in->counts = (struct bytes){0}; /* of keys that it will not have */
+    /* A witness will not store these keys. */
+    if (options->witness) in->counts = (struct bytes){0};
     keys_slot(&in->lo, in->record.slot_lo);
     keys_slot(&in->hi, in->record.slot_hi);
     keys_applied(&in->key, in->group);
@@ -433,7 +436,8 @@ struct snapshot_in *snapshot_in_new(const struct snapshot_in_options *options)
 
 /* ---- chunks ---- */
 
-/* Keys rise, from behind `after`, within the slots, and are no shorter than any key is. */
+/* Returns true if the chunk's keys ascend from `after`, lie within the slots, and are at least 3
+ * bytes long. */
 static bool chunk_valid(const struct snapshot_in *in, struct reader r, struct bytes *last)
 {
     struct bytes before = buf_bytes(&in->after);
@@ -461,7 +465,7 @@ static int ingest_buffered(struct snapshot_in *in, struct bytes record)
     return error;
 }
 
-/* Keeps the chunk, with the pairs in it; there are some. */
+/* Moves the current chunk, which has at least one row, to the buffer. */
 static void buffer_chunk(struct snapshot_in *in, struct bytes pairs)
 {
     if (in->buffered_count == in->buffered_capacity) {
@@ -488,7 +492,7 @@ static int chunk_accept(struct snapshot_in *in)
         int error = ingest_buffered(in, (struct bytes){0});
         if (error) return error;
     }
-    if (reader_remaining(&r) > 0) { /* else `last` is `after` itself */
+    if (reader_remaining(&r) > 0) { /* Otherwise `last` points into `after`. */
         buf_clear(&in->after);
         buf_append_bytes(&in->after, last);
         buffer_chunk(in, bytes_of(r.at, reader_remaining(&r)));
@@ -513,7 +517,7 @@ void snapshot_in_chunk(struct snapshot_in *in, struct buf take_chunk,
     in_start(in, chunk_run, done, ctx);
 }
 
-/* ---- the end ---- */
+/* ---- finishing an installation ---- */
 
 static void finish_run(void *ctx)
 {

@@ -1,60 +1,71 @@
-/* Snapshots: one replica's state at a position, whole, as chunks of sorted keys for another replica
- * of the group (docs/internals/formats.md, "Snapshot").
+/* Replica snapshots: a replica's complete state at one log position, sent as chunks of sorted rows
+ * to another replica of the group (docs/internals/formats.md).
  *
- * The source is the engine's state at shard->flushed, which an iterator keeps: the shard goes on
- * applying and flushing, and may be freed. The header is the applied record of that state.
+ * The sender reads the storage engine's state at shard->flushed through an iterator, so its shard
+ * can keep applying and flushing, or even be freed. The snapshot's header is the applied record of
+ * that state. The receiver replaces its replica's data in the engine.
  *
- * The target replaces what the replica's engine holds. INV-SNAPSHOT-1: at any moment the engine has
- * one of three: the replica's old state; the INSTALLING marker, and any part of anything in the
- * slots; the new state with its LIVE record. The marker comes with the wipe in one ingest, the
- * record with the last keys in one. After a crash in between, begin again: the wipe forgives all.
+ * INV-SNAPSHOT-1: the receiver's engine is always in one of three states: the replica's old state;
+ * an INSTALLING marker with arbitrary data in the slots; or the new state with its LIVE record. The
+ * marker is written atomically with a wipe of the slots, and the LIVE record atomically with the
+ * last rows. After a crash in between, the installation restarts with another wipe.
  *
- * INV-SNAPSHOT-2: a replica never goes back: the snapshot's position is not below what the replica
- * had applied or knows chosen, also when it is only a marker that remembers that. Its log need not
- * have what lies below any more, and an acceptor that forgot an accepted entry could let it be
- * chosen differently.
+ * INV-SNAPSHOT-2: a replica never moves backwards. The snapshot's position must be at least the
+ * position that the replica has applied or knows to be chosen, even if only the marker still
+ * records it. Its WAL may no longer have the entries below that position, and an acceptor that
+ * forgot an accepted entry could let a different one be chosen.
  *
- * One call may be under way on each object; its `done` comes on the reactor, never from inside the
- * call, and may free the object. Threading: the reactor's; reading, checking and ingesting are the
- * pool's. */
+ * Threading: call on the event loop; reading, verifying and ingesting run on pool threads. Each
+ * object allows one asynchronous call at a time. Its `done` callback runs on the event loop, never
+ * from within the call, and may free the object. */
 #ifndef SYNOD_SHARD_SNAPSHOT_H
 #define SYNOD_SHARD_SNAPSHOT_H
 
 #include "shard/shard.h"
 
-#define SNAPSHOT_CHUNK        (960u << 10) /* bytes of a chunk, before the last pair is added */
-#define SNAPSHOT_CHUNK_MAX    (64u << 20)  /* what a target takes: a pair may be large */
-#define SNAPSHOT_INGEST_BYTES (16u << 20)  /* a target ingests so much at once */
+/* A chunk ends with the row that takes it to this many bytes. */
+#define SNAPSHOT_CHUNK (960u << 10)
+/* The largest chunk that a receiver accepts, because a single row may be large. */
+#define SNAPSHOT_CHUNK_MAX (64u << 20)
+/* A receiver buffers up to this many bytes per ingestion. */
+#define SNAPSHOT_INGEST_BYTES (16u << 20)
 
-/* ---- source ---- */
+/* ---- sender ---- */
 
 struct snapshot_out;
 
-/* The state at s->flushed. NULL: not now (a flush runs, a newborn waits for its flush, the shard is
- * no state itself), or the engine failed. What was applied since is the log's to bring. */
+/* Starts reading a snapshot of the shard at its flushed position. The receiver gets later entries
+ * from the log. Returns NULL if the engine failed, or if no snapshot is possible now: a flush is
+ * running, a split or merge is not flushed yet, or the shard is itself waiting for a snapshot. */
 struct snapshot_out *snapshot_out_new(struct shard *s);
-/* While a call is under way its end frees the object, without a `done`. */
+/* Frees the snapshot reader. If a read is in progress, it is freed when that read ends, and `done`
+ * is not called. */
 void snapshot_out_free(struct snapshot_out *o);
-/* The io is gone and will not call back: frees at once. */
+/* Frees the snapshot reader immediately. Use only after the I/O backend has been destroyed and can
+ * complete no read. */
 void snapshot_out_abandon(struct snapshot_out *o);
-/* How large a chunk is, before the last pair is added; else SNAPSHOT_CHUNK. */
+/* Sets the target size of a chunk in bytes; the default is SNAPSHOT_CHUNK. A chunk may exceed it by
+ * one row. */
 void snapshot_out_set_chunk(struct snapshot_out *o, size_t bytes);
-/* Borrowed until the object is freed. */
+/* Returns the encoded snapshot header, which is borrowed until `o` is freed. */
 struct bytes snapshot_out_header(const struct snapshot_out *o);
 uint64_t snapshot_out_position(const struct snapshot_out *o);
-/* Reads the next chunk. error: 0, or -EIO (free it; the engine's state says more). The chunk is
- * borrowed until the next call. After the last one there is nothing to ask for. */
+/* Reads the next chunk on a pool thread and passes it to `done`. The chunk is borrowed until the
+ * next call. `error` is 0, or -EIO, after which `o` must be freed; the engine's statistics have the
+ * details. Must not be called after the last chunk. */
 void snapshot_out_next(struct snapshot_out *o,
                        void (*done)(void *ctx, struct bytes chunk, int error), void *ctx);
-bool snapshot_out_ended(const struct snapshot_out *o); /* the last chunk was given */
-/* How much of it was given, by the slot it has come to: keys spread evenly over slots. Not while a
- * chunk is being read. */
+/* Returns true once the last chunk has been delivered. */
+bool snapshot_out_ended(const struct snapshot_out *o);
+/* Estimates the progress of the snapshot in percent from the hash slot reached, assuming that keys
+ * are spread evenly. Must not be called while a chunk is being read. */
 int snapshot_out_percent(const struct snapshot_out *o);
-/* The next chunk begins behind this key, which the target says is the last it has; empty: from the
- * start. False: no key of this snapshot's slots; nothing changed. */
+/* Resumes a transfer: the next chunk starts after the key `after`, the last one that the receiver
+ * has. An empty key restarts from the beginning. Returns false, changing nothing, if the key is
+ * outside the snapshot's slots. */
 bool snapshot_out_seek(struct snapshot_out *o, struct bytes after);
 
-/* ---- target ---- */
+/* ---- receiver ---- */
 
 struct snapshot_in;
 
@@ -63,41 +74,52 @@ struct snapshot_in_options {
     struct engine *engine;
     struct value_cache *cache;
     uint32_t group;
-    uint16_t replica;    /* the id of this replica, which stays */
-    bool witness;        /* the header is all that it takes: whole once it has begun */
-    struct bytes header; /* copied */
-    uint64_t watermark;  /* the acceptor's chosen when the install begins; the marker's position is
-                            it,  or what the replica has applied if that is more */
-    size_t ingest_bytes; /* ingested at once; 0: SNAPSHOT_GATHER */
-    /* The marker is there and the slots are wiped: chunks may come. Or a negative errno, and
-     * nothing changed: -ENOENT (no such replica here), -ESTALE (another replica, or
-     * INV-SNAPSHOT-2: take a later snapshot), -EEXIST (another group's replica here has some of
-     * these slots), -ENOSPC... */
+    uint16_t replica;    /* The id of the receiving replica, which it keeps. */
+    bool witness;        /* A witness stores no data, so it needs only the header and no chunks. */
+    struct bytes header; /* The sender's snapshot header; copied. */
+    /* The highest position that the replica knows to be chosen. The INSTALLING marker records this
+     * or the applied position, whichever is higher. */
+    uint64_t watermark;
+    size_t ingest_bytes; /* Bytes to buffer per ingestion; 0 selects SNAPSHOT_INGEST_BYTES. */
+    /* Called with 0 once the INSTALLING marker is durable and the replica's old data is wiped, so
+     * that chunks can be accepted. After a negative errno, nothing has changed:
+     *
+     * - -ENOENT: this node has no such replica.
+     * - -ESTALE: the replica id differs, or the snapshot is too old (INV-SNAPSHOT-2).
+     * - -EEXIST: another group's replica on this node owns some of the slots.
+     * - -ENOSPC or another I/O error. */
     void (*begun)(void *ctx, int error);
     void *ctx;
 };
 
-/* What a header says; for the node's choice. False: damaged, or not of this group. The
- * configuration is borrowed from the header. */
+/* Decodes a snapshot header, so that the node can decide whether to install the snapshot. Returns
+ * false if the header is damaged or belongs to another group. The configuration is borrowed from
+ * the header. */
 bool snapshot_header_read(uint32_t group, struct bytes header, struct shard_record *r);
 
-/* Begins an install. No shard may be open on the group. NULL: the header is damaged or another
- * group's; nothing changed. */
+/* Starts installing a snapshot. No shard may be open on the group. Returns NULL, changing nothing,
+ * if the header is damaged or belongs to another group. */
 struct snapshot_in *snapshot_in_new(const struct snapshot_in_options *options);
-void snapshot_in_free(struct snapshot_in *in);    /* as snapshot_out_free */
-void snapshot_in_abandon(struct snapshot_in *in); /* as snapshot_out_abandon */
-/* Takes a chunk, whose memory becomes its own. 0, or: -EBADMSG (damaged, or of another snapshot),
- * -EPROTO (does not follow what is here, or keys out of order or range), -ENOSPC and the like. The
- * chunk is not taken then, everything before it is: another may be tried, from snapshot_in_after
- * on. */
+/* Frees the receiver. If a call is in progress, it is freed when that call ends, and `done` is not
+ * called. */
+void snapshot_in_free(struct snapshot_in *in);
+/* Frees the receiver immediately. Use only after the I/O backend has been destroyed. */
+void snapshot_in_abandon(struct snapshot_in *in);
+/* Verifies and stores the next chunk, and takes ownership of its buffer. `done` receives 0 or a
+ * negative errno: -EBADMSG (damaged, or from another snapshot), -EPROTO (out of sequence, or keys
+ * out of order or range), or an I/O error such as -ENOSPC. After an error, the earlier chunks are
+ * kept, and the transfer can resume after snapshot_in_last_key. */
 void snapshot_in_chunk(struct snapshot_in *in, struct buf take_chunk,
                        void (*done)(void *ctx, int error), void *ctx);
-/* The last key that is here: where to go on after a connection was lost. Borrowed until the next
- * call; not while one is under way. */
+/* Returns the last key received, after which the sender resumes if the connection was lost. It is
+ * borrowed until the next call. Must not be called while another call is in progress. */
 struct bytes snapshot_in_last_key(const struct snapshot_in *in);
-bool snapshot_in_complete(const struct snapshot_in *in); /* the last chunk is here */
-/* Brings the rest and the record: 0: the replica is LIVE at the snapshot's position, its shard may
- * be opened. Else as above (-EPROTO: chunks are missing), and it may be called again. */
+/* Returns true once the last chunk has been received. */
+bool snapshot_in_complete(const struct snapshot_in *in);
+/* Completes the installation by ingesting the remaining rows and the replica's new record. If
+ * `done` receives 0, the replica is live at the snapshot's position and its shard may be opened.
+ * Otherwise it receives a negative errno (-EPROTO if chunks are missing), and the call may be
+ * repeated. */
 void snapshot_in_finish(struct snapshot_in *in, void (*done)(void *ctx, int error), void *ctx);
 
 #endif

@@ -4,12 +4,14 @@
 #include "shard/key_layout.h"
 #include "shard/shard.h"
 
-#define CHUNK_ROWS     32   /* index rows in one evaluation */
-#define SEEK_NS        4000 /* estimated cost of reading a range of the index */
-#define ROW_NS         3000 /* estimated cost of one deletion, beyond what the view counts */
+#define CHUNK_ROWS 32   /* Index rows per evaluation. */
+#define SEEK_NS    4000 /* Estimated cost of reading a range of the index. */
+/* Estimated cost of one deletion, beyond the work that the view counts. */
+#define ROW_NS         3000
 #define PREFETCH_SLOTS 512
-#define PREFETCH_NS    4000000u   /* of estimated work: about 600 keys or hash fields */
-#define PREFETCH_BYTES (4u << 20) /* of values; the engine's cache must be able to keep them */
+#define PREFETCH_NS    4000000u /* Estimated work per prefetch: about 600 keys or hash fields. */
+/* Bytes of values per prefetch. They must fit in the engine's cache. */
+#define PREFETCH_BYTES (4u << 20)
 
 /* ---- hints ---- */
 
@@ -74,7 +76,8 @@ uint64_t sweep_due_ms(const struct shard *s)
     return s->sweep.slot || s->sweep.from.size ? 0 : s->sweep.first_ms;
 }
 
-/* Returns the first slot from `slot` on that may have due rows, or at least slot_hi. */
+/* Returns the first slot from `slot` on that may have due rows, or a value >= slot_hi if there is
+ * none. */
 static uint16_t next_due_slot(const struct shard *s, uint16_t slot, int64_t now_ms)
 {
     if (slot < s->slot_lo) slot = s->slot_lo;
@@ -88,17 +91,17 @@ struct chunk {
     sweep_fn *fn;
     void *ctx;
     uint64_t budget_ns;
-    bool repeat; /* call fn again for a row that is partly done, instead of stopping there */
+    bool repeat; /* Call `fn` again for a partly processed row, instead of stopping there. */
     struct bytes from;
     uint64_t hint_ms;
 
-    struct buf to;    /* where the next chunk starts; empty: the slot is done */
-    uint64_t next_ms; /* of the earliest row that was seen and remains */
+    struct buf to;    /* The start of the next chunk; empty if the slot is finished. */
+    uint64_t next_ms; /* Expiry time of the earliest row that was seen and remains. */
     uint64_t cost_ns;
     bool within_row;
 
     const struct view *view;
-    struct buf rows; /* blobs */
+    struct buf rows; /* The keys of the due rows, as blobs. */
     uint32_t row_count;
 };
 
@@ -121,7 +124,8 @@ static bool chunk_add_row(void *ctx, struct bytes row, struct bytes value)
     struct chunk *c = ctx;
     uint8_t kind = row.data[2];
     (void)value;
-    if (row_ms(row) >= (uint64_t)c->view->now_ms) { /* a key lives through its last millisecond */
+    /* A key is still valid during its expiry millisecond. */
+    if (row_ms(row) >= (uint64_t)c->view->now_ms) {
         c->next_ms = row_ms(row);
         if (kind < KEYS_DB_EXPIRY) index_key(&c->to, be16_get(row.data), kind + 1, c->hint_ms);
         return false;
@@ -213,7 +217,7 @@ static enum sweep_result step_chunk(struct shard *s, struct view *v, struct swee
     if (result == SHARD_DONE)
         chunk_commit(s, &c, v);
     else if (result != SHARD_MISS)
-        visit_end(w); /* the hint stays due, and the other slots are not held up */
+        visit_end(w); /* Skip the slot so that it does not delay the others. Its hint stays due. */
     buf_deinit(&c.to);
     if (result == SHARD_MISS) {
         if (MUTANT(MUTANT_SWEEP_COUNTS_MISSED)) w->pending.keys += v->expired;
@@ -228,7 +232,7 @@ static enum sweep_result step_chunk(struct shard *s, struct view *v, struct swee
 static bool visit_begin(struct shard *s, int64_t now_ms)
 {
     struct sweep *w = &s->sweep;
-    if (w->from.size && w->slot < s->slot_hi) return true; /* a split may have taken the slot */
+    if (w->from.size && w->slot < s->slot_hi) return true; /* A split may have removed the slot. */
     w->slot = next_due_slot(s, w->slot, now_ms);
     if (w->slot >= s->slot_hi) return false;
     index_key(&w->from, w->slot, KEYS_EXPIRY, *hint_of(s, w->slot));
@@ -285,7 +289,7 @@ struct sweep_prefetch {
     sweep_fn *fn;
     int64_t now_ms;
     size_t effects_max;
-    struct buf from; /* in the first slot */
+    struct buf from; /* The starting key in the first slot. */
     struct {
         uint16_t slot;
         uint64_t hint_ms;
@@ -293,7 +297,7 @@ struct sweep_prefetch {
     uint32_t due_count;
 
     struct view view;
-    struct buf *values; /* lent to the view until its chunk ends */
+    struct buf *values; /* Borrowed by the view until its chunk ends. */
     size_t value_count, value_capacity;
     uint64_t spent_ns, bytes;
     bool failed;

@@ -10,12 +10,14 @@
 
 #include <stdlib.h>
 
-#define EFFECTS_SPARE 4 /* times as much may be written, if most of it is written over */
-#define INDEX_FROM    8 /* fewer writes are searched one by one */
+/* Including superseded writes, the effects may be this many times effects_max. */
+#define EFFECTS_SPARE 4
+#define INDEX_FROM    8 /* Up to this many writes are searched linearly. */
 #define ROW_NS        300
-#define ROW_BYTES     4096 /* ROW_NS covers a row up to this size */
-#define BYTES_PER_NS  8    /* that are read */
-#define WRITE_NS      4    /* for a byte, with all that follows from it in the turn */
+#define ROW_BYTES     4096 /* ROW_NS covers a row of up to this many bytes. */
+#define BYTES_PER_NS  8    /* Bytes read per nanosecond. */
+/* Cost per written byte, including its later processing in the event loop iteration. */
+#define WRITE_NS 4
 
 void view_init(struct view *v)
 {
@@ -54,7 +56,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->slot_hi = slot_hi;
     buf_clear(&v->effects);
     v->overwritten = 0;
-    v->write_count = v->order_count = 0; /* the index is made anew when it is needed */
+    v->write_count = v->order_count = 0; /* The index is rebuilt on demand. */
     v->wiped = v->structural = v->missed = v->touch_denied = false;
     v->refused = VIEW_ALLOWED;
     v->effects_max = SIZE_MAX;
@@ -86,7 +88,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->config = (struct bytes){0};
 }
 
-/* ---- refusing ---- */
+/* ---- limits and refusals ---- */
 
 void view_refuse(struct view *v, enum view_refusal why)
 {
@@ -130,7 +132,7 @@ static bool may_read(struct view *v, struct bytes key)
     return !v->refused;
 }
 
-/* [lo, hi): hi may be the end of the group. */
+/* Checks the range [lo, hi). `hi` may be the end of the group's slots. */
 static bool may_read_range(struct view *v, struct bytes lo, struct bytes hi)
 {
     uint16_t end = hi.size >= 2 ? be16_get(hi.data) : UINT16_MAX;
@@ -166,8 +168,8 @@ bool view_allocates(struct view *v, size_t size)
 {
     v->memory += size;
     if (MUTANT(MUTANT_MEMORY_UNCHECKED)) return !v->missed;
-    /* After a missed row a command may compute meaningless sizes, and it runs again anyway. After a
-     * key that is not locked yet it goes on to announce more keys, and that must end too. */
+    /* After a cache miss, a command may compute meaningless sizes, and it runs again anyway. After
+     * a denied key, it continues to announce more keys, and that must be bounded too. */
     if (v->memory > v->memory_max && (!v->missed || v->touch_denied)) {
         view_refuse(v, VIEW_MEMORY);
         v->touch_denied = false;
@@ -185,8 +187,8 @@ bool view_reply_grows(struct view *v, const struct buf *out, size_t size)
     return false;
 }
 
-/* Asked before each value that is read, since what is read is what makes replies grow, and takes
- * time. */
+/* Charges for reading a value of `size` bytes and checks the size of the reply. Called for each
+ * read, because reads take time and make replies grow. Returns true if the view has refused. */
 static bool charge_read(struct view *v, size_t size)
 {
     (void)view_work(v, ROW_NS + size / BYTES_PER_NS);
@@ -222,7 +224,7 @@ bool view_require_coordinator(struct view *v)
     return v->at_coordinator;
 }
 
-/* ---- finding one's own writes ---- */
+/* ---- the index of the view's writes ---- */
 
 static uint32_t *index_slot(const struct view *v, struct bytes key)
 {
@@ -232,7 +234,7 @@ static uint32_t *index_slot(const struct view *v, struct bytes key)
     return &v->index[i];
 }
 
-/* Indexes all writes anew, in a table at most half full. */
+/* Rebuilds the index of all writes, in a hash table that is at most half full. */
 static void index_make(struct view *v)
 {
     uint32_t capacity = v->index ? v->index_mask + 1 : 64;
@@ -278,8 +280,8 @@ static void write_add(struct view *v, const struct view_write *w)
 
 /* ---- writing ---- */
 
-/* Makes room for one more effect; slices of our own effects (a value read back, a key of another
- * write) are moved along. */
+/* Reserves space for one more effect. Adjusts `key` and `value` if they point into the effects
+ * buffer, which may move. */
 static void effects_reserve(struct view *v, struct bytes *key, struct bytes *value)
 {
     const uint8_t *was = v->effects.data;
@@ -496,7 +498,8 @@ enum view_result view_get(struct view *v, struct bytes key, struct bytes *value)
     enum view_result r = v->source.get(v->source.ctx, key, value);
     assert_resume(scope);
     if (r == VIEW_MISS) return view_miss(v, key, (struct bytes){0}, false);
-    /* Without this, a walk over long elements would stay on the event loop and hold them all. */
+    /* Without this charge, a scan over large elements would stay on the event loop and hold them
+     * all in memory. */
     if (r == VIEW_FOUND && value->size > ROW_BYTES && !view_work(v, value->size / BYTES_PER_NS)) {
         *value = (struct bytes){0};
         return VIEW_MISS;
@@ -520,8 +523,8 @@ static void order_make(struct view *v)
     v->order_count = v->write_count;
 }
 
-/* Merges the view's own writes into what the source visits. `at` walks order[] in the direction of
- * the range. */
+/* Merges the view's own writes into the rows that the source yields. `at` moves through order[] in
+ * the direction of the scan. */
 struct merge {
     struct view *v;
     struct bytes lo, hi;
@@ -563,8 +566,9 @@ static bool merge_source(void *ctx, struct bytes key, struct bytes value)
     return !m->stopped;
 }
 
-/* The source calls the command back for each row. A failed assertion must not jump over the source,
- * which holds iterators, so it stops the walk and continues unwinding afterwards. */
+/* The source calls the command back for each row. A failed assertion must not unwind past the
+ * source, which holds iterators. It therefore stops the scan, and unwinding continues
+ * afterwards. */
 struct contained_walk {
     struct assert_scope *scope;
     struct merge *merge;
@@ -601,7 +605,7 @@ static enum view_result source_walk(struct merge *m)
 static int64_t order_first(const struct view *v, struct bytes lo, struct bytes hi, bool reverse)
 {
     struct bytes bound = reverse ? hi : lo;
-    uint32_t a = 0, b = v->order_count; /* first index with key >= bound */
+    uint32_t a = 0, b = v->order_count; /* Find the first index with key >= bound. */
     while (a < b) {
         uint32_t mid = a + (b - a) / 2;
         if (bytes_compare(write_key(v, &v->writes[v->order[mid]]), bound) < 0)
@@ -625,7 +629,7 @@ enum view_result view_range(struct view *v, struct bytes lo, struct bytes hi, bo
     return m.stopped ? VIEW_FOUND : VIEW_ABSENT;
 }
 
-/* ---- wiping, which reads ---- */
+/* ---- wiping ---- */
 
 static bool system_row_keep(void *ctx, struct bytes key, struct bytes value)
 {

@@ -1,29 +1,31 @@
-/* What a command sees and does: its own writes over a source (a group's pending writes over what is
- * applied). A command is a pure function over a view; it may be run again from the start after a
- * miss, so nothing leaves the view before the runner takes it.
+/* A view is the interface through which a command reads and writes data. It buffers the command's
+ * writes as effects (shard/effects.h) and overlays them on a source, usually the group's pending
+ * writes over its applied state. A command is a pure function of its view. Nothing takes effect
+ * until the *runner*, the code that evaluates the command, takes the effects, so a command can
+ * always be restarted. now_ms and the random seed are fixed for an evaluation.
  *
- * Reading a thing that is not in memory makes the view *missed*: the call says VIEW_MISS, the
- * command returns at once (what it returns does not matter), the runner fetches what `miss` names
- * and runs the command again.
+ * Cache misses. A read of data that is not in memory returns VIEW_MISS and sets `missed`. The
+ * command must then return immediately, and its reply is ignored. The runner fetches the keys in
+ * miss_lo and miss_hi and runs the command again.
  *
- * Values and keys returned are borrowed until the next write to this view or the end of the
- * command. now_ms and random are fixed for the evaluation.
+ * Refusals. A view refuses a command that accesses keys outside the group's slots, or whose effects
+ * or reply outgrow a log entry or a network frame. A refusal also sets `missed`, so the command
+ * returns in the same way. The runner finds the reason in `refused` and handles it instead of
+ * fetching.
  *
- * A view also *refuses*: when a command's effects or its reply grow beyond what an entry or a frame
- * may hold, or it reads or writes outside the group's slots. It then is missed as well, so that the
- * command returns at once; `refused` says why, and the runner answers an error instead of fetching.
+ * Limits. A view estimates the command's CPU time. Beyond work_max it refuses with
+ * VIEW_LONG_RUNNING, and the runner moves the command to another thread. A command must declare
+ * working memory that depends on its arguments or on stored data before allocating it
+ * (view_allocates). Beyond memory_max the view refuses.
  *
- * A view counts roughly how long its command computes, where the runner sets a bound (work_max):
- * beyond it the view refuses (VIEW_LONG), and the runner has the command done elsewhere.
+ * Scripts may use keys that were not declared in advance. Each is announced through view_touch, so
+ * that the runner can check or acquire its lock.
  *
- * A command declares working memory whose size depends on its arguments or on stored data before it
- * allocates that memory (view_allocates). Beyond memory_max the view refuses.
+ * The source and the `touch` callback have state that outlives the view. Failed assertions in them
+ * are therefore fatal, even if those in the command are contained (base/assert_scope.h).
  *
- * A script's commands may have keys that nobody named before it ran. Each is announced by
- * view_touch, so that the runner can look whether it is locked, or lock it.
- *
- * The source and `touch` have lasting state, so assertions in them are fatal even if the command's
- * own are contained (base/assert_scope.h). */
+ * Returned keys and values are borrowed until the next write to the view or the end of the command.
+ * One thread uses a view at a time. */
 #ifndef SYNOD_SHARD_VIEW_H
 #define SYNOD_SHARD_VIEW_H
 
@@ -37,22 +39,28 @@ enum view_refusal {
     VIEW_ALLOWED,
     VIEW_EFFECTS_TOO_LARGE,
     VIEW_REPLY_TOO_LARGE,
-    VIEW_STORED_REPLY_TOO_LARGE, /* to be kept for a token (redis/command/idempotency.h) */
-    VIEW_PATTERN_TOO_COSTLY,     /* view_meters.glob is exhausted */
-    VIEW_SCRIPTS_TOO_LONG,       /* view_meters.script_ns is beyond its limit */
-    VIEW_CROSS_GROUP,            /* a key outside [slot_lo, slot_hi), read or written */
-    VIEW_RETRY_LATER, /* set by the shard: a split or its like is under way; again once it is
-                         applied */
-    VIEW_SEALED, /* set by the shard: the group is about to be taken over by its left neighbour */
-    VIEW_LONG_RUNNING, /* it works for longer than work_max */
-    VIEW_LOCKED, /* set by the runner: a transaction has a key that was touched; once it is free */
-    VIEW_NO_RUN_IDS,     /* a collection needs a run id that the cluster's level does not allow */
-    VIEW_NO_OBJIDS,      /* the group has used all object ids */
-    VIEW_BLOCKS,         /* there is nothing for it yet: once one of its keys is written
-                            (redis/command/blocking.h) */
-    VIEW_MEMORY,         /* the command needs more working memory than memory_max */
-    VIEW_INTERNAL_ERROR, /* a command failed an assertion; discard the view
-                            (redis/command/contain.h) */
+    /* The reply is too large to store for an idempotency token (redis/command/idempotency.h). */
+    VIEW_STORED_REPLY_TOO_LARGE,
+    VIEW_PATTERN_TOO_COSTLY, /* Glob matching has exhausted view_meters.glob. */
+    VIEW_SCRIPTS_TOO_LONG,   /* view_meters.script_ns has exceeded its limit. */
+    VIEW_CROSS_GROUP,        /* The command accessed a key outside the slots [slot_lo, slot_hi). */
+    /* Set by the shard: a split, seal or merge is in progress. Retry once it is applied. */
+    VIEW_RETRY_LATER,
+    /* Set by the shard: the group is about to be merged into its left-hand neighbour. */
+    VIEW_SEALED,
+    VIEW_LONG_RUNNING, /* The command's estimated CPU time exceeds work_max. */
+    /* Set by the runner: a transaction has locked a key of the command. Retry once it is free. */
+    VIEW_LOCKED,
+    /* A collection needs an id for one of its rows that is too large for the current cluster
+     * version. */
+    VIEW_NO_RUN_IDS,
+    VIEW_NO_OBJIDS, /* The group has used up all object ids. */
+    /* A blocking command found no data. Retry when one of its keys is written
+     * (redis/command/blocking.h). */
+    VIEW_BLOCKS,
+    VIEW_MEMORY, /* The command needs more working memory than memory_max. */
+    /* The command failed an assertion. Discard the view (redis/command/contain.h). */
+    VIEW_INTERNAL_ERROR,
 };
 
 struct view;
@@ -64,207 +72,263 @@ struct containment;       /* redis/command/contain.h */
 
 typedef bool view_each(void *ctx, struct bytes key, struct bytes value);
 
-/* Where a view reads what it has not written itself. get and range as layers.h (block = false
- * there). */
+/* The data below a view's own writes. `get` and `range` behave like layers_get and layers_range
+ * (store/layers.h) with block = false: they return VIEW_MISS if the data is not in memory. */
 struct view_source {
     enum view_result (*get)(void *ctx, struct bytes key, struct bytes *value);
-    /* Rising, or falling if reverse; stops when each returns false: FOUND; at the end: ABSENT. */
+    /* Visits [lo, hi) in ascending order, or descending if `reverse` is set. Returns VIEW_FOUND if
+     * `each` stopped the scan by returning false, and VIEW_ABSENT at the end of the range. */
     enum view_result (*range)(void *ctx, struct bytes lo, struct bytes hi, bool reverse,
                               view_each *each, void *each_ctx);
     void *ctx;
 };
 
-/* A key that a script came to. False: it may not be used in this evaluation. */
+/* The runner's callback for a key that a script is about to use. Returns false if the key may not
+ * be used in this evaluation, for example because it is not locked yet. */
 typedef bool view_touch_fn(void *ctx, struct view *v, struct bytes key, bool writes);
 
-struct view_write { /* offsets into effects */
+struct view_write { /* The latest write of one key, as offsets into `effects`. */
     uint32_t key_at, key_size, value_at, value_size;
     bool deleted;
 };
 
-/* Work of one evaluation that must be bounded even when it cannot leave the event loop. */
+/* Counters that bound the work of one evaluation, even when it cannot be moved off the event
+ * loop. */
 struct view_meters {
-    struct glob_meter glob; /* the patterns of its commands */
-    uint64_t script_ns;     /* charged for the Lua code that it has run (script/engine.c) */
-    int64_t audience_steps; /* of matching its messages against subscriptions
-                               (redis/command/message.h) */
+    struct glob_meter glob; /* Work spent on matching glob patterns. */
+    uint64_t script_ns;     /* Time charged for running Lua code (script/engine.c). */
+    /* Steps spent on matching published messages against subscriptions
+     * (redis/command/message.h). */
+    int64_t audience_steps;
 };
 
 struct view {
     struct view_source source;
     int64_t now_ms;
-    uint8_t
-        db; /* the database that keys are of now (redis/command/database.h); 0 after view_begin */
-    uint8_t databases;    /* how many there are; after view_begin, as many as can be */
-    bool mixed;           /* at a leader: the group has had another database than 0, or a token */
-    uint64_t dbs_written; /* a bit for each in which something was written */
-    int64_t keys; /* live keys of the database in the group when the evaluation began (DBSIZE) */
+    uint8_t db; /* The selected Redis database (redis/command/database.h); 0 after view_begin. */
+    uint8_t databases; /* The number of databases; the maximum after view_begin. */
+    /* At a leader: the group has held a database other than 0 or an idempotency token, so FLUSHDB
+     * must not wipe it. */
+    bool mixed;
+    uint64_t dbs_written; /* A bit for each database that the evaluation has written to. */
+    /* The group's number of keys in the database when the evaluation began (DBSIZE). */
+    int64_t keys;
     struct prng random;
-    uint64_t objid_next;       /* next free object id */
-    bool objids_exhausted;     /* set by the shard: an evaluation that takes an id is refused */
-    uint64_t run_id_start;     /* for tests: a new collection numbers its runs above this */
-    uint16_t slot_lo, slot_hi; /* slots [lo, hi) that this view covers (the group's) */
-    struct bytes config;       /* the group's, for a split; empty after view_begin */
-    size_t effects_max;        /* bytes; view_begin sets no bound (SIZE_MAX) */
-    /* The runner's, for WATCH and EXEC, for transactions over groups and cuts; NULL after
-     * view_begin. */
+    uint64_t objid_next; /* The next unused object id. */
+    /* Set by the shard: an evaluation that takes an object id is refused. */
+    bool objids_exhausted;
+    /* For tests: a new collection numbers its rows (runs) above this value. */
+    uint64_t run_id_start;
+    uint16_t slot_lo, slot_hi; /* The hash slots [slot_lo, slot_hi) that the command may access. */
+    /* The group's encoded membership, needed for a split; empty after view_begin. */
+    struct bytes config;
+    size_t effects_max; /* Limit on the bytes of effects; SIZE_MAX after view_begin. */
+    /* The leader's state for WATCH, cross-group transactions and database snapshots. The runner
+     * sets these pointers; they are NULL after view_begin. */
     struct watch *watch;
     struct lock_table *locks;
-    struct freeze *freeze; /* of this leader, for a cut (txn/freeze.h) */
+    struct freeze *freeze; /* This leader's reply freeze for a database snapshot (txn/freeze.h). */
     uint32_t group;
-    uint8_t cluster_version; /* of the cluster (ring/ring.h); after view_begin, any */
-    uint64_t leadership;     /* this leader's, and no other's */
-    const struct buf *reply; /* watched while the command reads: refused beyond reply_max bytes. */
-    size_t reply_max;        /* NULL after view_begin: not watched */
-    size_t reply_shortfall;  /* bytes that were refused by view_reply_takes or view_reply_grows */
-    size_t memory, memory_max; /* bytes of working memory; view_begin sets no bound (SIZE_MAX) */
-    struct script_runner *scripts; /* the runner's, for EVAL and its like; NULL after view_begin */
-    struct staged_string
-        *staged_value; /* what of the command is written already; NULL after view_begin */
-    const struct write_set_staging
-        *staged_write_set;               /* the same of effects that were made elsewhere */
-    uint32_t hits, keys_absent, expired; /* keys that were found, not found, deleted as expired */
-    uint64_t work, work_max;   /* ns, or so, that it has taken; and may (view_begin: any) */
-    struct view_meters meters; /* zero after view_begin */
-    view_touch_fn *touch;      /* the runner's; NULL after view_begin: any key will do */
+    uint8_t cluster_version; /* The cluster version (ring/ring.h); the maximum after view_begin. */
+    uint64_t leadership;     /* Uniquely identifies the current leader term. */
+    /* The reply buffer, whose size is checked on each read. NULL after view_begin, which disables
+     * the check. */
+    const struct buf *reply;
+    size_t reply_max;       /* The view refuses once the reply exceeds this many bytes. */
+    size_t reply_shortfall; /* Reply bytes that view_reply_reserve or view_reply_grows rejected. */
+    /* Declared working memory and its limit, in bytes. view_begin sets no limit. */
+    size_t memory, memory_max;
+    /* The runner's script engine, for EVAL and FCALL; NULL after view_begin. */
+    struct script_runner *scripts;
+    /* The parts of a long string that were written before the command; NULL after view_begin. */
+    struct staged_string *staged_value;
+    /* The rows that were already written for a write set computed elsewhere; NULL after
+     * view_begin. */
+    const struct write_set_staging *staged_write_set;
+    /* Counts of keys found, not found, and deleted because they had expired. */
+    uint32_t hits, keys_absent, expired;
+    /* Estimated CPU time so far and its limit, in nanoseconds. view_begin sets no limit. */
+    uint64_t work, work_max;
+    struct view_meters meters; /* Zero after view_begin. */
+    view_touch_fn *touch;      /* Set by the runner; NULL after view_begin, which allows any key. */
     void *touch_ctx;
-    struct containment *containment; /* NULL after view_begin: all assertions are fatal */
-    const struct audience *audience; /* the runner's; NULL after view_begin: nobody listens */
-    struct buf messages;     /* what is published once this is done (redis/command/message.h) */
-    const struct user *user; /* who asks; NULL, as after view_begin: may do anything */
-    bool reports_reads;      /* scripts do, by notices */
-    bool interactive;        /* its commands come one by one: BEGIN */
-    bool locking;            /* it is a transaction's LOCK, at a leader */
-    bool at_coordinator;     /* its source is what groups have handed to a transaction */
-    bool watches_unchanged;  /* what an EXEC watches was found unchanged */
-    bool scripted;           /* a script calls the command */
-    uint16_t events; /* of keys, that are among them (redis/command/notify.h); 0 after view_begin */
-    struct buf event_facts; /* ... of the command that runs */
-    uint32_t guesses; /* set by `touch` as it says no: so many more keys it would take on a guess */
+    struct containment *containment; /* NULL after view_begin, which makes all assertions fatal. */
+    /* The Pub/Sub subscriptions, set by the runner. NULL after view_begin, which means no
+     * subscribers. */
+    const struct audience *audience;
+    /* Pub/Sub messages to publish when the command completes (redis/command/message.h). */
+    struct buf messages;
+    /* The requesting ACL user. NULL after view_begin, which permits everything. */
+    const struct user *user;
+    /* Scripts report the keys that they read in `messages`, for client-side caching. */
+    bool reports_reads;
+    bool interactive; /* The command is part of an interactive transaction (BEGIN). */
+    bool locking;     /* The evaluation is a transaction's LOCK request at a leader. */
+    /* The evaluation runs at a transaction coordinator, on rows fetched from the groups. */
+    bool at_coordinator;
+    bool watches_unchanged; /* The keys that an EXEC watches were found unchanged. */
+    bool scripted;          /* A script is calling the command. */
+    /* The enabled classes of keyspace notifications (redis/command/notify.h); 0 after
+     * view_begin. */
+    uint16_t events;
+    /* The running command's key accesses, from which its keyspace notifications are derived. */
+    struct buf event_facts;
+    /* Set by `touch` when it denies a key: how many more keys the runner would lock
+     * speculatively. */
+    uint32_t guesses;
 
-    struct buf
-        effects; /* encoded effects in order of calls (shard/effects.h): what the runner proposes */
-    size_t overwritten;        /* bytes of effects that later ones made void, or so */
-    struct view_write *writes; /* one a key, in order of first write */
+    /* The encoded effects in call order (shard/effects.h), which the runner proposes. */
+    struct buf effects;
+    /* Approximate bytes of effects that later writes to the same keys have superseded. */
+    size_t overwritten;
+    struct view_write *writes; /* One element per written key, in order of first write. */
     uint32_t write_count, write_capacity;
-    uint32_t *index; /* hash of key -> write + 1; 0: free. Power of two */
+    /* Hash table from a key to its index in `writes` plus 1; 0 marks a free bucket. The size is a
+     * power of two. */
+    uint32_t *index;
     uint32_t index_mask;
-    uint32_t *order;      /* writes sorted by key, made when a range is read */
-    uint32_t order_count; /* how many of the writes `order` covers */
-    bool wiped;           /* view_wipe was called: the source is hidden */
-    bool structural;      /* view_split or its like was called: nothing else may be written */
+    uint32_t *order;      /* Indexes of `writes` sorted by key, built when a range is read. */
+    uint32_t order_count; /* The number of writes that `order` covers. */
+    bool wiped;           /* view_wipe was called, so the source is hidden. */
+    bool structural; /* The effects are a split, seal or merge, so nothing else may be written. */
 
     bool missed, miss_reverse;
-    bool touch_denied;           /* missed, because of a key that was announced */
-    uint8_t refused;             /* enum view_refusal */
-    struct buf miss_lo, miss_hi; /* what to fetch: one key (miss_hi empty), or a range */
-    struct buf locked; /* VIEW_LOCKED by view_refuse_locked: the lock item that the command needs */
+    bool touch_denied; /* `missed` is set only because `touch` denied a key. */
+    uint8_t refused;   /* enum view_refusal */
+    /* The data to fetch after a miss: the range [miss_lo, miss_hi), or one key if miss_hi is
+     * empty. */
+    struct buf miss_lo, miss_hi;
+    struct buf locked; /* After view_refuse_locked: the lock item that the command needs. */
 };
 
-void view_init(struct view *v); /* once; then view_begin for each run */
+void view_init(struct view *v); /* Call once, and then call view_begin for each evaluation. */
 void view_deinit(struct view *v);
+/* Resets the view for a new evaluation. Sets `keys` to 0; the caller sets it afterwards. */
 void view_begin(struct view *v, const struct view_source *source, int64_t now_ms,
-                uint64_t random_seed, uint64_t objid_next, uint16_t slot_lo,
-                uint16_t slot_hi); /* keys is 0; set it after */
+                uint64_t random_seed, uint64_t objid_next, uint16_t slot_lo, uint16_t slot_hi);
 
+/* Aborts the evaluation: sets `missed`, and records the reason unless an earlier one is
+ * recorded. */
 void view_refuse(struct view *v, enum view_refusal why);
-/* Refuses with VIEW_LOCKED, and records in v->locked which key the command must wait for. */
+/* Aborts the evaluation with VIEW_LOCKED, and records in v->locked the key whose lock the command
+ * must wait for. */
 void view_refuse_locked(struct view *v, struct bytes key, bool writes);
-/* Says that the command is about to compute for so long, beside what it reads. False: refused, or
- * it has missed already. */
+/* Charges `ns` nanoseconds for a computation that the command is about to do, in addition to its
+ * reads. Returns false if the command must stop, because it exceeds its CPU limit or has already
+ * had a cache miss. */
 bool view_work(struct view *v, uint64_t ns);
-/* As glob_metered, with the view's meter. Refuses the view when that is exhausted. */
+/* Matches `text` against a glob pattern and charges the work to the view. Aborts the evaluation
+ * with VIEW_PATTERN_TOO_COSTLY if the matching budget is exhausted. */
 bool view_glob(struct view *v, struct bytes pattern, struct bytes text, bool nocase);
-/* As view_work, before it appends so many bytes at once to `out`, which may be the reply. */
+/* Call before appending `size` bytes at once to `out`. If `out` is the reply and would exceed its
+ * limit, aborts the evaluation. Returns false if the command must stop. */
 bool view_reply_reserve(struct view *v, const struct buf *out, size_t size);
-/* The same before so many things are gathered and sorted. */
+/* Charges the estimated CPU time of collecting and sorting `count` items, as view_work does. */
 static inline bool view_sorts(struct view *v, uint64_t count)
 {
     return view_work(v, count * 25 * (uint64_t)(64 - __builtin_clzll(count | 1)));
 }
-/* Declares `size` bytes of working memory before they are allocated. They count until view_frees,
- * or until the command ends (command_run). Returns false if the view has missed or refuses. */
+/* Declares `size` bytes of working memory before they are allocated. They count towards the
+ * command's limit until view_frees, or until the command ends (command_run). Returns false if the
+ * command must stop, because it exceeds the limit or has had a cache miss. */
 bool view_allocates(struct view *v, size_t size);
 static inline void view_frees(struct view *v, size_t size)
 {
     v->memory -= size;
 }
-/* Asked before a string of `size` bytes is appended to `out`, which is the reply or a temporary
- * part of it. Returns false if the string must be left out, because the view refuses or has missed.
- * A reply of up to VIEW_REPLY_SLACK bytes is always written in full, so that the runner learns its
- * exact size if it did not fit. */
+/* Call view_reply_grows before appending a string of `size` bytes to `out`, which is the reply or a
+ * temporary part of it. It returns false if the string must be left out, because a size limit is
+ * exceeded or the evaluation is already aborted. A reply of up to VIEW_REPLY_SLACK bytes is always
+ * written in full, so that the runner learns its exact size if it does not fit. */
 #define VIEW_REPLY_SLACK (64u << 10)
 bool view_reply_grows(struct view *v, const struct buf *out, size_t size);
-/* Who may answer in parts should do so now. */
+/* Returns true once the command has used half of its CPU limit. A command that can return a partial
+ * result, such as SCAN, should do so now. */
 static inline bool view_should_yield(const struct view *v)
 {
     return v->work > v->work_max / 2;
 }
 
+/* Reads the row with an engine key, including the command's own writes. On VIEW_MISS, the command
+ * must return immediately. */
 enum view_result view_get(struct view *v, struct bytes key, struct bytes *value);
+/* Calls `each` for the rows in [lo, hi), including the command's own writes. Returns VIEW_FOUND if
+ * `each` stopped the scan by returning false, and VIEW_ABSENT at the end of the range. On
+ * VIEW_MISS, the command must return immediately. */
 enum view_result view_range(struct view *v, struct bytes lo, struct bytes hi, bool reverse,
                             view_each *each, void *ctx);
 
-/* All of [lo, hi) will be read: if it is a key of these that was missed, they are fetched together.
- */
+/* Call after a cache miss if the command will read all of [lo, hi). If the missed key is in that
+ * range, the whole range is fetched at once. */
 void view_miss_all(struct view *v, struct bytes lo, struct bytes hi);
 
 struct view_mark {
-    size_t effects, messages; /* bytes of each */
+    size_t effects, messages; /* The sizes of the view's two buffers, in bytes. */
     uint32_t expired;
 };
 static inline struct view_mark view_mark(const struct view *v)
 {
     return (struct view_mark){v->effects.size, v->messages.size, v->expired};
 }
-/* Undoes what was written and published since, and that anything missed or
- * was refused. Only for what puts, deletes, trashes and counts. */
+/* Rolls the view back to a savepoint from view_mark. Undoes the later writes and Pub/Sub messages,
+ * and clears any cache miss or refusal. Not allowed after a wipe, split, seal or merge. */
 void view_rewind(struct view *v, struct view_mark to);
 
-/* Whether no later effect of this view makes it void. */
+/* Returns true unless a later write to the same key in this view supersedes the effect `e`. */
 bool view_is_last(const struct view *v, const struct effect *e);
-/* Drops those that are void: a loop in a script writes the same rows again and again. Once the
- * command has ended: marks for view_rewind are void too. */
+/* Removes the effects that later writes to the same keys supersede, because a loop in a script may
+ * write the same rows many times. Call only after the command has ended, because it invalidates
+ * savepoints from view_mark. */
 void view_compact(struct view *v);
 
-/* Announces a user's key that was not among the request's own. False: missed, return at once. Who
- * knows several announces all of them before that: then they are locked together. */
+/* Announces a user key that the request did not declare, so that the runner can check or acquire
+ * its lock. Returns false if the command must return and be run again. A command that knows several
+ * such keys should announce them all before returning, so that they are locked together. */
 bool view_touch(struct view *v, struct bytes key, bool writes);
 
-/* What follows needs a transaction over groups. False: this is none, and refused to become one. */
+/* Declares that the command must run as a cross-group transaction. Returns true if it is running at
+ * a coordinator. Otherwise aborts the evaluation with VIEW_CROSS_GROUP, so that it is retried as a
+ * transaction. */
 bool view_require_coordinator(struct view *v);
 bool view_has_written(const struct view *v, struct bytes key);
-/* Does again below the prefix `to` what it has put and deleted below `from`, which is as long. */
+/* Repeats this view's puts and deletes of keys with the prefix `from` under the prefix `to`. Both
+ * prefixes must have the same length. */
 void view_copy_writes(struct view *v, struct bytes from, struct bytes to);
 
+/* Buffers a write of the row with an engine key, copying the key and value. Aborts the evaluation
+ * if the key is outside the group's slots or the effects become too large. */
 void view_put(struct view *v, struct bytes key, struct bytes value);
-/* Who is about to write so many bytes by many calls says so before. */
+/* Call before writing about `bytes` bytes in many calls. Preallocates the effects buffer, or aborts
+ * the evaluation early if the writes would exceed the CPU limit. */
 void view_reserve_effects(struct view *v, size_t bytes);
 void view_del(struct view *v, struct bytes key);
-/* All keys with this prefix are garbage, unreachable from now on (the elements of a collection that
- * was deleted). */
+/* Marks all rows with this key prefix as garbage, such as the elements of a deleted collection.
+ * They must not be accessed again, and a later flush deletes them. */
 void view_trash(struct view *v, struct bytes prefix);
-/* Everything in the group is gone, but for the rows of the map and of scripts, which are read first
- * (may miss) and put again. */
+/* Deletes all data of the group (FLUSHALL), except for the cluster map and the scripts. Those rows
+ * are read first, which may cause a cache miss, and are written again. */
 void view_wipe(struct view *v);
-/* The slots from `at` on become group `group`, which nobody has used before. It must be the only
- * thing that this evaluation writes. Refused (foreign) unless slot_lo < at < slot_hi. */
+/* Splits the group: the slots from `at` on become the new group `group`, whose id must never have
+ * been used. This must be the evaluation's only write. Aborts with VIEW_CROSS_GROUP unless slot_lo
+ * < at < slot_hi. */
 void view_split(struct view *v, uint32_t group, uint16_t at);
-/* The group is sealed: nothing is read or written until it is taken over, or opened again. Alone,
- * like a split; and the only thing that a task for sealed shards may do. */
+/* Seals the group before a merge, or unseals it if `on` is false. A sealed group serves no reads or
+ * writes. This must be the evaluation's only write, and it is the only write allowed on a sealed
+ * group. */
 void view_seal(struct view *v, bool on);
-/* The group takes over its right neighbour `group`, which was sealed at position `sealed`. Alone.
- */
+/* Merges the right-hand neighbour `group`, which was sealed at its log position `sealed`, into this
+ * group. This must be the evaluation's only write. */
 void view_merge(struct view *v, uint32_t group, uint64_t sealed);
-/* Each replica keeps the state behind this entry for a cut, for ttl_ms; 0: it lets go of what
- * it keeps for it. */
+/* Makes each replica pin its state as of this log entry for ttl_ms, as part of the database
+ * snapshot snapshot_id. A ttl_ms of 0 releases the pin. */
 void view_db_snapshot(struct view *v, uint64_t snapshot_id, uint64_t ttl_ms);
-/* The number of the database's live keys in `slot` changed by delta (created +1, deleted -1). 0
- * says just that the database is written to. */
+/* Records that the selected database's key count in `slot` changed by `delta`: +1 for a created key
+ * and -1 for a deleted one. A delta of 0 only marks the database as written. */
 void view_count(struct view *v, uint16_t slot, int64_t delta);
-/* Makes the group of `slot` permanently `mixed`, so that FLUSHDB deletes its keys one by one
- * instead of wiping it. Needs a cluster level that has numbered databases. */
+/* Permanently marks the group that owns `slot` as `mixed`, so that FLUSHDB deletes its keys one by
+ * one instead of wiping the group. Requires a cluster version that supports numbered databases. */
 void view_prevent_wipe(struct view *v, uint16_t slot);
+/* Returns an unused object id, which identifies the rows of a new collection or long string. */
 uint64_t view_new_objid(struct view *v);
 
 static inline int64_t view_keys(const struct view *v)

@@ -4,8 +4,8 @@
 #include "base/list.h"
 #include "base/mem.h"
 
-struct wait_queue {          /* of one key and class */
-    struct wait_queue *next; /* of the same key */
+struct wait_queue {          /* The waiters for one key and class. */
+    struct wait_queue *next; /* The next queue of the same key. */
     uint64_t key, class;
     struct list entries;
 };
@@ -24,7 +24,7 @@ struct waiter {
     struct queue_entry entry[];
 };
 
-/* ---- rows ---- */
+/* ---- queues ---- */
 
 static struct wait_queue *queue_get_or_add(struct wait_table *w, uint64_t key, uint64_t class)
 {
@@ -55,7 +55,8 @@ static struct queue_entry *entry_of(struct list *link)
     return LIST_OF(link, struct queue_entry, link);
 }
 
-/* Most come last; who comes again was mostly the first. */
+/* Inserts in order of waiting time. A new waiter usually goes last and a returning one first, so
+ * both cases are fast. */
 static void enqueue(struct wait_queue *queue, struct queue_entry *p)
 {
     struct list *head = &queue->entries, *before = head->prev;
@@ -97,9 +98,8 @@ void waits_drop(struct wait_table *w, struct waiter *x)
     if (--w->count == 0) map_deinit(&w->queues);
 }
 
-/* ---- waking ----
- *
- * Those to be woken are named first: who is woken changes the rows. */
+/* Waking has two phases. The waiters are collected first, because the wake callback changes the
+ * queues. */
 
 static void collect_waiter(struct buf *collected, struct waiter *x)
 {

@@ -1,39 +1,47 @@
-/* Who waits for a key of a group to be written, in the memory of the group's leader.
+/* The blocked clients (such as BLPOP) that wait for a key of a group to be written, kept in the
+ * memory of the group's leader.
  *
- * For each key and class there is a row of waiters; who began first stands in front. A write wakes
- * the first of each class, for what was written is for one of them; those of class 0 take nothing,
- * so all of them are woken. Whoever finds nothing comes again and has its old place.
+ * Each pair of key and class has a queue of waiters, oldest first. Waiters of the same class
+ * compete for the same data, so a write wakes only the first of each class. Waiters of class 0
+ * consume nothing, so a write wakes them all. A woken waiter that finds no data registers again
+ * with its original time and regains its place.
  *
- * Iteration depends on the history of calls alone. */
+ * Iteration order is deterministic.
+ *
+ * Threading: event loop only. */
 #ifndef SYNOD_SHARD_WAIT_TABLE_H
 #define SYNOD_SHARD_WAIT_TABLE_H
 
 #include "base/buf.h"
 #include "base/map.h"
 
-struct wait_table {    /* {0} is empty */
-    struct map queues; /* by a hash of the key */
-    uint32_t count;    /* waiters */
+struct wait_table {    /* A zeroed struct is an empty table. */
+    struct map queues; /* Maps the hash of a key to its queues. */
+    uint32_t count;    /* The number of waiters. */
 };
 
 struct waiter;
 
 struct waits_item {
-    struct bytes key; /* borrowed for the call */
+    struct bytes key; /* Borrowed for the call. */
     uint64_t class;
 };
 
-/* since: when it began to wait, by the caller's clock. It is there until it is dropped. */
+/* Registers a waiter for the keys in `item`. `owner` is passed to the wake callback. `since` is the
+ * time at which the client began to wait, on the caller's clock, and orders the queues. The waiter
+ * stays registered until waits_drop. */
 struct waiter *waits_add(struct wait_table *w, void *owner, uint64_t since,
                          const struct waits_item *item, uint32_t items);
 void waits_drop(struct wait_table *w, struct waiter *x);
 
-/* Calls wake for each that is to be woken, which drops that one, or leaves it where it stands, and
- * does nothing else to w. */
+/* The callback for each woken waiter. It may drop that waiter or leave it queued, but must not
+ * change the table otherwise. */
 typedef void waits_wake(void *ctx, void *owner);
+/* Wakes the first waiter of each class that waits for the key, and all its waiters of class 0. */
 void waits_written(struct wait_table *w, struct bytes key, waits_wake *wake, void *ctx);
+/* Wakes every waiter in the table. */
 void waits_written_all(struct wait_table *w, waits_wake *wake, void *ctx);
 
-void waits_check(const struct wait_table *w); /* asserts what must hold */
+void waits_check(const struct wait_table *w); /* Asserts the invariants of the table. */
 
 #endif

@@ -1,29 +1,33 @@
-/* What WATCH needs: has a key been written since? A leader gives each key that is watched a version
- * that no other had, and forgets it when the key is written. Keys are known by 64 bits of their
- * hash.
+/* Key versions for WATCH, kept in the memory of a group's leader. The leader gives each watched key
+ * a unique version and discards it when the key is written. EXEC succeeds only if the version is
+ * unchanged. Keys are identified by a 64-bit hash.
  *
- * Never wrong in saying "not written", for all that is written in a leadership is evaluated by its
- * leader. Nobody says when it watches no more, so versions are forgotten by age, too: once
- * WATCH_KEYS other keys of the group were watched since, and not written. That, or another leader,
- * aborts a transaction that need not be. */
+ * A write is never missed, because the leader evaluates all writes of its term. Clients do not
+ * report when they stop watching, so a version may also be discarded once WATCH_KEYS other keys of
+ * the group have been watched and not written. That, or a leader change, aborts a transaction
+ * unnecessarily, which is safe.
+ *
+ * Threading: event loop only. */
 #ifndef SYNOD_SHARD_WATCH_H
 #define SYNOD_SHARD_WATCH_H
 
 #include "base/bytes.h"
 #include "base/map.h"
 
-#define WATCH_KEYS (1u << 17) /* more than one connection may watch */
+#define WATCH_KEYS (1u << 17) /* Exceeds the number of keys that one connection may watch. */
 
-struct watch {             /* {0} is empty */
-    uintptr_t last;        /* version */
-    struct map young, old; /* hash of a key -> its version */
+struct watch {             /* A zeroed struct is empty. */
+    uintptr_t last;        /* The last version issued. */
+    struct map young, old; /* Two generations of the map from a key's hash to its version. */
 };
 
-/* The key is watched from now on. Returns its version, which is not 0. */
+/* Starts watching a key for writes. Returns its current version, which is never 0. */
 uint64_t watch_begin(struct watch *w, uint8_t db, struct bytes key);
-uint64_t watch_version(const struct watch *w, uint8_t db, struct bytes key); /* 0: it has none */
+/* Returns the key's version, or 0 if it is not watched or has been written since. */
+uint64_t watch_version(const struct watch *w, uint8_t db, struct bytes key);
+/* Records a write to the key, so that transactions that watch it abort. */
 void watch_written(struct watch *w, uint8_t db, struct bytes key);
-void watch_clear(struct watch *w); /* the leadership is over */
+void watch_clear(struct watch *w); /* Discards all versions. Call when the leader term ends. */
 
 static inline bool watch_any(const struct watch *w)
 {

@@ -1,7 +1,7 @@
-/* synod sim: runs clusters in a simulated, failing world, a seed each, and says what it found and
- * what happened on the way.
- *
- * Seeds run in child processes, so that a failed assertion is a failed seed and not the end. */
+/* The command line of synod-sim. It runs one simulated cluster per seed, prints every failure with
+ * the command that repeats it, and ends with coverage counters. When there are several seeds, they
+ * run in child processes, so that a failed assertion fails one seed and the remaining seeds still
+ * run. */
 #include "base/mutant.h"
 #include "cli/clock.h"
 #include "cli/options.h"
@@ -17,7 +17,7 @@
 #include <unistd.h>
 
 #define WORKERS_MAX  64
-#define SEED_SECONDS 600 /* a seed that takes longer has hung */
+#define SEED_SECONDS 600 /* seconds of CPU time after which a seed counts as hung */
 
 #ifdef SYNOD_MUTANTS
 int mutant_active;
@@ -31,7 +31,7 @@ struct settings {
     const char *mutant;
 };
 
-/* ---- one seed ---- */
+/* ---- running one seed ---- */
 
 static void seed_run(const struct settings *s, uint64_t seed, struct sim_result *r)
 {
@@ -44,7 +44,8 @@ static void seed_run(const struct settings *s, uint64_t seed, struct sim_result 
     if (again.hash == r->hash && again.class == r->class && again.events == r->events) return;
     r->class = SIM_NONDETERMINISM;
     snprintf(r->why, sizeof r->why,
-             "the same seed made two runs: %016llx of %llu events, %016llx of %llu events",
+             "two runs of the same seed differ: hash %016llx after %llu events, then hash %016llx "
+             "after %llu events",
              (unsigned long long)r->hash, (unsigned long long)r->events,
              (unsigned long long)again.hash, (unsigned long long)again.events);
 }
@@ -70,7 +71,7 @@ struct total {
     uint64_t passed, failed, events, virtual_ms;
     uint64_t by_class[SIM_CLASSES];
     struct sim_cover sum;
-    struct sim_cover seeds; /* in how many seeds it happened at all */
+    struct sim_cover seeds; /* number of seeds in which each counter was nonzero */
 };
 
 static void total_add(struct total *t, const struct sim_result *r)
@@ -92,14 +93,14 @@ static void total_add(struct total *t, const struct sim_result *r)
 static void total_print(const struct total *t, double seconds)
 {
     int column = 0;
-    printf("What happened (times, and in how many seeds; 0 is a blind spot):\n");
+    printf("Coverage (occurrences, then number of seeds; 0 means that the case was not tested):\n");
 #define PRINT(name)                                                                                \
-    printf("  %-18s%10llu %6llu%s", #name, (unsigned long long)t->sum.name,                        \
-           (unsigned long long)t->seeds.name, ++column % 3 ? " " : "\n");
+    printf("  %-24s%10llu %6llu%s", #name, (unsigned long long)t->sum.name,                        \
+           (unsigned long long)t->seeds.name, ++column % 2 ? " " : "\n");
     SIM_COVER(PRINT)
 #undef PRINT
-    printf("%s%llu events, %.0f s of virtual time in %.1f s: %.1f seeds a second\n",
-           column % 3 ? "\n" : "", (unsigned long long)t->events, (double)t->virtual_ms / 1000,
+    printf("%s%llu events, %.0f s of virtual time in %.1f s: %.1f seeds per second\n",
+           column % 2 ? "\n" : "", (unsigned long long)t->events, (double)t->virtual_ms / 1000,
            seconds, (double)(t->passed + t->failed) / seconds);
     for (int c = 1; c < SIM_CLASSES; c++)
         if (t->by_class[c])
@@ -109,12 +110,12 @@ static void total_print(const struct total *t, double seconds)
            (unsigned long long)t->failed);
 }
 
-/* ---- many seeds ---- */
+/* ---- running many seeds in worker processes ---- */
 
 struct worker {
-    pid_t pid; /* 0: none */
+    pid_t pid; /* 0 if the worker is not running */
     int fd;
-    uint64_t next; /* the seed that it is at */
+    uint64_t next; /* the seed that the worker is running */
 };
 
 static void worker_main(const struct settings *s, uint64_t seed, uint64_t end, uint64_t stride,
@@ -122,7 +123,8 @@ static void worker_main(const struct settings *s, uint64_t seed, uint64_t end, u
 {
     for (; seed < end; seed += stride) {
         struct sim_result r;
-        /* CPU time, because a simulated run never waits and may get little of a busy machine. */
+        /* Limits CPU time instead of wall time, because a simulated run never waits and may get
+         * only a small share of a busy machine. */
         setitimer(ITIMER_PROF, &(struct itimerval){.it_value.tv_sec = SEED_SECONDS}, NULL);
         seed_run(s, seed, &r);
         if (write(fd, &r, sizeof r) != (ssize_t)sizeof r) break;
@@ -147,7 +149,7 @@ static bool worker_start(const struct settings *s, struct worker *j, uint64_t en
     return true;
 }
 
-/* Reads one whole result; false: the job ended. */
+/* Reads one complete result from the worker's pipe. Returns false if the worker has exited. */
 static bool worker_read(struct worker *j, struct sim_result *r)
 {
     size_t have = 0;
@@ -160,7 +162,8 @@ static bool worker_read(struct worker *j, struct sim_result *r)
     return true;
 }
 
-/* The job ended at seed j->next: killed by an assertion, or done. */
+/* Reaps a worker that has closed its pipe. Returns false if it finished all its seeds. Otherwise it
+ * died while running seed j->next, and `r` describes that failure. */
 static bool worker_ended(struct worker *j, uint64_t end, struct sim_result *r)
 {
     int status = 0;
@@ -171,10 +174,11 @@ static bool worker_ended(struct worker *j, uint64_t end, struct sim_result *r)
     memset(r, 0, sizeof *r);
     r->class = SIM_ASSERTED;
     if (WIFSIGNALED(status))
-        snprintf(r->why, sizeof r->why, "%s (signal %d; its last words are above)",
+        snprintf(r->why, sizeof r->why, "%s (signal %d; its last output is above)",
                  WTERMSIG(status) == SIGPROF ? "hung" : "crashed", WTERMSIG(status));
     else
-        snprintf(r->why, sizeof r->why, "exited with %d", WEXITSTATUS(status));
+        snprintf(r->why, sizeof r->why, "the worker process exited with status %d",
+                 WEXITSTATUS(status));
     return true;
 }
 
@@ -193,7 +197,8 @@ static void progress(const struct settings *s, const struct total *t, double *la
     (void)fflush(stdout);
 }
 
-/* Runs seeds [s->seed, end). */
+/* Runs the seeds in [s->seed, end) and adds their results to `t`. A nonzero `deadline`, in seconds
+ * on the clock of seconds_now, ends the loop early. */
 static void seeds_run(const struct settings *s, uint64_t end, double deadline, struct total *t)
 {
     struct worker workers[WORKERS_MAX];
@@ -241,7 +246,7 @@ static void seeds_run(const struct settings *s, uint64_t end, double deadline, s
     }
 }
 
-/* ---- the command ---- */
+/* ---- command line ---- */
 
 static bool mutant_set(const char *name)
 {
@@ -290,38 +295,50 @@ static int simulate(int argc, char **argv)
     struct settings s = {.seed = 1, .jobs = 2};
     const struct option table[] = {
         {"seed", OPTION_NUMBER, &s.seed, 0, UINT64_MAX / 2, NULL, "S",
-         "the seed, or the first of --seeds (1)", NULL},
-        {"seeds", OPTION_NUMBER, &s.seeds, 1, 1000000000, NULL, "N", "run N seeds", NULL},
+         "seed to run, or the first seed of --seeds (default 1)", NULL},
+        {"seeds", OPTION_NUMBER, &s.seeds, 1, 1000000000, NULL, "N", "run N consecutive seeds",
+         NULL},
         {"ticks", OPTION_NUMBER, &s.ticks, 100, 10000000, NULL, "MS",
-         "how long faults last, in virtual ms (20000)", NULL},
-        {"nodes", OPTION_NUMBER, &s.nodes, 1, 5, NULL, "N", "nodes (drawn from the seed)", NULL},
+         "length of the fault phase in virtual milliseconds (default 20000)", NULL},
+        {"nodes", OPTION_NUMBER, &s.nodes, 1, 5, NULL, "N",
+         "initial number of nodes (default: chosen by the seed)", NULL},
         {"mode", OPTION_CHOICE, &s.mode, 0, 0, sim_mode_names, "MODE",
-         "swarm, calm, crashes, network, disks, clocks or elastic", NULL},
+         "kinds of faults to inject: swarm (default), calm, crashes, network, disks, clocks or "
+         "elastic",
+         NULL},
         {"drift", OPTION_NUMBER, &s.drift, 1, 500000, NULL, "PPM",
-         "how wrong clocks run (what nodes are told to expect)", NULL},
-        {"twice", OPTION_FLAG, &s.twice, 0, 0, NULL, NULL, "run each seed twice and compare", NULL},
+         "maximum clock drift in parts per million (default: the bound that the nodes are "
+         "configured with)",
+         NULL},
+        {"twice", OPTION_FLAG, &s.twice, 0, 0, NULL, NULL,
+         "run each seed twice and fail if the runs differ", NULL},
         {"first", OPTION_FLAG, &s.first, 0, 0, NULL, NULL, "stop at the first failure", NULL},
         {"mutant", OPTION_TEXT, &s.mutant, 0, 0, NULL, "NUMBER",
-         "plant this bug (builds with SYNOD_MUTANTS; base/mutant.h)", NULL},
-        {"jobs", OPTION_NUMBER, &s.jobs, 1, WORKERS_MAX, NULL, "N", "processes (2)", NULL},
-        {"soak-hours", OPTION_NUMBER, &s.soak_hours, 1, 10000, NULL, "H", "go on for so long",
+         "enable this deliberate bug (needs a build with SYNOD_MUTANTS; see src/base/mutant.h)",
          NULL},
+        {"jobs", OPTION_NUMBER, &s.jobs, 1, WORKERS_MAX, NULL, "N",
+         "number of worker processes (default 2)", NULL},
+        {"soak-hours", OPTION_NUMBER, &s.soak_hours, 1, 10000, NULL, "H",
+         "run consecutive seeds for H hours", NULL},
         {"verbose", OPTION_FLAG, &s.verbose, 0, 0, NULL, NULL,
-         "print everything that happens (with --seed)", NULL},
-        {"quiet", OPTION_FLAG, &s.quiet, 0, 0, NULL, NULL, "failures and the count only", NULL},
+         "print a trace of the run (use with --seed)", NULL},
+        {"quiet", OPTION_FLAG, &s.quiet, 0, 0, NULL, NULL,
+         "print only failures and the final count", NULL},
         {0},
     };
     const struct options options = {"usage: synod-sim --seed S | --seeds N [options]\n", table};
     int status = options_parse(&options, argc, argv, NULL, NULL);
     if (status != EXIT_DONE) return status;
     if (s.mutant && !mutant_set(s.mutant))
-        return cli_usage(argv[0], "--mutant takes a number, in a build with -DSYNOD_MUTANTS");
+        return cli_usage(argv[0],
+                         "--mutant needs a number from 1 to 999 and a build with -DSYNOD_MUTANTS");
     s.run = (struct sim_options){.ticks = (uint32_t)s.ticks,
                                  .nodes = (uint32_t)s.nodes,
                                  .mode = (enum sim_mode)s.mode,
                                  .drift_ppm = (int32_t)s.drift,
                                  .verbose = s.verbose};
-    if (s.verbose) (void)setvbuf(stdout, NULL, _IOLBF, BUFSIZ); /* an assertion does not flush */
+    /* Line buffering is needed because a failed assertion does not flush stdout. */
+    if (s.verbose) (void)setvbuf(stdout, NULL, _IOLBF, BUFSIZ);
     return s.seeds || s.soak_hours ? run_many(&s) : run_one(&s);
 }
 

@@ -1,10 +1,11 @@
-/* Nodes on hosts: their lives, and what may be seen of them. */
+/* Starts, kills and wipes the nodes on simulated hosts, and periodically checks invariants by
+ * inspecting their state. */
 #include "ring/ring.h"
 #include "sim/members.h"
 
 #include <inttypes.h>
 
-/* ---- what a node tells ---- */
+/* ---- callbacks from a node ---- */
 
 void member_fatal(void *ctx, const char *why)
 {
@@ -31,7 +32,7 @@ static void on_replica(void *ctx, enum node_replica_event event, uint32_t group,
     agreement_on_replica_event(m, event, group, replica, position, last_valid);
 }
 
-/* ---- lives ---- */
+/* ---- starting and stopping ---- */
 
 static void member_reap(struct member *m, enum world_death how)
 {
@@ -51,7 +52,8 @@ void member_kill(struct member *m, enum world_death how)
     member_reap(m, how);
 }
 
-/* Who is of no cluster yet asks any other; in the end, one that can help. */
+/* Picks the address through which a new node joins. During the fault phase any other node in use
+ * will do. Afterwards the target must be a healthy, reachable member. */
 static void choose_join_address(struct member *m)
 {
     struct sim *s = m->s;
@@ -80,7 +82,7 @@ bool member_start(struct member *m)
     if (m->config.join && !m->id) choose_join_address(m);
     world_boot(s->w, m->host);
     world_enter(s->w, m->host);
-    world_log(s->w, m->host, "starts, life %u", m->start_count);
+    world_log(s->w, m->host, "starting (start number %u)", m->start_count);
     SIM_COUNT(s, starts);
     m->node = node_new(world_io(s->w, m->host), &m->config, error, sizeof error);
     bool dead = world_dead(s->w, m->host);
@@ -92,7 +94,7 @@ bool member_start(struct member *m)
     }
     m->killed_in_write = dead && m->exit_message[0] == 0;
     if (error[0]) snprintf(m->exit_message, sizeof m->exit_message, "%s", error);
-    world_log(s->w, m->host, "does not start: %s", m->exit_message);
+    world_log(s->w, m->host, "failed to start: %s", m->exit_message);
     world_die(s->w, m->host);
     member_reap(m, WORLD_EXIT);
     return false;
@@ -103,7 +105,8 @@ static bool exit_message_has(const struct member *m, const char *text)
     return strstr(m->exit_message, text) != NULL;
 }
 
-/* It was removed, or not let in, and said so. */
+/* Returns true if the node exited because it was removed from the cluster or its join was
+ * rejected. */
 static bool exit_is_expected(struct member *m)
 {
     struct sim *s = m->s;
@@ -114,7 +117,7 @@ static bool exit_is_expected(struct member *m)
         return true;
     }
     if (!m->id && m->config.join && exit_message_has(m, "does not let this node join")) {
-        SIM_COUNT(s, join_refused);
+        SIM_COUNT(s, joins_rejected);
         return true;
     }
     return false;
@@ -124,10 +127,12 @@ void member_died(void *ctx, uint32_t host)
 {
     struct sim *s = ctx;
     struct member *m = &s->member[host];
-    m->killed_in_write = m->exit_message[0] == 0; /* nobody called fatal: the world ended it */
+    /* No fatal error was reported, so the simulator killed the process. */
+    m->killed_in_write = m->exit_message[0] == 0;
     member_reap(m, WORLD_EXIT);
     if (!m->may_exit && !m->damaged && !m->killed_in_write && !exit_is_expected(m))
-        sim_fail(s, SIM_UNEXPECTED_EXIT, "node %u ended itself without cause: %s", host + 1,
+        sim_fail(s, SIM_UNEXPECTED_EXIT,
+                 "node %u exited although no injected fault explains it: %s", host + 1,
                  m->exit_message);
     if (m->state == MEMBER_DOWN) nemesis_on_node_exit(s->nemesis, m);
 }
@@ -153,10 +158,11 @@ void member_wipe(struct member *m)
     m->config.groups = m->config.replicas = 0;
     m->config.join = m->join;
     m->state = MEMBER_DOWN;
-    world_log(m->s->w, m->host, "has an empty disk, and is to join");
+    world_log(m->s->w, m->host,
+              "disk replaced by an empty one; the node will join as a new member");
 }
 
-/* ---- a disk that goes back in time ---- */
+/* ---- disk rollback ---- */
 
 struct disk_copy {
     struct world_copy *files;
@@ -211,7 +217,8 @@ void member_roll_back_disk(struct member *m)
     m->disk = engine_mem_disk_copy(m->copy->engine);
     for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++)
         m->observed[g].dropped_id_max = m->copy->dropped_id_max[g];
-    world_log(m->s->w, m->host, "its disk is as it was in life %u", m->copy->start_count);
+    world_log(m->s->w, m->host, "disk rolled back to the copy saved after start number %u",
+              m->copy->start_count);
 }
 
 void members_init(struct sim *s)
@@ -256,18 +263,19 @@ uint32_t members_count_up(const struct sim *s)
     return n;
 }
 
-/* ---- what may be seen from outside ---- */
+/* ---- invariant checks ---- */
 
 static void observe_serving(struct sim *s, const struct member *m, uint32_t g, paxos_ballot ballot)
 {
     if (ballot == s->serving[g] && s->serving_host[g] != m->host)
-        sim_fail(s, SIM_AGREEMENT, "group %u is served by nodes %u and %u at one ballot %" PRIx64,
-                 g, s->serving_host[g] + 1, m->host + 1, ballot);
+        sim_fail(s, SIM_AGREEMENT,
+                 "group %u has two leaders, nodes %u and %u, at the same ballot %" PRIx64, g,
+                 s->serving_host[g] + 1, m->host + 1, ballot);
     if (ballot <= s->serving[g]) return;
     s->serving[g] = ballot;
     s->serving_host[g] = m->host;
     SIM_COUNT(s, elections);
-    world_log(s->w, m->host, "serves group %u at ballot %" PRIx64, g, ballot);
+    world_log(s->w, m->host, "serving as leader of group %u at ballot %" PRIx64, g, ballot);
 }
 
 static void observe_config(struct sim *s, struct member *m, uint32_t g,
@@ -282,7 +290,8 @@ static void observe_config(struct sim *s, struct member *m, uint32_t g,
     if (observed->config_position == v->config_position && !first) return;
     if (!agreement_is_config_position(&s->agreement, g, v->config_position))
         sim_fail(s, SIM_AGREEMENT,
-                 "node %u group %u: a configuration of position %" PRIu64 " came never into force",
+                 "node %u group %u: the replica uses a configuration from position %" PRIu64
+                 " that never took effect",
                  m->host + 1, g, v->config_position);
     observed->config = v->config;
     observed->config_position = v->config_position;
@@ -291,10 +300,11 @@ static void observe_config(struct sim *s, struct member *m, uint32_t g,
         if (v->config.member[i].role == PAXOS_WITNESS) SIM_COUNT(s, witness_votes);
         if (v->config.member[i].replica == v->replica) return;
     }
-    SIM_COUNT(s, leavers);
+    SIM_COUNT(s, replicas_removed);
 }
 
-/* What the member knows of its groups' members, for the fault budget: as new as can be. */
+/* Refreshes the member's group configurations, because the fault budget must be computed from
+ * current membership. */
 void member_refresh_configs(struct member *m)
 {
     struct node_group_view v;
@@ -315,8 +325,8 @@ static void check_monotonic(struct sim *s, struct member *m, uint32_t g,
     if (v->chosen < observed->chosen || v->promised < observed->promised ||
         (!v->installing && v->flushed < observed->flushed))
         sim_fail(s, SIM_AGREEMENT,
-                 "node %u group %u went back: chosen %" PRIu64 " -> %" PRIu64 ", promised %" PRIx64
-                 " -> %" PRIx64 ", flushed %" PRIu64 " -> %" PRIu64,
+                 "node %u group %u: replica state moved backwards: chosen %" PRIu64 " -> %" PRIu64
+                 ", promised %" PRIx64 " -> %" PRIx64 ", flushed %" PRIu64 " -> %" PRIu64,
                  m->host + 1, g, observed->chosen, v->chosen, observed->promised, v->promised,
                  observed->flushed, v->flushed);
     s->result->cover.flushes += observed->chosen && v->flushed > observed->flushed;
@@ -326,7 +336,7 @@ static void check_monotonic(struct sim *s, struct member *m, uint32_t g,
     if (!v->installing) observed->flushed = v->flushed;
 }
 
-/* What a node knows of the map never gives way to what it was before. */
+/* Checks that the epoch of a group's row in the node's cluster map never decreases. */
 static void check_map_epoch(struct sim *s, struct member *m, uint32_t g)
 {
     struct ring_row row;
@@ -335,7 +345,8 @@ static void check_map_epoch(struct sim *s, struct member *m, uint32_t g)
     m->observed[g].row_epoch = row.group.epoch;
     if (row.group.epoch < was)
         sim_fail(s, SIM_AGREEMENT,
-                 "node %u: its row of group %u went back from epoch %" PRIu64 " to %" PRIu64,
+                 "node %u: the cluster map row of group %u moved backwards from epoch %" PRIu64
+                 " to %" PRIu64,
                  m->host + 1, g, was, row.group.epoch);
 }
 
@@ -345,13 +356,15 @@ static void observe_group(struct sim *s, struct member *m, uint32_t g)
     check_map_epoch(s, m, g);
     if (!node_group(m->node, g, &v)) return;
     if (v.replica != m->observed[g].replica)
-        sim_fail(s, SIM_AGREEMENT, "node %u group %u has replica %u, and said it were %u",
+        sim_fail(s, SIM_AGREEMENT,
+                 "node %u group %u: the replica has id %u, but the node last reported id %u",
                  m->host + 1, g, v.replica, m->observed[g].replica);
     check_monotonic(s, m, g, &v);
     observe_config(s, m, g, &v);
     if (!v.installing && (v.flushed > v.applied || v.applied > v.chosen))
         sim_fail(s, SIM_AGREEMENT,
-                 "node %u group %u: flushed %" PRIu64 ", applied %" PRIu64 ", chosen %" PRIu64,
+                 "node %u group %u: flushed <= applied <= chosen does not hold: flushed %" PRIu64
+                 ", applied %" PRIu64 ", chosen %" PRIu64,
                  m->host + 1, g, v.flushed, v.applied, v.chosen);
     if (v.serving) observe_serving(s, m, g, v.promised);
 }
@@ -359,21 +372,21 @@ static void observe_group(struct sim *s, struct member *m, uint32_t g)
 static void print_config(struct buf *out, const struct paxos_config *c)
 {
     static const char *const role[] = {
-        [PAXOS_VOTER] = "", [PAXOS_LEARNER] = " learns", [PAXOS_WITNESS] = " witness"};
+        [PAXOS_VOTER] = "", [PAXOS_LEARNER] = " learner", [PAXOS_WITNESS] = " witness"};
     buf_clear(out);
     for (int i = 0; i < c->count; i++)
         buf_printf(out, "%s%u@%u%s", i ? ", " : "", c->member[i].replica, c->member[i].node,
                    role[c->member[i].role]);
 }
 
-/* For people, when a run is stuck. */
+/* Called after a liveness failure in verbose mode, to help with debugging. */
 void members_print(struct sim *s)
 {
     struct node_group_view v;
     struct buf config = {0};
     for (uint32_t i = 0; i < s->nodes; i++) {
         const struct member *m = &s->member[i];
-        world_log(s->w, i, "state %u, id %u, damaged %u, away %u", m->state, m->id, m->damaged,
+        world_log(s->w, i, "state %u, id %u, damaged %u, isolated %u", m->state, m->id, m->damaged,
                   m->isolated);
         for (uint32_t g = 0; m->state == MEMBER_UP && g < s->groups; g++) {
             if (!node_group(m->node, g, &v)) continue;
@@ -383,14 +396,14 @@ void members_print(struct sim *s)
                       ", applied %" PRIu64 ", config %" PRIu64 " (%.*s), leader %u%s%s%s",
                       g, v.replica, v.slot_lo, v.slot_hi, v.promised, v.chosen, v.applied,
                       v.config_position, (int)config.size, (const char *)config.data, v.leader_node,
-                      v.is_leader ? ", leads" : "", v.serving ? ", serves" : "",
+                      v.is_leader ? ", is leader" : "", v.serving ? ", serving" : "",
                       v.installing ? ", installing" : "");
         }
     }
     buf_deinit(&config);
 }
 
-/* No slot is of two replicas of a node. */
+/* Checks that no slot belongs to two replicas on the same node. */
 static void check_ranges_disjoint(struct sim *s, const struct member *m)
 {
     uint16_t lo[SIM_GROUPS_MAX], hi[SIM_GROUPS_MAX];
@@ -403,12 +416,14 @@ static void check_ranges_disjoint(struct sim *s, const struct member *m)
         for (uint32_t k = 0; k < g; k++)
             if (lo[k] < hi[g] && lo[g] < hi[k])
                 sim_fail(s, SIM_AGREEMENT,
-                         "node %u has slots [%u, %u) in group %u and [%u, %u) in group %u",
+                         "node %u has overlapping replicas: slots [%u, %u) in group %u and [%u, "
+                         "%u) in group %u",
                          m->host + 1, lo[k], hi[k], k, lo[g], hi[g], g);
     }
 }
 
-/* An old leader that does not know yet of the new one: where stale reads would come from. */
+/* Counts, for coverage, the moments at which a deposed leader still believes that it leads. Stale
+ * reads could arise at such moments. */
 static void count_rival_leaders(struct sim *s)
 {
     for (uint32_t g = 0; g < s->groups; g++) {
@@ -418,25 +433,27 @@ static void count_rival_leaders(struct sim *s)
             serving += s->member[i].state == MEMBER_UP && node_group(s->member[i].node, g, &v) &&
                        v.serving;
         }
-        if (serving > 1) SIM_COUNT(s, rivals);
+        if (serving > 1) SIM_COUNT(s, rival_leaders);
     }
 }
 
-/* How many groups there are, as far as any node knows. */
+/* Tracks the highest group count that any node knows. */
 static void observe_group_count(struct sim *s)
 {
     for (uint32_t i = 0; i < s->nodes; i++) {
         const struct member *m = &s->member[i];
         uint32_t groups = m->state == MEMBER_UP ? node_group_count(m->node) : 0;
         if (groups > SIM_GROUPS_MAX)
-            sim_fail(s, SIM_AGREEMENT, "node %u knows of %u groups: more than a run can have",
+            sim_fail(s, SIM_AGREEMENT,
+                     "node %u has %u groups, more than the simulator supports (SIM_GROUPS_MAX)",
                      i + 1, groups);
         else if (groups > s->groups)
             s->groups = groups;
     }
 }
 
-/* Does it have everything, and does the witness know that it is not given up any more? */
+/* Returns true if the member has applied every chosen entry and the witness no longer considers it
+ * dead. */
 static bool has_caught_up(struct sim *s, const struct member *m)
 {
     struct node_group_view v;
@@ -453,7 +470,7 @@ static bool has_caught_up(struct sim *s, const struct member *m)
     return true;
 }
 
-/* Whom the map has given up is behind until it has caught up. */
+/* Marks a member as behind from the moment the cluster declares it dead until it has caught up. */
 static void observe_behind(struct sim *s)
 {
     for (uint32_t i = 0; i < s->nodes && s->witness; i++) {
@@ -465,7 +482,7 @@ static void observe_behind(struct sim *s)
     }
 }
 
-/* The states of nodes as the map has them. */
+/* Copies the node states from the newest cluster map. */
 static void observe_node_states(struct sim *s)
 {
     struct node *map = members_newest_map(s);
@@ -475,8 +492,8 @@ static void observe_node_states(struct sim *s)
         uint8_t was = s->node_state[i], is = row.node.state;
         s->node_state[i] = is;
         if (was == is) continue;
-        s->result->cover.gone += is == RING_NODE_DEAD;
-        s->result->cover.came_back += was == RING_NODE_DEAD && is != RING_NODE_REMOVED;
+        s->result->cover.nodes_declared_dead += is == RING_NODE_DEAD;
+        s->result->cover.dead_nodes_returned += was == RING_NODE_DEAD && is != RING_NODE_REMOVED;
     }
 }
 
@@ -496,7 +513,7 @@ void members_check_invariants(struct sim *s)
         for (uint32_t g = 0; g < s->groups; g++) observe_group(s, m, g);
         check_ranges_disjoint(s, m);
         if (world_write_failed(s->w, i))
-            sim_fail(s, SIM_UNEXPECTED_EXIT, "node %u goes on after a failed write of its log",
+            sim_fail(s, SIM_UNEXPECTED_EXIT, "node %u kept running after a failed WAL write",
                      i + 1);
         world_enter(s->w, i);
         node_check(m->node);
@@ -519,13 +536,16 @@ void members_check_digests(struct sim *s)
             world_enter(s->w, i);
             bool known = node_digest(m->node, g, &position[at], &digest[at], &keys[at]);
             world_leave(s->w, i);
-            if (!known) sim_fail(s, SIM_DIVERGED, "node %u has no digest of group %u", i + 1, g);
+            if (!known)
+                sim_fail(s, SIM_DIVERGED, "node %u could not compute a digest of group %u", i + 1,
+                         g);
             if (!at)
                 first = i;
             else if (position[0] == position[1] && (digest[0] != digest[1] || keys[0] != keys[1]))
                 sim_fail(s, SIM_DIVERGED,
-                         "group %u at position %" PRIu64 ": node %u has digest %" PRIx64
-                         " of %" PRIu64 " keys, node %u %" PRIx64 " of %" PRIu64,
+                         "replicas of group %u differ at position %" PRIu64
+                         ": node %u has digest %" PRIx64 " and key count %" PRIu64
+                         ", node %u has digest %" PRIx64 " and key count %" PRIu64,
                          g, position[0], first + 1, digest[0], keys[0], i + 1, digest[1], keys[1]);
         }
     }

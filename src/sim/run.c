@@ -1,4 +1,5 @@
-/* A run from its seed to its verdict. */
+/* Drives one simulated run: derives the configuration from the seed, runs the fault phase and the
+ * liveness phase, and then checks the recorded histories. */
 #include "sim/members.h"
 #include "sim/workloads/overload.h"
 #include "sim/workloads/pubsub.h"
@@ -17,11 +18,13 @@
 #include <stdarg.h>
 
 #define LIVENESS_BOUND (10 * SECOND)
-/* Transactions whose clients are gone, and whose node does not know, try for up to 10 s. */
+/* Longer than LIVENESS_BOUND because a node that has not noticed a client's disconnect keeps
+ * retrying that client's transaction for up to 10 s. */
 #define CLIENTS_BOUND (2 * LIVENESS_BOUND)
-/* Five cuts of 10 s each may fail; who is silent has 30 s. */
+/* A job may spend five failed snapshot attempts of 10 s each, and an unresponsive node times out
+ * only after 30 s. */
 #define JOBS_BOUND (12 * LIVENESS_BOUND)
-/* A node that missed an end keeps outputs for a minute. */
+/* A node that missed the end of a job keeps the job's outputs for one minute. */
 #define CLEANUP_BOUND     (9 * LIVENESS_BOUND)
 #define CHECK_INTERVAL    (5 * MILLISECOND)
 #define CONVERGENCE_BOUND (60 * SECOND)
@@ -40,7 +43,7 @@ const char *sim_class_name(enum sim_class class)
         [SIM_ISOLATION] = "isolation",
         [SIM_DIVERGED] = "diverged",
         [SIM_LIVENESS] = "liveness",
-        [SIM_UNEXPECTED_EXIT] = "ended",
+        [SIM_UNEXPECTED_EXIT] = "unexpected-exit",
         [SIM_PROTOCOL] = "protocol",
         [SIM_NONDETERMINISM] = "determinism",
         [SIM_ASSERTED] = "assertion",
@@ -61,7 +64,7 @@ void sim_fail(struct sim *s, enum sim_class class, const char *format, ...)
     world_log(s->w, s->clients_host, "FAILURE %s: %s", sim_class_name(class), s->result->why);
 }
 
-/* ---- knobs ---- */
+/* ---- configuration drawn from the seed ---- */
 
 static uint64_t draw(struct sim *s, uint64_t min, uint64_t max)
 {
@@ -71,8 +74,8 @@ static uint64_t draw(struct sim *s, uint64_t min, uint64_t max)
 #define PICK(s, ...)                                                                               \
     ((const uint64_t[]){__VA_ARGS__}[draw(s, 0, sizeof((const uint64_t[]){__VA_ARGS__}) / 8 - 1)])
 
-/* In a third of the runs that have a spare node the first of them is a witness; mostly beside no
- * more than two others. */
+/* In a third of the runs that have a spare node, makes the first spare a witness. Usually also
+ * reduces three initial nodes to two, because only then is the witness needed. */
 static void draw_witness(struct sim *s, uint64_t spares)
 {
     bool two = draw(s, 0, 3) && s->initial_nodes == 3 && !s->options.nodes;
@@ -82,7 +85,7 @@ static void draw_witness(struct sim *s, uint64_t spares)
     SIM_COUNT(s, witnesses);
 }
 
-/* In such runs nodes come and go, and groups move and split. */
+/* Decides whether the run is elastic: nodes join and leave, and groups move and split. */
 static void draw_elastic(struct sim *s)
 {
     struct node_config *c = &s->knobs;
@@ -98,10 +101,10 @@ static void draw_elastic(struct sim *s)
     SIM_COUNT(s, elastic);
 }
 
-/* In three runs of eight the counters start just below 2^16, 2^31 or 2^32
- * (docs/reference/limits.md). A short distance lets slow counters cross, such as restarts; a long
- * one lets fast ones cross in mid-run. The dice are a hash of the seed, so that the other runs are
- * the same as without this knob. */
+/* In three runs of eight, starts the counters just below 2^16, 2^31 or 2^32
+ * (docs/reference/limits.md). A short distance to the boundary lets slow counters, such as the
+ * restart count, cross it; a long distance lets fast counters cross in mid-run. The choice uses a
+ * hash of the seed instead of the shared generator, so that it does not change the other runs. */
 static void draw_counter_start(struct sim *s)
 {
     static const unsigned bits[] = {16, 31, 32}, distance[] = {2, 3, 6, 40, 300};
@@ -126,15 +129,16 @@ static void draw_knobs(struct sim *s)
     s->clients_host = s->nodes;
     struct node_config *c = &s->knobs;
     c->snapshot_chunk = (size_t)PICK(s, 0, 300, 2000, 30000);
-    c->snapshot_rate = PICK(s, 0, 0, 50000, 200000); /* slow enough for things to come between */
+    /* The nonzero rates are slow enough for faults to interrupt a transfer. */
+    c->snapshot_rate = PICK(s, 0, 0, 50000, 200000);
     c->read_mode = draw(s, 0, 9) < 6 ? NODE_READ_LEASE : NODE_READ_QUORUM;
     c->wal_segment_bytes =
         PICK(s, SIM_SEGMENT_SHORT, SIM_SEGMENT_SHORT, 256u << 10, 1u << 20, 4u << 20);
     c->wal_quota_bytes = c->wal_segment_bytes * PICK(s, 4, 4, 6, 16);
     c->memtable_bytes = (size_t)PICK(s, 16u << 10, 64u << 10, 256u << 10, 4u << 20);
     c->cache_bytes = (size_t)PICK(s, 4u << 10, 64u << 10, 4u << 20);
-    /* Leases that outlast elections by far are what makes grants matter; badly wrong clocks (and
-     * nodes told so), what makes drift matter. */
+    /* Leases that last much longer than an election test that lease grants are respected. Large
+     * clock drift, with the nodes configured to expect it, tests the drift margin. */
     c->lease_ms = (uint32_t)PICK(s, 100, 200, 400, 400, 1000, 2000);
     c->election_ms = (uint32_t)(c->lease_ms * PICK(s, 1, 2, 3, 4, 6) / 4);
     if (c->election_ms < 75) c->election_ms = 75;
@@ -150,13 +154,14 @@ static void draw_knobs(struct sim *s)
                         ? 50 * MICROSECOND
                         : draw(s, 1, c->election_ms < 640 ? c->election_ms / 16 : 40) * MILLISECOND;
     s->write_ns = PICK(s, 80 * MICROSECOND, 80 * MICROSECOND, MILLISECOND, 8 * MILLISECOND);
-    c->inline_read_ns = PICK(s, 0, 0, 1, 1000); /* 1: each command is done on another thread */
+    /* A value of 1 offloads every command to another thread. */
+    c->inline_read_ns = PICK(s, 0, 0, 1, 1000);
     s->result->cover.quorum_reads += c->read_mode == NODE_READ_QUORUM;
     s->result->cover.one_node += s->initial_nodes == 1;
     s->result->cover.five_nodes += s->initial_nodes == 5;
 }
 
-/* ---- a run ---- */
+/* ---- phases of a run ---- */
 
 static void on_line(void *ctx, uint32_t host, const char *text)
 {
@@ -179,11 +184,11 @@ static void start_one(void *ctx)
     struct member *m = ctx;
     if (m->state != MEMBER_DOWN || m->start_count) return;
     if (!member_start(m))
-        sim_fail(m->s, SIM_UNEXPECTED_EXIT, "node %u does not start for the first time: %s",
-                 m->host + 1, m->exit_message);
+        sim_fail(m->s, SIM_UNEXPECTED_EXIT, "node %u failed its first start: %s", m->host + 1,
+                 m->exit_message);
 }
 
-/* The witness comes early, so that it is there when things go wrong. */
+/* Joins the witness early, so that it is a member by the time faults occur. */
 static void join_witness(void *ctx)
 {
     struct member *m = ctx;
@@ -213,8 +218,9 @@ static void run_for(struct sim *s, uint64_t time)
     world_run(s->w, world_now(s->w) + time, &s->stop);
 }
 
-/* A replica in the midst of an install votes, and has no state to go on with: its group can spare
- * nobody until it is done (docs/concepts/guarantees.md). */
+/* Returns true if any replica is installing a snapshot. Such a replica votes but has no usable
+ * state, so its group cannot tolerate the loss of another member until the installation ends
+ * (docs/concepts/guarantees.md). */
 static bool any_replica_installing(struct sim *s)
 {
     struct node_group_view v;
@@ -226,7 +232,8 @@ static bool any_replica_installing(struct sim *s)
     return false;
 }
 
-/* A host to do without in the end: none, or one that might be lost as well. */
+/* Picks a host that stays partitioned during the liveness phase, or UINT32_MAX for none. Only a
+ * host whose permanent loss the cluster must tolerate qualifies. */
 static uint32_t draw_isolated_host(struct sim *s)
 {
     uint32_t host = (uint32_t)draw(s, 0, s->nodes - 1);
@@ -235,7 +242,7 @@ static uint32_t draw_isolated_host(struct sim *s)
     if (m->damaged || m->state == MEMBER_IDLE || !members_may_lose(s, m) ||
         any_replica_installing(s))
         return UINT32_MAX;
-    SIM_COUNT(s, core_only);
+    SIM_COUNT(s, one_node_isolated);
     return host;
 }
 
@@ -272,8 +279,8 @@ static void await(struct sim *s, uint64_t began, uint64_t bound,
     char missing[200];
     while (!s->stop && !done(s, missing, sizeof missing)) {
         if (world_now(s->w) >= began + bound)
-            sim_fail(s, SIM_LIVENESS, "after %u s without faults: %s", (unsigned)(bound / SECOND),
-                     missing);
+            sim_fail(s, SIM_LIVENESS, "no progress after %u s without faults: %s",
+                     (unsigned)(bound / SECOND), missing);
         run_for(s, 20 * MILLISECOND);
     }
 }
@@ -284,13 +291,14 @@ static void await_convergence(struct sim *s)
     uint64_t end = world_now(s->w) + CONVERGENCE_BOUND;
     while (!s->stop && !members_converged(s, missing, sizeof missing)) {
         if (world_now(s->w) >= end)
-            sim_fail(s, SIM_LIVENESS, "after %u s the ring has not settled: %s",
+            sim_fail(s, SIM_LIVENESS, "the cluster has not converged after %u s: %s",
                      (unsigned)(CONVERGENCE_BOUND / SECOND), missing);
         run_for(s, 20 * MILLISECOND);
     }
 }
 
-/* Nothing fails any more: a majority must go on, and soon. */
+/* Ends all faults and requires every workload to make progress within a time bound. Then waits for
+ * the cluster to converge and performs the final reads. */
 static void phase_liveness(struct sim *s)
 {
     uint32_t isolated = draw_isolated_host(s);
@@ -323,7 +331,7 @@ static void phase_liveness(struct sim *s)
     snapshot_workload_stop_requests(s->snapshots);
     registers_require_reads(s->registers);
     await(s, world_now(s->w), LIVENESS_BOUND, registers_done);
-    for (uint32_t i = 0; i < s->nodes; i++) /* the one kept away may come back now */
+    for (uint32_t i = 0; i < s->nodes; i++) /* Reconnects the isolated host. */
         for (uint32_t j = 0; j <= s->clients_host; j++) {
             world_block(s->w, i, j, false);
             world_block(s->w, j, i, false);
@@ -343,7 +351,7 @@ static void check_history(struct sim *s)
     bool hard = false;
     if (!history_check(&s->history, &why, &hard))
         sim_fail(s, SIM_LINEARIZABILITY, "%.*s", (int)why.size, (const char *)why.data);
-    s->result->cover.undecided += hard;
+    s->result->cover.checks_undecided += hard;
     buf_deinit(&why);
 }
 
@@ -352,12 +360,12 @@ static void cover_world(struct sim *s)
     const struct world_counts *c = world_counts(s->w);
     struct sim_cover *v = &s->result->cover;
     v->frames_lost = c->frames_lost;
-    v->frames_doubled = c->frames_duplicated;
+    v->frames_duplicated = c->frames_duplicated;
     v->frames_delayed = c->frames_delayed;
     v->resets = c->resets;
     v->timeouts = c->timeouts;
     v->half_open = c->half_open;
-    v->refused = c->refused;
+    v->connects_refused = c->refused;
     v->writes_torn = c->writes_torn;
     v->writes_failed = c->write_errors;
     v->stalls = c->stalls;
@@ -399,7 +407,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
         s->w, s->clients_host,
         "%u nodes, %u spare%s, %u groups, %s reads, lease %u ms, election %u ms, heartbeat %u "
         "ms, drift %u ppm",
-        s->initial_nodes, s->nodes - s->initial_nodes, s->witness ? " (one a witness)" : "",
+        s->initial_nodes, s->nodes - s->initial_nodes, s->witness ? " (including a witness)" : "",
         s->groups, s->knobs.read_mode == NODE_READ_LEASE ? "lease" : "quorum", s->knobs.lease_ms,
         s->knobs.election_ms, s->knobs.heartbeat_ms, s->knobs.drift_ppm);
     if (s->knobs.age.counters)

@@ -1,10 +1,12 @@
-/* One simulated run: a cluster of real nodes in a simulated world, clients, faults, and the checks
- * of what came of it.
+/* Runs one deterministic simulation: a cluster of real nodes on a simulated network, disks and
+ * clocks, with clients, injected faults and correctness checks. The seed and the other options
+ * determine everything: the cluster's settings, the kinds and frequency of faults, and the clients'
+ * requests.
  *
- * Everything follows from options.seed (and the other options): the knobs of the cluster, which
- * kinds of faults there are and how often, what the clients ask. First a phase in which faults
- * happen, all within a budget that leaves a majority able to go on in the end; then all is healed
- * but what may be lost for ever, and progress is demanded. So every failure is a bug. */
+ * A run has two phases. The first injects faults within a budget that always leaves a majority of
+ * each group able to recover. The second ends all faults, except for permanent losses that the
+ * budget allowed, and requires progress. Every failed run therefore indicates a bug. A run uses one
+ * thread and virtual time. */
 #ifndef SYNOD_SIM_SIM_H
 #define SYNOD_SIM_SIM_H
 
@@ -13,23 +15,28 @@
 #include <stdint.h>
 #include <stdio.h>
 
+/* The verdict of a run: passed, or the kind of property that was violated. */
 enum sim_class {
     SIM_PASSED,
-    SIM_AGREEMENT,       /* two replicas applied different things, or not in order */
-    SIM_LINEARIZABILITY, /* a history has no linearization: a lost write, a stale read */
-    SIM_ATOMICITY, /* a transaction was done in part, twice, or seen so; an acknowledged one lost */
-    SIM_ISOLATION, /* transactions on lists saw each other in a way that no order explains */
-    SIM_DIVERGED,  /* replicas at the same position hold different data */
-    SIM_LIVENESS,  /* no progress although a majority is well */
-    SIM_UNEXPECTED_EXIT, /* a node ended itself, or does not start, without cause */
-    SIM_PROTOCOL,        /* a reply no client would understand */
-    SIM_NONDETERMINISM,  /* the same seed made two different runs */
-    SIM_ASSERTED,        /* an assertion failed or the process crashed (seen from outside) */
+    SIM_AGREEMENT, /* replicas applied different entries, or applied entries out of order */
+    /* a history is not linearizable, for example after a lost write or a stale read */
+    SIM_LINEARIZABILITY,
+    /* A transaction was applied or observed partially or twice, or an acknowledged one was lost. */
+    SIM_ATOMICITY,
+    SIM_ISOLATION,       /* no serial order explains the results of the list transactions */
+    SIM_DIVERGED,        /* replicas at the same position hold different data */
+    SIM_LIVENESS,        /* no progress although a majority is healthy */
+    SIM_UNEXPECTED_EXIT, /* a node exited or failed to start, and no injected fault explains it */
+    SIM_PROTOCOL,        /* a client received a malformed or unexpected reply */
+    SIM_NONDETERMINISM,  /* two runs of the same seed differed */
+    /* an assertion failed or the process crashed, as detected by the parent process */
+    SIM_ASSERTED,
     SIM_CLASSES,
 };
 const char *sim_class_name(enum sim_class class);
 
-/* Which kinds of faults may be drawn. */
+/* Restricts the kinds of faults that a run may inject. SIM_SWARM allows all kinds, and SIM_CALM
+ * allows none. */
 enum sim_mode {
     SIM_SWARM,
     SIM_CALM,
@@ -37,64 +44,65 @@ enum sim_mode {
     SIM_NETWORK,
     SIM_DISKS,
     SIM_CLOCKS,
-    SIM_ELASTIC, /* as SIM_SWARM, but in every run nodes come and go */
+    SIM_ELASTIC, /* like SIM_SWARM, but nodes join and leave in every run */
     SIM_MODES
 };
-extern const char *const sim_mode_names[]; /* NULL-ended */
+extern const char *const sim_mode_names[]; /* indexed by enum sim_mode and terminated by NULL */
 
 struct sim_options {
     uint64_t seed;
-    uint32_t ticks; /* of the phase with faults, virtual milliseconds; 0: 20000 */
-    uint32_t nodes; /* 0: drawn (3 mostly) */
+    uint32_t ticks; /* length of the fault phase in virtual milliseconds; 0 selects 20000 */
+    uint32_t nodes; /* initial number of nodes; 0 lets the seed choose, usually 3 */
     enum sim_mode mode;
-    int32_t drift_ppm; /* clock rates differ from true time by up to this; 0: what the nodes are
-                          told to expect */
+    /* Maximum deviation of a clock's rate from true time, in parts per million. 0 selects the bound
+     * that the nodes are configured to expect. */
+    int32_t drift_ppm;
     bool verbose;
 };
 
-/* How often what happened. */
-/* It would move these for ever. */
+/* The coverage counters. Each counts how often one kind of event occurred in a run, and is printed
+ * under its name. A counter that stays at 0 over many seeds reveals an untested case. */
+/* Formatting is disabled because clang-format has no stable layout for this list. */
 /* clang-format off */
 #define SIM_COVER(X)                                                                               \
-    X(starts)                                                                                      \
-    X(refused_starts)                                                                              \
-    X(crash)                                                                                       \
-    X(crash_all)                                                                                   \
-    X(crash_in_recovery)                                                                           \
-    X(stale_log) /* begun */                                                                       \
-    X(jumps)     /* of these, as far as the snapshot */                                            \
-    X(power_loss) X(stop) X(pause) X(pause_long) X(partition) X(one_way) X(isolate_leader)         \
-        X(betrayal) X(swizzle) X(client_cut) X(slow_link) X(frame_storm) X(reset) X(wall_jump)     \
-            X(rate_change) X(stall) X(disk_stall) X(disk_slow) X(disk_error) X(disk_full)          \
-                X(ingest_full) X(miss_storm) X(damage) X(format) X(set_back) X(quorum_reads)        \
-                X(one_node)                                                                        \
-                    X(five_nodes) X(core_only) X(applied) X(noops) X(reproposed) X(invalid)        \
-                        X(elections) X(rivals) X(flushes) X(ingests) X(misses) X(frames_lost)      \
-                            X(frames_doubled) X(frames_delayed) X(resets) X(timeouts) X(half_open) \
-                                X(refused) X(writes_torn) X(writes_failed) X(stalls) X(ops_done)   \
-                                    X(ops_refused) X(ops_no_room) X(ops_unknown) X(reads)          \
-                                        X(writes) X(swaps) X(adds) X(breadth) X(pipelined)         \
-                                            X(reconnects) X(undecided)                                        \
-    X(store_error) X(store_ended) X(rot) X(mends)                                                  \
-    X(counters_16) X(counters_31) X(counters_32) /* runs that start just below 2^16, ... */        \
-    X(elastic) X(witnesses) X(witness_votes) X(last_copies)                                        \
-    X(joins) X(joined) X(join_refused) X(wipes) X(repairs) X(missed) X(removed)                    \
-        X(births) X(drops) X(snapshots) X(installed) X(resumed) X(configs) X(learners) X(leavers)  \
-            X(splits) X(split_births) X(gone) X(came_back) X(asked) X(asked_ok) X(asked_refused)   \
-                X(asked_unknown) X(drains) X(undrains) X(removes) X(moves) X(splits_asked)         \
-                X(merges_asked) X(yields) X(transactions) X(watched) X(watch_aborts)               \
-                    X(leaders_asked) X(settings) X(weights)                                        \
-    X(bank) X(transfers) X(audits) X(pairs) X(bank_refused) X(bank_unknown)                        \
-    X(scribes) X(lists) X(lists_opened) X(lists_done) X(lists_refused) X(lists_unknown)                            \
-    X(onlookers) X(looks) X(stale_reads) X(listeners) X(messages) X(invalidated)                   \
-    X(crowds) X(crowd_done) X(crowd_overloaded)                                                    \
-    X(queues) X(queue_given) X(queue_taken) X(queue_unsure) X(queue_lost)                          \
-    X(readers) X(readers_committed) X(readers_overlapped) X(idle_readers_aborted)                  \
-    X(writes_beside_readers) X(writes_past_idle_readers)                                           \
-    X(once_asked) X(once_done) X(once_again)                                                       \
-    X(cutters) X(cuts) X(cuts_read) X(cuts_refused) X(cuts_unread) X(chains)                       \
-    X(clerks) X(jobs) X(jobs_ended) X(jobs_judged) X(jobs_into) X(jobs_failed) X(jobs_cancelled)   \
-    X(jobs_twins) X(jobs_unread)
+    /* injected faults */                                                                          \
+    X(starts) X(refused_starts) X(crash) X(crash_all) X(crash_in_recovery) X(stale_log)            \
+    X(stale_log_snapshots) X(power_loss) X(stop) X(pause) X(pause_long) X(partition) X(one_way)    \
+    X(isolate_leader) X(lease_amnesia) X(swizzle) X(client_partition) X(slow_link) X(frame_storm)  \
+    X(reset) X(wall_jump) X(rate_change) X(stall) X(disk_stall) X(disk_slow) X(disk_error)         \
+    X(disk_full) X(ingest_full) X(cache_miss_storm) X(damage) X(format) X(disk_rollback)           \
+    /* run configurations, consensus, storage and network */                                       \
+    X(quorum_reads) X(one_node) X(five_nodes) X(one_node_isolated) X(applied) X(noops)             \
+    X(reproposed) X(invalid) X(elections) X(rival_leaders) X(flushes) X(ingests) X(cache_misses)   \
+    X(frames_lost) X(frames_duplicated) X(frames_delayed) X(resets) X(timeouts) X(half_open)       \
+    X(connects_refused) X(writes_torn) X(writes_failed) X(stalls)                                  \
+    /* register workload */                                                                        \
+    X(ops_done) X(ops_rejected) X(ops_oom) X(ops_unknown) X(reads) X(writes) X(swaps) X(adds)      \
+    X(other_commands) X(pipelined) X(reconnects) X(checks_undecided)                               \
+    /* store faults */                                                                             \
+    X(store_error) X(store_fatal_errors) X(store_corruption) X(store_repairs)                      \
+    /* runs whose counters start just below 2^16, 2^31 or 2^32 */                                  \
+    X(counters_16) X(counters_31) X(counters_32)                                                   \
+    /* membership changes and operator commands */                                                 \
+    X(elastic) X(witnesses) X(witness_votes) X(witness_last_copies) X(joins) X(joined)             \
+    X(joins_rejected) X(wipes) X(lost_nodes_replaced) X(long_outage) X(removed)                    \
+    X(replicas_created) X(replicas_dropped) X(snapshots_sent) X(snapshots_installed)               \
+    X(snapshots_resumed) X(configs) X(learners) X(replicas_removed) X(splits) X(split_replicas)    \
+    X(nodes_declared_dead) X(dead_nodes_returned) X(admin_sent) X(admin_ok) X(admin_rejected)      \
+    X(admin_unknown) X(drains) X(undrains) X(removes) X(moves) X(split_requests) X(merge_requests) \
+    X(leadership_yields) X(transactions) X(watched) X(watch_aborts) X(leader_requests) X(settings) \
+    X(capacity_requests)                                                                           \
+    /* optional workloads; a name that ends in _runs counts the seeds that had one */              \
+    X(bank_runs) X(transfers) X(audits) X(pairs) X(bank_rejected) X(bank_unknown) X(list_runs)     \
+    X(lists) X(lists_interactive) X(lists_done) X(lists_rejected) X(lists_unknown)                 \
+    X(visibility_runs) X(visibility_checks) X(readonly_reads) X(pubsub_runs) X(messages)           \
+    X(invalidated) X(overload_runs) X(overload_done) X(overload_rejected) X(queue_runs)            \
+    X(queue_pushed) X(queue_popped) X(queue_unknown) X(queue_lost) X(reader_runs)                  \
+    X(readers_committed) X(readers_overlapped) X(idle_readers_aborted) X(writes_beside_readers)    \
+    X(writes_past_idle_readers) X(idempotent_sent) X(idempotent_done) X(idempotent_retries)        \
+    X(db_snapshot_runs) X(db_snapshots) X(db_snapshots_read) X(db_snapshots_failed)                \
+    X(db_snapshots_unread) X(causal_chain_ops) X(job_runs) X(jobs) X(jobs_ended) X(jobs_checked)   \
+    X(jobs_into) X(jobs_failed) X(jobs_cancelled) X(jobs_duplicated) X(jobs_unread)
 /* clang-format on */
 struct sim_cover {
 #define SIM_COVER_FIELD(name) uint64_t name;
@@ -105,11 +113,13 @@ struct sim_cover {
 struct sim_result {
     enum sim_class class;
     char why[2000];
-    uint64_t hash; /* of everything that happened */
+    uint64_t hash; /* hash over all events of the run; equal seeds and options give equal hashes */
     uint64_t events, iterations, virtual_ms;
     struct sim_cover cover;
 };
 
+/* Runs one simulation to its end and fills in `result`. A failed assertion aborts the calling
+ * process. */
 void sim_run(const struct sim_options *options, struct sim_result *result);
 
 #endif

@@ -32,7 +32,8 @@ static inline uint64_t head_of(struct bytes key, size_t skip)
     return head;
 }
 
-/* The key against the node's prefix: < 0 before all its keys, > 0 behind all, 0 shares it. */
+/* Compares the key with the node's common prefix. Returns < 0 if the key sorts before all keys of
+ * the node, > 0 if it sorts after them, and 0 if it has the prefix. */
 static inline int prefix_compare(const struct btree_node *n, struct bytes key)
 {
     if (key.size >= n->shared) return n->shared ? memcmp(key.data, n->prefix, n->shared) : 0;
@@ -40,7 +41,8 @@ static inline int prefix_compare(const struct btree_node *n, struct bytes key)
     return order ? order : -1;
 }
 
-/* First place whose head is not below h: no branch to mispredict. */
+/* Returns the index of the first head >= h. The binary search is branchless to avoid
+ * mispredictions. */
 static inline unsigned head_lower(const struct btree_node *n, uint64_t h)
 {
     unsigned base = 0, left = n->count;
@@ -52,7 +54,7 @@ static inline unsigned head_lower(const struct btree_node *n, uint64_t h)
     return base + (left && n->head[base] < h);
 }
 
-/* First place whose key is >= key; *equal: it is this very key. */
+/* Returns the index of the first key >= `key`. Sets *equal if it is exactly that key. */
 static unsigned node_find(const struct btree_node *n, struct bytes key, bool *equal)
 {
     *equal = false;
@@ -79,14 +81,15 @@ static unsigned node_find(const struct btree_node *n, struct bytes key, bool *eq
     return low;
 }
 
-/* A search in a cold node would wait for memory several times in a row; asked for together, it
- * comes in one wait. */
+/* Prefetches the whole node, so that a search in it waits for memory once instead of at every
+ * step. */
 static inline void node_prefetch(const struct btree_node *n)
 {
     for (size_t at = 0; at < sizeof *n; at += 64) __builtin_prefetch((const uint8_t *)n + at);
 }
 
-/* Which child of an inner node may hold the key: separators are the least key on their right. */
+/* Returns the child of an inner node that may contain the key. A separator is the lowest key of the
+ * subtree to its right. */
 static inline struct btree_node *child_for(const struct btree_node *n, struct bytes key,
                                            unsigned *at)
 {
@@ -100,7 +103,7 @@ static inline struct btree_node *child_for(const struct btree_node *n, struct by
 
 /* ---- changing a node ---- */
 
-/* Sets how much of the prefix is kept apart, and the heads that follow from it. */
+/* Sets the length of the node's common prefix and recomputes the heads. */
 static void node_share(struct btree_node *n, size_t shared)
 {
     if (n->count && shared > 0) memcpy(n->prefix, btree_record_key_at(n->record[0]), shared);
@@ -117,7 +120,7 @@ static size_t shared_size(struct bytes a, struct bytes b)
     return i;
 }
 
-/* After a split the keys are closer together and may share more. */
+/* Extends the common prefix after a split, because the remaining keys may share more bytes. */
 static void node_reshare(struct btree_node *n)
 {
     if (n->count < 2) return;
@@ -126,7 +129,7 @@ static void node_reshare(struct btree_node *n)
     if (shared > n->shared) node_share(n, shared);
 }
 
-/* Makes room for the key at `at`; the record is not set yet. */
+/* Opens a gap for the key at index `at`. The caller sets the record. */
 static void node_open(struct btree_node *n, unsigned at, struct bytes key)
 {
     ASSERT(n->count < BTREE_FANOUT && at <= n->count);
@@ -171,7 +174,7 @@ static struct btree_inner *inner_new(struct btree *t)
     return n;
 }
 
-/* The shortest key that is above `left` and not above `right`. */
+/* Returns a new record with the shortest key that is > `left` and <= `right`. */
 static struct btree_record *separator_new(struct btree *t, struct bytes left, struct bytes right)
 {
     size_t size = 0;
@@ -184,7 +187,8 @@ static struct btree_record *separator_new(struct btree *t, struct bytes left, st
     return r;
 }
 
-/* A full leaf becomes two. Keys that come in rising order leave full leaves behind. */
+/* Splits a full leaf and returns the separator. If keys arrive in ascending order, the left leaf
+ * stays almost full. */
 static struct btree_record *leaf_split(struct btree *t, struct btree_leaf *l, struct bytes key,
                                        struct btree_node **right)
 {
@@ -220,7 +224,7 @@ static struct btree_record *inner_split(struct btree *t, struct btree_inner *l,
     return separator;
 }
 
-/* Splits child `at` of the inner node p, which has room. */
+/* Splits child `at` of the inner node `p`, which must not be full. */
 static void child_split(struct btree *t, struct btree_inner *p, unsigned at, struct bytes key)
 {
     struct btree_node *child = p->child[at], *right;
@@ -232,7 +236,8 @@ static void child_split(struct btree *t, struct btree_inner *p, unsigned at, str
     p->child[at + 1] = right;
 }
 
-_Static_assert(sizeof(struct btree_leaf) == 1024, "a size class of the slab");
+_Static_assert(sizeof(struct btree_leaf) == 1024,
+               "a leaf must exactly fill a size class of the slab");
 
 /* ---- the tree ---- */
 
@@ -276,7 +281,7 @@ struct btree_record **btree_insert(struct btree *t, struct bytes key)
     btree_grow(t);
     struct btree_node *n = t->root;
     if (!n->leaf && n->count == 0) child_split(t, inner_of(n), 0, key);
-    while (!n->leaf) { /* full nodes are split on the way down, so there is always room above */
+    while (!n->leaf) { /* Full nodes are split on the way down, so a parent is never full. */
         unsigned at;
         struct btree_node *child = child_for(n, key, &at);
         if (child->count == BTREE_FANOUT) {
@@ -307,8 +312,8 @@ void btree_remove(struct btree *t, struct bytes key)
     t->keys--;
 }
 
-/* Keys of a node rise, lie in [low, high), begin with its prefix, and have the heads that belong to
- * them. */
+/* Asserts that the node's keys ascend, lie in [low, high), have its prefix and match their heads.
+ * Returns the number of keys in the subtree. */
 static uint64_t node_check(const struct btree_node *n, const struct bytes *low,
                            const struct bytes *high, unsigned depth)
 {

@@ -1,27 +1,31 @@
-/* The B+tree under a table: records ordered by key. It knows nothing of versions: a record is a key
- * with something behind it.
+/* The in-memory B+tree of a memtable: records ordered by key. The tree holds one pointer per key
+ * and does not interpret versions.
  *
- * A node keeps apart the prefix that all its keys share (at most TREE_PREFIX_MAX bytes of it), and
- * for each key the next 8 bytes as a big-endian number, zero-padded. Numbers that differ order
- * their keys; equal ones leave it to the whole keys. Records and nodes live in the slab. Removing
- * never merges nodes: tables are short-lived and removals (dropped speculation) rare. */
+ * To make searches fast, each node stores the prefix that all its keys share (at most
+ * BTREE_PREFIX_MAX bytes), and for each key the next 8 bytes as a zero-padded big-endian number,
+ * its head. Keys with different heads are ordered by them. Only keys with equal heads need a full
+ * comparison.
+ *
+ * Records and nodes are allocated from the memtable's slab. Removal never merges nodes, because
+ * memtables are short-lived and removals are rare. The tree has no locking of its own. */
 #ifndef SYNOD_STORE_BTREE_H
 #define SYNOD_STORE_BTREE_H
 
 #include "base/bytes.h"
 #include "store/slab.h"
 
-#define BTREE_FANOUT     61u /* a leaf is 1 KiB */
+#define BTREE_FANOUT     61u /* Keys per node; makes a leaf exactly 1 KiB. */
 #define BTREE_PREFIX_MAX 28u
 
-/* A version of a key, one block: this head, the older version's address if has_older, the key, the
- * value. */
+/* One version of a key, in a single allocation: this header, a pointer to the next older version if
+ * has_older is set, the key, and the value. */
 struct btree_record {
     uint64_t position;
     uint32_t value_size;
     uint32_t key_size : 30, has_older : 1, deleted : 1;
 };
-_Static_assert(sizeof(struct btree_record) == 16, "the overhead of every key");
+_Static_assert(sizeof(struct btree_record) == 16,
+               "every key pays for this header, so keep it small");
 
 static inline uint8_t *btree_record_key_at(const struct btree_record *r)
 {
@@ -38,10 +42,11 @@ static inline struct bytes btree_record_value(const struct btree_record *r)
 
 struct btree_node {
     uint16_t count;
-    uint8_t leaf, shared; /* bytes of prefix */
+    uint8_t leaf, shared; /* shared: length of the common prefix in bytes. */
     uint8_t prefix[BTREE_PREFIX_MAX];
     uint64_t head[BTREE_FANOUT];
-    /* In an inner node: the least key that may be under child i + 1. */
+    /* In a leaf, the records. In an inner node, record[i] is the lowest key that child i + 1 may
+     * contain. */
     struct btree_record *record[BTREE_FANOUT];
 };
 
@@ -52,20 +57,23 @@ struct btree_leaf {
 
 struct btree {
     struct slab *slab;
-    struct btree_node *root; /* NULL: empty from the start */
+    struct btree_node *root; /* NULL until the first insertion. */
     struct btree_leaf *first;
     uint64_t keys;
 };
 
-/* The record with this key, as the slot that holds it; NULL: none. The slot lives until the next
- * insert or remove. */
+/* Returns the address of the pointer to the record with this key, or NULL if the key is absent. The
+ * address is valid until the next insertion or removal. */
 struct btree_record **btree_find(const struct btree *t, struct bytes key);
-/* As tree_find, but a missing key gets a slot that holds NULL: the caller fills it at once. */
+/* Like btree_find, but adds a missing key and returns the address of a NULL pointer. The caller
+ * must store a record there immediately. */
 struct btree_record **btree_insert(struct btree *t, struct bytes key);
+/* Removes a key, which must be present. Does not free its record. */
 void btree_remove(struct btree *t, struct bytes key);
-/* The leaf where `key` belongs, and the place in it of the first key >= key (may be one past the
- * leaf's last). NULL: empty. */
+/* Returns the leaf in which `key` belongs, and sets *at to the index of the first key >= `key` in
+ * it. That index may be one past the leaf's last key. Returns NULL if nothing was ever inserted. */
 const struct btree_leaf *btree_seek(const struct btree *t, struct bytes key, unsigned *at);
+/* Asserts the invariants of the tree. Takes time proportional to its size. */
 void btree_check(const struct btree *t);
 
 #endif

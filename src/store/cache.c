@@ -12,20 +12,21 @@ enum entry_state {
 };
 
 struct entry {
-    struct entry *next; /* in its bucket */
-    struct list link;   /* in the queue, or in limbo */
+    struct entry *next; /* Next entry in the hash bucket. */
+    struct list link;   /* In the eviction queue or in the list of evicted entries. */
     uint64_t hash, reservation;
     uint32_t key_size, value_size;
     uint8_t state;
-    bool hit;        /* since it last came to the back of the queue */
-    uint8_t bytes[]; /* key, value */
+    bool hit;        /* The entry has had a hit since it last moved to the back of the queue. */
+    uint8_t bytes[]; /* The key, then the value. */
 };
 
 struct value_cache {
-    struct entry **bucket; /* NULL until the first entry */
+    struct entry **bucket; /* NULL until the first entry is added. */
     size_t mask, count;
     struct list queue;
-    struct list evicted; /* evicted or forgotten this turn, perhaps still borrowed */
+    /* Entries removed in this event loop iteration. Their values may still be borrowed. */
+    struct list evicted;
     size_t bytes, bytes_max;
     uint64_t reservation, hits, misses;
 };
@@ -71,7 +72,8 @@ static struct bytes entry_value(const struct entry *e)
 
 static size_t entry_size(const struct entry *e)
 {
-    return sizeof *e + e->key_size + e->value_size + sizeof(struct entry *); /* and its bucket */
+    /* Includes the bucket pointer. */
+    return sizeof *e + e->key_size + e->value_size + sizeof(struct entry *);
 }
 
 static struct entry *entry_new(struct bytes key, struct bytes value, enum entry_state state)
@@ -89,7 +91,7 @@ static struct entry *entry_new(struct bytes key, struct bytes value, enum entry_
 
 /* ---- the hash table ---- */
 
-/* Where the pointer to the entry is, or would be put. */
+/* Returns the address of the pointer to the key's entry. That pointer is NULL if there is none. */
 static struct entry **entry_find(struct value_cache *c, struct bytes key, uint64_t hash)
 {
     struct entry **at = &c->bucket[hash & c->mask];
@@ -139,8 +141,8 @@ static void evict(struct value_cache *c)
     }
 }
 
-/* Links the entry in place of an older one of its key; one that would push out half of all others
- * goes to limbo at once. */
+/* Inserts the entry, replacing an older one with its key. An entry larger than half the cache goes
+ * straight to the evicted list. */
 static void entry_link(struct value_cache *c, struct entry *e)
 {
     cache_invalidate(c, entry_key(e));
@@ -157,7 +159,7 @@ static void entry_link(struct value_cache *c, struct entry *e)
     evict(c);
 }
 
-/* ---- what spaces call ---- */
+/* ---- operations for layers.c ---- */
 
 enum cache_result cache_get(struct value_cache *c, struct bytes key, struct bytes *value)
 {
@@ -177,7 +179,7 @@ struct bytes cache_fill(struct value_cache *c, struct bytes key, struct bytes va
 {
     struct entry *e = entry_new(key, value, absent ? ENTRY_ABSENT : ENTRY_VALUE);
     entry_link(c, e);
-    return entry_value(e); /* in the queue or in limbo: valid for this turn */
+    return entry_value(e); /* Valid for this iteration, even if it was evicted. */
 }
 
 void cache_invalidate(struct value_cache *c, struct bytes key)
@@ -208,9 +210,8 @@ void value_cache_invalidate(struct value_cache *c, struct bytes lo, struct bytes
 uint64_t cache_reserve(struct value_cache *c, struct bytes key)
 {
     struct entry *e = c->count ? *entry_find(c, key, hash64(key, 0)) : NULL;
-    if (e)
-        return e->state == ENTRY_RESERVED ? e->reservation
-                                          : 0; /* what others fetched meanwhile stays */
+    /* Keep a value that another fetch has cached. */
+    if (e) return e->state == ENTRY_RESERVED ? e->reservation : 0;
     e = entry_new(key, (struct bytes){0}, ENTRY_RESERVED);
     uint64_t reservation = e->reservation = ++c->reservation;
     entry_link(c, e);

@@ -1,14 +1,17 @@
-/* The value cache in front of the engine: key -> the value the engine holds, or that it holds none.
- * Shared by a node's groups.
+/* The value cache in front of the storage engine, shared by all groups of a node. It maps a key to
+ * the value that the engine holds, or records that the engine has no such key.
  *
- * INV-CACHE-1: a key that is in the cache is in no table in memory, nor hidden by a wipe there. So
- * every write of a key forgets it, and it is filled only after the tables were asked. A read on the
- * pool takes long enough for that to change: it reserves the key first (an entry without a value,
- * forgotten like any other), and fills only what it finds still reserved.
+ * INV-CACHE-1: a cached key is in no memtable and is not hidden by a memtable's wipe (a deletion of
+ * all keys). Every write therefore invalidates its key, and the cache is filled only after a lookup
+ * in the memtables has failed. A write may occur while a pool thread reads from disk. Such a read
+ * first reserves the key with an empty entry, which a write invalidates like any other, and it
+ * fills the cache only if the reservation still exists.
  *
- * Second chance: entries wait in one queue; at the front, one that was hit meanwhile goes to the
- * back, any other goes. Values stay where they are until the end of the turn even when evicted, for
- * they may be borrowed. */
+ * Eviction uses the second-chance algorithm: the entry at the front of a queue is evicted, unless
+ * it has had a hit, in which case it moves to the back. Evicted entries are freed only at the end
+ * of the event loop iteration, because callers may have borrowed their values.
+ *
+ * Threading: event loop only. */
 #ifndef SYNOD_STORE_CACHE_H
 #define SYNOD_STORE_CACHE_H
 
@@ -20,17 +23,21 @@ enum cache_result {
     CACHE_ABSENT,
 };
 
-/* The value is borrowed until space_cache_turn. */
+/* Looks up a key. Returns CACHE_VALUE and sets *value, CACHE_ABSENT if the engine is known not to
+ * have the key, or CACHE_NONE on a cache miss. The value is borrowed until
+ * value_cache_end_iteration. */
 enum cache_result cache_get(struct value_cache *c, struct bytes key, struct bytes *value);
-/* Keeps what the engine answered, if it is not too large; the copy, kept or not, is borrowed until
- * space_cache_turn. */
+/* Caches the result of an engine read, unless it is too large. In both cases, returns a copy of the
+ * value that is borrowed until value_cache_end_iteration. */
 struct bytes cache_fill(struct value_cache *c, struct bytes key, struct bytes value, bool absent);
 void cache_invalidate(struct value_cache *c, struct bytes key);
-void cache_invalidate_range(struct value_cache *c, struct bytes lo,
-                            struct bytes hi); /* O(entries) */
-/* A ticket for cache_fill_reserved, which fills only if nothing was written to the key since; 0: it
- * is cached already. */
+/* Removes all cached keys in [lo, hi). Takes time proportional to the size of the cache. */
+void cache_invalidate_range(struct value_cache *c, struct bytes lo, struct bytes hi);
+/* Reserves a key before it is read from disk on another thread. Returns a reservation id for
+ * cache_fill_reserved, or 0 if the key is already cached. */
 uint64_t cache_reserve(struct value_cache *c, struct bytes key);
+/* Caches the result of a disk read, but only if the key's reservation still exists. A write to the
+ * key since cache_reserve has removed it. */
 void cache_fill_reserved(struct value_cache *c, uint64_t reservation, struct bytes key,
                          struct bytes value, bool absent);
 

@@ -1,11 +1,15 @@
-/* The ordered store at the bottom of a node: sorted files that were flushed from memory
- * (engine_rocks.c: RocksDB; engine_mem.c: the simulator's twin). It takes whole sorted batches
- * only; what it holds is therefore known exactly: per group, everything up to the applied position
- * that travelled with the last batch. It has no write-ahead log; the paxos log is it.
+/* The storage engine: the ordered key-value store on disk that all groups of a node share. It holds
+ * the sorted files (SSTs) that memtable flushes produce. engine_rocks.c implements it on RocksDB,
+ * and engine_mem.c in memory for the simulator.
  *
- * Threads: get and iter are the reactor's with block = false, and any thread's with block = true
- * (an iterator may go from thread to thread, one at a time); ingest runs on a pool thread. Groups
- * share the engine, so ingests of different groups (whose keys do not overlap) may run at once. */
+ * The engine accepts only whole sorted batches, and applies each atomically ("ingestion"). Each
+ * batch includes its group's applied log position, so the engine holds exactly the state of each
+ * group up to that position. The engine has no write-ahead log of its own, because the Paxos log
+ * serves as one.
+ *
+ * Threading: the event loop reads with block = false, and any thread may read with block = true. An
+ * iterator may move between threads, but only one may use it at a time. Ingestion runs on pool
+ * threads. Batches of different groups have disjoint keys and may be ingested concurrently. */
 #ifndef SYNOD_STORE_ENGINE_H
 #define SYNOD_STORE_ENGINE_H
 
@@ -14,82 +18,93 @@
 enum engine_result {
     ENGINE_FOUND,
     ENGINE_ABSENT,
-    ENGINE_MISS, /* only with block = false: it would have to touch the disk */
-    ENGINE_E_IO, /* the disk or a checksum failed: the node must stop applying */
+    ENGINE_MISS, /* A cache miss: the read needs the disk, and block is false. */
+    ENGINE_E_IO, /* A disk read or a checksum failed. The node must stop applying entries. */
 };
 
 struct engine;
 struct engine_iter;
 struct engine_snapshot;
 
-/* A sorted source of changes for ingest: next() yields keys in strictly rising order. */
+/* A batch of changes for the engine to ingest. next() must yield its keys in strictly ascending
+ * order. */
 struct engine_source {
-    /* False at the end. value.data == NULL with deleted = true: a deletion. Borrowed until the next
-     * call. */
+    /* Yields the next change, or returns false at the end. For a deletion, it sets *deleted and
+     * value->data is NULL. Key and value are borrowed until the next call. */
     bool (*next)(void *ctx, struct bytes *key, struct bytes *value, bool *deleted);
     void *ctx;
-    /* Ranges [lo, hi) wiped before the batch applies (older data only): for FLUSHALL, collections
-     * dropped, replicas removed. */
+    /* Key ranges [lo, hi) whose existing data is deleted before the batch is applied. Used for
+     * FLUSHALL, deleted collections and removed replicas. */
     const struct engine_range {
         struct bytes lo, hi;
     } * wipe;
     size_t wipe_count;
 };
 
-/* What cannot be read any more: all keys between these two, which belong to it. */
+/* A key range that has become unreadable on disk. Both `lo` and `hi` are inclusive. */
 struct engine_damage {
     struct buf lo, hi;
-    char description[100]; /* "sorted file 123 is damaged" */
+    /* For log messages, such as "SST file 000123 of the storage engine is damaged". */
+    char description[100];
 };
 
 struct engine_ops {
-    /* FOUND: *value, cleared first, holds the value. Else it is empty. */
+    /* Reads one key. Clears *value, and fills it if the result is ENGINE_FOUND. */
     enum engine_result (*get)(struct engine *e, struct bytes key, bool block, struct buf *value);
-    /* The same, with blocking, in a snapshot. Unlike a scan, it fills the cache. */
+    /* Like `get`, but reads from an engine snapshot and always blocks. Unlike a scan, it fills the
+     * block cache. */
     enum engine_result (*get_at)(struct engine *e, const struct engine_snapshot *at,
                                  struct bytes key, struct buf *value);
-    /* Keys in [lo, hi), rising, or falling if reverse. lo and hi are copied. The iterator sees the
-     * state at its creation. FOUND: *out is one to free; else *out is NULL. */
+    /* Creates an iterator over the keys in [lo, hi), in ascending order or descending if `reverse`
+     * is set. Copies lo and hi. The iterator sees the state at the time of its creation. On
+     * ENGINE_FOUND the caller must free *out; otherwise *out is NULL. */
     enum engine_result (*iter_new)(struct engine *e, struct bytes lo, struct bytes hi, bool reverse,
                                    bool block, struct engine_iter **out);
-    /* As iter_new, rising and blocking, for who reads much of it once: caches stay as they are.
-     * What it may still read is kept on disk while it lives. at: the state that it sees; NULL: as
-     * it is now. */
+    /* Creates an ascending, blocking iterator for bulk reads, which does not fill the caches. It
+     * reads the engine snapshot `at`, or the current state if `at` is NULL. The data that it can
+     * see stays on disk until it is freed. */
     enum engine_result (*scan_new)(struct engine *e, const struct engine_snapshot *at,
                                    struct bytes lo, struct bytes hi, struct engine_iter **out);
-    /* The state as it is now, kept on disk until it is freed, which is before the engine is closed.
-     * Neither waits for the disk. Scans of it may be made and read on any thread. */
+    /* Creates a snapshot of the engine's current state, which stays on disk until snapshot_free.
+     * Free all snapshots before closing the engine. Neither function waits for the disk. Any thread
+     * may create and read scans of a snapshot. */
     struct engine_snapshot *(*snapshot_new)(struct engine *e);
     void (*snapshot_free)(struct engine *e, struct engine_snapshot *s);
-    /* FOUND: key and value borrowed until the next call; ABSENT: the end; MISS, E_IO: as above
-     * (then only free it). */
+    /* Advances the iterator. On ENGINE_FOUND, key and value are borrowed until the next call.
+     * ENGINE_ABSENT marks the end. After ENGINE_MISS or ENGINE_E_IO, the iterator may only be
+     * freed. */
     enum engine_result (*iter_next)(struct engine_iter *it, struct bytes *key, struct bytes *value);
-    /* The next iter_next gives the first key >= `key` (which is in the iterator's range, and
-     * copied), in the same state as ever. Rising iterators only. */
+    /* Positions an ascending iterator so that iter_next yields the first key >= `key`. The key must
+     * be in the iterator's range and is copied. The iterator keeps seeing the same state. */
     void (*iter_seek)(struct engine_iter *it, struct bytes key);
     void (*iter_free)(struct engine_iter *it);
-    /* Makes the batch durable and visible, all or nothing, also across a crash. 0, or a negative
-     * errno (full disk: -ENOSPC: nothing changed, try again later; -EBADMSG: a checksum failed).
-     * The wiped ranges go first: keys of the batch itself survive them. */
+    /* Makes a batch durable and visible atomically, even across a crash. The wiped ranges are
+     * deleted first, so keys of the batch survive them. Returns 0 or a negative errno: -ENOSPC if
+     * the disk is full (nothing has changed; retry later), or -EBADMSG if a checksum failed. */
     int (*ingest)(struct engine *e, struct engine_source *source);
-    /* "name:value\r\n" lines for INFO; engine_last_error among them once something failed. */
+    /* Appends "name:value\r\n" lines for INFO. They include engine_last_error after any failure. */
     void (*stats)(struct engine *e, struct buf *text);
     uint64_t (*disk_bytes)(struct engine *e);
-    /* Estimates the bytes that [lo, hi) takes on disk. Blocking; any thread. */
+    /* Estimates the bytes that the keys in [lo, hi) occupy on disk. Blocks; any thread may call
+     * it. */
     uint64_t (*range_bytes)(struct engine *e, struct bytes lo, struct bytes hi);
-    /* The disk is nearly full: begins to merge, in the background, what deletions are likeliest to
-     * shrink. Call it again while that is so. Any thread. NULL: deleted is gone at once. */
+    /* Starts a background compaction of the data that deletions are most likely to shrink. Call it
+     * repeatedly while the disk is nearly full. Any thread may call it. NULL in an engine that
+     * frees deleted data immediately. */
     void (*reclaim)(struct engine *e);
-    /* Reads one sorted file with all its checksums, of the disk and not of any cache: *place says
-     * which (0: the first), and then where to go on (0: that was the last). Blocking, at `rate`
-     * bytes a second at most (0: no limit); any thread, one at a time. Returns its size. damage->hi
-     * is not empty: it cannot be read. */
+    /* Verifies the checksums of one sorted file, reading from the disk and bypassing caches.
+     * *cursor selects the file (0 for the first) and is advanced to the next, or set to 0 after the
+     * last. Returns the file's size in bytes. If the file is unreadable, fills `damage`, whose `hi`
+     * is then not empty.
+     *
+     * Blocks, and reads at most `rate` bytes per second (0 for no limit). Any thread may call it,
+     * but only one at a time. */
     uint64_t (*scrub)(struct engine *e, uint64_t *cursor, uint64_t rate,
                       struct engine_damage *damage);
-    /* Lets go of all that scrub found damaged, and does what ingest does, both or neither. The
-     * batch puts system keys (0xffff...) alone, and its wipes cover the damage. 0: it is done. 1:
-     * it will be when the store is opened the next time, and that should be soon. Else a negative
-     * errno. Blocking. */
+    /* Atomically discards all files that `scrub` found damaged and ingests a batch. The batch may
+     * put only system keys (prefix 0xffff), and its wiped ranges must cover the damaged keys.
+     * Blocks. Returns 0 if the repair is complete, or a negative errno. Returns 1 if the repair
+     * will run when the engine is next opened, which the caller should arrange soon. */
     int (*repair)(struct engine *e, struct engine_source *source);
     void (*close)(struct engine *e);
 };
@@ -99,18 +114,22 @@ struct engine {
 };
 
 struct engine_rocks_options {
-    const char *path; /* a directory, made if missing; copied */
+    const char *path; /* The engine's directory, created if it is missing. The string is copied. */
     size_t cache_bytes;
-    uint32_t reclaim_pause_ms; /* see rocks_reclaim.h; 0: garbage is left to RocksDB */
-    /* The store could not write something that it relies on: nothing of it changes on the disk any
-     * more, and all that was ingested is there when it is opened again, which is all that helps.
-     * Called once, on any thread, with one line; best it ends the process. NULL: ingests fail. */
+    /* Minimum time between searches for garbage to compact (rocks_reclaim.h). 0 leaves compaction
+     * entirely to RocksDB. */
+    uint32_t reclaim_pause_ms;
+    /* Called once, on any thread, with a one-line reason, when the engine fails to write an
+     * essential file. The engine then stops changing its files and must be reopened; all ingested
+     * data will still be there. The callback should end the process. If it is NULL, later
+     * ingestions fail. */
     void (*fatal)(void *ctx, const char *why);
     void *ctx;
-    struct rocks_fs_plan *plan; /* of failures, for tests (rocks_fs.h); NULL */
+    struct rocks_fs_plan *plan; /* Fault injection for tests (rocks_fs.h); normally NULL. */
 };
 
-/* RocksDB. NULL on failure, with one line in error. */
+/* Opens or creates a storage engine on RocksDB. On failure, returns NULL and writes a one-line
+ * message to `error`. */
 struct engine *engine_rocks_open(const struct engine_rocks_options *options, char *error,
                                  size_t error_size);
 
@@ -160,21 +179,23 @@ static inline void engine_close(struct engine *e)
     e->ops->close(e);
 }
 
-/* The twin in memory. `disk` outlives engines opened on it: closing an engine without ingesting
- * loses nothing that was ingested. */
+/* The simulated disk of the in-memory engine. It outlives the engines that are opened on it, so
+ * ingested data survives closing and reopening an engine. */
 struct engine_mem_disk;
 struct engine_mem_disk *engine_mem_disk_new(void);
-struct engine_mem_disk *engine_mem_disk_copy(struct engine_mem_disk *d); /* as it is now */
+/* Returns an independent copy of the disk's current data. */
+struct engine_mem_disk *engine_mem_disk_copy(struct engine_mem_disk *d);
 void engine_mem_disk_free(struct engine_mem_disk *d);
 struct engine *engine_mem_open(struct engine_mem_disk *d);
-/* From now on every block = false read that was not made with block = true before answers MISS, by
- * this chance (per million). */
+/* Simulates cache misses. From now on, a non-blocking read returns ENGINE_MISS with a probability
+ * of `ppm` per million, unless its key has been read with block = true before. */
 void engine_mem_set_miss(struct engine *e, uint32_t ppm, uint64_t seed);
-/* The disk refuses ingests with -ENOSPC while it is full. */
+/* Simulates a full disk. While `full` is set, ingestion fails with -ENOSPC. */
 void engine_mem_set_full(struct engine_mem_disk *d, bool full);
-/* What the disk has now of [lo, hi) cannot be read any more, until it is written anew or wiped.
- * False: it has nothing there. */
+/* Simulates disk corruption. The rows now stored in [lo, hi) become unreadable until they are
+ * overwritten or deleted. Returns false if the range has no rows. */
 bool engine_mem_corrupt(struct engine_mem_disk *d, struct bytes lo, struct bytes hi);
-bool engine_mem_is_corrupt(struct engine_mem_disk *d); /* somewhere */
+/* Returns true if any row on the simulated disk is corrupt. */
+bool engine_mem_is_corrupt(struct engine_mem_disk *d);
 
 #endif

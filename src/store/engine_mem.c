@@ -1,6 +1,7 @@
-/* The engine's twin in memory: an immutable sorted array, replaced as a whole by every ingest. So a
- * batch is atomic and an iterator keeps the array it began with. A "disk" outlives the engines
- * opened on it, as files outlive processes. */
+/* The in-memory storage engine for the simulator and tests. Its data is an immutable sorted array
+ * that every ingestion replaces. A batch is therefore atomic, and an iterator keeps the array that
+ * it started with. The simulated disk outlives the engines opened on it, as files outlive
+ * processes. */
 #include "store/engine.h"
 
 #include "base/assert.h"
@@ -16,14 +17,14 @@
 #define SCRUB_ITEMS 256
 
 struct item {
-    uint32_t refs; /* arrays that hold it */
+    uint32_t refs; /* Number of arrays that contain the item. */
     uint32_t key_size, value_size;
     bool corrupt;
     uint8_t bytes[];
 };
 
 struct array {
-    uint32_t refs; /* the disk, and iterators */
+    uint32_t refs; /* Held by the disk, iterators and snapshots. */
     size_t count;
     uint64_t bytes;
     struct item *item[];
@@ -34,7 +35,8 @@ struct engine_snapshot {
 };
 
 struct engine_mem_disk {
-    /* Over `array` and all reference counts: real pools ingest while the reactor reads. */
+    /* Protects `array` and all reference counts, because real pool threads ingest while the event
+     * loop reads. */
     pthread_mutex_t lock;
     struct array *array;
     bool full;
@@ -45,14 +47,14 @@ struct engine_mem {
     struct engine_mem_disk *disk;
     uint32_t miss_ppm;
     struct prng prng;
-    struct map warm; /* hash of a key that was read with blocking -> itself */
+    struct map warm; /* The set of hashes of keys that were read with block = true. */
     uint64_t gets, misses, ingests;
 };
 
 struct engine_iter {
     struct engine_mem *engine;
     struct array *array;
-    size_t at, end; /* rising: next is at; falling: next is end - 1 */
+    size_t at, end; /* The next item is `at` when ascending, and `end - 1` when descending. */
     bool reverse, block;
 };
 
@@ -173,8 +175,8 @@ static struct engine_mem *mem_of(struct engine *e)
     return (struct engine_mem *)e;
 }
 
-/* Whether a read of this key is refused for want of the disk. What was read with blocking is at
- * hand from then on. */
+/* Returns true if this read should simulate a cache miss. A key that was read with block = true
+ * never misses again. */
 static bool mem_misses(struct engine_mem *m, struct bytes key, bool block)
 {
     if (m->miss_ppm == 0) return false;
@@ -190,7 +192,7 @@ static bool mem_misses(struct engine_mem *m, struct bytes key, bool block)
     return miss;
 }
 
-/* at: NULL for the present state. */
+/* Reads from the snapshot `at`, or from the current state if it is NULL. */
 static enum engine_result lookup(struct engine_mem *m, const struct engine_snapshot *at,
                                  struct bytes key, bool block, struct buf *value)
 {
@@ -218,7 +220,7 @@ static enum engine_result mem_get_at(struct engine *e, const struct engine_snaps
     return lookup(mem_of(e), at, key, true, value);
 }
 
-/* at: as engine.h has it. */
+/* Iterates over the snapshot `at`, or over the current state if it is NULL. */
 static struct engine_iter *iter_make(struct engine_mem *m, const struct engine_snapshot *at,
                                      struct bytes lo, struct bytes hi, bool reverse, bool block)
 {
@@ -292,7 +294,7 @@ static enum engine_result mem_iter_next(struct engine_iter *it, struct bytes *ke
 static void mem_iter_seek(struct engine_iter *it, struct bytes key)
 {
     ASSERT(!it->reverse);
-    it->at = array_lower(it->array, key); /* arrays never change */
+    it->at = array_lower(it->array, key); /* No lock is needed, because arrays are immutable. */
 }
 
 static void mem_iter_free(struct engine_iter *it)
@@ -312,7 +314,7 @@ static bool range_hides(const struct engine_source *s, struct bytes key)
     return false;
 }
 
-/* The batch as items of its own; value_size UINT32_MAX marks a deletion. */
+/* Copies the batch into new items. A value_size of UINT32_MAX marks a deletion. */
 static struct item **batch_read(struct engine_source *source, size_t *count)
 {
     struct item **list = NULL;
@@ -352,7 +354,7 @@ static int mem_ingest(struct engine *e, struct engine_source *source)
         while (at < old->count &&
                (order = bytes_compare(item_key(old->item[at]), item_key(batch[i]))) < 0)
             array_push_old(new, old->item[at++], source);
-        if (at < old->count && order == 0) at++; /* superseded */
+        if (at < old->count && order == 0) at++; /* The batch replaces this item. */
         if (batch[i]->value_size == UINT32_MAX)
             mem_free(batch[i]);
         else
@@ -395,7 +397,7 @@ static uint64_t mem_range_bytes(struct engine *e, struct bytes lo, struct bytes 
     return bytes;
 }
 
-/* A "file" is some items in a row. */
+/* Treats each run of SCRUB_ITEMS consecutive items as one file. */
 static uint64_t mem_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
                           struct engine_damage *damage)
 {
@@ -412,7 +414,7 @@ static uint64_t mem_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
         buf_clear(&damage->hi);
         buf_append_bytes(&damage->hi, item_key(a->item[i]));
         (void)snprintf(damage->description, sizeof damage->description,
-                       "a part of the store is damaged");
+                       "a key range of the storage engine is damaged");
     }
     *cursor = end < a->count ? end : 0;
     pthread_mutex_unlock(&d->lock);
@@ -443,7 +445,7 @@ struct engine *engine_mem_open(struct engine_mem_disk *d)
         .disk_bytes = mem_disk_bytes,
         .range_bytes = mem_range_bytes,
         .scrub = mem_scrub,
-        .repair = mem_ingest, /* its wipes cover the damage */
+        .repair = mem_ingest, /* The batch's wiped ranges cover the damaged rows. */
         .close = mem_close,
     };
     struct engine_mem *m = mem_zalloc(sizeof *m);

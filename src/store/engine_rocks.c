@@ -1,22 +1,24 @@
-/* The engine on RocksDB, used as a keeper of sorted files: it merges them, checks their checksums,
- * filters and caches their blocks. Its write buffer and write-ahead log stay empty. What is
- * ingested is written as sorted files under PATH/ingest, a new one every FILE_BYTES, the system
- * keys (0xffff...: the applied record) in one of their own, so that no file spans from a group's
- * keys to the end. All go in with one call, which is one record in RocksDB's manifest: all or
- * nothing, also across a crash.
+/* The storage engine on RocksDB. RocksDB manages the sorted files (SSTs): compaction, checksums,
+ * Bloom filters and the block cache. Its own memtable and write-ahead log stay empty.
  *
- * INV-ROCKS-1: the store holds no range deletions. A wiped range becomes one deletion for each key
- * that is in it, found by walking it while the file is written (nobody else changes that range
- * meanwhile). Iterators of the releases we run on (up to 8.5: RocksDB's #11782 and #11786) forget a
- * failed read, and with it the rest of a level, when they may meet range deletions: "not in the
- * cache" or a bad checksum then looks like the end. So every read says ignore_range_deletions,
- * which takes the older, sound path. After a large wipe RocksDB is asked to merge the range soon,
- * for walks have to step over its deletions until then.
+ * A batch is written as SST files under PATH/ingest, with a new file every FILE_BYTES. The system
+ * keys (prefix 0xffff, the applied records) get a separate file, so that no file spans from a
+ * group's keys to the end of the key space. One call ingests all the files. It adds one record to
+ * RocksDB's manifest, so it is atomic even across a crash.
  *
- * On a full disk RocksDB may fail to write any file but its manifest: a failed write there stops
- * the store, and in builds with assertions ends the process. So nothing is ingested that leaves no
- * room for it, and PATH/reserve is a file without meaning that is given up to open a store on a
- * full disk, and made again when there is room. */
+ * INV-ROCKS-1: the store holds no range deletions. A wiped range becomes one deletion per existing
+ * key, found by iterating over the range while the file is written; no other thread changes that
+ * range meanwhile. The reason is a defect in RocksDB up to 8.5 (issues #11782 and #11786). An
+ * iterator that may encounter range deletions can ignore a failed read and skip the rest of a
+ * level, so a cache miss or a bad checksum looks like the end of the data. Every read therefore
+ * sets ignore_range_deletions, which selects the older, correct code path. After a large wipe, a
+ * compaction of the range is requested, because iterators must skip its tombstones until then.
+ *
+ * On a full disk, RocksDB tolerates a failed write of any file except its manifest. A failed
+ * manifest write stops the store, and aborts the process in builds with assertions. A batch is
+ * therefore rejected if it would leave no space for the manifest. PATH/reserve is a placeholder
+ * file that is deleted to open a store on a full disk, and is recreated when there is space
+ * again. */
 #include "store/engine.h"
 #include "store/rocks_fs.h"
 #include "store/rocks_repair.h"
@@ -39,17 +41,18 @@
 
 #define FILE_BYTES           (64u << 20)
 #define LEVEL_BYTES          (256u << 20)
-#define NEVER                (1 << 20) /* a number of files no trigger reaches */
+#define NEVER                (1 << 20) /* A file count that no trigger ever reaches. */
 #define SCAN_READAHEAD_BYTES (1u << 20)
-#define SCAN_YIELD_ROWS      512u /* rows: some 300 microseconds */
+#define SCAN_YIELD_ROWS      512u /* Rows between yields: about 300 microseconds. */
 #define READ_TIER_CACHE      1    /* rocksdb::kBlockCacheTier */
 #define RESERVE_FILE         "reserve"
 #define RESERVE_BYTES        (16u << 20)
-#define MANIFEST_RESERVE_BYTES                                                                     \
-    (8u << 20)                /* for what RocksDB says about its files; 4 MiB and a bit */
-#define WIPE_LARGE     10000u /* deletions that are worth a merge of their own */
-#define DELETED_WINDOW 4096u  /* a file with this many keys in a row, */
-#define DELETED_MANY   3072u  /* of which this many are deletions, is merged soon */
+/* Disk space kept free for RocksDB's manifest, which reaches slightly over 4 MiB. */
+#define MANIFEST_RESERVE_BYTES (8u << 20)
+#define WIPE_LARGE             10000u /* A wipe of this many keys triggers a compaction. */
+/* A file is marked for compaction if a window of this many keys has DELETED_MANY deletions. */
+#define DELETED_WINDOW 4096u
+#define DELETED_MANY   3072u /* Deletions within DELETED_WINDOW consecutive keys. */
 #define CACHE_SPARE    (32u << 20)
 #define ROW_LARGE      (16u << 10)
 #define DAMAGED_MAX    64u
@@ -61,32 +64,34 @@ struct engine_rocks {
     rocksdb_block_based_table_options_t *table_options;
     rocksdb_cache_t *cache;
     size_t cache_max;
-    rocksdb_readoptions_t *read_cached, *read_blocking; /* of get */
+    rocksdb_readoptions_t *read_cached, *read_blocking; /* Options for point reads. */
     rocksdb_ingestexternalfileoptions_t *ingest_options;
     rocksdb_envoptions_t *env_options;
     struct rocks_fs *fs;
-    struct rocks_reclaim *reclaim; /* NULL: none */
+    struct rocks_reclaim *reclaim; /* NULL if disabled. */
     char *path;
     void (*fatal)(void *ctx, const char *why);
     void *ctx;
-    pthread_rwlock_t ingest_lock; /* shared by ingests; over `over` */
-    bool needs_reopen;            /* it is to be opened anew first: see rocks_mend */
-    pthread_mutex_t lock;         /* over what follows */
+    /* Protects needs_reopen. Ingestions hold it shared, and a repair holds it exclusively. */
+    pthread_rwlock_t ingest_lock;
+    /* A repair is scheduled, so ingestion fails until the store is reopened (rocks_repair). */
+    bool needs_reopen;
+    pthread_mutex_t lock; /* Protects the fields below. */
     uint64_t file_number, ingests, misses, errors, scrubbed;
-    uint64_t damaged[DAMAGED_MAX]; /* files, by number */
+    uint64_t damaged[DAMAGED_MAX]; /* Numbers of the damaged SST files. */
     uint32_t damaged_count;
     char last_error[400];
 };
 
 struct engine_iter {
     struct engine_rocks *engine;
-    rocksdb_readoptions_t *options; /* the bounds' addresses are in it */
+    rocksdb_readoptions_t *options; /* Holds pointers to `lo` and `hi`. */
     rocksdb_iterator_t *iter;
     struct buf lo, hi;
-    struct buf from; /* where to start, if not at lo */
+    struct buf from; /* The key to start at; empty to start at `lo`. */
     bool reverse, started;
-    bool from_snapshot; /* of a kept state: what computes reads it */
-    unsigned steps;     /* wraps */
+    bool from_snapshot; /* Reads an engine snapshot, typically for a background computation. */
+    unsigned steps;     /* May wrap around. */
 };
 
 struct engine_snapshot {
@@ -115,8 +120,8 @@ static void rocks_note_error(struct engine_rocks *r, const char *operation, cons
     pthread_mutex_unlock(&r->lock);
 }
 
-/* Takes the error's text. RocksDB's C API gives a status as text only; its first words are its
- * code. */
+/* Classifies a read error and frees its text. RocksDB's C API returns a status only as text, which
+ * begins with the name of the status code. */
 static enum engine_result rocks_read_error(struct engine_rocks *r, const char *operation,
                                            char *take_text)
 {
@@ -189,7 +194,7 @@ static enum engine_result rocks_get_at(struct engine *e, const struct engine_sna
     return result;
 }
 
-/* Takes the options. */
+/* Takes ownership of the read options. */
 static struct engine_iter *iter_make(struct engine_rocks *r, struct bytes lo, struct bytes hi,
                                      bool reverse, rocksdb_readoptions_t *take_options)
 {
@@ -214,7 +219,7 @@ static enum engine_result rocks_iter_new(struct engine *e, struct bytes lo, stru
     return ENGINE_FOUND;
 }
 
-/* A kept state is read in pieces, too: there RocksDB itself sees whether to read ahead. */
+/* Snapshots are also read in small ranges, so RocksDB chooses the readahead for them. */
 static enum engine_result rocks_scan_new(struct engine *e, const struct engine_snapshot *at,
                                          struct bytes lo, struct bytes hi, struct engine_iter **out)
 {
@@ -243,9 +248,9 @@ static void rocks_snapshot_free(struct engine *e, struct engine_snapshot *s)
     mem_free(s);
 }
 
-/* Some kernels tell a processor that computes of a thread of higher rank only at its next tick,
- * which is 4 ms away: who reads a kept state asks before. Other scans keep their turn: groups that
- * move wait for them. */
+/* Yields the CPU regularly while scanning a snapshot. Some kernels preempt a busy thread for one of
+ * higher priority only at the next scheduler tick, up to 4 ms later. Other scans do not yield,
+ * because replica moves wait for them. */
 static void iter_yield(struct engine_iter *it)
 {
     if (it->from_snapshot && ++it->steps % SCAN_YIELD_ROWS == 0) (void)sched_yield();
@@ -258,7 +263,7 @@ static void iter_step(struct engine_iter *it)
     if (!it->started) {
         it->started = true;
         if (it->reverse)
-            rocksdb_iter_seek_to_last(it->iter); /* the last below the upper bound */
+            rocksdb_iter_seek_to_last(it->iter); /* The last key below the upper bound. */
         else
             rocksdb_iter_seek(it->iter, (const char *)from->data, from->size);
     } else if (it->reverse) {
@@ -300,16 +305,16 @@ static void rocks_iter_free(struct engine_iter *it)
     mem_free(it);
 }
 
-/* ---- wiped ranges, as a walk over the keys they hold ---- */
+/* ---- iterating over the keys of wiped ranges ---- */
 
 struct wipe {
     struct engine_rocks *engine;
-    struct engine_range *range; /* sorted, apart */
+    struct engine_range *range; /* Sorted and disjoint. */
     size_t count, at;
     rocksdb_readoptions_t *options;
-    rocksdb_iterator_t *iter; /* in range[at]; NULL: not begun */
+    rocksdb_iterator_t *iter; /* Iterates over range[at]; NULL before that range is started. */
     bool found;
-    struct bytes key; /* the next key to delete, if found */
+    struct bytes key; /* The next key to delete, if `found` is set. */
     uint64_t deleted;
     char *error;
 };
@@ -326,7 +331,7 @@ static void wipe_init(struct wipe *w, struct engine_rocks *r, const struct engin
     if (source->wipe_count == 0) return;
     w->range = mem_dup(source->wipe, source->wipe_count * sizeof *w->range);
     qsort(w->range, source->wipe_count, sizeof *w->range, range_compare);
-    for (size_t i = 0; i < source->wipe_count; i++) { /* join those that overlap */
+    for (size_t i = 0; i < source->wipe_count; i++) { /* Merge overlapping ranges. */
         struct engine_range *last = w->count ? &w->range[w->count - 1] : NULL;
         if (!last || bytes_compare(w->range[i].lo, last->hi) > 0)
             w->range[w->count++] = w->range[i];
@@ -377,8 +382,8 @@ static void wipe_step(struct wipe *w)
     }
 }
 
-/* A walk over a range would step over all these deletions until they are merged with what they
- * delete. */
+/* Requests a compaction after a large wipe, because iterators must skip all its tombstones until
+ * they are compacted away. */
 static void wipe_suggest_compaction(struct wipe *w)
 {
     if (w->deleted < WIPE_LARGE) return;
@@ -386,16 +391,17 @@ static void wipe_suggest_compaction(struct wipe *w)
     char *error = NULL;
     rocksdb_suggest_compact_range(w->engine->db, (const char *)lo.data, lo.size,
                                   (const char *)hi.data, hi.size, &error);
-    if (error) rocks_note_error(w->engine, "suggest a merge", error);
+    if (error) rocks_note_error(w->engine, "requesting a compaction", error);
     rocksdb_free(error);
 }
 
-/* ---- room ---- */
+/* ---- disk space ---- */
 
 static uint64_t disk_free_bytes(const char *path)
 {
     struct statvfs st;
-    if (statvfs(path, &st) != 0) return UINT64_MAX; /* then a write will tell */
+    /* A full disk will show up as a failed write. */
+    if (statvfs(path, &st) != 0) return UINT64_MAX;
     return (uint64_t)st.f_bavail * st.f_frsize;
 }
 
@@ -414,7 +420,7 @@ static void reserve_release(const struct engine_rocks *r)
     buf_deinit(&name);
 }
 
-/* Where the file system cannot, there is none. */
+/* Creates the reserve file if there is enough space. File systems without fallocate get none. */
 static void reserve_create(const struct engine_rocks *r)
 {
     struct buf name = {0};
@@ -430,7 +436,8 @@ static void reserve_create(const struct engine_rocks *r)
     buf_deinit(&name);
 }
 
-/* A compaction that meets a damaged file stops all writes to the store, so none may start then. */
+/* Returns how many bytes a compaction may write. Returns 0 while a file is damaged, because a
+ * compaction that reads a damaged file stops all writes to the store. */
 static uint64_t compaction_budget(void *ctx)
 {
     struct engine_rocks *r = ctx;
@@ -444,8 +451,9 @@ static uint64_t compaction_budget(void *ctx)
                : (free_bytes - MANIFEST_RESERVE_BYTES) / 2;
 }
 
-/* How much a merge of this file is worth. In the last level there is nothing below to delete. A
- * file whose numbers are not known yet (just after opening) is worth a try. */
+/* Scores a file by the number of deletions that compacting it would apply. A file in the last level
+ * scores 0, because there is no data below it to delete. A file whose statistics are not loaded
+ * yet, just after opening, scores 1. */
 static uint64_t reclaim_score(const rocksdb_livefiles_t *files, int i, int last_level)
 {
     if (rocksdb_livefiles_level(files, i) >= last_level) return 0;
@@ -453,8 +461,8 @@ static uint64_t reclaim_score(const rocksdb_livefiles_t *files, int i, int last_
     return rocksdb_livefiles_deletions(files, i);
 }
 
-/* A merge needs room for its output before its input goes; so one file at a time, with what it
- * overlaps. */
+/* Compacts only the best file and the files that overlap it, because a compaction needs space for
+ * its output before it deletes its input. */
 static void rocks_reclaim(struct engine *e)
 {
     struct engine_rocks *r = rocks_of(e);
@@ -473,7 +481,7 @@ static void rocks_reclaim(struct engine *e)
                    *hi = rocksdb_livefiles_largestkey(files, best, &hi_size);
         char *error = NULL;
         rocksdb_suggest_compact_range(r->db, lo, lo_size, hi, hi_size, &error);
-        if (error) rocks_note_error(r, "suggest a merge", error);
+        if (error) rocks_note_error(r, "requesting a compaction", error);
         rocksdb_free(error);
     }
     rocksdb_livefiles_destroy(files);
@@ -483,12 +491,12 @@ static void rocks_reclaim(struct engine *e)
 
 struct ingest {
     struct engine_rocks *engine;
-    char **file; /* finished ones, and the open one last */
+    char **file; /* Paths of the finished files, followed by the open one. */
     size_t count;
     rocksdb_sstfilewriter_t *writer;
-    size_t open_bytes; /* 0: no file is open */
+    size_t open_bytes; /* 0 if no file is open. */
     bool open_system;
-    uint64_t keys, bytes; /* of all files */
+    uint64_t keys, bytes; /* Totals over all files. */
     char *error;
 };
 
@@ -512,7 +520,7 @@ static void ingest_open(struct ingest *g)
 static void ingest_finish(struct ingest *g)
 {
     if (g->open_bytes == 0) return;
-    if (!g->error) rocksdb_sstfilewriter_finish(g->writer, &g->error); /* synced to disk */
+    if (!g->error) rocksdb_sstfilewriter_finish(g->writer, &g->error); /* Also syncs the file. */
     rocksdb_sstfilewriter_destroy(g->writer);
     g->writer = NULL;
     g->open_bytes = 0;
@@ -529,7 +537,7 @@ static void ingest_key(struct ingest *g, struct bytes key, struct bytes value, b
     if (g->open_bytes >= FILE_BYTES || (g->open_bytes && g->open_system != system))
         ingest_finish(g);
     if (g->open_bytes == 0 && !g->error) ingest_open(g);
-    if (g->error) return; /* nothing is open: the last finish, or this open, failed */
+    if (g->error) return; /* No file is open: finishing or opening one failed. */
     g->open_system = system;
     g->open_bytes += key.size + value.size;
     g->keys++, g->bytes += value.size;
@@ -540,8 +548,8 @@ static void ingest_key(struct ingest *g, struct bytes key, struct bytes value, b
                                   (const char *)value.data, value.size, &g->error);
 }
 
-/* The batch and the deletions of the wipe, merged in order; a key of the batch stands for its own
- * deletion. */
+/* Writes the batch and the deletions of the wiped ranges, merged in key order. A key of the batch
+ * replaces the wipe's deletion of that key. */
 static void ingest_keys(struct ingest *g, struct engine_source *source, struct wipe *w)
 {
     struct bytes key, value;
@@ -567,8 +575,9 @@ static void ingest_keys(struct ingest *g, struct engine_source *source, struct w
         g->error = w->error;
 }
 
-/* What the disk gives back is what counts: the log lets go of it next. Small rows come into the
- * kernel's cache that way; large ones would only push others out. */
+/* Reads the new files back and verifies them, because the WAL will soon discard the only other copy
+ * of their data. Files of small rows are read through the page cache, which warms it. Files of
+ * large rows bypass it, because they would only evict other data. */
 static void ingest_verify(struct ingest *g)
 {
     char why[300];
@@ -578,8 +587,8 @@ static void ingest_verify(struct ingest *g)
             g->error = strdup(why);
 }
 
-/* Blocks of files that were merged away stay in the cache until it is full: it is no larger than
- * what the files hold. */
+/* Limits the block cache to roughly the size of the stored data. Otherwise the blocks of files that
+ * compaction has deleted would stay cached until the cache is full. */
 static void cache_fit(struct engine_rocks *r)
 {
     uint64_t size = 0, bytes = CACHE_SPARE;
@@ -614,13 +623,16 @@ static int ingest_batch(struct engine_rocks *r, struct engine_source *source)
     }
     wipe_deinit(&wipe);
     for (size_t i = 0; i < g.count; i++) {
-        if (full || g.error) (void)unlink(g.file[i]); /* after success RocksDB has moved them */
+        /* After a successful ingestion, RocksDB has moved the files. */
+        if (full || g.error) (void)unlink(g.file[i]);
         mem_free(g.file[i]);
     }
     mem_free(g.file);
     if (g.error) return rocks_write_error(r, g.error);
     if (full) {
-        rocks_note_error(r, "ingest", "no room is left for the manifest");
+        rocks_note_error(
+            r, "ingest",
+            "the disk is too full to leave space for RocksDB's manifest; free some disk space");
         return -ENOSPC;
     }
     pthread_mutex_lock(&r->lock);
@@ -638,9 +650,9 @@ static int rocks_ingest(struct engine *e, struct engine_source *source)
     return error;
 }
 
-/* ---- damage ---- */
+/* ---- scrubbing and repair ---- */
 
-/* The file with the least number from `from` on; -1: none. */
+/* Returns the index of the file with the lowest number >= `from`, or -1 if there is none. */
 static int file_next(const rocksdb_livefiles_t *files, uint64_t from, uint64_t *number)
 {
     int best = -1;
@@ -670,7 +682,7 @@ static void damage_note(struct engine_rocks *r, const rocksdb_livefiles_t *files
     buf_append(&damage->lo, lo, lo_size);
     buf_append(&damage->hi, hi, hi_size);
     (void)snprintf(damage->description, sizeof damage->description,
-                   "sorted file %06llu of the store is damaged", (unsigned long long)number);
+                   "SST file %06llu of the storage engine is damaged", (unsigned long long)number);
     rocks_note_error(r, damage->description, why);
     pthread_mutex_lock(&r->lock);
     bool known = false;
@@ -694,7 +706,7 @@ static uint64_t rocks_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
         buf_printf(&name, "%s/%06llu.sst", r->path, (unsigned long long)number);
         buf_u8(&name, 0);
         if (!rocks_fs_verify(r->fs, (char *)name.data, true, rate, why, sizeof why) &&
-            file_is_live(r, number)) /* else it was merged away meanwhile */
+            file_is_live(r, number)) /* Otherwise a compaction deleted it meanwhile. */
             damage_note(r, files, i, number, why, damage);
         buf_deinit(&name);
         pthread_mutex_lock(&r->lock);
@@ -705,7 +717,8 @@ static uint64_t rocks_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
     return size;
 }
 
-/* It notes all system keys, so none may change after it. */
+/* Writes the repair plan and blocks further ingestion. The plan contains all system keys, so none
+ * may change afterwards. */
 static int rocks_repair(struct engine *e, struct engine_source *source)
 {
     struct engine_rocks *r = rocks_of(e);
@@ -717,7 +730,7 @@ static int rocks_repair(struct engine *e, struct engine_source *source)
     return error ? error : 1;
 }
 
-/* ---- numbers ---- */
+/* ---- statistics ---- */
 
 static uint64_t rocks_property(struct engine_rocks *r, const char *name)
 {
@@ -735,7 +748,8 @@ static uint64_t rocks_bytes_between(struct engine *e, struct bytes lo, struct by
     return rocks_range_bytes(rocks_of(e)->db, lo, hi);
 }
 
-/* RocksDB's own estimate-live-data-size counts only one of the files that overlap in their keys. */
+/* Reports the live data size from the garbage survey. RocksDB's own estimate-live-data-size counts
+ * only one of several files whose key ranges overlap. */
 static void reclaim_stats(struct engine_rocks *r, struct buf *text)
 {
     struct rocks_reclaim_stats s = rocks_reclaim_stats(r->reclaim);
@@ -764,7 +778,8 @@ static void rocks_stats(struct engine *e, struct buf *text)
     buf_printf(text, "engine:rocksdb\r\n");
     for (size_t i = 0; i < sizeof row / sizeof *row; i++) {
         uint64_t value = rocks_property(r, row[i].property);
-        if (strcmp(row[i].name, "engine_files_level0") == 0) { /* this one is text */
+        /* This property is available only as a string. */
+        if (strcmp(row[i].name, "engine_files_level0") == 0) {
             char *files = rocksdb_property_value(r->db, row[i].property);
             buf_printf(text, "%s:%s\r\n", row[i].name, files ? files : "0");
             rocksdb_free(files);
@@ -807,8 +822,8 @@ static void rocks_close(struct engine *e)
     mem_free(r);
 }
 
-/* Indexes and filters live in the block cache in small parts, so that memory is bounded by
- * cache_bytes whatever the data's size. */
+/* Indexes and filters are partitioned and kept in the block cache, so that cache_bytes bounds their
+ * memory for any amount of data. */
 static void rocks_table_options(struct engine_rocks *r, size_t cache_bytes)
 {
     r->cache = rocksdb_cache_create_lru(cache_bytes);
@@ -819,8 +834,8 @@ static void rocks_table_options(struct engine_rocks *r, size_t cache_bytes)
     rocksdb_block_based_options_set_format_version(t, 5);
     rocksdb_block_based_options_set_checksum(t, 4); /* XXH3 */
     rocksdb_block_based_options_set_block_size(t, 4096);
-    rocksdb_block_based_options_set_data_block_index_type(t,
-                                                          1); /* point reads hash within a block */
+    /* A hash index in each block for point reads. */
+    rocksdb_block_based_options_set_data_block_index_type(t, 1);
     rocksdb_block_based_options_set_data_block_hash_ratio(t, 0.75);
     rocksdb_block_based_options_set_filter_policy(t, rocksdb_filterpolicy_create_bloom_full(10));
     rocksdb_block_based_options_set_whole_key_filtering(t, 1);
@@ -848,16 +863,16 @@ static void rocks_options(struct engine_rocks *r, size_t cache_bytes)
     rocksdb_options_compaction_readahead_size(o, 1u << 20);
     rocksdb_options_set_bytes_per_sync(o, 1u << 20);
     rocksdb_options_add_compact_on_deletion_collector_factory(o, DELETED_WINDOW, DELETED_MANY);
-    /* The write buffer is never used. Nothing may ever stall: back-pressure is the node's business
-     *. */
+    /* RocksDB's memtable is never used. RocksDB must never stall writes, because the node applies
+     * its own backpressure. */
     rocksdb_options_set_write_buffer_size(o, 64u << 10);
     rocksdb_options_set_level0_slowdown_writes_trigger(o, NEVER);
     rocksdb_options_set_level0_stop_writes_trigger(o, NEVER);
     rocksdb_options_set_soft_pending_compaction_bytes_limit(o, 0);
     rocksdb_options_set_hard_pending_compaction_bytes_limit(o, 0);
-    rocksdb_options_set_avoid_unnecessary_blocking_io(
-        o, 1); /* the reactor frees iterators: leave deleting files to others */
-    rocksdb_options_set_info_log_level(o, 2); /* warnings */
+    /* The event loop frees iterators, so obsolete files must be deleted in the background. */
+    rocksdb_options_set_avoid_unnecessary_blocking_io(o, 1);
+    rocksdb_options_set_info_log_level(o, 2); /* Warnings and errors. */
     rocksdb_options_set_keep_log_file_num(o, 2);
     rocksdb_options_set_max_log_file_size(o, 1u << 20);
     rocksdb_options_set_max_manifest_file_size(o, 4u << 20);
@@ -866,7 +881,7 @@ static void rocks_options(struct engine_rocks *r, size_t cache_bytes)
     rocksdb_options_set_skip_stats_update_on_db_open(o, 1);
 }
 
-/* Creates a directory, durably, unless it exists. 0 or -errno. */
+/* Creates a directory durably, unless it exists. Returns 0 or a negative errno. */
 static int dir_make(const char *path)
 {
     if (mkdir(path, 0700) != 0) return errno == EEXIST ? 0 : -errno;
@@ -886,7 +901,8 @@ static int dir_make(const char *path)
     return error;
 }
 
-/* Files that a crash left on their way into the store belong to no flush that was reported. */
+/* Deletes all files in a directory. Files that a crash left in the ingest directory belong to no
+ * completed flush. */
 static int dir_clear(const char *path)
 {
     DIR *dir = opendir(path);
@@ -899,28 +915,35 @@ static int dir_clear(const char *path)
     return error;
 }
 
-/* One line that says what is wrong with the store and what to do. */
+/* Formats a failure to open the store as one line with the cause and the remedy. */
 static void open_error(const char *path, const char *text, char *error, size_t error_size)
 {
     if (strstr(text, "/LOCK"))
         (void)snprintf(error, error_size,
-                       "%s: in use by another process; stop it or choose another data directory",
+                       "cannot open the storage engine in %s: it is in use by another process; "
+                       "stop that process or choose another data directory",
                        path);
     else if (starts_with(text, "Corruption"))
-        (void)snprintf(
-            error, error_size,
-            "%s: damaged (%s); move the data directory away and let this node join as a new one",
-            path, text);
+        (void)snprintf(error, error_size,
+                       "the storage engine in %s is damaged (%s); move the data directory away and "
+                       "join this node again as a new node",
+                       path, text);
     else if (strstr(text, "No space left"))
-        (void)snprintf(error, error_size, "%s: the disk is full; make room and start again", path);
+        (void)snprintf(error, error_size,
+                       "cannot open the storage engine in %s: the disk is full; free some space "
+                       "and start the node again",
+                       path);
     else
-        (void)snprintf(error, error_size, "%s: cannot open the store: %s", path, text);
+        (void)snprintf(error, error_size,
+                       "cannot open the storage engine in %s: %s; check the disk and the "
+                       "directory's permissions",
+                       path, text);
     for (char *c = error; *c; c++)
         if (*c == '\n' || *c == '\r') *c = ' ';
 }
 
-/* What was decided about damaged files in the last life: see rocks_repair.h. Before the store is
- * opened they are taken from it; then the rest is done. */
+/* Starts a repair that the previous process scheduled (rocks_repair.h). Removes the damaged files
+ * from the store before it is opened. repair_finish does the rest afterwards. */
 static bool repair_begin(struct engine_rocks *r, struct rocks_repair **out, char *error,
                          size_t error_size)
 {
@@ -928,10 +951,13 @@ static bool repair_begin(struct engine_rocks *r, struct rocks_repair **out, char
     uint32_t count = 0;
     *out = rocks_repair_read(r->path, &failed);
     if (failed)
-        (void)snprintf(error, error_size, "%s/mend: cannot be read: %s", r->path,
-                       strerror(-failed));
+        (void)snprintf(
+            error, error_size,
+            "cannot read the storage engine's repair plan %s/mend: %s; if the error persists, move "
+            "the data directory away and join this node again as a new node",
+            r->path, strerror(-failed));
     const uint64_t *file = *out ? rocks_repair_files(*out, &count) : NULL;
-    for (uint32_t i = 0; i < count; i++) rocks_fs_forget(r->path, file[i]);
+    for (uint32_t i = 0; i < count; i++) rocks_fs_remove_sst(r->path, file[i]);
     return !failed;
 }
 
@@ -946,8 +972,8 @@ static bool repair_finish(struct engine_rocks *r, struct rocks_repair *m, char *
     if (!failed) failed = rocks_repair_end(r->path);
     if (failed)
         (void)snprintf(error, error_size,
-                       "%s: damaged, and cannot be mended (%s); move the data directory away and "
-                       "let this node join as a new one",
+                       "the storage engine in %s is damaged and the repair failed (%s); move the "
+                       "data directory away and join this node again as a new node",
                        r->path, r->last_error[0] ? r->last_error : strerror(-failed));
     return !failed;
 }
@@ -968,8 +994,8 @@ static bool rocks_open_db(struct engine_rocks *r, char *error, size_t error_size
         failed = -EBADMSG;
     } else if (!(r->db = rocksdb_open(r->options, r->path, &text))) {
         open_error(r->path, text ? text : "unknown error", error, error_size);
-    } else if ((failed =
-                    dir_clear((const char *)ingest.data))) { /* only now that the store is locked */
+        /* Safe only now that this process holds the store's lock. */
+    } else if ((failed = dir_clear((const char *)ingest.data))) {
         open_error(r->path, strerror(-failed), error, error_size);
     } else if (repair && !repair_finish(r, repair, error, error_size)) {
         failed = -EIO;
@@ -980,17 +1006,16 @@ static bool rocks_open_db(struct engine_rocks *r, char *error, size_t error_size
     return r->db && !failed;
 }
 
-/* On the thread that could not write. */
+/* Runs on the thread whose write failed. */
 static void rocks_fatal(void *ctx, const char *why)
 {
     struct engine_rocks *r = ctx;
     char line[500];
     rocks_note_error(r, "ended", why);
-    (void)snprintf(
-        line, sizeof line,
-        "the store cannot write to its disk (%s); the node ends, and has everything when "
-        "it is started again on a disk that is well",
-        why);
+    (void)snprintf(line, sizeof line,
+                   "the storage engine cannot write to its disk (%s); the node is exiting and has "
+                   "lost no data; fix the disk and restart the node",
+                   why);
     if (r->fatal) r->fatal(r->ctx, line);
 }
 
@@ -1041,7 +1066,8 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
     rocksdb_ingestexternalfileoptions_set_move_files(r->ingest_options, 1);
     if (rocks_open_db(r, error, error_size) &&
         reclaim_start(r, options->reclaim_pause_ms, error, error_size)) {
-        r->fatal = options->fatal; /* before that, opening it has failed, and says why */
+        /* Set only now, because a failure while opening is returned in `error`. */
+        r->fatal = options->fatal;
         r->ctx = options->ctx;
         return &r->engine;
     }

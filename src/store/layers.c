@@ -13,10 +13,11 @@
 
 #define ALL_VERSIONS UINT64_MAX
 
-/* A range of keys in a table that is flushed: the space's own, or one that was split off. */
+/* A key range of the memtable being flushed, with the record to store for it. It is the group's own
+ * range or one that a split has removed. A merge adds a part with only a record. */
 struct part {
     struct buf lo, hi;
-    bool wiped; /* what the engine holds of it goes */
+    bool wiped; /* The flush deletes the engine's existing data in this range. */
     struct buf record_key, record;
 };
 
@@ -25,16 +26,16 @@ struct parts {
     size_t count;
 };
 
-/* What the pool works on while it writes the frozen table. */
+/* The state of a flush, which a pool thread uses while it ingests the immutable memtable. */
 struct flush {
     struct io_work work;
     bool running;
-    uint64_t position;  /* what the frozen table holds up to; after success what the engine does */
-    struct parts parts; /* of the frozen table: those split off, and last the space's own range;
-                           from flush_start on in the order of their records' keys */
-    size_t part_at;     /* the next record to give */
+    /* The applied position of the immutable memtable; after success, that of the engine. */
+    uint64_t position;
+    struct parts parts; /* The split-off ranges and the group's own range, sorted by record key. */
+    size_t part_at;     /* Index of the next record to yield. */
     struct engine_source source;
-    struct engine_range *wipe; /* the wiped parts and the trash */
+    struct engine_range *wipe; /* The wiped parts and the trashed prefixes. */
     struct ranges trash;
     size_t trash_at;
     struct memtable_cursor cursor;
@@ -45,18 +46,19 @@ struct layers {
     struct io *io;
     struct engine *engine;
     struct value_cache *cache;
-    bool owns_cache; /* it keeps nothing, but holds what is borrowed */
+    bool owns_cache; /* A private cache of size 0, which only keeps borrowed values alive. */
     struct buf lo, hi, applied_key;
     void (*flushed)(void *ctx, uint64_t position, int error);
     void *ctx;
 
     uint64_t applied;
     struct memtable *memtable;
-    struct parts split_parts;   /* split off recent, by falling lo */
-    struct memtable *immutable; /* NULL, or what is on its way to the engine; no pending writes */
+    struct parts split_parts; /* Splits and merges since the active memtable was started. */
+    /* The memtable being flushed, or NULL. It has no pending writes. */
+    struct memtable *immutable;
     struct flush flush;
-    struct buf record;  /* as the engine has it */
-    struct buf scratch; /* a value on its way from the engine to the cache */
+    struct buf record;  /* The applied record that the engine holds. */
+    struct buf scratch; /* Buffer for a value read from the engine before it is cached. */
 };
 
 static void parts_free(struct parts *p)
@@ -144,7 +146,8 @@ static bool in_range(const struct layers *s, struct bytes key)
 
 /* ---- reading ---- */
 
-/* What the tables say of a key, a wipe counting as its deletion. NONE: ask the engine. */
+/* Looks a key up in the memtables. A wipe counts as a deletion. MEMTABLE_NONE means that the engine
+ * must be read. */
 static enum memtable_result layers_lookup(const struct layers *s, struct bytes key,
                                           struct bytes *value, uint64_t *position)
 {
@@ -159,7 +162,7 @@ static enum memtable_result layers_lookup(const struct layers *s, struct bytes k
     return MEMTABLE_NONE;
 }
 
-/* The engine's answer, through the cache. */
+/* Reads a key from the value cache, or else from the engine. */
 static enum engine_result layers_get_engine(struct layers *s, struct bytes key, bool block,
                                             struct bytes *value)
 {
@@ -175,7 +178,7 @@ static enum engine_result layers_get_engine(struct layers *s, struct bytes key, 
         if (result == ENGINE_FOUND) *value = kept;
     }
     if (s->scratch.capacity > 1u << 16)
-        buf_deinit(&s->scratch); /* one large value should not stay for ever */
+        buf_deinit(&s->scratch); /* Do not keep the memory of one large value forever. */
     return result;
 }
 
@@ -191,7 +194,7 @@ enum engine_result layers_get_at(struct layers *s, struct bytes key, bool block,
     return layers_get_engine(s, key, block, value);
 }
 
-/* Puts all layers that are visible at `upto` into a merge. */
+/* Adds all layers that are visible at position `upto` to the iterator. */
 static void merge_add_layers(const struct layers *s, struct merge_iter *m, uint64_t upto,
                              bool block)
 {
@@ -204,7 +207,7 @@ static void merge_add_layers(const struct layers *s, struct merge_iter *m, uint6
     merge_iter_add_engine(m, s->engine, block);
 }
 
-/* Ends the merge. */
+/* Calls `each` for the iterator's rows, then releases the iterator. */
 static enum engine_result merge_visit(struct merge_iter *m,
                                       bool (*each)(void *ctx, struct bytes key, struct bytes value),
                                       void *ctx)
@@ -217,7 +220,7 @@ static enum engine_result merge_visit(struct merge_iter *m,
     return result;
 }
 
-/* `m` is made with its range; the rest as space_range. */
+/* Like layers_range, with the range and direction taken from the initialized iterator `m`. */
 static enum engine_result
 layers_visit(struct layers *s, struct merge_iter *m, uint64_t upto, bool block,
              bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
@@ -247,14 +250,14 @@ layers_range_applied(struct layers *s, struct bytes lo, struct bytes hi, bool bl
     return layers_visit(s, &m, s->applied, block, each, ctx);
 }
 
-/* ---- kept states ---- */
+/* ---- pins ---- */
 
 struct layers_pin {
     struct engine *engine;
     struct engine_snapshot *snap;
-    struct memtable *memtable, *immutable; /* NULL: none */
-    bool copied;                           /* recent is its own */
-    bool wiped[2];                         /* what lies below recent, or frozen, is hidden */
+    struct memtable *memtable, *immutable; /* Either may be NULL. */
+    bool copied;                           /* `memtable` is a private copy. */
+    bool wiped[2]; /* A wipe in `memtable` [0] or `immutable` [1] hides the older layers. */
     uint64_t upto;
 };
 
@@ -283,7 +286,8 @@ void layers_pin_free(struct layers_pin *p)
     mem_free(p);
 }
 
-/* What is seen of a table at a position, as a table of its own. It has no wipe. */
+/* Returns an immutable copy of the versions that are visible at position `upto`. The memtable must
+ * have no wipe. */
 static struct memtable *memtable_copy(const struct memtable *t, uint64_t upto)
 {
     struct memtable *copy = memtable_new(0);
@@ -360,7 +364,7 @@ static enum engine_result pin_get_engine(const struct layers_pin *p, struct engi
     return result == ENGINE_FOUND && !bytes_equal(at, key) ? ENGINE_ABSENT : result;
 }
 
-/* As space_lookup. */
+/* Like layers_lookup, for a pin. */
 static enum memtable_result pin_lookup(const struct layers_pin *p, struct bytes key,
                                        struct bytes *value)
 {
@@ -402,12 +406,12 @@ void layers_pin_scan_end(const struct layers_pin *p, struct engine_iter *scan)
     if (scan) engine_iter_free(p->engine, scan);
 }
 
-/* ---- data in the engine that the recent table shadows ---- */
+/* ---- engine data that the memtable has made obsolete ---- */
 
 struct layers_shadow {
     struct layers_pin *pin;
     struct buf lo, hi;
-    struct ranges trash; /* the prefixes are borrowed from the pinned table */
+    struct ranges trash; /* The prefixes are borrowed from the pinned memtable. */
 };
 
 struct layers_shadow *layers_shadow_new(struct layers *s)
@@ -420,7 +424,7 @@ struct layers_shadow *layers_shadow_new(struct layers *s)
     return h;
 }
 
-/* Deleted keys, and keys that were overwritten with shorter values. */
+/* Estimates the bytes freed by deleted keys and by keys overwritten with shorter values. */
 static uint64_t shadow_of_keys(const struct layers_pin *p, struct bytes lo, uint64_t stride)
 {
     struct memtable_cursor c;
@@ -463,7 +467,7 @@ void layers_shadow_free(struct layers_shadow *h)
     mem_free(h);
 }
 
-/* Engine keys that a walk over [lo, hi) may have to step over because a table deleted them. */
+/* Counts the memtables' deletions in [lo, hi). A scan may have to skip that many engine keys. */
 static uint64_t count_tombstones(const struct layers *s, struct bytes lo, struct bytes hi)
 {
     uint64_t hidden = 0;
@@ -501,7 +505,7 @@ static void fetch_run(void *ctx)
     f->result = engine_iter_new(f->engine, lo, hi, f->reverse, true, &it);
     if (f->result != ENGINE_FOUND) return;
     for (uint64_t i = 0; i <= f->keys_max && f->result == ENGINE_FOUND;
-         i++) /* one more: the walk looks at it to stop */
+         i++) /* One extra key, which the scan reads before it stops. */
         f->result = engine_iter_next(f->engine, it, &key, &value);
     engine_iter_free(f->engine, it);
 }
@@ -537,7 +541,7 @@ void layers_fetch(struct layers *s, struct layers_fetch *f)
 
 /* ---- writing ---- */
 
-/* Every change ends the borrowing of what was read from this space. */
+/* Every change to the layers invalidates the values that were borrowed from them. */
 static void end_borrowing(struct layers *s)
 {
     if (s->owns_cache) value_cache_end_iteration(s->cache);
@@ -614,7 +618,8 @@ static bool flush_wiped(const struct flush *f, struct bytes key)
     return false;
 }
 
-/* The frozen table's keys in order, then the records, which sort behind every group's keys. */
+/* Yields the immutable memtable's keys in order, then the records, which sort after the keys of all
+ * groups. */
 static bool flush_next(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
 {
     struct layers *s = ctx;
@@ -622,7 +627,8 @@ static bool flush_next(void *ctx, struct bytes *key, struct bytes *value, bool *
     enum memtable_result found;
     while ((found = memtable_next(&f->cursor, key, value)) != MEMTABLE_NONE) {
         *deleted = found == MEMTABLE_DELETED;
-        if (*deleted && flush_wiped(f, *key)) continue; /* the wipe deletes it in the engine */
+        /* The wipe already deletes it in the engine. */
+        if (*deleted && flush_wiped(f, *key)) continue;
         if (!ranges_cover(&f->trash, &f->trash_at, *key)) return true;
     }
     if (f->part_at == f->parts.count) return false;
@@ -640,7 +646,7 @@ static void flush_run(void *ctx)
     if (MUTANT(MUTANT_FLUSH_FAILURE_IGNORED)) s->flush.error = 0;
 }
 
-/* The engine has the frozen table, and its records. */
+/* Drops the immutable memtable after the engine has ingested it and its records. */
 static void flush_succeeded(struct layers *s)
 {
     struct flush *f = &s->flush;
@@ -689,7 +695,7 @@ static void layers_freeze(struct layers *s, struct bytes record)
     end_borrowing(s);
 }
 
-/* What the engine deletes before it takes the table. */
+/* Builds the list of ranges that the engine deletes before it ingests the memtable. */
 static void flush_make_wipe(struct flush *f)
 {
     size_t count = f->trash.count;

@@ -6,12 +6,13 @@
 
 #include <pthread.h>
 
-#define TRASH_ROWS 1024 /* that go with one trash record; others wait for the flush */
+/* Rows that applying a trash record frees immediately. The rest wait for the flush. */
+#define TRASH_ROWS 1024
 
-/* A pending wipe, or a wipe or trash record that a flush will carry. */
+/* A wipe or a trash record, pending or waiting for the flush. */
 struct mark {
     uint64_t position;
-    uint8_t *prefix; /* owned */
+    uint8_t *prefix; /* Owned; NULL for a wipe. */
     size_t prefix_size;
 };
 
@@ -23,17 +24,20 @@ struct marks {
 struct memtable {
     struct btree tree;
     struct slab slab;
-    uint64_t applied, last;        /* last: the highest position written */
-    struct btree_record **pending; /* in the order of the calls: [pending_first, pending_end) */
+    uint64_t applied, last; /* last: the highest position written. */
+    /* The pending versions in write order, at indexes [pending_first, pending_end). */
+    struct btree_record **pending;
     size_t pending_first, pending_end, pending_capacity;
-    struct marks wipes, trash; /* positions never fall; of applied wipes only the newest is kept */
-    struct buf hi;             /* not empty: wipes concern keys below it (table_narrow) */
-    uint64_t *pins;            /* positions that are read, in no order */
+    /* Sorted by position. Of the applied wipes, only the newest is kept. */
+    struct marks wipes, trash;
+    struct buf hi;  /* If not empty, wipes affect only keys below it (memtable_narrow). */
+    uint64_t *pins; /* The pinned positions, unsorted. */
     size_t pin_count;
     bool frozen, released;
-    bool ever_pinned;      /* versions that nobody reads any more may be left */
-    pthread_mutex_t mutex; /* of tree, chains and `frozen`, while a position is kept */
-    uint64_t changes;      /* so often they were changed then */
+    bool ever_pinned; /* Versions may remain that no reader needs any more. */
+    /* Protects the tree, the version chains and `frozen` while a position is pinned. */
+    pthread_mutex_t mutex;
+    uint64_t changes; /* Counts the changes made while a position was pinned. */
 };
 
 static void change_begin(struct memtable *t)
@@ -80,7 +84,8 @@ static void marks_push(struct marks *m, uint64_t position, struct bytes prefix)
         position, prefix.size ? mem_dup(prefix.data, prefix.size) : NULL, prefix.size};
 }
 
-/* Drops those of the first `count` whose prefix lies below `hi` (empty: all). */
+/* Removes those of the first `count` marks whose prefix is below `hi`, or all of them if `hi` is
+ * empty. */
 static void marks_drop_front(struct marks *m, size_t count, struct bytes hi)
 {
     size_t kept = 0;
@@ -95,7 +100,7 @@ static void marks_drop_front(struct marks *m, size_t count, struct bytes hi)
     m->count = kept;
 }
 
-/* How many lie at or below a position. */
+/* Returns the number of marks at or below `position`. */
 static size_t marks_upto(const struct marks *m, uint64_t position)
 {
     size_t count = m->count;
@@ -152,7 +157,7 @@ bool memtable_is_frozen(const struct memtable *t)
     return t->frozen;
 }
 
-/* ---- records and their chains ---- */
+/* ---- version chains ---- */
 
 static size_t record_bytes(bool has_older, size_t key_size, size_t value_size)
 {
@@ -194,7 +199,7 @@ static void record_free(struct memtable *t, struct btree_record *r)
     slab_free(&t->slab, r, record_bytes(r->has_older, r->key_size, r->value_size));
 }
 
-/* Does somebody read at a position in [from, to)? */
+/* Returns true if a position in [from, to) is pinned. */
 static bool is_pinned(const struct memtable *t, uint64_t from, uint64_t to)
 {
     for (size_t i = 0; i < t->pin_count; i++)
@@ -202,8 +207,7 @@ static bool is_pinned(const struct memtable *t, uint64_t from, uint64_t to)
     return false;
 }
 
-/* What lies below an applied version is needed no more, but by who reads where it was the newest.
- */
+/* Frees the versions older than the applied version `r`, except those that a pin still sees. */
 static void record_free_older(struct memtable *t, struct btree_record *r)
 {
     struct btree_record *older = record_older(r);
@@ -240,8 +244,8 @@ static void pending_push(struct memtable *t, struct btree_record *r)
 
 /* ---- writing ---- */
 
-/* Whether the newest version may simply take the new bytes: written by the same entry, and of equal
- * room. */
+/* Returns true if the newest version can be overwritten in place: the same log entry wrote it, and
+ * the new value needs a block of the same size. */
 static bool record_fits(const struct btree_record *r, uint64_t position, struct bytes value)
 {
     size_t old_bytes = record_bytes(r->has_older, r->key_size, r->value_size);
@@ -249,7 +253,7 @@ static bool record_fits(const struct btree_record *r, uint64_t position, struct 
     return r->position == position && slab_block_size(old_bytes) == slab_block_size(new_bytes);
 }
 
-/* Puts a version on top of the chain in `slot`. */
+/* Adds a new version to the front of the chain at `slot`. */
 static void version_push(struct memtable *t, struct btree_record **slot, uint64_t position,
                          struct bytes key, struct bytes value, bool deleted)
 {
@@ -294,12 +298,12 @@ void memtable_del(struct memtable *t, uint64_t position, struct bytes key)
     memtable_write(t, position, key, (struct bytes){0}, true);
 }
 
-/* Of applied wipes only the newest counts, and trash from before it is gone with it. */
+/* Keeps only the newest applied wipe, and drops the trash records that it makes redundant. */
 static void wipes_collapse(struct memtable *t)
 {
     size_t applied = marks_upto(&t->wipes, t->applied);
     if (applied == 0 || t->ever_pinned)
-        return; /* who reads further back may be before the newest */
+        return; /* A pinned reader may be at a position before the newest wipe. */
     uint64_t newest = t->wipes.list[applied - 1].position;
     marks_drop_front(&t->wipes, applied - 1, (struct bytes){0});
     marks_drop_front(&t->trash, marks_upto(&t->trash, newest - 1), buf_bytes(&t->hi));
@@ -340,8 +344,9 @@ void memtable_trash(struct memtable *t, uint64_t position, struct bytes prefix)
     marks_push(&t->trash, position, prefix);
 }
 
-/* What an applied trash record covers here is as good as flushed away: the first rows of it go at
- * once, for strings that are set again and again are many MiB. False: there are no more. */
+/* Frees the first row under an applied trash record without waiting for the flush, because a long
+ * string that is overwritten repeatedly would otherwise hold many MiB. Returns false if no more
+ * rows can be freed. */
 static bool trash_remove_row(struct memtable *t, const struct mark *m)
 {
     struct bytes prefix = bytes_of(m->prefix, m->prefix_size);
@@ -378,7 +383,7 @@ void memtable_set_applied(struct memtable *t, uint64_t position)
     if (t->wipes.count) wipes_collapse(t);
 }
 
-/* Newest first, so that each one met is the top of its chain. */
+/* Drops the newest version first, so that each one is at the front of its chain. */
 void memtable_drop_pending(struct memtable *t)
 {
     change_begin(t);
@@ -398,8 +403,8 @@ void memtable_drop_pending(struct memtable *t)
     t->last = t->applied;
 }
 
-/* The deletions that a pending wipe wrote over this table's keys come along as ordinary versions:
- * they change nothing above the wipe, which hides this whole table from the new one. */
+/* The tombstones of a pending wipe move as ordinary versions. They are harmless, because the wipe
+ * hides this whole memtable from the new one anyway. */
 struct memtable *memtable_split_pending(struct memtable *t)
 {
     struct memtable *fresh = memtable_new(t->applied);
@@ -448,7 +453,7 @@ size_t memtable_trashed(const struct memtable *t, uint64_t upto, struct bytes *l
 bool memtable_has_applied(const struct memtable *t)
 {
     if (marks_upto(&t->wipes, t->applied) || marks_upto(&t->trash, t->applied)) return true;
-    size_t keys = 0; /* with nothing but pending versions: each has one that is the oldest */
+    size_t keys = 0; /* Keys with only pending versions, counted by their oldest version. */
     if (t->tree.keys > t->pending_end - t->pending_first) return true;
     for (size_t i = t->pending_first; i < t->pending_end; i++) {
         struct btree_record *older = record_older(t->pending[i]);
@@ -488,7 +493,7 @@ void memtable_seek_pinned(const struct memtable *t, struct bytes key, uint64_t u
         .memtable = t, .upto = upto, .needs_lock = true, .key = key, .changes = UINT64_MAX};
 }
 
-/* The version a cursor sees of a chain. */
+/* Returns the newest version in the chain that is visible to the cursor. */
 static enum memtable_result cursor_visible_version(const struct memtable_cursor *c,
                                                    const struct btree_record *r, struct bytes *key,
                                                    struct bytes *value)

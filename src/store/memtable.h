@@ -1,18 +1,20 @@
-/* An ordered table in memory: key -> versions by log position, newest first. A group's recent layer
- * and its frozen tables.
+/* A memtable: an ordered in-memory map from a key to its versions, newest first. Each version
+ * carries the log position that wrote it. A group has one active memtable, and one immutable
+ * memtable during a flush.
  *
- * Versions above `applied` are pending. A key has any number of pending versions and at most one
- * applied one, the last of its chain (INV-TABLE-1); but where somebody keeps a position, also those
- * that were the newest there. Deletions are versions, for they hide what lies
- * in the layers below. A wipe writes a deletion over every key of the table and hides the layers
- * below altogether; a trash record only remembers a prefix for the flush.
+ * Versions above the applied position are *pending*: the leader has proposed them, but they are not
+ * chosen yet. INV-TABLE-1: a key has any number of pending versions and at most one applied
+ * version, the oldest. The exception is that a pinned position also keeps the versions that were
+ * the newest at that position.
  *
- * A B+tree. Nodes hold, for each key, 8 of its bytes as a number: those after the prefix that all
- * keys of the node share; so a search compares numbers within the node and touches about one key.
- * Keys and values lie together in one block of the slab.
+ * A deletion is a version too (a tombstone), because it must hide the key in older layers. A wipe
+ * writes a tombstone over every key in the memtable and hides the older layers entirely. A trash
+ * record only notes a key prefix for the flush to delete.
  *
- * Threads: a table without pending writes that nobody writes any more (frozen) may be read by
- * several; and any table at a position that is kept (table_seek_kept). */
+ * The map is a B+tree (btree.h). Each version, with its key and value, is one block of a slab.
+ *
+ * Threading: one thread writes. Several threads may read an immutable memtable without pending
+ * writes. Any thread may read any memtable at a pinned position (memtable_seek_pinned). */
 #ifndef SYNOD_STORE_MEMTABLE_H
 #define SYNOD_STORE_MEMTABLE_H
 
@@ -21,75 +23,88 @@
 
 struct memtable;
 
+/* Creates an empty memtable whose applied log position is `applied`. */
 struct memtable *memtable_new(uint64_t applied);
-/* The one that writes to it lets go of it; it stays until all that keep a position of it have, too.
- * NULL: nothing. */
+/* Releases the writer's reference. The memory is freed once all pins are released too. NULL is
+ * allowed. */
 void memtable_free(struct memtable *t);
 
-/* Who reads it at `position`, which is what is applied now, keeps finding what is there, until it
- * lets go of the table with table_unkeep. */
+/* Pins the current applied position. Readers at `position` keep seeing the same versions, and the
+ * memtable stays allocated, until memtable_unpin. */
 void memtable_pin(struct memtable *t, uint64_t position);
 void memtable_unpin(struct memtable *t, uint64_t position);
-/* Nobody writes to it any more. */
+/* Makes the memtable immutable. No further writes are allowed. */
 void memtable_freeze(struct memtable *t);
 bool memtable_is_frozen(const struct memtable *t);
 
 enum memtable_result {
-    MEMTABLE_NONE, /* nothing known of this key; if table_wiped, there is nothing below either */
+    /* The memtable has no version of the key. Older layers decide, unless a wipe hides them
+     * (memtable_last_wipe). */
+    MEMTABLE_NONE,
     MEMTABLE_VALUE,
     MEMTABLE_DELETED,
 };
 
-/* The newest version. position may be NULL. The value is borrowed until the next write to the
- * table. */
+/* Looks up the newest version of a key. Also sets *position to its log position, unless `position`
+ * is NULL. The value is borrowed until the next write to the memtable. */
 enum memtable_result memtable_get(const struct memtable *t, struct bytes key, struct bytes *value,
                                   uint64_t *position);
 
-/* Positions never fall from call to call. Key and value are copied (they may lie in this table). */
+/* These functions write at a log position, which must not decrease from call to call. The key and
+ * value are copied, and may point into this memtable. */
 void memtable_put(struct memtable *t, uint64_t position, struct bytes key, struct bytes value);
 void memtable_del(struct memtable *t, uint64_t position, struct bytes key);
 void memtable_wipe(struct memtable *t, uint64_t position);
 void memtable_trash(struct memtable *t, uint64_t position, struct bytes prefix);
-/* Wipes from now on concern keys below `hi` only: the others are another group's from here on, and
- * wait for their flush as they are. Copied. */
+/* Restricts later wipes to keys below `hi`, which is copied. After a split, the keys from `hi` on
+ * belong to another group and must stay unchanged until they are flushed. */
 void memtable_narrow(struct memtable *t, struct bytes hi);
+/* Advances the applied position and frees the versions that are no longer visible. */
 void memtable_set_applied(struct memtable *t, uint64_t position);
+/* Discards all writes above the applied position. */
 void memtable_drop_pending(struct memtable *t);
-/* Takes the pending writes out of t, which is frozen, into a new table. */
+/* Moves the writes above the applied position into a new memtable and returns it. `t` becomes
+ * immutable. */
 struct memtable *memtable_split_pending(struct memtable *t);
 
-/* Position of the newest wipe at or below `upto`; 0: none. */
+/* Returns the log position of the newest wipe at or below `upto`, or 0 if there is none. */
 uint64_t memtable_last_wipe(const struct memtable *t, uint64_t upto);
-/* Appends the trashed prefixes at or below `upto` to list[0 ... count); borrowed from the table.
- * NULL list: only counts. */
+/* Returns the number of key prefixes that memtable_trash marked as garbage at positions <= `upto`.
+ * Also stores them in `list`, unless it is NULL. The prefixes are borrowed from the memtable. */
 size_t memtable_trashed(const struct memtable *t, uint64_t upto, struct bytes *list);
 
-bool memtable_has_applied(const struct memtable *t); /* anything for a flush? */
+/* Returns true if the memtable has applied writes for a flush to store. */
+bool memtable_has_applied(const struct memtable *t);
 bool memtable_has_pending(const struct memtable *t);
 uint64_t memtable_keys(const struct memtable *t);
 size_t memtable_bytes(const struct memtable *t);
 
-/* A place between keys. No write to the table while it is used. */
+/* An iterator position between two keys. The memtable must not be written while a cursor is in use,
+ * unless memtable_seek_pinned created the cursor. */
 struct memtable_cursor {
     const struct memtable *memtable;
     const void *leaf;
     unsigned at;
-    uint64_t upto; /* versions above are not seen */
-    /* Of table_seek_kept, to find the place again once the table has changed: */
-    bool needs_lock, after_key; /* it is before, or behind, */
+    uint64_t upto; /* Versions at higher log positions are invisible. */
+    /* The remaining fields let a cursor from memtable_seek_pinned find its position again after the
+     * memtable has changed. */
+    bool needs_lock, after_key; /* after_key: the cursor is just after `key`, not before it. */
     struct bytes key;
     uint64_t changes;
 };
 
-/* Before the first key >= `key`. Then next yields that one, prev the one before it. */
+/* Positions the cursor before the first key >= `key`. memtable_next then yields that key, and
+ * memtable_prev the one before it. Versions above log position `upto` are invisible. */
 void memtable_seek(const struct memtable *t, struct bytes key, uint64_t upto,
                    struct memtable_cursor *c);
-/* The same of a position that is kept, on any thread, while the table is written to; for table_next
- * alone. `key` is borrowed for the cursor's life; what it yields, while the position is kept. */
+/* Like memtable_seek for a pinned position `upto`, but safe on any thread while the memtable is
+ * being written. The cursor supports only memtable_next. `key` must stay valid as long as the
+ * cursor. The yielded keys and values are valid while the position is pinned. */
 void memtable_seek_pinned(const struct memtable *t, struct bytes key, uint64_t upto,
                           struct memtable_cursor *c);
+/* Yields the next key, including deleted ones. Returns MEMTABLE_NONE at the end. */
 enum memtable_result memtable_next(struct memtable_cursor *c, struct bytes *key,
-                                   struct bytes *value); /* NONE: the end */
+                                   struct bytes *value);
 enum memtable_result memtable_prev(struct memtable_cursor *c, struct bytes *key,
                                    struct bytes *value);
 

@@ -80,8 +80,8 @@ static void source_step(struct merge_iter *m, struct merge_source *s)
     }
 }
 
-/* The source whose key is next, the newest of those that have it; all of those are behind us then.
- * NULL: all at their end. */
+/* Returns the newest source that has the next key, and marks every source at that key as consumed.
+ * Returns NULL if all sources are exhausted. */
 static struct merge_source *merge_pick(struct merge_iter *m)
 {
     struct merge_source *best = NULL;

@@ -5,13 +5,13 @@
 
 #include <stdlib.h>
 
-/* The least key behind all that begin with the prefix: the last byte that can grow grows, what
- * follows it goes. */
+/* Writes the lowest key above all keys with this prefix to `end`, and returns its size. It
+ * increments the last byte below 0xff and drops the bytes after it. */
 static size_t prefix_end(struct bytes prefix, uint8_t *end)
 {
     size_t size = prefix.size;
     while (size > 0 && prefix.data[size - 1] == 0xff) size--;
-    ASSERT(size > 0); /* no group's range reaches the end of all keys */
+    ASSERT(size > 0); /* No group's range reaches the end of the key space. */
     memcpy(end, prefix.data, size);
     end[size - 1]++;
     return size;
@@ -41,7 +41,8 @@ void ranges_sort(struct ranges *r)
     qsort(r->list, r->count, sizeof *r->list, range_compare);
     size_t bytes = 0;
     for (size_t i = 0; i < r->count; i++) bytes += r->list[i].lo.size;
-    uint8_t *at = buf_reserve(&r->ends, bytes); /* once, for the ends point into it */
+    /* Reserve once, because the `hi` bounds point into the buffer. */
+    uint8_t *at = buf_reserve(&r->ends, bytes);
     for (size_t i = 0; i < r->count; i++) {
         size_t size = prefix_end(r->list[i].lo, at);
         r->list[i].hi = bytes_of(at, size);

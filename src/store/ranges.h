@@ -1,20 +1,23 @@
-/* Key ranges made from trashed prefixes, in order, for flushes and digests. */
+/* A sorted list of the key ranges that memtables have marked as garbage by prefix (memtable_trash).
+ * A flush deletes these ranges from the engine, and a digest skips them. */
 #ifndef SYNOD_STORE_RANGES_H
 #define SYNOD_STORE_RANGES_H
 
 #include "store/memtable.h"
 
 struct ranges {
-    struct engine_range *list; /* by rising lo; prefixes nest or are apart, so do these */
+    /* Sorted by `lo`. Any two ranges are nested or disjoint, like their prefixes. */
+    struct engine_range *list;
     size_t count;
-    struct buf ends; /* the bytes of every hi */
+    struct buf ends; /* Storage for the `hi` bounds. */
 };
 
-/* Adds the trash of `t` at or below `upto`; borrows the prefixes from the table. Call ranges_sort
- * when all are in. */
+/* Adds a range for each prefix that the memtable marked as garbage at log positions <= `upto`. The
+ * prefixes are borrowed from the memtable. Call ranges_sort after adding all memtables. */
 void ranges_add_trash(struct ranges *r, const struct memtable *t, uint64_t upto);
 void ranges_sort(struct ranges *r);
-/* Whether the key lies in a range. Keys must come in rising order; *at starts at 0. */
+/* Returns true if the key lies in one of the ranges. Successive calls must pass ascending keys and
+ * the same cursor *at, which starts at 0. */
 bool ranges_cover(const struct ranges *r, size_t *at, struct bytes key);
 void ranges_deinit(struct ranges *r);
 

@@ -19,13 +19,13 @@ using rocksdb::IOOptions;
 using rocksdb::IOStatus;
 using rocksdb::Slice;
 
-/* As RocksDB's C interface has it (db/c.cc), which does not say how to make one of an Env. */
+/* Copied from RocksDB's C API (db/c.cc), which offers no way to wrap a custom Env. */
 struct rocksdb_env_t {
     rocksdb::Env *rep;
     bool is_default;
 };
 
-struct rocksdb_t { /* the same */
+struct rocksdb_t { /* Also copied from db/c.cc. */
     rocksdb::DB *rep;
 };
 
@@ -41,12 +41,12 @@ IOStatus status_of(const std::string &file, int error)
 class Guard : public rocksdb::FileSystemWrapper
 {
   public:
-    uint64_t rate = 0; /* of reading, bytes a second; 0: no limit */
+    uint64_t rate = 0; /* Read limit in bytes per second; 0 for none. */
 
-    Guard(const char *path, void (*on_end)(void *ctx, const char *why), void *on_end_ctx,
+    Guard(const char *path, void (*on_fatal)(void *ctx, const char *why), void *on_fatal_ctx,
           struct rocks_fs_plan *tests)
-        : FileSystemWrapper(rocksdb::FileSystem::Default()), below(strlen(path)),
-          ingest(std::string(path) + "/" INGEST_DIR "/"), ended(on_end), ctx(on_end_ctx),
+        : FileSystemWrapper(rocksdb::FileSystem::Default()), path_size(strlen(path)),
+          ingest(std::string(path) + "/" INGEST_DIR "/"), fatal(on_fatal), ctx(on_fatal_ctx),
           plan(tests)
     {
     }
@@ -56,21 +56,23 @@ class Guard : public rocksdb::FileSystemWrapper
         return "synod";
     }
 
-    /* Every call that changes something goes through here, and says what it is about. */
+    /* Every operation that modifies a file goes through this function, which enforces INV-FS-1. */
     template <class Call> IOStatus change(unsigned kind, const std::string &file, Call call)
     {
-        if (over) return IOStatus::IOError(file, "the store has ended");
-        IOStatus s = planned(kind, file);
+        if (stopped)
+            return IOStatus::IOError(file,
+                                     "the storage engine has stopped after an earlier I/O error");
+        IOStatus s = injected_fault(kind, file);
         if (s.ok()) s = call();
-        return s.ok() || s.IsNotSupported() || is_harmless(file, s) ? s : end(file, s);
+        return s.ok() || s.IsNotSupported() || is_harmless(file, s) ? s : stop(file, s);
     }
 
     template <class Call> IOStatus read(const std::string &file, size_t size, Call call)
     {
-        IOStatus s = planned(ROCKS_FS_READ, file);
+        IOStatus s = injected_fault(ROCKS_FS_READ, file);
         if (s.ok()) s = call();
         if (rate) usleep((useconds_t)(size * 1000000 / rate));
-        return s.ok() || !ended || !is_ingested(file) ? s : end(file, s); /* INV-FS-2 */
+        return s.ok() || !fatal || !is_ingested(file) ? s : stop(file, s); /* INV-FS-2 */
     }
 
     IOStatus NewWritableFile(const std::string &f, const FileOptions &o,
@@ -106,28 +108,30 @@ class Guard : public rocksdb::FileSystemWrapper
         return change(ROCKS_FS_WRITE, f, [&] { return target()->Truncate(f, size, o, d); });
     }
 
-    /* What cannot be deleted is only in the way; what should not be any more stays, in silence. */
+    /* A failed deletion only wastes space, so it does not stop the store. Once the store has
+     * stopped, deletions are skipped silently. */
     IOStatus DeleteFile(const std::string &f, const IOOptions &o, IODebugContext *d) override
     {
-        if (over) return IOStatus::OK();
-        IOStatus s = planned(ROCKS_FS_DELETE, f);
+        if (stopped) return IOStatus::OK();
+        IOStatus s = injected_fault(ROCKS_FS_DELETE, f);
         return s.ok() ? target()->DeleteFile(f, o, d) : s;
     }
 
   private:
-    const size_t below; /* a path of the store's begins with so much */
+    const size_t path_size; /* Length of the store's directory path. */
     const std::string ingest;
-    void (*const ended)(void *ctx, const char *why);
+    void (*const fatal)(void *ctx, const char *why);
     void *const ctx;
     struct rocks_fs_plan *const plan;
-    std::atomic<bool> over{false};
+    std::atomic<bool> stopped{false};
 
     bool is_ingested(const std::string &f) const
     {
         return f.compare(0, ingest.size(), ingest) == 0;
     }
 
-    /* Its own log is for people. */
+    /* Returns true if the failure need not stop the store. RocksDB's LOG files are only
+     * diagnostics. */
     bool is_harmless(const std::string &f, const IOStatus &s) const
     {
         size_t slash = f.rfind('/'), size = f.size();
@@ -136,28 +140,30 @@ class Guard : public rocksdb::FileSystemWrapper
         return is_ingested(f) || name.compare(0, 3, "LOG") == 0 || (s.IsNoSpace() && sorted);
     }
 
-    IOStatus planned(unsigned kind, const std::string &file) const
+    IOStatus injected_fault(unsigned kind, const std::string &file) const
     {
-        if (!plan || !(plan->calls & kind) || file.find(plan->part, below) == std::string::npos)
+        if (!plan || !(plan->calls & kind) || file.find(plan->part, path_size) == std::string::npos)
             return IOStatus::OK();
         uint64_t n = __atomic_add_fetch(&plan->count, 1, __ATOMIC_RELAXED);
         bool fails = plan->nth && n >= plan->nth && n <= plan->nth + plan->more;
         return fails ? status_of(file, plan->error) : IOStatus::OK();
     }
 
-    /* RocksDB hears of a full disk only where it can live with it. */
-    IOStatus end(const std::string &file, const IOStatus &s)
+    /* Stops the store. Returns a generic I/O error, so that RocksDB does not try to recover as it
+     * would from a full disk. */
+    IOStatus stop(const std::string &file, const IOStatus &s)
     {
         std::string why = s.ToString();
-        if (!over.exchange(true) && ended) ended(ctx, why.c_str());
+        if (!stopped.exchange(true) && fatal) fatal(ctx, why.c_str());
         return IOStatus::IOError(file, why);
     }
 };
 
-class Written : public rocksdb::FSWritableFileOwnerWrapper
+class GuardedWritableFile : public rocksdb::FSWritableFileOwnerWrapper
 {
   public:
-    Written(Guard *g, const std::string &f, std::unique_ptr<rocksdb::FSWritableFile> &&file)
+    GuardedWritableFile(Guard *g, const std::string &f,
+                        std::unique_ptr<rocksdb::FSWritableFile> &&file)
         : FSWritableFileOwnerWrapper(std::move(file)), guard(g), name(f)
     {
     }
@@ -205,7 +211,8 @@ class Written : public rocksdb::FSWritableFileOwnerWrapper
     }
     IOStatus Close(const IOOptions &o, IODebugContext *d) override
     {
-        IOStatus closed = target()->Close(o, d); /* whatever has become of the store */
+        /* Close the file even if the store has stopped. */
+        IOStatus closed = target()->Close(o, d);
         return guard->change(ROCKS_FS_CLOSE, name, [&] { return closed; });
     }
 
@@ -214,11 +221,12 @@ class Written : public rocksdb::FSWritableFileOwnerWrapper
     std::string name;
 };
 
-/* A sorted file that is being taken: it is given its number. */
-class Patched : public rocksdb::FSRandomRWFileOwnerWrapper
+/* An SST that RocksDB updates in place during ingestion, to assign its sequence number. */
+class GuardedRandomRWFile : public rocksdb::FSRandomRWFileOwnerWrapper
 {
   public:
-    Patched(Guard *g, const std::string &f, std::unique_ptr<rocksdb::FSRandomRWFile> &&file)
+    GuardedRandomRWFile(Guard *g, const std::string &f,
+                        std::unique_ptr<rocksdb::FSRandomRWFile> &&file)
         : FSRandomRWFileOwnerWrapper(std::move(file)), guard(g), name(f)
     {
     }
@@ -240,10 +248,11 @@ class Patched : public rocksdb::FSRandomRWFileOwnerWrapper
     std::string name;
 };
 
-class Directory : public rocksdb::FSDirectoryWrapper
+class GuardedDirectory : public rocksdb::FSDirectoryWrapper
 {
   public:
-    Directory(Guard *g, const std::string &f, std::unique_ptr<rocksdb::FSDirectory> &&directory)
+    GuardedDirectory(Guard *g, const std::string &f,
+                     std::unique_ptr<rocksdb::FSDirectory> &&directory)
         : FSDirectoryWrapper(std::move(directory)), guard(g), name(f)
     {
     }
@@ -263,10 +272,11 @@ class Directory : public rocksdb::FSDirectoryWrapper
     std::string name;
 };
 
-class Readable : public rocksdb::FSRandomAccessFileOwnerWrapper
+class GuardedRandomAccessFile : public rocksdb::FSRandomAccessFileOwnerWrapper
 {
   public:
-    Readable(Guard *g, const std::string &f, std::unique_ptr<rocksdb::FSRandomAccessFile> &&file)
+    GuardedRandomAccessFile(Guard *g, const std::string &f,
+                            std::unique_ptr<rocksdb::FSRandomAccessFile> &&file)
         : FSRandomAccessFileOwnerWrapper(std::move(file)), guard(g), name(f)
     {
     }
@@ -288,7 +298,7 @@ IOStatus Guard::NewWritableFile(const std::string &f, const FileOptions &o,
     std::unique_ptr<rocksdb::FSWritableFile> file;
     IOStatus s =
         change(ROCKS_FS_CREATE, f, [&] { return target()->NewWritableFile(f, o, &file, d); });
-    if (s.ok()) r->reset(new Written(this, f, std::move(file)));
+    if (s.ok()) r->reset(new GuardedWritableFile(this, f, std::move(file)));
     return s;
 }
 
@@ -298,7 +308,7 @@ IOStatus Guard::ReopenWritableFile(const std::string &f, const FileOptions &o,
     std::unique_ptr<rocksdb::FSWritableFile> file;
     IOStatus s =
         change(ROCKS_FS_CREATE, f, [&] { return target()->ReopenWritableFile(f, o, &file, d); });
-    if (s.ok()) r->reset(new Written(this, f, std::move(file)));
+    if (s.ok()) r->reset(new GuardedWritableFile(this, f, std::move(file)));
     return s;
 }
 
@@ -308,7 +318,7 @@ IOStatus Guard::NewRandomRWFile(const std::string &f, const FileOptions &o,
     std::unique_ptr<rocksdb::FSRandomRWFile> file;
     IOStatus s =
         change(ROCKS_FS_CREATE, f, [&] { return target()->NewRandomRWFile(f, o, &file, d); });
-    if (s.ok()) r->reset(new Patched(this, f, std::move(file)));
+    if (s.ok()) r->reset(new GuardedRandomRWFile(this, f, std::move(file)));
     return s;
 }
 
@@ -318,7 +328,7 @@ IOStatus Guard::NewRandomAccessFile(const std::string &f, const FileOptions &o,
 {
     std::unique_ptr<rocksdb::FSRandomAccessFile> file;
     IOStatus s = read(f, 0, [&] { return target()->NewRandomAccessFile(f, o, &file, d); });
-    if (s.ok()) r->reset(new Readable(this, f, std::move(file)));
+    if (s.ok()) r->reset(new GuardedRandomAccessFile(this, f, std::move(file)));
     return s;
 }
 
@@ -327,7 +337,7 @@ IOStatus Guard::NewDirectory(const std::string &f, const IOOptions &o,
 {
     std::unique_ptr<rocksdb::FSDirectory> directory;
     IOStatus s = target()->NewDirectory(f, o, &directory, d);
-    if (s.ok()) r->reset(new Directory(this, f, std::move(directory)));
+    if (s.ok()) r->reset(new GuardedDirectory(this, f, std::move(directory)));
     return s;
 }
 
@@ -340,13 +350,13 @@ struct rocks_fs {
     rocksdb_env_t c;
 };
 
-struct rocks_fs *rocks_fs_new(const char *path, void (*ended)(void *ctx, const char *why),
+struct rocks_fs *rocks_fs_new(const char *path, void (*fatal)(void *ctx, const char *why),
                               void *ctx, struct rocks_fs_plan *plan)
 {
     auto *fs = new rocks_fs;
     fs->path = path;
     fs->plan = plan;
-    fs->env = rocksdb::NewCompositeEnv(std::make_shared<Guard>(path, ended, ctx, plan));
+    fs->env = rocksdb::NewCompositeEnv(std::make_shared<Guard>(path, fatal, ctx, plan));
     fs->c = {fs->env.get(), false};
     return fs;
 }
@@ -361,7 +371,7 @@ rocksdb_env_t *rocks_fs_env(struct rocks_fs *fs)
     return &fs->c;
 }
 
-bool rocks_fs_verify(struct rocks_fs *fs, const char *file, bool slow, uint64_t rate, char *why,
+bool rocks_fs_verify(struct rocks_fs *fs, const char *file, bool direct, uint64_t rate, char *why,
                      size_t why_size)
 {
     auto guard = std::make_shared<Guard>(fs->path.c_str(), nullptr, nullptr, fs->plan);
@@ -370,22 +380,23 @@ bool rocks_fs_verify(struct rocks_fs *fs, const char *file, bool slow, uint64_t 
     rocksdb::Status s;
     guard->rate = rate;
     options.env = env.get();
-    for (options.use_direct_reads = slow;; options.use_direct_reads = false) {
+    for (options.use_direct_reads = direct;; options.use_direct_reads = false) {
         rocksdb::SstFileReader reader(options);
         s = reader.Open(file);
         if (s.ok()) s = reader.VerifyChecksum();
-        if (s.ok() || !options.use_direct_reads) break; /* not every file system can */
+        /* Otherwise retry without direct I/O, which some file systems lack. */
+        if (s.ok() || !options.use_direct_reads) break;
     }
     if (!s.ok()) snprintf(why, why_size, "%s", s.ToString().c_str());
     return s.ok();
 }
 
-void rocks_fs_forget(const char *path, uint64_t file)
+void rocks_fs_remove_sst(const char *path, uint64_t file)
 {
     std::string db = std::string("--db=") + path, number = std::to_string(file);
-    const char *word[] = {"ldb", db.c_str(), "unsafe_remove_sst_file", number.c_str()};
-    (void)rocksdb::LDBCommandRunner::RunCommand(4, word, rocksdb::Options(), rocksdb::LDBOptions(),
-                                                nullptr);
+    const char *arguments[] = {"ldb", db.c_str(), "unsafe_remove_sst_file", number.c_str()};
+    (void)rocksdb::LDBCommandRunner::RunCommand(4, arguments, rocksdb::Options(),
+                                                rocksdb::LDBOptions(), nullptr);
 }
 
 bool rocks_fs_versions(rocksdb_t *db, const uint8_t *lo, const uint8_t *hi, size_t key_size,
@@ -395,7 +406,7 @@ bool rocks_fs_versions(rocksdb_t *db, const uint8_t *lo, const uint8_t *hi, size
     uint64_t snapshots = 0, oldest = UINT64_MAX;
     if (db->rep->GetIntProperty("rocksdb.num-snapshots", &snapshots) && snapshots)
         (void)db->rep->GetIntProperty("rocksdb.oldest-snapshot-sequence", &oldest);
-    std::vector<rocksdb::KeyVersion> versions; /* by key, then newest first */
+    std::vector<rocksdb::KeyVersion> versions; /* Sorted by key, then newest first. */
     rocksdb::Status s = rocksdb::GetAllKeyVersions(
         db->rep, Slice(reinterpret_cast<const char *>(lo), key_size),
         Slice(reinterpret_cast<const char *>(hi), key_size), versions_max, &versions);

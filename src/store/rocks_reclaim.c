@@ -8,29 +8,30 @@
 #include <pthread.h>
 #include <time.h>
 
-#define REGION_BYTES    (1ull << 30)
-#define WINDOW_BYTES    (96u << 10) /* on disk, at most, unless keys cannot be told apart */
-#define WINDOWS         48          /* in a region */
+#define REGION_BYTES (1ull << 30)
+/* Maximum size of a sampled window on disk, unless it cannot be divided further. */
+#define WINDOW_BYTES    (96u << 10)
+#define WINDOWS         48 /* Windows sampled per region. */
 #define WINDOW_VERSIONS 8192
-#define GARBAGE_MIN     (1u << 20) /* bytes; less is not worth a compaction */
+#define GARBAGE_MIN     (1u << 20) /* Fewer bytes of garbage are not worth a compaction. */
 #define GARBAGE_BUSY    0.5
 #define GARBAGE_QUIET   0.1
 #define QUIET_PAUSES    5
-#define PAUSE_FACTOR    30 /* a pause lasts this many times the processor time of a survey */
+#define PAUSE_FACTOR    30 /* A pause is extended by this multiple of the survey's CPU time. */
 #define SPAN_KEY_BYTES  32
 #define FORCE_OPTIMIZED 3 /* rocksdb::BottommostLevelCompaction::kForceOptimized */
 
 struct rocks_reclaim {
     struct rocks_reclaim_options options;
     pthread_t thread;
-    struct prng random; /* the thread's */
+    struct prng random; /* Used only by the background thread. */
 
-    pthread_mutex_t lock; /* protects the rest */
+    pthread_mutex_t lock; /* Protects the fields below. */
     pthread_cond_t wake;
     bool stopping;
-    bool survey_requested; /* another survey may find something to do */
-    bool await_snapshot;   /* releasing a snapshot makes one wanted */
-    bool released;         /* a snapshot was released since the survey began */
+    bool survey_requested; /* Another survey may find garbage to compact. */
+    bool await_snapshot;   /* Releasing a snapshot should request a survey. */
+    bool released;         /* A snapshot was released since the survey began. */
     uint64_t ingested_ms;
     struct rocks_reclaim_stats stats;
 };
@@ -57,7 +58,7 @@ uint64_t rocks_range_bytes(rocksdb_t *db, struct bytes lo, struct bytes hi)
 struct span {
     uint8_t lo[SPAN_KEY_BYTES], hi[SPAN_KEY_BYTES];
     unsigned bits;
-    uint64_t bytes; /* on disk */
+    uint64_t bytes; /* Size on disk. */
 };
 
 static struct bytes span_key(const uint8_t *key)
@@ -82,8 +83,8 @@ static bool span_halve(rocksdb_t *db, const struct span *whole, struct span half
 /* ---- sampling ---- */
 
 struct sample {
-    double windows;      /* that had keys */
-    double live, pinned; /* sums of the windows' shares */
+    double windows;      /* Weighted count of the windows that had keys. */
+    double live, pinned; /* Weighted sums of the windows' live and pinned fractions. */
     bool failed;
 };
 
@@ -108,7 +109,7 @@ static void sample_span(struct rocks_reclaim *r, const struct span *span, unsign
     struct span rest = *span, half[2];
     if (!count || sample->failed) return;
     while (rest.bytes > WINDOW_BYTES && span_halve(r->options.db, &rest, half)) {
-        if (!half[0].bytes || !half[1].bytes) { /* all keys share the next bit */
+        if (!half[0].bytes || !half[1].bytes) { /* All keys have the same next bit. */
             rest = half[!half[0].bytes];
             continue;
         }
@@ -117,15 +118,16 @@ static void sample_span(struct rocks_reclaim *r, const struct span *span, unsign
         sample_span(r, &half[1], count - (unsigned)left, sample);
         return;
     }
-    /* Not `rest`: halving a single large block ends at its index entry, beside its key. */
+    /* Sample `span`, not `rest`: halving a single large block converges on its index entry, which
+     * is near its key but does not contain it. */
     sample_window(r, span, count, sample);
 }
 
 /* ---- surveys ---- */
 
 struct survey {
-    double share;             /* of garbage, from which a region is compacted */
-    uint64_t least_rewritten; /* bytes that compacting even a small region may rewrite */
+    double share;             /* The fraction of garbage at which a region is compacted. */
+    uint64_t least_rewritten; /* Bytes that compacting even a small region may rewrite. */
     uint64_t live_bytes, cpu_ms;
     bool again, pinned, failed;
 };
@@ -156,7 +158,7 @@ static void survey_region(struct rocks_reclaim *r, const struct span *region, st
 {
     struct sample sample = {0};
     sample_span(r, region, WINDOWS, &sample);
-    s->failed |= sample.failed; /* the scrubber finds and reports the damage */
+    s->failed |= sample.failed; /* The scrubber finds and reports the damage. */
     if (sample.failed) return;
 
     double bytes = (double)region->bytes;
@@ -202,8 +204,8 @@ static struct survey survey_run(struct rocks_reclaim *r, bool quiet)
 
 /* ---- the thread ---- */
 
-/* Waits, with the lock held, until `at_ms` has passed and a survey is wanted. Returns false if the
- * thread must end. */
+/* Waits, with the lock held, until `at_ms` has passed and a survey is requested. Returns false if
+ * the thread must end. */
 static bool await_survey(struct rocks_reclaim *r, uint64_t at_ms)
 {
     struct timespec at = {(time_t)(at_ms / 1000), (long)(at_ms % 1000) * 1000000};

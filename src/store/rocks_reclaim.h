@@ -1,20 +1,20 @@
-/* Returns the disk space of deleted and overwritten rows.
+/* Reclaims the disk space of deleted and overwritten rows by triggering compactions.
  *
  * RocksDB compacts a level when it is too large. A file of deletions is tiny, so it causes no
  * compaction, and ingested files never trigger RocksDB's deletion collector. A background thread
- * therefore surveys the store after it has changed. It divides the keys into regions of at most
- * 1 GiB on disk, reads all versions of the keys in some small windows of each region, and compacts
- * a region in which enough bytes are garbage:
+ * therefore surveys the store after it has changed. It divides the keys into regions of at most 1
+ * GiB on disk, reads all versions of the keys in some small windows of each region, and compacts a
+ * region if enough of its bytes are garbage:
  *
- * - half of them while batches keep arriving: at most one live byte is rewritten for each byte
- *   that is freed, for each level that it passes;
- * - a tenth once no batch has arrived for a while.
+ * - half of them while flushes keep arriving, so that at most one live byte is rewritten per freed
+ *   byte at each level;
+ * - a tenth once no flush has arrived for a while.
  *
  * The survey keeps no state, so it also finds garbage from before a restart. Garbage that the
  * oldest snapshot may need does not count until that snapshot is released. A compaction starts only
- * if the disk has room for the live data of its region.
+ * if the disk has space for the live data of its region.
  *
- * Threads: any. */
+ * Threading: any thread. */
 #ifndef SYNOD_STORE_ROCKS_RECLAIM_H
 #define SYNOD_STORE_ROCKS_RECLAIM_H
 
@@ -25,8 +25,10 @@
 struct rocks_reclaim;
 
 struct rocks_reclaim_options {
-    rocksdb_t *db;     /* borrowed */
-    uint32_t pause_ms; /* the least time between surveys; five pauses without a batch are "quiet" */
+    rocksdb_t *db; /* Borrowed. */
+    /* Minimum time between garbage surveys. The store counts as idle after five such pauses without
+     * a flush. */
+    uint32_t pause_ms;
     /* Returns how many bytes a compaction may write now. Called on the background thread. */
     uint64_t (*budget)(void *ctx);
     void *ctx;
@@ -34,18 +36,22 @@ struct rocks_reclaim_options {
 
 struct rocks_reclaim_stats {
     uint64_t surveys, compactions;
-    uint64_t live_bytes; /* on disk, as of the last survey; UINT64_MAX: none has ended yet */
+    /* Estimated bytes of live data on disk at the last survey; UINT64_MAX before the first one
+     * ends. */
+    uint64_t live_bytes;
 };
 
-/* Starts the thread. Returns NULL, with errno set, if that fails. */
+/* Starts the background compaction thread. Returns NULL, with errno set, if that fails. */
 struct rocks_reclaim *rocks_reclaim_start(const struct rocks_reclaim_options *options);
-/* Cancels a running compaction, joins the thread and frees `r`. NULL is allowed here and below. */
+/* Cancels a running compaction, joins the thread and frees `r`. This function and those below
+ * accept a NULL `r`. */
 void rocks_reclaim_stop(struct rocks_reclaim *r);
 void rocks_reclaim_note_ingest(struct rocks_reclaim *r);
 void rocks_reclaim_note_snapshot_released(struct rocks_reclaim *r);
 struct rocks_reclaim_stats rocks_reclaim_stats(struct rocks_reclaim *r);
 
-/* Estimates the bytes that [lo, hi) takes in all sorted files. May read index blocks from disk. */
+/* Estimates the bytes that the keys in [lo, hi) occupy in all SST files. May read index blocks from
+ * disk. */
 uint64_t rocks_range_bytes(rocksdb_t *db, struct bytes lo, struct bytes hi);
 
 #endif

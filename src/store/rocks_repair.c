@@ -11,7 +11,7 @@
 
 #define MAGIC          0x646e656d646f6e79ull /* "ynodmend" */
 #define HEADER_SIZE    16
-#define FILE_BYTES_MAX (256u << 20) /* bytes of a file that is sound */
+#define FILE_BYTES_MAX (256u << 20) /* A larger plan file is treated as corrupt. */
 
 struct rocks_repair {
     struct buf bytes;
@@ -46,7 +46,7 @@ static void put_row(struct buf *out, struct bytes key, struct bytes value, uint3
     ++*rows;
 }
 
-/* The store's system keys, those of the source in the place of its own. */
+/* Appends all system rows of the store, merged with those of `source`, which take precedence. */
 static int put_rows(struct buf *out, rocksdb_t *db, const rocksdb_readoptions_t *read,
                     struct engine_source *source, uint32_t *rows)
 {

@@ -1,12 +1,15 @@
-/* Damaged sorted files, and how a store is rid of them. A merge that meets one stops RocksDB for
- * good, and no call of an open store lets go of a file of its upper levels. So what is to be done
- * is written down beside the store, whole or not at all, and done when it is opened the next time,
- * again if that is cut short:
+/* Removes damaged SST files from the RocksDB store. A compaction that reads a damaged file stops
+ * RocksDB permanently, and an open store has no call to drop a file from its upper levels. The node
+ * therefore writes a repair plan atomically into the store's directory, and the plan is executed
+ * when the store is next opened. An interrupted repair runs again. The plan's format is:
  *
- *   PATH/mend:  magic:8 "ynodmend", checksum:8 (XXH3 of the rest), count:4 and numbers:8 of files,
- *               count:4 of ranges to wipe (blobs lo, hi), count:4 of rows (blobs key, value)
+ *   PATH/mend:  magic:8 "ynodmend", checksum:8 (XXH3 of the rest),
+ *               count:4 of damaged files (number:8 each),
+ *               count:4 of ranges to wipe (blobs lo, hi),
+ *               count:4 of rows (blobs key, value)
  *
- * The rows are the system keys (0xffff...), all of them: the files may have had some. */
+ * The rows are all system keys (prefix 0xffff), because the damaged files may have held some of
+ * them. The functions that access the disk block. */
 #ifndef SYNOD_STORE_ROCKS_REPAIR_H
 #define SYNOD_STORE_ROCKS_REPAIR_H
 
@@ -14,17 +17,22 @@
 
 #include <rocksdb/c.h>
 
-/* Writes it. `read`: options to read the system keys with. 0, or a negative errno. */
+/* Durably writes the repair plan: the numbers of `count` damaged SST files, the ranges that
+ * `source` wipes, and the store's system keys as updated by `source`. `read` holds the options for
+ * reading the system keys. Returns 0 or a negative errno. */
 int rocks_repair_write(const char *path, rocksdb_t *db, const rocksdb_readoptions_t *read,
                        const uint64_t *file, uint32_t count, struct engine_source *source);
 
 struct rocks_repair;
-/* What there is to do; NULL: nothing, or (*error < 0) it cannot be read. */
+/* Reads the repair plan of the store in `path`; free it with rocks_repair_free. Returns NULL with
+ * *error set to 0 if there is no plan, or to a negative errno if it is unreadable. */
 struct rocks_repair *rocks_repair_read(const char *path, int *error);
+/* Returns the numbers of the damaged SST files to remove, borrowed from the plan. */
 const uint64_t *rocks_repair_files(const struct rocks_repair *m, uint32_t *count);
-/* Its ranges and rows; borrowed. */
+/* Returns the batch to ingest for the repair: the ranges to wipe and the system rows. It is
+ * borrowed from the plan. */
 const struct engine_source *rocks_repair_source(struct rocks_repair *m);
-/* It is done, durably. 0 or -errno. */
+/* Durably deletes the repair plan after it has been executed. Returns 0 or a negative errno. */
 int rocks_repair_end(const char *path);
 void rocks_repair_free(struct rocks_repair *m);
 

@@ -5,7 +5,7 @@
 
 #include <string.h>
 
-#define CHUNK_FIRST 4096u /* an idle group costs little */
+#define CHUNK_FIRST 4096u /* Small, so that an idle group uses little memory. */
 #define CHUNK_MAX   (256u << 10)
 
 struct slab_chunk {
@@ -35,7 +35,8 @@ void slab_deinit(struct slab *s)
     *s = (struct slab){0};
 }
 
-/* Class of a size in 1 ... SLAB_SMALL_MAX, and the room of that class. */
+/* Returns the size class of a size from 1 to SLAB_SMALL_MAX, and sets *block_size to the block size
+ * of that class. */
 static size_t slab_class(size_t size, size_t *block_size)
 {
     if (size <= 512) {
@@ -43,9 +44,8 @@ static size_t slab_class(size_t size, size_t *block_size)
         *block_size = (class + 1) * 8;
         return class;
     }
-    unsigned doubling =
-        63u - (unsigned)__builtin_clzll((unsigned long long)size -
-                                        1); /* 2^doubling < size <= 2^(doubling+1) */
+    /* 2^doubling < size <= 2^(doubling+1) */
+    unsigned doubling = 63u - (unsigned)__builtin_clzll((unsigned long long)size - 1);
     size_t step = (size_t)1 << (doubling - 2);
     size_t quarter = (size - 1 - ((size_t)1 << doubling)) / step;
     *block_size = ((size_t)1 << doubling) + (quarter + 1) * step;
@@ -95,7 +95,7 @@ void *slab_alloc(struct slab *s, size_t size)
         return block;
     }
     while ((size_t)(s->end - s->at) < block_size)
-        slab_grow(s); /* the first chunk may be too small */
+        slab_grow(s); /* The first chunk may be too small. */
     block = s->at;
     s->at += block_size;
     return block;

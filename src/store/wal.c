@@ -1,4 +1,5 @@
-/* The log's hot path: appends, blocks, writes, completions (wal_internal.h has the invariants). */
+/* The write path of the WAL: appending records, forming blocks, and starting and completing writes.
+ * The invariants are in wal_internal.h. */
 #include "store/wal.h"
 
 #include <inttypes.h>
@@ -64,7 +65,7 @@ static void block_free(struct wal_block *b)
     mem_free(b);
 }
 
-/* An empty block at the tail of segment s, with records from lsn on. */
+/* Begins an empty block at the end of segment `s`. Its first record will have the LSN `lsn`. */
 static struct wal_block *block_begin(struct wal *l, struct wal_segment *s, uint64_t lsn)
 {
     struct list *link = list_pop(&l->idle_blocks);
@@ -99,7 +100,7 @@ static size_t block_disk_size(const struct wal_block *b)
     return (size_t)wal_align_size(b->size - b->header_offset);
 }
 
-/* The fill block takes no more; the next one begins behind it. */
+/* Closes the open block and queues it for writing. The next block begins after it. */
 static void block_seal(struct wal *l)
 {
     struct wal_block *b = l->open_block;
@@ -110,7 +111,7 @@ static void block_seal(struct wal *l)
     l->open_block = NULL;
 }
 
-/* The last IO_BLOCK of a segment is kept for a notice (log_start_notice). */
+/* The last IO_BLOCK of a segment is reserved for an empty block (see start_empty_block). */
 static bool block_fits(const struct wal_segment *s, uint64_t offset, size_t bytes)
 {
     return offset + wal_align_size(bytes) <= s->bytes - IO_BLOCK;
@@ -130,7 +131,8 @@ static struct wal_block *open_block_for(struct wal *l, size_t bytes)
         struct wal_segment *s = tail_segment(l);
         size_t need = sizeof(struct wal_block_header) + bytes;
         if (!block_fits(s, s->end, need)) s = segment_push(l, s->sequence + 1);
-        ASSERT(block_fits(s, s->end, need)); /* the caller bounds values well below segment_bytes */
+        /* The caller keeps values well below segment_bytes. */
+        ASSERT(block_fits(s, s->end, need));
         b = l->open_block = block_begin(l, s, l->appended + 1);
     }
     block_grow(b, b->size + bytes);
@@ -161,8 +163,8 @@ uint64_t wal_append(struct wal *l, const struct wal_record *r)
     return wal_put(l, r);
 }
 
-/* Whether the record is in a block that is not on disk yet; *at is valid until the next append or
- * callback. */
+/* Returns true if the record is in a block that is not on disk yet. *at then points to its bytes
+ * until the next append or callback. */
 bool wal_in_memory(const struct wal *l, const struct wal_location *location, const uint8_t **at)
 {
     const struct list *queue[] = {&l->in_flight, &l->sealed};
@@ -221,7 +223,9 @@ static void write_done(void *ctx, int error)
     }
     if (error) {
         char why[256];
-        snprintf(why, sizeof why, "writing the log failed (%s at offset %" PRIu64 "): %s",
+        snprintf(why, sizeof why,
+                 "cannot write to the write-ahead log (segment %s, offset %" PRIu64
+                 "): %s; check the disk, then restart the node",
                  b->segment->name, b->offset, strerror(-error));
         l->options.fatal(l->options.ctx, why);
     }
@@ -289,9 +293,10 @@ static void start_write(struct wal *l, struct wal_block *b)
     if (MUTANT(MUTANT_SKIP_WAL_SYNC) && b->count) report_synced(l, b->lsn + b->count - 1);
 }
 
-/* Nothing can be written for want of a segment, and a dead one may not be reused before its death
- * is on disk (L4): the block that every segment keeps in reserve says so. It has no record, for all
- * lsns given out are above it in the queue. */
+/* Breaks a deadlock on a full disk. The block `waiting` needs a new segment, but a retired segment
+ * may be reused only after a durable block has recorded its retirement (L4). This function records
+ * that in the reserved last block of the previous segment. The block has no records, because all
+ * unwritten LSNs belong to queued blocks. */
 static void start_empty_block(struct wal *l, const struct wal_block *waiting)
 {
     if (list_empty(&l->retired) || l->in_flight_count || waiting->segment == l->segment[0]) return;
@@ -323,7 +328,7 @@ static void start_writes(struct wal *l)
     }
 }
 
-/* ---- turns ---- */
+/* ---- event loop iterations ---- */
 
 static bool nothing_queued(const struct wal *l)
 {
@@ -331,8 +336,8 @@ static bool nothing_queued(const struct wal *l)
            (!l->open_block || !l->open_block->count);
 }
 
-/* When to write a beat so that what is on disk is proven to be (docs/internals/formats.md, the
- * window); UINT64_MAX: it is. */
+/* Returns when to write a marker record, whose block header proves that the earlier records were
+ * synced (docs/internals/formats.md). Returns UINT64_MAX if no marker is needed now. */
 static uint64_t idle_marker_at(const struct wal *l)
 {
     if (!nothing_queued(l) || l->proven_lsn >= l->last_data_lsn) return UINT64_MAX;
@@ -393,8 +398,8 @@ static void replay_record(void *ctx, const struct wal_location *location, uint64
     if (r->type != WAL_MARKER) p->each(p->ctx, r);
 }
 
-/* A new log's first segment gets its header under another name, so that a file with a segment's
- * name was a segment once. */
+/* Creates the first segment of a new WAL. The header is written under a temporary file name, so
+ * that a crash cannot leave a WAL whose only segment has no header. */
 static int create_first_segment(struct io *io, const struct wal_options *options)
 {
     uint8_t *raw = mem_alloc(2 * IO_BLOCK), *head = wal_align_buffer(raw);
@@ -418,8 +423,8 @@ static int create_first_segment(struct io *io, const struct wal_options *options
     return error;
 }
 
-/* What the chain does not use becomes a spare. A header beyond the cut is wiped first: its sequence
- * will be given out again. */
+/* Turns a file outside the block chain into a spare segment, or deletes it. A header beyond the
+ * discarded tail is zeroed first, because its sequence number will be used again. */
 static int adopt_spare(struct wal *l, struct scan *s, struct scan_file *f)
 {
     int error = 0;
@@ -493,7 +498,9 @@ enum wal_open_result wal_open(struct io *io, const struct wal_options *options,
     if (!e && s.count == 0) {
         int failed = create_first_segment(io, options);
         if (failed)
-            snprintf(s.message, sizeof s.message, "cannot make the first log segment: %s",
+            snprintf(s.message, sizeof s.message,
+                     "cannot create the first segment of the write-ahead log: %s; check the free "
+                     "space and permissions of the data directory",
                      strerror(-failed));
         scan_deinit(&s);
         e = failed ? WAL_E_IO : scan_run(&s, io, &sink);
@@ -501,28 +508,31 @@ enum wal_open_result wal_open(struct io *io, const struct wal_options *options,
     if (!e) {
         int failed = adopt_scan(l, &s);
         if (failed)
-            snprintf(s.message, sizeof s.message, "cannot reuse old log segments: %s",
+            snprintf(s.message, sizeof s.message,
+                     "cannot recycle old segments of the write-ahead log: %s; check the disk and "
+                     "the permissions of the data directory",
                      strerror(-failed));
         e = failed ? WAL_E_IO : WAL_OPENED;
     }
     snprintf(error, error_size, "%s", e ? s.message : "");
     if (!e && s.torn)
         snprintf(error, error_size,
-                 "the log's torn tail behind lsn %llu was cut (never acknowledged)",
+                 "discarded a torn tail (an incomplete write) of the write-ahead log after record "
+                 "%llu; it was never acknowledged, so no action is needed",
                  (unsigned long long)s.end.lsn);
     scan_deinit(&s);
     if (e) {
         wal_free(l);
         return e;
     }
-    /* The first block of this opening proves all that was replayed and, by its epoch, ends what was
-     * cut for good. */
+    /* The first block after opening proves that all replayed records are durable. Its higher epoch
+     * also invalidates the discarded tail permanently. */
     wal_put(l, &(struct wal_record){.type = WAL_MARKER});
     *out = l;
     return WAL_OPENED;
 }
 
-/* ---- ending ---- */
+/* ---- closing ---- */
 
 static void destroy(struct wal *l, bool close)
 {
@@ -548,9 +558,10 @@ static void destroy(struct wal *l, bool close)
 void wal_free(struct wal *l)
 {
     if (!l) return;
+    /* The I/O backend still owns buffers. wal_callback_end calls wal_free again after the last
+     * completion. */
     if (l->pending)
-        l->freed =
-            true; /* buffers are the io's until it calls back; log_called_back comes here again */
+        l->freed = true;
     else
         destroy(l, true);
 }
@@ -560,7 +571,7 @@ void wal_abandon(struct wal *l)
     if (l) destroy(l, false);
 }
 
-/* ---- facts ---- */
+/* ---- accessors ---- */
 
 uint64_t wal_synced(const struct wal *l)
 {

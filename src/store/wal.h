@@ -1,17 +1,20 @@
-/* One log for all groups of a node: what paxos must not forget (docs/internals/formats.md has the
- * bytes).
+/* The write-ahead log (WAL): one log on disk for all groups of a node. It stores the Paxos state
+ * that must survive a crash: promises, accepted entries and the highest chosen position. The byte
+ * layout is in docs/internals/formats.md.
  *
- * Segments of fixed size, preallocated and recycled, written through struct io with durable writes
- * only. Appends of a turn are gathered and leave as one block-aligned write (group commit without
- * timers: the next write takes all that queued while the last was under way; at most two in flight,
- * completed in order; see log_gathers). Every append has a number, its lsn, rising by one; `synced`
- * reports the highest lsn below which all is on disk.
+ * The WAL consists of fixed-size segment files, which are preallocated and recycled. All writes go
+ * through struct io and are durable when they complete. The appends of one event loop iteration
+ * form one block-aligned write. Group commit needs no timer, because the next write takes every
+ * record that was queued during the previous one (see wal_is_batching). At most two writes are in
+ * flight, and they are reported in order.
  *
- * An in-memory index per group maps position -> place of its latest entry record, so entries can be
- * read back for peers that lag.
+ * Each record gets the next log sequence number (LSN). The `synced` callback reports the highest
+ * LSN up to which all records are on disk. An in-memory index maps each group's log positions to
+ * their latest entry records, so that entries can be read back for replicas that lag behind.
  *
- * Any error of a log write ends the process at once through `fatal` (never retried). Threading: the
- * reactor's. */
+ * A failed write is never retried. It ends the process through the `fatal` callback.
+ *
+ * Threading: event loop only. */
 #ifndef SYNOD_STORE_WAL_H
 #define SYNOD_STORE_WAL_H
 
@@ -20,112 +23,145 @@
 #include "paxos/paxos.h"
 
 enum wal_record_type {
-    WAL_PROMISE = 1, /* promised */
-    WAL_ENTRY,       /* entry, value, chosen */
-    WAL_CHOSEN,      /* chosen */
-    WAL_MARKER,      /* nothing: proves that the device completes writes */
-    WAL_DROP,        /* group forgotten: records before it do not count */
+    WAL_PROMISE = 1, /* A Paxos promise; uses `promised` and `chosen`. */
+    WAL_ENTRY,       /* An accepted entry; uses `entry`, `value` and `chosen`. */
+    WAL_CHOSEN,      /* The highest chosen position; uses `chosen`. */
+    /* No payload. Writing it records on disk that the earlier writes have completed. */
+    WAL_MARKER,
+    WAL_DROP, /* The group's replica was removed. Earlier records of the group are obsolete. */
 };
 
 struct wal_record {
     uint8_t type;
     uint32_t group;
-    uint16_t replica; /* whose record: a replica's id in that group; a lost disk comes back under
-                         another id */
+    /* The id, within the group, of the replica that wrote the record. A node that lost its disk
+     * gets a new replica id. */
+    uint16_t replica;
     paxos_ballot promised;
-    uint64_t chosen;          /* watermark known when it was written */
-    struct paxos_entry entry; /* entry.value is not used; the bytes are in `value` */
-    struct bytes
-        value; /* borrowed: on append copied at once; on replay and read valid during the call */
+    uint64_t chosen; /* The highest position known to be chosen when the record was written. */
+    struct paxos_entry entry; /* entry.value is unused; the bytes are in `value`. */
+    /* Borrowed. An append copies the bytes. On replay and read, they are valid during the
+     * callback. */
+    struct bytes value;
 };
 
 struct wal_options {
-    uint64_t
-        segment_bytes; /* 64 MiB; must hold the largest entry (33 MiB); the simulator uses less */
-    uint64_t quota_bytes; /* segments beyond it: log_pressure() says which group holds the oldest */
-    uint32_t spare_segments; /* kept preallocated ahead (1): room to go on when the disk is full */
-    uint64_t counter_start; /* for tests: a new log numbers segments, epochs and records above it */
+    /* The size of a segment file: 64 MiB by default, less in the simulator. A segment must hold the
+     * largest entry (33 MiB). */
+    uint64_t segment_bytes;
+    /* When the segments exceed this size, wal_pressure names a group that keeps the oldest segment
+     * in use. */
+    uint64_t quota_bytes;
+    /* Segments preallocated in advance (normally 1), so that writing can continue when the disk
+     * fills up. */
+    uint32_t spare_segments;
+    /* For tests: a new WAL starts its segment numbers, epochs and LSNs above this value. */
+    uint64_t counter_start;
     void (*synced)(void *ctx, uint64_t lsn);
-    void (*fatal)(void *ctx, const char *why); /* does not return */
+    void (*fatal)(void *ctx, const char *why); /* Must not return. */
     void *ctx;
 };
 
 struct wal;
 
 enum wal_open_result {
-    WAL_OPENED, /* a torn tail, if there was one, was cut */
+    /* Success. An incomplete last write (a torn tail) was discarded, if there was one. */
+    WAL_OPENED,
     WAL_E_IO,
-    WAL_E_FORMAT,  /* another version, or not a log */
-    WAL_E_CORRUPT, /* damage below what was synced: never cut; the node must not start with this
-                      data */
+    WAL_E_FORMAT, /* The files have another format version or are not WAL segments. */
+    /* Records that had been synced are damaged. They are never discarded, and the node must not
+     * start with this data. */
+    WAL_E_CORRUPT,
 };
 
-/* Opens or creates the log in io's directory and replays every live record in append order through
- * `each` (borrowed for the call); beats are left out. Records may come again further on, with all
- * their fields, where the log moved them to its tail; so within a group positions need not rise. On
- * failure *out is NULL (records of a sound beginning may have been replayed), and `error` has one
- * line that says what and where (segment, offset) and what to do. On success `error` is empty, or
- * has a line for the operator: a torn tail was cut. */
+/* Opens the WAL in the data directory of `io`, or creates it. Replays the records of all live
+ * segments through `each` in append order, except WAL_MARKER records. A record is borrowed for the
+ * call. Garbage collection may have copied a record to the tail, so a record can appear twice and a
+ * group's positions need not increase.
+ *
+ * On failure, *out is NULL and `error` holds one line with the cause, the segment and offset, and
+ * the remedy. The records before the damage may already have been replayed. On success, `error` is
+ * empty, or holds a warning for the operator that a torn tail was discarded. */
 enum wal_open_result wal_open(struct io *io, const struct wal_options *options,
                               void (*each)(void *ctx, const struct wal_record *), void *each_ctx,
                               struct wal **out, char *error, size_t error_size);
-/* Ends without waiting for writes: no callback of the log's user is called any more (reads asked
- * for are dropped). Buffers that the io still holds are freed as it calls back, so free the io
- * after this. Not from inside a callback of the log. */
+/* Closes the WAL without waiting for writes. No user callback runs afterwards, and outstanding
+ * reads are dropped. Buffers that the I/O backend still holds are freed when their operations
+ * complete, so free the backend after this call. Must not be called from a WAL callback. */
 void wal_free(struct wal *l);
-/* After a simulated crash: the io has forgotten its files and will never call back. Frees at once
- * and does not touch the io. */
+/* Frees the WAL immediately after a simulated crash. Does not touch the I/O backend, which has
+ * dropped its files and will not complete any operation. */
 void wal_abandon(struct wal *l);
 
-/* Queues a record; returns its lsn. The bytes are copied (value included). */
+/* Queues a record for writing and returns its log sequence number (LSN). Copies the record and its
+ * value. The record is durable once the `synced` callback reports that LSN. */
 uint64_t wal_append(struct wal *l, const struct wal_record *r);
-/* Call once at the end of each turn: starts writing what is queued, if a write may start now. */
+/* Call once at the end of each event loop iteration. Recycles segments, starts queued reads, and
+ * starts writing the queued records if a write may begin. */
 void wal_end_iteration(struct wal *l);
-/* When (io_now) log_turn should be called even if nothing happens; UINT64_MAX: never. A beat a few
- * ms after the last write narrows the window in which damage looks like a torn write
- * (docs/internals/formats.md), and a full disk is tried again each second. */
+/* Returns the time (on the io_now clock) at which wal_end_iteration must run even if the node is
+ * idle, or UINT64_MAX for never. Two tasks need this timer. A marker record is written a few
+ * milliseconds after the last write, which shortens the period in which corruption looks like a
+ * torn write (docs/internals/formats.md). On a full disk, creating a segment is retried every
+ * second. */
 uint64_t wal_deadline(const struct wal *l);
+/* Returns the highest log sequence number up to which all records are on disk. */
 uint64_t wal_synced(const struct wal *l);
+/* Returns the log sequence number of the last appended record, which may not be on disk yet. */
 uint64_t wal_appended(const struct wal *l);
 
+/* How much disk space is left for the WAL, as of the last wal_end_iteration. */
 enum wal_space_state {
     WAL_SPACE_OK,
-    WAL_SPACE_LOW,  /* no spare segment, or no room for the reserve: refuse client writes */
-    WAL_SPACE_NONE, /* what little is left, of the disk or of the last segment, is for what lets
-                      segments die; appends may wait until room appears: accept nothing new */
+    /* No spare segment can be created, or the disk lacks the space that wal_set_reserve requested.
+     * Reject client writes. */
+    WAL_SPACE_LOW,
+    /* The disk or the last segment is almost full. The rest is reserved for the flushes and records
+     * that free old segments. Appends may stall until space is freed, so accept no new entries. */
+    WAL_SPACE_NONE,
 };
 enum wal_space_state wal_space_state(const struct wal *l);
 
-/* Everything in the log goes to the engine once, and only then do segments die. So the log leaves
- * room for it: flush_bytes is what the engine has yet to write, merge_bytes what it should have
- * besides to merge in. No segment is made that leaves less than flush_bytes and a margin of half a
- * segment; without room for both and the margin, it is LOW; with hardly flush_bytes, NONE. Looks at
- * the disk: call it some times a second. */
+/* Tells the WAL how much disk space to leave for the storage engine. A segment can be recycled only
+ * after its entries are flushed to the engine, so a WAL that filled the disk could never shrink.
+ * `flush_bytes` is the amount that the engine has yet to write. `compaction_bytes` is the
+ * additional space that it needs for compactions.
+ *
+ * The WAL creates no segment that would leave less than flush_bytes plus a margin of half a
+ * segment. Its state becomes WAL_SPACE_LOW if the disk lacks both amounts plus the margin, and
+ * WAL_SPACE_NONE if little more than flush_bytes is free. This function queries the file system;
+ * call it a few times per second. */
 void wal_set_reserve(struct wal *l, uint64_t flush_bytes, uint64_t compaction_bytes);
-/* Somebody else took the room, and the engine could not write: gives up a spare segment for it, if
- * there is one and the last segment is not short of room. */
+/* Call when a flush failed because other files have filled the disk. Deletes a spare segment to
+ * free space for the engine, if there is a spare and at least a quarter of the current segment is
+ * free. */
 void wal_release_spare(struct wal *l);
 
-/* Entries below `floor` of the group are not needed any more (flushed by the engine, and no
- * straggler wants them). Segments in which nothing is live are recycled; a promise that lives only
- * in such a segment is rewritten first. */
+/* Declares that the group's entries below position `floor` are no longer needed, because the engine
+ * has flushed them and no lagging replica needs them. A segment without needed entries is recycled.
+ * If it holds the only record of a promise, the promise is appended again first. */
 void wal_set_floor(struct wal *l, uint32_t group, uint64_t floor);
-/* First position of the group that can still be read; 0: none. */
+/* Returns the lowest log position of the group that can still be read, or 0 if there is none. */
 uint64_t wal_first(const struct wal *l, uint32_t group);
-/* When over the quota, or the disk is full: a group whose entries keep the oldest segment alive
- * (flush it, then raise its floor). Groups with little in it are moved to the tail instead. False:
- * no pressure. */
+/* Returns true if the WAL is over its quota or the disk is full, and sets *group to a group whose
+ * entries prevent recycling of the oldest segment. The caller should flush that group and then call
+ * wal_set_floor. Groups with few entries in the WAL are not reported, because the WAL copies their
+ * entries to its tail. */
 bool wal_pressure(const struct wal *l, uint32_t *group);
-/* Whether the log contains anything of the group (a replica that should exist but has no records
- * has lost its disk). */
+/* Returns true if the WAL contains any record of the group. If a replica should exist but has no
+ * records, its WAL was lost. */
 bool wal_has_group(const struct wal *l, uint32_t group);
-void wal_drop_group(struct wal *l, uint32_t group); /* appends LOG_DROP */
+/* Appends a WAL_DROP record, which makes all earlier records of the group obsolete. */
+void wal_drop_group(struct wal *l, uint32_t group);
 
-/* Reads entries of `group` from `position` up to `last` inclusive, at most bytes_max of values (at
- * least one entry). `done` is called once, never from inside this call but from log_turn or later:
- * count entries, consecutive positions from `position` on, borrowed for the call. They may be fewer
- * than asked for: ask again behind the last. count 0: not readable here (below log_first, a
- * position never accepted here, dropped meanwhile, or damaged on disk). */
+/* A request to read the entries of `group` from `position` to `last` inclusive. It returns at most
+ * about bytes_max bytes, but at least one entry.
+ *
+ * `done` is called exactly once, from wal_end_iteration or later and never from within wal_read. It
+ * receives `count` entries at consecutive positions starting at `position`, borrowed for the call.
+ * If these are fewer than requested, read again after the last one. A count of 0 means that the
+ * first entry is unavailable: it is below wal_first, was never accepted here, was dropped in the
+ * meantime, or is damaged on disk. */
 struct wal_read {
     uint32_t group;
     uint64_t position, last;
@@ -133,36 +169,42 @@ struct wal_read {
     void (*done)(void *ctx, struct wal_read *r, const struct wal_record *records, uint32_t count);
     void *ctx;
 };
-void wal_read(struct wal *l, struct wal_read *r); /* r lives until done */
+/* Queues a read. `r` must stay valid until its `done` callback runs. */
+void wal_read(struct wal *l, struct wal_read *r);
 
-/* ns since the oldest write in flight began (0: none), and when a write last completed (io_now). */
+/* Returns for how many nanoseconds the oldest write has been in flight, or 0 if none is. */
 uint64_t wal_write_age(const struct wal *l, uint64_t now);
+/* Returns the time (on the io_now clock) at which the last write completed. */
 uint64_t wal_last_completion(const struct wal *l);
-/* A write of several records is under way, and not slow yet (no deadline says when it is). What is
- * appended now waits for its end, unless it fills a block; so whoever can make one record of many
- * may as well wait too. Behind a single record nothing waits: few ask then, and each for its
- * answer. */
+/* Returns true while the WAL delays new writes in order to batch them (group commit). This is the
+ * case while a write of several records is in flight and has not taken 5 ms yet. No timer fires
+ * when the 5 ms are over.
+ *
+ * Records appended now wait for that write to complete, unless they fill a block. A caller that can
+ * combine several records into one therefore loses nothing by waiting too. A write of a single
+ * record delays nothing, because it indicates few clients, each waiting for its reply. */
 bool wal_is_batching(const struct wal *l, uint64_t now);
-void wal_suspend_batching(struct wal *l,
-                          uint64_t until); /* it does not gather before then (io_now) */
+/* Disables the batching delay until the time `until` (on the io_now clock). */
+void wal_suspend_batching(struct wal *l, uint64_t until);
 
+/* Counters of the WAL since it was opened, and its current size. */
 struct wal_stats {
     uint64_t records, bytes, writes, segments, segment_bytes, recycled, write_ns_total,
         write_ns_max;
-    uint64_t
-        read_errors; /* reads that failed, or found damaged records (which are not handed out) */
-    uint64_t reserve_bytes;                 /* see log_set_reserve */
-    struct latency_histogram write_latency; /* writes */
+    /* Reads that failed or found a damaged record. Damaged records are never returned. */
+    uint64_t read_errors;
+    uint64_t reserve_bytes; /* Disk space left free for flushes; see wal_set_reserve. */
+    struct latency_histogram write_latency; /* Histogram of write durations in microseconds. */
 };
 void wal_stats(const struct wal *l, struct wal_stats *out);
 
-/* Walks the invariants of segments and index (wal_internal.h), ASSERTing each. Costs time in
- * proportion to the live entries. */
+/* Asserts the invariants of the segments and the index (wal_internal.h). Takes time proportional to
+ * the number of live entries. */
 void wal_check(const struct wal *l);
 
-/* For people: walks the segments in a directory without changing them; prints one line a record
- * (dump) or only a summary and all damage (check). 0: sound; 1: torn tail only; 2: corrupt or
- * unreadable. */
+/* Prints a report on the WAL in a data directory without changing it. With `dump`, prints one line
+ * per record; otherwise prints only a summary and any damage. Returns 0 if the WAL is intact, 1 if
+ * it only has a torn tail, and 2 if it is corrupt or unreadable. */
 int wal_print(struct io *io, bool dump, void (*line)(void *ctx, const char *text), void *ctx);
 
 #endif

@@ -1,9 +1,11 @@
-/* Where segments come from and go to: spares made ahead of need, death of the oldest segment,
- * moving what little keeps it alive.
+/* Segment management of the WAL: preallocating spare segments, recycling the oldest segment, and
+ * copying its few remaining entries to the tail. A segment file passes through these states:
  *
- * A segment's life: file made (job) -> spare -> live, the last of them -> live, full -> dead
- * (nothing counts in it, and what replaced its records is synced) -> dying (until a durable block
- * says so and no read is under way) -> spare. */
+ * 1. Spare: created by a background job, or recycled.
+ * 2. Live: first as the tail that receives appends, then full.
+ * 3. Obsolete: no record in it is needed, and the records that replaced them are synced.
+ * 4. Retired: waiting until a durable block records the retirement and no read is in flight (L4).
+ *    It then becomes a spare again. */
 #include <errno.h>
 #include <stdio.h>
 
@@ -34,7 +36,7 @@ bool wal_take_spare(struct wal *l, struct wal_segment *s)
     return true;
 }
 
-static void job_run(void *ctx) /* off the reactor: touches the job alone */
+static void job_run(void *ctx) /* Runs on a pool thread and may access only the job. */
 {
     struct wal_job *j = ctx;
     if (!j->create_bytes) {
@@ -43,7 +45,7 @@ static void job_run(void *ctx) /* off the reactor: touches the job alone */
     }
     j->error = io_file_open(j->io, j->name, j->create_bytes, &j->file);
     if (j->error || io_file_size(j->io, j->file) == j->create_bytes) return;
-    io_file_close(j->io, j->file); /* left half made by an earlier attempt */
+    io_file_close(j->io, j->file); /* An earlier attempt left an incomplete file. */
     io_file_remove(j->io, j->name);
     j->error = -EAGAIN;
 }
@@ -96,8 +98,10 @@ static uint64_t margin(const struct wal *l)
     return l->options.segment_bytes / 2;
 }
 
-/* L6. If the tail waits, what the engine has yet to write comes first as long as that can let a
- * segment die, for what it takes comes back; promises alone are moved by appends. */
+/* Returns the free disk space, in bytes, that is required to create a segment (L6). If the tail is
+ * waiting for a file, no margin is required. Pending flushes then have priority only while the
+ * oldest segment has live entries, because a flush can free that segment. A segment that holds only
+ * promises is freed by appends. */
 static uint64_t space_needed_for_segment(const struct wal *l)
 {
     uint64_t segment = l->options.segment_bytes;
@@ -122,8 +126,8 @@ static void adjust_spares(struct wal *l, uint64_t now)
         job_start(l, 0);
         return;
     }
-    bool will_be_taken =
-        tail_needs_file(l) && l->spare_count; /* then the next turn sees what is left */
+    /* The next iteration checks how many spares remain. */
+    bool will_be_taken = tail_needs_file(l) && l->spare_count;
     if (will_be_taken || l->spare_count >= l->options.spare_segments + tail_needs_file(l)) return;
     if (l->create_failed && now < l->retry_at) return;
     if (io_disk_free_bytes(l->io) < (int64_t)space_needed_for_segment(l)) {
@@ -139,7 +143,8 @@ static void adjust_spares(struct wal *l, uint64_t now)
 void wal_set_reserve(struct wal *l, uint64_t flush_bytes, uint64_t compaction_bytes)
 {
     int64_t free_bytes = io_disk_free_bytes(l->io);
-    if (free_bytes < 0) return; /* not known: writes will tell */
+    /* The free space is unknown; a full disk will show up as a failed write. */
+    if (free_bytes < 0) return;
     uint64_t enough = flush_bytes + compaction_bytes + margin(l);
     if (l->space_low) enough += margin(l) / 2;
     l->reserve = flush_bytes;
@@ -152,8 +157,8 @@ void wal_release_spare(struct wal *l)
     l->release_spare = true;
 }
 
-/* The last sixteenth of the last segment is left to promises and to what is moved to the tail:
- * without them the oldest segment could not die. */
+/* The last sixteenth of the last segment is reserved for promises and for entries that are copied
+ * to the tail. Without those writes, the oldest segment could not be recycled. */
 static enum wal_space_state current_space_state(const struct wal *l)
 {
     bool no_segment = !l->spare_count && l->create_failed;
@@ -167,7 +172,7 @@ enum wal_space_state wal_space_state(const struct wal *l)
     return l->space_state;
 }
 
-/* ---- death ---- */
+/* ---- recycling ---- */
 
 static void rewrite_promises(struct wal *l, const struct wal_segment *s)
 {
@@ -197,8 +202,9 @@ static void retire_oldest(struct wal *l)
     l->stats.recycled++;
 }
 
-/* The next segment must be on disk, for the chain begins with it then; and a segment that takes
- * appends is never looked at. */
+/* Retires the oldest segments while they are obsolete. The following segment must already be on
+ * disk, because the block chain will start there. The segment that receives appends is never
+ * retired. */
 static void retire_obsolete_segments(struct wal *l)
 {
     while (l->segment_count > 1 && l->segment[1]->written) {
@@ -222,7 +228,7 @@ static void recycle_retired_segments(struct wal *l)
     }
 }
 
-/* ---- pressure ---- */
+/* ---- space pressure ---- */
 
 static bool group_is_cold(const struct wal *l, const struct wal_group *g)
 {
@@ -237,7 +243,8 @@ static bool has_entries_in_oldest(const struct wal *l, const struct wal_group *g
     return g && g->run_count && g->run[0].sequence == l->segment[0]->sequence;
 }
 
-/* Moves to the tail what still is the latest of its position and still in the oldest segment. */
+/* Appends a copy of each entry that is still the latest record of its position and is still in the
+ * oldest segment. */
 static void rewrite_done(void *ctx, struct wal_read *r, const struct wal_record *records,
                          uint32_t count)
 {
@@ -248,9 +255,9 @@ static void rewrite_done(void *ctx, struct wal_read *r, const struct wal_record 
         const struct wal_group *g = index_group(l, r->group);
         const struct wal_location *p = g ? index_find(g, records[i].entry.position) : NULL;
         if (!p || wal_location_sequence(l, p) != l->segment[0]->sequence) continue;
-        /* The record that said how far the group was chosen may die with this segment: say it
-         * again, or a restart would know less than peers were told (they let go of what we have).
-         */
+        /* The record that holds the group's chosen position may be recycled with this segment, so
+         * repeat the position here. Otherwise this replica could restart with a lower position than
+         * it has reported to its peers, which discard entries based on that report. */
         struct wal_record copy = records[i];
         if (g->chosen > copy.chosen) copy.chosen = g->chosen;
         wal_put(l, &copy);

@@ -1,8 +1,8 @@
-/* Per group: where the latest record of each position is, and what the group must not forget
- * (wal_internal.h, L3).
+/* The in-memory index of the WAL. For each group, it holds the location of the latest record of
+ * each log position, and the highest promise (L3 in wal_internal.h).
  *
- * Positions live in pages of 16, kept in order: appends go to the last page nearly always, a jump
- * (after a snapshot) costs nothing, and a cold group has one page. */
+ * Positions are stored in sorted pages of 16. Almost every append goes to the last page, a gap
+ * after a snapshot needs no memory, and an idle group has one page. */
 #include "base/assert.h"
 #include "base/mem.h"
 #include "store/wal_internal.h"
@@ -15,7 +15,7 @@ struct wal_group *index_group(struct wal *l, uint32_t id)
     return g;
 }
 
-/* ---- runs: live places by segment ---- */
+/* ---- runs: counts of live entries per segment ---- */
 
 static uint32_t run_find(const struct wal_group *g, uint64_t sequence)
 {
@@ -42,7 +42,8 @@ static void run_add(struct wal *l, struct wal_group *g, const struct wal_locatio
     wal_segment_of(l, sequence)->live++;
 }
 
-/* replaced: by the record that was just appended; else the engine has it. */
+/* Removes an entry from the counts. `replaced` is true if the record that was just appended
+ * supersedes it, and false if the entry is simply no longer needed. */
 static void run_remove(struct wal *l, struct wal_group *g, const struct wal_location *p,
                        bool replaced)
 {
@@ -62,7 +63,7 @@ static void run_remove(struct wal *l, struct wal_group *g, const struct wal_loca
 
 /* ---- pages ---- */
 
-/* First page whose number is not below `number`. */
+/* Returns the index of the first page whose number is at least `number`. */
 static uint32_t page_lower(const struct wal_group *g, uint64_t number)
 {
     uint32_t low = 0, high = g->page_count;
@@ -208,8 +209,8 @@ void index_record(struct wal *l, const struct wal_record *r, const struct wal_lo
         note_promise(l, g, r->entry.ballot, sequence);
         note_entry(l, g, r->entry.position, location);
     }
-    /* A group of which nothing but a watermark is known must stay known all the same
-     * (log_has_group). */
+    /* A group that has only a chosen position must also survive segment recycling
+     * (wal_has_group). */
     if (!g->promise_sequence) note_promise(l, g, 0, sequence);
 }
 

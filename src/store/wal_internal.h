@@ -1,16 +1,23 @@
-/* What the log's source files share. Nothing outside src/store/log*.c includes this.
+/* Types and functions that the source files of the write-ahead log (WAL) share. Only
+ * src/store/wal*.c may include this header.
  *
- * Invariants (checked by log_check):
- *  L1  Live segments have consecutive sequences; the first is `oldest`, the last is where new
- * blocks go. A segment dies only as the first, so what is on disk is always a run of segments. L2
- * A record's place is known when it is appended, for the fill block's place is known when it is
- * begun. L3  segment.live is the number of index places in it; segment.promises the number of
- * groups whose promise is nowhere later. L4  A dead segment is written over only after a durable
- * block says `oldest` > its sequence, and while nobody reads it. L5  Writes complete in order:
- * `synced` never runs ahead of a block that is still in flight. L6  (Not checked: others take room
- * too.) What the engine has yet to write fits the room on the disk: no segment is made that would
- * not leave it, with a margin, and nothing is accepted that would eat it. So flushing never stops
- * for want of room, and in the end segments die. */
+ * Invariants, checked by wal_check:
+ *
+ * L1. Live segments have consecutive sequence numbers. The first is `oldest`, and the last receives
+ *     new blocks. Only the first segment can be retired, so the segments on disk have no gaps.
+ * L2. The location of a record is known when it is appended, because the location of the open block
+ *     is fixed when that block begins.
+ * L3. segment.live is the number of index entries that point into the segment. segment.promises is
+ *     the number of groups whose highest promise is in no later segment.
+ * L4. A retired segment is overwritten only after a durable block records an `oldest` above its
+ *     sequence number, and only while no read of it is in flight.
+ * L5. Writes are reported in order: `synced` never passes a block that is still in flight.
+ * L6. The data that the engine has yet to flush fits into the free disk space. No segment is
+ *     created and no entry is accepted that would use this space or its margin. Flushes therefore
+ *     never stop for lack of space, and old segments are eventually recycled. This invariant is not
+ *     checked, because other files also use the disk.
+ *
+ * Threading: event loop only, except for struct wal_job. */
 #ifndef SYNOD_STORE_WAL_INTERNAL_H
 #define SYNOD_STORE_WAL_INTERNAL_H
 
@@ -19,88 +26,102 @@
 #include "base/mutant.h"
 #include "store/wal_scan.h"
 
-#define WAL_IN_FLIGHT_MAX    2u         /* writes in flight */
-#define WAL_BATCHING_NS      5000000u   /* log_gathers: a write is slow, */
-#define WAL_BATCHING_RECORDS 2u         /* ... and of several records */
-#define WAL_BLOCK_BYTES      (4u << 20) /* a block grows to this, unless one record is larger */
-#define WAL_BLOCK_KEEP       (2u << 20) /* a larger buffer is given back after its write */
-#define WAL_IDLE_NS                                                                                \
-    5000000u /* idle for so long: prove the last write (docs/internals/formats.md, the window) */
-#define WAL_RETRY_NS     1000000000u /* between attempts to make a segment on a full disk */
-#define WAL_COLD_ENTRIES 32u         /* a group with at most these many live entries, */
-#define WAL_COLD_BYTES   (16u << 10) /* and bytes, is moved to the tail instead of being flushed */
-#define WAL_EXTENT_BYTES (1u << 20)  /* read at once for log_read */
+#define WAL_IN_FLIGHT_MAX 2u /* Maximum number of concurrent writes. */
+/* A write that has taken longer than this no longer delays new writes (wal_is_batching). */
+#define WAL_BATCHING_NS 5000000u
+/* A write with fewer records than this does not delay new writes. */
+#define WAL_BATCHING_RECORDS 2u
+/* Maximum size of a block, unless a single record is larger. */
+#define WAL_BLOCK_BYTES (4u << 20)
+/* A block buffer larger than this is freed after its write instead of being reused. */
+#define WAL_BLOCK_KEEP (2u << 20)
+#define WAL_IDLE_NS    5000000u /* Idle time before a marker record is written. */
+/* Interval between attempts to create a segment on a full disk. */
+#define WAL_RETRY_NS 1000000000u
+/* A group with at most this many live entries is "cold" if it also meets WAL_COLD_BYTES. */
+#define WAL_COLD_ENTRIES 32u
+/* A cold group has at most this many live bytes. Its entries are copied to the tail instead of
+ * being flushed. */
+#define WAL_COLD_BYTES   (16u << 10)
+#define WAL_EXTENT_BYTES (1u << 20) /* Maximum extent of one disk read for wal_read. */
 #define WAL_READ_RECORDS 512u
-#define INDEX_PAGE       16u /* a group in which nothing happens has one page */
+#define INDEX_PAGE       16u /* Log positions per index page. An idle group needs one page. */
 
 struct wal_segment {
-    struct list link; /* dying */
+    struct list link; /* In the WAL's list of retired segments. */
     uint64_t sequence;
-    struct io_file *file; /* NULL: waits for a spare */
+    struct io_file *file; /* NULL while the segment waits for a spare file. */
     char name[WAL_NAME_MAX];
     uint64_t bytes;
-    uint64_t end;             /* offset where the next block goes */
-    uint64_t live;            /* L3 */
-    uint32_t promises;        /* L3 */
-    uint32_t pins;            /* reads under way */
-    bool reserved_block_used; /* its reserved last block is used */
-    uint64_t superseded_lsn;  /* of the last record that replaced one here; nothing here counts once
-                           that  is synced, if L3 says 0 */
-    bool written;             /* its first block is on disk */
+    uint64_t end;      /* File offset of the next block. */
+    uint64_t live;     /* Entries here that are still needed (L3). */
+    uint32_t promises; /* Groups whose highest promise is here and in no later segment (L3). */
+    uint32_t pins;     /* Reads in flight. */
+    bool reserved_block_used; /* The reserved last block has been written. */
+    /* LSN of the last record that superseded a record here. The segment is obsolete once that
+     * record is synced and both `live` and `promises` are 0. */
+    uint64_t superseded_lsn;
+    bool written; /* The segment's first block is on disk. */
 };
 
-/* One write: [segment header] block header, records. */
+/* The buffer of one disk write: a segment header (only in a segment's first block), a block header
+ * and the records. */
 struct wal_block {
     struct list link;
     struct wal *wal;
     struct wal_segment *segment;
-    uint8_t *raw, *data;  /* data is raw, aligned to IO_BLOCK */
-    size_t capacity;      /* of data */
-    size_t header_offset; /* IO_BLOCK for a segment's first block, else 0 */
-    size_t size;          /* used of data, lead and header included */
-    uint64_t offset;      /* of the block in the segment */
-    uint64_t lsn;         /* of its first record */
+    uint8_t *raw, *data; /* `raw` is the allocation; `data` points into it, aligned to IO_BLOCK. */
+    size_t capacity;     /* Bytes available at `data`. */
+    /* Offset of the block header in `data`: IO_BLOCK in a segment's first block, otherwise 0. */
+    size_t header_offset;
+    size_t size;     /* Bytes used at `data`, including the headers. */
+    uint64_t offset; /* File offset of the block in its segment. */
+    uint64_t lsn;    /* LSN of the first record. */
     uint32_t count;
     bool complete;
-    uint64_t oldest, synced; /* as written */
+    uint64_t oldest, synced; /* The values written in the block header. */
     uint64_t started;
     struct io_write op;
 };
 
 struct index_page {
-    uint64_t number; /* position / INDEX_PAGE */
+    uint64_t number; /* The page's first position divided by INDEX_PAGE. */
     uint32_t live;
     struct wal_location location[INDEX_PAGE];
 };
 
-/* How many live places of one group one segment holds; in order of sequence. */
+/* The number and total size of one group's live entries in one segment. A group's runs are sorted
+ * by segment sequence number. */
 struct index_run {
     uint64_t sequence;
     uint32_t live;
     uint64_t bytes;
 };
 
+/* The WAL's in-memory index for one Paxos group. */
 struct wal_group {
     uint32_t id;
     uint16_t replica;
-    paxos_ballot promised; /* highest of promises and entries: an accepted entry's ballot binds as a
-                              promise does */
+    /* The highest ballot among promises and accepted entries. Accepting an entry implies a promise
+     * of its ballot. */
+    paxos_ballot promised;
     uint64_t chosen;
-    uint64_t promise_sequence; /* last segment with a record that shows `promised` */
+    /* Sequence number of the last segment that has a record with the ballot `promised`. */
+    uint64_t promise_sequence;
     uint64_t floor;
-    struct index_page **page; /* in order of number */
+    struct index_page **page; /* Sorted by page number. */
     uint32_t page_count, page_capacity;
     struct index_run *run;
     uint32_t run_count, run_capacity;
 };
 
-/* Makes or removes a segment file off the reactor; one at a time. */
+/* A job that creates or deletes a segment file on a pool thread. One job runs at a time. */
 struct wal_job {
     struct io_work work;
     struct io *io;
     struct wal *wal;
     char name[WAL_NAME_MAX];
-    uint64_t create_bytes; /* 0: remove */
+    uint64_t create_bytes; /* Size of the file to create; 0 deletes the file. */
     struct io_file *file;
     int error;
     bool busy;
@@ -116,50 +137,53 @@ struct wal {
     struct wal_options options;
     uint64_t wal_id, epoch;
     uint64_t appended, synced;
-    uint64_t reported;      /* what the user was told; equals synced */
-    uint64_t proven_lsn;    /* highest `synced` that a block on disk states */
-    uint64_t last_data_lsn; /* last lsn that is not a beat's */
+    uint64_t reported;      /* The last LSN passed to the `synced` callback; equals `synced`. */
+    uint64_t proven_lsn;    /* The highest `synced` value in a block header on disk. */
+    uint64_t last_data_lsn; /* LSN of the last record that is not a WAL_MARKER. */
 
-    struct wal_segment **segment; /* L1 */
+    struct wal_segment **segment; /* The live segments, oldest first (L1). */
     uint32_t segment_count, segment_capacity;
     struct list retired;
-    uint64_t oldest_durable; /* what a durable block says */
+    /* The oldest live segment according to the last durable block header. */
+    uint64_t oldest_durable;
     struct wal_spare *spare;
     uint32_t spare_count, spare_capacity;
     uint64_t next_name;
     struct wal_job job;
-    bool create_failed; /* the last attempt to make a segment failed */
+    bool create_failed; /* The last attempt to create a segment failed. */
     uint64_t retry_at;
-    uint64_t reserve;    /* bytes the engine still has to write (log_set_reserve) */
-    bool space_low;      /* the disk has less than that, and room to merge in, and a margin */
-    bool space_critical; /* it has hardly that */
-    bool release_spare;  /* a spare is to be given up */
+    uint64_t reserve; /* Bytes that the engine has yet to flush (wal_set_reserve). */
+    /* The free disk space is less than `reserve` plus space for compactions and a margin. */
+    bool space_low;
+    bool space_critical; /* The free disk space barely covers `reserve`, or is less. */
+    bool release_spare;  /* wal_release_spare has requested the deletion of a spare segment. */
     enum wal_space_state space_state;
 
-    struct wal_block *open_block; /* takes appends; NULL: none begun */
+    struct wal_block *open_block; /* The block that receives appends, or NULL. */
     struct list sealed, in_flight, idle_blocks;
     uint32_t in_flight_count, idle_count;
     uint64_t last_completion;
     uint64_t no_batching_until;
 
-    struct map groups; /* id -> struct log_group */
+    struct map groups; /* Maps a group id to its struct wal_group. */
     struct wal_group *group_cache;
 
-    struct list reads, reading; /* not begun; under way */
+    struct list reads, reading; /* Queued reads, and reads in flight. */
     struct wal_read rewrite;
     bool rewriting, rewrite_failed;
     uint64_t rewrite_sequence;
-    bool under_pressure, cold_left; /* cold_left: more groups to move than the one being moved */
+    /* cold_left: more groups with few entries are waiting to have them copied to the tail. */
+    bool under_pressure, cold_left;
     uint32_t pressure_group;
 
-    uint32_t pending; /* operations the io has yet to call back for */
-    bool freed;       /* log_free was called; the last callback destroys */
+    uint32_t pending; /* I/O operations that have not completed yet. */
+    bool freed;       /* wal_free was called. The last I/O completion frees the WAL. */
     struct wal_stats stats;
 };
 
-/* The sequence of the live segment that holds the place. The index has a place for each entry, so
- * it stores only the low 32 bits. Those suffice, because live segments are consecutive (L1) and
- * fewer than 2^32. */
+/* Returns the full sequence number of the live segment that contains a record. The index has one
+ * location per entry, so it stores only the low 32 bits to save memory. Those suffice, because live
+ * segments are consecutive (L1) and fewer than 2^32. */
 static inline uint64_t wal_location_sequence(const struct wal *l, const struct wal_location *p)
 {
     if (MUTANT(MUTANT_WAL_SEQUENCE_32)) return p->segment_tag;
@@ -168,28 +192,35 @@ static inline uint64_t wal_location_sequence(const struct wal *l, const struct w
 }
 
 /* wal_index.c */
-struct wal_group *index_group(struct wal *l, uint32_t id); /* NULL: nothing known */
+/* Returns the index of a group, or NULL if the WAL has no record of the group. */
+struct wal_group *index_group(struct wal *l, uint32_t id);
+/* Updates the index for a record that was appended or replayed at `location`. */
 void index_record(struct wal *l, const struct wal_record *r, const struct wal_location *location);
-const struct wal_location *index_find(const struct wal_group *g,
-                                      uint64_t position); /* NULL: none */
-uint64_t index_first(const struct wal_group *g);          /* 0: none */
-uint64_t index_first_in(const struct wal_group *g,
-                        uint64_t sequence); /* the first that is in this segment; 0: none */
+/* Returns the location of the entry at a log position, or NULL if the WAL does not have it. */
+const struct wal_location *index_find(const struct wal_group *g, uint64_t position);
+/* Returns the group's lowest log position in the WAL, or 0 if there is none. */
+uint64_t index_first(const struct wal_group *g);
+/* Returns the group's lowest log position in segment `sequence`, or 0 if there is none. */
+uint64_t index_first_in(const struct wal_group *g, uint64_t sequence);
 void index_set_floor(struct wal *l, struct wal_group *g, uint64_t floor);
 void index_drop(struct wal *l, uint32_t id);
 void index_deinit(struct wal *l);
 void index_check(const struct wal *l);
 
 /* wal.c */
-struct wal_segment *wal_segment_of(const struct wal *l, uint64_t sequence); /* live ones; asserts */
+/* Returns the segment with this sequence number, which must be live. */
+struct wal_segment *wal_segment_of(const struct wal *l, uint64_t sequence);
 uint64_t wal_put(struct wal *l, const struct wal_record *r);
-void wal_callback_end(
-    struct wal *l); /* ends every callback of the io: the log may be gone after it */
+/* Must be the last call in every I/O completion callback, because it may free the WAL. */
+void wal_callback_end(struct wal *l);
 bool wal_in_memory(const struct wal *l, const struct wal_location *location, const uint8_t **at);
 uint8_t *wal_align_buffer(uint8_t *raw);
 
 /* wal_gc.c */
+/* Recycles obsolete segments, creates or deletes spare segments, and updates the disk space
+ * state. */
 void wal_gc(struct wal *l, uint64_t now);
+/* Gives a spare file to a segment that has none. Returns false if there is no spare. */
 bool wal_take_spare(struct wal *l, struct wal_segment *s);
 void wal_add_spare(struct wal *l, struct io_file *file, const char *name);
 

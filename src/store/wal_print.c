@@ -1,4 +1,4 @@
-/* `synod log dump|check`: the log for people. */
+/* The human-readable output of `synod log dump` and `synod log check`. */
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -53,7 +53,7 @@ static void print_entry(struct print *p, uint64_t lsn, const struct wal_record *
     const struct paxos_entry *e = &r->entry;
     print_line(p,
                "  %" PRIu64 " entry group=%u replica=%u position=%" PRIu64 " ballot=%" PRIu64
-               ".%u born=%" PRIu64 ".%u"
+               ".%u origin=%" PRIu64 ".%u"
                " base=%" PRIu64 "@%" PRIu64 ".%u %s size=%u hash=%016" PRIx64 " chosen=%" PRIu64,
                lsn, r->group, r->replica, e->position, paxos_ballot_round(e->ballot),
                paxos_ballot_replica(e->ballot), paxos_ballot_round(e->origin),
@@ -77,7 +77,7 @@ static void print_record(void *ctx, const struct wal_location *location, uint64_
             lsn, r->group, r->replica, paxos_ballot_round(r->promised),
             paxos_ballot_replica(r->promised), r->chosen);
     else if (r->type == WAL_MARKER)
-        print_line(p, "  %" PRIu64 " beat", lsn);
+        print_line(p, "  %" PRIu64 " marker", lsn);
     else
         print_line(p, "  %" PRIu64 " %s group=%u replica=%u chosen=%" PRIu64, lsn,
                    wal_record_type_name(r->type), r->group, r->replica, r->chosen);
@@ -86,13 +86,14 @@ static void print_record(void *ctx, const struct wal_location *location, uint64_
 static void print_summary(struct print *p, const struct scan *s)
 {
     print_line(p,
-               "%" PRIu64 " segments, %" PRIu64 " blocks, last lsn %" PRIu64 ", %" PRIu64
-               " bytes of records:",
+               "%" PRIu64 " segments, %" PRIu64 " blocks, last record number (lsn) %" PRIu64
+               ", %" PRIu64 " bytes of records:",
                p->segments, p->blocks, s->end.lsn, p->bytes);
     for (uint8_t t = WAL_PROMISE; t <= WAL_DROP; t++)
         print_line(p, "  %s %" PRIu64, wal_record_type_name(t), p->records[t]);
     for (uint32_t i = 0; i < s->count; i++)
-        if (!s->file[i].live) print_line(p, "%s not in use", s->file[i].name);
+        if (!s->file[i].live)
+            print_line(p, "%s is a spare segment and is not in use", s->file[i].name);
 }
 
 int wal_print(struct io *io, bool dump, void (*line)(void *ctx, const char *text), void *ctx)
@@ -106,17 +107,19 @@ int wal_print(struct io *io, bool dump, void (*line)(void *ctx, const char *text
     if (e) {
         print_line(&p, "%s", s.message);
     } else if (s.count == 0) {
-        print_line(&p, "there is no log here");
+        print_line(&p,
+                   "this directory contains no write-ahead log; pass the data directory of a node");
     } else {
         print_summary(&p, &s);
         status = s.torn ? 1 : 0;
         if (s.torn)
             print_line(&p,
-                       "torn tail behind lsn %" PRIu64
-                       ": writes that never completed, to be cut at the next start",
+                       "torn tail after lsn %" PRIu64
+                       ": the last writes never completed and were not acknowledged; the node "
+                       "discards them at its next start",
                        s.end.lsn);
         else
-            print_line(&p, "sound");
+            print_line(&p, "no damage found");
     }
     scan_deinit(&s);
     return status;

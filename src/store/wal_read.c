@@ -1,5 +1,5 @@
-/* Reading entries back: from blocks still in memory, or from disk with one read for as many records
- * as lie near each other. */
+/* Reads entries back from the WAL, either from blocks that are still in memory or from disk. One
+ * disk read fetches all requested records that lie close together. */
 #include "base/assert.h"
 #include "base/mem.h"
 #include "store/wal_internal.h"
@@ -8,13 +8,14 @@ struct read_op {
     struct list link;
     struct wal *wal;
     struct wal_read *user;
-    struct wal_segment *segment; /* pinned; NULL: from memory */
+    /* Pinned against recycling during the read; NULL for a read from memory. */
+    struct wal_segment *segment;
     struct io_read op;
     uint8_t *raw, *data;
-    uint64_t from; /* offset in the segment of data[0] */
+    uint64_t from; /* File offset of data[0] in the segment. */
     uint32_t count;
     struct wal_location location[WAL_READ_RECORDS];
-    uint32_t at[WAL_READ_RECORDS]; /* offset in data */
+    uint32_t at[WAL_READ_RECORDS]; /* Offset of each record in `data`. */
 };
 
 void wal_read(struct wal *l, struct wal_read *r)
@@ -37,8 +38,8 @@ static void op_free(struct read_op *op)
     mem_free(op);
 }
 
-/* The records of the op that are sound, and still what the index says, up to the first that is not.
- */
+/* Decodes the records that were read. Stops at the first one that is damaged or that the index no
+ * longer points to. Returns the number decoded. */
 static uint32_t op_decode(struct read_op *op, struct wal_record *out)
 {
     const struct wal_read *r = op->user;
@@ -63,7 +64,7 @@ static void op_finish(struct read_op *op, bool readable)
     struct wal_read *r = op->user;
     struct wal_record *records = op->count ? mem_alloc(op->count * sizeof *records) : NULL;
     uint32_t count = readable ? op_decode(op, records) : 0;
-    r->done(r->ctx, r, records, count); /* r may be gone after it */
+    r->done(r->ctx, r, records, count); /* The callback may free `r`. */
     mem_free(records);
     op_free(op);
 }
@@ -84,8 +85,8 @@ static void read_done(void *ctx, int64_t result)
     wal_callback_end(l);
 }
 
-/* Takes records from r->position on into the op while `takes` them; their places are all either in
- * memory or on disk. */
+/* Selects the records for one read, starting at r->position. They are either all in memory, or all
+ * close together in one segment on disk. */
 static void plan_read(struct read_op *op, const struct wal_group *g)
 {
     const struct wal *l = op->wal;
@@ -149,8 +150,8 @@ void wal_start_reads(struct wal *l)
 {
     struct list batch, *link;
     list_init(&batch);
-    while ((link = list_pop(&l->reads)))
-        list_push(&batch, link); /* `done` may ask for more: that is for the next turn */
+    /* A `done` callback may queue more reads. Those wait for the next iteration. */
+    while ((link = list_pop(&l->reads))) list_push(&batch, link);
     while ((link = list_pop(&batch))) {
         struct read_op *op = LIST_OF(link, struct read_op, link);
         const struct wal_group *g = index_group(l, op->user->group);

@@ -37,8 +37,8 @@ enum wal_decode_result wal_segment_header_decode(struct bytes in, struct wal_seg
     if (all_zero(bytes_of(in.data, IO_BLOCK))) return WAL_DECODE_EMPTY;
     memcpy(&copy, in.data, sizeof copy);
     if (memcmp(copy.magic, WAL_SEGMENT_MAGIC, sizeof copy.magic)) return WAL_DECODE_INVALID;
-    /* Later versions keep magic, checksum and version where they are, so that a flipped bit in
-     * `version` is not taken for one. */
+    /* All format versions keep the magic, checksum and version at the same offsets, so that a
+     * flipped bit in `version` is not mistaken for a newer format. */
     if (copy.checksum != segment_checksum(in.data)) return WAL_DECODE_INVALID;
     *h = copy;
     return copy.version == WAL_FORMAT_VERSION ? WAL_DECODE_OK : WAL_DECODE_OTHER_VERSION;
@@ -187,11 +187,11 @@ bool wal_record_decode(struct bytes *in, uint64_t wal_id, struct wal_record *r, 
 
 const char *wal_record_type_name(uint8_t type)
 {
-    static const char *const name[] = {"?", "promise", "entry", "chosen", "beat", "drop"};
+    static const char *const name[] = {"?", "promise", "entry", "chosen", "marker", "drop"};
     return type < sizeof name / sizeof *name ? name[type] : "?";
 }
 
-/* ---- the classifier ---- */
+/* ---- distinguishing a torn tail from corruption ---- */
 
 bool wal_follows_chain(struct wal_chain_end end, uint64_t epoch, uint64_t lsn)
 {

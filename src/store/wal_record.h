@@ -1,6 +1,7 @@
-/* The bytes of the log on disk: segment headers, blocks (one group-commit write each) and records.
- * Pure: bytes in, facts out; docs/internals/formats.md has the layout byte by byte and the rule
- * that tells a torn tail from corruption. */
+/* The on-disk format of the write-ahead log (WAL): segment headers, blocks and records. A block is
+ * one group-commit write. These functions only encode and decode; they do no I/O and have no state.
+ * docs/internals/formats.md gives the byte layout and the rule that distinguishes a torn tail (an
+ * incomplete last write) from corruption. */
 #ifndef SYNOD_STORE_WAL_RECORD_H
 #define SYNOD_STORE_WAL_RECORD_H
 
@@ -12,117 +13,129 @@
 #define WAL_BLOCK_MAGIC    0x4b4c4253u /* "SBLK" */
 
 #if __BYTE_ORDER__ != __ORDER_LITTLE_ENDIAN__
-#error                                                                                             \
-    "the log is written little-endian by copying structs; a big-endian machine needs conversions here"
+#error "the WAL copies little-endian structs to disk; add byte swapping for this machine"
 #endif
 
-/* The first IO_BLOCK of a segment file, the rest of it zero. It leaves in one write with the
- * segment's first block. */
+/* The header of a segment file, padded with zeros to IO_BLOCK bytes. It is written together with
+ * the segment's first block in one write. */
 struct wal_segment_header {
     char magic[8];
-    uint64_t checksum; /* of the IO_BLOCK from `version` on */
+    uint64_t checksum; /* Covers the header's IO_BLOCK from `version` on. */
     uint32_t version;
-    uint32_t pages;  /* IO_BLOCKs of the whole file; 0: written by a version that did not say */
-    uint64_t wal_id; /* random, of this log; also the seed of block and record checksums, so clients
-                        cannot forge blocks */
-    uint64_t sequence; /* rises by one from segment to segment; tells the lives of a recycled file
-                          apart */
-    uint64_t epoch;    /* rises with every opening of the log */
-    uint64_t lsn;      /* of the segment's first record */
-    uint64_t synced;   /* all records up to this lsn were on disk when this was written */
-    uint64_t oldest;   /* segments of lower sequence hold nothing that counts */
+    uint32_t pages; /* File size in IO_BLOCKs; 0 if written by a version without this field. */
+    /* A random id of this WAL. It also seeds the block and record checksums, so that a client
+     * cannot forge a block inside a value. */
+    uint64_t wal_id;
+    /* Increases by one per segment, and so distinguishes successive uses of a recycled file. */
+    uint64_t sequence;
+    uint64_t epoch;  /* Increases each time the WAL is opened. */
+    uint64_t lsn;    /* Log sequence number (LSN) of the segment's first record. */
+    uint64_t synced; /* All records up to this LSN were on disk when the header was written. */
+    uint64_t oldest; /* Segments with a lower sequence number are obsolete. */
 };
-_Static_assert(sizeof(struct wal_segment_header) == 72, "a disk struct");
-_Static_assert(offsetof(struct wal_segment_header, version) == 16, "a disk struct");
+_Static_assert(sizeof(struct wal_segment_header) == 72, "the on-disk layout must not change");
+_Static_assert(offsetof(struct wal_segment_header, version) == 16,
+               "the on-disk layout must not change");
 
-/* A block: this header, `payload` bytes of records, zeros up to the next multiple of IO_BLOCK. */
+/* The header of a block. It is followed by `payload` bytes of records, then by zeros up to the next
+ * multiple of IO_BLOCK. */
 struct wal_block_header {
     uint32_t magic;
     uint32_t version;
-    uint64_t checksum; /* of header and payload from `log_id` on */
+    uint64_t checksum; /* Covers the header from `wal_id` on, and the payload. */
     uint64_t wal_id;
     uint64_t sequence;
     uint64_t epoch;
     uint64_t lsn;
     uint64_t synced;
     uint64_t oldest;
-    uint32_t page_index; /* offset in the segment / IO_BLOCK */
-    uint32_t count;      /* of records; 0 only in a notice that ends a segment */
+    uint32_t page_index; /* The block's file offset divided by IO_BLOCK. */
+    uint32_t count; /* Number of records. It is 0 only in the reserved last block of a segment. */
     uint32_t payload;
     uint32_t reserved;
 };
-_Static_assert(sizeof(struct wal_block_header) == 80, "a disk struct");
-_Static_assert(offsetof(struct wal_block_header, wal_id) == 16, "a disk struct");
+_Static_assert(sizeof(struct wal_block_header) == 80, "the on-disk layout must not change");
+_Static_assert(offsetof(struct wal_block_header, wal_id) == 16,
+               "the on-disk layout must not change");
 
-/* A record: u64 checksum of all that follows, u32 size of the body, body. */
+/* A record begins with a 64-bit checksum of all its remaining bytes and the 32-bit size of its
+ * body. The body follows. */
 #define WAL_RECORD_HEADER_SIZE 12u
-/* The body without the value is never longer (type, kind, hash and eight varints). */
+/* Upper bound on the size of a record body without its value: type, kind, hash and eight
+ * varints. */
 #define WAL_RECORD_BODY_MAX 96u
 
 enum wal_decode_result {
     WAL_DECODE_OK,
-    WAL_DECODE_EMPTY, /* zeros */
+    WAL_DECODE_EMPTY, /* The header is all zeros. */
     WAL_DECODE_INVALID,
     WAL_DECODE_OTHER_VERSION,
 };
 
+/* Rounds a size up to a multiple of IO_BLOCK. */
 static inline uint64_t wal_align_size(uint64_t bytes)
 {
     return (bytes + IO_BLOCK - 1) & ~(uint64_t)(IO_BLOCK - 1);
 }
-/* What the block takes on disk. */
+/* Returns the size of the block on disk in bytes, including header and padding. */
 static inline uint64_t wal_block_disk_size(const struct wal_block_header *b)
 {
     return wal_align_size(sizeof *b + b->payload);
 }
 
-/* Writes IO_BLOCK bytes at `out`; magic, version and checksum are filled in here. */
+/* Encodes a segment header into the IO_BLOCK bytes at `out`. Fills in the magic, version and
+ * checksum. */
 void wal_segment_header_encode(const struct wal_segment_header *h, uint8_t *out);
-/* `in` is the first IO_BLOCK of a file. *h is set unless EMPTY or BAD. */
+/* Decodes a segment header from `in`, the first IO_BLOCK of a file. Sets *h only for WAL_DECODE_OK
+ * and WAL_DECODE_OTHER_VERSION. */
 enum wal_decode_result wal_segment_header_decode(struct bytes in, struct wal_segment_header *h);
 
-/* Writes header (magic, version, checksum) before a payload that is already in place behind it, and
- * zeros behind it. */
+/* Completes a block whose payload is already in place after the header at `at`. Writes the header
+ * with magic, version and checksum, and pads the block with zeros. */
 void wal_block_encode(struct wal_block_header *h, uint8_t *at);
-/* The block that starts at in.data, if a sound one of this log does that knows it belongs at
- * `offset`. The payload's records are not looked at. */
+/* Decodes the header of the block at in.data. Returns false unless the block has a valid checksum,
+ * belongs to the WAL `wal_id`, and records `offset` as its own file offset. Does not decode the
+ * records. */
 bool wal_block_decode(struct bytes in, uint64_t wal_id, uint64_t offset,
                       struct wal_block_header *h);
 
-/* Upper bound of the encoded size. */
+/* Returns an upper bound on the encoded size of a record, in bytes. */
 static inline size_t wal_record_size_max(const struct wal_record *r)
 {
     return WAL_RECORD_HEADER_SIZE + WAL_RECORD_BODY_MAX + r->value.size;
 }
-/* Writes one record at `out` (room for record_size_max); returns its size, and the low half of its
- * checksum in *check. */
+/* Encodes a record at `out`, which must have space for wal_record_size_max bytes. Returns the
+ * encoded size, and sets *check to the low 32 bits of the record's checksum. */
 size_t wal_record_encode(const struct wal_record *r, uint64_t wal_id, uint8_t *out,
                          uint32_t *check);
-/* Takes one record from the front of *in. False: malformed or its checksum is wrong; *in is
- * unchanged then. r->value borrows. */
+/* Decodes the record at the start of *in and advances *in past it. r->value points into the input.
+ * Returns false, leaving *in unchanged, if the record is malformed or has a wrong checksum. */
 bool wal_record_decode(struct bytes *in, uint64_t wal_id, struct wal_record *r, uint32_t *check);
 
 const char *wal_record_type_name(uint8_t type);
 
-/* ---- the classifier ---- */
+/* ---- distinguishing a torn tail from corruption ---- */
 
-/* Where a chain of sound blocks ends. */
+/* The end of the WAL as recovery finds it: the last block of the unbroken chain of valid blocks. */
 struct wal_chain_end {
-    uint64_t lsn;   /* of the last record */
-    uint64_t epoch; /* of the last block */
+    uint64_t lsn;   /* LSN of the last record. */
+    uint64_t epoch; /* Epoch of the last block. */
 };
 
-/* Whether something found beyond the end (a sound block or segment header, with its epoch, first
- * lsn and synced) is of the chain's continuation, and not a leftover that an earlier opening of the
- * log cut off. */
+/* Examines a valid block or segment header that recovery found beyond the end of the block chain,
+ * given its epoch and first LSN. Returns true if it was written as a continuation of the chain.
+ * Returns false if it is a leftover, such as a tail that an earlier recovery discarded. */
 bool wal_follows_chain(struct wal_chain_end end, uint64_t epoch, uint64_t lsn);
 
 enum wal_tail_state {
-    WAL_TAIL_TORN,    /* nothing proves that more than the chain was ever durable: cut */
-    WAL_TAIL_CORRUPT, /* something was durable, thus perhaps promised or acknowledged, and is not
-                       there any more: never cut */
+    /* Nothing shows that records beyond the end were ever durable, so the tail is discarded. */
+    WAL_TAIL_TORN,
+    /* Records that were durable, and so perhaps acknowledged, are missing. The WAL must not be
+     * truncated. */
+    WAL_TAIL_CORRUPT,
 };
-/* `proven`: the highest `synced` of all that follows (0: nothing does). */
+/* Classifies the end of the block chain as a torn write or as corruption. `proven` is the highest
+ * `synced` value in the headers found beyond the end, or 0 if there are none. */
 enum wal_tail_state wal_classify_tail(struct wal_chain_end end, uint64_t proven);
 
 #endif

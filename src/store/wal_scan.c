@@ -6,8 +6,8 @@
 #include "base/mem.h"
 
 #define ADVICE                                                                                     \
-    "do not start this node with this data: move the directory away and let the node join anew "   \
-    "under a new id; its replicas are rebuilt from their peers"
+    "do not start this node with this data: move the data directory away and join the node again " \
+    "under a new id; its replicas are then rebuilt from other nodes"
 
 #define FAIL(s, code, ...) (snprintf((s)->message, sizeof(s)->message, __VA_ARGS__), (code))
 
@@ -37,18 +37,30 @@ static enum wal_open_result read_header(struct scan *s, struct scan_file *f)
 {
     uint8_t head[IO_BLOCK];
     int error = io_file_open(s->io, f->name, 0, &f->file);
-    if (error) return FAIL(s, WAL_E_IO, "%s: cannot open: %s", f->name, strerror(-error));
+    if (error)
+        return FAIL(
+            s, WAL_E_IO,
+            "cannot open write-ahead log segment %s: %s; check the disk and the file's permissions",
+            f->name, strerror(-error));
     f->bytes = io_file_size(s->io, f->file);
     int64_t got = io_file_read_blocking(s->io, f->file, head, sizeof head, 0);
-    if (got < 0) return FAIL(s, WAL_E_IO, "%s: cannot read: %s", f->name, strerror((int)-got));
+    if (got < 0)
+        return FAIL(s, WAL_E_IO,
+                    "cannot read the header of write-ahead log segment %s: %s; check the disk",
+                    f->name, strerror((int)-got));
     f->header_state = wal_segment_header_decode(bytes_of(head, (size_t)got), &f->h);
     f->has_magic = got >= 8 && !memcmp(head, WAL_SEGMENT_MAGIC, 8);
     if (f->header_state == WAL_DECODE_OTHER_VERSION)
-        return FAIL(s, WAL_E_FORMAT, "%s: log format version %u, this program reads %u", f->name,
-                    f->h.version, WAL_FORMAT_VERSION);
+        return FAIL(s, WAL_E_FORMAT,
+                    "write-ahead log segment %s has format version %u, but this program reads "
+                    "version %u; run the release of synod that wrote it",
+                    f->name, f->h.version, WAL_FORMAT_VERSION);
     if (f->header_state == WAL_DECODE_OK && s->wal_id && f->h.wal_id != s->wal_id)
-        return FAIL(s, WAL_E_FORMAT, "%s: belongs to another log than the files before it",
-                    f->name);
+        return FAIL(
+            s, WAL_E_FORMAT,
+            "write-ahead log segment %s belongs to another log than the segments before it: the "
+            "data directory mixes files of different nodes; move the other node's files away",
+            f->name);
     if (f->header_state == WAL_DECODE_OK) s->wal_id = f->h.wal_id;
     return WAL_OPENED;
 }
@@ -64,8 +76,14 @@ static enum wal_open_result load_file(struct scan *s, uint32_t i)
         s->image_capacity = f->bytes;
     }
     int64_t got = io_file_read_blocking(s->io, f->file, s->image, f->bytes, 0);
-    if (got < 0) return FAIL(s, WAL_E_IO, "%s: cannot read: %s", f->name, strerror((int)-got));
-    if ((uint64_t)got != f->bytes) return FAIL(s, WAL_E_IO, "%s: short read", f->name);
+    if (got < 0)
+        return FAIL(s, WAL_E_IO, "cannot read write-ahead log segment %s: %s; check the disk",
+                    f->name, strerror((int)-got));
+    if ((uint64_t)got != f->bytes)
+        return FAIL(s, WAL_E_IO,
+                    "cannot read write-ahead log segment %s: the read returned fewer bytes than "
+                    "the file has; check the disk",
+                    f->name);
     s->image_of = i;
     return WAL_OPENED;
 }
@@ -78,8 +96,8 @@ static bool block_at(const struct scan *s, uint32_t i, uint64_t offset, struct w
     return wal_block_decode(bytes_of(s->image + offset, f->bytes - offset), s->wal_id, offset, h);
 }
 
-/* The file whose header has this sequence, of the latest epoch if two claim it; count if none does.
- */
+/* Returns the index of the file with this sequence number, or s->count if there is none. If several
+ * files have it, returns the one with the highest epoch. */
 static uint32_t find_sequence(const struct scan *s, uint64_t sequence)
 {
     uint32_t best = s->count;
@@ -91,9 +109,9 @@ static uint32_t find_sequence(const struct scan *s, uint64_t sequence)
     return best;
 }
 
-/* Files get their names whole, and no write ever changes their length: one that is shorter was cut
- * by something else, and what it lacks may have been on disk. Without a header that says the size,
- * the largest file does. */
+/* Rejects truncated segment files. Segments are created at their full size and no write changes it,
+ * so a shorter file was truncated by another program and may have lost durable records. If a header
+ * does not record the size, the largest file gives the expected size. */
 static enum wal_open_result check_file_sizes(struct scan *s)
 {
     uint64_t largest = 0;
@@ -105,18 +123,18 @@ static enum wal_open_result check_file_sizes(struct scan *s)
         uint64_t expected = has_size ? (uint64_t)f->h.pages * IO_BLOCK : largest;
         if (f->bytes >= expected) continue;
         return FAIL(s, WAL_E_CORRUPT,
-                    "%s: was cut short: %llu of its %llu bytes are there, and what is missing may "
-                    "have been acknowledged; " ADVICE,
+                    "write-ahead log segment %s is truncated: it has %llu of %llu bytes, and "
+                    "acknowledged writes may be missing; " ADVICE,
                     f->name, (unsigned long long)f->bytes, (unsigned long long)expected);
     }
     return WAL_OPENED;
 }
 
-/* ---- where the chain begins ---- */
+/* ---- the start of the chain ---- */
 
-/* A segment is overwritten only after a durable block said that it is old. That block is in the
- * segment before the overwriting one, if the overwriting one's own header is not sound; so all
- * headers and the blocks of the newest segment know the truth. */
+/* Finds the oldest live segment. A segment is overwritten only after a durable block has recorded
+ * it as obsolete. If the header of the overwriting segment is invalid, that block is in the segment
+ * before it. The segment headers and the blocks of the newest valid segment therefore suffice. */
 static enum wal_open_result find_oldest(struct scan *s)
 {
     uint32_t newest = s->count;
@@ -131,7 +149,8 @@ static enum wal_open_result find_oldest(struct scan *s)
         bool any_magic = false;
         for (uint32_t i = 0; i < s->count; i++) any_magic |= s->file[i].has_magic;
         return FAIL(s, any_magic ? WAL_E_CORRUPT : WAL_E_FORMAT, "%s: %s; " ADVICE, s->file[0].name,
-                    any_magic ? "no log segment has a sound header" : "not a segment of a log");
+                    any_magic ? "no segment of the write-ahead log has a valid header"
+                              : "the file is not a segment of a write-ahead log");
     }
     enum wal_open_result e = load_file(s, newest);
     if (e) return e;
@@ -143,10 +162,10 @@ static enum wal_open_result find_oldest(struct scan *s)
     return WAL_OPENED;
 }
 
-/* ---- the chain ---- */
+/* ---- the block chain ---- */
 
-/* The block's records, each with its place. False: checksummed yet malformed, which no torn write
- * can make. */
+/* Delivers the block's records and their locations to the sink. Returns false if a record is
+ * malformed although the block's checksum is valid, which a torn write cannot cause. */
 static bool deliver_records(struct scan *s, const struct scan_file *f,
                             const struct wal_block_header *h, const struct scan_sink *sink)
 {
@@ -169,8 +188,8 @@ static bool continues_chain(const struct scan *s, const struct wal_block_header 
     return h->sequence == s->sequence && h->lsn == s->end.lsn + 1 && h->epoch >= s->end.epoch;
 }
 
-/* Whether segment `i` goes on where the chain ended: header and first block, which left in one
- * write, must both be there. */
+/* Sets *entered if segment `i` continues the chain. Its header and its first block are written
+ * together, and both must be valid. */
 static enum wal_open_result enter_next(struct scan *s, uint32_t i, bool *entered)
 {
     struct wal_block_header h;
@@ -197,7 +216,8 @@ static enum wal_open_result walk_segment(struct scan *s, uint32_t i, const struc
     for (struct wal_block_header h; block_at(s, i, s->offset, &h) && continues_chain(s, &h);) {
         if (!deliver_records(s, f, &h, sink))
             return FAIL(s, WAL_E_CORRUPT,
-                        "%s: a malformed record in the block at offset %llu (lsn %llu); " ADVICE,
+                        "write-ahead log segment %s is corrupt: the block at offset %llu (lsn "
+                        "%llu) has a malformed record; " ADVICE,
                         f->name, (unsigned long long)s->offset, (unsigned long long)h.lsn);
         s->end = (struct wal_chain_end){h.lsn + h.count - 1, h.epoch};
         s->offset += wal_block_disk_size(&h);
@@ -205,7 +225,7 @@ static enum wal_open_result walk_segment(struct scan *s, uint32_t i, const struc
     return WAL_OPENED;
 }
 
-/* ---- what is behind its end ---- */
+/* ---- data beyond the end of the chain ---- */
 
 static void note_beyond_end(struct scan *s, uint64_t epoch, uint64_t lsn, uint64_t synced)
 {
@@ -219,7 +239,7 @@ static enum wal_open_result scan_beyond_end(struct scan *s)
 {
     uint32_t last = find_sequence(s, s->sequence);
     for (uint32_t k = 0; k < s->count; k++) {
-        uint32_t i = (last + k) % s->count; /* the one in memory first */
+        uint32_t i = (last + k) % s->count; /* Start with the file that is already loaded. */
         const struct scan_file *f = &s->file[i];
         if (f->live && i != last) continue;
         if (!f->live && f->header_state == WAL_DECODE_OK)
@@ -230,7 +250,8 @@ static enum wal_open_result scan_beyond_end(struct scan *s)
         for (uint64_t at = i == last ? s->offset : IO_BLOCK; at < f->bytes; at += IO_BLOCK)
             if (block_at(s, i, at, &h)) note_beyond_end(s, h.epoch, h.lsn, h.synced);
         if (i != last || s->offset + sizeof h > f->bytes) continue;
-        /* A torn first page of a block is not sound, but shows what it was meant to be. */
+        /* A partly written block fails its checksum, but its header may still show that it was
+         * meant to continue the chain. */
         memcpy(&h, s->image + s->offset, sizeof h);
         if (h.magic == WAL_BLOCK_MAGIC && h.wal_id == s->wal_id && continues_chain(s, &h))
             s->torn = true;
@@ -246,9 +267,9 @@ static enum wal_open_result classify_tail(struct scan *s)
         return e;
     uint32_t i = find_sequence(s, s->sequence);
     return FAIL(s, WAL_E_CORRUPT,
-                "%s: damaged at offset %llu, or the segment behind it is missing: records from lsn "
-                "%llu on cannot be read, "
-                "but those up to lsn %llu had been on disk; " ADVICE,
+                "write-ahead log segment %s is damaged at offset %llu, or the next segment is "
+                "missing: records from lsn %llu on are unreadable, although all up to lsn %llu had "
+                "been synced; " ADVICE,
                 s->file[i].name, (unsigned long long)s->offset, (unsigned long long)s->end.lsn + 1,
                 (unsigned long long)s->proven);
 }
@@ -257,7 +278,11 @@ enum wal_open_result scan_run(struct scan *s, struct io *io, const struct scan_s
 {
     *s = (struct scan){.io = io, .image_of = UINT32_MAX};
     int error = io_file_list(io, WAL_FILE_PREFIX, add_file, s);
-    if (error) return FAIL(s, WAL_E_IO, "cannot list the data directory: %s", strerror(-error));
+    if (error)
+        return FAIL(
+            s, WAL_E_IO,
+            "cannot list the data directory to find the write-ahead log: %s; check its permissions",
+            strerror(-error));
     if (s->count == 0) return WAL_OPENED;
     enum wal_open_result e = WAL_OPENED;
     for (uint32_t i = 0; i < s->count && !e; i++) e = read_header(s, &s->file[i]);
@@ -268,7 +293,8 @@ enum wal_open_result scan_run(struct scan *s, struct io *io, const struct scan_s
     uint32_t i = find_sequence(s, s->oldest);
     if (i == s->count)
         return FAIL(s, WAL_E_CORRUPT,
-                    "log segment %llu is missing, or its header is damaged; " ADVICE,
+                    "the write-ahead log segment with sequence number %llu is missing or has a "
+                    "damaged header; " ADVICE,
                     (unsigned long long)s->oldest);
     s->end = (struct wal_chain_end){s->file[i].h.lsn - 1, s->file[i].h.epoch};
     for (bool more = true; more;) {

@@ -1,6 +1,9 @@
-/* Reads a log's directory: finds the chain of blocks that makes the log, hands out its records in
- * append order, and tells a torn tail from corruption. Changes nothing. Used to open a log and to
- * print one. Blocking; one segment in memory at a time. */
+/* The recovery scan of the write-ahead log (WAL). It finds the chain of consecutive valid blocks in
+ * the segment files, delivers their records in append order, and distinguishes a torn tail (an
+ * incomplete last write) from corruption. Both opening and printing a WAL use it.
+ *
+ * The scan changes no file. It blocks the calling thread and keeps one segment in memory at a
+ * time. */
 #ifndef SYNOD_STORE_WAL_SCAN_H
 #define SYNOD_STORE_WAL_SCAN_H
 
@@ -15,24 +18,28 @@ struct scan_file {
     struct io_file *file;
     uint64_t bytes;
     enum wal_decode_result header_state;
-    struct wal_segment_header h; /* valid iff head is RECORD_OK */
-    bool has_magic;              /* begins with the magic, sound or not */
-    bool live;                   /* in the chain */
+    struct wal_segment_header h; /* Valid only if header_state is WAL_DECODE_OK. */
+    bool has_magic; /* The file begins with the segment magic, even if its header is damaged. */
+    bool live;      /* The file is part of the block chain. */
 };
 
+/* The location of a record in the WAL's segment files. */
 struct wal_location {
-    uint32_t segment_tag; /* low 32 bits of the segment's sequence (log_place_sequence) */
-    uint32_t offset;      /* of the record in it */
-    uint32_t size;        /* of the record; 0: no place */
-    uint32_t check;       /* low half of its checksum */
+    /* Low 32 bits of the segment's sequence number (wal_location_sequence). */
+    uint32_t segment_tag;
+    uint32_t offset; /* File offset of the record. */
+    uint32_t size;   /* Size of the record in bytes; 0 marks an unused location. */
+    uint32_t check;  /* Low 32 bits of the record's checksum. */
 };
 
+/* Callbacks that receive the segments, blocks and records of the WAL in append order. */
 struct scan_sink {
-    void (*segment)(void *ctx, const struct scan_file *f); /* the records that follow are in it */
+    /* Called before the records of each segment. */
+    void (*segment)(void *ctx, const struct scan_file *f);
     void (*block)(void *ctx, const struct scan_file *f, const struct wal_block_header *h);
     void (*record)(void *ctx, const struct wal_location *location, uint64_t lsn,
                    const struct wal_record *r);
-    void *ctx; /* any function may be NULL */
+    void *ctx; /* Passed to the callbacks, each of which may be NULL. */
 };
 
 struct scan {
@@ -40,23 +47,28 @@ struct scan {
     struct scan_file *file;
     uint32_t count, capacity;
     uint64_t wal_id;
-    uint64_t oldest;   /* the chain begins with this segment */
-    uint64_t sequence; /* where the chain ends: segment, and offset behind its last block */
+    uint64_t oldest; /* Sequence number of the first segment of the chain. */
+    /* The end of the chain: its last segment, and the offset after its last block. */
+    uint64_t sequence;
     uint64_t offset;
     struct wal_chain_end end;
-    uint64_t epoch_max; /* of anything sound, leftovers included */
-    uint64_t proven;    /* highest lsn that something behind the end says was durable */
-    bool torn;          /* there is something behind the end, not proven */
-    uint8_t *image;     /* of file `image_of` */
+    /* The highest epoch in any valid header, including leftovers outside the chain. */
+    uint64_t epoch_max;
+    /* The highest LSN that a header beyond the end of the chain records as synced. */
+    uint64_t proven;
+    bool torn;      /* Data of a later write was found beyond the end of the chain. */
+    uint8_t *image; /* The contents of the file with index `image_of`. */
     uint64_t image_capacity;
-    uint32_t image_of; /* UINT32_MAX: none */
+    uint32_t image_of; /* UINT32_MAX if no file is loaded. */
     char message[512];
 };
 
-/* LOG_OPENED with s->count == 0: there is no log. Otherwise records of a sound beginning may have
- * been handed out before damage is met; s->message then says what and where. */
+/* Scans the WAL in the data directory of `io`. Returns WAL_OPENED on success; s->count is then 0 if
+ * the directory has no WAL. On failure, s->message gives the cause and location, and `sink` may
+ * already have received the records before the damage. Call scan_deinit in either case. */
 enum wal_open_result scan_run(struct scan *s, struct io *io, const struct scan_sink *sink);
-/* Closes the files that nobody took (who takes one leaves NULL). */
+/* Frees the scan and closes its files. To keep a file open, take it and set its `file` field to
+ * NULL first. */
 void scan_deinit(struct scan *s);
 
 #endif

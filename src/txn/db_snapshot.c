@@ -41,7 +41,7 @@ static void finish(struct step *s, bool created)
                                                         : DB_SNAPSHOT_FX_ABORTED});
 }
 
-/* Is every slot one part's, and only one's? */
+/* Returns true if every slot belongs to exactly one group. */
 static bool covers_all_slots(const struct db_snapshot_attempt *c)
 {
     uint32_t at = 0, i = 0;
@@ -64,7 +64,8 @@ static void advance(struct step *s)
     }
 }
 
-/* Once RESUME is asked for, all are about to let go: nothing is gained by haste. */
+/* A failure aborts the attempt at once, except in the RESUME phase, where all groups are about to
+ * unfreeze anyway. */
 static void on_reply(struct step *s, uint8_t event, uint32_t part)
 {
     struct db_snapshot_attempt *c = s->c;
@@ -98,7 +99,7 @@ void db_snapshot_attempt_step(struct db_snapshot_attempt *c, uint8_t event, uint
     }
 }
 
-/* ---- who is in ---- */
+/* ---- transactions in the snapshot ---- */
 
 static bool same_txn(const struct db_snapshot_txn_row *a, const struct db_snapshot_txn_row *b)
 {
@@ -117,7 +118,7 @@ static bool has_row_of(const struct db_snapshot_txn_row *row, uint32_t count, ui
     return i < count;
 }
 
-/* All rows are of one transaction. */
+/* All rows belong to one transaction. */
 static bool txn_included(const struct db_snapshot_txn_row *row, uint32_t count)
 {
     bool all = true;

@@ -1,17 +1,20 @@
-/* A cut of the whole database, as its coordinator makes it: an event in, effects out
- * (docs/internals/snapshots.md). Pure, as txn/twopc.h is.
+/* The coordinator of one attempt to take a consistent snapshot of all groups
+ * (docs/internals/snapshots.md). It is a pure state machine like txn/twopc.h: the caller passes in
+ * events and performs the emitted effects. Not thread-safe.
  *
- *   FREEZE all groups -> all are held, and their slots are all slots, each once
- *   -> SNAP in each group's log -> all are chosen
- *   -> RESUME: each says that it held all the time, and lets go -> MADE
+ * 1. FREEZE: every group's leader starts delaying replies. The groups must cover each slot exactly
+ *    once.
+ * 2. SNAP: every group appends a SNAP entry to its log, and all these entries are chosen.
+ * 3. RESUME: every leader confirms that it stayed frozen throughout, and unfreezes. The result is
+ *    DB_SNAPSHOT_FX_CREATED.
  *
- * Anything else makes the attempt VOID: all are told to let go, and to drop what they keep. An
- * attempt has an id that no other has, so what is late means nothing. A coordinator that dies
- * leaves holds, which run out, and states that are kept, which have a time of their own.
+ * Any failure aborts the attempt: all groups are requested to unfreeze and to drop their pinned
+ * state. Each attempt has a unique id, so late messages are harmless. If the coordinator dies,
+ * freezes and pinned states expire by themselves.
  *
- * What is prepared in the cut (Gray and Lamport, "Consensus on Transaction Commit", 2006, as
- * docs/internals/two-phase-commit.md has it): a transaction is in it if the cut has its decision,
- * or a record of it in every group that it writes to (cut_resolve). */
+ * A transaction is included in the snapshot if the snapshot contains its commit decision, or its
+ * prepared record in every group that it writes (db_snapshot_resolve_txns). This follows Gray and
+ * Lamport, "Consensus on Transaction Commit", 2006; see docs/internals/two-phase-commit.md. */
 #ifndef SYNOD_TXN_DB_SNAPSHOT_H
 #define SYNOD_TXN_DB_SNAPSHOT_H
 
@@ -25,13 +28,15 @@ enum db_snapshot_phase {
     DB_SNAPSHOT_FINISHED
 };
 
-struct db_snapshot_part {      /* one group's */
-    bool outstanding;          /* something is asked of it, and not answered */
-    uint16_t slot_lo, slot_hi; /* set by whoever drives it, before the YES to FREEZE */
+struct db_snapshot_part { /* the attempt's state for one group */
+    bool outstanding;     /* a request to this group awaits its reply */
+    /* The group's slots, [slot_lo, slot_hi). The caller sets them before it reports a successful
+     * FREEZE. */
+    uint16_t slot_lo, slot_hi;
 };
 
 struct db_snapshot_attempt {
-    struct db_snapshot_part *part; /* the caller's, `count` of them */
+    struct db_snapshot_part *part; /* array of `count` elements, owned by the caller */
     uint32_t count, outstanding;
     uint8_t phase;
     bool failed;
@@ -39,17 +44,21 @@ struct db_snapshot_attempt {
 
 enum db_snapshot_event_type {
     DB_SNAPSHOT_EV_BEGIN,
-    DB_SNAPSHOT_EV_YES,    /* part i: it is frozen; its SNAP is chosen; it held all the time */
-    DB_SNAPSHOT_EV_NO,     /* not so, or nobody knows */
-    DB_SNAPSHOT_EV_TIMEOUT /* it takes too long */
+    /* The group's request succeeded: it is frozen, its SNAP entry is chosen, or it stayed frozen
+     * until RESUME. */
+    DB_SNAPSHOT_EV_YES,
+    DB_SNAPSHOT_EV_NO,     /* the request failed, or its outcome is unknown */
+    DB_SNAPSHOT_EV_TIMEOUT /* the attempt has timed out */
 };
 
 enum db_snapshot_effect_type {
     DB_SNAPSHOT_FX_FREEZE,
     DB_SNAPSHOT_FX_SNAP,
     DB_SNAPSHOT_FX_RESUME,
-    DB_SNAPSHOT_FX_RELEASE, /* its answer is for nobody. kept: a SNAP may be in its log */
-    DB_SNAPSHOT_FX_CREATED, /* the last effect, or: */
+    /* Unfreeze the group; the reply is ignored. If `may_be_pinned` is set, its log may hold a SNAP
+     * entry whose state must be dropped. */
+    DB_SNAPSHOT_FX_RELEASE,
+    DB_SNAPSHOT_FX_CREATED, /* The last effect is either this one or DB_SNAPSHOT_FX_ABORTED. */
     DB_SNAPSHOT_FX_ABORTED
 };
 struct db_snapshot_effect {
@@ -59,24 +68,28 @@ struct db_snapshot_effect {
 };
 typedef void db_snapshot_sink(void *ctx, const struct db_snapshot_effect *fx);
 
-/* Parts stand in the order of their slots. */
+/* Initializes a snapshot attempt over `count` groups. The caller owns `part`, which has one element
+ * per group, in slot order. */
 void db_snapshot_attempt_init(struct db_snapshot_attempt *c, struct db_snapshot_part *part,
                               uint32_t count);
-/* Events after the last effect mean nothing. */
+/* Processes one event, which concerns the group at index `part`, and emits the resulting effects to
+ * `sink`. Events after the attempt has finished are ignored. */
 void db_snapshot_attempt_step(struct db_snapshot_attempt *c, uint8_t event, uint32_t part,
                               db_snapshot_sink *sink, void *ctx);
 
-/* Who is prepared or decided in a group's part of the cut. */
+/* The record of a prepared or committed transaction, as found in one group's part of a database
+ * snapshot. */
 struct db_snapshot_txn_row {
-    uint64_t coordinator, seq; /* the transaction */
+    uint64_t coordinator, seq; /* the transaction's id */
     uint32_t group;
     bool decided;
-    uint32_t writers;      /* groups that it writes to, */
-    const uint8_t *groups; /* each u32 little-endian */
-    bool included;         /* set by cut_resolve */
+    uint32_t writers;      /* number of groups that the transaction writes */
+    const uint8_t *groups; /* the ids of those groups, each a little-endian u32 */
+    bool included;         /* output of db_snapshot_resolve_txns */
 };
-/* Says of each row whether its transaction is in the cut. Rows of one transaction stand together.
- */
+/* Sets `included` in each row to whether its transaction counts as committed in the snapshot: one
+ * row has the commit decision, or every written group has a row. Rows of the same transaction must
+ * be adjacent. */
 void db_snapshot_resolve_txns(struct db_snapshot_txn_row *row, uint32_t count);
 
 #endif

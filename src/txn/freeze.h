@@ -1,10 +1,12 @@
-/* What a group's leader holds back while a cut of the whole database is made
- * (docs/internals/snapshots.md): every reply, of reads too. It evaluates and replicates as ever.
- * Pure; the caller says what time it is (ns, never falling).
+/* The freeze of one group during a database snapshot (docs/internals/snapshots.md). A frozen leader
+ * delays all replies, including those to reads, but continues to evaluate and replicate commands.
  *
- * A hold is one leadership's, of one cut, and bounded: it ends by itself after HOLD_MAX, and then
- * is never said to have lasted. After it the group rests: of any time no more than a fifth is held.
- */
+ * A freeze belongs to one leader term and one snapshot attempt. It expires after FREEZE_MAX_NS and
+ * is then never confirmed as continuous. A cooldown follows each freeze, so a group is frozen for
+ * at most a fifth of the time.
+ *
+ * The code does no I/O and is not thread-safe. The caller supplies the time, in nanoseconds that
+ * never decrease. */
 #ifndef SYNOD_TXN_FREEZE_H
 #define SYNOD_TXN_FREEZE_H
 
@@ -12,45 +14,51 @@
 
 #define FREEZE_MAX_NS          (250 * 1000000ull)
 #define FREEZE_COOLDOWN_MIN_NS (100 * 1000000ull)
-#define FREEZE_COOLDOWN_FACTOR 4 /* it rests for so many times as long as it was held, at least */
+#define FREEZE_COOLDOWN_FACTOR 4 /* the cooldown lasts at least this many times the freeze */
 
 struct freeze {
-    uint64_t snapshot_id; /* 0: nothing is held */
+    uint64_t snapshot_id; /* the attempt for which the group is frozen; 0 if not frozen */
     uint64_t since, until;
-    uint64_t position; /* of its SNAP, once that is applied; 0: not yet */
-    struct bytes
-        rows; /* the caller's: who is prepared or decided there (redis/internal/db_snapshot.h) */
-    bool snapped;      /* `position` and `rows` are known */
-    uint64_t ended_id; /* the last cut that was let go of, or was called off before it came */
+    uint64_t position; /* position of the attempt's SNAP entry once applied, else 0 */
+    /* The prepared and committed transactions at that position (redis/internal/db_snapshot.h). The
+     * caller owns the bytes. */
+    struct bytes rows;
+    bool snapped; /* `position` and `rows` are set */
+    /* The last attempt that was unfrozen, or was cancelled before its FREEZE arrived. */
+    uint64_t ended_id;
     uint64_t cooldown_until, last_ns;
-    /* The caller's, before each command of a cut is evaluated. */
+    /* The caller sets the next two fields before it evaluates each snapshot command. */
     uint64_t now;
     bool slots_changing; /* the group's slots are about to change */
 };
 
 enum freeze_result {
-    FREEZE_ACTIVE, /* from now on, or since it was asked before */
-    FREEZE_BUSY,   /* for another cut */
+    FREEZE_ACTIVE, /* frozen for this attempt, by this or an earlier request */
+    FREEZE_BUSY,   /* frozen for another attempt */
     FREEZE_COOLING_DOWN,
     FREEZE_SLOTS_CHANGING,
-    FREEZE_ALREADY_ENDED /* this cut was let go of already: the request is late */
+    FREEZE_ALREADY_ENDED /* the request is late: this attempt has already ended */
 };
 
-/* At `now` in the hold. cut: not 0. */
+/* Freezes the group at time f->now for the attempt `snapshot_id`, which must not be 0. Returns
+ * FREEZE_ACTIVE on success, also for a repeated request, or else the reason for the rejection. */
 enum freeze_result freeze_begin(struct freeze *f, uint64_t snapshot_id);
-/* Is something held? One whose time is over ends here. */
+/* Returns true if the group is frozen. Ends a freeze that has expired. */
 bool freeze_is_active(struct freeze *f, uint64_t now);
-/* Must this reply stay? read: it is one of a command that changed nothing. */
+/* Returns true if a reply must be delayed because the group is frozen. `read` is true if the
+ * command changed nothing; such replies are delayed too. */
 bool freeze_delays_reply(struct freeze *f, uint64_t now, bool read);
-/* The SNAP of this cut is applied. */
+/* Records that the SNAP entry of this snapshot attempt was applied at log position `position`.
+ * Ignored unless the group is frozen for that attempt. */
 void freeze_on_snap_applied(struct freeze *f, uint64_t snapshot_id, uint64_t position,
                             struct bytes rows);
-/* Was it held for this cut all the time since hold_begin, until `now` in the hold, with its SNAP
- * applied in between? */
+/* Returns true if the group has been frozen for this snapshot attempt without interruption from
+ * freeze_begin until f->now, and its SNAP entry was applied in that time. */
 bool freeze_was_continuous(struct freeze *f, uint64_t snapshot_id);
-/* Lets go, if it is held for this cut; it will not be held for it again. */
+/* Unfreezes the group if it is frozen for this snapshot attempt. A late request to freeze for the
+ * same attempt will be rejected. */
 void freeze_end(struct freeze *f, uint64_t snapshot_id, uint64_t now);
-/* The leadership is over. */
+/* Ends any freeze, because this replica is no longer the leader. */
 void freeze_on_leadership_lost(struct freeze *f, uint64_t now);
 
 #endif

@@ -1,3 +1,4 @@
-# Transactions over groups, and cuts: the coordinators' machines, and a leader's hold. Pure.
+# Pure state machines: the coordinators of cross-group transactions and of database snapshots, and a
+# leader's snapshot freeze.
 txn_lib = static_library('synod_txn', 'twopc.c', 'db_snapshot.c', 'freeze.c', include_directories: inc, dependencies: [base_dep])
 txn_dep = declare_dependency(link_with: txn_lib, dependencies: [base_dep])

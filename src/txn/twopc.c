@@ -13,7 +13,8 @@ static void emit(struct step *s, struct txn_effect fx)
     s->sink(s->ctx, &fx);
 }
 
-/* What is open already is given up for this: its answer, should it come, is for nobody. */
+/* Replaces any outstanding request to participant i. The caller ignores the reply to the old
+ * request. */
 static void send_request(struct step *s, uint8_t type, uint32_t i, bool commit)
 {
     s->t->outstanding += !s->t->part[i].outstanding;
@@ -41,14 +42,15 @@ static uint32_t count_writers(const struct txn *t)
     return n;
 }
 
-/* Nobody waits for it: a decision that is kept for too long is finished by its anchor. */
+/* No reply is awaited, because the primary itself cleans up a decision that is kept for too
+ * long. */
 static void forget(struct step *s)
 {
     emit(s, (struct txn_effect){.type = TXN_FX_FORGET, .part = s->t->primary});
 }
 
-/* Everybody who may hold something is told how it ended. The anchor of a commit keeps it until all
- * have said that they know. */
+/* Sends the outcome to every participant that may hold locks. After a commit, the primary keeps the
+ * decision until all have acknowledged it. */
 static void finish(struct step *s, bool commit)
 {
     struct txn *t = s->t;
@@ -62,16 +64,17 @@ static void finish(struct step *s, bool commit)
     if (!t->outstanding) done(s);
 }
 
-/* Somebody is not prepared, nor ever will be: no PREPARE was sent, it refused, or the anchor has
- * let go of it. A LOCK that waits is called off by its FINISH, and a PREPARE that comes after it
- * finds no owner (G1). */
+/* Aborts. Requires that some participant is not prepared and never will be: no PREPARE was sent,
+ * one was rejected, or the primary has aborted. FINISH cancels a waiting LOCK, and a PREPARE that
+ * arrives later finds no lock owner (G1). */
 static void abort_all(struct step *s)
 {
     reply_once(s, TXN_ABORTED);
     finish(s, false);
 }
 
-/* Those who are prepared will ask each other. */
+/* Reports an unknown outcome. The prepared participants resolve the transaction among
+ * themselves. */
 static void leave_to_recovery(struct step *s)
 {
     reply_once(s, TXN_UNKNOWN);
@@ -91,7 +94,7 @@ static void prepare_all(struct step *s)
         if (s->t->part[i].writes) send_request(s, TXN_FX_PREPARE, i, true);
 }
 
-/* All that was read is still locked: it is as it was read. */
+/* All read locks are still held, so the data that was read is unchanged. */
 static void on_validated(struct step *s)
 {
     struct txn *t = s->t;
@@ -128,7 +131,7 @@ static void validate(struct step *s, bool writes)
     if (!t->outstanding) on_validated(s);
 }
 
-/* All that was asked is answered. */
+/* Moves to the next phase once all outstanding requests have been answered. */
 static void advance(struct step *s)
 {
     struct txn *t = s->t;
@@ -144,7 +147,7 @@ static void advance(struct step *s)
         if (t->commits) forget(s);
         done(s);
         break;
-    default: ASSERT(!"not a phase in which all are asked");
+    default: ASSERT(!"advance called in a phase that has a single request");
     }
 }
 
@@ -158,7 +161,8 @@ static void on_evaluated(struct step *s)
                     !MUTANT(MUTANT_TXN_READERS_NOT_BLOCKED));
 }
 
-/* Applied by the only writer. Who was only read lets go. */
+/* The only written group has finished APPLY. Releases the locks in the groups that were only
+ * read. */
 static void on_applied(struct step *s, enum txn_outcome outcome)
 {
     struct txn *t = s->t;
@@ -239,7 +243,7 @@ static void on_decide_reply(struct step *s, const struct txn_event *ev)
 {
     if (ev->type == TXN_EV_YES)
         finish(s, true);
-    else if (ev->type == TXN_EV_NO) /* long decided, and forgotten, by those who asked each other */
+    else if (ev->type == TXN_EV_NO) /* recovery has already decided and forgotten it */
         done(s);
     else
         retry(s, ev);
@@ -253,7 +257,8 @@ static void on_finish_reply(struct step *s, const struct txn_event *ev)
     if (!t->outstanding) advance(s);
 }
 
-/* Only we commit or end it before a PREPARE was sent; then nobody does alone. */
+/* Before any PREPARE is sent, only the coordinator can commit, so it may abort. Afterwards it
+ * cannot abort unilaterally. */
 static void give_up(struct step *s)
 {
     if (s->t->phase <= (MUTANT(MUTANT_TXN_LATE_RELEASE) ? TXN_VOTING : TXN_VALIDATING_READERS))

@@ -1,31 +1,32 @@
-/* A try of a transaction over several groups, as its coordinator sees it: an event in, effects out
- * (docs/internals/two-phase-commit.md). Pure: no clock, memory, or message of its own; whoever
- * drives it carries the effects out and says what became of each.
+/* The coordinator of one attempt of a cross-group transaction (docs/internals/two-phase-commit.md).
+ * It is a pure state machine without clock, allocation or I/O: the caller performs the emitted
+ * effects and reports each result as an event. Not thread-safe.
  *
- * Two-phase commit in which no role is a process: who is prepared is a row of its group, what was
- * decided is a row of the anchor's, and each is written by the group's log. So the coordinator may
- * vanish at any point: what is not decided by then is decided by whoever asks the anchor
- * (Gray and Lamport, "Consensus on Transaction Commit", 2006, section 3: the coordinator's decision
- * replicated).
+ * This is two-phase commit with all durable state replicated. Each participant group stores its
+ * prepared record through its own log, and one participant, the primary, stores the decision. The
+ * coordinator may therefore fail at any point, and recovery finishes the transaction through the
+ * primary (Gray and Lamport, "Consensus on Transaction Commit", 2006, section 3).
  *
- *   LOCK all -> EVALUATE (-> LOCK more, EVALUATE ...) -> if any is only read: HOLDS at those
- *   that write, then at the others
- *   (an open one: begins with no parts, EVALUATING, and gets them by and by)
- *     none is written to                                               -> answer
- *     one:  APPLY there                                                -> answer
- *     more: PREPARE at all of them                                     -> answer
- *           -> DECIDE at the anchor -> FINISH the others -> FORGET at the anchor
+ * 1. LOCK the keys in all groups, then EVALUATE the commands, repeating while more keys are needed.
+ *    An interactive transaction starts with no participants and adds them as it goes.
+ * 2. If some groups are only read, VALIDATE that the locks are still held: first in the written
+ *    groups, then in the others.
+ * 3. If no group is written, reply. If one is written, APPLY there and reply. If several are
+ *    written, PREPARE them all and reply; then DECIDE at the primary, FINISH the others, and FORGET
+ *    at the primary.
  *
- * Of several that write it is committed as soon as all are prepared: each Prepared is chosen by its
- * group, whatever becomes of the coordinator (Paxos Commit, section 4 there). DECIDE only writes
- * that down in one place. So once a PREPARE is on its way, only who knows of one that is not
- * prepared, nor ever will be, may end it otherwise. An effect on a part replaces what was asked of
- * it before: events are of the last one only.
+ * With several written groups, the transaction is committed as soon as all are prepared (Paxos
+ * Commit, section 4 of the paper); DECIDE only records that in one place. After PREPARE is sent,
+ * abort only on proof that some participant can never prepare.
  *
- * A PREPARE whose answer is lost is asked about: PREPARED, which also keeps one that is not from
- * ever being it. If it is not, somebody else may have finished the whole: the anchor is asked to
- * RESOLVE it; and if that knows nothing, it is ended for certain only if somebody is prepared after
- * that (for a decision is kept until all have finished). */
+ * If the reply to a PREPARE is lost, the coordinator sends QUERY_PREPARED, which also prevents an
+ * unprepared participant from preparing later. A negative result may mean that recovery has already
+ * finished the transaction, so the coordinator sends RESOLVE to the primary. If the primary has no
+ * record, the abort is certain only if another participant is still prepared afterwards, because a
+ * decision is kept until all participants have finished.
+ *
+ * A new request to a participant replaces its previous one. The caller reports events only for the
+ * latest request. */
 #ifndef SYNOD_TXN_TWOPC_H
 #define SYNOD_TXN_TWOPC_H
 
@@ -35,52 +36,63 @@
 enum txn_phase {
     TXN_LOCKING,
     TXN_EVALUATING,
-    TXN_VALIDATING_WRITERS, /* where some are only read: first those that write keep readers out
-                               (G8) */
+    /* If some groups are only read, the written groups are validated first, which makes them block
+     * readers (G8). */
+    TXN_VALIDATING_WRITERS,
     TXN_VALIDATING_READERS,
     TXN_VOTING,
     TXN_RESOLVING,
-    TXN_CONFIRMING_ABORT, /* is somebody prepared, after the anchor knew nothing? */
+    /* The primary has no record; checking whether another participant is still prepared. */
+    TXN_CONFIRMING_ABORT,
     TXN_APPLYING,
     TXN_DECIDING,
     TXN_FINISHING,
     TXN_DONE
 };
 
-struct txn_part {     /* one group's */
-    bool writes;      /* set by whoever evaluates */
-    bool outstanding; /* something is asked of it, and not answered */
-    bool prepared;    /* it has said so */
-    bool reply_lost;  /* the answer to its PREPARE */
+struct txn_part {     /* the state of one participant group */
+    bool writes;      /* the transaction writes here; set by the caller after evaluation */
+    bool outstanding; /* a request to this group awaits its reply */
+    bool prepared;    /* the group has confirmed that it is prepared */
+    bool reply_lost;  /* the reply to its PREPARE was lost */
 };
 
 enum txn_outcome { TXN_COMMITTED, TXN_ABORTED, TXN_UNKNOWN };
 
 struct txn {
-    struct txn_part *part; /* the caller's, `count` of them */
+    struct txn_part *part; /* array of `count` participants, owned by the caller */
     uint32_t count;
     uint8_t phase;
     bool replied;
-    bool in_doubt; /* one whose answer was lost is not prepared: it never was, or has finished */
-    bool commits;  /* FINISHING */
-    /* Of those that write the one whose locks were given last, for its keys are likeliest to be
-     * wanted by others: they are free once it decides, the others' a consensus round later. */
+    /* A participant whose PREPARE reply was lost is not prepared: it never prepared, or has already
+     * finished. */
+    bool in_doubt;
+    bool commits; /* in TXN_FINISHING: the decision is to commit */
+    /* Index of the participant that stores the decision. The written group that granted its locks
+     * last is preferred, because its keys are probably the most contended. The primary releases its
+     * locks one consensus round before the others. */
     uint32_t primary;
-    uint32_t outstanding; /* parts that are */
+    uint32_t outstanding; /* number of participants with an outstanding request */
 };
 
 enum txn_event_type {
     TXN_EV_BEGIN,
-    TXN_EV_LOCK_MORE, /* EVALUATE: part i must be locked, or read, further; others may follow */
-    TXN_EV_EVALUATED, /* EVALUATE: part[].writes is set */
-    TXN_EV_REJECTED,  /* EVALUATE: it cannot be done; no answer is given by this machine */
-    TXN_EV_YES,       /* what was asked of part i is done. PREPARED: it is. RESOLVE: commit */
-    TXN_EV_NO, /* certainly not done, nor will it be. DECIDE: there is no such one (any more).
-                  RESOLVE: it was ended now */
-    TXN_EV_NO_RECORD, /* RESOLVE: nothing is known of it */
-    TXN_EV_FAILED,    /* certainly not done, but might be if it is asked again */
-    TXN_EV_LOST,      /* nobody knows whether it was done */
-    TXN_EV_GIVE_UP,   /* it takes too long. Not while an APPLY may be on its way */
+    /* Result of EVALUATE: `part` needs more locks or rows. More such events may follow for other
+     * participants. */
+    TXN_EV_LOCK_MORE,
+    TXN_EV_EVALUATED, /* Result of EVALUATE: success; part[].writes is set. */
+    /* Result of EVALUATE: the transaction cannot run. The machine emits no TXN_FX_REPLY. */
+    TXN_EV_REJECTED,
+    /* The request to `part` succeeded. For QUERY_PREPARED, the group is prepared. For RESOLVE, the
+     * transaction committed. */
+    TXN_EV_YES,
+    /* The request did not and never will succeed. For DECIDE, the primary has no such transaction.
+     * For RESOLVE, the transaction is now aborted. */
+    TXN_EV_NO,
+    TXN_EV_NO_RECORD, /* Result of RESOLVE: the primary has no record of the transaction. */
+    TXN_EV_FAILED,    /* The request was not executed, but a retry may succeed. */
+    TXN_EV_LOST,      /* The outcome of the request is unknown. */
+    TXN_EV_GIVE_UP,   /* The transaction timed out. Not allowed while an APPLY may be in flight. */
 };
 struct txn_event {
     uint8_t type;
@@ -96,11 +108,11 @@ enum txn_effect_type {
     TXN_FX_RESOLVE,
     TXN_FX_APPLY,
     TXN_FX_DECIDE,
-    TXN_FX_FINISH, /* commit */
-    TXN_FX_FORGET, /* at the part, its anchor, some time: no event comes of it */
-    TXN_FX_RETRY,  /* what was last asked of this part, once more, after a while */
-    TXN_FX_REPLY,  /* outcome */
-    TXN_FX_DONE,   /* nothing is open any more: the machine may go. The last effect */
+    TXN_FX_FINISH, /* commit or abort at the participant, according to `commit` */
+    TXN_FX_FORGET, /* Delete the decision at the primary eventually. No event is expected. */
+    TXN_FX_RETRY,  /* Resend the participant's last request after a delay. */
+    TXN_FX_REPLY,  /* Report `outcome` to the client. */
+    TXN_FX_DONE,   /* The last effect: the state machine may be freed. */
 };
 struct txn_effect {
     uint8_t type, outcome;
@@ -109,12 +121,17 @@ struct txn_effect {
 };
 typedef void txn_sink(void *ctx, const struct txn_effect *fx);
 
+/* Initializes a transaction attempt over `count` groups. The caller owns the array `part`. Start
+ * the attempt with TXN_EV_BEGIN. */
 void txn_init(struct txn *t, struct txn_part *part, uint32_t count);
-/* Of a transaction whose commands come one by one: EVALUATING, without any part. */
+/* Initializes an interactive transaction (BEGIN), whose commands arrive one by one. It starts in
+ * TXN_EVALUATING with no participants; txn_grow adds them. */
 void txn_init_interactive(struct txn *t);
-/* While EVALUATING: it has more parts from now on. Those that it had stand first in `part`, which
- * replaces the old array; the others are new. */
+/* Adds participant groups; allowed only in TXN_EVALUATING. `part` replaces the old array and has
+ * `count` elements. The caller copies the existing participants to its start, and this function
+ * initializes the rest. */
 void txn_grow(struct txn *t, struct txn_part *part, uint32_t count);
+/* Processes one event and emits the resulting effects to `sink`, in order. */
 void txn_step(struct txn *t, const struct txn_event *ev, txn_sink *sink, void *ctx);
 
 #endif

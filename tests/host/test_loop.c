@@ -412,7 +412,7 @@ BOTH(a_long_turn_is_noted_with_what_took_longest)
     assert_string_equal(t.longest.activity, "second");
     assert_int_equal(t.longest.group, 7);
     assert_int_equal(t.longest_recent.ns, t.longest.ns);
-    assert_non_null(strstr(kept, "of the processor: second, group 7\n"));
+    assert_non_null(strstr(kept, "longest activity: second, group 7\n"));
 }
 
 BOTH(a_turn_that_waits_takes_no_processor_time)

@@ -364,7 +364,7 @@ TEST(a_full_disk_fails_an_output_and_nothing_of_it_stays)
     int puts = 0;
     while (puts < 100 && job_output_put(o, 0, bytes_of(piece, sizeof piece), why)) puts++;
     assert_true(puts >= 8 && puts < 100);
-    assert_non_null(strstr(why, "the output cannot be written (No space left on device)"));
+    assert_non_null(strstr(why, "output cannot be written (No space left on device)"));
     job_output_release(o);
     assert_int_equal(statfs(dir, &after), 0);
     assert_int_equal(after.f_bfree, before.f_bfree);

@@ -304,13 +304,13 @@ TEST(an_error_names_function_key_line_task_and_attempt)
                "map:1: emit was given a table for a value");
     fails_with("function map(k, v, emit) emit(nil, 1) end", "emit was given a nil for a key");
     fails_with("function map(k, v, emit) emit(('x'):rep(70000), 1) end",
-               "a key of 70000 bytes; at most 65536");
-    fails_with("function map(k, v) error({}) end", "an error that is not a string");
-    fails_with("function mop() end", "the source defines no function map");
-    fails_with("function map( end", "the source failed: map:1:");
+               "a key of 70000 bytes; the limit is 65536");
+    fails_with("function map(k, v) error({}) end", "an error value that is not a string");
+    fails_with("function mop() end", "the Lua source defines no function map");
+    fails_with("function map( end", "loading the Lua source failed: map:1:");
     fails_with("function map(k, v, emit) e = emit end function combine(k, vs) e('other', 1) end "
                "local m = map map = function(k, v, emit) m(k, v, emit) emit(k, 1) end",
-               "combine may emit under the key it was called with only");
+               "combine may only emit the key that it was called with");
     fails_with("function map(k, v, emit) pcall(emit, k, {}) emit(k, nil) end",
                "emit was given a nil for a value");
 }
@@ -571,7 +571,7 @@ TEST(too_much_output_fails_the_reduce)
     buf_blob(&in, BYTES("k"));
     buf_blob(&in, buf_bytes(&value));
     struct rig_result r = rig_run(&s, &(struct rig_options){.reduces = true}, buf_bytes(&in));
-    assert_non_null(strstr(r.error, "the output is more than 1024 bytes; raise LIMITS OUTPUT"));
+    assert_non_null(strstr(r.error, "output is more than 1024 bytes; raise LIMITS OUTPUT"));
     rig_free(&r);
     buf_deinit(&in);
     buf_deinit(&value);
@@ -581,13 +581,14 @@ TEST(damaged_input_is_refused_with_a_word)
 {
     struct job_spec s = RIG_SPEC("j", "MAP", "LUA", "function map() end", "REDUCE", "COUNT");
     struct rig_result r = rig_run(&s, &(struct rig_options){0}, BYTES("\x05\x00\x00\x00\x70zzzz"));
-    assert_string_equal(r.error, "the input came damaged");
+    assert_string_equal(r.error, "the task's input is corrupt; submit the job again");
     rig_free(&r);
     r = rig_run(&s, &(struct rig_options){0}, BYTES("\x05\x00\x00\x00\x00"));
-    assert_string_equal(r.error, "the input broke off in the midst of a record");
+    assert_string_equal(r.error,
+                        "the task's input ended in the middle of a record; submit the job again");
     rig_free(&r);
     r = rig_run(&s, &(struct rig_options){.reduces = true}, BYTES("\x01k\x01?"));
-    assert_non_null(strstr(r.error, "a pair came damaged"));
+    assert_non_null(strstr(r.error, "received a corrupt pair"));
     rig_free(&r);
 }
 
@@ -762,7 +763,7 @@ TEST(a_nursery_that_dies_or_stands_still_is_replaced)
 TEST(a_program_that_is_none_is_told)
 {
     static const char *const programs[] = {"/bin/true", "/no/such/program"};
-    static const char *const said[] = {"it ends at once", "No such file or directory"};
+    static const char *const said[] = {"the fork server exited", "No such file or directory"};
     struct job_spec s = RIG_SPEC("j", "MAP", "LUA", "function map() end", "REDUCE", "COUNT");
     for (int i = 0; i < 2; i++) {
         char error[WORKER_ERROR_MAX] = "";

@@ -184,7 +184,7 @@ TEST(costly_patterns_are_refused_where_they_would_block_the_event_loop)
     client_say(k, "COMMAND LIST FILTERBY PATTERN %0257d", 0);
     assert_true(bytes_starts_with(client_reply(k, &reply), "-ERR COMMAND LIST takes"));
     client_say(k, "CONFIG GET %05000d %05000d", 0, 0);
-    assert_true(bytes_starts_with(client_reply(k, &reply), "-ERR CONFIG GET takes"));
+    assert_true(bytes_starts_with(client_reply(k, &reply), "-ERR the patterns of CONFIG GET"));
     buf_deinit(&reply);
     cluster_deinit(&c);
 }

@@ -355,7 +355,8 @@ TEST(a_node_that_has_not_joined_does_not_say_pong)
     cluster_run(&c, 500);
     struct client *k = client_open(&c, 3);
     client_says(k, "PING",
-                "-CLUSTERDOWN this node has not joined its cluster yet; see its log\r\n");
+                "-CLUSTERDOWN this node has not joined its cluster yet; retry later, and check the "
+                "node's log if this persists\r\n");
     client_say(k, "INFO persistence");
     struct bytes info = client_reply(k, &reply);
     assert_non_null(memmem(info.data, info.size, "loading:1", 9));

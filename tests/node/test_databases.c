@@ -49,7 +49,7 @@ TEST(each_has_its_own_keys_at_every_node)
         client_says(k, "GET a", ONE("f"));
         client_hears(k, "CLIENT INFO", " db=15 ");
         client_hears(k, "INFO keyspace", "db1:keys=1,expires=0,avg_ttl=0\r\ndb15:keys=2,");
-        client_hears(k, "JOB RUN COUNT", "database 0 alone");
+        client_hears(k, "JOB RUN COUNT", "only database 0");
         client_hears(k, "SWAPDB 0 1", "not supported");
         client_says(k, "RESET\r\nGET a", "+RESET\r\n" ONE("0"));
     }
@@ -148,7 +148,7 @@ TEST(a_flush_takes_neither_keys_nor_tokens_nor_transactions_of_another)
     cluster_init(&c, 3, 2, 3);
     struct client *zero = client_in(&c, 0, 0), *one = client_in(&c, 1, 1);
     client_says(one, "IDEMPOTENT t DEL a", ":0\r\n");
-    client_hears(zero, "IDEMPOTENT t DEL a", "another request");
+    client_hears(zero, "IDEMPOTENT t DEL a", "a different request");
     fill(zero, 1200);
     client_says(zero, "FLUSHDB\r\nDBSIZE", OK ":0\r\n");
     client_says(one, "SET a 1\r\nIDEMPOTENT t DEL a", OK ":0\r\n");

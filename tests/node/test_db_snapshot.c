@@ -262,8 +262,10 @@ TEST(a_scan_takes_what_it_is_asked_for)
         {"0-16383 0 WITHDUMPS WITHVALUES", "-ERR syntax error\r\n"},
         {"3300-3300 0", "*2\r\n$1\r\n0\r\n*1\r\n$1\r\nb\r\n"},
         {"0-16383 9007199254740991", "*2\r\n$1\r\n0\r\n*0\r\n"},
-        {"0-16384 0", "-ERR a split is as SNAPSHOT SPLITS gives it: first-last, of slots\r\n"},
-        {"5 0", "-ERR a split is as SNAPSHOT SPLITS gives it: first-last, of slots\r\n"},
+        {"0-16384 0", "-ERR invalid split; use a slot range in the form first-last, as SNAPSHOT "
+                      "SPLITS returns it\r\n"},
+        {"5 0", "-ERR invalid split; use a slot range in the form first-last, as SNAPSHOT SPLITS "
+                "returns it\r\n"},
         {"0-16383 x", "-ERR invalid cursor\r\n"},
         {"0-16383 0 COUNT 0", "-ERR syntax error\r\n"},
         {"0-16383 0 WITH", "-ERR syntax error\r\n"},
@@ -275,13 +277,17 @@ TEST(a_scan_takes_what_it_is_asked_for)
     (void)snprintf(line, sizeof line, "SNAPSHOT PART %s 0-16383 bh 0", s.id);
     client_says(k, line, "*2\r\n:0\r\n$6\r\n\4\1\1f\1v\r\n");
     (void)snprintf(line, sizeof line, "SNAPSHOT PART %s 0-100 bh 0", s.id);
-    client_says(k, line, "-ERR the key is not of that split\r\n");
+    client_says(k, line,
+                "-ERR the key's slot is outside the given split; use the split whose scan returned "
+                "the key\r\n");
     client_says(k, "SNAPSHOT SPLITS 0123456789abcdef 4",
-                "-NOSNAPSHOT there is no such snapshot: its time is over, or it was dropped\r\n");
+                "-NOSNAPSHOT the snapshot does not exist, has expired or was dropped; create a new "
+                "one with SNAPSHOT CREATE\r\n");
     client_says(k, "SNAPSHOT INFO x",
-                "-ERR a snapshot's id is as SNAPSHOT CREATE and LIST give it: 16 hexadecimal "
-                "digits\r\n");
-    client_says(k, "SNAPSHOT CREATE TTL 0", "-ERR a snapshot is kept for 1 to 86400 seconds\r\n");
+                "-ERR invalid snapshot id; use the 16 hexadecimal digits that SNAPSHOT CREATE or "
+                "SNAPSHOT LIST returned\r\n");
+    client_says(k, "SNAPSHOT CREATE TTL 0",
+                "-ERR the TTL of a snapshot must be 1 to 86400 seconds\r\n");
     client_says(k, "SNAPSHOT CREATE TTL", "-ERR syntax error\r\n");
     client_says(k, "MULTI", "+OK\r\n");
     client_says(k, "SNAPSHOT LIST", "-ERR Command not allowed inside a transaction\r\n");
@@ -690,7 +696,8 @@ TEST(a_snapshot_goes_with_its_time_and_when_it_is_dropped)
     assert_int_equal(info(other, "snapshot_states_kept"), 4);
     (void)snprintf(line, sizeof line, "SNAPSHOT INFO %s", s.id);
     client_says(k, line,
-                "-NOSNAPSHOT there is no such snapshot: its time is over, or it was dropped\r\n");
+                "-NOSNAPSHOT the snapshot does not exist, has expired or was dropped; create a new "
+                "one with SNAPSHOT CREATE\r\n");
     expect_sum(&c, &t, 400);
     (void)snprintf(line, sizeof line, "SNAPSHOT DROP %s", t.id);
     client_says(other, line, ":1\r\n");

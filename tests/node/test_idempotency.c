@@ -163,8 +163,8 @@ TEST(of_two_requests_with_one_token_one_is_done)
             client_say(l, "IDEMPOTENT r%d INCR {a}l", round);
         struct bytes x = client_reply(k, &one), y = client_reply(l, &two);
         assert_int_equal((x.data[0] == '-') + (y.data[0] == '-'), 1);
-        if (x.data[0] == '-') assert_memory_equal(x.data, "-ERR this token", 15);
-        if (y.data[0] == '-') assert_memory_equal(y.data, "-ERR this token", 15);
+        if (x.data[0] == '-') assert_memory_equal(x.data, "-ERR this IDEMPOTENT token", 26);
+        if (y.data[0] == '-') assert_memory_equal(y.data, "-ERR this IDEMPOTENT token", 26);
     }
     buf_deinit(&one), buf_deinit(&two);
     cluster_deinit(&c);
@@ -300,13 +300,15 @@ TEST(too_large_an_answer_is_refused_and_nothing_done)
     client_says(k, "SETRANGE a 69999 x", ":70000\r\n");
     for (int round = 0; round < 2; round++) {
         client_says(k, "IDEMPOTENT t GETDEL a",
-                    "-ERR the answer is larger than the 64 KiB that are kept for a token; nothing "
-                    "was changed\r\n");
+                    "-ERR the reply is larger than the 64 KiB that can be stored for an "
+                    "idempotency token; nothing "
+                    "was changed, request less data\r\n");
         client_says(k, "MULTI", "+OK\r\n");
         client_says(k, "INCR b", QUEUED), client_says(k, "GET a", QUEUED);
         client_says(k, "IDEMPOTENT t EXEC",
-                    "-ERR the answer is larger than the 64 KiB that are kept for a token; nothing "
-                    "was changed\r\n");
+                    "-ERR the reply is larger than the 64 KiB that can be stored for an "
+                    "idempotency token; nothing "
+                    "was changed, request less data\r\n");
     }
     client_says(k, "STRLEN a", ":70000\r\n");
     client_says(k, "EXISTS a b", ":1\r\n");
@@ -328,7 +330,8 @@ TEST(what_cannot_have_a_token_says_so)
     client_says(k, "IDEMPOTENT t EXEC", "-ERR EXEC without MULTI\r\n");
     client_says(k, "MULTI", "+OK\r\n");
     client_says(k, "IDEMPOTENT t INCR a",
-                "-ERR inside MULTI only EXEC has a token: IDEMPOTENT token EXEC\r\n");
+                "-ERR IDEMPOTENT is not allowed for a queued command; put the token on the whole "
+                "transaction with IDEMPOTENT token EXEC\r\n");
     client_says(k, "IDEMPOTENT t EXEC",
                 "-EXECABORT Transaction discarded because of previous errors.\r\n");
     client_says(k, "MULTI", "+OK\r\n");

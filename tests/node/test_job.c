@@ -124,7 +124,7 @@ TEST(a_job_in_lua_is_submitted_waited_for_and_read)
     expect_sections(k, "JOB RESULT sections");
     expect_sections(other, "JOB RESULT sections");
     expect_text(k, "JOB STATUS sections", "$5\r\nstate\r\n$4\r\ndone\r\n");
-    expect_text(k, "JOB LOG sections", "the reduces begin");
+    expect_text(k, "JOB LOG sections", "reduce phase started");
     expect_text(other, "JOB HISTORY", "sections");
     client_says(k, "JOB FORGET sections", "+OK\r\n");
     expect_text(other, "JOB RESULT sections", "-NOJOB");
@@ -141,7 +141,9 @@ TEST(a_result_goes_into_keys_at_once)
     client_says(k, "JOB WAIT into 20000", "$4\r\ndone\r\n");
     client_says(k, "MGET sum:s0 sum:s1 sum:s2",
                 "*3\r\n$5\r\n14850\r\n$5\r\n14950\r\n$5\r\n15050\r\n");
-    expect_text(k, "JOB RESULT into", "-ERR the result is in the keys that begin with 'sum:'");
+    expect_text(k, "JOB RESULT into",
+                "-ERR the job was submitted with INTO, so its result is in the keys that begin "
+                "with 'sum:'");
     cluster_deinit(&c);
 }
 
@@ -328,8 +330,8 @@ TEST(bad_questions_are_told_what_is_expected)
     cluster_init(&c, 3, 1, 3);
     struct client *k = client_open(&c, 0);
     expect_text(k, "JOB RUN MEDIAN", "-ERR unknown query 'MEDIAN'; expected COUNT");
-    expect_text(k, "JOB STATUS nobody", "-NOJOB there is no job of that name");
-    expect_text(k, "JOB WAIT nobody x", "-ERR JOB WAIT name [milliseconds]");
+    expect_text(k, "JOB STATUS nobody", "-NOJOB there is no job with that name");
+    expect_text(k, "JOB WAIT nobody x", "-ERR syntax: JOB WAIT name [milliseconds]");
     expect_text(k, "JOB RUN COUNT SNAPSHOT 00000000000000aa", "-JOBFAILED there is no snapshot");
     submit(k, "one", MAP, NULL);
     client_say(k, "JOB SUBMIT one MAP COUNT");

@@ -708,8 +708,8 @@ TEST(a_full_disk_fails_attempts_that_spill_or_keep_their_output_and_nothing_stay
               way == 1 ? "128m" : "16m");
         start_map(&o, 0, way);
         await(&o, 0, way, JOB_REPORT_FAILED);
-        if (!strstr(heard(0, way)->text, way == 1 ? "the output cannot be written"
-                                                  : "the spill file cannot be written") ||
+        if (!strstr(heard(0, way)->text,
+                    way == 1 ? "output cannot be written" : "the spill file cannot be written") ||
             !strstr(heard(0, way)->text, "No space left on device"))
             fail_msg("%s", heard(0, way)->text);
         assert_int_equal(load_of(&o, 1).running, 0);
@@ -782,15 +782,15 @@ TEST(a_node_refuses_what_it_cannot_keep_or_run)
     node_of(&o, 1)->tasks->attempt_count = TASK_ATTEMPTS_MAX;
     say(&o, 1, start_of(&o, 1, 1));
     assert_int_equal(heard(1, 1)->status, JOB_REPORT_FAILED);
-    assert_non_null(strstr(heard(1, 1)->text, "as many attempts"));
+    assert_non_null(strstr(heard(1, 1)->text, "limit of job task attempts"));
     node_of(&o, 1)->tasks->attempt_count = 0;
     struct job_msg m = start_of(&o, 1, 2);
     m.slot_lo = 5, m.slot_hi = 3;
     say(&o, 1, m);
-    assert_non_null(strstr(heard(1, 2)->text, "came damaged"));
+    assert_non_null(strstr(heard(1, 2)->text, "corrupt task"));
     node_of(&o, 1)->config.job_slots = 0;
     say(&o, 1, start_of(&o, 1, 3));
-    assert_non_null(strstr(heard(1, 3)->text, "runs no tasks"));
+    assert_non_null(strstr(heard(1, 3)->text, "cannot run job tasks"));
     assert_int_equal(attempts(&o, 1), 0);
     owner_deinit(&o);
 }

@@ -276,7 +276,7 @@ TEST(a_snapshot_lives_while_it_is_renewed_and_is_released_when_the_renewals_stop
     cluster_run(&c, 3500);
     expect_pins(&c, 0);
     expect_in(ask(k, "SNAPSHOT RENEW %s 5", id), "-NOSNAPSHOT");
-    expect_in(ask(k, "SNAPSHOT RENEW %s 0", id), "-ERR a snapshot is kept for 1 to");
+    expect_in(ask(k, "SNAPSHOT RENEW %s 0", id), "-ERR the TTL of a snapshot must be 1 to");
     cluster_deinit(&c);
 }
 

@@ -375,7 +375,7 @@ TEST(a_begin_that_waits_for_a_stopped_group_is_aborted_and_told_why)
     outage_begin(&c, &o);
     client_say(k, "SET %s 1", o.stopped);
     says_within(client_open(&c, o.survivor), line, OK, 1600);
-    expect_reply_with(k, "-TXNABORT a group of this transaction did not answer");
+    expect_reply_with(k, "-TXNABORT a group of this transaction did not reply");
     cluster_deinit(&c);
 }
 

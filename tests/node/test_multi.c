@@ -200,8 +200,8 @@ TEST(what_a_connection_watches_is_bounded)
         client_expect(k, "+OK\r\n");
     }
     client_send(k, buf_bytes(&line));
-    assert_memory_equal(client_reply(k, &reply).data, "-ERR a connection watches at most 4 MiB",
-                        39);
+    assert_memory_equal(client_reply(k, &reply).data, "-ERR a connection can watch at most 4 MiB",
+                        41);
     client_says(k, "UNWATCH", "+OK\r\n");
     client_send(k, buf_bytes(&line));
     client_expect(k, "+OK\r\n");

@@ -159,7 +159,7 @@ TEST(which_events_are_told_is_set_for_all_nodes_and_for_good)
     client_says(k, "CONFIG SET notify-keyspace-events KA", "+OK\r\n");
     client_says(other, get, got);
     client_says(k, "MULTI\r\nCONFIG SET notify-keyspace-events E\r\nEXEC",
-                "+OK\r\n" QUEUED "*1\r\n-ERR that is set for the whole");
+                "+OK\r\n" QUEUED "*1\r\n-ERR a cluster-wide setting cannot");
     client_says(other, "CONFIG SET notify-keyspace-events Q", "-ERR CONFIG SET failed");
     for (uint32_t i = 0; i < 3; i++) cluster_kill(&c, i);
     for (uint32_t i = 0; i < 3; i++) cluster_start(&c, i);

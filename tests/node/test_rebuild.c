@@ -62,7 +62,7 @@ TEST(any_replica_is_rebuilt_and_no_client_notices)
         fill(k, "before");
         cluster_run(&c, 3000);
         client_says(client_open(&c, node), "SYNOD REBUILD 0", "+OK\r\n");
-        assert_true(says(client_open(&c, node), "an operator asked for it"));
+        assert_true(says(client_open(&c, node), "an operator requested a rebuild"));
         fill(k, "while");
         expect_all(k, "while");
         await_rebuilt(&c, node, 1);
@@ -296,7 +296,7 @@ TEST(nobody_gives_up_what_no_other_has)
     client_says(k, "SYNOD REBUILD 0", "+OK\r\n");
     cluster_run(&c, 10000);
     expect_all(k, "x");
-    assert_true(says(k, "an operator asked for it"));
+    assert_true(says(k, "an operator requested a rebuild"));
     struct buf storage = {0};
     client_say(k, "INFO replication");
     struct bytes info = client_reply(k, &storage),

@@ -42,7 +42,8 @@ TEST(only_who_asked_and_has_nothing_to_lose_is_told_to_move)
                               mover(&c, "BEGIN"),
                               mover(&c, "CLIENT MAINT_NOTIFICATIONS OFF"),
                               plain};
-    client_says(plain, "CLIENT MAINT_NOTIFICATIONS ON", "-ERR notifications are pushed");
+    client_says(plain, "CLIENT MAINT_NOTIFICATIONS ON",
+                "-ERR CLIENT MAINT_NOTIFICATIONS needs RESP3");
     stop_node(&c, 0, NULL);
     assert_true(has(moves, "*>4\r\n$6\r\nMOVING\r\n:*\r\n:2\r\n$*:*"));
     for (size_t i = 0; i < sizeof stays / sizeof *stays; i++)

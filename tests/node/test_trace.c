@@ -140,7 +140,7 @@ TEST(what_came_of_each_step_is_told)
                                        "entry ",
                                        "on disk at node ",
                                        "chosen +",
-                                       ": committed: this group is the anchor",
+                                       ": committed: this group is the primary",
                                        ": applied"};
     for (size_t i = 0; i < sizeof told / sizeof *told; i++)
         if (!contains(&p, told[i])) fail_msg("nothing says '%s'", told[i]);
@@ -167,7 +167,8 @@ TEST(an_exec_is_followed_too)
     client_says(k, "MULTI", "+OK\r\n");
     client_says(k, "PING", QUEUED);
     client_says(k, "TRACE EXEC",
-                "*2\r\n$39\r\nit is of no group: this node answers it\r\n*1\r\n+PONG\r\n");
+                "*2\r\n$70\r\nthe transaction involves no group, so this node replies to it "
+                "directly\r\n*1\r\n+PONG\r\n");
     client_says(k, "GET a", "$1\r\n2\r\n");
     cluster_deinit(&c);
 }
@@ -210,7 +211,7 @@ TEST(a_wounded_one_shows_both_tries)
             assert_true(ends(&p, "+OK\r\n"));
             if (contains(&p, "tries: 2")) {
                 wounded++;
-                assert_true(contains(&p, "TXNLOST") && contains(&p, ": let go"));
+                assert_true(contains(&p, "TXNLOST") && contains(&p, ": released"));
                 assert_non_null(strstr(p.phases, " TRY "));
                 assert_int_equal(p.open, 0);
             }
@@ -236,7 +237,7 @@ TEST(it_answers_in_bounded_time_without_a_leader)
     struct path p = read_path(k);
     assert_true(world_now(c.w) - since < 13000000000ull);
     assert_true(contains(&p, "-UNKNOWN"));
-    assert_true(p.open > 0 && contains(&p, "was not waited for any longer"));
+    assert_true(p.open > 0 && contains(&p, "the trace timed out"));
     buf_deinit(&p.reply);
     cluster_deinit(&c);
 }
@@ -413,7 +414,7 @@ TEST(who_is_in_doubt_is_told)
     cluster_kill(&c, asks);
     cluster_run(&c, 10);
     assert_true(says(look, "SYNOD STATUS", "\"state\":\"in doubt\",\"age_ms\":"));
-    assert_true(says(look, status, "in doubt: its coordinator is gone"));
+    assert_true(says(look, status, "in doubt: the coordinator is lost"));
     slow_disks(&c, 1);
     cluster_settle(&c);
     cluster_run(&c, 5000);
@@ -434,7 +435,8 @@ TEST(groups_without_a_leader_are_named)
     expect_status(k, "1.2.3", "not known", "*2\r\n:3\r\n$6\r\nsilent\r\n");
     assert_true(world_now(c.w) - since < 3000000000ull);
     client_says(k, "TXN STATUS 1.2.x",
-                "-ERR an id is as TXN LIST and TRACE show it: node.life.number\r\n");
+                "-ERR invalid transaction id; use node.incarnation.sequence, as shown by TXN LIST "
+                "and TRACE\r\n");
     client_say(k, "TXN STATUS 1.2.3");
     cluster_run(&c, 100);
     client_close(k);

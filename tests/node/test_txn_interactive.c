@@ -97,16 +97,17 @@ TEST(wrong_words_are_told_what_is_right)
         {"ROLLBACK", "-ERR ROLLBACK without BEGIN\r\n"},
         {"SAVEPOINT s", "-ERR SAVEPOINT without BEGIN\r\n"},
         {"BEGIN now", "-ERR syntax: BEGIN [READ ONLY] [TIMEOUT ms] [RETRY number]\r\n"},
-        {"BEGIN TIMEOUT 0", "-ERR TIMEOUT is 1 to 3600000 ms\r\n"},
-        {"BEGIN RETRY 1",
-         "-ERR RETRY takes the number that a -TXNABORT of the last two hours named\r\n"},
+        {"BEGIN TIMEOUT 0", "-ERR BEGIN TIMEOUT must be an integer from 1 to 3600000 ms\r\n"},
+        {"BEGIN RETRY 1", "-ERR RETRY needs the number from a TXNABORT error of the last two "
+                          "hours; omit RETRY to start a new transaction\r\n"},
         {"BEGIN READ ONLY TIMEOUT 500", "+OK\r\n"},
         {"BEGIN", "-ERR BEGIN calls can not be nested: COMMIT or ROLLBACK first\r\n"},
-        {"SET a 1", "-ERR 'set' writes, and the transaction was begun READ ONLY\r\n"},
+        {"SET a 1",
+         "-ERR 'set' is a write command, but the transaction was started with BEGIN READ ONLY\r\n"},
         {"MULTI", "-ERR multi is not allowed between BEGIN and COMMIT\r\n"},
         {"WATCH a", "-ERR watch is not allowed between BEGIN and COMMIT\r\n"},
-        {"FLUSHALL", "-ERR 'flushall' has no key: it is not allowed inside a transaction "
-                     "in this version\r\n"},
+        {"FLUSHALL", "-ERR 'flushall' is not allowed inside a transaction, because it has no key; "
+                     "send it outside the transaction\r\n"},
         {"ROLLBACK TO", "-ERR syntax: ROLLBACK [TO savepoint]\r\n"},
         {"ROLLBACK TO s", "-ERR no such savepoint in this transaction\r\n"},
         {"GET", "-ERR wrong number of arguments for 'get' command\r\n"},
@@ -278,7 +279,8 @@ TEST(a_commit_with_a_token_is_done_once)
         client_says(k, "IDEMPOTENT t COMMIT", "+OK\r\n");
         client_says(k, "MGET a b", "*2\r\n$1\r\n1\r\n$1\r\n1\r\n");
         client_says(k, "IDEMPOTENT t INCR a",
-                    "-ERR this token was used for another request; nothing was done\r\n");
+                    "-ERR this IDEMPOTENT token was already used for a different request; nothing "
+                    "was changed; use a new token\r\n");
         client_says(k, "COMMIT", "-ERR COMMIT without BEGIN\r\n");
         client_says(k, "IDEMPOTENT t COMMIT", "-ERR COMMIT without BEGIN\r\n");
     }
@@ -287,7 +289,8 @@ TEST(a_commit_with_a_token_is_done_once)
     client_says(k, "BEGIN", "+OK\r\n");
     client_says(k, "INCR a", ":3\r\n");
     client_says(k, "IDEMPOTENT u COMMIT",
-                "-ERR this token was used for another request; nothing was done\r\n");
+                "-ERR this IDEMPOTENT token was already used for a different request; nothing was "
+                "changed; use a new token\r\n");
     client_says(k, "GET a", "$1\r\n2\r\n");
     client_says(k, "BEGIN", "+OK\r\n"); /* nothing to keep: nothing was written */
     client_says(k, "GET a", "$1\r\n2\r\n");
@@ -305,7 +308,8 @@ TEST(an_idle_transaction_has_a_name_and_a_bound)
     struct client *k = client_open(&c, 1), *oper = client_open(&c, 1);
     client_says(oper, "CONFIG SET begin-timeout-max 2000", "+OK\r\n");
     client_says(k, "CLIENT SETNAME billing", "+OK\r\n");
-    client_says(k, "BEGIN TIMEOUT 2001", "-ERR TIMEOUT is 1 to 2000 ms\r\n");
+    client_says(k, "BEGIN TIMEOUT 2001",
+                "-ERR BEGIN TIMEOUT must be an integer from 1 to 2000 ms\r\n");
     client_says(k, "BEGIN", "+OK\r\n");
     client_says(k, "SET a 1", "+OK\r\n");
     client_say(oper, "TXN LIST");

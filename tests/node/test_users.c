@@ -321,8 +321,8 @@ TEST(clients_cannot_send_the_forms_that_nodes_send_each_other)
     client_expect(k, OK QUEUED "*1\r\n-ERR Function not found\r\n" OK
                                "-ERR Function not found\r\n" OK);
     client_says(k, "SCRIPT EXISTS +", "*1\r\n:0\r\n");
-    begins(k, "TRACE IDEMPOTENT t FCALL f 1 a", "-ERR TRACE follows");
-    begins(k, "IDEMPOTENT t TRACE FCALL f 1 a", "-ERR IDEMPOTENT is for");
+    begins(k, "TRACE IDEMPOTENT t FCALL f 1 a", "-ERR TRACE supports only");
+    begins(k, "IDEMPOTENT t TRACE FCALL f 1 a", "-ERR IDEMPOTENT supports only");
     begins(k, "EVAL \"redis.call('fcall', 'f', 0)\" 0", "-ERR This Redis command is not allowed");
     begins(k, "EVAL \"redis.call('restore', 'r', 0, 'x')\" 0",
            "-ERR This Redis command is not allowed");

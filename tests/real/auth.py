@@ -37,7 +37,7 @@ def other_accounts_can_read_neither_data_nor_exports(env):
     n.kill()
     exposed = [path for path in (dump, data, *data.rglob("*")) if path.stat().st_mode & 0o077]
     expect(not exposed and (data / "engine/CURRENT").exists(), exposed)
-    for before, after, said in ((0o755, 0o700, "only its owner"), (0o1777, 0o1777, "stays open")):
+    for before, after, said in ((0o755, 0o700, "except its owner"), (0o1777, 0o1777, "stays open")):
         data.chmod(before)
         n.start()
         until(20, f"the log says '{said}'", lambda said=said: said in n.said())

@@ -92,10 +92,10 @@ def a_node_that_cannot_join_yet_says_so_and_joins_when_it_can(env):
         stranger = threading.Thread(target=speak_http, args=(listener,), daemon=True)
         stranger.start()
         env.cleanup(listener.close)
-        for where, text in ((f"127.0.0.1:{n.port + 1000}", "onnection refused"), (f"127.0.0.1:{listener.getsockname()[1]}", "synod's way")):
+        for where, text in ((f"127.0.0.1:{n.port + 1000}", "onnection refused"), (f"127.0.0.1:{listener.getsockname()[1]}", "synod's peer protocol")):
             n.how = ["--join", where]
             n.start()
-            until(20, f"it says what is wrong at {where}", lambda where=where, text=text: says(n, f"joining through {where}: ", text, "tried again"))
+            until(20, f"it says what is wrong at {where}", lambda where=where, text=text: says(n, f"joining through {where}: ", text, "; retrying"))
             reply = n.do("GET", "a")
             expect(isinstance(reply, Err) and reply.startswith("CLUSTERDOWN"), "a node that has not joined answered", reply)
             expect(isinstance(n.do("PING"), Err), "a node that has not joined says PONG")
@@ -104,7 +104,7 @@ def a_node_that_cannot_join_yet_says_so_and_joins_when_it_can(env):
         b.kill(), d.kill()
         n.how = ["--join", a.peer]
         n.start()
-        until(40, "it says that it waits for a majority", lambda: says(n, "CLUSTERDOWN", "tried again") or says(n, "UNKNOWN", "tried again"))
+        until(40, "it says that it waits for a majority", lambda: says(n, "CLUSTERDOWN", "; retrying") or says(n, "UNKNOWN", "; retrying"))
         expect(n.status()["cluster"]["state"] == "joining", n.status())
         b.start(), d.start()
         c.wait_ready([a, b, d], seconds=40)
@@ -112,7 +112,7 @@ def a_node_that_cannot_join_yet_says_so_and_joins_when_it_can(env):
         c.settled(shares(1, 2, 3, 4))
         load.grows(50)
     until(40, f"it says what is wrong with a client's port: {wrong.said()[-300:]}",
-          lambda: says(wrong, "is that a peer address", "tried again") or says(wrong, "synod's way", "tried again"))
+          lambda: says(wrong, "not its client address", "; retrying") or says(wrong, "synod's peer protocol", "; retrying"))
     load.check(n)
     c.expect_equal_digests()
 
@@ -298,7 +298,7 @@ def a_wiped_disk_comes_back_as_a_new_node_and_the_old_one_never(env):
 
         def joins():
             if not n.alive():  # the map may still have the old one among the living: then the address is refused
-                expect(not n.process.returncode or "is alive at" in n.said().splitlines()[-1], "it ended:", n.said()[-300:])
+                expect(not n.process.returncode or "is still running at" in n.said().splitlines()[-1], "it ended:", n.said()[-300:])
                 n.start()
                 time.sleep(1)
             return n.status()["cluster"]["state"] != "joining"
@@ -426,7 +426,7 @@ def groups_merge_under_load_and_survive_the_death_of_all(env):
         load.grows(100)
         stall = load.stall
         reply = c.ask("SYNOD", "GROUP", "MERGE", 1)
-        expect(isinstance(reply, Err) and "has the last slots" in str(reply), "the last group was merged:", reply)
+        expect(isinstance(reply, Err) and "holds the last slots" in str(reply), "the last group was merged:", reply)
         for everybody in (False, True):  # and again, with the death of a leader, or of all, in the midst
             child = split(c, 1)
             born(c, child)

@@ -190,7 +190,7 @@ def what_dask_cannot_do_is_said_in_a_sentence(env):
     c, _ = loaded(env, 20)
     at = f"127.0.0.1:{c.nodes[0].port}"
     for words, text in ((["--at", "127.0.0.1:1"], "Connection refused"), (["--at", at, "--by", "Sektion"], "20 hashes that match pkg:* has a field Sektion"),
-                        (["--at", at, "--match", "none:*"], "no hash matches none:*"), (["--at", at, "--splits", "9999"], "there may be 1 to 4096 splits"),
+                        (["--at", at, "--match", "none:*"], "no hash matches none:*"), (["--at", at, "--splits", "9999"], "splits must be 1 to 4096"),
                         (["--at", at, "--snapshot", "x"], "16 hexadecimal")):
         done = run([PYTHON, PROGRAM, *words])
         last = done.stderr.splitlines()[-1:]

@@ -304,7 +304,7 @@ def strangers_at_the_peer_port_are_refused_and_change_nothing(env):
             expect(answer and b"this is cluster" in answer, "another cluster's HELLO was answered", answer)
             for _ in range(10):
                 peer_says(node, hello)
-            expect(1 <= node.said().count("it is of another cluster") < 10, "every refusal was logged, or none")
+            expect(1 <= node.said().count("it belongs to another cluster") < 10, "every refusal was logged, or none")
             expect(hello[6:8] == b"\x01\x09", "type and version are where docs/internals/formats.md has them", hello[:16])
             expect(peer_says(node, hello[:7] + b"\x01" + hello[8:]) == b"", "a frame of version 1 ends the connection")
             for _ in range(40):
@@ -342,7 +342,7 @@ def a_node_founded_with_another_list_is_refused_and_ends(env):
     n.extra = ["--found", f"{n.peer},{c.nodes[0].peer},{c.nodes[1].peer}"]
     n.start()
     expect(n.ended() == 1, "exit status; it said", n.said()[-300:])
-    expect("cluster" in n.said() and "--found" in n.said(), n.said()[-300:])
+    expect("cluster" in n.said() and "--initial-cluster" in n.said(), n.said()[-300:])
     expect(c.nodes[0].do("SET", "a", "1") == b"OK")
 
 

@@ -25,11 +25,11 @@ HOSTILE = (  # what it is called, the source of map, what the error says
     ("output", "function map(k, v, emit) while true do emit('k', ('x'):rep(60000)) end end", ("would be spilled", "more than")),
     ("files", "function map() io.open('/etc/passwd') end", ("'io'",)),
     ("processes", "function map() os.execute('true') end", ("os", "execute")),
-    ("no map", "function mop() end", ("the source defines no function map",)),
-    ("syntax", "function map( end", ("the source failed: map:1:",)),
+    ("no map", "function mop() end", ("the Lua source defines no function map",)),
+    ("syntax", "function map( end", ("loading the Lua source failed: map:1:",)),
     ("a table", "function map(k, v, emit) emit(k, {}) end", ("emit was given a table",)),
     ("long key", "function map(k, v, emit) emit(('x'):rep(70000), 1) end", ("key",)),
-    ("no string", "function map() error({}) end", ("an error that is not a string",)),
+    ("no string", "function map() error({}) end", ("an error value that is not a string",)),
 )
 
 
@@ -39,7 +39,7 @@ def hostile(jobs, name, source, says):
     jobs.submit(name, *maps, "REDUCE", "COUNT", "LIMITS", *ONE, "SPILL", "8m")
     error = jobs.failed(name, seconds=240)
     expect(any(s in error for s in says), f"{name} failed with '{error}', nothing of", says)
-    expect(error.startswith(("map failed", "the source failed", "the task", "more than")) or "map" in error, f"{name}: whose fault is", error)
+    expect(error.startswith(("map failed", "loading the Lua source failed", "the task", "more than")) or "map" in error, f"{name}: whose fault is", error)
     return error
 
 
@@ -104,7 +104,7 @@ def one_bad_record_of_many_is_named(env):
     jobs.submit("bad combine", "MAP", "LUA", COUNT_ALL + FIRST + "function combine(key, values, emit) error('not so') end", "MATCH", "doc:*")
     jobs.failed("bad combine", "combine failed", "not so")
     jobs.submit("no reduce", "MAP", "LUA", COUNT_ALL, "MATCH", "doc:5")
-    jobs.failed("no reduce", "the source defines no function reduce, and there is no REDUCE clause")
+    jobs.failed("no reduce", "the Lua source defines no function reduce; define it or add a REDUCE clause")
     nothing_left(c)
     forgotten(c)
 

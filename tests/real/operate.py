@@ -184,7 +184,7 @@ def what_changes_a_redis_cluster_is_answered_with_the_command_that_does_it(env):
                          (["ADDSLOTSRANGE", "1", "2"], "group move"), (["DELSLOTS", "1"], "group move"), (["DELSLOTSRANGE", "1", "2"], "group move"),
                          (["SETSLOT", "1", "STABLE"], "group split"), (["FLUSHSLOTS"], "group split"), (["FAILOVER"], "group transfer"),
                          (["FAILOVER", "FORCE"], "group transfer"), (["REPLICATE", mine], "group move"), (["RESET"], "node drain 1"),
-                         (["SET-CONFIG-EPOCH", "7"], "by itself"), (["FORGET", "nobody"], "Unknown node")):
+                         (["SET-CONFIG-EPOCH", "7"], "automatically"), (["FORGET", "nobody"], "Unknown node")):
         reply = n.do("CLUSTER", *words)
         expect(isinstance(reply, Err) and reply.startswith("ERR ") and names in reply, words, "was answered", reply)
     expect(n.do("CLUSTER", "SAVECONFIG") == b"OK" and n.do("CLUSTER", "BUMPEPOCH").startswith(b"STILL "))

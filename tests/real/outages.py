@@ -294,7 +294,7 @@ def the_advice_after_a_lost_disk_works(env):
     n.how = ["--join", re.search(r"start with --join (\S+)", n.said())[1]]
     n.start()
     until(60, "it joins as a new node", lambda: n.status()["cluster"]["self"] == 4 and n.do("GET", "a") == b"kept")
-    expect("is not one that this cluster could give you" not in n.said(), n.said())
+    expect("id is outside the valid range" not in n.said(), n.said())
     removed = run([env.synod, "node", "remove", "3", "--wait", "--at", f"{n.host}:{n.port}"], check=True).stdout
     expect("node 4 has replaced it" in removed and "may go" not in removed, "the new node uses the old one's directory:", removed)
 
@@ -324,7 +324,7 @@ def a_node_logs_that_it_founds_a_cluster_of_its_own(env):
     terminate(n)
     n.start()
     c.wait_ready()
-    expect(n.said().count("founding a new cluster of one node") == 1, n.said())
+    expect(n.said().count("bootstrapping a new cluster of one node") == 1, n.said())
 
 
 if __name__ == "__main__":

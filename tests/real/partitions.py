@@ -60,7 +60,7 @@ def a_node_that_joins_into_a_partition_joins_the_majority(env):
         answers, threads = [], []
         for command in (("SYNOD", "NODE", "DRAIN", 2), ("SYNOD", "GROUP", "SPLIT", 3), ("SYNOD", "SET", "split-keys", 77)):
             threads.append(asks(a, answers, *command))
-        until(40, f"it says that it waits: {n.said()[-300:]}", lambda: "tried again" in n.said())
+        until(40, f"it says that it waits: {n.said()[-300:]}", lambda: "; retrying" in n.said())
         expect(n.status()["cluster"]["state"] == "joining", n.status()["cluster"])
         net.cut(apart((1,), (4,)))
         n.kill()

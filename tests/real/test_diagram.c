@@ -28,7 +28,7 @@ TEST(a_transaction_over_two_groups)
         "transaction over 2 groups, coordinated by node 2, tries: 1",
         "group 15: slots 15360-16383, leader node 3",
         "group 3: slots 3072-4095, leader node 1",
-        "  asked us  answered us  phase     where: what came of it",
+        "   sent us   replied us  phase     where: result",
         "       1.0            -  TRY       node 2: 1, as transaction 2.1.9",
         "      10.4        260.0  LOCK      group 15 at node 3: locked",
         "      12.0        130.0  LOCK      group 3 at node 1: locked",
@@ -38,7 +38,7 @@ TEST(a_transaction_over_two_groups)
         "+2000.0 us, chosen +2310.0 us",
         "     281.0       1780.0  PREPARE   group 3 at node 1: prepared",
         "    2710.0       3600.0  DECIDE    group 15 at node 3: committed: this group is the "
-        "anchor",
+        "primary",
         "    3601.0            -  ANSWER    node 2: the client's reply is known",
         "    3620.0       5020.0  FINISH    group 3 at node 1: applied",
         "total at node 2: 3601.0 us to the answer, 5021.9 us until all was over",

@@ -147,7 +147,7 @@ def a_certificate_names_its_user_and_bad_ones_are_told_apart(env):
     expect(ca.conn(n, ann).do("ACL", "WHOAMI") == b"ann")
     past, future = "-startdate 200101000000Z -enddate 210101000000Z", "-startdate 480101000000Z -enddate 490101000000Z"
     for own, shift, why in ((None, SHIFT, "did not return a certificate"), (revoked, SHIFT, "revoked"), (ca.issue("old", when=past), SHIFT, "has expired"),
-                            (Authority(env, "theirs").issue("ann"), SHIFT, "issuer"), (ann, 10000, "purpose"), (ca.issue("any", None), 10000, "no node's")):
+                            (Authority(env, "theirs").issue("ann"), SHIFT, "issuer"), (ann, 10000, "purpose"), (ca.issue("any", None), 10000, "node certificate")):
         is_turned_away(n, lambda own=own, shift=shift: ca.conn(n, own, shift), why)
     for when in (past, future):
         refused([env.synod, "server", "--data", env.dir + "/other", "--tls-only", "yes", *ca.words("other", when=when)], "other.crt", "clock")

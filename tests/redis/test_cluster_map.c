@@ -209,8 +209,9 @@ TEST(a_witness_stands_for_the_third_replica_and_takes_no_data)
     assert_false(node_of(&w, 3).witness);
     EXPECT_BEGINS(&w, "synod map join 105 100 10.0.0.5:17000 10.0.0.5:7000 \"\" east other", "ERR");
 
-    EXPECT_RUN(&w, "synod group move 0 1 4",
-               "REFUSED node 4 is a witness, and the replica to be moved is none");
+    EXPECT_RUN(
+        &w, "synod group move 0 1 4",
+        "REFUSED node 4 is a witness node, and cannot receive a data replica; choose a data node");
     EXPECT_RUN(&w, "synod node drain 1", "OK");
     EXPECT_BEGINS(&w, "synod node drain 2", "REFUSED draining node 2 would leave 1 nodes");
     world_deinit(&w);
@@ -226,10 +227,11 @@ TEST(nothing_is_drained_that_a_group_needs_for_its_majority)
     EXPECT_RUN(&w, "synod map state 5 2", "OK");
     EXPECT_RUN(&w, "synod map state 2 4", "OK");
     EXPECT_BEGINS(&w, "synod node drain 1",
-                  "REFUSED draining node 1: group 0 would have no majority");
+                  "REFUSED draining node 1 would leave group 0 without a live majority");
     EXPECT_BEGINS(&w, "synod node drain 2", "REFUSED node 2 is down");
     EXPECT_BEGINS(&w, "synod node remove 1", "REFUSED node 1 still holds 2 replicas");
-    EXPECT_BEGINS(&w, "synod node remove 2", "TRYAGAIN node 2 is given up; its 2 replicas");
+    EXPECT_BEGINS(&w, "synod node remove 2",
+                  "TRYAGAIN node 2 is marked as dead, and its 2 replicas");
     assert_int_equal(node_of(&w, 2).state, RING_NODE_DEAD);
     world_deinit(&w);
 }
@@ -284,13 +286,13 @@ TEST(moves_and_transfers_name_what_is_wrong)
     struct world w;
     boot(&w);
     EXPECT_BEGINS(&w, "synod group move 0 9 1", "ERR node 9 has no replica");
-    EXPECT_BEGINS(&w, "synod group move 0 1 2", "ERR node 2 has a replica of group 0 already");
+    EXPECT_BEGINS(&w, "synod group move 0 1 2", "ERR node 2 already has a replica of group 0");
     EXPECT_BEGINS(&w, "synod group move 0 1 7", "ERR there is no node 7");
     EXPECT_BEGINS(&w, "synod group move 9 1 2", "ERR there is no group 9");
     EXPECT_BEGINS(&w, "synod group transfer 0 9", "ERR node 9 has no voting replica");
     EXPECT_RUN(&w, "synod group transfer 0 3", "OK");
     assert_int_equal(group_of(&w, 0).leader, 3);
-    EXPECT_BEGINS(&w, "synod map target 0 1 1", "ERR node 1 is named twice");
+    EXPECT_BEGINS(&w, "synod map target 0 1 1", "ERR node 1 is listed twice");
     EXPECT_BEGINS(&w, "synod group juggle 0", "ERR syntax");
     world_deinit(&w);
 }
@@ -331,8 +333,8 @@ TEST(a_merge_is_sealed_once_and_then_ends_in_one_group)
 {
     struct world w;
     boot_three(&w);
-    EXPECT_BEGINS(&w, "synod group merge 0", "ERR group 0 keeps the cluster map");
-    EXPECT_BEGINS(&w, "synod group merge 2", "ERR group 2 has the last slots");
+    EXPECT_BEGINS(&w, "synod group merge 0", "ERR group 0 holds the cluster map");
+    EXPECT_BEGINS(&w, "synod group merge 2", "ERR group 2 holds the last slots");
     EXPECT_BEGINS(&w, "synod group merge 9", "ERR there is no group 9");
     EXPECT_RUN(&w, "synod map open 2", "1"); /* a group that is sealed and that nobody merges */
     EXPECT_RUN(&w, "synod map sealed 2 5", "1");
@@ -412,7 +414,7 @@ TEST(every_change_raises_the_epoch_by_one_and_marks_the_rows_it_changed)
     assert_int_equal(epoch(&w), before + 2);
     EXPECT_RUN(&w, "synod set split-ops 9000", "OK");
     assert_int_equal(row_of(&w, RING_ROW_SETTINGS, 0).settings.split_ops, 9000);
-    EXPECT_BEGINS(&w, "synod set replicas 9", "ERR settings");
+    EXPECT_BEGINS(&w, "synod set replicas 9", "ERR unknown setting");
     assert_int_equal(epoch(&w), before + 3);
     world_deinit(&w);
 }

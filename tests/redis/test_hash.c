@@ -287,7 +287,7 @@ TEST(hrandfield_refuses_a_reply_that_the_client_asked_to_be_endless)
     EXPECT_RUN(&w, "hrandfield h -1048577",
                "ERR value is out of range, value must between -1048576 and 9223372036854775807");
     EXPECT_RUN(&w, "hrandfield h -1048576",
-               "ERR the reply would be longer than the limit of 64 MiB");
+               "ERR the reply would be longer than the limit of 64 MiB; request fewer items");
     free(value);
     world_deinit(&w);
 }

@@ -5,8 +5,10 @@
 #include "redis/acl/user.h"
 #include "shard/key_layout.h"
 
-#define OTHER "ERR this token was used for another request; nothing was done"
-#define BAD   "ERR not a request as nodes send them to each other"
+#define OTHER                                                                                      \
+    "ERR this IDEMPOTENT token was already used for a different request; nothing was changed; "    \
+    "use a new token"
+#define BAD "ERR malformed internal SYNOD ONCE request from another node; this is a bug in synod"
 
 TEST(a_repeated_request_gets_the_first_answer_and_does_nothing)
 {
@@ -97,8 +99,8 @@ TEST(an_answer_is_of_one_version_of_the_protocol)
     EXPECT_RUN(&w, "synod once t set a 1 nx", "nil");
     w.version = 3;
     EXPECT_RUN(&w, "synod once t set a 1 nx",
-               "ERR the request with this token was done, and answered in another version of RESP: "
-               "HELLO 2 and ask again");
+               "ERR the request with this token was already executed, and its reply is stored in "
+               "another RESP version; send HELLO 2 and repeat the request");
     w.version = 2;
     EXPECT_RUN(&w, "synod once t set a 1 nx", "nil");
     world_deinit(&w);
@@ -114,7 +116,8 @@ TEST(what_nobody_sends_is_refused)
     EXPECT_RUN(&w, "synod once t flushall", BAD);
     EXPECT_RUN(&w, "synod once t synod once u incr a", BAD);
     EXPECT_RUN(&w, "synod once t synod exec ''",
-               "ERR a request with a token needs a key: the answer is kept beside it");
+               "ERR a request sent with IDEMPOTENT must have at least one key, because its reply "
+               "is stored in that key's slot");
     EXPECT_RUN(&w, "synod once '' incr a", BAD);
     EXPECT_RUN(&w,
                "synod once aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa "

@@ -9,7 +9,7 @@
 
 #include <stdlib.h>
 
-#define BAD "ERR not what nodes send each other of a job"
+#define BAD "ERR malformed internal job request from another node; this is a bug in synod"
 
 /* ---- saying it ---- */
 
@@ -212,8 +212,8 @@ TEST(a_job_that_is_asked_for_twice_is_one)
     struct buf spec = spec_of("other", false);
     struct bytes v[] = {BYTES("SYNOD"), BYTES("JOB"), BYTES("NEW"), BYTES("a"), buf_bytes(&spec)};
     assert_string_equal(world_run_args(&w, v, 5),
-                        "JOBEXISTS there is a job 'a' that does something else: choose another "
-                        "name, or JOB FORGET it once it has ended");
+                        "JOBEXISTS a job named 'a' already exists with a different definition; "
+                        "choose another name, or delete it with JOB FORGET after it has ended");
     struct job_rows rows = get(&w, "a");
     struct buf was = spec_of("a", false);
     assert_true(bytes_equal(rows.spec, buf_bytes(&was)));
@@ -289,8 +289,8 @@ TEST(so_many_jobs_live_and_so_many_are_remembered)
     struct buf spec = spec_of("x", false);
     struct bytes v[] = {BYTES("SYNOD"), BYTES("JOB"), BYTES("NEW"), BYTES("x"), buf_bytes(&spec)};
     assert_string_equal(world_run_args(&w, v, 5),
-                        "ERR there are 16 jobs that have not ended, the most there may be: wait "
-                        "for one of them, or JOB CANCEL it");
+                        "ERR there are 16 unfinished jobs, which is the limit; wait for one to "
+                        "end, or stop one with JOB CANCEL");
     end_job(&w, job[0], false); /* the oldest of all, but not cleaned */
     for (int i = 0; i < JOB_HISTORY_MAX + 1; i++) {
         w.now_ms++;
@@ -354,7 +354,7 @@ static const char *twin_record(struct twin *t, struct at r, uint64_t base_epoch,
     if (t->is && c->phase >= JOB_DONE && (r.phase != c->phase || (c->dropped && !r.dropped)))
         return "0";
     if (r.phase == JOB_DONE && !(t->is && c->phase == JOB_DONE))
-        return "ERR only JOB-PUBLISH makes a job DONE";
+        return "ERR a job can be marked DONE only by SYNOD JOB-PUBLISH; this is a bug in synod";
     *t = (struct twin){true, r};
     return "1";
 }

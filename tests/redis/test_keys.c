@@ -591,7 +591,9 @@ TEST(a_scan_in_a_group_that_does_not_hold_the_cursor_is_sent_back)
     WORLD(w);
     struct bytes v[2] = {BYTES("scan"), BYTES("0")};
     char *text = run_in_group(&w, scan_cmd_scan, v, 2, 8192, 16384);
-    assert_string_equal(text, "TRYAGAIN slot 0 is not served here at the moment");
+    assert_string_equal(
+        text,
+        "TRYAGAIN slot 0 moved to another group while the command was in flight; send it again");
     mem_free(text);
     text = run_in_group(&w, scan_cmd_scan, v, 2, 0, 8192);
     assert_string_equal(text, "[4503599627370496, 0, []]"); /* 8192 << 39 */

@@ -143,7 +143,8 @@ TEST(a_script_cannot_multiply_a_string_by_passing_it_many_times)
     EXPECT_RUN(&w,
                "eval \"local t, s = {}, ('x'):rep(30000) for i = 1, 1000 do t[i] = s end "
                "return redis.pcall('xadd', 'x', '*', unpack(t))\" 0",
-               "ERR the arguments are larger than a script's memory limit");
+               "ERR the arguments of redis.call are larger than a script's memory limit; pass "
+               "fewer or smaller arguments");
     assert_in_range(heap_peak(), 0, PEAK_MAX);
     world_deinit(&w);
     script_engine_free(engine);
@@ -166,11 +167,12 @@ TEST(a_description_that_functions_share_is_not_copied_without_limit)
     struct script_engine *engine = script_engine_new(&(struct script_host){0});
     w.scripts = script_engine_runner(engine);
     heap_mark();
-    EXPECT_RUN(&w,
-               "function load \"#!lua name=lib\\nlocal text = ('x'):rep(100000) for i = 1, 400 do "
-               "redis.register_function{function_name = 'f' .. i, callback = function() end, "
-               "description = text} end\"",
-               "ERR the descriptions of the library's functions are larger than 8 MiB");
+    EXPECT_RUN(
+        &w,
+        "function load \"#!lua name=lib\\nlocal text = ('x'):rep(100000) for i = 1, 400 do "
+        "redis.register_function{function_name = 'f' .. i, callback = function() end, "
+        "description = text} end\"",
+        "ERR the descriptions of the library's functions are larger than 8 MiB; shorten them");
     assert_in_range(heap_peak(), 0, 20 << 20);
     world_deinit(&w);
     script_engine_free(engine);

@@ -100,7 +100,7 @@ TEST(each_member_is_as_likely)
     struct bytes sadd[] = {BYTES("sadd"), BYTES("l"), buf_bytes(&member)};
     (void)world_run_args(&w, sadd, 3);
     EXPECT_RUN(&w, "srandmember l -100000",
-               "ERR the reply would be longer than the limit of 64 MiB");
+               "ERR the reply would be longer than the limit of 64 MiB; request fewer items");
     buf_deinit(&member);
     world_deinit(&w);
 }

@@ -208,14 +208,15 @@ TEST(docs_are_maps_in_version_3_with_arguments_parsed_out_of_the_syntax)
 {
     WORLD(w);
     EXPECT_RUN(&w, "command docs get",
-               "['get', ['summary', 'Get the value of a key', 'since', '1.0.0', 'group', 'string', "
+               "['get', ['summary', 'Returns the string stored at a key', 'since', '1.0.0', "
+               "'group', 'string', "
                "'complexity', 'O(1)', 'arguments', "
                "[['name', 'key', 'type', 'key', 'display_text', 'key', 'key_spec_index', 0]]]]");
     w.version = 3;
     EXPECT_RUN(
         &w, "command docs delex nosuch",
-        "{'delex': {'summary': 'Delete a key if its string value is, or is not, equal to the "
-        "given one', 'since': '8.4.0', 'group': "
+        "{'delex': {'summary': 'Deletes a key, optionally only if its value or digest matches or "
+        "differs', 'since': '8.4.0', 'group': "
         "'string', 'complexity': 'O(1)', 'arguments': [{'name': 'key', 'type': 'key', "
         "'display_text': 'key', 'key_spec_index': 0}, "
         "{'name': 'choice', 'type': 'oneof', 'flags': [optional], 'arguments': ["
@@ -225,7 +226,8 @@ TEST(docs_are_maps_in_version_3_with_arguments_parsed_out_of_the_syntax)
         "{'name': 'digest', 'type': 'string', 'display_text': 'digest', 'token': 'IFDNE'}]}]}}");
     EXPECT_RUN(
         &w, "command docs mset",
-        "{'mset': {'summary': 'Set multiple keys to multiple values', 'since': '1.0.1', 'group': "
+        "{'mset': {'summary': 'Stores strings at several keys atomically', 'since': '1.0.1', "
+        "'group': "
         "'string', 'complexity': "
         "'O(N) where N is the number of keys', 'arguments': [{'name': 'data', 'type': 'block', "
         "'flags': [multiple], 'arguments': "

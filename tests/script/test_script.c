@@ -139,11 +139,11 @@ TEST(loaded_scripts_are_rows_and_bounded)
         if (i < 8)
             assert_int_equal(reply[0], '\'');
         else
-            assert_non_null(strstr(reply, "at most 8 MiB together"));
+            assert_non_null(strstr(reply, "limited to 8 MiB in total"));
     }
     buf_u8(&body, 'x');
     load[2] = buf_bytes(&body);
-    assert_non_null(strstr(world_run_args(&f.w, load, 3), "at most 1024 KiB"));
+    assert_non_null(strstr(world_run_args(&f.w, load, 3), "limit of 1024 KiB"));
     buf_deinit(&body);
     fixture_deinit(&f);
 }
@@ -200,7 +200,7 @@ TEST(function_names_are_unique_across_libraries_and_their_number_is_bounded)
     f.w.once = true;
     for (char name[] = "a"; name[0] <= 'j'; name[0]++)
         assert_int_equal(load_many(&f, name, name, 10000)[0], '\'');
-    assert_non_null(strstr(load_many(&f, "k", "k", 1), "at most 100000 functions"));
+    assert_non_null(strstr(load_many(&f, "k", "k", 1), "limited to 100000 functions"));
     assert_string_equal(load_many(&f, "a", "a", 9000), "'a'");
     assert_string_equal(load_many(&f, "k", "J999", 1), "ERR Function J9991 already exists");
     assert_string_equal(load_many(&f, "k", "a999", 1), "'k'");

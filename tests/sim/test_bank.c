@@ -155,7 +155,7 @@ TEST(a_transfer_of_which_an_audit_sees_one_account_is_torn)
     setup(&k);
     GOOD(&k, transfer(&k, 0));
     k.now.account[1] += bank_amount(1, 4);
-    BAD(&k, "in all accounts together", audit(&k));
+    BAD(&k, "the accounts sum to", audit(&k));
 }
 
 TEST(a_transfer_of_which_an_audit_sees_the_accounts_but_no_count_is_torn)
@@ -177,7 +177,7 @@ TEST(a_transfer_of_which_an_audit_sees_the_count_but_no_serial_is_torn)
     uint32_t serial = bank_transfer_sent(&k.j, 0);
     apply(&k, 0, serial, 1, 4);
     k.now.last[0] = 1;
-    BAD(&k, "done twice", audit(&k));
+    BAD(&k, "applied twice", audit(&k));
 }
 
 TEST(an_audit_that_misses_what_another_client_was_told_is_stale)
@@ -188,7 +188,7 @@ TEST(an_audit_that_misses_what_another_client_was_told_is_stale)
     struct bank_view was = k.now;
     GOOD(&k, transfer(&k, 1));
     struct bank_audit a = bank_audit_sent(&k.j);
-    BAD(&k, "had been 2 before", bank_audit_done(&k.j, &a, &was));
+    BAD(&k, "already 2 before", bank_audit_done(&k.j, &a, &was));
 }
 
 TEST(an_audit_that_misses_what_an_audit_saw_is_stale)
@@ -200,7 +200,7 @@ TEST(an_audit_that_misses_what_an_audit_saw_is_stale)
     apply(&k, 2, serial, 0, 5);
     GOOD(&k, audit(&k));
     struct bank_audit a = bank_audit_sent(&k.j);
-    BAD(&k, "had been 1 before", bank_audit_done(&k.j, &a, &was));
+    BAD(&k, "already 1 before", bank_audit_done(&k.j, &a, &was));
 }
 
 TEST(two_audits_that_see_two_transfers_in_different_orders_are_caught)
@@ -226,7 +226,7 @@ TEST(two_audits_after_the_same_transfers_see_the_same_accounts)
     apply(&other, 0, serial, 1, 2);
     GOOD(&k, audit(&k));
     struct bank_audit a = bank_audit_sent(&k.j);
-    BAD(&k, "different accounts", bank_audit_done(&k.j, &a, &other.now));
+    BAD(&k, "different account balances", bank_audit_done(&k.j, &a, &other.now));
 }
 
 TEST(a_counter_above_what_was_sent_is_caught)
@@ -235,7 +235,7 @@ TEST(a_counter_above_what_was_sent_is_caught)
     setup(&k);
     GOOD(&k, transfer(&k, 0));
     apply(&k, 0, 1, 1, 4);
-    BAD(&k, "of 1 transfers 0 were refused", audit(&k));
+    BAD(&k, "sent 1 transfers and 0 were rejected", audit(&k));
 }
 
 /* ---- what is wrong with a transfer ---- */
@@ -248,7 +248,7 @@ TEST(an_acknowledged_transfer_that_is_lost_is_caught_by_its_teller)
     struct bank_view was = k.now;
     GOOD(&k, transfer(&k, 0));
     k.now = was;
-    BAD(&k, "had been", transfer(&k, 0));
+    BAD(&k, "was already", transfer(&k, 0));
 }
 
 /* The count is right, for one without an answer was done instead. */
@@ -262,7 +262,7 @@ TEST(an_acknowledged_transfer_that_is_lost_is_caught_among_unknown_ones)
     uint32_t unknown = bank_transfer_sent(&k.j, 0);
     k.now = was;
     apply(&k, 0, unknown, 1, 4);
-    BAD(&k, "one of them is lost", audit(&k));
+    BAD(&k, "one of them was lost", audit(&k));
 }
 
 TEST(a_transfer_that_is_done_twice_is_caught_by_its_teller)
@@ -271,7 +271,7 @@ TEST(a_transfer_that_is_done_twice_is_caught_by_its_teller)
     setup(&k);
     GOOD(&k, transfer(&k, 0));
     apply(&k, 0, 1, 1, 4);
-    BAD(&k, "of 2 transfers 0 were refused", transfer(&k, 0));
+    BAD(&k, "sent 2 transfers and 0 were rejected", transfer(&k, 0));
 }
 
 /* The count is within what is possible, for another one was never done. */
@@ -282,7 +282,7 @@ TEST(a_transfer_that_is_done_twice_is_caught_among_unknown_ones)
     (void)bank_transfer_sent(&k.j, 0);
     GOOD(&k, transfer(&k, 0));
     apply(&k, 0, 2, 1, 4);
-    BAD(&k, "done twice", transfer(&k, 0));
+    BAD(&k, "applied twice", transfer(&k, 0));
 }
 
 TEST(a_transfer_that_is_done_twice_is_caught_by_an_audit)
@@ -292,7 +292,7 @@ TEST(a_transfer_that_is_done_twice_is_caught_by_an_audit)
     (void)bank_transfer_sent(&k.j, 0);
     GOOD(&k, transfer(&k, 0));
     apply(&k, 0, 2, 1, 4);
-    BAD(&k, "done twice", audit(&k));
+    BAD(&k, "applied twice", audit(&k));
 }
 
 TEST(a_refused_transfer_that_is_done_is_caught)
@@ -304,7 +304,7 @@ TEST(a_refused_transfer_that_is_done_is_caught)
     uint32_t serial = bank_transfer_sent(&k.j, 0);
     GOOD(&k, bank_transfer_rejected(&k.j, 0, serial));
     apply(&k, 0, serial, 1, 4);
-    BAD(&k, "was refused, and is done", audit(&k));
+    BAD(&k, "was rejected but took effect", audit(&k));
 }
 
 TEST(a_transfer_that_was_seen_before_it_is_refused_is_caught)
@@ -314,7 +314,7 @@ TEST(a_transfer_that_was_seen_before_it_is_refused_is_caught)
     uint32_t serial = bank_transfer_sent(&k.j, 0);
     apply(&k, 0, serial, 1, 4);
     GOOD(&k, audit(&k));
-    BAD(&k, "had been done", bank_transfer_rejected(&k.j, 0, serial));
+    BAD(&k, "after it had taken effect", bank_transfer_rejected(&k.j, 0, serial));
 }
 
 TEST(refusals_leave_the_bounds_exact)
@@ -326,7 +326,7 @@ TEST(refusals_leave_the_bounds_exact)
         GOOD(&k, bank_transfer_rejected(&k.j, 0, bank_transfer_sent(&k.j, 0)));
     GOOD(&k, transfer(&k, 0));
     uint32_t serial = bank_transfer_sent(&k.j, 0);
-    BAD(&k, "of 6 transfers 3 were refused", bank_transfer_done(&k.j, 0, serial, 4, 5));
+    BAD(&k, "sent 6 transfers and 3 were rejected", bank_transfer_done(&k.j, 0, serial, 4, 5));
 }
 
 /* ---- the pair ---- */
@@ -356,8 +356,7 @@ TEST(a_torn_pair_is_caught)
     setup(&k);
     bank_pair_done(&k.j, bank_pair_sent(&k.j));
     (void)bank_pair_sent(&k.j);
-    BAD(&k, "of the pair one is 1, the other 2",
-        bank_pair_read(&k.j, bank_pair_read_sent(&k.j), 1, 2));
+    BAD(&k, "the pair differ: 1 and 2", bank_pair_read(&k.j, bank_pair_read_sent(&k.j), 1, 2));
 }
 
 TEST(a_pair_half_absent_is_caught)
@@ -365,7 +364,7 @@ TEST(a_pair_half_absent_is_caught)
     struct bank_twin k;
     setup(&k);
     (void)bank_pair_sent(&k.j);
-    BAD(&k, "of the pair", bank_pair_read(&k.j, bank_pair_read_sent(&k.j), 1, 0));
+    BAD(&k, "the pair differ", bank_pair_read(&k.j, bank_pair_read_sent(&k.j), 1, 0));
 }
 
 TEST(a_stale_pair_is_caught)
@@ -373,7 +372,7 @@ TEST(a_stale_pair_is_caught)
     struct bank_twin k;
     setup(&k);
     bank_pair_done(&k.j, bank_pair_sent(&k.j));
-    BAD(&k, "is absent", bank_pair_read(&k.j, bank_pair_read_sent(&k.j), 0, 0));
+    BAD(&k, "is missing", bank_pair_read(&k.j, bank_pair_read_sent(&k.j), 0, 0));
     setup(&k);
     bank_pair_done(&k.j, bank_pair_sent(&k.j));
     bank_pair_done(&k.j, bank_pair_sent(&k.j));
@@ -386,11 +385,11 @@ TEST(a_pair_that_was_refused_and_is_there_is_caught)
     setup(&k);
     uint32_t value = bank_pair_sent(&k.j);
     GOOD(&k, bank_pair_rejected(&k.j, value));
-    BAD(&k, "was refused", bank_pair_read(&k.j, 0, value, value));
+    BAD(&k, "was rejected", bank_pair_read(&k.j, 0, value, value));
     setup(&k);
     value = bank_pair_sent(&k.j);
     GOOD(&k, bank_pair_read(&k.j, 0, value, value));
-    BAD(&k, "had been read", bank_pair_rejected(&k.j, value));
+    BAD(&k, "after a client had read it", bank_pair_rejected(&k.j, value));
 }
 
 TEST_MAIN

@@ -491,16 +491,17 @@ TEST(an_explanation_names_the_key_and_what_has_no_place)
                                 "7 8 1 write bad 3 -> ok\n",
                                 &text),
                      CHECK_VIOLATION);
-    EXPECT_BYTES(buf_bytes(&text), "# Key 'bad' is not linearizable: 3 operations (of 4) show it:\n"
-                                   "1 2 1 write bad 1 -> ok\n"
-                                   "3 4 1 write bad 2 -> ok\n"
-                                   "5 6 2 read bad -> 1\n"
-                                   "# The longest order found has 2 of the 3 that were answered; "
-                                   "then the value is 2. It ends with:\n"
-                                   "#   1 2 1 write bad 1 -> ok\n"
-                                   "#   3 4 1 write bad 2 -> ok\n"
-                                   "# Answered, and with no place in it:\n"
-                                   "#   5 6 2 read bad -> 1\n");
+    EXPECT_BYTES(buf_bytes(&text),
+                 "# Key 'bad' is not linearizable: 3 operations (of 4) show it:\n"
+                 "1 2 1 write bad 1 -> ok\n"
+                 "3 4 1 write bad 2 -> ok\n"
+                 "5 6 2 read bad -> 1\n"
+                 "# The longest valid order found has 2 of the 3 completed operations; "
+                 "after it the value is 2. It ends with:\n"
+                 "#   1 2 1 write bad 1 -> ok\n"
+                 "#   3 4 1 write bad 2 -> ok\n"
+                 "# Completed operations that do not fit into this order:\n"
+                 "#   5 6 2 read bad -> 1\n");
     buf_deinit(&text);
 }
 
@@ -583,32 +584,32 @@ TEST(malformed_lines_are_refused_by_number_and_reason)
     } rows[] = {
         {"1 2 1 read\n", "line 1: too few words"},
         {"# fine\n\n1 2 1 read k -> 1 2 3 4\n", "line 3: too many words"},
-        {"1 2 1 read k -> 1 2\n", "line 1: arguments or result missing, or too many"},
-        {"1 2 1 write k -> ok\n", "line 1: arguments or result missing, or too many"},
-        {"1 2 1 write k -> ok ok\n", "line 1: arguments or result missing, or too many"},
-        {"x 2 1 read k -> 1\n", "line 1: the time of the call is no number"},
-        {"1 x 1 read k -> 1\n", "line 1: the time of the return is no number and not -"},
-        {"1 18446744073709551616 1 read k -> 1\n",
-         "line 1: the time of the return is no number and not -"},
-        {"1 2 4294967296 read k -> 1\n", "line 1: the client is no number"},
-        {"1 2 1 fetch k -> 1\n", "line 1: an operation of no known kind"},
-        {"1 - 1 read k -> 1\n",
-         "line 1: a pending operation has - for its return and ? for its result"},
-        {"1 2 1 read k -> ?\n",
-         "line 1: a pending operation has - for its return and ? for its result"},
-        {"1 2 1 write k 1 -> 1\n", "line 1: the result of a write is ok"},
-        {"2 1 1 read k -> 1\n", "line 1: it returns before its call, or its argument is none"},
+        {"1 2 1 read k -> 1 2\n", "line 1: wrong number of arguments, or '-> RESULT' is missing"},
+        {"1 2 1 write k -> ok\n", "line 1: wrong number of arguments, or '-> RESULT' is missing"},
+        {"1 2 1 write k -> ok ok\n",
+         "line 1: wrong number of arguments, or '-> RESULT' is missing"},
+        {"x 2 1 read k -> 1\n", "line 1: the call time is not a number"},
+        {"1 x 1 read k -> 1\n", "line 1: the return time must be a number or -"},
+        {"1 18446744073709551616 1 read k -> 1\n", "line 1: the return time must be a number or -"},
+        {"1 2 4294967296 read k -> 1\n", "line 1: the client is not a number"},
+        {"1 2 1 fetch k -> 1\n", "line 1: unknown kind of operation"},
+        {"1 - 1 read k -> 1\n", "line 1: an operation with an unknown outcome needs both - as its "
+                                "return time and ? as its result"},
+        {"1 2 1 read k -> ?\n", "line 1: an operation with an unknown outcome needs both - as its "
+                                "return time and ? as its result"},
+        {"1 2 1 write k 1 -> 1\n", "line 1: the result of a write must be ok"},
+        {"2 1 1 read k -> 1\n",
+         "line 1: the return time precedes the call time, or the argument is invalid"},
         {"1 2 1 write k nil -> ok\n",
-         "line 1: it returns before its call, or its argument is none"},
-        {"1 2 1 add k x -> 1\n", "line 1: it returns before its call, or its argument is none"},
-        {"1 2 1 read \"k -> 1\n",
-         "line 1: a quoted word that does not end, or an escape that is none"},
+         "line 1: the return time precedes the call time, or the argument is invalid"},
+        {"1 2 1 add k x -> 1\n",
+         "line 1: the return time precedes the call time, or the argument is invalid"},
+        {"1 2 1 read \"k -> 1\n", "line 1: unterminated quoted word or invalid escape sequence"},
         {"1 2 1 read \"\\q\" -> 1\n",
-         "line 1: a quoted word that does not end, or an escape that is none"},
+         "line 1: unterminated quoted word or invalid escape sequence"},
         {"1 2 1 read k -> \"\\x4\"\n",
-         "line 1: a quoted word that does not end, or an escape that is none"},
-        {"1 2 1 read k -> \"a\"b\n",
-         "line 1: a quoted word that does not end, or an escape that is none"},
+         "line 1: unterminated quoted word or invalid escape sequence"},
+        {"1 2 1 read k -> \"a\"b\n", "line 1: unterminated quoted word or invalid escape sequence"},
     };
     for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
         struct check_history *h = check_new();

@@ -145,43 +145,43 @@ TEST(an_append_that_nobody_read_comes_last)
 
 TEST(a_read_of_what_nobody_appended_is_garbage)
 {
-    BAD(GARBAGE, "T1 read 2 of k0, which nobody appended",
+    BAD(GARBAGE, "T1 read 2 from k0, which no transaction appended",
         "1 2 ok a+1\n"
         "3 4 ok a=1,2\n");
 }
 
 TEST(an_append_that_is_done_twice_is_a_duplicate)
 {
-    BAD(DUPLICATE, "T1 read 1 of k0, and again",
+    BAD(DUPLICATE, "T1 read 1 from k0, twice",
         "1 2 ok a+1\n"
         "3 4 ok a=1,1\n");
 }
 
 TEST(a_read_that_contradicts_its_own_transaction_is_internal)
 {
-    BAD(INTERNAL, "T0 read k0", "1 2 ok a+1 a=\n");
-    BAD(INTERNAL, "T0 read k0", "1 2 ok a=1 a+1\n");
-    BAD(INTERNAL, "T1 read k0",
+    BAD(INTERNAL, "T0 read a state of k0", "1 2 ok a+1 a=\n");
+    BAD(INTERNAL, "T0 read a state of k0", "1 2 ok a=1 a+1\n");
+    BAD(INTERNAL, "T1 read a state of k0",
         "1 2 ok a+1\n"
         "3 4 ok a= a=1\n");
-    BAD(INTERNAL, "T1 read k0",
+    BAD(INTERNAL, "T1 read a state of k0",
         "1 2 ok a+1\n"
         "3 4 ok a+2 a=2,1\n");
-    BAD(INTERNAL, "T1 read k0",
+    BAD(INTERNAL, "T1 read a state of k0",
         "1 2 ok a+1\n"
         "3 4 ok a=1 a+2 a+3 a=1,3,2\n");
 }
 
 TEST(a_read_of_what_was_aborted_is_g1a)
 {
-    BAD(G1A, "T1 read 1 of k0, which T0 appended, and T0 was aborted",
+    BAD(G1A, "T1 read 1 from k0, which T0 appended, but T0 aborted",
         "1 2 no a+1\n"
         "3 4 ok a=1\n");
 }
 
 TEST(a_read_between_two_appends_of_another_transaction_is_g1b)
 {
-    BAD(G1B, "after T0 had appended 1 to it, and before all",
+    BAD(G1B, "after T0 had appended 1 to it, but before the last",
         "1 9 ok a+1 a+2\n"
         "2 9 ok a=1\n"
         "9 9 ok a=1,2\n");
@@ -192,12 +192,12 @@ TEST(a_read_between_two_appends_of_another_transaction_is_g1b)
 
 TEST(two_reads_of_a_key_in_different_orders_are_incompatible)
 {
-    BAD(ORDER, "neither read a prefix",
+    BAD(ORDER, "neither result is a prefix",
         "1 9 ok a+1\n"
         "1 9 ok a+2\n"
         "1 9 ok a=1,2\n"
         "1 9 ok a=2,1\n");
-    BAD(ORDER, "neither read a prefix", /* one of the two is lost */
+    BAD(ORDER, "neither result is a prefix", /* one of the two is lost */
         "1 9 ok a+1\n"
         "1 9 ok a+2\n"
         "1 9 ok a=1\n"
@@ -269,7 +269,7 @@ TEST(the_strongest_guarantee_that_is_broken_names_it)
 
 TEST(a_write_that_is_put_before_one_that_had_ended_is_g0_realtime)
 {
-    BAD(G0_REALTIME, "T0 had ended before T1 began [rt]",
+    BAD(G0_REALTIME, "T0 ended before T1 began [rt]",
         "1 2 ok a+1\n"
         "3 4 ok a+2\n"
         "1 9 ok a=2,1\n");

@@ -81,13 +81,13 @@ TEST(what_is_wrong_with_a_result_is_told)
     char why[200];
     assert_true(equal(ROWS("b", "2", "a", "1"), ROWS("a", "1", "b", "2"), why));
     assert_false(equal(ROWS("a", "2"), ROWS("a", "1"), why));
-    assert_string_equal(why, "it gives a as 2, a count by hand 1");
+    assert_string_equal(why, "the result for a is 2, but the reference model expects 1");
     assert_false(equal(ROWS("a", "1", "a", "1"), ROWS("a", "1"), why));
-    assert_string_equal(why, "it gives a as 1 (again), a count by hand 1");
+    assert_string_equal(why, "the result for a is 1 (again), but the reference model expects 1");
     assert_false(equal(ROWS("a", "1", "b", "1"), ROWS("a", "1"), why));
-    assert_string_equal(why, "it gives b as 1, a count by hand nothing");
+    assert_string_equal(why, "the result for b is 1, but the reference model expects nothing");
     assert_false(equal(ROWS("a", "1"), ROWS("a", "1", "b", "2"), why));
-    assert_string_equal(why, "it lacks b, which is 2");
+    assert_string_equal(why, "the result lacks b, whose expected value is 2");
 }
 
 TEST(a_job_fails_only_for_what_there_was)

@@ -812,7 +812,7 @@ TEST(a_log_is_printed_without_being_changed)
     assert_int_equal(wal_print(&g.f.io, false, take_line, &check), 0);
     assert_int_equal(dump.entries, 30);
     assert_int_equal(check.entries, 0);
-    assert_string_equal(check.last, "sound");
+    assert_string_equal(check.last, "no damage found");
     assert_memory_equal(before, fake_find(&g.f, "log-000001")->data, SEGMENT);
     mem_free(before);
     rig_deinit(&g);
@@ -834,7 +834,7 @@ TEST(a_segment_that_was_cut_short_is_damage_and_no_torn_tail)
         static const uint64_t left[] = {5 * IO_BLOCK, 512, 0};
         fake_find(&g.f, "log-000001")->size = left[beyond];
         assert_int_equal(rig_open(&g), WAL_E_CORRUPT);
-        assert_non_null(strstr(g.error, "was cut short"));
+        assert_non_null(strstr(g.error, "is truncated"));
         rig_deinit(&g);
     }
 }

@@ -1,10 +1,12 @@
-/* Which nodes are reachable and which groups are served, as this node sees it. Status, CLUSTER
- * INFO, the metrics, readiness and the log all use this one view.
+/* Tracks which nodes are reachable and which groups are served, as seen from this node. Status,
+ * CLUSTER INFO, the metrics, readiness and the log all use this information.
  *
- * A group has a leader if a reachable node states in its STATE frames that it serves the group.
- * Every node receives the same statements, with or without a replica of the group, so nodes that
- * reach the same nodes agree. A leader that loses its quorum steps down (paxos/read.c) and retracts
- * its statement. Routing does not use this view: it keeps the last known leader as its best guess
+ * A group has a leader if a reachable node reports in its STATE frames that it serves the group.
+ * Every node receives the same reports, with or without a replica of the group, so nodes that reach
+ * the same nodes agree. A leader that loses its quorum steps down (paxos/read.c) and retracts its
+ * report.
+ *
+ * Routing does not use this information: it keeps the last known leader as its best guess
  * (group_leader_node). */
 #include "node/cluster/cluster.h"
 
@@ -12,8 +14,8 @@
 
 #define HANDOVER_GRACE (1000 * MS) /* a shorter gap between two leaders is not an outage */
 #define ELECTION_LONG  (5000 * MS) /* a group with a majority should have a leader by then */
-#define CONNECT_WAIT   (2000 * MS) /* before a peer that never answered is logged */
-#define STALL          (2000 * MS) /* a node that takes part ticks at least once a second */
+#define CONNECT_WAIT   (2000 * MS) /* delay before a peer that never connected is logged */
+#define STALL          (2000 * MS) /* a participating node ticks at least once a second */
 #define REMIND_EVERY   (30000 * MS)
 
 static unsigned long long ms_since(const struct node *n, uint64_t at)
@@ -21,7 +23,7 @@ static unsigned long long ms_since(const struct node *n, uint64_t at)
     return (n->now - at) / MS;
 }
 
-/* ---- statements of peers ---- */
+/* ---- peer reports ---- */
 
 void availability_record(struct peer *p, uint32_t group, bool leads)
 {
@@ -48,7 +50,8 @@ static bool serves(const struct group *g, uint16_t node)
 
 uint16_t availability_serving_node(const struct group *g)
 {
-    /* While an old leader's retraction is still on its way, Paxos here may know the newer one. */
+    /* While an old leader's retraction is still in transit, the local Paxos state may already know
+     * the new leader. */
     uint16_t likely = group_leader_node(g);
     if (likely && serves(g, likely)) return likely;
     for (uint16_t node = 1; node <= g->node->node_id_max; node++)
@@ -125,9 +128,9 @@ static uint64_t check_outage(struct group *g)
     return UINT64_MAX;
 }
 
-/* Returns since when a group that was just found without a leader has had none. If its leader is
- * unreachable, that is the leader's last message. A silence beyond the election timeout was not
- * noticed in time, so it is this node's own stall and does not count. */
+/* Returns the time at which the outage of a group without a leader began. If the old leader is
+ * unreachable, that is the time of its last message. A gap longer than the election timeout means
+ * that this node itself was stalled, so the excess does not count. */
 static uint64_t outage_start(const struct group *g)
 {
     const struct node *n = g->node;
@@ -161,7 +164,7 @@ static const char *unreachable_reason(const struct peer *p)
 {
     if (p->out_ready) return "it sends no heartbeats";
     if (p->watch.error > 0) return strerror(p->watch.error);
-    return p->watch.error ? "the connection was closed" : "it does not answer";
+    return p->watch.error ? "the connection was closed" : "it does not respond";
 }
 
 static void log_peer_lost(struct peer *p)
@@ -198,7 +201,7 @@ static void watch_peer(struct peer *p)
     w->lost_at = 0;
 }
 
-/* Logs the peers that have not answered since this node started: once, or repeatedly while they
+/* Logs the peers that have not connected since this node started: once, or repeatedly while they
  * keep a new cluster from starting. */
 static void log_missing_peers(struct node *n)
 {
@@ -213,7 +216,9 @@ static void log_missing_peers(struct node *n)
         if (!p || p->out_ready || p->watch.lost_at || node_replacement(n, i)) continue;
         node_log(n, LOG_LEVEL_WARN, "waiting for node %u at %s: %s%s", i, p->address,
                  unreachable_reason(p),
-                 bootstrapping ? "; a new cluster needs every node of --found once" : "");
+                 bootstrapping ? "; a new cluster starts only after every node in "
+                                 "--initial-cluster has connected once"
+                               : "");
     }
 }
 

@@ -1,5 +1,5 @@
-/* Who this node is: of a cluster that it founds, that it is to join, or that its data directory
- * names. */
+/* Establishes the node's identity at startup. The node bootstraps a new cluster, prepares to join
+ * an existing one, or resumes as the member that its data directory records. */
 #include "node/cluster/cluster.h"
 #include "base/assert.h"
 #include "base/hash.h"
@@ -13,7 +13,7 @@ static int address_compare(const void *a, const void *b)
     return x != y ? (x > y) - (x < y) : strcmp(a, b);
 }
 
-/* The founding list, sorted, so that each node numbers all alike. */
+/* Parses the --initial-cluster list and sorts it, so that every node assigns the same node ids. */
 static bool parse_initial_cluster(const char *list, struct identity *id, char *error,
                                   size_t error_size)
 {
@@ -23,7 +23,8 @@ static bool parse_initial_cluster(const char *list, struct identity *id, char *e
         if (size == 0 || size >= sizeof id->address[0] ||
             id->node_count == NODE_INITIAL_NODES_MAX) {
             snprintf(error, error_size,
-                     "--found must be 1 to %d addresses HOST:PORT separated by commas, got '%s'",
+                     "--initial-cluster must be 1 to %d HOST:PORT addresses separated by commas, "
+                     "got '%s'",
                      NODE_INITIAL_NODES_MAX, list);
             return false;
         }
@@ -34,7 +35,8 @@ static bool parse_initial_cluster(const char *list, struct identity *id, char *e
     qsort(id->address[1], id->node_count, sizeof id->address[0], address_compare);
     for (int i = 2; i <= id->node_count; i++) {
         if (strcmp(id->address[i - 1], id->address[i]) != 0) continue;
-        snprintf(error, error_size, "--found names %s twice", id->address[i]);
+        snprintf(error, error_size, "--initial-cluster lists %s twice; list each node once",
+                 id->address[i]);
         return false;
     }
     return id->node_count > 0;
@@ -53,7 +55,9 @@ static bool identity_create_bootstrap(struct node *n, char *error, size_t error_
     const struct node_config *c = &n->config;
     *id = (struct identity){0};
     if (c->witness) {
-        snprintf(error, error_size, "--witness goes with --join: founding nodes hold data");
+        snprintf(
+            error, error_size,
+            "--witness requires --join, because the initial nodes of a cluster must hold data");
         return false;
     }
     if (!parse_initial_cluster(c->initial_cluster ? c->initial_cluster : c->peer, id, error,
@@ -62,7 +66,9 @@ static bool identity_create_bootstrap(struct node *n, char *error, size_t error_
     for (int i = 1; i <= id->node_count; i++)
         if (strcmp(id->address[i], c->peer) == 0) id->node = (uint16_t)i;
     if (!id->node) {
-        snprintf(error, error_size, "--found does not contain this node's own peer address %s",
+        snprintf(error, error_size,
+                 "--initial-cluster does not contain this node's peer address %s; add it to the "
+                 "list or correct --peer",
                  c->peer);
         return false;
     }
@@ -71,7 +77,8 @@ static bool identity_create_bootstrap(struct node *n, char *error, size_t error_
     if (id->groups > NODE_GROUPS_MAX || id->replicas > id->node_count ||
         id->replicas > PAXOS_MEMBERS_MAX) {
         snprintf(error, error_size,
-                 "--groups is at most %d and --replicas at most the number of nodes (%u) and %d",
+                 "--groups must be at most %d, and --replicas must be at most the number of nodes "
+                 "(%u) and at most %d",
                  NODE_GROUPS_MAX, id->node_count, PAXOS_MEMBERS_MAX);
         return false;
     }
@@ -82,13 +89,13 @@ static bool identity_create_bootstrap(struct node *n, char *error, size_t error_
     return true;
 }
 
-/* A node that is to join has a disk, and gets the rest from the cluster (join.c). */
+/* A joining node starts with only a data directory id. The cluster supplies the rest (join.c). */
 static bool identity_create_joining(struct node *n, char *error, size_t error_size)
 {
     if (n->config.initial_cluster || n->config.groups || n->config.replicas) {
-        snprintf(
-            error, error_size,
-            "--join goes with neither --found nor --groups nor --replicas: the cluster has them");
+        snprintf(error, error_size,
+                 "--join cannot be combined with --initial-cluster, --groups or --replicas, "
+                 "because the existing cluster defines them; remove those options");
         return false;
     }
     n->identity = (struct identity){.disk = io_random(n->io) | 1, .witness = n->config.witness};
@@ -101,33 +108,34 @@ static bool identity_matches_config(struct node *n, char *error, size_t error_si
     const struct node_config *c = &n->config;
     if (c->witness && !id->witness) {
         snprintf(error, error_size,
-                 "this data directory is of a node that holds data; a witness needs a directory of "
-                 "its own");
+                 "cannot start with --witness: this data directory belongs to a node that holds "
+                 "data; use an empty directory for a witness");
         return false;
     }
-    if (!id->node_count) { /* it joined; where it listens is in the map, and may change */
+    if (!id->node_count) { /* the node joined; its address is in the cluster map and may change */
         if (!c->initial_cluster) return true;
-        /* The place of one that founded: it is started as that one was. */
+        /* A node that replaced an initial node may be started with that node's options. */
         if (!parse_initial_cluster(c->initial_cluster, &given, error, error_size)) return false;
         if (id->join[0] && (!id->cluster || cluster_id(&given) == id->cluster)) return true;
-        snprintf(
-            error, error_size,
-            "this data directory joined a cluster; leave --found out or use another directory");
+        snprintf(error, error_size,
+                 "this data directory joined an existing cluster, so --initial-cluster does not "
+                 "apply; remove the option or use another directory");
         return false;
     }
     if (c->initial_cluster && !parse_initial_cluster(c->initial_cluster, &given, error, error_size))
         return false;
-    /* Once it is founded the map says where nodes are, and they do: they may have moved since. */
+    /* After bootstrap, addresses come from the cluster map and from the nodes themselves, and may
+     * differ from the initial list. */
     if (c->initial_cluster && !id->bootstrapped && cluster_id(&given) != id->cluster) {
         snprintf(error, error_size,
-                 "--found differs from the list this data directory was founded with; leave it out "
-                 "or use another directory");
+                 "--initial-cluster differs from the list that this data directory was created "
+                 "with; remove the option or use another directory");
         return false;
     }
     if ((c->groups && c->groups != id->groups) || (c->replicas && c->replicas != id->replicas)) {
         snprintf(error, error_size,
-                 "this data directory was founded with %u groups and %u replicas; leave --groups "
-                 "and --replicas out",
+                 "--groups or --replicas differs from this data directory, which was created with "
+                 "%u groups and %u replicas; remove both options",
                  id->groups, id->replicas);
         return false;
     }
@@ -141,24 +149,25 @@ static bool identity_matches_config(struct node *n, char *error, size_t error_si
     return true;
 }
 
-/* Nothing that another node, or a client, was ever told depends on an identity under which no log
- * was begun; everything does on one under which a log was. */
+/* Checks that the identity file and the WAL exist together. An identity without a WAL is safe to
+ * discard only if the node never took part, because no peer or client depends on it. Once a WAL
+ * exists, everything depends on its identity. */
 static bool identity_matches_wal(struct node *n, enum identity_result *result, int wal_files,
                                  char *error, size_t error_size)
 {
     if (*result == IDENTITY_E_DAMAGED && !wal_files)
-        *result = IDENTITY_NONE; /* the very first save was cut short */
+        *result = IDENTITY_NONE; /* the very first write of the file was interrupted */
     if (*result == IDENTITY_NONE && wal_files) {
         snprintf(error, error_size,
-                 "the data directory has a log but no identity file; bring the file back, or use "
-                 "another directory");
+                 "the data directory has a write-ahead log but no identity file; restore the file, "
+                 "or use an empty directory with --join");
         return false;
     }
     if (*result == IDENTITY_FOUND && !wal_files && n->identity.bootstrapped &&
         n->identity.node_count != 1) {
         snprintf(error, error_size,
-                 "the log is missing in a data directory that took part in a cluster; bring it "
-                 "back, or rebuild the node from its peers");
+                 "the write-ahead log is missing from a data directory that was part of a cluster; "
+                 "restore the log-* files, or use an empty directory with --join");
         return false;
     }
     return true;
@@ -184,10 +193,10 @@ bool identity_open(struct node *n, bool *fresh, char *error, size_t error_size)
                  "cannot read the identity file; check the data directory's permissions and disk");
         return false;
     case IDENTITY_E_DAMAGED:
-        snprintf(error, error_size,
-                 "the identity file is damaged (fewer than two of its four copies are sound); the "
-                 "node must be rebuilt from its peers "
-                 "with an empty data directory under a new id");
+        snprintf(
+            error, error_size,
+            "the identity file is damaged (fewer than two of its four copies are valid); start "
+            "with an empty data directory and --join to rebuild the node under a new id");
         return false;
     case IDENTITY_NONE:
         if (n->config.join ? !identity_create_joining(n, error, error_size)
@@ -196,8 +205,8 @@ bool identity_open(struct node *n, bool *fresh, char *error, size_t error_size)
         n->identity.incarnation = n->config.age.counters;
         if (!n->config.join && !n->config.initial_cluster)
             node_log(n, LOG_LEVEL_INFO,
-                     "founding a new cluster of one node, because the data directory is empty and "
-                     "neither --found nor --join was given");
+                     "bootstrapping a new cluster of one node, because the data directory is empty "
+                     "and neither --initial-cluster nor --join was given");
         break;
     case IDENTITY_FOUND:
         if (!identity_matches_config(n, error, error_size)) return false;
@@ -206,11 +215,14 @@ bool identity_open(struct node *n, bool *fresh, char *error, size_t error_size)
     }
     identity_new_incarnation(&n->identity, io_random(n->io));
     int saved = identity_save(n->io, &n->identity);
-    if (saved) snprintf(error, error_size, "cannot write the identity file: %s", strerror(-saved));
+    if (saved)
+        snprintf(error, error_size,
+                 "cannot write the identity file: %s; check the data directory's permissions and "
+                 "free space",
+                 strerror(-saved));
     return saved == 0;
 }
 
-/* The map that every founding node knows without asking: epoch 0. */
 void ring_bootstrap(struct node *n)
 {
     const struct identity *id = &n->identity;
@@ -259,8 +271,8 @@ static void run_id_init(struct node *n)
 void node_start_participating(struct node *n)
 {
     ASSERT(!n->active && n->identity.bootstrapped);
-    /* A node that never promised anything to anybody need not wait for promises it may have
-     * forgotten. */
+    /* A node in its first incarnation has granted no leases, so it need not wait for forgotten
+     * leases to expire. */
     uint64_t start = n->config.age.counters;
     bool fresh = n->identity.incarnation == start + 1 || MUTANT(MUTANT_NO_RESTART_WAIT);
     lease_init(&n->leases, n->identity.node, n->identity.incarnation, n->config.lease_ms * MS,
@@ -277,7 +289,7 @@ void node_on_id_assigned(struct node *n)
     peers_start(n);
     if (n->config.join && n->identity.node_count == 1 && !node_has_peers(n))
         node_log(n, LOG_LEVEL_WARN,
-                 "--join is ignored because this data directory founded a cluster of one node; to "
-                 "join through %s, use an empty directory",
+                 "--join is ignored because this data directory already holds a cluster of one "
+                 "node; to join through %s, use an empty directory",
                  n->config.join);
 }

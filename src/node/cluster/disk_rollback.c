@@ -1,18 +1,24 @@
-/* Disks that go back in time, and other losses of memory (docs/internals/paxos.md, P20). Each node
- * has on disk the last life of every other that it speaks to, before it does; so it knows one that
- * has forgotten it, and refuses it. Who is refused takes part no more. Where its groups go on
- * without it, its data is set aside and an empty node joins in its place. */
+/* Detects nodes whose disk was rolled back to an older copy or has lost writes
+ * (docs/internals/paxos.md, P20).
+ *
+ * Before a node talks to a peer, it stores the peer's current incarnation on disk. It can therefore
+ * recognize a peer that has forgotten an incarnation, and it rejects that peer. A rejected node
+ * stops participating. If its groups can continue without it, its data is set aside and it rejoins
+ * as a new, empty node. */
 #include "node/cluster/cluster.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 
 #include <stdio.h>
 
-#define PREFIX_PAST   "PAST "   /* begins the refusal of such a node, */
-#define PREFIX_SPARED "SPARED " /* and of one whose groups go on without it */
+/* Prefixes of the rejection that is sent to a rolled-back node. SPARED means that its groups can
+ * continue without it. */
+#define PREFIX_PAST   "PAST "
+#define PREFIX_SPARED "SPARED "
 
-/* Does it remember all that this node ever got from it? Of its last life its log says so: a copy
- * may have been made in the midst of it. */
+/* The peer must remember everything that this node has received from it. For its last known
+ * incarnation the end of its WAL decides, because the disk may have been copied during that
+ * incarnation. */
 bool rollback_detect(const struct node *n, const struct peer *p, const struct wire_hello *h)
 {
     if (!h->history.id[0]) return true;
@@ -22,7 +28,7 @@ bool rollback_detect(const struct node *n, const struct peer *p, const struct wi
     return w == IDENTITY_ROLLED_BACK || (w == IDENTITY_LATER && h->wal_end < p->wal_synced);
 }
 
-/* ---- writing down whom one met ---- */
+/* ---- recording peers ---- */
 
 struct identity_write {
     struct io_work work;
@@ -48,7 +54,10 @@ static void identity_write_done(void *ctx)
     node_begin_event(n);
     rollback_free(n);
     if (error)
-        node_fatal(n, "cannot save the identity file: %s; the node stops", strerror(-error));
+        node_fatal(n,
+                   "cannot write the identity file: %s; this node is stopping; check the data "
+                   "directory's disk and restart it",
+                   strerror(-error));
     else if (n->identity_dirty)
         identity_write_start(n);
     else
@@ -63,7 +72,7 @@ static void identity_write_start(struct node *n)
         .node = n,
         .io = n->io,
         .identity = n->identity};
-    n->identity.sequence++; /* as the copy's will be */
+    n->identity.sequence++; /* identity_save increments the copy's sequence too */
     n->identity_dirty = false;
     io_work(n->io, &w->work);
 }
@@ -84,7 +93,8 @@ void rollback_record_peer(struct node *n, const struct peer *p, const struct wir
 {
     struct identity *id = &n->identity;
     struct incarnation *known = &id->known[p->id];
-    bool new_disk = p->id <= id->node_count && disk != h->disk; /* of others, the map says it */
+    /* the cluster map records the disks of nodes that joined */
+    bool new_disk = p->id <= id->node_count && disk != h->disk;
     if (!new_disk && known->id == h->history.id[0]) return;
     if (new_disk) id->disks[p->id] = h->disk;
     *known = (struct incarnation){h->incarnation, h->history.id[0]};
@@ -94,9 +104,10 @@ void rollback_record_peer(struct node *n, const struct peer *p, const struct wir
         identity_write_start(n);
 }
 
-/* ---- refusing ---- */
+/* ---- rejecting a peer ---- */
 
-/* Every group that it has a vote in is led by somebody else who lives, as far as is known here. */
+/* Returns true if every group of which node `id` is a member is served by another reachable node,
+ * as far as this node knows. */
 static bool is_replaceable(struct node *n, uint16_t id)
 {
     for (uint32_t i = 0; i < n->group_count; i++) {
@@ -113,21 +124,22 @@ void rollback_reject_peer(struct node *n, struct io_conn *c, struct peer *p)
 {
     char text[200];
     bool replaceable = is_replaceable(n, p->id);
-    snprintf(
-        text, sizeof text,
-        "%snode %u has forgotten what it said: its disk was set back to a copy, or lost writes",
-        replaceable ? PREFIX_SPARED : PREFIX_PAST, p->id);
+    snprintf(text, sizeof text,
+             "%snode %u has lost acknowledged writes: its disk was restored from an old copy or is "
+             "faulty",
+             replaceable ? PREFIX_SPARED : PREFIX_PAST, p->id);
     wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
     peer_warn(p,
-              replaceable ? "refused: its disk went back in time; it is to join anew"
-                          : "refused: its disk went back in time, and groups that it is in have no "
-                            "leader now: bring their other nodes back",
+              replaceable ? "connection rejected because that node's disk was rolled back; it will "
+                            "discard its data and rejoin as a new node"
+                          : "connection rejected because that node's disk was rolled back; some of "
+                            "its groups have no leader, so bring their other nodes back online",
               c->peer);
 }
 
-/* ---- being refused ---- */
+/* ---- being rejected ---- */
 
-/* The others that it knows, as --join has it. */
+/* Writes the addresses of the known peers as a comma-separated list, in the format of --join. */
 static void list_peers(const struct node *n, char *out, size_t size)
 {
     size_t at = 0;
@@ -140,12 +152,12 @@ static void list_peers(const struct node *n, char *out, size_t size)
     }
 }
 
-/* What it promised and accepted is gone, so it may vote no more, from now on and after a restart.
- */
+/* This node has lost promises and accepted entries, so it must not vote again, even after a
+ * restart. */
 static void stop_rolled_back(struct node *n, struct peer *p, const char *text, bool replaceable)
 {
     struct identity *id = &n->identity;
-    if (n->identity_write) return; /* it is told again */
+    if (n->identity_write) return; /* the peer repeats the rejection on the next connection */
     if (id->rolled_back && !replaceable) {
         peer_warn(p, text, p->address);
         return;
@@ -154,31 +166,38 @@ static void stop_rolled_back(struct node *n, struct peer *p, const char *text, b
     if (replaceable) list_peers(n, id->join, sizeof id->join);
     int error = identity_save(n->io, id);
     if (error)
-        node_fatal(n, "cannot save the identity file: %s; the node stops", strerror(-error));
+        node_fatal(n,
+                   "cannot write the identity file: %s; this node is stopping; check the data "
+                   "directory's disk and restart it",
+                   strerror(-error));
     else
-        node_restart(
-            n,
-            replaceable
-                ? "node %u says: %s. The data is set aside; an empty node joins in its place"
-                : "node %u says: %s. This node starts again, and waits for its groups",
-            p->id, text);
+        node_restart(n,
+                     replaceable
+                         ? "the data of this node is set aside, and it restarts to rejoin as a "
+                           "new, empty node, because node %u reports: %s"
+                         : "this node starts again, and waits without voting until its groups have "
+                           "leaders on other nodes, because node %u reports: %s",
+                     p->id, text);
 }
 
-/* An earlier start with --found left an identity that the cluster refuses, and this start has
- * --join. The identity never took part, so it has promised nothing and can be set aside. It is kept
- * until a refusal proves it useless, because a new cluster cannot start without it. */
+/* An earlier start with --initial-cluster left an identity that the cluster rejects, and this start
+ * has --join. The identity never took part, so it has promised nothing and can be set aside. It is
+ * kept until a rejection proves it useless, because a new cluster cannot start without it. */
 static void restart_to_join(struct node *n)
 {
     struct identity *id = &n->identity;
-    if (n->identity_write) return; /* the next connection is refused too */
+    if (n->identity_write) return; /* the next connection is rejected too */
     id->rolled_back = true;
     snprintf(id->join, sizeof id->join, "%s", n->config.join);
     int error = identity_save(n->io, id);
     if (error)
-        node_fatal(n, "cannot save the identity file: %s; the node stops", strerror(-error));
+        node_fatal(n,
+                   "cannot write the identity file: %s; this node is stopping; check the data "
+                   "directory's disk and restart it",
+                   strerror(-error));
     else
         node_restart(n,
-                     "the cluster refuses this data directory as node %u, and it holds no data; it "
+                     "the cluster rejects this data directory as node %u, and it holds no data; it "
                      "is set aside, and this node restarts to join through %s",
                      id->node, id->join);
 }

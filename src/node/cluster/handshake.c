@@ -1,13 +1,15 @@
-/* Who has come to the peer port, and has not said yet which node it is. Nothing is taken from it
- * before it has proved that it has the cluster's secret (wire/peer_auth.h). */
+/* Tracks incoming connections on the peer port that have not yet identified their node. No frame is
+ * accepted from such a connection until it has proved that it knows the cluster secret
+ * (wire/peer_auth.h). */
 #include "node/cluster/cluster.h"
 #include "base/mem.h"
 
-#define PENDING_CONNS_MAX 256 /* then the one who came first goes: a node needs two round trips */
+/* Above this limit the oldest connection is closed. A real node needs only two round trips. */
+#define PENDING_CONNS_MAX 256
 #define WARN_EVERY        (10000 * MS)
 
 struct pending_conn {
-    struct list link; /* node->door.visitors */
+    struct list link; /* in the node's list of pending connections */
     struct io_conn *conn;
     struct peer_auth auth;
 };
@@ -71,7 +73,8 @@ void handshake_reject(struct node *n, struct io_conn *c)
 {
     wire_put_text(io_conn_out(c), WIRE_REFUSE, "ERR " TEXT_SECRET_MISMATCH);
     if (handshake_may_warn(n))
-        node_log(n, LOG_LEVEL_WARN, "refused %s: " TEXT_SECRET_MISMATCH, c->peer);
+        node_log(n, LOG_LEVEL_WARN, "rejected the peer connection from %s: " TEXT_SECRET_MISMATCH,
+                 c->peer);
 }
 
 void handshake_free(struct node *n)

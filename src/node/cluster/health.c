@@ -1,39 +1,39 @@
-/* Should this node lead? While it is ill it gives its leaderships away and takes none. Its votes it
- * keeps: others need not wait for them. There are three ways to be ill:
+/* Decides whether this node is fit to lead. An unhealthy node transfers its leaderships away and
+ * accepts none. It keeps voting, because a majority need not wait for it. A node is unhealthy in
+ * three cases:
  *
- * Its log device is slow. One that still completes writes keeps its node's leases, so without this
- * a half-failed disk would slow every client of the groups it leads, for ever. Each node tells its
- * peers how long its log writes took lately; one that is far slower than most of them is slow.
+ * - Its WAL disk is slow. A disk that still completes writes lets the node keep its leases, so a
+ *   half-failed disk would otherwise slow all clients of the node's groups indefinitely. Each node
+ *   reports its recent WAL write latency to its peers. A node far above their median is slow.
+ * - It is partitioned from a node that others can reach. Its groups would still work. But a
+ *   transaction that also involves a leader on the other side could not finish and would keep its
+ *   keys locked. Each node reports how many nodes it can reach. A node that reaches fewer than one
+ *   of its reachable peers is partitioned. A node failure lowers the count on all nodes alike.
+ * - Its disk is full. Its groups would reject writes although other nodes have free space.
  *
- * It is cut off from some node that others hear. Its groups would go on, but a transaction over one
- * of them and one that is led at the other end of the cut could not, and would keep its keys locked
- * for everybody. Each node tells its peers how many nodes it hears; one that hears fewer than
- * another that it hears is cut off. Where a node dies all others hear one less.
- *
- * Its disk is full. Its groups would refuse writes while other nodes have room for them.
- *
- * Each must last for a while, and then be over for a while, so that nothing swings. */
+ * Each condition must persist for a while to be raised, and be absent for a while to be cleared, so
+ * that leaderships do not flap. */
 #include "node/cluster/cluster.h"
 
 #include <stdlib.h>
 
-#define REBALANCE_EVERY          (250 * MS) /* at most so many leaderships are given back in that time */
+#define REBALANCE_EVERY          (250 * MS) /* interval between batches of leadership transfers */
 #define REBALANCE_GROUPS_MAX     8
-#define REBALANCE_DELAY          (1000 * MS) /* after a node came up, or a leadership began */
+#define REBALANCE_DELAY          (1000 * MS) /* after a node connects or a leader term begins */
 #define MEASURE_EVERY            (1000 * MS)
-#define SLOW_FACTOR              10           /* as slow as the median of the others */
-#define SLOW_WRITE_US_MIN        4000         /* and no faster than this */
-#define SLOW_AFTER               (4000 * MS)  /* of slowness */
-#define SLOW_CLEARS_AFTER        (60000 * MS) /* of being well */
-#define PARTITIONED_AFTER        (1500 * MS)  /* of a death some hear a second later than others */
+#define SLOW_FACTOR              10   /* a slow WAL takes this many times the peers' median */
+#define SLOW_WRITE_US_MIN        4000 /* a write latency up to this is never slow */
+#define SLOW_AFTER               (4000 * MS)  /* how long the WAL must be slow to count */
+#define SLOW_CLEARS_AFTER        (60000 * MS) /* how long it must be normal again */
+#define PARTITIONED_AFTER        (1500 * MS)  /* nodes can notice a peer's failure a second apart */
 #define PARTITIONED_CLEARS_AFTER (3000 * MS)
 #define FULL_AFTER               (500 * MS)
 #define FULL_CLEARS_AFTER        (10000 * MS)
 #define CLOCK_AFTER              (5000 * MS)
 #define CHECK_EVERY              (100 * MS)
 
-/* How long a write of the log took, on average, since the last look; one under way counts as it is.
- */
+/* Returns the mean WAL write latency in microseconds since the last call, or the age of the write
+ * in progress if that is larger. */
 static uint64_t sample_write_us(struct node *n)
 {
     struct health *h = &n->health;
@@ -60,7 +60,8 @@ static uint64_t median_of_others(const struct node *n)
     return count ? v[count / 2] : 0;
 }
 
-/* True: it begins, or is over. */
+/* Updates a condition with the observation `bad`. Returns true if this raises or clears the
+ * condition. */
 static bool condition_update(struct health_condition *a, bool bad, uint64_t now,
                              uint64_t raise_after, uint64_t clear_after)
 {
@@ -75,17 +76,18 @@ static void check_wal_latency(struct node *n)
 {
     struct health *h = &n->health;
     uint64_t us = sample_write_us(n), others = median_of_others(n);
-    if (us) h->write_us = us; /* an idle log says nothing new */
+    if (us) h->write_us = us; /* an idle WAL keeps the previous estimate */
     bool bad = others && h->write_us > SLOW_WRITE_US_MIN && h->write_us > SLOW_FACTOR * others;
     if (!condition_update(&h->slow_wal, bad, n->now, SLOW_AFTER, SLOW_CLEARS_AFTER)) return;
     if (h->slow_wal.unhealthy)
         node_log(n, LOG_LEVEL_WARN,
-                 "the log device is slow: %llu us a write, others' take %llu; leaderships are "
-                 "given away",
+                 "this node's log device is slow: a WAL write takes %llu us, against %llu us on "
+                 "other nodes; transferring leaderships away; check the disk",
                  (unsigned long long)h->write_us, (unsigned long long)others);
     else
-        node_log(n, LOG_LEVEL_INFO,
-                 "the log device has been well for a minute: leaderships may come back");
+        node_log(
+            n, LOG_LEVEL_INFO,
+            "this node's WAL write latency has been normal for 60 s; it accepts leaderships again");
 }
 
 static void check_connectivity(struct node *n)
@@ -101,15 +103,16 @@ static void check_connectivity(struct node *n)
     if (!condition_update(&h->partitioned, h->reachable_nodes < most, n->now, PARTITIONED_AFTER,
                           PARTITIONED_CLEARS_AFTER))
         return;
-    n->state_at = 0; /* the others are told at once */
+    n->state_at = 0; /* send a STATE frame to the peers at once */
     if (h->partitioned.unhealthy)
         node_log(n, LOG_LEVEL_WARN,
-                 "only %llu other nodes are heard here, and %llu by another: the network is cut; "
-                 "leaderships are given away",
+                 "partial network partition: this node reaches %llu other nodes, but a peer "
+                 "reaches %llu; transferring leaderships away; check the network",
                  (unsigned long long)h->reachable_nodes, (unsigned long long)most);
     else
         node_log(n, LOG_LEVEL_INFO,
-                 "as many nodes are heard here as by others: leaderships may come back");
+                 "the network partition has ended: this node reaches as many nodes as its peers "
+                 "do, and accepts leaderships again");
 }
 
 static void check_disk_space(struct node *n)
@@ -119,11 +122,13 @@ static void check_disk_space(struct node *n)
         return;
     node_log(n, h->disk_full.unhealthy ? LOG_LEVEL_WARN : LOG_LEVEL_INFO,
              h->disk_full.unhealthy
-                 ? "the disk is full: leaderships are given away to nodes with room"
-                 : "there has been room on the disk: leaderships may come back");
+                 ? "this node's disk is full; transferring leaderships to nodes with free space; "
+                   "free disk space or add a node"
+                 : "this node's disk has free space again; it accepts leaderships again");
 }
 
-/* It leads all the same: the others' clocks hold it (clock.h). */
+/* A wrong clock does not stop the node from leading, because the peers' clocks bound its time
+ * (clock.h). */
 static void check_clock(struct node *n)
 {
     struct health *h = &n->health;
@@ -132,12 +137,13 @@ static void check_clock(struct node *n)
         return;
     if (h->clock_skewed.unhealthy)
         node_log(n, LOG_LEVEL_WARN,
-                 "this machine's clock is %lld s %s what most other nodes say: it is not gone by; "
-                 "set it right",
+                 "this node's clock is %lld s %s the majority of the cluster; using cluster time "
+                 "instead; check NTP",
                  (long long)(llabs(offset_ms) + CLOCK_SKEW_MAX_MS) / 1000,
                  offset_ms > 0 ? "ahead of" : "behind");
     else
-        node_log(n, LOG_LEVEL_INFO, "this machine's clock agrees with most other nodes'");
+        node_log(n, LOG_LEVEL_INFO,
+                 "this node's clock agrees with the majority of the cluster again");
 }
 
 void health_tick(struct node *n)
@@ -159,8 +165,9 @@ void health_tick(struct node *n)
     }
 }
 
-/* Leaderships go to where they belong (group_home), a few at a time, once that member is up and has
- * everything: else whoever survived a failure would lead all groups for ever. */
+/* Leaderships return to each group's preferred node (group_preferred_leader), a few at a time, once
+ * that member is up and has caught up. Otherwise the survivors of a failure would lead all groups
+ * forever. */
 void health_rebalance_leaders(struct node *n)
 {
     if (!node_due(n, n->leader_balance_at) || n->stopping) return;

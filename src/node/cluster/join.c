@@ -1,6 +1,7 @@
-/* Becoming a node of a cluster. The newcomer dials any member and says who it is; the member asks
- * the keeper of the map (group 0) for an id, and answers with id, cluster and map. The newcomer is
- * known by its data directory, so asking twice gives the same id. */
+/* Joining an existing cluster. The new node connects to any member and sends its addresses and its
+ * data directory id. The member requests a node id from group 0, which stores the cluster map, and
+ * replies with the node id, the cluster id and the map. The data directory id identifies the new
+ * node, so a repeated request gets the same node id. */
 #include "node/cluster/cluster.h"
 #include "base/mem.h"
 
@@ -9,17 +10,18 @@
 #define JOIN_RETRY           (500 * MS)
 #define JOIN_TIMEOUT         (15000 * MS)
 #define JOIN_REPLY_BYTES_MAX (64u << 20)
-#define JOIN_INUSE_RETRY_FOR                                                                       \
-    (20000 * MS) /* the others need some seconds to see that the node at its address died */
+/* The cluster needs some seconds to notice that the old node at this address died. */
+#define JOIN_INUSE_RETRY_FOR (20000 * MS)
 
-/* ---- the newcomer ---- */
+/* ---- the joining node ---- */
 
 struct joining {
     struct node *node;
     struct io_conn *conn;
     struct peer_auth auth;
-    const char *at;   /* in the list of those it may ask; NULL: at none yet */
-    char address[64]; /* the one that it asks */
+    /* current position in the list of --join addresses; NULL before the first attempt */
+    const char *at;
+    char address[64]; /* the member that is being contacted */
     uint64_t dial_at, give_up_at, logged_at, began_at;
 };
 
@@ -28,7 +30,7 @@ static const char *join_list(const struct node *n)
     return n->config.join ? n->config.join : n->identity.join;
 }
 
-/* One after another of those that were named. */
+/* Advances to the next --join address, in round-robin order. */
 static void next_address(struct joining *j)
 {
     const char *comma = j->at ? strchr(j->at, ',') : NULL;
@@ -43,7 +45,7 @@ static void retry_later(struct joining *j, const char *why)
     j->dial_at = n->now + JOIN_RETRY;
     if (j->logged_at && n->now < j->logged_at + 5000 * MS) return;
     j->logged_at = n->now;
-    node_log(n, LOG_LEVEL_WARN, "joining through %s: %s; it is tried again", j->address, why);
+    node_log(n, LOG_LEVEL_WARN, "joining through %s: %s; retrying", j->address, why);
 }
 
 static bool is_permanent_error(const struct joining *j, struct bytes text)
@@ -57,18 +59,20 @@ static bool is_permanent_error(const struct joining *j, struct bytes text)
     return false;
 }
 
-/* NULL, or why not. */
+/* Applies a JOINED reply. Returns NULL on success, otherwise the reason for the failure. */
 static const char *on_joined(struct node *n, struct bytes payload)
 {
     struct wire_joined w;
     struct ring_row row;
     if (!wire_get_joined(payload, &w) || !w.node || w.node > NODE_NODES_MAX || !w.cluster)
-        return "its answer cannot be read";
+        return "the reply is malformed";
     if (n->identity.node && (n->identity.node != w.node || n->identity.cluster != w.cluster)) {
-        node_fatal(n, "this data directory is of node %u in cluster %016llx, not %016llx",
+        node_fatal(n,
+                   "cannot join: this data directory belongs to node %u of cluster %016llx, but "
+                   "--join reached cluster %016llx; correct --join or use an empty directory",
                    n->identity.node, (unsigned long long)n->identity.cluster,
                    (unsigned long long)w.cluster);
-        return "another cluster";
+        return "the address belongs to another cluster";
     }
     n->identity.cluster = w.cluster;
     struct reader r = reader_of(w.rows);
@@ -76,7 +80,8 @@ static const char *on_joined(struct node *n, struct bytes payload)
         struct bytes one = reader_blob(&r);
         if (!r.bad && ring_row_decode(one, &row)) ring_apply_row(n, &row);
     }
-    /* The map first: who is a node, and knows no other, could dial nobody. */
+    /* Save the map before the identity. After a crash in between, a member without a map would know
+     * no peer to connect to. */
     struct identity id = n->identity;
     id.node = w.node;
     id.bootstrapped = true;
@@ -127,8 +132,12 @@ static size_t joining_data(void *ctx, struct io_conn *c, struct bytes in)
     if (good && type == WIRE_JOINED) failed = on_joined(n, payload);
     io_conn_close(c, false);
     j->conn = NULL;
-    if (n->active) return in.size; /* join_turn frees j */
-    struct bytes text = good ? payload : BYTES("it does not speak synod's way");
+    if (n->active) return in.size; /* join_tick frees j */
+    struct bytes text =
+        good
+            ? payload
+            : BYTES(
+                  "the reply is not in synod's peer protocol (--join needs a node's peer address)");
     if (failed) text = bytes_str(failed);
     snprintf(why, sizeof why, "%.*s", (int)(text.size < 280 ? text.size : 280),
              (const char *)text.data);
@@ -150,7 +159,7 @@ static void joining_closed(void *ctx, struct io_conn *c, int error)
     struct joining *j = ctx;
     (void)c;
     node_begin_event(j->node);
-    retry_later(j, error ? strerror(-error) : "it hung up");
+    retry_later(j, error ? strerror(-error) : "the remote side closed the connection");
 }
 
 static const struct io_handler joining_handler = {
@@ -159,13 +168,12 @@ static const struct io_handler joining_handler = {
 bool join_start(struct node *n, char *error, size_t error_size)
 {
     if (!join_list(n)[0]) {
-        snprintf(
-            error, error_size,
-            n->identity.node
-                ? "the copy of the cluster map is lost: start this node with --join HOST:PORT, "
-                  "the peer address of any other"
-                : "this data directory was to join a cluster and has not yet: start it with "
-                  "--join HOST:PORT, the peer address of any of its nodes");
+        snprintf(error, error_size,
+                 n->identity.node
+                     ? "this node's copy of the cluster map is missing or damaged; start it with "
+                       "--join HOST:PORT, the peer address of any other node"
+                     : "this data directory has not finished joining a cluster; start the node "
+                       "with --join HOST:PORT, the peer address of any member");
         return false;
     }
     n->joining = mem_zalloc(sizeof *n->joining);
@@ -191,13 +199,14 @@ void join_tick(struct node *n)
     }
     if (j->conn && node_due(n, j->give_up_at)) {
         io_conn_close(j->conn, false);
-        retry_later(j, "no answer (is that a peer address, not one for clients?)");
+        retry_later(
+            j, "no reply within 15 s (--join needs a node's peer address, not its client address)");
     }
     if (j->conn || !node_due(n, j->dial_at)) return;
     next_address(j);
     j->conn = io_connect(n->io, j->address, &joining_handler, j);
     if (!j->conn) {
-        retry_later(j, "the address cannot be dialled");
+        retry_later(j, "cannot connect to this address");
         return;
     }
     j->give_up_at = n->now + JOIN_TIMEOUT;
@@ -205,12 +214,12 @@ void join_tick(struct node *n)
     send_join_if_authenticated(j);
 }
 
-/* ---- the member that is asked ---- */
+/* ---- the member that receives the request ---- */
 
 struct join_request {
-    struct list link; /* node->askers */
+    struct list link; /* in the node's list of join requests */
     struct node *node;
-    struct io_conn *conn; /* NULL: it hung up */
+    struct io_conn *conn; /* NULL once the connection has closed */
 };
 
 static void on_join_result(void *ctx, struct parsed_reply result)
@@ -226,11 +235,10 @@ static void on_join_result(void *ctx, struct parsed_reply result)
                                                                     .rows = buf_bytes(&rows)});
         buf_deinit(&rows);
     } else if (a->conn && bytes_starts_with(result.bytes, "CLUSTERDOWN")) {
-        wire_put_text(
-            io_conn_out(a->conn), WIRE_REFUSE,
-            "CLUSTERDOWN no node can join while group 0, which keeps the cluster map, "
-            "has no reachable leader; bring a majority of its nodes back, or use `synod group "
-            "recover` if their disks are lost");
+        wire_put_text(io_conn_out(a->conn), WIRE_REFUSE,
+                      "CLUSTERDOWN no node can join while group 0, which stores the cluster map, "
+                      "has no reachable leader; bring a majority of its nodes back, or use `synod "
+                      "group recover` if their disks are lost");
     } else if (a->conn) {
         snprintf(text, sizeof text, "%.*s", (int)result.bytes.size,
                  (const char *)result.bytes.data);
@@ -246,7 +254,7 @@ void join_on_request(struct node *n, struct io_conn *c, struct bytes payload)
     char disk[24], capacity[24];
     if (!wire_get_join(payload, &w) || !n->active || !n->ring_known) {
         wire_put_text(io_conn_out(c), WIRE_REFUSE,
-                      "TRYAGAIN this node is not part of a cluster itself yet");
+                      "TRYAGAIN the contacted node is not a member of a cluster yet");
         return;
     }
     if (w.cluster_version < node_cluster_version(n)) {
@@ -283,7 +291,7 @@ void join_free_requests(struct node *n)
     while ((l = list_pop(&n->join_requests))) mem_free(LIST_OF(l, struct join_request, link));
 }
 
-/* ---- a disk that went back in time ---- */
+/* ---- rejoining after a disk rollback ---- */
 
 uint64_t node_rolled_back_disk_id(struct io *io)
 {

@@ -1,6 +1,6 @@
 /* Logs moves, splits and merges as the rows of the cluster map report them, so that they appear in
- * the log of every node. A node that was away receives only the newest row and logs the net change.
- */
+ * the log of every node. A node that was offline receives only the newest row and logs the net
+ * change. */
 #include "node/cluster/cluster.h"
 
 #include <stdio.h>

@@ -1,8 +1,10 @@
-/* The cluster map as this node knows it. Rows come from the replica of group 0, if it has one (each
- * as it is applied), and from peers, which say with every state how new their copy is. The copy is
- * kept in the file "ring", for a node must know whom to dial when it starts; a founding node that
- * loses it knows the others by their founding addresses, one that joined asks again (--join). Rows
- * only ever give way to newer ones. */
+/* This node's copy of the cluster map. Rows come from two sources: the local replica of group 0, if
+ * there is one, as it applies them; and peers, which report the epoch of their copy in every STATE
+ * frame. A row is only ever replaced by a newer one.
+ *
+ * The copy is saved in the file "ring", because a node must know its peers' addresses when it
+ * starts. If the file is lost, an initial node falls back on the --initial-cluster addresses, and a
+ * node that joined must fetch the map again with --join. */
 #include "node/cluster/cluster.h"
 #include "base/assert.h"
 #include "base/hash.h"
@@ -15,7 +17,7 @@
 #define RING_FILE      "ring"
 #define RING_NEWFILE   "newring"
 #define RING_MAGIC     0x676e6972646f6e79u /* "ynodring" */
-#define RING_HEAD      24                  /* magic:8, size:8 and checksum:8 of the rows */
+#define RING_HEAD      24 /* bytes: magic, size of the rows and their checksum, 8 each */
 #define REGISTER_EVERY (500 * MS)
 
 /* ---- rows ---- */
@@ -28,7 +30,8 @@ static void apply_group_row(struct node *n, const struct ring_group *row)
                  row->state != g->row.state;
     map_log_group(n, &g->row, row);
     g->row = *row;
-    if (!g->px && !g->shard && !g->dropping) { /* else the replica itself says */
+    /* a local replica is the authority for these fields */
+    if (!g->px && !g->shard && !g->dropping) {
         g->slot_lo = row->slot_lo;
         g->slot_hi = row->slot_hi;
         g->config = row->config;
@@ -45,11 +48,11 @@ void ring_apply_row(struct node *n, const struct ring_row *row)
         if (n->ring_known && row->settings.epoch <= n->ring.epoch) return;
         if (row->settings.cluster_version > CLUSTER_VERSION) node_fatal(n, TEXT_VERSION_TOO_OLD);
         if (n->started && n->ring.epoch && row->settings.cluster_version > n->ring.cluster_version)
-            node_log(n, LOG_LEVEL_INFO, "all nodes are upgraded: the cluster is at level %u",
+            node_log(n, LOG_LEVEL_INFO, "all nodes are upgraded; the cluster version is now %u",
                      row->settings.cluster_version);
         n->ring = row->settings;
         n->ring_known = true;
-        n->state_at = 0; /* tell the others at once */
+        n->state_at = 0; /* announce the new epoch to the peers at once */
         break;
     case RING_ROW_NODE: {
         struct ring_node *at = &n->ring_node[row->node.id];
@@ -72,7 +75,7 @@ void ring_row_stored(void *ctx, struct bytes suffix, struct bytes value)
 {
     struct group *g = ctx;
     struct ring_row row;
-    /* Other system rows hold what clients sent. */
+    /* Other system rows hold client data, which could look like a map row. */
     if (ring_row_decode(value, &row) && suffix.size && suffix.data[0] == row.type)
         ring_apply_row(g->node, &row);
 }
@@ -84,8 +87,7 @@ static void put_row(const struct ring_row *row, struct buf *scratch, struct buf 
     buf_blob(out, buf_bytes(scratch));
 }
 
-/* All rows that changed after epoch `above` (0: all), as blobs; the settings last, for their epoch
- * says that all is there. */
+/* The settings row comes last, because its epoch tells the receiver that its copy is complete. */
 void ring_put_rows(struct node *n, uint64_t above, struct buf *out)
 {
     struct buf one = {0};
@@ -139,8 +141,8 @@ void ring_on_request(struct peer *p, struct bytes payload)
     wire_end(out, begun);
 }
 
-/* The rows of one answer are all or none: a cluster's other map, or a damaged one, changes nothing.
- */
+/* The first pass only validates, so that a damaged reply or another cluster's map changes
+ * nothing. */
 void ring_on_rows(struct peer *p, struct bytes payload)
 {
     struct node *n = p->node;
@@ -187,7 +189,7 @@ static void save_done(void *ctx)
 {
     struct ring_save *s = ctx;
     struct node *n = s->node;
-    if (s->error) n->ring_dirty = true; /* tried again with the next turn that looks */
+    if (s->error) n->ring_dirty = true; /* the next ring_tick retries */
     ring_free(n);
 }
 
@@ -244,7 +246,7 @@ static void load_rows(struct node *n, struct bytes file)
     if (r.bad || magic != RING_MAGIC || size > reader_remaining(&r)) return;
     struct bytes rows = reader_take(&r, (size_t)size);
     if (hash64(rows, n->identity.cluster) != sum)
-        return; /* another cluster's, or damaged: asked for anew */
+        return; /* damaged or from another cluster; the map is fetched again */
     r = reader_of(rows);
     while (reader_remaining(&r)) {
         struct bytes one = reader_blob(&r);
@@ -258,7 +260,10 @@ bool ring_load(struct node *n, char *error, size_t error_size)
     int result = io_file_open(n->io, RING_FILE, 0, &f);
     if (result == -2 /* ENOENT */) return true;
     if (result) {
-        snprintf(error, error_size, "cannot read the file '%s': %s", RING_FILE, strerror(-result));
+        snprintf(error, error_size,
+                 "cannot read the cluster map file '%s': %s; check the data directory's "
+                 "permissions and disk",
+                 RING_FILE, strerror(-result));
         return false;
     }
     uint64_t size = io_file_size(n->io, f);
@@ -273,7 +278,7 @@ bool ring_load(struct node *n, char *error, size_t error_size)
     return true;
 }
 
-/* ---- asking the keeper ---- */
+/* ---- commands to group 0 ---- */
 
 void ring_send_command(struct node *n, const struct bytes *arg, uint32_t count,
                        router_done_fn *done, void *ctx)
@@ -289,18 +294,21 @@ static void on_command_reply(void *ctx, struct parsed_reply result)
     n->ring_request_pending = false;
 }
 
-/* This node has recorded a disk of node i, and that disk takes part: only such ones send
- * heartbeats. */
+/* Returns true if this node has recorded a disk id for node i, and that node participates. Only
+ * participating nodes send heartbeats. */
 static bool is_participating(const struct node *n, int i)
 {
     return n->identity.disks[i] && (i == n->identity.node || n->leases.peer[i].heartbeat_at);
 }
 
-/* The first map, from what every founding node knows. It says which disk each id stands for, for
- * good: so it waits until all of them take part. A disk that was met, and does not yet, may be
- * refused by a majority that knows an earlier one (found_if_complete); and if it was not, it may
- * need a founding node that the map could let go of meanwhile (seed 13000812). Where the operator
- * has said that the others are gone for good (unsafe_recovery.c) nobody is waited for. */
+/* Proposes the first cluster map, built from the information that every initial node has. Returns
+ * false if it must wait.
+ *
+ * The map binds each node id to a disk permanently, so all initial nodes must participate first. A
+ * disk that has connected but does not participate yet may still be rejected by a majority that
+ * knows an earlier disk (bootstrap_if_ready). Even if it is accepted, it may need an initial node
+ * that the map could remove in the meantime (seed 13000812). After an unsafe recovery
+ * (unsafe_recovery.c) the operator has declared the other nodes lost, so there is no wait. */
 static bool propose_first_map(struct node *n)
 {
     const struct identity *id = &n->identity;
@@ -311,7 +319,7 @@ static bool propose_first_map(struct node *n)
     for (int i = 1; i <= id->node_count; i++) n->ring_node[i].disk = id->disks[i];
     n->ring.cluster_version = node_cluster_version_common(n, false);
     ring_put_rows(n, 0, &rows);
-    n->ring.cluster_version = 0; /* until that is chosen */
+    n->ring.cluster_version = 0; /* until the proposed map is chosen */
     struct reader r = reader_of(buf_bytes(&rows));
     size_t most = 1 + 1 + RING_NODES_MAX + (size_t)n->group_count;
     struct cmd_args a = {mem_zalloc(most * sizeof(struct bytes)), 1};
@@ -330,7 +338,7 @@ static bool own_row_is_current(const struct node *n, const struct ring_node *row
            strcmp(row->zone, n->zone) == 0;
 }
 
-/* This node's own row: addresses, zone and capacity as it was started with. */
+/* Updates this node's row with the addresses, zone and capacity that it was started with. */
 static void register_self(struct node *n)
 {
     char disk[24], capacity[24];

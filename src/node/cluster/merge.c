@@ -1,17 +1,20 @@
-/* A group takes its right neighbour over (shard/shard.h, "Merging"). Both are on the same nodes.
- * The right one's leader seals it, waits until all of its members have that on disk, and tells the
- * keeper where; up to then it may call the merge off, which it does if a member is away. From then
- * on the left one's leader merges, with one entry of its log. Wherever that is applied the data is
- * there already: only records change.
+/* Merges a group with its right neighbour (shard/shard.h). Both groups must be on the same nodes.
  *
- * The seal opens again only by the keeper's word to the era that asked: an answer that was under
- * way for long could be older than a merge that somebody else has begun since. */
+ * The right group's leader seals its group, waits until all members have the seal on disk, and
+ * reports the seal's log position to group 0. Until then it may cancel the merge, and it does so if
+ * a member is unreachable. After the report, the left group's leader merges with a single log
+ * entry. Every node that applies the entry already has the data, so only replica records change.
+ *
+ * A sealed group reopens only if group 0 permits it in a reply to the same leader term that sent
+ * the request. A long-delayed reply could otherwise predate a merge that another leader has started
+ * since. */
 #include "node/cluster/cluster.h"
 #include "base/assert.h"
 
-#define SEALED_MAX (2000 * MS) /* not all members have it on disk after that long: called off */
+/* the merge is cancelled if a member lacks the seal on disk after this long */
+#define SEALED_MAX (2000 * MS)
 
-/* ---- the right one ---- */
+/* ---- the right group ---- */
 
 static void run_seal(void *ctx, struct view *v)
 {
@@ -19,7 +22,7 @@ static void run_seal(void *ctx, struct view *v)
     view_seal(v, !g->may_unseal);
 }
 
-/* To SEALED and OPEN the keeper answers 1 where the group may open again. */
+/* Group 0 replies 1 to SEALED or OPEN if the group may reopen. */
 static void on_seal_reply(void *ctx, struct parsed_reply result)
 {
     struct group *g = ctx;
@@ -43,7 +46,8 @@ static uint64_t flushed_by(struct group *g, const struct paxos_member *m)
     return gp && gp->replica == m->replica ? gp->flushed : 0;
 }
 
-/* By every member, or every one that is there. */
+/* Returns true if every member has flushed up to `position`. Unreachable members count only if
+ * include_unreachable is set. */
 static bool flushed_by_all(struct group *g, uint64_t position, bool include_unreachable)
 {
     for (int i = 0; i < g->config.count; i++) {
@@ -83,7 +87,7 @@ static void reconcile_seal(struct group *g)
         reconcile_send(g, "OPEN", (uint64_t[]){g->id}, 1, reconcile_on_reply);
 }
 
-/* ---- the left one ---- */
+/* ---- the left group ---- */
 
 static void run_merge(void *ctx, struct view *v)
 {
@@ -92,16 +96,16 @@ static void run_merge(void *ctx, struct view *v)
     view_merge(v, g->row.merge_id, g->node->group[g->row.merge_id]->row.sealed);
 }
 
-/* Has this node's replica of the right one all that is to be taken over? One that is being dropped
- * has it no more, though the engine may still say so (seed 6000806). */
+/* Returns true if this node's replica of the right group has all the data to be merged. A replica
+ * that is being dropped does not, even if the engine still has its record (seed 6000806). */
 static bool has_sealed_replica(struct group *g, uint32_t right, uint64_t sealed)
 {
     const struct group *r = group_find(g->node, right);
     return r && r->px && !r->suspect && shard_merge_ready(g->shard, right, sealed);
 }
 
-/* The very replica that was sealed has lived here, beside this one, and died. That a restart does
- * not forget (seed 610246). */
+/* Returns true if this node held the very replica that was sealed and has since written its
+ * tombstone. Unlike the in-memory state, this evidence survives a restart (seed 610246). */
 static bool neighbour_has_tombstone(const struct group *g)
 {
     const struct group *right = group_find(g->node, g->row.merge_id);
@@ -111,10 +115,10 @@ static bool neighbour_has_tombstone(const struct group *g)
     return at >= 0 && right->tombstone >= right->row.config.member[at].replica;
 }
 
-/* True: it is one group already. What is applied is chosen, so any replica may say it that has seen
- * it; and must, for the leader may be unable to serve before a member has let go of the other
- * group's replica. Of others than the leader more slots than the map says prove nothing: they may
- * have yet to apply a split (seed 8000583). */
+/* An applied entry is chosen, so any replica that has applied the merge may report it. Followers
+ * must do so, because the leader may be unable to serve until a member has dropped the other
+ * group's replica. On a follower, having more slots than the map shows proves nothing, because the
+ * follower may not have applied a split yet (seed 8000583). */
 bool merge_report(struct group *g)
 {
     bool done = g->slot_hi > g->row.slot_hi &&
@@ -151,7 +155,7 @@ void merge_reconcile(struct group *g)
         reconcile_merge(g);
 }
 
-/* ---- everybody ---- */
+/* ---- all replicas ---- */
 
 bool merge_before_apply(struct group *g, const struct paxos_entry *e)
 {
@@ -159,7 +163,7 @@ bool merge_before_apply(struct group *g, const struct paxos_entry *e)
     uint64_t sealed;
     if (!shard_value_merges(shared_buf_bytes(e->value), &id, &sealed)) return true;
     if (!has_sealed_replica(g, id, sealed)) {
-        rebuild_lost(g, "it took over a group that is not whole here");
+        rebuild_lost(g, "it must apply a merge, but this node lacks the merged group's data");
         return false;
     }
     replica_merge_into(group_get_or_create(g->node, id), g, e->position);

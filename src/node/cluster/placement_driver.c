@@ -1,8 +1,10 @@
-/* The driver: who lives, and who shall hold what. It runs where group 0 is led, looks at the map
- * and at what leaders report of their groups, and writes what is wanted into the map (node states,
- * targets, leaders, splits); each group's leader then brings it about (reconcile.c). It remembers
- * nothing that the map does not say, but for how long a node has been silent: with a new leader of
- * group 0 that is counted anew. */
+/* The placement driver decides which nodes are alive and where replicas should be. It runs on the
+ * leader of group 0. It reads the cluster map and the leaders' reports about their groups, and
+ * writes the desired state into the map: node states, target nodes, preferred leaders, splits and
+ * merges. Each group's leader then carries out the change (reconcile.c).
+ *
+ * The driver keeps no decision outside the map. Only the time for which a node has been unreachable
+ * is in memory, and it restarts from zero when group 0 changes its leader. */
 #include "node/cluster/cluster.h"
 #include "base/mem.h"
 #include "ring/placement.h"
@@ -10,15 +12,15 @@
 #include <stdio.h>
 
 #define TICK_EVERY         (100 * MS)
-#define PLAN_EVERY         (100 * MS) /* while there is something to do */
+#define PLAN_EVERY         (100 * MS) /* while there is work to do */
 #define PLAN_IDLE          (2000 * MS)
-#define PLAN_TIME_DIVISOR  50 /* planning takes no more than one part in so many of the time */
-#define DOWN_AFTER         (3000 * MS) /* silent for so long is DOWN */
-#define MOVES_PER_NODE_MAX 2           /* moves that one node sends or takes at once */
-#define TOLERANCE          50          /* per mille, of a node's fair share */
+#define PLAN_TIME_DIVISOR  50          /* planning uses at most 1/50 of the event loop's time */
+#define DOWN_AFTER         (3000 * MS) /* a node that is unreachable for this long becomes DOWN */
+#define MOVES_PER_NODE_MAX 2           /* concurrent moves that one node sends or receives */
+#define TOLERANCE          50          /* thousandths of a node's fair share */
 #define COMMAND_ARGS_MAX   (3 + PAXOS_MEMBERS_MAX)
 
-struct group_report { /* as its leader last said */
+struct group_report { /* the last report of a group's leader */
     uint64_t keys, load;
     uint16_t leader;
 };
@@ -26,8 +28,8 @@ struct group_report { /* as its leader last said */
 struct placement_driver {
     struct node *node;
     bool leading, command_pending;
-    uint64_t plan_at, plan_soonest, plan_epoch; /* the map's, when the last plan was made */
-    uint64_t seen_at[RING_NODES_MAX + 1];       /* when it was last known to live */
+    uint64_t plan_at, plan_soonest, plan_epoch; /* plan_epoch: the map's epoch at the last plan */
+    uint64_t seen_at[RING_NODES_MAX + 1];       /* by node id: when the node was last reachable */
     struct group_report *reports;
     uint32_t report_count;
 };
@@ -64,7 +66,7 @@ void placement_driver_on_state(struct node *n, uint16_t node, const struct wire_
     *report_of(driver_of(n), s->group) = (struct group_report){s->keys, s->load, node};
 }
 
-/* Of a group that is led here, nobody else says it. */
+/* A group that this node leads has no report from a peer, so its values are read directly. */
 static struct group_report current_report(struct node *n, uint32_t group)
 {
     const struct group *g = n->group[group];
@@ -87,14 +89,14 @@ uint64_t placement_driver_group_load(const struct node *n, uint32_t group)
                : 0;
 }
 
-/* ---- asking, one thing at a time ---- */
+/* ---- commands to group 0, one at a time ---- */
 
 static void on_command_reply(void *ctx, struct parsed_reply result)
 {
     struct placement_driver *d = ctx;
     d->command_pending = false;
     if (result.status != REPLY_STATUS_OK)
-        trace_line("driver: refused: %.*s", (int)result.bytes.size,
+        trace_line("placement driver: command rejected: %.*s", (int)result.bytes.size,
                    (const char *)result.bytes.data);
 }
 
@@ -110,7 +112,7 @@ static void send_command(struct placement_driver *d, const char *subcommand, con
     ring_send_command(d->node, arg, 1 + count, on_command_reply, d);
 }
 
-/* ---- who lives ---- */
+/* ---- node liveness ---- */
 
 static uint8_t next_node_state(struct placement_driver *d, const struct ring_node *r)
 {
@@ -139,15 +141,18 @@ static bool update_node_states(struct placement_driver *d)
         if (!r->id) continue;
         uint8_t next = next_node_state(d, r);
         if (next == r->state || sent) continue;
-        node_log(n, LOG_LEVEL_INFO, "node %u is %s (was %s)", i, ring_node_state_name(next),
-                 ring_node_state_name(r->state));
+        node_log(n, LOG_LEVEL_INFO, "node %u is %s in the cluster map (was %s)%s", i,
+                 ring_node_state_name(next), ring_node_state_name(r->state),
+                 next == RING_NODE_DEAD ? "; the dead-node timeout has expired, so its replicas "
+                                          "are rebuilt on other nodes where possible"
+                                        : "");
         send_command(d, "STATE", (uint64_t[]){i, next}, 2);
         sent = true;
     }
     return sent;
 }
 
-/* ---- the plan ---- */
+/* ---- planning ---- */
 
 struct plan {
     struct placement_node node[RING_NODES_MAX];
@@ -162,7 +167,7 @@ struct plan {
 
 static uint16_t zone_number(const struct node *n, uint16_t id)
 {
-    for (uint16_t i = 1; i < id; i++) /* the first node of the zone names it */
+    for (uint16_t i = 1; i < id; i++) /* a zone is numbered after its lowest node id */
         if (n->ring_node[i].id && strcmp(n->ring_node[i].zone, n->ring_node[id].zone) == 0)
             return i;
     return id;
@@ -196,8 +201,9 @@ static bool has_voter_on(const struct ring_group *r, uint16_t node)
     return at >= 0 && r->config.member[at].role != PAXOS_LEARNER;
 }
 
-/* The voters as they are, or as the move under way will leave them: what is planned beside it must
- * not count on what it takes away, or two exchanges follow each other for ever. */
+/* Fills in the group's voters. For a group with a move in progress these are the voters after the
+ * move. Otherwise the plan would rely on a replica that the move removes, and two exchanges could
+ * alternate forever. */
 static void plan_voters(struct placement_group *g, const struct ring_group *r)
 {
     for (int i = 0; i < r->target_count; i++) g->node[g->count++] = r->target[i];
@@ -265,7 +271,7 @@ static const struct placement_group *planned_group(const struct plan *p, uint32_
     return NULL;
 }
 
-/* A move as the list of nodes that are to hold the group's voters after it. */
+/* Requests a move by writing the list of nodes that should hold the group's voters afterwards. */
 static void request_move(struct placement_driver *d, const struct plan *p,
                          const struct placement_move *m)
 {
@@ -278,7 +284,8 @@ static void request_move(struct placement_driver *d, const struct plan *p,
     if (count > 1) send_command(d, "TARGET", number, count);
 }
 
-/* A newcomer must serve and needs a replica id. An existing voter may be down, but not gone. */
+/* A new member needs a serving node and a free replica id. An existing voter may be down, but not
+ * dead. */
 static bool may_be_target(const struct node *n, const struct ring_group *r, uint16_t node)
 {
     uint8_t state = n->ring_node[node].state;
@@ -287,8 +294,9 @@ static bool may_be_target(const struct node *n, const struct ring_group *r, uint
     return has_voter_on(r, node) ? state < RING_NODE_DEAD : state == RING_NODE_SERVING;
 }
 
-/* A move towards a node that has died, or is to leave itself, is called off: voters that are there
- * stay instead. A dead node may have become a voter by then, beside a leader that was to go. */
+/* Cancels one move whose destination has died or is being drained; existing voters stay instead.
+ * The dead node may have become a voter by then, next to a leader that was due to be removed.
+ * Returns true if it sent a command. */
 static bool cancel_invalid_move(struct placement_driver *d, const struct plan *p)
 {
     struct node *n = d->node;
@@ -328,7 +336,7 @@ static bool request_leader_change(struct placement_driver *d, const struct plan 
     return false;
 }
 
-/* Too many keys, or too much to do for one leader. */
+/* Returns true if the group exceeds the split threshold for keys or for load. */
 static bool is_large(struct node *n, uint32_t group)
 {
     struct group_report s = current_report(n, group);
@@ -349,7 +357,8 @@ static bool request_split(struct placement_driver *d)
     return false;
 }
 
-/* Together they would not be half of what is split again. */
+/* Returns true if the two groups are below the merge threshold together, and at most half of each
+ * split threshold. */
 static bool are_small(struct node *n, uint32_t left, uint32_t right)
 {
     struct group_report a = current_report(n, left), b = current_report(n, right);
@@ -359,7 +368,7 @@ static bool are_small(struct node *n, uint32_t left, uint32_t right)
            (!n->ring.split_ops || load <= n->ring.split_ops / 2);
 }
 
-/* Small neighbours that are on the same nodes: nothing has to move. */
+/* Merges only small neighbours that are on the same nodes, so that no data has to move. */
 static bool request_merge(struct placement_driver *d)
 {
     struct node *n = d->node;
@@ -377,8 +386,9 @@ static bool request_merge(struct placement_driver *d)
     return false;
 }
 
-/* Nobody is dropped for whom there is no other, though it is gone: what is left would need all of
- * itself, and the one that is gone may come back with its disk. */
+/* A voter is not dropped without a replacement, even if its node is dead, unless the group has too
+ * many. The smaller group would need all of its remaining voters, and the dead node may return with
+ * its disk. */
 static bool may_move(const struct placement_driver *d, const struct plan *p,
                      const struct placement_move *m)
 {
@@ -389,7 +399,7 @@ static bool may_move(const struct placement_driver *d, const struct plan *p,
 
 #define MOVE_CANDIDATES_MAX 64
 
-/* The most urgent move that may be made; false: none. */
+/* Stores the most urgent permitted move in `out`. Returns false if there is none. */
 static bool next_move(struct placement_driver *d, struct plan *p, struct placement_move *out)
 {
     struct placement_move move[MOVE_CANDIDATES_MAX];
@@ -435,7 +445,7 @@ void placement_driver_tick(struct node *n)
         d->leading = false;
         return;
     }
-    if (!d->leading) { /* silence is counted from here */
+    if (!d->leading) { /* a new leader counts unreachable time from now */
         for (uint16_t i = 1; i <= RING_NODES_MAX; i++) d->seen_at[i] = n->now;
         d->leading = true;
         d->plan_at = n->now + 5 * PLAN_EVERY;
@@ -450,13 +460,14 @@ void placement_driver_tick(struct node *n)
     d->plan_at = d->plan_soonest + (d->command_pending ? 0 : PLAN_IDLE);
 }
 
-/* ---- for people ---- */
+/* ---- plan description for operators ---- */
 
 void placement_driver_describe_plan(struct node *n, struct buf *out)
 {
     struct plan p;
     if (!plan_make(&p, n)) {
-        buf_printf(out, "there is nothing to plan yet\n");
+        buf_printf(out, "there is nothing to plan, because the cluster map has no serving nodes or "
+                        "groups yet\n");
         plan_free(&p);
         return;
     }
@@ -470,7 +481,9 @@ void placement_driver_describe_plan(struct node *n, struct buf *out)
         buf_printf(out, "\n");
     }
     if (p.running_count)
-        buf_printf(out, "%u groups change now; the plan is for after that\n", p.running_count);
+        buf_printf(
+            out, "%u groups are changing now; the plan assumes that those changes have finished\n",
+            p.running_count);
     const struct placement_summary *s = &p.summary;
     buf_printf(
         out,
@@ -478,12 +491,18 @@ void placement_driver_describe_plan(struct node *n, struct buf *out)
         s->groups_changed, s->replicas_moved, (unsigned long long)s->size_moved,
         s->imbalance_before / 10.0, s->imbalance_after / 10.0);
     if (s->groups_under_replicated)
-        buf_printf(out, "%zu groups have fewer than %u replicas, for want of nodes\n",
-                   s->groups_under_replicated, n->ring.replicas);
+        buf_printf(
+            out,
+            "%zu groups have fewer than %u replicas because there are too few nodes; add a node\n",
+            s->groups_under_replicated, n->ring.replicas);
     if (s->groups_drain_blocked)
-        buf_printf(out, "%zu groups stay on a node that is to leave, for want of another\n",
-                   s->groups_drain_blocked);
+        buf_printf(
+            out,
+            "%zu groups stay on a draining node because no other node can take them; add a node\n",
+            s->groups_drain_blocked);
     if (s->groups_lost)
-        buf_printf(out, "%zu groups have no replica left on a node that is up\n", s->groups_lost);
+        buf_printf(out,
+                   "%zu groups have no replica on a live node; bring one of their nodes back\n",
+                   s->groups_lost);
     plan_free(&p);
 }

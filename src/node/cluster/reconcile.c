@@ -1,7 +1,9 @@
-/* What a group's leader does to bring the group to where the cluster map wants it: replicas told to
- * be, learners taken up, members replaced, a split made, all of it reported to the keeper. It
- * compares what is with what is wanted and takes one step at a time; nothing is remembered, so any
- * leader goes on where the last one stopped. */
+/* The reconciler runs on each group's leader and brings the group to the state that the cluster map
+ * requests. It creates replicas, adds learners, replaces members, performs splits, and reports the
+ * results to group 0.
+ *
+ * It compares the actual state with the desired state and takes one step at a time. It keeps no
+ * state of its own, so a new leader continues where the previous one stopped. */
 #include "node/cluster/cluster.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -11,14 +13,13 @@
 #include <stdio.h>
 
 #define ACTIVE_EVERY    (50 * MS)
-#define IDLE_EVERY      (4000 * MS) /* though nothing has happened */
-#define LEARNER_LAG_MAX 64          /* positions that a learner may lack to become a voter */
-#define DRAIN_MAX       (2000 * MS) /* writes never wait longer than that for a step of ours */
-#define EXCLUSIVE_MEMTABLE_BYTES_MAX                                                               \
-    (256u << 10) /* bytes in memory above which a split waits for a flush first                    \
-                  */
+#define IDLE_EVERY      (4000 * MS) /* interval while the group matches the map */
+#define LEARNER_LAG_MAX 64          /* log positions that a learner may lag and still be promoted */
+#define DRAIN_MAX       (2000 * MS) /* maximum time for which a step may block writes */
+/* A larger memtable is flushed before a split, seal or merge. */
+#define EXCLUSIVE_MEMTABLE_BYTES_MAX (256u << 10)
 
-/* ---- telling the keeper ---- */
+/* ---- reports to group 0 ---- */
 
 void reconcile_on_reply(void *ctx, struct parsed_reply result)
 {
@@ -41,9 +42,10 @@ void reconcile_send(struct group *g, const char *subcommand, const uint64_t *num
     ring_send_command(g->node, arg, 1 + count, done, g);
 }
 
-/* Who is not in a reported configuration lets go of its replica. So it is reported only when a
- * quorum of the new members has everything up to it, for it was chosen by the old ones; and knows
- * that it is chosen, for after a crash nobody else may be left to ask. */
+/* A node drops its replica when the reported configuration omits it. The old members chose that
+ * configuration, so the report waits until a quorum of the new members has the log up to it. That
+ * quorum must also know that it is chosen, because after a crash no other replica may be left to
+ * confirm this. */
 static bool may_report(struct group *g)
 {
     return group_majority_durable(g) >= g->config_id.position;
@@ -62,14 +64,15 @@ static void report_config(struct group *g)
     buf_deinit(&row);
 }
 
-/* ---- members ---- */
+/* ---- membership ---- */
 
 static bool is_target(const struct group *g, uint16_t node)
 {
     return ring_group_is_target(&g->row, node);
 }
 
-/* It has what made it a member, and nearly all since: in a short log all are near the end. */
+/* A learner must be close to the end of the log and must also have the entry that made it a member,
+ * because in a short log every position is close to the end. */
 static bool caught_up(const struct group *g, const struct paxos_member *m)
 {
     uint64_t match = paxos_match(g->px, m->replica);
@@ -99,7 +102,8 @@ static void request_config(struct group *g, const struct paxos_config *c)
     group_wake(g);
 }
 
-/* Who is wanted and not there becomes a learner. False: nobody. */
+/* Adds the reachable target nodes that are not members yet as learners. Returns false if there are
+ * none. */
 static bool add_learners(struct group *g)
 {
     struct paxos_config c = g->config;
@@ -115,14 +119,16 @@ static bool add_learners(struct group *g)
     if (!ring_can_add_replica(&c))
         node_log(g->node, LOG_LEVEL_ERROR,
                  "group %u: the last replica id is being issued; afterwards its replicas cannot be "
-                 "moved or replaced; see docs/LIMITS.md",
+                 "moved or replaced; see docs/reference/limits.md",
                  g->id);
     request_config(g, &c);
     return true;
 }
 
-/* The configuration that is wanted, as far as it may be had now: learners that have caught up vote,
- * who is not wanted goes, all in one entry. The leader itself stays until it has handed over. */
+/* Returns the next configuration on the way to the target: learners that have caught up become
+ * voters, and members outside the target are removed, all in one entry. The leader itself stays
+ * until it has transferred its leadership. *ready is false while a target node is missing or
+ * lags. */
 static struct paxos_config next_config(const struct group *g, bool *ready)
 {
     struct paxos_config c = {.next_replica = g->config.next_replica};
@@ -153,8 +159,8 @@ static bool same_members(const struct paxos_config *a, const struct paxos_config
     return true;
 }
 
-/* No change leaves the group with fewer live voters than it needs, nor, where it does not shrink on
- * purpose, than it had. */
+/* A new configuration must have a live majority. It must not have fewer live voters than the old
+ * one either, unless the group is shrinking on purpose. */
 static bool is_safe(const struct group *g, const struct paxos_config *c)
 {
     int before, after, live_before = live_voters(g, &g->config, &before),
@@ -162,7 +168,8 @@ static bool is_safe(const struct group *g, const struct paxos_config *c)
     return live_after > after / 2 && live_after >= (live_before < after ? live_before : after);
 }
 
-/* The leader is to leave: a wanted voter that has everything takes over, and removes it. */
+/* The leader is to be removed. It transfers its leadership to a target voter that has caught up,
+ * and the new leader then removes it. */
 static void hand_over_to_target(struct group *g)
 {
     for (int i = 0; i < g->config.count; i++) {
@@ -181,8 +188,9 @@ static bool may_change(const struct group *g)
            !g->shard->sealed;
 }
 
-/* Learners without a target are left over: from one that was called off before they were reported,
- * or that an earlier leader had not heard the end of. False: there are none. */
+/* Removes learners that remain although the group has no target. They come from a move that was
+ * cancelled before they were reported, or whose end an earlier leader missed. Returns false if
+ * there are none. */
 static bool drop_learners(struct group *g)
 {
     struct paxos_config c = {.next_replica = g->config.next_replica};
@@ -207,8 +215,9 @@ static void reconcile_members(struct group *g)
         hand_over_to_target(g);
 }
 
-/* The map has a later configuration, of which this leader knows nothing: the group lost it, and was
- * recovered (unsafe_recovery.c). It makes one that is later still. */
+/* After an unsafe recovery (unsafe_recovery.c), the map may hold a later configuration that the
+ * group has lost. The leader then proposes its own configuration again until that has the higher
+ * position. Returns true while this is the case. */
 static bool supersede_map_config(struct group *g)
 {
     const struct ring_group *r = &g->row;
@@ -218,10 +227,10 @@ static bool supersede_map_config(struct group *g)
     return lost;
 }
 
-/* ---- entries that stand alone ---- */
+/* ---- exclusive entries: split, seal and merge ---- */
 
-/* Nothing may stand above such an entry until it is applied, so writes wait; a flush goes ahead of
- * it, so that the one behind it, for which others wait, is small. */
+/* The memtable is flushed before the entry is proposed, so that the flush after the entry, for
+ * which clients wait, is small. */
 void reconcile_propose_exclusive(struct group *g, void (*run)(void *ctx, struct view *v))
 {
     struct node *n = g->node;
@@ -251,8 +260,8 @@ static void run_split(void *ctx, struct view *v)
     view_split(v, g->row.split_id, g->row.split_at);
 }
 
-/* Who is prepared, or decided, is so in one group of this name
- * (docs/internals/two-phase-commit.md). */
+/* A split waits until the group has no prepared or decided transaction, because transaction records
+ * refer to groups by id (docs/internals/two-phase-commit.md). */
 static void reconcile_split(struct group *g)
 {
     if (g->reshape_position || txn_drain_for_reshape(g)) reconcile_propose_exclusive(g, run_split);
@@ -263,13 +272,13 @@ static void drain_tick(struct group *g)
     bool over = g->reshape_position && g->shard->applied >= g->reshape_position;
     if (over) g->reshape_position = 0, g->draining = false, txn_drain_end(g);
     if (!g->draining || g->reshape_position || !group_due(g, g->drain_since + DRAIN_MAX)) return;
-    buf_clear(&g->desired_config); /* it takes too long: writes first, then another try */
+    buf_clear(&g->desired_config); /* timed out: let the waiting writes run, and retry later */
     g->draining = false;
     g->reconcile_at = g->node->now + DRAIN_MAX;
     group_signal(g, WAIT_ANY_REASON);
 }
 
-/* ---- the whole ---- */
+/* ---- entry point ---- */
 
 static void send_missing_creates(struct group *g)
 {
@@ -287,8 +296,9 @@ static bool split_child_exists(const struct group *g)
     return g->row.split_id && g->slot_hi == g->row.split_at && child && child->px;
 }
 
-/* A group that was born on too few of its members, for one jumped over the split by a snapshot and
- * another is away, has nobody to lead it: so whoever is there tells the others. */
+/* A split child may exist on too few members to elect a leader, if one member skipped the split
+ * through a snapshot and another is unreachable. Any voter of a leaderless group therefore sends
+ * CREATE to the other members. */
 static void follower_tick(struct group *g)
 {
     if (g->broken || !group_due(g, g->reconcile_at)) return;
@@ -298,7 +308,8 @@ static void follower_tick(struct group *g)
     group_release_dead_ballot(g);
 }
 
-/* From what the map has, or wants. */
+/* Returns true if the group differs from its row in the map, has no leader, or has a change
+ * pending. */
 static bool differs_from_map(const struct group *g)
 {
     return ring_group_is_changing(&g->row) || g->shard->sealed || g->draining ||

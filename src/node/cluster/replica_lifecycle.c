@@ -1,7 +1,9 @@
-/* Birth and death of replicas. A replica is there exactly if the engine has a record of it
- * (shard/shard.h), and takes part only once that record is durable: then a restart finds it, and
- * what its log holds counts. It dies by a tombstone, which keeps its id from ever coming back here:
- * an id that lost its log may have promised what it does not remember. */
+/* Creation and removal of replicas.
+ *
+ * A replica exists exactly if the engine has a record of it (shard/shard.h). It participates only
+ * once that record is durable, so that a restart finds the replica and honours its WAL records.
+ * Removal writes a tombstone that keeps the replica id from ever being used on this node again,
+ * because a replica that has lost its log may have made promises that it does not remember. */
 #include "node/cluster/cluster.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -12,7 +14,7 @@
 
 #define CREATE_EVERY (250 * MS)
 
-/* ---- at start ---- */
+/* ---- startup ---- */
 
 struct opening {
     struct node *n;
@@ -28,7 +30,9 @@ static void open_record(void *ctx, const struct shard_record *r)
     o->records++;
     if (o->failed) return;
     if (r->group >= NODE_GROUPS_MAX) {
-        snprintf(o->error, o->error_size, "the store has a record of group %u, which cannot be",
+        snprintf(o->error, o->error_size,
+                 "the store is corrupt: it has a record of group %u, which is not a valid group "
+                 "id; rebuild the node with an empty data directory and --join",
                  r->group);
         o->failed = true;
         return;
@@ -49,7 +53,7 @@ static bool open_all(struct node *n, uint32_t *records, char *error, size_t erro
     return !o.failed;
 }
 
-/* The first replicas of a founding node: all groups that founding puts here, in one batch. */
+/* Writes the records of all replicas that bootstrap assigns to this node, in one batch. */
 static bool create_initial_replicas(struct node *n, char *error, size_t error_size)
 {
     struct shard_record_update *b = mem_zalloc((n->group_count + 1) * sizeof *b);
@@ -76,12 +80,15 @@ static bool create_initial_replicas(struct node *n, char *error, size_t error_si
     mem_free(config);
     mem_free(b);
     if (failed)
-        snprintf(error, error_size, "cannot write the first records of the store: %s",
+        snprintf(error, error_size,
+                 "cannot write the initial replica records to the store: %s; check the data "
+                 "directory's disk",
                  strerror(-failed));
     return failed == 0;
 }
 
-/* Does founding put anything here? With more nodes than a group has replicas, not everywhere. */
+/* Returns true if bootstrap assigns any replica to this node. It may not if there are more nodes
+ * than replicas per group. */
 static bool has_initial_replicas(const struct node *n)
 {
     for (uint32_t i = 0; i < n->identity.groups; i++)
@@ -104,17 +111,16 @@ bool replicas_open(struct node *n, char *error, size_t error_size)
     if (records || !n->identity.node_count || !has_initial_replicas(n)) return true;
     (void)io_file_list(n->io, "log-", count_file, &wal_files);
     if (wal_files) {
-        snprintf(
-            error, error_size,
-            "the data directory has a log but its store is empty or missing; bring it back, or "
-            "let this node join anew with an empty directory");
+        snprintf(error, error_size,
+                 "the data directory has a write-ahead log, but its store is empty or missing; "
+                 "restore the store, or use an empty directory with --join");
         return false;
     }
     return create_initial_replicas(n, error, error_size) &&
            open_all(n, &records, error, error_size);
 }
 
-/* ---- birth ---- */
+/* ---- creation ---- */
 
 struct replica_creation {
     struct group *group;
@@ -141,8 +147,9 @@ static void on_created(void *ctx, int error)
     g->lifecycle_pending = false;
     if (error) {
         node_log(n, LOG_LEVEL_ERROR,
-                 "group %u: a replica cannot be made here: %s; its leader will ask again", g->id,
-                 strerror(-error));
+                 "group %u: cannot create a replica on this node: %s; the leader will retry; check "
+                 "the disk",
+                 g->id, strerror(-error));
     } else {
         b->record.config = buf_bytes(&b->config);
         if (!group_open(g, &b->record, why, sizeof why)) {
@@ -152,7 +159,7 @@ static void on_created(void *ctx, int error)
             group_start(g);
         }
         n->state_at = 0;
-        trace_line("group %u: replica %u is born", g->id, g->replica);
+        trace_line("group %u: replica %u was created", g->id, g->replica);
     }
     replica_free_creation(g);
 }
@@ -162,18 +169,18 @@ static bool range_is_taken(struct node *n, const struct wire_create *w)
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
         bool here = g->px || g->dropping || g->lifecycle_pending;
-        if (g->shard && shard_has_unflushed_child(g->shard))
-            return true; /* in the store the slots are one's */
+        /* the slots of a pending split child still belong to its parent in the store */
+        if (g->shard && shard_has_unflushed_child(g->shard)) return true;
         if (here && i != w->group && g->slot_lo < w->slot_hi && w->slot_lo < g->slot_hi)
             return true;
     }
     return false;
 }
 
-/* A leader says that its configuration has a replica on this node. One that is there already, or
- * died here, is not made again; and none whose slots another replica here still has (a split that
- * it has not applied yet will make it). It begins with a snapshot, however short the log is: older
- * entries may be of slots that a split has taken from the group since. */
+/* A replica that already exists here or has a tombstone here is not created again. Nor is one whose
+ * slots overlap another local replica, because a split that the other replica has yet to apply will
+ * create it. The new replica always starts from a snapshot, however short the log is, because older
+ * entries may concern slots that a split has since taken from the group. */
 void replica_on_create(struct peer *p, struct bytes payload)
 {
     struct node *n = p->node;
@@ -188,7 +195,7 @@ void replica_on_create(struct peer *p, struct bytes payload)
     bool tombstoned = w.replica <= g->tombstone && !MUTANT(MUTANT_TOMBSTONE_IGNORED);
     if (!n->active || g->lifecycle_pending || g->dropping || tombstoned || w.replica <= g->replica)
         return;
-    if (g->px) { /* an earlier replica, which the new one replaces */
+    if (g->px) { /* an older replica, which must be dropped first */
         replica_drop(g);
         return;
     }
@@ -234,14 +241,13 @@ void replica_send_create(struct group *g, struct group_peer *gp)
 static bool has_replica(struct bytes config, uint16_t replica)
 {
     struct paxos_config c;
-    if (!paxos_config_decode(config, &c)) return true; /* group_open says what is wrong with it */
+    if (!paxos_config_decode(config, &c)) return true; /* group_open reports the error */
     for (int i = 0; i < c.count; i++)
         if (c.member[i].replica == replica) return true;
     return false;
 }
 
-/* The upper half of a split, whose record is durable now. Whoever leads the lower half knows that
- * both are there, and tries first. */
+/* The parent's leader knows that both halves exist, so its node campaigns first for the child. */
 void replica_on_split_child(void *ctx, struct shard *s, const struct shard_record *child)
 {
     struct group *parent = ctx;
@@ -251,7 +257,8 @@ void replica_on_split_child(void *ctx, struct shard *s, const struct shard_recor
     node_begin_event(n);
     struct group *g = group_get_or_create(n, child->group);
     if (g->px || g->lifecycle_pending || child->replica <= g->tombstone) return;
-    if (!has_replica(child->config, child->replica)) { /* its parent's is older than the split */
+    /* the parent's configuration predates this replica */
+    if (!has_replica(child->config, child->replica)) {
         g->replica = child->replica;
         g->slot_lo = child->slot_lo;
         g->slot_hi = child->slot_hi;
@@ -265,14 +272,15 @@ void replica_on_split_child(void *ctx, struct shard *s, const struct shard_recor
     }
     group_notify_checker(g, NODE_REPLICA_SPLIT);
     group_start(g);
-    if (parent->suspect) group_rebuild(g, parent->suspect_reason); /* it has the same data */
+    /* the child has the same suspect data */
+    if (parent->suspect) group_rebuild(g, parent->suspect_reason);
     if (parent->leading) group_step(g, &(struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
     n->state_at = 0;
     groups_update_routes(n);
-    trace_line("group %u: born of group %u", g->id, parent->id);
+    trace_line("group %u: created by a split of group %u", g->id, parent->id);
 }
 
-/* ---- death ---- */
+/* ---- removal ---- */
 
 void replica_drop(struct group *g)
 {
@@ -313,7 +321,7 @@ static void finish_removal(struct group *g)
     g->slot_hi = g->row.slot_hi;
     wal_drop_group(n->wal, g->id);
     n->state_at = 0;
-    trace_line("group %u: replica %u is gone", g->id, g->tombstone);
+    trace_line("group %u: replica %u was removed", g->id, g->tombstone);
 }
 
 static void on_tombstone_written(void *ctx, int error)
@@ -322,11 +330,12 @@ static void on_tombstone_written(void *ctx, int error)
     node_begin_event(g->node);
     g->writing = NULL;
     g->lifecycle_pending = false;
-    if (!error) finish_removal(g); /* else it is tried again */
+    if (!error) finish_removal(g); /* after an error, remove_replica retries */
 }
 
-/* Its data is the heir's, and its tombstone is written with the heir's record. Until then its log
- * is kept: a restart finds it as it was. */
+/* The data now belongs to the merged group, and this replica's tombstone is written together with
+ * that group's record. The replica's log is kept until then, so that a restart finds it
+ * unchanged. */
 static void remove_merged(struct group *g)
 {
     shard_free(g->shard);
@@ -352,7 +361,8 @@ static void remove_replica(struct group *g)
         remove_merged(g);
         return;
     }
-    g->merged_into = NULL; /* which goes itself, before it has written down what it took over */
+    /* the merged group is being removed too, before it has persisted the merge */
+    g->merged_into = NULL;
     shard_free(g->shard);
     g->shard = NULL;
     g->lifecycle_pending = true;
@@ -367,7 +377,8 @@ static void remove_replica(struct group *g)
                                      1, on_tombstone_written, g);
 }
 
-/* Its left neighbour here has yet to take it over. */
+/* Returns true if the local replica of the left neighbour has yet to apply the merge with this
+ * group. */
 static bool is_merge_pending(const struct group *g)
 {
     for (uint32_t i = 0; i < g->node->group_count; i++) {
@@ -378,8 +389,8 @@ static bool is_merge_pending(const struct group *g)
     return false;
 }
 
-/* The map follows the group's own log, so it may lag; where it is ahead of this replica and does
- * not name it, the group has gone on without it. */
+/* Returns true if the group has removed this replica. The map follows the group's own log and may
+ * lag, so it counts only if it is not behind this replica. */
 static bool is_removed(const struct group *g)
 {
     if (MUTANT(MUTANT_DROP_BEFORE_MAP)) {
@@ -398,7 +409,7 @@ static bool is_removed(const struct group *g)
 void replica_lifecycle_tick(struct group *g)
 {
     if (g->dropping || (g->px && ring_is_merged_away(&g->row)))
-        group_mark_active(g); /* it waits for other groups */
+        group_mark_active(g); /* keep ticking, because progress depends on other groups */
     if (g->dropping)
         remove_replica(g);
     else if (g->px && is_removed(g))

@@ -1,12 +1,17 @@
-/* Snapshots on their way: from a group's leader to a member that needs what the log has no more.
- * The leader announces one (SNAP_BEGIN, with the header) until it is answered, then sends chunks, a
- * few ahead of what is acknowledged. The target acknowledges a chunk as it comes, as long as few
- * wait there to be taken: so it has some to go on with whatever the way takes, they come while
- * others are ingested, and neither its memory nor the connection, on which all else travels too,
- * fills up. A connection that breaks costs the chunks that were not taken: the leader announces the
- * same snapshot again, and the answer names the last key that is there. The target's marker, wipe
- * and ingests are the shard's (shard/snapshot.h); its acceptor goes on voting meanwhile. A witness
- * is content with the header. */
+/* Transfers a snapshot from a group's leader to a member that needs entries which the log no longer
+ * has.
+ *
+ * The leader repeats SNAP_BEGIN, with the snapshot header, until the receiver acknowledges it. It
+ * then sends chunks, a few ahead of the acknowledgements. The receiver acknowledges a chunk on
+ * arrival as long as its queue is short. Chunks thus arrive while earlier ones are ingested,
+ * regardless of network latency, and they fill neither the receiver's memory nor the connection,
+ * which other traffic shares.
+ *
+ * A broken connection loses only the chunks that were not ingested yet. The leader announces the
+ * same snapshot again, and the reply names the last key that the receiver has.
+ *
+ * The shard layer marks, wipes and ingests on the receiver (shard/snapshot.h). The receiver's
+ * acceptor keeps voting meanwhile. A witness needs only the header. */
 #include "node/cluster/cluster.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -16,32 +21,32 @@
 
 #include <errno.h>
 
-#define WINDOW        4           /* chunks under way to one target */
-#define QUEUE_BYTES   (16u << 20) /* that wait at the target, before it asks for no more */
-#define TRANSFERS_MAX 2           /* snapshots that a node sends at once, and takes at once */
-#define BEGIN_EVERY   (500 * MS)  /* an announcement without an answer is repeated */
-#define PROGRESS_TIMEOUT                                                                           \
-    (30000 * MS) /* without any, a snapshot is given up: its log entries are held back */
-#define RETRY_AFTER (1000 * MS)
-#define REQUEST_AGAIN_AFTER                                                                        \
-    (2000 * MS) /* the target asks again: whoever leads now may know nothing of it */
+#define WINDOW        4           /* unacknowledged chunks per receiver */
+#define QUEUE_BYTES   (16u << 20) /* above this many queued bytes, the receiver delays its acks */
+#define TRANSFERS_MAX 2           /* concurrent snapshots per node, in each direction */
+#define BEGIN_EVERY   (500 * MS)  /* interval for repeating an unacknowledged SNAP_BEGIN */
+/* A stalled transfer is cancelled, because it prevents log truncation. */
+#define PROGRESS_TIMEOUT (30000 * MS)
+#define RETRY_AFTER      (1000 * MS)
+/* Without traffic the receiver repeats its request, as the leader may be new. */
+#define REQUEST_AGAIN_AFTER (2000 * MS)
 
-/* ---- the source ---- */
+/* ---- sender ---- */
 
 struct sending {
     struct group *group;
     uint16_t node, replica;
     struct snapshot_out *out;
     uint64_t id, position;
-    uint64_t sent, acked; /* chunks */
+    uint64_t sent, acked; /* counts of chunks */
     uint64_t begin_at, begin_acked_at, progress_at, next_at;
     uint64_t began_at, bytes;
     int percent;
     bool begin_acked, reading;
 };
 
-/* A leader may not serve yet: who lacks entries that the log has no more cannot accept its barrier,
- * and may be the one whose vote it needs. */
+/* A leader sends snapshots even before it serves. A member that lacks truncated entries cannot
+ * accept the leader's barrier entry, and the leader may need that member's vote. */
 static bool may_send(const struct group *g)
 {
     if (MUTANT(MUTANT_SNAPSHOT_ONLY_WHEN_SERVING)) return g->leading;
@@ -61,7 +66,6 @@ void transfer_stop(struct group *g, struct group_peer *gp)
     mem_free(s);
 }
 
-/* The entries behind a snapshot that is on its way. */
 uint64_t transfer_floor(const struct group *g)
 {
     uint64_t floor = UINT64_MAX;
@@ -110,10 +114,10 @@ static void chunk_read(void *ctx, struct bytes chunk, int error)
     s->reading = false;
     struct buf *out = error ? NULL : peer_out_large(n, s->node);
     if (error) {
-        node_log(
-            n, LOG_LEVEL_ERROR,
-            "group %u: a snapshot for node %u cannot be read from the store; see INFO persistence",
-            g->id, s->node);
+        node_log(n, LOG_LEVEL_ERROR,
+                 "group %u: cannot read a snapshot for node %u from the local store; check the "
+                 "disk and INFO persistence",
+                 g->id, s->node);
         struct group_peer *gp = group_peer(g, s->node);
         if (gp) transfer_stop(g, gp);
         (void)rebuild_on_read_error(g);
@@ -126,7 +130,7 @@ static void chunk_read(void *ctx, struct bytes chunk, int error)
         s->next_at = (s->next_at > n->now ? s->next_at : n->now) +
                      chunk.size * 1000 * MS / n->config.snapshot_rate;
     if (!out)
-        return; /* the connection is gone: announced again, it goes on where the target says */
+        return; /* disconnected: after the next SNAP_BEGIN, the receiver reports where to resume */
     wire_put_snap(out, WIRE_SNAP_CHUNK,
                   &(struct wire_snap){.group = g->id,
                                       .replica = s->replica,
@@ -146,8 +150,9 @@ static void pump(struct sending *s)
     snapshot_out_next(s->out, chunk_read, s);
 }
 
-/* To begin at the position of a snapshot from here is to forget all below, which a member that
- * lacks it may have to learn from the witness's log: such a member comes first. */
+/* A witness that starts at the snapshot's position discards all earlier entries. A data replica
+ * that lacks those entries may need them from the witness's log, so that replica must catch up
+ * first. */
 static bool witness_may_begin(struct group *g)
 {
     return g->shard->flushed <= group_all_durable(g, false);
@@ -163,15 +168,16 @@ static void send_start(struct group *g, struct group_peer *gp)
     uint64_t least = gp->suspect && gp->snapshot_position_min > gp->chosen
                          ? gp->snapshot_position_min
                          : gp->chosen;
-    /* A sealed group's state is what it was, and is not flushed again (shard_flush). */
+    /* A sealed group's state no longer changes and is not flushed again (shard_flush). */
     if (g->shard->sealed && least > g->shard->sealed) least = g->shard->sealed;
-    if (g->shard->flushed < least) { /* of no use to one that had more before it lost it */
+    /* an older snapshot is useless to a receiver that had more before its loss */
+    if (g->shard->flushed < least) {
         if (n->now >= g->flush_retry_at) (void)group_flush(g);
         return;
     }
     if (n->ring_node[gp->node].witness && !witness_may_begin(g)) return;
     struct snapshot_out *out = snapshot_out_new(g->shard);
-    if (!out) return; /* a flush is under way: at the next look */
+    if (!out) return; /* a flush is in progress; retry at the next tick */
     if (n->config.snapshot_chunk) snapshot_out_set_chunk(out, n->config.snapshot_chunk);
     struct sending *s = mem_zalloc(sizeof *s);
     s->group = g;
@@ -217,10 +223,10 @@ void transfer_on_ack(struct peer *p, struct bytes payload)
     struct group_peer *gp = g && g->px ? group_peer(g, p->id) : NULL;
     if (!gp || !may_send(g)) return;
     struct sending *s = gp->sending;
-    if (!w.id) { /* it asks for one: it has nothing that the log could add to */
+    if (!w.id) { /* the member requests a snapshot, because the log cannot help it */
         if (!s) group_peer_needs_snapshot(g, gp);
         if (s && s->begin_acked && !s->reading)
-            send_begin(s); /* what it said was lost (seed 90133) */
+            send_begin(s); /* its acknowledgement was lost (seed 90133) */
         return;
     }
     if (!s || s->id != w.id || w.sequence > s->sent) return;
@@ -233,9 +239,10 @@ void transfer_on_ack(struct peer *p, struct bytes payload)
     }
     s->progress_at = n->now;
     bool begun = w.status == WIRE_SNAP_BEGUN;
-    if (begun == s->begin_acked) return; /* said twice, or of the connection that broke */
+    if (begun == s->begin_acked) return; /* a duplicate, or a message from the broken connection */
     if (begun) {
-        if (s->reading || !snapshot_out_seek(s->out, w.bytes)) return; /* announced again shortly */
+        /* SNAP_BEGIN is repeated shortly */
+        if (s->reading || !snapshot_out_seek(s->out, w.bytes)) return;
         s->begin_acked = true;
         s->begin_acked_at = n->now;
         if (w.bytes.size) group_notify_checker(g, NODE_REPLICA_SNAPSHOT_RESUMED);
@@ -245,7 +252,7 @@ void transfer_on_ack(struct peer *p, struct bytes payload)
     pump(s);
 }
 
-/* ---- the target ---- */
+/* ---- receiver ---- */
 
 struct chunk {
     struct list link;
@@ -258,9 +265,9 @@ struct installing {
     struct buf header;
     uint16_t from;
     uint64_t id;
-    uint64_t sequence; /* chunks taken */
+    uint64_t sequence; /* number of chunks ingested */
     uint64_t received_at;
-    struct list queue; /* chunks that wait for the one under way */
+    struct list queue; /* chunks that wait for the current ingest */
     uint32_t queued;
     size_t queued_bytes;
     bool begun, busy;
@@ -311,8 +318,8 @@ static void install_failed(struct installing *i, int error)
 {
     struct group *g = i->group;
     node_log(g->node, LOG_LEVEL_ERROR,
-             "group %u: a snapshot from node %u cannot be installed: %s; it is tried again", g->id,
-             i->from, strerror(-error));
+             "group %u: cannot install a snapshot from node %u: %s; retrying", g->id, i->from,
+             strerror(-error));
     send_ack(g, i->from, i->id, i->sequence, WIRE_SNAP_REFUSED, (struct bytes){0});
     install_end(g);
 }
@@ -329,9 +336,10 @@ static void install_complete(struct installing *i)
     }
     const struct shard *s = g->shard;
     if (!paxos_config_decode(buf_bytes(&s->config), &config)) {
-        node_fatal(
-            n, "group %u: the snapshot from node %u has no readable configuration; the node stops",
-            g->id, i->from);
+        node_fatal(n,
+                   "group %u: the snapshot from node %u has an unreadable membership "
+                   "configuration, so this node is stopping; check both nodes for data corruption",
+                   g->id, i->from);
         return;
     }
     group_installed(g, &config);
@@ -353,7 +361,7 @@ static void install_finished(void *ctx, int error)
         install_complete(i);
 }
 
-/* How much of it came, or was taken, if much waits. */
+/* Acknowledges all chunks received, or only those ingested if the queue is full. */
 static void send_progress(struct installing *i)
 {
     bool has_space = i->queued_bytes < QUEUE_BYTES;
@@ -404,20 +412,20 @@ static void install_begun(void *ctx, int error)
         return;
     }
     i->begun = true;
-    if (snapshot_in_complete(i->in)) /* a witness */
+    if (snapshot_in_complete(i->in)) /* a witness needs no chunks */
         install_next(i);
     else
         send_ack(i->group, i->from, i->id, 0, WIRE_SNAP_BEGUN, (struct bytes){0});
 }
 
-/* The shard goes first, once nothing uses it. */
+/* Frees the old shard, once nothing uses it, and starts the installation. */
 static void install_start(struct installing *i)
 {
     struct group *g = i->group;
     struct node *n = g->node;
     if (i->in || i->busy) return;
     if (g->shard && layers_flushing(g->shard->layers)) return;
-    if (group_has_unflushed_merge(g)) return; /* what it took over is written down first */
+    if (group_has_unflushed_merge(g)) return; /* a merge into this group must be persisted first */
     shard_free(g->shard);
     g->shard = NULL;
     i->busy = true;
@@ -438,8 +446,9 @@ static void install_start(struct installing *i)
     install_failed(i, -EBADMSG);
 }
 
-/* An announcement that is the one under way is answered with how far it is. Another one takes its
- * place when nothing of the old one is under way. */
+/* Handles a SNAP_BEGIN during an installation. For the same snapshot it replies with the progress.
+ * Another snapshot replaces the current one once no I/O is in progress. Returns false if the caller
+ * should start a new installation. */
 static bool handle_repeated_begin(struct group *g, uint16_t from, uint64_t id)
 {
     struct installing *i = g->installing;
@@ -471,8 +480,9 @@ void transfer_on_begin(struct peer *p, struct bytes payload)
     }
     if (!paxos_installing(g->px) && r.applied <= paxos_chosen(g->px))
         return send_ack(g, p->id, w.id, 0, WIRE_SNAP_DONE, (struct bytes){0});
-    /* What is here stays until it can be followed. And no sender waits for a place here: those that
-     * have one may wait for the sender's. */
+    /* Reject a snapshot that is too old for the log to continue from. Also reject one instead of
+     * queueing it when all installation slots are busy, because those installations may be waiting
+     * for the sender's slots. */
     if (r.applied < paxos_chosen(g->px) || n->installing_count >= TRANSFERS_MAX)
         return send_ack(g, p->id, w.id, 0, WIRE_SNAP_REFUSED, (struct bytes){0});
     if (!paxos_installing(g->px)) group_install_begin(g);
@@ -498,8 +508,10 @@ void transfer_on_chunk(struct peer *p, struct bytes payload)
     struct installing *i = g ? g->installing : NULL;
     if (!i || i->id != w.id || i->from != p->id || !i->begun) return;
     i->received_at = n->now;
-    if (w.sequence != i->sequence + i->queued + i->busy + 1) return; /* a gap: it will ask */
-    if (i->queued_bytes > QUEUE_BYTES + WINDOW * (size_t)SNAPSHOT_CHUNK_MAX) return; /* unasked */
+    /* a gap; the receiver later requests a resend */
+    if (w.sequence != i->sequence + i->queued + i->busy + 1) return;
+    /* the sender exceeded its window */
+    if (i->queued_bytes > QUEUE_BYTES + WINDOW * (size_t)SNAPSHOT_CHUNK_MAX) return;
     struct chunk *c = mem_zalloc(sizeof *c);
     c->bytes = buf_copy(w.bytes);
     list_push(&i->queue, &c->link);
@@ -509,7 +521,7 @@ void transfer_on_chunk(struct peer *p, struct bytes payload)
     if (i->queued_bytes < QUEUE_BYTES) send_progress(i);
 }
 
-/* ---- both ---- */
+/* ---- both sides ---- */
 
 void transfer_end(struct group *g)
 {
@@ -518,7 +530,8 @@ void transfer_end(struct group *g)
     install_end(g);
 }
 
-/* Nothing comes any more: from one that leads no more, soon; else it may just be slow. */
+/* The timeout is short if the sender no longer leads, and long otherwise, because the sender may
+ * only be slow. */
 static bool install_timed_out(const struct installing *i, uint16_t leader)
 {
     uint64_t timeout = leader && leader != i->from ? RETRY_AFTER : PROGRESS_TIMEOUT;
@@ -530,7 +543,8 @@ static void install_tick(struct group *g)
     struct node *n = g->node;
     struct installing *i = g->installing;
     uint16_t leader = group_leader_node(g);
-    if (g->damaged) { /* first that goes (scrub.c), which waits for the end of this */
+    /* scrub.c removes the damaged data first, and waits for this installation to end */
+    if (g->damaged) {
         if (i && !i->busy) install_end(g);
         return;
     }
@@ -541,14 +555,16 @@ static void install_tick(struct group *g)
         i = g->installing;
         if (i && n->now < i->received_at + REQUEST_AGAIN_AFTER) return;
     }
-    /* Who was sending may lead no more, or have forgotten. One that still sends takes no notice. */
+    /* Request a snapshot again, because the sender may have lost its leadership or its state. A
+     * sender that is still sending ignores the request. */
     if (n->now < g->snapshot_request_at || !leader || leader == n->identity.node) return;
     g->snapshot_request_at = n->now + RETRY_AFTER;
     send_ack(g, leader, 0, 0, WIRE_SNAP_CONTINUE, (struct bytes){0});
 }
 
-/* It may have led until a restart that was too quick for anybody to miss its node. Others learn of
- * that by its campaign; one that waits for a snapshot has none, and would be followed for ever. */
+/* This replica may have been the leader before a restart that was too quick for its followers to
+ * notice. They normally learn of such a restart from its campaign. A replica that waits for a
+ * snapshot does not campaign, so it must resign explicitly, or they would follow it forever. */
 static void announce_not_leader(struct group *g)
 {
     if (!g->node->active || paxos_leader(g->px) || g->node->now < g->resign_at) return;

@@ -1,6 +1,7 @@
-/* Connections between nodes. Each node dials every other and says what it has to say there; what it
- * hears comes on the connections the others dialled. The first frame each way is a HELLO; a node
- * whose disk is not the one that was recorded is told so, and stops. */
+/* Connections between nodes. Each node opens one connection to every other node and sends its
+ * messages on it. It receives the other nodes' messages on the connections that they opened. After
+ * authentication, the first frame in each direction is a HELLO. A node whose data directory id
+ * differs from the recorded one is rejected, and stops. */
 #include "node/cluster/cluster.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -8,14 +9,14 @@
 
 #include <stdio.h>
 
-#define HELLO_MAX        4096 /* bytes that a connection may make us keep before it said who it is */
+#define HELLO_MAX        4096 /* maximum bytes buffered for a connection before its HELLO */
 #define BACKOFF_FIRST    (20 * MS)
 #define BACKOFF_MAX      (500 * MS)
 #define PEER_TIMEOUT     (1600 * MS)
 #define STATE_FULL_EVERY 8
-#define PREFIX_REMOVED   "REMOVED " /* begins a refusal that is for good */
+#define PREFIX_REMOVED   "REMOVED " /* prefix of a permanent rejection */
 
-/* The disk that node `id` is known by; 0: none yet. */
+/* Returns the data directory id that is recorded for node `id`, or 0 if there is none yet. */
 static uint64_t disk_of(const struct node *n, uint16_t id)
 {
     if (id > NODE_NODES_MAX) return 0;
@@ -31,7 +32,8 @@ static int64_t boot_ms(const struct node *n)
     return (int64_t)(n->now / MS);
 }
 
-/* Everybody whom this node met in its life counts: clocks go on while nodes are silent. */
+/* Every peer seen since this process started counts, because the clock of an unreachable node keeps
+ * running. */
 static void record_peer_clock(struct peer *p, int64_t wall_ms)
 {
     struct node *n = p->node;
@@ -64,7 +66,7 @@ static void send_hello(struct node *n, struct io_conn *c, uint16_t to)
                                         .zone = bytes_str(n->zone)});
 }
 
-/* ---- hello ---- */
+/* ---- HELLO ---- */
 
 static void copy_text(char *to, size_t size, struct bytes from)
 {
@@ -73,17 +75,18 @@ static void copy_text(char *to, size_t size, struct bytes from)
     to[count] = 0;
 }
 
-/* The disk that a node had when this one first met it is the only one whose promises count. */
+/* Only the promises of the disk with which a node first connected are valid. */
 static bool disk_is_known(const struct node *n, const struct wire_hello *h)
 {
     uint64_t known = disk_of(n, h->node);
     return known == h->disk || !known || MUTANT(MUTANT_LOST_DISK_REJOIN);
 }
 
-/* A fresh disk takes part only once a majority of the other founding nodes (of three: both) has
- * recorded it. Two lives of one node with different disks would need two such majorities; these
- * share a node, and it refuses the second (disk_is_known). Otherwise a node that lost its disk
- * could outvote what it had accepted, together with one that never met its earlier self. */
+/* A new disk participates only once a majority of the other initial nodes (both others, in a
+ * cluster of three) has recorded it. Two disks with the same node id would need two such
+ * majorities. These overlap in one node, which rejects the second disk (disk_is_known). Without
+ * this rule, a node that lost its disk could overrule entries that it had accepted, together with a
+ * node that never saw the old disk. */
 static bool majority_recorded_disk(const struct node *n)
 {
     int others = n->identity.node_count - 1, know = 0;
@@ -100,16 +103,19 @@ static void bootstrap_if_ready(struct node *n)
     n->identity.bootstrapped = true;
     int error = identity_save(n->io, &n->identity);
     if (error) {
-        node_fatal(n, "cannot save the identity file: %s; the node stops", strerror(-error));
+        node_fatal(n,
+                   "cannot write the identity file: %s; this node is stopping; check the data "
+                   "directory's disk and restart it",
+                   strerror(-error));
         return;
     }
-    node_log(n, LOG_LEVEL_INFO, "cluster of %u nodes founded; this is node %u",
+    node_log(n, LOG_LEVEL_INFO, "bootstrapped a cluster of %u nodes; this is node %u",
              n->identity.node_count, n->identity.node);
     node_start_participating(n);
 }
 
-/* The disk that this id is known by was let go of for good: its node was removed, or given up when
- * another disk joined at its address. */
+/* Returns true, with the rejection in `text`, if the peer's disk was retired permanently: its node
+ * was removed, or was replaced by another disk that joined at its address. */
 static bool is_removed(struct node *n, const struct wire_hello *h, char *text, size_t size)
 {
     const struct ring_node *row = &n->ring_node[h->node];
@@ -118,20 +124,19 @@ static bool is_removed(struct node *n, const struct wire_hello *h, char *text, s
     if (replacement)
         snprintf(text, size,
                  PREFIX_REMOVED
-                 "node %u was given up when node %u joined at its address with another "
-                 "data directory; this old one is not needed any more",
+                 "node %u was replaced by node %u, which joined at its address with another data "
+                 "directory; the old data directory is no longer needed",
                  h->node, replacement);
     else
         snprintf(text, size,
                  PREFIX_REMOVED
-                 "node %u was removed from the cluster; its data directory is not needed "
-                 "any more",
+                 "node %u was removed from the cluster; its data directory is no longer needed",
                  h->node);
     return true;
 }
 
-/* It may not know it, and may still hold what it was to drop. It believes the map, from a peer that
- * it knows. */
+/* The removed node may not know of its removal and may still hold replicas. It trusts a map from a
+ * peer that it knows, so HELLO and the map precede the rejection. */
 static void send_removed(struct node *n, struct io_conn *c, uint16_t id, const char *text)
 {
     struct buf *out = io_conn_out(c);
@@ -144,9 +149,9 @@ static void send_removed(struct node *n, struct io_conn *c, uint16_t id, const c
 
 static struct peer *peer_new(struct node *n, uint16_t id);
 
-/* A node that the map here has not: it joined while this one was away, and may be the only one left
- * that both lives and can tell it the map. One that dials is believed that much; by the map's rows
- * its address is known, or that it was removed. */
+/* Creates a peer for a node that the local map lacks. That node joined while this one was offline,
+ * and may be the only live node that can supply the current map. An incoming connection is trusted
+ * that far. The map's rows then give the node's address or show that it was removed. */
 static struct peer *add_unmapped_peer(struct node *n, uint16_t id)
 {
     if (n->ring_node[id].id) return NULL;
@@ -156,43 +161,51 @@ static struct peer *add_unmapped_peer(struct node *n, uint16_t id)
 /* The id may have been removed from the cluster since its disk was lost; then it has no peer. */
 static void reject_new_disk(struct node *n, struct io_conn *c, uint16_t id)
 {
-    char text[280];
+    char text[320];
     snprintf(text, sizeof text,
-             "node %u lost its disk: the cluster knows it by another one. Bring the old data "
-             "directory back, or start with --join %s instead of --found, --groups and --replicas "
-             "to rebuild it as a new node",
+             "node %u lost its disk: the cluster has another data directory on record for it. "
+             "Restore the old data directory, or start with --join %s instead of "
+             "--initial-cluster, --groups and --replicas to rebuild it as a new node",
              id, n->peer_address);
     wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
     if (n->peers[id])
-        peer_warn(n->peers[id], "refused: it came with a new disk under its old id", c->peer);
+        peer_warn(n->peers[id],
+                  "connection rejected because that node has a new data directory under its old "
+                  "id; restart it with --join to rebuild it as a new node",
+                  c->peer);
 }
 
-/* NULL: refused (the text was sent). */
+/* Validates a HELLO and returns its peer. Returns NULL if the connection must be closed; any
+ * rejection has been written to it. */
 static struct peer *hello_check(struct node *n, struct io_conn *c, const struct wire_hello *h)
 {
     char text[256];
-    if (!n->identity.node) return NULL; /* of no cluster yet; whoever dials is ahead of us */
+    /* this node has not finished joining, although the peer already knows it */
+    if (!n->identity.node) return NULL;
     if (h->cluster != n->identity.cluster) {
         snprintf(text, sizeof text,
-                 "this is cluster %016llx, you are of %016llx: were all nodes started with the "
-                 "same --found list?",
+                 "connection rejected: this is cluster %016llx, but the connecting node belongs to "
+                 "cluster %016llx; start all nodes with the same --initial-cluster list",
                  (unsigned long long)n->identity.cluster, (unsigned long long)h->cluster);
         wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
         if (handshake_may_warn(n))
-            node_log(n, LOG_LEVEL_WARN,
-                     "refused %s: it is of another cluster (%016llx; this is %016llx)", c->peer,
-                     (unsigned long long)h->cluster, (unsigned long long)n->identity.cluster);
+            node_log(
+                n, LOG_LEVEL_WARN,
+                "rejected the peer connection from %s: it belongs to another cluster (%016llx; "
+                "this is %016llx); check its --initial-cluster list and data directory",
+                c->peer, (unsigned long long)h->cluster, (unsigned long long)n->identity.cluster);
         return NULL;
     }
     if (h->node == n->identity.node) {
         wire_put_text(io_conn_out(c), WIRE_REFUSE,
-                      "this node itself, or a copy of it, answers at that address; that is "
-                      "expected if this node has replaced that one");
+                      "the node at this address has the same id as the connecting node, so it is "
+                      "the same node or a copy of it; this is expected if the connecting node has "
+                      "taken over the address");
         return NULL;
     }
     if (h->node == 0 || h->node > NODE_NODES_MAX) {
         wire_put_text(io_conn_out(c), WIRE_REFUSE,
-                      "your node id is not one that this cluster could give you");
+                      "connection rejected: the connecting node's id is outside the valid range");
         return NULL;
     }
     struct peer *p = n->peers[h->node];
@@ -205,10 +218,13 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
         reject_new_disk(n, c, h->node);
         return NULL;
     }
-    if (!p) return NULL; /* it was removed; or not the one that was dialled */
+    if (!p) return NULL; /* the node was removed, or is not the one that this node connected to */
     if (n->ring.epoch && h->cluster_version < n->ring.cluster_version) {
         wire_put_text(io_conn_out(c), WIRE_REFUSE, TEXT_VERSION_TOO_OLD);
-        peer_warn(p, "refused: its version is older than the cluster's level", c->peer);
+        peer_warn(p,
+                  "connection rejected because that node does not support the current cluster "
+                  "version; upgrade it and start it without --hold-cluster-version",
+                  c->peer);
         return NULL;
     }
     if (rollback_detect(n, p, h)) {
@@ -227,7 +243,7 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
     return p;
 }
 
-/* ---- what comes on either connection ---- */
+/* ---- incoming frames, on either connection ---- */
 
 static void on_state(struct node *n, struct peer *p, struct bytes payload)
 {
@@ -248,7 +264,8 @@ static void on_state(struct node *n, struct peer *p, struct bytes payload)
         if (s.leads) placement_driver_on_state(n, p->id, &s);
         if (g->px) {
             group_peer_state(g, p->id, &s);
-        } else if (s.leads && g->leader_hint != p->id) { /* no replica here: this is how to know */
+            /* without a local replica, STATE frames are the only source */
+        } else if (s.leads && g->leader_hint != p->id) {
             g->leader_hint = p->id;
             n->leader_epoch++;
             group_signal(g, WAIT_ANY_REASON);
@@ -279,9 +296,10 @@ static void on_heartbeat(struct node *n, struct peer *p, struct bytes payload)
     if (out) wire_put_heartbeat_reply(out, &a);
 }
 
-/* Its word ends only a node that never took part, or one that was removed: that is said of the disk
- * alone that this node has, so never by another cluster that has the address now. What was removed
- * while it was away may still hold replicas: they were rebuilt elsewhere first. */
+/* A rejection stops only a node that never participated, or one that was removed. A removal refers
+ * to this node's own data directory id, so it cannot come from another cluster that now has the
+ * peer's address. A node that was removed while offline may still hold replicas, but those were
+ * rebuilt elsewhere first. */
 static void on_refuse(struct node *n, struct peer *p, struct bytes payload)
 {
     char text[300];
@@ -293,7 +311,7 @@ static void on_refuse(struct node *n, struct peer *p, struct bytes payload)
     else if (n->identity.bootstrapped)
         peer_warn(p, text, p->address);
     else
-        node_fatal(n, "node %u refused this one: %s", p->id, text);
+        node_fatal(n, "node %u rejected this node: %s", p->id, text);
 }
 
 static bool on_commands(struct node *n, struct peer *p, struct io_conn *c, struct bytes payload,
@@ -322,8 +340,8 @@ static bool on_replies(struct peer *p, struct io_conn *c, struct bytes payload)
     return c == p->out;
 }
 
-/* whole: what the payload lies in, if it may be kept; else NULL. False: the connection must be
- * closed. */
+/* Dispatches one frame. `whole` is the shared buffer that contains the payload if a reference to it
+ * may be kept, otherwise NULL. Returns false if the connection must be closed. */
 static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t type,
                      struct bytes payload, struct shared_buf *whole)
 {
@@ -363,7 +381,8 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
 static struct peer *in_hello(struct node *n, struct io_conn *c, const struct wire_hello *h);
 static struct peer *out_hello(struct node *n, struct io_conn *c, const struct wire_hello *h);
 
-/* As bulk_take. Who did not say yet who it is sends nothing in pieces. */
+/* Extracts the next frame, as chunker_receive does. A connection that has not sent HELLO may not
+ * send chunked frames. */
 static size_t next_frame(struct peer *p, struct io_conn *c, struct bytes in, struct bytes *frame,
                          struct shared_buf **whole)
 {
@@ -374,8 +393,8 @@ static size_t next_frame(struct peer *p, struct io_conn *c, struct bytes in, str
     return size;
 }
 
-/* A frame of somebody who has not said yet who it is; a HELLO sets *peer. False: the connection
- * must be closed. */
+/* Handles a frame on a connection that has not identified its node yet. A valid HELLO sets *peer.
+ * Returns false if the connection must be closed. */
 static bool on_handshake_frame(struct node *n, struct io_conn *c, uint8_t type,
                                struct bytes payload, struct peer **peer)
 {
@@ -399,7 +418,8 @@ static bool on_handshake_frame(struct node *n, struct io_conn *c, uint8_t type,
     return *peer != NULL;
 }
 
-/* Takes whole frames off `in`; SIZE_MAX: the connection must be closed. */
+/* Processes the complete frames in `in`. Returns the number of bytes consumed, or SIZE_MAX if the
+ * connection must be closed. */
 static size_t take_frames(struct node *n, struct io_conn *c, struct bytes in, struct peer **peer)
 {
     size_t done = 0;
@@ -409,11 +429,11 @@ static size_t take_frames(struct node *n, struct io_conn *c, struct bytes in, st
         size_t size = next_frame(*peer, c, rest, &frame, &whole);
         uint8_t type;
         if (size == 0) break;
-        if (size != SIZE_MAX && !frame.size) { /* a part of one */
+        if (size != SIZE_MAX && !frame.size) { /* one chunk of a large frame */
             done += size;
             continue;
         }
-        io_set_activity(n->io, "taking a peer's frame", UINT32_MAX);
+        io_set_activity(n->io, "processing a frame from a peer", UINT32_MAX);
         bool good = size != SIZE_MAX && wire_open(frame, &type, &payload);
         if (!good)
             n->stats.bad_frames++;
@@ -427,7 +447,7 @@ static size_t take_frames(struct node *n, struct io_conn *c, struct bytes in, st
     return done;
 }
 
-/* Nothing is said to a node, or taken from it, before what it said of itself is on disk here. */
+/* No message is exchanged with a peer until its identity from HELLO is on this node's disk. */
 static void finish_handshake(struct peer *p)
 {
     struct node *n = p->node;
@@ -455,10 +475,10 @@ void peers_on_records_durable(struct node *n)
             finish_handshake(n->peers[i]);
 }
 
-/* ---- connections that others dialled ---- */
+/* ---- incoming connections ---- */
 
-/* Who asked on it must not be answered on another one: there the numbers may mean other commands.
- */
+/* Replies to requests from this connection must not be sent on a later one, where the same request
+ * ids may denote other commands. */
 static void in_lost(struct peer *p)
 {
     request_conn_lost(p->node, p->in);
@@ -541,7 +561,7 @@ static void in_drained(void *ctx, struct io_conn *c)
 const struct io_handler peer_in_handler = {
     .opened = in_opened, .data = in_data, .drained = in_drained, .closed = in_closed};
 
-/* ---- connections that I dial ---- */
+/* ---- outgoing connections ---- */
 
 static void out_down(struct peer *p)
 {
@@ -606,7 +626,8 @@ static void out_drained(void *ctx, struct io_conn *c)
 static const struct io_handler peer_out_handler = {
     .opened = out_opened, .data = out_data, .drained = out_drained, .closed = out_closed};
 
-/* An address of those that this node was started with, but its own; false: there is none. */
+/* Picks a random address from --initial-cluster or --join, other than this node's own. Returns
+ * false if there is none. */
 static bool pick_seed_address(struct node *n, char *out, size_t size)
 {
     const char *list = n->config.initial_cluster ? n->config.initial_cluster : n->config.join;
@@ -621,8 +642,9 @@ static bool pick_seed_address(struct node *n, char *out, size_t size)
     return count > 0;
 }
 
-/* Who reaches nobody may be the one that was away while all others moved: whoever is at an address
- * that it was started with says who and where it is, and learns that of this node. */
+/* A node that reaches no peer may have been offline while all the others changed their addresses.
+ * It therefore also tries the addresses from its command line. The node found there exchanges ids
+ * and current addresses with it. */
 static void dial(struct peer *p)
 {
     struct node *n = p->node;
@@ -638,14 +660,14 @@ static void dial(struct peer *p)
         return;
     }
     io_conn_set_user(p->out, p);
-    p->dial_at = n->now + 1000 * MS; /* a connect that hangs is given up (below) */
+    p->dial_at = n->now + 1000 * MS; /* the connect timeout, enforced by peers_tick */
     handshake_begin_auth(n, p->out, &p->auth, true);
     if (p->auth.state == PEER_AUTH_DONE) send_hello(n, p->out, p->id);
 }
 
-/* ---- the turn ---- */
+/* ---- periodic work ---- */
 
-/* Compared as bytes, so it is zeroed first. */
+/* The struct is zeroed first, because it is compared with memcmp. */
 static void state_of(struct group *g, struct wire_state *s)
 {
     memset(s, 0, sizeof *s);
@@ -670,15 +692,16 @@ static void state_of(struct group *g, struct wire_state *s)
     s->load = g->load_rate;
 }
 
-/* It was told nothing on its connection yet, and so is told all at once. */
+/* Returns true if the peer has received no STATE frame on this connection yet, so it needs every
+ * group's row. */
 static bool needs_full_state(const struct peer *p)
 {
     return p->out_ready && p->state_sent_at < p->up_since;
 }
 
-/* How far the groups here are. A row that says what the last one did is left out, but for a round
- * in STATE_FULL, and in `all`, where some peer needs it. A group to which nothing happened is not
- * even looked at. */
+/* Collects the STATE rows of the local replicas. `changed` receives the rows that differ from the
+ * last report, and every row once in STATE_FULL_EVERY rounds; the function returns true in such a
+ * round. `all`, if not NULL, receives every row. The row of an idle group is not recomputed. */
 static bool collect_states(struct node *n, struct buf *all, struct buf *changed)
 {
     bool full = n->state_round++ % STATE_FULL_EVERY == 0;
@@ -689,7 +712,8 @@ static bool collect_states(struct node *n, struct buf *all, struct buf *changed)
         if (!g->px && !g->reported.replica) continue;
         s = g->reported;
         if (g->report_due) state_of(g, &s);
-        g->report_due = g->busy || g->hint_next; /* more to come, or on its way to the disk */
+        /* the group is still active, or a WAL write is pending */
+        g->report_due = g->busy || g->hint_next;
         if (full || memcmp(&s, &g->reported, sizeof s) != 0) wire_put_state(changed, &s);
         if (all) wire_put_state(all, &s);
         n->reported_keys += s.keys - g->reported.keys;
@@ -712,7 +736,8 @@ static void send_states(struct node *n)
     for (int i = 1; i <= n->node_id_max; i++) {
         struct peer *p = n->peers[i];
         struct buf *out = p ? peer_out(n, p->id) : NULL;
-        if (p && !out) p->state_sent_at = 0; /* it misses this: next time it is told all */
+        /* the peer misses this update, so it gets every row next time */
+        if (p && !out) p->state_sent_at = 0;
         if (!out) continue;
         size_t begun = wire_begin(out, WIRE_STATE);
         bool known = !needs_full_state(p);
@@ -731,9 +756,9 @@ static bool may_send_heartbeat(const struct node *n)
     return wal_write_age(n->wal, n->now) < n->config.lease_ms * MS;
 }
 
-/* A peer says something every half second. One that is silent for longer is paused, or cut off: TCP
- * would keep its connections for minutes, and what is cut now would stay in retransmission back-off
- * long after the cut has healed. */
+/* A peer sends a frame every half second. One that is silent for much longer is paused or
+ * partitioned. TCP would keep its connections open for minutes, and they would stay in
+ * retransmission back-off long after the partition has healed. */
 static void peer_disconnect(struct peer *p)
 {
     in_disconnect(p);
@@ -743,8 +768,8 @@ static void peer_disconnect(struct peer *p)
 
 static void peer_free(struct peer *p);
 
-/* Another node lives where it did: each HELLO there would end that one's connection (seed 700442).
- */
+/* Returns true if another node now has this peer's address. Each HELLO sent there would close that
+ * node's connection (seed 700442). */
 static bool is_address_reused(const struct node *n, const struct peer *p)
 {
     for (int i = 1; i <= n->node_id_max; i++)
@@ -765,12 +790,12 @@ void peers_tick(struct node *n)
             io_conn_close(p->out, false);
             out_down(p);
         }
-        bool outdated =
-            p->cluster_version < node_cluster_version(n); /* it came just as the level rose */
+        /* the peer connected just as the cluster version rose */
+        bool outdated = p->cluster_version < node_cluster_version(n);
         if (p->out_ready && (outdated || n->now > p->last_received_at + PEER_TIMEOUT))
             peer_disconnect(p);
         bool may = !p->out && node_due(n, p->dial_at) &&
-                   rollback_records_durable(n); /* a HELLO says what is on disk */
+                   rollback_records_durable(n); /* HELLO must carry only durable information */
         if (p->address[0] && may && !is_address_reused(n, p)) dial(p);
         struct buf *out = heartbeat ? peer_out(n, p->id) : NULL;
         if (!out) continue;
@@ -782,8 +807,8 @@ void peers_tick(struct node *n)
     if (n->now >= n->state_at) n->state_at = n->now + 500 * MS;
 }
 
-/* A group at rest is concerned by these alone. Of nodes, not peers: one that was removed falls
- * silent too. */
+/* Iterates over node ids instead of peers, because a removed node has no peer but becomes
+ * unreachable too. */
 bool peers_changed(struct node *n)
 {
     bool changed = false;
@@ -808,7 +833,7 @@ bool peers_changed(struct node *n)
     return changed;
 }
 
-/* ---- life ---- */
+/* ---- peer lifecycle ---- */
 
 static void peer_release(struct peer *p)
 {
@@ -839,23 +864,23 @@ static struct peer *peer_new(struct node *n, uint16_t id)
     return p;
 }
 
-/* A row of the map is new or has changed. Who was removed is let go of at the next turn: this may
- * be called from inside one of its frames. */
+/* A removed peer is freed only at the next tick, because this function may be called while one of
+ * that peer's frames is being processed. */
 void peer_update(struct node *n, uint16_t id)
 {
     const struct ring_node *row = &n->ring_node[id];
     struct peer *p = n->peers[id];
     if (id > n->node_id_max) n->node_id_max = id;
-    if (!n->identity.node) return; /* node_identified comes here again */
+    if (!n->identity.node) return; /* node_on_id_assigned calls this function again */
     if (id == n->identity.node) {
         if (row->disk != n->identity.disk) return;
         if (row->state == RING_NODE_REMOVED)
-            node_fatal(n,
-                       "this node was removed from the cluster; its data directory is not needed "
-                       "any more");
+            node_fatal(
+                n,
+                "this node was removed from the cluster; its data directory is no longer needed");
         else if (row->witness != n->identity.witness)
-            node_fatal(n, "the cluster takes this witness for a node that holds data: its other "
-                          "nodes know no witnesses, and must be of this version");
+            node_fatal(n, "the cluster map lists this witness as a data node, because the other "
+                          "nodes run a version without witness support; upgrade them first");
         return;
     }
     if (row->state == RING_NODE_REMOVED) {
@@ -863,7 +888,8 @@ void peer_update(struct node *n, uint16_t id)
         return;
     }
     if (!p) p = peer_new(n, id);
-    if (strcmp(p->map_address, row->peer) == 0) return; /* what it says itself is newer */
+    /* the row is unchanged, so the address from HELLO is at least as new */
+    if (strcmp(p->map_address, row->peer) == 0) return;
     snprintf(p->map_address, sizeof p->map_address, "%s", row->peer);
     if (!row->peer[0] || strcmp(p->address, row->peer) == 0) return;
     snprintf(p->address, sizeof p->address, "%s", row->peer);

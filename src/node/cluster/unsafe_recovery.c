@@ -1,12 +1,13 @@
-/* A group whose majority is gone for good goes on with what one survivor has: by an operator's
- * word, for nobody else can know that the others never come back.
+/* Unsafe recovery: a group that has permanently lost its majority continues from one surviving
+ * replica. An operator must request it, because no node can know that the others will never return.
  *
- * The survivor's record gets a configuration of itself alone, as if an entry born at a ballot far
- * above all had set it. At its next start it asks a quorum of this configuration, which is itself,
- * and so chooses all that it had accepted (docs/internals/paxos.md, P4), acknowledged or not. The
- * others' votes count no more (P16), and replica ids that they may have given out are not used
- * again. Its first configuration entry overtakes the cluster map (reconcile.c), which makes the
- * others drop what they have, should they come back, and new replicas be made. */
+ * The survivor's record gets a configuration that contains only the survivor, as if an entry with a
+ * far higher ballot had set it. At its next start the survivor is a quorum by itself, so it chooses
+ * every entry that it had accepted, acknowledged or not (docs/internals/paxos.md, P4). The votes of
+ * the other replicas no longer count (P16), and replica ids that they may have issued are skipped.
+ *
+ * The survivor's first configuration entry supersedes the one in the cluster map (reconcile.c). New
+ * replicas are then created, and the old members drop their data if they return. */
 #include "base/mem.h"
 #include "node/cluster/cluster.h"
 #include "store/wal_scan.h"
@@ -14,8 +15,9 @@
 #include <errno.h>
 #include <stdio.h>
 
-#define ROUNDS_ABOVE (1u << 20)               /* than any that the lost majority can have come to */
-#define IDS_ABOVE    RING_REPLICA_IDS_SKIPPED /* replica ids that it may have given out */
+#define ROUNDS_ABOVE (1u << 20) /* more ballot rounds than the lost majority can have used */
+/* replica ids that the lost majority may have issued */
+#define IDS_ABOVE RING_REPLICA_IDS_SKIPPED
 
 struct survivors {
     struct node_surviving_replica *list;
@@ -38,7 +40,7 @@ static void add_record(void *ctx, const struct shard_record *r)
     s->list[s->count++] = one;
 }
 
-/* The time that a DATA entry names (shard/shard.h); 0: none. */
+/* Returns the timestamp in a DATA entry (shard/shard.h), or 0 for any other entry. */
 static int64_t time_of(const struct wal_record *r)
 {
     struct reader in = reader_of(r->value);
@@ -96,7 +98,7 @@ int node_unsafe_recover(struct io *io, struct engine *e, const struct node_survi
     struct paxos_id by = {s->applied, paxos_ballot_make(round, s->replica)};
     struct paxos_config alone = {.count = 1, .next_replica = s->config.next_replica};
     if (identity_load(io, &id) != IDENTITY_FOUND || s->replica == 0) return -ENOENT;
-    if (id.witness) return -ENODATA; /* it has votes, and nothing to go on with */
+    if (id.witness) return -ENODATA; /* a witness has no data to continue from */
     if (alone.next_replica > UINT16_MAX - IDS_ABOVE) return -ERANGE;
     alone.next_replica = (uint16_t)(alone.next_replica + IDS_ABOVE);
     alone.member[0] =
@@ -105,6 +107,6 @@ int node_unsafe_recover(struct io *io, struct engine *e, const struct node_survi
     int error = shard_recover(e, s->group, by, buf_bytes(&config), now_ms);
     buf_deinit(&config);
     if (error || !id.rolled_back) return error;
-    identity_forget_peers(&id); /* who knew better is gone */
+    identity_forget_peers(&id); /* the peers that detected the rollback are lost */
     return identity_save(io, &id);
 }

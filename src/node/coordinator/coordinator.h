@@ -1,77 +1,111 @@
-/* coord: what concerns several groups at once, at the node that coordinates it: transactions
- * (txn*.c, txn_interactive.c for BEGIN), what a dead coordinator left (txn_recover.c), cuts of the
- * whole database (db_snapshot.c) and reading them (snapshot_read.h). The machines are in src/txn;
- * here their effects become calls.
+/* Coordinates operations that span several groups, on the node that received the request:
  *
- * For `work` and `front`. It promises: all or nothing, strictly serializable, and no key stays
- * locked whoever dies (docs/internals/two-phase-commit.md). */
+ * - transactions (txn_*.c; txn_interactive.c handles BEGIN and COMMIT),
+ * - recovery of transactions whose coordinator has failed (txn_recover.c),
+ * - creating consistent snapshots of the whole database (db_snapshot.c), and reading them
+ *   (snapshot_read.h).
+ *
+ * The pure state machines are in src/txn. This module turns their effects into requests to group
+ * leaders. The jobs and frontend modules call it.
+ *
+ * Guarantees: transactions are atomic and strictly serializable, and no key stays locked when a
+ * node fails (docs/internals/two-phase-commit.md). All functions run on the event loop thread. */
 #ifndef SYNOD_NODE_COORDINATOR_COORDINATOR_H
 #define SYNOD_NODE_COORDINATOR_COORDINATOR_H
 
 #include "node/router/request.h"
 
 /* ---- db_snapshot.c ---- */
-/* A cut of the whole database, at its coordinator. Answers r, whose end is its own, with the
- * snapshot's name. job: that has it made for itself; 0: a user. */
+/* Starts creating a consistent snapshot of the whole database, with this node as the coordinator.
+ * Completes request `r` later, with the snapshot's name or an error. The snapshot expires after
+ * `ttl_ms`. `job` is the id of the job that needs the snapshot, or 0 if a client requested it. */
 void db_snapshot_create(struct node *n, struct request *r, uint64_t ttl_ms, uint64_t job);
+/* Times out and retries the database snapshots that this node is creating. */
 void db_snapshot_creations_tick(struct node *n);
+/* Abandons all database snapshots that this node is creating, at shutdown. */
 void db_snapshot_creations_free(struct node *n);
-/* Every group lets go of what it keeps for the snapshot, as far as it can be reached: else that
- * goes with the next check of leases, or when its time is over. */
+/* Requests that every group release the data that it retains for the database snapshot, without
+ * waiting for replies. An unreachable group releases the data later, at its next check of snapshot
+ * leases or when the snapshot expires. */
 void db_snapshot_release(struct node *n, uint64_t snapshot_id);
 
 /* ---- snapshot_lease.c ---- */
-/* Extends or releases this node's pinned states, as the snapshot rows in group 0 require. */
+/* Extends or releases the replica states that this node retains for database snapshots, according
+ * to the expiry times that group 0 stores for those snapshots. */
 void snapshot_leases_tick(struct node *n);
 
 /* ---- txn_interactive.c ---- */
-/* BEGIN ... COMMIT */
+/* Handles BEGIN [READ ONLY] [TIMEOUT ms] [RETRY number]: opens an interactive transaction for the
+ * client and writes OK or an error to `out`. */
 void txn_session_begin(struct client *c, const struct cmd_args *a, struct reply *out);
+/* Returns true if the client is inside a transaction that it opened with BEGIN READ ONLY. */
 bool txn_session_is_read_only(const struct client *c);
-/* One on keys: answered, or made a request of. */
+/* Handles a data command between BEGIN and COMMIT. Either writes an error to `out` at once, or
+ * queues a request that replies after the command's keys are locked and it has run. */
 void txn_session_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
                          struct reply *out);
-/* Answers, or makes a request of it. token: empty, or IDEMPOTENT's. */
+/* Handles COMMIT. Either writes an error to `out` at once, or queues a request that replies with
+ * the outcome. `token` is the idempotency token of `IDEMPOTENT token COMMIT`, or empty. */
 void txn_session_commit(struct client *c, const struct command *cmd, const struct cmd_args *a,
                         struct bytes token, struct reply *out);
+/* Handles ROLLBACK, which aborts the client's transaction, and ROLLBACK TO, which undoes the writes
+ * after a savepoint. Writes OK or an error to `out`. */
 void txn_session_rollback(struct client *c, const struct cmd_args *a, struct reply *out);
+/* Handles SAVEPOINT name inside BEGIN. Writes OK or an error to `out`. */
 void txn_session_savepoint(struct client *c, const struct cmd_args *a, struct reply *out);
-void txn_session_free(struct client *c);   /* rolls back, if there is something */
-#define TXN_SESSION_TIMEOUT_MS_MAX 3600000 /* of node->begin_ms_max */
+/* Rolls back the client's interactive transaction, if it has one, and frees its state. */
+void txn_session_free(struct client *c);
+/* upper limit of the begin-timeout-max setting: one hour */
+#define TXN_SESSION_TIMEOUT_MS_MAX 3600000
 
 /* ---- snapshot_stream.c ---- */
+/* Continues or times out the pending snapshot_open calls. */
 void snapshot_opens_tick(struct node *n);
+/* Cancels the pending snapshot_open calls at shutdown, without calling their callbacks. */
 void snapshot_opens_free(struct node *n);
 
 /* ---- txn_coordinator.c ---- */
-/* Makes a request of a command whose keys are of several groups, or a transaction. */
+/* Starts a cross-group transaction for a client's command or EXEC whose keys are in several groups.
+ * The client receives the reply when the transaction ends. `traced` requests TRACE output. */
 void txn_begin(struct client *c, const struct command *cmd, const struct cmd_args *a, bool traced);
-/* Runs a command of this node's own as a transaction over the groups of its keys, and of its row
- * (txn_row); it has one at least. done is not called before this returns. */
+/* Runs a command that this node itself issues, for example for a job, as a cross-group transaction.
+ * The transaction locks the command's keys and its internal record (txn_row_key), and needs at
+ * least one of these. The request's `done` callback is never called before this function
+ * returns. */
 void txn_run(struct node *n, const struct router_command *c);
-/* A client's request that was for one group becomes a transaction; nothing of it was done. */
+/* Turns a client's request, which was routed to a single group but turned out to need others, into
+ * a cross-group transaction. No part of the request may have been executed. */
 void txn_from_request(struct request *r);
-/* Those whose scripts wait end, and nothing of them is done. Returns how many. */
+/* Implements SCRIPT KILL for cross-group transactions: aborts those that contain a script and have
+ * not started to commit. They change no data. Returns the number aborted. */
 uint32_t txn_kill_scripts(struct node *n);
 /* Returns true if the request waits for contended keys (txn_queue.h) and has not been executed. */
 bool txn_is_queued(const struct request *r);
+/* Abandons all transactions that this node coordinates, at shutdown. */
 void txn_free_all(struct node *n);
 
 /* ---- txn_gc.c ---- */
 void txn_gc_free(struct node *n);
 
 /* ---- txn_list.c ---- */
-void txn_list(struct node *n, struct reply *out); /* TXN LIST (txn_list.c) */
+/* Writes the reply to TXN LIST: the transactions that this node coordinates, and those that hold
+ * locks in the groups that it leads. */
+void txn_list(struct node *n, struct reply *out);
 
 /* ---- txn_recover.c ---- */
+/* On a group's leader: releases the locks of transactions whose coordinator has failed or stalled,
+ * and starts recovery for those that are prepared or decided. */
 void txn_recover_tick(struct group *g);
-/* One that has something here: prepared, and its coordinator is gone or does not go on? */
+/* Returns true if transaction `o` is prepared in this group and is in doubt: its coordinator has
+ * failed, or the transaction began more than 3 s ago. */
 bool txn_is_in_doubt(struct group *g, const struct lock_owner *o);
-/* Its node is not there any more, or has been started anew. */
+/* Returns true if the node that coordinates transaction `id` is unreachable, has been removed, or
+ * has restarted since the transaction began. */
 bool txn_coordinator_is_lost(struct node *n, struct txn_id id);
 
 /* ---- txn_status.c ---- */
-/* TXN STATUS (txn_status.c): becomes a request, or answers the error. */
+/* Handles TXN STATUS id. Writes an error to `out` if the id is malformed. Otherwise queries all
+ * groups for the transaction's state and replies later. */
 void txn_status(struct client *c, const struct command *cmd, const struct cmd_args *a,
                 struct reply *out);
 

@@ -1,8 +1,9 @@
-/* A cut of the whole database at its coordinator, the node whose client asked for a snapshot:
- * txn/db_snapshot.h says what comes after what; here that is carried out. An attempt that is void
- * is followed by another with an id of its own. What is made is written down in group 0, and only
- * then is there a snapshot: what replicas keep without that is found by nobody, and goes in its
- * time. */
+/* Creates a consistent snapshot of the whole database. The coordinator is the node whose client
+ * requested the snapshot. txn/db_snapshot.h defines the sequence of steps, and this file carries
+ * them out. An aborted attempt is retried with a new id.
+ *
+ * The snapshot exists only once its row is written in group 0. State that replicas pinned for an
+ * attempt without such a row is unreachable and expires on its own. */
 #include "node/coordinator/coordinator.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -11,22 +12,22 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#define ATTEMPT_TIMEOUT (FREEZE_MAX_NS + 50 * MS) /* the holds are over by then */
+#define ATTEMPT_TIMEOUT (FREEZE_MAX_NS + 50 * MS) /* all freezes have expired by then */
 #define RETRY_FOR       (8000 * MS)
-#define BACKOFF_FIRST   (20 * MS) /* at least; twice as long each time, up to: */
+#define BACKOFF_FIRST   (20 * MS) /* minimum delay before a retry; doubles up to BACKOFF_MAX */
 #define BACKOFF_MAX     (500 * MS)
 #define RELEASE_TIMEOUT (2000 * MS)
 
-struct group_result { /* one group's */
+struct group_result { /* one group's replies in the current attempt */
     uint32_t group;
     uint64_t leadership, position, frozen_ns;
     struct buf rows;
 };
 
 struct snapshot_creation {
-    struct list link; /* node->cuts */
+    struct list link; /* in the node's list of snapshots being created */
     struct node *node;
-    struct request *r; /* NULL: it was answered */
+    struct request *r; /* NULL once the reply is sent */
     uint64_t id, ttl_ms, job, deadline, retry_at, timeout_at;
     struct db_snapshot_attempt machine;
     struct db_snapshot_part *state;
@@ -34,17 +35,17 @@ struct snapshot_creation {
     uint32_t count;
     uint32_t in_flight, tries;
     bool running, over;
-    struct buf error; /* the last attempt was void */
+    struct buf error; /* why the last attempt was aborted */
 };
 
 struct step_request {
     struct snapshot_creation *c;
-    uint64_t id; /* the attempt */
+    uint64_t id; /* the attempt that sent this request */
     uint32_t part;
     uint8_t effect; /* enum cut_effect_type */
 };
 
-/* ---- the end ---- */
+/* ---- completion ---- */
 
 static void groups_free(struct snapshot_creation *c)
 {
@@ -81,7 +82,7 @@ static void fail(struct snapshot_creation *c, const char *text)
     finish(c);
 }
 
-/* ---- asking ---- */
+/* ---- requests to groups ---- */
 
 static void on_reply(void *ctx, struct parsed_reply result);
 
@@ -148,8 +149,9 @@ static void on_reply(void *ctx, struct parsed_reply result)
     if (!c->over && c->running && a->id == c->id && a->effect != DB_SNAPSHOT_FX_RELEASE) {
         bool yes = parse_reply(c, a, result);
         if (!yes)
-            keep_error(c, result.status == REPLY_STATUS_OK ? BYTES("an answer cannot be read")
-                                                           : result.bytes);
+            keep_error(c, result.status == REPLY_STATUS_OK
+                              ? BYTES("a group's leader sent a malformed reply")
+                              : result.bytes);
         db_snapshot_attempt_step(&c->machine, yes ? DB_SNAPSHOT_EV_YES : DB_SNAPSHOT_EV_NO, a->part,
                                  on_effect, c);
     }
@@ -157,7 +159,7 @@ static void on_reply(void *ctx, struct parsed_reply result)
     free_if_over(c);
 }
 
-/* ---- what is made ---- */
+/* ---- recording the snapshot ---- */
 
 static int row_compare(const void *a, const void *b)
 {
@@ -167,7 +169,8 @@ static int row_compare(const void *a, const void *b)
     return (x->group > y->group) - (x->group < y->group);
 }
 
-/* The ids of those that are in, and not yet done everywhere. */
+/* Appends the ids of the transactions that the snapshot includes but that some group has not
+ * applied yet. */
 static void put_included_txns(const struct snapshot_creation *c, struct buf *in)
 {
     struct db_snapshot_txn_row *row = NULL;
@@ -231,8 +234,8 @@ static void on_recorded(void *ctx, struct parsed_reply result)
         if (!unknown) db_snapshot_release(c->node, c->id);
         buf_append_bytes(&text, result.bytes);
         buf_u8(&text, 0);
-        fail(c, unknown ? "UNKNOWN the keeper of snapshots was lost before the outcome was known; "
-                          "SNAPSHOT LIST tells"
+        fail(c, unknown ? "UNKNOWN the leader of group 0 was lost while it recorded the snapshot; "
+                          "check with SNAPSHOT LIST whether the snapshot exists"
                         : (const char *)text.data);
     }
     buf_deinit(&text);
@@ -249,7 +252,7 @@ static void record_snapshot(struct snapshot_creation *c)
     buf_deinit(&row);
 }
 
-/* ---- the machine's effects ---- */
+/* ---- effects of the state machine ---- */
 
 static void schedule_retry(struct snapshot_creation *c)
 {
@@ -290,10 +293,10 @@ static void on_effect(void *ctx, const struct db_snapshot_effect *fx)
     }
 }
 
-/* ---- an attempt ---- */
+/* ---- attempts ---- */
 
-/* All groups, in the order of their slots, each with a leader that is heard of: nobody is held in
- * vain. */
+/* Lists all groups in slot order. Returns false if a group has no reachable leader, so that the
+ * others are not frozen in vain. */
 static bool groups_collect(struct snapshot_creation *c)
 {
     struct node *n = c->node;
@@ -340,8 +343,8 @@ static void give_up(struct snapshot_creation *c)
 {
     struct buf text = {0};
     buf_printf(&text,
-               "TRYAGAIN no cut of all groups could be made within %u s (%.*s); nothing is held, "
-               "try again later",
+               "TRYAGAIN could not create a consistent snapshot of all groups within %u s (%.*s); "
+               "no snapshot exists and no group is frozen; retry later",
                (unsigned)(RETRY_FOR / (1000 * MS)), (int)c->error.size,
                (const char *)c->error.data);
     buf_u8(&text, 0);
@@ -354,7 +357,7 @@ static void creation_tick(struct snapshot_creation *c)
     struct node *n = c->node;
     if (c->over) return;
     if (c->running && node_due(n, c->timeout_at)) {
-        keep_error(c, BYTES("its time was over"));
+        keep_error(c, BYTES("a group did not reply in time"));
         db_snapshot_attempt_step(&c->machine, DB_SNAPSHOT_EV_TIMEOUT, 0, on_effect, c);
     } else if (c->retry_at && !c->running && node_due(n, c->retry_at)) {
         c->retry_at = 0;
@@ -385,7 +388,7 @@ void db_snapshot_create(struct node *n, struct request *r, uint64_t ttl_ms, uint
     start_attempt(c);
 }
 
-/* The requests that it asked with end it (request_free_all). */
+/* A creation with requests in flight is freed when request_free_all completes them. */
 void db_snapshot_creations_free(struct node *n)
 {
     struct list *next;
@@ -398,7 +401,7 @@ void db_snapshot_creations_free(struct node *n)
     }
 }
 
-/* ---- dropping ---- */
+/* ---- releasing a snapshot ---- */
 
 void db_snapshot_release(struct node *n, uint64_t snapshot_id)
 {

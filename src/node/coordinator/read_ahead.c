@@ -19,7 +19,7 @@ static struct bytes row_value(const struct read_ahead *a, uint32_t i)
     return bytes_of(a->rows.data + a->row[i].at + a->row[i].key_size, a->row[i].value_size);
 }
 
-/* The first row whose key is not below it. */
+/* Returns the index of the first buffered row whose key is not less than `key`. */
 static uint32_t row_find(const struct read_ahead *a, struct bytes key)
 {
     uint32_t lo = 0, hi = a->count;
@@ -33,7 +33,7 @@ static uint32_t row_find(const struct read_ahead *a, struct bytes key)
     return lo;
 }
 
-/* ---- reading ---- */
+/* ---- filling the buffer ---- */
 
 static bool buffer_row(void *ctx, struct bytes key, struct bytes value)
 {
@@ -60,10 +60,11 @@ static bool buffer_row(void *ctx, struct bytes key, struct bytes value)
     return true;
 }
 
-/* From `from` on, as far as a walk to `hi` may have to read: at least one row, if there is one. */
+/* Refills the buffer from key `from`, for a scan that ends at `hi`. Reads at least one row if there
+ * is one. */
 static enum engine_result read_from(struct read_ahead *a, struct bytes from, struct bytes hi)
 {
-    struct buf lo = buf_copy(from); /* it may be our own */
+    struct buf lo = buf_copy(from); /* `from` may point into a->hi */
     buf_clear(&a->rows);
     a->count = a->next = 0;
     buf_clear(&a->hi);
@@ -72,7 +73,7 @@ static enum engine_result read_from(struct read_ahead *a, struct bytes from, str
         buf_clear(&a->hi);
         buf_append_bytes(&a->hi, hi);
     }
-    struct buf to = buf_copy(buf_bytes(&a->hi)); /* take_row moves a->hi */
+    struct buf to = buf_copy(buf_bytes(&a->hi)); /* buffer_row changes a->hi */
     enum engine_result r =
         layers_pin_range(a->state, buf_bytes(&lo), buf_bytes(&to), buffer_row, a);
     buf_deinit(&a->lo), buf_deinit(&to);
@@ -87,9 +88,9 @@ static bool is_buffered(const struct read_ahead *a, struct bytes lo)
            bytes_compare(lo, buf_bytes(&a->hi)) < 0;
 }
 
-/* ---- walking ---- */
+/* ---- scanning ---- */
 
-/* The same. Who reads the rows below one key after the other begins where the last visit ended. */
+/* Like row_find, but first tries the end of the last visit, where a sequential reader continues. */
 static uint32_t row_near(const struct read_ahead *a, struct bytes key)
 {
     uint32_t i = a->next;
@@ -98,7 +99,7 @@ static uint32_t row_near(const struct read_ahead *a, struct bytes key)
     return right ? i : row_find(a, key);
 }
 
-/* What is here of [lo, hi). False: each() wants no more. */
+/* Visits the buffered rows in [lo, hi). Returns false if each() stopped the scan. */
 static bool visit(struct read_ahead *a, struct bytes lo, struct bytes hi,
                   bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
 {
@@ -119,7 +120,7 @@ scan_buffered(struct read_ahead *a, struct bytes lo, struct bytes hi,
     for (;;) {
         if (!is_buffered(a, lo)) {
             if (read_from(a, lo, hi) == ENGINE_E_IO) return ENGINE_E_IO;
-            lo = buf_bytes(&a->lo); /* it may have been a->hi */
+            lo = buf_bytes(&a->lo); /* `lo` may have pointed into a->hi */
         }
         if (!visit(a, lo, hi, each, ctx)) return ENGINE_FOUND;
         if (bytes_compare(buf_bytes(&a->hi), hi) >= 0) return ENGINE_ABSENT;

@@ -1,10 +1,10 @@
 /* Keeps this node's pinned states in step with the snapshot rows in group 0
- * (docs/internals/snapshots.md, "Leases"). While the node has pins, it reads the remaining lease of
- * each snapshot once a second.
+ * (docs/internals/snapshots.md). While the node has pins, it reads the remaining lease of each
+ * snapshot once a second. A renewal therefore writes one row, regardless of the number of groups.
  *
- * A renewal therefore writes one row, whatever the number of groups. The same check releases pins
- * that no message would release: those of a coordinator that died before it wrote the row, those
- * that missed a DROP, and those that a restarted node pinned again while it replayed its log. */
+ * The same check releases pins that no message would release: those of a coordinator that died
+ * before it wrote the row, those that missed a DROP, and those that a restarted node pinned again
+ * while it replayed its log. */
 #include "node/coordinator/coordinator.h"
 #include "redis/internal/db_snapshot.h"
 

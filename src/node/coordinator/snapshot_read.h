@@ -1,54 +1,69 @@
-/* Reading a snapshot on a node that has it: a range of its slots, piece by piece, for
- * whoever computes on it (docs/internals/snapshots.md). A stream is one reader's. */
+/* Reads a database snapshot on a node that holds a replica of it. A stream covers a range of slots
+ * and returns its keys in batches, for SNAPSHOT SCAN and for jobs (docs/internals/snapshots.md).
+ *
+ * Each stream has a single reader. Streams are opened and closed on the event loop thread, and may
+ * be read on any thread. */
 #ifndef SYNOD_NODE_COORDINATOR_SNAPSHOT_READ_H
 #define SYNOD_NODE_COORDINATOR_SNAPSHOT_READ_H
 
 #include "node/node.h"
 #include "redis/internal/db_snapshot.h"
 
-/* Into how many ranges a part is divided if the whole snapshot is to be about `wanted`: the same
- * for all who ask. And the k-th: [*lo, *hi). */
+/* Divide one group's part `p` of a database snapshot into slot ranges for parallel readers.
+ * snapshot_range_count returns the number of ranges for this part if the whole snapshot should have
+ * about `desired` ranges; every node computes the same number. snapshot_range stores the slots of
+ * the k-th of `ranges` ranges as [*lo, *hi). */
 uint32_t snapshot_range_count(const struct db_snapshot_meta_part *p, int64_t desired);
 void snapshot_range(const struct db_snapshot_meta_part *p, uint32_t ranges, uint32_t k,
                     uint16_t *lo, uint16_t *hi);
-/* Nodes that have a replica with data of the group, as far as is known; the leader, which has most
- * to do, last. At most PAXOS_MEMBERS_MAX. */
+/* Stores the ids of the nodes that are known to hold a data replica of the group in `node`, and
+ * returns their number, which is at most PAXOS_MEMBERS_MAX. The leader comes last, because it is
+ * the busiest. */
 uint32_t snapshot_replica_nodes(struct node *n, uint32_t group, uint16_t *node);
 
 struct snapshot_stream;
 
-/* Opens the slots [slot_lo, slot_hi), which are of one group's part of the cut. `done` is called
- * once on the reactor, perhaps before this returns: with a stream, or with NULL and an error
- * ("NOSNAPSHOT
- * ...": this node has not got them, another replica may; "TRYAGAIN ..."), borrowed for the call.
- * Not called if the node ends first. The reactor's. */
+/* Opens a stream over the slots [slot_lo, slot_hi) of a database snapshot. The slots must have
+ * belonged to one group when the snapshot was taken. Event loop thread only.
+ *
+ * `done` is called once on the event loop, possibly before this function returns, unless the node
+ * shuts down first. It receives the stream, or NULL and an error text that is valid only during the
+ * call. "NOSNAPSHOT ..." means that this node lacks the data, although another replica may have it.
+ * "TRYAGAIN ..." is a temporary failure. */
 void snapshot_open(struct node *n, uint64_t snapshot_id, uint16_t slot_lo, uint16_t slot_hi,
                    void (*done)(void *ctx, struct snapshot_stream *s, const char *error),
                    void *ctx);
-/* The reactor's, when nobody reads. The stream need not have ended. */
+/* Closes and frees a snapshot stream, which need not have been read to its end. Call it on the
+ * event loop thread, while no other thread is reading the stream. */
 void snapshot_close(struct snapshot_stream *s);
 
-/* What is read from now on is of this database; at first of 0. */
+/* Selects the logical database (as in SELECT) for later reads from the stream. The default is 0. */
 void snapshot_select(struct snapshot_stream *s, uint8_t db);
 
 enum snapshot_result {
-    SNAPSHOT_MORE,        /* and there may be more */
-    SNAPSHOT_END,         /* a piece, the last one */
-    SNAPSHOT_E_IO,        /* the store failed to read: what was given is not all */
-    SNAPSHOT_E_TOO_LARGE, /* a value is larger than the piece may hold: likewise */
+    SNAPSHOT_MORE,        /* a batch was returned, and more may follow */
+    SNAPSHOT_END,         /* the last batch was returned */
+    SNAPSHOT_E_IO,        /* reading from the store failed; the output is incomplete */
+    SNAPSHOT_E_TOO_LARGE, /* a value exceeds the size limit of a batch; the output is incomplete */
 };
 #define SNAPSHOT_VALUE_MAX (64u << 20)
 
-/* A piece: what cut_read (redis/internal/db_snapshot.h) finds from *place on, where it begins at
- * scan_slot_place(slot_lo) or where the last one ended; SNAPSHOT_END: *place is CUT_PLACE_END
- * now. Keys that had expired are not given. Blocks for the disk: on any thread, one at a time. */
+/* Appends the next batch of keys and values of the snapshot to `records`, in the format of
+ * db_snapshot_read (redis/internal/db_snapshot.h), and advances *cursor. Start with *cursor =
+ * scan_slot_cursor(slot_lo). After SNAPSHOT_END, *cursor is DB_SNAPSHOT_CURSOR_END. Keys that had
+ * expired when the snapshot was taken are skipped. Blocks on the disk; any thread may call it, one
+ * at a time per stream. */
 enum snapshot_result snapshot_read_batch(struct snapshot_stream *s, uint64_t *cursor,
                                          const struct db_snapshot_read_options *options,
                                          struct buf *records);
-/* A part of one value, or nothing (cut_read_part). Otherwise the same. */
+/* Appends the next part of one key's large value in the snapshot to `out` (see
+ * db_snapshot_read_part). Returns SNAPSHOT_END on success or SNAPSHOT_E_IO. Blocks on the disk; any
+ * thread may call it, one at a time per stream. */
 enum snapshot_result snapshot_read_value_part(struct snapshot_stream *s, struct bytes key,
                                               struct dump_part *part, struct buf *out);
-/* The databases that have keys in its slots, a bit for each. Otherwise the same. */
+/* Sets *dbs to a bit mask of the logical databases that have keys in the stream's slots. Returns
+ * SNAPSHOT_END on success or SNAPSHOT_E_IO. Blocks on the disk; any thread may call it, one at a
+ * time per stream. */
 enum snapshot_result snapshot_databases(struct snapshot_stream *s, uint64_t *dbs);
 
 #endif

@@ -1,4 +1,5 @@
-/* Streams over the states that are kept for snapshots (snapshot_read.h, replica/snapshot_pin.c). */
+/* Streams over the replica states that are pinned for database snapshots (snapshot_read.h,
+ * replica/snapshot_pin.c). */
 #include "node/coordinator/snapshot_read.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -10,25 +11,27 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#define OPEN_TIMEOUT        (10000 * MS) /* until what was in memory is on its way to the disk */
-#define OVERLAY_OBJID_FIRST (1ull << 62) /* of what transactions made that are in the cut */
+#define OPEN_TIMEOUT (10000 * MS) /* maximum wait for the pinned memtable to be flushed */
+/* first object id for the transactions that stream_overlay applies */
+#define OVERLAY_OBJID_FIRST (1ull << 62)
 
 struct snapshot_stream {
-    struct list link; /* node->opens, while it waits */
+    struct list link; /* in the node's list of pending opens, until the stream is open */
     struct node *node;
     struct pin *pin;
     uint16_t slot_lo, slot_hi;
     uint64_t deadline;
-    bool request_pending, node_stopped; /* ended: of the node, with an answer on its way */
+    /* node_stopped: the node shut down while a request was pending */
+    bool request_pending, node_stopped;
     void (*done)(void *ctx, struct snapshot_stream *s, const char *error);
     void *ctx;
-    /* whoever reads */
+    /* state of the reading thread */
     struct view view;
     uint8_t db;
     bool begun, failed;
-    bool keys_only; /* then elements would be read for nothing */
+    bool keys_only; /* disables read-ahead, which would load unused elements */
     struct read_ahead read_ahead;
-    struct row_copies lent; /* rows of the collection that is read */
+    struct row_copies lent; /* rows of the collection that is being read */
 };
 
 /* ---- opening ---- */
@@ -51,7 +54,7 @@ static void open_failed(struct snapshot_stream *s, const char *error)
     done(ctx, NULL, error);
 }
 
-/* Is the pin the part of the snapshot that the row says? */
+/* Returns true if the pin matches its group's part in the snapshot's row. */
 static bool pin_matches_row(const struct pin *p, const struct db_snapshot_meta *row)
 {
     for (uint32_t i = 0; i < row->parts; i++) {
@@ -75,10 +78,12 @@ static void on_snapshot_row(void *ctx, struct parsed_reply result)
         return;
     }
     if (result.status != REPLY_STATUS_OK) {
-        open_failed(s, "TRYAGAIN the keeper of snapshots does not answer; send it again");
+        open_failed(s, "TRYAGAIN cannot open the snapshot because group 0, which stores the list "
+                       "of snapshots, did not reply; retry");
     } else if (result.type == REPLY_TYPE_NIL || !db_snapshot_meta_get(result.bytes, &row) ||
                !pin_matches_row(s->pin, &row)) {
-        open_failed(s, "NOSNAPSHOT there is no such snapshot (any more)");
+        open_failed(s, "NOSNAPSHOT there is no such snapshot: it has expired, was dropped, or "
+                       "never existed; create a new one");
     } else {
         s->pin->has_row = true;
         buf_clear(&s->pin->transactions);
@@ -97,8 +102,8 @@ static void request_snapshot_row(struct snapshot_stream *s)
     buf_deinit(&id);
 }
 
-/* A copy of what is in memory costs the reactor a millisecond at most; a flush costs every writer
- * of the disk more. */
+/* Copying a small memtable takes the event loop a millisecond at most, so that is tried first. A
+ * flush would cost every writer on this disk more. */
 static bool pin_make_readable(struct pin *p)
 {
     if (layers_pin_detach(p->state)) return true;
@@ -110,15 +115,15 @@ static void open_tick(struct snapshot_stream *s)
 {
     if (s->request_pending) return;
     if (s->pin->dropped) {
-        open_failed(s, "NOSNAPSHOT the snapshot's time is over, or it was dropped");
+        open_failed(s, "NOSNAPSHOT the snapshot has expired or was dropped; create a new one");
     } else if (!s->pin->has_row) {
         request_snapshot_row(s);
     } else if (pin_make_readable(s->pin)) {
         list_remove(&s->link);
         s->done(s->ctx, s, NULL);
     } else if (node_due(s->node, s->deadline)) {
-        open_failed(s, "TRYAGAIN this replica cannot write its memory to its store at the moment; "
-                       "ask another one, or try again");
+        open_failed(s, "TRYAGAIN cannot open the snapshot because this replica could not flush its "
+                       "memtable within 10 s; retry, or read from another replica");
     }
 }
 
@@ -128,11 +133,10 @@ void snapshot_open(struct node *n, uint64_t snapshot_id, uint16_t slot_lo, uint1
     ASSERT(slot_lo < slot_hi && slot_hi <= SLOT_COUNT);
     struct pin *p = groups_find_pin(n, snapshot_id, slot_lo, slot_hi);
     if (!p) {
-        done(
-            ctx, NULL,
-            "NOSNAPSHOT this node does not have that part of the snapshot: it was started anew, "
-            "has no replica of it, it is of several groups, or there is no such snapshot; SNAPSHOT "
-            "SPLITS says which ranges there are, and who has them");
+        done(ctx, NULL,
+             "NOSNAPSHOT this node does not have that part of the snapshot: the node restarted or "
+             "has no replica of it, the range spans several groups, or the snapshot does not "
+             "exist; SNAPSHOT SPLITS lists the ranges and their nodes");
         return;
     }
     struct snapshot_stream *s = mem_zalloc(sizeof *s);
@@ -201,7 +205,7 @@ static bool take_row(void *ctx, struct bytes key, struct bytes value)
     return false;
 }
 
-/* A run of a collection: a range of one row, for those are read ahead. */
+/* Reads a single row as a range, so that the read-ahead buffer serves it. */
 static enum view_result source_get(void *ctx, struct bytes key, struct bytes *value)
 {
     struct one_row row = {.stream = ctx};
@@ -214,7 +218,8 @@ static enum view_result source_get(void *ctx, struct bytes key, struct bytes *va
     return r;
 }
 
-/* The first reader's thread does what transactions in the cut have yet to do. */
+/* On the first read, applies the effects of the transactions that the snapshot includes but that
+ * this group had not applied yet. */
 static void stream_overlay(struct snapshot_stream *s)
 {
     const struct pin *p = s->pin;
@@ -261,7 +266,7 @@ enum snapshot_result snapshot_read_batch(struct snapshot_stream *s, uint64_t *cu
     }
 }
 
-/* Rows of one value are not beside each other: nothing is read ahead. */
+/* Read-ahead is off, because the rows of one value are not adjacent. */
 enum snapshot_result snapshot_read_value_part(struct snapshot_stream *s, struct bytes key,
                                               struct dump_part *part, struct buf *out)
 {
@@ -280,7 +285,7 @@ enum snapshot_result snapshot_databases(struct snapshot_stream *s, uint64_t *dbs
     return s->view.missed ? SNAPSHOT_E_IO : SNAPSHOT_END;
 }
 
-/* ---- who has what ---- */
+/* ---- ranges and their nodes ---- */
 
 uint32_t snapshot_replica_nodes(struct node *n, uint32_t group, uint16_t *node)
 {

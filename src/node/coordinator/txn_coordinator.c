@@ -1,9 +1,9 @@
-/* A transaction over several groups, at its coordinator: the node that the client is connected to.
- * txn/twopc.h says what comes after what; here that is carried out: what is asked of whom, and what
- * the client is told.
+/* The coordinator of a transaction over several groups, which is the node that the client is
+ * connected to. txn/twopc.h defines the sequence of steps. This file sends the requests to the
+ * groups and the reply to the client.
  *
- * A try that ends because somebody else has its keys, or because a leader changed, is followed by
- * another with a new id and the same age, so that it wins in the end. */
+ * An attempt that is aborted by a lock conflict or a leader change is retried with a new id and the
+ * same age, so that it eventually wins under wound-wait. */
 #include "node/coordinator/txn_coordinator.h"
 #include "redis/command/scan_txn.h"
 #include "base/assert.h"
@@ -13,24 +13,25 @@
 
 #include <inttypes.h>
 
-#define SCAN_BACKOFF_FACTOR 8    /* times as long as it kept writers waiting in vain, at most */
-#define BACKOFF_MS_MAX      2000 /* ms */
+/* a failed scan backs off up to this many times as long as it blocked writers */
+#define SCAN_BACKOFF_FACTOR 8
+#define BACKOFF_MS_MAX      2000
 #define RESEND_AFTER        (20 * MS)
-#define LOCK_ITEMS_MAX                                                                             \
-    1000 /* that are asked for at once: the leader locks and reads them in one turn */
+/* Locks per LOCK request; the leader handles them in one loop iteration. */
+#define LOCK_ITEMS_MAX 1000
 
 /* Giving up after PREPARE leaves the outcome unknown and the keys locked until recovery, so a
  * commit gets this long even if it begins just before the deadline. */
 #define COMMIT_TIME_MIN (2000 * MS)
 
 #define TEXT_TXN_LOCKED                                                                            \
-    "TXNABORT keys of this transaction were locked by others, or their leaders changed, for 10 "   \
-    "s; nothing was changed, send it again"
+    "TXNABORT keys of this transaction were locked by other transactions, or their leaders kept "  \
+    "changing, for 10 s; nothing was changed, send it again"
 #define TEXT_CONTENDED                                                                             \
     "TRYAGAIN overloaded: too many transactions are waiting for the same keys; nothing was "       \
     "changed, send it again after a pause"
 
-/* ---- making and ending ---- */
+/* ---- lifecycle ---- */
 
 static void transaction_free(struct transaction *t)
 {
@@ -90,16 +91,16 @@ struct transaction *transaction_new(struct node *n, struct request *r)
     return t;
 }
 
-/* ---- the machine's effects ---- */
+/* ---- requests to participants ---- */
 
 struct part_request {
     struct transaction *t;
     uint32_t part;
     uint64_t seq;
     bool locks;
-    uint32_t step; /* of the trace; 0: none */
+    uint32_t step; /* step number in the trace; 0: not traced */
     struct buf report;
-    uint64_t read_position; /* of the group's log: struct hold */
+    uint64_t read_position; /* position in the group's log that the reply reflects */
 };
 
 static void keep_error(struct transaction *t, struct bytes text)
@@ -107,7 +108,7 @@ static void keep_error(struct transaction *t, struct bytes text)
     if (!t->error.size) buf_append_bytes(&t->error, text);
 }
 
-/* What an answer that is an error means for the machine. */
+/* Maps a participant's error reply to an event for the state machine. */
 static uint8_t event_for_error(struct transaction *t, struct parsed_reply result)
 {
     bool lost = result.status == REPLY_STATUS_UNKNOWN;
@@ -120,7 +121,8 @@ static uint8_t event_for_error(struct transaction *t, struct parsed_reply result
                : TXN_EV_NO;
 }
 
-/* LOCK: token, times, rows. False: it cannot be read. */
+/* Parses a LOCK reply: the lock token, the group's time, the newest age, and the rows. Returns
+ * false if the reply is malformed. */
 static bool parse_lock_reply(struct transaction *t, struct txn_participant *p,
                              struct parsed_reply result)
 {
@@ -150,14 +152,16 @@ static void handle_reply(struct transaction *t, uint32_t i, struct parsed_reply 
     } else if (p->last_effect == TXN_FX_LOCK) {
         if (parse_lock_reply(t, p, result)) {
             if (!p->lo.size && p->items_requested < p->items.size)
-                send_part(t, i); /* the next piece */
+                send_part(t, i); /* request the next batch of locks */
             else
                 transaction_event(t, TXN_EV_YES, i);
         } else {
-            keep_error(t, BYTES("ERR a group's leader answers what this node cannot read"));
+            keep_error(t,
+                       BYTES("ERR a group's leader sent a malformed reply to a lock request; "
+                             "nothing was changed; check that all nodes run compatible versions"));
             transaction_event(t, TXN_EV_NO, i);
         }
-    } else if (result.type == REPLY_TYPE_INTEGER) { /* PREPARED, RESOLVE, DECIDE */
+    } else if (result.type == REPLY_TYPE_INTEGER) { /* replies to PREPARED, RESOLVE and DECIDE */
         t->retryable = true;
         transaction_event(t,
                           result.number > 0    ? TXN_EV_YES
@@ -201,7 +205,7 @@ static void send_finish(struct transaction *t, uint32_t i, uint64_t seq, bool co
     buf_deinit(&id), buf_deinit(&number);
 }
 
-/* A LOCK that was granted although its transaction had been told to end first. */
+/* Returns true for a LOCK that was granted after its transaction had been aborted. */
 static bool locked_late(const struct part_request *a, struct parsed_reply result)
 {
     return a->locks && !a->t->node->dead && result.status == REPLY_STATUS_OK;
@@ -218,14 +222,14 @@ static void on_reply(void *ctx, struct parsed_reply result)
     if (current)
         handle_reply(t, i, result);
     else if (locked_late(a, result))
-        send_finish(t, i, 0, false); /* whose answer is for nobody */
+        send_finish(t, i, 0, false); /* release the lock; the reply is ignored */
     buf_deinit(&a->report);
     mem_free(a);
     t->in_flight--;
     transaction_free_if_over(t);
 }
 
-/* The next ones to ask for. */
+/* Returns the next batch of encoded locks to request. */
 static struct bytes next_items(struct txn_participant *p)
 {
     struct bytes left = {p->items.data + p->items_requested, p->items.size - p->items_requested};
@@ -273,7 +277,8 @@ static void send_lock(struct transaction *t, uint32_t i, struct bytes id)
         locks_put_item(&number, LOCK_GROUP, bytes_of(p->slot, 2));
     struct bytes n = buf_bytes(&number);
     struct bytes items = p->lo.size ? bytes_of(n.data + 16, n.size - 16) : next_items(p);
-    /* What is watched is looked at once all is locked, for then it stays as it is. */
+    /* Watched keys are checked with the last batch, when they are locked and can no longer
+     * change. */
     if (p->items_requested < p->items.size) watches = (struct bytes){0};
     send_as(t, i, ++t->part[i].request_seq, true, "synod|lock",
             (struct bytes[]){id, buf_bytes(&start), bytes_of(n.data, 8), buf_bytes(&p->lo),
@@ -326,12 +331,12 @@ static void send_part(struct transaction *t, uint32_t i)
     case TXN_FX_RESOLVE: send(t, i, "synod|resolve", &d, 1); break;
     case TXN_FX_DECIDE: send(t, i, "synod|decide", &d, 1); break;
     case TXN_FX_FINISH: send_finish(t, i, ++p->request_seq, p->commit); break;
-    default: ASSERT(!"not a part's effect");
+    default: ASSERT(!"not an effect for a participant");
     }
     buf_deinit(&id), buf_deinit(&number), buf_deinit(&record);
 }
 
-/* ---- the answer ---- */
+/* ---- replies to the client ---- */
 
 void transaction_reply(struct transaction *t)
 {
@@ -361,7 +366,7 @@ static void fail_with_error(struct transaction *t, const char *text)
     transaction_reply(t);
 }
 
-/* Another try, as old as the first. */
+/* Starts another attempt with the same age, after a random back-off. */
 static struct transaction *start_retry(struct transaction *t)
 {
     struct node *n = t->node;
@@ -408,12 +413,12 @@ static void on_aborted(struct transaction *t)
 {
     struct node *n = t->node;
     struct buf text = {0};
-    if (t->watch_failed &&
-        t->r->command->kind == CMD_IS_ONCE) { /* perhaps it was itself who wrote */
+    /* an earlier copy of this request may have made the write */
+    if (t->watch_failed && t->r->command->kind == CMD_IS_ONCE) {
         start_retry(t)->nil = true;
         return;
     }
-    if (t->watch_failed) { /* somebody wrote to what it watched */
+    if (t->watch_failed) { /* a watched key was modified */
         buf_clear(&t->reply);
         reply_nil_array(&(struct reply){&t->reply, t->r->version});
         transaction_reply(t);
@@ -427,10 +432,10 @@ static void on_aborted(struct transaction *t)
         buf_append_bytes(&text, buf_bytes(&t->error));
     else if (t->view)
         buf_printf(&text,
-                   "TXNABORT keys of this transaction were locked by others, a writer needed keys "
-                   "that it had only read, their leaders "
-                   "changed, or its time was over; nothing was changed: BEGIN RETRY %" PRIu64
-                   " begins again, as old as this one",
+                   "TXNABORT the transaction was aborted by a lock conflict, by a writer that "
+                   "needed keys which it had only read, by a leader change, or by its timeout; "
+                   "nothing was changed; to keep its priority, start over with BEGIN RETRY %" PRIu64
+                   " and resend its commands",
                    t->start);
     else
         buf_printf(&text, "%s", explain_timeout(t));
@@ -452,7 +457,7 @@ void transaction_event(struct transaction *t, uint8_t event, uint32_t part)
         txn_step(&t->machine, &(struct txn_event){event, part}, on_effect, t);
 }
 
-/* ---- carrying it out ---- */
+/* ---- driving the state machine ---- */
 
 void transaction_reject(struct transaction *t)
 {
@@ -475,7 +480,7 @@ void transaction_reject_with(struct transaction *t, const char *text)
 
 void transaction_retry(struct transaction *t)
 {
-    /* What the client of an open one was answered cannot be said again. */
+    /* An interactive transaction cannot be retried, because its client has already seen replies. */
     if (t->view || t->node->now >= t->deadline) {
         transaction_event(t, TXN_EV_GIVE_UP, 0);
         return;
@@ -511,7 +516,7 @@ static void on_outcome(struct transaction *t, uint8_t outcome)
 
 static void begin_lock(struct transaction *t, uint32_t i)
 {
-    bool grows = t->view || t->undeclared_keys; /* else it asks for all that it has */
+    bool grows = t->view || t->undeclared_keys; /* otherwise `items` already lists all locks */
     if (!t->part[i].lo.size && grows) transaction_put_items(t, i);
     t->part[i].items_requested = t->part[i].lo.size ? t->part[i].items.size : 0;
 }
@@ -570,14 +575,14 @@ static void begin(struct transaction *t)
     if (t->parts) {
         txn_init(&t->machine, t->state, t->parts);
         transaction_event(t, TXN_EV_BEGIN, 0);
-    } else { /* a script, of which nobody knows yet where it goes */
+    } else { /* a script without declared keys has no participants yet */
         txn_init_interactive(&t->machine);
         if (t->trace) txn_trace_eval_begin(t);
         transaction_evaluate(t);
     }
 }
 
-/* An overload refusal is always an error reply. The other two close the connection of a script or
+/* An overload rejection is always an error reply. The other two close the connection of a script or
  * an EXEC, as the same timeouts of a running transaction do. */
 static void reject_queued(struct transaction *t, enum txn_admission why)
 {
@@ -609,7 +614,8 @@ static void transaction_tick(struct timer *a)
     struct transaction *t = LIST_OF(a, struct transaction, timer);
     struct node *n = t->node;
     if (t->trace) txn_trace_tick(t);
-    /* Who hung up before anything was prepared will not hear of it: others may have the keys. */
+    /* A client that disconnects before PREPARE cannot receive the result, so its locks are
+     * released. */
     bool early = t->machine.phase <= TXN_VALIDATING_READERS;
     uint64_t deadline = t->commit_until > t->deadline ? t->commit_until : t->deadline;
     bool late = n->now > deadline || (t->wait_until && n->now > t->wait_until) ||
@@ -632,7 +638,7 @@ static void transaction_tick(struct timer *a)
     transaction_free_if_over(t);
 }
 
-/* The request has its own end. */
+/* The transaction completes the request itself. */
 static void begin_with(struct request *r, bool traced)
 {
     struct node *n = r->node;
@@ -694,7 +700,7 @@ uint32_t txn_kill_scripts(struct node *n)
     return killed;
 }
 
-/* The requests that it asked with end it (request_free_all). */
+/* A transaction with requests in flight is freed when request_free_all completes them. */
 void txn_free_all(struct node *n)
 {
     struct list *next;
@@ -704,7 +710,10 @@ void txn_free_all(struct node *n)
         t->over = true;
         if (t->r) t->r->owner_timer = NULL;
         t->r = NULL;
-        if (t->session) txn_session_aborted(t->session, "CLUSTERDOWN the node stops");
+        if (t->session)
+            txn_session_aborted(t->session,
+                                "CLUSTERDOWN the node is shutting down, so the transaction was "
+                                "aborted; retry on another node");
         if (t->trace) txn_trace_drop(t);
         txn_queue_leave(t);
         transaction_free_if_over(t);

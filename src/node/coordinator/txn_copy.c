@@ -1,13 +1,14 @@
-/* A large object on its way to another slot (redis/internal/staged_copy.h): some rows are read at
- * one leader and staged at the other, then the next. The transaction's machine knows nothing of it:
- * for that this is one long evaluation. */
+/* Copies a large value to another slot (redis/internal/staged_copy.h). Batches of rows are read
+ * from one leader and staged at the other, one after another. The two-phase commit state machine
+ * sees the whole copy as one long evaluation. */
 #include "node/coordinator/txn_coordinator.h"
 #include "redis/internal/staged_copy.h"
 
-#define TRIES_MAX       3           /* that have all the time which they need */
-#define KEEPALIVE_EVERY (3000 * MS) /* leaders let go of what nobody asks about */
+#define TRIES_MAX 3 /* only this many attempts have their deadline extended */
+/* leaders drop the locks of a transaction that sends no requests */
+#define KEEPALIVE_EVERY (3000 * MS)
 
-/* False: the transaction has ended meanwhile, or ends of this. */
+/* Returns false if the transaction has already ended, or if this reply ends it. */
 static bool may_continue(struct transaction *t, struct parsed_reply result)
 {
     if (t->over || t->machine.phase != TXN_EVALUATING || !t->r) return false;
@@ -79,7 +80,7 @@ static void on_rows_read(void *ctx, struct parsed_reply result)
         const struct txn_participant *to = &t->part[t->copy.to];
         struct reader r = reader_of(result.bytes);
         struct buf b = {0};
-        (void)reader_take(&r, 24); /* what a LOCK tells before its rows */
+        (void)reader_take(&r, 24); /* skip the header of the LOCK reply */
         txn_put_id(&b, t->id), buf_u64(&b, to->token);
         struct bytes arg[] = {{b.data, 16},
                               {b.data + 16, 8},
@@ -87,7 +88,7 @@ static void on_rows_read(void *ctx, struct parsed_reply result)
                               buf_bytes(&t->copy.staged),
                               {r.at, reader_remaining(&r)}};
         (void)reader_blob(&r);
-        rewrite(&t->copy.lo, reader_blob(&r)); /* where these end */
+        rewrite(&t->copy.lo, reader_blob(&r)); /* the end of this batch is the start of the next */
         t->in_flight++;
         router_send_args(t->node, to->group, "synod|stage", arg, 5, on_rows_staged, t);
         buf_deinit(&b);
@@ -101,7 +102,7 @@ void transaction_copy(struct transaction *t, struct bytes row)
     t->copy.from = transaction_part_of(t, t->node->slot_group[be16_get(prefix)]);
     t->copy.to = transaction_part_of(t, t->node->slot_group[be16_get(row.data)]);
     if (t->copy.from == t->parts || t->copy.to == t->parts)
-        return transaction_retry(t); /* the map has changed meanwhile */
+        return transaction_retry(t); /* the cluster map has changed */
     rewrite(&t->copy.row, row);
     rewrite(&t->copy.lo, bytes_of(prefix, KEYS_SUB_HEAD));
     keys_sub(&t->copy.hi, be16_get(prefix), be64_get(prefix + 3) + 1, (struct bytes){0});

@@ -1,6 +1,6 @@
-/* Evaluating a transaction over several groups: the command, or EXEC with all of its own, on a view
- * over rows that the groups' leaders have handed out. What it misses is asked for, and all is
- * evaluated again; what it writes is cut up by group. */
+/* Evaluates a transaction over several groups. The command, or EXEC with all its commands, runs on
+ * a view over the rows that the groups' leaders have returned. If a row is missing, it is fetched
+ * and the evaluation starts again. The resulting writes are split by group. */
 #include "base/assert.h"
 #include "redis/encoding/counted_map.h"
 #include "redis/internal/staged_copy.h"
@@ -17,21 +17,28 @@
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 
-#define ROWS_MAX                 (128u << 20) /* bytes that a transaction may read */
-#define WRITES_MAX               (256u << 20) /* ... or write */
-#define RECORD_SPARE             8192         /* of a Prepared record, besides effects and locks */
-#define FETCHES_MAX              100000u
-#define SCRIPT_EVAL_TIME_FACTOR  4 /* times lua-time-limit: of all evaluations of a command */
-#define EVAL_TIME_MAX            (10000 * MS) /* ... that comes to no keys but those that it names */
-#define PREFETCH_AFTER           4  /* rows of a collection: then twice as many come at once */
-#define PREFETCH_DOUBLINGS_MAX   12 /* times */
-#define PREFETCH_BYTES_MAX       (ROWS_MAX / 4 * 3) /* what is left is for rows that are really read */
-#define SCAN_PARALLEL_GROUPS_MAX 64                 /* groups, of a MiB each at most */
-#define GUESS_AFTER              4 /* keys that a script has used: who needs few gets just those */
-#define GUESS_FACTOR             16u /* as many locks may be asked for, on a guess (script/key_discovery.c) */
+#define ROWS_MAX   (128u << 20) /* bytes that a transaction may read */
+#define WRITES_MAX (256u << 20) /* bytes that a transaction may write */
+/* bytes of a Prepared record besides its effects and locks */
+#define RECORD_SPARE 8192
+#define FETCHES_MAX  100000u
+/* all evaluations of a script may take this many times lua-time-limit */
+#define SCRIPT_EVAL_TIME_FACTOR 4
+/* the same limit for a command that uses only declared keys */
+#define EVAL_TIME_MAX (10000 * MS)
+/* the fetch size doubles after this many misses in a collection */
+#define PREFETCH_AFTER         4
+#define PREFETCH_DOUBLINGS_MAX 12
+/* leaves the rest for rows that are really read */
+#define PREFETCH_BYTES_MAX       (ROWS_MAX / 4 * 3)
+#define SCAN_PARALLEL_GROUPS_MAX 64 /* each group returns at most 1 MiB */
+/* locks are guessed only after a script has used this many keys */
+#define GUESS_AFTER  4
+#define GUESS_FACTOR 16u /* guessed locks per key used (script/key_discovery.c) */
 
-/* A key that was only to be read is written to: it has expired, and whoever meets it deletes it.
- * Looks at the effects from `from` on. UINT32_MAX: none. */
+/* Upgrades shared locks on keys that the evaluation wrote, which happens when a read finds an
+ * expired key and deletes it. Examines the effects from offset `from`. Returns the participant
+ * whose locks were upgraded, or UINT32_MAX if there is none. */
 static uint32_t upgrade_locks(struct transaction *t, const struct view *v, size_t from)
 {
     struct reader r = reader_of(bytes_of(v->effects.data + from, v->effects.size - from));
@@ -61,7 +68,7 @@ static void effect_copy(struct buf *out, const struct effect *e)
     }
 }
 
-/* Rows of elements do not tell of which database they are, and their leader must know (WATCH). */
+/* The rows of collection elements do not name their database, but the leader needs it for WATCH. */
 static void put_databases(struct buf *out, uint16_t slot, uint64_t dbs)
 {
     if (dbs == 1 || MUTANT(MUTANT_DB_WRITES_UNREPORTED)) return;
@@ -79,14 +86,15 @@ static void split_effects(struct transaction *t, const struct view *v)
         uint16_t slot = e.op == EFFECT_COUNT ? e.slot : be16_get(e.key.data);
         if (at != slot) i = transaction_part_of(t, n->slot_group[slot]);
         at = slot;
-        if (i == t->parts) continue; /* the map has changed: the leader will say so */
+        if (i == t->parts) continue; /* the map has changed; the leader will reject the request */
         if (!t->part[i].effects.size) put_databases(&t->part[i].effects, slot, v->dbs_written);
         effect_copy(&t->part[i].effects, &e);
         t->state[i].writes = true;
     }
 }
 
-/* How often rows of this one's collection were missing, one by one, in this command. */
+/* Counts a miss in the collection of `row`, and returns the number of misses during this
+ * command. */
 static uintptr_t count_collection_miss(struct transaction *t, struct bytes row)
 {
     uint64_t collection = hash64(bytes_of(row.data, KEYS_SUB_HEAD), 0);
@@ -100,9 +108,10 @@ static void put_row(struct buf *out, struct bytes like, uint64_t id)
     counted_map_row_key(out, be16_get(like.data), be64_get(like.data + 3), id);
 }
 
-/* A row of a collection is missing. Each costs a way to its group and an evaluation from the start,
- * so who needs many gets ever more of those beside it too: of those above it if the one below is
- * known, for then it is read upwards, else of those below. True: these, backwards. */
+/* Widens the fetch of a missing collection row. Each miss costs a round trip and a new evaluation,
+ * so repeated misses fetch exponentially more neighbouring rows. If the previous row is known, the
+ * command is reading upwards and the following rows are fetched; otherwise the preceding rows are.
+ * Returns true if the range must be read in reverse. */
 static bool widen_fetch(struct transaction *t, struct buf *lo, struct buf *hi)
 {
     struct bytes row = buf_bytes(lo);
@@ -129,7 +138,8 @@ static bool widen_fetch(struct transaction *t, struct buf *lo, struct buf *hi)
     return !up;
 }
 
-/* The rest of what the evaluation missed, from the group that has its beginning. */
+/* Fetches the unknown part of the range that the evaluation missed, from the group in which it
+ * starts. */
 static void fetch_more(struct transaction *t, const struct view *v)
 {
     struct buf lo = {0}, hi = {0};
@@ -142,11 +152,12 @@ static void fetch_more(struct transaction *t, const struct view *v)
     if (lo.size >= 2 && be16_get(lo.data) < SLOT_COUNT)
         i = transaction_part_of(t, t->node->slot_group[be16_get(lo.data)]);
     if (remote_rows_bytes(t->rows) > ROWS_MAX) {
-        transaction_reject_with(t, "ERR the transaction reads more than 128 MiB; do it in parts");
+        transaction_reject_with(t, "ERR the transaction reads more than 128 MiB; nothing was "
+                                   "changed; split it into smaller transactions");
     } else if (!budget_available(t->node)) {
         transaction_reject_with(t, ERR_MEMORY_BUDGET);
     } else if (i == t->parts) {
-        transaction_retry(t); /* the map has changed meanwhile */
+        transaction_retry(t); /* the cluster map has changed */
     } else {
         struct txn_participant *p = &t->part[i];
         buf_deinit(&p->lo), buf_deinit(&p->hi);
@@ -158,7 +169,8 @@ static void fetch_more(struct transaction *t, const struct view *v)
     buf_deinit(&lo), buf_deinit(&hi);
 }
 
-/* A walk from the beginning will most likely come to all groups: they are asked at once. */
+/* A scan from the beginning will probably reach all groups, so their first pages are fetched in
+ * parallel. */
 static void fetch_first_pages(struct transaction *t, struct bytes first)
 {
     const uint32_t *group = t->node->slot_group;
@@ -184,8 +196,8 @@ static bool fits(const struct transaction *t, const struct view *v)
     return true;
 }
 
-/* A script came to a key: it must be locked. If it is not, the evaluation is lost, and comes back
- * once it is. */
+/* Called when a script accesses a key. If the key is not locked, the evaluation is discarded and
+ * repeated once the lock is granted. */
 static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
 {
     struct transaction *t = ctx;
@@ -225,17 +237,16 @@ bool transaction_lock_round(struct transaction *t, uint64_t confirm_before)
     return any;
 }
 
-/* What an evaluation lacks that missed: a key's lock, or rows. */
+/* Fetches the locks or rows that the evaluation lacked. */
 static void fetch_missing(struct transaction *t, const struct view *v)
 {
     uint64_t most =
         SCRIPT_EVAL_TIME_FACTOR * script_engine_limits(t->node->scripts.engine)->time_ns;
     if (!t->discovers_keys) most = EVAL_TIME_MAX;
     if (t->eval_ns > most || ++t->fetches > FETCHES_MAX)
-        transaction_reject_with(
-            t, "ERR the transaction came to too many keys that it had not declared, or parts of "
-               "large values, one after another; nothing was changed: declare keys, or do it in "
-               "parts");
+        transaction_reject_with(t, "ERR the transaction needed too many round trips for undeclared "
+                                   "keys or for parts of large values; nothing was changed; "
+                                   "declare its keys, or split it into smaller transactions");
     else if (t->needs_locks && t->node->now < t->deadline && txn_queue_defer(t))
         transaction_retry(t);
     else if (t->needs_locks)
@@ -263,8 +274,8 @@ static bool uses_locked_slot(const struct transaction *t, const struct command *
     return t->part[part].scans;
 }
 
-/* It was sent as a command of one group, so those behind it did not wait. Was one of them about
- * keys that it has come to since? */
+/* The request was first sent as a single-group command, so the client's later commands did not wait
+ * for it. Returns true if one of them has used keys that the transaction has locked since. */
 static bool is_overtaken(const struct transaction *t)
 {
     const struct client *c = t->r->client;
@@ -294,9 +305,8 @@ static void start_commit(struct transaction *t, const struct view *v)
     if (fits(t, v))
         transaction_event(t, TXN_EV_EVALUATED, 0);
     else
-        transaction_reject_with(
-            t, "ERR the transaction would write too much in one group; nothing was changed, do "
-               "it in parts");
+        transaction_reject_with(t, "ERR the transaction would write too much data in one group; "
+                                   "nothing was changed; split it into smaller transactions");
 }
 
 static void reply_refused(struct transaction *t, const struct view *v)
@@ -352,7 +362,7 @@ void transaction_run(struct transaction *t, struct view *v)
     if (t->reply.size > REPLY_MAX && !v->refused) v->refused = VIEW_REPLY_TOO_LARGE;
 }
 
-/* What the command of an open one did is as if it had not been said. */
+/* Undoes the writes of an interactive transaction's current command. */
 static void undo_command(struct transaction *t, bool will_rerun)
 {
     if (!t->view) return;
@@ -365,7 +375,8 @@ static void on_evaluated(struct transaction *t, struct view *v)
     if (t->trace) txn_trace_eval_end(t, v->missed ? "rows are missing" : "all commands are done");
     if (v->refused) {
         reply_refused(t, v);
-        if (v->refused == VIEW_INTERNAL_ERROR) return transaction_reject(t); /* ends a BEGIN too */
+        /* also aborts an interactive transaction */
+        if (v->refused == VIEW_INTERNAL_ERROR) return transaction_reject(t);
         undo_command(t, false);
         return t->view ? transaction_reply(t) : transaction_reject(t);
     }
@@ -377,8 +388,8 @@ static void on_evaluated(struct transaction *t, struct view *v)
     start_commit(t, v);
 }
 
-/* The command, or EXEC with all of its own; of an open one over what those before it have written.
- * bounded: if it takes long, it goes to another thread. */
+/* Evaluates the command, or EXEC with all its commands. An interactive transaction sees the writes
+ * of its earlier commands. If `bounded` is set, a long evaluation moves to a worker thread. */
 static void evaluate(struct transaction *t, bool bounded)
 {
     struct node *n = t->node;
@@ -395,7 +406,7 @@ static void evaluate(struct transaction *t, bool bounded)
     slice_measure(n);
     if (t->needs_locks) {
         ASSERT(v->missed);         /* INV-SCRIPT-4 */
-        v->refused = VIEW_ALLOWED; /* what is in the plan must be locked, whatever comes of it */
+        v->refused = VIEW_ALLOWED; /* the planned locks must be taken regardless of the result */
     }
     if (v->refused != VIEW_LONG_RUNNING || !bounded) return on_evaluated(t, v);
     undo_command(t, true);
@@ -407,7 +418,7 @@ void transaction_offload_done(struct transaction *t, struct view *v)
 {
     if (v->refused != VIEW_LOCKED) return on_evaluated(t, v);
     undo_command(t, true);
-    evaluate(t, false); /* as far as the keys that it lacks */
+    evaluate(t, false); /* run on the event loop up to the keys that are not locked */
 }
 
 static void commit(struct transaction *t)
@@ -425,7 +436,8 @@ static void commit(struct transaction *t)
         done = idempotency_commit(v, buf_bytes(&t->token), &out);
     else
         reply_ok(&out);
-    if (v->refused || done == VIEW_FOUND) { /* done before: what was said again is not done */
+    /* VIEW_FOUND: the token was committed before, so the new writes are discarded */
+    if (v->refused || done == VIEW_FOUND) {
         if (v->refused) reply_refused(t, v);
         transaction_reply(t);
         transaction_event(t, TXN_EV_REJECTED, 0);
@@ -443,7 +455,7 @@ void transaction_evaluate(struct transaction *t)
     if (t->node->wall_ms > t->now_ms) t->now_ms = t->node->wall_ms;
     if (t->view && !t->r->command->fn)
         commit(t);
-    else if (!budget_available(t->node)) /* its reply comes on top of its rows */
+    else if (!budget_available(t->node)) /* the reply needs memory in addition to the rows */
         transaction_reject_with(t, ERR_MEMORY_BUDGET);
     else if (t->long_running)
         transaction_offload(t);

@@ -1,15 +1,16 @@
-/* Transactions that all have finished are forgotten at their anchors, many at a time: nobody waits
- * for it, and an entry for each would be a fifth of all that transactions write. What is lost on
- * the way, with a leader or this node, the anchor's leader finds by its age (txn_locks.c). */
+/* Deletes the decision records of finished transactions from their primary groups, in batches. No
+ * client waits for the deletion, and one log entry per transaction would be a fifth of all that
+ * transactions write. If a batch is lost with a leader or with this node, the primary's leader
+ * finds the records by their age (txn_recover.c). */
 #include "node/coordinator/txn_coordinator.h"
 #include "base/mem.h"
 #include "redis/internal/participant.h"
 
 #define FORGET_AFTER (20 * MS)
-#define FORGET_BYTES 4096 /* of ids: no longer than that is waited */
+#define FORGET_BYTES 4096 /* a batch of ids of this size is sent at once */
 
 struct txn_gc {
-    struct buf *ids; /* by group */
+    struct buf *ids; /* indexed by group id */
     uint32_t groups;
     struct node *node;
     struct timer timer;

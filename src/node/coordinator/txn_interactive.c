@@ -1,11 +1,13 @@
-/* BEGIN, COMMIT, ROLLBACK, SAVEPOINT: a transaction whose commands are answered one by one, each
- * seeing what those before it wrote. It is a transaction over groups like any other
- * (txn_coordinator.c) whose locks come by and by: each command locks its keys before it is
- * evaluated, here, and all that was written is committed at once by COMMIT.
+/* Interactive transactions: BEGIN, COMMIT, ROLLBACK and SAVEPOINT. Each command gets its reply at
+ * once and sees the writes of the commands before it.
  *
- * One that ended by itself (somebody older wanted its keys, a leader changed, its time was over)
- * leaves its connection refusing commands until COMMIT or ROLLBACK, so that what a client sends
- * without looking is not done outside of it. */
+ * This is an ordinary cross-group transaction (txn_coordinator.c) that acquires its locks
+ * incrementally. Each command locks its keys and is then evaluated on this node. COMMIT commits all
+ * writes atomically.
+ *
+ * The server may abort the transaction, because an older transaction needs its keys, a leader
+ * changes, or it times out. The connection then rejects commands until COMMIT or ROLLBACK, so that
+ * the rest of a pipeline does not run outside the transaction. */
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"
 #include "redis/command/multi.h"
@@ -14,9 +16,10 @@
 
 #include <strings.h>
 
-#define TIMEOUT_MS      10000       /* of BEGIN without TIMEOUT */
-#define KEEPALIVE_EVERY (3000 * MS) /* whether all is still locked; its leaders wait for longer */
-#define CONFIRM_AFTER   (500 * MS)  /* half the time after which a leader takes a reader for idle */
+#define TIMEOUT_MS 10000 /* default for BEGIN without TIMEOUT */
+/* shorter than the time after which leaders drop unused locks */
+#define KEEPALIVE_EVERY (3000 * MS)
+#define CONFIRM_AFTER   (500 * MS) /* half the time after which a leader considers a reader idle */
 #define SAVEPOINTS_MAX  1000u
 #define NAME_MAX_SIZE   64u
 
@@ -27,23 +30,24 @@ struct savepoint {
 
 struct session {
     struct client *client;
-    struct transaction *t; /* NULL: it has ended by itself */
+    struct transaction *t; /* NULL once the server has aborted it */
     bool read_only;
-    bool keyed; /* a command had keys: the first of them is in slot `slot` */
+    bool keyed; /* a command had keys, and `slot` is the slot of the first one */
     uint16_t slot;
-    char *abort_error; /* it has */
+    char *abort_error; /* the error for further commands after an abort */
     struct savepoint *savepoint;
     uint32_t savepoints;
 };
 
-/* ---- making and ending ---- */
+/* ---- lifecycle ---- */
 
 static void savepoints_truncate(struct session *s, uint32_t count)
 {
     while (s->savepoints > count) mem_free((void *)s->savepoint[--s->savepoints].name.data);
 }
 
-/* Its connection is as before BEGIN; what becomes of the transaction is up to the caller. */
+/* Returns the connection to its state before BEGIN. The caller must commit or abort the
+ * transaction. */
 static void session_detach(struct client *c)
 {
     struct session *s = c->session;
@@ -79,7 +83,7 @@ void txn_session_aborted(struct session *s, const char *why)
 struct options {
     bool read_only;
     int64_t timeout_ms;
-    uint64_t start; /* 0: a new one */
+    uint64_t start; /* the age given with RETRY; 0 for a new transaction */
 };
 
 static bool is_word(struct bytes b, const char *word)
@@ -87,7 +91,7 @@ static bool is_word(struct bytes b, const char *word)
     return b.size == strlen(word) && strncasecmp((const char *)b.data, word, b.size) == 0;
 }
 
-/* An age that was given for a BEGIN RETRY: of the time in which a transaction can have begun. */
+/* Returns true if the age given with BEGIN RETRY lies within the last two hours. */
 static bool age_is_valid(struct node *n, int64_t age)
 {
     uint64_t now = txn_age(n), most = (uint64_t)2 * TXN_SESSION_TIMEOUT_MS_MAX << 20;
@@ -106,15 +110,15 @@ static bool parse_begin(struct node *n, const struct cmd_args *a, struct options
             o->read_only = true;
         } else if (more && is_word(a->v[i], "timeout")) {
             if (!bytes_to_i64(a->v[i + 1], &v) || v < 1 || v > n->begin_timeout_ms_max) {
-                reply_errorf(out, "ERR TIMEOUT is 1 to %lld ms",
+                reply_errorf(out, "ERR BEGIN TIMEOUT must be an integer from 1 to %lld ms",
                              (long long)n->begin_timeout_ms_max);
                 return false;
             }
             o->timeout_ms = v;
         } else if (more && is_word(a->v[i], "retry")) {
             if (!bytes_to_i64(a->v[i + 1], &v) || !age_is_valid(n, v)) {
-                reply_error(out, "ERR RETRY takes the number that a -TXNABORT of the last two "
-                                 "hours named");
+                reply_error(out, "ERR RETRY needs the number from a TXNABORT error of the last two "
+                                 "hours; omit RETRY to start a new transaction");
                 return false;
             }
             o->start = (uint64_t)v;
@@ -151,7 +155,7 @@ void txn_session_begin(struct client *c, const struct cmd_args *a, struct reply 
     reply_ok(out);
 }
 
-/* ---- its commands ---- */
+/* ---- commands ---- */
 
 static bool reply_if_aborted(struct client *c, struct reply *out)
 {
@@ -160,10 +164,10 @@ static bool reply_if_aborted(struct client *c, struct reply *out)
     return true;
 }
 
-/* Locks what it needs, then it is evaluated (txn_eval.c). COMMIT needs the row of its token.
- *
- * A command also confirms the locks in groups that were not asked lately. Those leaders then know
- * that the client is active, and a reader that was aborted while idle gets no further reply. */
+/* Takes the command's locks and then evaluates it (txn_eval.c). COMMIT locks the record of its
+ * idempotency token. A command also confirms the locks in groups that have not been contacted
+ * recently. Those leaders then know that the client is active, and a reader that was aborted while
+ * idle gets no further reply. */
 static void command_start(struct transaction *t)
 {
     uint64_t now = t->node->now;
@@ -180,13 +184,13 @@ static void command_start(struct transaction *t)
     if (!transaction_lock_round(t, confirms ? now - CONFIRM_AFTER : 0)) transaction_evaluate(t);
 }
 
-/* It begins when all that was sent before it is done (session_look). */
+/* The command starts when the client's earlier commands have finished (txn_session_tick). */
 static struct request *session_request(struct client *c, const struct command *cmd,
                                        const struct cmd_args *a)
 {
     struct transaction *t = c->session->t;
     struct request *r = request_new_parent(c, cmd, a);
-    r->children = 1; /* it has its own end */
+    r->children = 1; /* the transaction completes the request */
     transaction_attach_request(t, r);
     t->command_waiting = true;
     t->wait_until = c->node->now + REQUEST_DEADLINE;
@@ -233,7 +237,7 @@ void txn_session_command(struct client *c, const struct command *cmd, const stru
     (void)session_request(c, cmd, a);
 }
 
-/* ---- what its leaders say meanwhile ---- */
+/* ---- keepalives ---- */
 
 static void on_keepalive_reply(void *ctx, struct parsed_reply result)
 {
@@ -244,15 +248,14 @@ static void on_keepalive_reply(void *ctx, struct parsed_reply result)
     transaction_free_if_over(t);
 }
 
-/* A leader lets go of what nobody asks about; and who has lost a lock need not wait for COMMIT to
- * hear of it. */
+/* Leaders drop locks that are not refreshed. A keepalive also detects a lost lock before COMMIT. */
 static void send_keepalives(struct transaction *t)
 {
     for (uint32_t i = 0; i < t->parts && transaction_idle(t); i++)
         transaction_read(t, i, (struct bytes){0}, (struct bytes){0}, on_keepalive_reply);
 }
 
-/* ---- its end ---- */
+/* ---- COMMIT, SAVEPOINT and ROLLBACK ---- */
 
 static bool reply_if_no_session(struct client *c, const char *command, struct reply *out)
 {
@@ -289,7 +292,9 @@ void txn_session_savepoint(struct client *c, const struct cmd_args *a, struct re
     struct bytes name = a->v[1];
     if (reply_if_no_session(c, "SAVEPOINT", out) || reply_if_aborted(c, out)) return;
     if (name.size > NAME_MAX_SIZE || s->savepoints == SAVEPOINTS_MAX) {
-        reply_errorf(out, "ERR a transaction has at most %u savepoints, with names of %u bytes",
+        reply_errorf(out,
+                     "ERR SAVEPOINT limit exceeded: a transaction may have at most %u savepoints, "
+                     "with names of at most %u bytes",
                      SAVEPOINTS_MAX, NAME_MAX_SIZE);
         return;
     }
@@ -299,7 +304,7 @@ void txn_session_savepoint(struct client *c, const struct cmd_args *a, struct re
     reply_ok(out);
 }
 
-/* ROLLBACK TO: the savepoint stays, those after it go. */
+/* ROLLBACK TO keeps the named savepoint and removes the later ones. */
 static void rollback_to(struct session *s, struct bytes name, struct reply *out)
 {
     uint32_t i = savepoint_of(s, name);

@@ -1,8 +1,9 @@
-/* TXN LIST: the transactions over groups that this node knows of: those that it coordinates, and
- * those that have something locked, are prepared or are decided in a group that is led here. */
+/* TXN LIST shows the cross-group transactions that this node knows: those that it coordinates, and
+ * those that hold locks, are prepared or are decided in a group that it leads. */
 #include "node/coordinator/txn_coordinator.h"
 
-#define INCARNATION_MASK ((1ull << 48) - 1) /* of id.who: the incarnation */
+/* the bits of the id's first word that hold the incarnation */
+#define INCARNATION_MASK ((1ull << 48) - 1)
 
 static const char *const phases[] = {[TXN_LOCKING] = "locking",
                                      [TXN_EVALUATING] = "evaluating",
@@ -47,7 +48,8 @@ const char *txn_phase_name(const struct transaction *t)
     return t->begun ? phases[t->machine.phase] : "waiting";
 }
 
-/* As CLIENT LIST names it; empty: it has gone, or is a client of another node. */
+/* Writes the client as CLIENT LIST names it. The text is empty if the client has disconnected or is
+ * on another node. */
 static void put_client(struct reply *out, const struct client *c)
 {
     struct buf text = {0};

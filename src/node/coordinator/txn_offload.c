@@ -1,6 +1,6 @@
-/* An evaluation that takes long is done on another thread. Its rows are the transaction's own, and
- * its keys are locked; meanwhile the transaction stands still: if it is to be given up, that is
- * done afterwards. So it does while it waits for a slice. */
+/* Runs a long evaluation on a worker thread. This is safe because the transaction owns its rows and
+ * its keys are locked. The state machine is paused meanwhile, and an abort is deferred until the
+ * evaluation ends. The same applies while the transaction waits for a time slice. */
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"
 
@@ -8,8 +8,8 @@ struct txn_offload {
     struct budget_work job;
     struct slice_waiter slice;
     struct transaction *t;
-    struct users *users; /* held */
-    struct view own;     /* unless it is an open one, which has a view */
+    struct users *users; /* a counted reference */
+    struct view own;     /* unused by an interactive transaction, which has its own view */
 };
 
 static struct view *view_of(struct txn_offload *a)
@@ -17,7 +17,7 @@ static struct view *view_of(struct txn_offload *a)
     return a->t->view ? a->t->view : &a->own;
 }
 
-/* More keys are for the reactor to ask for. */
+/* Only the event loop can request more locks, so an unlocked key ends the evaluation. */
 static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
 {
     const struct txn_lock_item *item = transaction_item_of(ctx, key);

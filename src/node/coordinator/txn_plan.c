@@ -1,5 +1,4 @@
-/* Which keys a transaction over several groups has, in which mode it needs them, and in which
- * groups they are. */
+/* Determines a cross-group transaction's keys, their lock modes and their groups. */
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"
 #include "redis/command/multi.h"
@@ -43,7 +42,8 @@ static int item_order(const void *a, const void *b)
     return c ? c : (int)y->mode - (int)x->mode;
 }
 
-/* Each key once, in the stronger mode; behind them the row of the engine. */
+/* Sorts the items and keeps each key once, in its strongest mode. The internal record comes
+ * last. */
 static void plan_sort(struct transaction *t)
 {
     uint32_t kept = 0;
@@ -83,7 +83,7 @@ static void plan_parts(struct transaction *t)
     t->state = mem_zalloc((t->parts + 1) * sizeof *t->state);
 }
 
-/* Where the key is, or would be. */
+/* Returns the index at which the key is, or would be inserted. */
 static uint32_t item_place(const struct transaction *t, struct bytes key)
 {
     uint32_t lo = 0, hi = t->items;
@@ -148,7 +148,7 @@ void transaction_plan(struct transaction *t)
     transaction_put_all_items(t);
 }
 
-/* ---- of an open one ---- */
+/* ---- adding locks incrementally ---- */
 
 static void add_key(void *ctx, struct bytes key)
 {
@@ -182,11 +182,11 @@ uint32_t transaction_plan_group(struct transaction *t, uint32_t group)
 struct command_planning {
     struct transaction *t;
     struct acl_key_access needs;
-    uint32_t keys; /* so far */
+    uint32_t keys; /* number of keys seen so far */
 };
 
-/* A key that the command only reads, such as the source of COPY, gets a shared lock. The right to
- * read a key would otherwise be enough to keep writers from it until the transaction ends. */
+/* A key that the command only reads, such as the source of COPY, gets a shared lock. Permission to
+ * read a key would otherwise be enough to block its writers until the transaction ends. */
 static void add_command_key(void *ctx, struct bytes key)
 {
     struct command_planning *p = ctx;
@@ -223,7 +223,7 @@ void transaction_plan_scan(struct transaction *t, struct bytes page)
     memcpy(t->part[i].slot, page.data, 2);
 }
 
-/* Behind all keys. */
+/* The token's record is appended after all keys, which keeps the items sorted. */
 void transaction_plan_token(struct transaction *t)
 {
     struct bytes row = buf_bytes(&t->token);

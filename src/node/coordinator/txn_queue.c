@@ -1,21 +1,22 @@
+/* The coordinator's queue for contended keys. txn_queue.h states its purpose and invariants. */
 #include "node/coordinator/txn_queue.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"
 
-#define KEYS_MAX               1024u /* per transaction; further keys are not queued for */
+#define KEYS_MAX               1024u /* per transaction; further keys bypass the queue */
 #define DEFERRALS_MAX          3u    /* restarts of one request for undeclared keys */
 #define SMOOTHING              32    /* samples in the moving average of service_ns */
 #define OUTLIER_FACTOR         4u
-#define RUN_TIME_MIN           (50 * MS) /* a transaction starts only with this much time left, */
+#define RUN_TIME_MIN           (50 * MS) /* a transaction starts only with this much time left */
 #define RUN_TIME_MAX           (3000 * MS)
-#define RUN_TIME_SERVICE_TIMES 8u         /* ... plus this many service times */
-#define BLOCKED_AFTER          (250 * MS) /* of waiting for a lock */
+#define RUN_TIME_SERVICE_TIMES 8u         /* service times that are added to RUN_TIME_MIN */
+#define BLOCKED_AFTER          (250 * MS) /* time spent waiting for a lock */
 #define PASS_ON_AFTER          (1000 * MS) /* without progress: a key that may be free changes owner */
 #define STALLED_AFTER          (3000 * MS) /* without progress: the cause is a lock, not the load */
 #define ABANDONED_AFTER        (1000 * MS) /* in the queue: a closed connection is a client's timeout */
-/* A refusal is sent no sooner than this fraction of the longest wait after the request arrived.
- * Clients that retry at once would otherwise spend the node's CPU on refusals. */
+/* A rejection is sent no sooner than this fraction of the longest wait after the request arrived.
+ * Clients that retry at once would otherwise spend the node's CPU on rejections. */
 #define REFUSAL_DELAY_DIVISOR 3u
 
 struct queue_key {
@@ -24,31 +25,32 @@ struct queue_key {
     bool writes;
 };
 
-/* Exists while the key has an owner. */
+/* The FIFO of one key. It exists while the key has an owner. */
 struct key_queue {
     struct queue_entry *owner;
-    struct list waiting;  /* by arrival */
-    uint32_t writers;     /* in `waiting` */
+    struct list waiting;  /* in order of arrival */
+    uint32_t writers;     /* number of writers in `waiting` */
     bool blocked;         /* a running transaction has waited BLOCKED_AFTER for the key's group */
-    bool passed_on;       /* by suspect_key, since progress_at */
+    bool passed_on;       /* suspect_key has passed the key on since progress_at */
     uint64_t progress_at; /* when an owner last finished in time */
     uint64_t service_ns;  /* how long an owner keeps the key, on average */
-    uint64_t last_ns;     /* the same for the last owner */
+    uint64_t last_ns;     /* how long the last owner kept the key */
 };
 
 enum entry_state { ENTRY_WAITING, ENTRY_READY, ENTRY_RUNNING, ENTRY_REFUSED };
 
-/* Passes from try to try of a request, until one of them needs no more locks. */
+/* A request's entry in the queue. It passes from attempt to attempt until one needs no more
+ * locks. */
 struct queue_entry {
     struct transaction *t;
     uint8_t state;
     uint8_t deferrals;
-    bool reentered;   /* an earlier try left the queue and failed to commit; it goes first */
+    bool reentered;   /* an earlier attempt left the queue and failed to commit; it goes first */
     uint64_t arrival; /* sequence number of its first wait; 0: it never waited */
     uint64_t started_at;
-    uint64_t check_at;       /* RUNNING: for txn_queue_check_blocked */
-    struct key_queue *queue; /* WAITING: where, */
-    bool writes;             /* ... and whether it writes that key */
+    uint64_t check_at;       /* RUNNING: when txn_queue_check_blocked next checks it */
+    struct key_queue *queue; /* WAITING: the FIFO that it is in */
+    bool writes;             /* WAITING: whether it writes that FIFO's key */
     struct list link;
     struct queue_key *key;
     uint32_t keys, key_capacity;
@@ -110,8 +112,8 @@ static bool is_blocked(const struct queue_entry *e, const struct queue_key *k)
     return (q && q->blocked) || lacks_leader(e, k);
 }
 
-/* Such an entry owns, and waits for, only its blocked keys. Otherwise one lost group or one idle
- * BEGIN would fill the FIFOs of keys that are available. */
+/* An entry with a blocked key owns, and waits for, only its blocked keys. Otherwise one unavailable
+ * group or one idle BEGIN would fill the FIFOs of keys that are available. */
 static bool has_blocked_key(const struct queue_entry *e)
 {
     for (uint32_t i = 0; i < e->keys && !MUTANT(MUTANT_ADMISSION_BLOCKS_FREE_KEYS); i++)
@@ -162,7 +164,7 @@ static void refuse(struct queue_entry *e)
     transaction_tick_at(e->t, e->t->node->now);
 }
 
-/* Refuses the newest waiters while the FIFO holds more work than the configured wait. */
+/* Rejects the newest waiters while the FIFO holds more work than the configured wait. */
 static void trim(struct key_queue *q, const struct node *n)
 {
     while (q->writers * q->service_ns > n->config.txn_queue_ms * MS &&
@@ -220,7 +222,8 @@ static void place(struct queue_entry *e, bool written_keys_only)
 
 /* ---- releasing ---- */
 
-/* One slow owner, as in a failover, must not make the FIFO look long. */
+/* Updates the average service time. Outliers are capped, so that one slow owner, as in a failover,
+ * does not make the FIFO look long. */
 static void record_progress(struct key_queue *q, uint64_t now)
 {
     uint64_t took = now - q->owner->started_at;
@@ -237,7 +240,7 @@ static bool would_miss_deadline(const struct queue_entry *e, const struct key_qu
     return e->t->node->now + (needs < RUN_TIME_MAX ? needs : RUN_TIME_MAX) > e->t->deadline;
 }
 
-/* A new FIFO takes the estimate along with the waiters. */
+/* A new FIFO inherits the service time estimate from the FIFO that its waiters come from. */
 static void move_to_blocked_key(struct queue_entry *e, const struct key_queue *from)
 {
     place(e, false);
@@ -279,7 +282,7 @@ static void release(struct queue_entry *e, const struct queue_key *k, bool progr
     mem_free(q);
 }
 
-/* progress: the owner ended in time, so its keys are not blocked. */
+/* `progress` means that the owner ended in time, so its keys are not blocked. */
 static void release_all(struct queue_entry *e, bool progress)
 {
     for (uint32_t i = 0; i < e->keys && progress; i++) {
@@ -302,7 +305,8 @@ void txn_queue_leave(struct transaction *t)
     t->queued = NULL;
 }
 
-/* Returns t->parts if the transaction has no part in the key's group. */
+/* Returns the participant index of the key's group, or t->parts if the group is not a
+ * participant. */
 static uint32_t part_of(const struct transaction *t, const struct queue_key *k)
 {
     return transaction_part_of(t, t->node->slot_group[k->slot]);
@@ -391,7 +395,7 @@ static enum txn_admission refusal_of(const struct queue_entry *e)
 }
 
 /* Serving clients that have timed out would take all capacity from those that still wait. A client
- * that has only half-closed its connection receives the refusal. */
+ * that has only half-closed its connection receives the rejection. */
 static bool is_abandoned(const struct transaction *t)
 {
     const struct client *c = t->r->client;
@@ -423,7 +427,7 @@ enum txn_admission txn_queue_admit(struct transaction *t)
     return TXN_ADMIT_START;
 }
 
-/* The most writers that wait for a key that e owns. */
+/* Returns the largest number of writers that wait for any key that e owns. */
 static uint32_t writers_behind(const struct queue_entry *e)
 {
     uint32_t most = 0;

@@ -1,14 +1,14 @@
-/* Transactions whose coordinator is gone, or does not go on: the leaders of their groups ask each
- * other, and end them (docs/internals/two-phase-commit.md). */
+/* Recovers transactions whose coordinator has failed or stalled. The leaders of the participating
+ * groups query each other and then commit or abort (docs/internals/two-phase-commit.md). */
 #include "node/coordinator/coordinator.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "redis/internal/participant.h"
 
-#define LOST_AFTER   (300 * MS)    /* what a coordinator left that is not there any more */
-#define OPEN_TIMEOUT (15000 * MS)  /* ... that is: longer than it tries itself (txn_coordinator.c) \
-                                    */
-#define IN_DOUBT_AFTER (3000 * MS) /* what a coordinator that is there does not go on with */
+#define LOST_AFTER (300 * MS) /* wait before recovery if the coordinator is lost */
+/* for unprepared locks; exceeds the coordinator's own deadline */
+#define OPEN_TIMEOUT   (15000 * MS)
+#define IN_DOUBT_AFTER (3000 * MS) /* wait before recovery if the coordinator is alive */
 
 bool txn_coordinator_is_lost(struct node *n, struct txn_id id)
 {
@@ -19,13 +19,13 @@ bool txn_coordinator_is_lost(struct node *n, struct txn_id id)
     return !p || p->incarnation > incarnation || !node_is_reachable(n, node);
 }
 
-struct txn_recovery { /* of a group about one transaction */
+struct txn_recovery { /* one group's recovery of one transaction */
     struct node *node;
     uint32_t group, primary;
     struct txn_id id;
     uint32_t in_flight;
     bool failed, forgets;
-    bool conclusive; /* of those that were asked whether they are prepared, one said enough */
+    bool conclusive; /* a reply to PREPARED has already settled the outcome */
 };
 
 static struct txn_recovery *recovery_new(struct group *g, struct txn_id id)
@@ -46,7 +46,7 @@ static void send_step(struct node *n, uint32_t group, const char *name, struct t
     buf_deinit(&text), buf_deinit(&number);
 }
 
-/* What a group would say that need not be asked. */
+/* Returns the reply of a group that need not be queried. */
 static struct parsed_reply local_result(int64_t number)
 {
     return (struct parsed_reply){.type = REPLY_TYPE_INTEGER, .number = number};
@@ -69,10 +69,10 @@ static void on_resolve_reply(void *ctx, struct parsed_reply result)
     if (result.type == REPLY_TYPE_INTEGER)
         finish_here(e, result.number > 0);
     else
-        mem_free(e); /* it is asked again */
+        mem_free(e); /* a later tick retries */
 }
 
-/* The anchor itself then tells the others (sweep). */
+/* The primary notifies the other participants itself (recover_decided). */
 static void on_decide_reply(void *ctx, struct parsed_reply result)
 {
     struct txn_recovery *e = ctx;
@@ -82,15 +82,16 @@ static void on_decide_reply(void *ctx, struct parsed_reply result)
         mem_free(e);
 }
 
-/* Before that it was sealed, and before that nobody was prepared or decided there any more. */
+/* A merged group was sealed first, and a seal requires that no transaction is prepared or decided
+ * there. */
 static bool is_merged_away(const struct node *n, uint32_t group)
 {
     const struct group *g = group_find(n, group);
     return g && ring_is_merged_away(&g->row);
 }
 
-/* One is not prepared, nor will be: nobody was told "committed", and the anchor's word is the
- * last. */
+/* One participant is not prepared and never will be. The primary has the final say, because the
+ * transaction may already have finished there. */
 static void resolve_at_primary(struct txn_recovery *e)
 {
     if (is_merged_away(e->node, e->primary))
@@ -99,7 +100,8 @@ static void resolve_at_primary(struct txn_recovery *e)
         send_step(e->node, e->primary, "synod|resolve", e->id, -1, on_resolve_reply, e);
 }
 
-/* All have answered. If all are prepared, it is committed, and its client may have been told. */
+/* All participants have replied. If all are prepared, the transaction is committed, and its client
+ * may already know that. */
 static void on_all_polled(struct txn_recovery *e)
 {
     if (e->failed || e->conclusive)
@@ -115,7 +117,7 @@ static void on_prepared_reply(void *ctx, struct parsed_reply result)
     bool conclusive = replied && result.number != 2 && !e->conclusive;
     e->failed |= !replied;
     e->conclusive |= conclusive;
-    if (conclusive && result.number == 1) /* at the anchor: committed */
+    if (conclusive && result.number == 1) /* the primary reports a commit */
         finish_here(mem_dup(e, sizeof *e), true);
     else if (conclusive)
         resolve_at_primary(mem_dup(e, sizeof *e));
@@ -141,7 +143,7 @@ static void recover_prepared(struct group *g, struct lock_owner *o)
     struct txn_record r;
     bool valid = txn_record_get(o->record, &r);
     ASSERT(valid);
-    /* The record may go with the first answer, if this is the anchor. */
+    /* The first reply may free the record if this group is the primary. */
     void *copy = mem_dup(r.groups.data, r.groups.size);
     struct reader groups = reader_of(bytes_of(copy, r.groups.size));
     struct txn_recovery *e = recovery_new(g, o->id);
@@ -168,7 +170,7 @@ static void on_finish_reply(void *ctx, struct parsed_reply result)
         send_step(e->node, e->group, "synod|forget", e->id, -1, on_last_reply, e);
 }
 
-/* The anchor tells everybody, and forgets once all know. */
+/* The primary sends FINISH to all participants, and deletes its decision once all have replied. */
 static void finish_participants(struct txn_recovery *e)
 {
     struct node *n = e->node;
@@ -200,8 +202,8 @@ static void on_decision_confirmed(void *ctx, struct parsed_reply result)
         mem_free(e);
 }
 
-/* What is in memory here may not be chosen, nor ever be (G6): it asks itself as others would
- * (seed 31000111). */
+/* The decision in this leader's memory may never be chosen (G6), so the leader confirms it with the
+ * same linearizable query that other groups use (seed 31000111). */
 static void recover_decided(struct group *g, struct lock_owner *o)
 {
     struct txn_recovery *e = recovery_new(g, o->id);

@@ -1,25 +1,25 @@
 /* A transaction must not keep keys locked in healthy groups while it waits for one group that does
- * not answer, because that group has no leader or a key stays locked there
- * (docs/internals/two-phase-commit.md, "Waiting for locks"). The coordinator aborts such an
- * attempt. This is allowed only before PREPARE or APPLY is sent (guard G2).
+ * not reply, because that group has no leader or a key stays locked there
+ * (docs/internals/two-phase-commit.md). The coordinator aborts such an attempt. This is allowed
+ * only before PREPARE or APPLY is sent (G2).
  *
- * A command, EXEC or script is retried with its old age. The next attempt locks the group that
- * stalled it first, holding nothing meanwhile, and the other groups afterwards.
+ * A command, EXEC or script is retried with its old age. The next attempt first locks the group
+ * that stalled it, holding nothing meanwhile, and the other groups afterwards.
  *
- * The node cannot repeat a transaction opened by BEGIN, so that one may wait for locked keys. It is
- * aborted only if a group does not answer a probe either. */
+ * The node cannot repeat a transaction opened by BEGIN, so such a transaction may wait for locked
+ * keys. It is aborted only if a group does not reply to a probe either. */
 #include "base/mutant.h"
 #include "node/coordinator/txn_coordinator.h"
 
 #include <inttypes.h>
 
-#define STALL_TIMEOUT (250 * MS)  /* of a first attempt; four times as long after each stall */
-#define STALLS_MAX    3           /* by then the patience exceeds the deadline */
+#define STALL_TIMEOUT (250 * MS)  /* for a first attempt; four times as long after each stall */
+#define STALLS_MAX    3           /* by then the timeout exceeds the deadline */
 #define PROBE_TIMEOUT (1000 * MS) /* longer than a failover */
 
 /* ---- detecting a stall ---- */
 
-/* Returns true if it holds locks, waits for a group, and may still be aborted. */
+/* Returns true if the transaction holds locks, waits for a group, and may still be aborted. */
 static bool may_stall(const struct transaction *t)
 {
     uint8_t phase = t->machine.phase;
@@ -44,7 +44,8 @@ void transaction_stall_on_request(struct transaction *t, uint32_t part)
     if (may_stall(t)) transaction_tick_at(t, part_due(t, &t->part[part]));
 }
 
-/* Returns the unanswered part that is due first. There is one if may_stall. */
+/* Returns the participant that has owed a reply for the longest time. One exists if may_stall is
+ * true. */
 static uint32_t slowest_part(const struct transaction *t)
 {
     uint32_t slowest = 0;
@@ -85,9 +86,9 @@ static void on_probe_reply(void *ctx, struct parsed_reply result)
         t->node->stats.txn_stalled++;
         buf_clear(&t->error);
         buf_printf(&t->error,
-                   "TXNABORT a group of this transaction did not answer for 1 s, so its locks in "
-                   "other groups were released; nothing was changed: BEGIN RETRY %" PRIu64
-                   " begins again, as old as this one",
+                   "TXNABORT a group of this transaction did not reply for 1 s, so its locks in "
+                   "other groups were released; nothing was changed; to keep its priority, start "
+                   "over with BEGIN RETRY %" PRIu64 " and resend its commands",
                    t->start);
         transaction_event(t, TXN_EV_GIVE_UP, 0);
     }
@@ -95,7 +96,7 @@ static void on_probe_reply(void *ctx, struct parsed_reply result)
     transaction_free_if_over(t);
 }
 
-/* STATE waits for no lock, so only a group that cannot serve leaves it unanswered. */
+/* STATE waits for no lock, so only a group that cannot serve fails to reply to it. */
 static void probe(struct transaction *t)
 {
     struct buf id = {0};

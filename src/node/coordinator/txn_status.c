@@ -1,7 +1,7 @@
-/* TXN STATUS id: what the leaders of all groups, and this node if it coordinates it, know of one
- * transaction over groups. Each group is asked for itself (redis/internal/participant.h, STATE);
- * who does not answer within ASK_TIME is named, for a group without a leader is just where a
- * transaction hangs. */
+/* TXN STATUS id reports the state of one cross-group transaction in every group, and on this node
+ * if it is the coordinator. Each group's leader is queried separately (STATE in
+ * redis/internal/participant.h). Groups that do not reply within QUERY_TIMEOUT are listed, because
+ * a group without a leader is the likely cause of a stuck transaction. */
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"
 
@@ -11,7 +11,7 @@
 
 struct group_state {
     uint32_t group;
-    uint8_t state; /* enum lock_state; SILENT */
+    uint8_t state; /* enum lock_state, or STATE_NO_REPLY */
 };
 #define STATE_NO_REPLY 0xff
 
@@ -20,13 +20,13 @@ struct status_query {
     struct request *r;
     struct txn_id id;
     uint32_t in_flight;
-    uint64_t start;            /* 0: not known */
-    struct buf groups;         /* that take part, by the record of one of them: u32 each */
-    struct group_state *found; /* those that have it, and those that are silent */
+    uint64_t start;            /* the transaction's age; 0 if unknown */
+    struct buf groups;         /* participant group ids (u32 each), from one participant's record */
+    struct group_state *found; /* the groups that know the transaction or did not reply */
     uint32_t count;
     uint32_t states[LOCK_DECIDED + 1], no_reply;
     uint32_t primary;
-    bool recorded; /* groups and anchor are known */
+    bool recorded; /* `groups` and `primary` are known */
 };
 
 struct group_query {
@@ -47,7 +47,7 @@ static void record_state(struct status_query *q, uint32_t group, struct bytes st
     buf_append_bytes(&q->groups, s.groups);
 }
 
-/* ---- the answer ---- */
+/* ---- the reply ---- */
 
 static const struct transaction *coordinated(const struct node *n, struct txn_id id)
 {
@@ -69,19 +69,22 @@ static const char *note_of(const struct status_query *q, const struct transactio
 {
     bool lost = txn_coordinator_is_lost(q->node, q->id);
     if (q->states[LOCK_DECIDED])
-        return lost ? "it is decided; its coordinator is gone, and the anchor tells the others"
-                    : "it is decided, and those that are prepared are being told";
+        return lost ? "committed; the coordinator is lost, so the primary group is notifying the "
+                      "other participants"
+                    : "committed; the participants that are still prepared are being notified";
     if (q->states[LOCK_PREPARED])
-        return lost ? "in doubt: its coordinator is gone, and those that are prepared ask each "
-                      "other"
-                    : "what it writes is in the logs of those that are prepared; it is committed "
-                      "once all are";
+        return lost ? "in doubt: the coordinator is lost, and the prepared participants are "
+                      "querying each other to resolve the transaction"
+                    : "the prepared participants have logged their writes; the transaction commits "
+                      "once all are prepared";
     if (q->states[LOCK_OPEN] || t)
-        return lost ? "its coordinator is gone: the locks are let go of"
-                    : "it has keys locked, or waits for them; nothing is decided";
-    return q->no_reply ? "no group that answers knows of it; those that are silent may"
-                       : "finished everywhere, committed or not, or there never was one; one that "
-                         "still waits for its first lock is known to its coordinator alone";
+        return lost ? "the coordinator is lost; the locks are being released"
+                    : "the transaction holds locks or waits for them; nothing is decided";
+    return q->no_reply
+               ? "no group that replied knows the transaction; the groups listed as silent may "
+                 "know it"
+               : "the transaction has committed or aborted everywhere, or never existed; only its "
+                 "coordinator knows a transaction that still waits for its first lock";
 }
 
 static void put_groups(const struct status_query *q, struct reply *out)
@@ -131,7 +134,7 @@ static void put_status(const struct status_query *q, struct reply *out)
     buf_deinit(&name);
 }
 
-/* ---- asking ---- */
+/* ---- querying the groups ---- */
 
 static void query_release(struct status_query *q)
 {
@@ -183,13 +186,14 @@ void txn_status(struct client *c, const struct command *cmd, const struct cmd_ar
     struct node *n = c->node;
     struct txn_id id;
     if (!txn_get_name(a->v[2], &id)) {
-        reply_error(out, "ERR an id is as TXN LIST and TRACE show it: node.life.number");
+        reply_error(out, "ERR invalid transaction id; use node.incarnation.sequence, as shown by "
+                         "TXN LIST and TRACE");
         return;
     }
     struct status_query *q = mem_zalloc(sizeof *q);
     *q = (struct status_query){
         .node = n, .id = id, .in_flight = 1, .r = request_new_parent(c, cmd, a)};
-    q->r->children = 1; /* it has its own end */
+    q->r->children = 1; /* query_release completes the request */
     q->found = mem_zalloc(n->group_count * sizeof *q->found);
     for (uint32_t i = 0; i < n->group_count; i++)
         if (fanout_includes(n->group[i])) query_group(q, i);

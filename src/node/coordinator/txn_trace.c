@@ -1,16 +1,16 @@
-/* TRACE of a transaction over groups: what its coordinator asked of whom, and when.
+/* TRACE for a cross-group transaction: records which requests the coordinator sent to which group,
+ * and when.
  *
- * A trace belongs to all tries of one command, and to the client's request from the answer on: the
- * reply leaves when nothing of any try is open any more, so that it can tell how each group
- * finished, or TRACE_WAIT after the answer. Whatever is not traced pays for none of this but a look
- * at a pointer.
+ * All attempts of one command share a trace. Once the reply is ready, the trace holds the client's
+ * request. The reply is sent when all attempts have ended, so that it can show how each group
+ * finished, or after TRACE_WAIT. An untraced transaction pays only for a pointer check.
  *
- * The reply is lines of text and then the command's own, as that of trace.c. Programs
- * (cli/admin/trace_diagram.c) read of these lines:
+ * The reply consists of lines of text followed by the command's own reply, as in trace.c.
+ * cli/admin/trace_diagram.c parses these lines:
  *
  *   group G: slots LO-HI, leader node N
- *   ASKED ANSWERED PHASE group G at node N: what came of it    times: us since the request, or -
- *   ASKED ANSWERED PHASE node N: what came of it               EVALUATE, ANSWER, TRY: here */
+ *   SENT REPLIED PHASE group G at node N: RESULT    times: us since the request began, or -
+ *   SENT REPLIED PHASE node N: RESULT               local steps: EVALUATE, ANSWER, TRY */
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"
@@ -20,25 +20,26 @@
 
 #define STEPS_MAX     256
 #define TRACE_WAIT    (2000 * MS)
-#define OUTCOME_BYTES 88  /* bytes */
-#define REPORT_BYTES  256 /* bytes */
+#define OUTCOME_BYTES 88
+#define REPORT_BYTES  256
 
 struct step {
     char phase[12];
-    bool local; /* at the coordinator: no group's */
+    bool local; /* a step at the coordinator, without a group */
     uint32_t group;
     uint16_t node;
-    uint64_t sent_at, replied_at; /* 0: not (yet) */
+    uint64_t sent_at, replied_at; /* in ns; replied_at is 0 until the reply arrives */
     char outcome[OUTCOME_BYTES], report[REPORT_BYTES];
 };
 
 struct txn_trace {
     struct node *node;
-    struct request *r; /* answered but for this; NULL: not yet, or not any more */
+    struct request *r; /* the request whose reply waits for this trace, or NULL */
     uint64_t began, replied_at, until;
-    uint32_t refs, tries, in_flight; /* holders: tries; open: steps without an answer */
+    /* refs: attempts that share the trace; in_flight: steps without a reply */
+    uint32_t refs, tries, in_flight;
     struct step *step;
-    uint32_t steps, steps_dropped; /* more: that found no room */
+    uint32_t steps, steps_dropped; /* steps_dropped: steps beyond STEPS_MAX */
 };
 
 static uint64_t now(const struct txn_trace *trace)
@@ -53,14 +54,14 @@ static void put_text(char *out, size_t size, struct bytes text)
     out[n] = 0;
 }
 
-/* NULL: no room. */
+/* Returns NULL if the trace is full. */
 static struct step *step_new(struct txn_trace *trace, const char *phase)
 {
     if (trace->steps == STEPS_MAX) {
         trace->steps_dropped++;
         return NULL;
     }
-    if ((trace->steps & (trace->steps - 1)) == 0) /* 1, 2, 4, ... */
+    if ((trace->steps & (trace->steps - 1)) == 0) /* grow at powers of two */
         trace->step =
             mem_realloc(trace->step, (trace->steps ? 2 * trace->steps : 1) * sizeof *trace->step);
     struct step *s = &trace->step[trace->steps++];
@@ -77,7 +78,7 @@ static void add_local_step(struct txn_trace *trace, const char *phase, const cha
     snprintf(s->outcome, sizeof s->outcome, "%s", outcome);
 }
 
-/* ---- its life ---- */
+/* ---- lifecycle ---- */
 
 static void add_attempt_step(struct transaction *t)
 {
@@ -108,7 +109,7 @@ void txn_trace_retry(const struct transaction *t, struct transaction *next)
 
 static void put_reply(struct txn_trace *trace);
 
-/* The client gets what there is. */
+/* Sends the client its reply with the steps recorded so far. */
 static void send_reply(struct txn_trace *trace)
 {
     struct request *r = trace->r;
@@ -140,16 +141,16 @@ void txn_trace_tick(struct transaction *t)
 
 void txn_trace_drop(struct transaction *t)
 {
-    t->trace->r = NULL; /* the node ends, and frees all requests itself */
+    t->trace->r = NULL; /* the node frees all requests at shutdown */
 }
 
-/* ---- what is noted ---- */
+/* ---- recording steps ---- */
 
 uint32_t txn_trace_request(struct transaction *t, uint32_t part, const char *name)
 {
     struct node *n = t->node;
     char phase[12] = {0};
-    const char *at = strchr(name, '|') + 1; /* "synod|prepare-free" */
+    const char *at = strchr(name, '|') + 1; /* for example "synod|prepare-free" */
     for (size_t i = 0; i + 1 < sizeof phase && at[i] && at[i] != '-'; i++)
         phase[i] = (char)toupper((unsigned char)at[i]);
     struct step *s = step_new(t->trace, phase);
@@ -167,15 +168,15 @@ static const char *describe_result(const struct transaction *t, uint32_t part, c
     bool nil = result.type == REPLY_TYPE_NIL;
     bool wrote = t->machine.commits && t->state[part].writes;
     switch (phase[0]) {
-    case 'L': return nil ? "refused: a watched key was written to" : "locked";
+    case 'L': return nil ? "rejected: a watched key was modified" : "locked";
     case 'H': return "all is still locked";
-    case 'P': return reply_is_integer(result, 0) ? "it is not, nor will it be" : "prepared";
+    case 'P': return reply_is_integer(result, 0) ? "not prepared" : "prepared";
     case 'R': return reply_is_integer(result, 1) ? "committed" : "ended";
     case 'A': return "committed and applied";
     case 'D':
-        return reply_is_integer(result, 1) ? "committed: this group is the anchor"
-                                           : "there is no such transaction (any more)";
-    default: return wrote ? "applied" : "let go";
+        return reply_is_integer(result, 1) ? "committed: this group is the primary"
+                                           : "unknown transaction";
+    default: return wrote ? "applied" : "released";
     }
 }
 
@@ -202,7 +203,7 @@ void txn_trace_eval_begin(struct transaction *t)
 void txn_trace_eval_end(struct transaction *t, const char *outcome)
 {
     struct step *s = t->trace->steps ? &t->trace->step[t->trace->steps - 1] : NULL;
-    if (!s || strcmp(s->phase, "EVALUATE") != 0 || s->replied_at) return; /* there was no room */
+    if (!s || strcmp(s->phase, "EVALUATE") != 0 || s->replied_at) return; /* the trace was full */
     s->replied_at = now(t->trace);
     snprintf(s->outcome, sizeof s->outcome, "%s", outcome);
 }
@@ -220,14 +221,14 @@ void txn_trace_client_reply(struct transaction *t, struct request *r)
     transaction_tick_at(t, trace->until);
 }
 
-/* ---- as text ---- */
+/* ---- formatting ---- */
 
 static double us(const struct txn_trace *trace, uint64_t at)
 {
     return (double)(at - trace->began) / 1000.0;
 }
 
-/* Its groups, each once, in the order in which they were first asked. */
+/* Writes one line per group, in the order of first contact. Returns the number of groups. */
 static uint32_t put_groups(const struct txn_trace *trace, struct buf *out)
 {
     const struct node *n = trace->node;
@@ -270,13 +271,13 @@ static void put_text_of(const struct txn_trace *trace, struct buf *out)
     buf_printf(out, "transaction over %u group%s, coordinated by node %u, tries: %u\n", count,
                count == 1 ? "" : "s", trace->node->identity.node, trace->tries);
     buf_append_bytes(out, buf_bytes(&groups));
-    buf_printf(out, "  asked us  answered us  phase     where: what came of it\n");
+    buf_printf(out, "   sent us   replied us  phase     where: result\n");
     for (uint32_t i = 0; i < trace->steps; i++) put_step(trace, &trace->step[i], out);
     if (trace->steps_dropped) buf_printf(out, "... and %u more steps\n", trace->steps_dropped);
-    if (trace->in_flight) buf_printf(out, "... %u steps are not answered yet\n", trace->in_flight);
+    if (trace->in_flight) buf_printf(out, "... %u steps have no reply yet\n", trace->in_flight);
     buf_printf(out, "total at node %u: %.1f us to the answer, %.1f us until %s\n",
                trace->node->identity.node, us(trace, trace->replied_at), us(trace, now(trace)),
-               trace->in_flight ? "the rest was not waited for any longer" : "all was over");
+               trace->in_flight ? "the trace timed out" : "all groups finished");
     buf_deinit(&groups);
 }
 

@@ -47,7 +47,7 @@ void clock_update_median(struct clock *c, int64_t *offset_ms, uint32_t count)
     c->has_median = count > 0;
     if (!count) return;
     offset_ms[count++] = c->offset_ms;
-    for (uint32_t i = 1; i < count; i++) { /* some dozens at most */
+    for (uint32_t i = 1; i < count; i++) { /* insertion sort: a few dozen nodes at most */
         int64_t v = offset_ms[i];
         uint32_t at = i;
         for (; at && offset_ms[at - 1] > v; at--) offset_ms[at] = offset_ms[at - 1];

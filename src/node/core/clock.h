@@ -1,47 +1,48 @@
-/* The time of day that this node goes by. Keys expire by it and tokens are forgotten by it, and
- * what is gone is gone: so one wall clock that is wrong, for a second or for good, must not decide
- * alone.
+/* The wall-clock time that a node uses to expire keys and idempotency tokens. Expiry is
+ * irreversible, so one wrong system clock must not decide it. Two rules protect it:
  *
- * Against its own clock a node trusts the time since boot, which never jumps: the time of day runs
- * along with it, and a jump of the wall clock counts only once it has lasted for CLOCK_LASTS_MS.
- * Against the others' it is never more than CLOCK_APART_MS away from what a majority of the nodes
- * say: half of them with the one in the middle are that late at least. Of an even number the
- * earlier of the two in the middle counts: keys that live longer do less harm than keys that are
- * gone.
+ * - The time advances with the monotonic time since boot. A jump of the system clock is accepted
+ *   only after it has persisted for CLOCK_JUMP_CONFIRM_MS.
+ * - The time stays within CLOCK_SKEW_MAX_MS of the median of all nodes' clocks. With an even number
+ *   of nodes the earlier middle value is used, because expiring late does less harm than expiring
+ *   early.
  *
- * A clock is kept as its offset: time of day less time since boot here, in ms. Pure. */
+ * A clock is stored as an offset in ms: wall-clock time minus this machine's time since boot. The
+ * module does no I/O and has no global state. */
 #ifndef SYNOD_NODE_CORE_CLOCK_H
 #define SYNOD_NODE_CORE_CLOCK_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-#define CLOCK_STEP_MS         1000  /* less is no jump: the clock is being set right, or drifts */
-#define CLOCK_JUMP_CONFIRM_MS 60000 /* a jump that lasts so long is believed */
+#define CLOCK_STEP_MS         1000  /* smaller changes are drift or NTP corrections, not jumps */
+#define CLOCK_JUMP_CONFIRM_MS 60000 /* a jump that persists this long is accepted */
 #define CLOCK_SKEW_MAX_MS     3000
 
 struct clock {
-    int64_t offset_ms;      /* believed */
-    int64_t jump_offset_ms; /* as the wall clock has it since it jumped, */
-    int64_t jumped_at_ms;   /* ... at this time since boot */
+    int64_t offset_ms;      /* the accepted offset */
+    int64_t jump_offset_ms; /* the system clock's offset since an unconfirmed jump */
+    int64_t jumped_at_ms;   /* time since boot of that jump */
     bool jumped;
-    bool has_median;          /* others were heard: */
-    int64_t median_offset_ms; /* the majority's offset */
+    bool has_median;          /* at least one other node's clock is known */
+    int64_t median_offset_ms; /* the median offset of all nodes */
 };
 
 void clock_init(struct clock *c, int64_t boot_ms, int64_t wall_ms);
-/* The time of day to go by, in ms since 1970. boot_ms: time since boot; wall_ms: what the wall
- * clock says. */
+/* Returns the time to use for expiry, in Unix ms. `boot_ms` is the monotonic time since boot, and
+ * `wall_ms` is the system clock's reading. */
 int64_t clock_read(struct clock *c, int64_t boot_ms, int64_t wall_ms);
-/* What others are told: the time of day as this node believes it by itself. */
+/* Returns the time that this node reports to its peers, in Unix ms: its own clock, not corrected by
+ * the cluster's median. */
 static inline int64_t clock_local(const struct clock *c, int64_t boot_ms)
 {
     return boot_ms + c->offset_ms;
 }
-/* How far what it believes by itself is ahead of what it may go by; 0: not at all. */
+/* Returns by how many ms the local clock is ahead (positive) or behind (negative) of the allowed
+ * range around the cluster's median; 0 if it is within the range. */
 int64_t clock_correction_ms(const struct clock *c);
-/* Offsets of the other nodes' clocks, in any order, as they believe them themselves. Sorts them;
- * there is room for one more. */
+/* Recomputes the median from the offsets of the other nodes' uncorrected clocks. Sorts `offset_ms`
+ * in place; the array must have space for count + 1 elements. */
 void clock_update_median(struct clock *c, int64_t *offset_ms, uint32_t count);
 
 #endif

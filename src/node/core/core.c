@@ -1,4 +1,4 @@
-/* What everybody may ask of the node: words for the operator, the time, who else there is. */
+/* Services for all node modules: operator logging, time, and facts about other nodes. */
 #include "node/core/core.h"
 
 #include <stdarg.h>
@@ -44,7 +44,7 @@ void node_begin_event(struct node *n)
     n->now = io_now(n->io);
     n->wall_ms = clock_read(&n->clock, (int64_t)(n->now / MS), io_wall_ms(n->io));
     n->had_event = true;
-    io_set_activity(n->io, "an event", UINT32_MAX);
+    io_set_activity(n->io, "handling an event", UINT32_MAX);
     trace_use(n->config.trace ? n->config.trace : &n->trace);
 }
 
@@ -56,8 +56,8 @@ bool node_is_reachable(struct node *n, uint16_t id)
            !lease_suspects(&n->leases, id, n->config.election_ms * MS, n->started_at, n->now);
 }
 
-/* A disk that joins at the address of a node that is gone takes its place: there is one node at an
- * address, so the old one, should its disk turn up again, is refused, and not dialled. */
+/* A new disk that joins at a dead node's address replaces that node. An address belongs to one
+ * node, so the old node is no longer dialled, and is rejected if its disk reappears. */
 uint16_t node_replacement(const struct node *n, uint16_t id)
 {
     const struct ring_node *old = &n->ring_node[id];

@@ -2,7 +2,7 @@
  *
  * In each window of one second, the first GROUP_LOG_LINES_MAX events of a kind are logged with the
  * kind's severity. Further events of that kind are logged at DEBUG and counted, and one line at the
- * end of the window reports the count. All of this belongs to the event loop. */
+ * end of the window reports the count. Threading: event loop only. */
 #ifndef SYNOD_NODE_CORE_GROUP_LOG_H
 #define SYNOD_NODE_CORE_GROUP_LOG_H
 
@@ -27,13 +27,13 @@ enum group_event {
 struct group_log {
     uint64_t window_end; /* node time in ns; 0: no window is open */
     uint32_t events[GROUP_EVENTS];
-    uint32_t led_by[NODE_NODES_MAX + 1]; /* [node id]: of the summarized GROUP_EVENT_NEW_LEADER */
+    uint32_t led_by[NODE_NODES_MAX + 1]; /* by node id: summarized GROUP_EVENT_NEW_LEADER events */
 };
 
 /* Logs "group ID: " and the formatted text. Returns false if the event is only summarized. */
 bool group_log(struct node *n, uint32_t group, enum group_event event, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
 void group_log_tick(struct node *n);  /* writes the summaries once the window has ended */
-void group_log_flush(struct node *n); /* writes them now */
+void group_log_flush(struct node *n); /* writes the summaries now */
 
 #endif

@@ -2,10 +2,10 @@
 #include "base/mem.h"
 
 #define CHECK_INTERVAL        (10 * MS)
-#define REFRESH_DIVISOR       64 /* of the budget, taken since the last look */
-#define INPUT_BACKLOG_DIVISOR 8  /* of the budget, for requests behind replies that nobody reads */
-#define RESERVE_DIVISOR       4  /* of the budget, for what has begun when clients are refused */
-#define RUNNING_MAX           2  /* of budget_work, on each kind of threads */
+#define REFRESH_DIVISOR       64 /* measure again after 1/64 of the budget was allocated */
+#define INPUT_BACKLOG_DIVISOR 8  /* 1/8 may hold input from clients that do not read replies */
+#define RESERVE_DIVISOR       4  /* 1/4 is reserved for running work */
+#define RUNNING_MAX           2  /* budget_work items per thread pool */
 
 void budget_set(struct node *n, uint64_t bytes)
 {
@@ -35,7 +35,7 @@ void budget_refresh(struct node *n)
     bool due = n->now >= n->memory.at ||
                taken - n->memory.allocated_bytes > n->config.budget_bytes / REFRESH_DIVISOR;
     if (!due || !is_enforced(n)) return;
-    n->memory.peer_liveness = n->config.resident_bytes(n->config.ctx, admission_limit(n));
+    n->memory.resident_bytes = n->config.resident_bytes(n->config.ctx, admission_limit(n));
     n->memory.allocated_bytes = taken;
     n->memory.at = n->now + CHECK_INTERVAL;
 }
@@ -44,13 +44,13 @@ bool budget_has(struct node *n, uint64_t bytes)
 {
     if (!is_enforced(n)) return true;
     budget_refresh(n);
-    return n->memory.peer_liveness + (mem_allocated_total() - n->memory.allocated_bytes) + bytes <
+    return n->memory.resident_bytes + (mem_allocated_total() - n->memory.allocated_bytes) + bytes <
            admission_limit(n);
 }
 
 static struct list *next_waiting(struct node *n, bool for_client)
 {
-    struct list *others = &n->memory.clients_with_replies[for_client];
+    struct list *others = &n->memory.waiting[for_client];
     if (!for_client || list_empty(&n->memory.waiting_with_locks)) return list_pop(others);
     n->memory.prefer_lock_holders = !n->memory.prefer_lock_holders || list_empty(others);
     return list_pop(n->memory.prefer_lock_holders ? &n->memory.waiting_with_locks : others);
@@ -78,7 +78,7 @@ static void work_done(void *ctx)
     struct budget_work *w = ctx;
     struct node *n = w->node;
     bool for_client = w->work.client_waiting;
-    w->work.done(w->work.ctx); /* w may be gone */
+    w->work.done(w->work.ctx); /* this may free w */
     n->memory.running[for_client]--;
     start_waiting(n, for_client);
 }
@@ -88,7 +88,7 @@ void budget_work_submit(struct node *n, struct budget_work *w)
     w->node = n;
     w->outer = (struct io_work){work_run, work_done, w, .client_waiting = w->work.client_waiting};
     list_push(w->holds_locks ? &n->memory.waiting_with_locks
-                             : &n->memory.clients_with_replies[w->work.client_waiting],
+                             : &n->memory.waiting[w->work.client_waiting],
               &w->link);
     start_waiting(n, w->work.client_waiting);
 }

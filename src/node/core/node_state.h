@@ -1,4 +1,5 @@
-/* What struct node has of the rooms above, by value. */
+/* State of higher node modules that struct node embeds by value. Each struct names the module that
+ * owns it. Times are monotonic ns unless a name gives another unit. */
 #ifndef SYNOD_NODE_CORE_NODE_STATE_H
 #define SYNOD_NODE_CORE_NODE_STATE_H
 
@@ -11,27 +12,27 @@
 
 struct health_condition {
     uint64_t since;
-    bool failing;   /* since then, or not; */
-    bool unhealthy; /* ... long enough */
+    bool failing;   /* the latest check failed; this has not changed since `since` */
+    bool unhealthy; /* debounced: follows `failing` once that has lasted long enough */
 };
 
-struct health { /* of the log device, and of the links to others (health.c) */
+struct health { /* of the WAL device, network, disk space and clock (health.c) */
     struct health_condition slow_wal, partitioned, disk_full, clock_skewed;
     uint64_t check_at, full_check_at;
-    uint64_t writes, write_ns; /* of the log, at the last look */
-    uint64_t write_us;         /* a write took, lately */
-    uint64_t reachable_nodes;  /* other nodes */
+    uint64_t writes, write_ns; /* WAL counters at the last check */
+    uint64_t write_us;         /* recent average duration of a WAL write */
+    uint64_t reachable_nodes;  /* not counting this node */
 };
 
 struct availability { /* cluster/availability.c; times are node times in ns */
-    bool changed; /* a peer's statements or its reachability, since the last scan of the groups */
+    bool changed; /* a peer's reports or reachability changed since the last scan of the groups */
     uint64_t leader_epoch, scanned_at; /* at that scan */
     uint64_t scan_at;                  /* the next scan, if nothing changes; UINT64_MAX: none */
-    uint64_t ticked_at;                /* the last tick while the node took part; 0: none */
-    uint64_t remind_at; /* of the next lines about peers that never answered; UINT64_MAX: none */
+    uint64_t ticked_at;                /* the last tick while the node was active; 0: none */
+    uint64_t remind_at; /* next warning about peers that never connected; UINT64_MAX: none */
 };
 
-struct handshake_state { /* of the peer port (handshake.c) */
+struct handshake_state { /* peer connections that have not completed the handshake (handshake.c) */
     struct list pending;
     uint32_t count;
     uint64_t challenges, warn_at;
@@ -39,30 +40,30 @@ struct handshake_state { /* of the peer port (handshake.c) */
 
 #define ACCESS_THROTTLE_SOURCES 64
 
-#define ACCESS_DENIALS_MAX 128 /* of ACL LOG, until CONFIG SET says otherwise */
+#define ACCESS_DENIALS_MAX 128 /* default length of ACL LOG */
 
-struct access { /* who may be a client (auth.c), and who looks on (audit.c) */
+struct access { /* client authentication (auth.c), audit log and MONITOR (audit.c) */
     struct users *users;
-    struct buf row;      /* that they are of, */
-    uint64_t epoch;      /* ... in the map; 0: it has none yet */
-    uint64_t offer_at;   /* then: when to give it those of the file */
-    struct buf password; /* --requirepass, as a rule */
+    struct buf row;      /* the cluster map row from which `users` was parsed */
+    uint64_t epoch;      /* epoch of that row; 0: the map has no users yet */
+    uint64_t offer_at;   /* if epoch is 0: when to propose the ACL file's users to the map */
+    struct buf password; /* --requirepass, as an ACL rule */
     struct user rescue_user;
     struct auth_throttle {
-        uint64_t from;      /* hash of the address that a wrong password came from last */
-        uint64_t until[32]; /* by hash of the name: when they are paid for */
+        uint64_t from;      /* hash of the address that last sent a wrong password */
+        uint64_t until[32]; /* by hash of the user name: end of the penalty for wrong passwords */
     } throttle[ACCESS_THROTTLE_SOURCES];
     struct rate_limit audit_rate; /* audit lines about unauthenticated clients */
     struct rate_limit http_warning_rate;
-    struct client *current_client; /* who is at the gate; NULL: a script */
-    struct acl_log_entry *denials; /* ACL LOG, the newest first */
+    struct client *current_client; /* client whose permissions are being checked; NULL: a script */
+    struct acl_log_entry *denials; /* ACL LOG, newest first */
     uint64_t denial_id, denials_max;
     struct list monitors;
 };
 
-struct shutdown_state { /* of a node that stops (shutdown.c) */
+struct shutdown_state { /* progress of a graceful shutdown (shutdown.c) */
     uint64_t since, check_at, busy_at;
-    uint64_t peer_commands; /* commands of peers, at the last look */
+    uint64_t peer_commands; /* commands received from peers, as of the last check */
 };
 
 struct snapshot_poll { /* the periodic read of snapshot leases (coordinator/snapshot_lease.c) */
@@ -70,14 +71,14 @@ struct snapshot_poll { /* the periodic read of snapshot leases (coordinator/snap
     bool pending;
 };
 
-struct append_mark { /* which of a group's appends a log record was */
+struct append_mark { /* maps a WAL sequence number to a group's Paxos sequence number */
     uint64_t wal_lsn, lsn;
-    uint64_t position; /* of an entry; 0: something else */
+    uint64_t position; /* log position if the record is an entry; otherwise 0 */
     struct group *group;
 };
 
 struct txn_queue {     /* transactions that wait for contended keys (coordinator/txn_queue.h) */
-    struct map keys;   /* hash of an owned key -> its FIFO */
+    struct map keys;   /* hash of a contended key -> its FIFO */
     uint32_t waiting;  /* in all FIFOs */
     uint64_t arrivals; /* transactions that ever waited */
 };
@@ -88,45 +89,51 @@ struct node_stats {
     uint64_t offloaded, follower_reads, not_done, unknown, bad_frames, reads_lease, reads_quorum,
         elections, learned, refused_full, refused_memory, expired, snapshots_sent,
         snapshots_received;
-    uint64_t keys_found, keys_absent; /* by commands that only read */
+    uint64_t keys_found, keys_absent; /* keyspace hits and misses of read-only commands */
     uint64_t net_in, net_out;
     uint64_t expiry_prefetches;
     uint64_t denied[DENIED_AUTH + 1];
-    uint64_t slow_clients_closed; /* clients that were closed for reading nothing */
-    uint64_t txn_committed, txn_retried, txn_aborted; /* over groups, coordinated here */
+    uint64_t slow_clients_closed; /* clients disconnected because they read no replies */
+    /* cross-group transactions coordinated here */
+    uint64_t txn_committed, txn_retried, txn_aborted;
     uint64_t lock_conflicts; /* attempts, in groups led here, that found a key locked */
     uint64_t txn_stalled; /* attempts that released their locks early (coordinator/txn_stall.c) */
     uint64_t txn_readers_aborted; /* in groups led here (replica/lock_order.c) */
     /* Requests that were not executed, by cause (router/timeout.c, coordinator/txn_queue.h). */
     uint64_t refused_overload, refused_locked, refused_no_leader, refused_timeout;
-    uint64_t db_snapshots_created, db_snapshots_aborted; /* coordinated here; void: attempts */
-    uint64_t freeze_last_ns, freeze_max_ns;              /* of groups led here, for cuts */
+    /* coordinated here; aborts count attempts */
+    uint64_t db_snapshots_created, db_snapshots_aborted;
+    /* how long groups led here were frozen for database snapshots */
+    uint64_t freeze_last_ns, freeze_max_ns;
 };
 
-/* What concerns a group at rest and is no event of its own, of one other node. */
+/* The last observed liveness of another node. A change of it is the only event that wakes quiescent
+ * (idle) groups. */
 struct peer_liveness {
     bool silent, connected, supports;
     uint64_t mark;
 };
 
-/* Libraries, as this node last heard of them from group 0 (script.c). */
+/* This node's cache of the Lua function libraries that the meta group (group 0) stores
+ * (script.c). */
 struct scripts {
     struct script_engine *engine;
-    struct buf rows;          /* of all libraries: blobs */
-    struct script_name *name; /* their functions, rising; slices of `rows` */
+    struct buf rows;          /* all libraries, as blobs */
+    struct script_name *name; /* their functions, sorted; the names point into `rows` */
     uint32_t names;
     uint64_t version;
-    uint64_t requested_at, failed_at; /* when the last answer, or none, was asked for; 0: never */
-    uint64_t changed_at;        /* a client of this node changed something then, or may have */
-    uint64_t pending_since;     /* an answer is under way; 0: none */
-    struct buf text;            /* of the command that is being resolved */
+    /* when the last successful and the last failed fetch were sent; 0: never */
+    uint64_t requested_at, failed_at;
+    uint64_t changed_at;        /* when a client of this node last changed a library, or may have */
+    uint64_t pending_since;     /* when the fetch in flight was sent; 0: none */
+    struct buf text;            /* text of the command that is being resolved */
     struct rate_limit log_rate; /* lines of redis.log() */
 };
 
 struct slow_entry {
     uint64_t id;
-    int64_t at_ms, micros; /* from its arrival until its answer could leave */
-    struct buf args;       /* blobs: its words */
+    int64_t at_ms, micros; /* micros: from the command's arrival until its reply could be sent */
+    struct buf args;       /* the command's arguments, as blobs */
     char client[64], client_name[64];
 };
 
@@ -138,28 +145,29 @@ struct command_stat {
     uint64_t failed;
 };
 
-struct command_stats {            /* since the start, or CONFIG RESETSTAT (command_stats.c) */
-    struct command_stat *command; /* in the order of the command table; NULL: none */
+struct command_stats {            /* since startup or CONFIG RESETSTAT (command_stats.c) */
+    struct command_stat *command; /* by command index; NULL: nothing recorded yet */
     struct error_stat {
         char name[32];
         uint64_t count;
     } error[COMMAND_STATS_ERRORS_MAX];
     uint64_t errors;
-    /* Of what is led here (replica/hot_keys.c): a request until it could be evaluated; that; an
-     * entry until it was chosen. */
+    /* Latency histograms for groups led here (replica/hot_keys.c): a request's wait before
+     * evaluation, the evaluation, and an entry's time from proposal until it is chosen. */
     struct latency_histogram queue, evaluate, replicate;
     struct hot_key {
         uint64_t hash, weight;
         uint8_t db, size;
-        uint8_t name[126]; /* its beginning */
+        uint8_t name[126]; /* prefix of the key */
     } hot[32];
     uint64_t decayed_at;
 };
 
-/* Of one database's keys, by a sample. */
+/* Estimate, from a sample, of how many keys of one database have a TTL
+ * (frontend/expiry_stats.c). */
 struct expiry_stats {
-    double share, ttl_ms;           /* that expire, and in how long on average */
-    double keys, expiring, ttl_sum; /* ... as answers come */
+    double share, ttl_ms;           /* fraction of keys with a TTL, and their mean TTL */
+    double keys, expiring, ttl_sum; /* sums over the groups' replies in the current round */
     uint32_t pending;
     uint64_t next_at;
 };

@@ -1,9 +1,9 @@
-/* What is said to other nodes: gathered during a turn, sent at its end. */
+/* Buffers frames for other nodes during a loop iteration and sends them at its end. */
 #include "node/core/core.h"
 #include "base/assert.h"
 
 #define PEER_BACKLOG_MAX (64u << 20)
-#define BATCH_BYTES      (32u << 10) /* rows that are worth a frame before the turn ends */
+#define BATCH_BYTES      (32u << 10) /* a batch of this size becomes a frame at once */
 
 struct buf *peer_out(struct node *n, uint16_t to)
 {
@@ -43,7 +43,8 @@ static void frames_dispatch(struct io_conn *c, struct chunker *b, struct buf *fr
     }
 }
 
-/* What was said so far leaves with this turn; what is large, bit by bit from now on. */
+/* Hands the buffered frames to the connection. Large frames go to the chunker, which sends them
+ * gradually. */
 static void frames_send(struct io_conn *c, struct chunker *b, struct buf *frames)
 {
     if (frames->size > WIRE_CHUNK_BYTES || b->queued_bytes)
@@ -98,7 +99,7 @@ bool peer_sending(const struct node *n, uint16_t to, uint32_t group)
     return p && chunker_has_queued(&p->out_chunker, wire_group_order(group));
 }
 
-/* Clients' commands and the replies to them are many and small: a frame takes all of a turn. */
+/* Commands and replies are many and small, so one frame carries a whole batch of them. */
 static void batch_end(uint8_t type, struct buf *rows, struct buf *frames)
 {
     if (rows->size == 0) return;
@@ -109,8 +110,8 @@ static void batch_end(uint8_t type, struct buf *rows, struct buf *frames)
     if (rows->capacity > 2 * BATCH_BYTES) buf_deinit(rows);
 }
 
-/* A large one gets a frame of its own, and so does what follows it of the same client: others'
- * commands pass. */
+/* A large command gets its own frame, and so do later commands of the same client. Other clients'
+ * commands can then overtake it. */
 static void put_in_own_frame(struct peer *p, const struct wire_command *c, size_t size)
 {
     struct buf frame = {0};

@@ -1,4 +1,9 @@
-/* Another node, and what is said to it. Connections are made by cluster/transport.c. */
+/* The state of another node, and buffered sending to it. cluster/transport.c opens and closes the
+ * connections.
+ *
+ * Each pair of nodes has two connections. This node sends on `out`, which it dialled, and replies
+ * to the peer's commands on `in`. Frames are buffered during a loop iteration and sent at its end.
+ * Threading: event loop only. */
 #ifndef SYNOD_NODE_CORE_PEER_H
 #define SYNOD_NODE_CORE_PEER_H
 
@@ -18,62 +23,70 @@ struct peer_watch {                       /* cluster/availability.c */
 struct peer {
     struct node *node;
     uint16_t id;
-    char address[64];                         /* as it said last, or */
-    char map_address[64];                     /* ... its row did */
-    struct io_conn *out;                      /* dialled by me; carries what I say */
-    struct peer_auth auth;                    /* on that */
-    bool out_ready;                           /* its HELLO came back, at up_since */
-    bool out_hello_pending, in_hello_pending; /* a HELLO came on it, and is not on disk yet */
+    char address[64];      /* the address to dial: from its last HELLO or the cluster map */
+    char map_address[64];  /* its address as last seen in the cluster map */
+    struct io_conn *out;   /* dialled by this node; carries this node's messages */
+    struct peer_auth auth; /* authentication state of `out` */
+    bool out_ready;        /* the peer's HELLO arrived on `out`, at up_since */
+    /* a HELLO arrived on that connection and is not yet recorded on disk */
+    bool out_hello_pending, in_hello_pending;
     uint64_t up_since, last_received_at;
-    uint64_t state_sent_at;     /* when it was last told how far groups are */
-    uint64_t full_state_at;     /* when it last named every replica that it has */
-    uint64_t heartbeat_sent_at; /* its clock when it sent the last heartbeat that came here */
-    uint64_t state_valid_at; /* my clock, no later than when it made its last word on how far groups
-                                are */
-    struct io_conn *in;      /* the one it dialled, after its HELLO */
+    uint64_t state_sent_at;     /* when this node last sent it a STATE frame */
+    uint64_t full_state_at;     /* when it last sent a STATE frame that lists all its replicas */
+    uint64_t heartbeat_sent_at; /* send time of its latest heartbeat, by its own clock */
+    /* by the local clock: its latest STATE frame was built no earlier than this */
+    uint64_t state_valid_at;
+    struct io_conn *in; /* dialled by the peer; set after its HELLO */
     uint64_t dial_at, backoff;
-    bool knows_my_disk; /* it has recorded my disk */
-    bool removed;       /* from the cluster: let go of at the next turn */
+    bool knows_my_disk; /* it has recorded this node's disk id */
+    bool removed;       /* removed from the cluster; freed in the next loop iteration */
     char client[64], http[64], zone[32];
-    uint64_t disk;  /* of the one whose HELLO was taken; 0: none */
-    uint64_t epoch; /* of its copy of the cluster map, as last said */
+    uint64_t disk;  /* disk id from its accepted HELLO; 0: none */
+    uint64_t epoch; /* last reported epoch of its cluster map */
     uint64_t incarnation;
-    uint8_t cluster_version; /* the highest that it can work at, by its last HELLO */
-    uint64_t wal_synced;     /* its log was on disk up to here, as it last said */
+    uint8_t cluster_version; /* highest version that it supports, from its last HELLO */
+    uint64_t wal_synced;     /* last reported durable end of its WAL */
     uint64_t warned_at;
-    bool clock_known;          /* since its HELLO: */
+    bool clock_known;          /* clock_ms has been set since its HELLO */
     int64_t clock_ms;          /* offset of its clock (clock.h) */
-    struct wire_report report; /* as it last said, at report_at */
+    struct wire_report report; /* its latest report, received at report_at */
     uint64_t report_at;
     struct peer_watch watch;
     struct list forwarded; /* requests sent on `out`, in order */
-    size_t credit_bytes;   /* bytes of large replies that are under way to here (flow_control.c) */
-    struct buf commands;   /* rows for `out` */
-    struct buf replies;    /* rows for `in` */
-    struct buf out_frames, in_frames;       /* of this turn; all leave at its end, */
-    size_t lazy_bytes;                      /* ... unless out_frames has only these bytes, */
-    uint64_t lazy_deadline;                 /* ... which wait until then */
-    struct chunker out_chunker, in_chunker; /* large frames, both ways */
+    size_t credit_bytes;   /* reply credit granted to it for large replies (flow_control.c) */
+    struct buf commands;   /* encoded commands for the next COMMAND frame on `out` */
+    struct buf replies;    /* encoded replies for the next REPLY frame on `in` */
+    struct buf out_frames, in_frames; /* frames to send at the end of this loop iteration */
+    /* Size of out_frames while it contains only low-priority frames, which may wait. */
+    size_t lazy_bytes;
+    uint64_t lazy_deadline;                 /* when those frames must be sent */
+    struct chunker out_chunker, in_chunker; /* large frames on each connection */
 };
 
 /* ---- peer.c ---- */
+/* Copies a complete frame into the send buffer for node `to`. Drops it if peer_out returns NULL. */
 void peer_send(struct node *n, uint16_t to, struct bytes frame);
-/* The entries' values are not copied if they are large. */
+/* Queues a Paxos message for node `to`. Large entry values are referenced instead of copied. The
+ * message is dropped if the peer is disconnected or its backlog is too long. */
 void peer_put_paxos(struct node *n, uint16_t to, uint32_t group, const struct paxos_message *m);
-/* The same for a small one that goes with whatever is said next, within a tick: by itself it would
- * cost a send here and a wake-up there. */
+/* Like peer_put_paxos, for a small message that is not urgent. It is sent with the next other
+ * frame, or within one TICK, which saves a system call here and a wake-up on the peer. */
 void peer_put_paxos_lazy(struct node *n, uint16_t to, uint32_t group,
                          const struct paxos_message *m);
-/* Some of what was sent to the group's replica there, and is large, has not left yet. */
+/* Returns true if a large frame for the group's replica on node `to` is still queued. */
 bool peer_sending(const struct node *n, uint16_t to, uint32_t group);
-/* As peer_out, for what may be large: NULL also where much waits already. */
+/* Like peer_out, for frames that may be large. Also returns NULL if too many bytes of large frames
+ * are queued. */
 struct buf *peer_out_large(struct node *n, uint16_t to);
-struct buf *peer_out(struct node *n,
-                     uint16_t to); /* NULL: not connected, or too much waits already */
-/* Rows of this turn's frames. To be called only where peer_out gives something, and with `in`. */
+/* Returns the buffer to which frames for node `to` are appended, or NULL if the peer is
+ * disconnected or its backlog is too long. */
+struct buf *peer_out(struct node *n, uint16_t to);
+/* Add a forwarded command, or a reply to one, to the batch of this loop iteration. peer_put_command
+ * requires that peer_out returns a buffer; peer_put_reply requires the connection `in`. */
 void peer_put_command(struct peer *p, const struct wire_command *c);
 void peer_put_reply(struct peer *p, const struct wire_reply *r);
-void peers_flush(struct node *n);                                      /* at the end of the turn */
-void peer_warn(struct peer *p, const char *text, const char *address); /* now and then */
+void peers_flush(struct node *n); /* sends the buffered frames; ends each loop iteration */
+/* Logs a warning about the peer, at most once in 10 s. */
+void peer_warn(struct peer *p, const char *text, const char *address);
 
 #endif

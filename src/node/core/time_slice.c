@@ -1,6 +1,6 @@
 #include "node/core/time_slice.h"
 
-#define COPY_BYTES_PER_NS 8 /* that are copied */
+#define COPY_BYTES_PER_NS 8 /* assumed speed of memcpy */
 
 void slice_begin(struct node *n)
 {
@@ -11,8 +11,8 @@ void slice_begin(struct node *n)
 static void spend(struct node *n, uint64_t estimate_ns)
 {
     uint64_t now = io_now(n->io), took = now - (n->slice.at > n->now ? n->slice.at : n->now);
-    n->slice.left_ns -=
-        (int64_t)(estimate_ns > took ? estimate_ns : took); /* a simulated clock stands still */
+    /* the simulator's clock does not advance during computation */
+    n->slice.left_ns -= (int64_t)(estimate_ns > took ? estimate_ns : took);
     n->slice.at = now;
 }
 
@@ -30,15 +30,14 @@ void slice_measure(struct node *n)
 
 void slice_wait(struct node *n, struct slice_waiter *w)
 {
-    list_push(&n->slice.clients_with_replies, &w->link);
+    list_push(&n->slice.waiting, &w->link);
 }
 
 void slice_run_waiters(struct node *n)
 {
-    if (list_empty(&n->slice.clients_with_replies)) return;
+    if (list_empty(&n->slice.waiting)) return;
     slice_begin(n);
-    for (struct list *l;
-         !slice_is_over(n) && !n->dead && (l = list_pop(&n->slice.clients_with_replies));) {
+    for (struct list *l; !slice_is_over(n) && !n->dead && (l = list_pop(&n->slice.waiting));) {
         struct slice_waiter *w = LIST_OF(l, struct slice_waiter, link);
         w->resume(w);
     }

@@ -1,4 +1,5 @@
-/* ACL. Passwords are hashed here, so none leaves its client's node. */
+/* The ACL command. Passwords are hashed here, so a plain-text password never leaves the client's
+ * node. */
 #include "node/frontend/server_commands.h"
 #include "base/mem.h"
 
@@ -11,7 +12,7 @@ static int shown_size(struct bytes word)
     return (int)(word.size < 128 ? word.size : 128);
 }
 
-/* ---- changes ---- */
+/* ---- changing users ---- */
 
 static bool is_password(struct bytes rule)
 {
@@ -38,7 +39,8 @@ static void change_users(struct local_context *l, const char *operation, const s
     mem_free(v);
 }
 
-/* An argument is one rule, or one selector: a pattern with a space must not become two rules. */
+/* Returns true if the argument is exactly one rule or one selector. Rules are joined with spaces,
+ * so a pattern that contains a space would otherwise become two rules. */
 static bool is_single_rule(struct bytes rule)
 {
     for (size_t i = 0; i < rule.size && !is_password(rule); i++)
@@ -51,14 +53,16 @@ static void setuser(struct local_context *l)
     struct buf rules = {0};
     uint32_t i = 3;
     if (is_password(l->a->v[2]))
-        return reply_error(l->out, "ERR the user's name comes first, then its password");
+        return reply_error(
+            l->out,
+            "ERR ACL SETUSER needs the user name as its first argument, before any password rule");
     while (i < l->a->count && rules.size <= USER_TEXT_MAX && is_single_rule(l->a->v[i]))
         put_rule(l->a->v[i++], &rules);
     if (i < l->a->count && rules.size <= USER_TEXT_MAX)
-        reply_errorf(
-            l->out,
-            "ERR Error in ACL SETUSER modifier number %u: Syntax error: a rule has no spaces",
-            i - 2);
+        reply_errorf(l->out,
+                     "ERR Error in ACL SETUSER modifier number %u: Syntax error: a rule must not "
+                     "contain spaces",
+                     i - 2);
     else
         change_users(l, "set", (struct bytes[]){l->a->v[2], buf_bytes(&rules)}, 2);
     buf_deinit(&rules);
@@ -74,11 +78,13 @@ void acl_set_default_password(struct local_context *l, struct bytes password)
 
 static void deluser(struct local_context *l)
 {
-    if (l->a->count - 2 > USERS_MAX) return reply_error(l->out, "ERR there are not so many users");
+    if (l->a->count - 2 > USERS_MAX)
+        return reply_error(l->out, "ERR ACL DELUSER was given more names than the maximum number "
+                                   "of users; name fewer users");
     change_users(l, "del", l->a->v + 2, l->a->count - 2);
 }
 
-/* ---- the file ---- */
+/* ---- the ACL file ---- */
 
 int acl_read_file(struct node *n, struct buf *text)
 {
@@ -106,16 +112,18 @@ static int write_file(struct node *n, struct buf *text)
     return n->config.users_file(n->config.ctx, true, text);
 }
 
-/* what: it saves. */
+/* ACL LOAD, or ACL SAVE if the handler's variant is set. */
 static void load_or_save(struct local_context *l)
 {
     struct buf text = {0};
     if (!l->n->config.users_file)
-        return reply_error(
-            l->out, "ERR this node has no --aclfile; users are kept by the cluster without one");
+        return reply_error(l->out,
+                           "ERR this node was started without --aclfile, so there is no file to "
+                           "load or save; users are stored durably in the cluster without one");
     int result = (l->handler->variant ? write_file : acl_read_file)(l->n, &text);
     if (result)
-        reply_errorf(l->out, "ERR --aclfile: %s", strerror(-result));
+        reply_errorf(l->out, "ERR cannot access the file given by --aclfile: %s",
+                     strerror(-result));
     else if (l->handler->variant)
         reply_ok(l->out);
     else
@@ -123,9 +131,9 @@ static void load_or_save(struct local_context *l)
     buf_deinit(&text);
 }
 
-/* ---- questions ---- */
+/* ---- queries ---- */
 
-/* what: with their rules. */
+/* ACL USERS, or ACL LIST if the handler's variant is set. */
 static void list(struct local_context *l)
 {
     const struct users *all = l->n->access.users;
@@ -168,9 +176,11 @@ static void genpass(struct local_context *l)
     int64_t bits = 256;
     if (l->a->count > 3 || (l->a->count == 3 && !bytes_to_i64(l->a->v[2], &bits)) || bits < 1 ||
         bits > 4096)
-        return reply_error(l->out, "ERR ACL GENPASS takes a number of bits, from 1 to 4096");
+        return reply_error(
+            l->out, "ERR ACL GENPASS takes one optional argument: a number of bits from 1 to 4096");
     if (RAND_bytes(digits, sizeof digits) != 1)
-        return reply_error(l->out, "ERR the system gives no random numbers");
+        return reply_error(l->out, "ERR ACL GENPASS failed, because the system's random number "
+                                   "generator returned an error");
     for (size_t i = 0; i < sizeof digits; i++)
         digits[i] = (uint8_t) "0123456789abcdef"[digits[i] % 16];
     reply_bulk(l->out, bytes_of(digits, (size_t)(bits + 3) / 4));
@@ -219,7 +229,8 @@ void acl_log_clear(struct node *n)
     log_truncate(&n->access.denials);
 }
 
-/* Takes the one out that says the same; else it is a new one, and the oldest may go. */
+/* Unlinks and returns a recent log entry with the same key. If there is none, returns a new entry,
+ * and drops the oldest entries to stay within the limit. */
 static struct acl_log_entry *log_take_or_create(struct node *n, const struct acl_log_key *key)
 {
     struct acl_log_entry **at = &n->access.denials, *r;

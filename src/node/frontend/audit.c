@@ -1,11 +1,12 @@
-/* Who looks on: the audit's lines of JSON (docs/how-to/secure.md), and MONITOR. Both see what this
- * node's clients ask, when it has passed the gate, and never a password. */
+/* The audit log, which has one JSON object per line (docs/how-to/secure.md), and MONITOR. Both show
+ * the commands of this node's clients after admission. Neither ever shows a password. */
 #include "node/frontend/server_commands.h"
 
-#define ARG_BYTES_MAX    1024u /* bytes that are shown of an argument */
-#define MONITOR_ARGS_MAX 1024u /* that MONITOR shows */
+#define ARG_BYTES_MAX    1024u /* longer arguments are truncated */
+#define MONITOR_ARGS_MAX 1024u /* MONITOR omits further arguments */
 
-/* `escape` stands before the two hex digits of a byte that is not printed. */
+/* Appends a quoted string. An unprintable byte is written as `escape` followed by two hex
+ * digits. */
 static void put_quoted(struct buf *out, struct bytes s, const char *escape)
 {
     buf_u8(out, '"');
@@ -29,7 +30,8 @@ static void put_arg(void *ctx, struct bytes word)
     put_quoted(line, word, "\\u00");
 }
 
-/* u NULL: nobody known. With u and without c it is about a script. */
+/* Starts an audit line. `u` is NULL if there is no authenticated user. A user without a client
+ * means that a script ran the command. */
 static struct buf line_begin(struct node *n, const struct client *c, const struct user *u,
                              uint8_t db, const char *event)
 {
@@ -58,7 +60,8 @@ static void line_end(const struct node *n, struct buf *take_line)
     buf_deinit(take_line);
 }
 
-/* Strangers must not fill the disk: ten lines a second, beyond a thousand. */
+/* Limits events without an authenticated client to a burst of 1000 lines and then ten per second,
+ * so that an attacker cannot fill the disk. */
 static bool is_rate_limited(struct node *n)
 {
     return !rate_limit_admit(&n->access.audit_rate, n->now, 100 * MS, 1000);
@@ -86,7 +89,9 @@ static bool is_administrative(const struct command *cmd)
            cmd->kind == CMD_IS_SCRIPT_FLUSH || acl_required_global_access(cmd);
 }
 
-/* What concerns the server or all keys, in full; of commands on keys, by rule, never the values. */
+/* Writes a command to the audit log. Administrative commands are logged with all arguments.
+ * Commands on keys are logged only if the user's audit rule selects them, and without their
+ * values. */
 static void record(struct node *n, const struct client *c, const struct user *u, uint8_t db,
                    const struct command *cmd, const struct cmd_args *a)
 {

@@ -1,4 +1,5 @@
-/* Who a client is. What it may then do is the gate's to say (redis/command/admission.h). */
+/* Authentication: determines the user of a connection. Permissions are checked by
+ * redis/command/admission.h. */
 #include "node/frontend/frontend.h"
 #include "base/hash.h"
 
@@ -6,7 +7,7 @@
 #include <openssl/sha.h>
 #include <stdio.h>
 
-#define FAILED_AUTH_COST_NS  (100 * MS) /* a wrong password, for that address and user */
+#define FAILED_AUTH_COST_NS  (100 * MS) /* charged per wrong password, by address and user name */
 #define FAILED_AUTH_BURST_NS (20 * FAILED_AUTH_COST_NS)
 #define OPS_BURST_NS         (100 * MS)
 
@@ -97,19 +98,20 @@ struct user *auth_identify(struct node *n, const struct io_conn *conn, struct by
     if (!u) u = &a->users->unknown_user;
     if (u == &a->rescue_user && !u->hashes.size && n->config.rescue_password)
         auth_hash(bytes_str(n->config.rescue_password),
-                  &u->hashes); /* only now: it wakes OpenSSL */
+                  &u->hashes); /* hashed lazily, because hashing initializes OpenSSL */
 
     struct bytes host = bytes_of(conn->peer, port ? (size_t)(port - conn->peer) : 0);
     uint64_t from = hash64(host, n->identity.disk);
     struct auth_throttle *g = &a->throttle[from % ACCESS_THROTTLE_SOURCES];
     uint64_t *until = &g->until[hash64(name, from) % (sizeof g->until / sizeof *g->until)];
-    *error = "ERR too many wrong passwords came from this address; try again in a second";
+    *error = "ERR too many failed authentication attempts from this address; check the password "
+             "and try again in a second";
     if (g->from == from && *until > n->now + FAILED_AUTH_BURST_NS) return NULL;
     if (has_password(u, password) && u->on) return u;
     g->from = from;
     *until = (*until > n->now ? *until : n->now) + FAILED_AUTH_COST_NS;
     *error = "WRONGPASS invalid username-password pair or user is disabled.";
-    /* A name that nobody has may be a password. */
+    /* An unknown user name is not logged, because it may be a password. */
     acl_log_add(n, a->current_client, bytes_str(u->name),
                 &(struct denial){DENIED_AUTH, .name = BYTES("AUTH")}, "toplevel");
     return NULL;
@@ -123,16 +125,18 @@ bool auth_login(struct client *c, struct bytes user, struct bytes password, stru
     c->node->access.current_client = NULL;
     if (!u) return reply_error(out, error), false;
     if ((u != c->user || c->needs_auth) && is_at_client_limit(u))
-        return reply_error(out, "ERR max number of clients reached for this user (its maxclients)"),
+        return reply_error(out, "ERR max number of clients reached for this user; close other "
+                                "connections or raise the user's maxclients"),
                false;
     if (u != c->user && (c->subscriber || c->tracker || !list_empty(&c->monitor)))
-        return reply_error(out, "ERR a connection that subscribes, tracks keys or monitors cannot "
-                                "change its user; send RESET first"),
+        return reply_error(out, "ERR a connection that uses SUBSCRIBE, CLIENT TRACKING or MONITOR "
+                                "cannot change its user; send RESET first"),
                false;
     set_user(c, u, !u->nopass);
     audit_event(c->node, c, "auth", NULL, 0);
     if (u == &c->node->access.rescue_user)
-        node_log(c->node, LOG_LEVEL_WARN, "%s has come in as " USERS_RESCUE, c->conn->peer);
+        node_log(c->node, LOG_LEVEL_WARN,
+                 "client %s has authenticated as the rescue user " USERS_RESCUE, c->conn->peer);
     return true;
 }
 
@@ -151,12 +155,12 @@ const char *auth_connection_error(const struct node *n, const struct io_conn *co
 {
     if (n->client_count >= n->config.clients_max) return "ERR max number of clients reached";
     if (!auth_protected_mode_rejects(n, conn)) return NULL;
-    return "DENIED synod is in protected mode: without a password it serves clients of its own "
-           "machine only. Start it with --requirepass; or, on a network that you trust, with "
+    return "DENIED synod is in protected mode: no password is set, so it accepts only connections "
+           "from its own machine. Start it with --requirepass or, on a trusted network, with "
            "--protected-mode no";
 }
 
-/* ---- other users ---- */
+/* ---- changes to the set of users ---- */
 
 /* Returns true if user `u` could make all of the client's subscriptions now. */
 static bool may_keep_subscriptions(const struct client *c, const struct user *u)
@@ -196,10 +200,11 @@ static void on_denied(void *ctx, const struct user *u, const struct denial *d, c
     struct node *n = ctx;
     struct client *c = n->access.current_client;
     const struct command *last = c ? c->last_command : NULL;
-    if (c && !last) c->last_command = d->command; /* for the line about it */
+    /* so that the log entry names the denied command */
+    if (c && !last) c->last_command = d->command;
     acl_log_add(n, c, bytes_str(u->name), d, context);
     if (c) c->last_command = last;
-    if (c && d->command->kind == CMD_IS_SELECT) c->closing = true; /* as client_may_select */
+    if (c && d->command->kind == CMD_IS_SELECT) c->closing = true; /* as in client_may_select */
 }
 
 static void apply_rules(struct user *u, struct bytes rules)
@@ -221,12 +226,15 @@ void auth_apply_users(struct node *n, struct bytes row)
         struct client *c = LIST_OF(l, struct client, link);
         if (c->user == &a->rescue_user) continue;
         struct user *old_user = c->user, *u = map_get(&all->by_id, old_user->id);
-        bool changes_config = c->pipeline_blocker &&
-                              c->pipeline_blocker->changes_setting; /* it is told how that ended */
+        /* such a client still gets the reply to its change */
+        bool changes_config = c->pipeline_blocker && c->pipeline_blocker->changes_setting;
         set_user(c, u ? u : &all->unknown_user, c->authenticated || changes_config);
         if (u && may_stay_connected(c, old_user)) continue;
         c->closing = true;
-        if (!changes_config) client_close_async(c, "its user has lost the right to it");
+        if (!changes_config)
+            client_close_async(
+                c,
+                "its user was deleted or disabled, or lost a permission that the connection needs");
     }
     users_release(old);
 }
@@ -236,15 +244,16 @@ static bool load_file(struct node *n, struct buf *row, char *error, size_t error
     struct buf text = {0}, why = {0};
     struct users *all = users_decode((struct bytes){0});
     int result = acl_read_file(n, &text);
-    all->last_id +=
-        (uint32_t)(hash64(buf_bytes(&text), 0) >> 34); /* another node's file may differ */
+    /* avoids id clashes with a different file on another node */
+    all->last_id += (uint32_t)(hash64(buf_bytes(&text), 0) >> 34);
     if (result)
         buf_printf(&why, "%s", strerror(-result));
     else if (users_load(all, buf_bytes(&text), &why))
         users_encode(all, row);
-    if (row->size > USERS_BYTES_MAX) buf_printf(&why, "%s", "more than 256 KiB of rules");
+    if (row->size > USERS_BYTES_MAX)
+        buf_printf(&why, "%s", "the rules exceed the limit of 256 KiB");
     bool good = !why.size;
-    if (!good) snprintf(error, error_size, "--aclfile: %.*s", (int)why.size, why.data);
+    if (!good) snprintf(error, error_size, "cannot load --aclfile: %.*s", (int)why.size, why.data);
     buf_deinit(&text), buf_deinit(&why);
     users_release(all);
     return good;
@@ -266,7 +275,7 @@ bool auth_init(struct node *n, char *error, size_t error_size)
     return good;
 }
 
-/* The file's users become the cluster's, if that has none. */
+/* The users of the ACL file become the cluster's users only if the cluster has none. */
 void auth_tick(struct node *n)
 {
     struct access *a = &n->access;

@@ -1,21 +1,24 @@
-/* Clients that wait until there is something under a key (redis/command/blocking.h).
+/* Clients that are blocked on keys by BLPOP and similar commands (redis/command/blocking.h).
  *
- * That a client waits, for what, since when and until when is known by the node that it is
- * connected to, and there alone. A command that was answered nil, and may wait, is kept; the
- * leaders of its keys are asked for a word once one of them has something (SYNOD AWAIT). Then the
- * command is done again, as any other. Who finds that somebody was quicker waits on, in its old
- * place. A word changes nothing, so it is asked of the next leader as any read is: of a failover, a
- * move or a split the client sees nothing.
+ * Only the node that a client is connected to knows that the client is blocked, on which keys, and
+ * until when. If a blocking command replies nil, that node keeps the request and sends SYNOD AWAIT
+ * to the leaders of its keys. A leader replies once a key is ready; this reply is the wake-up. The
+ * node then runs the command again as usual. If another client was faster, the request waits again
+ * and keeps its place in the order.
  *
- * A leader gives the word to one at a time. Who has it and does not take what is there (its client
- * is gone, its time over, another group was first) passes it on (SYNOD PASS). Of a node that can do
- * so no more the leader hears by its connection, and looks at all who wait.
+ * SYNOD AWAIT changes nothing, so it is resent to a new leader like any read. The client therefore
+ * notices no failover, move or split.
+ *
+ * A leader wakes one waiter at a time. A woken request may leave the data unused, because its
+ * client disconnected, it timed out or another group was first. It then passes the wake-up on with
+ * SYNOD PASS. If a leader loses its connection to a node that should have done so, it rechecks all
+ * waiters.
  *
  * A client that has closed or half-closed its connection must not take an item. The end of the
  * stream may be delivered after the wake-up, so the socket is probed just before the command is
- * evaluated, forwarded or committed (block_is_abandoned). An abandoned command closes its
+ * evaluated, forwarded or committed (blocked_is_abandoned). An abandoned command closes its
  * connection without a reply, and the commands behind it do not run, as in Redis. A command that
- * has already taken an item is still answered, because a half-closed client can read the reply. */
+ * has already taken an item still gets its reply, because a half-closed client can read it. */
 #include "node/frontend/frontend.h"
 #include "base/assert.h"
 #include "base/hash.h"
@@ -24,46 +27,49 @@
 #include "redis/command/blocking.h"
 #include "redis/command/notify.h"
 
-#define RETRY_DELAY_NS      (20 * MS)  /* where a group could not be asked */
-#define PROBE_TIMEOUT_NS    (200 * MS) /* groups that do not answer by then have nothing */
-#define IMMEDIATE_NS        (20 * MS)  /* who gets something by then has not waited */
-#define FIRST_TRY_NS        (200 * MS) /* after this a command counts as blocked, whatever delays it */
-#define STREAM_ID_BYTES_MAX 44         /* ms-seq */
+#define RETRY_DELAY_NS   (20 * MS)  /* before resending a SYNOD AWAIT that failed */
+#define PROBE_TIMEOUT_NS (200 * MS) /* a group that has not replied by then counts as empty */
+/* a client that is served this quickly has not really waited */
+#define IMMEDIATE_NS (20 * MS)
+/* after this, a command counts as blocked regardless of the cause */
+#define FIRST_TRY_NS        (200 * MS)
+#define STREAM_ID_BYTES_MAX 44 /* a stream id as text, "ms-seq" */
 
-struct group_wait { /* asked of one group */
+struct group_wait { /* the SYNOD AWAIT for one group */
     struct blocked *b;
     uint32_t group;
-    struct request *r; /* NULL: it came, or could not be asked for */
-    uint64_t epoch;    /* node->leader_epoch when it was asked */
-    bool replied;      /* there is nothing now, or under this key: */
+    struct request *r; /* NULL once the reply has arrived, or if it could not be sent */
+    uint64_t epoch;    /* node->leader_epoch when it was sent */
+    bool replied;      /* the group has replied to a probe; if `ready` is set, `key` has data */
     struct buf key;
     bool ready;
 };
 
 struct blocked {
-    struct timer timer; /* its time is over, or it is to ask again */
+    struct timer timer; /* fires at the timeout, or when SYNOD AWAIT must be resent */
     uint64_t deadline;
     struct request *r;
     struct group_wait *waits;
-    uint32_t wait_count; /* 0: it does not wait, but is done */
-    bool first_try;      /* the command itself was not done yet: it may have an error to tell */
+    uint32_t wait_count; /* 0 while the command itself is running */
+    bool first_try;      /* the command has not run yet, so it may still fail with an error */
     bool waited;         /* it has blocked, because its keys had nothing */
-    bool probing;        /* all groups are asked what they have now */
-    bool needs_probe;    /* ... are to be, for there may be something */
-    struct bytes
-        *narrowed_args; /* the command's arguments for one key, while it is done for that; */
-    struct cmd_args original_args; /* ... else they are these. NULL: for all */
-    bool woken;                    /* by the group `teller`, and nobody else was of the same */
-    bool finished;                 /* it has its answer */
-    bool unblock_pending;          /* it was to end while it was done: at the next nil, */
-    const char *unblock_error;     /* ... with this; or NULL */
-    bool counted;                  /* in node->blocked_count */
+    bool probing;        /* the pending SYNOD AWAITs are probes, to which groups reply at once */
+    bool needs_probe;    /* the next SYNOD AWAITs must be probes, because a key may have data */
+    /* the arguments while the command runs on a single key; otherwise NULL */
+    struct bytes *narrowed_args;
+    struct cmd_args original_args; /* the arguments to restore afterwards */
+    bool woken; /* woken by the group `woken_by_group`, which woke no other waiter for that data */
+    bool finished; /* the reply is final */
+    /* CLIENT UNBLOCK arrived while the command ran; finish at the next nil */
+    bool unblock_pending;
+    const char *unblock_error; /* the error to finish with then, or NULL for nil */
+    bool counted;              /* included in node->blocked_count */
     uint32_t woken_by_group;
-    char (*stream_ids)[STREAM_ID_BYTES_MAX]; /* [argument]: what stands there for a $; NULL: none
-                                                does */
+    /* by argument index, the stream ids that replace a $; NULL if none does */
+    char (*stream_ids)[STREAM_ID_BYTES_MAX];
 };
 
-/* ---- time ---- */
+/* ---- timer ---- */
 
 static void set_timer(struct blocked *b, uint64_t at)
 {
@@ -82,7 +88,8 @@ static bool may_wait(const struct request *r, uint64_t *ms)
            blocking_timeout(r->command, &r->args, ms);
 }
 
-/* The first try is exempt: a client may send BLPOP, half-close, and read an item that was there. */
+/* Returns the time from which a disconnect cancels the command. The first try is exempt: a client
+ * may send BLPOP, half-close, and read an item that was already there. */
 static uint64_t abandoned_from(const struct request *r)
 {
     return r->blocked && r->blocked->waited ? r->arrived_at : r->arrived_at + FIRST_TRY_NS;
@@ -95,7 +102,8 @@ bool blocked_is_abandoned(const struct request *r)
            io_conn_has_ended(r->client->conn);
 }
 
-/* The connection is closed in place of this request's reply (client.c, hangs_up). */
+/* Closes the connection instead of sending this request's reply (see closes_on_failure in
+ * client.c). */
 static void close_without_reply(struct request *r)
 {
     if (MUTANT(MUTANT_BLOCK_PIPELINE)) return;
@@ -103,7 +111,8 @@ static void close_without_reply(struct request *r)
     r->client->closing = true;
 }
 
-/* Schedules `look` for when the command counts as abandoned. A scan has its own, short timeout. */
+/* If the client has disconnected, sets the timer for when the command counts as abandoned. A probe
+ * keeps its own, short timeout. */
 static void cancel_if_ended(struct blocked *b)
 {
     struct request *r = b->r;
@@ -112,17 +121,17 @@ static void cancel_if_ended(struct blocked *b)
     timer_set(&r->node->timers, &b->timer, abandoned_from(r));
 }
 
-/* ---- asking ---- */
+/* ---- sending SYNOD AWAIT ---- */
 
 static uint32_t group_of(const struct node *n, struct bytes key)
 {
     return n->slot_group[slot_of(key)];
 }
 
-struct await_args { /* the arguments that concern one group */
+struct await_args { /* collects the arguments that concern one group */
     const struct node *node;
     uint32_t group;
-    struct buf v; /* struct bytes */
+    struct buf v; /* array of struct bytes */
     bool keys_only, first;
 };
 
@@ -142,7 +151,9 @@ static void await_args_add_item(void *ctx, const struct blocking_item *item)
     await_args_add(g, item->arg);
 }
 
-/* Calls `name` with `first`, if there is one, and what r waits for in this group. NULL: nothing. */
+/* Sends the internal command `name` to a group. Its arguments are `first` and the conditions that
+ * `r` waits for in that group, or only their keys if `first` is empty. Returns NULL if the group
+ * holds none of the keys. */
 static struct request *send_to_group(struct request *r, uint32_t group, const char *name,
                                      struct bytes first)
 {
@@ -166,7 +177,8 @@ static void find_unresolved_id(void *ctx, const struct blocking_item *item)
     *(bool *)ctx |= item->kind == 's' && bytes_equal(item->arg, BYTES("$"));
 }
 
-/* It waits from now on: whatever comes it will get. */
+/* Counts the client in blocked_clients once it cannot miss new data: it is not probing, and every $
+ * has been resolved. */
 static void count_as_blocked(struct blocked *b)
 {
     bool unknown = false;
@@ -180,10 +192,10 @@ static void send_await(struct blocked *b, struct group_wait *w)
 {
     w->epoch = b->r->node->leader_epoch;
     struct buf waited = {0};
-    buf_u64(&waited, b->probing ? AWAIT_NOW : 0); /* park_note_age */
+    buf_u64(&waited, b->probing ? AWAIT_NOW : 0); /* key_wait_set_age fills in the time waited */
     w->r = send_to_group(b->r, w->group, "synod|await", buf_bytes(&waited));
     buf_deinit(&waited);
-    if (!w->r) { /* the map has just changed */
+    if (!w->r) { /* the cluster map has just changed */
         set_timer(b, b->r->node->now + RETRY_DELAY_NS);
         return;
     }
@@ -204,7 +216,8 @@ static void add_group(void *ctx, const struct blocking_item *item)
     b->waits[b->wait_count++] = (struct group_wait){.b = b, .group = group};
 }
 
-/* It takes something of one of its keys, and says in which order. */
+/* Returns true if the command pops from the first ready one of its keys, so that it can be
+ * rewritten for a single key. */
 static bool may_narrow(const struct command *c)
 {
     return (c->blocks_on == 'l' || c->blocks_on == 'z') && c->last != 2;
@@ -223,7 +236,7 @@ static void send_awaits(struct blocked *b)
     cancel_if_ended(b);
 }
 
-/* Nobody waits for its answer any more. */
+/* Cancels a SYNOD AWAIT whose reply is no longer needed. */
 static void cancel_await(struct request *q)
 {
     q->done = NULL;
@@ -243,7 +256,8 @@ static void pass_wakeup(struct request *r, uint32_t group)
         (void)send_to_group(r, group, "synod|pass", (struct bytes){0});
 }
 
-/* It does not wait any more. A group that gave its word meanwhile, or is about to, passes it on. */
+/* Cancels all SYNOD AWAITs of the request. A group may already have sent a wake-up, so each one is
+ * sent SYNOD PASS. */
 static void stop_waiting(struct blocked *b)
 {
     struct request *r = b->r;
@@ -261,7 +275,7 @@ static void stop_waiting(struct blocked *b)
     timer_cancel(&b->r->node->timers, &b->timer);
 }
 
-/* ---- an answer ---- */
+/* ---- handling replies ---- */
 
 struct ids {
     struct blocked *b;
@@ -292,7 +306,8 @@ static void find_key(void *ctx, const struct blocking_item *item)
 static void narrow(struct blocked *b, struct bytes key)
 {
     struct request *r = b->r;
-    blocking_items(r->command, &r->args, find_key, &key); /* the command's own bytes */
+    /* point into the command's own arguments */
+    blocking_items(r->command, &r->args, find_key, &key);
     b->original_args = r->args;
     b->narrowed_args = mem_alloc((r->args.count + 1) * sizeof *b->narrowed_args);
     bool may = blocking_narrow(r->command, &b->original_args, key, b->narrowed_args, &r->args);
@@ -307,13 +322,14 @@ static void widen(struct blocked *b)
     b->narrowed_args = NULL;
 }
 
-/* There is something under the key: the command is done again, for that one alone if it may. */
+/* Runs the command again because `key` is ready. If possible, it runs on that key alone. */
 static void retry_command(struct blocked *b, struct bytes key)
 {
     struct request *r = b->r;
-    bool one = may_narrow(r->command); /* what it was told of, or nobody would hear of that */
+    /* it must consume the key that woke it, or that wake-up would be lost */
+    bool one = may_narrow(r->command);
     struct buf copy = {0};
-    buf_append_bytes(&copy, key); /* a word's */
+    buf_append_bytes(&copy, key); /* stop_waiting may free `key` */
     b->first_try = false;
     r->client->expects_to_block = r->node->now - r->arrived_at > IMMEDIATE_NS;
     stop_waiting(b);
@@ -352,11 +368,11 @@ static void finish(struct blocked *b)
     stop_waiting(b);
     b->finished = true;
     if (b->r->client->conn->ended) close_without_reply(b->r);
-    request_done(b->r); /* with the nil that it was answered */
+    request_done(b->r); /* the reply is still the nil of the last try */
 }
 
-/* All have said what they have, or had time to. That there is nothing is known of all before it is
- * said, however short the time was that the client gave. */
+/* Ends a probe once all groups have replied or timed out. However short the client's timeout is,
+ * nil is sent only after every group has reported no data, or after the request deadline. */
 static void end_probe(struct blocked *b)
 {
     uint64_t now = b->r->node->now;
@@ -384,7 +400,7 @@ static void on_await_reply(void *ctx, struct parsed_reply got)
     struct parsed_reply ids;
     w->r = NULL;
     if (reply_parse_next(&got, &ids)) {
-        if (w->epoch != b->r->node->leader_epoch) { /* perhaps other streams' by now */
+        if (w->epoch != b->r->node->leader_epoch) { /* the ids may now belong to other streams */
             stop_waiting(b);
             send_awaits(b);
             return;
@@ -393,7 +409,7 @@ static void on_await_reply(void *ctx, struct parsed_reply got)
         blocking_items(b->r->command, &b->r->args, resolve_stream_id, &in);
         send_await(b, w);
         count_as_blocked(b);
-    } else if (got.status != REPLY_STATUS_OK) { /* the map has changed, mostly */
+    } else if (got.status != REPLY_STATUS_OK) { /* usually because the cluster map has changed */
         set_timer(b, b->r->node->now + RETRY_DELAY_NS);
     } else if (b->probing) {
         w->replied = true;
@@ -407,7 +423,7 @@ static void on_await_reply(void *ctx, struct parsed_reply got)
     }
 }
 
-/* ---- its life ---- */
+/* ---- starting and ending a wait ---- */
 
 static struct blocked *blocked_new(struct request *r)
 {
@@ -417,7 +433,7 @@ static struct blocked *blocked_new(struct request *r)
     return b;
 }
 
-/* unsure: there may be something now. */
+/* Blocks the request. `needs_probe` is true if a key may already have data. */
 static void start_waiting(struct request *r, uint64_t until, bool needs_probe)
 {
     if (!r->blocked) r->blocked = blocked_new(r);
@@ -436,8 +452,8 @@ static uint64_t deadline_of(const struct request *r, uint64_t ms)
     return ms && ms < INT64_MAX / MS ? r->arrived_at + ms * MS : UINT64_MAX;
 }
 
-/* While it waited a key became one of another type: to who waits that is as if it were not there.
- */
+/* If a key changed to another type during the wait, replaces the WRONGTYPE error with nil and
+ * returns true. A blocked client treats such a key as missing. */
 static bool wrongtype_to_nil(struct request *r)
 {
     const struct blocked *b = r->blocked;
@@ -449,7 +465,8 @@ static bool wrongtype_to_nil(struct request *r)
     return true;
 }
 
-/* Nothing was done, for reasons that pass: to its client it is as if nothing had been there. */
+/* If the command did nothing because of a transient error, replaces the error with nil and returns
+ * true, so that the client goes on waiting. */
 static bool transient_error_to_nil(struct request *r)
 {
     if (!reply_is_retryable(request_outcome(r))) return false;
@@ -461,7 +478,7 @@ static bool transient_error_to_nil(struct request *r)
 
 static void set_error_reply(struct request *r, const char *error)
 {
-    if (!error) return; /* the nil that it has */
+    if (!error) return; /* keep the nil reply */
     buf_clear(&r->reply);
     reply_error(&(struct reply){&r->reply, r->version}, error);
 }
@@ -472,7 +489,8 @@ static void count_item(void *ctx, const struct blocking_item *item)
     ++*(uint32_t *)ctx;
 }
 
-/* It has an answer. If it was told, somebody else may have been meant for what it did not take. */
+/* Called when the command has a reply. If it was woken, but failed or may have used another key,
+ * passes the wake-up on to the next waiter. */
 static void pass_unused_wakeup(struct blocked *b, bool nil)
 {
     struct request *r = b->r;
@@ -488,10 +506,10 @@ bool blocked_on_reply(struct request *r)
     struct blocked *b = r->blocked;
     struct client *c = r->client;
     uint64_t ms, now = r->node->now;
-    bool all_keys = !b || !b->narrowed_args; /* else nil says nothing of its other keys */
+    bool all_keys = !b || !b->narrowed_args; /* otherwise nil does not cover the other keys */
     if (b) widen(b);
     if (!may_wait(r, &ms) || (b && b->finished)) return false;
-    if (r->unknown) return false; /* it may have taken something */
+    if (r->unknown) return false; /* it may have taken an item */
     if (transient_error_to_nil(r)) {
         all_keys = false;
     } else {
@@ -528,8 +546,8 @@ static enum view_result no_range(void *ctx, struct bytes lo, struct bytes hi, bo
     return VIEW_ABSENT;
 }
 
-/* What it says where there is nothing: nil, unless its arguments are wrong; or that there is no
- * such group, which the leaders know better. */
+/* Runs the command on an empty database to validate its arguments, and returns true if it replies
+ * nil. A NOGROUP error counts as nil, because only the leaders know the consumer groups. */
 static bool replies_nil_when_empty(struct node *n, const struct command *cmd,
                                    const struct cmd_args *a, uint8_t version, struct buf *out)
 {
@@ -595,7 +613,7 @@ void blocked_client_ended(struct client *c)
 static void on_timer(struct timer *a)
 {
     struct blocked *b = LIST_OF(a, struct blocked, timer);
-    if (!b->wait_count) { /* cancel_if_ended: the command itself is under way */
+    if (!b->wait_count) { /* set by cancel_if_ended while the command itself is in flight */
         if (b->r->state == REQUEST_FORWARDED && !MUTANT(MUTANT_BLOCK_AT_LEADER))
             credit_cancel(b->r, false);
     } else if (b->probing) {

@@ -1,11 +1,15 @@
-/* Client connections. Requests are taken off the input one after another; each gets an answer in a
- * ring, in order, and answers leave in order as soon as what they saw is chosen. Replies of
- * commands that were evaluated here wait in one buffer; others in their request.
+/* Client connections.
+ *
+ * Commands are parsed from the input one after another. Each gets an entry in the client's reply
+ * queue. Replies are sent in order, each as soon as the writes that it depends on are chosen.
+ * Replies of commands that were evaluated on this node wait in one buffer, and other replies wait
+ * in their requests.
  *
  * Many clients write a whole pipeline before they read the first reply, and some never read. Both
- * are served alike: once CLIENT_REPLIES_MAX of replies wait for a client nothing more is done for
- * it, but what it asks is read on and kept, CLIENT_ASKED_MAX bytes, until replies leave. Who is
- * there, and takes no reply for CLIENT_STUCK, will never: its connection is closed. */
+ * are handled in the same way. Once CLIENT_REPLY_BYTES_MAX bytes of replies are waiting, the node
+ * stops running the client's commands, but keeps reading up to CLIENT_INPUT_BYTES_MAX bytes of
+ * input. A client that reaches that limit and reads no reply for CLIENT_STUCK_NS is deadlocked, so
+ * its connection is closed. */
 #include "node/frontend/frontend.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -13,17 +17,19 @@
 
 #include <stdio.h>
 
-#define REPLY_TIMEOUT_NS          (10000 * MS)
-#define CLIENT_INPUT_BYTES_MAX    (64u << 20)
-#define REQUEST_LARGE             (1u << 20)  /* of one that is not here in full */
-#define UNAUTHENTICATED_BYTES_MAX (16u << 10) /* bytes of a request before AUTH */
+#define REPLY_TIMEOUT_NS       (10000 * MS)
+#define CLIENT_INPUT_BYTES_MAX (64u << 20)
+/* bytes of an incomplete request above which the memory budget applies */
+#define REQUEST_LARGE             (1u << 20)
+#define UNAUTHENTICATED_BYTES_MAX (16u << 10) /* per request before AUTH */
 #define CLIENT_STUCK_NS           (10000 * MS)
 #define CLIENTS_TICK_NS           (1000 * MS)
-#define ITERATION_COMMANDS_MAX                                                                     \
-    4096 /* of all clients; then those that have more give way to others, */
-#define ITERATION_COMMANDS_PER_CLIENT 64 /* each after so many */
+/* for all clients; above it, clients with more input must yield */
+#define ITERATION_COMMANDS_MAX 4096
+/* commands that a client may still run before it yields */
+#define ITERATION_COMMANDS_PER_CLIENT 64
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
 static void request_finish(struct client *c, struct request *r, struct buf *out, bool silent)
 {
@@ -37,8 +43,10 @@ static void request_finish(struct client *c, struct request *r, struct buf *out,
     request_free(r);
 }
 
-/* It was given up. Job libraries take any error of a script, a transaction or a pop for a failed
- * job, or end of it; a closed connection they can bear. */
+/* Called for a command that timed out or was lost in a failover. Returns true if the connection
+ * must be closed instead of sending an error. Job queue libraries treat any error from a script, a
+ * transaction or a blocking pop as fatal to the job or the worker, but they recover from a closed
+ * connection. */
 static bool closes_on_failure(struct client *c, const struct queued_reply *a)
 {
     const struct command *cmd = a->command;
@@ -52,7 +60,7 @@ static const char *failure_text(enum barrier_state state, bool timed_out)
     return timed_out ? ERR_READ_TIMEOUT : ERR_LEADER_CHANGED;
 }
 
-/* Moves the first answer to the connection, if it may leave. */
+/* Moves the first queued reply to the connection. Returns false if it cannot be sent yet. */
 static bool send_next_reply(struct client *c)
 {
     struct queued_reply *a = &c->replies[c->reply_head];
@@ -69,7 +77,7 @@ static bool send_next_reply(struct client *c)
     } else {
         state = barrier_state(c->node, &a->barrier);
         if (state == BARRIER_WAIT && c->node->now < a->began + REPLY_TIMEOUT_NS) return false;
-        /* Nobody waits for ever, not even where the log cannot be written and nobody else can. */
+        /* Time out even if the log cannot be written and no other replica can take over. */
         bool timed_out = state == BARRIER_WAIT;
         if (timed_out) state = a->barrier.read_seq ? BARRIER_NOT_DONE : BARRIER_UNKNOWN;
         c->node->stats.unknown += state == BARRIER_UNKNOWN;
@@ -108,7 +116,7 @@ void client_flush_replies(struct client *c)
         sent = true;
     slice_spend(c->node, 0, c->conn->out.size - before);
     if (sent && was_at_limit && c->pipeline_blocker)
-        request_wake(c->pipeline_blocker); /* it may have its turn */
+        request_wake(c->pipeline_blocker); /* it may have been waiting for the queue to shrink */
     buf_drop_consumed(&c->reply_buf, &c->reply_buf_at);
     buf_drop_consumed(&c->args_buf, &c->args_buf_at);
     if (is_dormant(c)) list_remove(&c->waiting);
@@ -122,7 +130,7 @@ void client_flush_replies(struct client *c)
 
 /* ---- the connection ---- */
 
-/* The oldest stranger gives way. */
+/* Closes the oldest unauthenticated connection, to make space for a new one. */
 static void evict_unauthenticated(struct node *n)
 {
     for (struct list *l = n->clients.next; l != &n->clients; l = l->next) {
@@ -207,14 +215,16 @@ static void reply_error_and_close(struct client *c, const char *kind, const char
     c->closing = true;
 }
 
-/* size: what resp_parse made of the `left` bytes. True: the client is told why it is closed. */
+/* If the input is invalid or too large, queues an error, marks the client to be closed and returns
+ * true. `size` is the result of resp_parse for the `left` unparsed bytes. */
 static bool reject_bad_input(struct client *c, int64_t size, size_t left)
 {
     if (size < 0)
         reply_error_and_close(c, "ERR ", c->args.error);
     else if (c->needs_auth && (size ? (size_t)size : left) > UNAUTHENTICATED_BYTES_MAX)
-        reply_error_and_close(c, "ERR ",
-                              "Protocol error: unauthenticated request of more than 16 KiB");
+        reply_error_and_close(
+            c, "ERR ",
+            "Protocol error: unauthenticated request of more than 16 KiB; send AUTH first");
     else if (c->needs_auth &&
              io_conn_backlog(c->conn) + c->reply_buf.size > UNAUTHENTICATED_BYTES_MAX)
         reply_error_and_close(c, "NOAUTH ", "Authentication required; the connection is closed.");
@@ -223,7 +233,8 @@ static bool reject_bad_input(struct client *c, int64_t size, size_t left)
     return c->closing;
 }
 
-/* What it has asked comes again in the next turn. */
+/* Stops reading this client's commands. Its remaining input is delivered again in the next loop
+ * iteration. */
 static void yield_to_other_clients(struct client *c)
 {
     io_conn_pause(c->conn, true);
@@ -257,11 +268,12 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     uint32_t commands = 0;
 
     node_begin_event(n);
-    io_set_activity(n->io, "taking requests", UINT32_MAX);
-    if (!c) return in.size; /* rejected, on its way out */
+    io_set_activity(n->io, "reading client commands", UINT32_MAX);
+    if (!c) return in.size; /* the connection was rejected and is closing */
     client_requeue_lost(c);
     c->active_at = n->now;
-    int64_t reserved_ns = n->slice.left_ns / (slice_is_over(n) ? 1 : 2); /* to other clients */
+    /* part of the time slice that is left for other clients */
+    int64_t reserved_ns = n->slice.left_ns / (slice_is_over(n) ? 1 : 2);
     while (done < in.size && !client_must_pause(c) && !n->dead) {
         if ((n->iteration_commands >= ITERATION_COMMANDS_MAX &&
              commands >= ITERATION_COMMANDS_PER_CLIENT) ||
@@ -301,12 +313,13 @@ static void client_drained(void *ctx, struct io_conn *conn)
     struct client *c = conn->user;
     node_begin_event(ctx);
     if (!c) return;
-    if (c->pipeline_blocker) request_wake(c->pipeline_blocker); /* it may have waited for this */
+    /* it may have been waiting for the output to drain */
+    if (c->pipeline_blocker) request_wake(c->pipeline_blocker);
     client_flush_replies(c);
 }
 
 /* The client has closed or half-closed its connection; TCP does not show which. As in Redis, its
- * commands are run and answered up to the first one that blocks. */
+ * commands run and get replies up to the first one that blocks. */
 static void client_ended(void *ctx, struct io_conn *conn)
 {
     struct client *c = conn->user;
@@ -323,7 +336,8 @@ static void client_closed(void *ctx, struct io_conn *conn, int error)
     if (conn->user) client_destroy(conn->user);
 }
 
-/* Whoever writes on, and takes nothing of what waits for it? */
+/* Returns true if the client has filled its input buffer and has read no reply for
+ * CLIENT_STUCK_NS. */
 static bool is_stuck(struct client *c)
 {
     size_t unread = io_conn_backlog(c->conn);
@@ -339,23 +353,25 @@ static void close_stuck(struct client *c)
     struct node *n = c->node;
     struct io_conn *conn = c->conn;
     node_log(n, LOG_LEVEL_WARN,
-             "client %llu at %s is closed: it has sent %zu MiB of requests behind replies that it "
-             "does not read",
+             "closing client %llu at %s: it has sent %zu MiB of commands without reading the "
+             "pending replies; the client should use smaller pipelines",
              (unsigned long long)c->id, conn->peer, conn->input_bytes >> 20);
-    reply_error(&(struct reply){io_conn_out(conn), c->version},
-                "ERR closed: too many requests were sent before any reply was read");
+    reply_error(
+        &(struct reply){io_conn_out(conn), c->version},
+        "ERR closed: too many requests were sent before any reply was read; use smaller pipelines");
     n->stats.slow_clients_closed++;
     client_disconnect(c, true);
 }
 
 static void close_marked(struct client *c)
 {
-    node_log(c->node, LOG_LEVEL_WARN, "client %llu at %s is closed: %s", (unsigned long long)c->id,
+    node_log(c->node, LOG_LEVEL_WARN, "closing client %llu at %s: %s", (unsigned long long)c->id,
              c->conn->peer, c->close_reason);
     client_disconnect(c, false);
 }
 
-/* CONFIG SET timeout: it asks for nothing, and waits for nothing. */
+/* Returns true if the client has exceeded the idle timeout (CONFIG SET timeout) and is not waiting
+ * for anything. */
 static bool is_idle(const struct client *c)
 {
     uint64_t timeout_ns = c->node->idle_timeout_ns;
@@ -363,7 +379,8 @@ static bool is_idle(const struct client *c)
            c->node->now - c->active_at > timeout_ns;
 }
 
-/* Thousands may wait for a key; of them only the end is of interest. */
+/* Spreads the checks of blocked clients over 16 ticks. There may be thousands of them, and only a
+ * disconnect needs to be noticed. */
 static bool is_recheck_due(const struct client *c)
 {
     return (c->node->now / CLIENTS_TICK_NS + c->id) % 16 == 0;
@@ -386,7 +403,7 @@ void clients_tick(struct node *n)
         else if (is_idle(c))
             client_disconnect(c, true);
         else if (c->paused && (!blocked_is_waiting(c->pipeline_blocker) || is_recheck_due(c)))
-            io_conn_pause(c->conn, true); /* there may be room to read on */
+            io_conn_pause(c->conn, true); /* there may be memory to buffer more input now */
     }
 }
 

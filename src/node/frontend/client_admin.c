@@ -1,4 +1,4 @@
-/* CLIENT: what a connection says of itself, and what others may do to it. */
+/* The CLIENT subcommands that describe, configure, pause and close connections. */
 #include "node/frontend/server_commands.h"
 #include "node/frontend/frontend.h"
 
@@ -29,7 +29,7 @@ static void local_client_setname(struct local_context *l)
     }
 }
 
-/* CLIENT PAUSE ms [WRITE|ALL]: of this node's clients. */
+/* CLIENT PAUSE ms [WRITE|ALL]: applies only to this node's clients. */
 static void local_client_pause(struct local_context *l)
 {
     struct node *n = l->n;
@@ -113,7 +113,8 @@ static bool is_excluded(const struct client *c, unsigned excluded_types)
     return excluded_types & (c->subscriber ? TYPE_PUBSUB : TYPE_NORMAL);
 }
 
-/* TYPE: all others are spared. False: answered. */
+/* Parses the TYPE option, and adds all other types to *excluded_types. Returns false after writing
+ * an error. */
 static bool type_parse(struct local_context *l, struct bytes word, unsigned *excluded_types)
 {
     static const char *const types[] = {"normal", "pubsub", "master", "replica", "slave"};
@@ -127,9 +128,7 @@ static bool type_parse(struct local_context *l, struct bytes word, unsigned *exc
     return false;
 }
 
-#define LIST_IDS_MAX                                                                               \
-    (4u << 20) /* bytes of the reply: a request may repeat an id a million times                   \
-                */
+#define LIST_IDS_MAX (4u << 20) /* bytes of the reply; ids may be repeated */
 
 static bool list_ids(struct local_context *l, struct buf *text)
 {
@@ -150,7 +149,7 @@ static bool list_ids(struct local_context *l, struct buf *text)
     return true;
 }
 
-/* CLIENT LIST [TYPE type] [ID id ...]: one of them */
+/* CLIENT LIST [TYPE type | ID id ...] */
 static void local_client_list(struct local_context *l)
 {
     struct buf text = {0};
@@ -170,15 +169,15 @@ static void local_client_list(struct local_context *l)
     buf_deinit(&text);
 }
 
-struct kill_filter {          /* whom: all that is said is true of them */
-    int64_t id;               /* 0: any */
-    struct bytes addr, laddr; /* data NULL: any */
-    const struct user *user;  /* NULL: any */
+struct kill_filter {          /* a client must match all given conditions */
+    int64_t id;               /* 0 matches any */
+    struct bytes addr, laddr; /* NULL data matches any */
+    const struct user *user;  /* NULL matches any */
     unsigned excluded_types;
     bool skip_me;
 };
 
-/* False: answered. */
+/* Parses the option at argument `i`. Returns false after writing an error. */
 static bool kill_option(struct local_context *l, uint32_t i, struct kill_filter *k)
 {
     struct bytes value = l->a->v[i + 1];
@@ -210,7 +209,7 @@ static bool kill_option(struct local_context *l, uint32_t i, struct kill_filter 
 static bool kill_parse(struct local_context *l, struct kill_filter *k)
 {
     *k = (struct kill_filter){.skip_me = l->a->count > 3};
-    if (l->a->count == 3) k->addr = l->a->v[2]; /* the old form */
+    if (l->a->count == 3) k->addr = l->a->v[2]; /* the old form, CLIENT KILL addr */
     if (l->a->count > 3 && l->a->count % 2) {
         reply_error(l->out, ERR_SYNTAX);
         return false;

@@ -1,6 +1,7 @@
-/* CLUSTER: the view that Redis Cluster's clients and tools have of a cluster. A node is the master
- * of the slots of the groups it leads, and a replica of the others; what clients send to the wrong
- * node is forwarded, so an old map costs a hop and no error. */
+/* The CLUSTER command, which presents the cluster to Redis Cluster clients and tools. A node
+ * appears as the master of the slots of the groups that it leads, and as a replica for the others.
+ * A command that reaches the wrong node is forwarded, so an outdated slot map costs one extra hop
+ * instead of an error. */
 #include "node/frontend/server_commands.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -25,8 +26,8 @@ static void split_address(const char *address, char *host, size_t size, int64_t 
     *port = colon ? atoi(colon + 1) : 0;
 }
 
-/* How node `id` is shown: a name of 40 hex digits, its client address, whether it was heard of
- * lately. */
+/* Returns node `id` as clients see it: a name of 40 hex digits, its client address, and whether it
+ * is reachable. */
 static struct node_info node_info_of(const struct client *c, uint16_t id)
 {
     struct node *n = c->node;
@@ -37,7 +38,7 @@ static struct node_info node_info_of(const struct client *c, uint16_t id)
         p.id[i] = "0123456789abcdef"[hash_mix(n->identity.cluster ^ (uint64_t)(id * 64 + i)) & 15];
     split_address(n->ring_node[id].peer, peer_host, sizeof peer_host, &p.bus);
     split_address(at.text, p.host, sizeof p.host, &p.port);
-    if (!at.text[0]) { /* never met: the usual distance between the two ports */
+    if (!at.text[0]) { /* never connected: assume the usual offset between the two ports */
         memcpy(p.host, peer_host, sizeof p.host);
         p.port = p.bus - 10000;
     }
@@ -45,21 +46,23 @@ static struct node_info node_info_of(const struct client *c, uint16_t id)
     return p;
 }
 
-/* Nodes that clients may be told of: those that are, or were lately, part of it. */
+/* Returns true for nodes that are shown to clients: all members except dead nodes and witnesses. */
 static bool is_shown(const struct node *n, uint16_t id)
 {
-    bool witness = n->ring_node[id].witness && id != n->identity.node; /* nothing to ask it for */
+    /* a witness holds no data */
+    bool witness = n->ring_node[id].witness && id != n->identity.node;
     return node_is_member(n, id) && n->ring_node[id].state != RING_NODE_DEAD && !witness;
 }
 
-/* Runs of slots that are one group's, or one leading node's, in the order of slots: every slot is
- * in one. Returns how many; `each` may be NULL. */
+/* A callback for a range of slots; `lo` and `hi` are inclusive. */
 typedef void range_each(void *ctx, struct group *g, int lo, int hi);
 
+/* Visits the slot range of each group, in slot order. With `by_node`, visits instead the maximal
+ * ranges that `node` leads. Returns the number of ranges; `each` may be NULL. */
 static size_t ranges_of(struct node *n, bool by_node, uint16_t node, range_each *each, void *ctx)
 {
     size_t count = 0;
-    if (!n->group_count) return 0; /* not yet of any cluster */
+    if (!n->group_count) return 0; /* the node has not joined a cluster yet */
     for (int lo = 0, hi; lo < SLOT_COUNT; lo = hi) {
         struct group *g = n->group[n->slot_group[lo]];
         uint16_t leader = group_master(g);
@@ -97,7 +100,7 @@ bool cluster_has_any_leader(struct node *n)
 static void cluster_info(struct local_context *l)
 {
     struct buf text = {0};
-    uint32_t leaderless[2] = {0}, nodes = 0, masters = 0; /* lost: groups, slots */
+    uint32_t leaderless[2] = {0}, nodes = 0, masters = 0; /* leaderless groups, and their slots */
     size_t groups = ranges_of(l->n, false, 0, count_leaderless, leaderless);
     int assigned = groups ? SLOT_COUNT : 0;
     for (uint16_t i = 1; i <= l->n->node_id_max; i++) {
@@ -131,7 +134,8 @@ static void reply_node_info(const struct client *c, uint16_t id, struct reply *o
     reply_array(out, 0);
 }
 
-/* Clients stay with a node for as long as the map names it. */
+/* Lists only reachable voters, because clients keep using a node for as long as the slot map names
+ * it. */
 static bool is_follower(const struct group *g, int m)
 {
     const struct paxos_member *it = &g->config.member[m];
@@ -139,7 +143,8 @@ static bool is_follower(const struct group *g, int m)
            node_is_reachable(g->node, it->node);
 }
 
-/* One entry of CLUSTER SLOTS: the leader, and (`replicas`) who follows it. */
+/* Writes one entry of CLUSTER SLOTS: the range, its leader and, if `replicas` is set, its
+ * followers. */
 static void reply_range(const struct client *c, struct reply *out, struct group *g, int lo, int hi,
                         bool replicas)
 {
@@ -154,16 +159,17 @@ static void reply_range(const struct client *c, struct reply *out, struct group 
         if (is_follower(g, m)) reply_node_info(c, g->config.member[m].node, out);
 }
 
-/* A node leads some groups and follows in others, but redis-py takes it for what it is in the first
- * entry that names it, and asks masters alone for DBSIZE or SCAN. So where each answers for what it
- * leads, the first slot of each leader comes first, with it alone. */
+/* The state for building the reply of CLUSTER SLOTS. A node leads some groups and follows others.
+ * However, redis-py takes a node's role from the first entry that names it, and sends DBSIZE and
+ * SCAN only to masters. With --redirect moved, each node covers only the groups that it leads, so
+ * the reply starts with one entry per leader, which has its first slot and no followers. */
 struct slots {
     const struct client *client;
     struct buf text;
-    struct reply out; /* to text */
+    struct reply out; /* writes to `text` */
     size_t count;
-    bool leaders; /* of these, the first slots */
-    bool *seen;   /* by node */
+    bool leaders; /* true in the first pass, which writes each leader's first slot */
+    bool *seen;   /* indexed by node id */
 };
 
 static void slots_range(void *ctx, struct group *g, int lo, int hi)
@@ -287,7 +293,7 @@ static void cluster_links(struct local_context *l)
     }
 }
 
-/* The id of the node with this name; 0 after an error. */
+/* Returns the id of the node with this Redis Cluster name, or 0 after writing an error. */
 static uint16_t node_named(const struct client *c, struct bytes name, struct reply *out)
 {
     struct node *n = c->node;
@@ -298,7 +304,7 @@ static uint16_t node_named(const struct client *c, struct bytes name, struct rep
     return 0;
 }
 
-/* Does it have a replica of a group that `master` leads? */
+/* Returns true if node `id` has a data replica of a group that `master` leads. */
 static bool follows(struct node *n, uint16_t id, uint16_t master)
 {
     for (uint32_t i = 0; i < n->group_count && id != master; i++) {
@@ -334,26 +340,27 @@ static void cluster_failures(struct local_context *l)
     if (id) reply_i64(l->out, !node_is_reachable(l->n, id));
 }
 
-/* ---- what changes a Redis Cluster ---- */
+/* ---- unsupported reconfiguration commands ---- */
 
 #define TEXT_SLOTS                                                                                 \
-    "slots belong to groups; `synod group split` cuts one in two, `synod group move` moves a "     \
-    "replica of one"
+    "synod does not assign slots manually, because they belong to groups; use `synod group "       \
+    "split` to split a group, or `synod group move` to move a replica"
 
 static void cluster_unsupported(struct local_context *l)
 {
     reply_errorf(l->out, "ERR %s", l->handler->text);
 }
 
-/* what: the argument that names the node; 0: this one. */
+/* CLUSTER FORGET and CLUSTER RESET. The handler's variant is the index of the argument that names
+ * the node, or 0 for this node. */
 static void cluster_forget_unsupported(struct local_context *l)
 {
     uint16_t id = l->handler->variant ? node_named(l->c, l->a->v[l->handler->variant], l->out)
                                       : l->n->identity.node;
     if (!id && l->handler->variant) return;
     reply_errorf(l->out,
-                 "ERR a node leaves in two steps: `synod node drain %u`, and once it is empty "
-                 "`synod node remove %u`",
+                 "ERR this command is not supported; to remove the node, run `synod node drain "
+                 "%u`, and once it is empty, `synod node remove %u`",
                  id, id);
 }
 
@@ -396,14 +403,16 @@ const struct local_handler cluster_handlers[] = {
     {"cluster|setslot", cluster_unsupported, .text = TEXT_SLOTS},
     {"cluster|flushslots", cluster_unsupported, .text = TEXT_SLOTS},
     {"cluster|failover", cluster_unsupported,
-     .text = "groups fail over by themselves; `synod group transfer GROUP NODE` hands the "
-             "leadership of one over"},
+     .text = "CLUSTER FAILOVER is not supported, because failover is automatic; to move a "
+             "leadership, run `synod group transfer GROUP NODE`"},
     {"cluster|meet", cluster_unsupported,
-     .text = "a node joins by itself: start it with `synod server --data DIR --join HOST:PORT`, "
-             "the peer address of any node"},
+     .text = "CLUSTER MEET is not supported; to add a node, start it with `synod server --data DIR "
+             "--join HOST:PORT`, giving the peer address of any existing node"},
     {"cluster|replicate", cluster_unsupported,
-     .text = "replicas are placed by themselves; `synod group move GROUP FROM TO` moves one"},
+     .text = "CLUSTER REPLICATE is not supported, because replicas are placed automatically; to "
+             "move one, run `synod group move GROUP FROM TO`"},
     {"cluster|set-config-epoch", cluster_unsupported,
-     .text = "the epoch is the cluster map's, and grows with each change by itself"},
+     .text = "CLUSTER SET-CONFIG-EPOCH is not supported, because the epoch increases automatically "
+             "with each change of the cluster map"},
     {0},
 };

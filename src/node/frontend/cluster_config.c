@@ -1,8 +1,11 @@
-/* What a client sets for the whole cluster. It is a change of the map like any other, and is
- * answered once every node that is heard has it; who is not heard learns it when it is again.
+/* Settings that a client changes for the whole cluster, such as users and notify-keyspace-events.
  *
- * A request in node->decrees has the words for the map's keeper as its arguments, and in `place`
- * the epoch that it waits for; with 0 it is to be sent, from `began` on. */
+ * Each is an ordinary change of the cluster map. The client gets its reply once every reachable
+ * node has the change. An unreachable node receives it when it reconnects.
+ *
+ * The arguments of a pending request are those of the SYNOD MAP command for group 0. Its `cursor`
+ * field holds the map epoch that it waits for. While that is 0, the command must still be sent, no
+ * earlier than the time in `began`. */
 #include "node/frontend/server_commands.h"
 
 #define RETRY_DELAY_NS (20 * MS)
@@ -33,13 +36,14 @@ void cluster_config_change(struct local_context *l, struct bytes *args, uint32_t
 {
     if (!l->n->group_count) return reply_error(l->out, TEXT_NOT_JOINED);
     if (l->c->last_command != l->cmd || l->c->session)
-        return reply_error(l->out,
-                           "ERR that is set for the whole cluster, and not inside a transaction");
+        return reply_error(l->out, "ERR a cluster-wide setting cannot be changed inside a "
+                                   "transaction; send the command on its own");
     if (node_cluster_version(l->n) < 1)
-        return reply_error(l->out, "ERR that can be set once all nodes are upgraded (INFO server)");
+        return reply_error(l->out, "ERR this cluster-wide setting cannot be changed until all "
+                                   "nodes are upgraded (see INFO server)");
     struct request *r = request_new_parent(l->c, l->cmd, &(struct cmd_args){args, count});
     r->changes_setting = true;
-    r->children = 1; /* it has its own end */
+    r->children = 1; /* this module completes the request, so the router must not */
     list_push(&l->n->setting_changes, &r->link);
 }
 
@@ -64,9 +68,9 @@ void cluster_config_end_iteration(struct node *n)
             finish(r);
         } else if (node_due(n, r->deadline)) {
             buf_clear(&r->reply);
-            reply_error(
-                &(struct reply){&r->reply, 2},
-                "UNKNOWN it is decided, but some node does not have it yet; see `synod status`");
+            reply_error(&(struct reply){&r->reply, 2},
+                        "UNKNOWN the change is committed, but some node has not received it yet; "
+                        "check the nodes with `synod status`");
             finish(r);
         }
     }

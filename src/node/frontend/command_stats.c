@@ -1,13 +1,14 @@
-/* What clients asked of this node, and how long they waited: INFO commandstats, latencystats and
- * errorstats, LATENCY HISTOGRAM, SLOWLOG. The time is that from a command's arrival until its
- * answer could leave, disks and other nodes included: the command itself is never what takes long.
- */
+/* Statistics on the commands of this node's clients: INFO commandstats, latencystats and
+ * errorstats, LATENCY HISTOGRAM and SLOWLOG.
+ *
+ * Latency is measured from a command's arrival until its reply can be sent. Unlike in Redis, it
+ * includes the time spent on disks and other nodes, because that dominates the execution time. */
 #include "node/frontend/frontend.h"
 #include "base/mem.h"
 
 #include <stdio.h>
 
-/* ---- by command ---- */
+/* ---- counters per command ---- */
 
 static struct command_stat *stats_of(struct node *n, const struct command *c)
 {
@@ -16,7 +17,7 @@ static struct command_stat *stats_of(struct node *n, const struct command *c)
     return &n->command_stats.command[command_index(c)];
 }
 
-/* The first word of an error. */
+/* Counts an error reply by its error code, which is its first word. */
 static void count_error(struct command_stats *u, struct bytes error)
 {
     size_t size = 0;
@@ -73,7 +74,7 @@ void slowlog_reply(struct node *n, int64_t want, struct reply *out)
     }
 }
 
-/* ---- an answer leaves ---- */
+/* ---- recording a reply ---- */
 
 void command_stats_record(struct client *c, const struct queued_reply *a, struct bytes reply)
 {
@@ -102,7 +103,7 @@ void command_stats_deinit(struct node *n)
     for (int i = 0; i < SLOW_ENTRIES; i++) buf_deinit(&n->slow[i].args);
 }
 
-/* ---- to be read ---- */
+/* ---- INFO and LATENCY HISTOGRAM ---- */
 
 typedef void stats_each(const struct command *c, const struct command_stat *u, void *ctx);
 
@@ -132,7 +133,8 @@ void command_stats_put_commands(struct node *n, struct buf *out)
     each_used(n, put_stats, out);
 }
 
-/* The upper end of the bucket that has it. */
+/* Returns the upper bound, in microseconds, of the histogram bucket that contains the
+ * percentile. */
 static uint64_t percentile(const struct command_stat *u, uint64_t per_mille)
 {
     uint64_t seen = 0;
@@ -164,7 +166,8 @@ void command_stats_put_errors(struct node *n, struct buf *out)
 }
 
 struct histograms {
-    const struct cmd_args *wanted; /* from argument 2 on; none: all */
+    /* command names from argument 2 on; none selects all commands */
+    const struct cmd_args *wanted;
     struct reply items;
     size_t count;
 };
@@ -211,7 +214,7 @@ void command_stats_reply_histograms(struct node *n, const struct cmd_args *a, st
     buf_deinit(&items);
 }
 
-/* ---- for Prometheus ---- */
+/* ---- Prometheus metrics ---- */
 
 static void put_calls(const struct command *c, const struct command_stat *u, void *ctx)
 {
@@ -231,7 +234,7 @@ static void put_seconds(const struct command *c, const struct command_stat *u, v
 
 #define HISTOGRAM "synod_command_duration_seconds"
 
-/* From 2 to the power of `least` microseconds up to 8 s. */
+/* Writes a histogram with buckets from 2^least microseconds up to about 8 s. */
 static void put_prometheus_histogram(const char *metric, const char *label,
                                      const struct latency_histogram *s, unsigned least,
                                      struct buf *out)
@@ -262,7 +265,8 @@ static void put_stages(const struct node *n, struct buf *out)
     struct wal_stats log;
     wal_stats(n->wal, &log);
     metrics_head(out, metric, "histogram",
-                 "Stages of commands here; evaluate and peers by samples.");
+                 "Time that commands spend in each stage on this node; the evaluate and peers "
+                 "stages are sampled.");
     put_prometheus_histogram(metric, "stage=\"queue\"", &n->command_stats.queue, 2, out);
     put_prometheus_histogram(metric, "stage=\"evaluate\"", &n->command_stats.evaluate, 2, out);
     put_prometheus_histogram(metric, "stage=\"disk\"", &log.write_latency, 2, out);
@@ -271,18 +275,18 @@ static void put_stages(const struct node *n, struct buf *out)
 
 void command_stats_put_metrics(struct node *n, struct buf *out)
 {
-    metrics_head(out, "redis_commands_total", "counter", "Commands answered.");
+    metrics_head(out, "redis_commands_total", "counter", "Commands that this node has replied to.");
     each_used(n, put_calls, out);
     metrics_head(out, "redis_commands_duration_seconds_total", "counter",
-                 "Time that their clients waited.");
+                 "Total time that clients have waited for replies.");
     each_used(n, put_seconds, out);
     metrics_head(out, HISTOGRAM, "histogram",
-                 "From a command's arrival until its answer could leave.");
+                 "Time from the arrival of a command until its reply is ready to be sent.");
     each_used(n, put_buckets, out);
     put_stages(n, out);
 }
 
-/* ---- of one client ---- */
+/* ---- CLIENT LIST ---- */
 
 void client_put_info(struct client *c, struct buf *out)
 {

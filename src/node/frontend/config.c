@@ -1,4 +1,4 @@
-/* CONFIG: what can be seen and changed of a running node. */
+/* The CONFIG command, which reads and changes the settings of a running node. */
 #include "node/frontend/server_commands.h"
 #include "redis/command/notify.h"
 #include "base/mem.h"
@@ -7,8 +7,9 @@ struct setting {
     const char *name;
     void (*get)(struct node *n, struct buf *out);
     bool (*set)(struct node *n, struct bytes value);
-    void (*set_cluster_wide)(struct local_context *l,
-                             struct bytes value); /* it is the cluster's: `set` only checks */
+    /* If not NULL, the setting is cluster-wide. This function changes it, and `set` only validates
+     * the value. */
+    void (*set_cluster_wide)(struct local_context *l, struct bytes value);
 };
 
 static void get_empty(struct node *n, struct buf *out)
@@ -196,7 +197,8 @@ static void get_script_time(struct node *n, struct buf *out)
     buf_printf(out, "%llu", (unsigned long long)(ns / MS));
 }
 
-/* More than 250 or so may cost the node its leaderships (node.h, election_ms). */
+/* A limit above about 250 ms may cost the node its leaderships, because a script blocks the event
+ * loop (see election_ms in node.h). */
 static bool set_script_time(struct node *n, struct bytes value)
 {
     int64_t ms;
@@ -309,8 +311,9 @@ static const struct setting settings[] = {
 };
 #define SETTING_COUNT (sizeof settings / sizeof *settings)
 
-/* What Redis's tools and tests set, and synod has no use for: how small collections are encoded,
- * what is done in the background. Values are kept, and given back. */
+/* Redis settings that tools and test suites change but that have no effect in synod, such as the
+ * encoding of small collections and background work. Their values are stored, and CONFIG GET
+ * returns them. */
 static const struct ignored_setting {
     const char *name, *value;
 } ignored_settings[] = {
@@ -351,7 +354,7 @@ static const struct ignored_setting {
     {"zset-max-ziplist-value", "64"},
 };
 #define IGNORED_COUNT           (sizeof ignored_settings / sizeof *ignored_settings)
-#define IGNORED_VALUE_BYTES_MAX 256 /* bytes of a value */
+#define IGNORED_VALUE_BYTES_MAX 256
 
 static const char *ignored_value(const struct node *n, size_t i)
 {
@@ -359,7 +362,7 @@ static const char *ignored_value(const struct node *n, size_t i)
                                                          : ignored_settings[i].value;
 }
 
-/* KEPT_COUNT: it is none of those. */
+/* Returns the index of an ignored setting, or IGNORED_COUNT if the name is not one of them. */
 static size_t ignored_find(struct bytes name)
 {
     size_t i = 0;
@@ -392,13 +395,15 @@ static bool setting_matches(const struct local_context *l, const char *name)
     return false;
 }
 
-/* The name of a setting of the program's; NULL: there are not so many. */
+/* Returns the name of setting `i` among those that the host program provides
+ * (node_config.settings), or NULL past the last one. */
 static const char *host_setting_name(const struct node *n, size_t i)
 {
     return n->config.settings && i < NODE_SETTINGS_MAX ? n->config.settings->name[i] : NULL;
 }
 
-/* Its place; SIZE_MAX: it is none of those. */
+/* Returns the index of a setting of the host program, or SIZE_MAX if the name is not one of
+ * them. */
 static size_t host_setting_find(const struct node *n, struct bytes name)
 {
     for (size_t i = 0; host_setting_name(n, i); i++)
@@ -406,7 +411,8 @@ static size_t host_setting_find(const struct node *n, struct bytes name)
     return SIZE_MAX;
 }
 
-/* All that are named at once: a certificate and its key change together. */
+/* Applies all host settings of a CONFIG SET in one call, because a certificate and its key must
+ * change together. Returns false after writing an error. */
 static bool host_setting_set(struct local_context *l)
 {
     const struct bytes *value[NODE_SETTINGS_MAX] = {0};
@@ -426,7 +432,8 @@ static void local_config_get(struct local_context *l)
     size_t count = 0, pattern_bytes = 0;
     for (uint32_t i = 2; i < l->a->count; i++) pattern_bytes += l->a->v[i].size + 1;
     if (pattern_bytes > GET_PATTERNS_MAX)
-        return reply_errorf(l->out, "ERR CONFIG GET takes patterns of at most %u bytes together",
+        return reply_errorf(l->out,
+                            "ERR the patterns of CONFIG GET may have at most %u bytes in total",
                             GET_PATTERNS_MAX);
     for (size_t i = 0; host_setting_name(l->n, i); i++)
         count += setting_matches(l, host_setting_name(l->n, i));
@@ -477,7 +484,9 @@ static bool reply_set_failed(struct local_context *l, struct bytes name, const c
     return false;
 }
 
-/* Argument i names it. Appends what it was to `was`. */
+/* Applies the setting that argument `i` names, and appends its old value to `previous`. For a
+ * cluster-wide setting, only validates the value and stores `i` in *cluster_wide_arg. Returns false
+ * after writing an error. */
 static bool set_one(struct local_context *l, uint32_t i, struct buf *previous,
                     uint32_t *cluster_wide_arg)
 {
@@ -500,7 +509,9 @@ static bool set_one(struct local_context *l, uint32_t i, struct buf *previous,
                reply_set_failed(l, name, "can't set immutable config");
     if (!s->set(l->n, value)) return reply_set_failed(l, name, "argument couldn't be parsed");
     if (s->set_cluster_wide && *cluster_wide_arg)
-        return reply_error(l->out, "ERR set what is the whole cluster's one at a time"), false;
+        return reply_error(l->out, "ERR CONFIG SET can change only one cluster-wide setting at a "
+                                   "time; send a separate command for each"),
+               false;
     if (s->set_cluster_wide) *cluster_wide_arg = i;
     return true;
 }
@@ -512,7 +523,7 @@ static void restore_setting(struct node *n, struct bytes name, struct bytes prev
     if (s && s->set) (void)s->set(n, previous);
 }
 
-/* All, or none. */
+/* CONFIG SET is atomic: if one setting fails, the earlier ones are restored. */
 static void local_config_set(struct local_context *l)
 {
     const struct cmd_args *a = l->a;
@@ -535,7 +546,8 @@ static void local_config_set(struct local_context *l)
 
 static void local_config_rewrite(struct local_context *l)
 {
-    reply_error(l->out, "ERR The server is running without a config file");
+    reply_error(l->out, "ERR CONFIG REWRITE is not supported: synod does not rewrite its config "
+                        "file; edit the file to make a setting permanent");
 }
 
 const struct local_handler config_handlers[] = {

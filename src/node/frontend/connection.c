@@ -1,4 +1,5 @@
-/* What others do to a client, or ask about it, outside its commands and answers (client.c). */
+/* Operations that other modules perform on a client, outside the flow of commands and replies in
+ * client.c. */
 #include "node/frontend/frontend.h"
 
 #include <stdio.h>
@@ -19,7 +20,8 @@ void client_close_async(struct client *c, const char *why)
     c->closing = true;
     c->close_reason = why;
     c->node->clients_tick_at = 0;
-    timer_set(&c->node->timers, &c->node->tick_timer, 0); /* before anything more is done for it */
+    /* close it before any more work is done for it */
+    timer_set(&c->node->timers, &c->node->tick_timer, 0);
 }
 
 void client_push_or_close(struct client *c, struct bytes push)
@@ -31,21 +33,23 @@ void client_push_or_close(struct client *c, struct bytes push)
         budget_charge(n, push.size);
         if (behind > SUBSCRIBER_BACKLOG_BYTES_MAX || !budget_available(n)) {
             n->stats.slow_clients_closed++;
-            return client_close_async(c, "it listens, and is too far behind");
+            return client_close_async(c, "it does not read its pushed messages fast enough, and "
+                                         "the output backlog exceeds the limit");
         }
     }
     n->stats.net_out += push.size;
     client_push(c, push);
 }
 
-/* Clients go on after a refusal (ioredis), where they were: so it is the last that they hear. */
+/* Some clients, such as ioredis, ignore a failed SELECT and continue in the previous database. The
+ * error is therefore the last reply on the connection. */
 bool client_may_select(struct client *c, int64_t db, struct reply *out)
 {
     const struct node *n = c->node;
     if (db >= 0 && db < node_databases(n)) return true;
     reply_errorf(out,
-                 "ERR DB index is out of range: the last is %d (%s); the connection is closed, so "
-                 "that nothing is done in one that was meant for another",
+                 "ERR DB index is out of range: the highest is %d (%s); closing the connection so "
+                 "that no command runs in the wrong database",
                  node_databases(n) - 1,
                  node_cluster_version(n) < DATABASE_CLUSTER_VERSION ? "until all nodes are upgraded"
                                                                     : "--databases");

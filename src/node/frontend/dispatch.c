@@ -1,13 +1,16 @@
-/* What a client asks: the command is found, passes the gate (redis/command/admission.h), and is
- * queued, answered by the node itself (server_commands.c), or sent to its groups (execute.c). */
+/* Dispatches a client's command. The command is looked up and checked (redis/command/admission.h).
+ * It is then queued for EXEC, handled by the node itself (server_commands.c), or sent to its groups
+ * (execute.c). */
 #include "node/frontend/server_commands.h"
 #include "base/assert.h"
 #include "base/crash.h"
 #include "redis/command/blocking.h"
 
-#define UNREAD_MAX (8u << 10) /* bytes of replies for one client, beyond the memory budget */
+/* unread reply bytes allowed per client once the memory budget is used up */
+#define UNREAD_MAX (8u << 10)
 
-/* A transaction's command whose keys are led elsewhere, where clients are to be told so. */
+/* With --redirect moved, replies MOVED to a command inside MULTI whose keys another node leads, and
+ * makes EXEC fail. Returns true if it did. */
 static bool queue_moved(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     struct node *n = c->node;
@@ -18,7 +21,8 @@ static bool queue_moved(struct client *c, const struct command *cmd, const struc
     return true;
 }
 
-/* Most clients ask the same thing again and again. */
+/* Looks up a command. Tries the client's previous command first, because most clients repeat the
+ * same one. */
 static const struct command *find_command(const struct command *last, const struct cmd_args *a)
 {
     bool plain = last && !last->parent && !(last->flags & CMD_CONTAINER);
@@ -50,7 +54,7 @@ static bool is_admitted(struct client *c, const struct command *cmd, const struc
 {
     struct node *n = c->node;
     if (!dispatch_admits(c, c->multi ? multi_database(c) : c->db, cmd, a, out)) return false;
-    /* It may have selected before the node had joined, and knew its cluster's level. */
+    /* The client may have sent SELECT before the node had joined and knew the cluster version. */
     if (c->db && !client_may_select(c, c->db, out)) return false;
     if (!budget_applies_to(cmd) || budget_available(n)) return true;
     n->stats.refused_memory++;
@@ -72,15 +76,17 @@ static bool pause_client(struct client *c)
     return true;
 }
 
-/* Beyond the budget not even refusals may pile up. */
+/* Pauses a client with unread replies while the memory budget is used up, because even error
+ * replies must not accumulate. */
 static bool must_read_first(struct client *c)
 {
     size_t unread = io_conn_backlog(c->conn) + c->reply_buf.size - c->reply_buf_at;
     return unread > UNREAD_MAX && !budget_available(c->node) && pause_client(c);
 }
 
-/* These ask groups in the node's name, so they could overtake what their client has asked before.
- * True: they wait until that is answered (client_release). */
+/* Returns true if the command must wait until the client's earlier commands have their replies
+ * (client_flush_replies). Blocking and CMD_FENCE commands send their own requests to groups, which
+ * could otherwise overtake those commands. */
 static bool is_fenced(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     uint64_t ms;
@@ -90,9 +96,8 @@ static bool is_fenced(struct client *c, const struct command *cmd, const struct 
     return c->fenced;
 }
 
-/* By CLIENT PAUSE or its user's limits; or it may publish, and subscribers are far behind.
- * True: the client is stalled.
- */
+/* Stalls the client and returns true if the command must wait: because of CLIENT PAUSE, because of
+ * its user's limits, or because it may publish while subscribers are far behind. */
 static bool must_pause(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     struct node *n = c->node;
@@ -102,7 +107,7 @@ static bool must_pause(struct client *c, const struct command *cmd, const struct
         n->now < n->pause_until && !(cmd->flags & CMD_NOPAUSE) &&
         (n->pause_all || (exec ? flags & CMD_PAUSED : dispatch_is_pausable_write(n, cmd, a)));
     bool waits = (paused || (flags & CMD_PUBLISH && pubsub_is_lagging(n))) &&
-                 (exec || multi_count(c) < 0); /* else it is only queued */
+                 (exec || multi_count(c) < 0); /* otherwise the command is only queued */
     if (c->user->bytes_max) waits |= client_in_flight(c) > auth_client_bytes_max(c);
     return (waits || (c->user->ops_max && !auth_rate_limit_admit(c))) && pause_client(c);
 }
@@ -111,11 +116,12 @@ void local_command(struct client *c, const struct command *cmd, const struct cmd
                    struct reply *out)
 {
     const struct local_handler *row = c->node->server_commands[command_index(cmd)];
-    ASSERT(row); /* tests/node/test_clients.c asks every one */
+    ASSERT(row); /* tests/node/test_clients.c runs every local command */
     row->fn(&(struct local_context){c, c->node, cmd, a, out, row});
 }
 
-/* Its reply is in `out`, or it has added an answer that waits. */
+/* Runs or queues an admitted command. Either writes its reply to `out`, or adds a pending entry to
+ * the client's reply queue. */
 static void execute(struct client *c, const struct command *cmd, const struct cmd_args *a,
                     bool queues, struct reply *out)
 {
@@ -185,7 +191,8 @@ static bool dispatch(struct client *c, const struct command *cmd)
     if (how == RESOLVE_READY) {
         if (c->node->config.audit || !list_empty(&c->node->access.monitors))
             audit_command(c, inner, &rest);
-        if (cmd->kind == CMD_IS_EVALSHA) cmd = command_find(&a, NULL); /* EVAL by now */
+        /* script_resolve may have rewritten it to EVAL */
+        if (cmd->kind == CMD_IS_EVALSHA) cmd = command_find(&a, NULL);
         execute(c, cmd, &a,
                 c->multi && multi_count(c) >= 0 && !exec && !(cmd->flags & CMD_UNQUEUED), &out);
     } else {
@@ -209,7 +216,7 @@ bool dispatch_command(struct client *c)
     return taken;
 }
 
-/* ---- commands with a life of their own ---- */
+/* ---- commands with their own requests ---- */
 
 void request_sleep(struct client *c, const struct command *cmd, const struct cmd_args *a,
                    uint64_t ns)

@@ -1,6 +1,6 @@
-/* A client's command on keys goes to its group: it is evaluated at once if that is led here, else
- * it becomes a request (router/request.c, whose top says how order is kept); or a transaction, if
- * its keys are of several. */
+/* Sends a client's command on keys to its group. If this node leads the group, the command is
+ * evaluated at once. Otherwise it becomes a request; router/request.c explains how requests stay in
+ * order. If the keys belong to several groups, it becomes a transaction. */
 #include "node/frontend/frontend.h"
 #include "base/assert.h"
 #include "base/crash.h"
@@ -22,8 +22,8 @@ static struct request *make_request(struct client *c, const struct command *cmd,
     return r;
 }
 
-/* Not done here and now: the client's answer waits for a request. Later commands wait too unless it
- * is already on its way. */
+/* Creates a request for a command that cannot be evaluated here and now. The client's later
+ * commands wait for it, unless it can be forwarded at once. */
 static struct request *dispatch_later(struct client *c, const struct command *cmd,
                                       const struct cmd_args *a, struct group *g, int32_t slot,
                                       bool missed)
@@ -47,7 +47,8 @@ static struct request *dispatch_later(struct client *c, const struct command *cm
     return r;
 }
 
-/* What has a token is kept until it is answered: it may have to be asked again. */
+/* A command with an idempotency token always gets a request, because it may have to be resent after
+ * a failover. */
 static void dispatch_idempotent(struct client *c, const struct command *cmd,
                                 const struct cmd_args *a, struct group *g, int32_t slot)
 {
@@ -57,7 +58,8 @@ static void dispatch_idempotent(struct client *c, const struct command *cmd,
     if (request_evaluate(r, g) == ATTEMPT_WAITING) c->pipeline_blocker = r;
 }
 
-/* What was evaluated has notices, which only a request can keep: it takes the reply from `held`. */
+/* Moves the reply of an evaluated command from the client's buffer into a request. This is needed
+ * if the command published messages, because only a request can store them. */
 static void reply_with_messages(struct request *r, struct reply_barrier barrier, size_t held_before)
 {
     struct buf *held = &r->client->reply_buf;
@@ -88,7 +90,7 @@ void dispatch_publish(struct client *c, const struct command *cmd, const struct 
     request_done(r);
 }
 
-/* --redirect moved: names the leader's client address, where one is known. */
+/* Implements --redirect moved. */
 bool dispatch_moved(struct client *c, struct group *g, uint16_t slot)
 {
     struct node *n = c->node;
@@ -109,8 +111,9 @@ static struct eval_options options_of(const struct client *c)
                                  .writer = replica_writer_id(c->node->identity.node, c->id)};
 }
 
-/* READONLY: a replica here answers, if it is known to be no staler than the client allows, and has
- * all that the client was told, or wrote. */
+/* For a READONLY client, serves a read from the local follower. The replica must be known to be
+ * within the client's MAXLAG, and must have everything that the client has already read or written.
+ * Returns false if the read must go to the leader. */
 static bool try_follower_read(struct client *c, const struct command *cmd, const struct cmd_args *a,
                               struct group *g, int32_t slot)
 {
@@ -119,7 +122,8 @@ static bool try_follower_read(struct client *c, const struct command *cmd, const
                group_has_slot(g, slot);
     if (!may || group_staleness(g) > c->lag_max_ms * MS) return false;
     if (!client_may_follower_read(c, g) || !txn_allows_follower_read(g, cmd, a)) return false;
-    /* Its leader may hold for a cut what is here already. */
+    /* During a snapshot freeze, the leader may be withholding writes that this replica already
+     * has. */
     if (c->node->now < g->follower_reads_after && !MUTANT(MUTANT_FREEZE_ALLOWS_FOLLOWER_READS))
         return false;
     struct crash_note note = {.on_crash = last_reply_to_client, .ctx = c};
@@ -143,13 +147,14 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
 
     struct eval_options options = options_of(c);
     options.cheap_only = slice_is_over(n);
-    bool refused =
-        cmd->kind == CMD_IS_BATCH && !budget_available(n); /* EXEC has passed as a local one */
+    /* EXEC was admitted as a local command, without this check */
+    bool refused = cmd->kind == CMD_IS_BATCH && !budget_available(n);
     bool served = !refused && group_accepts_commands(g) && slice_admits(n, cmd) &&
                   group_has_slot(g, slot) && (!(cmd->flags & CMD_WRITE) || group_can_write(g)) &&
                   txn_may_run(g, cmd, a, n->now, NULL);
     bool overtakes = c->request_count && c->request_epoch != n->leader_epoch;
-    bool waits = blocking_timeout(cmd, a, &ms); /* perhaps: then nothing behind it is done before */
+    /* if it may block, later commands must wait for it */
+    bool waits = blocking_timeout(cmd, a, &ms);
     if (!served || overtakes || waits) {
         if (!waits && try_follower_read(c, cmd, a, g, slot)) return;
         bool may_move = cmd->first > 0 && slot >= 0 && !group_serves(g);
@@ -190,7 +195,8 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
     case EVAL_RETRY_LATER:
     case EVAL_LOCKED: (void)dispatch_later(c, cmd, a, g, slot, false); break;
     case EVAL_BLOCKED:
-    case EVAL_NEEDS_CREDIT: break; /* it has all the room there is; and only nodes ask for a word */
+    /* impossible: the reply credit is the maximum, and only nodes send SYNOD AWAIT */
+    case EVAL_NEEDS_CREDIT: break;
     case EVAL_LONG_RUNNING:
         (void)dispatch_later(c, cmd, a, g, slot, false);
         c->pipeline_blocker->long_running = !options.cheap_only;

@@ -1,5 +1,6 @@
-/* How many keys expire. Nothing counts them: while somebody asks, some groups are sampled now and
- * then. */
+/* Estimates how many keys have an expiry, and their mean TTL, for INFO keyspace and the metrics. No
+ * exact count is kept. Instead, some groups are sampled periodically for as long as the estimate is
+ * being requested. */
 #include "node/frontend/frontend.h"
 
 #define SAMPLE_INTERVAL_NS (5000 * MS)

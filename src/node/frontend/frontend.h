@@ -1,12 +1,17 @@
-/* front: what clients see. Connections (client.c); a command is found and admitted (dispatch.c),
- * then queued (multi.c), answered by the node itself (server_commands.h) or sent to its groups
- * (execute.c); clients that wait for keys (blocked.c), or listen to channels (pubsub_bus.h).
+/* The frontend: the part of a node that serves clients.
  *
- * Nobody uses it but the turn. A new command on keys needs nothing here: it is a function and a row
- * in its type's file in src/redis.
+ * client.c reads commands from connections. dispatch.c looks each command up and checks that it may
+ * run. The command is then queued for EXEC (multi.c), handled by the node itself
+ * (server_commands.h), or sent to the groups that hold its keys (execute.c). blocked.c implements
+ * blocking commands such as BLPOP, and pubsub_bus.h implements publish/subscribe.
  *
- * It promises: one reply for each request, in their order; bounded memory whatever a client does.
- */
+ * Invariants: each command gets one reply, in the order of the commands on its connection. Memory
+ * use stays bounded regardless of client behaviour.
+ *
+ * Threading: everything runs on the node's event loop, which is the only user of this module.
+ *
+ * A new command on keys needs no change here. It is a function and a table row in the file of its
+ * data type under src/redis. */
 #ifndef SYNOD_NODE_FRONTEND_FRONTEND_H
 #define SYNOD_NODE_FRONTEND_FRONTEND_H
 
@@ -15,201 +20,290 @@
 #include "node/frontend/pubsub_bus.h"
 #include "node/jobs/jobs.h"
 
+/* The result of fetching the script code or decoding the RESTORE payload that a command needs. */
 enum resolve_result {
     RESOLVE_READY,
-    RESOLVE_STALLED, /* the client is stalled: the command stays unread, and comes again */
-    RESOLVE_REJECTED /* by an error, or by closing */
+    /* The client is stalled. The command stays in the input buffer and is parsed again later. */
+    RESOLVE_STALLED,
+    /* The command has been rejected with an error, or by closing the connection. */
+    RESOLVE_REJECTED
 };
 
 /* ---- acl.c ---- */
-/* Appends the node's file of users, its passwords hashed. 0 or a negative errno. */
+/* Reads the node's ACL file (--aclfile) and appends it to `text`, with each password replaced by
+ * its hash. Returns 0 or a negative errno. */
 int acl_read_file(struct node *n, struct buf *text);
-/* For ACL LOG and the audit. c NULL: a script asked. */
+/* Records a denied access in ACL LOG and in the audit log. `c` is NULL if no client connection is
+ * known, as for a command that a script called. `context` is the ACL LOG field of that name, and
+ * must be a static string. */
 void acl_log_add(struct node *n, struct client *c, struct bytes user, const struct denial *d,
                  const char *context);
+/* Removes all entries of ACL LOG. */
 void acl_log_clear(struct node *n);
 
 /* ---- audit.c ---- */
-/* A line about c, or with NULL about the node. */
+/* Writes an event with `count` arguments to the audit log, if that is enabled. The event concerns
+ * client `c`, or the node itself if `c` is NULL. */
 void audit_event(struct node *n, const struct client *c, const char *event,
                  const struct bytes *word, uint32_t count);
-/* For the audit and for MONITOR: a command that has passed the gate. */
+/* Reports a command that has passed admission to the audit log and to MONITOR clients. */
 void audit_command(struct client *c, const struct command *cmd, const struct cmd_args *a);
-/* users.called */
+/* Writes a command that a script called to the audit log. This is the `called` callback of struct
+ * users. */
 void audit_script_command(void *node, const struct user *u, const struct command *cmd,
                           const struct cmd_args *a, uint8_t db);
 
 /* ---- auth.c ---- */
+/* Sets up the node's users from its configuration and ACL file. Returns false, with a message in
+ * `error`, if the file cannot be read or is invalid. */
 bool auth_init(struct node *n, char *error, size_t error_size);
 void auth_deinit(struct node *n);
+/* Offers the users of the ACL file to the cluster once a second, until the cluster has users. */
 void auth_tick(struct node *n);
+/* Replaces the node's users with those encoded in `row`, a row of the cluster map. Closes the
+ * connections that lose a permission on which they depend. */
 void auth_apply_users(struct node *n, struct bytes row);
-void auth_hash(struct bytes password, struct buf *out); /* appends USER_HASH digits */
-/* A connection is new, or RESET: it is who its certificate names, else `default`. */
+/* Appends the SHA-256 hash of the password as USER_HASH_SIZE hexadecimal digits. */
+void auth_hash(struct bytes password, struct buf *out);
+/* Sets the user of a new connection, or after RESET: the user that its TLS client certificate
+ * names, or otherwise `default`. */
 void auth_begin(struct client *c);
-/* Who a connection is that gives no password; NULL: nobody. */
+/* Returns the user of a connection that sends no password, or NULL if it must authenticate. */
 struct user *auth_implicit_user(const struct node *n, const struct io_conn *conn);
-bool auth_protected_mode_rejects(const struct node *n,
-                                 const struct io_conn *conn); /* protected-mode keeps it out */
+/* Returns true if protected mode rejects the connection: it comes from another machine, and the
+ * default user has no password. */
+bool auth_protected_mode_rejects(const struct node *n, const struct io_conn *conn);
+/* Detaches the client from its user, and releases its share of the user's maxclients limit. */
 void auth_end(struct client *c);
-/* Who has this name and password, and is on. NULL: nobody; *error then says so. */
+/* Returns the enabled user with this name and password. Otherwise returns NULL and sets *error to a
+ * static error reply. Failed attempts are rate-limited per address and user name. */
 struct user *auth_identify(struct node *n, const struct io_conn *conn, struct bytes name,
                            struct bytes password, const char **error);
-/* Of its user's maxbytes. */
+/* Returns this client's equal share of its user's maxbytes limit, in bytes. Returns SIZE_MAX if the
+ * user has no such limit. */
 static inline size_t auth_client_bytes_max(const struct client *c)
 {
     return c->user->bytes_max ? c->user->bytes_max / (c->user->clients ? c->user->clients : 1)
                               : SIZE_MAX;
 }
-bool auth_rate_limit_admit(struct client *c); /* by its user's maxops, which is then charged */
-/* False: `out` has the error, and the client is who it was. */
+/* Charges one command to the user's maxops rate limit, which must be set. Returns false, and
+ * charges nothing, if the client must wait. */
+bool auth_rate_limit_admit(struct client *c);
+/* Authenticates the client as `user`, for AUTH and HELLO. On failure, writes an error to `out`,
+ * leaves the client's user unchanged and returns false. */
 bool auth_login(struct client *c, struct bytes user, struct bytes password, struct reply *out);
-/* Why a new connection is not served, as an error; NULL: it is. */
+/* Returns the error reply with which a new connection is rejected (maxclients or protected mode),
+ * or NULL if the connection is accepted. */
 const char *auth_connection_error(const struct node *n, const struct io_conn *conn);
 
 /* ---- blocked.c ---- */
-/* Ends it as if its time were over, or with this error. False: it does not wait. */
+/* Ends the client's blocking command, for CLIENT UNBLOCK. The reply is `error`, or that of a
+ * timeout if `error` is NULL. Returns false if the client is not blocked. */
 bool blocked_unblock(struct client *c, const char *error);
-/* It may wait, and does before it is done. False: it does not wait, or has an error to tell. */
+/* Starts a blocking command by waiting for its keys, without running it first. Returns false, and
+ * does nothing, if the command cannot block or its arguments are invalid. */
 bool blocked_wait_first(struct client *c, const struct command *cmd, const struct cmd_args *a);
-/* Its command has this answer, but waits for another one: true. */
+/* Called when a client's request has its reply. Returns true if the request is a blocking command
+ * that found nothing: the reply is then withheld, and the request waits for its keys. */
 bool blocked_on_reply(struct request *r);
+/* Cancels the wait of a request and frees r->blocked, which must not be NULL. */
 void blocked_free(struct request *r);
+/* Returns true if the request is waiting for its keys to become ready. `r` may be NULL. */
 bool blocked_is_waiting(const struct request *r);
-/* The client has closed or half-closed its connection: cancels its blocking command, if any. */
+/* Called when the client has closed or half-closed its connection. Cancels its blocking command, if
+ * it has one. */
 void blocked_client_ended(struct client *c);
-bool blocked_is_abandoned(const struct request *r); /* call_hooks.abandoned */
+/* Returns true if `r` is a blocking command that must not run because its client has disconnected.
+ * This is the `abandoned` callback of struct router_hooks. */
+bool blocked_is_abandoned(const struct request *r);
 
 /* ---- expiry_stats.c ---- */
-/* As of the last sample; if that is old, another is taken for the next who asks. */
+/* Returns the latest estimate of the share of keys in database `db` that have an expiry, and of
+ * their mean TTL. If the estimate is old, starts a new sample, whose result a later call
+ * returns. */
 const struct expiry_stats *expiry_stats_get(struct node *n, int db);
 
 /* ---- client.c, connection.c ---- */
 struct address {
     char text[RING_ADDRESS_BYTES + 8];
 };
-/* Where this client reaches that node, with TLS or without as here; empty: not known. */
+/* Returns the address at which this client can reach `node`: the TLS port if the client uses TLS
+ * here, otherwise the plain port. The text is empty if the address is unknown. */
 struct address client_address_of(const struct client *c, uint16_t node);
+/* Marks the client to be closed at the next tick. It receives no further pushes. `why` is a static
+ * string for the log. */
 void client_close_async(struct client *c, const char *why);
-void client_push_or_close(struct client *c,
-                          struct bytes push); /* who is too far behind is cut off */
+/* Sends a push message to the client. Closes the client instead if it has too much unread
+ * output. */
+void client_push_or_close(struct client *c, struct bytes push);
 extern const struct io_handler client_handler;
-void client_disconnect(struct client *c,
-                       bool flush);          /* flush: what its connection has is sent first */
-void clients_tick(struct node *n);           /* closes those that will never read */
-void client_flush_replies(struct client *c); /* sends what may leave */
+/* Closes the connection and frees the client. With `flush`, buffered output is sent first. */
+void client_disconnect(struct client *c, bool flush);
+/* Periodic work: resumes paused clients, and closes those that are idle, marked to be closed, or
+ * not reading their replies. */
+void clients_tick(struct node *n);
+/* Moves the replies that are ready to the connection, in order. May close and free the client. */
+void client_flush_replies(struct client *c);
+/* Returns the client of this node with this id, or NULL. */
 struct client *client_by_id(struct node *n, uint64_t id);
-/* False: there is no such database, `out` has the error, and the connection ends behind it. */
+/* Returns true if database `db` exists. Otherwise writes an error to `out` and marks the connection
+ * to be closed after that reply. */
 bool client_may_select(struct client *c, int64_t db, struct reply *out);
 
 /* ---- cluster_config.c ---- */
+/* Advances pending changes of cluster-wide settings: sends them to group 0, and replies to the
+ * client once all reachable nodes have them. */
 void cluster_config_end_iteration(struct node *n);
 
 /* ---- dispatch.c ---- */
-/* Does CLIENT PAUSE WRITE hold it back? */
+/* Returns true if CLIENT PAUSE WRITE delays this command. */
 bool dispatch_is_pausable_write(struct node *n, const struct command *cmd,
                                 const struct cmd_args *a);
-/* Asks the gate for a client that is, or will be, in `db`. False: `out` has the error. */
+/* Runs the admission check (redis/command/admission.h) for a command that the client will run in
+ * database `db`. Returns false after writing an error to `out`. */
 bool dispatch_admits(struct client *c, uint8_t db, const struct command *cmd,
                      const struct cmd_args *a, struct reply *out);
-/* c->args is a whole command. False: the client is stalled, and it comes again. */
+/* Dispatches the complete command in c->args. Returns false if the client must wait: the command
+ * then stays in the input buffer and is parsed again later. */
 bool dispatch_command(struct client *c);
+/* Implements DEBUG SLEEP: delays this client's reply, and its later commands, by `ns`
+ * nanoseconds. */
 void request_sleep(struct client *c, const struct command *cmd, const struct cmd_args *a,
                    uint64_t ns);
+/* Implements TRACE: runs the command that follows it, and adds a trace of its path to the reply. */
 void request_trace(struct client *c, const struct cmd_args *a, struct reply *out);
-/* As struct call_hooks has it. */
+/* Called by the router when a client's request has its reply. Updates the state of key tracking,
+ * WATCH and SELECT. Returns true if the request is a blocking command that goes on waiting. */
 bool frontend_on_reply(struct request *r);
 
 /* ---- http.c, metrics.c ---- */
 extern const struct io_handler http_handler;
+/* Closes HTTP connections that have not sent a request in time. */
 void http_tick(struct node *n);
 void http_free(struct node *n);
-void metrics_put(struct node *n, struct buf *out); /* in Prometheus's format of text */
+/* Appends all metrics in the Prometheus text format. */
+void metrics_put(struct node *n, struct buf *out);
+/* Appends the HELP and TYPE lines of a Prometheus metric. */
 static inline void metrics_head(struct buf *out, const char *name, const char *type,
                                 const char *help)
 {
     buf_printf(out, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
 }
 void command_stats_put_metrics(struct node *n, struct buf *out);
-bool cluster_has_any_leader(struct node *n);        /* some group has a leader */
-uint32_t cluster_leaderless_groups(struct node *n); /* groups, as far as it knows */
+bool cluster_has_any_leader(struct node *n); /* Returns true if at least one group has a leader. */
+/* Returns the number of groups for which this node knows of no leader. */
+uint32_t cluster_leaderless_groups(struct node *n);
 
 /* ---- info.c ---- */
+/* Appends the INFO sections that the arguments of the INFO command `a` select. */
 void info_put(struct node *n, const struct cmd_args *a, struct buf *text);
 void info_command(struct client *c, const struct cmd_args *a, struct reply *out);
-uint64_t info_memory_bytes(struct node *n); /* resident; 0: not known */
+/* Returns the resident memory of the process in bytes, or 0 if it is unknown. */
+uint64_t info_memory_bytes(struct node *n);
 
 /* ---- job_command.c ---- */
+/* Polls group 0 for the JOB commands that are waiting for a job to end. */
 void job_commands_tick(struct node *n);
 void job_commands_free(struct node *n);
 
 /* ---- shutdown.c ---- */
-/* Tells clients to move. Returns how many that were told are still here. */
+/* Sends a MOVING push, with the address of another node, to clients that enabled CLIENT
+ * MAINT_NOTIFICATIONS. Returns the number of notified clients that are still connected. */
 uint32_t shutdown_notify_clients(struct node *n);
 
 /* ---- server_commands.c ---- */
-/* Commands answered by the node itself: in `out`, or by a request that it adds. */
+/* Runs a CMD_LOCAL command, which the node handles itself. The handler either writes the reply to
+ * `out`, or adds a request to the client's queue that supplies the reply later. */
 void local_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
                    struct reply *out);
+/* Builds the table that maps each CMD_LOCAL command to its handler. */
 void local_handlers_init(struct node *n);
 
 /* ---- multi.c ---- */
-bool multi_is_active(const struct client *c);   /* it queues, or watches */
-uint8_t multi_database(const struct client *c); /* that its next command will be in */
+/* Returns true if the client is inside MULTI or is watching keys. */
+bool multi_is_active(const struct client *c);
+/* Returns the database in which the client's next command will run, taking a queued SELECT into
+ * account. */
+uint8_t multi_database(const struct client *c);
 void multi_free(struct client *c);
-int64_t multi_count(const struct client *c); /* commands queued; -1: not in a transaction */
+/* Returns the number of commands queued since MULTI, or -1 if the client is not inside MULTI. */
+int64_t multi_count(const struct client *c);
+/* Queues a command for EXEC and replies QUEUED. If the transaction would exceed its size limits,
+ * replies with an error and makes EXEC fail. */
 void multi_queue(struct client *c, const struct command *cmd, const struct cmd_args *a,
                  struct reply *out);
-void multi_mark_failed(
-    struct client *c); /* a command was refused: if in a transaction, it is too */
-/* EXEC with arguments: true, and answered as Redis does. */
+/* Called after a command was rejected. If the client is inside MULTI, its EXEC will fail with
+ * EXECABORT. */
+void multi_mark_failed(struct client *c);
+/* If EXEC was sent with arguments, discards the transaction, writes the same EXECABORT error as
+ * Redis and returns true. */
 bool multi_reject_exec_args(struct client *c, const struct cmd_args *a, struct reply *out);
 void multi_begin(struct client *c, struct reply *out);
-/* traced: TRACE's. token: empty, or IDEMPOTENT's. */
+/* Implements EXEC. `traced` is true for TRACE EXEC. `token` is the token of IDEMPOTENT token EXEC,
+ * or empty. */
 void multi_send_exec(struct client *c, bool traced, struct bytes token, struct reply *out);
 void multi_discard(struct client *c, struct reply *out);
 void multi_watch_keys(struct client *c, const struct cmd_args *a, struct reply *out);
 void multi_unwatch(struct client *c, struct reply *out);
-void multi_on_watch_reply(struct request *r); /* a WATCH has its reply */
-void multi_on_exec_reply(struct request *r);  /* an EXEC that `selects` has */
-uint32_t multi_flags(const struct client *c); /* of the commands between MULTI and EXEC */
+/* Called when a WATCH request has its reply. Stores the versions of the watched keys for EXEC, and
+ * replaces the reply with OK. */
+void multi_on_watch_reply(struct request *r);
+/* Called when an EXEC that contains a SELECT has its reply. Switches the client's database if the
+ * transaction ran. */
+void multi_on_exec_reply(struct request *r);
+/* Returns the union of the flags (enum cmd_flag) of the commands queued since MULTI. */
+uint32_t multi_flags(const struct client *c);
 
 /* ---- idempotency.c ---- */
+/* Implements IDEMPOTENT token command. The arguments must have passed admission. */
 void idempotency_dispatch(struct client *c, const struct cmd_args *a, struct reply *out);
 
 /* ---- restore.c ---- */
-/* Puts the commands that make its value in the place of RESTORE's payload. */
+/* Replaces the payload argument of RESTORE with the commands that rebuild its value. The first call
+ * starts the decoding in the background and stalls the client; the second call takes the result. */
 enum resolve_result restore_resolve(struct client *c, struct bytes *payload);
+/* Drops the client's RESTORE payload, if one is being decoded or waiting to be used. */
 void restore_cancel(struct client *c);
 void restore_free_all(struct node *n);
 
 /* ---- script.c ---- */
-/* By its flag no-writes, before it is resolved. What is not known here yet does not: it is fetched,
- * and its command comes again. */
+/* Returns true unless the script or function that the command names has the no-writes flag. Call it
+ * before script_resolve. Returns false for code that this node has not cached, because the command
+ * is checked again after the code has been fetched. */
 bool script_may_write(struct node *n, const struct command *cmd, const struct cmd_args *a);
 void script_init(struct node *n);
 void script_deinit(struct node *n);
-/* Puts a script's or a library's code into the command, if it names any. */
+/* If the command names a script by SHA-1, or a function, puts the code into its arguments. Stalls
+ * the client while the code is fetched from group 0. Also prepares the payload of RESTORE. */
 enum resolve_result script_resolve(struct client *c, const struct command *cmd, struct cmd_args *a);
-/* Its command does not come again: what was fetched for it is for no other. */
+/* Clears the client's state for fetching code. Call it once the stalled command will not be parsed
+ * again, so that the result is not used for the next command. */
 void script_reset_lookup(struct client *c);
+/* Detaches a closing client from any fetch of script code that is in flight. */
 void script_client_closed(struct client *c);
 
 /* ---- execute.c ---- */
-/* Evaluates it, forwards it, or makes a request of it. */
+/* Runs a command whose keys all belong to group `g`. Evaluates it at once if this node leads the
+ * group and nothing blocks it. Otherwise forwards it to the leader or queues it. `slot` is the slot
+ * of the first key, or -1. */
 void dispatch_group(struct client *c, const struct command *cmd, const struct cmd_args *a,
                     struct group *g, int32_t slot);
-/* PUBLISH by itself needs no group. */
+/* Runs a PUBLISH or SPUBLISH outside a transaction. It runs on this node, because it involves no
+ * group. */
 void dispatch_publish(struct client *c, const struct command *cmd, const struct cmd_args *a);
-/* Does a client's command anew, which is neither waited for nor under way. */
+/* Runs a client's request again from the start, after a blocking command was woken. The request
+ * must be neither queued nor in flight. */
 void dispatch_retry(struct request *r);
-/* As dispatch_group, with its path: the reply is an array of lines and the command's own. */
+/* Like dispatch_group, for TRACE. The reply is an array of lines that describe the command's path,
+ * followed by the command's own reply. */
 void dispatch_traced(struct client *c, const struct command *cmd, const struct cmd_args *a,
                      struct group *g, int32_t slot);
-/* One of these for its keys' group; or answers the error, or begins a transaction over groups. */
+/* Finds the group of the command's keys, and calls dispatch_group or dispatch_traced. Starts a
+ * cross-group transaction if the keys belong to several groups. Writes routing errors to `out`. */
 void dispatch_keyed(struct client *c, const struct command *cmd, const struct cmd_args *a,
                     bool traced, struct reply *out);
-/* False: the node forwards, or knows no leader. */
+/* With --redirect moved, replies with a MOVED error that names the leader of `g`. Returns false,
+ * without a reply, if this node forwards commands instead or does not know the leader's address. */
 bool dispatch_moved(struct client *c, struct group *g, uint16_t slot);
 
 /* ---- config.c ---- */
@@ -219,14 +313,19 @@ void config_deinit(struct node *n);
 void snapshot_scans_free(struct node *n);
 
 /* ---- status.c ---- */
-void status_report(struct node *n, struct wire_report *r); /* without what the groups add up to */
+/* Fills in the status that this node reports to its peers, except for the totals over its groups
+ * (keys and leaderships). */
+void status_report(struct node *n, struct wire_report *r);
+/* Appends the JSON reply of SYNOD STATUS (see cli/admin/status.h). */
 void status_json(struct node *n, struct buf *out);
 void status_digest(struct node *n, uint32_t group, struct buf *out);
 
 /* ---- command_stats.c ---- */
-void client_put_info(struct client *c, struct buf *out); /* of CLIENT LIST */
-void command_stats_record(struct client *c, const struct queued_reply *a,
-                          struct bytes reply); /* it leaves */
+/* Appends the client's line of CLIENT LIST, including the newline. */
+void client_put_info(struct client *c, struct buf *out);
+/* Records a command's latency and errors, and adds it to the slow log if needed. Called when its
+ * reply is sent. */
+void command_stats_record(struct client *c, const struct queued_reply *a, struct bytes reply);
 void command_stats_reset(struct node *n);
 void command_stats_deinit(struct node *n);
 void command_stats_put_commands(struct node *n, struct buf *out);
@@ -234,6 +333,7 @@ void command_stats_put_latencies(struct node *n, struct buf *out);
 void command_stats_put_errors(struct node *n, struct buf *out);
 void command_stats_reply_histograms(struct node *n, const struct cmd_args *a, struct reply *out);
 uint64_t slowlog_length(const struct node *n);
-void slowlog_reply(struct node *n, int64_t want, struct reply *out); /* want -1: all */
+/* Replies to SLOWLOG GET with the newest `want` entries, or with all entries if `want` is -1. */
+void slowlog_reply(struct node *n, int64_t want, struct reply *out);
 
 #endif

@@ -1,12 +1,14 @@
-/* The HTTP port: /healthz, /readyz, and /metrics for who may ask INFO. One GET a connection and no
- * bodies: so little of HTTP needs no library, and over io.h it has the node's own TLS. */
+/* The HTTP port: /healthz, /readyz and /metrics. /metrics requires a user that may run INFO. Each
+ * connection serves one GET without a body. This subset of HTTP needs no library, and running it
+ * over io.h gives it the node's TLS. */
 #include "node/frontend/frontend.h"
 #include "base/mem.h"
 
 #include <openssl/evp.h>
 
-#define HEAD_MAX           8192
-#define SCRAPERS_MAX       64 /* that have not asked yet: then the oldest goes */
+#define HEAD_MAX 8192
+/* connections without a request yet; above this, the oldest is closed */
+#define SCRAPERS_MAX       64
 #define REQUEST_TIMEOUT_NS (5000 * MS)
 
 struct scraper {
@@ -49,7 +51,8 @@ static void opened(void *ctx, struct io_conn *conn)
     io_conn_set_limit(conn, HEAD_MAX);
 }
 
-/* RFC 7617. NULL: nobody. */
+/* Returns the user of a request from its Basic authorization header (RFC 7617), or the connection's
+ * implicit user if there is no header. Returns NULL if authentication fails. */
 static const struct user *user_of(struct node *n, const struct io_conn *conn, const char *head)
 {
     static const char field[] = "\r\nauthorization: basic ";
@@ -69,8 +72,8 @@ static bool is_path(const char *head, const char *path)
     return bytes_equal(bytes_of(head + 4, strcspn(head + 4, " ?")), bytes_str(path));
 }
 
-/* Returns the status. A node is ready if some group is served: one group that is down must not take
- * all nodes from a balancer. */
+/* Handles a request and returns the HTTP status. A node is ready if at least one group is served,
+ * because one unavailable group must not remove all nodes from a load balancer. */
 static const char *handle_request(struct node *n, const struct io_conn *conn, const char *head,
                                   struct buf *body)
 {
@@ -94,7 +97,7 @@ static size_t data(void *ctx, struct io_conn *conn, struct bytes in)
     struct buf body = {0};
     if (!memmem(in.data, in.size, "\r\n\r\n", 4)) return 0;
     node_begin_event(n);
-    io_set_activity(n->io, "answering HTTP", UINT32_MAX);
+    io_set_activity(n->io, "serving an HTTP request", UINT32_MAX);
     struct buf head = buf_copy(bytes_of(in.data, in.size < HEAD_MAX ? in.size : HEAD_MAX));
     buf_u8(&head, 0);
     const char *status = handle_request(n, conn, (const char *)head.data, &body);

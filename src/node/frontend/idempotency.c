@@ -1,5 +1,5 @@
-/* IDEMPOTENT: a request with a token (redis/command/idempotency.h), as a client asks it. What only
- * reads is done as if it had none. */
+/* The IDEMPOTENT command, which sends a client's request with a token
+ * (redis/command/idempotency.h). A read-only command ignores its token. */
 #include "node/frontend/frontend.h"
 #include "base/mem.h"
 #include "redis/command/multi.h"

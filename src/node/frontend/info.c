@@ -1,4 +1,5 @@
-/* INFO: the sections and fields that Redis's tools read, with true values or none. */
+/* The INFO command. It has the sections and fields that Redis tools read. A field either has a true
+ * value or is omitted. */
 #include "node/frontend/frontend.h"
 #include "base/mem.h"
 #include "redis/command/contain.h"
@@ -91,7 +92,7 @@ static void info_persistence(struct node *n, struct buf *out)
     buf_printf(out,
                "loading:%d\r\naof_enabled:1\r\nrdb_changes_since_last_save:0\r\nrdb_bgsave_in_"
                "progress:0\r\naof_last_write_status:ok\r\n",
-               !n->active); /* ioredis waits for 0 */
+               !n->active); /* ioredis waits until `loading` is 0 */
     buf_printf(out,
                "log_records:%llu\r\nlog_bytes:%llu\r\nlog_writes:%llu\r\nlog_segments:%llu\r\nlog_"
                "segment_bytes:%llu\r\nlog_recycled:%llu\r\n",
@@ -284,8 +285,8 @@ static void info_keyspace(struct node *n, struct buf *out)
                        expiry_stats_get(n, db)->ttl_ms);
 }
 
-/* For snapshots: attempts at cuts that this node coordinated; how long groups that it leads were
- * held for one; states of replicas that it keeps. */
+/* Reports the database snapshots that this node coordinated, how long the groups that it leads were
+ * frozen, and how many replica states it retains for snapshots. */
 static void info_snapshots(struct node *n, struct buf *out)
 {
     const struct node_stats *s = &n->stats;
@@ -303,8 +304,8 @@ static unsigned long long ppm(uint64_t used, uint64_t limit)
     return used >= limit ? 1000000 : (unsigned long long)((double)used / (double)limit * 1e6);
 }
 
-/* The counters that can run out (docs/reference/limits.md), each for the group that has used most.
- * Object ids are known only for the groups that have a replica on this node. */
+/* Reports the counters that can run out (docs/reference/limits.md), each for the group that has
+ * used the most. Object ids are known only for the groups that have a replica on this node. */
 static void info_limits(struct node *n, struct buf *out)
 {
     uint64_t replica_ids = 0, object_ids = 0;
@@ -324,7 +325,7 @@ static void info_limits(struct node *n, struct buf *out)
     buf_printf(out, "user_ids_used_ppm:%llu\r\n", ppm(n->access.users->last_id, USERS_ID_MAX));
 }
 
-/* Attempts of jobs' tasks, and what maps have given, on this node. */
+/* Reports the job tasks on this node, and the size of their map output. */
 static void info_jobs(struct node *n, struct buf *out)
 {
     struct tasks_load load = tasks_load(n);
@@ -343,7 +344,8 @@ static void put_iteration(struct buf *out, const char *name, const struct io_ite
     buf_append_bytes(out, BYTES("\r\n"));
 }
 
-/* Turns of the node's one thread: while one lasts nobody is answered, other nodes included. */
+/* Reports long iterations of the event loop. During an iteration, the node responds neither to
+ * clients nor to other nodes. */
 static void info_event_loop(struct node *n, struct buf *out)
 {
     struct io_loop_stats t;
@@ -376,7 +378,7 @@ static const struct {
     {"keyspace", "Keyspace", info_keyspace},
 };
 
-/* As in Redis, what there is for each command is told only who asks for it. */
+/* As in Redis, the per-command sections are included only on explicit request. */
 static bool section_wanted(const struct cmd_args *a, const char *name)
 {
     bool usual = strcmp(name, "commandstats") != 0 && strcmp(name, "latencystats") != 0;

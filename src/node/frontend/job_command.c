@@ -1,5 +1,5 @@
-/* JOB ...: what clients ask about jobs, at the node that they are connected to. All that there is
- * to know is in group 0, which is asked; who waits for an end asks again and again. */
+/* The JOB command, on the node that the client is connected to. All state of jobs is in group 0, so
+ * each subcommand sends requests there. Waiting for a job to end is implemented by polling. */
 #include "base/mem.h"
 #include "node/jobs/internal.h"
 #include "node/frontend/server_commands.h"
@@ -10,7 +10,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define POLL_FIRST (20 * MS) /* then after a sixteenth of the time that was waited, up to: */
+/* the interval grows to 1/16 of the time waited so far, up to POLL_LAST */
+#define POLL_FIRST (20 * MS)
 #define POLL_LAST  (500 * MS)
 
 enum job_op_kind {
@@ -27,20 +28,21 @@ enum job_op_kind {
 };
 
 struct job_request {
-    struct list link; /* jobs->calls */
+    struct list link; /* in jobs->calls */
     struct node *node;
     struct request *r;
     uint8_t op;
     uint64_t id;
     struct buf name;
-    bool query; /* its result has cells */
-    bool polls; /* asks again at poll_at */
+    bool query; /* the job is a built-in query, whose result rows have several cells */
+    bool polls; /* polls group 0 again at poll_at */
     uint64_t poll_at, began;
-    uint64_t until; /* WAIT's timeout */
-    /* Of a result: */
-    struct gather_winner *winner; /* NULL: none is wanted yet */
+    uint64_t until; /* the deadline of JOB WAIT */
+    /* State for fetching a result. */
+    /* the winning attempt of each reduce task; NULL until the result is needed */
+    struct gather_winner *winner;
     uint32_t winners;
-    bool fetching; /* it is its turn */
+    bool fetching; /* the result of this request is being fetched */
     struct gather *gather;
     struct buf pairs, result;
     struct budget_work format_work;
@@ -52,7 +54,7 @@ static const char *const phase_name[] = {
     [JOB_COMMITTING] = "committing", [JOB_CANCELLED] = "cancelled",
 };
 
-/* ---- life ---- */
+/* ---- finishing a request ---- */
 
 static void job_request_free(struct job_request *c)
 {
@@ -72,7 +74,7 @@ void job_commands_free(struct node *n)
 
 static void fetch_next_result(struct node *n);
 
-/* Its request has its reply. What RUN made goes. */
+/* Completes the request, whose reply has been written. Deletes the temporary job of a JOB RUN. */
 static void finish(struct job_request *c)
 {
     struct request *r = c->r;
@@ -105,22 +107,22 @@ static void finish_with_outcome(struct job_request *c, struct parsed_reply got)
     finish(c);
 }
 
-/* ---- rights ---- */
+/* ---- permissions ---- */
 
 static bool deny(struct node *n, const struct user *u, const struct command *cmd,
                  struct client *requester, struct bytes name, struct reply *out)
 {
     struct denial d = {DENIED_KEY, cmd, name};
     acl_log_add(n, requester, bytes_str(u->name), &d, "toplevel");
-    reply_errorf(
-        out,
-        "NOPERM User %s has no permissions to access '%.*s': a job's name, what it MATCHes "
-        "and what it writes INTO must be within the user's keys",
-        u->name, (int)(name.size < 128 ? name.size : 128), name.data);
+    reply_errorf(out,
+                 "NOPERM User %s has no permissions to access '%.*s': a job's name, MATCH pattern "
+                 "and INTO prefix must all be within the user's key patterns",
+                 u->name, (int)(name.size < 128 ? name.size : 128), name.data);
     return false;
 }
 
-/* What of a job the user has no right to; NULL: nothing. */
+/* Returns the pattern or prefix of the job that the user may not access, or NULL if there is
+ * none. */
 static const struct bytes *forbidden_part(const struct user *u, const struct command *cmd,
                                           const struct job_spec *s, bool changes)
 {
@@ -136,9 +138,10 @@ static const struct bytes *forbidden_part(const struct user *u, const struct com
     return NULL;
 }
 
-/* A job's name is guarded as a key is, unless RUN has drawn it. Who has to do with a job must be
- * one who may read all that it reads; who submits or ends it, write what it writes. spec may be
- * NULL. */
+/* Checks the user's permissions for a job, and returns false after writing an error. A job's name
+ * is checked like a key, except for the random name of JOB RUN. Any access to a job needs read
+ * permission for all keys that it reads. Submitting, cancelling or deleting it also needs write
+ * permission for the keys that it writes. `spec` may be NULL. */
 static bool is_permitted(struct node *n, uint32_t user_id, struct client *requester,
                          const struct command *cmd, enum job_op_kind op, struct bytes name,
                          const struct job_spec *spec, struct reply *out)
@@ -166,7 +169,7 @@ static int by_key(const void *a, const void *b)
     return c ? c : (x->value.data > y->value.data) - (x->value.data < y->value.data);
 }
 
-/* A query's rows, or its notes, in their order. */
+/* Writes the rows of a query's result, or its notes, in their stored order. */
 static void put_cells(struct bytes pairs, bool notes, struct reply *out)
 {
     struct gather_pair pair;
@@ -186,7 +189,8 @@ static void put_cells(struct bytes pairs, bool notes, struct reply *out)
     }
 }
 
-/* A Lua job's pairs, in the order of their keys: each reduce gave its own in that order. */
+/* Writes the result pairs of a Lua job, sorted by key. Each reduce task has sorted only its own
+ * output. */
 static void put_pairs(struct bytes pairs, struct reply *out)
 {
     struct reader r = reader_of(pairs);
@@ -210,7 +214,7 @@ static void put_pairs(struct bytes pairs, struct reply *out)
     mem_free(row);
 }
 
-static void format_result(void *ctx) /* off the reactor */
+static void format_result(void *ctx) /* runs on a worker thread */
 {
     struct job_request *c = ctx;
     struct reply out = {&c->result, c->r->version};
@@ -244,7 +248,8 @@ static void on_result_fetched(void *ctx, struct buf *pairs, const char *error)
     budget_work_submit(c->node, &c->format_work);
 }
 
-/* Results are large: one is fetched at a time, that of whoever asked first. */
+/* Starts to fetch the result for the oldest waiting request. Results are large, so only one is
+ * fetched at a time. */
 static void fetch_next_result(struct node *n)
 {
     struct job_request *first = NULL;
@@ -273,7 +278,8 @@ static void fetch_result(struct job_request *c, struct bytes record,
         c->winner[c->winners++] = (struct gather_winner){h->maps + i, task[h->maps + i].winner};
     mem_free(task);
     valid ? fetch_next_result(c->node)
-          : finish_with_error(c, "ERR the job's record is of another version");
+          : finish_with_error(c, "ERR cannot read the job's record, because another version of "
+                                 "synod wrote it; try an upgraded node");
 }
 
 static void handle_result(struct job_request *c, const struct job_rows *rows,
@@ -287,11 +293,12 @@ static void handle_result(struct job_request *c, const struct job_rows *rows,
     } else if (h->phase == JOB_CANCELLED) {
         finish_with_error(c, "JOBFAILED the job was cancelled");
     } else if (h->phase != JOB_DONE) {
-        finish_with_error(
-            c, "JOBRUNS the job has not ended; JOB WAIT waits for that, JOB STATUS shows how "
-               "far it is");
+        finish_with_error(c, "JOBRUNS the job has not ended, so it has no result yet; use JOB WAIT "
+                             "to wait for it, or JOB STATUS to see its progress");
     } else if (spec->into) {
-        reply_errorf(&out, "ERR the result is in the keys that begin with '%.*s'",
+        reply_errorf(&out,
+                     "ERR the job was submitted with INTO, so its result is in the keys that begin "
+                     "with '%.*s'",
                      (int)spec->prefix.size, (const char *)spec->prefix.data);
         finish(c);
     } else {
@@ -299,7 +306,7 @@ static void handle_result(struct job_request *c, const struct job_rows *rows,
     }
 }
 
-/* ---- how it is ---- */
+/* ---- status ---- */
 
 static void put_id(struct reply *out, const char *name, uint64_t id)
 {
@@ -349,16 +356,17 @@ static void put_log(struct reply *out, struct bytes log)
     }
 }
 
-/* ---- what became of a question ---- */
+/* ---- replies from group 0 ---- */
 
 static void on_cancel_or_forget_reply(void *ctx, struct parsed_reply got)
 {
     struct job_request *c = ctx;
     struct reply out = reply_of(c);
     if (reply_is_integer(got, 0)) {
-        finish_with_error(c, c->op == JOB_COMMAND_FORGET
-                                 ? "JOBRUNS the job has not ended: JOB CANCEL it first"
-                                 : "ERR the job has ended");
+        finish_with_error(
+            c, c->op == JOB_COMMAND_FORGET
+                   ? "JOBRUNS the job has not ended; stop it with JOB CANCEL before JOB FORGET"
+                   : "ERR the job has ended, so it cannot be cancelled");
     } else if (reply_is_integer(got, 1)) {
         reply_ok(&out);
         finish(c);
@@ -400,7 +408,8 @@ static void handle_rows(struct job_request *c, const struct job_rows *rows)
     struct job_spec spec;
     if (!job_record_peek(rows->record, &h)) h = (struct job_record_head){0};
     if (!job_spec_decode(rows->spec, &spec)) {
-        finish_with_error(c, "ERR the job's spec is of another version");
+        finish_with_error(c, "ERR cannot read the job's definition, because another version of "
+                             "synod wrote it; try an upgraded node");
         return;
     }
     c->id = rows->job;
@@ -431,11 +440,10 @@ static void on_rows_reply(void *ctx, struct parsed_reply got)
     if (exists && job_rows_get(got.bytes, &rows))
         handle_rows(c, &rows);
     else if (got.type == REPLY_TYPE_NIL)
-        finish_with_error(
-            c, "NOJOB there is no job of that name; JOB LIST and JOB HISTORY show which there "
-               "are");
+        finish_with_error(c, "NOJOB there is no job with that name; JOB LIST and JOB HISTORY show "
+                             "the existing jobs");
     else if (waits && c->node->now < c->until)
-        schedule_poll(c); /* a leader is missing for a while */
+        schedule_poll(c); /* group 0 may be electing a leader */
     else
         finish_with_outcome(c, got);
 }
@@ -484,7 +492,8 @@ static void on_list_reply(void *ctx, struct parsed_reply got)
         if (!valid || (s.phase >= JOB_DONE) != (c->op == JOB_COMMAND_HISTORY)) continue;
         if (!sees_all && !user_may_use(u, c->r->command, ACL_ACCESS_READ, s.name, USER_KEY))
             continue;
-        if (!sees_all) s.error.size = 0; /* it may name any key; STATUS knows which the job reads */
+        /* the error may name any key; only JOB STATUS checks the job's key patterns */
+        if (!sees_all) s.error.size = 0;
         count++;
         reply_map(&to, 10);
         reply_bulk_str(&to, "name"), reply_bulk(&to, s.name);
@@ -502,7 +511,7 @@ static void on_list_reply(void *ctx, struct parsed_reply got)
     finish(c);
 }
 
-/* ---- asking ---- */
+/* ---- starting a request ---- */
 
 void job_commands_tick(struct node *n)
 {
@@ -523,7 +532,7 @@ static struct job_request *job_request_new(struct client *client, const struct c
                               .op = (uint8_t)op,
                               .began = client->node->now,
                               .until = UINT64_MAX};
-    c->r->children = 1; /* it has its own end */
+    c->r->children = 1; /* this module completes the request, so the router must not */
     list_push(&c->node->jobs->client_commands, &c->link);
     return c;
 }
@@ -535,7 +544,8 @@ static void submit(struct client *client, const struct command *cmd, const struc
     struct job_spec_error error;
     struct buf encoded = {0};
     char random_name[32];
-    if (client->db) return reply_error(out, "ERR jobs read and write database 0 alone: SELECT 0");
+    if (client->db)
+        return reply_error(out, "ERR jobs can read and write only database 0; send SELECT 0 first");
     bool run = op == JOB_COMMAND_RUN;
     bool valid = run ? job_spec_run(a->v + 2, a->count - 2, &spec, &error)
                      : job_spec_submit(a->v + 2, a->count - 2, &spec, &error);
@@ -565,7 +575,8 @@ static bool get_timeout(const struct cmd_args *a, int64_t *ms, struct reply *out
     *ms = 0;
     if (a->count == 3) return true;
     if (a->count == 4 && bytes_to_i64(a->v[3], ms) && *ms >= 0 && *ms <= INT32_MAX) return true;
-    reply_error(out, "ERR JOB WAIT name [milliseconds]; 0, or nothing: as long as it takes");
+    reply_error(out, "ERR syntax: JOB WAIT name [milliseconds]; a timeout of 0, or none, waits "
+                     "until the job ends");
     return false;
 }
 

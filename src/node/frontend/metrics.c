@@ -1,5 +1,5 @@
-/* /metrics: what INFO says, so that the two cannot differ. Where the usual exporter of Redis has a
- * name for it, under that. */
+/* The /metrics page. Most values are parsed from the output of INFO, so the two cannot disagree. A
+ * metric has the same name as in the usual Redis exporter, if that exports it. */
 #include "node/frontend/frontend.h"
 #include "shard/key_layout.h"
 
@@ -78,18 +78,19 @@ static void put_field(const struct metric *m, const char *info, struct buf *out)
     int size = snprintf(text, sizeof text, "\n%s:", m->field);
     const char *at = strstr(info, text);
     if (!at) return;
-    snprintf(text, sizeof text, "INFO's %s.", m->field);
+    snprintf(text, sizeof text, "INFO field %s.", m->field);
     metrics_head(out, m->name, strstr(m->name, "_total") ? "counter" : "gauge", text);
     buf_printf(out, "%s %.*s%s\n", m->name, (int)strcspn(at + size, "\r"), at + size,
                m->scale ? m->scale : "");
 }
 
-/* Of the groups that it leads, so that sums over nodes are right. */
+/* Covers only the groups that this node leads, so that a sum over all nodes counts each group
+ * once. */
 static void put_groups(struct node *n, struct buf *out)
 {
     long long keys[KEYS_DATABASES] = {0};
     metrics_head(out, "synod_group_commands_total", "counter",
-                 "Evaluated here, by range of slots.");
+                 "Commands evaluated by each group that this node leads.");
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
         if (!g->leading) continue;
@@ -98,10 +99,11 @@ static void put_groups(struct node *n, struct buf *out)
         buf_printf(out, "synod_group_commands_total{group=\"%u\",slots=\"%u-%u\"} %llu\n", i,
                    g->slot_lo, g->slot_hi - 1, (unsigned long long)g->load);
     }
-    metrics_head(out, "redis_db_keys", "gauge", "Keys of the groups that this node leads.");
+    metrics_head(out, "redis_db_keys", "gauge", "Keys in the groups that this node leads.");
     for (int db = 0; db < KEYS_DATABASES; db++)
         if (!db || keys[db]) buf_printf(out, "redis_db_keys{db=\"db%d\"} %lld\n", db, keys[db]);
-    metrics_head(out, "redis_db_keys_expiring", "gauge", "Of these, by a sample.");
+    metrics_head(out, "redis_db_keys_expiring", "gauge",
+                 "Keys with an expiry in the groups that this node leads, estimated by sampling.");
     for (int db = 0; db < KEYS_DATABASES; db++)
         if (!db || keys[db])
             buf_printf(out, "redis_db_keys_expiring{db=\"db%d\"} %.0f\n", db,
@@ -113,7 +115,8 @@ void metrics_put(struct node *n, struct buf *out)
     struct buf info = {0};
     info_put(n, &(struct cmd_args){.count = 1}, &info);
     buf_u8(&info, 0);
-    metrics_head(out, "redis_up", "gauge", "It takes part in its cluster.");
+    metrics_head(out, "redis_up", "gauge",
+                 "1 if the node has joined its cluster and takes part in it, otherwise 0.");
     buf_printf(out, "redis_up %d\n", n->active);
     for (size_t i = 0; i < sizeof metrics / sizeof *metrics; i++)
         put_field(&metrics[i], (const char *)info.data, out);

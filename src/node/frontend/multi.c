@@ -1,8 +1,9 @@
-/* MULTI, EXEC, DISCARD, WATCH, UNWATCH. Commands are queued here, at the client's node; EXEC sends
- * them to the leader of their group as one command (redis/command/multi.h), where they are
- * evaluated together and become one entry of its log; those of several groups are evaluated here
- * (txn_coordinator.c). What the node answers by itself (PING) is answered when EXEC comes, and
- * travels as a reply. */
+/* MULTI, EXEC, DISCARD, WATCH and UNWATCH.
+ *
+ * Commands are queued on the client's node. If all keys belong to one group, EXEC sends the
+ * commands to its leader as one command (redis/command/multi.h), and their writes become one log
+ * entry. Otherwise this node coordinates a cross-group transaction (txn_coordinator.c). Local
+ * commands such as PING run on this node at EXEC, and their replies travel with the transaction. */
 #include "node/frontend/frontend.h"
 #include "base/mem.h"
 #include "base/sha1.h"
@@ -13,20 +14,22 @@
 
 #include <string.h>
 
-#define ITEMS_MAX            (32u << 20) /* bytes of all commands together */
-#define GROWTH_MAX           (8u << 20)  /* bytes that replies of this node may add to them */
-#define COUNT_MAX            (RESP_ARGS_MAX - 3)
-#define WATCH_MAX            (4u << 20) /* bytes of what a connection watches: they travel with its EXEC */
-#define WATCH_OVERHEAD_BYTES 32 /* at most, without the key itself (redis/command/multi.h) */
+#define ITEMS_MAX  (32u << 20) /* bytes of all queued commands */
+#define GROWTH_MAX (8u << 20)  /* bytes that the replies of local commands may add */
+#define COUNT_MAX  (RESP_ARGS_MAX - 3)
+/* bytes of a connection's watches, which are sent with its EXEC */
+#define WATCH_MAX            (4u << 20)
+#define WATCH_OVERHEAD_BYTES 32 /* at most, per watched key (redis/command/multi.h) */
 
 struct multi {
-    bool active, failed; /* broken: a command was refused, so EXEC will be */
-    uint32_t flags;      /* of all commands, or'ed */
+    bool active, failed; /* `failed` means that a command was rejected, so EXEC will fail */
+    uint32_t flags;      /* union of the flags of the queued commands */
     bool selects;
-    uint8_t selected; /* by the last SELECT among them */
+    uint8_t selected; /* the database of the last queued SELECT */
     uint32_t count;
-    struct buf items;   /* blobs, as in redis/command/multi.h */
-    struct buf watches; /* what EXEC sends of them */
+    /* the queued commands, encoded as in redis/command/multi.h, each preceded by its length */
+    struct buf items;
+    struct buf watches; /* the `watches` argument of SYNOD EXEC */
 };
 
 static struct multi *multi_of(struct client *c)
@@ -90,8 +93,10 @@ void multi_queue(struct client *c, const struct command *cmd, const struct cmd_a
         reply_simple(out, "QUEUED");
     } else {
         m->failed = true;
-        reply_errorf(out, "ERR a transaction is at most %u commands of %u MiB together", COUNT_MAX,
-                     ITEMS_MAX >> 20);
+        reply_errorf(out,
+                     "ERR a transaction is limited to %u commands and %u MiB; split it into "
+                     "smaller transactions",
+                     COUNT_MAX, ITEMS_MAX >> 20);
     }
     buf_deinit(&item);
 }
@@ -143,15 +148,17 @@ void multi_unwatch(struct client *c, struct reply *out)
     reply_ok(out);
 }
 
-/* The databases of an EXEC: its client's before it, that of its first command on keys, in which it
- * is sent, and that which its client is in afterwards, if it is done. */
+/* The databases of an EXEC. `before` is the client's database before it. `first` is that of its
+ * first command on keys, in which the transaction is sent. `last` is the client's database
+ * afterwards, if the transaction runs. */
 struct exec_databases {
     bool begun;
     uint8_t before, first, last;
 };
 
-/* What the node itself answers becomes a reply, in `own`; the others stay, and so does a SELECT
- * that leads away from where the first of them is. */
+/* If the item is a local command, runs it and replaces the item with its reply, which is stored in
+ * `own`. A SELECT that changes the database after the first command on keys stays in place, because
+ * the leader must see it. */
 static void run_local_item(struct client *c, struct bytes *item, struct buf *own,
                            struct exec_databases *dbs)
 {
@@ -193,7 +200,8 @@ static bool run_local_items(struct client *c, struct bytes queued, struct cmd_ar
     return false;
 }
 
-/* Nothing of it is of any group. */
+/* Returns true if the transaction has only local commands and no watches, so it involves no
+ * group. */
 static bool is_all_local(const struct cmd_args *a)
 {
     for (uint32_t i = 3; i < a->count; i++)
@@ -210,14 +218,17 @@ static const struct command *exec_named(uint32_t flags)
 static void reply_local_exec(const struct cmd_args *a, bool traced, struct reply *out)
 {
     if (traced)
-        trace_put_lines(out, BYTES("it is of no group: this node answers it\n"), (struct bytes){0});
+        trace_put_lines(
+            out, BYTES("the transaction involves no group, so this node replies to it directly\n"),
+            (struct bytes){0});
     reply_array(out, a->count - 3);
     for (uint32_t i = 3; i < a->count; i++)
         buf_append(out->out, a->v[i].data + 1, a->v[i].size - 1);
 }
 
-/* If it would leave its client in another database, what comes behind it must wait to hear whether
- * it was done: so it goes as a transaction over groups does. */
+/* Sends the transaction. If it changes the client's database, later commands must wait until its
+ * outcome is known. It then runs as a cross-group transaction, which blocks the client's
+ * pipeline. */
 static void exec_send(struct client *c, const struct command *cmd, const struct cmd_args *a,
                       struct exec_databases dbs, bool traced, struct reply *out)
 {
@@ -240,10 +251,13 @@ void multi_on_exec_reply(struct request *r)
     bool traced = c->last_command->kind == CMD_IS_TRACE;
     for (struct parsed_reply item; traced && reply_parse_next(&lines, &item);) got = item;
     if (got.type == REPLY_TYPE_ARRAY) c->db = r->selected;
-    if (got.status == REPLY_STATUS_UNKNOWN) c->closing = true; /* it cannot know where it is */
+    /* the client's current database is unknown */
+    if (got.status == REPLY_STATUS_UNKNOWN) c->closing = true;
 }
 
-/* What is queued has a script's code in place of its name. Makes `a` what was asked. */
+/* Undoes script_resolve for a queued command, which holds a script's code in place of its name.
+ * Rewrites `a` and returns the command, so that permissions are checked for the command that the
+ * client sent. */
 static const struct command *original_command(const struct client *c, uint8_t db,
                                               struct cmd_args *a, char sha[SHA1_HEX])
 {
@@ -257,7 +271,7 @@ static const struct command *original_command(const struct client *c, uint8_t db
     return command_named(cmd->flags & CMD_WRITE ? "evalsha" : "evalsha_ro");
 }
 
-/* Rights may have changed since they were queued. */
+/* Checks the queued commands again, because permissions may have changed since they were queued. */
 static bool is_still_allowed(struct client *c, struct reply *out)
 {
     struct buf storage = {0};
@@ -294,9 +308,11 @@ void multi_send_exec(struct client *c, bool traced, struct bytes token, struct r
     }
     if (c->user_id && !MUTANT(MUTANT_EXEC_SKIPS_ACL_CHECK) && !is_still_allowed(c, out))
         return multi_reset(m);
-    struct multi whole = *m; /* commands of it that are answered here may end it */
+    /* a copy, because a local command in the transaction may free the original */
+    struct multi whole = *m;
     *m = (struct multi){0};
-    uint32_t head = token.size && whole.flags & CMD_WRITE ? 3 : 0; /* of the token */
+    /* arguments for SYNOD ONCE token */
+    uint32_t head = token.size && whole.flags & CMD_WRITE ? 3 : 0;
     struct cmd_args all = {mem_alloc((head + 3 + whole.count) * sizeof(struct bytes)),
                            head + 3 + whole.count};
     struct cmd_args a = {all.v + head, 3 + whole.count};
@@ -305,7 +321,8 @@ void multi_send_exec(struct client *c, bool traced, struct bytes token, struct r
     if (head) all.v[0] = BYTES("SYNOD"), all.v[1] = BYTES("ONCE"), all.v[2] = token;
     a.v[0] = BYTES("SYNOD"), a.v[1] = BYTES("EXEC"), a.v[2] = buf_bytes(&whole.watches);
     bool fits = run_local_items(c, buf_bytes(&whole.items), &a, own, &dbs, out);
-    /* A replica that does not lead cannot know what is watched: not for READONLY connections. */
+    /* Only the leader can check watched keys. The write flag keeps a READONLY client's transaction
+     * away from followers. */
     uint32_t flags = whole.watches.size ? whole.flags | CMD_WRITE : whole.flags;
     if (fits && c->tracker) multi_commands(&a, track_item, c);
     if (fits && is_all_local(&a))
@@ -328,7 +345,7 @@ static bool watches_fit(const struct client *c, const struct cmd_args *a)
     return size <= WATCH_MAX;
 }
 
-/* The command that watches these keys, at one group's leader: a child of the client's. */
+/* Sends SYNOD WATCH for the keys of one group to its leader, as a child of the client's request. */
 static void watch_part(struct request *parent, const struct cmd_args *a, uint32_t group)
 {
     struct node *n = parent->node;
@@ -342,7 +359,7 @@ static void watch_part(struct request *parent, const struct cmd_args *a, uint32_
     mem_free(part.v);
 }
 
-/* Keys of several groups: each group is asked for its own, and the answers are joined. */
+/* Watches keys of several groups: sends each group its own keys, and concatenates the replies. */
 static void watch_groups(struct client *c, const struct cmd_args *a)
 {
     struct node *n = c->node;
@@ -367,8 +384,8 @@ void multi_watch_keys(struct client *c, const struct cmd_args *a, struct reply *
     }
     if (!watches_fit(c, a)) {
         reply_errorf(out,
-                     "ERR a connection watches at most %u MiB of keys: UNWATCH, EXEC or DISCARD "
-                     "ends what is watched",
+                     "ERR a connection can watch at most %u MiB of keys; release the current ones "
+                     "with UNWATCH, EXEC or DISCARD",
                      WATCH_MAX >> 20);
         return;
     }

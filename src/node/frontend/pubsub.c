@@ -1,11 +1,12 @@
-/* SUBSCRIBE, UNSUBSCRIBE and their like; PUBSUB. `what` of a row is the kind of its topics. */
+/* SUBSCRIBE, UNSUBSCRIBE, their pattern and shard variants, and PUBSUB. The variant of each handler
+ * is the kind of its topics (enum topic_kind). */
 #include "node/frontend/server_commands.h"
 #include "redis/command/notify.h"
 
-#define PATTERN_MAX 1024u  /* bytes: each notice is held against each pattern */
-#define NAMES_MAX   10000u /* in one command */
+#define PATTERN_MAX 1024u  /* bytes; every message is matched against every pattern */
+#define NAMES_MAX   10000u /* per command */
 
-/* name NULL: there was nothing to leave. */
+/* Appends the confirmation for one topic. `name` is NULL if there was no subscription to end. */
 static void confirm(const struct local_context *l, struct request *r, const struct bytes *name)
 {
     struct reply out = {&r->reply, r->version};
@@ -17,7 +18,8 @@ static void confirm(const struct local_context *l, struct request *r, const stru
                                                              subscriber_count(l->c, TOPIC_PATTERN));
 }
 
-/* No message overtakes it, and CLIENT REPLY does not silence it. */
+/* Returns the request that carries the confirmations. No pushed message overtakes it, and CLIENT
+ * REPLY does not suppress it. */
 static struct request *confirmation_request(struct local_context *l)
 {
     struct request *r = pubsub_reply_after_sync(l->c, l->cmd);
@@ -33,8 +35,9 @@ static void subscribe(struct local_context *l)
     if (!budget_available(l->n)) return reply_error(l->out, ERR_MEMORY_BUDGET);
     for (uint32_t i = 1; i < l->a->count; i++)
         if (l->a->v[i].size > limit || i > NAMES_MAX)
-            return reply_errorf(l->out, "ERR '%s' takes %u names at once, of %u bytes each at most",
-                                l->cmd->name, NAMES_MAX, limit);
+            return reply_errorf(
+                l->out, "ERR '%s' accepts at most %u names per command, each of at most %u bytes",
+                l->cmd->name, NAMES_MAX, limit);
     struct request *r = confirmation_request(l);
     for (uint32_t i = 1; i < l->a->count; i++) {
         subscriber_add(l->c, kind, l->a->v[i]);
@@ -57,7 +60,9 @@ static void unsubscribe(struct local_context *l)
     if (!r->reply.size) confirm(l, r, NULL);
 }
 
-/* Clients of a server that redirects ask every node, and add up. */
+/* Returns the number of subscribers of a topic, or 0 if the user may not see it. With --redirect
+ * moved, counts only this node's subscribers, because cluster clients query every node and add the
+ * results. */
 static uint32_t subscribers(const struct local_context *l, const struct topic *t)
 {
     if (!t || !user_may_subscribe(l->c->user, t->name, t->kind == TOPIC_PATTERN) ||
@@ -66,7 +71,7 @@ static uint32_t subscribers(const struct local_context *l, const struct topic *t
     return l->n->config.redirect ? t->local_count : t->local_count + t->remote_count;
 }
 
-/* Of patterns, how many there are. */
+/* PUBSUB CHANNELS and SHARDCHANNELS list the topics. PUBSUB NUMPAT replies with their number. */
 static void topics(struct local_context *l)
 {
     const struct list *all = &l->n->pubsub->topics[l->handler->variant];
@@ -74,7 +79,9 @@ static void topics(struct local_context *l)
     bool named = l->handler->variant != TOPIC_PATTERN;
     struct glob_meter meter = {0};
     if (l->a->count > 3 || (l->a->count == 3 && l->a->v[2].size > PATTERN_MAX))
-        return reply_errorf(l->out, "ERR one pattern at most, of %u bytes", PATTERN_MAX);
+        return reply_errorf(
+            l->out, "ERR this PUBSUB subcommand accepts at most one pattern, of at most %u bytes",
+            PATTERN_MAX);
     for (struct list *at = all->next; at != all; at = at->next) {
         const struct topic *t = LIST_OF(at, struct topic, link);
         if (!subscribers(l, t) ||

@@ -1,28 +1,33 @@
-/* Notices on their way, and what nodes tell each other of their subscribers. Rows of a WIRE_POST,
- * which arrive in their order or, with their connection, not at all:
+/* Routes pub/sub messages, subscriber counts and cache invalidations between nodes.
  *
- *   'c' kind:1 · name blob · count      so many of the sender's clients listen to that
- *   'r' round:8 · heard:8 · flags:1     that was all, up to this round of the sender's; and it has
- *                                       all up to that one of the receiver's. 1: publishers are to
- *                                       wait; 2: it has clients that cache
- *   'n' a notice (redis/command/message.h)
- *   's' blob                            keys that were written (node->stale)
+ * A WIRE_PUBSUB frame holds a sequence of records. Records arrive in order, and are lost only if
+ * their connection is lost. name:N is a field of N bytes, and a blob is a length followed by that
+ * many bytes.
  *
- * A new connection begins with all counts. Until they have come its node gets every notice. */
+ *   'c' kind:1 name (blob) count   The sender has this many subscribers for the topic.
+ *   'r' round:8 echo:8 flags:1     The sender has sent everything up to its own `round`, and has
+ *                                  received everything up to the receiver's round `echo`.
+ *                                  Flag 1: publishers must wait. Flag 2: it has tracking clients.
+ *   'n' message                    A published message (redis/command/message.h).
+ *   's' blob                       Keys that were written (node->invalidation).
+ *
+ * A new connection starts with all subscriber counts. Until a node's counts have arrived, it is
+ * sent every message. */
 #include "node/frontend/frontend.h"
 #include "redis/command/notify.h"
 #include "base/mem.h"
 
 #define FRAME_BYTES (32u << 10)
-#define ITERATION_STEPS_MAX                                                                        \
-    2000000 /* (base/glob.h) of routing notices, and again of delivering them */
-#define LAG_BYTES          (4u << 20)  /* wait here, or for a peer: then publishers do */
-#define QUEUE_MAX          (64u << 20) /* ... and then notices are dropped */
-#define STARTUP_CONNECT_NS (1000 * MS) /* of its start a node has met all that live */
+/* matching steps (base/glob.h) for routing, and again for delivery */
+#define ITERATION_STEPS_MAX 2000000
+/* publishers wait once a local or peer backlog exceeds this */
+#define LAG_BYTES          (4u << 20)
+#define QUEUE_MAX          (64u << 20) /* messages are dropped above this backlog */
+#define STARTUP_CONNECT_NS (1000 * MS) /* a node has connected to all live peers by then */
 
-/* ---- to other nodes ---- */
+/* ---- sending to other nodes ---- */
 
-/* NULL: nothing can be said to it. */
+/* Returns the peer, or NULL if it is not connected or is too old to support pub/sub. */
 static struct peer *connected_peer(const struct node *n, uint16_t id)
 {
     struct peer *p = n->peers[id];
@@ -88,7 +93,8 @@ static void enqueue(struct pubsub_bus *bus, const struct message *message)
         message_put(&bus->queue, message);
 }
 
-/* ctx: a bit for each node; bit 0 is this one. */
+/* Adds the nodes that have subscribers for `t` to the bit set in `ctx`. Bit 0 stands for this
+ * node. */
 static void add_nodes(void *ctx, struct topic *t)
 {
     uint64_t *nodes = ctx;
@@ -96,7 +102,8 @@ static void add_nodes(void *ctx, struct topic *t)
     for (uint16_t i = 1; i < t->nodes; i++) *nodes |= (uint64_t)(t->count_by_node[i] > 0) << i;
 }
 
-/* When the turn's steps are used up, every node gets the notice and matches it at its own pace. */
+/* Sends a message to the nodes that have subscribers for it. Once the iteration's steps are used
+ * up, every node gets the message and matches it at its own pace. */
 static void route(struct node *n, const struct message *message, int64_t *steps)
 {
     uint64_t nodes = 0;
@@ -107,7 +114,7 @@ static void route(struct node *n, const struct message *message, int64_t *steps)
         struct peer *p = connected_peer(n, i);
         if (!p || (n->pubsub->peer[i].received_round && !(nodes >> i & 1))) continue;
         if (backlog_bytes(p) > QUEUE_MAX / 2)
-            n->pubsub->dropped++; /* the rest is for the groups */
+            n->pubsub->dropped++; /* leave the rest of the buffer for replication */
         else
             message_put(record_begin(p, 'n'), message);
     }
@@ -125,7 +132,7 @@ bool pubsub_is_lagging(const struct node *n)
     return n->pubsub->lagging;
 }
 
-/* ---- from other nodes ---- */
+/* ---- receiving from other nodes ---- */
 
 static void receive_count(struct peer *p, struct reader *r)
 {
@@ -143,8 +150,8 @@ static void receive_round(struct peer *p, struct reader *r)
     pp->ack_due |= round != pp->received_round;
     pp->received_round = round;
     uint64_t echoed = reader_u64(r);
-    pp->acked_round =
-        echoed <= p->node->pubsub_round ? echoed : 0; /* a later round is from before a restart */
+    /* a later round is from before a restart */
+    pp->acked_round = echoed <= p->node->pubsub_round ? echoed : 0;
     uint8_t flags = reader_u8(r);
     pp->lagging = flags & 1;
     p->node->invalidation.enabled |= pp->tracking = flags & 2;
@@ -189,12 +196,12 @@ void pubsub_peer_lost(struct peer *p)
     forget_node(p->node->pubsub, p->id);
 }
 
-/* ---- to subscribers ---- */
+/* ---- delivery to subscribers ---- */
 
 struct delivery {
     struct message message;
     struct buf text;
-    int64_t steps; /* left in this turn */
+    int64_t steps; /* matching steps left in this loop iteration */
 };
 
 static void deliver_to(void *ctx, struct topic *t)
@@ -211,7 +218,8 @@ static void deliver_to(void *ctx, struct topic *t)
     reply_bulk(&out, d->message.payload);
     for (struct list *l = t->subscriptions.next; l != &t->subscriptions; l = l->next) {
         struct client *c = LIST_OF(l, struct subscription, topic_link)->client;
-        d->text.data[0] = c->version == 3 ? '>' : '*'; /* all else is alike */
+        /* RESP2 and RESP3 differ only in the first byte */
+        d->text.data[0] = c->version == 3 ? '>' : '*';
         if (!c->user_id || notify_may_receive(c->user, &d->message))
             client_push_or_close(c, buf_bytes(&d->text));
     }
@@ -230,20 +238,21 @@ static void deliver(struct pubsub_bus *bus)
     buf_drop_consumed(&bus->queue, &bus->queue_at);
 }
 
-/* ---- the turn ---- */
+/* ---- end of a loop iteration ---- */
 
 struct request *pubsub_reply_after_sync(struct client *c, const struct command *cmd)
 {
     struct pubsub_bus *bus = c->node->pubsub;
     struct request *r = request_new_parent(c, cmd, &(struct cmd_args){0});
-    r->children = 1; /* it has its own end */
+    r->children = 1; /* this module completes the request, so the router must not */
     r->cursor = ++c->node->pubsub_round;
     bus->round_due = true;
     list_push(&bus->awaiting_round, &r->link);
     return r;
 }
 
-/* Who is not heard is told all when it is again. */
+/* Returns true if all reachable peers have acknowledged the round. An unreachable peer receives all
+ * counts when it reconnects. */
 static bool all_acked(struct node *n, uint64_t round)
 {
     for (uint16_t i = 1; i <= n->node_id_max && !MUTANT(MUTANT_SUBSCRIBED_EARLY); i++) {
@@ -265,7 +274,8 @@ static void finish_synced_requests(struct node *n)
     }
 }
 
-/* Does every other node tell this one what it writes, and has it done so since the last turn? */
+/* Returns true if every other node sends its invalidations to this one, and has done so without a
+ * gap since the last loop iteration. */
 static bool receives_all_invalidations(struct node *n)
 {
     struct pubsub_bus *bus = n->pubsub;
@@ -286,7 +296,8 @@ static bool receives_all_invalidations(struct node *n)
     return n->node_id_max == 1;
 }
 
-/* Returns the round up to which no writer need wait for it. */
+/* Sends written keys to a peer that has tracking clients. Returns the round up to which writers
+ * need not wait for that peer. */
 static uint64_t send_invalidations(struct node *n, uint16_t id, struct bytes keys)
 {
     static const uint64_t all = INVALIDATE_ALL;
@@ -334,7 +345,7 @@ bool pubsub_end_iteration(struct node *n)
         buf_deinit(&n->messages);
     }
     if (bus->queue.size) {
-        io_set_activity(n->io, "giving notices", UINT32_MAX);
+        io_set_activity(n->io, "delivering pub/sub messages", UINT32_MAX);
         deliver(bus);
         bool lags = bus->queue.size - bus->queue_at > LAG_BYTES;
         bus->round_due |= lags != bus->lagging;
@@ -350,7 +361,7 @@ bool pubsub_end_iteration(struct node *n)
     return bus->queue.size > 0;
 }
 
-/* ---- life ---- */
+/* ---- setup and teardown ---- */
 
 static void add_subscribers(void *ctx, struct topic *t)
 {
@@ -377,7 +388,7 @@ void pubsub_init(struct node *n)
     bus->seed = n->identity.history.id[0];
     tracking_init(n);
     /* A random start keeps the rounds of this process apart from those that peers may still echo
-     * from before a restart, and leaves room for more than 2^63 rounds. */
+     * from before a restart, and still allows more than 2^63 rounds. */
     n->pubsub_round = n->identity.history.id[0] >> 1;
     for (int kind = 0; kind < TOPIC_KINDS; kind++) list_init(&bus->topics[kind]);
     list_init(&bus->changed), list_init(&bus->awaiting_round);

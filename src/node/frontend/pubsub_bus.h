@@ -1,29 +1,38 @@
-/* Publish and subscribe. A subscription lives at its client's node, and ends with it; no group and
- * no leader has a part in it. Every node tells every other how many of its clients listen to each
- * topic, so a notice goes from its publisher's node straight to the nodes that have somebody for
- * it, and only to these.
+/* Publish/subscribe across the cluster.
  *
- *   topics.c   who listens to what
- *   pubsub_bus.c     between nodes, and to the subscribers
- *   pubsub.c   the commands
- *   tracking.c    clients that cache, who hear of keys the same way; tracking_command.c */
+ * A subscription exists only on the node that its client is connected to, and ends with the
+ * connection. Groups and leaders are not involved. Each node reports to every other node how many
+ * subscribers it has for each topic (a channel, shard channel or pattern). A message therefore
+ * travels from the publisher's node directly to the nodes that have subscribers for it.
+ *
+ * A node numbers its reports with a counter called the round. Peers echo the last round that they
+ * received, so the node knows when all of them have seen a change.
+ *
+ *   topics.c             the table of topics and subscriptions
+ *   pubsub_bus.c         the exchange between nodes, and delivery to subscribers
+ *   pubsub.c             the SUBSCRIBE and PUBSUB commands
+ *   tracking.c           client-side caching, whose invalidations use the same bus
+ *   tracking_command.c   the CLIENT TRACKING commands
+ *
+ * Threading: everything runs on the event loop. */
 #ifndef SYNOD_NODE_FRONTEND_PUBSUB_BUS_H
 #define SYNOD_NODE_FRONTEND_PUBSUB_BUS_H
 
 #include "node/router/request.h"
 #include "redis/command/message.h"
 
-#define SUBSCRIBER_BACKLOG_BYTES_MAX                                                               \
-    (32u << 20) /* bytes that wait for a subscriber: then it is cut off */
+/* A subscriber is disconnected when its unread output exceeds this many bytes. */
+#define SUBSCRIBER_BACKLOG_BYTES_MAX (32u << 20)
 
+/* A channel, shard channel or pattern that has subscribers on some node. */
 struct topic {
-    struct topic *hash_next; /* the next one with this hash */
-    struct list link;        /* post->topics[kind] */
-    struct list changed;     /* post->changed, until peers are told of `here` */
+    struct topic *hash_next; /* next topic with the same hash of its name */
+    struct list link;        /* in pubsub_bus.topics[kind] */
+    struct list changed; /* in pubsub_bus.changed, until local_count has been sent to the peers */
     struct list subscriptions;
     uint64_t id;
-    uint32_t local_count, remote_count; /* subscribers */
-    uint32_t *count_by_node;            /* [node], of those elsewhere */
+    uint32_t local_count, remote_count; /* subscribers on this node, and on all others */
+    uint32_t *count_by_node;            /* subscribers on each other node, indexed by node id */
     uint16_t nodes;
     uint8_t kind;
     struct bytes name;
@@ -35,63 +44,85 @@ struct subscription {
     struct client *client;
 };
 
+/* The subscriptions of one client. */
 struct subscriber {
-    struct map by_topic; /* its id -> the subscription */
+    struct map by_topic; /* topic id -> struct subscription */
     struct list subscriptions[TOPIC_KINDS];
     uint32_t count[TOPIC_KINDS];
 };
 
-/* The position of a search for the topics of one notice (topics_search). Zero it before use. */
+/* The progress of a search for the topics that match one message (topics_search). Zero it before
+ * use. */
 struct topic_search {
-    const struct list *next; /* in post->topics[TOPIC_PATTERN]; NULL: the search has not begun */
-    struct glob glob;        /* of that pattern */
+    /* next entry of pubsub_bus.topics[TOPIC_PATTERN]; NULL before the search begins */
+    const struct list *next;
+    struct glob glob; /* state of the match against that pattern */
 };
 
+/* The pub/sub state that this node keeps for one other node. */
 struct pubsub_peer {
-    uint64_t up_since;       /* of the connection on which it was told all; 0: none */
-    uint64_t acked_round;    /* the last round of mine, as it says */
-    uint64_t received_round; /* the last one of its own; 0: what it listens to is not known */
-    bool ack_due;            /* a word on that */
+    /* Identifies the connection on which the peer was sent all subscriber counts; 0 if none. */
+    uint64_t up_since;
+    uint64_t acked_round; /* the last of this node's rounds that the peer acknowledged */
+    /* The last round received from the peer; 0 while its subscriptions are unknown. */
+    uint64_t received_round;
+    bool ack_due; /* received_round has not been acknowledged yet */
     bool lagging, tracking;
-    bool missed_invalidations; /* keys that were written here */
-    struct buf records;        /* for it, in this turn */
+    /* Invalidations for the peer were dropped, so it must invalidate all keys. */
+    bool missed_invalidations;
+    struct buf records; /* records to send to the peer at the end of this loop iteration */
 };
 
 struct pubsub_bus {
-    struct audience audience; /* first: it is taken for the whole */
+    /* must be the first field: a pointer to it is cast to the whole struct */
+    struct audience audience;
     struct map by_name;
     struct list topics[TOPIC_KINDS], changed;
     uint64_t seed, topic_id;
-    uint32_t used[TOPIC_KINDS];    /* topics that have subscribers here */
-    bool tracking;                 /* some client here caches, as the others were told */
-    bool tracking_resync;          /* some node may have forgotten that, or what it told is lost */
-    uint64_t tracking_since_round; /* who knows this round tells of all that it writes */
+    uint32_t used[TOPIC_KINDS]; /* number of topics that have subscribers on this node */
+    /* Whether a client of this node uses CLIENT TRACKING, as last reported to the peers. */
+    bool tracking;
+    /* A peer may have lost the `tracking` flag, or its invalidations may have been lost. */
+    bool tracking_resync;
+    /* A peer that has acknowledged this round sends invalidations for all its writes. */
+    uint64_t tracking_since_round;
     bool round_due;
-    struct list awaiting_round; /* requests that wait until all know a round (their `place`) */
+    /* Requests that wait until all peers have acknowledged the round in their `cursor` field. */
+    struct list awaiting_round;
     struct pubsub_peer peer[NODE_NODES_MAX + 1];
-    struct buf queue; /* notices for subscribers here, from queue_at on */
+    /* messages for this node's subscribers; the undelivered ones start at queue_at */
+    struct buf queue;
     size_t queue_at;
-    struct topic_search delivery; /* of the notice at queue_at; may span many turns */
-    bool lagging;                 /* much waits in it */
-    uint64_t dropped;             /* notices, for want of room */
+    /* Progress in delivering the message at queue_at, which may take many loop iterations. */
+    struct topic_search delivery;
+    bool lagging;     /* the queue is long, so publishers should wait */
+    uint64_t dropped; /* number of messages dropped because a queue was full */
 };
 
 /* ---- topics.c ---- */
-struct topic *topic_find(const struct pubsub_bus *p, uint8_t kind,
-                         struct bytes name); /* NULL: none */
-/* Visits the topics that a notice on this channel is for, and subtracts the work from *steps (see
- * base/glob.h); `each` may subtract its own. Returns false if the steps ran out first. Only
- * post->delivery survives the removal of topics, so no other search may be continued later. */
+/* Returns the topic with this kind (enum topic_kind) and name, or NULL if there is none. */
+struct topic *topic_find(const struct pubsub_bus *p, uint8_t kind, struct bytes name);
+/* Calls `each` for every topic that matches the channel of the message, and subtracts the work from
+ * *steps (see base/glob.h). `each` may subtract its own work too. Returns false if the steps ran
+ * out first. Only the search in pubsub_bus.delivery survives the removal of topics, so no other
+ * search may be resumed later. */
 bool topics_search(const struct pubsub_bus *p, struct topic_search *s,
                    const struct message *message, int64_t *steps,
                    void (*each)(void *ctx, struct topic *t), void *ctx);
+/* Records how many subscribers another node has for a topic. Creates or frees the topic as
+ * needed. */
 void topic_set_remote_count(struct pubsub_bus *p, uint8_t kind, struct bytes name, uint16_t node,
                             uint32_t count);
-void topic_free_if_unused(struct pubsub_bus *p, struct topic *t); /* it goes, if nobody needs it */
+/* Frees the topic if it has no subscribers on any node and no change left to report. */
+void topic_free_if_unused(struct pubsub_bus *p, struct topic *t);
+/* Subscribes the client to a topic. Does nothing if it is already subscribed. */
 void subscriber_add(struct client *c, uint8_t kind, struct bytes name);
-/* The topic stays until the end of the turn. */
+/* Unsubscribes the client from `t`, which may be NULL. The topic stays valid until the end of the
+ * event loop iteration. */
 void subscriber_remove(struct client *c, const struct topic *t);
-struct topic *subscriber_first(const struct client *c, uint8_t kind); /* NULL: it has none */
+/* Returns the client's oldest subscribed topic of this kind, or NULL if it has none. */
+struct topic *subscriber_first(const struct client *c, uint8_t kind);
+/* Ends all subscriptions of the client. */
 void subscriber_free(struct client *c);
 static inline uint32_t subscriber_count(const struct client *c, uint8_t kind)
 {
@@ -100,54 +131,74 @@ static inline uint32_t subscriber_count(const struct client *c, uint8_t kind)
 
 /* ---- pubsub_bus.c ---- */
 void pubsub_init(struct node *n);
-void pubsub_free(struct node *n);             /* after the clients and their requests */
-bool pubsub_end_iteration(struct node *n);    /* true: there is more, for another turn */
-bool pubsub_is_lagging(const struct node *n); /* publishers should wait */
-/* An answer that leaves once every node that is heard knows what has changed here so far. The
- * caller writes the reply. */
+/* Frees the pub/sub state. Call it after all clients and their requests have been freed. */
+void pubsub_free(struct node *n);
+/* Routes and delivers the messages and invalidations of this loop iteration, and sends changed
+ * subscriber counts to the peers. Returns true if messages remain for another iteration. */
+bool pubsub_end_iteration(struct node *n);
+/* Returns true if publishers should wait, because this node or a peer is behind in delivering
+ * messages, or because this node has just started and is still connecting to its peers. */
+bool pubsub_is_lagging(const struct node *n);
+/* Adds a request to the client's queue that completes once every reachable node has acknowledged
+ * all subscription changes made so far on this node. The caller writes the reply into the
+ * request. */
 struct request *pubsub_reply_after_sync(struct client *c, const struct command *cmd);
-bool pubsub_on_frame(struct peer *p, struct bytes payload); /* false: malformed */
+/* Handles a WIRE_PUBSUB frame from a peer. Returns false if the frame is malformed. */
+bool pubsub_on_frame(struct peer *p, struct bytes payload);
+/* Forgets the subscriber counts of a peer whose connection was lost. */
 void pubsub_peer_lost(struct peer *p);
 
 /* ---- tracking.c ---- */
 
 #define TRACKING_RECENT_WRITES 8192
 
+/* The CLIENT TRACKING options and state of one client. */
 struct tracker {
-    struct list link; /* tracking->broadcast, or alone */
+    struct list link; /* in tracking.broadcast if `bcast` is set, otherwise unlinked */
     struct client *client;
-    uint64_t redirect;      /* the id of who is told in its place; 0: none */
-    uint64_t seq;           /* of the answer to its CLIENT TRACKING */
-    uint64_t scripts_until; /* answers before this one may be of scripts that it caches */
+    uint64_t redirect; /* id of the client that receives the invalidations instead; 0 if none */
+    uint64_t seq;      /* sequence number of the reply to CLIENT TRACKING ON */
+    /* Replies with a lower sequence number may come from scripts whose reads are tracked. */
+    uint64_t scripts_until;
     bool bcast, optin, optout, noloop;
-    bool caching;         /* CLIENT CACHING was said for its next command */
-    bool redirect_broken; /* that other client has gone */
-    struct buf prefixes;  /* blobs */
-    struct buf batch;     /* keys for its next message, as bulk strings */
+    bool caching;         /* CLIENT CACHING was sent, and applies to the next command */
+    bool redirect_broken; /* the client named by `redirect` has disconnected */
+    struct buf prefixes;  /* BCAST prefixes, each preceded by its length */
+    struct buf batch;     /* keys for the next invalidation message, as RESP bulk strings */
     uint32_t batched;
-    const void *batch_prefix; /* which prefix */
+    const void *batch_prefix; /* the prefix that the keys in `batch` match */
 };
 
+/* The node's table of tracked keys, for client-side caching. */
 struct tracking {
-    struct map trackers; /* by their clients' ids */
+    struct map trackers; /* client id -> struct tracker */
     struct list broadcast;
-    struct map keys;    /* that were read, by their hash, */
-    struct list oldest; /* ... and age */
+    struct map keys;    /* keys that clients have read, by hash */
+    struct list oldest; /* the same keys, oldest first */
     uint64_t keys_max, items, bytes, prefixes;
-    bool degraded; /* not all nodes tell this one what they write */
+    bool degraded; /* some node may not be sending its invalidations to this one */
     uint64_t flush_at;
-    uint64_t written_at[TRACKING_RECENT_WRITES]; /* by a key's hash: for what is known to be read
-                                          only afterwards */
+    /* The time of the last write, indexed by key hash. It is needed for scripts, whose reads are
+     * known only after they have run. */
+    uint64_t written_at[TRACKING_RECENT_WRITES];
 };
 
 void tracking_init(struct node *n);
-void tracking_begin(struct client *c, const struct tracker *options); /* takes its prefixes */
+/* Turns tracking on for the client, or changes its options. Takes ownership of
+ * options->prefixes. */
+void tracking_begin(struct client *c, const struct tracker *options);
 void tracking_end(struct client *c);
-/* Of one that tracks, before its command is carried out. */
+/* Records the keys that a tracking client's command is about to read. Call it before the command
+ * runs. */
 void tracking_on_command(struct client *c, const struct command *cmd, const struct cmd_args *a);
-void tracking_on_reply(
-    struct request *r); /* ... and when it has its reply: what its scripts have read */
-void tracking_invalidate(struct node *n, struct bytes keys); /* as node->stale has them */
+/* Records the keys that a tracking client's scripts have read. Call it when the request has its
+ * reply. */
+void tracking_on_reply(struct request *r);
+/* Sends invalidations for written keys to the clients that track them. `keys` has the encoding of
+ * node->invalidation.keys. */
+void tracking_invalidate(struct node *n, struct bytes keys);
+/* Evicts tracked keys above the limits. `complete` is false while this node may be missing the
+ * invalidations of another node; clients are then sent a full invalidation once a second. */
 void tracking_end_iteration(struct node *n, bool complete);
 
 #endif

@@ -1,6 +1,7 @@
-/* RESTORE, at the node that a client is connected to: its payload becomes the commands that make
- * the value (redis/types/dump.h), in a process that has nothing to lose (job/restore_worker.h).
- * Meanwhile the client's command stays unread, and comes again, as with scripts. */
+/* RESTORE, on the node that the client is connected to. The payload is untrusted, so a separate
+ * worker process (job/restore_worker.h) converts it into the commands that rebuild the value
+ * (redis/types/dump.h). Meanwhile the client's command stays in its input buffer, and is parsed
+ * again afterwards, as for scripts. */
 #include "base/mem.h"
 #include "job/restore_worker.h"
 #include "node/frontend/frontend.h"
@@ -9,9 +10,9 @@
 #include "redis/types/dump.h"
 
 struct restore_task {
-    struct list link; /* node->undumps */
+    struct list link; /* in the node's list of RESTORE payloads being decoded */
     struct node *node;
-    struct client *client; /* NULL: it is gone */
+    struct client *client; /* NULL if the client has disconnected */
     struct io_work work;
     struct buf payload, commands;
     int64_t now_ms;
@@ -65,7 +66,8 @@ static void begin(struct client *c, struct bytes payload)
     io_work(n->io, &u->work);
 }
 
-/* What came of it, in memory that lasts until the next command is resolved. */
+/* Returns the decoded commands, or a one-byte error code. The bytes are valid until the next
+ * command is resolved. */
 static struct bytes take_result(struct client *c)
 {
     static const uint8_t bad_format = RESTORE_E_FORMAT, no_process = RESTORE_E_PROCESS;

@@ -1,10 +1,14 @@
-/* EVALSHA and FCALL, at the node that a client is connected to: the command that travels carries
- * the code (redis/command/script.h). What is not known here is asked of group 0, which has all that
- * was loaded; meanwhile the client's command stays unread, and comes again (client.c).
+/* EVALSHA and FCALL, on the node that the client is connected to.
  *
- * A body never changes, so one that is known is used. Libraries do change: what this node knows of
- * them is used for FRESH after it was asked for, and no longer; and never if a client of this node
- * has changed something since. That a function is not there is only said after asking. */
+ * The command that is sent to a leader contains the code itself (redis/command/script.h). Code that
+ * is not cached here is fetched from group 0, which stores all loaded scripts and libraries.
+ * Meanwhile the client's command stays in its input buffer, and is parsed again afterwards
+ * (client.c).
+ *
+ * The body of a script never changes, so a cached body is always valid. Libraries do change. The
+ * cached libraries are used for at most LIBRARY_CACHE_NS after they were requested, and not at all
+ * once a client of this node has changed a library. "Function not found" is returned only after a
+ * fresh fetch. */
 #include "node/frontend/frontend.h"
 #include "base/mem.h"
 #include "base/sha1.h"
@@ -15,24 +19,24 @@
 #define LIBRARY_CACHE_NS (1000 * MS)
 #define FETCH_TIMEOUT_NS (5000 * MS)
 
-#define SCRIPT_LOG_BURST    100 /* lines of all scripts at once, and then one line per interval */
+#define SCRIPT_LOG_BURST    100 /* for all scripts together; after that, one line per interval */
 #define SCRIPT_LOG_INTERVAL (100 * MS)
-#define SCRIPT_LOG_BYTES    400 /* of quoted text; the whole line must fit node_log's buffer */
+#define SCRIPT_LOG_BYTES    400 /* of quoted text; the whole line must fit in node_log's buffer */
 
 struct script_name {
     struct bytes function, code;
     uint8_t flags;
 };
 
-/* ---- life ---- */
+/* ---- setup and teardown ---- */
 
 static uint64_t now_ns(void *ctx)
 {
     return io_now(((struct node *)ctx)->io);
 }
 
-/* Writes a line of redis.log(). The text is a client's, so it is marked and quoted: it can neither
- * end the quotation nor pass for a message of the node. */
+/* Writes a line of redis.log(). The text comes from a client, so it is marked and escaped: it can
+ * neither end the quotation nor imitate a log message of the node. */
 static void log_line(void *ctx, enum script_log level, struct bytes text)
 {
     struct node *n = ctx;
@@ -89,7 +93,7 @@ static void unstall(struct client *c, bool failed)
     client_update_pause(c);
 }
 
-/* Its question may be under way. */
+/* The client's request to group 0 may still be in flight. */
 void script_client_closed(struct client *c)
 {
     struct node *n = c->node;
@@ -129,7 +133,7 @@ static void index_library(struct scripts *s, const struct script_library *l, uin
     }
 }
 
-/* Makes the table of all functions anew, from the rows. */
+/* Rebuilds the sorted table of all functions from the cached library rows. */
 static void index_rows(struct scripts *s)
 {
     struct reader r = reader_of(buf_bytes(&s->rows));
@@ -143,8 +147,8 @@ static void index_rows(struct scripts *s)
     if (s->names) qsort(s->name, s->names, sizeof *s->name, by_function);
 }
 
-/* Whatever its case, as in Redis. A library may have two that differ in nothing else: then the very
- * one. */
+/* Finds a function by name, ignoring case as Redis does. If a library has names that differ only in
+ * case, an exact match wins. */
 static const struct script_name *function_named(const struct scripts *s, struct bytes name)
 {
     const struct script_name key = {.function = name}, *found = NULL;
@@ -211,8 +215,8 @@ static enum resolve_result resolve_function(struct client *c, struct bytes *name
     }
     if (!found) {
         /* The leader runs the text after a line feed as the library's code
-         * (redis/command/script.h), so none may come from the client. Without one it answers
-         * "Function not found". */
+         * (redis/command/script.h), so no line feed may come from the client. Without one, the
+         * leader replies "Function not found". */
         const uint8_t *line_feed = name->size ? memchr(name->data, '\n', name->size) : NULL;
         if (line_feed) name->size = (size_t)(line_feed - name->data);
         return RESOLVE_READY;
@@ -251,12 +255,14 @@ static enum resolve_result resolve_sha(struct client *c, struct bytes *name, str
         return RESOLVE_READY;
     }
     if (c->script_failed) return RESOLVE_REJECTED;
-    if (c->script_fetched || sha->size != SHA1_HEX) return RESOLVE_READY; /* which says NOSCRIPT */
+    /* the leader then replies NOSCRIPT */
+    if (c->script_fetched || sha->size != SHA1_HEX) return RESOLVE_READY;
     fetch_body(c, *sha);
     return RESOLVE_STALLED;
 }
 
-/* SCRIPT EXISTS: what this node has met is known, too. */
+/* For SCRIPT EXISTS, replaces each SHA-1 in this node's cache with "+", so that group 0 reports it
+ * as existing. */
 static void mark_known(struct node *n, struct cmd_args *a)
 {
     struct bytes body;
@@ -298,7 +304,7 @@ enum resolve_result script_resolve(struct client *c, const struct command *cmd, 
     default: return RESOLVE_READY;
     }
     if (resolved == RESOLVE_REJECTED)
-        c->closing = true; /* group 0 is down: see client.c, hangs_up */
+        c->closing = true; /* group 0 is unavailable; see closes_on_failure in client.c */
     if (resolved != RESOLVE_STALLED) script_reset_lookup(c);
     return resolved;
 }

@@ -1,6 +1,5 @@
-/* Commands that a node answers by itself: the connection, the server, its settings. Found by full
- * name in a table of functions; the larger families have files of their own (info.c,
- * cluster_command.c, status.c). */
+/* Connection and server commands that a node handles itself. Each handler is registered under the
+ * command's full name. Larger families, such as INFO and CLUSTER, have their own files. */
 #include "node/frontend/server_commands.h"
 #include "node/frontend/frontend.h"
 #include "base/assert.h"
@@ -19,7 +18,8 @@ static void pong_as_message(struct local_context *l)
     reply_bulk(l->out, l->a->count == 2 ? l->a->v[1] : BYTES(""));
 }
 
-/* Whoever waits for PONG sends commands next. */
+/* Fails until the node has joined its cluster, because clients treat PONG as a sign that they can
+ * send commands. */
 static void local_ping(struct local_context *l)
 {
     if (!l->n->active)
@@ -128,9 +128,8 @@ static void local_select(struct local_context *l)
 
 static void local_swapdb(struct local_context *l)
 {
-    reply_error(l->out,
-                "ERR SWAPDB is not supported: a key is stored with the number of its database, so "
-                "all would have to be written again, in all groups at one moment");
+    reply_error(l->out, "ERR SWAPDB is not supported: each key is stored with its database number, "
+                        "so a swap would have to rewrite every key in all groups atomically");
 }
 
 static void local_auth(struct local_context *l)
@@ -180,8 +179,10 @@ static void local_hello(struct local_context *l)
     }
     if (auth && !auth_login(c, l->a->v[auth + 1], l->a->v[auth + 2], l->out)) return;
     if (c->needs_auth) {
-        reply_error(l->out, "NOAUTH HELLO must be called with the client already authenticated, or "
-                            "with AUTH <user> <pass> behind its version");
+        reply_error(l->out,
+                    "NOAUTH HELLO must be called with the client already authenticated, otherwise "
+                    "the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the "
+                    "client and select the RESP protocol version at the same time");
         return;
     }
     if (name.size >= sizeof c->name || !name_is_printable(name)) {
@@ -191,7 +192,8 @@ static void local_hello(struct local_context *l)
     }
     if (name.size) copy_to_string(c->name, sizeof c->name, name);
     c->version = l->out->version = version;
-    c->pushes_after = c->reply_seq + c->reply_count + 1; /* they are of that version */
+    /* pushes in the new version must follow this reply */
+    c->pushes_after = c->reply_seq + c->reply_count + 1;
     reply_map(l->out, 7);
     reply_bulk_str(l->out, "server"), reply_bulk_str(l->out, "redis");
     reply_bulk_str(l->out, "version"), reply_bulk_str(l->out, "7.2.0");
@@ -205,8 +207,8 @@ static void local_hello(struct local_context *l)
 
 #define LAG_MAX_MS 1000
 
-/* READONLY [MAXLAG ms]: reads may be answered by this node's replicas, that much staler than their
- * leaders at most. */
+/* READONLY [MAXLAG ms]: allows this node's replicas to serve reads, if they lag behind their
+ * leaders by at most that time. */
 static void local_readonly(struct local_context *l)
 {
     int64_t ms = LAG_MAX_MS;
@@ -214,9 +216,8 @@ static void local_readonly(struct local_context *l)
     if (l->a->count != 1 && !has_maxlag) {
         reply_error(l->out, ERR_SYNTAX);
     } else if (ms < 0 || ms > 3600000) {
-        reply_error(l->out, "ERR MAXLAG is 0 to 3600000 milliseconds; a replica is told how far "
-                            "its leader is twice a "
-                            "second, so less than 600 mostly reads at the leader");
+        reply_error(l->out, "ERR MAXLAG must be 0 to 3600000 milliseconds; replicas learn their "
+                            "lag twice a second, so below 600 most reads go to the leader");
     } else {
         client_set_readonly(l->c);
         l->c->lag_max_ms = (uint32_t)ms;
@@ -249,22 +250,23 @@ static void local_info(struct local_context *l)
 
 static void local_time(struct local_context *l)
 {
-    int64_t ms = l->n->wall_ms; /* by which keys expire */
+    int64_t ms = l->n->wall_ms; /* the clock by which keys expire */
     reply_array(l->out, 2);
     reply_bulk_i64(l->out, ms / 1000);
     reply_bulk_i64(l->out, ms % 1000 * 1000);
 }
 
-/* Who is told OK goes on to copy a file. */
+/* SAVE and BGSAVE fail, because after OK a backup script would go on to copy an RDB file that does
+ * not exist. */
 static void local_save(struct local_context *l)
 {
-    reply_error(l->out,
-                "ERR all that was acknowledged is on disk; for a dump run `synod export FILE.rdb`");
+    reply_error(l->out, "ERR SAVE and BGSAVE are not supported, because all acknowledged writes "
+                        "are already on disk; to write an RDB file, run `synod export FILE.rdb`");
 }
 
 static void local_lastsave(struct local_context *l)
 {
-    reply_i64(l->out, l->n->wall_ms / 1000); /* what is acknowledged is on disk already */
+    reply_i64(l->out, l->n->wall_ms / 1000); /* acknowledged writes are already on disk */
 }
 
 static void local_lolwut(struct local_context *l)
@@ -284,8 +286,8 @@ static void local_role(struct local_context *l)
     reply_array(l->out, 0);
 }
 
-/* SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]. One that works answers nothing: the connection
- * ends. */
+/* SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]. On success there is no reply, and the connection
+ * is closed. */
 static void local_shutdown(struct local_context *l)
 {
     static const char *const words[] = {"nosave", "save", "now", "force", "abort"};
@@ -294,14 +296,15 @@ static void local_shutdown(struct local_context *l)
     for (uint32_t i = 1; i < l->a->count; i++) {
         unsigned word = 0;
         while (word < 5 && !arg_is(l, i, words[word])) word++;
-        options |= 1u << word; /* none of them: a bit of its own */
+        options |= 1u << word; /* an unknown option sets the bit above ABORT */
     }
     bool both = options & NOSAVE && options & SAVE;
     if (options > ABORT || both) {
         reply_error(l->out, ERR_SYNTAX);
     } else if (options == ABORT) {
-        reply_error(l->out, l->n->shutdown_requested ? "ERR the shutdown has begun, and goes on"
-                                                     : "ERR No shutdown in progress.");
+        reply_error(l->out, l->n->shutdown_requested
+                                ? "ERR the shutdown has already begun and cannot be aborted"
+                                : "ERR No shutdown in progress.");
     } else {
         l->n->shutdown_requested = true;
         l->c->closing = true;
@@ -345,7 +348,8 @@ static void local_wait(struct local_context *l)
     }
 }
 
-/* WAITAOF numlocal numreplicas timeout: what is acknowledged is on this leader's disk. */
+/* WAITAOF numlocal numreplicas timeout. An acknowledged write is already on the leader's disk, so
+ * this waits only for the replicas. */
 static void local_waitaof(struct local_context *l)
 {
     int64_t disks, timeout, ignored;
@@ -388,8 +392,9 @@ static void local_synod_digest(struct local_context *l)
     int64_t group = UINT32_MAX;
     if (l->a->count > 3 || (l->a->count == 3 && (!bytes_to_i64(l->a->v[2], &group) || group < 0 ||
                                                  group >= l->n->group_count))) {
-        reply_error(l->out,
-                    "ERR syntax: SYNOD DIGEST [group]; `synod group list` shows the groups");
+        reply_error(
+            l->out,
+            "ERR syntax: SYNOD DIGEST [group]; run `synod group list` to see the group ids");
         return;
     }
     status_digest(l->n, (uint32_t)group, &text);
@@ -403,11 +408,11 @@ static void local_synod_rebuild(struct local_context *l)
     struct group *g =
         bytes_to_i64(l->a->v[2], &id) && id >= 0 && id < l->n->group_count ? l->n->group[id] : NULL;
     if (!g || !g->px || l->n->identity.witness) {
-        reply_error(l->out, "ERR this node has no data of that group; `synod group list` shows who "
-                            "has");
+        reply_error(l->out, "ERR this node has no data replica of that group; run `synod group "
+                            "list` to see which nodes have one");
         return;
     }
-    group_rebuild(g, "an operator asked for it");
+    group_rebuild(g, "an operator requested a rebuild");
     reply_ok(l->out);
 }
 
@@ -437,7 +442,7 @@ static void local_synod_plan(struct local_context *l)
     buf_deinit(&text);
 }
 
-/* ---- counts ---- */
+/* ---- statistics ---- */
 
 static void local_config_resetstat(struct local_context *l)
 {
@@ -466,14 +471,15 @@ static void local_latency_histogram(struct local_context *l)
 
 static void local_latency_doctor(struct local_context *l)
 {
-    reply_verbatim(l->out, BYTES("See SLOWLOG GET, INFO (log_write_*) and `synod status`: synod "
-                                 "keeps no latency events of its own.\n"));
+    reply_verbatim(l->out, BYTES("synod records no latency events. See SLOWLOG GET, INFO "
+                                 "(log_write_*) and `synod status` instead.\n"));
 }
 
 static void local_memory_doctor(struct local_context *l)
 {
-    reply_verbatim(l->out,
-                   BYTES("Memory is bounded by the node's settings; INFO memory has the parts.\n"));
+    reply_verbatim(
+        l->out,
+        BYTES("Memory use is bounded by the node's settings. See INFO memory for details.\n"));
 }
 
 static void local_memory_stats(struct local_context *l)
@@ -524,7 +530,7 @@ static void local_slowlog_reset(struct local_context *l)
     reply_ok(l->out);
 }
 
-/* ---- dispatch ---- */
+/* ---- handler table ---- */
 
 static const struct local_handler server_handlers[] = {
     {"ping", local_ping},

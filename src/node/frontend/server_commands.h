@@ -1,11 +1,14 @@
-/* What the files of commands that a node answers by itself share: server_commands.c, client_admin.c
- * (CLIENT), config.c (CONFIG). */
+/* Shared definitions for the handlers of local commands (CMD_LOCAL), which a node handles itself
+ * instead of evaluating them at a group's leader. The handlers are in server_commands.c and in one
+ * file per large family, such as client_admin.c (CLIENT) and config.c (CONFIG). They run on the
+ * event loop. */
 #ifndef SYNOD_NODE_FRONTEND_SERVER_COMMANDS_H
 #define SYNOD_NODE_FRONTEND_SERVER_COMMANDS_H
 
 #include "base/assert.h"
 #include "node/frontend/frontend.h"
 
+/* The arguments of a local command's handler. */
 struct local_context {
     struct client *c;
     struct node *n;
@@ -15,11 +18,13 @@ struct local_context {
     const struct local_handler *handler;
 };
 
+/* Returns true if argument `i` exists and equals `word`, ignoring case. */
 static inline bool arg_is(const struct local_context *l, uint32_t i, const char *word)
 {
     return i < l->a->count && bytes_equal_nocase(l->a->v[i], word);
 }
 
+/* Copies `from` into the buffer `to` of `size` bytes and adds a NUL. It must fit. */
 static inline void copy_to_string(char *to, size_t size, struct bytes from)
 {
     ASSERT(from.size < size);
@@ -27,7 +32,8 @@ static inline void copy_to_string(char *to, size_t size, struct bytes from)
     to[from.size] = 0;
 }
 
-/* A name that CLIENT LIST can print: no spaces, no control characters. */
+/* Returns true if CLIENT LIST can print the name: it has only printable ASCII characters and no
+ * spaces. */
 static inline bool name_is_printable(struct bytes s)
 {
     for (size_t i = 0; i < s.size; i++)
@@ -37,22 +43,25 @@ static inline bool name_is_printable(struct bytes s)
 
 typedef void local_fn(struct local_context *l);
 
-/* Who answers a row of the command table that is CMD_LOCAL. A list ends with {0}. */
+/* Connects a CMD_LOCAL row of the command table to the function that handles it. An array of these
+ * ends with {0}. */
 struct local_handler {
-    const char *name; /* in full: "client|id" */
+    const char *name; /* full name of the command, such as "client|id" */
     local_fn *fn;
-    int variant;      /* for a function that serves several rows, */
-    const char *text; /* ... or this */
+    int variant;      /* selects the behaviour of a function that handles several commands */
+    const char *text; /* a text for such a function, such as its error message */
 };
 extern const struct local_handler acl_handlers[], audit_handlers[], client_handlers[],
     cluster_handlers[], config_handlers[], job_handlers[], shutdown_handlers[], pubsub_handlers[],
     snapshot_handlers[], tracking_handlers[];
 
-/* Answers by what the map's keeper says to these words, once all nodes have it (cluster_config.c).
- */
+/* Changes a cluster-wide setting. Sends `args` to group 0 as the arguments of SYNOD MAP, and passes
+ * its reply to the client once all reachable nodes have the change (cluster_config.c). Copies
+ * `args`. */
 void cluster_config_change(struct local_context *l, struct bytes *args, uint32_t count);
 
-void acl_set_default_password(struct local_context *l,
-                              struct bytes password); /* of `default`; empty: none */
+/* Sets the password of the `default` user on all nodes, for CONFIG SET requirepass. An empty
+ * password removes it. */
+void acl_set_default_password(struct local_context *l, struct bytes password);
 
 #endif

@@ -1,13 +1,17 @@
-/* "This node goes away": when it is drained or stops, clients that asked for it (CLIENT
- * MAINT_NOTIFICATIONS, as Redis's newest clients speak it) are told where to go, while they are
- * still served here. A node that stops then reads no more, answers all that it has read, and only
- * then ends: so nothing was done of what a client has no answer to. */
+/* Graceful shutdown, and handing clients over to other nodes.
+ *
+ * When a node is drained or stops, it sends the address of another node to the clients that enabled
+ * CLIENT MAINT_NOTIFICATIONS, as recent Redis client libraries do. It keeps serving them while they
+ * move. A stopping node then stops reading, replies to every command that it has read, and only
+ * then exits. A command that got no reply has therefore not run. */
 #include "node/frontend/server_commands.h"
 
-#define MOVE_SECONDS         2 /* that clients, and leaderships, have to go elsewhere */
-#define FINISH_TIMEOUT_NS    (2000 * MS)
-#define TXN_START_TIMEOUT_NS (1000 * MS) /* a queued transaction needs the rest to finish */
-#define QUIET_PERIOD_NS      (50 * MS)   /* no peer has asked: all know that it leads nothing */
+#define MOVE_SECONDS      2 /* time for clients and leaderships to move to other nodes */
+#define FINISH_TIMEOUT_NS (2000 * MS)
+/* a queued transaction needs the rest of FINISH_TIMEOUT_NS to finish */
+#define TXN_START_TIMEOUT_NS (1000 * MS)
+/* no forwarded command for this long: all peers know the new leaders */
+#define QUIET_PERIOD_NS (50 * MS)
 
 static void maint_notifications(struct local_context *l)
 {
@@ -15,7 +19,8 @@ static void maint_notifications(struct local_context *l)
     if ((!on && !arg_is(l, 2, "off")) || (l->a->count > 3 && !typed))
         return reply_error(l->out, ERR_SYNTAX);
     if (on && l->c->version != 3)
-        return reply_error(l->out, "ERR notifications are pushed, which takes RESP3: say HELLO 3");
+        return reply_error(l->out, "ERR CLIENT MAINT_NOTIFICATIONS needs RESP3, because "
+                                   "notifications are push messages; send HELLO 3 first");
     l->c->handoff = !on                    ? CLIENT_HANDOFF_OFF
                     : arg_is(l, 4, "none") ? CLIENT_HANDOFF_NO_ADDRESS
                                            : CLIENT_HANDOFF_ON;
@@ -25,7 +30,8 @@ static void maint_notifications(struct local_context *l)
 const struct local_handler shutdown_handlers[] = {
     {"client|maint_notifications", maint_notifications}, {0}};
 
-/* Clients spread over all that can take them. 0: there is none. */
+/* Returns the node that the client should move to, or 0 if there is none. Clients are spread over
+ * all nodes that can take them. */
 static uint16_t pick_target_node(struct node *n, const struct client *c)
 {
     for (uint16_t i = 0; i < n->node_id_max; i++) {
@@ -38,8 +44,8 @@ static uint16_t pick_target_node(struct node *n, const struct client *c)
     return 0;
 }
 
-/* What a connection has, its client may not take along : such a one is closed in the
- * end, which all clients notice. */
+/* Returns true if the connection has no state that the client could lose by moving. Other
+ * connections are closed at the end instead, which every client notices. */
 static bool may_move(const struct client *c)
 {
     return c->version == 3 && !c->db && !c->subscriber && list_empty(&c->monitor) && !c->session &&
@@ -52,7 +58,7 @@ static void send_moving(struct client *c, uint16_t target)
     struct reply out = {&text, 3};
     reply_push(&out, 4);
     reply_bulk_str(&out, "MOVING");
-    reply_i64(&out, c->node->wall_ms); /* a number that rises, from node to node too */
+    reply_i64(&out, c->node->wall_ms); /* a sequence number that also increases across nodes */
     reply_i64(&out, MOVE_SECONDS);
     c->handoff == CLIENT_HANDOFF_ON ? reply_bulk_str(&out, client_address_of(c, target).text)
                                     : reply_nil(&out);
@@ -65,7 +71,7 @@ uint32_t shutdown_notify_clients(struct node *n)
 {
     uint32_t notified = 0;
     if (n->config.redirect || n->config.no_client_handoff)
-        return 0; /* those have a map of their own */
+        return 0; /* redirected clients keep their own slot map */
     for (struct list *l = n->clients.next; l != &n->clients; l = l->next) {
         struct client *c = LIST_OF(l, struct client, link);
         bool opted_in = c->handoff == CLIENT_HANDOFF_ON || c->handoff == CLIENT_HANDOFF_NO_ADDRESS;
@@ -76,7 +82,8 @@ uint32_t shutdown_notify_clients(struct node *n)
     return notified;
 }
 
-/* Leaderships may come while it stops. True: one is on its way to another node. */
+/* Starts to transfer every leadership of this node, including any that it won while stopping.
+ * Returns true if a transfer is in progress. */
 static bool transfer_leaderships(struct node *n)
 {
     bool any = false;

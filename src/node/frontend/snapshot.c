@@ -1,5 +1,5 @@
-/* SNAPSHOT CREATE, LIST, INFO, RENEW, DROP, SPLITS, SCAN, PART (docs/internals/snapshots.md). What
- * there is is said by rows in group 0; what is in it, by the states that this node keeps
+/* The SNAPSHOT command (docs/internals/snapshots.md). The list of snapshots and their metadata come
+ * from group 0. The contents of a snapshot are read from the replica states that this node retains
  * (snapshot_pin.c). */
 #include "node/coordinator/snapshot_read.h"
 #include "base/mem.h"
@@ -12,16 +12,16 @@
 
 #define TTL_DEFAULT_MS (15 * 60 * 1000ull)
 #define SPLITS_MAX     4096
-#define SCAN_BYTES     (4u << 20) /* of records in an answer, before the last one */
-#define PART_BYTES     (4u << 20) /* of a value, with WITHDUMPS */
+#define SCAN_BYTES     (4u << 20) /* per reply; the last record may exceed it */
+#define PART_BYTES     (4u << 20) /* per part of a value, with WITHDUMPS */
 
 /* ---- arguments ---- */
 
 static bool get_name(const struct cmd_args *a, uint64_t *snapshot_id, struct reply *out)
 {
     if (db_snapshot_name_get(a->v[2], snapshot_id)) return true;
-    reply_error(out, "ERR a snapshot's id is as SNAPSHOT CREATE and LIST give it: 16 hexadecimal "
-                     "digits");
+    reply_error(out, "ERR invalid snapshot id; use the 16 hexadecimal digits that SNAPSHOT CREATE "
+                     "or SNAPSHOT LIST returned");
     return false;
 }
 
@@ -33,7 +33,7 @@ static bool get_seconds(struct bytes text, uint64_t *ttl_ms, struct reply *out)
         return false;
     }
     if (s < 1 || s > (int64_t)(DB_SNAPSHOT_TTL_MAX_MS / 1000)) {
-        reply_errorf(out, "ERR a snapshot is kept for 1 to %d seconds",
+        reply_errorf(out, "ERR the TTL of a snapshot must be 1 to %d seconds",
                      (int)(DB_SNAPSHOT_TTL_MAX_MS / 1000));
         return false;
     }
@@ -51,7 +51,7 @@ static bool get_ttl(const struct cmd_args *a, uint64_t *ttl_ms, struct reply *ou
     return false;
 }
 
-/* "100-199": the first and the last slot. */
+/* Parses an inclusive slot range such as "100-199" into [lo, hi). */
 static bool get_split(struct bytes text, uint16_t *lo, uint16_t *hi, struct reply *out)
 {
     const uint8_t *dash = text.size ? memchr(text.data, '-', text.size) : NULL;
@@ -63,11 +63,12 @@ static bool get_split(struct bytes text, uint16_t *lo, uint16_t *hi, struct repl
         *hi = (uint16_t)(last + 1);
         return true;
     }
-    reply_error(out, "ERR a split is as SNAPSHOT SPLITS gives it: first-last, of slots");
+    reply_error(out, "ERR invalid split; use a slot range in the form first-last, as SNAPSHOT "
+                     "SPLITS returns it");
     return false;
 }
 
-/* ---- what the rows in group 0 say ---- */
+/* ---- metadata from group 0 ---- */
 
 struct snapshot_lookup {
     struct node *node;
@@ -105,11 +106,11 @@ static struct request *new_request(struct client *c, const struct command *cmd,
                                    const struct cmd_args *a)
 {
     struct request *r = request_new_parent(c, cmd, a);
-    r->children = 1; /* it has its own end */
+    r->children = 1; /* this module completes the request, so the router must not */
     return r;
 }
 
-/* Sends GET, DROP or RENEW for the client's snapshot to group 0, and passes the row to `take`.
+/* Sends GET, DROP or RENEW for the client's snapshot to group 0, and passes the row to `handle`.
  * ttl_ms is 0 except for RENEW. */
 static void send_lookup(struct local_context *l, const char *verb, uint64_t ttl_ms,
                         void (*handle)(struct snapshot_lookup *q, const struct db_snapshot_meta *s,
@@ -131,7 +132,8 @@ static void send_lookup(struct local_context *l, const char *verb, uint64_t ttl_
 
 static void reply_no_snapshot(struct reply *out)
 {
-    reply_error(out, "NOSNAPSHOT there is no such snapshot: its time is over, or it was dropped");
+    reply_error(out, "NOSNAPSHOT the snapshot does not exist, has expired or was dropped; create a "
+                     "new one with SNAPSHOT CREATE");
 }
 
 static void put_head(const struct node *n, const struct db_snapshot_meta *s, struct reply *out)
@@ -211,7 +213,8 @@ static void list(struct local_context *l)
 
 /* ---- splits ---- */
 
-/* turn: whose turn it is to be the first of the followers. */
+/* Writes the addresses of the nodes that hold a group's part, with the leader last. `rotation`
+ * selects the first follower, to spread the readers. */
 static void put_nodes(const struct client *c, uint32_t group, uint32_t rotation, struct reply *out)
 {
     struct node *n = c->node;
@@ -260,7 +263,7 @@ static void splits(struct local_context *l)
 {
     int64_t wanted;
     if (!bytes_to_i64(l->a->v[3], &wanted) || wanted < 1 || wanted > SPLITS_MAX)
-        reply_errorf(l->out, "ERR there may be 1 to %d splits", SPLITS_MAX);
+        reply_errorf(l->out, "ERR the number of splits must be 1 to %d", SPLITS_MAX);
     else
         send_lookup(l, "GET", 0, handle_splits);
 }
@@ -268,16 +271,16 @@ static void splits(struct local_context *l)
 /* ---- scan ---- */
 
 struct scan {
-    struct list link; /* node->scans */
+    struct list link; /* in node->scans */
     struct node *node;
     struct request *r;
     struct snapshot_stream *stream;
     struct budget_work job;
     struct scan_options options;
     struct glob_meter meter;
-    bool values, dumps, part; /* part: of the value of one key */
+    bool values, dumps, part; /* `part` reads a part of one key's value (SNAPSHOT PART) */
     struct dump_part of_value;
-    bool lists_databases; /* no keys, but the databases that have some: */
+    bool lists_databases; /* SNAPSHOT DATABASES: the result is the bit set `dbs` */
     uint64_t dbs;
     uint64_t cursor;
     enum snapshot_result result;
@@ -316,14 +319,15 @@ static void scan_run(void *ctx)
         s->result = snapshot_read_value_part(s->stream, s->r->args.v[4], &s->of_value, &s->records);
         return;
     }
-    struct db_snapshot_read_options options = {
-        .count = s->options.count,
-        .bytes_max = SCAN_BYTES,
-        .value_max = s->dumps ? PART_BYTES : SNAPSHOT_VALUE_MAX / 2, /* fits a frame */
-        .no_values = !s->values && !s->dumps,
-        .dumps = s->dumps,
-        .filter = scan_filter,
-        .ctx = s};
+    struct db_snapshot_read_options options = {.count = s->options.count,
+                                               .bytes_max = SCAN_BYTES,
+                                               /* so that the reply fits in a frame */
+                                               .value_max =
+                                                   s->dumps ? PART_BYTES : SNAPSHOT_VALUE_MAX / 2,
+                                               .no_values = !s->values && !s->dumps,
+                                               .dumps = s->dumps,
+                                               .filter = scan_filter,
+                                               .ctx = s};
     s->result = snapshot_read_batch(s->stream, &s->cursor, &options, &s->records);
 }
 
@@ -335,7 +339,7 @@ static void put_score(struct bytes item, struct reply *out)
     reply_bulk(out, bytes_of(text, bytes_put_double(text, score)));
 }
 
-/* Of an entry of a stream. */
+/* Writes the fields and values of a stream entry. */
 static void put_fields(struct bytes item, struct reply *out)
 {
     struct reader r = reader_of(item);
@@ -419,13 +423,13 @@ static void scan_done(void *ctx)
     else if (s->result == SNAPSHOT_MORE || s->result == SNAPSHOT_END)
         put_records(s, &out);
     else if (s->result == SNAPSHOT_E_TOO_LARGE)
-        reply_errorf(
-            &out,
-            "ERR a collection here is larger than %u MiB; scan without WITHVALUES, and read "
-            "it in parts",
-            SNAPSHOT_VALUE_MAX >> 21);
+        reply_errorf(&out,
+                     "ERR a collection in this split is larger than %u MiB; scan without "
+                     "WITHVALUES, and read the value in parts with SNAPSHOT PART",
+                     SNAPSHOT_VALUE_MAX >> 21);
     else
-        reply_error(&out, "IOERR the storage engine failed to read; ask another replica");
+        reply_error(&out, "IOERR the storage engine failed to read the snapshot; retry on another "
+                          "node that SNAPSHOT SPLITS lists");
     finish(s->r);
     scan_free(s);
 }
@@ -445,7 +449,7 @@ static void scan_opened(void *ctx, struct snapshot_stream *stream, const char *e
     budget_work_submit(s->node, &s->job);
 }
 
-/* The options, WITHVALUES and WITHDUMPS apart. */
+/* Parses WITHVALUES and WITHDUMPS, and passes the other options to scan_options_parse. */
 static bool get_options(const struct cmd_args *a, struct scan *s, struct reply *out)
 {
     struct cmd_args rest = {mem_alloc(a->count * sizeof *rest.v), 0};
@@ -478,13 +482,15 @@ static void scan(struct local_context *l)
     struct scan *s = mem_zalloc(sizeof *s);
     s->node = l->c->node;
     s->r = new_request(l->c, l->cmd, l->a);
-    (void)get_options(&s->r->args, s, l->out); /* its pattern is the request's now */
+    /* parse again, so that the pattern points into the request's copy */
+    (void)get_options(&s->r->args, s, l->out);
     s->cursor = cursor;
     list_push(&s->node->snapshot_scans, &s->link);
     snapshot_open(s->node, snapshot_id, lo, hi, scan_opened, s);
 }
 
-/* PART id split key from: of a value that is too large for SCAN WITHDUMPS. */
+/* SNAPSHOT PART id split key from: reads a part of a value that is too large for SNAPSHOT SCAN
+ * WITHDUMPS. */
 static void part(struct local_context *l)
 {
     uint64_t snapshot_id;
@@ -492,7 +498,9 @@ static void part(struct local_context *l)
     uint16_t lo, hi;
     if (!get_name(l->a, &snapshot_id, l->out) || !get_split(l->a->v[3], &lo, &hi, l->out)) return;
     uint16_t slot = slot_of(l->a->v[4]);
-    if (slot < lo || slot >= hi) return reply_error(l->out, "ERR the key is not of that split");
+    if (slot < lo || slot >= hi)
+        return reply_error(l->out, "ERR the key's slot is outside the given split; use the split "
+                                   "whose scan returned the key");
     if (!bytes_to_i64(l->a->v[5], &from) || from < 0) return reply_error(l->out, ERR_NOT_INTEGER);
     struct scan *s = mem_zalloc(sizeof *s);
     *s = (struct scan){.node = l->c->node,
@@ -514,7 +522,7 @@ static void databases(struct local_context *l)
     snapshot_open(s->node, snapshot_id, lo, hi, scan_opened, s);
 }
 
-/* ---- the command ---- */
+/* ---- handlers ---- */
 
 static void create(struct local_context *l)
 {

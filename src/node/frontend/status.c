@@ -1,11 +1,11 @@
-/* SYNOD STATUS (the JSON that cli/admin/status.h describes) and SYNOD DIGEST. */
+/* SYNOD STATUS, whose JSON is described in cli/admin/status.h, and SYNOD DIGEST. */
 #include "node/frontend/frontend.h"
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"
 
 #include <jansson.h>
 
-#define TRANSACTIONS_MAX 64 /* told of a group */
+#define TRANSACTIONS_MAX 64 /* listed per group */
 
 void status_report(struct node *n, struct wire_report *r)
 {
@@ -46,7 +46,8 @@ static bool node_is_up(struct node *n, uint16_t id)
     return node_is_reachable(n, id);
 }
 
-/* "up" and "down" are what this node sees; what the map says otherwise goes before it. */
+/* Returns the state of a node. A state such as draining in the cluster map takes precedence.
+ * Otherwise the state reflects this node's own view of reachability and health. */
 static const char *node_state(struct node *n, uint16_t id)
 {
     uint8_t state = n->ring_node[id].state;
@@ -96,7 +97,7 @@ static const char *role_name(struct group *g, const struct paxos_member *m)
     return availability_leader(g) == m->node ? "leader" : "follower";
 }
 
-/* A group that this node has no replica of: as the map has it. */
+/* Describes a member of a group that has no replica on this node, from the cluster map. */
 static json_t *replica_json_from_map(struct group *g, const struct paxos_member *m)
 {
     return json_pack("{s:i, s:i, s:s, s:b, s:i, s:i}", "node", (int)m->node, "replica",
@@ -120,9 +121,10 @@ static json_t *replica_json(struct group *g, const struct paxos_member *m, uint6
     if (self && g->suspect)
         json_object_set_new(j, "rebuild", json_string(g->suspect_reason));
     else if (self && !g->shard && paxos_is_voter(g->px))
-        json_object_set_new(j, "rebuild", json_string("its state comes from a peer"));
+        json_object_set_new(j, "rebuild",
+                            json_string("its data is being copied from another replica"));
     else if (gp && gp->suspect)
-        json_object_set_new(j, "rebuild", json_string("see its log"));
+        json_object_set_new(j, "rebuild", json_string("see that node's log for the reason"));
     struct transfer_progress t;
     if (transfer_progress(g, m->node, &t)) {
         json_object_set_new(j, "snapshot_percent", json_integer(t.percent));
@@ -132,7 +134,7 @@ static json_t *replica_json(struct group *g, const struct paxos_member *m, uint6
     return j;
 }
 
-/* Who has something in a group that is led here. */
+/* Lists the transactions that hold locks in a group that this node leads. */
 static json_t *transactions_json(struct group *g)
 {
     static const char *const states[] = {
@@ -151,7 +153,8 @@ static json_t *transactions_json(struct group *g)
     return all;
 }
 
-/* Members as this node's replica knows them; without one, as the map has them. */
+/* Describes a group. The members come from this node's replica, or from the cluster map if there is
+ * none. */
 static json_t *group_json(struct group *g)
 {
     char ballot[48] = "";
@@ -209,7 +212,7 @@ static bool member_is_healthy(struct group *g, const struct paxos_member *m)
 static const char *cluster_state(struct node *n)
 {
     const char *state = "ok";
-    if (n->identity.rolled_back) return "refused"; /* disk_rollback.c */
+    if (n->identity.rolled_back) return "refused"; /* see disk_rollback.c */
     if (!n->active) return "joining";
     if (cluster_leaderless_groups(n)) return "failing";
     for (uint32_t i = 0; i < n->group_count; i++) {
@@ -246,7 +249,8 @@ void status_json(struct node *n, struct buf *out)
     json_decref(whole);
 }
 
-/* One line a group: "group position digest keys". group UINT32_MAX: all that are here. */
+/* Appends one line per group: "group position digest keys". UINT32_MAX selects all groups that have
+ * a replica on this node. */
 void status_digest(struct node *n, uint32_t group, struct buf *out)
 {
     uint64_t position, digest, keys;

@@ -1,4 +1,5 @@
-/* Who listens to what: this node's clients one by one, those of others by their number. */
+/* The table of pub/sub topics. It holds each subscription of this node's clients, and only the
+ * number of subscribers for other nodes. */
 #include "node/frontend/pubsub_bus.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -79,7 +80,7 @@ bool topics_search(const struct pubsub_bus *p, struct topic_search *s,
     return true;
 }
 
-/* ---- of this node's clients ---- */
+/* ---- subscriptions of this node's clients ---- */
 
 static void add_local_count(struct client *c, struct topic *t, uint32_t delta)
 {

@@ -1,22 +1,26 @@
-/* Client-side caching. Leaders tell all nodes that have such clients of every key that they write
- * (replica/key_watchers.c, pubsub_bus.c), and answer the writer when those have heard. A node
- * remembers which of its clients have asked for which key, from before it is read, and tells them
- * once: behind the replies that it makes stale.
+/* Client-side caching (CLIENT TRACKING).
  *
- * What a node does not hear it cannot tell. While any other is out of reach its clients are told to
- * forget all, each second. */
+ * Leaders send every key that they write to all nodes that have tracking clients
+ * (replica/key_watchers.c, pubsub_bus.c). The writer gets its reply once those nodes have
+ * acknowledged.
+ *
+ * A node records which of its clients read which key, before the read runs. It sends each such
+ * client one invalidation, ordered after the replies that the write makes stale.
+ *
+ * A node cannot forward invalidations that it does not receive. While any other node is
+ * unreachable, it therefore invalidates its clients' whole caches once a second. */
 #include "node/frontend/frontend.h"
 #include "base/hash.h"
 #include "base/mem.h"
 
-#define KEYS_MAX          1000000 /* tracking-table-max-keys */
+#define KEYS_MAX          1000000 /* the default of tracking-table-max-keys */
 #define BYTES_MAX         (128u << 20)
-#define EVICT_MAX         10000 /* keys in a turn */
+#define EVICT_MAX         10000 /* keys per loop iteration */
 #define FLUSH_INTERVAL_NS (1000 * MS)
 
 struct tracked {
     struct list link;
-    struct buf ids; /* of clients, some of which may have gone */
+    struct buf ids; /* ids of the clients that read the key; some may have disconnected */
     size_t size;
     uint8_t key[];
 };
@@ -28,9 +32,10 @@ void tracking_init(struct node *n)
     list_init(&n->tracking->broadcast), list_init(&n->tracking->oldest);
 }
 
-/* ---- telling ---- */
+/* ---- sending invalidations ---- */
 
-/* Of its batch; with an empty one, of all keys. */
+/* Sends an invalidation for the keys in the tracker's batch. An empty batch invalidates all
+ * keys. */
 static void send_invalidation(struct tracker *t)
 {
     struct client *to = t->redirect ? client_by_id(t->client->node, t->redirect) : t->client;
@@ -79,7 +84,8 @@ static void invalidate_key(struct node *n, struct tracked *k, uint64_t writer)
     mem_free(k);
 }
 
-/* What is left of a large table may be told once more, in vain. */
+/* Invalidates the whole cache of every tracking client. A large table is only partly cleared, so
+ * the remaining keys may cause redundant invalidations later. */
 static void invalidate_all(struct node *n)
 {
     struct tracking *all = n->tracking;
@@ -94,7 +100,8 @@ static void invalidate_all(struct node *n)
         invalidate_key(n, LIST_OF(all->oldest.next, struct tracked, link), INVALIDATE_ALL);
 }
 
-/* A message has keys of one prefix. */
+/* Adds a written key to the batch of a BCAST client, if it matches a prefix. Each message holds the
+ * keys of only one prefix. */
 static void broadcast(struct tracker *t, struct bytes key, uint64_t writer)
 {
     const struct client *c = t->client;
@@ -148,7 +155,7 @@ void tracking_end_iteration(struct node *n, bool complete)
     if (!all->keys.count) map_deinit(&all->keys);
 }
 
-/* ---- remembering ---- */
+/* ---- recording reads ---- */
 
 static void track_key(void *ctx, struct bytes key)
 {
@@ -178,7 +185,8 @@ void tracking_on_command(struct client *c, const struct command *cmd, const stru
 {
     struct tracker *t = c->tracker;
     bool reads = cmd->flags & CMD_READONLY && !(cmd->flags & CMD_SCRIPT);
-    if (!cmd->fn || (cmd->blocks_on && !reads)) return; /* nothing waits behind who may for ever */
+    /* pushes must not queue behind a command that may block forever */
+    if (!cmd->fn || (cmd->blocks_on && !reads)) return;
     if (!MUTANT(MUTANT_INVALIDATION_BEFORE_REPLY))
         c->pushes_after = c->reply_seq + c->reply_count + 1;
     if (t->bcast || t->optin != t->caching) return;
@@ -194,7 +202,7 @@ static void track_script_read(void *ctx, struct bytes key)
     at >= r->arrived_at ? (void)batch_add(r->client->tracker, key, 0) : track_key(r->client, key);
 }
 
-/* As in Redis, of a script that reads at all the keys that it declares count too. */
+/* As in Redis, if a script reads any key, its declared keys are tracked too. */
 void tracking_on_reply(struct request *r)
 {
     struct tracker *t = r->client->tracker;

@@ -1,14 +1,14 @@
 /* CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO. */
 #include "node/frontend/server_commands.h"
 
-#define PREFIXES_MAX                                                                               \
-    4096 /* bytes, of one client's: each key that is written is held against them */
-#define REFUSE(...) (reply_errorf(l->out, __VA_ARGS__), false)
+#define PREFIXES_MAX 4096 /* bytes per client; every written key is matched against them */
+#define REFUSE(...)  (reply_errorf(l->out, __VA_ARGS__), false)
 
 static bool add_prefix(struct local_context *l, struct tracker *t, struct bytes prefix)
 {
     if (t->prefixes.size + prefix.size > PREFIXES_MAX)
-        return REFUSE("ERR a client's prefixes have %u bytes at most", PREFIXES_MAX);
+        return REFUSE("ERR the tracking prefixes of a client may have at most %u bytes in total",
+                      PREFIXES_MAX);
     for (struct reader r = reader_of(buf_bytes(&t->prefixes)); reader_remaining(&r);) {
         struct bytes other = reader_blob(&r);
         size_t both = other.size < prefix.size ? other.size : prefix.size;
@@ -16,8 +16,9 @@ static bool add_prefix(struct local_context *l, struct tracker *t, struct bytes 
         if (!bytes_equal(bytes_of(other.data, both), bytes_of(prefix.data, both))) continue;
         bool had =
             l->c->tracker && (size_t)(r.at - t->prefixes.data) <= l->c->tracker->prefixes.size;
-        struct bytes first = had ? prefix : other, second = had ? other : prefix; /* as Redis */
-        return REFUSE("ERR Prefix '%.*s' overlaps with '%.*s': keep the shorter one",
+        /* in the same order as in Redis */
+        struct bytes first = had ? prefix : other, second = had ? other : prefix;
+        return REFUSE("ERR Prefix '%.*s' overlaps with '%.*s': keep only the shorter one",
                       (int)first.size, first.data, (int)second.size, second.data);
     }
     buf_blob(&t->prefixes, prefix);
@@ -27,14 +28,16 @@ static bool add_prefix(struct local_context *l, struct tracker *t, struct bytes 
 static bool set_redirect(struct local_context *l, struct tracker *t, struct bytes text)
 {
     int64_t id;
-    if (t->redirect) return REFUSE("ERR REDIRECT names one client");
+    if (t->redirect) return REFUSE("ERR A client can only redirect to a single other client");
     if (!bytes_to_i64(text, &id)) return REFUSE(ERR_NOT_INTEGER);
     const struct client *to = client_by_id(l->n, t->redirect = (uint64_t)id);
-    return (to && to->user == l->c->user) || REFUSE("ERR The client ID you want redirect to does "
-                                                    "not exist at this node, or is another user's");
+    return (to && to->user == l->c->user) ||
+           REFUSE("ERR The client ID you want redirect to does not exist on this node, or belongs "
+                  "to another user");
 }
 
-/* Keys are told without their database, so none may be one that is not the user's. */
+/* Invalidations do not name a database, so BCAST is allowed only for a user that may access all
+ * databases. */
 static bool has_all_databases(const struct user *u)
 {
     for (uint32_t i = 0; i < u->selectors; i++)
@@ -66,16 +69,20 @@ static bool parse(struct local_context *l, struct tracker *t)
     }
     if (previous && (previous->bcast != t->bcast || (previous->optin && t->optout) ||
                      (previous->optout && t->optin)))
-        return REFUSE("ERR to switch between modes, turn tracking off first");
+        return REFUSE("ERR cannot switch the tracking mode while tracking is on; send CLIENT "
+                      "TRACKING OFF first");
     if (t->bcast + t->optin + t->optout > 1)
-        return REFUSE("ERR one of BCAST, OPTIN and OPTOUT at most");
-    if (t->prefixes.size && !t->bcast) return REFUSE("ERR PREFIX needs BCAST");
+        return REFUSE("ERR CLIENT TRACKING accepts only one of BCAST, OPTIN and OPTOUT");
+    if (t->prefixes.size && !t->bcast)
+        return REFUSE("ERR PREFIX option requires BCAST mode to be enabled");
     if (t->bcast && !has_all_databases(l->c->user))
-        return REFUSE("NOPERM BCAST tells of keys of all databases");
+        return REFUSE("NOPERM BCAST reports keys of all databases, so it needs a user with access "
+                      "to all databases");
     return !t->bcast || t->prefixes.size || add_prefix(l, t, BYTES(""));
 }
 
-/* ON is answered once all nodes know. */
+/* CLIENT TRACKING. The reply to ON is sent once all reachable nodes know that this node needs
+ * invalidations. */
 static void tracking(struct local_context *l)
 {
     struct tracker options = {0};
@@ -97,7 +104,8 @@ static void caching(struct local_context *l)
             l->out, "ERR CLIENT CACHING can be called only when the client is in tracking mode");
     if (!yes && !arg_is(l, 2, "no")) return reply_error(l->out, ERR_SYNTAX);
     if (yes ? !t->optin : !t->optout)
-        return reply_error(l->out, "ERR CLIENT CACHING YES is for OPTIN, and NO for OPTOUT");
+        return reply_error(l->out, "ERR CLIENT CACHING YES is valid only in OPTIN mode, and CLIENT "
+                                   "CACHING NO only in OPTOUT mode");
     t->caching = true;
     reply_ok(l->out);
 }

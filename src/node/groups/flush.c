@@ -1,15 +1,16 @@
-/* What the replicas of a node have in memory goes to the engine, one at a time. */
+/* Decides which group's memtable is flushed to the storage engine next. One flush runs at a
+ * time. */
 #include "node/groups/groups.h"
 
 #define CHECK_INTERVAL             (50 * MS)
 #define ENGINE_SIZE_INTERVAL       (1000 * MS)
-#define COMPACTION_RESERVE_DIVISOR 4 /* of the engine's bytes is kept free for merging them, */
-#define COMPACTION_RESERVE_MAX     (1ull << 30) /* but no more than nearly every merge takes */
+#define COMPACTION_RESERVE_DIVISOR 4 /* 1/4 of the engine's size is kept free for compaction */
+#define COMPACTION_RESERVE_MAX     (1ull << 30) /* enough for nearly every compaction */
 #define RECLAIM_EVERY              (200 * MS)   /* on a full disk */
 
-/* What the engine must be able to write whatever clients do: all that is in memory only, and a
- * merge, whose output is there before its input goes, for without it nothing that is deleted
- * leaves. */
+/* Reserves the disk space that the engine needs regardless of client load: all memtables, plus one
+ * compaction. A compaction writes its output before it deletes its input, and without compaction
+ * deleted data is never freed. */
 static void reserve_disk_space(struct node *n, size_t memory)
 {
     struct engine *e = n->config.engine;
@@ -22,7 +23,7 @@ static void reserve_disk_space(struct node *n, size_t memory)
                     compaction < COMPACTION_RESERVE_MAX ? compaction : COMPACTION_RESERVE_MAX);
 }
 
-static void reclaim_run(void *ctx) /* off the reactor */
+static void reclaim_run(void *ctx) /* on a pool thread */
 {
     struct node *n = ctx;
     n->config.engine->ops->reclaim(n->config.engine);
@@ -34,8 +35,8 @@ static void reclaim_done(void *ctx)
     n->reclaiming = false;
 }
 
-/* On a full disk deletes go on. What they free appears once they are in the engine, and merged
- * there with what they delete; neither comes by itself, for the tables grow no more. */
+/* Deletes are still accepted on a full disk, but they free space only after a flush and a
+ * compaction. Neither would start by itself, because the memtables have stopped growing. */
 static void reclaim_disk_space(struct node *n, struct group *largest)
 {
     struct engine *e = n->config.engine;
@@ -47,8 +48,8 @@ static void reclaim_disk_space(struct node *n, struct group *largest)
     io_work(n->io, &n->reclaim);
 }
 
-/* The largest memory is flushed when there is too much of it; a group that holds the oldest segment
- * when the log is too long. */
+/* Flushes the largest memtable if all memtables together are too large. If the WAL is too long,
+ * flushes a group that retains its oldest segment. */
 void groups_flush_tick(struct node *n)
 {
     size_t total = 0;
@@ -57,7 +58,7 @@ void groups_flush_tick(struct node *n)
     bool flushing = false;
     if (n->applied_bytes == n->applied_bytes_at_check && !n->memtables_over_limit && !n->wal_full &&
         !wal_pressure(n->wal, &oldest))
-        return; /* nothing came, and nothing is left to do */
+        return; /* nothing was applied, and no work is pending */
     if (!node_every(n, &n->flush_check_at, CHECK_INTERVAL)) return;
     n->applied_bytes_at_check = n->applied_bytes;
     for (uint32_t i = 0; i < n->group_count; i++) {

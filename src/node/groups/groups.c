@@ -15,7 +15,7 @@ struct group *group_get_or_create(struct node *n, uint32_t id)
         struct group *g = mem_zalloc(sizeof *g);
         g->node = n;
         g->id = n->group_count;
-        g->term = (uint32_t)n->config.age.counters & ~1u; /* even while it does not lead */
+        g->term = (uint32_t)n->config.age.counters & ~1u; /* even while this node does not lead */
         list_init(&g->waiting);
         list_init(&g->pins);
         list_init(&g->expiry.link);
@@ -41,8 +41,9 @@ void groups_update_routes(struct node *n)
         if (g->row.state != RING_GROUP_SERVING) continue;
         for (uint32_t s = g->row.slot_lo; s < g->row.slot_hi; s++) n->slot_group[s] = i;
     }
-    /* A group that was born here, or took its neighbour over, has slots before the map says so. One
-     * that has more without a merge has yet to apply a split (seed 40000870). */
+    /* After a local split or merge, a replica has its slots before the cluster map shows them. A
+     * replica that has more slots than the map without a merge has not yet applied a split (seed
+     * 40000870). */
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
         bool merged = g->row.merge_id && g->slot_hi > g->row.slot_hi;
@@ -70,7 +71,8 @@ static bool has_slots(const struct pin *p, uint16_t slot_lo, uint16_t slot_hi)
     return p && p->slot_lo <= slot_lo && slot_hi <= p->slot_hi;
 }
 
-/* Groups may have split or merged since: mostly it is where the slots are now. */
+/* The group that has the slots now usually has the pin, but groups may have split or merged
+ * since. */
 struct pin *groups_find_pin(const struct node *n, uint64_t snapshot_id, uint16_t slot_lo,
                             uint16_t slot_hi)
 {

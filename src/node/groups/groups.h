@@ -1,20 +1,22 @@
-/* hall: the seats of a node together. Which there are, and which has a slot (groups.c); whose
- * memory goes to the store next (flush.c); which of them a damaged file concerns (scrub.c); what
- * checkers see (inspect.c).
+/* Operations on all groups of a node: the group table and the slot-to-group map (groups.c), the
+ * choice of memtables to flush (flush.c, shadow.c), the scan for corrupt files (scrub.c), and read
+ * access for checkers (inspect.c).
  *
- * For all rooms above. It is the first that knows of more than one seat (tools/layers). A group
- * that is there stays where it is for the node's life. */
+ * This is the lowest module that may access more than one replica; tools/layers enforces that. A
+ * struct group keeps its address until the node is freed. Threading: event loop only. */
 #ifndef SYNOD_NODE_GROUPS_GROUPS_H
 #define SYNOD_NODE_GROUPS_GROUPS_H
 
 #include "node/replica/replica.h"
 
-/* NULL: there is none of that id. */
+/* Returns the group with this id, or NULL if the node does not know it. */
 static inline struct group *group_find(const struct node *n, uint32_t id)
 {
     return id < n->group_count ? n->group[id] : NULL;
 }
 
+/* Returns whether the reply behind this barrier may be sent. In addition to group_barrier_state, it
+ * waits until client-side cache invalidations are acknowledged. */
 static inline enum barrier_state barrier_state(const struct node *n, const struct reply_barrier *h)
 {
     if (h->group == UINT32_MAX) return BARRIER_READY;
@@ -25,12 +27,16 @@ static inline enum barrier_state barrier_state(const struct node *n, const struc
 }
 
 /* ---- groups.c ---- */
-struct group *group_get_or_create(struct node *n, uint32_t id); /* made if it is not there */
-void groups_update_routes(struct node *n);                      /* slots to groups, anew */
-/* Some other group has slots of this one, and not on disk yet. */
+/* also creates all missing lower ids */
+struct group *group_get_or_create(struct node *n, uint32_t id);
+/* Rebuilds node->slot_group and retries all waiting requests. */
+void groups_update_routes(struct node *n);
+/* Returns true if `g` has absorbed another group by a merge that is not yet flushed to disk. */
 bool group_has_unflushed_merge(const struct group *g);
+/* Returns how many local replicas have pinned their state for this database snapshot. */
 uint32_t groups_count_pins(const struct node *n, uint64_t snapshot_id);
-/* That has all of them; NULL: none. */
+/* Returns the local pinned state of this database snapshot that covers all slots in [slot_lo,
+ * slot_hi), or NULL. */
 struct pin *groups_find_pin(const struct node *n, uint64_t snapshot_id, uint16_t slot_lo,
                             uint16_t slot_hi);
 

@@ -1,4 +1,4 @@
-/* What checkers see of a node (node.h). */
+/* Read-only access to a node's state for tests and checkers (node.h). */
 #include "node/groups/groups.h"
 #include "base/assert.h"
 

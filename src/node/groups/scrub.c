@@ -1,29 +1,28 @@
-/* Damage in the store is found before somebody needs what it hides: all sorted files are read with
- * their checksums, again and again, about once a day, slowly. A read that failed has it look at all
- * of them at once.
+/* Finds and repairs corruption in the storage engine before a client needs the data. A slow
+ * background scan verifies the checksums of all sorted files about once a day. A failed read starts
+ * a fast scan of all files.
  *
- * Of what is damaged the whole file goes, and with it every replica here that has keys in it is
- * rebuilt from a peer (rebuild.c). First their leaderships go; once all of them could do without
- * what they have, the store lets go of the file and of all that they have, in one step
- * (shard_mend). Where some group has no other replica the file stays, and what can be read of it is
- * served. */
+ * A corrupt file is deleted as a whole, and every local replica with keys in it is rebuilt from a
+ * peer (rebuild.c). These replicas first give up their leaderships. Once all of them can do without
+ * their data, the engine deletes the file and their data in one step (shard_repair). If one of the
+ * groups has no other replica, the file is kept and its readable parts are served. */
 #include "node/groups/groups.h"
 #include "base/mem.h"
 
-#define PASS_DURATION (86400ull * 1000 * MS) /* for all files */
+#define PASS_DURATION (86400ull * 1000 * MS) /* target duration of a scan of all files */
 #define PAUSE_MAX     (600ull * 1000 * MS)
-#define RATE          (8u << 20)  /* bytes a second, while it reads; */
-#define RATE_URGENT   (64u << 20) /* ... because something could not be read */
-#define REPAIR_DELAY  (3000 * MS) /* all have said by then what they doubt */
+#define RATE          (8u << 20)  /* read rate in bytes per second */
+#define RATE_URGENT   (64u << 20) /* read rate after a failed read */
+#define REPAIR_DELAY  (3000 * MS) /* time for all nodes to report their suspect replicas */
 #define REPAIR_RETRY  (10000 * MS)
 
 struct scrub {
     struct node *node;
     struct io_work work;
     bool busy, urgent;
-    bool needs_repair; /* damage was found, and is there yet */
+    bool needs_repair; /* corruption was found and is not yet repaired */
     uint64_t at, repair_at;
-    /* the call under way */
+    /* arguments and results of the running pool work */
     uint64_t cursor, size, rate;
     struct engine_damage damage;
     struct shard_loss *loss;
@@ -54,9 +53,9 @@ void node_scrub(struct node *n)
     n->scrub->at = n->now;
 }
 
-/* ---- looking ---- */
+/* ---- scanning ---- */
 
-static void scan_run(void *ctx) /* off the reactor */
+static void scan_run(void *ctx) /* on a pool thread */
 {
     struct scrub *s = ctx;
     struct engine *e = s->node->config.engine;
@@ -65,7 +64,7 @@ static void scan_run(void *ctx) /* off the reactor */
     s->size = e->ops->scrub(e, &s->cursor, s->rate, &s->damage);
 }
 
-/* Every replica here that may have keys in the damaged file. */
+/* Starts a rebuild of every local replica that may have keys in the corrupt file. */
 static void mark_damaged(struct scrub *s)
 {
     struct node *n = s->node;
@@ -95,9 +94,9 @@ static void scan_done(void *ctx)
     s->at = n->now + (s->urgent ? 0 : pause < PAUSE_MAX ? pause : PAUSE_MAX);
 }
 
-/* ---- mending ---- */
+/* ---- repair ---- */
 
-/* Nothing here uses its state, and others have it. */
+/* Returns true if nothing on this node uses the replica's data and another replica has a copy. */
 static bool may_discard(struct group *g)
 {
     if (!paxos_installing(g->px) || (g->suspect && g->no_successor)) return false;
@@ -119,13 +118,16 @@ static void repair_done(void *ctx)
     s->busy = false;
     if (s->result < 0) {
         node_log(n, LOG_LEVEL_ERROR,
-                 "the store cannot let go of what is damaged: %s; it is tried again",
+                 "cannot delete corrupt data from this node's storage engine: %s; retrying in 10 "
+                 "s, check the disk",
                  strerror(-s->result));
         return;
     }
     s->needs_repair = false;
     if (s->result > 0) {
-        node_log(n, LOG_LEVEL_WARN, "the node starts again, without what is damaged in its store");
+        node_log(n, LOG_LEVEL_WARN,
+                 "this node is restarting to reopen its storage engine without the corrupt files; "
+                 "the affected replicas are then rebuilt from other nodes");
         n->restart_requested = true;
         return;
     }
@@ -139,8 +141,8 @@ static void repair(struct scrub *s)
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];
         if (!g->damaged || !g->px || may_discard(g)) continue;
-        group_rebuild(
-            g, s->damage.description); /* it may have got a snapshot meanwhile, into this store */
+        /* a snapshot may have been installed meanwhile, while the corrupt file remains */
+        group_rebuild(g, s->damage.description);
         return;
     }
     s->loss = mem_realloc(s->loss, (n->group_count + 1) * sizeof *s->loss);

@@ -12,24 +12,24 @@
 #include "base/mem.h"
 
 #define ROUND_EVERY  (5000 * MS)
-#define SHARE        32          /* of the engine's bytes may stay shadowed */
-#define SAMPLE_BYTES (32u << 10) /* of the node's memtables for each increase of the stride */
+#define SHARE        32          /* 1/32 of the engine's bytes may stay shadowed */
+#define SAMPLE_BYTES (32u << 10) /* memtable bytes per increment of the sampling stride */
 
 struct group_shadow {
     uint64_t applied, flushed; /* the shard's positions at the time of the estimate */
-    uint64_t bytes;            /* of the engine that a flush would turn into garbage */
+    uint64_t bytes;            /* engine bytes that a flush would turn into garbage */
 };
 
 struct shadows {
     struct node *node;
     struct group_shadow *of; /* by group id */
-    uint32_t count;          /* the node's groups, when the last round began */
+    uint32_t count;          /* number of groups when the last round began */
     uint64_t round_at;       /* 0: no round is planned */
-    uint64_t applied_bytes;  /* the node's, when the last round began */
+    uint64_t applied_bytes;  /* node->applied_bytes when the last round began */
     uint64_t stride;         /* one key in this many is looked up */
     bool flush_due;
-    uint64_t trimmed_bytes; /* the node's applied bytes, when it last flushed every group */
-    uint32_t trim_left;     /* groups with lower ids are still to be flushed for the log's sake */
+    uint64_t trimmed_bytes; /* node->applied_bytes when every group was last flushed */
+    uint32_t trim_left;     /* groups with lower ids must still be flushed to shrink the WAL */
 
     struct layers_shadow *estimate; /* NULL: none is running */
     uint32_t group;
@@ -82,7 +82,7 @@ static void estimate_from(struct shadows *s, uint32_t group)
     for (; group < s->count; group++) {
         struct group *g = n->group[group];
         if (!has_data(g) || s->of[group].applied == g->shard->applied) continue;
-        if (layers_flushing(g->shard->layers)) { /* the result would be void */
+        if (layers_flushing(g->shard->layers)) { /* the result would be obsolete */
             s->round_at = n->now + ROUND_EVERY;
             continue;
         }

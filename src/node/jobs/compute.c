@@ -1,6 +1,7 @@
-/* Computing, off the reactor: a step is a bounded part of an attempt, so that all attempts of a
- * node have their turn, and one that is given up ends soon. In this process it is bounded by bytes,
- * for the simulated world knows no other time. */
+/* Computes task attempts on batch threads, off the event loop. An attempt runs as a series of
+ * bounded steps, so that all attempts on a node make progress and a cancelled attempt stops soon.
+ * In-process steps are bounded by bytes instead of time, because simulated time does not advance
+ * during a computation. */
 #include "node/jobs/task.h"
 #include "base/assert.h"
 #include "redis/encoding/object.h"
@@ -8,15 +9,17 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-/* Of a snapshot: what is read in one step, in pieces that a processor's cache holds. */
+/* Limits on the snapshot data that one step reads. A step reads it in pieces small enough for the
+ * CPU cache. */
 #define STEP_BYTES  (4u << 20)
 #define STEP_KEYS   (256u << 10)
-#define PIECE_BYTES (256u << 10) /* of records, before the last one */
+#define PIECE_BYTES (256u << 10) /* A piece ends with the record that crosses this size. */
 #define PIECE_KEYS  (16u << 10)
-#define STEP_PIECES 16 /* of each map's output, for a reduce */
+/* The number of pieces that one step of a reduce reads from each map's output. */
+#define STEP_PIECES 16
 #define PUMP_MS     20
 
-/* ---- a step ---- */
+/* ---- steps ---- */
 
 static void step_run(void *ctx)
 {
@@ -92,7 +95,7 @@ static void pump(struct task_attempt *a, int wait_ms)
     attempt_close(a);
 }
 
-/* All input is there. */
+/* Signals the end of input to the engine, once, and lets the engine continue. */
 static void end_input(struct task_attempt *a)
 {
     if (!a->end_fed) task_engine_end(a->engine);
@@ -100,7 +103,7 @@ static void end_input(struct task_attempt *a)
     pump(a, PUMP_MS);
 }
 
-/* ---- maps ---- */
+/* ---- map tasks ---- */
 
 static int record_type_of(uint8_t object)
 {
@@ -123,7 +126,7 @@ static bool key_selected(void *ctx, struct bytes key, uint8_t type)
     return record >= 0 && job_spec_matches(&a->spec, key, (uint8_t)record);
 }
 
-/* Keys are all that counting them takes. */
+/* A plain COUNT needs only keys, so it can skip reading values. */
 static bool needs_values(const struct job_spec *s)
 {
     const struct job_query *q = &s->query;
@@ -131,7 +134,8 @@ static bool needs_values(const struct job_spec *s)
            q->by != JOB_BY_NOTHING;
 }
 
-/* Of a sorted set a snapshot gives scores as blobs, a map is fed them as they are. */
+/* Converts sorted-set items from the snapshot format, where scores have a length prefix, to the map
+ * input format, where they do not. */
 static struct bytes scored_items(struct bytes items, struct buf *out)
 {
     buf_clear(out);
@@ -142,7 +146,8 @@ static struct bytes scored_items(struct bytes items, struct buf *out)
     return buf_bytes(out);
 }
 
-/* What is read from a snapshot, as what a map is fed: a collection's items have the same form. */
+/* Converts the records read from the snapshot into map input. Apart from scores, collection items
+ * have the same encoding in both. */
 static void feed_records(struct task_attempt *a, bool values)
 {
     struct reader r = reader_of(buf_bytes(&a->records_read));
@@ -181,14 +186,16 @@ static void read_piece(struct task_attempt *a)
     case SNAPSHOT_END: a->all_read = true; break;
     case SNAPSHOT_MORE: break;
     case SNAPSHOT_E_TOO_LARGE:
-        step_fail(
-            a,
-            "the value of key '%.*s' is larger than %u MiB, which no job can read; leave it out "
-            "by MATCH",
-            (int)(a->key.size < 100 ? a->key.size : 100), (const char *)a->key.data,
-            SNAPSHOT_VALUE_MAX >> 20);
+        step_fail(a,
+                  "the value of key '%.*s' is larger than %u MiB, the limit for jobs; exclude it "
+                  "with MATCH",
+                  (int)(a->key.size < 100 ? a->key.size : 100), (const char *)a->key.data,
+                  SNAPSHOT_VALUE_MAX >> 20);
         return;
-    default: step_fail(a, "the storage engine failed to read the snapshot"); return;
+    default:
+        step_fail(a,
+                  "the storage engine failed to read the snapshot; check the node's log and disk");
+        return;
     }
     feed_records(a, values);
 }
@@ -209,7 +216,7 @@ void attempt_run_map(struct task_attempt *a)
         pump(a, task_engine_can_feed(a->engine) ? 0 : PUMP_MS);
 }
 
-/* ---- reduces ---- */
+/* ---- reduce tasks ---- */
 
 size_t complete_pairs_size(struct bytes s, size_t max)
 {
@@ -224,13 +231,14 @@ size_t complete_pairs_size(struct bytes s, size_t max)
     return whole;
 }
 
-/* What is here comes from the output itself. */
+/* Reads the next piece of a map output that is stored on this node. */
 static void read_local(struct task_attempt *a, struct fetch *f)
 {
     if (f->complete) return;
     if (!job_output_read(f->local, a->task - a->maps, f->offset, JOB_PIECE_BYTES, &f->taken,
                          &f->complete)) {
-        step_fail(a, "the output of map %u, on this node, cannot be read", f->map);
+        step_fail(a, "cannot read the output of map %u from this node's disk; check the disk",
+                  f->map);
         return;
     }
     f->offset += f->taken.size - f->partial_bytes;
@@ -244,11 +252,12 @@ static bool feed_from(struct task_attempt *a, struct fetch *f)
     a->bytes_done += whole;
     buf_drop_front(&f->taken, whole);
     f->partial_bytes = f->taken.size;
-    if (f->complete && f->partial_bytes) step_fail(a, "the output of map %u broke off", f->map);
+    if (f->complete && f->partial_bytes)
+        step_fail(a, "the output of map %u is truncated; submit the job again", f->map);
     return f->local && !f->complete;
 }
 
-/* Something of each that there is something of. */
+/* Feeds the engine one piece from each fetch that has data available. */
 static void feed_fetches(struct task_attempt *a)
 {
     bool more = false;
@@ -282,7 +291,8 @@ void attempt_run_reduce(struct task_attempt *a)
 
 /* ---- staging ---- */
 
-/* The next piece: whole pairs, as many as go into one, but at least one. */
+/* Reads the next piece of reduce output to stage: as many complete pairs as fit in JOB_STAGE_BYTES,
+ * and at least one. */
 void attempt_read_staged(struct task_attempt *a)
 {
     bool end;
@@ -290,7 +300,8 @@ void attempt_read_staged(struct task_attempt *a)
     for (size_t max = JOB_STAGE_BYTES;; max = JOB_PAIR_MAX + 64) {
         buf_clear(&a->pairs);
         if (!job_output_read(a->output, 0, a->staged, max, &a->pairs, &end)) {
-            step_fail(a, "the output of the reduce cannot be read again");
+            step_fail(a, "cannot read the reduce task's output from its temporary file; check the "
+                         "node's disk");
             return;
         }
         size_t whole = complete_pairs_size(buf_bytes(&a->pairs), JOB_STAGE_BYTES);
@@ -301,6 +312,6 @@ void attempt_read_staged(struct task_attempt *a)
         if (max > JOB_STAGE_BYTES) break;
     }
     if (a->pairs.size > JOB_PAIR_MAX || (!a->pairs.size && !end))
-        step_fail(a, "a pair of the result is larger than %u MiB; emit less under one key",
+        step_fail(a, "a pair of the result is larger than %u MiB; emit smaller values",
                   JOB_PAIR_MAX >> 20);
 }

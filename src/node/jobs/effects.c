@@ -1,4 +1,5 @@
-/* What the machine of a job asks of its owner, carried out. */
+/* Executes the effects that a job's state machine emits (job_state.h), and feeds their outcomes
+ * back to it as events. */
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "node/jobs/internal.h"
@@ -8,9 +9,8 @@
 #include <inttypes.h>
 
 #define SNAPSHOT_TTL_MARGIN_MS                                                                     \
-    (60 * 1000ull) /* a job's snapshot outlives its time limit by so much */
-#define TEXT_NO_SNAPSHOT                                                                           \
-    "there is no snapshot of that id (any more); SNAPSHOT LIST shows which there are"
+    (60 * 1000ull) /* A job's snapshot expires this long after the job's time limit. */
+#define TEXT_NO_SNAPSHOT "there is no snapshot with that id; it may have expired, see SNAPSHOT LIST"
 
 static void step_event(struct owned_job *o, enum job_event_type type)
 {
@@ -44,8 +44,9 @@ void owned_start(struct owned_job *o, uint32_t task, uint32_t number, uint32_t n
         put_inputs(o, &inputs);
     else if (task < o->ranges)
         m.slot_lo = o->range[task].slot_lo, m.slot_hi = o->range[task].slot_hi;
+    /* The snapshot no longer exists. The node that receives this START will report that. */
     else if (o->spec.kind != JOB_KIND_TASKS)
-        m.snapshot = 0, m.slot_hi = SLOT_COUNT; /* it is gone: whoever is asked says so */
+        m.snapshot = 0, m.slot_hi = SLOT_COUNT;
     m.inputs = buf_bytes(&inputs);
     (void)job_send(o->node, (uint16_t)node, &m);
     buf_deinit(&inputs);
@@ -77,7 +78,7 @@ void owned_fence(struct owned_job *o)
     broadcast(o, JOB_MSG_FENCE);
 }
 
-/* ---- the cut ---- */
+/* ---- database snapshot ---- */
 
 void jobs_drop_snapshot(struct node *n, uint64_t snapshot)
 {
@@ -87,7 +88,7 @@ void jobs_drop_snapshot(struct node *n, uint64_t snapshot)
 
 static void snapshot_failed(struct owned_job *o, struct bytes why)
 {
-    owned_log(o, "no snapshot: %.*s", (int)why.size, (const char *)why.data);
+    owned_log(o, "cannot get a snapshot: %.*s", (int)why.size, (const char *)why.data);
     owned_step(o, (struct job_event){.type = JOB_EV_SNAPSHOT_FAILED, .text = why});
 }
 
@@ -104,11 +105,13 @@ static void on_snapshot_ranges(struct owned_job *o, int32_t count)
     }
     if (own) jobs_drop_snapshot(o->node, snapshot);
     if (count > 0)
-        snapshot_failed(o, BYTES("the snapshot has more parts than a job may have tasks"));
+        snapshot_failed(o, BYTES("the snapshot has more slot ranges than a job may have tasks; "
+                                 "merge groups or lower PARTITIONS"));
     else
         snapshot_failed(o, count == RANGES_NO_SNAPSHOT
                                ? BYTES(TEXT_NO_SNAPSHOT)
-                               : BYTES("the snapshot's row could not be read"));
+                               : BYTES("the snapshot's metadata could not be read from group 0; "
+                                       "check `synod status` and submit the job again"));
 }
 
 static void on_snapshot_created(void *ctx, struct parsed_reply got)
@@ -140,7 +143,7 @@ bool owned_end_if_deleted(struct owned_job *o, struct parsed_reply got)
     return true;
 }
 
-/* ---- the record ---- */
+/* ---- job record ---- */
 
 static void record_written(void *ctx, struct parsed_reply got)
 {
@@ -164,7 +167,7 @@ static void write_record(struct owned_job *o, const struct job_effect *fx)
 
 static void publish_failed(struct owned_job *o, struct bytes why, bool retry)
 {
-    owned_log(o, "the result cannot be published: %.*s", (int)why.size, (const char *)why.data);
+    owned_log(o, "cannot publish the result: %.*s", (int)why.size, (const char *)why.data);
     owned_step(o, (struct job_event){.type = JOB_EV_PUBLISH_FAILED, .text = why, .retry = retry});
 }
 
@@ -183,7 +186,9 @@ static void published(void *ctx, struct parsed_reply got)
 }
 
 struct publication {
-    struct buf numbers, texts; /* texts: the keys' prefix and key, one behind the other */
+    /* `numbers` holds the encoded job id, epoch and revision that the first arguments point
+     * into. */
+    struct buf numbers, texts;
     struct bytes *v;
     uint32_t count, capacity;
 };
@@ -197,7 +202,8 @@ static void publication_add(struct publication *p, struct bytes s)
     p->v[p->count++] = s;
 }
 
-/* Keys and values as strings into `texts`, blobs. Returns how many. */
+/* Appends each result pair to `texts` as two blobs: the key with the INTO prefix, and the value as
+ * text. Returns the number of pairs. */
 static uint32_t put_keys(const struct owned_job *o, struct bytes pairs, struct buf *texts)
 {
     struct reader r = reader_of(pairs);
@@ -241,8 +247,8 @@ static void gathered(void *ctx, struct buf *pairs, const char *error)
     }
     if (put_keys(o, buf_bytes(pairs), &texts) > JOB_PUBLISH_KEYS)
         publish_failed(o,
-                       BYTES("the result has more than 10000 keys, which is the most that INTO "
-                             "writes at once; reduce to less, or use RETURN"),
+                       BYTES("the result has more than 10000 keys, the limit for INTO; emit fewer "
+                             "keys or use RETURN"),
                        false);
     else
         send_publication(o, buf_bytes(&texts));
@@ -263,7 +269,7 @@ static void publish(struct owned_job *o)
     mem_free(w);
 }
 
-/* ---- the end ---- */
+/* ---- cleanup ---- */
 
 static void cleaned(void *ctx, struct parsed_reply got)
 {

@@ -1,6 +1,6 @@
-/* A reduce gets its input: its partition of every map's output, of a few of them at once, piece by
- * piece. Pieces may be lost, and come twice: each is asked for by its offset, and again after a
- * while. */
+/* Fetches the input of a reduce attempt: its partition of every map task's output, from a few maps
+ * at a time. Pieces can be lost or duplicated, so each is requested by offset and requested again
+ * after a timeout. */
 #include "node/jobs/task.h"
 #include "base/assert.h"
 #include "base/mutant.h"
@@ -31,7 +31,8 @@ static void lost(struct task_attempt *a, const struct fetch *f)
     attempt_end(a, JOB_REPORT_LOST);
 }
 
-/* Reduces begin at different maps, so that not all ask the same node at once. */
+/* Each reduce starts at a different map, so that the reduces do not all fetch from the same node at
+ * once. */
 static void open_next(struct task_attempt *a, struct fetch *f)
 {
     struct node *n = a->node;
@@ -63,7 +64,7 @@ void fetch_free(struct task_attempt *a)
     for (int i = 0; i < TASK_FETCHES; i++) close_one(&a->fetch[i]);
 }
 
-/* Gives the next step what came, and asks for what follows it. */
+/* Hands the received piece to the next step, and requests the following piece. */
 static void take(struct task_attempt *a, struct fetch *f)
 {
     if (!f->has_arrived) return;
@@ -121,13 +122,15 @@ void fetch_tick(struct task_attempt *a)
     for (int i = 0; i < TASK_FETCHES && !a->ending && a->state == TASK_RUNNING; i++) {
         struct fetch *f = &a->fetch[i];
         if (!f->open || !f->in_flight || now - f->sent_at < TASK_FETCH_RETRY) continue;
+        /* The map's node is unreachable, so the owner must run the map again elsewhere. */
         if (!node_is_reachable(a->node, f->input.node))
-            lost(a, f); /* its node is gone: the map runs again elsewhere */
+            lost(a, f);
         else if (now - f->last_message_at < TASK_FETCH_TIMEOUT)
             request_piece(a, f);
         else
             attempt_fail(a, JOB_REPORT_FAILED,
-                         "cannot reach node %u, which has the output of map %u", f->input.node,
-                         f->map);
+                         "cannot reach node %u, which has the output of map %u; check the network "
+                         "between the nodes",
+                         f->input.node, f->map);
     }
 }

@@ -1,4 +1,5 @@
-/* What is left of jobs on a node (node.h), for those who check that nothing is. */
+/* Counts the job state that remains on a node (node.h), so that tests and the simulator can check
+ * for leaks. */
 #include "node/jobs/jobs.h"
 #include "shard/key_layout.h"
 #include "shard/shard.h"
@@ -9,7 +10,9 @@ static bool count_row(void *ctx, struct bytes key, struct bytes value)
     uint32_t *rows = ctx;
     (void)value;
     *rows +=
-        key.data[KEYS_SYSTEM_HEAD] != 's'; /* pieces count by their 't': redis/internal/job.h */
+        /* A staged piece has an 's' row and a 't' row (redis/internal/job.h). Count only the
+         * latter. */
+        key.data[KEYS_SYSTEM_HEAD] != 's';
     return true;
 }
 

@@ -1,4 +1,6 @@
-/* What the files about jobs share, but for those that run tasks (jobs.h). */
+/* Private interface of the job owner, which is the leader of the meta group (group 0), and of the
+ * client JOB commands. Task execution uses task.h instead. Everything here runs on the event loop
+ * thread. */
 #ifndef SYNOD_NODE_JOBS_INTERNAL_H
 #define SYNOD_NODE_JOBS_INTERNAL_H
 
@@ -6,62 +8,78 @@
 #include "node/jobs/jobs.h"
 #include "redis/internal/job.h"
 
-struct job_node_status { /* another node, or this one, as jobs are told */
+/* The availability of one node (possibly this one) for running tasks, as reported to the jobs'
+ * state machines. */
+struct job_node_status {
     bool up;
     uint16_t slots;
     uint64_t incarnation, silent_since;
 };
 
-struct jobs {                     /* node->jobs */
-    struct buf loopback, scratch; /* messages to itself */
-    struct list owned;            /* struct owned, below */
-    struct list meta_calls;       /* questions under way */
-    struct list client_commands;  /* clients' JOB commands (job_command.c) */
-    bool poll_needed, polling;    /* which jobs there are is to be asked, is being asked, */
-    bool listed;                  /* is known, in this era */
-    uint32_t term;                /* of group 0, in which those below are owned */
+struct jobs { /* The per-node state of job ownership, stored in node->jobs. */
+    /* Queued messages from this node to itself, and a buffer for encoding them. */
+    struct buf loopback, scratch;
+    struct list owned;           /* The jobs that this node owns (struct owned_job). */
+    struct list meta_calls;      /* Requests to the meta group that await a reply. */
+    struct list client_commands; /* Client JOB commands in progress (frontend/job_command.c). */
+    /* Whether the list of active jobs must be reloaded, and whether a reload is in flight. */
+    bool poll_needed, polling;
+    bool listed; /* The list of active jobs has been loaded at least once in this leader term. */
+    /* The meta group's leader term in which this node took over the jobs in `owned`. */
+    uint32_t term;
     uint64_t poll_at, fence_at, orphans_at;
-    struct job_node_status node_status[NODE_NODES_MAX + 1]; /* [id] */
+    struct job_node_status node_status[NODE_NODES_MAX + 1]; /* Indexed by node id. */
 };
 
-/* ---- questions to group 0 ---- */
+/* ---- requests to the meta group ---- */
 
-/* done is called once, unless jobs_forget was called with
- * this ctx before; then never. Not from inside the call. */
+/* Sends the internal command `name` with `count` arguments to the leader of the meta group (group
+ * 0). Calls `done` with the reply exactly once, and never before this function returns.
+ * jobs_cancel_calls() with the same `ctx` cancels the callback. */
 void jobs_call(struct node *n, const char *name, const struct bytes *arg, uint32_t count,
                router_done_fn *done, void *ctx);
-/* The same with `word` and numbers, then `last` unless its data is NULL. */
+/* Like jobs_call(), but builds the arguments from the subcommand `word`, then `numbers` integers of
+ * 8 bytes each, and then `last` unless its data pointer is NULL. */
 void jobs_call_numbers(struct node *n, const char *name, const char *word, const uint64_t *number,
                        uint32_t numbers, struct bytes last, router_done_fn *done, void *ctx);
-/* A request of this node's own, whose reply goes to done in the same way. */
+/* Creates a request that originates on this node instead of at a client. Its reply goes to `done`,
+ * and jobs_cancel_calls() with the same `ctx` cancels the callback. */
 struct request *jobs_request(struct node *n, const char *name, router_done_fn *done, void *ctx);
+/* Runs the transaction that publishes a job's result, and passes the reply to `done`. */
 void jobs_publish(struct node *n, const struct cmd_args *a, router_done_fn *done, void *ctx);
+/* Cancels the callbacks of all outstanding job requests that were made with `ctx`. The requests
+ * themselves may still execute. */
 void jobs_cancel_calls(struct node *n, const void *ctx);
 void jobs_meta_calls_free(struct node *n);
 
-/* ---- what winners staged ---- */
+/* ---- collecting the output of reduce tasks ---- */
 
 struct gather;
-/* error: NULL, or a text for clients; pairs: of all winners, in the order of their tasks. The
- * gather is gone when it returns. */
-typedef void gather_done(void *ctx, struct buf *pairs, const char *error); /* may take them */
+/* Called when the output of all reduce tasks has been collected. On success, `error` is NULL and
+ * `pairs` holds the encoded key-value pairs in task order. Otherwise `error` is an error reply for
+ * the client. The struct gather has already been freed. */
+/* The callback may take ownership of the `pairs` buffer. */
+typedef void gather_done(void *ctx, struct buf *pairs, const char *error);
 struct gather_winner {
     uint32_t task;
     struct job_attempt attempt;
 };
-/* Copies the winners. bytes_max: of pairs; more is an error. */
+/* Starts reading, from the meta group, the stored output of the `count` winning reduce attempts of
+ * `job`, and calls `done` with the concatenation. Copies `winner`. Fails if the output exceeds
+ * `bytes_max` bytes. */
 struct gather *gather_begin(struct node *n, uint64_t job, const struct gather_winner *winner,
                             uint32_t count, size_t bytes_max, gather_done *done, void *ctx);
 void gather_cancel(struct gather *g);
-/* The next pair that is a result, or (of a query) a note about it. False: no more. */
+/* One decoded pair of a job's output: a result row or, if `note` is set, a built-in query's
+ * statistic about its result. gather_next() decodes the next pair and returns false at the end. */
 struct gather_pair {
     struct bytes key;
-    struct task_value value; /* all of it borrowed from the pairs */
+    struct task_value value; /* The key and the value point into the buffer being read. */
     bool note;
 };
 bool gather_next(struct reader *pairs, struct gather_pair *out);
 
-/* ---- a job that is owned here ---- */
+/* ---- a job that this node owns ---- */
 
 struct job_range {
     uint32_t group;
@@ -73,48 +91,59 @@ struct owned_job {
     struct node *node;
     uint64_t id;
     bool begun, cancelled;
-    bool finished;  /* of its machine: goes in the next look */
-    bool executing; /* effects are being carried out, further down the stack */
+    bool finished; /* The state machine has finished, and the next tick frees this job. */
+    /* An outer call of owned_step() is executing effects, so nested calls only queue theirs. */
+    bool executing;
     struct buf spec_bytes;
-    struct job_spec spec; /* borrows spec_bytes */
+    struct job_spec spec; /* Points into `spec_bytes`. */
     struct job state;
     struct job_task *task;
     struct job_node nodes[NODE_NODES_MAX + 1];
-    struct job_range *range; /* of its map tasks; NULL: they read nothing, or not known yet */
+    /* The slot range of each map task. NULL if the tasks read no keys or the ranges are not loaded
+     * yet. */
+    struct job_range *range;
     uint32_t ranges;
     void (*on_ranges)(struct owned_job *o, int32_t count);
-    uint64_t new_snapshot; /* a snapshot that was made for it, and is not in the machine yet */
+    /* A database snapshot that was created for the job, but not yet reported to its state
+     * machine. */
+    uint64_t new_snapshot;
     struct job_effect *fx;
     uint32_t fx_count, fx_at, fx_capacity;
-    struct buf record; /* that is being written or published */
+    struct buf record; /* The encoded job record that is being written or published. */
     struct gather *gather;
-    struct buf log; /* lines that are not written yet */
+    struct buf log; /* Lines of the job's log that have not been sent to the meta group yet. */
     bool sending_progress;
     uint8_t logged_phase;
     uint64_t progress_at, tick_at, resend_at, ranges_at;
 };
 
+/* Feeds one event to the job's state machine and executes the resulting effects. */
 void owned_step(struct owned_job *o, struct job_event ev);
+/* Appends a line to the job's log, which JOB LOG returns. */
 void owned_log(struct owned_job *o, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
-/* Asks which jobs there are, if it is time. */
+/* On the leader of the meta group, reloads the list of active jobs if it may have changed or the
+ * poll interval has passed. */
 void jobs_poll(struct node *n);
 
-/* effects.c */
+/* Defined in effects.c. */
 void owned_execute_effect(struct owned_job *o, const struct job_effect *fx);
 void owned_start(struct owned_job *o, uint32_t task, uint32_t number, uint32_t node);
 void owned_fence(struct owned_job *o);
 void jobs_drop_snapshot(struct node *n, uint64_t snapshot);
-/* Does the reply (nil) say that there is no such job any more? Somebody forgot it, or all: then
- * nodes drop it at once, and it is over; its snapshot goes as an orphan (owner.c). */
+/* Checks whether the meta group's reply is nil, which means that the job was deleted (JOB FORGET).
+ * If so, notifies all nodes to discard the job, stops its state machine and returns true. The job's
+ * snapshot is deleted later as an orphan (owner.c). */
 bool owned_end_if_deleted(struct owned_job *o, struct parsed_reply got);
 
-/* ranges.c: divides the snapshot into the job's map tasks. Asks for the snapshot's row, and
- * calls done with how many there are; or: */
-#define RANGES_NO_SNAPSHOT (-1) /* there is no such snapshot (any more) */
+/* ranges_load() loads a database snapshot's metadata and divides the snapshot into slot ranges, one
+ * per map task. It then calls `done` with the number of ranges, with RANGES_NO_SNAPSHOT, or with
+ * RANGES_UNKNOWN if the metadata could not be read. */
+#define RANGES_NO_SNAPSHOT (-1) /* The snapshot does not exist, or no longer exists. */
 #define RANGES_UNKNOWN     (-2)
 void ranges_load(struct owned_job *o, uint64_t snapshot,
                  void (*done)(struct owned_job *o, int32_t count));
-void ranges_set_holders(struct owned_job *o); /* tells the machine who holds them */
+/* Records in the job's state machine which nodes have a replica of each map task's slot range. */
+void ranges_set_holders(struct owned_job *o);
 
 #endif

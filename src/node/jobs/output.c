@@ -1,15 +1,15 @@
-/* What maps gave, for reduces on other nodes: a FETCH is answered by a piece. What is in a file is
- * read off the reactor. */
+/* Serves map output to reduce attempts on other nodes, replying to each FETCH with a PIECE. Output
+ * in a file is read on a batch thread, so that the event loop does not block. */
 #include "node/jobs/task.h"
 #include "base/mem.h"
 
 struct sending_output {
-    struct list link; /* tasks->sends */
+    struct list link; /* Link in tasks->sends. */
     struct node *node;
     struct job_output *output;
     struct io_work work;
     uint16_t to;
-    struct job_msg m; /* the PIECE; but for its bytes */
+    struct job_msg m; /* The PIECE reply, still without its data. */
     struct buf piece;
     bool good;
 };
@@ -55,7 +55,7 @@ static void piece_read(void *ctx)
 static void send_piece(struct node *n, uint16_t to, struct job_output *o, const struct job_msg *m)
 {
     struct tasks *t = n->tasks;
-    if (t->send_count >= TASK_SENDS_MAX) return; /* it will ask again */
+    if (t->send_count >= TASK_SENDS_MAX) return; /* The requester will retry. */
     struct sending_output *s = mem_zalloc(sizeof *s);
     *s = (struct sending_output){
         .node = n, .output = job_output_retain(o), .to = to, .m = piece_of(m)};
@@ -73,7 +73,8 @@ static void send_piece(struct node *n, uint16_t to, struct job_output *o, const 
 void output_on_fetch(struct node *n, uint16_t from, const struct job_msg *m)
 {
     struct task_attempt *a = attempt_find(n, m->job, m->epoch, m->task, m->number);
-    if (a && a->state < TASK_ENDED) return; /* nobody can have named it yet */
+    /* The attempt has not finished, so no reduce can have been given it as input. */
+    if (a && a->state < TASK_ENDED) return;
     if (a && a->output && !attempt_is_reduce(a) && m->partition < a->reduces) {
         send_piece(n, from, a->output, m);
         return;

@@ -1,6 +1,7 @@
-/* Who leads group 0 owns all jobs: their rows are there, so it is told of new ones at once, and
- * what it writes about them needs no other group. A leadership is a lease already; who lost it and
- * does not know yet writes nothing, and a record says which owner (epoch) wrote it. */
+/* The leader of the meta group (group 0) owns all jobs. Their rows are in that group, so the leader
+ * learns of new jobs immediately and updates them without involving other groups. Ownership needs
+ * no lease of its own: a deposed leader cannot commit writes, and each job record carries the epoch
+ * of the owner that wrote it. */
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "node/jobs/internal.h"
@@ -12,14 +13,16 @@
 
 #define POLL_INTERVAL      (5000 * MS)
 #define FENCE_INTERVAL     (5000 * MS)
-#define TICK_INTERVAL      (250 * MS) /* each walks over all tasks */
+#define TICK_INTERVAL      (250 * MS) /* Each tick scans all tasks of a job. */
 #define PROGRESS_INTERVAL  (1000 * MS)
 #define RANGES_RETRY_DELAY (500 * MS)
-#define RESEND_AFTER       2000        /* ms */
-#define NODE_TIMEOUT       (2000 * MS) /* of a node, until what it has is made again */
-#define LUA_REDUCES        4           /* of a job that does not say how many */
+#define RESEND_AFTER       2000 /* Milliseconds without a report before START is resent. */
+/* A node that is unreachable for this long counts as lost, and its tasks run again elsewhere. */
+#define NODE_TIMEOUT (2000 * MS)
+/* The number of reduce tasks of a Lua job without a PARTITIONS clause. */
+#define LUA_REDUCES 4
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 void jobs_init(struct node *n)
 {
@@ -70,7 +73,7 @@ static struct owned_job *owned_find(const struct node *n, uint64_t id)
     return NULL;
 }
 
-/* ---- its log, and what it says of its progress ---- */
+/* ---- job log and progress ---- */
 
 void owned_log(struct owned_job *o, const char *format, ...)
 {
@@ -90,10 +93,10 @@ static void log_phase(struct owned_job *o)
 {
     const struct job *j = &o->state;
     static const char *const message[] = {
-        [JOB_SNAPSHOT] = "a snapshot is made",
-        [JOB_MAP] = "the maps begin",
-        [JOB_REDUCE] = "the reduces begin",
-        [JOB_COMMITTING] = "the result is published",
+        [JOB_SNAPSHOT] = "creating the snapshot",
+        [JOB_MAP] = "map phase started",
+        [JOB_REDUCE] = "reduce phase started",
+        [JOB_COMMITTING] = "publishing the result",
         [JOB_DONE] = "done",
         [JOB_CANCELLED] = "cancelled",
     };
@@ -152,7 +155,8 @@ static void send_update(struct owned_job *o, struct bytes kind, struct bytes tex
     buf_deinit(&numbers);
 }
 
-/* At most once a second, but for what is new in kind. */
+/* Writes progress and new log lines to the meta group, at most once per second unless the phase has
+ * changed. */
 static void send_progress(struct owned_job *o)
 {
     struct buf text = {0};
@@ -168,9 +172,10 @@ static void send_progress(struct owned_job *o)
     buf_clear(&o->log);
 }
 
-/* ---- steps ---- */
+/* ---- state machine steps ---- */
 
-/* A record is encoded as it is at this very moment, whenever it is sent. */
+/* Queues an effect. The job record is encoded immediately, because the state may change before the
+ * effect is executed. */
 static void collect(void *ctx, const struct job_effect *fx)
 {
     struct owned_job *o = ctx;
@@ -201,7 +206,7 @@ void owned_step(struct owned_job *o, struct job_event ev)
     if (o->finished) send_progress(o);
 }
 
-/* ---- nodes ---- */
+/* ---- node availability ---- */
 
 static void update_node_status(struct node *n, uint16_t id, struct job_node_status *s)
 {
@@ -211,7 +216,8 @@ static void update_node_status(struct node *n, uint16_t id, struct job_node_stat
     uint64_t incarnation = self ? n->identity.incarnation : p ? p->incarnation : 0;
     s->slots = (uint16_t)(self ? tasks_slots(n) : p ? p->report.workers : 0);
     if (there && s->up && s->incarnation != incarnation) {
-        s->up = false; /* for a turn: what it had is gone */
+        /* The node has restarted and lost its task state. Report it as down for one tick. */
+        s->up = false;
     } else if (there) {
         s->up = s->slots > 0;
         s->incarnation = incarnation;
@@ -231,15 +237,18 @@ static void owned_sync_nodes(struct owned_job *o)
         for (uint32_t i = 0; i < o->state.nodes; i++)
             if (o->nodes[i].id == id) known = &o->nodes[i];
         bool up = known && known->up;
-        bool unknown = !o->begun && !s->up; /* what an earlier owner's tasks gave may be there */
+        /* On takeover, report every node that is down, because it may hold map output from an
+         * earlier owner's tasks. */
+        bool unknown = !o->begun && !s->up;
         if (!unknown && s->up == up && (!up || known->slots == s->slots)) continue;
-        if (!s->up && up) owned_log(o, "node %u is gone", id);
+        if (!s->up && up)
+            owned_log(o, "node %u is down or has restarted; its tasks will run again", id);
         ev.type = s->up ? JOB_EV_NODE_UP : JOB_EV_NODE_LOST;
         owned_step(o, ev);
     }
 }
 
-/* ---- beginning ---- */
+/* ---- taking over a job ---- */
 
 static uint32_t reduces_of(const struct job_spec *s)
 {
@@ -256,7 +265,8 @@ static void owned_begin(struct owned_job *o)
     owned_step(o, (struct job_event){.type = JOB_EV_BEGIN});
 }
 
-/* A snapshot that is gone: those who should have it will say so. */
+/* If the snapshot no longer exists, the job starts anyway. The nodes then report that they lack it,
+ * which fails the job. */
 static void on_ranges_loaded(struct owned_job *o, int32_t count)
 {
     if (count == RANGES_UNKNOWN) {
@@ -266,7 +276,8 @@ static void on_ranges_loaded(struct owned_job *o, int32_t count)
     o->ranges_at = 0;
     if (count == RANGES_NO_SNAPSHOT || (uint32_t)count != o->state.maps) {
         o->ranges = 0;
-        owned_log(o, "the snapshot is gone");
+        owned_log(
+            o, "the job's snapshot no longer exists; the job fails if a map task still has to run");
     }
     owned_begin(o);
 }
@@ -293,11 +304,13 @@ static void on_own_reply(void *ctx, struct parsed_reply got)
     struct owned_job *o = ctx;
     struct job_owned row;
     if (got.type != REPLY_TYPE_STRING || !job_owned_get(got.bytes, &row)) {
-        o->node->jobs->poll_needed = true; /* asked again */
+        o->node->jobs->poll_needed = true; /* Retry with the next poll. */
         owned_free(o);
     } else if (!owned_load(o, &row)) {
         node_log(o->node, LOG_LEVEL_ERROR,
-                 "job %016" PRIx64 " is left alone: its rows are damaged, or of another version",
+                 "cannot resume job %016" PRIx64
+                 ": its rows in group 0 are corrupt or come from another synod version; if an "
+                 "upgrade is in progress, finish it",
                  o->id);
     } else if (o->state.snapshot) {
         ranges_load(o, o->state.snapshot, on_ranges_loaded);
@@ -325,11 +338,12 @@ static void live_job(struct node *n, struct bytes row)
     if (!o) take_ownership(n, id);
     if (!o || !cancelled || o->cancelled) return;
     if (!o->begun) {
-        n->jobs->poll_needed = true; /* again, once it has */
+        /* Poll again, to deliver the cancellation once the job has started. */
+        n->jobs->poll_needed = true;
         return;
     }
     o->cancelled = true;
-    owned_log(o, "somebody asked to cancel it");
+    owned_log(o, "a client requested cancellation");
     owned_step(o, (struct job_event){.type = JOB_EV_CANCEL});
 }
 
@@ -342,7 +356,8 @@ static void on_live_jobs(void *ctx, struct parsed_reply got)
     for (struct parsed_reply row; reply_parse_next(&got, &row);) live_job(n, row.bytes);
 }
 
-/* Snapshots that owners made who did not live to write it down, or whose job was forgotten. */
+/* Deletes orphaned snapshots: those whose owner crashed before recording them, and those whose job
+ * was deleted. */
 static void on_orphans(void *ctx, struct parsed_reply got)
 {
     struct node *n = ctx;
@@ -365,7 +380,8 @@ void jobs_mark_changed(struct node *n)
 void jobs_poll(struct node *n)
 {
     struct jobs *j = n->jobs;
-    if (!is_owner(n) || j->term != n->group[0]->term) return; /* jobs_look begins an ownership */
+    /* Only jobs_tick() starts ownership in a new term. */
+    if (!is_owner(n) || j->term != n->group[0]->term) return;
     if (j->polling || (!j->poll_needed && !node_due(n, j->poll_at))) return;
     j->poll_needed = false;
     j->polling = true;
@@ -373,7 +389,7 @@ void jobs_poll(struct node *n)
     jobs_call(n, "synod|job-read", &BYTES("LIVE"), 1, on_live_jobs, n);
 }
 
-/* ---- what nodes report ---- */
+/* ---- reports from nodes ---- */
 
 static void report_event(struct owned_job *o, uint16_t from, const struct job_msg *m)
 {
@@ -401,12 +417,13 @@ static void report_event(struct owned_job *o, uint16_t from, const struct job_ms
 void jobs_on_report(struct node *n, uint16_t from, const struct job_msg *m)
 {
     struct owned_job *o = is_owner(n) ? owned_find(n, m->job) : NULL;
-    if (!o && is_owner(n) && n->jobs->listed) { /* it is over; that DROP did not arrive */
+    /* The job has ended, and the sender missed the DROP message. */
+    if (!o && is_owner(n) && n->jobs->listed) {
         (void)job_send(n, from,
                        &(struct job_msg){.type = JOB_MSG_DROP, .job = m->job, .epoch = m->epoch});
         return;
     }
-    if (!o || !o->begun) return; /* it comes again */
+    if (!o || !o->begun) return; /* The sender will repeat the report. */
     if (m->status != JOB_REPORT_RUNNING)
         (void)job_send(n, from,
                        &(struct job_msg){.type = JOB_MSG_ACK,
@@ -417,9 +434,9 @@ void jobs_on_report(struct node *n, uint16_t from, const struct job_msg *m)
     if (m->epoch == o->state.epoch || MUTANT(MUTANT_JOB_ANY_ATTEMPT)) report_event(o, from, m);
 }
 
-/* ---- the turn ---- */
+/* ---- periodic work ---- */
 
-/* Nothing was heard of an attempt: its START may be lost, or its node does not answer. */
+/* Resends START for attempts without a recent report, because the message may have been lost. */
 static void resend(struct owned_job *o)
 {
     const struct job *j = &o->state;
@@ -465,14 +482,16 @@ void jobs_tick(struct node *n)
         update_node_status(n, id, &j->node_status[id]);
     jobs_poll(n);
     poll_orphans(n);
-    if (!list_empty(&j->owned)) node_schedule_tick(n, 0); /* their machines are driven by ticks */
+    /* Request the next tick too, because the jobs' state machines need regular ticks. */
+    if (!list_empty(&j->owned)) node_schedule_tick(n, 0);
     bool fence = n->now >= j->fence_at;
     if (fence) j->fence_at = n->now + FENCE_INTERVAL;
     for (struct list *l = j->owned.next; l != &j->owned; l = next) {
         struct owned_job *o = LIST_OF(l, struct owned_job, link);
         next = l->next;
         if (o->finished) {
-            j->poll_needed = true; /* another owner may have ended it, or lost it again */
+            /* Poll again, because a job that another owner interrupted may still be unfinished. */
+            j->poll_needed = true;
             owned_free(o);
         } else {
             owned_tick(o, fence);

@@ -1,11 +1,11 @@
-/* A job's map tasks as ranges of its snapshot. They follow from the snapshot's row alone, so that
- * whoever takes the job over divides it as the owner before it did. */
+/* Divides a job's database snapshot into slot ranges, one per map task. The division depends only
+ * on the snapshot's metadata, so every owner of the job numbers the tasks identically. */
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "node/jobs/internal.h"
 #include "node/coordinator/snapshot_read.h"
 
-#define RANGES_TARGET 64 /* about so many tasks; one a group at least */
+#define RANGES_TARGET 64 /* The approximate number of map tasks. Each group gets at least one. */
 
 static void range_add(struct owned_job *o, uint32_t group, uint16_t lo, uint16_t hi)
 {
@@ -50,7 +50,7 @@ void ranges_load(struct owned_job *o, uint64_t snapshot,
                       on_snapshot_row, o);
 }
 
-/* Of a group whose members are not known here: anybody might be one. */
+/* Fallback for a group whose members this node does not know: any node might have a replica. */
 static uint32_t all_nodes(const struct node *n, uint16_t *node)
 {
     uint32_t count = 0;

@@ -1,15 +1,15 @@
-/* What the winners of a job's reduces staged in group 0, read piece by piece; and questions about
- * jobs to group 0, as all files about jobs ask them. */
+/* Sends job-related requests to the meta group (group 0), and uses them to collect the output that
+ * the winning reduce attempts staged there. */
 #include "base/mem.h"
 #include "node/jobs/internal.h"
 #include "node/coordinator/coordinator.h"
 
-/* ---- questions ---- */
+/* ---- requests to the meta group ---- */
 
 struct meta_call {
-    struct list link; /* jobs->errands */
+    struct list link; /* Link in jobs->meta_calls. */
     struct node *node;
-    router_done_fn *done; /* NULL: nobody waits any more */
+    router_done_fn *done; /* NULL if the callback was cancelled. */
     void *ctx;
 };
 
@@ -81,7 +81,7 @@ void jobs_meta_calls_free(struct node *n)
     while ((l = list_pop(&n->jobs->meta_calls))) mem_free(LIST_OF(l, struct meta_call, link));
 }
 
-/* ---- gathering ---- */
+/* ---- collecting results ---- */
 
 struct gather {
     struct node *node;
@@ -136,12 +136,14 @@ static void on_piece(void *ctx, struct parsed_reply got)
         g->at++;
         g->piece = 0;
     } else {
-        gather_end(g, "TRYAGAIN the result could not be read from group 0 now; send it again");
+        gather_end(
+            g,
+            "TRYAGAIN cannot read the job's result from group 0 at the moment; retry the command");
         return;
     }
     if (g->pairs.size > g->bytes_max)
-        gather_end(g, "ERR the result is larger than may be read or published at once (64 MiB); "
-                      "reduce to less");
+        gather_end(g,
+                   "ERR the job's result exceeds the limit of 64 MiB; change the job to emit less");
     else if (g->at == g->count)
         gather_end(g, NULL);
     else

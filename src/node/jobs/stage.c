@@ -1,11 +1,13 @@
-/* A reduce's output goes to group 0, piece by piece: rows that its job's publication takes, if this
- * attempt wins. Each piece is asked to be there until it is; the attempt ends when group 0 says
- * that its epoch is over. */
+/* Stages a reduce attempt's output: stores it piece by piece as rows in the meta group (group 0).
+ * If the attempt wins, the job publishes those rows as its result. Each write is retried until it
+ * succeeds. The attempt is discarded if the meta group rejects its epoch as outdated. */
 #include "node/jobs/task.h"
 #include "node/coordinator/coordinator.h"
 #include "base/mem.h"
 
-struct staging { /* one that is asked for; the attempt may be gone when the answer comes */
+/* A staging write in flight. It refers to the attempt by id, because the attempt may be freed
+ * before the reply arrives. */
+struct staging {
     struct node *node;
     uint64_t job, epoch;
     uint32_t task, number, piece;

@@ -1,4 +1,5 @@
-/* The lives of attempts on this node, and what the owner of their job says of them (task.h). */
+/* The lifecycle of task attempts on this node, and the handling of messages from the jobs' owner
+ * (task.h). */
 #include "node/jobs/task.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -9,7 +10,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-/* ---- what is known ---- */
+/* ---- lookup ---- */
 
 static struct task_job *job_find(struct tasks *t, uint64_t job)
 {
@@ -61,7 +62,7 @@ static void report(struct task_attempt *a)
     (void)job_send(n, a->owner, &m);
 }
 
-/* START cannot be followed, and nothing is kept of it. */
+/* Rejects a START with a failure report, and keeps no state for it. */
 static void reject_start(struct node *n, uint16_t to, const struct job_msg *start, const char *text)
 {
     struct job_msg m = {.type = JOB_MSG_REPORT,
@@ -74,7 +75,7 @@ static void reject_start(struct node *n, uint16_t to, const struct job_msg *star
     (void)job_send(n, to, &m);
 }
 
-/* ---- lives ---- */
+/* ---- lifecycle ---- */
 
 static bool has_slot(const struct task_attempt *a)
 {
@@ -91,7 +92,7 @@ static void enter(struct task_attempt *a, enum task_state state)
     list_remove(&a->queue);
 }
 
-/* What only one that computes needs; nobody works. */
+/* Frees the data that only a computing attempt needs. No step may be running. */
 static void release_inputs(struct task_attempt *a)
 {
     if (a->stream) snapshot_close(a->stream);
@@ -124,7 +125,8 @@ static void attempt_free(struct task_attempt *a)
     mem_free(a);
 }
 
-/* Nothing of it may be freed on the reactor that could take long: a process is reaped elsewhere. */
+/* Frees a detached attempt once no step or callback uses it. The engine is closed on a batch thread
+ * first, because reaping a process could block the event loop. */
 static void free_when_idle(struct task_attempt *a)
 {
     if (a->working || a->opening) return;
@@ -139,7 +141,7 @@ static void count_attempts(struct task_attempt *a, int by)
     a->node->tasks->attempt_count += (uint32_t)by;
 }
 
-/* Out of its job. */
+/* Removes the attempt from its job and schedules it to be freed. */
 static void detach(struct task_attempt *a)
 {
     struct tasks *t = a->node->tasks;
@@ -154,7 +156,7 @@ static void detach(struct task_attempt *a)
     free_when_idle(a);
 }
 
-/* A name, so that it is not begun again. */
+/* Records an attempt's id, so that a delayed START does not run it again. */
 static void add_tombstone(struct task_job *j, struct node *n, uint64_t epoch, uint32_t task,
                           uint32_t number)
 {
@@ -184,10 +186,12 @@ void attempt_make_tombstone(struct task_attempt *a)
     add_tombstone(j, n, epoch, task, number);
 }
 
-/* Nobody works for it any more, and it has ended. */
+/* Frees the resources of an ended attempt. Only a successful map keeps its output. No step may be
+ * running. */
 static void release_ended(struct task_attempt *a)
 {
-    if (a->engine) { /* it is freed elsewhere, and it borrows */
+    /* The engine borrows the specification, so close it first, on a batch thread. */
+    if (a->engine) {
         attempt_step(a, attempt_close);
         return;
     }
@@ -217,7 +221,7 @@ void attempt_fail(struct task_attempt *a, uint8_t status, const char *format, ..
     attempt_end(a, status);
 }
 
-/* ---- slots ---- */
+/* ---- worker slots ---- */
 
 static void open_later(struct task_attempt *a);
 
@@ -267,7 +271,7 @@ static size_t output_memory(const struct tasks *t)
     return bytes;
 }
 
-/* It has a slot. */
+/* Starts an attempt that has been given a worker slot. */
 static void begin(struct task_attempt *a)
 {
     struct node *n = a->node;
@@ -293,9 +297,9 @@ static bool job_runs(const struct task_job *j)
     return l != &j->attempts;
 }
 
-/* Who comes next: the first of a job that has nothing running here, for which there are more slots,
- * so that a job without an end holds up no other (the kernel divides the processors); or else the
- * first of all. */
+/* Picks the next attempt to start. A job with nothing running on this node goes first and may use
+ * an extra slot, so that an endless job cannot block other jobs; the kernel then shares the CPUs.
+ * Otherwise attempts start in arrival order. */
 static struct task_attempt *next_waiting(struct node *n)
 {
     struct tasks *t = n->tasks;
@@ -314,7 +318,7 @@ static void fill_slots(struct node *n)
     for (struct task_attempt *a; (a = next_waiting(n));) begin(a);
 }
 
-/* ---- going on ---- */
+/* ---- advancing attempts ---- */
 
 static void step_failed(struct task_attempt *a)
 {
@@ -338,7 +342,8 @@ static void next_of_reduce(struct task_attempt *a)
         return;
     }
     fetch_advance(a);
-    if (a->state != TASK_RUNNING) return; /* a map's output is lost */
+    /* A map's output was lost, which has ended this attempt. */
+    if (a->state != TASK_RUNNING) return;
     if (!a->engine || a->more || a->no_more_maps) attempt_step(a, attempt_run_reduce);
 }
 
@@ -388,8 +393,8 @@ static void end_attempts(struct task_job *j, bool all)
     }
 }
 
-/* The owner of this epoch speaks. False: it is not the last one that was heard of, or the job is
- * over. */
+/* Processes the epoch of a message from a job's owner, and aborts attempts of older epochs. Returns
+ * false if the epoch is outdated or the job has been dropped. */
 static bool accept_epoch(struct node *n, struct task_job *j, uint16_t from, uint64_t epoch)
 {
     if (epoch < j->epoch || (j->dropped && epoch == j->epoch)) return false;
@@ -448,13 +453,18 @@ static void start(struct node *n, uint16_t from, const struct job_msg *m)
         a->owner = from;
         if (a->state != TASK_TOMBSTONE) report(a);
     } else if (!tasks_slots(n)) {
-        reject_start(n, from, m, "this node runs no tasks of jobs");
+        reject_start(n, from, m,
+                     "this node is a witness or has no worker slots, so it cannot run job tasks");
     } else if (n->wal_full) {
-        reject_start(n, from, m, "the disk of this node is nearly full");
+        reject_start(n, from, m, "the disk of this node is nearly full; free space or add nodes");
     } else if (!j || t->attempt_count >= TASK_ATTEMPTS_MAX || t->held_bytes > TASK_HELD_MAX) {
-        reject_start(n, from, m, "this node has as many attempts of tasks as it can keep");
+        reject_start(
+            n, from, m,
+            "this node has reached its limit of job task attempts; wait for other jobs to finish");
     } else if (!job_spec_decode(m->spec, &spec) || !start_is_valid(m, &spec)) {
-        reject_start(n, from, m, "the task came damaged, or from another version");
+        reject_start(n, from, m,
+                     "the node received a corrupt task, or one from another synod version; finish "
+                     "any upgrade and submit the job again");
     } else if (n->config.scripting_disabled && spec.kind != JOB_KIND_QUERY) {
         reject_start(n, from, m, "scripting is disabled on this node (--scripting no)");
     } else {
@@ -467,7 +477,7 @@ static void start(struct node *n, uint16_t from, const struct job_msg *m)
     }
 }
 
-/* A START of it that is still on its way comes too late. */
+/* Leaves a tombstone even for an unknown attempt, because its START may still be in flight. */
 static void kill_one(struct node *n, const struct job_msg *m)
 {
     struct task_job *j = job_find(n->tasks, m->job);
@@ -526,7 +536,7 @@ void tasks_on_message(struct node *n, uint16_t from, const struct job_msg *m)
     fill_slots(n);
 }
 
-/* ---- the node's ---- */
+/* ---- node lifecycle and ticks ---- */
 
 void tasks_init(struct node *n)
 {
@@ -566,7 +576,8 @@ static void attempt_tick(struct task_attempt *a)
     if (a->state == TASK_OPENING && !a->opening && n->now >= a->retry_at) open_now(a);
     if (a->state == TASK_RUNNING && attempt_is_reduce(a)) {
         fetch_tick(a);
-        if (!a->working && n->tasks->fork_server) a->more = true; /* it may have said something */
+        /* The worker process may have sent output or an error, so run a step to read it. */
+        if (!a->working && n->tasks->fork_server) a->more = true;
     }
     if (a->state == TASK_RUNNING || (a->state == TASK_STAGING && n->now >= a->retry_at))
         attempt_next(a);

@@ -1,11 +1,11 @@
-/* Messages about jobs between nodes (jobs.h): how they look, and their way. Integers are LEB128 but
- * where said otherwise.
+/* Encodes, decodes and routes the job messages between nodes (jobs.h). `name:n` is n bytes; other
+ * integers are LEB128.
  *
- *   type:1  job:8  epoch  task  number
- *   START    maps  reduces  snapshot  slot_lo  slot_hi  spec (blob)  inputs (the rest)
- *   REPORT   status:1  records  bytes  input  winner's epoch, number  text (the rest)
- *   FETCH    partition  offset
- *   PIECE    status:1  partition  offset  piece (the rest) */
+ *   header  type:1  job:8  epoch  task  number
+ *   START   maps  reduces  snapshot  slot_lo  slot_hi  spec (blob)  inputs (the rest)
+ *   REPORT  status:1  records  bytes  input  winner epoch  winner number  text (the rest)
+ *   FETCH   partition  offset
+ *   PIECE   status:1  partition  offset  piece (the rest) */
 #include "node/jobs/internal.h"
 
 void job_input_put(struct buf *out, const struct job_input *in)
@@ -25,7 +25,7 @@ struct job_input job_input_get(struct bytes inputs, uint32_t map)
     return in;
 }
 
-/* ---- writing ---- */
+/* ---- encoding ---- */
 
 static void put_start(struct buf *out, const struct job_msg *m)
 {
@@ -70,7 +70,7 @@ void job_msg_put(struct buf *out, const struct job_msg *m)
     }
 }
 
-/* ---- reading ---- */
+/* ---- decoding ---- */
 
 static struct bytes rest(struct reader *r, size_t max)
 {
@@ -137,7 +137,7 @@ bool job_msg_get(struct bytes payload, struct job_msg *m)
     return !r.bad && reader_remaining(&r) == 0;
 }
 
-/* ---- their way ---- */
+/* ---- routing ---- */
 
 bool job_send(struct node *n, uint16_t to, const struct job_msg *m)
 {
@@ -171,7 +171,7 @@ void job_on_frame(struct peer *p, struct bytes payload)
     receive(p->node, p->id, payload);
 }
 
-/* What is said to oneself meanwhile is for the next turn. */
+/* Messages that the node sends to itself during this call are handled in the next iteration. */
 bool jobs_end_iteration(struct node *n)
 {
     struct buf queued = n->jobs->loopback;

@@ -1,11 +1,11 @@
-/* Replicas say with how far they are what they have applied, as one number (shard/metadata.h). Two
- * that have applied as much must have the same; one that has not holds other data than its group: a
- * bug, memory that lies, or a replica that voted after it had forgotten. It is rebuilt from a peer.
- */
+/* Detects replicas that have diverged. Each replica reports its applied position together with a
+ * running checksum of the applied entries (shard/metadata.h). Replicas at the same position must
+ * have the same checksum. A mismatch means a bug, faulty memory, or a replica that voted after
+ * losing data. The diverged replica is rebuilt from a peer. */
 #include "node/replica/replica.h"
 #include "base/mutant.h"
 
-/* Compares at a position that this one has passed, too. */
+/* Also works for a recent position that this replica has already passed. */
 static void compare(const struct group *g, struct group_peer *gp, uint64_t position, uint64_t sum)
 {
     uint64_t mine;
@@ -13,8 +13,8 @@ static void compare(const struct group *g, struct group_peer *gp, uint64_t posit
         gp->consistency = mine == sum ? CONSISTENCY_SAME : CONSISTENCY_DIFFERENT;
 }
 
-/* Is it this replica that is wrong? Whoever has more of the others against it than could be for it;
- * and of two halves, the one that does not lead. */
+/* Returns true if this replica is the wrong one: more replicas differ from it than could agree with
+ * it. In a tie, the side without the leader is wrong. */
 static bool is_outlier(struct group *g)
 {
     int agreeing = 1, differing = 0, unknown = 0;
@@ -32,7 +32,7 @@ static bool is_outlier(struct group *g)
     return differing > agreeing || (differing == agreeing && leader_differs && !g->leading);
 }
 
-/* Who counts from another origin counts from its leader's from here on. */
+/* A replica whose checksum has a different origin adopts the leader's origin and value. */
 static void adopt_origin(struct group *g, const struct wire_state *s)
 {
     uint64_t mine;
@@ -43,8 +43,8 @@ static void adopt_origin(struct group *g, const struct wire_state *s)
 void consistency_check(struct group *g, struct group_peer *gp, const struct wire_state *s)
 {
     struct shard *own = g->shard;
-    if (own && g->leading && !own->checksum.origin)
-        own->checksum.origin = g->term_ballot; /* of a version that counted nothing */
+    /* the state comes from a version without checksums */
+    if (own && g->leading && !own->checksum.origin) own->checksum.origin = g->term_ballot;
     if (!own || !s->checksum_origin || !s->applied) return;
     if (s->checksum_origin != own->checksum.origin) {
         gp->consistency = CONSISTENCY_UNKNOWN;
@@ -53,7 +53,7 @@ void consistency_check(struct group *g, struct group_peer *gp, const struct wire
         return;
     }
     compare(g, gp, gp->checkpoint_position,
-            gp->checkpoint_checksum); /* it may have been ahead then */
+            gp->checkpoint_checksum); /* the peer may have been ahead at its previous report */
     gp->checkpoint_position = s->applied / SHARD_CHECKPOINT_INTERVAL * SHARD_CHECKPOINT_INTERVAL;
     gp->checkpoint_checksum = s->checkpoint_checksum;
     compare(g, gp, gp->checkpoint_position, gp->checkpoint_checksum);
@@ -62,7 +62,7 @@ void consistency_check(struct group *g, struct group_peer *gp, const struct wire
         MUTANT(MUTANT_CHECKSUM_MISMATCH_IGNORED))
         return;
     group_notify_checker(g, NODE_REPLICA_DIVERGED);
-    group_rebuild(g, "it has not applied what the others have");
+    group_rebuild(g, "this replica's state checksum differs from the other replicas'");
 }
 
 void consistency_reset(struct group *g)

@@ -1,5 +1,5 @@
-/* A command is evaluated on a replica: at the leader over all that is pending, or (READONLY) over
- * what is applied. */
+/* Evaluates a command on a replica. The leader evaluates over all pending writes. A follower read
+ * (READONLY) sees only applied entries. */
 #include "node/replica/replica.h"
 #include "base/assert.h"
 #include "redis/command/scan_txn.h"
@@ -12,8 +12,10 @@
 #include "redis/command/script.h"
 #include "redis/internal/participant.h"
 
-#define OFFLOAD_NS_MAX      (10000 * MS) /* on another thread: as long as an answer is waited for */
-#define REPLY_GROWTH_FACTOR 8u           /* what a reply may take, that took more than its room */
+/* limit for an offloaded command; equal to the request deadline */
+#define OFFLOAD_NS_MAX (10000 * MS)
+/* multiplies the size of a reply that was cut short, to estimate the whole */
+#define REPLY_GROWTH_FACTOR 8u
 
 bool replica_is_offloadable_read(const struct command *cmd)
 {
@@ -21,7 +23,8 @@ bool replica_is_offloadable_read(const struct command *cmd)
                                                         CMD_UNDECLARED_KEYS | CMD_INTERNAL));
 }
 
-/* Scripts have one engine, and who publishes is told how many listen: these are the reactor's. */
+/* Scripts and PUBLISH cannot be offloaded, because the Lua engine and the subscriber counts belong
+ * to the event loop. */
 uint64_t replica_inline_ns_max(const struct node *n, const struct command *cmd,
                                const struct cmd_args *a)
 {
@@ -56,12 +59,13 @@ struct evaluation {
     struct reply reply;
     struct group *group;
     const struct eval_options *o;
-    size_t reply_bytes_needed; /* by the reply, if that is more */
-    bool at_leader;            /* it is evaluated by the leader */
-    struct buf written;        /* keys (blobs) that scripts came to, to write to them */
+    size_t reply_bytes_needed; /* set when the command ends */
+    bool at_leader;            /* false for a follower read */
+    struct buf written;        /* keys that scripts accessed for writing, as blobs */
 };
 
-/* Commands that need locks have them; scripts ask for each key that they come to. */
+/* Checks the group and the locks of each key that a script accesses. The keys of other commands
+ * were checked before evaluation. */
 static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
 {
     struct evaluation *r = ctx;
@@ -79,14 +83,13 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
     return !v->refused;
 }
 
-/* Of a view whose command has ended: `before` the reply there were so many bytes. */
 size_t replica_reply_bytes_needed(struct view *v, size_t before)
 {
     size_t size = v->reply->size - before + v->messages.size;
-    if (v->refused == VIEW_REPLY_TOO_LARGE) { /* not read to its end */
+    if (v->refused == VIEW_REPLY_TOO_LARGE) { /* the command stopped early, so estimate the size */
         size = size * REPLY_GROWTH_FACTOR + v->reply_shortfall;
-        return before + size > v->reply_max ? size
-                                            : REPLY_MAX; /* else it was one within a script */
+        /* otherwise a reply inside a script was too large */
+        return before + size > v->reply_max ? size : REPLY_MAX;
     }
     if (before + size > v->reply_max && !v->refused) v->refused = VIEW_REPLY_TOO_LARGE;
     return size;
@@ -143,8 +146,8 @@ void replica_reply_refused(struct reply *out, const struct view *v, size_t effec
         reply_error(out, ERR_INTERNAL);
     else if (v->refused == VIEW_STORED_REPLY_TOO_LARGE)
         reply_errorf(out,
-                     "ERR the answer is larger than the %u KiB that are kept for a token; nothing "
-                     "was changed",
+                     "ERR the reply is larger than the %u KiB that can be stored for an "
+                     "idempotency token; nothing was changed, request less data",
                      IDEMPOTENCY_REPLY_MAX >> 10);
     else if (v->refused == VIEW_REPLY_TOO_LARGE)
         reply_errorf(
@@ -162,7 +165,7 @@ void replica_reply_refused(struct reply *out, const struct view *v, size_t effec
                      v->memory_max >> 20);
     else if (v->refused == VIEW_LONG_RUNNING)
         reply_error(out, "ERR the command would compute for more than 10 s; do it in parts (SCAN, "
-                         "HSCAN), or with a shorter pattern");
+                         "HSCAN), or use a shorter pattern");
     else if (v->refused == VIEW_NO_RUN_IDS)
         reply_error(out, "ERR the key has used all the row ids that older nodes can read; nothing "
                          "was changed. Upgrade all nodes, or delete the key");
@@ -175,20 +178,24 @@ void replica_reply_refused(struct reply *out, const struct view *v, size_t effec
         reply_error(out, "ERR the scripts of this command together ran for too long; nothing was "
                          "changed. Send fewer at once, or raise lua-time-limit (CONFIG SET)");
     else if (v->refused == VIEW_RETRY_LATER)
-        reply_error(out, "TRYAGAIN the group is being split");
+        reply_error(out, "TRYAGAIN the group of these keys is being split; nothing was changed, "
+                         "send the command again");
     else if (v->refused == VIEW_SEALED)
-        reply_error(out, "TRYAGAIN the group is being merged with another");
+        reply_error(out, "TRYAGAIN the group of these keys is being merged with another; nothing "
+                         "was changed, send the command again");
     else
         reply_error(out, "TRYAGAIN the keys of this command are being split into two groups; "
-                         "nothing was changed");
+                         "nothing was changed, send it again");
 }
 
 void replica_reply_io_error(struct reply *out)
 {
-    reply_error(out, "IOERR the storage engine of the leader failed to read; see its log");
+    reply_error(out, "IOERR the leader failed to read from its storage engine; nothing was "
+                     "changed, check the log and the disk of the leader's node");
 }
 
-/* What follows from it. RAN_DONE: an error is the answer. Coordinators try again by themselves. */
+/* Maps the view's refusal to a result. EVAL_DONE means that the refusal becomes an error reply;
+ * transaction coordinators retry on such errors themselves. */
 static enum eval_result refusal_result(const struct view *v, const struct evaluation *run)
 {
     const struct command *cmd = run->command;
@@ -262,7 +269,7 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     if (cmd->kind == CMD_IS_PASS) (void)command_keys(cmd, a, wake_next_waiter, g);
     if (result == SHARD_DONE && txn_is_group_command(cmd)) txn_after_evaluate(g, cmd, a);
     if (result == SHARD_DONE && job_wakes_owner(cmd, a)) n->replica_hooks->job_written(n);
-    if (result != SHARD_DONE) { /* nothing happened */
+    if (result != SHARD_DONE) { /* the command had no effect */
         buf_truncate(out, before);
         buf_clear(&n->view.messages);
     }

@@ -7,13 +7,14 @@
 #include "redis/internal/staged_copy.h"
 #include "shard/key_layout.h"
 
-#define STEP_NS        500000u /* of estimated work: about 100 keys */
-#define COMMAND_NS     12000u  /* added to a step for each command: one key alone in its slot */
+#define STEP_NS 500000u /* of estimated work: about 100 keys */
+/* added per command; the cost of expiring a key that is alone in its slot */
+#define COMMAND_NS     12000u
 #define STEP_NS_MAX    (10 * MS)
 #define PASS_PAUSE_MS  100
 #define RETRY_MS       1000  /* after a failed read */
-#define SLEEP_MS_MAX   60000 /* because the time of day may jump */
-#define PREFETCHES_MAX 3     /* without progress, before a step waits for the disk itself */
+#define SLEEP_MS_MAX   60000 /* because the wall clock may jump */
+#define PREFETCHES_MAX 3     /* without progress; then a step blocks on the disk */
 
 struct expiry {
     struct node *node;
@@ -143,7 +144,8 @@ static void prefetch_start(struct expiry *x, struct group *g)
 static void run_step(struct expiry *x, struct group *g, uint64_t budget_ns)
 {
     struct node *n = x->node;
-    bool block = g->expiry.prefetches >= PREFETCHES_MAX; /* the cache is too small to keep them */
+    /* the cache is too small to keep prefetched rows */
+    bool block = g->expiry.prefetches >= PREFETCHES_MAX;
     struct sweep_step step = {.fn = delete_unless_locked,
                               .ctx = g,
                               .now_ms = group_time_ms(g),

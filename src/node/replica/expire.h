@@ -1,11 +1,10 @@
 /* Schedules the expiry sweeps (shard/sweep.h) of the groups that this node leads.
  *
- * Groups with due rows take turns. The node runs one step in each iteration of the event loop, so
- * clients wait for at most one step. A step grows with the number of commands since the previous
- * one, so that expiry keeps up with clients that create keys. The node runs one prefetch at a
- * time, which leaves the other pool threads to flushes and to clients' reads.
- *
- * Threading: the event loop's. */
+ * Groups with expired rows are served round-robin. The node runs one step in each iteration of the
+ * event loop, so clients wait for at most one step. A step grows with the number of commands since
+ * the previous one, so that expiry keeps up with clients that create keys. The node runs one
+ * prefetch at a time, which leaves the other pool threads to flushes and to clients' reads.
+ * Threading: event loop only. */
 #ifndef SYNOD_NODE_REPLICA_EXPIRE_H
 #define SYNOD_NODE_REPLICA_EXPIRE_H
 
@@ -18,15 +17,16 @@ struct node;
 
 struct group_expiry {
     struct list link;    /* in one of the node's queues, or in none */
-    int64_t resume_ms;   /* the sweep pauses until this time of the group */
+    int64_t resume_ms;   /* the sweep pauses until group_time_ms reaches this */
     uint32_t prefetches; /* since the sweep last advanced */
 };
 
 void expiry_init(struct node *n);
 void expiry_free(struct node *n); /* after the pool has stopped, before the engine is closed */
-/* Queues the group for a step if rows are due, and otherwise sets its timer. */
+/* Queues the group for an expiry step if it has expired rows, and otherwise sets its timer. */
 void group_expire(struct group *g);
-/* Runs one step, and starts a prefetch if one is needed. Returns true if another step is ready. */
+/* Runs one expiry step, and starts a prefetch if one is needed. Returns true if another step is
+ * ready. */
 bool expiry_turn(struct node *n);
 
 #endif

@@ -1,6 +1,5 @@
-/* A replica of one group: the glue between paxos (what must be agreed), the log (what must be
- * kept), peers (who must hear) and the shard (what is applied). Paxos' effects are carried out here
- * in the order in which they come. */
+/* Connects a replica's Paxos state machine to the WAL, the network and the shard. The effects that
+ * Paxos emits are executed here in the order of emission. */
 #include "node/replica/replica.h"
 #include "base/assert.h"
 #include "base/hash.h"
@@ -13,11 +12,13 @@
 #define LEARN_BYTES (1u << 20)
 #define ENTRIES_MAX 1024
 
-/* A replica may be bound to the ballot of one that is no more, while its node lives and its
- * heartbeats go on: nobody would ever say that the ballot is dead (docs/internals/paxos.md, P9),
- * and who missed the hand-over follows a leader that is no more. Its node's own word says it: it
- * has a later replica, or a full report that came after the promise names none. One that comes
- * back, for its death was cut short, never leads at a ballot from before (P3). */
+/* A replica may have promised the ballot of a replica that no longer exists, while that replica's
+ * node keeps sending heartbeats. Nothing would then invalidate the ballot (docs/internals/paxos.md,
+ * P9), and a replica that missed the hand-over would follow a dropped leader forever.
+ *
+ * The other node's STATE frames prove that the replica is dropped: either the node has a newer
+ * replica, or a complete report that arrived after the promise lists none. A replica that returns
+ * because its removal was interrupted never leads with an old ballot (P3). */
 void group_release_dead_ballot(struct group *g)
 {
     struct node *n = g->node;
@@ -58,8 +59,8 @@ static void deferred_push(struct group *g, uint64_t after_lsn, uint16_t node, st
     buf_append_bytes(&s->frame, frame);
 }
 
-/* What waited for the log and is covered now. In order: an earlier message may wait for more than a
- * later one, never sent out of turn. */
+/* Sends the deferred messages whose WAL records are now durable. The order is preserved, even if a
+ * later message waits for an earlier record. */
 static void deferred_send(struct group *g)
 {
     while (g->deferred_count && g->deferred[g->deferred_head].after_lsn <= g->lsn_synced) {
@@ -71,20 +72,22 @@ static void deferred_send(struct group *g)
     }
 }
 
-/* Entries are bounded far below a frame, and so is what a window may hold; only what several failed
- * leaderships left behind, each with a huge entry, could add up to more. Not sent, it is a lost
- * message. */
+/* An entry, and even a full window, is far smaller than a frame. Only huge entries left by several
+ * failed leaders could exceed the limit. Paxos treats the unsent message as lost. */
 static bool fits_frame(struct group *g, const struct paxos_message *m)
 {
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < m->entry_count; i++) bytes += m->entries[i].size + 128;
     if (bytes + 1024 <= WIRE_FRAME_MAX) return true;
-    node_log(g->node, LOG_LEVEL_ERROR, "group %u: a message of %llu bytes is too large to be sent",
+    node_log(g->node, LOG_LEVEL_ERROR,
+             "group %u: dropped a Paxos message of %llu bytes because it exceeds the frame size "
+             "limit; if the group stays unavailable, report this as a bug",
              g->id, (unsigned long long)bytes);
     return false;
 }
 
-/* Nobody waits for a follower to apply an entry, but for the map and for a snapshot's state. */
+/* A follower may learn late that an entry is chosen, except for the cluster map and while a
+ * database snapshot exists. */
 static bool may_send_lazily(const struct group *g, const struct paxos_message *m)
 {
     return m->type == PAXOS_COMMIT && g->id != 0 && list_empty(&g->pins);
@@ -107,7 +110,7 @@ static void fx_send(struct group *g, const struct paxos_effect *fx)
     deferred_push(g, fx->after_lsn, node, buf_bytes(frame));
 }
 
-/* ---- the log ---- */
+/* ---- the WAL ---- */
 
 static void mark_push(struct node *n, uint64_t wal_lsn, uint64_t lsn, uint64_t position,
                       struct group *g)
@@ -165,19 +168,19 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
     if (!shard_apply(g->shard, e, valid, shared_buf_bytes(e->value), own)) {
         g->broken = true;
         node_fatal(n,
-                   "group %u: the chosen entry at position %llu cannot be applied; this is a bug "
-                   "or damage in memory, the node stops",
+                   "group %u: cannot apply the chosen entry at position %llu, because of a bug or "
+                   "corrupt memory; the node stops. Restart it, and report a bug if this repeats",
                    g->id, (unsigned long long)e->position);
     }
     if (n->config.on_applied) n->config.on_applied(n->config.ctx, g->id, e, valid, e->hash);
     group_record_proposal_result(g, e, valid);
     g->slot_hi = g->shard->slot_hi;
-    if (g->slot_hi > slot_hi)
-        n->replica_hooks->slots_changed(n); /* of a split the newborn is routed to */
+    /* a merge; after a split the child's creation updates the routes */
+    if (g->slot_hi > slot_hi) n->replica_hooks->slots_changed(n);
     n->replies_ready = true;
     n->stats.entries++;
     n->applied_bytes += e->size;
-    if (g->shard->batch.size) group_wake(g); /* there is room in the window again */
+    if (g->shard->batch.size) group_wake(g); /* the Paxos window has space again */
     group_signal(g, WAIT_APPLY);
 }
 
@@ -193,7 +196,7 @@ static void fx_chosen(struct group *g, const struct paxos_effect *fx)
     if (fx->take_value) shared_buf_release(e->value);
 }
 
-/* ---- catching peers up from the log ---- */
+/* ---- catching up followers from the WAL ---- */
 
 struct learn {
     struct list link; /* node->learns */
@@ -201,7 +204,7 @@ struct learn {
     struct group *group;
     uint16_t to; /* replica */
     uint16_t node;
-    uint16_t from; /* replica here: the group may have got another since */
+    uint16_t from; /* the local replica's id; it may be replaced during the read */
 };
 
 static void learn_done(void *ctx, struct wal_read *r, const struct wal_record *records,
@@ -214,7 +217,7 @@ static void learn_done(void *ctx, struct wal_read *r, const struct wal_record *r
     struct group_peer *gp = group_peer(g, l->node);
     if (gp) gp->reading = false;
     if (gp && !count && g->px)
-        group_peer_needs_snapshot(g, gp); /* there is a hole: older entries outlived it */
+        group_peer_needs_snapshot(g, gp); /* the WAL has a gap: only older entries remain */
     g->learns--;
     if (count && g->px && g->replica == l->from) {
         struct paxos_entry *entries = mem_alloc(count * sizeof *entries);
@@ -258,7 +261,8 @@ static void fx_serve_fetch(struct group *g, const struct paxos_effect *fx)
         if (gp) group_peer_needs_snapshot(g, gp);
         return;
     }
-    uint64_t last = fx->position + PAXOS_ENTRIES_MAX - 1; /* more in one message is refused */
+    /* the receiver rejects longer messages */
+    uint64_t last = fx->position + PAXOS_ENTRIES_MAX - 1;
     struct learn *l = mem_zalloc(sizeof *l);
     l->group = g;
     l->to = fx->to;
@@ -277,7 +281,7 @@ static void fx_serve_fetch(struct group *g, const struct paxos_effect *fx)
     wal_read(n->wal, &l->read);
 }
 
-/* ---- paxos' effects ---- */
+/* ---- Paxos effects ---- */
 
 void group_set_campaigning(struct group *g, bool campaigning)
 {
@@ -315,14 +319,14 @@ void group_emit(void *ctx, const struct paxos_effect *fx)
     case PAXOS_FX_DROPPED: group_term_end(g); break;
     case PAXOS_FX_SERVING:
         if (g->suspect != REPLICA_LOST)
-            group_term_begin(g); /* else it resigns shortly (seed 4002375) */
+            group_term_begin(g); /* a lost replica resigns shortly (seed 4002375) */
         break;
     case PAXOS_FX_READ_READY:
         if (g->leading && fx->seq > g->read_confirmed) g->read_confirmed = fx->seq;
         g->node->replies_ready = true;
         break;
     case PAXOS_FX_SERVE_FETCH: fx_serve_fetch(g, fx); break;
-    default: ASSERT(!"an effect that paxos.h does not name");
+    default: ASSERT(!"the effect has one of the types in paxos.h");
     }
 }
 
@@ -337,10 +341,10 @@ void group_window_grow(struct group *g, uint32_t wanted)
     g->window_capacity = capacity;
 }
 
-/* It rests: gives back what only a busy one needs. */
+/* Frees the memory that only an active group needs. */
 static void shrink_quiescent(struct group *g)
 {
-    group_update_wal_floor(g); /* a configuration, or the end of a transfer, may have raised it */
+    group_update_wal_floor(g); /* a membership change or a finished transfer may have raised it */
     if (!g->deferred_count) {
         mem_free(g->deferred);
         g->deferred = NULL;
@@ -370,7 +374,7 @@ void group_step(struct group *g, struct paxos_event *ev)
     if (paxos_config_id(g->px).position != g->config_id.position) group_config_changed(g);
 }
 
-/* Another configuration is in force. Who is no member any more is forgotten. */
+/* Also drops the state kept for replicas that are no longer members. */
 void group_config_changed(struct group *g)
 {
     g->config = *paxos_config(g->px);
@@ -388,7 +392,8 @@ void group_config_changed(struct group *g)
                (unsigned long long)g->config_id.position, g->config.count);
 }
 
-/* What it says to lack may be on its way: an answer would send it again. */
+/* Returns true if the entries that the follower requests may still be in the send queue. A reply
+ * would send them twice. */
 static bool fetch_is_redundant(struct group *g, const struct paxos_message *m, uint16_t from)
 {
     bool is_fetch = m->type == PAXOS_FETCH || (m->type == PAXOS_NACK && m->flags & PAXOS_F_GAP);
@@ -403,18 +408,18 @@ void group_message(struct group *g, struct bytes payload, struct shared_buf *par
     struct paxos_message m;
     struct node *n = g->node;
 
-    if (!g->px) return; /* of a group that this node is only to have, or had */
+    if (!g->px) return; /* the replica is not yet created, or is dropped */
     if (!paxos_message_decode(payload, &m, entries, values, ENTRIES_MAX)) {
         n->stats.bad_frames++;
         return;
     }
-    if (m.to != g->replica) return; /* to an earlier replica here */
+    if (m.to != g->replica) return; /* addressed to an earlier replica on this node */
     if (!group_node_of(g, m.from)) group_note_non_member(g, m.from, from);
     if (group_node_of(g, m.from) != from) {
         n->stats.bad_frames++;
         return;
     }
-    if (n->wal_blocked && m.entry_count) return; /* what cannot be written is not accepted */
+    if (n->wal_blocked && m.entry_count) return; /* the WAL could not store the entries */
     if (fetch_is_redundant(g, &m, from)) return;
     for (uint32_t i = 0; i < m.entry_count; i++) {
         if (entries[i].size == values[i].size &&
@@ -442,15 +447,16 @@ void group_synced(struct group *g, uint64_t lsn)
     group_step(g, &(struct paxos_event){.type = PAXOS_EV_SYNCED, .lsn = lsn});
 }
 
-/* ---- the turn ---- */
+/* ---- the end of a loop iteration ---- */
 
 static void propose(struct group *g)
 {
     struct buf *batch = &g->shard->batch;
     list_remove(&g->batching);
     if (g->node->dead || !paxos_can_propose(g->px, (uint32_t)batch->size))
-        return; /* the window is full: the batch goes on growing */
-    /* So it does while it could not be written: fewer entries, messages and wake-ups everywhere. */
+        return; /* the window is full, so the batch keeps growing */
+    /* The batch also keeps growing while the WAL is busy. Larger batches mean fewer entries,
+     * messages and wake-ups on all nodes. */
     if (batch->size <= WIRE_CHUNK_BYTES && wal_is_batching(g->node->wal, g->node->now))
         return list_push(&g->node->batching_groups, &g->batching);
 
@@ -467,15 +473,15 @@ static void propose(struct group *g)
                                         .hash = hash64(shared_buf_bytes(v), 0)});
 }
 
-/* The configuration that is wanted goes out once nothing of this leader's waits to be proposed:
- * what was evaluated stands at the next position already. */
+/* Proposes the desired membership once the open batch is empty, because evaluated writes are
+ * already assigned to the next position. */
 static void reconfigure(struct group *g)
 {
     if (!g->desired_config.size || g->shard->batch.size || !paxos_can_reconfigure(g->px)) return;
     struct shared_buf *v = shared_buf_copy(buf_bytes(&g->desired_config));
     ASSERT(paxos_next_position(g->px) == g->shard->next);
     buf_clear(&g->desired_config);
-    g->draining = false; /* the machine takes no proposal before it is chosen */
+    g->draining = false; /* Paxos accepts no proposal until this one is chosen */
     shard_proposed_config(g->shard);
     group_step(g, &(struct paxos_event){.type = PAXOS_EV_RECONFIGURE,
                                         .value = v,
@@ -483,8 +489,8 @@ static void reconfigure(struct group *g)
                                         .hash = hash64(shared_buf_bytes(v), 0)});
 }
 
-/* Reads of this turn are good if the lease still runs now, after they were made;
- * else a quorum is asked. */
+/* Confirms this iteration's reads. They are valid if the lease still holds now, after they were
+ * executed. Otherwise a quorum must confirm the leadership. */
 static void confirm_reads(struct group *g)
 {
     struct node *n = g->node;
@@ -518,13 +524,14 @@ void group_end_iteration(struct group *g)
     }
 }
 
-/* Where thousands of groups lose their leader at once, all their campaigns together would take
- * longer than a candidate waits, again and again. So only some campaign at a time, and a few more
- * in each turn, for those may be of groups that nobody can lead. */
+/* Limits concurrent elections. If thousands of groups lost their leader and all campaigned at once,
+ * the elections would time out repeatedly. A few extra ones may start in each tick, because the
+ * running ones may belong to groups that have no quorum. */
 static bool may_campaign(struct group *g)
 {
     struct node *n = g->node;
-    if (paxos_role(g->px) != PAXOS_FOLLOWER || paxos_leader(g->px)) return true; /* it will not */
+    /* it will not start a new election */
+    if (paxos_role(g->px) != PAXOS_FOLLOWER || paxos_leader(g->px)) return true;
     if (n->campaigning >= n->config.campaigns_max &&
         n->campaigns_started >= (n->config.campaigns_max + 7) / 8)
         return false;
@@ -532,8 +539,8 @@ static bool may_campaign(struct group *g)
     return true;
 }
 
-/* A machine at rest has a deadline that each heartbeat moves on: it is told when they fail
- * (peers_changed). */
+/* A quiescent group sets no timer, because each heartbeat extends its deadline. peers_changed wakes
+ * it when the heartbeats stop. */
 void group_paxos_tick(struct group *g)
 {
     if (g->node->now >= paxos_deadline(g->px) && may_campaign(g))

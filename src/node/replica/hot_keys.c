@@ -1,6 +1,8 @@
-/* Samples of what a node leads: how long stages take, and which keys are hot. These are found as by
- * Misra and Gries ("Finding repeated elements", 1982): a key that has more than a 33rd of all is
- * among them. Weights are halved every ten seconds. */
+/* Samples the commands that this node evaluates as leader, for latency histograms and hot keys.
+ *
+ * Hot keys are found with the algorithm of Misra and Gries ("Finding repeated elements", 1982),
+ * which keeps every key that has more than 1/33 of the samples. Weights are halved every ten
+ * seconds. */
 #include "node/replica/replica.h"
 #include "base/hash.h"
 #include "redis/command/multi.h"

@@ -1,6 +1,6 @@
-/* The key table of a leader: of a key who has it locked (shard/lock_table.h), whether it was
- * written since it was watched (shard/watch.h), and who waits for it (shard/wait_table.h). Whatever
- * writes a key passes here. */
+/* Notifies everything at the leader that depends on a written key: the lock queue (lock_order.c),
+ * WATCH (shard/watch.h), blocked clients (shard/wait_table.h) and client-side caches. Every write
+ * passes through this file. */
 #include "node/replica/replica.h"
 #include "shard/key_layout.h"
 #include "shard/effects.h"
@@ -20,7 +20,7 @@ void replica_wake_all(struct group *g)
     if (g->waits.count) waits_written_all(&g->waits, g->node->replica_hooks->wake, NULL);
 }
 
-/* In each database that the evaluation wrote to: nearly always that is one. */
+/* Marks the key in every database that the command wrote to, which is nearly always one. */
 void replica_wrote_key(struct group *g, struct bytes key)
 {
     uint64_t dbs = watch_any(&g->watch) ? g->node->view.dbs_written : 0;
@@ -38,7 +38,8 @@ static void note_command(void *ctx, const struct command *cmd, const struct cmd_
     if (cmd->flags & CMD_WRITE) (void)command_keys(cmd, a, note_key, ctx);
 }
 
-/* What only reads may have deleted keys that had expired: WATCH sees for itself that they had. */
+/* Read-only commands are ignored. They may have deleted expired keys, but WATCH detects expiry by
+ * itself. */
 void replica_wrote(struct group *g, const struct command *cmd, const struct cmd_args *a)
 {
     struct cmd_args request;
@@ -53,11 +54,11 @@ void replica_wrote(struct group *g, const struct command *cmd, const struct cmd_
         multi_commands(&request, note_command, g);
     else if (cmd->first)
         (void)command_keys(cmd, &request, note_key, g);
-    else if (g->node->view.wiped) /* who watches sees for itself that its key is gone */
+    else if (g->node->view.wiped) /* WATCH detects the deletion by itself */
         replica_wake_all(g);
 }
 
-/* ---- for clients that cache ---- */
+/* ---- client-side cache invalidation ---- */
 
 void replica_invalidate_key(struct node *n, struct bytes key, uint64_t writer)
 {
@@ -87,7 +88,8 @@ static void invalidate_command(void *ctx, const struct command *cmd, const struc
         (void)command_keys(cmd, a, invalidate_key, ctx);
 }
 
-/* True: elements are changed, whose rows do not say of which key they are. */
+/* Invalidates the keys that the effects name. Returns true if the effects also change collection
+ * elements, whose rows do not contain their key. */
 static bool invalidate_effects(struct invalidator *s, struct bytes effects)
 {
     struct reader r = reader_of(effects);
@@ -101,8 +103,8 @@ static bool invalidate_effects(struct invalidator *s, struct bytes effects)
     return elements && !MUTANT(MUTANT_INVALIDATION_SKIPS_ELEMENTS);
 }
 
-/* Before it is chosen: to be told in vain harms nobody, and who reads from now on finds it, or
- * waits for it. */
+/* Invalidation is sent before the write is chosen. A needless invalidation is harmless, and any
+ * later read either sees the write or waits for it. */
 uint64_t replica_invalidate(struct group *g, const struct command *cmd, const struct cmd_args *a,
                             struct bytes touched, uint64_t writer)
 {

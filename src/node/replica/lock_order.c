@@ -1,18 +1,16 @@
 /* The rules for requests that wait for locks at a group's leader
- * (docs/internals/two-phase-commit.md, "Waiting for locks"): their order, when their claims stall,
- * and when they abort a reader. The data structures are in shard/lock_table.h and
- * shard/lock_queue.h. */
+ * (docs/internals/two-phase-commit.md): their order, when their claims stall, and when they abort a
+ * reader. The data structures are in shard/lock_table.h and shard/lock_queue.h. */
 #include "base/mutant.h"
 #include "node/replica/replica.h"
 #include "redis/internal/participant.h"
 
-#define SLOW_HOLDER      (500 * MS)  /* a claim stalls behind an owner that began this long ago */
-#define READER_IDLE      (1000 * MS) /* a reader without a command for this long is idle */
-#define IDLE_READER_WAIT (200 * MS)  /* a request waits this long for an idle reader, */
-#define ACTIVE_READER_WAIT                                                                         \
-    (2000 * MS)                  /* and this long for any other BEGIN that only read the key */
-#define POP_DEFER_MAX (100 * MS) /* for a woken client whose node has failed */
-#define RECHECK_EVERY (50 * MS)  /* the times above pass without any event */
+#define SLOW_HOLDER        (500 * MS)  /* a claim stalls behind an owner that began this long ago */
+#define READER_IDLE        (1000 * MS) /* a reader without a command for this long is idle */
+#define IDLE_READER_WAIT   (200 * MS)  /* a request waits this long for an idle reader */
+#define ACTIVE_READER_WAIT (2000 * MS) /* wait for any other BEGIN that only read the key */
+#define POP_DEFER_MAX      (100 * MS) /* bounds the wait for a woken client whose node has failed */
+#define RECHECK_EVERY      (50 * MS)  /* because the timeouts above expire without an event */
 
 void lock_order_leave(struct lock_claim **claim)
 {
@@ -29,7 +27,7 @@ void lock_order_granted(struct lock_claim **claim)
     lock_order_leave(claim);
 }
 
-/* ---- taking turns ---- */
+/* ---- queue order ---- */
 
 /* The value of lock_request.aborts_readers_before for a request that waits since `since`. */
 static uint64_t reader_cutoff(uint64_t since, uint64_t now)
@@ -39,8 +37,8 @@ static uint64_t reader_cutoff(uint64_t since, uint64_t now)
     return now - since >= IDLE_READER_WAIT && now > READER_IDLE ? now - READER_IDLE : 0;
 }
 
-/* Returns true if nothing goes before the request, and then aborts the owners in its way.
- * Otherwise sets *stalls_at, which then holds without a retry. */
+/* Returns true if the request is next in line, and then aborts the conflicting owners. Otherwise
+ * sets *stalls_at, which stays valid without a retry. */
 static bool try_proceed(struct group *g, const struct lock_request *request, uint64_t *stalls_at)
 {
     struct node *n = g->node;
@@ -127,7 +125,7 @@ void lock_order_add_key(struct group *g, const struct command *cmd, const struct
  *
  * A pop that arrives while a transaction pushes to its key waits at the leader. A client that has
  * been blocked for longer needs a round trip once it is woken, so it would lose every item to such
- * newcomers. The newcomer therefore waits once more, until the woken client has had its turn. */
+ * newcomers. The newcomer therefore waits once more, until the woken client has been served. */
 
 static void pop_defer(void *ctx, struct lock_claim *claim)
 {
@@ -135,7 +133,7 @@ static void pop_defer(void *ctx, struct lock_claim *claim)
     if (claim->deferred_until || MUTANT(MUTANT_LOCK_POP_OVERTAKES)) return;
     claim->deferred_until = g->node->now + POP_DEFER_MAX;
     claim->deferred_by = g->load;
-    claim->stalls_at = 0; /* the woken client may need a lock itself: BLMOVE over groups */
+    claim->stalls_at = 0; /* the woken client may need a lock itself: BLMOVE across groups */
 }
 
 static void pop_resume(void *ctx, struct lock_claim *claim)
@@ -146,7 +144,7 @@ static void pop_resume(void *ctx, struct lock_claim *claim)
     group_signal(g, WAIT_LOCK);
 }
 
-/* One command may write a key several times; g->load tells commands apart. */
+/* One command may write a key several times; g->load distinguishes commands. */
 static void pop_resume_later(void *ctx, struct lock_claim *claim)
 {
     const struct group *g = ctx;

@@ -1,4 +1,5 @@
-/* Who is in a group, who leads it or should, and which slots are its. */
+/* A group's membership and leadership: which nodes have its replicas, which one leads, and which
+ * one should. */
 #include "node/replica/replica.h"
 
 static uint16_t node_of_member(const struct group *g, uint16_t replica)
@@ -8,8 +9,8 @@ static uint16_t node_of_member(const struct group *g, uint16_t replica)
     return 0;
 }
 
-/* Replicas that this one's configuration does not know of spoke to it: it is behind, or they are.
- */
+/* Also finds non-members that have sent messages. Either their membership or the local one is out
+ * of date. */
 uint16_t group_node_of(const struct group *g, uint16_t replica)
 {
     uint16_t node = node_of_member(g, replica);
@@ -41,9 +42,9 @@ struct group_peer *group_peer(struct group *g, uint16_t node)
     return free;
 }
 
-/* The member that should lead, so that leaderships are spread: the one the map names, or one by the
- * group's number. Who is to leave the group is neither: it would only give the leadership away
- * again. */
+/* Spreads leaderships over the nodes: uses the leader that the cluster map names, or else picks a
+ * voter by group id. A voter that is about to leave the group is skipped, because it would only
+ * hand the leadership over again. */
 uint16_t group_preferred_leader(const struct group *g)
 {
     uint16_t voter[PAXOS_MEMBERS_MAX];
@@ -65,7 +66,8 @@ uint16_t group_leader_node(const struct group *g)
     return node ? node : g->leader_hint;
 }
 
-/* A node without a replica is not told when the leader steps down, so it counts the members. */
+/* A node without a replica is not notified when the leader steps down, so it counts the reachable
+ * members. */
 bool group_leader_is_reachable(const struct group *g)
 {
     uint16_t leader = group_leader_node(g);

@@ -1,5 +1,5 @@
-/* A replica from its opening to its end: its machine, its shard, what the log gives back at a
- * start, and the jump to a snapshot. */
+/* Opens and closes a replica: its Paxos state machine, its shard, WAL replay at startup, and the
+ * switch to an installed snapshot. */
 #include "node/replica/replica.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -42,7 +42,6 @@ bool group_open_shard(struct group *g, char *error, size_t error_size)
     return true;
 }
 
-/* A replica that the engine knows of. It takes part from group_start on. */
 bool group_open(struct group *g, const struct shard_record *r, char *error, size_t error_size)
 {
     struct node *n = g->node;
@@ -50,8 +49,8 @@ bool group_open(struct group *g, const struct shard_record *r, char *error, size
     ASSERT(!g->px && !g->shard);
     if (!paxos_config_decode(r->config, &config)) {
         snprintf(error, error_size,
-                 "group %u: the replica's record has no readable configuration; move this data "
-                 "directory away and let this node join anew",
+                 "group %u: the membership in this replica's stored record is corrupt; move the "
+                 "data directory away and let this node join again as a new member",
                  g->id);
         return false;
     }
@@ -84,8 +83,8 @@ bool group_open(struct group *g, const struct shard_record *r, char *error, size
     return true;
 }
 
-/* Where a snapshot jumped over them, the log may have entries that were accepted and never chosen:
- * a peer that fetches may not be given them (docs/internals/paxos.md, what the node owes). */
+/* Below an installed snapshot, the WAL may contain entries that were accepted but never chosen.
+ * They must not be served to followers as chosen (docs/internals/paxos.md). */
 void group_skip_wal_before_snapshot(struct group *g)
 {
     if (!MUTANT(MUTANT_SERVE_LOG_BELOW_SNAPSHOT))
@@ -104,8 +103,9 @@ void group_installed(struct group *g, const struct paxos_config *config)
     g->installed = s->installed;
     rebuild_reset(g);
     group_skip_wal_before_snapshot(g);
-    /* The configuration may be ahead of the state: whoever sent it was born with a younger one than
-     * the last that it had applied. What lies between cannot be followed without it. */
+    /* The membership may be newer than the snapshot's state, because the sender may have been
+     * created with a later membership than the last one that it applied. The entries in between
+     * cannot be followed without it. */
     paxos_installed(g->px, s->applied, s->last_valid, config, s->config_id,
                     &(struct paxos_sink){group_emit, g});
     group_config_changed(g);
@@ -151,7 +151,6 @@ static void drop_effect(void *ctx, const struct paxos_effect *fx)
     if (fx->type == PAXOS_FX_CHOSEN && fx->take_value) shared_buf_release(fx->entry->value);
 }
 
-/* The replica's machine is gone, and all that waited for its log. The shard stays. */
 void group_stop(struct group *g)
 {
     struct node *n = g->node;

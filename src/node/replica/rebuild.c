@@ -1,19 +1,21 @@
-/* A replica whose log is whole and whose state is not to be relied on gets that of a peer: its
- * store cannot be read, what it holds differs from what the others hold, or a merge was chosen that
- * it cannot follow. It votes on meanwhile; its leadership goes first, and whoever can read answers.
+/* Rebuilds a replica from a peer's snapshot when its log is intact but its data is suspect. That
+ * happens if the storage engine cannot read the data, if the state checksum differs from the other
+ * replicas', or if the replica cannot apply a chosen merge. The replica first gives up its
+ * leadership, and keeps voting during the rebuild.
  *
- * Nothing is given up that nobody else has: while no other replica could lead, it stays as it is,
- * serves what it can, and says so. What it holds goes only once a snapshot has been announced
- * (snapshot_transfer.c), and until then all may be called off. A wish is not kept on disk: what
- * gave rise to it does so again after a restart, and from the snapshot's beginning on the store
- * itself says that one is needed (shard/snapshot.h). */
+ * The last copy is never discarded. While no other replica could lead, this one keeps its data,
+ * serves the readable parts and logs an error. The data is deleted only after a snapshot has been
+ * announced (snapshot_transfer.c); until then the rebuild can be cancelled.
+ *
+ * The suspect state is not persisted, because its cause recurs after a restart. Once a snapshot has
+ * begun, the engine itself records that one is needed (shard/snapshot.h). */
 #include "node/replica/replica.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 
-#define HANDOVER_TIMEOUT                                                                           \
-    (1000 * MS) /* a leadership that nobody has taken over by then is laid down */
-#define NO_SUCCESSOR_TIMEOUT (5000 * MS) /* alone for so long, it goes on with what it has */
+#define HANDOVER_TIMEOUT (1000 * MS) /* resign if no replica has taken over by then */
+/* then the rebuild is cancelled and the local data is used */
+#define NO_SUCCESSOR_TIMEOUT (5000 * MS)
 
 void rebuild_reset(struct group *g)
 {
@@ -21,10 +23,10 @@ void rebuild_reset(struct group *g)
     g->suspect_reason = NULL;
     g->suspect = REPLICA_HEALTHY;
     g->no_successor = false;
-    g->report_due = true; /* peers are told */
+    g->report_due = true; /* report the change to peers */
 }
 
-/* Some other replica has a state, relies on it, and could lead. */
+/* Returns true if another replica has healthy data and could lead. */
 static bool has_successor(struct group *g)
 {
     if (MUTANT(MUTANT_LAST_COPY_REBUILT)) return true;
@@ -46,13 +48,14 @@ static void check_successor(struct group *g)
     if (!no_successor) g->successor_seen_at = g->node->now;
     if (no_successor && !g->no_successor)
         node_log(g->node, LOG_LEVEL_ERROR,
-                 "group %u: %s, and no other replica could take over now: it stays as it is until "
-                 "one can",
+                 "group %u: %s, and no other replica can take over now; this replica keeps its "
+                 "data until one can. Bring the group's other nodes back",
                  g->id, g->suspect_reason);
     g->no_successor = no_successor;
 }
 
-/* No snapshot has begun, and whoever could send one is gone: the state here is what there is. */
+/* Cancels the rebuild if no snapshot has begun and no replica can send one. The local data is then
+ * the only copy. */
 static void cancel_install(struct group *g)
 {
     const struct shard *s = g->shard;
@@ -69,8 +72,9 @@ static void mark_suspect(struct group *g, enum replica_health how, const char *r
     g->suspect = (uint8_t)how;
     g->suspect_since = g->successor_seen_at = n->now;
     g->suspect_reason = mem_strdup(reason);
-    node_log(n, LOG_LEVEL_WARN, "group %u: %s; the replica here is to be rebuilt from a peer",
-             g->id, reason);
+    node_log(n, LOG_LEVEL_WARN,
+             "group %u: %s; this node's replica will be rebuilt from another replica", g->id,
+             reason);
     if (how == REPLICA_SUSPECT) check_successor(g);
     group_mark_active(g);
 }
@@ -83,7 +87,7 @@ void group_rebuild(struct group *g, const char *reason)
 
 bool rebuild_on_read_error(struct group *g)
 {
-    group_rebuild(g, "its store cannot be read");
+    group_rebuild(g, "the replica's data cannot be read from the storage engine");
     g->node->replica_hooks->unreadable(g->node);
     return group_should_step_down(g);
 }
@@ -91,7 +95,7 @@ bool rebuild_on_read_error(struct group *g)
 void rebuild_on_election_error(struct group *g)
 {
     (void)rebuild_on_read_error(g);
-    g->suspect_since = 0; /* there is nothing to hand over */
+    g->suspect_since = 0; /* skip the hand-over: the term never began */
 }
 
 void rebuild_lost(struct group *g, const char *reason)
@@ -99,7 +103,7 @@ void rebuild_lost(struct group *g, const char *reason)
     mark_suspect(g, REPLICA_LOST, reason);
 }
 
-/* True: it leads no more. */
+/* Returns true once this replica no longer leads. */
 static bool step_down(struct group *g)
 {
     if (paxos_role(g->px) != PAXOS_LEADER) return true;
@@ -125,6 +129,6 @@ void rebuild_tick(struct group *g)
         return;
     }
     if (!step_down(g)) return;
-    if (g->suspect == REPLICA_SUSPECT) pins_drop(g); /* kept states are no better */
+    if (g->suspect == REPLICA_SUSPECT) pins_drop(g); /* pinned states are equally suspect */
     group_install_begin(g);
 }

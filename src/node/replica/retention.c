@@ -1,5 +1,5 @@
-/* What a replica keeps and for whom: how far it durably is, how far the others are, from where on
- * the log is needed, and when the engine has everything. */
+/* Decides how much of a group's log the WAL retains, from the durable progress of the local
+ * replica, the progress of its peers, and the flushes to the storage engine. */
 #include "node/replica/replica.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -7,9 +7,8 @@
 
 #include <errno.h>
 
-/* How far this replica knows what is chosen even after a crash: by the hints in records that are on
- * disk. Peers let go of what we told them we have, so what was chosen by others while our own write
- * was under way does not count yet. */
+/* Only chosen hints in durable WAL records count. Peers truncate their logs based on this value, so
+ * it must exclude entries that the others chose while the local write was still in flight. */
 uint64_t group_durable_chosen(struct group *g)
 {
     if (g->hint_next && wal_synced(g->node->wal) >= g->hint_next_lsn) {
@@ -20,7 +19,7 @@ uint64_t group_durable_chosen(struct group *g)
     return g->chosen_durable > group_flushed(g) ? g->chosen_durable : group_flushed(g);
 }
 
-/* A record that says `chosen` was appended. */
+/* Notes that a WAL record with this chosen position was appended. */
 void group_note_chosen_hint(struct group *g, uint64_t chosen, uint64_t wal_lsn)
 {
     if (chosen <= g->hint_last) return;
@@ -31,7 +30,7 @@ void group_note_chosen_hint(struct group *g, uint64_t chosen, uint64_t wal_lsn)
     g->hint_next_lsn = wal_lsn;
 }
 
-/* What a member would know to be chosen, and have, after a crash. */
+/* Returns the position up to which a member would have the chosen entries after a crash. */
 static uint64_t member_durable(struct group *g, const struct paxos_member *m)
 {
     if (m->replica == g->replica) return group_durable_chosen(g);
@@ -39,7 +38,6 @@ static uint64_t member_durable(struct group *g, const struct paxos_member *m)
     return gp && gp->replica == m->replica ? gp->chosen : 0;
 }
 
-/* Up to here a majority of the voters knows, and would after a crash, what is chosen. */
 uint64_t group_majority_durable(struct group *g)
 {
     uint64_t durable[PAXOS_MEMBERS_MAX];
@@ -54,16 +52,14 @@ static bool has_witness(const struct group *g)
     return has;
 }
 
-/* A node that is back before the map says so will be wanted in a moment (seed 50000014). */
+/* A dead node that is reachable again counts as alive before the map shows it, because it will be
+ * needed shortly (seed 50000014). */
 static bool is_dead_or_removed(struct node *n, uint16_t node)
 {
     uint8_t state = n->ring_node[node].state;
     return state == RING_NODE_REMOVED || (state == RING_NODE_DEAD && !node_is_reachable(n, node));
 }
 
-/* Up to here every member that is to have data has everything on its disk, and with `all` the
- * witness as well; but for those on nodes that were given up. (If all with data were, nobody can
- * say it: 0.) */
 uint64_t group_all_durable(struct group *g, bool all)
 {
     uint64_t all_durable = UINT64_MAX;
@@ -83,13 +79,13 @@ void group_peer_state(struct group *g, uint16_t node, const struct wire_state *s
 {
     struct group_peer *gp = group_peer(g, node);
     if (s->leads && paxos_installing(g->px) && !paxos_leader(g->px)) {
-        g->leader_hint = node; /* of an idle group: nobody else would tell it whom to ask */
+        g->leader_hint = node; /* in an idle group, no Paxos message would reveal the leader */
         group_signal(g, WAIT_LEADER);
     }
     if (g->ahead_leader_node == node) g->ahead_leader_node = 0;
     if (s->leads && !s->suspect && s->applied > paxos_chosen(g->px)) g->ahead_leader_node = node;
     if (!gp) return;
-    if (s->replica != gp->replica) { /* another life: what the last one had does not count */
+    if (s->replica != gp->replica) { /* a new replica: its predecessor's progress does not count */
         gp->replica = s->replica;
         gp->chosen = gp->flushed = gp->checkpoint_checksum = 0;
         gp->consistency = CONSISTENCY_UNKNOWN;
@@ -107,9 +103,10 @@ void group_peer_state(struct group *g, uint16_t node, const struct wire_state *s
     consistency_check(g, gp, s);
 }
 
-/* The leader's word on how far it is was made no earlier than it saw the heartbeat of mine that it
- * echoes with it; whoever has applied that much is no further behind than that. It must have held
- * its lease: who was deposed and does not know it yet has no idea how far others are. */
+/* The leader's STATE frame echoes one of this node's heartbeats, so it was built after that
+ * heartbeat was sent. A replica that has applied the reported position is therefore no staler than
+ * the heartbeat. The leader must have held its lease, because a deposed leader does not know the
+ * group's progress. */
 uint64_t group_staleness(struct group *g)
 {
     struct node *n = g->node;
@@ -123,14 +120,18 @@ uint64_t group_staleness(struct group *g)
     return valid_at && valid_at <= n->now ? n->now - valid_at : UINT64_MAX;
 }
 
-/* Entries may go once the engine has them here and every member has them chosen, or a snapshot of
- * it is on its way. Members that lag keep them as long as the log's quota allows; after that they
- * get a snapshot, of a leader: so never what no majority has yet, for a
- * configuration may lie there, and whoever could lead under it learns of it from this log alone
- * (seed 15000521). In a group with a witness they keep them whatever the quota: a majority may be
- * one member with data and the witness, whose log is then all that the other can learn from if the
- * first loses its disk; and a witness that lacks what no log has may not go on if the other is away
- * (snapshot_transfer.c). */
+/* An entry may be deleted once it is flushed locally and every member has it or is receiving a
+ * snapshot.
+ *
+ * For lagging members, entries are kept as long as the WAL quota allows. After that such members
+ * get a snapshot from a leader. Entries that no majority has yet are kept regardless of the quota:
+ * one may be a membership change, and a future leader under that membership can learn it only from
+ * this log (seed 15000521).
+ *
+ * A group with a witness always keeps the entries for all members. A majority may consist of one
+ * data replica and the witness, so if that replica loses its disk, the witness's log is the only
+ * source for the other one. Also, a witness that lacks deleted entries cannot continue while the
+ * other replica is down (snapshot_transfer.c). */
 void group_update_wal_floor(struct group *g)
 {
     struct node *n = g->node;
@@ -151,10 +152,10 @@ void group_update_wal_floor(struct group *g)
     g->report_due = true;
 }
 
-/* The engine may not know more than this node's own log: what was applied because others have it on
- * disk, while our write of it is still under way, waits. Else a crash could leave, at a position
- * that the engine covers, only an entry of an older ballot in the log, and it would be served to
- * peers as chosen (docs/internals/paxos.md, what the node owes). */
+/* The engine must never be ahead of the local WAL. An entry can be applied because a majority of
+ * other nodes has it while the local write is still in flight. If it were flushed, a crash could
+ * leave an entry of an older ballot in the WAL at a position that the engine covers, and that entry
+ * would be served to peers as chosen (docs/internals/paxos.md). */
 bool group_wal_covers_applied(const struct group *g)
 {
     const struct node *n = g->node;
@@ -178,14 +179,14 @@ void group_flush_done(void *ctx, struct shard *s, int error)
     group_mark_active(g);
     if (error) {
         node_log(n, LOG_LEVEL_ERROR,
-                 "group %u: flushing to the engine failed (%s); it is tried again, the log keeps "
-                 "everything meanwhile",
+                 "group %u: flushing the memtable failed (%s); retrying in 1 s, no data is lost "
+                 "because the WAL keeps it; check the disk",
                  g->id, strerror(-error));
         g->flush_retry_at = n->now + 1000 * MS;
         if (error == -ENOSPC) wal_release_spare(n->wal);
         return;
     }
-    if (s->sealed) n->state_at = 0; /* its leader waits for that word */
-    n->engine_bytes_at = 0;         /* it has grown */
+    if (s->sealed) n->state_at = 0; /* the leader waits for the report that the seal is flushed */
+    n->engine_bytes_at = 0;         /* the engine has grown */
     group_update_wal_floor(g);
 }

@@ -1,6 +1,6 @@
-/* A cut of the whole database at the leader of one of its groups: what is held, until when, and
- * what is said of that (txn/freeze.h, redis/internal/db_snapshot.h, docs/internals/snapshots.md).
- */
+/* A group leader's part in a database snapshot: it delays replies while the snapshot is being
+ * taken, and records for how long (txn/freeze.h, redis/internal/db_snapshot.h,
+ * docs/internals/snapshots.md). */
 #include "node/replica/replica.h"
 #include "base/mutant.h"
 
@@ -9,11 +9,11 @@ static void note_end(struct group *g)
     struct node_stats *s = &g->node->stats;
     s->freeze_last_ns = g->freeze.last_ns;
     if (s->freeze_max_ns < s->freeze_last_ns) s->freeze_max_ns = s->freeze_last_ns;
-    g->node->replies_ready = true; /* what was held may leave */
+    g->node->replies_ready = true; /* the delayed replies may be sent */
 }
 
-/* Moves of members do not touch slots, but nothing may follow their entry before it is chosen, so a
- * SNAP would wait for it. */
+/* A membership change counts as a change although it moves no slots: no entry may follow it until
+ * it is chosen, so a SNAP would have to wait. */
 void group_freeze_before_command(struct group *g)
 {
     struct freeze *h = &g->freeze;
@@ -46,7 +46,7 @@ bool group_freeze_delays(struct group *g, const struct reply_barrier *h)
            freeze_delays_reply(&g->freeze, g->node->now, h->read_seq != 0);
 }
 
-/* One whose time is over ends, whoever asked for it. */
+/* A freeze ends at its deadline, regardless of its coordinator. */
 void group_freeze_tick(struct group *g)
 {
     if (group_is_frozen(g)) group_mark_active(g);

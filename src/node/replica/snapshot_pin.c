@@ -1,12 +1,13 @@
-/* States of replicas that are kept for snapshots. A state is
- * kept from when the SNAP of its cut is applied, whether or not a cut comes of it: only the row in
- * group 0 makes it one, so that is asked for before anything is read. It goes with its time, when
- * the snapshot is dropped, when the replica leaves, and with the node's life: but a node that
- * starts again and applies the SNAP once more, for its store was older, keeps it again.
+/* Pins replica states for database snapshots.
  *
- * From CUT_LEASE_LEVEL on, the row in group 0 decides how long a state is kept
- * (coordinator/snapshot_lease.c). The pin's own deadline then matters only while group 0 cannot be
- * reached. */
+ * A state is pinned when the snapshot's SNAP entry is applied, even if the snapshot is later
+ * aborted. A snapshot exists only if group 0 has a row for it, so readers check that row first. A
+ * pin ends when it expires, when the snapshot is dropped, when the replica leaves, or when the node
+ * stops. A restarted node that replays the SNAP entry pins the state again.
+ *
+ * From cluster version DB_SNAPSHOT_LEASE_CLUSTER_VERSION on, the row in group 0 decides how long a
+ * state is kept (coordinator/snapshot_lease.c). The pin's own deadline then matters only while
+ * group 0 cannot be reached. */
 #include "node/replica/replica.h"
 #include "base/mem.h"
 #include "redis/internal/db_snapshot.h"
@@ -41,8 +42,8 @@ static void pin_release(struct pin *p)
     if (!p->readers) pin_end(p);
 }
 
-/* Who leads says who is prepared; who follows shows nothing to READONLY clients while its leader
- * may hold it back. */
+/* The leader records the prepared transactions for the coordinator. A follower suspends follower
+ * reads for as long as its leader may be frozen. */
 static void note_snapped(struct group *g, uint64_t snapshot_id)
 {
     struct shard *s = g->shard;
@@ -91,7 +92,7 @@ void pin_on_snap_applied(void *ctx, struct shard *s, uint64_t snapshot_id, uint6
     list_push(&g->pins, &p->link);
     n->pin_count++;
     note_snapped(g, snapshot_id);
-    trace_line("group %u: keeps position %llu for cut %016llx", g->id,
+    trace_line("group %u: pinned position %llu for database snapshot %016llx", g->id,
                (unsigned long long)p->position, (unsigned long long)snapshot_id);
 }
 

@@ -11,24 +11,26 @@ struct pin {
     uint64_t snapshot_id, position, expires_at;
     uint64_t listed_by; /* if group 0 has no row for the snapshot after this time, none will come */
     uint16_t slot_lo, slot_hi;
-    int64_t now_ms; /* of the entry: what has expired is the same wherever it is read */
+    int64_t now_ms; /* the SNAP entry's time, so that all replicas agree on expired keys */
     struct layers_pin *state;
     uint32_t readers;
-    bool dropped; /* goes with its last reader */
-    bool has_row; /* there is a row: `in` is its list of transactions */
+    bool dropped; /* freed when its last reader finishes */
+    bool has_row; /* the snapshot's row was read; `transactions` is its transaction list */
     struct buf transactions;
 };
 
-/* A SNAP was applied here: the state as it is now is kept; or (ttl_ms 0) let go of. */
+/* Shard callback for an applied SNAP entry. Pins the replica's current state for `ttl_ms`, or
+ * releases the snapshot's pin if `ttl_ms` is 0. */
 void pin_on_snap_applied(void *ctx, struct shard *s, uint64_t snapshot_id, uint64_t ttl_ms);
-void pins_tick(struct group *g); /* those whose time is over */
-void pins_drop(struct group *g); /* all of them: the replica leaves */
-void pins_free(struct group *g); /* the node ends */
+void pins_tick(struct group *g); /* releases expired pins */
+void pins_drop(struct group *g); /* releases all pins; readers may finish */
+void pins_free(struct group *g); /* frees all pins at shutdown */
 struct pin *pin_find(const struct group *g, uint64_t snapshot_id); /* NULL: none */
+/* Frees the pin at once. It must have no readers. */
 void pin_end(struct pin *p);
-/* Extends the pins of live snapshots and releases the others. `leases` is group 0's reply
- * (redis/internal/db_snapshot.h, LEASES) to a request that was sent at `asked_at`, in the node's
- * time. */
+/* Extends the pins of live database snapshots and releases the others. `leases` is group 0's reply
+ * (redis/internal/db_snapshot.h, LEASES) to a request that was sent at `requested_at`, in monotonic
+ * ns. */
 void pins_apply_leases(struct group *g, struct bytes leases, uint64_t requested_at);
 
 #endif

@@ -1,12 +1,12 @@
-/* Leaderships of a group here, one after another: each is an era. What was evaluated in one is
- * answered when the positions it saw are chosen; of an era that was lost, when their fate is known.
- */
+/* Leader terms and reply barriers. A term is one period in which this node leads a group. A reply
+ * is released once the positions that its command depends on are chosen. If the term ends first,
+ * the reply waits until the results of the term's proposals are known. */
 #include "node/replica/replica.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 
-/* What this leader meant to propose is void. */
+/* Discards the changes that this leader planned to propose. */
 static void drop_pending_changes(struct group *g)
 {
     buf_clear(&g->desired_config);
@@ -16,7 +16,8 @@ static void drop_pending_changes(struct group *g)
     g->reconcile_at = 0;
 }
 
-/* Replies of the era that ends wait for the fate of its open positions (see group_hold_state). */
+/* Replies of the ending term wait for the results of its undecided proposals (see
+ * group_barrier_state). */
 void group_term_end(struct group *g)
 {
     if (!g->leading) return;
@@ -30,7 +31,7 @@ void group_term_end(struct group *g)
     p->read_confirmed = g->read_confirmed;
     p->lost_at = g->node->now;
     ASSERT(p->end - p->first <=
-           GROUP_OPEN_PROPOSALS_MAX); /* the window is smaller (PAXOS_WINDOW_MAX) */
+           GROUP_OPEN_PROPOSALS_MAX); /* the Paxos window is smaller (PAXOS_INFLIGHT_MAX) */
 
     mem_free(g->past_terms[GROUP_PAST_TERMS - 1]);
     memmove(&g->past_terms[1], &g->past_terms[0], (GROUP_PAST_TERMS - 1) * sizeof g->past_terms[0]);
@@ -50,14 +51,15 @@ void group_term_end(struct group *g)
     drop_pending_changes(g);
     shard_end_leading(g->shard);
     g->node->replies_ready = true;
-    trace_line("group %u: leadership of era %u ended", g->id, g->term - 1);
+    trace_line("group %u: leader term %u ended", g->id, g->term - 1);
 }
 
 void group_term_begin(struct group *g)
 {
     ASSERT(!g->leading);
     g->term_ballot = paxos_promised(g->px);
-    if (g->map_unreadable || !txn_term_begin(g)) { /* a leader must know both */
+    /* a leader needs the cluster map rows and the prepared transactions */
+    if (g->map_unreadable || !txn_term_begin(g)) {
         txn_term_end(g);
         rebuild_on_election_error(g);
         return;
@@ -66,12 +68,11 @@ void group_term_begin(struct group *g)
     g->leading = true;
     g->term_started_at = g->time_at = g->node->now;
     g->time_ms = 0;
-    g->read_confirmed =
-        g->read_open++; /* rounds rise for the machine's whole life, not from era to era */
+    g->read_confirmed = g->read_open++; /* read rounds keep rising across terms */
     g->expiry.resume_ms = 0;
     g->node->stats.elections++;
     shard_begin_leading(g->shard, paxos_next_position(g->px));
-    g->node->state_at = 0; /* nodes without a replica learn from states who leads */
+    g->node->state_at = 0; /* nodes without a replica learn the leader from STATE frames */
     g->node->availability.changed = true;
     group_log(g->node, g->id, GROUP_EVENT_ELECTED,
               "this node won the election at ballot %llu.%u and serves from position %llu",
@@ -80,10 +81,9 @@ void group_term_begin(struct group *g)
     group_signal(g, WAIT_ANY_REASON);
 }
 
-/* The time by which the group's keys expire. It is never less than what its entries say. Where this
- * node's clock is behind that (it jumped back, or an earlier leader's was ahead), the group's time
- * goes on all the same, a little slower than time does, until the clock has caught up: else keys
- * would live longer by the whole jump. */
+/* The node's clock may be behind the time of the group's entries, because it jumped back or an
+ * earlier leader's clock was ahead. The group's time then keeps advancing at 15/16 of real time
+ * until the clock has caught up. Otherwise keys would live longer by the whole difference. */
 int64_t group_time_ms(struct group *g)
 {
     const struct node *n = g->node;
@@ -107,7 +107,8 @@ void group_record_proposal_result(struct group *g, const struct paxos_entry *e, 
     }
 }
 
-/* Time alone may make a fate unknown; long after that nobody asks. */
+/* Rechecks waiting replies when a term's proposal results time out, and frees the term much
+ * later. */
 void group_past_terms_tick(struct group *g)
 {
     for (int i = 0; i < GROUP_PAST_TERMS; i++) {
@@ -124,7 +125,7 @@ static enum barrier_state past_term_barrier_state(const struct node *n, const st
                                                   const struct reply_barrier *h)
 {
     if (h->read_seq > p->read_confirmed)
-        return BARRIER_NOT_DONE; /* a read that was never confirmed: ask again */
+        return BARRIER_NOT_DONE; /* an unconfirmed read must be retried */
     if (h->position < p->first) return BARRIER_READY;
     if (h->position < p->end) {
         uint8_t result = p->result[h->position - p->first];
@@ -133,7 +134,7 @@ static enum barrier_state past_term_barrier_state(const struct node *n, const st
         if (h->read_seq) return BARRIER_NOT_DONE;
         return n->now - p->lost_at > GROUP_PROPOSAL_RESULT_TIMEOUT ? BARRIER_UNKNOWN : BARRIER_WAIT;
     }
-    return BARRIER_NOT_DONE; /* of the batch that was open: never proposed */
+    return BARRIER_NOT_DONE; /* part of the open batch, which was never proposed */
 }
 
 enum barrier_state group_barrier_state(struct group *g, const struct reply_barrier *h)

@@ -1,11 +1,13 @@
-/* TRACE command ...: runs one command and answers its path with times, for people who want to see
- * how a write gets onto three disks.
+/* TRACE runs one command and returns the timed steps of its execution, to show how a write reaches
+ * the disks of a majority.
  *
- * The leader keeps a timeline for each traced request and notes when its entry was sent, was on
- * disk and was chosen; the node that the client asked adds the steps before and after. On the wire
- * a traced reply is: size of the text:4, text, the command's own reply. What is asked of a group
- * for a transaction is told in one line, which its coordinator puts beside its own (txn_trace.c).
- */
+ * The leader keeps a timeline for each traced request and records when its entry was sent, was
+ * durable and was chosen. The client's node adds the steps before and after. Between nodes a traced
+ * reply consists of the text's size (4 bytes), the text, and the command's own reply. An internal
+ * command of a transaction is reported in one line, which the coordinator adds to its own trace
+ * (txn_trace.c).
+ *
+ * cli/admin/trace_diagram.c parses these lines. */
 #include "node/replica/replica.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -16,8 +18,8 @@
 struct timeline {
     struct list link; /* node->traces */
     uint32_t group;
-    bool brief;        /* one line will do */
-    uint64_t position; /* 0: it wrote nothing */
+    bool brief;        /* report in a single line */
+    uint64_t position; /* 0: the command wrote nothing */
     uint64_t lsn;
     uint64_t began, evaluated, appended, chosen;
     uint64_t sent[NODE_NODES_MAX + 1], disk[NODE_NODES_MAX + 1];
@@ -47,7 +49,7 @@ void trace_evaluated(struct node *n, struct timeline *t, uint64_t position)
     t->position = position;
 }
 
-/* Calls `each` for the timelines of the group whose entry is at or below `upto`. */
+/* Iterates `t` over the group's timelines whose entry is at or below the given position. */
 #define TRACES_OF(n, g, upto, t)                                                                   \
     for (struct list *l_ = (n)->traces.next; l_ != &(n)->traces; l_ = l_->next)                    \
         for (struct timeline *t = LIST_OF(l_, struct timeline, link);                              \
@@ -101,8 +103,8 @@ static void put_step(struct buf *out, uint64_t began, uint64_t at, const char *t
     if (at) buf_printf(out, "%+8.1f us  %s\n", (double)(at - began) / 1000.0, text);
 }
 
-/* Of a part of a transaction: what became of its entry, if it has one. Times are us since it was
- * evaluated. */
+/* Reports the entry of a transaction's internal command, if it wrote one. Times are microseconds
+ * since its evaluation. */
 static void report_line(struct node *n, const struct timeline *t, struct buf *out)
 {
     if (!t->position) return;
@@ -118,7 +120,7 @@ static void report_line(struct node *n, const struct timeline *t, struct buf *ou
         buf_printf(out, "%schosen +%.1f us", sign, (double)(t->chosen - t->evaluated) / 1000.0);
 }
 
-/* What the leader knows, as text. */
+/* Appends the leader's steps to `out`, as text. */
 void trace_report(const struct group *g, const struct timeline *t, struct buf *out)
 {
     char text[160];
@@ -132,8 +134,8 @@ void trace_report(const struct group *g, const struct timeline *t, struct buf *o
     put_step(out, t->began, t->evaluated, text);
     if (!t->position) {
         put_step(out, t->began, t->evaluated,
-                 "leader: nothing written; answered under the leader's lease (or a quorum's word), "
-                 "checked after the read");
+                 "leader: nothing written; the leader's lease (or a quorum) confirmed the "
+                 "leadership after the read");
         return;
     }
     snprintf(text, sizeof text,

@@ -1,11 +1,12 @@
-/* Who is prepared in a group, as a replica knows it that does not lead: what a transaction's client
- * was told may have effects there that are not done yet, and a READONLY client is not to miss them.
- * Kept from the first such question on until the replica leads, or is another one. */
+/* Tracks a group's prepared transactions on a follower. A transaction may be reported as committed
+ * before its writes are applied here, and a follower read (READONLY) must not miss them. The set is
+ * maintained from the first follower read until the replica becomes leader or is reopened. */
 #include "base/mutant.h"
 #include "node/replica/replica.h"
 #include "redis/internal/participant.h"
 
-/* Where transactions over groups go on, each write of the log keeps their keys locked. */
+/* After a transaction record, the WAL writes without a batching delay for this long, because each
+ * WAL write extends the time that the transaction's keys stay locked. */
 #define HURRY_FOR (50 * MS)
 
 static void prepared_put(void *ctx, struct bytes key, struct bytes value)
@@ -23,7 +24,7 @@ void txn_row_applied(void *ctx, struct shard *s, struct bytes key, struct bytes 
     struct txn_id id;
     (void)s;
     if (g->node->wal)
-        wal_suspend_batching(g->node->wal, g->node->now + HURRY_FOR); /* else it is replayed */
+        wal_suspend_batching(g->node->wal, g->node->now + HURRY_FOR); /* NULL during WAL replay */
     if (!g->prepared_known || !txn_row_id(key, &id)) return;
     struct lock_owner *o = locks_find(&g->prepared, id);
     if (o) locks_drop(&g->prepared, o);

@@ -1,5 +1,5 @@
-/* Transactions over groups, at the leader of one of their groups: what of it is in memory alone:
- * its locks. What is asked of a group, and what is kept in it: redis/internal/participant.h. */
+/* The in-memory locks of cross-group transactions at a participant group's leader. The
+ * participant's commands and persistent records are in redis/internal/participant.h. */
 #include "base/assert.h"
 #include "redis/command/scan_txn.h"
 #include "base/hash.h"
@@ -9,13 +9,10 @@
 #include "redis/internal/participant.h"
 
 #define SCAN_LOCK_TIMEOUT                                                                          \
-    (200 * MS) /* for all keys of a group, while the writers of others wait for it                 \
-                */
+    (200 * MS) /* for all keys of a group; other groups' writers wait meanwhile */
 #define TXN_PAUSE_DURATION (500 * MS)
-#define RESHAPE_WAIT_MAX                                                                           \
-    (10000 * MS)                  /* the deadline of a transaction, unless BEGIN sets another      \
-                                   */
-#define RESHAPE_LAPSE (2000 * MS) /* a split or merge that is silent this long was called off */
+#define RESHAPE_WAIT_MAX   (10000 * MS) /* a transaction's default deadline */
+#define RESHAPE_LAPSE      (2000 * MS)  /* a split or merge idle for this long was cancelled */
 
 struct txn_id txn_new_id(struct node *n)
 {
@@ -23,9 +20,9 @@ struct txn_id txn_new_id(struct node *n)
     return (struct txn_id){(uint64_t)n->identity.node << 48 | incarnation, ++n->txn_seq};
 }
 
-/* Later than whatever this node has heard of: clocks may differ by hours, and a node whose clock is
- * behind would else be the older one for ever (Lamport, "Time, Clocks, and the Ordering of Events
- * in a Distributed System", 1978). */
+/* The age is later than every age that this node has seen. Clocks may differ by hours, and
+ * otherwise the transactions of a node with a slow clock would always be the oldest (Lamport,
+ * "Time, Clocks, and the Ordering of Events in a Distributed System", 1978). */
 uint64_t txn_age(struct node *n)
 {
     uint64_t wall = (uint64_t)n->wall_ms << 20;
@@ -33,7 +30,7 @@ uint64_t txn_age(struct node *n)
     return n->txn_clock;
 }
 
-/* ---- around an evaluation ---- */
+/* ---- before and after an evaluation ---- */
 
 struct slot_check {
     const struct group *group;
@@ -46,7 +43,7 @@ static void check_slot(void *ctx, enum lock_mode mode, struct bytes key)
     p->here &= group_has_slot(p->group, txn_slot(mode, key));
 }
 
-/* What is locked here must be the group's, whatever the coordinator's map said. */
+/* Locked keys must belong to this group, even if the coordinator's cluster map is out of date. */
 static bool items_are_here(const struct group *g, struct bytes items)
 {
     struct slot_check p = {g, locks_items_valid(items)};
@@ -54,15 +51,16 @@ static bool items_are_here(const struct group *g, struct bytes items)
     return p.here;
 }
 
-/* What was prepared here may have been answered, although its effects are not done yet: a command
- * that walks over keys waits for all of it, as one that names a key does for who has that locked.
- * It waits for nobody who is prepared later, and nobody waits for it. */
+/* A prepared transaction may have been reported as committed before its writes are applied. A
+ * command that scans keys therefore waits for all transactions that were prepared when it arrived.
+ * It does not wait for later ones, and it blocks none. */
 static bool may_scan(struct group *g, uint64_t arrived_at)
 {
     return MUTANT(MUTANT_SCAN_IGNORES_PREPARED) || !locks_any_committing_by(&g->locks, arrived_at);
 }
 
-/* Who wants all keys would never find them free where transactions overlap. */
+/* Pauses younger transactions, because a request for all keys would starve while transactions
+ * overlap. */
 static void pause_younger(struct group *g, uint64_t age, bool has)
 {
     if (g->node->now < g->txn_pause_until && g->txn_pause_age < age) return;
@@ -93,7 +91,7 @@ struct lock_owner *txn_lock_local(struct group *g, uint64_t age, const struct co
     if (is_paused(g, age)) return NULL;
     if (*claim) age = (*claim)->request.start;
     if (*claim && !(*claim)->request.acquires)
-        lock_order_leave(claim); /* replaced by one for locks */
+        lock_order_leave(claim); /* replaced by a claim that takes locks */
     struct txn_id id = *claim ? (*claim)->request.id : txn_new_id(g->node);
     txn_items(cmd, a, LOCK_EXCLUSIVE, &items);
     (void)txn_lock_more_local(g, id, age, buf_bytes(&items), claim);
@@ -110,7 +108,7 @@ static bool admits_in_order(struct group *g, const struct command *cmd, const st
     if (!claim || cmd->fanout != CMD_FANOUT_NONE)
         return txn_admits(&g->locks, cmd, a, g->node->now);
     if (cmd->kind != CMD_IS_LOCK) return lock_order_admits_command(g, cmd, a, claim);
-    if (!txn_lock_request(&g->locks, a, &request)) return true; /* it is refused */
+    if (!txn_lock_request(&g->locks, a, &request)) return true; /* the evaluation will reject it */
     if (!lock_order_admits_locks(g, &request, claim) ||
         !txn_admits(&g->locks, cmd, a, g->node->now))
         return false;
@@ -141,9 +139,9 @@ bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_ar
         bool late = !may && group_due(g, arrived_at + SCAN_LOCK_TIMEOUT);
         pause_younger(g, txn_start(a), may || late);
         if (late && locks_find(&g->locks, id)) locks_drop(&g->locks, locks_find(&g->locks, id));
-        may |= late; /* to be told that it has lost */
+        may |= late; /* the evaluation reports the abort to the coordinator */
     }
-    if (!may && cmd->fanout != CMD_FANOUT_NONE) (void)txn_drain(g); /* FLUSHALL: all keys */
+    if (!may && cmd->fanout != CMD_FANOUT_NONE) (void)txn_drain(g); /* FLUSHALL needs all keys */
     return may;
 }
 
@@ -160,7 +158,8 @@ void txn_after_evaluate(struct group *g, const struct command *cmd, const struct
     if (cmd->kind != CMD_IS_HOLDS) group_signal(g, WAIT_LOCK);
 }
 
-/* Who is not prepared yet must try again: it may itself wait for one that this keeps out. */
+/* Unprepared transactions are aborted, because they may be waiting for one that the pause
+ * blocks. */
 bool txn_drain(struct group *g)
 {
     struct lock_owner *next;
@@ -198,14 +197,15 @@ void txn_drain_end(struct group *g)
     group_signal(g, WAIT_LOCK);
 }
 
-/* A group that is sealed had nobody prepared or decided, nor ever will: that it can say. */
+/* A sealed group has no prepared or decided transaction and never will, so it can still reply to
+ * queries about transactions. */
 bool txn_allowed_when_sealed(const struct group *g, const struct command *cmd)
 {
     bool applies = txn_is_group_command(cmd) && cmd->kind != CMD_IS_LOCK && !g->locks.owners;
     return applies && group_serves(g) && !paxos_transferring(g->px);
 }
 
-/* ---- leaderships ---- */
+/* ---- leader terms ---- */
 
 static void restore(void *ctx, struct bytes key, struct bytes value)
 {
@@ -218,7 +218,8 @@ static void restore(void *ctx, struct bytes key, struct bytes value)
     (void)locks_restore(&g->locks, id, r.start, state, r.items, value, g->node->now);
 }
 
-/* No two leaderships give the same tokens: an owner's is of the one that began it (G1). */
+/* Lock tokens differ between leader terms, so a token identifies the term that created its owner
+ * (G1). */
 bool txn_term_begin(struct group *g)
 {
     locks_clear(&g->locks);

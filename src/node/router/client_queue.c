@@ -1,21 +1,21 @@
-/* A client's answers stand in a line, in the order of its commands; and how much may wait in it. */
+/* A client's reply queue, which keeps replies in command order, and the limits on its size. */
 #include "node/router/request.h"
 #include "base/assert.h"
 #include "base/mem.h"
 
 #include <stdio.h>
 
-#define CLIENT_QUEUED_REPLIES_MAX 4096 /* in flight on one connection, before its input waits */
-#define CLIENT_REPLY_BYTES_MAX    IO_OUT_HIGH /* bytes, but for the last of them */
-#define CLIENT_REQUEST_BYTES_MAX  (8u << 20)  /* bytes of arguments that its requests hold */
-#define REPLY_CREDIT_MIN          1024u /* for a reply; so some 1000 of a client are under way */
-#define REPLY_CREDIT_MAX                                                                           \
-    (256u << 10) /* without asking: larger ones come one by one (flow_control.c) */
+#define CLIENT_QUEUED_REPLIES_MAX 4096        /* per connection; then its input is paused */
+#define CLIENT_REPLY_BYTES_MAX    IO_OUT_HIGH /* the last reply may exceed this */
+#define CLIENT_REQUEST_BYTES_MAX  (8u << 20)  /* arguments that its requests hold */
+/* bytes; allows about 1000 requests per client in flight */
+#define REPLY_CREDIT_MIN 1024u
+#define REPLY_CREDIT_MAX (256u << 10) /* larger replies must request credit (flow_control.c) */
 
-#define SLOWLOG_ARGS_MAX      32 /* of a command, and bytes of each, that are kept, as in Redis; */
+#define SLOWLOG_ARGS_MAX      32 /* arguments per command and bytes per argument, as in Redis */
 #define SLOWLOG_ARG_BYTES_MAX 128
 #define SLOWLOG_PENDING_BYTES_MAX                                                                  \
-    (64u << 10) /* ... for answers of one client that are under way: then only names */
+    (64u << 10) /* per client; beyond it only command names are kept */
 
 static void put_slowlog_args(struct buf *out, const struct command *cmd,
                              const struct cmd_args *args)
@@ -51,7 +51,8 @@ static void save_args(struct client *c, struct queued_reply *a)
     a->args_size = (uint32_t)(c->args_buf.size - before);
 }
 
-/* Of an answer that `ran`, whose words begin there. Their array is in `storage`. */
+/* Decodes the arguments that were saved at offset `at` for an evaluated command. Their array is
+ * built in `storage`. */
 static struct cmd_args saved_args_at(const struct client *c, const struct queued_reply *a,
                                      size_t at, struct buf *storage)
 {
@@ -97,7 +98,7 @@ static struct queued_reply *reply_add(struct client *c)
     return &c->replies[(c->reply_head + c->reply_count++) & (c->reply_capacity - 1)];
 }
 
-/* Is the command now answered to be silent? Its effects happen, its reply does not leave. */
+/* Returns true if CLIENT REPLY suppresses the current command's reply. The command still runs. */
 static bool reply_silent(struct client *c)
 {
     enum client_reply_mode mode = c->reply_mode;
@@ -149,7 +150,7 @@ void client_push(struct client *c, struct bytes push)
     c->pushes_after = c->reply_seq + c->reply_count;
 }
 
-/* By those that came before, so that most replies fit. */
+/* Based on the client's recent replies, so that most replies fit. */
 static size_t initial_credit(const struct client *c)
 {
     size_t credit = c->reply_expected + c->reply_expected / 4;
@@ -158,7 +159,7 @@ static size_t initial_credit(const struct client *c)
                                        : credit;
 }
 
-/* For its i-th answer. */
+/* Creates the request for the client's i-th queued reply. */
 static struct request *request_for(struct client *c, uint32_t i)
 {
     struct request *r = request_new(c->node);
@@ -187,8 +188,8 @@ struct request *client_queue_request(struct client *c)
     return r;
 }
 
-/* Answers before this one cannot be sent again: what stands behind them is of several groups, or
- * may wait for ever, and has not waited for them. */
+/* Returns the index of the first queued command that may be resent. Earlier ones may not, because a
+ * later cross-group or blocking command has started without waiting for them. */
 static uint32_t first_resendable(const struct client *c)
 {
     for (uint32_t i = c->reply_count; i && !MUTANT(MUTANT_RESENT_LATE); i--) {
@@ -222,7 +223,7 @@ void client_requeue_lost(struct client *c)
             r->keyed = a->slot >= 0;
             r->slot = (uint16_t)a->slot;
             r->sent = n->replies_ready = true;
-            c->request_epoch = 0; /* nothing overtakes it */
+            c->request_epoch = 0; /* later commands must not overtake it */
             request_evaluated(r);
         }
         reply_buf_at += a->size;
@@ -262,7 +263,7 @@ void client_note_write(struct client *c, uint32_t group)
     c->written[group / 64] |= 1ull << group % 64;
 }
 
-/* Do as many replies wait for it, or are on their way, as may? */
+/* Returns true if the client's buffered and reserved replies exceed the limit. */
 bool client_reply_buffer_full(const struct client *c)
 {
     size_t replies =
@@ -320,7 +321,7 @@ void client_resume_pipeline(struct client *c)
     client_update_pause(c);
 }
 
-/* ---- what a READONLY client has seen ---- */
+/* ---- monotonic reads for READONLY clients ---- */
 
 static struct read_floor *read_floor_of(struct client *c, uint32_t group)
 {
@@ -335,7 +336,8 @@ static struct read_floor *read_floor_of(struct client *c, uint32_t group)
     return &c->read_floors[group];
 }
 
-/* What it did before it said so was not noted: it may be all that anybody was told here. */
+/* The client's earlier commands were not tracked, so assume that it has seen everything that any
+ * client of this node has. */
 void client_set_readonly(struct client *c)
 {
     struct node *n = c->node;

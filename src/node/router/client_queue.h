@@ -1,26 +1,32 @@
-/* A client: its connection, and the line in which its answers wait. */
+/* A client connection (struct client) and its reply queue. Commands may finish in any order, but
+ * their replies leave in command order, so each command has one entry in the queue. Threading:
+ * event loop only. */
 #ifndef SYNOD_NODE_ROUTER_CLIENT_QUEUE_H
 #define SYNOD_NODE_ROUTER_CLIENT_QUEUE_H
 
 #include "node/groups/groups.h"
 #include "redis/protocol/resp.h"
 
-struct queued_reply { /* one a command, in order */
+struct queued_reply { /* one per command, in command order */
     struct reply_barrier barrier;
-    uint32_t size; /* bytes that are next in client->held: its reply, unless it has a request */
+    uint32_t size; /* size of its reply in client->reply_buf; unused if it has a request */
     bool silent;   /* CLIENT REPLY OFF or SKIP */
     uint64_t began;
-    const struct command *command; /* NULL: there is no such */
-    uint32_t args_size; /* its words, next in client->said: as SLOWLOG shows them, or all of */
+    const struct command *command; /* NULL: unknown command */
+    /* Size of its arguments in client->args_buf: complete if evaluated_command is set, otherwise
+     * shortened for SLOWLOG. */
+    uint32_t args_size;
     uint32_t user_id;
     uint8_t version, db;
     int16_t slot;
-    const struct command
-        *evaluated_command; /* what was evaluated at once, and may have to be again; or NULL */
+    /* The command that was evaluated at once, kept so that it can be resent after a leader change;
+     * or NULL. */
+    const struct command *evaluated_command;
     struct request *request;
 };
 
-/* SKIP_NEXT: CLIENT REPLY SKIP itself is being answered (with nothing). */
+/* State of CLIENT REPLY. SKIP_NEXT means that the CLIENT REPLY SKIP command itself is being
+ * processed, which gets no reply either. */
 enum client_reply_mode {
     CLIENT_REPLY_ON,
     CLIENT_REPLY_OFF,
@@ -28,7 +34,9 @@ enum client_reply_mode {
     CLIENT_REPLY_SKIP
 };
 
-/* When its node goes away (shutdown.c). ALONE: it wants no address. */
+/* Whether the client wants a notification when this node shuts down (shutdown.c). ON includes
+ * another node's address to reconnect to, NO_ADDRESS omits it, and SENT means that the client has
+ * been notified. */
 enum client_handoff {
     CLIENT_HANDOFF_OFF,
     CLIENT_HANDOFF_ON,
@@ -36,55 +44,60 @@ enum client_handoff {
     CLIENT_HANDOFF_SENT
 };
 
-/* What a READONLY client may have seen of a group, or written there (client.c). */
+/* For a READONLY client and one group: how far a follower must have caught up, so that the client
+ * never reads older data than it has already read or written. */
 struct read_floor {
-    uint64_t position;        /* a replica that has applied that has all of it; */
-    uint64_t after_reply_seq; /* ... once the answers before this one have left */
+    uint64_t position; /* a follower must have applied this log position */
+    /* `position` is complete once all replies before this one are sent */
+    uint64_t after_reply_seq;
 };
 
 struct client {
     struct list link;    /* node->clients */
-    struct list waiting; /* node->waiting while it has answers, unless is_dormant (client.c) */
+    struct list waiting; /* in node->clients_with_replies, unless is_dormant (client.c) */
     struct node *node;
     struct io_conn *conn;
     uint64_t id;
     uint8_t version;
     uint8_t db; /* SELECT */
     struct resp_args args;
-    struct queued_reply *replies; /* ring */
+    struct queued_reply *replies; /* ring buffer */
     uint32_t reply_head, reply_count, reply_capacity;
-    uint64_t reply_seq;   /* of answers[head] */
-    struct buf reply_buf; /* replies of evaluated answers, in order, from held_at on */
+    uint64_t reply_seq;   /* sequence number of replies[reply_head] */
+    struct buf reply_buf; /* encoded replies of evaluated commands, in order, from reply_buf_at */
     size_t reply_buf_at;
-    uint32_t request_count;           /* answers with a request */
-    size_t request_bytes;             /* of arguments that these requests hold */
-    size_t reserved_bytes;            /* of their replies: what they may be at most, or are */
-    size_t reply_expected;            /* bytes, of the next of their replies, by those that came */
-    uint64_t request_epoch;           /* leader_epoch when the oldest of them was made */
-    struct request *pipeline_blocker; /* nothing is parsed before it is done */
-    bool paused, closing;             /* closing: after the answers left */
-    bool in_doubt;                    /* it is closed in the place of its next answer */
-    size_t unread_bytes;              /* bytes that waited for it to read, at the last look */
-    uint64_t progress_at;             /* when it was last seen that it reads, or need not */
+    uint32_t request_count; /* queued replies that have a request */
+    size_t request_bytes;   /* bytes of arguments that those requests hold */
+    /* bytes reserved for their replies: the limit, or the size once known */
+    size_t reserved_bytes;
+    size_t reply_expected;            /* expected size of their next reply, from earlier ones */
+    uint64_t request_epoch;           /* node->leader_epoch when the oldest of them was created */
+    struct request *pipeline_blocker; /* no further command is parsed until this request is done */
+    bool paused, closing;             /* closing: close once all replies are sent */
+    bool in_doubt;                    /* close the connection instead of sending the next reply */
+    size_t unread_bytes;              /* output that it had not read at the last check */
+    uint64_t progress_at;             /* when it last read output, or had none to read */
     uint8_t reply_mode, handoff;
     bool readonly, no_evict, no_touch;
-    struct user *user;        /* of node->access */
-    uint32_t user_id;         /* users_ticket */
-    bool authenticated;       /* it has shown that it is that */
-    bool needs_auth;          /* ... or must yet */
-    const char *close_reason; /* why it gets nothing more, and is closed soon; NULL: it is not */
-    struct list monitor;      /* in node->access.monitors, or alone */
-    bool deferred;            /* its next command waits for a later look: CLIENT PAUSE, limits */
-    bool fenced;              /* ... or for all its answers to leave */
-    bool expects_to_block;    /* it waited for a key, and will most likely again (blocked.c) */
-    uint32_t lag_max_ms;      /* READONLY: how stale a read may be */
-    struct read_floor *read_floors; /* [group]; NULL: it never said READONLY */
+    struct user *user;  /* points into node->access */
+    uint32_t user_id;   /* from users_request_id */
+    bool authenticated; /* it has authenticated as `user` */
+    bool needs_auth;    /* it must authenticate before it may run commands */
+    /* if set, it gets no more output and is closed soon for this reason */
+    const char *close_reason;
+    struct list monitor; /* in node->access.monitors, or unlinked */
+    bool deferred;       /* its next command waits for a later tick: CLIENT PAUSE or a limit */
+    bool fenced;         /* its next command waits until all its replies are sent */
+    /* its last blocking command had to wait, so the next probably will (blocked.c) */
+    bool expects_to_block;
+    uint32_t lag_max_ms;            /* READONLY: staleness limit for follower reads */
+    struct read_floor *read_floors; /* by group id; NULL: it never sent READONLY */
     uint32_t read_floor_count;
-    bool stalled;           /* its next command waits for code that group 0 may have (script.c), */
-    uint64_t stalled_since; /* since then; 0: it does not, nor did */
-    bool script_fetched, script_failed; /* ... and the answer to that has come; it was none */
+    bool stalled; /* its next command waits: it is deferred, or needs script code (script.c) */
+    uint64_t stalled_since; /* when the wait for script code began; 0: it has not waited */
+    bool script_fetched, script_failed; /* the fetch of that code has finished; it failed */
     bool stalled_for_functions;
-    struct restore_task *restore;  /* RESTORE: its payload is being read (restore.c) */
+    struct restore_task *restore;  /* RESTORE payload that is being parsed (restore.c) */
     struct subscriber *subscriber; /* its subscriptions (pubsub_bus.h); NULL: none */
     struct tracker *tracker;       /* CLIENT TRACKING (tracking.c); NULL: off */
     uint64_t pushes_after;
@@ -95,74 +108,91 @@ struct client {
     char name[64], lib_name[64], lib_version[32];
     uint64_t created_at, active_at;
     int64_t created_ms;
-    const struct command *last_command; /* NULL: none, or no such */
-    struct buf args_buf; /* blobs: words of the commands under way, from said_at on */
+    const struct command *last_command; /* NULL: none, or unknown command */
+    struct buf args_buf; /* arguments of commands in progress, as blobs, from args_buf_at */
     size_t args_buf_at;
-    uint64_t terms_ended; /* as the node had it when its answers were last looked at */
+    uint64_t terms_ended; /* node->terms_ended when its replies were last checked */
     uint64_t commands, in_bytes;
 };
 
 /* ---- client_queue.c ---- */
+/* Clears client->pipeline_blocker, so that the client's next command can be parsed. */
 void client_resume_pipeline(struct client *c);
-void client_update_pause(struct client *c); /* or goes on, if it may */
-struct request *
-client_queue_request(struct client *c); /* adds an answer that waits for the returned request */
-void client_queue_reply(struct client *c, struct reply_barrier barrier,
-                        size_t reply_start); /* the reply was appended to c->held */
-/* The same for a command that was evaluated here, for this slot (-1: none). */
+/* pauses or resumes reading, as client_must_pause requires */
+void client_update_pause(struct client *c);
+/* Creates a request for the current command and queues a reply that waits for it. */
+struct request *client_queue_request(struct client *c);
+/* Queues the reply that was appended to c->reply_buf at offset `reply_start`. It is sent once
+ * `barrier` is ready. */
+void client_queue_reply(struct client *c, struct reply_barrier barrier, size_t reply_start);
+/* Like client_queue_reply, for a command that this node evaluated as leader. Saves the command, so
+ * that it can be resent if the leadership is lost. `slot` is -1 if it has none. */
 void client_queue_evaluated(struct client *c, struct reply_barrier barrier, size_t reply_start,
                             const struct command *cmd, const struct cmd_args *a, int32_t slot);
-/* Those of them whose leadership has ended become requests: what was not done is sent again. */
+/* Turns the queued replies whose leader term has ended into requests, so that commands that did not
+ * take effect are resent to the new leader. */
 void client_requeue_lost(struct client *c);
-/* Appends the words of its first answer as SLOWLOG shows them: blobs. */
+/* Appends the arguments of the client's oldest queued command to `out` as blobs, shortened as
+ * SLOWLOG shows them. */
 void client_put_slowlog_args(const struct client *c, struct buf *out);
-/* The i-th of those that have not left. */
+/* Returns the i-th queued reply; 0 is the oldest. */
 static inline struct queued_reply *client_reply_at(const struct client *c, uint32_t i)
 {
     return &c->replies[(c->reply_head + i) & (c->reply_capacity - 1)];
 }
-/* What it has not asked for leaves at once, or behind the answers before `pushes_after`. */
+/* Sends an out-of-band message, such as a pub/sub message, to the client. It is sent at once, or
+ * queued if replies before sequence number c->pushes_after are still waiting. */
 void client_push(struct client *c, struct bytes push);
 void client_charge_bytes(struct client *c, struct request *r, size_t bytes);
-/* Its reply takes so much of what the client may have waiting. */
+/* Sets how many bytes of its client's output limit are reserved for the request's reply. */
 void client_reserve_reply(struct request *r, size_t bytes);
-/* It is this client that others wait for: what is there for it is not read, or under way. */
+/* Returns true if the client delays its own requests: it is not reading its output, or its oldest
+ * request waits for the transfer of a large reply. */
 bool client_is_slow_reader(const struct client *c);
-/* Its turn has come: all before it was answered, and read. */
+/* Returns true if `r` is the client's oldest request and the client has read enough of its earlier
+ * replies. */
 bool client_is_next_reply(const struct client *c, const struct request *r);
-/* May what waited here be evaluated now? Else its reply would pile up behind others. */
+/* Returns true if the waiting request may be evaluated now. Returns false if its reply would only
+ * add to a full output buffer. */
 bool client_can_take_reply(const struct client *c, const struct request *r);
 void client_note_write(struct client *c, uint32_t group);
-/* READONLY: what it sees from now on never goes back, not behind its own writes either. */
+/* Enables follower reads (READONLY). From now on the client's reads are monotonic and include its
+ * own writes. */
 void client_set_readonly(struct client *c);
 void client_raise_read_floor(struct client *c, uint32_t group, uint64_t visible_position);
-/* Its last answer, which has not left yet, is of this group. */
+/* Notes that the client's newest queued command went to this group. The client gets no follower
+ * read there until that reply is sent. */
 void client_note_pending_group(struct client *c, uint32_t group);
-/* Has the replica here all that it may have seen? */
+/* Returns true if the local replica of `g` has applied everything that this READONLY client may
+ * have read or written. */
 bool client_may_follower_read(struct client *c, const struct group *g);
-/* Its time begins now: what it waited before does not count (SLOWLOG). */
+/* Restarts the command's duration for SLOWLOG, so that the time for which it was blocked does not
+ * count. */
 void client_restart_timing(struct client *c, const struct request *r);
-size_t client_in_flight(
-    const struct client *c); /* bytes of commands under way, and of replies that have not left */
+/* Returns the bytes held for the client's unfinished commands and unsent replies. */
+size_t client_in_flight(const struct client *c);
 bool client_reply_buffer_full(const struct client *c);
 bool client_must_pause(const struct client *c);
-/* Of its first answer; NULL: that has none. */
+/* Returns the request of the client's oldest queued reply, or NULL if there is none. */
 const struct request *client_first_request(const struct client *c);
 
 /* ---- route.c ---- */
-/* A script came to keys of other groups, or (false) did not though it might have: the next time it
- * begins as a transaction, or does not. */
+/* Records whether this script accessed keys of several groups. If it did, its next run starts as a
+ * cross-group transaction. */
 void script_note_cross_group(struct node *n, const struct command *cmd, const struct cmd_args *a,
                              bool cross_group);
 bool script_known_cross_group(struct node *n, const struct command *cmd, const struct cmd_args *a);
-#define SLOT_CROSS_GROUP (-2) /* of a command whose keys are of several groups */
-/* The group of a command's keys; or answers the error and returns NULL. Keys of several
- * groups: NULL, no answer, and *slot is SLOT_SEVERAL. */
+#define SLOT_CROSS_GROUP (-2) /* the command needs a cross-group transaction */
+/* Returns the group that owns the command's keys, and sets *slot to the first key's slot (-1: no
+ * keys). For invalid arguments, writes an error to `out` and returns NULL. If the command needs a
+ * cross-group transaction, returns NULL without a reply and sets *slot to SLOT_CROSS_GROUP. */
 struct group *route_group(struct client *c, const struct command *cmd, const struct cmd_args *a,
                           int32_t *slot, struct reply *out);
-/* The slot of its first key, or that it names; -1: none. */
+/* Returns the slot of the command's first key, or the slot that it names explicitly; -1 if there is
+ * none. */
 int32_t route_slot(struct node *n, const struct command *cmd, const struct cmd_args *a);
-/* The one group of all its keys, and the slot of the first; else NULL. */
+/* Returns the group that owns all keys of the command, and sets *slot to the first key's slot.
+ * Returns NULL if there are no keys or they span groups. */
 struct group *route_keys(struct node *n, const struct command *cmd, const struct cmd_args *a,
                          uint16_t *slot);
 

@@ -1,9 +1,9 @@
-/* Commands without keys that concern all groups (DBSIZE, KEYS, FLUSHALL): a parent request with a
- * child for each range of slots that is one group's, or (RANDOMKEY, SCAN) for one group after
- * another; the children's replies are combined as the command table says.
+/* Commands without keys that concern all groups, such as DBSIZE, KEYS and FLUSHALL. A parent
+ * request has one child for each group's range of slots. RANDOMKEY and SCAN visit the groups one
+ * after another instead. The command table defines how the children's replies are combined.
  *
- * Clients of a server that redirects ask every master and add up: there a node reads its own slots
- * only. */
+ * In redirect mode, clients query every master and combine the results themselves, so a node reads
+ * only the slots that it leads. */
 #include "node/router/request.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -11,14 +11,13 @@
 
 #include <stdio.h>
 
-#define PAGE_BYTES (1u << 20) /* of SCAN: no other group is asked for more */
-#define CHILD_REPLY_CREDIT                                                                         \
-    (16u << 10) /* for a group's reply; a larger one comes when it is asked for */
+#define PAGE_BYTES         (1u << 20)  /* a SCAN page of this size visits no further group */
+#define CHILD_REPLY_CREDIT (16u << 10) /* a larger reply must request credit */
 
 static void parent_finish(struct request *p);
 
-/* Groups that have slots: those of the map, and one that was just born here; but for one that was
- * just taken over here. */
+/* Includes the groups in the cluster map and a split child that was just created here. Excludes a
+ * group that was just merged into another. */
 bool fanout_includes(const struct group *g)
 {
     if (g->merged_into || ring_is_merged_away(&g->row)) return false;
@@ -42,7 +41,7 @@ struct request *fanout_child(struct request *parent, uint32_t group, uint16_t sl
     return r;
 }
 
-/* The end of the slots from `slot` on that are of one group, as the map has it. */
+/* Returns the end of the run of slots from `slot` that belong to one group, at most `most`. */
 static uint16_t range_end(const struct node *n, uint16_t slot, uint16_t most)
 {
     uint32_t group = n->slot_group[slot];
@@ -50,14 +49,14 @@ static uint16_t range_end(const struct node *n, uint16_t slot, uint16_t most)
     return slot;
 }
 
-/* Is it another node's to answer for? */
+/* Returns true in redirect mode if clients read this group from another node. */
 static bool belongs_to_other_master(const struct request *parent, uint32_t group)
 {
     const struct node *n = parent->node;
     return n->config.redirect && !parent->writes && !group_master_is_local(n->group[group]);
 }
 
-/* Every slot is some child's: groups may split and merge meanwhile. */
+/* Children cover slot ranges, not groups, because groups may split and merge meanwhile. */
 static void fanout_slots(struct request *parent, uint16_t slot_lo, uint16_t slot_hi)
 {
     struct node *n = parent->node;
@@ -79,10 +78,11 @@ void fanout_narrow(struct request *child)
 
 /* ---- SCAN ----
  *
- * A page has no end at the end of a group: clients take one without keys for the end of the walk,
- * and a walk over many small groups would need as many calls. */
+ * A page continues across group boundaries. Some clients treat an empty page as the end of the
+ * scan, and a scan over many small groups would otherwise need one call for each. */
 
-/* Asks the group that has `place` for what is left of COUNT (the last one counts). */
+/* Sends SCAN to the cursor's group with the remaining count. The appended COUNT overrides the
+ * client's. */
 static void scan_send(struct request *p, uint16_t slot)
 {
     uint32_t count = p->args.count + 2;
@@ -130,8 +130,8 @@ static void scan_begin(struct request *p)
     scan_next(p);
 }
 
-/* Adds what a group gave (redis/command/scan.c). Where one cannot be asked the page ends before it.
- */
+/* Adds one group's result (redis/command/scan.c). After an error, the page ends before that
+ * group. */
 static void scan_add(struct request *p, struct parsed_reply got)
 {
     struct parsed_reply cursor, examined, keys;
@@ -191,7 +191,7 @@ static void flush_begin(struct request *p)
         fanout_slots(p, 0, SLOT_COUNT);
 }
 
-/* A page has come, or its keys are deleted. */
+/* Handles the reply to a SCAN, or to the UNLINK of its keys. */
 static void delete_add(struct request *p, struct parsed_reply got)
 {
     struct parsed_reply cursor, examined, keys, key;
@@ -207,16 +207,17 @@ static void delete_add(struct request *p, struct parsed_reply got)
         mem_free(v);
     } else {
         reply_errorf(&(struct reply){&p->reply, p->version},
-                     "UNKNOWN at least %lld keys are deleted, but not all: send it again. The last "
-                     "step said: %.*s",
+                     "UNKNOWN at least %lld keys were deleted, but not all; send the command "
+                     "again. The last step failed with: %.*s",
                      (long long)p->sum, (int)got.bytes.size, (const char *)got.bytes.data);
         p->failed = true;
     }
 }
 
-/* ---- all of them ---- */
+/* ---- all fan-out commands ---- */
 
-/* One group after another, from a random one on: until one answers, or all have said nil. */
+/* Tries the groups in order, from a random one, until one returns a value or all have returned
+ * nil. */
 static void fanout_next_group(struct request *parent)
 {
     const struct node *n = parent->node;
@@ -277,7 +278,7 @@ static void parent_finish(struct request *p)
     request_done(p);
 }
 
-/* Adds one group's reply to what the parent has. */
+/* Combines one group's reply with the parent's result so far. */
 static void parent_add(struct request *p, struct bytes reply)
 {
     struct parsed_reply got = reply_parse(reply);
@@ -288,11 +289,12 @@ static void parent_add(struct request *p, struct bytes reply)
         delete_add(p, got);
     } else if (how == CMD_FANOUT_CURSOR && (!error || p->sum)) {
         scan_add(p, got);
-    } else if (error || (how == CMD_FANOUT_ANY && got.type != REPLY_TYPE_NIL)) { /* the answer */
+        /* this reply is final */
+    } else if (error || (how == CMD_FANOUT_ANY && got.type != REPLY_TYPE_NIL)) {
         buf_clear(&p->reply);
         buf_append_bytes(&p->reply, reply);
         p->failed = true;
-    } else if (p->wait_replicas) { /* what the least replicated group has */
+    } else if (p->wait_replicas) { /* the minimum over all groups */
         if (got.number < p->sum) p->sum = got.number;
     } else {
         p->sum += got.number;

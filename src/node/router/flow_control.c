@@ -1,20 +1,23 @@
-/* Room for replies between nodes, and the order of what waits at a leader.
+/* Credit-based flow control for replies between nodes, and the order of forwarded requests at a
+ * leader.
  *
- * A node that forwards a command says how much room it has for the reply: what its client's last
- * replies took, 256 KiB at most. A leader that finds the reply to be larger does nothing, says what
- * it takes, and keeps the command; what came behind it from the same client waits too. The node
- * lets it come when all before it has been answered and read, and not too much is under way from
- * that leader. So replies that nobody can take are not computed, and what a node may be sent is
- * known before it is: for each client IO_OUT_HIGH and one reply, of large ones ALLOWED_MAX a
- * leader. */
+ * A node that forwards a command includes a credit: the bytes that it can accept for the reply. The
+ * credit follows the client's recent replies and is at most 256 KiB. If the reply would be larger,
+ * the leader discards the evaluation, reports the size and keeps the command. Later commands of the
+ * same client wait behind it.
+ *
+ * The forwarding node grants the credit once the client has read all earlier replies and few enough
+ * bytes are in flight from that leader. So replies that cannot be delivered are not computed, and a
+ * node's incoming data is bounded: IO_OUT_HIGH plus one reply per client, and PEER_CREDIT_MAX of
+ * large replies per leader. */
 #include "node/router/request.h"
 #include "base/assert.h"
 #include "base/hash.h"
 
-#define PEER_CREDIT_MAX  (8u << 20) /* bytes, or one reply */
-#define BUSY_PEER_CREDIT 4096u      /* for a reply to a peer that has IO_OUT_HIGH to read already */
+#define PEER_CREDIT_MAX  (8u << 20) /* bytes; a single reply may exceed it */
+#define BUSY_PEER_CREDIT 4096u      /* for a peer whose connection backlog exceeds IO_OUT_HIGH */
 
-/* ---- where the client is ---- */
+/* ---- at the forwarding node ---- */
 
 static void send_credit(const struct request *r, uint64_t id, size_t credit)
 {
@@ -43,12 +46,12 @@ void credit_on_request(struct request *r, struct bytes size)
 {
     struct reader in = reader_of(size);
     uint64_t needed = reader_u64(&in);
-    credit_release(r); /* it may have grown since it was allowed */
+    credit_release(r); /* the reply may have grown since an earlier grant */
     r->credit_needed = in.bad || needed > REPLY_MAX ? REPLY_MAX : needed ? (size_t)needed : 1;
     list_push(&r->node->credit_waiters, &r->credit_link);
 }
 
-/* Its turn has come, and not too much is under way. */
+/* Returns true if the reply is next for its client and the leader's total credit allows it. */
 static bool may_grant(const struct request *r)
 {
     const struct request *root = r->parent ? r->parent : r;
@@ -83,7 +86,7 @@ void credit_cancel(struct request *r, bool all)
 
 size_t credit_available(const struct request *r)
 {
-    if (!r->origin) return REPLY_MAX; /* its client is here */
+    if (!r->origin) return REPLY_MAX; /* the requester is on this node */
     if (MUTANT(MUTANT_REPLY_CREDIT_IGNORED)) return REPLY_MAX;
     if (!r->origin_conn || r->credit_needed || r->reply_credit == REPLY_MAX) return r->reply_credit;
     bool busy = io_conn_backlog(r->origin_conn) > IO_OUT_HIGH;
@@ -96,7 +99,7 @@ void credit_request(struct request *r)
     struct buf size = {0};
     r->awaits_credit = true;
     r->credit_needed = n->reply_bytes_needed;
-    if (!r->origin_conn) { /* nobody will ever allow it */
+    if (!r->origin_conn) { /* the connection is closed, so no credit can arrive */
         r->abandoned = true;
         group_signal(n->group[r->group], WAIT_ANY_REASON);
         return;
@@ -108,8 +111,8 @@ void credit_request(struct request *r)
     buf_deinit(&size);
 }
 
-/* Nobody reads what it would answer. What it writes is done all the same, as if it were alone, but
- * for what it would take from a queue. */
+/* The reply will not be read. A write is still executed, unless it is a blocking pop, which would
+ * lose the item. */
 static void discard_reply(struct request *r)
 {
     r->abandoned = !r->writes || r->command->blocks_on;
@@ -139,7 +142,7 @@ void credit_received(struct peer *p, const struct wire_command *w)
     group_signal(n->group[r->group], WAIT_ANY_REASON);
 }
 
-/* ---- order ---- */
+/* ---- per-client order at the leader ---- */
 
 static uint64_t key_of(const struct request *r)
 {
@@ -157,7 +160,7 @@ bool order_queue_behind(struct request *r)
     return true;
 }
 
-/* A first one that has not been tried yet has just replaced one that timed out. */
+/* A head that has not been tried yet has just replaced one that timed out. */
 bool order_head_is_lock_blocked(const struct request *r)
 {
     const struct request *first = map_get(&r->node->order_heads, key_of(r));
@@ -172,8 +175,8 @@ void order_become_head(struct request *r)
     map_put(&r->node->order_heads, key_of(r), r);
 }
 
-/* The next one takes its place in the group's waiting list, with all that are behind; the last
- * place, if their asker has used up the slice. */
+/* The next follower takes the request's place in the group's queue and inherits the other
+ * followers. It goes to the end of the queue if the time slice is used up. */
 void order_advance(struct request *r)
 {
     struct node *n = r->node;

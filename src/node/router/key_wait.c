@@ -1,5 +1,5 @@
-/* At a leader: a SYNOD AWAIT that finds nothing waits in the key table until one of its keys is
- * written (redis/command/blocking.h, frontend/blocked.c). */
+/* The leader's side of blocking commands. A SYNOD AWAIT that finds no data waits in the group's
+ * wait table until one of its keys is written (redis/command/blocking.h, frontend/blocked.c). */
 #include "node/router/request.h"
 #include "base/hash.h"
 #include "redis/command/blocking.h"
@@ -13,14 +13,15 @@ void key_wait_set_age(struct request *q)
     buf_deinit(&waited);
 }
 
-/* Of those who take something one is told in each database, of those who only read all are. */
+/* Returns the waiter's wake-up class. A write wakes one consumer of each class and database, and
+ * all waiters that only read (class 0). */
 static uint64_t class_of(const struct blocking_item *item, uint8_t db)
 {
     switch (item->kind) {
     case 's':
     case 'S': return 0;
     case 'g': return hash64(item->arg, db) | 1u << 8;
-    default: return item->kind | 0x20u | (uint64_t)db << 9; /* in small letters */
+    default: return item->kind | 0x20u | (uint64_t)db << 9; /* lowercase */
     }
 }
 
@@ -48,7 +49,7 @@ void key_wait_begin(struct request *r, struct group *g)
     key_wait_set_age(r);
     struct reader in = reader_of(r->args.v[2]);
     uint64_t waited = reader_u64(&in),
-             now = r->origin ? r->arrived_at : r->node->now; /* when it said so */
+             now = r->origin ? r->arrived_at : r->node->now; /* when the wait time was measured */
     blocking_await_items(&r->args, add_item, &p);
     if (g->lock_queue.pops) blocking_await_items(&r->args, found_empty, g);
     list_remove(&r->link);

@@ -32,7 +32,7 @@ void last_reply_to_request(void *request)
     bool of_client = !(cmd->flags & (CMD_INTERNAL | CMD_GROUP | CMD_SYSTEM)) ||
                      cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE;
     if (!of_client || r->maybe_executed || r->traced)
-        return; /* doubt: an earlier try may have been done */
+        return; /* an earlier attempt may have taken effect */
     if (r->origin_conn)
         send_to_origin(r);
     else if (r->client)

@@ -1,10 +1,10 @@
 /* The last reply of a node that crashes while it evaluates a client's command.
  *
  * Without it, the command looks like any other whose leader died: a forwarding node or a client
- * library sends it to the next leader, which crashes too. So the signal handler tries to answer it
- * with an error. The error is true, because effects leave a node only at the end of a loop
- * iteration. This is best effort: it needs an idle socket and a crash on the event loop's thread.
- */
+ * library resends it to the next leader, which crashes too. So the signal handler tries to reply
+ * with an error. The error's claim that nothing changed is true, because writes leave a node only
+ * at the end of a loop iteration. This is best effort: it needs an idle socket and a crash on the
+ * event loop's thread. */
 #ifndef SYNOD_NODE_ROUTER_LAST_REPLY_H
 #define SYNOD_NODE_ROUTER_LAST_REPLY_H
 
@@ -16,7 +16,8 @@
 
 /* Callbacks for crash_note.on_crash (base/crash.h). */
 void last_reply_to_request(void *request); /* a struct request that is being evaluated */
-void last_reply_to_client(void *client); /* a struct client whose command has no answer entry yet */
+/* a struct client whose command has no queued reply yet */
+void last_reply_to_client(void *client);
 
 static inline bool last_reply_is(struct bytes reply)
 {

@@ -1,21 +1,18 @@
-/* Commands that take long. A command is a function of a view, so it may as well run
- * on another thread over a state that stands still: so who walks a million keys or fields, or
- * compares two long texts, holds up nobody.
+/* Runs long commands on a pool thread, over a pinned state of the group, so that they do not stall
+ * the event loop. Every command starts on the event loop. After some milliseconds of work its view
+ * aborts it (VIEW_LONG_RUNNING), and it restarts here.
  *
- * Each read begins on the reactor. Once it has done work for some milliseconds its view refuses
- * (VIEW_LONG), and it begins again here. The state is one moment's between question and answer: it
- * is kept once all that was pending is applied, so that a client sees what it wrote itself, and the
- * answer leaves once the leadership at that moment is confirmed, like that of any read.
+ * Reads. The state is pinned once all pending writes are applied, so a client sees its own writes.
+ * The reply leaves once the leadership at that moment is confirmed, as for any read. A prepared
+ * transaction may have been reported as committed while the pinned state lacks its writes but
+ * contains later ones. So the read restarts if a transaction that is prepared in the pinned state
+ * has locked its keys. The leader's lock table cannot decide this, because it also reflects writes
+ * that are not yet applied (seed 70000044).
  *
- * A transaction's client may have been told that it is committed while its effects are not in that
- * state yet, but in that state are those of who came after it. So whoever is prepared there bars
- * the keys that the read names, and it begins again; that its keys were free at the leader does not
- * say so, for that knows of effects that are not applied (seed 70000044).
- *
- * One that writes (or an EXEC) is a transaction whose coordinator is the leader itself. It locks
- * its keys first, in the turn in which what it watches was looked at; others go on reading them.
- * Its effects are done by an evaluation like any other, if it has the locks still; else it begins
- * again, as old as it was. */
+ * Writes and EXEC. The command runs as a transaction that the leader coordinates. It first locks
+ * its keys, in the same loop iteration in which its WATCH keys were checked; other clients can
+ * still read them. If it still holds the locks afterwards, an ordinary evaluation applies its
+ * effects. Otherwise it restarts and keeps its age. */
 #include "node/router/request.h"
 #include "base/assert.h"
 #include "base/hash.h"
@@ -28,10 +25,10 @@
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 
-/* ---- rows lent to a command, until it ends ---- */
+/* ---- row copies that live until the command ends ---- */
 
 struct copied_row {
-    struct copied_row *next; /* the next one with this hash */
+    struct copied_row *next; /* the next row with the same hash */
     size_t key_size, value_size;
     uint8_t data[]; /* the key, then the value */
 };
@@ -71,28 +68,30 @@ void row_copies_free(struct row_copies *l)
 }
 
 struct offload {
-    struct users *users; /* held: the node may get others meanwhile */
+    struct users *users; /* a reference, because the node's users may be replaced meanwhile */
     struct request *r;
     struct group *group;
-    uint32_t term;                /* in which what follows was looked at */
-    struct txn_id id;             /* that has its locks; seq 0: it is a read */
-    struct offload_result result; /* view NULL: not yet */
+    uint32_t term;                /* the fields below are valid only in this leader term */
+    struct txn_id id;             /* owner of its locks; seq 0: the command is a read */
+    struct offload_result result; /* view is NULL until the result is ready */
     uint64_t after_position;
-    struct layers_pin *state; /* NULL: that is not applied yet */
+    struct layers_pin *state; /* NULL until after_position is applied */
     struct reply_barrier barrier;
     uint16_t slot_lo;
     int64_t now_ms;
     uint64_t seed;
     size_t reply_bytes_needed;
-    /* whoever reads */
+    /* regardless of the available credit */
     struct budget_work job;
     struct view view;
     struct buf reply;
     struct row_copies copies;
-    struct lock_table locks;  /* beside a read: who may keep a key from expiring; else its own */
-    struct buf missing_locks; /* locks (items) of keys that it came to, and has not */
+    /* For a read: a copy of the group's locks, which can keep keys from expiring. Otherwise its own
+     * locks. */
+    struct lock_table locks;
+    struct buf missing_locks; /* lock items for keys that it accessed but has not locked */
     struct engine_iter *scan;
-    struct buf lo, hi; /* of the group's rows */
+    struct buf lo, hi; /* key range of the group's rows */
     bool failed, lock_blocked, watches_valid, needs_more_locks;
 };
 
@@ -113,7 +112,8 @@ void offload_free(struct request *r)
 {
     struct offload *a = r->offload;
     if (!a) return;
-    if (a->needs_more_locks) lock_order_leave(&r->claim); /* the claim was this owner's */
+    /* the claim belongs to this lock owner */
+    if (a->needs_more_locks) lock_order_leave(&r->claim);
     if (owner_of(a)) {
         locks_drop(&a->group->locks, owner_of(a));
         group_signal(a->group, WAIT_LOCK);
@@ -143,7 +143,7 @@ static enum view_result source_range(void *ctx, struct bytes lo, struct bytes hi
                                      view_each *each, void *each_ctx)
 {
     struct offload *a = ctx;
-    ASSERT(!reverse); /* no command does */
+    ASSERT(!reverse); /* no offloadable command scans in reverse */
     return result_of(a, layers_pin_range(a->state, lo, hi, each, each_ctx));
 }
 
@@ -156,8 +156,8 @@ static enum view_result source_get(void *ctx, struct bytes key, struct bytes *va
         layers_pin_get(a->state, &a->scan, buf_bytes(&a->lo), buf_bytes(&a->hi), key, &found);
     *value = (struct bytes){0};
     if (r != ENGINE_FOUND) return result_of(a, r);
-    /* The copies stay until the whole request ends, an EXEC too, so they have a count of their own.
-     */
+    /* The copies live until the whole request ends, even an EXEC, so they are counted
+     * separately. */
     size_t needed = a->copies.bytes + found.size + a->view.memory;
     if (needed > a->view.memory_max && !MUTANT(MUTANT_OFFLOAD_ROWS_UNCHECKED)) {
         view_refuse(&a->view, VIEW_MEMORY);
@@ -177,8 +177,9 @@ static bool prepared_row(void *ctx, struct bytes key, struct bytes value)
     return true;
 }
 
-/* Whether the keys that it names are free in that state. Who names none has waited for all that was
- * prepared as it came, and `after` covers that. */
+/* Returns true if a transaction that is prepared in the pinned state has locked the read's keys. A
+ * scan has already waited for all transactions that were prepared when it arrived, and
+ * after_position covers those. */
 static bool is_lock_blocked(struct offload *a)
 {
     const struct request *r = a->r;
@@ -196,7 +197,8 @@ static bool is_lock_blocked(struct offload *a)
     return lock_blocked;
 }
 
-/* Keys that it has not named (SORT BY) are locked too, and it runs again. */
+/* Undeclared keys (SORT BY) are collected in missing_locks; the command is rerun once it has
+ * them. */
 static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
 {
     struct offload *a = ctx;
@@ -221,13 +223,14 @@ static void run(void *ctx)
     if (a->lock_blocked || a->failed) return;
     command_run(r->command, v, &r->args, &out);
     if (!v->missed) view_compact(v);
-    row_copies_free(&a->copies); /* the reply may wait for long */
+    row_copies_free(&a->copies); /* the reply may wait for a long time */
     a->reply_bytes_needed = replica_reply_bytes_needed(v, 0);
 }
 
-/* ---- the answer ---- */
+/* ---- the reply ---- */
 
-/* What it met that has expired is deleted, as by any read (G9): what was seen gone stays gone. */
+/* Deletes the expired keys that the read encountered, as any read does, so that they cannot
+ * reappear (G9). */
 static void expire(void *ctx, struct view *v)
 {
     struct offload *a = ctx;
@@ -246,7 +249,7 @@ static void expire(void *ctx, struct view *v)
     }
 }
 
-/* False: it cannot be written now. */
+/* Returns false if the deletions cannot be written now. */
 static bool delete_expired(struct offload *a)
 {
     struct request *r = a->r;
@@ -292,11 +295,11 @@ static void done(void *ctx)
     if (r->lock_blocked) {
         lock_order_add_key(g, r->command, &r->args, &a->view, &r->claim);
         offload_free(r);
-        return group_mark_active(g); /* again at the next look: the lock may be gone by now */
+        return group_mark_active(g); /* retry at the next tick: the lock may already be released */
     }
     if (a->lock_blocked) {
         offload_free(r);
-        group_signal(g, WAIT_ANY_REASON); /* again */
+        group_signal(g, WAIT_ANY_REASON); /* retry */
         return;
     }
     if (a->id.seq && !a->job.over_budget && !a->failed) {
@@ -325,7 +328,7 @@ static void done(void *ctx)
             replica_reply_refused(&out, &a->view, 0);
     } else if (!delete_expired(a)) {
         offload_free(r);
-        group_signal(g, WAIT_ANY_REASON); /* again */
+        group_signal(g, WAIT_ANY_REASON); /* retry */
         return;
     } else {
         buf_deinit(&r->reply);
@@ -339,7 +342,7 @@ static void done(void *ctx)
     request_evaluated(r);
 }
 
-/* ---- the state ---- */
+/* ---- pinning the state ---- */
 
 static struct offload *offload_new(struct request *r, struct group *g)
 {
@@ -401,7 +404,7 @@ static void pin_state(struct offload *a, struct group *g)
         v->watches_unchanged = a->watches_valid;
         v->effects_max = s->effects_max;
     } else {
-        v->events = 0; /* they come of `expire` */
+        v->events = 0; /* `expire` publishes the keyspace events */
         v->locks = &a->locks;
     }
 }
@@ -409,7 +412,7 @@ static void pin_state(struct offload *a, struct group *g)
 bool offload_step(struct request *r, struct group *g)
 {
     struct offload *a = r->offload;
-    if (!a) { /* who locks a key later finds it expired too, if this does */
+    if (!a) { /* a transaction that locks a key later also finds it expired if this read does */
         a = offload_new(r, g);
         a->now_ms = group_time_ms(g);
         locks_copy(&a->locks, &g->locks);

@@ -1,12 +1,13 @@
-/* Commands on their way. A command for a group that is led here is evaluated at once; otherwise it
- * becomes a request: it waits (for a leader, for room, for a block from the disk), or is forwarded
- * to the leader's node, or is spread over all groups.
+/* The life of a request. A command for a group that this node leads is evaluated at once if
+ * possible. Otherwise it becomes a request, which waits (for a leader, for capacity, for a disk
+ * read), is forwarded to the leader's node, or fans out to all groups.
  *
- * Order. Commands of one client to one group are done in the order in which they came: those
- * forwarded travel one connection and are evaluated as they arrive; one that cannot be evaluated
- * yet stops what comes behind it from the same client (`barrier` here, the group's waiting list at
- * the leader); what came back after a change of leader is sent again one by one, and none before
- * all that is under way to its group came back. */
+ * One client's commands for one group run in arrival order:
+ * - Forwarded commands use one connection and are evaluated as they arrive.
+ * - A command that must wait blocks the client's later ones: by client->pipeline_blocker on the
+ *   client's node, and by the group's queue at the leader.
+ * - Commands that return after a leader change are resent one at a time, and only after all of the
+ *   client's commands in flight to that group have returned. */
 #include "node/router/request.h"
 #include "base/assert.h"
 #include "base/crash.h"
@@ -26,16 +27,16 @@
 #include <stdio.h>
 
 #define MISSES_MAX                                                                                 \
-    12 /* then the reactor itself reads: a value larger than every cache would miss for ever */
+    12 /* then read synchronously: a value larger than the cache would miss forever */
 #define FETCH_KEYS              1024u
 #define EARLY_REJECT_MARGIN     (1000 * MS)
-#define DEADLINE_CHECK_INTERVAL (250 * MS) /* at least: time may stand still for one */
+#define DEADLINE_CHECK_INTERVAL (250 * MS) /* longest interval, because deadlines can be paused */
 #define DEADLINE_CHECK_NS_PER_REQUEST                                                              \
-    1000u                 /* ns, for each request: a look takes a few per cent of that */
-#define SPARES_MAX  1024u /* requests that ended serve again: forwarding allocates nothing, */
-#define SPARE_BYTES 1024u /* as long as arguments and reply are no larger than this */
+    1000u                 /* shortest interval; a check takes a few percent of it */
+#define SPARES_MAX  1024u /* finished requests are recycled, so forwarding does not allocate */
+#define SPARE_BYTES 1024u /* requests with larger buffers are not recycled */
 
-/* ---- making and ending ---- */
+/* ---- creating and ending ---- */
 
 struct request *request_new(struct node *n)
 {
@@ -90,8 +91,8 @@ static size_t args_size(const struct cmd_args *a)
     return size;
 }
 
-/* The request's own copy of the arguments: an array of slices, and behind it, or if they are large
- * in memory that others may hold too, their bytes. */
+/* The copy is an array of slices in r->bytes. The argument bytes follow it, or are in a shared
+ * buffer if they are large. */
 void request_set_command(struct request *r, const struct command *cmd, const struct cmd_args *a,
                          uint8_t version)
 {
@@ -126,7 +127,7 @@ struct request *request_new_parent(struct client *c, const struct command *cmd,
     return r;
 }
 
-/* Its answer, should one come, is for nobody. */
+/* Forgets a forwarded request, so that a late reply is ignored. */
 static void unmap(struct request *r)
 {
     if (!r->mapped) return;
@@ -143,8 +144,8 @@ void request_set_messages(struct request *r, struct bytes messages)
     if (r->client) client_charge_bytes(r->client, r, messages.size);
 }
 
-/* A client's requests end in their order, as their answers leave: so that is the order of what it
- * publishes, and who hears of it finds all that it wrote before. */
+/* A client's requests are freed in order, as their replies are sent. Its messages are therefore
+ * published in order, and a subscriber can read all of the client's earlier writes. */
 static void publish(struct request *r)
 {
     if (r->state == REQUEST_DONE) buf_append_bytes(&r->node->messages, buf_bytes(&r->messages));
@@ -188,8 +189,8 @@ void request_free(struct request *r)
     }
 }
 
-/* A group's waiting list may hold requests of the same asker behind this one; a parent's children
- * are in many. */
+/* The group's queue may hold later requests of the same requester. A parent's children are in many
+ * groups. */
 void request_wake(struct request *r)
 {
     struct node *n = r->node;
@@ -209,8 +210,8 @@ void request_wake_pipeline(const struct client *c)
     }
 }
 
-/* The client's barrier is gone: the next of its requests that waits becomes it, so that nothing new
- * overtakes them. */
+/* The client's pipeline blocker is done. Its next waiting request becomes the blocker, so that new
+ * commands cannot overtake it. */
 static void next_pipeline_blocker(struct client *c)
 {
     struct request *next = NULL;
@@ -224,8 +225,8 @@ static void next_pipeline_blocker(struct client *c)
         client_resume_pipeline(c);
 }
 
-/* What is read of a traced reply goes to the client as an array of lines and the command's own
- * reply, or to the coordinator apart. `wire` is text and reply as above. */
+/* Unpacks a traced reply; trace.c describes the format of `wire`. A client gets an array of the
+ * trace lines and the command's reply. A coordinator gets the two separately. */
 void trace_reply(struct request *r, struct bytes wire)
 {
     struct node *n = r->node;
@@ -235,7 +236,7 @@ void trace_reply(struct request *r, struct bytes wire)
                  reply = bytes_of(in.at, reader_remaining(&in));
     const struct group *g = n->group[r->group];
 
-    if (in.bad) reply = wire, report = (struct bytes){0}; /* an error, sent as it is */
+    if (in.bad) reply = wire, report = (struct bytes){0}; /* a plain error reply */
     if (r->report) {
         buf_append_bytes(r->report, report);
         buf_append_bytes(&r->reply, reply);
@@ -254,7 +255,7 @@ void trace_reply(struct request *r, struct bytes wire)
     r->reply = combined;
 }
 
-/* A traced reply carries the leader's report in front (trace.c). */
+/* Puts the leader's trace in front of the reply (trace.c). */
 static void wrap_traced(struct request *r)
 {
     struct buf report = {0}, combined = {0};
@@ -276,7 +277,7 @@ static void wrap_traced(struct request *r)
     }
 }
 
-/* That this try was refused says nothing of the one before. */
+/* The failure of this attempt does not prove that the earlier attempt failed, so report UNKNOWN. */
 static void keep_outcome_unknown(struct request *r)
 {
     if (request_outcome(r).status == REPLY_STATUS_OK) return;
@@ -330,7 +331,7 @@ void request_done(struct request *r)
     }
 }
 
-/* Only for what was certainly not done (request_status has the other case). */
+/* Only for requests that certainly had no effect; request_fail also handles unknown outcomes. */
 static void request_error(struct request *r, const char *text)
 {
     r->refused = true;
@@ -349,13 +350,13 @@ static void time_out(struct request *r)
     request_error(r, timeout_text(cause));
 }
 
-/* Nothing new of its client is done before this is settled. */
+/* Queues the request for a retry. Its client's new commands wait until it is done. */
 static void requeue(struct request *r)
 {
     ASSERT(r->group < r->node->group_count);
     buf_clear(&r->messages);
     request_wait(r, r->node->group[r->group]);
-    r->wait_reason = WAIT_LEADER; /* another one, or the same after a tick */
+    r->wait_reason = WAIT_LEADER; /* retry on a leader change, or after a tick */
     if (r->client && !r->client->pipeline_blocker) r->client->pipeline_blocker = r;
     request_wake_pipeline(r->client);
 }
@@ -398,8 +399,9 @@ void request_fail(struct request *r, enum wire_status status)
     end_with_status(r, status, status == WIRE_UNKNOWN ? ERR_OUTCOME_UNKNOWN : ERR_LEADER_CHANGED);
 }
 
-/* Frees a request that is `gone` and was not evaluated. The node that called off a blocking command
- * keeps a half-closed connection open until it knows whether an item was taken. */
+/* Frees a request that is `abandoned` and was not evaluated. A node that cancelled a blocking
+ * command gets a status, because it keeps a half-closed connection open until it knows whether an
+ * item was taken. */
 static void request_drop(struct request *r)
 {
     r->origin && r->command->blocks_on ? request_fail(r, WIRE_NOT_DONE) : request_free(r);
@@ -423,7 +425,7 @@ static void prefetch_lock_item(void *ctx, enum lock_mode mode, struct bytes key)
     if (mode < LOCK_RECORD) prefetch_key(ctx, key);
 }
 
-/* Who misses one of many keys will miss others: they are fetched in one go. */
+/* If one of many keys misses the cache, others probably will too, so fetch all of them at once. */
 static void prefetch_other_keys(struct request *r)
 {
     buf_clear(&r->fetch.extra_keys);
@@ -469,8 +471,8 @@ static enum attempt waits_for(struct request *r, struct group *g, enum wait_reas
     return ATTEMPT_WAITING;
 }
 
-/* Where a request that must wait stands: in its group's list, in order; a LOCK before those of
- * younger transactions, which it would have to end else, once they have what both want. */
+/* The queue is FIFO, except that a LOCK goes before the LOCKs of younger transactions. Otherwise it
+ * would have to abort them after they took the contended keys. */
 void request_wait(struct request *r, struct group *g)
 {
     struct list *before = &g->waiting;
@@ -484,7 +486,6 @@ void request_wait(struct request *r, struct group *g)
     group_mark_active(g);
 }
 
-/* ... and is looked at in this turn. */
 void request_start(struct request *r, uint32_t group)
 {
     lock_order_leave(&r->claim);
@@ -493,7 +494,8 @@ void request_start(struct request *r, uint32_t group)
     group_signal(r->node->group[group], WAIT_ANY_REASON);
 }
 
-/* Something of its client that came later was done, or may be, in the group that it was for. */
+/* Returns true if a later command of the same client has run, or may have run, in the request's
+ * group. */
 static bool later_command_started(const struct request *r)
 {
     const struct client *c = r->client;
@@ -506,8 +508,9 @@ static bool later_command_started(const struct request *r)
     return false;
 }
 
-/* A script came to keys of other groups, or a split has parted those of a command, so it becomes a
- * transaction over groups: where its client is. That script begins as one from then on. */
+/* A script reached keys of other groups, or a split separated the command's keys. The command
+ * becomes a cross-group transaction on its client's node. The script will start as one from now
+ * on. */
 static void become_cross_group(struct request *r)
 {
     if (r->origin) {
@@ -534,7 +537,8 @@ void request_evaluated(struct request *r)
     n->replies_ready = true;
 }
 
-/* In a later step: its arguments may still be those of a frame (request_remote). */
+/* The offload starts on a later attempt, because the arguments may still point into a received
+ * frame (request_from_peer). */
 static enum attempt start_offload(struct request *r, struct group *g)
 {
     r->long_running = true;
@@ -552,7 +556,7 @@ static void resume_after_slice(struct slice_waiter *w)
     request_try(r, r->node->group[r->group]);
 }
 
-/* Nothing in its group is signalled: who stands before it there has been tried. */
+/* The group is not signalled, because the requests before this one have already been tried. */
 static enum attempt wait_for_slice(struct request *r, struct group *g)
 {
     r->slice.resume = resume_after_slice;
@@ -560,8 +564,9 @@ static enum attempt wait_for_slice(struct request *r, struct group *g)
     return waits_for(r, g, WAIT_LEADER);
 }
 
-/* These heed the budget. Of what nodes ask each other only what carries a client's
- * commands, and a LOCK that is answered by rows: an empty one keeps a transaction alive. */
+/* Returns true for client work, which the memory budget applies to. Of the internal commands, that
+ * includes those that carry a client's commands, and a LOCK that returns rows. An empty LOCK is
+ * only a keepalive. */
 static bool is_for_client(const struct request *r)
 {
     const struct command *cmd = r->command;
@@ -570,7 +575,8 @@ static bool is_for_client(const struct request *r)
     return !(cmd->flags & (CMD_INTERNAL | CMD_GROUP)) && budget_applies_to(cmd);
 }
 
-/* What is done in steps, or elsewhere, is cut short already, and must not queue for each step. */
+/* Staged and offloaded requests already use the event loop only briefly, and must not queue for
+ * each step. */
 static bool is_time_sliced(const struct request *r)
 {
     return is_for_client(r) && !r->long_running && !r->staged;
@@ -654,8 +660,8 @@ enum attempt request_evaluate(struct request *r, struct group *g)
         return ATTEMPT_FINISHED;
     }
     if (!group_has_slots_of(g, r)) {
-        if (!r->origin)
-            return waits_for(r, g, WAIT_LEADER); /* for the map to say where it is now */
+        /* until the cluster map shows the slot's new group */
+        if (!r->origin) return waits_for(r, g, WAIT_LEADER);
         request_fail(r, node_cluster_version(n) >= 3 ? WIRE_MOVED : WIRE_NOT_DONE);
         return ATTEMPT_FINISHED;
     }
@@ -672,7 +678,8 @@ enum attempt request_evaluate(struct request *r, struct group *g)
     bool offload =
         locked ? !offload_result(r) : r->long_running && replica_is_offloadable_read(r->command);
     if (!offload) return evaluate(r, g);
-    if (!locked) lock_order_leave(&r->claim); /* a long read needs its keys no longer */
+    /* an offloaded read no longer needs its place in the lock queue */
+    if (!locked) lock_order_leave(&r->claim);
     r->lock_blocked = !offload_step(r, g);
     return r->lock_blocked ? waits_for(r, g, WAIT_LOCK) : ATTEMPT_WAITING;
 }
@@ -699,9 +706,9 @@ static void request_fetched(void *ctx, struct layers_fetch *f)
 
 /* ---- forwarding ---- */
 
-/* A transaction's parts are in nobody's order: one may wait for locks that another lets go of. Nor
- * are jobs: one must not wait for what another publishes; nor those who wait for keys, nor what is
- * asked of all groups for nobody's client. */
+/* Some requests get a unique id and so are unordered. A transaction's command may wait for locks
+ * that another one releases. A job must not wait while another job publishes. The same holds for
+ * blocking waits, and for fan-outs without a client. */
 uint64_t request_order_id(const struct request *r)
 {
     if (r->client) return r->client->id;
@@ -750,16 +757,16 @@ bool request_forward(struct request *r, struct group *g)
     return true;
 }
 
-/* The map may have moved what it is for since it was sent. */
+/* Compares by the current cluster map, because a slot may have moved since the request was sent. */
 static bool same_group(const struct request *a, const struct request *b)
 {
     const uint32_t *now = a->node->slot_group;
     return (a->keyed ? now[a->slot] : a->group) == (b->keyed ? now[b->slot] : b->group);
 }
 
-/* Of what came later only that of its own group is waited for: elsewhere something may wait for
- * room, which it gets once all before it is answered (flow_control.c). Who finds that in its own
- * group comes too late (regains_its_turn). */
+/* Later requests are awaited only in the same group. In another group, one may wait for reply
+ * credit, which is granted only after all earlier replies, so waiting would deadlock. If one waits
+ * for credit in the same group, `r` has been overtaken (may_resend_in_order). */
 bool request_must_wait_in_pipeline(const struct client *c, const struct request *r)
 {
     for (uint32_t i = 0; i < c->reply_count; i++) {
@@ -772,15 +779,16 @@ bool request_must_wait_in_pipeline(const struct client *c, const struct request 
     return false;
 }
 
-/* Its answer has not left, and nobody is harmed if it is asked for again. */
+/* Returns true for a read that can safely be repeated as long as its reply has not been sent. */
 static bool is_plain_read(const struct request *r)
 {
     return r->keyed && replica_is_offloadable_read(r->command) && !r->traced &&
            !r->command->blocks_on;
 }
 
-/* May it be sent again? Not if something of its group that came later was done, or its leader keeps
- * that, to do it when there is room for the reply. What was only read is read again, behind it. */
+/* Returns true if the request can be resent without breaking its client's order. It cannot if a
+ * later command for the same group has run, or waits at the leader for reply credit. Later reads
+ * that have finished are requeued behind it instead. */
 static bool may_resend_in_order(const struct request *r)
 {
     const struct client *c = r->client;
@@ -797,8 +805,8 @@ static bool may_resend_in_order(const struct request *r)
     return true;
 }
 
-/* It was merged into another, which its members did only once all of them had everything on disk.
- * What concerns all groups has perhaps met its heir before it had its data. */
+/* The group was merged into another, which happens only after all its members have everything on
+ * disk. A fan-out must fail, because it may have visited the absorbing group before the merge. */
 static void group_was_merged(struct request *r)
 {
     if (r->wait_replicas)
@@ -817,7 +825,8 @@ static void was_overtaken(struct request *r, struct group *g)
     group_mark_active(g);
 }
 
-/* One try at a waiting request. */
+/* Makes one attempt at a waiting request: evaluates it, forwards it, fails it, or leaves it
+ * waiting. */
 static void request_try(struct request *r, struct group *g)
 {
     if (r->state != REQUEST_WAITING) return;
@@ -835,7 +844,8 @@ static void request_try(struct request *r, struct group *g)
         return;
     }
     if (r->slot_hi && !r->origin) fanout_narrow(r);
-    if (r->keyed && !r->origin && g->node->slot_group[r->slot] != g->id) { /* it was split off */
+    /* the slot has moved to another group */
+    if (r->keyed && !r->origin && g->node->slot_group[r->slot] != g->id) {
         r->moved = false;
         request_start(r, g->node->slot_group[r->slot]);
         return;
@@ -849,13 +859,15 @@ static void request_try(struct request *r, struct group *g)
         return;
     }
     const struct request *root = r->parent ? r->parent : r;
+    /* release its locks: the earlier request may need them */
     if (root->client && request_must_wait_in_pipeline(root->client, root))
-        return offload_free(r), (void)waits_for(r, g, WAIT_PIPELINE); /* it may want my keys */
+        return offload_free(r), (void)waits_for(r, g, WAIT_PIPELINE);
     if (r->parent) r->parent->begun = true;
     if (r->client && r->sent && !may_resend_in_order(r)) return was_overtaken(r, g);
     if (group_serves(g)) {
         bool unread = r->awaits_credit || (r->client && !client_can_take_reply(r->client, r));
-        if (unread && r->age) offload_free(r); /* nobody else waits for a client */
+        /* do not hold locks while waiting for a slow client */
+        if (unread && r->age) offload_free(r);
         (void)(unread ? waits_for(r, g, WAIT_REPLY_CREDIT) : request_evaluate(r, g));
         return;
     }
@@ -871,7 +883,8 @@ static void request_try(struct request *r, struct group *g)
     }
     (void)waits_for(r, g, WAIT_LEADER);
     const struct peer *leader = g->node->peers[group_leader_node(g)];
-    if (leader && leader->out_ready) group_mark_active(g); /* the way there is full */
+    /* the connection's backlog is full; retry at the next tick */
+    if (leader && leader->out_ready) group_mark_active(g);
 }
 
 /* Returns true if a retry would only find the same key locked again. The first waiter that takes a
@@ -892,12 +905,13 @@ void request_retry_group(struct group *g)
         if (r->wait_reason & (over | g->signalled) && !is_still_lock_blocked(r, g))
             request_try(r, g);
         if (g->node->dead) return;
-        if (before->next == l) before = l; /* else what came behind it has its place */
+        if (before->next == l) before = l; /* otherwise the next request has taken its place */
     }
     if (list_empty(&g->waiting)) g->wait_reasons = 0;
 }
 
-/* Of causes that lie outside of the group: the end of any other is an event of its own. */
+/* Checks only wait reasons outside the group. The end of any other reason is an event in the
+ * group. */
 static bool wait_reason_holds(const struct request *r, struct group *g)
 {
     const struct request *root = r->parent ? r->parent : r;
@@ -975,7 +989,8 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
         if (in_turn && request_evaluate(r, g) == ATTEMPT_FINISHED) return;
         order_become_head(r);
     }
-    /* It waits: the frame's bytes do not, unless it is all that is in them. */
+    /* The request outlives the receive buffer, so copy its arguments. A large frame is retained
+     * instead. */
     struct cmd_args borrowed = r->args;
     uint64_t deadline = r->deadline;
     if (frame && args_size(&borrowed) > WIRE_CHUNK_BYTES) {
@@ -997,10 +1012,10 @@ static void release_evaluated(struct request *r, enum barrier_state state)
     else if (state == BARRIER_UNKNOWN)
         request_fail(r, WIRE_UNKNOWN);
     else
-        requeue(r); /* mine, with its arguments: it is simply tried again */
+        requeue(r); /* a local request still has its arguments, so retry it */
 }
 
-/* Requests that were evaluated here, and may be answered by now. */
+/* Delivers the replies of locally evaluated requests whose barriers are resolved. */
 void request_release_evaluated(struct node *n)
 {
     struct list *next;
@@ -1020,7 +1035,7 @@ void request_release_evaluated(struct node *n)
     }
 }
 
-/* The leader says how far its log goes that the reply tells of. */
+/* Records the log position that a remote leader's reply reflects, for monotonic follower reads. */
 static void note_seen(struct request *r, uint64_t visible_position)
 {
     struct group *g = group_find(r->node, r->group);
@@ -1034,7 +1049,8 @@ void request_on_reply(struct peer *p, const struct wire_reply *w)
 {
     struct node *n = p->node;
     struct request *r = map_get(&n->requests_by_id, w->id);
-    if (!r || r->state != REQUEST_FORWARDED) { /* given up meanwhile, and done all the same */
+    /* it ran although it was given up here; still publish its messages */
+    if (!r || r->state != REQUEST_FORWARDED) {
         buf_append_bytes(&n->messages, w->messages);
         return;
     }
@@ -1045,7 +1061,7 @@ void request_on_reply(struct peer *p, const struct wire_reply *w)
     }
     unmap(r);
     if (w->status == WIRE_DONE && !wait_should_resend(r, w->reply)) {
-        r->refused |= last_reply_is(w->reply); /* or regains_its_turn would resend it */
+        r->refused |= last_reply_is(w->reply); /* otherwise may_resend_in_order would resend it */
         note_seen(r, w->visible_position);
         request_set_messages(r, w->messages);
         buf_clear(&r->reply);
@@ -1086,7 +1102,7 @@ static void conn_lost(struct list *requests, const struct io_conn *conn)
         next = l->next;
         if (r->origin_conn != conn) continue;
         r->origin_conn = NULL;
-        r->abandoned = r->awaits_credit || !r->writes; /* else it may be done all the same */
+        r->abandoned = r->awaits_credit || !r->writes; /* a write may still be executed */
         key_wait_end(r);
         request_wake(r);
     }
@@ -1099,7 +1115,7 @@ void request_conn_lost(struct node *n, struct io_conn *conn)
     for (uint32_t i = 0; i < n->group_count; i++) replica_wake_all(n->group[i]);
 }
 
-/* ---- time, and the end ---- */
+/* ---- deadlines and teardown ---- */
 
 /* The request has reached its leader, so a write may still take effect. */
 static void time_out_in_flight(struct request *r)
@@ -1112,7 +1128,7 @@ static void time_out_in_flight(struct request *r)
         end_with_status(r, status, r->writes ? ERR_OUTCOME_UNKNOWN : ERR_NO_LEADER);
 }
 
-/* It may be gone afterwards, and its parent, which stands before it in node->requests. */
+/* May free the request, and also its parent, which precedes it in node->requests. */
 static void request_expired(struct request *r)
 {
     if (r->wait_replicas && r->state != REQUEST_DONE) {
@@ -1127,7 +1143,7 @@ static void request_expired(struct request *r)
             time_out(r);
         break;
     case REQUEST_RUNNING:
-        if (r->children) break; /* they have deadlines of their own */
+        if (r->children) break; /* the children have their own deadlines */
         if (r->sleeping) {
             reply_ok(&(struct reply){&r->reply, r->version});
             request_done(r);
@@ -1143,7 +1159,7 @@ static void request_expired(struct request *r)
     }
 }
 
-/* The leader refuses a waiting request shortly before the forwarding node would time out, because
+/* The leader rejects a waiting request shortly before the forwarding node would time out, because
  * that node would know neither the cause nor that nothing was executed. */
 static bool is_refused_early(const struct request *r)
 {
@@ -1155,7 +1171,8 @@ static bool is_refused_early(const struct request *r)
            group_serves(r->node->group[r->group]);
 }
 
-/* It waits for its own client to read, or for one before it: no time passes for it. */
+/* The deadline does not run while the request waits for its own client to read, or behind an
+ * earlier request of that client. */
 static bool deadline_is_paused(const struct request *r)
 {
     const struct client *c = r->parent ? r->parent->client : r->client;
@@ -1163,7 +1180,7 @@ static bool deadline_is_paused(const struct request *r)
                      : c && client_is_slow_reader(c);
 }
 
-/* Nearly all end long before their time, so they share one alarm. */
+/* All requests share one timer, because nearly all finish long before their deadline. */
 void request_check_deadlines(struct timer *timer)
 {
     struct node *n = LIST_OF(timer, struct node, deadline_timer);
@@ -1222,7 +1239,7 @@ void request_free_all(struct node *n)
         request_destroy(LIST_OF(spare, struct request, all));
 }
 
-/* A LOCK that still waits must not begin what has ended. */
+/* A LOCK that is still waiting must not restart a transaction that has ended. */
 void request_cancel_locks(struct group *g, struct txn_id id)
 {
     struct txn_id other;

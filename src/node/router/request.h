@@ -1,4 +1,6 @@
-/* A call that must wait is a request: of a client, of another node, or of this one (router.h). */
+/* A request is a command that cannot be completed at once, because it must wait or be forwarded to
+ * the group's leader. Its requester is a local client, another node, or a module of this node
+ * (router.h). Threading: event loop only. */
 #ifndef SYNOD_NODE_ROUTER_REQUEST_H
 #define SYNOD_NODE_ROUTER_REQUEST_H
 
@@ -8,10 +10,12 @@
 #include "redis/command/admission.h"
 
 struct router_hooks {
-    bool (*intercept_reply)(
-        struct request *r); /* a client's has its reply. True: it waits for another one */
-    void (*on_free)(struct request *r);     /* one that was kept is freed */
-    void (*cross_group)(struct request *r); /* its keys are of several groups after all */
+    /* A client's request has its reply. Returns true if the frontend keeps the request to wait for
+     * another result, as for a blocking command. */
+    bool (*intercept_reply)(struct request *r);
+    void (*on_free)(struct request *r); /* a request that the frontend kept is being freed */
+    /* its keys span groups after all; run it as a transaction */
+    void (*cross_group)(struct request *r);
     /* Returns true for a blocking command that must not run because its client has disconnected. */
     bool (*abandoned)(const struct request *r);
 };
@@ -25,126 +29,134 @@ enum request_state {
 };
 
 struct request {
-    struct list link; /* group->waiting, peer->forwarded, or alone */
-    struct list all;  /* node->requests, resting or spare_requests */
+    struct list link; /* in group->waiting, peer->forwarded, node->evaluated_requests, or none */
+    struct list all;  /* in node->requests, parked_requests or spare_requests */
     struct node *node;
     uint8_t state;
-    uint8_t version;     /* RESP */
-    uint8_t db;          /* that it begins in */
-    uint32_t user_id;    /* of who asks (redis/acl/users.h) */
-    uint8_t wait_reason; /* WAITING: for what (enum cause) */
+    uint8_t version;     /* RESP version */
+    uint8_t db;          /* the database in which it starts */
+    uint32_t user_id;    /* the requester's ACL user (redis/acl/users.h) */
+    uint8_t wait_reason; /* enum wait_reason, in state WAITING */
     bool writes;
-    bool abandoned; /* the asker is gone: drop the reply */
-    bool sent;      /* others of its client may have been done since: it was forwarded, or kept */
-    bool failed;    /* of a parent: the reply is settled */
-    bool refused;   /* its reply says that nothing was done */
-    bool unknown;   /* ... or that nobody knows; */
-    bool gave_up;   /* either of them, for want of a leader or of its locks */
-    bool maybe_executed; /* it has a token, and an earlier try of it may have been done */
-    bool moved;  /* the leader answered WIRE_MOVED, and the local map still names its group */
+    bool abandoned; /* the requester has disconnected: discard the reply */
+    bool sent;    /* it was forwarded or evaluated, so later commands of its client may have run */
+    bool failed;  /* parent: the reply is final */
+    bool refused; /* the reply is an error that guarantees no effect */
+    bool unknown; /* the reply is an error that leaves the outcome unknown */
+    bool gave_up; /* that error is due to a missing leader or unavailable locks */
+    /* it has an idempotency token, and an earlier attempt may have taken effect */
+    bool maybe_executed;
+    bool moved;  /* the leader replied WIRE_MOVED, and the local map still names its group */
     bool mapped; /* in node->requests_by_id */
-    bool parked; /* in node->resting */
+    bool parked; /* in node->parked_requests */
     uint64_t id;
     uint32_t group;
     const struct command *command;
-    struct cmd_args args;           /* into bytes */
-    struct shared_buf *shared_args; /* ... or into this, if they are large; else NULL */
-    uint64_t arrived_at;            /* when it was made: here, whoever asked */
+    struct cmd_args args;           /* point into `bytes`, or into shared_args */
+    struct shared_buf *shared_args; /* holds large arguments; otherwise NULL */
+    uint64_t arrived_at;            /* when it was created on this node */
     uint64_t deadline;
     uint32_t misses;
-    struct reply_barrier barrier; /* once evaluated here */
-    size_t charged_bytes;         /* of its arguments, in the client's async_bytes */
-    size_t reserved_bytes; /* of its reply, in the client's reserved: what it may be, then what it
-                              is */
+    struct reply_barrier barrier; /* set once it is evaluated here */
+    size_t charged_bytes;         /* its share of client->request_bytes */
+    size_t reserved_bytes;        /* its share of client->reserved_bytes */
 
-    /* who asked: one of these */
-    struct client *client; /* a client of mine; `seq` is its answer */
+    /* The requester is one of client, origin, parent and done. */
+    struct client *client; /* a local client; `seq` identifies the queued reply */
     uint64_t seq;
-    uint16_t origin; /* a peer; `origin_id` is its request, on connection `origin_conn` */
+    uint16_t origin; /* a peer's node id; its request origin_id arrived on origin_conn */
     struct io_conn *origin_conn;
     uint64_t origin_id, origin_client;
-    struct request *parent; /* a command that is spread over groups */
+    struct request *parent; /* a fan-out over groups */
 
-    /* flow_control.c. Where it is forwarded from: */
+    /* Reply credit (flow_control.c), at the forwarding node. */
     uint16_t sent_to;        /* the leader's node */
-    size_t reply_credit;     /* bytes for its reply there */
-    size_t credit_needed;    /* the reply takes so much, and waits for room; 0: it does not */
-    size_t credit_granted;   /* in the peer's */
-    struct list credit_link; /* in node->wants, until it is allowed */
-    /* ... and at the leader: */
-    bool awaits_credit;  /* waits for room */
-    bool order_head;     /* of its asker's in the group: in node->first_of, */
-    bool order_follower; /* ... or behind that one, in its: */
+    size_t reply_credit;     /* bytes that the leader may send as the reply */
+    size_t credit_needed;    /* size of a reply that waits for credit; 0: it does not wait */
+    size_t credit_granted;   /* its share of peer->credit_bytes */
+    struct list credit_link; /* in node->credit_waiters until the credit is granted */
+    /* Reply credit and per-client order, at the leader. */
+    bool awaits_credit;
+    bool order_head; /* its client's oldest waiting request in the group; in node->order_heads */
+    bool order_follower; /* it is in the `followers` list of that request */
     struct list followers;
 
-    /* of a parent */
-    bool begun;   /* something of it was sent, or evaluated */
-    bool deletes; /* page by page */
+    /* Fields of a fan-out parent. */
+    bool begun;   /* a child was forwarded or evaluated */
+    bool deletes; /* it deletes keys page by page */
     uint32_t children, next_group;
     int64_t sum;
     uint64_t items;
-    uint64_t cursor; /* SCAN: where it goes on */
+    uint64_t cursor; /* SCAN: the position to continue from */
 
-    struct timer *owner_timer; /* of who carries it out: rung when its turn may have come, or its
-                             client has gone; or NULL */
+    /* Timer of the coordinator that executes the request, or NULL. It fires when the request may be
+     * next in its pipeline, or its client has disconnected. */
+    struct timer *owner_timer;
 
-    struct slice_waiter slice; /* it is WAITING in its group's list meanwhile */
+    struct slice_waiter slice; /* waits for a time slice; it stays WAITING in its group's queue */
     struct layers_fetch fetch;
-    bool long_running;       /* it takes long: it is done off the reactor */
-    struct offload *offload; /* ... and as far as that is; NULL: not begun (offload.c) */
-    uint64_t age;            /* ... as a transaction's, if it needs locks for that; 0: none yet */
+    bool long_running;       /* it must be offloaded from the event loop */
+    struct offload *offload; /* state of the offload; NULL: not started (offload.c) */
+    uint64_t age;            /* its transaction age, if the offload needs locks; 0: none yet */
     struct staged_write
-        *staged; /* what is written of it before it runs; NULL: nothing (staged_write.c) */
+        *staged; /* data written to the log before it runs; NULL: none (staged_write.c) */
 
-    struct blocked *blocked; /* its client waits, or waited, for a key (blocked.c); else NULL */
-    struct waiter *waiter;   /* at the leader: in group->waits, and nowhere else */
-    uint64_t blocked_since;  /* of a SYNOD AWAIT: when its client began to; 0: it does not wait */
+    struct blocked *blocked; /* its client is or was blocked on a key (blocked.c); else NULL */
+    struct waiter *waiter;   /* at the leader: it is in group->waits instead of the group's queue */
+    uint64_t blocked_since;  /* SYNOD AWAIT: when its client began to block; 0: it does not */
     bool changes_setting;    /* cluster_config.c */
     bool sleeping;           /* DEBUG SLEEP: done at the deadline */
-    uint32_t wait_replicas;  /* WAIT: one more than must have wait_position on disk; 0: no WAIT */
+    uint32_t wait_replicas;  /* WAIT: required replicas plus one; 0: not a WAIT */
     uint64_t wait_position;
-    bool wait_disks;                /* WAITAOF: the reply has two numbers */
-    bool traced;                    /* TRACE: the reply is wrapped (trace.c) */
-    bool watching;                  /* WATCH: the reply is kept (multi.c) */
-    bool selects;                   /* EXEC: if it is done, its client is in */
-    uint8_t selected;               /* ... this database (multi.c) */
-    bool cancelled;                 /* LOCK: its transaction has ended meanwhile */
-    struct buf *report;             /* the asker's, who wants reply and report apart; else NULL */
-    uint64_t *visible_position_out; /* `done` is told hold.upto here; or NULL */
-    struct timeline *timeline;      /* at the leader */
-    bool lock_blocked;              /* it waits for keys that a transaction has locked */
-    struct lock_wait lock_wait;     /* CAUSE_LOCK: it is not retried while this key blocks it */
-    struct lock_claim *claim;       /* its place in the group's lock queue; NULL: none */
-    bool keyed; /* `slot` says where it belongs, whatever becomes of its group */
+    bool wait_disks;    /* WAITAOF: the reply has two numbers */
+    bool traced;        /* TRACE: the reply is wrapped (trace.c) */
+    bool watching;      /* WATCH: the reply is saved for EXEC (multi.c) */
+    bool selects;       /* EXEC: on success, its client switches database */
+    uint8_t selected;   /* the database to switch to (multi.c) */
+    bool cancelled;     /* LOCK: its transaction has ended meanwhile */
+    struct buf *report; /* receives the trace text separately from the reply; or NULL */
+    /* receives barrier.visible_position before `done` is called; or NULL */
+    uint64_t *visible_position_out;
+    struct timeline *timeline;  /* TRACE: the steps recorded at the leader */
+    bool lock_blocked;          /* it waits for keys that a transaction has locked */
+    struct lock_wait lock_wait; /* WAIT_LOCK: it is not retried while this key blocks it */
+    struct lock_claim *claim;   /* its place in the group's lock queue; NULL: none */
+    bool keyed;                 /* it is routed by `slot`, so it follows splits and merges */
     uint16_t slot;
-    uint16_t slot_hi; /* of a child: it concerns the slots [slot, slot_hi); else 0 */
+    uint16_t slot_hi; /* a child covers the slots [slot, slot_hi); else 0 */
     uint64_t began;
-    /* Of the node itself (router.h). */
+    /* Completion callback for a request of this node itself (router.h). */
     router_done_fn *done;
     void *done_ctx;
 
-    struct buf messages;     /* of its reply: published when it ends, if it is DONE */
-    struct buf bytes, reply; /* last: a spare request keeps their memory */
+    struct buf messages;     /* pub/sub messages, published when it is freed in state DONE */
+    struct buf bytes, reply; /* must be last: a recycled request keeps their memory */
 };
 
 /* ---- request.c ---- */
-/* All that the request concerns? */
+/* Returns true if the group has all the slots that the request covers. */
 static inline bool group_has_slots_of(const struct group *g, const struct request *r)
 {
     return !r->keyed || (group_has_slot(g, r->slot) && (!r->slot_hi || r->slot_hi <= g->slot_hi ||
                                                         MUTANT(MUTANT_SERVE_SPLIT_OFF_SLOTS)));
 }
+/* Handles a command that peer `p` forwarded on `conn`. If `frame` is not NULL, it contains the
+ * arguments and may be retained instead of copying them. */
 void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_command *w,
                        struct shared_buf *frame);
 void request_on_reply(struct peer *p, const struct wire_reply *w);
+/* Call when the connection to a peer is lost. Reads that were forwarded to it are retried. Writes
+ * fail with UNKNOWN, unless they have an idempotency token. */
 void request_peer_lost(struct peer *p);
-void request_conn_lost(struct node *n,
-                       struct io_conn *conn); /* a peer's connection that awaited replies */
-void request_retry_group(struct group *g);    /* those whose cause was signalled */
-void requests_check(struct node *n);          /* none waits without a cause */
+/* Call when a connection on which a peer forwarded commands has closed. Its reads are dropped; its
+ * writes may still be executed. */
+void request_conn_lost(struct node *n, struct io_conn *conn);
+/* retries the requests whose wait reason was signalled */
+void request_retry_group(struct group *g);
+void requests_check(struct node *n); /* asserts that every waiting request has a reason to wait */
 void request_release_evaluated(struct node *n);
-/* One of its requests has come back: it may be the turn of the first that is not done. c may be
- * NULL. */
+/* Wakes the client's oldest unfinished request, which may be able to proceed because another one
+ * has returned. `c` may be NULL. */
 void request_wake_pipeline(const struct client *c);
 void request_set_deadline(struct request *r, uint64_t deadline);
 void request_check_deadlines(struct timer *timer);
@@ -152,145 +164,169 @@ void request_client_gone(struct node *n, struct client *c);
 void request_free(struct request *r);
 void request_free_all(struct node *n);
 #define ERR_LEADER_CHANGED                                                                         \
-    "TRYAGAIN the leadership of the group moved before this was done; nothing was changed, send "  \
-    "it again"
+    "TRYAGAIN the group's leader changed before this command took effect; nothing was changed, "   \
+    "send it again"
 #define ERR_OVERTAKEN                                                                              \
-    "TRYAGAIN its keys turned out to be of several groups (a script came to "                      \
-    "some that it did not declare, or a group was split), and what was sent "                      \
-    "behind it was done first; nothing of it was done, send it again"
+    "TRYAGAIN this command turned out to span several groups (a script used undeclared keys, or "  \
+    "a group was split) after later commands of the connection had run; nothing was changed, "     \
+    "send it again"
 #define ERR_CLIENT_DISCONNECTED "TRYAGAIN the client has disconnected; nothing was changed"
 #define ERR_OUTCOME_UNKNOWN                                                                        \
     "UNKNOWN the leader was lost before the outcome was known; the write may or may not have "     \
-    "been done"
+    "taken effect, check before you send it again"
 void trace_reply(struct request *r, struct bytes wire);
 #define REQUEST_DEADLINE (10000 * MS)
 #define ERR_LOCK_TIMEOUT                                                                           \
     "TRYAGAIN keys of this command were locked by a transaction for 9 s (TXN LIST shows it); "     \
     "nothing was changed"
-/* A request that nobody has asked for yet; it ends with request_done, or request_free. */
+/* Allocates a request without a command or requester. End it with request_done or request_free. */
 struct request *request_new(struct node *n);
-/* Gives it a command: its own copy of the arguments, a deadline. */
+/* Sets the request's command, copies its arguments and starts the default deadline. `version` is
+ * the RESP version. */
 void request_set_command(struct request *r, const struct command *cmd, const struct cmd_args *a,
                          uint8_t version);
-/* A client's command that is not of one group, or has a life of its own: RUNNING, with nothing
- * behind it done before it. */
+/* Creates a RUNNING request for a client's command that spans groups or that another module drives.
+ * The client's later commands wait until it is done. */
 struct request *request_new_parent(struct client *c, const struct command *cmd,
                                    const struct cmd_args *a);
-/* It has no deadline, so nobody looks at it until something happens; or it has one again. */
+/* Parks or unparks a request. A parked request has no deadline, so the periodic deadline check
+ * skips it. */
 void request_set_parked(struct request *r, bool parked);
-/* What waits behind it, or it itself, is looked at again. */
+/* Schedules a retry of the request, and of the requests that wait behind it. */
 void request_wake(struct request *r);
-/* These go with the reply that it has now. Copied. */
+/* Copies the pub/sub messages that belong to the request's current reply, replacing earlier
+ * ones. */
 void request_set_messages(struct request *r, struct bytes messages);
-/* Its reply is complete: goes to whoever asked. The request may be gone after it. */
+/* Delivers the complete reply to the requester. The request may be freed by this call. */
 void request_done(struct request *r);
-/* Its reply is there, and leaves when its hold is fulfilled. */
+/* Marks the request as evaluated on this node. Its reply is delivered once its reply barrier is
+ * ready. */
 void request_evaluated(struct request *r);
-/* Puts it at the end of the group's waiting list, to be tried within a tick; by request_start, in
- * this turn. */
+/* Appends the request to the group's queue, where it is tried within one TICK. */
 void request_wait(struct request *r, struct group *g);
-void request_start(struct request *r, uint32_t group); /* ... and has it looked at now */
-/* Fetches what the view just missed, then tries again. It stays in the waiting list. */
+/* Like request_wait, but the request is tried in this loop iteration. */
+void request_start(struct request *r, uint32_t group);
+/* Loads the rows that the last evaluation missed in the cache, and then retries the request. It
+ * stays in the group's queue meanwhile. */
 void request_fetch(struct request *r, struct group *g);
-/* Sends it to the leader's node. False: no leader is known, or it cannot be reached. */
+/* Sends the request to the node of the group's leader. Returns false if no other node is known to
+ * lead, or if that node is disconnected or its send queue is full. */
 bool request_forward(struct request *r, struct group *g);
-/* Evaluates a request here. It stays in the waiting list if it cannot be done now. */
+/* The result of request_evaluate, which tries to execute a request in a group that this node leads.
+ * FINISHED: the request has left the group's queue and may be freed. WAITING: it must be tried
+ * again later. */
 enum attempt { ATTEMPT_FINISHED, ATTEMPT_WAITING };
 enum attempt request_evaluate(struct request *r, struct group *g);
-/* Nobody knows whether it was done. True: it has a token, so it is asked again. */
+/* Call when a request's outcome is unknown. Returns true if it should be resent, which is safe
+ * because it has an idempotency token and its deadline has not passed. */
 bool request_retry_if_idempotent(struct request *r);
-/* What its leader keeps its order by: a client, mostly. */
+/* Returns the id by which the leader keeps requests in order. Requests with the same id run in
+ * arrival order; the id is usually the client's. */
 uint64_t request_order_id(const struct request *r);
-/* Is something of the same client under way that this request must not overtake or be overtaken by?
- */
+/* Returns true if `r` must wait to preserve its client's command order: an earlier request is
+ * unfinished, or a later one for the same group is in flight. */
 bool request_must_wait_in_pipeline(const struct client *c, const struct request *r);
-/* What its reply says. */
+/* Returns the parsed status and value of the request's reply. */
 static inline struct parsed_reply request_outcome(const struct request *r)
 {
     return reply_parse(buf_bytes(&r->reply));
 }
 void request_cancel_locks(struct group *g, struct txn_id id);
-/* It ends without a reply of its own. */
+/* Ends the request with a failure status instead of a command reply. A local requester gets a
+ * TRYAGAIN or UNKNOWN error, and a peer gets the status. */
 void request_fail(struct request *r, enum wire_status status);
 
 /* ---- staged_write.c ---- */
-/* Of what is too large for one entry. ahead_write, each time that the leader looks at it.
- * True: the command may run, with what ahead_tell adds to its options. */
-struct bytes staged_string_arg(const struct command *cmd,
-                               const struct cmd_args *a); /* or nothing */
-bool staged_write_step(struct request *r, struct group *g,
-                       const struct offload_result *offloaded); /* away_made */
+/* Returns the command's string argument that is too large for one log entry, or empty bytes if
+ * there is none. */
+struct bytes staged_string_arg(const struct command *cmd, const struct cmd_args *a);
+/* Writes the next piece of a request's oversized data to the log. The leader calls it on every
+ * attempt at the request. `offloaded` is the result of offload_result. Returns true once the
+ * command may run, with the options from staged_fill_options. */
+bool staged_write_step(struct request *r, struct group *g, const struct offload_result *offloaded);
 void staged_fill_options(struct request *r, struct eval_options *o);
 void staged_free(struct request *r);
 
 /* ---- offload.c ---- */
-/* Copies of rows for whoever reads a kept state, until they are freed together. Who walks a
- * collection comes to the same row again and again. {0}: none */
+/* Copies of rows that were read from a pinned state; all are freed together. Each row is copied
+ * once, because a command that iterates over a collection reads the same row repeatedly. {0} is an
+ * empty set. */
 struct row_copies {
     struct map rows; /* by hash64(key, 0) */
     size_t bytes;    /* allocated for all rows */
 };
 bool row_copies_find(const struct row_copies *l, struct bytes key, struct bytes *value);
-struct bytes row_copies_add(struct row_copies *l, struct bytes key,
-                            struct bytes value); /* not lent before */
+/* Copies a row that is not in the set yet, and returns the copy of its value. */
+struct bytes row_copies_add(struct row_copies *l, struct bytes key, struct bytes value);
 void row_copies_free(struct row_copies *l);
-/* One step toward it, for a `lengthy` request in its group's waiting list that could be evaluated
- * now. Its arguments must be its own. False: it waits for more locks. */
+/* Advances a long-running request toward its execution on a pool thread. The request must be in its
+ * group's queue, be ready for evaluation and own its arguments. Returns false if it must wait for
+ * more locks. */
 bool offload_step(struct request *r, struct group *g);
-/* One that does more than read has just been found to take long: locks its keys. False: it must
- * wait for that. */
+/* Locks the keys of a write that has just turned out to be long-running, so that it can be
+ * offloaded. Returns false if it must wait for the locks. */
 bool offload_lock(struct request *r, struct group *g);
-/* Has it them still? If not, all that was done for it is dropped. */
+/* Returns true if the offloaded request still holds its key locks. If it has lost them, or the
+ * leader term has changed, discards its partial result. */
 bool offload_has_locks(struct request *r, struct group *g);
-const struct offload_result *
-offload_result(const struct request *r); /* NULL: not yet; good until away_free */
-void offload_free(struct request *r);    /* what there is of it; nothing is under way */
+/* Returns the result of an offloaded write, or NULL if it is not ready. It is valid until
+ * offload_free. */
+const struct offload_result *offload_result(const struct request *r);
+/* Releases the request's offload state and locks, if any. No pool work may be running for it. */
+void offload_free(struct request *r);
 
 /* ---- key_wait.c ---- */
-/* Of a SYNOD AWAIT of this node's: it says for how long its client has waited now. */
+/* Updates the argument of a local SYNOD AWAIT that states how long its client has been blocked. */
 void key_wait_set_age(struct request *q);
-/* At the leader: r, a SYNOD AWAIT, waits until one of its keys is written to; or is woken. */
+/* At the leader: key_wait_begin parks a SYNOD AWAIT request until one of its keys is written, and
+ * key_wait_end returns it to the group's queue. */
 void key_wait_begin(struct request *r, struct group *g);
 void key_wait_end(struct request *r);
 void key_wait_wake(void *ctx, void *request);
 
 /* ---- flow_control.c ---- */
-void credit_grant_waiting(struct node *n); /* lets large replies come whose turn it is */
-void credit_received(struct peer *p,
-                     const struct wire_command *w); /* about one that waits for room */
-/* The leader says how much its reply takes; it is not forwarded any
- * more. */
+/* Grants reply credit to the forwarded requests whose clients are ready for a large reply. */
+void credit_grant_waiting(struct node *n);
+/* At the leader: handles a peer's grant or cancellation for a request that waits for credit. */
+void credit_received(struct peer *p, const struct wire_command *w);
+/* Handles a leader's report that a forwarded request's reply exceeds its credit; `size` is the
+ * needed size, encoded in 8 bytes. credit_release returns the credit once the request is no longer
+ * forwarded. */
 void credit_on_request(struct request *r, struct bytes size);
 void credit_release(struct request *r);
-/* Nobody waits for its reply any more; all: nor for any other of its client. */
+/* Notifies the leader that the request's reply is no longer wanted. With `all`, that also applies
+ * to its client's later requests in the group. */
 void credit_cancel(struct request *r, bool all);
-/* ... at the leader: bytes for its reply now; there is no room. */
+/* At the leader: credit_available returns the bytes that the request's reply may use now.
+ * credit_request reports to the forwarding node that the reply needs more. */
 size_t credit_available(const struct request *r);
 void credit_request(struct request *r);
-/* Requests of one client for one group are done in the order in which they came. Puts r behind an
- * earlier one that waits: true. */
+/* Requests of one client for one group run in arrival order. If an earlier one is waiting, queues
+ * `r` behind it and returns true. */
 bool order_queue_behind(struct request *r);
-/* For a request that follows: is the first one of its client waiting for a lock? */
+/* For a request that is queued behind others of its client: returns true if the first of them waits
+ * for a lock. */
 bool order_head_is_lock_blocked(const struct request *r);
-void order_become_head(struct request *r); /* those that come later stay behind it from now on; */
-void order_advance(struct request *r);     /* ... and not any more */
+void order_become_head(struct request *r); /* later requests of its client queue behind it */
+void order_advance(struct request *r);     /* lets the next request of its client proceed */
 
 /* ---- fanout.c ---- */
 void request_fanout(struct client *c, const struct command *cmd, const struct cmd_args *a);
-/* Makes and starts a child of `parent` for one group's slots [slot_lo, slot_hi), or
- * (slot_hi 0) for the group, whatever slots it has; and: a child has its reply. */
+/* Creates and starts a child of `parent` for the slots [slot_lo, slot_hi) of one group. If slot_hi
+ * is 0, the child covers the whole group, regardless of its slots. */
 struct request *fanout_child(struct request *parent, uint32_t group, uint16_t slot_lo,
                              uint16_t slot_hi);
-/* The map has a part of its slots elsewhere now: another child asks there. */
+/* If a split has moved some of the child's slots to another group, narrows the child and creates
+ * further children for those slots. */
 void fanout_narrow(struct request *child);
-/* Is it one of the groups that a command for all slots is sent to? */
+/* Returns true if a command for all slots must be sent to this group. */
 bool fanout_includes(const struct group *g);
 void fanout_child_done(struct request *parent, struct request *child);
 
 /* ---- wait_replicas.c ---- */
 struct request *request_wait_replicas(struct client *c, const struct command *cmd,
                                       const struct cmd_args *a, uint64_t timeout_ms);
-/* Answers a WAIT: so many replicas have it. */
+/* Completes a WAIT or WAITAOF with the number of replicas that have the client's writes. */
 void request_wait_reply(struct request *r, uint32_t have);
 enum attempt wait_evaluate(struct request *r, struct group *g, bool last);
 void wait_arguments(const struct request *r, struct bytes v[3], char text[24]);

@@ -1,11 +1,11 @@
-/* Where a command belongs: its keys, their slots, their group. */
+/* Maps a command to its keys, their slots and their group. */
 #include "node/router/request.h"
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/scan.h"
 #include "redis/command/script.h"
 
-/* The script's code, where the command runs one by itself. */
+/* Returns true and sets *code if the command is a standalone script. */
 static bool code_of(const struct command *cmd, const struct cmd_args *a, struct bytes *code)
 {
     *code = a->v[1];
@@ -25,13 +25,13 @@ bool script_known_cross_group(struct node *n, const struct command *cmd, const s
     return code_of(cmd, a, &code) && script_engine_is_cross_group(n->scripts.engine, code);
 }
 
-/* A command with more keys is a transaction, even if all are of one group: then they are locked and
- * read in pieces (txn_coordinator.c). */
+/* A command with more keys runs as a transaction even within one group, so that its keys are locked
+ * and read in pieces (txn_coordinator.c). */
 #define SINGLE_COMMAND_KEYS_MAX 2000
 
 struct key_locator {
     struct node *n;
-    int32_t group; /* -1: none yet; -2: of different groups */
+    int32_t group; /* -1: no key yet; -2: several groups */
     int32_t slot;  /* of the first key */
     bool too_long;
     uint32_t count;
@@ -52,7 +52,7 @@ static void keys_each(void *ctx, struct bytes key)
 
 enum slot_found { SLOT_FOUND, SLOT_NONE, SLOT_BAD };
 
-/* The slot that a command without keys names: a cursor's, or an argument. */
+/* Finds the slot that a command without keys names, in a SCAN cursor or as an argument. */
 static enum slot_found slot_named(const struct command *cmd, const struct cmd_args *a,
                                   int32_t *slot)
 {
@@ -66,7 +66,8 @@ static enum slot_found slot_named(const struct command *cmd, const struct cmd_ar
     return SLOT_FOUND;
 }
 
-/* Its keys; of a transaction those of all its commands, and those that are watched. */
+/* Visits the command's keys. For MULTI/EXEC, these are the keys of all queued commands and the
+ * watched keys. */
 static bool keys_of(const struct command *cmd, const struct cmd_args *a, struct key_locator *k)
 {
     if (cmd->kind != CMD_IS_BATCH) return cmd->first && command_keys(cmd, a, keys_each, k);
@@ -84,8 +85,6 @@ int32_t route_slot(struct node *n, const struct command *cmd, const struct cmd_a
     return keys_of(cmd, &request, &k) ? k.slot : -1;
 }
 
-/* The group of a command's keys, and the slot of the first (-1: it has none); or answers the error
- * and returns NULL. */
 struct group *route_group(struct client *c, const struct command *cmd, const struct cmd_args *a,
                           int32_t *slot, struct reply *out)
 {
@@ -94,7 +93,7 @@ struct group *route_group(struct client *c, const struct command *cmd, const str
     struct cmd_args request;
 
     *slot = -1;
-    if (cmd->flags & CMD_SYSTEM) return n->group[0]; /* which keeps the cluster map */
+    if (cmd->flags & CMD_SYSTEM) return n->group[0]; /* the meta group stores the cluster map */
     cmd = idempotency_unwrap(cmd, a, &request);
     switch (slot_named(cmd, &request, slot)) {
     case SLOT_FOUND: return n->group[n->slot_group[*slot]];
@@ -105,7 +104,7 @@ struct group *route_group(struct client *c, const struct command *cmd, const str
     bool valid = keys_of(cmd, &request, &k) || cmd->flags & CMD_PUBLISH;
     bool keyless = k.group == -1 && script_needs_no_keys(cmd, &request);
     if (!valid && cmd->flags & CMD_NUMKEYS && request.count == a->count && !command_is_script(cmd))
-        return n->group[0]; /* any will do: the command says what is wrong before it reads */
+        return n->group[0]; /* any group: the command reports its error before it reads */
     if (!valid || (k.group == -1 && !keyless)) {
         reply_error(out, ERR_SYNTAX);
         return NULL;

@@ -35,7 +35,8 @@ void router_send(struct node *n, uint32_t group, const struct router_command *c)
     else if (c->done)
         c->done(c->ctx, (struct parsed_reply){
                             REPLY_STATUS_TRYAGAIN,
-                            .bytes = BYTES("TRYAGAIN this node does not know the group yet")});
+                            .bytes = BYTES("TRYAGAIN this node does not know the group yet; "
+                                           "nothing was changed, send the command again")});
 }
 
 struct request *router_send_to_slot(struct node *n, uint16_t slot, const struct router_command *c)
@@ -53,7 +54,8 @@ struct request *router_send_child(struct request *parent, const struct command *
     struct request *r = request_new(parent->node);
     request_set_command(r, cmd, a, parent->version);
     r->db = parent->db;
-    if (!parent->deletes) r->user_id = parent->user_id; /* else it may delete all, and sees none */
+    /* a deleting parent may delete all keys and returns none */
+    if (!parent->deletes) r->user_id = parent->user_id;
 
     r->parent = parent;
     parent->children++;
@@ -66,6 +68,6 @@ struct request *router_new_local(struct node *n, const struct router_command *c)
     struct request *r = request_of(n, c);
     r->group = UINT32_MAX;
     r->state = REQUEST_RUNNING;
-    r->children = 1; /* it has its own end */
+    r->children = 1; /* keeps the deadline check from ending it */
     return r;
 }

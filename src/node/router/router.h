@@ -1,12 +1,13 @@
-/* call: whoever wants something of a group makes a call. It is done at the group's leader, here or
- * on another node; it waits while there is none; and it is sent again for as long as it is certain
- * that it was not done. Its answer is a status and a value (redis/protocol/reply_parse.h).
+/* The router sends a command to the leader of a group, on this node or another one. It waits while
+ * the group has no leader, and resends the command as long as it certainly had no effect. The
+ * result is a status and a value (redis/protocol/reply_parse.h).
  *
- * For all rooms above `seat`. A command waits here, in request_evaluate (request.c): for a leader,
- * for keys that a transaction has locked, for the disk, for room.
+ * All waiting of a command happens in request_evaluate (request.c): for a leader, for keys that a
+ * transaction has locked, for the disk, or for capacity.
  *
- * It promises: commands of one client for one group are done in their order, none twice, and each
- * is answered within its deadline. */
+ * Guarantees: one client's commands for one group run in order, no command runs twice, and each
+ * gets a reply by its deadline. This header is the interface for higher node modules. Threading:
+ * event loop only. */
 #ifndef SYNOD_NODE_ROUTER_ROUTER_H
 #define SYNOD_NODE_ROUTER_ROUTER_H
 
@@ -16,34 +17,39 @@
 struct node;
 struct request;
 
-/* Called once; the outcome's bytes are borrowed until it returns. When the node ends it is called,
- * with UNKNOWN, for the parts of transactions, cuts and jobs alone. */
+/* Completion callback of a routed command, called once. The outcome's bytes are valid until it
+ * returns. When the node shuts down, only commands of transactions, database snapshots and jobs get
+ * the callback, with status UNKNOWN. */
 typedef void router_done_fn(void *ctx, struct parsed_reply outcome);
 
 struct router_command {
-    const char *name;        /* of the command, in full: "synod|lock" */
-    const struct bytes *arg; /* what follows the name; copied */
+    const char *name;        /* full command name, such as "synod|lock" */
+    const struct bytes *arg; /* the arguments after the name; copied */
     uint32_t count;
-    router_done_fn *done; /* NULL: nobody waits for the answer */
+    router_done_fn *done; /* NULL: the reply is discarded */
     void *ctx;
-    struct buf *report; /* gets what the leader's trace says, before done is called; or NULL */
-    uint64_t
-        *visible_position; /* likewise: whoever has applied that has all that the answer tells */
-    uint64_t timeout_ns;   /* ns; 0: as long as any request may take */
+    struct buf *report; /* receives the leader's TRACE text before `done` is called; or NULL */
+    /* likewise receives the log position that the reply reflects; or NULL */
+    uint64_t *visible_position;
+    uint64_t timeout_ns; /* 0: REQUEST_DEADLINE */
     uint8_t db;
 };
 
-/* To a group, whatever slots it has. `done` is called before this returns only if no such group is
- * known. */
+/* Sends the command to the leader of `group`. The callback runs later, unless this node does not
+ * know the group; then it runs at once with a TRYAGAIN error. */
 void router_send(struct node *n, uint32_t group, const struct router_command *c);
-/* To the group that has this slot by then. The request lives until `done` has returned. */
+/* Sends the command to the leader of the group that owns `slot`, following splits and merges. The
+ * returned request is valid until its callback has returned. */
 struct request *router_send_to_slot(struct node *n, uint16_t slot, const struct router_command *c);
-/* A part of what `parent` asks of several groups; its reply is added to the parent's (fanout.c). */
+/* Sends one group's part of a multi-group command. The child's reply is combined into the reply of
+ * `parent` (fanout.c). */
 struct request *router_send_child(struct request *parent, const struct command *cmd,
                                   const struct cmd_args *a, uint32_t group);
-/* One that is sent nowhere: a coordinator on this node sees to it, and ends it by request_done. */
+/* Creates a request that is not sent to any group. A coordinator on this node executes it and ends
+ * it with request_done. */
 struct request *router_new_local(struct node *n, const struct router_command *c);
 
+/* Shorthand for router_send with the default timeout and database 0. */
 static inline void router_send_args(struct node *n, uint32_t group, const char *name,
                                     const struct bytes *arg, uint32_t count, router_done_fn *done,
                                     void *ctx)

@@ -1,11 +1,11 @@
-/* What is too large for one entry of the log goes there piece by piece, ahead of its command: a
- * long string that is its argument (redis/encoding/string_value.h), or the new objects among
- * effects that were made elsewhere (redis/internal/write_set.h). Others' entries, heartbeats and
- * votes pass between. One piece at a time, the next once the last is applied and, where others are
- * served too, as long again after that: they have half of the disk.
+/* Writes data that is too large for one log entry in pieces, before its command runs. The data is a
+ * long string argument (redis/encoding/string_value.h), or the new objects in a write set that was
+ * computed elsewhere (redis/internal/write_set.h). Other entries, heartbeats and votes pass between
+ * the pieces.
  *
- * Whatever becomes of the request until its command runs, nothing has happened that anybody sees;
- * after another leadership, or elsewhere, it begins again. */
+ * Each piece is proposed after the previous one is applied. If other commands are running, a pause
+ * of equal length follows, which leaves them half of the disk's time. Staged data is invisible
+ * until the command runs. After a change of leader or group, staging starts over. */
 #include "base/mem.h"
 #include "node/router/request.h"
 #include "redis/encoding/string_value.h"
@@ -13,13 +13,13 @@
 #include "redis/internal/participant.h"
 
 struct staged_write {
-    uint32_t group, term; /* for which all this is */
+    uint32_t group, term; /* the staged data is valid only in this group and leader term */
     uint64_t position;    /* of the last piece */
     uint64_t sent_at, next_at;
-    uint64_t evaluated_before; /* commands done here by then */
-    size_t piece_bytes;        /* bytes */
+    uint64_t evaluated_before; /* stats.evaluated when the last piece was proposed */
+    size_t piece_bytes;
     struct staged_string staged_string;
-    struct bytes effects; /* empty: it is the string */
+    struct bytes effects; /* empty: a string is being staged */
     struct write_set_staging staged_effects;
 };
 
@@ -81,22 +81,23 @@ bool staged_write_step(struct request *r, struct group *g, const struct offload_
             .group = g->id, .term = g->term, .piece_bytes = g->shard->batch_max};
         a->staged_string.slot = r->slot;
     }
-    a->staged_string.bytes = string, a->effects = effects; /* they may have been copied meanwhile */
+    /* the arguments may have been copied meanwhile */
+    a->staged_string.bytes = string, a->effects = effects;
     if (is_written(a)) return true;
     if (a->position > g->shard->applied || !group_due(g, a->next_at)) return false;
     if (a->evaluated_before != n->stats.evaluated && a->next_at < a->sent_at) {
-        a->next_at = n->now + (n->now - a->sent_at); /* others' turn at the disk */
+        a->next_at = n->now + (n->now - a->sent_at); /* leave the disk to other commands */
         group_schedule_tick(g, a->next_at);
         return false;
     }
 
     struct shard_task task = {.run = write_piece, .ctx = a};
     uint64_t seen_position;
-    io_set_activity(n->io, "writing ahead", g->id);
+    io_set_activity(n->io, "staging a large write", g->id);
     if (shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), prng_u64(&n->random),
                        &seen_position) != SHARD_DONE) {
         staged_free(r);
-        return n->view.refused != VIEW_RETRY_LATER; /* the command will be told what is wrong */
+        return n->view.refused != VIEW_RETRY_LATER; /* running the command will report the error */
     }
     if (!view_wrote(&n->view)) return true;
     a->position = seen_position;

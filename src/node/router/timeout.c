@@ -1,4 +1,4 @@
-/* Why a waiting request ran out of time. Every reply made here means "not executed". */
+/* Classifies why a waiting request timed out. Every error here means that it was not executed. */
 #include "node/router/request.h"
 
 #define NOT_EXECUTED "; nothing was changed, send it again"
@@ -18,12 +18,12 @@ static const char *const texts[] = {
                        "or handed to another leader" NOT_EXECUTED,
 };
 
-/* The request waits with CAUSE_LEADER although its group has a leader. */
+/* The request waits with WAIT_LEADER although its group has a leader. */
 static enum timeout_cause cause_with_leader(const struct request *r, struct group *g)
 {
     if (!list_empty(&r->slice.link)) return TIMEOUT_BUSY;
     if (group_serves(g)) return TIMEOUT_MOVING;
-    /* If the link has room, the supposed leader has been rejecting the request. */
+    /* If the connection is not congested, the supposed leader has been rejecting the request. */
     return peer_out_large(r->node, group_leader_node(g)) ? TIMEOUT_NO_LEADER : TIMEOUT_BUSY;
 }
 

@@ -1,4 +1,5 @@
-/* The causes for which a request runs out of time, and their error replies. Event loop only. */
+/* Classifies why a request timed out, and provides the matching error reply. Threading: event loop
+ * only. */
 #ifndef SYNOD_NODE_ROUTER_TIMEOUT_H
 #define SYNOD_NODE_ROUTER_TIMEOUT_H
 
@@ -16,16 +17,16 @@ enum timeout_cause {
 };
 enum timeout_cause request_timeout_cause(const struct request *r); /* r is WAITING */
 const char *timeout_text(enum timeout_cause cause);                /* an error reply; static */
-void timeout_count(struct node *n, enum timeout_cause cause);      /* one refusal, for INFO */
+void timeout_count(struct node *n, enum timeout_cause cause); /* counts one rejection for INFO */
 #define ERR_NO_LEADER                                                                              \
     "CLUSTERDOWN no leader could be reached for the keys of this command within 10 s; nothing "    \
     "was changed"
-/* For a request that its leader has, or has evaluated, when the deadline passes. */
+/* Errors for a request whose deadline passes after it has reached its leader. */
 #define ERR_READ_TIMEOUT                                                                           \
     "TRYAGAIN timed out after 10 s: the command is long-running, or its group is overloaded or "   \
-    "cut off; nothing was changed, send it again"
+    "partitioned; nothing was changed, send it again"
 #define ERR_WRITE_TIMEOUT                                                                          \
     "UNKNOWN timed out after 10 s: the command is long-running, or its group is overloaded or "    \
-    "cut off; the write may or may not have been done"
+    "partitioned; the write may or may not have taken effect, check before you send it again"
 
 #endif

@@ -1,10 +1,10 @@
-/* WAIT: how many replicas have what a connection wrote. */
+/* WAIT and WAITAOF: count the replicas that have a connection's writes on disk. */
 #include "node/router/request.h"
 #include "base/mem.h"
 
 #include <stdio.h>
 
-#define WAIT_GRACE (1000 * MS) /* for the leader's own answer to a WAIT whose time is over */
+#define WAIT_GRACE (1000 * MS) /* extra time for the leader's reply to an expired WAIT */
 
 void request_wait_reply(struct request *r, uint32_t have)
 {
@@ -15,9 +15,8 @@ void request_wait_reply(struct request *r, uint32_t have)
     request_done(r);
 }
 
-/* WAIT: counts the other replicas with data that have on disk all that was evaluated when it was
- * first looked at, which is what is proposed and the open batch.
- */
+/* Counts the other data replicas that have on disk all writes that were evaluated before the first
+ * attempt, including the open batch. */
 enum attempt wait_evaluate(struct request *r, struct group *g, bool last)
 {
     uint32_t have = 0;
@@ -36,8 +35,8 @@ enum attempt wait_evaluate(struct request *r, struct group *g, bool last)
     return ATTEMPT_FINISHED;
 }
 
-/* A WAIT asks its leader for so long at most, then asks again: the leader keeps nothing for askers
- * that are gone. */
+/* A forwarded WAIT has a timeout of at most REQUEST_DEADLINE and is then resent, so that the leader
+ * does not keep requests of disconnected clients. */
 void wait_arguments(const struct request *r, struct bytes v[3], char text[24])
 {
     uint64_t left = r->deadline > r->node->now ? r->deadline - r->node->now : 1;
@@ -55,7 +54,8 @@ bool wait_should_resend(const struct request *r, struct bytes reply)
     return have.type == REPLY_TYPE_INTEGER && have.number < r->wait_replicas - 1;
 }
 
-/* One more than asked, so that 0 means "not a WAIT"; never more than there are. */
+/* Returns the requested number of replicas, capped at the group's other members, plus one. 0 can
+ * then mean "not a WAIT". */
 uint32_t wait_count(const struct group *g, int64_t requested)
 {
     if (requested < 0) requested = 0;
@@ -65,16 +65,16 @@ uint32_t wait_count(const struct group *g, int64_t requested)
 
 uint64_t wait_deadline(const struct node *n, int64_t timeout_ms)
 {
-    int64_t most = 1ll << 40; /* some decades, which cannot overflow */
+    int64_t most = 1ll << 40; /* some decades; cannot overflow */
     return timeout_ms ? n->now + (uint64_t)(timeout_ms < most ? timeout_ms : most) * MS
                       : UINT64_MAX;
 }
 
-/* Its time is over. Where the leader cannot be asked nobody is known to have it: 0. */
+/* Ends a WAIT at its deadline. The reply is 0 if the leader cannot be reached. */
 void wait_expired(struct request *r)
 {
     struct group *g = group_find(r->node, r->group);
-    if (r->children) return; /* they have the same deadline */
+    if (r->children) return; /* the children have the same deadline */
     if (r->state == REQUEST_FORWARDED && r->node->now <= r->deadline + WAIT_GRACE) return;
     if (r->state == REQUEST_WAITING && g && group_serves(g))
         (void)wait_evaluate(r, g, true);
@@ -84,9 +84,9 @@ void wait_expired(struct request *r)
         request_wait_reply(r, 0);
 }
 
-/* WAIT means what it says: how many replicas besides the leader have all that this connection wrote
- * since its last WAIT on disk. A majority had it before the writes were answered; WAIT asks for
- * more. Each group written to is asked. */
+/* Counts the replicas besides the leader that have on disk all writes of this connection since its
+ * last WAIT. A majority already had each write before its reply, so WAIT is useful only to require
+ * more. One child request goes to each group that was written to. */
 struct request *request_wait_replicas(struct client *c, const struct command *cmd,
                                       const struct cmd_args *a, uint64_t timeout_ms)
 {
@@ -100,7 +100,7 @@ struct request *request_wait_replicas(struct client *c, const struct command *cm
     for (uint32_t g = 0; g < n->group_count; g++) {
         bool written = g / 64 < c->written_words && c->written[g / 64] >> g % 64 & 1;
         if (n->group[g]->row.state != RING_GROUP_SERVING) continue;
-        if (!written && (g > 0 || c->written)) continue; /* nothing written: any group will do */
+        if (!written && (g > 0 || c->written)) continue; /* without writes, query only group 0 */
         struct request *child = fanout_child(r, g, 0, 0);
         child->wait_replicas = r->wait_replicas;
         request_set_deadline(child, r->deadline);

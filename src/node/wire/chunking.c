@@ -4,12 +4,12 @@
 #include "base/mutant.h"
 #include "node/wire/wire.h"
 
-struct queued_frame { /* one frame */
+struct queued_frame {
     struct list link;
     size_t size, sent;
     struct buf head;
-    uint32_t at;    /* the part that is next: 0: head; i: value[i - 1] */
-    size_t at_byte; /* of that part */
+    uint32_t at;    /* the part to send next: 0 is head, i is value[i - 1] */
+    size_t at_byte; /* offset in that part */
     uint32_t count;
     struct shared_buf *value[];
 };
@@ -86,7 +86,7 @@ static void queued_frame_copy(struct queued_frame *l, size_t size, struct buf *o
     }
 }
 
-/* Sends a small frame, or one piece. */
+/* Sends a small frame, or one chunk of a large frame. */
 static void lane_send(struct chunker *b, struct lane *lane, struct buf *out)
 {
     struct queued_frame *l = LIST_OF(lane->frames.next, struct queued_frame, link);
@@ -103,7 +103,7 @@ static void lane_send(struct chunker *b, struct lane *lane, struct buf *out)
         list_remove(&lane->link);
         mem_free(lane);
     } else if (LIST_OF(lane->frames.next, struct queued_frame, link)->size > WIRE_CHUNK_BYTES) {
-        list_remove(&lane->link); /* the next order's turn */
+        list_remove(&lane->link); /* serve the next ordering key */
         list_push(&b->lanes, &lane->link);
     }
 }

@@ -1,13 +1,13 @@
-/* How large frames travel on a connection between nodes: in pieces, so that small frames,
- * heartbeats and votes above all, pass between (docs/internals/formats.md, "Between nodes").
+/* Sends large frames between nodes in chunks, so that small frames such as heartbeats and votes can
+ * pass between the chunks (docs/internals/formats.md).
  *
- * A connection carries one large frame at a time, and its out-buffer holds BULK_AHEAD bytes of
- * such, and a piece, at most; the rest waits here. Frames of one `order` arrive in the order in
- * which they were sent, so a small one waits behind a large one of its order; all others pass it.
- * Orders take turns, frame by frame.
+ * A connection carries one large frame at a time. Its output buffer holds at most
+ * CHUNKER_BACKLOG_MAX bytes plus one chunk; the rest is queued here. Frames with the same `order`
+ * key arrive in sending order, so a small frame waits behind a large one with its key. Other frames
+ * overtake it. Keys are served round-robin, frame by frame.
  *
- * What arrives is put together in one buffer, whose size the first piece names. If the connection
- * ends, both sides forget what was under way. Threading: the reactor's. */
+ * The receiver reassembles a frame in one buffer, whose size is in the first chunk. When the
+ * connection closes, both sides discard partial frames. Threading: event loop only. */
 #ifndef SYNOD_NODE_WIRE_CHUNKING_H
 #define SYNOD_NODE_WIRE_CHUNKING_H
 
@@ -15,33 +15,35 @@
 #include "base/list.h"
 #include "node/wire/shared_buf.h"
 
-#define WIRE_CHUNK_BYTES    (64u << 10) /* a frame larger than this goes in pieces of as much */
+#define WIRE_CHUNK_BYTES    (64u << 10) /* larger frames are split into chunks of this size */
 #define CHUNKER_BACKLOG_MAX (IO_OUT_HIGH - 2 * WIRE_CHUNK_BYTES)
 
 struct chunker {
-    struct list lanes; /* one for each order of which something waits; the first one's turn it is */
-    size_t queued_bytes;         /* bytes that are not in the out-buffer yet */
-    struct shared_buf *incoming; /* NULL: no large frame is arriving */
-    size_t received_bytes;       /* of it */
-    size_t chunk_left;           /* bytes that the present piece still lacks */
+    struct list lanes;           /* one queue per order key; the first is served next */
+    size_t queued_bytes;         /* bytes not yet in the connection's output buffer */
+    struct shared_buf *incoming; /* the frame being reassembled, or NULL */
+    size_t received_bytes;       /* of `incoming` */
+    size_t chunk_left;           /* bytes of the current chunk that have not arrived yet */
 };
 
 void chunker_init(struct chunker *b);
-void chunker_reset(struct chunker *b); /* the connection ended */
+void chunker_reset(struct chunker *b); /* call when the connection has closed */
 
-/* Sends a frame: the bytes in `head`, whose memory is taken over, and behind them those of the
- * values, which are held until they are sent. order 0: in none. */
+/* Queues a frame that consists of `head` followed by the bytes of `values`. Takes over the memory
+ * of `head`, and retains the values until they are sent. `order` is the frame's ordering key; 0
+ * means unordered. */
 void chunker_send(struct chunker *b, uint64_t order, struct buf *head,
                   struct shared_buf *const *values, uint32_t count);
-/* Something large of this order waits, or is under way: what is sent of it goes through bulk_put.
- */
+/* Returns true if a frame with this ordering key is queued or partly sent. Further frames with the
+ * key must then use chunker_send. */
 bool chunker_has_queued(const struct chunker *b, uint64_t order);
-/* Moves on what waits, as far as the out-buffer has room. Each turn, and when it has drained. */
+/* Moves queued data to the connection until its output buffer is full. Call it in every loop
+ * iteration, and when the buffer has drained. */
 void chunker_flush(struct chunker *b, struct io_conn *c);
 
-/* Takes the next frame off what arrived. Returns how many bytes are done with; 0: more must come
- * first; SIZE_MAX: not a frame of ours. *frame is set if one is whole; then *whole, if it came in
- * pieces, is the value that it is all of, and the caller's. */
+/* Parses the next frame or chunk from received bytes. Returns the number of bytes consumed, 0 if
+ * more input is needed, or SIZE_MAX for invalid input. Sets *frame when a frame is complete. If it
+ * arrived in chunks, also sets its backing buffer, which the caller must release. */
 size_t chunker_receive(struct chunker *b, struct bytes in, struct bytes *frame,
                        struct shared_buf **assembled);
 

@@ -7,10 +7,10 @@
 #define IDENTITY_FILE    "identity"
 #define IDENTITY_COPIES  4
 #define IDENTITY_MAGIC   0x797469746e656469u /* "identity" */
-#define IDENTITY_VERSION 2                   /* 1: without what begins with the lives */
+#define IDENTITY_VERSION 2 /* version 1 lacks the incarnation history and later fields */
 
-/* magic:8, version:4, size:4 of the body, checksum:8 of the body, body. One copy a block of
- * IO_BLOCK bytes. */
+/* Each copy fills one block of IO_BLOCK bytes: magic:8, version:4, body size:4, body checksum:8,
+ * body. */
 #define IDENTITY_HEAD 24
 
 /* Flags of the body. */
@@ -138,8 +138,8 @@ enum identity_result identity_load(struct io *io, struct identity *id)
     }
     io_file_close(io, file);
     if (good >= 2) return IDENTITY_FOUND;
-    /* Copies are written one after another, so a crash during the very first save leaves nothing
-     * behind the first copy. */
+    /* Copies are written in order, so a crash during the very first save leaves only the first
+     * copy. */
     return last_written <= 0 ? IDENTITY_NONE : IDENTITY_E_DAMAGED;
 }
 
@@ -182,9 +182,8 @@ void identity_forget_peers(struct identity *id)
     id->rolled_back = false;
 }
 
-/* Lives of longer ago than a node tells are compared by their number alone: whoever knows one of
- * them was away for all starts since, and a copy that was started as often alone, spoke to nobody.
- */
+/* An incarnation older than the history is compared by number only. A node that recorded it has
+ * missed all later starts, and a copy that was started that often alone has contacted no peer. */
 enum identity_verdict identity_compare(struct incarnation known, uint64_t incarnation,
                                        const uint64_t *history)
 {

@@ -1,12 +1,15 @@
-/* Two nodes prove to each other that they have the cluster's secret, without sending it: challenge
- * and response with HMAC-SHA256, as in ISO/IEC 9798-4. Four frames WIRE_PROOF come before all else
- * on a connection:
+/* Mutual authentication of two nodes by the cluster's secret, without sending it:
+ * challenge-response with HMAC-SHA256, as in ISO/IEC 9798-4. Four WIRE_AUTH frames precede all
+ * others on a connection:
  *
- *   who dials: its challenge:32      who listens: its own:32
- *   who dials: HMAC('d', both)       who listens, if that was right: HMAC('l', both)
+ *   1. dialler:  its challenge (32 bytes)
+ *   2. listener: its challenge (32 bytes)
+ *   3. dialler:  HMAC('d', both challenges)
+ *   4. listener: HMAC('l', both challenges), only if step 3 was correct
  *
- * So a stranger who dials gets nothing to guess the secret by, and no proof serves twice or the
- * other way round. What follows is neither hidden nor signed: that takes TLS. */
+ * An attacker that connects therefore gets no material for guessing the secret, and a response
+ * cannot be replayed or reflected. Later traffic is neither encrypted nor signed; that requires
+ * TLS. */
 #ifndef SYNOD_NODE_WIRE_PEER_AUTH_H
 #define SYNOD_NODE_WIRE_PEER_AUTH_H
 
@@ -14,26 +17,24 @@
 
 #define PEER_AUTH_SIZE 32
 
-enum peer_auth_state {
-    PEER_AUTH_FAILED,
-    PEER_AUTH_CHALLENGE,
-    PEER_AUTH_RESPONSE,
-    PEER_AUTH_DONE
-}; /* it awaits */
+/* CHALLENGE and RESPONSE name the frame that is expected next. */
+enum peer_auth_state { PEER_AUTH_FAILED, PEER_AUTH_CHALLENGE, PEER_AUTH_RESPONSE, PEER_AUTH_DONE };
 
 struct peer_auth {
     enum peer_auth_state state;
     bool dials;
-    struct bytes secret;                  /* borrowed for as long as this is used */
-    struct bytes other_secret;            /* that who listens takes too; set behind proof_begin */
-    uint8_t challenge[2][PEER_AUTH_SIZE]; /* [dials] */
+    struct bytes secret;       /* borrowed for the lifetime of this struct */
+    struct bytes other_secret; /* a listener also accepts this; set it after peer_auth_begin */
+    uint8_t challenge[2][PEER_AUTH_SIZE]; /* [0]: the listener's; [1]: the dialler's */
 };
 
-/* Without a secret it is DONE at once. `fresh` has never been given before, by any node of the
- * cluster; it need not be secret. Frames to be sent are appended to `out`. */
+/* Starts the authentication of a connection, and appends any frame to send to `out`. With an empty
+ * secret the state is PEER_AUTH_DONE at once. `nonce` must never have been used by any node of the
+ * cluster; it need not be secret. */
 void peer_auth_begin(struct peer_auth *p, struct bytes secret, bool dials, const uint64_t nonce[4],
                      struct buf *out);
-/* The next frame of the other end. */
+/* Processes the other side's next frame, and appends any response to `out`. Check p->state
+ * afterwards; an unexpected or wrong frame gives PEER_AUTH_FAILED. */
 void peer_auth_step(struct peer_auth *p, uint8_t type, struct bytes payload, struct buf *out);
 
 #endif

@@ -1,6 +1,6 @@
-/* Bytes that many hold and nobody changes: an entry's value while paxos, the log, a peer's
- * connection or the frame that brought it need it. It is freed with its last holder. Threading: the
- * reactor's. */
+/* An immutable, reference-counted byte buffer. It lets Paxos, the WAL, peer connections and a
+ * received frame share one copy of a log entry's value. Each constructor returns one reference.
+ * Threading: event loop only. */
 #ifndef SYNOD_NODE_WIRE_SHARED_BUF_H
 #define SYNOD_NODE_WIRE_SHARED_BUF_H
 
@@ -9,16 +9,17 @@
 struct shared_buf {
     uint32_t refs, size;
     uint8_t *data;
-    void *memory; /* freed with it; NULL: data lies behind this struct, or in `whole` */
-    struct shared_buf *parent; /* held, for data is a part of it */
+    void *memory; /* freed with the buffer; NULL: data follows this struct or is in `parent` */
+    struct shared_buf *parent; /* retained, because `data` points into it */
 };
 
-struct shared_buf *shared_buf_copy(struct bytes s); /* a copy */
-struct shared_buf *shared_buf_alloc(size_t size);   /* not written yet */
-struct shared_buf *shared_buf_take(struct buf *b);  /* b's memory; b is empty then */
-struct shared_buf *shared_buf_slice(struct shared_buf *parent, struct bytes s); /* s lies in it */
-struct shared_buf *shared_buf_retain(struct shared_buf *v); /* one more holder */
-void shared_buf_release(struct shared_buf *v);              /* NULL is fine */
+struct shared_buf *shared_buf_copy(struct bytes s);
+struct shared_buf *shared_buf_alloc(size_t size);  /* the caller fills in the bytes */
+struct shared_buf *shared_buf_take(struct buf *b); /* takes b's memory and empties b */
+/* `s` must lie within the parent; not copied */
+struct shared_buf *shared_buf_slice(struct shared_buf *parent, struct bytes s);
+struct shared_buf *shared_buf_retain(struct shared_buf *v); /* adds a reference */
+void shared_buf_release(struct shared_buf *v);              /* accepts NULL */
 
 static inline struct bytes shared_buf_bytes(void *handle)
 {

@@ -6,7 +6,7 @@
 #include "redis/protocol/resp.h"
 #include "shard/key_layout.h"
 
-#define WITH_MESSAGES 0x80 /* in a reply's status */
+#define WITH_MESSAGES 0x80 /* flag in a reply's status byte */
 
 static const uint8_t wire_magic[2] = {'s', 'y'};
 
@@ -51,7 +51,8 @@ size_t wire_begin(struct buf *out, uint8_t type)
     return begun;
 }
 
-/* `behind` more bytes follow; of the payload, `checked` are in the checksum. */
+/* `tail` more payload bytes follow separately. The checksum covers the first `checked` payload
+ * bytes. */
 static void end(struct buf *out, size_t begun, size_t tail, size_t checked)
 {
     uint8_t *head = out->data + begun;
@@ -145,9 +146,8 @@ uint64_t wire_group_order(uint32_t group)
     return 1ull << 32 | group;
 }
 
-/* A group's accepts are taken in the order of their positions, and what tells how far its leader is
- * says nothing new before they came. A client's commands are done in their order, a snapshot's
- * chunks taken in theirs. */
+/* A group's ACCEPTs must arrive in position order, and a COMMIT is useless before them. A client's
+ * commands and a snapshot's chunks must also stay in order. */
 uint64_t wire_frame_order(struct bytes frame)
 {
     struct reader r = reader_of(bytes_of(frame.data + WIRE_HEAD, frame.size - WIRE_HEAD));
@@ -254,7 +254,8 @@ bool wire_get_heartbeat_reply(struct bytes payload, struct lease_reply *a)
 
 void wire_put_report(struct buf *out, const struct wire_report *r)
 {
-    uint64_t unfit = r->disk_full + 2u * r->stopping; /* level 0 takes both for a full disk */
+    /* cluster version 0 reads either bit as a full disk */
+    uint64_t unfit = r->disk_full + 2u * r->stopping;
     const uint64_t v[] = {r->leads,
                           r->keys,
                           r->disk_bytes,
@@ -360,7 +361,7 @@ bool wire_get_join(struct bytes payload, struct wire_join *j)
     j->client = reader_blob(&r);
     j->http = reader_blob(&r);
     j->zone = reader_blob(&r);
-    j->witness = reader_remaining(&r) && reader_u8(&r) != 0; /* older ones say nothing */
+    j->witness = reader_remaining(&r) && reader_u8(&r) != 0; /* older nodes omit it */
     j->cluster_version = reader_remaining(&r) ? reader_u8(&r) : 0;
     return !r.bad;
 }

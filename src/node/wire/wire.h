@@ -1,13 +1,12 @@
-/* wire: frames between nodes (docs/internals/formats.md, "Between nodes"), large ones in pieces
- * (chunking.h), and who a node is (identity.h). For every room; it knows no node, and trusts no
- * byte.
+/* Encoding and decoding of the frames between nodes (docs/internals/formats.md). This lowest node
+ * module also has chunking of large frames (chunking.h) and the identity file (identity.h). It has
+ * no access to struct node, and validates all input.
  *
- *   size:4 of what follows the header · magic:2 "sy" · type:1 · version:1 · checksum:8 (XXH3 of
- * type and payload) · payload
+ *   payload size:4, magic:2 "sy", type:1, version:1, checksum:8 (XXH3 of type and payload), payload
  *
- * A frame is whole and checksummed by itself. On a connection the first frame each way is a HELLO;
- * the two ends then know each other's cluster, node and disk. Requests and paxos messages travel on
- * the connection that the sender dialled, answers to requests come back on the same one. */
+ * Each frame is self-contained and checksummed. After authentication, the first frame in each
+ * direction is a HELLO with the sender's cluster, node and disk ids. Requests and Paxos messages
+ * use the connection that their sender dialled, and replies return on the same connection. */
 #ifndef SYNOD_NODE_WIRE_WIRE_H
 #define SYNOD_NODE_WIRE_WIRE_H
 
@@ -21,122 +20,124 @@
 #define WIRE_VERSION 9
 #define WIRE_HEAD    16
 #define WIRE_FRAME_MAX                                                                             \
-    (96u << 20) /* a window of entries in a promise, or a request with the largest value */
+    (96u << 20) /* fits a promise with a window of entries, or the largest command */
 
 enum wire_type {
     WIRE_HELLO = 1,
-    WIRE_REFUSE, /* text: why the other end may not take part; it ends */
+    WIRE_REFUSE, /* text: why the receiver may not participate; the receiver stops */
     WIRE_HEARTBEAT,
-    WIRE_HEARTBEAT_REPLY, /* to a heartbeat */
-    WIRE_STATE,           /* per group: how far the sender is */
-    WIRE_PAXOS,           /* group:4, message */
-    WIRE_COMMAND,         /* rows: clients' commands for groups that the receiver leads */
-    WIRE_REPLY,           /* rows: to commands */
-    WIRE_JOIN,            /* instead of a HELLO, by a node that is of no cluster yet: let me in */
-    WIRE_JOINED,          /* its answer: the node id, the cluster, the map */
-    WIRE_RING_REQUEST,    /* rows of the cluster map above an epoch, please */
-    WIRE_RING,            /* rows of the cluster map */
-    WIRE_CREATE,          /* by a group's leader: you are to have a replica */
-    WIRE_SNAP_BEGIN,      /* by a group's leader: a snapshot for your replica follows */
+    WIRE_HEARTBEAT_REPLY,
+    WIRE_STATE,        /* the sender's status, and the progress of its replicas */
+    WIRE_PAXOS,        /* group:4, message */
+    WIRE_COMMAND,      /* batch of forwarded commands for groups that the receiver leads */
+    WIRE_REPLY,        /* batch of replies to forwarded commands */
+    WIRE_JOIN,         /* replaces HELLO for a new node that wants to join the cluster */
+    WIRE_JOINED,       /* reply to JOIN: node id, cluster id and cluster map */
+    WIRE_RING_REQUEST, /* requests the cluster map rows newer than an epoch */
+    WIRE_RING,         /* rows of the cluster map */
+    WIRE_CREATE,       /* from a group's leader: create a replica */
+    WIRE_SNAP_BEGIN,   /* from a group's leader: a snapshot for the receiver's replica follows */
     WIRE_SNAP_CHUNK,
-    WIRE_SNAP_ACK, /* what the receiver has of it */
-    WIRE_JOB,      /* of jobs: a job_msg (node/jobs/jobs.h) */
-    WIRE_CHUNK,    /* of a large frame: where it belongs, bytes (node/wire/chunking.h) */
-    WIRE_AUTH,     /* of the secret, if there is one, before HELLO or JOIN (peer_auth.h) */
-    WIRE_PUBSUB,   /* rows: subscriptions and notices (frontend/pubsub_bus.c). From level 1 on */
+    WIRE_SNAP_ACK, /* the receiver's progress in a snapshot transfer */
+    WIRE_JOB,      /* a job_msg (node/jobs/jobs.h) */
+    WIRE_CHUNK,    /* part of a large frame: position and bytes (node/wire/chunking.h) */
+    WIRE_AUTH,     /* proof of the cluster secret, before HELLO or JOIN (peer_auth.h) */
+    WIRE_PUBSUB,   /* subscriptions and messages (frontend/pubsub_bus.c); since cluster version 1 */
 };
 
 #define WIRE_CHUNK_HEAD                                                                            \
-    8 /* before the bytes, and all that its checksum is of: they are a frame's */
+    8 /* a chunk's checksum covers only this; the data has its frame's checksum */
 struct wire_chunk {
-    uint32_t total, at,
-        size; /* of the whole frame; where these bytes lie in it; how many they are */
+    uint32_t total, at, size; /* size of the whole frame; offset and size of this chunk */
 };
 
 struct wire_hello {
     uint64_t cluster;
     uint16_t node;
-    uint64_t disk; /* drawn when the data directory was made */
-    /* Its lives (none: it was told that it is of the past, and takes no part), and how far its log
-     * reached when the present one began. */
+    uint64_t disk; /* random id of the sender's data directory */
+    /* The sender's incarnation history, and the end of its WAL when the current incarnation began.
+     * The history is empty if the sender knows that it is rolled back and does not participate. */
     struct incarnation_history history;
     uint64_t wal_end;
     uint64_t incarnation;
-    uint8_t cluster_version; /* the highest that it can work at (ring/ring.h) */
-    uint64_t receiver_disk;  /* the receiver's disk as the sender has recorded it; 0: not yet */
-    int64_t wall_ms; /* time of day, as the sender believes it by itself (node/core/clock.h) */
-    struct bytes peer, client, http, zone; /* where the sender is to be found */
+    uint8_t cluster_version; /* the highest that the sender supports (ring/ring.h) */
+    uint64_t receiver_disk;  /* the receiver's disk id as the sender has recorded it; 0: not yet */
+    int64_t wall_ms;         /* the sender's uncorrected Unix time (node/core/clock.h) */
+    struct bytes peer, client, http, zone; /* the sender's addresses and zone */
 };
 
-/* What a node says of itself with each WIRE_STATE, before the rows: for `synod status`. */
+/* A node's status at the start of each STATE frame, before the rows of its replicas. It feeds
+ * `synod status` and the health checks. */
 struct wire_report {
     uint64_t leads, keys, disk_bytes, wal_bytes, disk_free_bytes, memory_bytes, ops_per_s, uptime_s;
     bool uring;
-    /* It wants no leaderships: its log device is slow; others hear somebody whom it does not; its
-     * disk is full. */
+    /* Reasons why the sender declines leaderships: its WAL device is slow, it reaches fewer nodes
+     * than others do, its disk is full, or it is shutting down. */
     bool slow_wal, partitioned, disk_full, stopping;
     int64_t wall_ms;          /* as in HELLO */
-    uint64_t reachable_nodes; /* other nodes */
-    bool complete;            /* a row follows for every group of which the sender has a replica */
-    uint64_t write_us;        /* a write of its log took, lately */
-    uint64_t epoch;           /* of its copy of the cluster map */
-    uint64_t echo;            /* t_send of the receiver's last heartbeat that the sender had seen */
-    uint64_t workers;         /* attempts of jobs' tasks that it runs at once; */
-    uint64_t tasks;           /* those that run, or wait for that */
-    uint64_t pins;            /* states that it keeps for snapshots */
+    uint64_t reachable_nodes; /* not counting the sender */
+    bool complete;            /* the frame has a row for every replica of the sender */
+    uint64_t write_us;        /* recent duration of its WAL writes */
+    uint64_t epoch;           /* of its cluster map */
+    uint64_t echo;    /* t_send of the last heartbeat that the sender got from the receiver */
+    uint64_t workers; /* task attempts of jobs that it can run concurrently */
+    uint64_t tasks;   /* task attempts that are running or queued */
+    uint64_t pins;    /* states that it has pinned for database snapshots */
 };
 
 struct wire_state {
     uint32_t group;
-    uint16_t replica; /* the sender's, in this group */
-    /* The replica's trail (shard/metadata.h): its origin, its sum at `applied`, and at the last
-     * multiple of SHARD_MARK_EVERY before (0: not known). */
+    uint16_t replica; /* id of the sender's replica */
+    /* The replica's state checksum (shard/metadata.h): its origin, its value at `applied`, and its
+     * value at the last multiple of SHARD_CHECKPOINT_INTERVAL (0: unknown). */
     uint64_t checksum_origin, checksum, checkpoint_checksum;
     uint64_t chosen, applied, flushed, log_first;
-    uint64_t keys, load; /* of its replica; commands a second, if it leads */
-    bool leads;          /* the sender serves the group; */
-    bool has_lease;      /* and holds its lease: nobody else does */
-    bool suspect;        /* its state is to be rebuilt from a peer's */
+    uint64_t keys, load; /* the replica's key count; commands per second, if it leads */
+    bool leads;          /* the sender serves the group as leader */
+    bool has_lease;      /* its lease is valid, so no other leader exists */
+    bool suspect;        /* its data will be rebuilt from a peer */
 };
 
 struct wire_command {
-    uint32_t user_id; /* of who asks (redis/acl/users.h) */
-    uint64_t id;      /* of the sender, for the reply */
-    uint64_t
-        client; /* the sender's client: its commands are done in the order in which they come */
+    uint32_t user_id; /* the requester's ACL user (redis/acl/users.h) */
+    uint64_t id;      /* chosen by the sender, and repeated in the reply */
+    uint64_t client;  /* commands with the same value run in arrival order */
     uint32_t group;
-    uint16_t slot_lo,
-        slot_hi;     /* a part of a command for all slots: [slot_lo, slot_hi); else 0, 0 */
-    uint8_t version; /* RESP */
+    uint16_t slot_lo, slot_hi; /* a fan-out child covers [slot_lo, slot_hi); else 0, 0 */
+    uint8_t version;           /* RESP version */
     uint8_t db;
     bool traced;
-    uint64_t reply_credit;          /* bytes that the sender can take for the reply */
-    struct shared_buf *shared_args; /* sending: that the last argument lies in, or NULL */
-    struct cmd_args args; /* none: it is about the command of that id, which waits for room. Room 0:
-                             it is not wanted any more; id 0: nothing that the client reads is */
+    uint64_t reply_credit; /* bytes that the sender can accept for the reply */
+    /* when sending: the buffer that holds the last argument, or NULL */
+    struct shared_buf *shared_args;
+    /* Without arguments, the row grants reply_credit to the waiting command `id`. A credit of 0
+     * cancels that command's reply; with id 0 it cancels all of the client's replies. */
+    struct cmd_args args;
 };
 
 enum wire_status {
-    WIRE_DONE,     /* the reply is the client's */
-    WIRE_NOT_DONE, /* nothing was done: not the leader, or it lost the leadership before the entry
-                      was chosen; send again */
-    WIRE_UNKNOWN,  /* it may or may not have been done */
-    WIRE_CROSS_GROUP,  /* nothing was done: a script came to keys of other groups */
-    WIRE_NEEDS_CREDIT, /* nothing was done yet: the reply is larger than the room for it. It takes
-                   so much (`reply`: 8 bytes) */
-    WIRE_MOVED, /* level 3: nothing was done, because the slot is not in this group any more */
+    WIRE_DONE, /* executed; `reply` is the reply for the client */
+    /* No effect, so resend it: the receiver is not the leader, or lost the leadership before the
+     * entry was chosen. */
+    WIRE_NOT_DONE,
+    WIRE_UNKNOWN,     /* it may or may not have taken effect */
+    WIRE_CROSS_GROUP, /* no effect: a script reached keys of other groups */
+    /* No effect yet: the reply exceeds its credit. `reply` has the needed size in 8 bytes. */
+    WIRE_NEEDS_CREDIT,
+    WIRE_MOVED, /* no effect: the slot has left this group; since cluster version 3 */
 };
 
 struct wire_reply {
     uint64_t id;
     uint8_t status;
-    uint64_t visible_position; /* position in the group's log: whoever has applied that has all that
-                                  was seen */
+    /* a replica that has applied this position has all that the reply reflects */
+    uint64_t visible_position;
     struct bytes reply;
-    struct bytes messages; /* of one that is DONE (redis/command/message.h). From level 1 on */
+    /* pub/sub messages, with WIRE_DONE (redis/command/message.h); since cluster version 1 */
+    struct bytes messages;
 };
 
-struct wire_join { /* addresses that the newcomer listens on */
+struct wire_join { /* a new node's disk id, properties and addresses */
     uint64_t disk;
     uint32_t capacity;
     bool witness;
@@ -147,10 +148,11 @@ struct wire_join { /* addresses that the newcomer listens on */
 struct wire_joined {
     uint16_t node;
     uint64_t cluster;
-    struct bytes rows; /* blobs: encoded rows of the map */
+    struct bytes rows; /* the cluster map's encoded rows, as blobs */
 };
 
-/* A replica that the receiver is to have, or (SNAP_BEGIN) has. */
+/* Describes the replica that the receiver must create, or (in SNAP_BEGIN) the replica that receives
+ * a snapshot. */
 struct wire_create {
     uint32_t group;
     uint16_t replica;
@@ -162,53 +164,59 @@ struct wire_create {
 struct wire_snap {
     uint32_t group;
     uint16_t replica;   /* the receiver's */
-    uint64_t id;        /* of this snapshot; drawn by its sender */
-    uint64_t sequence;  /* of a chunk, from 1; of an ack: see wire_snap_status */
-    uint8_t status;     /* of an ack: enum wire_snap_status */
+    uint64_t id;        /* of this transfer; chosen at random by the sender */
+    uint64_t sequence;  /* chunk number, from 1; in an ack, see wire_snap_status */
+    uint8_t status;     /* in an ack: enum wire_snap_status */
     struct bytes bytes; /* BEGIN: the header; CHUNK: the chunk */
 };
 enum wire_snap_status {
-    WIRE_SNAP_CONTINUE, /* all up to the sequence came, and there is room for some more */
+    WIRE_SNAP_CONTINUE, /* chunks up to `sequence` have arrived, and more may be sent */
     WIRE_SNAP_DONE,
     WIRE_SNAP_REFUSED,
-    WIRE_SNAP_BEGUN, /* to a BEGIN: all up to the sequence is here, `bytes` is the last key of it */
+    /* Reply to BEGIN: the receiver has the chunks up to `sequence`, and `bytes` is their last
+     * key. */
+    WIRE_SNAP_BEGUN,
 };
 
-/* Size of the first whole frame at the start of `in`; 0: incomplete; SIZE_MAX: not a frame of ours.
- */
+/* Returns the size of the frame at the start of `in`, including its header; 0 if it is incomplete;
+ * SIZE_MAX if the header is invalid. */
 size_t wire_frame_size(struct bytes in);
-/* May a network test lose, repeat, delay or reorder this frame by itself? (Those that are messages,
- * not a stream.) */
+/* Returns true if a network test may drop, duplicate, delay or reorder this frame. That holds for
+ * independent messages, but not for frames that rely on the connection's order. */
 bool wire_frame_may_disturb(struct bytes frame);
 
-/* Writing: begin, append the payload to `out`, end. */
+/* To write a frame, call wire_begin, append the payload to `out`, and pass the returned offset to
+ * wire_end, which fills in the size and the checksum. */
 size_t wire_begin(struct buf *out, uint8_t type);
 void wire_end(struct buf *out, size_t begun);
-/* The same, of a frame that goes on with bytes which are elsewhere. */
+/* Like wire_end, for a frame whose payload continues with `tail`. The size and the checksum include
+ * `tail`, but the caller sends those bytes separately. */
 void wire_end_with_tail(struct buf *out, size_t begun, struct bytes tail);
-/* A whole WIRE_PAXOS. values: they are in it; else the caller sends them behind it, in order. Its
- * checksum leaves them out: each entry has its value's hash, to be compared by who takes it. */
+/* Writes a WIRE_PAXOS frame. If `values` is false, the entries' values are omitted and the caller
+ * sends them right after it, in order. The frame checksum excludes the values, so the receiver must
+ * verify each one against its entry's hash. */
 void wire_put_paxos(struct buf *out, uint32_t group, const struct paxos_message *m,
                     struct bytes (*value_of)(void *handle), bool values);
 bool wire_get_paxos(struct bytes payload, uint32_t *group, struct bytes *message);
-/* The head of a piece; its bytes follow. */
+/* Writes the header for `size` bytes at offset `at` of a frame of `total` bytes. The caller appends
+ * the bytes. */
 void wire_put_chunk(struct buf *out, uint32_t total, uint32_t at, uint32_t size);
-/* 1: `in` begins with one, maybe not whole; 0: with something else, or too little to tell; -1: with
- * a damaged one. */
+/* Parses a chunk header at the start of `in`. Returns 1 on success, even if the chunk's data is
+ * incomplete; 0 for another frame type or too few bytes; -1 for a corrupt header. */
 int wire_get_chunk(struct bytes in, struct wire_chunk *p);
-/* Frames of one order must arrive as they were sent, all others may overtake each other. 0: of
- * none.
- */
+/* Returns the frame's ordering key. Frames with the same key must arrive in sending order, and
+ * other frames may overtake each other. 0 means unordered. */
 uint64_t wire_frame_order(struct bytes frame);
 uint64_t wire_command_order(uint64_t client);
-uint64_t wire_group_order(uint32_t group); /* of what its leader sends */
-/* Opens a whole frame: its type and payload. False: bad magic, version or checksum. */
+uint64_t wire_group_order(uint32_t group); /* key of the leader's replication messages */
+/* Verifies a complete frame, and returns its type and its payload, which points into `frame`.
+ * Returns false for a wrong version or checksum. */
 bool wire_open(struct bytes frame, uint8_t *type, struct bytes *payload);
 
 void wire_put_hello(struct buf *out, const struct wire_hello *h);
 bool wire_get_hello(struct bytes payload, struct wire_hello *h);
 void wire_put_text(struct buf *out, uint8_t type, const char *text);
-/* synced: the sender's log is on disk up to here. */
+/* Writes a heartbeat frame. `synced` is the durable end of the sender's WAL. */
 void wire_put_heartbeat(struct buf *out, const struct lease_heartbeat *h, uint64_t synced);
 bool wire_get_heartbeat(struct bytes payload, struct lease_heartbeat *h, uint64_t *synced);
 void wire_put_heartbeat_reply(struct buf *out, const struct lease_reply *a);
@@ -217,7 +225,8 @@ void wire_put_report(struct buf *out, const struct wire_report *r);
 void wire_get_report(struct reader *r, struct wire_report *report);
 void wire_put_state(
     struct buf *out,
-    const struct wire_state *s); /* appends one row; between wire_begin and wire_end */
+    /* Appends one replica's row to a STATE frame, between wire_begin and wire_end. */
+    const struct wire_state *s);
 bool wire_get_state(struct reader *r, struct wire_state *s);
 void wire_put_join(struct buf *out, const struct wire_join *j);
 bool wire_get_join(struct bytes payload, struct wire_join *j);
@@ -227,12 +236,14 @@ void wire_put_create(struct buf *out, const struct wire_create *c);
 bool wire_get_create(struct bytes payload, struct wire_create *c);
 void wire_put_snap(struct buf *out, uint8_t type, const struct wire_snap *s);
 bool wire_get_snap(struct bytes payload, struct wire_snap *s);
-/* Append one row; many go in one frame. */
+/* Appends one forwarded command to `rows`, the payload of a COMMAND frame, which may hold many. */
 void wire_put_command(struct buf *rows, const struct wire_command *c);
-/* ... but for the last argument's bytes. */
+/* Like wire_put_command, but omits the bytes of the last argument, which the caller sends
+ * separately. */
 void wire_put_command_head(struct buf *rows, const struct wire_command *c);
 void wire_put_reply(struct buf *rows, const struct wire_reply *r);
-/* Take one row. args: slices of the payload, in `storage` (grown; the caller's). */
+/* Decodes the next command of a COMMAND frame; returns false if it is malformed. The arguments
+ * point into the payload, and their array is built in the caller's `storage`. */
 bool wire_get_command(struct reader *r, struct wire_command *c, struct buf *storage);
 bool wire_get_reply(struct reader *r, struct wire_reply *reply);
 

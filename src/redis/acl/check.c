@@ -1,3 +1,5 @@
+/* Permission checks: decides whether a user's ACL rules allow a command, key, channel or database.
+ * user.h documents the interface. */
 #include "redis/acl/user.h"
 
 static bool has_prefix(struct bytes text, struct bytes head)
@@ -18,7 +20,8 @@ static bool allows_key(const struct selector *s, unsigned need, struct bytes key
     return false;
 }
 
-/* A pattern must be one of the rules', to the letter. */
+/* If `pattern` is true, `name` is a PSUBSCRIBE pattern and must equal one of the channel rules
+ * exactly. */
 static bool allows_channel(const struct selector *s, struct bytes name, bool pattern)
 {
     for (struct reader r = reader_of(buf_bytes(&s->channels)); reader_remaining(&r);) {
@@ -56,7 +59,8 @@ static void check_key(void *ctx, struct bytes key)
 static struct denial check_keys(const struct selector *s, const struct command *c,
                                 const struct cmd_args *a)
 {
-    /* Most rules allow both, and then it need not be looked up what the command does. */
+    /* Most key rules grant both read and write access. Try that first, because it avoids looking up
+     * the access that the command needs. */
     struct key_check j = {s, {ACL_ACCESS_READ_WRITE, ACL_ACCESS_READ_WRITE}};
     if (c->first && command_keys(c, a, check_key, &j) && !j.denial.kind) return j.denial;
     j = (struct key_check){s, acl_required_key_access(c, a), {.command = c}};
@@ -73,7 +77,8 @@ static struct denial check_selector(const struct selector *s, const struct comma
     if (!(s->commands[index / 64] >> index % 64 & 1) &&
         !(a->count > 1 && allows_first_arg(s, c, a->v[1])))
         return (struct denial){DENIED_COMMAND, c};
-    if (c->kind == CMD_IS_IDEMPOTENT) return (struct denial){0}; /* the rest is another command */
+    /* the wrapped command is checked separately */
+    if (c->kind == CMD_IS_IDEMPOTENT) return (struct denial){0};
     if (~s->databases && (acl_required_global_access(c) & ACL_ACCESS_ALL_DATABASES ||
                           acl_required_databases(c, a, db) & ~s->databases))
         return (struct denial){DENIED_DATABASE, c};
@@ -85,7 +90,8 @@ static struct denial check_selector(const struct selector *s, const struct comma
     return s->all_keys_access == ACL_ACCESS_READ_WRITE ? (struct denial){0} : check_keys(s, c, a);
 }
 
-/* What is told is the denial of the selector that came nearest. */
+/* If every selector denies the command, returns the denial of the selector that passed the most
+ * checks. */
 struct denial user_check_command(const struct user *u, const struct command *c,
                                  const struct cmd_args *a, uint8_t db)
 {
@@ -98,7 +104,8 @@ struct denial user_check_command(const struct user *u, const struct command *c,
     return nearest;
 }
 
-/* Of commands of which nothing counts but their one key; but for MOVE, which writes. */
+/* Caches only commands whose permission depends on a single key at argument 1. MOVE also uses a
+ * second database, so writes are cached only for users with access to all databases. */
 void user_cache_add(const struct user *u, const struct command *c, const struct cmd_args *a,
                     uint8_t db)
 {
@@ -139,7 +146,8 @@ static bool allows_all_matching(const struct selector *s, unsigned need, struct 
     for (struct reader r = reader_of(buf_bytes(&s->keys)); reader_remaining(&r);) {
         uint8_t granted = reader_u8(&r);
         struct bytes rule = reader_blob(&r), head = {rule.data, rule.size - 1};
-        /* A head has no special character, so none has a pattern that begins with it, so far. */
+        /* The rule's prefix contains no glob characters, so a pattern that starts with the prefix
+         * matches only keys that start with it. */
         bool covers =
             granted & USER_PREFIX ? has_prefix(text, head) : pattern && bytes_equal(rule, text);
         if (covers && (granted & need) == need) return true;

@@ -3,7 +3,8 @@
 
 #include <ctype.h>
 
-/* `names` has a space before and behind each; a container's stands for all below it. */
+/* Returns true if `names` lists the command. Each name in the list has a space before and after it.
+ * The name of a container command covers all its subcommands. */
 static bool is_named_in(const struct command *c, const char *names)
 {
     const char *name = c->parent ? c->parent : c->name;
@@ -17,7 +18,7 @@ static const struct category {
     uint32_t flag;
     const char *extra_commands;
 } categories[ACL_CATEGORY_COUNT] = {
-    {"@blocking"}, /* these two by rules of their own */
+    {"@blocking"}, /* acl_command_categories computes the first two specially */
     {"@slow"},
     {"@keyspace", "generic", 0, " dbsize flushall flushdb swapdb "},
     {"@read", NULL, CMD_READONLY},
@@ -56,7 +57,8 @@ int acl_category_find(struct bytes name)
     return -1;
 }
 
-/* Who may read or write keys may not, for that, run scripts or the cluster. */
+/* Granting @read or @write must not also grant scripting or cluster administration, so those
+ * commands are excluded from both categories. */
 uint32_t acl_command_categories(const struct command *c)
 {
     uint32_t flags = c->flags, in = (c->blocks_on ? 1u : 0) | (flags & CMD_FAST ? 0 : 2u);
@@ -73,7 +75,7 @@ uint32_t acl_command_categories(const struct command *c)
     return in;
 }
 
-/* SET with GET, or with a condition on the old value. */
+/* Returns true if SET reads the old value: it has the GET option or an IF* condition. */
 static bool set_reads(const struct cmd_args *a)
 {
     for (uint32_t i = 3; i < a->count; i++)
@@ -134,7 +136,7 @@ unsigned acl_required_global_access(const struct command *c)
     if (c->first) return 0;
     if (is_named_in(c, " snapshot monitor slowlog txn "))
         return ACL_ACCESS_READ | ACL_ACCESS_ALL_DATABASES;
-    if (is_named_in(c, " job ")) return 0; /* by its spec: user_may_use */
+    if (is_named_in(c, " job ")) return 0; /* user_may_use checks the job's spec */
     if (c->fanout == CMD_FANOUT_FLUSH || c->fanout == CMD_FANOUT_DELETE) return ACL_ACCESS_WRITE;
     return c->flags & CMD_WRITE && !(c->flags & CMD_SYSTEM)
                ? ACL_ACCESS_WRITE | ACL_ACCESS_ALL_DATABASES
@@ -157,13 +159,15 @@ uint64_t acl_required_databases(const struct command *c, const struct cmd_args *
     return dbs;
 }
 
-/* Or may have: a rule that stands where a name should, say. */
+/* Returns true if the argument may contain a password, for example a ">password" rule that was
+ * given in place of the user name. */
 static bool has_password(struct bytes word)
 {
     return bytes_glob(BYTES("*[<>]*"), word, false);
 }
 
-/* A word that is no rule may be a password that lacks its sign. */
+/* Returns true if the argument is a recognized ACL rule without a password. An unrecognized
+ * argument may be a password that lacks its ">" prefix. */
 static bool is_loggable_rule(struct bytes word)
 {
     static const char *const rules[] = {"[~%&(+]*",  "-*",        "on",        "off",

@@ -1,33 +1,45 @@
-/* What a command needs of a user's rights. All of it follows from its row of the table, so a new
- * command is guarded by itself: one that writes needs to read and write all its keys, unless it is
- * known here to need less. */
+/* Computes the ACL permissions that a command requires: its categories, key access and databases.
+ *
+ * Everything is derived from the command's row in the command table, so a new command is protected
+ * by default. A write command requires read and write access to all its keys, unless required.c
+ * lists it as needing less. The functions have no state and may run on any thread. */
 #ifndef SYNOD_REDIS_ACL_REQUIRED_H
 #define SYNOD_REDIS_ACL_REQUIRED_H
 
 #include "redis/command/command.h"
 
 #define ACL_CATEGORY_COUNT 23
-const char *acl_category_name(unsigned category);         /* "@read" */
-int acl_category_find(struct bytes name);                 /* without the @; -1: there is no such */
-uint32_t acl_command_categories(const struct command *c); /* a bit for each that it is in */
+const char *acl_category_name(unsigned category); /* for example "@read" */
+/* Returns the index of the ACL category `name`, given without the @, or -1 if it is unknown. */
+int acl_category_find(struct bytes name);
+/* Returns a bit mask of the ACL categories that the command belongs to. */
+uint32_t acl_command_categories(const struct command *c);
 
 enum acl_access {
-    ACL_ACCESS_ANY = 0, /* it learns that the key is there, and how large */
+    /* Any matching key rule suffices, because the command reveals only metadata such as existence
+     * and size. */
+    ACL_ACCESS_ANY = 0,
     ACL_ACCESS_READ = 1,
     ACL_ACCESS_WRITE = 2,
     ACL_ACCESS_READ_WRITE = 3,
-    ACL_ACCESS_ALL_DATABASES = 4, /* in all of them */
+    ACL_ACCESS_ALL_DATABASES = 4, /* the command needs access to every database */
 };
 
 struct acl_key_access {
-    uint8_t first, others; /* of its keys, in the order of command_keys */
+    /* Masks of enum acl_access for the first key and for all other keys, in the order of
+     * command_keys. */
+    uint8_t first, others;
 };
+/* Returns the access that the command needs to the keys named in its arguments. */
 struct acl_key_access acl_required_key_access(const struct command *c, const struct cmd_args *a);
-/* Of all keys there are, for it works on some that it does not name; 0: it does not. */
+/* Some commands, such as FLUSHALL, work on keys that they do not name. Returns the access (a mask
+ * of enum acl_access) that such a command needs to every key, or 0 for other commands. */
 unsigned acl_required_global_access(const struct command *c);
-/* The databases that it selects or uses, a bit for each, if it is asked in `db`. */
+/* Returns a bit mask of the databases that the command selects or uses when the client's current
+ * database is `db`. */
 uint64_t acl_required_databases(const struct command *c, const struct cmd_args *a, uint8_t db);
-/* Argument i as logs may show it: no password does. */
+/* Returns argument `i` in a form that is safe to log: "(redacted)" if it may contain a password,
+ * otherwise the argument itself. */
 struct bytes acl_redact_argument(const struct command *c, const struct cmd_args *a, uint32_t i);
 
 #endif

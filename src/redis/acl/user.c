@@ -1,4 +1,5 @@
-/* Rules. A function that applies one returns what is wrong with it, or NULL. */
+/* Parses and prints ACL rules. Each function that applies a rule returns NULL on success, or a
+ * static error message. */
 #include "redis/acl/users.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -16,7 +17,8 @@ static struct bytes skip_bytes(struct bytes s, size_t size)
     return bytes_of(s.data + size, s.size - size);
 }
 
-/* What `r`, which reads all of `b`, has read since `from`. It reads on behind that. */
+/* Removes from `b` the bytes that the reader `r` has consumed since `from`. `r` must be reading `b`
+ * up to its end, and continues after the removed bytes. */
 static void remove_consumed(struct buf *b, const uint8_t *from, struct reader *r)
 {
     size_t left = reader_remaining(r);
@@ -33,12 +35,12 @@ bool user_next_word(struct bytes *text, struct bytes *word)
     return word->size > 0;
 }
 
-/* ---- of a selector ---- */
+/* ---- selector rules ---- */
 
 struct grant {
     struct selector *to;
     bool allowed;
-    uint64_t rows[USER_COMMANDS_MAX / 64]; /* that the rule is about */
+    uint64_t rows[USER_COMMANDS_MAX / 64]; /* the commands that the rule covers */
 };
 
 static void mark_row(struct grant *g, size_t index)
@@ -46,7 +48,8 @@ static void mark_row(struct grant *g, size_t index)
     g->rows[index / 64] |= 1ull << index % 64;
 }
 
-/* Of its rows; word NULL: all that they have. */
+/* Removes the first-argument rules of the commands in `g`: the rule for `word`, or all of them if
+ * `word` is NULL. */
 static void remove_first_args(const struct grant *g, const char *word)
 {
     struct buf *firsts = &g->to->first_args;
@@ -74,7 +77,8 @@ static void mark_command(void *ctx, const struct command *c)
     (void)command_children(c, mark_command, ctx);
 }
 
-/* An earlier rule about the same, or a part of it, says nothing any more. */
+/* Appends a command rule, and removes earlier rules for the same command or its subcommands,
+ * because the new rule overrides them. */
 static void record_rule(struct buf *rules, struct bytes rule)
 {
     for (struct reader r = reader_of(buf_bytes(rules)); reader_remaining(&r);) {
@@ -86,8 +90,10 @@ static void record_rule(struct buf *rules, struct bytes rule)
     buf_blob(rules, rule);
 }
 
-/* Redis 7 has it, and so rules that were written for that may name it. There DEBUG is allowed by
- * any first argument; to forbid one that is mistyped must stay an error. */
+/* Returns true if the rule names a command that Redis 7 has and synod lacks. Such rules are
+ * accepted so that ACL files written for Redis load. Redis allows DEBUG with any first argument, so
+ * "+debug|x" is accepted. "-debug|x" is not, because a mistyped prohibition must remain an
+ * error. */
 static bool is_redis_only_command(const char *rule)
 {
     static const char *const names[] = {
@@ -101,7 +107,8 @@ static bool is_redis_only_command(const char *rule)
     return false;
 }
 
-/* +select|0, +fcall|name */
+/* Applies a rule that allows a command only with one first argument, such as +select|0 or
+ * +fcall|name. */
 static const char *grant_first_arg(struct grant *g, char *name)
 {
     char *bar = strrchr(name, '|');
@@ -113,7 +120,7 @@ static const char *grant_first_arg(struct grant *g, char *name)
     if (c->parent) return "Allowing first-arg of a subcommand is not supported";
     struct buf *firsts = &g->to->first_args;
     mark_row(g, command_index(c));
-    remove_first_args(g, bar + 1); /* they are in the order of the rules */
+    remove_first_args(g, bar + 1); /* keeps the entries in rule order */
     buf_u16(firsts, (uint16_t)command_index(c));
     return buf_blob(firsts, bytes_str(bar + 1)), NULL;
 }
@@ -174,7 +181,7 @@ static const char *apply_keys(struct selector *s, struct bytes rule)
     if (bytes_equal(pattern, BYTES("*")))
         s->all_keys_access |= granted;
     else if (s->all_keys_access == ACL_ACCESS_READ_WRITE)
-        return "It has all keys already; begin with 'resetkeys'";
+        return "The selector already allows all keys; use 'resetkeys' before adding key patterns";
     if (s->all_keys_access == ACL_ACCESS_READ_WRITE)
         buf_clear(&s->keys), granted = ACL_ACCESS_READ_WRITE;
     return add_pattern(&s->keys, granted, pattern), NULL;
@@ -185,7 +192,9 @@ static const char *apply_channels(struct selector *s, struct bytes rule)
     if (is("&*"))
         s->all_channels = true, buf_clear(&s->channels);
     else if (s->all_channels)
-        return "It has all channels already; begin with 'resetchannels'";
+        return "The selector already allows all channels; use 'resetchannels' before adding "
+               "channel "
+               "patterns";
     return add_pattern(&s->channels, 0, skip_bytes(rule, 1)), NULL;
 }
 
@@ -225,7 +234,7 @@ static const char *selector_apply(struct selector *s, struct users *owner, struc
     return NULL;
 }
 
-/* ---- of a user ---- */
+/* ---- user rules ---- */
 
 static void selector_add(struct user *u)
 {
@@ -271,13 +280,14 @@ static const char *apply_hash(struct user *u, bool adds, struct bytes hash)
     size_t digits = 0;
     while (digits < hash.size && strchr("0123456789abcdef", hash.data[digits])) digits++;
     if (digits != USER_HASH_SIZE || hash.size != USER_HASH_SIZE)
-        return "A password's hash is 64 hexadecimal digits, in lower case";
+        return "A password hash must be exactly 64 lowercase hexadecimal digits (SHA-256)";
     size_t before = u->hashes.size;
     for (struct reader r = reader_of(buf_bytes(&u->hashes)); reader_remaining(&r);) {
         struct bytes had = reader_take(&r, USER_HASH_SIZE);
         if (bytes_equal(had, hash)) remove_consumed(&u->hashes, had.data, &r);
     }
-    if (!adds && u->hashes.size == before) return "The user has no such password";
+    if (!adds && u->hashes.size == before)
+        return "The password cannot be removed because the user does not have it";
     if (adds) u->nopass = false, buf_append_bytes(&u->hashes, hash);
     return NULL;
 }
@@ -310,7 +320,8 @@ static const char *apply_user_rule(struct user *u, struct bytes rule)
         selectors_truncate(u, 1);
     else if (is("reset"))
         reset(u);
-    else if (!is("sanitize-payload") && !is("skip-sanitize-payload")) /* payloads always are */
+    /* payloads are always checked */
+    else if (!is("sanitize-payload") && !is("skip-sanitize-payload"))
         return selector_apply(u->selector, u->owner, rule);
     return NULL;
 }
@@ -320,17 +331,18 @@ static bool ends_selector(struct bytes word)
     return word.size && word.data[word.size - 1] == ')';
 }
 
-/* *within: between parentheses. */
+/* Applies one word of the rule text. *within is true while inside a selector's parentheses. */
 static const char *apply_word(struct user *u, struct bytes word, bool *within)
 {
     if (!*within && word.data[0] != '(') return apply_user_rule(u, word);
-    if (!*within && u->selectors == SELECTORS_MAX) return "Too many selectors";
+    if (!*within && u->selectors == SELECTORS_MAX)
+        return "Too many selectors; a user can have at most 63 in parentheses";
     if (!*within) selector_add(u), word = skip_bytes(word, 1);
     *within = !ends_selector(word);
     word.size -= !*within;
+    /* when the stored rules are parsed again, the ')' would end the selector */
     if (ends_selector(word))
-        return "Within a selector write [)] at a pattern's end"; /* read again, it would end there
-                                                                  */
+        return "A pattern inside a selector cannot end with ')'; write '[)]' instead";
     return word.size ? selector_apply(&u->selector[u->selectors - 1], u->owner, word) : NULL;
 }
 
@@ -339,7 +351,7 @@ bool user_apply(struct user *u, struct bytes rules, struct buf *error)
     bool within = false;
     memset(u->cache, 0, USER_CACHE_SIZE * sizeof *u->cache);
     if (rules.size > USER_TEXT_MAX)
-        return buf_printf(error, "A user's rules are 32 KiB at most"), false;
+        return buf_printf(error, "The user's ACL rules exceed the limit of 32 KiB"), false;
     for (struct bytes word; user_next_word(&rules, &word);) {
         const char *problem = apply_word(u, word, &within);
         if (!problem) continue;
@@ -355,7 +367,7 @@ bool user_apply(struct user *u, struct bytes rules, struct buf *error)
     return true;
 }
 
-/* ---- as text: a space before each rule ---- */
+/* ---- printing rules (each is preceded by a space) ---- */
 
 static void put_patterns(const struct buf *patterns, struct buf *out)
 {

@@ -1,66 +1,84 @@
-/* A user and its rights, in the rules of Redis 7's ACL; databases as Valkey has them
- * (docs/how-to/secure.md). Passwords are never seen here, only their SHA-256. user.c reads and
- * writes rules, check.c judges by them. */
+/* An ACL user and its permissions. The rule syntax is that of Redis 7, with Valkey's rules for
+ * databases (docs/how-to/secure.md).
+ *
+ * This module never sees passwords, only their SHA-256 hashes. user.c parses and prints rules, and
+ * check.c checks commands against them. The permission cache and the usage counters belong to the
+ * event loop thread. */
 #ifndef SYNOD_REDIS_ACL_USER_H
 #define SYNOD_REDIS_ACL_USER_H
 
 #include "redis/acl/required.h"
 
 #define USER_NAME_MAX     128
-#define USER_HASH_SIZE    64          /* hex digits */
-#define USER_TEXT_MAX     (32u << 10) /* of one's rules */
-#define USER_COMMANDS_MAX 1024        /* rows of the command table, at most */
+#define USER_HASH_SIZE    64          /* hex digits of a SHA-256 password hash */
+#define USER_TEXT_MAX     (32u << 10) /* bytes of one user's rules */
+#define USER_COMMANDS_MAX 1024        /* upper bound on the rows of the command table */
 
-#define USER_PREFIX 0x80 /* nothing in a pattern is special but a * at its end */
+/* Flag of a key pattern that is a literal prefix followed by a single *. */
+#define USER_PREFIX 0x80
 
-/* A command is allowed if one selector allows all that it needs. */
+/* One set of ACL permissions. A command is allowed if a single selector of the user grants
+ * everything that the command needs. */
 struct selector {
-    uint64_t commands[USER_COMMANDS_MAX / 64]; /* by command_index */
-    bool from_all;                             /* they came about from all, or from none, */
-    struct buf rules;                          /* ... by these: blobs */
-    struct buf first_args;     /* also: command_index:2 · with this argument, blob */
-    struct buf keys, channels; /* enum need, USER_PREFIX:1 · pattern blob; and more */
-    uint8_t all_keys_access;   /* enum need: what is met for every key */
+    uint64_t commands[USER_COMMANDS_MAX / 64]; /* allowed commands, as bits by command_index */
+    bool from_all;    /* the command rules start from +@all, not from -@all */
+    struct buf rules; /* the command rules applied after that, as length-prefixed blobs */
+    /* Commands that are allowed only with a given first argument, such as +select|0. Each entry is
+     * command_index:2 followed by the argument as a blob. */
+    struct buf first_args;
+    /* Key and channel patterns. Each entry is one byte (a mask of enum acl_access and USER_PREFIX)
+     * followed by the pattern as a blob. */
+    struct buf keys, channels;
+    uint8_t all_keys_access; /* mask of enum acl_access: the access granted to every key */
     bool all_channels;
-    bool needs_version_2; /* nodes below level 2 cannot read them */
+    bool needs_version_2; /* uses rules that need cluster version 2 */
     uint64_t databases;
 };
 
-/* What was allowed lately, and why: this command on any one key that begins so. */
+/* Each user caches recent successful permission checks. An entry records that one command is
+ * allowed, in one database, on any single key with a given prefix. */
 #define USER_CACHE_SIZE 16
 struct user_cache_entry {
-    const struct command *command; /* NULL: none */
+    const struct command *command; /* NULL if the entry is unused */
     struct bytes prefix;
-    uint64_t prefix_bits, mask; /* of a head of 8 bytes at most, big-endian */
+    /* The first 8 bytes of the prefix as a big-endian number, and the mask of its valid bits. */
+    uint64_t prefix_bits, mask;
     uint8_t db;
 };
 
 struct user {
     struct users *owner;
-    uint32_t id; /* no other ever had it; never 0 */
+    uint32_t id; /* never reused, and never 0 */
     char name[USER_NAME_MAX + 1];
     bool on, nopass;
-    bool unrestricted; /* nothing need be asked */
-    uint8_t audit;     /* enum need: the commands on keys that are recorded */
-    uint32_t clients_max, ops_max, bytes_max; /* at each node; a second; in flight. 0: any */
+    bool unrestricted; /* may do everything, so permission checks are skipped */
+    uint8_t audit;     /* mask of enum acl_access: which key commands go to the audit log */
+    /* Limits on each node: connections, commands per second, and bytes in flight. 0 means
+     * unlimited. */
+    uint32_t clients_max, ops_max, bytes_max;
     struct buf hashes;
-    struct selector *selector; /* the first is its own, the others stood in parentheses */
+    /* The first is the root selector. The others come from rules in parentheses. */
+    struct selector *selector;
     uint32_t selectors;
-    struct user_cache_entry *cache; /* [USER_PASSES]; the reactor's */
+    struct user_cache_entry *cache; /* USER_CACHE_SIZE entries; event loop thread only */
 
-    uint32_t clients;          /* the node's: connections now, */
-    uint64_t rate_limit_until; /* ... and when the commands so far are within ops_max */
+    uint32_t clients; /* current connections of this user on this node */
+    /* Rate limiter state: the time at which the commands run so far are within ops_max again. */
+    uint64_t rate_limit_until;
 };
 
-/* It is off, and may do nothing. */
+/* Initializes a user that is disabled and has no permissions. `name` must have 1 to USER_NAME_MAX
+ * bytes and is copied. */
 void user_init(struct user *u, struct users *owner, uint32_t id, struct bytes name);
 void user_deinit(struct user *u);
-/* Applies rules, separated by spaces. False: `why` has a line, and the user is of no use. */
+/* Applies space-separated rules, as ACL SETUSER does. On an invalid rule, appends a one-line
+ * message to `error` and returns false. The user is then partly modified and must be discarded. */
 bool user_apply(struct user *u, struct bytes rules, struct buf *error);
-/* Appends rules that make a new user the same. */
+/* Appends the rules that recreate this user when they are applied to a new user. */
 void user_describe(const struct user *u, struct buf *out);
-void user_reply(const struct user *u, struct reply *out); /* ACL GETUSER */
-/* Takes the next word off the front; false: there is none. */
+void user_reply(const struct user *u, struct reply *out); /* writes the reply of ACL GETUSER */
+/* Removes the next whitespace-separated word from the front of `text` and stores it in `word`.
+ * Returns false if no word is left. */
 bool user_next_word(struct bytes *text, struct bytes *word);
 
 enum denial_kind {
@@ -75,19 +93,21 @@ enum denial_kind {
 struct denial {
     enum denial_kind kind;
     const struct command *command;
-    struct bytes name; /* of a key or channel: one of the arguments, or "*" */
+    struct bytes name; /* the denied key or channel: an argument, or "*" */
 };
 
-/* Of a command whose arity fits, asked in database `db`. */
+/* Checks whether the user may run the command in database `db`. The caller must have checked the
+ * arity. Returns a denial of kind DENIED_NOTHING if the command is allowed. */
 struct denial user_check_command(const struct user *u, const struct command *c,
                                  const struct cmd_args *a, uint8_t db);
-/* The quick way to the same for most of what is allowed, once user_note_pass was told of its like.
- */
+/* Returns the entry of the user's permission cache that command `c` maps to. */
 static inline struct user_cache_entry *user_cache_slot(const struct user *u,
                                                        const struct command *c)
 {
     return &u->cache[((uintptr_t)c * 0x9e3779b97f4a7c15ull >> 32) % USER_CACHE_SIZE];
 }
+/* Fast path of user_check_command. Returns true if the permission cache shows that the command is
+ * allowed. If it returns false, the caller must run the full check. */
 static inline bool user_cache_allows(const struct user *u, const struct command *c,
                                      const struct cmd_args *a, uint8_t db)
 {
@@ -97,22 +117,33 @@ static inline bool user_cache_allows(const struct user *u, const struct command 
         return memcmp(a->v[1].data, p->prefix.data, p->prefix.size) == 0;
     return (be64_get(a->v[1].data) & p->mask) == p->prefix_bits;
 }
+/* Adds an allowed command to the permission cache, if it has a single key that a prefix rule of the
+ * root selector covers. */
 void user_cache_add(const struct user *u, const struct command *c, const struct cmd_args *a,
                     uint8_t db);
-/* For keys that a command comes upon. u NULL: anybody. Any thread. */
+/* Returns true if the user may read `key`. Used for keys that a command discovers while it runs, as
+ * SCAN does. A NULL user is unrestricted. May be called on any thread. */
 bool user_may_read(const struct user *u, uint8_t db, struct bytes key);
-/* For a command that works on keys of database 0 which it does not name. Does a selector that has
- * the command allow `need` of: this key; all that begin so; all that match this pattern? Of the
- * last two it is known if the rule is a prefix and a *, or that very pattern. */
+/* Permission check for commands, such as JOB, that work on keys of database 0 without naming them.
+ * user_may_use returns true if one selector allows both the command and the access `need` to:
+ * - USER_KEY: the key `text`;
+ * - USER_KEYS_WITH_PREFIX: all keys with the prefix `text`;
+ * - USER_KEYS_MATCHING: all keys that match the pattern `text`.
+ *
+ * The last two succeed only if a rule of the form "prefix*" covers `text` or, for a pattern, if a
+ * rule is exactly that pattern. */
 enum user_keys { USER_KEY, USER_KEYS_WITH_PREFIX, USER_KEYS_MATCHING };
 bool user_may_use(const struct user *u, const struct command *c, unsigned need, struct bytes text,
                   enum user_keys how);
 /* Returns true if the user may run any command that changes a named key. EVAL and FCALL do not
- * count, because they change keys only through other commands. u NULL: anybody. */
+ * count, because they change keys only through other commands. A NULL user is unrestricted. */
 bool user_has_write_command(const struct user *u);
+/* Returns true if both users have identical selectors. Passwords, flags and limits are ignored. */
 bool user_same_permissions(const struct user *a, const struct user *b);
+/* Returns true if the user may subscribe to the channel `name` or, if `pattern` is true, to the
+ * pattern `name`. */
 bool user_may_subscribe(const struct user *u, struct bytes name, bool pattern);
-/* Appends "User u has no permissions to ...". */
+/* Appends the text of the NOPERM error for a denial: "User NAME has no permissions to ...". */
 void denial_explain(const struct user *u, const struct denial *d, struct buf *out);
 
 #endif

@@ -87,7 +87,7 @@ void users_release(struct users *all)
     mem_free(all->user), mem_free(all->categories), mem_free(all);
 }
 
-/* ---- changes ---- */
+/* ---- modifying the table ---- */
 
 static bool set_user(struct users *all, struct bytes name, struct bytes rules, struct buf *error)
 {
@@ -96,10 +96,13 @@ static bool set_user(struct users *all, struct bytes name, struct bytes rules, s
     struct buf text = {0};
     if (!user_next_word(&rest, &word) || word.size != name.size || name.size > USER_NAME_MAX ||
         bytes_equal(name, BYTES(USERS_RESCUE)))
-        return FAIL("Usernames can't contain spaces or null characters, have 1 to %d bytes, and "
-                    "are not " USERS_RESCUE,
+        return FAIL("Usernames can't contain spaces or null characters, must have 1 to %d bytes, "
+                    "and must not be " USERS_RESCUE,
                     USER_NAME_MAX);
-    if (!u && all->count == USERS_MAX) return FAIL("There are %d users at most", USERS_MAX);
+    if (!u && all->count == USERS_MAX)
+        return FAIL("Cannot create the user: a cluster can have at most %d users; delete unused "
+                    "users first",
+                    USERS_MAX);
     if (!u && all->last_id >= USERS_ID_MAX)
         return FAIL("All user ids are used, so no user can be created; change an existing user");
     if (!u) u = add_user(all, ++all->last_id, name);
@@ -107,7 +110,7 @@ static bool set_user(struct users *all, struct bytes name, struct bytes rules, s
     user_describe(u, &text);
     size_t size = text.size;
     buf_deinit(&text);
-    return size <= USER_TEXT_MAX || FAIL("A user's rules are 32 KiB at most");
+    return size <= USER_TEXT_MAX || FAIL("The user's ACL rules exceed the limit of 32 KiB");
 }
 
 static bool load_line(struct users *all, struct bytes line, struct map *named, struct buf *error)
@@ -115,7 +118,7 @@ static bool load_line(struct users *all, struct bytes line, struct map *named, s
     struct bytes word, name;
     if (!user_next_word(&line, &word) || word.data[0] == '#') return true;
     if (!bytes_equal(word, BYTES("user")) || !user_next_word(&line, &name))
-        return FAIL("A line is: user NAME RULE ...");
+        return FAIL("Invalid line in the ACL file; expected: user NAME RULE ...");
     if (!set_user(all, name, BYTES("reset"), error) || !set_user(all, name, line, error))
         return false;
     struct user *u = users_find(all, name);
@@ -124,7 +127,8 @@ static bool load_line(struct users *all, struct bytes line, struct map *named, s
     return true;
 }
 
-/* A `default` that it does not name stays as it is: Redis would open it to everybody. */
+/* If the file does not mention `default`, that user stays unchanged. Redis would reset it to full
+ * access without a password. */
 bool users_load(struct users *all, struct bytes text, struct buf *error)
 {
     struct map named = {0};
@@ -174,11 +178,12 @@ void map_users(struct view *v, const struct cmd_args *a, struct reply *out)
     if (apply_change(all, a, &error)) users_encode(all, &list);
     for (uint32_t i = 0; c.settings.cluster_version < 2 && i < all->count && !error.size; i++)
         if (uses_version_2_rules(all->user[i]))
-            buf_printf(&error,
-                       "maxbytes, and rules for a first argument or a command that only Redis "
-                       "has, are there once all nodes are upgraded");
+            buf_printf(&error, "maxbytes, first-argument rules and rules for Redis-only commands "
+                               "need cluster version 2; "
+                               "retry once all nodes are upgraded");
     if (list.size > USERS_BYTES_MAX)
-        buf_printf(&error, "All users' rules together are 256 KiB at most");
+        buf_printf(&error, "The ACL rules of all users together exceed the limit of 256 KiB; "
+                           "remove users or rules");
     if (error.size) {
         reply_errorf(out, "ERR %.*s", (int)error.size, error.data);
     } else {

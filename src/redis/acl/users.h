@@ -1,9 +1,9 @@
-/* All users of a cluster. They are one row of its map (ring/ring.h), so every node has them, on
- * disk too:
+/* The table of all ACL users of a cluster. It is stored as one row of the cluster map
+ * (ring/ring.h), so every node has a copy in memory and on disk. The row's format is:
  *
- *   last id:4, then for each user  id:4 · name blob · rules blob
+ *   last id:4, then for each user: id:4, name as a blob, rules as a blob
  *
- * No bytes at all stand for `default` alone, who may do everything without a password. */
+ * An empty row means that only the user `default` exists, with all permissions and no password. */
 #ifndef SYNOD_REDIS_ACL_USERS_H
 #define SYNOD_REDIS_ACL_USERS_H
 
@@ -12,41 +12,52 @@
 
 #define USERS_MAX        1000
 #define USERS_BYTES_MAX  (256u << 10)
-#define USERS_ID_MAX     (UINT32_MAX - 2) /* ids are never reused; the two above are reserved */
+#define USERS_ID_MAX     (UINT32_MAX - 2) /* ids are never reused; the top two are reserved */
 #define USERS_CACHE_SIZE 64
-#define USERS_RESCUE     "synod-rescue" /* a name that none of them has */
+#define USERS_RESCUE     "synod-rescue" /* reserved: no stored user may have this name */
 
 struct users {
     uint32_t refcount, last_id, count;
-    struct user **user; /* `default` is the first */
+    struct user **user; /* user[0] is `default` */
     struct map by_id;
-    const struct user *cache[USERS_CACHE_SIZE]; /* some of them, by the last bits of their ids */
+    /* lookup cache, indexed by the low bits of the id */
+    const struct user *cache[USERS_CACHE_SIZE];
     struct user unknown_user;
     uint32_t *categories;
-    /* The gate has refused one of them something; may be NULL. */
+    /* Called when admission control denies a command to one of these users. May be NULL. */
     void (*on_denied)(void *ctx, const struct user *u, const struct denial *d, const char *context);
-    /* ... or has let a script of one that is audited call something; may be NULL. */
+    /* Called when admission control lets a script run a command for a user whose commands are
+     * audited. May be NULL. */
     void (*on_script_call)(void *ctx, const struct user *u, const struct command *c,
                            const struct cmd_args *a, uint8_t db);
     void *ctx;
 };
 
-/* One whose rules cannot be read may do nothing. It has one holder, and goes with the last. */
+/* Decodes the user table from its cluster map row. A user whose rules cannot be parsed gets no
+ * permissions. The result has a reference count of 1; drop it with users_release. */
 struct users *users_decode(struct bytes row);
+/* Appends the table in the row format described above. */
 void users_encode(const struct users *all, struct buf *out);
-void users_release(struct users *all);                               /* may be NULL */
-struct user *users_find(const struct users *all, struct bytes name); /* NULL: there is no such */
-const uint32_t *users_categories(struct users *all);                 /* [command_index] */
-/* Makes them those of `text`, which has lines "user NAME RULE ...". Who stays keeps its id. False:
- * `why` names the line, and `all` is of no use. */
+/* Drops one reference, and frees the table with the last one. `all` may be NULL. */
+void users_release(struct users *all);
+/* NULL if there is no such user */
+struct user *users_find(const struct users *all, struct bytes name);
+/* Returns the ACL category mask of each command, indexed by command_index. The array is computed on
+ * first use and owned by `all`. */
+const uint32_t *users_categories(struct users *all);
+/* Replaces the users with those in `text`, an ACL file with lines of the form "user NAME RULE ...".
+ * Existing users keep their ids. On failure, returns false and appends a message with the line
+ * number to `error`. The table is then partly modified and must be discarded. */
 bool users_load(struct users *all, struct bytes text, struct buf *error);
 
-/* What a request carries of its user: 0 if nothing need be asked or recorded. */
+/* Returns the user id that a request carries to the group's leader, or 0 if the user needs neither
+ * permission checks nor auditing. */
 static inline uint32_t users_request_id(const struct user *u)
 {
     return u->unrestricted && !(u->audit && u->owner) ? 0 : u->id;
 }
-/* NULL for 0. Who is not known here may do nothing. */
+/* Returns the user for an id from users_request_id, or NULL (unrestricted) for id 0. An id that
+ * this node does not know yields a user without permissions. */
 static inline const struct user *users_by_request_id(const struct users *all, uint32_t user_id)
 {
     if (!user_id) return NULL;
@@ -55,8 +66,12 @@ static inline const struct user *users_by_request_id(const struct users *all, ui
     return u ? u : &all->unknown_user;
 }
 
-/* SYNOD MAP USERS first <KEEP | SET name rules | DEL name ... | LOAD text>; `first` is the row to
- * begin with, if there is none yet. Answers as change_decree says. */
+/* Implements the internal command that changes the user table:
+ *
+ *   SYNOD MAP USERS first <KEEP | SET name rules | DEL name ... | LOAD text>
+ *
+ * `first` is the initial row, used only if the cluster map has no user row yet. The change is
+ * recorded as a change of cluster settings (map_change_end_with_epoch). */
 void map_users(struct view *v, const struct cmd_args *a, struct reply *out);
 
 #endif

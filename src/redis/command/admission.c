@@ -29,13 +29,14 @@ static bool check_acl(const struct admission *g, const struct command *c, const 
     return false;
 }
 
-/* EVAL and its kin, SCRIPT LOAD, FUNCTION LOAD and FUNCTION RESTORE. */
+/* Returns true for EVAL, FCALL and their variants, SCRIPT LOAD, FUNCTION LOAD and FUNCTION
+ * RESTORE. */
 static bool uses_lua(const struct command *c)
 {
     return c->flags & CMD_SCRIPT || (c->flags & CMD_DENYOOM && strcmp(c->group, "scripting") == 0);
 }
 
-/* What holds whichever way it comes. */
+/* Runs the checks that apply to commands from every source. */
 static bool check_common(const struct admission *g, const struct command *c,
                          const struct cmd_args *a, struct reply *out)
 {
@@ -52,29 +53,32 @@ static bool check_common(const struct admission *g, const struct command *c,
                       "QUIT / RESET are allowed in this context",
                       c->name);
     if (c->cluster_version > g->cluster_version)
-        return REFUSE("ERR '%s' is there once all nodes are upgraded: it needs level %u, and the "
-                      "cluster is at %u (INFO server)",
+        return REFUSE("ERR '%s' is available once all nodes are upgraded: it needs cluster version "
+                      "%u, and the cluster is at version %u (see INFO server)",
                       c->name, c->cluster_version, g->cluster_version);
     if (!g->user || user_cache_allows(g->user, c, a, g->db)) return true;
     if (!g->cluster_version && !(c->flags & CMD_NOAUTH))
-        return REFUSE("NOPERM a user with limited rights is served once all nodes are upgraded: "
-                      "older ones would not heed them");
+        return REFUSE("NOPERM users with restricted permissions cannot run commands until all "
+                      "nodes are upgraded, because older nodes do not enforce ACLs");
     return check_acl(g, c, a, out);
 }
 
-/* What the node answers itself it must answer at once: a reply that comes later would stand beside
- * EXEC's, and all later ones go to the wrong requests. */
+/* Returns true if the command is allowed inside a transaction. A local command is allowed only if
+ * it replies at once. A delayed reply would be sent in addition to that of EXEC, and the client
+ * would match all later replies to the wrong commands. */
 static bool may_queue(const struct command *c, struct reply *out)
 {
     bool local = c->flags & CMD_LOCAL;
     if (local ? !(c->flags & CMD_NOMULTI) : multi_accepts(c)) return true;
     if (local || c->flags & CMD_SYSTEM)
         return REFUSE("ERR Command not allowed inside a transaction");
-    return REFUSE("ERR '%s' has no key: it is not allowed inside a transaction in this version",
+    return REFUSE("ERR '%s' is not allowed inside a transaction, because it has no key; send it "
+                  "outside the transaction",
                   c->name);
 }
 
-/* Not between BEGIN and COMMIT: all writers would wait for a client. */
+/* Returns true for a command on the whole key space that MULTI and scripts may contain. BEGIN may
+ * not, because all writers would then wait for one client. */
 static bool may_scan_keyspace(const struct admission *g, const struct command *c)
 {
     return scan_txn_accepts(c) && g->cluster_version >= TXN_WIDE_CLUSTER_VERSION;
@@ -92,15 +96,20 @@ static bool check_source(const struct admission *g, const struct command *c,
         if (c->flags & CMD_LOCAL) return true;
         if (!may_queue(c, out)) return false;
         if (g->read_only && c->flags & CMD_WRITE)
-            return REFUSE("ERR '%s' writes, and the transaction was begun READ ONLY", c->name);
+            return REFUSE(
+                "ERR '%s' is a write command, but the transaction was started with BEGIN READ ONLY",
+                c->name);
         return true;
     case ADMISSION_PEER:
-        return c->fn || c->kind == CMD_IS_WAIT || REFUSE("ERR '%s' is not for a group", c->name);
+        return c->fn || c->kind == CMD_IS_WAIT ||
+               REFUSE(
+                   "ERR '%s' cannot be forwarded between nodes, because it does not run in a group",
+                   c->name);
     default: return true;
     }
 }
 
-/* In the words that Redis has for scripts. */
+/* Checks a command that a script calls. The errors are those of Redis. */
 static bool check_script_call(const struct admission *g, const struct command *c,
                               const struct cmd_args *a, struct reply *out)
 {
@@ -119,23 +128,25 @@ static bool check_script_call(const struct admission *g, const struct command *c
 static bool may_trace(const struct command *c, struct reply *out)
 {
     if (c->kind == CMD_IS_EXEC || (multi_accepts(c) && c->first)) return true;
-    return REFUSE(
-        "ERR TRACE follows one command on keys; this one has none, or concerns all groups");
+    return REFUSE("ERR TRACE supports only EXEC and commands that name their keys; this command "
+                  "has no keys or runs on all groups");
 }
 
 static bool may_have_token(const struct admission *g, struct bytes token, const struct command *c,
                            const struct cmd_args *a, struct reply *out)
 {
     if (token.size == 0 || token.size > IDEMPOTENCY_TOKEN_MAX)
-        return REFUSE("ERR a token has 1 to %u bytes", IDEMPOTENCY_TOKEN_MAX);
+        return REFUSE("ERR an IDEMPOTENT token must be 1 to %u bytes long", IDEMPOTENCY_TOKEN_MAX);
     if (c->kind == CMD_IS_EXEC || c->kind == CMD_IS_COMMIT) return true;
     if (g->source == ADMISSION_MULTI)
-        return REFUSE("ERR inside MULTI only EXEC has a token: IDEMPOTENT token EXEC");
+        return REFUSE("ERR IDEMPOTENT is not allowed for a queued command; put the token on the "
+                      "whole transaction with IDEMPOTENT token EXEC");
     if (!multi_accepts(c) || !c->first)
-        return REFUSE("ERR IDEMPOTENT is for EXEC, COMMIT and commands on keys, not for '%s'",
+        return REFUSE("ERR IDEMPOTENT supports only EXEC, COMMIT and commands on keys, not '%s'",
                       c->name);
     if (c->flags & CMD_SCRIPT && bytes_equal(a->v[2], BYTES("0")))
-        return REFUSE("ERR a script with a token needs a key: the answer is kept beside it");
+        return REFUSE("ERR a script run with IDEMPOTENT must declare at least one key, because its "
+                      "reply is stored in that key's slot");
     return true;
 }
 

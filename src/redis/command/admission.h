@@ -1,12 +1,16 @@
-/* The one gate: may this command run here, now, for who asks? It is asked before anything is looked
- * up, alike for what a client sends, queues behind MULTI or BEGIN, or puts behind TRACE or
- * IDEMPOTENT; for what a script calls; and for what another node forwards. It knows a command by
- * its row of the table alone. */
+/* Admission: the single check of whether a command may run on this node, at this time, for this
+ * user. It runs before any key is looked up.
+ *
+ * The same check applies to every source of commands: sent directly by a client, queued after
+ * MULTI, sent after BEGIN, wrapped in TRACE or IDEMPOTENT, called by a script, or forwarded by
+ * another node. It uses only the command's row in the command table and its arguments, and keeps no
+ * state. */
 #ifndef SYNOD_REDIS_COMMAND_ADMISSION_H
 #define SYNOD_REDIS_COMMAND_ADMISSION_H
 
 #include "redis/command/command.h"
 
+/* Where a command comes from. */
 enum admission_source {
     ADMISSION_CLIENT,
     ADMISSION_MULTI,
@@ -15,26 +19,31 @@ enum admission_source {
     ADMISSION_PEER
 };
 
+/* The circumstances in which a command is about to run. */
 struct admission {
     enum admission_source source;
-    bool read_only;          /* BEGIN READ ONLY, EVAL_RO */
-    uint8_t cluster_version; /* of the cluster */
-    bool unauthenticated;    /* has not given the password */
-    bool subscribed;         /* has subscribed, and speaks RESP2 */
-    bool unjoined;           /* the node knows no groups yet, and no users */
-    const struct user *user; /* NULL: may do anything */
+    bool read_only;          /* writes are rejected, as in BEGIN READ ONLY and EVAL_RO */
+    uint8_t cluster_version; /* commands that need a newer version are rejected */
+    bool unauthenticated;    /* the client must still authenticate */
+    bool subscribed;         /* the client uses RESP2 and has subscriptions */
+    bool unjoined; /* the node has not joined its cluster, so it knows no groups or users */
+    const struct user *user; /* NULL allows everything */
     uint8_t db;
     bool scripting_disabled; /* commands that run or load Lua are rejected */
 };
 
-#define TEXT_NOT_JOINED "CLUSTERDOWN this node has not joined its cluster yet; see its log"
+#define TEXT_NOT_JOINED                                                                            \
+    "CLUSTERDOWN this node has not joined its cluster yet; retry later, and check the node's log " \
+    "if this persists"
 
-/* `c` is what command_find gave for `a`, NULL too. False: `out` has the error. */
+/* Returns true if the command may run. Otherwise writes an error to `out`. `c` is the result of
+ * command_find for `a`, and may be NULL. */
 bool admission_check(const struct admission *g, const struct command *c, const struct cmd_args *a,
                      struct reply *out);
 
-/* The command behind TRACE, or IDEMPOTENT and its token (NULL: there is no such); any other is its
- * own. `inner` becomes a slice of `a`. */
+/* Returns the command that follows TRACE or IDEMPOTENT token, or NULL if that command is unknown.
+ * Returns any other command unchanged. Sets `inner` to the arguments of the returned command, which
+ * are a slice of `a`. */
 static inline const struct command *command_unwrap(const struct command *c,
                                                    const struct cmd_args *a, struct cmd_args *inner)
 {

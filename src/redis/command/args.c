@@ -1,3 +1,4 @@
+/* Parsers for arguments that commands of several data types share. */
 #include "redis/command/args.h"
 
 #include <limits.h>

@@ -1,35 +1,46 @@
-/* Arguments that commands of several types share. */
+/* Parsers for arguments that commands of several data types share. A parser that returns false has
+ * written an error reply to `out`. */
 #ifndef SYNOD_REDIS_COMMAND_ARGS_H
 #define SYNOD_REDIS_COMMAND_ARGS_H
 
 #include "redis/command/command.h"
 
-/* Places `start` and `stop`, which counts; from the end if they are negative. */
+/* A range of indexes as in LRANGE. Both `start` and `stop` are inclusive, and a negative index
+ * counts from the end. */
 struct args_range {
     int64_t start, stop;
-    uint64_t from, count; /* args_cut_range: what of it is there */
+    uint64_t from, count; /* set by args_clamp_range: the part of the range that exists */
 };
 bool args_parse_range(const struct bytes start_stop[2], struct args_range *r, struct reply *out);
+/* Sets r->from and r->count to the part of the range that lies inside a collection of `size`
+ * items. */
 void args_clamp_range(struct args_range *r, uint64_t size);
 
-/* How many random items: different ones, or -count that may repeat. Then the reply is as long as
- * the client says, so both have limits. False: answered. */
+/* Limits for SRANDMEMBER and similar commands. A positive count selects distinct items. A negative
+ * count allows repeats, so the client controls the length of the reply; therefore both the count
+ * and the bytes of the reply are limited. */
 #define ARGS_RANDOM_MAX   (1 << 20)
 #define ARGS_RANDOM_BYTES (64u << 20)
-#define ERR_RANDOM_BYTES  "ERR the reply would be longer than the limit of 64 MiB"
+#define ERR_RANDOM_BYTES                                                                           \
+    "ERR the reply would be longer than the limit of 64 MiB; request fewer items"
+/* Parses the count of SRANDMEMBER and similar commands. Returns false after writing an error. */
 bool args_parse_random(struct bytes text, int64_t *count, struct reply *out);
 
-/* How long a command may wait, in seconds. False: answered. */
+/* Checks the timeout of a blocking command, given in seconds. Returns false after writing an
+ * error. */
 bool args_check_timeout(struct bytes seconds, struct reply *out);
 
-/* numkeys key [key ...] <FIRST|SECOND> [COUNT count], from argument `at` on: LMPOP, ZMPOP; with
- * at > 1 argument 1 says how long to wait. False: answered. */
+/* The parsed arguments of LMPOP, ZMPOP and their blocking forms: numkeys key [key ...]
+ * <FIRST|SECOND> [COUNT count]. */
 struct args_mpop {
     const struct bytes *keys;
     uint32_t key_count;
-    bool second; /* of the two words, which are in lower case */
+    bool second; /* the second of the two keywords was given */
     uint64_t count;
 };
+/* Parses those arguments, starting at argument `at`. `keywords` holds the two directions in lower
+ * case, such as "left" and "right". If `at` is above 1, argument 1 is checked as a timeout. Returns
+ * false after writing an error. */
 bool args_parse_mpop(const struct cmd_args *a, uint32_t at, const char *const keywords[2],
                      struct args_mpop *m, struct reply *out);
 

@@ -1,10 +1,11 @@
+/* The conditions that blocking commands wait for, and SYNOD AWAIT and SYNOD PASS. */
 #include "redis/command/blocking.h"
 #include "redis/encoding/stream_rows.h"
 #include "redis/command/tables.h"
 
 #include <math.h>
 
-/* ---- what a command waits for ---- */
+/* ---- conditions of a blocking command ---- */
 
 static bool seconds_to_ms(struct bytes text, uint64_t *ms)
 {
@@ -39,7 +40,7 @@ struct visit {
     blocking_each *each;
     void *ctx;
     uint8_t kind;
-    uint32_t left; /* keys */
+    uint32_t left; /* keys still to visit */
 };
 
 static void visit_key(void *ctx, struct bytes key)
@@ -53,7 +54,7 @@ static void visit_key(void *ctx, struct bytes key)
 void blocking_items(const struct command *c, const struct cmd_args *a, blocking_each *each,
                     void *ctx)
 {
-    /* A source and a destination: for the source. */
+    /* A command with a source and a destination waits only for the source. */
     struct visit v = {each, ctx, (uint8_t)c->blocks_on, c->last == 2 ? 1 : UINT32_MAX};
     struct stream_read_shape s;
     if (c->timeout) {
@@ -88,7 +89,7 @@ bool blocking_narrow(const struct command *c, const struct cmd_args *a, struct b
     return true;
 }
 
-/* ---- at the leader ---- */
+/* ---- evaluation at the leader ---- */
 
 void blocking_await_items(const struct cmd_args *a, blocking_each *each, void *ctx)
 {
@@ -101,8 +102,8 @@ void blocking_await_items(const struct cmd_args *a, blocking_each *each, void *c
 struct readiness {
     struct view *view;
     bool ready;
-    struct bytes key; /* the first that is */
-    struct buf ids;   /* of streams that were asked for their last */
+    struct bytes key; /* the first key that is ready */
+    struct buf ids;   /* the last ids of the streams whose id was $ */
 };
 
 static void note_ready(struct readiness *l, struct bytes key, bool ready)
@@ -154,7 +155,7 @@ static void check_item(void *ctx, const struct blocking_item *requested)
     bool none = o.type == OBJECT_NONE, fits = o.type == types[item.kind];
     if (types[item.kind] == OBJECT_STREAM && (fits || (none && item.kind == 's')))
         check_stream(l, &item);
-    else /* a consumer is told that its group is gone */
+    else /* a consumer is also woken if its group was deleted */
         note_ready(l, item.key, fits || item.kind == 'g' || (first && !none));
 }
 
@@ -190,10 +191,12 @@ void blocking_cmd_pass(struct view *v, const struct cmd_args *a, struct reply *o
             syntax, __VA_ARGS__                                                                    \
     }
 
-const struct command await_commands[] = {
-    INTERNAL_ROW("await", -6, 3, -3, 3, blocking_cmd_await, "Is there something for who waits?",
+const struct command blocking_commands[] = {
+    INTERNAL_ROW("await", -6, 3, -3, 3, blocking_cmd_await,
+                 "Waits until one of the keys is ready for a blocked client",
                  "waited key kind what [key kind what ...]"),
-    INTERNAL_ROW("pass", -3, 2, -1, 1, blocking_cmd_pass, "Let the next one who waits have it",
-                 "key [key ...]", .kind = CMD_IS_PASS),
+    INTERNAL_ROW("pass", -3, 2, -1, 1, blocking_cmd_pass,
+                 "Passes an unused wake-up on to the next blocked client", "key [key ...]",
+                 .kind = CMD_IS_PASS),
 };
-const size_t await_command_count = sizeof await_commands / sizeof *await_commands;
+const size_t blocking_command_count = sizeof blocking_commands / sizeof *blocking_commands;

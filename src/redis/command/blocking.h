@@ -1,16 +1,22 @@
-/* Commands that wait where there is nothing for them yet: BLPOP, BLMOVE, BZPOPMIN, XREAD BLOCK and
- * their like. Evaluated, they answer nil then, as in MULTI. To wait is the work of the node that
- * the client is connected to (node/frontend/blocked.c), which asks the leaders of its keys:
+/* Support for blocking commands: BLPOP, BLMOVE, BZPOPMIN, XREAD BLOCK and similar ones.
  *
- *   SYNOD AWAIT waited (key kind what)...
- *       waited: ns:8, for how long the client has waited already: who waits longest is told first;
- *               AWAIT_NOW: it does not wait
- *       kind:   'l' for a list, 'z' for a sorted set, 's' for an entry after the id `what`, 'g' for
- *               one that is new to the consumer group `what` (or that there is no such group); in
- *               capitals: or for a key of another type, which is an error to tell
- *       -> once one of them is there its key; nil: none is there now. Where an id is $, at once an
- *       array of one string, which has a blob for each $: the last id of its stream now
- *   SYNOD PASS key...   who was told of these does not take it: the next one is -> OK */
+ * Evaluating such a command never blocks. If there is no data, it replies nil, as it does inside
+ * MULTI. The node that the client is connected to does the waiting (node/frontend/blocked.c). It
+ * sends two internal commands to the leaders of the groups that hold the keys.
+ *
+ * SYNOD AWAIT waited (key kind arg)... waits until one of the keys is ready.
+ * - `waited` is 8 bytes: the nanoseconds that the client has waited so far. The client that has
+ *   waited longest is woken first. AWAIT_NOW requests an immediate reply.
+ * - `kind` is 'l' for a list, 'z' for a sorted set, 's' for a stream entry after the id `arg`, or
+ *   'g' for an entry that is new to the consumer group `arg`. 'g' is also ready if that consumer
+ *   group does not exist. With an upper-case letter, a key of the wrong type is ready too, so that
+ *   the client gets its WRONGTYPE error.
+ * - The reply is the first ready key, or nil if none is ready and `waited` is AWAIT_NOW. If an id
+ *   is $, the reply is immediate: an array of one string, which holds the current last id of the
+ *   stream for each $, preceded by its length.
+ *
+ * SYNOD PASS key... reports that a woken client will not consume these keys, so the leader wakes
+ * the next waiter. The reply is OK. */
 #ifndef SYNOD_REDIS_COMMAND_BLOCKING_H
 #define SYNOD_REDIS_COMMAND_BLOCKING_H
 
@@ -18,48 +24,57 @@
 
 #define AWAIT_NOW UINT64_MAX
 
-/* May it wait, and for how long (0: for ever)? Of arguments that do not fit it says no: the command
- * tells what is wrong with them. */
+/* Returns true if the command may block, and sets *ms to its timeout (0 means no timeout). Returns
+ * false for invalid arguments, which the command itself reports when it runs. */
 bool blocking_timeout(const struct command *c, const struct cmd_args *a, uint64_t *ms);
 
+/* One condition that a blocking command waits for; see SYNOD AWAIT above. */
 struct blocking_item {
     struct bytes key;
     uint8_t kind;
     struct bytes arg;
-    uint32_t arg_index; /* the argument that `what` is, of 's' */
+    uint32_t arg_index; /* for kind 's': the index of `arg` among the command's arguments */
 };
-/* Visits what it waits for. */
+/* A callback that receives each condition that a blocking command waits for. */
 typedef void blocking_each(void *ctx, const struct blocking_item *item);
+/* Calls `each` for every condition that the client's command waits for, in the order of its
+ * keys. */
 void blocking_items(const struct command *c, const struct cmd_args *a, blocking_each *each,
                     void *ctx);
 
-/* The same command for but this key of those that it may take something of: its arguments in `v`,
- * which has room for as many as a has. False: it is not for lists or sorted sets alone. */
+/* Rewrites a blocking pop on several keys into the same command on `key` alone. Stores the new
+ * arguments in `v`, which must have space for a->count entries, and makes `out` refer to them.
+ * Returns false for commands on streams, and for those with a destination, such as BLMOVE. */
 bool blocking_narrow(const struct command *c, const struct cmd_args *a, struct bytes key,
                      struct bytes *v, struct cmd_args *out);
 
-/* What stands where in XREAD and XREADGROUP (stream_read.c). False: their arguments do not fit. */
+/* The layout of the arguments of XREAD or XREADGROUP. stream_read_shape (stream_read.c) fills it
+ * in, and returns false if the arguments are invalid. */
 struct stream_read_shape {
-    uint32_t first, streams; /* the first key; so many, and as many ids behind them */
-    int64_t block_ms;        /* -1: it does not wait */
-    struct bytes group;      /* empty: XREAD */
+    /* index of the first key, and the number of keys; as many ids follow them */
+    uint32_t first, streams;
+    int64_t block_ms;   /* -1 without BLOCK */
+    struct bytes group; /* the consumer group; empty for XREAD */
 };
 bool stream_read_shape(const struct cmd_args *a, struct stream_read_shape *s);
-/* Does XREADGROUP ask for nothing but what is new to the group? */
+/* Returns true if every id of this XREADGROUP is ">", so that it reads only entries that are new to
+ * the consumer group. */
 bool blocking_reads_only_new(const struct cmd_args *a);
 
-/* The items that SYNOD AWAIT has. */
+/* Calls `each` for every condition in the arguments of a SYNOD AWAIT command. */
 void blocking_await_items(const struct cmd_args *a, blocking_each *each, void *ctx);
 
 void blocking_cmd_await(struct view *v, const struct cmd_args *a, struct reply *out);
 void blocking_cmd_pass(struct view *v, const struct cmd_args *a, struct reply *out);
-/* The answer that something is there. It promises nothing: what is taken then is taken behind all
- * that this one saw, so it need not wait until that is chosen. */
+/* Returns true if `reply` is the reply of SYNOD AWAIT that a key is ready. This reply may be sent
+ * before the writes that it saw are chosen, because it is only a hint: the pop that follows is
+ * ordered after those writes. */
 static inline bool blocking_is_wakeup(const struct command *c, struct bytes reply)
 {
     return c->fn == blocking_cmd_await && reply.size > 1 && reply.data[0] == '$' &&
            reply.data[1] != '-';
 }
+/* Returns true for SYNOD AWAIT and SYNOD PASS. */
 static inline bool blocking_is_internal(const struct command *c)
 {
     return c->fn == blocking_cmd_await || c->fn == blocking_cmd_pass;

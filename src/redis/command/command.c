@@ -1,4 +1,4 @@
-/* COMMAND and HELP: what the table says, for clients; and the reference page, for people. */
+/* COMMAND, HELP and the Markdown command reference, all generated from the command table. */
 #include "redis/command/docs.h"
 #include "redis/acl/user.h"
 #include "redis/command/tables.h"
@@ -6,7 +6,7 @@
 
 #include <ctype.h>
 
-/* ---- walking over the table ---- */
+/* ---- iterating over the table ---- */
 
 static bool visible(const struct command *c, const char *parent)
 {
@@ -14,7 +14,8 @@ static bool visible(const struct command *c, const char *parent)
     return parent ? c->parent && strcmp(c->parent, parent) == 0 : !c->parent;
 }
 
-/* Visits the rows below `parent`, or the top ones if it is NULL; returns how many there are. */
+/* Visits the subcommands of `parent`, or the top-level commands if it is NULL. Returns their
+ * number. */
 static size_t each_below(const char *parent, command_each *each, void *ctx)
 {
     size_t count = 0;
@@ -105,8 +106,8 @@ static void reply_unknown_spec(struct reply *out)
     reply_map(out, 0);
 }
 
-/* Where the keys stand, as Redis 7's key specifications: from an index, a range of them or as many
- * as a number says. */
+/* Writes the key positions as a Redis 7 key specification: a start index, followed by either a
+ * range of keys or a key count. */
 static void reply_key_spec(const struct command *c, struct reply *out)
 {
     bool counted = c->flags & CMD_NUMKEYS;
@@ -165,7 +166,8 @@ static void reply_info(void *ctx, const struct command *c)
     (void)command_children(c, reply_info, out);
 }
 
-/* A request may repeat a name a million times. The descriptions of all commands take far less. */
+/* Limits the reply, because a request may repeat a name a million times. The descriptions of all
+ * commands together are far smaller. */
 #define DESCRIPTIONS_MAX (1u << 20)
 
 /* If the reply that began at `start` is too large, replaces it by an error and returns true. */
@@ -277,7 +279,7 @@ static void command_list(const struct cmd_args *a, struct reply *out)
 /* ---- COMMAND GETKEYS ---- */
 
 struct keys {
-    struct reply *out; /* NULL: count only */
+    struct reply *out; /* NULL to count the keys only */
     const struct command *command;
     bool flags;
     size_t count;
@@ -362,7 +364,7 @@ static void help_each(void *ctx, const struct command *c)
     struct reply *out = ctx;
     struct buf line = {0};
 
-    if (strcmp(c->name, "help") == 0) return; /* comes last */
+    if (strcmp(c->name, "help") == 0) return; /* HELP itself is listed last */
     put_upper(&line, c->name);
     if (c->syntax[0]) buf_printf(&line, " %s", c->syntax);
     reply_line(out, &line);
@@ -406,7 +408,7 @@ static const struct {
     {"list", "Lists"},
     {"set", "Sets"},
     {"sorted-set", "Sorted sets"},
-    {"geo", "Places"},
+    {"geo", "Geospatial indexes"},
     {"stream", "Streams"},
     {"generic", "Keys"},
     {"pubsub", "Publish and subscribe"},
@@ -421,7 +423,7 @@ static const struct {
     {"hyperloglog", "HyperLogLogs"},
 };
 
-/* Bars would end the cell. */
+/* Appends text to a Markdown table cell. Escapes '|', which would end the cell. */
 static void put_cell(struct buf *out, const char *text)
 {
     for (; *text; text++) buf_printf(out, *text == '|' ? "\\|" : "%c", *text);
@@ -457,42 +459,49 @@ static void page_row(void *ctx, const struct command *c)
 }
 
 static const char differences[] =
-    "\n## What differs from Redis 7.0\n\nThe tests of its own suite that fail are of these "
-    "kinds.\n\n| | why |\n|---|---|\n"
-    "| maxmemory, eviction, idle times | data is on disk, and nothing is evicted |\n"
-    "| client-side caching: the order of pushes; a flush in MULTI | pushes come from the keys' "
-    "leaders; such a flush names its keys |\n"
-    "| of later versions and forks: XNACK, ZMOVE, members of sets that expire, EXEC's conditions | "
-    "not built |\n"
-    "| MIGRATE, SWAPDB, PFSELFTEST, LATENCY's events | not built |\n"
-    "| BUSY, SCRIPT KILL, long scripts | a script is stopped at its limit, and has done nothing |\n"
-    "| DEBUG, CONFIG and INFO of buffers, AOF, lazy freeing, reference counts | they are of "
-    "Redis's insides |\n"
-    "| order of small hashes, sets and geo results; a cache in HyperLogLogs; trimming with `~` | "
-    "Redis promises none of it; trimming is exact |\n"
-    "| digits of scores; errors of streams and rights; BLOCK in scripts | as in Redis 7.2 |\n"
-    "| what a library sees as it is loaded | more than in Redis, and still no keys |\n"
-    "| MONITOR, commandstats, SLOWLOG, CLIENT PAUSE | they are about a node's clients: not what "
-    "scripts call, nor expiry |\n"
-    "| a refused SELECT | closes the connection, for clients would go on where they were |\n"
-    "| WATCH; COMMAND GETKEYSANDFLAGS | all keys of a command that writes count as written |\n"
-    "| 100,000 members at once, values over 32 MiB | refused, for others would wait |\n"
-    "| patterns with thousands of stars | are matched, where Redis gives up |\n"
-    "| streams restored from Redis 6 | a group does not know how many it has read |\n";
+    "\n## Differences from Redis 7.0\n\n"
+    "The tests of the Redis test suite that fail on synod fall into these categories.\n\n"
+    "| Area | Behaviour in synod |\n|---|---|\n"
+    "| maxmemory, eviction, idle times | Data is stored on disk, and nothing is evicted. |\n"
+    "| Client-side caching: the order of pushes, and a flush inside MULTI | Pushes come from the "
+    "leaders of the keys. A flush inside MULTI invalidates its keys by name. |\n"
+    "| Features of later versions and forks: XNACK, ZMOVE, expiring set members, conditions on "
+    "EXEC | Not implemented. |\n"
+    "| MIGRATE, SWAPDB, PFSELFTEST, LATENCY events | Not implemented. |\n"
+    "| BUSY, SCRIPT KILL, long scripts | A script is stopped at its limit, and its writes are "
+    "discarded. |\n"
+    "| DEBUG, CONFIG and INFO items about buffers, AOF, lazy freeing and reference counts | These "
+    "describe Redis internals that synod does not have. |\n"
+    "| Order of small hashes, sets and geo results; the cache in HyperLogLogs; trimming with `~` | "
+    "Redis guarantees none of these. Trimming is always exact. |\n"
+    "| Digits of scores; stream and ACL errors; BLOCK in scripts | These follow Redis 7.2. |\n"
+    "| The environment of a function library while it loads | More is available than in Redis, but "
+    "keys are still not accessible. |\n"
+    "| MONITOR, commandstats, SLOWLOG, CLIENT PAUSE | These cover the clients of one node. They do "
+    "not cover commands that scripts call, or expiry. |\n"
+    "| A rejected SELECT | The connection is closed, because clients would otherwise continue in "
+    "the wrong database. |\n"
+    "| WATCH; COMMAND GETKEYSANDFLAGS | All keys of a write command count as written. |\n"
+    "| 100,000 members at once; values over 32 MiB | Rejected, because they would delay other "
+    "clients. |\n"
+    "| Patterns with thousands of stars | These are matched, whereas Redis gives up. |\n"
+    "| Streams restored from Redis 6 | The number of entries that a consumer group has read is "
+    "unknown. |\n";
 
 void command_reference(struct buf *out)
 {
-    buf_printf(
-        out, "# Commands\n\n"
-             "Made from the command table; do not edit it by hand (`redis_reference >"
-             " docs/COMMANDS.md`).\n*Since* is the version of Redis that brought the command, or of"
-             " synod where Redis has none like it.\n\n"
-             "Limits: keys up to 64 KiB, values up to 32 MiB, requests up to 64 MiB and 1048576"
-             " arguments.\n");
+    buf_printf(out, "# Commands\n\n"
+                    "This page is generated from the command table. Do not edit it; run\n"
+                    "`build/tests/redis/redis_reference > docs/reference/commands.md`.\n\n"
+                    "*Since* is the Redis version that introduced the command, or the synod "
+                    "version if Redis has no\n"
+                    "such command.\n\n"
+                    "Keys are limited to 64 KiB, values to 32 MiB, and requests to 64 MiB and "
+                    "1048576 arguments.\n");
     for (size_t i = 0; i < sizeof sections / sizeof *sections; i++) {
         struct page p = {out, sections[i].group};
         buf_printf(out,
-                   "\n## %s\n\n| command | what it does | complexity | since | flags |\n"
+                   "\n## %s\n\n| Command | Summary | Complexity | Since | Flags |\n"
                    "|---|---|---|---|---|\n",
                    sections[i].title);
         (void)each_below(NULL, page_row, &p);

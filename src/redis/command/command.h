@@ -1,9 +1,13 @@
-/* The command table: data from which dispatch, COMMAND, HELP and docs/reference/commands.md are
- * made.
+/* The command table. Dispatch, COMMAND, HELP and docs/reference/commands.md are all derived from
+ * it. The table is constant, so any thread may read it.
  *
- * A data command is a pure function over a view (shard/view.h): check arguments, look up, check,
- * act, reply. Every check comes before the first write, so that an error leaves no trace. After any
- * VIEW_MISS it returns at once. It runs at the leader of the group that holds its keys. */
+ * A data command runs at the leader of the group that holds its keys. It is a pure function over a
+ * view (shard/view.h), which supplies the group's data and collects the command's writes. Every
+ * command follows the same steps: parse the arguments, look up the keys, check, act, reply. Two
+ * rules apply:
+ * - Every check comes before the first write, so that an error changes nothing.
+ * - After a read returns VIEW_MISS (the data is not in memory), the command returns at once. It is
+ *   run again when the data has been loaded. */
 #ifndef SYNOD_REDIS_COMMAND_COMMAND_H
 #define SYNOD_REDIS_COMMAND_COMMAND_H
 
@@ -19,55 +23,65 @@ struct cmd_args {
 typedef void cmd_fn(struct view *v, const struct cmd_args *a, struct reply *out);
 
 enum cmd_flag {
-    CMD_WRITE = 1 << 0, /* may write */
+    CMD_WRITE = 1 << 0, /* may write data */
     CMD_READONLY = 1 << 1,
     CMD_FAST = 1 << 2,
     CMD_ADMIN = 1 << 3,
-    CMD_DENYOOM = 1 << 4, /* refused when the disk is nearly full (deletes are not) */
-    CMD_LOADING = 1 << 5, /* answered also while starting */
+    CMD_DENYOOM = 1 << 4, /* rejected when the disk is nearly full, unlike deletions */
+    CMD_LOADING = 1 << 5, /* also allowed while the node is starting */
     CMD_NOSCRIPT = 1 << 6,
-    CMD_LOCAL =
-        1 << 7, /* answered by the node that got it (node/frontend/server_commands.c): fn is NULL */
-    CMD_NUMKEYS = 1 << 8,    /* the number of keys stands at argument `first`, the keys follow, each
-                                `step` behind the other; one more, if `last` is not 0, stands there */
-    CMD_INTERNAL = 1 << 9,   /* sent by nodes to each other only; hidden from COMMAND */
+    /* Handled by the node that receives it (node/frontend/server_commands.c); fn is NULL. */
+    CMD_LOCAL = 1 << 7,
+    /* Argument `first` is the number of keys. The keys follow it, `step` arguments apart. If `last`
+     * is not 0, that argument is one more key. */
+    CMD_NUMKEYS = 1 << 8,
+    CMD_INTERNAL = 1 << 9,   /* sent only between nodes; hidden from COMMAND */
     CMD_CONTAINER = 1 << 10, /* its first argument names a subcommand; fn is NULL */
-    CMD_SYSTEM = 1 << 11,    /* without keys; evaluated at group 0, on the cluster map */
-    CMD_GROUP = 1 << 12,     /* for the group that it is sent to, whatever its slots are */
-    CMD_SCRIPT = 1 << 13,    /* runs a script: CMD_NUMKEYS, but there may be none, and it may come
-                                to others */
-    CMD_SCANS_KEYSPACE = 1 << 14, /* reads keys that it does not name: KEYS, SCAN, DBSIZE ... */
-    CMD_STORES = 1 << 15,         /* an argument becomes a key's string, as it is */
-    CMD_UNDECLARED_KEYS =
-        1 << 16,            /* may come to keys that it does not name (view_touch), as scripts */
-    CMD_SECRET = 1 << 17,   /* passwords may be among its arguments: SLOWLOG leaves them out */
-    CMD_UNQUEUED = 1 << 18, /* done at once, between MULTI and EXEC too */
-    CMD_NOMULTI = 1 << 19,  /* a local one whose reply comes later, or changes how replies look */
-    CMD_NOBEGIN = 1 << 20,  /* a local one that has no place between BEGIN and COMMIT */
-    CMD_NEEDS_CLUSTER =
-        1 << 21,             /* a local one that asks groups: not before the node has a cluster */
-    CMD_NOPAUSE = 1 << 22,   /* CLIENT PAUSE does not hold it back */
-    CMD_LIBRARY = 1 << 23,   /* about libraries of functions */
-    CMD_NOAUTH = 1 << 24,    /* for who has not given the password yet */
-    CMD_SCRIPT_OK = 1 << 25, /* a local one that scripts may call all the same */
-    CMD_PUBLISH =
-        1 << 26, /* has no keys, and leaves a notice in any view (redis/command/message.h) */
-    CMD_SUBSCRIBED_OK = 1 << 27, /* for a connection of RESP2 that has subscribed, too */
-    CMD_PAUSED = 1 << 28, /* only reads, but writes in Redis: CLIENT PAUSE WRITE holds it back */
-    CMD_LARGE_REPLY =
-        1 << 29,         /* local or system, and its reply is large: the memory budget holds */
-    CMD_FENCE = 1 << 30, /* a local one that begins once all before it of its client is answered */
+    /* has no keys; evaluated in group 0, which holds the cluster's metadata */
+    CMD_SYSTEM = 1 << 11,
+    CMD_GROUP = 1 << 12, /* runs in the group that it is sent to, regardless of slots */
+    /* Runs a script. As with CMD_NUMKEYS, but the number of keys may be 0, and the script may
+     * access keys that it did not declare. */
+    CMD_SCRIPT = 1 << 13,
+    /* reads keys that it does not name: KEYS, SCAN, DBSIZE and so on */
+    CMD_SCANS_KEYSPACE = 1 << 14,
+    CMD_STORES = 1 << 15, /* stores one of its arguments unchanged as a string value */
+    /* may access keys that it does not name (view_touch), as scripts do */
+    CMD_UNDECLARED_KEYS = 1 << 16,
+    CMD_SECRET = 1 << 17,   /* its arguments may contain passwords, so SLOWLOG omits them */
+    CMD_UNQUEUED = 1 << 18, /* runs at once, even between MULTI and EXEC */
+    /* A local command that is not allowed inside a transaction, because it replies later or changes
+     * the format of replies. */
+    CMD_NOMULTI = 1 << 19,
+    CMD_NOBEGIN = 1 << 20, /* a local command that is not allowed between BEGIN and COMMIT */
+    /* A local command that sends requests to groups, so the node must have joined its cluster. */
+    CMD_NEEDS_CLUSTER = 1 << 21,
+    CMD_NOPAUSE = 1 << 22,   /* not delayed by CLIENT PAUSE */
+    CMD_LIBRARY = 1 << 23,   /* concerns function libraries (FUNCTION) */
+    CMD_NOAUTH = 1 << 24,    /* allowed before the client has authenticated */
+    CMD_SCRIPT_OK = 1 << 25, /* a local command that scripts may call nevertheless */
+    /* Has no keys, and adds a pub/sub message to the view that it runs on
+     * (redis/command/message.h). */
+    CMD_PUBLISH = 1 << 26,
+    CMD_SUBSCRIBED_OK = 1 << 27, /* also allowed on a RESP2 connection that has subscriptions */
+    /* Only reads in synod but writes in Redis, so CLIENT PAUSE WRITE delays it. */
+    CMD_PAUSED = 1 << 28,
+    /* A local or system command with a large reply; rejected when the memory budget is used up. */
+    CMD_LARGE_REPLY = 1 << 29,
+    /* A local command that starts only after all earlier commands of its client have their
+     * replies. */
+    CMD_FENCE = 1 << 30,
 };
 
-/* The few that a node does something about, beside running them. */
+/* Identifies the few commands that need special handling by the node, in addition to being run. */
 enum cmd_kind {
     CMD_IS_PLAIN,
-    /* of clients */
+    /* Commands that clients send. */
     CMD_IS_EXEC,
     CMD_IS_COMMIT,
     CMD_IS_WAIT,
-    CMD_IS_TRACE,      /* another command follows it, */
-    CMD_IS_IDEMPOTENT, /* ... or its token */
+    CMD_IS_TRACE,      /* followed by another command */
+    CMD_IS_IDEMPOTENT, /* followed by a token and another command */
     CMD_IS_EVAL,
     CMD_IS_EVALSHA,
     CMD_IS_FCALL,
@@ -76,15 +90,15 @@ enum cmd_kind {
     CMD_IS_RESTORE,
     CMD_IS_SUBSCRIBE,
     CMD_IS_PSUBSCRIBE,
-    CMD_IS_ECHO, /* or PING. These are CMD_SCRIPTED */
+    CMD_IS_ECHO, /* ECHO or PING; this kind and the next three are CMD_SCRIPT_OK */
     CMD_IS_TIME,
     CMD_IS_SELECT,
     CMD_IS_DEBUG_PROTOCOL,
-    /* of nodes */
-    CMD_IS_BATCH, /* what stood between MULTI and EXEC (redis/command/multi.h) */
-    CMD_IS_ONCE,  /* redis/command/idempotency.h */
-    CMD_IS_PASS,  /* redis/command/blocking.h */
-    CMD_IS_LOCK,  /* from here on: redis/internal/participant.h */
+    /* Commands that nodes send to each other. */
+    CMD_IS_BATCH, /* the commands between MULTI and EXEC (redis/command/multi.h) */
+    CMD_IS_ONCE,  /* SYNOD ONCE (redis/command/idempotency.h) */
+    CMD_IS_PASS,  /* SYNOD PASS (redis/command/blocking.h) */
+    CMD_IS_LOCK,  /* this and the rest: two-phase commit (redis/internal/participant.h) */
     CMD_IS_HOLDS,
     CMD_IS_FINISH,
     CMD_IS_RESOLVE,
@@ -92,51 +106,62 @@ enum cmd_kind {
     CMD_IS_STATE,
 };
 
-/* Commands without keys that concern all groups: run once in each, at its leader, and the replies
- * are combined. */
+/* How the replies are combined for a command that has no keys and concerns all groups. Such a
+ * command runs once at the leader of each group. */
 enum cmd_fanout {
     CMD_FANOUT_NONE,
-    CMD_FANOUT_SUM,    /* integers are added: DBSIZE */
-    CMD_FANOUT_CONCAT, /* arrays are joined: KEYS */
-    CMD_FANOUT_OK,     /* OK if all are: FLUSHALL */
-    CMD_FANOUT_ANY,    /* groups are asked one after another from a random one until one answers not
-                          nil: RANDOMKEY */
-    CMD_FANOUT_CURSOR, /* SCAN: from the group of the cursor's slot on, until COUNT keys were looked
-                          at */
-    CMD_FANOUT_DELETE, /* DELMATCH: page by page of a SCAN, and what each has found is deleted */
-    CMD_FANOUT_FLUSH,  /* FLUSHDB: as FLUSHALL where groups have database 0 alone, else as DELMATCH
-                        */
+    CMD_FANOUT_SUM,    /* DBSIZE: the integers are added */
+    CMD_FANOUT_CONCAT, /* KEYS: the arrays are concatenated */
+    CMD_FANOUT_OK,     /* FLUSHALL: OK if every group replies OK */
+    /* RANDOMKEY: the groups are tried in order, starting at a random one, until a reply is not
+     * nil. */
+    CMD_FANOUT_ANY,
+    /* SCAN: starts at the group of the cursor's slot, and continues until COUNT keys have been
+     * visited. */
+    CMD_FANOUT_CURSOR,
+    CMD_FANOUT_DELETE, /* DELMATCH: runs a SCAN page by page, and deletes the keys of each page. */
+    /* FLUSHDB: like FLUSHALL for groups that have only database 0, otherwise like DELMATCH. */
+    CMD_FANOUT_FLUSH,
 };
 
-/* Visits the keys of a request; false: its arguments do not fit. */
+/* Calls `each` for every key in the arguments of a command. Returns false if the arguments are
+ * invalid. */
 typedef bool command_key_finder(const struct cmd_args *a, void (*each)(void *ctx, struct bytes key),
                                 void *ctx);
 
+/* One row of the command table. */
 struct command {
-    const char *name;   /* lower case */
-    const char *parent; /* for a subcommand: its container's name, else NULL ("client" for "id") */
-    int8_t arity;       /* as Redis: the count, or minus the least count */
-    uint32_t flags;     /* enum cmd_flag */
-    int8_t first, last, step; /* key positions as Redis; 0: none */
-    uint8_t fanout;           /* enum cmd_spread */
+    const char *name; /* lower case */
+    /* for a subcommand, the name of its container ("client" for "id"); else NULL */
+    const char *parent;
+    int8_t arity;             /* as in Redis: the argument count, or the minimum count negated */
+    uint32_t flags;           /* enum cmd_flag */
+    int8_t first, last, step; /* key positions as in Redis; 0 if there are no keys */
+    uint8_t fanout;           /* enum cmd_fanout */
     cmd_fn *fn;
-    const char *group; /* as COMMAND DOCS has it: "string", "list", "generic", ... */
-    const char *since; /* version of Redis (or "synod 0.1") that brought it */
+    const char *group; /* as in COMMAND DOCS: "string", "list", "generic" and so on */
+    /* the Redis version that introduced it, or a synod version such as "synod 0.1" */
+    const char *since;
     const char *complexity;
     const char *summary;
-    const char *syntax; /* arguments in the notation of Redis's documentation, for HELP and docs */
-    command_key_finder
-        *keys; /* finds the keys where positions cannot say it (`first` is not 0 then) */
-    /* Where there is nothing for it yet it answers nil, and its client waits for more: for a list
-     * 'l', a sorted set 'z', a stream 's', what is new to a consumer group 'g'
-     * (redis/command/blocking.h). */
+    /* the arguments in the notation of the Redis documentation, for HELP and docs */
+    const char *syntax;
+    /* Finds the keys if fixed positions cannot describe them; `first` must then be nonzero. */
+    command_key_finder *keys;
+    /* For a blocking command, the kind of data that it waits for: 'l' a list, 'z' a sorted set, 's'
+     * a stream entry, 'g' an entry that is new to a consumer group (redis/command/blocking.h). 0
+     * for other commands. */
     char blocks_on;
-    int8_t timeout; /* the argument that says for how many seconds, or from the end; 0: BLOCK ms */
-    uint8_t kind;   /* enum cmd_kind */
-    uint8_t cluster_version; /* of the cluster, from which on all nodes know it (ring/ring.h) */
+    /* For a blocking command, the index of its timeout in seconds; a negative index counts from the
+     * end. 0 means that the timeout is given as BLOCK ms. */
+    int8_t timeout;
+    uint8_t kind; /* enum cmd_kind */
+    /* The lowest cluster version at which all nodes support the command (ring/ring.h). */
+    uint8_t cluster_version;
 };
 
-/* All rows, one array a type (redis/command/tables.h). */
+/* One array of command rows. The table has one such array per data type or source file
+ * (redis/command/tables.h). */
 struct command_rows {
     const struct command *row;
     const size_t *count;
@@ -144,50 +169,58 @@ struct command_rows {
 #define COMMAND_TABLE_COUNT 26
 extern const struct command_rows command_table[COMMAND_TABLE_COUNT];
 
-/* Looks a command up by name (any case), and by its subcommand where it is a container. NULL:
- * unknown; *container (may be NULL) then tells whether the first word is a known container with an
- * unknown subcommand. A container alone is found as itself (its arity refuses it, where it means
- * nothing alone). Some tens of nanoseconds. */
+/* Looks a command up by name, ignoring case. For a container such as CLIENT, returns the row of the
+ * subcommand. A container without a subcommand is returned itself, and its arity rejects it if it
+ * means nothing alone. Takes some tens of nanoseconds.
+ *
+ * Returns NULL if the command is unknown. *container is then true if only the subcommand is
+ * unknown. `container` may be NULL. */
 const struct command *command_find(const struct cmd_args *a, bool *container);
-size_t command_rows(void);                     /* how many there are */
-size_t command_index(const struct command *c); /* its place among them */
-/* The row with this full name ("get", "client|id"; lower case), or NULL. */
+size_t command_rows(void); /* Returns the number of rows in the command table. */
+/* Returns the index of a row, from 0 to command_rows() - 1. */
+size_t command_index(const struct command *c);
+/* Returns the row with this full name in lower case, such as "get" or "client|id", or NULL. */
 const struct command *command_named(const char *full_name);
 #define COMMAND_NAME_MAX 64
+/* Writes the command's full name, such as "get" or "client|id", as a C string. */
 void command_full_name(const struct command *c, char out[COMMAND_NAME_MAX]);
-/* Visits the subcommands of a container, or of NULL what is none (`each` may be NULL), and returns
- * how many there are. What nodes send each other is not among them. */
+/* A callback that receives rows of the command table. */
 typedef void command_each(void *ctx, const struct command *c);
+/* Calls `each` for every subcommand of the container `c`, or for every top-level command if `c` is
+ * NULL. Skips internal commands. Returns the number of commands; `each` may be NULL. */
 size_t command_children(const struct command *c, command_each *each, void *ctx);
 static inline bool command_arity_fits(const struct command *c, const struct cmd_args *a)
 {
     return c->arity >= 0 ? a->count == (uint32_t)c->arity : a->count >= (uint32_t)-c->arity;
 }
-/* True if the count fits; else writes Redis's "wrong number of arguments for 'x' command". */
+/* Returns true if the number of arguments is valid. Otherwise writes the Redis error "wrong number
+ * of arguments for 'x' command". */
 bool command_check_arity(const struct command *c, const struct cmd_args *a, struct reply *out);
-/* True if no key is longer than COMMAND_KEY_MAX; else writes an error that names the limit. */
+/* Returns true if no key is longer than COMMAND_KEY_MAX. Otherwise writes an error that names the
+ * limit. */
 bool command_check_keys(const struct command *c, const struct cmd_args *a, struct reply *out);
-/* Writes "ERR unknown command 'x', with args beginning with: ..." or the text of an unknown
- * subcommand. */
+/* Writes the Redis error for an unknown command or an unknown subcommand. */
 void command_unknown(const struct cmd_args *a, struct reply *out);
-/* Visits the keys of a request, in order. False with nothing visited: the arguments do not fit
- * (numkeys wrong ...). */
+/* Calls `each` for every key in the arguments, in order. Returns false, without any call, if the
+ * arguments are invalid, for example because numkeys is wrong. */
 bool command_keys(const struct command *c, const struct cmd_args *a,
                   void (*each)(void *ctx, struct bytes key), void *ctx);
 
-/* COMMAND, COMMAND COUNT|LIST|INFO|DOCS|GETKEYS|GETKEYSANDFLAGS|HELP; the arity has been
- * checked. */
+/* Implements COMMAND and its subcommands COUNT, LIST, INFO, DOCS, GETKEYS, GETKEYSANDFLAGS and
+ * HELP. The caller has checked the arity. */
 void command_command(const struct cmd_args *a, struct reply *out);
-/* What `<container> HELP` answers: its subcommands, made from the table. */
+/* Writes the reply of `<container> HELP`: the syntax and summary of each subcommand, from the
+ * table. */
 void command_help(const char *container, struct reply *out);
-/* The reference page in Markdown, made from the table. */
+/* Appends the command reference (docs/reference/commands.md) in Markdown, generated from the
+ * table. */
 void command_reference(struct buf *out);
 
-/* Limits, with errors that name them. */
+/* The maximum sizes of a key and of a string value, in bytes. */
 #define COMMAND_KEY_MAX   (64u << 10)
 #define COMMAND_VALUE_MAX (32u << 20)
 
-/* Error texts of Redis that more than one file uses. */
+/* Error replies with the wording of Redis that several files use. */
 #define ERR_SYNTAX       "ERR syntax error"
 #define ERR_NOT_INTEGER  "ERR value is not an integer or out of range"
 #define ERR_NOT_FLOAT    "ERR value is not a valid float"

@@ -27,7 +27,7 @@ static void invoke_contained(struct invocation *i)
     size_t reply_size = i->out->out->size;
     if (assert_try(invoke, i, &failure)) return;
     i->out->out->size = reply_size;
-    v->refused = VIEW_INTERNAL_ERROR; /* also over an earlier refusal, which would be retried */
+    v->refused = VIEW_INTERNAL_ERROR; /* overrides an earlier rejection, which would be retried */
     v->missed = true;
     v->touch_denied = false;
     v->containment->failures++;

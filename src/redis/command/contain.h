@@ -1,15 +1,16 @@
 /* Containment of failed assertions in data commands.
  *
- * A client's data command changes only its view and its reply, so a failed assertion in its code
- * need not end the process. The view refuses with VIEW_INTERNAL_ERROR instead. Like any refusal,
- * that discards all writes of the evaluation, ends an enclosing script past any pcall, and keeps an
- * idempotency token from being stored.
+ * A client's data command changes only its view (its private buffer of reads and writes) and its
+ * reply, so a failed assertion in its code need not end the process. Instead, the evaluation is
+ * rejected with VIEW_INTERNAL_ERROR. Like any rejection, that discards all its writes, ends an
+ * enclosing script despite any pcall, and prevents an idempotency token from being stored.
  *
- * Assertions stay fatal in internal, system and group commands, in the script engine, and in all
- * that a view calls (the store and the lock table). A command of an EXEC, a script or a token is
- * contained on its own, so a failure never unwinds through Lua or the enclosing command.
+ * Assertions stay fatal in internal, system and group commands, in the script engine, and in the
+ * code that a view calls (the store and the lock table). Each command inside an EXEC, a script or
+ * IDEMPOTENT is contained separately, so a failure never unwinds through Lua or the enclosing
+ * command.
  *
- * Threading: one containment serves all threads that evaluate commands. */
+ * Threading: one struct containment serves all threads that evaluate commands. */
 #ifndef SYNOD_REDIS_COMMAND_CONTAIN_H
 #define SYNOD_REDIS_COMMAND_CONTAIN_H
 
@@ -21,11 +22,11 @@
     "changed; the log of the node that ran it has details"
 
 struct containment {
-    bool enabled;              /* false: all assertions are fatal */
-    _Atomic uint64_t failures; /* contained so far */
+    bool enabled;              /* if false, all assertions are fatal */
+    _Atomic uint64_t failures; /* number of failures contained so far */
     /* Called for each contained failure, on the thread that ran the command. */
     void (*report)(void *ctx, const struct command *c, const struct assert_failure *failure);
-    /* For tests; may be NULL. Called as the last step of each command that has not missed. */
+    /* For tests; may be NULL. Called as the last step of each command that had no cache miss. */
     void (*planted_fault)(void *ctx, const struct command *c);
     void *ctx;
 };
@@ -33,8 +34,8 @@ struct containment {
 typedef void command_runner(const struct command *c, struct view *v, const struct cmd_args *a,
                             struct reply *out);
 
-/* Calls `run` under v->containment, and names the command for a crash report meanwhile. After a
- * contained failure `out` is as it was before the call. */
+/* Calls `run` with failed assertions contained as v->containment specifies. During the call, a
+ * crash report names the command. After a contained failure, `out` is as it was before the call. */
 void contain_run(command_runner *run, const struct command *c, struct view *v,
                  const struct cmd_args *a, struct reply *out);
 

@@ -1,23 +1,29 @@
-/* Numbered databases. A connection is in one, each of its requests carries that number to wherever
- * it is evaluated, and there it is the view's `db`, by which objects find their rows
- * (shard/key_layout.h). Commands know nothing of it, but for those that change it: SELECT in a
- * script or behind MULTI, MOVE and COPY.
+/* Numbered databases (SELECT).
  *
- * A key's slot, and so its group, is the same in all databases. So is its lock: a transaction has a
- * name in all of them, so that it need not know in advance where its commands will be. */
+ * Each request carries its connection's database number to the node that evaluates it. There the
+ * number becomes the view's `db` field, which is part of the storage key of every object
+ * (shard/key_layout.h). Commands ignore it, except those that change it: MOVE, COPY, and SELECT in
+ * a script or inside MULTI.
+ *
+ * A key name has the same slot, and therefore the same group, in all databases. It also has a
+ * single lock for all databases, so a transaction need not know in advance which databases its
+ * commands will use. */
 #ifndef SYNOD_REDIS_COMMAND_DATABASE_H
 #define SYNOD_REDIS_COMMAND_DATABASE_H
 
 #include "redis/command/command.h"
 
-#define DATABASE_CLUSTER_VERSION 1  /* of the cluster, below which there is database 0 alone */
-#define DATABASE_COUNT           16 /* unless a node is told otherwise */
+#define DATABASE_CLUSTER_VERSION 1  /* below this cluster version, only database 0 exists */
+#define DATABASE_COUNT           16 /* the default of --databases */
 
-/* Reads the number of one of `count` databases. False: `out` has the error, *db is unchanged. */
+/* Parses a database number below `count` into *db. On failure, writes an error to `out`, leaves *db
+ * unchanged and returns false. */
 bool database_parse(struct bytes text, uint8_t count, uint8_t *db, struct reply *out);
-/* What a SELECT names, whether there is such a one or not; -1: no number. */
+/* Returns the database number in the arguments of a SELECT, without checking its range. Returns -1
+ * if the argument is not an integer. */
 int64_t database_of_select(const struct cmd_args *select);
-/* Are these the arguments of a FLUSHDB or FLUSHALL? False: `out` has the error. */
+/* Returns true if the arguments are valid for FLUSHDB or FLUSHALL. Otherwise writes an error to
+ * `out`. */
 bool database_flush_parse(const struct cmd_args *a, struct reply *out);
 
 #endif

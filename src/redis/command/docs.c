@@ -1,12 +1,12 @@
-/* COMMAND DOCS. The arguments are parsed out of the row's syntax, whose notation is that of Redis's
- * documentation:
+/* COMMAND DOCS. The description of the arguments is parsed from the row's syntax string, which uses
+ * the notation of the Redis documentation:
  *
  *   sequence:   item item ...
  *   item:       value | TOKEN value ... | [choice] | <choice> | [value ... ...]
  *   choice:     sequence | sequence ...
  *
- * Values are lower case, tokens are not; a token takes the values that follow it. "x [x ...]" says
- * that x may be repeated. */
+ * Values are in lower case and tokens are not. The values that follow a token belong to it. "x [x
+ * ...]" means that x may be repeated. */
 #include "redis/command/docs.h"
 #include "redis/command/tables.h"
 #include "base/assert.h"
@@ -22,7 +22,7 @@ struct arg {
     uint8_t kind;
     bool optional, multiple;
     struct bytes name, token;
-    int16_t child, next; /* indexes into args; -1: none */
+    int16_t child, next; /* indexes into syntax.args; -1 if none */
 };
 
 struct syntax {
@@ -66,15 +66,15 @@ static int16_t add(struct syntax *s, enum arg_kind kind, struct bytes name, int1
 {
     if (s->count == ARGS_MAX) {
         s->bad = true;
-        s->count = 0; /* what is parsed so far is worthless */
+        s->count = 0; /* discard the arguments parsed so far */
     }
     s->args[s->count] =
         (struct arg){.kind = (uint8_t)kind, .name = name, .child = child, .next = -1};
     return s->count++;
 }
 
-/* Children of a new block are the last `n` of the list from `first`; it takes their place. Returns
- * the list's new first. */
+/* Marks the last `n` arguments of the list that starts at `first` as repeatable. If there are
+ * several, a new block that contains them takes their place. Returns the new start of the list. */
 static int16_t wrap_last(struct syntax *s, int16_t first, int n, struct bytes name)
 {
     int total = 0;
@@ -95,8 +95,8 @@ static int16_t wrap_last(struct syntax *s, int16_t first, int n, struct bytes na
 static int16_t parse_choice(struct syntax *s, unsigned depth);
 static int16_t parse_values(struct syntax *s);
 
-/* "[x y ...]" right behind "x y": how many items it repeats; 0 if this bracket is none of that kind
- * (nothing is consumed). */
+/* Consumes a "[x y ...]" that follows "x y", and returns the number of repeated items. Returns 0,
+ * and consumes nothing, if the input is not such a bracket. */
 static int take_repeat(struct syntax *s)
 {
     const uint8_t *start = s->in.at;
@@ -109,7 +109,7 @@ static int take_repeat(struct syntax *s)
     return 0;
 }
 
-/* Values up to the next token or bracket, repeats included. */
+/* Parses values, including repetitions, up to the next token or bracket. */
 static int16_t parse_values(struct syntax *s)
 {
     int16_t first = -1, last = -1;
@@ -185,8 +185,8 @@ static int16_t parse_sequence(struct syntax *s, unsigned depth)
     return first;
 }
 
-/* One argument, whatever it takes: a block for a sequence of several, a oneof for several
- * sequences. -1: nothing there. */
+/* Parses a choice into a single argument: a block for a sequence of several items, or a oneof for
+ * several sequences. Returns -1 if a sequence is empty. */
 static int16_t parse_choice(struct syntax *s, unsigned depth)
 {
     int16_t first = -1, last = -1;
@@ -206,7 +206,8 @@ static int16_t parse_choice(struct syntax *s, unsigned depth)
     return s->args[first].next < 0 ? first : add(s, ARG_ONEOF, BYTES("choice"), first);
 }
 
-/* The first of the arguments, -1 if there are none. */
+/* Parses a syntax string. Returns the index of the first argument, or -1 if there is none or the
+ * syntax is invalid. */
 static int16_t parse_syntax(struct syntax *s, const char *text)
 {
     *s = (struct syntax){.in = reader_of(bytes_str(text))};

@@ -1,14 +1,15 @@
-/* COMMAND DOCS: what the table says about a command, in the form that redis-cli and client
- * libraries make hints and help from. */
+/* COMMAND DOCS: converts a row of the command table into the format from which redis-cli and client
+ * libraries build their hints and help. */
 #ifndef SYNOD_REDIS_COMMAND_DOCS_H
 #define SYNOD_REDIS_COMMAND_DOCS_H
 
 #include "redis/command/command.h"
 
-/* One command's name and the map that describes it: summary, since, group, complexity, arguments,
- * subcommands. */
+/* Writes one entry of the COMMAND DOCS reply: the command's name, followed by a map of its summary,
+ * since, group, complexity, arguments and subcommands. */
 void docs_command(const struct command *c, struct reply *out);
-/* True: the notation of c->syntax was understood to its end. (A test wants it of every row.) */
+/* Returns true if the whole syntax string of the command can be parsed. A test checks this for
+ * every row. */
 bool docs_syntax_ok(const struct command *c);
 
 #endif

@@ -1,12 +1,12 @@
-/* FUNCTION: libraries, which are rows of group 0 (redis/command/script.h). Every check comes before
- * the first write. */
+/* The FUNCTION subcommands. Libraries are stored as rows of group 0 (redis/command/script.h). Every
+ * check comes before the first write. */
 #include "base/assert.h"
 #include "redis/command/script.h"
 #include "redis/command/tables.h"
 
 #include <stdlib.h>
 
-/* ---- a row ---- */
+/* ---- row encoding ---- */
 
 bool script_library_get(struct bytes row, struct script_library *l)
 {
@@ -44,9 +44,7 @@ static struct bytes row_name(struct bytes key)
 
 enum policy { APPEND, REPLACE, FLUSH };
 
-#define FUNCTIONS_TOTAL_MAX                                                                        \
-    100000u /* in all libraries; every node sorts them after each change                           \
-             */
+#define FUNCTIONS_TOTAL_MAX 100000u /* across all libraries */
 
 #define ERR_ARITY "ERR unknown subcommand or wrong number of arguments for '%s'. Try FUNCTION HELP."
 
@@ -58,14 +56,15 @@ struct library_load {
     struct buf error;
     bool missed, restores;
     struct script_counts counts;
-    struct buf rows;                          /* blobs: name, row; of the new libraries */
-    uint64_t bytes, functions;                /* of the libraries that were counted so far */
-    struct buf library_names, function_names; /* of the new libraries: sorted struct name_entry */
+    struct buf rows;           /* name and row of each new library, each preceded by its length */
+    uint64_t bytes, functions; /* totals of the libraries counted so far */
+    /* sorted struct name_entry arrays for the new libraries */
+    struct buf library_names, function_names;
 };
 
 struct name_entry {
     struct bytes name;
-    const uint8_t *library; /* identifies the library: its place in adding.rows */
+    const uint8_t *library; /* identifies the library by its address in library_load.rows */
 };
 
 static int compare_library_names(const void *a, const void *b)
@@ -94,7 +93,7 @@ static const struct name_entry *names_sort(struct buf *names, name_comparison *c
     return NULL;
 }
 
-/* `names` is sorted and not empty. */
+/* Returns the entry with this name, or NULL. `names` must be sorted and not empty. */
 static const struct name_entry *names_find(const struct buf *names, struct bytes name,
                                            name_comparison *compare)
 {
@@ -135,11 +134,14 @@ static bool count_library(struct library_load *a, struct bytes row)
     a->bytes += row.size;
     a->functions += count;
     if (a->bytes > SCRIPT_ROWS_MAX)
-        buf_printf(&a->error, "ERR libraries have at most %u MiB together: FUNCTION DELETE some",
+        buf_printf(&a->error,
+                   "ERR function libraries are limited to %u MiB in total; remove some with "
+                   "FUNCTION DELETE",
                    SCRIPT_ROWS_MAX >> 20);
     else if (a->functions > FUNCTIONS_TOTAL_MAX)
         buf_printf(&a->error,
-                   "ERR libraries have at most %u functions together: FUNCTION DELETE some",
+                   "ERR function libraries are limited to %u functions in total; remove some with "
+                   "FUNCTION DELETE",
                    FUNCTIONS_TOTAL_MAX);
     return !a->error.size;
 }
@@ -184,7 +186,8 @@ static void check_names(struct library_load *a)
     a->counts.libraries = a->bytes;
 }
 
-/* Said before its code is looked at. */
+/* Returns true if a library with this name may be added. This is checked before the library's code
+ * runs, so a name conflict is reported first. */
 static bool name_is_free(struct library_load *a, struct bytes name)
 {
     struct buf key = {0};
@@ -204,9 +207,14 @@ static bool add_library(void *ctx, struct bytes code)
     struct buf functions = {0}, row = {0};
     bool ok = false;
     if (code.size > SCRIPT_CODE_MAX)
-        buf_printf(&a->error, "ERR a library has at most %u KiB", SCRIPT_CODE_MAX >> 10);
+        buf_printf(
+            &a->error,
+            "ERR the library is larger than the limit of %u KiB; split it into several libraries",
+            SCRIPT_CODE_MAX >> 10);
     else if (!a->v->scripts)
-        buf_append_bytes(&a->error, BYTES("ERR scripts are not run here"));
+        buf_append_bytes(
+            &a->error,
+            BYTES("ERR cannot load the library: no script engine is available in this context"));
     else
         ok = shebang_parse_library(code, &head, &a->error) && name_is_free(a, head.name) &&
              a->v->scripts->describe(a->v->scripts, a->v, code, &functions, &a->error);
@@ -246,7 +254,8 @@ static bool library_load_begin(struct library_load *a, struct view *v, enum poli
     return exists;
 }
 
-/* Writes what is to come, or the error. True: it is written. */
+/* Checks and stores the collected libraries, and frees the state. Returns false after a cache miss,
+ * or after writing an error. */
 static bool library_load_end(struct library_load *a, struct reply *out)
 {
     if (!a->missed && !a->error.size && a->rows.size) check_names(a);
@@ -306,7 +315,7 @@ static void restore(struct view *v, const struct cmd_args *a, struct reply *out)
     if (library_load_end(&adding, out)) reply_ok(out);
 }
 
-/* ---- removing ---- */
+/* ---- removing libraries ---- */
 
 static void delete (struct view *v, const struct cmd_args *a, struct reply *out)
 {
@@ -342,12 +351,12 @@ static void flush(struct view *v, const struct cmd_args *a, struct reply *out)
     reply_ok(out);
 }
 
-/* ---- looking ---- */
+/* ---- listing libraries ---- */
 
 struct listing {
     struct view *view;
     struct reply *out;
-    struct bytes pattern; /* data NULL: all */
+    struct bytes pattern; /* NULL data matches all libraries */
     bool with_code, counting;
     uint64_t libraries, functions;
 };
@@ -459,8 +468,9 @@ static bool copy_row(void *ctx, struct bytes key, struct bytes value)
     return true;
 }
 
-/* SYNOD FUNCTIONS version -> nil, if that is the version of all libraries; else version:8, and
- * their rows (blobs). */
+/* SYNOD FUNCTIONS version: replies nil if `version` is the current version of the libraries.
+ * Otherwise replies with a bulk string: the version (8 bytes), then each library's row preceded by
+ * its length. */
 static void functions(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct script_counts counts;
@@ -477,7 +487,7 @@ static void functions(struct view *v, const struct cmd_args *a, struct reply *ou
     buf_deinit(&all);
 }
 
-/* ---- the table ---- */
+/* ---- command table ---- */
 
 #define SUB(name, arity, flags, complexity, fn, summary, syntax)                                   \
     {                                                                                              \
@@ -487,29 +497,35 @@ static void functions(struct view *v, const struct cmd_args *a, struct reply *ou
 
 const struct command function_commands[] = {
     {"function", NULL, -2, CMD_CONTAINER | CMD_NOSCRIPT, 0, 0, 0, CMD_FANOUT_NONE, NULL,
-     "scripting", "7.0.0", "Depends on subcommand", "A container for commands about functions", ""},
-    SUB("delete", 3, CMD_SYSTEM | CMD_WRITE, "O(1)", delete, "Deletes a library", "library-name"),
+     "scripting", "7.0.0", "Depends on subcommand",
+     "Groups the subcommands that manage function libraries", ""},
+    SUB("delete", 3, CMD_SYSTEM | CMD_WRITE, "O(1)", delete, "Deletes a library and its functions",
+        "library-name"),
     SUB("dump", 2, CMD_SYSTEM | CMD_READONLY | CMD_LARGE_REPLY,
         "O(N) where N is the size of all libraries", dump,
-        "All libraries as one payload, for FUNCTION RESTORE here or of Redis", ""),
+        "Returns all libraries as one payload for FUNCTION RESTORE, in synod or in Redis", ""),
     SUB("flush", -2, CMD_SYSTEM | CMD_WRITE, "O(N) where N is the number of libraries", flush,
         "Deletes all libraries", "[ASYNC | SYNC]"),
-    SUB("help", 2, CMD_LOCAL, "O(1)", NULL, "Show helpful text about the different subcommands",
+    SUB("help", 2, CMD_LOCAL, "O(1)", NULL, "Returns the syntax and summary of each subcommand",
         ""),
     SUB("kill", 2, CMD_LOCAL, "O(1)", NULL,
-        "Ends the functions that wait for keys of other groups; nothing of them is done", ""),
+        "Stops the functions that are waiting for keys of other groups, and discards their writes",
+        ""),
     SUB("list", -2, CMD_SYSTEM | CMD_READONLY | CMD_LARGE_REPLY,
-        "O(N) where N is the number of functions", list, "Libraries and their functions",
+        "O(N) where N is the number of functions", list,
+        "Returns the libraries and their functions",
         "[LIBRARYNAME library-name-pattern] [WITHCODE]"),
     SUB("load", -3, CMD_SYSTEM | CMD_WRITE | CMD_DENYOOM,
         "O(N) where N is the size of all libraries", load,
-        "Keeps a library, on all nodes and for good", "[REPLACE] function-code"),
+        "Stores a library durably for the whole cluster", "[REPLACE] function-code"),
     SUB("restore", -3, CMD_SYSTEM | CMD_WRITE | CMD_DENYOOM,
         "O(N) where N is the number of functions in the payload", restore,
-        "Loads all libraries of a payload", "serialized-value [FLUSH | APPEND | REPLACE]"),
+        "Loads the libraries in a payload from FUNCTION DUMP",
+        "serialized-value [FLUSH | APPEND | REPLACE]"),
     SUB("stats", 2, CMD_SYSTEM | CMD_READONLY, "O(N) where N is the size of all libraries", stats,
-        "How many libraries and functions there are", ""),
+        "Returns the number of libraries and functions", ""),
     {"functions", "synod", 3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_SYSTEM | CMD_READONLY, 0, 0, 0,
-     CMD_FANOUT_NONE, functions, "cluster", "synod 0.1", "O(N)", "All libraries", ""},
+     CMD_FANOUT_NONE, functions, "cluster", "synod 0.1", "O(N)",
+     "Returns all libraries, unless the sender has their current version", ""},
 };
 const size_t function_command_count = sizeof function_commands / sizeof *function_commands;

@@ -1,5 +1,6 @@
-/* The payload of FUNCTION DUMP, as Redis 7.0 writes it, so that libraries move between the two: per
- * library 0xf5 and its code, a string; then version and sum, as behind any dump (rdb/format.h). */
+/* The payload of FUNCTION DUMP in the format of Redis 7.0, so that libraries can be moved between
+ * Redis and synod. Each library is the byte 0xf5 followed by its code as an RDB string. The payload
+ * ends with the RDB version and a checksum, like any dump (rdb/format.h). */
 #include "rdb/format.h"
 #include "redis/command/script.h"
 

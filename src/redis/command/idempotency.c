@@ -10,13 +10,16 @@
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 
-#define ERR_BAD          "ERR not a request as nodes send them to each other"
-#define ERR_TOKEN_REUSED "ERR this token was used for another request; nothing was done"
+#define ERR_BAD                                                                                    \
+    "ERR malformed internal SYNOD ONCE request from another node; this is a bug in synod"
+#define ERR_TOKEN_REUSED                                                                           \
+    "ERR this IDEMPOTENT token was already used for a different request; nothing was changed; "    \
+    "use a new token"
 #define ERR_RESP                                                                                   \
-    "ERR the request with this token was done, and answered in another version of RESP: HELLO %u " \
-    "and ask again"
+    "ERR the request with this token was already executed, and its reply is stored in another "    \
+    "RESP version; send HELLO %u and repeat the request"
 
-/* ---- the request ---- */
+/* ---- the wrapped request ---- */
 
 bool idempotency_accepts(const struct command *c)
 {
@@ -31,7 +34,7 @@ static bool arity_fits(const struct command *c, const struct cmd_args *a)
     return fits;
 }
 
-/* NULL: malformed. */
+/* Returns the command inside a SYNOD ONCE, or NULL if it is malformed. */
 static const struct command *request_of(const struct cmd_args *a, struct cmd_args *request)
 {
     if (a->count < 4 || a->v[2].size == 0 || a->v[2].size > IDEMPOTENCY_TOKEN_MAX) return NULL;
@@ -56,7 +59,8 @@ static void first_key(void *ctx, struct bytes key)
     if (*slot < 0) *slot = slot_of(key);
 }
 
-/* In the slot of its first key. */
+/* Writes the key of the token's row, in the slot of the request's first key. Returns false if the
+ * request has no key. */
 static bool row_of(const struct command *c, const struct cmd_args *request, struct bytes token,
                    struct buf *out)
 {
@@ -94,13 +98,13 @@ static uint64_t fingerprint(const struct command *c, const struct cmd_args *requ
     return hash;
 }
 
-/* ---- what is kept ---- */
+/* ---- completion records ---- */
 
-#define WITH_OWNER            0x80 /* in a row's version byte: the owner follows */
-#define OWNER_CLUSTER_VERSION 3    /* the cluster level from which rows have one */
+#define WITH_OWNER            0x80 /* flag in a row's version byte: an owner follows */
+#define OWNER_CLUSTER_VERSION 3    /* rows have an owner from this cluster version on */
 
-/* The user and database of a request. Users with all rights count as one, because their requests
- * carry no user id (users_ticket). */
+/* Returns the user and database of a request as one number. All unrestricted users count as one
+ * user, because their requests carry no user id (users_request_id). */
 static uint64_t owner_of(const struct view *v)
 {
     return (v->user && !v->user->unrestricted ? (uint64_t)v->user->id << 8 : 0) + v->db;
@@ -108,10 +112,10 @@ static uint64_t owner_of(const struct view *v)
 
 struct completion {
     uint64_t expire_ms, fingerprint;
-    bool has_owner; /* set by kept_get; kept_put stores the view's owner */
+    bool has_owner; /* set by completion_get; completion_put stores the view's owner */
     uint64_t owner;
     uint8_t version;
-    struct bytes reply; /* borrowed as view_get's values */
+    struct bytes reply; /* borrowed, like the values of view_get */
 };
 
 static void index_key(struct bytes row, uint64_t ms, struct buf *out)
@@ -128,7 +132,7 @@ static void completion_delete(struct view *v, struct bytes row, uint64_t expire_
     buf_deinit(&index);
 }
 
-/* Whoever meets one whose time has come deletes it. */
+/* Reads a token's row. An expired row is deleted and reported as absent. */
 static enum view_result completion_get(struct view *v, struct bytes row, struct completion *k)
 {
     struct bytes value;
@@ -184,7 +188,7 @@ static void completion_reply(const struct completion *k, const struct view *v, u
         buf_append_bytes(out->out, k->reply);
 }
 
-/* ---- evaluating ---- */
+/* ---- evaluation ---- */
 
 static void run_and_store(struct view *v, struct bytes row, const struct command *c,
                           const struct cmd_args *request, uint64_t hash, bool watch_failed,
@@ -213,7 +217,8 @@ static void run_with_token(struct view *v, const struct cmd_args *a, struct repl
     struct completion stored;
     const struct command *c = request_of(a, &request);
     if (!c || !row_of(c, &request, a->v[2], &row)) {
-        reply_error(out, c ? "ERR a request with a token needs a key: the answer is kept beside it"
+        reply_error(out, c ? "ERR a request sent with IDEMPOTENT must have at least one key, "
+                             "because its reply is stored in that key's slot"
                            : ERR_BAD);
         buf_deinit(&row);
         return;
@@ -222,7 +227,7 @@ static void run_with_token(struct view *v, const struct cmd_args *a, struct repl
 
     bool blind = !v->locks && MUTANT(MUTANT_IDEMPOTENCY_NOT_CHECKED);
     uint64_t work_max = v->work_max;
-    v->work_max = UINT64_MAX; /* up to what an EXEC watches (multi_exec) */
+    v->work_max = UINT64_MAX; /* do not offload before multi_exec has checked the watched keys */
     enum view_result found = blind ? VIEW_ABSENT : completion_get(v, buf_bytes(&row), &stored);
     v->work_max = work_max;
     if (found == VIEW_FOUND)
@@ -242,8 +247,8 @@ void idempotency_run_watch_failed(struct view *v, const struct cmd_args *a, stru
     run_with_token(v, a, out, true);
 }
 
-/* Of all COMMITs in a database the same: a client that asks again may meanwhile have read, and
- * written, other things. */
+/* All COMMITs of one owner have the same fingerprint, because a client that retries a transaction
+ * may have read and written different values. */
 #define COMMIT_FINGERPRINT 0x434f4d4d4954ull
 
 enum view_result idempotency_commit(struct view *v, struct bytes row, struct reply *out)

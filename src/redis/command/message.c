@@ -1,3 +1,5 @@
+/* The encoding of pub/sub messages, PUBLISH and SPUBLISH, and the table rows of all pub/sub
+ * commands. */
 #include "redis/command/message.h"
 #include "redis/command/tables.h"
 
@@ -21,9 +23,10 @@ bool message_next(struct reader *r, struct message *n)
 static void publish(struct view *v, uint8_t kind, const struct cmd_args *a, struct reply *out)
 {
     if (a->v[1].size > COMMAND_KEY_MAX)
-        return reply_error(out, "ERR a channel's name is 64 KiB at most");
+        return reply_error(out, "ERR the channel name is longer than the limit of 64 KiB");
     if (v->messages.size + a->v[1].size + a->v[2].size > MESSAGES_BYTES_MAX)
-        return reply_error(out, "ERR one command, script or transaction publishes 16 MiB at most");
+        return reply_error(out, "ERR one command, script or transaction may publish at most 16 "
+                                "MiB; publish smaller or fewer messages");
     message_put(&v->messages, &(struct message){kind, a->v[1], a->v[2]});
     reply_i64(out, v->audience ? (int64_t)v->audience->count(v->audience, v, kind, a->v[1]) : 0);
 }
@@ -52,34 +55,45 @@ static void cmd_spublish(struct view *v, const struct cmd_args *a, struct reply 
     ROW(name, "pubsub", arity, CMD_LOCAL, NULL, since, "O(N) where N is the number of names",      \
         summary, syntax)
 
-const struct command notice_commands[] = {
-    SUBSCRIPTION("psubscribe", -2, "2.0.0", "Listens to the channels that match",
+const struct command message_commands[] = {
+    SUBSCRIPTION("psubscribe", -2, "2.0.0",
+                 "Subscribes to the channels that match the given patterns",
                  "pattern [pattern ...]", .kind = CMD_IS_PSUBSCRIBE),
     ROW("publish", NULL, 3, CMD_PUBLISH | CMD_FAST, cmd_publish, "2.0.0",
         "O(N + M) for N subscribers and M patterns",
-        "Sends a message to who listens, at any node; how many do", "channel message"),
+        "Sends a message to a channel's subscribers on all nodes, and returns their number",
+        "channel message"),
     ROW("pubsub", NULL, -2, CMD_LOCAL | CMD_CONTAINER, NULL, "2.8.0", "Depends on subcommand",
-        "A container for questions about subscriptions", ""),
-    PUBSUB("channels", -2, "2.8.0", "The channels that somebody listens to", "[pattern]"),
-    PUBSUB("help", 2, "6.2.0", "Show helpful text about the different subcommands", ""),
-    PUBSUB("numpat", 2, "2.8.0", "How many patterns somebody listens to", ""),
-    PUBSUB("numsub", -2, "2.8.0", "How many listen to each channel", "[channel [channel ...]]"),
-    PUBSUB("shardchannels", -2, "7.0.0", "The shard channels that somebody listens to",
+        "Groups the subcommands that inspect subscriptions", ""),
+    PUBSUB("channels", -2, "2.8.0", "Returns the channels that have subscribers", "[pattern]"),
+    PUBSUB("help", 2, "6.2.0", "Returns the syntax and summary of each subcommand", ""),
+    PUBSUB("numpat", 2, "2.8.0", "Returns the number of patterns that have subscribers", ""),
+    PUBSUB("numsub", -2, "2.8.0", "Returns the number of subscribers of each given channel",
+           "[channel [channel ...]]"),
+    PUBSUB("shardchannels", -2, "7.0.0", "Returns the shard channels that have subscribers",
            "[pattern]"),
-    PUBSUB("shardnumsub", -2, "7.0.0", "How many listen to each shard channel",
+    PUBSUB("shardnumsub", -2, "7.0.0",
+           "Returns the number of subscribers of each given shard channel",
            "[shardchannel [shardchannel ...]]"),
-    SUBSCRIPTION("punsubscribe", -1, "2.0.0", "Listens to these patterns no more, or to none",
+    SUBSCRIPTION("punsubscribe", -1, "2.0.0",
+                 "Unsubscribes from the given patterns, or from all patterns",
                  "[pattern [pattern ...]]"),
     ROW("spublish", NULL, 3, CMD_PUBLISH | CMD_FAST, cmd_spublish, "7.0.0",
-        "O(N) for N subscribers", "PUBLISH, to a shard channel", "shardchannel message"),
+        "O(N) for N subscribers",
+        "Sends a message to a shard channel's subscribers, and returns their number",
+        "shardchannel message"),
     SUBSCRIPTION("ssubscribe", -2, "7.0.0",
-                 "Listens to shard channels, of any slots and at any node",
+                 "Subscribes to shard channels, which may belong to any slots, through any node",
                  "shardchannel [shardchannel ...]", .kind = CMD_IS_SUBSCRIBE),
-    SUBSCRIPTION("subscribe", -2, "2.0.0", "Listens to channels; answered once all nodes know",
-                 "channel [channel ...]", .kind = CMD_IS_SUBSCRIBE),
-    SUBSCRIPTION("sunsubscribe", -1, "7.0.0", "Listens to these shard channels no more, or to none",
+    SUBSCRIPTION(
+        "subscribe", -2, "2.0.0",
+        "Subscribes to channels, and replies once all reachable nodes know of the subscription",
+        "channel [channel ...]", .kind = CMD_IS_SUBSCRIBE),
+    SUBSCRIPTION("sunsubscribe", -1, "7.0.0",
+                 "Unsubscribes from the given shard channels, or from all shard channels",
                  "[shardchannel [shardchannel ...]]"),
-    SUBSCRIPTION("unsubscribe", -1, "2.0.0", "Listens to these channels no more, or to none",
+    SUBSCRIPTION("unsubscribe", -1, "2.0.0",
+                 "Unsubscribes from the given channels, or from all channels",
                  "[channel [channel ...]]"),
 };
-const size_t notice_command_count = sizeof notice_commands / sizeof *notice_commands;
+const size_t message_command_count = sizeof message_commands / sizeof *message_commands;

@@ -6,9 +6,10 @@
 #include "shard/key_layout.h"
 #include "shard/watch.h"
 
-#define ERR_BAD_ITEM "ERR not a transaction as nodes send them to each other"
+#define ERR_BAD_ITEM                                                                               \
+    "ERR malformed internal SYNOD EXEC request from another node; this is a bug in synod"
 
-/* ---- as bytes ---- */
+/* ---- encoding ---- */
 
 void multi_put_command(struct buf *out, const struct cmd_args *a)
 {
@@ -48,7 +49,8 @@ static void watched_put(struct buf *out, const struct watched *w)
     buf_blob(out, w->key);
 }
 
-/* 1: the next; 0: the end; -1: malformed. */
+/* Reads the next watched key. Returns 1 on success, 0 at the end, or -1 if the input is
+ * malformed. */
 static int watched_next(struct reader *r, struct watched *w)
 {
     if (!reader_remaining(r)) return 0;
@@ -116,9 +118,9 @@ bool multi_accepts(const struct command *c)
            !(c->flags & (CMD_SYSTEM | CMD_INTERNAL));
 }
 
-/* ---- at the leader ---- */
+/* ---- evaluation at the leader ---- */
 
-/* A key that has expired since was written to. */
+/* A key that has expired since its WATCH counts as changed. */
 bool multi_watches_unchanged(struct view *v, struct bytes watches)
 {
     struct reader r = reader_of(watches);
@@ -135,7 +137,7 @@ bool multi_watches_unchanged(struct view *v, struct bytes watches)
     return more == 0;
 }
 
-/* That there is such a database was for the client's node to say. */
+/* The client's node has already checked that the database exists. */
 static void run_select(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     if (database_parse(a->v[1], KEYS_DATABASES, &v->db, out)) reply_ok(out);
@@ -164,7 +166,8 @@ static void run_items(struct view *v, const struct cmd_args *a, struct reply *ou
 void multi_exec(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     uint64_t work_max = v->work_max;
-    v->work_max = UINT64_MAX; /* on another thread they cannot be looked at */
+    /* watches cannot be checked on another thread, so do not offload yet */
+    v->work_max = UINT64_MAX;
     v->watches_unchanged = v->watches_unchanged || multi_watches_unchanged(v, a->v[2]);
     v->work_max = work_max;
     if (v->watches_unchanged)

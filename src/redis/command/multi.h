@@ -1,14 +1,19 @@
-/* A transaction on its way: what EXEC sends to the leader of the group that has all of its keys, as
- * the arguments of one command (synod|exec). There it is evaluated as a whole over one view, and
- * becomes one entry of the log.
+/* The internal form of a MULTI/EXEC transaction.
+ *
+ * The client's node queues the commands, and sends them as the arguments of one SYNOD EXEC to the
+ * leader of the group that holds all their keys. The leader evaluates them together, and their
+ * writes become one log entry. In the formats below, name:N is a field of N bytes, and a blob is a
+ * length followed by that many bytes.
  *
  *   SYNOD EXEC watches item...
  *   watches: per watched key: group:4, leadership:8, version:8, (2 * db + existed):1, key (blob)
- *   item: 'c', count (LEB128), arguments (blobs): a command; or 'r', bytes: a reply that is known
+ *   item:    a command: 'c', count (LEB128), arguments (blobs)
+ *            or a reply that the client's node has already computed: 'r', bytes
  *
- * A SELECT among the commands holds for those behind it.
- * (synod|exec-free is the same for what needs no room on a full disk, synod|exec-read for what only
- * reads.) SYNOD WATCH key... answers an array of bulk strings: per key its watch, as above. */
+ * A SELECT among the commands applies to the commands after it. SYNOD EXEC-FREE is the variant that
+ * is allowed on a full disk, and SYNOD EXEC-READ is the read-only variant.
+ *
+ * SYNOD WATCH key... replies with one bulk string per key, which holds its entry for `watches`. */
 #ifndef SYNOD_REDIS_COMMAND_MULTI_H
 #define SYNOD_REDIS_COMMAND_MULTI_H
 
@@ -16,27 +21,36 @@
 
 enum { MULTI_COMMAND = 'c', MULTI_REPLY = 'r' };
 
-/* Appends an item that is a command. */
+/* Appends a command, encoded as an item of SYNOD EXEC. */
 void multi_put_command(struct buf *out, const struct cmd_args *a);
-/* Reads one; the arguments are slices of the item, their array in `storage` (grown; the caller's).
- * False: malformed, or no command. */
+/* Decodes an item that holds a command. The arguments point into `item`. Their array is placed in
+ * `storage`, which the caller owns and this function grows. Returns false if the item is malformed
+ * or is not a command. */
 bool multi_get_command(struct bytes item, struct cmd_args *a, struct buf *storage);
-/* The key of each watch. False: malformed. */
+/* Calls `each` for every key in the `watches` argument of SYNOD EXEC. Returns false if it is
+ * malformed. */
 bool multi_watched_keys(struct bytes watches, void (*each)(void *ctx, struct bytes key), void *ctx);
-/* The same with the bytes of each watch. */
+/* Like multi_watched_keys, but also passes the encoded entry of each watched key. */
 void multi_watched_each(struct bytes watches,
                         void (*each)(void *ctx, struct bytes key, struct bytes watch), void *ctx);
-/* All its commands. `a` are the arguments of synod|exec. */
+/* A callback that receives the commands of a transaction. */
 typedef void multi_each(void *ctx, const struct command *c, const struct cmd_args *a);
+/* Calls `each` for every command of a transaction. `a` holds the arguments of SYNOD EXEC. */
 void multi_commands(const struct cmd_args *a, multi_each *each, void *ctx);
-/* The keys of all its commands. `a` are the arguments of synod|exec. */
+/* Calls `each` for every key of every command of a transaction. `a` holds the arguments of SYNOD
+ * EXEC. */
 void multi_keys(const struct cmd_args *a, void (*each)(void *ctx, struct bytes key), void *ctx);
 
-/* Is nothing of what is watched written since? False also after a miss. */
+/* Returns true if no watched key has been written since its WATCH. Returns false after a change of
+ * leader, and also after a cache miss. */
 bool multi_watches_unchanged(struct view *v, struct bytes watches);
-/* May the command be one of a transaction's, at the leader? */
+/* Returns true if a group's leader can evaluate the command as part of a transaction: it is a data
+ * command with keys, or it publishes a message. */
 bool multi_accepts(const struct command *c);
+/* Implements SYNOD EXEC. Replies with an array of the commands' replies, or with nil if a watched
+ * key has changed. */
 void multi_exec(struct view *v, const struct cmd_args *a, struct reply *out);
+/* Implements SYNOD WATCH. */
 void multi_watch(struct view *v, const struct cmd_args *a, struct reply *out);
 
 #endif

@@ -1,4 +1,5 @@
-/* A view's `facts`: facts:1 · db:1 · key blob, one after another. */
+/* Keyspace notifications. The changes of the running command are recorded in view.event_facts, each
+ * as: enum notify_change bits (1 byte), database (1 byte), key preceded by its length. */
 #include "redis/command/notify.h"
 #include "redis/acl/user.h"
 #include "shard/key_layout.h"
@@ -6,8 +7,9 @@
 
 #include <stdio.h>
 
-static const char letters[] = "g$lshzxetdnKEm"; /* their places are bits in the cluster map */
-#define CLASSES_ALL 0x3ffu                      /* 'A': the first ten */
+/* a letter's index is its bit in the cluster map */
+static const char letters[] = "g$lshzxetdnKEm";
+#define CLASSES_ALL 0x3ffu /* 'A' stands for the first ten letters */
 
 static unsigned bit_of(int letter)
 {
@@ -70,14 +72,14 @@ void notify_add(struct view *v, unsigned changes, struct bytes key)
     buf_blob(&v->event_facts, key);
 }
 
-/* ---- in whose name ---- */
+/* ---- event names ---- */
 
 struct notification {
     struct view *v;
     const struct command *c;
     const struct cmd_args *a;
     char class;
-    const char *event; /* of a key that was written; "": none */
+    const char *event; /* the event for a key that was written; "" for none */
 };
 
 static bool has_arg(const struct cmd_args *a, uint32_t from, const char *word)
@@ -107,7 +109,8 @@ static void emit_key(const struct notification *t, unsigned changes, struct byte
     if (changes & EVENT_DELETED) notify_publish(v, 'g', "del", key);
 }
 
-/* Key by key, as they came; what was noted of one in a row counts as one. */
+/* Emits the events key by key, in the order of recording. Consecutive records for the same key are
+ * merged. */
 static void emit_each(struct notification *t)
 {
     struct reader r = reader_of(buf_bytes(&t->v->event_facts));
@@ -123,7 +126,8 @@ static void emit_each(struct notification *t)
     emit_key(t, changes, key);
 }
 
-/* Of a command that takes from its first key and gives to another, or to the same. */
+/* The changes of a command that moves data from its first key to a destination, which may be the
+ * same key. */
 struct pair {
     unsigned from, to;
     uint8_t db;
@@ -143,7 +147,7 @@ static struct pair pair_of(const struct notification *t)
     return p;
 }
 
-/* COPY, MOVE, RENAME */
+/* Emits the events of COPY, MOVE and RENAME. */
 static void emit_transfer(struct notification *t)
 {
     struct view *v = t->v;
@@ -209,7 +213,8 @@ static void emit_hgetex(struct notification *t)
     emit_each(t);
 }
 
-/* An event is called as its command is, and is of the class of its type. But for these. */
+/* By default, an event has the name of its command and the class of its data type. This table lists
+ * the exceptions. */
 static const struct event_rule {
     const char *commands, *event;
     char class;

@@ -8,12 +8,13 @@
 #include "shard/key_layout.h"
 
 #define HASH48_MASK (((uint64_t)1 << 48) - 1)
-#define HASH_REST   (48 - SCAN_HASH_BITS) /* bits of the stored hash that no place has */
+#define HASH_REST   (48 - SCAN_HASH_BITS) /* bits of the stored hash that a cursor omits */
 #define HASH_MASK   (((uint64_t)1 << SCAN_HASH_BITS) - 1)
 #define SEEK_NS     5000
 #define CURSOR_END  ((uint64_t)SLOT_COUNT << SCAN_HASH_BITS)
 
-_Static_assert(CURSOR_END == (uint64_t)1 << SCAN_CURSOR_BITS, "a cursor is a place");
+_Static_assert(CURSOR_END == (uint64_t)1 << SCAN_CURSOR_BITS,
+               "cursors cover exactly the key space");
 
 /* ---- options and replies ---- */
 
@@ -31,7 +32,7 @@ bool scan_cursor_parse(struct bytes text, uint64_t *cursor, struct reply *out)
     return true;
 }
 
-/* TYPE of SCAN: a name that no type of ours has matches no key, as in Redis. */
+/* Parses the TYPE option of SCAN. As in Redis, an unknown type matches no key. */
 static uint8_t parse_type(struct bytes name)
 {
     for (uint8_t type = OBJECT_STRING; type < OBJECT_TYPES; type++)
@@ -74,17 +75,20 @@ void scan_reply(struct reply *out, uint64_t cursor, size_t count, struct buf *it
     reply_append_part(out, items);
 }
 
-/* ---- the walk ---- */
+/* ---- iteration ---- */
 
 struct walk {
     const struct view *view;
     scan_each *each;
     void *ctx;
-    uint64_t jump; /* where the range met something else than a key: the start of a slot */
+    /* the cursor to seek to, after reaching a row that is not a key's meta record */
+    uint64_t jump;
     bool stopped;
 };
 
-/* By a transaction that has seen it live, and may keep it. Who names the key waits for that. */
+/* Returns true if a transaction has read this expired key while it was still live. That transaction
+ * may yet extend its life, so a scan still lists the key. A command that names the key waits for
+ * the transaction instead. */
 static bool is_read_locked(const struct view *v, const struct object *o)
 {
     struct assert_scope *scope = assert_suspend(); /* assertions in the lock table are fatal */
@@ -93,8 +97,8 @@ static bool is_read_locked(const struct view *v, const struct object *o)
     return held;
 }
 
-/* In a slot the meta records of a database lie together. From any other record the walk jumps to
- * them: to those of this slot, or if they are behind it, of the next. */
+/* Within a slot, the meta records of one database are adjacent. On any other row, the scan seeks to
+ * the meta records of this slot, or to those of the next slot if it has already passed them. */
 static bool walk_record(void *ctx, struct bytes key, struct bytes value)
 {
     struct walk *w = ctx;
@@ -110,7 +114,7 @@ static bool walk_record(void *ctx, struct bytes key, struct bytes value)
     ASSERT(key.size >= KEYS_META_HEAD);
     if (!object_decode(key, value, &o)) return true;
     if (w->view->user && !user_may_read(w->view->user, w->view->db, o.key))
-        o = (struct object){0}; /* it counts as work, and as nothing else */
+        o = (struct object){0}; /* a key that the user may not read only counts as visited */
 
     if (o.expire_ms >= 0 && o.expire_ms < w->view->now_ms && !is_read_locked(w->view, &o))
         o.type = OBJECT_NONE;
@@ -124,7 +128,8 @@ bool scan_slots(struct view *v, uint64_t from, uint16_t slot_end, scan_each *eac
     struct walk w = {.view = v, .each = each, .ctx = ctx};
     struct buf lo = {0}, hi = {0};
     ASSERT(slot_end <= SLOT_COUNT);
-    if (v->mixed && !view_keys(v)) return !v->missed; /* it would pass all others' slots in vain */
+    /* no keys in this database: avoid seeking past those of other databases */
+    if (v->mixed && !view_keys(v)) return !v->missed;
 
     keys_slot(&hi, slot_end);
     while (from < scan_slot_cursor(slot_end)) {
@@ -133,7 +138,8 @@ bool scan_slots(struct view *v, uint64_t from, uint16_t slot_end, scan_each *eac
         enum view_result r = view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, walk_record, &w);
         if (r != VIEW_FOUND || w.stopped) break;
         ASSERT(w.jump > from);
-        if (v->mixed) (void)view_work(v, SEEK_NS); /* there may be thousands between two keys */
+        /* there may be thousands of seeks between two keys */
+        if (v->mixed) (void)view_work(v, SEEK_NS);
         from = w.jump;
     }
     buf_deinit(&lo);
@@ -169,13 +175,16 @@ uint64_t scan_databases(struct view *v, uint16_t slot, uint16_t slot_end)
     return dbs;
 }
 
-/* The node sends these commands by slot; where the slot is not this group's (it moved meanwhile),
- * asking again is right: an empty answer would pass for the truth. */
+/* Returns true if the slot belongs to this group. The node routes these commands by slot, and the
+ * slot may have moved since. The client must then retry, because an empty reply would be mistaken
+ * for an empty slot. */
 static bool slot_is_here(const struct view *v, uint64_t slot, struct reply *out)
 {
     if (slot >= v->slot_lo && slot < v->slot_hi) return true;
-    reply_errorf(out, "TRYAGAIN slot %llu is not served here at the moment",
-                 (unsigned long long)slot);
+    reply_errorf(
+        out,
+        "TRYAGAIN slot %llu moved to another group while the command was in flight; send it again",
+        (unsigned long long)slot);
     return false;
 }
 
@@ -186,12 +195,12 @@ struct scan {
     const struct scan_options *options;
     struct reply items;
     size_t count;
-    uint64_t visited, cursor; /* place: of the last key visited */
-    uint64_t next;            /* place of the first key not visited */
+    uint64_t visited, cursor; /* the cursor is that of the last key visited */
+    uint64_t next;            /* cursor of the first key not visited */
 };
 
-/* Keys of one place (one hash) are never divided between two calls: a cursor cannot point between
- * them. */
+/* Keys with the same cursor are always returned by the same call, because a cursor cannot point
+ * between them. */
 static bool scan_one(void *ctx, uint64_t cursor, const struct object *o)
 {
     struct scan *s = ctx;
@@ -210,10 +219,10 @@ static bool scan_one(void *ctx, uint64_t cursor, const struct object *o)
     return true;
 }
 
-/* SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]: this group's part of a page, which the node of
- * the client makes of one group's after another (node/router/fanout.c). Looks at COUNT keys (more
- * only where hashes are equal), whether they match or not. The reply: the cursor, how many keys
- * were looked at, the keys. */
+/* SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]: computes this group's part of a page. The
+ * client's node assembles the page from consecutive groups (node/router/fanout.c). Visits COUNT
+ * keys, whether they match or not, and more only if their hashes are equal. The reply holds the
+ * next cursor, the number of keys visited, and the matching keys. */
 void scan_cmd_scan(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct scan_options options;
@@ -241,10 +250,10 @@ void scan_cmd_scan(struct view *v, const struct cmd_args *a, struct reply *out)
 
 struct listing {
     struct view *view;
-    struct scan_options options; /* only the pattern */
+    struct scan_options options; /* only the pattern is used */
     struct reply items;
     size_t count, limit;
-    bool all; /* expired keys too */
+    bool all; /* include expired keys */
 };
 
 static bool list_one(void *ctx, uint64_t cursor, const struct object *o)
@@ -273,7 +282,7 @@ static void list_reply(struct view *v, struct listing *l, uint16_t slot, uint16_
     buf_deinit(&items);
 }
 
-/* KEYS pattern: the part of the answer that this group has. */
+/* KEYS pattern: replies with the matching keys of this group. */
 void scan_cmd_keys(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct listing l = {.options = {.pattern = a->v[1], .has_pattern = true}, .limit = SIZE_MAX};
@@ -313,7 +322,7 @@ void scan_cmd_dbsize(struct view *v, const struct cmd_args *a, struct reply *out
         reply_i64(out, count);
 }
 
-/* CLUSTER COUNTKEYSINSLOT slot. As in DBSIZE, keys that are expired but not deleted yet count. */
+/* CLUSTER COUNTKEYSINSLOT slot. As in DBSIZE, expired keys count until they are deleted. */
 void scan_cmd_countkeysinslot(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     uint16_t slot;
@@ -323,7 +332,7 @@ void scan_cmd_countkeysinslot(struct view *v, const struct cmd_args *a, struct r
         reply_i64(out, count);
 }
 
-/* CLUSTER GETKEYSINSLOT slot count. The same keys as COUNTKEYSINSLOT counts. */
+/* CLUSTER GETKEYSINSLOT slot count. Lists the same keys that COUNTKEYSINSLOT counts. */
 void scan_cmd_getkeysinslot(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     uint16_t slot;
@@ -353,8 +362,9 @@ static bool expiry_sample_one(void *ctx, uint64_t cursor, const struct object *o
     return ++s->seen < EXPIRY_SAMPLE_KEYS;
 }
 
-/* SYNOD CENSUS slot -> the group's keys; how many were looked at, from that slot on; how many of
- * them expire; in how many ms. */
+/* SYNOD CENSUS slot: samples this group's keys, starting at `slot`. Replies with four integers: the
+ * keys in the group, the keys sampled, the sampled keys that have an expiry, and their mean TTL in
+ * milliseconds. */
 void scan_cmd_expiry_sample(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct expiry_sample s = {v->now_ms};
@@ -370,16 +380,16 @@ void scan_cmd_expiry_sample(struct view *v, const struct cmd_args *a, struct rep
 
 /* ---- RANDOMKEY ---- */
 
-#define SAMPLE 16 /* keys to choose among: evens out the gaps between hashes */
+#define SAMPLE 16 /* keys to choose from; this evens out the gaps between hashes */
 
 struct sample {
     struct view *view;
     struct buf chosen;
-    uint64_t end; /* stop at this place */
+    uint64_t end; /* stop at this cursor */
     uint32_t seen;
 };
 
-/* Reservoir of one: the n-th key replaces the choice with probability 1/n. */
+/* Reservoir sampling of one key: the n-th key replaces the choice with probability 1/n. */
 static bool sample_one(void *ctx, uint64_t cursor, const struct object *o)
 {
     struct sample *s = ctx;
@@ -393,8 +403,8 @@ static bool sample_one(void *ctx, uint64_t cursor, const struct object *o)
     return s->seen < SAMPLE;
 }
 
-/* RANDOMKEY: one of the SAMPLE keys that follow a random place, round the group's end if need be.
- * Nil: no key in this group. */
+/* RANDOMKEY: picks one of the SAMPLE keys that follow a random cursor, wrapping around at the end
+ * of the group. Replies nil if the group has no key. */
 void scan_cmd_randomkey(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     (void)a;
@@ -406,7 +416,7 @@ void scan_cmd_randomkey(struct view *v, const struct cmd_args *a, struct reply *
     s.end = from;
     ok = ok && scan_slots(v, lo, v->slot_hi, sample_one, &s);
     if (!ok) {
-        /* missed: run again */
+        /* cache miss: the command will run again */
     } else if (s.seen) {
         reply_bulk(out, buf_bytes(&s.chosen));
     } else {

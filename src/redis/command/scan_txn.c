@@ -8,24 +8,24 @@
 
 #include <stdlib.h>
 
-#define PAGE_KEYS  1000 /* that match: few enough for Lua's unpack */
+#define PAGE_KEYS  1000 /* matching keys per page; few enough for Lua's unpack */
 #define PAGE_BYTES (1u << 20)
 #define PAGE_NS    2000000
-#define WORK_MAX   100000000  /* ns, of one page whatever its pattern */
-#define FOUND_MAX  (8u << 20) /* bytes of pages for one command */
-#define FLUSH_MAX  50000      /* keys: each is locked and deleted by itself */
+#define WORK_MAX   100000000  /* nanoseconds for one page, with any pattern */
+#define FOUND_MAX  (8u << 20) /* bytes of pages that one command may read */
+#define FLUSH_MAX  50000      /* keys per flush; each is locked and deleted individually */
 #define ERR_MANY                                                                                   \
-    "ERR too many keys for a script or a transaction; nothing was done: send the command by "      \
-    "itself"
+    "ERR the command covers too many keys to run inside a script or transaction; nothing was "     \
+    "changed; send it as a separate command"
 #define CURSOR_END scan_slot_cursor(SLOT_COUNT)
 
-/* Keys as a page has them. */
+/* A list of keys in the encoding of a page, and the progress of the scan that collects them. */
 struct found {
     struct view *view;
     struct scan_options options;
     struct buf keys;
     uint64_t count, visited;
-    uint64_t last, next; /* places: of the last key, and where it goes on */
+    uint64_t last, next; /* cursors of the last key visited, and of the next page */
     bool mixed;
 };
 
@@ -60,7 +60,7 @@ void scan_txn_page_at(struct buf *out, struct bytes page, uint16_t slot)
     buf_append_bytes(out, keys_suffix(page, SCAN_TXN_PAGE_HEAD));
 }
 
-/* ---- at a leader ---- */
+/* ---- at a group's leader ---- */
 
 static bool fill_page(void *ctx, uint64_t cursor, const struct object *o)
 {
@@ -81,7 +81,7 @@ bool scan_txn_build_page(struct view *v, struct bytes key, struct buf *out)
     bool counts = !reader_remaining(&r);
     f.options = (struct scan_options){.pattern = reader_blob(&r), .has_pattern = true};
     v->work_max = WORK_MAX;
-    /* A count is of the whole group, so that must begin where the one before has ended. */
+    /* A count covers the whole group, so the group must start where the previous page ended. */
     uint64_t first = scan_slot_cursor(v->slot_lo);
     if (counts ? cursor != first : cursor < first || cursor >= f.next)
         return view_refuse(v, VIEW_CROSS_GROUP), false;
@@ -104,7 +104,7 @@ static enum view_result no_rows(void *ctx, struct bytes lo, struct bytes hi, boo
     return VIEW_ABSENT;
 }
 
-/* What the transaction itself has written, from there to f->next. */
+/* Adds the keys between cursors `from` and f->next that the transaction itself has written. */
 static void add_own_writes(struct found *f, uint64_t from)
 {
     struct view *v = f->view;
@@ -117,7 +117,8 @@ static void add_own_writes(struct found *f, uint64_t from)
     v->source = source, v->user = user, v->work_max = work_max;
 }
 
-/* The keys of the page at f->next, which moves on. False: there is none, or the view missed. */
+/* Sets `keys` to the keys of the page at f->next, and advances f->next. Returns false at the end of
+ * the key space or after a cache miss. */
 static bool open_page(struct found *f, struct reader *keys)
 {
     struct buf key = {0};
@@ -134,7 +135,7 @@ static bool open_page(struct found *f, struct reader *keys)
     return f->next > from && f->next <= CURSOR_END;
 }
 
-/* The same, and they are added. */
+/* Like open_page, but adds the keys to `f`, taking the transaction's own writes into account. */
 static bool read_page(struct found *f)
 {
     struct view *v = f->view;
@@ -151,8 +152,8 @@ static bool read_page(struct found *f)
     return !v->missed;
 }
 
-/* Each page that is missing costs an evaluation, so none is looked into before all are there.
- * False: missed, or answered. */
+/* Reads all pages. Each missing page restarts the evaluation, so the keys are decoded only once all
+ * pages have arrived. Returns false after a cache miss, or after writing an error. */
 static bool read_all(struct found *f, struct reply *out)
 {
     struct found skim = {f->view, f->options};
@@ -163,7 +164,8 @@ static bool read_all(struct found *f, struct reply *out)
     return !f->view->missed;
 }
 
-/* How many of what was found the asker is shown; of these, those in [from, to) are appended. */
+/* Returns the number of collected keys that are live, match TYPE and are readable by the user.
+ * Appends those with an index in [from, to) to the reply. */
 static size_t reply_visible(const struct found *f, size_t from, size_t to, struct reply *out)
 {
     const struct view *v = f->view;
@@ -217,7 +219,8 @@ static void dbsize(struct found *f, struct reply *out)
     reply_i64(out, count);
 }
 
-/* From a random place to the end, then from the beginning: of the first page that has any. */
+/* Picks a key from the first non-empty page, searching from a random cursor to the end and then
+ * from the start. */
 static void randomkey(struct found *f, struct reply *out)
 {
     struct prng *random = &f->view->random;
@@ -236,7 +239,8 @@ static int key_order(const void *a, const void *b)
     return bytes_compare(*(const struct bytes *)a, *(const struct bytes *)b);
 }
 
-/* In their order, in which the coordinator keeps them. */
+/* Locks the collected keys in sorted order, which is the order in which the coordinator stores
+ * them. */
 static void lock_found(const struct found *f)
 {
     struct bytes *key = mem_alloc((f->count + 1) * sizeof *key);
@@ -251,7 +255,7 @@ static void lock_found(const struct found *f)
 static void flush(struct found *f, bool all, struct reply *out)
 {
     struct view *v = f->view;
-    uint64_t count[KEYS_DATABASES] = {0}; /* of keys up to each one's last */
+    uint64_t count[KEYS_DATABASES] = {0}; /* running total of keys at the end of each database */
     uint8_t own = v->db;
     for (v->db = 0; v->db < v->databases; v->db++) {
         bool may_have = all ? !v->db || f->mixed || v->dbs_written >> v->db & 1 : v->db == own;
@@ -265,10 +269,10 @@ static void flush(struct found *f, bool all, struct reply *out)
     v->db = 0;
     for (uint64_t i = 0; !v->missed && found_next(&r, &o); i++) {
         while (i >= count[v->db]) v->db++;
-        if (!o.type) o.type = OBJECT_STRING; /* it has expired, and is still there */
+        if (!o.type) o.type = OBJECT_STRING; /* the key has expired but is still stored */
         object_delete(v, &o);
     }
-    buf_clear(&v->event_facts); /* a flush has no events */
+    buf_clear(&v->event_facts); /* a flush emits no keyspace notifications */
     reply_ok(out);
 }
 
@@ -280,8 +284,8 @@ void scan_txn_run(const struct command *c, struct view *v, const struct cmd_args
     if (!view_require_coordinator(v)) return;
     if (v->interactive)
         return reply_errorf(out,
-                            "ERR '%s' is not allowed between BEGIN and COMMIT: all writers would "
-                            "wait for this client",
+                            "ERR '%s' is not allowed between BEGIN and COMMIT, because it would "
+                            "block all writers until this client commits; use MULTI or a script",
                             c->name);
     switch (c->fanout) {
     case CMD_FANOUT_CONCAT: keys(&f, a->v[1], out); break;

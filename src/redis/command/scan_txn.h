@@ -1,13 +1,20 @@
-/* KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB and FLUSHALL inside a script or MULTI, which by that
- * becomes a transaction over groups.
+/* KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB and FLUSHALL inside a script or MULTI. Such a command
+ * turns its script or MULTI into a cross-group transaction.
  *
- * Its coordinator reads keys in *pages*: rows that nobody stores. A group's leader computes one
- * when a LOCK asks for it, and keeps all that would write there waiting until the transaction ends
- * (LOCK_GROUP), so no key comes or goes unseen.
+ * The transaction's coordinator reads the key space in pages. A page is a virtual row that is never
+ * stored: a group's leader computes it when a SYNOD LOCK requests it. The leader then blocks all
+ * writers to the group until the transaction ends (LOCK_GROUP), so no key can appear or disappear
+ * unnoticed.
  *
- *   key:   slot:2 KEYS_PAGE db:1 place:8 [pattern (blob)] from this place on
- * (redis/command/scan.h); no pattern: the group's count alone value: next place:8, keys looked
- * at:8, mixed:1, and of each that matches: key (blob), type:1, expire_ms:8, objid:8 */
+ * In the format of a page, name:N is a field of N bytes, and a blob is a length followed by that
+ * many bytes:
+ *
+ *   key:   slot:2, KEYS_PAGE, db:1, cursor:8, [pattern (blob)]
+ *   value: next cursor:8, keys visited:8, mixed:1, and for each matching key:
+ *          key (blob), type:1, expire_ms:8, objid:8
+ *
+ * The page starts at the cursor (redis/command/scan.h). Without a pattern, it holds only the
+ * group's key count. `mixed` is set if the group may hold data outside database 0. */
 #ifndef SYNOD_REDIS_COMMAND_SCAN_TXN_H
 #define SYNOD_REDIS_COMMAND_SCAN_TXN_H
 
@@ -16,14 +23,17 @@
 
 #define SCAN_TXN_PAGE_HEAD 12
 
-/* Is it one of those? */
+/* Returns true for KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB and FLUSHALL. */
 static inline bool scan_txn_accepts(const struct command *c)
 {
     return c->fanout && c->fn && !(c->flags & CMD_INTERNAL);
 }
+/* Runs one of those commands at the coordinator of a cross-group transaction. Anywhere else, it
+ * stops the evaluation, so that the request is restarted as such a transaction. */
 void scan_txn_run(const struct command *c, struct view *v, const struct cmd_args *a,
                   struct reply *out);
-/* How any command of a script, or of MULTI, is run. */
+/* Runs a command that is part of a script or of MULTI. Commands on the whole key space use
+ * scan_txn_run, and all others use command_run. */
 static inline void command_run_inner(const struct command *c, struct view *v,
                                      const struct cmd_args *a, struct reply *out)
 {
@@ -42,10 +52,12 @@ static inline bool scan_txn_is_first_page(struct bytes key)
 {
     return scan_txn_is_page(key) && !be64_get(key.data + 4);
 }
-/* The key of the page like this one that begins with the slot. */
+/* Writes the key of the page that starts at `slot` and has the same database and pattern as
+ * `page`. */
 void scan_txn_page_at(struct buf *out, struct bytes page, uint16_t slot);
-/* At the leader, in the page's database: appends it as a row (shard/remote_rows.h). False: the view
- * missed. */
+/* Computes the page named by `key` at a group's leader, and appends it as an encoded row
+ * (shard/remote_rows.h). The view must be in the page's database. Returns false after a cache miss,
+ * or if the page is not in this group. */
 bool scan_txn_build_page(struct view *v, struct bytes key, struct buf *out);
 
 #endif

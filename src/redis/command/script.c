@@ -8,7 +8,7 @@
 #define ERR_NOSCRIPT    "NOSCRIPT No matching script. Please use EVAL."
 #define ERR_NO_FUNCTION "ERR Function not found"
 
-/* ---- running ---- */
+/* ---- running scripts ---- */
 
 bool script_check_keys(const struct cmd_args *a, struct reply *out)
 {
@@ -64,7 +64,8 @@ static void run(struct view *v, const struct cmd_args *a, struct script_call *ca
     int64_t keys;
     if (!script_check_keys(a, out)) return;
     if (!v->scripts) {
-        reply_error(out, "ERR scripts are not run here");
+        reply_error(out,
+                    "ERR cannot run the script: no script engine is available in this context");
         return;
     }
     (void)bytes_to_i64(a->v[2], &keys);
@@ -74,7 +75,7 @@ static void run(struct view *v, const struct cmd_args *a, struct script_call *ca
     v->scripted = true;
     v->scripts->run(v->scripts, v, call, out);
     v->scripted = false;
-    v->db = db; /* its SELECT is its own */
+    v->db = db; /* a SELECT inside the script ends with the script */
 }
 
 static void eval(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -87,7 +88,8 @@ static void eval_ro(struct view *v, const struct cmd_args *a, struct reply *out)
     run(v, a, &(struct script_call){.code = a->v[1], .read_only = true}, out);
 }
 
-/* It comes to a leader as EVAL: what comes as itself nobody has found. */
+/* The client's node rewrites EVALSHA to EVAL if it finds the script, so an EVALSHA that reaches the
+ * leader names an unknown script. */
 static void evalsha(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     (void)v, (void)a;
@@ -208,12 +210,15 @@ static void load(struct view *v, const struct cmd_args *a, struct reply *out)
         return;
     }
     if (body.size > SCRIPT_CODE_MAX) {
-        reply_errorf(out, "ERR a script has at most %u KiB", SCRIPT_CODE_MAX >> 10);
+        reply_errorf(out, "ERR the script is larger than the limit of %u KiB",
+                     SCRIPT_CODE_MAX >> 10);
     } else if (!v->scripts || !v->scripts->compile(v->scripts, body, &error)) {
         buf_u8(&error, 0);
         reply_error(out, (const char *)error.data);
     } else if (found == VIEW_ABSENT && counts.scripts + body.size > SCRIPT_ROWS_MAX) {
-        reply_errorf(out, "ERR loaded scripts have at most %u MiB together: SCRIPT FLUSH, or EVAL",
+        reply_errorf(out,
+                     "ERR loaded scripts are limited to %u MiB in total; remove them with SCRIPT "
+                     "FLUSH, or run this script with EVAL",
                      SCRIPT_ROWS_MAX >> 20);
     } else {
         if (found == VIEW_ABSENT) {
@@ -226,7 +231,7 @@ static void load(struct view *v, const struct cmd_args *a, struct reply *out)
     buf_deinit(&key), buf_deinit(&error);
 }
 
-/* SCRIPT EXISTS sha ...; "+": the asking node knows it. */
+/* SCRIPT EXISTS sha ...: the client's node has replaced each SHA-1 in its own cache with "+". */
 static void exists(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct buf key = {0};
@@ -260,7 +265,7 @@ static void flush(struct view *v, const struct cmd_args *a, struct reply *out)
     reply_ok(out);
 }
 
-/* SYNOD SCRIPT sha -> its body, or nil. */
+/* SYNOD SCRIPT sha: replies with the body of the script, or nil. */
 static void body_of(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct buf key = {0};
@@ -274,7 +279,7 @@ static void body_of(struct view *v, const struct cmd_args *a, struct reply *out)
     buf_deinit(&key);
 }
 
-/* ---- the table ---- */
+/* ---- command table ---- */
 
 #define RUN(name, flags, since, fn, summary, what, ...)                                            \
     {                                                                                              \
@@ -290,35 +295,39 @@ static void body_of(struct view *v, const struct cmd_args *a, struct reply *out)
     }
 
 const struct command script_commands[] = {
-    RUN("eval", WRITES, "2.6.0", eval, "Runs a Lua script over any keys, as one transaction",
-        "script", .kind = CMD_IS_EVAL),
-    RUN("eval_ro", CMD_READONLY, "7.0.0", eval_ro, "The same, of a script that only reads",
-        "script", .kind = CMD_IS_EVAL),
-    RUN("evalsha", WRITES, "2.6.0", evalsha, "Runs a script that is known by its SHA1", "sha1",
+    RUN("eval", WRITES, "2.6.0", eval,
+        "Runs a Lua script as one transaction; it may access any keys", "script",
+        .kind = CMD_IS_EVAL),
+    RUN("eval_ro", CMD_READONLY, "7.0.0", eval_ro, "Runs a read-only Lua script", "script",
+        .kind = CMD_IS_EVAL),
+    RUN("evalsha", WRITES, "2.6.0", evalsha,
+        "Runs a cached Lua script, identified by its SHA-1 digest", "sha1", .kind = CMD_IS_EVALSHA),
+    RUN("evalsha_ro", CMD_READONLY, "7.0.0", evalsha,
+        "Runs a cached read-only Lua script, identified by its SHA-1 digest", "sha1",
         .kind = CMD_IS_EVALSHA),
-    RUN("evalsha_ro", CMD_READONLY, "7.0.0", evalsha, "The same, of a script that only reads",
-        "sha1", .kind = CMD_IS_EVALSHA),
-    RUN("fcall", WRITES, "7.0.0", fcall, "Calls a function of a library", "function",
+    RUN("fcall", WRITES, "7.0.0", fcall, "Calls a function of a loaded library", "function",
         .kind = CMD_IS_FCALL),
-    RUN("fcall_ro", CMD_READONLY, "7.0.0", fcall_ro, "The same, of a function that only reads",
-        "function", .kind = CMD_IS_FCALL),
+    RUN("fcall_ro", CMD_READONLY, "7.0.0", fcall_ro,
+        "Calls a read-only function of a loaded library", "function", .kind = CMD_IS_FCALL),
     {"script", NULL, -2, CMD_CONTAINER | CMD_NOSCRIPT, 0, 0, 0, CMD_FANOUT_NONE, NULL, "scripting",
-     "2.6.0", "Depends on subcommand", "A container for commands about scripts", ""},
+     "2.6.0", "Depends on subcommand", "Groups the subcommands that manage Lua scripts", ""},
     SUB("script", "exists", -3, CMD_SYSTEM | CMD_READONLY, "2.6.0",
         "O(N) where N is the number of scripts", exists,
-        "Which scripts are known: loaded, or met by EVAL at this node", "sha1 [sha1 ...]",
-        .kind = CMD_IS_SCRIPT_EXISTS),
+        "Returns whether each script was loaded, or was cached by an EVAL on this node",
+        "sha1 [sha1 ...]", .kind = CMD_IS_SCRIPT_EXISTS),
     SUB("script", "flush", -2, CMD_SYSTEM | CMD_WRITE, "2.6.0",
-        "O(N) where N is the number of scripts", flush, "Forgets all scripts that were loaded",
+        "O(N) where N is the number of scripts", flush, "Deletes all loaded scripts",
         "[ASYNC | SYNC]", .kind = CMD_IS_SCRIPT_FLUSH),
     SUB("script", "help", 2, CMD_LOCAL, "5.0.0", "O(1)", NULL,
-        "Show helpful text about the different subcommands", ""),
+        "Returns the syntax and summary of each subcommand", ""),
     SUB("script", "kill", 2, CMD_LOCAL, "2.6.0", "O(1)", NULL,
-        "Ends the scripts that wait for keys of other groups; nothing of them is done", ""),
+        "Stops the scripts that are waiting for keys of other groups, and discards their writes",
+        ""),
     SUB("script", "load", 3, CMD_SYSTEM | CMD_WRITE | CMD_DENYOOM, "2.6.0",
         "O(N) where N is the length of the script", load,
-        "Keeps a script for EVALSHA, on all nodes and for good", "script"),
+        "Stores a script durably for the whole cluster, for use with EVALSHA", "script"),
     {"script", "synod", 3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_SYSTEM | CMD_READONLY, 0, 0, 0,
-     CMD_FANOUT_NONE, body_of, "cluster", "synod 0.1", "O(1)", "The body of a script", ""},
+     CMD_FANOUT_NONE, body_of, "cluster", "synod 0.1", "O(1)",
+     "Returns the body of a loaded script", ""},
 };
 const size_t script_command_count = sizeof script_commands / sizeof *script_commands;

@@ -1,23 +1,27 @@
-/* Scripts and functions (docs/concepts/scripts.md): EVAL, FCALL, SCRIPT, FUNCTION.
+/* Scripts and functions (docs/concepts/scripts.md): EVAL, FCALL, SCRIPT and FUNCTION.
  *
- * A script is a command like any other: a function over a view. What runs it is behind struct
- * script_runner (src/script), which whoever evaluates gives to the view. What travels between nodes
- * carries the code itself, so that no leader needs to know it: EVALSHA becomes EVAL, and FCALL's
- * function "name" becomes "name\n" and its library's code (node/frontend/script.c).
+ * A script is evaluated like any other command, as a function over a view of the data. The Lua
+ * engine (src/script) is reached through struct script_runner, which the evaluating node attaches
+ * to the view. A command that is sent between nodes contains the code itself, so the leader need
+ * not have it cached. The client's node (node/frontend/script.c) turns EVALSHA into EVAL, and
+ * replaces the function name of FCALL with the name, a newline and the library's code.
  *
- * What SCRIPT LOAD and FUNCTION LOAD keep are rows in group 0 (shard/key_layout.h, 0x03):
- *   'v'          version:8 (+1 with each change of a library), scripts:8, libraries:8 (bytes)
- *   's' sha:40   a script's body
- *   'f' name     a library: code (blob), count (LEB128), count times: function's name (blob),
- *                flags:1, description (blob)
- * Numbers little-endian. */
+ * SCRIPT LOAD and FUNCTION LOAD store these rows in group 0 (kind 0x03 in shard/key_layout.h).
+ * name:N is a little-endian field of N bytes, and a blob is a length followed by that many bytes.
+ *
+ *   'v'          version:8 (incremented by each change to a library),
+ *                total bytes of scripts:8, total bytes of libraries:8
+ *   's' sha:40   the body of a script
+ *   'f' name     a library: code (blob), number of functions (LEB128), and for each function:
+ *                name (blob), flags:1, description (blob) */
 #ifndef SYNOD_REDIS_COMMAND_SCRIPT_H
 #define SYNOD_REDIS_COMMAND_SCRIPT_H
 
 #include "redis/command/command.h"
 
 #define SCRIPT_CODE_MAX (1u << 20) /* bytes of one script or library */
-#define SCRIPT_ROWS_MAX (8u << 20) /* ... of all that are loaded, of each kind */
+/* bytes of all loaded scripts, and separately of all libraries */
+#define SCRIPT_ROWS_MAX (8u << 20)
 #define SCRIPT_NAME_MAX 256u
 #define SCRIPT_DISABLED "ERR scripting is disabled on this node (--scripting no)"
 #define FUNCTION_NO_NAME                                                                           \
@@ -33,19 +37,27 @@ enum script_flag {
 };
 #define SCRIPT_FLAGS 5
 extern const char *const script_flag_name[SCRIPT_FLAGS];
-/* The bit of a flag's name; 0: there is no such flag. */
+/* Returns the enum script_flag bit for a flag name such as "no-writes", or 0 if the name is
+ * unknown. */
 uint8_t script_flag_named(struct bytes name);
 
 struct script_call {
     struct bytes code;
-    struct bytes function; /* of the library `code`; data NULL: `code` is a script */
+    /* a function of the library in `code`; NULL data if `code` is a script */
+    struct bytes function;
     struct cmd_args keys, args;
     bool read_only;
 };
 
-/* What runs code. compiles, describes: false: `error` is the text of an error, its prefix included.
- * describes: appends to `functions` what a library registers, as in its row. run and describes
- * refuse the view, without an error text, once the evaluation has spent too long in Lua. */
+/* The interface to the Lua engine.
+ * - `run` runs a script or function and writes its reply.
+ * - `compile` checks that a script compiles.
+ * - `describe` loads a library, and appends the functions that it registers to `functions`, encoded
+ *   as in the library's row.
+ *
+ * On failure, `compile` and `describe` return false and put an error reply, including its error
+ * code, in `error`. Once the evaluation has spent too long in Lua, `run` and `describe` mark the
+ * view as refused and produce no error text. */
 struct script_runner {
     void (*run)(struct script_runner *r, struct view *v, const struct script_call *call,
                 struct reply *out);
@@ -54,66 +66,87 @@ struct script_runner {
                      struct buf *functions, struct buf *error);
 };
 
-/* The first line "#!engine option=value ...", and what follows it from its line feed on. */
+/* A parsed shebang line, "#!engine option=value ...". `body` is the rest of the code, starting at
+ * the newline that ends the shebang. */
 struct shebang {
     bool present;
     struct bytes engine, name, body;
     uint8_t flags;
 };
-/* Of a script, which need not have one; of a library. False: an error's text. */
+/* These two functions parse the shebang line, which is optional for a script and required for a
+ * library. On failure they append an error reply to `error` and return false. The fields of `h`
+ * point into `code`. */
 bool shebang_parse_script(struct bytes code, struct shebang *h, struct buf *error);
 bool shebang_parse_library(struct bytes code, struct shebang *h, struct buf *error);
+/* Returns true if a library or function name has 1 to SCRIPT_NAME_MAX letters, digits or
+ * underscores. */
 bool script_name_valid(struct bytes name);
 
-/* Does a command run a script, behind its token or in its transaction? */
+/* Returns true if the command runs a script: directly, wrapped in an idempotency token, or inside a
+ * transaction. */
 bool script_is_contained_in(const struct command *c, const struct cmd_args *a);
-/* The same, or publishes: it has something to do although it names no key. */
+/* Returns true if the command has work to do even if it names no key, because it or one of its
+ * inner commands runs a script, publishes a message or scans the key space. */
 bool script_needs_no_keys(const struct command *c, const struct cmd_args *a);
-bool script_scans_keyspace(const struct command *c,
-                           const struct cmd_args *a); /* a command of its MULTI does */
-/* Is it EVAL, FCALL, ...: where numkeys stands at argument 2? */
+/* Returns true if the command is a transaction that contains a command on the whole key space, such
+ * as KEYS. */
+bool script_scans_keyspace(const struct command *c, const struct cmd_args *a);
+/* Returns true for EVAL, FCALL and their variants, which have numkeys as argument 2. */
 static inline bool command_is_script(const struct command *c)
 {
     return c->flags & CMD_SCRIPT;
 }
-/* Checks numkeys; else answers the error. */
+/* Returns true if the numkeys argument of a script command is valid. Otherwise writes an error. */
 bool script_check_keys(const struct cmd_args *a, struct reply *out);
 
-/* FCALL's first argument as it travels. */
+/* Appends the first argument of FCALL in the form that is sent between nodes: the function name, a
+ * newline and the library's code. */
 void script_put_function(struct buf *out, struct bytes function, struct bytes code);
 
-/* A library's row. */
+/* The decoded row of a function library. The fields point into the row. */
 struct script_library {
-    struct bytes code, functions; /* functions: the rest, with their count */
+    /* `functions` is the rest of the row, starting with their count */
+    struct bytes code, functions;
 };
 struct script_function {
     struct bytes name, description;
     uint8_t flags;
 };
-bool script_library_get(struct bytes row, struct script_library *l); /* false: malformed */
+/* Decodes a library's row. Returns false if it is malformed. */
+bool script_library_get(struct bytes row, struct script_library *l);
 void script_function_put(struct buf *out, const struct script_function *f);
-/* Takes the next one off; `functions` begins behind the count. False: malformed. */
+/* Reads the next function of a library's row. The reader must be positioned after the count.
+ * Returns false if the input is malformed. */
 bool script_function_get(struct reader *functions, struct script_function *f);
 
-/* The counts of 'v', as a command reads and writes them. */
+/* The decoded 'v' row: the version of the libraries, and the total bytes of stored scripts and of
+ * stored libraries. */
 struct script_counts {
     uint64_t version, scripts, libraries;
 };
-bool script_counts_get(struct view *v, struct script_counts *c); /* false: missed */
+/* Reads the 'v' row; all counts are 0 if it does not exist. Returns false after a cache miss. */
+bool script_counts_get(struct view *v, struct script_counts *c);
 void script_counts_put(struct view *v, const struct script_counts *c);
+/* Replaces the contents of `out` with the storage key of the row with this kind ('v', 's' or 'f')
+ * and name. */
 void script_row_key(struct buf *out, uint8_t kind, struct bytes name);
-/* Visits the rows of a kind in order of their names. False: missed. */
+/* Visits the stored scripts (kind 's') or libraries (kind 'f') in order of name. Returns false
+ * after a cache miss. */
 bool script_rows(struct view *v, uint8_t kind, view_each *each, void *ctx);
-/* Deletes them all. False: missed. */
+/* Deletes all stored scripts (kind 's') or libraries (kind 'f'). Returns false after a cache
+ * miss. */
 bool script_rows_delete(struct view *v, uint8_t kind);
-/* FLUSH with SYNC, ASYNC or nothing behind it; else false, and the error. */
+/* Returns true if SCRIPT FLUSH or FUNCTION FLUSH is followed by SYNC, ASYNC or nothing. Otherwise
+ * replies with `error`. */
 bool script_check_flush_args(const struct cmd_args *a, struct reply *out, const char *error);
 
-/* function_dump.c: the payload of FUNCTION DUMP, as Redis writes it; and back. */
+/* These three functions build the payload of FUNCTION DUMP in the format of Redis
+ * (function_dump.c). Call begin, then library for each library, then end. */
 void function_dump_begin(struct buf *out);
 void function_dump_library(struct buf *out, struct bytes code);
 void function_dump_end(struct buf *out);
-/* Calls `each` for every library's code. False: it is not such a payload, or `each` said so. */
+/* Calls `each` with the code of every library in a FUNCTION DUMP payload. Returns false if the
+ * payload is invalid or `each` returned false. */
 bool function_dump_read(struct bytes payload, bool (*each)(void *ctx, struct bytes code),
                         void *ctx);
 

@@ -1,4 +1,5 @@
-/* What a script or library says of itself in its first line. */
+/* Parses the shebang line ("#!lua ...") in which a script or library declares its engine, name and
+ * flags. */
 #include "redis/command/script.h"
 
 #include <string.h>
@@ -28,7 +29,7 @@ static bool is_blank(uint8_t c)
     return c == ' ' || c == '\t' || c == '\r';
 }
 
-/* Takes the next word off. */
+/* Moves the next word of `line` to `word`. Returns false if there is none. */
 static bool next_word(struct bytes *line, struct bytes *word)
 {
     while (line->size && is_blank(line->data[0])) line->data++, line->size--;
@@ -37,7 +38,7 @@ static bool next_word(struct bytes *line, struct bytes *word)
     return word->size > 0;
 }
 
-/* "key=value": the value. */
+/* If `word` has the form "key=value" with this key, sets *value and returns true. */
 static bool option(struct bytes word, const char *key, struct bytes *value)
 {
     size_t size = strlen(key);
@@ -53,7 +54,8 @@ static void put_error(struct buf *error, const char *text, struct bytes word)
     buf_printf(error, text, shown, (const char *)word.data);
 }
 
-/* Splits the first line off. False: there is none. */
+/* Splits off the shebang line and parses its engine name. Returns false if the code has no complete
+ * shebang line. */
 static bool split(struct bytes code, struct bytes *line, struct shebang *h)
 {
     *h = (struct shebang){.body = code};

@@ -1,12 +1,13 @@
-/* The command table: the rows of all types, looked up by name, and what is checked before a command
- * runs. */
+/* The command table: joins the rows of all data types, looks commands up by name, and checks
+ * arguments before a command runs. */
 #include "redis/command/tables.h"
 #include "base/assert.h"
 
 #include <ctype.h>
 #include <stdio.h>
 
-#define NAME_MAX_BYTES 40 /* no name is longer, "parent|name" included (a test checks) */
+/* Bounds every full name, including "parent|name"; a test checks this. */
+#define NAME_MAX_BYTES 40
 
 const struct command_rows command_table[COMMAND_TABLE_COUNT] = {
     {strings_commands, &strings_command_count},
@@ -17,7 +18,7 @@ const struct command_rows command_table[COMMAND_TABLE_COUNT] = {
     {txn_commands, &txn_command_count},
     {script_commands, &script_command_count},
     {function_commands, &function_command_count},
-    {cut_commands, &cut_command_count},
+    {db_snapshot_commands, &db_snapshot_command_count},
     {job_commands, &job_command_count},
     {lists_commands, &lists_command_count},
     {fields_ttl_commands, &fields_ttl_command_count},
@@ -33,11 +34,11 @@ const struct command_rows command_table[COMMAND_TABLE_COUNT] = {
     {sort_commands, &sort_command_count},
     {geo_commands, &geo_command_count},
     {dump_commands, &dump_command_count},
-    {await_commands, &await_command_count},
-    {notice_commands, &notice_command_count},
+    {blocking_commands, &blocking_command_count},
+    {message_commands, &message_command_count},
 };
 
-/* ---- looking up ---- */
+/* ---- lookup ---- */
 
 /* Compares a NUL-terminated name with a row's full name. */
 static inline int compare_full(const char *name, const struct command *c)
@@ -50,8 +51,8 @@ static inline int compare_full(const char *name, const struct command *c)
     return (uint8_t)*name - (uint8_t)*full;
 }
 
-/* Rows by the hash of their full names, probed linearly. Filled before main, and constant from then
- * on. */
+/* A hash table of rows by full name, with linear probing. It is filled before main and never
+ * changes afterwards. */
 #define INDEX_SLOTS 2048u
 static const struct command *by_name[INDEX_SLOTS];
 
@@ -81,7 +82,8 @@ const struct command *command_named(const char *full_name)
     return *slot_named(full_name);
 }
 
-/* Appends `word` in lower case to name[0 .. at); false: it is too long, or no word. */
+/* Copies `word` in lower case to `name`, starting at offset `at`. Returns false if it is too long,
+ * or contains a NUL or '|'. */
 static bool put_lower(char name[NAME_MAX_BYTES], size_t at, struct bytes word)
 {
     if (word.size >= NAME_MAX_BYTES - at) return false;
@@ -156,8 +158,8 @@ bool command_check_keys(const struct command *c, const struct cmd_args *a, struc
     return fits;
 }
 
-/* What of a word fits in Redis's message: at most `most` bytes, up to a NUL (its words are C
- * strings there). */
+/* Returns how many bytes of an argument to show in an error: at most `limit`, and only up to the
+ * first NUL, because Redis prints arguments as C strings. */
 static int shown_size(struct bytes word, size_t limit)
 {
     size_t size = word.size < limit ? word.size : limit;

@@ -1,11 +1,13 @@
-/* The rows of the command table, one array a file: the file that holds a type's commands describes
- * them too. table.c gathers them.
+/* Declares the arrays that make up the command table. Each source file that implements commands
+ * also defines their rows, and table.c joins the arrays.
  *
- * Within an array rows rise by full name, compared as bytes: "name", or "parent|name" for a
- * subcommand ("client" < "client|id" < "command"), as they are listed for people; a test
- * checks the order. A container ("client") has a row of its own with the flag CMD_CONTAINER and fn
- * NULL; its subcommands may stand in another array than it does ("memory|usage" is data,
- * "memory|doctor" local). */
+ * Within an array, rows are sorted bytewise by full name, which is "name", or "parent|name" for a
+ * subcommand: "client" < "client|id" < "command". HELP and the reference list them in this order,
+ * and a test checks it.
+ *
+ * A container such as "client" has its own row, with the flag CMD_CONTAINER and a NULL fn. Its
+ * subcommands may be in other arrays: "memory|usage" is a data command, whereas "memory|doctor" is
+ * a local one. */
 #ifndef SYNOD_REDIS_COMMAND_TABLES_H
 #define SYNOD_REDIS_COMMAND_TABLES_H
 
@@ -19,7 +21,7 @@ COMMANDS(strings);       /* strings.c */
 COMMANDS(bits);          /* bitmaps.c, bitfield.c */
 COMMANDS(hll);           /* hll.c */
 COMMANDS(hashes);        /* hashes.c */
-COMMANDS(fields_ttl);    /* hash_expiry.c: fields that expire */
+COMMANDS(fields_ttl);    /* hash_expiry.c: expiry of hash fields */
 COMMANDS(lists);         /* lists.c */
 COMMANDS(sets);          /* sets.c */
 COMMANDS(sort);          /* sort.c */
@@ -29,17 +31,17 @@ COMMANDS(zmerge);        /* zset_algebra.c */
 COMMANDS(streams);       /* streams.c */
 COMMANDS(stream_read);   /* stream_read.c: XREAD and XREADGROUP */
 COMMANDS(stream_groups); /* stream_groups.c, and XINFO */
-COMMANDS(await);         /* blocking.c: what nodes ask for clients that wait */
-COMMANDS(notice);        /* message.c: publish and subscribe */
+COMMANDS(blocking);      /* blocking.c: internal commands for blocked clients */
+COMMANDS(message);       /* message.c: publish and subscribe */
 COMMANDS(geo);           /* geo.c */
-COMMANDS(dump);          /* dump.c: values in Redis's format */
+COMMANDS(dump);          /* dump.c: DUMP and RESTORE */
 COMMANDS(keys);          /* keys.c and scan.c: keys of any type, and the key space */
 COMMANDS(local);         /* server_table.c: connection, server, cluster; rows only, fn is NULL */
 COMMANDS(ring);          /* cluster_map.c: the cluster map, in group 0 */
-COMMANDS(cut);           /* db_snapshot.c: cuts of the whole database */
-COMMANDS(job);           /* job.c: the rows of jobs, in group 0 */
-COMMANDS(txn);           /* participant.c: parts of transactions over groups */
-COMMANDS(script);        /* script.c: running scripts, and keeping them */
+COMMANDS(db_snapshot);   /* db_snapshot.c: database snapshots */
+COMMANDS(job);           /* job.c: the stored state of jobs, in group 0 */
+COMMANDS(txn);           /* participant.c: two-phase commit */
+COMMANDS(script);        /* script.c: running and storing scripts */
 COMMANDS(function);      /* function.c: libraries, in group 0 */
 
 #undef COMMANDS

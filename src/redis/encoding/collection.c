@@ -3,7 +3,7 @@
 #include "base/mutant.h"
 #include "shard/key_layout.h"
 
-#define HEADS_SPARE 64 /* they seldom grow by more */
+#define HEADS_SPARE 64 /* bytes; the map headers rarely grow by more */
 
 static void decode_heads(struct view *v, struct collection *c)
 {
@@ -20,7 +20,7 @@ static void decode_heads(struct view *v, struct collection *c)
         c->map[i] = (struct counted_map){.rows = &c->rows};
         if (!reader_remaining(&r)) continue;
         bool valid = counted_map_decode(&c->map[i], &c->rows, &r);
-        ASSERT(valid); /* the engine checks its checksums */
+        ASSERT(valid); /* the storage engine verifies checksums */
     }
 }
 
@@ -69,7 +69,8 @@ static void write_heads(struct collection *c)
     buf_deinit(&heads);
 }
 
-/* Nodes below ELEMENTS_LONG_ID_LEVEL would misread a long run id. */
+/* Nodes below cluster version COUNTED_MAP_LONG_ID_VERSION would misread a run id longer than 32
+ * bits. */
 static bool ids_are_writable(const struct counted_map_rows *rows)
 {
     return rows->last_id <= COUNTED_MAP_SHORT_ID_MAX ||
@@ -96,7 +97,7 @@ void collection_end(struct collection *c)
     counted_map_rows_deinit(&c->rows);
 }
 
-/* ---- measuring ---- */
+/* ---- size estimation ---- */
 
 static bool add_row(void *ctx, struct bytes key, struct bytes value)
 {
@@ -115,7 +116,8 @@ static uint64_t bytes_of_rows(struct view *v, const struct object *o)
     return bytes;
 }
 
-/* Each sample stands for an equal share of the entries, and is taken from the middle of it. */
+/* Each sample represents an equal share of the entries, and is taken from the middle of that
+ * share. */
 static uint64_t estimate_rows(struct counted_map *e, uint64_t samples)
 {
     struct counted_map_cursor p;
@@ -162,8 +164,9 @@ static bool copy_row(void *ctx, struct bytes key, struct bytes value)
     return true;
 }
 
-/* As blobs: name, value. Rows come by and by, with an evaluation from the start each time, so none
- * is copied before all are there. False: missed, or answered. */
+/* Appends every row of the object to `rows` as two blobs: name and value. Each cache miss restarts
+ * the command, so a first pass loads and measures all rows before the second pass copies them.
+ * Returns false after a cache miss or an error reply. */
 static bool read_rows(struct view *v, const struct object *o, struct buf *rows, struct reply *out)
 {
     struct buf lo = {0}, hi = {0};
@@ -174,7 +177,7 @@ static bool read_rows(struct view *v, const struct object *o, struct buf *rows, 
     enum view_result end = view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, measure_row, &size);
     if (end == VIEW_FOUND) reply_error(out, COLLECTION_ERR_COPY);
     if (end == VIEW_ABSENT) {
-        v->work = work; /* rows count once */
+        v->work = work; /* charge the work of only one pass */
         (void)buf_reserve(rows, size);
         end = view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, copy_row, rows);
     }
@@ -182,8 +185,8 @@ static bool read_rows(struct view *v, const struct object *o, struct buf *rows, 
     return end == VIEW_ABSENT;
 }
 
-/* Runs are named by numbers of their own object, so they are copied as they are. */
-#define COPY_NS 250 /* for an element, roughly */
+/* Run ids are local to their object, so a copy can reuse the runs unchanged. */
+#define COPY_NS 250 /* approximate cost of copying one element */
 
 bool collection_copy(struct view *v, const struct object *from, const struct object *to,
                      struct reply *out)

@@ -6,17 +6,17 @@
 
 #include <stdlib.h>
 
-#define ROOT         0    /* in place of an id */
-#define CHANGE_NS    1250 /* roughly what a change takes; */
-#define APPEND_NS    200  /* ... at the end, one after another */
-#define RUN_SPARE    64   /* a run that is copied is about to grow by an entry, most often */
-#define CHILDREN_MIN 4    /* an inner run is not cut into shorter ones, however long the keys are */
+#define ROOT         0    /* pseudo id of the root run */
+#define CHANGE_NS    1250 /* approximate cost of one change */
+#define APPEND_NS    200  /* approximate cost of one append in a series */
+#define RUN_SPARE    64   /* spare bytes in a copied run, which usually gains an entry next */
+#define CHILDREN_MIN 4    /* a split leaves each inner run at least this many children */
 
 /* ---- entries ---- */
 
 struct entry {
     struct bytes key, value;
-    size_t end; /* offset of the next one */
+    size_t end; /* offset of the next entry */
 };
 
 static inline struct entry entry_read(struct bytes run, size_t at)
@@ -41,7 +41,7 @@ static uint8_t *blob_write(uint8_t *at, struct bytes s)
     return at + s.size;
 }
 
-struct child_ref { /* what an inner run says of a run */
+struct child_ref { /* the value of an entry in an inner run */
     uint64_t id;
     uint64_t count;
 };
@@ -97,7 +97,8 @@ static void prefetch_all_rows(const struct counted_map_rows *r)
     view_miss_all(r->view, buf_bytes(&lo), buf_bytes(&hi));
 }
 
-/* *own: its copy in `changed`, if there is one. */
+/* Reads run `id`. Sets *copy to its buffer in `changed`, or to NULL if it is unmodified. Returns
+ * false after a cache miss. */
 static bool run_load(struct counted_map *e, uint64_t id, struct bytes *run, struct buf **copy)
 {
     struct counted_map_rows *r = e->rows;
@@ -109,7 +110,7 @@ static bool run_load(struct counted_map *e, uint64_t id, struct bytes *run, stru
     ASSERT(r->objid);
     counted_map_row_key(&key, r->slot, r->objid, id);
     enum view_result got = view_get(r->view, buf_bytes(&key), run);
-    ASSERT(got != VIEW_ABSENT); /* the engine checks its checksums: it returns what we wrote */
+    ASSERT(got != VIEW_ABSENT); /* the storage engine verifies checksums, so no run gets lost */
     if (got == VIEW_MISS && r->prefetch_all) prefetch_all_rows(r);
     return got == VIEW_FOUND;
 }
@@ -120,7 +121,7 @@ bool counted_map_allocates(struct counted_map_rows *r, size_t size)
     return view_allocates(r->view, size);
 }
 
-/* A run in memory of its own. */
+/* Returns a writable buffer for run `id`, copying `run` on the first call. */
 static struct buf *run_make_writable(struct counted_map *e, uint64_t id, struct bytes run)
 {
     if (id == ROOT) {
@@ -150,7 +151,7 @@ static void run_drop(struct counted_map *e, uint64_t id)
     buf_clear(run_make_writable(e, id, (struct bytes){0}));
 }
 
-/* Level l's run becomes this one of `changed`. */
+/* Points level `l` of the cursor at the writable run `copy`. */
 static void cursor_set_run(struct counted_map_cursor *p, unsigned l, uint64_t id, struct buf *copy)
 {
     p->level[l].id = id;
@@ -158,7 +159,8 @@ static void cursor_set_run(struct counted_map_cursor *p, unsigned l, uint64_t id
     p->level[l].run = buf_bytes(copy);
 }
 
-/* Makes room for `size` bytes in level l's run, in place of `drop` at `at`; returns where. */
+/* Replaces `drop` bytes at offset `at` of the cursor's run at level `l` with `size` uninitialized
+ * bytes, and returns a pointer to them. */
 static uint8_t *resize_range(struct counted_map *e, struct counted_map_cursor *p, unsigned l,
                              size_t at, size_t drop, size_t size)
 {
@@ -180,7 +182,7 @@ static uint8_t *resize_range(struct counted_map *e, struct counted_map_cursor *p
     return b->data + at;
 }
 
-/* Puts `in` in place of `drop` bytes at p's place in level l. */
+/* Replaces `drop` bytes at the cursor's offset in level `l` with `in`. */
 static void splice(struct counted_map *e, struct counted_map_cursor *p, unsigned l, size_t drop,
                    struct bytes in)
 {
@@ -188,7 +190,7 @@ static void splice(struct counted_map *e, struct counted_map_cursor *p, unsigned
     if (in.size) memcpy(here, in.data, in.size);
 }
 
-/* ---- reading and writing the map's head ---- */
+/* ---- map header ---- */
 
 bool counted_map_decode(struct counted_map *e, struct counted_map_rows *rows, struct reader *in)
 {
@@ -231,7 +233,7 @@ static int by_id(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-/* In order of their ids, so that equal histories make equal bytes. */
+/* Writes the runs in id order, so that the same operations always produce the same bytes. */
 void counted_map_write(struct counted_map_rows *r)
 {
     uint32_t count = (uint32_t)r->changed.count, n = 0;
@@ -257,7 +259,7 @@ void counted_map_write(struct counted_map_rows *r)
     mem_free(ids);
 }
 
-/* ---- finding ---- */
+/* ---- lookup ---- */
 
 static bool load_entry(const struct counted_map *e, struct counted_map_cursor *p)
 {
@@ -269,7 +271,7 @@ static bool load_entry(const struct counted_map *e, struct counted_map_cursor *p
     return true;
 }
 
-/* Loads the run that level l's place names, at its beginning. */
+/* Loads the child that the cursor selects at level `l`, and moves to the child's first entry. */
 static bool descend(struct counted_map *e, struct counted_map_cursor *p, unsigned l)
 {
     struct child_ref b = child_ref_read(entry_read(p->level[l].run, p->level[l].at).value);
@@ -287,7 +289,8 @@ static void cursor_at_root(const struct counted_map *e, struct counted_map_curso
     p->rank = 0;
 }
 
-/* A key that is looked for, and its first bytes as a number: most keys differ there. */
+/* A search key, with its first 8 bytes cached as an integer because most comparisons are decided
+ * there. */
 struct search_key {
     struct bytes key;
     uint64_t head;
@@ -301,7 +304,7 @@ static inline uint64_t head_of(struct bytes key)
     return head;
 }
 
-/* As bytes_compare(key, s->key). */
+/* Equivalent to bytes_compare(key, s->key). */
 static inline int compare(struct bytes key, const struct search_key *s)
 {
     uint64_t head = head_of(key);
@@ -309,8 +312,8 @@ static inline int compare(struct bytes key, const struct search_key *s)
     return bytes_compare(key, s->key);
 }
 
-/* In an inner run: to the run that has the entry of this rank (or the last one), or where the key
- * belongs. */
+/* In the inner run at level `l`, selects the child in which `key` belongs. If `key` is NULL,
+ * selects the child that contains `rank`, or the last child. */
 static void choose_child(struct counted_map_cursor *p, unsigned l, const struct search_key *key,
                          uint64_t rank)
 {
@@ -341,7 +344,7 @@ bool counted_map_at(struct counted_map *e, uint64_t rank, struct counted_map_cur
     return load_entry(e, p);
 }
 
-/* To where the key is, or belongs, in its run. */
+/* Descends to the leaf for `key`, and stops at the key or at its insertion point. */
 static bool search(struct counted_map *e, struct bytes key, struct counted_map_cursor *p)
 {
     struct search_key sought = {key, head_of(key)};
@@ -364,7 +367,7 @@ bool counted_map_find(struct counted_map *e, struct bytes key, struct counted_ma
     return search(e, key, p) && load_entry(e, p) && bytes_equal(p->key, key);
 }
 
-/* From a run's end to the beginning of the next one. */
+/* Moves the cursor from the end of a leaf to the first entry of the next leaf. */
 static bool next_run(struct counted_map *e, struct counted_map_cursor *p)
 {
     unsigned l = e->depth;
@@ -396,7 +399,7 @@ bool counted_map_next(struct counted_map *e, struct counted_map_cursor *p)
     return load_entry(e, p) || next_run(e, p);
 }
 
-/* The last entry that begins before `at`. */
+/* Returns the offset of the last entry that starts before offset `at`. */
 static size_t entry_before(struct bytes run, size_t at)
 {
     size_t here = 0;
@@ -418,9 +421,9 @@ bool counted_map_prev(struct counted_map *e, struct counted_map_cursor *p)
     return load_entry(e, p);
 }
 
-/* ---- changing ---- */
+/* ---- insertion ---- */
 
-/* What level l's place says of the run below: `delta` entries more. */
+/* Adds `delta` to the entry count of the child that the cursor selects at level `l`. */
 static void recount(struct counted_map *e, struct counted_map_cursor *p, unsigned l, int64_t delta)
 {
     struct buf new = {0};
@@ -428,7 +431,7 @@ static void recount(struct counted_map *e, struct counted_map_cursor *p, unsigne
     struct child_ref b = child_ref_read(x.value);
     uint32_t size = varint_size(b.count);
     b.count += (uint64_t)delta;
-    if (varint_size(b.count) == size) { /* most often: it is the entry's end */
+    if (varint_size(b.count) == size) { /* common case: overwrite the count at the entry's end */
         varint_write(resize_range(e, p, l, x.end - size, size, size), b.count);
         return;
     }
@@ -453,7 +456,7 @@ static bool is_full(const struct counted_map *e, const struct counted_map_cursor
     return run.size > COUNTED_MAP_LEAF_BYTES && (l == 0 || entries_in(run, 2) == 2);
 }
 
-/* The root goes down: above it stands a new one. */
+/* Adds a tree level: the old root becomes the only child of a new root. */
 static void grow_root(struct counted_map *e, struct counted_map_cursor *p)
 {
     struct child_ref b = {.count = e->count};
@@ -474,8 +477,9 @@ static void grow_root(struct counted_map *e, struct counted_map_cursor *p)
 
 enum insert_side { MIDDLE, FRONT, BACK };
 
-/* Where a run is cut: nearest to its middle; or, where entries come at one end of the map all the
- * time, so that the other part stays full. */
+/* Returns the offset at which to split a run, normally the entry boundary nearest to its middle.
+ * After an insertion at either end of the map, the run is split near that end, so that repeated
+ * pushes leave full runs behind. */
 static size_t split_offset(struct bytes run, unsigned min, enum insert_side end)
 {
     size_t best = 0, last = run.size;
@@ -503,7 +507,7 @@ static uint64_t count_in(struct bytes run, bool inner)
     return count;
 }
 
-/* The least that tells keys of `right` and above from those up to `left`. */
+/* Returns the shortest prefix of `right` that sorts after `left`. */
 static struct bytes separator_key(struct bytes left, struct bytes right)
 {
     size_t same = 0;
@@ -511,7 +515,7 @@ static struct bytes separator_key(struct bytes left, struct bytes right)
     return bytes_of(right.data, same < right.size ? same + 1 : same);
 }
 
-/* Cuts the run at level l > 0, and what remains of it, until none is too long. */
+/* Splits the run at level `l` > 0, and then both halves, until none is too large. */
 static void split_run(struct counted_map *e, struct counted_map_cursor *p, unsigned l,
                       enum insert_side end)
 {
@@ -537,7 +541,7 @@ static void split_run(struct counted_map *e, struct counted_map_cursor *p, unsig
 
     struct buf *left = run_make_writable(e, p->level[l].id, p->level[l].run);
     left->size = split;
-    p->level[l - 1].at = parent_at + second; /* first what lies behind: the other's place stays */
+    p->level[l - 1].at = parent_at + second; /* right half first, so the left offset stays valid */
     cursor_set_run(p, l, b2.id, new);
     split_run(e, p, l, end);
     p->level[l - 1].at = parent_at;
@@ -590,7 +594,7 @@ bool counted_map_append(struct counted_map *e, struct counted_map_cursor *p, str
     if (!may_insert(e, key, value, APPEND_NS)) return false;
     insert(e, p, key, value);
     ASSERT(p->rank + 1 == e->count);
-    if (e->rows->last_id != last) { /* a run was cut */
+    if (e->rows->last_id != last) { /* a run was split, so the cursor is stale */
         (void)counted_map_at(e, e->count, p);
         return true;
     }
@@ -599,17 +603,18 @@ bool counted_map_append(struct counted_map *e, struct counted_map_cursor *p, str
     return true;
 }
 
-/* ---- shrinking ---- */
+/* ---- removal ---- */
 
-/* Takes the entry at level l's place out of its run. */
+/* Removes the entry at the cursor from the run at level `l`. */
 static void remove_entry(struct counted_map *e, struct counted_map_cursor *p, unsigned l)
 {
     splice(e, p, l, entry_read(p->level[l].run, p->level[l].at).end - p->level[l].at,
            (struct bytes){0});
 }
 
-/* Makes one run of that at level l and a neighbour of it, if both are short; *joined tells. p's
- * place is then that of the one. False: the view missed. */
+/* Merges the run at level `l` with a sibling if the result is small enough, and sets *merged
+ * accordingly. After a merge the cursor points at the merged run. Returns false after a cache
+ * miss. */
 static bool merge_with_sibling(struct counted_map *e, struct counted_map_cursor *p, unsigned l,
                                bool *merged)
 {
@@ -618,7 +623,7 @@ static bool merge_with_sibling(struct counted_map *e, struct counted_map_cursor 
     size_t max = l < e->depth ? COUNTED_MAP_INNER_BYTES : COUNTED_MAP_LEAF_BYTES;
 
     *merged = false;
-    if (end == above.size) { /* the last one: with the one before */
+    if (end == above.size) { /* the last child merges with its left sibling */
         if (at == 0) return true;
         end = at;
         at = entry_before(above, at);
@@ -632,7 +637,9 @@ static bool merge_with_sibling(struct counted_map *e, struct counted_map_cursor 
 
     struct buf one = buf_copy(whole[0]), entry = {0};
     run = whole[1];
-    if (l < e->depth) { /* the first key of a run was never asked for, and may be wrong */
+    /* Searches ignore the first key of an inner run, so it may be stale. Use the parent's key
+     * instead. */
+    if (l < e->depth) {
         struct entry first = entry_read(run, 0);
         child_ref_put(&one, MUTANT(MUTANT_RUN_KEY) ? first.key : right.key,
                       child_ref_read(first.value));
@@ -653,7 +660,7 @@ static bool merge_with_sibling(struct counted_map *e, struct counted_map_cursor 
     return true;
 }
 
-/* While the root has one run below that fits in its place, that takes it. */
+/* While the root has a single child that fits in the root, replaces the root with that child. */
 static bool collapse_root(struct counted_map *e)
 {
     while (e->depth && e->root.size) {
@@ -684,11 +691,11 @@ bool counted_map_replace(struct counted_map *e, struct counted_map_cursor *p, st
     at += blob_size(x.key);
     blob_write(resize_range(e, p, e->depth, at, x.end - at, blob_size(value)), value);
     split_overfull(e, p, MIDDLE);
-    return collapse_root(e); /* it may be one run now */
+    return collapse_root(e); /* a single leaf may now fit in the root */
 }
 
-/* After entries went from the last level's run. A short run at either end of the map is left alone:
- * a queue eats it up. */
+/* Rebalances the tree after entries were removed from the cursor's leaf. A small run at either end
+ * of the map is not merged, because a queue would empty it soon anyway. */
 static bool rebalance(struct counted_map *e, struct counted_map_cursor *p)
 {
     bool at_end = p->rank == 0 || p->rank == e->count, merged = true;
@@ -707,8 +714,8 @@ static bool rebalance(struct counted_map *e, struct counted_map_cursor *p)
     return collapse_root(e);
 }
 
-/* Empties the run that begins at rank `from`, if it has no more than `count` entries; it need not
- * be read. Returns how many those were. */
+/* If a leaf starts at rank `from` and has at most `count` entries, empties it without reading it.
+ * Returns the number of entries removed, or 0. */
 static uint64_t remove_whole_leaf(struct counted_map *e, struct counted_map_cursor *p,
                                   uint64_t from, uint64_t count)
 {
@@ -727,7 +734,8 @@ static uint64_t remove_whole_leaf(struct counted_map *e, struct counted_map_curs
     return b.count;
 }
 
-/* Takes up to `count` entries out of the run that has the one of rank `from`. */
+/* Removes up to `count` entries, starting at rank `from`, from a single leaf. Returns the number
+ * removed. */
 static uint64_t remove_from_leaf(struct counted_map *e, struct counted_map_cursor *p, uint64_t from,
                                  uint64_t count)
 {
@@ -751,7 +759,7 @@ bool counted_map_remove(struct counted_map *e, uint64_t from, uint64_t count)
         if (!n) return false;
         e->count -= n;
         count -= n;
-        unsigned above = e->depth; /* an empty run's entry goes altogether */
+        unsigned above = e->depth; /* an empty leaf's parent entry is removed, not recounted */
         if (above && !p.level[e->depth].run.size) above--;
         for (unsigned l = 0; l < above; l++) recount(e, &p, l, -(int64_t)n);
         if (!rebalance(e, &p)) return false;
@@ -759,28 +767,28 @@ bool counted_map_remove(struct counted_map *e, uint64_t from, uint64_t count)
     return true;
 }
 
-/* ---- looking over ---- */
+/* ---- invariant checks ---- */
 
 struct bounds {
     struct bytes from, to;
-    bool has_upper; /* `to` counts */
+    bool has_upper; /* false if `to` is unused */
 };
 
 static bool key_is_valid(struct bytes key, struct bytes last, bool first, const struct bounds *in)
 {
-    if (key.size == 0 && last.size == 0) return true; /* a sequence's */
+    if (key.size == 0 && last.size == 0) return true; /* the map is a sequence */
     return (first || bytes_compare(last, key) < 0) && bytes_compare(key, in->from) >= 0 &&
            (!in->has_upper || bytes_compare(key, in->to) < 0);
 }
 
-/* One run and all below it; false: missed, or a rule is broken. */
+/* Checks a run and its subtree. Returns false after a cache miss or if an invariant is violated. */
 static bool run_is_valid(struct counted_map *e, struct bytes run, unsigned l,
                          const struct bounds *in, uint64_t count, uint64_t *runs)
 {
     struct bytes last = {0};
     uint64_t counted = 0;
     size_t max = l < e->depth ? COUNTED_MAP_INNER_BYTES + 64
-                              : COUNTED_MAP_LEAF_BYTES; /* 64: counts that grew */
+                              : COUNTED_MAP_LEAF_BYTES; /* 64: slack for counts that grew */
     if (run.size > max &&
         entries_in(run, 2 * CHILDREN_MIN) >= (l < e->depth ? 2 * CHILDREN_MIN : 2))
         return false;
@@ -788,7 +796,8 @@ static bool run_is_valid(struct counted_map *e, struct bytes run, unsigned l,
         struct entry x = entry_read(run, at);
         bool first = at == 0;
         at = x.end;
-        if (l < e->depth && first) x.key = in->from; /* never asked for: it may be wrong */
+        /* searches ignore this key, so it may be stale */
+        if (l < e->depth && first) x.key = in->from;
         if (!key_is_valid(x.key, last, first, in)) return false;
         last = x.key;
         if (l == e->depth) {

@@ -6,9 +6,10 @@
 #include "ring/slot.h"
 #include "shard/key_layout.h"
 
-/* ---- packed ---- */
+/* ---- packed format ---- */
 
-/* Where a name stands in a pack, or would: [at, end) are its bytes. */
+/* The byte range [at, end) of a field in a packed hash. For an absent field, the range is empty and
+ * marks the insertion point. */
 struct pack_range {
     size_t at, end;
     struct bytes value;
@@ -34,8 +35,9 @@ static size_t blob_size(struct bytes s)
     return varint_size(s.size) + s.size;
 }
 
-/* The pack with other bytes at `p`: the one that is not in use is written. NULL name: none. False:
- * it would be too large. */
+/* Replaces the range `p` of the packed hash with the given field, or removes it if `name` is NULL.
+ * The result goes into the buffer that is not in use. Returns false if it would exceed
+ * FIELDS_PACKED_MAX. */
 static bool pack_change(struct fields_edit *e, const struct pack_range *p, const struct bytes *name,
                         struct bytes value)
 {
@@ -45,7 +47,7 @@ static bool pack_change(struct fields_edit *e, const struct pack_range *p, const
     if (size > FIELDS_PACKED_MAX) return false;
 
     e->active_pack ^= 1;
-    struct buf pack = {e->pack[e->active_pack], 0, sizeof e->pack[0]}; /* more than a varint more */
+    struct buf pack = {e->pack[e->active_pack], 0, sizeof e->pack[0]}; /* has slack for a varint */
     buf_append(&pack, old.data, p->at);
     if (name) buf_blob(&pack, *name), buf_blob(&pack, value);
     buf_append(&pack, old.data + p->end, old.size - p->end);
@@ -54,7 +56,7 @@ static bool pack_change(struct fields_edit *e, const struct pack_range *p, const
     return true;
 }
 
-/* ---- rows, of versions before ---- */
+/* ---- legacy format: one row per field ---- */
 
 static enum view_result row_get(struct view *v, const struct object *o, struct bytes name,
                                 struct bytes *value)
@@ -94,8 +96,8 @@ static bool rows_one(void *ctx, struct bytes key, struct bytes value)
     return w->each(w->ctx, keys_suffix(key, KEYS_SUB_HEAD), value);
 }
 
-/* Their places are the first 53 bits of their names, big-endian. */
-#define POSITION_SHIFT 11 /* bits of the first 8 bytes that no place has */
+/* In the legacy format, a field's scan position is the first 53 bits of its name, big-endian. */
+#define POSITION_SHIFT 11 /* low bits of the first 8 bytes that a position omits */
 
 static bool rows_each(struct view *v, const struct object *o, uint64_t from, fields_visit *each,
                       void *ctx)
@@ -105,7 +107,8 @@ static bool rows_each(struct view *v, const struct object *o, uint64_t from, fie
     uint8_t name[8];
     size_t size = sizeof name;
     be64_put(name, from << POSITION_SHIFT);
-    while (size && name[size - 1] == 0) size--; /* "a" stands before "a\0", at the same place */
+    /* "a" sorts before "a\0" and has the same position */
+    while (size && name[size - 1] == 0) size--;
     ASSERT(o->objid != UINT64_MAX);
     keys_sub(&lo, o->slot, o->objid, bytes_of(name, size));
     keys_sub(&hi, o->slot, o->objid + 1, (struct bytes){0});
@@ -115,14 +118,14 @@ static bool rows_each(struct view *v, const struct object *o, uint64_t from, fie
     return !v->missed;
 }
 
-/* ---- maps ---- */
+/* ---- counted map format ---- */
 
 struct maps {
     struct counted_map_rows rows;
     struct counted_map fields, due;
 };
 
-/* To read them where they lie: there is nothing to end. */
+/* Opens the maps read-only, without copying. No cleanup is needed. */
 static void maps_of(struct view *v, const struct object *o, struct maps *m)
 {
     struct reader r = reader_of(o->string);
@@ -130,7 +133,7 @@ static void maps_of(struct view *v, const struct object *o, struct maps *m)
     (void)reader_varint(&r);
     bool valid =
         counted_map_decode(&m->fields, &m->rows, &r) && counted_map_decode(&m->due, &m->rows, &r);
-    ASSERT(valid); /* the engine checks its checksums */
+    ASSERT(valid); /* the storage engine verifies checksums */
 }
 
 static struct bytes field_key(struct buf *key, struct bytes name)
@@ -143,7 +146,8 @@ static struct bytes field_key(struct buf *key, struct bytes name)
     return buf_bytes(key);
 }
 
-/* A value's expiry, ms since 1970 (0: never), and its bytes. */
+/* Splits a stored value into its bytes and its expiry. Returns the expiry in Unix milliseconds, or
+ * 0 for none. */
 static uint64_t value_split(struct bytes stored, struct bytes *value)
 {
     struct reader r = reader_of(stored);
@@ -155,7 +159,7 @@ static uint64_t value_split(struct bytes stored, struct bytes *value)
 
 static bool is_expired(const struct view *v, uint64_t ms)
 {
-    return ms && ms < (uint64_t)v->now_ms; /* it lives through that millisecond */
+    return ms && ms < (uint64_t)v->now_ms; /* a field is still live in its expiry millisecond */
 }
 
 static struct bytes value_join(struct buf *out, uint64_t ms, struct bytes value)
@@ -166,7 +170,7 @@ static struct bytes value_join(struct buf *out, uint64_t ms, struct bytes value)
     return buf_bytes(out);
 }
 
-/* How many are over. False: missed. */
+/* Counts the expired fields. Returns false after a cache miss. */
 static bool count_expired(struct maps *m, uint64_t *expired)
 {
     struct counted_map_cursor p;
@@ -269,7 +273,7 @@ enum view_result fields_expiry(struct view *v, const struct object *o, struct by
     return r;
 }
 
-/* What is packed has one place: it is never divided. */
+/* All fields of a packed hash have position 0, so a scan returns them in one call. */
 bool fields_each(struct view *v, const struct object *o, uint64_t from, fields_visit *each,
                  void *ctx)
 {
@@ -333,7 +337,8 @@ static struct bytes due_key(struct buf *out, uint64_t ms, struct bytes field)
     return buf_bytes(out);
 }
 
-/* Moves the field, by its key in map 0, among those that expire. 0: it is not there. */
+/* Moves a field from `from_ms` to `to_ms` in the expiry map. `field` is its key in map 0. A time of
+ * 0 means that the field is not in the expiry map. */
 static void due_move(struct fields_edit *e, uint64_t from_ms, uint64_t to_ms, struct bytes field)
 {
     struct counted_map *due = &e->maps.map[1];
@@ -347,8 +352,8 @@ static void due_move(struct fields_edit *e, uint64_t from_ms, uint64_t to_ms, st
     buf_deinit(&key);
 }
 
-/* Sets one field; ms: when it expires, 0: never; UINT64_MAX: when it did. Returns whether it is
- * new: one that is over is not there. */
+/* Sets one field. `ms` is its expiry: 0 for none, or UINT64_MAX to keep the current one. Returns
+ * true if the field is new, which includes replacing an expired field. */
 static bool maps_put(struct fields_edit *e, struct bytes name, struct bytes value, uint64_t ms)
 {
     struct counted_map *fields = &e->maps.map[0];
@@ -374,7 +379,7 @@ static bool into_maps(void *ctx, struct bytes name, struct bytes value)
     return true;
 }
 
-/* What is packed, or rows, becomes maps. */
+/* Converts a packed or legacy hash to counted maps. */
 static void unpack(struct fields_edit *e)
 {
     struct object o = e->o;
@@ -551,13 +556,13 @@ void fields_write(struct view *v, struct bytes blobs, const struct object *from,
     fields_end(&e);
 }
 
-/* ---- expiring ---- */
+/* ---- field expiry ---- */
 
-#define SWEEP_ON_ACCESS 64         /* fields at once, by whoever meets them; */
-#define SWEEP_ROW       256        /* ... when their row is due */
-#define SWEEP_BYTES     (1u << 20) /* of names and values at once, in both cases */
+#define SWEEP_ON_ACCESS 64         /* fields deleted at once by a command that opens the hash */
+#define SWEEP_ROW       256        /* fields deleted at once by the background sweep */
+#define SWEEP_BYTES     (1u << 20) /* bytes of names and values at once, in both cases */
 
-/* Returns true if it deleted fields and more are due. */
+/* Deletes up to `max` expired fields. Returns true if it deleted some and more have expired. */
 static bool sweep(struct view *v, struct bytes key, int max)
 {
     struct object o;
@@ -579,7 +584,7 @@ static bool sweep(struct view *v, struct bytes key, int max)
     uint64_t left = e.maps.map[0].count;
     bool more = left < o.count && !v->missed && is_expired(v, earliest_expiry(due));
     fields_end(&e);
-    v->event_facts.size = facts; /* it is not the command's doing */
+    v->event_facts.size = facts; /* do not attribute these keyspace events to the command */
     if (left < o.count) notify_publish(v, 'h', "hexpired", key);
     if (!left) notify_publish(v, 'g', "del", key);
     return more;
@@ -595,7 +600,7 @@ bool fields_sweep_row(struct view *v, struct bytes row)
     struct bytes key = keys_expiry_parse(row).key;
     bool more = sweep(v, key, SWEEP_ROW);
     if (v->missed) return false;
-    view_del(v, row); /* of a key that is gone, or has another one */
+    view_del(v, row); /* the row may be stale: the key is deleted or has a newer row */
     fields_index(v, key);
     return more;
 }

@@ -1,22 +1,26 @@
-/* The fields of a hash, however they are stored.
+/* Access to the fields of a Redis hash, independent of its storage format. There are three formats.
  *
- * A small hash is *packed*: its fields lie in its meta record (redis/encoding/object.h), o->string,
- * as blobs name, value, ..., in the order of their names. Once they would take more than
- * FIELDS_PACKED_MAX bytes, or one of them expires, they lie in counted maps
- * (redis/encoding/collection.h):
+ * A small hash is *packed*. Its fields are stored in o->string of its meta record
+ * (redis/encoding/object.h), as alternating name and value blobs sorted by name.
  *
- *   0   hash64(name, 0):8 big-endian, name -> when it expires, ms since 1970 (LEB128; 0: never),
- *       then the value's bytes
- *   1   of those that expire: ms:8 big-endian, and the field's key in map 0 -> nothing
+ * When the fields exceed FIELDS_PACKED_MAX bytes, or a field gets an expiry, the hash moves to two
+ * counted maps (redis/encoding/collection.h):
  *
- * In versions before, the fields of a larger hash were rows, 's' objid name -> value
- * (shard/key_layout.h). Such a hash stays so, and is read and changed as it is, until a field of it
- * is to expire.
+ *   map 0  hash64(name, 0):8 big-endian, name -> expiry, value
+ *          The expiry is in Unix milliseconds (LEB128); 0 means never.
+ *   map 1  expiry:8 big-endian, the field's key in map 0 -> empty
+ *          This map has only the fields that expire.
  *
- * A field whose time is over is there for nobody. Whoever meets one deletes some of them, so that
- * no later leader with a slower clock shows them again; a row (KEYS_FIELDS) has the rest deleted.
+ * Earlier versions stored a large hash as one row per field: 's' objid name -> value
+ * (shard/key_layout.h). Such a hash is read and modified in that legacy format until one of its
+ * fields gets an expiry.
  *
- * A field's name is part of an engine key, or was, and so has the limit of keys. */
+ * An expired field is invisible to all commands. A command that opens a hash with expired fields
+ * deletes some of them, so that a later leader with a slower clock cannot expose them again. An
+ * expiry index row (KEYS_FIELD_EXPIRY) makes the background sweep delete the rest.
+ *
+ * Field names have the same length limit as keys, because the legacy format puts them into storage
+ * keys. */
 #ifndef SYNOD_REDIS_ENCODING_FIELDS_H
 #define SYNOD_REDIS_ENCODING_FIELDS_H
 
@@ -29,69 +33,81 @@ static inline bool fields_packed(const struct object *o)
     return o->type == OBJECT_HASH && !o->maps && o->objid == 0;
 }
 
-/* Looks up a hash, or none. False: answered (WRONGTYPE) or missed. Below, o is what it gave. */
+/* Looks up a hash; a missing key is not an error. Returns false after a WRONGTYPE reply or a cache
+ * miss. The functions below take the resulting `o`. */
 bool fields_open(struct view *v, struct bytes key, struct object *o, struct reply *out);
 
-bool fields_count(struct view *v, const struct object *o, uint64_t *count); /* false: missed */
-/* The value is borrowed as view_get's. */
+/* Sets *count to the number of unexpired fields. Returns false after a cache miss. */
+bool fields_count(struct view *v, const struct object *o, uint64_t *count);
+/* Looks up a field. The value is borrowed until the next write to the view. */
 enum view_result fields_get(struct view *v, const struct object *o, struct bytes name,
                             struct bytes *value);
-/* -1: never. */
+/* Looks up a field's expiry, in Unix milliseconds. Sets *expire_ms to -1 if the field does not
+ * expire. */
 enum view_result fields_expiry(struct view *v, const struct object *o, struct bytes name,
                                int64_t *expire_ms);
 
-/* Visits fields in the order of their *places*, numbers below 2^53, from a place on, until `each`
- * returns false. `each` may not write to the view. False: the view missed. */
+/* Each field has a *scan position* below 2^53 (fields_scan_position), which HSCAN uses as its
+ * cursor. fields_each visits the fields in position order, starting at position `from`, until the
+ * callback returns false. The callback must not write to the view. fields_each returns false after
+ * a cache miss. */
 typedef bool fields_visit(void *ctx, struct bytes name, struct bytes value);
 bool fields_each(struct view *v, const struct object *o, uint64_t from, fields_visit *each,
                  void *ctx);
 uint64_t fields_scan_position(const struct object *o, struct bytes name);
-/* The one of this rank in that order, where that costs no walk. False: it would, or missed. */
+/* Visits the field with the 0-based `rank` in scan order. Returns false after a cache miss, or if
+ * the field can be reached only by a linear scan; use fields_each in that case. */
 bool fields_at(struct view *v, const struct object *o, uint64_t rank, fields_visit *each,
                void *ctx);
 
 /* ---- writing ---- */
 
-/* One command's changes to one hash: begin, changes, end (also after a miss). Names and values
- * given are not the view's. */
+/* One command's changes to one hash. Call fields_begin, make the changes, and then call fields_end,
+ * even after a cache miss. The names and values passed in must not point into the view. */
 struct fields_edit {
     struct view *v;
-    struct object o, original; /* o: packed, or rows; as it now stands */
+    struct object o, original; /* o: the current state of a packed or legacy hash */
     bool changed;
     uint8_t active_pack;
-    uint8_t pack[2][FIELDS_PACKED_MAX + 16]; /* o.string lies in one of them once it changed */
-    struct collection maps;                  /* if o.maps */
-    uint64_t due_ms;                         /* when the first field expired; UINT64_MAX: none */
+    /* Two buffers used alternately. After the first change, o.string points into one of them. */
+    uint8_t pack[2][FIELDS_PACKED_MAX + 16];
+    struct collection maps; /* used only if o.maps is true */
+    uint64_t due_ms;        /* earliest field expiry before the edit; UINT64_MAX if none */
     struct buf key, value;
 };
 void fields_begin(struct fields_edit *e, struct view *v, const struct object *o);
-/* n pairs name, value; one whose name comes twice gets its last value. They do not expire. *added:
- * how many are new. False: the view missed. Creates the hash if there is none. */
+/* Sets `n` fields from alternating names and values in `pairs`, and clears their expiry. If a name
+ * occurs twice, the last value wins. Creates the hash if necessary. Sets *added to the number of
+ * new fields. Returns false after a cache miss. */
 bool fields_put_all(struct fields_edit *e, const struct bytes *pairs, uint32_t n, uint64_t *added);
-/* One, of which fields_get has said whether it is there; it expires when it did. */
+/* Sets one field and keeps its expiry. `existed` is true if fields_get found the field. */
 void fields_put(struct fields_edit *e, struct bytes name, struct bytes value, bool existed);
-/* As fields_get and fields_expiry, with what was changed here; borrowed until the next change. */
+/* Looks up a field's value and expiry (-1 for none), including the changes made by this edit. The
+ * value is borrowed until the next change. */
 enum view_result fields_edit_get(struct fields_edit *e, struct bytes name, struct bytes *value,
                                  int64_t *expire_ms);
-/* *value: what it was, until the next change. */
+/* Deletes a field. Sets *value to its old value, which is valid until the next change. */
 enum view_result fields_delete(struct fields_edit *e, struct bytes name, struct bytes *value);
-/* -1: never. Of a field that is there. */
+/* Sets the expiry of an existing field, in Unix milliseconds. -1 removes the expiry. */
 void fields_expire(struct fields_edit *e, struct bytes name, int64_t expire_ms);
-void fields_end(struct fields_edit *e); /* a hash without fields goes with the last one */
+/* Writes the changes to the view and frees the edit. A hash with no fields left is deleted. */
+void fields_end(struct fields_edit *e);
 
-/* A hash of these fields (blobs as if packed, `from->count` of them) and of from's expiry under the
- * key of `to`, which it replaces. */
+/* Replaces the key of `to` with a hash that has the key expiry of `from`. `blobs` contains its
+ * `from->count` fields in the packed format. */
 void fields_write(struct view *v, struct bytes blobs, const struct object *from,
                   const struct object *to);
 
-/* ---- expiring ---- */
+/* ---- field expiry ---- */
 
-/* Deletes some of the key's fields whose time is over, if there are. */
+/* Deletes a bounded number of the expired fields of the hash at `key`, if it has any. */
 void fields_sweep(struct view *v, struct bytes key);
-/* The same for an index row that is due, which is replaced by a row for the next field, if there is
- * one. Returns true if more fields are due already. */
+/* Deletes a bounded number of expired fields for the expiry index row `row`, which is due. Replaces
+ * the row with one for the next field to expire, if any. Returns true if more fields have already
+ * expired. */
 bool fields_sweep_row(struct view *v, struct bytes row);
-/* The hash came under its key by other ways than an edit: makes the row. */
+/* Writes the expiry index row for the hash at `key`. Call this when a hash gets a key without a
+ * fields_edit, as in COPY and RENAME. */
 void fields_index(struct view *v, struct bytes key);
 
 #endif

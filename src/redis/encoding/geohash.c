@@ -3,7 +3,7 @@
 
 #include <math.h>
 
-#define RADIUS 6372797.560856 /* metres, as Redis has it */
+#define RADIUS 6372797.560856 /* the Earth's radius in metres, as in Redis */
 #define CELLS  ((double)((uint64_t)1 << GEOHASH_BITS))
 
 static double radians(double degrees)
@@ -16,9 +16,9 @@ static double degrees(double radians)
     return radians / (M_PI / 180);
 }
 
-/* ---- squares ---- */
+/* ---- cells ---- */
 
-/* Bit i of `low` becomes bit 2i, of `high` bit 2i + 1. */
+/* Bit i of `low` becomes bit 2i of the result, and bit i of `high` becomes bit 2i + 1. */
 static uint64_t interleave(uint32_t low, uint32_t high)
 {
     uint64_t both = 0;
@@ -34,7 +34,8 @@ static uint32_t deinterleave(uint64_t bits)
     return v;
 }
 
-/* Which of the cells between -max and max. Who stands on the upper edge is in the last one. */
+/* Returns the index of the cell that contains `degrees`, on an axis from -max to max. The upper
+ * edge belongs to the last cell. */
 static uint32_t cell_of(double degrees, double max)
 {
     double cell = (degrees + max) / (2 * max) * CELLS;
@@ -67,7 +68,7 @@ static double distance_north(double from, double to)
     return RADIUS * fabs(radians(to) - radians(from));
 }
 
-/* Haversine. */
+/* Uses the haversine formula. */
 double geohash_distance(struct geohash_point a, struct geohash_point b)
 {
     double v = sin((radians(b.longitude) - radians(a.longitude)) / 2);
@@ -92,13 +93,13 @@ struct bounding_box {
     double south, north, half_width; /* degrees */
 };
 
-/* What a shape lies in, and a bit more: millimetres, for rounding. */
+/* Returns the shape's bounding box, enlarged by about a millimetre to absorb rounding errors. */
 static struct bounding_box bounding_box_of(const struct geohash_shape *s)
 {
     double up = (s->box ? s->height / 2 : s->radius) / RADIUS, latitude = s->center.latitude;
     struct bounding_box in = {latitude - degrees(up), latitude + degrees(up), 180};
     double farthest = radians(fmax(fabs(in.south), fabs(in.north))); /* from the equator */
-    if (farthest >= M_PI / 2) return in;                             /* all round a pole */
+    if (farthest >= M_PI / 2) return in;                             /* the box includes a pole */
     double sine = s->box ? sin(fmin(s->width / 4 / RADIUS, M_PI / 2)) / cos(farthest)
                          : sin(up) / cos(radians(latitude));
     if (sine < 1) in.half_width = degrees(s->box ? 2 * asin(sine) : asin(sine));
@@ -116,7 +117,7 @@ static void add_range(struct geohash_range *ranges, unsigned *count, struct geoh
     ++*count;
 }
 
-/* The finest cells of which three in each direction are enough. */
+/* Uses the smallest cell size at which 3 by 3 cells cover the bounding box. */
 unsigned geohash_cover(const struct geohash_shape *s,
                        struct geohash_range ranges[GEOHASH_RANGES_MAX])
 {
@@ -126,9 +127,9 @@ unsigned geohash_cover(const struct geohash_shape *s,
     int64_t bottom = cell_of(in.south, GEOHASH_LATITUDE_MAX),
             top = cell_of(in.north, GEOHASH_LATITUDE_MAX);
     double left = s->center.longitude - in.half_width, right = s->center.longitude + in.half_width;
-    for (;; shift++) { /* cells of 2^up of the smallest in each direction */
+    for (;; shift++) { /* each side of a cell spans 2^shift of the smallest cells */
         ASSERT(shift < GEOHASH_BITS);
-        columns = (int64_t)1 << (GEOHASH_BITS - shift); /* so many go round the earth */
+        columns = (int64_t)1 << (GEOHASH_BITS - shift); /* cells around the Earth */
         west = (int64_t)floor((left + 180) / 360 * CELLS) >> shift;
         east = (int64_t)floor((right + 180) / 360 * CELLS) >> shift;
         south = bottom >> shift;

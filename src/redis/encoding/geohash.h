@@ -1,7 +1,8 @@
-/* Places on the earth as scores of a sorted set, as in Redis: 26 bits each of latitude and
- * longitude, interleaved from the lowest on, latitude first. So places near each other are often
- * near in the set's order, and any square whose sides are halved from the whole is one range of
- * scores. Pure. */
+/* Encodes coordinates as sorted set scores, in the same way as Redis. A score interleaves 26 bits
+ * of latitude with 26 bits of longitude, with latitude in the lowest bit.
+ *
+ * Nearby points therefore often have nearby scores, and each cell obtained by repeatedly halving
+ * the map is one contiguous range of scores. All functions are pure. */
 #ifndef SYNOD_REDIS_ENCODING_GEOHASH_H
 #define SYNOD_REDIS_ENCODING_GEOHASH_H
 
@@ -9,19 +10,21 @@
 #include <stdint.h>
 
 #define GEOHASH_BITS          26
-#define GEOHASH_LATITUDE_MAX  85.05112878 /* Web Mercator's: the map is a square */
+#define GEOHASH_LATITUDE_MAX  85.05112878 /* the Web Mercator limit, which makes the map square */
 #define GEOHASH_LONGITUDE_MAX 180.0
 
 struct geohash_point {
     double longitude, latitude; /* degrees */
 };
 
-/* Latitudes are from -latitude_max to that: EARTH_LATITUDE_MAX, but in GEOHASH 90. */
+/* Returns the 52-bit geohash of `p`. Latitudes range from -latitude_max to latitude_max. Pass
+ * GEOHASH_LATITUDE_MAX for scores, or 90 for the reply of GEOHASH. */
 uint64_t geohash_encode(struct geohash_point p, double latitude_max);
-/* The middle of the smallest square. */
+/* Returns the center of the smallest cell that `score` identifies. */
 struct geohash_point geohash_decode(uint64_t score);
 
-/* In metres, on a sphere. */
+/* Returns the great-circle distance between two points in metres, treating the Earth as a
+ * sphere. */
 double geohash_distance(struct geohash_point a, struct geohash_point b);
 
 struct geohash_shape {
@@ -29,12 +32,14 @@ struct geohash_shape {
     bool box;
     double radius, width, height; /* metres */
 };
-/* Is it in the shape? Then how far from its center. */
+/* Returns true if `p` lies in the circle or box `s`, and then sets *distance to its distance from
+ * the center in metres. */
 bool geohash_shape_contains(const struct geohash_shape *s, struct geohash_point p,
                             double *distance);
 
-/* Ranges [from, to) of scores that together have all places of the shape, and more; rising, apart.
- */
+/* geohash_cover computes score ranges [from, to) that contain every point of the shape, and usually
+ * other points too. The ranges are ascending and disjoint. It returns their number, at most
+ * GEOHASH_RANGES_MAX. */
 #define GEOHASH_RANGES_MAX 9
 struct geohash_range {
     uint64_t from, to;

@@ -12,8 +12,8 @@
 #define FLAG_MAPS    8
 #define FLAGS        15
 
-/* A buffer that lives on the stack as long as what it will hold fits: most keys and values do.
- * `size_max` is what will be written. */
+/* A temporary buffer that uses the stack if the data fits, as most keys and values do. `size_max`
+ * is an upper bound on the bytes that will be written. */
 struct scratch {
     struct buf buf;
     uint8_t stack[512];
@@ -35,7 +35,7 @@ static void scratch_deinit(struct scratch *s, size_t size_max)
     if (s->buf.data != s->stack) buf_deinit(&s->buf);
 }
 
-/* ---- meta values ---- */
+/* ---- meta record encoding ---- */
 
 static uint64_t le64_get(const uint8_t *p)
 {
@@ -130,7 +130,7 @@ static void expire(struct view *v, const struct object *o)
     size_t facts = v->event_facts.size;
     object_delete(v, o);
     v->expired++;
-    v->event_facts.size = facts; /* it is not the command's doing */
+    v->event_facts.size = facts; /* do not attribute these keyspace events to the command */
     notify_publish(v, 'x', "expired", o->key);
 }
 
@@ -160,7 +160,7 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
     v->keys_absent += r == VIEW_ABSENT;
     if (r == VIEW_ABSENT) return notify_record(v, EVENT_ABSENT, key), OBJECT_OK;
     bool valid = decode_value(value, o);
-    ASSERT(valid); /* the engine checks its checksums: what it returns is what we wrote */
+    ASSERT(valid); /* the storage engine verifies checksums, so the record is intact */
     bool live = o->expire_ms < 0 || v->now_ms <= o->expire_ms;
     v->hits += live;
     if (live) return OBJECT_OK;
@@ -201,7 +201,7 @@ const char *object_type_name(uint8_t type)
 
 /* ---- writing ---- */
 
-/* Moves the key's index record from one expiry to another (-1: none). */
+/* Moves the key's row in the expiry index from `from_ms` to `to_ms`. -1 means no row. */
 static void index_expiry(struct view *v, const struct object *o, int64_t from_ms, int64_t to_ms)
 {
     struct scratch s;
@@ -230,8 +230,8 @@ static void trash_elements(struct view *v, const struct object *o)
     scratch_deinit(&s, KEYS_SUB_HEAD);
 }
 
-/* Writes the meta record of `o`. Its value is put together first: o->string may be borrowed from
- * the view. */
+/* Writes the meta record of `o`. The value is encoded into a temporary buffer first, because
+ * o->string may be borrowed from the view. */
 static void put_meta(struct view *v, const struct object *o)
 {
     struct scratch s, t;
@@ -266,7 +266,7 @@ void object_put_string(struct view *v, const struct object *o, struct bytes valu
     n.objid = n.count = 0;
 
     note_put(v, o, expire_ms);
-    put_meta(v, &n); /* first: `value` may be borrowed until the next write */
+    put_meta(v, &n); /* must come first: a write invalidates a borrowed `value` */
     index_expiry(v, o, o->expire_ms, expire_ms);
     trash_elements(v, o);
     if (o->type == OBJECT_NONE) view_count(v, o->slot, 1);
@@ -279,15 +279,14 @@ void object_put_collection(struct view *v, const struct object *original, struct
     note_put(v, original, o->expire_ms);
     if (o->count == 0) {
         struct object bare = *original;
-        bare.objid =
-            0; /* the caller has deleted the elements one by one: there is nothing to throw away */
+        bare.objid = 0; /* the caller has already deleted the element rows */
         object_delete(v, &bare);
         return;
     }
     bool same = original->type == o->type && original->objid == o->objid &&
                 original->count == o->count && original->expire_ms == o->expire_ms;
     if (same && o->objid && !o->maps) return; /* only elements changed */
-    put_meta(v, o); /* first: what is packed may be borrowed until the next write */
+    put_meta(v, o); /* must come first: a write invalidates borrowed packed data */
     if (original->objid != o->objid) trash_elements(v, original);
     index_expiry(v, original, original->expire_ms, o->expire_ms);
     if (original->type == OBJECT_NONE) view_count(v, o->slot, 1);

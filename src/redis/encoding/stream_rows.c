@@ -21,7 +21,7 @@ bool stream_id_decrement(struct stream_id *id)
     return true;
 }
 
-/* Decimal; zeros and a plus in front are allowed, as in Redis. */
+/* Parses a decimal number. As in Redis, leading zeros and a leading plus sign are allowed. */
 static bool parse_number(struct bytes text, uint64_t *number)
 {
     uint64_t n = 0;
@@ -64,7 +64,8 @@ bool stream_id_parse_any(struct bytes text, struct stream_id *id, bool *any, str
     return parse_id(text, id, any, out);
 }
 
-/* False: answered. *open: there was a bracket before the id. */
+/* Parses one bound of an id range, and sets *open if it is exclusive. Returns false after an error
+ * reply. */
 static bool parse_end(struct bytes text, uint64_t seq, struct stream_id *id, bool *open,
                       struct reply *out)
 {
@@ -100,7 +101,7 @@ void stream_reply_id(struct stream_id id, struct reply *out)
     reply_bulk(out, bytes_of(text, (size_t)size));
 }
 
-/* ---- the stream ---- */
+/* ---- stream metadata ---- */
 
 static void put_id(struct buf *out, struct stream_id id)
 {
@@ -184,7 +185,7 @@ struct stream_id stream_entry_id(const struct counted_map_cursor *p)
     return id;
 }
 
-/* How many entries come before this id. */
+/* Returns the number of entries with an id below `id`. */
 static uint64_t rank_of(struct stream *s, struct stream_id id)
 {
     struct id_key scratch;
@@ -255,7 +256,7 @@ void stream_reply_span(struct stream *s, struct stream_span span, bool reverse, 
     }
 }
 
-/* ---- the map of groups ---- */
+/* ---- map 2: keys and access ---- */
 
 enum kind {
     CONSUMER = 'c',
@@ -266,7 +267,7 @@ enum kind {
     PENDING = 'p'
 };
 
-/* So that they are in order. */
+/* Writes a length byte and then the big-endian bytes, so that byte order equals numeric order. */
 static void put_number(struct buf *out, uint64_t n)
 {
     uint8_t size = 0;
@@ -282,7 +283,7 @@ static uint64_t get_number(struct reader *r)
     return n;
 }
 
-/* Begins a key, in s->key; a number of 0 is left out. */
+/* Starts a new key in s->key. A number of 0 is omitted. */
 static struct buf *key_of(struct stream *s, enum kind kind, uint64_t number)
 {
     buf_clear(&s->key);
@@ -303,7 +304,7 @@ static bool find(struct stream *s, struct counted_map_cursor *p)
     return counted_map_find(&s->c.map[2], buf_bytes(&s->key), p);
 }
 
-/* Puts s->value under s->key. */
+/* Stores s->value under s->key. */
 static void put(struct stream *s)
 {
     struct counted_map_cursor p;
@@ -327,12 +328,12 @@ static uint64_t rank_of_key(struct stream *s)
     return p.rank;
 }
 
-/* What begins with s->key, which is void then. */
+/* Returns the ranks of all keys with the prefix s->key. Overwrites s->key. */
 static struct stream_span prefix_span(struct stream *s)
 {
     struct stream_span span = {.rank = rank_of_key(s)};
     uint8_t *last = s->key.data + s->key.size - 1;
-    while (++*last == 0) last--; /* the first one is a letter */
+    while (++*last == 0) last--; /* stops at the latest at the first byte, which is a letter */
     uint64_t end = rank_of_key(s);
     if (!s->c.rows.view->missed) span.count = end - span.rank;
     return span;
@@ -344,7 +345,7 @@ static void drop_prefix(struct stream *s)
     if (span.count) (void)counted_map_remove(&s->c.map[2], span.rank, span.count);
 }
 
-/* The key at this rank, behind its letter. */
+/* Reads the entry at `rank`. The `key` reader starts after the kind byte. */
 static bool read_at(struct stream *s, uint64_t rank, struct reader *key, struct bytes *value)
 {
     struct counted_map_cursor p;
@@ -408,7 +409,8 @@ void stream_group_drop(struct stream *s, const struct stream_group *g)
     struct stream_consumer c;
     struct stream_span all = stream_consumers(s, g);
     for (uint64_t i = 0; i < all.count && stream_consumer_at(s, all.rank + i, &c); i++) {
-        (void)key_of(s, PENDING, c.number); /* behind the consumers: their ranks stay */
+        /* sorts after the consumers, so their ranks stay valid */
+        (void)key_of(s, PENDING, c.number);
         drop_prefix(s);
         (void)key_of(s, NUMBER, c.number);
         drop(s);
@@ -421,7 +423,8 @@ void stream_group_drop(struct stream *s, const struct stream_group *g)
     drop_prefix(s);
 }
 
-/* Was one deleted by its name that came after the first one of now, and is not before this id? */
+/* Returns true if an entry was deleted individually at or after both `from` and the stream's
+ * current first entry. */
 static bool has_gap(struct stream *s, struct stream_id from)
 {
     struct counted_map_cursor p;
@@ -429,7 +432,8 @@ static bool has_gap(struct stream *s, struct stream_id from)
            stream_entry_at(s, 0, &p) && stream_id_compare(s->max_deleted, stream_entry_id(&p)) >= 0;
 }
 
-/* How many entries there ever were up to this id, where that can be told; else -1. */
+/* Returns the number of entries ever added up to and including `id`, or -1 if that cannot be
+ * determined. */
 static int64_t count_up_to(struct stream *s, struct stream_id id)
 {
     struct counted_map_cursor p;
@@ -501,7 +505,7 @@ bool stream_consumer_find(struct stream *s, const struct stream_group *g, struct
     *c = (struct stream_consumer){.name = name};
     buf_append_bytes(key_of(s, CONSUMER, g->number), name);
     if (!find(s, &p) || !stream_consumer_by_number(s, read_number(p.value), c)) return false;
-    c->name = name; /* which lives longer than what the map says */
+    c->name = name; /* the argument outlives the name borrowed from the map */
     return true;
 }
 
@@ -523,7 +527,7 @@ void stream_consumer_put(struct stream *s, const struct stream_group *g, struct 
     put(s);
 }
 
-/* The ids that a consumer has pending, as its keys have them, as blobs. */
+/* Returns the consumer's pending ids in key encoding, as blobs. The caller frees the buffer. */
 static struct buf ids_of(struct stream *s, const struct stream_consumer *c)
 {
     struct counted_map_cursor p;
@@ -536,7 +540,8 @@ static struct buf ids_of(struct stream *s, const struct stream_consumer *c)
     return ids;
 }
 
-/* Takes these ids out of what the group has pending; those that lie side by side at once. */
+/* Removes these ids from the group's pending entries. Adjacent entries are removed in one
+ * operation. */
 static void drop_ids(struct stream *s, const struct stream_group *g, struct bytes ids)
 {
     struct counted_map *e = &s->c.map[2];
@@ -545,7 +550,7 @@ static void drop_ids(struct stream *s, const struct stream_group *g, struct byte
     struct bytes id = reader_blob(&r);
     while (id.size) {
         buf_append_bytes(key_of(s, PENDING, g->number), id);
-        if (!find(s, &p)) return; /* missed */
+        if (!find(s, &p)) return; /* cache miss */
         uint64_t rank = p.rank, count = 0;
         bool more = true;
         while (id.size && more && bytes_equal(p.key, buf_bytes(&s->key))) {
@@ -660,7 +665,7 @@ void stream_pending_drop(struct stream *s, const struct stream_group *g,
     drop(s);
 }
 
-/* ---- entries that are added once ---- */
+/* ---- idempotency tokens ---- */
 
 static struct buf *key_producer(struct stream *s, enum kind kind, struct bytes producer)
 {
@@ -683,7 +688,8 @@ bool stream_idmp_find(struct stream *s, const struct stream_token *t, struct str
     return !token_is_expired(s, (int64_t)reader_varint(&r));
 }
 
-/* Forgets the producer's first token, if it is too old, or there are `most`. */
+/* Evicts the producer's oldest token if it has expired or the producer has at least `max` tokens.
+ * Returns true if it evicted one. */
 static bool evict_token(struct stream *s, struct bytes producer, uint64_t max)
 {
     struct reader key;
@@ -738,7 +744,7 @@ bool stream_policy_parse(struct bytes word, enum stream_policy *policy)
     return false;
 }
 
-/* Is there a group that has not got this entry, or has it pending? */
+/* Returns true if some consumer group has not read this entry yet, or has it pending. */
 static bool is_needed(struct stream *s, struct stream_id id)
 {
     struct stream_group g;
@@ -753,7 +759,7 @@ static void drop_from_all_groups(struct stream *s, struct stream_id id)
 {
     struct stream_group g;
     struct stream_pending p;
-    struct stream_span all = stream_groups(s); /* before what is pending: their ranks stay */
+    struct stream_span all = stream_groups(s); /* groups sort first, so their ranks stay valid */
     for (uint64_t i = 0; i < all.count && stream_group_at(s, all.rank + i, &g); i++)
         if (stream_pending_find(s, &g, id, &p)) stream_pending_drop(s, &g, &p);
 }

@@ -1,22 +1,26 @@
-/* What a stream is made of: three counted ordered maps (redis/encoding/collection.h).
+/* Storage of Redis streams. A stream consists of three counted maps (redis/encoding/collection.h).
  *
- *   0  its entries: id (16 bytes, big-endian) -> field, value, ... as blobs
- *   1  one entry, so that an empty stream is there: what it knows of itself
- *   2  its consumer groups, all in one map. A number there is its size and its bytes, big-endian,
- *      so that numbers are in order; an id is two.
- *      'g' name                   -> a group: its number, last id, entries read
- *      'c' group's number, name   -> a consumer's number
- *      'n' consumer's number      -> when it asked, when it got something, its name
- *      'i' producer (blob), token -> id, when: an entry that was added once and is not added again
- *      'o' producer (blob), id    -> the token of that
- *      'p' group's number, id     -> a pending entry: consumer's number, when delivered, how often
- *      'p' consumer's number, id  -> nothing: one of its pending entries
+ * Map 0 holds the entries: id (16 bytes, big-endian) -> field, value, ... as blobs.
  *
- * Groups and consumers of a stream share their numbers. So how many consumers and pending entries
- * there are is told by ranks, and a change of any of them writes a few short rows.
+ * Map 1 holds a single entry with the stream's metadata, so that an empty stream still exists.
  *
- * Names and values returned are borrowed until the stream is changed. What is not found may have
- * missed: a command that goes on looks at view->missed. */
+ * Map 2 holds the consumer groups, and the tokens of idempotent XADD:
+ *
+ *   'g' name                   -> group: its number, last delivered id, entries read
+ *   'c' group number, name     -> consumer number
+ *   'n' consumer number        -> consumer: last seen time, last active time, name
+ *   'i' producer (blob), token -> id and time of the entry that was added with this token
+ *   'o' producer (blob), id    -> time and token of that entry
+ *   'p' group number, id       -> pending entry: consumer number, delivery time, delivery count
+ *   'p' consumer number, id    -> empty; indexes the consumer's pending entries
+ *
+ * In these keys a number is a length byte followed by big-endian bytes, so that keys sort
+ * numerically. An id is two such numbers. The groups and consumers of a stream draw their numbers
+ * from one counter. Consumers and pending entries can therefore be counted by subtracting ranks,
+ * and each change writes only a few small rows.
+ *
+ * Returned names and values are borrowed until the stream changes. A lookup also fails on a cache
+ * miss, so a command that continues after a failed lookup must check view->missed. */
 #ifndef SYNOD_REDIS_ENCODING_STREAM_ROWS_H
 #define SYNOD_REDIS_ENCODING_STREAM_ROWS_H
 
@@ -36,32 +40,37 @@ static inline bool stream_id_is_zero(struct stream_id id)
 {
     return !id.ms && !id.seq;
 }
-/* The next one, or the one before; false, and unchanged: there is none. */
+/* Change `id` to the next or the previous possible id. Return false, leaving it unchanged, if there
+ * is none. */
 bool stream_id_increment(struct stream_id *id);
 bool stream_id_decrement(struct stream_id *id);
 
-/* ms, ms-seq; without seq it is `seq`. False: answered, unless `out` is NULL. */
+/* Parses an id of the form "ms" or "ms-seq". `seq` is the default sequence number. On invalid
+ * input, returns false and writes an error reply unless `out` is NULL. */
 bool stream_id_parse(struct bytes text, uint64_t seq, struct stream_id *id, struct reply *out);
-/* The same with seq given as *, which *any then tells. */
+/* Like stream_id_parse with a default of 0, but also accepts "ms-*" and sets *any in that case. */
 bool stream_id_parse_any(struct bytes text, struct stream_id *id, bool *any, struct reply *out);
-/* An end of an interval: also - and +, and behind ( the next id inwards. */
+/* Parse the start or end of an id range, as in XRANGE. They also accept "-", "+" and the exclusive
+ * form "(id", which becomes the nearest id inside the range. */
 bool stream_id_parse_start(struct bytes text, struct stream_id *id, struct reply *out);
 bool stream_id_parse_end(struct bytes text, struct stream_id *id, struct reply *out);
 void stream_reply_id(struct stream_id id, struct reply *out);
 
 struct stream {
     struct collection c;
-    bool exists;                  /* set it, and the stream will be */
-    struct stream_id last;        /* the greatest id ever */
-    struct stream_id max_deleted; /* the greatest that was deleted by its name */
-    uint64_t added;               /* entries ever */
-    uint64_t last_number;         /* of groups and consumers, so far */
-    uint64_t idmp_duration_s;     /* for how long a producer's token counts */
-    uint64_t idmp_max_size;       /* and how many of its last ones */
-    struct buf key, value;        /* what is being looked up, or put, in map 2 */
+    bool exists;                  /* the stream exists; setting this creates it in stream_end */
+    struct stream_id last;        /* the greatest id ever added */
+    struct stream_id max_deleted; /* the greatest id deleted individually, as by XDEL */
+    uint64_t added;               /* the number of entries ever added */
+    uint64_t last_number;         /* the last number assigned to a group or consumer */
+    uint64_t idmp_duration_s;     /* how long an idempotency token stays valid, in seconds */
+    uint64_t idmp_max_size;       /* how many tokens are kept per producer */
+    struct buf key, value;        /* scratch buffers for a lookup or write in map 2 */
 };
 
-/* As collection_get and collection_end. */
+/* stream_get opens the stream at `key`, or an empty one if the key is absent. It returns false
+ * after a WRONGTYPE reply or a cache miss. Otherwise the caller must call stream_end, which writes
+ * the changes and frees the stream. */
 bool stream_get(struct view *v, struct bytes key, struct stream *s, struct reply *out);
 void stream_end(struct stream *s);
 
@@ -71,45 +80,52 @@ static inline uint64_t stream_length(const struct stream *s)
 {
     return s->c.map[0].count;
 }
-struct stream_span { /* entries in a row */
+struct stream_span { /* a range of consecutive ranks in a map */
     uint64_t rank, count;
 };
+/* Returns the ranks of the entries with ids from `from` to `to`, inclusive. */
 struct stream_span stream_between(struct stream *s, struct stream_id from, struct stream_id to);
 bool stream_entry_at(struct stream *s, uint64_t rank, struct counted_map_cursor *p);
 struct stream_id stream_entry_id(const struct counted_map_cursor *p);
 bool stream_find(struct stream *s, struct stream_id id, struct counted_map_cursor *p);
+/* Appends an entry. `id` must be greater than s->last. `fields` holds alternating name and value
+ * blobs. */
 void stream_append(struct stream *s, struct stream_id id, struct bytes fields);
 void stream_remove(struct stream *s, uint64_t rank, uint64_t count);
-/* [id, [field, value, ...]] */
+/* Writes the entry at cursor `p` as the reply [id, [field, value, ...]]. */
 void stream_reply_entry(const struct counted_map_cursor *p, struct reply *out);
-/* An array of them, from the last one on if `back`. */
+/* Writes the entries of `span` as an array reply, last entry first if `reverse` is true. */
 void stream_reply_span(struct stream *s, struct stream_span span, bool reverse, struct reply *out);
 
-/* ---- groups, their consumers, and what these have not acknowledged ----
- *
- * What is found is false if it is not there, or missed. What is put is made if its number is 0.
- * Each kind lies in a row, in order of names or ids: a span says where, and _at reads one. */
+/* ---- consumer groups, consumers and pending (unacknowledged) entries ----
+ * The _find functions return false if the item is absent, or after a cache miss. The _put functions
+ * create a group or consumer whose number is 0. Items of one kind are adjacent in map 2, sorted by
+ * name or id. A stream_span gives their ranks, and the _at functions read one item by rank. */
 
 struct stream_group {
     struct bytes name;
     uint64_t number;
-    struct stream_id last; /* delivered to a consumer */
-    int64_t entries_read;  /* entries ever up to that one; -1: nobody knows */
+    struct stream_id last; /* the last id delivered to a consumer */
+    int64_t entries_read;  /* entries ever added up to `last`; -1 if unknown */
 };
 struct stream_span stream_groups(struct stream *s);
 bool stream_group_at(struct stream *s, uint64_t rank, struct stream_group *g);
 bool stream_group_find(struct stream *s, struct bytes name, struct stream_group *g);
 void stream_group_put(struct stream *s, struct stream_group *g);
 void stream_group_drop(struct stream *s, const struct stream_group *g);
-/* One of its consumers gets this entry, which comes after g->last. */
+/* Records that the entry `id`, which follows g->last, is delivered to a consumer of the group.
+ * Updates only `g`; store it with stream_group_put. */
 void stream_group_advance(struct stream *s, struct stream_group *g, struct stream_id id);
-/* How many entries it has not got. False: nobody knows, for some were deleted; as in Redis. */
+/* Sets *lag to the number of entries not yet delivered to the group. As in Redis, returns false if
+ * deleted entries make that number unknown. */
 bool stream_group_lag(struct stream *s, const struct stream_group *g, int64_t *lag);
 
 struct stream_consumer {
     struct bytes name;
     uint64_t number;
-    int64_t seen_ms, active_ms; /* asked; and got something (0: never) */
+    /* Unix times of the last attempted and the last successful read or claim. active_ms is 0 if
+     * none has succeeded. */
+    int64_t seen_ms, active_ms;
 };
 struct stream_span stream_consumers(struct stream *s, const struct stream_group *g);
 bool stream_consumer_at(struct stream *s, uint64_t rank, struct stream_consumer *c);
@@ -122,15 +138,18 @@ void stream_consumer_drop(struct stream *s, const struct stream_group *g,
 
 struct stream_pending {
     struct stream_id id;
-    uint64_t consumer; /* its number; 0: none, it is not pending */
+    uint64_t consumer; /* the consumer's number; 0 if the entry is not pending */
     int64_t delivered_ms;
     uint64_t delivery_count;
 };
-/* Of a group or a consumer, by its number. A consumer's have but their ids. */
+/* Returns the ranks of the pending entries with ids from `from` to `to`, inclusive. `owner` is the
+ * number of a group or a consumer. A consumer's records contain only the id; use
+ * stream_pending_find for the delivery time and count. */
 struct stream_span stream_pending(struct stream *s, uint64_t owner, struct stream_id from,
                                   struct stream_id to);
 bool stream_pending_at(struct stream *s, uint64_t rank, struct stream_pending *p);
-/* The same for who asks for one after another, without a change between: at: {0} at first. */
+/* Like stream_pending_at, but faster for consecutive ranks, because it reuses the cursor `at`. Zero
+ * the cursor before the first call, and do not change the stream between calls. */
 bool stream_pending_walk(struct stream *s, uint64_t rank, struct counted_map_cursor *at,
                          struct stream_pending *p);
 bool stream_pending_find(struct stream *s, const struct stream_group *g, struct stream_id id,
@@ -140,27 +159,30 @@ void stream_pending_put(struct stream *s, const struct stream_group *g,
 void stream_pending_drop(struct stream *s, const struct stream_group *g,
                          const struct stream_pending *p);
 
-/* ---- entries that a producer may send again, with a token, and that are added once ---- */
+/* ---- idempotent XADD (IDMP): a producer's retry with the same token adds nothing ---- */
 
 struct stream_token {
     struct bytes producer, token;
 };
-/* The entry that came with it; false: none did, or too long ago. */
+/* Sets *id to the entry that was added with token `t`. Returns false if the token is unknown or has
+ * expired. */
 bool stream_idmp_find(struct stream *s, const struct stream_token *t, struct stream_id *id);
-/* Remembers the stream's last entry by it, and forgets what is too old or too much. */
+/* Records `t` as the token of the stream's last entry, and evicts the producer's expired or surplus
+ * tokens. */
 void stream_idmp_put(struct stream *s, const struct stream_token *t);
 void stream_idmp_clear(struct stream *s);
 
-/* ---- deleting entries with a look at the groups ---- */
+/* ---- deleting entries that consumer groups may refer to ---- */
 
 enum stream_policy {
-    STREAM_KEEPREF, /* they stay pending */
-    STREAM_DELREF,  /* they are pending no more */
-    STREAM_ACKED,   /* only what all groups got and acknowledged goes */
+    STREAM_KEEPREF, /* deleted entries stay in the groups' pending lists */
+    STREAM_DELREF,  /* also remove them from all pending lists */
+    STREAM_ACKED,   /* delete only entries that all groups have read and acknowledged */
 };
-/* KEEPREF, DELREF or ACKED. */
+/* Parses KEEPREF, DELREF or ACKED, ignoring case. Returns false for any other argument. */
 bool stream_policy_parse(struct bytes word, enum stream_policy *policy);
-/* Deletes an entry. -1: it is not there; 1: done; 2: it stays, for groups need it. */
+/* Deletes an entry according to `policy`. Returns the result code of XDELEX: 1 if deleted, -1 if
+ * there is no such entry, or 2 if it is kept because a consumer group still needs it. */
 int stream_erase(struct stream *s, struct stream_id id, enum stream_policy policy);
 
 #endif

@@ -4,7 +4,7 @@
 #include "base/mutant.h"
 #include "shard/key_layout.h"
 
-/* ---- pieces ---- */
+/* ---- chunks ---- */
 
 static void chunk_key(struct buf *out, const struct object *o, size_t number)
 {
@@ -21,7 +21,7 @@ static void chunk_put(struct view *v, const struct object *o, size_t number, str
     buf_deinit(&key);
 }
 
-/* Empty if it is not there. False: missed. */
+/* Reads a chunk; a missing chunk is empty. Returns false after a cache miss. */
 static bool chunk_get(struct view *v, const struct object *o, size_t number, struct bytes *bytes)
 {
     struct buf key = {0};
@@ -45,7 +45,7 @@ struct read_state {
 
 static void fill(struct read_state *r, size_t at, struct bytes bytes)
 {
-    if (at > r->from + r->done) { /* nothing is stored of what lies between */
+    if (at > r->from + r->done) { /* bytes that are not stored read as zeros */
         size_t gap = at - r->from - r->done;
         memset(r->out + r->done, 0, gap);
         r->done += gap;
@@ -71,7 +71,8 @@ bool string_value_read(struct view *v, const struct object *o, size_t from, size
 {
     ASSERT(from <= string_value_size(o) && size <= string_value_size(o) - from);
     if (size == 0) return true;
-    /* Short reads are not counted, because a command may make many, each into a new buffer. */
+    /* Short reads are not charged as working memory, because a command may make many, each into a
+     * new buffer. */
     bool grows = size > STRING_VALUE_CHUNK && size > out->capacity - out->size;
     if (grows && out != v->reply && !view_allocates(v, size)) return false;
     struct read_state r = {buf_reserve(out, size), from, size, 0};
@@ -147,7 +148,8 @@ static struct object long_string_as(const struct object *original, uint64_t obji
                            .count = size};
 }
 
-/* What was long stays where it is: its pieces are written over. */
+/* Returns the object for a long string. If the old value was a long string too, its objid is reused
+ * and its chunks are overwritten. */
 static struct object long_string(struct view *v, const struct object *original, size_t size,
                                  int64_t expire_ms)
 {
@@ -187,8 +189,9 @@ void string_value_put(struct view *v, const struct object *original, struct byte
     object_put_collection(v, original, &o);
 }
 
-/* What is there of piece i and is not written over from `offset` to `end`. Of a short string that
- * is its own bytes, until the first write. False: missed. */
+/* Sets *left to the old contents of chunk `i`, or to nothing if the write from `offset` to `end`
+ * covers them completely. For a short string the old contents are borrowed until the first write.
+ * Returns false after a cache miss. */
 static bool chunk_remainder(struct view *v, const struct object *original, size_t i, size_t offset,
                             size_t end, struct bytes *left)
 {
@@ -200,8 +203,9 @@ static bool chunk_remainder(struct view *v, const struct object *original, size_
     return true;
 }
 
-/* `old`, a piece from `at` on, with `bytes` written over it that begin at `offset`. `room` has
- * space for a piece. */
+/* Returns the chunk `old`, which starts at string offset `at`, overwritten with `bytes`, which
+ * start at string offset `offset`. The result is built in `scratch`, which must hold a full
+ * chunk. */
 static struct bytes overlay(struct bytes old, size_t at, size_t offset, struct bytes bytes,
                             uint8_t *scratch)
 {
@@ -214,7 +218,8 @@ static struct bytes overlay(struct bytes old, size_t at, size_t offset, struct b
     return bytes_of(scratch, begin + n > old.size ? begin + n : old.size);
 }
 
-/* Of a string that was written in one piece although it is long, before there were any. */
+/* Handles a long string that an earlier version stored in its meta record: applies the write and
+ * stores the result in chunks. */
 static void rewrite_legacy_string(struct view *v, const struct object *original, size_t offset,
                                   struct bytes bytes, size_t size)
 {
@@ -255,7 +260,7 @@ bool string_value_write(struct view *v, const struct object *original, size_t of
     return true;
 }
 
-/* ---- ahead ---- */
+/* ---- staged strings ---- */
 
 static void staging_row(const struct staged_string *a, struct buf *row)
 {

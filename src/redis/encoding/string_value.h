@@ -1,10 +1,12 @@
-/* The bytes of a string, however they are stored.
+/* Access to the bytes of a Redis string, independent of its storage format.
  *
- * One of at most CONTENT_PIECE bytes lies in its meta record (redis/encoding/object.h), o->string.
- * A longer one lies in *pieces* of as much, each a record of its own, 's' objid, number:4
- * big-endian (shard/key_layout.h), and o->count is its size; what a piece lacks, or a piece that is
- * not there, is zeros. So to change, or to replace, a long string costs what is written, not what
- * is there. */
+ * A string of at most STRING_VALUE_CHUNK bytes is stored in o->string of its meta record
+ * (redis/encoding/object.h). A longer string is split into *chunks* of that size, and o->count is
+ * its length. Each chunk is a row with the key 's' objid number:4, big-endian (shard/key_layout.h).
+ * A missing chunk, or the missing tail of a chunk, reads as zeros.
+ *
+ * The cost of changing or replacing a long string therefore depends on the bytes written, not on
+ * the string's length. */
 #ifndef SYNOD_REDIS_ENCODING_STRING_VALUE_H
 #define SYNOD_REDIS_ENCODING_STRING_VALUE_H
 
@@ -12,57 +14,69 @@
 
 #define STRING_VALUE_CHUNK (64u << 10)
 
-/* o: a string, or OBJECT_NONE, which has no bytes. */
+/* Returns the string's length in bytes. `o` must be a string or OBJECT_NONE, which has length 0. */
 static inline size_t string_value_size(const struct object *o)
 {
     return o->objid ? (size_t)o->count : o->string.size;
 }
 
-/* Appends `size` bytes from `from` on, which it has, to `out`. False: the view missed. */
+/* Appends `size` bytes of the string, starting at offset `from`, to `out`. The range must lie
+ * within the string. Returns false after a cache miss. */
 bool string_value_read(struct view *v, const struct object *o, size_t from, size_t size,
                        struct buf *out);
-/* All of it, borrowed: from the view as view_get's, or from `room`, which is the caller's. */
+/* Sets *out to the whole string. A short string is borrowed from the view until the next write. A
+ * long string is assembled in `scratch`, which the caller owns. Returns false after a cache
+ * miss. */
 bool string_value_get(struct view *v, const struct object *o, struct buf *scratch,
                       struct bytes *out);
+/* Sets *equal to whether the string equals `other`. Returns false after a cache miss. */
 bool string_value_equals(struct view *v, const struct object *o, struct bytes other, bool *equal);
-/* What DIGEST says of it: XXH3, 64 bits. False: the view missed. */
+/* Computes the string's 64-bit XXH3 hash, as returned by DIGEST. Returns false after a cache
+ * miss. */
 bool string_value_digest(struct view *v, const struct object *o, uint64_t *digest);
-/* As one bulk string. */
+/* Writes `size` bytes of the string, starting at offset `from`, as one bulk string reply. */
 void string_value_reply(struct view *v, const struct object *o, size_t from, size_t size,
                         struct reply *out);
 
-/* Makes the key a string with these bytes, which are not the view's, whatever it was; expire_ms as
- * in struct object. `was` is what object_get gave. */
+/* Replaces the key's value, of any type, with a string. `bytes` must not point into the view.
+ * `original` is the result of object_get, and `expire_ms` is in Unix milliseconds or -1. */
 void string_value_put(struct view *v, const struct object *original, struct bytes bytes,
                       int64_t expire_ms);
-/* Writes `bytes`, which are not the view's, at `offset`; what then lies between is zeros, and the
- * expiry stays. `was` is a string or OBJECT_NONE. False: the view missed. */
+/* Overwrites the string with `bytes` at `offset`, padding any gap with zeros and keeping the
+ * expiry. `bytes` must not point into the view. `original` must be a string or OBJECT_NONE. Returns
+ * false after a cache miss. */
 bool string_value_write(struct view *v, const struct object *original, size_t offset,
                         struct bytes bytes);
 
-/* ---- ahead ---- */
+/* ---- staged strings ---- */
 
-#define STAGED_STRING_TTL_MS 60000 /* that it is kept: longer than any command is tried */
+/* lifetime of staged chunks; longer than any command is retried */
+#define STAGED_STRING_TTL_MS 60000
 
-/* A very long string is written piece by piece before the command that gives it to a key, so that
- * no entry of the log, and no turn, is as large: a prologue that nobody sees. A row says of the
- * pieces that they are nobody's (KEYS_AHEAD); it goes with the command, or, with them, when it
- * expires. */
+/* A very long string is *staged*: its chunks are written in several log entries before the command
+ * that assigns it to a key. This keeps each log entry and each event loop iteration small. Staged
+ * chunks are invisible to clients.
+ *
+ * A marker row (KEYS_STAGED) records that no key owns the chunks yet. The command deletes the
+ * marker. If the marker expires first, it is deleted together with the chunks. */
 struct staged_string {
-    struct bytes bytes; /* the command's argument */
+    struct bytes bytes; /* the command argument that is being staged */
     uint16_t slot;
-    uint64_t objid; /* 0: nothing is written yet */
+    uint64_t objid; /* 0 until the first chunk is written */
     int64_t until_ms;
     size_t written;
     bool used;
 };
 
-/* Writes the next `most` bytes, or so. */
+/* Writes the next chunks of a staged string: about `max` bytes, rounded up to whole chunks. The
+ * first call also writes the marker row. */
 void staged_string_write(struct view *v, struct staged_string *a, size_t max);
-/* Around the command, in its view: content_put then finds what is written. Where it has expired
- * meanwhile, or FLUSHALL came, the command writes all by itself. */
+/* Call these before and after the command, on the command's view. In between, string_value_put uses
+ * the staged chunks instead of writing them again. If the chunks have expired or FLUSHALL has
+ * removed them, the command writes the whole string itself. */
 void staged_string_open(struct view *v, struct staged_string *a);
 void staged_string_close(struct view *v);
+/* Deletes the expired marker row `row` and the staged chunks that it refers to. */
 void staged_string_expire(struct view *v, struct bytes row);
 
 #endif

@@ -22,7 +22,8 @@ bool zset_score_parse(struct bytes text, double *score)
     errno = 0;
     double v = strtod(copy, &end);
     if (end != copy + text.size || isnan(v)) return false;
-    if (errno == ERANGE && (isinf(v) || v == 0)) return false; /* "inf" is a number, 1e400 not */
+    /* "inf" is valid, but 1e400 is not */
+    if (errno == ERANGE && (isinf(v) || v == 0)) return false;
     *score = v;
     return true;
 }
@@ -60,7 +61,7 @@ int zset_compare(const void *a, const void *b)
     return bytes_compare(x->member, y->member);
 }
 
-/* ---- keys of entries: on the stack, if they are as short as most ---- */
+/* ---- map keys, built on the stack if they are short ---- */
 
 struct entry_key {
     struct buf buf;
@@ -148,7 +149,7 @@ bool zset_rank(struct collection *c, const struct zset_entry *entry, uint64_t *r
     return found;
 }
 
-/* ---- the map by member ---- */
+/* ---- the index by member ---- */
 
 struct hashed {
     uint64_t hash;
@@ -162,7 +163,7 @@ static int by_hash(const void *a, const void *b)
     return bytes_compare(x->entry->member, y->entry->member);
 }
 
-/* Puts all members into the empty map[1]: in its order, so that its runs are full. */
+/* Fills the empty map[1]. The members are appended in hash order, so that its runs end up full. */
 static bool index_fill(struct collection *c, const struct zset_entry *entries, size_t count)
 {
     struct counted_map *e = &c->map[1];
@@ -184,7 +185,7 @@ static bool index_fill(struct collection *c, const struct zset_entry *entries, s
     return ok;
 }
 
-/* All entries of map[0], which a change of the other map leaves where they are. */
+/* Builds the index from map[0]. The borrowed members stay valid, because only map[1] changes. */
 static bool index_build(struct collection *c)
 {
     struct counted_map *e = &c->map[0];
@@ -198,7 +199,7 @@ static bool index_build(struct collection *c)
     return ok;
 }
 
-/* Z2, after map[0] has changed. */
+/* Restores invariant Z2 after map[0] has changed. */
 static bool index_maintain(struct collection *c)
 {
     struct counted_map *all = &c->map[0], *index = &c->map[1];
@@ -208,7 +209,7 @@ static bool index_maintain(struct collection *c)
     return true;
 }
 
-/* f: what zset_look said of the member. */
+/* `f` is the result of zset_lookup for the member. */
 static bool index_put(struct collection *c, const struct zset_entry *entry, struct zset_found *f)
 {
     struct counted_map *e = &c->map[1];
@@ -226,7 +227,7 @@ static bool index_remove(struct collection *c, struct bytes member)
            counted_map_remove(&c->map[1], p.rank, 1);
 }
 
-/* ---- changing ---- */
+/* ---- modification ---- */
 
 static bool order_add(struct collection *c, const struct zset_entry *entry)
 {
@@ -255,8 +256,8 @@ bool zset_remove(struct collection *c, const struct zset_entry *entry)
     return order_remove(c, entry) && index_maintain(c);
 }
 
-/* All but these: what stays is written anew, and all that was there goes at once. It must be the
- * first change of the collection. */
+/* Removes a large range by writing the remaining entries as a new object and discarding the old one
+ * as a whole. This must be the first change to the collection. */
 static bool remove_most(struct collection *c, uint64_t from, uint64_t count)
 {
     struct counted_map *e = &c->map[0];
@@ -325,7 +326,7 @@ bool zset_store(struct view *v, const struct object *o, const struct zset_entry 
     return ok;
 }
 
-/* ---- looking over ---- */
+/* ---- invariant checks ---- */
 
 bool zset_is_valid(struct collection *c)
 {
@@ -342,7 +343,7 @@ bool zset_is_valid(struct collection *c)
     return true;
 }
 
-/* ---- answering ---- */
+/* ---- replies ---- */
 
 void zset_reply_head(struct reply *out, uint64_t count, bool scores)
 {

@@ -1,16 +1,18 @@
-/* Sorted sets as they lie in a collection (redis/encoding/collection.h):
+/* Storage of sorted sets in two counted maps (redis/encoding/collection.h):
  *
- *   map[0]  in order of score, then member: score:8, member -> nothing
- *   map[1]  by member: hash:8, member -> score:8
+ *   map[0]  ordered by score, then member: score:8, member -> empty
+ *   map[1]  the index by member:           hash:8, member -> score:8
  *
- * A score is written so that the order of bytes is that of numbers: big-endian, with the sign
- * turned, of negative ones all bits; -0.0 is 0, as in Redis's small sets. A hash is
- * hash64(member, 0), big-endian.
+ * A score is encoded so that byte order equals numeric order: big-endian, with the sign bit
+ * flipped, or with all bits flipped if it is negative. -0.0 is stored as 0, as in Redis's small
+ * sorted sets. The hash is hash64(member, 0), big-endian.
  *
- * Z1 map[1] has all members or none.
- * Z2 It has all if map[0] has several runs; none if that is one of at most ZSET_SHORT bytes, which
- *    is walked over instead. In between it stays as it was, so that a set that grows and shrinks by
- *    a member does not make and drop it all the time. */
+ * Invariants:
+ * Z1 map[1] contains either all members or none.
+ * Z2 map[1] contains all members if map[0] has more than one run (tree node). It is empty if map[0]
+ * is a single run of at most ZSET_UNINDEXED_BYTES bytes; lookups then scan map[0]. Between these
+ * sizes it keeps its state, so that a set whose size hovers at a threshold does not rebuild the
+ * index repeatedly. */
 #ifndef SYNOD_REDIS_ENCODING_ZSET_H
 #define SYNOD_REDIS_ENCODING_ZSET_H
 
@@ -23,9 +25,10 @@ struct zset_entry {
     struct bytes member;
 };
 
-/* A score as Redis reads it: all of the text a number, not NaN. */
+/* Parses a score as Redis does. Returns false unless the whole text is a number other than NaN. */
 bool zset_score_parse(struct bytes text, double *score);
-/* A score as it is written, as a number. Plus one: behind all of this score. */
+/* Returns the stored encoding of a score, as an integer that sorts like the score. That integer
+ * plus one sorts after all entries with this score. */
 uint64_t zset_order(double score);
 
 static inline bool zset_get(struct view *v, struct bytes key, struct collection *c,
@@ -34,55 +37,63 @@ static inline bool zset_get(struct view *v, struct bytes key, struct collection 
     return collection_get(v, key, OBJECT_ZSET, c, out);
 }
 
-/* ---- reading: false where there is no such member, or the view missed ---- */
+/* ---- lookup ----
+ * Each function returns false if there is no such member, or after a cache miss. */
 
 bool zset_find(struct collection *c, struct bytes member, double *score);
-/* The same, for who may put it then. */
+/* The result of zset_lookup, a lookup by member that a following zset_put can reuse. */
 struct zset_found {
     bool exists;
     double score;
-    struct counted_map_cursor cursor; /* its own, or where it belongs, by its hash */
+    struct counted_map_cursor cursor; /* the member's entry or insertion point in map[1] */
 };
 bool zset_lookup(struct collection *c, struct bytes member, struct zset_found *f);
-/* Where the member with this score stands. */
+/* Sets *rank to the 0-based rank of `entry`, whose score must be the member's current score. */
 bool zset_rank(struct collection *c, const struct zset_entry *entry, uint64_t *rank);
-/* The entry at a place in map[0], and in map[1]; borrowed as that is. */
+/* Decode the entry at a cursor in map[0] (zset_at) or in map[1] (zset_at_hash). The member is
+ * borrowed like the cursor's key. */
 struct zset_entry zset_at(const struct counted_map_cursor *p);
 struct zset_entry zset_at_hash(const struct counted_map_cursor *p);
-/* The same of a set's member (redis/types/sets.c), which is in map[0] too, by its hash. */
+/* Returns true if the plain, unsorted set `c` (redis/types/sets.c) contains `member`. A plain set
+ * keeps its members in map[0], ordered by hash. */
 bool zset_find_plain(struct collection *c, struct bytes member);
 
-/* So many of its members are about to be read: rows that are not in
- * memory are fetched together then, where that is worth it. */
+/* Declares that about `count` members will be read. If that is a large enough part of the set, a
+ * cache miss fetches all its rows at once. */
 static inline void zset_prefetch_hint(struct collection *c, uint64_t count)
 {
     c->rows.prefetch_all = count >= c->map[0].count / 256;
 }
 
-/* ---- changing: members given are not the set's own. False: the view missed ---- */
+/* ---- modification ----
+ * The members passed in must not point into the set itself. Each function returns false after a
+ * cache miss. */
 
-/* A new member, or another score of one that is there; f is what zset_look said of it, and nothing
- * has changed since. */
+/* Adds a member or changes its score. `f` must be the result of zset_lookup for this member, with
+ * no change to the set since then. */
 bool zset_put(struct collection *c, const struct zset_entry *entry, struct zset_found *f);
 bool zset_remove(struct collection *c, const struct zset_entry *entry);
-/* `count` entries from rank `from` on, which are there. Nothing may have changed before. */
+/* Removes `count` entries, starting at rank `from`. The whole range must exist, and this must be
+ * the first change since the collection was opened. */
 bool zset_remove_ranks(struct collection *c, uint64_t from, uint64_t count);
-/* Into an empty one: entries in order, each member once. They may be borrowed from the view. */
+/* Fills an empty sorted set. The entries must be sorted and have distinct members. They may be
+ * borrowed from the view. */
 bool zset_fill(struct collection *c, const struct zset_entry *entries, size_t count);
-/* Makes the key `o` (as object_get gave it, before the entries were read) a sorted set of these, or
- * no key at all if there are none, whatever it was. */
+/* Replaces the key's value, of any type, with a sorted set of `entries` (sorted and distinct), or
+ * deletes the key if `count` is 0. `o` is the result of an object_get that was made before the
+ * entries were read. */
 bool zset_store(struct view *v, const struct object *o, const struct zset_entry *entries,
                 size_t count);
-/* Their order: by score, then member. For qsort. */
+/* qsort comparator for struct zset_entry: orders by score, then by member. */
 int zset_compare(const void *a, const void *b);
 
-/* Z1, Z2, and that both maps say the same. For tests: reads all. */
+/* For tests: reads the whole set and returns true if Z1 and Z2 hold and both maps agree. */
 bool zset_is_valid(struct collection *c);
 
-/* ---- answering ---- */
+/* ---- replies ---- */
 
-/* So many members, with scores or without: with them, one array of both in RESP2 and one of pairs
- * in RESP3. */
+/* Writes the array header for `count` members; write each member with zset_reply. With scores, the
+ * reply is a flat array of members and scores in RESP2, and an array of pairs in RESP3. */
 void zset_reply_head(struct reply *out, uint64_t count, bool scores);
 void zset_reply(struct reply *out, const struct zset_entry *entry, bool scores);
 

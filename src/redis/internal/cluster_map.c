@@ -1,11 +1,11 @@
-/* SYNOD MAP, NODE, GROUP and SET: changes of the cluster map (ring/ring.h). They are commands like
- * any other, evaluated at the leader of group 0 over the view of its rows: so a change is
- * replicated, linearizable, and answered when it is chosen. Every check comes before the first
- * write.
+/* SYNOD MAP, NODE, GROUP and SET: the commands that change the cluster map (ring/ring.h).
  *
- * MAP is what nodes say to each other (CMD_INTERNAL): a node that joins, a leader that reports its
- * group's members, the driver that moves things (node/cluster/placement_driver.c). The others are
- * the operator's. */
+ * The leader of group 0 evaluates them like any other command, so a change is replicated and
+ * linearizable, and its reply is sent once it is chosen. Every check comes before the first write.
+ *
+ * SYNOD MAP is internal. It is sent by a joining node, by a leader that reports its group's
+ * members, and by the placement driver (node/cluster/placement_driver.c). The other commands are
+ * for operators. */
 #include "base/mutant.h"
 #include "redis/acl/users.h"
 #include "redis/command/notify.h"
@@ -15,7 +15,8 @@
 
 #include <string.h>
 
-#define ERR_BAD_ROW "ERR not a row of the cluster map"
+#define ERR_BAD_ROW                                                                                \
+    "ERR malformed cluster map row in an internal SYNOD MAP request; this is a bug in synod"
 
 static bool text_arg(struct bytes from, char *to, size_t size)
 {
@@ -25,9 +26,10 @@ static bool text_arg(struct bytes from, char *to, size_t size)
     return true;
 }
 
-/* ---- the nodes' part ---- */
+/* ---- commands sent by nodes ---- */
 
-/* MAP BOOT row...: the first map of a cluster, once. */
+/* MAP BOOT row...: writes the first map of a cluster. The node and group rows are written only if
+ * there is no map yet. */
 static void map_boot(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct ring_row row;
@@ -49,7 +51,8 @@ static void map_boot(struct view *v, const struct cmd_args *a, struct reply *out
 
 struct join_search {
     const struct ring_node *joining;
-    struct ring_node same_disk, same_address; /* of that disk; at that address, with another disk */
+    /* existing nodes with the same disk id, and with the same address but another disk */
+    struct ring_node same_disk, same_address;
 };
 
 static void join_visit(void *ctx, const struct ring_node *n)
@@ -70,7 +73,8 @@ static void join_rows(struct map_change *c, struct join_search *j, struct ring_n
         n->drained = j->same_disk.drained;
         n->witness = j->same_disk.witness;
         n->since_ms = j->same_disk.since_ms;
-        /* The first word on it counts; after that it is the operator's (NODE CAPACITY). */
+        /* The node's own capacity counts only the first time. Later only NODE CAPACITY changes
+         * it. */
         if (j->same_disk.client[0]) n->capacity = j->same_disk.capacity;
     } else {
         n->id = c->settings.next_node++;
@@ -80,11 +84,11 @@ static void join_rows(struct map_change *c, struct join_search *j, struct ring_n
     bool again = j->same_disk.id && j->same_address.state == RING_NODE_DEAD &&
                  !strcmp(j->same_disk.peer, n->peer);
     if (j->same_disk.id && j->same_address.id &&
-        !again) { /* one of the two has moved; the other says where it is now */
+        !again) { /* an address changed; the other node will report its new one */
         j->same_address.peer[0] = 0;
         map_put_node(c, &j->same_address);
-    } else if (j->same_address.id &&
-               j->same_address.state != RING_NODE_DEAD) { /* its disk is lost */
+        /* the previous node at this address has lost its disk */
+    } else if (j->same_address.id && j->same_address.state != RING_NODE_DEAD) {
         j->same_address.drained =
             j->same_address.state == RING_NODE_DRAINING || j->same_address.drained;
         j->same_address.state = RING_NODE_DEAD;
@@ -94,9 +98,10 @@ static void join_rows(struct map_change *c, struct join_search *j, struct ring_n
     map_put_node(c, n);
 }
 
-/* MAP JOIN disk capacity peer client http zone [witness]: the id of the node with this data
- * directory, which is new or known. A new directory at the address of a node that is down is that
- * node's, rebuilt: the old one is given up, for its disk can never come back under that address. */
+/* MAP JOIN disk capacity peer client http zone [witness]: replies with the node id for this data
+ * directory, which may be new or already known. A new directory at the address of a node that is
+ * down replaces that node. The old node is declared dead, because its disk can never return at that
+ * address. */
 static void map_join(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
@@ -119,14 +124,18 @@ static void map_join(struct view *v, const struct cmd_args *a, struct reply *out
     if (!map_visit(v, &(struct map_visitor){.node = join_visit, .ctx = &j})) return;
     if (j.same_disk.state == RING_NODE_REMOVED)
         reply_errorf(out,
-                     "REMOVED node %u was removed from this cluster; use an empty data directory "
-                     "to join anew",
+                     "REMOVED node %u was removed from this cluster; to join as a new node, start "
+                     "with an empty data directory",
                      j.same_disk.id);
     else if (!j.same_disk.id && j.same_address.id && ring_node_is_live(&j.same_address))
-        reply_errorf(out, "INUSE node %u is alive at %s; give the new node an address of its own",
-                     j.same_address.id, n.peer);
+        reply_errorf(
+            out, "INUSE node %u is still running at %s; give the new node a different peer address",
+            j.same_address.id, n.peer);
     else if (!j.same_disk.id && c.settings.next_node > RING_NODES_MAX)
-        reply_errorf(out, "FULL this cluster has given out all of its %d node ids", RING_NODES_MAX);
+        reply_errorf(out,
+                     "FULL cannot join: this cluster has used all of its %d node ids, and ids are "
+                     "never reused",
+                     RING_NODES_MAX);
     else {
         join_rows(&c, &j, &n);
         map_change_end(&c);
@@ -134,8 +143,7 @@ static void map_join(struct view *v, const struct cmd_args *a, struct reply *out
     }
 }
 
-/* MAP NODE id: the row's addresses and disk are filled in by the node itself (founding nodes know
- * only each other's peer addresses). MAP STATE id state: the driver's word on who lives. */
+/* MAP STATE id state: the placement driver records whether a node is serving, down or dead. */
 static void map_state(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
@@ -162,7 +170,7 @@ static void map_state(struct view *v, const struct cmd_args *a, struct reply *ou
     reply_ok(out);
 }
 
-/* MAP REPORT row: a leader says what its group's configuration is. */
+/* MAP REPORT row: a leader reports the configuration of its group. */
 static void map_report(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
@@ -189,9 +197,10 @@ static void map_report(struct view *v, const struct cmd_args *a, struct reply *o
     reply_ok(out);
 }
 
-/* MAP BORN parent at: the parent made its upper half a group. Its members are the parent's until
- * its own leader reports: by then it may have others, and who is not in a reported configuration
- * lets go of its replica. */
+/* MAP BORN parent at: records that the parent group has split at slot `at`, and that its upper half
+ * is now a group. The child gets the parent's members, unless its own leader has already reported.
+ * That report must not be overwritten: the members may have changed since the split, and a node
+ * that is missing from the recorded configuration deletes its replica. */
 static void map_split_done(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
@@ -216,7 +225,7 @@ static void map_split_done(struct view *v, const struct cmd_args *a, struct repl
     reply_ok(out);
 }
 
-/* MAP TARGET group node...: the nodes that are to hold the group's voters. */
+/* MAP TARGET group node...: sets the nodes that should hold the group's voters. */
 static void map_target(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
@@ -233,13 +242,14 @@ static void map_target(struct view *v, const struct cmd_args *a, struct reply *o
     for (uint32_t i = 4; i < a->count; i++) {
         if (!arg_i64(&c, a, i, &node) || !map_get_node(&c, node, &n)) return;
         if (ring_group_is_target(&g, (uint16_t)node)) {
-            reply_errorf(out, "ERR node %lld is named twice; a group has one replica a node",
-                         (long long)node);
+            reply_errorf(
+                out, "ERR node %lld is listed twice; a node can hold only one replica of a group",
+                (long long)node);
             return;
         }
         g.target[g.target_count++] = (uint16_t)node;
     }
-    map_put_group(&c, &g); /* reached or not is for the leader to say: it knows its members */
+    map_put_group(&c, &g); /* only the group's leader knows whether the target has been reached */
     map_change_end(&c);
     reply_ok(out);
 }
@@ -255,8 +265,10 @@ static void map_leader(struct view *v, const struct cmd_args *a, struct reply *o
     int at =
         node > 0 && node <= RING_NODES_MAX ? paxos_config_member(&g.config, (uint16_t)node) : -1;
     if (at < 0 || g.config.member[at].role != PAXOS_VOTER) {
-        reply_errorf(out, "ERR node %lld has no voting replica of group %lld", (long long)node,
-                     (long long)id);
+        reply_errorf(out,
+                     "ERR node %lld has no voting replica of group %lld, so it cannot lead it; run "
+                     "`synod group list` to see the replicas",
+                     (long long)node, (long long)id);
         return;
     }
     if (g.leader != node) {
@@ -269,7 +281,7 @@ static void map_leader(struct view *v, const struct cmd_args *a, struct reply *o
 
 static void cmd_group(struct view *v, const struct cmd_args *a, struct reply *out);
 
-/* EVENTS letters */
+/* MAP EVENTS letters: sets notify-keyspace-events for the whole cluster. */
 static void map_events(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
@@ -283,7 +295,7 @@ static void map_events(struct view *v, const struct cmd_args *a, struct reply *o
     reply_ok(out);
 }
 
-/* LEVEL n: all nodes can work at it. */
+/* MAP LEVEL n: raises the cluster version to n, which all nodes support. */
 static void map_cluster_version(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
@@ -326,18 +338,19 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
     reply_error(out, ERR_SYNTAX);
 }
 
-/* ---- the operator's part: nodes ---- */
+/* ---- operator commands on nodes ---- */
 
-/* What a node's leaving would mean. */
+/* The consequences of draining or removing a node. */
 struct leaving {
     uint16_t node;
-    uint32_t replica_count; /* groups with a replica on it */
-    uint32_t serving;       /* other nodes that take data */
-    bool witness;           /* another one takes witnesses */
-    uint32_t moving;        /* groups whose members are changing: their last report may be old */
-    uint32_t endangered;    /* a group that would be without a majority while it is rebuilt */
+    uint32_t replica_count; /* groups that have a replica on the node */
+    uint32_t serving;       /* other serving nodes that can hold data */
+    bool witness;           /* another serving node is a witness node */
+    uint32_t moving; /* groups whose members are changing, so their last report may be outdated */
+    /* if `danger` is set, a group that would have no live majority without the node */
+    uint32_t endangered;
     bool danger;
-    uint64_t alive; /* bit per node */
+    uint64_t alive; /* bit set of the other live nodes */
 };
 
 static void leaving_node(void *ctx, const struct ring_node *n)
@@ -368,27 +381,28 @@ static void leaving_group(void *ctx, const struct ring_group *g)
 
 static bool leaving_compute(struct map_change *c, struct leaving *l)
 {
-    /* Nodes first: their rows come behind the groups' ('g' < 'n'). */
+    /* Two passes, because the nodes are needed first but their rows sort after the groups' ('g' <
+     * 'n'). */
     return map_visit(c->v, &(struct map_visitor){.node = leaving_node, .ctx = l}) &&
            map_visit(c->v, &(struct map_visitor){.group = leaving_group, .ctx = l});
 }
 
 static bool leaving_refused(struct map_change *c, const struct leaving *l, const char *operation)
 {
-    bool tie = l->witness && l->serving >= 2 && l->serving % 2 == 0; /* placement.h, R8 */
+    /* a witness counts as a replica: placement.h, R8 */
+    bool tie = l->witness && l->serving >= 2 && l->serving % 2 == 0;
     if (l->replica_count && l->serving + tie < c->settings.replicas) {
         reply_errorf(c->out,
-                     "REFUSED %s node %u would leave %u nodes for groups of %u replicas; let "
-                     "another node join first%s",
+                     "REFUSED %s node %u would leave %u nodes for groups of %u replicas; add "
+                     "another node first%s",
                      operation, l->node, l->serving, c->settings.replicas,
-                     l->serving ? ", or have fewer: `synod set replicas N`" : "");
+                     l->serving ? ", or lower the replica count with `synod set replicas N`" : "");
         return true;
     }
     if (l->danger) {
         reply_errorf(c->out,
-                     "REFUSED %s node %u: group %u would have no majority left alive; bring the "
-                     "nodes that are down "
-                     "back first",
+                     "REFUSED %s node %u would leave group %u without a live majority; restart the "
+                     "nodes that are down first",
                      operation, l->node, l->endangered);
         return true;
     }
@@ -413,10 +427,10 @@ static void node_drain(struct map_change *c, struct ring_node *n)
         return;
     }
     if (n->state != RING_NODE_SERVING && n->state != RING_NODE_JOINING) {
-        reply_errorf(
-            c->out,
-            "REFUSED node %u is %s, there is nothing to drain; `synod node remove %u` gives it up",
-            n->id, ring_node_state_name(n->state), n->id);
+        reply_errorf(c->out,
+                     "REFUSED node %u is %s, so it cannot be drained; to give it up, run `synod "
+                     "node remove %u`",
+                     n->id, ring_node_state_name(n->state), n->id);
         return;
     }
     if (!leaving_compute(c, &l) || leaving_refused(c, &l, "draining")) return;
@@ -433,8 +447,8 @@ static void node_remove(struct map_change *c, struct ring_node *n)
     if (!leaving_compute(c, &l)) return;
     if (l.replica_count == 0 && l.moving) {
         reply_errorf(c->out,
-                     "TRYAGAIN %u groups are being moved, perhaps to node %u; remove it when they "
-                     "have settled",
+                     "TRYAGAIN %u groups are being moved, possibly to node %u; remove the node "
+                     "after the moves have finished",
                      l.moving, n->id);
         return;
     }
@@ -442,21 +456,21 @@ static void node_remove(struct map_change *c, struct ring_node *n)
         node_set_state(c, n, RING_NODE_REMOVED);
         return;
     }
-    if (n->state == RING_NODE_DRAINING) { /* empty by its groups' own word, perhaps: reports lag */
+    if (n->state == RING_NODE_DRAINING) { /* the node may already be empty, because reports lag */
         reply_errorf(c->out,
-                     "TRYAGAIN node %u still holds %u replicas, which are on their way to other "
+                     "TRYAGAIN node %u still holds %u replicas, which are being moved to other "
                      "nodes; remove it when it is empty",
                      n->id, l.replica_count);
         return;
     }
     if (ring_node_is_live(n)) {
         reply_errorf(c->out,
-                     "REFUSED node %u still holds %u replicas; `synod node drain %u` first, and "
-                     "wait until it is empty",
+                     "REFUSED node %u still holds %u replicas; run `synod node drain %u` first, "
+                     "and wait until the node is empty",
                      n->id, l.replica_count, n->id);
         return;
     }
-    if (leaving_refused(c, &l, "giving up")) return;
+    if (leaving_refused(c, &l, "removing")) return;
     if (n->state != RING_NODE_DEAD) {
         n->state = RING_NODE_DEAD;
         n->since_ms = c->v->now_ms;
@@ -464,8 +478,8 @@ static void node_remove(struct map_change *c, struct ring_node *n)
         map_change_end(c);
     }
     reply_errorf(c->out,
-                 "TRYAGAIN node %u is given up; its %u replicas are being rebuilt elsewhere, "
-                 "remove it when none is left",
+                 "TRYAGAIN node %u is marked as dead, and its %u replicas are being rebuilt on "
+                 "other nodes; repeat the removal when none is left",
                  n->id, l.replica_count);
 }
 
@@ -485,12 +499,13 @@ static void cmd_node(struct view *v, const struct cmd_args *a, struct reply *out
         if (n.state == RING_NODE_DRAINING)
             node_set_state(&c, &n, RING_NODE_SERVING);
         else
-            reply_errorf(out, "REFUSED node %u is %s, not draining", n.id,
-                         ring_node_state_name(n.state));
+            reply_errorf(out, "REFUSED node %u is %s, not draining, so there is no drain to cancel",
+                         n.id, ring_node_state_name(n.state));
     } else if (arg_is(a, 2, "capacity") && a->count == 5) {
         if (!arg_i64(&c, a, 4, &capacity)) return;
         if (capacity < 1 || capacity > 1000000) {
-            reply_error(out, "ERR a capacity is 1 to 1000000; 100 is one share");
+            reply_error(out, "ERR a capacity must be between 1 and 1000000; it is a relative "
+                             "weight, and the default is 100");
             return;
         }
         n.capacity = (uint32_t)capacity;
@@ -503,7 +518,7 @@ static void cmd_node(struct view *v, const struct cmd_args *a, struct reply *out
     }
 }
 
-/* ---- the operator's part: groups ---- */
+/* ---- operator commands on groups ---- */
 
 static void group_move(struct map_change *c, struct ring_group *g, const struct cmd_args *a)
 {
@@ -515,10 +530,12 @@ static void group_move(struct map_change *c, struct ring_group *g, const struct 
         from > 0 && from <= RING_NODES_MAX ? paxos_config_member(&g->config, (uint16_t)from) : -1;
     if (at < 0 || paxos_config_member(&g->config, n.id) >= 0 || n.state != RING_NODE_SERVING) {
         reply_errorf(c->out,
-                     at < 0 ? "ERR node %lld has no replica of group %u"
+                     at < 0 ? "ERR node %lld has no replica of group %u to move; run `synod group "
+                              "list` to see the replicas"
                      : n.state != RING_NODE_SERVING
-                         ? "REFUSED node %lld is not serving (group %u)"
-                         : "ERR node %lld has a replica of group %u already",
+                         ? "REFUSED node %lld is not serving, so it cannot receive a replica of "
+                           "group %u; choose another node"
+                         : "ERR node %lld already has a replica of group %u; choose another node",
                      (long long)(at < 0 ? from : to), g->id);
         return;
     }
@@ -526,13 +543,14 @@ static void group_move(struct map_change *c, struct ring_group *g, const struct 
     if (!ring_can_add_replica(&g->config)) {
         reply_errorf(c->out,
                      "REFUSED group %u has used all its replica ids, so its replicas cannot be "
-                     "moved; see docs/LIMITS.md",
+                     "moved; see docs/reference/limits.md",
                      g->id);
         return;
     }
     if (n.witness != old.witness) {
-        reply_errorf(c->out, "REFUSED node %u is a witness, and the replica to be moved %s",
-                     n.witness ? n.id : old.id, n.witness ? "is none" : "stays one");
+        reply_errorf(c->out, "REFUSED node %u is a witness node, and %s", n.witness ? n.id : old.id,
+                     n.witness ? "cannot receive a data replica; choose a data node"
+                               : "its replica can move only to another witness node");
         return;
     }
     for (int i = 0; i < g->config.count; i++)
@@ -549,10 +567,13 @@ static void group_split(struct map_change *c, struct ring_group *g, const struct
     if (!map_check_group_idle(c, g)) return;
     if (at <= g->slot_lo || at >= g->slot_hi) {
         reply_errorf(c->out,
-                     "ERR group %u has slots %u to %u; split it at a slot above the first of them",
+                     "ERR group %u has slots %u to %u; the split slot must be in that range and "
+                     "above its first slot",
                      g->id, g->slot_lo, g->slot_hi - 1);
     } else if (c->settings.next_group >= RING_GROUPS_MAX) {
-        reply_errorf(c->out, "ERR there are %d groups, which is the limit", RING_GROUPS_MAX);
+        reply_errorf(c->out,
+                     "ERR there are %d groups, which is the limit; no further split is possible",
+                     RING_GROUPS_MAX);
     } else {
         struct ring_group child = {.id = c->settings.next_group++,
                                    .state = RING_GROUP_CREATING,
@@ -607,9 +628,9 @@ static void cmd_set(struct view *v, const struct cmd_args *a, struct reply *out)
     else if (arg_is(a, 2, "merge-keys") && value >= 0)
         c.settings.merge_keys = (uint64_t)value;
     else {
-        reply_error(out, "ERR settings: replicas 1-5, grace-ms 1000-86400000, moves-max 0-16384 (0 "
-                         "stops all moves), "
-                         "split-keys n, split-ops n, merge-keys n (0: never)");
+        reply_error(out, "ERR unknown setting or value out of range; the settings are replicas "
+                         "1-5, grace-ms 1000-86400000, moves-max 0-16384 (0 stops all moves), and "
+                         "split-keys, split-ops and merge-keys (0 disables each)");
         return;
     }
     c.settings.epoch++;
@@ -625,7 +646,7 @@ static void cmd_set(struct view *v, const struct cmd_args *a, struct reply *out)
             "O(N) where N is the number of nodes and groups", summary, syntax                      \
     }
 
-/* What nodes send each other of a client's transaction (redis/command/multi.h). */
+/* A row for the internal form of a client's MULTI/EXEC (redis/command/multi.h). */
 #define TRANSACTION(name, flags, fn, summary, ...)                                                 \
     {                                                                                              \
         name, "synod", -3, CMD_INTERNAL | CMD_NOSCRIPT | (flags), 0, 0, 0, CMD_FANOUT_NONE, fn,    \
@@ -634,29 +655,30 @@ static void cmd_set(struct view *v, const struct cmd_args *a, struct reply *out)
     }
 
 const struct command ring_commands[] = {
-    TRANSACTION("exec", CMD_WRITE | CMD_DENYOOM, multi_exec, "A transaction", .kind = CMD_IS_BATCH),
-    TRANSACTION("exec-free", CMD_WRITE, multi_exec, "A transaction that needs no room",
+    TRANSACTION("exec", CMD_WRITE | CMD_DENYOOM, multi_exec, "Runs a transaction",
                 .kind = CMD_IS_BATCH),
-    TRANSACTION("exec-read", CMD_READONLY, multi_exec, "A transaction that only reads",
+    TRANSACTION("exec-free", CMD_WRITE, multi_exec,
+                "Runs a transaction that is allowed on a full disk", .kind = CMD_IS_BATCH),
+    TRANSACTION("exec-read", CMD_READONLY, multi_exec, "Runs a read-only transaction",
                 .kind = CMD_IS_BATCH),
-    SYSTEM(
-        "group", -4, 0, cmd_group,
-        "Move a replica, split a group at a slot, merge it with the next, or hand its leadership "
-        "over",
-        "<MOVE id from to | SPLIT id [slot] | MERGE id | TRANSFER id node>"),
-    SYSTEM("map", -3, CMD_INTERNAL, cmd_map, "What nodes tell the keeper of the cluster map", ""),
-    SYSTEM("node", -4, 0, cmd_node, "Drain a node, take it back, remove it, or weigh it",
+    SYSTEM("group", -4, 0, cmd_group,
+           "Moves a replica of a group, splits the group at a slot, merges it with the next group, "
+           "or transfers its leadership",
+           "<MOVE id from to | SPLIT id [slot] | MERGE id | TRANSFER id node>"),
+    SYSTEM("map", -3, CMD_INTERNAL, cmd_map, "Changes the cluster map on behalf of a node", ""),
+    SYSTEM("node", -4, 0, cmd_node,
+           "Drains a node, cancels a drain, removes a node, or sets its capacity",
            "<DRAIN id | UNDRAIN id | REMOVE id | CAPACITY id n>"),
     {"once", "synod", -4, CMD_INTERNAL | CMD_NOSCRIPT | CMD_WRITE | CMD_DENYOOM, 0, 0, 0,
-     CMD_FANOUT_NONE, idempotency_run, "cluster", "synod 0.1", "The command's",
-     "A request that is done once, however often it is sent", "", .kind = CMD_IS_ONCE},
-    SYSTEM("set", 4, 0, cmd_set, "Change a setting of the cluster",
+     CMD_FANOUT_NONE, idempotency_run, "cluster", "synod 0.1", "That of the wrapped command",
+     "Runs a request at most once per idempotency token", "", .kind = CMD_IS_ONCE},
+    SYSTEM("set", 4, 0, cmd_set, "Changes a cluster-wide setting",
            "<replicas | grace-ms | moves-max | split-keys | split-ops | merge-keys> value"),
     {"watch", "synod", -3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY, 2, -1, 1, CMD_FANOUT_NONE,
-     multi_watch, "cluster", "synod 0.1", "O(1) for every key", "Is a key written to from here on?",
-     "key [key ...]"},
+     multi_watch, "cluster", "synod 0.1", "O(1) for every key",
+     "Starts watching keys of one group, and returns their versions", "key [key ...]"},
     {"watch-all", "synod", -3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY, 2, -1, 1,
      CMD_FANOUT_CONCAT, multi_watch, "cluster", "synod 0.1", "O(1) for every key",
-     "Is a key written to from here on?", "key [key ...]"},
+     "Starts watching keys of several groups, and returns their versions", "key [key ...]"},
 };
 const size_t ring_command_count = sizeof ring_commands / sizeof *ring_commands;

@@ -1,12 +1,17 @@
-/* Merging as the map sees it. A group takes its right neighbour over: MERGE marks both; the right
- * one's leader brings its replicas to the left one's nodes, seals it, and says where (SEALED) once
- * all of its members have that on disk. Up to then it may call it off (OPEN); from then on the left
- * one's leader makes it one group, and says so (MERGED). */
+/* The cluster map's part in merging two groups. A group absorbs its right neighbour, which holds
+ * the following slots.
+ *
+ * 1. MAP MERGE marks both groups.
+ * 2. The right group's leader moves its replicas to the left group's nodes, and seals the group,
+ *    which stops all reads and writes.
+ * 3. Once all members have the seal on disk, that leader reports its position with MAP SEALED.
+ *    Until then it may cancel the merge with MAP OPEN.
+ * 4. The left group's leader takes over the slots, and reports that with MAP MERGED. */
 #include "redis/internal/cluster_map_rows.h"
 
 struct neighbour {
-    uint16_t slot;      /* wanted: the one that begins here, */
-    uint32_t merged_id; /* or that is to take this one over; 0: by the slot */
+    uint16_t slot;      /* find the group that starts at this slot */
+    uint32_t merged_id; /* if not 0, find the group that is absorbing this group instead */
     struct ring_group found;
     bool exists;
 };
@@ -42,7 +47,8 @@ static void target_put(struct ring_group *g, const struct paxos_config *at)
         if (at->member[i].role != PAXOS_LEARNER) g->target[g->target_count++] = at->member[i].node;
 }
 
-/* MAP MERGE id, GROUP MERGE id: the group takes over the one whose slots follow; its id. */
+/* MAP MERGE id, GROUP MERGE id: starts to merge the right neighbour into this group. Replies with
+ * the neighbour's id. */
 void map_merge(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
@@ -52,20 +58,23 @@ void map_merge(struct view *v, const struct cmd_args *a, struct reply *out)
         return;
     struct neighbour right = {.slot = g.slot_hi};
     if (!neighbour_find(&c, &right)) return;
-    if (g.id == 0) { /* were it short of a quorum, nobody could be told that the other is gone */
-        reply_error(out, "ERR group 0 keeps the cluster map, and takes no other group over");
+    if (g.id == 0) { /* if group 0 lost its quorum, the end of the merge could not be recorded */
+        reply_error(out, "ERR group 0 holds the cluster map and cannot absorb another group");
         return;
     }
     if (g.slot_hi == SLOT_COUNT) {
         reply_errorf(out,
-                     "ERR group %u has the last slots; a group takes over the one whose slots "
-                     "follow, so merge its left neighbour",
+                     "ERR group %u holds the last slots, so it has no following group to absorb; "
+                     "run the merge on the group before it",
                      g.id);
         return;
     }
     if (!map_check_group_idle(&c, &g)) return;
     if (!right.exists) {
-        reply_errorf(out, "TRYAGAIN the group at slot %u is being born", g.slot_hi);
+        reply_errorf(out,
+                     "TRYAGAIN the group at slot %u is still being created by a split; retry when "
+                     "the split has finished",
+                     g.slot_hi);
         return;
     }
     if (!map_check_group_idle(&c, &right.found)) return;
@@ -79,8 +88,9 @@ void map_merge(struct view *v, const struct cmd_args *a, struct reply *out)
     reply_i64(out, right.found.id);
 }
 
-/* The group of the third word, if it is being merged, and who takes it over. False: answered (1: it
- * may open again), or missed. */
+/* Reads the group named by argument 3 and, if it is being merged, the left group that absorbs it.
+ * Returns false after a cache miss or after replying. If the group is not being merged, the reply
+ * is 1, which allows it to reopen. */
 static bool merging_of(struct map_change *c, const struct cmd_args *a, struct ring_group *g,
                        struct neighbour *left)
 {
@@ -93,13 +103,14 @@ static bool merging_of(struct map_change *c, const struct cmd_args *a, struct ri
     return false;
 }
 
-/* 0: it is sealed, and stays so; 1: it may open again. At position 0 it is not to be. */
+/* Records the seal at `position`, or cancels the merge if the position is 0 or the groups are not
+ * on the same nodes. Replies 0 if the group stays sealed, or 1 if it may reopen. */
 static void seal_or_cancel(struct map_change *c, struct ring_group *g, struct neighbour *left,
                            uint64_t position)
 {
     bool colocated = left->exists && !left->found.target_count && !g->target_count &&
                      ring_same_nodes(&g->config, &left->found.config);
-    /* A lower one may be an old word, of a merge that was called off. */
+    /* A lower position may be a delayed report from an earlier merge that was cancelled. */
     if (colocated && position > g->sealed) {
         g->sealed = position;
         map_put_group(c, g);
@@ -110,8 +121,8 @@ static void seal_or_cancel(struct map_change *c, struct ring_group *g, struct ne
     reply_i64(c->out, g->sealed == 0);
 }
 
-/* MAP SEALED id position: it is sealed there, on disk at all of its members. It may open again if
- * the two are not where they were. */
+/* MAP SEALED id position: all members of the group have its seal at this position on disk. The
+ * merge is cancelled if the two groups are no longer on the same nodes. */
 void map_sealed(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c = {.v = v, .out = out};
@@ -122,8 +133,8 @@ void map_sealed(struct view *v, const struct cmd_args *a, struct reply *out)
         seal_or_cancel(&c, &g, &left, (uint64_t)position);
 }
 
-/* MAP OPEN id: its leader calls the merge off, for it takes too long, or knows of none. It may be
- * too late for that. */
+/* MAP OPEN id: the group's leader requests to cancel the merge, because it takes too long or the
+ * leader knows of no merge. This has no effect once the seal is recorded. */
 void map_open(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c = {.v = v, .out = out};
@@ -132,8 +143,9 @@ void map_open(struct view *v, const struct cmd_args *a, struct reply *out)
     if (merging_of(&c, a, &g, &left)) seal_or_cancel(&c, &g, &left, 0);
 }
 
-/* MAP MERGED id right: the group has that neighbour's slots. Said more than once, so it counts only
- * while that one is the neighbour (seed 6002302). */
+/* MAP MERGED id right: the group has taken over the slots of its neighbour `right`. The report may
+ * be repeated, so it counts only while `right` is the group being absorbed (found by simulator seed
+ * 6002302). */
 void map_merged(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
@@ -145,7 +157,8 @@ void map_merged(struct view *v, const struct cmd_args *a, struct reply *out)
     if (g.merge_id && g.merge_id == merged_id) {
         if (!map_get_group(&c, merged_id, &right)) return;
         if (!right.sealed) {
-            reply_error(out, "ERR the group was not sealed, and so cannot have been taken over");
+            reply_error(out, "ERR cannot record the merge, because the absorbed group was never "
+                             "sealed; this is a bug in synod");
             return;
         }
         g.slot_hi = right.slot_hi;

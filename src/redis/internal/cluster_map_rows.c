@@ -1,7 +1,9 @@
 #include "redis/internal/cluster_map_rows.h"
 #include "shard/key_layout.h"
 
-#define ERR_NO_MAP "TRYAGAIN the cluster map is not written yet; the cluster is being founded"
+#define ERR_NO_MAP                                                                                 \
+    "TRYAGAIN the cluster is still bootstrapping and has no cluster map yet; retry once all "      \
+    "initial nodes are running"
 
 enum row_found map_get_row(struct view *v, uint8_t type, uint32_t id, struct ring_row *row)
 {
@@ -22,7 +24,7 @@ void map_put_row(struct map_change *c, struct ring_row *row)
     uint32_t id = row->type == RING_ROW_NODE    ? row->node.id
                   : row->type == RING_ROW_GROUP ? row->group.id
                                                 : 0;
-    if (!c->changed) c->settings.epoch++; /* one for all rows of a command */
+    if (!c->changed) c->settings.epoch++; /* one new epoch for all rows that the command writes */
     c->changed = true;
     if (row->type == RING_ROW_NODE) row->node.epoch = c->settings.epoch;
     if (row->type == RING_ROW_GROUP) row->group.epoch = c->settings.epoch;
@@ -80,7 +82,7 @@ bool map_get_node(struct map_change *c, int64_t id, struct ring_node *n)
                                : ROW_ABSENT;
     if (found == ROW_MISS) return false;
     if (found == ROW_ABSENT) {
-        reply_errorf(c->out, "ERR there is no node %lld; `synod node list` shows those there are",
+        reply_errorf(c->out, "ERR there is no node %lld; run `synod node list` to see the node ids",
                      (long long)id);
         return false;
     }
@@ -96,7 +98,8 @@ bool map_get_group(struct map_change *c, int64_t id, struct ring_group *g)
                                : ROW_ABSENT;
     if (found == ROW_MISS) return false;
     if (found == ROW_ABSENT || row.group.state == RING_GROUP_FREE) {
-        reply_errorf(c->out, "ERR there is no group %lld; `synod group list` shows those there are",
+        reply_errorf(c->out,
+                     "ERR there is no group %lld; run `synod group list` to see the group ids",
                      (long long)id);
         return false;
     }
@@ -140,6 +143,9 @@ bool arg_i64(struct map_change *c, const struct cmd_args *a, uint32_t i, int64_t
 bool map_check_group_idle(struct map_change *c, const struct ring_group *g)
 {
     if (!ring_group_is_changing(g)) return true;
-    reply_errorf(c->out, "TRYAGAIN group %u is being moved, split or merged already", g->id);
+    reply_errorf(
+        c->out,
+        "TRYAGAIN group %u is already being moved, split or merged; retry when that has finished",
+        g->id);
     return false;
 }

@@ -1,3 +1,5 @@
+/* The internal commands that create database snapshots and manage their metadata; see
+ * db_snapshot.h. */
 #include "redis/internal/db_snapshot.h"
 #include "base/assert.h"
 #include "base/mutant.h"
@@ -9,9 +11,9 @@
 
 #define ROW_VERSION 2
 #define ROW_HEAD    35 /* bytes before the count of parts */
-#define ERR_BAD     "ERR not what nodes send each other of a cut"
+#define ERR_BAD     "ERR malformed internal snapshot request from another node; this is a bug in synod"
 
-/* ---- as bytes ---- */
+/* ---- encoding ---- */
 
 static uint64_t number_of(struct bytes in)
 {
@@ -110,15 +112,18 @@ bool db_snapshot_name_get(struct bytes name, uint64_t *id)
     return bytes_to_hex64(name, id) && *id != 0;
 }
 
-/* ---- at a group's leader. They read nothing, so they are never run twice: the hold is theirs to
- * change ---- */
+/* ---- commands at a group's leader ----
+ *
+ * These commands read no data, so a cache miss never makes them run twice. They may therefore
+ * change the freeze state directly. */
 
 static const char *const freeze_errors[] = {
-    [FREEZE_BUSY] = "TRYAGAIN another cut is being made",
-    [FREEZE_COOLING_DOWN] = "TRYAGAIN a group was held for a cut just now, and rests",
-    [FREEZE_SLOTS_CHANGING] =
-        "TRYAGAIN a group is about to be split, merged, or to change its members",
-    [FREEZE_ALREADY_ENDED] = "CUTLOST the cut was given up",
+    [FREEZE_BUSY] = "TRYAGAIN another snapshot is being created; retry shortly",
+    [FREEZE_COOLING_DOWN] = "TRYAGAIN a group was frozen for a snapshot a moment ago, and must "
+                            "serve clients before the next freeze; retry shortly",
+    [FREEZE_SLOTS_CHANGING] = "TRYAGAIN a group is about to split, merge or change its members, so "
+                              "it cannot be frozen for a snapshot; retry shortly",
+    [FREEZE_ALREADY_ENDED] = "CUTLOST this snapshot attempt was already aborted",
 };
 
 static bool parse_id(struct view *v, const struct cmd_args *a, uint64_t *id, struct reply *out)
@@ -146,7 +151,9 @@ void db_snapshot_cmd_freeze(struct view *v, const struct cmd_args *a, struct rep
     buf_deinit(&b);
 }
 
-#define TEXT_LOST "CUTLOST the group is not held for this cut (any more)"
+#define TEXT_LOST                                                                                  \
+    "CUTLOST the group is no longer frozen for this snapshot attempt, so the attempt must be "     \
+    "repeated"
 
 void db_snapshot_cmd_snap(struct view *v, const struct cmd_args *a, struct reply *out)
 {
@@ -158,7 +165,8 @@ void db_snapshot_cmd_snap(struct view *v, const struct cmd_args *a, struct reply
         reply_error(out, TEXT_LOST);
         return;
     }
-    /* G8: like any reader it may not come before these, and it cannot wait: they try again. */
+    /* G8: like any reader, the snapshot must not be ordered before a validated transaction. It
+     * cannot wait, so those transactions lose their locks and retry. */
     for (struct lock_owner *o = v->locks ? v->locks->first : NULL, *next; o; o = next) {
         next = o->next;
         if (o->committing && o->state == LOCK_OPEN && !MUTANT(MUTANT_DB_SNAPSHOT_IGNORES_VALIDATED))
@@ -196,7 +204,7 @@ void db_snapshot_cmd_letgo(struct view *v, const struct cmd_args *a, struct repl
     reply_ok(out);
 }
 
-/* ---- the rows of snapshots, in group 0 ---- */
+/* ---- snapshot metadata in group 0 ---- */
 
 static void row_key(struct buf *out, uint64_t id)
 {
@@ -206,8 +214,8 @@ static void row_key(struct buf *out, uint64_t id)
 }
 
 struct listing {
-    struct buf rows;    /* blobs: those that are not expired */
-    struct buf expired; /* cut:8 of the others */
+    struct buf rows;    /* the rows that have not expired, each preceded by its length */
+    struct buf expired; /* the ids of the expired snapshots, 8 bytes each */
     uint64_t count;
     uint64_t now_ms;
 };
@@ -227,7 +235,7 @@ static bool list_row(void *ctx, struct bytes key, struct bytes value)
     return true;
 }
 
-/* False: missed. */
+/* Reads all metadata rows. Returns false after a cache miss. */
 static bool list_rows(struct view *v, struct listing *l)
 {
     struct buf lo = {0}, hi = {0};
@@ -257,8 +265,9 @@ static void snapshot_put(struct view *v, const struct cmd_args *a, struct reply 
         return;
     }
     if (list_rows(v, &l) && l.count >= DB_SNAPSHOTS_MAX) {
-        reply_errorf(out, "ERR there are %d snapshots, the most there may be: SNAPSHOT DROP one",
-                     DB_SNAPSHOTS_MAX);
+        reply_errorf(
+            out, "ERR there are %d snapshots, which is the limit; remove one with SNAPSHOT DROP",
+            DB_SNAPSHOTS_MAX);
     } else if (!v->missed) {
         struct buf key = {0}, row = {0};
         struct reader expired = reader_of(buf_bytes(&l.expired));
@@ -342,7 +351,7 @@ static void snapshot_renew(struct view *v, const struct cmd_args *a, struct repl
     buf_deinit(&key), buf_deinit(&row);
 }
 
-/* The row, or nil. DROP deletes it. */
+/* GET and DROP: replies with the metadata row, or nil. DROP also deletes it. */
 static void snapshot_one(struct view *v, const struct cmd_args *a, bool drop, struct reply *out)
 {
     struct buf key = {0};
@@ -385,16 +394,18 @@ static void cmd_snapshot(struct view *v, const struct cmd_args *a, struct reply 
             CMD_FANOUT_NONE, fn, "cluster", "synod 0.1", "O(1)", summary, ""                       \
     }
 
-const struct command cut_commands[] = {
-    INTERNAL_ROW("freeze", 3, CMD_READONLY, db_snapshot_cmd_freeze, "Hold replies for a cut"),
+const struct command db_snapshot_commands[] = {
+    INTERNAL_ROW("freeze", 3, CMD_READONLY, db_snapshot_cmd_freeze,
+                 "Makes a group withhold its replies for a database snapshot"),
     INTERNAL_ROW("letgo", 4, CMD_WRITE, db_snapshot_cmd_letgo,
-                 "A cut is given up, or its snapshot dropped"),
+                 "Aborts a snapshot attempt, or releases the state of a dropped snapshot"),
     INTERNAL_ROW("resume", 4, CMD_READONLY, db_snapshot_cmd_resume,
-                 "Let go of what is held, and say that it was"),
-    INTERNAL_ROW("snap", 5, CMD_WRITE, db_snapshot_cmd_snap, "Keep the state of now"),
+                 "Ends the freeze of a group, and reports whether it was uninterrupted"),
+    INTERNAL_ROW("snap", 5, CMD_WRITE, db_snapshot_cmd_snap,
+                 "Makes each replica retain its current state for a snapshot"),
     INTERNAL_ROW("snapshot", -3, CMD_WRITE, cmd_snapshot,
-                 "The rows of snapshots: PUT, RENEW, DROP"),
+                 "Changes snapshot metadata: PUT, RENEW, DROP"),
     INTERNAL_ROW("snapshot-read", -3, CMD_READONLY, cmd_snapshot,
-                 "The rows of snapshots: GET, LIST, LEASES, ORPHANS"),
+                 "Reads snapshot metadata: GET, LIST, LEASES, ORPHANS"),
 };
-const size_t cut_command_count = sizeof cut_commands / sizeof *cut_commands;
+const size_t db_snapshot_command_count = sizeof db_snapshot_commands / sizeof *db_snapshot_commands;

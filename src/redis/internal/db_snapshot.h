@@ -1,34 +1,41 @@
-/* Cuts of the whole database and the snapshots that come of them (docs/internals/snapshots.md), as
- * commands that nodes send each other: what a cut's coordinator asks of a group's leader, and the
- * rows in group 0 that say which snapshots there are.
+/* The internal commands and stored metadata of database snapshots (docs/internals/snapshots.md). A
+ * database snapshot is a consistent set of log positions, one per group.
  *
- * At a group's leader:
+ * To create one, a coordinator freezes every group, has each append a SNAP entry to its log, and
+ * resumes them. A frozen leader withholds its replies to clients. Numbers in arguments are 8 bytes,
+ * little-endian. In the formats, name:N is a field of N bytes.
  *
- *   FREEZE cut: replies are held from now on. Bulk: leadership:8 slot_lo:2 slot_hi:2
+ * Subcommands of SYNOD at a group's leader:
+ * - FREEZE id: starts to withhold replies. Replies with a bulk string: leadership:8 slot_lo:2
+ *   slot_hi:2.
+ * - SNAP id leadership ttl_ms: appends a SNAP entry to the log, if the group is still frozen. Each
+ *   replica retains its state at that entry.
+ * - RESUME id leadership: ends the freeze. If it was never interrupted, replies with a bulk string:
+ *   position of the SNAP:8, frozen_ns:8, transactions.
+ * - LETGO id kept: ends the freeze, and rejects later freezes for this id. If `kept` is 1, the
+ *   replicas also release their retained state.
  *
- *   SNAP cut leadership ttl_ms: while it is held, a SNAP goes into the log
+ * `transactions` lists each transaction that is prepared or decided in the group at that position:
+ * who:8 seq:8 decided:1, the number of writing groups (LEB128), and group:4 for each.
  *
- *   RESUME cut leadership: lets go. If it was held all the time, bulk: position:8 of the SNAP,
- *   held_ns:8, rows
+ * Subcommands of SYNOD at group 0, which stores one metadata row per snapshot:
+ * - SNAPSHOT PUT row: stores a row. Its expires_ms is a duration and its created_ms is ignored;
+ *   group 0 sets both from its own clock.
+ * - SNAPSHOT DROP id and SNAPSHOT-READ GET id: reply with the row, or nil.
+ * - SNAPSHOT-READ LIST: replies with all rows that have not expired.
+ * - SNAPSHOT-READ ORPHANS: replies with id:8 of each snapshot that was created for a job which will
+ *   never use it again.
+ * - SNAPSHOT RENEW id ttl_ms: replies with the row, or nil if the snapshot has expired or was
+ *   dropped.
+ * - SNAPSHOT-READ LEASES: replies with id:8 remaining_ms:8 for each live snapshot.
  *
- *   LETGO cut kept: lets go, and holds nothing for this cut any more; kept (1): what replicas keep
- *   for it goes, too
+ * RENEW and LEASES need DB_SNAPSHOT_LEASE_CLUSTER_VERSION.
  *
- * At group 0, from CUT_LEASE_LEVEL on: SNAPSHOT RENEW cut ttl_ms replies with the row, or nil if
- * the snapshot has expired or was dropped. SNAPSHOT-READ LEASES replies with a bulk that has cut:8
- * remaining_ms:8 for each live snapshot.
- *
- * At group 0: SNAPSHOT PUT row, DROP cut; SNAPSHOT-READ GET cut, LIST, and ORPHANS: bulk, cut:8 of
- * each that was made for a job which has no use for it (any more; and never will). Of PUT's row
- * expires_ms says for how long, and made_ms nothing: both are set by group 0's time.
- *
- * Numbers of 8 bytes, little-endian. Rows: of each transaction that is prepared or decided in the
- * group's part of the cut who:8 seq:8 decided:1 writers (LEB128) group:4 of each.
- *
- * The row of a snapshot: version:1 (2), cut:8, made_ms:8, expires_ms:8, hold_ns:8 (the longest that
- * a group was held), node:2 (who made it), job:8 (whose own it is; 0: a user's), count (LEB128) of
- * parts: group:4 slot_lo:2 slot_hi:2 position:8; then who:8 seq:8 of each transaction whose records
- * in the cut count as done. */
+ * The metadata row is version:1 (2), id:8, created_ms:8, expires_ms:8, freeze_ns:8 (the longest
+ * freeze of any group), node:2 (the coordinator), job:8 (the owning job, or 0 for a user's
+ * snapshot) and the number of parts (LEB128). Each part follows as group:4 slot_lo:2 slot_hi:2
+ * position:8. The row ends with who:8 seq:8 of each transaction whose prepared records count as
+ * committed in the snapshot. */
 #ifndef SYNOD_REDIS_INTERNAL_DB_SNAPSHOT_H
 #define SYNOD_REDIS_INTERNAL_DB_SNAPSHOT_H
 
@@ -37,34 +44,41 @@
 #include "txn/freeze.h"
 
 #define DB_SNAPSHOTS_MAX                  32
-#define DB_SNAPSHOT_LEASE_CLUSTER_VERSION 3 /* cluster level that brought RENEW and LEASES */
+#define DB_SNAPSHOT_LEASE_CLUSTER_VERSION 3 /* adds RENEW and LEASES */
 #define DB_SNAPSHOT_TTL_MAX_MS            (24 * 3600 * 1000ull)
-#define DB_SNAPSHOT_TXN_BYTES_MAX                                                                  \
-    (1u << 20) /* bytes of rows in one group: more, and there is no cut now */
+/* A snapshot attempt fails if a group's list of transactions exceeds this many bytes. */
+#define DB_SNAPSHOT_TXN_BYTES_MAX (1u << 20)
 
 cmd_fn db_snapshot_cmd_freeze, db_snapshot_cmd_snap, db_snapshot_cmd_resume, db_snapshot_cmd_letgo;
-/* Does it speak of a hold? Its own reply is never held. */
+/* Returns true for FREEZE, SNAP, RESUME and LETGO. A freeze never withholds the replies to these
+ * commands. */
 static inline bool db_snapshot_is_freeze_command(const struct command *c)
 {
     return c->fn == db_snapshot_cmd_freeze || c->fn == db_snapshot_cmd_snap ||
            c->fn == db_snapshot_cmd_resume || c->fn == db_snapshot_cmd_letgo;
 }
 
-/* Appends what the engine's row says of a transaction, for shard_txns_each. */
-void db_snapshot_txn_put(void *rows, struct bytes key, struct bytes value); /* rows: a struct buf */
-/* Takes one; group is the caller's to set. False: the end, or malformed (then r->bad). */
+/* A callback for shard_txns_each. Appends one stored transaction record to the list of transactions
+ * in the reply of RESUME. */
+/* `rows` is a struct buf */
+void db_snapshot_txn_put(void *rows, struct bytes key, struct bytes value);
+/* Reads the next entry from the list of transactions in the reply of RESUME. The caller sets
+ * row->group. Returns false at the end, or with r->bad set if the input is malformed. */
 bool db_snapshot_txn_next(struct reader *r, struct db_snapshot_txn_row *row);
 
+/* The decoded metadata row of a database snapshot. */
 struct db_snapshot_meta {
     uint64_t id, created_ms, expires_ms, freeze_ns;
     uint16_t node;
-    uint64_t job; /* that made it for itself; 0: none */
+    uint64_t job; /* the job that created the snapshot for its own use; 0 if none */
     uint32_t parts;
-    struct bytes part;           /* CUT_PART bytes each */
-    struct bytes committed_txns; /* CUT_IN bytes each */
+    struct bytes part;           /* the encoded parts, DB_SNAPSHOT_PART_BYTES bytes each */
+    struct bytes committed_txns; /* transaction ids, DB_SNAPSHOT_TXN_ID_BYTES bytes each */
 };
 #define DB_SNAPSHOT_PART_BYTES   16
 #define DB_SNAPSHOT_TXN_ID_BYTES 16
+/* One group's part of a database snapshot: its slots [slot_lo, slot_hi) and the log position of its
+ * SNAP entry. */
 struct db_snapshot_meta_part {
     uint32_t group;
     uint16_t slot_lo, slot_hi;
@@ -73,27 +87,30 @@ struct db_snapshot_meta_part {
 void db_snapshot_part_put(struct buf *out, const struct db_snapshot_meta_part *p);
 struct db_snapshot_meta_part db_snapshot_part_get(const struct db_snapshot_meta *s, uint32_t i);
 void db_snapshot_meta_put(struct buf *out, const struct db_snapshot_meta *s);
-bool db_snapshot_meta_get(struct bytes in,
-                          struct db_snapshot_meta *s); /* false: malformed. Borrows */
+/* Decodes a metadata row; the fields point into `in`. Returns false if it is malformed. */
+bool db_snapshot_meta_get(struct bytes in, struct db_snapshot_meta *s);
 
-/* An id as people see it: 16 hexadecimal digits. */
+/* The length of a snapshot id as users see it, in hexadecimal digits. */
 #define DB_SNAPSHOT_NAME_BYTES 16
 void db_snapshot_name_put(char name[DB_SNAPSHOT_NAME_BYTES + 1], uint64_t id);
+/* Parses a snapshot id in that form. Returns false if it is invalid or 0. */
 bool db_snapshot_name_get(struct bytes name, uint64_t *id);
 
-/* Does over a view of a group's part of a cut what transactions that are in it have yet to do:
- * those of its prepared records whose ids are in `in` (of a row, above). False: the view missed. */
+/* Completes the transactions that count as committed in a snapshot but were only prepared in this
+ * group. `v` is a view of the group's part of the snapshot, and receives their writes.
+ * `committed_txns` is that field of the metadata row. Returns false after a cache miss. */
 bool db_snapshot_apply_prepared(struct view *v, struct bytes committed_txns);
 
-/* ---- what a snapshot holds, key by key ---- */
+/* ---- reading the keys of a snapshot ---- */
 
 struct db_snapshot_read_options {
-    uint64_t count;   /* keys to look at */
-    size_t bytes_max; /* of records, before the last one */
-    size_t value_max; /* bytes of one value: a larger one ends the reading as too large */
+    uint64_t count;   /* number of keys to visit */
+    size_t bytes_max; /* stop once the records reach this size; the last one may exceed it */
+    size_t value_max; /* a value with more bytes ends the read with DB_SNAPSHOT_READ_TOO_LARGE */
     bool no_values;
-    bool dumps; /* values as Redis has them; of what is too large only the key */
-    /* what is wanted; NULL: all */
+    /* return values in the Redis dump format, and only the key if a value is too large */
+    bool dumps;
+    /* Returns true for the keys to include. NULL includes all keys. */
     bool (*filter)(void *ctx, struct bytes key, uint8_t type);
     void *ctx;
 };
@@ -102,34 +119,44 @@ enum db_snapshot_read_result {
     DB_SNAPSHOT_READ_TOO_LARGE,
     DB_SNAPSHOT_READ_MISSED
 };
-/* Appends records of keys from *place on, up to the end of slot_end - 1: type:1, key blob, and if
- * values are wanted: of a string its bytes as a blob; of a collection the count (LEB128) of items,
- * and each as a blob: of a hash names and values by turns, of a sorted set members and scores (an
- * IEEE double), of a stream ids as text and fields and values as blobs. *place: where to go on;
- * CUT_PLACE_END: nowhere. Keys of one place (redis/command/scan.h) are never divided. */
+/* Appends one record per key, from *cursor to the end of slot `slot_end` - 1 or until a limit in
+ * `options` is reached. Sets *cursor to the continuation, or to DB_SNAPSHOT_CURSOR_END. Keys with
+ * the same cursor (redis/command/scan.h) are always returned by the same call.
+ *
+ * A record is the type (1 byte), the key as a blob (a length followed by the bytes), and the value
+ * unless no_values is set. A string is one blob. A collection is the number of items (LEB128),
+ * followed by one blob per item. The items alternate between field and value for a hash, member and
+ * score (an IEEE double) for a sorted set, and id (as text) and the entry's fields and values (as
+ * blobs) for a stream. */
 enum db_snapshot_read_result db_snapshot_read(struct view *v, uint64_t *cursor, uint16_t slot_end,
                                               const struct db_snapshot_read_options *options,
                                               struct buf *records);
 #define DB_SNAPSHOT_CURSOR_END UINT64_MAX
-/* Takes one record. value: a string's; else items. False: the end. */
+/* One decoded record of db_snapshot_read. A string is in `value`. A collection has `items`
+ * items. */
 struct db_snapshot_record {
     uint8_t type; /* enum object_type */
     struct bytes key, value;
     uint64_t items;
-    struct reader item; /* reader_blob gives them */
+    struct reader item; /* read the items with reader_blob */
 };
+/* Reads the next record; its fields point into the reader's buffer. Returns false at the end, or if
+ * the input is malformed. */
 bool db_snapshot_record_next(struct reader *r, bool no_values, struct db_snapshot_record *out);
 
-/* With `dumps` a record is: key blob, when it expires (LEB128, plus one; 0: never), and type and
- * value as one blob (redis/types/dump.h), which is empty if that is too large: then it comes in
- * parts. */
+/* One decoded record of db_snapshot_read with the `dumps` option. It is encoded as the key (blob),
+ * the expiry time plus one (LEB128; 0 for none), and the type and value as one blob
+ * (redis/types/dump.h). That blob is empty if the value is too large; read it with
+ * db_snapshot_read_part. */
 struct db_snapshot_dump {
     struct bytes key, dump;
-    int64_t expire_ms; /* -1: never */
+    int64_t expire_ms; /* -1 if the key does not expire */
 };
 bool db_snapshot_dump_next(struct reader *r, struct db_snapshot_dump *out);
-/* A part of one key's. Of a key that is not there: nothing. */
+/* Selects a part of a large value (redis/types/dump.h). */
 struct dump_part;
+/* Appends one part of a key's value in the dump format, and sets part->next to the start of the
+ * next part. Appends nothing if the key does not exist. */
 enum db_snapshot_read_result db_snapshot_read_part(struct view *v, struct bytes key,
                                                    struct dump_part *part, struct buf *out);
 

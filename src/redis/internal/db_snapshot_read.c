@@ -1,4 +1,5 @@
-/* Reading a cut: keys and values as whoever computes on them, or saves them, wants them. */
+/* Reads the keys and values of a database snapshot, in the formats that jobs, SNAPSHOT SCAN and
+ * exports need. */
 #include "base/mutant.h"
 #include "redis/encoding/collection.h"
 #include "redis/encoding/string_value.h"
@@ -14,11 +15,11 @@
 
 #include <stdio.h>
 
-/* ---- what is prepared ---- */
+/* ---- prepared transactions ---- */
 
 struct prepared {
     struct bytes committed_txns;
-    struct buf effects; /* blobs */
+    struct buf effects; /* their write sets, each preceded by its length */
 };
 
 static bool is_among(struct bytes ids, struct txn_id id)
@@ -43,7 +44,8 @@ static bool prepared_row(void *ctx, struct bytes key, struct bytes value)
     return true;
 }
 
-/* They hold locks, so their order is all one. */
+/* The order of the transactions does not matter, because each held exclusive locks on the keys that
+ * it writes. */
 bool db_snapshot_apply_prepared(struct view *v, struct bytes committed_txns)
 {
     struct prepared p = {.committed_txns = committed_txns};
@@ -66,7 +68,7 @@ struct reading {
     struct buf *records;
     uint64_t visited, cursor, next;
     bool too_large;
-    size_t value_from; /* where the value under way begins */
+    size_t value_from; /* offset in `records` at which the current value starts */
     uint64_t items;
 };
 
@@ -118,7 +120,7 @@ static void put_elements(struct reading *r, const struct object *o)
 static void put_items(struct reading *r, const struct object *o)
 {
     struct buf whole = {0}, *records = r->records;
-    if (fields_packed(o)) { /* as they are */
+    if (fields_packed(o)) { /* a packed hash already has the right encoding */
         buf_varint(records, 2 * o->count);
         buf_append_bytes(records, o->string);
         r->too_large |= o->string.size > r->options->value_max;

@@ -1,4 +1,5 @@
-/* The commands about jobs' rows. Every check and every read comes before the first write. */
+/* The internal commands on the stored state of jobs; see job.h. Every check and every read comes
+ * before the first write. */
 #include "redis/internal/job_rows.h"
 #include "base/assert.h"
 #include "base/mutant.h"
@@ -6,10 +7,10 @@
 #include "redis/internal/cluster_map_rows.h"
 #include "redis/command/tables.h"
 
-#define ERR_BAD       "ERR not what nodes send each other of a job"
-#define STAGED_MAX    (9u << 20) /* bytes of a piece */
-#define STAGED_PIECES 65536u     /* of an attempt */
-#define PUBLISH_FIRST 6          /* the first key among JOB-PUBLISH's arguments */
+#define ERR_BAD       "ERR malformed internal job request from another node; this is a bug in synod"
+#define STAGED_MAX    (9u << 20) /* bytes per piece */
+#define STAGED_PIECES 65536u     /* pieces per attempt */
+#define PUBLISH_FIRST 6          /* index of the first key argument of JOB-PUBLISH */
 
 static uint64_t number_at(const struct cmd_args *a, uint32_t i)
 {
@@ -17,7 +18,7 @@ static uint64_t number_at(const struct cmd_args *a, uint32_t i)
     return reader_u64(&r);
 }
 
-/* Are arguments [from, to) numbers? */
+/* Returns true if arguments [from, to) are all 8-byte numbers. */
 static bool are_numbers(const struct cmd_args *a, uint32_t from, uint32_t to)
 {
     for (uint32_t i = from; i < to; i++)
@@ -46,7 +47,8 @@ static void reply_job(struct reply *out, uint64_t job)
     buf_deinit(&id);
 }
 
-/* The name is taken: by the same job, which was asked for twice, or by another one. */
+/* Replies to a NEW whose name exists: with the job's id if the spec is the same, because the
+ * request is a retry, and otherwise with an error. */
 static void reply_name_taken(struct view *v, uint64_t job, const struct cmd_args *a,
                              struct reply *out)
 {
@@ -56,8 +58,8 @@ static void reply_name_taken(struct view *v, uint64_t job, const struct cmd_args
         reply_job(out, job);
     else
         reply_errorf(out,
-                     "JOBEXISTS there is a job '%.*s' that does something else: choose another "
-                     "name, or JOB FORGET it once it has ended",
+                     "JOBEXISTS a job named '%.*s' already exists with a different definition; "
+                     "choose another name, or delete it with JOB FORGET after it has ended",
                      (int)a->v[3].size, (const char *)a->v[3].data);
 }
 
@@ -68,8 +70,8 @@ static uint32_t count_ended(const struct job_listing *l)
     return ended;
 }
 
-/* Forgets the oldest ended jobs beyond those that are kept; of those, the ones that nothing is left
- * to be done for go first. False: missed. */
+/* Deletes the oldest ended jobs beyond JOB_HISTORY_MAX, starting with those that have been cleaned
+ * up. Returns false after a cache miss. */
 static bool trim(struct view *v, struct job_listing *l)
 {
     uint32_t ended = count_ended(l);
@@ -84,7 +86,7 @@ static bool trim(struct view *v, struct job_listing *l)
     return true;
 }
 
-/* An id that no job has. 0: missed. */
+/* Returns a random unused job id, or 0 after a cache miss. */
 static uint64_t random_job_id(struct view *v)
 {
     uint64_t job = 0;
@@ -113,8 +115,8 @@ static void new_job(struct view *v, const struct cmd_args *a, struct reply *out)
     if (job_list(v, &l)) {
         if (l.count - count_ended(&l) >= JOB_LIVE_MAX) {
             reply_errorf(out,
-                         "ERR there are %d jobs that have not ended, the most there may be: wait "
-                         "for one of them, or JOB CANCEL it",
+                         "ERR there are %d unfinished jobs, which is the limit; wait for one to "
+                         "end, or stop one with JOB CANCEL",
                          JOB_LIVE_MAX);
         } else if (job && trim(v, &l)) {
             put_new(v, job, a);
@@ -144,9 +146,9 @@ static void cmd_new(struct view *v, const struct cmd_args *a, struct reply *out)
     }
 }
 
-/* ---- the owner's ---- */
+/* ---- commands sent by a job's owner ---- */
 
-/* The last epoch that was given; 0: none. */
+/* Returns the last epoch that was given to an owner, or 0 if there is none. */
 static uint64_t last_epoch(struct view *v, uint64_t job)
 {
     struct bytes row;
@@ -155,8 +157,8 @@ static uint64_t last_epoch(struct view *v, uint64_t job)
     return reader_u64(&r);
 }
 
-/* Appends what 'j' says, as submitted_ms and (after whether it is cancelled) name; then those rows
- * of the job that `kinds` names, as blobs. False: missed, or there is no such job. */
+/* Appends the job's submitted_ms, cancelled flag and name, and then its rows of the given `kinds`
+ * as blobs. Returns false after a cache miss, or if the job does not exist. */
 static bool put_rows(struct view *v, uint64_t job, const char *kinds, struct buf *out)
 {
     struct bytes row, cancelled, value;
@@ -173,7 +175,7 @@ static bool put_rows(struct view *v, uint64_t job, const char *kinds, struct buf
     return !v->missed;
 }
 
-/* What was put, or nil: it was not there. */
+/* Replies with `rows`, or with nil if the job does not exist. Frees `rows`. */
 static void reply_rows(struct view *v, bool exists, struct buf *rows, struct reply *out)
 {
     if (exists)
@@ -203,8 +205,9 @@ static bool is_later(const struct job_head *a, const struct job_head *b)
     return a->epoch > b->epoch || (a->epoch == b->epoch && a->revision > b->revision);
 }
 
-/* The rule at the head of job/job_state.h, and J6: what follows an end says the same end, and that
- * less is left to be dropped. */
+/* Returns true if the record `next` may replace `current`, by the rule at the top of
+ * job/job_state.h. J6: after a job has ended, a record must keep the same final phase and must not
+ * undo the cleanup. */
 static bool follows(const struct job_head *next, const struct job_head *current,
                     uint64_t base_epoch, uint64_t base_revision)
 {
@@ -248,14 +251,16 @@ static void cmd_record(struct view *v, const struct cmd_args *a, struct reply *o
     bool same = is_same(&next, &current);
     bool accepted = !same && follows(&next, &current, number_at(a, 6), number_at(a, 7));
     if (accepted && next.phase == JOB_DONE && current.phase != JOB_DONE) {
-        reply_error(out, "ERR only JOB-PUBLISH makes a job DONE");
+        reply_error(
+            out, "ERR a job can be marked DONE only by SYNOD JOB-PUBLISH; this is a bug in synod");
         return;
     }
     if (accepted) put_record(v, job, &next, a->v[8]);
     reply_i64(out, accepted || same);
 }
 
-/* The last whole lines of what was there and what comes, as far as they fit. */
+/* Appends `lines` to the job's log, and drops whole lines from the start to stay within
+ * JOB_LOG_MAX. */
 static void put_log(struct view *v, uint64_t job, struct bytes before, struct bytes lines)
 {
     struct buf log = {0};
@@ -297,8 +302,8 @@ static void cmd_news(struct view *v, const struct cmd_args *a, struct reply *out
     reply_i64(out, last && last == epoch);
 }
 
-/* Only losers' outputs go while a job's winners may be wanted; of a DONE job without INTO they are
- * the result. */
+/* Deletes the staged output of an ended job. A DONE job without INTO keeps it, because the output
+ * of its winning attempts is its result. */
 static void cmd_clean(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     uint64_t job = number_at(a, 3), last = last_epoch(v, job);
@@ -326,7 +331,7 @@ static void cmd_clean(struct view *v, const struct cmd_args *a, struct reply *ou
 
 /* ---- staging ---- */
 
-/* From arguments 3 .. 6. */
+/* Decodes the attempt that arguments 3 to 6 identify. */
 static struct job_stage stage_of(const struct cmd_args *a)
 {
     return (struct job_stage){.job = number_at(a, 3),
@@ -340,7 +345,7 @@ static bool stage_fits(const struct cmd_args *a)
     return fits32(a, 4) && fits32(a, 6);
 }
 
-/* How many pieces that attempt has staged: 0 too if it missed. */
+/* Returns the number of pieces that the attempt has staged, or 0 after a cache miss. */
 static uint32_t pieces_of(struct view *v, const struct job_stage *s)
 {
     struct buf key = {0};
@@ -384,7 +389,8 @@ static void cmd_stage(struct view *v, const struct cmd_args *a, struct reply *ou
     reply_i64(out, wanted);
 }
 
-/* One by one: the attempt may still be sending, and what is trash must not be written again. */
+/* Deletes the pieces individually instead of by prefix. The attempt may still be sending pieces,
+ * and nothing may be written under a prefix after view_trash. */
 static void cmd_unstage(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct job_stage s = stage_of(a);
@@ -431,7 +437,7 @@ static void cmd_staged(struct view *v, const struct cmd_args *a, struct reply *o
         reply_nil(out);
 }
 
-/* ---- the users' ---- */
+/* ---- commands sent on behalf of users ---- */
 
 static void cmd_cancel(struct view *v, const struct cmd_args *a, struct reply *out)
 {
@@ -544,20 +550,20 @@ static bool publish_fits(const struct cmd_args *a, struct reply *out)
         size_t limit = (i - PUBLISH_FIRST) % 2 ? COMMAND_VALUE_MAX : COMMAND_KEY_MAX;
         bytes += a->v[i].size;
         if (a->v[i].size <= limit) continue;
-        reply_errorf(out, "ERR the job gives a %s of %zu bytes; the limit is %zu",
+        reply_errorf(out, "ERR the job produced a %s of %zu bytes, but the limit is %zu bytes",
                      limit == COMMAND_KEY_MAX ? "key" : "value", a->v[i].size, limit);
         return false;
     }
     bool fits = keys <= JOB_PUBLISH_KEYS && bytes <= JOB_PUBLISH_BYTES;
     if (!fits)
         reply_errorf(out,
-                     "ERR the job would set %zu keys, of %zu bytes; at once at most %d, of %u MiB, "
-                     "can be",
+                     "ERR the job would set %zu keys with %zu bytes, but INTO is limited to %d "
+                     "keys and %u MiB; make the job produce less output",
                      keys, bytes, JOB_PUBLISH_KEYS, JOB_PUBLISH_BYTES >> 20);
     return fits;
 }
 
-/* As SET does. False: missed. */
+/* Sets a key as SET does. Returns false after a cache miss. */
 static bool publish_key(struct view *v, struct bytes key, struct bytes value)
 {
     struct object o;
@@ -566,7 +572,8 @@ static bool publish_key(struct view *v, struct bytes key, struct bytes value)
     return true;
 }
 
-/* J4. */
+/* J4: publishes only if the stored record is the COMMITTING record that the owner names. A previous
+ * owner's request therefore has no effect, and a repeated request publishes only once. */
 void job_publish(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct job_head next, current;
@@ -588,13 +595,13 @@ void job_publish(struct view *v, const struct cmd_args *a, struct reply *out)
     reply_i64(out, due || is_same(&next, &current));
 }
 
-/* ---- the table ---- */
+/* ---- command table ---- */
 
-struct subcommand { /* the third word of a command */
+struct subcommand { /* a subcommand of SYNOD JOB or SYNOD JOB-READ */
     const char *name;
     bool writes;
-    uint8_t count;    /* of arguments, the first three words included */
-    uint8_t from, to; /* those that are numbers */
+    uint8_t count;    /* number of arguments, including the three that name the command */
+    uint8_t from, to; /* arguments [from, to) are 8-byte numbers */
     cmd_fn *fn;
 };
 
@@ -663,10 +670,11 @@ bool job_is_internal_command(const struct command *c)
 
 const struct command job_commands[] = {
     JOB("job", -3, CMD_SYSTEM | CMD_WRITE, 0, 0, 0, job_write,
-        "The rows of jobs: NEW, OWN, RECORD, NEWS, STAGE, UNSTAGE, CLEAN, CANCEL, FORGET"),
+        "Changes the stored state of jobs: NEW, OWN, RECORD, NEWS, STAGE, UNSTAGE, CLEAN, CANCEL, "
+        "FORGET"),
     JOB("job-publish", -6, CMD_WRITE | CMD_DENYOOM, PUBLISH_FIRST, -1, 2, job_publish,
-        "What a job gave becomes keys, once"),
+        "Writes the output of a job to keys, exactly once"),
     JOB("job-read", -3, CMD_SYSTEM | CMD_READONLY, 0, 0, 0, job_read,
-        "The rows of jobs: LIVE, LIST, GET, STAGED"),
+        "Reads the stored state of jobs: LIVE, LIST, GET, STAGED"),
 };
 const size_t job_command_count = sizeof job_commands / sizeof *job_commands;

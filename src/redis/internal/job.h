@@ -1,63 +1,71 @@
-/* Jobs (docs/internals/jobs.md) as rows in group 0, and the commands that nodes send its leader
- * about them. What a record says, and when one follows another: job/job_record.h, job/job_state.h.
+/* The stored state of jobs (docs/internals/jobs.md) in group 0, and the internal commands that
+ * nodes send to its leader to read and change that state. The node that runs a job is its owner,
+ * and each new owner gets a higher epoch. job/job_record.h and job/job_state.h define a job's
+ * record, and when one record may replace another.
  *
- * Rows (shard/key_layout.h, KEYS_JOB), numbers in keys big-endian, in values little-endian:
- *   'n' name               job:8
- *   'j' job:8              submitted_ms:8, name (the rest)
- *   'd' job:8              what it is to do: the spec
- *   'e' job:8              epoch:8, the last that was given to an owner
- *   'r' job:8              the record
- *   'h' job:8              the record's head (job_rows.h), written with it: what decides and lists
- *                          needs no record, which may have a thousand times as many bytes
- *   'c' job:8              (empty) it is to be cancelled
- *   'p' job:8              what its owner says of its progress (job_news, below)
- *   'l' job:8              its log: lines of text
- *   't' job:8 task:4 epoch:8 number:4            pieces:4, of what this attempt has staged
- *   's' job:8 task:4 epoch:8 number:4 piece:4    pairs that an attempt of a reduce gave. Only what
- *                                                't' counts is there
+ * Rows (KEYS_JOB in shard/key_layout.h). name:N is a field of N bytes, big-endian in keys and
+ * little-endian in values. A blob is a length followed by that many bytes.
  *
- * Commands, all at group 0; numbers are 8 bytes, little-endian; replies of ":1" say that it is so,
- * ":0" that it may not be any more:
+ *   'n' name     job:8, the job's id
+ *   'j' job:8    submitted_ms:8, name
+ *   'd' job:8    the spec, which defines the job
+ *   'e' job:8    epoch:8, the last one given to an owner
+ *   'r' job:8    the record
+ *   'h' job:8    the head of the record (job_rows.h), written with it. Checks and listings read
+ *                only the head, because the record may be a thousand times larger.
+ *   'c' job:8    empty; cancellation was requested
+ *   'p' job:8    the owner's progress report (struct job_progress)
+ *   'l' job:8    the job's log, as lines of text
+ *   't' job:8 task:4 epoch:8 number:4
+ *                pieces:4, the number of pieces that this attempt has staged
+ *   's' job:8 task:4 epoch:8 number:4 piece:4
+ *                output pairs of a reduce attempt; only the pieces that 't' counts are valid
+ *
+ * Commands. Numbers in arguments are 8 bytes, little-endian. The reply 1 means success, 0 means
+ * that the operation is no longer allowed, and nil means that the job does not exist.
  *
  *   SYNOD JOB NEW name spec
- *       bulk: job:8. Of a name that is there with the same spec: its job; with another: -JOBEXISTS.
- *       Ended jobs beyond JOB_HISTORY_MAX, the oldest, go
+ *       Creates a job and replies with job:8. If the name exists with the same spec, replies with
+ *       that job; with another spec, fails with JOBEXISTS. Deletes the oldest ended jobs beyond
+ *       JOB_HISTORY_MAX.
  *   SYNOD JOB OWN job
- *       a new epoch. Bulk (job_owned): epoch:8 submitted_ms:8 cancelled:1 name, spec,
- *       record (blobs; no record: empty). Nil: no such job
+ *       Assigns a new epoch. Replies with epoch:8 submitted_ms:8 cancelled:1, and name, spec and
+ *       record as blobs (struct job_owned). The record is empty if there is none yet.
  *   SYNOD JOB RECORD job epoch revision base_epoch base_revision record
- *       :1 it is the record now (or was already), :0 deposed. Nil: no such job. DONE, which
- *       JOB-PUBLISH alone may bring, is an error unless it is on record
- *   SYNOD JOB NEWS job epoch what text
- *       'p': text is that row; 'l': lines that follow those that are there, of which the first go
- *       beyond JOB_LOG_MAX. :0 if that epoch is not the last one given. Nil: no such job
+ *       Stores the record. Replies 1 if it is now, or already was, the current record, and 0 if
+ *       the owner has been replaced. Changing the phase to DONE is an error; only JOB-PUBLISH may.
+ *   SYNOD JOB NEWS job epoch kind text
+ *       With kind 'p', replaces the progress report. With kind 'l', appends lines to the log, and
+ *       drops the oldest beyond JOB_LOG_MAX bytes. Replies 0 if the epoch is not the latest.
  *   SYNOD JOB STAGE job task epoch number piece pairs
- *       :0 unless the record is of that epoch and in its REDUCE
+ *       Stores a piece of reduce output. Replies 0 unless the record has this epoch and is in the
+ *       REDUCE phase.
  *   SYNOD JOB UNSTAGE job task epoch number
- *       forgets what that attempt staged
+ *       Deletes the output that this attempt staged.
  *   SYNOD JOB CLEAN job epoch
- *       of one that has ended: forgets all that is staged, but for a DONE job without INTO, whose
- *       winners gave its result. :0 if the epoch is not the last one given. Nil: no such job
+ *       Deletes all staged output of an ended job. A DONE job without INTO keeps it, because that
+ *       output is its result. Replies 0 if the epoch is not the latest.
  *   SYNOD JOB CANCEL job
- *       :1; :0 it has ended. Nil: no such job
+ *       Requests cancellation. Replies 0 if the job has already ended.
  *   SYNOD JOB FORGET job
- *       of one that has ended: all rows go. :0: it has not. Nil
+ *       Deletes all rows of an ended job. Replies 0 if the job has not ended.
  *   SYNOD JOB-PUBLISH job epoch revision record [key value]...
- *       with keys of any groups: a transaction (txn_run). If the record is of (epoch, revision) and
- *       COMMITTING: sets all keys as SET does, and makes `record`, which says DONE and is of
- *       (epoch, revision + 1), the record: :1. If it is that already: :1, and nothing is done. :0
+ *       Runs as a transaction (txn_run), because the keys may belong to any groups. If the stored
+ *       record has this epoch and revision and is COMMITTING, sets all keys as SET does, stores
+ *       `record`, and replies 1. `record` must be DONE and have revision + 1. If it is already
+ *       stored, replies 1 and changes nothing. Otherwise replies 0.
  *
  *   SYNOD JOB-READ LIVE
- *       array of bulks: job:8 cancelled:1, of all that are not ended and cleaned
+ *       Replies with job:8 cancelled:1 for each job that has not yet ended and been cleaned up.
  *   SYNOD JOB-READ LIST
- *       array of bulks (job_summary), in order of submission
+ *       Replies with a struct job_summary for each job, in order of submission.
  *   SYNOD JOB-READ GET name
- *       bulk (job_rows): job:8 submitted_ms:8 cancelled:1 name, spec, record, news, log (blobs;
- *       what is not there: empty). Nil
+ *       Replies with job:8 submitted_ms:8 cancelled:1, and name, spec, record, progress and log as
+ *       blobs (struct job_rows). A missing row is an empty blob.
  *   SYNOD JOB-READ STAGED job task epoch number piece
- *       bulk; nil: there is no such piece
+ *       Replies with the piece, or nil if it does not exist.
  *
- * FLUSHALL forgets them all. */
+ * FLUSHALL deletes all jobs. */
 #ifndef SYNOD_REDIS_INTERNAL_JOB_H
 #define SYNOD_REDIS_INTERNAL_JOB_H
 
@@ -65,59 +73,63 @@
 #include "job/spec.h"
 #include "redis/command/command.h"
 
-#define JOB_LIVE_MAX      16 /* jobs that are not ended */
-#define JOB_HISTORY_MAX   64 /* ... and that are */
+#define JOB_LIVE_MAX      16 /* jobs that have not ended */
+#define JOB_HISTORY_MAX   64 /* ended jobs that are retained */
 #define JOB_LOG_MAX       (16u << 10)
 #define JOB_PUBLISH_KEYS  10000
 #define JOB_PUBLISH_BYTES (64u << 20)
 
 cmd_fn job_publish;
 
-/* The rows of a job that 'p' holds: how far the owner saw it to be. */
+/* A job's progress as its owner last reported it, stored in the job's 'p' row. */
 struct job_progress {
     uint64_t epoch;
     uint16_t node;  /* the owner */
-    uint64_t at_ms; /* wall clock of the owner */
+    uint64_t at_ms; /* the owner's wall clock time */
     uint8_t phase;
     uint32_t maps, maps_done, reduces, reduces_done, running, failures;
-    uint64_t spent_ms, records, bytes; /* of what is done and of what runs */
+    uint64_t spent_ms, records, bytes; /* totals of finished and running tasks */
 };
 void job_progress_put(struct buf *out, const struct job_progress *progress);
-bool job_progress_get(struct bytes in,
-                      struct job_progress *progress); /* false: malformed, or nothing */
+/* Decodes a progress report. Returns false if `in` is empty or malformed. */
+bool job_progress_get(struct bytes in, struct job_progress *progress);
 
-/* For JOB-READ LIST. No record yet: SUBMITTED, zeros. */
+/* One job in the reply of SYNOD JOB-READ LIST. A job that has no record yet has the phase
+ * JOB_SUBMITTED and zero counts. */
 struct job_summary {
     uint64_t job, submitted_ms, spent_ms;
     uint8_t phase;
     bool dropped;
     uint32_t maps, maps_done, reduces, reduces_done;
-    struct bytes name, error; /* borrowed */
+    struct bytes name, error; /* point into the decoded input */
 };
 void job_summary_put(struct buf *out, const struct job_summary *s);
 bool job_summary_get(struct bytes in, struct job_summary *s);
 
-struct job_rows { /* what GET gives; borrowed */
+struct job_rows { /* the reply of SYNOD JOB-READ GET; the fields point into it */
     uint64_t job, submitted_ms;
     bool cancelled;
     struct bytes name, spec, record, progress, log;
 };
 bool job_rows_get(struct bytes in, struct job_rows *r);
-struct job_owned { /* what OWN gives; borrowed */
+struct job_owned { /* the reply of SYNOD JOB OWN; the fields point into it */
     uint64_t epoch, submitted_ms;
     bool cancelled;
     struct bytes name, spec, record;
 };
 bool job_owned_get(struct bytes in, struct job_owned *o);
 
-/* The key of the row ('h') that says which record there is, if the command may change that: a
- * transaction that publishes locks it. False: it may not. */
+/* If the command may replace or delete a job's record, writes the storage key of the record's head
+ * ('h') and returns true. The transaction that publishes a job's result locks this key, so such
+ * commands must wait for it. */
 bool job_row_key(const struct command *c, const struct cmd_args *a, struct buf *out);
-/* Is it a NEW or a CANCEL, which the owner of jobs is to look at? */
+/* Returns true for SYNOD JOB NEW and SYNOD JOB CANCEL, after which the node that owns the jobs has
+ * work to do. */
 bool job_wakes_owner(const struct command *c, const struct cmd_args *a);
-/* Does it take room on the disk (CMD_DENYOOM, of some of the commands that are one)? */
+/* Returns true for SYNOD JOB NEW and SYNOD JOB STAGE, which are rejected when the disk is nearly
+ * full. CMD_DENYOOM cannot express this, because all SYNOD JOB subcommands share one table row. */
 bool job_needs_disk_space(const struct command *c, const struct cmd_args *a);
-/* Is it one of the commands above? */
+/* Returns true for SYNOD JOB, SYNOD JOB-READ and SYNOD JOB-PUBLISH. */
 bool job_is_internal_command(const struct command *c);
 
 #endif

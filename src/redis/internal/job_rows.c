@@ -1,3 +1,4 @@
+/* Encodes, reads and writes the rows of group 0 that store jobs; see job.h for their formats. */
 #include "redis/internal/job_rows.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -9,7 +10,7 @@
 #define HEAD_VERSION     1
 #define PROGRESS_VERSION 1
 
-/* ---- as bytes ---- */
+/* ---- encoding ---- */
 
 static bool fully_read(const struct reader *r)
 {
@@ -175,11 +176,9 @@ bool job_owned_get(struct bytes in, struct job_owned *o)
     return fully_read(&r);
 }
 
-/* ---- keys ---- */
+/* ---- storage keys ---- */
 
-#define KEY_JOB                                                                                    \
-    4 /* where the job stands in a key: behind slot, kind of row, kind of a job's row              \
-       */
+#define KEY_JOB 4 /* offset of the job id in a key, after the slot and two kind bytes */
 
 static void put_be32(struct buf *out, uint32_t v)
 {
@@ -286,7 +285,8 @@ static bool note_key(void *ctx, struct bytes key, struct bytes value)
     return true;
 }
 
-/* The keys (blobs) of the small rows that say what attempts have staged. False: missed. */
+/* Collects the keys of the job's 't' rows, each preceded by its length. Returns false after a cache
+ * miss. */
 static bool staged_keys(struct view *v, uint64_t job, struct buf *keys)
 {
     struct buf lo = {0}, hi = {0};
@@ -300,8 +300,8 @@ static bool staged_keys(struct view *v, uint64_t job, struct buf *keys)
     return !v->missed;
 }
 
-/* No piece is ever staged again under a prefix that is trash: a job that has ended takes none
- * (job.c), nor does one that is not there. */
+/* Deleting by prefix is safe here, because no piece can be staged under the prefix again: job.c
+ * rejects pieces for a job that has ended or does not exist. */
 bool job_unstage_all(struct view *v, uint64_t job)
 {
     struct buf keys = {0}, prefix = {0};
@@ -333,7 +333,7 @@ bool job_delete(struct view *v, uint64_t job)
     return !v->missed;
 }
 
-/* ---- all of them ---- */
+/* ---- listing all jobs ---- */
 
 static bool each_job(void *ctx, struct bytes key, struct bytes value)
 {
@@ -351,7 +351,7 @@ static bool each_job(void *ctx, struct bytes key, struct bytes value)
     return true;
 }
 
-/* Of the job that a row is of. */
+/* Returns the entry of the job that the row with this key belongs to. */
 static struct job_entry *entry_of(const struct job_listing *l, struct bytes key)
 {
     uint64_t job = be64_get(key.data + KEY_JOB);

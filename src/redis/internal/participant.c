@@ -1,3 +1,5 @@
+/* The two-phase commit commands that a participating group's leader evaluates; see participant.h.
+ * G1 to G8 are the rules in docs/internals/two-phase-commit.md. */
 #include "redis/internal/participant.h"
 #include "redis/internal/staged_copy.h"
 #include "redis/command/scan_txn.h"
@@ -13,11 +15,12 @@
 #include "shard/key_layout.h"
 #include "shard/remote_rows.h"
 
-#define ERR_BAD         "ERR not what nodes send each other of a transaction"
-#define REPLY_BYTES_MAX (8u << 20) /* bytes of rows in an answer, before the last one */
-#define RECORD_SPARE    4096       /* effects of a decision, beyond those of what was prepared */
+#define ERR_BAD                                                                                    \
+    "ERR malformed internal two-phase commit request from another node; this is a bug in synod"
+#define REPLY_BYTES_MAX (8u << 20) /* stop adding rows at this size; the last one may exceed it */
+#define RECORD_SPARE    4096 /* bytes that a decision writes in addition to the prepared writes */
 
-/* ---- as bytes ---- */
+/* ---- encoding ---- */
 
 void txn_put_id(struct buf *out, struct txn_id id)
 {
@@ -72,7 +75,7 @@ bool txn_record_get(struct bytes in, struct txn_record *r)
     return !at.bad && reader_remaining(&at) == 0 && locks_items_valid(r->items);
 }
 
-/* ---- the commands, as arguments ---- */
+/* ---- arguments ---- */
 
 static struct txn_id id_of(const struct cmd_args *a)
 {
@@ -93,8 +96,8 @@ static struct lock_owner *owner_of(struct view *v, const struct cmd_args *a)
     return v->locks && txn_get_id(a->v[2], &id) ? locks_find(v->locks, id) : NULL;
 }
 
-/* G1: the open owner that was given this token, by this leader: no two leaderships give the same.
- */
+/* G1: returns the transaction's lock owner if it is not yet prepared and has this token. No two
+ * leader terms issue the same token. */
 static struct lock_owner *open_owner(const struct lock_table *l, struct txn_id id, uint64_t token)
 {
     struct lock_owner *o = l ? locks_find(l, id) : NULL;
@@ -128,7 +131,8 @@ static void row_del(struct view *v, struct txn_id id)
     buf_deinit(&key);
 }
 
-/* What is said of it waits until it is chosen: to read the row is to have seen it (G6). */
+/* G6: reads the transaction's row, so that the reply is delayed until the last write to that row is
+ * chosen. */
 static void depend_on_row(struct view *v, struct txn_id id)
 {
     struct buf key = {0};
@@ -138,7 +142,7 @@ static void depend_on_row(struct view *v, struct txn_id id)
     buf_deinit(&key);
 }
 
-/* ---- evaluated at the leader ---- */
+/* ---- evaluation at the leader ---- */
 
 struct reading {
     struct view *v;
@@ -150,7 +154,8 @@ static void read_item(void *ctx, enum lock_mode mode, struct bytes key)
 {
     struct reading *r = ctx;
     struct buf meta = {0};
-    if (r->out->size > REPLY_BYTES_MAX) return; /* what is not there is asked for */
+    /* the coordinator requests the remaining rows later */
+    if (r->out->size > REPLY_BYTES_MAX) return;
     if (mode == LOCK_RECORD)
         buf_append_bytes(&meta, key);
     else
@@ -257,7 +262,7 @@ static void commit_effects(struct view *v, struct bytes effects)
     (void)write_set_apply(v, effects);
 }
 
-/* Only what is prepared here can be committed here, and only once. */
+/* A transaction can commit here only if it is prepared here, and only once. */
 void txn_decide(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct lock_owner *o = owner_of(v, a);
@@ -298,7 +303,8 @@ void txn_finish(struct view *v, const struct cmd_args *a, struct reply *out)
     reply_ok(out);
 }
 
-/* G3: what is said of it stays true: an open owner could still prepare, so it goes. */
+/* G3: the reply 0 must stay true. An open transaction could still prepare, so txn_evaluated drops
+ * its locks. */
 void txn_prepared(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     const struct lock_owner *o = owner_of(v, a);
@@ -307,8 +313,8 @@ void txn_prepared(struct view *v, const struct cmd_args *a, struct reply *out)
     reply_i64(out, !o || o->state == LOCK_OPEN ? 0 : o->state == LOCK_PREPARED ? 2 : 1);
 }
 
-/* Asked once somebody is known not to be prepared (G2): whoever asks before it is decided decides
- * that it is not. */
+/* Sent once some participant is known not to be prepared (G2). If the transaction has not committed
+ * yet, this command aborts it. */
 void txn_resolve(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct lock_owner *o = owner_of(v, a);
@@ -318,7 +324,7 @@ void txn_resolve(struct view *v, const struct cmd_args *a, struct reply *out)
     reply_i64(out, !o ? -1 : o->state == LOCK_DECIDED);
 }
 
-/* The next one of several ids that is decided here; NULL: no more. */
+/* Returns the next transaction in `ids` that is decided here, or NULL at the end. */
 static struct lock_owner *next_decided(const struct lock_table *l, struct reader *ids)
 {
     while (l && reader_remaining(ids) >= 16) {
@@ -378,7 +384,7 @@ bool txn_state_get(struct bytes in, struct txn_state *s)
     return !r.bad && s->groups.size % 4 == 0;
 }
 
-/* ---- around the evaluation ---- */
+/* ---- lock handling before and after evaluation ---- */
 
 bool txn_lock_request(struct lock_table *l, const struct cmd_args *a, struct lock_request *out)
 {
@@ -394,7 +400,7 @@ bool txn_lock_request(struct lock_table *l, const struct cmd_args *a, struct loc
 static bool lock_admits(struct lock_table *l, const struct cmd_args *a, uint64_t now)
 {
     struct lock_request request;
-    if (!txn_lock_request(l, a, &request)) return true; /* txn_lock answers the error */
+    if (!txn_lock_request(l, a, &request)) return true; /* txn_lock replies with the error */
     if (locks_take(l, request.id, request.start, request.items, now) == LOCKS_WAIT) return false;
     if (a->v[3].size > 8)
         locks_note_command(l, locks_find(l, request.id), request.items,
@@ -408,7 +414,7 @@ struct lock_check {
     bool blocked;
 };
 
-/* Those that it names, and that it watches. */
+/* Visits the keys that the command names, and the keys that it watches. */
 static void each_key(const struct command *c, const struct cmd_args *a,
                      void (*each)(void *ctx, struct bytes key), void *ctx)
 {
@@ -471,8 +477,8 @@ bool txn_admits(struct lock_table *l, const struct command *c, const struct cmd_
     if (row_is_locked(l, c, a)) return false;
     if (c->flags & CMD_SYSTEM) return true;
     const struct command *inner = idempotency_unwrap(c, a, &request);
-    if (inner->fn != multi_exec && !inner->first) /* about all keys, and who is prepared */
-        return !(inner->flags & CMD_WRITE);
+    /* a write to all keys must wait for every transaction */
+    if (inner->fn != multi_exec && !inner->first) return !(inner->flags & CMD_WRITE);
     each_key(c, a, check_key, &b);
     return !b.blocked;
 }
@@ -550,7 +556,7 @@ void txn_evaluated(struct lock_table *l, const struct command *c, const struct c
     } else if (c->fn == txn_prepared) {
         if (o->state == LOCK_OPEN && !MUTANT(MUTANT_TXN_PREPARE_AFTER_DENIAL)) locks_drop(l, o);
     } else if (o->state != LOCK_DECIDED) {
-        locks_drop(l, o); /* FINISH, RESOLVE */
+        locks_drop(l, o); /* FINISH or RESOLVE */
     }
 }
 
@@ -602,19 +608,29 @@ void txn_written(const struct lock_table *l, const struct command *c, const stru
     }
 
 const struct command txn_commands[] = {
-    TXN("apply", 6, CMD_WRITE | CMD_DENYOOM, txn_apply, "The only part that writes"),
-    TXN("apply-free", 6, CMD_WRITE, txn_apply, "The same, where it needs no room"),
-    TXN("decide", 3, CMD_WRITE, txn_decide, "Commit, at the anchor"),
-    TXN("finish", 4, CMD_WRITE, txn_finish, "What was decided", .kind = CMD_IS_FINISH),
-    TXN("forget", 3, CMD_WRITE, txn_forget, "Everybody knows what was decided",
+    TXN("apply", 6, CMD_WRITE | CMD_DENYOOM, txn_apply,
+        "Commits a transaction that writes only to this group"),
+    TXN("apply-free", 6, CMD_WRITE, txn_apply, "Like APPLY, but allowed on a full disk"),
+    TXN("decide", 3, CMD_WRITE, txn_decide, "Commits a prepared transaction at its primary group"),
+    TXN("finish", 4, CMD_WRITE, txn_finish,
+        "Applies or discards the prepared writes of a transaction", .kind = CMD_IS_FINISH),
+    TXN("forget", 3, CMD_WRITE, txn_forget, "Deletes decisions that all participants have received",
         .kind = CMD_IS_FORGET),
-    TXN("holds", 4, CMD_READONLY, txn_validate, "Is all still locked?", .kind = CMD_IS_HOLDS),
-    TXN("lock", 10, CMD_READONLY, txn_lock, "Lock keys and read them", .kind = CMD_IS_LOCK),
-    TXN("prepare", 5, CMD_WRITE | CMD_DENYOOM, txn_prepare, "One part of several that write"),
-    TXN("prepare-free", 5, CMD_WRITE, txn_prepare, "The same, where it needs no room"),
-    TXN("prepared", 3, CMD_READONLY, txn_prepared, "Is it prepared, or will it ever be?"),
-    TXN("resolve", 3, CMD_WRITE, txn_resolve, "What was decided?", .kind = CMD_IS_RESOLVE),
-    TXN("stage", 7, CMD_WRITE | CMD_DENYOOM, txn_stage, "Rows of a copy, ahead of it"),
-    TXN("state", 3, CMD_READONLY, txn_state, "What is known of it?", .kind = CMD_IS_STATE),
+    TXN("holds", 4, CMD_READONLY, txn_validate, "Checks that a transaction still holds its locks",
+        .kind = CMD_IS_HOLDS),
+    TXN("lock", 10, CMD_READONLY, txn_lock, "Locks keys for a transaction and reads them",
+        .kind = CMD_IS_LOCK),
+    TXN("prepare", 5, CMD_WRITE | CMD_DENYOOM, txn_prepare,
+        "Prepares this group's writes of a transaction"),
+    TXN("prepare-free", 5, CMD_WRITE, txn_prepare, "Like PREPARE, but allowed on a full disk"),
+    TXN("prepared", 3, CMD_READONLY, txn_prepared,
+        "Returns whether a transaction is prepared, and prevents a later prepare if it is not"),
+    TXN("resolve", 3, CMD_WRITE, txn_resolve,
+        "Returns the decision on a transaction, and aborts it if it is undecided",
+        .kind = CMD_IS_RESOLVE),
+    TXN("stage", 7, CMD_WRITE | CMD_DENYOOM, txn_stage,
+        "Writes rows of a large copy before its transaction commits"),
+    TXN("state", 3, CMD_READONLY, txn_state, "Returns the state of a transaction in this group",
+        .kind = CMD_IS_STATE),
 };
 const size_t txn_command_count = sizeof txn_commands / sizeof *txn_commands;

@@ -1,35 +1,54 @@
-/* A group's part in a transaction over several groups (docs/internals/two-phase-commit.md): what
- * its coordinator asks of the group's leader, as commands that are evaluated over a view like any
- * other. What must survive the leader is a row of the group's own (shard/key_layout.h), so it is
- * replicated, moved and restored as all rows are; what need not is in the leader's lock table
- * (shard/lock_table.h).
+/* The participant's side of two-phase commit (docs/internals/two-phase-commit.md).
  *
- *   LOCK txn start token lo hi reverse watches items  locks items (or waits: txn_admits), then
- *                                          bulk: token:8, now_ms:8, newest start that was asked
- *                                          with here:8, rows (shard/remote_rows.h); nil: what is
- * watched was written to HOLDS txn token                        OK: all is still locked, and now
- * for readers too STAGE txn token ...                    redis/internal/staged_copy.h APPLY txn
- * token effects items          the only group that writes: done, and over PREPARE txn token record
- * writes the row: now only its anchor's word ends it DECIDE txn                             at the
- * anchor, which is prepared: commits. 1, or 0: no such transaction (any more) FINISH txn commit
- * what was prepared is done (1), or let go of (0) PREPARED txn                           2:
- * prepared. 1: decided, at the anchor: commit. 0: it is not prepared here (any more), nor will it
- * be RESOLVE txn                            at the anchor, once somebody is known not to be
- *                                          prepared. 1: commit, as was decided before. 0: aborted
- *                                          now, for good. -1: nothing is known of it, nor will be
- *   FORGET txn txn ...                     (one argument) at the anchor: everybody knows
- *   STATE txn                              a state (below), or nil: nothing is known of it here
+ * The coordinator of a cross-group transaction sends the commands below to the leader of each
+ * participating group, which evaluates them like any other command. State that must survive a
+ * failover is stored as a row of the group (shard/key_layout.h), so it is replicated, moved and
+ * restored with the data. All other state is in the leader's lock table (shard/lock_table.h). One
+ * participant, the primary, stores the decision.
  *
- * start: the transaction's age:8. From level 3, a LOCK for a command between BEGIN and COMMIT adds
- * one byte to it, an enum txn_command.
+ * Subcommands of SYNOD. name:N is a little-endian field of N bytes, and a blob is a length followed
+ * by that many bytes.
  *
- * txn: who:8 seq:8; numbers little-endian. lo, hi, reverse: a range to read (lo empty: none; hi
- * empty: for each item the key's meta row, in the database of the request). An answer -TXNLOST says
- * that the leader does not have the owner with this token (any more): it was wounded, or the leader
- * is another one.
+ *   LOCK txn start token lo hi reverse watches items
+ *       Locks the items, waiting if necessary (txn_admits), and reads rows. Replies with token:8,
+ *       now_ms:8, the newest `start` that this leader has seen:8, and the rows
+ *       (shard/remote_rows.h). Replies nil if a watched key has changed.
+ *   HOLDS txn token
+ *       Validates the locks. Replies OK if they are all still held; they then block readers too.
+ *   STAGE txn token ...
+ *       Writes part of a large copy (redis/internal/staged_copy.h).
+ *   APPLY txn token effects items
+ *       Commits in one phase, if this is the only group that writes.
+ *   PREPARE txn token record
+ *       Stores the record. From now on, only the primary's decision can end the transaction.
+ *   DECIDE txn
+ *       Commits at the primary, which must be prepared. Replies 1, or 0 if it is not.
+ *   FINISH txn commit
+ *       Applies (commit = 1) or discards (commit = 0) the prepared writes, and releases the locks.
+ *   PREPARED txn
+ *       Replies 2 if the transaction is prepared here, 1 if this is the primary and it has
+ *       committed, or 0 if it is not prepared here and never will be.
+ *   RESOLVE txn
+ *       Sent to the primary once some participant is known not to be prepared. Replies 1 if the
+ *       transaction had already committed, 0 if it is now aborted, or -1 if it is unknown here
+ *       and will stay so.
+ *   FORGET txn txn ...
+ *       Deletes decisions at the primary once all participants have them. The ids are one argument.
+ *   STATE txn
+ *       Replies with an encoded struct txn_state, or nil if the transaction is unknown here.
  *
- * Record: state:1 ('P', 'D'), start:8, anchor:4, count (LEB128), count times group:4 (who is
- * prepared, the anchor among them), and of a P items (blob; shard/lock_table.h), effects (blob). */
+ * `txn` is the id, who:8 seq:8. `start` is the transaction's age (8 bytes). From cluster version 3,
+ * a LOCK for a command between BEGIN and COMMIT appends one byte to it, an enum txn_command.
+ * `token` identifies the locks that one leader granted; the first LOCK returns it. `lo`, `hi` and
+ * `reverse` give a range to read. If `hi` is empty, only the row `lo` is read. If `lo` is empty,
+ * the meta row of each item's key is read, in the database of the request.
+ *
+ * The error TXNLOST means that the leader has no locks with this token, because an older
+ * transaction wounded this one or because the leader has changed.
+ *
+ * A record is state:1 ('P' or 'D'), start:8, primary:4, the number of groups that prepare (LEB128),
+ * and group:4 for each of them, including the primary. A 'P' record continues with the lock items
+ * (blob; shard/lock_table.h) and the writes (blob). */
 #ifndef SYNOD_REDIS_INTERNAL_PARTICIPANT_H
 #define SYNOD_REDIS_INTERNAL_PARTICIPANT_H
 
@@ -38,101 +57,125 @@
 #include "ring/slot.h"
 #include "shard/lock_table.h"
 
-#define TXN_LOST                    "TXNLOST the transaction holds no locks here any more"
-#define TXN_WIDE_CLUSTER_VERSION    2          /* of walks and staged copies */
-#define TXN_COMMAND_CLUSTER_VERSION 3          /* of enum txn_command in a LOCK */
-#define TXN_REPLY_ROWS_BYTES        (1u << 20) /* bytes of rows in an answer, or so */
-#define TXN_OBJECTS_MAX             0x7fffu    /* in one group: an entry may have twice as many */
+#define TXN_LOST                                                                                   \
+    "TXNLOST the transaction lost its locks in this group to an older transaction or a leader "    \
+    "change; retry the transaction"
+#define TXN_WIDE_CLUSTER_VERSION    2          /* adds key space scans and staged copies */
+#define TXN_COMMAND_CLUSTER_VERSION 3          /* adds enum txn_command to LOCK */
+#define TXN_REPLY_ROWS_BYTES        (1u << 20) /* approximate limit on the rows in one reply */
+/* Limits the new objects of a transaction in one group. A log entry may hold twice as many. */
+#define TXN_OBJECTS_MAX 0x7fffu
 
+/* The row in which a group stores a prepared or committed transaction. */
 struct txn_record {
-    uint8_t state; /* TXN_PREPARED, TXN_DECIDED */
+    uint8_t state; /* TXN_PREPARED or TXN_DECIDED */
     uint64_t start;
     uint32_t primary, count;
-    struct bytes groups; /* count times u32 */
+    struct bytes groups; /* `count` group ids of 4 bytes each */
     struct bytes items, effects;
 };
 enum { TXN_PREPARED = 'P', TXN_DECIDED = 'D' };
 enum txn_command { TXN_COMMAND_READS = 'r', TXN_COMMAND_WRITES = 'w' };
 
-/* What a group has of a transaction: state:1 (enum lock_state), start:8, and of one that is not
- * open anchor:4, group:4 of each that is prepared. */
+/* The reply of SYNOD STATE: one group's knowledge of a transaction. It is encoded as the state (1
+ * byte, enum lock_state) and `start` (8 bytes). Unless the state is LOCK_OPEN, the primary and the
+ * groups that prepare follow, 4 bytes each. */
 struct txn_state {
     uint8_t state;
     uint64_t start;
     uint32_t primary;
     struct bytes groups;
 };
-bool txn_state_get(struct bytes in, struct txn_state *s); /* false: malformed */
+/* Decodes the reply of SYNOD STATE; s->groups points into `in`. Returns false if it is
+ * malformed. */
+bool txn_state_get(struct bytes in, struct txn_state *s);
 
 void txn_record_put(struct buf *out, const struct txn_record *r);
-bool txn_record_get(struct bytes in, struct txn_record *r); /* false: malformed */
+/* Decodes a transaction record; its fields point into `in`. Returns false if it is malformed. */
+bool txn_record_get(struct bytes in, struct txn_record *r);
 
 void txn_put_id(struct buf *out, struct txn_id id);
 bool txn_get_id(struct bytes in, struct txn_id *id);
-/* The same of a row's key, where it is one. */
+/* Extracts the transaction id from the storage key of a transaction record. Returns false for any
+ * other key. */
 bool txn_row_id(struct bytes engine_key, struct txn_id *id);
 
-/* Of a LOCK: the age of the transaction. */
+/* Returns the `start` argument of a SYNOD LOCK: the transaction's age, which decides lock
+ * conflicts. */
 static inline uint64_t txn_start(const struct cmd_args *lock)
 {
     struct reader r = reader_of(lock->v[3]);
     return reader_u64(&r);
 }
 
-/* Is it one of the commands above? */
+/* Returns true for commands that are addressed to a group rather than to keys (CMD_GROUP), such as
+ * the two-phase commit commands. */
 static inline bool txn_is_group_command(const struct command *c)
 {
     return c->flags & CMD_GROUP;
 }
-/* How a command needs its keys. */
+/* Returns the lock mode that a command needs for its keys: exclusive for a write, otherwise
+ * shared. */
 static inline enum lock_mode txn_mode(const struct command *c)
 {
     return c->flags & CMD_WRITE ? LOCK_EXCLUSIVE : LOCK_SHARED;
 }
-/* Of what is locked. */
+/* Returns the slot of a lock item. For LOCK_RECORD and higher modes, `key` is a storage key;
+ * otherwise it is a user's key. */
 static inline uint16_t txn_slot(enum lock_mode mode, struct bytes key)
 {
     return mode >= LOCK_RECORD ? be16_get(key.data) : slot_of(key);
 }
-/* The key of the row of the engine that the command is about, beside its keys: the row of a token
- * (redis/command/idempotency.h), or of a job (redis/internal/job.h). A transaction locks it as a
- * LOCK_RECORD, and a command of one group waits for it. False: none. */
+/* Writes the storage key of the row that the command uses in addition to its keys: that of an
+ * idempotency token (redis/command/idempotency.h) or of a job (redis/internal/job.h). A transaction
+ * locks this row as LOCK_RECORD, and a single-group command waits for that lock. Returns false if
+ * there is no such row. */
 bool txn_row_key(const struct command *c, const struct cmd_args *a, struct buf *out);
-/* May the command be evaluated now, or must it wait for locks? A LOCK takes what it asks for. False
- * too where what it asks for is not in slots [slot_lo, slot_hi). */
+/* Returns true if the command may be evaluated now, or false if it must wait for the locks of a
+ * transaction. For SYNOD LOCK, this call also acquires the requested locks. */
 bool txn_admits(struct lock_table *l, const struct command *c, const struct cmd_args *a,
                 uint64_t now);
-/* For a command that must wait for locks: returns the first key that blocks it
- * (shard/lock_table.h), or {0} if the command waits for another reason and must be retried after
- * every change. */
+/* For a command that must wait for locks, returns the first key that blocks it
+ * (shard/lock_table.h). Returns {0} if the command waits for another reason, and must be retried
+ * after every change. */
 struct lock_wait txn_blocking_key(const struct lock_table *l, const struct command *c,
                                   const struct cmd_args *a);
-/* Fills in what a LOCK requests; the items are borrowed from `a`. Returns false if the LOCK will be
- * refused, because it is malformed or its transaction has lost its locks. Raises l->newest. */
+/* Decodes a SYNOD LOCK into `out`; the items point into `a`. Returns false if the LOCK will be
+ * rejected, because it is malformed or its transaction has lost its locks. Raises l->newest to the
+ * transaction's `start`. */
 bool txn_lock_request(struct lock_table *l, const struct cmd_args *a, struct lock_request *out);
-/* Appends lock items (shard/lock_table.h) for the keys that a command of one group names, in
- * `mode`, and for its txn_row. */
+/* Appends lock items (shard/lock_table.h) for a single-group command: its keys in `mode`, and the
+ * row from txn_row_key, if any. */
 void txn_items(const struct command *c, const struct cmd_args *a, enum lock_mode mode,
                struct buf *items);
-/* The effects of an APPLY whose transaction has its locks still; else nothing. */
+/* If the command is a SYNOD APPLY whose transaction still holds its locks, returns its encoded
+ * writes. Otherwise returns empty bytes. */
 struct bytes txn_apply_effects(const struct lock_table *l, const struct command *c,
                                const struct cmd_args *a);
-/* It was evaluated, and nothing can undo that but the loss of the leadership. */
+/* Updates the lock table after a two-phase commit command was evaluated. Call it once only a loss
+ * of leadership can undo that evaluation. */
 void txn_evaluated(struct lock_table *l, const struct command *c, const struct cmd_args *a,
                    uint64_t now);
-/* The position that must be chosen before the answer may leave, when what the command read was
- * written by `saw` at the latest. What a LOCK tells leaves at once: its owner remembers what it
- * saw, and is not said to hold before that is chosen (HOLDS); and who writes does so above it. */
+/* Returns the log position that must be chosen before the command's reply may be sent.
+ * `read_position` is the position of the latest write that the command read.
+ *
+ * For SYNOD LOCK the result is 0, so the reply is sent at once, and the position is remembered with
+ * the locks. This is safe because the reply to SYNOD HOLDS waits for that position, and because the
+ * transaction's own writes get a later position. */
 uint64_t txn_reply_position(struct lock_table *l, const struct command *c, const struct cmd_args *a,
                             uint64_t read_position);
-/* Of a PREPARE or an APPLY: what it is to write, and what it has locked. False: it is neither. */
+/* Extracts the encoded writes and lock items from a SYNOD PREPARE or SYNOD APPLY. Returns false for
+ * other commands and for malformed ones. */
 bool txn_parse_write(const struct command *c, const struct cmd_args *a, struct bytes *effects,
                      struct bytes *items);
-/* Keys that an evaluated command has changed (for WATCH); nothing for other commands. Call it
- * before txn_evaluated. */
+/* If the evaluated command committed a transaction in this group, calls `each` for every key that
+ * the transaction locked for writing, so that WATCH notices the change. Call it before
+ * txn_evaluated. */
 void txn_written(const struct lock_table *l, const struct command *c, const struct cmd_args *a,
                  void (*each)(void *ctx, struct bytes key), void *ctx);
 
+/* The implementations of the subcommands described at the top of this file. txn_validate implements
+ * HOLDS. */
 void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out);
 void txn_validate(struct view *v, const struct cmd_args *a, struct reply *out);
 void txn_apply(struct view *v, const struct cmd_args *a, struct reply *out);

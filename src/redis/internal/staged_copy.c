@@ -2,7 +2,8 @@
 #include "base/mutant.h"
 #include "redis/internal/participant.h"
 
-#define STAGED_COPY_BYTES_MIN (2u << 20) /* bytes of rows */
+/* a coordinator stages values with at least this many bytes of rows */
+#define STAGED_COPY_BYTES_MIN (2u << 20)
 
 static bool subtract_row_size(void *ctx, struct bytes key, struct bytes value)
 {
@@ -33,7 +34,8 @@ static void take_copy(struct view *v, struct object o, struct bytes prefix, cons
 bool staged_copy_run(struct view *v, const struct object *from, const struct object *to)
 {
     struct buf lo = {0}, hi = {0};
-    /* A leader does what it can by itself: commands behind this one have not waited for it. */
+    /* A leader copies directly as much as fits in a log entry, because the client's later commands
+     * have not waited for this one. */
     int64_t size = v->at_coordinator ? STAGED_COPY_BYTES_MIN : (int64_t)(v->effects_max / 3 * 2);
     if (!from->objid || from->objid >= WRITE_SET_TEMP_ID_MIN || !v->touch ||
         v->cluster_version < TXN_WIDE_CLUSTER_VERSION)

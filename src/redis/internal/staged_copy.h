@@ -1,14 +1,18 @@
-/* COPY, and RENAME to another slot, of what is too large for one entry of a log.
+/* COPY, and RENAME to another slot, for a value that is too large for one log entry.
  *
- * It becomes a transaction. While that has both keys locked its coordinator copies the object's
- * rows, a MiB at a time, to an object of the new slot that no key has yet
- * (node/coordinator/txn_copy.c); what commits is only the meta record. A row says of the copy that
- * it is nobody's (KEYS_AHEAD), and which key it is for: once that is not locked any more, and the
- * row is still there, both are swept.
+ * The command becomes a transaction that locks both keys. Its coordinator copies the value's rows,
+ * about 1 MiB at a time, to a new object in the destination slot (node/coordinator/txn_copy.c). No
+ * key refers to that object yet, so the commit only has to write the destination key's meta record.
  *
- * The command asks for the copy by reading a row that nobody stores:
- *   key:   slot:2 KEYS_COPY, the prefix of the object's rows:11, what tells it from other copies:8,
- * the new key value: the key of that KEYS_AHEAD row */
+ * Until the commit, a marker row (KEYS_STAGED) records that the object is unreferenced, and names
+ * its destination key. If the marker still exists when that key is no longer locked, the copy was
+ * abandoned, and the expiry sweep deletes both the marker and the object.
+ *
+ * The command requests the copy by reading a virtual row, which is never stored (name:N is a field
+ * of N bytes):
+ *
+ *   key:   slot:2, KEYS_COPY, prefix of the source's rows:11, copy number:8, destination key
+ *   value: the storage key of the marker row */
 #ifndef SYNOD_REDIS_INTERNAL_STAGED_COPY_H
 #define SYNOD_REDIS_INTERNAL_STAGED_COPY_H
 
@@ -17,17 +21,22 @@
 
 #define STAGED_COPY_HEAD (3 + KEYS_SUB_HEAD + 8)
 
+/* Returns true if `key` is the key of that virtual row. */
 static inline bool staged_copy_is_request(struct bytes key)
 {
     return key.size >= STAGED_COPY_HEAD && key.data[2] == KEYS_COPY;
 }
-/* Makes `to` a copy of `from`, or misses. False: it is not for this way, and nothing was done. */
+/* Copies a large value from `from` to `to` by staging, or causes a cache miss so that the command
+ * runs again once the rows are staged. Returns false, and changes nothing, if the value is small or
+ * staging is unavailable; the caller then copies it directly. */
 bool staged_copy_run(struct view *v, const struct object *from, const struct object *to);
-/* At the new key's leader. `rows` (shard/remote_rows.h) go to the object of the row `ahead`, or if
- * that is empty to a new one; the reply is its row's key. False: malformed. */
+/* Writes a batch of copied `rows` (shard/remote_rows.h) at the leader of the destination `key`. The
+ * rows go to the object of the marker row `marker`, or to a new object if `marker` is empty.
+ * Replies with the storage key of the marker row. Returns false if the input is malformed. */
 bool staged_copy_write_rows(struct view *v, struct bytes key, struct bytes marker,
                             struct bytes rows, struct reply *out);
-/* Of a KEYS_AHEAD row that is due: is its copy under way? */
+/* Returns true if the copy that a marker row (KEYS_STAGED) belongs to is still running, because its
+ * destination key is locked. The expiry sweep calls this before it deletes the staged rows. */
 bool staged_copy_in_progress(struct view *v, const struct lock_table *l, struct bytes marker);
 
 #endif

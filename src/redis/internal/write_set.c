@@ -4,7 +4,7 @@
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 
-#define STAGED_OBJECTS_MAX 1024 /* each costs a read in the end */
+#define STAGED_OBJECTS_MAX 1024 /* each staged object costs one read in the final entry */
 
 bool write_set_valid(struct bytes effects)
 {
@@ -16,11 +16,11 @@ bool write_set_valid(struct bytes effects)
     return more == 0;
 }
 
-/* ---- ids ---- */
+/* ---- mapping temporary ids ---- */
 
 struct binding {
     struct view *v;
-    const struct map *before; /* ids that were given in earlier evaluations */
+    const struct map *before; /* ids that earlier evaluations assigned while staging */
     struct map ids;
     struct buf key, value;
 };
@@ -39,7 +39,8 @@ static uint64_t bind(struct binding *b, uint64_t temp_id)
     return (uintptr_t)id - 1;
 }
 
-/* Of the new object whose row, or prefix, this is. 0: it is no such. */
+/* Returns the temporary id of the new object that this row key or prefix belongs to, or 0 for any
+ * other key. */
 static uint64_t temp_id_of(struct bytes key)
 {
     bool sub = key.size >= KEYS_SUB_HEAD && key.data[2] == KEYS_SUB;
@@ -88,11 +89,11 @@ static void apply_effect(struct binding *b, const struct effect *e)
         if (e->slot >= b->v->slot_lo && e->slot < b->v->slot_hi)
             view_count(b->v, e->slot, e->delta);
         break;
-    default: break; /* made_sound */
+    default: break; /* excluded by write_set_valid */
     }
 }
 
-/* ---- ahead ---- */
+/* ---- staging ---- */
 
 static uint64_t effect_temp_id(const struct effect *e)
 {
@@ -133,7 +134,8 @@ void write_set_staging_deinit(struct write_set_staging *a)
     buf_deinit(&a->markers);
 }
 
-/* False: some of it has expired meanwhile, and the rest will. */
+/* Deletes the markers of the staged objects, so that they no longer expire. Returns false if a
+ * marker has already expired; the others are then left to expire too. */
 static bool staging_claim(struct view *v, const struct write_set_staging *a)
 {
     struct bytes none;

@@ -1,6 +1,10 @@
-/* Effects that were made elsewhere: by the coordinator of a transaction, or on another thread
- * (node/router/offload.c), while their keys were locked. Who makes them cannot know which ids its
- * new objects get: it counts them from MADE_OBJIDS on, and here they become the group's own. */
+/* Write sets: encoded writes (effects) that were computed outside the leader's event loop while
+ * their keys were locked. They come from the coordinator of a transaction or from a worker thread
+ * (node/router/offload.c).
+ *
+ * Only the leader can allocate object ids. A write set therefore uses temporary ids for new
+ * objects, counted from WRITE_SET_TEMP_ID_MIN. The functions here replace them with the group's own
+ * ids. */
 #ifndef SYNOD_REDIS_INTERNAL_WRITE_SET_H
 #define SYNOD_REDIS_INTERNAL_WRITE_SET_H
 
@@ -9,26 +13,30 @@
 
 #define WRITE_SET_TEMP_ID_MIN (1ull << 63)
 
-/* Are they nothing but puts, deletes, trash and counts? */
+/* Returns true if the write set is well formed and contains only puts, deletes, prefix deletions
+ * (trash) and key count changes. */
 bool write_set_valid(struct bytes effects);
-/* Does them in this view, but for what v->taken has. Unless all is of database 0 they begin with a
- * count for each database that they write to; the view is left in one of these. False: it missed.
- */
+/* Applies a write set to the view, and skips the rows that write_set_stage has already written for
+ * it. A write set that uses any database other than 0 starts with a key count change for each
+ * database that it writes; the view is left in one of those databases. Returns false after a cache
+ * miss. */
 bool write_set_apply(struct view *v, struct bytes effects);
-/* Returns true if made_take would need a new object id for these effects. */
+/* Returns true if write_set_apply would need a new object id for this write set. */
 bool write_set_needs_objids(struct bytes effects);
 
-/* Nobody sees the rows of a new object before its key names it. So they are written ahead of the
- * other effects, some at a time, as the pieces of a long string are
- * (redis/encoding/string_value.h), and go by themselves if the rest never comes. {0}: nothing is
- * written yet. */
+/* The progress of staging a large write set. The rows of a new object are invisible until a key
+ * refers to the object. They can therefore be written in several log entries before the rest of the
+ * write set, like the pieces of a long string (redis/encoding/string_value.h). If the rest never
+ * arrives, the staged rows expire. Initialize with {0}. */
 struct write_set_staging {
-    size_t at;          /* so many bytes of the effects were looked at */
-    struct map ids;     /* of the objects that are written ahead: as made -> the group's */
-    struct buf markers; /* blobs: those that say that they are nobody's */
+    size_t at;      /* bytes of the write set processed so far */
+    struct map ids; /* staged objects: temporary id -> the group's id, plus one */
+    /* keys of the rows that mark those objects as unreferenced, each preceded by its length */
+    struct buf markers;
 };
 
-/* Writes the next `most` bytes of them, or so. If the evaluation fails, `a` is of no more use. */
+/* Writes about `bytes_max` more bytes of the new objects' rows to the view. If that evaluation
+ * fails, `a` must not be used for further staging. */
 void write_set_stage(struct view *v, struct write_set_staging *a, struct bytes effects,
                      size_t bytes_max);
 void write_set_staging_deinit(struct write_set_staging *a);

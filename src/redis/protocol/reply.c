@@ -9,13 +9,13 @@
 
 #define HEAD_MAX 24 /* a type byte, an int64 in decimal, CR LF */
 
-/* Two digits at a time. */
+/* Lookup table for converting two decimal digits at a time. */
 static const char digit_pairs[] = "00010203040506070809101112131415161718192021222324"
                                   "25262728293031323334353637383940414243444546474849"
                                   "50515253545556575859606162636465666768697071727374"
                                   "75767778798081828384858687888990919293949596979899";
 
-/* Decimal digits of v, ending before `end`; returns where they start. */
+/* Writes the decimal digits of `v` so that they end just before `end`. Returns their start. */
 static char *digits_before(char *end, uint64_t v)
 {
     while (v >= 100) {
@@ -52,7 +52,7 @@ size_t reply_format_human(char text[REPLY_HUMAN_MAX], long double v)
     return (size_t)size;
 }
 
-/* "<type><v>\r\n" */
+/* Appends "<type><v>\r\n". */
 static void put_head(struct buf *out, char type, int64_t v)
 {
     uint8_t *p = buf_reserve(out, HEAD_MAX);
@@ -74,7 +74,8 @@ void reply_ok(struct reply *r)
     buf_append(r->out, "+OK\r\n", 5);
 }
 
-/* A line that a stray CR or LF cannot end early: they become spaces, as in Redis. */
+/* Appends a one-line reply. As in Redis, CR and LF in the text become spaces, so that they cannot
+ * end the line early. */
 static void put_line(struct buf *out, char type, struct bytes text)
 {
     uint8_t *p = buf_reserve(out, text.size + 3);
@@ -124,7 +125,8 @@ void reply_bulk_head(struct reply *r, size_t size)
     put_head(r->out, '$', (int64_t)size);
 }
 
-/* A short reply needs no check. */
+/* Returns true if `size` more bytes fit within the reply size limit. Short replies skip the
+ * check. */
 static bool reply_fits(struct reply *r, size_t size)
 {
     return r->out->size + size <= VIEW_REPLY_SLACK || !r->view ||
@@ -136,7 +138,7 @@ void reply_append_part(struct reply *whole, const struct buf *part)
     if (reply_fits(whole, part->size)) buf_append_bytes(whole->out, buf_bytes(part));
 }
 
-/* With "$", the length and CR LF twice. */
+/* Returns the encoded size of a bulk string, including "$", the length and both CR LF pairs. */
 static size_t bulk_size(size_t size)
 {
     size_t all = size + 6;
@@ -216,11 +218,11 @@ void reply_move_header(struct reply *r, size_t from, size_t to)
     memcpy(data + to, head, size);
 }
 
-/* Redis prints doubles with %.17g, which reads back but is not the shortest
- * ("0.10000000000000001"); since 7.2 it prints the shortest that reads back, and so do we. */
+/* Before 7.2, Redis printed doubles with %.17g ("0.10000000000000001"). Since 7.2 it prints the
+ * shortest form that parses back to the same value, and so does synod. */
 void reply_double(struct reply *r, long double v)
 {
-    char text[BYTES_DOUBLE_MAX] = "nan"; /* of either sign */
+    char text[BYTES_DOUBLE_MAX] = "nan"; /* for NaN of either sign */
     size_t size = isnan(v) ? 3 : bytes_put_double(text, (double)v);
     if (r->version >= 3)
         put_line(r->out, ',', bytes_of(text, size));

@@ -1,6 +1,8 @@
-/* Writing RESP replies, in version 2 or 3 as the connection speaks. A reply is appended to `out`;
- * nothing is ever taken back but by reply_error on an empty reply, so commands check first and
- * answer after. */
+/* Writes replies in RESP2 or RESP3, according to the connection's protocol version.
+ *
+ * Each function appends to the reply's buffer, and output cannot be taken back. A command must
+ * therefore finish its checks before it starts its reply. A reply belongs to the thread that runs
+ * the command. */
 #ifndef SYNOD_REDIS_PROTOCOL_REPLY_H
 #define SYNOD_REDIS_PROTOCOL_REPLY_H
 
@@ -10,14 +12,16 @@ struct view; /* shard/view.h */
 
 struct reply {
     struct buf *out;
-    uint8_t version; /* 2 or 3 */
-    /* Limits the size, if not NULL. A string that does not fit is left out and the view refuses, so
-     * the incomplete reply is never sent. command_run sets it. */
+    uint8_t version; /* RESP version: 2 or 3 */
+    /* If not NULL, this view limits the reply's size. A string that does not fit is omitted and the
+     * view is marked as refused, so the incomplete reply is never sent. command_run sets this
+     * field. */
     struct view *view;
 };
 
-/* A reply into a temporary buffer, for items whose count is not known yet. It counts as working
- * memory of the command. reply_append_part appends the buffer's bytes to the whole reply. */
+/* Returns a reply that writes into the temporary buffer `part`, for items whose count is not known
+ * yet. The buffer counts as working memory of the command. reply_append_part appends its bytes to
+ * the whole reply. */
 static inline struct reply reply_part(const struct reply *whole, struct buf *part)
 {
     return (struct reply){part, whole->version, whole->view};
@@ -25,44 +29,47 @@ static inline struct reply reply_part(const struct reply *whole, struct buf *par
 void reply_append_part(struct reply *whole, const struct buf *part);
 
 #define REPLY_I64_MAX 20 /* digits and sign of an int64 */
-/* Writes v in decimal, without a NUL; returns its size. */
+/* Writes `v` in decimal, without a terminating NUL. Returns the number of bytes written. */
 size_t reply_format_i64(char text[REPLY_I64_MAX], int64_t v);
 
 #define REPLY_HUMAN_MAX 5120
-/* Writes v as INCRBYFLOAT and HINCRBYFLOAT store it: 17 decimals, trailing zeros cut, never an
- * exponent. v is finite. */
+/* Writes `v` as INCRBYFLOAT and HINCRBYFLOAT store it: 17 decimal places, no trailing zeros and no
+ * exponent. `v` must be finite. Returns the number of bytes written. */
 size_t reply_format_human(char text[REPLY_HUMAN_MAX], long double v);
 
 void reply_ok(struct reply *r);
 void reply_simple(struct reply *r, const char *text);
-void reply_error(struct reply *r,
-                 const char *text); /* "ERR ..." or another prefix; one line, no CR LF */
+/* Writes an error reply. `text` starts with an error code such as "ERR". CR and LF become
+ * spaces. */
+void reply_error(struct reply *r, const char *text);
 void reply_errorf(struct reply *r, const char *format, ...) __attribute__((format(printf, 2, 3)));
-void reply_error_bytes(struct reply *r, struct bytes text); /* one that another reply had */
+void reply_error_bytes(struct reply *r, struct bytes text); /* relays a parsed error's text */
 void reply_i64(struct reply *r, int64_t v);
 void reply_bulk(struct reply *r, struct bytes s);
-void reply_bulk_head(struct reply *r, size_t size); /* then so many bytes, and CR LF */
+void reply_bulk_head(struct reply *r, size_t size); /* the caller appends the bytes and CR LF */
 void reply_bulk_str(struct reply *r, const char *text);
-void reply_bulk_i64(struct reply *r, int64_t v); /* a bulk string with a number in it */
-void reply_nil(struct reply *r);                 /* $-1 or _ */
-void reply_nil_array(struct reply *r);           /* *-1 or _ */
-void reply_array(struct reply *r, size_t count); /* then count replies */
-void reply_map(struct reply *r,
-               size_t pairs); /* then 2 * pairs replies; version 2: an array of that many */
-void reply_push(struct reply *r, size_t count); /* what nobody asked for; version 2: an array */
+void reply_bulk_i64(struct reply *r, int64_t v); /* a decimal number as a bulk string */
+void reply_nil(struct reply *r);                 /* RESP2: $-1, RESP3: _ */
+void reply_nil_array(struct reply *r);           /* RESP2: *-1, RESP3: _ */
+void reply_array(struct reply *r, size_t count); /* the caller writes `count` replies next */
+/* Starts a map; the caller writes 2 * `pairs` replies next. In RESP2 it is a flat array. */
+void reply_map(struct reply *r, size_t pairs);
+void reply_push(struct reply *r, size_t count); /* starts a push message; RESP2: an array */
 void reply_set(struct reply *r, size_t count);
-/* Moves what was written last, from offset `from` on, to offset `to`: the head of an array or a map
- * whose count is known only behind it. */
+/* Moves the last bytes written, from offset `from` to the end, back to offset `to`. Use this for
+ * the header of an array or map whose count is known only after its items were written. */
 void reply_move_header(struct reply *r, size_t from, size_t to);
-void reply_double(struct reply *r,
-                  long double v); /* version 2: bulk; shortest form that reads back, as Redis */
-/* The same as reply_format_human writes it. */
+/* Writes a double in the shortest form that parses back to the same value, as Redis does. In RESP2
+ * it is a bulk string. */
+void reply_double(struct reply *r, long double v);
+/* Like reply_double, but formats the number with reply_format_human. */
 void reply_human(struct reply *r, long double v);
-void reply_bool(struct reply *r, bool v);                /* version 2: integer */
-void reply_verbatim(struct reply *r, struct bytes text); /* version 2: bulk; 3: =txt: */
+void reply_bool(struct reply *r, bool v);                /* RESP2: the integer 0 or 1 */
+void reply_verbatim(struct reply *r, struct bytes text); /* RESP2: bulk string, RESP3: =txt: */
 
-/* DEBUG PROTOCOL: a reply of this kind, or an error that names them all; for tests of clients.
- * `attributes`: whoever reads it knows these. */
+/* Implements DEBUG PROTOCOL, which client libraries use in their tests. Writes a sample reply of
+ * the RESP type named `kind`, or an error that lists the valid names. `attributes` is true if the
+ * receiver can parse RESP3 attributes. */
 void reply_sample(struct reply *r, struct bytes kind, bool attributes);
 
 #endif

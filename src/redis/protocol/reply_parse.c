@@ -14,10 +14,11 @@ static struct parsed_reply parse_error(struct bytes text)
 
 static struct parsed_reply unreadable(void)
 {
-    return parse_error(BYTES("UNKNOWN no answer came; it may or may not have been done"));
+    return parse_error(
+        BYTES("UNKNOWN no reply was received; the command may or may not have been executed"));
 }
 
-/* Takes `size` bytes, and the CR LF behind them. */
+/* Consumes `size` bytes and the CR LF after them. */
 static bool take_line(struct bytes *in, size_t size, struct bytes *line)
 {
     if (in->size < 2 || size > in->size - 2) return false;

@@ -1,5 +1,7 @@
-/* What came of a command, for the code that asked: a status and a value. Replies travel between
- * nodes as clients get them (RESP); this is the one place where they are read back. */
+/* Parses a RESP reply into a status and a value, for code that sends commands to groups. Nodes
+ * exchange replies in the same RESP encoding that clients receive.
+ *
+ * The parser does not allocate memory or keep state. Its results borrow from the input. */
 #ifndef SYNOD_REDIS_PROTOCOL_REPLY_PARSE_H
 #define SYNOD_REDIS_PROTOCOL_REPLY_PARSE_H
 
@@ -7,24 +9,25 @@
 
 enum reply_status {
     REPLY_STATUS_OK,
-    REPLY_STATUS_UNKNOWN,  /* it may or may not have been done. With all that follow it was not: */
-    REPLY_STATUS_TRYAGAIN, /* its leader, or its slot, moved */
-    REPLY_STATUS_CLUSTERDOWN, /* no leader could be reached */
-    REPLY_STATUS_TXNABORT,    /* as a transaction it never got all its keys */
-    REPLY_STATUS_TXNLOST,     /* the transaction that it is a part of has its locks no more */
-    REPLY_STATUS_OOM,         /* a disk, or the memory */
+    /* The command may or may not have been executed. All later statuses mean that it was not. */
+    REPLY_STATUS_UNKNOWN,
+    REPLY_STATUS_TRYAGAIN,    /* the leader changed or the slot moved */
+    REPLY_STATUS_CLUSTERDOWN, /* no leader was reachable */
+    REPLY_STATUS_TXNABORT,    /* the transaction could not lock all its keys */
+    REPLY_STATUS_TXNLOST,     /* the enclosing transaction has lost its locks */
+    REPLY_STATUS_OOM,         /* a disk or the memory is full */
     REPLY_STATUS_WRONGTYPE,
-    REPLY_STATUS_NOGROUP,  /* of a stream's consumers */
-    REPLY_STATUS_REJECTED, /* for any other reason */
+    REPLY_STATUS_NOGROUP,  /* no such stream consumer group */
+    REPLY_STATUS_REJECTED, /* any other error */
 };
 
 enum reply_type {
-    REPLY_TYPE_ERROR, /* the status is not DONE; `bytes` say why, for people */
+    REPLY_TYPE_ERROR, /* the status is not OK; `bytes` is the error message */
     REPLY_TYPE_NIL,
     REPLY_TYPE_INTEGER,
     REPLY_TYPE_STRING,
-    REPLY_TYPE_ARRAY, /* of `number` items, which `bytes` begin with */
-    REPLY_TYPE_OTHER, /* OK, and what no node asks another for */
+    REPLY_TYPE_ARRAY, /* `number` is the item count; `bytes` starts at the first item */
+    REPLY_TYPE_OTHER, /* +OK, and types that nodes do not request from each other */
 };
 
 struct parsed_reply {
@@ -34,25 +37,28 @@ struct parsed_reply {
     struct bytes bytes; /* borrowed from the reply */
 };
 
-/* Of a reply in RESP2 or RESP3. None, or one that is cut short, is UNKNOWN. */
+/* Parses a RESP2 or RESP3 reply. An empty or truncated reply yields an error with the status
+ * REPLY_STATUS_UNKNOWN. */
 struct parsed_reply reply_parse(struct bytes reply);
-/* Takes the next item off an array. False: there is none, or it is no array. An array within it
- * must be its last item. */
+/* Parses the next item of `array` into `item` and advances the array. Returns false if no item is
+ * left or the reply is not an array. A nested array is supported only as the last item. */
 bool reply_parse_next(struct parsed_reply *array, struct parsed_reply *item);
 
+/* Returns true if the reply is the integer `number`. */
 static inline bool reply_is_integer(struct parsed_reply o, int64_t number)
 {
     return o.type == REPLY_TYPE_INTEGER && o.number == number;
 }
 
-/* Nothing was done, for a reason that passes. */
+/* Returns true if the command was not executed because of a temporary condition, so that it is safe
+ * to retry. */
 static inline bool reply_is_retryable(struct parsed_reply o)
 {
     return o.status == REPLY_STATUS_TRYAGAIN || o.status == REPLY_STATUS_CLUSTERDOWN ||
            o.status == REPLY_STATUS_TXNABORT;
 }
 
-/* Is it an error? Without reading more of it. */
+/* Returns true if the encoded reply is an error. Looks only at the first byte. */
 static inline bool reply_is_error(struct bytes reply)
 {
     return reply.size && reply.data[0] == '-';

@@ -4,7 +4,7 @@
 
 #include <ctype.h>
 
-#define NUMBER_LINE_MAX 32 /* a type byte, a number, CR LF: more is no number */
+#define NUMBER_LINE_MAX 32 /* a longer line cannot be a type byte, a number and CR LF */
 #define REPLY_DEPTH_MAX 32
 #define REPLY_BULK_MAX  (1u << 30)
 
@@ -25,15 +25,16 @@ void resp_reset(struct resp_args *a)
     a->expected = a->have = 0;
 }
 
-/* ---- numbers in a line ---- */
+/* ---- length lines ---- */
 
 enum line { LINE_WHOLE, LINE_PART, LINE_BAD, LINE_LONG };
 
-/* The decimal number at p, ended by CR LF; *next is behind them. */
+/* Parses the decimal number at `p`, which CR LF terminates. Sets *next to the byte after the LF. */
 static inline enum line take_number(const uint8_t *p, const uint8_t *end, int64_t *v,
                                     const uint8_t **next)
 {
-    if (end - p >= 3 && p[1] == '\r' && p[2] == '\n') { /* one digit: nearly all of them */
+    /* fast path: most numbers have one digit */
+    if (end - p >= 3 && p[1] == '\r' && p[2] == '\n') {
         *v = p[0] - '0';
         *next = p + 3;
         return *v >= 0 && *v <= 9 ? LINE_WHOLE : LINE_BAD;
@@ -69,8 +70,8 @@ static void args_grow(struct resp_args *a)
     a->v = mem_realloc(a->v, a->capacity * sizeof *a->v);
 }
 
-/* Keeps the arguments from `first` on as offsets, for the input may move before the rest of the
- * request is here. */
+/* Saves the arguments from index `first` on as offsets, because the input may move before the rest
+ * of the request arrives. Returns 0. */
 static int64_t suspend(struct resp_args *a, struct bytes in, uint32_t first, uint32_t have,
                        size_t at, size_t want)
 {
@@ -88,7 +89,8 @@ static int64_t suspend(struct resp_args *a, struct bytes in, uint32_t first, uin
     return 0;
 }
 
-/* The whole request is here: v is complete but for the arguments of earlier calls. */
+/* Completes a request: converts the `resumed` arguments saved by earlier calls back into pointers,
+ * and returns the request's size. */
 static int64_t finish(struct resp_args *a, struct bytes in, uint32_t resumed, size_t at)
 {
     for (uint32_t i = 0; i < resumed; i++)
@@ -99,7 +101,7 @@ static int64_t finish(struct resp_args *a, struct bytes in, uint32_t resumed, si
     return (int64_t)at;
 }
 
-/* "*<count>\r\n": 1 when known, else what resp_parse shall return. */
+/* Parses "*<count>\r\n". Returns 1 on success, or else the result for resp_parse (0 or -1). */
 static int64_t parse_header(struct resp_args *a, struct bytes in)
 {
     const uint8_t *next;
@@ -158,7 +160,8 @@ static int hex_digit(uint8_t c)
     return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
 }
 
-/* One escape of a "..." word, from behind the backslash; returns how many bytes of p it took. */
+/* Decodes one escape sequence in a double-quoted word. `p` points after the backslash. Returns the
+ * number of bytes consumed. */
 static size_t unescape(const uint8_t *p, const uint8_t *end, struct buf *out)
 {
     static const char from[] = "nrtba", to[] = "\n\r\t\b\a";
@@ -172,8 +175,8 @@ static size_t unescape(const uint8_t *p, const uint8_t *end, struct buf *out)
     return 1;
 }
 
-/* The inside of a word in quotes, p behind the opening one; returns the place behind the closing
- * one, NULL if it has none or is not followed by a space. */
+/* Decodes a quoted word. `p` points after the opening quote. Returns the position after the closing
+ * quote, or NULL if that quote is missing or is followed by anything but whitespace. */
 static const uint8_t *take_quoted(const uint8_t *p, const uint8_t *end, uint8_t quote,
                                   struct buf *out)
 {
@@ -193,7 +196,8 @@ static const uint8_t *take_quoted(const uint8_t *p, const uint8_t *end, uint8_t 
     return p == end || isspace(*p) ? p : NULL;
 }
 
-/* One word, as Redis's sdssplitargs: quotes may begin anywhere in it, and end it. */
+/* Decodes one word like Redis's sdssplitargs: a quote may open anywhere in the word, and the
+ * closing quote ends the word. */
 static const uint8_t *take_word(const uint8_t *p, const uint8_t *end, struct buf *out)
 {
     while (p < end && !isspace(*p)) {
@@ -217,11 +221,11 @@ static int64_t parse_inline(struct resp_args *a, struct bytes in)
     const uint8_t *p = in.data, *end = newline;
     if (end > p && end[-1] == '\r') end--;
     const uint8_t *nul = p < end ? memchr(p, 0, (size_t)(end - p)) : NULL;
-    if (nul) end = nul; /* as for Redis, whose lines are C strings */
+    if (nul) end = nul; /* Redis treats the line as a C string */
 
     buf_clear(&a->scratch);
-    (void)buf_reserve(&a->scratch,
-                      size); /* words are no longer than the line: it does not move below */
+    /* Reserve the line's size now, so that the buffer cannot move while arguments point into it. */
+    (void)buf_reserve(&a->scratch, size);
     a->count = 0;
     for (;;) {
         while (p < end && isspace(*p)) p++;
@@ -256,7 +260,8 @@ int64_t resp_parse(struct resp_args *a, struct bytes in)
 
 enum reply_size { REPLY_PART = 0, REPLY_BAD = -1 };
 
-/* Behind a bulk body of `size` bytes and its CR LF. */
+/* Returns the offset after a bulk body of `size` bytes and its CR LF, or REPLY_PART or
+ * REPLY_BAD. */
 static int64_t bulk_end(struct bytes in, size_t at, int64_t size)
 {
     if (size == -1) return (int64_t)at;
@@ -266,7 +271,7 @@ static int64_t bulk_end(struct bytes in, size_t at, int64_t size)
     return in.data[end - 2] == '\r' && in.data[end - 1] == '\n' ? (int64_t)end : REPLY_BAD;
 }
 
-/* Behind a line of text. */
+/* Returns the offset after the next CR LF, or REPLY_PART or REPLY_BAD. */
 static int64_t line_end(struct bytes in, size_t at)
 {
     const uint8_t *cr = at < in.size ? memchr(in.data + at, '\r', in.size - at) : NULL;
@@ -274,8 +279,8 @@ static int64_t line_end(struct bytes in, size_t at)
     return cr[1] == '\n' ? cr + 2 - in.data : REPLY_BAD;
 }
 
-/* How many replies stand below an aggregate of `count`; an attribute is followed by the reply that
- * it describes. */
+/* Returns the number of replies nested in an aggregate of length `count`, or -1 if the length is
+ * invalid. An attribute also includes the reply that it annotates. */
 static int64_t children(uint8_t type, int64_t count)
 {
     if (count == -1 && type == '*') return 0;
@@ -286,8 +291,7 @@ static int64_t children(uint8_t type, int64_t count)
 
 int64_t resp_reply_size(struct bytes in)
 {
-    int64_t left[REPLY_DEPTH_MAX + 1] = {1}, count,
-                                   end = 0; /* replies still to come at each depth */
+    int64_t left[REPLY_DEPTH_MAX + 1] = {1}, count, end = 0; /* unread replies at each depth */
     unsigned depth = 0;
     size_t at = 0;
 

@@ -1,31 +1,33 @@
-/* Parsing RESP requests: arrays of bulk strings, or inline commands (a line of words, with quotes
- * as in Redis).
+/* Incremental parser for RESP requests. A request is an array of bulk strings, or an inline command
+ * (one line of words, quoted as in Redis).
  *
- * resp_parse looks at the start of `in` and returns
+ * resp_parse examines the start of `in` and returns one of:
  *
- *   n > 0  The bytes of one whole request. args->v[0 .. count-1] are slices of `in` (of
- *          args->scratch for an inline command), valid until either changes. count may be 0 (an
- *          empty line, "*0"): skip it.
- *   0      More bytes are needed. args->want is a lower bound of the request's whole size, so that
- *          the caller can grow once; no more than RESP_REQUEST_MAX, but only what the client
- * claims. -1     Malformed: send "-ERR " and args->error ("Protocol error: ...", worded as Redis
- * words it), and close.
+ * - n > 0: The first n bytes are a complete request. args->v[0 .. count-1] point into `in`, or into
+ *   args->scratch for an inline command, and are valid until either changes. The count is 0 for an
+ *   empty line or "*0"; skip such a request.
+ * - 0: More bytes are needed. args->want is a lower bound on the request's total size, so that the
+ *   caller can grow its buffer once. It is at most RESP_REQUEST_MAX, but is based only on lengths
+ *   that the client has announced.
+ * - -1: The request is malformed. Send "-ERR " followed by args->error ("Protocol error: ...", in
+ *   Redis's wording), and close the connection.
  *
- * After 0, call it again with the same bytes and more behind them (they may have moved): what was
- * parsed is not parsed again, that is what the offsets in args are for. Start an unrelated input
- * with resp_reset.
+ * After a result of 0, call again with the same bytes followed by new ones. The buffer may have
+ * moved, because the parser saves offsets and resumes where it stopped. Call resp_reset before
+ * parsing unrelated input.
  *
- * Allocates only args->v, spans and scratch, which grow as bytes arrive: at most RESP_ARGS_MAX
- * arguments, RESP_BULK_MAX bytes each, RESP_INLINE_MAX bytes in a line; a size is never believed
- * before its bytes are there. Stricter than Redis in one thing: a bulk must end in CR LF. */
+ * The parser allocates only args->v, spans and scratch. They grow as bytes arrive, never because of
+ * an announced length. The limits are RESP_ARGS_MAX arguments, RESP_BULK_MAX bytes per argument and
+ * RESP_INLINE_MAX bytes per line. Unlike Redis, the parser verifies that a bulk string ends in CR
+ * LF. */
 #ifndef SYNOD_REDIS_PROTOCOL_RESP_H
 #define SYNOD_REDIS_PROTOCOL_RESP_H
 
 #include "base/buf.h"
 
 #define RESP_ARGS_MAX    (1024 * 1024)
-#define RESP_BULK_MAX    (32u << 20) /* the limit of a value; larger is an error that says so */
-#define RESP_REQUEST_MAX (64u << 20) /* of a whole request */
+#define RESP_BULK_MAX    (32u << 20) /* bytes per argument; the error names this limit */
+#define RESP_REQUEST_MAX (64u << 20) /* bytes per request */
 #define RESP_INLINE_MAX  (64u << 10)
 
 struct resp_span {
@@ -39,9 +41,11 @@ struct resp_args {
     const char *error;
     size_t want;
     struct buf scratch;
-    /* Where to resume: offsets, as the input may move between calls. */
-    size_t at;               /* parsed up to here */
-    uint32_t expected, have; /* arguments announced (0: the header is not here yet), and parsed */
+    /* State for resuming a partial request. It uses offsets because the input may move between
+     * calls. */
+    size_t at; /* offset of the first unparsed byte */
+    /* Arguments announced by the array header (0 until it arrives), and arguments parsed so far. */
+    uint32_t expected, have;
     uint32_t span_capacity;
     struct resp_span *spans; /* the parsed arguments of an unfinished request */
 };
@@ -50,9 +54,9 @@ void resp_args_deinit(struct resp_args *a);
 void resp_reset(struct resp_args *a);
 int64_t resp_parse(struct resp_args *a, struct bytes in);
 
-/* Size in bytes of the one whole reply at the start of `in` (any RESP2/3 type, nested to depth 32),
- * 0: incomplete, -1: malformed. For forwarding replies, and for clients. Begins at the start each
- * time. */
+/* Returns the size in bytes of the complete reply at the start of `in`, 0 if it is incomplete, or
+ * -1 if it is malformed. Accepts all RESP2 and RESP3 types, nested up to 32 deep. Each call parses
+ * from the start. Used by clients and for forwarding replies. */
 int64_t resp_reply_size(struct bytes in);
 
 #endif

@@ -1,13 +1,13 @@
-/* BITFIELD: integers of 1 to 64 bits that lie anywhere in a string.
+/* BITFIELD: integers of 1 to 64 bits at any bit offset in a string.
  *
- * The arguments are read twice: first to see that all are right, and how far they write; then to do
- * it. Meanwhile the pieces of the string that were touched are kept at hand, so that each is read
- * and written once, however many operations there are. */
+ * The arguments are parsed twice. The first pass validates them and finds the highest offset
+ * written, and the second executes them. The chunks of the string that the operations touch are
+ * cached, so that each is read and written only once. */
 #include "redis/types/bitmaps.h"
 #include "base/assert.h"
 #include "base/mem.h"
 
-/* ---- operations ---- */
+/* ---- parsing operations ---- */
 
 enum field_verb { FIELD_GET, FIELD_SET, FIELD_INCRBY };
 enum field_overflow { FIELD_WRAP, FIELD_SAT, FIELD_FAIL };
@@ -18,7 +18,7 @@ struct field {
     int64_t offset, value;
 };
 
-struct field_parser { /* where the reading of the arguments is */
+struct field_parser { /* position in the argument list */
     const struct cmd_args *a;
     uint32_t next;
     uint8_t overflow;
@@ -35,7 +35,7 @@ static bool parse_overflow(struct bytes word, uint8_t *overflow)
     return false;
 }
 
-/* i1 to i64, u1 to u63. */
+/* Parses a field type: i1 to i64, or u1 to u63. */
 static bool parse_encoding(struct bytes word, struct field *f)
 {
     int64_t width;
@@ -48,7 +48,8 @@ static bool parse_encoding(struct bytes word, struct field *f)
     return true;
 }
 
-/* False: there is none left, or the error is written (`bad`). */
+/* Parses the next operation. Returns false if none is left, or after an error reply; *bad is true
+ * in the second case. */
 static bool next_field(struct field_parser *at, struct field *f, bool *bad, struct reply *out)
 {
     static const char *const verbs[] = {"get", "set", "incrby"};
@@ -89,8 +90,8 @@ static bool next_field(struct field_parser *at, struct field *f, bool *bad, stru
     return true;
 }
 
-/* How many operations there are, and the size that the string has at least once they are done (0:
- * nothing is written). False: the error is written. */
+/* Validates all operations. Sets *count to their number, and *size to the string length in bytes
+ * that the writes need (0 if there are none). Returns false after an error reply. */
 static bool check_fields(const struct cmd_args *a, size_t *count, size_t *size, struct reply *out)
 {
     struct field_parser at = {.a = a, .next = 2};
@@ -105,19 +106,20 @@ static bool check_fields(const struct cmd_args *a, size_t *count, size_t *size, 
     return *size <= COMMAND_VALUE_MAX;
 }
 
-/* ---- the string ---- */
+/* ---- chunk cache ---- */
 
 #define CHUNKS_MAX                                                                                 \
-    (COMMAND_VALUE_MAX / STRING_VALUE_CHUNK + 1) /* a field may begin in the last byte */
+    (COMMAND_VALUE_MAX / STRING_VALUE_CHUNK + 1) /* a field may start in the last byte */
 
 struct chunk_cache {
     struct view *v;
     struct object o;
-    uint8_t *chunk[CHUNKS_MAX]; /* CONTENT_PIECE bytes; NULL: not touched yet */
+    uint8_t *chunk[CHUNKS_MAX]; /* STRING_VALUE_CHUNK bytes each; NULL until loaded */
     bool changed[CHUNKS_MAX];
 };
 
-/* NULL: the view missed. */
+/* Returns a pointer to the cached byte at offset `at`, loading its chunk if needed. Returns NULL
+ * after a cache miss of the view. */
 static uint8_t *byte_of(struct chunk_cache *p, size_t at)
 {
     size_t number = at / STRING_VALUE_CHUNK, from = number * STRING_VALUE_CHUNK,
@@ -137,8 +139,8 @@ static uint8_t *byte_of(struct chunk_cache *p, size_t at)
     return p->chunk[number] + at % STRING_VALUE_CHUNK;
 }
 
-/* The field's bits, as they are or, if `set`, with others in their place. False: the view missed.
- */
+/* Reads the field into *bits or, if `set` is true, writes *bits to the field. Returns false after a
+ * cache miss. */
 static bool field_bits(struct chunk_cache *p, const struct field *f, uint64_t *bits, bool set)
 {
     size_t first = (size_t)f->offset / 8, last = (size_t)(f->offset + f->width - 1) / 8;
@@ -161,7 +163,7 @@ static bool field_bits(struct chunk_cache *p, const struct field *f, uint64_t *b
     return true;
 }
 
-/* Makes the string at least `size` long, with what has changed. */
+/* Writes the changed chunks, and extends the string to at least `size` bytes. */
 static bool write_back(struct chunk_cache *p, size_t size)
 {
     size_t old_size = string_value_size(&p->o);
@@ -182,7 +184,7 @@ static bool write_back(struct chunk_cache *p, size_t size)
     return true;
 }
 
-/* ---- doing it ---- */
+/* ---- execution ---- */
 
 static int64_t field_value(const struct field *f, uint64_t bits)
 {
@@ -190,7 +192,8 @@ static int64_t field_value(const struct field *f, uint64_t bits)
     return f->is_signed ? (int64_t)(bits << spare) >> spare : (int64_t)bits;
 }
 
-/* What is stored for `wanted`. False: it does not fit, and is not to be stored. */
+/* Computes the bits to store for `result` under the field's OVERFLOW mode. Returns false if it
+ * overflows in FAIL mode. */
 static bool apply_overflow(const struct field *f, __int128 result, uint64_t *bits)
 {
     __int128 max = ((__int128)1 << (f->width - f->is_signed)) - 1,

@@ -1,5 +1,5 @@
-/* Bitmaps: strings by their bits. Bit 0 is the highest of the first byte. BITFIELD is in
- * bitfield.c. */
+/* Bitmap commands, which treat a string as an array of bits. Bit 0 is the most significant bit of
+ * the first byte. BITFIELD is in bitfield.c. */
 #include "redis/types/bitmaps.h"
 #include "redis/command/tables.h"
 
@@ -22,7 +22,8 @@ bool bits_offset(struct bytes text, unsigned width, int64_t *offset, struct repl
     return true;
 }
 
-/* Some bytes of a string, borrowed where it is short. False: the view missed. */
+/* Reads a byte range of a string. A short string is borrowed, and a long one is copied into
+ * `scratch`. Returns false after a cache miss. */
 static bool read_bytes(struct view *v, const struct object *o, size_t from, size_t size,
                        struct buf *scratch, struct bytes *bytes)
 {
@@ -36,9 +37,10 @@ static bool read_bytes(struct view *v, const struct object *o, size_t from, size
     return true;
 }
 
-/* ---- one bit ---- */
+/* ---- SETBIT and GETBIT ---- */
 
-/* 0 beyond the end. False: the view missed. */
+/* Reads the byte at offset `at`, or 0 beyond the end of the string. Returns false after a cache
+ * miss. */
 static bool byte_at(struct view *v, const struct object *o, size_t at, uint8_t *byte)
 {
     struct buf scratch = {0};
@@ -83,12 +85,12 @@ static void bits_getbit(struct view *v, const struct cmd_args *a, struct reply *
     if (byte_at(v, &o, (size_t)offset / 8, &byte)) reply_i64(out, byte >> (7 - offset % 8) & 1);
 }
 
-/* ---- ranges ---- */
+/* ---- BITCOUNT and BITPOS ---- */
 
-/* The bits that [start [end [BYTE | BIT]]] means. */
+/* The bit range selected by the arguments [start [end [BYTE | BIT]]]. */
 struct span {
     int64_t from, to; /* [from, to); empty if from >= to */
-    bool crossed;     /* both from the end, and the start behind the end */
+    bool crossed;     /* both indexes are negative, and start > end */
 };
 
 static int64_t from_end(int64_t index, int64_t size)
@@ -97,7 +99,8 @@ static int64_t from_end(int64_t index, int64_t size)
     return index < 0 ? 0 : index;
 }
 
-/* `words` are the arguments. False: the error is written. */
+/* Parses the `count` range arguments for a string of `size` bytes. Returns false after an error
+ * reply. */
 static bool parse_span(const struct bytes *args, uint32_t count, size_t size, struct span *s,
                        struct reply *out)
 {
@@ -163,7 +166,7 @@ static void bits_bitcount(struct view *v, const struct cmd_args *a, struct reply
     buf_deinit(&scratch);
 }
 
-/* The first place in [from, to) where there is `bit`, or `to`. */
+/* Returns the first offset in [from, to) whose bit equals `bit`, or `to` if there is none. */
 static int64_t find_bit(struct bytes s, int64_t from, int64_t to, bool bit)
 {
     const uint64_t passed = bit ? 0 : UINT64_MAX;
@@ -181,8 +184,8 @@ static int64_t find_bit(struct bytes s, int64_t from, int64_t to, bool bit)
     return from < to ? from : to;
 }
 
-/* Looks into a long string step by step, each twice as long: it may be found soon. False: the view
- * missed. */
+/* Searches a string in steps of doubling size, so that an early match does not read the whole
+ * string. Returns false after a cache miss. */
 static bool search(struct view *v, const struct object *o, struct span s, bool bit, int64_t *found)
 {
     struct buf scratch = {0};
@@ -223,7 +226,7 @@ static void bits_bitpos(struct view *v, const struct cmd_args *a, struct reply *
     }
     if (!parse_span(a->v + 3, a->count - 3, string_value_size(&o), &s, out)) return;
     if (!search(v, &o, s, bit, &found)) return;
-    /* Behind a string without an end that was asked for, there are zeros. */
+    /* As in Redis, the string counts as padded with zeros if the client gave no end offset. */
     bool zeros_follow = !bit && a->count < 5 && s.from < s.to;
     reply_i64(out, found < s.to || zeros_follow ? found : -1);
 }
@@ -244,12 +247,13 @@ static const char *const bitop_names[] = {"AND",  "OR",    "XOR",   "NOT",
                                           "DIFF", "DIFF1", "ANDOR", "ONE"};
 #define BITOPS (sizeof bitop_names / sizeof *bitop_names)
 
-/* Of sources that were read so far: `all` is the first one combined with the others, `more` what
- * the others have between them (DIFF, DIFF1, ANDOR) or what was there twice (ONE). All are filled
- * up with zeros to the same size, a multiple of 8. */
+/* The state of BITOP after the sources read so far. `all` is the running result, which starts as
+ * the first source. `more` is the OR of the other sources for DIFF, DIFF1 and ANDOR, or the bits
+ * seen more than once for ONE. All buffers are padded with zeros to the same size, a multiple of 8
+ * bytes. */
 struct bitop_state {
     struct buf all, more, source;
-    size_t size; /* of the longest source */
+    size_t size; /* bytes in the longest source */
 };
 
 #define FOLD_BYTES_PER_NS 4
@@ -301,7 +305,7 @@ static void fold_end(struct bitop_state *f, enum bitop op)
         for (size_t i = 0; i < n; i++) all[i] &= more[i];
 }
 
-/* False: the view missed, or an error is written. */
+/* Combines all source keys. Returns false after a cache miss or an error reply. */
 static bool fold_all(struct view *v, const struct cmd_args *a, enum bitop op, struct bitop_state *f,
                      struct reply *out)
 {
@@ -314,7 +318,7 @@ static bool fold_all(struct view *v, const struct cmd_args *a, enum bitop op, st
         if (!string_value_read(v, &o, 0, size, into)) return false;
         if (size > f->size) f->size = size;
         if (i == 3) continue;
-        /* A short source costs as much as the longest one, because it is filled up with zeros. */
+        /* A short source costs as much as the longest one, because it is padded with zeros. */
         if (!view_work(v, f->size / FOLD_BYTES_PER_NS)) return false;
         fold(f, op);
     }
@@ -351,7 +355,7 @@ static void bits_bitop(struct view *v, const struct cmd_args *a, struct reply *o
         combine(v, a, op, out);
 }
 
-/* ---- rows ---- */
+/* ---- command table ---- */
 
 #define BITS(name, arity, flags, first, last, fn, since, complexity, summary, syntax)              \
     {                                                                                              \
@@ -361,27 +365,28 @@ static void bits_bitop(struct view *v, const struct cmd_args *a, struct reply *o
 
 const struct command bits_commands[] = {
     BITS("bitcount", -2, CMD_READONLY, 1, 1, bits_bitcount, "2.6.0",
-         "O(N) where N is the length of the range", "Count the bits that are set in a string",
+         "O(N) where N is the length of the range", "Counts the bits that are set to 1 in a string",
          "key [start end [BYTE | BIT]]"),
     BITS("bitfield", -2, CMD_WRITE | CMD_DENYOOM, 1, 1, bitfield_command, "3.2.0",
          "O(1) for each operation",
-         "Read and change integers of any width within a string, as many as are named",
+         "Reads and changes any number of integer fields of up to 64 bits within a string",
          "key [GET encoding offset] [SET encoding offset value] "
          "[INCRBY encoding offset increment] [OVERFLOW <WRAP | SAT | FAIL>]"),
     BITS("bitfield_ro", -2, CMD_READONLY | CMD_FAST, 1, 1, bitfield_ro_command, "6.0.0",
          "O(1) for each operation",
-         "Read integers of any width within a string, as many as are named",
+         "Reads any number of integer fields of up to 64 bits within a string",
          "key [GET encoding offset]"),
     BITS("bitop", -4, CMD_WRITE | CMD_DENYOOM, 2, -1, bits_bitop, "2.6.0",
-         "O(N) where N is the length of all strings together",
-         "Combine the bits of several strings, and store what comes out",
+         "O(N) where N is the total length of the strings",
+         "Applies a bitwise operation to strings and stores the result",
          "<AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE> destkey key [key ...]"),
     BITS("bitpos", -3, CMD_READONLY, 1, 1, bits_bitpos, "2.8.7",
-         "O(N) where N is the length of what is looked through",
-         "Find the first bit that is set, or that is not", "key bit [start [end [BYTE | BIT]]]"),
+         "O(N) where N is the number of bytes searched",
+         "Returns the offset of the first bit that is 1, or of the first that is 0",
+         "key bit [start [end [BYTE | BIT]]]"),
     BITS("getbit", 3, CMD_READONLY | CMD_FAST, 1, 1, bits_getbit, "2.2.0", "O(1)",
-         "Get one bit of a string", "key offset"),
+         "Returns one bit of a string", "key offset"),
     BITS("setbit", 4, CMD_WRITE | CMD_DENYOOM, 1, 1, bits_setbit, "2.2.0", "O(1)",
-         "Set or clear one bit of a string, and return what it was", "key offset value"),
+         "Sets or clears one bit of a string and returns its previous value", "key offset value"),
 };
 const size_t bits_command_count = sizeof bits_commands / sizeof *bits_commands;

@@ -1,4 +1,4 @@
-/* What the bitmap commands share (bitmaps.c, bitfield.c). */
+/* Declarations shared by the bitmap commands in bitmaps.c and bitfield.c. */
 #ifndef SYNOD_REDIS_TYPES_BITMAPS_H
 #define SYNOD_REDIS_TYPES_BITMAPS_H
 
@@ -6,8 +6,8 @@
 
 #define ERR_BIT_OFFSET "ERR bit offset is not an integer or out of range"
 
-/* The number of a bit that a string may have. With a width, "#n" is the nth field of so many bits.
- * False: the error is written. */
+/* Parses a bit offset and checks it against the maximum string size. If `width` is not 0, the form
+ * "#n" is also accepted and means n * width. Returns false after an error reply. */
 bool bits_offset(struct bytes text, unsigned width, int64_t *offset, struct reply *out);
 
 cmd_fn bitfield_command, bitfield_ro_command;

@@ -13,7 +13,7 @@
 struct dump_writer {
     struct buf *out;
     struct dump_part *part;
-    size_t end; /* of `out`: then the part has enough */
+    size_t end; /* the part is complete when `out` reaches this size */
 };
 
 static bool put_string(struct view *v, const struct object *o, struct buf *out)
@@ -32,12 +32,12 @@ struct hash_writer {
     struct view *view;
     const struct object *o;
     struct dump_writer to;
-    int64_t first_ms; /* when the first field expires; 0: none does */
+    int64_t first_ms; /* earliest field expiry, or 0 if no field expires */
     uint64_t position;
     bool begun;
 };
 
-/* When the first of those that are there expires, or 0. */
+/* Returns the earliest expiry among the unexpired fields, or 0 if none has an expiry. */
 static int64_t first_expiry(struct view *v, const struct object *o)
 {
     struct collection c;
@@ -52,7 +52,8 @@ static int64_t first_expiry(struct view *v, const struct object *o)
     return ms;
 }
 
-/* Fields of one place come together: a part ends between places, and the next begins there. */
+/* Fields with the same scan position must stay in one part, because the next part resumes at a
+ * position. */
 static bool put_field(void *ctx, struct bytes name, struct bytes value)
 {
     struct hash_writer *f = ctx;
@@ -87,7 +88,7 @@ static bool put_hash(struct view *v, const struct object *o, const struct dump_w
     return fields_each(v, o, from ? from - 1 : 0, put_field, &f);
 }
 
-/* ---- what lies in maps ---- */
+/* ---- lists, sets and sorted sets ---- */
 
 static void put_item(const struct object *o, const struct counted_map_cursor *p, struct buf *out)
 {
@@ -105,7 +106,7 @@ static void put_item(const struct object *o, const struct counted_map_cursor *p,
     }
 }
 
-/* Item after item, in the order of the first map. */
+/* Writes the elements in the order of the collection's first map. */
 static bool put_items(struct view *v, const struct object *o, struct dump_writer *to)
 {
     struct collection c;
@@ -172,7 +173,8 @@ struct restore_args {
     bool replace, absolute;
 };
 
-/* IDLETIME and FREQ are about which keys to forget first: none is. */
+/* Validates IDLETIME or FREQ. Both are eviction hints and are otherwise ignored, because synod does
+ * not evict keys. */
 static bool parse_hint(struct bytes word, struct bytes value, struct reply *out)
 {
     int64_t v;
@@ -184,7 +186,8 @@ static bool parse_hint(struct bytes word, struct bytes value, struct reply *out)
     return false;
 }
 
-/* As Redis: one of the two hints only, and what has no value is an unknown word. */
+/* As in Redis, only one of IDLETIME and FREQ is allowed, and a hint without a value is a syntax
+ * error. */
 static bool parse_restore(const struct cmd_args *a, struct restore_args *r, struct reply *out)
 {
     bool hinted = false;
@@ -206,7 +209,7 @@ static bool parse_restore(const struct cmd_args *a, struct restore_args *r, stru
     return true;
 }
 
-/* The commands that a value is made by, and no other. */
+/* Returns the command if it is one of those that a decoded payload may contain, or else NULL. */
 static const struct command *find_restore_command(const struct cmd_args *a)
 {
     static const char *const verb[] = {"set",  "rpush",  "sadd",   "zadd",   "hset",
@@ -216,7 +219,8 @@ static const struct command *find_restore_command(const struct cmd_args *a)
     return NULL;
 }
 
-/* One command, its key put in. False: missed, or refused. */
+/* Runs one command of a decoded payload on `key`. Returns false after a cache miss, or if the
+ * command is invalid or fails. */
 static bool replay_command(struct view *v, struct bytes key, struct bytes command,
                            struct buf *arg_buffer)
 {
@@ -285,7 +289,8 @@ static void cmd_restore(struct view *v, const struct cmd_args *a, struct reply *
     case RESTORE_COMMANDS: return restore(v, &r, &o, out);
     case RESTORE_E_FORMAT: return reply_error(out, "ERR Bad data format");
     case RESTORE_E_PROCESS:
-        return reply_error(out, "TRYAGAIN the process that reads payloads does not answer");
+        return reply_error(out, "TRYAGAIN the helper process that decodes RESTORE payloads did not "
+                                "respond; retry the command");
     default: return reply_error(out, "ERR DUMP payload version or checksum are wrong");
     }
 }
@@ -293,11 +298,12 @@ static void cmd_restore(struct view *v, const struct cmd_args *a, struct reply *
 const struct command dump_commands[] = {
     {"dump", NULL, 2, CMD_READONLY, .first = 1, .last = 1, .step = 1, .group = "generic",
      .fn = cmd_dump, .since = "2.6.0", .complexity = "O(N) where N is the size of the value",
-     .summary = "Returns the value in Redis's dump format, for RESTORE", .syntax = "key"},
+     .summary = "Serializes a key's value in Redis's dump format, for use with RESTORE",
+     .syntax = "key"},
     {"restore", NULL, -4, CMD_WRITE | CMD_DENYOOM | CMD_NOSCRIPT, .first = 1, .last = 1, .step = 1,
      .group = "generic", .fn = cmd_restore, .since = "2.6.0",
      .complexity = "O(N log N) where N is the size of the value",
-     .summary = "Makes a key of what DUMP gave, here or by Redis or Valkey",
+     .summary = "Creates a key from the output of DUMP on synod, Redis or Valkey",
      .syntax = "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
      .kind = CMD_IS_RESTORE},
 };

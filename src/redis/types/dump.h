@@ -1,27 +1,32 @@
-/* Values in Redis's dump format (rdb/format.h), with encodings that Redis 7.0 reads: for DUMP, and
- * for who saves a snapshot. A collection may come in parts, one behind the other. */
+/* Serializes values in Redis's dump format (rdb/format.h), using encodings that Redis 7.0 can read.
+ * Used by DUMP and for saving a database snapshot. A large collection can be serialized in
+ * consecutive parts. */
 #ifndef SYNOD_REDIS_TYPES_DUMP_H
 #define SYNOD_REDIS_TYPES_DUMP_H
 
 #include "redis/encoding/object.h"
 
 struct dump_part {
-    uint64_t from;    /* 0: the beginning; else what `next` was */
-    size_t bytes_max; /* bytes, or so; a string is never divided */
-    uint64_t next;    /* is set; 0: that was all */
+    uint64_t from;    /* input: 0 to start, or `next` of the previous part */
+    size_t bytes_max; /* input: approximate size of a part; a string is never split */
+    uint64_t next;    /* output: where the next part starts; 0 after the last part */
 };
 
-/* Appends type:1 and the value, or a part of that; nothing, if all fields of a hash have expired.
- * False: the view missed. */
+/* Appends the serialized form of `o` (a type byte and the value), or the part of it that `part`
+ * selects. Appends nothing for a hash whose fields have all expired. Returns false after a cache
+ * miss. */
 bool dump_put(struct view *v, const struct object *o, struct dump_part *part, struct buf *out);
-/* Appends version:2 and sum:8: what is in `out` is then a payload of DUMP's. */
+/* Appends the RDB version (2 bytes) and a CRC-64 (8 bytes), which turns the value in `out` into a
+ * DUMP payload. */
 void dump_put_footer(struct buf *out);
 
 /* ---- RESTORE ---- */
 
-/* Its payload is read at the node that the client is connected to (node/frontend/restore.c); what
- * travels in its place is one byte, and if that is RESTORE_COMMANDS the commands that make the
- * value, as rdb_payload_commands (rdb/read.h) has them. */
+/* The client's node decodes a RESTORE payload (node/frontend/restore.c) and replaces it before it
+ * routes the command. The replacement starts with one of these status bytes. RESTORE_COMMANDS is
+ * followed by the commands that rebuild the value, in the format of rdb_payload_commands
+ * (rdb/read.h). The other values report a bad checksum or version, a bad format, or a failed
+ * decoder process. */
 enum restore_payload { RESTORE_COMMANDS, RESTORE_E_SUM, RESTORE_E_FORMAT, RESTORE_E_PROCESS };
 
 #endif

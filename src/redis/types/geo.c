@@ -1,5 +1,5 @@
-/* Places: members of sorted sets whose scores are places on the earth (redis/encoding/geohash.h).
- */
+/* Geospatial commands. A location is a member of a sorted set whose score encodes its coordinates
+ * (redis/encoding/geohash.h). */
 #include "redis/encoding/geohash.h"
 #include "redis/command/tables.h"
 #include "redis/encoding/zset.h"
@@ -29,7 +29,7 @@ static bool parse_point(const struct bytes longitude_latitude[2], struct geohash
            false;
 }
 
-/* In metres. */
+/* Parses a distance unit and sets *unit to its length in metres. */
 static bool parse_unit(struct bytes word, double *unit, struct reply *out)
 {
     static const struct {
@@ -108,8 +108,8 @@ static void cmd_geodist(struct view *v, const struct cmd_args *a, struct reply *
     collection_end(&c);
 }
 
-/* The usual eleven letters of five bits, from the highest on; of the last one there is but the
- * first bit, and it is taken for 0. */
+/* Replies with the standard 11-character geohash: 5 bits per character, most significant first. The
+ * score has too few bits for the last character, so it is always '0'. */
 static void reply_geohash(struct reply *out, double score)
 {
     static const char letter[] = "0123456789bcdefghjkmnpqrstuvwxyz";
@@ -152,15 +152,15 @@ struct search {
     enum form form;
     struct geohash_shape shape;
     double unit;
-    bool has_center, has_shape; /* known: the center, the rest */
+    bool has_center, has_shape; /* whether the center and the size were given */
     bool distances, hashes, points, any, ascending, descending, stores_distance;
     int64_t count;
-    const struct bytes *to; /* NULL: answer */
+    const struct bytes *to; /* destination key, or NULL to reply with the matches */
 };
 
 struct match {
     struct zset_entry x;
-    double distance; /* in the unit asked for */
+    double distance; /* in the requested unit */
 };
 
 static bool parse_member(struct collection *c, struct bytes member, struct search *s,
@@ -168,12 +168,12 @@ static bool parse_member(struct collection *c, struct bytes member, struct searc
 {
     double score;
     s->has_center = true;
-    if (!c->map[0].count) return true; /* nothing will be found */
+    if (!c->map[0].count) return true; /* the set is empty, so nothing will match */
     if (zset_find(c, member, &score)) return s->shape.center = point_of(score), true;
     return reply_error(out, "ERR could not decode requested zset member"), false;
 }
 
-/* radius unit */
+/* Parses the arguments: radius unit. */
 static bool parse_radius(const struct bytes *v, struct search *s, struct reply *out)
 {
     double radius;
@@ -184,7 +184,7 @@ static bool parse_radius(const struct bytes *v, struct search *s, struct reply *
     return s->has_shape = true;
 }
 
-/* width height unit */
+/* Parses the arguments: width height unit. */
 static bool parse_box(const struct bytes *v, struct search *s, struct reply *out)
 {
     double width, height;
@@ -198,8 +198,8 @@ static bool parse_box(const struct bytes *v, struct search *s, struct reply *out
     return s->shape.box = s->has_shape = true;
 }
 
-/* What GEOSEARCH says by options, and GEORADIUS by places. Returns how many words it took; 0: none
- * of these; -1: answered. */
+/* Parses one GEOSEARCH option that gives the center or the shape. Returns the number of arguments
+ * consumed, 0 if v[0] is not such an option, or -1 after an error reply. */
 static int parse_shape(struct collection *c, const struct bytes *v, uint32_t left, struct search *s,
                        bool *by_member, struct reply *out)
 {
@@ -292,7 +292,7 @@ static int farthest_first(const void *a, const void *b)
     return nearest_first(b, a);
 }
 
-/* All that lie in the shape, in the order asked for; the caller frees them. */
+/* Returns the members inside the shape, in the requested order. The caller frees the array. */
 static struct match *search(struct collection *c, const struct search *s, size_t *count)
 {
     struct counted_map *e = &c->map[0];
@@ -355,7 +355,7 @@ static void search_and_reply(struct view *v, struct collection *c, const struct 
     size_t count;
     struct match *all = search(c, s, &count);
     if (v->missed) {
-        /* again */
+        /* the command will run again */
     } else if (!s->to) {
         reply_array(out, count);
         for (size_t i = 0; i < count; i++) reply_found(out, s, &all[i]);
@@ -365,7 +365,8 @@ static void search_and_reply(struct view *v, struct collection *c, const struct 
     mem_free(all);
 }
 
-/* The rest of a search's arguments, from `at` on, and the search. */
+/* Parses the arguments and runs the search. `key` is the index of the source key, and `at` is the
+ * index of the first option. */
 static void run(struct view *v, const struct cmd_args *a, uint32_t key, uint32_t at,
                 struct search *s, struct reply *out)
 {
@@ -376,11 +377,12 @@ static void run(struct view *v, const struct cmd_args *a, uint32_t key, uint32_t
     if (at == 5) good = parse_member(&c, a->v[2], s, out);
     if (at == 6) good = s->has_center = parse_point(a->v + 2, &s->shape.center, out);
     if (at == 5 && !c.map[0].count)
-        s->has_shape = true; /* Redis does not look at the radius then */
+        s->has_shape = true; /* Redis ignores the radius for an empty set */
     else if (at >= 5)
         good = good && parse_radius(a->v + at - 2, s, out);
     good = good && parse_options(&c, a, at, s, out) && check(s, a->v[0], out);
-    if (good && s->to) { /* looking the other key up may write, so the set is opened again */
+    /* Looking up the destination may write to the view, so the source set must be reopened. */
+    if (good && s->to) {
         collection_end(&c);
         if (object_get(v, *s->to, &to) == OBJECT_MISSED || !zset_get(v, a->v[key], &c, out)) return;
     }
@@ -395,7 +397,7 @@ static void cmd_geosearch(struct view *v, const struct cmd_args *a, struct reply
     run(v, a, 1, 2, &(struct search){.form = GEOSEARCH}, out);
 }
 
-/* GEOSEARCHSTORE destination source ..., as GEOSEARCH */
+/* GEOSEARCHSTORE destination source ..., with the options of GEOSEARCH */
 static void cmd_geosearchstore(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     run(v, a, 2, 3, &(struct search){.form = GEOSEARCHSTORE, .to = &a->v[1]}, out);
@@ -423,9 +425,9 @@ static void cmd_georadiusbymember_ro(struct view *v, const struct cmd_args *a, s
     run(v, a, 1, 5, &(struct search){.form = GEORADIUS_RO}, out);
 }
 
-/* ---- rows ---- */
+/* ---- command table ---- */
 
-/* The set, and wherever it is to be stored. */
+/* Visits the source key, and each destination key of STORE or STOREDIST. */
 static bool keys_from(const struct cmd_args *a, uint32_t at,
                       void (*each)(void *ctx, struct bytes key), void *ctx)
 {
@@ -452,8 +454,9 @@ static bool member_keys(const struct cmd_args *a, void (*each)(void *ctx, struct
     return keys_from(a, 5, each, ctx);
 }
 
-#define KEY   .first = 1, .last = 1, .step = 1, .group = "geo"
-#define FOUND "O(log N + M) where M is the number of members in up to nine squares around the shape"
+#define KEY .first = 1, .last = 1, .step = 1, .group = "geo"
+#define FOUND                                                                                      \
+    "O(log N + M) where M is the number of members in up to nine cells that cover the area"
 #define SEARCH                                                                                     \
     "<FROMMEMBER member|FROMLONLAT longitude latitude> "                                           \
     "<BYRADIUS radius <M|KM|FT|MI>|BYBOX width height <M|KM|FT|MI>> [ASC|DESC] "                   \
@@ -463,37 +466,42 @@ static bool member_keys(const struct cmd_args *a, void (*each)(void *ctx, struct
 
 const struct command geo_commands[] = {
     {"geoadd", NULL, -5, CMD_WRITE | CMD_DENYOOM, KEY, .fn = cmd_geoadd, .since = "3.2.0",
-     .complexity = "O(log N) for each member", .summary = "Adds places, or moves them",
+     .complexity = "O(log N) for each member",
+     .summary = "Adds locations to a geospatial index, or updates their coordinates",
      .syntax = "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]"},
     {"geodist", NULL, -4, CMD_READONLY, KEY, .fn = cmd_geodist, .since = "3.2.0",
-     .complexity = "O(log N)", .summary = "Returns how far two places are apart",
+     .complexity = "O(log N)",
+     .summary = "Returns the distance between two members of a geospatial index",
      .syntax = "key member1 member2 [M|KM|FT|MI]"},
     {"geohash", NULL, -2, CMD_READONLY, KEY, .fn = cmd_geohash, .since = "3.2.0",
-     .complexity = "O(log N) for each member", .summary = "Returns places as geohashes",
+     .complexity = "O(log N) for each member",
+     .summary = "Returns the geohash strings of members of a geospatial index",
      .syntax = "key [member [member ...]]"},
     {"geopos", NULL, -2, CMD_READONLY, KEY, .fn = cmd_geopos, .since = "3.2.0",
      .complexity = "O(log N) for each member",
-     .summary = "Returns the longitudes and latitudes of places",
+     .summary = "Returns the longitude and latitude of members of a geospatial index",
      .syntax = "key [member [member ...]]"},
     {"georadius", NULL, -6, CMD_WRITE | CMD_DENYOOM, KEY, .fn = cmd_georadius, .since = "3.2.0",
-     .complexity = FOUND, .summary = "Returns or stores the places in a circle",
+     .complexity = FOUND, .summary = "Returns or stores the members within a radius of a point",
      .syntax = "key longitude latitude radius <M|KM|FT|MI> " OPTIONS STORE, .keys = radius_keys},
     {"georadius_ro", NULL, -6, CMD_READONLY, KEY, .fn = cmd_georadius_ro, .since = "3.2.10",
-     .complexity = FOUND, .summary = "Returns the places in a circle",
+     .complexity = FOUND, .summary = "Returns the members within a radius of a point",
      .syntax = "key longitude latitude radius <M|KM|FT|MI> " OPTIONS},
     {"georadiusbymember", NULL, -5, CMD_WRITE | CMD_DENYOOM, KEY, .fn = cmd_georadiusbymember,
      .since = "3.2.0", .complexity = FOUND,
-     .summary = "Returns or stores the places in a circle around one",
+     .summary = "Returns or stores the members within a radius of another member",
      .syntax = "key member radius <M|KM|FT|MI> " OPTIONS STORE, .keys = member_keys},
     {"georadiusbymember_ro", NULL, -5, CMD_READONLY, KEY, .fn = cmd_georadiusbymember_ro,
-     .since = "3.2.10", .complexity = FOUND, .summary = "Returns the places in a circle around one",
+     .since = "3.2.10", .complexity = FOUND,
+     .summary = "Returns the members within a radius of another member",
      .syntax = "key member radius <M|KM|FT|MI> " OPTIONS},
     {"geosearch", NULL, -7, CMD_READONLY, KEY, .fn = cmd_geosearch, .since = "6.2.0",
-     .complexity = FOUND, .summary = "Returns the places in a circle or a box",
+     .complexity = FOUND,
+     .summary = "Returns the members of a geospatial index that lie in a circle or a box",
      .syntax = "key " SEARCH "[WITHCOORD] [WITHDIST] [WITHHASH]"},
     {"geosearchstore", NULL, -8, CMD_WRITE | CMD_DENYOOM, .first = 1, .last = 2, .step = 1,
      .group = "geo", .fn = cmd_geosearchstore, .since = "6.2.0", .complexity = FOUND,
-     .summary = "Stores the places in a circle or a box",
+     .summary = "Stores the members of a geospatial index that lie in a circle or a box",
      .syntax = "destination source " SEARCH "[STOREDIST]"},
 };
 const size_t geo_command_count = sizeof geo_commands / sizeof *geo_commands;

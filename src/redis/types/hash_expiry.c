@@ -1,12 +1,12 @@
-/* Fields of hashes that expire: HEXPIRE and its family (Redis 7.4), HGETEX and HSETEX (8.0). How
- * they are stored: redis/encoding/fields.h. */
+/* Expiry of hash fields: the HEXPIRE family (Redis 7.4), and HGETEX and HSETEX (Redis 8.0).
+ * redis/encoding/fields.h describes the storage. */
 #include "base/assert.h"
 #include "redis/encoding/fields.h"
 #include "redis/command/tables.h"
 
 enum condition { ALWAYS, ONLY_NONE, ONLY_SOME, GREATER, LESS };
 
-struct expiry { /* as a command gives it */
+struct expiry { /* how a command interprets its time argument */
     const char *command;
     int64_t unit_ms;
     bool absolute;
@@ -19,7 +19,8 @@ struct field_args {
 
 /* ---- arguments ---- */
 
-/* FIELDS numfields field [field ...], from argument `at` to the end; each of `step` words. */
+/* Parses "FIELDS numfields field [field ...]" from argument `at` to the end. Each field takes
+ * `step` arguments. Returns false after an error reply. */
 static bool parse_fields(const struct cmd_args *a, uint32_t at, uint32_t step,
                          const char *count_error, struct field_args *f, struct reply *out)
 {
@@ -71,13 +72,13 @@ static bool condition_met(enum condition c, int64_t was_ms, int64_t ms)
     switch (c) {
     case ONLY_NONE: return was_ms < 0;
     case ONLY_SOME: return was_ms >= 0;
-    case GREATER: return was_ms >= 0 && ms > was_ms; /* never is later than any time */
+    case GREATER: return was_ms >= 0 && ms > was_ms; /* no expiry counts as later than any time */
     case LESS: return was_ms < 0 || ms < was_ms;
     default: return true;
     }
 }
 
-/* Of a field that is there: its time is set, or, if that is over, it goes. */
+/* Sets the expiry of an existing field, or deletes the field if that time has passed. */
 static void expire_field(struct fields_edit *e, struct bytes name, int64_t ms)
 {
     struct bytes old;
@@ -87,8 +88,8 @@ static void expire_field(struct fields_edit *e, struct bytes name, int64_t ms)
         fields_expire(e, name, ms);
 }
 
-/* key time [NX|XX|GT|LT] FIELDS n field ... -> of each: -2 no such field, 0 the condition does not
- * hold, 1 set, 2 its time was over: deleted */
+/* key time [NX|XX|GT|LT] FIELDS n field ... -> for each field: -2 if it does not exist, 0 if the
+ * condition is not met, 1 if the expiry was set, 2 if it was deleted because the time has passed */
 static void expire(struct view *v, const struct cmd_args *a, const struct expiry *x,
                    struct reply *out)
 {
@@ -138,7 +139,8 @@ static void cmd_hpexpireat(struct view *v, const struct cmd_args *a, struct repl
     expire(v, a, &(struct expiry){"hpexpireat", 1, true}, out);
 }
 
-/* HPERSIST key FIELDS n field ... -> -2 no such field, -1 it does not expire, 1 it did */
+/* HPERSIST key FIELDS n field ... -> for each field: -2 if it does not exist, -1 if it has no
+ * expiry, 1 if the expiry was removed */
 static void cmd_hpersist(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
@@ -160,8 +162,8 @@ static void cmd_hpersist(struct view *v, const struct cmd_args *a, struct reply 
 
 /* ---- HTTL ---- */
 
-/* key FIELDS n field ... -> of each: -2 no such field, -1 it does not expire, else when, counted
- * from base_ms, rounded up */
+/* key FIELDS n field ... -> for each field: -2 if it does not exist, -1 if it has no expiry, or
+ * else its expiry relative to base_ms, rounded up to unit_ms */
 static void ttl(struct view *v, const struct cmd_args *a, int64_t unit_ms, int64_t base_ms,
                 struct reply *out)
 {
@@ -199,7 +201,7 @@ static void cmd_hpexpiretime(struct view *v, const struct cmd_args *a, struct re
 
 /* ---- HGETEX and HSETEX ---- */
 
-enum ttl_mode { DEFAULT, SET, KEEP }; /* KEEP: PERSIST of HGETEX, KEEPTTL of HSETEX */
+enum ttl_mode { DEFAULT, SET, KEEP }; /* KEEP: PERSIST in HGETEX, KEEPTTL in HSETEX */
 
 struct options {
     const char *command, *keep, *conflict_error;
@@ -208,7 +210,8 @@ struct options {
     bool none, all; /* FNX, FXX */
 };
 
-/* Takes the option at *at. False: answered, or it is none. */
+/* Parses the expiry option at argument *at, and advances *at past it. Returns false after an error
+ * reply. */
 static bool take_option(struct view *v, const struct cmd_args *a, uint32_t *at, struct options *o,
                         struct reply *out)
 {
@@ -270,7 +273,7 @@ static void cmd_hgetex(struct view *v, const struct cmd_args *a, struct reply *o
     fields_end(&e);
 }
 
-/* Are none of the fields there (or all)? */
+/* Returns true if the FNX or FXX condition is met, or if neither was given. */
 static bool presence_condition_met(struct view *v, const struct object *o, const struct options *x,
                                    const struct field_args *f)
 {
@@ -282,7 +285,8 @@ static bool presence_condition_met(struct view *v, const struct object *o, const
     return true;
 }
 
-/* HSETEX key [FNX|FXX] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL] FIELDS n field value ... -> 1: set */
+/* HSETEX key [FNX|FXX] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL] FIELDS n field value ... -> 1 if the
+ * fields were set */
 static void cmd_hsetex(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
@@ -323,48 +327,53 @@ static void cmd_hsetex(struct view *v, const struct cmd_args *a, struct reply *o
     reply_i64(out, set);
 }
 
-/* ---- rows ---- */
+/* ---- command table ---- */
 
 #define KEY  .first = 1, .last = 1, .step = 1, .group = "hash"
-#define EACH "O(N) where N is the number of fields named"
+#define EACH "O(N) where N is the number of fields given"
 
 const struct command fields_ttl_commands[] = {
     {"hexpire", NULL, -6, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_hexpire,
-     .since = "7.4.0", .complexity = EACH, .summary = "Has fields expire after some seconds",
+     .since = "7.4.0", .complexity = EACH,
+     .summary = "Sets the time to live of hash fields in seconds",
      .syntax = "key seconds [NX|XX|GT|LT] FIELDS numfields field [field ...]"},
     {"hexpireat", NULL, -6, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_hexpireat,
-     .since = "7.4.0", .complexity = EACH, .summary = "Has fields expire at a second of Unix time",
+     .since = "7.4.0", .complexity = EACH,
+     .summary = "Sets the Unix time in seconds at which hash fields expire",
      .syntax = "key unix-time-seconds [NX|XX|GT|LT] FIELDS numfields field [field ...]"},
     {"hexpiretime", NULL, -5, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_hexpiretime, .since = "7.4.0",
-     .complexity = EACH, .summary = "Tells the second of Unix time at which fields expire",
+     .complexity = EACH, .summary = "Returns the Unix time in seconds at which hash fields expire",
      .syntax = "key FIELDS numfields field [field ...]"},
     {"hgetex", NULL, -5, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_hgetex, .since = "8.0.0",
-     .complexity = EACH, .summary = "Returns the values of fields, and changes when they expire",
+     .complexity = EACH,
+     .summary = "Returns the values of hash fields and optionally changes their expiry",
      .syntax = "key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT "
                "unix-time-milliseconds|PERSIST] FIELDS numfields field [field ...]"},
     {"hpersist", NULL, -5, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_hpersist, .since = "7.4.0",
-     .complexity = EACH, .summary = "Has fields expire no more",
+     .complexity = EACH, .summary = "Removes the expiry of hash fields",
      .syntax = "key FIELDS numfields field [field ...]"},
     {"hpexpire", NULL, -6, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_hpexpire,
-     .since = "7.4.0", .complexity = EACH, .summary = "Has fields expire after some milliseconds",
+     .since = "7.4.0", .complexity = EACH,
+     .summary = "Sets the time to live of hash fields in milliseconds",
      .syntax = "key milliseconds [NX|XX|GT|LT] FIELDS numfields field [field ...]"},
     {"hpexpireat", NULL, -6, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_hpexpireat,
      .since = "7.4.0", .complexity = EACH,
-     .summary = "Has fields expire at a millisecond of Unix time",
+     .summary = "Sets the Unix time in milliseconds at which hash fields expire",
      .syntax = "key unix-time-milliseconds [NX|XX|GT|LT] FIELDS numfields field [field ...]"},
     {"hpexpiretime", NULL, -5, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_hpexpiretime,
      .since = "7.4.0", .complexity = EACH,
-     .summary = "Tells the millisecond of Unix time at which fields expire",
+     .summary = "Returns the Unix time in milliseconds at which hash fields expire",
      .syntax = "key FIELDS numfields field [field ...]"},
     {"hpttl", NULL, -5, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_hpttl, .since = "7.4.0",
-     .complexity = EACH, .summary = "Tells in how many milliseconds fields expire",
+     .complexity = EACH, .summary = "Returns the time to live of hash fields in milliseconds",
      .syntax = "key FIELDS numfields field [field ...]"},
     {"hsetex", NULL, -6, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_hsetex,
-     .since = "8.0.0", .complexity = EACH, .summary = "Sets fields, and when they expire",
+     .since = "8.0.0", .complexity = EACH,
+     .summary = "Sets hash fields and optionally their expiry",
      .syntax = "key [FNX|FXX] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT "
                "unix-time-milliseconds|KEEPTTL] FIELDS numfields field value [field value ...]"},
     {"httl", NULL, -5, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_httl, .since = "7.4.0",
-     .complexity = EACH, .summary = "Tells in how many seconds fields expire",
+     .complexity = EACH, .summary = "Returns the time to live of hash fields in seconds",
      .syntax = "key FIELDS numfields field [field ...]"},
 };
 const size_t fields_ttl_command_count = sizeof fields_ttl_commands / sizeof *fields_ttl_commands;

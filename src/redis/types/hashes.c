@@ -1,4 +1,4 @@
-/* Hashes: the commands. How fields are stored: redis/encoding/fields.h. */
+/* Hash commands. redis/encoding/fields.h describes the storage. */
 #include "base/assert.h"
 #include "base/mem.h"
 #include "redis/command/args.h"
@@ -32,7 +32,8 @@ static bool pairs_fit(const struct cmd_args *a, const char *name, struct reply *
     return fields_fit(a, 2, 2, out);
 }
 
-/* Sets the pairs from argument 2 on. False: answered or missed. */
+/* Sets the field-value pairs that start at argument 2. Returns false after an error reply or a
+ * cache miss. */
 static bool put_pairs(struct view *v, const struct cmd_args *a, const char *name, uint64_t *added,
                       struct reply *out)
 {
@@ -125,7 +126,7 @@ static void cmd_hincrbyfloat(struct view *v, const struct cmd_args *a, struct re
 
 /* ---- deleting ---- */
 
-/* HDEL key field [field ...] -> how many were there */
+/* HDEL key field [field ...] -> the number of fields deleted */
 static void cmd_hdel(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
@@ -221,7 +222,7 @@ static void cmd_hlen(struct view *v, const struct cmd_args *a, struct reply *out
     if (hash_get(v, a, &o, out) && fields_count(v, &o, &count)) reply_i64(out, (int64_t)count);
 }
 
-/* ---- reading all ---- */
+/* ---- reading the whole hash ---- */
 
 enum { WITH_NAME = 1, WITH_VALUE = 2 };
 
@@ -265,17 +266,17 @@ static void cmd_hvals(struct view *v, const struct cmd_args *a, struct reply *ou
     reply_all(v, a, WITH_VALUE, out);
 }
 
-/* ---- HRANDFIELD: what is chosen is uniform ---- */
+/* ---- HRANDFIELD: uniform random sampling ---- */
 
 struct choice {
     uint64_t index;         /* rank of the field */
-    uint32_t reply_index;   /* place in the reply */
-    size_t at, name, value; /* its bytes in `text` */
+    uint32_t reply_index;   /* position in the reply */
+    size_t at, name, value; /* offset in `text`, and the sizes of name and value */
 };
 
 struct sampler {
     struct view *view;
-    struct choice *choices; /* by index */
+    struct choice *choices; /* sorted by index */
     uint32_t count, at;
     uint64_t index;
     struct buf text;
@@ -313,8 +314,8 @@ static int choice_by_reply_index(const void *a, const void *b)
     return (x->reply_index > y->reply_index) - (x->reply_index < y->reply_index);
 }
 
-/* Different ranks for each choice: Floyd's way would need a set; walking all ranks costs no more
- * than the walk that follows. */
+/* Draws distinct ranks by selection sampling. Floyd's algorithm would need a set, and visiting
+ * every rank costs no more than the scan that follows. */
 static void draw_distinct(struct view *v, struct sampler *c, uint64_t fields)
 {
     uint32_t need = c->count;
@@ -334,7 +335,8 @@ static void reply_choice(struct reply *out, const struct sampler *c, const struc
     if (values) reply_bulk(out, bytes_of(p + chosen->name, chosen->value));
 }
 
-/* To each field by its rank, where they are few of many; else over all. False: the view missed. */
+/* Reads the chosen fields: by rank if they are a small part of the hash, or else in one scan.
+ * Returns false after a cache miss. */
 static bool visit_chosen(struct view *v, const struct object *o, struct sampler *c)
 {
     for (bool few = c->count < o->count / 16; few && c->at < c->count && !v->missed;) {
@@ -346,7 +348,7 @@ static bool visit_chosen(struct view *v, const struct object *o, struct sampler 
     return fields_each(v, o, 0, choose_one, c) && !v->missed;
 }
 
-/* Of `fields`, as many as are there. */
+/* Replies with `count` random fields. `fields` is the number of unexpired fields in the hash. */
 static void choose(struct view *v, const struct object *o, uint64_t fields, uint32_t count,
                    bool repeat, bool values, struct reply *out)
 {
@@ -386,7 +388,8 @@ static void random_field(struct view *v, const struct object *o, uint64_t fields
     buf_deinit(&c.text);
 }
 
-/* HRANDFIELD key [count [WITHVALUES]]: count different fields, or -count that may repeat */
+/* HRANDFIELD key [count [WITHVALUES]]. A positive count returns distinct fields, and a negative
+ * count allows repeats. */
 static void cmd_hrandfield(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
@@ -411,12 +414,14 @@ static void cmd_hrandfield(struct view *v, const struct cmd_args *a, struct repl
 }
 
 /* ---- HSCAN ----
+ * As in Redis, a hash of up to SCAN_WHOLE fields is returned in one call. For a larger hash, the
+ * cursor is the scan position of the next field (redis/encoding/fields.h). It needs no server state
+ * and stays valid when the hash changes, so every field that exists throughout the scan is
+ * returned.
  *
- * Up to SCAN_WHOLE fields come at once, as in Redis. Above, the cursor is the place of the next
- * field (redis/encoding/fields.h): it needs no memory of the walk and survives any change of the
- * hash, so a field that is there all the time is returned. Fields of one place are never divided
- * between two calls; two have the same by chance alone, but in hashes that versions before wrote as
- * rows. The first is returned by the call with cursor 0, so 0 never means "go on". */
+ * Fields with the same position are always returned in the same call. Positions collide only by
+ * chance, except in the legacy format. The first call returns all fields at position 0, so a
+ * returned cursor of 0 always means that the scan is complete. */
 
 #define SCAN_WHOLE 512
 
@@ -473,65 +478,67 @@ static void cmd_hscan(struct view *v, const struct cmd_args *a, struct reply *ou
     buf_deinit(&items);
 }
 
-/* ---- rows ---- */
+/* ---- command table ---- */
 
 #define KEY .first = 1, .last = 1, .step = 1, .group = "hash"
 
 const struct command hashes_commands[] = {
     {"hdel", NULL, -3, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_hdel, .since = "2.0.0",
      .complexity = "O(N) where N is the number of fields to delete",
-     .summary = "Deletes fields; the key goes with its last field",
+     .summary = "Deletes fields from a hash, and deletes the key if no field is left",
      .syntax = "key field [field ...]"},
     {"hexists", NULL, 3, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_hexists, .since = "2.0.0",
-     .complexity = "O(1)", .summary = "Tells whether a field exists", .syntax = "key field"},
+     .complexity = "O(1)", .summary = "Checks whether a hash contains a field",
+     .syntax = "key field"},
     {"hget", NULL, 3, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_hget, .since = "2.0.0",
-     .complexity = "O(1)", .summary = "Returns a field's value", .syntax = "key field"},
+     .complexity = "O(1)", .summary = "Returns the value of a hash field", .syntax = "key field"},
     {"hgetall", NULL, 2, CMD_READONLY, KEY, .fn = cmd_hgetall, .since = "2.0.0",
      .complexity = "O(N) where N is the size of the hash",
-     .summary = "Returns all fields and values", .syntax = "key"},
+     .summary = "Returns all fields and values of a hash", .syntax = "key"},
     {"hgetdel", NULL, -5, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_hgetdel, .since = "8.0.0",
      .complexity = "O(N) where N is the number of fields",
-     .summary = "Returns the values of fields and deletes them",
+     .summary = "Returns the values of hash fields and deletes the fields",
      .syntax = "key FIELDS numfields field [field ...]"},
     {"hincrby", NULL, 4, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_hincrby,
      .since = "2.0.0", .complexity = "O(1)",
-     .summary = "Adds an integer to a field, which is 0 if there is none",
+     .summary = "Adds an integer to a hash field. A missing field counts as 0",
      .syntax = "key field increment"},
     {"hincrbyfloat", NULL, 4, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_hincrbyfloat,
      .since = "2.6.0", .complexity = "O(1)",
-     .summary = "Adds a number to a field, which is 0 if there is none",
+     .summary = "Adds a floating-point number to a hash field. A missing field counts as 0",
      .syntax = "key field increment"},
     {"hkeys", NULL, 2, CMD_READONLY, KEY, .fn = cmd_hkeys, .since = "2.0.0",
-     .complexity = "O(N) where N is the size of the hash", .summary = "Returns all fields",
-     .syntax = "key"},
+     .complexity = "O(N) where N is the size of the hash",
+     .summary = "Returns all field names of a hash", .syntax = "key"},
     {"hlen", NULL, 2, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_hlen, .since = "2.0.0",
-     .complexity = "O(1)", .summary = "Returns the number of fields", .syntax = "key"},
+     .complexity = "O(1)", .summary = "Returns the number of fields in a hash", .syntax = "key"},
     {"hmget", NULL, -3, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_hmget, .since = "2.0.0",
-     .complexity = "O(N) where N is the number of fields asked for",
-     .summary = "Returns the values of fields", .syntax = "key field [field ...]"},
+     .complexity = "O(N) where N is the number of fields requested",
+     .summary = "Returns the values of several hash fields", .syntax = "key field [field ...]"},
     {"hmset", NULL, -4, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_hmset, .since = "2.0.0",
      .complexity = "O(N) where N is the number of fields to set",
-     .summary = "Sets fields (HSET does the same and counts)",
+     .summary = "Sets hash fields, like HSET, but replies with OK instead of a count",
      .syntax = "key field value [field value ...]"},
     {"hrandfield", NULL, -2, CMD_READONLY, KEY, .fn = cmd_hrandfield, .since = "6.2.0",
-     .complexity = "O(N log M) where N is the number of fields returned and M of those there are",
-     .summary = "Returns random fields, each as likely as any other",
-     .syntax = "key [count [WITHVALUES]]"},
+     .complexity =
+         "O(N log M) where N is the number of fields returned and M is the size of the hash",
+     .summary = "Returns uniformly random fields of a hash", .syntax = "key [count [WITHVALUES]]"},
     {"hscan", NULL, -3, CMD_READONLY, KEY, .fn = cmd_hscan, .since = "2.8.0",
-     .complexity = "O(COUNT) a call", .summary = "Walks over the fields and values of a hash",
+     .complexity = "O(COUNT) a call",
+     .summary = "Iterates over the fields and values of a hash with a cursor",
      .syntax = "key cursor [MATCH pattern] [COUNT count] [NOVALUES]"},
     {"hset", NULL, -4, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_hset, .since = "2.0.0",
      .complexity = "O(N) where N is the number of fields to set",
-     .summary = "Sets fields and returns how many are new",
+     .summary = "Sets hash fields and returns the number of new fields",
      .syntax = "key field value [field value ...]"},
     {"hsetnx", NULL, 4, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_hsetnx, .since = "2.0.0",
-     .complexity = "O(1)", .summary = "Sets a field only if it does not exist",
+     .complexity = "O(1)", .summary = "Sets a hash field only if it does not exist",
      .syntax = "key field value"},
     {"hstrlen", NULL, 3, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_hstrlen, .since = "3.2.0",
-     .complexity = "O(1)", .summary = "Returns the length of a field's value",
+     .complexity = "O(1)", .summary = "Returns the length of a hash field's value",
      .syntax = "key field"},
     {"hvals", NULL, 2, CMD_READONLY, KEY, .fn = cmd_hvals, .since = "2.0.0",
-     .complexity = "O(N) where N is the size of the hash", .summary = "Returns all values",
-     .syntax = "key"},
+     .complexity = "O(N) where N is the size of the hash",
+     .summary = "Returns all values of a hash", .syntax = "key"},
 };
 const size_t hashes_command_count = sizeof hashes_commands / sizeof *hashes_commands;

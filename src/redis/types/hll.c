@@ -1,21 +1,22 @@
-/* HyperLogLog: about how many different things were seen, in at most 12 KiB. The value is a string
- * in Redis's own format, so that what one has counted the other counts on:
+/* HyperLogLog: estimates the number of distinct elements in at most 12 KiB. The value is a string
+ * in Redis's own format, so it can move between Redis and synod:
  *
  *   "HYLL", encoding:1 (0 dense, 1 sparse), 0:3, count:8 little-endian, registers
  *
- * `count` is the last answer, and its highest bit says that it is no longer true. There are 16384
- * registers of 6 bits. Dense: one behind the other, each from the lowest free bit on. Sparse: runs,
+ * `count` caches the last estimate; its highest bit is set if the cache is stale. There are 16384
+ * registers of 6 bits. The dense encoding packs them in order, starting at the lowest bit of each
+ * byte. The sparse encoding is a sequence of runs:
  *
- *   00nnnnnn            n+1 zeros
- *   01nnnnnn nnnnnnnn   n+1 zeros, high byte first
- *   1vvvvvnn            n+1 times v+1
+ *   00nnnnnn            n+1 registers with the value 0
+ *   01nnnnnn nnnnnnnn   n+1 registers with the value 0; high byte first
+ *   1vvvvvnn            n+1 registers with the value v+1
  *
- * which together are 16384 registers, or the value is corrupt. A sparse one becomes dense when a
- * register exceeds 32 or it grows beyond 3000 bytes, and stays so.
+ * The runs must cover exactly 16384 registers, or the value is corrupt. A sparse value becomes
+ * permanently dense when a register exceeds 32 or the value grows beyond 3000 bytes.
  *
- * An element's hash chooses a register by its low 14 bits; the register keeps the longest run of
- * zeros that the rest began with, and 1. The estimate is that of O. Ertl, "New cardinality
- * estimation algorithms for HyperLogLog sketches" (arXiv:1702.01284), algorithm 6. */
+ * The low 14 bits of an element's hash select a register. The register stores 1 plus the longest
+ * run of trailing zeros seen in the remaining bits. The estimator is algorithm 6 of O. Ertl, "New
+ * cardinality estimation algorithms for HyperLogLog sketches" (arXiv:1702.01284). */
 #include "redis/encoding/string_value.h"
 #include "redis/command/tables.h"
 
@@ -27,13 +28,13 @@
 #define HEAD           16
 #define DENSE_SIZE     (HEAD + REGISTERS * 6 / 8)
 #define SPARSE_MAX     3000
-#define SPARSE_TOP     32 /* the highest register that a run can have */
+#define SPARSE_TOP     32 /* the largest register value in the sparse encoding */
 #define ERR_NOT_HLL    "WRONGTYPE Key is not a valid HyperLogLog string value."
 #define ERR_HLL_BROKEN "INVALIDOBJ Corrupted HLL object detected"
 
 struct hll {
     uint8_t reg[REGISTERS];
-    bool dense; /* one that it was read from is */
+    bool dense; /* at least one value merged into it was dense */
 };
 
 /* ---- hashing ---- */
@@ -61,7 +62,7 @@ static uint64_t murmur(struct bytes s)
 static uint32_t register_index(struct bytes element, uint8_t *rank)
 {
     uint64_t h = murmur(element);
-    /* A bit beyond the last ends the run. */
+    /* A sentinel bit above the hash limits the run of zeros. */
     *rank = (uint8_t)(1 + __builtin_ctzll(h >> INDEX_BITS | (uint64_t)1 << (RANK_MAX - 1)));
     return h % REGISTERS;
 }
@@ -81,7 +82,8 @@ static void add_dense(struct hll *h, const uint8_t *p)
     }
 }
 
-/* False: the runs are not as many as the registers. */
+/* Merges sparse registers into `h`. Returns false if the runs do not cover exactly all
+ * registers. */
 static bool add_sparse(struct hll *h, struct bytes runs)
 {
     struct reader r = reader_of(runs);
@@ -100,7 +102,7 @@ static bool add_sparse(struct hll *h, struct bytes runs)
     return at == REGISTERS;
 }
 
-/* How many registers from `at` on are the same. */
+/* Returns the number of consecutive equal registers that start at `at`. */
 static uint32_t run_length(const uint8_t *reg, uint32_t at)
 {
     uint32_t end = at + 1;
@@ -113,7 +115,8 @@ static uint32_t run_length(const uint8_t *reg, uint32_t at)
     return end - at;
 }
 
-/* False: they do not fit, and `out` has a part of them. */
+/* Appends the sparse encoding. Returns false, leaving partial output, if the registers need the
+ * dense encoding. */
 static bool put_sparse(struct buf *out, const uint8_t *reg)
 {
     for (uint32_t at = 0, run; at < REGISTERS && out->size <= SPARSE_MAX; at += run) {
@@ -141,7 +144,7 @@ static void put_dense(struct buf *out, const uint8_t *reg)
     out->size += REGISTERS * 6 / 8;
 }
 
-/* ---- the value ---- */
+/* ---- the stored string ---- */
 
 static void put_head(struct buf *out, bool dense, bool counted)
 {
@@ -151,7 +154,8 @@ static void put_head(struct buf *out, bool dense, bool counted)
     buf_append(out, head, HEAD);
 }
 
-/* `counted`: it is empty, as the head then says. */
+/* `counted` marks the cached count of 0 as valid, which is correct only for an empty
+ * HyperLogLog. */
 static void store(struct view *v, const struct object *was, const struct hll *h, bool counted)
 {
     struct buf value = {0};
@@ -164,8 +168,8 @@ static void store(struct view *v, const struct object *was, const struct hll *h,
     buf_deinit(&value);
 }
 
-/* The key if it is there and such a value, or not there at all. False: missed, or the error is
- * written. */
+/* Looks up a key that must be absent or hold a HyperLogLog. Returns false after a cache miss or an
+ * error reply. */
 static bool lookup(struct view *v, struct bytes key, struct object *o, struct reply *out)
 {
     if (object_get_typed(v, key, OBJECT_STRING, o, out) == OBJECT_MISSED) return false;
@@ -182,7 +186,8 @@ static bool is_dense(const struct object *o)
     return o->type == OBJECT_STRING && o->string.data[4] == 0;
 }
 
-/* Raises the registers to those of the value. False: it is corrupt, and the error is written. */
+/* Merges the stored value into `h` by taking the maximum of each register. Returns false after an
+ * error reply if the value is corrupt. */
 static bool add_value(struct hll *h, const struct object *o, struct reply *out)
 {
     if (o->type == OBJECT_NONE) return true;
@@ -197,7 +202,7 @@ static bool add_value(struct hll *h, const struct object *o, struct reply *out)
     return true;
 }
 
-/* ---- the estimate ---- */
+/* ---- cardinality estimation ---- */
 
 static double sigma(double x)
 {
@@ -238,7 +243,7 @@ static int64_t estimate(const struct hll *h)
 
 /* ---- commands ---- */
 
-/* Would an element change the dense value? */
+/* Returns true if adding `element` would raise a register of the dense value. */
 static bool raises_dense(const struct object *o, struct bytes element)
 {
     uint8_t rank;
@@ -272,7 +277,7 @@ static void hll_pfadd(struct view *v, const struct cmd_args *a, struct reply *ou
     reply_i64(out, raised || is_new);
 }
 
-/* The last answer, while it is true. */
+/* Reads the cached estimate. Returns false if it is stale. */
 static bool cached_count(const struct object *o, int64_t *count)
 {
     uint64_t n = 0;
@@ -314,7 +319,7 @@ static void reply_registers(const struct hll *h, struct reply *out)
     for (uint32_t i = 0; i < REGISTERS; i++) reply_i64(out, h->reg[i]);
 }
 
-/* The runs of a sparse value in words: "Z:14932 v:3,1 z:9". */
+/* Replies with the runs of a sparse value as text, for example "Z:14932 v:3,1 z:9". */
 static void reply_runs(const struct hll *h, struct reply *out)
 {
     struct buf text = {0};
@@ -371,7 +376,7 @@ static void hll_pfdebug(struct view *v, const struct cmd_args *a, struct reply *
         reply_i64(out, !was_dense);
 }
 
-/* ---- rows ---- */
+/* ---- command table ---- */
 
 #define HLL(name, arity, flags, first, last, fn, since, complexity, summary, syntax)               \
     {                                                                                              \
@@ -382,17 +387,16 @@ static void hll_pfdebug(struct view *v, const struct cmd_args *a, struct reply *
 const struct command hll_commands[] = {
     HLL("pfadd", -2, CMD_WRITE | CMD_DENYOOM | CMD_FAST, 1, 1, hll_pfadd, "2.8.9",
         "O(1) for each element",
-        "Count elements in a HyperLogLog; 1 if its estimate may have changed",
+        "Adds elements to a HyperLogLog, and returns 1 if its estimate may have changed",
         "key [element [element ...]]"),
     HLL("pfcount", -2, CMD_READONLY | CMD_PAUSED, 1, -1, hll_pfcount, "2.8.9",
         "O(N) where N is the number of keys",
-        "About how many different elements HyperLogLogs have counted, all together",
-        "key [key ...]"),
+        "Estimates the number of distinct elements in the union of HyperLogLogs", "key [key ...]"),
     HLL("pfdebug", 3, CMD_WRITE | CMD_DENYOOM | CMD_ADMIN, 2, 2, hll_pfdebug, "2.8.9", "O(1)",
-        "Look into a HyperLogLog", "<GETREG | DECODE | ENCODING | TODENSE> key"),
+        "Inspects or converts the internal encoding of a HyperLogLog",
+        "<GETREG | DECODE | ENCODING | TODENSE> key"),
     HLL("pfmerge", -2, CMD_WRITE | CMD_DENYOOM, 1, -1, hll_pfmerge, "2.8.9",
-        "O(N) where N is the number of keys",
-        "Make a HyperLogLog that has counted what any of them has",
+        "O(N) where N is the number of keys", "Merges HyperLogLogs into a destination key",
         "destkey [sourcekey [sourcekey ...]]"),
 };
 const size_t hll_command_count = sizeof hll_commands / sizeof *hll_commands;

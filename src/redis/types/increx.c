@@ -1,5 +1,5 @@
-/* INCREX, a counter with bounds and a time to live, such as a rate limiter wants. What would leave
- * the bounds is not added, and nothing changes; with SATURATE the value stops at the bound. */
+/* INCREX: a counter with bounds and an expiry, as needed by rate limiters. An increment that would
+ * leave the bounds changes nothing. With SATURATE, the value is clamped to the bound instead. */
 #include "redis/types/increx.h"
 #include "redis/types/set_options.h"
 
@@ -32,9 +32,9 @@ static bool parse_float(struct bytes text, const char *name, long double *n, str
     return false;
 }
 
-/* ---- what is written ---- */
+/* ---- applying the increment ---- */
 
-/* With the time to live that the options leave it. */
+/* Stores the new value with the expiry that the options select. */
 static void put(struct view *v, const struct object *o, const struct set_options *opt,
                 int64_t given_ms, struct bytes text)
 {
@@ -107,7 +107,7 @@ static void add_float(struct view *v, const struct object *o, const struct set_o
 
 /* ---- the command ---- */
 
-/* False: the error is written. */
+/* Parses the increment and the bounds. Returns false after an error reply. */
 static bool parse_numbers(const struct set_options *opt, struct integer_args *w,
                           struct float_args *b, struct reply *out)
 {

@@ -3,7 +3,7 @@
 
 #include "redis/command/command.h"
 
-/* INCREX: adds within bounds, and sets the time to live. */
+/* Implements INCREX, which increments a counter within bounds and sets its expiry. */
 cmd_fn increx_command;
 
 #endif

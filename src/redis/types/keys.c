@@ -1,5 +1,5 @@
-/* Commands that concern keys of any type: existence, expiry, renaming, and what OBJECT and MEMORY
- * tell. */
+/* Commands for keys of any type: existence, expiry, copying and renaming, OBJECT, MEMORY USAGE and
+ * flushing. */
 #include "base/assert.h"
 #include "redis/internal/staged_copy.h"
 #include "redis/encoding/string_value.h"
@@ -14,8 +14,8 @@
 
 /* ---- existence ---- */
 
-/* DEL, UNLINK key [key ...] -> how many were there. The elements of collections are dropped later
- * either way, so both are the same. */
+/* DEL, UNLINK key [key ...] -> the number of keys deleted. The two commands are identical, because
+ * the elements of a collection are always reclaimed in the background. */
 static void cmd_del(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
@@ -28,7 +28,7 @@ static void cmd_del(struct view *v, const struct cmd_args *a, struct reply *out)
     reply_i64(out, deleted);
 }
 
-/* EXISTS, TOUCH key [key ...] -> how many exist, each counted as often as it is named */
+/* EXISTS, TOUCH key [key ...] -> the number of existing keys; a repeated key counts each time */
 static void cmd_exists(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
@@ -78,7 +78,7 @@ static bool parse_expire_options(const struct cmd_args *a, int *options, struct 
     return true;
 }
 
-/* A key without expiry lives for ever: later than any time for GT and LT. */
+/* For GT and LT, a key without an expiry counts as expiring later than any time. */
 static bool expire_allowed(int options, int64_t old_ms, int64_t when_ms)
 {
     if ((options & EXPIRE_NX) && old_ms >= 0) return false;
@@ -88,8 +88,8 @@ static bool expire_allowed(int options, int64_t old_ms, int64_t when_ms)
     return true;
 }
 
-/* The EXPIRE family: unit_ms 1000 or 1, base_ms what the time counts from. A time that has passed
- * deletes the key. */
+/* Implements the EXPIRE family. `unit_ms` is 1000 or 1, and `base_ms` is the current time or 0 for
+ * absolute times. A time in the past deletes the key. */
 static void expire(struct view *v, const struct cmd_args *a, struct reply *out, const char *name,
                    int64_t unit_ms, int64_t base_ms)
 {
@@ -133,8 +133,8 @@ static void cmd_pexpireat(struct view *v, const struct cmd_args *a, struct reply
     expire(v, a, out, "pexpireat", 1, 0);
 }
 
-/* The TTL family: -2 no key, -1 no expiry, else the time, counted from base_ms; in seconds it is
- * rounded to the nearest, as Redis does. */
+/* Implements the TTL family. Replies with -2 for a missing key, -1 for a key without an expiry, or
+ * else the expiry relative to base_ms. As in Redis, seconds are rounded to the nearest. */
 static void ttl(struct view *v, const struct cmd_args *a, struct reply *out, int64_t unit_ms,
                 int64_t base_ms)
 {
@@ -179,10 +179,10 @@ static void cmd_persist(struct view *v, const struct cmd_args *a, struct reply *
 
 #define ERR_SAME "ERR source and destination objects are the same"
 
-/* What a copy to another key writes: read first, for the view may not be written while it is
- * walked, and what is borrowed from it ends with the first write. */
+/* The value being copied. It is buffered first, because the view must not be written during a range
+ * scan, and the first write invalidates borrowed data. */
 struct contents {
-    struct buf bytes; /* a string's bytes; a hash's fields as blobs: name, value, ... */
+    struct buf bytes; /* a string's bytes, or a hash's names and values as blobs */
     bool too_large;
 };
 
@@ -195,7 +195,8 @@ static bool contents_field(void *ctx, struct bytes name, struct bytes value)
     return !c->too_large;
 }
 
-/* False: missed, or too large (answered): a log entry has a limit, and these are written by one. */
+/* Buffers the value of `from`. Returns false after a cache miss, or after an error reply if the
+ * value is too large for the single log entry that writes the copy. */
 static bool contents_read(struct view *v, const struct object *from, struct contents *c,
                           struct reply *out)
 {
@@ -206,8 +207,7 @@ static bool contents_read(struct view *v, const struct object *from, struct cont
     return !c->too_large;
 }
 
-/* Writes the contents under `to`'s key, which replaces what is there; type, count and expiry are
- * `from`'s. */
+/* Replaces the key of `to` with the buffered value. The type, count and expiry come from `from`. */
 static void contents_write(struct view *v, const struct contents *c, const struct object *from,
                            const struct object *to)
 {
@@ -260,8 +260,8 @@ static void cmd_copy(struct view *v, const struct cmd_args *a, struct reply *out
     v->db = own;
 }
 
-/* Gives `from`'s contents to `to`'s key, which is of database `db`. What stays in its slot keeps
- * its records where they are: only the meta record moves. */
+/* Moves the value of `from` to the key of `to` in database `db`. Within one slot, only the meta
+ * record moves and the element rows stay in place. */
 static bool rename_object(struct view *v, const struct object *from, uint8_t db,
                           const struct object *to, struct reply *out)
 {
@@ -272,9 +272,10 @@ static bool rename_object(struct view *v, const struct object *from, uint8_t db,
     if (from->objid == 0 || from->slot != to->slot) {
         done = copy_contents(v, from, to, out);
     } else {
-        left.objid = 0; /* nothing below it is thrown away */
+        left.objid = 0; /* keeps object_delete from discarding the element rows */
         moved.key = to->key;
-        object_put_collection(v, to, &moved); /* first: what is borrowed ends with a write */
+        /* must come first: a write invalidates borrowed data */
+        object_put_collection(v, to, &moved);
         fields_index(v, to->key);
     }
     v->db = own;
@@ -282,8 +283,8 @@ static bool rename_object(struct view *v, const struct object *from, uint8_t db,
     return done;
 }
 
-/* RENAME and RENAMENX key newkey. 1: renamed (or, without nx, the same name), 0: newkey exists, -1:
- * answered or missed. */
+/* Implements RENAME and RENAMENX. Returns 1 on success (including RENAME to the same name), 0 if
+ * `nx` is set and the new key exists, or -1 after an error reply or a cache miss. */
 static int rename_key(struct view *v, const struct cmd_args *a, bool nx, struct reply *out)
 {
     struct object from, to;
@@ -307,7 +308,7 @@ static void cmd_renamenx(struct view *v, const struct cmd_args *a, struct reply 
     if (renamed >= 0) reply_i64(out, renamed);
 }
 
-/* MOVE key db -> 1 if moved; 0: it is not here, or there already. */
+/* MOVE key db -> 1 if moved; 0 if the key is missing or already exists in the target database */
 static void cmd_move(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object from, to;
@@ -323,8 +324,8 @@ static void cmd_move(struct view *v, const struct cmd_args *a, struct reply *out
 
 /* ---- OBJECT and MEMORY ---- */
 
-/* Limits from which Redis keeps a hash in a table, not in a listpack; the names are for tools that
- * ask, the storage is the same. */
+/* Redis's default size limits for its compact encodings. They only select the name that OBJECT
+ * ENCODING reports, and do not affect storage. */
 #define LISTPACK_FIELDS 512
 #define LISTPACK_VALUE  64
 #define EMBSTR_BYTES    44
@@ -344,7 +345,7 @@ static const char *hash_encoding(struct view *v, const struct object *o)
     return fits ? "listpack" : "hashtable";
 }
 
-/* Redis 7.0 keeps small sets of integers in an intset, small sorted sets in a listpack. */
+/* Redis 7.0 keeps small sets of integers in an intset, and small sorted sets in a listpack. */
 #define INTSET_MEMBERS  512
 #define LISTPACK_SCORED 128
 
@@ -369,7 +370,7 @@ static const char *collection_encoding(struct view *v, const struct object *o)
     return scored ? "skiplist" : "hashtable";
 }
 
-/* OBJECT ENCODING key: what Redis would call it. */
+/* Returns the name of the encoding that Redis would use for this value. */
 static const char *encoding_of(struct view *v, struct object *o)
 {
     int64_t n;
@@ -410,8 +411,8 @@ static void cmd_object_refcount(struct view *v, const struct cmd_args *a, struct
     reply_i64(out, 1);
 }
 
-/* OBJECT IDLETIME and FREQ: nothing is evicted, so the last use of a key and how often it is used
- * are not kept. */
+/* OBJECT IDLETIME and FREQ always fail for an existing key. synod does not evict keys, so it tracks
+ * neither access times nor frequencies. */
 static void cmd_object_idletime(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
@@ -428,7 +429,7 @@ static void cmd_object_freq(struct view *v, const struct cmd_args *a, struct rep
     reply_error(out, "ERR access frequency is not tracked: synod does not evict keys");
 }
 
-#define USAGE_SAMPLES 16 /* if SAMPLES is not given; each may be a read from disk */
+#define USAGE_SAMPLES 16 /* default for SAMPLES; each sample may be a disk read */
 
 struct usage {
     uint64_t bytes, fields, limit;
@@ -471,10 +472,10 @@ static void cmd_memory_usage(struct view *v, const struct cmd_args *a, struct re
                              u.bytes % u.fields * o.count / u.fields));
 }
 
-/* ---- the whole key space ---- */
+/* ---- FLUSHALL and FLUSHDB ---- */
 
-/* FLUSHALL [ASYNC|SYNC]: one effect for the whole group; the space is given back later
- * either way. */
+/* FLUSHALL [ASYNC|SYNC]: wipes the whole group with a single effect. In both modes the disk space
+ * is reclaimed in the background. */
 static void cmd_flush(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     if (!database_flush_parse(a, out)) return;
@@ -488,7 +489,7 @@ static bool stop_at_first(void *ctx, struct bytes key, struct bytes value)
     return false;
 }
 
-/* Also returns true if the view missed. */
+/* Returns true if the group stores rows of jobs, and also after a cache miss. */
 static bool has_job_rows(struct view *v)
 {
     struct buf lo = {0}, hi = {0};
@@ -502,20 +503,20 @@ static bool has_job_rows(struct view *v)
 }
 
 /* FLUSHDB wipes the group like FLUSHALL only if that loses nothing but keys of database 0: no other
- * database, idempotency token or job. Otherwise it returns the number of keys, and the client's
- * node deletes them page by page (node/router/fanout.c). */
+ * database, idempotency token or job. Otherwise it replies with the number of keys, and the
+ * client's node deletes them page by page (node/router/fanout.c). */
 static void cmd_flushdb(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     if (v->db || v->mixed || has_job_rows(v)) return reply_i64(out, view_keys(v));
     cmd_flush(v, a, out);
 }
 
-/* ---- rows ---- */
+/* ---- command table ---- */
 
 #define KEY           .first = 1, .last = 1, .step = 1, .group = "generic"
 #define KEYS_ALL      .first = 1, .last = -1, .step = 1, .group = "generic"
 #define KEYS_TWO      .first = 1, .last = 2, .step = 1, .group = "generic"
-#define KEY_OF        .first = 2, .last = 2, .step = 1 /* of a subcommand */
+#define KEY_OF        .first = 2, .last = 2, .step = 1 /* for subcommands */
 #define EXPIRE_SYNTAX "[NX | XX | GT | LT]"
 
 const struct command keys_commands[] = {
@@ -525,25 +526,25 @@ const struct command keys_commands[] = {
      .summary = "Returns the number of keys in a hash slot", .syntax = "slot"},
     {"getkeysinslot", "cluster", 4, CMD_READONLY | CMD_SCANS_KEYSPACE, .fn = scan_cmd_getkeysinslot,
      .group = "cluster", .since = "3.0.0",
-     .complexity = "O(N) where N is the number of keys asked for",
-     .summary = "Returns keys of a hash slot", .syntax = "slot count"},
+     .complexity = "O(N) where N is the number of keys requested",
+     .summary = "Returns up to a given number of the keys in a hash slot", .syntax = "slot count"},
     {"copy", NULL, -3, CMD_WRITE | CMD_DENYOOM, KEYS_TWO, .fn = cmd_copy, .since = "6.2.0",
      .complexity = "O(N) where N is the size of the value",
      .summary = "Copies a key's value and expiry to another key",
      .syntax = "source destination [DB destination-db] [REPLACE]"},
     {"dbsize", NULL, 1, CMD_READONLY | CMD_FAST | CMD_SCANS_KEYSPACE, .fanout = CMD_FANOUT_SUM,
      .fn = scan_cmd_dbsize, .group = "server", .since = "1.0.0", .complexity = "O(1) in each group",
-     .summary = "Returns the number of keys", .syntax = ""},
+     .summary = "Returns the number of keys in the selected database", .syntax = ""},
     {"object", "debug", 3, CMD_READONLY | CMD_ADMIN | CMD_NOSCRIPT, 2, 2, 1, .fn = cmd_debug_object,
      .group = "server", .since = "1.0.0", .complexity = "O(1)",
-     .summary = "How a key is stored: the id of its rows, if it has any, and its slot",
+     .summary = "Returns storage details of a key: its object id (if any), encoding and slot",
      .syntax = "key", .cluster_version = 1},
     {"del", NULL, -2, CMD_WRITE, KEYS_ALL, .fn = cmd_del, .since = "1.0.0",
      .complexity = "O(N) where N is the number of keys", .summary = "Deletes keys",
      .syntax = "key [key ...]"},
     {"exists", NULL, -2, CMD_READONLY | CMD_FAST, KEYS_ALL, .fn = cmd_exists, .since = "1.0.0",
      .complexity = "O(N) where N is the number of keys",
-     .summary = "Tells how many of the keys exist", .syntax = "key [key ...]"},
+     .summary = "Returns how many of the given keys exist", .syntax = "key [key ...]"},
     {"expire", NULL, -3, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_expire, .since = "1.0.0",
      .complexity = "O(1)", .summary = "Sets a key's time to live in seconds",
      .syntax = "key seconds " EXPIRE_SYNTAX},
@@ -555,12 +556,12 @@ const struct command keys_commands[] = {
      .syntax = "key"},
     {"flushall", NULL, -1, CMD_WRITE, .fanout = CMD_FANOUT_OK, .fn = cmd_flush, .group = "server",
      .since = "1.0.0", .complexity = "O(1) in each group",
-     .summary = "Deletes the keys of all databases, group by group", .syntax = "[ASYNC | SYNC]"},
+     .summary = "Deletes the keys of all databases, one group at a time",
+     .syntax = "[ASYNC | SYNC]"},
     {"flushdb", NULL, -1, CMD_WRITE, .fanout = CMD_FANOUT_FLUSH, .fn = cmd_flushdb,
      .group = "server", .since = "1.0.0",
      .complexity = "O(N) for N keys; O(1) in a group that only ever held keys of database 0",
-     .summary = "Deletes the keys of the selected database, some at a time",
-     .syntax = "[ASYNC | SYNC]"},
+     .summary = "Deletes the keys of the selected database in batches", .syntax = "[ASYNC | SYNC]"},
     {"keys", NULL, 2, CMD_READONLY | CMD_SCANS_KEYSPACE, .fanout = CMD_FANOUT_CONCAT,
      .fn = scan_cmd_keys, .group = "generic", .since = "1.0.0",
      .complexity = "O(N) where N is the number of keys",
@@ -573,21 +574,23 @@ const struct command keys_commands[] = {
      .complexity = "O(1)", .summary = "Moves a key to another database", .syntax = "key db",
      .cluster_version = DATABASE_CLUSTER_VERSION},
     {"object", NULL, -2, CMD_READONLY | CMD_CONTAINER, .group = "generic", .since = "2.2.3",
-     .complexity = "Depends on subcommand", .summary = "Tells how a key is stored", .syntax = ""},
+     .complexity = "Depends on subcommand",
+     .summary = "Groups the subcommands that inspect how a key is stored", .syntax = ""},
     {"encoding", "object", 3, CMD_READONLY, KEY_OF, .fn = cmd_object_encoding, .group = "generic",
      .since = "2.2.3", .complexity = "O(1); O(N) for a small hash",
-     .summary = "Returns what Redis would call the encoding of a key's value", .syntax = "key"},
+     .summary = "Returns the name of the encoding that Redis would use for a key's value",
+     .syntax = "key"},
     {"freq", "object", 3, CMD_READONLY, KEY_OF, .fn = cmd_object_freq, .group = "generic",
      .since = "4.0.0", .complexity = "O(1)",
-     .summary = "Always an error: the frequency of access is not tracked", .syntax = "key"},
+     .summary = "Returns an error, because synod does not track access frequency", .syntax = "key"},
     {"help", "object", 2, CMD_LOCAL | CMD_LOADING, .group = "generic", .since = "6.2.0",
-     .complexity = "O(1)", .summary = "Returns helpful text about the subcommands", .syntax = ""},
+     .complexity = "O(1)", .summary = "Lists the subcommands of OBJECT", .syntax = ""},
     {"idletime", "object", 3, CMD_READONLY, KEY_OF, .fn = cmd_object_idletime, .group = "generic",
      .since = "2.2.3", .complexity = "O(1)",
-     .summary = "Always an error: the time of the last access is not tracked", .syntax = "key"},
+     .summary = "Returns an error, because synod does not track access times", .syntax = "key"},
     {"refcount", "object", 3, CMD_READONLY, KEY_OF, .fn = cmd_object_refcount, .group = "generic",
      .since = "2.2.3", .complexity = "O(1)",
-     .summary = "Returns 1 for a key that exists: values are not shared", .syntax = "key"},
+     .summary = "Returns 1 for an existing key, because values are never shared", .syntax = "key"},
     {"persist", NULL, 2, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_persist, .since = "2.2.0",
      .complexity = "O(1)", .summary = "Removes a key's expiry", .syntax = "key"},
     {"pexpire", NULL, -3, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_pexpire, .since = "2.6.0",
@@ -607,27 +610,30 @@ const struct command keys_commands[] = {
      .summary = "Returns a random key", .syntax = ""},
     {"rename", NULL, 3, CMD_WRITE, KEYS_TWO, .fn = cmd_rename, .since = "1.0.0",
      .complexity = "O(1) within a slot, else O(N) where N is the size of the value",
-     .summary = "Renames a key, replacing the destination", .syntax = "key newkey"},
+     .summary = "Renames a key, replacing any key that has the new name", .syntax = "key newkey"},
     {"renamenx", NULL, 3, CMD_WRITE | CMD_FAST, KEYS_TWO, .fn = cmd_renamenx, .since = "1.0.0",
      .complexity = "O(1) within a slot, else O(N) where N is the size of the value",
-     .summary = "Renames a key if no key has the new name", .syntax = "key newkey"},
+     .summary = "Renames a key only if no key has the new name", .syntax = "key newkey"},
     {"scan", NULL, -2, CMD_READONLY | CMD_SCANS_KEYSPACE, .fanout = CMD_FANOUT_CURSOR,
      .fn = scan_cmd_scan, .group = "generic", .since = "2.8.0", .complexity = "O(COUNT) a call",
-     .summary = "Walks over the keys",
+     .summary = "Iterates over the keys of the selected database with a cursor",
      .syntax = "cursor [MATCH pattern] [COUNT count] [TYPE type]"},
     {"census", "synod", 3, CMD_READONLY | CMD_SCANS_KEYSPACE | CMD_INTERNAL | CMD_NOSCRIPT,
      .fn = scan_cmd_expiry_sample, .group = "cluster", .since = "synod 0.9", .complexity = "O(1)",
-     .summary = "How many keys of a sample expire", .syntax = "", .cluster_version = 2},
+     .summary = "Samples keys and reports how many of them have an expiry", .syntax = "",
+     .cluster_version = 2},
     {"touch", NULL, -2, CMD_READONLY | CMD_FAST, KEYS_ALL, .fn = cmd_exists, .since = "3.2.1",
      .complexity = "O(N) where N is the number of keys",
-     .summary = "Tells how many of the keys exist (as EXISTS: no access time is kept)",
+     .summary = "Returns how many of the given keys exist. Same as EXISTS, because synod does not "
+                "track access times",
      .syntax = "key [key ...]"},
     {"ttl", NULL, 2, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_ttl, .since = "1.0.0",
      .complexity = "O(1)", .summary = "Returns a key's time to live in seconds", .syntax = "key"},
     {"type", NULL, 2, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_type, .since = "1.0.0",
      .complexity = "O(1)", .summary = "Returns the type of a key's value", .syntax = "key"},
     {"unlink", NULL, -2, CMD_WRITE | CMD_FAST, KEYS_ALL, .fn = cmd_del, .since = "4.0.0",
-     .complexity = "O(N) where N is the number of keys", .summary = "Deletes keys",
+     .complexity = "O(N) where N is the number of keys",
+     .summary = "Deletes keys. Same as DEL, because both reclaim space in the background",
      .syntax = "key [key ...]"},
 };
 const size_t keys_command_count = sizeof keys_commands / sizeof *keys_commands;

@@ -1,12 +1,12 @@
-/* LCS: the longest common subsequence of two strings, by the textbook table, walked backwards for
- * the text or the ranges. */
+/* LCS: the longest common subsequence of two strings. Fills the standard dynamic programming table,
+ * and then backtracks through it to produce the text or the matching ranges. */
 #include "redis/types/lcs.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "redis/encoding/string_value.h"
 
-#define LCS_CELLS_MAX (1u << 25) /* of four bytes: the table stays within 128 MiB */
-#define LCS_CELL_NS   8          /* with the memory that is new */
+#define LCS_CELLS_MAX (1u << 25) /* cells of 4 bytes, so the table is at most 128 MiB */
+#define LCS_CELL_NS   8          /* cost per cell, including first use of the memory */
 
 struct lcs_options {
     bool len, idx, with_match_len;
@@ -40,7 +40,7 @@ static bool parse(const struct cmd_args *a, struct lcs_options *opt, struct repl
 
 struct lcs {
     struct bytes a, b;
-    struct buf scratch[2]; /* where long ones are put together */
+    struct buf scratch[2]; /* buffers for assembling long strings */
     uint32_t *cell;        /* (a.size + 1) rows of (b.size + 1) */
 };
 
@@ -65,7 +65,8 @@ static void fill(struct lcs *l)
     }
 }
 
-/* One step back from (i, j), as Redis breaks ties; true: the step matched a byte. */
+/* Backtracks one step from (i, j), breaking ties as Redis does. Returns true if the step matched a
+ * byte. */
 static bool step_back(const struct lcs *l, size_t *i, size_t *j)
 {
     if (l->a.data[*i - 1] == l->b.data[*j - 1]) {
@@ -100,8 +101,8 @@ static void reply_range(size_t first, size_t size, struct reply *out)
     reply_i64(out, (int64_t)(first + size - 1));
 }
 
-/* The matching runs, last first. A run that began at (a, b) ends where a step does not match, or a
- * string has come to its start. */
+/* Replies with the matching ranges, last first. The current range starts at (a, b). It is complete
+ * when a step does not match or either string is exhausted. */
 static void reply_runs(const struct lcs *l, const struct lcs_options *opt, struct reply *out)
 {
     size_t i = l->a.size, j = l->b.size, a = 0, b = 0, size = 0, count = 0;
@@ -130,8 +131,9 @@ static void reply_runs(const struct lcs *l, const struct lcs_options *opt, struc
     buf_deinit(&runs);
 }
 
-/* Both strings (empty if absent). The second look-up may write (an expired key), which ends what
- * the first one lent: so each is looked up twice, and the second time nothing is left to write. */
+/* Reads both strings; a missing key is an empty string. The second lookup may delete an expired
+ * key, and that write invalidates the data borrowed by the first. Both keys are therefore looked up
+ * twice, because the second round cannot write. */
 static bool both_strings(struct view *v, const struct cmd_args *args, struct lcs *l,
                          struct reply *out)
 {

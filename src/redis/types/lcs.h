@@ -1,5 +1,5 @@
-/* LCS key1 key2 [LEN] [IDX] [MINMATCHLEN len] [WITHMATCHLEN], whose row stands with the other
- * strings' (strings.c). */
+/* Implements LCS key1 key2 [LEN] [IDX] [MINMATCHLEN len] [WITHMATCHLEN], the longest common
+ * subsequence of two strings. Its command table row is in strings.c. */
 #ifndef SYNOD_REDIS_TYPES_LCS_H
 #define SYNOD_REDIS_TYPES_LCS_H
 

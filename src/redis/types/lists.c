@@ -1,8 +1,8 @@
-/* Lists: sequences of items in one counted map (redis/encoding/counted_map.h), so that both ends,
- * any place and the length cost a few short rows.
+/* List commands. A list is a sequence in one counted map (redis/encoding/counted_map.h), so access
+ * to either end or to any index reads O(log n) small rows.
  *
- * Commands that may wait for an item answer at once: with an item if there is one, else as if their
- * time were over. */
+ * The blocking commands never wait here. They return an element if there is one, or else the
+ * timeout reply; the client's node does the waiting (redis/command/blocking.h). */
 #include "redis/command/args.h"
 #include "redis/encoding/collection.h"
 #include "redis/command/tables.h"
@@ -12,7 +12,7 @@ static bool list_get(struct view *v, struct bytes key, struct collection *c, str
     return collection_get(v, key, OBJECT_LIST, c, out);
 }
 
-/* LEFT or RIGHT. */
+/* Parses LEFT or RIGHT. */
 static bool parse_side(struct bytes word, bool *left)
 {
     *left = bytes_equal_nocase(word, "left");
@@ -67,7 +67,7 @@ static void cmd_rpushx(struct view *v, const struct cmd_args *a, struct reply *o
 
 /* ---- popping ---- */
 
-/* Answers with an array of up to `count` items from one end, and removes them. */
+/* Removes up to `count` elements from one end, and replies with them as an array. */
 static void pop_some(struct counted_map *e, bool left, uint64_t count, struct reply *out)
 {
     struct counted_map_cursor p;
@@ -81,7 +81,7 @@ static void pop_some(struct counted_map *e, bool left, uint64_t count, struct re
     if (!e->rows->view->missed) (void)counted_map_remove(e, left ? 0 : e->count - count, count);
 }
 
-/* Answers with the item at one end, and removes it. */
+/* Removes the element at one end, and replies with it. */
 static void pop_one(struct counted_map *e, bool left, struct reply *out)
 {
     struct counted_map_cursor p;
@@ -121,7 +121,8 @@ static void cmd_rpop(struct view *v, const struct cmd_args *a, struct reply *out
     pop(v, a, false, out);
 }
 
-/* The first of n keys that has items. False: answered or missed; there is nothing to end. */
+/* Opens the first non-empty list among `n` keys. Returns false, with no collection open, after a
+ * cache miss or after writing a reply (WRONGTYPE, or nil if all are empty). */
 static bool first_list(struct view *v, const struct bytes *keys, uint32_t n, struct collection *c,
                        struct reply *out)
 {
@@ -134,7 +135,7 @@ static bool first_list(struct view *v, const struct bytes *keys, uint32_t n, str
     return false;
 }
 
-/* [timeout] numkeys key [key ...] <LEFT|RIGHT> [COUNT count]; the keys' number is argument `at`. */
+/* [timeout] numkeys key [key ...] <LEFT|RIGHT> [COUNT count], with numkeys at argument `at` */
 static void mpop(struct view *v, const struct cmd_args *a, uint32_t at, struct reply *out)
 {
     static const char *const sides[2] = {"left", "right"};
@@ -212,7 +213,7 @@ static void move(struct view *v, const struct cmd_args *a, bool from_left, bool 
     collection_end(&d);
 }
 
-/* LMOVE source destination LEFT|RIGHT LEFT|RIGHT; BLMOVE the same, and a time. */
+/* LMOVE source destination LEFT|RIGHT LEFT|RIGHT. BLMOVE has a timeout as well. */
 static void cmd_lmove(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     bool from_left, to_left;
@@ -241,8 +242,8 @@ static bool parse_lmovem(const struct cmd_args *a, struct lmovem_args *m, struct
     return reply_error(out, "ERR count should be greater than 0"), false;
 }
 
-/* All leave before any comes, also where both lists are one. The reply has them as they stand in
- * the end. */
+/* Removes all elements before it inserts any, even if both lists are the same. The reply lists them
+ * in their final order. */
 static void move_many(struct counted_map *from, struct counted_map *to, const struct lmovem_args *m,
                       struct reply *out)
 {
@@ -298,7 +299,8 @@ static void cmd_llen(struct view *v, const struct cmd_args *a, struct reply *out
         reply_i64(out, (int64_t)o.count);
 }
 
-/* From the end if it is negative. False: there is none. */
+/* Converts an index to a rank; a negative index counts from the end. Returns false if it is out of
+ * range. */
 static bool rank_of(const struct counted_map *e, int64_t index, uint64_t *rank)
 {
     if (index < 0) index += (int64_t)e->count;
@@ -387,7 +389,7 @@ static void cmd_lpos(struct view *v, const struct cmd_args *a, struct reply *out
     struct lpos l;
     struct buf found = {0};
     struct reply positions = {&found, out->version};
-    enum { POSITION_BYTES = 12 }; /* of one position in the reply, roughly */
+    enum { POSITION_BYTES = 12 }; /* approximate size of one position in the reply */
     uint64_t compared = 0, matches = 0, count = 0;
 
     if (!parse_lpos(a, &l, out) || !list_get(v, a->v[1], &c, out)) return;
@@ -411,7 +413,7 @@ static void cmd_lpos(struct view *v, const struct cmd_args *a, struct reply *out
     collection_end(&c);
 }
 
-/* ---- changing ---- */
+/* ---- modification ---- */
 
 /* LSET key index element */
 static void cmd_lset(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -432,7 +434,8 @@ static void cmd_lset(struct view *v, const struct cmd_args *a, struct reply *out
     collection_end(&c);
 }
 
-/* The first item that equals `item`, from p on, which is a place (or, false, none). */
+/* Advances `p` to the first element equal to `item`, and returns false if there is none. `more` is
+ * true if `p` is on an element. */
 static bool find(struct counted_map *e, bool more, struct counted_map_cursor *p, struct bytes item,
                  bool reverse)
 {
@@ -462,7 +465,8 @@ static void cmd_linsert(struct view *v, const struct cmd_args *a, struct reply *
     collection_end(&c);
 }
 
-/* LREM key count element: |count| of them (0: all), from the end if it is negative */
+/* LREM key count element. Removes up to |count| matches, or all if count is 0. A negative count
+ * starts at the tail. */
 static void cmd_lrem(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct collection c;
@@ -505,95 +509,101 @@ static void cmd_ltrim(struct view *v, const struct cmd_args *a, struct reply *ou
     collection_end(&c);
 }
 
-/* ---- rows ---- */
+/* ---- command table ---- */
 
 #define KEY .first = 1, .last = 1, .step = 1, .group = "list"
 
 const struct command lists_commands[] = {
     {"blmove", NULL, 6, CMD_WRITE | CMD_NOSCRIPT | CMD_DENYOOM, .first = 1, .last = 2, .step = 1,
      .group = "list", .fn = cmd_lmove, .blocks_on = 'l', .timeout = -1, .since = "6.2.0",
-     .complexity = "O(log N)", .summary = "LMOVE; waits for an item",
+     .complexity = "O(log N)",
+     .summary = "Moves an element between lists like LMOVE, blocking while the source is empty",
      .syntax = "source destination <LEFT|RIGHT> <LEFT|RIGHT> timeout"},
     {"blmpop", NULL, -5, CMD_WRITE | CMD_NUMKEYS, .first = 2, .step = 1, .group = "list",
      .fn = cmd_blmpop, .blocks_on = 'l', .timeout = 1, .since = "7.0.0",
-     .complexity = "O(N + M) where N is the number of keys and M of items",
-     .summary = "LMPOP; waits for an item",
+     .complexity = "O(N + M) where N is the number of keys and M is the number of elements removed",
+     .summary = "Pops elements like LMPOP, blocking while all the lists are empty",
      .syntax = "timeout numkeys key [key ...] <LEFT|RIGHT> [COUNT count]"},
     {"blpop", NULL, -3, CMD_WRITE | CMD_NOSCRIPT, .first = 1, .last = -2, .step = 1,
      .group = "list", .fn = cmd_blpop, .blocks_on = 'l', .timeout = -1, .since = "2.0.0",
      .complexity = "O(N) where N is the number of keys",
-     .summary = "Removes the first item of the first list that has any; waits for one",
+     .summary = "Pops the first element of the first non-empty list, blocking while all are empty",
      .syntax = "key [key ...] timeout"},
     {"brpop", NULL, -3, CMD_WRITE | CMD_NOSCRIPT, .first = 1, .last = -2, .step = 1,
      .group = "list", .fn = cmd_brpop, .blocks_on = 'l', .timeout = -1, .since = "2.0.0",
      .complexity = "O(N) where N is the number of keys",
-     .summary = "Removes the last item of the first list that has any; waits for one",
+     .summary = "Pops the last element of the first non-empty list, blocking while all are empty",
      .syntax = "key [key ...] timeout"},
     {"brpoplpush", NULL, 4, CMD_WRITE | CMD_NOSCRIPT | CMD_DENYOOM, .first = 1, .last = 2,
      .step = 1, .group = "list", .fn = cmd_rpoplpush, .blocks_on = 'l', .timeout = -1,
-     .since = "2.2.0", .complexity = "O(log N)", .summary = "RPOPLPUSH; waits for an item",
+     .since = "2.2.0", .complexity = "O(log N)",
+     .summary = "Moves an element like RPOPLPUSH, blocking while the source is empty",
      .syntax = "source destination timeout"},
     {"lindex", NULL, 3, CMD_READONLY, KEY, .fn = cmd_lindex, .since = "1.0.0",
-     .complexity = "O(log N)", .summary = "Returns an item by its place", .syntax = "key index"},
+     .complexity = "O(log N)", .summary = "Returns the element at an index of a list",
+     .syntax = "key index"},
     {"linsert", NULL, 5, CMD_WRITE | CMD_DENYOOM, KEY, .fn = cmd_linsert, .since = "2.2.0",
-     .complexity = "O(N) where N is the number of items before the pivot",
-     .summary = "Inserts an item before or after another",
+     .complexity = "O(N) where N is the number of elements before the pivot",
+     .summary = "Inserts an element before or after another element of a list",
      .syntax = "key <BEFORE|AFTER> pivot element"},
     {"llen", NULL, 2, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_llen, .since = "1.0.0",
-     .complexity = "O(1)", .summary = "Returns the number of items", .syntax = "key"},
+     .complexity = "O(1)", .summary = "Returns the length of a list", .syntax = "key"},
     {"lmove", NULL, 5, CMD_WRITE | CMD_DENYOOM, .first = 1, .last = 2, .step = 1, .group = "list",
      .fn = cmd_lmove, .since = "6.2.0", .complexity = "O(log N)",
-     .summary = "Moves an item from one end of a list to an end of another, or of the same",
+     .summary = "Moves an element from one end of a list to either end of the same or another list",
      .syntax = "source destination <LEFT|RIGHT> <LEFT|RIGHT>"},
     {"lmovem", NULL, -5, CMD_WRITE | CMD_DENYOOM, .first = 1, .last = 2, .step = 1, .group = "list",
      .fn = cmd_lmovem, .cluster_version = 1, .since = "8.10.0",
-     .complexity = "O(N) where N is the number of items moved",
-     .summary =
-         "Moves items from one end of a list to an end of another, one by one or as they stand",
+     .complexity = "O(N) where N is the number of elements moved",
+     .summary = "Moves elements between the ends of two lists, one by one or as a block",
      .syntax = "source destination <LEFT|RIGHT> <LEFT|RIGHT> [<COUNT|EXACTLY> count <OBO|BULK>]"},
     {"lmpop", NULL, -4, CMD_WRITE | CMD_NUMKEYS, .first = 1, .step = 1, .group = "list",
      .fn = cmd_lmpop, .since = "7.0.0",
-     .complexity = "O(N + M) where N is the number of keys and M of items",
-     .summary = "Removes items from one end of the first list that has any",
+     .complexity = "O(N + M) where N is the number of keys and M is the number of elements removed",
+     .summary = "Pops elements from one end of the first non-empty list",
      .syntax = "numkeys key [key ...] <LEFT|RIGHT> [COUNT count]"},
     {"lpop", NULL, -2, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_lpop, .since = "1.0.0",
-     .complexity = "O(N) where N is the number of items removed",
-     .summary = "Removes and returns the first items", .syntax = "key [count]"},
+     .complexity = "O(N) where N is the number of elements removed",
+     .summary = "Removes and returns the first elements of a list", .syntax = "key [count]"},
     {"lpos", NULL, -3, CMD_READONLY, KEY, .fn = cmd_lpos, .since = "6.0.6",
-     .complexity = "O(N) where N is the number of items looked at",
-     .summary = "Returns the places of items that equal one",
+     .complexity = "O(N) where N is the number of elements compared",
+     .summary = "Returns the indexes of the list elements that equal a value",
      .syntax = "key element [RANK rank] [COUNT count] [MAXLEN length]"},
     {"lpush", NULL, -3, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_lpush, .since = "1.0.0",
-     .complexity = "O(N) where N is the number of items added",
-     .summary = "Adds items at the front, one after another",
+     .complexity = "O(N) where N is the number of elements added",
+     .summary = "Adds elements to the head of a list, one after another",
      .syntax = "key element [element ...]"},
     {"lpushx", NULL, -3, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_lpushx,
-     .since = "2.2.0", .complexity = "O(N) where N is the number of items added",
-     .summary = "LPUSH, if the list exists", .syntax = "key element [element ...]"},
+     .since = "2.2.0", .complexity = "O(N) where N is the number of elements added",
+     .summary = "Adds elements to the head of a list only if the list exists",
+     .syntax = "key element [element ...]"},
     {"lrange", NULL, 4, CMD_READONLY, KEY, .fn = cmd_lrange, .since = "1.0.0",
-     .complexity = "O(log N + M) where M is the number of items returned",
-     .summary = "Returns the items from one place to another", .syntax = "key start stop"},
+     .complexity = "O(log N + M) where M is the number of elements returned",
+     .summary = "Returns the elements in an index range of a list", .syntax = "key start stop"},
     {"lrem", NULL, 4, CMD_WRITE, KEY, .fn = cmd_lrem, .since = "1.0.0",
      .complexity = "O(N) where N is the length of the list",
-     .summary = "Removes items that equal one", .syntax = "key count element"},
+     .summary = "Removes the list elements that equal a value", .syntax = "key count element"},
     {"lset", NULL, 4, CMD_WRITE | CMD_DENYOOM, KEY, .fn = cmd_lset, .since = "1.0.0",
-     .complexity = "O(log N)", .summary = "Puts an item in the place of another",
+     .complexity = "O(log N)", .summary = "Replaces the element at an index of a list",
      .syntax = "key index element"},
     {"ltrim", NULL, 4, CMD_WRITE, KEY, .fn = cmd_ltrim, .since = "1.0.0",
-     .complexity = "O(N) where N is the number of items removed",
-     .summary = "Keeps the items from one place to another", .syntax = "key start stop"},
+     .complexity = "O(N) where N is the number of elements removed",
+     .summary = "Removes all elements outside an index range of a list",
+     .syntax = "key start stop"},
     {"rpop", NULL, -2, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_rpop, .since = "1.0.0",
-     .complexity = "O(N) where N is the number of items removed",
-     .summary = "Removes and returns the last items", .syntax = "key [count]"},
+     .complexity = "O(N) where N is the number of elements removed",
+     .summary = "Removes and returns the last elements of a list", .syntax = "key [count]"},
     {"rpoplpush", NULL, 3, CMD_WRITE | CMD_DENYOOM, .first = 1, .last = 2, .step = 1,
      .group = "list", .fn = cmd_rpoplpush, .since = "1.2.0", .complexity = "O(log N)",
-     .summary = "Moves the last item of a list to the front of another, or of the same",
+     .summary = "Moves the last element of a list to the head of the same or another list",
      .syntax = "source destination"},
     {"rpush", NULL, -3, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_rpush, .since = "1.0.0",
-     .complexity = "O(N) where N is the number of items added",
-     .summary = "Adds items at the end, one after another", .syntax = "key element [element ...]"},
+     .complexity = "O(N) where N is the number of elements added",
+     .summary = "Adds elements to the tail of a list, one after another",
+     .syntax = "key element [element ...]"},
     {"rpushx", NULL, -3, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_rpushx,
-     .since = "2.2.0", .complexity = "O(N) where N is the number of items added",
-     .summary = "RPUSH, if the list exists", .syntax = "key element [element ...]"},
+     .since = "2.2.0", .complexity = "O(N) where N is the number of elements added",
+     .summary = "Adds elements to the tail of a list only if the list exists",
+     .syntax = "key element [element ...]"},
 };
 const size_t lists_command_count = sizeof lists_commands / sizeof *lists_commands;

@@ -4,7 +4,7 @@
 struct option_spec {
     const char *name;
     uint32_t option;
-    uint32_t excludes; /* other options that may not stand beside it */
+    uint32_t excludes; /* options that conflict with this one */
     bool has_value;
 };
 

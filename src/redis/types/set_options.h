@@ -1,4 +1,5 @@
-/* The options that commands on strings share: conditions, times to live, bounds. */
+/* Parses and evaluates the options shared by string commands such as SET, GETEX and INCREX:
+ * conditions, expiry times and bounds. */
 #ifndef SYNOD_REDIS_TYPES_SET_OPTIONS_H
 #define SYNOD_REDIS_TYPES_SET_OPTIONS_H
 
@@ -9,7 +10,7 @@ enum set_option {
     SET_XX = 1 << 1,
     SET_IFEQ = 1 << 2,
     SET_IFNE = 1 << 3,
-    SET_IFDEQ = 1 << 4, /* of the value's digest (DIGEST) */
+    SET_IFDEQ = 1 << 4, /* compares the value's hash, as returned by DIGEST */
     SET_IFDNE = 1 << 5,
     SET_GET = 1 << 6,
     SET_KEEPTTL = 1 << 7,
@@ -18,35 +19,37 @@ enum set_option {
     SET_PX = 1 << 10,
     SET_EXAT = 1 << 11,
     SET_PXAT = 1 << 12,
-    SET_ENX = 1 << 13, /* the time to live only where there is none */
+    SET_ENX = 1 << 13, /* sets the expiry only if the key has none */
     SET_BYINT = 1 << 14,
     SET_BYFLOAT = 1 << 15,
     SET_LBOUND = 1 << 16,
     SET_UBOUND = 1 << 17,
     SET_SATURATE = 1 << 18,
-    SET_NO_REPEATS = 1 << 19, /* no option of the command's own: none may stand twice */
+    /* Not a client option. In the `allowed` mask, it makes a repeated option a syntax error. */
+    SET_NO_REPEATS = 1 << 19,
 };
 #define SET_TIMES      (SET_EX | SET_PX | SET_EXAT | SET_PXAT)
 #define SET_COMPARES   (SET_IFEQ | SET_IFNE | SET_IFDEQ | SET_IFDNE)
 #define SET_CONDITIONS (SET_NX | SET_XX | SET_COMPARES)
 
 struct set_options {
-    uint32_t given;       /* enum set_option */
-    struct bytes time;    /* of EX, PX, EXAT or PXAT */
-    struct bytes compare; /* of IFEQ or IFNE */
-    uint64_t digest;      /* of IFDEQ or IFDNE */
+    uint32_t given;       /* mask of enum set_option */
+    struct bytes time;    /* argument of EX, PX, EXAT or PXAT */
+    struct bytes compare; /* argument of IFEQ or IFNE */
+    uint64_t digest;      /* argument of IFDEQ or IFDNE */
     struct bytes by, lower, upper;
 };
 
-/* The arguments from `from` on, which may be of the `allowed` ones. False: the error is written. */
+/* Parses the arguments from index `from` to the end. `allowed` is the mask of options that the
+ * command accepts. Returns false after an error reply. */
 bool set_options_parse(const struct cmd_args *a, uint32_t from, uint32_t allowed,
                        struct set_options *o, struct reply *out);
-/* The time that was given as milliseconds since 1970; false: the error, which names the command, is
- * written. */
+/* Converts the EX, PX, EXAT or PXAT option to Unix milliseconds. If the time is invalid, writes an
+ * error reply that names `command` and returns false. */
 bool set_options_expiry(const struct view *v, const struct set_options *o, const char *command,
                         int64_t *ms, struct reply *out);
-/* Do the conditions hold for the key? It is a string or absent if it is compared. False: the view
- * missed. */
+/* Sets *satisfied to whether the key `o` meets the condition (NX, XX or IF*). For an IF* comparison
+ * the key must be a string or absent. Returns false after a cache miss. */
 bool set_options_check(struct view *v, const struct object *o, const struct set_options *opt,
                        bool *satisfied);
 

@@ -1,6 +1,8 @@
-/* Sets: a counted map (redis/encoding/counted_map.h) whose keys are a hash of the member, 8 bytes,
- * and the member. So members of all sets stand in one order, and what several sets have or have not
- * in common is found by walking them side by side; a random member is one of a random rank. */
+/* Set commands. A set is a counted map (redis/encoding/counted_map.h) whose keys are an 8-byte hash
+ * of the member followed by the member.
+ *
+ * All sets therefore use the same order, so union, intersection and difference are computed by
+ * merging. A random member is selected by drawing a random rank. */
 #include "redis/command/args.h"
 #include "redis/encoding/collection.h"
 #include "redis/command/scan.h"
@@ -16,7 +18,7 @@ static bool set_get(struct view *v, struct bytes key, struct collection *c, stru
     return collection_get(v, key, OBJECT_SET, c, out);
 }
 
-/* The member's key in the map; `room` is overwritten. */
+/* Builds the member's map key in `scratch`, overwriting its contents. */
 static struct bytes key_of(struct buf *scratch, struct bytes member)
 {
     buf_clear(scratch);
@@ -32,7 +34,7 @@ static bool has(struct counted_map *e, struct buf *scratch, struct bytes member)
     return counted_map_find(e, key_of(scratch, member), &p);
 }
 
-/* True: it was not there before. */
+/* Returns true if the member is new. */
 static bool add(struct counted_map *e, struct buf *scratch, struct bytes member)
 {
     struct counted_map_cursor p;
@@ -50,7 +52,7 @@ static bool remove_member(struct counted_map *e, struct buf *scratch, struct byt
 
 typedef bool change_fn(struct counted_map *e, struct buf *scratch, struct bytes member);
 
-/* Answers how many members changed anything. */
+/* Applies `fn` to each member argument, and replies with the number that changed the set. */
 static void change(struct view *v, const struct cmd_args *a, change_fn *fn, struct reply *out)
 {
     struct collection c;
@@ -129,10 +131,10 @@ static void cmd_smove(struct view *v, const struct cmd_args *a, struct reply *ou
 
 /* ---- random members ---- */
 
-#define DENSE      4 /* who wants more than one in so many has as good as all drawn */
-#define STEP_MAX   8 /* entries that are stepped over rather than looked for */
+#define DENSE      4 /* a sample above 1/DENSE of the set is drawn by visiting every rank */
+#define STEP_MAX   8 /* over fewer entries, stepping is cheaper than a new search */
 #define DRAW_NS    100
-#define DRAW_BYTES 40 /* of memory for each rank, at most */
+#define DRAW_BYTES 40 /* upper bound on the memory per drawn rank */
 
 static int by_rank(const void *a, const void *b)
 {
@@ -140,7 +142,8 @@ static int by_rank(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-/* `count` different ranks below `size`, rising; each choice is as likely as any other. */
+/* Draws `count` distinct ranks below `size`, uniformly at random, in ascending order. The caller
+ * frees the array. */
 static uint64_t *draw(struct view *v, uint64_t size, uint64_t count)
 {
     uint64_t *rank = mem_alloc(count * sizeof *rank), n = 0;
@@ -150,7 +153,8 @@ static uint64_t *draw(struct view *v, uint64_t size, uint64_t count)
             if (prng_below(&v->random, size - i) < count - n) rank[n++] = i;
         return rank;
     }
-    for (uint64_t i = size - count; i < size; i++) { /* Floyd's way: i itself was never drawn */
+    /* Floyd's algorithm: i cannot have been drawn yet */
+    for (uint64_t i = size - count; i < size; i++) {
         uint64_t r = prng_below(&v->random, i + 1);
         if (map_get(&drawn, r)) r = i;
         map_put(&drawn, r, rank);
@@ -189,7 +193,7 @@ static void reply_one(struct counted_map *e, uint64_t rank, struct reply *out)
     if (counted_map_at(e, rank, &p)) reply_bulk(out, collection_member(p.key));
 }
 
-/* `count` different ones, less than there are. */
+/* Replies with `count` distinct random members. `count` must be less than the set's size. */
 static void reply_some(struct counted_map *e, uint64_t count, struct reply *out)
 {
     struct view *v = e->rows->view;
@@ -200,7 +204,7 @@ static void reply_some(struct counted_map *e, uint64_t count, struct reply *out)
     mem_free(rank);
 }
 
-/* `count` members, each any. */
+/* Replies with `count` random members, which may repeat. */
 static void reply_any(struct counted_map *e, uint64_t count, struct reply *out)
 {
     struct view *v = e->rows->view;
@@ -226,7 +230,8 @@ static void cmd_smembers(struct view *v, const struct cmd_args *a, struct reply 
     collection_end(&c);
 }
 
-/* SRANDMEMBER key [count]: count different members, or -count that may repeat */
+/* SRANDMEMBER key [count]. A positive count returns distinct members, and a negative count allows
+ * repeats. */
 static void cmd_srandmember(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct collection c;
@@ -257,7 +262,8 @@ static void pop_some(struct counted_map *e, uint64_t count, struct reply *out)
     uint64_t *rank = draw(v, e->count, count);
     reply_set(out, count);
     reply_ranks(e, rank, count, out);
-    while (count && counted_map_remove(e, rank[count - 1], 1)) count--; /* the last first */
+    /* highest rank first, so the other ranks stay valid */
+    while (count && counted_map_remove(e, rank[count - 1], 1)) count--;
     mem_free(rank);
 }
 
@@ -289,11 +295,11 @@ static void cmd_spop(struct view *v, const struct cmd_args *a, struct reply *out
 }
 
 /* ---- SSCAN ----
- *
- * The cursor is the first 53 bits of the next member's hash: it needs no memory of the walk and
- * survives any change of the set. Members that agree in these bits are never divided between two
- * calls; the first group is returned by the call with cursor 0, so 0 never means "go on". A set
- * that lies in one record comes whole, for that costs no more. */
+ * The cursor is the first 53 bits of the next member's hash. It needs no server state and stays
+ * valid when the set changes. Members that share these bits are always returned in the same call.
+ * The first call returns all members at position 0, so a returned cursor of 0 always means that the
+ * scan is complete. A set that fits in its meta record is returned whole, because that costs no
+ * extra reads. */
 
 #define POSITION_SHIFT (64 - SCAN_CURSOR_BITS)
 
@@ -302,7 +308,7 @@ static uint64_t position_of(struct bytes key)
     return be64_get(key.data) >> POSITION_SHIFT;
 }
 
-/* Returns the cursor of the next call. */
+/* Writes one page of members to `items`, and returns the next cursor. */
 static uint64_t scan(struct counted_map *e, uint64_t cursor, const struct scan_options *s,
                      size_t *count, struct reply *items)
 {
@@ -343,28 +349,28 @@ static void cmd_sscan(struct view *v, const struct cmd_args *a, struct reply *ou
     collection_end(&c);
 }
 
-/* ---- several sets ---- */
+/* ---- union, intersection and difference ---- */
 
-#define SOURCES_MAX 65536 /* that exist, in one command: each takes a KiB of memory */
+#define SOURCES_MAX 65536 /* non-empty sets per command; each needs 1 KiB of memory */
 
 struct source {
     struct collection c;
     struct counted_map_cursor p;
-    bool has_member; /* p is before a member */
+    bool has_member; /* p is on a member, not at the end */
 };
 
 struct sources {
-    struct source *source; /* the first set, and those of the others that are not empty */
+    struct source *source; /* the first set, and the other sets that are not empty */
     uint32_t count;
-    bool has_empty; /* one of them is empty */
+    bool has_empty; /* at least one input set is empty */
 };
 
-/* Where the members of the result go: into a reply or a set, or they are only counted. */
+/* The destination of the result: a reply, a new set, or neither if members are only counted. */
 struct result {
     struct reply *out;
     struct counted_map *into;
-    struct counted_map_cursor end; /* of `into` */
-    uint64_t count, limit;         /* limit: 0: none */
+    struct counted_map_cursor end; /* cursor at the end of `into` */
+    uint64_t count, limit;         /* a limit of 0 means unlimited */
 };
 
 typedef void combine_fn(struct view *v, struct sources *s, struct result *r);
@@ -375,7 +381,8 @@ static void sources_end(struct sources *s)
     mem_free(s->source);
 }
 
-/* False: answered or missed; there is nothing to end. */
+/* Opens the input sets. Returns false, with nothing left open, after an error reply or a cache
+ * miss. */
 static bool sources_open(struct view *v, const struct bytes *keys, uint32_t count,
                          struct sources *s, struct reply *out)
 {
@@ -385,7 +392,9 @@ static bool sources_open(struct view *v, const struct bytes *keys, uint32_t coun
     for (uint32_t i = 0; i < count; i++) {
         struct source *x = &s->source[s->count];
         bool opened = s->count < SOURCES_MAX && set_get(v, keys[i], &x->c, out);
-        if (s->count == SOURCES_MAX) reply_error(out, "ERR more than 65536 sets at once");
+        if (s->count == SOURCES_MAX)
+            reply_error(
+                out, "ERR too many input sets: a command can combine at most 65536 non-empty sets");
         if (!opened) return sources_end(s), false;
         bool empty = x->c.map[0].count == 0;
         s->has_empty |= empty;
@@ -404,7 +413,8 @@ static void step(struct source *x)
     x->has_member = counted_map_next(&x->c.map[0], &x->p);
 }
 
-/* Goes on to the first member that is not before `key`. True: it is there. */
+/* Advances to the first member that is greater than or equal to `key`. Returns true if it equals
+ * `key`. */
 static bool advance_to(struct source *x, struct bytes key)
 {
     for (unsigned steps = 0; x->has_member && bytes_compare(x->p.key, key) < 0; steps++)
@@ -415,7 +425,8 @@ static bool advance_to(struct source *x, struct bytes key)
     return x->has_member && bytes_equal(x->p.key, key);
 }
 
-/* False: it is enough. `key` is greater than all before. */
+/* Adds `key`, which must be greater than all earlier keys, to the result. Returns false when the
+ * limit is reached. */
 static bool put(struct result *r, struct bytes key)
 {
     r->count++;
@@ -424,9 +435,9 @@ static bool put(struct result *r, struct bytes key)
     return r->count != r->limit;
 }
 
-/* So many members are about to be looked for in each set. What of it lies elsewhere comes a row at
- * a time, a round trip each, or all in a few pieces: so it does if that is not thousands of times
- * as much. */
+/* prefetch_hint declares that `walked` members will be looked up in each set. Rows on another node
+ * cost one round trip each, while a whole set takes only a few requests. The whole set is therefore
+ * fetched unless it is thousands of times larger than the number of lookups. */
 #define PREFETCH_RATIO 4096
 static void prefetch_hint(struct sources *s, uint64_t walked)
 {
@@ -434,7 +445,7 @@ static void prefetch_hint(struct sources *s, uint64_t walked)
         s->source[i].c.rows.prefetch_all = s->source[i].c.map[0].count / PREFETCH_RATIO <= walked;
 }
 
-/* What the smallest has and all others have. */
+/* Iterates over the smallest set, and keeps the members that all other sets contain. */
 static void intersect(struct view *v, struct sources *s, struct result *r)
 {
     struct source *smallest = s->source, *end = s->source + s->count;
@@ -450,7 +461,7 @@ static void intersect(struct view *v, struct sources *s, struct result *r)
     }
 }
 
-/* Sets by their next members, the least at 0: a binary heap. */
+/* A binary min-heap of sets, ordered by their current members. */
 struct heap {
     struct source **at;
     uint32_t count;
@@ -468,14 +479,14 @@ static void heap_sink(struct heap *h, uint32_t i)
     h->at[i] = x;
 }
 
-/* After the first one went on. */
+/* Restores the heap after the set at the top has advanced. */
 static void heap_update_top(struct heap *h)
 {
     if (!h->at[0]->has_member) h->at[0] = h->at[--h->count];
     if (h->count) heap_sink(h, 0);
 }
 
-/* Of the sets from `from` on. */
+/* Builds a heap of the sets from index `from` on. */
 static struct heap heap_new(struct sources *s, uint32_t from)
 {
     struct heap h = {.at = mem_alloc((s->count + 1) * sizeof(struct source *))};
@@ -488,7 +499,7 @@ static struct heap heap_new(struct sources *s, uint32_t from)
 static void set_union(struct view *v, struct sources *s, struct result *r)
 {
     struct heap h = heap_new(s, 0);
-    struct bytes last = {0}; /* no key is empty */
+    struct bytes last = {0}; /* a map key is never empty */
     prefetch_hint(s, UINT64_MAX);
     while (h.count && !v->missed) {
         struct bytes key = h.at[0]->p.key;
@@ -500,8 +511,8 @@ static void set_union(struct view *v, struct sources *s, struct result *r)
     mem_free(h.at);
 }
 
-/* The first without all others: of these each goes on only where it is behind, so that neither many
- * small ones nor a few large ones cost more than they must. */
+/* Keeps the members of the first set that no other set contains. Another set advances only when it
+ * is behind the first, which is efficient both for many small sets and for a few large ones. */
 static void subtract(struct view *v, struct sources *s, struct result *r)
 {
     struct heap h = heap_new(s, 1);
@@ -517,7 +528,7 @@ static void subtract(struct view *v, struct sources *s, struct result *r)
     mem_free(h.at);
 }
 
-/* Puts the head of a set of so many before what was written since `at`. */
+/* Inserts the header of a set reply with `count` members at offset `at`. */
 static void put_head(struct reply *out, size_t at, uint64_t count)
 {
     struct buf head = {0}, *b = out->out;
@@ -555,7 +566,7 @@ static void cmd_sdiff(struct view *v, const struct cmd_args *a, struct reply *ou
     combine(v, a, subtract, out);
 }
 
-/* destination key [key ...]: it may be among the keys, for it is written to at the end */
+/* destination key [key ...]. The destination may also be an input, because it is written last. */
 static void store(struct view *v, const struct cmd_args *a, combine_fn *fn, struct reply *out)
 {
     struct sources s;
@@ -587,8 +598,8 @@ static void cmd_sdiffstore(struct view *v, const struct cmd_args *a, struct repl
     store(v, a, subtract, out);
 }
 
-/* numkeys key [key ...] [LIMIT limit], and, if it is known, APPROX, which allows less than the
- * exact count that comes all the same */
+/* numkeys key [key ...] [LIMIT limit]. If `approx` is true, the APPROX option is accepted, but the
+ * count is still exact. */
 static void count(struct view *v, const struct cmd_args *a, combine_fn *fn, bool approx,
                   struct reply *out)
 {
@@ -628,7 +639,7 @@ static void cmd_sdiffcard(struct view *v, const struct cmd_args *a, struct reply
     count(v, a, subtract, false, out);
 }
 
-/* ---- rows ---- */
+/* ---- command table ---- */
 
 #define KEY   .first = 1, .last = 1, .step = 1, .group = "set"
 #define KEYS  .first = 1, .last = -1, .step = 1, .group = "set"
@@ -637,64 +648,68 @@ static void cmd_sdiffcard(struct view *v, const struct cmd_args *a, struct reply
 const struct command sets_commands[] = {
     {"sadd", NULL, -3, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_sadd, .since = "1.0.0",
      .complexity = "O(log N) for each member",
-     .summary = "Adds members and returns how many are new", .syntax = "key member [member ...]"},
+     .summary = "Adds members to a set and returns the number of new members",
+     .syntax = "key member [member ...]"},
     {"scard", NULL, 2, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_scard, .since = "1.0.0",
-     .complexity = "O(1)", .summary = "Returns the number of members", .syntax = "key"},
+     .complexity = "O(1)", .summary = "Returns the number of members in a set", .syntax = "key"},
     {"sdiff", NULL, -2, CMD_READONLY, KEYS, .fn = cmd_sdiff, .since = "1.0.0",
-     .complexity = "O(N) where N is the number of members of all sets, or less",
-     .summary = "Returns what the first set has and no other", .syntax = "key [key ...]"},
+     .complexity = "At most O(N) where N is the total size of all sets",
+     .summary = "Returns the members of the first set that are in none of the other sets",
+     .syntax = "key [key ...]"},
     {"sdiffcard", NULL, -3, COUNT, .fn = cmd_sdiffcard, .since = "8.10.0",
-     .complexity = "O(N) where N is the number of members of all sets, or less",
-     .summary = "Counts what the first set has and no other",
+     .complexity = "At most O(N) where N is the total size of all sets",
+     .summary = "Counts the members of the first set that are in none of the other sets",
      .syntax = "numkeys key [key ...] [LIMIT limit]"},
     {"sdiffstore", NULL, -3, CMD_WRITE | CMD_DENYOOM, KEYS, .fn = cmd_sdiffstore, .since = "1.0.0",
-     .complexity = "O(N) where N is the number of members of all sets, or less",
-     .summary = "Stores what the first set has and no other",
+     .complexity = "At most O(N) where N is the total size of all sets",
+     .summary = "Stores the members of the first set that are in none of the other sets",
      .syntax = "destination key [key ...]"},
     {"sinter", NULL, -2, CMD_READONLY, KEYS, .fn = cmd_sinter, .since = "1.0.0",
      .complexity = "O(N * M) where N is the size of the smallest set, M the number of sets",
-     .summary = "Returns what all sets have", .syntax = "key [key ...]"},
+     .summary = "Returns the intersection of sets", .syntax = "key [key ...]"},
     {"sintercard", NULL, -3, COUNT, .fn = cmd_sintercard, .since = "7.0.0",
      .complexity = "O(N * M) where N is the size of the smallest set, M the number of sets",
-     .summary = "Counts what all sets have", .syntax = "numkeys key [key ...] [LIMIT limit]"},
+     .summary = "Returns the size of the intersection of sets",
+     .syntax = "numkeys key [key ...] [LIMIT limit]"},
     {"sinterstore", NULL, -3, CMD_WRITE | CMD_DENYOOM, KEYS, .fn = cmd_sinterstore,
      .since = "1.0.0",
      .complexity = "O(N * M) where N is the size of the smallest set, M the number of sets",
-     .summary = "Stores what all sets have", .syntax = "destination key [key ...]"},
+     .summary = "Stores the intersection of sets", .syntax = "destination key [key ...]"},
     {"sismember", NULL, 3, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_sismember, .since = "1.0.0",
-     .complexity = "O(log N)", .summary = "Tells whether the set has a member",
+     .complexity = "O(log N)", .summary = "Checks whether a set contains a member",
      .syntax = "key member"},
     {"smembers", NULL, 2, CMD_READONLY, KEY, .fn = cmd_smembers, .since = "1.0.0",
-     .complexity = "O(N) where N is the size of the set", .summary = "Returns all members",
+     .complexity = "O(N) where N is the size of the set", .summary = "Returns all members of a set",
      .syntax = "key"},
     {"smismember", NULL, -3, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_smismember, .since = "6.2.0",
-     .complexity = "O(log N) for each member", .summary = "Tells which members the set has",
+     .complexity = "O(log N) for each member",
+     .summary = "Checks, for each given member, whether a set contains it",
      .syntax = "key member [member ...]"},
     {"smove", NULL, 4, CMD_WRITE | CMD_FAST, .first = 1, .last = 2, .step = 1, .group = "set",
      .fn = cmd_smove, .since = "1.0.0", .complexity = "O(log N)",
      .summary = "Moves a member from one set to another", .syntax = "source destination member"},
     {"spop", NULL, -2, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_spop, .since = "1.0.0",
-     .complexity = "O(log N) for each member", .summary = "Removes and returns random members",
-     .syntax = "key [count]"},
+     .complexity = "O(log N) for each member",
+     .summary = "Removes and returns random members of a set", .syntax = "key [count]"},
     {"srandmember", NULL, -2, CMD_READONLY, KEY, .fn = cmd_srandmember, .since = "1.0.0",
      .complexity = "O(log N) for each member",
-     .summary = "Returns random members, each as likely as any other", .syntax = "key [count]"},
+     .summary = "Returns uniformly random members of a set", .syntax = "key [count]"},
     {"srem", NULL, -3, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_srem, .since = "1.0.0",
      .complexity = "O(log N) for each member",
-     .summary = "Removes members; the key goes with its last one",
+     .summary = "Removes members from a set, and deletes the key if no member is left",
      .syntax = "key member [member ...]"},
     {"sscan", NULL, -3, CMD_READONLY, KEY, .fn = cmd_sscan, .since = "2.8.0",
-     .complexity = "O(COUNT) a call", .summary = "Walks over the members of a set",
+     .complexity = "O(COUNT) a call", .summary = "Iterates over the members of a set with a cursor",
      .syntax = "key cursor [MATCH pattern] [COUNT count]"},
     {"sunion", NULL, -2, CMD_READONLY, KEYS, .fn = cmd_sunion, .since = "1.0.0",
-     .complexity = "O(N) where N is the number of members of all sets",
-     .summary = "Returns what any of the sets has", .syntax = "key [key ...]"},
+     .complexity = "O(N) where N is the total size of all sets",
+     .summary = "Returns the union of sets", .syntax = "key [key ...]"},
     {"sunioncard", NULL, -3, COUNT, .fn = cmd_sunioncard, .since = "8.10.0",
-     .complexity = "O(N) where N is the number of members of all sets",
-     .summary = "Counts what any of the sets has; with APPROX too it is exact",
+     .complexity = "O(N) where N is the total size of all sets",
+     .summary = "Returns the size of the union of sets. The count is exact even with APPROX",
      .syntax = "numkeys key [key ...] [APPROX] [LIMIT limit]"},
     {"sunionstore", NULL, -3, CMD_WRITE | CMD_DENYOOM, KEYS, .fn = cmd_sunionstore,
-     .since = "1.0.0", .complexity = "O(N) where N is the number of members of all sets",
-     .summary = "Stores what any of the sets has", .syntax = "destination key [key ...]"},
+     .since = "1.0.0", .complexity = "O(N) where N is the total size of all sets",
+     .summary = "Stores the union of sets", .syntax = "destination key [key ...]"},
 };
 const size_t sets_command_count = sizeof sets_commands / sizeof *sets_commands;

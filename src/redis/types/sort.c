@@ -1,8 +1,9 @@
-/* SORT: the items of a list, a set or a sorted set in an order of their own, or in that of other
- * keys' values, which a pattern names for each item.
+/* SORT: orders the elements of a list, set or sorted set by their own values, or by the values of
+ * other keys that a BY pattern derives from each element.
  *
- * What patterns come to are keys that the request does not name, in any group: each is announced
- * (view_touch), as those that scripts come to, and all of a kind together. */
+ * The keys that BY and GET patterns produce are not named in the request and may belong to any
+ * group. Like the undeclared keys of a script, each is declared with view_touch. All keys of a
+ * pattern are declared together, so that they can be locked in one round. */
 #include "redis/encoding/collection.h"
 #include "redis/acl/user.h"
 #include "redis/encoding/string_value.h"
@@ -15,32 +16,33 @@
 #include <math.h>
 #include <stdlib.h>
 
-#define GET_NS 20 /* at least, for one GET pattern and one item */
+#define GET_NS 20 /* minimum cost of one GET pattern for one element */
 
-/* "before*behind->field": a key whose name has the item in place of the star, or a field of it. */
+/* A BY or GET pattern of the form "prefix*suffix->field". The element replaces the star to form a
+ * key name. The optional field selects a hash field of that key. */
 struct pattern {
     struct bytes prefix, suffix, field;
-    bool is_self;  /* "#" */
-    bool has_star; /* there is a star: else it names nothing */
+    bool is_self;  /* the pattern is "#", the element itself */
+    bool has_star; /* a pattern without a star produces no key */
 };
 
 struct item {
-    size_t at, size; /* its bytes in `text`, ... */
+    size_t at, size; /* the element's bytes in `text` */
     size_t weight_at, weight_size;
-    bool has_weight; /* ... and, ALPHA, those of its weight, if it has one */
+    bool has_weight; /* with ALPHA, the weight's bytes are in `text` too */
     double score;
 };
 
 struct sort {
-    const struct command *command; /* NULL: its user may do anything */
-    bool denied;                   /* a pattern came to a key that it may not read */
+    const struct command *command; /* for ACL checks; NULL if the user is unrestricted */
+    bool denied;                   /* a pattern produced a key that the user may not read */
     struct view *view;
     struct pattern by, *get;
     uint32_t gets;
     int64_t start, count;
     struct bytes store;
     bool has_by, desc, alpha, stores;
-    struct buf text, key, value; /* key and value: room for one */
+    struct buf text, key, value; /* key and value are scratch buffers for one lookup */
     struct item *item;
     uint64_t items;
 };
@@ -65,7 +67,8 @@ static struct pattern pattern_of(struct bytes text)
 
 enum option { ASC, DESC, ALPHA, LIMIT, BY, GET, STORE, OPTIONS };
 
-/* The option at argument i; OPTIONS: there is none. *next: behind what it takes. */
+/* Returns the option at argument `i`, or OPTIONS if it is invalid. Sets *next to the index after
+ * the option's values. */
 static enum option option_at(const struct cmd_args *a, uint32_t i, uint32_t *next)
 {
     static const struct {
@@ -83,11 +86,11 @@ static enum option option_at(const struct cmd_args *a, uint32_t i, uint32_t *nex
     return OPTIONS;
 }
 
-/* The key that is sorted, and what STORE names. */
+/* Visits the source key and the destination of STORE. */
 static bool find_keys(const struct cmd_args *a, void (*each)(void *ctx, struct bytes key),
                       void *ctx)
 {
-    const struct bytes *store = NULL; /* the last one counts */
+    const struct bytes *store = NULL; /* the last STORE wins */
     each(ctx, a->v[1]);
     for (uint32_t i = 2, next; i < a->count; i = next)
         if (option_at(a, i, &next) == STORE) store = &a->v[i + 1];
@@ -114,14 +117,15 @@ static bool parse(struct sort *s, const struct cmd_args *a, bool may_store, stru
     return true;
 }
 
-/* ---- what patterns name ---- */
+/* ---- pattern lookup ---- */
 
 static struct bytes item_text(const struct sort *s, const struct item *x)
 {
     return bytes_of(s->text.data + x->at, x->size);
 }
 
-/* False: no key is as long. */
+/* Builds the pattern's key for element `x` in s->key. Returns false if it exceeds the maximum key
+ * length. */
 static bool name_key(struct sort *s, const struct pattern *p, const struct item *x)
 {
     buf_clear(&s->key);
@@ -131,15 +135,17 @@ static bool name_key(struct sort *s, const struct pattern *p, const struct item 
     return s->key.size <= COMMAND_KEY_MAX;
 }
 
-#define ERR_DENIED "NOPERM a pattern of SORT comes to a key that this user may not read"
+#define ERR_DENIED                                                                                 \
+    "NOPERM a BY or GET pattern of SORT refers to a key that this user has no permission to read"
 
-/* Announces the keys of `count` items. False: return. */
+/* Declares the pattern's keys for `count` elements with view_touch, and checks the user's access to
+ * them. Returns false if the view missed; the command must then return. */
 static bool touch(struct sort *s, const struct pattern *p, uint64_t from, uint64_t count)
 {
     if (!p->has_star || !(s->view->touch || s->command)) return true;
     for (uint64_t i = from; i < from + count && !s->denied && !s->view->refused; i++) {
         if (!name_key(s, p, &s->item[i])) continue;
-        (void)view_allocates(s->view, s->key.size); /* the runner keeps each key that it locks */
+        (void)view_allocates(s->view, s->key.size); /* the caller stores each key that it locks */
         struct cmd_args alone = {(struct bytes[]){BYTES("SORT"), buf_bytes(&s->key)}, 2};
         s->denied =
             s->command && user_check_command(s->view->user, s->command, &alone, s->view->db).kind;
@@ -148,7 +154,8 @@ static bool touch(struct sort *s, const struct pattern *p, uint64_t from, uint64
     return !s->view->missed;
 }
 
-/* What the pattern comes to, borrowed until the next call; false: nothing, or missed. */
+/* Sets *value to the pattern's value for element `x`, valid until the next call. Returns false if
+ * there is none, or after a cache miss. */
 static bool lookup(struct sort *s, const struct pattern *p, const struct item *x,
                    struct bytes *value)
 {
@@ -164,7 +171,7 @@ static bool lookup(struct sort *s, const struct pattern *p, const struct item *x
     return o.type == OBJECT_STRING && string_value_get(v, &o, &s->value, value);
 }
 
-/* ---- order ---- */
+/* ---- ordering ---- */
 
 static bool to_score(struct bytes text, struct buf *scratch, double *score)
 {
@@ -177,7 +184,7 @@ static bool to_score(struct bytes text, struct buf *scratch, double *score)
     return !*end && errno != ERANGE && !isnan(*score);
 }
 
-/* False: missed, or answered. */
+/* Computes the sort weight of each element. Returns false after a cache miss or an error reply. */
 static bool load_weights(struct sort *s, struct reply *out)
 {
     struct buf scratch = {0};
@@ -205,7 +212,7 @@ static bool load_weights(struct sort *s, struct reply *out)
     return valid && !s->view->missed;
 }
 
-/* Equal weights: by the items themselves. */
+/* Elements with equal weights are ordered by their own bytes. */
 static int compare(const void *a, const void *b, void *ctx)
 {
     const struct sort *s = ctx;
@@ -219,9 +226,10 @@ static int compare(const void *a, const void *b, void *ctx)
     return s->desc ? -c : c;
 }
 
-/* ---- items ---- */
+/* ---- loading elements ---- */
 
-/* `count` of them from rank `from` on, or, `back`, from so many before the last one down. */
+/* Loads `count` elements, starting at rank `from`. If `reverse` is true, ranks count from the
+ * end. */
 static void load(struct sort *s, struct collection *c, uint64_t from, uint64_t count, bool reverse)
 {
     struct counted_map *e = &c->map[0];
@@ -239,7 +247,7 @@ static void load(struct sort *s, struct collection *c, uint64_t from, uint64_t c
     }
 }
 
-/* What LIMIT leaves of `size`. */
+/* Computes the range of `size` elements that LIMIT selects. */
 static void apply_limit(const struct sort *s, uint64_t size, uint64_t *from, uint64_t *count)
 {
     *from = s->start < 0 ? 0 : (uint64_t)s->start < size ? (uint64_t)s->start : size;
@@ -253,7 +261,7 @@ static void reply_items(struct sort *s, uint64_t from, uint64_t count, struct re
 {
     struct bytes value;
     reply_array(out, count * (s->gets ? s->gets : 1));
-    /* Nils are not checked as strings are, so the size is checked for each item. */
+    /* Writing a nil does not check the reply size limit, so it is checked here for each element. */
     for (uint64_t i = from; i < from + count && view_reply_reserve(s->view, out->out, 0); i++) {
         if (!s->gets) reply_bulk(out, item_text(s, &s->item[i]));
         for (uint32_t g = 0; g < s->gets && !s->view->missed; g++)
@@ -289,7 +297,8 @@ static void sort(struct sort *s, struct collection *c, struct reply *out)
 {
     uint64_t from, count, size = c->map[0].count;
     bool sorts = !s->has_by || s->by.has_star;
-    /* What is stored, or given to a script, has a known order. */
+    /* As in Redis, a set is sorted anyway if the result is stored or goes to a script, so that the
+     * order is defined. */
     if (!sorts && (s->stores || s->view->scripted) && c->o.type == OBJECT_SET)
         sorts = s->alpha = true, s->has_by = false;
     apply_limit(s, size, &from, &count);
@@ -299,7 +308,7 @@ static void sort(struct sort *s, struct collection *c, struct reply *out)
         load(s, c, 0, size, false);
         if (s->view->missed) return;
         for (uint32_t g = 0; g < s->gets && count == size; g++)
-            (void)touch(s, &s->get[g], 0, s->items); /* with those of BY */
+            (void)touch(s, &s->get[g], 0, s->items); /* declared together with the BY keys */
         if (s->has_by) (void)touch(s, &s->by, 0, s->items);
         if (s->denied) return reply_error(out, ERR_DENIED);
         if (s->view->missed || !load_weights(s, out)) return;
@@ -350,20 +359,21 @@ static void cmd_sort_ro(struct view *v, const struct cmd_args *a, struct reply *
     run(v, a, false, out);
 }
 
-/* ---- rows ---- */
+/* ---- command table ---- */
 
 #define SYNTAX "key [BY pattern] [LIMIT offset count] [GET pattern] [ASC|DESC] "
 
 const struct command sort_commands[] = {
     {"sort", NULL, -2, CMD_WRITE | CMD_DENYOOM | CMD_UNDECLARED_KEYS, .first = 1, .last = 1,
      .step = 1, .group = "generic", .fn = cmd_sort, .since = "1.0.0",
-     .complexity = "O(N log N) where N is the number of items",
-     .summary = "Sorts a list, a set or a sorted set, by itself or by other keys, which may lie "
-                "anywhere; GET may come several times",
+     .complexity = "O(N log N) where N is the number of elements",
+     .summary = "Sorts a list, set or sorted set by its elements or by other keys, which may be in "
+                "any slot. GET may be repeated",
      .syntax = SYNTAX "[ALPHA] [STORE destination]", .keys = find_keys},
     {"sort_ro", NULL, -2, CMD_READONLY | CMD_UNDECLARED_KEYS, .first = 1, .last = 1, .step = 1,
      .group = "generic", .fn = cmd_sort_ro, .since = "7.0.0",
-     .complexity = "O(N log N) where N is the number of items",
-     .summary = "SORT without STORE, for who may only read", .syntax = SYNTAX "[ALPHA]"},
+     .complexity = "O(N log N) where N is the number of elements",
+     .summary = "Sorts like SORT, but is read-only and has no STORE option",
+     .syntax = SYNTAX "[ALPHA]"},
 };
 const size_t sort_command_count = sizeof sort_commands / sizeof *sort_commands;

@@ -1,4 +1,4 @@
-/* A stream in Redis's dump format (rdb/stream.c has it piece by piece), as 7.0 writes it. */
+/* Writes a stream in the dump format of Redis 7.0. rdb/stream.c describes the format in detail. */
 #include "redis/types/stream_dump.h"
 
 #include "rdb/format.h"
@@ -7,7 +7,7 @@
 
 enum { SAME_FIELDS = 2 };
 
-/* A node has so many entries, or bytes, or so. */
+/* Approximate limits of one listpack node in the dump. */
 #define NODE_ENTRIES 100
 #define NODE_BYTES   (64u << 10)
 
@@ -29,7 +29,7 @@ static void put_raw_id(struct buf *out, struct stream_id id)
 
 struct node {
     struct stream_id first;
-    struct buf names, pack; /* names: of the first entry's fields, blobs */
+    struct buf names, pack; /* names: the first entry's field names, as blobs */
     uint32_t fields, items;
 };
 
@@ -45,7 +45,8 @@ static void string(struct node *n, struct bytes s)
     n->items++;
 }
 
-/* The entry's are those, in that order. */
+/* Returns true if the entry has the same field names as the node's first entry, in the same
+ * order. */
 static bool has_names(const struct node *n, struct bytes fields)
 {
     struct reader names = reader_of(buf_bytes(&n->names)), r = reader_of(fields);
@@ -68,7 +69,7 @@ static void node_begin(struct node *n, const struct counted_map_cursor *p, uint6
     }
     rdb_listpack_begin(&n->pack);
     number(n, (int64_t)entries);
-    number(n, 0); /* deleted ones */
+    number(n, 0); /* number of deleted entries */
     number(n, n->fields);
     for (struct reader r = reader_of(buf_bytes(&n->names)); reader_remaining(&r);)
         string(n, reader_blob(&r));
@@ -116,8 +117,8 @@ static bool put_node(struct stream *s, struct node *n, uint64_t rank, uint64_t e
     return more;
 }
 
-/* Estimates the stream's size from the first entries of each map. Nodes of different versions may
- * write the parts of one dump, so this estimate must not change. */
+/* Estimates the stream's size from the first entries of each map. Cluster nodes of different
+ * versions may write the parts of one dump, so this estimate must not change. */
 static uint64_t rough_bytes(struct view *v, const struct object *o)
 {
     struct collection c;
@@ -136,7 +137,7 @@ static uint64_t rough_bytes(struct view *v, const struct object *o)
     return bytes + o->string.size;
 }
 
-/* The same for all parts of a stream. */
+/* Returns the number of entries per listpack node. It must be the same for all parts of a dump. */
 static uint64_t node_entries(struct view *v, const struct object *o, uint64_t length)
 {
     uint64_t each = length ? rough_bytes(v, o) / length + 1 : 1;
@@ -187,9 +188,9 @@ static void put_groups(struct stream *s, struct buf *out)
     }
 }
 
-/* ---- the whole ---- */
+/* ---- the whole stream ---- */
 
-/* All but the entries. */
+/* Writes everything after the entries: metadata and consumer groups. */
 static void put_rest(struct stream *s, struct buf *out)
 {
     struct counted_map_cursor p;

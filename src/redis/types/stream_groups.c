@@ -1,5 +1,6 @@
-/* Groups of consumers: each entry of a stream is given to one consumer of a group (XREADGROUP, in
- * stream_read.c), and is pending until that one acknowledges it, or another claims it. */
+/* Stream consumer groups. XREADGROUP (stream_read.c) delivers each entry to one consumer of a
+ * group. The entry then stays pending until it is acknowledged, and another consumer may claim
+ * it. */
 #include "redis/command/args.h"
 #include "redis/types/stream_info.h"
 #include "redis/encoding/stream_rows.h"
@@ -7,7 +8,8 @@
 
 #define TEXT(bytes) (int)(bytes).size, (const char *)(bytes).data
 
-/* Opens the stream and finds its group; *found tells. False: answered, or missed. */
+/* Opens the stream and looks up a consumer group, setting *found. Returns false after an error
+ * reply or a cache miss. */
 static bool group_get(struct view *v, struct bytes key, struct bytes name, struct stream *s,
                       struct stream_group *g, bool *found, struct reply *out)
 {
@@ -16,7 +18,8 @@ static bool group_get(struct view *v, struct bytes key, struct bytes name, struc
     return true;
 }
 
-/* The same, where both must be there. */
+/* Like group_get, but replies with NOGROUP and returns false if the stream or the group does not
+ * exist. */
 static bool group_open(struct view *v, struct bytes key, struct bytes name, struct stream *s,
                        struct stream_group *g, struct reply *out)
 {
@@ -35,7 +38,7 @@ struct group_options {
     int64_t read;
 };
 
-/* What stands behind the id of CREATE and SETID. */
+/* Parses the options after the id in XGROUP CREATE and XGROUP SETID. */
 static bool parse_group_options(const struct cmd_args *a, bool create, struct group_options *o,
                                 struct reply *out)
 {
@@ -59,7 +62,7 @@ static bool parse_group_options(const struct cmd_args *a, bool create, struct gr
     return true;
 }
 
-/* The stream of a subcommand, which must be there unless it is to be made. */
+/* Opens the stream of an XGROUP subcommand. The stream must exist unless `make` is true. */
 static bool xgroup_open(struct view *v, const struct cmd_args *a, bool make, struct stream *s,
                         struct reply *out)
 {
@@ -73,7 +76,7 @@ static bool xgroup_open(struct view *v, const struct cmd_args *a, bool make, str
     return false;
 }
 
-/* ... and its group, which must be there too. */
+/* Opens the stream and the consumer group of an XGROUP subcommand. Both must exist. */
 static bool xgroup_open_group(struct view *v, const struct cmd_args *a, struct stream *s,
                               struct stream_group *g, struct reply *out)
 {
@@ -85,7 +88,8 @@ static bool xgroup_open_group(struct view *v, const struct cmd_args *a, struct s
     return false;
 }
 
-/* An id, - or + for the least and the greatest, or $ for the last one. */
+/* Parses an id, "-" or "+" for the smallest or greatest possible id, or "$" for the stream's last
+ * id. */
 static bool parse_last(const struct stream *s, struct bytes text, struct stream_id *id,
                        struct reply *out)
 {
@@ -165,7 +169,7 @@ static struct stream_span pending_of(struct stream *s, uint64_t number)
     return stream_pending(s, number, (struct stream_id){0}, STREAM_ID_MAX);
 }
 
-/* XGROUP DELCONSUMER key group consumer: how many entries it had not acknowledged */
+/* XGROUP DELCONSUMER key group consumer -> the number of its pending entries */
 static void cmd_xgroup_delconsumer(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct stream s;
@@ -206,7 +210,7 @@ static void cmd_xack(struct view *v, const struct cmd_args *a, struct reply *out
     stream_end(&s);
 }
 
-/* ---- deleting what is acknowledged ---- */
+/* ---- XDELEX and XACKDEL ---- */
 
 struct erase {
     enum stream_policy policy;
@@ -214,7 +218,8 @@ struct erase {
     uint32_t count;
 };
 
-/* [KEEPREF | DELREF | ACKED] IDS numids id [id ...], from argument i on, in any order */
+/* Parses [KEEPREF | DELREF | ACKED] and IDS numids id [id ...], in either order, from argument `i`
+ * on. */
 static bool parse_erase(const struct cmd_args *a, uint32_t i, struct erase *e, struct reply *out)
 {
     int64_t count;
@@ -244,8 +249,8 @@ static bool parse_erase(const struct cmd_args *a, uint32_t i, struct erase *e, s
     return true;
 }
 
-/* XDELEX key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]: what became of each, as
- * stream_erase says */
+/* XDELEX key [KEEPREF | DELREF | ACKED] IDS numids id [id ...] -> the result of stream_erase for
+ * each id */
 static void cmd_xdelex(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct stream s;
@@ -260,8 +265,8 @@ static void cmd_xdelex(struct view *v, const struct cmd_args *a, struct reply *o
     stream_end(&s);
 }
 
-/* XACKDEL key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...]: the same; -1: it was not
- * pending, and is left alone */
+/* XACKDEL key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...] -> like XDELEX, except that
+ * -1 means that the entry was not pending and is unchanged */
 static void cmd_xackdel(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct stream s;
@@ -281,7 +286,7 @@ static void cmd_xackdel(struct view *v, const struct cmd_args *a, struct reply *
     stream_end(&s);
 }
 
-/* ---- looking at what is pending ---- */
+/* ---- XPENDING ---- */
 
 static int64_t idle_of(const struct stream *s, int64_t since_ms)
 {
@@ -289,7 +294,8 @@ static int64_t idle_of(const struct stream *s, int64_t since_ms)
     return since_ms > now_ms ? 0 : now_ms - since_ms;
 }
 
-/* How many, the first and the last id, and who has some. */
+/* Replies with the number of pending entries, their lowest and highest ids, and the count of each
+ * consumer that has any. */
 static void reply_summary(struct stream *s, const struct stream_group *g, struct reply *out)
 {
     struct stream_pending first, last;
@@ -325,10 +331,10 @@ static void reply_summary(struct stream *s, const struct stream_group *g, struct
 struct pending_query {
     struct stream_id from, to;
     int64_t idle_ms, count;
-    const struct bytes *consumer; /* NULL: all */
+    const struct bytes *consumer; /* NULL for all consumers */
 };
 
-/* [IDLE min-idle-time] start end count [consumer], from argument 3 on */
+/* Parses [IDLE min-idle-time] start end count [consumer], from argument 3 on. */
 static bool parse_pending_query(const struct cmd_args *a, struct pending_query *q,
                                 struct reply *out)
 {
@@ -388,14 +394,15 @@ static void cmd_xpending(struct view *v, const struct cmd_args *a, struct reply 
 /* ---- claiming ---- */
 
 struct claim {
-    int64_t min_idle_ms;    /* it must have been idle for so long */
-    int64_t delivered_ms;   /* then it is pending since; -1: now */
-    int64_t delivery_count; /* given so often; -1: once more */
-    struct stream_id last;  /* XCLAIM: delivered to the group */
+    int64_t min_idle_ms;    /* only entries idle for this long are claimed */
+    int64_t delivered_ms;   /* the new delivery time; -1 means now */
+    int64_t delivery_count; /* the new delivery count; -1 increments it */
+    struct stream_id last;  /* XCLAIM LASTID: the group's new last delivered id */
     bool force, only_ids;
-    struct stream_consumer to; /* number 0: has got nothing yet, and may not be there */
-    uint32_t ids;              /* XCLAIM: arguments 5 to there */
-    struct stream_id from;     /* XAUTOCLAIM */
+    /* The claiming consumer. Its number is 0 until the first claim looks it up or creates it. */
+    struct stream_consumer to;
+    uint32_t ids;          /* XCLAIM: the ids are arguments 5 to ids - 1 */
+    struct stream_id from; /* XAUTOCLAIM: the id to start at */
     int64_t count;
 };
 
@@ -409,7 +416,7 @@ static bool parse_idle(struct bytes text, const char *command, int64_t *ms, stru
     return true;
 }
 
-/* A number behind an option of XCLAIM. */
+/* Parses the number after the XCLAIM option at argument `i`. */
 static bool parse_claim_number(const struct cmd_args *a, uint32_t i, const char *name, int64_t *n,
                                struct reply *out)
 {
@@ -418,7 +425,7 @@ static bool parse_claim_number(const struct cmd_args *a, uint32_t i, const char 
     return false;
 }
 
-/* The option at argument *i, which is moved behind it. */
+/* Parses the option at argument *i, and advances *i past it. */
 static bool parse_claim_option(const struct cmd_args *a, uint32_t *i, int64_t now_ms,
                                struct claim *c, struct reply *out)
 {
@@ -457,7 +464,8 @@ static bool parse_claim(const struct cmd_args *a, int64_t now_ms, struct claim *
     return true;
 }
 
-/* Gives a pending entry to the consumer, who is answered with it. */
+/* Transfers a pending entry to the claiming consumer, and appends the entry or its id to the
+ * reply. */
 static void claim_entry(struct stream *s, const struct stream_group *g, struct claim *c,
                         struct stream_pending *p, const struct counted_map_cursor *entry,
                         struct reply *out)
@@ -477,7 +485,7 @@ static void claim_entry(struct stream *s, const struct stream_group *g, struct c
     c->only_ids ? stream_reply_id(p->id, out) : stream_reply_entry(entry, out);
 }
 
-/* Answers with an array of what was claimed. */
+/* Claims the listed ids, and replies with an array of the claimed entries. */
 static void claim(struct stream *s, struct stream_group *g, struct claim *c,
                   const struct cmd_args *a, struct reply *out)
 {
@@ -488,7 +496,7 @@ static void claim(struct stream *s, struct stream_group *g, struct claim *c,
     for (uint32_t i = 5; i < c->ids; i++) {
         (void)stream_id_parse(a->v[i], 0, &id, NULL);
         bool pending = stream_pending_find(s, g, id, &p);
-        if (!stream_find(s, id, &entry)) { /* it is gone for good */
+        if (!stream_find(s, id, &entry)) { /* the entry was deleted from the stream */
             if (pending && !s->c.rows.view->missed) stream_pending_drop(s, g, &p);
             continue;
         }
@@ -522,7 +530,7 @@ static void cmd_xclaim(struct view *v, const struct cmd_args *a, struct reply *o
 
 /* ---- XAUTOCLAIM ---- */
 
-#define AUTOCLAIM_SCAN_FACTOR 10 /* pending entries, for each that may be claimed */
+#define AUTOCLAIM_SCAN_FACTOR 10 /* pending entries examined per entry of COUNT */
 
 static bool parse_autoclaim(const struct cmd_args *a, int64_t now_ms, struct claim *c,
                             struct reply *out)
@@ -545,7 +553,7 @@ static bool parse_autoclaim(const struct cmd_args *a, int64_t now_ms, struct cla
     return true;
 }
 
-/* The first entry that is pending from an id on. */
+/* Finds the group's first pending entry with an id of at least `from`. */
 static bool next_pending(struct stream *s, const struct stream_group *g, struct stream_id from,
                          struct stream_pending *p)
 {
@@ -554,8 +562,8 @@ static bool next_pending(struct stream *s, const struct stream_group *g, struct 
     return rest.count && stream_pending_at(s, rest.rank, p);
 }
 
-/* Answers with the id to go on from, what was claimed, and what is no longer pending for it was
- * deleted. */
+/* Claims idle entries. Replies with the next start id, the claimed entries, and the ids that were
+ * removed from the pending list because their entries were deleted. */
 static void claim_idle(struct stream *s, const struct stream_group *g, struct claim *c,
                        struct reply *out)
 {
@@ -601,7 +609,7 @@ static void cmd_xautoclaim(struct view *v, const struct cmd_args *a, struct repl
     stream_end(&s);
 }
 
-/* ---- rows ---- */
+/* ---- command table ---- */
 
 #define KEY    .first = 1, .last = 1, .step = 1, .group = "stream"
 #define KEY_OF .first = 2, .last = 2, .step = 1, .group = "stream"
@@ -609,68 +617,69 @@ static void cmd_xautoclaim(struct view *v, const struct cmd_args *a, struct repl
 const struct command stream_groups_commands[] = {
     {"xack", NULL, -4, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_xack, .since = "5.0.0",
      .complexity = "O(log N) for each id",
-     .summary = "Acknowledges entries that a group's consumers got, and returns how many were "
-                "pending",
+     .summary = "Acknowledges entries for a consumer group, and returns how many were pending",
      .syntax = "key group id [id ...]"},
     {"xackdel", NULL, -6, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_xackdel, .since = "8.2.0",
      .complexity = "O(log N) for each id, times the number of groups",
-     .summary = "Acknowledges entries and deletes them: 1; -1: it was not pending; 2: it stays, as "
-                "other groups need it",
+     .summary = "Acknowledges and deletes entries. Returns for each id 1 (deleted), -1 (not "
+                "pending) or 2 (kept for other groups)",
      .syntax = "key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...]"},
     {"xautoclaim", NULL, -6, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_xautoclaim, .since = "6.2.0",
-     .complexity = "O(log N) for each entry looked at",
-     .summary = "Gives a consumer the next pending entries that have been idle for some time",
+     .complexity = "O(log N) for each entry examined",
+     .summary = "Transfers the next pending entries that have been idle long enough to a consumer",
      .syntax = "key group consumer min-idle-time start [COUNT count] [JUSTID]"},
     {"xclaim", NULL, -6, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_xclaim, .since = "5.0.0",
      .complexity = "O(log N) for each id",
-     .summary = "Gives a consumer pending entries that have been idle for some time",
+     .summary =
+         "Transfers the given pending entries to a consumer if they have been idle long enough",
      .syntax = "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME "
                "unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]"},
     {"xdelex", NULL, -5, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_xdelex, .since = "8.2.0",
      .complexity = "O(log N) for each id, times the number of groups",
-     .summary = "Deletes entries: 1; -1: it was not there; 2: it stays, as groups need it",
+     .summary = "Deletes stream entries. Returns for each id 1 (deleted), -1 (not found) or 2 "
+                "(kept for consumer groups)",
      .syntax = "key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]"},
     {"xgroup", NULL, -2, CMD_CONTAINER, .group = "stream", .since = "5.0.0",
-     .complexity = "Depends on subcommand", .summary = "Groups of a stream's consumers",
-     .syntax = ""},
+     .complexity = "Depends on subcommand",
+     .summary = "Groups the subcommands that manage a stream's consumer groups", .syntax = ""},
     {"create", "xgroup", -5, CMD_WRITE | CMD_DENYOOM, KEY_OF, .fn = cmd_xgroup_create,
      .since = "5.0.0", .complexity = "O(log N)",
-     .summary = "Makes a group that reads a stream from behind an id on",
+     .summary = "Creates a consumer group that reads the entries after an id",
      .syntax = "key group <id | $> [MKSTREAM] [ENTRIESREAD entries-read]"},
     {"createconsumer", "xgroup", 5, CMD_WRITE | CMD_DENYOOM, KEY_OF,
      .fn = cmd_xgroup_createconsumer, .since = "6.2.0", .complexity = "O(log N)",
-     .summary = "Makes a consumer of a group", .syntax = "key group consumer"},
+     .summary = "Creates a consumer in a consumer group", .syntax = "key group consumer"},
     {"delconsumer", "xgroup", 5, CMD_WRITE, KEY_OF, .fn = cmd_xgroup_delconsumer, .since = "5.0.0",
      .complexity = "O(M log N) where M is the number of its pending entries",
-     .summary = "Removes a consumer of a group with its pending entries, and returns how many they "
-                "were",
+     .summary = "Deletes a consumer and its pending entries, and returns how many were pending",
      .syntax = "key group consumer"},
     {"destroy", "xgroup", 4, CMD_WRITE, KEY_OF, .fn = cmd_xgroup_destroy, .since = "5.0.0",
      .complexity = "O(N) where N is the number of its pending entries",
-     .summary = "Removes a group", .syntax = "key group"},
+     .summary = "Deletes a consumer group", .syntax = "key group"},
     {"help", "xgroup", 2, CMD_LOCAL | CMD_LOADING, .group = "stream", .since = "5.0.0",
-     .complexity = "O(1)", .summary = "Returns helpful text about the subcommands", .syntax = ""},
+     .complexity = "O(1)", .summary = "Lists the subcommands of XGROUP", .syntax = ""},
     {"setid", "xgroup", -5, CMD_WRITE, KEY_OF, .fn = cmd_xgroup_setid, .since = "5.0.0",
-     .complexity = "O(log N)", .summary = "Sets the id from behind which a group goes on to read",
+     .complexity = "O(log N)",
+     .summary = "Sets the id after which a consumer group continues reading",
      .syntax = "key group <id | $> [ENTRIESREAD entries-read]"},
     {"xinfo", NULL, -2, CMD_CONTAINER, .group = "stream", .since = "5.0.0",
-     .complexity = "Depends on subcommand", .summary = "What there is to know of a stream",
-     .syntax = ""},
+     .complexity = "Depends on subcommand",
+     .summary = "Groups the subcommands that inspect a stream", .syntax = ""},
     {"consumers", "xinfo", 4, CMD_READONLY, KEY_OF, .fn = stream_info_consumers, .since = "5.0.0",
      .complexity = "O(N log M) where N is the number of consumers",
-     .summary = "Describes the consumers of a group", .syntax = "key group"},
+     .summary = "Describes the consumers of a consumer group", .syntax = "key group"},
     {"groups", "xinfo", 3, CMD_READONLY, KEY_OF, .fn = stream_info_groups, .since = "5.0.0",
      .complexity = "O(N log M) where N is the number of groups",
-     .summary = "Describes the groups of a stream", .syntax = "key"},
+     .summary = "Describes the consumer groups of a stream", .syntax = "key"},
     {"help", "xinfo", 2, CMD_LOCAL | CMD_LOADING, .group = "stream", .since = "5.0.0",
-     .complexity = "O(1)", .summary = "Returns helpful text about the subcommands", .syntax = ""},
+     .complexity = "O(1)", .summary = "Lists the subcommands of XINFO", .syntax = ""},
     {"stream", "xinfo", -3, CMD_READONLY, KEY_OF, .fn = stream_info_stream, .since = "5.0.0",
-     .complexity = "O(log N); FULL: O(M) where M is what it returns",
-     .summary = "Describes a stream; FULL: with entries, groups and consumers",
+     .complexity = "O(log N); with FULL, O(M) where M is the size of the reply",
+     .summary = "Describes a stream. FULL adds its entries, groups and consumers",
      .syntax = "key [FULL [COUNT count]]"},
     {"xpending", NULL, -3, CMD_READONLY, KEY, .fn = cmd_xpending, .since = "5.0.0",
-     .complexity = "O(log N) for each consumer, or each entry looked at",
-     .summary = "Describes what a group's consumers got and have not acknowledged",
+     .complexity = "O(log N) for each consumer or entry examined",
+     .summary = "Describes a consumer group's delivered but unacknowledged entries",
      .syntax = "key group [[IDLE min-idle-time] start end count [consumer]]"},
 };
 const size_t stream_groups_command_count =

@@ -35,7 +35,7 @@ static struct stream_span pending_of(struct stream *s, uint64_t number)
     return stream_pending(s, number, (struct stream_id){0}, STREAM_ID_MAX);
 }
 
-/* False: answered, or missed. */
+/* Opens an existing stream. Returns false after an error reply or a cache miss. */
 static bool info_open(struct view *v, const struct cmd_args *a, struct stream *s, struct reply *out)
 {
     if (!stream_get(v, a->v[2], s, out)) return false;
@@ -107,11 +107,12 @@ static void put_entry(const char *name, struct stream *s, bool last, struct repl
         stream_reply_entry(&p, out);
 }
 
-/* What both forms begin with. */
+/* Writes the fields that the normal and the FULL reply share. */
 static void put_stream(struct stream *s, struct reply *out)
 {
     struct counted_map_cursor p;
-    uint64_t length = stream_length(s), blocks = (length + 99) / 100; /* Redis's, or so */
+    /* approximates Redis's radix tree */
+    uint64_t length = stream_length(s), blocks = (length + 99) / 100;
     put_i64("length", (int64_t)length, out);
     put_i64("radix-tree-keys", (int64_t)blocks, out);
     put_i64("radix-tree-nodes", (int64_t)blocks + 1, out);
@@ -123,7 +124,8 @@ static void put_stream(struct stream *s, struct reply *out)
     put_id("recorded-first-entry-id", first, out);
 }
 
-/* Of a group, or of one of its consumers: whose name is then left out. */
+/* Writes up to `max` pending entries (0 for all) of `owner`, a group or consumer number. A
+ * consumer's list omits the consumer name. */
 static void put_pending(struct stream *s, const struct stream_group *g, uint64_t owner,
                         uint64_t max, struct reply *out)
 {
@@ -168,7 +170,7 @@ static void put_group(struct stream *s, const struct stream_group *g, uint64_t m
     }
 }
 
-/* `most` 0: all */
+/* Writes the FULL reply. `max` limits each list of entries; 0 means no limit. */
 static void put_full(struct stream *s, uint64_t max, struct reply *out)
 {
     struct stream_group g;

@@ -1,4 +1,4 @@
-/* XINFO: what there is to know of a stream, its groups and their consumers. */
+/* The XINFO subcommands, which describe a stream, its consumer groups and their consumers. */
 #ifndef SYNOD_REDIS_TYPES_STREAM_INFO_H
 #define SYNOD_REDIS_TYPES_STREAM_INFO_H
 

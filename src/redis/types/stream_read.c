@@ -1,5 +1,5 @@
-/* XREAD and XREADGROUP: what came after an id in some streams; and what a group of consumers has
- * not got yet, or one of them has not acknowledged. */
+/* XREAD returns the entries after given ids in one or more streams. XREADGROUP returns entries that
+ * are new to a consumer group, or a consumer's unacknowledged entries. */
 #include "base/mutant.h"
 #include "redis/command/args.h"
 #include "redis/command/blocking.h"
@@ -9,14 +9,14 @@
 struct read {
     bool by_group, noack;
     struct bytes group, consumer;
-    int64_t count; /* 0: all */
+    int64_t count; /* 0 means no limit */
     const struct bytes *keys, *ids;
     uint32_t streams;
 };
 
 /* ---- arguments ---- */
 
-/* How many arguments an option has behind it; -1: it is none. */
+/* Returns the number of values that an option takes, or -1 if `word` is not an option. */
 static int option_size(struct bytes word)
 {
     if (bytes_equal_nocase(word, "count") || bytes_equal_nocase(word, "block")) return 1;
@@ -40,7 +40,7 @@ bool stream_read_shape(const struct cmd_args *a, struct stream_read_shape *s)
     return true;
 }
 
-/* The first half of what follows STREAMS. */
+/* Visits the keys, which are the first half of the arguments after STREAMS. */
 static bool read_keys(const struct cmd_args *a, void (*each)(void *ctx, struct bytes key),
                       void *ctx)
 {
@@ -62,7 +62,7 @@ static bool check_block(struct bytes ms, struct reply *out)
     return false;
 }
 
-/* The option at argument i, which has all that belongs to it. */
+/* Parses the option at argument `i`. The caller has checked that its values are present. */
 static bool parse_option(const struct cmd_args *a, uint32_t i, struct read *r, struct reply *out)
 {
     bool group = bytes_equal_nocase(a->v[i], "group");
@@ -112,7 +112,8 @@ static bool parse_read(const struct cmd_args *a, struct read *r, struct reply *o
     return false;
 }
 
-/* After which id a stream is to be read; STREAM_ID_MAX: >, what is new to the group. */
+/* Parses the id after which to read a stream. The id ">" (entries new to the group) yields
+ * STREAM_ID_MAX. */
 static bool parse_after(const struct read *r, const struct stream *s, struct bytes text,
                         struct stream_id *after, struct reply *out)
 {
@@ -131,7 +132,8 @@ static bool parse_after(const struct read *r, const struct stream *s, struct byt
     return false;
 }
 
-/* False: answered, or missed. */
+/* Validates stream `i`, its consumer group and its id. Returns false after an error reply or a
+ * cache miss. */
 static bool check_stream(struct view *v, const struct read *r, uint32_t i, struct stream_id *after,
                          struct reply *out)
 {
@@ -173,7 +175,7 @@ static void reply_key(struct bytes key, struct reply *out)
     reply_bulk(out, key);
 }
 
-/* The consumer as it is from now on. */
+/* Creates the consumer if necessary, and sets its last seen and last active times to now. */
 static void touch_consumer(const struct read *r, struct stream *s, const struct stream_group *g,
                            struct stream_consumer *c)
 {
@@ -182,7 +184,7 @@ static void touch_consumer(const struct read *r, struct stream *s, const struct 
     stream_consumer_put(s, g, c);
 }
 
-/* Entries that nobody of the group has got. */
+/* Delivers entries that are new to the group, and marks them as pending unless NOACK is given. */
 static void deliver(const struct read *r, struct stream *s, struct stream_group *g,
                     struct stream_span span, struct reply *out)
 {
@@ -201,7 +203,7 @@ static void deliver(const struct read *r, struct stream *s, struct stream_group 
     if (!MUTANT(MUTANT_STREAM_LAST)) stream_group_put(s, g);
 }
 
-/* What the consumer got after this id, and has not acknowledged. */
+/* Delivers the consumer's pending entries after the id `after` again. */
 static void deliver_again(const struct read *r, struct stream *s, const struct stream_group *g,
                           struct stream_id after, struct reply *out)
 {
@@ -227,7 +229,7 @@ static void deliver_again(const struct read *r, struct stream *s, const struct s
     }
 }
 
-/* Stream i's part of the answer; false: it has none. */
+/* Writes the part of the reply for stream `i`. Returns false if that stream contributes nothing. */
 static bool read_stream(struct view *v, const struct read *r, uint32_t i, struct stream_id after,
                         struct reply *out)
 {
@@ -249,7 +251,7 @@ static bool read_stream(struct view *v, const struct read *r, uint32_t i, struct
     return again || span.count;
 }
 
-/* All checks come before the first stream is read, for that may write. */
+/* Validates all streams before reading the first, because XREADGROUP writes as it reads. */
 static void read_streams(struct view *v, const struct cmd_args *a, bool by_group, struct reply *out)
 {
     struct read r = {.by_group = by_group};
@@ -290,12 +292,12 @@ static void cmd_xreadgroup(struct view *v, const struct cmd_args *a, struct repl
 const struct command stream_read_commands[] = {
     {"xread", NULL, -4, CMD_READONLY, KEYS, .fn = cmd_xread, .blocks_on = 's', .since = "5.0.0",
      .complexity = "O(log N + M) where M is the number of entries returned",
-     .summary = "Returns the entries that came after an id, of some streams; may wait for one",
+     .summary = "Returns the entries after given ids in one or more streams, optionally blocking",
      .syntax = "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]"},
     {"xreadgroup", NULL, -7, CMD_WRITE, KEYS, .fn = cmd_xreadgroup, .blocks_on = 'g',
      .since = "5.0.0", .complexity = "O(M log N) where M is the number of entries returned",
-     .summary = "Gives a consumer entries that are new to its group, or again what it has not "
-                "acknowledged; may wait for one",
+     .summary = "Delivers new entries, or its own unacknowledged ones, to a consumer of a group, "
+                "optionally blocking",
      .syntax = "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key "
                "...] id [id ...]"},
 };

@@ -1,5 +1,5 @@
-/* Streams: adding entries, reading and removing them. What a stream is made of stands in
- * stream_rows.h; XREAD in stream_read.c, groups of consumers in stream_groups.c. */
+/* Stream commands that add, read and delete entries. redis/encoding/stream_rows.h describes the
+ * storage. XREAD is in stream_read.c, and consumer groups are in stream_groups.c. */
 #include "base/hash.h"
 #include "redis/command/args.h"
 #include "redis/encoding/stream_rows.h"
@@ -7,20 +7,20 @@
 
 /* ---- trimming ---- */
 
-#define TRIM_STEP 100 /* with ~, so many entries go at a time, or all */
+#define TRIM_STEP 100 /* trimming with ~ removes a multiple of this, or all entries */
 
 enum trim_by { TRIM_NOTHING, TRIM_LENGTH, TRIM_ID };
 
 struct trim {
     enum trim_by by;
     bool approximate, limited;
-    int64_t length, limit; /* limit 0: none */
+    int64_t length, limit; /* a limit of 0 means unlimited */
     struct stream_id min_id;
     bool has_policy;
     enum stream_policy policy;
 };
 
-/* MAXLEN or MINID at argument *i, with what belongs to it; *i is then the last of that. */
+/* Parses MAXLEN or MINID and its values at argument *i. Leaves *i on the last argument consumed. */
 static bool parse_threshold(const struct cmd_args *a, uint32_t *i, struct trim *t,
                             struct reply *out)
 {
@@ -42,7 +42,8 @@ static bool parse_threshold(const struct cmd_args *a, uint32_t *i, struct trim *
     return false;
 }
 
-/* An option of XADD and XTRIM at argument *i. *known: false if it is none of these. */
+/* Parses a trimming option of XADD or XTRIM at argument *i. Sets *known to false if the argument is
+ * not such an option. */
 static bool parse_trim(const struct cmd_args *a, uint32_t *i, struct trim *t, bool *known,
                        struct reply *out)
 {
@@ -77,7 +78,7 @@ static bool check_trim(struct trim *t, bool needed, struct reply *out)
     return false;
 }
 
-/* How many of the first entries are to go. */
+/* Returns the number of oldest entries to remove. */
 static uint64_t surplus(struct stream *s, const struct trim *t)
 {
     uint64_t length = stream_length(s), limit = t->limited ? (uint64_t)t->limit : 100 * TRIM_STEP,
@@ -103,7 +104,8 @@ static uint64_t trim(struct stream *s, const struct trim *t)
     }
     for (uint64_t i = 0; i < n && stream_entry_at(s, kept, &p); i++)
         kept += stream_erase(s, stream_entry_id(&p), t->policy) == 2;
-    if (!kept) s->max_deleted = max_deleted; /* else there is a gap */
+    /* max_deleted advances only if kept entries leave a gap */
+    if (!kept) s->max_deleted = max_deleted;
     return n - kept;
 }
 
@@ -129,14 +131,14 @@ struct add {
     bool must_exist; /* NOMKSTREAM */
     bool any_id, any_seq;
     struct stream_id id;
-    uint32_t fields; /* the first one's argument */
+    uint32_t fields; /* argument index of the first field */
     struct stream_token idmp;
     bool has_token, makes_token;
-    uint64_t token[2]; /* the made one */
+    uint64_t token[2]; /* the token that IDMPAUTO derives from the fields */
 };
 
-/* IDMP producer-id idempotent-id, or IDMPAUTO producer-id at argument *i, which is then the last of
- * that. */
+/* Parses "IDMP producer-id idempotent-id" or "IDMPAUTO producer-id" at argument *i. Leaves *i on
+ * the last argument consumed. */
 static bool parse_idmp(const struct cmd_args *a, uint32_t *i, struct add *add, struct reply *out)
 {
     const char *error = NULL;
@@ -160,7 +162,7 @@ static bool parse_idmp(const struct cmd_args *a, uint32_t *i, struct add *add, s
     return !error;
 }
 
-/* A token made of the fields and their values, in whatever order they are. */
+/* Derives the IDMPAUTO token from the field-value pairs, independent of their order. */
 static void make_token(const struct cmd_args *a, struct add *add)
 {
     struct buf pair = {0};
@@ -210,7 +212,7 @@ static bool parse_add(const struct cmd_args *a, struct add *add, struct reply *o
     return false;
 }
 
-/* The id that the new entry gets. False: answered. */
+/* Sets add->id to the new entry's id. Returns false after an error reply. */
 static bool choose_id(const struct stream *s, struct add *add, int64_t now_ms, struct reply *out)
 {
     struct stream_id next = s->last;
@@ -266,7 +268,7 @@ static void cmd_xlen(struct view *v, const struct cmd_args *a, struct reply *out
     stream_end(&s);
 }
 
-/* key start end [COUNT count]; with `back`, end comes first. */
+/* key start end [COUNT count]. If `reverse` is true, end comes before start. */
 static void range(struct view *v, const struct cmd_args *a, bool reverse, struct reply *out)
 {
     struct stream s;
@@ -325,11 +327,11 @@ static void cmd_xdel(struct view *v, const struct cmd_args *a, struct reply *out
     stream_end(&s);
 }
 
-/* ---- setting what it knows of itself ---- */
+/* ---- XSETID and XCFGSET ---- */
 
 struct setid_args {
     struct stream_id last, max_deleted;
-    int64_t added; /* -1: as it is */
+    int64_t added; /* -1 leaves it unchanged */
 };
 
 static bool parse_setid(const struct cmd_args *a, struct setid_args *k, struct reply *out)
@@ -388,7 +390,7 @@ static void cmd_xsetid(struct view *v, const struct cmd_args *a, struct reply *o
     stream_end(&s);
 }
 
-/* A number between 1 and `most` behind an option. */
+/* Parses an option value between 1 and `max`. */
 static bool parse_setting(struct bytes text, const char *name, uint64_t max, uint64_t *n,
                           struct reply *out)
 {
@@ -400,8 +402,8 @@ static bool parse_setting(struct bytes text, const char *name, uint64_t max, uin
     return false;
 }
 
-/* XCFGSET key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]: what changes them forgets all tokens.
- */
+/* XCFGSET key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]. Changing either setting discards all
+ * idempotency tokens. */
 static void cmd_xcfgset(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct stream s;
@@ -430,42 +432,43 @@ static void cmd_xcfgset(struct view *v, const struct cmd_args *a, struct reply *
     stream_end(&s);
 }
 
-/* ---- rows ---- */
+/* ---- command table ---- */
 
 #define KEY .first = 1, .last = 1, .step = 1, .group = "stream"
 
 const struct command streams_commands[] = {
     {"xadd", NULL, -5, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_xadd, .since = "5.0.0",
      .complexity = "O(log N), and O(M) where M is the number of entries trimmed",
-     .summary = "Adds an entry to a stream, which is made if it is not there",
+     .summary = "Appends an entry to a stream, and creates the stream if necessary",
      .syntax =
          "key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [IDMPAUTO producer-id | IDMP producer-id "
          "idempotent-id] [<MAXLEN | MINID> [= | ~] threshold "
          "[LIMIT count]] <* | id> field value [field value ...]"},
     {"xcfgset", NULL, -4, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_xcfgset, .since = "8.6.0",
      .complexity = "O(log N)",
-     .summary = "Sets for how long, and how many, idempotent ids of a producer are remembered",
+     .summary = "Sets how many idempotent ids a stream remembers per producer, and for how long",
      .syntax = "key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]"},
     {"xdel", NULL, -3, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_xdel, .since = "5.0.0",
      .complexity = "O(log N) for each entry",
-     .summary = "Removes entries, and returns how many were there", .syntax = "key id [id ...]"},
+     .summary = "Deletes entries from a stream and returns how many existed",
+     .syntax = "key id [id ...]"},
     {"xlen", NULL, 2, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_xlen, .since = "5.0.0",
-     .complexity = "O(1)", .summary = "Returns the number of entries", .syntax = "key"},
+     .complexity = "O(1)", .summary = "Returns the number of entries in a stream", .syntax = "key"},
     {"xrange", NULL, -4, CMD_READONLY, KEY, .fn = cmd_xrange, .since = "5.0.0",
      .complexity = "O(log N + M) where M is the number of entries returned",
-     .summary = "Returns the entries between two ids", .syntax = "key start end [COUNT count]"},
+     .summary = "Returns the stream entries in a range of ids",
+     .syntax = "key start end [COUNT count]"},
     {"xrevrange", NULL, -4, CMD_READONLY, KEY, .fn = cmd_xrevrange, .since = "5.0.0",
      .complexity = "O(log N + M) where M is the number of entries returned",
-     .summary = "Returns the entries between two ids, the last one first",
+     .summary = "Returns the stream entries in a range of ids, newest first",
      .syntax = "key end start [COUNT count]"},
     {"xsetid", NULL, -3, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_xsetid,
      .since = "5.0.0", .complexity = "O(log N)",
-     .summary = "Sets what a stream knows of itself: its last id, and how many entries there ever "
-                "were",
+     .summary = "Sets a stream's last id, its count of added entries and its greatest deleted id",
      .syntax = "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]"},
     {"xtrim", NULL, -4, CMD_WRITE, KEY, .fn = cmd_xtrim, .since = "5.0.0",
      .complexity = "O(log N + M) where M is the number of entries removed",
-     .summary = "Removes the first entries, up to a length or an id",
+     .summary = "Deletes a stream's oldest entries, down to a length or up to an id",
      .syntax = "key <MAXLEN | MINID> [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]"},
 };
 const size_t streams_command_count = sizeof streams_commands / sizeof *streams_commands;

@@ -1,4 +1,5 @@
-/* Strings: SET and its family, counters, pieces of strings. LCS is in lcs.c, INCREX in increx.c. */
+/* String commands: the SET family, counters and substrings. LCS is in lcs.c, and INCREX is in
+ * increx.c. */
 #include "redis/types/lcs.h"
 #include "base/assert.h"
 #include "redis/encoding/string_value.h"
@@ -11,7 +12,7 @@
 
 /* ---- SET and its family ---- */
 
-/* False: the view missed. */
+/* Replies with the string, or with nil if the key is absent. Returns false after a cache miss. */
 static bool reply_string(struct view *v, struct reply *out, const struct object *o)
 {
     if (o->type == OBJECT_NONE)
@@ -120,7 +121,7 @@ static void strings_getset(struct view *v, const struct cmd_args *a, struct repl
     if (reply_string(v, out, &o)) string_value_put(v, &o, a->v[2], -1);
 }
 
-/* Deletes if the condition holds (an absent key: never). */
+/* DELEX deletes the key if the condition is met. An absent key always yields 0. */
 static void strings_delex(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct set_options opt;
@@ -179,7 +180,7 @@ static void strings_mget(struct view *v, const struct cmd_args *a, struct reply 
     }
 }
 
-/* Sets every pair, in order: a key that is named twice has its last value. */
+/* Sets the pairs in order, so the last value of a repeated key wins. */
 static bool set_pairs(struct view *v, const struct cmd_args *a)
 {
     for (uint32_t i = 1; i + 1 < a->count; i += 2) {
@@ -215,7 +216,7 @@ static void strings_msetnx(struct view *v, const struct cmd_args *a, struct repl
     if (set_pairs(v, a)) reply_i64(out, 1);
 }
 
-/* False: one that is there, or one that is not, forbids it; or the view missed. */
+/* Returns true if every key meets the NX or XX condition. Also returns false after a cache miss. */
 static bool pairs_allow(struct view *v, const struct cmd_args *pairs, const struct set_options *opt)
 {
     bool satisfied = true;
@@ -256,7 +257,7 @@ static void strings_msetex(struct view *v, const struct cmd_args *a, struct repl
     reply_i64(out, set);
 }
 
-/* ---- pieces of strings ---- */
+/* ---- substrings ---- */
 
 static void strings_strlen(struct view *v, const struct cmd_args *a, struct reply *out)
 {
@@ -304,7 +305,8 @@ static void strings_setrange(struct view *v, const struct cmd_args *a, struct re
         write_range(v, &o, (size_t)offset, a->v[3], out);
 }
 
-/* Also SUBSTR. Negative places count from the end; what lies outside is cut off. */
+/* GETRANGE and SUBSTR. Negative offsets count from the end, and the range is clamped to the
+ * string. */
 static void strings_getrange(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
@@ -328,8 +330,8 @@ static void strings_getrange(struct view *v, const struct cmd_args *a, struct re
 
 /* ---- counters ---- */
 
-/* A pure function of view and arguments, as every command: it may be run again after a miss, and
- * every check comes before the first write, so an error leaves no trace. */
+/* Like every command, this is a pure function of the view and its arguments. It may run again after
+ * a cache miss, and all checks come before the first write, so an error changes nothing. */
 static void add(struct view *v, struct bytes key, int64_t delta, struct reply *out)
 {
     char text[REPLY_I64_MAX];
@@ -400,7 +402,7 @@ static void strings_incrbyfloat(struct view *v, const struct cmd_args *a, struct
     reply_bulk(out, sum);
 }
 
-/* ---- rows ---- */
+/* ---- command table ---- */
 
 #define STRINGS(name, arity, flags, first, last, step, fn, since, complexity, summary, ...)        \
     {                                                                                              \
@@ -411,87 +413,85 @@ static void strings_incrbyfloat(struct view *v, const struct cmd_args *a, struct
 
 const struct command strings_commands[] = {
     STRINGS("append", 3, WRITES_FAST, 1, 1, 1, strings_append, "2.0.0",
-            "O(N) where N is the length of the new value", "Append a value to a key", "key value"),
+            "O(N) where N is the length of the new value",
+            "Appends bytes to a string, and creates the key if necessary", "key value"),
     STRINGS("decr", 2, WRITES_FAST, 1, 1, 1, strings_decr, "1.0.0", "O(1)",
-            "Decrement the integer value of a key by one", "key"),
+            "Subtracts 1 from the integer stored at a key", "key"),
     STRINGS("decrby", 3, WRITES_FAST, 1, 1, 1, strings_decrby, "1.0.0", "O(1)",
-            "Decrement the integer value of a key by the given number", "key decrement"),
+            "Subtracts a given amount from the integer stored at a key", "key decrement"),
     STRINGS("delex", -2, CMD_WRITE | CMD_FAST, 1, 1, 1, strings_delex, "8.4.0", "O(1)",
-            "Delete a key if its string value is, or is not, equal to the given one",
+            "Deletes a key, optionally only if its value or digest matches or differs",
             "key [IFEQ value | IFNE value | IFDEQ digest | IFDNE digest]"),
     STRINGS("delifeq", 3, CMD_WRITE | CMD_FAST, 1, 1, 1, strings_delifeq, "Valkey 9.0", "O(1)",
-            "Delete a key if its string value is equal to the given one", "key value"),
+            "Deletes a key if its string equals a given value", "key value"),
     STRINGS("digest", 2, CMD_READONLY | CMD_FAST, 1, 1, 1, strings_digest, "8.4.0",
             "O(N) where N is the length of the value",
-            "Get a digest of a key's value, for IFDEQ and IFDNE (XXH3, 64 bits, hexadecimal)",
-            "key"),
+            "Returns the 64-bit XXH3 hash of a string in hexadecimal, for IFDEQ and IFDNE", "key"),
     STRINGS("get", 2, CMD_READONLY | CMD_FAST, 1, 1, 1, strings_get, "1.0.0", "O(1)",
-            "Get the value of a key", "key"),
+            "Returns the string stored at a key", "key"),
     STRINGS("getdel", 2, CMD_WRITE | CMD_FAST, 1, 1, 1, strings_getdel, "6.2.0", "O(1)",
-            "Get the value of a key and delete the key", "key"),
+            "Returns the string stored at a key and deletes the key", "key"),
     STRINGS("getex", -2, CMD_WRITE | CMD_FAST, 1, 1, 1, strings_getex, "6.2.0", "O(1)",
-            "Get the value of a key and optionally set its expiration",
+            "Returns the string stored at a key and optionally changes its expiry",
             "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT "
             "unix-time-milliseconds | PERSIST]"),
     STRINGS("getrange", 4, CMD_READONLY, 1, 1, 1, strings_getrange, "2.4.0",
-            "O(N) where N is the length of the value",
-            "Get a substring of the string stored at a key", "key start end"),
+            "O(N) where N is the length of the value", "Returns a byte range of a string",
+            "key start end"),
     STRINGS("getset", 3, WRITES_FAST | CMD_STORES, 1, 1, 1, strings_getset, "1.0.0", "O(1)",
-            "Set the string value of a key and return its old value", "key value"),
+            "Stores a string at a key and returns the previous string", "key value"),
     STRINGS("incr", 2, WRITES_FAST, 1, 1, 1, strings_incr, "1.0.0", "O(1)",
-            "Increment the integer value of a key by one", "key"),
+            "Adds 1 to the integer stored at a key", "key"),
     STRINGS("incrby", 3, WRITES_FAST, 1, 1, 1, strings_incrby, "1.0.0", "O(1)",
-            "Increment the integer value of a key by the given amount", "key increment"),
+            "Adds a given amount to the integer stored at a key", "key increment"),
     STRINGS("incrbyfloat", 3, WRITES_FAST, 1, 1, 1, strings_incrbyfloat, "2.6.0", "O(1)",
-            "Increment the float value of a key by the given amount", "key increment"),
-    STRINGS(
-        "increx", -2, WRITES_FAST, 1, 1, 1, increx_command, "8.8.0", "O(1)",
-        "Increment the number of a key within bounds, and set its expiration; the new value and "
-        "what was added",
-        "key [BYINT increment | BYFLOAT increment] [LBOUND lowerbound] [UBOUND upperbound] "
-        "[SATURATE] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT "
-        "unix-time-milliseconds | PERSIST] [ENX]"),
+            "Adds a floating-point amount to the number stored at a key", "key increment"),
+    STRINGS("increx", -2, WRITES_FAST, 1, 1, 1, increx_command, "8.8.0", "O(1)",
+            "Increments a number within bounds and sets its expiry. Returns the new value and the "
+            "amount added",
+            "key [BYINT increment | BYFLOAT increment] [LBOUND lowerbound] [UBOUND upperbound] "
+            "[SATURATE] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT "
+            "unix-time-milliseconds | PERSIST] [ENX]"),
     STRINGS(
         "lcs", -3, CMD_READONLY, 1, 2, 1, lcs_command, "7.0.0",
         "O(N*M) where N and M are the lengths of the two values, and N*M is at most 2^25 in synod",
-        "Find the longest common substring",
+        "Finds the longest common subsequence of two strings",
         "key1 key2 [LEN] [IDX] [MINMATCHLEN len] [WITHMATCHLEN]"),
     STRINGS("mget", -2, CMD_READONLY | CMD_FAST, 1, -1, 1, strings_mget, "1.0.0",
-            "O(N) where N is the number of keys", "Get the values of all the given keys",
+            "O(N) where N is the number of keys", "Returns the strings stored at several keys",
             "key [key ...]"),
     STRINGS("mset", -3, CMD_WRITE | CMD_DENYOOM, 1, -1, 2, strings_mset, "1.0.1",
-            "O(N) where N is the number of keys", "Set multiple keys to multiple values",
+            "O(N) where N is the number of keys", "Stores strings at several keys atomically",
             "key value [key value ...]"),
     STRINGS("msetex", -4, CMD_WRITE | CMD_DENYOOM | CMD_NUMKEYS, 1, 0, 2, strings_msetex, "8.4.0",
             "O(N) where N is the number of keys",
-            "Set multiple keys to multiple values, all with the same expiration",
+            "Stores strings at several keys atomically, all with the same expiry",
             "numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | "
             "EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]"),
     STRINGS("msetnx", -3, CMD_WRITE | CMD_DENYOOM, 1, -1, 2, strings_msetnx, "1.0.1",
             "O(N) where N is the number of keys",
-            "Set multiple keys to multiple values, only if none of the keys exist",
+            "Stores strings at several keys atomically, only if none of the keys exists",
             "key value [key value ...]"),
     STRINGS("psetex", 4, CMD_WRITE | CMD_DENYOOM | CMD_STORES, 1, 1, 1, strings_psetex, "2.6.0",
-            "O(1)", "Set the value and expiration in milliseconds of a key",
+            "O(1)", "Stores a string at a key with a time to live in milliseconds",
             "key milliseconds value"),
     STRINGS("set", -3, CMD_WRITE | CMD_DENYOOM | CMD_STORES, 1, 1, 1, strings_set, "1.0.0", "O(1)",
-            "Set the string value of a key",
+            "Stores a string at a key, optionally with a condition or an expiry",
             "key value [NX | XX | IFEQ compare-value | IFNE compare-value | IFDEQ digest | "
             "IFDNE digest] [GET] "
             "[EX seconds | PX milliseconds | "
             "EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]"),
     STRINGS("setex", 4, CMD_WRITE | CMD_DENYOOM | CMD_STORES, 1, 1, 1, strings_setex, "2.0.0",
-            "O(1)", "Set the value and expiration of a key", "key seconds value"),
+            "O(1)", "Stores a string at a key with a time to live in seconds", "key seconds value"),
     STRINGS("setnx", 3, WRITES_FAST | CMD_STORES, 1, 1, 1, strings_setnx, "1.0.0", "O(1)",
-            "Set the value of a key, only if the key does not exist", "key value"),
+            "Stores a string at a key only if the key does not exist", "key value"),
     STRINGS("setrange", 4, CMD_WRITE | CMD_DENYOOM, 1, 1, 1, strings_setrange, "2.2.0",
             "O(N) where N is the length of the value",
-            "Overwrite part of a string at key starting at the specified offset",
-            "key offset value"),
+            "Overwrites part of a string, starting at a byte offset", "key offset value"),
     STRINGS("strlen", 2, CMD_READONLY | CMD_FAST, 1, 1, 1, strings_strlen, "2.2.0", "O(1)",
-            "Get the length of the value stored in a key", "key"),
+            "Returns the length of a string in bytes", "key"),
     STRINGS("substr", 4, CMD_READONLY, 1, 1, 1, strings_getrange, "1.0.0",
             "O(N) where N is the length of the value",
-            "Get a substring of the string stored at a key", "key start end"),
+            "Returns a byte range of a string. Same as GETRANGE", "key start end"),
 };
 const size_t strings_command_count = sizeof strings_commands / sizeof *strings_commands;

@@ -1,5 +1,6 @@
-/* Ranges of sorted sets: by rank, by score, by the members' own order. Each is found as ranks, so
- * that counting it costs no more than finding its ends, and LIMIT nothing. */
+/* Range commands for sorted sets: by rank, by score, or by lexicographic order. Each range is first
+ * converted to ranks. Counting a range therefore costs only the lookup of its two ends, and a LIMIT
+ * offset costs nothing. */
 #include "redis/command/args.h"
 #include "redis/command/tables.h"
 #include "redis/encoding/zset.h"
@@ -11,23 +12,22 @@
 enum by { BY_ANY, BY_RANK, BY_SCORE, BY_LEX };
 
 struct bound {
-    uint64_t
-        order; /* BY_SCORE: of the score. BY_LEX: 0 for "-", 1 for "+", else 0 and the member */
+    uint64_t order; /* BY_SCORE: the encoded score. BY_LEX: 1 for "+", and 0 for "-" or a member. */
     struct bytes member;
-    bool exclusive; /* does not count itself */
+    bool exclusive; /* the bound itself is not in the range */
 };
 
 struct range {
     enum by by;
     bool reverse, scores, limited;
-    int64_t offset, limit; /* limit < 0: all */
+    int64_t offset, limit; /* a negative limit means unlimited */
     struct args_range ranks;
     struct bound low, high;
 };
 
 /* ---- parsing ---- */
 
-/* As strtod reads it, which takes nothing at all for 0. */
+/* Parses a score bound with strtod, so an empty string counts as 0. */
 static bool parse_score_bound(struct bytes text, struct bound *b)
 {
     char copy[512], *end;
@@ -54,7 +54,8 @@ static bool parse_lex_bound(struct bytes text, struct bound *b)
     return true;
 }
 
-/* Two arguments: least and most, or the other way round if it goes back. */
+/* Parses the two bounds: min and max, or max and min for a reverse range by score or lexicographic
+ * order. */
 static bool parse_ends(const struct bytes ends[2], struct range *r, struct reply *out)
 {
     bool swapped = r->reverse && r->by != BY_RANK;
@@ -69,8 +70,8 @@ static bool parse_ends(const struct bytes ends[2], struct range *r, struct reply
     return false;
 }
 
-/* Options from argument `at` on; which there may be depends on what the command's name says
- * already: `by`, `back`. */
+/* Parses the options from argument `at` on. The command's name presets r->by and r->reverse, which
+ * restricts the valid options. */
 static bool parse_options(const struct cmd_args *a, uint32_t at, bool any, bool stores,
                           struct range *r, struct reply *out)
 {
@@ -105,9 +106,10 @@ static bool parse_options(const struct cmd_args *a, uint32_t at, bool any, bool 
     return true;
 }
 
-/* ---- finding ---- */
+/* ---- converting bounds to ranks ---- */
 
-/* How many entries stand below a bound. `behind`: below what follows it. */
+/* Returns the number of entries below a bound. If `after` is true, entries equal to the bound count
+ * too. */
 static uint64_t rank_of(struct counted_map *e, uint64_t order, struct bytes member, bool after)
 {
     struct counted_map_cursor p;
@@ -115,7 +117,7 @@ static uint64_t rank_of(struct counted_map *e, uint64_t order, struct bytes memb
     be64_put(buf_reserve(&key, COLLECTION_PREFIX_SIZE), order + (after && !member.data));
     key.size = COLLECTION_PREFIX_SIZE;
     buf_append_bytes(&key, member);
-    if (after && member.data) buf_u8(&key, 0); /* the next one, as bytes go */
+    if (after && member.data) buf_u8(&key, 0); /* the next key in byte order */
     (void)counted_map_seek(e, buf_bytes(&key), &p);
     buf_deinit(&key);
     return p.rank;
@@ -131,7 +133,8 @@ static uint64_t rank_of_bound(struct counted_map *e, const struct range *r, cons
     uint64_t order = zset_order(zset_at(&p).score), low = 0, high = e->count;
     if (!counted_map_at(e, high - 1, &p)) return 0;
     if (order == zset_order(zset_at(&p).score)) return rank_of(e, order, b->member, after);
-    /* Scores differ. Redis promises nothing then, but is right where members rise with them. */
+    /* The scores differ, so Redis leaves the result unspecified. Binary search matches Redis if the
+     * members ascend with their scores. */
     while (low < high && counted_map_at(e, (low + high) / 2, &p)) {
         if (bytes_compare(zset_at(&p).member, b->member) < (int)after)
             low = (low + high) / 2 + 1;
@@ -167,7 +170,7 @@ static struct span find(struct counted_map *e, struct range *r)
 
 /* ---- commands ---- */
 
-/* key <least> <most> [options] */
+/* key min max [options] */
 static void range(struct view *v, const struct cmd_args *a, enum by by, bool reverse,
                   struct reply *out)
 {
@@ -221,7 +224,7 @@ static void cmd_zrevrangebylex(struct view *v, const struct cmd_args *a, struct 
     range(v, a, BY_LEX, true, out);
 }
 
-/* ZRANGESTORE destination source <least> <most> [options] */
+/* ZRANGESTORE destination source min max [options] */
 static void cmd_zrangestore(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object to;
@@ -243,7 +246,7 @@ static void cmd_zrangestore(struct view *v, const struct cmd_args *a, struct rep
     collection_end(&c);
 }
 
-/* key <least> <most>: how many there are */
+/* key min max -> the number of members in the range */
 static void count(struct view *v, const struct cmd_args *a, enum by by, struct reply *out)
 {
     struct collection c;
@@ -289,7 +292,7 @@ static void cmd_zremrangebylex(struct view *v, const struct cmd_args *a, struct 
     remove_range(v, a, BY_LEX, out);
 }
 
-/* ---- rows ---- */
+/* ---- command table ---- */
 
 #define KEY     .first = 1, .last = 1, .step = 1, .group = "sorted-set"
 #define FOUND   "O(log N + M) where M is the number of members returned"
@@ -297,45 +300,48 @@ static void cmd_zremrangebylex(struct view *v, const struct cmd_args *a, struct 
 
 const struct command zranges_commands[] = {
     {"zcount", NULL, 4, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_zcount, .since = "2.0.0",
-     .complexity = "O(log N)", .summary = "Counts the members with scores in a range",
+     .complexity = "O(log N)", .summary = "Counts the members of a sorted set in a score range",
      .syntax = "key min max"},
     {"zlexcount", NULL, 4, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_zlexcount, .since = "2.8.9",
      .complexity = "O(log N)",
-     .summary = "Counts the members in a range of names, where all scores are equal",
+     .summary = "Counts the members in a lexicographic range of a sorted set with equal scores",
      .syntax = "key min max"},
     {"zrange", NULL, -4, CMD_READONLY, KEY, .fn = cmd_zrange, .since = "1.2.0", .complexity = FOUND,
-     .summary = "Returns members in a range of ranks, of scores or of names",
+     .summary = "Returns the members of a sorted set in a rank, score or lexicographic range",
      .syntax = "key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]"},
     {"zrangebylex", NULL, -4, CMD_READONLY, KEY, .fn = cmd_zrangebylex, .since = "2.8.9",
      .complexity = FOUND,
-     .summary = "Returns the members in a range of names, where all scores are equal",
+     .summary = "Returns the members in a lexicographic range of a sorted set with equal scores",
      .syntax = "key min max [LIMIT offset count]"},
     {"zrangebyscore", NULL, -4, CMD_READONLY, KEY, .fn = cmd_zrangebyscore, .since = "1.0.5",
-     .complexity = FOUND, .summary = "Returns the members with scores in a range",
+     .complexity = FOUND, .summary = "Returns the members of a sorted set in a score range",
      .syntax = "key min max [WITHSCORES] [LIMIT offset count]"},
     {"zrangestore", NULL, -5, CMD_WRITE | CMD_DENYOOM, .first = 1, .last = 2, .step = 1,
      .group = "sorted-set", .fn = cmd_zrangestore, .since = "6.2.0",
      .complexity = "O(log N + M*log M) where M is the number of members stored",
-     .summary = "Stores what ZRANGE returns in another key",
+     .summary = "Stores the result of ZRANGE in another key",
      .syntax = "destination source start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]"},
     {"zremrangebylex", NULL, 4, CMD_WRITE, KEY, .fn = cmd_zremrangebylex, .since = "2.8.9",
      .complexity = REMOVED,
-     .summary = "Removes the members in a range of names, where all scores are equal",
+     .summary = "Removes the members in a lexicographic range of a sorted set with equal scores",
      .syntax = "key min max"},
     {"zremrangebyrank", NULL, 4, CMD_WRITE, KEY, .fn = cmd_zremrangebyrank, .since = "2.0.0",
-     .complexity = REMOVED, .summary = "Removes the members in a range of ranks",
+     .complexity = REMOVED, .summary = "Removes the members of a sorted set in a rank range",
      .syntax = "key start stop"},
     {"zremrangebyscore", NULL, 4, CMD_WRITE, KEY, .fn = cmd_zremrangebyscore, .since = "1.2.0",
-     .complexity = REMOVED, .summary = "Removes the members with scores in a range",
+     .complexity = REMOVED, .summary = "Removes the members of a sorted set in a score range",
      .syntax = "key min max"},
     {"zrevrange", NULL, -4, CMD_READONLY, KEY, .fn = cmd_zrevrange, .since = "1.2.0",
-     .complexity = FOUND, .summary = "ZRANGE by ranks, from the highest score down",
+     .complexity = FOUND,
+     .summary = "Returns the members of a sorted set in a rank range, highest score first",
      .syntax = "key start stop [WITHSCORES]"},
     {"zrevrangebylex", NULL, -4, CMD_READONLY, KEY, .fn = cmd_zrevrangebylex, .since = "2.8.9",
-     .complexity = FOUND, .summary = "ZRANGEBYLEX the other way round",
+     .complexity = FOUND,
+     .summary = "Returns the members of a sorted set in a lexicographic range, in descending order",
      .syntax = "key max min [LIMIT offset count]"},
     {"zrevrangebyscore", NULL, -4, CMD_READONLY, KEY, .fn = cmd_zrevrangebyscore, .since = "2.2.0",
-     .complexity = FOUND, .summary = "ZRANGEBYSCORE from the highest score down",
+     .complexity = FOUND,
+     .summary = "Returns the members of a sorted set in a score range, highest score first",
      .syntax = "key max min [WITHSCORES] [LIMIT offset count]"},
 };
 const size_t zranges_command_count = sizeof zranges_commands / sizeof *zranges_commands;

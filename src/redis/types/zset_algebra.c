@@ -1,6 +1,6 @@
-/* Several sorted sets: union, intersection, difference, answered or stored. Plain sets take part
- * with a score of 1 for each member. What comes out is put together in memory, of borrowed members.
- */
+/* Union, intersection and difference of sorted sets, returned to the client or stored. A plain set
+ * counts as a sorted set whose scores are all 1. The result is built in memory, and its members are
+ * borrowed from the view. */
 #include "redis/command/tables.h"
 #include "redis/encoding/zset.h"
 #include "base/mem.h"
@@ -19,10 +19,10 @@ struct source {
 struct merge {
     enum op op;
     enum aggregate aggregate;
-    bool scores, counts; /* counts: only how many, up to limit */
+    bool scores, counts; /* counts: reply only with the size, up to `limit` */
     uint64_t limit;
-    struct source *sources; /* as named */
-    struct source **order;  /* as they are merged */
+    struct source *sources; /* in argument order */
+    struct source **order;  /* in merge order */
     uint32_t source_count;
     struct zset_entry *entries;
     size_t count, capacity;
@@ -30,7 +30,7 @@ struct merge {
 
 /* ---- parsing ---- */
 
-/* The number of keys, which stands at `at`, and whether so many follow. */
+/* Parses numkeys at argument `at`, and checks that enough keys follow. */
 static bool parse_keys(const struct cmd_args *a, uint32_t at, const char *name, struct merge *m,
                        struct reply *out)
 {
@@ -87,8 +87,8 @@ static bool parse_options(const struct cmd_args *a, uint32_t at, bool stores, st
 
 /* ---- sources ---- */
 
-/* Looking keys up may write, for expired ones go; then nothing that was read before would hold. So
- * all are looked up before any is opened. */
+/* A lookup may delete an expired key, and that write invalidates borrowed data. All keys are
+ * therefore looked up before any is opened. */
 static bool open_sources(struct view *v, const struct bytes *keys, struct merge *m,
                          struct reply *out)
 {
@@ -128,12 +128,12 @@ static uint64_t size_of(const struct source *s)
     return s->c.map[0].count;
 }
 
-/* The smallest first, as Redis adds them up: floating point knows the order. */
+/* Sorts the smallest set first, as Redis does, because floating-point sums depend on the order. */
 static int by_size(const void *a, const void *b)
 {
     const struct source *x = *(struct source *const *)a, *y = *(struct source *const *)b;
     if (size_of(x) != size_of(y)) return size_of(x) < size_of(y) ? -1 : 1;
-    return x < y ? -1 : 1; /* as named */
+    return x < y ? -1 : 1; /* ties keep the argument order */
 }
 
 static double apply_weight(const struct source *s, double score)
@@ -156,7 +156,7 @@ static bool find(struct source *s, struct bytes member, double *score)
     bool plain = s->c.o.type == OBJECT_SET;
     *score = 1;
     if (!(plain ? zset_find_plain(&s->c, member) : zset_find(&s->c, member, score))) return false;
-    *score *= s->weight; /* 0 times inf: MIN and MAX pass over it, as in Redis */
+    *score *= s->weight; /* 0 * inf is NaN, which MIN and MAX ignore, as in Redis */
     return true;
 }
 
@@ -166,7 +166,7 @@ static double aggregated(enum aggregate how, double a, double b)
 {
     if (how == MIN) return b < a ? b : a;
     if (how == MAX) return b > a ? b : a;
-    return isnan(a + b) ? 0 : a + b; /* inf and -inf */
+    return isnan(a + b) ? 0 : a + b; /* inf + -inf counts as 0 */
 }
 
 static void add(struct merge *m, struct zset_entry x)
@@ -178,7 +178,7 @@ static void add(struct merge *m, struct zset_entry x)
     m->entries[m->count++] = x;
 }
 
-/* Those of the first source that all others have, or none has. */
+/* Keeps the members of the first source that are in all other sources (INTER) or in none (DIFF). */
 static void filter(struct view *v, struct merge *m)
 {
     struct counted_map *first = &m->order[0]->c.map[0];
@@ -211,7 +211,7 @@ static int by_member(const void *a, const void *b)
     return order ? order : x->sequence < y->sequence ? -1 : 1;
 }
 
-/* All members of all sources, each once. */
+/* Collects the members of all sources, and aggregates the scores of duplicates. */
 static void merge_union(struct merge *m)
 {
     struct counted_map_cursor p;
@@ -235,7 +235,8 @@ static void merge_union(struct merge *m)
     mem_free(items);
 }
 
-/* numkeys key [key ...] [options], from argument `at` on. False: answered or missed. */
+/* Parses "numkeys key [key ...] [options]" from argument `at` on, and computes the result. Returns
+ * false after an error reply or a cache miss. */
 static bool merge(struct view *v, const struct cmd_args *a, uint32_t at, const char *name,
                   struct merge *m, struct reply *out)
 {
@@ -299,7 +300,8 @@ static void store(struct view *v, const struct cmd_args *a, enum op op, const ch
 {
     struct object to;
     struct merge m = {.op = op};
-    if (!parse_keys(a, 2, name, &m, out)) return; /* first: without keys it may be anywhere */
+    /* Must come first: a request with an invalid key count may have been routed to any group. */
+    if (!parse_keys(a, 2, name, &m, out)) return;
     if (object_get(v, a->v[1], &to) == OBJECT_MISSED) return;
     if (merge(v, a, 2, name, &m, out) && zset_store(v, &to, m.entries, m.count))
         reply_i64(out, (int64_t)m.count);
@@ -321,39 +323,40 @@ static void cmd_zdiffstore(struct view *v, const struct cmd_args *a, struct repl
     store(v, a, DIFF, "zdiffstore", out);
 }
 
-/* ---- rows ---- */
+/* ---- command table ---- */
 
 #define KEYS CMD_READONLY | CMD_NUMKEYS, .first = 1, .last = 0, .step = 1, .group = "sorted-set"
 #define STORED                                                                                     \
     CMD_WRITE | CMD_DENYOOM | CMD_NUMKEYS, .first = 2, .last = 1, .step = 1, .group = "sorted-set"
-#define UNION_COST "O(N*log N) where N is the number of members of all sets"
+#define UNION_COST "O(N*log N) where N is the total size of all sets"
 #define INTER_COST "O(N*K*log N) where N is the size of the smallest of K sets"
 #define DIFF_COST  "O(N*K*log N) where N is the size of the first of K sets"
 
 const struct command zmerge_commands[] = {
     {"zdiff", NULL, -3, KEYS, .fn = cmd_zdiff, .since = "6.2.0", .complexity = DIFF_COST,
-     .summary = "Returns the members of the first set that no other one has",
+     .summary = "Returns the members of the first sorted set that are in none of the others",
      .syntax = "numkeys key [key ...] [WITHSCORES]"},
     {"zdiffstore", NULL, -4, STORED, .fn = cmd_zdiffstore, .since = "6.2.0",
-     .complexity = DIFF_COST, .summary = "Stores what ZDIFF returns",
+     .complexity = DIFF_COST,
+     .summary = "Stores the members of the first sorted set that are in none of the others",
      .syntax = "destination numkeys key [key ...]"},
     {"zinter", NULL, -3, KEYS, .fn = cmd_zinter, .since = "6.2.0", .complexity = INTER_COST,
-     .summary = "Returns the members that all sets have",
+     .summary = "Returns the intersection of sorted sets",
      .syntax = "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX>] "
                "[WITHSCORES]"},
     {"zintercard", NULL, -3, KEYS, .fn = cmd_zintercard, .since = "7.0.0", .complexity = INTER_COST,
-     .summary = "Counts the members that all sets have",
+     .summary = "Returns the size of the intersection of sorted sets",
      .syntax = "numkeys key [key ...] [LIMIT limit]"},
     {"zinterstore", NULL, -4, STORED, .fn = cmd_zinterstore, .since = "2.0.0",
-     .complexity = INTER_COST, .summary = "Stores what ZINTER returns",
+     .complexity = INTER_COST, .summary = "Stores the intersection of sorted sets",
      .syntax = "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] "
                "[AGGREGATE <SUM|MIN|MAX>]"},
     {"zunion", NULL, -3, KEYS, .fn = cmd_zunion, .since = "6.2.0", .complexity = UNION_COST,
-     .summary = "Returns the members that any set has",
+     .summary = "Returns the union of sorted sets",
      .syntax = "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX>] "
                "[WITHSCORES]"},
     {"zunionstore", NULL, -4, STORED, .fn = cmd_zunionstore, .since = "2.0.0",
-     .complexity = UNION_COST, .summary = "Stores what ZUNION returns",
+     .complexity = UNION_COST, .summary = "Stores the union of sorted sets",
      .syntax = "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] "
                "[AGGREGATE <SUM|MIN|MAX>]"},
 };

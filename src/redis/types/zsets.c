@@ -1,8 +1,8 @@
-/* Sorted sets: one member, or some of one set. How they are stored: redis/encoding/zset.h. Ranges
- * of them: zranges.c; several sets: zset_algebra.c.
+/* Sorted set commands that work on individual members. redis/encoding/zset.h describes the storage.
+ * Range commands are in zranges.c, and union, intersection and difference are in zset_algebra.c.
  *
- * Commands that may wait for a member answer at once: with one if there is any, else as if their
- * time were over. */
+ * The blocking commands never wait here. They return a member if there is one, or else the timeout
+ * reply; the client's node does the waiting (redis/command/blocking.h). */
 #include "redis/command/args.h"
 #include "redis/command/scan.h"
 #include "redis/command/tables.h"
@@ -23,7 +23,7 @@ struct zadd_state {
     const struct bytes *pairs; /* score, member, ... */
     uint32_t count;
     uint64_t added, updated;
-    bool done; /* INCR: it was not held back by a condition */
+    bool done; /* INCR: no condition prevented the update */
     double score;
 };
 
@@ -51,7 +51,7 @@ static bool parse_zadd(const struct cmd_args *a, int flags, struct zadd_state *a
     return true;
 }
 
-/* False: answered or missed. */
+/* Adds or updates one member. Returns false after an error reply or a cache miss. */
 static bool add_one(struct collection *c, struct zadd_state *add, const struct bytes pair[2],
                     struct reply *out)
 {
@@ -115,7 +115,7 @@ static void cmd_zrem(struct view *v, const struct cmd_args *a, struct reply *out
     collection_end(&c);
 }
 
-/* Answers with up to `count` members from one end and their scores, and removes them. */
+/* Removes up to `count` members from one end, and replies with them and their scores. */
 static void pop_some(struct collection *c, bool last, uint64_t count, bool pairs, struct reply *out)
 {
     struct counted_map *e = &c->map[0];
@@ -156,7 +156,8 @@ static void cmd_zpopmax(struct view *v, const struct cmd_args *a, struct reply *
     pop(v, a, true, out);
 }
 
-/* The first of n keys that has members. False: answered or missed; there is nothing to end. */
+/* Opens the first non-empty sorted set among `n` keys. Returns false, with no collection open,
+ * after a cache miss or after writing a reply (WRONGTYPE, or nil if all are empty). */
 static bool first_zset(struct view *v, const struct bytes *keys, uint32_t n, struct collection *c,
                        struct reply *out)
 {
@@ -198,7 +199,7 @@ static void cmd_bzpopmax(struct view *v, const struct cmd_args *a, struct reply 
     bpop(v, a, true, out);
 }
 
-/* [timeout] numkeys key [key ...] <MIN|MAX> [COUNT count]; the keys' number is argument `at`. */
+/* [timeout] numkeys key [key ...] <MIN|MAX> [COUNT count], with numkeys at argument `at` */
 static void mpop(struct view *v, const struct cmd_args *a, uint32_t at, struct reply *out)
 {
     static const char *const ends[2] = {"min", "max"};
@@ -293,11 +294,11 @@ static void cmd_zrevrank(struct view *v, const struct cmd_args *a, struct reply 
 
 /* ---- ZRANDMEMBER ---- */
 
-#define DRAW_NS    100 /* a member of a small set, or so */
-#define DRAW_BYTES 32  /* of memory for each rank that is taken */
+#define DRAW_NS    100 /* approximate cost of drawing one member of a small set */
+#define DRAW_BYTES 32  /* memory per drawn rank */
 
-/* Different ranks: the i-th choice is among n - count + i + 1, and where that is taken it is the
- * last of them (Floyd's way: Bentley, "A sample of brilliance", CACM 1987). */
+/* One step of Floyd's sampling algorithm (Bentley, "A sample of brilliance", CACM 1987). Draws a
+ * rank from 0 to `last`, and uses `last` itself if that rank is already taken. */
 static uint64_t draw_distinct(struct view *v, struct map *taken, uint64_t last)
 {
     uint64_t rank = prng_below(&v->random, last + 1);
@@ -338,7 +339,8 @@ static void random_members(struct view *v, struct collection *c, int64_t count, 
     buf_deinit(&items);
 }
 
-/* ZRANDMEMBER key [count [WITHSCORES]]: count different members, or -count that may repeat */
+/* ZRANDMEMBER key [count [WITHSCORES]]. A positive count returns distinct members, and a negative
+ * count allows repeats. */
 static void cmd_zrandmember(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct collection c;
@@ -360,14 +362,14 @@ static void cmd_zrandmember(struct view *v, const struct cmd_args *a, struct rep
 }
 
 /* ---- ZSCAN ----
- *
- * A set without a map by member comes at once. Else the cursor is the first 53 bits of the next
- * member's hash: it needs no memory of the walk and survives any change of the set. Members that
- * agree in them are never divided between two calls, so 0 never means "go on". */
+ * A small set without the index by member is returned in one call. Otherwise the cursor is the
+ * first 53 bits of the next member's hash. It needs no server state and stays valid when the set
+ * changes. Members that share these bits are always returned in the same call, so a returned cursor
+ * of 0 always means that the scan is complete. */
 
 #define POSITION_SHIFT (64 - SCAN_CURSOR_BITS)
 
-/* Writes the members from the cursor on; returns where to go on, or 0. */
+/* Writes one page of members and scores to `items`. Returns the next cursor, or 0 at the end. */
 static uint64_t scan(struct collection *c, uint64_t cursor, const struct scan_options *options,
                      struct reply *items, size_t *count)
 {
@@ -414,70 +416,79 @@ static void cmd_zscan(struct view *v, const struct cmd_args *a, struct reply *ou
     collection_end(&c);
 }
 
-/* ---- rows ---- */
+/* ---- command table ---- */
 
 #define KEY .first = 1, .last = 1, .step = 1, .group = "sorted-set"
 
 const struct command zsets_commands[] = {
     {"bzmpop", NULL, -5, CMD_WRITE | CMD_NUMKEYS, .first = 2, .step = 1, .group = "sorted-set",
      .fn = cmd_bzmpop, .blocks_on = 'z', .timeout = 1, .since = "7.0.0",
-     .complexity = "O(K + M*log N) where K is the number of keys and M of members removed",
-     .summary = "ZMPOP; waits for a member",
+     .complexity =
+         "O(K + M*log N) where K is the number of keys and M is the number of members removed",
+     .summary = "Pops members like ZMPOP, blocking while all the sorted sets are empty",
      .syntax = "timeout numkeys key [key ...] <MIN|MAX> [COUNT count]"},
     {"bzpopmax", NULL, -3, CMD_WRITE | CMD_NOSCRIPT | CMD_FAST, .first = 1, .last = -2, .step = 1,
      .group = "sorted-set", .fn = cmd_bzpopmax, .blocks_on = 'z', .timeout = -1, .since = "5.0.0",
      .complexity = "O(K + log N) where K is the number of keys",
-     .summary = "Removes the member with the highest score of the first set that has any; waits "
-                "for one",
+     .summary = "Pops the highest-scoring member of the first non-empty sorted set, blocking while "
+                "all are empty",
      .syntax = "key [key ...] timeout"},
     {"bzpopmin", NULL, -3, CMD_WRITE | CMD_NOSCRIPT | CMD_FAST, .first = 1, .last = -2, .step = 1,
      .group = "sorted-set", .fn = cmd_bzpopmin, .blocks_on = 'z', .timeout = -1, .since = "5.0.0",
      .complexity = "O(K + log N) where K is the number of keys",
-     .summary = "Removes the member with the lowest score of the first set that has any; waits "
-                "for one",
+     .summary = "Pops the lowest-scoring member of the first non-empty sorted set, blocking while "
+                "all are empty",
      .syntax = "key [key ...] timeout"},
     {"zadd", NULL, -4, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_zadd, .since = "1.2.0",
-     .complexity = "O(log N) for each member", .summary = "Adds members, or changes their scores",
+     .complexity = "O(log N) for each member",
+     .summary = "Adds members to a sorted set, or updates their scores",
      .syntax = "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]"},
     {"zcard", NULL, 2, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_zcard, .since = "1.2.0",
-     .complexity = "O(1)", .summary = "Returns the number of members", .syntax = "key"},
+     .complexity = "O(1)", .summary = "Returns the number of members in a sorted set",
+     .syntax = "key"},
     {"zincrby", NULL, 4, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_zincrby,
      .since = "1.2.0", .complexity = "O(log N)",
-     .summary = "Adds to a member's score, which is 0 if there is none",
+     .summary = "Adds an amount to a member's score. A missing member starts at 0",
      .syntax = "key increment member"},
     {"zmpop", NULL, -4, CMD_WRITE | CMD_NUMKEYS, .first = 1, .step = 1, .group = "sorted-set",
      .fn = cmd_zmpop, .since = "7.0.0",
-     .complexity = "O(K + M*log N) where K is the number of keys and M of members removed",
-     .summary = "Removes members from one end of the first set that has any",
+     .complexity =
+         "O(K + M*log N) where K is the number of keys and M is the number of members removed",
+     .summary = "Pops the lowest- or highest-scoring members of the first non-empty sorted set",
      .syntax = "numkeys key [key ...] <MIN|MAX> [COUNT count]"},
     {"zmscore", NULL, -3, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_zmscore, .since = "6.2.0",
-     .complexity = "O(log N) for each member", .summary = "Returns the scores of members",
+     .complexity = "O(log N) for each member",
+     .summary = "Returns the scores of several members of a sorted set",
      .syntax = "key member [member ...]"},
     {"zpopmax", NULL, -2, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_zpopmax, .since = "5.0.0",
      .complexity = "O(M*log N) where M is the number of members removed",
-     .summary = "Removes and returns the members with the highest scores", .syntax = "key [count]"},
+     .summary = "Removes and returns the highest-scoring members of a sorted set",
+     .syntax = "key [count]"},
     {"zpopmin", NULL, -2, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_zpopmin, .since = "5.0.0",
      .complexity = "O(M*log N) where M is the number of members removed",
-     .summary = "Removes and returns the members with the lowest scores", .syntax = "key [count]"},
+     .summary = "Removes and returns the lowest-scoring members of a sorted set",
+     .syntax = "key [count]"},
     {"zrandmember", NULL, -2, CMD_READONLY, KEY, .fn = cmd_zrandmember, .since = "6.2.0",
      .complexity = "O(M*log N) where M is the number of members returned",
-     .summary = "Returns random members, each as likely as any other",
+     .summary = "Returns uniformly random members of a sorted set",
      .syntax = "key [count [WITHSCORES]]"},
     {"zrank", NULL, -3, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_zrank, .since = "2.0.0",
      .complexity = "O(log N)",
-     .summary = "Returns how many members stand before one, the lowest score being first",
+     .summary = "Returns a member's rank in a sorted set, counting from the lowest score",
      .syntax = "key member [WITHSCORE]"},
     {"zrem", NULL, -3, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_zrem, .since = "1.2.0",
      .complexity = "O(M*log N) where M is the number of members removed",
-     .summary = "Removes members", .syntax = "key member [member ...]"},
+     .summary = "Removes members from a sorted set", .syntax = "key member [member ...]"},
     {"zrevrank", NULL, -3, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_zrevrank, .since = "2.0.0",
      .complexity = "O(log N)",
-     .summary = "Returns how many members stand before one, the highest score being first",
+     .summary = "Returns a member's rank in a sorted set, counting from the highest score",
      .syntax = "key member [WITHSCORE]"},
     {"zscan", NULL, -3, CMD_READONLY, KEY, .fn = cmd_zscan, .since = "2.8.0",
-     .complexity = "O(COUNT) a call", .summary = "Walks over members and scores",
+     .complexity = "O(COUNT) a call",
+     .summary = "Iterates over the members and scores of a sorted set with a cursor",
      .syntax = "key cursor [MATCH pattern] [COUNT count]"},
     {"zscore", NULL, 3, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_zscore, .since = "1.2.0",
-     .complexity = "O(log N)", .summary = "Returns a member's score", .syntax = "key member"},
+     .complexity = "O(log N)", .summary = "Returns the score of a member of a sorted set",
+     .syntax = "key member"},
 };
 const size_t zsets_command_count = sizeof zsets_commands / sizeof *zsets_commands;

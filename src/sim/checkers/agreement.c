@@ -1,7 +1,9 @@
-/* Agreement: every replica, in every life, applies the same entries in the same order with the same
- * effects, an entry is valid exactly if it stands on the last valid one, and a
- * configuration exactly if it follows the one in force. Where a replica's state comes from
- * somewhere else (its store, a snapshot, a split), it is the state that the others had there. */
+/* The agreement checker. It verifies these properties, across restarts:
+ * - Every replica of a group applies the same entries in the same order with the same writes.
+ * - A data entry takes effect if and only if its base is the last entry that took effect.
+ * - A configuration entry takes effect if and only if its base is the current configuration.
+ * - A state that a replica loads from its store, a snapshot or a split corresponds to the state
+ *   that the other replicas had at that position. */
 #include "sim/members.h"
 
 #include <inttypes.h>
@@ -42,7 +44,7 @@ bool agreement_is_config_position(const struct agreement *a, uint32_t group, uin
     return position == c->start_id.position || (e && e->kind == PAXOS_CONFIG && e->valid);
 }
 
-/* ---- entries ---- */
+/* ---- log entries ---- */
 
 static void record_first_apply(struct member *m, uint32_t group, const struct paxos_entry *e,
                                bool valid, uint64_t effects_hash)
@@ -56,8 +58,8 @@ static void record_first_apply(struct member *m, uint32_t group, const struct pa
 
     if (follows_base != valid)
         sim_fail(s, SIM_AGREEMENT,
-                 "node %u group %u position %" PRIu64 ": base " ID ", last valid " ID
-                 ", taken as %s",
+                 "node %u group %u position %" PRIu64 ": the entry has base " ID
+                 " and the last valid entry is " ID ", but the replica treated it as %s",
                  m->host + 1, group, e->position, e->base.position, e->base.origin, base.position,
                  base.origin, valid ? "valid" : "invalid");
     *log_add_entry(c) = (struct agreed_entry){.base = e->base,
@@ -77,7 +79,8 @@ static void record_first_apply(struct member *m, uint32_t group, const struct pa
     s->result->cover.reproposed += e->origin != e->ballot;
 }
 
-/* Who was born with a younger configuration passes older ones over. */
+/* A replica that was created with a newer configuration skips older configuration entries, so it
+ * may report such an entry as invalid. */
 static bool validity_matches(const struct agreed_entry *was, const struct paxos_entry *e,
                              bool valid)
 {
@@ -93,9 +96,9 @@ static void check_same_entry(struct member *m, uint32_t group, const struct paxo
         was->effects_hash == effects_hash)
         return;
     sim_fail(m->s, SIM_AGREEMENT,
-             "node %u group %u position %" PRIu64 ": applied kind %u born %" PRIx64 " hash %" PRIx64
-             " %s effects %" PRIx64 ", others kind %u born %" PRIx64 " hash %" PRIx64
-             " %s effects %" PRIx64,
+             "node %u group %u position %" PRIu64 ": this replica applied kind %u ballot %" PRIx64
+             " hash %" PRIx64 " %s effects %" PRIx64 ", but others applied kind %u ballot %" PRIx64
+             " hash %" PRIx64 " %s effects %" PRIx64,
              m->host + 1, group, e->position, e->kind, e->origin, e->hash,
              valid ? "valid" : "invalid", effects_hash, was->kind, was->origin_ballot, was->hash,
              was->valid ? "valid" : "invalid", was->effects_hash);
@@ -104,7 +107,7 @@ static void check_same_entry(struct member *m, uint32_t group, const struct paxo
 static bool group_is_known(struct member *m, uint32_t group)
 {
     if (group < SIM_GROUPS_MAX && m->s->agreement.log[group].known) return true;
-    sim_fail(m->s, SIM_AGREEMENT, "node %u has something of group %u, which there is not",
+    sim_fail(m->s, SIM_AGREEMENT, "node %u reported an event for group %u, which does not exist",
              m->host + 1, group);
     return false;
 }
@@ -118,7 +121,8 @@ void agreement_on_applied(struct member *m, uint32_t group, const struct paxos_e
     struct agreed_log *c = &s->agreement.log[group];
     if (!observed->replica || e->position != observed->applied + 1 || e->position <= c->start) {
         sim_fail(s, SIM_AGREEMENT,
-                 "node %u group %u replica %u applied position %" PRIu64 " after %" PRIu64,
+                 "node %u group %u replica %u applied out of order: position %" PRIu64
+                 " after %" PRIu64,
                  m->host + 1, group, observed->replica, e->position, observed->applied);
         return;
     }
@@ -131,13 +135,15 @@ void agreement_on_applied(struct member *m, uint32_t group, const struct paxos_e
         check_same_entry(m, group, e, valid, effects_hash);
     else
         sim_fail(s, SIM_AGREEMENT,
-                 "node %u group %u applied position %" PRIu64 ", but nobody the one before",
+                 "node %u group %u applied position %" PRIu64
+                 ", but no replica has applied the preceding position",
                  m->host + 1, group, e->position);
 }
 
-/* ---- replicas ---- */
+/* ---- replica lifecycle ---- */
 
-/* The first that is heard of a group: an entry of another one bore it. */
+/* Starts the log of a group that appears for the first time. The group is accepted only if `id` is
+ * a valid entry of another group, namely the split that created it. */
 static void log_begin_after_split(struct member *m, uint32_t group, struct paxos_id id)
 {
     struct agreement *a = &m->s->agreement;
@@ -155,12 +161,13 @@ static void check_state(struct member *m, uint32_t group, uint64_t position,
 {
     const struct agreed_log *c = &m->s->agreement.log[group];
     m->observed[group].applied = position;
-    if (position == 0) return; /* none yet */
+    if (position == 0) return; /* the replica has no state yet */
     if (position >= c->start && position <= c->last && id_equal(valid_at(c, position), last_valid))
         return;
     sim_fail(m->s, SIM_AGREEMENT,
-             "node %u group %u: a state of position %" PRIu64 ", last valid " ID
-             "; agreed are %" PRIu64 " to %" PRIu64 ", last valid " ID,
+             "node %u group %u: the replica loaded a state at position %" PRIu64
+             " with last valid entry " ID ", but the agreed log spans %" PRIu64 " to %" PRIu64
+             " and expects last valid entry " ID,
              m->host + 1, group, position, last_valid.position, last_valid.origin, c->start,
              c->last, valid_at(c, position).position, valid_at(c, position).origin);
 }
@@ -168,13 +175,13 @@ static void check_state(struct member *m, uint32_t group, uint64_t position,
 static void count_event(struct sim *s, enum node_replica_event event)
 {
     switch (event) {
-    case NODE_REPLICA_CREATED: SIM_COUNT(s, births); break;
-    case NODE_REPLICA_SPLIT: SIM_COUNT(s, split_births); break;
-    case NODE_REPLICA_INSTALLED: SIM_COUNT(s, installed); break;
-    case NODE_REPLICA_DROPPED: SIM_COUNT(s, drops); break;
-    case NODE_REPLICA_MERGED: SIM_COUNT(s, yields); break;
-    case NODE_REPLICA_SNAPSHOT_STARTED: SIM_COUNT(s, snapshots); break;
-    case NODE_REPLICA_SNAPSHOT_RESUMED: SIM_COUNT(s, resumed); break;
+    case NODE_REPLICA_CREATED: SIM_COUNT(s, replicas_created); break;
+    case NODE_REPLICA_SPLIT: SIM_COUNT(s, split_replicas); break;
+    case NODE_REPLICA_INSTALLED: SIM_COUNT(s, snapshots_installed); break;
+    case NODE_REPLICA_DROPPED: SIM_COUNT(s, replicas_dropped); break;
+    case NODE_REPLICA_MERGED: SIM_COUNT(s, leadership_yields); break;
+    case NODE_REPLICA_SNAPSHOT_STARTED: SIM_COUNT(s, snapshots_sent); break;
+    case NODE_REPLICA_SNAPSHOT_RESUMED: SIM_COUNT(s, snapshots_resumed); break;
     default: break;
     }
 }
@@ -187,8 +194,10 @@ void agreement_on_replica_event(struct member *m, enum node_replica_event event,
     count_event(s, event);
     world_hash_event(s->w, 'B', (uint64_t)m->host << 40 | (uint64_t)event << 32 | group, position);
     if (event == NODE_REPLICA_DIVERGED && !m->damaged)
-        sim_fail(s, SIM_DIVERGED, "node %u group %u: replica %u finds that it differs", m->host + 1,
-                 group, replica);
+        sim_fail(s, SIM_DIVERGED,
+                 "node %u group %u: replica %u failed a consistency check although its disk was "
+                 "not damaged",
+                 m->host + 1, group, replica);
     if (event >= NODE_REPLICA_MERGED) return;
     if (c && !c->known && position && last_valid.position == position) {
         log_begin_after_split(m, group, last_valid);
@@ -202,11 +211,14 @@ void agreement_on_replica_event(struct member *m, enum node_replica_event event,
         return;
     }
     if (replica <= observed->dropped_id_max)
-        sim_fail(s, SIM_AGREEMENT, "node %u group %u: replica %u is back, %u was dropped",
-                 m->host + 1, group, replica, observed->dropped_id_max);
+        sim_fail(
+            s, SIM_AGREEMENT,
+            "node %u group %u: replica %u reappeared after replica %u was dropped from this disk",
+            m->host + 1, group, replica, observed->dropped_id_max);
     if (event == NODE_REPLICA_INSTALLED && position < observed->applied)
         sim_fail(s, SIM_AGREEMENT,
-                 "node %u group %u: a snapshot of position %" PRIu64 " replaces %" PRIu64,
+                 "node %u group %u: a snapshot at position %" PRIu64
+                 " replaced a newer state at position %" PRIu64,
                  m->host + 1, group, position, observed->applied);
     observed->replica = replica;
     check_state(m, group, position, last_valid);

@@ -9,29 +9,31 @@
 
 enum bank_outcome { BANK_UNKNOWN, BANK_DONE, BANK_REJECTED };
 
-/* [i]: the transfer of serial number i; and `serial`, which is of what is done as the i-th. */
+/* Element i serves two purposes. `serial` identifies the transfer that was applied i-th, and the
+ * other fields describe the transfer with serial number i. */
 struct bank_transfer {
-    uint32_t rank;   /* as which it was done; 0: not known */
-    uint32_t serial; /* of the i-th done; 0: not known */
-    uint32_t floor;  /* so many were known to be done when it was sent */
+    uint32_t rank;   /* n if this transfer was applied as its client's n-th; 0 if unknown */
+    uint32_t serial; /* serial number of the transfer that was applied i-th; 0 if unknown */
+    uint32_t floor;  /* number of transfers known to be applied when this one was sent */
     enum bank_outcome outcome;
 };
 
 struct bank_audit_result {
     uint32_t counter[BANK_CLIENTS_MAX];
-    uint64_t total; /* of the counters: says which of two comes first */
+    uint64_t total; /* sum of the counters, which orders the audits */
     uint64_t accounts_hash;
 };
 
 struct bank_pair {
     uint64_t sent;
-    uint64_t known_at; /* when it was known to be written; UINT64_MAX: it is not known */
+    /* time at which the write was first known to be applied; UINT64_MAX if not yet */
+    uint64_t known_at;
     bool rejected;
 };
 
 #define VIOLATION(j, ...) (snprintf((j)->why, sizeof(j)->why, __VA_ARGS__), false)
 
-/* Room for element [count] of *array, zeroed. */
+/* Grows *array so that element [count] exists. New elements are zeroed. */
 static void array_reserve(void **array, uint32_t *capacity, uint32_t count, size_t size)
 {
     if (count < *capacity) return;
@@ -76,43 +78,50 @@ uint32_t bank_transfer_sent(struct bank_checker *j, uint32_t client)
     return t->sent;
 }
 
-/* B4. */
+/* Checks rule B4. */
 static bool counter_fits(struct bank_checker *j, uint32_t client, int64_t counter, uint32_t floor)
 {
     const struct bank_client_history *t = &j->client[client];
     if (counter < floor)
-        return VIOLATION(
-            j, "the counter of teller %u is %" PRId64 ", it had been %u before this was sent",
-            client, counter, floor);
+        return VIOLATION(j,
+                         "the counter of bank client %u is %" PRId64
+                         ", but it was already %u before this request was sent",
+                         client, counter, floor);
     if (counter > t->sent - t->rejected)
         return VIOLATION(j,
-                         "the counter of teller %u is %" PRId64 ", of %u transfers %u were refused",
+                         "the counter of bank client %u is %" PRId64
+                         ", but the client sent %u transfers and %u were rejected",
                          client, counter, t->sent, t->rejected);
     return true;
 }
 
-/* B3: its transfer `serial` is done as the number-th. */
+/* Records that the client's transfer `serial` was applied as its number-th, and checks rule B3. */
 static bool record_rank(struct bank_checker *j, uint32_t client, int64_t serial, uint32_t number)
 {
     struct bank_client_history *t = &j->client[client];
     ASSERT(number >= 1 && number <= t->sent);
     if (serial < 1 || serial > t->sent)
-        return VIOLATION(j, "transfer %" PRId64 " of teller %u was never sent", serial, client);
+        return VIOLATION(j, "transfer %" PRId64 " of bank client %u was never sent", serial,
+                         client);
     struct bank_transfer *at = &t->transfer[serial];
     if (at->outcome == BANK_REJECTED)
-        return VIOLATION(j, "transfer %" PRId64 " of teller %u was refused, and is done", serial,
-                         client);
+        return VIOLATION(j, "transfer %" PRId64 " of bank client %u was rejected but took effect",
+                         serial, client);
     if (at->rank && at->rank != number)
-        return VIOLATION(j, "transfer %" PRId64 " of teller %u was done twice: as its %u. and %u.",
+        return VIOLATION(j,
+                         "transfer %" PRId64
+                         " of bank client %u was applied twice, at counter values %u and %u",
                          serial, client, at->rank, number);
     uint32_t other = t->transfer[number].serial;
     if (other && other != serial)
-        return VIOLATION(
-            j, "the %u. transfer of teller %u is %" PRId64 ", and was %u: one of them is lost",
-            number, client, serial, other);
+        return VIOLATION(j,
+                         "counter value %u of bank client %u belongs to both transfer %" PRId64
+                         " and transfer %u, so one of them was lost",
+                         number, client, serial, other);
     if (number <= at->floor)
         return VIOLATION(j,
-                         "transfer %" PRId64 " of teller %u is its %u., and was sent after its %u.",
+                         "transfer %" PRId64 " of bank client %u was applied at counter value %u, "
+                         "but was sent after the counter reached %u",
                          serial, client, number, at->floor);
     at->rank = number;
     t->transfer[number].serial = (uint32_t)serial;
@@ -128,8 +137,11 @@ bool bank_transfer_done(struct bank_checker *j, uint32_t client, uint32_t serial
     if (!counter_fits(j, client, counter, t->transfer[serial].floor + 1)) return false;
     uint32_t number = (uint32_t)counter;
     if ((number == 1) != (before == 0))
-        return VIOLATION(j, "transfer %u of teller %u is its %u., and found %" PRId64 " before it",
-                         serial, client, number, before);
+        return VIOLATION(
+            j,
+            "transfer %u of bank client %u was applied at counter value %u, but found %" PRId64
+            " as the previous serial number",
+            serial, client, number, before);
     t->transfer[serial].outcome = BANK_DONE;
     return record_rank(j, client, serial, number) &&
            (number == 1 || record_rank(j, client, before, number - 1));
@@ -142,8 +154,8 @@ bool bank_transfer_rejected(struct bank_checker *j, uint32_t client, uint32_t se
     t->transfer[serial].outcome = BANK_REJECTED;
     t->rejected++;
     if (t->transfer[serial].rank)
-        return VIOLATION(j, "transfer %u of teller %u was refused, and had been done", serial,
-                         client);
+        return VIOLATION(j, "transfer %u of bank client %u was rejected after it had taken effect",
+                         serial, client);
     return counter_fits(j, client, t->seen, 0);
 }
 
@@ -156,7 +168,7 @@ struct bank_audit bank_audit_sent(const struct bank_checker *j)
     return audit;
 }
 
-/* B1 and B2, with the arithmetic of the machine, for a wrong one may be anything. */
+/* Checks rules B1 and B2. Uses wrapping arithmetic, because incorrect values could overflow. */
 static bool accounts_balance(struct bank_checker *j, const struct bank_view *v)
 {
     uint64_t sum = 0, moved = 0, counted = 0;
@@ -167,12 +179,12 @@ static bool accounts_balance(struct bank_checker *j, const struct bank_view *v)
     for (uint32_t t = 0; t < j->clients; t++)
         counted += (t % 2 ? -(uint64_t)v->counter[t] : (uint64_t)v->counter[t]) * BANK_STEP;
     if (sum)
-        return VIOLATION(j, "an audit finds %" PRId64 " in all accounts together, not 0",
+        return VIOLATION(j, "an audit found that the accounts sum to %" PRId64 " instead of 0",
                          (int64_t)sum);
     if (moved != counted)
         return VIOLATION(j,
-                         "an audit finds moves of %" PRId64 " in the accounts, of %" PRId64
-                         " in the counters",
+                         "an audit found weighted transfers of %" PRId64
+                         " in the accounts but %" PRId64 " in the counters",
                          (int64_t)moved, (int64_t)counted);
     return true;
 }
@@ -184,7 +196,8 @@ static bool is_before(const struct bank_audit_result *a, const struct bank_audit
     return true;
 }
 
-/* B5. It suffices to compare neighbours, for those before are in order. */
+/* Checks rule B5. Comparing with the two neighbours suffices, because the earlier audits are
+ * already ordered. */
 static bool audit_insert(struct bank_checker *j, const struct bank_audit_result *s)
 {
     void *array = j->audit;
@@ -192,11 +205,12 @@ static bool audit_insert(struct bank_checker *j, const struct bank_audit_result 
     while (at > 0 && j->audit[at - 1].total >= s->total) at--;
     const struct bank_audit_result *next = at < j->audits ? &j->audit[at] : NULL;
     if ((at > 0 && !is_before(&j->audit[at - 1], s)) || (next && !is_before(s, next)))
-        return VIOLATION(j, "two audits saw the tellers' transfers in different orders");
+        return VIOLATION(j, "two audits saw the clients' transfers in different orders");
     if (next && next->total == s->total)
         return next->accounts_hash == s->accounts_hash
                    ? true
-                   : VIOLATION(j, "two audits after the same transfers saw different accounts");
+                   : VIOLATION(j,
+                               "two audits saw the same transfers but different account balances");
     array_reserve(&array, &j->audits_capacity, j->audits, sizeof *s);
     j->audit = array;
     memmove(&j->audit[at + 1], &j->audit[at], (j->audits - at) * sizeof *s);
@@ -217,7 +231,8 @@ bool bank_audit_done(struct bank_checker *j, const struct bank_audit *audit,
         s.total += s.counter[t];
         if (!s.counter[t] && v->last[t])
             return VIOLATION(j,
-                             "an audit finds transfer %" PRId64 " of teller %u, and no count of it",
+                             "an audit found transfer %" PRId64
+                             " of bank client %u, but the client's counter is 0",
                              v->last[t], t);
         if (s.counter[t] && !record_rank(j, t, v->last[t], s.counter[t])) return false;
     }
@@ -254,7 +269,8 @@ bool bank_pair_rejected(struct bank_checker *j, uint32_t value)
     ASSERT(value >= 1 && value <= j->pairs && !j->pair[value].rejected);
     j->pair[value].rejected = true;
     if (j->pair[value].known_at != UINT64_MAX)
-        return VIOLATION(j, "the pair's value %u was refused, and had been read", value);
+        return VIOLATION(
+            j, "the write of value %u to the pair was rejected after a client had read it", value);
     return true;
 }
 
@@ -263,16 +279,18 @@ uint64_t bank_pair_read_sent(const struct bank_checker *j)
     return j->pair_newest;
 }
 
-/* A write that was sent at `since` was done before this read was asked. So what was known to be
- * there before `since` is gone (B6). */
+/* Checks rule B6. A write sent at time `since` took effect before this read was sent, so every
+ * value known to be applied before `since` has been overwritten. */
 bool bank_pair_read(struct bank_checker *j, uint64_t since, int64_t a, int64_t b)
 {
-    if (a != b) return VIOLATION(j, "of the pair one is %" PRId64 ", the other %" PRId64, a, b);
+    if (a != b) return VIOLATION(j, "the keys of the pair differ: %" PRId64 " and %" PRId64, a, b);
     if (a < 0 || a > j->pairs)
         return VIOLATION(j, "the pair's value %" PRId64 " was never sent", a);
-    if (a == 0) return since ? VIOLATION(j, "the pair is absent, and had been written") : true;
+    if (a == 0) return since ? VIOLATION(j, "the pair is missing although it was written") : true;
     struct bank_pair *p = &j->pair[a];
-    if (p->rejected) return VIOLATION(j, "the pair's value %" PRId64 " was refused", a);
+    if (p->rejected)
+        return VIOLATION(j, "a client read the pair's value %" PRId64 ", whose write was rejected",
+                         a);
     if (p->known_at < since)
         return VIOLATION(j, "the pair's value %" PRId64 " had been overwritten before it was read",
                          a);

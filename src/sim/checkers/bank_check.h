@@ -1,26 +1,29 @@
-/* Judges what the tellers of the bank (sim/workloads/bank.h) were told: is there one order of their
- * transactions, in which each is done as a whole or not at all, at one moment between its call and
- * its answer? Pure but for memory.
+/* Checks the replies that the clients of the bank workload (sim/workloads/bank.h) received. There
+ * must be a single order of their transactions in which each takes effect atomically, or not at
+ * all, at one moment between its request and its reply. The checker performs no I/O.
  *
- * A transfer of teller t moves an amount from one account to another, adds 1 to t's counter and
- * swaps its serial number (1, 2, ... as sent) into t's `last`, all as one. So
+ * A transfer by client t is one transaction. It moves an amount between two accounts, increments
+ * t's counter, and swaps the transfer's serial number (1, 2, ... in sending order) into t's key
+ * `last`. An audit reads all these keys atomically. The rules are:
  *
- *   B1  the accounts' sum is 0;
- *   B2  the accounts' sum, each weighted with its index, is BANK_STEP times (the counters of even
- *       tellers - those of odd ones), for an amount is BANK_STEP / (distance of the two accounts),
- *       upwards by even tellers and downwards by odd ones: the accounts show just those transfers
- *       that the counters count;
- *   B3  a transfer is done as the n-th of its teller for one n, or never, and no two are the n-th:
- *       a reply and an audit name pairs (serial, n), and may not contradict each other. This holds
- *       whatever the outcomes of others were. One that was refused has no n;
- *   B4  a counter is never below what any completed operation had shown before this one was sent,
- *       and never above the number of transfers that were sent and not refused;
- *   B5  audits are of one order: of any two, one has no counter lower than the other, and where all
- *       are equal so are the accounts.
+ * B1. The accounts sum to 0.
+ * B2. The sum of the accounts, each weighted by its index, equals BANK_STEP times (the counters of
+ *     even clients minus those of odd clients). This holds because each amount is BANK_STEP divided
+ *     by the distance between the two accounts, and even clients transfer to a higher index and odd
+ *     clients to a lower one. So the accounts reflect exactly the transfers that the counters
+ *     count.
+ * B3. A transfer is applied at most once, as its client's n-th, and no two transfers share the same
+ *     n. Replies and audits reveal pairs (serial, n), which must not contradict each other,
+ *     regardless of the outcomes of other transfers. A rejected transfer has no n.
+ * B4. A counter is never below a value that an operation returned before this one was sent, and
+ *     never above the number of transfers that were sent and not rejected.
+ * B5. Audits are totally ordered: of any two, one has no counter lower than the other. If all
+ *     counters are equal, so are the accounts.
+ * B6. The two keys of the pair, which are always written together, hold the same value, and that
+ *     value was not overwritten before the read was sent.
  *
- * A transfer without an answer may be done at any time, or never. Of the pair of keys, which are
- * written together: both hold the same, and nothing that was overwritten before the read was sent
- * (B6). Functions that return bool: false: that was wrong, and `why` says in which way. */
+ * A transfer without a reply may take effect at any later time, or never. Functions that return
+ * bool return false on a violation and describe it in `why`. */
 #ifndef SYNOD_SIM_CHECKERS_BANK_CHECK_H
 #define SYNOD_SIM_CHECKERS_BANK_CHECK_H
 
@@ -30,60 +33,67 @@
 
 #define BANK_CLIENTS_MAX  5
 #define BANK_ACCOUNTS_MAX 12
-#define BANK_STEP         27720 /* any distance of two accounts divides it */
+/* divisible by every possible distance between two account indexes */
+#define BANK_STEP 27720
 
 struct bank_transfer;
 struct bank_audit_result;
 struct bank_pair;
 
 struct bank_client_history {
-    struct bank_transfer *transfer; /* [serial] */
+    struct bank_transfer *transfer; /* indexed by serial number */
     uint32_t sent, rejected, capacity;
-    uint32_t seen; /* the greatest counter that anybody was told of */
+    uint32_t seen; /* the highest value of this client's counter in any reply */
 };
 
 struct bank_checker {
     uint32_t clients, accounts;
     struct bank_client_history client[BANK_CLIENTS_MAX];
-    struct bank_audit_result *audit; /* in their order */
+    struct bank_audit_result *audit; /* audit results, in the order of rule B5 */
     uint32_t audits, audits_capacity;
-    struct bank_pair *pair; /* [value] */
+    struct bank_pair *pair; /* writes of the pair, indexed by the value written */
     uint32_t pairs, pairs_capacity;
-    uint64_t time;        /* counts what is sent and answered */
-    uint64_t pair_newest; /* when the newest was sent of those that are known to be written */
+    uint64_t time; /* logical clock that advances with the requests and replies for the pair */
+    /* send time of the newest write of the pair that is known to have taken effect */
+    uint64_t pair_newest;
     char why[300];
 };
 
-/* An audit under way, and what it saw. */
+/* An audit in flight: the lower bound on each client's counter at the time the audit was sent. */
 struct bank_audit {
     uint32_t floor[BANK_CLIENTS_MAX];
 };
-struct bank_view { /* 0: absent */
+struct bank_view { /* The values that an audit read. A missing key counts as 0. */
     int64_t account[BANK_ACCOUNTS_MAX], counter[BANK_CLIENTS_MAX], last[BANK_CLIENTS_MAX];
 };
 
 void bank_checker_init(struct bank_checker *j, uint32_t clients, uint32_t accounts);
 void bank_checker_deinit(struct bank_checker *j);
 
-/* A teller moves from `from` to `to`, which is above it for even tellers and else below. */
+/* Returns the amount of a transfer between the accounts with indexes `from` and `to`. Even clients
+ * must use to > from, and odd clients to < from. */
 int64_t bank_amount(uint32_t from, uint32_t to);
 
-/* Returns the serial number. What is never answered may be done at any time. */
+/* Records that a client sends a transfer, and returns its serial number. If no outcome is ever
+ * recorded, the transfer may take effect at any later time. */
 uint32_t bank_transfer_sent(struct bank_checker *j, uint32_t client);
-/* before: what was in `last`; 0: absent. */
+/* Records a successful transfer. `counter` is the client's counter after the increment, and
+ * `before` is the previous value of its key `last`, or 0 if that key was missing. */
 bool bank_transfer_done(struct bank_checker *j, uint32_t client, uint32_t serial, int64_t counter,
                         int64_t before);
 bool bank_transfer_rejected(struct bank_checker *j, uint32_t client, uint32_t serial);
 
+/* Call when an audit is sent, and pass the result to bank_audit_done together with the values
+ * read. */
 struct bank_audit bank_audit_sent(const struct bank_checker *j);
 bool bank_audit_done(struct bank_checker *j, const struct bank_audit *audit,
                      const struct bank_view *view);
 
-/* Returns the value to write into both keys. */
+/* Records that a write of the pair is being sent. Returns the value to write to both keys. */
 uint32_t bank_pair_sent(struct bank_checker *j);
 void bank_pair_done(struct bank_checker *j, uint32_t value);
 bool bank_pair_rejected(struct bank_checker *j, uint32_t value);
-/* Returns what bank_pair_read is to be told as `since`. */
+/* Call when a read of the pair is sent. Returns the `since` argument for bank_pair_read. */
 uint64_t bank_pair_read_sent(const struct bank_checker *j);
 bool bank_pair_read(struct bank_checker *j, uint64_t since, int64_t a, int64_t b);
 

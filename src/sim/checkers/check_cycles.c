@@ -37,7 +37,7 @@ const char *cycles_anomaly_name(enum cycles_anomaly a)
 struct cycles_history {
     struct cycles_txn *txn;
     uint32_t txns, capacity;
-    uint32_t appends, keys; /* keys: the greatest, + 1 */
+    uint32_t appends, keys; /* keys: the highest key plus 1 */
 };
 
 struct cycles_history *cycles_new(void)
@@ -76,17 +76,17 @@ uint32_t cycles_add(struct cycles_history *h, const struct cycles_txn *t)
     return h->txns++;
 }
 
-/* ---- a check ---- */
+/* ---- state of one check ---- */
 
 struct append {
     uint32_t txn, key, value;
-    bool final;          /* of its transaction's for this key */
-    uint64_t read;       /* the number of the last read that showed it; 0: none did */
-    struct append *next; /* of the same key, both done and shown by no read */
+    bool final;          /* this is its transaction's last append to the key */
+    uint64_t read;       /* number of the last read that returned this value; 0 if none did */
+    struct append *next; /* next committed append to the same key that no read returned */
 };
 
 struct key {
-    const struct cycles_op *longest; /* NULL: nobody read it */
+    const struct cycles_op *longest; /* the longest read of the key; NULL if it was never read */
     uint32_t longest_by;
     struct append *unseen;
 };
@@ -95,9 +95,9 @@ struct check {
     const struct cycles_history *h;
     struct buf *why;
     struct append *append;
-    struct map append_of; /* (key, value) */
+    struct map append_of; /* maps (key, value) to struct append */
     struct key *key;
-    bool *done; /* [transaction]: committed, or known to be */
+    bool *done; /* per transaction: it committed, or a read proves that it did */
     uint64_t reads;
     struct graph graph;
 };
@@ -131,7 +131,7 @@ static void appends_list(struct check *c)
     ASSERT(count == c->h->appends);
 }
 
-/* ---- words ---- */
+/* ---- explanations ---- */
 
 static void write_list(struct buf *out, const struct cycles_op *read)
 {
@@ -143,9 +143,9 @@ static void write_list(struct buf *out, const struct cycles_op *read)
 
 static void write_txn(const struct check *c, uint32_t txn)
 {
-    static const char *const outcomes[] = {"committed", "aborted", "of unknown outcome"};
+    static const char *const outcomes[] = {"committed", "aborted", "outcome unknown"};
     const struct cycles_txn *t = &c->h->txn[txn];
-    buf_printf(c->why, "\n  T%u, of client %u, from %" PRIu64 " to ", txn, t->client, t->call);
+    buf_printf(c->why, "\n  T%u, client %u, from %" PRIu64 " to ", txn, t->client, t->call);
     if (t->outcome == CYCLES_UNKNOWN)
         buf_printf(c->why, "?");
     else
@@ -177,14 +177,14 @@ static void write_edge(struct check *c, const struct graph_edge *e)
     case DEPENDS_RW:
         EXPLAIN(c, "read k%u before T%u appended %u to it [rw]", e->key, e->to, e->value);
         break;
-    default: EXPLAIN(c, "had ended before T%u began [rt]", e->to); break;
+    default: EXPLAIN(c, "ended before T%u began [rt]", e->to); break;
     }
 }
 
-/* ---- each read by itself ---- */
+/* ---- checks of a single read ---- */
 
-/* A read after earlier operations of its own transaction: what the last read of the key showed, and
- * behind it what was appended since. */
+/* Checks a read against the earlier operations of its own transaction. It must return the result of
+ * the previous read of the key, followed by the transaction's appends since then. */
 static bool is_consistent(const struct check *c, uint32_t txn, const struct cycles_op *read)
 {
     const struct cycles_txn *t = &c->h->txn[txn];
@@ -212,8 +212,8 @@ static enum cycles_anomaly check_single_read(struct check *c, uint32_t txn,
     for (uint32_t i = 0; i < read->count; i++) {
         struct append *a = append_of(c, read->key, read->values[i]);
         if (!a || a->read == c->reads) {
-            EXPLAIN(c, "T%u read %u of k%u, %s", txn, read->values[i], read->key,
-                    a ? "and again in the same list" : "which nobody appended");
+            EXPLAIN(c, "T%u read %u from k%u, %s", txn, read->values[i], read->key,
+                    a ? "twice in the same list" : "which no transaction appended");
             write_txn(c, txn);
             return a ? CYCLES_DUPLICATE : CYCLES_GARBAGE;
         }
@@ -221,19 +221,21 @@ static enum cycles_anomaly check_single_read(struct check *c, uint32_t txn,
         c->done[a->txn] = true;
     }
     if (is_consistent(c, txn, read)) return CYCLES_NONE;
-    EXPLAIN(c, "T%u read k%u, and not what it had read and appended itself", txn, read->key);
+    EXPLAIN(c, "T%u read a state of k%u that contradicts its own earlier reads and appends", txn,
+            read->key);
     write_txn(c, txn);
     return CYCLES_INTERNAL;
 }
 
-/* G1a. `done` is what was read, of whatever outcome. */
+/* Detects G1a. It uses the recorded outcome, because `done` is set for every transaction whose
+ * append was read, even an aborted one. */
 static enum cycles_anomaly check_aborted(struct check *c, uint32_t txn,
                                          const struct cycles_op *read)
 {
     for (uint32_t i = 0; i < read->count; i++) {
         const struct append *a = append_of(c, read->key, read->values[i]);
         if (c->h->txn[a->txn].outcome != CYCLES_ABORTED) continue;
-        EXPLAIN(c, "T%u read %u of k%u, which T%u appended, and T%u was aborted", txn, a->value,
+        EXPLAIN(c, "T%u read %u from k%u, which T%u appended, but T%u aborted", txn, a->value,
                 a->key, a->txn, a->txn);
         write_txn(c, a->txn);
         write_txn(c, txn);
@@ -242,7 +244,7 @@ static enum cycles_anomaly check_aborted(struct check *c, uint32_t txn,
     return CYCLES_NONE;
 }
 
-/* ---- reads of one key ---- */
+/* ---- checks across the reads of one key ---- */
 
 static enum cycles_anomaly note_longest(struct check *c, uint32_t txn, const struct cycles_op *read)
 {
@@ -259,21 +261,22 @@ static enum cycles_anomaly check_order(struct check *c, uint32_t txn, const stru
     if (!read->count ||
         memcmp(read->values, k->longest->values, read->count * sizeof(uint32_t)) == 0)
         return CYCLES_NONE;
-    EXPLAIN(c, "T%u and T%u read k%u, and neither read a prefix of what the other one did", txn,
+    EXPLAIN(c, "T%u and T%u read k%u, and neither result is a prefix of the other", txn,
             k->longest_by, read->key);
     write_txn(c, txn);
     write_txn(c, k->longest_by);
     return CYCLES_ORDER;
 }
 
-/* If another one's append comes between the two, that is a cycle of ww. */
+/* Detects G1b. The case in which a third transaction's append lies between the two appends is found
+ * later as a ww cycle. */
 static enum cycles_anomaly check_intermediate(struct check *c, uint32_t txn,
                                               const struct cycles_op *read)
 {
     if (!read->count) return CYCLES_NONE;
     const struct append *a = append_of(c, read->key, read->values[read->count - 1]);
     if (a->txn == txn || a->final) return CYCLES_NONE;
-    EXPLAIN(c, "T%u read k%u after T%u had appended %u to it, and before all that T%u appended",
+    EXPLAIN(c, "T%u read k%u after T%u had appended %u to it, but before the last append of T%u",
             txn, a->key, a->txn, a->value, a->txn);
     write_txn(c, a->txn);
     write_txn(c, txn);
@@ -315,7 +318,8 @@ static void depends(struct check *c, uint32_t from, uint32_t to, enum dependency
     graph_add(&c->graph, e);
 }
 
-/* Of those that no read shows nothing more is known than that they come after the others. */
+/* Adds the ww edges. An append that no read returned is only known to follow those that were
+ * read. */
 static void depend_versions(struct check *c)
 {
     for (uint32_t i = 0; i < c->h->appends; i++) {
@@ -365,9 +369,9 @@ static int moment_compare(const void *x, const void *y)
     return (a->txn > b->txn) - (a->txn < b->txn);
 }
 
-/* Of the transactions that have ended, the frontier keeps those after whose end none of the others
- * began: they overlap, so there are no more of them than clients. Who begins has an edge from each,
- * and the other edges follow. */
+/* Adds the rt edges. The frontier holds each finished transaction after whose end no other finished
+ * transaction began. These transactions overlap, so there is at most one per client. A starting
+ * transaction gets an edge from each of them, and all other rt edges follow by transitivity. */
 static void depend_time(struct check *c)
 {
     size_t bytes = (c->h->txns + 1) * sizeof(struct moment);
@@ -398,8 +402,9 @@ static void depend_time(struct check *c)
 
 /* ---- cycles ---- */
 
-/* An edge of a kind in `first`, and any others of those in `rest`: the first row that has a cycle
- * names it. What a row above has is not in those below, so that G2 has two rw at least. */
+/* Each row describes cycles with one edge of a kind in `first` and any number of edges of the kinds
+ * in `rest`. The first row that has a cycle names the anomaly. Because earlier rows take
+ * precedence, a G2 cycle has at least two rw edges. */
 static const struct {
     enum cycles_anomaly name;
     unsigned first, rest;

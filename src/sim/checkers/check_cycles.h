@@ -1,25 +1,25 @@
-/* Are transactions on lists strictly serializable? The judge of histories of appends and reads, as
- * Elle's (Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies from Experimental
- * Observations", VLDB 2020).
+/* Checks that a history of transactions that append to lists and read them is strictly
+ * serializable. The method is Elle's (Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies
+ * from Experimental Observations", VLDB 2020).
  *
- * No value is appended to a key twice, so whoever reads a list reads its history. The longest read
- * of a key gives the order of its versions, every other one must be a prefix of it, and from this
- * follows who depends on whom:
+ * No value is appended to a key twice, so a read of a list reveals the list's history. The longest
+ * read of a key gives the order of its versions, and every other read must be a prefix of it. This
+ * yields four kinds of dependency from a transaction A to a transaction B:
  *
- *   ww  its append is the next version's, after the other one's
- *   wr  it read a list whose last element is the other one's
- *   rw  it read a list that lacks the other one's append, which is the next version
- *   rt  it had ended before the other one began
+ *   ww  B appended the version that follows A's
+ *   wr  B read a list whose last element A appended
+ *   rw  A read a list that lacks B's append, which is the next version
+ *   rt  A ended before B began
  *
- * A transaction that was committed and whose append no read shows comes after all that are shown:
- * who read the longest list has not seen it. Dependencies of one serial order have no cycle. What
- * has one is named after the strongest guarantee that it breaks, with the kinds of the cycle's
- * edges: G0 (ww), G1c (ww, wr), G-single (one rw), G2 (several rw), and with "-realtime" if there
- * is no such cycle without rt (Adya 1999).
+ * A committed append that appears in no read is ordered after all appends that do appear, and after
+ * the readers of the longest list. The dependencies of a serial order have no cycle. A cycle is
+ * named by the kinds of its edges, after the most basic guarantee that it breaks (Adya 1999): G0
+ * (ww), G1c (ww and wr), G-single (one rw) or G2 (several rw). The suffix "-realtime" means that
+ * every such cycle needs an rt edge.
  *
- * What it accepts may still be wrong, for not every order can be seen; what it rejects is. A
- * transaction of unknown outcome counts as committed if something of it was read, and else is left
- * out; it has no end. */
+ * A rejected history is certainly wrong. An accepted history may still be wrong, because reads do
+ * not reveal every ordering. A transaction with an unknown outcome has no end time; it counts as
+ * committed if one of its appends was read, and is ignored otherwise. */
 #ifndef SYNOD_SIM_CHECKERS_CHECK_CYCLES_H
 #define SYNOD_SIM_CHECKERS_CHECK_CYCLES_H
 
@@ -27,34 +27,39 @@
 
 enum cycles_outcome {
     CYCLES_COMMITTED,
-    CYCLES_ABORTED, /* nothing of it was done, or ever will be */
+    CYCLES_ABORTED, /* the transaction had no effect and never will */
     CYCLES_UNKNOWN,
 };
 
 struct cycles_op {
     uint32_t key;
     bool append;
-    uint32_t value;         /* of an append: no other has it for this key */
-    const uint32_t *values; /* of a read: the list, from its first element */
+    uint32_t value;         /* for an append: the value, which must be unique within the key */
+    const uint32_t *values; /* for a read: the `count` elements of the list, from first to last */
     uint32_t count;
 };
 
 struct cycles_txn {
     uint32_t client;
     enum cycles_outcome outcome;
-    uint64_t call, ret; /* in any unit; equal times overlap; ret: not looked at if UNKNOWN */
+    /* Start and end time in any unit. Equal times count as overlapping. `ret` is ignored if the
+     * outcome is unknown. */
+    uint64_t call, ret;
     const struct cycles_op *op;
-    uint32_t ops; /* in their order; reads count only if COMMITTED */
+    /* Number of operations in `op`, which is in execution order. Reads count only if the
+     * transaction committed. */
+    uint32_t ops;
 };
 
 enum cycles_anomaly {
     CYCLES_NONE,
-    CYCLES_GARBAGE,   /* a read shows what nobody appended */
-    CYCLES_DUPLICATE, /* ... or an element twice */
-    CYCLES_INTERNAL,  /* ... or not what the transaction itself had read or appended before */
-    CYCLES_G1A,       /* ... or what an aborted transaction appended */
-    CYCLES_ORDER,     /* of two reads of a key neither is a prefix of the other */
-    CYCLES_G1B,       /* a read ends between two appends of another transaction */
+    CYCLES_GARBAGE,   /* a read returned a value that no transaction appended */
+    CYCLES_DUPLICATE, /* a read returned the same element twice */
+    CYCLES_INTERNAL,  /* a read contradicts the earlier reads or appends of its own transaction */
+    CYCLES_G1A,       /* a read returned a value that an aborted transaction appended */
+    CYCLES_ORDER,     /* neither of two reads of a key is a prefix of the other */
+    /* a read saw one append of another transaction but not its later append to that key */
+    CYCLES_G1B,
     CYCLES_G0,
     CYCLES_G1C,
     CYCLES_G_SINGLE,
@@ -70,12 +75,13 @@ const char *cycles_anomaly_name(enum cycles_anomaly a);
 struct cycles_history;
 struct cycles_history *cycles_new(void);
 void cycles_free(struct cycles_history *h);
-/* Copies all of it. Returns its number, by which cycles_check calls it: T0, T1, ... */
+/* Adds a deep copy of the transaction to the history. Returns its index, which cycles_check prints
+ * as T0, T1 and so on. */
 uint32_t cycles_add(struct cycles_history *h, const struct cycles_txn *t);
 
-/* The first anomaly that is found: those that reads show by themselves come before those that take
- * a cycle. `why` is cleared and says what it is: a sentence for each edge of the cycle, and its
- * transactions. */
+/* Returns the first anomaly found, or CYCLES_NONE. Anomalies that the reads show directly are
+ * reported before those that need a dependency cycle. Replaces the contents of `why` with an
+ * explanation: one sentence for each edge of the cycle, followed by the transactions involved. */
 enum cycles_anomaly cycles_check(const struct cycles_history *h, struct buf *why);
 
 #endif

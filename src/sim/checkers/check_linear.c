@@ -9,19 +9,19 @@
 
 /* ---- histories ---- */
 
-/* A value as the model holds it: numbers are numbers, so that they can be counted, and other bytes
- * are known by their index, so that values compare in one step. (A strict decimal is the only text
- * of its number.) */
+/* The model stores a number as an integer, so that it can be incremented, and any other value as
+ * the index of an interned string, so that values compare in one step. This is safe because strict
+ * decimal parsing accepts only one spelling of each number. */
 enum { ABSENT, NUMBER, TEXT };
 
 struct value {
     int64_t n; /* the number, or the index of the text; 0 if absent */
     uint32_t kind;
-    uint32_t text; /* index of the bytes as they were given; not part of the value */
+    uint32_t text; /* index of the original bytes, for printing; ignored in comparisons */
 };
 
 struct item {
-    uint32_t key, client; /* key: index of its text */
+    uint32_t key, client; /* key: index of the interned key name */
     uint8_t kind, outcome;
     struct value argument, expected, result;
     uint64_t call, ret;
@@ -30,7 +30,7 @@ struct item {
 struct text {
     struct buf bytes;
     uint32_t index;
-    struct text *next; /* with the same hash */
+    struct text *next; /* next string with the same hash */
 };
 
 struct check_history {
@@ -38,7 +38,7 @@ struct check_history {
     size_t count, capacity;
     struct text **texts;
     size_t text_count, text_capacity;
-    struct map text_of; /* by hash */
+    struct map text_of; /* maps a hash to a chain of struct text */
 };
 
 struct check_history *check_new(void)
@@ -59,7 +59,7 @@ void check_free(struct check_history *h)
     mem_free(h);
 }
 
-/* The index of a text; equal texts have one. */
+/* Interns a string and returns its index. Equal strings get the same index. */
 static uint32_t text_index(struct check_history *h, struct bytes bytes)
 {
     uint64_t hash = hash64(bytes, 0);
@@ -163,9 +163,9 @@ static bool is_flag(struct value v, bool flag)
     return v.kind == NUMBER && v.n == flag;
 }
 
-/* Does `op` at value `old` answer as recorded (any answer will do if `wildcard`)? *now: the value
- * after it. A count that would be an error leaves the value alone; only a wildcard can stand for
- * that. */
+/* Applies `op` to the value `old` and stores the new value in *now. Returns true if the recorded
+ * reply matches, or if `wildcard` is set. An increment that would fail leaves the value unchanged
+ * and matches only a wildcard. */
 static bool model_step(const struct item *op, bool wildcard, struct value old, struct value *now)
 {
     static const struct value absent = {0, ABSENT, 0};
@@ -197,7 +197,8 @@ static bool model_step(const struct item *op, bool wildcard, struct value old, s
     }
 }
 
-/* Does the recorded answer say that the operation changed nothing, wherever it is placed? */
+/* Returns true if the recorded reply proves that the operation changed nothing, wherever it is
+ * linearized. */
 static bool changes_nothing(const struct item *op)
 {
     switch (op->kind) {
@@ -215,26 +216,28 @@ static bool changes_nothing(const struct item *op)
 
 #define CACHE_BYTES_MAX ((size_t)256 << 20)
 
-/* A call or a return in the list of what is not linearized yet, in order of time. */
+/* A call or return in the time-ordered list of operations that are not linearized yet. */
 struct event {
     struct event *prev, *next;
-    struct event *match; /* of a call: its return, NULL if it has none; of a return: NULL */
+    struct event *match; /* for a call, its return if it has one; otherwise NULL */
     uint32_t op;
     bool is_call;
 };
 
-/* An operation of the key, in order of calls. Answered and unknown ones are counted apart: the sets
- * of the first are dense (all up to some point, then a few), those of the second sparse. */
+/* An operation on the key being checked, in call order. Completed and unknown operations are
+ * numbered separately, because the linearized set is dense for the former (a prefix plus a few
+ * more) and sparse for the latter. */
 struct op {
     const struct item *item;
-    bool known, no_change; /* idle: known, and its answer says that it changed nothing */
-    uint32_t rank;         /* among the known, or the unknown */
+    /* known: it completed; no_change: its reply proves that it changed nothing */
+    bool known, no_change;
+    uint32_t rank; /* index among the completed operations, or among the unknown ones */
 };
 
 struct frame {
     struct event *call;
     struct value before;
-    bool forced; /* by rule C1 */
+    bool forced; /* linearized by rule C1 */
 };
 
 struct set {
@@ -248,18 +251,20 @@ struct search {
     struct event *events;
     struct event head;
     struct frame *stack;
-    uint32_t depth, done; /* done: of the known */
-    struct set linear[2]; /* linearized: unknown, known */
+    uint32_t depth, done; /* done: number of completed operations that are linearized */
+    struct set linear[2]; /* linearized operations: [0] unknown, [1] completed */
     struct value value;
     uint64_t steps, budget;
 
-    uint64_t *hashes; /* the cache: open addressing, 0 free; `keys` has each key at offsets[i] */
+    /* The cache of visited states uses open addressing, and 0 marks a free slot. The key of slot i
+     * is in `keys` at offsets[i]. */
+    uint64_t *hashes;
     size_t *offsets;
     size_t cache_mask, cache_count;
     struct buf keys, key;
 
-    uint32_t best_done, best_depth; /* the longest order found: of this length */
-    uint32_t *best;                 /* its operations; NULL: not wanted */
+    uint32_t best_done, best_depth; /* size of the longest partial order found */
+    uint32_t *best; /* the operations of that order; NULL if no explanation is needed */
     struct value best_value;
 };
 
@@ -270,11 +275,13 @@ static int event_compare(const void *a, const void *b, void *ctx)
     uint64_t at = x->is_call ? ops[x->op].item->call : ops[x->op].item->ret;
     uint64_t bt = y->is_call ? ops[y->op].item->call : ops[y->op].item->ret;
     if (at != bt) return at < bt ? -1 : 1;
-    if (x->is_call != y->is_call) return x->is_call ? -1 : 1; /* equal times overlap */
+    /* equal times count as overlapping */
+    if (x->is_call != y->is_call) return x->is_call ? -1 : 1;
     return (x->op > y->op) - (x->op < y->op);
 }
 
-/* Takes the key's items up to the time `cut`: those that return later are pending then. */
+/* Loads the key's operations that were called by the time `until`. Those that return later are
+ * treated as having an unknown outcome. */
 static void search_ops(struct search *s, const struct item **items, uint32_t count, uint64_t until)
 {
     uint32_t rank[2] = {0, 0};
@@ -282,7 +289,7 @@ static void search_ops(struct search *s, const struct item **items, uint32_t cou
     for (uint32_t i = 0; i < count && items[i]->call <= until; i++) {
         bool known = items[i]->outcome == CHECK_OK && items[i]->ret <= until;
         if (!known && items[i]->kind == CHECK_READ)
-            continue; /* rule C2: it never changes anything */
+            continue; /* rule C2: a read never changes the state */
         s->ops[s->count++] =
             (struct op){items[i], known, known && changes_nothing(items[i]), rank[known]++};
     }
@@ -345,7 +352,8 @@ static void search_deinit(struct search *s)
 static void set_add(struct set *s, uint32_t i)
 {
     s->words[i / 64] |= (uint64_t)1 << i % 64;
-    while (s->words[s->first] == UINT64_MAX) s->first++; /* ends: the last word is never full */
+    /* terminates because the last word is never full */
+    while (s->words[s->first] == UINT64_MAX) s->first++;
     if (i / 64 > s->last) s->last = i / 64;
 }
 
@@ -419,8 +427,8 @@ static void cache_grow(struct search *s)
     s->cache_mask = mask;
 }
 
-/* Notes that `op` with value `now` after it is about to be tried. False: that set and value were
- * tried. */
+/* Records the search state that results from linearizing `op` with new value `now`. Returns false
+ * if that state was already visited. */
 static bool cache_add(struct search *s, const struct op *op, struct value now)
 {
     s->steps++;
@@ -435,8 +443,8 @@ static bool cache_add(struct search *s, const struct op *op, struct value now)
     if (!hash) hash = 1;
     size_t at = hash & s->cache_mask;
     for (; s->hashes[at]; at = (at + 1) & s->cache_mask) {
-        const uint8_t *old =
-            s->keys.data + s->offsets[at]; /* keys tell their own size: equal to it or not */
+        /* Keys encode their own length, so comparing this many bytes decides equality. */
+        const uint8_t *old = s->keys.data + s->offsets[at];
         if (s->hashes[at] == hash && s->keys.size - s->offsets[at] >= s->key.size &&
             memcmp(old, s->key.data, s->key.size) == 0)
             return false;
@@ -448,7 +456,7 @@ static bool cache_add(struct search *s, const struct op *op, struct value now)
     return true;
 }
 
-/* Rule C1, until it applies no more. */
+/* Applies rule C1 as often as possible. */
 static void linearize_forced(struct search *s)
 {
     struct event *e = s->head.next;
@@ -458,15 +466,16 @@ static void linearize_forced(struct search *s)
         if (op->no_change && model_step(op->item, false, s->value, &now)) {
             ASSERT(same(now, s->value));
             linearize(s, e, now, true);
-            e = s->head.next; /* its return may have been the first */
+            /* Restarts, because removing this operation's return may expose more calls. */
+            e = s->head.next;
         } else {
             e = e->next;
         }
     }
 }
 
-/* The next operation at or after `e` that may come next and was not tried, made so. False: none
- * before the first return. */
+/* Linearizes the first operation at or after `e` that is allowed next and leads to an unvisited
+ * state. Returns false if there is none before the first return. */
 static bool linearize_next(struct search *s, struct event *e)
 {
     for (; e && e->is_call; e = e->next) {
@@ -528,9 +537,9 @@ static int u64_compare(const void *a, const void *b)
     return (*x > *y) - (*x < *y);
 }
 
-/* The first return at which the history stops being linearizable. Beginnings of a linearizable
- * history are linearizable, so bisection finds it; what is too hard counts as linearizable, which
- * can only make the part longer. */
+/* Returns the time of the first return at which the history stops being linearizable. Bisection
+ * works because every prefix of a linearizable history is linearizable. A prefix that is too hard
+ * counts as linearizable, which can only lengthen the result. */
 static uint64_t shortest_failing_prefix(const struct item **items, uint32_t count, uint64_t budget)
 {
     uint64_t *returns = mem_alloc((count + 1) * sizeof *returns);
@@ -540,7 +549,7 @@ static uint64_t shortest_failing_prefix(const struct item **items, uint32_t coun
     qsort(returns, n, sizeof *returns, u64_compare);
 
     ASSERT(n > 0);
-    uint32_t lo = 0, hi = n - 1; /* returns[hi] is bad */
+    uint32_t lo = 0, hi = n - 1; /* the prefix up to returns[hi] is not linearizable */
     while (lo < hi) {
         uint32_t mid = lo + (hi - lo) / 2;
         if (check_prefix(items, count, returns[mid], budget) == CHECK_VIOLATION)
@@ -555,7 +564,7 @@ static uint64_t shortest_failing_prefix(const struct item **items, uint32_t coun
 
 #define LINES_MAX 64
 
-/* As the operation stands at the cut: pending if it is not known yet. */
+/* Prints an operation as of the end of the prefix, with an unknown outcome if it returned later. */
 static void explain_op(const struct check_history *h, const struct op *op, const char *lead,
                        struct buf *out)
 {
@@ -583,7 +592,8 @@ static void explain_order(const struct check_history *h, const struct search *s,
     uint32_t from = s->best_depth > 10 ? s->best_depth - 10 : 0, missing = 0;
 
     buf_printf(out,
-               "# The longest order found has %u of the %u that were answered; then the value is ",
+               "# The longest valid order found has %u of the %u completed operations; after it "
+               "the value is ",
                s->best_done, s->known);
     explain_value(h, s->best_value, out);
     buf_printf(out, ". It ends with:\n");
@@ -591,7 +601,7 @@ static void explain_order(const struct check_history *h, const struct search *s,
         placed[s->best[i]] = true;
         if (i >= from) explain_op(h, &s->ops[s->best[i]], "#   ", out);
     }
-    buf_printf(out, "# Answered, and with no place in it:\n");
+    buf_printf(out, "# Completed operations that do not fit into this order:\n");
     for (uint32_t i = 0; i < s->count && missing < 10; i++) {
         if (placed[i] || !s->ops[i].known) continue;
         explain_op(h, &s->ops[i], "#   ", out);
@@ -625,7 +635,7 @@ static int item_compare(const void *a, const void *b)
     const struct item *x = *(const struct item *const *)a, *y = *(const struct item *const *)b;
     if (x->key != y->key) return x->key < y->key ? -1 : 1;
     if (x->call != y->call) return x->call < y->call ? -1 : 1;
-    return (x > y) - (x < y); /* as added */
+    return (x > y) - (x < y); /* keeps insertion order */
 }
 
 enum check_verdict check_linearizable(const struct check_history *h, uint64_t budget,

@@ -1,52 +1,59 @@
-/* Is a history linearizable? The judge of recorded runs, of the simulator and of real processes.
+/* Checks whether a recorded history is linearizable. It is used for simulated runs and for
+ * histories from real processes.
  *
- * A history is a list of operations on keys: what a client asked, what it was told, and when it
- * asked and was told. Each key is judged by itself (linearizability is local: Herlihy and Wing
- * 1990) against one model, a register that is absent or holds bytes; bytes that are a decimal int64
- * can be counted. That covers string keys, counters, and each field of a hash taken as a key of its
- * own.
+ * A history is a list of operations on keys, each with its request, reply, call time and return
+ * time. Each key is checked separately, because linearizability is a local property (Herlihy and
+ * Wing 1990). The model is a register that is either absent or holds bytes; a value that is a
+ * decimal int64 can also be incremented. This covers string keys, counters, and hash fields treated
+ * as separate keys.
  *
- * The search is Wing and Gong's with Lowe's cache ("Testing for linearizability", 2017), as in
- * Porcupine: linearize any operation whose call no pending return precedes, step the model, go on;
- * at a return of an operation that is not linearized yet, go back; never visit a pair (set of
- * linearized operations, state) twice. Two rules cut the tree without changing the answer:
+ * The search is that of Wing and Gong with Lowe's cache ("Testing for linearizability", 2017), as
+ * in Porcupine. It linearizes any operation whose call precedes all remaining returns, applies it
+ * to the model, and continues. It backtracks on reaching the return of an operation that is not
+ * linearized yet. It never visits the same pair (set of linearized operations, state) twice. Two
+ * rules prune the search without changing the verdict:
  *
- *   C1  An answered operation whose answer says that it changed nothing (a read, a CAS that failed)
- * and is right now comes next: moved to here from later in any valid order, the order stays valid.
- * So it is never undone alone. (A write of the value that is there is no such operation: later it
- * may change something.) C2  An operation of unknown outcome is linearized only where it changes
- * the state: elsewhere it may as well be left for later, or never.
+ * C1. If a reply shows that an operation changed nothing (a read or a failed CAS) and is correct
+ *     for the current state, that operation is linearized next and never backtracked by itself.
+ *     Moving it forward to this point keeps any valid order valid. A write of the current value
+ *     does not qualify, because it could change the state at a later point.
+ * C2. An operation with an unknown outcome is linearized only where it changes the state. Anywhere
+ *     else it can be postponed or omitted.
  *
- * The problem is NP-complete; `budget` bounds the work, and the verdict TOO_HARD is neither a proof
- * nor a fault. */
+ * The problem is NP-complete, so `budget` bounds the work. The verdict CHECK_TOO_HARD proves
+ * neither correctness nor a violation. */
 #ifndef SYNOD_SIM_CHECKERS_CHECK_LINEAR_H
 #define SYNOD_SIM_CHECKERS_CHECK_LINEAR_H
 
 #include "base/buf.h"
 
 enum check_kind {
-    CHECK_READ,   /* -> value or nil */
-    CHECK_WRITE,  /* argument -> no result */
-    CHECK_PUT,    /* argument -> "1": it was absent, "0" (HSET) */
-    CHECK_CREATE, /* argument, if absent -> "1", else "0" (SETNX, HSETNX) */
-    CHECK_SWAP,   /* argument -> the old value or nil (GETSET) */
-    CHECK_CAS,    /* argument, if it is `expected` (which may be nil) -> "1", else "0" */
-    CHECK_DELETE, /* -> "1": it was there, "0" */
-    CHECK_TAKE,   /* deletes -> the old value or nil (GETDEL) */
-    CHECK_ADD,    /* argument: a number, absent counts as 0 -> the new value (INCRBY, HINCRBY) */
+    CHECK_READ,   /* returns the value or nil */
+    CHECK_WRITE,  /* stores the argument and has no result */
+    CHECK_PUT,    /* stores the argument; returns "1" if the key was absent, else "0" (HSET) */
+    CHECK_CREATE, /* stores the argument and returns "1" if the key was absent, else "0" (SETNX) */
+    CHECK_SWAP,   /* stores the argument; returns the old value or nil (GETSET) */
+    /* Stores the argument and returns "1" if the value equals `expected`, which may be nil.
+     * Otherwise returns "0". */
+    CHECK_CAS,
+    CHECK_DELETE, /* deletes the key; returns "1" if it existed, else "0" */
+    CHECK_TAKE,   /* deletes the key; returns the old value or nil (GETDEL) */
+    /* Adds the numeric argument and returns the new value. An absent key counts as 0 (INCRBY,
+     * HINCRBY). */
+    CHECK_ADD,
     CHECK_KINDS
 };
 
 enum check_outcome {
     CHECK_OK,
-    CHECK_UNKNOWN, /* no answer, or one that does not tell: it may have been done at any time after
-                      the call, or never */
+    /* There was no reply, or an inconclusive one. The operation may have taken effect at any time
+     * after its call, or never. */
+    CHECK_UNKNOWN,
 };
-/* An operation known not to be done (an error that says so) is no part of a history: do not add it.
- */
+/* An argument or result of an operation: either nil or a byte string. */
 
 struct check_value {
-    bool present; /* false: nil */
+    bool present; /* false for nil */
     struct bytes bytes;
 };
 #define CHECK_NIL ((struct check_value){false, {NULL, 0}})
@@ -56,14 +63,18 @@ static inline struct check_value check_value(struct bytes bytes)
     return (struct check_value){true, bytes};
 }
 
+/* One operation of a history. Do not add an operation that is known to have had no effect, such as
+ * one that the server rejected. */
 struct check_op {
     struct bytes key;
     uint32_t client;
     uint8_t kind, outcome;
-    struct check_value argument, expected,
-        result; /* those that the kind does not have are not looked at; nor `result` if UNKNOWN */
-    uint64_t call, ret; /* in any one unit; ret >= call, not looked at if UNKNOWN. Equal times count
-                           as overlapping */
+    /* Values that the operation's kind does not use are ignored. So is `result` if the outcome is
+     * unknown. */
+    struct check_value argument, expected, result;
+    /* Call and return time in any one unit, with ret >= call. Equal times count as overlapping.
+     * `ret` is ignored if the outcome is unknown. */
+    uint64_t call, ret;
 };
 
 enum check_verdict { CHECK_LINEARIZABLE, CHECK_VIOLATION, CHECK_TOO_HARD };
@@ -72,38 +83,44 @@ struct check_history;
 
 struct check_history *check_new(void);
 void check_free(struct check_history *h);
-/* Copies all bytes. In any order. False: the operation makes no sense (ret < call, an argument
- * missing, ADD of no number) and is not in. */
+/* Adds a deep copy of `op` to the history; operations may be added in any order. Returns false and
+ * adds nothing if the operation is malformed: ret < call, a missing argument, or an ADD whose
+ * argument is not a number. */
 bool check_add(struct check_history *h, const struct check_op *op);
 size_t check_count(const struct check_history *h);
-/* The i-th operation added; its bytes are borrowed until the next change. */
+/* Returns the i-th operation added. Its bytes are borrowed until the history next changes. */
 struct check_op check_get(const struct check_history *h, size_t i);
 
-#define CHECK_BUDGET ((uint64_t)4000000) /* steps a key; some seconds at most */
+/* default limit on search steps per key, which takes a few seconds at most */
+#define CHECK_BUDGET ((uint64_t)4000000)
 
-/* Judges every key. `explanation` (may be NULL) is cleared and says, for the first key that is
- * wrong, the shortest part of its history that is, in the text format; or which key was too hard. A
- * violation of one key outweighs another that is too hard. */
+/* Checks every key, with at most `budget` search steps for each. A violation on one key takes
+ * precedence over CHECK_TOO_HARD on another. Unless `explanation` is NULL, its contents are
+ * replaced by the shortest non-linearizable prefix of the first failing key's history, in the text
+ * format below, or by the name of a key that was too hard. */
 enum check_verdict check_linearizable(const struct check_history *h, uint64_t budget,
                                       struct buf *explanation);
 
-/* ---- the text format: one operation a line ----
+/* The text format of a history has one operation per line:
  *
  *     CALL RETURN CLIENT KIND KEY [ARGUMENT [EXPECTED]] -> RESULT
  *
  *     120 180 3 write k hello -> ok
  *     130 150 1 cas k new old -> 1
- *     140 - 2 add k 1 -> ?              unknown outcome
+ *     140 - 2 add k 1 -> ?              (unknown outcome)
  *     190 195 1 read "two words" -> nil
  *
- * Kinds: read write put create swap cas delete take add. CALL and RETURN are unsigned numbers,
- * values are words of letters, digits and
- * _.:{}+- or are quoted, with \" \\ \n \r \t \xHH inside; nil, ok, - and -> mean themselves only
- * when quoted. Empty lines and those that start with # are skipped. */
+ * KIND is read, write, put, create, swap, cas, delete, take or add. CALL and RETURN are unsigned
+ * numbers. A value is either a word of letters, digits and _.:{}+- or a quoted string with the
+ * escapes \" \\ \n \r \t \xHH. The words nil, ok, - and -> are literal values only when quoted.
+ * Empty lines and lines that start with # are skipped.
+ *
+ * The next two functions append one operation, or a whole history, to `out` in this format. */
 void check_write_op(const struct check_op *op, struct buf *out);
 void check_write(const struct check_history *h, struct buf *out);
-/* Adds the operations of `text`. False: `error` says what is wrong in which line; what came before
- * that line was added. */
+/* Parses `text` and adds its operations to the history. On a malformed line, returns false and
+ * appends the line number and the problem to `error`; the operations before that line remain
+ * added. */
 bool check_read(struct check_history *h, struct bytes text, struct buf *error);
 
 #endif

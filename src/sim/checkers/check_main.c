@@ -1,8 +1,9 @@
-/* synod-check [--budget STEPS] FILE...: are these histories (in the text format of check_linear.h;
- * - is the standard input) linearizable?
- *
- * Exit status: 0 all are, 1 one is not (the shortest part that shows it is printed), 2 wrong usage
- * or a malformed file, 3 no verdict within the budget. */
+/* synod-check [--budget STEPS] FILE... checks whether histories in the text format of
+ * check_linear.h are linearizable. The file name - means standard input. The exit status is:
+ * - 0 if all histories are linearizable;
+ * - 1 if one is not, in which case its shortest failing prefix is printed;
+ * - 2 for wrong usage or a malformed file;
+ * - 3 if the step budget ran out before a verdict. */
 #include "sim/checkers/check_linear.h"
 
 #include <errno.h>
@@ -53,10 +54,11 @@ static int check_file(const char *path, uint64_t budget)
     return status;
 }
 
-/* One file's fault outweighs another's doubt. */
+/* Combines two exit statuses. A violation outranks a malformed file, which outranks a missing
+ * verdict. */
 static int worse(int a, int b)
 {
-    static const int rank[] = {0, 3, 2, 1}; /* by exit status */
+    static const int rank[] = {0, 3, 2, 1}; /* indexed by exit status */
     return rank[a] > rank[b] ? a : b;
 }
 

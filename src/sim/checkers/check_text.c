@@ -1,4 +1,4 @@
-/* The text format of histories (check_linear.h). */
+/* Writes and parses the text format of histories, which check_linear.h describes. */
 #include "base/assert.h"
 #include "sim/checkers/check_linear.h"
 
@@ -7,7 +7,7 @@
 static const char *const kind_names[CHECK_KINDS] = {"read", "write",  "put",  "create", "swap",
                                                     "cas",  "delete", "take", "add"};
 
-/* Arguments that stand in the line. */
+/* Returns the number of arguments that follow the key for this kind of operation. */
 static int kind_arguments(uint8_t kind)
 {
     if (kind == CHECK_READ || kind == CHECK_DELETE || kind == CHECK_TAKE) return 0;
@@ -95,20 +95,20 @@ void check_write(const struct check_history *h, struct buf *out)
     }
 }
 
-/* ---- reading ---- */
+/* ---- parsing ---- */
 
-#define WORDS_MAX 9 /* of a line: cas has as many */
+#define WORDS_MAX 9 /* words in the longest line, a cas */
 
 struct word {
-    size_t at, size; /* in `bytes` of the line */
+    size_t at, size; /* location in the line's `bytes` */
     bool quoted;
 };
 
 struct line {
-    struct buf bytes; /* the words without quotes */
+    struct buf bytes; /* the words, unquoted and concatenated */
     struct word words[WORDS_MAX];
     uint32_t count;
-    const char *problem; /* NULL: nothing */
+    const char *problem; /* description of a syntax error, or NULL */
 };
 
 static int hex_digit(uint8_t c)
@@ -118,7 +118,8 @@ static int hex_digit(uint8_t c)
     return c >= 'A' && c <= 'F' ? c - 'A' + 10 : -1;
 }
 
-/* One escaped character behind the backslash at *i; moves *i to its last byte. */
+/* Decodes the escape sequence whose backslash is at *i, and moves *i to its last byte. Returns
+ * false if the sequence is invalid. */
 static bool read_escape(struct bytes line, size_t *i, struct buf *out)
 {
     if (*i + 1 >= line.size) return false;
@@ -140,7 +141,8 @@ static bool read_escape(struct bytes line, size_t *i, struct buf *out)
     return true;
 }
 
-/* A quoted word whose opening quote is at `i`. Returns where it goes on behind it, 0: malformed. */
+/* Decodes the quoted word whose opening quote is at `i`. Returns the offset after the closing
+ * quote, or 0 if the word is malformed. */
 static size_t read_quoted(struct bytes line, size_t i, struct buf *out)
 {
     for (i++; i < line.size && line.data[i] != '"'; i++) {
@@ -175,7 +177,7 @@ static void read_words(struct bytes line, struct line *l)
         if (w->quoted) {
             i = read_quoted(line, i, &l->bytes);
             if (i == 0 || (i < line.size && !is_blank(line.data[i]))) {
-                l->problem = "a quoted word that does not end, or an escape that is none";
+                l->problem = "unterminated quoted word or invalid escape sequence";
                 return;
             }
         } else {
@@ -220,27 +222,28 @@ static const char *read_op(const struct line *l, struct check_op *op)
     *op = (struct check_op){.kind = CHECK_KINDS};
     if (l->count < 7) return "too few words";
     bool pending = word_is(l, 1, "-");
-    if (!word_number(l, 0, UINT64_MAX, &op->call)) return "the time of the call is no number";
+    if (!word_number(l, 0, UINT64_MAX, &op->call)) return "the call time is not a number";
     if (!pending && !word_number(l, 1, UINT64_MAX, &op->ret))
-        return "the time of the return is no number and not -";
-    if (!word_number(l, 2, UINT32_MAX, &client)) return "the client is no number";
+        return "the return time must be a number or -";
+    if (!word_number(l, 2, UINT32_MAX, &client)) return "the client is not a number";
     op->client = (uint32_t)client;
     for (uint8_t k = 0; k < CHECK_KINDS; k++)
         if (word_is(l, 3, kind_names[k])) op->kind = k;
-    if (op->kind == CHECK_KINDS) return "an operation of no known kind";
+    if (op->kind == CHECK_KINDS) return "unknown kind of operation";
 
     int arguments = kind_arguments(op->kind);
     uint32_t arrow = 5 + (uint32_t)arguments;
     if (!word_is(l, arrow, "->") || l->count != arrow + 2)
-        return "arguments or result missing, or too many";
+        return "wrong number of arguments, or '-> RESULT' is missing";
     op->key = word_bytes(l, 4);
     if (arguments > 0) op->argument = word_value(l, 5);
     if (arguments > 1) op->expected = word_value(l, 6);
     if (word_is(l, arrow + 1, "?") != pending)
-        return "a pending operation has - for its return and ? for its result";
+        return "an operation with an unknown outcome needs both - as its return time and ? as its "
+               "result";
     op->outcome = pending ? CHECK_UNKNOWN : CHECK_OK;
     if (op->kind == CHECK_WRITE && !pending && !word_is(l, arrow + 1, "ok"))
-        return "the result of a write is ok";
+        return "the result of a write must be ok";
     op->result = word_value(l, arrow + 1);
     return NULL;
 }
@@ -261,7 +264,7 @@ bool check_read(struct check_history *h, struct bytes text, struct buf *error)
         if (!problem && l.count) {
             problem = read_op(&l, &op);
             if (!problem && !check_add(h, &op))
-                problem = "it returns before its call, or its argument is none";
+                problem = "the return time precedes the call time, or the argument is invalid";
         }
         at += size + 1;
     }

@@ -1,13 +1,13 @@
-/* The ring as a whole: what the map says, what may be lost without harm, and whether in the end
- * everybody is where the map wants it. */
+/* Checks on the cluster as a whole: finds the newest cluster map, decides whether the fault budget
+ * allows a node to lose its data, and verifies at the end of a run that all replicas are where the
+ * map places them. */
 #include "ring/ring.h"
 #include "sim/members.h"
 
 #include <inttypes.h>
 
-/* ---- the map ---- */
+/* ---- cluster map and fault budget ---- */
 
-/* The node whose map is the newest; NULL: nobody has one that was agreed. */
 struct node *members_newest_map(const struct sim *s)
 {
     struct node *best = NULL;
@@ -23,7 +23,7 @@ struct node *members_newest_map(const struct sim *s)
     return best;
 }
 
-/* Was the group merged into another, as anybody knows? */
+/* Returns true if any running node's cluster map shows that the group was merged into another. */
 static bool is_merged_away(const struct sim *s, uint32_t group)
 {
     struct ring_row row;
@@ -35,7 +35,6 @@ static bool is_merged_away(const struct sim *s, uint32_t group)
     return false;
 }
 
-/* The newest configuration of a group that anybody ever saw; NULL: none. */
 const struct paxos_config *members_newest_config(const struct sim *s, uint32_t group,
                                                  uint64_t *position)
 {
@@ -50,7 +49,8 @@ const struct paxos_config *members_newest_config(const struct sim *s, uint32_t g
     return best ? &best->config : NULL;
 }
 
-/* Its replica has a state, and the node was not given up since it last had everything. */
+/* Returns true if the replica has a complete state and its node has not been declared dead since it
+ * was last up to date. */
 static bool replica_is_dependable(const struct sim *s, uint32_t group, const struct paxos_member *p)
 {
     for (uint32_t i = 0; i < s->nodes; i++) {
@@ -62,9 +62,9 @@ static bool replica_is_dependable(const struct sim *s, uint32_t group, const str
     return false;
 }
 
-/* Where a witness votes: can each other voter with data go on without node `id`, with what the
- * witness's log has? Not if it is being copied to, or was given up (docs/concepts/guarantees.md).
- */
+/* For a group with a witness, returns true if every other data replica could recover from the
+ * witness's log after node `id` is lost. A replica cannot do so while it installs a snapshot or
+ * after it was declared dead (docs/concepts/guarantees.md). */
 static bool witness_suffices(const struct sim *s, uint32_t group, const struct paxos_config *c,
                              uint16_t id)
 {
@@ -92,8 +92,9 @@ static bool config_tolerates_loss(const struct sim *s, uint32_t group, const str
     return !in || (voters >= 3 && !lost && witness_suffices(s, group, c, id));
 }
 
-/* The configuration that a member's replica goes on from: the one that it is at, or, if it is down,
- * that it has on its disk (seed 43000378). False: it has none. */
+/* Stores in `out` the configuration that the member's replica would continue from: its current one
+ * if the node is running, or else the one on its disk (found by seed 43000378). Returns false if
+ * there is none. */
 static bool effective_config(const struct member *m, uint32_t group,
                              const struct paxos_config *newest, struct paxos_config *out)
 {
@@ -120,10 +121,10 @@ bool member_store_is_intact(struct member *m)
     return true;
 }
 
-/* May the member's data be lost for good? Not before the cluster is founded, which needs every
- * node; and in no group that would have lost two of its members, or has fewer than three that vote,
- * by the newest configuration and by those that its replicas are at: whoever knows of the newest
- * may be the one that is lost, and the others go on from the one before it (seed 3200272). */
+/* No data may be lost before bootstrap completes, because bootstrap needs every initial node.
+ * Afterwards, each of the member's groups must have at least three voters and no other lost member.
+ * This must hold for the newest configuration and for every configuration that a replica still
+ * uses, because the lost node may be the only one that has the newest (found by seed 3200272). */
 bool members_may_lose(struct sim *s, const struct member *m)
 {
     struct paxos_config at;
@@ -145,7 +146,7 @@ bool members_may_lose(struct sim *s, const struct member *m)
     return true;
 }
 
-/* ---- the end ---- */
+/* ---- convergence at the end of a run ---- */
 
 static struct member *member_of_id(struct sim *s, uint16_t id)
 {
@@ -158,9 +159,9 @@ struct convergence {
     struct sim *s;
     struct node *map;
     struct ring_settings settings;
-    uint32_t serving; /* nodes that take data */
-    bool enough;      /* with a witness to break a tie, if there is one: for all replicas wanted */
-    uint32_t slots;   /* that are somebody's */
+    uint32_t serving; /* number of nodes that accept data replicas */
+    bool enough; /* those nodes, plus a tie-breaking witness, suffice for the replication factor */
+    uint32_t slots; /* number of slots that belong to a group */
     char *why;
     size_t size;
 };
@@ -191,8 +192,9 @@ static void count_serving(struct convergence *t)
     t->enough = t->serving + tie >= t->settings.replicas;
 }
 
-/* Somebody who is gone, or is to go, holds nothing, if there are enough others. Who is down keeps
- * its place for the grace time, which may be longer than any run. */
+/* Returns true if the node may still have replicas in a converged cluster. A dead or draining node
+ * may keep them only if there are too few other nodes. A node that is down keeps them until the
+ * dead-node timeout, which may be longer than the run. */
 static bool may_keep_replicas(const struct convergence *t, uint16_t node)
 {
     uint8_t state = state_of(t, node);
@@ -214,18 +216,21 @@ static bool replica_converged(struct convergence *t, const struct ring_group *ro
         return NOT_CONVERGED(t, "group %u: the member on node id %u has role %u", row->id, p->node,
                              p->role);
     if (p->role == PAXOS_WITNESS && t->serving >= t->settings.replicas)
-        return NOT_CONVERGED(t, "group %u has a witness, and needs none", row->id);
-    if (!m || m->damaged) return true; /* lost: it counts as down */
+        return NOT_CONVERGED(t, "group %u still has a witness although there are enough data nodes",
+                             row->id);
+    if (!m || m->damaged) return true; /* a node that lost its data counts as down */
     if (!node_group(m->node, row->id, &v) || v.replica != p->replica || v.installing)
-        return NOT_CONVERGED(t, "group %u: node %u has no replica %u of it, or none that is whole",
-                             row->id, m->host + 1, p->replica);
+        return NOT_CONVERGED(
+            t, "group %u: node %u lacks replica %u or is still installing its snapshot", row->id,
+            m->host + 1, p->replica);
     if (v.applied != c->last)
-        return NOT_CONVERGED(t, "group %u: node %u has applied %" PRIu64 " of %" PRIu64, row->id,
-                             m->host + 1, v.applied, c->last);
+        return NOT_CONVERGED(t,
+                             "group %u: node %u has applied up to position %" PRIu64 " of %" PRIu64,
+                             row->id, m->host + 1, v.applied, c->last);
     if (v.slot_lo != row->slot_lo || v.slot_hi != row->slot_hi)
-        return NOT_CONVERGED(t, "group %u: node %u has slots [%u, %u), the map says [%u, %u)",
-                             row->id, m->host + 1, v.slot_lo, v.slot_hi, row->slot_lo,
-                             row->slot_hi);
+        return NOT_CONVERGED(
+            t, "group %u: node %u has slots [%u, %u), but the cluster map has [%u, %u)", row->id,
+            m->host + 1, v.slot_lo, v.slot_hi, row->slot_lo, row->slot_hi);
     return true;
 }
 
@@ -238,34 +243,37 @@ static bool group_converged(struct convergence *t, uint32_t g)
     const struct ring_group *r = &row.group;
     if (ring_is_merged_away(r)) return true;
     if (ring_group_is_changing(r))
-        return NOT_CONVERGED(
-            t,
-            "group %u is in state %u, with %u targets, to split off group %u, to take "
-            "over %u, or to be (%u, %" PRIu64 ")",
-            g, r->state, r->target_count, r->split_id, r->merge_id, r->merging, r->sealed);
+        return NOT_CONVERGED(t,
+                             "group %u is still changing (state %u, %u move targets, split child "
+                             "%u, merging in group %u, merge state %u, sealed at %" PRIu64 ")",
+                             g, r->state, r->target_count, r->split_id, r->merge_id, r->merging,
+                             r->sealed);
     if (!c || r->config_position != position)
-        return NOT_CONVERGED(
-            t, "group %u: its configuration is of position %" PRIu64 ", the map says %" PRIu64, g,
-            position, r->config_position);
+        return NOT_CONVERGED(t,
+                             "group %u: its configuration is from position %" PRIu64
+                             ", but the cluster map has position %" PRIu64,
+                             g, position, r->config_position);
     if (t->enough && c->count != t->settings.replicas)
-        return NOT_CONVERGED(t, "group %u has %u members, %u are wanted, %u nodes serve", g,
-                             c->count, t->settings.replicas, t->serving);
+        return NOT_CONVERGED(
+            t, "group %u has %u members, but the replication factor is %u and %u nodes are serving",
+            g, c->count, t->settings.replicas, t->serving);
     for (int i = 0; i < c->count; i++)
         if (!replica_converged(t, r, &c->member[i])) return false;
     t->slots += (uint32_t)(r->slot_hi - r->slot_lo);
     return true;
 }
 
-/* Its copy of the map is the newest, row by row. */
+/* Returns true if the member has the newest version of this cluster map row. */
 static bool has_newest_row(struct convergence *t, const struct member *m, uint8_t type, uint32_t id)
 {
     struct ring_row newest, here;
     if (!node_ring_row(t->map, type, id, &newest)) return true;
     uint64_t epoch = node_ring_row(m->node, type, id, &here) ? ring_row_epoch(&here) : 0;
     if (epoch == ring_row_epoch(&newest)) return true;
-    return NOT_CONVERGED(
-        t, "node %u has row %c%u of the map as of epoch %" PRIu64 ", it is of epoch %" PRIu64,
-        m->host + 1, type, id, epoch, ring_row_epoch(&newest));
+    return NOT_CONVERGED(t,
+                         "node %u has cluster map row %c%u at epoch %" PRIu64
+                         ", but the newest is at epoch %" PRIu64,
+                         m->host + 1, type, id, epoch, ring_row_epoch(&newest));
 }
 
 static bool has_newest_map(struct convergence *t, const struct member *m)
@@ -277,7 +285,8 @@ static bool has_newest_map(struct convergence *t, const struct member *m)
     return has_newest_row(t, m, RING_ROW_SETTINGS, 0);
 }
 
-/* Nobody has what is not its own, and who was removed has ended. */
+/* Checks a running node: it has joined and was not removed, its store is intact, its cluster map is
+ * current, and it has no leftover replicas. */
 static bool member_converged(struct convergence *t, struct member *m)
 {
     struct node_group_view v;
@@ -285,12 +294,12 @@ static bool member_converged(struct convergence *t, struct member *m)
     if (!m->id || state_of(t, m->id) == RING_NODE_FREE)
         return NOT_CONVERGED(t, "node %u has not joined", m->host + 1);
     if (state_of(t, m->id) == RING_NODE_REMOVED)
-        return NOT_CONVERGED(t, "node %u was removed, and is still there", m->host + 1);
+        return NOT_CONVERGED(t, "node %u was removed but is still running", m->host + 1);
     if (state_of(t, m->id) != RING_NODE_SERVING && state_of(t, m->id) != RING_NODE_DRAINING)
-        return NOT_CONVERGED(t, "node %u is there, the map says %s", m->host + 1,
-                             ring_node_state_name(state_of(t, m->id)));
+        return NOT_CONVERGED(t, "node %u is running, but its state in the cluster map is %s",
+                             m->host + 1, ring_node_state_name(state_of(t, m->id)));
     if (!member_store_is_intact(m))
-        return NOT_CONVERGED(t, "node %u has something that it cannot read", m->host + 1);
+        return NOT_CONVERGED(t, "node %u has not repaired its corrupt store", m->host + 1);
     if (!has_newest_map(t, m)) return false;
     for (uint32_t g = 0; g < t->s->groups; g++) {
         const struct paxos_config *c = members_newest_config(t->s, g, NULL);
@@ -298,18 +307,18 @@ static bool member_converged(struct convergence *t, struct member *m)
         if (!node_group(m->node, g, &v)) continue;
         for (int i = 0; c && i < c->count; i++) member |= c->member[i].replica == v.replica;
         if (!member)
-            return NOT_CONVERGED(t, "node %u has still replica %u of group %u, which is no member",
-                                 m->host + 1, v.replica, g);
+            return NOT_CONVERGED(
+                t, "node %u still has replica %u of group %u, which is no longer a member",
+                m->host + 1, v.replica, g);
     }
     return true;
 }
 
-/* Everybody is where the map wants it, and has everything. */
 bool members_converged(struct sim *s, char *why, size_t size)
 {
     struct convergence t = {.s = s, .map = members_newest_map(s), .why = why, .size = size};
     struct ring_row row;
-    if (!t.map) return NOT_CONVERGED(&t, "no map of the cluster was agreed");
+    if (!t.map) return NOT_CONVERGED(&t, "no running node has a committed cluster map");
     (void)node_ring_row(t.map, RING_ROW_SETTINGS, 0, &row);
     t.settings = row.settings;
     count_serving(&t);
@@ -317,5 +326,7 @@ bool members_converged(struct sim *s, char *why, size_t size)
         if (!group_converged(&t, g)) return false;
     for (uint32_t i = 0; i < s->nodes; i++)
         if (s->member[i].state == MEMBER_UP && !member_converged(&t, &s->member[i])) return false;
-    return t.slots == SLOT_COUNT ? true : NOT_CONVERGED(&t, "%u slots are somebody's", t.slots);
+    return t.slots == SLOT_COUNT
+               ? true
+               : NOT_CONVERGED(&t, "the groups cover %u slots instead of 16384", t.slots);
 }

@@ -23,7 +23,7 @@ void graph_deinit(struct graph *g)
     *g = (struct graph){0};
 }
 
-/* ---- components ---- */
+/* ---- strongly connected components ---- */
 
 static void edges_sort(struct graph *g)
 {
@@ -36,13 +36,14 @@ static void edges_sort(struct graph *g)
     g->edge = sorted;
 }
 
-/* Nodes are numbered as they are met; `low` is the least number that a node is known to reach among
- * those that are of no component yet. */
+/* State of Tarjan's algorithm. Nodes are numbered in visiting order. `low` is the lowest number
+ * that a node is known to reach among the nodes that have no component yet. */
 struct visit {
     struct graph *g;
-    uint32_t *number, *low; /* [node]; number 0: not met yet */
-    size_t *next;           /* [node]: the edge to follow next */
-    uint32_t *open, *path;  /* met, and of no component yet; from the root to here */
+    uint32_t *number, *low; /* per node; number 0 means unvisited */
+    size_t *next;           /* per node: the next edge to follow */
+    /* open: visited nodes without a component; path: from the root to the current node */
+    uint32_t *open, *path;
     uint32_t opens, depth, visited;
     bool cyclic;
 };
@@ -114,13 +115,14 @@ bool graph_components(struct graph *g)
 struct search {
     const struct graph *g;
     unsigned rest;
-    uint32_t round;           /* of this search */
-    uint32_t *seen;           /* [node]: the last round that came here */
-    uint32_t *length, *queue; /* [node]: of the way here */
-    size_t *by;               /* [node]: the edge by which it came */
+    uint32_t round;           /* number of the current search */
+    uint32_t *seen;           /* per node: the last round that reached it */
+    uint32_t *length, *queue; /* length: per node, its distance from the start */
+    size_t *by;               /* per node: the edge through which it was reached */
 };
 
-/* The length of the shortest way, if it is below `bound`; else 0. Breadth first. */
+/* Searches breadth first. Returns the length of the shortest path if it is below `bound`, and
+ * otherwise 0. */
 static uint32_t search_path(struct search *s, uint32_t from, uint32_t to, uint32_t bound)
 {
     const struct graph *g = s->g;
@@ -145,7 +147,7 @@ static uint32_t search_path(struct search *s, uint32_t from, uint32_t to, uint32
     return 0;
 }
 
-/* The edge `first`, and the way back that was just found. */
+/* Stores the cycle that consists of the edge `first` and the return path that was just found. */
 static void cycle_take(const struct search *s, const struct graph_edge *first, uint32_t path_length,
                        struct graph_edge *cycle)
 {

@@ -1,5 +1,5 @@
-/* Dependencies between transactions, and the shortest cycles among them. Pure but for memory;
- * nothing recurs, so that long histories need no deep stack. */
+/* A graph of dependencies between transactions, with a search for its shortest cycles. The module
+ * performs no I/O. It uses no recursion, so that long histories do not need a deep stack. */
 #ifndef SYNOD_SIM_CHECKERS_CYCLES_GRAPH_H
 #define SYNOD_SIM_CHECKERS_CYCLES_GRAPH_H
 
@@ -7,38 +7,42 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* Why `from` comes before `to`. Sets of them are sums. */
+/* The reason why transaction `from` must precede transaction `to`. The values are bit flags, and a
+ * set of kinds is their bitwise OR. */
 enum dependency {
-    DEPENDS_WW = 1, /* it wrote the version before */
-    DEPENDS_WR = 2, /* it wrote what the other one read */
-    DEPENDS_RW = 4, /* it read, and did not see what the other one wrote */
-    DEPENDS_RT = 8, /* it had ended before the other one began */
+    DEPENDS_WW = 1, /* `from` wrote the version that precedes the one that `to` wrote */
+    DEPENDS_WR = 2, /* `to` read a value that `from` wrote */
+    DEPENDS_RW = 4, /* `from` read the key and did not see the write of `to` */
+    DEPENDS_RT = 8, /* `from` ended before `to` began */
 };
 
 struct graph_edge {
     uint32_t from, to;
     uint8_t kind;
-    uint32_t key, value, before; /* RT: none. WW: `before` is what `from` wrote */
+    /* The append that causes the edge; unused for DEPENDS_RT. For DEPENDS_WW, `before` is the value
+     * that `from` wrote. */
+    uint32_t key, value, before;
 };
 
-/* {.nodes = n} has no edges. */
+/* A directed graph. The initializer {.nodes = n} gives a graph with n nodes and no edges. */
 struct graph {
     uint32_t nodes;
-    struct graph_edge *edge; /* by graph_components: in the order of `from` */
+    struct graph_edge *edge; /* graph_components sorts the edges by `from` */
     size_t edges, capacity;
-    size_t *start;       /* [node], [nodes]: its first edge */
-    uint32_t *component; /* [node]: nodes that reach each other have the same one */
+    size_t *start;       /* index of each node's first edge; start[nodes] is the number of edges */
+    uint32_t *component; /* per node: id of its strongly connected component */
 };
 
 void graph_add(struct graph *g, struct graph_edge edge);
 void graph_deinit(struct graph *g);
 
-/* Tarjan's strongly connected components (1972). True: there is a cycle. Once, after all edges. */
+/* Computes the strongly connected components (Tarjan 1972) and returns true if the graph has a
+ * cycle. Call it exactly once, after adding all edges. */
 bool graph_components(struct graph *g);
 
-/* The shortest cycle of an edge of a kind in `first` and any number of those in `rest`, into
- * cycle[] (room for as many as there are nodes), each edge's `to` being the next one's `from`.
- * Returns its length; 0: there is none. */
+/* Finds the shortest cycle that has one edge of a kind in `first` and any number of edges of the
+ * kinds in `rest`. Stores the edges in path order in `cycle`, which needs space for g->nodes edges.
+ * Returns the length, or 0 if there is no such cycle. Call graph_components first. */
 uint32_t graph_shortest_cycle(const struct graph *g, unsigned first, unsigned rest,
                               struct graph_edge *cycle);
 

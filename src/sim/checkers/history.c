@@ -1,4 +1,4 @@
-/* Recording, and the way to the checker. */
+/* Records client operations and converts them for the linearizability checker (check_linear.h). */
 #include "sim/checkers/history.h"
 
 #include "base/assert.h"

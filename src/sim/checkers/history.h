@@ -1,7 +1,7 @@
-/* What clients asked of single values, and what they were told.
- *
- * An object is one value that lives by itself: a string key, or a field of a hash. It is absent or
- * holds a number. Times are a count of calls and returns in the order in which they happened. */
+/* Records the operations that simulated clients perform on single values, for the linearizability
+ * check at the end of a run. An object is one independent value: a string key or a hash field. It
+ * is either absent or holds a number. Time is a logical clock that advances with every call and
+ * return. */
 #ifndef SYNOD_SIM_CHECKERS_HISTORY_H
 #define SYNOD_SIM_CHECKERS_HISTORY_H
 
@@ -13,27 +13,29 @@
 #define HISTORY_PENDING     UINT64_MAX
 
 enum history_kind {
-    HISTORY_READ,    /* -> value or nil */
-    HISTORY_WRITE,   /* arg */
-    HISTORY_PUT,     /* arg -> 1: it was absent; 0: it was there (HSET) */
-    HISTORY_CREATE,  /* arg, if absent -> 1, else 0 (SETNX) */
-    HISTORY_SWAP,    /* arg -> old value or nil */
-    HISTORY_COMPARE, /* arg, if it holds `expect` -> 1, else 0 */
-    HISTORY_DELETE,  /* -> 1: it was there; else 0 */
-    HISTORY_TAKE,    /* delete -> old value or nil */
-    HISTORY_ADD,     /* arg, absent counts as 0 -> new value */
+    HISTORY_READ,    /* returns the value or nil */
+    HISTORY_WRITE,   /* stores arg */
+    HISTORY_PUT,     /* stores arg; returns 1 if the object was absent, else 0 (HSET) */
+    HISTORY_CREATE,  /* stores arg and returns 1 if the object was absent, else returns 0 (SETNX) */
+    HISTORY_SWAP,    /* stores arg; returns the old value or nil */
+    HISTORY_COMPARE, /* stores arg and returns 1 if the value equals `expect`, else returns 0 */
+    HISTORY_DELETE,  /* deletes the object; returns 1 if it existed, else 0 */
+    HISTORY_TAKE,    /* deletes the object; returns the old value or nil */
+    HISTORY_ADD,     /* adds arg, counting an absent object as 0; returns the new value */
 };
 
 enum history_outcome {
-    HISTORY_UNKNOWN, /* no answer: it may have been done, at any time after the call, or never */
+    /* No conclusive reply arrived. The operation may take effect at any time after its call, or
+     * never. */
+    HISTORY_UNKNOWN,
     HISTORY_DONE,
-    HISTORY_REJECTED, /* said to be not done */
+    HISTORY_REJECTED, /* the reply guarantees that the operation had no effect */
 };
 
 struct history_op {
     uint32_t object, client;
     uint8_t kind, outcome;
-    bool nil; /* the answer was nil */
+    bool nil; /* the result was nil */
     int64_t arg, expect;
     int64_t result;
     uint64_t call, ret;
@@ -47,15 +49,16 @@ struct history {
 };
 
 void history_deinit(struct history *h);
-/* Returns the op's index. */
+/* Records the start of an operation and returns its index for history_return. */
 size_t history_call(struct history *h, struct history_op op);
+/* Records the outcome and result of the operation with this index. */
 void history_return(struct history *h, size_t index, enum history_outcome outcome, bool nil,
                     int64_t result);
 
 struct buf;
-/* True: for each object there is an order of its ops, each between its call and its return, in
- * which every answer is right. Else `why` has the part that is wrong. *hard: could not be told for
- * one (which counts as true). */
+/* Returns true if the history of every object is linearizable. Otherwise writes the failing part to
+ * `why`. Sets *hard if the search budget ran out for some object, which does not count as a
+ * failure. */
 bool history_check(const struct history *h, struct buf *why, bool *hard);
 
 #endif

@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
-/* ---- what is asked for ---- */
+/* ---- job definitions ---- */
 
 #define SUMS                                                                                       \
     "local function sum(key, values, emit) local s = 0 for v in values do s = s + v end "          \
@@ -61,7 +61,7 @@ uint32_t jobs_plan_args(struct jobs_plan *p, const char *word[JOBS_ARGS_MAX])
     return count;
 }
 
-/* ---- what was found ---- */
+/* ---- input records ---- */
 
 struct record {
     struct bytes key, type, value;
@@ -181,7 +181,7 @@ bool jobs_expected(const struct jobs_plan *p, const struct jobs_records *r, stru
         count_in(rows, BYTES("n"), 1);
     }
     while (p->kind != JOBS_TASKS && record_next(&all, &record)) {
-        if (bytes_equal(record.type, BYTES("stream"))) continue; /* jobs leave them out */
+        if (bytes_equal(record.type, BYTES("stream"))) continue; /* jobs skip streams */
         if (p->kind == JOBS_FAILING && record.key.data[0] == (uint8_t)p->failing_letter)
             return false;
         count_record(p, &record, rows);
@@ -197,20 +197,20 @@ bool jobs_rows_equal(const struct jobs_rows *got, const struct jobs_rows *expect
         const struct jobs_row *is = jobs_rows_find(expected, bytes_str(row->key));
         bool first = jobs_rows_find(got, bytes_str(row->key)) == row;
         if (is && first && strcmp(row->value, is->value) == 0) continue;
-        snprintf(why, size, "it gives %s as %s%s, a count by hand %s", row->key, row->value,
-                 first ? "" : " (again)", is ? is->value : "nothing");
+        snprintf(why, size, "the result for %s is %s%s, but the reference model expects %s",
+                 row->key, row->value, first ? "" : " (again)", is ? is->value : "nothing");
         return false;
     }
     for (uint32_t i = 0; i < expected->count; i++) {
         if (jobs_rows_find(got, bytes_str(expected->row[i].key))) continue;
-        snprintf(why, size, "it lacks %s, which is %s", expected->row[i].key,
+        snprintf(why, size, "the result lacks %s, whose expected value is %s", expected->row[i].key,
                  expected->row[i].value);
         return false;
     }
     return true;
 }
 
-/* ---- failing ---- */
+/* ---- acceptable failures ---- */
 
 static bool has(struct bytes text, const char *word)
 {
@@ -220,18 +220,18 @@ static bool has(struct bytes text, const char *word)
 bool jobs_may_fail(uint32_t conditions, struct bytes reason)
 {
     static const struct {
-        uint32_t conditions; /* any of these is enough */
+        uint32_t conditions; /* any one of these conditions explains the error */
         const char *text;
     } may[] = {
         {JOBS_HIT_FAILING_KEY, "planted"},
         {JOBS_FAULTS | JOBS_DROPPED, "no node has the job's snapshot any more"},
-        {JOBS_FAULTS | JOBS_DROPPED, "there is no snapshot of that id (any more)"},
-        {JOBS_FAULTS, "the snapshot's row could not be read"},
+        {JOBS_FAULTS | JOBS_DROPPED, "there is no snapshot with that id"},
+        {JOBS_FAULTS, "the snapshot's metadata could not be read"},
         {JOBS_FAULTS, "group 0 does not answer"},
         {JOBS_FAULTS, "the snapshot cannot be read"},
         {JOBS_FAULTS, "the storage engine failed to read the snapshot"},
         {JOBS_FAULTS, "cannot reach node"},
-        {JOBS_FAULTS, "the output of a map task was lost again and again"},
+        {JOBS_FAULTS, "the output of a map task was lost too many times"},
         {JOBS_FAULTS, "ERR there are 32 snapshots"},
         {JOBS_FAULTS, "the disk of this node is nearly full"},
         {JOBS_FAULTS, "TRYAGAIN"},

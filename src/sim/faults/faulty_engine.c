@@ -1,4 +1,5 @@
-/* A member's engine: the twin in memory, which counts, and what a disk may do to it. */
+/* The storage engine of a simulated node. It wraps the in-memory engine, counts operations for
+ * coverage, and injects disk faults. */
 #include "sim/members.h"
 
 #include <errno.h>
@@ -13,7 +14,7 @@ static enum engine_result faulty_engine_get(struct engine *e, struct bytes key, 
 {
     struct faulty_engine *h = faulty_engine_of(e);
     enum engine_result r = h->inner->ops->get(h->inner, key, block, value);
-    h->s->result->cover.misses += r == ENGINE_MISS;
+    h->s->result->cover.cache_misses += r == ENGINE_MISS;
     return r;
 }
 
@@ -23,7 +24,8 @@ static enum engine_result faulty_engine_get_at(struct engine *e, const struct en
     return faulty_engine_of(e)->inner->ops->get_at(faulty_engine_of(e)->inner, at, key, value);
 }
 
-/* The inner iterator does not know its engine: this one does. */
+/* Wraps an iterator together with its operations, because the inner iterator does not refer to its
+ * engine. */
 struct faulty_engine_iter {
     struct engine_iter *inner;
     const struct engine_ops *ops;
@@ -48,7 +50,7 @@ static enum engine_result faulty_engine_iter_new(struct engine *e, struct bytes 
     struct faulty_engine *h = faulty_engine_of(e);
     struct engine_iter *inner = NULL;
     enum engine_result r = h->inner->ops->iter_new(h->inner, lo, hi, reverse, block, &inner);
-    h->s->result->cover.misses += r == ENGINE_MISS;
+    h->s->result->cover.cache_misses += r == ENGINE_MISS;
     *out = iter_wrap(h, inner);
     return r;
 }
@@ -92,11 +94,12 @@ static void faulty_engine_iter_free(struct engine_iter *it)
     mem_free(it);
 }
 
-/* The first failed write of the store ends the program at once (store/rocks_fs.h, INV-FS-1), and
- * whoever opens the store next finds what was under way, all of it or nothing. */
+/* Simulates a failed write in the store. As with RocksDB, the first failed write ends the process
+ * immediately (store/rocks_fs.h, INV-FS-1), and after a restart the ingest in progress is either
+ * complete or absent. */
 static int faulty_engine_fail_fatally(struct faulty_engine *h, struct engine_source *source)
 {
-    SIM_COUNT(h->s, store_ended);
+    SIM_COUNT(h->s, store_fatal_errors);
     if (prng_chance(&h->s->random, 500000)) (void)engine_ingest(h->inner, source);
     h->m->may_exit = true;
     member_fatal(h->m, "the store cannot write");
@@ -124,12 +127,12 @@ static uint64_t faulty_engine_scrub(struct engine *e, uint64_t *place, uint64_t 
     return faulty_engine_of(e)->inner->ops->scrub(faulty_engine_of(e)->inner, place, rate, damage);
 }
 
-/* As with RocksDB, which does it when it is opened the next time, and takes nothing before that. */
+/* Mimics RocksDB, which performs a repair when it is next opened and rejects ingests until then. */
 static int faulty_engine_repair(struct engine *e, struct engine_source *source)
 {
     int error = faulty_engine_ingest(e, source);
     if (error) return error;
-    SIM_COUNT(faulty_engine_of(e)->s, mends);
+    SIM_COUNT(faulty_engine_of(e)->s, store_repairs);
     faulty_engine_of(e)->awaits_reopen = true;
     return 1;
 }

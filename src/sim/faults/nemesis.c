@@ -1,9 +1,10 @@
-/* The nemesis: what goes wrong, when, and for how long.
+/* The nemesis injects faults. Each seed chooses which kinds of faults occur and how often. This is
+ * swarm testing: a few kinds at a time expose bugs that all kinds together would mask. A lasting
+ * fault schedules a task that ends it.
  *
- * Each seed draws which kinds of faults there are and how often each comes (a swarm: few kinds at a
- * time find what all at once hide). A fault that lasts is a task with an end. The budget: at most a
- * minority of the members loses its data for good (one in a run), all else ends, so a majority is
- * well in the end and every failure is a bug. */
+ * The fault budget allows at most a minority of a group's members to lose their data permanently
+ * (one member per group), and every other fault ends. A healthy majority therefore remains, and
+ * every failed run indicates a bug. */
 #include "sim/faults/nemesis.h"
 
 #include "ring/slot.h"
@@ -19,18 +20,19 @@ enum fault_family {
 struct fault_kind {
     const char *name;
     uint8_t family;
-    uint32_t chance_ppm;  /* that a seed has it */
-    uint32_t interval_ms; /* mean; a seed draws a third to three times as much */
+    uint32_t chance_ppm; /* probability that a seed uses this fault */
+    /* typical interval; each seed draws its mean from a third to three times this */
+    uint32_t interval_ms;
     uint32_t nodes_min;
     void (*inject)(struct nemesis *n);
 };
 
-/* ---- tasks ---- */
+/* ---- scheduled tasks ---- */
 
 static void task_due(void *ctx)
 {
     struct task *t = ctx;
-    if (!t->done) t->run(t); /* else healing came first */
+    if (!t->done) t->run(t); /* nemesis_heal may have run the task early */
     list_remove(&t->in_nemesis);
     mem_free(t);
 }
@@ -44,7 +46,7 @@ void nemesis_after(struct nemesis *n, uint64_t delay, void (*run)(struct task *t
     world_after(n->s->w, delay, task_due, t);
 }
 
-/* Small ends first: most faults are short, some outlast every timeout. */
+/* Draws the duration of a fault. Most faults are short, but some outlast every timeout. */
 static uint64_t duration(struct nemesis *n)
 {
     static const uint64_t upto_ms[] = {50, 200, 700, 700, 2000, 5000};
@@ -81,13 +83,13 @@ static bool disk_is_full(const struct member *m)
     return world_disk(m->s->w, m->host)->taken > 0;
 }
 
-/* From now on blocking writes are whole again. */
+/* Stops injecting crashes into blocking writes. */
 static void write_crashes_end(struct task *t)
 {
     world_disk(t->n->s->w, t->a)->crash_in_write_ppm = 0;
 }
 
-/* Some write of its store, if there is one before it is started anew. */
+/* Makes some future write of the member's store fail. The next restart disarms the fault. */
 static void arm_store_failure(struct nemesis *n, struct member *m)
 {
     m->engine.fail_ppm = (uint32_t)draw(n, 100000, 1000000);
@@ -116,13 +118,14 @@ static void restart(struct task *t)
     if (m->killed_in_write) {
         SIM_COUNT(s, crash_in_recovery);
     } else if (m->may_exit) {
-        world_log(s->w, m->host, "is started again");
+        world_log(s->w, m->host, "failed to start because of an injected fault; retrying");
     } else if (m->damaged) {
         SIM_COUNT(s, refused_starts);
         m->state = MEMBER_LOST;
         return;
     } else if (!disk_is_full(m)) {
-        sim_fail(s, SIM_UNEXPECTED_EXIT, "node %u does not start: %s", m->host + 1,
+        sim_fail(s, SIM_UNEXPECTED_EXIT,
+                 "node %u failed to start although no injected fault explains it: %s", m->host + 1,
                  m->exit_message);
         return;
     }
@@ -137,8 +140,9 @@ void nemesis_restart(struct nemesis *n, struct member *m, uint64_t delay)
     nemesis_after(n, delay, restart, m->host, 0, 0);
 }
 
-/* A node ended by itself. With damage on its disk that nothing else explains it noticed later than
- * at its start; a disk that also fails to write is no reason to give it up. */
+/* If a node with a damaged disk exits and no other fault explains the exit, the node has detected
+ * the damage after startup, and the member is lost. An exit caused by an injected write error only
+ * leads to a restart. */
 void nemesis_on_node_exit(struct nemesis *n, struct member *m)
 {
     bool rolled_back = strstr(m->exit_message, "starts again, and waits"),
@@ -176,7 +180,8 @@ static void inject_power(struct nemesis *n)
     kill(n, any_up(n), WORLD_POWER);
 }
 
-/* The crash comes within some hundred microseconds to milliseconds of a start. */
+/* Crashes a node shortly after its start, within a few hundred microseconds to milliseconds. a:
+ * host; b: the start number to crash; c: nonzero for a power loss. */
 static void crash_now(struct task *t)
 {
     struct member *m = &t->n->s->member[t->a];
@@ -190,7 +195,7 @@ static void inject_crash_in_recovery(struct nemesis *n)
     struct member *m = any_up(n);
     if (!m) return;
     kill(n, m, WORLD_EXIT);
-    /* its next life, and the one after it, are short */
+    /* Schedules crashes for the next three starts. */
     uint64_t at = draw_ms(n, 1, 400);
     for (uint32_t life = 1; life <= 3; life++) {
         nemesis_after(n, at, crash_now, m->host, m->start_count + life, (uint32_t)draw(n, 0, 1));
@@ -231,7 +236,7 @@ static void inject_stop(struct nemesis *n)
     nemesis_graceful_restart(n, m);
 }
 
-/* ---- time ---- */
+/* ---- pauses and clocks ---- */
 
 static void inject_pause(struct nemesis *n)
 {
@@ -251,12 +256,12 @@ static void inject_wall_clock_jump(struct nemesis *n)
 
 static void clock_rate(struct nemesis *n, uint32_t host, int32_t ppm)
 {
-    world_log(n->s->w, host, "clock at %+d ppm", ppm);
+    world_log(n->s->w, host, "clock drift set to %+d ppm", ppm);
     world_set_rate(n->s->w, host, ppm);
 }
 
-/* One clock drifts anywhere within the bound; or a leader's is as slow as may be and all others as
- * fast. */
+/* Either sets one clock to a random drift within the bound, or makes a leader's clock as slow as
+ * allowed and all other clocks as fast as allowed. */
 static void inject_clock_drift(struct nemesis *n)
 {
     struct sim *s = n->s;
@@ -313,21 +318,22 @@ void nemesis_block_link_for(struct nemesis *n, uint32_t from, uint32_t to, uint6
     nemesis_after(n, time, link_block_ends, from, to, 0);
 }
 
-/* Long enough, mostly, for the others to elect somebody, and often short enough for the old
- * leader's lease to be of interest. */
+/* The duration is usually long enough for the other replicas to elect a leader, and often short
+ * enough for the old leader's lease to matter. */
 uint64_t nemesis_election_time(struct nemesis *n)
 {
     uint64_t both = n->s->knobs.lease_ms + n->s->knobs.election_ms;
     return draw_ms(n, both / 2, 3 * both);
 }
 
-/* Between two sets of nodes; one_way: 0 both ways, 1 from the first set, 2 to it. */
+/* Partitions the hosts in the bit mask `first` from the other nodes. `one_way` is 0 to block both
+ * directions, 1 to block traffic from `first`, and 2 to block traffic to it. */
 static void partition_for(struct nemesis *n, uint32_t first, uint32_t one_way, uint64_t time)
 {
-    world_log(n->s->w, n->s->clients_host, "partition of %x, %s, for %u ms", first,
+    world_log(n->s->w, n->s->clients_host, "partitioning hosts with mask %x, %s, for %u ms", first,
               one_way == 0   ? "both ways"
-              : one_way == 1 ? "not heard"
-                             : "deaf",
+              : one_way == 1 ? "outgoing only"
+                             : "incoming only",
               (unsigned)(time / MILLISECOND));
     for (uint32_t i = 0; i < n->s->nodes; i++)
         for (uint32_t j = 0; j < n->s->nodes; j++) {
@@ -345,8 +351,8 @@ static void partition(struct nemesis *n, uint32_t first, uint32_t one_way)
 static void inject_partition(struct nemesis *n)
 {
     SIM_COUNT(n->s, partition);
-    if (draw(n, 0, 3) == 0 &&
-        n->s->nodes >= 3) { /* one link cut: a bridge of three, or a hole in a ring */
+    /* Blocks a single link, so that its two ends can reach each other only through other nodes. */
+    if (draw(n, 0, 3) == 0 && n->s->nodes >= 3) {
         uint32_t i = (uint32_t)draw(n, 0, n->s->nodes - 1), j = (i + 1) % n->s->nodes;
         uint64_t time = duration(n);
         nemesis_block_link_for(n, i, j, time);
@@ -362,7 +368,8 @@ static void inject_one_way(struct nemesis *n)
     partition(n, (uint32_t)draw(n, 1, (1u << n->s->nodes) - 2), (uint32_t)draw(n, 1, 2));
 }
 
-/* Is there a partition already? Then one more makes no new situation, only a longer outage. */
+/* Callers skip a second partition, because it would only lengthen the outage without creating a new
+ * situation. */
 bool nemesis_has_partition(const struct nemesis *n)
 {
     for (uint32_t i = 0; i < n->s->nodes; i++)
@@ -379,7 +386,7 @@ static void inject_isolate_leader(struct nemesis *n)
     partition_for(n, 1u << m->host, (uint32_t)draw(n, 0, 2), nemesis_election_time(n));
 }
 
-/* Links go one by one and come back in another order. */
+/* Blocks a random set of links and restores them one by one in random order. */
 static void inject_swizzle(struct nemesis *n)
 {
     SIM_COUNT(n->s, swizzle);
@@ -389,7 +396,9 @@ static void inject_swizzle(struct nemesis *n)
             if (i != j && draw(n, 0, 1)) nemesis_block_link_for(n, i, j, draw(n, 1, span));
 }
 
-/* Longer than any lease. Half of the time what the others would say on waking is held back too. */
+/* Pauses a node for about as long as a failover takes, which can outlast its lease. Half of the
+ * time the node also stays partitioned after it resumes, so that it does not learn of the new
+ * leader. */
 static void inject_pause_long(struct nemesis *n)
 {
     struct member *m = draw(n, 0, 3) ? nemesis_leader(n) : any_up(n);
@@ -405,12 +414,12 @@ static void inject_client_partition(struct nemesis *n)
 {
     uint32_t node = (uint32_t)draw(n, 0, n->s->nodes - 1), clients = n->s->clients_host;
     uint64_t time = duration(n);
-    SIM_COUNT(n->s, client_cut);
+    SIM_COUNT(n->s, client_partition);
     if (draw(n, 0, 2)) nemesis_block_link_for(n, node, clients, time);
     if (draw(n, 0, 2)) nemesis_block_link_for(n, clients, node, time);
 }
 
-/* As it is where no fault is; clients are near. */
+/* Restores a link's normal latency and bandwidth. Links to the clients always have low latency. */
 static void link_reset(struct sim *s, uint32_t from, uint32_t to)
 {
     struct world_link *l = world_link(s->w, from, to);
@@ -512,7 +521,7 @@ static void inject_disk_error(struct nemesis *n)
     if (!m) return;
     SIM_COUNT(n->s, disk_error);
     m->may_exit = true;
-    world_disk(n->s->w, m->host)->error_ppm = 1000000; /* until it is started anew */
+    world_disk(n->s->w, m->host)->error_ppm = 1000000; /* lasts until the node restarts */
 }
 
 static void disk_full_ends(struct task *t)
@@ -564,20 +573,19 @@ static void inject_cache_misses(struct nemesis *n)
 {
     struct member *m = draw(n, 0, 2) ? nemesis_leader(n) : any_up(n);
     if (!m) return;
-    SIM_COUNT(n->s, miss_storm);
+    SIM_COUNT(n->s, cache_miss_storm);
     engine_mem_set_miss(m->engine.inner, (uint32_t)draw(n, 10000, 1000000), draw(n, 1, UINT32_MAX));
     nemesis_after(n, duration(n), misses_end, m->host, 0, 0);
 }
 
-/* Somebody whose data may be lost for good. */
 struct member *nemesis_victim(struct nemesis *n)
 {
     struct member *m = any_up(n);
     return m && !m->damaged && members_may_lose(n->s, m) ? m : NULL;
 }
 
-/* It reads all of its store, which finds what no client asks for; in each life until all is well.
- */
+/* Starts a scrub every second, across restarts, until the store is repaired. A scrub reads the
+ * whole store and so finds corruption that no client request touches. */
 static void scrub_until_intact(struct task *t)
 {
     struct sim *s = t->n->s;
@@ -591,16 +599,18 @@ static void scrub_until_intact(struct task *t)
     nemesis_after(t->n, SECOND, scrub_until_intact, m->host, 0, 0);
 }
 
-/* The store has rows that it cannot read any more. Clients or the scrub meet them first. */
+/* Makes a range of rows in a member's store unreadable. Either a client request or the scrub finds
+ * the corruption first. */
 static void inject_store_corruption(struct nemesis *n)
 {
     uint8_t lo[2], hi[2];
     struct member *m = nemesis_victim(n);
-    uint64_t from = draw(n, 0, 2) ? draw(n, 0, SLOT_COUNT - 1) : 0; /* the map is in slot 0 */
+    /* slot 0 holds the cluster map */
+    uint64_t from = draw(n, 0, 2) ? draw(n, 0, SLOT_COUNT - 1) : 0;
     be16_put(lo, (uint16_t)from);
     be16_put(hi, (uint16_t)draw(n, from + 1, SLOT_COUNT));
     if (!m || !engine_mem_corrupt(m->disk, bytes_of(lo, 2), bytes_of(hi, 2))) return;
-    SIM_COUNT(n->s, rot);
+    SIM_COUNT(n->s, store_corruption);
     m->store_corrupt = true;
     nemesis_after(n, draw(n, 0, 1) ? draw_ms(n, 0, 500) : draw_ms(n, 2000, 8000),
                   scrub_until_intact, m->host, 0, 0);
@@ -617,13 +627,13 @@ static void inject_damage(struct nemesis *n)
         SIM_COUNT(n->s, damage);
         n->s->lost_ids |= 1ull << m->id;
         m->damaged = true;
-        world_log(n->s->w, m->host, "damage: %s", description);
+        world_log(n->s->w, m->host, "disk damaged: %s", description);
     }
     nemesis_restart(n, m, duration(n));
 }
 
-/* A copy is made while it runs, some time before it is started anew; later it takes the place of
- * its disk. That loses as much as damage does, and is harder to see. */
+/* Replaces a member's disk with a copy that was saved before its last restart. This loses data as
+ * corruption does, but is harder to detect. a: host; b: remaining retries. */
 static void try_disk_rollback(struct task *t)
 {
     struct nemesis *n = t->n;
@@ -635,7 +645,7 @@ static void try_disk_rollback(struct task *t)
         return;
     }
     if (!may) return;
-    SIM_COUNT(n->s, set_back);
+    SIM_COUNT(n->s, disk_rollback);
     member_kill(m, draw(n, 0, 1) ? WORLD_POWER : WORLD_EXIT);
     member_roll_back_disk(m);
     nemesis_restart(n, m, duration(n));
@@ -656,7 +666,7 @@ static void inject_disk_rollback(struct nemesis *n)
     nemesis_after(n, draw_ms(n, 500, 4000), try_disk_rollback, m->host, 10, 0);
 }
 
-/* ---- nodes that come and go ---- */
+/* ---- membership changes ---- */
 
 static struct member *any_of(struct nemesis *n, enum member_state state)
 {
@@ -668,7 +678,7 @@ static struct member *any_of(struct nemesis *n, enum member_state state)
     return NULL;
 }
 
-/* A spare one, or one that was removed before, which comes back with an empty disk. */
+/* Joins a spare node, or a previously removed one, with an empty disk. */
 static void inject_join(struct nemesis *n)
 {
     struct member *m = any_of(n, MEMBER_IDLE);
@@ -679,8 +689,8 @@ static void inject_join(struct nemesis *n)
     nemesis_restart(n, m, draw_ms(n, 0, 100));
 }
 
-/* Its disk is replaced, and whoever did that knows what to do: the node joins anew, while the
- * others may think it alive. */
+/* Replaces a member's disk and follows the documented procedure: the node joins as a new member,
+ * while the others may still consider the old one alive. */
 static void inject_wipe(struct nemesis *n)
 {
     struct member *m = nemesis_victim(n);
@@ -695,28 +705,28 @@ static void inject_replace_lost_node(struct nemesis *n)
 {
     struct member *m = any_of(n, MEMBER_LOST);
     if (!m) return;
-    SIM_COUNT(n->s, repairs);
+    SIM_COUNT(n->s, lost_nodes_replaced);
     member_wipe(m);
     nemesis_restart(n, m, draw_ms(n, 0, 1000));
 }
 
-/* Away for about as long as the others wait for it. */
+/* Keeps a node down for a time on the order of the dead-node timeout. */
 static void inject_long_outage(struct nemesis *n)
 {
     struct member *m = any_up(n);
     if (!m) return;
-    SIM_COUNT(n->s, missed);
+    SIM_COUNT(n->s, long_outage);
     member_kill(m, draw(n, 0, 1) ? WORLD_POWER : WORLD_EXIT);
     nemesis_restart(n, m, draw_ms(n, 2000, 3500 + n->s->knobs.dead_node_timeout_ms + 3000));
 }
 
-/* ---- the swarm ---- */
+/* ---- fault selection ---- */
 
 static const struct fault_kind kinds[FAULTS] = {
     [FAULT_CRASH] = {"crash", FAMILY_CRASH, 600000, 3000, 1, inject_crash},
     [FAULT_CRASH_ALL] = {"crash-all", FAMILY_CRASH, 250000, 7000, 1, inject_crash_all},
     [FAULT_POWER] = {"power", FAMILY_CRASH, 300000, 5000, 1, inject_power},
-    [FAULT_CRASH_IN_RECOVERY] = {"recovery", FAMILY_CRASH, 300000, 5000, 1,
+    [FAULT_CRASH_IN_RECOVERY] = {"crash-in-recovery", FAMILY_CRASH, 300000, 5000, 1,
                                  inject_crash_in_recovery},
     [FAULT_STOP] = {"stop", FAMILY_CRASH, 200000, 6000, 1, inject_stop},
     [FAULT_PAUSE] = {"pause", FAMILY_CLOCK, 400000, 1500, 1, inject_pause},
@@ -724,33 +734,36 @@ static const struct fault_kind kinds[FAULTS] = {
     [FAULT_PARTITION] = {"partition", FAMILY_NET, 400000, 3000, 2, inject_partition},
     [FAULT_ONE_WAY] = {"one-way", FAMILY_NET, 350000, 3000, 2, inject_one_way},
     [FAULT_ISOLATE_LEADER] = {"isolate-leader", FAMILY_NET, 500000, 2000, 2, inject_isolate_leader},
-    [FAULT_LEASE_AMNESIA] = {"betrayal", FAMILY_NET, 300000, 2500, 3, inject_lease_amnesia},
+    [FAULT_LEASE_AMNESIA] = {"lease-amnesia", FAMILY_NET, 300000, 2500, 3, inject_lease_amnesia},
     [FAULT_STALE_LOG] = {"stale-log", FAMILY_NET, 800000, 1000, 3, inject_stale_log},
     [FAULT_SWIZZLE] = {"swizzle", FAMILY_NET, 200000, 5000, 2, inject_swizzle},
-    [FAULT_CLIENT_PARTITION] = {"client-cut", FAMILY_NET, 250000, 4000, 1, inject_client_partition},
+    [FAULT_CLIENT_PARTITION] = {"client-partition", FAMILY_NET, 250000, 4000, 1,
+                                inject_client_partition},
     [FAULT_SLOW_LINK] = {"slow-link", FAMILY_NET, 300000, 2500, 1, inject_slow_link},
     [FAULT_FRAMES] = {"frames", FAMILY_NET, 500000, 2000, 2, inject_frame_faults},
     [FAULT_RESET] = {"reset", FAMILY_NET, 400000, 1500, 1, inject_reset},
-    [FAULT_WALL_CLOCK_JUMP] = {"wall", FAMILY_CLOCK, 300000, 3000, 1, inject_wall_clock_jump},
-    [FAULT_CLOCK_DRIFT] = {"rate", FAMILY_CLOCK, 500000, 2500, 1, inject_clock_drift},
+    [FAULT_WALL_CLOCK_JUMP] = {"wall-clock-jump", FAMILY_CLOCK, 300000, 3000, 1,
+                               inject_wall_clock_jump},
+    [FAULT_CLOCK_DRIFT] = {"clock-drift", FAMILY_CLOCK, 500000, 2500, 1, inject_clock_drift},
     [FAULT_STALL] = {"stall", FAMILY_CLOCK, 250000, 4000, 1, inject_stall},
     [FAULT_DISK_STALL] = {"disk-stall", FAMILY_DISK, 300000, 4000, 1, inject_disk_stall},
     [FAULT_DISK_SLOW] = {"disk-slow", FAMILY_DISK, 300000, 3000, 1, inject_disk_slow},
     [FAULT_DISK_ERROR] = {"disk-error", FAMILY_DISK, 250000, 5000, 1, inject_disk_error},
     [FAULT_DISK_FULL] = {"disk-full", FAMILY_DISK, 200000, 5000, 1, inject_disk_full},
     [FAULT_INGEST_FULL] = {"ingest-full", FAMILY_DISK, 200000, 4000, 1, inject_ingest_full},
-    [FAULT_CACHE_MISSES] = {"misses", FAMILY_DISK, 400000, 1500, 1, inject_cache_misses},
+    [FAULT_CACHE_MISSES] = {"cache-misses", FAMILY_DISK, 400000, 1500, 1, inject_cache_misses},
     [FAULT_DAMAGE] = {"damage", FAMILY_DISK, 150000, 4000, 3, inject_damage},
     [FAULT_FORMAT] = {"format", FAMILY_DISK, 250000, 4000, 3, inject_format},
-    [FAULT_DISK_ROLLBACK] = {"set-back", FAMILY_DISK, 350000, 3000, 3, inject_disk_rollback},
+    [FAULT_DISK_ROLLBACK] = {"disk-rollback", FAMILY_DISK, 350000, 3000, 3, inject_disk_rollback},
     [FAULT_JOIN] = {"join", FAMILY_MEMBERSHIP, 800000, 3000, 1, inject_join},
     [FAULT_WIPE] = {"wipe", FAMILY_MEMBERSHIP, 400000, 6000, 1, inject_wipe},
-    [FAULT_REPLACE_LOST_NODE] = {"repair", FAMILY_MEMBERSHIP, 700000, 2000, 1,
+    [FAULT_REPLACE_LOST_NODE] = {"replace-lost-node", FAMILY_MEMBERSHIP, 700000, 2000, 1,
                                  inject_replace_lost_node},
-    [FAULT_LONG_OUTAGE] = {"missed", FAMILY_MEMBERSHIP, 400000, 6000, 1, inject_long_outage},
+    [FAULT_LONG_OUTAGE] = {"long-outage", FAMILY_MEMBERSHIP, 400000, 6000, 1, inject_long_outage},
     [FAULT_LAST_COPY] = {"last-copy", FAMILY_MEMBERSHIP, 500000, 5000, 3, inject_last_copy},
     [FAULT_STORE_ERROR] = {"store-error", FAMILY_DISK, 300000, 4000, 1, inject_store_error},
-    [FAULT_STORE_CORRUPTION] = {"rot", FAMILY_DISK, 300000, 4000, 3, inject_store_corruption},
+    [FAULT_STORE_CORRUPTION] = {"store-corruption", FAMILY_DISK, 300000, 4000, 3,
+                                inject_store_corruption},
 };
 
 static void schedule_fire(void *ctx)
@@ -796,7 +809,7 @@ struct nemesis *nemesis_new(struct sim *s)
     return n;
 }
 
-/* What is there all the time, a little. */
+/* Sets the base latencies and the mild network faults that last for the whole fault phase. */
 static void set_background_faults(struct nemesis *n)
 {
     struct sim *s = n->s;
@@ -847,7 +860,8 @@ static bool join_target_is_unusable(const struct member *m)
     return true;
 }
 
-/* Who asks somebody that cannot let it in asks another, as long as there is somebody. */
+/* Every 2 s, restarts each joining node whose contact cannot admit it, so that it picks another
+ * contact. */
 static void retry_stuck_joins(struct task *t)
 {
     struct nemesis *n = t->n;
@@ -876,8 +890,8 @@ void nemesis_heal(struct nemesis *n, uint32_t keep_down)
         s->member[i].engine.fail_ppm = 0;
         world_resume(s->w, i);
     }
-    /* The ends of all faults, and starts of what is down, now; tasks made meanwhile come in their
-     * time. */
+    /* Runs every pending task now, which ends all faults and starts the stopped nodes. Tasks that
+     * are added during this loop run at their scheduled time. */
     for (struct list *at = n->tasks.next; last != &n->tasks; at = at->next) {
         struct task *t = LIST_OF(at, struct task, in_nemesis);
         if (!t->done) t->run(t);

@@ -1,5 +1,6 @@
-/* Inside the nemesis: what its files share. nemesis.c has the swarm and the faults of one act,
- * scenarios.c those of several. */
+/* Internal interface of the nemesis, the simulator's fault injector. nemesis.c schedules faults and
+ * implements the single-step ones. scenarios.c implements those with several steps. All times are
+ * virtual nanoseconds unless a name gives another unit. */
 #ifndef SYNOD_SIM_FAULTS_NEMESIS_H
 #define SYNOD_SIM_FAULTS_NEMESIS_H
 
@@ -9,7 +10,7 @@ enum fault {
     FAULT_CRASH,
     FAULT_CRASH_ALL,
     FAULT_POWER,
-    FAULT_CRASH_IN_RECOVERY, /* crashes while starting */
+    FAULT_CRASH_IN_RECOVERY, /* the node crashes again while it is starting */
     FAULT_STOP,
     FAULT_PAUSE,
     FAULT_PAUSE_LONG,
@@ -40,13 +41,16 @@ enum fault {
     FAULT_REPLACE_LOST_NODE,
     FAULT_LONG_OUTAGE,
     FAULT_LAST_COPY,
-    /* Younger than many seeds that are cited: what the others draw does not depend on them. */
+    /* The faults below were added after many seeds had been cited in comments. They do not advance
+     * the random generator when the nemesis is created, so the other faults draw the same values as
+     * before. */
     FAULT_STORE_ERROR,
     FAULT_STORE_CORRUPTION,
     FAULTS,
 };
 
-/* What will be undone or done later. */
+/* A scheduled action, such as the end of a fault or the next step of a scenario. `run` defines the
+ * meaning of the arguments a, b and c. */
 struct task {
     struct list in_nemesis;
     struct nemesis *n;
@@ -58,17 +62,18 @@ struct task {
 struct fault_schedule {
     struct nemesis *n;
     enum fault fault;
-    uint64_t mean_ns; /* 0: this seed has it not */
+    uint64_t mean_ns; /* mean interval between injections; 0 if this seed does not use the fault */
 };
 
-/* strike_stale_log: one at a time. Hosts, but for the group. */
+/* State of the scenario inject_stale_log, of which only one runs at a time. `leader` and `laggard`
+ * are host indexes. */
 struct stale_log_scenario {
     bool active;
-    bool laggard_is_learner; /* the sleeper is a learner */
+    bool laggard_is_learner;
     uint32_t group, leader, laggard;
-    uint32_t final_partition; /* a bit per host: who is together in the end */
-    uint64_t chosen;          /* by the leader, when it was cut off */
-    uint64_t first;           /* in the log of who leads since */
+    uint32_t final_partition; /* one bit for each host in the partition of the last step */
+    uint64_t chosen;          /* the old leader's chosen position when it was partitioned */
+    uint64_t first;           /* first position that remains in the new leader's log */
 };
 
 struct nemesis {
@@ -76,8 +81,9 @@ struct nemesis {
     struct prng random;
     struct list tasks;
     struct fault_schedule schedule[FAULTS];
-    uint32_t block_count[WORLD_HOSTS_MAX][WORLD_HOSTS_MAX]; /* how many faults block this link */
-    bool restart[SIM_NODES_MAX];                            /* a restart is under way */
+    /* number of active faults that block each link */
+    uint32_t block_count[WORLD_HOSTS_MAX][WORLD_HOSTS_MAX];
+    bool restart[SIM_NODES_MAX]; /* a restart is already scheduled for this host */
     struct stale_log_scenario stale;
 };
 
@@ -91,21 +97,30 @@ static inline uint64_t draw_ms(struct nemesis *n, uint64_t min, uint64_t max)
     return draw(n, min * MILLISECOND, max * MILLISECOND);
 }
 
-/* `run` is called after `delay`, or when all faults end (then s->calm is true). */
+/* Schedules a task. `run` is called once: after `delay`, or earlier when the fault phase ends, in
+ * which case s->faults_ended is true. */
 void nemesis_after(struct nemesis *n, uint64_t delay, void (*run)(struct task *t), uint32_t a,
                    uint32_t b, uint32_t c);
+/* Schedules the start of a stopped member after `delay`, unless a start is already scheduled. */
 void nemesis_restart(struct nemesis *n, struct member *m, uint64_t delay);
-struct member *nemesis_leader(struct nemesis *n); /* of some group; NULL: nobody is up */
-struct member *nemesis_victim(struct nemesis *n); /* whose data may be lost for good; NULL: none */
+/* Returns the leader of a random group, or else any running member. Returns NULL if no node is
+ * running. */
+struct member *nemesis_leader(struct nemesis *n);
+/* Returns a random running member if the fault budget allows destroying its data, and otherwise
+ * NULL. */
+struct member *nemesis_victim(struct nemesis *n);
 
-/* Cuts are counted: a link is whole once each that cut it has ended. */
+/* Blocks the link between two hosts in one direction. Blocks are counted, so a link works again
+ * only after every fault that blocked it has unblocked it. */
 void nemesis_block_link(struct nemesis *n, uint32_t from, uint32_t to);
 void nemesis_unblock_link(struct nemesis *n, uint32_t from, uint32_t to);
 void nemesis_block_link_for(struct nemesis *n, uint32_t from, uint32_t to, uint64_t time);
-bool nemesis_has_partition(const struct nemesis *n); /* somewhere */
+/* true if any link between nodes is blocked */
+bool nemesis_has_partition(const struct nemesis *n);
+/* Returns a random fault duration on the order of the lease duration plus the election timeout. */
 uint64_t nemesis_election_time(struct nemesis *n);
 
-/* scenarios.c */
+/* ---- scenarios.c ---- */
 void inject_lease_amnesia(struct nemesis *n);
 void inject_format(struct nemesis *n);
 void inject_stale_log(struct nemesis *n);

@@ -1,6 +1,7 @@
-/* The operator: asks any node for changes of the ring (SYNOD NODE, GROUP, SET), sensible ones and
- * others, and never waits for one to be done before the next. In the end it lets moves go on and
- * removes who has left. What it asks may be refused, in words that it understands. */
+/* The simulated operator. It sends administrative commands (SYNOD NODE, GROUP and SET), both
+ * sensible and not, to random nodes, and never waits for one change to complete before it requests
+ * the next. After the fault phase it re-enables replica moves and removes drained and dead nodes. A
+ * command may be rejected, but only with one of the expected errors. */
 #include "ring/ring.h"
 #include "sim/members.h"
 #include "sim/workloads/reply.h"
@@ -10,7 +11,7 @@
 #include <string.h>
 
 #define REQUEST_TIMEOUT  (4 * SECOND)
-#define SPLIT_GROUPS_MAX 24 /* with more groups it splits none */
+#define SPLIT_GROUPS_MAX 24 /* the operator requests no splits once there are this many groups */
 #define ARGS_MAX         8
 
 enum verb {
@@ -31,12 +32,12 @@ struct operator
     struct sim *s;
     struct io *io;
     struct prng random;
-    uint32_t chance[VERBS]; /* relative; 0: this seed's operator never does that */
+    uint32_t chance[VERBS]; /* relative weight of each command; 0 if this seed never sends it */
     uint64_t mean_ns;
     struct io_conn *conn;
     uint32_t host;
     bool open, awaits_reply, moves_enabled;
-    bool switch_node; /* this node is of no use: another one is asked */
+    bool switch_node; /* this node cannot serve the request, so connect to another one */
     bool enabling_moves;
     uint64_t next_at, sent_at;
     char command[120];
@@ -47,7 +48,7 @@ static uint64_t draw(struct operator* o, uint64_t min, uint64_t max)
     return min + prng_below(&o->random, max - min + 1);
 }
 
-/* ---- what to ask ---- */
+/* ---- choosing commands ---- */
 
 static bool node_row(const struct sim *s, uint16_t id, struct ring_node *out)
 {
@@ -58,7 +59,8 @@ static bool node_row(const struct sim *s, uint16_t id, struct ring_node *out)
     return true;
 }
 
-/* A node in that state (or any, one time in five); 0: none. */
+/* Returns the id of a random node in `state`, or 0 if there is none. One time in five the state is
+ * ignored. */
 static uint16_t pick_node(struct operator* o, uint8_t state)
 {
     struct ring_node n;
@@ -79,7 +81,8 @@ static bool has_replicas(const struct sim *s, uint16_t node)
     return false;
 }
 
-/* Who is to leave, or is gone, and holds nothing any more; else anybody who is to leave. */
+/* Returns a draining or dead node that has no replicas left. Failing that, during the fault phase
+ * it picks a random draining or down node. Returns 0 if there is none. */
 static uint16_t pick_node_to_remove(struct operator* o)
 {
     struct ring_node n;
@@ -94,7 +97,7 @@ static uint16_t pick_node_to_remove(struct operator* o)
 static void send_command(struct operator* o, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
-/* The words of `format`, separated by blanks, as one command. */
+/* Formats a command, splits it into arguments at spaces, and sends it. */
 static void send_command(struct operator* o, const char *format, ...)
 {
     struct buf *out = io_conn_out(o->conn);
@@ -113,7 +116,7 @@ static void send_command(struct operator* o, const char *format, ...)
         buf_printf(out, "$%zu\r\n%s\r\n", strlen(word[i]), word[i]);
     o->awaits_reply = true;
     o->sent_at = io_now(o->io);
-    SIM_COUNT(o->s, asked);
+    SIM_COUNT(o->s, admin_sent);
     world_log(o->s->w, o->s->clients_host, "operator, node %u: %s", o->host + 1, o->command);
 }
 
@@ -136,7 +139,7 @@ static void send_node_command(struct operator* o, enum verb verb)
         send_command(o, "SYNOD NODE REMOVE %u", id);
         break;
     default:
-        SIM_COUNT(o->s, weights);
+        SIM_COUNT(o->s, capacity_requests);
         send_command(o, "SYNOD NODE CAPACITY %u %u", pick_node(o, RING_NODE_SERVING),
                      (unsigned)draw(o, 20, 400));
         break;
@@ -159,16 +162,16 @@ static void send_group_command(struct operator* o, enum verb verb)
                      pick_node(o, RING_NODE_SERVING));
         break;
     case VERB_MERGE:
-        SIM_COUNT(o->s, merges_asked);
+        SIM_COUNT(o->s, merge_requests);
         send_command(o, "SYNOD GROUP MERGE %u", group);
         break;
     case VERB_LEAD:
-        SIM_COUNT(o->s, leaders_asked);
+        SIM_COUNT(o->s, leader_requests);
         send_command(o, "SYNOD GROUP TRANSFER %u %u", group, pick_member(o, group));
         break;
     default:
         if (o->s->groups >= SPLIT_GROUPS_MAX) return;
-        SIM_COUNT(o->s, splits_asked);
+        SIM_COUNT(o->s, split_requests);
         if (draw(o, 0, 1))
             send_command(o, "SYNOD GROUP SPLIT %u", group);
         else
@@ -192,13 +195,13 @@ static void send_setting(struct operator* o)
     case 3:
         send_command(o, "SYNOD SET grace-ms %u", (unsigned)draw(o, 1000, SIM_GRACE_SHORT));
         break;
-    default: /* fewer than three would leave nothing to lose */
+    default: /* With fewer than three replicas, the fault budget would allow no data loss. */
         send_command(o, "SYNOD SET replicas %u", o->s->initial_nodes == 5 && draw(o, 0, 1) ? 5 : 3);
         break;
     }
 }
 
-/* In the end: what was stopped goes on, and who has left is removed. */
+/* After the fault phase, re-enables replica moves and then removes drained and dead nodes. */
 static void send_cleanup_command(struct operator* o)
 {
     uint16_t leaver = o->moves_enabled ? pick_node_to_remove(o) : 0;
@@ -235,7 +238,7 @@ static void send_next_command(struct operator* o)
     }
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
 static void handle_reply(struct operator* o, struct bytes raw)
 {
@@ -250,29 +253,29 @@ static void handle_reply(struct operator* o, struct bytes raw)
     o->awaits_reply = false;
     if (v.kind == REPLY_NUMBER || (v.kind == REPLY_TEXT && bytes_equal(v.text, BYTES("OK")))) {
         if (o->enabling_moves) o->moves_enabled = true;
-        SIM_COUNT(s, asked_ok);
+        SIM_COUNT(s, admin_ok);
         return;
     }
     if (v.kind == REPLY_ERROR && bytes_starts_with(v.text, "UNKNOWN")) {
-        SIM_COUNT(s, asked_unknown);
+        SIM_COUNT(s, admin_unknown);
         return;
     }
     for (size_t i = 0; i < sizeof words / sizeof *words && v.kind == REPLY_ERROR; i++) {
         if (!bytes_starts_with(v.text, words[i])) continue;
-        SIM_COUNT(s, asked_refused);
+        SIM_COUNT(s, admin_rejected);
         o->switch_node = s->faults_ended;
         return;
     }
-    sim_fail(s, SIM_PROTOCOL, "the operator got a strange reply to %s from node %u: %.*s",
+    sim_fail(s, SIM_PROTOCOL, "the operator received an unexpected reply to %s from node %u: %.*s",
              o->command, o->host + 1, (int)(raw.size < 200 ? raw.size : 200),
              (const char *)raw.data);
 }
 
-/* ---- the connection ---- */
+/* ---- connection ---- */
 
 static void disconnected(struct operator* o, uint64_t wait)
 {
-    if (o->awaits_reply) SIM_COUNT(o->s, asked_unknown);
+    if (o->awaits_reply) SIM_COUNT(o->s, admin_unknown);
     o->conn = NULL;
     o->open = o->awaits_reply = o->switch_node = false;
     o->next_at = io_now(o->io) + wait;
@@ -293,7 +296,9 @@ static size_t on_data(void *ctx, struct io_conn *conn, struct bytes in)
     (void)conn;
     if (n == 0) return 0;
     if (n < 0 || !o->awaits_reply) {
-        sim_fail(o->s, SIM_PROTOCOL, "the operator got a strange reply from node %u", o->host + 1);
+        sim_fail(o->s, SIM_PROTOCOL,
+                 "the operator received a malformed or unrequested reply from node %u",
+                 o->host + 1);
         return in.size;
     }
     handle_reply(o, (struct bytes){in.data, (size_t)n});

@@ -1,11 +1,11 @@
-/* Faults of several acts, each a chain of events that chance alone would hardly ever bring about.
- * What a mistake in the code would make of them is said at each; the nodes must survive them all.
- */
+/* Fault scenarios with several steps. Each produces a sequence of events that independent random
+ * faults would almost never produce. The comment on each scenario describes the situation that it
+ * tests. A correct cluster survives all of them. */
 #include "sim/faults/nemesis.h"
 
 #define POLL_INTERVAL (10 * MILLISECOND)
 
-/* ---- betrayal ---- */
+/* ---- a follower forgets its lease grant ---- */
 
 static void block_link_later(struct task *t)
 {
@@ -21,13 +21,14 @@ static void restart_supporter(struct task *t)
     nemesis_restart(n, m, draw_ms(n, 0, 10));
 }
 
-/* The leader loses its followers but one, and that one forgets that it supports it. */
+/* Partitions the leader from all followers but one, and then restarts that follower, which loses
+ * its memory of the lease that it granted. */
 void inject_lease_amnesia(struct nemesis *n)
 {
     struct sim *s = n->s;
     struct member *leader = nemesis_leader(n);
     if (!leader || nemesis_has_partition(n)) return;
-    SIM_COUNT(s, betrayal);
+    SIM_COUNT(s, lease_amnesia);
     uint32_t supporter = (leader->host + 1 + (uint32_t)draw(n, 0, s->nodes - 2)) % s->nodes;
     uint64_t time = nemesis_election_time(n);
     for (uint32_t i = 0; i < s->nodes; i++) {
@@ -37,7 +38,8 @@ void inject_lease_amnesia(struct nemesis *n)
     }
     uint64_t at = draw_ms(n, 1, s->knobs.election_ms * 2ull);
     nemesis_after(n, at, restart_supporter, supporter, 0, 0);
-    if (draw(n, 0, 1)) { /* and is not there to remind it */
+    /* Also partitions the leader from that follower, so that it cannot renew the grant. */
+    if (draw(n, 0, 1)) {
         uint64_t rest = time > at ? time - at : 1;
         nemesis_after(n, at, block_link_later, leader->host, supporter,
                       (uint32_t)(rest / MICROSECOND));
@@ -46,20 +48,21 @@ void inject_lease_amnesia(struct nemesis *n)
     }
 }
 
-/* ---- an empty disk ---- */
+/* ---- an erased disk ---- */
 
-/* The disk is replaced by an empty one, and nobody is told. */
+/* Erases the member's disk without reconfiguring the node or informing the cluster. */
 static void format(struct nemesis *n, struct member *m)
 {
     SIM_COUNT(n->s, format);
     if (m->state == MEMBER_UP) member_kill(m, WORLD_POWER);
     m->damaged = true;
-    world_log(n->s->w, m->host, "formatted");
+    world_log(n->s->w, m->host, "disk erased");
     member_format(m);
 }
 
-/* Those who know go, once the one that forgot takes part, or will not. a: who forgot; b: who
- * lagged; c: how often to look again. */
+/* Crashes the up-to-date nodes as soon as the erased node participates in consensus, or once it is
+ * clear that it will not. a: the erased host; b: bit mask of the lagging hosts; c: remaining
+ * polls. */
 static void crash_up_to_date_nodes(struct task *t)
 {
     struct nemesis *n = t->n;
@@ -78,7 +81,8 @@ static void crash_up_to_date_nodes(struct task *t)
     }
 }
 
-/* The power fails, and takes a disk with it. */
+/* Cuts the power to all nodes and erases one disk. a: the host to erase; b: bit mask of the lagging
+ * hosts. */
 static void power_loss_with_format(struct task *t)
 {
     struct nemesis *n = t->n;
@@ -97,10 +101,11 @@ static void power_loss_with_format(struct task *t)
     nemesis_after(n, 2 * MILLISECOND, crash_up_to_date_nodes, t->a, t->b, 500);
 }
 
-/* A minority lags behind; then the power fails, and one of those who do not lag forgets everything.
- * All are back at once, for an empty disk takes part only where the others have recorded it, and
- * remember no earlier lives; but those who know meet the one that forgot alone, and leave. With the
- * minority it would be a majority now, of which nobody knows what was chosen meanwhile. */
+/* Makes a minority lag, then cuts the power and erases the disk of one up-to-date node. All nodes
+ * restart at once, because an empty disk participates only after the other nodes have recorded it,
+ * and they must reject it based on their durable state. The up-to-date nodes can reach only the
+ * erased node, and then crash. If the erased node were admitted, it and the lagging minority would
+ * form a majority that lacks the recently chosen entries. */
 void inject_format(struct nemesis *n)
 {
     struct sim *s = n->s;
@@ -123,7 +128,8 @@ void inject_format(struct nemesis *n)
 
 /* ---- a stale log ---- */
 
-/* These hosts and the others are apart: nothing goes either way. */
+/* Calls `each` for both directions of every link between the hosts in the bit mask `hosts` and the
+ * other nodes. */
 static void for_each_crossing_link(struct nemesis *n, uint32_t hosts,
                                    void (*each)(struct nemesis *, uint32_t, uint32_t))
 {
@@ -138,7 +144,7 @@ static bool group_on(struct nemesis *n, uint32_t host, uint32_t group, struct no
     return m->state == MEMBER_UP && node_group(m->node, group, v);
 }
 
-/* The host that runs a member of the group and has its state; UINT32_MAX: none. */
+/* Returns the host that runs this replica with a complete state, or UINT32_MAX if there is none. */
 static uint32_t host_of(struct nemesis *n, uint32_t group, const struct paxos_member *p,
                         struct node_group_view *v)
 {
@@ -155,8 +161,9 @@ static void stale_ends(struct task *t)
     t->n->stale.active = false;
 }
 
-/* A learner does not ask whoever knows more, but who leads: with one more voter, which is made to
- * wait, the leader of then leads again. */
+/* A learner fetches entries only from a leader. If the laggard is a learner, returns one more
+ * voter, which will be paused so that the old leader wins the election. Otherwise returns the old
+ * leader. */
 static uint32_t pick_extra_voter(struct nemesis *n, const struct node_group_view *v)
 {
     const struct stale_log_scenario *f = &n->stale;
@@ -175,7 +182,7 @@ static void stale_isolate_pair(struct nemesis *n, const struct node_group_view *
     struct stale_log_scenario *f = &n->stale;
     uint64_t both = (n->s->knobs.lease_ms + n->s->knobs.election_ms) * MILLISECOND;
     uint32_t third = pick_extra_voter(n, v);
-    SIM_COUNT(n->s, jumps);
+    SIM_COUNT(n->s, stale_log_snapshots);
     f->final_partition = 1u << f->leader | 1u << f->laggard | 1u << third;
     for_each_crossing_link(n, f->final_partition, nemesis_block_link);
     for_each_crossing_link(n, 1u << f->laggard, nemesis_unblock_link);
@@ -189,7 +196,8 @@ static void stale_abort(struct nemesis *n)
     n->stale.active = false;
 }
 
-/* The leader of then is back among those who went on. c: how often to look again. */
+/* The old leader is connected again. Waits until it has caught up by a snapshot. c: remaining
+ * polls. */
 static void stale_await_snapshot(struct task *t)
 {
     struct nemesis *n = t->n;
@@ -204,7 +212,8 @@ static void stale_await_snapshot(struct task *t)
         nemesis_after(n, POLL_INTERVAL, stale_await_snapshot, 0, 0, t->c - 1);
 }
 
-/* The others go on until their log has no more what the old leader lacks. */
+/* Waits until the new leader has truncated the entries that the old leader lacks, and then
+ * reconnects the old leader. c: remaining polls. */
 static void stale_await_truncation(struct task *t)
 {
     struct nemesis *n = t->n;
@@ -225,7 +234,8 @@ static void stale_await_truncation(struct task *t)
         stale_abort(n);
 }
 
-/* The leader hears, and is not heard, until it has accepted something alone. */
+/* The leader can receive but not send. Waits until it has accepted an entry that no other replica
+ * has, and then isolates it completely. c: remaining polls. */
 static void stale_await_lone_accept(struct task *t)
 {
     struct nemesis *n = t->n;
@@ -242,7 +252,8 @@ static void stale_await_lone_accept(struct task *t)
     stale_await_truncation(&next);
 }
 
-/* A leader and a member that the group can do without, the one or the other way. */
+/* Chooses the roles for the scenario: `leader` must be serving the group, and the group must keep a
+ * quorum without both it and the laggard. Returns false if that is impossible. */
 static bool stale_choose_roles(struct nemesis *n, uint32_t group, uint32_t leader)
 {
     struct node_group_view v, its;
@@ -267,7 +278,7 @@ static bool stale_choose_roles(struct nemesis *n, uint32_t group, uint32_t leade
     return false;
 }
 
-/* c: how often to look again for a group that can be had. */
+/* Looks for a group that suits the scenario and starts it there. c: remaining polls. */
 static void stale_begins(struct task *t)
 {
     struct nemesis *n = t->n;
@@ -287,17 +298,19 @@ static void stale_begins(struct task *t)
     }
 }
 
-/* A leader is cut off, and has accepted what is never chosen when it jumps over it by a snapshot. A
- * member that was away all the time, and lags, then meets it alone, or with just enough others for
- * it to lead, and is to be served nothing of what its log has there. That takes a minority of two,
- * so of five voters or of a learner and three, and a log so short that there is a snapshot. */
+/* Tests that a replica never serves stale log entries from below an installed snapshot. A
+ * partitioned leader accepts an entry that is never chosen, and later skips that position by
+ * installing a snapshot. A lagging replica that was partitioned all along is then connected only to
+ * the old leader, or to just enough others for it to lead. The laggard must not receive the
+ * unchosen entry. The scenario needs a group that can spare two members (five voters, or three
+ * voters and a learner) and a log short enough to force a snapshot. */
 void inject_stale_log(struct nemesis *n)
 {
     if (!n->stale.active && n->s->knobs.wal_segment_bytes <= SIM_SEGMENT_SHORT)
         nemesis_after(n, 0, stale_begins, 0, 0, 300);
 }
 
-/* ---- what only a witness knows ---- */
+/* ---- entries that survive only on a witness ---- */
 
 static void last_copy_lost(struct task *t)
 {
@@ -305,13 +318,14 @@ static void last_copy_lost(struct task *t)
     struct member *m = &n->s->member[t->a];
     if (n->s->faults_ended || m->state != MEMBER_UP || m->damaged || !members_may_lose(n->s, m))
         return;
-    SIM_COUNT(n->s, last_copies);
+    SIM_COUNT(n->s, witness_last_copies);
     member_kill(m, WORLD_POWER);
     member_wipe(m);
     nemesis_restart(n, m, draw_ms(n, 20, 3000));
 }
 
-/* Two that are up and hold data of a group with a witness. */
+/* Picks two running data replicas of a random group with a witness. Returns false if the chosen
+ * group has no such pair. */
 static bool pick_data_members(struct nemesis *n, struct member **first, struct member **second)
 {
     struct sim *s = n->s;
@@ -333,8 +347,9 @@ static bool pick_data_members(struct nemesis *n, struct member **first, struct m
     return witness && *first && *second;
 }
 
-/* What a witness is for: a member is away, not for so long that it were given up, while the other
- * goes on with the witness; then the other's disk is replaced, and the member comes back. */
+/* Tests the purpose of a witness. One data replica is down, too briefly to be declared dead, while
+ * the other continues with the witness. Then the second replica's disk is replaced and the first
+ * one returns, so the latest entries exist only in the witness's log. */
 void inject_last_copy(struct nemesis *n)
 {
     struct member *stays, *absent;

@@ -4,49 +4,53 @@
 #include "sim/checkers/check_cycles.h"
 #include "sim/workloads/reply.h"
 
-#define LISTS_MAX   12 /* at a time */
-#define OPS_MAX     4  /* of a transaction */
-#define READS_MAX   12 /* of the last reads, in one command */
-#define APPENDS_MIN 6  /* to a list, until another key takes its place */
+#define LISTS_MAX 12 /* lists in use at the same time */
+#define OPS_MAX   4  /* operations per transaction */
+#define READS_MAX 12 /* keys per request in the final reads */
+/* range of the number of appends after which a list is replaced by a new key */
+#define APPENDS_MIN 6
 #define APPENDS_MAX 40
 #define DIGITS_MAX  9
 
-_Static_assert(OPS_MAX + 2 <= SIM_CLIENT_COMMANDS_MAX && OPS_MAX <= READS_MAX, "all fit");
+_Static_assert(OPS_MAX + 2 <= SIM_CLIENT_COMMANDS_MAX && OPS_MAX <= READS_MAX,
+               "a transaction must fit into one request");
 
 enum request_kind { REQ_TRANSACTION, REQ_READS, REQ_APPEND, REQ_READ, REQ_LAST_READS };
-static const char *const request_names[] = {"a transaction on lists", "lists by MGET", "an append",
-                                            "a list", "the last state of lists"};
+static const char *const request_names[] = {"a list transaction", "a read of several lists",
+                                            "an append", "a list", "the final read of the lists"};
 
 struct list_client {
     enum request_kind kind;
     struct cycles_op op[READS_MAX];
     uint32_t ops;
     uint64_t call;
-    char age[24]; /* for BEGIN RETRY, as the last TXNABORT named it; or empty */
+    char age[24]; /* argument for BEGIN RETRY from the last TXNABORT error, or empty */
 
-    bool progress_required;                    /* it must get a transaction done */
-    uint32_t final_first_key, final_key_count; /* keys whose last state it is to read */
+    bool progress_required; /* the client must still commit a transaction */
+    /* range of keys assigned to this client for the final reads */
+    uint32_t final_first_key, final_key_count;
 };
 
 struct append_list {
-    uint32_t key; /* in the history */
+    uint32_t key; /* key number in the history */
     uint32_t appends;
 };
 
 struct append_workload {
-    struct client_pool pool; /* the id of one is that of its scribe */
+    struct client_pool pool; /* connection i belongs to client[i] */
     struct list_client client[POOL_CLIENTS_MAX];
     struct append_list list[LISTS_MAX];
     uint32_t lists, appends_max;
-    char (*name)[SIM_KEY_MAX]; /* [key] */
+    char (*name)[SIM_KEY_MAX]; /* key names, indexed by key number */
     uint32_t keys, capacity;
-    uint32_t value; /* the last one that was appended */
-    uint64_t time;  /* counts what is sent and answered */
+    uint32_t value; /* the last value appended to any list */
+    uint64_t time;  /* logical clock that advances with every request and reply */
     struct cycles_history *history;
-    struct buf values;            /* of the reads in one answer */
-    uint32_t final_keys_assigned; /* so many keys' last state somebody is to read */
+    struct buf values; /* the list elements of all reads in the current reply */
+    /* number of keys already assigned to a client for the final reads */
+    uint32_t final_keys_assigned;
     bool quiet, final_reads;
-    bool uses_redis_lists; /* they are lists of Redis; else strings, to which is appended */
+    bool uses_redis_lists; /* true for Redis lists, false for strings extended by APPEND */
 };
 
 static uint64_t draw(struct append_workload *a, uint64_t min, uint64_t max)
@@ -132,8 +136,8 @@ static void put_reads(struct append_workload *a, struct sim_client *c, struct li
     sim_client_put_end(c);
 }
 
-/* A scribe that has no keys to read for the last time takes the next ones. False: there are none.
- */
+/* Assigns the next keys for the final reads to a client that has none. Returns false if none are
+ * left. */
 static bool assign_final_keys(struct append_workload *a, struct list_client *t)
 {
     if (t->final_key_count) return true;
@@ -163,7 +167,7 @@ static bool next_request(void *ctx, struct sim_client *c)
     t->call = ++a->time;
     bool opens = t->kind == REQ_TRANSACTION && draw(a, 0, 99) < 40;
     (opens ? sim_client_begin_interactive : sim_client_begin)(c, request_names[t->kind]);
-    if (opens) SIM_COUNT(a->pool.s, lists_opened);
+    if (opens) SIM_COUNT(a->pool.s, lists_interactive);
     if (t->kind == REQ_TRANSACTION) {
         put_transaction(a, c, t);
     } else if (t->kind == REQ_APPEND || t->kind == REQ_READ) {
@@ -176,9 +180,10 @@ static bool next_request(void *ctx, struct sim_client *c)
     return true;
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
-/* "17,4," as numbers behind `out`; false: it is none. */
+/* Parses a list such as "17,4," and appends its numbers to `out`. Returns false if the text is
+ * malformed. */
 static bool read_list(struct bytes text, struct buf *out, uint32_t *count)
 {
     uint32_t value = 0, digits = 0;
@@ -198,7 +203,7 @@ static bool read_list(struct bytes text, struct buf *out, uint32_t *count)
     return digits == 0;
 }
 
-/* An array of numbers. */
+/* Parses an array reply of numbers and appends them to `out`. Returns false if it is malformed. */
 static bool read_items(struct bytes raw, struct buf *out, uint32_t *count)
 {
     struct reply_view v = reply_read(raw);
@@ -241,17 +246,18 @@ static bool parse_replies(struct append_workload *a, struct list_client *t, stru
 
 static void record_transaction(struct append_workload *a, uint32_t id, enum cycles_outcome outcome)
 {
-    static const char *const outcomes[] = {"committed", "aborted", "of unknown outcome"};
+    static const char *const outcomes[] = {"committed", "aborted", "unresolved"};
     const struct sim *s = a->pool.s;
     const struct list_client *t = &a->client[id];
     struct cycles_txn txn = {.client = id, .outcome = outcome, .call = t->call, .ret = ++a->time};
     txn.op = t->op, txn.ops = t->ops;
     uint32_t number = cycles_add(a->history, &txn);
-    world_log(s->w, s->clients_host, "scribe %u, node %u: T%u, %s, is %s", id,
+    world_log(s->w, s->clients_host, "list client %u, node %u: T%u, %s, is %s", id,
               a->pool.client[id].node + 1, number, request_names[t->kind], outcomes[outcome]);
 }
 
-/* Only who begins again as the error says is promised to win in the end. */
+/* Extracts the transaction's age from a TXNABORT error. A transaction is guaranteed to win
+ * eventually only if it retries with that age. */
 static void note_age(struct list_client *t, struct bytes error)
 {
     static const char advice[] = "BEGIN RETRY ";
@@ -271,7 +277,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     struct list_client *t = &a->client[c->id];
     if (c->interactive) note_age(t, raw);
     if (how == OUTCOME_REJECTED) {
-        SIM_COUNT(a->pool.s, lists_refused);
+        SIM_COUNT(a->pool.s, lists_rejected);
         record_transaction(a, c->id, CYCLES_ABORTED);
     } else if (how == OUTCOME_UNKNOWN) {
         SIM_COUNT(a->pool.s, lists_unknown);
@@ -297,9 +303,9 @@ void append_check_history(struct append_workload *a)
     buf_deinit(&why);
 }
 
-/* ---- life ---- */
+/* ---- setup and final checks ---- */
 
-static const struct client_ops ops_table = {"scribe", 'L', next_request, on_result,
+static const struct client_ops ops_table = {"list client", 'L', next_request, on_result,
                                             .any_database = true};
 
 struct append_workload *append_new(struct sim *s)
@@ -316,7 +322,7 @@ struct append_workload *append_new(struct sim *s)
     a->history = cycles_new();
     client_pool_start(&a->pool, s);
     for (uint32_t i = 0; i < a->lists; i++) list_begin(a, i);
-    SIM_COUNT(s, scribes);
+    SIM_COUNT(s, list_runs);
     return a;
 }
 
@@ -353,11 +359,12 @@ bool append_made_progress(const struct append_workload *a, char *missing, size_t
 {
     for (uint32_t i = 0; a && i < a->pool.count; i++) {
         const struct list_client *t = &a->client[i];
-        bool in_flight = a->pool.client[i].request_name; /* others may have read what it appends */
+        /* Its append in flight must enter the history, because other clients may have read it. */
+        bool in_flight = a->pool.client[i].request_name;
         if (!t->progress_required && !(a->final_reads && (in_flight || t->final_key_count ||
                                                           a->final_keys_assigned < a->keys)))
             continue;
-        snprintf(missing, size, "scribe %u got no answer to %s %s", i,
+        snprintf(missing, size, "list client %u received no successful reply to %s %s", i,
                  request_names[t->progress_required ? REQ_TRANSACTION : REQ_LAST_READS],
                  a->pool.client[i].last_error);
         return false;

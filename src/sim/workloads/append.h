@@ -1,13 +1,11 @@
-/* The lists: scribes, callers whose transactions append to lists in all groups and read them. What
- * they were told is a history for sim/checkers/check_cycles.h, which is judged when the run is
- * over; a failure is SIM_ISOLATION. A quarter of the seeds have them, whether or not there is a
- * bank.
+/* The list-append workload, which runs in a quarter of the seeds. Its clients run transactions that
+ * append to lists in all groups and read them. At the end of the run sim/checkers/check_cycles.h
+ * checks the history for strict serializability; a violation is reported as SIM_ISOLATION.
  *
- * Two of five transactions are opened by BEGIN, so each operation is answered before the next.
- *
- * A list is a string, to which APPEND puts "17,", and which GET reads whole; in half of these seeds
- * it is one of Redis's, for RPUSH and LRANGE. Lists are short: after some
- * appends another key takes the place of each. */
+ * Two of five transactions are interactive (BEGIN ... COMMIT), so each command waits for the
+ * previous reply. In half of these seeds a list is a Redis list, used with RPUSH and LRANGE. In the
+ * other half it is a string that APPEND extends by a number and a comma, such as "17,", and that
+ * GET reads. Lists stay short, because each is replaced by a new key after a number of appends. */
 #ifndef SYNOD_SIM_WORKLOADS_APPEND_H
 #define SYNOD_SIM_WORKLOADS_APPEND_H
 
@@ -17,15 +15,21 @@
 struct sim;
 struct append_workload;
 
-/* After workload_new, which boots the host. NULL: this seed has none, which is fine for the
- * functions below. */
+/* Creates the workload. Call it after registers_new, which boots the clients' host. Returns NULL if
+ * this seed does not run the workload; the functions below accept NULL. */
 struct append_workload *append_new(struct sim *s);
-void append_free(struct append_workload *a); /* after workload_free */
+/* Frees the workload. Call it after registers_free. */
+void append_free(struct append_workload *a);
 void append_require_progress(
-    struct append_workload *a); /* each scribe must get one transaction done */
-void append_stop_requests(struct append_workload *a);       /* no new requests */
-void append_require_final_reads(struct append_workload *a); /* of every list that there ever was */
+    struct append_workload *a); /* Requires each client to commit one more transaction. */
+/* Stops the clients from starting new requests. */
+void append_stop_requests(struct append_workload *a);
+/* Requires a final read of every list that was ever used. */
+void append_require_final_reads(struct append_workload *a);
+/* Returns true if all required requests have succeeded. Otherwise describes an outstanding one in
+ * `missing`. */
 bool append_made_progress(const struct append_workload *a, char *missing, size_t size);
+/* Checks the recorded history and fails the run if it is not strictly serializable. */
 void append_check_history(struct append_workload *a);
 
 #endif

@@ -6,34 +6,38 @@
 
 #include <inttypes.h>
 
-#define VALUES_MAX (BANK_ACCOUNTS_MAX + 2 * BANK_CLIENTS_MAX) /* that an audit reads */
+/* number of values that an audit reads */
+#define VALUES_MAX (BANK_ACCOUNTS_MAX + 2 * BANK_CLIENTS_MAX)
 
-_Static_assert(BANK_CLIENTS_MAX <= POOL_CLIENTS_MAX, "each teller is a caller");
-_Static_assert(VALUES_MAX + 2 <= SIM_CLIENT_COMMANDS_MAX, "an audit in MULTI");
+_Static_assert(BANK_CLIENTS_MAX <= POOL_CLIENTS_MAX,
+               "the pool must have a connection for each bank client");
+_Static_assert(VALUES_MAX + 2 <= SIM_CLIENT_COMMANDS_MAX,
+               "an audit in MULTI must fit into one request");
 
 enum request_kind {
     REQ_TRANSFER,
-    REQ_AUDIT,       /* MGET */
-    REQ_AUDIT_MULTI, /* MULTI, a GET of each, EXEC */
+    REQ_AUDIT,       /* one MGET */
+    REQ_AUDIT_MULTI, /* MULTI, one GET per key, EXEC */
     REQ_PAIR_WRITE,
     REQ_PAIR_READ,
 };
 static const char *const request_names[] = {"a transfer", "an audit", "an audit in MULTI",
                                             "a write of the pair", "a read of the pair"};
 
-/* What a teller asks, and of what the judge told when it was sent. */
+/* A client's current request, and the bounds that the checker supplied when it was sent. */
 struct bank_client {
     enum request_kind kind;
-    uint32_t order[VALUES_MAX]; /* which value item i of the answer is */
+    uint32_t order[VALUES_MAX]; /* item i of the reply is value number order[i] */
     uint32_t values;
-    uint32_t number; /* of a transfer; the value for the pair */
-    uint64_t since;  /* a read of the pair */
+    uint32_t number; /* serial number of a transfer, or the value written to the pair */
+    uint64_t since;  /* result of bank_pair_read_sent, for a read of the pair */
     struct bank_audit audit;
-    bool transfer_required, audit_required; /* it must be answered in the end */
+    /* requests that must still succeed after the fault phase */
+    bool transfer_required, audit_required;
 };
 
 struct bank {
-    struct client_pool pool; /* the id of one is that of its teller */
+    struct client_pool pool; /* connection i belongs to client[i] */
     struct bank_checker checker;
     struct bank_client client[BANK_CLIENTS_MAX];
     uint32_t accounts;
@@ -59,7 +63,8 @@ static void order_draw(struct bank *b, struct bank_client *t, uint32_t values)
     }
 }
 
-/* Its commands in any order: DECRBY, INCRBY, INCR of the counter, GETSET of `last`. */
+/* Builds a transfer from four commands in random order: DECRBY, INCRBY, INCR of the client's
+ * counter, and GETSET of its key `last`. */
 static void put_transfer(struct bank *b, struct sim_client *c)
 {
     struct bank_client *t = &b->client[c->id];
@@ -83,7 +88,8 @@ static void put_transfer(struct bank *b, struct sim_client *c)
     sim_client_put(c, "EXEC", NULL, NULL);
 }
 
-/* What an audit reads: the accounts, the counters, the last serial numbers. */
+/* Returns the i-th key of an audit: first the accounts, then the counters, then the last serial
+ * numbers. */
 static const char *audit_key(const struct bank *b, uint32_t i)
 {
     if (i < b->accounts) return b->account[i];
@@ -165,26 +171,26 @@ static bool next_request(void *ctx, struct sim_client *c)
     return true;
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
 static void report_verdict(struct bank *b, struct sim_client *c, bool right)
 {
     if (!right)
-        sim_fail(b->pool.s, SIM_ATOMICITY, "teller %u asked node %u for %s: %s", c->id, c->node + 1,
+        sim_fail(b->pool.s, SIM_ATOMICITY, "bank client %u, node %u, %s: %s", c->id, c->node + 1,
                  c->request_name, b->checker.why);
 }
 
 static void on_rejected(struct bank *b, struct sim_client *c)
 {
     const struct bank_client *t = &b->client[c->id];
-    SIM_COUNT(b->pool.s, bank_refused);
+    SIM_COUNT(b->pool.s, bank_rejected);
     if (t->kind == REQ_TRANSFER)
         report_verdict(b, c, bank_transfer_rejected(&b->checker, c->id, t->number));
     else if (t->kind == REQ_PAIR_WRITE)
         report_verdict(b, c, bank_pair_rejected(&b->checker, t->number));
 }
 
-/* A value, absent counts as 0. */
+/* Parses a reply as a number; nil counts as 0. Returns false if it is not a number. */
 static bool item_number(struct bytes item, int64_t *number)
 {
     struct reply_view v = reply_read(item);
@@ -193,7 +199,8 @@ static bool item_number(struct bytes item, int64_t *number)
            (v.kind == REPLY_TEXT && bytes_to_i64(v.text, number));
 }
 
-/* The items of an array, put into the order in which they are counted; false: that is none. */
+/* Parses an array reply and undoes the random order of the request. Returns false if the reply is
+ * malformed. */
 static bool parse_values(const struct bank_client *t, struct bytes raw, int64_t value[VALUES_MAX])
 {
     struct bytes item[VALUES_MAX];
@@ -249,8 +256,9 @@ static void on_unknown(struct bank *b, const struct sim_client *c)
     const struct bank_client *t = &b->client[c->id];
     SIM_COUNT(s, bank_unknown);
     if (t->kind == REQ_TRANSFER || t->kind == REQ_PAIR_WRITE)
-        world_log(s->w, s->clients_host, "teller %u, node %u: nobody knows of %s, %u", c->id,
-                  c->node + 1, c->request_name, t->number);
+        world_log(s->w, s->clients_host,
+                  "bank client %u, node %u: unknown outcome of %s, number %u", c->id, c->node + 1,
+                  c->request_name, t->number);
 }
 
 static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
@@ -264,9 +272,9 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
         on_unknown(b, c);
 }
 
-/* ---- life ---- */
+/* ---- setup and progress ---- */
 
-static const struct client_ops ops_table = {"teller", 'B', next_request, on_result};
+static const struct client_ops ops_table = {"bank client", 'B', next_request, on_result};
 
 static void keys_choose(struct bank *b)
 {
@@ -292,7 +300,7 @@ struct bank *bank_new(struct sim *s)
     client_pool_start(&b->pool, s);
     keys_choose(b);
     bank_checker_init(&b->checker, b->pool.count, b->accounts);
-    SIM_COUNT(s, bank);
+    SIM_COUNT(s, bank_runs);
     return b;
 }
 
@@ -317,7 +325,7 @@ bool bank_made_progress(const struct bank *b, char *missing, size_t size)
     for (uint32_t i = 0; b && i < b->pool.count; i++) {
         const struct bank_client *t = &b->client[i];
         if (!t->transfer_required && !t->audit_required) continue;
-        snprintf(missing, size, "teller %u got no answer to %s %s", i,
+        snprintf(missing, size, "bank client %u received no successful reply to %s %s", i,
                  request_names[t->transfer_required ? REQ_TRANSFER : REQ_AUDIT],
                  b->pool.client[i].last_error);
         return false;
@@ -330,12 +338,13 @@ void bank_stop_requests(struct bank *b)
     if (b) b->quiet = true;
 }
 
-/* ---- in snapshots ---- */
+/* ---- checking snapshots ---- */
 
 struct bank_snapshot_check {
     struct bank_audit audit;
     uint64_t pair_since;
-    uint32_t sent[BANK_CLIENTS_MAX]; /* of each teller, when it was answered */
+    /* transfers that each client had sent when the snapshot's reply arrived */
+    uint32_t sent[BANK_CLIENTS_MAX];
     struct bank_view view;
     int64_t pair[2];
     bool found[VALUES_MAX], pair_found[2];
@@ -391,8 +400,8 @@ bool bank_snapshot_verify(struct bank *b, struct bank_snapshot_check *c, char *w
     for (uint32_t t = 0; t < b->pool.count; t++) {
         if (c->view.counter[t] <= c->sent[t]) continue;
         snprintf(why, size,
-                 "%" PRId64 " transfers of teller %u, which had sent %u when it was "
-                 "answered",
+                 "the snapshot has %" PRId64
+                 " transfers of bank client %u, which had sent only %u when the reply arrived",
                  c->view.counter[t], t, c->sent[t]);
         return false;
     }

@@ -66,9 +66,9 @@ static void sim_client_send(struct sim_client *c)
     c->sent_at = io_now(c->pool->io);
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
-/* Errors that say: nothing was done. */
+/* Returns true for errors that guarantee that the request had no effect. */
 static bool is_rejection(struct bytes text)
 {
     static const char *const prefixes[] = {"TRYAGAIN",         "CLUSTERDOWN", "OOM",
@@ -83,8 +83,9 @@ static bool is_rejection(struct bytes text)
 
 void sim_client_fail_protocol(struct sim_client *c, struct bytes raw)
 {
-    sim_fail(c->pool->s, SIM_PROTOCOL, "%s %u got a strange reply to %s from node %u: %.*s",
-             c->pool->ops->label, c->id, c->request_name ? c->request_name : "nothing", c->node + 1,
+    sim_fail(c->pool->s, SIM_PROTOCOL,
+             "%s %u received an unexpected reply to %s from node %u: %.*s", c->pool->ops->label,
+             c->id, c->request_name ? c->request_name : "nothing", c->node + 1,
              (int)(raw.size < 100 ? raw.size : 100), (const char *)raw.data);
 }
 
@@ -95,7 +96,8 @@ static void sim_client_ended(struct sim_client *c, enum request_outcome how, str
     c->resume_at = 0;
 }
 
-/* No answer. What was not sent whole is not done. */
+/* Ends the current request without a conclusive reply. A request that was not sent completely
+ * cannot have taken effect. */
 static void sim_client_no_reply(struct sim_client *c)
 {
     if (!c->request_name) return;
@@ -110,7 +112,7 @@ static void sim_client_note_error(struct sim_client *c, struct bytes text)
                  (const char *)text.data);
 }
 
-/* The last reply is an error. */
+/* Ends the current request after an error reply, and backs off before the next one. */
 static void sim_client_failed(struct sim_client *c, struct bytes text)
 {
     struct client_pool *pool = c->pool;
@@ -127,7 +129,7 @@ static void sim_client_failed(struct sim_client *c, struct bytes text)
         sim_client_ended(c, OUTCOME_REJECTED, text);
 }
 
-/* A reply to MULTI, or to a command of the transaction, which then may be refused. */
+/* Handles the reply to MULTI or to a queued command. A queued command may be rejected. */
 static void sim_client_continue_multi(struct sim_client *c, struct bytes raw)
 {
     struct reply_view v = reply_read(raw);
@@ -141,7 +143,8 @@ static void sim_client_continue_multi(struct sim_client *c, struct bytes raw)
     if (c->sent == c->replies_received) sim_client_send(c);
 }
 
-/* The same between BEGIN and COMMIT: who is refused has to end it. */
+/* Handles a reply between BEGIN and COMMIT. After a rejection the client disconnects, which ends
+ * the transaction. */
 static void sim_client_continue_interactive(struct sim_client *c, struct bytes raw)
 {
     struct reply_view v = reply_read(raw);
@@ -159,7 +162,8 @@ static void sim_client_continue_interactive(struct sim_client *c, struct bytes r
     }
 }
 
-/* Of what BEGIN and COMMIT enclosed, one array as EXEC's. */
+/* Passes the replies between BEGIN and COMMIT to the workload as one array, like the reply to
+ * EXEC. */
 static void sim_client_committed(struct sim_client *c)
 {
     struct buf raw = {0};
@@ -203,7 +207,7 @@ static void on_opened(void *ctx, struct io_conn *conn)
 {
     struct sim_client *c = ctx;
     if (c->pool->db) buf_printf(io_conn_out(conn), "SELECT %u\r\n", c->pool->db);
-    c->open = !c->pool->db; /* else once that is answered */
+    c->open = !c->pool->db; /* otherwise the reply to SELECT opens the connection */
     c->next_at = 0;
 }
 
@@ -261,11 +265,11 @@ static void sim_client_connect(struct sim_client *c)
     c->connection_count++;
     snprintf(address, sizeof address, "10.0.0.%u:7000", to + 1);
     c->conn = io_connect(pool->io, address, &sim_client_handler, c);
-    io_conn_set_limit(c->conn, 16u << 20); /* a job's result */
+    io_conn_set_limit(c->conn, 16u << 20); /* large enough for a job's result */
     c->sent_at = io_now(pool->io);
 }
 
-/* ---- turns ---- */
+/* ---- event loop ---- */
 
 static void sim_client_close(struct sim_client *c, uint64_t wait)
 {
@@ -273,7 +277,7 @@ static void sim_client_close(struct sim_client *c, uint64_t wait)
     sim_client_disconnected(c, wait);
 }
 
-/* Returns when to look again. */
+/* Connects, sends or times out as needed. Returns the time at which to poll again. */
 static uint64_t sim_client_poll(struct sim_client *c, uint64_t now)
 {
     struct client_pool *pool = c->pool;
@@ -294,7 +298,7 @@ static uint64_t sim_client_poll(struct sim_client *c, uint64_t now)
     if (now < c->resume_at) return c->resume_at;
     if (c->resume_at) c->resume_at = 0, sim_client_send(c);
     if (now < c->sent_at + pool->timeout_ns) return c->sent_at + pool->timeout_ns;
-    world_log(pool->s->w, pool->s->clients_host, "%s %u hears nothing from node %u: %s",
+    world_log(pool->s->w, pool->s->clients_host, "%s %u timed out waiting for node %u: %s",
               pool->ops->label, c->id, c->node + 1, c->open ? c->request_name : "connect");
     sim_client_close(c, client_pool_draw(pool, 0, 30) * MILLISECOND);
     return c->next_at;
@@ -311,7 +315,7 @@ static uint64_t client_pool_poll(void *ctx, uint64_t now)
     return next;
 }
 
-/* ---- life ---- */
+/* ---- setup ---- */
 
 void sim_key_in_range(char key[SIM_KEY_MAX], const char *prefix, uint32_t part, uint32_t parts)
 {

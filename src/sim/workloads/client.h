@@ -1,6 +1,8 @@
-/* Callers: plain Redis clients on the clients' host, one connection each, to any node, that ask one
- * thing at a time: a command, or a transaction from MULTI to EXEC or from BEGIN to COMMIT. What
- * they ask, and what they make of the answers, is their owner's. */
+/* Simulated Redis clients that the workloads share. A pool has up to POOL_CLIENTS_MAX clients, each
+ * with one connection to a random node. A client has one request in flight at a time: a single
+ * command, a transaction from MULTI to EXEC, or one from BEGIN to COMMIT. This module handles
+ * connecting, timeouts and the classification of errors. The workload supplies the requests and
+ * checks the replies through struct client_ops. */
 #ifndef SYNOD_SIM_WORKLOADS_CLIENT_H
 #define SYNOD_SIM_WORKLOADS_CLIENT_H
 
@@ -10,13 +12,13 @@
 #include "sim/members.h"
 
 #define POOL_CLIENTS_MAX        5
-#define SIM_CLIENT_COMMANDS_MAX 24 /* MULTI, ..., EXEC */
+#define SIM_CLIENT_COMMANDS_MAX 24 /* commands per request, including MULTI and EXEC */
 #define SIM_KEY_MAX             24
 
 enum request_outcome {
     OUTCOME_DONE,
-    OUTCOME_REJECTED, /* nothing of it was done, or ever will be */
-    OUTCOME_UNKNOWN,  /* no answer, or one that does not tell */
+    OUTCOME_REJECTED, /* the request had no effect and never will */
+    OUTCOME_UNKNOWN,  /* there was no reply, or the reply leaves the outcome open */
 };
 
 struct client_pool;
@@ -26,37 +28,47 @@ struct sim_client {
     uint32_t id, node;
     struct io_conn *conn;
     bool open;
-    uint32_t connection_count; /* connections that it had */
-    bool switch_node;          /* this node is of no use: another one is asked */
-    uint64_t next_at;          /* when to ask again, or to connect */
-    uint64_t sent_at;          /* something that is not answered yet */
-    const char *request_name;  /* what; NULL: nothing */
+    /* number of connections made so far, which identifies the current one */
+    uint32_t connection_count;
+    bool switch_node; /* disconnect when idle and connect to a random node */
+    uint64_t next_at; /* time of the next request or connection attempt */
+    uint64_t sent_at; /* start of the current wait for a reply or connection, for the timeout */
+    /* description of the request in flight, for messages; NULL if there is none */
+    const char *request_name;
     struct buf text;
-    size_t end[SIM_CLIENT_COMMANDS_MAX]; /* of each command, in `text` */
+    size_t end[SIM_CLIENT_COMMANDS_MAX]; /* end offset of each command in `text` */
     uint32_t commands, sent, replies_received;
-    bool step_by_step; /* each command is sent when the one before is answered */
-    bool interactive;  /* from BEGIN to COMMIT: each is answered, in `replies` */
+    bool step_by_step; /* send each command only after the reply to the previous one */
+    /* the request is BEGIN ... COMMIT, and `replies` collects the enclosed replies */
+    bool interactive;
     struct buf replies;
-    /* An opened one sends nothing for pause_ns after this many answers; 0: no pause. */
+    /* An interactive transaction pauses for pause_ns after this many replies. 0 means no pause. */
     uint32_t pause_after;
     uint64_t pause_ns;
-    uint64_t resume_at;   /* of a pause that is under way; 0: none is */
-    char first_error[80]; /* of what is asked: the first */
-    char last_error[80];  /* the last refusal */
+    uint64_t resume_at;   /* end of the current pause; 0 if the client is not pausing */
+    char first_error[80]; /* the first error in the current request */
+    char last_error[80];  /* the error of the most recent failed request */
 };
 
+/* The callbacks and settings through which a workload drives a pool. `ctx` is the pool's
+ * context. */
 struct client_ops {
-    const char *label; /* of a caller: "teller" */
-    uint64_t hash_tag; /* the kind of the notes in the run's hash */
-    /* Something new is to be asked: caller_begin, then caller_put. False: nothing. */
+    const char *label; /* name of the clients in messages, such as "bank client" */
+    uint64_t hash_tag; /* identifies this workload's replies in the run's hash */
+    /* Called when a client is ready for a new request. Builds one with sim_client_begin and
+     * sim_client_put and returns true, or returns false if there is nothing to send. */
     bool (*next_request)(void *ctx, struct sim_client *c);
-    /* It ended so. DONE: `whole` is the last command's reply, and no error; or an array of the
-     * replies between BEGIN and COMMIT. */
+    /* Called with the outcome of a request. For OUTCOME_DONE, `raw` is the reply to the last
+     * command, or for an interactive transaction an array of the replies between BEGIN and
+     * COMMIT. */
     void (*on_result)(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw);
-    /* Is this error, which is no refusal, an answer as good as another (DONE)? NULL: none is. */
+    /* Called for an error reply that is not a known rejection. Returns true to treat it as a normal
+     * result (OUTCOME_DONE). If the callback is NULL, such an error fails the run. */
     bool (*accepts_error)(void *ctx, const struct sim_client *c, struct bytes text);
-    bool any_database; /* nobody else looks at its keys, so they may be in any database */
-    /* A push has come. False: it is the answer to what was asked. NULL: all are. */
+    /* No other workload reads these keys, so the pool may use any logical database. */
+    bool any_database;
+    /* Called for a RESP3 push. Returns false if the push is the reply to the current request. If
+     * the callback is NULL, every push is treated as a reply. */
     bool (*on_push)(void *ctx, struct sim_client *c, struct bytes raw);
 };
 
@@ -65,37 +77,46 @@ struct client_pool {
     const struct client_ops *ops;
     void *ctx;
     struct io *io;
-    struct io_client previous_client; /* whose turns go on beside theirs */
+    /* the event loop callback that the pool replaced, and calls before its own work */
+    struct io_client previous_client;
     struct prng random;
     uint64_t think_ns, timeout_ns;
     uint32_t db;
-    uint32_t step_ppm; /* how often step_by_step */
+    uint32_t step_ppm; /* probability, in parts per million, that a request is sent step by step */
     struct sim_client client[POOL_CLIENTS_MAX];
     uint32_t count;
 };
 
-/* `all` has its owner, ctx, random and count, and is not moved afterwards. Draws how they behave.
- * After workload_new, which boots the host. */
+/* Starts the pool's clients and draws their think time and timeout. The caller must have set ops,
+ * ctx, random and count, and must not move the pool afterwards. Call it after registers_new, which
+ * boots the clients' host. */
 void client_pool_start(struct client_pool *pool, struct sim *s);
-void client_pool_deinit(struct client_pool *pool); /* after workload_free */
-void client_pool_extend_timeout(
-    struct client_pool *pool); /* from now on they wait for what they are told */
+/* Frees the clients' buffers. Call it after registers_free. */
+void client_pool_deinit(struct client_pool *pool);
+/* Raises the reply timeout to 10 s, for the phase after the faults. */
+void client_pool_extend_timeout(struct client_pool *pool);
+/* Returns a random number in [min, max] from the pool's generator. */
 uint64_t client_pool_draw(struct client_pool *pool, uint64_t min, uint64_t max);
 
+/* Starts a new request. `request_name` describes it in messages and must stay valid until it
+ * ends. */
 void sim_client_begin(struct sim_client *c, const char *request_name);
-/* The same for what BEGIN and COMMIT enclose. If it is refused, the caller hangs up. */
+/* Starts an interactive transaction, whose first command must be BEGIN and whose last must be
+ * COMMIT. If a command before COMMIT is rejected, the client disconnects to end the transaction. */
 void sim_client_begin_interactive(struct sim_client *c, const char *request_name);
-/* A command of up to three words, NULL where there are fewer. */
+/* Appends a command with up to two arguments to the request. Pass NULL for unused arguments. */
 void sim_client_put(struct sim_client *c, const char *name, const char *key, const char *value);
-/* A command word by word: the head says how many; the last word ends it. */
+/* Starts a command with `args` elements, including its name. Add each with sim_client_put_arg, and
+ * finish the command with sim_client_put_end. */
 void sim_client_put_head(struct sim_client *c, uint32_t args);
 void sim_client_put_arg(struct sim_client *c, const char *arg);
 void sim_client_put_end(struct sim_client *c);
-/* No client would understand the reply. */
+/* Fails the run with SIM_PROTOCOL because the reply `raw` is malformed or unexpected. */
 void sim_client_fail_protocol(struct sim_client *c, struct bytes raw);
 
-/* The first key "prefix:number" in the part-th of `parts` ranges of slots, so that keys of one kind
- * are of as many groups as may be. */
+/* Divides the slots into `parts` equal ranges and stores the first key of the form "prefix:number"
+ * that hashes into range number `part`. Workloads use it to spread their keys over as many groups
+ * as possible. */
 void sim_key_in_range(char key[SIM_KEY_MAX], const char *prefix, uint32_t part, uint32_t parts);
 
 #endif

@@ -8,10 +8,11 @@
 #include <stdlib.h>
 
 #define CHAINS 2
-/* A hold lasts for some ten ways from node to node, and may take no more than 250 ms. */
+/* The highest network latency at which snapshots must succeed. A snapshot freeze lasts about ten
+ * one-way trips between nodes and is limited to 250 ms. */
 #define LATENCY_MAX (10 * MILLISECOND)
 
-#define READS_MAX 40 /* tries at one split */
+#define READS_MAX 40 /* attempts to read one split of a snapshot */
 
 enum request_kind {
     REQ_CREATE,
@@ -23,27 +24,28 @@ enum request_kind {
     REQ_READ,
     REQ_COPY
 };
-static const char *const request_names[] = {"a snapshot", "its splits", "a part of it",
-                                            "it to go",   "x, and one", "y, after x",
-                                            "what x is",  "z, as x is"};
+static const char *const request_names[] = {"a snapshot",    "SNAPSHOT SPLITS",   "SNAPSHOT SCAN",
+                                            "SNAPSHOT DROP", "an increment of x", "a write of y",
+                                            "a read of x",   "a write of z"};
 
-/* Of a chain, as far as is known. */
+/* The keys of one causal chain and its client's knowledge of their values. */
 struct causal_chain {
     char x[SIM_KEY_MAX], y[SIM_KEY_MAX], z[SIM_KEY_MAX];
-    int64_t x_acked, x_sent; /* the least and the most that x can be */
-    int64_t next_y, next_z;  /* y is to become so, z; 0: nothing */
+    int64_t x_acked, x_sent; /* lower and upper bound on the value of x */
+    int64_t next_y, next_z;  /* values to write next to y and z; 0 if there is none */
     uint8_t kind;
 };
 
-struct chain_values { /* in the cut; -1: not there */
+struct chain_values { /* A chain's values in the snapshot; -1 means that the key is missing. */
     int64_t x, y, z;
 };
 
 struct snapshot_workload {
-    struct client_pool pool; /* 0 makes cuts, the others write a chain each */
+    /* client 0 creates snapshots, and each other client writes one chain */
+    struct client_pool pool;
     struct causal_chain chain[CHAINS];
     bool quiet, progress_required;
-    /* the cut under way */
+    /* State of the current snapshot. */
     enum request_kind next;
     char id[20], cursor[24];
     reply_split split[REPLY_SPLITS_MAX];
@@ -129,7 +131,7 @@ static bool next_request(void *ctx, struct sim_client *c)
     return true;
 }
 
-/* ---- the cut is read ---- */
+/* ---- reading and checking a snapshot ---- */
 
 static bool text_is(struct bytes t, const char *word)
 {
@@ -144,20 +146,21 @@ static void report_violation(struct snapshot_workload *k, const char *problem)
 static void check_snapshot(struct snapshot_workload *k)
 {
     char why[400];
-    SIM_COUNT(k->pool.s, cuts_read);
+    SIM_COUNT(k->pool.s, db_snapshots_read);
     for (uint32_t i = 0; i < CHAINS; i++) {
         struct chain_values *f = &k->found[i];
         int64_t x = f->x < 0 ? 0 : f->x;
         if (f->y > x || f->z > x) {
             snprintf(why, sizeof why,
-                     "chain %u: x is %" PRId64 ", and what came after it y %" PRId64 ", z %" PRId64,
+                     "chain %u: x is %" PRId64 ", but the causally later keys are y = %" PRId64
+                     " and z = %" PRId64,
                      i, x, f->y, f->z);
             report_violation(k, why);
         }
         if (x < k->floor[i] || x > k->ceiling[i]) {
             snprintf(why, sizeof why,
-                     "chain %u: x is %" PRId64 ", and was %" PRId64
-                     " before it was asked for; %" PRId64 " were sent until it was answered",
+                     "chain %u: x is %" PRId64 ", but must be between %" PRId64
+                     " (acknowledged before the request) and %" PRId64 " (sent before the reply)",
                      i, x, k->floor[i], k->ceiling[i]);
             report_violation(k, why);
         }
@@ -170,7 +173,7 @@ static void check_snapshot(struct snapshot_workload *k)
 static bool take_number(struct snapshot_workload *k, int64_t *to, struct bytes value)
 {
     if (*to >= 0) {
-        report_violation(k, "a key is in it twice");
+        report_violation(k, "a key appears twice");
         return false;
     }
     return bytes_to_i64(value, to);
@@ -185,10 +188,11 @@ static void take_record(struct snapshot_workload *k, struct bytes key, struct by
         if (text_is(key, h->z)) (void)take_number(k, &k->found[i].z, value);
     }
     if (!bank_snapshot_add(k->pool.s->bank, k->bank, key, value))
-        report_violation(k, "a key is in it twice");
+        report_violation(k, "a key appears twice");
 }
 
-/* [cursor, [key, type, value, ...]]. False: it is not that. */
+/* Processes a SNAPSHOT SCAN reply, [cursor, [key, type, value, ...]]. Returns false if it is
+ * malformed. */
 static bool take_scan(struct snapshot_workload *k, struct bytes raw)
 {
     struct bytes part[2];
@@ -221,7 +225,7 @@ static bool take_created(struct snapshot_workload *k, struct bytes raw)
 {
     struct reply_view v = reply_read(raw);
     if (v.kind != REPLY_TEXT || v.text.size != 16) return false;
-    SIM_COUNT(k->pool.s, cuts);
+    SIM_COUNT(k->pool.s, db_snapshots);
     snprintf(k->id, sizeof k->id, "%.*s", (int)v.text.size, (const char *)v.text.data);
     bank_snapshot_replied(k->pool.s->bank, k->bank);
     for (uint32_t i = 0; i < CHAINS; i++) k->ceiling[i] = k->chain[i].x_sent;
@@ -242,19 +246,19 @@ static void snapshot_request_done(struct snapshot_workload *k, struct sim_client
     if (!good) sim_client_fail_protocol(c, raw);
 }
 
-/* Another node may have it. */
+/* Switches nodes after a failure, because another node may have the snapshot. */
 static void snapshot_request_failed(struct snapshot_workload *k, struct sim_client *c)
 {
     c->switch_node = true;
     if (k->next != REQ_CREATE && k->next != REQ_DROP && ++k->tries < READS_MAX) return;
     if (k->next == REQ_CREATE)
-        SIM_COUNT(k->pool.s, cuts_refused);
+        SIM_COUNT(k->pool.s, db_snapshots_failed);
     else
-        SIM_COUNT(k->pool.s, cuts_unread);
+        SIM_COUNT(k->pool.s, db_snapshots_unread);
     k->next = REQ_CREATE;
 }
 
-/* ---- chains ---- */
+/* ---- causal chains ---- */
 
 static void chain_done(struct snapshot_workload *k, struct sim_client *c, struct bytes raw)
 {
@@ -265,7 +269,7 @@ static void chain_done(struct snapshot_workload *k, struct sim_client *c, struct
         sim_client_fail_protocol(c, raw);
         return;
     }
-    SIM_COUNT(k->pool.s, chains);
+    SIM_COUNT(k->pool.s, causal_chain_ops);
     switch (h->kind) {
     case REQ_ADD: h->x_acked = h->next_y = number; break;
     case REQ_READ: h->next_z = number; break;
@@ -287,9 +291,9 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
         k->chain[c->id - 1].next_y = k->chain[c->id - 1].next_z = 0;
 }
 
-/* ---- life ---- */
+/* ---- setup and progress ---- */
 
-static const struct client_ops ops_table = {"cutter", 'C', next_request, on_result};
+static const struct client_ops ops_table = {"snapshot client", 'C', next_request, on_result};
 
 struct snapshot_workload *snapshot_workload_new(struct sim *s)
 {
@@ -302,7 +306,8 @@ struct snapshot_workload *snapshot_workload_new(struct sim *s)
     k->bank = bank_snapshot_new();
     client_pool_start(&k->pool, s);
     for (uint32_t i = 0; i < CHAINS;
-         i++) { /* what follows is in another group, where there is one */
+         /* Places y and z in other slot ranges than x, so that they tend to be in other groups. */
+         i++) {
         struct causal_chain *h = &k->chain[i];
         char name[8];
         snprintf(name, sizeof name, "x%u", i);
@@ -312,7 +317,7 @@ struct snapshot_workload *snapshot_workload_new(struct sim *s)
         name[0] = 'z';
         sim_key_in_range(h->z, name, 1, 4);
     }
-    SIM_COUNT(s, cutters);
+    SIM_COUNT(s, db_snapshot_runs);
     return k;
 }
 
@@ -334,7 +339,7 @@ void snapshot_workload_require_progress(struct snapshot_workload *k)
 bool snapshot_workload_made_progress(const struct snapshot_workload *k, char *missing, size_t size)
 {
     if (!k || !k->progress_required) return true;
-    snprintf(missing, size, "no snapshot was made and read; the last try was at %s: %s",
+    snprintf(missing, size, "no snapshot was created and read; the last request was %s: %s",
              request_names[k->next], k->pool.client[0].last_error);
     return false;
 }

@@ -1,14 +1,17 @@
-/* Cuts: one caller makes snapshots of the whole database again and again, and reads each of them
- * from whichever nodes have it. Two others write chains: x, and, once that is acknowledged, y of
- * another group with what x was; and z with what was read of x. Of each cut:
+/* The database snapshot workload, which runs in half of the seeds and does not affect the others.
+ * One client repeatedly creates a snapshot of the whole database and reads it from any nodes that
+ * have it. Two more clients write causal chains. Each increments a key x and, after the reply,
+ * copies the new value to a key y in another group. It also reads x and copies that value to a key
+ * z. Every snapshot must satisfy these rules:
  *
- *   C1  the bank (sim/checkers/bank_check.h) finds in it what an audit may find that was sent when
- * the cut was asked for, and nothing that was sent after it was answered; C2  y and z are not ahead
- * of x; C3  what was acknowledged before it was asked for is in it, what was sent after it was
- * answered is not; C4  no key is in it twice.
+ * C1. The bank's keys (sim/checkers/bank_check.h) are valid for an audit that was sent when the
+ *     snapshot was requested, and include no transfer that was sent after the snapshot's reply.
+ * C2. Neither y nor z is greater than x.
+ * C3. The snapshot contains every write that was acknowledged before it was requested, and no write
+ *     that was sent after its reply.
+ * C4. No key appears twice.
  *
- * A failure is SIM_ATOMICITY. Half of the seeds have them; the others are as if they did not exist.
- */
+ * A violation is reported as SIM_ATOMICITY. */
 #ifndef SYNOD_SIM_WORKLOADS_DB_SNAPSHOT_H
 #define SYNOD_SIM_WORKLOADS_DB_SNAPSHOT_H
 
@@ -18,13 +21,17 @@
 struct sim;
 struct snapshot_workload;
 
-/* After bank_new. NULL: this seed has none, which is fine for the functions below. */
+/* Creates the workload. Call it after bank_new. Returns NULL if this seed does not run the
+ * workload; the functions below accept NULL. */
 struct snapshot_workload *snapshot_workload_new(struct sim *s);
-void snapshot_workload_free(
-    struct snapshot_workload *k); /* after workload_free, before bank_free */
-void snapshot_workload_require_progress(
-    struct snapshot_workload *k); /* one more cut must be made, and read */
+/* Frees the workload. Call it after registers_free and before bank_free. */
+void snapshot_workload_free(struct snapshot_workload *k);
+/* Requires one more snapshot to be created and read, unless the network is too slow for that. */
+void snapshot_workload_require_progress(struct snapshot_workload *k);
+/* Returns true if no snapshot is still required. Otherwise describes the last failure in
+ * `missing`. */
 bool snapshot_workload_made_progress(const struct snapshot_workload *k, char *missing, size_t size);
-void snapshot_workload_stop_requests(struct snapshot_workload *k); /* no new requests */
+/* Stops the clients from starting new requests. */
+void snapshot_workload_stop_requests(struct snapshot_workload *k);
 
 #endif

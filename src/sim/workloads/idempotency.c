@@ -8,16 +8,18 @@
 #include <inttypes.h>
 
 #define CLIENTS_MAX 4
-#define RANGES      4 /* of slots: the collections are in one each */
+#define RANGES      4 /* number of slot ranges; each collection is placed in a random one */
 
-/* One request: what is sent, as often as it takes, and what it must be answered. */
+/* One request, which is resent as often as necessary, and its expected reply. */
 struct request {
     struct buf text, expected;
-    uint32_t replies; /* of which the last one counts */
-    uint32_t adds[2]; /* to the counters, once it is answered */
-    bool unresolved;  /* it was not answered yet */
-    bool watches;     /* so nil is an answer, too: not done, for good */
-    bool reads;       /* it has no token */
+    uint32_t replies; /* number of replies; only the last one is checked */
+    uint32_t adds[2]; /* increments of the two counters once the request completes */
+    bool unresolved;  /* the request must be sent again */
+    /* It uses WATCH, so nil is also a valid reply and means that the transaction will never be
+     * applied. */
+    bool watches;
+    bool reads; /* it is a read and has no token */
 };
 
 struct retry_client {
@@ -25,14 +27,14 @@ struct retry_client {
     uint32_t id, node;
     struct io_conn *conn;
     bool opened;
-    bool in_flight;         /* the request was sent over this connection */
-    uint32_t replies_left;  /* replies that it has yet to get */
-    bool progress_required; /* one more answer, in the end, or all looks */
+    bool in_flight; /* the request was sent on the current connection */
+    uint32_t replies_left;
+    bool progress_required; /* one more request, or all final reads, must still succeed */
     uint64_t next_at, deadline;
-    uint64_t count[2];    /* what its counters are */
-    struct model *model;  /* of its collection */
-    uint32_t final_reads; /* at that, which it has yet to take in the end */
-    uint32_t token;       /* the last one */
+    uint64_t count[2];    /* expected values of the client's counters */
+    struct model *model;  /* reference model of the client's collection */
+    uint32_t final_reads; /* reads of the collection that remain at the end of the run */
+    uint32_t token;       /* the last token used */
     struct request request;
     char key[2][SIM_KEY_MAX], collection[SIM_KEY_MAX], last_error[80];
 };
@@ -40,7 +42,8 @@ struct retry_client {
 struct retry_workload {
     struct sim *s;
     struct io *io;
-    struct io_client previous_client; /* whose turns go on beside the askers' */
+    /* the event loop callback that this workload replaced, and calls first */
+    struct io_client previous_client;
     struct prng random;
     struct retry_client client[CLIENTS_MAX];
     uint32_t count;
@@ -64,8 +67,8 @@ static void put_incr(struct retry_client *k, const char *before)
     r->adds[i] = 1;
 }
 
-/* Of its collection. Nodes start with wall clocks that are wrong by hours: when a field must be
- * gone is not known. */
+/* Adds a write to the client's collection. Passes no time to the model, because the nodes' wall
+ * clocks may be wrong by hours and so the time at which a field expires is unknown. */
 static void put_model_write(struct retry_client *k, const char *before)
 {
     struct request *r = &k->request;
@@ -73,7 +76,7 @@ static void put_model_write(struct retry_client *k, const char *before)
     model_next_write(k->model, 0, &r->text, &r->expected);
 }
 
-/* Without a token: it reads. */
+/* Adds a read of the collection. Reads need no token. */
 static void put_model_read(struct retry_client *k, uint32_t which)
 {
     struct request *r = &k->request;
@@ -81,7 +84,8 @@ static void put_model_read(struct retry_client *k, uint32_t which)
     model_next_read(k->model, which, 0, &r->text, &r->expected);
 }
 
-/* Of both counters, and of the collection, unless it may come to nothing. */
+/* Adds a transaction that increments both counters. It also changes the collection, unless WATCH
+ * could abort it or the model is inexact. */
 static void put_exec(struct retry_client *k)
 {
     struct request *r = &k->request;
@@ -102,7 +106,7 @@ static void put_exec(struct retry_client *k)
     buf_printf(&r->text, "IDEMPOTENT %u.%u EXEC\r\n", k->id, k->token);
 }
 
-/* Without a token: it reads. */
+/* Adds a read of both counters. Reads need no token. */
 static void put_read(struct retry_client *k)
 {
     struct request *r = &k->request;
@@ -119,7 +123,7 @@ static void put_read(struct retry_client *k)
     }
 }
 
-/* In the end each looks at all of its collection. */
+/* Builds the next request: a final read if one remains, and otherwise a random request. */
 static void request_draw(struct retry_client *k)
 {
     struct request *r = &k->request;
@@ -144,7 +148,8 @@ static void request_draw(struct retry_client *k)
     }
 }
 
-/* Sometimes they wait for hardly as long as it may take. */
+/* Sends the current request. During the fault phase it sometimes uses a very short timeout, to
+ * provoke a retry. */
 static void send_request(struct retry_client *k)
 {
     struct retry_workload *a = k->workload;
@@ -155,12 +160,12 @@ static void send_request(struct retry_client *k)
     k->in_flight = true;
     k->replies_left = r->replies;
     k->deadline = now + (hurry ? draw(a, 0, 20 * MILLISECOND) : a->timeout_ns);
-    SIM_COUNT(a->s, once_asked);
+    SIM_COUNT(a->s, idempotent_sent);
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
-#define SHOWN 200 /* bytes: requests and answers may be long */
+#define SHOWN 200 /* maximum bytes of a request or reply in a failure message */
 
 static struct bytes shown(struct bytes text, size_t from)
 {
@@ -175,12 +180,14 @@ static void report_mismatch(struct retry_client *k, struct bytes raw)
     while (from < raw.size && from < right.size && raw.data[from] == right.data[from]) from++;
     struct bytes sent = shown(text, 0), is = shown(raw, from), should = shown(right, from);
     sim_fail(k->workload->s, SIM_ATOMICITY,
-             "asker %u asked node %u '%.*s' and was told, from byte %zu on, '%.*s', not '%.*s'",
+             "retry client %u sent node %u '%.*s'; from byte %zu on, the reply is '%.*s' but "
+             "should be '%.*s'",
              k->id, k->node + 1, (int)sent.size, (const char *)sent.data, from, (int)is.size,
              (const char *)is.data, (int)should.size, (const char *)should.data);
 }
 
-/* "Not done", or "perhaps done": it is asked again. */
+/* Returns true for errors that mean "not applied" or "outcome unknown". The client retries after
+ * both. */
 static bool is_retryable(struct bytes text)
 {
     static const char *const words[] = {"UNKNOWN",  "TRYAGAIN",  "CLUSTERDOWN", "OOM",
@@ -191,12 +198,13 @@ static bool is_retryable(struct bytes text)
     return false;
 }
 
-/* Now and then an answered request is asked again all the same. */
+/* Completes the request. One write in eight is sent again anyway, and must return the same
+ * reply. */
 static void request_completed(struct retry_client *k)
 {
     struct retry_workload *a = k->workload;
     struct request *r = &k->request;
-    SIM_COUNT(a->s, once_done);
+    SIM_COUNT(a->s, idempotent_done);
     for (uint32_t i = 0; i < 2; i++) k->count[i] += r->adds[i], r->adds[i] = 0;
     k->progress_required = k->final_reads;
     r->watches = false;
@@ -210,15 +218,15 @@ static void last_reply(struct retry_client *k, struct bytes raw)
     struct reply_view v = reply_read(raw);
     k->in_flight = false;
     if (v.kind == REPLY_ERROR && is_retryable(v.text)) {
-        SIM_COUNT(a->s, once_again);
+        SIM_COUNT(a->s, idempotent_retries);
         snprintf(k->last_error, sizeof k->last_error, "%.*s", (int)v.text.size,
                  (const char *)v.text.data);
         k->next_at = io_now(a->io) + draw(a, 1, 60) * MILLISECOND;
-        if (draw(a, 0, 1)) k->deadline = 0; /* of another node */
+        if (draw(a, 0, 1)) k->deadline = 0; /* retries on a new connection */
     } else if (v.kind == REPLY_NIL && r->watches) {
         buf_clear(&r->expected);
         buf_append_bytes(&r->expected, raw);
-        r->adds[0] = r->adds[1] = 0; /* it was not done, nor will it be */
+        r->adds[0] = r->adds[1] = 0; /* the transaction was not applied and never will be */
         request_completed(k);
     } else if (!bytes_equal(raw, buf_bytes(&r->expected)) &&
                !model_accepts_reply(k->model, buf_bytes(&r->expected), raw)) {
@@ -292,9 +300,9 @@ static void connect_somewhere(struct retry_client *k)
     k->deadline = io_now(a->io) + a->timeout_ns;
 }
 
-/* ---- turns ---- */
+/* ---- event loop ---- */
 
-/* Returns when to look again. */
+/* Connects, sends or times out as needed. Returns the time at which to poll again. */
 static uint64_t client_poll(struct retry_client *k, uint64_t now)
 {
     struct retry_workload *a = k->workload;
@@ -326,7 +334,7 @@ static uint64_t retry_workload_poll(void *ctx, uint64_t now)
     return next;
 }
 
-/* ---- life ---- */
+/* ---- setup and progress ---- */
 
 static void client_init(struct retry_workload *a, uint32_t id)
 {
@@ -374,7 +382,7 @@ void retry_workload_free(struct retry_workload *a)
 void retry_workload_require_progress(struct retry_workload *a)
 {
     if (!a) return;
-    a->timeout_ns = 10 * SECOND; /* in the end they wait for what they are told */
+    a->timeout_ns = 10 * SECOND; /* after the fault phase, clients wait longer for replies */
     for (uint32_t i = 0; i < a->count; i++) a->client[i].progress_required = true;
     io_wake(a->io);
 }
@@ -390,7 +398,8 @@ bool retry_workload_made_progress(const struct retry_workload *a, char *missing,
 {
     for (uint32_t i = 0; a && i < a->count; i++) {
         if (!a->client[i].progress_required) continue;
-        snprintf(missing, size, "asker %u got no answer: %s", i, a->client[i].last_error);
+        snprintf(missing, size, "retry client %u received no successful reply: %s", i,
+                 a->client[i].last_error);
         return false;
     }
     return true;

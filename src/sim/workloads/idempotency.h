@@ -1,9 +1,10 @@
-/* Askers: clients on the clients' host whose requests have tokens (redis/command/idempotency.h),
- * and who ask again, here and there and also when they need not, until they are answered. Each has
- * two counters and a collection (sim/workloads/model.h) to itself, in different groups mostly, and
- * so knows every answer beforehand: after n requests that were answered a counter is n, not more
- * and not less. Another answer is SIM_ATOMICITY. Half of the seeds have them; the others are as if
- * they did not exist. */
+/* The retry workload, which runs in half of the seeds and does not affect the others. Its clients
+ * attach idempotency tokens (redis/command/idempotency.h) to their writes and retry on any node
+ * until they get a result. Sometimes they also repeat a request that has already succeeded.
+ *
+ * Each client owns two counters and one collection (sim/workloads/model.h), usually in different
+ * groups, and can therefore predict every reply: after n completed increments a counter is exactly
+ * n. Any other reply is reported as SIM_ATOMICITY. */
 #ifndef SYNOD_SIM_WORKLOADS_IDEMPOTENCY_H
 #define SYNOD_SIM_WORKLOADS_IDEMPOTENCY_H
 
@@ -13,14 +14,19 @@
 struct sim;
 struct retry_workload;
 
-/* After bank_new. NULL: this seed has none, which is fine for the functions below. */
+/* Creates the workload. Call it after bank_new. Returns NULL if this seed does not run the
+ * workload; the functions below accept NULL. */
 struct retry_workload *retry_workload_new(struct sim *s);
-void retry_workload_free(struct retry_workload *a); /* after workload_free */
+/* Frees the workload. Call it after registers_free. */
+void retry_workload_free(struct retry_workload *a);
 void retry_workload_require_progress(
-    struct retry_workload *a); /* each must get one more request answered */
+    struct retry_workload *a); /* Requires each client to complete one more request. */
 void retry_workload_require_final_reads(
-    struct retry_workload *a); /* each must see all of its collection */
+    struct retry_workload *a); /* Requires each client to read and verify its whole collection. */
+/* Returns true if all required requests have succeeded. Otherwise describes an outstanding one in
+ * `missing`. */
 bool retry_workload_made_progress(const struct retry_workload *a, char *missing, size_t size);
-void retry_workload_stop_requests(struct retry_workload *a); /* no new requests */
+/* Stops the clients from starting new requests. Unresolved requests are still retried. */
+void retry_workload_stop_requests(struct retry_workload *a);
 
 #endif

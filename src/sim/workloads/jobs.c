@@ -5,25 +5,25 @@
 #define READS_MAX 40
 
 static const char *const request_names[] = {
-    [REQ_CREATE] = "a snapshot for jobs",
-    [REQ_SPLITS] = "its splits",
-    [REQ_SCAN] = "a part of it",
+    [REQ_CREATE] = "SNAPSHOT CREATE",
+    [REQ_SPLITS] = "SNAPSHOT SPLITS",
+    [REQ_SCAN] = "SNAPSHOT SCAN",
     [REQ_SUBMIT] = "a job",
-    [REQ_WAIT] = "a job to end",
-    [REQ_CANCEL] = "a job to be cancelled",
+    [REQ_WAIT] = "JOB WAIT",
+    [REQ_CANCEL] = "JOB CANCEL",
     [REQ_RESULT] = "a job's result",
-    [REQ_RESULT_AGAIN] = "a job's result again",
-    [REQ_KEYS] = "what a job published",
-    [REQ_FORGET] = "a job to be forgotten",
-    [REQ_DROP] = "the snapshot to go",
-    [REQ_DUPLICATE_SUBMIT] = "the other's job",
-    [REQ_LIST] = "which jobs there are",
-    [REQ_END_CANCEL] = "a job to be cancelled in the end",
-    [REQ_HISTORY] = "which jobs have ended",
-    [REQ_END_FORGET] = "a job to be forgotten in the end",
-    [REQ_TIME] = "the time",
-    [REQ_SNAPSHOTS] = "which snapshots there are",
-    [REQ_PUBLISHED] = "which keys jobs have made",
+    [REQ_RESULT_AGAIN] = "a second JOB RESULT",
+    [REQ_KEYS] = "a read of a job's output keys",
+    [REQ_FORGET] = "JOB FORGET",
+    [REQ_DROP] = "SNAPSHOT DROP",
+    [REQ_DUPLICATE_SUBMIT] = "a duplicate JOB SUBMIT",
+    [REQ_LIST] = "JOB LIST",
+    [REQ_END_CANCEL] = "the final JOB CANCEL",
+    [REQ_HISTORY] = "JOB HISTORY",
+    [REQ_END_FORGET] = "the final JOB FORGET",
+    [REQ_TIME] = "TIME",
+    [REQ_SNAPSHOTS] = "SNAPSHOT LIST",
+    [REQ_PUBLISHED] = "a listing of all output keys",
 };
 
 void job_workload_fail(struct job_workload *k, const char *name, const char *problem)
@@ -31,7 +31,7 @@ void job_workload_fail(struct job_workload *k, const char *name, const char *pro
     sim_fail(k->pool.s, SIM_ATOMICITY, "job %s: %s", name, problem);
 }
 
-/* ---- the books ---- */
+/* ---- expected output keys ---- */
 
 void job_workload_record_output(struct job_workload *k, struct tracked_job *e)
 {
@@ -80,7 +80,8 @@ static void draw_plan(struct job_workload *k, struct tracked_job *e)
     e->cancel_after = job_workload_draw(k, 0, 4) ? 0 : (uint32_t)job_workload_draw(k, 1, 8);
 }
 
-/* In the end: what must be done, for nothing is in its way. */
+/* Plans the job that follows the fault phase. It must succeed, because nothing interferes with
+ * it. */
 static void draw_last(struct job_workload *k, struct tracked_job *e)
 {
     const struct sim *s = k->pool.s;
@@ -192,8 +193,8 @@ static void put_round_request(struct job_workload *k, struct job_client *w, stru
     }
 }
 
-/* A job of the other one that is submitted, or being so, and not forgotten before this is
- * answered. */
+/* Sometimes picks a running job of the other client to submit a second time. The other client does
+ * not forget that job until the duplicate request has ended. */
 static struct tracked_job *pick_job_to_duplicate(struct job_workload *k,
                                                  const struct job_client *other)
 {
@@ -227,9 +228,10 @@ static bool next_request(void *ctx, struct sim_client *c)
     return true;
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
-/* Refused, or nobody knows: the same again, mostly of another node. What cannot be read is left. */
+/* Handles a rejected request or an unknown outcome. Most requests are retried on a new connection.
+ * A snapshot that stays unreadable is skipped. */
 static void on_failure(struct job_workload *k, struct job_client *w, struct sim_client *c,
                        enum request_outcome how)
 {
@@ -269,7 +271,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
         on_failure(k, &k->client[c->id], c, how);
 }
 
-/* Errors that are answers. */
+/* Returns true for errors that are valid results of the current request. */
 static bool accepts_error(void *ctx, const struct sim_client *c, struct bytes text)
 {
     struct job_workload *k = ctx;
@@ -288,15 +290,16 @@ static bool accepts_error(void *ctx, const struct sim_client *c, struct bytes te
         {REQ_END_FORGET, "JOBRUNS"},
     };
     if (kind == REQ_FORGET && w->job[w->at].submit_unresolved && bytes_starts_with(text, "JOBRUNS"))
-        return true; /* it was forgotten, and made anew by a SUBMIT that came late */
+        return true; /* A delayed SUBMIT recreated the job after it was forgotten. */
     for (size_t i = 0; i < sizeof may / sizeof *may; i++)
         if (may[i].of == kind && bytes_starts_with(text, may[i].text)) return true;
     return false;
 }
 
-/* ---- life ---- */
+/* ---- setup and progress ---- */
 
-static const struct client_ops ops_table = {"clerk", 'J', next_request, on_result, accepts_error};
+static const struct client_ops ops_table = {"job client", 'J', next_request, on_result,
+                                            accepts_error};
 
 struct job_workload *job_workload_new(struct sim *s)
 {
@@ -310,7 +313,7 @@ struct job_workload *job_workload_new(struct sim *s)
         for (uint32_t j = 0; j < ROUND_JOBS_MAX; j++)
             k->client[i].job[j].bank = bank_snapshot_new();
     client_pool_start(&k->pool, s);
-    SIM_COUNT(s, clerks);
+    SIM_COUNT(s, job_runs);
     return k;
 }
 
@@ -343,7 +346,7 @@ bool job_workload_made_progress(const struct job_workload *k, char *missing, siz
     for (uint32_t i = 0; k && i < JOB_CLIENTS; i++) {
         const struct job_client *w = &k->client[i];
         if (w->next == REQ_NOTHING && !w->progress_required) continue;
-        snprintf(missing, size, "clerk %u is at %s, of %s: %s", i,
+        snprintf(missing, size, "job client %u is stuck at %s, job %s: %s", i,
                  request_names[w->next] ? request_names[w->next] : "nothing", w->job[w->at].name,
                  k->pool.client[i].last_error);
         return false;

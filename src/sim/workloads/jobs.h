@@ -1,21 +1,22 @@
-/* Jobs: clerks, callers that have jobs done and know what they must give. A round of a clerk is
- * either over a snapshot that it makes, and reads itself, before it submits up to three jobs over
- * it; or jobs that make their own, of which it knows what the bank says, or that read nothing.
- * Some are cancelled; of some the snapshot is dropped; some choke on a key, on purpose; some are
- * submitted by the other clerk as well. Then:
+/* The job workload, which runs in a third of the seeds and does not affect the others. Two clients
+ * submit MapReduce jobs whose results they can predict. In each round a client does one of two
+ * things. It may create a snapshot, read it, and submit up to three jobs over it. Or it submits
+ * jobs that create their own snapshot, which it checks against the bank's rules, or that read no
+ * keys. Some jobs are cancelled, some lose their snapshot, some raise a deliberate error on a key,
+ * and some are also submitted by the other client. The rules are:
  *
- *   W1  a job gives what a count by hand gives; what it finds of the bank, an audit may find that
- *       was sent when it was submitted;
- *   W2  it has one result: who asks again, elsewhere, gets the same bytes; who submits it again,
- *       the same id;
- *   W3  INTO: all keys are there, or none, as the job ended; and no others, in the end;
- *   W4  one that was submitted does not vanish, and ends; cancelled only if somebody asked for
- *       that, failed only for a reason that the world explains;
- *   W5  once all have ended and are forgotten nothing is left: no row of theirs, no snapshot, and
- *       no attempt or output on any node.
+ * W1. A job's result equals that of the reference model (sim/checkers/jobs_check.h). The bank's
+ *     keys in it are valid for an audit that was sent when the job was submitted.
+ * W2. A job has one result. Fetching it again from another node returns the same bytes, and
+ *     submitting the job again returns the same id.
+ * W3. With INTO, all output keys exist if the job succeeded, and none otherwise. No other output
+ *     keys exist at the end of the run.
+ * W4. A submitted job does not disappear, and eventually ends. It is cancelled only on request, and
+ *     fails only for a reason that the injected faults explain.
+ * W5. After all jobs have ended and been forgotten, no job record, snapshot, task attempt or
+ *     intermediate output remains on any node.
  *
- * A failure is SIM_ATOMICITY. A third of the seeds have them; the others are as if they did not
- * exist. */
+ * A violation is reported as SIM_ATOMICITY. */
 #ifndef SYNOD_SIM_WORKLOADS_JOBS_H
 #define SYNOD_SIM_WORKLOADS_JOBS_H
 
@@ -25,14 +26,21 @@
 struct sim;
 struct job_workload;
 
-/* After bank_new. NULL: this seed has none, which is fine for the functions below. */
+/* Creates the workload. Call it after bank_new. Returns NULL if this seed does not run the
+ * workload; the functions below accept NULL. */
 struct job_workload *job_workload_new(struct sim *s);
-void job_workload_free(struct job_workload *k); /* after workload_free, before bank_free */
-/* No new rounds: each clerk ends its own, and has one job more done. */
+/* Frees the workload. Call it after registers_free and before bank_free. */
+void job_workload_free(struct job_workload *k);
+/* Stops random rounds. Each client must finish its current round and then complete one more job. */
 void job_workload_require_progress(struct job_workload *k);
+/* Returns true if every client has completed its required job. Otherwise describes an outstanding
+ * request in `missing`. */
 bool job_workload_made_progress(const struct job_workload *k, char *missing, size_t size);
-/* After that: all jobs are ended and forgotten, and it is seen whether anything is left. */
+/* Starts the final cleanup, which cancels and forgets all jobs and then looks for leftovers. Call
+ * it once job_workload_made_progress returns true. */
 void job_workload_start_cleanup(struct job_workload *k);
+/* Returns true if the cleanup has finished and no node retains job data. Otherwise describes the
+ * leftovers in `missing`. */
 bool job_workload_is_clean(struct job_workload *k, char *missing, size_t size);
 
 #endif

@@ -1,4 +1,4 @@
-/* What a clerk makes of an answer, and what it asks for next. */
+/* Checks the replies that a job client receives and chooses its next request. */
 #include "sim/workloads/jobs_internal.h"
 
 static bool text_is(struct bytes t, const char *word)
@@ -11,9 +11,9 @@ static void text_take(char *to, size_t capacity, struct bytes text)
     snprintf(to, capacity, "%.*s", (int)text.size, (const char *)text.data);
 }
 
-/* ---- what comes after what ---- */
+/* ---- steps of a round ---- */
 
-/* The next job that was not seen to the end; then all are forgotten. */
+/* Moves on to wait for the next job. After the last one, starts to forget the round's jobs. */
 static void after_job(struct job_client *w)
 {
     w->at++;
@@ -36,7 +36,7 @@ static void after_submits(struct job_client *w)
     w->dropped = w->drops_early;
 }
 
-/* Nothing is known of what the snapshot has: the jobs come to an end all the same. */
+/* If the snapshot could not be read, the jobs still run, but their results cannot be predicted. */
 void job_client_scan_ended(struct job_client *w, bool read)
 {
     w->read = read;
@@ -44,7 +44,7 @@ void job_client_scan_ended(struct job_client *w, bool read)
     w->next = REQ_SUBMIT;
 }
 
-/* ---- the snapshot is read ---- */
+/* ---- reading the snapshot ---- */
 
 static bool take_created(struct job_client *w, struct bytes raw)
 {
@@ -64,7 +64,8 @@ static bool take_splits(struct job_client *w, struct bytes raw)
     return true;
 }
 
-/* [cursor, [key, type, value, ...]] */
+/* Processes a SNAPSHOT SCAN reply, [cursor, [key, type, value, ...]]. Returns false if it is
+ * malformed. */
 static bool take_scan(struct job_workload *k, struct job_client *w, struct bytes raw)
 {
     struct bytes part[2];
@@ -78,7 +79,7 @@ static bool take_scan(struct job_workload *k, struct job_client *w, struct bytes
         struct bytes text = value.kind == REPLY_TEXT ? value.text : (struct bytes){0};
         if (!jobs_records_add(&w->records, reply_read(item[i]).text, reply_read(item[i + 1]).text,
                               text))
-            job_workload_fail(k, "none", "a key is in its snapshot twice");
+            job_workload_fail(k, "none", "a key appears twice in the input snapshot");
     }
     mem_free(item);
     text_take(w->cursor, sizeof w->cursor, cursor.text);
@@ -91,7 +92,8 @@ static bool take_scan(struct job_workload *k, struct job_client *w, struct bytes
 
 static void take_id(struct job_workload *k, struct tracked_job *e, struct bytes id)
 {
-    if (e->id[0] && !text_is(id, e->id)) job_workload_fail(k, e->name, "two jobs have one name");
+    if (e->id[0] && !text_is(id, e->id))
+        job_workload_fail(k, e->name, "two submissions with the same name returned different ids");
     text_take(e->id, sizeof e->id, id);
 }
 
@@ -123,9 +125,10 @@ static bool take_waited(struct job_workload *k, struct job_client *w, struct byt
         if (text_is(v.text, ends[end])) e->state = end;
     if (e->state == TRACKED_RUNNING) return false;
     if (e->state == TRACKED_CANCELLED && !e->cancelled)
-        job_workload_fail(k, e->name, "it is cancelled, and nobody asked for that");
+        job_workload_fail(k, e->name, "it was cancelled although no client requested that");
     if (e->state == TRACKED_DONE && e->fails)
-        job_workload_fail(k, e->name, "it is done, and must choke on a key");
+        job_workload_fail(k, e->name,
+                          "it succeeded although its input has a key that raises an error");
     bool keys = e->into && e->known && e->expected.count;
     w->next = !(e->state == TRACKED_DONE && e->into) ? REQ_RESULT : REQ_KEYS;
     if (w->next == REQ_KEYS && !keys) after_job(w);
@@ -134,7 +137,7 @@ static bool take_waited(struct job_workload *k, struct job_client *w, struct byt
     return true;
 }
 
-/* Its rows, or false: that is no result. */
+/* Parses a JOB RESULT reply into `rows`. Returns false if it is malformed. */
 static bool read_rows(struct bytes raw, struct jobs_rows *rows)
 {
     struct bytes part[4], cell[2];
@@ -150,14 +153,15 @@ static bool read_rows(struct bytes raw, struct jobs_rows *rows)
     return good;
 }
 
-/* What it must give, whatever snapshot it made. */
+/* Checks the result of a job that created its own snapshot against the bank's rules, which hold for
+ * every snapshot. */
 static bool check_bank(struct job_workload *k, struct tracked_job *e, const struct jobs_rows *rows,
                        char *why, size_t size)
 {
     struct bank *bank = k->pool.s->bank;
     if (e->plan.kind == JOBS_SUM) {
         bool zero = rows->count == 1 && strcmp(rows->row[0].value, "0") == 0;
-        if (!zero) snprintf(why, size, "the bank's accounts do not sum up to 0");
+        if (!zero) snprintf(why, size, "the bank's accounts do not sum to 0");
         return zero;
     }
     if (e->plan.kind != JOBS_BANK) return true;
@@ -166,7 +170,7 @@ static bool check_bank(struct job_workload *k, struct tracked_job *e, const stru
         if (bank_snapshot_add(bank, e->bank, bytes_str(rows->row[i].key),
                               bytes_str(rows->row[i].value)))
             continue;
-        snprintf(why, size, "it gives %s twice", rows->row[i].key);
+        snprintf(why, size, "the result contains %s twice", rows->row[i].key);
         return false;
     }
     return bank_snapshot_verify(bank, e->bank, why, size);
@@ -185,7 +189,7 @@ static bool take_rows(struct job_workload *k, struct job_client *w, struct track
     jobs_rows_deinit(&rows);
     buf_clear(&e->result);
     buf_append_bytes(&e->result, raw);
-    if (e->known || !e->uses_client_snapshot) SIM_COUNT(k->pool.s, jobs_judged);
+    if (e->known || !e->uses_client_snapshot) SIM_COUNT(k->pool.s, jobs_checked);
     if (e->after_faults) w->progress_required = false;
     return good;
 }
@@ -203,7 +207,7 @@ static void check_failure(struct job_workload *k, const struct job_client *w, st
     world_log(s->w, s->clients_host, "%s failed: %.*s", e->name, (int)reason.size,
               (const char *)reason.data);
     if (jobs_may_fail(world, reason)) return;
-    snprintf(why, sizeof why, "nothing explains why it failed: %.*s", (int)reason.size,
+    snprintf(why, sizeof why, "no injected fault explains its failure: %.*s", (int)reason.size,
              (const char *)reason.data);
     job_workload_fail(k, e->name, why);
 }
@@ -231,7 +235,7 @@ static bool take_again(struct job_workload *k, struct job_client *w, struct byte
 {
     struct tracked_job *e = &w->job[w->at];
     if (!bytes_equal(raw, buf_bytes(&e->result)))
-        job_workload_fail(k, e->name, "its result is another one where it is asked for again");
+        job_workload_fail(k, e->name, "a second JOB RESULT returned a different result");
     after_job(w);
     return true;
 }
@@ -247,9 +251,10 @@ static bool take_keys(struct job_workload *k, struct job_client *w, struct bytes
         struct reply_view v = reply_read(item[i]);
         bool right = v.kind == REPLY_TEXT && text_is(v.text, row->value);
         if (done ? right : v.kind == REPLY_NIL) continue;
-        snprintf(why, sizeof why, "%s%s is '%.*s', and it is %s, and gives '%s'", e->prefix,
-                 row->key, (int)v.text.size, (const char *)v.text.data, done ? "done" : "not done",
-                 row->value);
+        snprintf(why, sizeof why,
+                 "output key %s%s is '%.*s'; the job is %s and its expected output is '%s'",
+                 e->prefix, row->key, (int)v.text.size, (const char *)v.text.data,
+                 done ? "done" : "not done", row->value);
         job_workload_fail(k, e->name, why);
     }
     mem_free(item);
@@ -258,7 +263,7 @@ static bool take_keys(struct job_workload *k, struct job_client *w, struct bytes
     return good;
 }
 
-/* ---- answers ---- */
+/* ---- dispatching replies ---- */
 
 static void forgotten(struct job_client *w)
 {
@@ -285,7 +290,7 @@ static bool take_duplicate(struct job_workload *k, struct job_client *w, struct 
     struct reply_view v = reply_read(raw);
     bool good = v.kind == REPLY_TEXT && v.text.size == 16;
     if (good) take_id(k, w->duplicate, v.text);
-    SIM_COUNT(k->pool.s, jobs_twins);
+    SIM_COUNT(k->pool.s, jobs_duplicated);
     job_client_duplicate_ended(w, OUTCOME_DONE);
     return good;
 }

@@ -1,8 +1,8 @@
-/* The end of jobs in a run: whatever still runs is cancelled, all are forgotten, and then nothing
- * may be left of them but the keys that those wrote that were done. */
+/* The final cleanup of the job workload. It cancels the running jobs and forgets all jobs.
+ * Afterwards nothing may remain except the output keys of jobs that succeeded. */
 #include "sim/workloads/jobs_internal.h"
 
-#define TTL_JOBS (600 * 1000) /* ms; a snapshot that was made for longer is a job's own */
+#define TTL_JOBS (600 * 1000) /* in ms; a snapshot with a longer TTL was created by a job */
 
 void job_workload_start_cleanup(struct job_workload *k)
 {
@@ -21,7 +21,7 @@ static void put_args(struct sim_client *c, const char *a, const char *b, const c
 
 void job_cleanup_next_request(struct job_workload *k, struct sim_client *c)
 {
-    sim_client_begin(c, "what is left of jobs");
+    sim_client_begin(c, "the final job cleanup");
     switch (k->client[0].next) {
     case REQ_LIST: put_args(c, "JOB", "LIST", NULL); break;
     case REQ_END_CANCEL: put_args(c, "JOB", "CANCEL", k->name); break;
@@ -33,9 +33,10 @@ void job_cleanup_next_request(struct job_workload *k, struct sim_client *c)
     }
 }
 
-/* ---- lists of maps ---- */
+/* ---- parsing lists of maps ---- */
 
-/* What a map of `pairs` pairs says of `name`. */
+/* Returns the value of field `name` in a map reply with `pairs` fields, or an error view if it is
+ * missing. */
 static struct reply_view value_of(struct bytes map, uint32_t pairs, const char *name)
 {
     struct bytes item[40];
@@ -47,7 +48,8 @@ static struct reply_view value_of(struct bytes map, uint32_t pairs, const char *
     return (struct reply_view){REPLY_ERROR, 0, {0}};
 }
 
-/* The items of an array; *count of them, to be freed. NULL: it is none. */
+/* Returns the items of an array reply and stores their number in *count. The caller frees the
+ * result. Returns NULL if the reply is not an array. */
 static struct bytes *items_of(struct bytes raw, uint32_t *count)
 {
     struct reply_view v = reply_read(raw);
@@ -58,7 +60,8 @@ static struct bytes *items_of(struct bytes raw, uint32_t *count)
     return item;
 }
 
-/* The first job's name, if there is any job; then `then`, else `otherwise`. */
+/* Processes a list of jobs. If it is not empty, remembers the first job's name and continues with
+ * `then`. Otherwise continues with `otherwise`. */
 static bool take_jobs(struct job_workload *k, struct bytes raw, enum job_request_kind then,
                       enum job_request_kind otherwise)
 {
@@ -85,7 +88,8 @@ static bool take_time(struct job_workload *k, const struct sim_client *c, struct
     return true;
 }
 
-/* What is left of a snapshot's time is told by the node's own clock, which may be anywhere. */
+/* Counts the snapshots that jobs have left behind. A node reports the remaining TTL by its own wall
+ * clock, which may be far off, so TIME must come from the same node. */
 static bool take_snapshots(struct job_workload *k, const struct sim_client *c, struct bytes raw)
 {
     uint32_t count;
@@ -93,7 +97,8 @@ static bool take_snapshots(struct job_workload *k, const struct sim_client *c, s
     if (!item) return false;
     k->leaks = 0;
     for (uint32_t i = 0; i < count; i++) {
-        int64_t left = value_of(item[i], 6, "ttl-ms").number; /* 0: none by that clock */
+        /* 0 if it has expired by that clock */
+        int64_t left = value_of(item[i], 6, "ttl-ms").number;
         k->leaks += left && k->wall_ms + left - value_of(item[i], 6, "made-ms").number > TTL_JOBS;
     }
     mem_free(item);
@@ -101,7 +106,7 @@ static bool take_snapshots(struct job_workload *k, const struct sim_client *c, s
     return true;
 }
 
-/* ---- what was published ---- */
+/* ---- output keys ---- */
 
 static struct job_output_keys *output_of(struct job_workload *k, struct bytes key)
 {
@@ -121,12 +126,12 @@ static void check_key(struct job_workload *k, struct bytes key)
     struct bytes rest = bytes_of(key.data + prefix, key.size - prefix);
     if (b) b->found++;
     if (b && b->may_exist && (!b->known || jobs_rows_find(&b->rows, rest))) return;
-    snprintf(why, sizeof why, "there is %.*s, which no job that is done has given", (int)key.size,
-             (const char *)key.data);
+    snprintf(why, sizeof why, "the key %.*s exists, but no successful job produced it",
+             (int)key.size, (const char *)key.data);
     job_workload_fail(k, b ? b->prefix : "none", why);
 }
 
-/* While two groups merge, KEYS may name a key twice (docs/concepts/guarantees.md; seed 62). */
+/* While two groups merge, KEYS may return a key twice (docs/concepts/guarantees.md; seed 62). */
 static bool is_named_again(const struct bytes *item, uint32_t i)
 {
     for (uint32_t j = 0; j < i; j++)
@@ -147,7 +152,7 @@ static bool take_published(struct job_workload *k, struct bytes raw)
         const struct job_output_keys *b = &k->output[i];
         bool all = b->found == b->rows.count;
         if (!b->known || all || (!b->must_exist && !b->found)) continue;
-        snprintf(why, sizeof why, "%u of %u keys are there", b->found, b->rows.count);
+        snprintf(why, sizeof why, "only %u of %u output keys exist", b->found, b->rows.count);
         job_workload_fail(k, b->prefix, why);
     }
     mem_free(item);
@@ -171,18 +176,19 @@ void job_cleanup_on_reply(struct job_workload *k, struct sim_client *c, struct b
     if (!good) sim_client_fail_protocol(c, raw);
 }
 
-/* ---- what nodes keep ---- */
+/* ---- leftovers on nodes ---- */
 
 bool job_workload_is_clean(struct job_workload *k, char *missing, size_t size)
 {
     struct node_jobs left;
     if (!k) return true;
     if (!k->cleaned && k->leaks) {
-        snprintf(missing, size, "%u snapshots of jobs are left", k->leaks);
+        snprintf(missing, size, "%u snapshots created by jobs still exist", k->leaks);
         return false;
     }
     if (!k->cleaned) {
-        snprintf(missing, size, "jobs are not swept up: clerk 0 is at %d, of %s: %s",
+        snprintf(missing, size,
+                 "the job cleanup has not finished: client 0 is at request kind %d, job %s: %s",
                  (int)k->client[0].next, k->name, k->pool.client[0].last_error);
         return false;
     }
@@ -191,9 +197,12 @@ bool job_workload_is_clean(struct job_workload *k, char *missing, size_t size)
         if (m->state != MEMBER_UP || m->damaged) continue;
         node_jobs(m->node, &left);
         if (!left.rows && !left.attempts && !left.bytes) continue;
-        snprintf(missing, size, "node %u keeps %u rows, %u attempts and %u bytes of jobs", i + 1,
-                 left.rows, left.attempts, (unsigned)left.bytes);
-        if (k->any_submit_unresolved) { /* seed 100328: it came after the sweep */
+        snprintf(missing, size,
+                 "node %u still has %u job rows, %u task attempts and %u bytes of job output",
+                 i + 1, left.rows, left.attempts, (unsigned)left.bytes);
+        /* A delayed SUBMIT may have arrived after the cleanup (seed 100328), so repeat the
+         * cleanup. */
+        if (k->any_submit_unresolved) {
             k->cleaned = false;
             k->client[0].next = REQ_LIST;
         }

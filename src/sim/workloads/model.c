@@ -9,39 +9,41 @@
 
 #define MEMBERS_MAX 400
 #define NAME_MAX    120
-#define BATCH_MAX   10 /* members of one command; two such fit in an entry of a small log */
-#define CONSUMERS   3
-#define SOON_MS     2000
-#define LATE_MS     864000000 /* nobody's clock jumps so far */
-#define CLOCKS_MS   10000     /* so late may the slowest node have a field expire */
+/* members per command; two such commands fit into one entry of a small log */
+#define BATCH_MAX 10
+#define CONSUMERS 3
+#define SOON_MS   2000
+#define LATE_MS   864000000 /* a TTL longer than any simulated clock jump */
+#define CLOCKS_MS 10000     /* maximum delay with which the slowest node expires a field */
 
-struct zset_element { /* of a sorted set: they are in order */
+struct zset_element { /* An element of a sorted set. The model keeps them sorted. */
     int64_t score;
     uint32_t member;
 };
 
-struct entry { /* of a stream: the nth has the id n-0 */
+struct entry { /* An entry of a stream. The n-th entry has the id n-0. */
     bool deleted;
-    uint8_t consumer; /* that has it pending; 0: none */
+    uint8_t consumer; /* the consumer for which the entry is pending; 0 if none */
 };
 
 enum expires { NEVER, LATE, SOON };
 struct field {
-    uint32_t value; /* 0: it is not there */
+    uint32_t value; /* 0 if the field does not exist */
     enum expires expires;
-    uint64_t due_ms;       /* SOON: nobody has it any more; 0: not known yet */
-    bool may_have_expired; /* the last command may have found it gone */
+    /* for SOON: time by which every node has expired the field; 0 if not yet known */
+    uint64_t due_ms;
+    bool may_have_expired; /* the field may have expired before the last command */
 };
 
 struct model {
     const struct kind *kind;
     const char *key;
     struct prng *random;
-    char name[NAME_MAX + 1]; /* all members' begin so */
+    char name[NAME_MAX + 1]; /* common prefix of all member names */
     uint32_t capacity, count;
-    uint32_t delivered;          /* entries, to consumers */
-    uint32_t first, named_count; /* fields that the last command named */
-    uint32_t values;             /* that fields ever had */
+    uint32_t delivered;          /* number of stream entries delivered to consumers */
+    uint32_t first, named_count; /* range of the hash fields in the last command */
+    uint32_t values;             /* the last value assigned to a hash field */
     uint64_t now_ms;
     bool begun;
     union {
@@ -75,9 +77,9 @@ static void reply_name(const struct model *t, uint32_t number, struct reply *out
     reply_bulk_str(out, name);
 }
 
-/* ---- a sorted set ---- */
+/* ---- sorted set ---- */
 
-/* `count`, if it is not there. */
+/* Returns the member's rank, or `count` if it is absent. */
 static uint32_t rank_of(const struct model *t, uint32_t member)
 {
     uint32_t at = 0;
@@ -91,7 +93,7 @@ static void take_out(struct model *t, uint32_t at, uint32_t n)
     memmove(&t->element[at], &t->element[at + n], (t->count - at) * sizeof *t->element);
 }
 
-/* Returns whether it is new. */
+/* Inserts or updates a member. Returns true if it is new. */
 static bool zset_put(struct model *t, uint32_t member, int64_t score)
 {
     uint32_t was = rank_of(t, member), at = 0;
@@ -105,7 +107,7 @@ static bool zset_put(struct model *t, uint32_t member, int64_t score)
     return new;
 }
 
-/* Few scores for many members, so that names decide as well. */
+/* Draws from few scores, so that ties are common and member names affect the order. */
 static int64_t draw_score(struct model *t)
 {
     return (int64_t)draw(t, 0, 20) - 10;
@@ -204,7 +206,7 @@ static void zset_model_count(struct model *t, struct buf *text, struct reply *ou
     reply_i64(out, n);
 }
 
-/* ---- a stream with a group ---- */
+/* ---- stream with a consumer group ---- */
 
 static void put_id(uint32_t entry, struct buf *text)
 {
@@ -227,7 +229,8 @@ static void reply_entry(const struct model *t, uint32_t entry, struct reply *out
     reply_name(t, entry, out);
 }
 
-/* The next entry from `at` on that the consumer has pending (0: any has), or `given`. */
+/* Returns the first entry from `at` on that is pending for `consumer`, or for any consumer if that
+ * is 0. Returns `delivered` if there is none. */
 static uint32_t pending(const struct model *t, uint32_t at, uint32_t consumer)
 {
     while (at < t->delivered &&
@@ -242,7 +245,7 @@ static void stream_model_begin(struct model *t, struct buf *text, struct reply *
     reply_ok(out);
 }
 
-/* Entries that are new to the group. */
+/* Generates an XREADGROUP for entries that the group has not received yet. */
 static void stream_model_deliver(struct model *t, struct buf *text, struct reply *out)
 {
     uint32_t n = draw(t, 1, BATCH_MAX), consumer = draw(t, 1, CONSUMERS);
@@ -274,7 +277,7 @@ static void stream_model_add(struct model *t, struct buf *text, struct reply *ou
     t->entry[t->count++] = (struct entry){0};
 }
 
-/* What a consumer got before, and has not acknowledged. */
+/* Generates an XREADGROUP for entries that the consumer has received but not acknowledged. */
 static void stream_model_redeliver(struct model *t, struct buf *text, struct reply *out)
 {
     uint32_t n = draw(t, 1, BATCH_MAX), consumer = draw(t, 1, CONSUMERS), found = 0;
@@ -289,7 +292,8 @@ static void stream_model_redeliver(struct model *t, struct buf *text, struct rep
         reply_entry(t, i, out);
 }
 
-/* From the first that is pending, or from anywhere: some are not. */
+/* Generates an XACK that starts at the first pending entry or at a random one, so some ids are not
+ * pending. */
 static void stream_model_acknowledge(struct model *t, struct buf *text, struct reply *out)
 {
     uint32_t i = draw(t, 0, 2) ? pending(t, 0, 0) : draw(t, 0, t->delivered), done = 0;
@@ -321,7 +325,8 @@ static void stream_model_claim(struct model *t, struct buf *text, struct reply *
     reply_array(out, 0);
 }
 
-/* Only what is acknowledged; and one that never was, for there must be one. */
+/* Generates an XDEL of acknowledged entries. It always includes the nonexistent id 0-1, because
+ * XDEL needs at least one id. */
 static void stream_model_delete(struct model *t, struct buf *text, struct reply *out)
 {
     uint32_t i = draw(t, 0, t->delivered), end = i + draw(t, 1, BATCH_MAX), done = 0;
@@ -384,10 +389,10 @@ static void stream_model_pending(struct model *t, struct buf *text, struct reply
     }
 }
 
-/* ---- a hash whose fields expire ---- */
+/* ---- hash with expiring fields ---- */
 
-/* Some fields, one behind the other. All that was asked before is answered: so it is known by when
- * a field expires at the latest. */
+/* Picks up to `n` consecutive fields for the next command. All earlier commands have completed by
+ * now, so this also fixes the latest time at which each short-lived field expires. */
 static void choose_fields(struct model *t, uint32_t n)
 {
     for (uint32_t i = 0; i < t->capacity; i++) {
@@ -509,7 +514,7 @@ bool model_accepts_reply(struct model *t, struct bytes expected, struct bytes ra
     return true;
 }
 
-/* ---- all of them ---- */
+/* ---- common interface ---- */
 
 static const struct kind kinds[] = {
     {.begin = zset_model_add,

@@ -1,9 +1,10 @@
-/* Collections that one client has to itself: a sorted set, a stream with a group of consumers, or a
- * hash whose fields expire. Beside each is kept, as simply as can be, what it must be; so the
- * client knows beforehand what any command must be answered.
+/* Reference models of a collection that a single client owns: a sorted set, a stream with a
+ * consumer group, or a hash whose fields expire. A model generates random commands and keeps a
+ * naive copy of the collection, so it can predict each reply.
  *
- * How many members there may be, and how long their names are, is drawn. Of long ones few fit in a
- * row (redis/encoding/counted_map.h), so that a few hundred make several levels of rows. */
+ * The maximum number of members and the length of their names are random. Only a few long names fit
+ * into one storage row (redis/encoding/counted_map.h), so a few hundred members already produce a
+ * tree with several levels. */
 #ifndef SYNOD_SIM_WORKLOADS_MODEL_H
 #define SYNOD_SIM_WORKLOADS_MODEL_H
 
@@ -14,24 +15,28 @@
 
 struct model;
 
-/* Both are borrowed for as long as it lives. */
+/* Creates a model of a random type for `key`. The model borrows `key` and `random` until it is
+ * freed. */
 struct model *model_new(const char *key, struct prng *random);
 void model_free(struct model *t);
 
-/* Each appends a command, as a line, and the reply that it must get once all before it were
- * answered. now_ms tells when fields must be gone at the latest: by a clock that does not go back,
- * and of which no node's is more than some seconds behind. Always 0: nothing is known of that. */
+/* The next two functions append an inline command to `text` and its expected reply to `expected`.
+ * The prediction assumes that all earlier commands have completed. `now_ms` lets the model decide
+ * when a field must have expired. It must come from a monotonic clock that is at most a few seconds
+ * ahead of every node's clock. If there is no such clock, always pass 0. */
 
-/* One that writes. */
+/* Generates a random write command. */
 void model_next_write(struct model *t, uint64_t now_ms, struct buf *text, struct buf *expected);
-/* One of TWIN_LOOKS that do not. The first asks for all that there is. */
+/* Generates the read command number `which`, below MODEL_READ_KINDS. Number 0 reads the whole
+ * collection. */
 void model_next_read(struct model *t, uint32_t which, uint64_t now_ms, struct buf *text,
                      struct buf *expected);
 
-/* Has every command one reply that is right? Where fields expire it has not. */
+/* Returns true if every command has exactly one correct reply. This is false for the hash, because
+ * its fields expire. */
 bool model_is_exact(const struct model *t);
-/* May this reply to the last command stand in place of the expected one? Fields that it says are
- * gone are so from now on. */
+/* Returns true if `raw` differs from the expected reply to the last command only in fields that may
+ * have expired. The model treats those fields as deleted from then on. */
 bool model_accepts_reply(struct model *t, struct bytes expected, struct bytes raw);
 
 #endif

@@ -3,7 +3,7 @@
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
 
-#define POOLS       6 /* of CALLERS_MAX clients */
+#define POOLS       6 /* each pool has POOL_CLIENTS_MAX clients */
 #define BURST_EVERY (700 * MILLISECOND)
 #define BURST_LASTS (10 * MILLISECOND)
 
@@ -15,15 +15,16 @@ struct request_state {
 struct burst_pool {
     struct client_pool pool;
     struct overload_workload *overload;
-    bool progress_required; /* one of its clients has yet to complete a request without faults */
+    /* one of its clients must still complete a request after the fault phase */
+    bool progress_required;
     struct request_state request[POOL_CLIENTS_MAX];
 };
 
 struct overload_workload {
     struct burst_pool burst[POOLS];
     char key[2][SIM_KEY_MAX];
-    int64_t highest; /* value in any reply */
-    int64_t ceiling; /* increments that were sent and not refused */
+    int64_t highest; /* the highest counter value in any reply */
+    int64_t ceiling; /* number of increments that were sent and not rejected */
     bool faults_ended, quiet;
 };
 
@@ -62,7 +63,8 @@ static bool next_request(void *ctx, struct sim_client *c)
     struct overload_workload *overload = burst->overload;
     struct request_state *r = &burst->request[c->id];
     uint64_t now = io_now(c->pool->io);
-    /* A slow cluster cannot serve the whole crowd, so a squad that was served makes room. */
+    /* A slow cluster cannot serve all clients at once, so after the fault phase a pool stops as
+     * soon as it has completed a request. */
     bool active =
         overload->faults_ended ? burst->progress_required : now % BURST_EVERY <= BURST_LASTS;
     if (overload->quiet || !active) {
@@ -104,12 +106,14 @@ static void take_reply(struct burst_pool *burst, struct sim_client *c, struct by
     if (!reply_items(raw, item, 2)) return sim_client_fail_protocol(c, raw);
     int64_t value = value_of(item[0]);
     if (value != value_of(item[1]) || value < r->floor + r->writes)
-        sim_fail(c->pool->s, SIM_ATOMICITY, "%s at node %u returned %lld and %lld after %lld",
+        sim_fail(c->pool->s, SIM_ATOMICITY,
+                 "%s on node %u returned %lld and %lld; both must be equal and include the earlier "
+                 "value %lld",
                  c->request_name, c->node + 1, (long long)value, (long long)value_of(item[1]),
                  (long long)r->floor);
     if (value > burst->overload->highest) burst->overload->highest = value;
     burst->progress_required = false;
-    SIM_COUNT(c->pool->s, crowd_done);
+    SIM_COUNT(c->pool->s, overload_done);
 }
 
 static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
@@ -119,13 +123,13 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     if (how == OUTCOME_DONE) take_reply(burst, c, raw);
     if (how == OUTCOME_REJECTED) overload->ceiling -= burst->request[c->id].writes;
     if (how == OUTCOME_REJECTED && bytes_starts_with(raw, "TRYAGAIN overloaded"))
-        SIM_COUNT(c->pool->s, crowd_overloaded);
+        SIM_COUNT(c->pool->s, overload_rejected);
     if (overload->highest > overload->ceiling)
         sim_fail(c->pool->s, SIM_ATOMICITY, "the hot keys are at %lld after only %lld increments",
                  (long long)overload->highest, (long long)overload->ceiling);
 }
 
-static const struct client_ops ops_table = {"crowd member", 'W', next_request, on_result,
+static const struct client_ops ops_table = {"overload client", 'W', next_request, on_result,
                                             .any_database = true};
 
 struct overload_workload *overload_new(struct sim *s)
@@ -142,7 +146,7 @@ struct overload_workload *overload_new(struct sim *s)
         client_pool_start(&burst->pool, s);
         burst->pool.think_ns = MILLISECOND;
     }
-    SIM_COUNT(s, crowds);
+    SIM_COUNT(s, overload_runs);
     return overload;
 }
 
@@ -169,7 +173,7 @@ bool overload_made_progress(const struct overload_workload *overload, char *miss
 {
     for (uint32_t i = 0; overload && i < POOLS; i++) {
         if (!overload->burst[i].progress_required) continue;
-        snprintf(missing, size, "squad %u of the crowd completes no request %s", i,
+        snprintf(missing, size, "overload client pool %u completed no request %s", i,
                  overload->burst[i].pool.client[0].last_error);
         return false;
     }

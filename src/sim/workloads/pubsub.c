@@ -3,9 +3,10 @@
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
 
-#define PUBLISHER   0  /* caller */
-#define REJECTED    1  /* of a message; the other bits: who has heard it */
-#define STALE_PINGS 20 /* are answered, at least, before a cache counts as left stale */
+#define PUBLISHER 0 /* index of the publishing client */
+#define REJECTED  1 /* flag in a message's byte; bit i > 0 means that client i received it */
+/* minimum number of PING replies before a missing invalidation counts as a failure */
+#define STALE_PINGS 20
 
 enum step { STEP_HELLO, STEP_SUBSCRIBE, STEP_TRACK, STEP_READ, STEP_CACHED };
 
@@ -13,9 +14,9 @@ struct subscriber {
     uint32_t connection;
     enum step step;
     int64_t value;
-    int64_t newest; /* message that it heard on this connection */
+    int64_t newest; /* the highest message number received on this connection */
     uint64_t stale_since;
-    uint32_t pings; /* since then */
+    uint32_t pings; /* PING replies since the cached value became stale */
     bool progress_required;
 };
 
@@ -23,9 +24,9 @@ struct pubsub_workload {
     struct client_pool pool;
     struct subscriber subscriber[POOL_CLIENTS_MAX];
     struct buf message;
-    uint32_t connection; /* of the speaker's connection, */
-    size_t first;        /* and its first message */
-    int64_t value;       /* as last acknowledged */
+    uint32_t connection; /* identifies the publisher's current connection */
+    size_t first;        /* the first message published on that connection */
+    int64_t value;       /* the last acknowledged value of the key */
     bool quiet;
 };
 
@@ -36,7 +37,8 @@ static bool is_stale(const struct pubsub_workload *l, uint32_t i)
            h->value < l->value;
 }
 
-/* It is silent while a cache is stale: the next write would hide that. */
+/* Builds the publisher's transaction. The publisher waits while any cache is stale, because another
+ * write would hide a lost invalidation. */
 static bool put_publish(struct pubsub_workload *l, struct sim_client *c)
 {
     char number[24];
@@ -46,7 +48,7 @@ static bool put_publish(struct pubsub_workload *l, struct sim_client *c)
         l->connection = c->connection_count, l->first = l->message.size;
     snprintf(number, sizeof number, "%zu", l->message.size);
     buf_u8(&l->message, 0);
-    sim_client_begin(c, "to count and publish");
+    sim_client_begin(c, "an increment with PUBLISH");
     sim_client_put(c, "MULTI", NULL, NULL), sim_client_put(c, "INCR", "heard", NULL);
     sim_client_put(c, "INCR", client_pool_draw(&l->pool, 0, 1) ? "{heard}too" : "elsewhere", NULL);
     sim_client_put(c, "PUBLISH", "news", number), sim_client_put(c, "EXEC", NULL, NULL);
@@ -64,7 +66,8 @@ static bool next_request(void *ctx, struct sim_client *c)
     struct subscriber *h = &l->subscriber[c->id];
     if (l->quiet) return false;
     if (c->id == PUBLISHER) return put_publish(l, c);
-    if (h->connection != c->connection_count) { /* a late message may reach it at another node */
+    /* After a reconnect, another node may deliver a delayed message again. */
+    if (h->connection != c->connection_count) {
         h->connection = c->connection_count, h->step = STEP_HELLO, h->newest = 0;
         for (size_t i = 0; i < l->message.size; i++) l->message.data[i] &= (uint8_t) ~(1 << c->id);
     }
@@ -77,7 +80,8 @@ static void mark(struct pubsub_workload *l, size_t message, uint8_t bit)
 {
     uint8_t *bits = &l->message.data[message];
     if (*bits & bit || (*bits && (*bits | bit) & REJECTED))
-        sim_fail(l->pool.s, SIM_ATOMICITY, "message %zu was heard twice, or though it was refused",
+        sim_fail(l->pool.s, SIM_ATOMICITY,
+                 "message %zu was delivered twice, or although its transaction was rejected",
                  message);
     *bits |= bit;
 }
@@ -98,8 +102,8 @@ static bool on_push(void *ctx, struct sim_client *c, struct bytes raw)
         return false;
     mark(l, (size_t)number, (uint8_t)(1 << c->id));
     if (number < h->newest && (size_t)number >= l->first)
-        sim_fail(l->pool.s, SIM_ATOMICITY, "message %lld was heard behind %lld", (long long)number,
-                 (long long)h->newest);
+        sim_fail(l->pool.s, SIM_ATOMICITY, "message %lld was delivered after message %lld",
+                 (long long)number, (long long)h->newest);
     if (number > h->newest) h->newest = number;
     h->progress_required = false;
     SIM_COUNT(l->pool.s, messages);
@@ -115,8 +119,9 @@ static void on_ping_reply(struct pubsub_workload *l, struct sim_client *c)
     if (h->pings > STALE_PINGS &&
         now > h->stale_since + (2 * s->knobs.election_ms + 2000) * MILLISECOND)
         sim_fail(s, SIM_LINEARIZABILITY,
-                 "listener %u, node %u: it has %lld, and is not told of %lld", c->id, c->node + 1,
-                 (long long)h->value, (long long)l->value);
+                 "subscriber %u, node %u: it caches %lld and received no invalidation for the new "
+                 "value %lld",
+                 c->id, c->node + 1, (long long)h->value, (long long)l->value);
 }
 
 static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
@@ -137,7 +142,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
 }
 
 static const struct client_ops ops_table = {
-    "listener", 'H', next_request, on_result, .any_database = true, .on_push = on_push};
+    "pubsub client", 'H', next_request, on_result, .any_database = true, .on_push = on_push};
 
 struct pubsub_workload *pubsub_workload_new(struct sim *s)
 {
@@ -147,7 +152,7 @@ struct pubsub_workload *pubsub_workload_new(struct sim *s)
     struct pubsub_workload *l = mem_zalloc(sizeof *l);
     l->pool = (struct client_pool){.ops = &ops_table, .ctx = l, .random = random, .count = 3};
     client_pool_start(&l->pool, s);
-    SIM_COUNT(s, listeners);
+    SIM_COUNT(s, pubsub_runs);
     return l;
 }
 
@@ -175,6 +180,6 @@ bool pubsub_workload_made_progress(const struct pubsub_workload *l, char *missin
 {
     for (uint32_t i = 1; l && i < l->pool.count; i++)
         if (l->subscriber[i].progress_required)
-            return snprintf(missing, size, "listener %u hears no message", i), false;
+            return snprintf(missing, size, "subscriber %u received no message", i), false;
     return true;
 }

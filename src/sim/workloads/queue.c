@@ -3,9 +3,10 @@
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
 
-#define QUEUES_MAX  3
-#define BACKLOG_MAX 50 /* jobs that surely wait; then one a second is given */
-#define PRODUCER    0  /* caller */
+#define QUEUES_MAX 3
+/* above this certain backlog, the producer pushes only one item per second */
+#define BACKLOG_MAX 50
+#define PRODUCER    0 /* index of the producing client */
 
 enum item_flags { ITEM_PUSHED = 1, ITEM_POPPED = 2 };
 
@@ -13,15 +14,16 @@ struct queues {
     struct client_pool pool;
     char key[QUEUES_MAX][SIM_KEY_MAX];
     uint32_t keys;
-    struct buf items; /* enum job of each */
+    struct buf items; /* one byte of enum item_flags per item */
     uint64_t pushed_at;
     uint32_t popped;
-    uint32_t unresolved_pops; /* takers that got no answer */
+    uint32_t unresolved_pops; /* number of pops with an unknown outcome */
     bool progress_required[POOL_CLIENTS_MAX];
-    bool push_unresolved; /* the last job is not surely given yet */
+    bool push_unresolved; /* the push of the last item has not been acknowledged yet */
     bool quiet, empty;
-    bool proves_empty[POOL_CLIENTS_MAX]; /* nothing was given any more when it asked, and it asked
-                                            for all */
+    /* The client's pop covers all queues and was sent after the last push, so a nil reply proves
+     * that the queues are empty. */
+    bool proves_empty[POOL_CLIENTS_MAX];
 };
 
 static uint64_t draw(struct queues *q, uint64_t min, uint64_t max)
@@ -37,15 +39,15 @@ static bool put_push(struct queues *q, struct sim_client *c)
     if (!q->push_unresolved) {
         uint64_t now = world_now(q->pool.s->w);
         bool backlogged = q->items.size > q->popped + q->unresolved_pops + BACKLOG_MAX;
-        if (q->quiet || (backlogged && now < q->pushed_at + SECOND))
-            return false; /* takers may wait at the empty queue */
+        /* Pushing only slows down, because consumers may be waiting on another, empty queue. */
+        if (q->quiet || (backlogged && now < q->pushed_at + SECOND)) return false;
         q->pushed_at = now;
         buf_u8(&q->items, 0);
         q->push_unresolved = true;
     }
     snprintf(number, sizeof number, "%zu", q->items.size - 1);
     snprintf(token, sizeof token, "give:%s", number);
-    sim_client_begin(c, "to give a job");
+    sim_client_begin(c, "a push");
     sim_client_put_head(c, 5);
     sim_client_put_arg(c, "IDEMPOTENT"), sim_client_put_arg(c, token),
         sim_client_put_arg(c, "LPUSH");
@@ -62,8 +64,8 @@ static bool put_pop(struct queues *q, struct sim_client *c)
     bool many = draw(q, 0, 3) == 0;
     if (q->empty) return false;
     q->proves_empty[c->id] = q->quiet && !q->push_unresolved;
-    sim_client_begin(c, "for a job");
-    if (!q->quiet && draw(q, 0, 4) == 0) { /* mostly a transaction over groups */
+    sim_client_begin(c, "a blocking pop");
+    if (!q->quiet && draw(q, 0, 4) == 0) { /* BLMOVE is usually a cross-group transaction. */
         const char *const words[] = {"BLMOVE", q->key[keys - 1], "taken", "RIGHT", "LEFT", timeout};
         sim_client_put_head(c, 6);
         for (int i = 0; i < 6; i++) sim_client_put_arg(c, words[i]);
@@ -87,9 +89,9 @@ static bool next_request(void *ctx, struct sim_client *c)
     return c->id == PRODUCER ? put_push(ctx, c) : put_pop(ctx, c);
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
-/* job, [key, job] or [key, [job]] */
+/* Extracts the item number from a reply of the form item, [key, item] or [key, [item]]. */
 static bool parse_item(struct bytes raw, int64_t *item_number)
 {
     struct bytes item[2], one;
@@ -111,38 +113,41 @@ static void on_popped(struct queues *q, struct sim_client *c, struct bytes raw)
                (size_t)item_number >= q->items.size) {
         sim_client_fail_protocol(c, raw);
     } else if (q->items.data[item_number] & ITEM_POPPED) {
-        sim_fail(q->pool.s, SIM_ATOMICITY, "taker %u got job %lld, which was taken before", c->id,
+        sim_fail(q->pool.s, SIM_ATOMICITY,
+                 "queue client %u received item %lld, which was already delivered", c->id,
                  (long long)item_number);
     } else {
         q->items.data[item_number] |= ITEM_POPPED;
         q->popped++;
         q->progress_required[c->id] = false;
-        SIM_COUNT(q->pool.s, queue_taken);
+        SIM_COUNT(q->pool.s, queue_popped);
     }
 }
 
-/* Who waits is told of no change of leaders. */
+/* Checks that a blocked client did not receive an error that a failover would cause. */
 static void on_rejected(struct queues *q, const struct sim_client *c)
 {
     static const char *const words[] = {"TRYAGAIN", "TXNABORT", "TXNLOST", "UNKNOWN"};
     for (size_t i = 0; i < sizeof words / sizeof *words; i++)
         if (strncmp(c->last_error, words[i], strlen(words[i])) == 0)
-            sim_fail(q->pool.s, SIM_ATOMICITY, "taker %u was told '%s'", c->id, c->last_error);
+            sim_fail(q->pool.s, SIM_ATOMICITY,
+                     "queue client %u received the error '%s' from a blocking pop", c->id,
+                     c->last_error);
 }
 
 static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
 {
     struct queues *q = ctx;
     if (c->id == PRODUCER) {
-        if (how != OUTCOME_DONE) return; /* the same again */
+        if (how != OUTCOME_DONE) return; /* the producer retries with the same token */
         q->items.data[q->items.size - 1] |= ITEM_PUSHED;
         q->push_unresolved = false;
-        SIM_COUNT(q->pool.s, queue_given);
+        SIM_COUNT(q->pool.s, queue_pushed);
     } else if (how == OUTCOME_DONE) {
         on_popped(q, c, raw);
     } else if (how == OUTCOME_UNKNOWN) {
         q->unresolved_pops++;
-        SIM_COUNT(q->pool.s, queue_unsure);
+        SIM_COUNT(q->pool.s, queue_unknown);
     } else {
         on_rejected(q, c);
     }
@@ -154,13 +159,14 @@ void queues_check_losses(struct queues *q)
     for (size_t i = 0; q && i < q->items.size; i++) lost += q->items.data[i] == ITEM_PUSHED;
     if (q) q->pool.s->result->cover.queue_lost += lost;
     if (q && lost > q->unresolved_pops)
-        sim_fail(q->pool.s, SIM_ATOMICITY, "of %zu jobs %u are lost, but only %u answers",
+        sim_fail(q->pool.s, SIM_ATOMICITY,
+                 "of %zu queue items, %u were lost, but only %u pops had an unknown outcome",
                  q->items.size, lost, q->unresolved_pops);
 }
 
-/* ---- life ---- */
+/* ---- setup and progress ---- */
 
-static const struct client_ops ops_table = {"taker", 'Q', next_request, on_result,
+static const struct client_ops ops_table = {"queue client", 'Q', next_request, on_result,
                                             .any_database = true};
 
 struct queues *queues_new(struct sim *s)
@@ -174,7 +180,7 @@ struct queues *queues_new(struct sim *s)
     q->keys = (uint32_t)draw(q, 1, QUEUES_MAX);
     for (uint32_t i = 0; i < q->keys; i++) sim_key_in_range(q->key[i], "queue", i, q->keys);
     client_pool_start(&q->pool, s);
-    SIM_COUNT(s, queues);
+    SIM_COUNT(s, queue_runs);
     return q;
 }
 
@@ -202,7 +208,8 @@ bool queues_made_progress(const struct queues *q, char *missing, size_t size)
 {
     for (uint32_t i = PRODUCER; q && i < q->pool.count; i++) {
         if (!q->progress_required[i] && (!q->quiet || q->empty)) continue;
-        snprintf(missing, size, "taker %u got no job, or not all are taken: %s", i,
+        snprintf(missing, size,
+                 "queue client %u received no item, or the queues were not drained: %s", i,
                  q->pool.client[i].last_error);
         return false;
     }

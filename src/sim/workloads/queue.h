@@ -1,7 +1,8 @@
-/* A few queues over all groups: one caller gives numbered jobs, with tokens, and the others wait
- * for them (BLPOP, BRPOP, BLMPOP, BLMOVE). Nobody may get a job that another one got, nor be told
- * that a leader changed; and a job is lost only where a connection ended while its taker was
- * waiting for an answer. Else it is SIM_ATOMICITY. A third of the seeds have them. */
+/* The blocking queue workload, which runs in a third of the seeds. One producer pushes numbered
+ * items, with idempotency tokens, to a few lists spread over the groups. The other clients wait for
+ * them with BLPOP, BRPOP, BLMPOP and BLMOVE. No item may be delivered twice, and no blocked client
+ * may receive an error because of a failover. An item may be lost only if a consumer's connection
+ * ended while it was waiting for a reply. A violation is reported as SIM_ATOMICITY. */
 #ifndef SYNOD_SIM_WORKLOADS_QUEUE_H
 #define SYNOD_SIM_WORKLOADS_QUEUE_H
 
@@ -11,13 +12,18 @@
 struct sim;
 struct queues;
 
-/* After workload_new, which boots the host. NULL: this seed has none, which is fine for the
- * functions below. */
+/* Creates the workload. Call it after registers_new, which boots the clients' host. Returns NULL if
+ * this seed does not run the workload; the functions below accept NULL. */
 struct queues *queues_new(struct sim *s);
-void queues_free(struct queues *q);             /* after workload_free */
-void queues_require_progress(struct queues *q); /* each taker must get one more job */
-void queues_stop_requests(struct queues *q);    /* no new jobs: what is there is taken */
+void queues_free(struct queues *q); /* Frees the workload. Call it after registers_free. */
+/* Requires each consumer to receive one more item. */
+void queues_require_progress(struct queues *q);
+/* Stops the producer. The consumers then drain the queues. */
+void queues_stop_requests(struct queues *q);
+/* Returns true if every consumer has received its required item and, once the producer has stopped,
+ * the queues are empty. Otherwise describes the problem in `missing`. */
 bool queues_made_progress(const struct queues *q, char *missing, size_t size);
+/* Fails the run if more items were lost than there were pops with an unknown outcome. */
 void queues_check_losses(struct queues *q);
 
 #endif

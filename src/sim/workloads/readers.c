@@ -3,8 +3,8 @@
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
 
-enum { PAIR_WRITER, SINGLE_WRITER, WRITERS };   /* callers; the others read */
-enum { SINGLE, PAIR_FIRST, PAIR_SECOND, KEYS }; /* in the order in which they are read */
+enum { PAIR_WRITER, SINGLE_WRITER, WRITERS };   /* client indexes; all other clients are readers */
+enum { SINGLE, PAIR_FIRST, PAIR_SECOND, KEYS }; /* key indexes, in reading order */
 
 #define WRITES_REQUIRED 2
 #define LONG_PAUSE      (30 * SECOND) /* longer than the time in which the writers must succeed */
@@ -23,7 +23,7 @@ static void put_write(struct readers *r, struct sim_client *c)
 {
     char value[24];
     snprintf(value, sizeof value, "%llu", (unsigned long long)++r->value);
-    sim_client_begin(c, "to write beside readers");
+    sim_client_begin(c, "a write concurrent with readers");
     if (c->id == SINGLE_WRITER) return sim_client_put(c, "SET", r->key[SINGLE], value);
     sim_client_put_head(c, 5);
     sim_client_put_arg(c, "MSET");
@@ -34,7 +34,7 @@ static void put_write(struct readers *r, struct sim_client *c)
 
 static void put_mget(struct readers *r, struct sim_client *c)
 {
-    sim_client_begin(c, "to read all keys");
+    sim_client_begin(c, "a read of all keys");
     sim_client_put_head(c, 1 + KEYS);
     sim_client_put_arg(c, "MGET");
     for (int k = 0; k < KEYS; k++) sim_client_put_arg(c, r->key[k]);
@@ -46,7 +46,7 @@ static void put_paused_read(struct readers *r, struct sim_client *c)
 {
     static const char *const begin[] = {"BEGIN", "READ", "ONLY", "TIMEOUT", "3600000"};
     static const uint64_t pause_ms[] = {20, 100, 100, 400, 1500, 1500, 3000};
-    sim_client_begin_interactive(c, "to read with a pause");
+    sim_client_begin_interactive(c, "a read transaction with a pause");
     sim_client_put_head(c, 5);
     for (int i = 0; i < 5; i++) sim_client_put_arg(c, begin[i]);
     sim_client_put_end(c);
@@ -70,7 +70,7 @@ static bool next_request(void *ctx, struct sim_client *c)
     return true;
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
 static bool reader_pauses(const struct readers *r, uint64_t at_least_ns)
 {
@@ -79,7 +79,8 @@ static bool reader_pauses(const struct readers *r, uint64_t at_least_ns)
     return false;
 }
 
-/* A demanded write counts only if it got past a reader that will not end by itself in time. */
+/* A required write counts only if it succeeded while a reader was in a pause that outlasts the time
+ * bound. */
 static void write_done(struct readers *r, const struct sim_client *c)
 {
     struct sim *s = r->pool.s;
@@ -109,7 +110,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
         SIM_COUNT(r->pool.s, idle_readers_aborted);
 }
 
-/* ---- life ---- */
+/* ---- setup and progress ---- */
 
 static const struct client_ops ops_table = {"reader", 'I', next_request, on_result,
                                             .any_database = true};
@@ -124,7 +125,7 @@ struct readers *readers_new(struct sim *s)
         .ops = &ops_table, .ctx = r, .random = random, .count = POOL_CLIENTS_MAX};
     for (uint32_t k = 0; k < KEYS; k++) sim_key_in_range(r->key[k], "shared", k, KEYS);
     client_pool_start(&r->pool, s);
-    SIM_COUNT(s, readers);
+    SIM_COUNT(s, reader_runs);
     return r;
 }
 
@@ -158,7 +159,7 @@ bool readers_made_progress(const struct readers *r, char *missing, size_t size)
 {
     for (uint32_t i = 0; r && i < WRITERS; i++) {
         if (!r->writes_owed[i]) continue;
-        snprintf(missing, size, "writer %u does not get past the readers: %s", i,
+        snprintf(missing, size, "writer %u is still blocked by idle readers: %s", i,
                  r->pool.client[i].last_error);
         return false;
     }

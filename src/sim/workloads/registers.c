@@ -1,9 +1,8 @@
-/* Clients: plain Redis clients on a host of their own, one connection each, to any node.
- *
- * Each asks something of a few objects (history.h), which are then checked, and a little of
- * everything else for breadth. What is no answer (a broken connection, no reply in time, -UNKNOWN)
- * is recorded as unknown. A value names its number and is filled by a rule, so that a mangled one
- * is noticed. */
+/* The register workload, which every seed runs. Ordinary Redis clients, each with one connection to
+ * a random node, operate on a few objects (history.h) whose history is checked for linearizability.
+ * They also send a mix of other commands for coverage. A broken connection, a timeout or an UNKNOWN
+ * error is recorded as an unknown outcome. Each value consists of a unique number and padding
+ * derived from it, so that a corrupted value is detected. */
 #include "ring/ring.h"
 #include "sim/members.h"
 #include "sim/workloads/reply.h"
@@ -12,31 +11,33 @@
 
 #define CLIENTS_MAX  12
 #define PIPELINE_MAX 8
-#define REPLIES_MAX  5 /* of one thing asked: MULTI, three commands, EXEC */
+#define REPLIES_MAX  5 /* replies to one request: MULTI, three commands and EXEC */
 #define OBJECTS_MAX  HISTORY_OBJECTS_MAX
-#define RANGES       16 /* of slots: in each of them something must be written in the end */
+/* number of slot ranges, each of which must accept a write after the fault phase */
+#define RANGES       16
 #define REQUIRED_MAX (2 * OBJECTS_MAX + SIM_GROUPS_MAX + RANGES)
 #define NO_OP        SIZE_MAX
 
 struct object {
-    char key[16], field[8]; /* field: of a hash; empty: the key is a string */
+    char key[16], field[8]; /* field: the hash field, or empty if the key is a string */
     bool counter;
 };
 
-/* Something that must be answered in the end. */
+/* An operation that must succeed after the fault phase. */
 struct required_op {
     enum { REQUIRED_OPEN, REQUIRED_SENT, REQUIRED_DONE } state;
-    bool read; /* of an object; else a write in slots [lo, hi) */
+    bool read; /* true: a read of object `number`; false: a write to the slots [lo, hi) */
     uint32_t number, lo, hi;
-    char last_error[80]; /* the last refusal */
+    char last_error[80]; /* the last error reply */
 };
 
 struct pending {
-    size_t op; /* in the history, or NO_OP */
+    size_t op; /* index in the history, or NO_OP */
     struct required_op *required;
     const char *name;
-    uint32_t items; /* EXEC: so many replies are in this one; the op's is in the middle */
-    bool watches; /* the read after a WATCH; or an EXEC that may not be done, for somebody wrote */
+    /* for EXEC: number of items in its reply; the middle one belongs to the operation */
+    uint32_t items;
+    bool watches; /* This is the read after WATCH, or an EXEC that a concurrent write may abort. */
 };
 
 struct client {
@@ -44,16 +45,17 @@ struct client {
     uint32_t id, node;
     struct io_conn *conn;
     bool open, resp3;
-    bool switch_node; /* this node is of no use: another one is asked */
-    bool reader; /* only reads: a write to a leader that was cut off would wait, and keep it from
-                    asking what that leader still says */
-    uint64_t next_at; /* when to ask again, or to connect; the clients' clock */
-    uint64_t sent_at; /* the oldest pending request */
+    bool switch_node; /* this node cannot serve requests, so connect to another one */
+    /* The client only reads. A write to a partitioned leader would block, and keep the client from
+     * detecting that leader's stale reads. */
+    bool reader;
+    uint64_t next_at; /* time of the next request or connection attempt, on the clients' clock */
+    uint64_t sent_at; /* start of the wait for the oldest pending reply */
     struct pending pending[PIPELINE_MAX * REPLIES_MAX + 1];
     uint32_t count;
-    int64_t seen[OBJECTS_MAX]; /* values, for compares */
-    uint32_t watched;          /* an object + 1: it was read since WATCH; 0: none */
-    bool unwatch;              /* the node may watch something that is not wanted any more */
+    int64_t seen[OBJECTS_MAX]; /* last value read from each object, used for compare-and-set */
+    uint32_t watched;          /* index + 1 of the object under WATCH; 0 if none */
+    bool unwatch;              /* the connection may have a leftover WATCH, so send UNWATCH */
 };
 
 struct registers {
@@ -68,7 +70,7 @@ struct registers {
     bool quiet, avoid[SIM_NODES_MAX];
     struct required_op required[REQUIRED_MAX];
     uint32_t required_count;
-    struct buf value; /* scratch */
+    struct buf value; /* scratch buffer */
 };
 
 static uint64_t draw(struct registers *l, uint64_t min, uint64_t max)
@@ -78,7 +80,8 @@ static uint64_t draw(struct registers *l, uint64_t min, uint64_t max)
 
 /* ---- values ---- */
 
-/* "number:filling"; the size follows from the number. */
+/* Returns the value for `number`, in the form "number:padding". The number determines the padding.
+ * Counters have no padding. */
 static struct bytes value_text(struct registers *l, const struct object *o, int64_t number)
 {
     buf_clear(&l->value);
@@ -132,7 +135,8 @@ static void client_expect(struct client *c, struct pending p)
     c->pending[c->count++] = p;
 }
 
-/* Command, key, field if there is one. */
+/* Starts a command with its name, the key and, for a hash, the field. `more` arguments must
+ * follow. */
 static void put_object(struct buf *out, const struct object *o, const char *command, uint32_t more)
 {
     put_head(out, 2 + (o->field[0] != 0) + more);
@@ -206,7 +210,8 @@ static uint8_t draw_kind(struct client *c, uint32_t object)
     return roll < 91 ? HISTORY_CREATE : roll < 96 ? HISTORY_DELETE : HISTORY_TAKE;
 }
 
-/* A command that is queued, or MULTI. */
+/* Sends a command whose reply is not recorded in the history, such as MULTI or a queued read. `o`
+ * is NULL if the command has no key. */
 static void send_queued(struct client *c, const struct object *o, const char *name)
 {
     struct buf *out = io_conn_out(c->conn);
@@ -219,7 +224,8 @@ static void send_queued(struct client *c, const struct object *o, const char *na
     client_expect(c, (struct pending){NO_OP, NULL, name});
 }
 
-/* The op as a transaction, of a counter between two reads, which must show it and nothing else. */
+/* Wraps the operation in MULTI and EXEC. An increment goes between two reads, which must differ by
+ * exactly that increment. */
 static struct pending put_transaction(struct client *c, const struct object *o,
                                       struct history_op *op)
 {
@@ -257,7 +263,8 @@ static void client_send_object(struct client *c, uint32_t object, uint8_t kind,
     client_expect(c, p);
 }
 
-/* WATCH and a read: if that finds a value, the next thing asked is to replace it (ask_watched). */
+/* Sends WATCH and a read. If the read finds a value, the client's next request replaces it
+ * (send_watched). */
 static void send_watch(struct client *c, uint32_t object)
 {
     struct buf *out = io_conn_out(c->conn);
@@ -273,7 +280,8 @@ static void send_watch(struct client *c, uint32_t object)
                          .op = history_call(&c->l->s->history, op), .name = name, .watches = true});
 }
 
-/* Done only if nobody wrote to it since: as a compare with what was read. */
+/* Sends a transaction that replaces the watched value. It succeeds only if no client wrote the key
+ * after WATCH, so the history records it as a compare-and-set. */
 static void send_watched(struct client *c)
 {
     struct registers *l = c->l;
@@ -286,7 +294,7 @@ static void send_watched(struct client *c)
                             .expect = c->seen[object],
                             .arg = ++l->next_value};
     c->watched = 0;
-    c->unwatch = true; /* if MULTI or EXEC is refused */
+    c->unwatch = true; /* in case MULTI or EXEC is rejected */
     send_queued(c, NULL, "MULTI");
     put_object(out, o, "SET", 1);
     put_arg(out, value_text(l, o, op.arg));
@@ -300,7 +308,8 @@ static void send_watched(struct client *c)
                                       .watches = true});
 }
 
-/* A little of everything: '#' becomes a digit, '@' a filling. */
+/* Templates of further commands, for coverage. '#' becomes a random digit and '@' a random-length
+ * string. */
 static const char *const breadth[][8] = {
     {"SET", "x#", "@"},
     {"SET", "x##", "@", "PX", "1#00"},
@@ -373,11 +382,11 @@ static void client_send_breadth(struct client *c)
     while (args < 8 && command[args]) args++;
     put_head(out, args);
     for (uint32_t i = 0; i < args; i++) put_breadth_arg(l, out, command[i], tag);
-    SIM_COUNT(l->s, breadth);
+    SIM_COUNT(l->s, other_commands);
     client_expect(c, (struct pending){NO_OP, NULL, command[0]});
 }
 
-/* A key in one of the slots. */
+/* Finds a key that hashes into the slots [lo, hi). */
 static void key_within(uint32_t lo, uint32_t hi, char key[24])
 {
     for (uint32_t i = 0;; i++) {
@@ -411,9 +420,9 @@ static struct required_op *required_next_open(struct registers *l)
     return NULL;
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
-/* Errors that say: nothing was done. */
+/* Returns true for errors that guarantee that the request had no effect. */
 static bool is_rejection(struct bytes text)
 {
     static const char *const words[] = {"TRYAGAIN",   "CLUSTERDOWN", "OOM",       "LOADING", "BUSY",
@@ -427,8 +436,9 @@ static bool is_rejection(struct bytes text)
 static void client_fail_protocol(struct client *c, const struct pending *p, struct bytes raw)
 {
     int shown = raw.size < 100 ? (int)raw.size : 100;
-    sim_fail(c->l->s, SIM_PROTOCOL, "client %u got a strange reply to %s from node %u: %.*s", c->id,
-             p->name, c->node + 1, shown, (const char *)raw.data);
+    sim_fail(c->l->s, SIM_PROTOCOL,
+             "client %u received an unexpected reply to %s from node %u: %.*s", c->id, p->name,
+             c->node + 1, shown, (const char *)raw.data);
 }
 
 static void required_on_reply(struct required_op *d, struct reply_view v)
@@ -450,7 +460,8 @@ static void op_unknown(struct client *c, const struct pending *p)
     if (p->required && p->required->state == REQUIRED_SENT) p->required->state = REQUIRED_OPEN;
 }
 
-/* The answer to an op on an object; false: not one it may have. */
+/* Parses the reply to an operation on an object. Returns false if that operation cannot return such
+ * a reply. */
 static bool parse_op_result(struct client *c, const struct history_op *op, struct reply_view v,
                             bool *nil, int64_t *result)
 {
@@ -475,7 +486,8 @@ static bool parse_op_result(struct client *c, const struct history_op *op, struc
     }
 }
 
-/* The op's reply within that to EXEC; an empty one if it is not as it must be. */
+/* Extracts the operation's reply from the reply to EXEC. Returns empty bytes if the reply is
+ * malformed or the surrounding reads are inconsistent. */
 static struct bytes transaction_op_reply(const struct pending *p, int64_t added, struct bytes raw)
 {
     struct bytes item[3];
@@ -537,8 +549,8 @@ static void client_on_reply(struct client *c, const struct pending *p, struct by
         op_unknown(c, p);
     } else if (refused) {
         history_return(&s->history, p->op, HISTORY_REJECTED, false, 0);
-        SIM_COUNT(s, ops_refused);
-        s->result->cover.ops_no_room += v.text.size > 3 && memcmp(v.text.data, "OOM", 3) == 0;
+        SIM_COUNT(s, ops_rejected);
+        s->result->cover.ops_oom += v.text.size > 3 && memcmp(v.text.data, "OOM", 3) == 0;
     } else if (parse_op_result(c, &s->history.op[p->op], v, &nil, &result)) {
         history_return(&s->history, p->op, HISTORY_DONE, nil, result);
         SIM_COUNT(s, ops_done);
@@ -626,7 +638,7 @@ static void client_connect(struct client *c)
     SIM_COUNT(l->s, reconnects);
 }
 
-/* ---- turns ---- */
+/* ---- event loop ---- */
 
 static void client_send_next(struct client *c)
 {
@@ -665,7 +677,7 @@ static void client_send_next(struct client *c)
     }
 }
 
-/* Returns when to look again. */
+/* Connects, sends or times out as needed. Returns the time at which to poll again. */
 static uint64_t client_poll(struct client *c, uint64_t now)
 {
     struct registers *l = c->l;
@@ -685,7 +697,7 @@ static uint64_t client_poll(struct client *c, uint64_t now)
     bool waits = !c->open || c->count;
     if (waits && now >= c->sent_at + l->timeout_ns) {
         world_log(l->s->w, l->s->clients_host,
-                  "client %u hears nothing from node %u: %s (%u pending)", c->id, c->node + 1,
+                  "client %u timed out waiting for node %u: %s (%u pending)", c->id, c->node + 1,
                   c->count ? c->pending[0].name : "connect", c->count);
         io_conn_close(c->conn, false);
         client_disconnected(c, draw(l, 0, 30) * MILLISECOND);
@@ -706,7 +718,7 @@ static uint64_t registers_poll(void *ctx, uint64_t now)
     return at < next ? at : next;
 }
 
-/* ---- life ---- */
+/* ---- setup and progress ---- */
 
 static void object_add(struct registers *l, bool counter, const char *field, const char *format,
                        uint32_t i)
@@ -745,8 +757,8 @@ struct registers *registers_new(struct sim *s)
     objects_draw(l);
     l->clients = (uint32_t)draw(l, 2, 9);
     l->think_ns = draw(l, 2, 40) * MILLISECOND;
-    /* The impatient are free to ask the next leader while the last one still thinks that it leads.
-     */
+    /* Short timeouts let clients reach a new leader while the old one still believes that it
+     * leads. */
     static const uint64_t timeouts_ms[] = {50, 100, 200, 500, 3000};
     l->timeout_ns = timeouts_ms[draw(l, 0, 4)] * MILLISECOND + 10 * s->latency_ns + 5 * s->write_ns;
     l->breadth_ppm = (uint32_t)draw(l, 0, 400000);
@@ -798,7 +810,7 @@ void registers_require_writes(struct registers *l)
 {
     struct node *map = members_newest_map(l->s);
     struct ring_row row;
-    l->timeout_ns = 3 * SECOND; /* in the end they wait for what they are told */
+    l->timeout_ns = 3 * SECOND; /* after the fault phase, clients wait longer for replies */
     for (uint32_t i = 0; i < RANGES; i++)
         require_write(l, i * SLOT_COUNT / RANGES, (i + 1) * SLOT_COUNT / RANGES);
     for (uint32_t g = 0; map && g < l->s->groups; g++)
@@ -821,11 +833,11 @@ bool registers_made_progress(const struct registers *l, char *missing, size_t si
         const struct required_op *d = &l->required[i];
         if (d->state == REQUIRED_DONE) continue;
         if (d->read)
-            snprintf(missing, size, "no answer to a read of %s %s %s", l->object[d->number].key,
-                     l->object[d->number].field, d->last_error);
+            snprintf(missing, size, "no successful reply to a read of %s %s %s",
+                     l->object[d->number].key, l->object[d->number].field, d->last_error);
         else
-            snprintf(missing, size, "no answer to a write in slots [%u, %u) %s", d->lo, d->hi,
-                     d->last_error);
+            snprintf(missing, size, "no successful reply to a write in slots [%u, %u) %s", d->lo,
+                     d->hi, d->last_error);
         return false;
     }
     return true;

@@ -8,7 +8,8 @@
 #define REPLY_LINE_MAX  (64u << 10)
 #define REPLY_BULK_MAX  (64 << 20)
 
-/* The first line without its end; its size with it, 0 if incomplete. */
+/* Stores the first line without its type byte and CRLF in `line`. Returns the size of the whole
+ * line, or 0 if it is incomplete. */
 static size_t line_take(struct bytes in, struct bytes *line)
 {
     const uint8_t *end = memchr(in.data, '\n', in.size);

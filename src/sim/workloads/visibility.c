@@ -28,19 +28,19 @@ struct acked {
     int64_t value;
 };
 
-/* After a write without an answer, and once it was seen that they are deleted, other keys take the
- * place of these. */
+/* The keys that one client owns. The client switches to new keys after a write with an unknown
+ * outcome, and after it has verified a deletion. */
 struct key_set {
-    uint32_t number; /* of all that there ever were */
+    uint32_t number; /* unique among all key sets of the run */
     char key[KEYS][SIM_KEY_MAX];
-    int64_t value;    /* of all its keys; 0: they are not there */
-    bool deleting;    /* they are being deleted, */
-    bool deleted;     /* or that is done */
-    struct buf acked; /* struct acked: its writes */
+    int64_t value;    /* value of all keys in the set; 0 if they do not exist */
+    bool deleting;    /* a DEL was sent and not rejected */
+    bool deleted;     /* the DEL succeeded */
+    struct buf acked; /* the acknowledged writes, as an array of struct acked */
 };
 
-/* What was read of a family's keys, or written to them, on this connection. What was seen of one
- * key says nothing of the others: a READONLY read of another group may be older. */
+/* The newest value of each key in a set that this connection has read or written. The keys are
+ * tracked separately, because a READONLY read from another group may be older. */
 struct newest_seen {
     uint32_t set_number;
     int64_t value[KEYS];
@@ -48,16 +48,18 @@ struct newest_seen {
 
 struct visibility_client {
     struct key_set keys;
-    uint32_t connection; /* of its connection, when it had seen `top` */
+    uint32_t connection; /* the connection to which `seen` applies */
     struct newest_seen seen[POOL_CLIENTS_MAX];
-    uint32_t readonly_connection, write_connection; /* when it last said READONLY, and wrote */
+    /* the last connection that sent READONLY, and the last that wrote */
+    uint32_t readonly_connection, write_connection;
     enum request_kind kind;
     uint64_t sent_at;
-    uint32_t read_owner, read_set_number, key, lag_ms; /* ASK_READ: of whom */
+    /* parameters of the current READONLY read */
+    uint32_t read_owner, read_set_number, key, lag_ms;
 };
 
 struct visibility_workload {
-    struct client_pool pool; /* the id of one is that of its onlooker */
+    struct client_pool pool; /* connection i belongs to client[i] */
     struct visibility_client client[POOL_CLIENTS_MAX];
     uint32_t set_count;
     bool quiet;
@@ -176,7 +178,7 @@ static bool next_request(void *ctx, struct sim_client *c)
     return true;
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
 static bool reply_has_key(struct bytes raw, const char *key)
 {
@@ -185,7 +187,9 @@ static bool reply_has_key(struct bytes raw, const char *key)
     return memmem(raw.data, raw.size, item, (size_t)size);
 }
 
-/* While two groups merge, KEYS may name a key twice (docs/concepts/guarantees.md). */
+/* Checks that the reply lists all of the client's keys if they exist, and none otherwise. It counts
+ * distinct keys, because KEYS may return a key twice while two groups merge
+ * (docs/concepts/guarantees.md). */
 static void check_keys(struct visibility_workload *o, struct sim_client *c, struct bytes raw)
 {
     const struct visibility_client *l = &o->client[c->id];
@@ -193,11 +197,13 @@ static void check_keys(struct visibility_workload *o, struct sim_client *c, stru
     for (uint32_t k = 0; k < KEYS; k++) found += reply_has_key(raw, l->keys.key[k]);
     if (found == keys) return;
     sim_fail(o->pool.s, SIM_LINEARIZABILITY,
-             "onlooker %u, node %u: %s of its %u keys, which are%s there, gave %lld", c->id,
-             c->node + 1, request_names[l->kind], KEYS, keys ? "" : " not", (long long)found);
+             "visibility client %u, node %u: %s should report its %u keys as%s present, but "
+             "returned %lld of them",
+             c->id, c->node + 1, request_names[l->kind], KEYS, keys ? "" : " not",
+             (long long)found);
 }
 
-/* A page that is the only one has them all. */
+/* Checks a SCAN reply only if it is the sole page, which must then contain all keys. */
 static void check_scan(struct visibility_workload *o, struct sim_client *c, struct bytes raw)
 {
     struct bytes item[2];
@@ -205,18 +211,20 @@ static void check_scan(struct visibility_workload *o, struct sim_client *c, stru
     if (bytes_equal(reply_read(item[0]).text, BYTES("0"))) check_keys(o, c, item[1]);
 }
 
-/* Others have keys too: it finds `least` if its own are there. */
+/* Checks only a lower bound, because other clients have keys too: the count must be at least
+ * `least` while this client's keys exist. */
 static void check_count(struct visibility_workload *o, struct sim_client *c, int64_t found,
                         int64_t least)
 {
     const struct visibility_client *l = &o->client[c->id];
     if (l->keys.value && found < least)
         sim_fail(o->pool.s, SIM_LINEARIZABILITY,
-                 "onlooker %u, node %u: %s missed keys that are there", c->id, c->node + 1,
+                 "visibility client %u, node %u: %s missed existing keys", c->id, c->node + 1,
                  request_names[l->kind]);
 }
 
-/* It is one moment, so all families are whole. */
+/* KEYS in MULTI reads at a single point in time, so every key set must be either complete or
+ * absent. */
 static void check_all(struct visibility_workload *o, struct sim_client *c, struct bytes raw)
 {
     struct bytes keys;
@@ -224,7 +232,8 @@ static void check_all(struct visibility_workload *o, struct sim_client *c, struc
     check_keys(o, c, keys);
     if (reply_read(keys).number % KEYS)
         sim_fail(o->pool.s, SIM_LINEARIZABILITY,
-                 "onlooker %u, node %u: KEYS in MULTI gave a part of what came and went together",
+                 "visibility client %u, node %u: KEYS in MULTI returned only some of the keys that "
+                 "were written together",
                  c->id, c->node + 1);
 }
 
@@ -235,12 +244,12 @@ static void check_slot(struct visibility_workload *o, struct sim_client *c, stru
     bool present = reply_has_key(raw, key);
     if (present == (l->keys.value > 0)) return;
     sim_fail(o->pool.s, SIM_LINEARIZABILITY,
-             "onlooker %u, node %u: GETKEYSINSLOT gave %s, which is%s there", c->id, c->node + 1,
-             present ? key : "no key", l->keys.value ? "" : " not");
+             "visibility client %u, node %u: GETKEYSINSLOT returned %s, but the key is%s present",
+             c->id, c->node + 1, present ? key : "no key", l->keys.value ? "" : " not");
 }
 
-/* The newest value that was acknowledged so long ago. A node's clock may be wrong about how long
- * that is. */
+/* Returns the newest value that was acknowledged more than MAXLAG before the read was sent, with a
+ * margin for clock drift. */
 static int64_t value_before(const struct visibility_workload *o, const struct visibility_client *l)
 {
     const struct sim *s = o->pool.s;
@@ -269,13 +278,15 @@ static void check_read(struct visibility_workload *o, struct sim_client *c, stru
     if (newest->set_number != f->number) *newest = (struct newest_seen){.set_number = f->number};
     int64_t before = value_before(o, l), seen = newest->value[l->key];
     if (value < seen || value < before)
-        sim_fail(o->pool.s, SIM_LINEARIZABILITY,
-                 "onlooker %u, node %u: GET %s on a READONLY connection gave %lld, %s %lld", c->id,
-                 c->node + 1, f->key[l->key], (long long)value,
-                 value < seen ? "after it had seen or written" : "staler than MAXLAG: that was",
-                 (long long)(value < seen ? seen : before));
+        sim_fail(
+            o->pool.s, SIM_LINEARIZABILITY,
+            "visibility client %u, node %u: GET %s on a READONLY connection returned %lld, %s %lld",
+            c->id, c->node + 1, f->key[l->key], (long long)value,
+            value < seen ? "although the connection had already seen"
+                         : "although MAXLAG requires at least",
+            (long long)(value < seen ? seen : before));
     newest->value[l->key] = value;
-    SIM_COUNT(o->pool.s, stale_reads);
+    SIM_COUNT(o->pool.s, readonly_reads);
 }
 
 static void written(struct visibility_workload *o, struct sim_client *c)
@@ -288,7 +299,8 @@ static void written(struct visibility_workload *o, struct sim_client *c)
     for (uint32_t k = 0; k < KEYS; k++) l->seen[c->id].value[k] = f->value;
 }
 
-/* What one group answers, a replica may: to a READONLY connection that did not write it. */
+/* Returns true if the reply may be stale. A follower may serve a single-group command on a READONLY
+ * connection that has not written. */
 static bool may_lag(const struct visibility_client *l, const struct sim_client *c)
 {
     bool of_one = l->kind == REQ_SLOT || l->kind == REQ_COUNT;
@@ -306,7 +318,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     if (how != OUTCOME_DONE) return;
     if (writes) l->write_connection = c->connection_count;
     if (may_lag(l, c)) return;
-    SIM_COUNT(o->pool.s, looks);
+    SIM_COUNT(o->pool.s, visibility_checks);
     switch (l->kind) {
     case REQ_WRITE: written(o, c); break;
     case REQ_DELETE:
@@ -327,9 +339,9 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     }
 }
 
-/* ---- life ---- */
+/* ---- setup ---- */
 
-static const struct client_ops ops_table = {"onlooker", 'S', next_request, on_result,
+static const struct client_ops ops_table = {"visibility client", 'S', next_request, on_result,
                                             .any_database = true};
 
 struct visibility_workload *visibility_new(struct sim *s)
@@ -342,7 +354,7 @@ struct visibility_workload *visibility_new(struct sim *s)
     o->pool.count = (uint32_t)draw(o, 2, POOL_CLIENTS_MAX);
     client_pool_start(&o->pool, s);
     for (uint32_t i = 0; i < o->pool.count; i++) key_set_renew(o, &o->client[i].keys);
-    SIM_COUNT(s, onlookers);
+    SIM_COUNT(s, visibility_runs);
     return o;
 }
 

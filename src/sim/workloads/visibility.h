@@ -1,18 +1,22 @@
-/* Onlookers: callers who look whether what was acknowledged is seen by every command. Each has a
- * family of keys in all groups, which it alone writes, always together and with rising values, and
- * looks at it with every command that walks or counts keys; and each reads all families on a
- * READONLY connection, where no value may be older than MAXLAG, than one that it saw before, or
- * than its own last write. A failure is SIM_LINEAR. A third of the seeds have them. */
+/* The visibility workload, which runs in a third of the seeds. It checks that every command sees
+ * acknowledged writes. Each client owns a set of keys spread over the groups, always writes them
+ * together with increasing values, and looks for them with every command that lists or counts keys.
+ *
+ * Each client also reads the keys of all clients on a READONLY connection. Such a read must not be
+ * staler than MAXLAG, nor older than a value that the connection has already read or written. A
+ * violation is reported as SIM_LINEARIZABILITY. */
 #ifndef SYNOD_SIM_WORKLOADS_VISIBILITY_H
 #define SYNOD_SIM_WORKLOADS_VISIBILITY_H
 
 struct visibility_workload;
 struct sim;
 
-/* After workload_new, which boots the host. NULL: this seed has none, which is fine for the
- * functions below. */
+/* Creates the workload. Call it after registers_new, which boots the clients' host. Returns NULL if
+ * this seed does not run the workload; the functions below accept NULL. */
 struct visibility_workload *visibility_new(struct sim *s);
-void visibility_free(struct visibility_workload *o);          /* after workload_free */
-void visibility_stop_requests(struct visibility_workload *o); /* no new requests */
+/* Frees the workload. Call it after registers_free. */
+void visibility_free(struct visibility_workload *o);
+/* Stops the clients from starting new requests. */
+void visibility_stop_requests(struct visibility_workload *o);
 
 #endif

@@ -1,13 +1,12 @@
-/* Disks: files whose bytes are durable or on their way.
+/* Simulated disks. A write reaches its file when it completes, and writes may complete out of
+ * order. A crash keeps the completed writes and an arbitrary subset of the blocks of each write in
+ * flight; a block may also be torn between two sectors. Reads always return durable data. Blocking
+ * writes take effect immediately, unless the process crashes in the middle of one
+ * (crash_in_write_ppm).
  *
- * A write is applied when it completes, and completes later than others begun after it if it so
- * happens. A crash keeps what was completed and, of each write under way, any of its blocks, a
- * block perhaps cut in the middle. What was read is always what is durable. Blocking writes are
- * applied at once, unless the program dies in the midst of one (cut_ppm).
- *
- * Damage is confined: world_damage touches only a block whose write was told to the program before
- * the program asked for another write that completed. A log that records what is synced can tell
- * such damage from a torn tail; at the very tail nobody could. */
+ * world_damage corrupts only a block whose write was acknowledged before the program issued another
+ * write that also completed. A WAL that records its synced position can distinguish such corruption
+ * from a torn tail. At the very end of the WAL no implementation could. */
 #include "sim/world/internal.h"
 
 #define SECTOR 512u
@@ -17,8 +16,8 @@ struct disk_file {
     char name[64];
     uint64_t size;
     uint8_t *data;
-    uint64_t *acked_order; /* per block: disk_order when its last write was told complete; 0: never
-                              written */
+    /* per block: disk_order when its last write was acknowledged; 0 if never written */
+    uint64_t *acked_order;
     uint32_t opens;
     bool removed;
 };
@@ -36,10 +35,11 @@ struct job {
     struct disk_file *file;
     struct event *event;
     uint8_t kind;
-    bool held; /* a stalled disk */
+    bool held; /* the write is waiting for a disk stall to end */
     int64_t result;
-    uint64_t request_order; /* disk_order at the request */
-    uint64_t data_hash;     /* hash of the bytes at the request: they may not change */
+    uint64_t request_order; /* disk_order when the request was issued */
+    /* hash of the buffer when the write was issued; the buffer must not change */
+    uint64_t data_hash;
     union {
         struct io_write *write;
         struct io_read *read;
@@ -175,7 +175,8 @@ int disk_list(struct io *io, const char *prefix, void (*each)(void *ctx, const c
     struct host *h = host_of(io);
     char last[64] = "";
     if (h->dead) return -EIO;
-    for (;;) { /* the next name in order, again and again: there are few */
+    /* Finds the next name in sorted order by a linear search, because there are few files. */
+    for (;;) {
         const char *next = NULL;
         for (struct list *at = h->files.next; at != &h->files; at = at->next) {
             struct disk_file *f = LIST_OF(at, struct disk_file, in_host);
@@ -190,9 +191,9 @@ int disk_list(struct io *io, const char *prefix, void (*each)(void *ctx, const c
     }
 }
 
-/* ---- bytes ---- */
+/* ---- file contents ---- */
 
-/* [from, to) of a write's bytes reach the file. */
+/* Copies the byte range [from, to) of a write into the file. */
 static void file_put(struct disk_file *f, uint64_t offset, struct bytes data, uint64_t from,
                      uint64_t to)
 {
@@ -200,11 +201,12 @@ static void file_put(struct disk_file *f, uint64_t offset, struct bytes data, ui
     if (from < to) memcpy(f->data + offset + from, data.data + from, to - from);
 }
 
-/* An arbitrary subset of the blocks; now and then a block is cut between two sectors. */
+/* Applies a torn write: a random subset of the blocks reaches the file, and some of them only up to
+ * or from a sector boundary. */
 static void file_tear(struct host *h, struct disk_file *f, uint64_t offset, struct bytes data)
 {
     struct prng *r = &h->w->random;
-    uint32_t keep_ppm = (uint32_t)(prng_below(r, 5) * 250000); /* none, few, half, most, all */
+    uint32_t keep_ppm = (uint32_t)(prng_below(r, 5) * 250000); /* 0, 25, 50, 75 or 100 percent */
     bool torn = false;
     for (uint64_t at = 0; at < data.size; at += IO_BLOCK) {
         if (!prng_chance(r, keep_ppm)) {
@@ -267,7 +269,7 @@ int disk_write_now(struct io *io, struct io_file *handle, const void *data, size
     return 0;
 }
 
-/* ---- what takes time ---- */
+/* ---- asynchronous operations ---- */
 
 static struct job *job_new(struct host *h, uint8_t kind)
 {
@@ -289,11 +291,11 @@ void disk_write(struct io *io, struct io_file *handle, struct io_write *w)
     struct job *j = job_new(h, JOB_WRITE);
     j->of.write = w;
     j->file = handle->file;
-    j->file->opens++; /* it stays while the job lives */
+    j->file->opens++; /* keeps the file alive until the job ends */
     j->data_hash = hash64(job_bytes(j), 0);
     h->w->counts.writes++;
     world_hash_event(h->w, 'W', w->offset, j->data_hash);
-    if (!h->depth) disk_start(h); /* asked for between turns */
+    if (!h->depth) disk_start(h); /* the write was issued outside an event loop iteration */
 }
 
 void disk_read(struct io *io, struct io_file *handle, struct io_read *r)
@@ -342,7 +344,8 @@ static void job_finish(struct job *j, int64_t result)
 static void write_completes(struct job *j)
 {
     struct host *h = j->h;
-    ASSERT(hash64(job_bytes(j), 0) == j->data_hash); /* the buffer was the disk's until now */
+    /* the program must not modify the buffer during the write */
+    ASSERT(hash64(job_bytes(j), 0) == j->data_hash);
     if (prng_chance(&h->w->random, h->disk.error_ppm)) {
         h->w->counts.write_errors++;
         file_tear(h, j->file, j->of.write->offset, job_bytes(j));
@@ -375,7 +378,7 @@ static void job_runs(void *ctx)
         job_finish(j, (int64_t)n);
         break;
     }
-    default: { /* a pool thread's work, done in one piece */
+    default: { /* Runs thread pool work as one atomic step. */
         uint64_t skew = h->skew;
         world_enter(w, h->id);
         j->of.work->run(j->of.work->ctx);
@@ -449,7 +452,7 @@ bool disk_handle(struct host *h)
     return true;
 }
 
-/* ---- ends ---- */
+/* ---- crashes and cleanup ---- */
 
 void disk_crash(struct host *h)
 {
@@ -482,7 +485,7 @@ void world_format(struct world *w, uint32_t host)
     w->host[host]->disk_order = w->host[host]->covered_to = 0;
 }
 
-/* ---- copies ---- */
+/* ---- disk copies ---- */
 
 struct world_copy {
     struct list files;
@@ -524,9 +527,10 @@ void world_copy_free(struct world_copy *copy)
     mem_free(copy);
 }
 
-/* ---- damage ---- */
+/* ---- corruption ---- */
 
-/* A covered block that holds something, any with the same chance; its place as file and block. */
+/* Picks a uniformly random block among those that may be corrupted (see the top of this file).
+ * Returns its file and stores its index in *block, or returns NULL if there is none. */
 static struct disk_file *damage_place(struct host *h, uint64_t *block)
 {
     struct disk_file *place = NULL;
@@ -559,7 +563,7 @@ bool world_damage(struct world *w, uint32_t host, enum world_damage kind, char *
             at[prng_below(&w->random, IO_BLOCK)] ^= (uint8_t)(1u << prng_below(&w->random, 8));
         break;
     case WORLD_ZERO: memset(at, 0, IO_BLOCK); break;
-    default: /* what belongs elsewhere was written here */
+    default: /* a misdirected write: the block receives the contents of another block */
         from = damage_place(h, &other);
         memmove(at, from->data + other * IO_BLOCK, IO_BLOCK);
     }

@@ -1,4 +1,5 @@
-/* What world.c, net.c and disk.c share. */
+/* Internal state of the simulated world, shared by world.c (time and hosts), net.c (network) and
+ * disk.c (files). */
 #ifndef SYNOD_SIM_WORLD_INTERNAL_H
 #define SYNOD_SIM_WORLD_INTERNAL_H
 
@@ -12,50 +13,55 @@
 #include <errno.h>
 #include <stdio.h>
 
-/* In the queue. Whoever holds a pointer to it may cancel it until it runs. */
+/* A scheduled event. The holder of a pointer to it may cancel it with event_cancel until it
+ * runs. */
 struct event {
     uint64_t at, order;
-    void (*run)(void *ctx); /* NULL: cancelled */
+    void (*run)(void *ctx); /* NULL if the event was cancelled */
     void *ctx;
 };
 
 struct host {
-    struct io io; /* first: a struct io * is a struct host * */
+    struct io io; /* must be first, because host_of casts a struct io pointer to its host */
     struct world *w;
     uint32_t id;
-    bool running;     /* a program runs here */
-    bool dead;        /* it ended, and was not reaped yet */
+    bool running;     /* a program has been booted on this host */
+    bool dead;        /* the program has ended, but world_reap has not been called yet */
     bool powered;     /* false after WORLD_POWER until the next boot */
-    uint32_t depth;   /* > 0: the program's code is on the stack */
-    bool interrupted; /* a turn was interrupted between two handlers */
+    uint32_t depth;   /* greater than 0 while the program's code is on the stack */
+    bool interrupted; /* a stall interrupted the event loop iteration between two handlers */
     bool woken;
 
-    uint64_t paused_until; /* true time */
+    uint64_t paused_until; /* in the world's time, not the host's clock */
     uint64_t busy_until;
-    uint64_t skew; /* how much later than the world's time this turn is */
+    /* ns by which stalls have moved the current iteration ahead of the world's time */
+    uint64_t skew;
     struct event *next_iteration;
 
-    uint64_t clock_base, clock_since; /* reading at true time clock_since */
-    uint64_t clock_last;              /* never goes back */
+    /* the host's clock showed clock_base at the world's time clock_since */
+    uint64_t clock_base, clock_since;
+    uint64_t clock_last; /* the last clock reading, which keeps the clock monotonic */
     int32_t clock_ppm;
     int64_t wall_offset_ms;
     struct prng random;
 
-    struct list conns;        /* struct conn.in_host */
-    struct list ready;        /* struct conn.in_ready */
-    struct list dirty;        /* struct conn.in_dirty */
-    struct list closed_conns; /* conns to free when nothing of the program is on the stack */
+    struct list conns;        /* all connections, linked by conn.in_host */
+    struct list ready;        /* connections with pending events, linked by conn.in_ready */
+    struct list dirty;        /* connections with output to send, linked by conn.in_dirty */
+    struct list closed_conns; /* connections to free once the program's code is off the stack */
     struct list listeners;
     uint64_t port_next;
 
-    struct list files;    /* struct disk_file */
-    struct list handles;  /* struct io_file */
-    struct list queued;   /* struct job: writes and reads asked for in this turn */
-    struct list inflight; /* struct job: under way */
-    struct list finished; /* struct job: to be told */
-    uint64_t disk_order;  /* counts requests and completions told */
+    struct list files;    /* list of struct disk_file */
+    struct list handles;  /* list of struct io_file */
+    struct list queued;   /* struct job: disk operations issued in the current iteration */
+    struct list inflight; /* struct job: disk operations in progress */
+    struct list finished; /* struct job: completed operations whose callbacks have not run yet */
+    /* logical clock that advances with every disk request and write acknowledgement */
+    uint64_t disk_order;
     bool write_failed;
-    uint64_t covered_to; /* the latest request among writes that completed */
+    /* disk_order at which the most recently issued acknowledged write was issued */
+    uint64_t covered_to;
 
     struct world_disk disk;
     struct world_cpu cpu;
@@ -66,7 +72,7 @@ struct world {
     struct world_options options;
     uint64_t now, hash, order;
     struct heap_entry {
-        uint64_t at, order; /* as in the event, which is seldom in a cache */
+        uint64_t at, order; /* copied from the event, to avoid a cache miss in each comparison */
         struct event *event;
     } * heap;
     size_t heap_count, heap_capacity;
@@ -78,6 +84,8 @@ struct world {
     struct world_link link[WORLD_HOSTS_MAX][WORLD_HOSTS_MAX];
 };
 
+/* Schedules run(ctx) after `delay` ns. The world owns the returned event and frees it when it is
+ * due. */
 struct event *world_event(struct world *w, uint64_t delay, void (*run)(void *ctx), void *ctx);
 static inline void event_cancel(struct event **e)
 {
@@ -88,18 +96,20 @@ static inline struct host *host_of(struct io *io)
 {
     return (struct host *)(void *)io;
 }
-/* Something is ready there: a turn comes soon. */
+/* Schedules an event loop iteration on the host soon, because it has work to do. */
 void host_ready(struct host *h);
+/* Returns the host's monotonic clock in ns, including its drift. */
 uint64_t host_clock(struct host *h);
-/* In the midst of a turn, perhaps: the processor was taken away for a while. */
+/* Returns the length in ns of a random CPU stall, as if the process were descheduled, or 0 for no
+ * stall. */
 uint64_t host_stall(struct host *h);
-/* Between min and min + spread - 1. */
+/* Returns a random number in [min, min + spread). */
 static inline uint64_t world_draw(struct world *w, uint64_t min, uint64_t spread)
 {
     return min + prng_below(&w->random, spread);
 }
 
-/* net.c */
+/* ---- net.c ---- */
 struct conn;
 extern const struct io_ops world_ops;
 int net_listen(struct io *io, const char *address, const struct io_handler *h, void *ctx,
@@ -111,15 +121,16 @@ void net_close(struct io *io, struct io_conn *c, bool flush);
 void net_pause(struct io *io, struct io_conn *c, bool paused);
 bool net_has_ended(struct io *io, struct io_conn *c);
 void net_dirty(struct io *io, struct io_conn *c);
-void net_handle(struct host *h, struct conn *c); /* one ready connection's handlers */
-struct conn *net_ready(struct host *h);          /* takes the first ready connection; NULL: none */
-void net_flush(struct host *h);                  /* end of a turn */
-void net_free_closed(struct host *h);            /* frees what was closed */
+void net_handle(struct host *h, struct conn *c); /* runs the handlers of one ready connection */
+struct conn *net_ready(struct host *h); /* dequeues the first ready connection, or returns NULL */
+void net_flush(struct host *h);         /* sends buffered output at the end of an iteration */
+/* frees closed connections unless the program's code is on the stack */
+void net_free_closed(struct host *h);
 void net_reap(struct host *h, enum world_death how);
 void net_unblocked(struct world *w, uint32_t from, uint32_t to);
 void net_free(struct world *w);
 
-/* disk.c */
+/* ---- disk.c ---- */
 struct job;
 int disk_open(struct io *io, const char *name, uint64_t create_size, struct io_file **out);
 void disk_close(struct io *io, struct io_file *f);
@@ -135,9 +146,10 @@ int disk_list(struct io *io, const char *prefix, void (*each)(void *ctx, const c
               void *ctx);
 int64_t disk_free_bytes(struct io *io);
 void disk_work(struct io *io, struct io_work *w);
-void disk_start(struct host *h);  /* end of a turn: begins what was asked for */
-bool disk_handle(struct host *h); /* tells one completion; false: none */
-void disk_crash(struct host *h);  /* tears what is under way */
+void disk_start(struct host *h); /* starts the queued operations at the end of an iteration */
+/* runs one completion callback; returns false if there is none */
+bool disk_handle(struct host *h);
+void disk_crash(struct host *h); /* tears the writes that are in flight */
 void disk_reap(struct host *h);
 void disk_free(struct host *h);
 

@@ -1,13 +1,12 @@
-/* The network: what TCP gives a program and what it does not.
+/* The simulated network, with the guarantees and failure modes of TCP. A stream is a connection
+ * with two ends and one pipe in each direction. Bytes in a pipe keep their order, but may arrive
+ * late or in pieces, and are lost when the stream breaks.
  *
- * A stream is a connection with two ends and a pipe each way. In a pipe bytes keep their order;
- * they come late, in pieces, or never again once it broke. While a link is blocked its pipes hold;
- * held for longer than the stream's patience, the sender's end breaks, and the other end knows
- * nothing of it until it sends. A machine without power answers nothing; once it is back it resets
- * what it does not know.
- *
- * On links that carry frames, whole frames may also be lost, doubled or late (and so out of order),
- * as messages are on a network that is not a stream. */
+ * While a link is blocked, its pipes hold their data. If that lasts longer than the stream's
+ * timeout, the sender's end breaks, and the other end notices only when it next sends. A host
+ * without power does not respond; after it boots, it resets the connections that it no longer
+ * knows. On links between nodes, whole frames may also be dropped, duplicated or delayed, and thus
+ * reordered, as on a datagram network. */
 #include "sim/world/internal.h"
 
 #define READ_MAX (64u << 10)
@@ -26,13 +25,13 @@ struct stream;
 
 struct pipe {
     struct stream *stream;
-    uint8_t side; /* which end sends */
+    uint8_t side; /* index of the sending end */
     struct chunk *head, *tail;
-    size_t in_flight;   /* bytes on the way */
-    struct buf arrived; /* at the receiver's kernel */
+    size_t in_flight;   /* bytes sent that have not arrived yet */
+    struct buf arrived; /* bytes in the receiver's socket buffer */
     uint64_t last_due;
     struct event *event;
-    bool held, ended; /* ended: FIN arrived */
+    bool held, ended; /* held: waiting for a blocked link; ended: FIN has arrived */
 };
 
 struct stream {
@@ -45,16 +44,16 @@ struct stream {
     uint64_t stall_timeout_ns;
     size_t window;
     bool framed, open;
-    uint32_t refs;              /* events that will look at it */
-    struct list delayed_frames; /* struct late: frames on a detour */
-    /* while connecting */
+    uint32_t refs;              /* number of scheduled events that refer to the stream */
+    struct list delayed_frames; /* list of struct delayed_frame */
+    /* Used only while connecting. */
     char address[64];
     uint64_t connect_deadline;
 };
 
 struct conn {
-    struct io_conn base;   /* first */
-    struct stream *stream; /* NULL: opened by a dying program */
+    struct io_conn base;   /* must be the first field */
+    struct stream *stream; /* NULL if the program opened the connection after it had died */
     uint8_t side;
     bool opened, resumed, drain, broken, paused, retired, in_ready_list;
     int error;
@@ -87,7 +86,7 @@ static void pipe_clear(struct pipe *p)
     p->in_flight = 0;
 }
 
-/* A frame that will be sent later. */
+/* A frame that is held back and sent later. */
 struct delayed_frame {
     struct list in_stream;
     struct pipe *pipe;
@@ -187,7 +186,7 @@ static void pipe_append(struct pipe *p, uint8_t kind, struct bytes data)
     pipe_wake(p);
 }
 
-/* As one piece, mostly. */
+/* Sends data, usually as one chunk but sometimes split at random offsets. */
 static void pipe_send(struct pipe *p, struct bytes data)
 {
     struct world *w = p->stream->w;
@@ -200,7 +199,7 @@ static void pipe_send(struct pipe *p, struct bytes data)
     if (data.size) pipe_append(p, CHUNK_DATA, data);
 }
 
-/* Everything on the way is forgotten; the other end hears of a reset. */
+/* Discards all data in flight and sends a reset to the other end. */
 static void pipe_reset(struct pipe *p)
 {
     pipe_clear(p);
@@ -216,7 +215,7 @@ static void pipe_times_out(void *ctx)
     ASSERT(p->held);
     pipe_clear(p);
     s->w->counts.timeouts++;
-    conn_break(s->end[p->side], -ETIMEDOUT); /* the receiver learns nothing */
+    conn_break(s->end[p->side], -ETIMEDOUT); /* the receiver is not notified */
 }
 
 static void pipe_hold(struct pipe *p)
@@ -240,7 +239,7 @@ static void chunk_arrives(struct pipe *p, const struct chunk *c)
         if (to) {
             buf_append(&p->arrived, c->data, c->size);
             conn_ready(to);
-        } else { /* nobody there any more */
+        } else { /* The receiving end is closed, so the sender gets a reset. */
             s->w->counts.half_open++;
             if (s->end[p->side]) pipe_reset(&s->pipe[!p->side]);
         }
@@ -286,7 +285,8 @@ void net_unblocked(struct world *w, uint32_t from, uint32_t to)
             struct pipe *p = &s->pipe[i];
             if (!p->held || s->host[i] != from || s->host[!i] != to) continue;
             p->held = false;
-            event_cancel(&p->event); /* the next retransmission is not at once */
+            /* Delivery resumes with the next retransmission, after a random delay. */
+            event_cancel(&p->event);
             if (p->head)
                 p->event = world_event(w, prng_below(&w->random, 300 * MILLISECOND), pipe_step, p);
         }
@@ -321,7 +321,8 @@ static void conn_free(struct conn *c)
     mem_free(c);
 }
 
-/* Out of all lists; its memory stays until nothing of the program is on the stack. */
+/* Moves a closed connection to the host's list of connections to free. Its memory stays valid until
+ * the program's code is off the stack. */
 static void conn_retire(struct conn *c)
 {
     struct host *h = conn_host(c);
@@ -402,8 +403,8 @@ static void frame_send(struct pipe *p, struct bytes frame)
         pipe_send(p, frame);
 }
 
-/* Sends whole frames, as many as the window takes (one is always taken); returns the bytes taken.
- */
+/* Sends as many complete frames as fit into the window, and at least one if the pipe is empty.
+ * Returns the number of bytes consumed. */
 static size_t frames_send(struct pipe *p, struct bytes out, size_t space)
 {
     struct world *w = p->stream->w;
@@ -411,8 +412,10 @@ static size_t frames_send(struct pipe *p, struct bytes out, size_t space)
     while (taken < out.size) {
         struct bytes left = {out.data + taken, out.size - taken};
         size_t n = w->options.frame(left);
-        if (n == 0 && space != SIZE_MAX) break;     /* the rest of it comes in a later turn */
-        if (n == 0 || n > left.size) n = left.size; /* none of ours: let it pass as it is */
+        /* the rest of the frame follows in a later iteration */
+        if (n == 0 && space != SIZE_MAX) break;
+        /* not a frame, so pass the bytes through unchanged */
+        if (n == 0 || n > left.size) n = left.size;
         if (n > space && p->in_flight + p->arrived.size > 0) break;
         frame_send(p, (struct bytes){left.data, n});
         taken += n;
@@ -438,8 +441,9 @@ static void conn_flush(struct conn *c, bool all)
     buf_drop_front(out, n);
     if (!prng_chance(&w->random, pipe_link(p)->reset_ppm)) return;
     w->counts.resets++;
+    /* data already sent arrives before the reset */
     if (prng_chance(&w->random, 500000))
-        pipe_append(p, CHUNK_RESET, (struct bytes){0}); /* what was sent arrives first */
+        pipe_append(p, CHUNK_RESET, (struct bytes){0});
     else
         pipe_reset(p);
     conn_break(c, -ECONNRESET);
@@ -538,7 +542,7 @@ static void conn_finish(struct conn *c, int error)
     if (c->base.handler->closed) c->base.handler->closed(c->base.ctx, &c->base, error);
 }
 
-/* The sender may go on when its window opens. */
+/* Wakes a sender with pending output after the receiver has freed window space. */
 static void window_opens(struct conn *sender)
 {
     if (!sender || sender->broken || sender->base.out.size == 0 || sender->base.dirty) return;
@@ -546,7 +550,8 @@ static void window_opens(struct conn *sender)
     host_ready(conn_host(sender));
 }
 
-/* Takes what has arrived, so much at most. */
+/* Moves up to `space` bytes from the socket buffer to the connection's input. Returns the number
+ * moved. */
 static size_t conn_take(struct conn *c, size_t space)
 {
     struct pipe *p = &c->stream->pipe[!c->side];
@@ -730,7 +735,7 @@ struct io_conn *net_connect(struct io *io, const char *address, const struct io_
     return &c->base;
 }
 
-/* ---- ends ---- */
+/* ---- crashes, resets and cleanup ---- */
 
 void net_reap(struct host *h, enum world_death how)
 {

@@ -1,12 +1,13 @@
-/* Time, the queue of events, hosts and their turns. */
+/* Virtual time, the event queue, and the clocks and event loops of the simulated hosts. */
 #include "sim/world/internal.h"
 
 #include <stdarg.h>
 
-#define ITERATION_DELAY_NS (20 * MICROSECOND) /* from "something is ready" to the turn, at most */
+/* maximum delay between an event becoming ready and the iteration that handles it */
+#define ITERATION_DELAY_NS (20 * MICROSECOND)
 #define ITERATION_COST_MIN MICROSECOND
 
-/* ---- the queue: a binary heap by (time, order of making) ---- */
+/* ---- event queue: a binary heap ordered by time, then by creation ---- */
 
 static bool heap_entry_before(const struct heap_entry *a, const struct heap_entry *b)
 {
@@ -102,13 +103,13 @@ uint64_t host_clock(struct host *h)
     return h->clock_last;
 }
 
-/* How long, in true time, until the host's clock shows `reading`. */
+/* Returns the virtual time in ns until the host's clock shows `reading`. */
 static uint64_t host_until(struct host *h, uint64_t reading)
 {
     uint64_t clock = host_clock(h);
     if (reading <= clock) return h->skew;
     if (reading - clock > 3600 * SECOND)
-        return 3600 * SECOND; /* far enough: it will be asked again */
+        return 3600 * SECOND; /* the next iteration computes the deadline again */
     return h->skew + (uint64_t)((double)(reading - clock) * 1e6 / (1e6 + h->clock_ppm)) + 1000;
 }
 
@@ -119,7 +120,7 @@ void world_set_rate(struct world *w, uint32_t host, int32_t ppm)
     h->clock_base = clock_at(h, w->now);
     h->clock_since = w->now;
     h->clock_ppm = ppm;
-    host_ready(h); /* its timer was reckoned at the old rate */
+    host_ready(h); /* its timer was computed with the old rate */
 }
 
 void world_wall_jump(struct world *w, uint32_t host, int64_t ms)
@@ -130,7 +131,8 @@ void world_wall_jump(struct world *w, uint32_t host, int64_t ms)
 uint64_t host_stall(struct host *h)
 {
     struct world *w = h->w;
-    bool late = h->skew >= 2 * h->cpu.stall_ns; /* a turn that reads the clock often */
+    /* limits the total stall of an iteration that reads the clock often */
+    bool late = h->skew >= 2 * h->cpu.stall_ns;
     if (late || !h->cpu.stall_ppm || !prng_chance(&w->random, h->cpu.stall_ppm)) return 0;
     w->counts.stalls++;
     return prng_below(&w->random, h->cpu.stall_ns);
@@ -187,7 +189,7 @@ const struct io_ops world_ops = {
     .work = disk_work,
 };
 
-/* ---- turns ---- */
+/* ---- event loop iterations ---- */
 
 static void host_iteration(void *ctx);
 
@@ -205,12 +207,12 @@ static void host_schedule_iteration(struct host *h, uint64_t at)
 void host_ready(struct host *h)
 {
     if (!h->running || h->dead || h->interrupted || h->depth)
-        return; /* in a turn: it looks again at its end */
+        return; /* a running iteration checks for more work when it ends */
     host_schedule_iteration(h, h->w->now + 1 + prng_below(&h->w->random, ITERATION_DELAY_NS));
 }
 
-/* Runs handlers of what is ready, as many as were ready at the start. False: the turn was
- * interrupted, to go on later. */
+/* Runs the handlers of up to 256 ready events. Returns false if a stall interrupted the iteration,
+ * which then continues later. */
 static bool host_handlers(struct host *h)
 {
     struct world *w = h->w;
@@ -229,7 +231,7 @@ static bool host_handlers(struct host *h)
     return true;
 }
 
-/* What remains when the program ended itself. */
+/* Cleans up after a program that ended itself, and calls the `died` callback. */
 static void host_died(struct host *h)
 {
     struct world *w = h->w;
@@ -290,7 +292,7 @@ static void host_iteration(void *ctx)
     if (w->options.after_iteration) w->options.after_iteration(w->options.ctx, h->id);
 }
 
-/* ---- programs ---- */
+/* ---- starting and stopping programs ---- */
 
 void world_boot(struct world *w, uint32_t host)
 {
@@ -336,7 +338,7 @@ void world_die(struct world *w, uint32_t host)
     h->dead = true;
     disk_crash(h);
     world_hash_event(w, 'D', host, h->depth);
-    world_log(w, host, "dies");
+    world_log(w, host, "process ended");
 }
 
 void world_reap(struct world *w, uint32_t host, enum world_death how)
@@ -349,7 +351,7 @@ void world_reap(struct world *w, uint32_t host, enum world_death how)
     h->running = h->dead = h->interrupted = h->woken = false;
     h->powered = how != WORLD_POWER;
     h->io.client = (struct io_client){0};
-    if (how == WORLD_POWER) { /* the clock counts from the start of the machine */
+    if (how == WORLD_POWER) { /* The monotonic clock counts from boot, so it restarts. */
         h->clock_last = 0;
         h->clock_base = world_draw(w, SECOND, 1000 * SECOND);
         h->clock_since = w->now;
@@ -387,7 +389,7 @@ bool world_paused(const struct world *w, uint32_t host)
     return w->host[host]->paused_until > w->now;
 }
 
-/* ---- life ---- */
+/* ---- setup and accessors ---- */
 
 static void host_line(void *ctx, const char *line)
 {
@@ -466,8 +468,9 @@ void world_log(struct world *w, uint32_t host, const char *format, ...)
     va_start(args, format);
     (void)vsnprintf(text, sizeof text, format, args);
     va_end(args);
+    /* The trace is printed if an assertion fails, and also feeds the `line` callback. */
     if (w->host[host]->depth)
-        trace_line("%s", text); /* for the moment an assertion fails; `line` sees it too */
+        trace_line("%s", text);
     else if (w->options.line)
         w->options.line(w->options.ctx, host, text);
 }

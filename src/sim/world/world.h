@@ -1,18 +1,18 @@
-/* The simulated world: hosts with clocks, disks and a network between them, in virtual time, from
- * one seed.
+/* The simulated world: hosts with clocks, disks and a network, running in virtual time from one
+ * seed. Each host provides a `struct io` (base/io.h) to one program, which cannot distinguish it
+ * from the real implementation. Times are in nanoseconds, and fields that end in _ppm are
+ * probabilities in parts per million.
  *
- * Each host offers a `struct io` (base/io.h) to one program, which sees no difference to the real
- * world. The world is one queue of events ordered by time, then by the order in which they were
- * made; one thread takes them one by one. Nothing in it depends on real time, addresses or
- * uninitialised memory, so the same seed makes the same run; world_hash() is the witness.
+ * The world is a single queue of events, ordered by time and then by creation, which one thread
+ * processes. Nothing depends on real time, memory addresses or uninitialised memory, so the same
+ * seed always produces the same run; compare world_hash() to verify that. To inject faults, set the
+ * fields of struct world_link, struct world_disk and struct world_cpu, or call the fault functions
+ * below.
  *
- * Faults are plain fields (struct world_link, struct world_disk, struct world_cpu) which whoever
- * plays the nemesis sets, and a few calls.
- *
- * A program's life on a host: world_boot, then world_enter; start the program on world_io;
- * world_leave; turns come by themselves. To end it: world_die (its io calls are ignored from now
- * on), free the program's memory, world_reap. A program that must end from within
- * (node_config.fatal) calls world_die itself, returns, and `died` is called once its stack is
+ * To start a program, call world_boot and world_enter, initialise the program on world_io, and call
+ * world_leave. The world then runs its event loop. To end it, call world_die, after which its I/O
+ * calls are ignored, then free its memory and call world_reap. A program that ends itself
+ * (node_config.fatal) calls world_die and returns; the `died` callback runs once its stack has
  * unwound. */
 #ifndef SYNOD_SIM_WORLD_WORLD_H
 #define SYNOD_SIM_WORLD_WORLD_H
@@ -32,49 +32,60 @@ struct world;
 struct world_options {
     uint64_t seed;
     uint32_t hosts;
-    uint32_t framed_hosts; /* links between the hosts below this number carry frames that may be
-                              disturbed one by one */
-    size_t (*frame)(
-        struct bytes in); /* size of the first whole frame; 0: incomplete; SIZE_MAX: no frame */
-    bool (*may_disturb)(struct bytes frame); /* may it be lost, doubled, late or out of order? */
-    void (*died)(
-        void *ctx,
-        uint32_t host); /* the program called world_die from within; free it, then world_reap */
-    void (*after_iteration)(void *ctx, uint32_t host); /* after each turn; may be NULL */
+    /* Links between hosts with an index below this number carry frames, which can be dropped,
+     * duplicated or delayed individually. */
+    uint32_t framed_hosts;
+    /* Returns the size of the first frame in `in`, 0 if it is incomplete, or SIZE_MAX if the bytes
+     * are not a frame. */
+    size_t (*frame)(struct bytes in);
+    /* Returns true if the frame may be dropped, duplicated, delayed or reordered. */
+    bool (*may_disturb)(struct bytes frame);
+    void (*died)(void *ctx,
+                 /* Called after a program has called world_die on itself. The callback must free
+                  * the program and call world_reap. */
+                 uint32_t host);
+    /* Called after each event loop iteration of a host. May be NULL. */
+    void (*after_iteration)(void *ctx, uint32_t host);
     void (*line)(void *ctx, uint32_t host,
-                 const char *text); /* trace lines, for people; may be NULL */
+                 const char *text); /* Receives human-readable trace lines. May be NULL. */
     void *ctx;
 };
 
-/* One direction of the path between two hosts. */
+/* The properties and faults of the network path from one host to another, in one direction. */
 struct world_link {
-    bool blocked; /* set by world_block only: bytes wait; connections on it break after some time */
+    /* Set only through world_block. Data waits while the link is blocked, and its connections
+     * eventually time out. */
+    bool blocked;
     uint64_t latency_ns, jitter_ns;
     uint64_t ns_per_kib;
-    uint32_t split_ppm;  /* a write arrives in pieces */
-    uint32_t reset_ppm;  /* a write breaks the connection, somewhere within */
-    uint32_t refuse_ppm; /* a connect is refused */
-    uint32_t drop_ppm, duplicate_ppm, delay_ppm; /* frames */
-    uint64_t delay_ns;                           /* at most, of a delayed frame */
+    uint32_t split_ppm;  /* probability that a write arrives in pieces */
+    uint32_t reset_ppm;  /* probability that a write resets the connection */
+    uint32_t refuse_ppm; /* probability that a connection attempt is refused */
+    /* probabilities that a frame is dropped, duplicated or delayed */
+    uint32_t drop_ppm, duplicate_ppm, delay_ppm;
+    uint64_t delay_ns; /* maximum extra delay of a delayed frame */
 };
 
 struct world_disk {
-    uint64_t write_ns, write_jitter_ns; /* of one write */
-    bool stalled;                       /* writes under way complete only after it ends */
-    uint32_t error_ppm;                 /* a write fails with -EIO, part of it done */
-    uint32_t crash_in_write_ppm; /* a blocking write (start-up, pool) is the last thing the program
-                                    does */
-    uint64_t capacity, taken;    /* bytes; taken by somebody else */
+    /* base latency of a write, and its maximum random addition */
+    uint64_t write_ns, write_jitter_ns;
+    bool stalled;       /* writes do not complete until world_disk_resume is called */
+    uint32_t error_ppm; /* probability that a write is torn and fails with -EIO */
+    /* Probability that the program crashes in the middle of a blocking write, as used at startup
+     * and on pool threads. */
+    uint32_t crash_in_write_ppm;
+    uint64_t capacity, taken; /* in bytes; `taken` is space used by other programs */
 };
 
 struct world_cpu {
-    uint32_t stall_ppm; /* a reading of the clock, or a handler's start, comes late by up to
-                           stall_ns; and a whole turn by three times that */
+    /* Probability that a clock reading or the start of a handler is delayed by up to stall_ns. The
+     * delays of clock readings in one iteration add up to at most three times stall_ns. */
+    uint32_t stall_ppm;
     uint64_t stall_ns;
-    uint64_t iteration_ns; /* what a turn costs at most */
+    uint64_t iteration_ns; /* maximum CPU time of one event loop iteration */
 };
 
-/* What happened, for coverage. */
+/* Counters of the events in the world, for the coverage report. */
 struct world_counts {
     uint64_t events, iterations, bytes, connects, refused, resets, timeouts, half_open, held;
     uint64_t frames, frames_lost, frames_duplicated, frames_delayed;
@@ -82,34 +93,39 @@ struct world_counts {
 };
 
 struct world *world_new(const struct world_options *options);
-/* All programs must be dead and reaped. */
+/* Frees the world. Every program must have been ended and reaped. */
 void world_free(struct world *w);
 
-uint64_t world_now(const struct world *w); /* ns since the start of the world, true time */
+/* Returns the virtual time since the world was created, in ns, without any host's clock drift. */
+uint64_t world_now(const struct world *w);
+/* Returns a hash of all events so far. Two runs with equal hashes behaved identically. */
 uint64_t world_hash(const struct world *w);
 const struct world_counts *world_counts(const struct world *w);
-/* Mixes something that happened into the hash. */
+/* Mixes an event, given as a tag and two values, into the hash that world_hash returns. */
 void world_hash_event(struct world *w, uint64_t kind, uint64_t a, uint64_t b);
-/* A line into the trace of a host (and to `line`). */
+/* Writes a printf-style line to a host's trace and passes it to the `line` callback. */
 void world_log(struct world *w, uint32_t host, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
-/* Calls fn(ctx) after `delay`. */
+/* Schedules fn(ctx) to run after `delay` ns of virtual time. */
 void world_after(struct world *w, uint64_t delay, void (*fn)(void *ctx), void *ctx);
-/* Takes the next event; false: there is none. */
+/* Runs the next event. Returns false if the queue is empty. */
 bool world_step(struct world *w);
-/* Steps until true time `until`, or until *stop. */
+/* Runs events until the virtual time `until`, or until *stop becomes true. `stop` may be NULL. */
 void world_run(struct world *w, uint64_t until, const bool *stop);
 
 struct io *world_io(struct world *w, uint32_t host);
-struct trace *world_trace(struct world *w, uint32_t host);   /* for its program */
-bool world_is_running(const struct world *w, uint32_t host); /* a program runs there */
+/* Returns the trace buffer for the host's program. */
+struct trace *world_trace(struct world *w, uint32_t host);
+/* Returns true if a program was booted on the host and has not been reaped. */
+bool world_is_running(const struct world *w, uint32_t host);
 bool world_dead(const struct world *w,
-                uint32_t host); /* world_die was called, world_reap not yet */
+                uint32_t host); /* Returns true between world_die and world_reap. */
 
 enum world_death {
-    WORLD_EXIT,  /* the kernel says goodbye on its connections: end of stream or reset */
-    WORLD_POWER, /* nobody says anything; the clock starts at another value */
+    WORLD_EXIT, /* the process exits, and the kernel closes or resets its connections */
+    /* Power loss: peers are not notified, and the monotonic clock restarts at a new value. */
+    WORLD_POWER,
 };
 void world_boot(struct world *w, uint32_t host);
 void world_enter(struct world *w, uint32_t host);
@@ -117,36 +133,43 @@ void world_leave(struct world *w, uint32_t host);
 void world_die(struct world *w, uint32_t host);
 void world_reap(struct world *w, uint32_t host, enum world_death how);
 
-/* Faults. */
+/* ---- fault injection ---- */
 struct world_link *world_link(struct world *w, uint32_t from, uint32_t to);
+/* Blocks or unblocks the link from one host to another, in that direction only. */
 void world_block(struct world *w, uint32_t from, uint32_t to, bool blocked);
-void world_reset_one(struct world *w); /* some connection, anywhere */
+void world_reset_one(struct world *w); /* resets one random open connection */
 struct world_disk *world_disk(struct world *w, uint32_t host);
-void world_disk_resume(struct world *w, uint32_t host); /* ends a stall */
-bool world_write_failed(struct world *w,
-                        uint32_t host); /* the program there was told so, and lives on */
+/* Ends a disk stall, so that the waiting writes complete. */
+void world_disk_resume(struct world *w, uint32_t host);
+/* Returns true if the host's program has received a write error and has not been reaped since. */
+bool world_write_failed(struct world *w, uint32_t host);
 struct world_cpu *world_cpu(struct world *w, uint32_t host);
-void world_pause(struct world *w, uint32_t host,
-                 uint64_t duration); /* no turns; the kernel goes on */
+/* Suspends the host's program for `duration` ns. Its sockets and disk keep working. */
+void world_pause(struct world *w, uint32_t host, uint64_t duration);
 void world_resume(struct world *w, uint32_t host);
 bool world_paused(const struct world *w, uint32_t host);
-/* shutdown(SHUT_WR) for an open connection of this world: its owner still receives. */
+/* Simulates shutdown(SHUT_WR) on an open connection: the peer sees the end of the stream, and this
+ * side can still receive. */
 void world_half_close(struct io_conn *c);
+/* Moves the host's wall clock by `ms` milliseconds, forwards or backwards. */
 void world_wall_jump(struct world *w, uint32_t host, int64_t ms);
+/* Makes the host's monotonic clock run fast (positive) or slow (negative) by `ppm` parts per
+ * million. */
 void world_set_rate(struct world *w, uint32_t host, int32_t ppm);
 
 enum world_damage { WORLD_FLIP, WORLD_ZERO, WORLD_MISDIRECT, WORLD_DAMAGES };
-/* Damages one block of a host that is down: one that was acknowledged, and acknowledged before a
- * later write was begun, so that what the log says about `synced` covers it. False: there is none.
- */
+/* Corrupts one disk block of a stopped host and writes a description of the damage. The block was
+ * acknowledged before a later completed write was issued, so the synced position that the WAL
+ * records covers it. Returns false if there is no such block. */
 bool world_damage(struct world *w, uint32_t host, enum world_damage kind, char *description,
                   size_t description_size);
 
-/* Takes all files away from a host that is down. */
+/* Deletes all files of a stopped host. */
 void world_format(struct world *w, uint32_t host);
 
-/* What is durable on a host's disk at this moment; put back, on a host that is down, in place of
- * all that is there. */
+/* A copy of the durable contents of a host's disk. world_copy_disk creates one, which the caller
+ * frees with world_copy_free. world_restore_disk replaces all files of a stopped host with the
+ * copy. */
 struct world_copy;
 struct world_copy *world_copy_disk(struct world *w, uint32_t host);
 void world_restore_disk(struct world *w, uint32_t host, const struct world_copy *copy);
