@@ -1,6 +1,10 @@
-# The front door: `make` builds, `make run` shows it at work, `make help` lists the rest. Meson and Ninja do the work.
-#   VARIANT=release (default: build/), debug (ASan and UBSan: build-debug/), tsan (build-tsan/);  CC=clang is honoured too.
-#   WERROR=true, at the first build of a variant: warnings are errors, as for CI. Not for users: their compiler may be newer than ours.
+# Entry point for building and testing; Meson and Ninja do the work. `make help` lists the targets,
+# with the descriptions that follow "##" below.
+#
+# VARIANT selects the build: release (the default, in build/), debug (ASan and UBSan, in
+# build-debug/) or tsan (ThreadSanitizer, in build-tsan/). CC and WERROR take effect at the first
+# build of a variant. WERROR=true turns warnings into errors, as in CI. It is off by default,
+# because a newer compiler may have new warnings.
 
 VARIANT ?= release
 BUILD_release = build
@@ -23,51 +27,54 @@ FUZZ_SECONDS ?= 60
 PREFIX    ?= /usr/local
 RUN       ?=
 
-.PHONY: all program simulator run test quick apps sim soak soak-real upgrade-test canary fuzz bench check format deb deb-test install clean deps help
-all: $(BUILD)/build.ninja
+.PHONY: all program simulator run test quick apps sim soak soak-real upgrade-test \
+    canary fuzz bench check format deb deb-test install clean deps help
+all: $(BUILD)/build.ninja ## Build the programs and the tests (the default)
 	@ninja -C $(BUILD)
 
-deps:
+deps: ## Install missing build dependencies with apt-get
 	@tools/deps
 
 $(BUILD)/build.ninja: | deps
-	meson setup $(BUILD) $(SETUP_$(VARIANT)) -Dwerror=$(WERROR) --prefix $(PREFIX)
+	@tools/quiet "Configuring $(BUILD)/" \
+	    meson setup $(BUILD) $(SETUP_$(VARIANT)) -Dwerror=$(WERROR) --prefix $(PREFIX)
 
-# The program alone: no tests.
-program: $(BUILD)/build.ninja
+program: $(BUILD)/build.ninja ## Build only the synod program
 	@ninja -C $(BUILD) synod
 
-run: program
-	@tools/deps --demo || true   # the demo leaves out what is not there
-	@ninja -C $(BUILD) synod-demo
-	$(BUILD)/synod-demo $(RUN)
+# The demo skips Sidekiq and Dask if their packages cannot be installed.
+run: $(BUILD)/build.ninja ## Build and run the demo; RUN=--help lists its options
+	@tools/quiet "Building synod (the first build takes a few minutes)" \
+	    ninja -C $(BUILD) synod synod-demo
+	@tools/deps --demo || true
+	@$(BUILD)/synod-demo $(RUN)
 
-test: all
+test: all ## Run all tests
 	@tools/deps --test
 	@tools/run-tests $(BUILD)
 
-quick: all
+quick: all ## Run the unit tests, 20 simulator seeds and one real cluster
 	@tools/deps --test
 	@tools/run-tests --quick $(BUILD)
 
-apps: program
+apps: program ## Test job libraries such as Sidekiq and BullMQ during a failover
 	@tools/deps --apps
 	/usr/bin/python3 tests/real/apps.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/apps
 
-simulator: $(BUILD)/build.ninja
+simulator: $(BUILD)/build.ninja ## Build only the simulator, synod-sim
 	@ninja -C $(BUILD) synod-sim
 
-sim: simulator
+sim: simulator ## Run SEEDS simulator seeds (default: 5000)
 	$(BUILD)/synod-sim --seeds $(SEEDS)
 
-soak: simulator
+soak: simulator ## Run the simulator for SOAK_HOURS hours (default: 8)
 	$(BUILD)/synod-sim --soak-hours $(SOAK_HOURS)
 
-soak-real: program
+soak-real: program ## Look for leaks in a real cluster for SOAK_MINUTES minutes (default: 60)
 	/usr/bin/python3 tests/real/soak.py $(SYNOD) --minutes $(SOAK_MINUTES)
 
-# Builds each version in tests/previous_version/commit from this repository's history, and upgrades from it.
-upgrade-test: program
+# Builds each commit in tests/previous_version/commit from the Git history, and upgrades from it.
+upgrade-test: program ## Test a rolling upgrade from earlier versions
 	set -e; for commit in $$(cut -c1-12 tests/previous_version/commit); do \
 	    before=build/before-$$commit; \
 	    test -d $$before || git archive --prefix=$$before/ $$commit | tar -x; \
@@ -75,42 +82,42 @@ upgrade-test: program
 	    tests/real/upgrade.py $(SYNOD) --before $$before/build/synod; \
 	done
 
-canary: all
+canary: all ## Check that the tests detect each deliberately planted bug
 	tools/canary
 
-fuzz: all
+fuzz: all ## Run each fuzzer for FUZZ_SECONDS seconds (default: 60)
 	tools/deps --test
 	tools/fuzz $(FUZZ_SECONDS)
 
-bench: all
+bench: all ## Run the benchmarks, with comparisons to Redis and etcd
 	tools/deps --test
 	bench/run --synod $(SYNOD)
 	bench/ring --synod $(SYNOD)
 	bench/jobs --synod $(SYNOD)
 
-check: all
+check: all ## Check formatting, source conventions and module layering
 	tools/deps --test
 	tools/format --check
 	tools/tidy
 	tools/purity $(BUILD)
 	tools/layers $(BUILD)
 
-format:
+format: ## Format the C sources with clang-format
 	tools/format
 
-deb: program
+deb: program ## Build the Debian package
 	@tools/deps --deb
 	tools/deb $(BUILD)
 
-deb-test: deb
+deb-test: deb ## Install the Debian package in three containers and test it (needs root)
 	@tools/deps --deb-test
 	tests/real/package.sh $(BUILD)/synod.deb
 
-install: all
+install: all ## Install under PREFIX (default: /usr/local; set it at the first build)
 	meson install -C $(BUILD) --no-rebuild
 
-clean:
+clean: ## Delete the build directory of VARIANT
 	rm -rf $(BUILD)
 
-help:
-	@sed -n '/^[a-z]*:/s/:.*//p' Makefile | sort -u | tr '\n' ' '; echo
+help: ## Print this list
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' Makefile

@@ -31,7 +31,8 @@ crypto = dependency('libcrypto')
 ssl = dependency('libssl', version: '>= 3.0')
 libm = cc.find_library('m')
 
-# Each module is a static library; a module may use those above it here (docs/internals/architecture.md, layers).
+# Each module is a static library and may use only the modules listed before it
+# (docs/internals/architecture.md).
 subdir('src/base')
 subdir('src/paxos')
 subdir('src/ring')

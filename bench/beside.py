@@ -1,4 +1,6 @@
-"""What bench/queues, bench/tls and bench/versions share: the servers of bench/run, options, and rounds in which the servers take turns."""
+"""Helpers for benchmarks that compare servers: options, the server classes of bench/run, and
+interleaved rounds of measurement.
+"""
 import argparse
 import atexit
 import glob
@@ -44,6 +46,6 @@ def cpu_us(pids):
 
 
 def row(name, systems, measure, rounds=3):
-    """The median of each, and the first one's ratio to the last one's."""
+    """Prints a table row: each system's median, then the ratio of the first system to the last."""
     got = [statistics.median(each) for each in zip(*[[measure(s) for s in systems] for _ in range(rounds)])]
     print("|", " | ".join([name, *(f"{g:,.0f}" if g > 99 else f"{g:.3g}" for g in got), f"{got[0] / got[-1]:.2f}"]), "|", flush=True)

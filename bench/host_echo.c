@@ -1,11 +1,11 @@
-/* What a request costs the reactor alone: an echo server on each backend, loaded over loopback by
- * another process.
+/* Measures the cost of a request in the event loop alone. An echo server runs on each I/O backend,
+ * and another process sends it requests over loopback.
  *
  *   host_echo [seconds]
  *
- * A row gives requests per second, CPU time of the server per request, and how often it went to the
- * kernel to wait. The load is the same for both, in turns; on a machine whose cores are busy
- * compare rows of one run only. */
+ * Each row shows requests per second, the server's CPU time per request, and the number of waits in
+ * the kernel per request. The backends run alternately under the same load. On a busy machine,
+ * compare only rows of the same run. */
 #include "base/assert.h"
 #include "base/mem.h"
 #include "host/host.h"
@@ -96,8 +96,8 @@ static double now_seconds(void)
     return (double)t.tv_sec + 1e-9 * (double)t.tv_nsec;
 }
 
-/* Every connection keeps `pipeline` requests under way, sent and received together. Returns how
- * many were answered. */
+/* Keeps `pipeline` requests in flight on every connection, sent and received as a batch. Returns
+ * the number of replies received. */
 static uint64_t load(uint16_t port, int connections, int pipeline, double seconds)
 {
     static char data[1 << 16];

@@ -1,8 +1,11 @@
-/* What a core does in a second: built-in queries over encoded records, a Lua map with emit, and the
- * sort behind it. In this process, without the pipe: build/bench/job_bench [ROUNDS]
+/* Measures the single-core throughput of job tasks: built-in queries over encoded records, a Lua
+ * map with emit, and the sort that follows it. Everything runs in this process, without the pipe to
+ * a worker.
  *
- * Records: hashes of six fields, as a shop's orders would be; words: texts of 20 words out of 5000.
- */
+ *   build/bench/job_bench [ROUNDS]
+ *
+ * The inputs are hashes of six fields that resemble shop orders, and texts of 20 words from a
+ * vocabulary of 5000. */
 #include "base/buf.h"
 #include "base/mem.h"
 #include "base/prng.h"
@@ -176,8 +179,8 @@ int main(int argc, char **argv)
                                        "GROUP BY PART 2",
                                        "GREP 77777"};
     for (size_t i = 0; i < sizeof line / sizeof *line; i++) query(line[i], &o, rounds);
-    lua("lua: one emit a hash", one, JOB_OP_SUM, &o, rounds, RECORDS, RECORDS);
-    lua("lua: one emit a string", string, JOB_OP_NONE, &t, rounds, TEXTS, TEXTS);
+    lua("lua: one emit per hash", one, JOB_OP_SUM, &o, rounds, RECORDS, RECORDS);
+    lua("lua: one emit per string", string, JOB_OP_NONE, &t, rounds, TEXTS, TEXTS);
     lua("lua: word count, combined", words, JOB_OP_SUM, &t, rounds, TEXTS,
         (double)TEXTS * WORDS_OF_A_TEXT);
     lua("lua: word count, not combined", words, JOB_OP_NONE, &t, rounds, TEXTS,

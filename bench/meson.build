@@ -1,4 +1,4 @@
-# bench
+# Microbenchmarks. They are built only on request.
 executable('bench_store', 'store.c', include_directories: inc, dependencies: [shard_dep, jemalloc],
   build_by_default: false)
 executable('bench_placement', 'placement.c', include_directories: inc, dependencies: [ring_dep], build_by_default: false)

@@ -1,9 +1,10 @@
-/* How fast a large cluster is planned, how even it gets, and how much moves. Figures for people;
- * nothing is asserted.
+/* Measures replica placement for a large cluster: planning time, the resulting balance, and the
+ * amount of data moved. Prints figures and asserts nothing.
  *
  *   bench_placement [NODES [GROUPS]]     default: 1000 nodes in 10 zones, 16000 groups, 3 replicas
  *
- * "moved" is to the least that had to move: what a leaver held, a newcomer's fair share. */
+ * The column "moved" is relative to the minimum: the data of a leaving node, or the fair share of a
+ * new node. */
 #include "base/prng.h"
 #include "ring/placement.h"
 
@@ -16,7 +17,7 @@ enum { ZONES = 10, SPARE = 10, TOLERANCE = 50, REPLICAS = 3 };
 
 struct cluster {
     struct placement_input in;
-    struct placement_node *nodes; /* SPARE more than in.node_count */
+    struct placement_node *nodes; /* has in.node_count + SPARE elements */
     struct placement_group *groups;
     struct placement_target *targets;
     void *scratch;
@@ -29,8 +30,8 @@ static double cpu_ms(void)
     return (double)t.tv_sec * 1e3 + (double)t.tv_nsec / 1e6;
 }
 
-/* The sizes of groups: all the same; from half to one and a half; from 1 to 16, small ones the most
- * (1 / x). */
+/* Returns a random group size. `kind` selects the distribution: 'e' is equal, 'u' is uniform from
+ * 0.5 to 1.5, and any other is skewed (1 / x) from 1 to 16. */
 static uint64_t size_of(struct prng *r, char kind)
 {
     uint64_t any = prng_below(r, 1001);
@@ -84,7 +85,8 @@ static void plan(struct cluster *c, const char *what)
     printf("| %s | %.0f | %.1f | %.1f | %zu | %s | %zu | %.1f |%s%s\n", what, took,
            s.imbalance_before / 10.0, s.imbalance_after / 10.0, s.replicas_moved, moved,
            s.leaders_changed, s.leader_imbalance_after / 10.0,
-           s.leaders_capped ? " leaders held" : "", s.work_exhausted ? " cut short" : "");
+           s.leaders_capped ? " leader changes capped" : "",
+           s.work_exhausted ? " work limit reached" : "");
 }
 
 static void restore(struct cluster *c, const struct placement_group *groups, size_t nodes)
@@ -99,7 +101,7 @@ static void set_roles(struct cluster *c, size_t first, size_t step, size_t count
     for (size_t i = 0; i < count; i++) c->nodes[first + i * step].role = role;
 }
 
-/* Every group on three of the first few nodes. */
+/* Places every group on three of the first `few` nodes. */
 static void crowd(struct cluster *c, size_t few)
 {
     struct prng r;
@@ -159,7 +161,7 @@ int main(int argc, char **argv)
     size_t nodes = argc > 1 ? strtoul(argv[1], NULL, 10) : 1000;
     size_t groups = argc > 2 ? strtoul(argv[2], NULL, 10) : 16000;
     run(nodes, groups, 'e', "Groups of equal size and load");
-    run(nodes, groups, 'u', "Sizes and loads from half to one and a half of the mean");
-    run(nodes, groups, 's', "Sizes and loads from 1 to 16, small ones the most");
+    run(nodes, groups, 'u', "Sizes and loads from 0.5 to 1.5 times the mean");
+    run(nodes, groups, 's', "Sizes and loads from 1 to 16, mostly small");
     return 0;
 }

@@ -1,7 +1,9 @@
-/* What a table, a space and the engine cost a key. Figures for people; nothing is asserted.
+/* Measures the cost per key of the memtable, the storage layers and RocksDB. Prints figures and
+ * asserts nothing.
  *
- *   bench_store [DIR]     DIR: where RocksDB's files go for the run (default: a new directory under
- * /tmp) */
+ *   bench_store [DIR]
+ *
+ * DIR holds RocksDB's files during the run. The default is a new directory under /tmp. */
 #include "base/prng.h"
 #include "shard/key_layout.h"
 #include "shard/snapshot.h"
@@ -36,7 +38,7 @@ static void report(const char *what, uint64_t since, uint64_t count)
     printf("%-52s %8.0f ns\n", what, (double)(now_ns() - since) / (double)count);
 }
 
-/* Keys as the shard makes them: slot, kind, 48 bits of hash, the key's text. */
+/* Returns keys in the shard's layout: slot, kind, 48 bits of hash, then the key's text. */
 static uint8_t (*make_keys(uint64_t seed))[KEY_SIZE]
 {
     uint8_t(*key)[KEY_SIZE] = malloc((size_t)KEYS * KEY_SIZE);
@@ -64,32 +66,32 @@ static void bench_table(uint8_t (*key)[KEY_SIZE], const unsigned *order)
         memtable_put(t, ++position, bytes_of(key[i], KEY_SIZE), v);
         memtable_set_applied(t, position);
     }
-    report("table: put of a new key", start, KEYS);
-    printf("%-52s %8.1f bytes\n", "table: memory beyond key and value",
+    report("memtable: put of a new key", start, KEYS);
+    printf("%-52s %8.1f bytes\n", "memtable: overhead per key",
            (double)memtable_bytes(t) / KEYS - KEY_SIZE - VALUE_SIZE);
     start = now_ns();
     for (int i = 0; i < KEYS; i++) {
         memtable_put(t, ++position, bytes_of(key[order[i]], KEY_SIZE), v);
         memtable_set_applied(t, position);
     }
-    report("table: put over an applied key, random order", start, KEYS);
+    report("memtable: put over an applied key, random order", start, KEYS);
     start = now_ns();
     for (int i = 0; i < KEYS; i++) {
         struct bytes found;
         if (memtable_get(t, bytes_of(key[order[i]], KEY_SIZE), &found, NULL) == MEMTABLE_VALUE)
             sum += found.data[0];
     }
-    report("table: get, random order", start, KEYS);
+    report("memtable: get, random order", start, KEYS);
     struct memtable_cursor c;
     struct bytes k, found;
     start = now_ns();
     memtable_seek(t, (struct bytes){0}, UINT64_MAX, &c);
     while (memtable_next(&c, &k, &found) != MEMTABLE_NONE) sum += k.data[0];
-    report("table: next", start, KEYS);
+    report("memtable: next", start, KEYS);
     start = now_ns();
     memtable_free(t);
-    report("table: free, a key", start, KEYS);
-    if (sum == 1) printf("\n"); /* keeps the reads alive */
+    report("memtable: free, per key", start, KEYS);
+    if (sum == 1) printf("\n"); /* stops the compiler from removing the reads */
 }
 
 struct bench_io {
@@ -132,7 +134,7 @@ static void bench_gets(struct layers *s, uint8_t (*key)[KEY_SIZE], const unsigne
         if (i % 64 == 0) value_cache_end_iteration(cache);
     }
     report(what, start, (uint64_t)count);
-    if (misses) printf("  (%llu were not at hand)\n", (unsigned long long)misses);
+    if (misses) printf("  (%llu cache misses)\n", (unsigned long long)misses);
 }
 
 static long resident_kb(void)
@@ -180,24 +182,25 @@ static void bench_space(const char *dir, uint8_t (*key)[KEY_SIZE], const unsigne
             layers_put(s, ++position, bytes_of(key[i], KEY_SIZE), v);
             layers_set_applied(s, position);
         }
-        if (round == 0) report("space: put (and making the value)", start, KEYS);
+        if (round == 0) report("layers: put (including value generation)", start, KEYS);
         flush(&io, s, position,
-              round ? "space: flush over existing keys, a key" : "space: flush of new keys, a key");
+              round ? "layers: flush over existing keys, per key"
+                    : "layers: flush of new keys, per key");
     }
     start = now_ns();
     (void)layers_digest(s, &digest, &keys); /* warms the block cache, too */
-    report("space: digest, a key (reads the engine in order)", start, keys);
+    report("layers: digest, per key (sequential engine read)", start, keys);
     o.cache = none;
     struct layers *bare = layers_new(&o);
     bench_gets(bare, key, order, none, KEYS, "rocks: warm get, random order");
-    bench_gets(s, key, order, cache, KEYS, "space: get, filling the value cache");
-    bench_gets(s, key, order, cache, KEYS, "space: get from the value cache");
+    bench_gets(s, key, order, cache, KEYS, "layers: get, filling the value cache");
+    bench_gets(s, key, order, cache, KEYS, "layers: get from the value cache");
     start = now_ns();
     layers_wipe(s, ++position);
-    flush(&io, s, position, "space: flush of a wipe, a key wiped");
+    flush(&io, s, position, "layers: flush of a wipe, per wiped key");
     start = now_ns();
     (void)layers_digest(s, &digest, &keys);
-    report("space: walk over what was wiped, a key wiped", start, KEYS);
+    report("layers: scan after a wipe, per wiped key", start, KEYS);
     layers_free(bare);
     layers_free(s);
     value_cache_free(cache);
@@ -205,7 +208,7 @@ static void bench_space(const char *dir, uint8_t (*key)[KEY_SIZE], const unsigne
     e->ops->close(e);
 }
 
-/* ---- a snapshot from one store to another ---- */
+/* ---- snapshot transfer between two stores ---- */
 
 struct transfer {
     struct bench_io io;
@@ -233,7 +236,8 @@ static void transfer_flushed(void *ctx, struct shard *s, int error)
     if (error) printf("flush failed: %d\n", error);
 }
 
-/* Does the work that was just asked for. */
+/* Runs the background work that was submitted last, and adds its wall time and CPU time to `ns` and
+ * `cpu_ns`. */
 static void transfer_work(struct transfer *t, uint64_t *ns, uint64_t *cpu_ns)
 {
     uint64_t start = now_ns(), cpu = cpu_now_ns();
@@ -257,7 +261,7 @@ static struct shard *transfer_shard(struct transfer *t, struct engine *e)
     return s;
 }
 
-/* About `total` bytes in values of `size`, half of each compressible. */
+/* Writes about `total` bytes as values of `size` bytes. Half of each value is compressible. */
 static void transfer_fill(struct transfer *t, struct shard *s, uint64_t total, size_t size)
 {
     struct prng r;
@@ -329,11 +333,12 @@ static void bench_install(const char *dir, uint64_t total, size_t size)
     shard_free(old);
     struct snapshot_out *o = snapshot_out_new(s);
     uint64_t bytes = transfer_run(&t, o);
-    printf("snapshot of %llu MB, values of %zu bytes: read %.0f MB/s (%.0f a CPU second), install "
-           "%.0f MB/s (%.0f a CPU second)\n",
-           (unsigned long long)(bytes / 1000000), size, (double)bytes * 1e3 / (double)t.out_ns,
-           (double)bytes * 1e3 / (double)t.out_cpu_ns, (double)bytes * 1e3 / (double)t.in_ns,
-           (double)bytes * 1e3 / (double)t.in_cpu_ns);
+    printf(
+        "snapshot of %llu MB, values of %zu bytes: read %.0f MB/s (%.0f per CPU second), install "
+        "%.0f MB/s (%.0f per CPU second)\n",
+        (unsigned long long)(bytes / 1000000), size, (double)bytes * 1e3 / (double)t.out_ns,
+        (double)bytes * 1e3 / (double)t.out_cpu_ns, (double)bytes * 1e3 / (double)t.in_ns,
+        (double)bytes * 1e3 / (double)t.in_cpu_ns);
     snapshot_out_free(o);
     shard_free(s);
     engine_close(t.from);

@@ -1,75 +1,151 @@
-# Rules for Prometheus, for one cluster.
+# Prometheus alert rules for one synod cluster. docs/how-to/monitor.md has a runbook entry for each
+# alert, and docs/reference/metrics.md describes the metrics.
 groups:
   - name: synod
     rules:
-      - alert: SynodNodeSilent
-        expr: max(synod_nodes_silent) > 0
+      - alert: SynodNodeUnreachable
+        expr: max(synod_nodes_unreachable) > 0
         for: 2m
         labels: {severity: warning}
-        annotations: {summary: "A node is not heard; `synod status` names it."}
+        annotations:
+          summary: >-
+            A node of the cluster is unreachable.
+          description: >-
+            Run `synod status` to find the node, then restart it or repair its network. Groups stay
+            available while a majority of their replicas is up.
       - alert: SynodGroupWithoutLeader
-        # The minimum ignores a node that is cut off alone. A node that waits to join knows no groups.
+        # min() ignores a single partitioned node. redis_up excludes nodes that have not joined yet,
+        # because they know no groups.
         expr: min(synod_groups_without_leader and redis_up == 1) > 0
         for: 30s
         labels: {severity: critical}
-        annotations: {summary: "Some keys are not served: their group lacks a majority."}
+        annotations:
+          summary: >-
+            A replication group has no leader, so its keys are unavailable.
+          description: >-
+            A majority of the group's replicas is down or partitioned. Run `synod status` to find
+            those nodes and bring them back. If their disks are lost, see docs/how-to/recover.md.
       - alert: SynodClusterAbsent
         expr: absent(synod_groups and redis_up == 1)
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "No member of the cluster answers Prometheus, so no other alert can fire."}
+        annotations:
+          summary: >-
+            Prometheus cannot scrape any active node of the cluster.
+          description: >-
+            No other synod alert can fire in this state. Check that the nodes are running and have
+            joined their cluster, and that Prometheus can reach their --http address with valid
+            credentials.
       - alert: SynodReplicaDamaged
         expr: synod_replicas_to_rebuild > 0
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "A replica at {{ $labels.instance }} is damaged, and not rebuilt yet; its log says why."}
+        annotations:
+          summary: >-
+            A damaged replica on {{ $labels.instance }} has not been rebuilt for 10 minutes.
+          description: >-
+            The node copies the data from another replica automatically, provided that one can lead
+            the group. Run `synod status` and restart any node that is down. The node's log names
+            the damage; check its disk.
       - alert: SynodDiskFull
         expr: synod_disk_full == 1
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "{{ $labels.instance }} has no room, and takes no writes."}
+        annotations:
+          summary: >-
+            The disk of {{ $labels.instance }} is full, and the node rejects writes.
+          description: >-
+            Free space on the file system of the data directory, or enlarge it. The node accepts
+            writes again without a restart.
       - alert: SynodDiskFillsUp
         expr: predict_linear(synod_disk_free_bytes[6h], 86400) < 0
         for: 1h
         labels: {severity: warning}
-        annotations: {summary: "The disk of {{ $labels.instance }} will be full within a day."}
+        annotations:
+          summary: >-
+            The disk of {{ $labels.instance }} will be full within 24 hours.
+          description: >-
+            The estimate uses the growth of the last 6 hours. Enlarge the disk, add nodes, or delete
+            keys.
       - alert: SynodDiskSlow
-        expr: rate(synod_log_write_seconds_total[5m]) / rate(synod_log_writes_total[5m]) > 0.05
+        expr: rate(synod_wal_write_seconds_total[5m]) / rate(synod_wal_writes_total[5m]) > 0.05
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "A write of the log takes more than 50 ms at {{ $labels.instance }}."}
+        annotations:
+          summary: >-
+            WAL writes on {{ $labels.instance }} take more than 50 ms on average.
+          description: >-
+            Writes wait for the write-ahead log (WAL), so clients may see higher latency. Look for
+            other I/O on the disk, for throttling and for hardware errors. Drain the node if its
+            disk is failing.
       - alert: SynodMemoryUsedUp
         expr: increase(synod_refused_memory_total[5m]) > 0
         for: 0m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} refuses commands for want of memory."}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} rejects commands because its memory budget is exhausted.
+          description: >-
+            Compare used_memory with node_memory_budget in INFO memory. Look for very large commands
+            and for clients that do not read their replies (CLIENT LIST), or raise the budget with
+            --memory or CONFIG SET node-memory.
       - alert: SynodInternalError
         expr: synod_internal_errors_total > 0
         for: 0m
         labels: {severity: warning}
-        annotations: {summary: "A command failed an assertion on {{ $labels.instance }}. Report the backtrace from its log, then restart the node to free leaked memory."}
+        annotations:
+          summary: >-
+            A command failed an assertion on {{ $labels.instance }}.
+          description: >-
+            This is a bug in synod. The command changed nothing, and the node keeps serving. Report
+            the backtrace from the node's log, then restart the node to free leaked memory and clear
+            this alert.
       - alert: SynodClockWrong
-        expr: abs(synod_clock_wrong_seconds) > 2
+        expr: abs(synod_clock_offset_seconds) > 2
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "The clock of {{ $labels.instance }} is off."}
+        annotations:
+          summary: >-
+            The clock of {{ $labels.instance }} is more than 2 seconds away from the cluster's time.
+          description: >-
+            The node uses the cluster's time instead of its own. Check NTP on that machine.
       - alert: SynodIdsRunningOut
         expr: max(synod_replica_ids_used_ratio) > 0.5 or max(synod_object_ids_used_ratio) > 0.5 or max(synod_user_ids_used_ratio) > 0.5
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "Half of a limited supply of ids is used; INFO limits names it, and docs/reference/limits.md has the remedy."}
-      - alert: SynodCertificateEnds
-        expr: synod_certificate_end_timestamp_seconds - time() < 30 * 86400
+        annotations:
+          summary: >-
+            More than half of the replica ids, object ids or user ids are used.
+          description: >-
+            INFO limits shows which kind of id and which group. docs/reference/limits.md has the
+            remedy for each kind.
+      - alert: SynodCertificateExpiring
+        expr: synod_certificate_expiry_timestamp_seconds - time() < 30 * 86400
         for: 1h
         labels: {severity: warning}
-        annotations: {summary: "Replace the certificate of {{ $labels.instance }}, and send SIGHUP."}
+        annotations:
+          summary: >-
+            The TLS certificate of {{ $labels.instance }} expires in less than 30 days.
+          description: >-
+            Replace the certificate and key files, then send SIGHUP to the node to load them without
+            a restart.
       - alert: SynodAuditLost
         expr: increase(synod_audit_lost_bytes_total[10m]) > 0 or synod_audit_enabled < max_over_time(synod_audit_enabled[1d])
         for: 0m
         labels: {severity: critical}
-        annotations: {summary: "The audit of {{ $labels.instance }} cannot be written, or was switched off."}
+        annotations:
+          summary: >-
+            The audit log of {{ $labels.instance }} is losing events or was turned off.
+          description: >-
+            Check free space and permissions for the audit file. If the node was restarted without
+            --audit-log, find out whether that was intended.
       - alert: SynodPasswordsGuessed
         expr: rate(redis_acl_access_denied_auth_total[5m]) > 1
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "Wrong passwords keep coming to {{ $labels.instance }}; ACL LOG says from where."}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} sees more than one failed login per second.
+          description: >-
+            Run ACL LOG on the node to find the user and the client address. Correct the client's
+            password, or block the address if this is an attack.

@@ -1,1 +1,1 @@
-# fuzz
+# tools/fuzz builds the fuzzers, because they need clang and libFuzzer.

@@ -1,6 +1,6 @@
-# For the mutants.sh of each folder, which set `survivors=0` and source this.
+# A helper for the mutants.sh scripts, which set `survivors=0` and then source this file.
 found() { # number, what, command...: a planted bug and who must find it, with status 1; 2 would be a mistake of the caller's.
-    # A test program (through env) finds it by failing in any way.
+    # A test program (started through env) detects the bug by failing with any status.
     number=$1 what=$2
     shift 2
     "$@" >/dev/null 2>&1

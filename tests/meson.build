@@ -1,7 +1,8 @@
-# cmocka 2 deprecates what cmocka 1 has no other name for.
+# cmocka 2 deprecates some macros for which cmocka 1 has no replacement.
 cmocka = declare_dependency(dependencies: dependency('cmocka'), compile_args: '-Wno-deprecated-declarations')
 test_inc = include_directories('.')
-# In the tree of tools/canary some unit tests take the planted bug from the environment.
+# In the build of tools/canary, some unit tests read the number of the mutant to enable from the
+# environment.
 planted = '-DSYNOD_MUTANTS' in get_option('c_args') ? files('paxos/mutant_env.c') : []
 
 subdir('base')
@@ -20,3 +21,4 @@ subdir('node')
 subdir('host')
 subdir('sim')
 subdir('real')
+subdir('docs')

@@ -1,6 +1,9 @@
 #!/usr/bin/python3
-"""What is in a package index that lies in synod as hashes pkg:NAME (`synod-demo` loads one): packages and sizes by section, and
-which packages most others need. Dask's worker processes read a snapshot in parallel, each split from a node that has it."""
+"""Summarizes the package index that synod-demo loads as hashes named pkg:NAME.
+
+Prints the number and size of the packages in each section, and the most common dependencies.
+Dask's worker processes read a database snapshot in parallel, each split from a node that has it.
+"""
 import argparse
 import json
 import re
@@ -9,20 +12,23 @@ from collections import Counter
 
 try:
     from distributed import Client, LocalCluster, as_completed
-    from snapshot import Snapshot, Trouble, records
+    from snapshot import Snapshot, SnapshotError, records
 except ImportError as missing:
-    sys.exit(f"sections.py: {missing}; apt-get install python3-distributed python3-redis")
+    sys.exit(f"sections.py: {missing}; run `apt-get install python3-distributed python3-redis`")
 
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9.+-]*")
 
 
 def needed_by(package, field):
-    """Names in a list such as "libc6 (>= 2.36), exim4 | postfix": each once, and of alternatives the first."""
+    """Returns the set of names in a field such as "libc6 (>= 2.36), exim4 | postfix".
+
+    Only the first of several alternatives counts.
+    """
     return {m.group() for part in package.get(field, "").split(",") if (m := NAME.match(part.strip()))}
 
 
 class Tally:
-    """What is known of some packages; sums of tallies are tallies."""
+    """Counts for a set of packages. Tallies can be merged with +=."""
 
     def __init__(self):
         self.packages, self.sizes, self.needed, self.fields, self.odd = Counter(), Counter(), Counter(), Counter(), Counter()
@@ -45,16 +51,16 @@ class Tally:
 
 
 def tally(split, name, match, fields):
-    """One task: a split to its end."""
+    """The Dask task: reads one split and returns its Tally."""
     done = Tally()
-    for batch, who in records(name, *split, match):
+    for batch, source in records(name, *split, match):
         for _, kind, flat in batch:
             if kind != b"hash":
                 done.odd["keys"] += 1
                 continue
-            words = [w.decode("utf-8", "replace") for w in flat]
-            done.add(dict(zip(words[::2], words[1::2])), fields)
-        done.odd["elsewhere"] += who != split[1][0]
+            items = [w.decode("utf-8", "replace") for w in flat]
+            done.add(dict(zip(items[::2], items[1::2])), fields)
+        done.odd["elsewhere"] += source != split[1][0]
     return done
 
 
@@ -66,7 +72,8 @@ def compute(snapshot, options, fields):
     splits = snapshot.splits(options.splits)
     total = Tally()
     progress(0, splits)
-    # What is called the dashboard's address is that of an HTTP server which runs without one, too; unasked it listens everywhere.
+    # Dask starts an HTTP server even without a dashboard, by default on all interfaces. The
+    # dashboard addresses restrict it to loopback.
     with LocalCluster(n_workers=options.workers, threads_per_worker=1, processes=True, host="127.0.0.1", dashboard_address="127.0.0.1:0",
                       worker_dashboard_address="127.0.0.1:0", scheduler_kwargs={"dashboard": False}, silence_logs=50) as cluster, Client(cluster) as client:
         tasks = client.map(tally, splits, name=snapshot.name, match=options.match, fields=fields, pure=False)
@@ -78,37 +85,37 @@ def compute(snapshot, options, fields):
 
 def check(total, match, fields):
     if not total.packages:
-        raise Trouble(f"no hash matches {match}; `synod-demo` loads a package index")
+        raise SnapshotError(f"no hash matches {match}; run `make run` to load a package index")
     for field in fields.values():
         if field not in total.fields:
-            raise Trouble(f"none of the {sum(total.packages.values())} hashes that match {match} has a field {field}")
+            raise SnapshotError(f"none of the {sum(total.packages.values())} hashes that match {match} has a field {field}")
 
 
 def table(result):
     lines = [f"{'section':<28} {'packages':>9} {'size':>12}"]
     lines += [f"{name:<28} {count:>9} {size:>12}" for name, count, size in result["sections"]]
-    lines += ["", f"{'needed most':<28} {'by':>9}"]
+    lines += ["", f"{'dependency':<28} {'needed by':>9}"]
     lines += [f"{name:<28} {count:>9}" for name, count in result["needed"]]
     return "\n".join(lines)
 
 
 def options_parse():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--at", default="127.0.0.1:7001", metavar="HOST:PORT", help="any node (default: %(default)s)")
+    parser.add_argument("--at", default="127.0.0.1:7001", metavar="HOST:PORT", help="address of any node (default: %(default)s)")
     parser.add_argument("--match", default="pkg:*", metavar="PATTERN", help="keys to read (default: %(default)s)")
-    parser.add_argument("--snapshot", metavar="ID", help="read this one, and leave it; else one is made, and dropped at the end")
-    parser.add_argument("--workers", type=int, default=2, metavar="N", help="processes (default: %(default)s)")
-    parser.add_argument("--splits", type=int, default=32, metavar="N", help="about how many tasks (default: %(default)s)")
-    parser.add_argument("--by", default="Section", metavar="FIELD", help="group by this (default: %(default)s)")
-    parser.add_argument("--sum", default="Installed-Size", metavar="FIELD", help="add up this (default: %(default)s)")
-    parser.add_argument("--needs", default="Depends", metavar="FIELD", help="count names in this (default: %(default)s)")
-    parser.add_argument("--top", type=int, default=10, metavar="N", help="how many of the needed (default: %(default)s)")
-    parser.add_argument("--json", action="store_true", help="one object instead of tables")
+    parser.add_argument("--snapshot", metavar="ID", help="read this existing snapshot instead of a temporary one")
+    parser.add_argument("--workers", type=int, default=2, metavar="N", help="number of worker processes (default: %(default)s)")
+    parser.add_argument("--splits", type=int, default=32, metavar="N", help="approximate number of tasks (default: %(default)s)")
+    parser.add_argument("--by", default="Section", metavar="FIELD", help="field to group by (default: %(default)s)")
+    parser.add_argument("--sum", default="Installed-Size", metavar="FIELD", help="numeric field to add up (default: %(default)s)")
+    parser.add_argument("--needs", default="Depends", metavar="FIELD", help="field that lists dependencies (default: %(default)s)")
+    parser.add_argument("--top", type=int, default=10, metavar="N", help="number of dependencies to list (default: %(default)s)")
+    parser.add_argument("--json", action="store_true", help="print one JSON object instead of tables")
     options = parser.parse_args()
     if not re.fullmatch(r".+:\d{1,5}", options.at):
-        parser.error(f"--at {options.at}: HOST:PORT is expected")
+        parser.error(f"--at expects HOST:PORT, not '{options.at}'")
     if min(options.workers, options.splits, options.top) < 1:
-        parser.error("--workers, --splits and --top are at least 1")
+        parser.error("--workers, --splits and --top must be at least 1")
     return options
 
 
@@ -128,5 +135,5 @@ def main():
 if __name__ == "__main__":
     try:
         main()
-    except Trouble as trouble:
-        sys.exit(f"sections.py: {trouble}")
+    except SnapshotError as error:
+        sys.exit(f"sections.py: {error}")

@@ -1,5 +1,10 @@
-# Sidekiq, unmodified, with three queues that lie in different groups.   ruby jobs.rb PORT JOBS PAUSE-MS
-# Starts workers, says "ready" once they wait, gives them jobs (with a pause: some for later), and fails unless each was done once and without an error.
+# Runs unmodified Sidekiq against synod, with three queues in different groups.
+#
+#   ruby jobs.rb PORT JOBS PAUSE-MS
+#
+# Starts the workers, prints "ready" once they are waiting, and enqueues JOBS jobs, PAUSE-MS apart.
+# With a pause, the first five jobs are scheduled for one second later. Exits with an error unless
+# every job ran exactly once and Sidekiq logged no warning or error.
 require 'sidekiq/api'
 require 'tmpdir'
 
@@ -15,15 +20,15 @@ class Job
   end
 end
 
-def await(what)
+def await(condition)
   limit = Time.now + 40
   until yield
-    abort "not within 40 s: #{what}" if Time.now > limit
+    abort "timed out after 40 s waiting until #{condition}" if Time.now > limit
     sleep 0.02
   end
 end
 
-def give(jobs, pause, done)
+def enqueue(jobs, pause, done)
   began = Time.now
   jobs.times do |number|
     to = Job.set(queue: QUEUES[number % 3])
@@ -36,21 +41,21 @@ end
 
 if $PROGRAM_NAME == __FILE__
   $stdout.sync = true
-  Sidekiq.logger.level = Logger::WARN # Sidekiq 7 says there that it connects
+  Sidekiq.logger.level = Logger::WARN # Sidekiq 7 logs each connection at level INFO
   jobs, pause = Integer(ARGV[1]), Float(ARGV[2]) / 1000
   Dir.mktmpdir do |dir|
     done, log = "#{dir}/done", "#{dir}/log"
     workers = spawn({ 'DONE' => done }, 'sidekiq', '-r', File.expand_path(__FILE__), '-c', '10', *QUEUES.flat_map { |q| ['-q', q] }, %i[out err] => log)
     Job.perform_async(-1)
-    await('the workers wait') { File.exist?(done) }
+    await('the workers are ready') { File.exist?(done) }
     sleep 0.2
     puts 'ready'
     sleep 1
-    took = give(jobs, pause, done)
-    abort 'some jobs were done twice' unless File.readlines(done).map(&:to_i).sort == (-1...jobs).to_a
+    took = enqueue(jobs, pause, done)
+    abort 'some jobs ran more than once' unless File.readlines(done).map(&:to_i).sort == (-1...jobs).to_a
     wrong = File.readlines(log).grep(/ERROR|WARN/)
     abort wrong.first unless wrong.empty?
-    puts "#{jobs} done, each once: #{(jobs / took).round} a second"
+    puts "#{jobs} jobs ran exactly once, at #{(jobs / took).round} a second"
   ensure
     Process.kill('TERM', workers)
     Process.wait(workers)

@@ -1,4 +1,4 @@
-/* The command line's RESP2 client: a socket, an out-buffer, an in-buffer, a parser. */
+/* The RESP2 client of the command-line tools: a socket, two buffers and a reply parser. */
 #include "cli/client.h"
 
 #include "base/assert.h"
@@ -22,7 +22,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#define RECEIVE_BYTES (256u << 10)
+#define RECEIVE_BYTES    (256u << 10)
+#define PROBE_TIMEOUT_MS 1000
 
 struct client_arrays {
     struct client_arrays *next;
@@ -31,14 +32,15 @@ struct client_arrays {
 
 struct client {
     int fd;
-    SSL *tls; /* NULL: none */
+    SSL *tls; /* NULL without TLS. */
     uint32_t timeout_ms;
     struct buf out, in;
-    size_t taken; /* bytes of `in` that the last reply took; dropped at the next call */
+    size_t taken; /* Bytes of `in` that returned replies occupy; client_receive drops them. */
     struct client_reply reply;
     struct client_arrays *arrays;
-    bool failed, heard;
+    bool failed, received_any;
     char error[256];
+    char address[OPTION_ADDRESS_MAX];
 };
 
 /* ---- parsing ---- */
@@ -52,7 +54,7 @@ void client_arrays_free(struct client_arrays **arrays)
     }
 }
 
-/* The line at `at`, without its CRLF; false if it is not complete. */
+/* Takes the line at offset *at, without its CRLF. Returns false if the line is incomplete. */
 static bool line_take(struct bytes in, size_t *at, struct bytes *line)
 {
     const uint8_t *start = in.data + *at;
@@ -92,8 +94,7 @@ static enum parse array_parse(struct bytes in, size_t *at, int64_t count, unsign
         return PARSE_DONE;
     }
     if (count < 0 || count > CLIENT_REPLY_MAX / 4 || depth == CLIENT_DEPTH_MAX) return PARSE_BAD;
-    /* No element is shorter than four bytes, so memory is only taken for what can be here already.
-     */
+    /* No element is shorter than four bytes, so the allocation is bounded by the data received. */
     if ((size_t)count > (in.size - *at) / 4) return PARSE_MORE;
 
     struct client_arrays *a = mem_alloc(sizeof *a + (size_t)count * sizeof *a->items);
@@ -146,7 +147,7 @@ int64_t client_parse(struct bytes in, struct client_reply *out, struct client_ar
 
 /* ---- the connection ---- */
 
-/* Waits for `events` on fd until the deadline: 1 ready, 0 too late, -1 error. */
+/* Waits for `events` on fd. Returns 1 if it is ready, 0 at the deadline, and -1 on error. */
 static int wait_for(int fd, short events, uint64_t deadline_ms)
 {
     for (;;) {
@@ -159,7 +160,7 @@ static int wait_for(int fd, short events, uint64_t deadline_ms)
     }
 }
 
-/* A connected socket, or a negative errno. */
+/* Returns a connected socket, or a negative errno. */
 static int socket_connect(const struct addrinfo *to, uint64_t deadline_ms)
 {
     int fd = socket(to->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
@@ -183,7 +184,7 @@ static int socket_connect(const struct addrinfo *to, uint64_t deadline_ms)
     return fd;
 }
 
-/* What is wrong, or NULL. */
+/* Performs the TLS handshake. Returns NULL on success, or the reason for the failure. */
 static const char *tls_begin(struct client *c, const char *host, uint64_t deadline)
 {
     const char *own = getenv("SYNOD_CERT");
@@ -194,22 +195,23 @@ static const char *tls_begin(struct client *c, const char *host, uint64_t deadli
         c->tls = SSL_new(ctx);
     SSL_CTX_free(ctx);
     if (!c->tls || !SSL_set1_host(c->tls, host) || !SSL_set_fd(c->tls, c->fd))
-        return "that file, or SYNOD_CERT, cannot be used";
+        return "cannot load the file in SYNOD_CACERT or SYNOD_CERT";
     signal(SIGPIPE, SIG_IGN);
     SSL_set_verify(c->tls, SSL_VERIFY_PEER, NULL);
-    SSL_set_options(c->tls, SSL_OP_IGNORE_UNEXPECTED_EOF); /* RESP says where a reply ends */
+    /* RESP itself detects a truncated reply. */
+    SSL_set_options(c->tls, SSL_OP_IGNORE_UNEXPECTED_EOF);
     for (int result; (result = SSL_connect(c->tls)) != 1;) {
-        long verdict = SSL_get_verify_result(c->tls);
-        if (verdict != X509_V_OK) return X509_verify_cert_error_string(verdict);
+        long verify_result = SSL_get_verify_result(c->tls);
+        if (verify_result != X509_V_OK) return X509_verify_cert_error_string(verify_result);
         if (SSL_get_error(c->tls, result) != SSL_ERROR_WANT_READ ||
             wait_for(c->fd, POLLIN, deadline) != 1)
-            return "it does not answer so";
+            return "the handshake failed; if this port does not use TLS, unset SYNOD_CACERT";
     }
     return NULL;
 }
 
-/* As send and recv tell it. */
-static ssize_t tls_told(const struct client *c, int result)
+/* Converts an OpenSSL result to the return value and errno of send() and recv(). */
+static ssize_t tls_result(const struct client *c, int result)
 {
     int error = SSL_get_error(c->tls, result);
     errno = error == SSL_ERROR_WANT_READ || error == SSL_ERROR_WANT_WRITE ? EAGAIN : EPROTO;
@@ -220,14 +222,15 @@ static ssize_t send_some(struct client *c, const uint8_t *data, size_t size)
 {
     if (!c->tls) return send(c->fd, data, size, MSG_NOSIGNAL);
     ERR_clear_error();
-    return tls_told(c, SSL_write(c->tls, data, (int)(size < RECEIVE_BYTES ? size : RECEIVE_BYTES)));
+    return tls_result(c,
+                      SSL_write(c->tls, data, (int)(size < RECEIVE_BYTES ? size : RECEIVE_BYTES)));
 }
 
 static ssize_t receive_some(struct client *c, uint8_t *data)
 {
     if (!c->tls) return recv(c->fd, data, RECEIVE_BYTES, 0);
     ERR_clear_error();
-    return tls_told(c, SSL_read(c->tls, data, RECEIVE_BYTES));
+    return tls_result(c, SSL_read(c->tls, data, RECEIVE_BYTES));
 }
 
 static const char *client_password(void)
@@ -244,44 +247,61 @@ static bool authenticate(struct client *c, const char *address, char *error, siz
                                    bytes_str(client_password())});
     const struct client_reply *r = client_wait(c);
     if (client_reply_is(r, CLIENT_STATUS, "OK")) return true;
-    struct bytes why = r ? r->text : bytes_str(c->error);
-    snprintf(error, error_size, "%s does not take SYNOD_PASSWORD: %.*s", address, (int)why.size,
-             (const char *)why.data);
+    if (r)
+        snprintf(error, error_size,
+                 "cannot log in to %s: %.*s; check SYNOD_USER and SYNOD_PASSWORD", address,
+                 (int)r->text.size, (const char *)r->text.data);
+    else
+        snprintf(error, error_size, "%s", c->error);
     return false;
 }
 
-struct client *client_connect(const char *address, uint32_t timeout_ms, char *error,
-                              size_t error_size)
+/* Connects a socket to "host:port". Returns it, or -1 with a message in `error`. */
+static int address_connect(const char *address, uint64_t deadline, char *error, size_t error_size)
 {
     char host[256], service[8];
     uint16_t port;
     if (!address_split(address, host, sizeof host, &port)) {
-        snprintf(error, error_size, "'%s' is no HOST:PORT", address);
-        return NULL;
+        snprintf(error, error_size, "invalid address '%s': expected HOST:PORT", address);
+        return -1;
     }
     snprintf(service, sizeof service, "%u", port);
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *found = NULL;
     int lookup = getaddrinfo(host, service, &hints, &found);
     if (lookup) {
-        snprintf(error, error_size, "cannot find %s: %s", host, gai_strerror(lookup));
-        return NULL;
+        snprintf(error, error_size, "cannot resolve the host name %s: %s", host,
+                 gai_strerror(lookup));
+        return -1;
     }
 
-    uint64_t deadline = clock_ms() + timeout_ms;
     int fd = -ENOENT;
     for (const struct addrinfo *a = found; a && fd < 0; a = a->ai_next)
         fd = socket_connect(a, deadline);
     freeaddrinfo(found);
-    if (fd < 0) {
-        snprintf(error, error_size, "cannot reach %s: %s", address, strerror(-fd));
-        return NULL;
-    }
+    if (fd >= 0) return fd;
+    snprintf(error, error_size,
+             "cannot connect to %s: %s; check that a node is running at this address", address,
+             strerror(-fd));
+    return -1;
+}
+
+struct client *client_connect(const char *address, uint32_t timeout_ms, char *error,
+                              size_t error_size)
+{
+    char host[256];
+    uint16_t port;
+    uint64_t deadline = clock_ms() + timeout_ms;
+    int fd = address_connect(address, deadline, error, error_size);
+    if (fd < 0) return NULL;
+    (void)address_split(address, host, sizeof host, &port);
+
     struct client *c = mem_zalloc(sizeof *c);
+    snprintf(c->address, sizeof c->address, "%s", address);
     c->fd = fd;
     c->timeout_ms = timeout_ms;
     const char *why = getenv("SYNOD_CACERT") ? tls_begin(c, host, deadline) : NULL;
     if (why)
-        snprintf(error, error_size, "no TLS with %s (SYNOD_CACERT): %s", address, why);
+        snprintf(error, error_size, "cannot connect to %s with TLS: %s", address, why);
     else if (!client_password() || authenticate(c, address, error, error_size))
         return c;
     client_free(c);
@@ -321,11 +341,11 @@ const char *client_error(const struct client *c)
     return c->error;
 }
 
-bool client_reply_failed(const struct client_reply *r, const char *word)
+bool client_reply_failed(const struct client_reply *r, const char *prefix)
 {
-    size_t size = strlen(word);
+    size_t size = strlen(prefix);
     return r && r->type == CLIENT_ERROR && r->text.size >= size &&
-           memcmp(r->text.data, word, size) == 0;
+           memcmp(r->text.data, prefix, size) == 0;
 }
 
 void client_append(struct client *c, size_t argc, const struct bytes *argv)
@@ -343,29 +363,29 @@ void client_append_raw(struct client *c, struct bytes requests)
     buf_append_bytes(&c->out, requests);
 }
 
-static void append_words(struct client *c, const char *format, va_list args)
+static void append_formatted(struct client *c, const char *format, va_list args)
 {
     char line[4096];
-    struct bytes word[64];
-    size_t words = 0;
+    struct bytes args_of_line[64];
+    size_t count = 0;
     int size = vsnprintf(line, sizeof line, format, args);
     ASSERT(size > 0 && (size_t)size < sizeof line);
 
     for (const char *at = line;;) {
         const char *end = strchrnul(at, ' ');
-        ASSERT(words < sizeof word / sizeof *word);
-        word[words++] = bytes_of(at, (size_t)(end - at));
+        ASSERT(count < sizeof args_of_line / sizeof *args_of_line);
+        args_of_line[count++] = bytes_of(at, (size_t)(end - at));
         if (!*end) break;
         at = end + 1;
     }
-    client_append(c, words, word);
+    client_append(c, count, args_of_line);
 }
 
 void client_appendf(struct client *c, const char *format, ...)
 {
     va_list args;
     va_start(args, format);
-    append_words(c, format, args);
+    append_formatted(c, format, args);
     va_end(args);
 }
 
@@ -379,13 +399,52 @@ bool client_flush(struct client *c)
             sent += (size_t)n;
         } else if (errno == EAGAIN) {
             if (wait_for(c->fd, POLLOUT, deadline) != 1)
-                client_failed(c, "the server takes nothing for %u ms", c->timeout_ms);
+                client_failed(c, "cannot send the request: the server accepted no data for %u ms",
+                              c->timeout_ms);
         } else if (errno != EINTR) {
-            client_failed(c, "sending: %s", strerror(errno));
+            client_failed(c, "cannot send the request: %s", strerror(errno));
         }
     }
     buf_clear(&c->out);
     return !c->failed;
+}
+
+/* Returns true if the server on the new connection `fd` presents a TLS certificate. The certificate
+ * is not verified, because no request is sent. */
+static bool probe_tls(int fd, uint64_t deadline)
+{
+    SSL_CTX *ctx = SSL_CTX_new(TLS_client_method());
+    SSL *tls = ctx ? SSL_new(ctx) : NULL;
+    SSL_CTX_free(ctx);
+    signal(SIGPIPE, SIG_IGN);
+    if (tls && SSL_set_fd(tls, fd))
+        while (SSL_get_error(tls, SSL_connect(tls)) == SSL_ERROR_WANT_READ &&
+               wait_for(fd, POLLIN, deadline) == 1)
+            continue;
+    bool uses_tls = tls && SSL_get0_peer_certificate(tls);
+    SSL_free(tls);
+    ERR_clear_error();
+    return uses_tls;
+}
+
+/* Explains a connection that ended before its first reply. A TLS port and a peer port both just
+ * close on a plain RESP request, so a second connection finds out which of them this is. */
+static void explain_no_reply(struct client *c)
+{
+    char ignored[64];
+    uint64_t deadline = clock_ms() + PROBE_TIMEOUT_MS;
+    int fd = c->tls ? -1 : address_connect(c->address, deadline, ignored, sizeof ignored);
+    const char *advice = "the node may have stopped";
+    if (c->tls)
+        advice = "either it is a peer port (use the node's client port), or it requires a valid "
+                 "client certificate in SYNOD_CERT";
+    else if (fd >= 0 && probe_tls(fd, deadline))
+        advice = "this port uses TLS, so set SYNOD_CACERT to the file with the CA certificate";
+    else if (fd >= 0)
+        advice = "it is probably a peer port, so use the node's client port (--listen), which by "
+                 "default is 10000 lower";
+    if (fd >= 0) close(fd);
+    client_failed(c, "%s closed the connection without replying; %s", c->address, advice);
 }
 
 int client_receive(struct client *c, uint32_t wait_ms)
@@ -397,17 +456,15 @@ int client_receive(struct client *c, uint32_t wait_ms)
 
     ssize_t n = receive_some(c, buf_reserve(&c->in, RECEIVE_BYTES));
     if (n < 0 && (errno == EAGAIN || errno == EINTR)) return 0;
-    if (n == 0)
-        client_failed(
-            c, "the server closed the connection%s",
-            c->tls || c->heard ? "" : "; if it speaks TLS, name its authority in SYNOD_CACERT");
-    if (n < 0) client_failed(c, "receiving: %s", strerror(errno));
+    if (n <= 0 && !c->received_any) explain_no_reply(c);
+    if (n == 0) client_failed(c, "the server closed the connection");
+    if (n < 0) client_failed(c, "cannot receive the reply: %s", strerror(errno));
     if (n <= 0) return -1;
 
     c->in.size += (size_t)n;
-    c->heard = true;
+    c->received_any = true;
     if (c->in.size > CLIENT_REPLY_MAX)
-        client_failed(c, "a reply of more than %u bytes", CLIENT_REPLY_MAX);
+        client_failed(c, "the reply exceeds the limit of %u bytes", CLIENT_REPLY_MAX);
     return c->failed ? -1 : 1;
 }
 
@@ -418,10 +475,14 @@ int client_next(struct client *c, const struct client_reply **out)
     if (c->failed) return -1;
     int64_t used =
         client_parse(bytes_of(c->in.data + c->taken, c->in.size - c->taken), &c->reply, &c->arrays);
-    if (used < 0) client_failed(c, "the server does not speak RESP");
+    if (used < 0)
+        client_failed(c, "the server's reply is not in the Redis protocol; check that the address "
+                         "is a client port");
     if (used <= 0) return (int)used;
     if (client_reply_failed(&c->reply, "NOAUTH"))
-        return client_failed(c, "it wants a password: give it in SYNOD_PASSWORD"), -1;
+        return client_failed(c, "the server requires a password; set SYNOD_PASSWORD (and "
+                                "SYNOD_USER, for an ACL user)"),
+               -1;
     c->taken += (size_t)used;
     *out = &c->reply;
     return 1;
@@ -437,7 +498,7 @@ const struct client_reply *client_wait(struct client *c)
         if (got) return got > 0 ? reply : NULL;
         uint64_t now = clock_ms();
         if (now >= deadline) {
-            client_failed(c, "no answer within %u ms", c->timeout_ms);
+            client_failed(c, "the server did not reply within %u ms", c->timeout_ms);
             return NULL;
         }
         if (client_receive(c, (uint32_t)(deadline - now)) < 0) return NULL;
@@ -448,7 +509,7 @@ const struct client_reply *client_call(struct client *c, const char *format, ...
 {
     va_list args;
     va_start(args, format);
-    append_words(c, format, args);
+    append_formatted(c, format, args);
     va_end(args);
     return client_wait(c);
 }

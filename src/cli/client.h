@@ -1,12 +1,12 @@
-/* A small RESP2 client for the command line: one connection, pipelines, no threads.
+/* A small RESP2 client for the command-line tools: one connection, with pipelining and no threads.
  *
- * Requests are appended, then sent by client_flush; replies come back in order. Each reply is a
- * tree that lives until the next client_next, client_receive, client_wait or client_free on the
- * same client. A client that met an error says so in client_error and answers every later call with
- * failure; free it and connect again.
+ * Requests are appended to a buffer and sent by client_flush. Replies arrive in request order. Each
+ * reply is a tree that stays valid until the next client_next, client_receive, client_wait or
+ * client_free on the same client. After an error, client_error describes it and every later call
+ * fails; free the client and connect again.
  *
- * Everything a server could make us hold is bounded: a reply of at most CLIENT_REPLY_MAX bytes,
- * arrays nested at most CLIENT_DEPTH_MAX deep. */
+ * A server cannot make the client use unbounded memory: a reply has at most CLIENT_REPLY_MAX bytes,
+ * and arrays nest at most CLIENT_DEPTH_MAX deep. */
 #ifndef SYNOD_CLI_CLIENT_H
 #define SYNOD_CLI_CLIENT_H
 
@@ -26,61 +26,68 @@ enum client_type {
 
 struct client_reply {
     enum client_type type;
-    int64_t integer;   /* CLIENT_INTEGER */
-    struct bytes text; /* CLIENT_STATUS, CLIENT_ERROR (without the leading byte), CLIENT_BULK */
-    size_t count;      /* CLIENT_ARRAY */
+    int64_t integer; /* CLIENT_INTEGER */
+    /* CLIENT_STATUS and CLIENT_ERROR (without the leading '+' or '-'), and CLIENT_BULK */
+    struct bytes text;
+    size_t count;                     /* CLIENT_ARRAY */
     const struct client_reply *items; /* CLIENT_ARRAY */
 };
 
 struct client;
 
-/* Connects to "host:port" within timeout_ms, which later bounds each wait of client_flush and
- * client_call too. Gives the password that SYNOD_PASSWORD has, if any, as SYNOD_USER; speaks TLS if
- * SYNOD_CACERT names an authority, and shows the certificate and key in SYNOD_CERT. NULL on
- * failure, with one line in error[error_size]. */
+/* Connects to "host:port" within timeout_ms. The same timeout later limits each client_flush and
+ * client_call. These environment variables apply:
+ * - SYNOD_PASSWORD: authenticates with this password, as SYNOD_USER or as the default user.
+ * - SYNOD_CACERT: uses TLS, and verifies the server against this CA certificate file.
+ * - SYNOD_CERT: presents the client certificate and private key in this file.
+ * Returns NULL on failure, with a one-line message in `error`. */
 struct client *client_connect(const char *address, uint32_t timeout_ms, char *error,
                               size_t error_size);
-void client_free(struct client *c); /* NULL is fine */
+void client_free(struct client *c); /* Accepts NULL. */
 
-/* Appends one request: argc words of any bytes. Nothing is sent yet. */
+/* Appends one request of `argc` binary-safe arguments to the send buffer. Sends nothing. */
 void client_append(struct client *c, size_t argc, const struct bytes *argv);
-/* Requests as they are sent, whole ones. */
+/* Appends complete requests that are already encoded as RESP. */
 void client_append_raw(struct client *c, struct bytes requests);
-/* The same from words of a plain text, separated by single spaces: client_appendf(c, "HLEN pkg:%s",
- * name). At most 4096 bytes. */
+/* Formats a line, splits it into arguments at each space, and appends it as one request:
+ * client_appendf(c, "HLEN pkg:%s", name). The line must be shorter than 4096 bytes. */
 void client_appendf(struct client *c, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
-/* Sends all that was appended, waiting for room at most the timeout. False: client_error says why.
- */
+/* Sends all appended requests, blocking for at most the client's timeout. Returns false on failure;
+ * see client_error. */
 bool client_flush(struct client *c);
 
-/* The next reply if it is here in full: 1 with *out set, 0 not yet, -1 failed. Does not wait. */
+/* Parses the next reply from the data already received, without blocking. Returns 1 and sets *out
+ * if the reply is complete, 0 if more data is needed, and -1 on failure. */
 int client_next(struct client *c, const struct client_reply **out);
-/* Reads once what has arrived, waiting at most wait_ms for it (0: not at all). 1 something came, 0
- * nothing, -1 failed. */
+/* Reads from the socket once, waiting up to wait_ms for data (0 does not wait). Returns 1 if data
+ * arrived, 0 if none did, and -1 on failure. */
 int client_receive(struct client *c, uint32_t wait_ms);
 
-/* Flushes and waits for one reply. NULL: client_error says why. Only where no other reply is
- * outstanding. */
+/* Sends the appended requests and waits for the next reply. No earlier reply may be outstanding.
+ * Returns NULL on failure; see client_error. */
 const struct client_reply *client_wait(struct client *c);
-/* client_appendf and client_wait in one. */
+/* Calls client_appendf and then client_wait. */
 const struct client_reply *client_call(struct client *c, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
-int client_fd(const struct client *c); /* for poll */
+int client_fd(const struct client *c); /* Returns the socket, for poll(). */
+/* Returns the message of the client's first failure, or "" if there was none. */
 const char *client_error(const struct client *c);
+/* Returns true if `r` is not NULL and has exactly this type and text. */
 static inline bool client_reply_is(const struct client_reply *r, enum client_type type,
                                    const char *text)
 {
     return r && r->type == type && bytes_equal(r->text, bytes_str(text));
 }
-/* True for an error reply that begins with this word ("LOADING", "-" left out). */
-bool client_reply_failed(const struct client_reply *r, const char *word);
+/* Returns true if `r` is an error reply that begins with `prefix`, such as "LOADING". `r` may be
+ * NULL. */
+bool client_reply_failed(const struct client_reply *r, const char *prefix);
 
-/* Parses one reply from the front of `in`: bytes used, 0 if more are needed, -1 if it is none.
- * Arrays come from the list *arrays, to be freed with client_arrays_free. Exposed for tests and the
- * fuzzer. */
+/* Parses one reply from the front of `in`. Returns the number of bytes consumed, 0 if more are
+ * needed, or -1 if the input is not valid RESP. The reply's arrays are added to the list *arrays,
+ * which the caller frees with client_arrays_free. Public only for tests and the fuzzer. */
 struct client_arrays;
 int64_t client_parse(struct bytes in, struct client_reply *out, struct client_arrays **arrays);
 void client_arrays_free(struct client_arrays **arrays);

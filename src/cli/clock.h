@@ -1,4 +1,5 @@
-/* Time for commands: one clock that only goes on, and a pause. */
+/* A monotonic clock and a sleep function for the command-line tools. Node code must use `struct io`
+ * instead, so that it can run in the simulator. */
 #ifndef SYNOD_CLI_CLOCK_H
 #define SYNOD_CLI_CLOCK_H
 

@@ -1,5 +1,5 @@
-/* The sub-commands of the program. Each gets argv[0] as the user typed it ("synod cluster") and its
- * own arguments, and returns an exit status of cli/options.h. */
+/* The subcommands of the synod program. Each receives its full name in argv[0] ("synod cluster"),
+ * followed by its own arguments, and returns an exit status from cli/options.h. */
 #ifndef SYNOD_CLI_COMMANDS_H
 #define SYNOD_CLI_COMMANDS_H
 

@@ -1,4 +1,4 @@
-/* The program: `synod COMMAND ...`. Everything else is in the command's own file. */
+/* The entry point of `synod COMMAND ...`, which dispatches to the subcommand. */
 #include "cli/commands.h"
 #include "cli/options.h"
 #include "job/fork_server.h"
@@ -18,21 +18,22 @@ static int cmd_help(int argc, char **argv);
 static int cmd_version(int argc, char **argv);
 
 static const struct command commands[] = {
-    {"server", cmd_server, "run a node"},
-    {"cluster", cmd_cluster, "start and stop a cluster on this machine, and break it"},
-    {"status", cmd_status, "nodes, groups, leaders, lag, disk, moves under way"},
-    {"node", cmd_node, "list, drain and remove nodes"},
-    {"group", cmd_group, "list, move, split, merge groups; hand their leadership over"},
-    {"rebalance", cmd_rebalance, "what moves, or would move, to be in balance"},
-    {"set", cmd_set, "change a setting of the cluster"},
-    {"job", cmd_job, "map, reduce and query many keys where they are"},
-    {"export", cmd_export, "write everything into a dump that Redis and Valkey read"},
-    {"import", cmd_import, "write what a dump of Redis's or Valkey's holds"},
-    {"bench", cmd_bench, "generate load and measure"},
-    {"explain", cmd_explain, "run one command and show its way through the cluster"},
-    {"log", cmd_log, "read a node's log for people"},
-    {"version", cmd_version, "print the version"},
-    {"help", cmd_help, "print this"},
+    {"server", cmd_server, "Run a node"},
+    {"cluster", cmd_cluster, "Start, stop and disrupt a test cluster on this machine"},
+    {"status", cmd_status, "Show nodes, groups, leaders, replication lag and moves in progress"},
+    {"node", cmd_node, "List, drain and remove nodes"},
+    {"group", cmd_group,
+     "List, move, split, merge and recover groups, or transfer their leadership"},
+    {"rebalance", cmd_rebalance, "Show the replica moves that are in progress or planned"},
+    {"set", cmd_set, "Change a cluster-wide setting"},
+    {"job", cmd_job, "Run map-reduce jobs and aggregate queries inside the cluster"},
+    {"export", cmd_export, "Write a consistent copy of the database to a Redis dump (RDB) file"},
+    {"import", cmd_import, "Load a Redis or Valkey dump (RDB) file"},
+    {"bench", cmd_bench, "Generate load and measure throughput and latency"},
+    {"explain", cmd_explain, "Run one command and show its path through the cluster"},
+    {"log", cmd_log, "Print or check the write-ahead log of a stopped node"},
+    {"version", cmd_version, "Print the version"},
+    {"help", cmd_help, "Print this list"},
 };
 
 #define COMMANDS (sizeof commands / sizeof *commands)
@@ -40,10 +41,10 @@ static const struct command commands[] = {
 static int cmd_help(int argc, char **argv)
 {
     (void)argc, (void)argv;
-    puts("usage: synod COMMAND [options]");
+    puts("usage: synod COMMAND [options]\n\nCommands:");
     for (size_t i = 0; i < COMMANDS; i++)
         printf("  %-10s %s\n", commands[i].name, commands[i].help);
-    puts("`synod COMMAND --help` tells more.");
+    puts("\nRun `synod COMMAND --help` for the options of a command.");
     return EXIT_DONE;
 }
 
@@ -57,17 +58,17 @@ static int cmd_version(int argc, char **argv)
 int main(int argc, char **argv)
 {
     if (argc < 2) {
-        fputs("synod: which command? See `synod help`\n", stderr);
+        fputs("synod: missing command; see `synod help`\n", stderr);
         return EXIT_USAGE;
     }
     const char *name = argv[1];
     if (strcmp(name, FORK_SERVER_ARGUMENT) == 0)
-        return fork_server_main(); /* a node's own; not for people */
+        return fork_server_main(); /* Internal: a node starts its job fork server this way. */
     if (strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0) name = "help";
     if (strcmp(name, "--version") == 0 || strcmp(name, "-v") == 0) name = "version";
     /* Files hold data and password hashes. RocksDB and fopen take their modes from the umask. */
     umask(S_IRWXG | S_IRWXO);
-    signal(SIGPIPE, SIG_IGN); /* a closed connection is an error of that connection */
+    signal(SIGPIPE, SIG_IGN); /* Report a closed connection as EPIPE instead of dying. */
 
     for (size_t i = 0; i < COMMANDS; i++) {
         if (strcmp(commands[i].name, name) != 0) continue;
@@ -76,14 +77,15 @@ int main(int argc, char **argv)
         argv[1] = typed;
         int status = commands[i].run(argc - 1, argv + 1);
         if (fflush(stdout) != 0 && status == EXIT_DONE)
-            status = cli_fail("cannot write the output");
-        return status == OPTIONS_HELPED ? EXIT_DONE : status;
+            status = cli_fail("cannot write to standard output; check that the disk is not full");
+        return status == OPTIONS_HELP_SHOWN ? EXIT_DONE : status;
     }
     if (strcmp(name, "sim") == 0 || strcmp(name, "demo") == 0) {
         fprintf(stderr, "synod: '%s' is the separate program synod-%s; `make` builds it\n", name,
                 name);
         return EXIT_USAGE;
     }
-    fprintf(stderr, "synod: there is no command '%s'; see `synod help`\n", name);
-    return EXIT_USAGE;
+    struct suggestion nearest = {.typed = bytes_str(name + strspn(name, "-"))};
+    for (size_t i = 0; i < COMMANDS; i++) suggest_offer(&nearest, commands[i].name);
+    return cli_usage("synod", "unknown command '%s'%s", name, suggest_hint(&nearest, ""));
 }

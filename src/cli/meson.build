@@ -1,11 +1,13 @@
-# The parts that need no node. synod, synod-demo, synod-sim and the tests link them.
+# The code that does not depend on a node. synod, synod-demo, synod-sim and the tests link it.
 cli_sources = files(
   'admin/diagram.c', 'admin/status.c', 'admin/status_parse.c', 'admin/trace_diagram.c',
   'bench/bench_keys.c', 'bench/bench_wire.c', 'bench/histogram.c', 'client.c', 'job/job_args.c',
   'job/job_print.c', 'job/job_progress.c', 'job/job_result.c', 'job/job_run.c', 'job/job_view.c',
   'local/cluster.c', 'local/cluster_secure.c', 'local/process.c', 'options.c', 'progress.c',
-  'request.c', 'retry_client.c', 'server/addresses.c', 'server/cgroup.c', 'server/config.c',
-  'server/logger.c')
+  'quantity.c', 'request.c', 'retry_client.c', 'server/addresses.c', 'server/cgroup.c',
+  'server/config.c', 'server/logger.c', 'suggest.c')
+# The CLI shares this one file with the node, and is also linked without the node.
+cli_sources += files('../node/frontend/status_aliases.c')
 cli_needs = [base_dep, jansson, ssl, crypto]
 cli_lib = static_library('synod_cli', cli_sources, include_directories: inc, dependencies: cli_needs)
 cli_dep = declare_dependency(link_with: cli_lib, dependencies: cli_needs)
@@ -13,7 +15,8 @@ cli_dep = declare_dependency(link_with: cli_lib, dependencies: cli_needs)
 # The subcommands of the synod program, which the top-level meson.build links.
 cli_main = files(
   'admin/explain.c', 'admin/group_cmd.c', 'admin/node_cmd.c', 'admin/recover_cmd.c',
-  'admin/wal_cmd.c', 'bench/bench.c', 'dump/dump_file.c', 'dump/dump_reader.c', 'dump/export_cmd.c',
+  'admin/set_cmd.c', 'admin/wal_cmd.c', 'bench/bench.c', 'dump/dump_file.c', 'dump/dump_reader.c',
+  'dump/export_cmd.c',
   'dump/exporter.c', 'dump/import_cmd.c', 'dump/importer.c', 'job/job_cmd.c', 'local/cluster_cmd.c',
   'main.c', 'server/bugs.c', 'server/quarantine.c', 'server/run.c', 'server/security.c',
   'server/server_cmd.c')

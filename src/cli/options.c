@@ -1,4 +1,4 @@
-/* The option parser: one table, fed by the command line and by a file. */
+/* The option parser. The command line and the config file are read through the same table. */
 #include "cli/options.h"
 
 #include "base/bytes.h"
@@ -11,6 +11,9 @@
 #include <strings.h>
 
 #define CONFIG_BYTES_MAX (1u << 20)
+#define LABEL_SIZE       512 /* An option's name, possibly after a config file's path and line. */
+#define HELP_INDENT      32  /* The column at which descriptions start. */
+#define HELP_WIDTH       100
 
 int cli_fail(const char *format, ...)
 {
@@ -34,6 +37,12 @@ int cli_usage(const char *command, const char *format, ...)
     return EXIT_USAGE;
 }
 
+int cli_unknown(const char *command, const char *kind, struct suggestion *s)
+{
+    return cli_usage(command, "unknown %s '%.*s'%s", kind, (int)s->typed.size,
+                     (const char *)s->typed.data, suggest_hint(s, ""));
+}
+
 void options_text_free(struct options_text *text)
 {
     mem_free(text->text);
@@ -51,7 +60,7 @@ bool address_split(const char *address, char *host, size_t host_size, uint16_t *
         start++;
         end--;
     } else if (memchr(start, ':', (size_t)(end - start))) {
-        return false; /* a bare IPv6 address: which colon is the port's? */
+        return false; /* Without brackets, the port of an IPv6 address is ambiguous. */
     }
     size_t size = (size_t)(end - start);
     int64_t number;
@@ -76,79 +85,161 @@ bool address_with_port(const char *address, uint32_t port, char *out)
     return size > 0 && size < OPTION_ADDRESS_MAX;
 }
 
-static const struct option *option_find(const struct option *table, const char *name, size_t size)
+/* ---- one option ---- */
+
+const struct option *option_find(const struct option *table, struct bytes name)
 {
     for (const struct option *o = table; o->name; o++)
-        if (strlen(o->name) == size && memcmp(o->name, name, size) == 0) return o;
+        if (bytes_equal(name, bytes_str(o->name)) ||
+            (o->alias && bytes_equal(name, bytes_str(o->alias))))
+            return o;
     return NULL;
 }
 
-static int choice_set(const char *command, const struct option *o, const char *value)
+void option_suggest(const struct option *table, struct suggestion *s)
 {
-    for (int i = 0; o->words[i]; i++) {
-        if (strcmp(o->words[i], value) != 0) continue;
-        *(int *)o->target = i;
+    for (const struct option *o = table; o->name; o++) {
+        suggest_offer(s, o->name);
+        if (o->alias) suggest_offer_alias(s, o->alias, o->name);
+    }
+}
+
+static int choice_parse(const char *command, const char *label, const char *const *choices,
+                        const char *value, int *index)
+{
+    struct suggestion nearest = {.typed = bytes_str(value)};
+    for (int i = 0; choices[i]; i++) {
+        suggest_offer(&nearest, choices[i]);
+        if (strcmp(choices[i], value) != 0) continue;
+        *index = i;
         return EXIT_DONE;
     }
     char known[256] = "";
     size_t used = 0;
-    for (int i = 0; o->words[i] && used < sizeof known; i++)
+    for (int i = 0; choices[i] && used < sizeof known; i++)
         used +=
-            (size_t)snprintf(known + used, sizeof known - used, "%s%s", i ? ", " : "", o->words[i]);
-    return cli_usage(command, "--%s is one of %s, not '%s'", o->name, known, value);
+            (size_t)snprintf(known + used, sizeof known - used, "%s%s", i ? ", " : "", choices[i]);
+    return cli_usage(command, "%s must be one of %s, not '%s'%s", label, known, value,
+                     suggest_hint(&nearest, ""));
 }
 
-static int number_set(const char *command, const struct option *o, const char *value)
+static int flag_set(const char *command, const char *label, const struct option *o,
+                    const char *value)
 {
-    int64_t number;
-    if (!bytes_to_i64(bytes_str(value), &number) || number < 0 || (uint64_t)number < o->min ||
-        (uint64_t)number > o->max)
-        return cli_usage(command, "--%s takes a number from %llu to %llu, not '%s'", o->name,
-                         (unsigned long long)o->min, (unsigned long long)o->max, value);
-    *(uint64_t *)o->target = (uint64_t)number;
+    static const char *const no_yes[] = {"no", "yes", NULL};
+    int yes = 1;
+    int status = value ? choice_parse(command, label, no_yes, value, &yes) : EXIT_DONE;
+    if (status == EXIT_DONE) *(bool *)o->target = yes;
+    return status;
+}
+
+static int number_set(const char *command, const char *label, const struct option *o,
+                      const char *value)
+{
+    char error[QUANTITY_ERROR_SIZE], min[QUANTITY_TEXT_SIZE], max[QUANTITY_TEXT_SIZE];
+    uint64_t number;
+    if (!quantity_parse(value, o->unit, &number, error))
+        return cli_usage(command, "%s cannot be '%s': %s", label, value, error);
+    if (number < o->min || number > o->max)
+        return cli_usage(
+            command, "%s must be from %s to %s, not '%s'%s%s", label,
+            quantity_format(o->min, o->unit, min), quantity_format(o->max, o->unit, max), value,
+            o->unit == QUANTITY_COUNT ? "" : "; a bare number is in ", quantity_unit_name(o->unit));
+    *(uint64_t *)o->target = number;
     return EXIT_DONE;
 }
 
-static int list_add(const char *command, const struct option *o, const char *value)
+static int list_add(const char *command, const char *label, const struct option *o,
+                    const char *value)
 {
     struct option_list *list = o->target;
-    if (!*value) return cli_usage(command, "--%s needs a value that is not empty", o->name);
     if (list->count == OPTION_LIST_MAX)
-        return cli_usage(command, "--%s is given more than %d times", o->name, OPTION_LIST_MAX);
+        return cli_usage(command, "%s can be given at most %d times", label, OPTION_LIST_MAX);
     list->value[list->count++] = value;
     return EXIT_DONE;
 }
 
-/* Sets one option from its text; value NULL means none was given. */
-static int option_set(const char *command, const struct option *o, const char *value)
+int option_set(const char *command, const char *label, const struct option *o, const char *value)
 {
     char host[256];
     uint16_t port;
     if (o->given) *o->given = true;
-    if (o->kind != OPTION_FLAG && !value) return cli_usage(command, "--%s needs a value", o->name);
+    if (o->kind != OPTION_FLAG && (!value || !*value))
+        return cli_usage(command, "%s needs a value", label);
 
     switch (o->kind) {
-    case OPTION_FLAG:
-        if (value && strcmp(value, "yes") != 0 && strcmp(value, "no") != 0)
-            return cli_usage(command, "--%s is yes or no, not '%s'", o->name, value);
-        *(bool *)o->target = !value || strcmp(value, "yes") == 0;
-        return EXIT_DONE;
-    case OPTION_TEXT:
-        if (!*value) return cli_usage(command, "--%s needs a value that is not empty", o->name);
-        *(const char **)o->target = value;
-        return EXIT_DONE;
-    case OPTION_LIST: return list_add(command, o, value);
-    case OPTION_NUMBER: return number_set(command, o, value);
-    case OPTION_CHOICE: return choice_set(command, o, value);
+    case OPTION_FLAG: return flag_set(command, label, o, value);
+    case OPTION_TEXT: *(const char **)o->target = value; return EXIT_DONE;
+    case OPTION_LIST: return list_add(command, label, o, value);
+    case OPTION_NUMBER: return number_set(command, label, o, value);
+    case OPTION_CHOICE: return choice_parse(command, label, o->choices, value, o->target);
     case OPTION_ADDRESS:
         if (strlen(value) >= OPTION_ADDRESS_MAX || !address_split(value, host, sizeof host, &port))
-            return cli_usage(command, "--%s takes HOST:PORT, not '%s'", o->name, value);
+            return cli_usage(command, "%s must be HOST:PORT, not '%s'", label, value);
         strcpy(o->target, value);
         return EXIT_DONE;
-    case OPTION_CONFIG: return EXIT_DONE; /* read before */
+    case OPTION_CONFIG: return EXIT_DONE; /* Already handled by configs_read. */
     }
     return EXIT_USAGE;
 }
+
+/* ---- help ---- */
+
+/* Appends an option's description, followed by the facts that its table entry implies. */
+static void describe_one(const struct option *o, const char *dashes, struct buf *text)
+{
+    char min[QUANTITY_TEXT_SIZE], max[QUANTITY_TEXT_SIZE];
+    buf_printf(text, "%s", o->help);
+    if (o->kind == OPTION_NUMBER && o->max < UINT32_MAX)
+        buf_printf(text, " Range: %s to %s.", quantity_format(o->min, o->unit, min),
+                   quantity_format(o->max, o->unit, max));
+    if (o->unit != QUANTITY_COUNT)
+        buf_printf(text, " A bare number is in %s.", quantity_unit_name(o->unit));
+    if (o->alias) buf_printf(text, " Former name: %s%s.", dashes, o->alias);
+    buf_u8(text, 0);
+}
+
+/* Appends `text` wrapped between HELP_INDENT and HELP_WIDTH. The current line has `column` bytes.
+ */
+static void put_wrapped(struct buf *out, size_t column, const char *text)
+{
+    for (bool first = true; *text; first = false) {
+        size_t size = strcspn(text, " ");
+        if (first ? column + 2 > HELP_INDENT : column + 1 + size > HELP_WIDTH) {
+            buf_u8(out, '\n');
+            column = 0;
+        }
+        size_t gap = column < HELP_INDENT ? HELP_INDENT - column : 1;
+        buf_printf(out, "%*s%.*s", (int)gap, "", (int)size, text);
+        column += gap + size;
+        text += size + strspn(text + size, " ");
+    }
+    buf_u8(out, '\n');
+}
+
+void options_describe(const struct option *table, const char *dashes, struct buf *out)
+{
+    for (const struct option *o = table; o->name; o++) {
+        struct buf text = {0};
+        size_t line_start = out->size;
+        buf_printf(out, "  %s%s", dashes, o->name);
+        if (o->value) buf_printf(out, " %s", o->value);
+        describe_one(o, dashes, &text);
+        put_wrapped(out, out->size - line_start, (const char *)text.data);
+        buf_deinit(&text);
+    }
+}
+
+static void options_help(const struct options *options)
+{
+    struct buf text = buf_copy(bytes_str(options->usage));
+    if (options->table->name) buf_printf(&text, "\nOptions:\n");
+    options_describe(options->table, "--", &text);
+    fwrite(text.data, 1, text.size, stdout);
+    buf_deinit(&text);
+}
+
+/* ---- the config file and the command line ---- */
 
 static int config_line(const struct option *table, const char *command, const char *file,
                        int number, char *line)
@@ -159,10 +250,17 @@ static int config_line(const struct option *table, const char *command, const ch
     if (size == 0 || *line == '#') return EXIT_DONE;
 
     size_t name_size = strcspn(line, " \t");
-    const struct option *o = option_find(table, line, name_size);
-    if (!o || o->kind == OPTION_CONFIG)
-        return cli_usage(command, "%s:%d: there is no option '%.*s'", file, number, (int)name_size,
-                         line);
+    struct suggestion nearest = {.typed = bytes_of(line, name_size)};
+    const struct option *o = option_find(table, nearest.typed);
+    if (!o) {
+        option_suggest(table, &nearest);
+        return cli_usage(command, "%s:%d: unknown option '%.*s'%s", file, number, (int)name_size,
+                         line, suggest_hint(&nearest, ""));
+    }
+    if (o->kind == OPTION_CONFIG)
+        return cli_usage(command, "%s:%d: a config file cannot include another one", file, number);
+    char label[LABEL_SIZE];
+    snprintf(label, sizeof label, "%s:%d: %.*s", file, number, (int)name_size, line);
 
     char *value = line + name_size;
     value += strspn(value, " \t");
@@ -171,22 +269,22 @@ static int config_line(const struct option *table, const char *command, const ch
         value[size - 1] = 0;
         value++;
     }
-    return option_set(command, o, *value ? value : NULL);
+    return option_set(command, label, o, *value ? value : NULL);
 }
 
 static int config_read(const struct option *table, const char *command, const char *file,
                        struct options_text *text)
 {
     FILE *in = fopen(file, "re");
-    if (!in) return cli_fail("cannot read %s: %s", file, strerror(errno));
+    if (!in) return cli_fail("cannot read the config file %s: %s", file, strerror(errno));
     options_text_free(text);
     text->text = mem_alloc(CONFIG_BYTES_MAX + 1);
     size_t size = fread(text->text, 1, CONFIG_BYTES_MAX + 1, in);
     bool bad = ferror(in);
     fclose(in);
-    if (bad) return cli_fail("cannot read %s: %s", file, strerror(EIO));
+    if (bad) return cli_fail("cannot read the config file %s: %s", file, strerror(EIO));
     if (size > CONFIG_BYTES_MAX)
-        return cli_fail("%s is larger than 1 MiB; is it a configuration?", file);
+        return cli_fail("the config file %s is larger than 1 MiB; check the path", file);
     text->text[size] = 0;
 
     int status = EXIT_DONE, number = 1;
@@ -199,15 +297,20 @@ static int config_read(const struct option *table, const char *command, const ch
     return status;
 }
 
-/* The option that argv[*at] names, with its value, *at moved behind both. NULL after a message. */
+/* Returns the option named by argv[*at], sets *value, and advances *at past both. Returns NULL
+ * after printing an error. */
 static const struct option *option_take(const struct option *table, int argc, char **argv, int *at,
                                         const char **value)
 {
     const char *name = argv[(*at)++] + 2;
     size_t size = strcspn(name, "=");
-    const struct option *o = option_find(table, name, size);
+    struct suggestion nearest = {.typed = bytes_of(name, size)};
+    const struct option *o = option_find(table, nearest.typed);
     if (!o) {
-        cli_usage(argv[0], "there is no option --%.*s", (int)size, name);
+        option_suggest(table, &nearest);
+        suggest_offer(&nearest, "help");
+        cli_usage(argv[0], "unknown option '--%.*s'%s", (int)size, name,
+                  suggest_hint(&nearest, "--"));
         return NULL;
     }
     *value = name[size] == '=' ? name + size + 1 : NULL;
@@ -215,6 +318,7 @@ static const struct option *option_take(const struct option *table, int argc, ch
     return o;
 }
 
+/* Reads the config files that the command line names, before any other option is set. */
 static int configs_read(const struct option *table, int argc, char **argv,
                         struct options_text *text)
 {
@@ -229,28 +333,27 @@ static int configs_read(const struct option *table, int argc, char **argv,
         const struct option *o = option_take(table, argc, argv, &at, &value);
         if (!o) return EXIT_USAGE;
         if (o->kind != OPTION_CONFIG) continue;
-        if (!value) return cli_usage(argv[0], "--%s needs a file", o->name);
+        if (!value) return cli_usage(argv[0], "--%s needs a file name", o->name);
         status = config_read(table, argv[0], value, text);
     }
     return status;
 }
 
-static void options_help(const struct options *options)
+/* Sets the option at argv[*at], and advances *at past it and its value. */
+static int argument_set(const struct option *table, int argc, char **argv, int *at)
 {
-    fputs(options->usage, stdout);
-    for (const struct option *o = options->table; o->name; o++) {
-        char left[80];
-        snprintf(left, sizeof left, "--%s%s%s", o->name, o->value ? " " : "",
-                 o->value ? o->value : "");
-        printf("  %-26s %s\n", left, o->help);
-    }
+    char label[LABEL_SIZE];
+    const char *value;
+    snprintf(label, sizeof label, "%.*s", (int)strcspn(argv[*at], "="), argv[*at]);
+    const struct option *o = option_take(table, argc, argv, at, &value);
+    return o ? option_set(argv[0], label, o, value) : EXIT_USAGE;
 }
 
-int options_parse(const struct options *options, int argc, char **argv, int *words,
+int options_parse(const struct options *options, int argc, char **argv, int *positional_count,
                   struct options_text *text)
 {
     const struct option *table = options->table;
-    int status = configs_read(table, argc, argv, text);
+    int status = text ? configs_read(table, argc, argv, text) : EXIT_DONE;
     int kept = 1;
     bool ended = false;
 
@@ -258,19 +361,18 @@ int options_parse(const struct options *options, int argc, char **argv, int *wor
         if (!ended && strcmp(argv[at], "--") == 0) {
             ended = true;
             at++;
-        } else if (!ended && strcmp(argv[at], "--help") == 0) {
+        } else if (!ended && (strcmp(argv[at], "--help") == 0 || strcmp(argv[at], "-h") == 0)) {
             options_help(options);
-            status = OPTIONS_HELPED;
+            status = OPTIONS_HELP_SHOWN;
         } else if (!ended && strncmp(argv[at], "--", 2) == 0) {
-            const char *value;
-            const struct option *o = option_take(table, argc, argv, &at, &value);
-            status = o ? option_set(argv[0], o, value) : EXIT_USAGE;
-        } else if (words) {
+            status = argument_set(table, argc, argv, &at);
+        } else if (positional_count) {
             argv[kept++] = argv[at++];
+            ended |= options->stop_at_positional;
         } else {
-            status = cli_usage(argv[0], "what is '%s'?", argv[at]);
+            status = cli_usage(argv[0], "unexpected argument '%s'", argv[at]);
         }
     }
-    if (words) *words = kept - 1;
+    if (positional_count) *positional_count = kept - 1;
     return status;
 }

@@ -1,16 +1,18 @@
-/* Command-line options, declared as a table: --name VALUE, --name=VALUE, --flag. And the same names
- * from a file.
+/* A table-driven parser for command-line options (--name VALUE, --name=VALUE, --flag) and for
+ * config files that use the same names.
  *
- * A table of struct option says which names there are, what each takes, where the value goes and
- * between which bounds it may lie. Values are set as they are met, later ones over earlier ones; a
- * --config FILE is read before everything else, so the command line has the last word. In the file
- * a line is "name value" or "flag" (quotes around a value are taken off), "#" starts a comment
- * line.
+ * Each entry of the table gives an option's name, type, bounds, help text and the variable that
+ * receives its value. A later value overrides an earlier one. The config file is read first, so the
+ * command line overrides it. A line of the file is "name value" or "flag", quotes around a value
+ * are removed, and a line that starts with "#" is a comment.
  *
- * A wrong use is told in one line on stderr with a hint where to look; the caller then ends with
- * EXIT_USAGE. */
+ * A usage error is reported as one line on stderr, and the caller then exits with EXIT_USAGE. */
 #ifndef SYNOD_CLI_OPTIONS_H
 #define SYNOD_CLI_OPTIONS_H
+
+#include "base/buf.h"
+#include "cli/quantity.h"
+#include "cli/suggest.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -18,20 +20,21 @@
 
 enum { EXIT_DONE = 0, EXIT_FAILED = 1, EXIT_USAGE = 2 };
 enum {
-    OPTIONS_HELPED = -1
-}; /* help was asked for and printed: a command returns it, main makes it EXIT_DONE */
+    /* The user requested help and it was printed. A subcommand returns this, and main exits with
+     * 0. */
+    OPTIONS_HELP_SHOWN = -1
+};
 
-#define OPTION_ADDRESS_MAX 272 /* a host name of 255 bytes, brackets, a colon, five digits, NUL */
+#define OPTION_ADDRESS_MAX 272 /* A 255-byte host name, brackets, a colon, a port and a NUL. */
 
 enum option_kind {
-    OPTION_FLAG,    /* bool *: no value, or =yes/no */
-    OPTION_TEXT,    /* const char **: borrowed from argv or from the config file's text (struct
-                       options_text) */
-    OPTION_NUMBER,  /* uint64_t *: decimal, min..max */
-    OPTION_CHOICE,  /* int *: index into `words` */
-    OPTION_LIST,    /* struct option_list *: as OPTION_TEXT, and may be given several times */
-    OPTION_ADDRESS, /* char[OPTION_ADDRESS_MAX]: HOST:PORT, checked */
-    OPTION_CONFIG,  /* the name under which a config file is given; target unused */
+    OPTION_FLAG,    /* bool *: takes no value, or =yes or =no */
+    OPTION_TEXT,    /* const char **: points into argv or into a struct options_text */
+    OPTION_NUMBER,  /* uint64_t *: a count, size or duration in `unit`, from min to max */
+    OPTION_CHOICE,  /* int *: an index into `choices` */
+    OPTION_LIST,    /* struct option_list *: like OPTION_TEXT, but may be repeated */
+    OPTION_ADDRESS, /* char[OPTION_ADDRESS_MAX]: a valid HOST:PORT */
+    OPTION_CONFIG,  /* The path of a config file; `target` is unused. */
 };
 
 #define OPTION_LIST_MAX 16
@@ -42,45 +45,67 @@ struct option_list {
 };
 
 struct option {
-    const char *name; /* without dashes; NULL ends the table */
+    const char *name; /* Without dashes. NULL ends the table. */
     enum option_kind kind;
     void *target;
-    uint64_t min, max;        /* OPTION_NUMBER */
-    const char *const *words; /* OPTION_CHOICE, NULL-ended */
-    const char *value;        /* what help calls the value, "N", "DIR"; NULL for a flag */
-    const char *help;         /* one line */
-    bool *given;              /* set to true when met; may be NULL */
+    uint64_t min, max;          /* Inclusive bounds of a number, size or duration. */
+    const char *const *choices; /* For OPTION_CHOICE; ends with NULL. */
+    const char *value; /* The value's placeholder in --help, such as "DIR"; NULL for a flag. */
+    const char *help;  /* Full sentences, ending with the default. --help wraps them. */
+    bool *given;       /* If not NULL, set to true when the option is present. */
+    enum quantity_unit unit; /* For OPTION_NUMBER: the unit of the target and of its bounds. */
+    const char *alias;       /* A former name that is still accepted, or NULL. */
 };
 
 struct options {
-    const char *usage; /* what --help prints above the table: one or more whole lines */
+    const char *usage; /* Whole lines that --help prints above the options. */
     const struct option *table;
+    bool stop_at_positional; /* The first positional argument ends the options, like "--". */
 };
 
-/* Holds a config file's text, into which OPTION_TEXT values may point. {0} is empty. Free it after
- * the last use of those. */
+/* Owns the text of a config file, into which OPTION_TEXT values may point. Initialize it with {0},
+ * and free it after the last use of those values. */
 struct options_text {
     char *text;
 };
 void options_text_free(struct options_text *text);
 
-/* Parses argv[1..]; argv[0] is the command as the user typed it ("synod server"), for messages.
- * Words that are no options are moved to the front of argv, after argv[0], and their number goes to
- * *words; `words` NULL: none is allowed. "--" ends the options. Returns EXIT_DONE, OPTIONS_HELPED
- * after --help, EXIT_USAGE after a line on stderr, or EXIT_FAILED where the config file cannot be
- * read. `text` may be NULL if the table has no OPTION_CONFIG. */
-int options_parse(const struct options *options, int argc, char **argv, int *words,
+/* Parses argv[1..] and stores the values. argv[0] is the subcommand's full name ("synod server"),
+ * for messages. Positional arguments are moved to argv[1..] and counted in *positional_count; if
+ * that pointer is NULL, they are an error. "--" ends the options. `text` may be NULL if the table
+ * has no OPTION_CONFIG.
+ *
+ * Returns EXIT_DONE, or OPTIONS_HELP_SHOWN after --help. After printing an error, returns
+ * EXIT_USAGE, or EXIT_FAILED if the config file cannot be read. */
+int options_parse(const struct options *options, int argc, char **argv, int *positional_count,
                   struct options_text *text);
 
-/* Splits "host:port" or "[v6]:port": host without brackets. False if it is none or does not fit. */
+/* Returns the entry of `table` that has this name or alias, or NULL. */
+const struct option *option_find(const struct option *table, struct bytes name);
+/* Offers the names and aliases in `table` as suggestions. */
+void option_suggest(const struct option *table, struct suggestion *s);
+/* Validates `value` (NULL if none was given) and stores it in the option's target. `label` names
+ * the option in messages, such as "--memory". Returns EXIT_DONE, or EXIT_USAGE after printing an
+ * error. */
+int option_set(const char *command, const char *label, const struct option *o, const char *value);
+/* Appends the help for each entry of `table`, with `dashes` before each name. tools/reference
+ * parses this layout. */
+void options_describe(const struct option *table, const char *dashes, struct buf *out);
+
+/* Splits "host:port" or "[ipv6]:port", and removes the brackets. Returns false if the address is
+ * malformed or the host does not fit. */
 bool address_split(const char *address, char *host, size_t host_size, uint16_t *port);
 
-/* The same host with another port, as OPTION_ADDRESS_MAX bytes in `out`. False if address is none.
- */
+/* Writes `address` with its port replaced to `out`, which has OPTION_ADDRESS_MAX bytes. Returns
+ * false if the address or the port is invalid. */
 bool address_with_port(const char *address, uint32_t port, char *out);
 
-/* One line on stderr, "synod: ...", and EXIT_FAILED or EXIT_USAGE to return. */
+/* Prints "synod: MESSAGE" on stderr and returns EXIT_FAILED. */
 int cli_fail(const char *format, ...) __attribute__((format(printf, 1, 2)));
+/* Prints "COMMAND: MESSAGE" and a pointer to --help on stderr, and returns EXIT_USAGE. */
 int cli_usage(const char *command, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Calls cli_usage for an unknown name, with the suggestion if there is one. `kind` is a noun such
+ * as "subcommand". */
+int cli_unknown(const char *command, const char *kind, struct suggestion *s);
 
 #endif

@@ -1,11 +1,11 @@
-/* Progress, drawn. */
+/* Draws progress bars. */
 #include "cli/progress.h"
 
 #include <stdarg.h>
 #include <string.h>
 #include <unistd.h>
 
-void bar_text(char *out, int width, size_t done, size_t total)
+void progress_format_bar(char *out, int width, size_t done, size_t total)
 {
     int filled = done >= total ? width : (int)((double)done * width / (double)total);
     out[0] = '[';
@@ -15,14 +15,14 @@ void bar_text(char *out, int width, size_t done, size_t total)
     out[width + 2] = 0;
 }
 
-void bar_begin(struct bar *b, FILE *out, const char *verb)
+void progress_begin(struct progress_bar *b, FILE *out, const char *verb)
 {
-    *b = (struct bar){.out = out, .tty = isatty(fileno(out)), .verb = verb, .tenth = -1};
+    *b = (struct progress_bar){.out = out, .tty = isatty(fileno(out)), .verb = verb, .tenth = -1};
 }
 
-void bar_show(struct bar *b, size_t done, size_t total, const char *note, ...)
+void progress_update(struct progress_bar *b, size_t done, size_t total, const char *note, ...)
 {
-    char bar[BAR_WIDTH + 3], text[200];
+    char bar[PROGRESS_BAR_WIDTH + 3], text[200];
     va_list args;
     int percent = done >= total ? 100 : (int)((double)done * 100 / (double)total);
     va_start(args, note);
@@ -30,7 +30,7 @@ void bar_show(struct bar *b, size_t done, size_t total, const char *note, ...)
     va_end(args);
 
     if (b->tty) {
-        bar_text(bar, BAR_WIDTH, done, total);
+        progress_format_bar(bar, PROGRESS_BAR_WIDTH, done, total);
         int size = fprintf(b->out, "\r%-10s %s %3d %%  %s", b->verb, bar, percent, text);
         if ((size_t)size < b->text_size)
             fprintf(b->out, "%*s", (int)(b->text_size - (size_t)size), "");
@@ -42,7 +42,7 @@ void bar_show(struct bar *b, size_t done, size_t total, const char *note, ...)
     fflush(b->out);
 }
 
-void bar_end(struct bar *b, bool keep)
+void progress_end(struct progress_bar *b, bool keep)
 {
     if (b->tty && b->text_size) fputs(keep ? "\n" : "\r\033[K", b->out);
     b->text_size = 0;

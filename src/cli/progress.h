@@ -1,4 +1,5 @@
-/* A bar for people: on a terminal one line that is drawn again, elsewhere a line for each tenth. */
+/* A progress bar for long-running commands. On a terminal it is one line that is redrawn in place.
+ * In a file or a pipe, it prints one line for each 10 % of progress. */
 #ifndef SYNOD_CLI_PROGRESS_H
 #define SYNOD_CLI_PROGRESS_H
 
@@ -6,24 +7,28 @@
 #include <stddef.h>
 #include <stdio.h>
 
-#define BAR_WIDTH 40
+#define PROGRESS_BAR_WIDTH 40
 
-struct bar {
+struct progress_bar {
     FILE *out;
     bool tty;
-    const char *verb; /* what goes on: "loading" */
-    int tenth;        /* last shown without a terminal */
-    size_t text_size; /* of the line on the terminal, to wipe its rest */
+    const char *verb; /* The label before the bar, such as "loading". */
+    int tenth;        /* The last multiple of 10 % that was printed without a terminal. */
+    size_t text_size; /* The length of the line on the terminal, needed to erase it. */
 };
 
-void bar_begin(struct bar *b, FILE *out, const char *verb);
-/* Shows done of total (total 0: all), and behind it a note. */
-void bar_show(struct bar *b, size_t done, size_t total, const char *note, ...)
+/* Initializes a bar that writes to `out`. Prints nothing yet. `verb` is borrowed. */
+void progress_begin(struct progress_bar *b, FILE *out, const char *verb);
+/* Shows the fraction done / total, followed by a printf-style note. A total of 0 counts as
+ * complete. */
+void progress_update(struct progress_bar *b, size_t done, size_t total, const char *note, ...)
     __attribute__((format(printf, 4, 5)));
-/* Ends the line, or wipes it, so that something else can be said. Fine if there is none. */
-void bar_end(struct bar *b, bool keep);
+/* Ends the bar's line, or erases it if `keep` is false, so that other output can follow. Does
+ * nothing if no bar is on the terminal. */
+void progress_end(struct progress_bar *b, bool keep);
 
-/* "[####------]" of `width` characters between the brackets, which fits in out[width + 3]. */
-void bar_text(char *out, int width, size_t done, size_t total);
+/* Writes "[####------]" with `width` characters between the brackets. `out` must have width + 3
+ * bytes. */
+void progress_format_bar(char *out, int width, size_t done, size_t total);
 
 #endif

@@ -1,4 +1,4 @@
-/* Asking a cluster for changes, and waiting for them. */
+/* Sends administration commands to a cluster and waits for their effects. */
 #include "cli/request.h"
 
 #include "cli/progress.h"
@@ -9,17 +9,19 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#define ASK_MS       15000 /* a node without a majority says so after ten seconds */
-#define AGAIN_MS     3000
-#define RECONNECT_MS 10000
-#define LOOK_MS      200
-#define STALLED_MS   30000
-#define DEATH_MS     10000
-#define GOSSIP_MS    5000 /* the node that is asked may hear of the change a little later */
+#define REQUEST_TIMEOUT_MS                                                                         \
+    15000 /* Longer than the 10 s after which a node replies CLUSTERDOWN.                          \
+           */
+#define RETRY_FOR_MS         3000
+#define RECONNECT_MS         10000
+#define POLL_INTERVAL_MS     200
+#define STALLED_MS           30000
+#define FAILURE_DETECTION_MS 10000
+#define GOSSIP_MS            5000 /* The connected node may learn of a change this much later. */
 
-/* ---- whom ---- */
+/* ---- choosing a node ---- */
 
-/* A node of the cluster that `synod cluster` keeps in ./synod-data, if there is one that runs. */
+/* Connects to a running node of the test cluster in ./synod-data. Returns NULL if there is none. */
 static struct client *connect_local(void)
 {
     struct cluster c;
@@ -29,7 +31,8 @@ static struct client *connect_local(void)
     if (cluster_open(&c, "./synod-data", &found) == EXIT_DONE && found)
         for (unsigned n = 1; n <= c.nodes && !client; n++) {
             cluster_address(&c, n, address);
-            if (cluster_pid(&c, n)) client = client_connect(address, ASK_MS, error, sizeof error);
+            if (cluster_pid(&c, n))
+                client = client_connect(address, REQUEST_TIMEOUT_MS, error, sizeof error);
         }
     cluster_close(&c);
     return client;
@@ -39,81 +42,85 @@ static struct client *connect_quietly(const char *at, char *error, size_t error_
 {
     char ignored[256];
     struct client *c = at && *at ? NULL : connect_local();
-    if (!c) c = client_connect(at && *at ? at : "127.0.0.1:7001", ASK_MS, error, error_size);
-    if (!c && !(at && *at)) c = client_connect("127.0.0.1:6379", ASK_MS, ignored, sizeof ignored);
+    if (!c)
+        c = client_connect(at && *at ? at : "127.0.0.1:7001", REQUEST_TIMEOUT_MS, error,
+                           error_size);
+    if (!c && !(at && *at))
+        c = client_connect("127.0.0.1:6379", REQUEST_TIMEOUT_MS, ignored, sizeof ignored);
     return c;
 }
 
-struct client *ask_connect(const char *at)
+struct client *admin_connect(const char *at)
 {
     char error[256];
     struct client *c = connect_quietly(at, error, sizeof error);
-    if (!c) cli_fail("%s; is a node running there? (--at HOST:PORT asks another)", error);
+    if (!c) cli_fail("%s%s", error, at && *at ? "" : " (--at HOST:PORT selects another node)");
     return c;
 }
 
-/* ---- asking ---- */
+/* ---- sending commands ---- */
 
-static const struct client_reply *ask_line(struct client *c, const char *line)
+static const struct client_reply *call_with_retries(struct client *c, const char *line)
 {
     const struct client_reply *r;
-    uint64_t until = clock_ms() + AGAIN_MS;
+    uint64_t until = clock_ms() + RETRY_FOR_MS;
     for (;;) {
         r = client_call(c, "%s", line);
         if (!r) cli_fail("%s", client_error(c));
         if (!client_reply_failed(r, "TRYAGAIN") || clock_ms() > until) return r;
-        sleep_ms(LOOK_MS);
+        sleep_ms(POLL_INTERVAL_MS);
     }
 }
 
-const struct client_reply *ask(struct client *c, const char *format, ...)
+const struct client_reply *admin_call(struct client *c, const char *format, ...)
 {
     char line[600];
     va_list args;
     va_start(args, format);
     vsnprintf(line, sizeof line, format, args);
     va_end(args);
-    return ask_line(c, line);
+    return call_with_retries(c, line);
 }
 
-int ask_failed(const struct client_reply *r)
+int admin_report_error(const struct client_reply *r)
 {
     const char *text = (const char *)r->text.data;
-    size_t size = r->text.size, word = 0;
+    size_t size = r->text.size, code_size = 0;
     if (client_reply_failed(r, "CLUSTERDOWN"))
-        return cli_fail("group 0, which keeps the cluster map, has no leader: a majority of its "
-                        "nodes is down; `synod status` shows which, bring them back first");
-    while (word < size && text[word] >= 'A' && text[word] <= 'Z') word++;
-    if (word == size || text[word] != ' ' || word == 0)
-        word = 0;
+        return cli_fail(
+            "the meta group (group 0), which stores the cluster map, has no leader because a "
+            "majority of its nodes is down; find them with `synod status` and restart them");
+    while (code_size < size && text[code_size] >= 'A' && text[code_size] <= 'Z') code_size++;
+    if (code_size == size || text[code_size] != ' ' || code_size == 0)
+        code_size = 0;
     else
-        word++;
-    return cli_fail("%.*s", (int)(size - word), text + word);
+        code_size++;
+    return cli_fail("%.*s", (int)(size - code_size), text + code_size);
 }
 
-int ask_done(struct client *c, const char *format, ...)
+int admin_call_ok(struct client *c, const char *format, ...)
 {
     char line[600];
     va_list args;
     va_start(args, format);
     vsnprintf(line, sizeof line, format, args);
     va_end(args);
-    const struct client_reply *r = ask_line(c, line);
+    const struct client_reply *r = call_with_retries(c, line);
     if (!r) return EXIT_FAILED;
-    return r->type == CLIENT_ERROR ? ask_failed(r) : EXIT_DONE;
+    return r->type == CLIENT_ERROR ? admin_report_error(r) : EXIT_DONE;
 }
 
-bool ask_overview(struct client **c, const char *at, struct overview *o)
+bool admin_fetch_status(struct client **c, const char *at, struct cluster_status *o)
 {
     char error[256] = "";
     uint64_t until = clock_ms() + RECONNECT_MS;
     for (;;) {
         if (!*c) *c = connect_quietly(at, error, sizeof error);
-        if (*c && overview_ask(o, *c, error, sizeof error)) return true;
+        if (*c && status_fetch(o, *c, error, sizeof error)) return true;
         client_free(*c);
         *c = NULL;
         if (clock_ms() > until) break;
-        sleep_ms(LOOK_MS);
+        sleep_ms(POLL_INTERVAL_MS);
     }
     cli_fail("%s", error);
     return false;
@@ -121,92 +128,93 @@ bool ask_overview(struct client **c, const char *at, struct overview *o)
 
 /* ---- waiting ---- */
 
-struct emptying {
-    struct bar bar;
+struct drain_progress {
+    struct progress_bar bar;
     size_t first, last;
     uint64_t began_ms, moved_ms;
     bool warned;
 };
 
-static void emptying_show(struct emptying *e, size_t holds)
+static void drain_progress_show(struct drain_progress *e, size_t remaining)
 {
     uint64_t now = clock_ms();
-    if (holds > e->first) e->first = holds;
-    if (holds != e->last) e->moved_ms = now;
-    e->last = holds;
-    size_t done = e->first - holds;
+    if (remaining > e->first) e->first = remaining;
+    if (remaining != e->last) e->moved_ms = now;
+    e->last = remaining;
+    size_t done = e->first - remaining;
     double seconds = (double)(now - e->began_ms) / 1000;
-    if (done && holds)
-        bar_show(&e->bar, done, e->first, "%zu replicas to go, about %.0f s", holds,
-                 seconds / (double)done * (double)holds + 0.5);
+    if (done && remaining)
+        progress_update(&e->bar, done, e->first, "%zu replicas left, about %.0f s", remaining,
+                        seconds / (double)done * (double)remaining + 0.5);
     else
-        bar_show(&e->bar, done, e->first, "%zu replicas to go", holds);
+        progress_update(&e->bar, done, e->first, "%zu replicas left", remaining);
     if (now - e->moved_ms < STALLED_MS || e->warned) return;
     e->warned = true;
-    bar_end(&e->bar, true);
+    progress_end(&e->bar, true);
     fprintf(stderr,
-            "synod: nothing has moved for %d s; `synod rebalance --dry-run` says what is "
-            "wanted, `synod status` who is down; with moves-max 0 nothing moves\n",
+            "synod: no replica has moved for %d s; check `synod status` for nodes that are down "
+            "and for moves-max 0, and `synod rebalance --dry-run` for the planned moves\n",
             STALLED_MS / 1000);
 }
 
-static void emptying_begin(struct emptying *e, const char *verb)
+static void drain_progress_begin(struct drain_progress *e, const char *verb)
 {
-    *e = (struct emptying){.began_ms = clock_ms(), .moved_ms = clock_ms()};
-    bar_begin(&e->bar, stdout, verb);
+    *e = (struct drain_progress){.began_ms = clock_ms(), .moved_ms = clock_ms()};
+    progress_begin(&e->bar, stdout, verb);
 }
 
-int ask_until_empty(struct client **c, const char *at, int64_t node)
+int admin_wait_until_drained(struct client **c, const char *at, int64_t node)
 {
-    struct emptying e;
-    emptying_begin(&e, "draining");
+    struct drain_progress e;
+    drain_progress_begin(&e, "draining");
     for (;;) {
-        struct overview o;
-        if (!ask_overview(c, at, &o)) return EXIT_FAILED;
-        const struct overview_node *n = overview_node(&o, node);
-        size_t holds = overview_holds(&o, node);
+        struct cluster_status o;
+        if (!admin_fetch_status(c, at, &o)) return EXIT_FAILED;
+        const struct status_node *n = status_find_node(&o, node);
+        size_t remaining = status_replica_count(&o, node);
         bool draining = n && strcmp(n->state, "draining") == 0;
         bool early = clock_ms() < e.began_ms + GOSSIP_MS;
         char state[16] = "removed";
         if (n) snprintf(state, sizeof state, "%s", n->state);
-        overview_free(&o);
-        emptying_show(&e, holds);
-        if (holds == 0 || !(draining || early)) bar_end(&e.bar, true);
-        if (holds == 0) return EXIT_DONE;
+        status_free(&o);
+        drain_progress_show(&e, remaining);
+        if (remaining == 0 || !(draining || early)) progress_end(&e.bar, true);
+        if (remaining == 0) return EXIT_DONE;
         if (!draining && !early)
-            return cli_fail("node %lld is %s, not draining any more; `synod node drain %lld` asks "
-                            "it again",
+            return cli_fail("node %lld is %s and no longer draining; run `synod node drain %lld` "
+                            "to drain it again",
                             (long long)node, state, (long long)node);
-        sleep_ms(LOOK_MS);
+        sleep_ms(POLL_INTERVAL_MS);
     }
 }
 
-/* Is it down, though the map may still have it alive? That takes some seconds after its death. */
-static bool is_silent(const struct overview *o, int64_t node, uint64_t since_ms)
+/* Returns true if the node is unreachable but the cluster map may still list it as alive, which
+ * lasts for a few seconds after a crash. */
+static bool is_newly_unreachable(const struct cluster_status *o, int64_t node, uint64_t since_ms)
 {
-    const struct overview_node *n = overview_node(o, node);
-    return n && !n->up && clock_ms() < since_ms + DEATH_MS;
+    const struct status_node *n = status_find_node(o, node);
+    return n && !n->up && clock_ms() < since_ms + FAILURE_DETECTION_MS;
 }
 
-int ask_remove_and_wait(struct client **c, const char *at, int64_t node)
+int admin_remove_node(struct client **c, const char *at, int64_t node)
 {
-    struct emptying e;
-    emptying_begin(&e, "rebuilding");
+    struct drain_progress e;
+    drain_progress_begin(&e, "rebuilding");
     for (;;) {
-        struct overview o;
-        if (!ask_overview(c, at, &o)) return EXIT_FAILED;
-        size_t holds = overview_holds(&o, node);
-        bool silent = is_silent(&o, node, e.began_ms);
-        overview_free(&o);
+        struct cluster_status o;
+        if (!admin_fetch_status(c, at, &o)) return EXIT_FAILED;
+        size_t remaining = status_replica_count(&o, node);
+        bool unreachable = is_newly_unreachable(&o, node, e.began_ms);
+        status_free(&o);
         const struct client_reply *r = client_call(*c, "SYNOD NODE REMOVE %lld", (long long)node);
         if (!r) return cli_fail("%s", client_error(*c));
-        bool again = client_reply_failed(r, "TRYAGAIN");
-        if (!again && !(silent && client_reply_failed(r, "REFUSED"))) {
-            if (r->type != CLIENT_ERROR && e.first) emptying_show(&e, 0);
-            bar_end(&e.bar, true);
-            return r->type == CLIENT_ERROR ? ask_failed(r) : EXIT_DONE;
+        bool retry = client_reply_failed(r, "TRYAGAIN");
+        if (!retry && !(unreachable && client_reply_failed(r, "REFUSED"))) {
+            if (r->type != CLIENT_ERROR && e.first) drain_progress_show(&e, 0);
+            progress_end(&e.bar, true);
+            return r->type == CLIENT_ERROR ? admin_report_error(r) : EXIT_DONE;
         }
-        if (again) emptying_show(&e, holds);
-        sleep_ms(LOOK_MS);
+        if (retry) drain_progress_show(&e, remaining);
+        sleep_ms(POLL_INTERVAL_MS);
     }
 }

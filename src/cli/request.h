@@ -1,32 +1,47 @@
-/* What the operator's commands share: whom to ask, how to ask for a change, how to tell what was
- * answered. */
+/* Helpers shared by the administration commands: they choose a node to connect to, send it a
+ * command, print errors, and wait until a node is drained or removed. All of them block. */
 #ifndef SYNOD_CLI_REQUEST_H
 #define SYNOD_CLI_REQUEST_H
 
+#include "cli/options.h"
 #include "cli/client.h"
 #include "cli/admin/status_parse.h"
 
-/* A connection to `at`; where that is empty, to the first that answers of the nodes of the cluster
- * in ./synod-data, 127.0.0.1:7001 and 127.0.0.1:6379. NULL after a line on stderr. */
-struct client *ask_connect(const char *at);
+/* The table entry for --at. `address` is a char[OPTION_ADDRESS_MAX] to pass to admin_connect. */
+#define ADMIN_OPTION_AT(address)                                                                   \
+    {                                                                                              \
+        "at", OPTION_ADDRESS, address,                                                             \
+            .value = "HOST:PORT",                                                                  \
+            .help = "The client address of any node. Default: a running node of the cluster in "   \
+                    "./synod-data, then 127.0.0.1:7001, then 127.0.0.1:6379."                      \
+    }
 
-/* Sends one command. What says TRYAGAIN is sent again for three seconds. The reply (an error too)
- * is borrowed until the next call on `c`; NULL after a line on stderr. */
-const struct client_reply *ask(struct client *c, const char *format, ...)
+/* Connects to the address `at`. If `at` is NULL or empty, tries the running nodes of the local test
+ * cluster in ./synod-data, then 127.0.0.1:7001, then 127.0.0.1:6379. Returns NULL after printing an
+ * error. */
+struct client *admin_connect(const char *at);
+
+/* Sends one command, and retries it for up to three seconds while the reply is TRYAGAIN. Returns
+ * the reply, which may be an error and is valid until the next call on `c`. Returns NULL after
+ * printing an error if the connection fails. */
+const struct client_reply *admin_call(struct client *c, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-/* The same where only success is expected: EXIT_DONE, or EXIT_FAILED after a line on stderr. */
-int ask_done(struct client *c, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* An error reply as one line on stderr, without the word for programs in front. EXIT_FAILED. */
-int ask_failed(const struct client_reply *r);
+/* Like admin_call, for a command whose reply matters only as success or failure. Returns EXIT_DONE,
+ * or EXIT_FAILED after printing an error. */
+int admin_call_ok(struct client *c, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Prints an error reply on stderr, without its leading error code, and returns EXIT_FAILED. */
+int admin_report_error(const struct client_reply *r);
 
-/* overview_ask; connects anew where the connection broke, for up to ten seconds. `*c` may be
- * replaced, by NULL too. False after a line on stderr. */
-bool ask_overview(struct client **c, const char *at, struct overview *o);
+/* Fetches the cluster's status with status_fetch, reconnecting for up to ten seconds if the
+ * connection fails. May replace *c, also with NULL. Returns false after printing an error. */
+bool admin_fetch_status(struct client **c, const char *at, struct cluster_status *o);
 
-/* Waits until the node holds no replica, with a bar. EXIT_DONE, or EXIT_FAILED after a line. */
-int ask_until_empty(struct client **c, const char *at, int64_t node);
-/* Removes the node from the cluster; one that is down is given up first, and waited for with a
- * bar. */
-int ask_remove_and_wait(struct client **c, const char *at, int64_t node);
+/* Waits until the node has no replicas, and shows a progress bar. Returns EXIT_DONE, or EXIT_FAILED
+ * after printing an error. */
+int admin_wait_until_drained(struct client **c, const char *at, int64_t node);
+/* Removes the node from the cluster. A node that is down is first declared dead, and the function
+ * shows a progress bar until its replicas are rebuilt on other nodes. Returns EXIT_DONE, or
+ * EXIT_FAILED after printing an error. */
+int admin_remove_node(struct client **c, const char *at, int64_t node);
 
 #endif

@@ -1,4 +1,4 @@
-/* One conversation, with whichever node is there. */
+/* Sends commands to any reachable node of a cluster, with retries and failover. */
 #include "cli/retry_client.h"
 
 #include "cli/request.h"
@@ -8,29 +8,29 @@
 #include <stdio.h>
 #include <string.h>
 
-#define CONNECT_MS 1000
-#define SLICE_MS   100 /* how soon a stop is noticed */
-#define AGAIN_MS   200
+#define CONNECT_MS       1000
+#define POLL_INTERVAL_MS 100 /* How often a wait checks stop_fd. */
+#define RETRY_DELAY_MS   200
 
-/* ---- the nodes ---- */
+/* ---- node discovery ---- */
 
-static void address_add(struct link *l, struct bytes host, int64_t port)
+static void address_add(struct retry_client *rc, struct bytes host, int64_t port)
 {
     char text[OPTION_ADDRESS_MAX];
     bool v6 = memchr(host.data, ':', host.size) != NULL;
     int size = snprintf(text, sizeof text, v6 ? "[%.*s]:%lld" : "%.*s:%lld", (int)host.size,
                         (const char *)host.data, (long long)port);
-    if (size <= 0 || (size_t)size >= sizeof text || l->addresses == LINK_NODES_MAX) return;
-    for (unsigned i = 0; i < l->addresses; i++)
-        if (strcmp(l->address[i], text) == 0) return;
-    strcpy(l->address[l->addresses++], text);
+    if (size <= 0 || (size_t)size >= sizeof text || rc->addresses == RETRY_CLIENT_NODES_MAX) return;
+    for (unsigned i = 0; i < rc->addresses; i++)
+        if (strcmp(rc->address[i], text) == 0) return;
+    strcpy(rc->address[rc->addresses++], text);
 }
 
-/* CLUSTER SLOTS: [first, last, [host, port, ...], ...replicas] a range. What an earlier node knew
- * is kept: this one may be younger. */
-static void nodes_ask(struct link *l)
+/* Adds the addresses from CLUSTER SLOTS, which returns [first, last, [host, port, ...], ...] for
+ * each range. Known addresses are kept, because this node's cluster map may be incomplete. */
+static void discover_nodes(struct retry_client *rc)
 {
-    const struct client_reply *r = client_call(l->client, "CLUSTER SLOTS");
+    const struct client_reply *r = client_call(rc->client, "CLUSTER SLOTS");
     if (!r || r->type != CLIENT_ARRAY) return;
     for (size_t i = 0; i < r->count; i++) {
         const struct client_reply *range = &r->items[i];
@@ -39,116 +39,123 @@ static void nodes_ask(struct link *l)
             if (node->type == CLIENT_ARRAY && node->count >= 2 &&
                 node->items[0].type == CLIENT_BULK && node->items[0].text.size &&
                 node->items[1].type == CLIENT_INTEGER)
-                address_add(l, node->items[0].text, node->items[1].integer);
+                address_add(rc, node->items[0].text, node->items[1].integer);
         }
     }
 }
 
-bool link_open(struct link *l, const char *at)
+bool retry_client_open(struct retry_client *rc, const char *at)
 {
-    *l = (struct link){.stop_fd = -1};
-    if (at && *at) snprintf(l->address[l->addresses++], OPTION_ADDRESS_MAX, "%s", at);
-    l->client = ask_connect(at);
-    if (l->client) nodes_ask(l);
-    return l->client != NULL;
+    *rc = (struct retry_client){.stop_fd = -1};
+    if (at && *at) snprintf(rc->address[rc->addresses++], OPTION_ADDRESS_MAX, "%s", at);
+    rc->client = admin_connect(at);
+    if (rc->client) discover_nodes(rc);
+    return rc->client != NULL;
 }
 
-void link_close(struct link *l)
+void retry_client_close(struct retry_client *rc)
 {
-    client_free(l->client);
-    l->client = NULL;
+    client_free(rc->client);
+    rc->client = NULL;
 }
 
-/* ---- asking ---- */
+/* ---- sending commands ---- */
 
-static bool is_stopped(struct link *l)
+static bool is_stopped(struct retry_client *rc)
 {
-    struct pollfd p = {.fd = l->stop_fd, .events = POLLIN};
-    if (l->stop_fd >= 0 && poll(&p, 1, 0) > 0) l->stopped = true;
-    return l->stopped;
+    struct pollfd p = {.fd = rc->stop_fd, .events = POLLIN};
+    if (rc->stop_fd >= 0 && poll(&p, 1, 0) > 0) rc->stopped = true;
+    return rc->stopped;
 }
 
-/* One step towards a connection: the next address, and a pause after all of them. */
-static void connect_step(struct link *l, char *error, size_t error_size)
+/* Tries to connect to the next address. Pauses after a failure, and longer after the last
+ * address. */
+static void connect_step(struct retry_client *rc, char *error, size_t error_size)
 {
     char why[256], line[OPTION_ADDRESS_MAX + 40];
-    if (l->addresses == 0) return sleep_ms(AGAIN_MS);
-    const char *address = l->address[l->next];
-    l->next = (l->next + 1) % l->addresses;
-    l->client = client_connect(address, CONNECT_MS, why, sizeof why);
-    if (!l->client) {
+    if (rc->addresses == 0) return sleep_ms(RETRY_DELAY_MS);
+    const char *address = rc->address[rc->next];
+    rc->next = (rc->next + 1) % rc->addresses;
+    rc->client = client_connect(address, CONNECT_MS, why, sizeof why);
+    if (!rc->client) {
         snprintf(error, error_size, "%s", why);
-        return sleep_ms(l->next ? SLICE_MS : AGAIN_MS);
+        return sleep_ms(rc->next ? POLL_INTERVAL_MS : RETRY_DELAY_MS);
     }
-    snprintf(line, sizeof line, "going on with the node at %s", address);
-    if (l->say) l->say(l->ctx, line);
-    nodes_ask(l);
+    snprintf(line, sizeof line, "continuing with the node at %s", address);
+    if (rc->report) rc->report(rc->ctx, line);
+    discover_nodes(rc);
 }
 
-static void lost(struct link *l, const char *why, char *error, size_t error_size)
+static void connection_lost(struct retry_client *rc, const char *why, char *error,
+                            size_t error_size)
 {
     char line[300];
     snprintf(error, error_size, "%s", why);
-    snprintf(line, sizeof line, "the node that was asked is gone (%s)", why);
-    if (l->say) l->say(l->ctx, line);
-    client_free(l->client);
-    l->client = NULL;
+    snprintf(line, sizeof line, "lost the connection to the node (%s)", why);
+    if (rc->report) rc->report(rc->ctx, line);
+    client_free(rc->client);
+    rc->client = NULL;
 }
 
-/* NULL: stopped, or lost. */
-static const struct client_reply *answer_wait(struct link *l, uint32_t silent_ms, char *error,
-                                              size_t error_size)
+/* Returns NULL if the wait was interrupted or the connection was lost. */
+static const struct client_reply *wait_for_reply(struct retry_client *rc, uint32_t timeout_ms,
+                                                 char *error, size_t error_size)
 {
     const struct client_reply *r;
-    uint64_t heard = clock_ms();
-    int got = client_flush(l->client) ? 0 : -1;
-    while (got >= 0 && !is_stopped(l)) {
-        got = client_next(l->client, &r);
+    uint64_t received_ms = clock_ms();
+    int got = client_flush(rc->client) ? 0 : -1;
+    while (got >= 0 && !is_stopped(rc)) {
+        got = client_next(rc->client, &r);
         if (got > 0) return r;
-        if (got == 0) got = client_receive(l->client, SLICE_MS);
-        if (got > 0) heard = clock_ms();
-        if (got >= 0 && silent_ms && clock_ms() - heard > silent_ms) break;
+        if (got == 0) got = client_receive(rc->client, POLL_INTERVAL_MS);
+        if (got > 0) received_ms = clock_ms();
+        if (got >= 0 && timeout_ms && clock_ms() - received_ms > timeout_ms) break;
     }
-    if (l->stopped) return NULL;
-    lost(l, got < 0 ? client_error(l->client) : "it says nothing", error, error_size);
+    if (rc->stopped) return NULL;
+    connection_lost(rc, got < 0 ? client_error(rc->client) : "timed out waiting for a reply", error,
+                    error_size);
     return NULL;
 }
 
-static bool may_pass(const struct client_reply *r)
+static bool is_transient_error(const struct client_reply *r)
 {
-    static const char *const word[] = {"TRYAGAIN", "CLUSTERDOWN", "UNKNOWN", "LOADING", "TIMEOUT"};
-    for (size_t i = 0; i < sizeof word / sizeof *word; i++)
-        if (client_reply_failed(r, word[i])) return true;
+    static const char *const codes[] = {"TRYAGAIN", "CLUSTERDOWN", "UNKNOWN", "LOADING", "TIMEOUT"};
+    for (size_t i = 0; i < sizeof codes / sizeof *codes; i++)
+        if (client_reply_failed(r, codes[i])) return true;
     return false;
 }
 
-const struct client_reply *link_ask(struct link *l, uint32_t silent_ms, size_t argc,
-                                    const struct bytes *argv)
+const struct client_reply *retry_client_call(struct retry_client *rc, uint32_t timeout_ms,
+                                             size_t argc, const struct bytes *argv)
 {
-    char error[300] = "it has no other node to ask";
-    uint64_t asked = clock_ms();
-    l->stopped = false;
-    while (!is_stopped(l)) {
-        bool late = clock_ms() - asked > LINK_GIVE_UP_MS;
-        if (late && !l->client) {
-            cli_fail("no node of the cluster answers: %s", error);
+    char error[300] = "no other node is known";
+    uint64_t started_ms = clock_ms();
+    rc->stopped = false;
+    while (!is_stopped(rc)) {
+        bool late = clock_ms() - started_ms > RETRY_CLIENT_GIVE_UP_MS;
+        if (late && !rc->client) {
+            cli_fail(
+                "no node of the cluster replies; check that the nodes are running (last error: %s)",
+                error);
             return NULL;
         }
-        if (!l->client) connect_step(l, error, sizeof error);
-        if (!l->client) continue;
-        client_append(l->client, argc, argv);
-        const struct client_reply *r = answer_wait(l, silent_ms, error, sizeof error);
-        if (r && (late || !may_pass(r))) return r;
-        if (r) sleep_ms(AGAIN_MS);
-        if (!r && !silent_ms) asked = clock_ms(); /* what was waited for took as long as it liked */
+        if (!rc->client) connect_step(rc, error, sizeof error);
+        if (!rc->client) continue;
+        client_append(rc->client, argc, argv);
+        const struct client_reply *r = wait_for_reply(rc, timeout_ms, error, sizeof error);
+        if (r && (late || !is_transient_error(r))) return r;
+        if (r) sleep_ms(RETRY_DELAY_MS);
+        /* An unlimited wait does not count toward the retry limit. */
+        if (!r && !timeout_ms) started_ms = clock_ms();
     }
     return NULL;
 }
 
-const struct client_reply *link_askf(struct link *l, const char *verb, const char *name)
+const struct client_reply *retry_client_call_job(struct retry_client *rc, const char *verb,
+                                                 const char *name)
 {
-    struct bytes word[3] = {BYTES("JOB"), bytes_str(verb)};
-    size_t words = 2;
-    if (name) word[words++] = bytes_str(name);
-    return link_ask(l, LINK_SILENT_MS, words, word);
+    struct bytes args[3] = {BYTES("JOB"), bytes_str(verb)};
+    size_t count = 2;
+    if (name) args[count++] = bytes_str(name);
+    return retry_client_call(rc, RETRY_CLIENT_TIMEOUT_MS, count, args);
 }

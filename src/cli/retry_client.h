@@ -1,38 +1,44 @@
-/* A connection to a cluster rather than to a node: when the node at its other end dies, is frozen
- * or shut off, it goes on with another one, and asks that the same.
+/* A client that fails over between the nodes of a cluster. If the connected node crashes, hangs or
+ * becomes unreachable, the client connects to another node and resends the command. It also retries
+ * after transient errors (TRYAGAIN, CLUSTERDOWN, UNKNOWN, LOADING, TIMEOUT). Use it only for
+ * commands that are safe to run twice.
  *
- * So it is for commands that may be asked twice. Errors that say "not now" or "nobody knows" are
- * such a reason too. The nodes are those of CLUSTER SLOTS, asked for with each connection. */
+ * The client discovers nodes with CLUSTER SLOTS on each new connection. All calls block. */
 #ifndef SYNOD_CLI_RETRY_CLIENT_H
 #define SYNOD_CLI_RETRY_CLIENT_H
 
 #include "cli/client.h"
 #include "cli/options.h"
 
-#define LINK_NODES_MAX  64
-#define LINK_GIVE_UP_MS 30000 /* without any answer */
-#define LINK_SILENT_MS  5000  /* a node that owes an answer for so long is given up */
+#define RETRY_CLIENT_NODES_MAX  64
+#define RETRY_CLIENT_GIVE_UP_MS 30000 /* Retries stop after this time. */
+#define RETRY_CLIENT_TIMEOUT_MS                                                                    \
+    5000 /* The usual time to wait for a reply before trying another node. */
 
-struct link {
-    char address[LINK_NODES_MAX][OPTION_ADDRESS_MAX];
-    unsigned addresses, next; /* next: the one to try */
-    struct client *client;    /* NULL: not connected */
-    int stop_fd;              /* when it can be read, whoever waits is to stop; -1: none */
-    bool stopped;             /* and so nothing was answered */
-    void (*say)(void *ctx, const char *line); /* a node was lost; NULL: silently */
+struct retry_client {
+    char address[RETRY_CLIENT_NODES_MAX][OPTION_ADDRESS_MAX];
+    unsigned addresses, next; /* `next` indexes the address to try next. */
+    struct client *client;    /* NULL while disconnected. */
+    int stop_fd;  /* A wait is interrupted when this descriptor is readable; -1 for none. */
+    bool stopped; /* The last call was interrupted through stop_fd and has no reply. */
+    /* If not NULL, receives a message when a node is lost and when another one takes over. */
+    void (*report)(void *ctx, const char *line);
     void *ctx;
 };
 
-/* Connects as ask_connect does. False after a line on stderr. */
-bool link_open(struct link *l, const char *at);
-void link_close(struct link *l);
+/* Connects like admin_connect and discovers the other nodes. Returns false after printing an
+ * error. */
+bool retry_client_open(struct retry_client *rc, const char *at);
+void retry_client_close(struct retry_client *rc);
 
-/* The answer to this command; an error that will not pass is one, too. A node may be silent for
- * silent_ms (0: as long as it likes) before the next is asked. Borrowed until the next call. NULL:
- * stopped, or, after a line on stderr, no node has answered. */
-const struct client_reply *link_ask(struct link *l, uint32_t silent_ms, size_t argc,
-                                    const struct bytes *argv);
-/* The same for a few plain words. */
-const struct client_reply *link_askf(struct link *l, const char *verb, const char *name);
+/* Sends a command and returns its reply, which is valid until the next call. The reply may be an
+ * error that is permanent or has outlasted the retries. Fails over if a node sends nothing for
+ * timeout_ms (0 waits forever). Returns NULL if the wait was interrupted through stop_fd, or after
+ * printing an error if no node replied. */
+const struct client_reply *retry_client_call(struct retry_client *rc, uint32_t timeout_ms,
+                                             size_t argc, const struct bytes *argv);
+/* Sends "JOB verb [name]" with retry_client_call and the usual timeout. `name` may be NULL. */
+const struct client_reply *retry_client_call_job(struct retry_client *rc, const char *verb,
+                                                 const char *name);
 
 #endif

@@ -1,4 +1,4 @@
-/* synod demo: another system's workers read a snapshot (examples/dask). */
+/* Demo step: Dask's workers read a database snapshot in parallel (examples/dask). */
 #include "cli/clock.h"
 #include "demo/demo.h"
 #include "demo/example.h"
@@ -8,33 +8,36 @@
 #include <sys/wait.h>
 
 #define LINES_SHOWN 11
-#define PYTHON      "/usr/bin/python3" /* Debian's, for which Debian packages Dask */
+/* Debian's interpreter, which finds Debian's Dask package */
+#define PYTHON "/usr/bin/python3"
 
 static bool is_installed(void)
 {
     return system(PYTHON " -c 'import distributed, redis' >/dev/null 2>&1") == 0;
 }
 
-/* What the program prints, indented, of each table the head. Its exit status, or -1. */
+/* Runs `command` and, with --verbose, prints the first rows of each table in its output. Returns
+ * the exit status, or -1 if the command could not run or was killed. */
 static int run_and_show(struct demo *d, const char *command)
 {
     char line[512];
     unsigned shown = 0, left_out = 0;
-    FILE *said = popen(command, "re");
-    if (!said) return -1;
-    while (fgets(line, sizeof line, said)) {
+    FILE *output = popen(command, "re");
+    if (!output) return -1;
+    while (fgets(line, sizeof line, output)) {
+        if (!d->verbose) continue;
         char *end = strchr(line, '\n');
         if (end) *end = 0;
         if (*line && ++shown > LINES_SHOWN) {
             left_out++;
             continue;
         }
-        if (!*line && left_out) demo_say(d, "    ... and %u more", left_out);
+        if (!*line && left_out) demo_print(d, "  ... and %u more", left_out);
         if (!*line) shown = left_out = 0;
-        demo_say(d, "    %s", line);
+        demo_print(d, "  %s", line);
     }
-    if (left_out) demo_say(d, "    ... and %u more", left_out);
-    int status = pclose(said);
+    if (left_out) demo_print(d, "  ... and %u more", left_out);
+    int status = pclose(output);
     return WIFEXITED(status) ? WEXITSTATUS(status) : -1;
 }
 
@@ -44,27 +47,24 @@ bool demo_dask(struct demo *d)
     char command[sizeof path + sizeof log + OPTION_ADDRESS_MAX + 64];
     uint64_t began = clock_ns();
     if (!example_find("dask/sections.py", path)) {
-        demo_say(d, "\n(examples/dask is not here; it would read a snapshot with Dask's workers)");
+        demo_print(d, "Skipped Dask, because examples/dask was not found.");
         return true;
     }
     if (!is_installed()) {
-        demo_say(d,
-                 "\n(Dask is not installed; `apt-get install python3-distributed python3-redis`, "
-                 "and its workers would read a snapshot here)");
+        demo_print(d, "Skipped Dask; to include it, run `apt-get install python3-distributed "
+                      "python3-redis`.");
         return true;
     }
-    demo_say(d,
-             "\nDask's workers read a snapshot, each a part of it: %s (of alternatives it counts "
-             "the first alone)",
-             path);
+
     snprintf(log, sizeof log, "%s/dask.log", d->cluster.dir);
     snprintf(command, sizeof command, PYTHON " '%s' --at %s 2>'%s'", path, d->loader.address[0],
              log);
     int status = run_and_show(d, command);
     if (status != 0) {
-        cli_fail("%s failed (%d); %s has what it said", path, status, log);
+        cli_fail("%s failed with exit status %d; its error output is in %s", path, status, log);
         return false;
     }
-    demo_say(d, "  after %.1f s", (double)(clock_ns() - began) / 1e9);
+    demo_print(d, "Dask's workers read a snapshot in parallel in %.1f s (examples/dask).",
+               (double)(clock_ns() - began) / 1e9);
     return true;
 }

@@ -1,7 +1,12 @@
-/* What the files of `synod demo` share: demo.c founds and loads, failover.c kills a leader in the
- * middle of it, scaling.c changes the cluster under a steady load, bank.c moves money
- * between groups meanwhile, types.c fills lists and the like, jobs.c, script.c and
- * dask.c compute, check.c counts and compares. */
+/* State and steps of synod-demo, the program that `make run` starts. demo.c starts a local cluster,
+ * loads it and runs the steps in order; output.c prints, and the other files implement the steps.
+ *
+ * Every step checks its results. A function that returns bool returns false on failure, after
+ * printing the reason to stderr. `struct demo` belongs to the main thread. Only the background
+ * writer (writer.h) and the queue workers (queue.c) run on other threads.
+ *
+ * A "node number" is the N of the local directory nodeN. It may differ from the node's id in the
+ * cluster map. */
 #ifndef SYNOD_DEMO_DEMO_H
 #define SYNOD_DEMO_DEMO_H
 
@@ -14,8 +19,8 @@
 
 #define DEMO_CALL_MS 5000
 
-/* One key of a group that the victim led, written again and again until it is accepted elsewhere.
- */
+/* Measures failover time. The probe writes a key whose leader was killed, through a surviving node,
+ * until a write succeeds. */
 struct probe {
     char address[OPTION_ADDRESS_MAX];
     char key[48];
@@ -24,66 +29,99 @@ struct probe {
     uint64_t killed_ns, accepted_ns, sent_ns, next_ns;
 };
 
-enum stage { STAGE_BEFORE, STAGE_KILLED, STAGE_BACK, STAGE_CALM };
+enum stage { STAGE_BEFORE, STAGE_KILLED, STAGE_RECOVERED, STAGE_RESTARTED };
+
+/* The steps, in order. */
+enum demo_step {
+    DEMO_START,
+    DEMO_FAILOVER,
+    DEMO_TYPES,
+    DEMO_QUEUE,
+    DEMO_SCRIPT,
+    DEMO_JOBS,
+    DEMO_BANK,
+    DEMO_SCALING,
+    DEMO_VERIFY,
+    DEMO_STEPS
+};
 
 struct demo {
     char server_program[EXAMPLE_PATH_MAX];
     struct cluster cluster;
-    bool own; /* the cluster is ours to kill; else --at */
+    bool manages_cluster;     /* the demo manages the nodes; false with --at */
+    bool verbose;             /* also print result tables and the transaction diagram */
+    unsigned kills;           /* nodes killed so far */
+    size_t background_writes; /* acknowledged writes of `writer` that were read back */
     enum stage stage;
-    unsigned victim; /* node number */
+    unsigned victim; /* number of the node that was killed last */
     struct probe probe;
     struct packages packages;
     struct loader loader;
-    struct bar bar;
+    struct progress_bar bar;
     struct writer *writer;
-    bool failed; /* and a line on stderr says why */
+    bool failed; /* a loader callback failed and has printed the reason */
 };
 
-/* A line of the story; wipes the bar before it. */
-void demo_say(struct demo *d, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* NULL after a line on stderr. */
+/* Prints the introduction and the list of steps. */
+void demo_print_plan(void);
+/* Prints the heading of a step. Prints nothing with --at. */
+void demo_step(struct demo *d, enum demo_step step);
+/* Redraws d->bar with a note, if stdout is a terminal. */
+void demo_progress(struct demo *d, size_t done, size_t total, const char *format, ...)
+    __attribute__((format(printf, 4, 5)));
+/* Prints one indented result line of the current step, after erasing the progress bar. */
+void demo_print(struct demo *d, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Connects to `address` (HOST:PORT). The caller frees the client. Returns NULL after printing the
+ * reason to stderr. */
 struct client *demo_connect(const char *address);
-/* The same, to a node that runs. */
+/* Like demo_connect, for the running node with the lowest number. */
 struct client *demo_connect_any(struct demo *d);
-/* Says on stderr what a client was answered that should not be, or why there was no answer (r is
- * NULL). False. */
-bool demo_refused(const struct client *c, const struct client_reply *r);
-/* The nodes that run, as the loader's and the writer's addresses. */
-void demo_addresses(struct demo *d);
+/* Prints the unexpected reply `r` to stderr, or the connection error of `c` if `r` is NULL. Always
+ * returns false. */
+bool demo_unexpected_reply(const struct client *c, const struct client_reply *r);
+/* Kills node number `n` with SIGKILL, and waits until its process has exited. */
+bool demo_kill(struct demo *d, unsigned n);
+/* Points the loader and the background writer at the nodes that are running now. */
+void demo_update_addresses(struct demo *d);
 
-/* failover.c: called all through the load, with whether half and three quarters of it are done.
- * False: failed, after a line. */
-bool demo_kill_turn(struct demo *d, bool half, bool three_quarters);
-/* Until the killed node was started again. */
-bool demo_kill_end(struct demo *d);
+/* Advances the failover step; call it repeatedly during the load. Kills the node that leads the
+ * most groups once `half` of the records are loaded. Restarts it once its groups accept writes
+ * again and `three_quarters` are loaded. */
+bool demo_failover_tick(struct demo *d, bool half, bool three_quarters);
+/* Completes the failover step after the load: waits for the probe, and restarts the killed node. */
+bool demo_failover_finish(struct demo *d);
 
-/* scaling.c: nodes join, money moves (demo_bank), one leaves, one dies for good, a group splits;
- * under load. False after a line on stderr. */
-bool demo_ring(struct demo *d);
+/* Changes the cluster under a steady write load: adds a node, runs demo_bank, adds another node,
+ * drains one, loses one permanently, and splits and merges a group. Then starts the last step by
+ * reading back every acknowledged write of that load. */
+bool demo_scaling(struct demo *d);
 
-/* bank.c: transactions over groups while a node dies and comes back and a group moves, for
- * which there must be a node more than a group has replicas. False after a line on stderr. */
+/* Runs cross-group transfers while a node is killed and restarted and a replica moves. The move is
+ * skipped unless the cluster has more nodes than a group has replicas. */
 bool demo_bank(struct demo *d);
 
-/* jobs.c: queries, and a job of map and reduce while its owner dies, beside awk. False after a
- * line on stderr. */
+/* Runs built-in queries, and then a map-reduce job during which the coordinating node is killed.
+ * Compares the job's result with that of awk. */
 bool demo_jobs(struct demo *d);
-/* script.c: one line of Lua over keys of many groups. False after a line on stderr. */
+/* Runs a Lua script over keys in many groups, and checks that a failing script changes nothing. */
 bool demo_script(struct demo *d);
-/* types.c: a sorted set, a list and a stream of all packages. False after a line on stderr. */
+/* Fills and queries a sorted set, a list and a stream with the package records. */
 bool demo_types(struct demo *d);
-/* queue.c: workers wait, their leader is killed, all nodes restart. False after a line. */
+/* Kills the leader of a job queue while workers are blocked on it, and then restarts all nodes in
+ * turn. Checks that every job runs exactly once. */
 bool demo_queue(struct demo *d);
-/* dask.c: Dask's workers over a snapshot, if Dask is installed. False after a line. */
+/* Reads a database snapshot with Dask's workers. Succeeds without doing so if Dask is not
+ * installed. */
 bool demo_dask(struct demo *d);
 
-/* The number that the demo calls a node by, from the cluster's; 0: none of ours. */
-unsigned demo_number(const struct demo *d, const struct overview *o, int64_t id);
+/* Returns the node number of the node with cluster id `id`, or 0 if the demo did not start that
+ * node. */
+unsigned demo_node_number(const struct demo *d, const struct cluster_status *o, int64_t id);
 
-/* check.c: the replicas of every group are equal at some position of each; redis-cli, if it
- * is installed, finds nothing to complain of. False after a line on stderr. */
+/* Checks that all replicas of each group have the same digest at a common log position. */
 bool demo_digests(struct demo *d);
+/* Checks the slot map with `redis-cli --cluster check`. Succeeds without doing so if redis-cli is
+ * not installed. */
 bool demo_redis_check(struct demo *d);
 
 #endif

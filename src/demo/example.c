@@ -1,11 +1,11 @@
-/* Where examples lie. */
+/* Locates the examples and the server program. */
 #include "demo/example.h"
 
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
-static bool is_there(const char *directory, const char *name, char path[EXAMPLE_PATH_MAX])
+static bool is_readable(const char *directory, const char *name, char path[EXAMPLE_PATH_MAX])
 {
     int size = snprintf(path, EXAMPLE_PATH_MAX, "%s/%s", directory, name);
     return size > 0 && size < EXAMPLE_PATH_MAX && access(path, R_OK) == 0;
@@ -20,12 +20,12 @@ bool path_beside_program(const char *name, char path[EXAMPLE_PATH_MAX])
     char *slash = strrchr(directory, '/');
     if (!slash) return false;
     *slash = 0;
-    return is_there(directory, name, path);
+    return is_readable(directory, name, path);
 }
 
 bool example_find(const char *name, char path[EXAMPLE_PATH_MAX])
 {
     char directory[EXAMPLE_PATH_MAX];
-    if (is_there("examples", name, path)) return true;
-    return path_beside_program("../examples", directory) && is_there(directory, name, path);
+    if (is_readable("examples", name, path)) return true;
+    return path_beside_program("../examples", directory) && is_readable(directory, name, path);
 }

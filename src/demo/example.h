@@ -1,4 +1,5 @@
-/* Files that come with synod. */
+/* Locates the files that the demo needs: the examples and the server program. These functions have
+ * no state and may be called from any thread. */
 #ifndef SYNOD_DEMO_EXAMPLE_H
 #define SYNOD_DEMO_EXAMPLE_H
 
@@ -7,8 +8,8 @@
 
 #define EXAMPLE_PATH_MAX (PATH_MAX + 128)
 
-/* The file examples/NAME: in the source tree, seen from where we are or from the program in
- * build/src/cli, or where it was installed. False: it is in neither. */
+/* Writes the path of examples/`name` to `path`. Searches the working directory first, and then the
+ * parent of this program's directory. Returns false if the file is in neither place. */
 bool example_find(const char *name, char path[EXAMPLE_PATH_MAX]);
 
 /* Writes the path of `name`, relative to the directory of this program, to `path`. Returns false if

@@ -1,4 +1,5 @@
-/* One pass over all records: windows of requests on many connections, one poll loop. */
+/* The loader's poll loop, which keeps a window of pipelined requests in flight on each
+ * connection. */
 #include "demo/loader.h"
 
 #include "base/assert.h"
@@ -9,21 +10,20 @@
 #include <poll.h>
 #include <stdio.h>
 
-#define WINDOW     64 /* requests under way on a connection */
+#define WINDOW     64 /* maximum requests in flight per connection */
 #define CONNECT_MS 500
-#define SILENT_MS                                                                                  \
-    5000 /* a connection that owes answers and says nothing for so long is given up                \
-          */
-#define STUCK_MS        60000 /* no record done for so long: the pass fails */
+#define REPLY_TIMEOUT_MS                                                                           \
+    5000 /* a connection with requests in flight is closed after this long without data */
+#define STUCK_MS        60000 /* the pass fails if no record completes for this long */
 #define RETRY_MS        20
 #define CONNECTIONS_MAX (LOADER_ADDRESSES_MAX * 4)
 
 struct conn {
-    struct client *client; /* NULL: not connected */
+    struct client *client; /* NULL while disconnected */
     unsigned address;
-    uint32_t sent[WINDOW]; /* ring: records whose replies are owed, oldest at `first` */
+    uint32_t sent[WINDOW]; /* ring buffer of the records in flight; the oldest is at `first` */
     unsigned first, count;
-    uint64_t heard_ms, connect_at_ms;
+    uint64_t received_ms, connect_at_ms;
 };
 
 struct pass {
@@ -32,10 +32,10 @@ struct pass {
     struct loader_result *result;
     struct conn conn[CONNECTIONS_MAX];
     unsigned conns;
-    size_t next;     /* first record never sent */
-    uint32_t *again; /* records to send again; a stack */
-    size_t again_count;
-    uint64_t again_at_ms, progress_ms;
+    size_t next;     /* index of the first record that was never sent */
+    uint32_t *retry; /* stack of records to resend */
+    size_t retry_count;
+    uint64_t retry_at_ms, progress_ms;
     bool failed;
 };
 
@@ -45,29 +45,29 @@ static void request_append(struct pass *p, struct client *c, const struct packag
 {
     char key[600];
     struct package_field field[PACKAGE_FIELDS_MAX];
-    struct bytes word[2 + 2 * PACKAGE_FIELDS_MAX];
-    size_t words = 2;
+    struct bytes argv[2 + 2 * PACKAGE_FIELDS_MAX];
+    size_t argc = 2;
     int size = snprintf(key, sizeof key, "pkg:%.*s", (int)package->name.size,
                         (const char *)package->name.data);
-    word[0] = p->kind == LOADER_LOAD    ? BYTES("HSET")
+    argv[0] = p->kind == LOADER_LOAD    ? BYTES("HSET")
               : p->kind == LOADER_CLEAR ? BYTES("UNLINK")
                                         : BYTES("HGETALL");
-    word[1] = bytes_of(key, (size_t)size);
+    argv[1] = bytes_of(key, (size_t)size);
 
     if (p->kind == LOADER_LOAD) {
         size_t fields = package_fields(package->record, field);
         for (size_t i = 0; i < fields; i++)
-            word[words++] = field[i].name, word[words++] = field[i].value;
+            argv[argc++] = field[i].name, argv[argc++] = field[i].value;
         p->result->bytes += package->record.size;
     }
-    client_append(c, words, word);
+    client_append(c, argc, argv);
 }
 
-/* Takes the next record to send; false if there is none for now. */
+/* Selects the next record to send, preferring retries. Returns false if none is ready. */
 static bool work_take(struct pass *p, uint64_t now, uint32_t *record)
 {
-    if (p->again_count && now >= p->again_at_ms) {
-        *record = p->again[--p->again_count];
+    if (p->retry_count && now >= p->retry_at_ms) {
+        *record = p->retry[--p->retry_count];
         return true;
     }
     if (p->next >= p->l->packages->count) return false;
@@ -75,23 +75,22 @@ static bool work_take(struct pass *p, uint64_t now, uint32_t *record)
     return true;
 }
 
-static void work_return(struct pass *p, uint32_t record)
+static void work_retry(struct pass *p, uint32_t record)
 {
-    ASSERT(p->again_count < p->l->packages->count);
-    p->again[p->again_count++] = record;
+    ASSERT(p->retry_count < p->l->packages->count);
+    p->retry[p->retry_count++] = record;
     p->result->retried++;
 }
 
 /* ---- replies ---- */
 
-/* Errors that say: not now, or nobody knows. Anything else is a mistake that sending again would
- * not mend. */
-static bool error_may_pass(const struct client_reply *r)
+/* Returns true for errors after which a retry can succeed. */
+static bool error_is_transient(const struct client_reply *r)
 {
-    static const char *const word[] = {"UNKNOWN", "TRYAGAIN",   "CLUSTERDOWN", "LOADING",
-                                       "BUSY",    "MASTERDOWN", "TIMEOUT"};
-    for (size_t i = 0; i < sizeof word / sizeof *word; i++)
-        if (client_reply_failed(r, word[i])) return true;
+    static const char *const prefix[] = {"UNKNOWN", "TRYAGAIN",   "CLUSTERDOWN", "LOADING",
+                                         "BUSY",    "MASTERDOWN", "TIMEOUT"};
+    for (size_t i = 0; i < sizeof prefix / sizeof *prefix; i++)
+        if (client_reply_failed(r, prefix[i])) return true;
     return false;
 }
 
@@ -125,18 +124,17 @@ static void reply_take(struct pass *p, struct conn *c, const struct client_reply
     if (r->type == CLIENT_ERROR) {
         snprintf(p->result->example, sizeof p->result->example, "%.*s", (int)r->text.size,
                  (const char *)r->text.data);
-        if (error_may_pass(r)) {
-            p->again_at_ms = clock_ms() + RETRY_MS;
-            work_return(p, record);
+        if (error_is_transient(r)) {
+            p->retry_at_ms = clock_ms() + RETRY_MS;
+            work_retry(p, record);
         } else {
             p->failed = true;
         }
         return;
     }
-    enum client_type wanted = p->kind == LOADER_VERIFY ? CLIENT_ARRAY : CLIENT_INTEGER;
-    if (r->type != wanted) {
-        snprintf(p->result->example, sizeof p->result->example,
-                 "a reply of another type than expected");
+    enum client_type expected = p->kind == LOADER_VERIFY ? CLIENT_ARRAY : CLIENT_INTEGER;
+    if (r->type != expected) {
+        snprintf(p->result->example, sizeof p->result->example, "the reply has an unexpected type");
         p->failed = true;
         return;
     }
@@ -152,8 +150,8 @@ static void conn_drop(struct pass *p, struct conn *c, uint64_t now)
     client_free(c->client);
     c->client = NULL;
     for (; c->count; c->count--, c->first = (c->first + 1) % WINDOW)
-        work_return(p, c->sent[c->first]);
-    c->address = (c->address + 1) % p->l->addresses; /* another node may do better */
+        work_retry(p, c->sent[c->first]);
+    c->address = (c->address + 1) % p->l->addresses; /* reconnect to the next node */
     c->connect_at_ms = now + RETRY_MS;
 }
 
@@ -167,15 +165,15 @@ static void conn_connect(struct pass *p, struct conn *c, uint64_t now)
         c->address = (c->address + 1) % p->l->addresses;
         c->connect_at_ms = now + RETRY_MS;
     }
-    c->heard_ms = now;
+    c->received_ms = now;
 }
 
-/* Refills the window once half of it is free, so that requests travel in batches. */
+/* Refills the window once half of it is free, so that requests are sent in batches. */
 static void conn_send(struct pass *p, struct conn *c, uint64_t now)
 {
     uint32_t record;
     if (c->count > WINDOW / 2) return;
-    if (c->count == 0) c->heard_ms = now;
+    if (c->count == 0) c->received_ms = now;
     while (c->count < WINDOW && work_take(p, now, &record)) {
         request_append(p, c->client, &p->l->packages->list[record]);
         c->sent[(c->first + c->count++) % WINDOW] = record;
@@ -187,14 +185,14 @@ static void conn_receive(struct pass *p, struct conn *c, uint64_t now)
 {
     const struct client_reply *r;
     int got = client_receive(c->client, 0);
-    if (got > 0) c->heard_ms = now;
+    if (got > 0) c->received_ms = now;
     int parsed = 0;
     while (!p->failed && c->count && (parsed = client_next(c->client, &r)) > 0) reply_take(p, c, r);
-    bool silent = c->count && now - c->heard_ms > SILENT_MS;
-    if (got < 0 || parsed < 0 || silent) conn_drop(p, c, now);
+    bool timed_out = c->count && now - c->received_ms > REPLY_TIMEOUT_MS;
+    if (got < 0 || parsed < 0 || timed_out) conn_drop(p, c, now);
 }
 
-static void pass_turn(struct pass *p)
+static void pass_poll(struct pass *p)
 {
     struct pollfd fd[CONNECTIONS_MAX];
     uint64_t now = clock_ms();
@@ -219,27 +217,27 @@ bool loader_run(const struct loader *l, enum loader_pass kind, struct loader_res
     uint64_t start = clock_ns();
     *out = (struct loader_result){0};
     *p = (struct pass){.l = l, .kind = kind, .result = out, .conns = l->addresses * l->connections};
-    p->again = mem_alloc((l->packages->count + 1) * sizeof *p->again);
+    p->retry = mem_alloc((l->packages->count + 1) * sizeof *p->retry);
     p->progress_ms = clock_ms();
     for (unsigned i = 0; i < p->conns; i++) p->conn[i].address = i % l->addresses;
 
     bool stopped = false, stuck = false;
     while (out->done < l->packages->count && !p->failed && !stopped && !stuck) {
-        pass_turn(p);
+        pass_poll(p);
         out->seconds = (double)(clock_ns() - start) / 1e9;
-        stopped = l->turn && !l->turn(l->ctx, out);
+        stopped = l->on_progress && !l->on_progress(l->ctx, out);
         stuck = clock_ms() - p->progress_ms > STUCK_MS;
     }
     if (p->failed)
-        snprintf(error, error_size, "a request was refused: %s", out->example);
+        snprintf(error, error_size, "the server rejected a request: %s", out->example);
     else if (stopped)
         snprintf(error, error_size, "stopped");
     else if (stuck)
-        snprintf(error, error_size, "nothing was answered for %d s; last seen: %s", STUCK_MS / 1000,
-                 out->example);
+        snprintf(error, error_size, "no request completed for %d s; last error: %s",
+                 STUCK_MS / 1000, out->example);
 
     for (unsigned i = 0; i < p->conns; i++) client_free(p->conn[i].client);
-    mem_free(p->again);
+    mem_free(p->retry);
     mem_free(p);
     return out->done == l->packages->count && !stopped;
 }

@@ -1,4 +1,4 @@
-/* The package index as records. */
+/* Reads and parses the package index. */
 #include "demo/packages.h"
 
 #include "base/hash.h"
@@ -13,7 +13,8 @@
 #define TEXT_BYTES_MAX (1u << 30)
 #define SAMPLE         "data/packages.sample"
 
-/* The line at *at, with its newline; false at the end of the text. */
+/* Reads the line at offset *at, including its newline, and advances *at. Returns false at the end
+ * of the text. */
 static bool line_next(struct bytes text, size_t *at, struct bytes *line)
 {
     if (*at >= text.size) return false;
@@ -29,8 +30,8 @@ static bool is_blank(uint8_t c)
     return c == ' ' || c == '\t';
 }
 
-/* One field with the lines that go on with it, from *at. False at the end. A line that is no field
- * comes out with no name. */
+/* Reads the field at offset *at, including its continuation lines. Returns false at the end of the
+ * record. A malformed line yields a field with an empty name. */
 static bool field_next(struct bytes record, size_t *at, struct package_field *out)
 {
     struct bytes line, more;
@@ -71,7 +72,7 @@ uint64_t package_field_digest(struct bytes name, struct bytes value)
     return hash_mix(hash64(value, hash64(name, 1)));
 }
 
-/* The name of a record, or an empty one. */
+/* Returns the record's Package field, or an empty value if it has none. */
 static struct bytes record_name(struct bytes record)
 {
     size_t at = 0;
@@ -81,7 +82,8 @@ static struct bytes record_name(struct bytes record)
     return (struct bytes){0};
 }
 
-/* The paragraph at *at without the blank lines around it; false at the end. */
+/* Reads the paragraph at offset *at, without the surrounding blank lines. Returns false at the end
+ * of the text. */
 static bool record_next(struct bytes text, size_t *at, struct bytes *record)
 {
     struct bytes line;
@@ -101,7 +103,7 @@ static bool record_next(struct bytes text, size_t *at, struct bytes *record)
 
 void packages_index(struct packages *p)
 {
-    struct map known = {0}; /* hash of a name -> its index + 1 */
+    struct map known = {0}; /* maps the hash of a package name to its index + 1 */
     size_t at = 0, capacity = 0;
     struct bytes record;
     while (record_next(buf_bytes(&p->text), &at, &record)) {
@@ -129,7 +131,7 @@ void packages_deinit(struct packages *p)
     *p = (struct packages){0};
 }
 
-/* Appends all of a stream to text. */
+/* Appends the stream's contents to p->text, up to about TEXT_BYTES_MAX. */
 static bool stream_read(struct packages *p, FILE *in)
 {
     enum { STEP = 1 << 20 };
@@ -174,15 +176,18 @@ bool packages_read(struct packages *p, const char *file, const char **source, ch
     if (file) {
         *source = file;
         if (file_read(p, file)) return true;
-        snprintf(error, error_size, "%s holds no package records: %s", file,
-                 errno ? strerror(errno) : "wrong format");
+        snprintf(error, error_size, "cannot read package records from %s: %s", file,
+                 errno ? strerror(errno)
+                       : "the file is not in the format of `apt-cache dumpavail`");
     } else {
         *source = "apt-cache dumpavail";
         if (apt_read(p)) return true;
         packages_deinit(p);
-        *source = "the sample that comes with synod, for apt-cache knows nothing here";
+        *source = "the bundled sample";
         if (sample_read(p)) return true;
-        snprintf(error, error_size, "neither apt-cache nor examples/%s has any package records",
+        snprintf(error, error_size,
+                 "found no package records in apt-cache or examples/%s; run `apt-get update` or "
+                 "use --file",
                  SAMPLE);
     }
     packages_deinit(p);

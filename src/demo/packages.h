@@ -1,15 +1,15 @@
-/* The package index that every Debian machine has, as records to load: `apt-cache dumpavail`, or a
- * file of that format.
+/* Parses Debian's package index, which is the demo's data set. The input is the output of
+ * `apt-cache dumpavail`, or a file in that format.
  *
- * A record is a paragraph of "Name: value" lines; lines that begin with a blank go on with the
- * value before them and are kept as they are, newlines included. Of several records for one package
- * the last is kept. All bytes are kept as they come. */
+ * A record is a paragraph of "Name: value" lines. A line that starts with a space or tab continues
+ * the previous value and is kept verbatim, including its newline. If a package has several records,
+ * the last one is used. The module has no global state and no locking. */
 #ifndef SYNOD_DEMO_PACKAGES_H
 #define SYNOD_DEMO_PACKAGES_H
 
 #include "base/buf.h"
 
-#define PACKAGE_FIELDS_MAX 64 /* more are left out */
+#define PACKAGE_FIELDS_MAX 64 /* further fields of a record are ignored */
 
 struct package {
     struct bytes name;
@@ -17,7 +17,7 @@ struct package {
 };
 
 struct packages {
-    struct buf text; /* owns every byte */
+    struct buf text; /* the input; all names and records point into it */
     struct package *list;
     size_t count;
 };
@@ -26,20 +26,22 @@ struct package_field {
     struct bytes name, value;
 };
 
-/* Reads `file`; NULL: asks apt-cache, and where there is none or it knows nothing, takes the sample
- * that comes with synod. *source is set to a word about where they are from. False, with a line in
- * error[error_size], if there is not one record. */
+/* Reads and indexes the records in `file`. If `file` is NULL, uses apt-cache, or the bundled sample
+ * if apt-cache has no records. Sets *source to a borrowed description of the input. Returns false,
+ * with a one-line reason in `error`, if there are no records. On success, the caller frees *p with
+ * packages_deinit. */
 bool packages_read(struct packages *p, const char *file, const char **source, char *error,
                    size_t error_size);
-/* Makes the list from p->text, which the caller filled. */
+/* Builds p->list from p->text, which the caller has filled. */
 void packages_index(struct packages *p);
 void packages_deinit(struct packages *p);
 
-/* The fields of a record, a later one of the same name over an earlier; they point into it. Returns
- * their number. */
+/* Splits `record` into fields and returns their number. The fields point into `record`. If a name
+ * occurs twice, the later value is used. */
 size_t package_fields(struct bytes record, struct package_field out[PACKAGE_FIELDS_MAX]);
 
-/* A sum over fields that does not depend on their order: add up package_field_digest of each. */
+/* Hashes one field. The sum of these hashes is a checksum of a record that does not depend on the
+ * order of its fields. */
 uint64_t package_field_digest(struct bytes name, struct bytes value);
 
 #endif

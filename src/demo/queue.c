@@ -1,106 +1,113 @@
-/* synod demo: workers wait for jobs and the leader of their queue is killed; then all nodes are
- * restarted while jobs pass. Sidekiq's workers, where it is installed, and plain ones. */
+/* Demo step: kills the leader of a job queue while workers are blocked on it, and then restarts all
+ * nodes in turn while jobs are processed. The workers are threads of the demo, and also Sidekiq's
+ * if it is installed. */
 #include "cli/clock.h"
 #include "demo/demo.h"
 #include "demo/example.h"
 #include "ring/slot.h"
 
 #include <pthread.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
 
 #define WORKERS 4
-#define QUEUE   "{queue:default}jobs" /* beside one of Sidekiq's */
+/* the hash tag puts it in the slot of Sidekiq's default queue */
+#define QUEUE "{queue:default}jobs"
 
-struct crew {
+struct workload {
     const struct cluster *cluster;
-    atomic_uint hired, given, errors;
-    atomic_bool giving, working;
+    atomic_uint workers_started, enqueued, errors;
+    atomic_bool producing, working;
 };
 
-struct hand {
-    struct crew *crew;
+struct queue_client {
+    struct workload *workload;
     unsigned node;
     struct client *client;
 };
 
-/* NULL: the connection has ended; the next one is to the next node. */
-static const struct client_reply *ask(struct hand *h, size_t count, const char *const *word)
+/* Sends a command and waits for its reply. Returns NULL if the connection fails; the next call then
+ * connects to the next node. */
+static const struct client_reply *queue_call(struct queue_client *h, size_t count,
+                                             const char *const *argv)
 {
     char address[OPTION_ADDRESS_MAX], error[256];
     struct bytes v[8];
     if (!h->client) {
-        h->node = h->node % h->crew->cluster->nodes + 1;
-        cluster_address(h->crew->cluster, h->node, address);
+        h->node = h->node % h->workload->cluster->nodes + 1;
+        cluster_address(h->workload->cluster, h->node, address);
         h->client = client_connect(address, 3 * DEMO_CALL_MS, error, sizeof error);
     }
     if (!h->client) return sleep_ms(5), NULL;
-    for (size_t i = 0; i < count; i++) v[i] = bytes_str(word[i]);
+    for (size_t i = 0; i < count; i++) v[i] = bytes_str(argv[i]);
     client_append(h->client, count, v);
     const struct client_reply *r = client_wait(h->client);
     if (!r) client_free(h->client), h->client = NULL;
-    if (r && r->type == CLIENT_ERROR && !h->crew->errors++) (void)demo_refused(h->client, r);
+    if (r && r->type == CLIENT_ERROR && !h->workload->errors++)
+        (void)demo_unexpected_reply(h->client, r);
     return r;
 }
 
-/* A job is always in one list or another, so none is lost with a connection. */
+/* Worker thread. BLMOVE keeps each job in a list until it is counted, so a lost connection loses no
+ * job. */
 static void *work(void *ctx)
 {
     static const char finish[] = "for _, job in ipairs(redis.call('lpop', KEYS[1], 100) or {}) do "
                                  "redis.call('zincrby', KEYS[2], 1, job) end";
-    struct crew *crew = ctx;
-    struct hand h = {crew, crew->hired++};
-    char mine[32];
-    snprintf(mine, sizeof mine, "jobs:taken:%u", h.node);
-    while (crew->working) {
-        (void)ask(&h, 6, (const char *[]){"BLMOVE", QUEUE, mine, "RIGHT", "LEFT", "1"});
-        (void)ask(&h, 5, (const char *[]){"EVAL", finish, "2", mine, "jobs:done"});
+    struct workload *workload = ctx;
+    struct queue_client h = {workload, workload->workers_started++};
+    char taken_key[32];
+    snprintf(taken_key, sizeof taken_key, "jobs:taken:%u", h.node);
+    while (workload->working) {
+        (void)queue_call(&h, 6, (const char *[]){"BLMOVE", QUEUE, taken_key, "RIGHT", "LEFT", "1"});
+        (void)queue_call(&h, 5, (const char *[]){"EVAL", finish, "2", taken_key, "jobs:done"});
     }
     client_free(h.client);
     return NULL;
 }
 
-/* What a node that stops has not answered it has not done. */
-static void *give(void *ctx)
+/* Producer thread. It resends a job that got no reply, which is safe because a node that shuts down
+ * cleanly replies to every command that it has executed. */
+static void *produce(void *ctx)
 {
-    struct hand h = {ctx};
+    struct queue_client h = {ctx};
     char job[16];
-    for (; h.crew->giving; sleep_ms(2)) {
-        snprintf(job, sizeof job, "%u", (unsigned)h.crew->given);
-        h.crew->given += ask(&h, 3, (const char *[]){"LPUSH", QUEUE, job}) != NULL;
+    for (; h.workload->producing; sleep_ms(2)) {
+        snprintf(job, sizeof job, "%u", (unsigned)h.workload->enqueued);
+        h.workload->enqueued += queue_call(&h, 3, (const char *[]){"LPUSH", QUEUE, job}) != NULL;
     }
     client_free(h.client);
     return NULL;
 }
 
-/* 0: not known. */
+/* Returns the number of the node that leads the queue's group, or 0 if it is unknown. */
 static unsigned leader_of_queue(struct demo *d)
 {
-    struct overview o = {0};
+    struct cluster_status o = {0};
     char error[256];
     unsigned leader = 0, slot = slot_of(BYTES(QUEUE));
     struct client *c = demo_connect_any(d);
-    if (c && overview_ask(&o, c, error, sizeof error))
-        for (const struct overview_group *g = o.group; g < o.group + o.group_count; g++)
+    if (c && status_fetch(&o, c, error, sizeof error))
+        for (const struct status_group *g = o.group; g < o.group + o.group_count; g++)
             if (g->slots[0][0] <= slot && slot <= g->slots[0][1])
-                leader = demo_number(d, &o, g->leader);
-    overview_free(&o);
+                leader = demo_node_number(d, &o, g->leader);
+    status_free(&o);
     client_free(c);
     return leader;
 }
 
-/* Its workers wait at that node. NULL: it is not installed. */
+/* Starts the Sidekiq example against `node` and waits until its workers are ready. Returns its
+ * output stream, or NULL if Sidekiq is not installed or did not start. */
 static FILE *sidekiq_start(struct demo *d, unsigned node)
 {
     char path[EXAMPLE_PATH_MAX], command[sizeof path + 80], line[32];
     if (!example_find("sidekiq/jobs.rb", path) || strchr(path, '\'')) return NULL;
     snprintf(command, sizeof command, "command -v sidekiq >/dev/null && ruby '%s' %u 500 0", path,
              d->cluster.port + node - 1);
-    FILE *it = popen(command, "re");
-    while (it && fgets(line, sizeof line, it))
-        if (strcmp(line, "ready\n") == 0) return it;
-    if (it) (void)pclose(it);
+    FILE *output = popen(command, "re");
+    while (output && fgets(line, sizeof line, output))
+        if (strcmp(line, "ready\n") == 0) return output;
+    if (output) (void)pclose(output);
     return NULL;
 }
 
@@ -108,51 +115,58 @@ static bool kill_leader(struct demo *d)
 {
     char line[200];
     unsigned leader = leader_of_queue(d);
-    if (!leader) return cli_fail("the queue's group has no leader"), false;
+    if (!leader) return cli_fail("the queue's group has no leader; check `synod status`"), false;
     FILE *sidekiq = sidekiq_start(d, cluster_running(&d->cluster, leader));
-    demo_say(d, "\n%d plain workers%s wait for jobs. Node %u leads their queue: kill -9.", WORKERS,
-             sidekiq ? " and 10 of Sidekiq" : "", leader);
-    bool good = cluster_signal(&d->cluster, leader, SIGKILL) == EXIT_DONE;
+    demo_print(d, "While %d workers%s waited for jobs, killed the queue's leader, node %u.",
+               WORKERS, sidekiq ? " and 10 Sidekiq threads" : "", leader);
+    bool good = demo_kill(d, leader);
     while (sidekiq && fgets(line, sizeof line, sidekiq))
-        demo_say(d, "  Sidekiq, unmodified: %.*s", (int)strcspn(line, "\n"), line);
+        demo_print(d, "Unmodified Sidekiq: %.*s.", (int)strcspn(line, "\n"), line);
     if (sidekiq && pclose(sidekiq) != 0) good = false;
     return good && cluster_start(&d->cluster, leader) == EXIT_DONE;
 }
 
-static bool restart_all(struct demo *d, struct crew *crew, struct hand *h)
+static bool restart_all(struct demo *d, struct workload *workload, struct queue_client *h)
 {
-    pthread_t giver;
-    int64_t once = -1;
-    demo_say(
-        d,
-        "  It is back. Jobs come, and all nodes are restarted one by one (synod cluster restart):");
-    if (pthread_create(&giver, NULL, give, crew) != 0)
-        return cli_fail("cannot start a thread"), false;
+    pthread_t producer;
+    int64_t done_once = -1;
+    demo_print(d,
+               "Restarted that node. Now restarting all nodes, one at a time, while jobs arrive.");
+    if (pthread_create(&producer, NULL, produce, workload) != 0)
+        return cli_fail("cannot start the producer thread; check the process limit (ulimit -u)"),
+               false;
     bool good = cluster_restart(&d->cluster) == EXIT_DONE;
-    crew->giving = false;
-    pthread_join(giver, NULL);
-    for (uint64_t end = clock_ms() + 30000; good && once != crew->given && clock_ms() < end;
-         sleep_ms(20)) {
-        const struct client_reply *r = ask(h, 4, (const char *[]){"ZCOUNT", "jobs:done", "1", "1"});
-        if (r) once = r->integer;
+    workload->producing = false;
+    pthread_join(producer, NULL);
+    for (uint64_t end = clock_ms() + 30000;
+         good && done_once != workload->enqueued && clock_ms() < end; sleep_ms(20)) {
+        const struct client_reply *r =
+            queue_call(h, 4, (const char *[]){"ZCOUNT", "jobs:done", "1", "1"});
+        if (r) done_once = r->integer;
     }
     if (!good) return false;
-    demo_say(d, "  %u jobs given, %lld done exactly once, %u errors", (unsigned)crew->given,
-             (long long)once, (unsigned)crew->errors);
-    return (once == crew->given && !crew->errors) || (cli_fail("that is not as promised"), false);
+    demo_print(d, "Enqueued %u jobs; %lld ran exactly once, with %u errors.",
+               (unsigned)workload->enqueued, (long long)done_once, (unsigned)workload->errors);
+    return (done_once == workload->enqueued && !workload->errors) ||
+           (cli_fail("jobs were lost, repeated or rejected during the rolling restart; keep the "
+                     "data directories and report this bug"),
+            false);
 }
 
 bool demo_queue(struct demo *d)
 {
-    struct crew crew = {&d->cluster, .giving = true, .working = true};
-    struct hand h = {&crew, cluster_running(&d->cluster, 0) - 1};
+    struct workload workload = {&d->cluster, .producing = true, .working = true};
+    struct queue_client h = {&workload, cluster_running(&d->cluster, 0) - 1};
     pthread_t worker[WORKERS];
-    int hired = 0;
-    (void)ask(&h, 3, (const char *[]){"DEL", QUEUE, "jobs:done"});
-    while (hired < WORKERS && pthread_create(&worker[hired], NULL, work, &crew) == 0) hired++;
-    bool good = kill_leader(d) && restart_all(d, &crew, &h);
-    crew.working = false;
-    while (hired) pthread_join(worker[--hired], NULL);
+    int workers_started = 0;
+    demo_step(d, DEMO_QUEUE);
+    (void)queue_call(&h, 3, (const char *[]){"DEL", QUEUE, "jobs:done"});
+    while (workers_started < WORKERS &&
+           pthread_create(&worker[workers_started], NULL, work, &workload) == 0)
+        workers_started++;
+    bool good = kill_leader(d) && restart_all(d, &workload, &h);
+    workload.working = false;
+    while (workers_started) pthread_join(worker[--workers_started], NULL);
     client_free(h.client);
     return good;
 }

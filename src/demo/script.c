@@ -1,5 +1,5 @@
-/* synod demo: a script of one line that moves something between keys of many groups, all or
- * nothing. */
+/* Demo step: a one-line Lua script atomically moves an item from each of 20 shelves, which are keys
+ * in many groups, into a cart. The same script with an error at its end must change nothing. */
 #include "cli/client.h"
 #include "cli/clock.h"
 #include "demo/demo.h"
@@ -9,14 +9,14 @@
 #include <string.h>
 
 #define SHELVES      20
-#define EACH         10
-#define GROUPS_SHOWN (SHELVES + 1) /* no more keys, so no more groups */
+#define GROUPS_SHOWN (SHELVES + 1) /* one group per key at most */
 
-#define SCRIPT       "for i = 1, 20 do redis.call('DECR', 'shelf:' .. i) redis.call('INCR', 'cart') end "
-#define SCRIPT_MOVES SCRIPT "return redis.call('GET', 'cart')"
-#define SCRIPT_FAILS SCRIPT "error('out of bags')"
+#define SCRIPT       "for i = 1, 20 do redis.call('DECR', 'shelf:' .. i) redis.call('INCR', 'cart') end"
+#define SCRIPT_MOVES SCRIPT " return redis.call('GET', 'cart')"
+#define SCRIPT_FAILS SCRIPT " error('out of bags')"
 
-/* MSET or MGET of all shelves and of the cart. */
+/* Sends one command over the cart and all shelves: an MSET to the initial values if `set`,
+ * otherwise an MGET. */
 static const struct client_reply *call_all(struct client *c, bool set)
 {
     char name[SHELVES][16];
@@ -45,7 +45,8 @@ static int by_number(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-/* "0, 3, 4" of the lines "group 3: slots ..." of a trace. Returns how many. */
+/* Writes the sorted ids of the groups in a TRACE reply to `out`, as in "0, 3, 4". Returns their
+ * number. */
 static size_t groups_of(const struct client_reply *trace, char *out, size_t size)
 {
     uint64_t group[GROUPS_SHOWN];
@@ -66,44 +67,50 @@ static size_t groups_of(const struct client_reply *trace, char *out, size_t size
     return count;
 }
 
-static bool run_it(struct demo *d, struct client *c)
+static bool run_script(struct demo *d, struct client *c)
 {
     char groups[200];
     uint64_t began = clock_ns();
     const struct client_reply *r = eval(c, true, SCRIPT_MOVES);
-    if (!r || r->type != CLIENT_ARRAY || r->count == 0) return demo_refused(c, r);
+    if (!r || r->type != CLIENT_ARRAY || r->count == 0) return demo_unexpected_reply(c, r);
     size_t count = groups_of(r, groups, sizeof groups);
-    const struct client_reply *answer = &r->items[r->count - 1];
-    if (!bytes_equal(answer->text, BYTES("20"))) return demo_refused(c, answer);
-    demo_say(d, "  answer: %.*s, after %.0f ms; one transaction over %zu groups: %s",
-             (int)answer->text.size, (const char *)answer->text.data,
-             (double)(clock_ns() - began) / 1e6, count, groups);
+    const struct client_reply *result = &r->items[r->count - 1];
+    if (!bytes_equal(result->text, BYTES("20"))) return demo_unexpected_reply(c, result);
+    demo_print(d, "It committed across %zu groups in %.0f ms.", count,
+               (double)(clock_ns() - began) / 1e6);
+    if (d->verbose) demo_print(d, "The groups were %s.", groups);
     return true;
 }
 
-static bool fail_it(struct demo *d, struct client *c)
+static bool run_failing_script(struct demo *d, struct client *c)
 {
     const struct client_reply *r = eval(c, false, SCRIPT_FAILS);
     if (!r || r->type != CLIENT_ERROR) {
-        cli_fail("a script that fails was not answered with an error");
+        cli_fail("a script that raises an error did not get an error reply; see the node logs in "
+                 "the cluster directory");
         return false;
     }
-    demo_say(d, "  the same with %s at its end: %.*s", "error('out of bags')", (int)r->text.size,
-             (const char *)r->text.data);
+    if (d->verbose)
+        demo_print(d, "With an error at its end, it replies: %.*s", (int)r->text.size,
+                   (const char *)r->text.data);
     return true;
 }
 
-/* One of each shelf is in the cart: nothing of the run that failed is there. */
-static bool look(struct demo *d, struct client *c)
+/* Checks that the cart has one item from each shelf, which proves that the failed script wrote
+ * nothing. */
+static bool check_unchanged(struct demo *d, struct client *c)
 {
     const struct client_reply *r = call_all(c, false);
-    if (!r || r->type != CLIENT_ARRAY || r->count != SHELVES + 1) return demo_refused(c, r);
+    if (!r || r->type != CLIENT_ARRAY || r->count != SHELVES + 1)
+        return demo_unexpected_reply(c, r);
     bool right = bytes_equal(r->items[0].text, BYTES("20"));
     for (int i = 1; i <= SHELVES; i++) right &= bytes_equal(r->items[i].text, BYTES("9"));
     if (right)
-        demo_say(d, "  then there are 20 in the cart and 9 on each shelf: it left nothing behind");
+        demo_print(d,
+                   "A second run raised an error at its end, and all its writes were rolled back.");
     else
-        cli_fail("a script that failed has left something behind");
+        cli_fail("a failed script changed keys; this is a bug in synod, so keep the data "
+                 "directories and report it");
     return right;
 }
 
@@ -111,14 +118,12 @@ bool demo_script(struct demo *d)
 {
     struct client *c = demo_connect_any(d);
     if (!c) return false;
-    demo_say(
-        d,
-        "\nOne line of Lua over keys of many groups: %d shelves hold %d each, one of each goes "
-        "into the cart.\n  EVAL \"%s\" 0",
-        SHELVES, EACH, SCRIPT_MOVES);
+    demo_step(d, DEMO_SCRIPT);
+    demo_print(d, "The script moves one item from each of %d shelves into a cart:\n    %s", SHELVES,
+               SCRIPT);
     const struct client_reply *r = call_all(c, true);
-    bool good = client_reply_is(r, CLIENT_STATUS, "OK") || demo_refused(c, r);
-    good = good && run_it(d, c) && fail_it(d, c) && look(d, c);
+    bool good = client_reply_is(r, CLIENT_STATUS, "OK") || demo_unexpected_reply(c, r);
+    good = good && run_script(d, c) && run_failing_script(d, c) && check_unchanged(d, c);
     client_free(c);
     return good;
 }

@@ -1,11 +1,13 @@
-/* A client that keeps writing in the background, and remembers what was acknowledged.
+/* A background client that writes at a steady rate and records which writes were acknowledged. The
+ * fixed rate shows the latency that an application would see, rather than the machine's peak
+ * throughput.
  *
- * Each record is a key of its own, "w:RUN:N", written once; one whose fate is not known (its
- * connection broke, or the reply says so) is sent again until it is acknowledged, which is right
- * because the value is the same. So at the end every acknowledged record must be there.
+ * Each record has its own key, "w:RUN:N", and a fixed value. A write with an unknown outcome is
+ * therefore safe to resend until it is acknowledged. Every acknowledged record must be readable at
+ * the end.
  *
- * It is one thread with a few connections, each to another node; it writes at a steady rate, so
- * that it shows what clients see and not how fast the machine is. */
+ * The writer runs one thread with connections to several nodes. One other thread may call the
+ * functions below. */
 #ifndef SYNOD_DEMO_WRITER_H
 #define SYNOD_DEMO_WRITER_H
 
@@ -17,24 +19,32 @@ struct writer;
 
 struct writer_report {
     size_t acked;
-    size_t again;        /* sent a second time, or more often */
-    uint32_t slowest_ms; /* write since the last report, from when it was due */
-    double rate;         /* acknowledged a second, since the last report */
-    bool failed;         /* a write was refused for good: `error` says why */
+    size_t retries; /* number of resent writes */
+    /* highest latency since the last writer_report, measured from the write's scheduled time */
+    uint32_t slowest_ms;
+    double rate; /* acknowledged writes per second since the last writer_report */
+    bool failed; /* a write got a permanent error, which is in `error` */
     char error[160];
 };
 
+/* Starts a writer that sends `per_second` writes per second once it has addresses. Free it with
+ * writer_free. */
 struct writer *writer_new(uint32_t per_second);
-/* Where it may write from now on. Addresses are copied. */
-void writer_addresses(struct writer *w, const char (*address)[OPTION_ADDRESS_MAX], unsigned count);
-void writer_look(struct writer *w, struct writer_report *out);
-void writer_report(struct writer *w, struct writer_report *out); /* and a new one begins */
-/* What is under way is given up; nothing is written after this. */
+/* Replaces the node addresses that new connections use. Copies at most WRITER_ADDRESSES_MAX of
+ * them. */
+void writer_set_addresses(struct writer *w, const char (*address)[OPTION_ADDRESS_MAX],
+                          unsigned count);
+/* Copies the current statistics to *out without resetting them. */
+void writer_peek(struct writer *w, struct writer_report *out);
+/* Copies the statistics to *out and starts a new interval for `rate` and `slowest_ms`. */
+void writer_report(struct writer *w, struct writer_report *out);
+/* Stops the thread and abandons the writes in flight. */
 void writer_stop(struct writer *w);
-void writer_free(struct writer *w); /* stops it; NULL is fine */
+void writer_free(struct writer *w); /* Stops and frees the writer. Accepts NULL. */
 
-/* After writer_stop: reads every acknowledged record back, through `address`. False if that could
- * not be done: a line is in error. */
+/* Reads every acknowledged record through `address` and counts those that are missing or different.
+ * Call it after writer_stop. Returns false, with a one-line reason in `error`, if the reads
+ * fail. */
 bool writer_verify(const struct writer *w, const char *address, size_t *missing, size_t *different,
                    char *error, size_t error_size);
 

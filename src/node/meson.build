@@ -1,4 +1,5 @@
-# The folders are layers. Each uses only those before it (docs/internals/architecture.md); tools/layers checks that.
+# The folders are layers. Each may use only those listed before it (docs/internals/architecture.md);
+# tools/layers checks that.
 node_sources = files(
   'wire/chunking.c', 'wire/identity.c', 'wire/peer_auth.c', 'wire/shared_buf.c', 'wire/wire.c',
   'core/memory_budget.c', 'core/clock.c', 'core/core.c', 'core/group_log.c', 'core/peer.c',
@@ -30,7 +31,7 @@ node_sources = files(
   'frontend/multi.c', 'frontend/idempotency.c', 'frontend/pubsub_bus.c', 'frontend/pubsub.c', 'frontend/restore.c',
   'frontend/script.c', 'frontend/execute.c', 'frontend/config.c', 'frontend/snapshot.c',
   'frontend/status.c', 'frontend/topics.c', 'frontend/tracking.c', 'frontend/tracking_command.c',
-  'frontend/command_stats.c',
+  'frontend/command_stats.c', 'frontend/info_fields.c', 'frontend/status_aliases.c',
   'node.c', 'loop.c')
 node_needs = [paxos_dep, ring_dep, shard_dep, redis_dep, script_dep, txn_dep, log_dep, worker_dep, jansson, crypto]
 node_lib = static_library('synod_node', node_sources, include_directories: inc, dependencies: node_needs)

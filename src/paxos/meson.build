@@ -3,15 +3,15 @@ paxos_sources = files('accept.c', 'catchup.c', 'config.c', 'election.c', 'lease.
 paxos = static_library('synod_paxos', paxos_sources, include_directories: inc, dependencies: base_dep)
 paxos_dep = declare_dependency(link_with: paxos, include_directories: inc, dependencies: base_dep)
 
-# The same library with mutants (base/mutant.h) compiled in, for the model checker, the simulator
-# and `make canary`.
+# A build with deliberate bugs that a global variable enables (base/mutant.h). Only the explorer,
+# the simulator and tools/canary use it.
 paxos_mutants = static_library('synod_paxos_mutants', paxos_sources, c_args: '-DSYNOD_MUTANTS',
   include_directories: inc, dependencies: base_dep, build_by_default: false)
 paxos_mutants_dep = declare_dependency(link_with: paxos_mutants, include_directories: inc, dependencies: base_dep,
   compile_args: '-DSYNOD_MUTANTS')
 
-# The consensus core for embedding in other programs: one archive that includes the required parts
-# of src/base, headers under include/synod, and a pkg-config file.
+# The embeddable Paxos library: one archive that includes the parts of base that it needs, headers
+# under include/synod, and a pkg-config file.
 synod_paxos = static_library('synod-paxos', paxos_sources, files('../base/base.c', '../base/buf.c'), include_directories: inc,
   install: true)
 synod_paxos_dep = declare_dependency(link_with: synod_paxos, include_directories: inc)

@@ -1,4 +1,5 @@
-# Key slots, the rows of the cluster map, and replica placement. This library does no I/O.
+# Hash slots, the cluster map and replica placement. This library does no I/O (tools/purity checks
+# that).
 ring_lib = static_library('synod_ring',
   files('slot.c', 'ring.c', 'codec.c', 'shares.c', 'placement.c', 'placement_balance.c', 'placement_leaders.c', 'placement_moves.c'),
   include_directories: inc, dependencies: [base_dep])

@@ -4,7 +4,7 @@
 const char *ring_node_state_name(uint8_t state)
 {
     static const char *const names[] = {"free", "joining", "serving", "draining",
-                                        "down", "gone",    "removed"};
+                                        "down", "dead",    "removed"};
     return state < sizeof names / sizeof *names ? names[state] : "?";
 }
 

@@ -1,4 +1,5 @@
-# The Lua 5.1 engine that runs scripts (EVAL) and functions (FCALL).
+# Lua scripts and functions. They run in one Lua 5.1 state and access data through views
+# (shard/view.h).
 script_lib = static_library('synod_script',
   'engine.c', 'cache.c', 'sandbox.c', 'safe_stdlib.c', 'api.c', 'key_discovery.c', 'convert.c', 'library.c', 'json.c', 'msgpack.c', 'struct.c', 'bit.c', 'match.c',
   include_directories: inc, dependencies: [base_dep, redis_dep, lua, libm])

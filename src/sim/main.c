@@ -345,5 +345,5 @@ static int simulate(int argc, char **argv)
 int main(int argc, char **argv)
 {
     int status = simulate(argc, argv);
-    return status == OPTIONS_HELPED ? EXIT_DONE : status;
+    return status == OPTIONS_HELP_SHOWN ? EXIT_DONE : status;
 }

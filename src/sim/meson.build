@@ -2,16 +2,16 @@
 world_lib = static_library('synod_world', files('world/world.c', 'world/net.c', 'world/disk.c'), include_directories: inc, dependencies: [base_dep])
 sim_world_dep = declare_dependency(link_with: world_lib, dependencies: [base_dep])
 
-# The checkers of recorded histories.
+# The history checkers.
 check_lib = static_library('synod_check_lib', files('checkers/check_linear.c', 'checkers/check_text.c', 'checkers/check_cycles.c', 'checkers/cycles_graph.c', 'checkers/bank_check.c', 'checkers/jobs_check.c'), include_directories: inc, dependencies: [base_dep])
 check_dep = declare_dependency(link_with: check_lib, dependencies: [base_dep])
 synod_check = executable('synod-check', files('checkers/check_main.c'), include_directories: inc, dependencies: [check_dep])
 
-# Reference models of collections.
+# Reference models of the collection types.
 sim_model_lib = static_library('synod_sim_model', files('workloads/model.c', 'workloads/reply.c'), include_directories: inc, dependencies: [redis_dep])
 sim_model_dep = declare_dependency(link_with: sim_model_lib, dependencies: [redis_dep])
 
-# Complete simulated clusters: workloads, fault injection and invariant checks.
+# Simulated clusters with their workloads, fault injection and checks.
 sim_lib = static_library('synod_sim',
   files('run.c', 'members.c', 'checkers/agreement.c', 'faults/nemesis.c', 'faults/scenarios.c', 'workloads/registers.c', 'workloads/client.c', 'workloads/bank.c', 'workloads/db_snapshot.c', 'workloads/append.c', 'workloads/idempotency.c', 'workloads/queue.c', 'workloads/readers.c', 'workloads/visibility.c', 'workloads/pubsub.c', 'workloads/overload.c', 'workloads/jobs.c', 'workloads/jobs_answers.c', 'workloads/jobs_sweep.c', 'faults/operator.c', 'checkers/convergence.c', 'faults/faulty_engine.c', 'checkers/history.c'),
   include_directories: inc, dependencies: [sim_world_dep, check_dep, sim_model_dep, node_dep, space_dep])

@@ -1,4 +1,5 @@
-# Two libraries: the write-ahead log, and a group's storage layers (memtables and engine).
+# Two libraries: the write-ahead log, and a group's storage layers (memtables on top of the storage
+# engine).
 log_lib = static_library('synod_log',
   files('wal.c', 'wal_gc.c', 'wal_index.c', 'wal_print.c', 'wal_read.c', 'wal_scan.c', 'wal_record.c'),
   include_directories: inc, dependencies: [base_dep])

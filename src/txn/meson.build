@@ -1,4 +1,4 @@
-# Pure state machines: the coordinators of cross-group transactions and of database snapshots, and a
-# leader's snapshot freeze.
+# The state machines for two-phase commit, database snapshots and a leader's snapshot freeze. This
+# library does no I/O (tools/purity checks that).
 txn_lib = static_library('synod_txn', 'twopc.c', 'db_snapshot.c', 'freeze.c', include_directories: inc, dependencies: [base_dep])
 txn_dep = declare_dependency(link_with: txn_lib, dependencies: [base_dep])

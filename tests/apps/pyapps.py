@@ -1,4 +1,7 @@
-"""Celery, RQ and django-redis, unmodified; as apps.js.   pyapps.py NAME PORT JOBS PAUSE-MS [PORT]"""
+"""Runs unmodified Celery, RQ or django-redis against synod, in the same way as apps.js.
+
+Usage: pyapps.py NAME PORT JOBS PAUSE-MS [PORT]
+"""
 import atexit
 import os
 import subprocess
@@ -28,7 +31,8 @@ def worker(*words):
     atexit.register(process.kill)
 
 
-# Each returns how to give job n, and how to get the result of what that returned.
+# Each setup function returns two functions: one submits job n and returns a handle, and the other
+# returns the result for a handle.
 
 def celery():
     worker("-m", "celery", "-A", "pyapps", "-q", "worker", "--pool", "solo", "--prefetch-multiplier", "0")

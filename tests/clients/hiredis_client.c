@@ -1,6 +1,8 @@
-/* hiredis against a cluster of three: hiredis-client PORT PORT PORT. One connection to each node,
- * replies read one by one and appended in a pipeline, then asynchronously, on a loop of poll; RESP3
- * where this hiredis has it. Prints "ok name" or "not ok name" a case. */
+/* Tests hiredis against a three-node cluster: hiredis-client PORT PORT PORT
+ *
+ * Opens one connection per node and tests synchronous commands, pipelines, the asynchronous API on
+ * a poll loop, and RESP3 if this hiredis supports it. Prints "ok name" or "not ok name" for each
+ * case. */
 #include <errno.h>
 #include <hiredis/async.h>
 #include <hiredis/hiredis.h>
@@ -35,7 +37,7 @@ static redisContext *node_connect(const char *port)
     return c;
 }
 
-/* Takes the reply. */
+/* Returns true if the reply has the expected type and value. Frees the reply. */
 static bool reply_is(redisReply *r, int type, long long integer, const char *text)
 {
     bool good = r && r->type == type && (type != REDIS_REPLY_INTEGER || r->integer == integer) &&
@@ -58,7 +60,7 @@ static void check_sync(redisContext *const c[NODES])
         freeReplyObject(r);
     }
     report("hiredis writes through one node and reads through the next", good);
-    report("hiredis is told of a wrong type",
+    report("hiredis receives a WRONGTYPE error",
            reply_is(redisCommand(c[0], "HGET hi:k0 f"), REDIS_REPLY_ERROR, 0,
                     "WRONGTYPE Operation against a key holding the wrong kind of value"));
 }
@@ -85,12 +87,12 @@ static void check_resp3(redisContext *c)
     r = redisCommand(c, "HGETALL hi:h");
     good = good && r && r->type == REDIS_REPLY_MAP && r->elements == 4;
     freeReplyObject(r);
-    report("hiredis speaks RESP3",
+    report("hiredis works with RESP3",
            good && reply_is(redisCommand(c, "GET hi:none"), REDIS_REPLY_NIL, 0, NULL));
 }
 #endif
 
-/* ---- asynchronous: the smallest loop that hiredis can be hung into ---- */
+/* ---- a minimal event loop for the asynchronous API ---- */
 
 struct loop {
     int fd;

@@ -1,28 +1,37 @@
-/* The explorer of cuts: the real coordinator (txn/db_snapshot.h), the real hold and commands of a
- * group's leader (txn/freeze.h, redis/internal/db_snapshot.h) and the real coordinator of a
- * transaction (txn/twopc.h), with everything around them modelled small.
+/* A model checker for database snapshots. It runs the real snapshot coordinator
+ * (txn/db_snapshot.h), the real freeze and commands of a group's leader (txn/freeze.h,
+ * redis/internal/db_snapshot.h) and the real transaction coordinator (txn/twopc.h). Everything
+ * around them is a small model.
  *
- * Two groups, each a log: entries are pending, then chosen, all at once; another leader keeps any
- * number of those that were pending, and no hold. What is asked arrives in any order, or is lost to
- * who asked and arrives all the same, or twice. A hold may run out at any time; the cut's
- * coordinator may give up, or vanish, and tries again. Replies leave once what they saw is chosen
- * and nothing holds them.
+ * There are two groups, each with a log. Entries are first pending and then chosen, all at once. A
+ * new leader keeps any prefix of the pending entries, and has no freeze. Requests arrive in any
+ * order. A request may arrive twice, or arrive although its sender considers it lost. A freeze may
+ * expire at any time. The snapshot coordinator may time out or crash, and then retries. A reply is
+ * sent once the entries that it depends on are chosen and no freeze delays it.
  *
- *   1  writes x in group 0, and, told so, y in group 1
- *   2  reads x; if it is there writes z in group 1
- *   T  a transaction that writes to both groups (docs/internals/two-phase-commit.md; its
- * coordinator may vanish) 3  told that T is committed, writes u in group 1 4  reads what T wrote in
- * group 0; if it is there writes v in group 1 5  the same the other way: w in group 0
+ * The clients ("actors") are:
+ *   1  writes x in group 0 and, after the reply, y in group 1
+ *   2  reads x; if x exists, writes z in group 1
+ *   T  a transaction that writes to both groups; its coordinator may crash
+ *   3  writes u in group 1 after T is acknowledged as committed
+ *   4  reads T's write in group 0; if it exists, writes v in group 1
+ *   5  reads T's write in group 1; if it exists, writes w in group 0
  *
- * Of each cut that is made: y and z are in it only with x; u, v and w only with T; T is in it in
- * both groups or in none; and what was acknowledged before it was asked for is in it.
+ * Each created snapshot is checked for these properties:
+ * - It contains y or z only if it contains x, and u, v or w only if it contains T.
+ * - It contains T in both groups or in neither (docs/internals/two-phase-commit.md).
+ * - It contains every write that was acknowledged before the snapshot was requested.
  *
- *   explorer [--actors 12T345] [--changes N] [--losses N] [--doubles N] [--runouts N] [--crashes N]
- *            [--attempts N] [--early 1] [--mutant N] [--max-states N]
+ *   explorer [--actors 12T345] [--changes N] [--losses N] [--doubles N] [--runouts N]
+ *            [--crashes N] [--attempts N] [--early 1] [--mutant N] [--max-states N]
  *
- * --early: each group's SNAP is asked for once it alone is frozen. That finds nothing: what counts
- * is that a group holds from its SNAP until all SNAPs are chosen (docs/internals/snapshots.md).
- * Exit status: 0 nothing found, 1 found (the path is printed), 2 usage or memory. */
+ * The options bound the leader changes, lost requests, duplicated requests, expired freezes,
+ * crashes and snapshot attempts. With --early, each group gets its SNAP as soon as that group alone
+ * is frozen. This causes no violation, because correctness only requires a group to stay frozen
+ * from its SNAP until all SNAPs are chosen (docs/internals/snapshots.md).
+ *
+ * Exit status: 0 for no violation, 1 for a violation (its path is printed), 2 for wrong usage or
+ * too many states. */
 #include "../explore.h"
 
 #include "base/assert.h"
@@ -38,91 +47,92 @@
 int mutant_active;
 sigjmp_buf on_assert;
 
-enum { GROUPS = 2, ASKS = 14, PENDING = 8, ATTEMPTS = 2, LIST = 200 };
-enum { X = 1, W = 2, Y = 1, Z = 2, U = 4, V = 8 }; /* in group 0; in group 1 */
+enum { GROUPS = 2, REQUESTS = 14, PENDING = 8, ATTEMPTS = 2, LIST = 200 };
+/* X and W are in group 0, the others in group 1 */
+enum { X = 1, W = 2, Y = 1, Z = 2, U = 4, V = 8 };
 
 enum kind { WRITE, READ_X, READ_T, PREPARE, DECIDE, FINISH, FORGET, FREEZE, SNAP, RESUME, LETGO };
 static const char *const kind_name[] = {"WRITE",  "READ x", "READ T", "PREPARE", "DECIDE", "FINISH",
                                         "FORGET", "FREEZE", "SNAP",   "RESUME",  "LETGO"};
-enum actor { ONE, TWO, TXN, THREE, FOUR, FIVE, CUT };
+enum actor { ONE, TWO, TXN, THREE, FOUR, FIVE, SNAPSHOT };
 static const char actor_name[] = "12T345C";
 enum stage { NOWHERE, SENT, HELD };
-enum t_state { T_NONE, T_PREPARED, T_DECIDED, T_DONE, T_GONE };
+enum t_state { T_NONE, T_PREPARED, T_DECIDED, T_DONE, T_ABORTED };
 
-struct ask {
+struct request {
     uint8_t stage, kind, actor, group;
-    uint8_t bit;             /* WRITE */
-    uint8_t commit;          /* FINISH */
-    uint8_t cut;             /* of the cut's; its number */
-    uint8_t deaf;            /* nobody hears the answer */
-    uint8_t place, era;      /* HELD: so many pending entries it saw; in which leadership */
-    uint8_t yes, saw;        /* the answer */
-    uint8_t rows, unused[3]; /* RESUME: the t_state of its rows */
+    uint8_t bit;             /* WRITE: the key to set */
+    uint8_t commit;          /* FINISH: commit rather than abort */
+    uint8_t attempt;         /* snapshot commands: the attempt's number */
+    uint8_t ignored;         /* the sender ignores the reply */
+    uint8_t place, term;     /* HELD: pending entries seen, and the leader term */
+    uint8_t yes, saw;        /* the reply */
+    uint8_t rows, unused[3]; /* RESUME: the t_state in the returned rows */
 };
 
 struct entry {
-    uint8_t kind, bit, cut, commit;
+    uint8_t kind, bit, attempt, commit;
 };
 
-struct kept {
+struct pinned {
     uint8_t taken, bits, t, unused;
 };
 
 struct group {
-    uint8_t bits, t, era, pending;
+    uint8_t bits, t, term, pending;
     struct entry log[PENDING];
-    struct kept kept[ATTEMPTS + 1];
-    struct freeze hold;
+    struct pinned pinned[ATTEMPTS + 1];
+    struct freeze freeze;
 };
 
 struct world {
     struct group group[GROUPS];
-    struct ask ask[ASKS];
-    uint8_t asks;
-    uint8_t at[CUT];       /* how far the clients are: 0 nothing asked, 1 first asked, ... */
-    uint8_t acked[GROUPS]; /* bits */
-    uint8_t told;          /* of T: outcome + 1 */
+    struct request request[REQUESTS];
+    uint8_t request_count;
+    uint8_t at[SNAPSHOT];  /* client progress: 0 not started, 1 first request sent, ... */
+    uint8_t acked[GROUPS]; /* bit set of the acknowledged writes */
+    uint8_t outcome;       /* T's reported outcome + 1; 0 if there is none yet */
     uint8_t t_dead, t_begun;
-    struct txn txn; /* its pointer is set by whoever steps it */
+    struct txn txn; /* txn.part is set only during a step */
     struct txn_part part[GROUPS];
-    uint8_t cut, cut_runs, made; /* the number of the attempt */
-    uint8_t acked_before[GROUPS], told_before;
-    uint8_t early[GROUPS]; /* its SNAP is chosen before the machine asks for it */
+    uint8_t attempt, attempt_active, created; /* `attempt` is the attempt's number */
+    uint8_t acked_before[GROUPS], outcome_before;
+    uint8_t early[GROUPS]; /* the group's SNAP is chosen before the coordinator requests it */
     uint8_t rows[GROUPS];
     uint64_t leadership[GROUPS];
     struct db_snapshot_attempt machine;
-    struct db_snapshot_part cut_part[GROUPS];
+    struct db_snapshot_part snapshot_part[GROUPS];
     uint8_t changes, losses, doubles, runouts, crashes, unused[3];
 };
-_Static_assert(sizeof(struct world) % 8 == 0, "worlds are kept as words");
+_Static_assert(sizeof(struct world) % 8 == 0, "worlds are stored as 64-bit words");
 
 static struct world world, *w = &world;
 static uint32_t changes_max = 1, losses_max = 1, doubles_max = 1, runouts_max = 1, crashes_max = 1,
                 attempts_max = 2;
-static bool early, on[CUT + 1], narrate;
+static bool early, on[SNAPSHOT + 1], narrate;
 static const char *violation;
 
-static void violate(const char *what)
+static void violate(const char *message)
 {
-    if (!violation) violation = what;
-    if (narrate) printf("      VIOLATED: %s\n", what);
+    if (!violation) violation = message;
+    if (narrate) printf("      VIOLATED: %s\n", message);
 }
 
-static struct ask *ask_add(struct ask a)
+static struct request *request_add(struct request a)
 {
-    ASSERT(w->asks < ASKS);
+    ASSERT(w->request_count < REQUESTS);
     a.stage = SENT;
     if (narrate)
-        printf("      %c asks G%u: %s%s\n", actor_name[a.actor], a.group, kind_name[a.kind],
+        printf("      %c sends to G%u: %s%s\n", actor_name[a.actor], a.group, kind_name[a.kind],
                a.kind == FINISH && a.commit ? " commit" : "");
-    w->ask[w->asks] = a;
-    return &w->ask[w->asks++];
+    w->request[w->request_count] = a;
+    return &w->request[w->request_count++];
 }
 
-static void ask_remove(uint32_t i)
+static void request_remove(uint32_t i)
 {
-    w->ask[i] = w->ask[--w->asks];
-    w->ask[w->asks] = (struct ask){0};
+    w->request[i] = w->request[--w->request_count];
+    w->request[w->request_count] = (struct request){0};
 }
 
 /* ---- the transaction ---- */
@@ -136,34 +146,34 @@ static void t_step(uint8_t event, uint32_t part)
     w->txn.part = NULL;
 }
 
-static void t_ask(uint8_t kind, uint32_t g, bool commit)
+static void t_send(uint8_t kind, uint32_t g, bool commit)
 {
-    for (uint32_t i = 0; i < w->asks; i++) /* answers to earlier ones are for nobody */
-        if (w->ask[i].actor == TXN && w->ask[i].group == g) w->ask[i].deaf = true;
-    (void)ask_add((struct ask){
+    for (uint32_t i = 0; i < w->request_count; i++) /* replies to earlier requests are ignored */
+        if (w->request[i].actor == TXN && w->request[i].group == g) w->request[i].ignored = true;
+    (void)request_add((struct request){
         .kind = kind, .actor = TXN, .group = (uint8_t)g, .commit = kind == FINISH && commit});
 }
 
-/* Locks are there at once. */
+/* Executes an effect of the transaction coordinator. Locks are granted immediately. */
 static void txn_sink_fx(void *ctx, const struct txn_effect *fx)
 {
     (void)ctx;
     switch (fx->type) {
     case TXN_FX_LOCK: break;
     case TXN_FX_EVALUATE: break;
-    case TXN_FX_PREPARE: t_ask(PREPARE, fx->part, false); break;
-    case TXN_FX_DECIDE: t_ask(DECIDE, fx->part, false); break;
-    case TXN_FX_FINISH: t_ask(FINISH, fx->part, fx->commit); break;
-    case TXN_FX_FORGET: /* nobody waits for the answer */
-        (void)ask_add(
-            (struct ask){.kind = FORGET, .actor = TXN, .group = (uint8_t)fx->part, .deaf = true});
+    case TXN_FX_PREPARE: t_send(PREPARE, fx->part, false); break;
+    case TXN_FX_DECIDE: t_send(DECIDE, fx->part, false); break;
+    case TXN_FX_FINISH: t_send(FINISH, fx->part, fx->commit); break;
+    case TXN_FX_FORGET: /* the reply is ignored */
+        (void)request_add((struct request){
+            .kind = FORGET, .actor = TXN, .group = (uint8_t)fx->part, .ignored = true});
         break;
     case TXN_FX_REPLY:
-        w->told = (uint8_t)(fx->outcome + 1);
+        w->outcome = (uint8_t)(fx->outcome + 1);
         if (narrate) printf("      T is %s\n", fx->outcome ? "not committed" : "committed");
         break;
     case TXN_FX_DONE: break;
-    default: ASSERT(!"not lost, so not asked for");
+    default: ASSERT(!"this effect only follows a lost reply, which T never has");
     }
 }
 
@@ -185,14 +195,14 @@ static void entry_apply(const struct entry *e, uint8_t *bits, uint8_t *t, uint32
     case WRITE: *bits |= e->bit; break;
     case PREPARE: *t = T_PREPARED; break;
     case DECIDE: *t = T_DECIDED; break;
-    case FINISH: *t = e->commit ? T_DONE : T_GONE; break;
+    case FINISH: *t = e->commit ? T_DONE : T_ABORTED; break;
     case FORGET: *t = T_DONE; break;
     default: break;
     }
     (void)g;
 }
 
-/* As the leader sees it: what is pending counts. */
+/* Returns the state as the leader sees it, including the pending entries. */
 static void group_now(uint32_t g, uint8_t *bits, uint8_t *t)
 {
     const struct group *x = &w->group[g];
@@ -200,17 +210,17 @@ static void group_now(uint32_t g, uint8_t *bits, uint8_t *t)
     for (uint32_t i = 0; i < x->pending; i++) entry_apply(&x->log[i], bits, t, g);
 }
 
-static void log_add(struct group *x, struct ask *a)
+static void log_add(struct group *x, struct request *a)
 {
     ASSERT(x->pending < PENDING);
-    x->log[x->pending++] = (struct entry){a->kind, a->bit, a->cut, a->commit};
+    x->log[x->pending++] = (struct entry){a->kind, a->bit, a->attempt, a->commit};
     a->place = x->pending;
 }
 
-/* One row, of T, as a leader would put it. */
+/* Returns T's transaction row in the encoding that a leader uses. */
 static struct bytes rows_of(uint8_t t)
 {
-    static struct buf rows[T_GONE + 1];
+    static struct buf rows[T_ABORTED + 1];
     if (t != T_PREPARED && t != T_DECIDED) return (struct bytes){0};
     if (!rows[t].size) {
         buf_u64(&rows[t], 1), buf_u64(&rows[t], 1);
@@ -227,15 +237,15 @@ static uint8_t rows_t(struct bytes rows)
     return rows.data[16] ? T_DECIDED : T_PREPARED;
 }
 
-static void hold_settle(struct freeze *h)
+static void freeze_normalize(struct freeze *h)
 {
     h->now = 1;
     if (!h->snapshot_id) h->since = h->until = 0;
     h->cooldown_until = h->last_ns = 0;
 }
 
-/* One of the cut's commands, as the leader evaluates it. */
-static void evaluate_cut(struct ask *a)
+/* Evaluates a snapshot command at the leader. */
+static void evaluate_snapshot_command(struct request *a)
 {
     static struct view view;
     static struct buf reply;
@@ -243,7 +253,7 @@ static void evaluate_cut(struct ask *a)
     struct group *x = &w->group[a->group];
     struct view_source none = {0};
     struct effect e;
-    uint8_t arg[3][8] = {{a->cut}, {0}, {1}};
+    uint8_t arg[3][8] = {{a->attempt}, {0}, {1}};
     cmd_fn *const fn[] = {[FREEZE] = db_snapshot_cmd_freeze,
                           [SNAP] = db_snapshot_cmd_snap,
                           [RESUME] = db_snapshot_cmd_resume,
@@ -254,12 +264,12 @@ static void evaluate_cut(struct ask *a)
     struct bytes v[5] = {BYTES("SYNOD"), BYTES("x"), {arg[0], 8}, {arg[1], 8}, {arg[2], 8}};
     buf_clear(&reply);
     view_begin(&view, &none, 0, 0, 0, (uint16_t)(a->group * 100), (uint16_t)(a->group * 100 + 100));
-    view.freeze = &x->hold;
-    view.leadership = x->era + 1u;
-    x->hold.now = 1;
+    view.freeze = &x->freeze;
+    view.leadership = x->term + 1u;
+    x->freeze.now = 1;
     fn[a->kind](&view, &(struct cmd_args){v, 5}, &(struct reply){&reply, 2});
     a->yes = reply.data[0] != '-';
-    if (a->kind == FREEZE && a->yes) a->saw = (uint8_t)(x->era + 1); /* the leadership */
+    if (a->kind == FREEZE && a->yes) a->saw = (uint8_t)(x->term + 1); /* the leader term */
     if (a->kind == RESUME && a->yes) {
         struct bytes rows = bytes_of(reply.data, reply.size - 2);
         size_t head = 1;
@@ -269,11 +279,11 @@ static void evaluate_cut(struct ask *a)
     struct reader r = reader_of(buf_bytes(&view.effects));
     while (effects_next(&r, &e) == 1)
         if (e.op == EFFECT_DB_SNAPSHOT && e.ttl_ms) log_add(x, a);
-    hold_settle(&x->hold);
+    freeze_normalize(&x->freeze);
 }
 
-/* False: it waits for what T has locked. */
-static bool deliverable(const struct ask *a)
+/* Returns false if the request cannot run yet, for example because T has locked its key. */
+static bool deliverable(const struct request *a)
 {
     uint8_t bits, t;
     group_now(a->group, &bits, &t);
@@ -281,21 +291,21 @@ static bool deliverable(const struct ask *a)
     return a->stage == SENT && !full && !(a->kind == READ_T && t == T_PREPARED);
 }
 
-static void deliver(struct ask *a)
+static void deliver(struct request *a)
 {
     struct group *x = &w->group[a->group];
     uint8_t bits, t;
     group_now(a->group, &bits, &t);
     a->stage = HELD;
-    a->era = x->era;
+    a->term = x->term;
     a->place = x->pending;
     a->yes = true;
     switch (a->kind) {
     case WRITE: log_add(x, a); break;
     case READ_X: a->saw = bits & X; break;
     case READ_T: a->saw = t == T_DECIDED || t == T_DONE; break;
-    case PREPARE: /* the locks are of the first leadership (G1) */
-        a->yes = t == T_NONE && x->era == 0;
+    case PREPARE: /* only the first leader has T's locks (G1) */
+        a->yes = t == T_NONE && x->term == 0;
         if (a->yes) log_add(x, a);
         break;
     case DECIDE:
@@ -308,7 +318,7 @@ static void deliver(struct ask *a)
     case FORGET:
         if (t == T_DECIDED) log_add(x, a);
         break;
-    default: evaluate_cut(a);
+    default: evaluate_snapshot_command(a);
     }
 }
 
@@ -318,34 +328,35 @@ static void choose(uint32_t g)
     for (uint32_t i = 0; i < x->pending; i++) {
         entry_apply(&x->log[i], &x->bits, &x->t, g);
         if (x->log[i].kind != SNAP) continue;
-        struct kept *k = &x->kept[x->log[i].cut];
-        if (!k->taken) *k = (struct kept){true, x->bits, x->t, 0};
-        freeze_on_snap_applied(&x->hold, x->log[i].cut, 1, rows_of(x->t));
+        struct pinned *k = &x->pinned[x->log[i].attempt];
+        if (!k->taken) *k = (struct pinned){true, x->bits, x->t, 0};
+        freeze_on_snap_applied(&x->freeze, x->log[i].attempt, 1, rows_of(x->t));
     }
     memset(x->log, 0, sizeof x->log);
     x->pending = 0;
-    for (uint32_t i = 0; i < w->asks; i++)
-        if (w->ask[i].group == g) w->ask[i].place = 0;
+    for (uint32_t i = 0; i < w->request_count; i++)
+        if (w->request[i].group == g) w->request[i].place = 0;
 }
 
-static void answered(struct ask a);
+static void on_reply(struct request a);
 
-/* It was certainly not done: clients' nodes send it again, the cut's coordinator gives up. */
+/* Handles a request that certainly had no effect. A client's node resends it; the snapshot
+ * coordinator aborts its attempt. */
 static void undo(uint32_t i)
 {
-    struct ask a = w->ask[i];
+    struct request a = w->request[i];
     bool again = a.kind <= READ_T || (a.kind >= DECIDE && a.kind <= FORGET);
-    ask_remove(i);
+    request_remove(i);
     if (again) {
-        (void)ask_add((struct ask){.kind = a.kind,
-                                   .actor = a.actor,
-                                   .group = a.group,
-                                   .bit = a.bit,
-                                   .commit = a.commit,
-                                   .deaf = a.deaf});
+        (void)request_add((struct request){.kind = a.kind,
+                                           .actor = a.actor,
+                                           .group = a.group,
+                                           .bit = a.bit,
+                                           .commit = a.commit,
+                                           .ignored = a.ignored});
     } else {
         a.yes = false;
-        answered(a);
+        on_reply(a);
     }
 }
 
@@ -354,36 +365,36 @@ static void change(uint32_t g, uint32_t keep)
     struct group *x = &w->group[g];
     for (uint32_t i = keep; i < x->pending; i++) x->log[i] = (struct entry){0};
     x->pending = (uint8_t)keep;
-    freeze_on_leadership_lost(&x->hold, 1);
-    hold_settle(&x->hold);
-    for (uint32_t i = w->asks; i-- > 0;) {
-        struct ask *a = &w->ask[i];
+    freeze_on_leadership_lost(&x->freeze, 1);
+    freeze_normalize(&x->freeze);
+    for (uint32_t i = w->request_count; i-- > 0;) {
+        struct request *a = &w->request[i];
         bool read =
             a->kind == READ_X || a->kind == READ_T || a->kind == FREEZE || a->kind == RESUME;
-        if (a->group == g && a->stage == HELD && a->era == x->era && (read || a->place > keep))
+        if (a->group == g && a->stage == HELD && a->term == x->term && (read || a->place > keep))
             undo(i);
     }
-    x->era++;
+    x->term++;
 }
 
-/* ---- the cut ---- */
+/* ---- the snapshot ---- */
 
-static void cut_sink_fx(void *ctx, const struct db_snapshot_effect *fx);
+static void snapshot_sink_fx(void *ctx, const struct db_snapshot_effect *fx);
 
-static void c_step(uint8_t event, uint32_t part)
+static void snapshot_step(uint8_t event, uint32_t part)
 {
-    w->machine.part = w->cut_part;
-    db_snapshot_attempt_step(&w->machine, event, part, cut_sink_fx, NULL);
+    w->machine.part = w->snapshot_part;
+    db_snapshot_attempt_step(&w->machine, event, part, snapshot_sink_fx, NULL);
     w->machine.part = NULL;
 }
 
-static bool has_t(const struct kept *k, bool in)
+static bool has_t(const struct pinned *k, bool in)
 {
     bool done = k->t == T_DECIDED || k->t == T_DONE;
     return done || (k->t == T_PREPARED && in && !MUTANT(MUTANT_DB_SNAPSHOT_NO_OVERLAY));
 }
 
-static void check_cut(void)
+static void check_snapshot(void)
 {
     struct db_snapshot_txn_row row[GROUPS];
     uint32_t rows = 0;
@@ -392,98 +403,105 @@ static void check_cut(void)
         if (db_snapshot_txn_next(&r, &row[rows])) row[rows++].group = g;
     }
     db_snapshot_resolve_txns(row, rows);
-    const struct kept *k[GROUPS] = {&w->group[0].kept[w->cut], &w->group[1].kept[w->cut]};
-    if (!k[0]->taken || !k[1]->taken) violate("a cut is made of which a group has nothing");
+    const struct pinned *k[GROUPS] = {&w->group[0].pinned[w->attempt],
+                                      &w->group[1].pinned[w->attempt]};
+    if (!k[0]->taken || !k[1]->taken)
+        violate("a snapshot is created although a group has not pinned its state");
     bool in = rows && row[0].included, t = has_t(k[0], in), x = k[0]->bits & X;
-    if (t != has_t(k[1], in)) violate("a transaction is in the cut in half");
-    if (k[1]->bits & Y && !x) violate("y without x");
-    if (k[1]->bits & Z && !x) violate("z without x");
-    if (k[1]->bits & (U | V) && !t) violate("what followed T is in the cut, and T is not");
-    if (k[0]->bits & W && !t) violate("what followed T is in the cut, and T is not");
+    if (t != has_t(k[1], in)) violate("the snapshot contains only half of a transaction");
+    if (k[1]->bits & Y && !x) violate("the snapshot contains y without x");
+    if (k[1]->bits & Z && !x) violate("the snapshot contains z without x");
+    if (k[1]->bits & (U | V) && !t)
+        violate("the snapshot contains a write that followed T, but not T");
+    if (k[0]->bits & W && !t) violate("the snapshot contains a write that followed T, but not T");
     for (uint32_t g = 0; g < GROUPS; g++)
-        if (w->acked_before[g] & ~k[g]->bits) violate("an acknowledged write is not in the cut");
-    if (w->told_before == TXN_COMMITTED + 1 && !t) violate("a committed transaction is not in it");
+        if (w->acked_before[g] & ~k[g]->bits) violate("the snapshot lacks an acknowledged write");
+    if (w->outcome_before == TXN_COMMITTED + 1 && !t)
+        violate("the snapshot lacks a committed transaction");
 }
 
-static void cut_ask(uint8_t kind, uint32_t g)
+static void snapshot_send(uint8_t kind, uint32_t g)
 {
-    (void)ask_add((struct ask){.kind = kind, .actor = CUT, .group = (uint8_t)g, .cut = w->cut});
+    (void)request_add((struct request){
+        .kind = kind, .actor = SNAPSHOT, .group = (uint8_t)g, .attempt = w->attempt});
 }
 
-static void cut_sink_fx(void *ctx, const struct db_snapshot_effect *fx)
+static void snapshot_sink_fx(void *ctx, const struct db_snapshot_effect *fx)
 {
     (void)ctx;
     switch (fx->type) {
-    case DB_SNAPSHOT_FX_FREEZE: cut_ask(FREEZE, fx->part); break;
+    case DB_SNAPSHOT_FX_FREEZE: snapshot_send(FREEZE, fx->part); break;
     case DB_SNAPSHOT_FX_SNAP:
-        if (!early) cut_ask(SNAP, fx->part);
+        if (!early) snapshot_send(SNAP, fx->part);
         break;
-    case DB_SNAPSHOT_FX_RESUME: cut_ask(RESUME, fx->part); break;
+    case DB_SNAPSHOT_FX_RESUME: snapshot_send(RESUME, fx->part); break;
     case DB_SNAPSHOT_FX_RELEASE:
-        ask_add(
-            (struct ask){.kind = LETGO, .actor = CUT, .cut = w->cut, .group = (uint8_t)fx->part})
-            ->deaf = true;
+        request_add((struct request){.kind = LETGO,
+                                     .actor = SNAPSHOT,
+                                     .attempt = w->attempt,
+                                     .group = (uint8_t)fx->part})
+            ->ignored = true;
         break;
     case DB_SNAPSHOT_FX_CREATED:
-        w->made = true;
-        w->cut_runs = false;
-        check_cut();
+        w->created = true;
+        w->attempt_active = false;
+        check_snapshot();
         break;
     default:
-        w->cut_runs = false;
-        if (narrate) printf("      the attempt is void\n");
+        w->attempt_active = false;
+        if (narrate) printf("      the attempt is aborted\n");
     }
 }
 
-static void cut_begin(void)
+static void snapshot_begin(void)
 {
-    w->cut++;
-    w->cut_runs = true;
+    w->attempt++;
+    w->attempt_active = true;
     memcpy(w->acked_before, w->acked, sizeof w->acked);
-    w->told_before = w->told;
+    w->outcome_before = w->outcome;
     memset(w->early, 0, sizeof w->early);
-    db_snapshot_attempt_init(&w->machine, w->cut_part, GROUPS);
-    c_step(DB_SNAPSHOT_EV_BEGIN, 0);
+    db_snapshot_attempt_init(&w->machine, w->snapshot_part, GROUPS);
+    snapshot_step(DB_SNAPSHOT_EV_BEGIN, 0);
 }
 
-static void cut_answered(const struct ask *a)
+static void snapshot_on_reply(const struct request *a)
 {
-    bool current = w->cut_runs && a->cut == w->cut;
+    bool current = w->attempt_active && a->attempt == w->attempt;
     uint32_t g = a->group;
     if (!current || a->kind == LETGO) return;
     if (a->kind == FREEZE && a->yes) {
-        w->cut_part[g].slot_lo = (uint16_t)(g ? 8192 : 0);
-        w->cut_part[g].slot_hi = (uint16_t)(g ? SLOT_COUNT : 8192);
+        w->snapshot_part[g].slot_lo = (uint16_t)(g ? 8192 : 0);
+        w->snapshot_part[g].slot_hi = (uint16_t)(g ? SLOT_COUNT : 8192);
         w->leadership[g] = a->saw;
         if (early) {
-            cut_ask(SNAP, g);
+            snapshot_send(SNAP, g);
             return;
         }
     }
     if (a->kind == RESUME) w->rows[g] = a->rows;
-    c_step(a->yes ? DB_SNAPSHOT_EV_YES : DB_SNAPSHOT_EV_NO, g);
-    if (!early || w->machine.phase != DB_SNAPSHOT_SNAPPING || !w->cut_runs) return;
+    snapshot_step(a->yes ? DB_SNAPSHOT_EV_YES : DB_SNAPSHOT_EV_NO, g);
+    if (!early || w->machine.phase != DB_SNAPSHOT_SNAPPING || !w->attempt_active) return;
     for (uint32_t i = 0; i < GROUPS; i++)
-        c_step(DB_SNAPSHOT_EV_YES, i); /* they were asked before */
+        snapshot_step(DB_SNAPSHOT_EV_YES, i); /* the SNAPs were sent earlier */
 }
 
 /* ---- clients ---- */
 
 static void follow(uint8_t actor, uint8_t group, uint8_t bit)
 {
-    (void)ask_add((struct ask){.kind = WRITE, .actor = actor, .group = group, .bit = bit});
+    (void)request_add((struct request){.kind = WRITE, .actor = actor, .group = group, .bit = bit});
     w->at[actor] = 2;
 }
 
-static void answered(struct ask a)
+static void on_reply(struct request a)
 {
-    if (a.deaf) return;
+    if (a.ignored) return;
     if (narrate)
-        printf("      %c is answered by G%u: %s %s\n", actor_name[a.actor], a.group,
+        printf("      %c gets a reply from G%u: %s %s\n", actor_name[a.actor], a.group,
                kind_name[a.kind], a.yes ? "yes" : "no");
     if (a.kind == WRITE) w->acked[a.group] |= a.bit;
-    if (a.actor == CUT) {
-        cut_answered(&a);
+    if (a.actor == SNAPSHOT) {
+        snapshot_on_reply(&a);
     } else if (a.actor == TXN) {
         if (!w->t_dead) t_step(a.yes ? TXN_EV_YES : TXN_EV_NO, a.group);
     } else if (w->at[a.actor] == 1) {
@@ -500,26 +518,28 @@ static void client_begin(uint32_t actor)
 {
     w->at[actor] = 1;
     switch (actor) {
-    case ONE: ask_add((struct ask){.kind = WRITE, .actor = ONE, .bit = X}); break;
-    case TWO: ask_add((struct ask){.kind = READ_X, .actor = TWO}); break;
+    case ONE: request_add((struct request){.kind = WRITE, .actor = ONE, .bit = X}); break;
+    case TWO: request_add((struct request){.kind = READ_X, .actor = TWO}); break;
     case TXN: t_begin(); break;
     case THREE: follow(THREE, 1, U); break;
-    default: ask_add((struct ask){.kind = READ_T, .actor = (uint8_t)actor, .group = actor == FIVE});
+    default:
+        request_add(
+            (struct request){.kind = READ_T, .actor = (uint8_t)actor, .group = actor == FIVE});
     }
 }
 
-/* ---- what may happen ---- */
+/* ---- actions ---- */
 
 enum act {
     BEGIN,
-    CUT_BEGIN,
+    SNAPSHOT_BEGIN,
     DELIVER,
     RELEASE,
     CHOOSE,
     CHANGE,
     LOSE,
-    DOUBLE,
-    RUN_OUT,
+    DUPLICATE,
+    EXPIRE,
     CRASH,
     GIVE_UP
 };
@@ -527,43 +547,44 @@ struct action {
     uint8_t type, a, b;
 };
 
-static bool may_leave(const struct ask *a)
+static bool may_leave(const struct request *a)
 {
     struct group *x = &w->group[a->group];
     bool passes = a->kind >= FREEZE;
     bool read = a->kind == READ_X || a->kind == READ_T;
-    struct freeze h = x->hold;
+    struct freeze h = x->freeze;
     if (a->stage != HELD || a->place) return false;
-    return passes || a->era != x->era || !freeze_delays_reply(&h, 1, read);
+    return passes || a->term != x->term || !freeze_delays_reply(&h, 1, read);
 }
 
 static uint32_t actions(struct action *out)
 {
     uint32_t n = 0;
-    for (uint8_t i = 0; i < CUT; i++)
-        if (on[i] && !w->at[i] && (i != THREE || w->told == TXN_COMMITTED + 1))
+    for (uint8_t i = 0; i < SNAPSHOT; i++)
+        if (on[i] && !w->at[i] && (i != THREE || w->outcome == TXN_COMMITTED + 1))
             out[n++] = (struct action){BEGIN, i, 0};
-    if (!w->cut_runs && !w->made && w->cut < attempts_max && w->crashes < crashes_max + 1)
-        out[n++] = (struct action){CUT_BEGIN, 0, 0};
-    for (uint8_t i = 0; i < w->asks; i++) {
-        const struct ask *a = &w->ask[i];
+    if (!w->attempt_active && !w->created && w->attempt < attempts_max &&
+        w->crashes < crashes_max + 1)
+        out[n++] = (struct action){SNAPSHOT_BEGIN, 0, 0};
+    for (uint8_t i = 0; i < w->request_count; i++) {
+        const struct request *a = &w->request[i];
         if (i && !memcmp(a, a - 1, sizeof *a)) continue;
         if (deliverable(a)) out[n++] = (struct action){DELIVER, i, 0};
         if (may_leave(a)) out[n++] = (struct action){RELEASE, i, 0};
-        bool ours = a->actor == CUT && !a->deaf;
+        bool ours = a->actor == SNAPSHOT && !a->ignored;
         if (ours && w->losses < losses_max) out[n++] = (struct action){LOSE, i, 0};
-        if (ours && a->stage == SENT && w->doubles < doubles_max && w->asks < ASKS - 4)
-            out[n++] = (struct action){DOUBLE, i, 0};
+        if (ours && a->stage == SENT && w->doubles < doubles_max && w->request_count < REQUESTS - 4)
+            out[n++] = (struct action){DUPLICATE, i, 0};
     }
     for (uint8_t g = 0; g < GROUPS; g++) {
         struct group *x = &w->group[g];
         if (x->pending) out[n++] = (struct action){CHOOSE, g, 0};
         for (uint8_t k = 0; k <= x->pending && w->changes < changes_max; k++)
             out[n++] = (struct action){CHANGE, g, k};
-        if (x->hold.snapshot_id && w->runouts < runouts_max)
-            out[n++] = (struct action){RUN_OUT, g, 0};
+        if (x->freeze.snapshot_id && w->runouts < runouts_max)
+            out[n++] = (struct action){EXPIRE, g, 0};
     }
-    if (w->cut_runs && w->crashes < crashes_max) {
+    if (w->attempt_active && w->crashes < crashes_max) {
         out[n++] = (struct action){CRASH, 0, 0};
         out[n++] = (struct action){GIVE_UP, 0, 0};
     }
@@ -573,41 +594,43 @@ static uint32_t actions(struct action *out)
     return n;
 }
 
-static int ask_compare(const void *a, const void *b)
+static int request_compare(const void *a, const void *b)
 {
-    return memcmp(a, b, sizeof(struct ask));
+    return memcmp(a, b, sizeof(struct request));
 }
 
 static void crash(bool txn)
 {
     w->crashes++;
-    for (uint32_t i = 0; i < w->asks; i++)
-        if (w->ask[i].actor == (txn ? TXN : CUT)) w->ask[i].deaf = true;
+    for (uint32_t i = 0; i < w->request_count; i++)
+        if (w->request[i].actor == (txn ? TXN : SNAPSHOT)) w->request[i].ignored = true;
     if (txn) w->t_dead = true;
-    if (!txn) w->cut_runs = false;
+    if (!txn) w->attempt_active = false;
 }
 
 static void act(struct action a)
 {
     static const char *const name[] = {
-        "begin", "a cut begins", "arrives",           "answer", "chosen",  "another leader",
-        "lost",  "doubled",      "the hold runs out", "gone",   "given up"};
-    struct ask ask = a.type >= DELIVER && a.type != CHOOSE ? w->ask[a.a] : (struct ask){0};
+        "begin",      "a snapshot begins",  "arrives", "reply",  "chosen", "leader change", "lost",
+        "duplicated", "the freeze expires", "crash",   "timeout"};
+    struct request request =
+        a.type >= DELIVER && a.type != CHOOSE ? w->request[a.a] : (struct request){0};
     if (narrate) {
-        bool of_ask = a.type == DELIVER || a.type == RELEASE || a.type == LOSE || a.type == DOUBLE;
-        if (of_ask)
-            printf("%s: %c's %s at G%u\n", name[a.type], actor_name[ask.actor], kind_name[ask.kind],
-                   ask.group);
+        bool of_request =
+            a.type == DELIVER || a.type == RELEASE || a.type == LOSE || a.type == DUPLICATE;
+        if (of_request)
+            printf("%s: %c's %s at G%u\n", name[a.type], actor_name[request.actor],
+                   kind_name[request.kind], request.group);
         else
             printf("%s: %u %u\n", name[a.type], a.a, a.b);
     }
     switch (a.type) {
     case BEGIN: client_begin(a.a); break;
-    case CUT_BEGIN: cut_begin(); break;
-    case DELIVER: deliver(&w->ask[a.a]); break;
+    case SNAPSHOT_BEGIN: snapshot_begin(); break;
+    case DELIVER: deliver(&w->request[a.a]); break;
     case RELEASE:
-        ask_remove(a.a);
-        answered(ask);
+        request_remove(a.a);
+        on_reply(request);
         break;
     case CHOOSE: choose(a.a); break;
     case CHANGE:
@@ -616,36 +639,38 @@ static void act(struct action a)
         break;
     case LOSE:
         w->losses++;
-        w->ask[a.a].deaf = true;
-        ask.yes = false;
-        answered(ask);
+        w->request[a.a].ignored = true;
+        request.yes = false;
+        on_reply(request);
         break;
-    case DOUBLE:
+    case DUPLICATE:
         w->doubles++;
-        ask_add(ask)->deaf = true;
+        request_add(request)->ignored = true;
         break;
-    case RUN_OUT:
+    case EXPIRE:
         w->runouts++;
-        (void)freeze_is_active(&w->group[a.a].hold, w->group[a.a].hold.until);
-        hold_settle(&w->group[a.a].hold);
+        (void)freeze_is_active(&w->group[a.a].freeze, w->group[a.a].freeze.until);
+        freeze_normalize(&w->group[a.a].freeze);
         break;
     case CRASH: crash(a.a); break;
-    default: w->crashes++; c_step(DB_SNAPSHOT_EV_TIMEOUT, 0);
+    default: w->crashes++; snapshot_step(DB_SNAPSHOT_EV_TIMEOUT, 0);
     }
-    /* What is pending delays replies, which may be late anyway: where no leader changes any more it
-     * is chosen at once. */
+    /* Pending entries only delay replies, which may be late anyway. So once no more leader changes
+     * are allowed, entries are chosen immediately. */
     for (uint32_t g = 0; g < GROUPS && w->changes >= changes_max; g++) choose(g);
-    if (!w->cut_runs) { /* what nobody looks at any more */
+    if (!w->attempt_active) { /* clear unused fields, so that equal states compare equal */
         w->machine = (struct db_snapshot_attempt){0};
-        memset(w->cut_part, 0, sizeof w->cut_part);
+        memset(w->snapshot_part, 0, sizeof w->snapshot_part);
         memset(w->leadership, 0, sizeof w->leadership);
         memset(w->rows, 0, sizeof w->rows);
         memset(w->acked_before, 0, sizeof w->acked_before);
-        w->told_before = 0;
+        w->outcome_before = 0;
     }
-    for (uint32_t i = 0; i < w->asks; i++) /* of whom nobody hears, and that change nothing */
-        while (i < w->asks && w->ask[i].deaf && w->ask[i].stage == HELD) ask_remove(i);
-    qsort(w->ask, w->asks, sizeof *w->ask, ask_compare);
+    for (uint32_t i = 0; i < w->request_count;
+         i++) /* drop evaluated requests whose replies are ignored */
+        while (i < w->request_count && w->request[i].ignored && w->request[i].stage == HELD)
+            request_remove(i);
+    qsort(w->request, w->request_count, sizeof *w->request, request_compare);
 }
 
 /* ---- the search ---- */
@@ -655,9 +680,9 @@ struct node {
     struct action action;
 };
 static struct node *nodes;
-static struct queue queue; /* of nodes not yet expanded */
+static struct queue queue; /* search nodes that are not yet expanded */
 static struct seen seen;
-static uint64_t states, states_max = 3000000, transitions, cuts;
+static uint64_t states, states_max = 3000000, transitions, snapshots;
 
 static struct hash128 world_hash(void)
 {
@@ -667,20 +692,20 @@ static struct hash128 world_hash(void)
 
 static void try_act(struct action a)
 {
-    bool made = w->made;
+    bool created = w->created;
     if (sigsetjmp(on_assert, 0)) {
-        violate("an assertion failed (its text is above)");
+        violate("an assertion failed (see its message above)");
         return;
     }
     act(a);
     transitions++;
-    cuts += w->made && !made;
+    snapshots += w->created && !created;
 }
 
-static void genesis(void)
+static void world_reset(void)
 {
     memset(w, 0, sizeof *w);
-    for (uint32_t g = 0; g < GROUPS; g++) hold_settle(&w->group[g].hold);
+    for (uint32_t g = 0; g < GROUPS; g++) freeze_normalize(&w->group[g].freeze);
 }
 
 static void remember(uint32_t parent, struct action a)
@@ -698,7 +723,7 @@ static int found(uint32_t at, struct action last)
            (unsigned long long)states);
     path[--n] = last;
     for (; at; at = nodes[at].parent) path[--n] = nodes[at].action;
-    genesis();
+    world_reset();
     narrate = true;
     violation = NULL;
     for (; n < 1000; n++) try_act(path[n]);
@@ -711,7 +736,7 @@ static int search(void)
     static struct world before;
     clock_t start = clock();
     nodes = must(malloc(states_max * sizeof *nodes));
-    genesis();
+    world_reset();
     (void)seen_add(&seen, world_hash());
     remember(0, (struct action){0});
     for (uint64_t at = 0; at < states; at++) {
@@ -724,17 +749,18 @@ static int search(void)
             if (violation) return found((uint32_t)at, list[i]);
             if (!seen_add(&seen, world_hash())) continue;
             if (states == states_max) {
-                printf("cut explorer: more than %llu states: not exhaustive\n",
+                printf("snapshot explorer: more than %llu states: not exhaustive\n",
                        (unsigned long long)states);
                 return 2;
             }
             remember((uint32_t)at, list[i]);
         }
     }
-    printf("cut explorer: exhaustive: %llu states, %llu transitions, %llu cuts made, %.1f s\n",
-           (unsigned long long)states, (unsigned long long)transitions, (unsigned long long)cuts,
-           (double)(clock() - start) / CLOCKS_PER_SEC);
-    return cuts ? 0 : 1;
+    printf("snapshot explorer: exhaustive: %llu states, %llu transitions, %llu snapshots created, "
+           "%.1f s\n",
+           (unsigned long long)states, (unsigned long long)transitions,
+           (unsigned long long)snapshots, (double)(clock() - start) / CLOCKS_PER_SEC);
+    return snapshots ? 0 : 1;
 }
 
 static void take_actors(const char *text)
@@ -771,7 +797,7 @@ int main(int argc, char **argv)
         for (size_t k = 0; k < sizeof bounds / sizeof *bounds; k++)
             if (!strcmp(a, bounds[k].name)) *bounds[k].value = (uint32_t)atoi(v), known = true;
         if (!known || attempts_max > ATTEMPTS)
-            return fprintf(stderr, "cut explorer: what is %s %s?\n", a, v), 2;
+            return fprintf(stderr, "snapshot explorer: invalid option: %s %s\n", a, v), 2;
     }
     signal(SIGABRT, on_abort);
     setvbuf(stdout, NULL, _IOLBF, 0);

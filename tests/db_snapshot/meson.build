@@ -1,4 +1,4 @@
-# The explorer of cuts, with the bugs that it must find planted in what it explores.
+# The state-space explorer for database snapshots. It is built with the mutants that it must detect.
 cut_explorer = executable('cut_explorer', 'explorer.c', files('../../src/txn/twopc.c', '../../src/txn/db_snapshot.c', '../../src/txn/freeze.c',
   '../../src/redis/internal/db_snapshot.c'), c_args: '-DSYNOD_MUTANTS', include_directories: [test_inc, inc],
   dependencies: [redis_dep, view_dep, base_dep])

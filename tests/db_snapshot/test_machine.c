@@ -1,5 +1,5 @@
-/* The machines of a cut, one step at a time: what a coordinator asks and when it gives up, and what
- * a leader's hold says of itself. The explorer has them all at once. */
+/* Steps the state machines of a database snapshot one at a time: the coordinator's requests and
+ * aborts, and the state of a leader's freeze. explorer.c tests them together. */
 #include "test.h"
 
 #include "txn/db_snapshot.h"
@@ -20,7 +20,7 @@ static void note(void *ctx, const struct db_snapshot_effect *fx)
 struct rig {
     struct db_snapshot_attempt c;
     struct db_snapshot_part part[3];
-    struct buf said;
+    struct buf effects;
 };
 
 static void start(struct rig *r)
@@ -28,7 +28,7 @@ static void start(struct rig *r)
     static const uint16_t end[] = {100, 9000, SLOT_COUNT};
     *r = (struct rig){0};
     db_snapshot_attempt_init(&r->c, r->part, 3);
-    db_snapshot_attempt_step(&r->c, DB_SNAPSHOT_EV_BEGIN, 0, note, &r->said);
+    db_snapshot_attempt_step(&r->c, DB_SNAPSHOT_EV_BEGIN, 0, note, &r->effects);
     for (int i = 0; i < 3; i++) {
         r->part[i].slot_lo = i ? end[i - 1] : 0;
         r->part[i].slot_hi = end[i];
@@ -37,62 +37,63 @@ static void start(struct rig *r)
 
 #define EXPECT(r, text)                                                                            \
     do {                                                                                           \
-        EXPECT_BYTES(buf_bytes(&(r)->said), text);                                                 \
-        buf_clear(&(r)->said);                                                                     \
+        EXPECT_BYTES(buf_bytes(&(r)->effects), text);                                              \
+        buf_clear(&(r)->effects);                                                                  \
     } while (0)
 
-static void all_say(struct rig *r, uint8_t event)
+static void step_all(struct rig *r, uint8_t event)
 {
-    for (uint32_t i = 3; i-- > 0;) db_snapshot_attempt_step(&r->c, event, i, note, &r->said);
+    for (uint32_t i = 3; i-- > 0;) db_snapshot_attempt_step(&r->c, event, i, note, &r->effects);
 }
 
-TEST(a_cut_is_made_when_all_have_said_yes_three_times)
+TEST(a_snapshot_is_created_when_all_groups_confirm_all_three_phases)
 {
     struct rig r;
     start(&r);
     EXPECT(&r, "freeze 0; freeze 1; freeze 2; ");
-    db_snapshot_attempt_step(&r.c, DB_SNAPSHOT_EV_YES, 1, note, &r.said);
-    db_snapshot_attempt_step(&r.c, DB_SNAPSHOT_EV_YES, 0, note, &r.said);
+    db_snapshot_attempt_step(&r.c, DB_SNAPSHOT_EV_YES, 1, note, &r.effects);
+    db_snapshot_attempt_step(&r.c, DB_SNAPSHOT_EV_YES, 0, note, &r.effects);
     EXPECT(&r, "");
-    db_snapshot_attempt_step(&r.c, DB_SNAPSHOT_EV_YES, 2, note, &r.said);
+    db_snapshot_attempt_step(&r.c, DB_SNAPSHOT_EV_YES, 2, note, &r.effects);
     EXPECT(&r, "snap 0; snap 1; snap 2; ");
-    all_say(&r, DB_SNAPSHOT_EV_YES);
+    step_all(&r, DB_SNAPSHOT_EV_YES);
     EXPECT(&r, "resume 0; resume 1; resume 2; ");
-    all_say(&r, DB_SNAPSHOT_EV_YES);
+    step_all(&r, DB_SNAPSHOT_EV_YES);
     EXPECT(&r, "made; ");
-    buf_deinit(&r.said);
+    buf_deinit(&r.effects);
 }
 
-TEST(one_no_makes_it_void_and_all_let_go)
+TEST(one_rejection_aborts_the_attempt_and_releases_all_groups)
 {
     struct rig r;
     start(&r);
-    buf_clear(&r.said);
-    db_snapshot_attempt_step(&r.c, DB_SNAPSHOT_EV_NO, 1, note, &r.said);
+    buf_clear(&r.effects);
+    db_snapshot_attempt_step(&r.c, DB_SNAPSHOT_EV_NO, 1, note, &r.effects);
     EXPECT(&r, "let-go 0; let-go 1; let-go 2; void; ");
-    db_snapshot_attempt_step(&r.c, DB_SNAPSHOT_EV_YES, 0, note, &r.said);
+    db_snapshot_attempt_step(&r.c, DB_SNAPSHOT_EV_YES, 0, note, &r.effects);
     EXPECT(&r, "");
 
     start(&r);
-    all_say(&r, DB_SNAPSHOT_EV_YES);
-    buf_clear(&r.said);
-    db_snapshot_attempt_step(&r.c, DB_SNAPSHOT_EV_TIMEOUT, 0, note, &r.said);
+    step_all(&r, DB_SNAPSHOT_EV_YES);
+    buf_clear(&r.effects);
+    db_snapshot_attempt_step(&r.c, DB_SNAPSHOT_EV_TIMEOUT, 0, note, &r.effects);
     EXPECT(&r, "let-go 0 kept; let-go 1 kept; let-go 2 kept; void; ");
 
     start(&r);
-    all_say(&r, DB_SNAPSHOT_EV_YES);
-    all_say(&r, DB_SNAPSHOT_EV_YES);
-    buf_clear(&r.said);
-    db_snapshot_attempt_step(&r.c, DB_SNAPSHOT_EV_NO, 2, note, &r.said);
-    db_snapshot_attempt_step(&r.c, DB_SNAPSHOT_EV_YES, 0, note, &r.said);
+    step_all(&r, DB_SNAPSHOT_EV_YES);
+    step_all(&r, DB_SNAPSHOT_EV_YES);
+    buf_clear(&r.effects);
+    db_snapshot_attempt_step(&r.c, DB_SNAPSHOT_EV_NO, 2, note, &r.effects);
+    db_snapshot_attempt_step(&r.c, DB_SNAPSHOT_EV_YES, 0, note, &r.effects);
     EXPECT(&r, "");
-    db_snapshot_attempt_step(&r.c, DB_SNAPSHOT_EV_YES, 1, note, &r.said);
+    db_snapshot_attempt_step(&r.c, DB_SNAPSHOT_EV_YES, 1, note, &r.effects);
     EXPECT(&r, "let-go 0 kept; let-go 1 kept; let-go 2 kept; void; ");
-    buf_deinit(&r.said);
+    buf_deinit(&r.effects);
 }
 
-/* A group was split, or merged, and the coordinator's map does not know it yet. */
-TEST(groups_that_have_not_every_slot_once_make_no_cut)
+/* This happens when a group was split or merged and the coordinator's cluster map is out of
+ * date. */
+TEST(an_attempt_is_aborted_unless_its_groups_cover_each_slot_exactly_once)
 {
     static const struct {
         uint16_t lo, hi;
@@ -102,18 +103,18 @@ TEST(groups_that_have_not_every_slot_once_make_no_cut)
         start(&r);
         r.part[1].slot_lo = wrong[i].lo;
         r.part[1].slot_hi = wrong[i].hi;
-        buf_clear(&r.said);
-        all_say(&r, DB_SNAPSHOT_EV_YES);
+        buf_clear(&r.effects);
+        step_all(&r, DB_SNAPSHOT_EV_YES);
         EXPECT(&r, "let-go 0; let-go 1; let-go 2; void; ");
-        buf_deinit(&r.said);
+        buf_deinit(&r.effects);
     }
 }
 
-TEST(a_hold_is_one_cut_s_and_its_group_rests_after_it)
+TEST(a_freeze_belongs_to_one_snapshot_and_is_followed_by_a_cooldown)
 {
     struct freeze h = {.now = 1000};
     assert_int_equal(freeze_begin(&h, 7), FREEZE_ACTIVE);
-    assert_int_equal(freeze_begin(&h, 7), FREEZE_ACTIVE); /* asked twice */
+    assert_int_equal(freeze_begin(&h, 7), FREEZE_ACTIVE); /* a duplicate request */
     assert_int_equal(freeze_begin(&h, 8), FREEZE_BUSY);
     assert_true(freeze_delays_reply(&h, 1000, true) && freeze_delays_reply(&h, 1000, false));
     assert_false(freeze_was_continuous(&h, 7)); /* no SNAP yet */
@@ -127,13 +128,13 @@ TEST(a_hold_is_one_cut_s_and_its_group_rests_after_it)
     freeze_end(&h, 7, h.now);
     assert_false(freeze_delays_reply(&h, h.now, true));
     assert_false(freeze_was_continuous(&h, 7));
-    assert_int_equal(freeze_begin(&h, 7), FREEZE_ALREADY_ENDED); /* a late one */
+    assert_int_equal(freeze_begin(&h, 7), FREEZE_ALREADY_ENDED); /* a late duplicate */
     assert_int_equal(freeze_begin(&h, 8), FREEZE_COOLING_DOWN);
     h.now += FREEZE_COOLDOWN_FACTOR * 50000000;
     assert_int_equal(freeze_begin(&h, 8), FREEZE_ACTIVE);
 }
 
-TEST(a_hold_runs_out_and_is_not_said_to_have_lasted)
+TEST(an_expired_freeze_is_not_reported_as_continuous)
 {
     struct freeze h = {.now = 1000};
     assert_int_equal(freeze_begin(&h, 7), FREEZE_ACTIVE);
@@ -142,11 +143,11 @@ TEST(a_hold_runs_out_and_is_not_said_to_have_lasted)
     assert_true(freeze_was_continuous(&h, 7));
     h.now++;
     assert_false(freeze_was_continuous(&h, 7));
-    h.now--; /* clocks of this kind never fall; if one did, it would still be over */
+    h.now--; /* the clock is monotonic, but the freeze would stay expired even if it were not */
     assert_false(freeze_delays_reply(&h, h.now, false));
 
     h = (struct freeze){.now = 1000};
-    freeze_end(&h, 9, 1000); /* called off before it came */
+    freeze_end(&h, 9, 1000); /* cancelled before its FREEZE arrived */
     assert_int_equal(freeze_begin(&h, 9), FREEZE_ALREADY_ENDED);
     h.slots_changing = true;
     assert_int_equal(freeze_begin(&h, 10), FREEZE_SLOTS_CHANGING);
@@ -167,9 +168,9 @@ static struct db_snapshot_txn_row row(uint64_t seq, uint32_t group, bool decided
                                         .groups = groups};
 }
 
-TEST(who_is_prepared_everywhere_or_decided_is_in)
+TEST(a_transaction_is_included_if_it_is_decided_or_prepared_in_all_its_groups)
 {
-    static const uint8_t groups[] = {3, 0, 0, 0, 1, 1, 0, 0}; /* 3 and 257 */
+    static const uint8_t groups[] = {3, 0, 0, 0, 1, 1, 0, 0}; /* groups 3 and 257 */
     struct db_snapshot_txn_row rows[] = {row(1, 3, false, groups),  row(1, 257, false, groups),
                                          row(2, 3, false, groups),  row(3, 257, false, groups),
                                          row(4, 3, true, groups),   row(5, 3, true, groups),

@@ -1,3 +1,4 @@
+/* Implements the test harness of cluster.h. */
 #include "cluster.h"
 
 #include "base/mem.h"
@@ -9,11 +10,11 @@
 static void on_fatal(void *ctx, const char *why)
 {
     struct member *m = ctx;
-    snprintf(m->last_words, sizeof m->last_words, "%s", why);
+    snprintf(m->fatal_message, sizeof m->fatal_message, "%s", why);
     if (!world_dead(m->cluster->w, m->host)) world_die(m->cluster->w, m->host);
 }
 
-static void bury(struct member *m)
+static void reap_node(struct member *m)
 {
     node_free(m->node);
     m->node = NULL;
@@ -25,8 +26,8 @@ static void on_died(void *ctx, uint32_t host)
 {
     struct cluster *c = ctx;
     struct member *m = &c->member[host];
-    if (!m->may_end) fail_msg("node %u ended: %s", host + 1, m->last_words);
-    bury(m);
+    if (!m->may_exit) fail_msg("node %u exited: %s", host + 1, m->fatal_message);
+    reap_node(m);
 }
 
 void cluster_copy_disk(struct cluster *c, uint32_t node)
@@ -38,7 +39,7 @@ void cluster_copy_disk(struct cluster *c, uint32_t node)
     m->disk_copy = engine_mem_disk_copy(m->disk);
 }
 
-void cluster_put_back(struct cluster *c, uint32_t node)
+void cluster_restore_disk(struct cluster *c, uint32_t node)
 {
     struct member *m = &c->member[node];
     assert_null(m->node);
@@ -52,8 +53,9 @@ static void remove_file(void *ctx, const char *name)
     if (strcmp(name, "identity") != 0) (void)io_file_remove(ctx, name);
 }
 
-/* What the program does with a directory of the past, but for keeping it. */
-static void set_aside(struct member *m)
+/* Resets a rolled-back data directory as the server does, except that the server keeps the old
+ * files. */
+static void discard_rolled_back_disk(struct member *m)
 {
     struct io *io = world_io(m->cluster->w, m->host);
     if (!node_rolled_back_disk_id(io)) return;
@@ -69,12 +71,12 @@ void cluster_start(struct cluster *c, uint32_t node)
     char error[200] = "";
     world_boot(c->w, m->host);
     world_enter(c->w, m->host);
-    set_aside(m);
+    discard_rolled_back_disk(m);
     m->engine = engine_mem_open(m->disk);
     m->config.engine = m->engine;
     m->node = node_new(world_io(c->w, m->host), &m->config, error, sizeof error);
     world_leave(c->w, m->host);
-    if (!m->node) fail_msg("node %u does not start: %s", node + 1, error);
+    if (!m->node) fail_msg("node %u failed to start: %s", node + 1, error);
 }
 
 struct one_row {
@@ -104,7 +106,7 @@ void cluster_kill(struct cluster *c, uint32_t node)
 {
     struct member *m = &c->member[node];
     world_die(c->w, m->host);
-    bury(m);
+    reap_node(m);
 }
 
 void cluster_isolate(struct cluster *c, uint32_t node, bool blocked)
@@ -113,19 +115,19 @@ void cluster_isolate(struct cluster *c, uint32_t node, bool blocked)
         if (n != node) world_block(c->w, n, node, blocked), world_block(c->w, node, n, blocked);
 }
 
-static uint64_t client_turn(void *ctx, uint64_t now)
+static uint64_t client_iterate(void *ctx, uint64_t now)
 {
     (void)ctx, (void)now;
     return UINT64_MAX;
 }
 
-static void on_replica(void *ctx, enum node_replica_event what, uint32_t group, uint16_t replica,
+static void on_replica(void *ctx, enum node_replica_event event, uint32_t group, uint16_t replica,
                        uint64_t position, struct paxos_id last_valid)
 {
     struct member *m = ctx;
     (void)group, (void)replica, (void)position, (void)last_valid;
-    m->installs += what == NODE_REPLICA_INSTALLED;
-    m->sends += what == NODE_REPLICA_SNAPSHOT_STARTED;
+    m->installs += event == NODE_REPLICA_INSTALLED;
+    m->sends += event == NODE_REPLICA_SNAPSHOT_STARTED;
 }
 
 static void member_init(struct cluster *c, uint32_t i)
@@ -168,8 +170,8 @@ void cluster_join_witness(struct cluster *c, uint32_t node, uint32_t through)
     join(c, node, through, true);
 }
 
-static void found(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas,
-                  const struct node_config *knobs)
+static void bootstrap(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas,
+                      const struct node_config *knobs)
 {
     size_t at = 0;
     *c = (struct cluster){.nodes = nodes};
@@ -181,11 +183,11 @@ static void found(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t r
                                              .died = on_died,
                                              .ctx = c});
     for (uint32_t i = 0; i < nodes; i++)
-        at += (size_t)snprintf(c->found + at, sizeof c->found - at, "%s10.0.0.%u:17000",
-                               i ? "," : "", i + 1);
+        at += (size_t)snprintf(c->initial_cluster + at, sizeof c->initial_cluster - at,
+                               "%s10.0.0.%u:17000", i ? "," : "", i + 1);
     for (uint32_t i = 0; i < nodes; i++) {
         member_init(c, i);
-        c->member[i].config.initial_cluster = nodes > 1 ? c->found : NULL;
+        c->member[i].config.initial_cluster = nodes > 1 ? c->initial_cluster : NULL;
         c->member[i].config.groups = groups;
         c->member[i].config.wal_segment_bytes = knobs->wal_segment_bytes;
         c->member[i].config.wal_quota_bytes = knobs->wal_quota_bytes;
@@ -196,40 +198,40 @@ static void found(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t r
         cluster_start(c, i);
     }
     world_boot(c->w, CLIENT_HOST);
-    world_io(c->w, CLIENT_HOST)->client = (struct io_client){client_turn, c};
+    world_io(c->w, CLIENT_HOST)->client = (struct io_client){client_iterate, c};
     cluster_settle(c);
 }
 
 void cluster_init(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas)
 {
-    found(c, nodes, groups, replicas, &(struct node_config){.wal_segment_bytes = 1u << 20});
+    bootstrap(c, nodes, groups, replicas, &(struct node_config){.wal_segment_bytes = 1u << 20});
 }
 
 void cluster_init_held(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas)
 {
-    found(c, nodes, groups, replicas,
-          &(struct node_config){.wal_segment_bytes = 1u << 20, .hold_cluster_version = true});
+    bootstrap(c, nodes, groups, replicas,
+              &(struct node_config){.wal_segment_bytes = 1u << 20, .hold_cluster_version = true});
 }
 
 void cluster_init_aged(struct cluster *c, uint32_t nodes, uint32_t groups, struct node_age age,
                        bool held)
 {
-    found(c, nodes, groups, 0,
-          &(struct node_config){
-              .wal_segment_bytes = 256u << 10, .hold_cluster_version = held, .age = age});
+    bootstrap(c, nodes, groups, 0,
+              &(struct node_config){
+                  .wal_segment_bytes = 256u << 10, .hold_cluster_version = held, .age = age});
 }
 
 void cluster_init_large(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas)
 {
-    found(c, nodes, groups, replicas, &(struct node_config){0});
+    bootstrap(c, nodes, groups, replicas, &(struct node_config){0});
 }
 
 void cluster_init_small(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas)
 {
-    found(c, nodes, groups, replicas,
-          &(struct node_config){.wal_segment_bytes = 64u << 10,
-                                .wal_quota_bytes = 256u << 10,
-                                .memtable_bytes = 32u << 10});
+    bootstrap(c, nodes, groups, replicas,
+              &(struct node_config){.wal_segment_bytes = 64u << 10,
+                                    .wal_quota_bytes = 256u << 10,
+                                    .memtable_bytes = 32u << 10});
 }
 
 void cluster_deinit(struct cluster *c)
@@ -292,7 +294,7 @@ void cluster_settle(struct cluster *c)
 {
     for (int i = 0; i < 600 && !settled(c); i++) cluster_run(c, 100);
     assert_true(settled(c));
-    cluster_run(c, 700); /* all have heard who leads */
+    cluster_run(c, 700); /* lets all nodes learn the leaders */
 }
 
 void cluster_resign(struct cluster *c, uint32_t node)
@@ -366,15 +368,15 @@ void client_send(struct client *c, struct bytes bytes)
     world_leave(c->cluster->w, CLIENT_HOST);
 }
 
-void client_deafen(struct client *c, bool deaf)
+void client_pause_reads(struct client *c, bool paused)
 {
     if (!c->conn) return;
     world_enter(c->cluster->w, CLIENT_HOST);
-    io_conn_pause(c->conn, deaf);
+    io_conn_pause(c->conn, paused);
     world_leave(c->cluster->w, CLIENT_HOST);
 }
 
-void client_say(struct client *c, const char *format, ...)
+void client_sendf(struct client *c, const char *format, ...)
 {
     char line[64 << 10];
     va_list args;
@@ -402,17 +404,17 @@ void client_expect(struct client *c, const char *text)
     buf_drop_front(&c->got, size);
 }
 
-void client_says(struct client *c, const char *line, const char *reply)
+void client_check(struct client *c, const char *line, const char *reply)
 {
-    client_say(c, "%s", line);
+    client_sendf(c, "%s", line);
     client_expect(c, reply);
 }
 
 void client_unpack(struct client *c, const char *key)
 {
-    client_say(c, "HSET %s ~ %0*d", key, FIELDS_PACKED_MAX, 0);
+    client_sendf(c, "HSET %s ~ %0*d", key, FIELDS_PACKED_MAX, 0);
     client_expect(c, ":1\r\n");
-    client_say(c, "HDEL %s ~", key);
+    client_sendf(c, "HDEL %s ~", key);
     client_expect(c, ":1\r\n");
 }
 
@@ -424,7 +426,8 @@ struct bytes client_reply(struct client *c, struct buf *storage)
         if (size || !c->conn) break;
         world_run(c->cluster->w, world_now(c->cluster->w) + MILLISECOND, NULL);
     }
-    if (size <= 0) fail_msg("no reply, but '%.*s'", (int)c->got.size, (const char *)c->got.data);
+    if (size <= 0)
+        fail_msg("no complete reply; received '%.*s'", (int)c->got.size, (const char *)c->got.data);
     buf_clear(storage);
     buf_append(storage, c->got.data, (size_t)size);
     buf_drop_front(&c->got, (size_t)size);

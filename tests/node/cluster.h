@@ -1,4 +1,9 @@
-/* A small cluster in the simulated world, and clients that speak RESP by hand. */
+/* Test harness: a small cluster of real nodes in the simulated world, and clients that send raw
+ * RESP.
+ *
+ * Everything runs on one thread and in simulated time, which advances only inside the functions
+ * that run or wait. Nodes are numbered from 0 here, so node i normally has the node id i + 1.
+ * Errors fail the current cmocka test. */
 #ifndef SYNOD_TESTS_NODE_CLUSTER_H
 #define SYNOD_TESTS_NODE_CLUSTER_H
 
@@ -17,90 +22,102 @@ struct cluster;
 struct member {
     struct cluster *cluster;
     uint32_t host;
-    struct node *node; /* NULL: down */
+    struct node *node; /* NULL while the node is down */
     struct engine_mem_disk *disk;
     struct engine *engine;
     struct node_config config;
-    char listen[32], peer[32], last_words[200];
-    uint32_t installs;       /* snapshots that were installed here */
-    uint32_t sends;          /* ... and begun to be sent from here */
-    bool may_end;            /* by itself: then it is down, and last_words says why */
-    struct world_copy *copy; /* of its disk, and engine */
+    char listen[32], peer[32], fatal_message[200];
+    uint32_t installs; /* number of snapshots installed on this node */
+    uint32_t sends;    /* number of snapshot transfers that this node started */
+    /* a fatal error stops the node and sets fatal_message, instead of failing the test */
+    bool may_exit;
+    struct world_copy *copy; /* the saved disk; disk_copy is the saved engine */
     struct engine_mem_disk *disk_copy;
 };
 
 struct client {
     struct cluster *cluster;
-    struct io_conn *conn; /* NULL: closed */
-    struct buf got;       /* what came and was not expected yet */
+    struct io_conn *conn; /* NULL once closed */
+    struct buf got;       /* received bytes that the test has not consumed yet */
 };
 
 struct cluster {
     struct world *w;
     uint32_t nodes;
     struct member member[CLUSTER_MAX];
-    char found[CLUSTER_MAX * 32];
+    char initial_cluster[CLUSTER_MAX * 32];
     struct client client[CLIENTS_MAX];
     uint32_t clients;
 };
 
-/* groups, replicas: 0 for the defaults. Returns once every group is served. Log segments are of
- * 1 MiB, for each start of a node reads them whole: an entry holds 768 KiB. */
+/* Starts a cluster and returns once every group has a serving leader. Pass 0 for `groups` or
+ * `replicas` to get the default. WAL segments have only 1 MiB, because a node reads them completely
+ * at each start. A log entry is therefore limited to 768 KiB. */
 void cluster_init(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);
-/* The same with a real node's log of 64 MiB segments: values may be as large as they get. */
+/* Like cluster_init, with the production WAL segment size of 64 MiB, so that the largest values
+ * fit. */
 void cluster_init_large(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);
-/* The same with a log of 256 KiB: who is away soon lacks what it has no more. */
+/* Like cluster_init, with a WAL quota of 256 KiB, so that a node that is down soon needs a snapshot
+ * to catch up. */
 void cluster_init_small(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);
-/* The same, of nodes that keep to the level before. */
+/* Like cluster_init, with nodes that stay at the previous cluster version. */
 void cluster_init_held(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);
-/* The same, of nodes whose counters start at `age`; `held` keeps them to the level before. */
+/* Like cluster_init, with counters that start at `age`. If `held` is true, the nodes stay at the
+ * previous cluster version. */
 void cluster_init_aged(struct cluster *c, uint32_t nodes, uint32_t groups, struct node_age age,
                        bool held);
 void cluster_deinit(struct cluster *c);
-void cluster_start(struct cluster *c, uint32_t node); /* nodes are counted from 0 here */
-/* One more, with an empty disk; it joins through another. */
+void cluster_start(struct cluster *c, uint32_t node); /* the node must be down */
+/* Starts a new node with an empty disk, which joins through the node `through`. `node` must be the
+ * next unused number. */
 void cluster_join(struct cluster *c, uint32_t node, uint32_t through);
 void cluster_join_witness(struct cluster *c, uint32_t node, uint32_t through);
+/* Stops the node abruptly. Its disk is kept. */
 void cluster_kill(struct cluster *c, uint32_t node);
-/* Blocks its links to all other nodes, or opens them. */
+/* Blocks or unblocks the node's links to all other nodes, in both directions. */
 void cluster_isolate(struct cluster *c, uint32_t node, bool blocked);
-/* Into its store, behind its back. */
+/* Writes a row directly into the node's storage engine, bypassing the node. */
 void cluster_put_row(struct cluster *c, uint32_t node, struct bytes key, struct bytes value);
-/* Its disk as it is now; and, of a node that is down, as it was then. */
+/* cluster_copy_disk saves a copy of the node's disk. cluster_restore_disk rolls the disk back to
+ * that copy; the node must be down. */
 void cluster_copy_disk(struct cluster *c, uint32_t node);
-void cluster_put_back(struct cluster *c, uint32_t node);
+void cluster_restore_disk(struct cluster *c, uint32_t node);
+/* Advances simulated time by `ms`, and then checks the invariants of all running nodes. */
 void cluster_run(struct cluster *c, uint64_t ms);
-/* Until every group is served somewhere; fails after a minute. */
+/* Runs until every group has a serving leader. Fails after one minute. */
 void cluster_settle(struct cluster *c);
-/* The node that serves a group; UINT32_MAX: none. */
+/* Returns the node that is the group's serving leader, or UINT32_MAX if there is none. */
 uint32_t cluster_leader(struct cluster *c, uint32_t group);
-/* Hands all its leaderships over. */
+/* Makes the node transfer all its leaderships to other nodes. */
 void cluster_resign(struct cluster *c, uint32_t node);
-/* A node that does not serve the group. */
+/* Returns a running node that does not lead the group, or the leader if no other node is
+ * running. */
 uint32_t cluster_other(struct cluster *c, uint32_t group);
 
+/* Connects a client to the node's client port. The cluster owns the client. */
 struct client *client_open(struct cluster *c, uint32_t node);
-/* To a node's peer port. */
+/* Like client_open, but connects to the node's peer port. */
 struct client *client_open_peer(struct cluster *c, uint32_t node);
 void client_send(struct client *c, struct bytes bytes);
-/* A line of words, sent as an inline command. */
-void client_say(struct client *c, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* Waits (10 s of the world's time at most) until so much has come. */
+/* Formats a line, appends CRLF and sends it as an inline command. Does not wait for the reply. */
+void client_sendf(struct client *c, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Waits until `got` has at least `bytes` bytes, for at most 10 s of simulated time. */
 void client_await(struct client *c, size_t bytes);
-/* Exactly these bytes come next. */
+/* Checks that the next received bytes are exactly `text`, and consumes them. */
 void client_expect(struct client *c, const char *text);
-/* Says it, and that is what comes next: all before it was answered. */
-void client_says(struct client *c, const char *line, const char *reply);
-/* The fields of this hash lie in records of their own from now on, as those of a large one do
+/* Sends `line` and expects `reply`. The replies to all earlier commands must have been consumed. */
+void client_check(struct client *c, const char *line, const char *reply);
+/* Converts the hash `key` to the encoding of large hashes, which has one row per field
  * (redis/encoding/fields.h). */
 void client_unpack(struct client *c, const char *key);
 #define QUEUED "+QUEUED\r\n"
-/* The next whole reply; valid until the next call. */
+/* Waits for the next complete reply and moves it into `storage`. The result is valid until
+ * `storage` is reused. */
 struct bytes client_reply(struct client *c, struct buf *storage);
 void client_close(struct client *c);
 /* Closes the sending side only. The connection must have been established. */
 void client_half_close(struct client *c);
-/* Reads nothing from now on; or reads again. */
-void client_deafen(struct client *c, bool deaf);
+/* Stops or resumes reading from the connection. */
+void client_pause_reads(struct client *c, bool paused);
 
 #endif

@@ -1,4 +1,5 @@
-/* What a node asks of its own, for tests that are clients otherwise (both know a struct client). */
+/* Gives tests access to a node's internals. This is a separate file because the node's headers and
+ * cluster.h both define a struct client. */
 #ifndef SYNOD_TESTS_NODE_NODE_ASKS_H
 #define SYNOD_TESTS_NODE_NODE_ASKS_H
 
@@ -7,23 +8,26 @@
 #include "redis/protocol/reply_parse.h"
 #include "shard/lock_table.h"
 
-typedef void node_asked(void *ctx, struct parsed_reply got);
-/* call_ask of group 0, txn_run. */
-void asks_ask(struct node *n, const char *name, const struct cmd_args *a, node_asked *done,
-              void *ctx);
-void asks_run(struct node *n, const char *name, const struct cmd_args *a, node_asked *done,
-              void *ctx);
-/* How many rows of any kind a replica here has. */
-uint64_t asks_rows(const struct node *n, uint32_t group);
-/* Of a transaction that this node might coordinate. */
-struct txn_id asks_txn_id(const struct node *n, uint64_t seq);
+typedef void internal_reply_fn(void *ctx, struct parsed_reply got);
+/* internal_send sends an internal command to group 0, and internal_run_txn runs one as a
+ * cross-group transaction. `done` receives the reply. */
+void internal_send(struct node *n, const char *name, const struct cmd_args *a,
+                   internal_reply_fn *done, void *ctx);
+void internal_run_txn(struct node *n, const char *name, const struct cmd_args *a,
+                      internal_reply_fn *done, void *ctx);
+/* Returns the number of rows, of any kind, in the node's replica of the group. */
+uint64_t internal_row_count(const struct node *n, uint32_t group);
+/* Returns a transaction id that names this node as the coordinator. */
+struct txn_id internal_txn_id(const struct node *n, uint64_t seq);
 
-/* The leadership goes to that node now, however young it is. */
-void asks_hand_over(struct node *n, uint32_t group, uint16_t to);
-/* In this life: the test plays the owner. */
-void asks_own_no_jobs(struct node *n);
+/* Transfers the group's leadership to the node with the id `to` now, even if it has only just
+ * begun. */
+void internal_hand_over(struct node *n, uint32_t group, uint16_t to);
+/* Keeps the node from owning jobs until it restarts, so that the test can act as their owner. */
+void internal_disable_job_owner(struct node *n);
 /* The number of states that the node has pinned for snapshots. */
-uint32_t asks_pins(const struct node *n);
-uint64_t asks_next_look(const struct node *n, uint32_t group);
+uint32_t internal_pin_count(const struct node *n);
+/* Returns the time for which the group's next tick is scheduled. */
+uint64_t internal_next_tick(const struct node *n, uint32_t group);
 
 #endif

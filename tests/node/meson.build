@@ -82,3 +82,11 @@ test('node_outage', executable('test_outage', 'test_outage.c', 'cluster.c', plan
 
 test('node_commands', executable('test_commands', 'test_commands.c', 'cluster.c', planted, include_directories: test_inc,
   link_with: grammar_lib, dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 300)
+
+# Prints the reference pages for INFO and the metrics; see tools/reference.
+info_reference = executable('info_reference', 'info_reference.c', dependencies: node_dep)
+# Prints the table of CONFIG parameters for tools/reference.
+config_reference = executable('config_reference', 'config_reference.c', dependencies: node_dep)
+
+test('node_status_aliases', executable('test_status_aliases', 'test_status_aliases.c', include_directories: test_inc,
+  dependencies: [node_dep, cmocka]), suite: 'unit')

@@ -1,16 +1,16 @@
-/* Clients that wait for keys: each element goes to one of them, or stays; and whoever waits sees
- * nothing of what becomes of nodes and groups. */
+/* Blocking commands. Each item goes to exactly one blocked client or stays in its key. Failovers
+ * and splits are invisible to blocked clients. */
 #include "cluster.h"
 
 #include <stdlib.h>
 
-/* ---- who waits ---- */
+/* ---- blocked clients ---- */
 
 static uint32_t waiting_at(struct cluster *c, uint32_t node)
 {
     struct buf text = {0};
     struct client *k = client_open(c, node);
-    client_say(k, "INFO clients");
+    client_sendf(k, "INFO clients");
     struct bytes info = client_reply(k, &text);
     const char *at = memmem(info.data, info.size, "blocked_clients:", 16);
     assert_non_null(at);
@@ -20,15 +20,15 @@ static uint32_t waiting_at(struct cluster *c, uint32_t node)
     return count;
 }
 
-/* Says it, and waits until the node has it wait. */
+/* Opens a client, sends `line`, and waits until the node reports the client as blocked. */
 static struct client *wait_for(struct cluster *c, uint32_t node, const char *line)
 {
     struct client *k = client_open(c, node);
     uint32_t before = waiting_at(c, node);
-    client_say(k, "%s", line);
+    client_sendf(k, "%s", line);
     for (int i = 0; i < 1000 && waiting_at(c, node) == before; i++) cluster_run(c, 1);
     assert_int_equal(waiting_at(c, node), before + 1);
-    cluster_run(c, 20); /* its leaders know */
+    cluster_run(c, 20); /* the leaders of its keys have registered it */
     return k;
 }
 
@@ -46,47 +46,48 @@ static void expect_popped(struct client *k, const char *key, const char *item)
     client_expect(k, text);
 }
 
-TEST(who_waits_longest_gets_the_next_item_wherever_it_is_connected)
+TEST(the_longest_blocked_client_gets_the_next_item_on_any_node)
 {
     struct cluster c;
     struct client *w[6];
     cluster_init(&c, 3, 16, 0);
     struct client *k = client_open(&c, 0);
     for (uint32_t i = 0; i < 6; i++) w[i] = wait_for(&c, i % 3, "BLPOP q 0");
-    client_says(k, "RPUSH q a b c", ":3\r\n");
+    client_check(k, "RPUSH q a b c", ":3\r\n");
     expect_popped(w[0], "q", "a");
     expect_popped(w[1], "q", "b");
     expect_popped(w[2], "q", "c");
     expect_nothing(w[3]);
-    for (uint32_t i = 3; i < 6; i++) client_says(k, "RPUSH q x", ":1\r\n"), cluster_run(&c, 20);
+    for (uint32_t i = 3; i < 6; i++) client_check(k, "RPUSH q x", ":1\r\n"), cluster_run(&c, 20);
     for (uint32_t i = 3; i < 6; i++) expect_popped(w[i], "q", "x");
-    client_says(k, "EXISTS q", ":0\r\n");
+    client_check(k, "EXISTS q", ":0\r\n");
     for (uint32_t i = 0; i < 3; i++) assert_int_equal(waiting_at(&c, i), 0);
     cluster_deinit(&c);
 }
 
-/* At nodes that do not lead their key: others' time is over, and something comes and goes. */
-TEST(who_was_woken_for_nothing_has_its_old_place)
+/* The clients block on a node that does not lead their key. Then another client times out, and a
+ * transaction adds and removes an item. */
+TEST(a_spuriously_woken_client_keeps_its_place_in_the_queue)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 0);
     uint32_t leader = cluster_leader(&c, 0), other = (leader + 1) % 3;
     struct client *k = client_open(&c, leader), *w[3];
     for (int i = 0; i < 3; i++) w[i] = wait_for(&c, other, "BLPOP q 0");
-    client_says(client_open(&c, other), "BLPOP q 0.05", "*-1\r\n");
+    client_check(client_open(&c, other), "BLPOP q 0.05", "*-1\r\n");
     cluster_run(&c, 50);
-    client_say(k, "MULTI\r\nRPUSH q x\r\nDEL q\r\nEXEC");
+    client_sendf(k, "MULTI\r\nRPUSH q x\r\nDEL q\r\nEXEC");
     cluster_run(&c, 50);
     buf_clear(&k->got);
     for (int i = 0; i < 3; i++) {
-        client_says(k, "RPUSH q y", ":1\r\n");
+        client_check(k, "RPUSH q y", ":1\r\n");
         expect_popped(w[i], "q", "y");
     }
     cluster_deinit(&c);
 }
 
-/* It was told of an item that somebody else takes, and is being done again. */
-TEST(who_is_unblocked_at_any_moment_waits_no_more)
+/* The client is woken by an item that is gone again when its command is retried. */
+TEST(client_unblock_works_at_any_moment_of_a_wake_up)
 {
     struct cluster c;
     struct buf id = {0};
@@ -95,14 +96,14 @@ TEST(who_is_unblocked_at_any_moment_waits_no_more)
     struct client *k = client_open(&c, leader), *admin = client_open(&c, other);
     for (uint32_t us = 0; us < 40; us++) {
         struct client *w = client_open(&c, other);
-        client_say(w, "CLIENT ID");
-        struct bytes said = client_reply(w, &id);
-        int number = atoi((const char *)said.data + 1);
-        client_say(w, "BLPOP q 0");
+        client_sendf(w, "CLIENT ID");
+        struct bytes reply = client_reply(w, &id);
+        int number = atoi((const char *)reply.data + 1);
+        client_sendf(w, "BLPOP q 0");
         cluster_run(&c, 60);
-        client_say(k, "RPUSH q x\r\nSET q string\r\nDEL q");
+        client_sendf(k, "RPUSH q x\r\nSET q string\r\nDEL q");
         cluster_run(&c, us);
-        client_say(admin, "CLIENT UNBLOCK %d ERROR", number);
+        client_sendf(admin, "CLIENT UNBLOCK %d ERROR", number);
         client_expect(admin, ":1\r\n");
         client_expect(w, "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n");
         cluster_run(&c, 60);
@@ -113,76 +114,76 @@ TEST(who_is_unblocked_at_any_moment_waits_no_more)
     cluster_deinit(&c);
 }
 
-TEST(a_client_waits_for_keys_of_several_groups_and_takes_from_one)
+TEST(a_client_blocks_on_keys_of_several_groups_and_pops_from_one)
 {
     struct cluster c;
     cluster_init(&c, 3, 16, 0);
     struct client *k = client_open(&c, 0);
     struct client *w = wait_for(&c, 1, "BRPOP critical default low 0");
     struct client *next = wait_for(&c, 2, "BRPOP low 0");
-    client_says(k, "MSET other 1 another 2", "+OK\r\n");
+    client_check(k, "MSET other 1 another 2", "+OK\r\n");
     expect_nothing(w);
-    client_says(k, "RPUSH low a", ":1\r\n");
+    client_check(k, "RPUSH low a", ":1\r\n");
     expect_popped(w, "low", "a");
     expect_nothing(next);
 
-    /* Two at once: one of them is for whoever comes next. */
+    /* Two items arrive at once, so one of them must go to the next client in the queue. */
     w = wait_for(&c, 1, "BRPOP critical low 0");
     struct client *both = wait_for(&c, 2, "BRPOP critical 0");
-    client_says(k, "MULTI", "+OK\r\n");
-    client_says(k, "RPUSH critical c", QUEUED);
-    client_says(k, "RPUSH low l", QUEUED);
-    client_says(k, "EXEC", "*2\r\n:1\r\n:1\r\n");
+    client_check(k, "MULTI", "+OK\r\n");
+    client_check(k, "RPUSH critical c", QUEUED);
+    client_check(k, "RPUSH low l", QUEUED);
+    client_check(k, "EXEC", "*2\r\n:1\r\n:1\r\n");
     cluster_run(&c, 500);
     assert_int_equal(!!w->got.size + !!next->got.size + !!both->got.size, 2);
-    client_says(k, "EXISTS critical low", ":0\r\n");
+    client_check(k, "EXISTS critical low", ":0\r\n");
     cluster_deinit(&c);
 }
 
-TEST(the_first_of_the_keys_that_have_something_is_taken_from)
+TEST(a_pop_takes_from_the_first_non_empty_key)
 {
     struct cluster c;
     cluster_init(&c, 3, 16, 0);
     struct client *k = client_open(&c, 0), *w = client_open(&c, 1);
-    client_says(k, "MSET string 1 another 2", "+OK\r\n");
-    client_says(k, "RPUSH low 1 2 3", ":3\r\n");
-    client_says(k, "RPUSH default 4", ":1\r\n");
-    client_say(w, "BLPOP critical default low 0");
+    client_check(k, "MSET string 1 another 2", "+OK\r\n");
+    client_check(k, "RPUSH low 1 2 3", ":3\r\n");
+    client_check(k, "RPUSH default 4", ":1\r\n");
+    client_sendf(w, "BLPOP critical default low 0");
     expect_popped(w, "default", "4");
-    client_says(w, "BLPOP critical string low 0",
-                "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n");
-    client_say(w, "BLPOP critical low string 0");
+    client_check(w, "BLPOP critical string low 0",
+                 "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n");
+    client_sendf(w, "BLPOP critical low string 0");
     expect_popped(w, "low", "1");
-    client_says(w, "BLMPOP 1 3 critical default low RIGHT COUNT 5",
-                "*2\r\n$3\r\nlow\r\n*2\r\n$1\r\n3\r\n$1\r\n2\r\n");
-    client_says(w, "BLPOP critical default low 0.1", "*-1\r\n");
+    client_check(w, "BLMPOP 1 3 critical default low RIGHT COUNT 5",
+                 "*2\r\n$3\r\nlow\r\n*2\r\n$1\r\n3\r\n$1\r\n2\r\n");
+    client_check(w, "BLPOP critical default low 0.1", "*-1\r\n");
 
-    /* What is there is given, however short the time. */
+    /* An available item is returned, however short the timeout is. */
     for (int i = 0; i < 20; i++) {
-        client_says(k, i % 2 ? "RPUSH low x" : "RPUSH default x", ":1\r\n");
-        client_say(w, i % 4 < 2 ? "BLPOP critical default low 0.001" : "BLPOP default 0.001");
-        if (i % 4 == 3) client_expect(w, "*-1\r\n"), client_say(w, "BLPOP low 0.001");
+        client_check(k, i % 2 ? "RPUSH low x" : "RPUSH default x", ":1\r\n");
+        client_sendf(w, i % 4 < 2 ? "BLPOP critical default low 0.001" : "BLPOP default 0.001");
+        if (i % 4 == 3) client_expect(w, "*-1\r\n"), client_sendf(w, "BLPOP low 0.001");
         expect_popped(w, i % 2 ? "low" : "default", "x");
-        client_says(w, "BLPOP none 0.001", "*-1\r\n"); /* it idles */
+        client_check(w, "BLPOP none 0.001", "*-1\r\n"); /* leaves the client marked as idle */
     }
     cluster_deinit(&c);
 }
 
-/* The first in line is woken for b, finds a there as well, and takes that. */
-TEST(what_one_leaves_is_told_to_the_next)
+/* The first client is woken for b, but finds an item in a as well and takes that one. */
+TEST(an_item_that_a_woken_client_leaves_wakes_the_next_client)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 0);
     struct client *k = client_open(&c, 0), *first = wait_for(&c, 1, "BLPOP a b 0"),
                   *second = wait_for(&c, 2, "BLPOP b 0");
-    client_say(k, "MULTI\r\nRPUSH b 2\r\nRPUSH a 1\r\nEXEC");
+    client_sendf(k, "MULTI\r\nRPUSH b 2\r\nRPUSH a 1\r\nEXEC");
     expect_popped(first, "a", "1");
-    cluster_run(&c, 60); /* later a change of the map would wake everybody */
+    cluster_run(&c, 60); /* a later change of the cluster map would wake all clients */
     assert_int_equal(second->got.size, strlen("*2\r\n$1\r\nb\r\n$1\r\n2\r\n"));
     cluster_deinit(&c);
 }
 
-TEST(a_leader_that_dies_or_gives_way_is_not_noticed_and_order_is_kept)
+TEST(blocked_clients_keep_their_order_across_a_failover_and_a_leadership_transfer)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 0);
@@ -193,33 +194,33 @@ TEST(a_leader_that_dies_or_gives_way_is_not_noticed_and_order_is_kept)
     cluster_settle(&c);
     cluster_run(&c, 200);
     struct client *k = client_open(&c, b);
-    client_says(k, "RPUSH q 1", ":1\r\n");
+    client_check(k, "RPUSH q 1", ":1\r\n");
     expect_popped(first, "q", "1");
     cluster_start(&c, leader);
     cluster_settle(&c);
     cluster_resign(&c, cluster_leader(&c, 0));
     cluster_settle(&c);
     cluster_run(&c, 500);
-    client_says(k, "RPUSH q 2 3", ":2\r\n");
+    client_check(k, "RPUSH q 2 3", ":2\r\n");
     expect_popped(second, "q", "2");
     expect_popped(third, "q", "3");
     cluster_deinit(&c);
 }
 
-TEST(who_waits_is_found_when_its_group_is_split)
+TEST(a_blocked_client_is_woken_after_its_group_is_split)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 0);
     struct client *w = wait_for(&c, 0, "BLPOP a b c d e f 0"), *k = client_open(&c, 1);
-    client_says(k, "SYNOD GROUP SPLIT 0", ":1\r\n");
+    client_check(k, "SYNOD GROUP SPLIT 0", ":1\r\n");
     cluster_run(&c, 3000);
     cluster_settle(&c);
-    client_says(k, "RPUSH f x", ":1\r\n");
+    client_check(k, "RPUSH f x", ":1\r\n");
     expect_popped(w, "f", "x");
     cluster_deinit(&c);
 }
 
-TEST(who_has_gone_gets_nothing_and_holds_up_nobody)
+TEST(a_disconnected_client_gets_no_item_and_delays_no_other_client)
 {
     struct cluster c;
     cluster_init(&c, 3, 16, 0);
@@ -227,44 +228,44 @@ TEST(who_has_gone_gets_nothing_and_holds_up_nobody)
                   *next = wait_for(&c, 2, "BLPOP q 0");
     client_close(gone);
     cluster_run(&c, 20);
-    client_says(k, "RPUSH q a", ":1\r\n");
+    client_check(k, "RPUSH q a", ":1\r\n");
     expect_popped(next, "q", "a");
 
-    /* Its whole node dies, with the word that there is something. */
+    /* The node of the first client crashes, so its wake-up is never used. */
     (void)wait_for(&c, 1, "BLPOP q 0");
     next = wait_for(&c, 2, "BLPOP q 0");
     cluster_kill(&c, 1);
     cluster_settle(&c);
-    client_says(k, "RPUSH q b", ":1\r\n");
+    client_check(k, "RPUSH q b", ":1\r\n");
     expect_popped(next, "q", "b");
     cluster_deinit(&c);
 }
 
-/* Whatever it waits for, and however often it had to wait before. */
-TEST(what_comes_after_a_client_hung_up_stays)
+/* This holds for every blocking command, and also if the client has blocked before. */
+TEST(an_item_pushed_after_a_client_disconnected_stays_in_the_list)
 {
-    static const char *const asked[] = {
+    static const char *const commands[] = {
         "BLPOP q 0",         "BLPOP q r s t 0",       "BRPOP q 5",
         "BLMPOP 0 1 q LEFT", "BLMPOP 0 3 q r s LEFT", "BLMOVE q r LEFT LEFT 0"};
     struct cluster c;
     cluster_init(&c, 3, 16, 0);
     struct client *k = client_open(&c, 0);
-    for (uint32_t i = 0; i < sizeof asked / sizeof *asked; i++)
+    for (uint32_t i = 0; i < sizeof commands / sizeof *commands; i++)
         for (uint32_t again = 0; again < 2; again++) {
-            struct client *w = wait_for(&c, i % 3, asked[i]);
+            struct client *w = wait_for(&c, i % 3, commands[i]);
             if (again) {
-                client_says(k, "RPUSH q x", ":1\r\n");
+                client_check(k, "RPUSH q x", ":1\r\n");
                 cluster_run(&c, 100);
                 buf_clear(&w->got);
-                client_say(w, "%s", asked[i]);
+                client_sendf(w, "%s", commands[i]);
                 cluster_run(&c, 100);
             }
             client_close(w);
             cluster_run(&c, 100);
-            client_says(k, "RPUSH q x", ":1\r\n");
+            client_check(k, "RPUSH q x", ":1\r\n");
             cluster_run(&c, 100);
-            client_says(k, "LPOP q", "$1\r\nx\r\n");
-            client_says(k, "UNLINK r q", again && i == 5 ? ":1\r\n" : ":0\r\n");
+            client_check(k, "LPOP q", "$1\r\nx\r\n");
+            client_check(k, "UNLINK r q", again && i == 5 ? ":1\r\n" : ":0\r\n");
         }
     cluster_deinit(&c);
 }
@@ -300,22 +301,23 @@ TEST(a_close_that_is_delivered_after_the_wake_up_takes_nothing)
     cluster_run(&c, 5000); /* leaderships have stopped moving */
     uint32_t node = cluster_other(&c, 1);
     struct client *k = client_open(&c, cluster_leader(&c, 1));
-    client_says(k, "XGROUP CREATE {q}s g $ MKSTREAM", "+OK\r\n");
+    client_check(k, "XGROUP CREATE {q}s g $ MKSTREAM", "+OK\r\n");
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         struct client *w = wait_for(&c, node, cases[i].wait);
         world_pause(c.w, node, 20 * MILLISECOND);
-        client_say(k, "%s", cases[i].push);
+        client_sendf(k, "%s", cases[i].push);
         world_run(c.w, world_now(c.w) + 10 * MILLISECOND, NULL);
         client_close(w);
         world_run(c.w, world_now(c.w) + 200 * MILLISECOND, NULL);
         client_expect(k, cases[i].pushed);
-        client_says(k, cases[i].check, cases[i].checked);
-        client_says(k, "SET q 1\r\nDEL q", "+OK\r\n:1\r\n");
+        client_check(k, cases[i].check, cases[i].checked);
+        client_check(k, "SET q 1\r\nDEL q", "+OK\r\n:1\r\n");
     }
     cluster_deinit(&c);
 }
 
-/* The command never gets as far as blocking on the key: it is queued behind the key's lock. */
+/* The command never gets as far as blocking on the key, because it is queued behind the key's
+ * lock. */
 TEST(a_pop_that_waits_for_a_lock_is_cancelled_when_its_client_disconnects)
 {
     static const char *const pops[] = {"BLPOP q 0", "BLMOVE q b LEFT LEFT 0"};
@@ -324,15 +326,15 @@ TEST(a_pop_that_waits_for_a_lock_is_cancelled_when_its_client_disconnects)
     struct client *holder = client_open(&c, 0);
     for (uint32_t i = 0; i < 6; i++) {
         struct client *w = client_open(&c, i % 3);
-        client_says(holder, "BEGIN\r\nRPUSH q x", "+OK\r\n:1\r\n");
-        client_say(w, "%s", pops[i / 3]);
+        client_check(holder, "BEGIN\r\nRPUSH q x", "+OK\r\n:1\r\n");
+        client_sendf(w, "%s", pops[i / 3]);
         cluster_run(&c, 20);
         client_half_close(w);
         cluster_run(&c, 300);
-        client_says(holder, "COMMIT", "+OK\r\n");
+        client_check(holder, "COMMIT", "+OK\r\n");
         cluster_run(&c, 200);
         expect_closed(w);
-        client_says(holder, "LPOP q", "$1\r\nx\r\n");
+        client_check(holder, "LPOP q", "$1\r\nx\r\n");
     }
     cluster_deinit(&c);
 }
@@ -345,42 +347,42 @@ TEST(a_pop_that_starts_after_its_client_has_disconnected_is_cancelled)
     struct client *holder = client_open(&c, 0), *pusher = client_open(&c, 0);
     for (uint32_t node = 0; node < 3; node++) {
         struct client *w = client_open(&c, node);
-        client_says(holder, "BEGIN\r\nSET b 0", "+OK\r\n+OK\r\n");
-        client_says(pusher, "BEGIN\r\nRPUSH q x", "+OK\r\n:1\r\n");
-        client_say(w, "MSET b 1 {q}n 1\r\nBLPOP q 0");
+        client_check(holder, "BEGIN\r\nSET b 0", "+OK\r\n+OK\r\n");
+        client_check(pusher, "BEGIN\r\nRPUSH q x", "+OK\r\n:1\r\n");
+        client_sendf(w, "MSET b 1 {q}n 1\r\nBLPOP q 0");
         cluster_run(&c, 20);
         client_half_close(w);
         cluster_run(&c, 20);
-        client_says(holder, "COMMIT", "+OK\r\n");
+        client_check(holder, "COMMIT", "+OK\r\n");
         client_expect(w, "+OK\r\n");
         cluster_run(&c, 300);
-        client_says(pusher, "COMMIT", "+OK\r\n");
+        client_check(pusher, "COMMIT", "+OK\r\n");
         expect_closed(w);
-        client_says(pusher, "LPOP q", "$1\r\nx\r\n");
+        client_check(pusher, "LPOP q", "$1\r\nx\r\n");
     }
     cluster_deinit(&c);
 }
 
-TEST(a_half_closed_connection_is_answered_up_to_the_command_that_blocks)
+TEST(a_half_closed_connection_gets_replies_up_to_the_command_that_blocks)
 {
     struct cluster c;
     cluster_init(&c, 3, 2, 0);
     struct client *k = client_open(&c, 0);
     for (uint32_t i = 0; i < 12; i++) {
         struct client *w = client_open(&c, i % 3);
-        client_says(w, "PING", "+PONG\r\n");
-        client_say(w, "RPUSH q x\r\nBLPOP %s 0\r\nBLPOP q 0\r\nINCR behind", i % 2 ? "q" : "b q");
+        client_check(w, "PING", "+PONG\r\n");
+        client_sendf(w, "RPUSH q x\r\nBLPOP %s 0\r\nBLPOP q 0\r\nINCR behind", i % 2 ? "q" : "b q");
         if (i < 6) cluster_run(&c, 100); /* it blocks before the end of the stream arrives */
         client_half_close(w);
         client_expect(w, ":1\r\n");
         expect_popped(w, "q", "x");
         expect_closed(w);
-        client_says(k, "EXISTS behind q", ":0\r\n");
+        client_check(k, "EXISTS behind q", ":0\r\n");
     }
     for (uint32_t i = 0; i < 3; i++) {
         struct client *w = client_open(&c, i);
-        client_says(w, "PING", "+PONG\r\n");
-        client_say(w, "SET q 1\r\nGET q\r\nDEL q");
+        client_check(w, "PING", "+PONG\r\n");
+        client_sendf(w, "SET q 1\r\nGET q\r\nDEL q");
         client_half_close(w);
         client_expect(w, "+OK\r\n$1\r\n1\r\n:1\r\n");
         expect_closed(w);
@@ -398,9 +400,9 @@ TEST(a_client_that_half_closes_at_any_moment_gets_the_item_or_leaves_it)
     struct client *k = client_open(&c, 0);
     for (uint32_t i = 0; i < tries; i++) {
         struct client *w = client_open(&c, i % 3);
-        client_say(w, "BLPOP q 0");
+        client_sendf(w, "BLPOP q 0");
         cluster_run(&c, 50);
-        client_say(k, "RPUSH q x");
+        client_sendf(k, "RPUSH q x");
         world_run(c.w, world_now(c.w) + i / 3 * 50 * MICROSECOND, NULL);
         client_half_close(w);
         cluster_run(&c, 100);
@@ -408,7 +410,7 @@ TEST(a_client_that_half_closes_at_any_moment_gets_the_item_or_leaves_it)
         bool got = w->got.size > 0;
         if (got) expect_popped(w, "q", "x");
         expect_closed(w);
-        client_says(k, "DEL q", got ? ":0\r\n" : ":1\r\n");
+        client_check(k, "DEL q", got ? ":0\r\n" : ":1\r\n");
         delivered += got;
     }
     assert_in_range(delivered, 1, tries - 1);
@@ -417,7 +419,7 @@ TEST(a_client_that_half_closes_at_any_moment_gets_the_item_or_leaves_it)
 
 /* ---- timeouts, errors and order ---- */
 
-TEST(time_is_over_when_it_was_said_and_answered_as_redis_does)
+TEST(a_blocking_pop_times_out_on_time_with_a_nil_reply)
 {
     struct cluster c;
     cluster_init(&c, 3, 16, 0);
@@ -429,49 +431,50 @@ TEST(time_is_over_when_it_was_said_and_answered_as_redis_does)
     cluster_deinit(&c);
 }
 
-/* Who had to wait is asked for first the next time: errors are told at once all the same. */
-TEST(nothing_overtakes_a_write_of_its_connection_that_waits_at_the_leader)
+/* A client that blocked last time registers its wait before it tries the command. That shortcut
+ * must not overtake earlier writes. */
+TEST(no_command_overtakes_an_earlier_write_of_its_connection_that_waits_at_the_leader)
 {
     struct cluster c;
     struct buf reply = {0};
-    cluster_init(&c, 3, 4, 0); /* a is of group 3 */
+    cluster_init(&c, 3, 4, 0); /* a is in group 3 */
     struct client *k = client_open(&c, cluster_other(&c, 3)), *holder = client_open(&c, 0);
-    client_says(k, "RPUSH b other", ":1\r\n");
+    client_check(k, "RPUSH b other", ":1\r\n");
     const char *lines[] = {"RPUSH a mine\r\nBLPOP a b 1",
                            "XADD a 1-1 f v\r\nXREAD BLOCK 100 STREAMS a $",
                            "SET a before\r\nSNAPSHOT CREATE"};
     for (int i = 0; i < 3; i++) {
-        client_says(k, "BLPOP none 0.05", "*-1\r\n"); /* it idles */
-        client_says(holder, "BEGIN\r\nDEL a", i == 2 ? "+OK\r\n:1\r\n" : "+OK\r\n:0\r\n");
-        client_say(k, "%s", lines[i]);
+        client_check(k, "BLPOP none 0.05", "*-1\r\n"); /* leaves the client marked as idle */
+        client_check(holder, "BEGIN\r\nDEL a", i == 2 ? "+OK\r\n:1\r\n" : "+OK\r\n:0\r\n");
+        client_sendf(k, "%s", lines[i]);
         cluster_run(&c, 50);
-        client_says(holder, "COMMIT", "+OK\r\n");
+        client_check(holder, "COMMIT", "+OK\r\n");
         if (i == 0) client_expect(k, ":1\r\n"), expect_popped(k, "a", "mine");
         if (i == 1) client_expect(k, "$3\r\n1-1\r\n*-1\r\n");
     }
     client_expect(k, "+OK\r\n");
     struct bytes id = client_reply(k, &reply);
     id.data = (const uint8_t *)memchr(id.data, '\n', id.size) + 1;
-    client_say(k, "SNAPSHOT SCAN %.16s 12288-16383 0 WITHVALUES", (const char *)id.data);
+    client_sendf(k, "SNAPSHOT SCAN %.16s 12288-16383 0 WITHVALUES", (const char *)id.data);
     struct bytes page = client_reply(k, &reply);
     assert_non_null(memmem(page.data, page.size, "before", 6));
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
 
-TEST(what_waits_for_its_connection_waits_for_nothing_else)
+TEST(a_pipelined_command_waits_only_for_earlier_commands_of_its_connection)
 {
     struct cluster c;
     struct buf reply = {0};
     cluster_init(&c, 3, 4, 0);
     struct client *k = client_open(&c, cluster_other(&c, 3)), *holder = client_open(&c, 0);
-    client_says(k, "RPUSH b item", ":1\r\n");
-    client_says(holder, "BEGIN\r\nDEL a", "+OK\r\n:0\r\n");
+    client_check(k, "RPUSH b item", ":1\r\n");
+    client_check(holder, "BEGIN\r\nDEL a", "+OK\r\n:0\r\n");
     uint64_t began = world_now(c.w);
-    client_says(k, "SET {a}x 1\r\nBLPOP b a 1", "+OK\r\n");
+    client_check(k, "SET {a}x 1\r\nBLPOP b a 1", "+OK\r\n");
     expect_popped(k, "b", "item");
-    client_says(holder, "ROLLBACK", "+OK\r\n");
-    client_says(k, "CLIENT PAUSE 5000 WRITE\r\nSNAPSHOT CREATE\r\nCLIENT UNPAUSE", "+OK\r\n");
+    client_check(holder, "ROLLBACK", "+OK\r\n");
+    client_check(k, "CLIENT PAUSE 5000 WRITE\r\nSNAPSHOT CREATE\r\nCLIENT UNPAUSE", "+OK\r\n");
     assert_int_equal(client_reply(k, &reply).data[0], '$');
     client_expect(k, "+OK\r\n");
     assert_in_range(world_now(c.w) - began, 0, 1000000000);
@@ -479,110 +482,110 @@ TEST(what_waits_for_its_connection_waits_for_nothing_else)
     cluster_deinit(&c);
 }
 
-TEST(who_waits_again_and_again_is_told_its_errors_at_once)
+TEST(a_client_that_blocks_repeatedly_still_gets_errors_immediately)
 {
     struct cluster c;
     cluster_init(&c, 3, 16, 0);
     struct client *w = client_open(&c, 0), *k = client_open(&c, 1);
-    client_says(k, "MSET string 1 another 2", "+OK\r\n");
+    client_check(k, "MSET string 1 another 2", "+OK\r\n");
     for (int i = 0; i < 2; i++) {
-        client_says(w, "BLPOP q 0.1", "*-1\r\n");
-        client_says(w, "BLPOP q r s t 0.1", "*-1\r\n");
-        client_says(w, "BLPOP q string 0",
-                    "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n");
-        client_says(w, "BLPOP string 0",
-                    "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n");
-        client_says(w, "BLPOP q -1", "-ERR timeout is negative\r\n");
-        client_says(w, "BLMOVE q r UP LEFT 0", "-ERR syntax error\r\n");
-        client_says(w, "BLMPOP 0 2 q r UP", "-ERR syntax error\r\n");
-        client_says(w, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >",
-                    "-NOGROUP No such key 's' or consumer group 'g' in XREADGROUP with GROUP "
-                    "option\r\n");
-        client_says(w, "XREAD BLOCK 0 STREAMS s t 0 x",
-                    "-ERR Invalid stream ID specified as stream command argument\r\n");
+        client_check(w, "BLPOP q 0.1", "*-1\r\n");
+        client_check(w, "BLPOP q r s t 0.1", "*-1\r\n");
+        client_check(w, "BLPOP q string 0",
+                     "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n");
+        client_check(w, "BLPOP string 0",
+                     "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n");
+        client_check(w, "BLPOP q -1", "-ERR timeout is negative\r\n");
+        client_check(w, "BLMOVE q r UP LEFT 0", "-ERR syntax error\r\n");
+        client_check(w, "BLMPOP 0 2 q r UP", "-ERR syntax error\r\n");
+        client_check(w, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >",
+                     "-NOGROUP No such key 's' or consumer group 'g' in XREADGROUP with GROUP "
+                     "option\r\n");
+        client_check(w, "XREAD BLOCK 0 STREAMS s t 0 x",
+                     "-ERR Invalid stream ID specified as stream command argument\r\n");
     }
     cluster_deinit(&c);
 }
 
-/* Its leader is away when the time is over, and may have something. */
-TEST(nil_is_said_only_once_all_groups_were_heard)
+/* The leader is down when the timeout expires, and the key may have an item. */
+TEST(a_timeout_returns_nil_only_after_all_groups_have_replied)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 0);
     uint32_t leader = cluster_leader(&c, 0);
     struct client *w = client_open(&c, (leader + 1) % 3);
-    client_says(w, "BLPOP none 0.01", "*-1\r\n");
-    client_says(w, "RPUSH q x", ":1\r\n");
+    client_check(w, "BLPOP none 0.01", "*-1\r\n");
+    client_check(w, "RPUSH q x", ":1\r\n");
     cluster_kill(&c, leader);
-    client_say(w, "BLPOP q 0.01");
+    client_sendf(w, "BLPOP q 0.01");
     expect_popped(w, "q", "x");
     cluster_deinit(&c);
 }
 
-TEST(what_came_behind_a_command_that_waits_is_done_after_it)
+TEST(commands_pipelined_behind_a_blocked_command_run_after_it)
 {
     struct cluster c;
     cluster_init(&c, 3, 16, 0);
     struct client *w = client_open(&c, 0), *k = client_open(&c, 1);
     client_send(w, BYTES("BLPOP q 0\r\nSET done 1\r\nGET done\r\n"));
     cluster_run(&c, 100);
-    client_says(k, "GET done", "$-1\r\n");
-    client_says(k, "RPUSH q a", ":1\r\n");
+    client_check(k, "GET done", "$-1\r\n");
+    client_check(k, "RPUSH q a", ":1\r\n");
     expect_popped(w, "q", "a");
     client_expect(w, "+OK\r\n$1\r\n1\r\n");
     cluster_deinit(&c);
 }
 
-TEST(what_wakes_is_what_is_there_once_all_is_done)
+TEST(only_the_final_state_of_a_transaction_wakes_blocked_clients)
 {
     struct cluster c;
     cluster_init(&c, 3, 16, 0);
     struct client *k = client_open(&c, 0), *w = wait_for(&c, 1, "BLPOP q 0"),
                   *z = wait_for(&c, 2, "BZPOPMIN q 0");
-    client_says(k, "MULTI", "+OK\r\n");
-    client_says(k, "RPUSH q a", QUEUED);
-    client_says(k, "DEL q", QUEUED);
-    client_says(k, "SET q string", QUEUED);
-    client_says(k, "EXEC", "*3\r\n:1\r\n:1\r\n+OK\r\n");
+    client_check(k, "MULTI", "+OK\r\n");
+    client_check(k, "RPUSH q a", QUEUED);
+    client_check(k, "DEL q", QUEUED);
+    client_check(k, "SET q string", QUEUED);
+    client_check(k, "EXEC", "*3\r\n:1\r\n:1\r\n+OK\r\n");
     expect_nothing(w);
-    client_says(k, "DEL q", ":1\r\n");
-    client_says(k, "ZADD q 1 m", ":1\r\n");
+    client_check(k, "DEL q", ":1\r\n");
+    client_check(k, "ZADD q 1 m", ":1\r\n");
     client_expect(z, "*3\r\n$1\r\nq\r\n$1\r\nm\r\n$1\r\n1\r\n");
     expect_nothing(w);
-    client_says(k, "RPUSH other b", ":1\r\n");
-    client_says(k, "RENAME other q", "+OK\r\n");
+    client_check(k, "RPUSH other b", ":1\r\n");
+    client_check(k, "RENAME other q", "+OK\r\n");
     expect_popped(w, "q", "b");
     cluster_deinit(&c);
 }
 
-TEST(readers_of_a_stream_all_get_what_comes_and_a_group_shares_it)
+TEST(a_stream_entry_goes_to_all_readers_but_to_one_consumer_of_a_group)
 {
     struct cluster c;
     cluster_init(&c, 3, 16, 0);
     struct client *k = client_open(&c, 0);
-    client_says(k, "XADD s 1-1 f old", "$3\r\n1-1\r\n");
-    client_says(k, "XGROUP CREATE s g $", "+OK\r\n");
+    client_check(k, "XADD s 1-1 f old", "$3\r\n1-1\r\n");
+    client_check(k, "XGROUP CREATE s g $", "+OK\r\n");
     struct client *r1 = wait_for(&c, 1, "XREAD BLOCK 0 STREAMS t s $ $"),
                   *r2 = wait_for(&c, 2, "XREAD BLOCK 0 STREAMS s 1-1"),
                   *g1 = wait_for(&c, 1, "XREADGROUP GROUP g one BLOCK 0 STREAMS s >"),
                   *g2 = wait_for(&c, 2, "XREADGROUP GROUP g two BLOCK 0 STREAMS s >");
 #define ENTRY "*1\r\n*2\r\n$1\r\ns\r\n*1\r\n*2\r\n$3\r\n2-1\r\n*2\r\n$1\r\nf\r\n$3\r\nnew\r\n"
-    client_says(k, "XADD s 2-1 f new", "$3\r\n2-1\r\n");
+    client_check(k, "XADD s 2-1 f new", "$3\r\n2-1\r\n");
     client_expect(r1, ENTRY);
     client_expect(r2, ENTRY);
     client_expect(g1, ENTRY);
     expect_nothing(g2);
 
-    /* Who waited before is asked for first, and gets it all the same. */
-    client_says(k, "XADD s 3-1 f new", "$3\r\n3-1\r\n");
+    /* A client that blocked last time registers its wait first, and still gets the entry. */
+    client_check(k, "XADD s 3-1 f new", "$3\r\n3-1\r\n");
     cluster_run(&c, 50);
     buf_clear(&g2->got);
-    client_say(g2, "XREADGROUP GROUP g two BLOCK 0 STREAMS s >");
+    client_sendf(g2, "XREADGROUP GROUP g two BLOCK 0 STREAMS s >");
     expect_nothing(g2);
-    client_says(k, "XADD s 2-1 f new",
-                "-ERR The ID specified in XADD is equal or smaller than the "
-                "target stream top item\r\n");
-    client_says(k, "XADD s 4-1 f new", "$3\r\n4-1\r\n");
+    client_check(k, "XADD s 2-1 f new",
+                 "-ERR The ID specified in XADD is equal or smaller than the "
+                 "target stream top item\r\n");
+    client_check(k, "XADD s 4-1 f new", "$3\r\n4-1\r\n");
     cluster_run(&c, 50);
     assert_non_null(memmem(g2->got.data, g2->got.size, "4-1", 3));
     cluster_deinit(&c);

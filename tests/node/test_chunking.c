@@ -1,15 +1,15 @@
-/* Large frames travel in pieces, and nothing waits behind them that need not. */
+/* Large frames are sent in chunks, so that they do not delay unrelated frames. */
 #include "cluster.h"
 #include "base/prng.h"
 #include "node/wire/chunking.h"
 #include "node/wire/wire.h"
 
-/* ---- one connection, by hand: what is in `out` arrives when the test says so ---- */
+/* ---- one connection, whose output the test delivers by hand ---- */
 
 struct end {
     struct io io;
     struct io_conn conn;
-    struct chunker bulk;
+    struct chunker chunker;
 };
 
 static void dirty(struct io *io, struct io_conn *c)
@@ -22,16 +22,16 @@ static void end_init(struct end *e)
     static const struct io_ops ops = {.conn_dirty = dirty};
     *e = (struct end){.io.ops = &ops};
     e->conn.io = &e->io;
-    chunker_init(&e->bulk);
+    chunker_init(&e->chunker);
 }
 
 static void end_deinit(struct end *e)
 {
-    chunker_reset(&e->bulk);
+    chunker_reset(&e->chunker);
     buf_deinit(&e->conn.out);
 }
 
-/* A frame of random text, its number in front. */
+/* Returns a frame with `number` followed by `size` random bytes. */
 static struct buf frame_of(uint8_t number, size_t size)
 {
     struct buf b = {0};
@@ -47,10 +47,11 @@ static struct buf frame_of(uint8_t number, size_t size)
 static void put(struct end *e, uint64_t order, uint8_t number, size_t size)
 {
     struct buf b = frame_of(number, size);
-    chunker_send(&e->bulk, order, &b, NULL, 0);
+    chunker_send(&e->chunker, order, &b, NULL, 0);
 }
 
-/* Takes what is in the out-buffer, in bites of random sizes; notes whole frames' numbers. */
+/* Delivers the output buffer in pieces of random sizes. Appends the number of each complete frame
+ * to `numbers`. */
 static void arrive(struct end *from, struct chunker *to, struct prng *r, struct buf *numbers)
 {
     struct buf held = {0};
@@ -81,7 +82,7 @@ static void arrive(struct end *from, struct chunker *to, struct prng *r, struct 
     buf_clear(&from->conn.out);
 }
 
-TEST(small_frames_pass_a_large_one_but_for_those_of_its_order)
+TEST(small_frames_overtake_a_large_one_unless_they_share_its_ordering_key)
 {
     struct end from;
     struct chunker to;
@@ -91,31 +92,31 @@ TEST(small_frames_pass_a_large_one_but_for_those_of_its_order)
     end_init(&from);
     chunker_init(&to);
     put(&from, 7, 1, 3u << 20);
-    put(&from, 7, 2, 10);       /* of its order: behind it */
-    put(&from, 8, 3, 2u << 20); /* of another: the next that is large */
-    put(&from, 7, 4, 1u << 20); /* after that, for they take turns */
-    assert_true(chunker_has_queued(&from.bulk, 7) && !chunker_has_queued(&from.bulk, 9));
-    for (uint8_t i = 0; from.bulk.queued_bytes; i++) {
+    put(&from, 7, 2, 10);       /* same ordering key: queued behind frame 1 */
+    put(&from, 8, 3, 2u << 20); /* another ordering key: the next large frame */
+    put(&from, 7, 4, 1u << 20); /* after frame 3, because the keys alternate */
+    assert_true(chunker_has_queued(&from.chunker, 7) && !chunker_has_queued(&from.chunker, 9));
+    for (uint8_t i = 0; from.chunker.queued_bytes; i++) {
         struct buf small = frame_of((uint8_t)(100 + i), 20);
-        chunker_flush(&from.bulk, &from.conn);
-        assert_true(from.conn.out.size <
-                    CHUNKER_BACKLOG_MAX + 2 * WIRE_CHUNK_BYTES); /* no more is ever ahead */
+        chunker_flush(&from.chunker, &from.conn);
+        /* the backlog ahead of a small frame is bounded */
+        assert_true(from.conn.out.size < CHUNKER_BACKLOG_MAX + 2 * WIRE_CHUNK_BYTES);
         buf_append_bytes(&from.conn.out, buf_bytes(&small));
         buf_deinit(&small);
         arrive(&from, &to, &r, &numbers);
-        assert_non_null(memchr(numbers.data, 100 + i, numbers.size)); /* it is there at once */
+        assert_non_null(memchr(numbers.data, 100 + i, numbers.size)); /* it arrived immediately */
     }
     uint8_t large[4] = {0};
     for (size_t i = 0, count = 0; i < numbers.size; i++)
         if (numbers.data[i] < 100) large[count++] = numbers.data[i];
     assert_memory_equal(large, ((uint8_t[]){1, 2, 3, 4}), 4);
-    assert_false(chunker_has_queued(&from.bulk, 7));
+    assert_false(chunker_has_queued(&from.chunker, 7));
     buf_deinit(&numbers);
     chunker_reset(&to);
     end_deinit(&from);
 }
 
-TEST(values_are_lent_and_not_copied_before_their_turn)
+TEST(queued_values_are_referenced_and_not_copied_until_they_are_sent)
 {
     struct end from;
     struct chunker to;
@@ -128,11 +129,11 @@ TEST(values_are_lent_and_not_copied_before_their_turn)
     struct shared_buf *a = shared_buf_copy(bytes_of(text.data + 40, 100000)),
                       *b = shared_buf_copy(bytes_of(text.data + 100040, text.size - 100040));
     buf_append(&head, text.data, 40);
-    chunker_send(&from.bulk, 1, &head, (struct shared_buf *[]){a, NULL, b}, 3);
+    chunker_send(&from.chunker, 1, &head, (struct shared_buf *[]){a, NULL, b}, 3);
     assert_int_equal(a->refs, 2);
     shared_buf_release(a), shared_buf_release(b);
-    while (from.bulk.queued_bytes) {
-        chunker_flush(&from.bulk, &from.conn);
+    while (from.chunker.queued_bytes) {
+        chunker_flush(&from.chunker, &from.conn);
         arrive(&from, &to, &r, &numbers);
     }
     assert_int_equal(numbers.size, 1);
@@ -141,7 +142,7 @@ TEST(values_are_lent_and_not_copied_before_their_turn)
     end_deinit(&from);
 }
 
-TEST(what_was_under_way_on_a_broken_connection_is_forgotten)
+TEST(a_partial_frame_is_discarded_when_its_connection_breaks)
 {
     struct end from;
     struct chunker to;
@@ -150,7 +151,7 @@ TEST(what_was_under_way_on_a_broken_connection_is_forgotten)
     end_init(&from);
     chunker_init(&to);
     put(&from, 7, 1, 1u << 20);
-    chunker_flush(&from.bulk, &from.conn);
+    chunker_flush(&from.chunker, &from.conn);
     struct bytes first = buf_bytes(&from.conn.out);
     for (size_t n; first.size; first = bytes_of(first.data + n, first.size - n)) {
         n = chunker_receive(&to, first, &frame, &whole);
@@ -159,14 +160,15 @@ TEST(what_was_under_way_on_a_broken_connection_is_forgotten)
     buf_clear(&from.conn.out);
     chunker_reset(&to);
     assert_null(to.incoming);
-    chunker_flush(&from.bulk, &from.conn); /* its sender did not notice: the rest makes no frame */
+    chunker_flush(&from.chunker,
+                  &from.conn); /* the sender continues, but the remaining chunks are rejected */
     assert_int_equal(chunker_receive(&to, buf_bytes(&from.conn.out), &frame, &whole), SIZE_MAX);
-    chunker_reset(&from.bulk);
-    assert_true(!from.bulk.queued_bytes && !chunker_has_queued(&from.bulk, 7));
+    chunker_reset(&from.chunker);
+    assert_true(!from.chunker.queued_bytes && !chunker_has_queued(&from.chunker, 7));
     end_deinit(&from);
 }
 
-static size_t take_piece(struct chunker *to, uint32_t total, uint32_t at, uint32_t size)
+static size_t receive_chunk(struct chunker *to, uint32_t total, uint32_t at, uint32_t size)
 {
     struct buf b = {0};
     struct bytes frame;
@@ -180,42 +182,42 @@ static size_t take_piece(struct chunker *to, uint32_t total, uint32_t at, uint32
     return taken;
 }
 
-TEST(pieces_that_no_honest_peer_sends_are_refused)
+TEST(malformed_chunks_are_rejected)
 {
     const uint32_t mib = 1u << 20, most = WIRE_CHUNK_BYTES;
     const uint32_t bad[][3] = {
-        {mib, 0, most},        /* another one begins */
+        {mib, 0, most},        /* a second frame starts */
         {mib, 2 * most, most}, /* a gap */
-        {mib, most, 0},        /* nothing */
-        {mib, most, most + 1}, /* too much at once */
-        {2 * mib, most, most}, /* of another size */
+        {mib, most, 0},        /* an empty chunk */
+        {mib, most, most + 1}, /* an oversized chunk */
+        {2 * mib, most, most}, /* a different total size */
         {UINT32_MAX, most, most},
     };
     const uint32_t first[][3] = {
         {WIRE_HEAD + WIRE_FRAME_MAX + 1, 0, most}, /* larger than any frame */
-        {100, 0, 100},                             /* smaller than what comes in pieces */
-        {mib, most, most},                         /* not from its beginning */
+        {100, 0, 100},                             /* too small to be chunked */
+        {mib, most, most},                         /* does not start at offset 0 */
     };
     struct chunker to;
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
         chunker_init(&to);
-        assert_int_equal(take_piece(&to, mib, 0, most), WIRE_HEAD + WIRE_CHUNK_HEAD + most);
-        assert_int_equal(take_piece(&to, bad[i][0], bad[i][1], bad[i][2]), SIZE_MAX);
+        assert_int_equal(receive_chunk(&to, mib, 0, most), WIRE_HEAD + WIRE_CHUNK_HEAD + most);
+        assert_int_equal(receive_chunk(&to, bad[i][0], bad[i][1], bad[i][2]), SIZE_MAX);
         chunker_reset(&to);
     }
     for (size_t i = 0; i < sizeof first / sizeof *first; i++) {
         chunker_init(&to);
-        assert_int_equal(take_piece(&to, first[i][0], first[i][1], first[i][2]), SIZE_MAX);
+        assert_int_equal(receive_chunk(&to, first[i][0], first[i][1], first[i][2]), SIZE_MAX);
         assert_null(to.incoming);
         chunker_reset(&to);
     }
 }
 
-/* ---- a cluster whose links are slow ---- */
+/* ---- a cluster with slow links ---- */
 
-TEST(a_large_value_on_slow_links_costs_nobody_the_leadership)
+TEST(a_large_value_on_slow_links_causes_no_failover)
 {
-    const size_t size = 6u << 20; /* at 10 MB/s it is under way for 600 ms to each */
+    const size_t size = 6u << 20; /* takes 600 ms to each follower at 10 MB/s */
     struct cluster c;
     struct buf text = {0};
     cluster_init_large(&c, 3, 1, 0);
@@ -235,7 +237,7 @@ TEST(a_large_value_on_slow_links_costs_nobody_the_leadership)
         assert_int_equal(cluster_leader(&c, 0), leader);
     }
     client_expect(large, "+OK\r\n");
-    client_says(small, "STRLEN k", ":6291456\r\n");
+    client_check(small, "STRLEN k", ":6291456\r\n");
     buf_deinit(&text);
     cluster_deinit(&c);
 }

@@ -1,19 +1,19 @@
-/* What client libraries take for granted: how they walk, what they make of an answer, what they do
- * before the first command. */
+/* Behaviour that client libraries rely on: key iteration, one reply per request, and connection
+ * setup. */
 #include "cluster.h"
 
 #include "redis/command/tables.h"
 
 #include <stdlib.h>
 
-/* A page of SCAN: adds its keys to *sum and returns the next cursor. */
+/* Fetches one page of SCAN. Stores its number of keys in *keys and returns the next cursor. */
 static uint64_t scan_page(struct client *k, uint64_t cursor, const char *options, uint32_t *keys)
 {
     struct buf text = {0};
-    client_say(k, "SCAN %llu %s", (unsigned long long)cursor, options);
+    client_sendf(k, "SCAN %llu %s", (unsigned long long)cursor, options);
     struct bytes reply = client_reply(k, &text);
     buf_u8(&text, 0);
-    const char *at = strstr((const char *)text.data, "\r\n$"); /* behind *2 */
+    const char *at = strstr((const char *)text.data, "\r\n$"); /* skips "*2" */
     assert_true(reply.size > 4 && at);
     at = strchr(at + 2, '\n') + 1;
     cursor = strtoull(at, NULL, 10);
@@ -22,13 +22,13 @@ static uint64_t scan_page(struct client *k, uint64_t cursor, const char *options
     return cursor;
 }
 
-TEST(a_page_of_scan_goes_on_over_groups_until_it_has_looked_at_count_keys)
+TEST(a_scan_page_continues_across_groups_until_it_has_examined_count_keys)
 {
     struct cluster c;
     struct buf text = {0};
     cluster_init(&c, 3, 16, 0);
     struct client *k = client_open(&c, 0);
-    client_says(k, "SCAN 0", "*2\r\n$1\r\n0\r\n*0\r\n");
+    client_check(k, "SCAN 0", "*2\r\n$1\r\n0\r\n*0\r\n");
     for (int i = 0; i < 100; i++) buf_printf(&text, "SET key%d v\r\n", i);
     client_send(k, buf_bytes(&text));
     client_await(k, 100 * strlen("+OK\r\n"));
@@ -48,17 +48,17 @@ TEST(a_page_of_scan_goes_on_over_groups_until_it_has_looked_at_count_keys)
     assert_int_equal(keys, 11);
     assert_true(scan_page(k, 0, "COUNT 1000 MATCH key* COUNT 1", &keys) > 0);
     assert_int_equal(keys, 1);
-    client_says(k, "SCAN 0 COUNT 0", "-ERR syntax error\r\n");
-    client_says(k, "SCAN 9007199254740992", "-ERR invalid cursor\r\n");
+    client_check(k, "SCAN 0 COUNT 0", "-ERR syntax error\r\n");
+    client_check(k, "SCAN 9007199254740992", "-ERR invalid cursor\r\n");
     buf_deinit(&text);
     cluster_deinit(&c);
 }
 
-/* The number in a reply of that type. */
-static int64_t ask_number(struct client *k, const char *line, char type)
+/* Sends `line` and returns the number that follows the RESP type byte `type` in the reply. */
+static int64_t request_number(struct client *k, const char *line, char type)
 {
     struct buf text = {0};
-    client_say(k, "%s", line);
+    client_sendf(k, "%s", line);
     (void)client_reply(k, &text);
     buf_u8(&text, 0);
     assert_int_equal(text.data[0], type);
@@ -67,7 +67,7 @@ static int64_t ask_number(struct client *k, const char *line, char type)
     return v;
 }
 
-/* What DBSIZE, KEYS and SCAN of all nodes add up to. */
+/* Checks that DBSIZE, KEYS and SCAN, each added up over all nodes, give `sum`. */
 static void expect_sums(struct cluster *c, int64_t sum)
 {
     int64_t size = 0, listed = 0, scanned = 0;
@@ -75,21 +75,21 @@ static void expect_sums(struct cluster *c, int64_t sum)
         struct client *k = client_open(c, i);
         uint64_t cursor = 0;
         uint32_t keys;
-        size += ask_number(k, "DBSIZE", ':');
-        listed += ask_number(k, "KEYS *", '*');
+        size += request_number(k, "DBSIZE", ':');
+        listed += request_number(k, "KEYS *", '*');
         do {
             cursor = scan_page(k, cursor, "", &keys);
             scanned += keys;
         } while (cursor);
-        assert_true(ask_number(k, "RANDOMKEY", '$') > 3);
+        assert_true(request_number(k, "RANDOMKEY", '$') > 3);
     }
     assert_int_equal(size, sum);
     assert_int_equal(listed, sum);
     assert_int_equal(scanned, sum);
 }
 
-/* Clients of a Redis Cluster add up what its masters say. */
-TEST(where_servers_redirect_each_answers_for_the_slots_that_it_leads)
+/* Redis Cluster clients add up the results of all masters. */
+TEST(in_redirect_mode_each_node_reports_only_the_slots_that_it_leads)
 {
     struct cluster c;
     struct buf text = {0};
@@ -106,27 +106,27 @@ TEST(where_servers_redirect_each_answers_for_the_slots_that_it_leads)
         cluster_start(&c, i);
         cluster_settle(&c);
     }
-    cluster_run(&c, 3000); /* until all know who leads */
+    cluster_run(&c, 3000); /* all nodes learn the leaders */
     expect_sums(&c, 100);
     k = client_open(&c, 0);
-    client_says(k, "FLUSHALL", "+OK\r\n"); /* what writes is for all keys all the same */
-    client_says(client_open(&c, 1), "DBSIZE", ":0\r\n");
-    client_says(client_open(&c, 2), "DBSIZE", ":0\r\n");
-    client_says(k, "RANDOMKEY", "$-1\r\n");
-    client_says(k, "SCAN 0", "*2\r\n$1\r\n0\r\n*0\r\n");
+    client_check(k, "FLUSHALL", "+OK\r\n"); /* a write still covers all keys */
+    client_check(client_open(&c, 1), "DBSIZE", ":0\r\n");
+    client_check(client_open(&c, 2), "DBSIZE", ":0\r\n");
+    client_check(k, "RANDOMKEY", "$-1\r\n");
+    client_check(k, "SCAN 0", "*2\r\n$1\r\n0\r\n*0\r\n");
     buf_deinit(&text);
     cluster_deinit(&c);
 }
 
 /* ---- one reply for each request ----
  *
- * A client tells replies apart by their order alone: one too many, or one that comes late, and all
- * that follow go to the wrong requests. So every command is sent in all the ways in which it can
- * be. */
+ * A client matches replies to requests only by their order. After one extra or late reply, all
+ * later replies go to the wrong requests. So these tests send every command in every possible
+ * way. */
 
 static const struct {
-    const char *name, *words; /* what it is sent with; of others "1" as often as they want */
-} usual[] = {
+    const char *name, *words; /* arguments; unlisted commands get "1" for each required one */
+} sample_args[] = {
     {"set", "k v"},
     {"bitop", "or b1 b2 b3"},
     {"msetex", "2 m1 v m2 v"},
@@ -147,13 +147,14 @@ static const struct {
     {"select", "0"},
 };
 
-/* Those that change how replies come, or end the connection, a transaction or a node. */
-static const char *const apart[] = {
+/* Commands that change how replies are sent, or that end the connection, a transaction or a
+ * node. */
+static const char *const excluded[] = {
     "multi", "exec",     "discard",     "begin",        "commit",      "rollback",   "reset",
     "quit",  "shutdown", "client|kill", "client|reply", "debug|sleep", "synod|node", "synod|set",
 };
 
-static uint32_t put_word(struct buf *out, struct bytes word)
+static uint32_t put_arg(struct buf *out, struct bytes word)
 {
     buf_printf(out, "$%zu\r\n", word.size);
     buf_append_bytes(out, word);
@@ -161,32 +162,34 @@ static uint32_t put_word(struct buf *out, struct bytes word)
     return 1;
 }
 
-static uint32_t put_words(struct buf *out, const char *words)
+static uint32_t put_args(struct buf *out, const char *words)
 {
     uint32_t count = 0;
     for (size_t size; *words; words += size + (words[size] == ' ')) {
         size = strcspn(words, " ");
-        count += put_word(out, bytes_of(words, size));
+        count += put_arg(out, bytes_of(words, size));
     }
     return count;
 }
 
-/* The words of a command; how many there are. */
+/* Appends the command's name and arguments in RESP, and returns their number. */
 static uint32_t put_command(struct buf *out, const struct command *c)
 {
     char name[COMMAND_NAME_MAX];
     command_full_name(c, name);
-    uint32_t count = c->parent ? put_word(out, bytes_str(c->parent)) : 0;
+    uint32_t count = c->parent ? put_arg(out, bytes_str(c->parent)) : 0;
     uint32_t least = (uint32_t)(c->arity < 0 ? -c->arity : c->arity);
-    count += put_word(out, bytes_str(c->name));
-    for (size_t i = 0; i < sizeof usual / sizeof *usual; i++)
-        if (strcmp(usual[i].name, name) == 0) return count + put_words(out, usual[i].words);
-    while (count < least) count += put_word(out, BYTES("1"));
+    count += put_arg(out, bytes_str(c->name));
+    for (size_t i = 0; i < sizeof sample_args / sizeof *sample_args; i++)
+        if (strcmp(sample_args[i].name, name) == 0)
+            return count + put_args(out, sample_args[i].words);
+    while (count < least) count += put_arg(out, BYTES("1"));
     return count;
 }
 
-/* '@' in `ways` stands for the command: "MULTI|@|EXEC". Returns the number of requests. */
-static uint32_t put_way(struct buf *out, const char *way, const struct command *c)
+/* Appends the requests of `way`, such as "MULTI|@|EXEC", in which '@' stands for the command.
+ * Returns the number of requests. */
+static uint32_t put_wrapped(struct buf *out, const char *way, const struct command *c)
 {
     uint32_t requests = 0;
     for (size_t size; *way; way += size + (way[size] == '|'), requests++) {
@@ -195,7 +198,7 @@ static uint32_t put_way(struct buf *out, const char *way, const struct command *
         size = strcspn(way, "|");
         bool with = way[size - 1] == '@';
         snprintf(text, sizeof text, "%.*s", (int)(size - with), way);
-        uint32_t count = put_words(&words, text);
+        uint32_t count = put_args(&words, text);
         if (with) count += put_command(&words, c);
         buf_printf(out, "*%u\r\n", count);
         buf_append_bytes(out, buf_bytes(&words));
@@ -204,7 +207,7 @@ static uint32_t put_way(struct buf *out, const char *way, const struct command *
     return requests;
 }
 
-static void try_ways(struct client *k, const struct command *c)
+static void try_wrappers(struct client *k, const struct command *c)
 {
     static const char *const ways[] = {
         "@",
@@ -221,13 +224,13 @@ static void try_ways(struct client *k, const struct command *c)
     struct buf text = {0}, reply = {0};
     for (size_t i = 0; i < sizeof ways / sizeof *ways; i++) {
         buf_clear(&text);
-        uint32_t requests = put_way(&text, ways[i], c);
+        uint32_t requests = put_wrapped(&text, ways[i], c);
         client_send(k, buf_bytes(&text));
         client_send(k, BYTES("RESET\r\n"));
         for (uint32_t n = 0; n < requests; n++) {
             struct bytes got = client_reply(k, &reply);
             if (bytes_equal(got, BYTES("+RESET\r\n")))
-                fail_msg("%s %s: %u replies to '%s'", c->parent ? c->parent : "", c->name, n,
+                fail_msg("%s %s: only %u replies to '%s'", c->parent ? c->parent : "", c->name, n,
                          ways[i]);
         }
         client_await(k, 1);
@@ -239,12 +242,12 @@ static void try_ways(struct client *k, const struct command *c)
     buf_deinit(&text), buf_deinit(&reply);
 }
 
-static bool is_apart(const struct command *c)
+static bool is_excluded(const struct command *c)
 {
     char name[COMMAND_NAME_MAX];
     command_full_name(c, name);
-    for (size_t i = 0; i < sizeof apart / sizeof *apart; i++)
-        if (strcmp(apart[i], name) == 0) return true;
+    for (size_t i = 0; i < sizeof excluded / sizeof *excluded; i++)
+        if (strcmp(excluded[i], name) == 0) return true;
     return c->flags & CMD_INTERNAL;
 }
 
@@ -256,45 +259,45 @@ TEST(each_request_has_one_reply_however_it_is_sent)
     struct client *k = client_open(&c, 0);
     for (size_t t = 0; t < COMMAND_TABLE_COUNT; t++)
         for (size_t i = 0; i < *command_table[t].count; i++) {
-            if (is_apart(&command_table[t].row[i])) continue;
-            try_ways(k, &command_table[t].row[i]);
+            if (is_excluded(&command_table[t].row[i])) continue;
+            try_wrappers(k, &command_table[t].row[i]);
             tried++;
         }
     assert_true(tried > 150);
     cluster_deinit(&c);
 }
 
-TEST(a_wrong_number_of_keys_is_answered_in_the_words_of_the_command)
+TEST(a_wrong_number_of_keys_gets_the_commands_own_error)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 0);
     for (uint32_t i = 0; i < 3; i++) {
         struct client *k = client_open(&c, i);
-        client_says(k, "MSETEX 9 a 1", "-ERR wrong number of key-value pairs\r\n");
-        client_says(k, "MSETEX 0 a 1", "-ERR invalid numkeys value\r\n");
-        client_says(k, "IDEMPOTENT t MSETEX 9 a 1", "-ERR syntax error\r\n");
+        client_check(k, "MSETEX 9 a 1", "-ERR wrong number of key-value pairs\r\n");
+        client_check(k, "MSETEX 0 a 1", "-ERR invalid numkeys value\r\n");
+        client_check(k, "IDEMPOTENT t MSETEX 9 a 1", "-ERR syntax error\r\n");
     }
     cluster_deinit(&c);
 }
 
-/* ---- what is said at the door ---- */
+/* ---- connection setup and administration ---- */
 
-TEST(a_refused_database_ends_the_connection_behind_the_error)
+TEST(a_rejected_select_closes_the_connection_after_the_error)
 {
     struct cluster c;
     cluster_init(&c, 1, 1, 0);
     struct client *k = client_open(&c, 0), *other = client_open(&c, 0);
-    client_says(k, "SET a 1", "+OK\r\n");
-    client_says(k, "SELECT 0", "+OK\r\n");
-    client_send(k, BYTES("SELECT 16\r\nFLUSHDB\r\nSET b 1\r\n")); /* as ioredis goes on */
+    client_check(k, "SET a 1", "+OK\r\n");
+    client_check(k, "SELECT 0", "+OK\r\n");
+    client_send(k, BYTES("SELECT 16\r\nFLUSHDB\r\nSET b 1\r\n")); /* ioredis pipelines like this */
     client_expect(k, "-ERR DB index is out of range");
     cluster_run(&c, 100);
     assert_null(k->conn);
-    client_says(other, "EXISTS a b", ":1\r\n");
+    client_check(other, "EXISTS a b", ":1\r\n");
     cluster_deinit(&c);
 }
 
-TEST(a_shutdown_reads_its_words_and_one_that_works_answers_nothing)
+TEST(shutdown_validates_its_arguments_and_sends_no_reply_on_success)
 {
     static const char *const wrong[] = {"foo", "NOSAVE SAVE", "ABORT NOW", "NOSAVE foo"};
     struct cluster c;
@@ -303,11 +306,11 @@ TEST(a_shutdown_reads_its_words_and_one_that_works_answers_nothing)
     struct client *k = client_open(&c, 0);
     for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
         snprintf(line, sizeof line, "SHUTDOWN %s", wrong[i]);
-        client_says(k, line, "-ERR syntax error\r\n");
+        client_check(k, line, "-ERR syntax error\r\n");
     }
-    client_says(k, "SHUTDOWN ABORT", "-ERR No shutdown in progress.\r\n");
+    client_check(k, "SHUTDOWN ABORT", "-ERR No shutdown in progress.\r\n");
     assert_false(node_wants_stop(c.member[0].node));
-    client_say(k, "SHUTDOWN nosave NOW");
+    client_sendf(k, "SHUTDOWN nosave NOW");
     cluster_run(&c, 100);
     assert_true(node_wants_stop(c.member[0].node));
     assert_null(k->conn);
@@ -315,8 +318,8 @@ TEST(a_shutdown_reads_its_words_and_one_that_works_answers_nothing)
     cluster_deinit(&c);
 }
 
-/* CLIENT KILL closes those whom all of its filters name, and nobody else. */
-TEST(no_filter_of_client_kill_is_passed_over)
+/* CLIENT KILL closes exactly the connections that match all of its filters. */
+TEST(client_kill_applies_every_filter)
 {
     static const struct {
         const char *line, *reply;
@@ -337,33 +340,34 @@ TEST(no_filter_of_client_kill_is_passed_over)
     struct cluster c;
     cluster_init(&c, 1, 1, 0);
     struct client *k = client_open(&c, 0), *other = client_open(&c, 0);
-    client_says(other, "PING", "+PONG\r\n");
+    client_check(other, "PING", "+PONG\r\n");
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++)
-        client_says(k, cases[i].line, cases[i].reply);
+        client_check(k, cases[i].line, cases[i].reply);
     cluster_run(&c, 10);
     assert_null(other->conn);
     cluster_deinit(&c);
 }
 
-TEST(a_node_that_has_not_joined_does_not_say_pong)
+TEST(ping_fails_on_a_node_that_has_not_joined)
 {
     struct cluster c;
     struct buf reply = {0};
     cluster_init(&c, 3, 1, 0);
     cluster_kill(&c, 1), cluster_kill(&c, 2);
-    cluster_join(&c, 3, 0); /* nobody can take it in without a majority */
+    cluster_join(&c, 3, 0); /* it cannot join without a majority */
     cluster_run(&c, 500);
     struct client *k = client_open(&c, 3);
-    client_says(k, "PING",
-                "-CLUSTERDOWN this node has not joined its cluster yet; retry later, and check the "
-                "node's log if this persists\r\n");
-    client_say(k, "INFO persistence");
+    client_check(
+        k, "PING",
+        "-CLUSTERDOWN this node has not joined its cluster yet; retry later, and check the "
+        "node's log if this persists\r\n");
+    client_sendf(k, "INFO persistence");
     struct bytes info = client_reply(k, &reply);
     assert_non_null(memmem(info.data, info.size, "loading:1", 9));
     cluster_start(&c, 1), cluster_start(&c, 2);
     cluster_settle(&c);
     cluster_run(&c, 5000);
-    client_says(k, "PING", "+PONG\r\n");
+    client_check(k, "PING", "+PONG\r\n");
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
@@ -375,12 +379,12 @@ TEST(config_set_changes_all_or_nothing)
     struct buf reply = {0};
     cluster_init(&c, 1, 1, 0);
     struct client *k = client_open(&c, 0);
-    client_says(k, "CONFIG SET timeout 70 save 1", "+OK\r\n");
+    client_check(k, "CONFIG SET timeout 70 save 1", "+OK\r\n");
     for (int i = 0; i < 3; i++) {
-        client_say(k, "CONFIG SET timeout 80 save 2 %s", wrong[i]);
+        client_sendf(k, "CONFIG SET timeout 80 save 2 %s", wrong[i]);
         assert_true(bytes_starts_with(client_reply(k, &reply), "-ERR"));
-        client_says(k, "CONFIG GET timeout save",
-                    "*4\r\n$7\r\ntimeout\r\n$2\r\n70\r\n$4\r\nsave\r\n$1\r\n1\r\n");
+        client_check(k, "CONFIG GET timeout save",
+                     "*4\r\n$7\r\ntimeout\r\n$2\r\n70\r\n$4\r\nsave\r\n$1\r\n1\r\n");
     }
     buf_deinit(&reply);
     cluster_deinit(&c);

@@ -1,18 +1,18 @@
-/* Keys expire by the time of day. One clock that is wrong, ahead or behind, for a second or for
- * good, takes none of them away. */
+/* Keys expire by the wall clock. One wrong clock must not expire any key early, whether it is ahead
+ * or behind, briefly or permanently. */
 #include "cluster.h"
 
 #include "node/core/clock.h"
 
 #define HOUR_MS 3600000ll
 
-TEST(a_jump_counts_once_it_has_lasted)
+TEST(a_clock_jump_is_accepted_only_after_it_has_persisted)
 {
     struct clock c;
     clock_init(&c, 1000, 500000);
-    assert_int_equal(clock_read(&c, 1500, 500600), 500600); /* set right by a little */
+    assert_int_equal(clock_read(&c, 1500, 500600), 500600); /* a small correction */
     assert_int_equal(clock_read(&c, 2000, 500000 + HOUR_MS), 501100);
-    assert_int_equal(clock_read(&c, 3000, 502000), 502000); /* and back */
+    assert_int_equal(clock_read(&c, 3000, 502000), 502000); /* the clock jumps back */
     for (int64_t t = 0; t < CLOCK_JUMP_CONFIRM_MS; t += 100)
         assert_int_equal(clock_read(&c, 4000 + t, 503000 + t - HOUR_MS), 503000 + t);
     int64_t wrong = 503000 + CLOCK_JUMP_CONFIRM_MS - HOUR_MS;
@@ -31,7 +31,7 @@ TEST(a_majority_bounds_a_clock_on_either_side)
         assert_int_equal(clock_read(&c, 50, 50 + sign * HOUR_MS),
                          50 + between + sign * CLOCK_SKEW_MAX_MS);
     }
-    offset[0] = 100; /* of two, the earlier one */
+    offset[0] = 100; /* with two clocks, the earlier one counts */
     clock_update_median(&c, offset, 1);
     assert_int_equal(clock_read(&c, 50, 50 + HOUR_MS), 50 + 100 + CLOCK_SKEW_MAX_MS);
     clock_init(&c, 0, 0);
@@ -45,7 +45,7 @@ static void set_keys(struct client *k, int from)
     char line[80];
     for (int i = from; i < from + 20; i++) {
         snprintf(line, sizeof line, "SET k%d v EX 600", i);
-        client_says(k, line, "+OK\r\n");
+        client_check(k, line, "+OK\r\n");
     }
 }
 
@@ -54,12 +54,12 @@ static void keys_are_there(struct client *k, int count)
     char line[80];
     for (int i = 0; i < count; i++) {
         snprintf(line, sizeof line, "GET k%d", i);
-        client_says(k, line, "$1\r\nv\r\n");
+        client_check(k, line, "$1\r\nv\r\n");
     }
 }
 
-/* Ahead or behind for a second, at a node that is alone. */
-TEST(a_second_in_the_wrong_hour_takes_no_key_away)
+/* The clock of a single node is ahead or behind for one second. */
+TEST(a_one_second_clock_jump_expires_no_key)
 {
     for (int sign = -1; sign <= 1; sign += 2) {
         struct cluster c;
@@ -77,14 +77,14 @@ TEST(a_second_in_the_wrong_hour_takes_no_key_away)
     }
 }
 
-/* Each node leads some of the groups; each is the one that is wrong, for good, and restarts so. */
-TEST(a_clock_that_stays_wrong_decides_nothing_alone)
+/* Each node leads some groups. The clock of one node is permanently wrong, also after a restart. */
+TEST(one_permanently_wrong_clock_expires_no_key_or_token)
 {
     for (int sign = -1; sign <= 1; sign += 2) {
         struct cluster c;
         cluster_init(&c, 3, 6, 3);
         struct client *k = client_open(&c, 1);
-        client_says(k, "IDEMPOTENT once INCR n", ":1\r\n");
+        client_check(k, "IDEMPOTENT once INCR n", ":1\r\n");
         set_keys(k, 0);
         world_wall_jump(c.w, 0, sign * 28 * HOUR_MS);
         cluster_run(&c, CLOCK_JUMP_CONFIRM_MS + 5000);
@@ -98,26 +98,26 @@ TEST(a_clock_that_stays_wrong_decides_nothing_alone)
         set_keys(k, 40);
         cluster_resign(&c, 0);
         keys_are_there(k, 60);
-        client_says(k, "IDEMPOTENT once INCR n", ":1\r\n");
+        client_check(k, "IDEMPOTENT once INCR n", ":1\r\n");
         cluster_deinit(&c);
     }
 }
 
-/* The first thing that it does on waking is to read, before it hears of its successor. */
-TEST(a_leader_that_slept_through_its_lease_reads_nothing_old)
+/* On resuming, the old leader receives a read before it learns of its successor. */
+TEST(a_leader_paused_beyond_its_lease_serves_no_stale_read)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 0);
     cluster_run(&c, 3000);
     uint32_t old = cluster_leader(&c, 0);
     struct client *reader = client_open(&c, old), *writer = client_open(&c, (old + 1) % 3);
-    client_says(reader, "SET a 1", "+OK\r\n");
+    client_check(reader, "SET a 1", "+OK\r\n");
     cluster_run(&c, 1000);
     cluster_isolate(&c, old, true);
     world_pause(c.w, old, 60 * SECOND);
     cluster_run(&c, 1000);
-    client_says(writer, "SET a 2", "+OK\r\n");
-    client_say(reader, "GET a");
+    client_check(writer, "SET a 2", "+OK\r\n");
+    client_sendf(reader, "GET a");
     cluster_run(&c, 10);
     world_resume(c.w, old);
     cluster_run(&c, 100);

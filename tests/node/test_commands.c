@@ -1,26 +1,26 @@
-/* Requests from the grammar of the command table (redis/grammar.h), sent to a simulated cluster.
- * This covers what the fuzzer of single views cannot: commands that a node answers itself,
- * transactions and scripts over several groups, and evaluation on another thread. FUZZ_SEED and
- * FUZZ_SEEDS in the environment choose other seeds, and FUZZ_TRACE prints the requests. */
+/* Sends random requests from the grammar of the command table (redis/grammar.h) to a simulated
+ * cluster. This covers code that the single-view fuzzer cannot reach: node-local commands,
+ * cross-group transactions and scripts, and evaluation on another thread.
+ *
+ * FUZZ_SEED and FUZZ_SEEDS in the environment choose other seeds, and FUZZ_TRACE prints the
+ * requests. */
 #include "cluster.h"
 
 #include "base/prng.h"
 #include "redis/grammar.h"
 #include "redis/protocol/resp.h"
 
-#define SEEDS        40
-#define CHOICE_BYTES 8000
-#define PATIENCE_MS                                                                                \
-    200 /* then the request is taken to wait for something, and its client leaves                  \
-         */
+#define SEEDS            40
+#define CHOICE_BYTES     8000
+#define REPLY_TIMEOUT_MS 200 /* then the request counts as blocked, and its client disconnects */
 
 static unsigned long setting(const char *name, unsigned long otherwise)
 {
     return getenv(name) ? strtoul(getenv(name), NULL, 10) : otherwise;
 }
 
-/* All but those whose purpose is to stop or reshape the cluster. */
-static bool takes(const struct command *c)
+/* Selects all commands except those that stop or reconfigure the cluster. */
+static bool is_fuzzed(const struct command *c)
 {
     static const char *const left_out[] = {"shutdown",    "client|pause", "debug|sleep",
                                            "synod|group", "synod|node",   "synod|set"};
@@ -35,7 +35,7 @@ struct fuzz {
     struct cluster cluster;
     struct grammar grammar;
     struct client *client;
-    uint64_t requests, answered, succeeded;
+    uint64_t requests, replied, succeeded;
 };
 
 static void reconnect(struct fuzz *f)
@@ -55,7 +55,7 @@ static void send_request(struct client *client, const struct cmd_args *a)
     if (getenv("FUZZ_TRACE")) grammar_print(a);
 }
 
-/* Returns false if no reply comes. */
+/* Sends a request and waits for its reply. Returns false if no reply arrives. */
 static bool exchange(struct fuzz *f, const struct cmd_args *a)
 {
     struct client *client = f->client;
@@ -63,12 +63,12 @@ static bool exchange(struct fuzz *f, const struct cmd_args *a)
     buf_clear(&client->got);
     send_request(client, a);
     f->requests++;
-    for (int ms = 0; ms < PATIENCE_MS && !size && client->conn; ms += 2) {
+    for (int ms = 0; ms < REPLY_TIMEOUT_MS && !size && client->conn; ms += 2) {
         cluster_run(&f->cluster, 2);
         size = resp_reply_size(buf_bytes(&client->got));
     }
     if (size <= 0) return false;
-    f->answered++;
+    f->replied++;
     f->succeeded += client->got.data[0] != '-';
     grammar_note_reply(&f->grammar, bytes_of(client->got.data, (size_t)size));
     return true;
@@ -85,7 +85,7 @@ static bool exchange_word(struct fuzz *f, const char *word)
     return exchange(f, &(struct cmd_args){(struct bytes[]){bytes_str(word)}, 1});
 }
 
-/* One request, or a few in a transaction of either kind. */
+/* Sends one request, or a few in a MULTI or BEGIN transaction. */
 static bool step(struct fuzz *f)
 {
     if (!grammar_one_in(&f->grammar, 8)) return exchange_random(f);
@@ -95,7 +95,7 @@ static bool step(struct fuzz *f)
     return open && exchange_word(f, interactive ? "commit" : "exec");
 }
 
-/* Most commands on large keys then run on another thread. */
+/* Lowers the offload thresholds, so that most commands on large keys run on another thread. */
 static void offload_early(struct cluster *c)
 {
     for (uint32_t i = 0; i < c->nodes; i++) {
@@ -115,7 +115,7 @@ static void run_seed(struct fuzz *f, uint64_t seed)
     if (getenv("FUZZ_SEED")) fprintf(stderr, "seed %llu\n", (unsigned long long)seed);
     cluster_init(&f->cluster, 3, 4, 3);
     if (seed % 2 == 0) offload_early(&f->cluster);
-    grammar_init(&f->grammar, bytes_of(choices, sizeof choices), takes);
+    grammar_init(&f->grammar, bytes_of(choices, sizeof choices), is_fuzzed);
     f->client = NULL;
     reconnect(f);
     while (!f->grammar.choices.bad && f->cluster.clients < CLIENTS_MAX - 2) {
@@ -123,7 +123,7 @@ static void run_seed(struct fuzz *f, uint64_t seed)
         if (!step(f) || grammar_one_in(&f->grammar, 16)) reconnect(f);
     }
     reconnect(f);
-    client_says(f->client, "mset a 1 b 2 c 3 d 4", "+OK\r\n");
+    client_check(f->client, "mset a 1 b 2 c 3 d 4", "+OK\r\n");
     grammar_deinit(&f->grammar);
     cluster_deinit(&f->cluster);
 }
@@ -133,8 +133,8 @@ TEST(random_requests_leave_the_cluster_serving)
     static struct fuzz f;
     unsigned long first = setting("FUZZ_SEED", 1), seeds = setting("FUZZ_SEEDS", SEEDS);
     for (unsigned long seed = first; seed < first + seeds; seed++) run_seed(&f, seed);
-    print_message("%llu requests, %llu answered, %llu without an error\n",
-                  (unsigned long long)f.requests, (unsigned long long)f.answered,
+    print_message("%llu requests, %llu replies, %llu without an error\n",
+                  (unsigned long long)f.requests, (unsigned long long)f.replied,
                   (unsigned long long)f.succeeded);
     assert_true(f.succeeded > f.requests / 3);
 }
@@ -155,7 +155,7 @@ TEST(client_list_does_not_repeat_a_client_without_limit)
     struct buf id = {0};
     cluster_init(&c, 1, 1, 1);
     struct client *client = client_open(&c, 0);
-    client_say(client, "client id");
+    client_sendf(client, "client id");
     struct bytes reply = client_reply(client, &id);
     v[0] = BYTES("client"), v[1] = BYTES("list"), v[2] = BYTES("id");
     for (size_t i = 3; i < sizeof v / sizeof *v; i++)
@@ -166,23 +166,23 @@ TEST(client_list_does_not_repeat_a_client_without_limit)
     cluster_deinit(&c);
 }
 
-TEST(a_transaction_does_not_gather_the_nodes_own_replies_without_limit)
+TEST(the_node_local_replies_in_a_transaction_are_bounded)
 {
     struct cluster c;
     cluster_init(&c, 1, 1, 1);
     struct client *client = client_open(&c, 0);
-    client_says(client, "set here 1", "+OK\r\n");
-    client_says(client, "multi", "+OK\r\n");
-    client_says(client, "del here", QUEUED);
-    client_says(client, "select 1", QUEUED);
-    for (int i = 0; i < 200; i++) client_says(client, "command docs", QUEUED);
-    client_say(client, "exec");
+    client_check(client, "set here 1", "+OK\r\n");
+    client_check(client, "multi", "+OK\r\n");
+    client_check(client, "del here", QUEUED);
+    client_check(client, "select 1", QUEUED);
+    for (int i = 0; i < 200; i++) client_check(client, "command docs", QUEUED);
+    client_sendf(client, "exec");
     expect_error(client, "-EXECABORT Transaction discarded because the replies");
-    client_says(client, "exists here", ":1\r\n");
+    client_check(client, "exists here", ":1\r\n");
     cluster_deinit(&c);
 }
 
-TEST(a_command_that_walks_a_huge_list_on_another_thread_is_refused_for_its_memory)
+TEST(an_offloaded_scan_of_a_huge_list_is_rejected_at_the_memory_limit)
 {
     static uint8_t item[4 << 20];
     struct cluster c;
@@ -194,9 +194,9 @@ TEST(a_command_that_walks_a_huge_list_on_another_thread_is_refused_for_its_memor
         send_request(client, &(struct cmd_args){push, 3});
         assert_int_equal(client_reply(client, &storage).data[0], ':');
     }
-    client_say(client, "lpos l nothing");
+    client_sendf(client, "lpos l nothing");
     expect_error(client, "-ERR the command needs more than 128 MiB of working memory");
-    client_says(client, "lpos l nothing maxlen 10", "$-1\r\n");
+    client_check(client, "lpos l nothing maxlen 10", "$-1\r\n");
     buf_deinit(&storage);
     cluster_deinit(&c);
 }

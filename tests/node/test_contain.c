@@ -38,7 +38,7 @@ static void rig_init(struct rig *r, const char *faulty)
     *r = (struct rig){.containment = {true, 0, report, planted_fault, r}, .faulty = faulty};
 }
 
-/* offload: every command that can run on another thread does. */
+/* If `offload` is true, every command that can run on another thread does so. */
 static void rig_start(struct rig *r, const char *faulty, bool offload)
 {
     rig_init(r, faulty);
@@ -83,14 +83,14 @@ TEST(a_failed_command_aborts_its_request_and_changes_nothing)
             for (size_t i = 0; i < sizeof requests / sizeof *requests; i++) {
                 r.faulty = requests[i][0];
                 r.reported = "";
-                client_says(k, requests[i][1], requests[i][2]);
+                client_check(k, requests[i][1], requests[i][2]);
                 assert_string_equal(r.reported, r.faulty);
                 /* Nothing was written, no lock is left, and the script engine works. */
-                client_says(k, "DEL a b\r\nEVAL \"return 7\" 1 a", ":0\r\n:7\r\n");
+                client_check(k, "DEL a b\r\nEVAL \"return 7\" 1 a", ":0\r\n:7\r\n");
             }
         }
         r.faulty = "";
-        client_says(client_open(&r.c, 0), "IDEMPOTENT t APPEND a x", ":1\r\n");
+        client_check(client_open(&r.c, 0), "IDEMPOTENT t APPEND a x", ":1\r\n");
         cluster_deinit(&r.c);
     }
 }
@@ -100,9 +100,9 @@ TEST(a_read_that_fails_on_a_replica_is_passed_to_the_leader)
     struct rig r;
     rig_start(&r, "strlen", false);
     struct client *k = client_open(&r.c, cluster_other(&r.c, 3));
-    client_says(k, "SET a 1\r\nREADONLY", OK OK);
+    client_check(k, "SET a 1\r\nREADONLY", OK OK);
     cluster_run(&r.c, 500);
-    client_says(k, "STRLEN a\r\nGET a", INTERNAL "$1\r\n1\r\n");
+    client_check(k, "STRLEN a\r\nGET a", INTERNAL "$1\r\n1\r\n");
     assert_int_equal(r.containment.failures, 2);
     cluster_deinit(&r.c);
 }
@@ -113,8 +113,8 @@ enum place { IN_ROW_CALLBACK, IN_SOURCE_GET, IN_SOURCE_RANGE, AFTER_CALLBACK, IN
 
 struct probe {
     enum place fails;
-    int rows, open_walks;
-    bool went_on;
+    int rows, open_scans;
+    bool continued;
 };
 
 static enum view_result probe_get(void *ctx, struct bytes key, struct bytes *value)
@@ -130,9 +130,9 @@ static enum view_result probe_range(void *ctx, struct bytes lo, struct bytes hi,
     struct probe *p = ctx;
     (void)hi, (void)reverse;
     ASSERT(p->fails != IN_SOURCE_RANGE);
-    p->open_walks++;
+    p->open_scans++;
     for (int i = 0; i < 3 && each(each_ctx, lo, lo); i++) ASSERT(p->fails != AFTER_CALLBACK);
-    p->open_walks--;
+    p->open_scans--;
     return VIEW_ABSENT;
 }
 
@@ -162,7 +162,7 @@ static void probe_command(const struct command *c, struct view *v, const struct 
     (void)view_touch(v, BYTES("key"), false);
     (void)view_get(v, BYTES("\0\1a"), &value);
     (void)view_range(v, BYTES("\0\1a"), BYTES("\0\1b"), false, probe_row, p);
-    p->went_on = true;
+    p->continued = true;
     ASSERT(p->fails != AT_END);
 }
 
@@ -200,13 +200,13 @@ static bool is_fatal(enum place fails, const char *command, bool enabled)
     return WIFSIGNALED(status) && WTERMSIG(status) == SIGABRT;
 }
 
-TEST(a_failure_during_a_walk_lets_the_store_finish_and_ends_the_command)
+TEST(a_failure_in_a_range_callback_lets_the_store_finish_and_ends_the_command)
 {
     struct probe p = {IN_ROW_CALLBACK};
     probe_run(&p, "get", true);
     assert_int_equal(p.rows, 1);
-    assert_int_equal(p.open_walks, 0);
-    assert_false(p.went_on);
+    assert_int_equal(p.open_scans, 0);
+    assert_false(p.continued);
 }
 
 TEST(assertions_outside_of_a_data_command_stay_fatal)

@@ -1,5 +1,5 @@
-/* Numbered databases are apart, whichever way a command takes. Of two groups, key b is in the first
- * and key a in the second. */
+/* Numbered databases are isolated on every path that a command can take. With two groups, key b is
+ * in the first and key a in the second. */
 #include "cluster.h"
 
 #define OK     "+OK\r\n"
@@ -9,16 +9,16 @@
 static struct client *client_in(struct cluster *c, uint32_t node, int db)
 {
     struct client *k = client_open(c, node);
-    client_say(k, "SELECT %d", db);
+    client_sendf(k, "SELECT %d", db);
     client_expect(k, OK);
     return k;
 }
 
-/* The reply has this text in it. */
-static void client_hears(struct client *k, const char *line, const char *text)
+/* Sends `line` and checks that the reply contains `text`. */
+static void expect_reply_with(struct client *k, const char *line, const char *text)
 {
     struct buf storage = {0};
-    client_say(k, "%s", line);
+    client_sendf(k, "%s", line);
     struct bytes r = client_reply(k, &storage);
     if (!memmem(r.data, r.size, text, strlen(text)))
         fail_msg("%s: %.*s", line, (int)r.size, r.data);
@@ -27,161 +27,163 @@ static void client_hears(struct client *k, const char *line, const char *text)
 
 static void fill(struct client *k, int keys)
 {
-    for (int i = 0; i < keys; i++) client_say(k, "SET key:%d 1", i);
+    for (int i = 0; i < keys; i++) client_sendf(k, "SET key:%d 1", i);
     for (int i = 0; i < keys; i++) client_expect(k, OK);
 }
 
-TEST(each_has_its_own_keys_at_every_node)
+TEST(each_database_has_its_own_keys_on_every_node)
 {
     struct cluster c;
     cluster_init(&c, 3, 2, 3);
-    client_says(client_in(&c, 0, 0), "MSET a 0 b 0 zero 0", OK);
-    client_says(client_in(&c, 1, 15), "MSET a f b f", OK);
-    client_says(client_in(&c, 2, 1), "SET a 1", OK);
+    client_check(client_in(&c, 0, 0), "MSET a 0 b 0 zero 0", OK);
+    client_check(client_in(&c, 1, 15), "MSET a f b f", OK);
+    client_check(client_in(&c, 2, 1), "SET a 1", OK);
     cluster_run(&c, 500);
     for (uint32_t node = 0; node < 3; node++) {
         struct client *k = client_in(&c, node, 1);
-        client_says(k, "MGET a b", "*2\r\n" ONE("1") NIL);
-        client_says(k, "DBSIZE\r\nKEYS *\r\nRANDOMKEY", ":1\r\n*1\r\n" ONE("a") ONE("a"));
-        client_says(k, "SCAN 0", "*2\r\n" ONE("0") "*1\r\n" ONE("a"));
-        client_says(k, "GET a\r\nSELECT 15\r\nGET a", ONE("1") OK ONE("f"));
-        client_says(k, "READONLY\r\nGET a", OK ONE("f"));
-        client_says(k, "GET a", ONE("f"));
-        client_hears(k, "CLIENT INFO", " db=15 ");
-        client_hears(k, "INFO keyspace", "db1:keys=1,expires=0,avg_ttl=0\r\ndb15:keys=2,");
-        client_hears(k, "JOB RUN COUNT", "only database 0");
-        client_hears(k, "SWAPDB 0 1", "not supported");
-        client_says(k, "RESET\r\nGET a", "+RESET\r\n" ONE("0"));
+        client_check(k, "MGET a b", "*2\r\n" ONE("1") NIL);
+        client_check(k, "DBSIZE\r\nKEYS *\r\nRANDOMKEY", ":1\r\n*1\r\n" ONE("a") ONE("a"));
+        client_check(k, "SCAN 0", "*2\r\n" ONE("0") "*1\r\n" ONE("a"));
+        client_check(k, "GET a\r\nSELECT 15\r\nGET a", ONE("1") OK ONE("f"));
+        client_check(k, "READONLY\r\nGET a", OK ONE("f"));
+        client_check(k, "GET a", ONE("f"));
+        expect_reply_with(k, "CLIENT INFO", " db=15 ");
+        expect_reply_with(k, "INFO keyspace", "db1:keys=1,expires=0,avg_ttl=0\r\ndb15:keys=2,");
+        expect_reply_with(k, "JOB RUN COUNT", "only database 0");
+        expect_reply_with(k, "SWAPDB 0 1", "not supported");
+        client_check(k, "RESET\r\nGET a", "+RESET\r\n" ONE("0"));
     }
-    client_says(client_in(&c, 0, 15), "DELMATCH *\r\nSELECT 0\r\nDBSIZE", ":2\r\n" OK ":3\r\n");
+    client_check(client_in(&c, 0, 15), "DELMATCH *\r\nSELECT 0\r\nDBSIZE", ":2\r\n" OK ":3\r\n");
     cluster_deinit(&c);
 }
 
-TEST(there_is_one_until_all_nodes_are_upgraded)
+TEST(only_database_0_exists_until_all_nodes_are_upgraded)
 {
     struct cluster c;
     cluster_init_held(&c, 3, 2, 3);
     struct client *k = client_in(&c, 0, 0);
-    client_hears(k, "COPY a b DB 1", "out of range");
-    client_hears(k, "EVAL \"redis.call('select',1)\" 1 a", "out of range");
-    client_hears(k, "MOVE a 1", "upgraded");
-    client_says(k, "MULTI\r\nSELECT 1\r\nSET a 1\r\nEXEC", OK "-ERR DB index is out of range");
+    expect_reply_with(k, "COPY a b DB 1", "out of range");
+    expect_reply_with(k, "EVAL \"redis.call('select',1)\" 1 a", "out of range");
+    expect_reply_with(k, "MOVE a 1", "upgraded");
+    client_check(k, "MULTI\r\nSELECT 1\r\nSET a 1\r\nEXEC", OK "-ERR DB index is out of range");
     cluster_run(&c, 100);
     assert_null(k->conn);
-    client_says(client_in(&c, 0, 0), "GET a", NIL);
+    client_check(client_in(&c, 0, 0), "GET a", NIL);
     cluster_deinit(&c);
 }
 
-TEST(select_holds_to_the_end_of_a_script_and_beyond_an_exec_that_is_done)
+TEST(select_lasts_until_the_end_of_a_script_and_beyond_a_successful_exec)
 {
     struct cluster c;
     cluster_init(&c, 3, 2, 3);
     struct client *k = client_in(&c, 0, 1);
-    client_says(k,
-                "MULTI\r\nEVAL \"redis.call('select',2) redis.call('mset','a',2,'b',2)\" 0\r\n"
-                "SET a 1\r\nSELECT 2\r\nGET a\r\nEXEC\r\nGET b",
-                OK QUEUED QUEUED QUEUED QUEUED "*4\r\n" NIL OK OK ONE("2") ONE("2"));
-    client_says(k, "WATCH b\r\nDEL b\r\nMULTI\r\nSELECT 1\r\nEXEC\r\nGET a",
-                OK ":1\r\n" OK QUEUED "*-1\r\n" ONE("2"));
-    client_says(k, "BEGIN\r\nINCR a\r\nSELECT 1\r\nINCR a\r\nMOVE a 3\r\nCOMMIT",
-                OK ":3\r\n" OK ":2\r\n:1\r\n" OK);
-    client_says(k, "DBSIZE\r\nMULTI\r\nSELECT 3\r\nINCR a", ":0\r\n" OK QUEUED QUEUED);
-    client_hears(k, "TRACE EXEC", OK ":3\r\n");
-    client_says(k, "GET a", ONE("3"));
+    client_check(k,
+                 "MULTI\r\nEVAL \"redis.call('select',2) redis.call('mset','a',2,'b',2)\" 0\r\n"
+                 "SET a 1\r\nSELECT 2\r\nGET a\r\nEXEC\r\nGET b",
+                 OK QUEUED QUEUED QUEUED QUEUED "*4\r\n" NIL OK OK ONE("2") ONE("2"));
+    client_check(k, "WATCH b\r\nDEL b\r\nMULTI\r\nSELECT 1\r\nEXEC\r\nGET a",
+                 OK ":1\r\n" OK QUEUED "*-1\r\n" ONE("2"));
+    client_check(k, "BEGIN\r\nINCR a\r\nSELECT 1\r\nINCR a\r\nMOVE a 3\r\nCOMMIT",
+                 OK ":3\r\n" OK ":2\r\n:1\r\n" OK);
+    client_check(k, "DBSIZE\r\nMULTI\r\nSELECT 3\r\nINCR a", ":0\r\n" OK QUEUED QUEUED);
+    expect_reply_with(k, "TRACE EXEC", OK ":3\r\n");
+    client_check(k, "GET a", ONE("3"));
     cluster_deinit(&c);
 }
 
-/* A byte of a long string changes no row that tells its database. */
-TEST(a_watch_sees_what_is_written_in_its_database_alone)
+/* Changing one byte of a long string writes no row that identifies its database. */
+TEST(watch_notices_writes_in_its_own_database_only)
 {
     struct cluster c;
     cluster_init(&c, 3, 2, 3);
     struct client *k[] = {client_in(&c, 0, 0), client_in(&c, 1, 1)}, *w = client_open(&c, 2);
-    for (int db = 0; db < 2; db++) client_says(k[db], "SETRANGE a 99999 x", ":100000\r\n");
+    for (int db = 0; db < 2; db++) client_check(k[db], "SETRANGE a 99999 x", ":100000\r\n");
     for (int i = 0; i < 8; i++) {
         int watched = i & 1, written = i >> 1 & 1;
-        client_say(w, "SELECT %d\r\nWATCH a\r\nSELECT 5", watched);
+        client_sendf(w, "SELECT %d\r\nWATCH a\r\nSELECT 5", watched);
         client_expect(w, OK OK OK);
-        client_say(k[written], "MULTI\r\nSETRANGE a 0 y\r\nSET %s 1\r\nEXEC", i & 4 ? "b" : "{a}");
+        client_sendf(k[written], "MULTI\r\nSETRANGE a 0 y\r\nSET %s 1\r\nEXEC",
+                     i & 4 ? "b" : "{a}");
         client_expect(k[written], OK QUEUED QUEUED "*2\r\n:100000\r\n" OK);
-        client_says(w, "MULTI\r\nEXEC", watched == written ? OK "*-1\r\n" : OK "*0\r\n");
+        client_check(w, "MULTI\r\nEXEC", watched == written ? OK "*-1\r\n" : OK "*0\r\n");
     }
     cluster_deinit(&c);
 }
 
-TEST(who_waits_gets_what_comes_to_its_database)
+TEST(a_blocked_client_gets_only_items_of_its_own_database)
 {
     struct cluster c;
     cluster_init(&c, 3, 2, 3);
     struct client *zero = client_in(&c, 0, 0), *one = client_in(&c, 1, 1), *k = client_in(&c, 2, 2);
-    cluster_run(&c, 5000); /* a leadership that goes home wakes everybody */
-    client_say(zero, "BLPOP a 0");
+    cluster_run(&c, 5000); /* a leadership transfer would wake all clients */
+    client_sendf(zero, "BLPOP a 0");
     cluster_run(&c, 100);
-    client_say(one, "BLPOP b a 0.5");
+    client_sendf(one, "BLPOP b a 0.5");
     cluster_run(&c, 100);
-    client_says(k, "RPUSH a x y", ":2\r\n");
-    client_says(k, "MOVE a 1", ":1\r\n");
+    client_check(k, "RPUSH a x y", ":2\r\n");
+    client_check(k, "MOVE a 1", ":1\r\n");
     client_expect(one, "*2\r\n" ONE("a") ONE("x"));
-    client_says(one, "COPY a a DB 0", ":1\r\n");
+    client_check(one, "COPY a a DB 0", ":1\r\n");
     client_expect(zero, "*2\r\n" ONE("a") ONE("y"));
     cluster_deinit(&c);
 }
 
-TEST(keys_and_fields_expire_where_they_were_moved_to)
+TEST(keys_and_fields_expire_in_the_database_that_they_were_moved_to)
 {
     struct cluster c;
     cluster_init(&c, 1, 2, 0);
     struct client *zero = client_in(&c, 0, 0), *one = client_in(&c, 0, 1);
-    client_says(zero, "SET a 1 PX 500\r\nHSET b f 1\r\nHPEXPIRE b 500 FIELDS 1 f",
-                OK ":1\r\n*1\r\n:1\r\n");
-    client_says(zero, "MOVE a 1\r\nMOVE b 1\r\nMSET a 0 b 0", ":1\r\n:1\r\n" OK);
-    client_says(one, "DBSIZE", ":2\r\n");
+    client_check(zero, "SET a 1 PX 500\r\nHSET b f 1\r\nHPEXPIRE b 500 FIELDS 1 f",
+                 OK ":1\r\n*1\r\n:1\r\n");
+    client_check(zero, "MOVE a 1\r\nMOVE b 1\r\nMSET a 0 b 0", ":1\r\n:1\r\n" OK);
+    client_check(one, "DBSIZE", ":2\r\n");
     cluster_run(&c, 6000);
-    client_says(one, "DBSIZE", ":0\r\n");
-    client_says(zero, "DBSIZE", ":2\r\n");
+    client_check(one, "DBSIZE", ":0\r\n");
+    client_check(zero, "DBSIZE", ":2\r\n");
     cluster_deinit(&c);
 }
 
-TEST(a_flush_takes_neither_keys_nor_tokens_nor_transactions_of_another)
+TEST(flushdb_leaves_the_keys_tokens_and_transactions_of_other_databases)
 {
     struct cluster c;
     cluster_init(&c, 3, 2, 3);
     struct client *zero = client_in(&c, 0, 0), *one = client_in(&c, 1, 1);
-    client_says(one, "IDEMPOTENT t DEL a", ":0\r\n");
-    client_hears(zero, "IDEMPOTENT t DEL a", "a different request");
+    client_check(one, "IDEMPOTENT t DEL a", ":0\r\n");
+    expect_reply_with(zero, "IDEMPOTENT t DEL a", "a different request");
     fill(zero, 1200);
-    client_says(zero, "FLUSHDB\r\nDBSIZE", OK ":0\r\n");
-    client_says(one, "SET a 1\r\nIDEMPOTENT t DEL a", OK ":0\r\n");
+    client_check(zero, "FLUSHDB\r\nDBSIZE", OK ":0\r\n");
+    client_check(one, "SET a 1\r\nIDEMPOTENT t DEL a", OK ":0\r\n");
     fill(zero, 10), fill(one, 1200);
-    client_says(one, "BEGIN\r\nSET b 1", OK OK);
-    client_says(zero, "FLUSHDB\r\nSET a 0", OK OK);
-    client_says(one, "COMMIT\r\nFLUSHDB now\r\nDBSIZE", OK "-ERR syntax error\r\n:1202\r\n");
-    client_says(one, "FLUSHDB ASYNC\r\nDBSIZE\r\nSET a 1", OK ":0\r\n" OK);
-    client_says(zero, "DBSIZE\r\nFLUSHALL", ":1\r\n" OK);
-    client_says(one, "DBSIZE\r\nGET a", ":0\r\n" NIL);
+    client_check(one, "BEGIN\r\nSET b 1", OK OK);
+    client_check(zero, "FLUSHDB\r\nSET a 0", OK OK);
+    client_check(one, "COMMIT\r\nFLUSHDB now\r\nDBSIZE", OK "-ERR syntax error\r\n:1202\r\n");
+    client_check(one, "FLUSHDB ASYNC\r\nDBSIZE\r\nSET a 1", OK ":0\r\n" OK);
+    client_check(zero, "DBSIZE\r\nFLUSHALL", ":1\r\n" OK);
+    client_check(one, "DBSIZE\r\nGET a", ":0\r\n" NIL);
     cluster_deinit(&c);
 }
 
-TEST(what_is_sent_again_goes_where_it_was_meant_for)
+TEST(a_resent_command_runs_in_its_original_database)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
     cluster_run(&c, 4000);
     uint32_t leader = cluster_leader(&c, 0);
     struct client *k = client_in(&c, leader, 1);
-    for (int cut = 1; cut >= 0; cut--) {
+    for (int blocked = 1; blocked >= 0; blocked--) {
         for (uint32_t i = 0; i < 3; i++)
-            if (i != leader) world_block(c.w, i, leader, cut), world_block(c.w, leader, i, cut);
-        if (!cut) break;
-        client_say(k, "INCR a\r\nSELECT 2\r\nINCR a");
+            if (i != leader)
+                world_block(c.w, i, leader, blocked), world_block(c.w, leader, i, blocked);
+        if (!blocked) break;
+        client_sendf(k, "INCR a\r\nSELECT 2\r\nINCR a");
         cluster_run(&c, 2500);
-        client_says(client_open(&c, (leader + 1) % 3), "SET a 7", OK);
+        client_check(client_open(&c, (leader + 1) % 3), "SET a 7", OK);
     }
     client_expect(k, ":1\r\n" OK ":1\r\n");
     cluster_deinit(&c);
 }
 
-TEST(large_values_and_long_reads_keep_to_theirs)
+TEST(large_values_and_offloaded_reads_use_the_selected_database)
 {
     struct cluster c;
     struct buf set = {0};
@@ -189,15 +191,15 @@ TEST(large_values_and_long_reads_keep_to_theirs)
     struct client *k = client_in(&c, 0, 3);
     buf_printf(&set, "*3\r\n$3\r\nSET\r\n" ONE("a") "$2000000\r\n%02000000d\r\n", 0);
     client_send(k, buf_bytes(&set));
-    client_says(k, "MOVE a 4\r\nSELECT 4\r\nSTRLEN a", OK ":1\r\n" OK ":2000000\r\n");
+    client_check(k, "MOVE a 4\r\nSELECT 4\r\nSTRLEN a", OK ":1\r\n" OK ":2000000\r\n");
     fill(k, 8000);
-    client_says(k, "KEYS a", "*1\r\n" ONE("a"));
-    client_hears(k, "INFO turns", "commands_on_other_threads:1");
+    client_check(k, "KEYS a", "*1\r\n" ONE("a"));
+    expect_reply_with(k, "INFO eventloop", "commands_offloaded:1");
     buf_deinit(&set);
     cluster_deinit(&c);
 }
 
-TEST(counts_outlast_splits_merges_rebuilds_and_restarts)
+TEST(key_counts_survive_splits_merges_rebuilds_and_restarts)
 {
     static const char *const step[][2] = {{"SYNOD GROUP SPLIT 1", ":2\r\n"},
                                           {"SYNOD GROUP MERGE 1", ":2\r\n"},
@@ -206,28 +208,28 @@ TEST(counts_outlast_splits_merges_rebuilds_and_restarts)
     cluster_init(&c, 3, 2, 3);
     fill(client_in(&c, 0, 0), 30), fill(client_in(&c, 0, 9), 50);
     for (size_t i = 0; i < sizeof step / sizeof *step; i++) {
-        client_says(client_open(&c, 0), step[i][0], step[i][1]);
+        client_check(client_open(&c, 0), step[i][0], step[i][1]);
         cluster_run(&c, 5000);
-        client_says(client_in(&c, 1, 9), "DBSIZE", ":50\r\n");
+        client_check(client_in(&c, 1, 9), "DBSIZE", ":50\r\n");
         cluster_kill(&c, 0), cluster_start(&c, 0);
         cluster_run(&c, 3000);
-        client_hears(client_open(&c, 0), "INFO keyspace",
-                     "db0:keys=30,expires=0,avg_ttl=0\r\ndb9:keys=50,");
+        expect_reply_with(client_open(&c, 0), "INFO keyspace",
+                          "db0:keys=30,expires=0,avg_ttl=0\r\ndb9:keys=50,");
     }
-    client_says(client_in(&c, 0, 9), "DELMATCH *", ":50\r\n");
+    client_check(client_in(&c, 0, 9), "DELMATCH *", ":50\r\n");
     cluster_deinit(&c);
 }
 
-TEST(info_tells_how_many_keys_expire)
+TEST(info_reports_the_number_of_keys_with_an_expiry)
 {
     struct cluster c;
     struct buf reply = {0};
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0);
-    client_says(k, "SELECT 2\r\nMSET a 1 b 1 c 1\r\nSET d 1 EX 100", "+OK\r\n+OK\r\n+OK\r\n");
+    client_check(k, "SELECT 2\r\nMSET a 1 b 1 c 1\r\nSET d 1 EX 100", "+OK\r\n+OK\r\n+OK\r\n");
     for (int i = 0; i < 2; i++) {
         cluster_run(&c, 500);
-        client_say(k, "INFO keyspace");
+        client_sendf(k, "INFO keyspace");
         (void)client_reply(k, &reply);
     }
     buf_u8(&reply, 0);

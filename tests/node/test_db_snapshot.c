@@ -1,5 +1,5 @@
-/* Snapshots of the whole database, on a cluster of the real node code: what is in them, whatever
- * happens since and meanwhile; and what is left of a cut whose coordinator or leaders die. */
+/* Database snapshots on a cluster of real nodes: their contents under concurrent and later writes,
+ * and the cleanup after a coordinator or a leader crashes. */
 #include "cluster.h"
 
 #include "base/prng.h"
@@ -8,8 +8,7 @@
 
 /* ---- replies ---- */
 
-/* One item after another of a reply: bulks, numbers, errors; the heads of arrays are passed over.
- */
+/* Iterates over the strings, integers and errors of a reply. Array headers are skipped. */
 struct items {
     struct bytes rest;
 };
@@ -39,12 +38,13 @@ struct snapshot {
     char id[17];
 };
 
-/* False: the error is in `why`. */
+/* Sends `line` and parses the next reply as a snapshot id. On an error, returns false with the
+ * reply in `why`. */
 static bool create_as(struct client *k, const char *line, struct snapshot *s, char why[200])
 {
     struct buf reply = {0};
     struct bytes r, id;
-    client_say(k, "%s", line);
+    client_sendf(k, "%s", line);
     r = client_reply(k, &reply);
     bool good = r.data[0] == '$';
     (void)snprintf(why, 200, "%.*s", (int)r.size, (const char *)r.data);
@@ -61,7 +61,7 @@ static struct snapshot create(struct client *k)
 {
     struct snapshot s;
     char why[200];
-    if (!create_as(k, "SNAPSHOT CREATE", &s, why)) fail_msg("no snapshot: %s", why);
+    if (!create_as(k, "SNAPSHOT CREATE", &s, why)) fail_msg("SNAPSHOT CREATE failed: %s", why);
     return s;
 }
 
@@ -71,7 +71,7 @@ static int64_t field(struct client *k, const char *line, const char *name)
     struct items i;
     struct bytes item;
     int64_t value = -1;
-    client_say(k, "%s", line);
+    client_sendf(k, "%s", line);
     i = (struct items){client_reply(k, &reply)};
     while (value < 0 && item_next(&i, &item))
         if (bytes_equal(item, bytes_str(name)) && item_next(&i, &item))
@@ -80,11 +80,11 @@ static int64_t field(struct client *k, const char *line, const char *name)
     return value;
 }
 
-/* A number in INFO. */
+/* Returns a numeric field of INFO snapshots. */
 static int64_t info(struct client *k, const char *name)
 {
     struct buf reply = {0};
-    client_say(k, "INFO snapshots");
+    client_sendf(k, "INFO snapshots");
     (void)client_reply(k, &reply);
     buf_u8(&reply, 0);
     const char *at = strstr((const char *)reply.data, name);
@@ -96,15 +96,15 @@ static int64_t info(struct client *k, const char *name)
 
 typedef void on_record(void *ctx, struct bytes key, struct bytes type, struct bytes value);
 
-/* One split, through a client; false: that node has it not. Of collections the value is the number
- * of items. */
+/* Scans one split (a slot range) through the client. Returns false if the client's node does not
+ * have the split. For a collection, the value passed to `each` is its number of items. */
 static bool scan_split(struct client *k, const struct snapshot *s, const char *split, int count,
                        on_record *each, void *ctx)
 {
     struct buf reply = {0};
     char cursor[24] = "0";
     do {
-        client_say(k, "SNAPSHOT SCAN %s %s %s COUNT %d WITHVALUES", s->id, split, cursor, count);
+        client_sendf(k, "SNAPSHOT SCAN %s %s %s COUNT %d WITHVALUES", s->id, split, cursor, count);
         struct bytes r = client_reply(k, &reply), item, key, type, value;
         if (r.data[0] == '-') {
             assert_true(memcmp(r.data, "-NOSNAPSHOT", 11) == 0);
@@ -134,7 +134,8 @@ static bool scan_split(struct client *k, const struct snapshot *s, const char *s
     return true;
 }
 
-/* All of it: each split from the first node that has it, beginning with `first`. */
+/* Scans the whole snapshot. Each split is read from the first node that has it, starting at node
+ * `first`. */
 static void scan_all(struct cluster *c, const struct snapshot *s, uint32_t first, int splits,
                      on_record *each, void *ctx)
 {
@@ -143,9 +144,9 @@ static void scan_all(struct cluster *c, const struct snapshot *s, uint32_t first
     uint32_t slots = 0;
     for (uint32_t n = 0; n < c->nodes; n++)
         if (c->member[n].node) k[n] = client_open(c, n);
-    struct client *ask = k[first] ? k[first] : k[(first + 1) % c->nodes];
-    client_say(ask, "SNAPSHOT SPLITS %s %d", s->id, splits);
-    struct items i = {client_reply(ask, &reply)};
+    struct client *planner = k[first] ? k[first] : k[(first + 1) % c->nodes];
+    client_sendf(planner, "SNAPSHOT SPLITS %s %d", s->id, splits);
+    struct items i = {client_reply(planner, &reply)};
     struct bytes item;
     while (item_next(&i, &item)) {
         char split[24];
@@ -160,7 +161,7 @@ static void scan_all(struct cluster *c, const struct snapshot *s, uint32_t first
             struct client *at = k[(first + n) % c->nodes];
             found = at && scan_split(at, s, split, 1 + (int)n * 3, each, ctx);
         }
-        if (!found) fail_msg("nobody has slots %s of snapshot %s", split, s->id);
+        if (!found) fail_msg("no node has slots %s of snapshot %s", split, s->id);
     }
     assert_int_equal(slots, SLOT_COUNT);
     for (uint32_t n = 0; n < c->nodes; n++)
@@ -183,28 +184,28 @@ static void expect_all(struct cluster *c, const struct snapshot *s, uint32_t fir
     buf_deinit(&got);
 }
 
-/* ---- what is in a snapshot ---- */
+/* ---- snapshot contents ---- */
 
 /* Slots: b 3300, c 7365, d 11298, a 15495; h 11694. */
-TEST(a_snapshot_stays_as_it_was_on_every_replica)
+TEST(a_snapshot_is_unchanged_by_later_writes_on_every_replica)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 1);
-    client_says(k, "MSET a 1 b 2 c 3 d 4", "+OK\r\n");
-    client_says(k, "HSET h f v g w", ":2\r\n");
+    client_check(k, "MSET a 1 b 2 c 3 d 4", "+OK\r\n");
+    client_check(k, "HSET h f v g w", ":2\r\n");
     client_unpack(k, "h");
-    client_says(k, "PSETEX gone 10 x", "+OK\r\n");
+    client_check(k, "PSETEX gone 10 x", "+OK\r\n");
     cluster_run(&c, 100);
     struct snapshot s = create(k);
     const char *then = "b:string:2 c:string:3 d:string:4 h:hash:4 a:string:1 ";
     for (uint32_t n = 0; n < 3; n++) expect_all(&c, &s, n, 1 + 7 * (int)n, then);
-    client_says(k, "MSET a 9 e 5", "+OK\r\n");
-    client_says(k, "DEL b h", ":2\r\n");
-    client_says(k, "HSET h other 1", ":1\r\n");
+    client_check(k, "MSET a 9 e 5", "+OK\r\n");
+    client_check(k, "DEL b h", ":2\r\n");
+    client_check(k, "HSET h other 1", ":1\r\n");
     for (uint32_t n = 0; n < 3; n++) expect_all(&c, &s, n, 4, then);
     struct snapshot second = create(k);
-    client_says(k, "FLUSHALL", "+OK\r\n");
+    client_check(k, "FLUSHALL", "+OK\r\n");
     for (uint32_t n = 0; n < 3; n++) {
         expect_all(&c, &s, n, 40, then);
         expect_all(&c, &second, n, 4, "c:string:3 d:string:4 h:hash:2 e:string:5 a:string:9 ");
@@ -212,20 +213,20 @@ TEST(a_snapshot_stays_as_it_was_on_every_replica)
     cluster_deinit(&c);
 }
 
-/* Found by the simulator (seed 20340): a leader took the time of its next batch, which is later
- * than that of the cut, for what had expired in it. */
-TEST(what_has_expired_in_a_snapshot_is_the_same_on_every_replica)
+/* Regression test (simulator seed 20340): a leader evaluated expiry in a snapshot at the time of
+ * its next batch, which is later than the snapshot's time. */
+TEST(all_replicas_agree_on_the_expired_keys_of_a_snapshot)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
     struct client *k = client_open(&c, cluster_leader(&c, 0)), *busy = client_open(&c, 0);
     for (uint32_t a = 0; a < 3; a++)
         for (uint32_t b = 0; b < 3; b++) world_link(c.w, a, b)->latency_ns = 15 * MILLISECOND;
-    for (int i = 0; i < 100; i++) client_say(k, "SET e%d %d PX %d", i, i, 20 + 10 * i);
+    for (int i = 0; i < 100; i++) client_sendf(k, "SET e%d %d PX %d", i, i, 20 + 10 * i);
     for (int i = 0; i < 100; i++) client_expect(k, "+OK\r\n");
-    client_say(k, "SNAPSHOT CREATE");
+    client_sendf(k, "SNAPSHOT CREATE");
     for (int i = 0; i < 100; i++) {
-        client_say(busy, "INCR n");
+        client_sendf(busy, "INCR n");
         cluster_run(&c, 1);
     }
     struct snapshot s = {0};
@@ -240,18 +241,18 @@ TEST(what_has_expired_in_a_snapshot_is_the_same_on_every_replica)
     cluster_deinit(&c);
 }
 
-TEST(a_scan_takes_what_it_is_asked_for)
+TEST(snapshot_commands_apply_and_validate_their_options)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
     struct client *k = client_open(&c, 0);
-    client_says(k, "MSET a 1 b 2", "+OK\r\n");
-    client_says(k, "HSET bh f v", ":1\r\n");
+    client_check(k, "MSET a 1 b 2", "+OK\r\n");
+    client_check(k, "HSET bh f v", ":1\r\n");
     struct snapshot s = create(k);
     char line[100];
     struct {
         const char *words, *reply;
-    } asks[] = {
+    } cases[] = {
         {"0-16383 0 MATCH b*", "*2\r\n$1\r\n0\r\n*2\r\n$2\r\nbh\r\n$1\r\nb\r\n"},
         {"0-16383 0 TYPE hash", "*2\r\n$1\r\n0\r\n*1\r\n$2\r\nbh\r\n"},
         {"0-16383 0 TYPE hash MATCH a WITHVALUES", "*2\r\n$1\r\n0\r\n*0\r\n"},
@@ -270,28 +271,30 @@ TEST(a_scan_takes_what_it_is_asked_for)
         {"0-16383 0 COUNT 0", "-ERR syntax error\r\n"},
         {"0-16383 0 WITH", "-ERR syntax error\r\n"},
     };
-    for (size_t i = 0; i < sizeof asks / sizeof *asks; i++) {
-        (void)snprintf(line, sizeof line, "SNAPSHOT SCAN %s %s", s.id, asks[i].words);
-        client_says(k, line, asks[i].reply);
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        (void)snprintf(line, sizeof line, "SNAPSHOT SCAN %s %s", s.id, cases[i].words);
+        client_check(k, line, cases[i].reply);
     }
     (void)snprintf(line, sizeof line, "SNAPSHOT PART %s 0-16383 bh 0", s.id);
-    client_says(k, line, "*2\r\n:0\r\n$6\r\n\4\1\1f\1v\r\n");
+    client_check(k, line, "*2\r\n:0\r\n$6\r\n\4\1\1f\1v\r\n");
     (void)snprintf(line, sizeof line, "SNAPSHOT PART %s 0-100 bh 0", s.id);
-    client_says(k, line,
-                "-ERR the key's slot is outside the given split; use the split whose scan returned "
-                "the key\r\n");
-    client_says(k, "SNAPSHOT SPLITS 0123456789abcdef 4",
-                "-NOSNAPSHOT the snapshot does not exist, has expired or was dropped; create a new "
-                "one with SNAPSHOT CREATE\r\n");
-    client_says(k, "SNAPSHOT INFO x",
-                "-ERR invalid snapshot id; use the 16 hexadecimal digits that SNAPSHOT CREATE or "
-                "SNAPSHOT LIST returned\r\n");
-    client_says(k, "SNAPSHOT CREATE TTL 0",
-                "-ERR the TTL of a snapshot must be 1 to 86400 seconds\r\n");
-    client_says(k, "SNAPSHOT CREATE TTL", "-ERR syntax error\r\n");
-    client_says(k, "MULTI", "+OK\r\n");
-    client_says(k, "SNAPSHOT LIST", "-ERR Command not allowed inside a transaction\r\n");
-    client_says(k, "DISCARD", "+OK\r\n");
+    client_check(
+        k, line,
+        "-ERR the key's slot is outside the given split; use the split whose scan returned "
+        "the key\r\n");
+    client_check(
+        k, "SNAPSHOT SPLITS 0123456789abcdef 4",
+        "-NOSNAPSHOT the snapshot does not exist, has expired or was dropped; create a new "
+        "one with SNAPSHOT CREATE\r\n");
+    client_check(k, "SNAPSHOT INFO x",
+                 "-ERR invalid snapshot id; use the 16 hexadecimal digits that SNAPSHOT CREATE or "
+                 "SNAPSHOT LIST returned\r\n");
+    client_check(k, "SNAPSHOT CREATE TTL 0",
+                 "-ERR the TTL of a snapshot must be 1 to 86400 seconds\r\n");
+    client_check(k, "SNAPSHOT CREATE TTL", "-ERR syntax error\r\n");
+    client_check(k, "MULTI", "+OK\r\n");
+    client_check(k, "SNAPSHOT LIST", "-ERR Command not allowed inside a transaction\r\n");
+    client_check(k, "DISCARD", "+OK\r\n");
     cluster_deinit(&c);
 }
 
@@ -314,7 +317,7 @@ static void add_account(void *ctx, struct bytes key, struct bytes type, struct b
     b->found++;
 }
 
-/* What was under way is in it whole, or not at all. */
+/* Checks the total balance, which shows that each transfer is included completely or not at all. */
 static void expect_sum(struct cluster *c, const struct snapshot *s, int64_t sum)
 {
     struct bank b = {0};
@@ -323,28 +326,29 @@ static void expect_sum(struct cluster *c, const struct snapshot *s, int64_t sum)
     assert_int_equal(b.found, 4);
 }
 
-static void say_transfer(struct client *k, int from, int to)
+static void send_transfer(struct client *k, int from, int to)
 {
-    client_say(k, "MULTI");
-    client_say(k, "DECRBY %s 3", account[from]);
-    client_say(k, "INCRBY %s 3", account[to]);
-    client_say(k, "EXEC");
+    client_sendf(k, "MULTI");
+    client_sendf(k, "DECRBY %s 3", account[from]);
+    client_sendf(k, "INCRBY %s 3", account[to]);
+    client_sendf(k, "EXEC");
 }
 
-/* How many were caught under way. late: ms from when they were asked to the first cut. */
-static int64_t cut_transfers(uint64_t late)
+/* Returns how many transactions the snapshots caught in progress. `late` is the delay in ms between
+ * sending the transfers and the first snapshot. */
+static int64_t snapshot_during_transfers(uint64_t late)
 {
     struct cluster c;
     struct buf reply = {0};
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0), *t[6];
-    client_says(k, "MSET a 100 b 100 c 100 d 100", "+OK\r\n");
+    client_check(k, "MSET a 100 b 100 c 100 d 100", "+OK\r\n");
     for (int i = 0; i < 6; i++) t[i] = client_open(&c, (uint32_t)i % 3);
     for (uint32_t n = 0; n < 3; n++) world_disk(c.w, n)->write_ns = 4000000;
     int64_t pending = 0;
     for (int round = 0; round < 50; round++) {
         for (int i = 0; i < 6; i++)
-            say_transfer(t[i], (i + round) % 4, (i + round + 1 + i % 3) % 4);
+            send_transfer(t[i], (i + round) % 4, (i + round + 1 + i % 3) % 4);
         cluster_run(&c, late + (uint64_t)round % 10 * 4);
         struct snapshot s = create(k);
         char line[64];
@@ -352,7 +356,7 @@ static int64_t cut_transfers(uint64_t late)
         pending += field(k, line, "transactions");
         expect_sum(&c, &s, 400);
         (void)snprintf(line, sizeof line, "SNAPSHOT DROP %s", s.id);
-        client_says(k, line, ":1\r\n");
+        client_check(k, line, ":1\r\n");
         for (int i = 0; i < 6; i++)
             for (int n = 0; n < 4; n++) (void)client_reply(t[i], &reply);
     }
@@ -361,46 +365,48 @@ static int64_t cut_transfers(uint64_t late)
     return pending;
 }
 
-TEST(transfers_under_way_are_in_a_cut_whole_or_not_at_all)
+TEST(a_snapshot_includes_a_concurrent_transfer_completely_or_not_at_all)
 {
     int64_t pending = 0;
-    for (uint64_t late = 0; late < 20 && pending <= 20; late++) pending += cut_transfers(late);
-    assert_true(pending > 20); /* else this showed nothing */
+    for (uint64_t late = 0; late < 20 && pending <= 20; late++)
+        pending += snapshot_during_transfers(late);
+    assert_true(pending > 20); /* otherwise the test proved nothing */
 }
 
-/* ---- those who die ---- */
+/* ---- crashes ---- */
 
-/* Writes of two clients to keys of all groups, one of them over groups, go on: answered within the
- * time that a hold may take, and a little. */
-static void expect_goes_on(struct cluster *c, uint32_t node)
+/* Checks that writes to keys of all groups complete within little more than the maximum duration of
+ * a freeze. */
+static void expect_writes_proceed(struct cluster *c, uint32_t node)
 {
     struct client *k = client_open(c, node);
     uint64_t since = world_now(c->w);
     for (int i = 0; i < 4; i++) {
-        client_say(k, "INCRBY %s 0", account[i]);
+        client_sendf(k, "INCRBY %s 0", account[i]);
         client_expect(k, ":100\r\n");
     }
     if (world_now(c->w) - since > 600 * MILLISECOND)
-        fail_msg("held for %llu ms", (unsigned long long)((world_now(c->w) - since) / 1000000));
+        fail_msg("the writes were delayed for %llu ms",
+                 (unsigned long long)((world_now(c->w) - since) / 1000000));
     client_close(k);
 }
 
-TEST(a_coordinator_that_dies_leaves_nothing_held)
+TEST(a_coordinator_crash_leaves_no_group_frozen)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0);
-    client_says(k, "MSET a 100 b 100 c 100 d 100", "+OK\r\n");
+    client_check(k, "MSET a 100 b 100 c 100 d 100", "+OK\r\n");
     client_close(k);
     for (int steps = 0; steps < 40; steps += 2) {
         k = client_open(&c, 0);
         cluster_run(&c, 5);
-        client_say(k, "SNAPSHOT CREATE TTL 5");
+        client_sendf(k, "SNAPSHOT CREATE TTL 5");
         for (int i = 0; i < steps; i++) world_run(c.w, world_now(c.w) + 100000, NULL);
         cluster_kill(&c, 0);
         client_close(k);
         cluster_settle(&c);
-        expect_goes_on(&c, 1);
+        expect_writes_proceed(&c, 1);
         k = client_open(&c, 2);
         struct snapshot s = create(k);
         expect_sum(&c, &s, 400);
@@ -409,10 +415,10 @@ TEST(a_coordinator_that_dies_leaves_nothing_held)
         cluster_run(&c, 500);
     }
     k = client_open(&c, 1);
-    cluster_run(&c, 12000); /* what those who died had asked to be kept has had its time */
-    int64_t kept = info(k, "snapshot_states_kept");
+    cluster_run(&c, 12000); /* the pins of the crashed coordinators expire */
+    int64_t kept = info(k, "snapshot_pins");
     struct buf reply = {0};
-    client_say(k, "SNAPSHOT LIST");
+    client_sendf(k, "SNAPSHOT LIST");
     struct items i = {client_reply(k, &reply)};
     struct bytes item;
     int64_t there = 0;
@@ -422,21 +428,21 @@ TEST(a_coordinator_that_dies_leaves_nothing_held)
     cluster_deinit(&c);
 }
 
-/* Nobody is told of a cut that a group did not hold for. */
-TEST(a_leader_that_dies_makes_an_attempt_void_and_another_one_is_made)
+/* A snapshot is never reported as created unless all groups stayed frozen for it. */
+TEST(a_leader_crash_aborts_the_attempt_and_the_snapshot_is_retried)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0);
-    int64_t voided = 0;
+    int64_t aborted = 0;
     char why[200];
-    client_says(k, "MSET a 100 b 100 c 100 d 100", "+OK\r\n");
+    client_check(k, "MSET a 100 b 100 c 100 d 100", "+OK\r\n");
     for (int steps = 0; steps < 40; steps += 2) {
         struct client *t = client_open(&c, 0);
         struct snapshot s;
-        cluster_run(&c, 400); /* groups that were held have rested */
-        say_transfer(t, 0, 1);
-        client_say(k, "SNAPSHOT CREATE");
+        cluster_run(&c, 400); /* the cooldown after the last freeze ends */
+        send_transfer(t, 0, 1);
+        client_sendf(k, "SNAPSHOT CREATE");
         for (int i = 0; i < steps; i++) world_run(c.w, world_now(c.w) + 100000, NULL);
         cluster_kill(&c, 1 + (uint32_t)steps / 2 % 2);
         if (create_as(k, "PING", &s, why)) expect_sum(&c, &s, 400);
@@ -446,18 +452,18 @@ TEST(a_leader_that_dies_makes_an_attempt_void_and_another_one_is_made)
         cluster_settle(&c);
         client_expect(k, "+PONG\r\n");
     }
-    voided = info(k, "snapshot_cuts_void");
-    assert_true(voided > 5);
-    assert_true(info(k, "snapshot_cuts_made") > 10);
+    aborted = info(k, "snapshots_aborted");
+    assert_true(aborted > 5);
+    assert_true(info(k, "snapshots_created") > 10);
     cluster_deinit(&c);
 }
 
-TEST(a_cut_does_without_a_node_that_is_dead)
+TEST(a_snapshot_is_created_while_one_node_is_down)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0);
-    client_says(k, "MSET a 100 b 100 c 100 d 100", "+OK\r\n");
+    client_check(k, "MSET a 100 b 100 c 100 d 100", "+OK\r\n");
     cluster_kill(&c, 2);
     cluster_settle(&c);
     struct snapshot s = create(k);
@@ -465,27 +471,27 @@ TEST(a_cut_does_without_a_node_that_is_dead)
     cluster_deinit(&c);
 }
 
-/* The coordinator sleeps in the midst of it: what is held elsewhere runs out by itself, and it does
- * not take for a cut what was not held. */
-TEST(a_hold_runs_out)
+/* The coordinator is paused during an attempt. The freezes on other nodes expire by themselves, and
+ * the coordinator must not accept that attempt as a snapshot. */
+TEST(a_freeze_expires_while_its_coordinator_is_paused)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0), *w = client_open(&c, 1);
     uint64_t longest = 0;
-    client_says(k, "MSET a 100 b 100 c 100 d 100", "+OK\r\n");
+    client_check(k, "MSET a 100 b 100 c 100 d 100", "+OK\r\n");
     for (int steps = 0; steps < 30; steps += 3) {
         struct snapshot s;
         char why[200];
         cluster_run(&c, 2000);
-        client_say(k, "SNAPSHOT CREATE");
+        client_sendf(k, "SNAPSHOT CREATE");
         for (int i = 0; i < steps; i++) world_run(c.w, world_now(c.w) + 100000, NULL);
         world_pause(c.w, 0, 700 * MILLISECOND);
         for (int i = 0; i < 4; i++) {
             uint32_t group = (uint32_t)slot_of(bytes_str(account[i])) * 4 / SLOT_COUNT;
             if (cluster_leader(&c, group) == 0) continue;
             uint64_t since = world_now(c.w);
-            client_say(w, "INCRBY %s 0", account[i]);
+            client_sendf(w, "INCRBY %s 0", account[i]);
             client_expect(w, ":100\r\n");
             if (longest < world_now(c.w) - since) longest = world_now(c.w) - since;
         }
@@ -496,7 +502,7 @@ TEST(a_hold_runs_out)
     cluster_deinit(&c);
 }
 
-TEST(two_cuts_at_once_are_made_one_after_the_other)
+TEST(concurrent_snapshots_are_created_one_after_the_other)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -504,22 +510,22 @@ TEST(two_cuts_at_once_are_made_one_after_the_other)
     struct snapshot s;
     char why[200];
     for (uint32_t n = 0; n < 3; n++) k[n] = client_open(&c, n);
-    client_says(k[0], "MSET a 100 b 100 c 100 d 100", "+OK\r\n");
+    client_check(k[0], "MSET a 100 b 100 c 100 d 100", "+OK\r\n");
     for (int round = 0; round < 5; round++) {
-        for (int n = 0; n < 3; n++) client_say(k[n], "SNAPSHOT CREATE TTL 3");
+        for (int n = 0; n < 3; n++) client_sendf(k[n], "SNAPSHOT CREATE TTL 3");
         for (int n = 0; n < 3; n++) {
             if (!create_as(k[n], "PING", &s, why)) fail_msg("%s", why);
             expect_sum(&c, &s, 400);
             client_expect(k[n], "+PONG\r\n");
         }
     }
-    int64_t voided = 0;
-    for (int n = 0; n < 3; n++) voided += info(k[n], "snapshot_cuts_void");
-    assert_true(voided > 5);
+    int64_t aborted = 0;
+    for (int n = 0; n < 3; n++) aborted += info(k[n], "snapshots_aborted");
+    assert_true(aborted > 5);
     cluster_deinit(&c);
 }
 
-/* ---- what followed something is not in a cut without it ---- */
+/* ---- causality: a snapshot contains a write only with the writes that preceded it ---- */
 
 struct pair {
     int64_t x, y;
@@ -533,8 +539,8 @@ static void find_pair(void *ctx, struct bytes key, struct bytes type, struct byt
     if (bytes_equal(key, BYTES("y"))) (void)bytes_to_i64(value, &p->y);
 }
 
-/* A number, if it comes within so many ms. */
-static bool comes(struct client *k, uint64_t ms, int64_t *number)
+/* Waits up to `ms` for a reply. Returns true if it is a number. */
+static bool await_number(struct client *k, uint64_t ms, int64_t *number)
 {
     for (uint64_t i = 0; i < ms && !k->got.size; i++)
         world_run(k->cluster->w, world_now(k->cluster->w) + MILLISECOND, NULL);
@@ -547,10 +553,10 @@ static bool comes(struct client *k, uint64_t ms, int64_t *number)
     return good;
 }
 
-/* x is of slot 16287, of the last group, y of slot 12222: of the one before it. The coordinator is
- * node 1; some time after it began, its word reaches the leader of y no more, for `late` ms.
- * Meanwhile x is written, and read as `read` says: whoever learns of that writes it to y at once.
- */
+/* Key x (slot 16287) is in the last group, and y (slot 12222) in the group before it. Node 1
+ * coordinates a snapshot. Shortly after the start, its link to the leader of y is blocked for
+ * `late` ms. Meanwhile x is incremented. As soon as the writer, or the command `read` if given,
+ * observes the new value, that value is written to y. */
 static void write_and_follow(struct cluster *c, int steps, uint64_t late, const char *read,
                              uint32_t reader)
 {
@@ -562,28 +568,30 @@ static void write_and_follow(struct cluster *c, int steps, uint64_t late, const 
     assert_true(leads_x != 0 && leads_y != 0 && leads_x != leads_y);
     wx = client_open(c, leads_x), wy = client_open(c, leads_y);
     rx = client_open(c, reader == UINT32_MAX ? leads_x : reader);
-    cluster_run(c, 1200); /* all are connected, and have rested */
-    client_says(rx, "READONLY MAXLAG 5000", "+OK\r\n");
-    client_say(rx, "GET x");
-    (void)comes(rx, 1000, &was);
-    client_say(k, "SNAPSHOT CREATE TTL 5");
+    cluster_run(c, 1200); /* all clients connect, and the freeze cooldown ends */
+    client_check(rx, "READONLY MAXLAG 5000", "+OK\r\n");
+    client_sendf(rx, "GET x");
+    (void)await_number(rx, 1000, &was);
+    client_sendf(k, "SNAPSHOT CREATE TTL 5");
     for (int i = 0; i < steps; i++) world_run(c->w, world_now(c->w) + 50000, NULL);
     world_block(c->w, 0, leads_y, true);
     uint64_t until = world_now(c->w) + late * MILLISECOND;
-    client_say(wx, "INCR x");
-    bool told = false;
-    while (!told && world_now(c->w) + 2 * MILLISECOND < until) {
+    client_sendf(wx, "INCR x");
+    bool observed = false;
+    while (!observed && world_now(c->w) + 2 * MILLISECOND < until) {
         world_run(c->w, world_now(c->w) + MILLISECOND, NULL);
-        if (read) client_say(rx, "%s", read);
-        told = read ? comes(rx, 2, &number) && number > was : comes(wx, 2, &number);
+        if (read) client_sendf(rx, "%s", read);
+        observed =
+            read ? await_number(rx, 2, &number) && number > was : await_number(wx, 2, &number);
     }
-    if (told) client_say(wy, "SET y %d", (int)number);
+    if (observed) client_sendf(wy, "SET y %d", (int)number);
     if (world_now(c->w) + 5 * MILLISECOND < until) cluster_run(c, 3);
     world_block(c->w, 0, leads_y, false);
     if (create_as(k, "PING", &s, why)) {
         struct pair p = {0};
         scan_all(c, &s, 0, 4, find_pair, &p);
-        if (p.y > p.x) fail_msg("steps %d: y is %d, and x %d", steps, (int)p.y, (int)p.x);
+        if (p.y > p.x)
+            fail_msg("steps %d: the snapshot has y = %d, but x = %d", steps, (int)p.y, (int)p.x);
     } else if (strncmp(why, "-TRYAGAIN", 9) != 0) {
         fail_msg("%s", why);
     }
@@ -600,27 +608,27 @@ static void follow(uint64_t late, const char *read, uint32_t reader, int from, i
     cluster_deinit(&c);
 }
 
-TEST(a_cut_has_y_only_with_x_that_was_acknowledged_before_it)
+TEST(a_snapshot_with_y_also_has_the_x_that_was_acknowledged_before_it)
 {
     follow(60, NULL, UINT32_MAX, 2, 26);
 }
 
-TEST(a_cut_has_y_only_with_x_that_was_read_before_it)
+TEST(a_snapshot_with_y_also_has_the_x_that_was_read_before_it)
 {
     follow(60, "GET x", UINT32_MAX, 2, 26);
 }
 
-TEST(a_cut_has_y_only_with_x_that_a_readonly_client_saw_before_it)
+TEST(a_snapshot_with_y_also_has_the_x_that_a_readonly_client_read_before_it)
 {
     follow(60, "GET x", 0, 2, 26);
 }
 
-TEST(who_held_for_too_long_says_so)
+TEST(a_leader_whose_freeze_expired_does_not_confirm_it)
 {
     follow(270, NULL, UINT32_MAX, 4, 20);
 }
 
-/* ---- groups that change ---- */
+/* ---- splits and merges ---- */
 
 static void count_key(void *ctx, struct bytes key, struct bytes type, struct bytes value)
 {
@@ -628,14 +636,14 @@ static void count_key(void *ctx, struct bytes key, struct bytes type, struct byt
     ++*(int *)ctx;
 }
 
-static void cuts_while(struct cluster *c, const char *change, int groups)
+static void snapshots_during(struct cluster *c, const char *change, int groups)
 {
     struct client *k = client_open(c, 0), *oper = client_open(c, 1);
     struct buf reply = {0};
     char why[200], line[64];
     struct snapshot s;
-    int made = 0;
-    client_say(oper, "%s", change);
+    int created = 0;
+    client_sendf(oper, "%s", change);
     for (int i = 0; i < 12; i++) {
         cluster_run(c, 60);
         if (!create_as(k, "SNAPSHOT CREATE", &s, why)) {
@@ -643,13 +651,14 @@ static void cuts_while(struct cluster *c, const char *change, int groups)
             continue;
         }
         int keys = 0;
-        scan_all(c, &s, (uint32_t)i % 3, 16, count_key, &keys); /* all slots, once each */
+        /* checks that each slot occurs once */
+        scan_all(c, &s, (uint32_t)i % 3, 16, count_key, &keys);
         assert_int_equal(keys, 300);
         (void)snprintf(line, sizeof line, "SNAPSHOT DROP %s", s.id);
-        made++;
-        if (i < 11) client_says(k, line, ":1\r\n");
+        created++;
+        if (i < 11) client_check(k, line, ":1\r\n");
     }
-    assert_true(made > 6);
+    assert_true(created > 6);
     struct bytes r = client_reply(oper, &reply);
     if (r.data[0] != ':') fail_msg("%s: %.*s", change, (int)r.size, (const char *)r.data);
     (void)snprintf(line, sizeof line, "SNAPSHOT INFO %s", s.id);
@@ -658,60 +667,62 @@ static void cuts_while(struct cluster *c, const char *change, int groups)
     buf_deinit(&reply);
 }
 
-TEST(splits_and_merges_leave_no_slot_out_of_a_cut_and_none_twice)
+TEST(a_snapshot_covers_each_slot_exactly_once_during_splits_and_merges)
 {
     struct cluster c;
     cluster_init(&c, 3, 2, 3);
     cluster_run(&c, 2000);
     struct client *k = client_open(&c, 0);
     for (int i = 0; i < 300; i++) {
-        client_say(k, "SET key%d %0100d", i, i);
+        client_sendf(k, "SET key%d %0100d", i, i);
         client_expect(k, "+OK\r\n");
     }
     struct snapshot old = create(k);
-    cuts_while(&c, "SYNOD GROUP SPLIT 0", 3);
-    cuts_while(&c, "SYNOD GROUP SPLIT 1", 4);
-    cuts_while(&c, "SYNOD GROUP MERGE 1", 3);
+    snapshots_during(&c, "SYNOD GROUP SPLIT 0", 3);
+    snapshots_during(&c, "SYNOD GROUP SPLIT 1", 4);
+    snapshots_during(&c, "SYNOD GROUP MERGE 1", 3);
     int keys = 0;
     scan_all(&c, &old, 1, 4, count_key, &keys);
     assert_int_equal(keys, 300);
     cluster_deinit(&c);
 }
 
-/* ---- how long it is there ---- */
+/* ---- snapshot lifetime ---- */
 
-TEST(a_snapshot_goes_with_its_time_and_when_it_is_dropped)
+TEST(a_snapshot_is_released_when_it_expires_or_is_dropped)
 {
     struct cluster c;
     struct snapshot s, t;
     char why[200], line[64];
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0), *other = client_open(&c, 2);
-    client_says(k, "MSET a 100 b 100 c 100 d 100", "+OK\r\n");
+    client_check(k, "MSET a 100 b 100 c 100 d 100", "+OK\r\n");
     assert_true(create_as(k, "SNAPSHOT CREATE TTL 2", &s, why));
     cluster_run(&c, 300);
     t = create(k);
-    assert_int_equal(info(other, "snapshot_states_kept"), 8);
+    assert_int_equal(info(other, "snapshot_pins"), 8);
     cluster_run(&c, 8000);
-    assert_int_equal(info(other, "snapshot_states_kept"), 4);
+    assert_int_equal(info(other, "snapshot_pins"), 4);
     (void)snprintf(line, sizeof line, "SNAPSHOT INFO %s", s.id);
-    client_says(k, line,
-                "-NOSNAPSHOT the snapshot does not exist, has expired or was dropped; create a new "
-                "one with SNAPSHOT CREATE\r\n");
+    client_check(
+        k, line,
+        "-NOSNAPSHOT the snapshot does not exist, has expired or was dropped; create a new "
+        "one with SNAPSHOT CREATE\r\n");
     expect_sum(&c, &t, 400);
     (void)snprintf(line, sizeof line, "SNAPSHOT DROP %s", t.id);
-    client_says(other, line, ":1\r\n");
-    client_says(other, line, ":0\r\n");
+    client_check(other, line, ":1\r\n");
+    client_check(other, line, ":0\r\n");
     cluster_run(&c, 100);
     for (uint32_t n = 0; n < 3; n++) {
         struct client *at = client_open(&c, n);
-        assert_int_equal(info(at, "snapshot_states_kept"), 0);
+        assert_int_equal(info(at, "snapshot_pins"), 0);
     }
     cluster_deinit(&c);
 }
 
-/* A node that starts again has lost what it kept, if its store has all of it, and says so. */
-TEST(a_node_that_starts_again_says_that_it_has_a_snapshot_no_more)
+/* A restart loses the node's pinned state if its storage engine has already flushed later writes.
+ * The node then returns an error. */
+TEST(a_restarted_node_reports_that_it_has_lost_a_snapshot)
 {
     struct cluster c;
     struct buf reply = {0};
@@ -719,30 +730,31 @@ TEST(a_node_that_starts_again_says_that_it_has_a_snapshot_no_more)
     cluster_init_small(&c, 3, 1, 3);
     struct client *k = client_open(&c, 0);
     for (int i = 0; i < 4; i++) {
-        client_say(k, "SET %s 100", account[i]);
+        client_sendf(k, "SET %s 100", account[i]);
         client_expect(k, "+OK\r\n");
     }
     struct snapshot s = create(k);
-    for (int i = 0; i < 400; i++) { /* more than memory and log hold */
-        client_say(k, "SET more %0900d", i);
+    for (int i = 0; i < 400; i++) { /* more than the memtable and the WAL can hold */
+        client_sendf(k, "SET more %0900d", i);
         client_expect(k, "+OK\r\n");
     }
-    client_says(k, "DEL more", ":1\r\n");
+    client_check(k, "DEL more", ":1\r\n");
     cluster_run(&c, 2000);
     cluster_kill(&c, 2);
     cluster_start(&c, 2);
     cluster_settle(&c);
     k = client_open(&c, 2);
     (void)snprintf(line, sizeof line, "SNAPSHOT SCAN %s 0-16383 0", s.id);
-    client_say(k, "%s", line);
+    client_sendf(k, "%s", line);
     assert_memory_equal(client_reply(k, &reply).data, "-NOSNAPSHOT this node", 21);
     expect_sum(&c, &s, 400);
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
 
-/* Seed 300077: each try of a client that gives up and comes again would leave one, for an hour. */
-TEST(no_snapshot_is_made_for_a_client_that_has_hung_up)
+/* Regression test (simulator seed 300077): each retry of a client that timed out left a snapshot
+ * behind for an hour. */
+TEST(no_snapshot_is_created_for_a_client_that_has_disconnected)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
@@ -750,13 +762,13 @@ TEST(no_snapshot_is_made_for_a_client_that_has_hung_up)
     cluster_kill(&c, 1), cluster_kill(&c, 2);
     cluster_run(&c, 2000);
     struct client *k = client_open(&c, 0);
-    client_say(k, "SNAPSHOT CREATE");
+    client_sendf(k, "SNAPSHOT CREATE");
     cluster_run(&c, 100);
     client_close(k);
     cluster_run(&c, 2000);
     cluster_start(&c, 1), cluster_start(&c, 2);
     cluster_run(&c, 8000);
-    client_says(client_open(&c, 0), "SNAPSHOT LIST", "*0\r\n");
+    client_check(client_open(&c, 0), "SNAPSHOT LIST", "*0\r\n");
     cluster_deinit(&c);
 }
 
@@ -767,7 +779,7 @@ static bool sees_c(struct cluster *c, struct client *k, int how)
         struct snapshot s = create(k);
         scan_all(c, &s, 0, 1, print_record, &got);
     } else {
-        client_say(k, how ? "KEYS c" : "GET c");
+        client_sendf(k, how ? "KEYS c" : "GET c");
         (void)client_reply(k, &got);
     }
     bool sees = memchr(got.data, 'c', got.size);
@@ -775,9 +787,9 @@ static bool sees_c(struct cluster *c, struct client *k, int how)
     return sees;
 }
 
-/* G8. T reads b and writes c; an older one takes b from it and writes it. If T commits it was
- * first, so whoever comes after that write must find c. */
-TEST(nobody_reads_past_a_transaction_that_has_left_what_it_only_read)
+/* G8. T reads b and writes c. An older transaction takes T's lock on b and writes b. If T commits,
+ *     it is ordered first, so every read after the write of b must find c. */
+TEST(no_read_bypasses_a_transaction_that_has_validated_its_read_only_groups)
 {
     struct cluster c;
     struct buf reply = {0};
@@ -789,17 +801,17 @@ TEST(nobody_reads_past_a_transaction_that_has_left_what_it_only_read)
     world_link(c.w, third, of_c)->latency_ns = 80 * MILLISECOND;
     struct client *t = client_open(&c, third), *older = client_open(&c, of_b);
     for (int i = 0; i < 3 * 10; i++) {
-        client_say(older, "DEL b c");
+        client_sendf(older, "DEL b c");
         (void)client_reply(older, &reply);
-        client_says(older, "BEGIN", "+OK\r\n");
+        client_check(older, "BEGIN", "+OK\r\n");
         cluster_run(&c, 100);
-        client_says(t, "BEGIN", "+OK\r\n");
-        client_says(t, "GET b", "$-1\r\n");
-        client_says(t, "SET c c", "+OK\r\n");
-        client_say(t, "COMMIT");
+        client_check(t, "BEGIN", "+OK\r\n");
+        client_check(t, "GET b", "$-1\r\n");
+        client_check(t, "SET c c", "+OK\r\n");
+        client_sendf(t, "COMMIT");
         cluster_run(&c, (uint64_t)(i / 3) * 18);
-        client_says(older, "SET b 1", "+OK\r\n");
-        client_says(older, "COMMIT", "+OK\r\n");
+        client_check(older, "SET b 1", "+OK\r\n");
+        client_check(older, "COMMIT", "+OK\r\n");
         bool sees = sees_c(&c, older, i % 3);
         assert_int_equal(client_reply(t, &reply).data[0] == '+', sees);
         commits += sees;

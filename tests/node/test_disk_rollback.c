@@ -1,5 +1,5 @@
-/* Disks that go back in time: the node's peers know what it has forgotten (docs/internals/paxos.md,
- * P20). */
+/* Disks that are rolled back to an earlier state. The node's peers detect that it has lost data
+ * (docs/internals/paxos.md, P20). */
 #include "cluster.h"
 
 #include "base/mem.h"
@@ -11,7 +11,7 @@ static void write_some(struct cluster *c, uint32_t through, const char *value)
 {
     struct client *client = client_open(c, through);
     for (int i = 0; i < 20; i++) {
-        client_say(client, "SET k%d %s", i, value);
+        client_sendf(client, "SET k%d %s", i, value);
         client_expect(client, "+OK\r\n");
     }
     client_close(client);
@@ -23,7 +23,7 @@ static void expect_all(struct cluster *c, uint32_t through, const char *value)
     struct client *client = client_open(c, through);
     snprintf(reply, sizeof reply, "$%zu\r\n%s\r\n", strlen(value), value);
     for (int i = 0; i < 20; i++) {
-        client_say(client, "GET k%d", i);
+        client_sendf(client, "GET k%d", i);
         client_expect(client, reply);
     }
     client_close(client);
@@ -36,16 +36,17 @@ static void restart(struct cluster *c, uint32_t node)
     cluster_settle(c);
 }
 
-/* Until it has ended by itself; its last words hold the text. */
-static void expect_end(struct cluster *c, uint32_t node, const char *text)
+/* Runs until the node exits by itself, and checks that its fatal message contains `text`. */
+static void expect_exit(struct cluster *c, uint32_t node, const char *text)
 {
     struct member *m = &c->member[node];
     for (int i = 0; i < 100 && m->node; i++) cluster_run(c, 100);
-    if (m->node || !strstr(m->last_words, text))
-        fail_msg("node %u: '%s', not '%s'", node + 1, m->last_words, text);
+    if (m->node || !strstr(m->fatal_message, text))
+        fail_msg("node %u: the fatal message is '%s', expected '%s'", node + 1, m->fatal_message,
+                 text);
 }
 
-/* As the server does: it is started again at once, and joins as a new node. */
+/* Restarts the node immediately, as the server does, and checks that it joins under the new id. */
 static void expect_new_node(struct cluster *c, uint32_t node, uint16_t id)
 {
     struct ring_row row;
@@ -57,7 +58,7 @@ static void expect_new_node(struct cluster *c, uint32_t node, uint16_t id)
     assert_int_equal(row.node.state, RING_NODE_DEAD);
 }
 
-TEST(a_disk_that_was_set_back_to_a_copy_is_refused_and_an_empty_one_takes_its_place)
+TEST(a_rolled_back_disk_is_rejected_and_the_node_rejoins_with_an_empty_one)
 {
     struct cluster c;
     cluster_init_small(&c, 3, 4, 3);
@@ -66,21 +67,21 @@ TEST(a_disk_that_was_set_back_to_a_copy_is_refused_and_an_empty_one_takes_its_pl
     restart(&c, 1);
     write_some(&c, 0, "new");
     cluster_kill(&c, 1);
-    cluster_put_back(&c, 1);
+    cluster_restore_disk(&c, 1);
     cluster_settle(&c);
-    c.member[1].may_end = true;
+    c.member[1].may_exit = true;
     cluster_start(&c, 1);
-    expect_end(&c, 1, "set aside");
-    c.member[1].may_end = false;
+    expect_exit(&c, 1, "set aside");
+    c.member[1].may_exit = false;
     expect_new_node(&c, 1, 4);
     expect_all(&c, 1, "new");
-    restart(&c, 1); /* with the same options as ever */
+    restart(&c, 1); /* with unchanged options */
     expect_all(&c, 1, "new");
     cluster_deinit(&c);
 }
 
-/* Nobody was started since: only how far its log was tells. */
-TEST(a_disk_that_lost_the_last_writes_of_one_life_is_refused_too)
+/* No node has restarted since the copy, so only the WAL position reveals the rollback. */
+TEST(a_disk_that_lost_the_last_writes_of_one_incarnation_is_rejected_too)
 {
     struct cluster c;
     cluster_init_small(&c, 3, 4, 3);
@@ -89,16 +90,16 @@ TEST(a_disk_that_lost_the_last_writes_of_one_life_is_refused_too)
     write_some(&c, 0, "new");
     cluster_run(&c, 200);
     cluster_kill(&c, 1);
-    cluster_put_back(&c, 1);
+    cluster_restore_disk(&c, 1);
     cluster_settle(&c);
-    c.member[1].may_end = true;
+    c.member[1].may_exit = true;
     cluster_start(&c, 1);
-    expect_end(&c, 1, "set aside");
+    expect_exit(&c, 1, "set aside");
     cluster_deinit(&c);
 }
 
-/* tests of the shared case: the one that has all writes is away, the other one lags. */
-TEST(while_its_groups_need_it_it_waits_and_votes_no_more)
+/* The node that has all writes is down, and the other peer is behind. */
+TEST(a_rolled_back_node_waits_without_voting_while_its_groups_lack_a_majority)
 {
     struct cluster c;
     cluster_init_small(&c, 3, 4, 3);
@@ -110,43 +111,44 @@ TEST(while_its_groups_need_it_it_waits_and_votes_no_more)
     write_some(&c, 0, "new");
     cluster_kill(&c, 0);
     cluster_kill(&c, 1);
-    cluster_put_back(&c, 1);
-    c.member[1].may_end = true;
+    cluster_restore_disk(&c, 1);
+    c.member[1].may_exit = true;
     cluster_start(&c, 1);
     cluster_start(&c, 2);
-    expect_end(&c, 1, "starts again, and waits");
+    expect_exit(&c, 1, "starts again, and waits");
     cluster_start(&c, 1);
     cluster_run(&c, 5000);
     assert_non_null(c.member[1].node); /* it waits */
     for (uint32_t g = 0; g < 4; g++) assert_int_equal(cluster_leader(&c, g), UINT32_MAX);
     cluster_start(&c, 0);
-    expect_end(&c, 1, "set aside");
-    c.member[1].may_end = false;
+    expect_exit(&c, 1, "set aside");
+    c.member[1].may_exit = false;
     expect_new_node(&c, 1, 4);
     expect_all(&c, 1, "new");
     cluster_deinit(&c);
 }
 
-/* Nothing is heard of those that are away: one word of each other is enough. */
-TEST(who_was_only_restarted_comes_back_with_any_one_of_the_others)
+/* A restarted node does not wait for peers that are down. A handshake with one peer is enough. */
+TEST(a_restarted_node_resumes_with_any_one_of_its_peers)
 {
     struct cluster c;
     cluster_init_small(&c, 3, 4, 3);
     write_some(&c, 0, "a");
-    for (uint32_t away = 0; away < 3; away++) {
+    for (uint32_t down = 0; down < 3; down++) {
         for (uint32_t i = 0; i < 3; i++) cluster_kill(&c, i);
         for (uint32_t i = 0; i < 3; i++)
-            if (i != away) cluster_start(&c, i);
+            if (i != down) cluster_start(&c, i);
         cluster_settle(&c);
-        expect_all(&c, (away + 1) % 3, "a");
-        cluster_start(&c, away);
+        expect_all(&c, (down + 1) % 3, "a");
+        cluster_start(&c, down);
         cluster_settle(&c);
     }
     cluster_deinit(&c);
 }
 
-/* Copies of different times, so that each of the others is of the past to somebody. */
-TEST(when_all_disks_were_set_back_the_operator_says_so)
+/* The copies are from different times, so some peer would detect each of the others as rolled
+ * back. */
+TEST(a_cluster_restarts_from_backups_of_all_disks_with_the_restore_option)
 {
     struct cluster c;
     cluster_init_small(&c, 3, 4, 3);
@@ -159,7 +161,7 @@ TEST(when_all_disks_were_set_back_the_operator_says_so)
     write_some(&c, 0, "new");
     for (uint32_t i = 0; i < 3; i++) cluster_kill(&c, i);
     for (uint32_t i = 0; i < 3; i++) {
-        cluster_put_back(&c, i);
+        cluster_restore_disk(&c, i);
         c.member[i].config.restored_from_backup = true;
         cluster_start(&c, i);
     }
@@ -171,9 +173,9 @@ TEST(when_all_disks_were_set_back_the_operator_says_so)
     cluster_deinit(&c);
 }
 
-/* Two of three are gone for good. What the third had accepted is there, acknowledged or not, and
- * new nodes get it. */
-TEST(a_lone_survivor_goes_on_when_the_operator_says_so)
+/* Two of three nodes are lost permanently. The third keeps every entry that it had accepted,
+ * whether acknowledged or not, and new nodes receive that data. */
+TEST(a_single_survivor_serves_after_unsafe_recovery)
 {
     struct cluster c;
     struct node_surviving_replica *list;
@@ -211,11 +213,11 @@ TEST(a_lone_survivor_goes_on_when_the_operator_says_so)
     cluster_deinit(&c);
 }
 
-/* ---- replicas that have applied something else ---- */
+/* ---- diverged replicas ---- */
 
-/* As if it had once applied another entry: the trail's sum is the 8 bytes from 72 on of the applied
- * record (docs/internals/formats.md). */
-static void spoil_trail(struct cluster *c, uint32_t node, uint32_t group)
+/* Makes the replica look as if it had applied a different entry. The state checksum is the 8 bytes
+ * at offset 72 of the applied record (docs/internals/formats.md). */
+static void corrupt_checksum(struct cluster *c, uint32_t node, uint32_t group)
 {
     struct engine *e = engine_mem_open(c->member[node].disk);
     struct buf key = {0}, value = {0};
@@ -227,19 +229,20 @@ static void spoil_trail(struct cluster *c, uint32_t node, uint32_t group)
     buf_deinit(&key), buf_deinit(&value);
 }
 
-/* One of them differs from the other two: it is rebuilt, and led as often as not. */
-TEST(the_replica_that_has_applied_something_else_than_the_others_is_rebuilt)
+/* One replica differs from the other two and is rebuilt. It is a follower in the first round and
+ * the leader in the second. */
+TEST(a_replica_whose_state_checksum_differs_from_the_majority_is_rebuilt)
 {
-    for (uint32_t spoilt = 1; spoilt <= 2; spoilt++) {
+    for (uint32_t corrupted = 1; corrupted <= 2; corrupted++) {
         struct cluster c;
         cluster_init_small(&c, 3, 1, 3);
         write_some(&c, 0, "a");
-        uint32_t leader = cluster_leader(&c, 0), odd = spoilt == 1 ? (leader + 1) % 3 : leader;
-        for (uint32_t i = 1; i <= spoilt; i++) {
+        uint32_t leader = cluster_leader(&c, 0), odd = corrupted == 1 ? (leader + 1) % 3 : leader;
+        for (uint32_t i = 1; i <= corrupted; i++) {
             cluster_kill(&c, (leader + i) % 3);
-            spoil_trail(&c, (leader + i) % 3, 0);
+            corrupt_checksum(&c, (leader + i) % 3, 0);
         }
-        for (uint32_t i = 1; i <= spoilt; i++) cluster_start(&c, (leader + i) % 3);
+        for (uint32_t i = 1; i <= corrupted; i++) cluster_start(&c, (leader + i) % 3);
         for (int i = 0; i < 200 && !c.member[odd].installs; i++) cluster_run(&c, 100);
         cluster_run(&c, 5000);
         for (uint32_t i = 0; i < 3; i++) assert_int_equal(c.member[i].installs, i == odd);

@@ -9,7 +9,7 @@
 static long number_of(struct client *k, const char *line)
 {
     struct buf reply = {0};
-    client_say(k, "%s", line);
+    client_sendf(k, "%s", line);
     struct bytes r = client_reply(k, &reply);
     assert_int_equal(r.data[0], ':');
     long number = strtol((const char *)r.data + 1, NULL, 10);
@@ -20,7 +20,7 @@ static long number_of(struct client *k, const char *line)
 static long info_of(struct client *k, const char *name)
 {
     struct buf reply = {0};
-    client_say(k, "INFO everything");
+    client_sendf(k, "INFO everything");
     struct bytes r = client_reply(k, &reply);
     const char *at = memmem(r.data, r.size, name, strlen(name));
     assert_non_null(at);
@@ -29,15 +29,15 @@ static long info_of(struct client *k, const char *name)
     return number;
 }
 
-/* Sends the line `count` times, with its number in place of the '#', and checks for errors. */
-static void say_each(struct client *k, const char *line, int count)
+/* Sends the line `count` times, with a counter in place of the '#', and checks for errors. */
+static void send_each(struct client *k, const char *line, int count)
 {
     struct buf reply = {0};
     const char *mark = strchr(line, '#');
     for (int from = 0; from < count; from += 100) {
         int to = from + 100 < count ? from + 100 : count;
         for (int i = from; i < to; i++)
-            client_say(k, "%.*s%d%s", (int)(mark - line), line, i, mark + 1);
+            client_sendf(k, "%.*s%d%s", (int)(mark - line), line, i, mark + 1);
         for (int i = from; i < to; i++) assert_int_not_equal(client_reply(k, &reply).data[0], '-');
     }
     buf_deinit(&reply);
@@ -53,7 +53,7 @@ static struct client *restart(struct cluster *c, size_t memory_bytes, uint32_t m
     return client_open(c, 0);
 }
 
-/* Flushes everything, and restarts with a cache that misses so many reads in a million. */
+/* Flushes everything, and restarts with a cache that misses `miss_ppm` reads per million. */
 static struct client *make_cold(struct cluster *c, uint32_t miss_ppm)
 {
     (void)restart(c, 1, 0);
@@ -67,11 +67,11 @@ static struct client *one_group(struct cluster *c)
     return client_open(c, 0);
 }
 
-/* Returns a time of day that is TTL_MS ahead. */
+/* Returns the wall-clock time TTL_MS from now, in ms. */
 static long due_time(struct client *k)
 {
-    client_says(k, "SET clock 1", OK);
-    client_say(k, "PEXPIRE clock %d", TTL_MS);
+    client_check(k, "SET clock 1", OK);
+    client_sendf(k, "PEXPIRE clock %d", TTL_MS);
     client_expect(k, ":1\r\n");
     return number_of(k, "PEXPIRETIME clock");
 }
@@ -90,7 +90,7 @@ TEST(cold_keys_expire_at_5000_a_second_with_few_prefetches)
     struct client *k = one_group(&c);
     char line[100];
     snprintf(line, sizeof line, "SET k# v PXAT %ld", due_time(k));
-    say_each(k, line, 6000);
+    send_each(k, line, 6000);
     k = make_cold(&c, 1000000);
     run_past_due(&c, k, 6000);
     assert_int_equal(number_of(k, "DBSIZE"), 0);
@@ -105,7 +105,7 @@ TEST(cold_fields_of_one_hash_expire_at_5000_a_second)
     struct client *k = one_group(&c);
     char line[700];
     snprintf(line, sizeof line, "HSETEX h PXAT %ld FIELDS 1 f# %0500d", due_time(k), 0);
-    say_each(k, line, 3000);
+    send_each(k, line, 3000);
     k = make_cold(&c, 1000000);
     long before = info_of(k, "expiry_prefetches:");
     run_past_due(&c, k, 3000);
@@ -120,7 +120,7 @@ TEST(cold_fields_of_many_hashes_expire_at_5000_a_second)
     struct client *k = one_group(&c);
     char line[1200];
     snprintf(line, sizeof line, "HSETEX h# PXAT %ld FIELDS 2 a %0500d b %0500d", due_time(k), 0, 0);
-    say_each(k, line, 1500);
+    send_each(k, line, 1500);
     k = make_cold(&c, 1000000);
     run_past_due(&c, k, 3000);
     assert_int_equal(number_of(k, "DBSIZE"), 0);
@@ -133,7 +133,7 @@ TEST(an_evaluation_that_missed_the_cache_counts_no_expired_keys)
     struct client *k = one_group(&c);
     char line[100];
     snprintf(line, sizeof line, "SET {one}# v PXAT %ld", due_time(k));
-    say_each(k, line, 2000);
+    send_each(k, line, 2000);
     k = make_cold(&c, 20000);
     run_past_due(&c, k, 5000);
     assert_int_equal(number_of(k, "DBSIZE"), 0);
@@ -147,10 +147,10 @@ TEST(a_key_that_a_transaction_finds_expired_is_counted_once)
     cluster_init(&c, 1, 4, 1);
     struct client *k = client_open(&c, 0);
     for (int i = 0; i < 5; i++) { /* the sweep pauses between passes, so MGET mostly comes first */
-        client_says(k, "PSETEX a 5 1", OK);
-        client_says(k, "PSETEX b 5 1", OK);
+        client_check(k, "PSETEX a 5 1", OK);
+        client_check(k, "PSETEX b 5 1", OK);
         cluster_run(&c, 6);
-        client_says(k, "MGET a b", "*2\r\n$-1\r\n$-1\r\n");
+        client_check(k, "MGET a b", "*2\r\n$-1\r\n$-1\r\n");
     }
     cluster_run(&c, 1000);
     assert_int_equal(info_of(k, "expired_keys:"), 10);
@@ -164,19 +164,20 @@ static uint64_t engine_bytes(struct cluster *c)
     return c->member[0].engine->ops->disk_bytes(c->member[0].engine);
 }
 
-/* `removals` of them must make the engine shrink, although they hardly fill the memtable. */
+/* Checks that `removals` commands make the engine shrink, although they hardly fill the
+ * memtable. */
 static void expect_space_back(const char *write, const char *removal, int removals)
 {
     struct cluster c;
     char line[1900];
     cluster_init(&c, 1, 4, 1);
     snprintf(line, sizeof line, "%s %01800d", write, 0);
-    say_each(client_open(&c, 0), line, 500);
+    send_each(client_open(&c, 0), line, 500);
     struct client *k = make_cold(&c, 0);
     uint64_t full = engine_bytes(&c);
     assert_true(full > 800000);
-    say_each(k, removal, removals);
-    (void)restart(&c, MEMORY_BYTES, 0); /* the deletions are in the log only */
+    send_each(k, removal, removals);
+    (void)restart(&c, MEMORY_BYTES, 0); /* the deletions are only in the WAL */
     cluster_run(&c, 20000);
     assert_in_range(engine_bytes(&c), 0, full / 10);
     cluster_deinit(&c);
@@ -197,33 +198,33 @@ TEST(a_flushall_reaches_the_engine_but_a_trickle_of_writes_causes_no_flush)
     char line[1900];
     struct client *k = one_group(&c);
     snprintf(line, sizeof line, "SET k# %01800d", 0);
-    say_each(k, line, 500);
+    send_each(k, line, 500);
     k = make_cold(&c, 0);
     uint64_t full = engine_bytes(&c);
     for (int i = 0; i < 5; i++) {
-        say_each(k, line, 5);
-        say_each(k, "INCR counter#", 5);
+        send_each(k, line, 5);
+        send_each(k, "INCR counter#", 5);
         cluster_run(&c, 6000);
     }
     assert_int_equal(info_of(k, "engine_ingests:"), 0);
-    client_says(k, "FLUSHALL", OK);
+    client_check(k, "FLUSHALL", OK);
     cluster_run(&c, 20000);
     assert_in_range(engine_bytes(&c), 0, full / 10);
     cluster_deinit(&c);
 }
 
-TEST(the_log_of_a_quiet_node_shrinks_although_it_is_within_its_quota)
+TEST(the_wal_of_a_quiet_node_shrinks_although_it_is_within_its_quota)
 {
     struct cluster c;
     char line[1900];
     cluster_init(&c, 1, 4, 1);
     struct client *k = restart(&c, MEMORY_BYTES, 0);
-    client_says(k, "SET b 1", OK); /* this entry keeps the first segment */
+    client_check(k, "SET b 1", OK); /* this entry keeps the first segment */
     snprintf(line, sizeof line, "SET {a}# %01800d", 0);
-    say_each(k, line, 4000);
-    assert_true(info_of(k, "log_segments:") >= 7);
+    send_each(k, line, 4000);
+    assert_true(info_of(k, "wal_segments:") >= 7);
     cluster_run(&c, 20000);
-    assert_in_range(info_of(k, "log_segments:"), 1, 2);
+    assert_in_range(info_of(k, "wal_segments:"), 1, 2);
     cluster_deinit(&c);
 }
 

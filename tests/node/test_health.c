@@ -1,5 +1,5 @@
-/* Who should not lead does not: one whose log device is slow or whose disk is full, one that is cut
- * off from somebody whom others hear. Their votes count as before. */
+/* An unhealthy node leads no groups, but still votes. A node is unhealthy if its WAL device is
+ * slow, its disk is full, or it cannot reach a peer that other nodes can reach. */
 #include "cluster.h"
 
 #define GROUPS 8
@@ -32,69 +32,69 @@ static void block(struct cluster *c, uint32_t a, uint32_t b, bool blocked)
     world_block(c->w, b, a, blocked);
 }
 
-/* Is some node in this state, as that one sees it? */
-static bool sees(struct client *k, const char *state)
+/* Returns true if SYNOD STATUS on the client's node shows some node in this state. */
+static bool reports_state(struct client *k, const char *state)
 {
     struct buf reply = {0};
     char field[40];
-    snprintf(field, sizeof field, "\"state\":\"%s\"", state);
-    client_say(k, "SYNOD STATUS");
+    snprintf(field, sizeof field, "\"status\":\"%s\"", state);
+    client_sendf(k, "SYNOD STATUS");
     struct bytes r = client_reply(k, &reply);
-    bool said = memmem(r.data, r.size, field, strlen(field)) != NULL;
+    bool found = memmem(r.data, r.size, field, strlen(field)) != NULL;
     buf_deinit(&reply);
-    return said;
+    return found;
 }
 
 static void transfer(struct client *k, const char *reply)
 {
-    client_say(k, "MULTI");
-    client_say(k, "INCR a");
-    client_say(k, "INCR b");
-    client_say(k, "INCR c");
-    client_say(k, "INCR d");
-    client_say(k, "EXEC");
+    client_sendf(k, "MULTI");
+    client_sendf(k, "INCR a");
+    client_sendf(k, "INCR b");
+    client_sendf(k, "INCR c");
+    client_sendf(k, "INCR d");
+    client_sendf(k, "EXEC");
     if (!reply) return;
     client_expect(k, "+OK\r\n" QUEUED QUEUED QUEUED QUEUED);
     client_expect(k, reply);
 }
 
-/* Nodes 0 and 1 do not hear each other; between them are transactions in every stage. All go on as
- * soon as node 2, which hears both, leads all groups, whoever is asked. */
-TEST(who_hears_all_leads_all_while_two_do_not_hear_each_other)
+/* Nodes 0 and 1 are partitioned from each other while transactions are in every phase. Node 2
+ * reaches both. As soon as it leads all groups, commands succeed through every node. */
+TEST(the_fully_connected_node_leads_all_groups_during_a_partial_partition)
 {
     struct cluster c;
     cluster_init(&c, 3, GROUPS, 3);
     await_spread(&c);
-    struct client *look = client_open(&c, 2);
+    struct client *observer = client_open(&c, 2);
     for (uint32_t i = 0; i < 20; i++) {
         transfer(client_open(&c, i % 3), NULL);
         world_run(c.w, world_now(c.w) + 100000, NULL);
     }
     block(&c, 0, 1, true);
     assert_true(await_led(&c, 2, GROUPS, GROUPS, 5000));
-    assert_true(sees(look, "cut"));
+    assert_true(reports_state(observer, "partitioned"));
     cluster_run(&c, 2000);
     for (uint32_t n = 0; n < 3; n++) {
         uint64_t began = world_now(c.w);
         struct client *k = client_open(&c, n);
-        client_says(k, "MSET a 1 b 1 c 1 d 1", "+OK\r\n");
+        client_check(k, "MSET a 1 b 1 c 1 d 1", "+OK\r\n");
         transfer(k, "*4\r\n:2\r\n:2\r\n:2\r\n:2\r\n");
         assert_true(world_now(c.w) - began < 1000000000ull);
         cluster_run(&c, 100);
-        client_says(k, "TXN LIST", "*0\r\n");
+        client_check(k, "TXN LIST", "*0\r\n");
     }
     block(&c, 0, 1, false);
     await_spread(&c);
-    assert_false(sees(look, "cut"));
+    assert_false(reports_state(observer, "partitioned"));
     cluster_deinit(&c);
 }
 
-/* All that are left hear one node less, some a little later than others. */
-TEST(where_a_node_dies_or_is_alone_nobody_is_cut_off)
+/* Each remaining node loses one peer, some slightly later than others. */
+TEST(a_crashed_or_isolated_node_makes_no_other_node_count_as_partitioned)
 {
     struct cluster c;
     cluster_init(&c, 3, GROUPS, 3);
-    struct client *look[] = {client_open(&c, 0), client_open(&c, 1)};
+    struct client *observer[] = {client_open(&c, 0), client_open(&c, 1)};
     for (int alone = 0; alone < 2; alone++) {
         await_spread(&c);
         if (alone)
@@ -103,7 +103,8 @@ TEST(where_a_node_dies_or_is_alone_nobody_is_cut_off)
             cluster_kill(&c, 2);
         for (int i = 0; i < 100; i++) {
             cluster_run(&c, 100);
-            for (uint32_t n = 0; n < 2; n++) assert_false(sees(look[n], "cut"));
+            for (uint32_t n = 0; n < 2; n++)
+                assert_false(reports_state(observer[n], "partitioned"));
             assert_true(led_by(&c, 0) > 0);
             assert_true(led_by(&c, 1) > 0);
         }
@@ -116,24 +117,25 @@ TEST(where_a_node_dies_or_is_alone_nobody_is_cut_off)
     cluster_deinit(&c);
 }
 
-/* Two cuts between four nodes: each hears two others, nobody hears more. Groups go on. */
-TEST(where_nobody_hears_more_nobody_gives_anything_away)
+/* Two links among four nodes are blocked, so each node reaches exactly two peers. The groups stay
+ * available. */
+TEST(no_node_counts_as_partitioned_when_all_reach_equally_many_peers)
 {
     struct cluster c;
     cluster_init(&c, 4, GROUPS, 3);
     await_spread(&c);
-    struct client *look = client_open(&c, 0);
+    struct client *observer = client_open(&c, 0);
     block(&c, 0, 1, true), block(&c, 2, 3, true);
     for (int i = 0; i < 50; i++) {
         cluster_run(&c, 100);
-        assert_false(sees(look, "cut"));
+        assert_false(reports_state(observer, "partitioned"));
     }
     cluster_settle(&c);
     cluster_deinit(&c);
 }
 
-/* A minute after its log is well again it leads again. */
-TEST(one_with_a_slow_log_leads_nothing_until_it_is_well)
+/* The node leads again a minute after its WAL has recovered. */
+TEST(a_node_with_a_slow_wal_leads_no_group_until_it_recovers)
 {
     struct cluster c;
     cluster_init(&c, 3, GROUPS, 3);
@@ -143,22 +145,23 @@ TEST(one_with_a_slow_log_leads_nothing_until_it_is_well)
         uint64_t least = 0, *write_ns = &world_disk(c.w, 0)->write_ns;
         *write_ns = slow ? *write_ns * 1000 + 50000000 : (*write_ns - 50000000) / 1000;
         for (int i = 0; i < 100; i++) {
-            client_say(k, "MSET a %d b %d c %d d %d", i, i, i, i);
+            client_sendf(k, "MSET a %d b %d c %d d %d", i, i, i, i);
             client_expect(k, "+OK\r\n");
             cluster_run(&c, 100);
             least += led_by(&c, 0) > 0;
         }
         assert_true(slow ? least < 90 : least == 0);
         assert_int_equal(led_by(&c, 0), 0);
-        assert_true(sees(k, "slow"));
+        assert_true(reports_state(k, "slow"));
     }
     assert_true(await_led(&c, 0, 1, GROUPS, 80000));
-    assert_false(sees(k, "slow"));
+    assert_false(reports_state(k, "slow"));
     cluster_deinit(&c);
 }
 
-/* Others have room: nobody is refused for long, and it leads again once it has room for a while. */
-TEST(one_with_a_full_disk_leads_nothing_until_there_is_room)
+/* The other nodes have free space, so writes continue. The node leads again after it has had free
+ * space for a while. */
+TEST(a_node_with_a_full_disk_leads_no_group_until_it_has_free_space)
 {
     struct cluster c;
     cluster_init(&c, 3, GROUPS, 3);
@@ -168,14 +171,14 @@ TEST(one_with_a_full_disk_leads_nothing_until_there_is_room)
     disk->taken = disk->capacity;
     assert_true(await_led(&c, 0, 0, 0, 3000));
     for (int i = 0; i < 50; i++) {
-        client_says(k, "MSET a 1 b 1 c 1 d 1 e 1 f 1 g 1 h 1", "+OK\r\n");
+        client_check(k, "MSET a 1 b 1 c 1 d 1 e 1 f 1 g 1 h 1", "+OK\r\n");
         cluster_run(&c, 100);
         assert_int_equal(led_by(&c, 0), 0);
     }
-    assert_true(sees(k, "full"));
+    assert_true(reports_state(k, "full"));
     disk->taken = 0;
     assert_true(await_led(&c, 0, 1, GROUPS, 60000));
-    assert_false(sees(k, "full"));
+    assert_false(reports_state(k, "full"));
     cluster_deinit(&c);
 }
 

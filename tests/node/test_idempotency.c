@@ -1,34 +1,35 @@
-/* Exactly-once requests on a cluster of the real node code: whatever happens between the first
- * request with a token and the next, it is done once, and answered alike. Slots of a, b, c and d:
- * 15495, 3300, 7365, 11298, of four groups. */
+/* Exactly-once requests on a cluster of real nodes. A request with a token is executed once and
+ * always gets the same reply, regardless of the faults between its retries. Keys a, b, c and d are
+ * in slots 15495, 3300, 7365 and 11298, in four different groups. */
 #include "cluster.h"
 
 #include "node/core/clock.h"
 
 #include "base/prng.h"
 
-static void ask_exec(struct client *k, const char *token)
+static void send_exec(struct client *k, const char *token)
 {
-    client_says(k, "MULTI", "+OK\r\n");
-    client_says(k, "DECR a", QUEUED);
-    client_says(k, "TIME", QUEUED); /* the node's own answer, another each time */
-    client_says(k, "INCR b", QUEUED);
-    client_say(k, "IDEMPOTENT %s EXEC", token);
+    client_check(k, "MULTI", "+OK\r\n");
+    client_check(k, "DECR a", QUEUED);
+    client_check(k, "TIME", QUEUED); /* node-local, and different each time */
+    client_check(k, "INCR b", QUEUED);
+    client_sendf(k, "IDEMPOTENT %s EXEC", token);
 }
 
-/* One request of each kind, of one group and of several; the answers come again. */
-static void ask_all(struct cluster *c, uint32_t node)
+/* Sends one request of each kind, single-group and cross-group, and checks for the same replies
+ * each time. */
+static void send_all(struct cluster *c, uint32_t node)
 {
     struct client *k = client_open(c, node);
     struct buf reply = {0};
-    client_says(k, "IDEMPOTENT t1 INCR a", ":1\r\n");
-    client_says(k, "IDEMPOTENT t2 SET a 7 GET", "$1\r\n1\r\n");
-    client_says(k, "IDEMPOTENT t3 MSETNX a 1 b 2", ":0\r\n");
-    client_says(k, "IDEMPOTENT t4 MSET b 10 c 20", "+OK\r\n");
-    client_says(k, "IDEMPOTENT t5 RENAME c d", "+OK\r\n");
-    client_says(k, "IDEMPOTENT t6 HSET b f v",
-                "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n");
-    ask_exec(k, "t7");
+    client_check(k, "IDEMPOTENT t1 INCR a", ":1\r\n");
+    client_check(k, "IDEMPOTENT t2 SET a 7 GET", "$1\r\n1\r\n");
+    client_check(k, "IDEMPOTENT t3 MSETNX a 1 b 2", ":0\r\n");
+    client_check(k, "IDEMPOTENT t4 MSET b 10 c 20", "+OK\r\n");
+    client_check(k, "IDEMPOTENT t5 RENAME c d", "+OK\r\n");
+    client_check(k, "IDEMPOTENT t6 HSET b f v",
+                 "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n");
+    send_exec(k, "t7");
     struct bytes r = client_reply(k, &reply);
     assert_memory_equal(r.data, "*3\r\n:6\r\n*2\r\n", 12);
     assert_memory_equal(r.data + r.size - 5, ":11\r\n", 5);
@@ -36,96 +37,96 @@ static void ask_all(struct cluster *c, uint32_t node)
     buf_deinit(&reply);
 }
 
-static void look(struct cluster *c, uint32_t node)
+static void expect_state(struct cluster *c, uint32_t node)
 {
     struct client *k = client_open(c, node);
-    client_says(k, "MGET a b c d", "*4\r\n$1\r\n6\r\n$2\r\n11\r\n$-1\r\n$2\r\n20\r\n");
-    client_says(k, "DBSIZE", ":3\r\n");
+    client_check(k, "MGET a b c d", "*4\r\n$1\r\n6\r\n$2\r\n11\r\n$-1\r\n$2\r\n20\r\n");
+    client_check(k, "DBSIZE", ":3\r\n");
     client_close(k);
 }
 
-static void ask_again(struct cluster *c)
+static void resend_all(struct cluster *c)
 {
     for (uint32_t n = 0; n < c->nodes; n++) {
         if (!c->member[n].node) continue;
-        ask_all(c, n);
-        look(c, n);
+        send_all(c, n);
+        expect_state(c, n);
     }
 }
 
-TEST(any_node_repeats_the_first_answer)
+TEST(any_node_repeats_the_first_reply)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
-    ask_again(&c);
+    resend_all(&c);
     cluster_deinit(&c);
 }
 
-TEST(the_first_answer_survives_leaders_and_restarts)
+TEST(the_first_reply_survives_failovers_and_restarts)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
-    ask_all(&c, 0);
+    send_all(&c, 0);
     for (uint32_t n = 0; n < 3; n++) {
         cluster_kill(&c, n);
         cluster_settle(&c);
-        ask_again(&c);
+        resend_all(&c);
         cluster_start(&c, n);
         cluster_settle(&c);
     }
     for (uint32_t n = 0; n < 3; n++) cluster_kill(&c, n);
     for (uint32_t n = 0; n < 3; n++) cluster_start(&c, n);
     cluster_settle(&c);
-    ask_again(&c);
+    resend_all(&c);
     cluster_deinit(&c);
 }
 
-TEST(the_first_answer_moves_with_its_slot)
+TEST(the_first_reply_moves_with_its_slot)
 {
     struct cluster c;
     cluster_init(&c, 3, 2, 3);
     struct client *k = client_open(&c, 0);
     cluster_run(&c, 2000);
-    ask_all(&c, 0);
-    client_say(k, "SYNOD GROUP SPLIT 1 12000"); /* between d and a */
+    send_all(&c, 0);
+    client_sendf(k, "SYNOD GROUP SPLIT 1 12000"); /* between d and a */
     cluster_run(&c, 3000);
-    client_say(k, "SYNOD GROUP SPLIT 0 5000"); /* between b and c */
+    client_sendf(k, "SYNOD GROUP SPLIT 0 5000"); /* between b and c */
     cluster_run(&c, 3000);
-    ask_again(&c);
-    client_say(k, "SYNOD GROUP MERGE 1");
+    resend_all(&c);
+    client_sendf(k, "SYNOD GROUP MERGE 1");
     cluster_run(&c, 3000);
-    ask_again(&c);
+    resend_all(&c);
     struct buf reply = {0};
     for (int i = 0; i < 3; i++) assert_int_equal(client_reply(k, &reply).data[0], ':');
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
 
-TEST(the_first_answer_travels_in_snapshots)
+TEST(the_first_reply_is_included_in_snapshot_transfers)
 {
     struct cluster c;
     cluster_init_small(&c, 3, 1, 3);
     cluster_kill(&c, 2);
     cluster_settle(&c);
-    ask_all(&c, 0);
+    send_all(&c, 0);
     struct client *k = client_open(&c, 0);
     for (int i = 0; i < 400; i++) {
-        client_says(k, "SETRANGE big 1999 x", ":2000\r\n");
+        client_check(k, "SETRANGE big 1999 x", ":2000\r\n");
     }
-    client_says(k, "DEL big", ":1\r\n");
+    client_check(k, "DEL big", ":1\r\n");
     cluster_start(&c, 2);
     cluster_run(&c, 5000);
     assert_true(c.member[2].installs > 0);
-    client_say(k, "SYNOD GROUP TRANSFER 0 3");
+    client_sendf(k, "SYNOD GROUP TRANSFER 0 3");
     cluster_run(&c, 3000);
     assert_int_equal(cluster_leader(&c, 0), 2);
-    ask_again(&c);
+    resend_all(&c);
     cluster_deinit(&c);
 }
 
-/* ---- at the same time ---- */
+/* ---- concurrent requests ---- */
 
-TEST(copies_of_a_request_at_the_same_time_are_done_once)
+TEST(concurrent_copies_of_a_request_are_executed_once)
 {
     static const char *const commands[] = {"INCR a", "MSETNX a 1 b 1", "RENAMENX d c"};
     struct cluster c;
@@ -133,11 +134,11 @@ TEST(copies_of_a_request_at_the_same_time_are_done_once)
     struct buf first = {0}, reply = {0};
     cluster_init(&c, 3, 4, 3);
     for (uint32_t i = 0; i < 9; i++) k[i] = client_open(&c, i % 3);
-    client_says(k[0], "SET d 1", "+OK\r\n");
+    client_check(k[0], "SET d 1", "+OK\r\n");
     for (int round = 0; round < 60; round++) {
         const char *command = commands[round % 3];
-        client_say(k[0], "DEL b"), (void)client_reply(k[0], &reply);
-        for (int i = 0; i < 9; i++) client_say(k[i], "IDEMPOTENT r%d %s", round, command);
+        client_sendf(k[0], "DEL b"), (void)client_reply(k[0], &reply);
+        for (int i = 0; i < 9; i++) client_sendf(k[i], "IDEMPOTENT r%d %s", round, command);
         buf_clear(&first);
         buf_append_bytes(&first, client_reply(k[0], &reply));
         for (int i = 1; i < 9; i++)
@@ -147,20 +148,20 @@ TEST(copies_of_a_request_at_the_same_time_are_done_once)
     cluster_deinit(&c);
 }
 
-/* Two requests by mistake: one is done, the other is told so. Their first keys are of one slot, so
- * that they would not meet but for the token. */
-TEST(of_two_requests_with_one_token_one_is_done)
+/* Two different requests use the same token by mistake. One is executed and the other gets an
+ * error. Their first keys are in the same slot, but only the token makes them conflict. */
+TEST(only_one_of_two_requests_with_the_same_token_is_executed)
 {
     struct cluster c;
     struct buf one = {0}, two = {0};
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0), *l = client_open(&c, 1);
     for (int round = 0; round < 40; round++) {
-        client_say(k, "IDEMPOTENT r%d MSET {a}k 1 b 1", round);
+        client_sendf(k, "IDEMPOTENT r%d MSET {a}k 1 b 1", round);
         if (round % 2)
-            client_say(l, "IDEMPOTENT r%d MSET {a}l 1 c 1", round);
+            client_sendf(l, "IDEMPOTENT r%d MSET {a}l 1 c 1", round);
         else
-            client_say(l, "IDEMPOTENT r%d INCR {a}l", round);
+            client_sendf(l, "IDEMPOTENT r%d INCR {a}l", round);
         struct bytes x = client_reply(k, &one), y = client_reply(l, &two);
         assert_int_equal((x.data[0] == '-') + (y.data[0] == '-'), 1);
         if (x.data[0] == '-') assert_memory_equal(x.data, "-ERR this IDEMPOTENT token", 26);
@@ -170,52 +171,52 @@ TEST(of_two_requests_with_one_token_one_is_done)
     cluster_deinit(&c);
 }
 
-TEST(what_was_done_is_answered_before_what_was_watched_is_looked_at)
+TEST(the_stored_reply_is_returned_before_watched_keys_are_checked)
 {
     for (int several = 0; several < 2; several++) {
         struct cluster c;
         cluster_init(&c, 3, 4, 3);
         struct client *k = client_open(&c, 0), *other = client_open(&c, 1);
         for (int round = 0; round < 2; round++) {
-            client_says(k, "WATCH a b", "+OK\r\n");
-            if (round) client_says(other, several ? "SET b 9" : "SET a 9", "+OK\r\n");
-            client_says(k, "MULTI", "+OK\r\n");
-            client_says(k, "INCR a", QUEUED);
-            client_says(k, several ? "INCR c" : "INCR {a}c", QUEUED);
-            client_says(k, "IDEMPOTENT t EXEC", "*2\r\n:1\r\n:1\r\n");
+            client_check(k, "WATCH a b", "+OK\r\n");
+            if (round) client_check(other, several ? "SET b 9" : "SET a 9", "+OK\r\n");
+            client_check(k, "MULTI", "+OK\r\n");
+            client_check(k, "INCR a", QUEUED);
+            client_check(k, several ? "INCR c" : "INCR {a}c", QUEUED);
+            client_check(k, "IDEMPOTENT t EXEC", "*2\r\n:1\r\n:1\r\n");
         }
-        client_says(k, "WATCH a", "+OK\r\n");
-        client_says(other, "SET a 5", "+OK\r\n");
-        client_says(other, "WATCH a", "+OK\r\n");
-        for (int round = 0; round < 2; round++) { /* its nil is kept, too */
-            client_says(k, "MULTI", "+OK\r\n");
-            client_says(k, "INCR a", QUEUED);
-            client_says(k, several ? "INCR c" : "INCR {a}c", QUEUED);
-            client_says(k, "IDEMPOTENT u EXEC", "*-1\r\n");
+        client_check(k, "WATCH a", "+OK\r\n");
+        client_check(other, "SET a 5", "+OK\r\n");
+        client_check(other, "WATCH a", "+OK\r\n");
+        for (int round = 0; round < 2; round++) { /* the nil reply is stored too */
+            client_check(k, "MULTI", "+OK\r\n");
+            client_check(k, "INCR a", QUEUED);
+            client_check(k, several ? "INCR c" : "INCR {a}c", QUEUED);
+            client_check(k, "IDEMPOTENT u EXEC", "*-1\r\n");
         }
-        /* what is kept of it is nothing that was written to a */
-        client_says(other, "MULTI", "+OK\r\n");
-        client_says(other, "GET a", QUEUED);
-        client_says(other, "EXEC", "*1\r\n$1\r\n5\r\n");
-        client_says(k, several ? "MGET a c" : "MGET a {a}c", "*2\r\n$1\r\n5\r\n$1\r\n1\r\n");
+        /* Storing that reply does not count as a write to a. */
+        client_check(other, "MULTI", "+OK\r\n");
+        client_check(other, "GET a", QUEUED);
+        client_check(other, "EXEC", "*1\r\n$1\r\n5\r\n");
+        client_check(k, several ? "MGET a c" : "MGET a {a}c", "*2\r\n$1\r\n5\r\n$1\r\n1\r\n");
         cluster_deinit(&c);
     }
 }
 
-/* ---- those who die ---- */
+/* ---- crashes ---- */
 
-/* Node `dies` does, so many steps of 100 us after each request; whoever was not answered asks again
- * at another node. */
-static void ask_and_die(struct cluster *c, int steps, uint32_t dies, int64_t *done)
+/* Sends two requests and crashes the node `victim` after `steps` steps of 100 us. Then resends both
+ * requests through another node. */
+static void send_and_crash(struct cluster *c, int steps, uint32_t victim, int64_t *done)
 {
     struct client *k = client_open(c, 0), *l = client_open(c, 0);
     struct buf reply = {0}, text = {0};
-    bool lost = dies == 0;
-    client_say(k, "IDEMPOTENT one%d INCR d", steps);
-    client_say(l, "MULTI"), client_say(l, "INCR a"), client_say(l, "INCR b");
-    client_say(l, "IDEMPOTENT two%d EXEC", steps);
+    bool lost = victim == 0;
+    client_sendf(k, "IDEMPOTENT one%d INCR d", steps);
+    client_sendf(l, "MULTI"), client_sendf(l, "INCR a"), client_sendf(l, "INCR b");
+    client_sendf(l, "IDEMPOTENT two%d EXEC", steps);
     for (int i = 0; i < steps; i++) world_run(c->w, world_now(c->w) + 100000, NULL);
-    cluster_kill(c, dies);
+    cluster_kill(c, victim);
     cluster_settle(c);
     ++*done;
     buf_printf(&text, ":%lld\r\n", (long long)*done);
@@ -223,48 +224,48 @@ static void ask_and_die(struct cluster *c, int steps, uint32_t dies, int64_t *do
     buf_printf(&pair, "*2\r\n:%lld\r\n:%lld\r\n", (long long)*done, (long long)*done);
     buf_u8(&text, 0), buf_u8(&pair, 0);
     if (lost) client_close(k), client_close(l);
-    if (!lost) { /* the node itself has asked again: no client hears -UNKNOWN */
+    if (!lost) { /* the node has retried by itself, so no client gets -UNKNOWN */
         client_expect(k, (const char *)text.data);
         client_expect(l, "+OK\r\n+QUEUED\r\n+QUEUED\r\n");
         client_expect(l, (const char *)pair.data);
     }
-    struct client *again = client_open(c, dies == 1 ? 2 : 1);
-    client_say(again, "IDEMPOTENT one%d INCR d", steps);
+    struct client *again = client_open(c, victim == 1 ? 2 : 1);
+    client_sendf(again, "IDEMPOTENT one%d INCR d", steps);
     client_expect(again, (const char *)text.data);
-    client_says(again, "MULTI", "+OK\r\n");
-    client_says(again, "INCR a", QUEUED), client_says(again, "INCR b", QUEUED);
-    client_say(again, "IDEMPOTENT two%d EXEC", steps);
+    client_check(again, "MULTI", "+OK\r\n");
+    client_check(again, "INCR a", QUEUED), client_check(again, "INCR b", QUEUED);
+    client_sendf(again, "IDEMPOTENT two%d EXEC", steps);
     client_expect(again, (const char *)pair.data);
     client_close(again);
     if (!lost) client_close(k), client_close(l);
-    cluster_start(c, dies);
+    cluster_start(c, victim);
     cluster_settle(c);
     cluster_run(c, 500);
     buf_deinit(&reply), buf_deinit(&text), buf_deinit(&pair);
 }
 
-TEST(a_leader_that_dies_is_not_noticed_by_who_has_a_token)
+TEST(a_leader_crash_is_invisible_to_a_client_with_a_token)
 {
     struct cluster c;
     int64_t done = 0;
     cluster_init(&c, 3, 4, 3);
     for (int steps = 0; steps < 60; steps += 2)
-        ask_and_die(&c, steps, 1 + (uint32_t)steps / 2 % 2, &done);
+        send_and_crash(&c, steps, 1 + (uint32_t)steps / 2 % 2, &done);
     cluster_deinit(&c);
 }
 
-TEST(a_node_that_dies_leaves_the_answer_to_others)
+TEST(another_node_repeats_the_reply_after_the_clients_node_crashes)
 {
     struct cluster c;
     int64_t done = 0;
     cluster_init(&c, 3, 4, 3);
-    for (int steps = 0; steps < 60; steps += 2) ask_and_die(&c, steps, 0, &done);
+    for (int steps = 0; steps < 60; steps += 2) send_and_crash(&c, steps, 0, &done);
     cluster_deinit(&c);
 }
 
-/* It is asked again for ten seconds, but nobody is there: that the last try was not done does not
- * say that the first was not. */
-TEST(what_may_have_been_done_is_never_told_as_not_done)
+/* The node retries for ten seconds without finding a leader. The last attempt certainly had no
+ * effect, but the first one may have had. */
+TEST(a_request_with_an_unknown_outcome_is_never_reported_as_not_executed)
 {
     struct cluster c;
     struct buf reply = {0};
@@ -274,86 +275,88 @@ TEST(what_may_have_been_done_is_never_told_as_not_done)
         cluster_run(&c, 1000);
     }
     struct client *k = client_open(&c, 0);
-    client_says(k, "IDEMPOTENT t0 INCR a", ":1\r\n");
+    client_check(k, "IDEMPOTENT t0 INCR a", ":1\r\n");
     for (uint32_t n = 0; n < 3; n++) world_disk(c.w, n)->write_ns = 5000000;
-    client_say(k, "IDEMPOTENT t1 INCR a");
+    client_sendf(k, "IDEMPOTENT t1 INCR a");
     cluster_run(&c, 2);
     cluster_kill(&c, 1), cluster_kill(&c, 2);
     assert_memory_equal(client_reply(k, &reply).data, "-UNKNOWN", 8);
-    client_say(k, "IDEMPOTENT t2 INCR a"); /* this one was sent nowhere */
+    client_sendf(k, "IDEMPOTENT t2 INCR a"); /* never sent to a leader */
     assert_memory_equal(client_reply(k, &reply).data, "-CLUSTERDOWN", 12);
     cluster_start(&c, 1), cluster_start(&c, 2);
     cluster_settle(&c);
-    client_says(k, "IDEMPOTENT t1 INCR a", ":2\r\n");
-    client_says(k, "IDEMPOTENT t2 INCR a", ":3\r\n");
+    client_check(k, "IDEMPOTENT t1 INCR a", ":2\r\n");
+    client_check(k, "IDEMPOTENT t2 INCR a", ":3\r\n");
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
 
-/* ---- what is refused ---- */
+/* ---- rejected requests ---- */
 
-TEST(too_large_an_answer_is_refused_and_nothing_done)
+TEST(a_request_whose_reply_is_too_large_to_store_is_rejected_without_effect)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0);
-    client_says(k, "SETRANGE a 69999 x", ":70000\r\n");
+    client_check(k, "SETRANGE a 69999 x", ":70000\r\n");
     for (int round = 0; round < 2; round++) {
-        client_says(k, "IDEMPOTENT t GETDEL a",
-                    "-ERR the reply is larger than the 64 KiB that can be stored for an "
-                    "idempotency token; nothing "
-                    "was changed, request less data\r\n");
-        client_says(k, "MULTI", "+OK\r\n");
-        client_says(k, "INCR b", QUEUED), client_says(k, "GET a", QUEUED);
-        client_says(k, "IDEMPOTENT t EXEC",
-                    "-ERR the reply is larger than the 64 KiB that can be stored for an "
-                    "idempotency token; nothing "
-                    "was changed, request less data\r\n");
+        client_check(k, "IDEMPOTENT t GETDEL a",
+                     "-ERR the reply is larger than the 64 KiB that can be stored for an "
+                     "idempotency token; nothing "
+                     "was changed, request less data\r\n");
+        client_check(k, "MULTI", "+OK\r\n");
+        client_check(k, "INCR b", QUEUED), client_check(k, "GET a", QUEUED);
+        client_check(k, "IDEMPOTENT t EXEC",
+                     "-ERR the reply is larger than the 64 KiB that can be stored for an "
+                     "idempotency token; nothing "
+                     "was changed, request less data\r\n");
     }
-    client_says(k, "STRLEN a", ":70000\r\n");
-    client_says(k, "EXISTS a b", ":1\r\n");
+    client_check(k, "STRLEN a", ":70000\r\n");
+    client_check(k, "EXISTS a b", ":1\r\n");
     cluster_deinit(&c);
 }
 
-TEST(what_cannot_have_a_token_says_so)
+TEST(commands_that_cannot_have_a_token_are_rejected)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0);
-    client_says(k, "IDEMPOTENT t SET a 1", "+OK\r\n");
-    client_says(k, "IDEMPOTENT t GET a", "$1\r\n1\r\n"); /* reads have none */
-    client_says(k, "IDEMPOTENT t MGET a b", "*2\r\n$1\r\n1\r\n$-1\r\n");
-    client_says(k, "IDEMPOTENT t FLUSHALL",
-                "-ERR IDEMPOTENT is for EXEC, COMMIT and commands on keys, not for 'flushall'\r\n");
-    client_says(k, "IDEMPOTENT t SYNOD ONCE u INCR a",
-                "-ERR unknown subcommand 'ONCE'. Try SYNOD HELP.\r\n");
-    client_says(k, "IDEMPOTENT t EXEC", "-ERR EXEC without MULTI\r\n");
-    client_says(k, "MULTI", "+OK\r\n");
-    client_says(k, "IDEMPOTENT t INCR a",
-                "-ERR IDEMPOTENT is not allowed for a queued command; put the token on the whole "
-                "transaction with IDEMPOTENT token EXEC\r\n");
-    client_says(k, "IDEMPOTENT t EXEC",
-                "-EXECABORT Transaction discarded because of previous errors.\r\n");
-    client_says(k, "MULTI", "+OK\r\n");
-    client_says(k, "INCR a", QUEUED);
-    client_says(k, "IDEMPOTENT t EXEC now",
-                "-EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' "
-                "command\r\n");
-    client_says(k, "GET a", "$1\r\n1\r\n");
+    client_check(k, "IDEMPOTENT t SET a 1", "+OK\r\n");
+    client_check(k, "IDEMPOTENT t GET a", "$1\r\n1\r\n"); /* reads ignore the token */
+    client_check(k, "IDEMPOTENT t MGET a b", "*2\r\n$1\r\n1\r\n$-1\r\n");
+    client_check(
+        k, "IDEMPOTENT t FLUSHALL",
+        "-ERR IDEMPOTENT supports only EXEC, COMMIT and commands on keys, not 'flushall'\r\n");
+    client_check(k, "IDEMPOTENT t SYNOD ONCE u INCR a",
+                 "-ERR unknown subcommand 'ONCE'. Try SYNOD HELP.\r\n");
+    client_check(k, "IDEMPOTENT t EXEC", "-ERR EXEC without MULTI\r\n");
+    client_check(k, "MULTI", "+OK\r\n");
+    client_check(k, "IDEMPOTENT t INCR a",
+                 "-ERR IDEMPOTENT is not allowed for a queued command; put the token on the whole "
+                 "transaction with IDEMPOTENT token EXEC\r\n");
+    client_check(k, "IDEMPOTENT t EXEC",
+                 "-EXECABORT Transaction discarded because of previous errors.\r\n");
+    client_check(k, "MULTI", "+OK\r\n");
+    client_check(k, "INCR a", QUEUED);
+    client_check(
+        k, "IDEMPOTENT t EXEC now",
+        "-EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' "
+        "command\r\n");
+    client_check(k, "GET a", "$1\r\n1\r\n");
     cluster_deinit(&c);
 }
 
-/* In a pipeline, with others between: all in their order. */
+/* Commands with and without tokens alternate in one pipeline. */
 TEST(tokens_do_not_disturb_the_order_of_a_connection)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     for (uint32_t n = 0; n < 3; n++) {
         struct client *k = client_open(&c, n);
-        client_says(k, "DEL a", n ? ":1\r\n" : ":0\r\n");
+        client_check(k, "DEL a", n ? ":1\r\n" : ":0\r\n");
         for (int i = 0; i < 200; i += 2) {
-            client_say(k, "IDEMPOTENT n%u.%d INCR a", n, i);
-            client_say(k, "INCR a");
+            client_sendf(k, "IDEMPOTENT n%u.%d INCR a", n, i);
+            client_sendf(k, "INCR a");
         }
         for (int i = 1; i <= 200; i++) {
             char text[16];
@@ -365,34 +368,35 @@ TEST(tokens_do_not_disturb_the_order_of_a_connection)
     cluster_deinit(&c);
 }
 
-TEST(answers_go_by_themselves_after_a_day)
+TEST(stored_replies_expire_after_a_day)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
-    ask_all(&c, 0);
+    send_all(&c, 0);
     for (uint32_t n = 0; n < 3; n++) world_wall_jump(c.w, n, 24 * 3600 * 1000 + 1000);
     cluster_run(&c, CLOCK_JUMP_CONFIRM_MS + 1000);
     struct client *k = client_open(&c, 0);
-    client_says(k, "IDEMPOTENT t1 INCR a", ":7\r\n");
+    client_check(k, "IDEMPOTENT t1 INCR a", ":7\r\n");
     cluster_deinit(&c);
 }
 
-/* The token's lock stands behind all keys, whatever its bytes are. */
+/* The token's lock is ordered after all keys, regardless of the token's bytes. */
 TEST(the_last_of_many_keys_is_watched_too)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0), *other = client_open(&c, 1);
-    client_says(k, "WATCH d", "+OK\r\n");
-    client_says(other, "SET d 1", "+OK\r\n");
-    client_says(k, "MULTI", "+OK\r\n");
-    client_says(k, "MSET a 2 b 2 c 2 d 2", QUEUED);
-    client_says(k, "IDEMPOTENT t EXEC", "*-1\r\n");
-    client_says(k, "MGET a d", "*2\r\n$-1\r\n$1\r\n1\r\n");
+    client_check(k, "WATCH d", "+OK\r\n");
+    client_check(other, "SET d 1", "+OK\r\n");
+    client_check(k, "MULTI", "+OK\r\n");
+    client_check(k, "MSET a 2 b 2 c 2 d 2", QUEUED);
+    client_check(k, "IDEMPOTENT t EXEC", "*-1\r\n");
+    client_check(k, "MGET a d", "*2\r\n$-1\r\n$1\r\n1\r\n");
     cluster_deinit(&c);
 }
 
-/* Each command leaves the only token of its cluster: by one group's entry, or by a transaction. */
+/* Each request stores the only token in its cluster, either by a single log entry or by a
+ * transaction. */
 TEST(flushdb_deletes_keys_and_keeps_tokens)
 {
     static const char *const requests[][2] = {
@@ -403,20 +407,20 @@ TEST(flushdb_deletes_keys_and_keeps_tokens)
         struct cluster c;
         cluster_init(&c, 3, 4, 3);
         struct client *k = client_open(&c, 0);
-        client_says(k, requests[i][0], requests[i][1]);
+        client_check(k, requests[i][0], requests[i][1]);
         for (int restart = 0; restart < 2; restart++) {
-            client_says(k, "MSET c 1 d 1\r\nFLUSHDB\r\nDBSIZE", "+OK\r\n+OK\r\n:0\r\n");
-            client_says(k, "MULTI\r\nFLUSHDB\r\nEXEC", "+OK\r\n" QUEUED "*1\r\n+OK\r\n");
-            client_says(k, requests[i][0], requests[i][1]);
-            client_says(k, "DBSIZE", ":0\r\n");
+            client_check(k, "MSET c 1 d 1\r\nFLUSHDB\r\nDBSIZE", "+OK\r\n+OK\r\n:0\r\n");
+            client_check(k, "MULTI\r\nFLUSHDB\r\nEXEC", "+OK\r\n" QUEUED "*1\r\n+OK\r\n");
+            client_check(k, requests[i][0], requests[i][1]);
+            client_check(k, "DBSIZE", ":0\r\n");
             for (uint32_t n = 0; n < 3; n++) cluster_kill(&c, n);
             for (uint32_t n = 0; n < 3; n++) cluster_start(&c, n);
             cluster_settle(&c);
             k = client_open(&c, 0);
         }
-        client_says(k, "FLUSHALL", "+OK\r\n");
-        client_says(k, requests[i][0], requests[i][1]);
-        client_says(k, "EXISTS a", ":1\r\n");
+        client_check(k, "FLUSHALL", "+OK\r\n");
+        client_check(k, requests[i][0], requests[i][1]);
+        client_check(k, "EXISTS a", ":1\r\n");
         cluster_deinit(&c);
     }
 }
@@ -427,9 +431,9 @@ TEST(flushdb_keeps_a_token_that_a_split_has_moved)
     cluster_init(&c, 3, 1, 3);
     struct client *k = client_open(&c, 0);
     cluster_run(&c, 2000);
-    client_says(k, "IDEMPOTENT t INCR a\r\nSYNOD GROUP SPLIT 0", ":1\r\n:1\r\n");
+    client_check(k, "IDEMPOTENT t INCR a\r\nSYNOD GROUP SPLIT 0", ":1\r\n:1\r\n");
     cluster_run(&c, 3000);
-    client_says(k, "FLUSHDB\r\nIDEMPOTENT t INCR a\r\nDBSIZE", "+OK\r\n:1\r\n:0\r\n");
+    client_check(k, "FLUSHDB\r\nIDEMPOTENT t INCR a\r\nDBSIZE", "+OK\r\n:1\r\n:0\r\n");
     cluster_deinit(&c);
 }
 

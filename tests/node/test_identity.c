@@ -1,4 +1,4 @@
-/* The identity file: four copies, of which two must be sound. */
+/* The identity file has four copies, of which two must be valid. */
 #include "test.h"
 
 #include "node/wire/identity.h"
@@ -67,8 +67,8 @@ static void same(const struct identity *a, const struct identity *b)
     }
 }
 
-/* Overwrites part of a copy, or fills the whole of it with zeros (size 0). */
-static void spoil(struct rig *r, uint64_t copy, size_t at, size_t size)
+/* Corrupts part of a copy. If `size` is 0, fills the whole copy with zeros. */
+static void corrupt(struct rig *r, uint64_t copy, size_t at, size_t size)
 {
     struct io_file *f;
     uint8_t block[IO_BLOCK];
@@ -89,7 +89,7 @@ TEST(without_a_file_there_is_no_identity)
     rig_deinit(&r);
 }
 
-TEST(what_is_saved_is_loaded)
+TEST(a_saved_identity_is_loaded_unchanged)
 {
     struct rig r;
     struct identity id = sample(), back;
@@ -148,7 +148,7 @@ TEST(one_or_two_damaged_copies_are_survived_and_three_are_not)
         rig_init(&r);
         assert_int_equal(identity_save(r.io, &id), 0);
         for (uint64_t copy = 0; copy < 4; copy++) {
-            spoil(&r, (copy + p) % 4, places[p], 1);
+            corrupt(&r, (copy + p) % 4, places[p], 1);
             enum identity_result result = identity_load(r.io, &back);
             if (copy < 2) {
                 assert_int_equal(result, IDENTITY_FOUND);
@@ -161,7 +161,7 @@ TEST(one_or_two_damaged_copies_are_survived_and_three_are_not)
     }
 }
 
-TEST(the_newest_sound_copy_counts)
+TEST(the_newest_valid_copy_is_used)
 {
     struct rig r;
     struct identity id = sample(), old, back;
@@ -174,77 +174,77 @@ TEST(the_newest_sound_copy_counts)
     assert_int_equal(io_file_read_blocking(r.io, f, block, IO_BLOCK, 0), IO_BLOCK);
     id.incarnation++;
     assert_int_equal(identity_save(r.io, &id), 0);
-    /* As a crash leaves it that came after the first two copies: the others are of the save before.
-     */
+    /* Simulates a crash after the first two copies were written. The other two are from the
+     * previous save. */
     for (uint64_t copy = 2; copy < 4; copy++)
         assert_int_equal(io_file_write_blocking(r.io, f, block, IO_BLOCK, copy * IO_BLOCK), 0);
     assert_int_equal(identity_load(r.io, &back), IDENTITY_FOUND);
     same(&id, &back);
-    spoil(&r, 0, 40, 1);
-    spoil(&r, 1, 40, 1);
+    corrupt(&r, 0, 40, 1);
+    corrupt(&r, 1, 40, 1);
     assert_int_equal(identity_load(r.io, &back), IDENTITY_FOUND);
     same(&old, &back);
     io_file_close(r.io, f);
     rig_deinit(&r);
 }
 
-TEST(a_first_save_that_was_cut_in_its_first_copy_left_nothing)
+TEST(a_first_save_interrupted_in_its_first_copy_leaves_no_identity)
 {
     for (int torn = 0; torn < 2; torn++) {
         struct rig r;
         struct identity id = sample(), back;
         rig_init(&r);
         assert_int_equal(identity_save(r.io, &id), 0);
-        for (uint64_t copy = 1; copy < 4; copy++) spoil(&r, copy, 0, 0);
-        if (torn) spoil(&r, 0, 30, 50);
+        for (uint64_t copy = 1; copy < 4; copy++) corrupt(&r, copy, 0, 0);
+        if (torn) corrupt(&r, 0, 30, 50);
         assert_int_equal(identity_load(r.io, &back), IDENTITY_NONE);
         rig_deinit(&r);
     }
 }
 
-/* The node asks for the log then: without one, this was the first save after all. */
-TEST(one_sound_copy_beside_a_torn_one_is_damage)
+/* The node then looks for a WAL. If there is none, this was an interrupted first save after all. */
+TEST(one_valid_copy_beside_a_torn_one_is_reported_as_damaged)
 {
     struct rig r;
     struct identity id = sample(), back;
     rig_init(&r);
     assert_int_equal(identity_save(r.io, &id), 0);
-    spoil(&r, 1, 30, 50);
-    for (uint64_t copy = 2; copy < 4; copy++) spoil(&r, copy, 0, 0);
+    corrupt(&r, 1, 30, 50);
+    for (uint64_t copy = 2; copy < 4; copy++) corrupt(&r, copy, 0, 0);
     assert_int_equal(identity_load(r.io, &back), IDENTITY_E_DAMAGED);
     rig_deinit(&r);
 }
 
-/* ---- disks that go back in time ----
+/* ---- disk rollback ----
  *
- * Every order of some acts of a node and of another one that it speaks to: it is started, it
- * crashes, they meet, it is heard, its disk is copied (at rest), the copy is put back. What was
- * ever heard of it is counted on its disk, too: whoever is let in must remember all of it, and is
- * let in if it was never set back. */
+ * Explores every order of these events for a node and one peer: the node starts, it crashes, the
+ * two complete a handshake, the peer receives a message, the stopped node's disk is copied, and the
+ * copy is restored. The disk counts the messages that the peer has received. An admitted node must
+ * remember all of them, and a node whose disk was never restored must be admitted. */
 
-struct past_disk {
+struct rollback_disk {
     struct identity id;
-    uint32_t said;     /* words that it remembers */
-    bool was_put_back; /* and the words since are gone */
+    uint32_t sent;     /* number of sent messages that the disk remembers */
+    bool was_restored; /* messages sent since the copy are forgotten */
 };
 
-struct past_world {
-    struct past_disk disk, copy;
+struct rollback_world {
+    struct rollback_disk disk, copy;
     bool copied, up, met;
     struct incarnation known;
-    uint32_t heard;
+    uint32_t received;
     uint64_t random;
 };
 
-static uint64_t past_states;
+static uint64_t rollback_states;
 
-static void past_search(const struct past_world *from, int depth);
+static void rollback_search(const struct rollback_world *from, int depth);
 
-static void past_act(const struct past_world *from, int act, int depth)
+static void rollback_act(const struct rollback_world *from, int act, int depth)
 {
-    struct past_world w = *from;
+    struct rollback_world w = *from;
     struct identity *id = &w.disk.id;
-    enum identity_verdict word;
+    enum identity_verdict verdict;
     switch (act) {
     case 0:
         if (w.up) return;
@@ -257,18 +257,19 @@ static void past_act(const struct past_world *from, int act, int depth)
         break;
     case 2:
         if (!w.up || w.met) return;
-        word = identity_compare(w.known, id->incarnation, id->history.id);
-        if (word != IDENTITY_ROLLED_BACK && w.heard > w.disk.said)
-            fail_msg("%u words were heard, and who is let in knows of %u", w.heard, w.disk.said);
-        if (word == IDENTITY_ROLLED_BACK && !w.disk.was_put_back)
-            fail_msg("refused without a cause");
-        if (word == IDENTITY_ROLLED_BACK) return;
+        verdict = identity_compare(w.known, id->incarnation, id->history.id);
+        if (verdict != IDENTITY_ROLLED_BACK && w.received > w.disk.sent)
+            fail_msg("the peer received %u messages, but the admitted node remembers only %u",
+                     w.received, w.disk.sent);
+        if (verdict == IDENTITY_ROLLED_BACK && !w.disk.was_restored)
+            fail_msg("the node was rejected although its disk was never rolled back");
+        if (verdict == IDENTITY_ROLLED_BACK) return;
         w.known = (struct incarnation){id->incarnation, id->history.id[0]};
         w.met = true;
         break;
     case 3:
         if (!w.met) return;
-        w.heard = ++w.disk.said;
+        w.received = ++w.disk.sent;
         break;
     case 4:
         if (w.up) return;
@@ -278,25 +279,25 @@ static void past_act(const struct past_world *from, int act, int depth)
     default:
         if (w.up || !w.copied) return;
         w.disk = w.copy;
-        w.disk.was_put_back = true;
+        w.disk.was_restored = true;
     }
-    past_search(&w, depth - 1);
+    rollback_search(&w, depth - 1);
 }
 
-static void past_search(const struct past_world *from, int depth)
+static void rollback_search(const struct rollback_world *from, int depth)
 {
-    past_states++;
-    for (int act = 0; act < 6 && depth > 0; act++) past_act(from, act, depth);
+    rollback_states++;
+    for (int act = 0; act < 6 && depth > 0; act++) rollback_act(from, act, depth);
 }
 
-TEST(whoever_has_forgotten_a_word_is_not_let_in)
+TEST(a_node_that_has_forgotten_a_sent_message_is_never_admitted)
 {
-    static struct past_world w;
-    past_search(&w, 13);
-    assert_true(past_states > 10000);
+    static struct rollback_world w;
+    rollback_search(&w, 13);
+    assert_true(rollback_states > 10000);
 }
 
-TEST(who_was_away_for_very_long_is_told_by_numbers)
+TEST(an_incarnation_older_than_the_history_is_compared_by_number)
 {
     struct identity id = {0};
     identity_new_incarnation(&id, 1);

@@ -1,6 +1,6 @@
-/* Jobs on a cluster of the real node code: what they answer, whoever is asked and whoever dies, and
- * what is left of them. */
-#define client node_client /* the tests' cluster has one, too */
+/* Jobs on a cluster of real nodes: their results through any node and under crashes, and their
+ * cleanup. */
+#define client node_client /* cluster.h also defines a struct client */
 #include "node/frontend/frontend.h"
 #undef client
 
@@ -8,11 +8,11 @@
 
 #define KEYS 300
 
-/* ---- asking ---- */
+/* ---- helpers ---- */
 
-static void ask(struct client *k, struct buf *reply, const char *line)
+static void request_text(struct client *k, struct buf *reply, const char *line)
 {
-    client_say(k, "%s", line);
+    client_sendf(k, "%s", line);
     struct bytes r = client_reply(k, reply);
     assert_true(r.size > 0);
     buf_u8(reply, 0); /* for strstr */
@@ -23,13 +23,13 @@ static void fill(struct client *k)
     char line[100];
     for (int i = 0; i < KEYS; i++) {
         (void)snprintf(line, sizeof line, "HSET p:%d size %d section s%d", i, i, i % 3);
-        client_says(k, line, ":2\r\n");
+        client_check(k, line, ":2\r\n");
     }
 }
 
 #define SUM (KEYS * (KEYS - 1) / 2)
 
-/* The one row, of a name and a number. */
+/* Checks that the result is a single row with this name and value. */
 static void expect_one(struct client *k, const char *line, const char *name, int64_t value)
 {
     struct buf reply = {0};
@@ -37,7 +37,7 @@ static void expect_one(struct client *k, const char *line, const char *name, int
     (void)snprintf(number, sizeof number, "%lld", (long long)value);
     (void)snprintf(want, sizeof want, "rows\r\n*1\r\n*2\r\n$%zu\r\n%s\r\n$%zu\r\n%s\r\n",
                    strlen(name), name, strlen(number), number);
-    ask(k, &reply, line);
+    request_text(k, &reply, line);
     if (!strstr((const char *)reply.data, want)) fail_msg("%s: %s", line, (const char *)reply.data);
     buf_deinit(&reply);
 }
@@ -45,13 +45,13 @@ static void expect_one(struct client *k, const char *line, const char *name, int
 static void expect_text(struct client *k, const char *line, const char *text)
 {
     struct buf reply = {0};
-    ask(k, &reply, line);
+    request_text(k, &reply, line);
     if (!strstr((const char *)reply.data, text)) fail_msg("%s: %s", line, (const char *)reply.data);
     buf_deinit(&reply);
 }
 
-/* A multibulk of words. */
-static void say(struct client *k, const char *const *word)
+/* Sends a NULL-terminated argument list as a RESP array. */
+static void send_args(struct client *k, const char *const *word)
 {
     struct buf b = {0};
     int count = 0;
@@ -67,8 +67,8 @@ static void say(struct client *k, const char *const *word)
 static void submit(struct client *k, const char *name, const char *map, const char *prefix)
 {
     struct buf reply = {0};
-    say(k, (const char *[]){"JOB", "SUBMIT", name, "MAP", "LUA", map, "REDUCE", "SUM", "MATCH",
-                            "p:*", prefix ? "INTO" : "RETURN", prefix, NULL});
+    send_args(k, (const char *[]){"JOB", "SUBMIT", name, "MAP", "LUA", map, "REDUCE", "SUM",
+                                  "MATCH", "p:*", prefix ? "INTO" : "RETURN", prefix, NULL});
     struct bytes r = client_reply(k, &reply);
     if (r.size != 23 || r.data[0] != '$') fail_msg("%.*s", (int)r.size, (const char *)r.data);
     buf_deinit(&reply);
@@ -90,25 +90,25 @@ static void expect_sections(struct client *k, const char *line)
     buf_deinit(&want);
 }
 
-/* ---- what they answer ---- */
+/* ---- results ---- */
 
-TEST(queries_are_answered_by_any_node)
+TEST(any_node_runs_built_in_queries)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k[3];
     for (uint32_t n = 0; n < 3; n++) k[n] = client_open(&c, n);
     fill(k[0]);
-    client_says(k[0], "SET other 1", "+OK\r\n");
+    client_check(k[0], "SET other 1", "+OK\r\n");
     for (uint32_t n = 0; n < 3; n++) {
         expect_one(k[n], "JOB RUN COUNT MATCH p:*", "count", KEYS);
         expect_one(k[n], "JOB RUN COUNT", "count", KEYS + 1);
         expect_one(k[n], "JOB RUN SUM FIELD size", "sum", SUM);
     }
     expect_text(k[1], "JOB RUN TOP 1 FIELD size", "$5\r\np:299\r\n");
-    client_says(k[2], "JOB HISTORY", "*0\r\n"); /* RUN leaves nothing */
-    client_says(k[2], "JOB LIST", "*0\r\n");
-    client_says(k[2], "SNAPSHOT LIST", "*0\r\n");
+    client_check(k[2], "JOB HISTORY", "*0\r\n"); /* JOB RUN leaves no record */
+    client_check(k[2], "JOB LIST", "*0\r\n");
+    client_check(k[2], "SNAPSHOT LIST", "*0\r\n");
     cluster_deinit(&c);
 }
 
@@ -119,35 +119,35 @@ TEST(a_job_in_lua_is_submitted_waited_for_and_read)
     struct client *k = client_open(&c, 0), *other = client_open(&c, 1);
     fill(k);
     submit(k, "sections", MAP, NULL);
-    submit(other, "sections", MAP, NULL); /* the same again is the same */
-    client_says(other, "JOB WAIT sections", "$4\r\ndone\r\n");
+    submit(other, "sections", MAP, NULL); /* an identical submission is the same job */
+    client_check(other, "JOB WAIT sections", "$4\r\ndone\r\n");
     expect_sections(k, "JOB RESULT sections");
     expect_sections(other, "JOB RESULT sections");
     expect_text(k, "JOB STATUS sections", "$5\r\nstate\r\n$4\r\ndone\r\n");
     expect_text(k, "JOB LOG sections", "reduce phase started");
     expect_text(other, "JOB HISTORY", "sections");
-    client_says(k, "JOB FORGET sections", "+OK\r\n");
+    client_check(k, "JOB FORGET sections", "+OK\r\n");
     expect_text(other, "JOB RESULT sections", "-NOJOB");
     cluster_deinit(&c);
 }
 
-TEST(a_result_goes_into_keys_at_once)
+TEST(a_job_with_into_writes_its_result_to_keys)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0);
     fill(k);
     submit(k, "into", MAP, "sum:");
-    client_says(k, "JOB WAIT into 20000", "$4\r\ndone\r\n");
-    client_says(k, "MGET sum:s0 sum:s1 sum:s2",
-                "*3\r\n$5\r\n14850\r\n$5\r\n14950\r\n$5\r\n15050\r\n");
+    client_check(k, "JOB WAIT into 20000", "$4\r\ndone\r\n");
+    client_check(k, "MGET sum:s0 sum:s1 sum:s2",
+                 "*3\r\n$5\r\n14850\r\n$5\r\n14950\r\n$5\r\n15050\r\n");
     expect_text(k, "JOB RESULT into",
                 "-ERR the job was submitted with INTO, so its result is in the keys that begin "
                 "with 'sum:'");
     cluster_deinit(&c);
 }
 
-TEST(the_users_error_is_told)
+TEST(an_error_in_the_users_code_is_reported)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -156,33 +156,33 @@ TEST(the_users_error_is_told)
     submit(k, "bad",
            "function map(key, value, emit) if key == 'p:77' then error('no') end emit(key, 1) end",
            "out:");
-    client_says(k, "JOB WAIT bad 60000", "$6\r\nfailed\r\n");
+    client_check(k, "JOB WAIT bad 60000", "$6\r\nfailed\r\n");
     expect_text(k, "JOB RESULT bad", "-JOBFAILED map failed at key 'p:77'");
     expect_text(k, "JOB LOG bad", "p:77");
-    client_says(k, "EXISTS out:p:1", ":0\r\n");
-    client_says(k, "SNAPSHOT LIST", "*0\r\n");
+    client_check(k, "EXISTS out:p:1", ":0\r\n");
+    client_check(k, "SNAPSHOT LIST", "*0\r\n");
     cluster_deinit(&c);
 }
 
-TEST(one_that_is_cancelled_leaves_nothing)
+TEST(a_cancelled_job_leaves_no_keys_or_snapshot)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0);
     struct buf reply = {0};
-    say(k, (const char *[]){"JOB", "SUBMIT", "gone", "TASKS", "3000", "LUA",
-                            "function task(i, n, emit) emit('n', i) end", "REDUCE", "SUM", "INTO",
-                            "sum:", NULL});
+    send_args(k, (const char *[]){"JOB", "SUBMIT", "gone", "TASKS", "3000", "LUA",
+                                  "function task(i, n, emit) emit('n', i) end", "REDUCE", "SUM",
+                                  "INTO", "sum:", NULL});
     (void)client_reply(k, &reply);
     cluster_run(&c, 100);
     expect_text(k, "JOB STATUS gone", "$3\r\nmap\r\n");
-    client_says(k, "JOB CANCEL gone", "+OK\r\n");
-    client_says(k, "JOB WAIT gone 20000", "$9\r\ncancelled\r\n");
-    client_says(k, "EXISTS sum:n", ":0\r\n");
+    client_check(k, "JOB CANCEL gone", "+OK\r\n");
+    client_check(k, "JOB WAIT gone 20000", "$9\r\ncancelled\r\n");
+    client_check(k, "EXISTS sum:n", ":0\r\n");
     buf_deinit(&reply);
-    client_says(k, "JOB CANCEL gone", "-ERR the job has ended\r\n");
+    client_check(k, "JOB CANCEL gone", "-ERR the job has ended, so it cannot be cancelled\r\n");
     cluster_run(&c, 2000);
-    client_says(k, "SNAPSHOT LIST", "*0\r\n");
+    client_check(k, "SNAPSHOT LIST", "*0\r\n");
     cluster_deinit(&c);
 }
 
@@ -192,21 +192,22 @@ TEST(tasks_need_no_keys)
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 2);
     struct buf reply = {0};
-    say(k, (const char *[]){"JOB", "SUBMIT", "t", "TASKS", "10", "LUA",
-                            "function task(i, n, emit) emit('sum', i) emit('n', n / 10) end",
-                            "REDUCE", "SUM", NULL});
+    send_args(k, (const char *[]){"JOB", "SUBMIT", "t", "TASKS", "10", "LUA",
+                                  "function task(i, n, emit) emit('sum', i) emit('n', n / 10) end",
+                                  "REDUCE", "SUM", NULL});
     (void)client_reply(k, &reply);
-    client_says(k, "JOB WAIT t 20000", "$4\r\ndone\r\n");
+    client_check(k, "JOB WAIT t 20000", "$4\r\ndone\r\n");
     expect_text(k, "JOB RESULT t",
                 "*2\r\n*2\r\n$1\r\nn\r\n$2\r\n10\r\n*2\r\n$3\r\nsum\r\n$2\r\n45\r\n");
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
 
-/* ---- who dies ---- */
+/* ---- crashes ---- */
 
-/* A node dies so many ms after the job was submitted; the owner, if it is. */
-static void dies(bool owner, uint64_t ms)
+/* Crashes a node `ms` after the job is submitted: the job's owner if `owner` is true, and otherwise
+ * another node. */
+static void crash_during_job(bool owner, uint64_t ms)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -216,68 +217,68 @@ static void dies(bool owner, uint64_t ms)
     submit(k, "j", MAP, "sum:");
     cluster_run(&c, ms);
     cluster_kill(&c, victim);
-    client_says(k, "JOB WAIT j 9000", "$4\r\ndone\r\n");
-    client_says(k, "MGET sum:s0 sum:s1 sum:s2",
-                "*3\r\n$5\r\n14850\r\n$5\r\n14950\r\n$5\r\n15050\r\n");
+    client_check(k, "JOB WAIT j 9000", "$4\r\ndone\r\n");
+    client_check(k, "MGET sum:s0 sum:s1 sum:s2",
+                 "*3\r\n$5\r\n14850\r\n$5\r\n14950\r\n$5\r\n15050\r\n");
     cluster_start(&c, victim);
     cluster_settle(&c);
     cluster_run(&c, 6000);
-    client_says(k, "SNAPSHOT LIST", "*0\r\n");
+    client_check(k, "SNAPSHOT LIST", "*0\r\n");
     cluster_deinit(&c);
 }
 
-TEST(a_node_that_dies_is_done_without)
+TEST(a_job_finishes_after_a_node_crashes)
 {
-    for (uint64_t ms = 0; ms <= 400; ms += 80) dies(false, ms);
+    for (uint64_t ms = 0; ms <= 400; ms += 80) crash_during_job(false, ms);
 }
 
-TEST(another_owner_goes_on)
+TEST(a_job_finishes_under_a_new_owner_after_its_owner_crashes)
 {
-    for (uint64_t ms = 0; ms <= 400; ms += 80) dies(true, ms);
+    for (uint64_t ms = 0; ms <= 400; ms += 80) crash_during_job(true, ms);
 }
 
-/* The owner dies when some maps have ended, and what they and the others read has changed: pairs of
- * keys of one section, each by an amount of its own, so that its sum stays what it was at each
- * moment, and at no two of them together. */
-static void dies_while_sizes_move(uint64_t ms)
+/* The owner crashes after some maps have finished and the input has changed. The update moves a
+ * different amount within each pair of keys of a section. So the section's sum is the same before
+ * and after, but wrong for a mix of both states. */
+static void crash_while_sizes_change(uint64_t ms)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
     uint32_t leader = cluster_leader(&c, 0);
     struct client *k = client_open(&c, (leader + 2) % 3);
     struct buf reply = {0};
-    c.member[leader].node->config.job_slots = 0; /* what maps gave outlives it */
+    c.member[leader].node->config.job_slots = 0; /* so that map outputs survive its crash */
     fill(k);
     submit(k, "j", MAP, NULL);
     cluster_run(&c, ms);
-    client_say(k, "MULTI");
+    client_sendf(k, "MULTI");
     for (int i = 0; i < KEYS / 2; i++) {
-        client_say(k, "HINCRBY p:%d size %d", i, 1000 + i);
-        client_say(k, "HINCRBY p:%d size -%d", i + KEYS / 2, 1000 + i);
+        client_sendf(k, "HINCRBY p:%d size %d", i, 1000 + i);
+        client_sendf(k, "HINCRBY p:%d size -%d", i + KEYS / 2, 1000 + i);
     }
-    client_say(k, "EXEC");
+    client_sendf(k, "EXEC");
     for (int i = 0; i <= KEYS + 1; i++) {
         struct bytes r = client_reply(k, &reply);
         assert_true(r.data[0] == (i <= KEYS ? '+' : '*'));
         buf_clear(&reply);
     }
     cluster_kill(&c, leader);
-    client_says(k, "JOB WAIT j 9000", "$4\r\ndone\r\n");
+    client_check(k, "JOB WAIT j 9000", "$4\r\ndone\r\n");
     expect_sections(k, "JOB RESULT j");
-    ask(k, &reply, "JOB LOG j");
-    assert_null(strstr((const char *)reply.data, "(epoch 3)")); /* it is taken over once */
+    request_text(k, &reply, "JOB LOG j");
+    assert_null(strstr((const char *)reply.data, "(epoch 3)")); /* only one takeover */
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
 
-TEST(another_owner_reads_what_the_first_one_read)
+TEST(a_new_owner_reads_the_same_snapshot_as_the_first)
 {
-    for (uint64_t ms = 0; ms <= 200; ms += 20) dies_while_sizes_move(ms);
+    for (uint64_t ms = 0; ms <= 200; ms += 20) crash_while_sizes_change(ms);
 }
 
-/* Found by the simulator (elastic seed 5021). Before there is a new owner the row of the snapshot
- * has expired, while nodes may still keep what is in it. */
-static bool dies_while_snapshots_expire(uint64_t ms)
+/* Regression test (simulator, elastic seed 5021). The snapshot's row expires before there is a new
+ * owner, while nodes may still have its state pinned. Returns true if the job succeeded. */
+static bool crash_while_snapshot_expires(uint64_t ms)
 {
     struct cluster c;
     struct buf reply = {0};
@@ -286,19 +287,19 @@ static bool dies_while_snapshots_expire(uint64_t ms)
     uint32_t leader = cluster_leader(&c, 0);
     struct client *k = client_open(&c, (leader + 2) % 3);
     fill(k);
-    client_say(k, "SNAPSHOT CREATE TTL 1");
+    client_sendf(k, "SNAPSHOT CREATE TTL 1");
     struct bytes r = client_reply(k, &reply);
     assert_int_equal(r.size, 23);
     memcpy(id, r.data + 5, 16);
-    cluster_run(&c, 800); /* a new owner comes within half a second */
-    say(k, (const char *[]){"JOB", "SUBMIT", "j", "MAP", "LUA", MAP, "REDUCE", "SUM", "SNAPSHOT",
-                            id, NULL});
+    cluster_run(&c, 800); /* a new owner takes over within half a second */
+    send_args(k, (const char *[]){"JOB", "SUBMIT", "j", "MAP", "LUA", MAP, "REDUCE", "SUM",
+                                  "SNAPSHOT", id, NULL});
     (void)client_reply(k, &reply);
     cluster_run(&c, ms);
     cluster_kill(&c, leader);
-    for (int i = 0; i < 5; i++) { /* the dead one is waited for, for half a minute */
+    for (int i = 0; i < 5; i++) { /* the job waits up to 30 s for the crashed node */
         buf_clear(&reply);
-        client_say(k, "JOB WAIT j 9000");
+        client_sendf(k, "JOB WAIT j 9000");
         r = client_reply(k, &reply);
         if (!bytes_equal(r, BYTES("$-1\r\n"))) break;
     }
@@ -312,19 +313,19 @@ static bool dies_while_snapshots_expire(uint64_t ms)
     return done;
 }
 
-TEST(where_the_snapshot_is_gone_for_a_new_owner_nothing_else_is_read)
+TEST(a_new_owner_fails_the_job_rather_than_replace_an_expired_snapshot)
 {
     int done = 0, failed = 0;
     for (uint64_t ms = 0; ms <= 400; ms += 40) {
-        bool is = dies_while_snapshots_expire(ms);
+        bool is = crash_while_snapshot_expires(ms);
         done += is, failed += !is;
     }
     assert_true(done && failed);
 }
 
-/* ---- what is asked wrongly ---- */
+/* ---- invalid commands ---- */
 
-TEST(bad_questions_are_told_what_is_expected)
+TEST(invalid_job_commands_get_errors_that_state_the_expected_input)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
@@ -334,7 +335,7 @@ TEST(bad_questions_are_told_what_is_expected)
     expect_text(k, "JOB WAIT nobody x", "-ERR syntax: JOB WAIT name [milliseconds]");
     expect_text(k, "JOB RUN COUNT SNAPSHOT 00000000000000aa", "-JOBFAILED there is no snapshot");
     submit(k, "one", MAP, NULL);
-    client_say(k, "JOB SUBMIT one MAP COUNT");
+    client_sendf(k, "JOB SUBMIT one MAP COUNT");
     client_expect(k, "-JOBEXISTS");
     cluster_deinit(&c);
 }

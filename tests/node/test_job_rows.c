@@ -1,6 +1,6 @@
-/* The rows of jobs on a cluster of the real node code: a publication is one transaction over the
- * groups of its keys and the record's, whoever dies meanwhile. Slots of a, b, c and d: 15495, 3300,
- * 7365, 11298, of four groups. */
+/* The stored rows of jobs, on a cluster of real nodes. Publishing a result is one transaction over
+ * the groups of its keys and of the job record, and is atomic under crashes. Keys a, b, c and d are
+ * in slots 15495, 3300, 7365 and 11298, in four different groups. */
 #include "cluster.h"
 #include "internal_requests.h"
 
@@ -8,8 +8,8 @@
 #include "redis/job_record_of.h"
 #include "redis/internal/participant.h"
 
-/* Nobody owns these jobs: the tests say what an owner would. Prototypes, for the linker gives them
- * these names. */
+/* No node owns these jobs: the tests send the owner's commands. The linker's --wrap option
+ * determines the names of these stubs. */
 void __wrap_jobs_slow(struct node *n);
 void __wrap_jobs_look_now(struct node *n);
 void __wrap_jobs_slow(struct node *n)
@@ -21,16 +21,16 @@ void __wrap_jobs_look_now(struct node *n)
     (void)n;
 }
 
-/* ---- asking as a node does ---- */
+/* ---- internal requests ---- */
 
-struct heard {
+struct received {
     struct buf text;
     uint32_t times;
 };
 
-static void answered(void *ctx, struct parsed_reply got)
+static void on_reply(void *ctx, struct parsed_reply got)
 {
-    struct heard *a = ctx;
+    struct received *a = ctx;
     struct reply out = {&a->text, 2};
     switch (got.type) {
     case REPLY_TYPE_ERROR: reply_error_bytes(&out, got.bytes); break;
@@ -46,54 +46,55 @@ static void answered(void *ctx, struct parsed_reply got)
 }
 
 #define ARGS 24
-struct call {
+struct arg_list {
     struct bytes v[ARGS];
     uint8_t number[ARGS][8];
     uint32_t count;
 };
 
-static void put(struct call *c, struct bytes v)
+static void put(struct arg_list *c, struct bytes v)
 {
     c->v[c->count++] = v;
 }
 
-static void put_number(struct call *c, uint64_t n)
+static void put_number(struct arg_list *c, uint64_t n)
 {
     for (int i = 0; i < 8; i++) c->number[c->count][i] = (uint8_t)(n >> 8 * i);
     put(c, bytes_of(c->number[c->count], 8));
 }
 
-static void ask(struct cluster *c, uint32_t node, const char *name, struct call *call,
-                struct heard *a)
+static void send_internal(struct cluster *c, uint32_t node, const char *name, struct arg_list *list,
+                          struct received *a)
 {
     world_enter(c->w, node);
-    asks_ask(c->member[node].node, name, &(struct cmd_args){call->v, call->count}, answered, a);
+    internal_send(c->member[node].node, name, &(struct cmd_args){list->v, list->count}, on_reply,
+                  a);
     world_leave(c->w, node);
 }
 
-static void expect(struct cluster *c, struct heard *a, const char *text)
+static void expect(struct cluster *c, struct received *a, const char *text)
 {
     for (int i = 0; i < 1000 && !a->times; i++) cluster_run(c, 10);
     assert_int_equal(a->times, 1);
     assert_int_equal(a->text.size, strlen(text));
     assert_memory_equal(a->text.data, text, a->text.size);
     buf_deinit(&a->text);
-    *a = (struct heard){0};
+    *a = (struct received){0};
 }
 
 static uint64_t new_job(struct cluster *c, uint32_t node)
 {
     struct bytes words[] = {BYTES("a"), BYTES("MAP"), BYTES("COUNT")};
-    struct call call = {0};
-    struct heard a = {0};
+    struct arg_list list = {0};
+    struct received a = {0};
     struct job_spec spec;
     struct job_spec_error error;
     struct buf text = {0};
-    for (uint32_t i = 0; i < c->nodes; i++) asks_own_no_jobs(c->member[i].node);
+    for (uint32_t i = 0; i < c->nodes; i++) internal_disable_job_owner(c->member[i].node);
     assert_true(job_spec_submit(words, 3, &spec, &error));
     job_spec_encode(&spec, &text);
-    put(&call, BYTES("NEW")), put(&call, BYTES("a")), put(&call, buf_bytes(&text));
-    ask(c, node, "synod|job", &call, &a);
+    put(&list, BYTES("NEW")), put(&list, BYTES("a")), put(&list, buf_bytes(&text));
+    send_internal(c, node, "synod|job", &list, &a);
     for (int i = 0; i < 1000 && !a.times; i++) cluster_run(c, 10);
     assert_int_equal(a.text.size, 4 + 8 + 2);
     struct reader r = reader_of(bytes_of(a.text.data + 4, 8));
@@ -102,41 +103,43 @@ static uint64_t new_job(struct cluster *c, uint32_t node)
     return job;
 }
 
-static void ask_record(struct cluster *c, uint32_t node, uint64_t job, struct at at,
-                       struct heard *a)
+static void send_record(struct cluster *c, uint32_t node, uint64_t job, struct at at,
+                        struct received *a)
 {
-    struct call call = {0};
+    struct arg_list list = {0};
     struct buf record = record_of(at);
-    put(&call, BYTES("RECORD"));
-    put_number(&call, job);
-    put_number(&call, at.epoch), put_number(&call, at.revision);
-    put_number(&call, 0), put_number(&call, 0);
-    put(&call, buf_bytes(&record));
-    ask(c, node, "synod|job", &call, a);
+    put(&list, BYTES("RECORD"));
+    put_number(&list, job);
+    put_number(&list, at.epoch), put_number(&list, at.revision);
+    put_number(&list, 0), put_number(&list, 0);
+    put(&list, buf_bytes(&record));
+    send_internal(c, node, "synod|job", &list, a);
     buf_deinit(&record);
 }
 
 static void expect_record(struct cluster *c, uint32_t node, uint64_t job, struct at at,
                           const char *text)
 {
-    struct heard a = {0};
-    ask_record(c, node, job, at, &a);
+    struct received a = {0};
+    send_record(c, node, job, at, &a);
     expect(c, &a, text);
 }
 
-/* The record (1, 1) is COMMITTING: it becomes (1, 2), DONE. */
-static void ask_publish(struct cluster *c, uint32_t node, uint64_t job, bool keys, struct heard *a)
+/* Publishes the job. Its record changes from COMMITTING at (epoch 1, revision 1) to DONE at (1,
+ * 2). */
+static void send_publish(struct cluster *c, uint32_t node, uint64_t job, bool keys,
+                         struct received *a)
 {
-    struct call call = {0};
+    struct arg_list list = {0};
     struct buf record = record_of((struct at){1, 2, JOB_DONE, false});
     static const char *const key[] = {"a", "b", "c", "d"};
-    put(&call, BYTES("SYNOD")), put(&call, BYTES("JOB-PUBLISH"));
-    put_number(&call, job), put_number(&call, 1), put_number(&call, 1);
-    put(&call, buf_bytes(&record));
-    for (int i = 0; keys && i < 4; i++) put(&call, bytes_str(key[i])), put(&call, BYTES("1"));
+    put(&list, BYTES("SYNOD")), put(&list, BYTES("JOB-PUBLISH"));
+    put_number(&list, job), put_number(&list, 1), put_number(&list, 1);
+    put(&list, buf_bytes(&record));
+    for (int i = 0; keys && i < 4; i++) put(&list, bytes_str(key[i])), put(&list, BYTES("1"));
     world_enter(c->w, node);
-    asks_run(c->member[node].node, "synod|job-publish", &(struct cmd_args){call.v, call.count},
-             answered, a);
+    internal_run_txn(c->member[node].node, "synod|job-publish",
+                     &(struct cmd_args){list.v, list.count}, on_reply, a);
     world_leave(c->w, node);
     buf_deinit(&record);
 }
@@ -148,47 +151,47 @@ TEST(a_publication_is_one_transaction_over_groups)
 {
     for (uint32_t node = 0; node < 3; node++) {
         struct cluster c;
-        struct heard a = {0};
+        struct received a = {0};
         cluster_init(&c, 3, 4, 3);
         struct client *k = client_open(&c, node);
         uint64_t job = new_job(&c, node);
-        client_says(k, "HSET b f v", ":1\r\n");
-        ask_publish(&c, node, job, true, &a);
+        client_check(k, "HSET b f v", ":1\r\n");
+        send_publish(&c, node, job, true, &a);
         expect(&c, &a, ":0\r\n");
         expect_record(&c, node, job, (struct at){1, 1, JOB_COMMITTING, false}, ":1\r\n");
-        client_says(k, "EXISTS a b c d", ":1\r\n");
-        ask_publish(&c, node, job, true, &a);
+        client_check(k, "EXISTS a b c d", ":1\r\n");
+        send_publish(&c, node, job, true, &a);
         expect(&c, &a, ":1\r\n");
-        client_says(k, "MGET a b c d", ALL);
-        client_says(k, "DEL a b c d", ":4\r\n");
-        ask_publish(&c, (node + 1) % 3, job, true, &a); /* done already */
+        client_check(k, "MGET a b c d", ALL);
+        client_check(k, "DEL a b c d", ":4\r\n");
+        send_publish(&c, (node + 1) % 3, job, true, &a); /* already published */
         expect(&c, &a, ":1\r\n");
-        client_says(k, "MGET a b c d", NOTHING);
+        client_check(k, "MGET a b c d", NOTHING);
         expect_record(&c, node, job, (struct at){1, 3, JOB_FAILED, false}, ":0\r\n");
         expect_record(&c, node, job, (struct at){1, 3, JOB_DONE, true}, ":1\r\n");
         cluster_deinit(&c);
     }
 }
 
-TEST(a_publication_without_keys_is_of_the_record_alone)
+TEST(a_publication_without_keys_changes_only_the_job_record)
 {
     struct cluster c;
-    struct heard a = {0};
+    struct received a = {0};
     cluster_init(&c, 3, 4, 3);
     uint32_t node = cluster_other(&c, 0);
     uint64_t job = new_job(&c, node);
     expect_record(&c, node, job, (struct at){1, 1, JOB_COMMITTING, false}, ":1\r\n");
-    ask_publish(&c, node, job, false, &a);
+    send_publish(&c, node, job, false, &a);
     expect(&c, &a, ":1\r\n");
     expect_record(&c, node, job, (struct at){1, 2, JOB_FAILED, false}, ":0\r\n");
     cluster_deinit(&c);
 }
 
-/* As the coordinator of a publication does. */
-static void ask_lock(struct cluster *c, uint32_t node, uint64_t job, struct txn_id id)
+/* Locks the job record, as the coordinator of a publication does. */
+static void send_lock(struct cluster *c, uint32_t node, uint64_t job, struct txn_id id)
 {
-    struct heard a = {0};
-    struct call lock = {0}, publish = {0};
+    struct received a = {0};
+    struct arg_list lock = {0}, publish = {0};
     struct buf text = {0}, items = {0}, row = {0};
     put(&publish, BYTES("SYNOD")), put(&publish, BYTES("JOB-PUBLISH"));
     put_number(&publish, job);
@@ -203,85 +206,85 @@ static void ask_lock(struct cluster *c, uint32_t node, uint64_t job, struct txn_
     put_number(&lock, 0);
     put(&lock, BYTES(""));
     put(&lock, buf_bytes(&items));
-    ask(c, node, "synod|lock", &lock, &a);
+    send_internal(c, node, "synod|lock", &lock, &a);
     for (int i = 0; i < 1000 && !a.times; i++) cluster_run(c, 1);
     assert_int_equal(a.text.data[0], '$');
     buf_deinit(&text), buf_deinit(&items), buf_deinit(&row), buf_deinit(&a.text);
 }
 
-TEST(a_record_waits_for_a_publication_and_other_jobs_do_not)
+TEST(a_record_update_waits_for_a_publication_but_other_jobs_do_not)
 {
     struct cluster c;
-    struct heard a = {0}, done = {0};
-    struct call finish = {0};
+    struct received a = {0}, done = {0};
+    struct arg_list finish = {0};
     struct buf text = {0};
     cluster_init(&c, 3, 4, 3);
     uint32_t node = cluster_other(&c, 0);
     uint64_t job = new_job(&c, node);
-    struct txn_id id = asks_txn_id(c.member[node].node, 1u << 30);
-    ask_lock(&c, node, job, id);
-    ask_record(&c, node, job, (struct at){1, 1, JOB_MAP, false}, &a);
+    struct txn_id id = internal_txn_id(c.member[node].node, 1u << 30);
+    send_lock(&c, node, job, id);
+    send_record(&c, node, job, (struct at){1, 1, JOB_MAP, false}, &a);
     expect_record(&c, node, job + 1, (struct at){1, 1, JOB_MAP, false}, "$-1\r\n");
     struct client *k = client_open(&c, node);
-    client_says(k, "SCRIPT EXISTS x", "*1\r\n:0\r\n");
+    client_check(k, "SCRIPT EXISTS x", "*1\r\n:0\r\n");
     cluster_run(&c, 1000);
     assert_int_equal(a.times, 0);
     txn_put_id(&text, id);
     put(&finish, buf_bytes(&text)), put_number(&finish, 0);
-    ask(&c, node, "synod|finish", &finish, &done);
+    send_internal(&c, node, "synod|finish", &finish, &done);
     expect(&c, &a, ":1\r\n");
     expect(&c, &done, "+OK\r\n");
     buf_deinit(&text);
     cluster_deinit(&c);
 }
 
-/* The publisher dies so many steps of 100 us after it began. What others find is whole, and the
- * record says which. */
-TEST(a_publication_is_done_or_not_whoever_dies)
+/* The publishing node crashes after `steps` steps of 100 us. Other nodes then find all keys or
+ * none, consistent with the job record. */
+TEST(a_publication_is_atomic_when_its_coordinator_crashes)
 {
     uint32_t outcomes[2] = {0};
     for (int steps = 0; steps < 60; steps += 5) {
         struct cluster c;
-        struct heard a = {0};
+        struct received a = {0};
         struct buf reply = {0};
         cluster_init(&c, 3, 4, 3);
-        uint32_t node = cluster_other(&c, 0), look = cluster_leader(&c, 0);
+        uint32_t node = cluster_other(&c, 0), observer = cluster_leader(&c, 0);
         uint64_t job = new_job(&c, node);
         expect_record(&c, node, job, (struct at){1, 1, JOB_COMMITTING, false}, ":1\r\n");
-        ask_publish(&c, node, job, true, &a);
+        send_publish(&c, node, job, true, &a);
         for (int i = 0; i < steps; i++) world_run(c.w, world_now(c.w) + 100000, NULL);
         cluster_kill(&c, node);
         cluster_settle(&c);
-        assert_int_equal(a.times, 1); /* known, or that the node stopped */
+        assert_int_equal(a.times, 1); /* an outcome, or an error because the node stopped */
         buf_deinit(&a.text);
-        a = (struct heard){0};
-        ask_record(&c, look, job, (struct at){1, 2, JOB_FAILED, false}, &a);
+        a = (struct received){0};
+        send_record(&c, observer, job, (struct at){1, 2, JOB_FAILED, false}, &a);
         for (int i = 0; i < 1000 && !a.times; i++) cluster_run(&c, 10);
         assert_true(a.text.size == 4 && a.text.data[0] == ':');
         bool done = a.text.data[1] == '0';
         outcomes[done]++;
-        client_says(client_open(&c, look), "MGET a b c d", done ? ALL : NOTHING);
+        client_check(client_open(&c, observer), "MGET a b c d", done ? ALL : NOTHING);
         buf_deinit(&a.text), buf_deinit(&reply);
         cluster_deinit(&c);
     }
     assert_true(outcomes[0] > 0 && outcomes[1] > 0);
 }
 
-static void stage_call(struct call *call, const char *word, uint64_t job)
+static void stage_args(struct arg_list *list, const char *word, uint64_t job)
 {
-    *call = (struct call){0};
-    put(call, bytes_str(word));
-    put_number(call, job);
-    for (int i = 0; i < 4; i++) put_number(call, i == 1); /* task, epoch, number, piece */
+    *list = (struct arg_list){0};
+    put(list, bytes_str(word));
+    put_number(list, job);
+    for (int i = 0; i < 4; i++) put_number(list, i == 1); /* task, epoch, number, piece */
 }
 
 static void expect_staged(struct cluster *c, uint64_t job, const char *text)
 {
     for (uint32_t node = 0; node < 3; node++) {
-        struct call call;
-        struct heard a = {0};
-        stage_call(&call, "STAGED", job);
-        ask(c, node, "synod|job-read", &call, &a);
+        struct arg_list list;
+        struct received a = {0};
+        stage_args(&list, "STAGED", job);
+        send_internal(c, node, "synod|job-read", &list, &a);
         expect(c, &a, text);
     }
 }
@@ -293,30 +296,30 @@ static void restart_all(struct cluster *c)
     cluster_settle(c);
 }
 
-/* Also by replicas that find it on their disks. */
-TEST(what_was_staged_is_kept_over_restarts_and_gone_once_cleaned)
+/* This also holds for replicas that load the output from disk. */
+TEST(staged_output_survives_restarts_and_is_deleted_with_its_job)
 {
     struct cluster c;
-    struct call call;
-    struct heard a = {0};
+    struct arg_list list;
+    struct received a = {0};
     cluster_init(&c, 3, 4, 3);
     uint64_t job = new_job(&c, 0);
-    call = (struct call){0};
-    put(&call, BYTES("STAGE"));
-    put_number(&call, job);
-    for (int i = 0; i < 4; i++) put_number(&call, i == 1);
-    put(&call, BYTES("pairs"));
+    list = (struct arg_list){0};
+    put(&list, BYTES("STAGE"));
+    put_number(&list, job);
+    for (int i = 0; i < 4; i++) put_number(&list, i == 1);
+    put(&list, BYTES("pairs"));
     expect_record(&c, 0, job, (struct at){1, 1, JOB_REDUCE, false}, ":1\r\n");
-    ask(&c, 1, "synod|job", &call, &a);
+    send_internal(&c, 1, "synod|job", &list, &a);
     expect(&c, &a, ":1\r\n");
     expect_staged(&c, job, "$5\r\npairs\r\n");
     restart_all(&c);
     expect_staged(&c, job, "$5\r\npairs\r\n");
     expect_record(&c, 0, job, (struct at){1, 2, JOB_FAILED, false}, ":1\r\n");
-    call = (struct call){0};
-    put(&call, BYTES("FORGET"));
-    put_number(&call, job);
-    ask(&c, 2, "synod|job", &call, &a);
+    list = (struct arg_list){0};
+    put(&list, BYTES("FORGET"));
+    put_number(&list, job);
+    send_internal(&c, 2, "synod|job", &list, &a);
     expect(&c, &a, ":1\r\n");
     expect_staged(&c, job, "$-1\r\n");
     restart_all(&c);
@@ -324,12 +327,12 @@ TEST(what_was_staged_is_kept_over_restarts_and_gone_once_cleaned)
     cluster_deinit(&c);
 }
 
-/* As many keys as one may set; FLUSHALL forgets them and the job. */
+/* This is the maximum number of keys. FLUSHALL deletes them and the job. */
 TEST(a_publication_sets_ten_thousand_keys)
 {
     struct cluster c;
-    struct heard a = {0};
-    struct call head = {0};
+    struct received a = {0};
+    struct arg_list head = {0};
     static struct bytes v[6 + 2 * JOB_PUBLISH_KEYS];
     static char name[JOB_PUBLISH_KEYS][16], value[100];
     cluster_init(&c, 3, 4, 3);
@@ -346,15 +349,15 @@ TEST(a_publication_sets_ten_thousand_keys)
         v[7 + 2 * i] = bytes_of(value, sizeof value);
     }
     world_enter(c.w, 1);
-    asks_run(c.member[1].node, "synod|job-publish", &(struct cmd_args){v, 6 + 2 * JOB_PUBLISH_KEYS},
-             answered, &a);
+    internal_run_txn(c.member[1].node, "synod|job-publish",
+                     &(struct cmd_args){v, 6 + 2 * JOB_PUBLISH_KEYS}, on_reply, &a);
     world_leave(c.w, 1);
     expect(&c, &a, ":1\r\n");
     struct client *k = client_open(&c, 0);
-    client_says(k, "DBSIZE", ":10000\r\n");
-    client_says(k, "STRLEN key9999", ":100\r\n");
-    client_says(k, "FLUSHALL", "+OK\r\n");
-    client_says(k, "DBSIZE", ":0\r\n");
+    client_check(k, "DBSIZE", ":10000\r\n");
+    client_check(k, "STRLEN key9999", ":100\r\n");
+    client_check(k, "FLUSHALL", "+OK\r\n");
+    client_check(k, "DBSIZE", ":0\r\n");
     expect_record(&c, 0, job, (struct at){1, 3, JOB_DONE, true}, "$-1\r\n");
     buf_deinit(&record);
     cluster_deinit(&c);

@@ -1,7 +1,7 @@
-/* Attempts of tasks on nodes of a simulated cluster. The test is their owner: it says START, hears
- * their REPORTs, and stands for group 0 where reduces stage what they give. Fetches between nodes
- * are real frames. */
-#define client cluster_client /* the node's own header has one, too */
+/* Task attempts on the nodes of a simulated cluster. The test acts as the job's owner: it sends
+ * START and receives the REPORTs. It also stands in for group 0, where reduces stage their output.
+ * Fetches between nodes use real frames. */
+#define client cluster_client /* the node's header also defines a struct client */
 #include "cluster.h"
 #undef client
 
@@ -17,13 +17,13 @@
 #include <unistd.h>
 
 #define JOB     77
-#define OWNER   5 /* a node that is none of the cluster's */
+#define OWNER   5 /* a node id that is not in the cluster */
 #define REDUCES 3
 #define STAGES  64
 
-/* ---- what attempts say ---- */
+/* ---- messages from attempts ---- */
 
-struct heard {
+struct report {
     uint32_t reports;
     uint8_t status;
     uint64_t records, bytes;
@@ -38,12 +38,12 @@ struct staged {
 };
 
 static struct {
-    struct heard heard[64]; /* [task * 4 + number] */
+    struct report report[64]; /* indexed by task * 4 + attempt number */
     struct staged stage[STAGES];
     uint32_t stages;
-    const char *answer; /* to STAGE; NULL: none */
-    bool loses_pieces, doubles_pieces;
-    bool repeats_pieces; /* each comes again just before the one that follows it */
+    const char *stage_reply; /* the reply to STAGE, or NULL for none */
+    bool loses_pieces, duplicates_pieces;
+    bool repeats_pieces; /* each piece is resent just before the next one */
     struct job_msg last;
     struct buf last_piece;
     uint32_t fetches;
@@ -71,12 +71,12 @@ bool __wrap_job_send(struct node *n, uint16_t to, const struct job_msg *m)
         rig.fetches += m->type == JOB_MSG_FETCH;
         if (m->type == JOB_MSG_PIECE && rig.loses_pieces) return true;
         if (m->type == JOB_MSG_PIECE && rig.repeats_pieces) repeat_piece(n, to, m);
-        if (m->type == JOB_MSG_PIECE && rig.doubles_pieces) (void)__real_job_send(n, to, m);
+        if (m->type == JOB_MSG_PIECE && rig.duplicates_pieces) (void)__real_job_send(n, to, m);
         return __real_job_send(n, to, m);
     }
     assert_int_equal(to, OWNER);
-    if (m->job != JOB) return true; /* of another, which nobody asked for */
-    struct heard *h = &rig.heard[m->task * 4 + m->number];
+    if (m->job != JOB) return true; /* a report of another job */
+    struct report *h = &rig.report[m->task * 4 + m->number];
     h->reports++;
     h->status = m->status;
     h->records = m->records;
@@ -122,12 +122,12 @@ void __wrap_router_send(struct node *n, uint32_t group, const struct router_comm
     assert_int_equal(group, 0);
     assert_int_equal(q->count, 7);
     EXPECT_BYTES(q->arg[0], "STAGE");
-    if (!rig.answer) {
+    if (!rig.stage_reply) {
         q->done(q->ctx, reply_parse((struct bytes){0}));
         return;
     }
-    if (strcmp(rig.answer, ":1\r\n") == 0) stage(q->arg);
-    q->done(q->ctx, reply_parse(bytes_str(rig.answer)));
+    if (strcmp(rig.stage_reply, ":1\r\n") == 0) stage(q->arg);
+    q->done(q->ctx, reply_parse(bytes_str(rig.stage_reply)));
 }
 
 /* ---- the owner ---- */
@@ -136,7 +136,7 @@ struct owner {
     struct cluster c;
     struct buf spec;
     uint64_t snapshot, epoch;
-    uint16_t node_of[2]; /* of map m, whose slots are of group m */
+    uint16_t node_of[2]; /* the node of map m, which reads the slots of group m */
 };
 
 static void begin(struct owner *o, const char *const *word, size_t count)
@@ -147,7 +147,7 @@ static void begin(struct owner *o, const char *const *word, size_t count)
     for (uint32_t i = 0; i < rig.stages; i++) buf_deinit(&rig.stage[i].pairs);
     buf_deinit(&rig.last_piece);
     memset(&rig, 0, sizeof rig);
-    rig.answer = ":1\r\n";
+    rig.stage_reply = ":1\r\n";
     for (size_t i = 0; i < count; i++) arg[i] = bytes_str(word[i]);
     if (!job_spec_submit(arg, count, &s, &e)) fail_msg("%s", e.text);
     buf_clear(&o->spec);
@@ -160,7 +160,7 @@ static void begin(struct owner *o, const char *const *word, size_t count)
 static void snapshot(struct owner *o, struct cluster_client *k)
 {
     struct buf reply = {0};
-    client_say(k, "SNAPSHOT CREATE");
+    client_sendf(k, "SNAPSHOT CREATE");
     struct bytes r = client_reply(k, &reply);
     const char *id = strstr((const char *)r.data, "$16\r\n");
     assert_non_null(id);
@@ -169,7 +169,7 @@ static void snapshot(struct owner *o, struct cluster_client *k)
     cluster_run(&o->c, 500);
 }
 
-/* Keys n:0 .. with the numbers 0 .. as values, and a snapshot of them. */
+/* Starts a cluster with the keys n:0, n:1, ... and the values 0, 1, ..., and takes a snapshot. */
 static void owner_init(struct owner *o, int keys)
 {
     *o = (struct owner){.epoch = 3, .node_of = {1, 2}};
@@ -178,7 +178,7 @@ static void owner_init(struct owner *o, int keys)
     for (int i = 0; i < keys; i++) {
         char line[60];
         (void)snprintf(line, sizeof line, "SET n:%d %d", i, i);
-        client_says(k, line, "+OK\r\n");
+        client_check(k, line, "+OK\r\n");
     }
     snapshot(o, k);
 }
@@ -197,7 +197,7 @@ static struct node *node_of(struct owner *o, uint16_t node)
     return o->c.member[node - 1].node;
 }
 
-static void say(struct owner *o, uint16_t node, struct job_msg m)
+static void deliver(struct owner *o, uint16_t node, struct job_msg m)
 {
     if (!m.job) m.job = JOB;
     if (!m.epoch) m.epoch = o->epoch;
@@ -224,7 +224,7 @@ static void start_map(struct owner *o, uint32_t map, uint32_t number)
     m.snapshot = o->snapshot;
     m.slot_lo = g->slot_lo;
     m.slot_hi = g->slot_hi;
-    say(o, o->node_of[map], m);
+    deliver(o, o->node_of[map], m);
 }
 
 static void start_reduce(struct owner *o, uint16_t node, uint32_t reduce, uint32_t number)
@@ -234,18 +234,18 @@ static void start_reduce(struct owner *o, uint16_t node, uint32_t reduce, uint32
     for (uint32_t i = 0; i < 2; i++)
         job_input_put(&inputs, &(struct job_input){o->node_of[i], {o->epoch, 1}});
     m.inputs = buf_bytes(&inputs);
-    say(o, node, m);
+    deliver(o, node, m);
     buf_deinit(&inputs);
 }
 
-static struct heard *heard(uint32_t task, uint32_t number)
+static struct report *report_of(uint32_t task, uint32_t number)
 {
-    return &rig.heard[task * 4 + number];
+    return &rig.report[task * 4 + number];
 }
 
 static void await(struct owner *o, uint32_t task, uint32_t number, uint8_t status)
 {
-    struct heard *h = heard(task, number);
+    struct report *h = report_of(task, number);
     for (int i = 0; i < 400 && (!h->reports || h->status == JOB_REPORT_RUNNING); i++)
         cluster_run(&o->c, 100);
     if (h->status != status || !h->reports)
@@ -258,7 +258,7 @@ static void run_maps(struct owner *o)
     for (uint32_t m = 0; m < 2; m++) await(o, m, 1, JOB_REPORT_DONE);
 }
 
-/* Adds up the numbers of all pairs that were staged; counts them. */
+/* Returns the sum of the values of all staged pairs, and stores their count in *pairs. */
 static double staged_sum(uint32_t *pairs)
 {
     double sum = 0;
@@ -288,14 +288,14 @@ static struct tasks_load load_of(struct owner *o, uint16_t node)
 
 /* ---- tests ---- */
 
-TEST(maps_and_reduces_over_two_nodes_give_exactly_what_a_loop_would)
+TEST(map_reduce_on_two_nodes_gives_the_same_result_as_a_loop)
 {
     struct owner o;
     uint32_t pairs;
     owner_init(&o, KEYS);
     BEGIN(&o, "MAP", "LUA", BY_THREE, "REDUCE", "SUM");
     run_maps(&o);
-    assert_int_equal(heard(0, 1)->records + heard(1, 1)->records, KEYS);
+    assert_int_equal(report_of(0, 1)->records + report_of(1, 1)->records, KEYS);
     assert_true(load_of(&o, 1).output_bytes > 0 && load_of(&o, 2).output_bytes > 0);
     for (uint32_t r = 0; r < REDUCES; r++) start_reduce(&o, (uint16_t)(1 + r % 2), r, 1);
     for (uint32_t r = 0; r < REDUCES; r++) await(&o, 2 + r, 1, JOB_REPORT_DONE);
@@ -305,20 +305,21 @@ TEST(maps_and_reduces_over_two_nodes_give_exactly_what_a_loop_would)
     owner_deinit(&o);
 }
 
-/* What two maps have given goes through three reduces; all that they staged is `sum`, in so many
- * pairs. */
+/* Runs three reduces over the output of two maps. Checks that they stage `count` pairs whose values
+ * add up to `sum`. */
 static void reduces_give(struct owner *o, double sum, uint32_t count)
 {
     uint32_t pairs;
     for (uint32_t r = 0; r < REDUCES; r++) start_reduce(o, (uint16_t)(1 + r % 2), r, 1);
     for (uint32_t r = 0; r < REDUCES; r++) await(o, 2 + r, 1, JOB_REPORT_DONE);
     double got = staged_sum(&pairs);
-    if (got != sum || pairs != count) fail_msg("%.0f in %u pairs", got, pairs);
+    if (got != sum || pairs != count) fail_msg("unexpected sum %.0f in %u pairs", got, pairs);
 }
 
-static void say_of(struct owner *o, uint16_t node, uint8_t type, uint32_t task, uint32_t number)
+static void deliver_for_attempt(struct owner *o, uint16_t node, uint8_t type, uint32_t task,
+                                uint32_t number)
 {
-    say(o, node, (struct job_msg){.type = type, .task = task, .number = number});
+    deliver(o, node, (struct job_msg){.type = type, .task = task, .number = number});
 }
 
 static uint32_t attempts(struct owner *o, uint16_t node)
@@ -326,38 +327,38 @@ static uint32_t attempts(struct owner *o, uint16_t node)
     return node_of(o, node)->tasks->attempt_count;
 }
 
-TEST(a_report_comes_again_until_it_is_known_and_start_makes_an_attempt_once)
+TEST(a_report_is_resent_until_acknowledged_and_start_is_idempotent)
 {
     struct owner o;
     owner_init(&o, KEYS);
     BEGIN(&o, "MAP", "LUA", BY_THREE, "REDUCE", "SUM");
     run_maps(&o);
-    uint32_t before = heard(0, 1)->reports;
+    uint32_t before = report_of(0, 1)->reports;
     start_map(&o, 0, 1);
-    assert_int_equal(heard(0, 1)->reports, before + 1);
-    assert_int_equal(heard(0, 1)->status, JOB_REPORT_DONE);
+    assert_int_equal(report_of(0, 1)->reports, before + 1);
+    assert_int_equal(report_of(0, 1)->status, JOB_REPORT_DONE);
     assert_int_equal(attempts(&o, 1), 1);
     cluster_run(&o.c, 3500);
-    assert_true(heard(0, 1)->reports >= before + 4);
-    say_of(&o, 1, JOB_MSG_ACK, 0, 1);
-    before = heard(0, 1)->reports;
+    assert_true(report_of(0, 1)->reports >= before + 4);
+    deliver_for_attempt(&o, 1, JOB_MSG_ACK, 0, 1);
+    before = report_of(0, 1)->reports;
     cluster_run(&o.c, 3000);
-    assert_int_equal(heard(0, 1)->reports, before);
-    assert_int_equal(attempts(&o, 1), 1); /* its output is still to be fetched */
+    assert_int_equal(report_of(0, 1)->reports, before);
+    assert_int_equal(attempts(&o, 1), 1); /* kept, because its output may still be fetched */
 
     start_reduce(&o, 1, 0, 1);
     await(&o, 2, 1, JOB_REPORT_DONE);
     uint32_t stages = rig.stages;
-    say_of(&o, 1, JOB_MSG_ACK, 2, 1);
+    deliver_for_attempt(&o, 1, JOB_MSG_ACK, 2, 1);
     assert_int_equal(attempts(&o, 1), 1);
-    start_reduce(&o, 1, 0, 1); /* a late one */
+    start_reduce(&o, 1, 0, 1); /* a late duplicate */
     cluster_run(&o.c, 3000);
     assert_int_equal(attempts(&o, 1), 1);
     assert_int_equal(rig.stages, stages);
     owner_deinit(&o);
 }
 
-TEST(pieces_that_are_lost_are_fetched_again_until_a_node_is_given_up)
+TEST(lost_pieces_are_fetched_again_until_the_fetch_times_out)
 {
     struct owner o;
     owner_init(&o, KEYS);
@@ -366,18 +367,18 @@ TEST(pieces_that_are_lost_are_fetched_again_until_a_node_is_given_up)
     rig.loses_pieces = true;
     start_reduce(&o, 1, 0, 1);
     cluster_run(&o.c, 7000);
-    assert_int_equal(heard(2, 1)->status, JOB_REPORT_RUNNING);
+    assert_int_equal(report_of(2, 1)->status, JOB_REPORT_RUNNING);
     assert_true(rig.fetches >= 3);
     rig.loses_pieces = false;
     await(&o, 2, 1, JOB_REPORT_DONE);
     rig.loses_pieces = true;
     start_reduce(&o, 1, 1, 1);
     await(&o, 3, 1, JOB_REPORT_FAILED);
-    assert_non_null(strstr(heard(3, 1)->text, "cannot reach node 2"));
+    assert_non_null(strstr(report_of(3, 1)->text, "cannot reach node 2"));
     owner_deinit(&o);
 }
 
-TEST(the_output_of_a_node_that_nobody_hears_is_lost_after_a_few_seconds)
+TEST(the_output_of_an_unreachable_node_is_reported_lost_after_a_few_seconds)
 {
     struct owner o;
     owner_init(&o, KEYS);
@@ -386,25 +387,25 @@ TEST(the_output_of_a_node_that_nobody_hears_is_lost_after_a_few_seconds)
     cluster_kill(&o.c, 1); /* node 2 */
     start_reduce(&o, 1, 0, 1);
     cluster_run(&o.c, 8000);
-    assert_int_equal(heard(2, 1)->status, JOB_REPORT_LOST);
-    assert_int_equal(heard(2, 1)->input, 1);
+    assert_int_equal(report_of(2, 1)->status, JOB_REPORT_LOST);
+    assert_int_equal(report_of(2, 1)->input, 1);
     owner_deinit(&o);
 }
 
-TEST(an_output_that_is_gone_is_reported_lost_with_its_map_and_winner)
+TEST(a_deleted_output_is_reported_lost_with_its_map_and_winning_attempt)
 {
-    for (uint16_t of = 1; of <= 2; of++) { /* here, and on the other node */
+    for (uint16_t of = 1; of <= 2; of++) { /* the reduce's own node, then the other one */
         struct owner o;
         owner_init(&o, 50);
         BEGIN(&o, "MAP", "LUA", BY_THREE, "REDUCE", "SUM");
         run_maps(&o);
-        say_of(&o, of, JOB_MSG_KILL, of - 1u, 1);
+        deliver_for_attempt(&o, of, JOB_MSG_KILL, of - 1u, 1);
         assert_int_equal(load_of(&o, of).output_bytes, 0);
         start_reduce(&o, 1, 0, 1);
         await(&o, 2, 1, JOB_REPORT_LOST);
-        assert_int_equal(heard(2, 1)->input, of - 1u);
-        assert_int_equal(heard(2, 1)->winner.epoch, o.epoch);
-        assert_int_equal(heard(2, 1)->winner.number, 1);
+        assert_int_equal(report_of(2, 1)->input, of - 1u);
+        assert_int_equal(report_of(2, 1)->winner.epoch, o.epoch);
+        assert_int_equal(report_of(2, 1)->winner.number, 1);
         assert_int_equal(rig.stages, 0);
         owner_deinit(&o);
     }
@@ -418,12 +419,12 @@ TEST(a_node_without_the_snapshot_or_the_range_is_unfit)
     o.snapshot++;
     start_map(&o, 0, 1);
     await(&o, 0, 1, JOB_REPORT_UNFIT);
-    assert_non_null(strstr(heard(0, 1)->text, "does not have that part of the snapshot"));
+    assert_non_null(strstr(report_of(0, 1)->text, "does not have that part of the snapshot"));
     owner_deinit(&o);
 }
 
-/* TASKS n: nothing is read. */
-TEST(a_job_that_has_nothing_running_takes_its_turn_beside_one_that_has_all_slots)
+/* A TASKS job reads no keys. */
+TEST(a_job_with_no_running_task_starts_one_even_if_another_job_has_all_slots)
 {
     struct owner o;
     owner_init(&o, 10);
@@ -431,20 +432,21 @@ TEST(a_job_that_has_nothing_running_takes_its_turn_beside_one_that_has_all_slots
     for (uint32_t i = 0; i < 4; i++) {
         struct job_msg m = start_of(&o, i, 1);
         m.maps = 8;
-        say(&o, 1, m);
+        deliver(&o, 1, m);
     }
     for (uint32_t i = 0; i < 2; i++) {
         struct job_msg m = start_of(&o, i, 1);
         m.maps = 8;
         m.job = JOB + 1;
-        say(&o, 1, m);
-        assert_int_equal(load_of(&o, 1).running, 3); /* one of the other, however many it wants */
+        deliver(&o, 1, m);
+        /* the second job gets one, however many it requests */
+        assert_int_equal(load_of(&o, 1).running, 3);
         assert_int_equal(load_of(&o, 1).waiting, 2 + i);
     }
     owner_deinit(&o);
 }
 
-TEST(killed_attempts_end_whatever_they_are_at_and_do_not_come_back)
+TEST(killed_attempts_end_in_any_state_and_are_not_restarted)
 {
     struct owner o;
     owner_init(&o, 10);
@@ -452,49 +454,49 @@ TEST(killed_attempts_end_whatever_they_are_at_and_do_not_come_back)
     for (uint32_t i = 0; i < 4; i++) { /* two run, two wait */
         struct job_msg m = start_of(&o, i, 1);
         m.maps = 8;
-        say(&o, 1, m);
+        deliver(&o, 1, m);
     }
     assert_int_equal(load_of(&o, 1).running, 2);
     assert_int_equal(load_of(&o, 1).waiting, 2);
-    for (uint32_t i = 0; i < 4; i++) say_of(&o, 1, JOB_MSG_KILL, i, 1);
-    say_of(&o, 1, JOB_MSG_KILL, 5, 1); /* before its START */
-    for (uint32_t i = 0; i < 4; i++) rig.heard[4 * i + 1].reports = 0;
+    for (uint32_t i = 0; i < 4; i++) deliver_for_attempt(&o, 1, JOB_MSG_KILL, i, 1);
+    deliver_for_attempt(&o, 1, JOB_MSG_KILL, 5, 1); /* before its START */
+    for (uint32_t i = 0; i < 4; i++) rig.report[4 * i + 1].reports = 0;
     for (uint32_t i = 0; i < 6; i++) {
         struct job_msg m = start_of(&o, i, 1);
         m.maps = 8;
-        if (i != 4) say(&o, 1, m);
+        if (i != 4) deliver(&o, 1, m);
     }
     cluster_run(&o.c, 3000);
-    for (uint32_t i = 0; i < 6; i++) assert_int_equal(heard(i, 1)->reports, 0);
+    for (uint32_t i = 0; i < 6; i++) assert_int_equal(report_of(i, 1)->reports, 0);
     assert_int_equal(attempts(&o, 1), 0);
     assert_int_equal(load_of(&o, 1).running + load_of(&o, 1).waiting, 0);
     assert_true(list_empty(&node_of(&o, 1)->tasks->detached));
     struct job_msg m = start_of(&o, 0, 2);
     m.maps = 8;
-    say(&o, 1, m); /* its slots are free */
+    deliver(&o, 1, m); /* the job slots are free again */
     await(&o, 0, 2, JOB_REPORT_DONE);
     owner_deinit(&o);
 }
 
-TEST(a_higher_epoch_ends_attempts_of_lower_ones_but_not_outputs_that_are_done)
+TEST(a_higher_epoch_ends_older_attempts_but_keeps_finished_outputs)
 {
     struct owner o;
     owner_init(&o, KEYS);
     BEGIN(&o, "MAP", "LUA", BY_THREE, "REDUCE", "SUM");
     run_maps(&o);
-    rig.answer = NULL; /* nobody answers: it stages for ever */
+    rig.stage_reply = NULL; /* without a reply, the reduce retries staging forever */
     start_reduce(&o, 1, 0, 1);
     cluster_run(&o.c, 3000);
     assert_int_equal(attempts(&o, 1), 2);
-    say(&o, 1, (struct job_msg){.type = JOB_MSG_FENCE, .epoch = o.epoch + 1});
+    deliver(&o, 1, (struct job_msg){.type = JOB_MSG_FENCE, .epoch = o.epoch + 1});
     assert_int_equal(attempts(&o, 1), 1);
-    uint32_t before = heard(2, 1)->reports;
-    start_reduce(&o, 1, 1, 1); /* of the old epoch */
+    uint32_t before = report_of(2, 1)->reports;
+    start_reduce(&o, 1, 1, 1); /* in the old epoch */
     cluster_run(&o.c, 3000);
-    assert_int_equal(heard(2, 1)->reports, before);
-    assert_int_equal(heard(3, 1)->reports, 0);
-    rig.answer = ":1\r\n";
-    uint64_t old = o.epoch; /* the winners of the maps are of it */
+    assert_int_equal(report_of(2, 1)->reports, before);
+    assert_int_equal(report_of(3, 1)->reports, 0);
+    rig.stage_reply = ":1\r\n";
+    uint64_t old = o.epoch; /* the epoch of the winning map attempts */
     for (uint32_t r = 0; r < REDUCES; r++) {
         struct buf inputs = {0};
         struct job_msg m = start_of(&o, 2 + r, 2);
@@ -502,7 +504,7 @@ TEST(a_higher_epoch_ends_attempts_of_lower_ones_but_not_outputs_that_are_done)
             job_input_put(&inputs, &(struct job_input){o.node_of[i], {old, 1}});
         m.inputs = buf_bytes(&inputs);
         m.epoch = old + 1;
-        say(&o, 1, m);
+        deliver(&o, 1, m);
         buf_deinit(&inputs);
         await(&o, 2 + r, 2, JOB_REPORT_DONE);
     }
@@ -511,45 +513,45 @@ TEST(a_higher_epoch_ends_attempts_of_lower_ones_but_not_outputs_that_are_done)
     owner_deinit(&o);
 }
 
-TEST(staging_goes_on_until_group_0_answers_and_a_fenced_attempt_is_silent)
+TEST(staging_is_retried_until_group_0_replies_and_a_fenced_attempt_reports_no_result)
 {
     struct owner o;
     owner_init(&o, KEYS);
     BEGIN(&o, "MAP", "LUA", BY_THREE, "REDUCE", "SUM");
     run_maps(&o);
-    rig.answer = "-TRYAGAIN later\r\n";
+    rig.stage_reply = "-TRYAGAIN later\r\n";
     start_reduce(&o, 1, 0, 1);
     cluster_run(&o.c, 4000);
-    assert_int_equal(heard(2, 1)->status, JOB_REPORT_RUNNING);
-    rig.answer = ":1\r\n";
+    assert_int_equal(report_of(2, 1)->status, JOB_REPORT_RUNNING);
+    rig.stage_reply = ":1\r\n";
     await(&o, 2, 1, JOB_REPORT_DONE);
-    rig.answer = ":0\r\n";
+    rig.stage_reply = ":0\r\n";
     start_reduce(&o, 1, 1, 1);
     cluster_run(&o.c, 4000);
     assert_int_equal(attempts(&o, 1), 2); /* the map, and the first reduce */
-    assert_true(heard(3, 1)->reports && heard(3, 1)->status == JOB_REPORT_RUNNING);
+    assert_true(report_of(3, 1)->reports && report_of(3, 1)->status == JOB_REPORT_RUNNING);
     owner_deinit(&o);
 }
 
-TEST(a_job_that_is_dropped_leaves_nothing_and_begins_again_only_under_a_new_owner)
+TEST(a_dropped_job_leaves_no_state_and_restarts_only_under_a_new_owner)
 {
     struct owner o;
     owner_init(&o, 50);
     BEGIN(&o, "MAP", "LUA", BY_THREE, "REDUCE", "SUM");
     run_maps(&o);
-    for (uint16_t node = 1; node <= 2; node++) say_of(&o, node, JOB_MSG_DROP, 0, 0);
+    for (uint16_t node = 1; node <= 2; node++) deliver_for_attempt(&o, node, JOB_MSG_DROP, 0, 0);
     assert_int_equal(attempts(&o, 1) + attempts(&o, 2), 0);
     assert_int_equal(load_of(&o, 1).output_bytes + load_of(&o, 2).output_bytes, 0);
     start_map(&o, 0, 2);
     cluster_run(&o.c, 2000);
-    assert_int_equal(heard(0, 2)->reports, 0);
+    assert_int_equal(report_of(0, 2)->reports, 0);
     o.epoch++;
     start_map(&o, 0, 3);
     await(&o, 0, 3, JOB_REPORT_DONE);
     owner_deinit(&o);
 }
 
-TEST(a_job_that_nobody_speaks_of_is_forgotten_after_a_minute)
+TEST(a_job_without_messages_from_its_owner_is_dropped_after_a_minute)
 {
     struct owner o;
     owner_init(&o, 10);
@@ -564,7 +566,7 @@ TEST(a_job_that_nobody_speaks_of_is_forgotten_after_a_minute)
     owner_deinit(&o);
 }
 
-/* 64 KiB of output for each key: 20 MB, more than an output keeps in memory. */
+/* Each key produces 64 KiB of output. The total of 20 MB is more than an output keeps in memory. */
 TEST(large_outputs_go_through_files_and_many_pieces)
 {
     struct owner o;
@@ -586,11 +588,11 @@ TEST(large_outputs_go_through_files_and_many_pieces)
         assert_true(rig.stage[i].pairs.size <= JOB_STAGE_BYTES);
         bytes[r] += rig.stage[i].pairs.size;
     }
-    for (uint32_t r = 0; r < REDUCES; r++) assert_int_equal(heard(2 + r, 1)->bytes, bytes[r]);
+    for (uint32_t r = 0; r < REDUCES; r++) assert_int_equal(report_of(2 + r, 1)->bytes, bytes[r]);
     owner_deinit(&o);
 }
 
-TEST(a_pair_that_no_staging_takes_fails_its_reduce)
+TEST(a_pair_that_is_too_large_to_stage_fails_its_reduce)
 {
     struct owner o;
     owner_init(&o, 10);
@@ -601,22 +603,22 @@ TEST(a_pair_that_no_staging_takes_fails_its_reduce)
     cluster_run(&o.c, 5000);
     uint32_t failed = 0;
     for (uint32_t r = 0; r < REDUCES; r++) {
-        if (heard(2 + r, 1)->status != JOB_REPORT_FAILED) continue;
+        if (report_of(2 + r, 1)->status != JOB_REPORT_FAILED) continue;
         failed++;
-        assert_non_null(strstr(heard(2 + r, 1)->text, "larger than 8 MiB"));
+        assert_non_null(strstr(report_of(2 + r, 1)->text, "larger than 8 MiB"));
     }
     assert_int_equal(failed, 1);
     assert_int_equal(rig.stages, 0);
     owner_deinit(&o);
 }
 
-TEST(queries_give_their_rows)
+TEST(built_in_queries_stage_their_result_rows)
 {
     struct owner o;
     owner_init(&o, KEYS);
     BEGIN(&o, "MAP", "SUM");
     run_maps(&o);
-    assert_int_equal(heard(0, 1)->records + heard(1, 1)->records, KEYS);
+    assert_int_equal(report_of(0, 1)->records + report_of(1, 1)->records, KEYS);
     start_reduce(&o, 2, 0, 1);
     await(&o, 2, 1, JOB_REPORT_DONE);
     assert_int_equal(rig.stages, 1);
@@ -629,21 +631,21 @@ TEST(queries_give_their_rows)
     owner_deinit(&o);
 }
 
-TEST(errors_of_the_users_code_are_told)
+TEST(errors_in_the_users_code_are_reported)
 {
     struct owner o;
     owner_init(&o, 10);
     BEGIN(&o, "MAP", "LUA", "function map(k, v, emit) error('no') end", "REDUCE", "SUM");
     start_map(&o, 0, 1);
     await(&o, 0, 1, JOB_REPORT_FAILED);
-    assert_non_null(strstr(heard(0, 1)->text, "map failed at key 'n:"));
+    assert_non_null(strstr(report_of(0, 1)->text, "map failed at key 'n:"));
     assert_int_equal(load_of(&o, 1).running, 0);
     assert_int_equal(load_of(&o, 1).output_bytes, 0);
     owner_deinit(&o);
 }
 
-/* With a process for each attempt, as in a server. */
-/* Processes of this one, ended and not waited for among them. */
+/* The following tests run each attempt in its own process, as the server does. */
+/* Returns the number of child processes, including zombies. */
 static unsigned child_count(void)
 {
     char line[4096] = "";
@@ -656,7 +658,7 @@ static unsigned child_count(void)
     return count;
 }
 
-TEST(attempts_in_processes_of_their_own_give_the_same_and_are_killed_in_endless_loops)
+TEST(worker_processes_give_the_same_result_and_are_killed_in_endless_loops)
 {
     struct owner o;
     assert_non_null(getenv("JOB_WORKER"));
@@ -668,27 +670,28 @@ TEST(attempts_in_processes_of_their_own_give_the_same_and_are_killed_in_endless_
     BEGIN(&o, "MAP", "LUA", BY_THREE, "REDUCE", "SUM");
     run_maps(&o);
     reduces_give(&o, KEYS * (KEYS - 1) / 2, 30);
-    for (uint32_t r = 0; r < REDUCES; r++) say_of(&o, (uint16_t)(1 + r % 2), JOB_MSG_ACK, 2 + r, 1);
+    for (uint32_t r = 0; r < REDUCES; r++)
+        deliver_for_attempt(&o, (uint16_t)(1 + r % 2), JOB_MSG_ACK, 2 + r, 1);
 
     BEGIN(&o, "MAP", "LUA", "function map() while true do end end", "REDUCE", "SUM");
     start_map(&o, 0, 2);
     cluster_run(&o.c, 300);
     assert_int_equal(load_of(&o, 1).running, 1);
-    assert_int_equal(heard(0, 2)->status, JOB_REPORT_RUNNING);
-    say_of(&o, 1, JOB_MSG_KILL, 0, 2);
+    assert_int_equal(report_of(0, 2)->status, JOB_REPORT_RUNNING);
+    deliver_for_attempt(&o, 1, JOB_MSG_KILL, 0, 2);
     cluster_run(&o.c, 300);
     assert_int_equal(load_of(&o, 1).running, 0);
     assert_true(list_empty(&node_of(&o, 1)->tasks->detached));
-    assert_int_equal(child_count(), 2); /* the nurseries: its process was reaped */
+    assert_int_equal(child_count(), 2); /* only the fork servers: the worker was reaped */
     start_map(&o, 0, 3);
     cluster_run(&o.c, 300);
     assert_int_equal(child_count(), 3);
     owner_deinit(&o);
-    assert_int_equal(waitpid(-1, NULL, WNOHANG), -1); /* and this one when the node ended */
+    assert_int_equal(waitpid(-1, NULL, WNOHANG), -1); /* stopping the nodes reaped the rest */
 }
 
-/* A file system of its own; needs to be root. */
-TEST(a_full_disk_fails_attempts_that_spill_or_keep_their_output_and_nothing_stays)
+/* Mounts a small file system, and is skipped without root privileges. */
+TEST(a_full_disk_fails_attempts_that_spill_or_store_output_and_leaves_no_files)
 {
     char dir[] = "/tmp/synod-job-XXXXXX";
     struct owner o;
@@ -701,17 +704,18 @@ TEST(a_full_disk_fails_attempts_that_spill_or_keep_their_output_and_nothing_stay
     owner_init(&o, KEYS);
     assert_int_equal(statfs(dir, &before), 0);
     node_of(&o, 1)->config.job_dir = dir;
-    static const char source[] = /* 10 MB of output: less than memory, and more */
+    /* 10 MB of output: below the first memory limit, above the second */
+    static const char source[] =
         "function map(k, v, emit) for i = 1, 8 do emit(k .. i, (' '):rep(8192)) end end";
     for (uint32_t way = 1; way <= 2; way++) {
         BEGIN(&o, "MAP", "LUA", source, "REDUCE", "COUNT", "LIMITS", "MEMORY",
               way == 1 ? "128m" : "16m");
         start_map(&o, 0, way);
         await(&o, 0, way, JOB_REPORT_FAILED);
-        if (!strstr(heard(0, way)->text,
+        if (!strstr(report_of(0, way)->text,
                     way == 1 ? "output cannot be written" : "the spill file cannot be written") ||
-            !strstr(heard(0, way)->text, "No space left on device"))
-            fail_msg("%s", heard(0, way)->text);
+            !strstr(report_of(0, way)->text, "No space left on device"))
+            fail_msg("%s", report_of(0, way)->text);
         assert_int_equal(load_of(&o, 1).running, 0);
         cluster_run(&o.c, 100);
         assert_int_equal(statfs(dir, &after), 0);
@@ -722,8 +726,8 @@ TEST(a_full_disk_fails_attempts_that_spill_or_keep_their_output_and_nothing_stay
     (void)rmdir(dir);
 }
 
-/* One frame in two of those between the nodes is lost, doubled or late. */
-TEST(frames_that_are_lost_doubled_and_out_of_order_change_nothing)
+/* About half of the frames between the nodes are lost, duplicated or delayed. */
+TEST(lost_duplicated_and_reordered_frames_do_not_change_the_result)
 {
     struct owner o;
     owner_init(&o, KEYS);
@@ -737,13 +741,13 @@ TEST(frames_that_are_lost_doubled_and_out_of_order_change_nothing)
         struct world_link *l = world_link(o.c.w, a, 1 - a);
         l->drop_ppm = l->duplicate_ppm = l->delay_ppm = 200000;
     }
-    rig.doubles_pieces = true;
+    rig.duplicates_pieces = true;
     reduces_give(&o, 8.0 * KEYS * (KEYS - 1) / 2, 8 * KEYS);
     assert_true(rig.fetches > 5 * REDUCES);
     owner_deinit(&o);
 }
 
-/* 40 MB in two groups: several pieces of a snapshot, each read ahead. */
+/* 40 MB in two groups, so the snapshot is read in several pieces, each with read-ahead. */
 TEST(maps_miss_no_record_of_a_snapshot_of_many_pieces)
 {
     struct owner o;
@@ -765,32 +769,32 @@ TEST(maps_miss_no_record_of_a_snapshot_of_many_pieces)
     snapshot(&o, k);
     BEGIN(&o, "MAP", "LUA", "function map(k, v, emit) emit(k, #v) end", "REDUCE", "SUM");
     run_maps(&o);
-    assert_int_equal(heard(0, 1)->records + heard(1, 1)->records, 400);
+    assert_int_equal(report_of(0, 1)->records + report_of(1, 1)->records, 400);
     reduces_give(&o, 400.0 * 100000, 400);
     BEGIN(&o, "MAP", "DISTINCT");
     for (uint32_t m = 0; m < 2; m++) start_map(&o, m, 2);
     for (uint32_t m = 0; m < 2; m++) await(&o, m, 2, JOB_REPORT_DONE);
-    assert_int_equal(heard(0, 2)->records + heard(1, 2)->records, 400);
+    assert_int_equal(report_of(0, 2)->records + report_of(1, 2)->records, 400);
     owner_deinit(&o);
 }
 
-TEST(a_node_refuses_what_it_cannot_keep_or_run)
+TEST(a_node_rejects_attempts_that_it_cannot_track_or_run)
 {
     struct owner o;
     owner_init(&o, 10);
     BEGIN(&o, "TASKS", "8", "LUA", "function task() end", "REDUCE", "SUM");
     node_of(&o, 1)->tasks->attempt_count = TASK_ATTEMPTS_MAX;
-    say(&o, 1, start_of(&o, 1, 1));
-    assert_int_equal(heard(1, 1)->status, JOB_REPORT_FAILED);
-    assert_non_null(strstr(heard(1, 1)->text, "limit of job task attempts"));
+    deliver(&o, 1, start_of(&o, 1, 1));
+    assert_int_equal(report_of(1, 1)->status, JOB_REPORT_FAILED);
+    assert_non_null(strstr(report_of(1, 1)->text, "limit of job task attempts"));
     node_of(&o, 1)->tasks->attempt_count = 0;
     struct job_msg m = start_of(&o, 1, 2);
     m.slot_lo = 5, m.slot_hi = 3;
-    say(&o, 1, m);
-    assert_non_null(strstr(heard(1, 2)->text, "corrupt task"));
+    deliver(&o, 1, m);
+    assert_non_null(strstr(report_of(1, 2)->text, "corrupt task"));
     node_of(&o, 1)->config.job_slots = 0;
-    say(&o, 1, start_of(&o, 1, 3));
-    assert_non_null(strstr(heard(1, 3)->text, "cannot run job tasks"));
+    deliver(&o, 1, start_of(&o, 1, 3));
+    assert_non_null(strstr(report_of(1, 3)->text, "cannot run job tasks"));
     assert_int_equal(attempts(&o, 1), 0);
     owner_deinit(&o);
 }

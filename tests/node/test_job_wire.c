@@ -1,5 +1,5 @@
-/* Messages about jobs: they come out as they went in, and nothing that was cut or made up is taken
- * for one. */
+/* Encoding of job messages. Messages survive a round trip, and truncated or invalid ones are
+ * rejected. */
 #include "test.h"
 #include "base/prng.h"
 #include "node/jobs/jobs.h"
@@ -46,7 +46,7 @@ static void round_trip(const struct job_msg *m)
     buf_deinit(&b);
 }
 
-TEST(messages_arrive_as_they_were_sent)
+TEST(messages_survive_a_round_trip)
 {
     struct buf none = {0}, inputs = {0};
     struct job_msg map = start(&none, false), reduce = start(&inputs, true);
@@ -70,7 +70,7 @@ TEST(messages_arrive_as_they_were_sent)
     buf_deinit(&inputs);
 }
 
-TEST(a_long_text_is_cut)
+TEST(a_long_text_is_truncated)
 {
     static char text[2 * JOB_TEXT_MAX];
     struct buf b = {0};
@@ -82,7 +82,7 @@ TEST(a_long_text_is_cut)
     buf_deinit(&b);
 }
 
-static void refused(struct job_msg m)
+static void expect_rejected(struct job_msg m)
 {
     struct buf b = {0};
     struct job_msg got;
@@ -91,24 +91,24 @@ static void refused(struct job_msg m)
     buf_deinit(&b);
 }
 
-TEST(what_is_out_of_bounds_is_refused)
+TEST(out_of_range_fields_are_rejected)
 {
     struct buf none = {0}, inputs = {0};
     struct job_msg m = start(&none, false), r = start(&inputs, true);
-    m.maps = JOB_TASKS_MAX + 1, refused(m);
-    m = start(&none, false), m.task = 5, refused(m);
-    m = start(&none, false), m.slot_lo = 16384, refused(m);
-    m = start(&none, false), m.inputs = BYTES("fourteen bytes"), refused(m);
-    r.inputs.size -= JOB_INPUT_BYTES, refused(r);
-    refused((struct job_msg){.type = JOB_MSG_REPORT, .status = JOB_REPORT_LOST + 1});
-    refused((struct job_msg){.type = JOB_MSG_PIECE, .status = JOB_PIECE_LOST + 1});
-    refused((struct job_msg){.type = JOB_MSG_FETCH, .partition = JOB_PARTITIONS_MAX});
-    refused((struct job_msg){.type = JOB_MSG_PIECE + 1});
-    refused((struct job_msg){.type = 0});
+    m.maps = JOB_TASKS_MAX + 1, expect_rejected(m);
+    m = start(&none, false), m.task = 5, expect_rejected(m);
+    m = start(&none, false), m.slot_lo = 16384, expect_rejected(m);
+    m = start(&none, false), m.inputs = BYTES("fourteen bytes"), expect_rejected(m);
+    r.inputs.size -= JOB_INPUT_BYTES, expect_rejected(r);
+    expect_rejected((struct job_msg){.type = JOB_MSG_REPORT, .status = JOB_REPORT_LOST + 1});
+    expect_rejected((struct job_msg){.type = JOB_MSG_PIECE, .status = JOB_PIECE_LOST + 1});
+    expect_rejected((struct job_msg){.type = JOB_MSG_FETCH, .partition = JOB_PARTITIONS_MAX});
+    expect_rejected((struct job_msg){.type = JOB_MSG_PIECE + 1});
+    expect_rejected((struct job_msg){.type = 0});
     buf_deinit(&inputs);
 }
 
-TEST(whatever_is_cut_or_flipped_is_read_within_its_bytes)
+TEST(truncated_or_corrupted_messages_cause_no_out_of_bounds_read)
 {
     struct buf inputs = {0}, b = {0};
     struct job_msg m = start(&inputs, true), got;
@@ -116,7 +116,8 @@ TEST(whatever_is_cut_or_flipped_is_read_within_its_bytes)
     prng_init(&random, 1);
     job_msg_put(&b, &m);
     for (size_t size = 0; size < b.size; size++) {
-        uint8_t *copy = malloc(size ? size : 1); /* of its own, for the sanitizer */
+        /* exact size, so that the sanitizer sees an overrun */
+        uint8_t *copy = malloc(size ? size : 1);
         memcpy(copy, b.data, size);
         assert_false(job_msg_get(bytes_of(copy, size), &got));
         free(copy);

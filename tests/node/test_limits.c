@@ -1,5 +1,5 @@
-/* Counters that only rise, at and beyond their limits (docs/reference/limits.md), and snapshot
- * leases. The clusters start with their counters already near the limit under test. */
+/* Monotonic counters at and beyond their limits (docs/reference/limits.md), and snapshot leases.
+ * The clusters start with their counters already near the limit under test. */
 #include "cluster.h"
 #include "internal_requests.h"
 
@@ -9,13 +9,13 @@
 
 #include <stdarg.h>
 
-#define ITEM "%0600d" /* so long that each item has a run, and thus a run id, to itself */
+#define ITEM "%0600d" /* long enough that each item needs its own run and run id */
 
 /* ---- helpers ---- */
 
 /* Sends a command and returns its reply as text, valid until the next call. */
-__attribute__((format(printf, 2, 3))) static const char *ask(struct client *k, const char *format,
-                                                             ...)
+__attribute__((format(printf, 2, 3))) static const char *request_text(struct client *k,
+                                                                      const char *format, ...)
 {
     static char text[16384];
     struct buf reply = {0};
@@ -23,7 +23,7 @@ __attribute__((format(printf, 2, 3))) static const char *ask(struct client *k, c
     va_start(args, format);
     (void)vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    client_say(k, "%s", text);
+    client_sendf(k, "%s", text);
     struct bytes r = client_reply(k, &reply);
     (void)snprintf(text, sizeof text, "%.*s", (int)r.size, (const char *)r.data);
     buf_deinit(&reply);
@@ -37,7 +37,7 @@ static void expect_in(const char *reply, const char *part)
 
 static int64_t info(struct client *k, const char *section, const char *field)
 {
-    const char *at = strstr(ask(k, "INFO %s", section), field);
+    const char *at = strstr(request_text(k, "INFO %s", section), field);
     assert_non_null(at);
     return strtoll(at + strlen(field) + 1, NULL, 10);
 }
@@ -49,7 +49,7 @@ static struct ring_group row_of(struct cluster *c, uint32_t group)
     return row.group;
 }
 
-/* Waits until the map shows no move, split or merge of the group. */
+/* Waits until the cluster map shows no move, split or merge of the group. */
 static void await_unchanging(struct cluster *c, uint32_t group)
 {
     for (int i = 0; i < 300; i++) {
@@ -63,36 +63,37 @@ static void await_unchanging(struct cluster *c, uint32_t group)
 static struct client *start(struct cluster *c, uint32_t groups, struct node_age age, bool held)
 {
     cluster_init_aged(c, 3, groups, age, held);
-    cluster_run(c, 2000); /* the first map is written */
+    cluster_run(c, 2000); /* the first cluster map is written */
     return client_open(c, 0);
 }
 
 static void push(struct client *k, const char *key, int from, int to)
 {
-    for (int i = from; i < to; i++) expect_in(ask(k, "RPUSH %s " ITEM, key, i), ":");
+    for (int i = from; i < to; i++) expect_in(request_text(k, "RPUSH %s " ITEM, key, i), ":");
 }
 
 static void expect_item(struct client *k, const char *key, int index, int value)
 {
     char item[700];
     (void)snprintf(item, sizeof item, "\n" ITEM "\r", value);
-    expect_in(ask(k, "LINDEX %s %d", key, index), item);
+    expect_in(request_text(k, "LINDEX %s %d", key, index), item);
 }
 
 /* ---- run ids ---- */
 
-/* Keys a and b are in different groups of two, so the transaction fetches rows by their ids. */
-TEST(a_collection_goes_on_beyond_32_bit_run_ids)
+/* With two groups, keys a and b are in different ones, so the transaction fetches rows by their
+ * ids. */
+TEST(a_collection_grows_beyond_32_bit_run_ids)
 {
     struct cluster c;
     struct client *k = start(&c, 2, (struct node_age){UINT32_MAX - 30}, false);
     push(k, "a", 0, 60);
-    client_says(k, "COPY a b", ":1\r\n");
-    client_says(k, "MULTI", "+OK\r\n");
-    client_says(k, "LPOS a none", QUEUED);
-    client_says(k, "LPOS b none RANK -1", QUEUED);
-    client_says(k, "LTRIM b 20 -1", QUEUED);
-    client_says(k, "EXEC", "*3\r\n$-1\r\n$-1\r\n+OK\r\n");
+    client_check(k, "COPY a b", ":1\r\n");
+    client_check(k, "MULTI", "+OK\r\n");
+    client_check(k, "LPOS a none", QUEUED);
+    client_check(k, "LPOS b none RANK -1", QUEUED);
+    client_check(k, "LTRIM b 20 -1", QUEUED);
+    client_check(k, "EXEC", "*3\r\n$-1\r\n$-1\r\n+OK\r\n");
     for (uint32_t n = 0; n < 3; n++) cluster_kill(&c, n);
     for (uint32_t n = 0; n < 3; n++) cluster_start(&c, n);
     cluster_settle(&c);
@@ -103,18 +104,18 @@ TEST(a_collection_goes_on_beyond_32_bit_run_ids)
     cluster_deinit(&c);
 }
 
-TEST(a_collection_at_the_32_bit_limit_is_refused_until_the_upgrade_and_then_goes_on)
+TEST(a_collection_at_the_32_bit_limit_grows_only_after_the_upgrade)
 {
     struct cluster c;
     struct client *k = start(&c, 1, (struct node_age){UINT32_MAX - 10}, true);
     int items = 0;
-    while (items < 20 && ask(k, "RPUSH a " ITEM, items)[0] == ':') items++;
+    while (items < 20 && request_text(k, "RPUSH a " ITEM, items)[0] == ':') items++;
     assert_int_equal(items, 10);
-    expect_in(ask(k, "RPUSH a " ITEM, items), "-ERR the key has used all the row ids");
-    expect_in(ask(k, "EVAL \"return redis.call('rpush', 'a', ARGV[1])\" 1 a " ITEM, items),
+    expect_in(request_text(k, "RPUSH a " ITEM, items), "-ERR the key has used all the row ids");
+    expect_in(request_text(k, "EVAL \"return redis.call('rpush', 'a', ARGV[1])\" 1 a " ITEM, items),
               "-ERR the key has used all the row ids");
-    client_says(k, "LTRIM a 1 -1", "+OK\r\n");
-    client_says(k, "LLEN a", ":9\r\n");
+    client_check(k, "LTRIM a 1 -1", "+OK\r\n");
+    client_check(k, "LLEN a", ":9\r\n");
 
     for (uint32_t n = 0; n < 3; n++) {
         cluster_kill(&c, n);
@@ -129,9 +130,9 @@ TEST(a_collection_at_the_32_bit_limit_is_refused_until_the_upgrade_and_then_goes
     cluster_deinit(&c);
 }
 
-/* ---- the log, incarnations, heartbeats ---- */
+/* ---- the WAL, incarnations and heartbeats ---- */
 
-TEST(nodes_go_on_when_their_counters_pass_32_bits)
+TEST(nodes_keep_working_when_their_counters_pass_32_bits)
 {
     struct cluster c;
     struct client *k = start(&c, 1, (struct node_age){UINT32_MAX - 2}, false);
@@ -140,12 +141,13 @@ TEST(nodes_go_on_when_their_counters_pass_32_bits)
         cluster_kill(&c, leader);
         cluster_settle(&c);
         k = client_open(&c, cluster_leader(&c, 0));
-        for (int i = 0; i < 40; i++) expect_in(ask(k, "SETRANGE k%d 7999 %d", i, pass), ":8000");
-        cluster_start(&c, leader); /* it catches up from the others' log segments */
+        for (int i = 0; i < 40; i++)
+            expect_in(request_text(k, "SETRANGE k%d 7999 %d", i, pass), ":8000");
+        cluster_start(&c, leader); /* it catches up from the other nodes' WALs */
         cluster_run(&c, 5000);
         k = client_open(&c, cluster_leader(&c, 0));
         int64_t by_lease = info(k, "stats", "read_rounds_lease");
-        client_says(k, "STRLEN k39", ":8000\r\n");
+        client_check(k, "STRLEN k39", ":8000\r\n");
         assert_true(info(k, "stats", "read_rounds_lease") > by_lease);
     }
     cluster_deinit(&c);
@@ -153,28 +155,29 @@ TEST(nodes_go_on_when_their_counters_pass_32_bits)
 
 /* ---- replica ids ---- */
 
-TEST(a_group_without_replica_ids_refuses_moves_and_goes_on_serving)
+TEST(a_group_without_replica_ids_rejects_moves_and_keeps_serving)
 {
     struct cluster c;
     struct node_group_view v;
     struct client *k =
         start(&c, 1, (struct node_age){.replica_id = RING_REPLICA_ID_END - 1}, false);
     assert_in_range(info(k, "limits", "replica_ids_used_ppm"), 999900, 999999);
-    client_says(k, "SYNOD SET moves-max 0", "+OK\r\n");
+    client_check(k, "SYNOD SET moves-max 0", "+OK\r\n");
     cluster_join(&c, 3, 0);
     cluster_run(&c, 3000);
-    client_says(k, "SYNOD GROUP MOVE 0 3 4", "+OK\r\n");
+    client_check(k, "SYNOD GROUP MOVE 0 3 4", "+OK\r\n");
     await_unchanging(&c, 0);
     assert_int_equal(info(k, "limits", "replica_ids_used_ppm"), 1000000);
-    expect_in(ask(k, "SYNOD GROUP MOVE 0 4 3"), "-REFUSED group 0 has used all its replica ids");
+    expect_in(request_text(k, "SYNOD GROUP MOVE 0 4 3"),
+              "-REFUSED group 0 has used all its replica ids");
 
-    client_says(k, "SYNOD SET moves-max 4", "+OK\r\n");
-    client_says(k, "SYNOD NODE DRAIN 4", "+OK\r\n");
+    client_check(k, "SYNOD SET moves-max 4", "+OK\r\n");
+    client_check(k, "SYNOD NODE DRAIN 4", "+OK\r\n");
     cluster_run(&c, 10000);
     assert_int_equal(row_of(&c, 0).target_count, 0);
     assert_true(node_group(c.member[3].node, 0, &v));
     assert_int_equal(v.config.next_replica, RING_REPLICA_ID_END);
-    client_says(k, "SET a 1", "+OK\r\n");
+    client_check(k, "SET a 1", "+OK\r\n");
     cluster_deinit(&c);
 }
 
@@ -187,10 +190,10 @@ static int64_t cost_of_merges(bool held)
     struct client *k = start(&c, 2, (struct node_age){SHARD_OBJID_POSITION_MAX / 100}, held);
     int64_t before = info(k, "limits", "object_ids_used_ppm");
     for (int i = 0; i < 3; i++) {
-        expect_in(ask(k, "SYNOD GROUP SPLIT 1"), ":");
+        expect_in(request_text(k, "SYNOD GROUP SPLIT 1"), ":");
         await_unchanging(&c, 1);
         await_unchanging(&c, (uint32_t)i + 2);
-        expect_in(ask(k, "SYNOD GROUP MERGE 1"), ":");
+        expect_in(request_text(k, "SYNOD GROUP MERGE 1"), ":");
         await_unchanging(&c, 1);
     }
     int64_t after = info(k, "limits", "object_ids_used_ppm");
@@ -198,7 +201,7 @@ static int64_t cost_of_merges(bool held)
     return after - before;
 }
 
-TEST(merges_use_up_no_object_ids_once_all_nodes_know_the_new_rule)
+TEST(merges_use_up_no_object_ids_once_all_nodes_are_upgraded)
 {
     assert_in_range(cost_of_merges(false), 0, 1);
     assert_in_range(cost_of_merges(true), 29999, 30001);
@@ -211,13 +214,13 @@ TEST(a_group_without_object_ids_refuses_new_large_values_only)
     const char *refusal = "-ERR the group has used all its object ids";
     push(k, "a", 0, 40);
     assert_int_equal(info(k, "limits", "object_ids_used_ppm"), 1000000);
-    expect_in(ask(k, "RPUSH {a}new " ITEM, 0), refusal);
-    client_says(k, "MULTI", "+OK\r\n");
-    client_says(k, "SET b 1", QUEUED);
-    expect_in(ask(k, "RPUSH {a}new " ITEM, 0), QUEUED);
-    expect_in(ask(k, "EXEC"), refusal);
-    client_says(k, "EXISTS b {a}new", ":0\r\n");
-    client_says(k, "MSET b 1 {a}small 2", "+OK\r\n");
+    expect_in(request_text(k, "RPUSH {a}new " ITEM, 0), refusal);
+    client_check(k, "MULTI", "+OK\r\n");
+    client_check(k, "SET b 1", QUEUED);
+    expect_in(request_text(k, "RPUSH {a}new " ITEM, 0), QUEUED);
+    expect_in(request_text(k, "EXEC"), refusal);
+    client_check(k, "EXISTS b {a}new", ":0\r\n");
+    client_check(k, "MSET b 1 {a}small 2", "+OK\r\n");
     for (int i = 0; i < 40; i++) expect_item(k, "a", i, i);
     cluster_deinit(&c);
 }
@@ -241,7 +244,7 @@ TEST(user_ids_end_before_the_reserved_ones)
 
 static void create_snapshot(struct client *k, int ttl_s, char id[17])
 {
-    const char *reply = ask(k, "SNAPSHOT CREATE TTL %d", ttl_s);
+    const char *reply = request_text(k, "SNAPSHOT CREATE TTL %d", ttl_s);
     expect_in(reply, "$16\r\n");
     (void)snprintf(id, 17, "%.16s", reply + 5);
 }
@@ -250,7 +253,7 @@ static void expect_pins(struct cluster *c, int64_t each)
 {
     for (uint32_t n = 0; n < 3; n++) {
         struct client *k = client_open(c, n);
-        assert_int_equal(info(k, "snapshots", "snapshot_states_kept"), each);
+        assert_int_equal(info(k, "snapshots", "snapshot_pins"), each);
         client_close(k);
     }
 }
@@ -260,35 +263,37 @@ TEST(a_snapshot_lives_while_it_is_renewed_and_is_released_when_the_renewals_stop
     struct cluster c;
     char id[17];
     struct client *k = start(&c, 2, (struct node_age){0}, false);
-    client_says(k, "SET b old", "+OK\r\n");
+    client_check(k, "SET b old", "+OK\r\n");
     create_snapshot(k, 5, id);
-    client_says(k, "SET b new", "+OK\r\n");
+    client_check(k, "SET b new", "+OK\r\n");
     for (int i = 0; i < 10; i++) {
         if (i == 5) cluster_resign(&c, cluster_leader(&c, 0));
         cluster_run(&c, 4500); /* each renewal comes at the last moment */
-        expect_in(ask(k, "SNAPSHOT RENEW %s 5", id), "+OK");
+        expect_in(request_text(k, "SNAPSHOT RENEW %s 5", id), "+OK");
     }
-    expect_in(ask(k, "SNAPSHOT RENEW %s 1", id), "+OK"); /* this does not shorten the lease */
+    expect_in(request_text(k, "SNAPSHOT RENEW %s 1", id),
+              "+OK"); /* this does not shorten the lease */
     cluster_run(&c, 3000);
     expect_pins(&c, 2);
-    expect_in(ask(k, "SNAPSHOT SCAN %s 0-8191 0 COUNT 100 WITHVALUES", id), "old");
+    expect_in(request_text(k, "SNAPSHOT SCAN %s 0-8191 0 COUNT 100 WITHVALUES", id), "old");
 
     cluster_run(&c, 3500);
     expect_pins(&c, 0);
-    expect_in(ask(k, "SNAPSHOT RENEW %s 5", id), "-NOSNAPSHOT");
-    expect_in(ask(k, "SNAPSHOT RENEW %s 0", id), "-ERR the TTL of a snapshot must be 1 to");
+    expect_in(request_text(k, "SNAPSHOT RENEW %s 5", id), "-NOSNAPSHOT");
+    expect_in(request_text(k, "SNAPSHOT RENEW %s 0", id),
+              "-ERR the TTL of a snapshot must be 1 to");
     cluster_deinit(&c);
 }
 
 /* Jobs create their snapshots with the same code and a long time to live. */
-TEST(the_pins_of_a_coordinator_that_died_are_released_long_before_their_time_is_over)
+TEST(the_pins_of_a_crashed_coordinator_are_released_long_before_their_ttl)
 {
     struct cluster c;
     start(&c, 2, (struct node_age){0}, false);
     struct client *k = client_open(&c, 0), *other = client_open(&c, 1);
     cluster_run(&c, 10);
-    client_say(k, "SNAPSHOT CREATE TTL 86400");
-    for (int i = 0; !asks_pins(c.member[0].node); i++) {
+    client_sendf(k, "SNAPSHOT CREATE TTL 86400");
+    for (int i = 0; !internal_pin_count(c.member[0].node); i++) {
         assert_true(i < 100000);
         world_run(c.w, world_now(c.w) + 1000, NULL);
     }
@@ -296,8 +301,8 @@ TEST(the_pins_of_a_coordinator_that_died_are_released_long_before_their_time_is_
     cluster_settle(&c);
     cluster_start(&c, 0);
     cluster_run(&c, 1000);
-    client_says(other, "SNAPSHOT LIST", "*0\r\n");
-    assert_true(info(other, "snapshots", "snapshot_states_kept") > 0);
+    client_check(other, "SNAPSHOT LIST", "*0\r\n");
+    assert_true(info(other, "snapshots", "snapshot_pins") > 0);
     cluster_run(&c, 32000);
     expect_pins(&c, 0);
     cluster_deinit(&c);
@@ -309,7 +314,7 @@ TEST(a_cluster_with_old_nodes_refuses_renewals_and_keeps_the_time_to_live)
     char id[17];
     struct client *k = start(&c, 2, (struct node_age){0}, true);
     create_snapshot(k, 3, id);
-    expect_in(ask(k, "SNAPSHOT RENEW %s 60", id), "once all nodes are upgraded");
+    expect_in(request_text(k, "SNAPSHOT RENEW %s 60", id), "once all nodes are upgraded");
     cluster_run(&c, 2500);
     expect_pins(&c, 2);
     cluster_run(&c, 1000);

@@ -1,6 +1,5 @@
-/* Waiting for locks, on a simulated cluster (docs/internals/two-phase-commit.md, "Waiting for
- * locks"). All times are the simulated world's. With four groups, the keys a, b, c and d are in
- * four different ones. */
+/* Waiting for locks, on a simulated cluster (docs/internals/two-phase-commit.md). All times are
+ * simulated. With four groups, the keys a, b, c and d are in four different ones. */
 #include "cluster.h"
 
 #include "ring/ring.h"
@@ -16,10 +15,10 @@ static uint64_t now_ms(const struct cluster *c)
     return world_now(c->w) / 1000000;
 }
 
-static void says_within(struct client *k, const char *line, const char *reply, uint64_t ms)
+static void check_within(struct client *k, const char *line, const char *reply, uint64_t ms)
 {
     uint64_t began = now_ms(k->cluster);
-    client_says(k, line, reply);
+    client_check(k, line, reply);
     assert_in_range(now_ms(k->cluster) - began, 0, ms);
 }
 
@@ -38,9 +37,9 @@ static void expect_reply_with(struct client *k, const char *text)
     buf_deinit(&storage);
 }
 
-static void says_aborted(struct client *k, const char *line)
+static void check_aborted(struct client *k, const char *line)
 {
-    client_say(k, "%s", line);
+    client_sendf(k, "%s", line);
     expect_reply_with(k, "-TXNABORT ");
 }
 
@@ -49,23 +48,23 @@ static struct client *begin_with(struct cluster *c, uint32_t node, const char *l
                                  const char *reply)
 {
     struct client *k = client_open(c, node);
-    client_says(k, "BEGIN TIMEOUT 3600000", OK);
-    client_says(k, line, reply);
+    client_check(k, "BEGIN TIMEOUT 3600000", OK);
+    client_check(k, line, reply);
     return k;
 }
 
-/* Returns a client of node 0. The keys a, b, c and d are 1. */
+/* Starts a cluster in which the keys a, b, c and d have the value 1. Returns a client of node 0. */
 static struct client *start(struct cluster *c)
 {
     cluster_init(c, 3, 4, 3);
-    cluster_run(c, 2000); /* the leaderships go home */
+    cluster_run(c, 2000); /* leaderships have stopped moving */
     struct client *k = client_open(c, 0);
-    client_says(k, "MSET a 1 b 1 c 1 d 1", OK);
+    client_check(k, "MSET a 1 b 1 c 1 d 1", OK);
     cluster_run(c, 50);
     return k;
 }
 
-/* ---- the queue ---- */
+/* ---- the lock queue ---- */
 
 static const char *const writes_of_a[][2] = {
     {"SET a 2", OK},
@@ -81,16 +80,16 @@ TEST(a_later_reader_waits_behind_a_writer_that_waits_for_an_earlier_one)
     struct client *writer = start(&c);
     for (uint32_t i = 0; i < WRITES_OF_A; i++) {
         struct client *early = begin_with(&c, i % 3, "GET a", ONE);
-        client_say(writer, "%s", writes_of_a[i][0]);
+        client_sendf(writer, "%s", writes_of_a[i][0]);
         expect_nothing_for(writer, 50);
         struct client *late = client_open(&c, (i + 1) % 3);
-        client_say(late, "MGET a c");
+        client_sendf(late, "MGET a c");
         expect_nothing_for(late, 50);
-        says_within(client_open(&c, 2), "GET a", ONE, 20); /* a read of one group takes no lock */
-        client_says(early, "COMMIT", OK);
+        check_within(client_open(&c, 2), "GET a", ONE, 20); /* a single-group read takes no lock */
+        client_check(early, "COMMIT", OK);
         client_expect(writer, writes_of_a[i][1]);
         client_expect(late, "*2\r\n" TWO ONE);
-        client_says(writer, "SET a 1", OK);
+        client_check(writer, "SET a 1", OK);
     }
     cluster_deinit(&c);
 }
@@ -99,10 +98,10 @@ TEST(an_earlier_reader_may_still_write_the_key_that_a_writer_waits_for)
 {
     struct cluster c;
     struct client *writer = start(&c), *early = begin_with(&c, 1, "GET a", ONE);
-    client_say(writer, "INCRBY a 10");
+    client_sendf(writer, "INCRBY a 10");
     expect_nothing_for(writer, 50);
-    says_within(early, "INCR a", ":2\r\n", 20);
-    client_says(early, "COMMIT", OK);
+    check_within(early, "INCR a", ":2\r\n", 20);
+    client_check(early, "COMMIT", OK);
     client_expect(writer, ":12\r\n");
     cluster_deinit(&c);
 }
@@ -114,38 +113,38 @@ TEST(two_writers_and_two_readers_in_opposite_order_do_not_deadlock)
     struct client *writer_a = start(&c), *writer_b = client_open(&c, 1);
     struct client *first = begin_with(&c, 1, "GET a", ONE);
     struct client *second = begin_with(&c, 2, "GET b", ONE);
-    client_say(writer_a, "SET a 2");
-    client_say(writer_b, "SET b 2");
+    client_sendf(writer_a, "SET a 2");
+    client_sendf(writer_b, "SET b 2");
     cluster_run(&c, 20);
-    client_say(second, "GET a");
-    says_within(first, "GET b", ONE, 20);
-    client_says(first, "COMMIT", OK);
+    client_sendf(second, "GET a");
+    check_within(first, "GET b", ONE, 20);
+    client_check(first, "COMMIT", OK);
     client_expect(writer_a, OK);
     client_expect(second, TWO);
-    client_says(second, "COMMIT", OK);
+    client_check(second, "COMMIT", OK);
     client_expect(writer_b, OK);
     cluster_deinit(&c);
 }
 
-TEST(a_writer_that_gives_up_lets_the_readers_behind_it_go_on)
+TEST(a_writer_that_times_out_unblocks_the_readers_behind_it)
 {
     struct cluster c;
     struct client *late = start(&c), *early = begin_with(&c, 1, "GET a", ONE);
     struct client *writer = client_open(&c, 2);
-    client_says(writer, "BEGIN TIMEOUT 100", OK);
-    client_say(writer, "SET a 2");
+    client_check(writer, "BEGIN TIMEOUT 100", OK);
+    client_sendf(writer, "SET a 2");
     cluster_run(&c, 20);
-    client_say(late, "MGET a c");
+    client_sendf(late, "MGET a c");
     expect_nothing_for(late, 60);
     expect_reply_with(writer, "-TXNABORT ");
     cluster_run(&c, 5);
     assert_int_not_equal(late->got.size, 0);
     client_expect(late, "*2\r\n" ONE ONE);
-    client_says(early, "COMMIT", OK);
+    client_check(early, "COMMIT", OK);
     cluster_deinit(&c);
 }
 
-/* ---- readers that do not end ---- */
+/* ---- long-lived readers ---- */
 
 TEST(a_writer_aborts_an_idle_reader_which_can_neither_read_on_nor_commit)
 {
@@ -154,11 +153,11 @@ TEST(a_writer_aborts_an_idle_reader_which_can_neither_read_on_nor_commit)
     for (uint32_t i = 0; i < WRITES_OF_A; i++) {
         struct client *reads = begin_with(&c, i % 3, "GET a", ONE);
         struct client *commits = begin_with(&c, (i + 1) % 3, "GET a", ONE);
-        says_within(writer, writes_of_a[i][0], writes_of_a[i][1], 1200);
-        says_aborted(reads, "GET b");
-        says_aborted(reads, "COMMIT");
-        says_aborted(commits, "COMMIT");
-        client_says(writer, "SET a 1", OK);
+        check_within(writer, writes_of_a[i][0], writes_of_a[i][1], 1200);
+        check_aborted(reads, "GET b");
+        check_aborted(reads, "COMMIT");
+        check_aborted(commits, "COMMIT");
+        client_check(writer, "SET a 1", OK);
     }
     cluster_deinit(&c);
 }
@@ -167,13 +166,13 @@ TEST(the_script_of_a_user_without_write_commands_counts_as_a_read)
 {
     struct cluster c;
     struct client *writer = start(&c), *reader = client_open(&c, 1);
-    client_says(writer, "ACL SETUSER viewer on >secret ~* +@all -@write", OK);
+    client_check(writer, "ACL SETUSER viewer on >secret ~* +@all -@write", OK);
     cluster_run(&c, 500);
-    client_says(reader, "AUTH viewer secret", OK);
-    client_says(reader, "BEGIN TIMEOUT 3600000", OK);
-    client_says(reader, "EVAL \"return 1\" 1 a", ":1\r\n");
-    says_within(writer, "SET a 2", OK, 1200);
-    says_aborted(reader, "COMMIT");
+    client_check(reader, "AUTH viewer secret", OK);
+    client_check(reader, "BEGIN TIMEOUT 3600000", OK);
+    client_check(reader, "EVAL \"return 1\" 1 a", ":1\r\n");
+    check_within(writer, "SET a 2", OK, 1200);
+    check_aborted(reader, "COMMIT");
     cluster_deinit(&c);
 }
 
@@ -186,14 +185,14 @@ TEST(the_sources_of_a_writing_command_count_as_read)
     struct client *writer = start(&c);
     for (size_t i = 0; i < sizeof reads_of_a / sizeof *reads_of_a; i++) {
         struct client *reader = begin_with(&c, 1, reads_of_a[i][0], reads_of_a[i][1]);
-        says_within(writer, "SET a 1", OK, 1200);
-        says_aborted(reader, "COMMIT");
-        client_says(begin_with(&c, 1, reads_of_a[i][0], reads_of_a[i][1]), "COMMIT", OK);
+        check_within(writer, "SET a 1", OK, 1200);
+        check_aborted(reader, "COMMIT");
+        client_check(begin_with(&c, 1, reads_of_a[i][0], reads_of_a[i][1]), "COMMIT", OK);
     }
     struct client *owner = begin_with(&c, 1, "BITOP NOT a a", ":1\r\n"); /* source and target */
-    client_say(writer, "SET a 1");
+    client_sendf(writer, "SET a 1");
     expect_nothing_for(writer, 3000);
-    client_says(owner, "COMMIT", OK);
+    client_check(owner, "COMMIT", OK);
     cluster_deinit(&c);
 }
 
@@ -202,27 +201,27 @@ TEST(an_idle_reader_keeps_its_locks_while_no_writer_needs_them)
     struct cluster c;
     struct client *other = start(&c), *reader = begin_with(&c, 1, "GET a", ONE);
     cluster_run(&c, 20000);
-    client_says(other, "SET {a}other 2", OK);
-    client_says(other, "MGET a b", "*2\r\n" ONE ONE);
-    client_says(reader, "GET b", ONE);
-    client_says(reader, "COMMIT", OK);
+    client_check(other, "SET {a}other 2", OK);
+    client_check(other, "MGET a b", "*2\r\n" ONE ONE);
+    client_check(reader, "GET b", ONE);
+    client_check(reader, "COMMIT", OK);
     cluster_deinit(&c);
 }
 
-/* The reader's commands go to another group than the one in which the writer waits. */
+/* The reader's commands go to a different group from the one in which the writer waits. */
 TEST(an_active_reader_gets_two_seconds)
 {
     struct cluster c;
     struct client *writer = start(&c), *reader = begin_with(&c, 1, "GET a", ONE);
-    client_say(writer, "SET a 2");
+    client_sendf(writer, "SET a 2");
     for (int i = 0; i < 9; i++) {
         expect_nothing_for(writer, 200);
-        client_says(reader, "GET b", ONE);
+        client_check(reader, "GET b", ONE);
     }
     cluster_run(&c, 300);
     assert_int_not_equal(writer->got.size, 0);
     client_expect(writer, OK);
-    says_aborted(reader, "COMMIT");
+    check_aborted(reader, "COMMIT");
     cluster_deinit(&c);
 }
 
@@ -230,10 +229,10 @@ TEST(a_reader_that_has_written_the_key_since_is_not_aborted)
 {
     struct cluster c;
     struct client *writer = start(&c), *owner = begin_with(&c, 1, "GET a", ONE);
-    client_says(owner, "INCR a", ":2\r\n");
-    client_say(writer, "INCR a");
+    client_check(owner, "INCR a", ":2\r\n");
+    client_sendf(writer, "INCR a");
     expect_nothing_for(writer, 4000);
-    client_says(owner, "COMMIT", OK);
+    client_check(owner, "COMMIT", OK);
     client_expect(writer, ":3\r\n");
     cluster_deinit(&c);
 }
@@ -244,18 +243,18 @@ TEST(an_idle_reader_of_a_key_that_expires_blocks_neither_reads_nor_writes)
 {
     struct cluster c;
     struct client *other = start(&c);
-    client_says(other, "PSETEX a 300 1", OK);
+    client_check(other, "PSETEX a 300 1", OK);
     struct client *reader = begin_with(&c, 1, "GET a", ONE);
     cluster_run(&c, 400);
-    says_within(other, "GET a", NIL, 1200);
-    says_aborted(reader, "COMMIT");
+    check_within(other, "GET a", NIL, 1200);
+    check_aborted(reader, "COMMIT");
 
-    client_says(other, "PSETEX a 300 1", OK);
+    client_check(other, "PSETEX a 300 1", OK);
     reader = begin_with(&c, 1, "GET a", ONE);
     cluster_run(&c, 400);
-    client_says(reader, "GET a", NIL);
-    says_within(other, "SET a 2", OK, 1200);
-    says_aborted(reader, "COMMIT");
+    client_check(reader, "GET a", NIL);
+    check_within(other, "SET a 2", OK, 1200);
+    check_aborted(reader, "COMMIT");
     cluster_deinit(&c);
 }
 
@@ -265,7 +264,7 @@ TEST(a_move_to_a_locked_list_does_not_block_pushes_to_its_source)
 {
     static const char *const moves[][2] = {
         {"BLMOVE {b}from {a}to LEFT LEFT 0", "{b}from"},
-        {"BLMOVE {a}from {a}to LEFT LEFT 0", "{a}from"}, /* of one group */
+        {"BLMOVE {a}from {a}to LEFT LEFT 0", "{a}from"}, /* within one group */
         {"EVAL \"return redis.call('lmove',KEYS[1],'{a}to','left','left')\" 1 {c}from", "{c}from"}};
     struct cluster c;
     struct client *mover = start(&c), *pusher = client_open(&c, 2);
@@ -273,25 +272,26 @@ TEST(a_move_to_a_locked_list_does_not_block_pushes_to_its_source)
     for (size_t i = 0; i < sizeof moves / sizeof *moves; i++) {
         struct client *owner = begin_with(&c, 1, "LPUSH {a}to x", ":1\r\n");
         snprintf(line, sizeof line, "RPUSH %s 1", moves[i][1]);
-        client_says(pusher, line, ":1\r\n");
-        client_say(mover, "%s", moves[i][0]);
+        client_check(pusher, line, ":1\r\n");
+        client_sendf(mover, "%s", moves[i][0]);
         cluster_run(&c, 50);
-        says_within(pusher, line, ":2\r\n", 300);
+        check_within(pusher, line, ":2\r\n", 300);
         cluster_run(&c, 600);
-        for (int n = 0; n < 5; n++) { /* a transaction over groups, which needs a lock */
+        for (int n = 0; n < 5; n++) { /* a cross-group transaction, which needs a lock */
             snprintf(line, sizeof line, "LMOVE {d}none %s LEFT LEFT", moves[i][1]);
-            says_within(pusher, line, NIL, 20);
+            check_within(pusher, line, NIL, 20);
             expect_nothing_for(mover, 600);
         }
-        client_says(owner, "ROLLBACK", OK);
+        client_check(owner, "ROLLBACK", OK);
         client_expect(mover, ONE);
-        client_says(pusher, "DEL {a}to", ":1\r\n");
+        client_check(pusher, "DEL {a}to", ":1\r\n");
     }
     cluster_deinit(&c);
 }
 
-/* Five nodes. If the two `doomed` ones die, the group of `stopped` has no majority any more, while
- * the leader of the group of `healthy` and its majority live on. */
+/* An outage in a cluster of five nodes. If the two `doomed` nodes crash, the group of the key
+ * `stopped` loses its majority, while the group of the key `healthy` keeps its leader and its
+ * majority. */
 struct outage {
     uint32_t doomed[2], survivor;
     char stopped[16], healthy[16];
@@ -329,7 +329,7 @@ static struct outage outage_plan(struct cluster *c)
     cluster_init(c, 5, 4, 3);
     cluster_run(c, 2000);
     struct client *k = client_open(c, 0);
-    client_say(k, "SYNOD SET moves-max 0");
+    client_sendf(k, "SYNOD SET moves-max 0");
     expect_reply_with(k, "");
     for (uint32_t x = 0; x < 5; x++)
         for (uint32_t y = 0; y < x; y++)
@@ -352,20 +352,20 @@ TEST(a_transaction_that_waits_for_a_stopped_group_leaves_healthy_keys_free)
     char line[40];
     snprintf(line, sizeof line, "SET %s 2", o.healthy);
     outage_begin(&c, &o);
-    client_say(k, "MSET %s 1 %s 1", o.healthy, o.stopped);
+    client_sendf(k, "MSET %s 1 %s 1", o.healthy, o.stopped);
     for (int i = 0; i < 10; i++) {
         cluster_run(&c, 300);
-        says_within(other, line, OK, 20);
+        check_within(other, line, OK, 20);
     }
     assert_int_equal(k->got.size, 0);
     cluster_start(&c, o.doomed[0]);
-    client_expect(k, OK); /* it has waited, and was not refused */
-    client_say(other, "MGET %s %s", o.healthy, o.stopped);
+    client_expect(k, OK); /* it waited instead of failing */
+    client_sendf(other, "MGET %s %s", o.healthy, o.stopped);
     client_expect(other, "*2\r\n" ONE ONE);
     cluster_deinit(&c);
 }
 
-TEST(a_begin_that_waits_for_a_stopped_group_is_aborted_and_told_why)
+TEST(a_begin_that_waits_for_a_stopped_group_is_aborted_with_the_reason)
 {
     struct cluster c;
     struct outage o = outage_plan(&c);
@@ -373,23 +373,23 @@ TEST(a_begin_that_waits_for_a_stopped_group_is_aborted_and_told_why)
     snprintf(line, sizeof line, "SET %s 1", o.healthy);
     struct client *k = begin_with(&c, o.survivor, line, OK);
     outage_begin(&c, &o);
-    client_say(k, "SET %s 1", o.stopped);
-    says_within(client_open(&c, o.survivor), line, OK, 1600);
+    client_sendf(k, "SET %s 1", o.stopped);
+    check_within(client_open(&c, o.survivor), line, OK, 1600);
     expect_reply_with(k, "-TXNABORT a group of this transaction did not reply");
     cluster_deinit(&c);
 }
 
-/* The votes are slow, because the disks are. */
+/* Slow disks delay the votes. */
 TEST(a_transaction_keeps_its_locks_once_prepare_is_sent)
 {
     struct cluster c;
     struct client *k = start(&c), *other = client_open(&c, 1);
     for (uint32_t n = 0; n < 3; n++) world_disk(c.w, n)->write_ns = 400000000;
-    client_say(k, "MSET a 2 b 2");
+    client_sendf(k, "MSET a 2 b 2");
     cluster_run(&c, 20);
-    client_says(other, "GET a", TWO);
+    client_check(other, "GET a", TWO);
     client_expect(k, OK);
-    client_say(k, "INFO stats");
+    client_sendf(k, "INFO stats");
     expect_reply_with(k, "transactions_retried:0\r\n");
     cluster_deinit(&c);
 }
@@ -407,17 +407,17 @@ TEST(a_split_waits_for_an_older_transaction_and_does_not_hold_up_younger_ones)
 {
     struct cluster c;
     struct client *other = start(&c), *older = begin_with(&c, 1, "SET a 2", OK);
-    client_say(other, "SYNOD GROUP SPLIT 3");
+    client_sendf(other, "SYNOD GROUP SPLIT 3");
     expect_reply_with(other, ":");
     for (int i = 0; i < 6; i++) {
         cluster_run(&c, 500);
-        says_within(other, "MSET {a}other 1 b 1", OK, 20);
+        check_within(other, "MSET {a}other 1 b 1", OK, 20);
     }
     assert_false(group_exists(&c, 4));
-    client_says(older, "COMMIT", OK);
+    client_check(older, "COMMIT", OK);
     cluster_run(&c, 2000);
     assert_true(group_exists(&c, 4));
-    client_says(other, "GET a", TWO);
+    client_check(other, "GET a", TWO);
     cluster_deinit(&c);
 }
 
@@ -425,15 +425,16 @@ TEST(an_idle_transaction_delays_a_split_by_ten_seconds_at_most)
 {
     struct cluster c;
     struct client *other = start(&c), *idle = begin_with(&c, 1, "SET a 2", OK);
-    client_say(other, "SYNOD GROUP SPLIT 3");
+    client_sendf(other, "SYNOD GROUP SPLIT 3");
     expect_reply_with(other, ":");
     cluster_run(&c, 12000);
     assert_true(group_exists(&c, 4));
-    says_aborted(idle, "COMMIT");
+    check_aborted(idle, "COMMIT");
     cluster_deinit(&c);
 }
 
-/* Each split is asked for as soon as the last one is done. The transactions use every group. */
+/* Each split is requested as soon as the previous one has finished. The transactions use every
+ * group. */
 TEST(transactions_over_all_groups_commit_between_repeated_splits)
 {
     struct cluster c;
@@ -443,14 +444,14 @@ TEST(transactions_over_all_groups_commit_between_repeated_splits)
     for (int i = 0; i < 60; i++) buf_printf(&mset, " k%d 1", i);
     buf_printf(&mset, "\r\n");
     uint64_t sent_at = 0;
-    for (uint32_t born = 4; born < 20; born++) {
-        client_say(oper, "SYNOD GROUP SPLIT %u", born - 4);
+    for (uint32_t child = 4; child < 20; child++) {
+        client_sendf(oper, "SYNOD GROUP SPLIT %u", child - 4);
         expect_reply_with(oper, ":");
-        for (uint64_t asked_at = now_ms(&c); !group_exists(&c, born); cluster_run(&c, 10)) {
+        for (uint64_t requested_at = now_ms(&c); !group_exists(&c, child); cluster_run(&c, 10)) {
             if (k->got.size) client_expect(k, OK), sent_at = 0;
             if (!sent_at) client_send(k, buf_bytes(&mset)), sent_at = now_ms(&c);
             assert_in_range(now_ms(&c) - sent_at, 0, 1000);
-            assert_in_range(now_ms(&c) - asked_at, 0, 5000);
+            assert_in_range(now_ms(&c) - requested_at, 0, 5000);
         }
     }
     buf_deinit(&mset);
@@ -459,36 +460,36 @@ TEST(transactions_over_all_groups_commit_between_repeated_splits)
 
 /* ---- blocking pops ---- */
 
-/* The fault that simulator seed 40925 found. */
+/* Regression test (simulator seed 40925). */
 TEST(a_pop_that_arrives_while_a_transaction_pushes_does_not_overtake_a_blocked_client)
 {
     struct cluster c;
     struct client *other = start(&c);
     for (uint32_t i = 0; i < 4; i++) {
         struct client *blocked = client_open(&c, i % 3), *newcomer = client_open(&c, i / 2);
-        client_say(blocked, "BLPOP {a}q 0");
+        client_sendf(blocked, "BLPOP {a}q 0");
         cluster_run(&c, 50);
         struct client *pusher = begin_with(&c, 2, "RPUSH {a}q 1", ":1\r\n");
-        client_say(newcomer, "BLPOP {a}q 0");
+        client_sendf(newcomer, "BLPOP {a}q 0");
         cluster_run(&c, 50);
-        client_says(pusher, "COMMIT", OK);
+        client_check(pusher, "COMMIT", OK);
         client_expect(blocked, "*2\r\n$4\r\n{a}q\r\n" ONE);
-        says_within(other, "RPUSH {a}q 2", ":1\r\n", 20);
+        check_within(other, "RPUSH {a}q 2", ":1\r\n", 20);
         client_expect(newcomer, "*2\r\n$4\r\n{a}q\r\n" TWO);
     }
     cluster_deinit(&c);
 }
 
-TEST(the_pop_goes_on_as_soon_as_the_blocked_client_has_its_item)
+TEST(a_later_pop_proceeds_as_soon_as_the_blocked_client_has_its_item)
 {
     struct cluster c;
     struct client *blocked = start(&c), *newcomer = client_open(&c, 1);
-    client_say(blocked, "BLPOP {a}q 0");
+    client_sendf(blocked, "BLPOP {a}q 0");
     cluster_run(&c, 50);
     struct client *pusher = begin_with(&c, 2, "RPUSH {a}q 1 2", ":2\r\n");
-    client_say(newcomer, "BLPOP {a}q 0");
+    client_sendf(newcomer, "BLPOP {a}q 0");
     cluster_run(&c, 50);
-    client_says(pusher, "COMMIT", OK);
+    client_check(pusher, "COMMIT", OK);
     uint64_t committed_at = now_ms(&c);
     client_expect(newcomer, "*2\r\n$4\r\n{a}q\r\n" TWO);
     assert_in_range(now_ms(&c) - committed_at, 0, 20);

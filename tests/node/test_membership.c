@@ -1,5 +1,5 @@
-/* Nodes that come and go, groups that move and split: what seeds of the simulator found, one by
- * one. */
+/* Nodes that join and leave, and groups that move, split and merge. These are regression tests for
+ * bugs that the simulator found. */
 #include "cluster.h"
 
 #include "ring/ring.h"
@@ -18,7 +18,7 @@ static uint8_t state_of(struct cluster *c, uint32_t node, uint16_t id)
                                                                         : RING_NODE_FREE;
 }
 
-/* Until `node` has a whole replica of the group, or none. */
+/* Waits until `node` has a complete replica of the group or, if `there` is false, has none. */
 static void await_replica(struct cluster *c, uint32_t node, uint32_t group, bool there)
 {
     struct node_group_view v;
@@ -27,7 +27,8 @@ static void await_replica(struct cluster *c, uint32_t node, uint32_t group, bool
         if (has == there) return;
         cluster_run(c, 100);
     }
-    fail_msg("node %u %s group %u", node + 1, there ? "never got" : "never lost", group);
+    fail_msg("node %u %s group %u", node + 1,
+             there ? "never received a replica of" : "never dropped its replica of", group);
 }
 
 static void await_booted(struct cluster *c)
@@ -38,13 +39,13 @@ static void await_booted(struct cluster *c)
             return;
         cluster_run(c, 100);
     }
-    fail_msg("no map");
+    fail_msg("the first cluster map was never written");
 }
 
 static void fill(struct client *k, int from, int keys)
 {
     for (int i = from; i < from + keys; i++) {
-        client_say(k, "SET key%d %0400d", i, i);
+        client_sendf(k, "SET key%d %0400d", i, i);
         client_expect(k, "+OK\r\n");
     }
 }
@@ -57,9 +58,9 @@ static void join(struct cluster *c, uint32_t node)
     assert_int_equal(state_of(c, 0, (uint16_t)(node + 1)), RING_NODE_SERVING);
 }
 
-/* With more nodes than a group has replicas, founding puts nothing on some of them. They start, and
- * start again. */
-TEST(a_founding_node_may_hold_nothing)
+/* With more nodes than replicas per group, bootstrap leaves some nodes empty. They must still start
+ * and restart. */
+TEST(an_initial_node_may_have_no_replicas)
 {
     struct cluster c;
     struct node_group_view v;
@@ -75,8 +76,8 @@ TEST(a_founding_node_may_hold_nothing)
     cluster_deinit(&c);
 }
 
-/* A newcomer takes the place of a member that is away, in a group that has been split. */
-TEST(who_joins_after_a_split_gets_what_the_group_still_has)
+/* A new node replaces a member that is down, in a group that has been split. */
+TEST(a_node_that_joins_after_a_split_gets_the_groups_remaining_slots)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
@@ -85,14 +86,14 @@ TEST(who_joins_after_a_split_gets_what_the_group_still_has)
     cluster_settle(&c);
     struct client *k = client_open(&c, 0);
     fill(k, 0, 50);
-    client_say(k, "SYNOD SET moves-max 0");
+    client_sendf(k, "SYNOD SET moves-max 0");
     client_expect(k, "+OK\r\n");
-    client_say(k, "SYNOD GROUP SPLIT 0");
+    client_sendf(k, "SYNOD GROUP SPLIT 0");
     client_expect(k, ":1\r\n");
     for (uint32_t i = 0; i < 2; i++) await_replica(&c, i, 1, true);
 
     join(&c, 3);
-    client_say(k, "SYNOD GROUP MOVE 0 3 4");
+    client_sendf(k, "SYNOD GROUP MOVE 0 3 4");
     client_expect(k, "+OK\r\n");
     await_replica(&c, 3, 0, true);
     cluster_run(&c, 2000);
@@ -101,8 +102,9 @@ TEST(who_joins_after_a_split_gets_what_the_group_still_has)
     cluster_deinit(&c);
 }
 
-/* Of three, one is away and one lacks what the log has no more. The third is elected by it, cannot
- * serve without it, and sends it what it lacks all the same. */
+/* One of three replicas is down, and another needs entries that the log no longer has. The third is
+ * elected with the lagging replica's vote. It cannot serve until that replica has caught up, so it
+ * must send the snapshot before it serves. */
 TEST(a_leader_that_cannot_serve_yet_sends_a_snapshot)
 {
     struct cluster c;
@@ -125,8 +127,9 @@ TEST(a_leader_that_cannot_serve_yet_sends_a_snapshot)
     cluster_deinit(&c);
 }
 
-/* The copy of the map is lost: the node knows its id and its cluster, and nobody to dial. */
-TEST(a_node_that_lost_its_copy_of_the_map_asks_again)
+/* Without its copy of the cluster map, the node knows its id and its cluster but no peer's
+ * address. */
+TEST(a_node_that_lost_its_cluster_map_fetches_it_again)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
@@ -148,9 +151,9 @@ TEST(a_node_that_lost_its_copy_of_the_map_asks_again)
     cluster_deinit(&c);
 }
 
-/* Whom it knew is not there when it comes back; who is there joined meanwhile, and dials it
- * (seed 17000790). */
-TEST(the_map_may_be_learned_from_a_stranger)
+/* All peers that the node knew are down when it restarts. A node that joined in the meantime
+ * connects to it (simulator seed 17000790). */
+TEST(the_cluster_map_can_be_learned_from_an_unknown_node)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
@@ -169,15 +172,15 @@ TEST(the_map_may_be_learned_from_a_stranger)
     cluster_deinit(&c);
 }
 
-/* A node that is silent for longer than the grace time keeps its place while there is no other to
- * take it. */
-TEST(nobody_is_dropped_for_whom_there_is_no_other)
+/* A node that is unreachable for longer than the dead node timeout stays a member until another
+ * node can replace it. */
+TEST(a_dead_node_keeps_its_replicas_until_there_is_a_replacement)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
     await_booted(&c);
     struct client *k = client_open(&c, 0);
-    client_say(k, "SYNOD SET grace-ms 1000");
+    client_sendf(k, "SYNOD SET grace-ms 1000");
     client_expect(k, "+OK\r\n");
     cluster_kill(&c, 2);
     cluster_run(&c, 8000);
@@ -191,7 +194,8 @@ TEST(nobody_is_dropped_for_whom_there_is_no_other)
     cluster_deinit(&c);
 }
 
-/* A newcomer has no vote before it has what made it a member: a snapshot that takes its time. */
+/* A new member does not vote before it has the entry that added it. Here that entry arrives in a
+ * slow snapshot transfer. */
 TEST(a_learner_votes_once_it_has_caught_up)
 {
     struct cluster c;
@@ -209,12 +213,12 @@ TEST(a_learner_votes_once_it_has_caught_up)
     cluster_settle(&c);
     for (uint32_t i = 0; i < 3; i++) {
         k = client_open(&c, i);
-        client_says(k, "CONFIG SET snapshot-rate 40000", "+OK\r\n");
+        client_check(k, "CONFIG SET snapshot-rate 40000", "+OK\r\n");
         client_close(k);
     }
     join(&c, 3);
     k = client_open(&c, 0);
-    client_say(k, "SYNOD GROUP MOVE 0 3 4");
+    client_sendf(k, "SYNOD GROUP MOVE 0 3 4");
     client_expect(k, "+OK\r\n");
     for (int i = 0; i < 400 && row_of(&c, 0, 0).target_count; i++) {
         cluster_run(&c, 10);
@@ -235,9 +239,9 @@ TEST(a_learner_votes_once_it_has_caught_up)
 
 static void merge(struct client *k)
 {
-    client_say(k, "SYNOD SET moves-max 0");
+    client_sendf(k, "SYNOD SET moves-max 0");
     client_expect(k, "+OK\r\n");
-    client_say(k, "SYNOD GROUP MERGE 1");
+    client_sendf(k, "SYNOD GROUP MERGE 1");
     client_expect(k, ":2\r\n");
 }
 
@@ -251,23 +255,24 @@ static void await_merged(struct cluster *c)
         if (all == c->nodes) return;
         cluster_run(c, 50);
     }
-    fail_msg("never merged");
+    fail_msg("the merge never finished");
 }
 
 static void expect_all(struct client *k, int keys)
 {
     struct buf reply = {0};
     for (int i = 0; i < keys; i++) {
-        client_say(k, "STRLEN key%d", i);
+        client_sendf(k, "STRLEN key%d", i);
         client_expect(k, ":400\r\n");
     }
-    client_say(k, "DBSIZE");
+    client_sendf(k, "DBSIZE");
     assert_int_equal(atoi((const char *)client_reply(k, &reply).data + 1), keys);
     buf_deinit(&reply);
 }
 
-/* Clients of all nodes see nothing but a short wait; a restart of all finds one group. */
-TEST(two_groups_become_one_and_nothing_is_missing)
+/* Clients of all nodes notice only a short delay. After a restart of all nodes, the groups are
+ * still merged. */
+TEST(two_groups_merge_without_losing_keys)
 {
     struct cluster c;
     cluster_init(&c, 3, 3, 3);
@@ -289,15 +294,15 @@ TEST(two_groups_become_one_and_nothing_is_missing)
     cluster_settle(&c);
     k = client_open(&c, 2);
     expect_all(k, 100);
-    client_say(k, "SYNOD GROUP SPLIT 1");
+    client_sendf(k, "SYNOD GROUP SPLIT 1");
     client_expect(k, ":3\r\n");
     for (uint32_t n = 0; n < 3; n++) await_replica(&c, n, 3, true);
     expect_all(k, 100);
     cluster_deinit(&c);
 }
 
-/* Not with a member away: both groups go on as they were. */
-TEST(a_merge_is_called_off_while_a_member_is_away)
+/* Both groups continue unchanged. */
+TEST(a_merge_is_cancelled_while_a_member_is_down)
 {
     struct cluster c;
     cluster_init(&c, 3, 3, 3);
@@ -315,9 +320,9 @@ TEST(a_merge_is_called_off_while_a_member_is_away)
     cluster_deinit(&c);
 }
 
-/* A member that is cut off from the seal on misses the merge, and may have lost the log behind it:
- * it follows by a snapshot, for which its replica of the taken group makes way. */
-TEST(who_misses_a_merge_follows)
+/* A member that is down from the seal onwards misses the merge, and the log may no longer have
+ * those entries. It drops its replica of the absorbed group and catches up by snapshot. */
+TEST(a_replica_that_misses_a_merge_catches_up_by_snapshot)
 {
     struct cluster c;
     cluster_init_small(&c, 3, 3, 3);
@@ -347,41 +352,42 @@ TEST(who_misses_a_merge_follows)
     cluster_deinit(&c);
 }
 
-/* The same, and between what it has and the merge lies a FLUSHALL: what it would take over is not
- * to be hidden by that, so it needs a snapshot although the log has everything. */
-TEST(a_wipe_that_is_not_on_disk_yet_does_not_reach_what_is_taken_over)
+/* As above, but a FLUSHALL lies between the member's state and the merge. The FLUSHALL must not
+ * hide the absorbed group's keys, so the member needs a snapshot although the log has every
+ * entry. */
+TEST(an_unflushed_flushall_does_not_hide_the_keys_that_a_merge_adds)
 {
     struct cluster c;
     struct buf reply = {0};
     cluster_init(&c, 3, 3, 3);
     await_booted(&c);
-    uint32_t leader = cluster_leader(&c, 1), away = (leader + 1) % 3;
+    uint32_t leader = cluster_leader(&c, 1), down = (leader + 1) % 3;
     struct client *k = client_open(&c, leader), *other = client_open(&c, leader);
     fill(k, 0, 20);
     merge(k);
     for (int i = 0; i < 400 && !row_of(&c, leader, 2).sealed; i++) cluster_run(&c, 1);
-    cluster_kill(&c, away);
-    client_say(other, "FLUSHALL");
+    cluster_kill(&c, down);
+    client_sendf(other, "FLUSHALL");
     (void)client_reply(other, &reply);
     for (int i = 0; i < 200 && row_of(&c, leader, 1).slot_hi != SLOT_COUNT; i++)
         cluster_run(&c, 50);
     fill(k, 0, 20);
-    cluster_start(&c, away);
+    cluster_start(&c, down);
     cluster_run(&c, 5000);
     await_merged(&c);
-    await_replica(&c, away, 1, true);
-    assert_int_equal(c.member[away].installs, 1);
-    struct client *there = client_open(&c, away);
-    client_say(there, "READONLY");
+    await_replica(&c, down, 1, true);
+    assert_int_equal(c.member[down].installs, 1);
+    struct client *there = client_open(&c, down);
+    client_sendf(there, "READONLY");
     client_expect(there, "+OK\r\n");
     expect_all(there, 20);
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
 
-/* What concerns all keys reaches all, though the slots change hands on its way: asked through a
- * node that hears of the split later than it is made. */
-TEST(flushall_reaches_what_a_split_takes_away_meanwhile)
+/* A command for all keys covers every slot, even if slots change groups while it is in flight. It
+ * is sent through a node that learns of the split late. */
+TEST(flushall_covers_the_slots_that_a_concurrent_split_moves)
 {
     struct cluster c;
     cluster_init(&c, 3, 2, 3);
@@ -389,19 +395,19 @@ TEST(flushall_reaches_what_a_split_takes_away_meanwhile)
     struct client *k = client_open(&c, 0), *other = client_open(&c, cluster_other(&c, 1));
     for (uint32_t i = 0; i < 30; i++) {
         fill(k, 0, 30);
-        client_say(k, "SYNOD GROUP SPLIT 1");
+        client_sendf(k, "SYNOD GROUP SPLIT 1");
         cluster_run(&c, 2 * i);
-        client_say(other, "FLUSHALL");
+        client_sendf(other, "FLUSHALL");
         client_expect(other, "+OK\r\n");
-        client_say(other, "DBSIZE");
+        client_sendf(other, "DBSIZE");
         client_expect(other, ":0\r\n");
-        char born[16];
-        snprintf(born, sizeof born, ":%u\r\n", i + 2);
-        client_expect(k, born);
+        char child_reply[16];
+        snprintf(child_reply, sizeof child_reply, ":%u\r\n", i + 2);
+        client_expect(k, child_reply);
         for (uint32_t n = 0; n < 3; n++) await_replica(&c, n, i + 2, true);
         for (int w = 0; w < 100 && row_of(&c, 0, 1).split_id; w++) cluster_run(&c, 20);
-        client_say(k, "SYNOD GROUP MERGE 1");
-        client_expect(k, born);
+        client_sendf(k, "SYNOD GROUP MERGE 1");
+        client_expect(k, child_reply);
         await_merged(&c);
     }
     cluster_deinit(&c);
@@ -416,7 +422,8 @@ static bool votes_as_witness(struct cluster *c, uint16_t id)
     return at >= 0 && config.member[at].role == PAXOS_WITNESS;
 }
 
-/* Two nodes with data, and a third that joined as a witness: the group is on all three. */
+/* Starts two nodes with data and a third that joins as a witness. All three are members of the
+ * group. */
 static void two_and_a_witness(struct cluster *c, bool small)
 {
     (small ? cluster_init_small : cluster_init)(c, 2, 1, 0);
@@ -430,7 +437,7 @@ static void check(struct client *k, int from, int keys)
 {
     char text[500];
     for (int i = from; i < from + keys; i++) {
-        client_say(k, "GET key%d", i);
+        client_sendf(k, "GET key%d", i);
         snprintf(text, sizeof text, "$400\r\n%0400d\r\n", i);
         client_expect(k, text);
     }
@@ -443,22 +450,22 @@ static uint64_t digest_of(struct cluster *c, uint32_t node)
     return digest;
 }
 
-TEST(with_a_witness_two_nodes_go_on_when_either_dies)
+TEST(with_a_witness_either_of_two_data_nodes_may_crash)
 {
     struct cluster c;
     struct node_group_view v;
     uint64_t position, digest, keys;
     two_and_a_witness(&c, false);
-    for (uint32_t dies = 0; dies < 2; dies++) {
+    for (uint32_t victim = 0; victim < 2; victim++) {
         struct client *k = client_open(&c, 2); /* a witness forwards like any node */
-        fill(k, (int)dies * 100, 50);
-        cluster_kill(&c, dies);
+        fill(k, (int)victim * 100, 50);
+        cluster_kill(&c, victim);
         cluster_settle(&c);
-        assert_int_equal(cluster_leader(&c, 0), 1 - dies);
-        fill(k, (int)dies * 100 + 50, 50);
-        cluster_start(&c, dies);
+        assert_int_equal(cluster_leader(&c, 0), 1 - victim);
+        fill(k, (int)victim * 100 + 50, 50);
+        cluster_start(&c, victim);
         cluster_run(&c, 3000);
-        check(k, 0, (int)dies * 100 + 100);
+        check(k, 0, (int)victim * 100 + 100);
         assert_int_equal(digest_of(&c, 0), digest_of(&c, 1));
     }
     assert_true(node_group(c.member[2].node, 0, &v) && v.applied == v.chosen && !v.is_leader);
@@ -466,10 +473,10 @@ TEST(with_a_witness_two_nodes_go_on_when_either_dies)
     cluster_deinit(&c);
 }
 
-/* What was acknowledged while the second node was away is in the first one's store and in the
- * witness's log, which is far over its quota by then. The first is lost: the second has all of it.
- */
-TEST(what_the_lost_node_had_the_other_learns_from_the_witness)
+/* Writes that are acknowledged while the second node is down exist only in the first node's store
+ * and in the witness's WAL, which grows far beyond its quota. After the first node is lost, the
+ * second still gets all of them. */
+TEST(the_surviving_data_node_learns_missed_entries_from_the_witness)
 {
     struct cluster c;
     two_and_a_witness(&c, true);
@@ -490,14 +497,15 @@ TEST(what_the_lost_node_had_the_other_learns_from_the_witness)
     cluster_deinit(&c);
 }
 
-/* A witness that was away for so long that it was given up begins anew at the leader's position. */
-TEST(a_witness_that_lacks_what_no_log_has_goes_on_from_where_the_others_are)
+/* A witness that was down for so long that it was declared dead restarts at the leader's
+ * position. */
+TEST(a_witness_behind_all_logs_restarts_at_the_leaders_position)
 {
     struct cluster c;
     two_and_a_witness(&c, true);
     assert_int_equal(c.member[2].installs, 1);
     struct client *k = client_open(&c, 0);
-    client_say(k, "SYNOD SET grace-ms 1000");
+    client_sendf(k, "SYNOD SET grace-ms 1000");
     client_expect(k, "+OK\r\n");
     cluster_kill(&c, 2);
     for (int i = 0; i < 3000; i += 100) {
@@ -508,18 +516,19 @@ TEST(a_witness_that_lacks_what_no_log_has_goes_on_from_where_the_others_are)
     cluster_start(&c, 2);
     cluster_run(&c, 5000);
     assert_int_equal(c.member[2].installs, 2);
-    uint32_t dies = cluster_leader(&c, 0);
-    cluster_kill(&c, dies);
+    uint32_t victim = cluster_leader(&c, 0);
+    cluster_kill(&c, victim);
     cluster_settle(&c);
-    k = client_open(&c, 1 - dies);
+    k = client_open(&c, 1 - victim);
     check(k, 0, 3000);
     fill(k, 3000, 10);
     cluster_deinit(&c);
 }
 
-/* A witness is to take a leaver's place, while a member is away that lacks much: it waits for that
- * one, for what it will not have the other may have to learn from the leaver. */
-TEST(a_witness_does_not_begin_above_what_a_member_lacks)
+/* A witness is to replace a draining node while another member is down and far behind. The witness
+ * waits for that member, because it will not have the older entries, and the member may need them
+ * from the draining node. */
+TEST(a_new_witness_does_not_start_above_entries_that_a_member_lacks)
 {
     struct cluster c;
     struct node_group_view v;
@@ -528,14 +537,14 @@ TEST(a_witness_does_not_begin_above_what_a_member_lacks)
     cluster_join_witness(&c, 3, 0);
     for (int i = 0; i < 100 && state_of(&c, 0, 4) != RING_NODE_SERVING; i++) cluster_run(&c, 100);
     struct client *k = client_open(&c, 0);
-    client_say(k, "SYNOD SET moves-max 0");
+    client_sendf(k, "SYNOD SET moves-max 0");
     client_expect(k, "+OK\r\n");
-    client_say(k, "SYNOD NODE DRAIN 3");
+    client_sendf(k, "SYNOD NODE DRAIN 3");
     client_expect(k, "+OK\r\n");
     cluster_kill(&c, 1);
     cluster_settle(&c);
     fill(k, 0, 1000);
-    client_say(k, "SYNOD SET moves-max 4");
+    client_sendf(k, "SYNOD SET moves-max 4");
     client_expect(k, "+OK\r\n");
     cluster_run(&c, 3000);
     assert_true(node_group(c.member[3].node, 0, &v) && v.installing);
@@ -557,7 +566,7 @@ TEST(the_halves_of_a_split_have_a_witness_each)
     two_and_a_witness(&c, false);
     struct client *k = client_open(&c, 0);
     fill(k, 0, 50);
-    client_say(k, "SYNOD GROUP SPLIT 0");
+    client_sendf(k, "SYNOD GROUP SPLIT 0");
     client_expect(k, ":1\r\n");
     for (uint32_t i = 0; i < 3; i++) await_replica(&c, i, 1, true);
     cluster_kill(&c, 0);
@@ -568,15 +577,14 @@ TEST(the_halves_of_a_split_have_a_witness_each)
     cluster_deinit(&c);
 }
 
-/* A third node that takes data takes the witness's place; and the witness takes it back, when that
- * node is gone. */
+/* A third data node replaces the witness. The witness returns when that node is declared dead. */
 TEST(a_third_node_with_data_takes_the_place_of_the_witness)
 {
     struct cluster c;
     two_and_a_witness(&c, false);
     struct client *k = client_open(&c, 0);
     fill(k, 0, 50);
-    client_say(k, "SYNOD SET grace-ms 1000");
+    client_sendf(k, "SYNOD SET grace-ms 1000");
     client_expect(k, "+OK\r\n");
     join(&c, 3);
     await_replica(&c, 3, 0, true);
@@ -593,8 +601,9 @@ TEST(a_third_node_with_data_takes_the_place_of_the_witness)
     cluster_deinit(&c);
 }
 
-/* It is a witness as its directory says, also while it knows no map. */
-TEST(a_witness_that_lost_its_copy_of_the_map_is_still_one)
+/* The data directory records that the node is a witness, so it stays one even without a cluster
+ * map. */
+TEST(a_witness_that_lost_its_cluster_map_remains_a_witness)
 {
     struct cluster c;
     two_and_a_witness(&c, false);
@@ -612,8 +621,8 @@ TEST(a_witness_that_lost_its_copy_of_the_map_is_still_one)
     cluster_deinit(&c);
 }
 
-/* A member that is away would have the log kept for it, and could fetch from there. */
-TEST(what_was_never_chosen_cannot_be_fetched_from_below_a_snapshot)
+/* The log is retained for a member that is down, and that member could fetch entries from it. */
+TEST(unchosen_entries_below_an_installed_snapshot_cannot_be_fetched)
 {
     struct cluster c;
     struct node_group_view v;
@@ -622,14 +631,14 @@ TEST(what_was_never_chosen_cannot_be_fetched_from_below_a_snapshot)
     uint32_t old = cluster_leader(&c, 0);
     struct client *lost = client_open(&c, old), *k = client_open(&c, (old + 1) % 5);
     cluster_kill(&c, (old + 2) % 5);
-    client_says(lost, "SET a 1", "+OK\r\n");
+    client_check(lost, "SET a 1", "+OK\r\n");
     cluster_isolate(&c, old, true);
-    client_say(lost, "SET never 1");
+    client_sendf(lost, "SET never 1");
     cluster_run(&c, 2000);
     assert_true(node_group(c.member[old].node, 0, &v) && v.accepted > v.chosen);
     uint64_t never = v.accepted;
     for (int i = 0; i < 600; i++) {
-        client_say(k, "SET %d %01500d", i, i);
+        client_sendf(k, "SET %d %01500d", i, i);
         client_expect(k, "+OK\r\n");
     }
     cluster_isolate(&c, old, false);
@@ -641,8 +650,8 @@ TEST(what_was_never_chosen_cannot_be_fetched_from_below_a_snapshot)
     cluster_deinit(&c);
 }
 
-/* The leader refuses a command for the upper half and executes the next one, for the lower half.
- * A node without a replica learns of the split only later, but must still resend the first. */
+/* The leader rejects a command for the upper half and executes the next one, for the lower half. A
+ * node without a replica learns of the split only later, but must still resend the first. */
 TEST(pipelined_writes_meet_no_error_during_a_split)
 {
     enum { NODES = 4, WRITES = 200 };
@@ -653,9 +662,9 @@ TEST(pipelined_writes_meet_no_error_during_a_split)
     for (uint32_t i = 0; i < NODES; i++) writer[i] = client_open(&c, i);
     struct client *admin = client_open(&c, 0);
 
-    client_say(admin, "SYNOD GROUP SPLIT 0");
+    client_sendf(admin, "SYNOD GROUP SPLIT 0");
     for (int ms = 0; ms < WRITES; ms++) {
-        for (int i = 0; i < NODES; i++) client_say(writer[i], "SET key%d v", ms);
+        for (int i = 0; i < NODES; i++) client_sendf(writer[i], "SET key%d v", ms);
         cluster_run(&c, 1);
     }
 

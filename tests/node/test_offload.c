@@ -1,14 +1,14 @@
-/* Writes and transactions that take long: on another thread (node/router/offload.c,
- * coordinator/txn_offload.c), and into the log in pieces (node/router/staged_write.c). Key a is of
- * group 3, b and c are of others. */
+/* Long writes and transactions. They are offloaded to another thread (node/router/offload.c,
+ * coordinator/txn_offload.c) and staged in the log in pieces (node/router/staged_write.c). Key a is
+ * in group 3; b and c are in other groups. */
 #include "cluster.h"
 #include "node/core/clock.h"
 #include "internal_requests.h"
 
 #define OK   "+OK\r\n"
-#define MANY 12000 /* members: they take long, and more than two entries */
+#define MANY 12000 /* enough members to be offloaded and to fill more than two log entries */
 
-static void say_many(struct client *k, const char *key)
+static void send_many(struct client *k, const char *key)
 {
     struct buf text = {0};
     buf_printf(&text, "*%d\r\n$4\r\nSADD\r\n$%zu\r\n%s\r\n", MANY + 2, strlen(key), key);
@@ -20,7 +20,7 @@ static void say_many(struct client *k, const char *key)
 static long number_of(struct client *k, const char *line)
 {
     struct buf reply = {0};
-    if (line) client_say(k, "%s", line);
+    if (line) client_sendf(k, "%s", line);
     struct bytes r = client_reply(k, &reply);
     assert_int_equal(r.data[0], ':');
     long number = strtol((const char *)r.data + 1, NULL, 10);
@@ -28,23 +28,23 @@ static long number_of(struct client *k, const char *line)
     return number;
 }
 
-/* So many commands, on all nodes. */
-static long went_away(struct cluster *c)
+/* Returns the number of offloaded commands, summed over all nodes. */
+static long offloaded_count(struct cluster *c)
 {
     long sum = 0;
     for (uint32_t n = 0; n < c->nodes; n++) {
         struct buf reply = {0};
         struct client *k = client_open(c, n);
-        client_say(k, "INFO turns");
+        client_sendf(k, "INFO eventloop");
         struct bytes r = client_reply(k, &reply);
-        const char *at = memmem(r.data, r.size, "threads:", 8);
-        sum += strtol(at + 8, NULL, 10);
+        const char *at = memmem(r.data, r.size, "commands_offloaded:", 19);
+        sum += strtol(at + 19, NULL, 10);
         client_close(k), buf_deinit(&reply);
     }
     return sum;
 }
 
-/* All its rows are read. */
+/* Checks the size of the set a, both by its counter and by reading all its rows. */
 static void expect_members(struct client *k, long count)
 {
     assert_int_equal(number_of(k, "SCARD a"), count);
@@ -53,8 +53,9 @@ static void expect_members(struct client *k, long count)
 
 static void expect_no_rows(struct cluster *c, uint64_t none)
 {
-    cluster_run(c, 70000); /* until what is nobody's has expired */
-    for (uint32_t n = 0; n < c->nodes; n++) assert_int_equal(asks_rows(c->member[n].node, 3), none);
+    cluster_run(c, 70000); /* orphaned staged rows expire */
+    for (uint32_t n = 0; n < c->nodes; n++)
+        assert_int_equal(internal_row_count(c->member[n].node, 3), none);
 }
 
 static void slow_disks(struct cluster *c, uint64_t ms)
@@ -62,7 +63,7 @@ static void slow_disks(struct cluster *c, uint64_t ms)
     for (uint32_t n = 0; n < c->nodes; n++) world_disk(c->w, n)->write_ns = ms * 1000000;
 }
 
-/* To these nodes each command takes long. */
+/* Starts a cluster whose nodes treat every command as long-running. */
 static void cluster_init_slow(struct cluster *c)
 {
     cluster_init(c, 3, 4, 3);
@@ -75,65 +76,65 @@ static void cluster_init_slow(struct cluster *c)
     cluster_run(c, 10000);
 }
 
-TEST(a_long_write_is_whole_keeps_its_place_and_loses_nobody_elses)
+TEST(an_offloaded_write_is_atomic_keeps_its_order_and_loses_no_concurrent_write)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
-    uint64_t none = asks_rows(c.member[0].node, 3);
+    uint64_t none = internal_row_count(c.member[0].node, 3);
     slow_disks(&c, 2);
     for (uint32_t ms = 0; ms < 15; ms++) {
         struct client *k = client_open(&c, ms % 3), *other = client_open(&c, ms / 3 % 3);
-        client_say(k, "SADD a before");
-        say_many(k, "a");
-        client_say(k, "SREM a %016d", 7);
+        client_sendf(k, "SADD a before");
+        send_many(k, "a");
+        client_sendf(k, "SREM a %016d", 7);
         cluster_run(&c, ms);
-        client_say(other, "SCARD a\r\nSADD a other");
+        client_sendf(other, "SCARD a\r\nSADD a other");
         long seen = number_of(other, NULL);
         assert_true(seen <= 1 || seen >= MANY);
         client_expect(other, ":1\r\n");
         client_expect(k, ":1\r\n:12000\r\n:1\r\n");
         expect_members(k, MANY + 1);
-        client_says(k, "DBSIZE\r\nDEL a", ":1\r\n:1\r\n");
+        client_check(k, "DBSIZE\r\nDEL a", ":1\r\n:1\r\n");
         client_close(k), client_close(other);
     }
-    assert_true(went_away(&c) >= 15);
+    assert_true(offloaded_count(&c) >= 15);
     expect_no_rows(&c, none);
     cluster_deinit(&c);
 }
 
-TEST(others_of_its_group_are_served_between_its_pieces)
+TEST(other_keys_of_the_group_are_served_between_the_pieces_of_a_staged_write)
 {
     struct cluster c;
     cluster_init(&c, 1, 4, 1);
     slow_disks(&c, 20);
     struct client *k = client_open(&c, 0), *other = client_open(&c, 0);
-    say_many(k, "a");
+    send_many(k, "a");
     cluster_run(&c, 10);
-    client_says(other, "INCR {a}b\r\nSCARD a", ":1\r\n:0\r\n");
+    client_check(other, "INCR {a}b\r\nSCARD a", ":1\r\n:0\r\n");
     client_expect(k, ":12000\r\n");
     cluster_deinit(&c);
 }
 
-TEST(a_long_write_that_loses_its_locks_begins_again)
+TEST(an_offloaded_write_that_loses_its_locks_is_restarted)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
-    uint64_t none = asks_rows(c.member[0].node, 3);
+    uint64_t none = internal_row_count(c.member[0].node, 3);
     slow_disks(&c, 2);
     struct client *k = client_open(&c, 0), *other = client_open(&c, 1);
     for (uint32_t ms = 0; ms < 12; ms++) {
-        client_says(other, "BEGIN", OK); /* it is the older one */
+        client_check(other, "BEGIN", OK); /* this transaction is the older one */
         cluster_run(&c, 2);
-        say_many(k, "a");
+        send_many(k, "a");
         cluster_run(&c, ms);
-        client_says(other, "SADD a other\r\nCOMMIT", ":1\r\n" OK);
+        client_check(other, "SADD a other\r\nCOMMIT", ":1\r\n" OK);
         client_expect(k, ":12000\r\n");
         expect_members(k, MANY + 1);
 
-        client_says(k, "DEL a\r\nSADD a before", ":1\r\n:1\r\n");
-        say_many(k, "a");
+        client_check(k, "DEL a\r\nSADD a before", ":1\r\n:1\r\n");
+        send_many(k, "a");
         cluster_run(&c, ms);
-        client_says(other, "FLUSHALL", OK);
+        client_check(other, "FLUSHALL", OK);
         client_expect(k, ":12000\r\n");
         long keys = number_of(k, "DBSIZE");
         expect_members(k, keys * MANY);
@@ -143,16 +144,16 @@ TEST(a_long_write_that_loses_its_locks_begins_again)
     cluster_deinit(&c);
 }
 
-TEST(a_long_write_whose_leader_dies_is_done_or_leaves_nothing)
+TEST(an_offloaded_write_whose_leader_crashes_completes_or_leaves_no_rows)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
-    uint64_t none = asks_rows(c.member[0].node, 3);
+    uint64_t none = internal_row_count(c.member[0].node, 3);
     slow_disks(&c, 2);
     for (uint32_t ms = 1; ms < 14; ms += 2) {
         uint32_t leader = cluster_leader(&c, 3);
         struct client *k = client_open(&c, leader), *other = client_open(&c, (leader + 1) % 3);
-        say_many(k, "a");
+        send_many(k, "a");
         cluster_run(&c, ms);
         cluster_kill(&c, leader);
         cluster_settle(&c);
@@ -166,17 +167,17 @@ TEST(a_long_write_whose_leader_dies_is_done_or_leaves_nothing)
     cluster_deinit(&c);
 }
 
-TEST(pieces_that_expire_before_their_command_is_done_are_written_again)
+TEST(staged_pieces_that_expire_before_their_command_ends_are_written_again)
 {
     for (uint64_t ms = 200; ms < 1200; ms += 400) {
         struct cluster c;
         cluster_init(&c, 1, 4, 1);
         struct client *k = client_open(&c, 0);
         world_wall_jump(c.w, 0, 3600000);
-        client_says(k, "PING", "+PONG\r\n");
+        client_check(k, "PING", "+PONG\r\n");
         cluster_run(&c, CLOCK_JUMP_CONFIRM_MS - ms);
         slow_disks(&c, 500);
-        say_many(k, "a");
+        send_many(k, "a");
         client_expect(k, ":12000\r\n");
         slow_disks(&c, 1);
         cluster_run(&c, 70000);
@@ -185,62 +186,62 @@ TEST(pieces_that_expire_before_their_command_is_done_are_written_again)
     }
 }
 
-TEST(a_long_exec_heeds_what_is_watched_and_is_seen_by_who_watches)
+TEST(an_offloaded_exec_checks_its_watches_and_triggers_those_of_others)
 {
     struct cluster c;
     cluster_init_slow(&c);
     struct client *k = client_open(&c, 0), *other = client_open(&c, 1);
-    client_says(k, "WATCH a", OK);
-    client_says(other, "SET a 1", OK);
-    client_says(k, "MULTI\r\nINCR {a}b\r\nEXEC", OK QUEUED "*-1\r\n");
-    client_says(k, "WATCH a\r\nMULTI\r\nINCR {a}b\r\nEXEC", OK OK QUEUED "*1\r\n:1\r\n");
-    client_says(k, "WATCH a", OK);
-    client_says(other, "SET a 2", OK);
-    client_says(k, "MULTI\r\nINCR {a}b\r\nIDEMPOTENT t EXEC", OK QUEUED "*-1\r\n");
-    client_says(k, "WATCH a\r\nMULTI\r\nINCR {a}b\r\nIDEMPOTENT u EXEC",
-                OK OK QUEUED "*1\r\n:2\r\n");
+    client_check(k, "WATCH a", OK);
+    client_check(other, "SET a 1", OK);
+    client_check(k, "MULTI\r\nINCR {a}b\r\nEXEC", OK QUEUED "*-1\r\n");
+    client_check(k, "WATCH a\r\nMULTI\r\nINCR {a}b\r\nEXEC", OK OK QUEUED "*1\r\n:1\r\n");
+    client_check(k, "WATCH a", OK);
+    client_check(other, "SET a 2", OK);
+    client_check(k, "MULTI\r\nINCR {a}b\r\nIDEMPOTENT t EXEC", OK QUEUED "*-1\r\n");
+    client_check(k, "WATCH a\r\nMULTI\r\nINCR {a}b\r\nIDEMPOTENT u EXEC",
+                 OK OK QUEUED "*1\r\n:2\r\n");
 
-    /* Nothing in these effects tells their database. */
-    client_says(k, "SELECT 1\r\nSET a 1\r\nWATCH a", OK OK OK);
-    client_says(other, "COPY {a}b a DB 1 REPLACE", ":1\r\n");
-    client_says(k, "MULTI\r\nINCR a\r\nEXEC", OK QUEUED "*-1\r\n");
+    /* These effects do not identify their database. */
+    client_check(k, "SELECT 1\r\nSET a 1\r\nWATCH a", OK OK OK);
+    client_check(other, "COPY {a}b a DB 1 REPLACE", ":1\r\n");
+    client_check(k, "MULTI\r\nINCR a\r\nEXEC", OK QUEUED "*-1\r\n");
     cluster_deinit(&c);
 }
 
-TEST(a_long_read_waits_for_who_keeps_its_key_from_expiring)
+TEST(an_offloaded_read_waits_for_a_transaction_that_persists_its_key)
 {
     struct cluster c;
     cluster_init_slow(&c);
     struct client *k = client_open(&c, 0), *one = client_open(&c, 1), *two = client_open(&c, 2);
-    client_says(k, "SET a v PX 400\r\nHSETEX b PX 400 FIELDS 1 f v", OK ":1\r\n");
-    client_says(k, "BEGIN\r\nPERSIST a\r\nHPERSIST b FIELDS 1 f", OK ":1\r\n*1\r\n:1\r\n");
+    client_check(k, "SET a v PX 400\r\nHSETEX b PX 400 FIELDS 1 f v", OK ":1\r\n");
+    client_check(k, "BEGIN\r\nPERSIST a\r\nHPERSIST b FIELDS 1 f", OK ":1\r\n*1\r\n:1\r\n");
     cluster_run(&c, 600);
-    client_says(one, "KEYS a", "*1\r\n$1\r\na\r\n");
-    client_say(one, "GET a"), client_say(two, "HGET b f");
+    client_check(one, "KEYS a", "*1\r\n$1\r\na\r\n");
+    client_sendf(one, "GET a"), client_sendf(two, "HGET b f");
     cluster_run(&c, 100);
-    client_says(k, "COMMIT", OK);
+    client_check(k, "COMMIT", OK);
     client_expect(one, "$1\r\nv\r\n"), client_expect(two, "$1\r\nv\r\n");
     cluster_deinit(&c);
 }
 
-TEST(long_execs_that_only_read_delete_an_expired_key_once)
+TEST(offloaded_read_only_execs_delete_an_expired_key_once)
 {
     struct cluster c;
     cluster_init_slow(&c);
     uint32_t leader = cluster_leader(&c, 3);
     struct client *k[] = {client_open(&c, leader), client_open(&c, leader)};
-    client_says(k[0], "SET a stays", OK);
+    client_check(k[0], "SET a stays", OK);
     for (int round = 0; round < 10; round++) {
-        client_says(k[0], "SET {a}gone v PX 5", OK);
+        client_check(k[0], "SET {a}gone v PX 5", OK);
         cluster_run(&c, 7);
-        for (int i = 0; i < 2; i++) client_say(k[i], "MULTI\r\nGET {a}gone\r\nEXEC");
+        for (int i = 0; i < 2; i++) client_sendf(k[i], "MULTI\r\nGET {a}gone\r\nEXEC");
         for (int i = 0; i < 2; i++) client_expect(k[i], OK QUEUED "*1\r\n$-1\r\n");
         assert_int_equal(number_of(k[0], "DBSIZE"), 1);
     }
     cluster_deinit(&c);
 }
 
-TEST(a_long_write_is_not_held_up_by_long_reads_of_its_key_or_of_others)
+TEST(an_offloaded_write_is_not_starved_by_offloaded_reads)
 {
     static const char *const reads[] = {"SORT_RO a ALPHA", "GET a", "MULTI\r\nLLEN a\r\nEXEC"};
     struct cluster c;
@@ -249,7 +250,7 @@ TEST(a_long_write_is_not_held_up_by_long_reads_of_its_key_or_of_others)
     struct client *k = client_open(&c, leader), *reader[12];
     for (int i = 0; i < 12; i++) reader[i] = client_open(&c, leader);
     for (int kind = 0; kind < 3; kind++) {
-        for (int i = 0; i < 12 * 200; i++) client_say(reader[i % 12], "%s", reads[kind]);
+        for (int i = 0; i < 12 * 200; i++) client_sendf(reader[i % 12], "%s", reads[kind]);
         cluster_run(&c, 5);
         uint64_t began = world_now(c.w);
         assert_int_equal(number_of(k, "RPUSH a x"), kind + 1);
@@ -262,78 +263,79 @@ TEST(a_long_write_is_not_held_up_by_long_reads_of_its_key_or_of_others)
     cluster_deinit(&c);
 }
 
-TEST(a_long_sort_locks_the_keys_of_its_group_that_it_comes_to)
+TEST(an_offloaded_sort_locks_the_keys_that_it_discovers_in_its_group)
 {
     struct cluster c;
     cluster_init_slow(&c);
     struct client *k = client_open(&c, cluster_other(&c, 3)), *other = client_open(&c, 0);
-    client_says(k, "RPUSH a x y\r\nMSET {a}x 1 {a}y 2", ":2\r\n" OK);
-    client_says(other, "BEGIN\r\nSET {a}x 3", OK OK);
-    client_say(k, "SORT a BY {a}* STORE {a}sorted\r\nLINDEX {a}sorted 0");
+    client_check(k, "RPUSH a x y\r\nMSET {a}x 1 {a}y 2", ":2\r\n" OK);
+    client_check(other, "BEGIN\r\nSET {a}x 3", OK OK);
+    client_sendf(k, "SORT a BY {a}* STORE {a}sorted\r\nLINDEX {a}sorted 0");
     cluster_run(&c, 100);
-    client_says(other, "COMMIT", OK);
+    client_check(other, "COMMIT", OK);
     client_expect(k, ":2\r\n$1\r\ny\r\n");
     cluster_deinit(&c);
 }
 
-TEST(a_long_write_has_its_event_and_wakes_who_waits)
+TEST(an_offloaded_write_publishes_its_event_and_wakes_blocked_clients)
 {
     struct cluster c;
     cluster_init_slow(&c);
-    struct client *k = client_open(&c, 0), *hears = client_open(&c, 1), *waits = client_open(&c, 2);
-    client_says(k, "CONFIG SET notify-keyspace-events Kl", OK);
-    client_says(hears, "SUBSCRIBE __keyspace@0__:a",
-                "*3\r\n$9\r\nsubscribe\r\n$16\r\n__keyspace@0__:a\r\n:1\r\n");
-    client_say(waits, "BLPOP a 0");
+    struct client *k = client_open(&c, 0), *subscriber = client_open(&c, 1),
+                  *waiter = client_open(&c, 2);
+    client_check(k, "CONFIG SET notify-keyspace-events Kl", OK);
+    client_check(subscriber, "SUBSCRIBE __keyspace@0__:a",
+                 "*3\r\n$9\r\nsubscribe\r\n$16\r\n__keyspace@0__:a\r\n:1\r\n");
+    client_sendf(waiter, "BLPOP a 0");
     cluster_run(&c, 100);
-    client_says(k, "RPUSH a x", ":1\r\n");
-    client_expect(waits, "*2\r\n$1\r\na\r\n$1\r\nx\r\n");
-    client_expect(hears, "*3\r\n$7\r\nmessage\r\n$16\r\n__keyspace@0__:a\r\n$5\r\nrpush\r\n");
+    client_check(k, "RPUSH a x", ":1\r\n");
+    client_expect(waiter, "*2\r\n$1\r\na\r\n$1\r\nx\r\n");
+    client_expect(subscriber, "*3\r\n$7\r\nmessage\r\n$16\r\n__keyspace@0__:a\r\n$5\r\nrpush\r\n");
     cluster_deinit(&c);
 }
 
-TEST(a_long_transaction_is_evaluated_elsewhere_and_comes_to_more_keys)
+TEST(a_long_transaction_is_offloaded_and_can_discover_more_keys)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
-    uint64_t none = asks_rows(c.member[0].node, 3);
+    uint64_t none = internal_row_count(c.member[0].node, 3);
     struct client *k = client_open(&c, 0);
-    say_many(k, "b");
+    send_many(k, "b");
     client_expect(k, ":12000\r\n");
-    long before = went_away(&c);
-    client_says(k, "SUNIONSTORE a b c\r\nZINTERCARD 2 a b", ":12000\r\n:12000\r\n");
-    assert_true(went_away(&c) > before);
-    client_says(k, "DEL a", ":1\r\n");
+    long before = offloaded_count(&c);
+    client_check(k, "SUNIONSTORE a b c\r\nZINTERCARD 2 a b", ":12000\r\n:12000\r\n");
+    assert_true(offloaded_count(&c) > before);
+    client_check(k, "DEL a", ":1\r\n");
 
-    before = went_away(&c);
-    client_says(k, "BEGIN\r\nSADD a first", OK ":1\r\n");
-    say_many(k, "a");
-    client_says(k, "SADD a last\r\nCOMMIT", ":12000\r\n:1\r\n" OK);
-    assert_true(went_away(&c) > before);
+    before = offloaded_count(&c);
+    client_check(k, "BEGIN\r\nSADD a first", OK ":1\r\n");
+    send_many(k, "a");
+    client_check(k, "SADD a last\r\nCOMMIT", ":12000\r\n:1\r\n" OK);
+    assert_true(offloaded_count(&c) > before);
     expect_members(k, MANY + 2);
-    client_says(k, "DEL a", ":1\r\n");
+    client_check(k, "DEL a", ":1\r\n");
     expect_no_rows(&c, none);
     cluster_deinit(&c);
 
     cluster_init_slow(&c);
     k = client_open(&c, 0);
-    client_says(k, "RPUSH a b c d\r\nMSET b 3 c 1 d 2", ":3\r\n" OK);
-    client_says(k, "SORT a BY * GET *", "*3\r\n$1\r\n1\r\n$1\r\n2\r\n$1\r\n3\r\n");
+    client_check(k, "RPUSH a b c d\r\nMSET b 3 c 1 d 2", ":3\r\n" OK);
+    client_check(k, "SORT a BY * GET *", "*3\r\n$1\r\n1\r\n$1\r\n2\r\n$1\r\n3\r\n");
     cluster_deinit(&c);
 }
 
-TEST(who_hangs_up_beside_a_long_evaluation_leaves_no_key_locked)
+TEST(a_disconnect_during_an_offloaded_evaluation_leaves_no_key_locked)
 {
     struct cluster c;
     cluster_init_slow(&c);
     struct client *other = client_open(&c, 0);
     for (uint64_t us = 0; us < 1500; us += 10) {
         struct client *k = client_open(&c, 0);
-        client_say(k, us % 20 ? "BEGIN\r\nINCR a\r\nINCR b" : "INCR a\r\nMSET a 1 b 1");
+        client_sendf(k, us % 20 ? "BEGIN\r\nINCR a\r\nINCR b" : "INCR a\r\nMSET a 1 b 1");
         world_run(c.w, world_now(c.w) + us * 1000, NULL);
         client_close(k);
         uint64_t began = world_now(c.w);
-        client_says(other, "MSET a 0 b 0", OK);
+        client_check(other, "MSET a 0 b 0", OK);
         assert_true(world_now(c.w) - began < 200000000);
     }
     cluster_deinit(&c);
@@ -341,52 +343,52 @@ TEST(who_hangs_up_beside_a_long_evaluation_leaves_no_key_locked)
 
 TEST_MAIN
 
-/* ---- many that are short one by one (node/core/time_slice.c) ---- */
+/* ---- many short commands (node/core/time_slice.c) ---- */
 
-static void say_heavy(struct client *k, int count)
+static void send_heavy(struct client *k, int count)
 {
-    for (int i = 0; i < count; i++) client_say(k, "LCS a a LEN");
+    for (int i = 0; i < count; i++) client_sendf(k, "LCS a a LEN");
 }
 
-TEST(a_pipeline_of_heavy_commands_gives_way_to_who_came_behind_it)
+TEST(a_pipeline_of_heavy_commands_yields_to_a_later_client)
 {
     enum { COUNT = 120, SIZE = 400 };
     struct cluster c;
     cluster_init(&c, 3, 1, 0);
     for (uint32_t node = 0; node < c.nodes; node++) {
         struct client *first = client_open(&c, node), *second = client_open(&c, node);
-        client_says(first, "SETRANGE a 399 v", ":400\r\n");
-        client_says(second, "SET order 0", OK);
-        say_heavy(first, COUNT);
-        client_say(first, "INCR order");
-        say_heavy(second, COUNT / 4);
-        for (int i = 0; i < 200; i++) client_say(second, "STRLEN a");
-        client_say(second, "INCR order");
+        client_check(first, "SETRANGE a 399 v", ":400\r\n");
+        client_check(second, "SET order 0", OK);
+        send_heavy(first, COUNT);
+        client_sendf(first, "INCR order");
+        send_heavy(second, COUNT / 4);
+        for (int i = 0; i < 200; i++) client_sendf(second, "STRLEN a");
+        client_sendf(second, "INCR order");
         for (int i = 0; i < COUNT / 4 + 200; i++) assert_int_equal(number_of(second, NULL), SIZE);
         client_expect(second, ":1\r\n");
         for (int i = 0; i < COUNT; i++) assert_int_equal(number_of(first, NULL), SIZE);
         client_expect(first, ":2\r\n");
     }
-    assert_int_equal(went_away(&c), 0);
+    assert_int_equal(offloaded_count(&c), 0);
     cluster_deinit(&c);
 }
 
-TEST(scripts_that_wait_for_a_lock_do_not_keep_its_holder_from_going_on)
+TEST(scripts_that_wait_for_a_lock_do_not_starve_its_holder)
 {
     enum { WAITERS = 40 };
     struct cluster c;
     struct client *k[WAITERS];
     cluster_init(&c, 1, 1, 0);
     struct client *holder = client_open(&c, 0);
-    client_says(holder, "SETRANGE a 399 v\r\nBEGIN\r\nSET locked 0", ":400\r\n" OK OK);
+    client_check(holder, "SETRANGE a 399 v\r\nBEGIN\r\nSET locked 0", ":400\r\n" OK OK);
     for (int i = 0; i < WAITERS; i++) {
         k[i] = client_open(&c, 0);
-        client_say(
+        client_sendf(
             k[i],
             "EVAL \"redis.call('LCS','a','a','LEN') return redis.call('INCR','locked')\" 1 a");
     }
     cluster_run(&c, 100);
-    client_say(holder, "GET other\r\nCOMMIT");
+    client_sendf(holder, "GET other\r\nCOMMIT");
     cluster_run(&c, 100);
     assert_int_equal(holder->got.size, strlen("$-1\r\n" OK));
     client_expect(holder, "$-1\r\n" OK);

@@ -1,5 +1,5 @@
 /* During an outage every surviving node reports the same unavailable groups, and its log is enough
- * to reconstruct what happened. */
+ * to reconstruct the events. */
 #include "cluster.h"
 #include "ring/ring.h"
 
@@ -8,7 +8,7 @@
 #define GROUPS 16
 
 static struct buf logs[CLUSTER_MAX]; /* lines "LEVEL message" */
-static struct client *asker[CLUSTER_MAX];
+static struct client *clients[CLUSTER_MAX];
 
 static void keep_line(void *ctx, enum log_level level, const char *line)
 {
@@ -37,7 +37,7 @@ static void clear_logs(void)
     for (uint32_t i = 0; i < CLUSTER_MAX; i++) buf_deinit(&logs[i]);
 }
 
-/* A settled cluster with empty logs. */
+/* Starts a cluster, waits until it is stable, and clears the logs. */
 static void begin(struct cluster *c, uint32_t nodes, uint32_t groups)
 {
     cluster_init(c, nodes, groups, 3);
@@ -48,7 +48,7 @@ static void begin(struct cluster *c, uint32_t nodes, uint32_t groups)
     }
     cluster_settle(c);
     cluster_run(c, 15000); /* leaderships are spread */
-    for (uint32_t i = 0; i < nodes; i++) asker[i] = client_open(c, i);
+    for (uint32_t i = 0; i < nodes; i++) clients[i] = client_open(c, i);
     clear_logs();
 }
 
@@ -63,20 +63,21 @@ static void expect_in_reply(uint32_t node, const char *command, const char *fiel
     struct buf storage = {0};
     char text[80];
     snprintf(text, sizeof text, "%s:%d\r\n", field, value);
-    client_say(asker[node], "%s", command);
-    struct bytes reply = client_reply(asker[node], &storage);
+    client_sendf(clients[node], "%s", command);
+    struct bytes reply = client_reply(clients[node], &storage);
     if (!memmem(reply.data, reply.size, text, strlen(text)))
         fail_msg("node %u lacks %s in %.*s", node + 1, text, (int)reply.size, reply.data);
     buf_deinit(&storage);
 }
 
-/* The node reports exactly the groups of the bit mask as leaderless, in every interface. */
+/* Checks that the node reports exactly the groups in the bit mask as leaderless, in every
+ * interface. */
 static void expect_leaderless(uint32_t node, uint32_t mask)
 {
     struct buf storage = {0};
     uint32_t reported = 0;
-    client_say(asker[node], "SYNOD STATUS");
-    struct bytes reply = client_reply(asker[node], &storage);
+    client_sendf(clients[node], "SYNOD STATUS");
+    struct bytes reply = client_reply(clients[node], &storage);
     const char *text = memchr(reply.data, '{', reply.size);
     json_t *status = json_loadb(text, (size_t)((const char *)reply.data + reply.size - text),
                                 JSON_DISABLE_EOF_CHECK, NULL);
@@ -265,11 +266,11 @@ TEST(every_node_logs_moves_splits_and_merges)
 {
     struct cluster c;
     begin(&c, 4, 4);
-    client_says(asker[0], "SYNOD GROUP SPLIT 1", ":4\r\n");
+    client_check(clients[0], "SYNOD GROUP SPLIT 1", ":4\r\n");
     cluster_run(&c, 5000);
-    client_says(asker[0], "SYNOD GROUP MERGE 1", ":4\r\n");
+    client_check(clients[0], "SYNOD GROUP MERGE 1", ":4\r\n");
     cluster_run(&c, 5000);
-    client_says(asker[0], "SYNOD GROUP MOVE 0 3 4", "+OK\r\n");
+    client_check(clients[0], "SYNOD GROUP MOVE 0 3 4", "+OK\r\n");
     cluster_run(&c, 5000);
     for (uint32_t i = 0; i < 4; i++) {
         assert_true(logged(i, "group 1: split: it keeps slots 4096-6143 and gave up 6144-8191\n"));
@@ -309,26 +310,27 @@ static void join_after_a_refused_start(bool removed)
     begin(&c, 4, 4);
     cluster_kill(&c, 3);
     lose_disk(&c, 3);
-    for (int i = 0; removed && i < 3; i++) { /* gives it up; removes it once it holds nothing */
+    /* marks the node dead, and removes it once it has no replicas */
+    for (int i = 0; removed && i < 3; i++) {
         cluster_run(&c, 10000);
-        client_say(asker[0], "SYNOD NODE REMOVE 4");
+        client_sendf(clients[0], "SYNOD NODE REMOVE 4");
     }
-    m->may_end = true;
+    m->may_exit = true;
     cluster_start(&c, 3);
     cluster_run(&c, 2000);
     assert_null(m->node);
-    assert_non_null(strstr(m->last_words, "start with --join 10.0.0."));
+    assert_non_null(strstr(m->fatal_message, "start with --join 10.0.0."));
 
     m->config.initial_cluster = NULL;
     m->config.groups = m->config.replicas = 0;
     m->config.join = c.member[0].peer;
     cluster_start(&c, 3);
     cluster_run(&c, 2000);
-    assert_non_null(strstr(m->last_words, "restarts to join"));
+    assert_non_null(strstr(m->fatal_message, "restarts to join"));
     cluster_start(&c, 3); /* the server does this by itself */
     cluster_run(&c, 15000);
     assert_int_equal(node_id(m->node), 5);
-    client_says(client_open(&c, 3), "SET a b", "+OK\r\n");
+    client_check(client_open(&c, 3), "SET a b", "+OK\r\n");
     end(&c);
 }
 

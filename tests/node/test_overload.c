@@ -7,7 +7,7 @@
 
 #define OK "+OK\r\n"
 
-/* The sum of an INFO field over the running nodes. */
+/* Returns the sum of an INFO field over the running nodes. */
 static uint64_t info_sum(struct cluster *c, const char *field)
 {
     struct buf reply = {0};
@@ -17,7 +17,7 @@ static uint64_t info_sum(struct cluster *c, const char *field)
     for (uint32_t n = 0; n < c->nodes; n++) {
         if (!c->member[n].node) continue;
         struct client *k = client_open(c, n);
-        client_say(k, "INFO stats");
+        client_sendf(k, "INFO stats");
         struct bytes info = client_reply(k, &reply);
         const char *at = memmem(info.data, info.size, name, size);
         assert_non_null(at);
@@ -31,8 +31,8 @@ static uint64_t info_sum(struct cluster *c, const char *field)
 static struct client *hold_key(struct cluster *c, uint32_t node, const char *key)
 {
     struct client *k = client_open(c, node);
-    client_says(k, "BEGIN TIMEOUT 60000", OK);
-    client_say(k, "SET %s 0", key);
+    client_check(k, "BEGIN TIMEOUT 60000", OK);
+    client_sendf(k, "SET %s 0", key);
     client_expect(k, OK);
     return k;
 }
@@ -47,23 +47,23 @@ TEST(a_lock_release_retries_only_the_waiters_that_can_proceed)
     struct client *holder = hold_key(&c, 0, "a");
     for (uint32_t i = 0; i < SESSIONS; i++) {
         session[i] = client_open(&c, i % 3);
-        client_says(session[i], "BEGIN", OK);
+        client_check(session[i], "BEGIN", OK);
         client_send(session[i], BYTES("INCR a\r\nCOMMIT\r\n"));
         cluster_run(&c, 2);
     }
     for (uint32_t i = 0; i < WRITERS; i++) {
         writer[i] = client_open(&c, i % 3);
-        client_say(writer[i], i % 2 ? "INCR a" : "EVAL \"return redis.call('INCR','a')\" 1 {a}x");
+        client_sendf(writer[i], i % 2 ? "INCR a" : "EVAL \"return redis.call('INCR','a')\" 1 {a}x");
     }
     cluster_run(&c, 500);
-    client_says(holder, "COMMIT", OK);
+    client_check(holder, "COMMIT", OK);
     for (uint32_t i = 0; i < SESSIONS; i++) {
         assert_int_equal(client_reply(session[i], &reply).data[0], ':');
         client_expect(session[i], OK);
     }
     for (uint32_t i = 0; i < WRITERS; i++)
         assert_int_equal(client_reply(writer[i], &reply).data[0], ':');
-    client_says(holder, "GET a", "$2\r\n60\r\n");
+    client_check(holder, "GET a", "$2\r\n60\r\n");
     assert_in_range(info_sum(&c, "lock_conflicts"), SESSIONS + WRITERS, 3 * (SESSIONS + WRITERS));
     buf_deinit(&reply);
     cluster_deinit(&c);
@@ -83,7 +83,7 @@ static void set_disk_ms(struct cluster *c, uint64_t ms)
     for (uint32_t n = 0; n < c->nodes; n++) world_disk(c->w, n)->write_ns = ms * MILLISECOND;
 }
 
-/* The group of a, b, c or d. */
+/* Returns the group of the key, in a cluster of four groups. */
 static uint32_t group_of(const char *key)
 {
     return slot_of(bytes_str(key)) * 4u / SLOT_COUNT;
@@ -93,8 +93,8 @@ static uint32_t group_of(const char *key)
 
 struct workload {
     const char *request;
-    uint32_t replies; /* to it; the last one counts */
-    bool increments;  /* a */
+    uint32_t replies; /* replies per request; only the last one counts as done */
+    bool increments;  /* the request increments key a */
 };
 
 static const struct workload workloads[] = {
@@ -136,7 +136,8 @@ static void load_take_reply(struct load *l, uint32_t i, uint64_t now)
     buf_deinit(&storage);
 }
 
-/* Each client repeats its request for `ms`. Returns how many were done in that time. */
+/* Each client repeats its request for `ms`. Returns the number of requests completed in that
+ * time. */
 static uint32_t load_run(struct cluster *c, struct load *l, uint32_t nodes, uint64_t ms)
 {
     uint64_t end = world_now(c->w) + ms * MILLISECOND;
@@ -149,7 +150,7 @@ static uint32_t load_run(struct cluster *c, struct load *l, uint32_t nodes, uint
             assert_non_null(l->each[i].k->conn);
             while (l->each[i].k->got.size) load_take_reply(l, i, now);
             if (!l->each[i].replies_due && now < end) {
-                client_say(l->each[i].k, "%s", l->workload->request);
+                client_sendf(l->each[i].k, "%s", l->workload->request);
                 l->each[i].replies_due = l->workload->replies;
                 l->each[i].sent_at = now;
             }
@@ -174,7 +175,7 @@ static uint32_t throughput(const struct workload *w, uint32_t clients, uint32_t 
     assert_int_equal(info_sum(&c, "transactions_aborted"), 0);
     assert_in_range(info_sum(&c, "lock_conflicts"), 0, 20 * l.done);
     snprintf(value, sizeof value, ":%u\r\n", w->increments ? l.done : 1);
-    client_says(l.each[0].k, "INCRBY a 0", value); /* refused requests were not executed */
+    client_check(l.each[0].k, "INCRBY a 0", value); /* rejected requests were not executed */
     cluster_deinit(&c);
     return done;
 }
@@ -201,26 +202,26 @@ TEST(a_request_that_would_wait_too_long_is_refused_long_before_its_deadline)
     (void)load_run(&c, &l, 1, 2000);
     assert_true(l.refused > 0);
     assert_in_range(l.slowest_refusal, 0, 1000 * MILLISECOND);
-    /* Refusals are paced, although these clients retry at once. */
+    /* Rejections are rate-limited, although these clients retry immediately. */
     assert_in_range(l.refused, 0, l.clients * (2000 / (300 / 3) + 1));
     cluster_deinit(&c);
 }
 
 /* ---- keys that are not contended ---- */
 
-/* Returns the clients, which have sent the request. */
+/* Opens `count` clients that each send `line`, and returns them as an array. */
 static struct client *send_many(struct cluster *c, uint32_t node, uint32_t count, const char *line)
 {
     struct client *first = &c->client[c->clients];
-    for (uint32_t i = 0; i < count; i++) client_say(client_open(c, node), "%s", line);
+    for (uint32_t i = 0; i < count; i++) client_sendf(client_open(c, node), "%s", line);
     return first;
 }
 
-static uint64_t ms_to_answer(struct cluster *c, uint32_t node, const char *line)
+static uint64_t ms_to_reply(struct cluster *c, uint32_t node, const char *line)
 {
     struct client *k = client_open(c, node);
     uint64_t before = world_now(c->w);
-    client_says(k, line, OK);
+    client_check(k, line, OK);
     return (world_now(c->w) - before) / MILLISECOND;
 }
 
@@ -232,8 +233,8 @@ TEST(a_long_queue_delays_neither_unrelated_keys_nor_the_other_keys_of_its_waiter
     (void)send_many(&c, 0, 100, "MSET a 1 b 1");
     (void)send_many(&c, 0, 1, "MSET a 1 c 1");
     cluster_run(&c, 100);
-    assert_in_range(ms_to_answer(&c, 0, "MSET c 2 d 2"), 0, 200);
-    assert_in_range(ms_to_answer(&c, 0, "SET a 2"), 0, 500);
+    assert_in_range(ms_to_reply(&c, 0, "MSET c 2 d 2"), 0, 200);
+    assert_in_range(ms_to_reply(&c, 0, "SET a 2"), 0, 500);
     assert_in_range(info_sum(&c, "transaction_queue_length"), 50, 100);
     cluster_deinit(&c);
 }
@@ -246,8 +247,8 @@ TEST(transactions_behind_a_held_lock_do_not_block_their_other_keys)
     (void)send_many(&c, 0, 20, "MSET a 1 b 1");
     (void)send_many(&c, 0, 20, "MSET b 1 c 1 a 1");
     cluster_run(&c, 10);
-    assert_in_range(ms_to_answer(&c, 0, "MSET b 2 d 2"), 0, 1000);
-    assert_in_range(ms_to_answer(&c, 0, "MSET c 2 d 2"), 0, 50);
+    assert_in_range(ms_to_reply(&c, 0, "MSET b 2 d 2"), 0, 1000);
+    assert_in_range(ms_to_reply(&c, 0, "MSET c 2 d 2"), 0, 50);
     cluster_deinit(&c);
 }
 
@@ -261,9 +262,9 @@ TEST(a_transaction_behind_a_held_lock_does_not_block_its_free_keys_in_the_same_g
         (void)hold_key(&c, 1, "a");
         (void)send_many(&c, 0, 20, "MSET a 1 {a}free 1 b 1");
         cluster_run(&c, pause_ms[i]);
-        assert_in_range(ms_to_answer(&c, 0, "MSET {a}free 2 c 2"), 0, 1500);
+        assert_in_range(ms_to_reply(&c, 0, "MSET {a}free 2 c 2"), 0, 1500);
         cluster_run(&c, 2000);
-        assert_in_range(ms_to_answer(&c, 0, "MSET {a}free 3 c 3"), 0, 50);
+        assert_in_range(ms_to_reply(&c, 0, "MSET {a}free 3 c 3"), 0, 50);
         assert_in_range(info_sum(&c, "transaction_queue_length"), 18, 19);
         cluster_deinit(&c);
     }
@@ -282,11 +283,11 @@ TEST(keys_with_equal_hashes_may_be_in_groups_with_and_without_a_leader)
     cluster_kill(&c, cluster_leader(&c, group_of("c")));
     cluster_run(&c, 3000);
     struct client *holder = hold_key(&c, node, available), *k = client_open(&c, node);
-    client_say(k, "MSET %s 1 b 1", available);
+    client_sendf(k, "MSET %s 1 b 1", available);
     cluster_run(&c, 10);
-    client_say(client_open(&c, node), "MSET %s 1 d 1", lost);
+    client_sendf(client_open(&c, node), "MSET %s 1 d 1", lost);
     cluster_run(&c, 10);
-    client_says(holder, "COMMIT", OK);
+    client_check(holder, "COMMIT", OK);
     client_expect(k, OK);
     cluster_deinit(&c);
 }
@@ -314,11 +315,11 @@ TEST(clients_that_are_closed_leave_the_queue)
     cluster_run(&c, 100);
     assert_int_equal(info_sum(&c, "transaction_queue_length"), 8);
     struct client *k = client_open(&c, 0);
-    client_says(k, "CLIENT KILL TYPE normal", ":9\r\n");
+    client_check(k, "CLIENT KILL TYPE normal", ":9\r\n");
     cluster_run(&c, 100);
     assert_int_equal(info_sum(&c, "transaction_queue_length"), 0);
-    client_says(holder, "COMMIT", OK);
-    client_says(k, "MSETNX b 2 c 2", ":1\r\n");
+    client_check(holder, "COMMIT", OK);
+    client_check(k, "MSETNX b 2 c 2", ":1\r\n");
     cluster_deinit(&c);
 }
 
@@ -358,9 +359,9 @@ TEST(a_forwarded_pipeline_behind_a_held_lock_is_refused_and_never_executed)
     client_send(k, BYTES("INCR a\r\nINCR a\r\nINCR a\r\n"));
     expect_error(k, "-TRYAGAIN keys of this command were locked");
     for (int i = 0; i < 2; i++) expect_error(k, "-TRYAGAIN this command timed out behind earlier");
-    client_says(holder, "COMMIT", OK);
+    client_check(holder, "COMMIT", OK);
     cluster_run(&c, 100);
-    client_says(k, "GET a", "$1\r\n0\r\n");
+    client_check(k, "GET a", "$1\r\n0\r\n");
     cluster_deinit(&c);
 }
 
@@ -370,11 +371,11 @@ TEST(a_stalled_disk_is_not_reported_as_a_lost_leader)
     struct cluster c;
     cluster_init(&c, 1, 1, 1);
     struct client *k = client_open(&c, 0), *later = client_open(&c, 0);
-    client_says(k, "SET a 0", OK);
+    client_check(k, "SET a 0", OK);
     set_disk_ms(&c, 25000);
-    client_say(k, "SET a 1");
-    for (int i = 0; i < 3000; i++) { /* until the leader has no room for another entry */
-        client_say(later, "SET b %01900d", i);
+    client_sendf(k, "SET a 1");
+    for (int i = 0; i < 3000; i++) { /* until the leader cannot propose another entry */
+        client_sendf(later, "SET b %01900d", i);
         cluster_run(&c, 1);
     }
     struct client *last = send_many(&c, 0, 1, "SET c 1");
@@ -384,17 +385,17 @@ TEST(a_stalled_disk_is_not_reported_as_a_lost_leader)
     cluster_deinit(&c);
 }
 
-/* Giving up would leave the outcome unknown, and the keys locked until recovery. */
+/* Aborting would leave the outcome unknown, and the keys locked until recovery. */
 TEST(a_commit_that_begins_just_before_the_deadline_is_finished)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     cluster_run(&c, 2000);
     struct client *holder = hold_key(&c, 0, "a"), *late = client_open(&c, 1);
-    client_say(late, "MSET a 1 b 1");
+    client_sendf(late, "MSET a 1 b 1");
     cluster_run(&c, 9950);
     set_disk_ms(&c, 100);
-    client_says(holder, "ROLLBACK", OK);
+    client_check(holder, "ROLLBACK", OK);
     client_expect(late, OK);
     cluster_deinit(&c);
 }
@@ -408,18 +409,18 @@ TEST(a_request_that_waited_long_in_the_queue_is_dropped_if_its_client_has_left)
     cluster_init(&c, 3, 4, 3);
     struct client *holder = hold_key(&c, 0, "a");
     struct client *first = client_open(&c, 1), *last = client_open(&c, 1);
-    client_say(first, "%s", workloads[0].request);
+    client_sendf(first, "%s", workloads[0].request);
     for (uint32_t i = 0; i < CLIENTS; i++) {
         cluster_run(&c, 5);
-        client_say(impatient[i] = client_open(&c, 1), "%s", workloads[0].request);
+        client_sendf(impatient[i] = client_open(&c, 1), "%s", workloads[0].request);
     }
     cluster_run(&c, 5);
-    client_say(last, "%s", workloads[0].request);
+    client_sendf(last, "%s", workloads[0].request);
     cluster_run(&c, 1500);
     for (uint32_t i = 0; i < CLIENTS; i++) client_half_close(impatient[i]);
     cluster_run(&c, 50);
 
-    client_says(holder, "COMMIT", OK);
+    client_check(holder, "COMMIT", OK);
     client_expect(first, ":1\r\n");
     client_expect(last, ":2\r\n");
     expect_error(impatient[0], "-TRYAGAIN overloaded");

@@ -6,22 +6,23 @@
 
 #define MESSAGE(letter) "*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\n" letter "\r\n"
 #define SUBSCRIBED      "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n"
-#define TELL            "EVAL \"redis.call('incr',KEYS[1]) return redis.call('publish','c',ARGV[1])\""
+#define INCR_AND_PUBLISH                                                                           \
+    "EVAL \"redis.call('incr',KEYS[1]) return redis.call('publish','c',ARGV[1])\""
 
 static struct client *subscriber(struct cluster *c, uint32_t node)
 {
     struct client *k = client_open(c, node);
-    client_says(k, "SUBSCRIBE c", SUBSCRIBED);
+    client_check(k, "SUBSCRIBE c", SUBSCRIBED);
     return k;
 }
 
 static void expect_no_more(struct client *k)
 {
     cluster_run(k->cluster, 100);
-    client_says(k, "PING", "*2\r\n$4\r\npong\r\n$0\r\n\r\n");
+    client_check(k, "PING", "*2\r\n$4\r\npong\r\n$0\r\n\r\n");
 }
 
-TEST(who_is_told_that_it_listens_hears_what_is_published_at_any_node)
+TEST(a_confirmed_subscriber_receives_messages_published_on_any_node)
 {
     struct cluster c;
     cluster_init(&c, 3, 2, 3);
@@ -29,40 +30,42 @@ TEST(who_is_told_that_it_listens_hears_what_is_published_at_any_node)
     struct client *k = client_open(&c, 1), *near = client_open(&c, 1);
     world_link(c.w, 0, 1)->latency_ns = 30 * MILLISECOND;
     struct client *far = subscriber(&c, 0);
-    client_says(k, "PUBLISH c a\r\nSPUBLISH c b\r\nPUBLISH d b", ":1\r\n:0\r\n:0\r\n");
-    client_says(near, "PSUBSCRIBE ?", "*3\r\n$10\r\npsubscribe\r\n$1\r\n?\r\n:1\r\n");
-    client_says(k, "PUBLISH c b\r\nPUBSUB NUMSUB c\r\nPUBSUB NUMPAT\r\nPUBSUB CHANNELS",
-                ":2\r\n*2\r\n$1\r\nc\r\n:1\r\n:1\r\n*1\r\n$1\r\nc\r\n");
+    client_check(k, "PUBLISH c a\r\nSPUBLISH c b\r\nPUBLISH d b", ":1\r\n:0\r\n:0\r\n");
+    client_check(near, "PSUBSCRIBE ?", "*3\r\n$10\r\npsubscribe\r\n$1\r\n?\r\n:1\r\n");
+    client_check(k, "PUBLISH c b\r\nPUBSUB NUMSUB c\r\nPUBSUB NUMPAT\r\nPUBSUB CHANNELS",
+                 ":2\r\n*2\r\n$1\r\nc\r\n:1\r\n:1\r\n*1\r\n$1\r\nc\r\n");
     client_expect(far, MESSAGE("a") MESSAGE("b"));
-    client_says(
+    client_check(
         near, "GET a",
         "*4\r\n$8\r\npmessage\r\n$1\r\n?\r\n$1\r\nc\r\n$1\r\nb\r\n-ERR Can't execute 'get'");
     client_close(near);
-    client_says(far, "UNSUBSCRIBE\r\nPING",
-                "*3\r\n$11\r\nunsubscribe\r\n$1\r\nc\r\n:0\r\n+PONG\r\n");
-    client_says(k, "PUBLISH c c\r\nPUBSUB CHANNELS", ":0\r\n*0\r\n");
+    client_check(far, "UNSUBSCRIBE\r\nPING",
+                 "*3\r\n$11\r\nunsubscribe\r\n$1\r\nc\r\n:0\r\n+PONG\r\n");
+    client_check(k, "PUBLISH c c\r\nPUBSUB CHANNELS", ":0\r\n*0\r\n");
     cluster_deinit(&c);
 }
 
-TEST(what_one_client_publishes_comes_in_its_order_and_only_if_it_was_done)
+TEST(a_clients_messages_arrive_in_order_and_only_if_their_command_took_effect)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *s = subscriber(&c, 2);
     for (uint32_t node = 0; node < 3; node++) {
         struct client *k = client_open(&c, node);
-        client_say(k, TELL " 1 a 1\r\nPUBLISH c 2\r\n" TELL " 1 b 3\r\n" TELL " 2 a b 4");
-        client_say(k, "EVAL \"redis.call('publish','c','x') error('no')\" 1 a");
-        client_say(k, "WATCH a\r\nINCR a\r\nMULTI\r\nPUBLISH c x\r\nEXEC");
-        client_say(k, "MULTI\r\nPUBLISH c 5\r\nEXEC\r\nMULTI\r\nINCR a\r\nPUBLISH c 6\r\nEXEC");
-        client_say(k, "BEGIN\r\nPUBLISH c x\r\nROLLBACK");
-        client_say(k, "BEGIN\r\nPUBLISH c 7\r\nSAVEPOINT p\r\nPUBLISH c x\r\nROLLBACK TO p\r\nINCR "
-                      "b\r\nCOMMIT");
-        client_say(
+        client_sendf(k, INCR_AND_PUBLISH " 1 a 1\r\nPUBLISH c 2\r\n" INCR_AND_PUBLISH
+                                         " 1 b 3\r\n" INCR_AND_PUBLISH " 2 a b 4");
+        client_sendf(k, "EVAL \"redis.call('publish','c','x') error('no')\" 1 a");
+        client_sendf(k, "WATCH a\r\nINCR a\r\nMULTI\r\nPUBLISH c x\r\nEXEC");
+        client_sendf(k, "MULTI\r\nPUBLISH c 5\r\nEXEC\r\nMULTI\r\nINCR a\r\nPUBLISH c 6\r\nEXEC");
+        client_sendf(k, "BEGIN\r\nPUBLISH c x\r\nROLLBACK");
+        client_sendf(k,
+                     "BEGIN\r\nPUBLISH c 7\r\nSAVEPOINT p\r\nPUBLISH c x\r\nROLLBACK TO p\r\nINCR "
+                     "b\r\nCOMMIT");
+        client_sendf(
             k,
             "EVAL \"redis.call('publish','c',8) redis.call('incr','a') redis.call('incr','b')\" 0");
         for (int twice = 0; twice < 2; twice++)
-            client_say(k, "IDEMPOTENT t%u " TELL " 1 a 9", node);
+            client_sendf(k, "IDEMPOTENT t%u " INCR_AND_PUBLISH " 1 a 9", node);
         client_expect(s, MESSAGE("1") MESSAGE("2") MESSAGE("3") MESSAGE("4") MESSAGE("5")
                              MESSAGE("6") MESSAGE("7") MESSAGE("8") MESSAGE("9"));
         expect_no_more(s);
@@ -70,7 +73,7 @@ TEST(what_one_client_publishes_comes_in_its_order_and_only_if_it_was_done)
     cluster_deinit(&c);
 }
 
-TEST(a_leader_that_is_cut_off_publishes_nothing_of_what_it_evaluated)
+TEST(a_partitioned_leader_publishes_no_message_of_an_unchosen_command)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
@@ -79,10 +82,10 @@ TEST(a_leader_that_is_cut_off_publishes_nothing_of_what_it_evaluated)
     struct client *s = subscriber(&c, leader);
     for (uint32_t i = 0; i < 3; i++)
         if (i != leader) world_block(c.w, leader, i, true), world_block(c.w, i, leader, true);
-    client_say(client_open(&c, leader), TELL " 1 a x");
+    client_sendf(client_open(&c, leader), INCR_AND_PUBLISH " 1 a x");
     cluster_run(&c, 12000);
     expect_no_more(s);
-    client_says(client_open(&c, leader), "PUBLISH c a", ":1\r\n"); /* which needs no majority */
+    client_check(client_open(&c, leader), "PUBLISH c a", ":1\r\n"); /* PUBLISH needs no majority */
     client_expect(s, MESSAGE("a"));
     cluster_deinit(&c);
 }
@@ -95,58 +98,58 @@ TEST(a_subscription_outlives_other_nodes_and_is_known_to_new_ones)
     (void)subscriber(&c, 1);
     cluster_kill(&c, 1);
     cluster_run(&c, 3000);
-    client_says(client_open(&c, 2), "PUBLISH c a", ":1\r\n");
+    client_check(client_open(&c, 2), "PUBLISH c a", ":1\r\n");
     cluster_start(&c, 1);
-    client_say(client_open(&c, 1), "PUBLISH c b"); /* in its very first moment */
+    client_sendf(client_open(&c, 1), "PUBLISH c b"); /* immediately after the start */
     cluster_join(&c, 3, 2);
     cluster_run(&c, 3000);
-    client_says(client_open(&c, 3), "PUBLISH c c", ":1\r\n");
+    client_check(client_open(&c, 3), "PUBLISH c c", ":1\r\n");
     client_expect(s, MESSAGE("a") MESSAGE("b") MESSAGE("c"));
     cluster_deinit(&c);
 }
 
-TEST(a_subscriber_that_reads_nothing_is_cut_off_alone)
+TEST(a_subscriber_that_never_reads_is_disconnected_without_affecting_others)
 {
     static uint8_t large[1 << 20];
     struct cluster c;
     struct buf reply = {0};
     cluster_init(&c, 3, 1, 3);
     struct client *slow = subscriber(&c, 0), *quick = subscriber(&c, 0), *k = client_open(&c, 1);
-    client_deafen(slow, true);
+    client_pause_reads(slow, true);
     for (int i = 0; i < 48; i++) {
-        client_say(k, "*3\r\n$7\r\nPUBLISH\r\n$1\r\nc\r\n$%zu", sizeof large);
+        client_sendf(k, "*3\r\n$7\r\nPUBLISH\r\n$1\r\nc\r\n$%zu", sizeof large);
         client_send(k, bytes_of(large, sizeof large));
-        client_say(k, "\r\nPUBLISH c a"); /* does not overtake it */
+        client_sendf(k, "\r\nPUBLISH c a"); /* must not overtake the large message */
         assert_true(client_reply(quick, &reply).size > sizeof large);
         client_expect(quick, MESSAGE("a"));
         if (i < 30) client_expect(k, ":2\r\n:2\r\n");
     }
     cluster_run(&c, 100);
-    client_says(client_open(&c, 2), "PUBLISH c b", ":1\r\n");
+    client_check(client_open(&c, 2), "PUBLISH c b", ":1\r\n");
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
 
 #define EXPIRED "$22\r\n__keyevent@0__:expired\r\n"
 
-TEST(an_expiry_is_told_once_it_is_chosen)
+TEST(an_expiry_event_is_published_only_after_the_deletion_is_chosen)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
     uint32_t leader = cluster_leader(&c, 0);
     struct client *k = client_open(&c, leader), *s = client_open(&c, leader);
-    client_says(s, "SUBSCRIBE __keyevent@0__:expired",
-                "*3\r\n$9\r\nsubscribe\r\n" EXPIRED ":1\r\n");
-    client_says(k, "CONFIG SET notify-keyspace-events Ex\r\nSET a 1 PX 50", "+OK\r\n+OK\r\n");
+    client_check(s, "SUBSCRIBE __keyevent@0__:expired",
+                 "*3\r\n$9\r\nsubscribe\r\n" EXPIRED ":1\r\n");
+    client_check(k, "CONFIG SET notify-keyspace-events Ex\r\nSET a 1 PX 50", "+OK\r\n+OK\r\n");
     client_expect(s, "*3\r\n$7\r\nmessage\r\n" EXPIRED "$1\r\na\r\n");
-    client_says(k, "SET b 1 PX 20", "+OK\r\n");
+    client_check(k, "SET b 1 PX 20", "+OK\r\n");
     cluster_kill(&c, (leader + 1) % 3), cluster_kill(&c, (leader + 2) % 3);
     cluster_run(&c, 2000);
     expect_no_more(s);
     cluster_deinit(&c);
 }
 
-TEST(which_events_are_told_is_set_for_all_nodes_and_for_good)
+TEST(the_keyspace_event_setting_is_cluster_wide_and_persistent)
 {
     struct cluster c;
     const char *get = "CONFIG GET notify*",
@@ -156,20 +159,21 @@ TEST(which_events_are_told_is_set_for_all_nodes_and_for_good)
     struct client *k = client_open(&c, cluster_leader(&c, 0)), *other = client_open(&c, far);
     for (uint32_t i = 1; i < 3; i++)
         world_link(c.w, (far + i) % 3, far)->latency_ns = 40 * MILLISECOND;
-    client_says(k, "CONFIG SET notify-keyspace-events KA", "+OK\r\n");
-    client_says(other, get, got);
-    client_says(k, "MULTI\r\nCONFIG SET notify-keyspace-events E\r\nEXEC",
-                "+OK\r\n" QUEUED "*1\r\n-ERR a cluster-wide setting cannot");
-    client_says(other, "CONFIG SET notify-keyspace-events Q", "-ERR CONFIG SET failed");
+    client_check(k, "CONFIG SET notify-keyspace-events KA", "+OK\r\n");
+    client_check(other, get, got);
+    client_check(k, "MULTI\r\nCONFIG SET notify-keyspace-events E\r\nEXEC",
+                 "+OK\r\n" QUEUED "*1\r\n-ERR a cluster-wide setting cannot");
+    client_check(other, "CONFIG SET notify-keyspace-events Q", "-ERR CONFIG SET failed");
     for (uint32_t i = 0; i < 3; i++) cluster_kill(&c, i);
     for (uint32_t i = 0; i < 3; i++) cluster_start(&c, i);
     cluster_settle(&c);
-    client_says(client_open(&c, far), get, got);
+    client_check(client_open(&c, far), get, got);
     cluster_deinit(&c);
 }
 
-/* Numbers must rise. Returns the last one. */
-static long heard_up_to(struct client *s, long last)
+/* Consumes the received messages and checks that their numbers increase. Returns the last
+ * number. */
+static long last_received(struct client *s, long last)
 {
     struct buf storage = {0};
     while (s->conn && s->got.size) {
@@ -182,24 +186,24 @@ static long heard_up_to(struct client *s, long last)
     return last;
 }
 
-TEST(whatever_dies_or_is_cut_nothing_comes_twice_or_late_and_afterwards_all_comes)
+TEST(faults_never_duplicate_or_reorder_messages_and_delivery_resumes_afterwards)
 {
     struct cluster c;
     struct prng random;
     prng_init(&random, 7);
     cluster_init(&c, 5, 4, 3);
     struct client *k = client_open(&c, 0), *s = subscriber(&c, 1);
-    long sent = 100000, heard = 0;
+    long sent = 100000, received = 0;
     for (int round = 0; round < 60; round++) {
         uint32_t a = (uint32_t)prng_below(&random, 5),
                  b = (a + 1 + (uint32_t)prng_below(&random, 4)) % 5;
         bool kills = a > 1 && round % 2;
         for (int i = 0; i < 30 && k->conn; i++) {
-            client_say(k,
-                       i % 3   ? "PUBLISH c %ld"
-                       : i % 2 ? TELL " 1 a %ld"
-                               : TELL " 2 a b %ld",
-                       ++sent);
+            client_sendf(k,
+                         i % 3   ? "PUBLISH c %ld"
+                         : i % 2 ? INCR_AND_PUBLISH " 1 a %ld"
+                                 : INCR_AND_PUBLISH " 2 a b %ld",
+                         ++sent);
             if (i == 10) kills ? cluster_kill(&c, a) : world_block(c.w, a, b, true);
             cluster_run(&c, prng_below(&random, 3));
         }
@@ -207,20 +211,21 @@ TEST(whatever_dies_or_is_cut_nothing_comes_twice_or_late_and_afterwards_all_come
         kills ? cluster_start(&c, a) : world_block(c.w, a, b, false);
         cluster_run(&c, 12000);
         if (!k->conn) k = client_open(&c, 0);
-        client_say(k, "PUBLISH c %ld", ++sent);
+        client_sendf(k, "PUBLISH c %ld", ++sent);
         cluster_run(&c, 100);
-        heard = heard_up_to(s, heard);
-        assert_int_equal(heard, sent);
+        received = last_received(s, received);
+        assert_int_equal(received, sent);
     }
     cluster_deinit(&c);
 }
 
-/* Its pattern takes 18 million steps to match against a channel of 60,000 zeros. */
+/* Returns a subscriber whose pattern takes 18 million steps to match against a channel of 60,000
+ * zeros. */
 static struct client *slow_subscriber(struct cluster *c, uint32_t node)
 {
     struct buf reply = {0};
     struct client *k = client_open(c, node);
-    client_say(k, "PSUBSCRIBE *%0300dx", 0);
+    client_sendf(k, "PSUBSCRIBE *%0300dx", 0);
     (void)client_reply(k, &reply);
     buf_deinit(&reply);
     return k;
@@ -232,9 +237,9 @@ TEST(a_long_match_loses_no_message_and_keeps_their_order)
     struct buf reply = {0};
     cluster_init(&c, 3, 1, 3);
     struct client *slow = slow_subscriber(&c, 1), *k = client_open(&c, 0);
-    client_says(slow, "SUBSCRIBE c", "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:2\r\n");
-    client_say(k, "PUBLISH %060000dx m", 0);
-    client_says(k, "PUBLISH c a", ":1\r\n:1\r\n");
+    client_check(slow, "SUBSCRIBE c", "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:2\r\n");
+    client_sendf(k, "PUBLISH %060000dx m", 0);
+    client_check(k, "PUBLISH c a", ":1\r\n:1\r\n");
     assert_true(
         bytes_glob(BYTES("*pmessage*0x\r\n$1\r\nm\r\n"), client_reply(slow, &reply), false));
     client_expect(slow, MESSAGE("a"));

@@ -1,17 +1,17 @@
-/* Reading ahead: whatever is asked for, in whatever order, within walks too, comes as from the
- * state itself; and what is asked within a walk costs no reading of its own. */
+/* Read-ahead over a pinned state. Range scans in any order, including nested ones, return the same
+ * rows as direct reads. A nested scan causes no additional read. */
 #include "test.h"
 #include "base/prng.h"
 #include "node/coordinator/read_ahead.h"
 
 #define ROWS 4000
 
-/* ---- a state: rows in order ---- */
+/* ---- a fake pinned state with sorted rows ---- */
 
 struct layers_pin {
     struct buf key[ROWS], value[ROWS];
     int count, reads;
-    int breaks; /* the read after so many fails; 0: none does */
+    int failing_read; /* the number of the read that fails, or 0 for none */
 };
 
 typedef bool each_row(void *ctx, struct bytes key, struct bytes value);
@@ -21,7 +21,7 @@ enum engine_result __wrap_layers_pin_range(const struct layers_pin *p, struct by
                                            struct bytes hi, each_row *each, void *ctx)
 {
     struct layers_pin *s = (struct layers_pin *)p;
-    if (++s->reads == s->breaks) return ENGINE_E_IO;
+    if (++s->reads == s->failing_read) return ENGINE_E_IO;
     for (int i = 0; i < s->count; i++) {
         struct bytes key = buf_bytes(&s->key[i]);
         if (bytes_compare(key, lo) < 0 || bytes_compare(key, hi) >= 0) continue;
@@ -43,7 +43,7 @@ static void fill(struct layers_pin *s, struct prng *r, int slots, size_t value_m
         uint16_t slot = (uint16_t)(100 + prng_below(r, (uint64_t)slots));
         uint8_t head[3] = {(uint8_t)(slot >> 8), (uint8_t)slot, "mosx"[prng_below(r, 4)]};
         buf_append(&s->key[i], head, 3);
-        buf_u32(&s->key[i], (uint32_t)i * 2654435761u); /* no two alike */
+        buf_u32(&s->key[i], (uint32_t)i * 2654435761u); /* makes the keys unique */
     }
     qsort(s->key, ROWS, sizeof *s->key, order);
     for (int i = 0; i < ROWS; i++) {
@@ -60,18 +60,18 @@ static void empty(struct layers_pin *s, struct read_ahead *a)
     read_ahead_free(a);
 }
 
-/* ---- walks ---- */
+/* ---- scans ---- */
 
-struct walk {
-    struct read_ahead *ahead; /* NULL: the naive twin */
+struct scan {
+    struct read_ahead *ahead; /* NULL for direct reads, which are the reference */
     struct layers_pin *state;
-    struct prng random; /* the same for both */
+    struct prng random; /* seeded identically for both scans */
     bool nested;
-    int left; /* rows until it stops */
+    int left; /* rows until the scan stops */
     struct buf *seen;
 };
 
-static enum engine_result range(const struct walk *w, struct bytes lo, struct bytes hi,
+static enum engine_result range(const struct scan *w, struct bytes lo, struct bytes hi,
                                 each_row *each, void *ctx)
 {
     return w->ahead ? read_ahead_range(w->ahead, lo, hi, each, ctx)
@@ -80,7 +80,7 @@ static enum engine_result range(const struct walk *w, struct bytes lo, struct by
 
 static bool see(void *ctx, struct bytes key, struct bytes value);
 
-static struct buf some_key(struct prng *r, int slots)
+static struct buf random_key(struct prng *r, int slots)
 {
     struct buf key = {0};
     uint16_t slot = (uint16_t)(100 + prng_below(r, (uint64_t)slots + 1));
@@ -90,10 +90,10 @@ static struct buf some_key(struct prng *r, int slots)
     return key;
 }
 
-static void some_walk(struct walk *w, bool nested)
+static void random_scan(struct scan *w, bool nested)
 {
-    struct buf lo = some_key(&w->random, 40), hi = some_key(&w->random, 40);
-    struct walk inner = *w;
+    struct buf lo = random_key(&w->random, 40), hi = random_key(&w->random, 40);
+    struct scan inner = *w;
     inner.nested = nested;
     inner.left = (int)prng_below(&w->random, nested ? 20 : 2000);
     enum engine_result r = range(w, buf_bytes(&lo), buf_bytes(&hi), see, &inner);
@@ -104,10 +104,10 @@ static void some_walk(struct walk *w, bool nested)
 
 static bool see(void *ctx, struct bytes key, struct bytes value)
 {
-    struct walk *w = ctx;
+    struct scan *w = ctx;
     buf_blob(w->seen, key);
-    if (!w->nested && prng_below(&w->random, 30) == 0) some_walk(w, true);
-    buf_blob(w->seen, value); /* is as it was, whatever was read meanwhile */
+    if (!w->nested && prng_below(&w->random, 30) == 0) random_scan(w, true);
+    buf_blob(w->seen, value); /* must still be valid after the nested scan */
     return w->left-- > 0;
 }
 
@@ -119,12 +119,12 @@ static void both_see_the_same(uint64_t seed, int slots, size_t value_max)
     prng_init(&random, seed);
     fill(&state, &random, slots, value_max);
     struct read_ahead ahead = {.state = &state};
-    struct walk a = {.ahead = &ahead, .state = &state, .random = random, .seen = &one}, b = a;
+    struct scan a = {.ahead = &ahead, .state = &state, .random = random, .seen = &one}, b = a;
     b.ahead = NULL;
     b.seen = &two;
     for (int i = 0; i < 60; i++) {
-        some_walk(&a, false);
-        some_walk(&b, false);
+        random_scan(&a, false);
+        random_scan(&b, false);
         assert_int_equal(one.size, two.size);
         assert_memory_equal(one.data, two.data, one.size);
         buf_clear(&one), buf_clear(&two);
@@ -133,15 +133,15 @@ static void both_see_the_same(uint64_t seed, int slots, size_t value_max)
     empty(&state, &ahead);
 }
 
-TEST(what_is_read_ahead_is_what_is_there)
+TEST(read_ahead_returns_the_same_rows_as_direct_reads)
 {
     for (uint64_t seed = 0; seed < 20; seed++) both_see_the_same(seed, 40, 30);
-    both_see_the_same(20, 40, 5000); /* many readings */
+    both_see_the_same(20, 40, 5000); /* needs many reads */
     both_see_the_same(21, 40, 5000);
     both_see_the_same(22, 2, 10000); /* slots too large to be read at once */
 }
 
-/* ---- what it costs, and what breaks ---- */
+/* ---- cost and errors ---- */
 
 struct visit {
     struct read_ahead *ahead;
@@ -155,7 +155,7 @@ static bool count_row(void *ctx, struct bytes key, struct bytes value)
     return true;
 }
 
-/* Each row asks for the rest of its slot. */
+/* For each row, scans the rest of its slot. */
 static bool visit_row(void *ctx, struct bytes key, struct bytes value)
 {
     struct visit *v = ctx, inner = *v;
@@ -167,7 +167,7 @@ static bool visit_row(void *ctx, struct bytes key, struct bytes value)
     return true;
 }
 
-TEST(what_is_asked_within_a_walk_is_there_already)
+TEST(a_nested_scan_needs_no_further_read)
 {
     static struct layers_pin state;
     struct prng random;
@@ -182,7 +182,7 @@ TEST(what_is_asked_within_a_walk_is_there_already)
     empty(&state, &ahead);
 }
 
-TEST(a_read_that_fails_is_told_and_what_follows_is_read_again)
+TEST(a_failed_read_is_reported_and_the_next_scan_reads_again)
 {
     static struct layers_pin state;
     struct prng random;
@@ -190,7 +190,7 @@ TEST(a_read_that_fails_is_told_and_what_follows_is_read_again)
     fill(&state, &random, 40, 8000);
     struct read_ahead ahead = {.state = &state};
     struct visit v = {&ahead, 0};
-    state.breaks = 3;
+    state.failing_read = 3;
     assert_int_equal(read_ahead_range(&ahead, BYTES("\0"), BYTES("\1"), count_row, &v),
                      ENGINE_E_IO);
     v.rows = 0;

@@ -1,9 +1,9 @@
-/* READONLY connections, on a cluster of the real node code: replicas answer, but nothing older than
- * what their client saw or wrote before, nor than MAXLAG. */
+/* READONLY connections on a cluster of real nodes. Followers serve reads, but never return data
+ * that is older than the client's earlier reads and writes, or than MAXLAG. */
 #include "cluster.h"
 
-/* Of four groups (slots 5619, 9616, 13745, 1366), so that some are led elsewhere wherever one is.
- */
+/* The keys are in four groups (slots 5619, 9616, 13745 and 1366), so every node is a follower for
+ * some of them. */
 static const char *const key[] = {"walk:a", "walk:b", "walk:c", "walk:d"};
 
 static int64_t number_in(struct bytes reply)
@@ -13,10 +13,10 @@ static int64_t number_in(struct bytes reply)
     return strtoll((const char *)at + 1, NULL, 10);
 }
 
-static int64_t reads(struct client *k, const char *what)
+static int64_t read_number(struct client *k, const char *name)
 {
     struct buf reply = {0};
-    client_say(k, "GET %s", what);
+    client_sendf(k, "GET %s", name);
     int64_t v = number_in(client_reply(k, &reply));
     buf_deinit(&reply);
     return v;
@@ -25,87 +25,88 @@ static int64_t reads(struct client *k, const char *what)
 static int64_t read_at_replicas(struct client *k)
 {
     struct buf reply = {0};
-    client_say(k, "INFO stats");
+    client_sendf(k, "INFO stats");
     struct bytes r = client_reply(k, &reply);
-    const uint8_t *at = memmem(r.data, r.size, "reads_stale:", 12);
+    const uint8_t *at = memmem(r.data, r.size, "follower_reads:", 15);
     assert_non_null(at);
-    int64_t v = strtoll((const char *)at + 12, NULL, 10);
+    int64_t v = strtoll((const char *)at + 15, NULL, 10);
     buf_deinit(&reply);
     return v;
 }
 
-/* A client of node 0, which may learn what is chosen later than the answer comes. */
+/* Starts a cluster and returns a client of node 0. That node may learn that an entry is chosen only
+ * after the client has its reply. */
 static struct client *lagging(struct cluster *c, const char *readonly)
 {
     cluster_init(c, 3, 4, 3);
     for (uint32_t i = 1; i < 3; i++) world_link(c->w, i, 0)->jitter_ns = 5 * MILLISECOND;
-    cluster_run(c, 2000); /* all leaders' words are there */
+    cluster_run(c, 2000); /* node 0 gets messages from all leaders */
     struct client *k = client_open(c, 0);
-    client_says(k, readonly, "+OK\r\n");
+    client_check(k, readonly, "+OK\r\n");
     return k;
 }
 
-TEST(a_readonly_client_reads_what_it_wrote)
+TEST(a_readonly_client_reads_its_own_writes)
 {
     struct cluster c;
     struct client *k = lagging(&c, "READONLY MAXLAG 5000");
     int64_t before = read_at_replicas(k);
     for (int i = 1; i < 100; i++) {
-        client_say(k, "SET %s %d", key[i % 4], i);
-        if (i % 2) client_expect(k, "+OK\r\n"); /* or both are under way */
-        client_say(k, "GET %s", key[i % 4]);
+        client_sendf(k, "SET %s %d", key[i % 4], i);
+        if (i % 2) client_expect(k, "+OK\r\n"); /* otherwise SET and GET are pipelined */
+        client_sendf(k, "GET %s", key[i % 4]);
         if (i % 2 == 0) client_expect(k, "+OK\r\n");
         struct buf reply = {0};
         assert_int_equal(number_in(client_reply(k, &reply)), i);
         buf_deinit(&reply);
     }
     cluster_run(&c, 50);
-    for (int i = 0; i < 4; i++) assert_int_equal(reads(k, key[i]), i ? 96 + i : 96);
+    for (int i = 0; i < 4; i++) assert_int_equal(read_number(k, key[i]), i ? 96 + i : 96);
     assert_true(read_at_replicas(k) > before);
     cluster_deinit(&c);
 }
 
-/* The client is answered when all groups are prepared; the effects come later. */
-TEST(a_readonly_client_reads_what_its_transactions_wrote)
+/* The client gets its reply when all groups are prepared, before the effects are applied. */
+TEST(a_readonly_client_reads_the_writes_of_its_own_transactions)
 {
     struct cluster c;
     struct client *k = lagging(&c, "READONLY MAXLAG 5000");
     for (int i = 1; i < 60; i++) {
-        client_say(k, "MSET %s %d %s %d %s %d %s %d", key[0], i, key[1], i, key[2], i, key[3], i);
+        client_sendf(k, "MSET %s %d %s %d %s %d %s %d", key[0], i, key[1], i, key[2], i, key[3], i);
         client_expect(k, "+OK\r\n");
         if (i % 3 == 0) cluster_run(&c, (uint64_t)i / 3);
-        assert_int_equal(reads(k, key[i % 4]), i);
-        assert_int_equal(reads(k, key[(i + 1) % 4]), i);
+        assert_int_equal(read_number(k, key[i % 4]), i);
+        assert_int_equal(read_number(k, key[(i + 1) % 4]), i);
     }
     cluster_deinit(&c);
 }
 
-/* Also if it wrote before it said READONLY. */
-TEST(readonly_counts_what_was_written_before_it)
+/* The write comes before the READONLY command. */
+TEST(a_readonly_client_reads_its_writes_from_before_readonly)
 {
     struct cluster c;
     client_close(lagging(&c, "READONLY"));
     for (int i = 1; i < 40; i++) {
         struct client *k = client_open(&c, 0);
-        client_say(k, "SET %s %d", key[i % 4], i);
+        client_sendf(k, "SET %s %d", key[i % 4], i);
         client_expect(k, "+OK\r\n");
-        client_says(k, "READONLY MAXLAG 5000", "+OK\r\n");
-        assert_int_equal(reads(k, key[i % 4]), i);
+        client_check(k, "READONLY MAXLAG 5000", "+OK\r\n");
+        assert_int_equal(read_number(k, key[i % 4]), i);
         client_close(k);
     }
     cluster_deinit(&c);
 }
 
-/* By turns from leaders and replicas. */
+/* Reads alternate between leaders and followers. */
 TEST(a_readonly_client_never_goes_back_in_time)
 {
     struct cluster c;
     int64_t top[4] = {0};
     struct client *k = lagging(&c, "READONLY MAXLAG 5000"), *writer = client_open(&c, 1);
     for (int i = 1; i < 200; i++) {
-        for (int j = 0; j < 4; j++) client_say(writer, "INCR %s", key[j]);
-        client_says(k, i % 2 ? "READONLY MAXLAG 0" : "READONLY MAXLAG 5000", "+OK\r\n");
-        int64_t v = reads(k, key[(i - 1) / 2 % 4]);
+        for (int j = 0; j < 4; j++) client_sendf(writer, "INCR %s", key[j]);
+        client_check(k, i % 2 ? "READONLY MAXLAG 0" : "READONLY MAXLAG 5000", "+OK\r\n");
+        int64_t v = read_number(k, key[(i - 1) / 2 % 4]);
         assert_true(v >= top[(i - 1) / 2 % 4]);
         top[(i - 1) / 2 % 4] = v;
     }

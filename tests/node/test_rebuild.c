@@ -1,5 +1,5 @@
-/* A replica whose state is not to be relied on gets that of a peer, without a client noticing; and
- * nothing goes that nobody else has. */
+/* A suspect replica is rebuilt from a peer's snapshot, and clients do not notice. A replica never
+ * discards data that no other replica has. */
 #include "cluster.h"
 #include "shard/key_layout.h"
 
@@ -8,7 +8,7 @@
 static void fill(struct client *k, const char *value)
 {
     for (int i = 0; i < KEYS; i++) {
-        client_say(k, "SET key%d %s%d", i, value, i);
+        client_sendf(k, "SET key%d %s%d", i, value, i);
         client_expect(k, "+OK\r\n");
     }
 }
@@ -20,18 +20,18 @@ static void expect_all(struct client *k, const char *value)
         snprintf(line, sizeof line, "GET key%d", i);
         int size = snprintf(text, sizeof text, "%s%d", value, i);
         snprintf(bulk, sizeof bulk, "$%d\r\n%s\r\n", size, text);
-        client_says(k, line, bulk);
+        client_check(k, line, bulk);
     }
 }
 
-static bool says(struct client *k, const char *text)
+static bool status_contains(struct client *k, const char *text)
 {
     struct buf reply = {0};
-    client_say(k, "SYNOD STATUS");
+    client_sendf(k, "SYNOD STATUS");
     struct bytes r = client_reply(k, &reply);
-    bool said = memmem(r.data, r.size, text, strlen(text)) != NULL;
+    bool found = memmem(r.data, r.size, text, strlen(text)) != NULL;
     buf_deinit(&reply);
-    return said;
+    return found;
 }
 
 static bool same_digests(struct cluster *c)
@@ -52,7 +52,8 @@ static void await_rebuilt(struct cluster *c, uint32_t node, uint32_t installs)
     assert_int_equal(c->member[node].installs, installs);
 }
 
-/* Each in turn, the leader among them, while a client writes and reads through the same node. */
+/* Rebuilds each replica in turn, including the leader, while a client writes and reads through one
+ * node. */
 TEST(any_replica_is_rebuilt_and_no_client_notices)
 {
     struct cluster c;
@@ -61,20 +62,20 @@ TEST(any_replica_is_rebuilt_and_no_client_notices)
     for (uint32_t node = 0; node < 3; node++) {
         fill(k, "before");
         cluster_run(&c, 3000);
-        client_says(client_open(&c, node), "SYNOD REBUILD 0", "+OK\r\n");
-        assert_true(says(client_open(&c, node), "an operator requested a rebuild"));
+        client_check(client_open(&c, node), "SYNOD REBUILD 0", "+OK\r\n");
+        assert_true(status_contains(client_open(&c, node), "an operator requested a rebuild"));
         fill(k, "while");
         expect_all(k, "while");
         await_rebuilt(&c, node, 1);
-        assert_false(says(client_open(&c, node), "\"rebuild\""));
+        assert_false(status_contains(client_open(&c, node), "\"rebuild\""));
         cluster_run(&c, 1000);
         assert_true(same_digests(&c));
     }
     cluster_deinit(&c);
 }
 
-/* An idle group's replica knows of entries that the others have not flushed: the snapshot that it
- * gets has them. */
+/* A replica of an idle group knows entries that the others have not flushed. The snapshot that it
+ * receives must include them. */
 TEST(an_idle_replica_is_rebuilt_too)
 {
     struct cluster c;
@@ -83,17 +84,17 @@ TEST(an_idle_replica_is_rebuilt_too)
     fill(k, "x");
     cluster_run(&c, 10000);
     uint32_t node = cluster_other(&c, 0);
-    client_says(client_open(&c, node), "SYNOD REBUILD 0", "+OK\r\n");
+    client_check(client_open(&c, node), "SYNOD REBUILD 0", "+OK\r\n");
     await_rebuilt(&c, node, 1);
     cluster_run(&c, 1000);
     assert_true(same_digests(&c));
     cluster_deinit(&c);
 }
 
-/* The same, and the node dies while the snapshot is under way: nothing happens in the group that
- * would tell it who leads, and it asks all the same. */
-/* True: its store said already that a snapshot is needed. */
-static bool dies_while_rebuilt(uint32_t us)
+/* As above, but the node crashes during the snapshot transfer. No traffic in the group reveals the
+ * leader to it, yet it must request a snapshot again. */
+/* Returns true if the store had already recorded that a snapshot is needed. */
+static bool crash_during_rebuild(uint32_t us)
 {
     struct cluster c;
     struct node_group_view v = {0};
@@ -101,7 +102,7 @@ static bool dies_while_rebuilt(uint32_t us)
     fill(client_open(&c, 0), "x");
     cluster_run(&c, 10000);
     uint32_t node = cluster_other(&c, 0);
-    client_says(client_open(&c, node), "SYNOD REBUILD 0", "+OK\r\n");
+    client_check(client_open(&c, node), "SYNOD REBUILD 0", "+OK\r\n");
     for (int i = 0; i < 50000 && !v.installing; i++) {
         world_run(c.w, world_now(c.w) + 100 * MICROSECOND, NULL);
         assert_true(node_group(c.member[node].node, 0, &v));
@@ -111,21 +112,22 @@ static bool dies_while_rebuilt(uint32_t us)
     cluster_start(&c, node);
     c.member[node].installs = 0;
     cluster_run(&c, 10000);
-    bool anew = c.member[node].installs > 0;
+    bool reinstalled = c.member[node].installs > 0;
     assert_true(same_digests(&c));
     cluster_deinit(&c);
-    return anew;
+    return reinstalled;
 }
 
-TEST(who_dies_while_it_is_rebuilt_goes_on_where_nothing_else_happens)
+TEST(a_rebuild_resumes_after_a_crash_in_an_idle_group)
 {
-    int anew = 0;
-    for (uint32_t us = 100; us <= 512000; us += us / 2) anew += dies_while_rebuilt(us);
-    assert_true(anew > 0);
+    int reinstalled = 0;
+    for (uint32_t us = 100; us <= 512000; us += us / 2) reinstalled += crash_during_rebuild(us);
+    assert_true(reinstalled > 0);
 }
 
-/* Ends the connection over which the node acknowledges, `us` after its snapshot was announced; the
- * one over which it gets chunks stays. Returns how long the rebuilding took after that. */
+/* Resets the connection that carries the node's acknowledgements, `us` microseconds after the
+ * snapshot transfer starts. The connection that carries the chunks stays open. Returns the
+ * remaining duration of the rebuild in ms. */
 static uint32_t rebuilt_after_reset(uint32_t us)
 {
     struct cluster c;
@@ -141,7 +143,7 @@ static uint32_t rebuilt_after_reset(uint32_t us)
     cluster_run(&c, 10000);
     uint32_t leader = cluster_leader(&c, 0), node = cluster_other(&c, 0), took = 0;
     c.member[leader].sends = 0;
-    client_says(client_open(&c, node), "SYNOD REBUILD 0", "+OK\r\n");
+    client_check(client_open(&c, node), "SYNOD REBUILD 0", "+OK\r\n");
     while (!c.member[leader].sends) world_run(c.w, world_now(c.w) + 100 * MICROSECOND, NULL);
     world_run(c.w, world_now(c.w) + us * MICROSECOND, NULL);
     world_link(c.w, node, leader)->reset_ppm = 1000000;
@@ -152,8 +154,8 @@ static uint32_t rebuilt_after_reset(uint32_t us)
     return took;
 }
 
-/* In an idle group, before anybody leads it again. */
-TEST(a_leader_that_restarts_and_is_rebuilt_at_once_keeps_nobody_from_leading)
+/* The group is idle, and the rebuild starts before there is a new leader. */
+TEST(a_restarted_leader_that_is_rebuilt_at_once_blocks_no_election)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
@@ -164,28 +166,28 @@ TEST(a_leader_that_restarts_and_is_rebuilt_at_once_keeps_nobody_from_leading)
         cluster_kill(&c, leader);
         cluster_start(&c, leader);
         cluster_run(&c, (uint64_t)wait);
-        client_says(client_open(&c, leader), "SYNOD REBUILD 0", "+OK\r\n");
+        client_check(client_open(&c, leader), "SYNOD REBUILD 0", "+OK\r\n");
         struct client *k = client_open(&c, (leader + 1) % 3);
-        client_says(k, "SET a 1", "+OK\r\n");
+        client_check(k, "SET a 1", "+OK\r\n");
         expect_all(k, "v");
     }
     cluster_deinit(&c);
 }
 
-TEST(a_snapshot_goes_on_soon_after_what_its_target_said_was_lost)
+TEST(a_snapshot_transfer_resumes_soon_after_acknowledgements_are_lost)
 {
     for (uint32_t us = 0; us < 3000; us += 250) assert_in_range(rebuilt_after_reset(us), 0, 5000);
 }
 
-/* All are doubted at once, and one of them is all that is left: it goes on with what it has. */
-TEST(who_has_the_last_state_keeps_it)
+/* All replicas become suspect at once. The last one that still has data continues with it. */
+TEST(the_last_replica_with_data_keeps_it)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
     struct client *k = client_open(&c, 0);
     fill(k, "x");
     struct client *each[] = {client_open(&c, 0), client_open(&c, 1), client_open(&c, 2)};
-    for (uint32_t i = 0; i < 3; i++) client_say(each[i], "SYNOD REBUILD 0");
+    for (uint32_t i = 0; i < 3; i++) client_sendf(each[i], "SYNOD REBUILD 0");
     cluster_run(&c, 20000);
     cluster_settle(&c);
     expect_all(k, "x");
@@ -196,9 +198,9 @@ TEST(who_has_the_last_state_keeps_it)
     cluster_deinit(&c);
 }
 
-/* The store of the node that leads, then of another, cannot be read any more: every key is
- * answered, by whoever can read it, and it is whole again afterwards. */
-TEST(what_one_store_cannot_read_another_answers)
+/* The store of the current leader becomes unreadable, in three rounds. Another replica serves every
+ * key, and the damaged one is rebuilt. */
+TEST(another_replica_serves_the_keys_that_a_corrupt_store_cannot_read)
 {
     struct cluster c;
     cluster_init_small(&c, 3, 1, 3);
@@ -217,9 +219,9 @@ TEST(what_one_store_cannot_read_another_answers)
     cluster_deinit(&c);
 }
 
-/* Who is prepared is in the store, and cannot be read by the one that is made the leader: another
- * one leads, and it is rebuilt. */
-TEST(who_cannot_read_what_a_leader_must_know_does_not_serve)
+/* The new leader cannot read the records of prepared transactions from its store. Another replica
+ * takes over, and the damaged one is rebuilt. */
+TEST(a_leader_that_cannot_read_its_transaction_records_does_not_serve)
 {
     struct cluster c;
     struct buf row = {0};
@@ -234,7 +236,7 @@ TEST(who_cannot_read_what_a_leader_must_know_does_not_serve)
     buf_deinit(&row);
     cluster_start(&c, node);
     cluster_run(&c, 3000);
-    client_say(k, "SYNOD GROUP TRANSFER 0 %u", node + 1);
+    client_sendf(k, "SYNOD GROUP TRANSFER 0 %u", node + 1);
     client_expect(k, "+OK\r\n");
     fill(k, "y");
     await_rebuilt(&c, node, 1);
@@ -242,8 +244,9 @@ TEST(who_cannot_read_what_a_leader_must_know_does_not_serve)
     cluster_deinit(&c);
 }
 
-/* The rows of the map cannot be read: others have told it what they say. */
-TEST(a_node_starts_although_its_store_cannot_read_the_map)
+/* The rows of the cluster map are unreadable, but the node has received their contents from its
+ * peers. */
+TEST(a_node_starts_although_its_store_cannot_read_the_cluster_map)
 {
     struct cluster c;
     cluster_init_small(&c, 3, 1, 3);
@@ -260,22 +263,23 @@ TEST(a_node_starts_although_its_store_cannot_read_the_map)
     cluster_deinit(&c);
 }
 
-/* Seed 200168: all members that it knows of are replaced while it waits, and applies nothing. */
-TEST(a_damaged_replica_is_rebuilt_from_members_that_it_never_heard_of)
+/* Regression test (simulator seed 200168): all members that the replica knows are replaced while it
+ * waits and applies no entries. */
+TEST(a_damaged_replica_is_rebuilt_from_members_that_it_does_not_know)
 {
     struct cluster c;
     cluster_init_small(&c, 3, 1, 3);
     struct client *k = client_open(&c, 1);
     for (int i = 0; i < 20; i++) fill(k, "long-enough-for-some-flushes-of-the-small-memory-");
     cluster_run(&c, 3000);
-    client_says(k, "SYNOD SET moves-max 0", "+OK\r\n");
+    client_check(k, "SYNOD SET moves-max 0", "+OK\r\n");
     cluster_join(&c, 3, 1), cluster_join(&c, 4, 1);
     cluster_run(&c, 5000);
     assert_true(engine_mem_corrupt(c.member[0].disk, BYTES("\0\1"), BYTES("\xff\xff")));
     node_scrub(c.member[0].node);
     cluster_run(&c, 200);
     for (uint32_t node = 3; node < 5; node++) {
-        client_say(k, "SYNOD GROUP MOVE 0 %u %u", node - 1, node + 1);
+        client_sendf(k, "SYNOD GROUP MOVE 0 %u %u", node - 1, node + 1);
         client_expect(k, "+OK\r\n");
         cluster_run(&c, 1200);
     }
@@ -285,31 +289,31 @@ TEST(a_damaged_replica_is_rebuilt_from_members_that_it_never_heard_of)
     cluster_deinit(&c);
 }
 
-/* A node by itself, and one whose peers are gone, serve on and say what is wrong; when one comes
- * back it is rebuilt. */
-TEST(nobody_gives_up_what_no_other_has)
+/* A replica without a peer keeps serving and reports the problem. It is rebuilt when a peer becomes
+ * available. */
+TEST(the_only_replica_keeps_serving_and_reports_the_pending_rebuild)
 {
     struct cluster c;
     cluster_init(&c, 1, 1, 1);
     struct client *k = client_open(&c, 0);
     fill(k, "x");
-    client_says(k, "SYNOD REBUILD 0", "+OK\r\n");
+    client_check(k, "SYNOD REBUILD 0", "+OK\r\n");
     cluster_run(&c, 10000);
     expect_all(k, "x");
-    assert_true(says(k, "an operator requested a rebuild"));
+    assert_true(status_contains(k, "an operator requested a rebuild"));
     struct buf storage = {0};
-    client_say(k, "INFO replication");
+    client_sendf(k, "INFO replication");
     struct bytes info = client_reply(k, &storage),
-                 told = BYTES("replicas_to_rebuild:1\r\nreplicas_without_source:1\r\n");
-    assert_non_null(memmem(info.data, info.size, told.data, told.size));
+                 expected = BYTES("replicas_to_rebuild:1\r\nreplicas_without_source:1\r\n");
+    assert_non_null(memmem(info.data, info.size, expected.data, expected.size));
     buf_deinit(&storage);
     assert_int_equal(c.member[0].installs, 0);
     cluster_deinit(&c);
 }
 
-/* The only other one with data vanishes before it has sent anything: what is here is what there is,
- * and with the witness's vote it is served again. */
-TEST(a_rebuild_that_nobody_can_serve_is_called_off)
+/* The only other data replica crashes before it has sent anything. The local data is then the only
+ * copy, and is served again with the witness's vote. */
+TEST(a_rebuild_without_a_source_is_cancelled)
 {
     struct cluster c;
     struct node_group_view v;
@@ -324,7 +328,7 @@ TEST(a_rebuild_that_nobody_can_serve_is_called_off)
     uint32_t leader = cluster_leader(&c, 0), node = 1 - leader;
     struct client *k = client_open(&c, node);
     world_block(c.w, leader, node, true);
-    client_says(k, "SYNOD REBUILD 0", "+OK\r\n");
+    client_check(k, "SYNOD REBUILD 0", "+OK\r\n");
     cluster_run(&c, 100);
     cluster_kill(&c, leader);
     cluster_settle(&c);
@@ -337,8 +341,8 @@ TEST(a_rebuild_that_nobody_can_serve_is_called_off)
     cluster_deinit(&c);
 }
 
-/* Seed 300645: the target's places are taken by snapshots that the sender has forgotten, and the
- * sender's by those that the target has no place for. */
+/* Regression test (simulator seed 300645): the target's transfer slots were taken by snapshots that
+ * the sender had forgotten, and the sender's by snapshots for which the target had no slot. */
 TEST(sender_and_target_of_snapshots_do_not_wait_for_each_other)
 {
     struct cluster c;

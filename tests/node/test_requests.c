@@ -1,5 +1,5 @@
-/* Commands on their way through real nodes in the simulated world: order, waiting, spreading,
- * limits, and what hostile peers may not do. */
+/* Commands on their way through real nodes in the simulated world: ordering, waiting, fan-out,
+ * limits, and protection against hostile peers. */
 #include "cluster.h"
 #include "internal_requests.h"
 
@@ -25,7 +25,7 @@ static bool contains(struct bytes s, const char *text)
 
 /* ---- one connection ---- */
 
-TEST(ten_thousand_commands_in_one_breath_are_answered_in_order)
+TEST(ten_thousand_pipelined_commands_get_their_replies_in_order)
 {
     for (uint32_t nodes = 1; nodes <= 3; nodes += 2) {
         struct cluster c;
@@ -33,7 +33,7 @@ TEST(ten_thousand_commands_in_one_breath_are_answered_in_order)
         cluster_init(&c, nodes, 4, 0);
         struct client *a = client_open(&c, 0);
         for (int i = 0; i < 10000; i++) {
-            switch (i % 4) { /* keys of all groups: some are led here, some elsewhere */
+            switch (i % 4) { /* keys of all groups, with local and remote leaders */
             case 0:
                 buf_printf(&text, "SET key%d %d\r\n", i, i);
                 buf_printf(&expected, "+OK\r\n");
@@ -60,22 +60,24 @@ TEST(ten_thousand_commands_in_one_breath_are_answered_in_order)
     }
 }
 
-/* Says it all before it reads anything: its words must be taken although it takes no replies. */
-static void say_then_read(struct client *a, struct bytes text, size_t replies)
+/* Sends all of `text` before reading anything. The node must accept the input although the client
+ * reads no replies. `replies` is their total size in bytes. */
+static void send_then_read(struct client *a, struct bytes text, size_t replies)
 {
-    client_deafen(a, true);
+    client_pause_reads(a, true);
     client_send(a, text);
     for (int i = 0; i < 5000 && a->conn && io_conn_backlog(a->conn); i++)
         cluster_run(a->cluster, 1);
     assert_int_equal(io_conn_backlog(a->conn), 0);
-    client_deafen(a, false);
+    client_pause_reads(a, false);
     client_await(a, replies);
     assert_int_equal(a->got.size, replies);
 }
 
 TEST(a_client_that_writes_its_whole_pipeline_before_it_reads_gets_every_reply)
 {
-    enum { COUNT = 10000, VALUE = 1000, REPLY = VALUE + 9 }; /* a MB asked, ten answered */
+    /* 1 MB of requests, 10 MB of replies */
+    enum { COUNT = 10000, VALUE = 1000, REPLY = VALUE + 9 };
     struct cluster c;
     struct buf text = {0};
     char key[101], value[VALUE + 1];
@@ -85,9 +87,9 @@ TEST(a_client_that_writes_its_whole_pipeline_before_it_reads_gets_every_reply)
     for (int i = 0; i < COUNT; i++) buf_printf(&text, "GET %s\r\n", key);
     for (int led = 0; led < 2; led++) {
         struct client *a = client_open(&c, led ? cluster_leader(&c, 0) : cluster_other(&c, 0));
-        client_say(a, "SET %s %s", key, value);
+        client_sendf(a, "SET %s %s", key, value);
         client_expect(a, "+OK\r\n");
-        say_then_read(a, buf_bytes(&text), (size_t)REPLY * COUNT);
+        send_then_read(a, buf_bytes(&text), (size_t)REPLY * COUNT);
         assert_memory_equal(a->got.data + (size_t)REPLY * (COUNT - 1), "$1000\r\nv", 8);
         client_close(a);
     }
@@ -99,7 +101,7 @@ static int64_t field_of(struct cluster *c, uint32_t node, const char *name)
 {
     struct client *a = client_open(c, node);
     struct buf reply = {0};
-    client_say(a, "INFO everything");
+    client_sendf(a, "INFO everything");
     struct bytes text = client_reply(a, &reply);
     const char *at = memmem(text.data, text.size, name, strlen(name));
     assert_non_null(at);
@@ -109,7 +111,7 @@ static int64_t field_of(struct cluster *c, uint32_t node, const char *name)
     return value;
 }
 
-TEST(replies_that_nobody_reads_are_not_computed)
+TEST(replies_are_not_computed_while_their_client_does_not_read)
 {
     enum { CLIENTS = 20, COUNT = 300, VALUE = 1000000, REPLY = VALUE + 12 };
     struct cluster c;
@@ -128,17 +130,17 @@ TEST(replies_that_nobody_reads_are_not_computed)
     int64_t before = field_of(&c, leader, "commands_evaluated:");
     for (int i = 0; i < CLIENTS; i++) {
         a[i] = client_open(&c, i % 2 ? other : leader);
-        client_deafen(a[i], true);
-        for (int k = 0; k < COUNT; k++) client_say(a[i], "GET a");
+        client_pause_reads(a[i], true);
+        for (int k = 0; k < COUNT; k++) client_sendf(a[i], "GET a");
     }
     cluster_run(&c, 15000);
     int64_t evaluated = field_of(&c, leader, "commands_evaluated:") - before;
     assert_in_range(evaluated, CLIENTS, 5 * CLIENTS);
-    client_says(b, "PING", "+PONG\r\n");
+    client_check(b, "PING", "+PONG\r\n");
 
     for (int i = 2; i < CLIENTS; i++) client_close(a[i]);
-    for (int i = 0; i < 2; i++) { /* whoever reads after all gets every one of them */
-        client_deafen(a[i], false);
+    for (int i = 0; i < 2; i++) { /* a client that resumes reading gets every reply */
+        client_pause_reads(a[i], false);
         for (int k = 0; k < COUNT; k++) {
             client_await(a[i], REPLY);
             assert_true(a[i]->got.size >= REPLY && starts(buf_bytes(&a[i]->got), "$1000000\r\nv"));
@@ -149,15 +151,15 @@ TEST(replies_that_nobody_reads_are_not_computed)
     cluster_deinit(&c);
 }
 
-TEST(a_script_that_reads_too_much_is_told_so_through_any_node)
+TEST(a_script_that_reads_too_much_gets_an_error_through_any_node)
 {
     struct cluster c;
     struct buf reply = {0};
     cluster_init_large(&c, 3, 1, 0);
     struct client *k = client_open(&c, cluster_other(&c, 0));
-    client_says(k, "SETRANGE a 29999999 v", ":30000000\r\n");
-    client_say(k,
-               "EVAL \"return #redis.call('MGET',unpack(ARGV))\" 1 a a a a a a a a a a a a a a a");
+    client_check(k, "SETRANGE a 29999999 v", ":30000000\r\n");
+    client_sendf(
+        k, "EVAL \"return #redis.call('MGET',unpack(ARGV))\" 1 a a a a a a a a a a a a a a a");
     assert_true(starts(client_reply(k, &reply), "-ERR the reply is larger"));
     buf_deinit(&reply);
     cluster_deinit(&c);
@@ -196,8 +198,8 @@ TEST(a_large_reply_keeps_its_place_among_those_of_its_client)
     cluster_deinit(&c);
 }
 
-/* Not a silent hang: neither here, nor for whoever waits for what it holds. */
-TEST(a_client_that_writes_on_and_never_reads_is_told_and_closed)
+/* Otherwise this client would hang silently, and so would clients that wait for its resources. */
+TEST(a_client_that_keeps_writing_and_never_reads_is_closed_with_an_error)
 {
     struct cluster c;
     struct buf text = {0};
@@ -207,18 +209,18 @@ TEST(a_client_that_writes_on_and_never_reads_is_told_and_closed)
     word[10000] = 0;
     for (int i = 0; i < 7000; i++) buf_printf(&text, "ECHO %s\r\n", word); /* 70 MB */
     struct client *a = client_open(&c, 0), *b = client_open(&c, 0);
-    client_deafen(a, true);
+    client_pause_reads(a, true);
     client_send(a, buf_bytes(&text));
     cluster_run(&c, 5000);
-    client_says(b, "PING", "+PONG\r\n");
+    client_check(b, "PING", "+PONG\r\n");
     assert_non_null(a->conn);
     cluster_run(&c, 10000);
-    client_deafen(a, false);
+    client_pause_reads(a, false);
     client_await(a, SIZE_MAX);
     assert_null(a->conn);
     assert_true(a->got.size < 4u << 20);
     assert_true(contains(buf_bytes(&a->got), "-ERR closed: too many requests were sent"));
-    client_says(b, "PING", "+PONG\r\n");
+    client_check(b, "PING", "+PONG\r\n");
     buf_deinit(&text);
     cluster_deinit(&c);
 }
@@ -233,12 +235,12 @@ TEST(quit_in_a_pipeline_is_the_last_command)
     cluster_run(&c, 500);
     assert_null(a->conn);
     assert_int_equal(a->got.size, 0);
-    client_say(b, "GET a");
+    client_sendf(b, "GET a");
     client_expect(b, "$1\r\n1\r\n");
     cluster_deinit(&c);
 }
 
-TEST(client_reply_silences_what_it_should_and_no_more)
+TEST(client_reply_suppresses_exactly_the_requested_replies)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 0);
@@ -257,7 +259,7 @@ TEST(client_reply_silences_what_it_should_and_no_more)
     cluster_deinit(&c);
 }
 
-TEST(a_client_that_sleeps_keeps_nobody_else_waiting)
+TEST(debug_sleep_delays_no_other_client)
 {
     struct cluster c;
     cluster_init(&c, 1, 1, 0);
@@ -273,14 +275,14 @@ TEST(a_client_that_sleeps_keeps_nobody_else_waiting)
     cluster_deinit(&c);
 }
 
-TEST(clients_may_be_killed_while_their_commands_are_under_way)
+TEST(clients_may_be_killed_while_their_commands_are_in_flight)
 {
     struct cluster c;
     struct buf text = {0}, list = {0};
     cluster_init(&c, 3, 4, 0);
     for (int round = 0; round < 3; round++) {
         struct client *a = client_open(&c, 0);
-        client_say(a, "CLIENT ID");
+        client_sendf(a, "CLIENT ID");
         struct bytes id = client_reply(a, &list);
         struct client *b = client_open(&c, 0);
         buf_clear(&text);
@@ -289,7 +291,7 @@ TEST(clients_may_be_killed_while_their_commands_are_under_way)
         if (round == 2) buf_printf(&text, "DEBUG SLEEP 1\r\nWAIT 2 0\r\n");
         client_send(a, buf_bytes(&text));
         world_run(c.w, world_now(c.w) + 700 * MICROSECOND, NULL); /* some are forwarded by now */
-        client_say(b, "CLIENT KILL ID %.*s", (int)id.size - 3, (const char *)id.data + 1);
+        client_sendf(b, "CLIENT KILL ID %.*s", (int)id.size - 3, (const char *)id.data + 1);
         client_expect(b, ":1\r\n");
         cluster_run(&c, 2000);
         assert_null(a->conn);
@@ -299,26 +301,27 @@ TEST(clients_may_be_killed_while_their_commands_are_under_way)
         assert_true(starts(buf_bytes(&b->got), ":1\r\n"));
     }
     struct client *d = client_open(&c, 0);
-    client_say(d, "EXISTS never");
+    client_sendf(d, "EXISTS never");
     client_expect(d, ":0\r\n");
     buf_deinit(&text);
     buf_deinit(&list);
     cluster_deinit(&c);
 }
 
-/* ---- order across leaderships ---- */
+/* ---- order across leader changes ---- */
 
-/* Each command appends its number; what was answered is there, in order, once. */
+/* Each command appends its number to a string. Every acknowledged number must be there exactly once
+ * and in order. */
 static void order_run(bool kill)
 {
     enum { COUNT = 1500 };
     struct cluster c;
     struct buf text = {0}, reply = {0}, value = {0};
-    static char said[COUNT];
+    static char outcome[COUNT];
     cluster_init(&c, 3, 1, 0);
     uint32_t leader = cluster_leader(&c, 0);
     struct client *a = client_open(&c, cluster_other(&c, 0)), *b;
-    int answered = 0, done = 0;
+    int replied = 0, done = 0;
     for (int i = 0; i < COUNT; i++) {
         buf_clear(&text);
         buf_printf(&text, "APPEND list %d,\r\n", i);
@@ -330,15 +333,16 @@ static void order_run(bool kill)
         else
             cluster_resign(&c, leader);
     }
-    for (; answered < COUNT; answered++) {
+    for (; replied < COUNT; replied++) {
         struct bytes r = client_reply(a, &reply);
-        said[answered] = starts(r, ":") ? 'y' : starts(r, "-UNKNOWN") ? '?' : 'n';
-        if (said[answered] == 'n') assert_true(starts(r, "-TRYAGAIN") || starts(r, "-CLUSTERDOWN"));
-        done += said[answered] == 'y';
+        outcome[replied] = starts(r, ":") ? 'y' : starts(r, "-UNKNOWN") ? '?' : 'n';
+        if (outcome[replied] == 'n')
+            assert_true(starts(r, "-TRYAGAIN") || starts(r, "-CLUSTERDOWN"));
+        done += outcome[replied] == 'y';
     }
     assert_true(done > COUNT / 2);
     b = client_open(&c, cluster_other(&c, 0));
-    client_say(b, "GET list");
+    client_sendf(b, "GET list");
     struct bytes r = client_reply(b, &value);
     const char *at = memchr(r.data, '\n', r.size);
     int last = -1;
@@ -346,25 +350,25 @@ static void order_run(bool kill)
         int number = (int)strtol(at, (char **)(uintptr_t)&at, 10);
         assert_true(*at++ == ',');
         assert_true(number > last); /* in order, and nothing twice */
-        assert_int_not_equal(said[number], 'n');
-        for (int i = last + 1; i < number; i++) assert_int_not_equal(said[i], 'y');
+        assert_int_not_equal(outcome[number], 'n');
+        for (int i = last + 1; i < number; i++) assert_int_not_equal(outcome[i], 'y');
         last = number;
     }
-    for (int i = last + 1; i < COUNT; i++) assert_int_not_equal(said[i], 'y');
+    for (int i = last + 1; i < COUNT; i++) assert_int_not_equal(outcome[i], 'y');
     buf_deinit(&text);
     buf_deinit(&reply);
     buf_deinit(&value);
     cluster_deinit(&c);
 }
 
-TEST(the_order_of_a_connection_survives_a_leadership_that_is_handed_over)
+TEST(the_order_of_a_connection_survives_a_leadership_transfer)
 {
     order_run(false);
 }
 
-/* Who talks to the leader itself does not see it hand over: what it began is finished, and what
- * comes meanwhile waits for the successor. */
-TEST(a_leadership_that_is_handed_over_is_not_seen_by_the_leaders_own_clients)
+/* A client of the leader's own node does not notice a transfer. Commands in progress finish, and
+ * new ones wait for the successor. */
+TEST(a_leadership_transfer_is_invisible_to_the_leaders_own_clients)
 {
     enum { COUNT = 600 };
     struct cluster c;
@@ -390,12 +394,12 @@ TEST(a_leadership_that_is_handed_over_is_not_seen_by_the_leaders_own_clients)
     cluster_deinit(&c);
 }
 
-TEST(the_order_of_a_connection_survives_a_leader_that_dies)
+TEST(the_order_of_a_connection_survives_a_leader_crash)
 {
     order_run(true);
 }
 
-/* A key of a group that this node leads. */
+/* Finds a key in a group that `node` leads. */
 static void key_led_by(struct cluster *c, uint32_t node, uint32_t groups, char key[16])
 {
     uint32_t led = UINT32_MAX;
@@ -405,24 +409,24 @@ static void key_led_by(struct cluster *c, uint32_t node, uint32_t groups, char k
     }
 }
 
-/* The first command comes back from a leader that hands over, while the second one's leader keeps
- * it until there is room for its reply: behind the first one's. */
-TEST(what_is_sent_again_does_not_wait_for_what_waits_for_room_behind_it)
+/* The first command is rejected by a leader that is handing over. Meanwhile the leader of the
+ * second command holds it until there is reply credit, which requires the first reply. */
+TEST(a_resent_command_does_not_wait_for_a_later_one_that_lacks_reply_credit)
 {
-    enum { GROUPS = 6, VALUE = 1500 }; /* a new client has room for 1 KiB */
+    enum { GROUPS = 6, VALUE = 1500 }; /* a new client has 1 KiB of reply credit */
     struct cluster c;
     char key[2][16], expected[2 * (VALUE + 16)];
     cluster_init(&c, 3, GROUPS, 0);
-    cluster_run(&c, 5000); /* all leaderships are where they belong */
+    cluster_run(&c, 5000); /* leaderships have stopped moving */
     struct client *a = client_open(&c, 0), *b = client_open(&c, 0);
     for (uint32_t i = 0; i < 2; i++) {
         key_led_by(&c, 1 + i, GROUPS, key[i]);
-        client_say(b, "SET %s %0*u", key[i], VALUE, i);
+        client_sendf(b, "SET %s %0*u", key[i], VALUE, i);
         client_expect(b, "+OK\r\n");
     }
     world_disk(c.w, 0)->write_ns = world_disk(c.w, 2)->write_ns = 20 * MILLISECOND;
     cluster_resign(&c, 1);
-    client_say(a, "GET %s\r\nGET %s", key[0], key[1]);
+    client_sendf(a, "GET %s\r\nGET %s", key[0], key[1]);
     snprintf(expected, sizeof expected, "$%d\r\n%0*d\r\n$%d\r\n%0*d\r\n", VALUE, VALUE, 0, VALUE,
              VALUE, 1);
     client_expect(a, expected);
@@ -431,15 +435,15 @@ TEST(what_is_sent_again_does_not_wait_for_what_waits_for_room_behind_it)
 
 enum { PAIRS = 150 };
 
-/* Each client asks twice, 30 ms apart, 5 ms behind the one before it; the second reply needs room.
- * Returns how many are told to ask again. */
+/* Each client sends two requests 30 ms apart, starting 5 ms after the previous client. The second
+ * reply has to wait for reply credit. Returns the number of -TRYAGAIN replies. */
 static int late_of_pairs(struct cluster *c, struct client **a)
 {
     struct buf reply = {0};
     int late = 0;
     for (int i = 0; i < PAIRS + 6; i++) {
-        if (i < PAIRS) client_say(a[i], "GET k");
-        if (i >= 6) client_say(a[i - 6], "GET k");
+        if (i < PAIRS) client_sendf(a[i], "GET k");
+        if (i >= 6) client_sendf(a[i - 6], "GET k");
         cluster_run(c, 5);
     }
     for (int i = 0; i < 2 * PAIRS; i++) {
@@ -451,14 +455,14 @@ static int late_of_pairs(struct cluster *c, struct client **a)
     return late;
 }
 
-TEST(a_new_leader_keeps_what_comes_before_it_serves)
+TEST(a_new_leader_queues_commands_that_arrive_before_it_serves)
 {
     struct cluster c;
     struct client *a[PAIRS];
     cluster_init(&c, 3, 1, 0);
     uint32_t leader = cluster_leader(&c, 0), one = (leader + 1) % 3, other = (leader + 2) % 3;
     for (int i = 0; i < PAIRS; i++) a[i] = client_open(&c, i % 2 ? one : other);
-    client_say(a[0], "SET k %01500d", 0);
+    client_sendf(a[0], "SET k %01500d", 0);
     client_expect(a[0], "+OK\r\n");
     world_link(c.w, one, other)->latency_ns = 20 * MILLISECOND;
     world_link(c.w, other, one)->latency_ns = 20 * MILLISECOND;
@@ -469,33 +473,34 @@ TEST(a_new_leader_keeps_what_comes_before_it_serves)
     cluster_deinit(&c);
 }
 
-/* The leadership goes and comes back before the clients' node hears of either: the first command
- * of some client is refused, and the second one kept until there is room for the reply. */
-TEST(what_comes_too_late_to_be_sent_again_is_told_so_at_once)
+/* The leadership moves away and back before the clients' node learns of either change. Some
+ * client's first command is rejected, while its second one is held until there is reply credit. */
+TEST(a_command_rejected_too_late_to_resend_gets_tryagain_immediately)
 {
     struct cluster c;
     struct client *a[PAIRS];
     cluster_init(&c, 3, 1, 0);
-    uint32_t leader = cluster_leader(&c, 0), heir = (leader + 1) % 3, far = (leader + 2) % 3;
+    uint32_t leader = cluster_leader(&c, 0), successor = (leader + 1) % 3, far = (leader + 2) % 3;
     for (int i = 0; i < PAIRS; i++) a[i] = client_open(&c, far);
     struct client *k = client_open(&c, leader);
-    client_say(k, "SET k %01500d", 0);
+    client_sendf(k, "SET k %01500d", 0);
     client_expect(k, "+OK\r\n");
-    for (uint64_t ms = 50; ms <= 400; ms += 50) { /* slowly, so that it misses no heartbeat */
+    for (uint64_t ms = 50; ms <= 400; ms += 50) { /* gradually, so that no heartbeat is missed */
         world_link(c.w, leader, far)->latency_ns = ms * MILLISECOND;
-        world_link(c.w, heir, far)->latency_ns = ms * MILLISECOND;
+        world_link(c.w, successor, far)->latency_ns = ms * MILLISECOND;
         cluster_run(&c, 500);
     }
-    asks_hand_over(c.member[leader].node, 0, node_id(c.member[heir].node));
-    for (int i = 0; i < 200 && cluster_leader(&c, 0) != heir; i++) cluster_run(&c, 1);
+    internal_hand_over(c.member[leader].node, 0, node_id(c.member[successor].node));
+    for (int i = 0; i < 200 && cluster_leader(&c, 0) != successor; i++) cluster_run(&c, 1);
     world_disk(c.w, leader)->write_ns = 30 * MILLISECOND;
-    asks_hand_over(c.member[heir].node, 0, node_id(c.member[leader].node));
+    internal_hand_over(c.member[successor].node, 0, node_id(c.member[leader].node));
     assert_true(late_of_pairs(&c, a) > 0);
     cluster_deinit(&c);
 }
 
-/* Its node has heard of the successor by then, and the group is at rest there. */
-TEST(a_command_that_comes_back_late_is_sent_on_at_once)
+/* When the rejection arrives, the client's node already knows the new leader, and the group is
+ * quiescent there. */
+TEST(a_command_that_is_rejected_late_is_rerouted_immediately)
 {
     enum { GROUPS = 6 };
     struct cluster c;
@@ -505,7 +510,7 @@ TEST(a_command_that_comes_back_late_is_sent_on_at_once)
     struct client *a = client_open(&c, 0);
     key_led_by(&c, 1, GROUPS, key);
     world_link(c.w, 0, 1)->latency_ns = 1000 * MILLISECOND;
-    client_say(a, "GET %s", key);
+    client_sendf(a, "GET %s", key);
     cluster_run(&c, 1);
     cluster_resign(&c, 1);
     uint64_t began = world_now(c.w);
@@ -516,23 +521,23 @@ TEST(a_command_that_comes_back_late_is_sent_on_at_once)
 
 /* ---- WAIT ---- */
 
-TEST(wait_counts_the_replicas_that_have_it_on_disk)
+TEST(wait_counts_the_replicas_that_have_the_writes_on_disk)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 0);
     struct client *a = client_open(&c, 0);
-    client_say(a, "WAIT 2 1000"); /* nothing written: at once */
+    client_sendf(a, "WAIT 2 1000"); /* no earlier write, so it returns immediately */
     client_expect(a, ":2\r\n");
-    for (int i = 0; i < 20; i++) client_say(a, "SET k%d 1", i);
-    client_say(a, "WAIT 2 5000");
-    client_say(a, "WAIT 9 5000"); /* more than there are: as many as there are */
+    for (int i = 0; i < 20; i++) client_sendf(a, "SET k%d 1", i);
+    client_sendf(a, "WAIT 2 5000");
+    client_sendf(a, "WAIT 9 5000"); /* capped at the number of followers */
     for (int i = 0; i < 20; i++) client_expect(a, "+OK\r\n");
     client_expect(a, ":2\r\n:2\r\n");
-    client_says(a, "WAITAOF 1 2 5000", "*2\r\n:1\r\n:2\r\n");
+    client_check(a, "WAITAOF 1 2 5000", "*2\r\n:1\r\n:2\r\n");
     cluster_deinit(&c);
 }
 
-TEST(wait_tells_how_many_there_are_when_its_time_is_over)
+TEST(wait_returns_the_current_count_at_its_timeout)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 0);
@@ -540,14 +545,14 @@ TEST(wait_tells_how_many_there_are_when_its_time_is_over)
     cluster_settle(&c);
     for (uint32_t node = 0; node < 2; node++) {
         struct client *a = client_open(&c, node);
-        for (int i = 0; i < 20; i++) client_say(a, "SET k%d 1", i);
+        for (int i = 0; i < 20; i++) client_sendf(a, "SET k%d 1", i);
         for (int i = 0; i < 20; i++) client_expect(a, "+OK\r\n");
         uint64_t began = world_now(c.w);
-        client_say(a, "WAIT 2 700");
+        client_sendf(a, "WAIT 2 700");
         client_expect(a, ":1\r\n");
         uint64_t took = (world_now(c.w) - began) / MILLISECOND;
         assert_true(took >= 690 && took < 1100);
-        client_say(a, "WAIT 1 700");
+        client_sendf(a, "WAIT 1 700");
         client_expect(a, ":1\r\n");
     }
     cluster_deinit(&c);
@@ -579,16 +584,16 @@ TEST(wait_without_a_limit_waits_until_the_replica_is_back)
     client_expect(a, "+OK\r\n+OK\r\n");
     cluster_run(&c, 3000);
     client_close(gone);
-    cluster_run(&c, 22000); /* longer than any request may take */
+    cluster_run(&c, 22000); /* longer than the request timeout */
     assert_int_equal(a->got.size, 0);
     cluster_start(&c, 2);
     client_expect(a, ":2\r\n");
     cluster_deinit(&c);
 }
 
-/* ---- reads that take long ---- */
+/* ---- long reads ---- */
 
-/* To these nodes each read does. */
+/* Starts a cluster whose nodes offload every read. */
 static void cluster_init_slow(struct cluster *c, uint32_t nodes)
 {
     cluster_init(c, nodes, 4, 0);
@@ -600,14 +605,14 @@ static void cluster_init_slow(struct cluster *c, uint32_t nodes)
     cluster_settle(c);
 }
 
-TEST(a_long_read_is_done_elsewhere_and_keeps_its_place_in_the_pipeline)
+TEST(a_long_read_is_offloaded_and_keeps_its_place_in_the_pipeline)
 {
     for (uint32_t nodes = 1; nodes <= 3; nodes += 2) {
         struct cluster c;
         struct buf text = {0}, expected = {0}, info = {0};
         cluster_init_slow(&c, nodes);
         struct client *a = client_open(&c, 0);
-        for (int i = 0; i < 40; i++) { /* of all groups */
+        for (int i = 0; i < 40; i++) { /* keys of all groups */
             buf_printf(&text, "SET k%d %d\r\nGET k%d\r\nHSET h%d f %d\r\nHGETALL h%d\r\n", i,
                        i + 10, i, i, i + 10, i);
             buf_printf(&text, "DEL k%d\r\nGET k%d\r\n", i, i);
@@ -623,36 +628,36 @@ TEST(a_long_read_is_done_elsewhere_and_keeps_its_place_in_the_pipeline)
         assert_memory_equal(a->got.data, expected.data, expected.size);
         client_close(a);
         a = client_open(&c, 0);
-        client_say(a, "INFO turns");
+        client_sendf(a, "INFO eventloop");
         struct bytes got = client_reply(a, &info);
-        assert_true(contains(got, "commands_on_other_threads:"));
-        assert_false(contains(got, "commands_on_other_threads:0\r\n"));
+        assert_true(contains(got, "commands_offloaded:"));
+        assert_false(contains(got, "commands_offloaded:0\r\n"));
         buf_deinit(&text), buf_deinit(&expected), buf_deinit(&info);
         cluster_deinit(&c);
     }
 }
 
-/* G9: whoever sees that a key has expired deletes it, wherever it reads. */
-TEST(what_a_long_read_saw_expired_is_gone)
+/* G9: a read that finds a key expired deletes it, on any thread. */
+TEST(an_offloaded_read_deletes_the_keys_that_it_finds_expired)
 {
     struct cluster c;
     cluster_init_slow(&c, 3);
     struct client *a = client_open(&c, 1);
     for (int i = 0; i < 20; i++) {
-        client_say(a, "SET k%d 1 PX 5", i);
+        client_sendf(a, "SET k%d 1 PX 5", i);
         client_expect(a, "+OK\r\n");
         cluster_run(&c, 6);
-        client_say(a, "GET k%d", i);
+        client_sendf(a, "GET k%d", i);
         client_expect(a, "$-1\r\n");
     }
     cluster_run(&c, 1000);
-    client_says(a, "DBSIZE", ":0\r\n");
+    client_check(a, "DBSIZE", ":0\r\n");
     cluster_deinit(&c);
 }
 
-/* ---- all groups ---- */
+/* ---- commands for all groups ---- */
 
-TEST(spread_commands_keep_their_place_in_the_pipeline)
+TEST(fanout_commands_keep_their_place_in_the_pipeline)
 {
     struct cluster c;
     struct buf text = {0};
@@ -667,7 +672,7 @@ TEST(spread_commands_keep_their_place_in_the_pipeline)
     cluster_deinit(&c);
 }
 
-TEST(flushall_comes_after_what_was_sent_before_it_also_when_the_leader_moves)
+TEST(flushall_runs_after_earlier_commands_even_if_the_leader_changes)
 {
     struct cluster c;
     struct buf reply = {0};
@@ -685,7 +690,7 @@ TEST(flushall_comes_after_what_was_sent_before_it_also_when_the_leader_moves)
         client_close(a);
         c.clients--;
         buf_deinit(&a->got);
-        cluster_kill(&c, leader); /* it stays stopping otherwise */
+        cluster_kill(&c, leader); /* otherwise the node stays in its stopping state */
         cluster_start(&c, leader);
         cluster_settle(&c);
     }
@@ -693,12 +698,12 @@ TEST(flushall_comes_after_what_was_sent_before_it_also_when_the_leader_moves)
     cluster_deinit(&c);
 }
 
-TEST(spread_commands_go_on_without_one_node)
+TEST(fanout_commands_work_while_one_node_is_down)
 {
     struct cluster c;
     cluster_init(&c, 3, 8, 0);
     struct client *a = client_open(&c, 1);
-    for (int i = 0; i < 30; i++) client_say(a, "SET k%d 1", i);
+    for (int i = 0; i < 30; i++) client_sendf(a, "SET k%d 1", i);
     for (int i = 0; i < 30; i++) client_expect(a, "+OK\r\n");
     cluster_kill(&c, 0);
     client_send(a, BYTES("DBSIZE\r\nFLUSHALL\r\nDBSIZE\r\n"));
@@ -712,19 +717,19 @@ TEST(a_node_without_a_replica_of_a_group_finds_its_leader)
     cluster_init(&c, 4, 8, 3);
     for (uint32_t node = 0; node < 4; node++) {
         struct client *a = client_open(&c, node);
-        for (int i = 0; i < 40; i++) client_say(a, "SET k%d %u", i, node);
+        for (int i = 0; i < 40; i++) client_sendf(a, "SET k%d %u", i, node);
         for (int i = 0; i < 40; i++) client_expect(a, "+OK\r\n");
-        client_say(a, "DBSIZE");
+        client_sendf(a, "DBSIZE");
         client_expect(a, ":40\r\n");
     }
     cluster_kill(&c, 1);
     struct client *a = client_open(&c, 3);
-    for (int i = 0; i < 40; i++) client_say(a, "INCR k%d", i);
+    for (int i = 0; i < 40; i++) client_sendf(a, "INCR k%d", i);
     for (int i = 0; i < 40; i++) client_expect(a, ":4\r\n");
     cluster_deinit(&c);
 }
 
-TEST(without_a_majority_a_command_is_refused_in_time_and_not_done_later)
+TEST(without_a_majority_a_command_is_rejected_in_time_and_not_executed_later)
 {
     struct cluster c;
     struct buf reply = {0};
@@ -734,22 +739,22 @@ TEST(without_a_majority_a_command_is_refused_in_time_and_not_done_later)
     cluster_run(&c, 3000);
     struct client *a = client_open(&c, 0);
     uint64_t began = world_now(c.w);
-    client_say(a, "SET a 1");
+    client_sendf(a, "SET a 1");
     assert_true(starts(client_reply(a, &reply), "-CLUSTERDOWN"));
     assert_true(world_now(c.w) - began < 11 * SECOND);
     cluster_start(&c, 1);
     cluster_start(&c, 2);
     cluster_settle(&c);
-    client_say(a, "GET a");
+    client_sendf(a, "GET a");
     client_expect(a, "$-1\r\n");
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
 
 /* An error would end a job library's worker, or fail its job. */
-TEST(without_a_majority_scripts_and_transactions_lose_their_connection_and_are_not_done)
+TEST(without_a_majority_scripts_and_transactions_are_disconnected_and_not_executed)
 {
-    static const char *const asked[][2] = {
+    static const char *const requests[][2] = {
         {"EVAL \"return redis.call('incr', KEYS[1])\" 1 a", ""},
         {"EVAL \"return redis.call('mset', KEYS[1], 1, KEYS[2], 1)\" 2 a b", ""},
         {"MULTI\r\nINCR a\r\nEXEC", "+OK\r\n" QUEUED},
@@ -759,15 +764,15 @@ TEST(without_a_majority_scripts_and_transactions_lose_their_connection_and_are_n
     cluster_init(&c, 3, 4, 0);
     cluster_kill(&c, 1), cluster_kill(&c, 2);
     cluster_run(&c, 3000);
-    for (int i = 0; i < 4; i++) client_say(k[i] = client_open(&c, 0), "%s", asked[i][0]);
+    for (int i = 0; i < 4; i++) client_sendf(k[i] = client_open(&c, 0), "%s", requests[i][0]);
     cluster_run(&c, 12000);
     for (int i = 0; i < 4; i++) {
-        EXPECT_BYTES(buf_bytes(&k[i]->got), asked[i][1]);
+        EXPECT_BYTES(buf_bytes(&k[i]->got), requests[i][1]);
         assert_null(k[i]->conn);
     }
     cluster_start(&c, 1), cluster_start(&c, 2);
     cluster_settle(&c);
-    client_says(client_open(&c, 0), "EXISTS a b", ":0\r\n");
+    client_check(client_open(&c, 0), "EXISTS a b", ":0\r\n");
     cluster_deinit(&c);
 }
 
@@ -787,7 +792,7 @@ static void start_with_budget(struct cluster *c, uint32_t node)
     cluster_run(c, 2000);
 }
 
-TEST(beyond_its_memory_budget_a_node_refuses_its_clients_and_those_of_others)
+TEST(over_its_memory_budget_a_node_rejects_local_and_forwarded_commands)
 {
     struct cluster c;
     struct buf reply = {0};
@@ -795,31 +800,31 @@ TEST(beyond_its_memory_budget_a_node_refuses_its_clients_and_those_of_others)
     uint32_t full = cluster_other(&c, 0);
     start_with_budget(&c, full);
     struct client *k[] = {client_open(&c, full), client_open(&c, (full + 1) % 3)};
-    client_say(k[0], "SYNOD GROUP TRANSFER 0 %u", node_id(c.member[full].node));
+    client_sendf(k[0], "SYNOD GROUP TRANSFER 0 %u", node_id(c.member[full].node));
     client_expect(k[0], "+OK\r\n");
     cluster_run(&c, 2000);
     assert_int_equal(cluster_leader(&c, 0), full);
-    client_says(k[0], "MULTI\r\nINCR a", "+OK\r\n" QUEUED);
+    client_check(k[0], "MULTI\r\nINCR a", "+OK\r\n" QUEUED);
     process_bytes = 1u << 30;
     cluster_run(&c, 20);
-    client_say(k[0], "EXEC");
+    client_sendf(k[0], "EXEC");
     assert_true(starts(client_reply(k[0], &reply), "-OOM"));
     for (int i = 0; i < 2; i++) {
-        client_say(k[i], "INCR a");
+        client_sendf(k[i], "INCR a");
         assert_true(starts(client_reply(k[i], &reply), "-OOM"));
-        client_say(k[i], "IDEMPOTENT token%d INCR a", i);
+        client_sendf(k[i], "IDEMPOTENT token%d INCR a", i);
         assert_true(starts(client_reply(k[i], &reply), "-OOM"));
     }
-    client_says(k[1], "MULTI\r\nINCR a\r\nEXEC", "+OK\r\n" QUEUED);
+    client_check(k[1], "MULTI\r\nINCR a\r\nEXEC", "+OK\r\n" QUEUED);
     assert_true(starts(client_reply(k[1], &reply), "-OOM"));
     process_bytes = 0;
     cluster_run(&c, 20);
-    client_says(k[1], "INCR a", ":1\r\n");
+    client_check(k[1], "INCR a", ":1\r\n");
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
 
-TEST(beyond_the_budget_not_even_refusals_pile_up)
+TEST(over_the_memory_budget_unread_error_replies_are_bounded)
 {
     enum { COUNT = 20000 };
     struct cluster c;
@@ -829,15 +834,15 @@ TEST(beyond_the_budget_not_even_refusals_pile_up)
     struct client *k = client_open(&c, 0);
     process_bytes = 1u << 30;
     cluster_run(&c, 20);
-    client_say(k, "COMMAND DOCS");
+    client_sendf(k, "COMMAND DOCS");
     assert_true(starts(client_reply(k, &reply), "-OOM"));
-    client_deafen(k, true);
-    for (int i = 0; i < COUNT; i++) client_say(k, "GET a");
+    client_pause_reads(k, true);
+    for (int i = 0; i < COUNT; i++) client_sendf(k, "GET a");
     cluster_run(&c, 3000);
     size_t unread = (size_t)field_of(&c, 0, "refused_memory:") * reply.size;
-    /* The simulated network holds up to 512 KiB of it, depending on the random stream. */
+    /* The simulated network buffers up to 512 KiB of the replies, depending on the random seed. */
     assert_in_range(unread, 1, IO_OUT_HIGH * 3 / 4);
-    client_deafen(k, false);
+    client_pause_reads(k, false);
     for (int i = 0; i < COUNT; i++) assert_true(starts(client_reply(k, &reply), "-OOM"));
     process_bytes = 0;
     buf_deinit(&reply);
@@ -850,25 +855,25 @@ TEST(an_open_transaction_keeps_its_locks_while_the_budget_is_used_up)
     cluster_init(&c, 1, 2, 0);
     start_with_budget(&c, 0);
     struct client *k = client_open(&c, 0);
-    client_says(k, "BEGIN TIMEOUT 60000\r\nINCR a", "+OK\r\n:1\r\n");
+    client_check(k, "BEGIN TIMEOUT 60000\r\nINCR a", "+OK\r\n:1\r\n");
     process_bytes = 1u << 30;
     cluster_run(&c, 25000);
     process_bytes = 0;
     cluster_run(&c, 20);
-    client_says(k, "COMMIT\r\nGET a", "+OK\r\n$1\r\n1\r\n");
+    client_check(k, "COMMIT\r\nGET a", "+OK\r\n$1\r\n1\r\n");
     cluster_deinit(&c);
 }
 
 /* ---- TRACE ---- */
 
-TEST(trace_tells_the_path_and_answers_the_command)
+TEST(trace_returns_the_path_and_the_reply_of_a_command)
 {
     struct cluster c;
     struct buf reply = {0};
     cluster_init(&c, 3, 4, 0);
     for (uint32_t node = 0; node < 3; node++) {
         struct client *a = client_open(&c, node);
-        client_say(a, "TRACE INCR counter");
+        client_sendf(a, "TRACE INCR counter");
         struct bytes r = client_reply(a, &reply);
         assert_true(starts(r, "*"));
         assert_true(contains(r, "hash: slot") && contains(r, "Accepted by node") &&
@@ -876,14 +881,14 @@ TEST(trace_tells_the_path_and_answers_the_command)
         char text[20];
         int size = snprintf(text, sizeof text, ":%u\r\n", node + 1);
         assert_memory_equal(r.data + r.size - size, text, size);
-        client_say(a, "TRACE PING");
+        client_sendf(a, "TRACE PING");
         assert_true(starts(client_reply(a, &reply), "-ERR"));
     }
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
 
-TEST(the_slow_log_has_what_took_long)
+TEST(the_slow_log_records_slow_commands)
 {
     struct cluster c;
     struct buf reply = {0};
@@ -894,18 +899,18 @@ TEST(the_slow_log_has_what_took_long)
     client_expect(a, "+OK\r\n+OK\r\n:0\r\n");
     client_send(a, BYTES("DEBUG SLEEP 1\r\nGET a\r\n"));
     client_expect(a, "+OK\r\n$1\r\n1\r\n");
-    client_say(a, "SLOWLOG LEN");
+    client_sendf(a, "SLOWLOG LEN");
     client_expect(a, ":1\r\n");
-    client_say(a, "SLOWLOG GET");
+    client_sendf(a, "SLOWLOG GET");
     struct bytes r = client_reply(a, &reply);
     assert_true(starts(r, "*1\r\n*6\r\n:0\r\n") && contains(r, "SLEEP"));
     client_send(a, BYTES("SLOWLOG RESET\r\nSLOWLOG LEN\r\n"));
     client_expect(a, "+OK\r\n:0\r\n");
-    client_say(a, "CONFIG SET slowlog-log-slower-than 0");
+    client_sendf(a, "CONFIG SET slowlog-log-slower-than 0");
     client_expect(a, "+OK\r\n");
-    client_say(a, "AUTH default hunter2"); /* as clients do that know a password */
+    client_sendf(a, "AUTH default hunter2"); /* as a client with a configured password does */
     client_expect(a, "+OK\r\n");
-    client_say(a, "SLOWLOG GET");
+    client_sendf(a, "SLOWLOG GET");
     r = client_reply(a, &reply);
     assert_true(contains(r, "AUTH") && !contains(r, "hunter2"));
     buf_deinit(&reply);
@@ -914,7 +919,7 @@ TEST(the_slow_log_has_what_took_long)
 
 /* ---- limits ---- */
 
-static void say_set(struct client *c, const char *head, size_t size)
+static void send_large_arg(struct client *c, const char *head, size_t size)
 {
     struct buf text = {0};
     buf_printf(&text, "%s", head);
@@ -926,7 +931,7 @@ static void say_set(struct client *c, const char *head, size_t size)
     buf_deinit(&text);
 }
 
-TEST(the_largest_value_passes_and_what_no_frame_or_entry_can_hold_is_refused)
+TEST(the_largest_value_is_accepted_and_oversized_replies_and_writes_are_rejected)
 {
     struct cluster c;
     struct buf reply = {0};
@@ -934,24 +939,24 @@ TEST(the_largest_value_passes_and_what_no_frame_or_entry_can_hold_is_refused)
     cluster_init_large(&c, 3, 1, 0);
     for (int led = 0; led < 2; led++) {
         struct client *a = client_open(&c, led ? cluster_leader(&c, 0) : cluster_other(&c, 0));
-        say_set(a, "*3\r\n$3\r\nSET\r\n$1\r\na\r\n", 32u << 20);
+        send_large_arg(a, "*3\r\n$3\r\nSET\r\n$1\r\na\r\n", 32u << 20);
         assert_true(starts(client_reply(a, &reply), "+OK"));
-        client_say(a, "STRLEN a");
+        client_sendf(a, "STRLEN a");
         client_expect(a, ":33554432\r\n");
 
-        client_say(a, "MGET a a"); /* a little more than 64 MiB */
+        client_sendf(a, "MGET a a"); /* a little more than 64 MiB */
         assert_true(contains(client_reply(a, &reply), "the reply is larger than 64 MiB"));
-        client_say(a, "MGET a a a");
+        client_sendf(a, "MGET a a a");
         assert_true(contains(client_reply(a, &reply), "the reply is larger than 64 MiB"));
 
-        say_set(a, "*5\r\n$4\r\nMSET\r\n$1\r\na\r\n", large); /* ... and a second pair */
-        say_set(a, "$1\r\nb\r\n", large);
+        send_large_arg(a, "*5\r\n$4\r\nMSET\r\n$1\r\na\r\n", large); /* the second pair follows */
+        send_large_arg(a, "$1\r\nb\r\n", large);
         assert_true(contains(client_reply(a, &reply), "would write more than 49152 KiB"));
-        client_say(a, "STRLEN a");
+        client_sendf(a, "STRLEN a");
         client_expect(a, ":33554432\r\n");
-        client_say(a, "EXISTS b");
+        client_sendf(a, "EXISTS b");
         client_expect(a, ":0\r\n");
-        client_say(a, "DEL a");
+        client_sendf(a, "DEL a");
         client_expect(a, ":1\r\n");
         client_close(a);
     }
@@ -960,90 +965,92 @@ TEST(the_largest_value_passes_and_what_no_frame_or_entry_can_hold_is_refused)
     cluster_deinit(&c);
 }
 
-/* ---- what is written ahead of its command ---- */
+/* ---- staged writes ---- */
 
-#define AHEAD_BYTES (3u << 20)
+#define STAGED_BYTES (3u << 20)
 
-static void say_letters(struct client *k, const char *words, const char *key, char letter)
+static void send_letters(struct client *k, const char *prefix, const char *key, char letter)
 {
     struct buf text = {0};
-    buf_printf(&text, "%s$%zu\r\n%s\r\n$%u\r\n", words, strlen(key), key, AHEAD_BYTES);
-    memset(buf_reserve(&text, AHEAD_BYTES), letter, AHEAD_BYTES);
-    text.size += AHEAD_BYTES;
+    buf_printf(&text, "%s$%zu\r\n%s\r\n$%u\r\n", prefix, strlen(key), key, STAGED_BYTES);
+    memset(buf_reserve(&text, STAGED_BYTES), letter, STAGED_BYTES);
+    text.size += STAGED_BYTES;
     buf_printf(&text, "\r\n");
     client_send(k, buf_bytes(&text));
     buf_deinit(&text);
 }
 
-/* All of one letter, or 0: there is nothing. */
+/* Checks that the value consists of one repeated letter, and returns it. Returns 0 if the key does
+ * not exist. */
 static char letter_of(struct client *k, const char *key)
 {
     struct buf storage = {0};
-    client_say(k, "GET %s", key);
+    client_sendf(k, "GET %s", key);
     struct bytes r = client_reply(k, &storage);
     char letter = 0;
     if (!starts(r, "$-1")) {
         const uint8_t *at = memchr(r.data, '\n', r.size) + 1;
-        assert_int_equal(r.data + r.size - at, AHEAD_BYTES + 2);
-        for (size_t i = 1; i < AHEAD_BYTES; i++) assert_int_equal(at[i], at[0]);
+        assert_int_equal(r.data + r.size - at, STAGED_BYTES + 2);
+        for (size_t i = 1; i < STAGED_BYTES; i++) assert_int_equal(at[i], at[0]);
         letter = (char)at[0];
-        assert_true(letter); /* zeros are read where no piece is */
+        assert_true(letter); /* a missing piece would read as zeros */
     }
     buf_deinit(&storage);
     return letter;
 }
 
-#define SET_WORDS   "*3\r\n$3\r\nSET\r\n"
-#define SETNX_WORDS "*3\r\n$5\r\nSETNX\r\n"
+#define SET_PREFIX   "*3\r\n$3\r\nSET\r\n"
+#define SETNX_PREFIX "*3\r\n$5\r\nSETNX\r\n"
 
-/* The key's row, and the pieces. */
-#define AHEAD_ROWS (1 + AHEAD_BYTES / STRING_VALUE_CHUNK)
+/* The key's row plus one row for each piece. */
+#define STAGED_ROWS (1 + STAGED_BYTES / STRING_VALUE_CHUNK)
 
 static void expect_rows(struct cluster *c, uint64_t rows)
 {
-    cluster_run(c, 70000); /* until what is nobody's has expired */
-    for (uint32_t n = 0; n < c->nodes; n++) assert_int_equal(asks_rows(c->member[n].node, 3), rows);
+    cluster_run(c, 70000); /* orphaned staged rows expire */
+    for (uint32_t n = 0; n < c->nodes; n++)
+        assert_int_equal(internal_row_count(c->member[n].node, 3), rows);
 }
 
-/* a and aa are of group 3. */
-TEST(a_very_long_string_is_written_ahead_and_no_piece_is_left_behind)
+/* Key a is in group 3. */
+TEST(a_very_long_string_is_staged_and_no_piece_is_left_behind)
 {
     struct cluster c;
     cluster_init_large(&c, 3, 4, 0);
-    uint64_t none = asks_rows(c.member[0].node, 3);
+    uint64_t none = internal_row_count(c.member[0].node, 3);
     for (uint32_t n = 0; n < 3; n++) {
         struct client *k = client_open(&c, n), *other = client_open(&c, n);
-        say_letters(k, SET_WORDS, "a", (char)('a' + n));
-        client_say(k, "STRLEN a"); /* it comes after */
-        client_says(other, "SET {a}b 1", "+OK\r\n");
+        send_letters(k, SET_PREFIX, "a", (char)('a' + n));
+        client_sendf(k, "STRLEN a"); /* must run after the SET */
+        client_check(other, "SET {a}b 1", "+OK\r\n");
         client_expect(k, "+OK\r\n:3145728\r\n");
         assert_int_equal(letter_of(k, "a"), 'a' + n);
-        say_letters(k, SETNX_WORDS, "a", 'x');
+        send_letters(k, SETNX_PREFIX, "a", 'x');
         client_expect(k, ":0\r\n");
         assert_int_equal(letter_of(other, "a"), 'a' + n);
-        client_says(k, "DEL {a}b", ":1\r\n");
+        client_check(k, "DEL {a}b", ":1\r\n");
         client_close(k), client_close(other);
     }
-    expect_rows(&c, none + AHEAD_ROWS);
+    expect_rows(&c, none + STAGED_ROWS);
     struct client *k = client_open(&c, 0);
-    client_says(k, "DEL a", ":1\r\n");
+    client_check(k, "DEL a", ":1\r\n");
     expect_rows(&c, none);
     cluster_deinit(&c);
 }
 
-TEST(what_was_written_ahead_of_a_command_that_is_not_done_goes)
+TEST(the_staged_pieces_of_an_unfinished_command_are_deleted)
 {
     struct cluster c;
     cluster_init_large(&c, 3, 4, 0);
-    uint64_t none = asks_rows(c.member[0].node, 3);
+    uint64_t none = internal_row_count(c.member[0].node, 3);
     for (int steps = 1; steps < 40; steps += 6) {
         struct client *k = client_open(&c, cluster_other(&c, 3)), *other;
         uint32_t leader = cluster_leader(&c, 3);
-        say_letters(k, SET_WORDS, "a", (char)('a' + steps / 6));
+        send_letters(k, SET_PREFIX, "a", (char)('a' + steps / 6));
         for (int i = 0; i < steps; i++) cluster_run(&c, 1);
         other = client_open(&c, (leader + 1) % 3);
-        if (steps % 4 == 1) { /* who wipes everything wipes what nobody has yet, too */
-            client_says(other, "FLUSHALL", "+OK\r\n");
+        if (steps % 4 == 1) { /* FLUSHALL also deletes pieces that no key refers to yet */
+            client_check(other, "FLUSHALL", "+OK\r\n");
             client_expect(k, "+OK\r\n");
         } else {
             cluster_kill(&c, leader);
@@ -1055,16 +1062,16 @@ TEST(what_was_written_ahead_of_a_command_that_is_not_done_goes)
         char letter = letter_of(other, "a");
         assert_true(!letter || letter == 'a' + steps / 6);
         client_close(k), client_close(other);
-        client_says(other = client_open(&c, 0), "FLUSHALL", "+OK\r\n");
+        client_check(other = client_open(&c, 0), "FLUSHALL", "+OK\r\n");
         client_close(other);
     }
     expect_rows(&c, none);
     cluster_deinit(&c);
 }
 
-/* More than the recent tables may hold comes at once: writes wait for the flush, and for nothing
- * else (seed 201371: only the next entry would have ended it). */
-TEST(writes_go_on_once_the_memory_that_was_full_is_flushed)
+/* A write exceeds the memtable limit, so later writes wait for the flush and for nothing else.
+ * Regression test (simulator seed 201371): only the next log entry ended the wait. */
+TEST(writes_resume_once_the_full_memtables_are_flushed)
 {
     struct cluster c;
     cluster_init_large(&c, 1, 1, 0);
@@ -1074,7 +1081,7 @@ TEST(writes_go_on_once_the_memory_that_was_full_is_flushed)
     cluster_settle(&c);
     struct client *a = client_open(&c, 0);
     for (int i = 0; i < 5; i++) {
-        say_set(a, "*3\r\n$3\r\nSET\r\n$1\r\na\r\n", 1u << 20);
+        send_large_arg(a, "*3\r\n$3\r\nSET\r\n$1\r\na\r\n", 1u << 20);
         client_expect(a, "+OK\r\n");
         cluster_run(&c, 1000);
     }
@@ -1092,11 +1099,11 @@ TEST(keys_expire_on_time_although_the_clock_was_set_back)
     client_send(a, BYTES("SET a 1 PX 63000\r\n"));
     client_expect(a, "+OK\r\n");
     for (uint32_t i = 0; i < 3; i++) world_wall_jump(c.w, i, -86400000);
-    cluster_run(&c, 62500); /* it is believed by now */
-    client_say(a, "EXISTS a");
+    cluster_run(&c, 62500); /* the node has accepted the clock jump by now */
+    client_sendf(a, "EXISTS a");
     client_expect(a, ":1\r\n");
     cluster_run(&c, 1000);
-    client_say(a, "DBSIZE"); /* expired by the leader itself */
+    client_sendf(a, "DBSIZE"); /* the leader has deleted the key by active expiry */
     client_expect(a, ":0\r\n");
     cluster_deinit(&c);
 }
@@ -1138,7 +1145,7 @@ static void reply_frame(struct buf *out, uint64_t id)
     wire_end(out, begun);
 }
 
-TEST(a_peer_that_did_not_say_who_it_is_gets_nothing_done)
+TEST(a_peer_without_a_handshake_can_run_no_command)
 {
     struct cluster c;
     struct buf text = {0};
@@ -1149,7 +1156,7 @@ TEST(a_peer_that_did_not_say_who_it_is_gets_nothing_done)
         if (kind == 0) command_frame(&text, 0, 1), command_frame(&text, 1, 2);
         if (kind == 1) buf_printf(&text, "GET / HTTP/1.1\r\n\r\n");
         if (kind == 2) reply_frame(&text, 1);
-        if (kind == 3) { /* a frame of 90 MiB, of which some is sent */
+        if (kind == 3) { /* the beginning of a 90 MiB frame */
             wire_put_text(&text, WIRE_HELLO, "x");
             text.data[3] = 5, text.data[2] = 0xa0;
             memset(buf_reserve(&text, 100000), 0, 100000);
@@ -1158,7 +1165,7 @@ TEST(a_peer_that_did_not_say_who_it_is_gets_nothing_done)
         client_send(p, buf_bytes(&text));
         cluster_run(&c, 300);
         assert_null(p->conn);
-        client_say(a, "GET k0");
+        client_sendf(a, "GET k0");
         client_expect(a, "$-1\r\n");
         client_close(a);
     }
@@ -1166,7 +1173,7 @@ TEST(a_peer_that_did_not_say_who_it_is_gets_nothing_done)
     cluster_deinit(&c);
 }
 
-TEST(a_peer_may_not_become_another_one)
+TEST(a_peer_cannot_change_its_identity_on_one_connection)
 {
     struct cluster c;
     struct buf text = {0};
@@ -1177,7 +1184,7 @@ TEST(a_peer_may_not_become_another_one)
     client_send(p, buf_bytes(&text));
     cluster_run(&c, 300);
     assert_null(p->conn);
-    cluster_run(&c, 2000); /* the real ones dial again, and replace what was there */
+    cluster_run(&c, 2000); /* the real peers reconnect and replace the fake one */
     struct client *a = client_open(&c, 0);
     client_send(a, BYTES("SET a 1\r\nSET b 1\r\nDBSIZE\r\n"));
     client_expect(a, "+OK\r\n+OK\r\n:2\r\n");
@@ -1185,7 +1192,7 @@ TEST(a_peer_may_not_become_another_one)
     cluster_deinit(&c);
 }
 
-TEST(frames_of_a_lying_peer_are_refused_without_harm)
+TEST(invalid_frames_from_a_peer_are_rejected_without_harm)
 {
     struct cluster c;
     struct buf text = {0};
@@ -1196,8 +1203,8 @@ TEST(frames_of_a_lying_peer_are_refused_without_harm)
         buf_clear(&text);
         hello_of(&c, (leader + 1) % 3, &text);
         if (kind == 0) command_frame(&text, 77, 1); /* no such group */
-        if (kind == 1)
-            command_frame(&text, 0, 1), command_frame(&text, 1, 1); /* one is not the key's */
+        /* one of the two groups does not have the key */
+        if (kind == 1) command_frame(&text, 0, 1), command_frame(&text, 1, 1);
         if (kind == 2) reply_frame(&text, 12345);
         if (kind == 3) {
             size_t begun = wire_begin(&text, WIRE_STATE);
@@ -1222,43 +1229,45 @@ TEST(frames_of_a_lying_peer_are_refused_without_harm)
     cluster_deinit(&c);
 }
 
-/* Its node evaluates it as the leader, and nobody else ever hears of that. */
-static struct client *said_to_a_lost_leader(struct cluster *c, uint32_t group, const char *lines)
+/* Sends `lines` to the group's leader while it is partitioned. The leader evaluates them, but no
+ * other node receives the entries. Returns the client after the partition has healed. */
+static struct client *send_to_isolated_leader(struct cluster *c, uint32_t group, const char *lines)
 {
-    cluster_run(c, 4000); /* leaderships are where they belong */
+    cluster_run(c, 4000); /* leaderships have stopped moving */
     uint32_t leader = cluster_leader(c, group);
     struct client *k = client_open(c, leader);
-    client_says(k, "PING", "+PONG\r\n");
-    for (int cut = 1; cut >= 0; cut--) {
+    client_check(k, "PING", "+PONG\r\n");
+    for (int blocked = 1; blocked >= 0; blocked--) {
         for (uint32_t i = 0; i < 3; i++)
-            if (i != leader) world_block(c->w, i, leader, cut), world_block(c->w, leader, i, cut);
-        if (!cut) break;
-        client_say(k, "%s", lines);
+            if (i != leader)
+                world_block(c->w, i, leader, blocked), world_block(c->w, leader, i, blocked);
+        if (!blocked) break;
+        client_sendf(k, "%s", lines);
         cluster_run(c, 2500);
-        client_says(client_open(c, (leader + 1) % 3), "SET {a}other 1", "+OK\r\n");
+        client_check(client_open(c, (leader + 1) % 3), "SET {a}other 1", "+OK\r\n");
     }
     return k;
 }
 
-TEST(what_a_lost_leader_did_not_do_is_sent_again_in_its_order)
+TEST(commands_that_a_deposed_leader_did_not_commit_are_resent_in_order)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
     struct client *k =
-        said_to_a_lost_leader(&c, 0, "APPEND a 1\r\nGET {a}other\r\nMULTI\r\nAPPEND a 2\r\nEXEC");
-    client_say(k, "APPEND a 3\r\nGET a");
+        send_to_isolated_leader(&c, 0, "APPEND a 1\r\nGET {a}other\r\nMULTI\r\nAPPEND a 2\r\nEXEC");
+    client_sendf(k, "APPEND a 3\r\nGET a");
     client_expect(k, ":1\r\n$1\r\n1\r\n+OK\r\n" QUEUED "*1\r\n:2\r\n:3\r\n$3\r\n123\r\n");
     cluster_deinit(&c);
 }
 
-TEST(it_is_not_done_behind_a_transaction_that_came_later)
+TEST(a_command_is_not_resent_after_a_later_transaction_of_its_connection)
 {
     struct cluster c;
     struct buf reply = {0};
     cluster_init(&c, 3, 2, 3);
-    struct client *k = said_to_a_lost_leader(&c, 1, "SET a first\r\nMSET a later b later");
+    struct client *k = send_to_isolated_leader(&c, 1, "SET a first\r\nMSET a later b later");
     assert_true(starts(client_reply(k, &reply), "-TRYAGAIN"));
-    client_says(k, "GET a", "+OK\r\n$5\r\nlater\r\n");
+    client_check(k, "GET a", "+OK\r\n$5\r\nlater\r\n");
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
@@ -1268,30 +1277,30 @@ TEST(keys_are_deleted_by_pattern_in_the_order_of_the_connection)
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 1);
-    for (int i = 0; i < 6000; i++) client_say(k, i % 3 ? "SADD go:%d x" : "SADD stay:%d x", i);
-    client_say(k, "DELMATCH go:*\r\nSADD go:on x\r\nDELMATCH none*\r\nDBSIZE\r\nKEYS go*");
+    for (int i = 0; i < 6000; i++) client_sendf(k, i % 3 ? "SADD go:%d x" : "SADD stay:%d x", i);
+    client_sendf(k, "DELMATCH go:*\r\nSADD go:on x\r\nDELMATCH none*\r\nDBSIZE\r\nKEYS go*");
     for (int i = 0; i < 6000; i++) client_expect(k, ":1\r\n");
-    client_say(client_open(&c, 0), "SYNOD GROUP SPLIT 2");
+    client_sendf(client_open(&c, 0), "SYNOD GROUP SPLIT 2");
     client_expect(k, ":4000\r\n:1\r\n:0\r\n:2001\r\n*1\r\n$5\r\ngo:on\r\n");
     cluster_deinit(&c);
 }
 
-TEST(an_idle_group_is_hardly_looked_at)
+TEST(an_idle_group_rarely_ticks)
 {
     struct cluster c;
-    uint32_t looks = 0;
+    uint32_t ticks = 0;
     cluster_init(&c, 3, 1, 3);
     struct client *k = client_open(&c, 0);
-    client_says(k, "SET a 1 EX 1000", "+OK\r\n");
-    client_say(k, "BLPOP q 0");
+    client_check(k, "SET a 1 EX 1000", "+OK\r\n");
+    client_sendf(k, "BLPOP q 0");
     cluster_run(&c, 8000);
     for (int tick = 0; tick < 1000; tick++) {
         uint64_t next[3];
-        for (int i = 0; i < 3; i++) next[i] = asks_next_look(c.member[i].node, 0);
+        for (int i = 0; i < 3; i++) next[i] = internal_next_tick(c.member[i].node, 0);
         cluster_run(&c, 10);
-        for (int i = 0; i < 3; i++) looks += next[i] != asks_next_look(c.member[i].node, 0);
+        for (int i = 0; i < 3; i++) ticks += next[i] != internal_next_tick(c.member[i].node, 0);
     }
-    assert_in_range(looks, 6, 30); /* of 3,000 ticks */
+    assert_in_range(ticks, 6, 30); /* out of 3,000 possible ticks */
     cluster_deinit(&c);
 }
 

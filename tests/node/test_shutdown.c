@@ -1,4 +1,4 @@
-/* A node that stops, and its clients. */
+/* The effect of a graceful node shutdown on its clients. */
 #include "cluster.h"
 
 static void stop_node(struct cluster *c, uint32_t node, struct client *busy)
@@ -9,7 +9,7 @@ static void stop_node(struct cluster *c, uint32_t node, struct client *busy)
         bool done = node_stop(c->member[node].node);
         world_leave(c->w, node);
         if (done) break;
-        if (busy && busy->conn) client_say(busy, "INCR a");
+        if (busy && busy->conn) client_sendf(busy, "INCR a");
         cluster_run(c, 1);
     }
     cluster_kill(c, node);
@@ -24,13 +24,13 @@ static bool has(const struct client *k, const char *pattern)
 static struct client *mover(struct cluster *c, const char *then)
 {
     struct client *k = client_open(c, 0);
-    client_say(k, "HELLO 3\r\nCLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type external-ip\r\n%s",
-               then);
+    client_sendf(
+        k, "HELLO 3\r\nCLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type external-ip\r\n%s", then);
     cluster_run(c, 100);
     return k;
 }
 
-TEST(only_who_asked_and_has_nothing_to_lose_is_told_to_move)
+TEST(moving_is_pushed_only_to_clients_that_opted_in_and_have_no_session_state)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -42,8 +42,8 @@ TEST(only_who_asked_and_has_nothing_to_lose_is_told_to_move)
                               mover(&c, "BEGIN"),
                               mover(&c, "CLIENT MAINT_NOTIFICATIONS OFF"),
                               plain};
-    client_says(plain, "CLIENT MAINT_NOTIFICATIONS ON",
-                "-ERR CLIENT MAINT_NOTIFICATIONS needs RESP3");
+    client_check(plain, "CLIENT MAINT_NOTIFICATIONS ON",
+                 "-ERR CLIENT MAINT_NOTIFICATIONS needs RESP3");
     stop_node(&c, 0, NULL);
     assert_true(has(moves, "*>4\r\n$6\r\nMOVING\r\n:*\r\n:2\r\n$*:*"));
     for (size_t i = 0; i < sizeof stays / sizeof *stays; i++)
@@ -51,63 +51,63 @@ TEST(only_who_asked_and_has_nothing_to_lose_is_told_to_move)
     cluster_deinit(&c);
 }
 
-/* So a client may send again what it has no answer to. */
-TEST(all_that_a_stopping_node_has_done_it_has_answered)
+/* A client may therefore safely resend any command that got no reply. */
+TEST(a_stopping_node_replies_to_every_command_that_it_executed)
 {
     for (uint32_t node = 0; node < 3; node++) {
         struct cluster c;
         char next[32];
         cluster_init(&c, 3, 1, 3);
         struct client *k = client_open(&c, node), *waits = client_open(&c, node);
-        client_say(waits, "BLPOP q 0");
-        for (int i = 0; i < 20; i++) client_say(k, "INCR a"), cluster_run(&c, 1);
+        client_sendf(waits, "BLPOP q 0");
+        for (int i = 0; i < 20; i++) client_sendf(k, "INCR a"), cluster_run(&c, 1);
         stop_node(&c, node, k);
-        int answered = 0;
-        for (size_t i = 0; i < k->got.size; i++) answered += k->got.data[i] == ':';
-        assert_false(answered < 15 || has(k, "*-*") || waits->conn || waits->got.size);
+        int replied = 0;
+        for (size_t i = 0; i < k->got.size; i++) replied += k->got.data[i] == ':';
+        assert_false(replied < 15 || has(k, "*-*") || waits->conn || waits->got.size);
         assert_true(cluster_leader(&c, 0) < 3);
-        snprintf(next, sizeof next, ":%d\r\n", answered + 1);
-        client_says(client_open(&c, (node + 1) % 3), "INCR a", next);
+        snprintf(next, sizeof next, ":%d\r\n", replied + 1);
+        client_check(client_open(&c, (node + 1) % 3), "INCR a", next);
         cluster_deinit(&c);
     }
 }
 
-/* With slow disks the queue holds more work than the node may finish before it stops. */
+/* With slow disks, the queue has more work than the node can finish before it stops. */
 static void stop_with_long_queue(uint64_t write_ms)
 {
     enum { CLIENTS = 60 };
     struct cluster c;
     char next[32];
-    int answered = 0;
+    int replied = 0;
     cluster_init(&c, 3, 4, 3);
     for (uint32_t n = 0; n < c.nodes; n++) world_disk(c.w, n)->write_ns = write_ms * MILLISECOND;
     for (int i = 0; i < CLIENTS; i++)
-        client_say(client_open(&c, 0), "MULTI\r\nINCR a\r\nINCR b\r\nEXEC");
+        client_sendf(client_open(&c, 0), "MULTI\r\nINCR a\r\nINCR b\r\nEXEC");
     cluster_run(&c, 100);
     stop_node(&c, 0, NULL);
-    for (int i = 0; i < CLIENTS; i++) answered += has(&c.client[i], "*:*");
-    assert_in_range(answered, 1, CLIENTS - 1);
-    snprintf(next, sizeof next, ":%d\r\n", answered + 1);
-    client_says(client_open(&c, 1), "INCR a", next);
+    for (int i = 0; i < CLIENTS; i++) replied += has(&c.client[i], "*:*");
+    assert_in_range(replied, 1, CLIENTS - 1);
+    snprintf(next, sizeof next, ":%d\r\n", replied + 1);
+    client_check(client_open(&c, 1), "INCR a", next);
     cluster_deinit(&c);
 }
 
-TEST(a_stopping_node_starts_no_queued_transaction_that_it_cannot_answer)
+TEST(a_stopping_node_starts_no_queued_transaction_that_it_cannot_finish)
 {
     for (uint64_t write_ms = 40; write_ms < 48; write_ms++) stop_with_long_queue(write_ms);
 }
 
-TEST(doubt_about_a_script_or_exec_closes_the_connection_and_about_others_is_said)
+TEST(an_unknown_outcome_closes_the_connection_for_scripts_and_exec_and_is_an_error_otherwise)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
     uint32_t leader = cluster_leader(&c, 0), node = cluster_other(&c, 0);
     struct client *plain = client_open(&c, node), *exec = client_open(&c, node),
                   *script = client_open(&c, node);
-    client_says(exec, "MULTI\r\nINCR a", "+OK\r\n" QUEUED);
+    client_check(exec, "MULTI\r\nINCR a", "+OK\r\n" QUEUED);
     world_link(c.w, leader, node)->latency_ns = 50 * MILLISECOND;
-    client_say(plain, "INCR a"), client_say(exec, "EXEC");
-    client_say(script, "EVAL \"return redis.call('incr', KEYS[1])\" 1 a");
+    client_sendf(plain, "INCR a"), client_sendf(exec, "EXEC");
+    client_sendf(script, "EVAL \"return redis.call('incr', KEYS[1])\" 1 a");
     cluster_run(&c, 10);
     world_block(c.w, leader, node, true);
     cluster_kill(&c, leader);

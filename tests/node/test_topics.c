@@ -12,28 +12,27 @@ TEST(a_suspended_search_survives_the_removal_of_any_pattern)
     static const char *const patterns[] = {"*a?c*", "ac", "?*c", "a*"};
     static const char *const matched_without[] = {"?*c a* ", "*a?c* ?*c a* ", "*a?c* a* ",
                                                   "*a?c* ?*c "};
-    const struct message notice = {TOPIC_CHANNEL, BYTES("aaaaaaaabc")};
+    const struct message message = {TOPIC_CHANNEL, BYTES("aaaaaaaabc")};
     for (size_t removed = 0; removed < 4; removed++) {
-        struct pubsub_bus post = {0};
+        struct pubsub_bus bus = {0};
         struct buf seen = {0};
         bool was_removed = false;
-        list_init(&post.topics[TOPIC_PATTERN]);
+        list_init(&bus.topics[TOPIC_PATTERN]);
         for (size_t i = 0; i < 4; i++)
-            topic_set_remote_count(&post, TOPIC_PATTERN, bytes_str(patterns[i]), 2, 1);
-        const struct topic *victim = topic_find(&post, TOPIC_PATTERN, bytes_str(patterns[removed]));
-        while (!topics_search(&post, &post.delivery, &notice, &(int64_t){1}, note_topic, &seen)) {
-            if (was_removed || post.delivery.next != &victim->link ||
-                !post.delivery.glob.pattern_at)
+            topic_set_remote_count(&bus, TOPIC_PATTERN, bytes_str(patterns[i]), 2, 1);
+        const struct topic *victim = topic_find(&bus, TOPIC_PATTERN, bytes_str(patterns[removed]));
+        while (!topics_search(&bus, &bus.delivery, &message, &(int64_t){1}, note_topic, &seen)) {
+            if (was_removed || bus.delivery.next != &victim->link || !bus.delivery.glob.pattern_at)
                 continue;
-            topic_set_remote_count(&post, TOPIC_PATTERN, bytes_str(patterns[removed]), 2, 0);
+            topic_set_remote_count(&bus, TOPIC_PATTERN, bytes_str(patterns[removed]), 2, 0);
             was_removed = true;
         }
         buf_u8(&seen, 0);
         assert_true(was_removed);
         assert_string_equal(seen.data, matched_without[removed]);
         for (size_t i = 0; i < 4; i++)
-            topic_set_remote_count(&post, TOPIC_PATTERN, bytes_str(patterns[i]), 2, 0);
-        map_deinit(&post.by_name), buf_deinit(&seen);
+            topic_set_remote_count(&bus, TOPIC_PATTERN, bytes_str(patterns[i]), 2, 0);
+        map_deinit(&bus.by_name), buf_deinit(&seen);
     }
 }
 

@@ -1,30 +1,30 @@
-/* TRACE of transactions over groups: which phases, in which order, over which groups; and that it
- * answers whatever becomes of them. TXN STATUS of one. */
+/* TRACE of cross-group transactions: the phases, their order and their groups, and that TRACE
+ * replies for every outcome. Also TXN STATUS. */
 #include "cluster.h"
 
-/* Slots: a 15495, b 3300, c 7365, d 11298: with four groups, of 3, 0, 1 and 2. */
+/* Slots: a 15495, b 3300, c 7365, d 11298. With four groups, these are in groups 3, 0, 1 and 2. */
 
 struct path {
     struct buf reply;
-    char phases[2048]; /* "TRY LOCK(3) LOCK(0) EVALUATE ...", in the order in which it was asked */
+    char phases[2048]; /* "TRY LOCK(3) LOCK(0) EVALUATE ...", in the order of the requests */
     uint32_t steps, open;
-    double answered, over; /* us */
+    double replied, finished; /* in microseconds */
 };
 
 static void take_line(struct path *p, const char *line)
 {
-    double asked;
-    char answered[24], phase[12];
+    double sent;
+    char replied[24], phase[12];
     unsigned group;
     int used = 0;
     size_t at = strlen(p->phases);
-    if (sscanf(line, "total at node %*u: %lf us to the answer, %lf us until", &p->answered,
-               &p->over) == 2)
+    if (sscanf(line, "total at node %*u: %lf us to the answer, %lf us until", &p->replied,
+               &p->finished) == 2)
         return;
-    if (sscanf(line, " %lf %23s %11s %n", &asked, answered, phase, &used) != 3) return;
+    if (sscanf(line, " %lf %23s %11s %n", &sent, replied, phase, &used) != 3) return;
     bool here = sscanf(line + used, "group %u at", &group) != 1;
     p->steps++;
-    p->open += !here && answered[0] == '-';
+    p->open += !here && replied[0] == '-';
     if (at > sizeof p->phases - 40) return;
     at += (size_t)snprintf(p->phases + at, 40, "%s%s", at ? " " : "", phase);
     if (!here) snprintf(p->phases + at, 20, "(%u)", group);
@@ -48,7 +48,7 @@ static struct path read_path(struct client *k)
 
 static struct path trace(struct client *k, const char *command)
 {
-    client_say(k, "TRACE %s", command);
+    client_sendf(k, "TRACE %s", command);
     return read_path(k);
 }
 
@@ -63,21 +63,23 @@ static bool ends(const struct path *p, const char *text)
     return p->reply.size >= size && memcmp(p->reply.data + p->reply.size - size, text, size) == 0;
 }
 
-/* How a commit over the groups of `writers` (a digit each) ends: one of them is the anchor, the one
- * whose locks were given last. */
+/* Checks the last phases of a commit. `writers` has one digit for each written group. One of them
+ * is the primary: the group that granted its locks last. */
 static void expect_end(const struct path *p, const char *end, const char *writers)
 {
     char expected[256];
-    char anchor = strncmp(end, "DECIDE(", 7) ? 0 : end[7];
-    size_t at = (size_t)snprintf(expected, sizeof expected, "DECIDE(%c)", anchor);
-    if (!strchr(writers, anchor)) fail_msg("it does not end well: %s", p->phases);
+    char primary = strncmp(end, "DECIDE(", 7) ? 0 : end[7];
+    size_t at = (size_t)snprintf(expected, sizeof expected, "DECIDE(%c)", primary);
+    if (!strchr(writers, primary))
+        fail_msg("the trace does not end with DECIDE at a written group: %s", p->phases);
     for (const char *g = writers; *g; g++)
-        if (*g != anchor)
+        if (*g != primary)
             at += (size_t)snprintf(expected + at, sizeof expected - at, " FINISH(%c)", *g);
     assert_string_equal(end, expected);
 }
 
-/* phases: all of them; or, with writers, those up to ANSWER. */
+/* Traces the command and checks its phases and reply. `phases` lists all phases or, if `writers` is
+ * given, those up to ANSWER. */
 static void expect_path(struct client *k, const char *command, const char *phases,
                         const char *writers, const char *reply)
 {
@@ -89,12 +91,12 @@ static void expect_path(struct client *k, const char *command, const char *phase
     }
     assert_string_equal(p.phases, phases);
     assert_int_equal(p.open, 0);
-    assert_true(p.answered > 0 && p.answered <= p.over);
+    assert_true(p.replied > 0 && p.replied <= p.finished);
     assert_true(ends(&p, reply));
     buf_deinit(&p.reply);
 }
 
-TEST(a_transaction_is_followed_through_its_groups)
+TEST(trace_follows_a_transaction_through_its_groups)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -106,7 +108,7 @@ TEST(a_transaction_is_followed_through_its_groups)
                     "TRY LOCK(3) LOCK(0) LOCK(1) EVALUATE PREPARE(3) PREPARE(0) PREPARE(1) "
                     "ANSWER",
                     "301", "+OK\r\n");
-        client_says(k, "DEL b", ":1\r\n");
+        client_check(k, "DEL b", ":1\r\n");
         expect_path(k, "DEL a b",
                     "TRY LOCK(3) LOCK(0) EVALUATE HOLDS(3) HOLDS(0) APPLY(3) ANSWER FINISH(0)",
                     NULL, ":1\r\n");
@@ -114,12 +116,12 @@ TEST(a_transaction_is_followed_through_its_groups)
                     "TRY LOCK(3) LOCK(1) EVALUATE HOLDS(3) HOLDS(1) ANSWER "
                     "FINISH(3) FINISH(1)",
                     NULL, "$1\r\n3\r\n");
-        client_says(k, "HSET a f v", ":1\r\n");
+        client_check(k, "HSET a f v", ":1\r\n");
         expect_path(k, "RENAME a b", "TRY LOCK(3) LOCK(0) EVALUATE PREPARE(3) PREPARE(0) ANSWER",
                     "30", "+OK\r\n");
-        client_says(k, "HSET a f v", ":1\r\n");
+        client_check(k, "HSET a f v", ":1\r\n");
         client_unpack(k, "a");
-        /* The elements are asked for once it is known that there are any. */
+        /* The hash's fields are fetched in a second round, once it is known that they exist. */
         expect_path(k, "RENAME a b",
                     "TRY LOCK(3) LOCK(0) EVALUATE LOCK(3) EVALUATE PREPARE(3) PREPARE(0) ANSWER",
                     "30", "+OK\r\n");
@@ -127,53 +129,54 @@ TEST(a_transaction_is_followed_through_its_groups)
     cluster_deinit(&c);
 }
 
-TEST(what_came_of_each_step_is_told)
+TEST(trace_reports_the_result_of_each_step)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0);
     struct path p = trace(k, "MSET a 1 b 2");
-    static const char *const told[] = {"transaction over 2 groups, coordinated by node 1, tries: 1",
-                                       "group 3: slots 12288-16383, leader node ",
-                                       ": locked",
-                                       ": prepared",
-                                       "entry ",
-                                       "on disk at node ",
-                                       "chosen +",
-                                       ": committed: this group is the primary",
-                                       ": applied"};
-    for (size_t i = 0; i < sizeof told / sizeof *told; i++)
-        if (!contains(&p, told[i])) fail_msg("nothing says '%s'", told[i]);
+    static const char *const expected[] = {
+        "transaction over 2 groups, coordinated by node 1, tries: 1",
+        "group 3: slots 12288-16383, leader node ",
+        ": locked",
+        ": prepared",
+        "entry ",
+        "on disk at node ",
+        "chosen +",
+        ": committed: this group is the primary",
+        ": applied"};
+    for (size_t i = 0; i < sizeof expected / sizeof *expected; i++)
+        if (!contains(&p, expected[i])) fail_msg("the trace lacks '%s'", expected[i]);
     buf_deinit(&p.reply);
     cluster_deinit(&c);
 }
 
-TEST(an_exec_is_followed_too)
+TEST(trace_follows_an_exec)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 1);
-    client_says(k, "MULTI", "+OK\r\n");
-    client_says(k, "INCR a", QUEUED);
-    client_says(k, "INCR b", QUEUED);
+    client_check(k, "MULTI", "+OK\r\n");
+    client_check(k, "INCR a", QUEUED);
+    client_check(k, "INCR b", QUEUED);
     expect_path(k, "EXEC", "TRY LOCK(3) LOCK(0) EVALUATE PREPARE(3) PREPARE(0) ANSWER", "30",
                 "*2\r\n:1\r\n:1\r\n");
-    client_says(k, "MULTI", "+OK\r\n");
-    client_says(k, "INCR a", QUEUED);
-    client_say(k, "TRACE EXEC");
+    client_check(k, "MULTI", "+OK\r\n");
+    client_check(k, "INCR a", QUEUED);
+    client_sendf(k, "TRACE EXEC");
     struct path p = read_path(k);
     assert_true(contains(&p, "hash: slot 15495") && ends(&p, "*1\r\n:2\r\n"));
     buf_deinit(&p.reply);
-    client_says(k, "MULTI", "+OK\r\n");
-    client_says(k, "PING", QUEUED);
-    client_says(k, "TRACE EXEC",
-                "*2\r\n$70\r\nthe transaction involves no group, so this node replies to it "
-                "directly\r\n*1\r\n+PONG\r\n");
-    client_says(k, "GET a", "$1\r\n2\r\n");
+    client_check(k, "MULTI", "+OK\r\n");
+    client_check(k, "PING", QUEUED);
+    client_check(k, "TRACE EXEC",
+                 "*2\r\n$70\r\nthe transaction involves no group, so this node replies to it "
+                 "directly\r\n*1\r\n+PONG\r\n");
+    client_check(k, "GET a", "$1\r\n2\r\n");
     cluster_deinit(&c);
 }
 
-TEST(what_cannot_be_followed_is_refused)
+TEST(trace_rejects_commands_that_it_cannot_follow)
 {
     struct cluster c;
     cluster_init(&c, 1, 4, 1);
@@ -183,19 +186,21 @@ TEST(what_cannot_be_followed_is_refused)
                                       "TRACE TRACE a", "TRACE SYNOD LOCK a b"};
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
         struct buf reply = {0};
-        client_say(k, "%s", bad[i]);
-        if (client_reply(k, &reply).data[0] != '-') fail_msg("'%s' is no error", bad[i]);
+        client_sendf(k, "%s", bad[i]);
+        if (client_reply(k, &reply).data[0] != '-')
+            fail_msg("'%s' did not return an error", bad[i]);
         buf_deinit(&reply);
     }
-    client_says(k, "MULTI", "+OK\r\n");
-    client_says(k, "TRACE SET a 1", "-ERR Command not allowed inside a transaction\r\n");
-    client_says(k, "TRACE EXEC",
-                "-EXECABORT Transaction discarded because of previous errors.\r\n");
+    client_check(k, "MULTI", "+OK\r\n");
+    client_check(k, "TRACE SET a 1", "-ERR Command not allowed inside a transaction\r\n");
+    client_check(k, "TRACE EXEC",
+                 "-EXECABORT Transaction discarded because of previous errors.\r\n");
     cluster_deinit(&c);
 }
 
-/* Three clients take the same keys in different orders, again and again: some are wounded. */
-TEST(a_wounded_one_shows_both_tries)
+/* Three clients repeatedly lock the same keys in different orders, so some transactions are
+ * wounded. */
+TEST(the_trace_of_a_wounded_transaction_shows_both_attempts)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -205,7 +210,7 @@ TEST(a_wounded_one_shows_both_tries)
     uint32_t wounded = 0;
     for (uint32_t n = 0; n < 3; n++) k[n] = client_open(&c, n);
     for (int round = 0; round < 50; round++) {
-        for (int n = 0; n < 3; n++) client_say(k[n], "TRACE %s", command[n]);
+        for (int n = 0; n < 3; n++) client_sendf(k[n], "TRACE %s", command[n]);
         for (int n = 0; n < 3; n++) {
             struct path p = read_path(k[n]);
             assert_true(ends(&p, "+OK\r\n"));
@@ -222,9 +227,9 @@ TEST(a_wounded_one_shows_both_tries)
     cluster_deinit(&c);
 }
 
-/* Of three nodes one is left: nothing can be prepared, nor let go of, and nobody can say whether
- * what was sent will be. */
-TEST(it_answers_in_bounded_time_without_a_leader)
+/* Only one of three nodes is running. No group can prepare or release locks, and the outcome of the
+ * sent requests is unknown. */
+TEST(trace_replies_in_bounded_time_without_a_leader)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -232,7 +237,7 @@ TEST(it_answers_in_bounded_time_without_a_leader)
     cluster_kill(&c, 1);
     cluster_kill(&c, 2);
     uint64_t since = world_now(c.w);
-    client_say(k, "TRACE MSET a 1 b 2");
+    client_sendf(k, "TRACE MSET a 1 b 2");
     cluster_run(&c, 5000);
     struct path p = read_path(k);
     assert_true(world_now(c.w) - since < 13000000000ull);
@@ -242,37 +247,37 @@ TEST(it_answers_in_bounded_time_without_a_leader)
     cluster_deinit(&c);
 }
 
-/* The commit is known, and one who took part is gone before it is told: who asked has his answer
- * two seconds later. */
-TEST(it_does_not_wait_for_a_participant_that_is_gone)
+/* The commit is decided, but a participant crashes before it learns the decision. The client gets
+ * its trace two seconds later. */
+TEST(trace_does_not_wait_for_a_crashed_participant)
 {
     uint32_t seen = 0;
     for (int steps = 0; steps < 60 && !seen; steps += 2) {
         struct cluster c;
         cluster_init(&c, 3, 4, 3);
-        uint32_t dies = cluster_leader(&c, 0), asks = cluster_other(&c, 0);
-        struct client *k = client_open(&c, asks);
-        client_say(k, "TRACE MSET a 1 b 2");
+        uint32_t victim = cluster_leader(&c, 0), coordinator = cluster_other(&c, 0);
+        struct client *k = client_open(&c, coordinator);
+        client_sendf(k, "TRACE MSET a 1 b 2");
         for (int i = 0; i < steps; i++) world_run(c.w, world_now(c.w) + 100000, NULL);
-        cluster_kill(&c, dies);
+        cluster_kill(&c, victim);
         struct path p = read_path(k);
-        seen += ends(&p, "+OK\r\n") && (p.open || p.over > p.answered + 300000);
-        assert_true(p.over < p.answered + 2500000);
+        seen += ends(&p, "+OK\r\n") && (p.open || p.finished > p.replied + 300000);
+        assert_true(p.finished < p.replied + 2500000);
         buf_deinit(&p.reply);
         cluster_deinit(&c);
     }
     assert_true(seen > 0);
 }
 
-/* Who hangs up, and a node that ends, leave nothing behind (the sanitizer looks). */
-TEST(nobody_is_left_to_answer)
+/* The sanitizer checks that a client disconnect and a node crash leak nothing. */
+TEST(an_abandoned_trace_leaks_no_memory)
 {
     for (int steps = 0; steps < 20; steps += 3) {
         struct cluster c;
         cluster_init(&c, 3, 4, 3);
         struct client *k = client_open(&c, 0), *other = client_open(&c, 0);
-        client_say(k, "TRACE MSET a 1 b 2");
-        client_say(other, "TRACE MSET c 1 d 2");
+        client_sendf(k, "TRACE MSET a 1 b 2");
+        client_sendf(other, "TRACE MSET c 1 d 2");
         for (int i = 0; i < steps; i++) world_run(c.w, world_now(c.w) + 100000, NULL);
         client_close(other);
         cluster_run(&c, 1);
@@ -281,8 +286,8 @@ TEST(nobody_is_left_to_answer)
     }
 }
 
-/* 300 large hashes are fetched one after the other: more steps than are kept. */
-TEST(a_long_path_is_cut)
+/* 300 large hashes are fetched one after the other, which takes more steps than a trace records. */
+TEST(a_long_trace_is_truncated)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -290,32 +295,32 @@ TEST(a_long_path_is_cut)
     char line[64];
     for (int i = 0; i < 300; i++) {
         snprintf(line, sizeof line, "HSET {%s}%d f v", i % 2 ? "a" : "b", i);
-        client_says(k, line, ":1\r\n");
+        client_check(k, line, ":1\r\n");
         snprintf(line, sizeof line, "{%s}%d", i % 2 ? "a" : "b", i);
         client_unpack(k, line);
     }
-    client_says(k, "MULTI", "+OK\r\n");
+    client_check(k, "MULTI", "+OK\r\n");
     for (int i = 0; i < 300; i++) {
         snprintf(line, sizeof line, "COPY {%s}%d {%s}to%d", i % 2 ? "a" : "b", i, i % 2 ? "b" : "a",
                  i);
-        client_says(k, line, QUEUED);
+        client_check(k, line, QUEUED);
     }
     struct path p = trace(k, "EXEC");
     assert_int_equal(p.steps, 256);
     assert_true(contains(&p, " more steps"));
     assert_true(p.reply.size < 100000);
-    assert_true(p.answered > 0 && ends(&p, ":1\r\n:1\r\n"));
+    assert_true(p.replied > 0 && ends(&p, ":1\r\n:1\r\n"));
     buf_deinit(&p.reply);
     cluster_deinit(&c);
 }
 
 /* ---- TXN STATUS ---- */
 
-/* The id of the transaction that this node coordinates. */
+/* Gets the id of the transaction that the client's node coordinates. */
 static void id_of(struct client *k, char id[40])
 {
     struct buf reply = {0};
-    client_say(k, "TXN LIST");
+    client_sendf(k, "TXN LIST");
     struct bytes r = client_reply(k, &reply);
     const char *at = memmem(r.data, r.size, "$2\r\nid\r\n$", 9);
     assert_non_null(at);
@@ -327,12 +332,13 @@ static void expect_status(struct client *k, const char *id, const char *state, c
 {
     struct buf reply = {0};
     char text[80];
-    client_say(k, "TXN STATUS %s", id);
+    client_sendf(k, "TXN STATUS %s", id);
     struct bytes r = client_reply(k, &reply);
     int size = snprintf(text, sizeof text, "$5\r\nstate\r\n$%zu\r\n%s\r\n", strlen(state), state);
     if (!memmem(r.data, r.size, text, (size_t)size) ||
         !memmem(r.data, r.size, groups, strlen(groups)))
-        fail_msg("not '%s', or not '%s': %.*s", state, groups, (int)r.size, (const char *)r.data);
+        fail_msg("expected state '%s' and groups '%s' in: %.*s", state, groups, (int)r.size,
+                 (const char *)r.data);
     buf_deinit(&reply);
 }
 
@@ -342,88 +348,88 @@ static void slow_disks(struct cluster *c, uint64_t ms)
         if (!world_dead(c->w, n)) world_disk(c->w, n)->write_ns = ms * 1000000;
 }
 
-TEST(the_state_of_a_transaction_is_told_by_any_node)
+TEST(any_node_reports_the_state_of_a_transaction)
 {
-    for (uint32_t asked = 0; asked < 3; asked++) {
+    for (uint32_t queried = 0; queried < 3; queried++) {
         struct cluster c;
         char id[40];
         cluster_init(&c, 3, 4, 3);
         struct client *k = client_open(&c, 0), *list = client_open(&c, 0),
-                      *look = client_open(&c, asked);
+                      *observer = client_open(&c, queried);
         slow_disks(&c, 200);
-        client_say(k, "MSET a 1 b 2");
+        client_sendf(k, "MSET a 1 b 2");
         cluster_run(&c, 20);
         id_of(list, id);
-        expect_status(look, id, "prepared", "$6\r\nanchor\r\n:3\r\n");
+        expect_status(observer, id, "prepared", "$7\r\nprimary\r\n:3\r\n");
         cluster_run(&c, 200);
-        expect_status(look, id, "committed", "*2\r\n:3\r\n$7\r\ndecided\r\n");
+        expect_status(observer, id, "committed", "*2\r\n:3\r\n$7\r\ndecided\r\n");
         client_expect(k, "+OK\r\n");
         cluster_run(&c, 2000);
-        expect_status(look, id, "not known", "$6\r\ngroups\r\n*0\r\n");
+        expect_status(observer, id, "not known", "$6\r\ngroups\r\n*0\r\n");
         cluster_deinit(&c);
     }
 }
 
-/* One that waits for the locks of another. */
-TEST(one_that_waits_is_open)
+/* The MGET waits for the locks of the MSET. */
+TEST(a_transaction_that_waits_for_locks_is_reported_as_open)
 {
     struct cluster c;
     char id[40];
     cluster_init(&c, 3, 4, 3);
-    struct client *k = client_open(&c, 0), *other = client_open(&c, 1), *look = client_open(&c, 2),
-                  *list = client_open(&c, 1);
+    struct client *k = client_open(&c, 0), *other = client_open(&c, 1),
+                  *observer = client_open(&c, 2), *list = client_open(&c, 1);
     slow_disks(&c, 500);
-    client_say(k, "MSET a 1 b 2");
+    client_sendf(k, "MSET a 1 b 2");
     cluster_run(&c, 50);
-    client_say(other, "MGET c a");
+    client_sendf(other, "MGET c a");
     cluster_run(&c, 50);
     id_of(list, id);
-    expect_status(look, id, "open", "*2\r\n:1\r\n$4\r\nopen\r\n");
+    expect_status(observer, id, "open", "*2\r\n:1\r\n$4\r\nopen\r\n");
     client_expect(other, "*2\r\n$-1\r\n$1\r\n1\r\n");
     client_expect(k, "+OK\r\n");
     cluster_deinit(&c);
 }
 
-static bool says(struct client *k, const char *command, const char *text)
+static bool reply_contains(struct client *k, const char *command, const char *text)
 {
     struct buf reply = {0};
-    client_say(k, "%s", command);
+    client_sendf(k, "%s", command);
     struct bytes r = client_reply(k, &reply);
-    bool said = memmem(r.data, r.size, text, strlen(text)) != NULL;
+    bool found = memmem(r.data, r.size, text, strlen(text)) != NULL;
     buf_deinit(&reply);
-    return said;
+    return found;
 }
 
-/* Its coordinator dies when all is prepared: until somebody has asked the anchor, it is in doubt.
- */
-TEST(who_is_in_doubt_is_told)
+/* The coordinator crashes after all groups are prepared. The transaction is in doubt until a
+ * participant has queried the primary. */
+TEST(a_transaction_without_its_coordinator_is_reported_as_in_doubt)
 {
     struct cluster c;
     char id[40], status[60];
     cluster_init(&c, 3, 4, 3);
-    uint32_t other = cluster_leader(&c, 0), anchor = cluster_leader(&c, 3), asks = 0;
-    while (asks == other || asks == anchor) asks++;
-    struct client *k = client_open(&c, asks), *list = client_open(&c, asks),
-                  *look = client_open(&c, other);
+    uint32_t other = cluster_leader(&c, 0), primary = cluster_leader(&c, 3), coordinator = 0;
+    while (coordinator == other || coordinator == primary) coordinator++;
+    struct client *k = client_open(&c, coordinator), *list = client_open(&c, coordinator),
+                  *observer = client_open(&c, other);
     slow_disks(&c, 400);
-    client_say(k, "MSET a 1 b 2");
+    client_sendf(k, "MSET a 1 b 2");
     cluster_run(&c, 100);
     id_of(list, id);
     snprintf(status, sizeof status, "TXN STATUS %s", id);
-    assert_true(says(look, "SYNOD STATUS", "\"state\":\"prepared\",\"age_ms\":"));
-    cluster_kill(&c, asks);
+    assert_true(reply_contains(observer, "SYNOD STATUS", "\"state\":\"prepared\",\"age_ms\":"));
+    cluster_kill(&c, coordinator);
     cluster_run(&c, 10);
-    assert_true(says(look, "SYNOD STATUS", "\"state\":\"in doubt\",\"age_ms\":"));
-    assert_true(says(look, status, "in doubt: the coordinator is lost"));
+    assert_true(reply_contains(observer, "SYNOD STATUS", "\"state\":\"in doubt\",\"age_ms\":"));
+    assert_true(reply_contains(observer, status, "in doubt: the coordinator is lost"));
     slow_disks(&c, 1);
     cluster_settle(&c);
     cluster_run(&c, 5000);
-    expect_status(look, id, "not known", "$6\r\ngroups\r\n*0\r\n");
-    assert_false(says(look, "SYNOD STATUS", "transactions"));
+    expect_status(observer, id, "not known", "$6\r\ngroups\r\n*0\r\n");
+    assert_false(reply_contains(observer, "SYNOD STATUS", "transactions"));
     cluster_deinit(&c);
 }
 
-TEST(groups_without_a_leader_are_named)
+TEST(txn_status_lists_groups_without_a_leader)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -432,15 +438,15 @@ TEST(groups_without_a_leader_are_named)
     cluster_kill(&c, 2);
     cluster_run(&c, 3000);
     uint64_t since = world_now(c.w);
-    expect_status(k, "1.2.3", "not known", "*2\r\n:3\r\n$6\r\nsilent\r\n");
+    expect_status(k, "1.2.3", "not known", "*2\r\n:3\r\n$11\r\nunreachable\r\n");
     assert_true(world_now(c.w) - since < 3000000000ull);
-    client_says(k, "TXN STATUS 1.2.x",
-                "-ERR invalid transaction id; use node.incarnation.sequence, as shown by TXN LIST "
-                "and TRACE\r\n");
-    client_say(k, "TXN STATUS 1.2.3");
+    client_check(k, "TXN STATUS 1.2.x",
+                 "-ERR invalid transaction id; use node.incarnation.sequence, as shown by TXN LIST "
+                 "and TRACE\r\n");
+    client_sendf(k, "TXN STATUS 1.2.3");
     cluster_run(&c, 100);
     client_close(k);
-    cluster_kill(&c, 0); /* in the middle of it */
+    cluster_kill(&c, 0); /* while TXN STATUS is in progress */
     cluster_deinit(&c);
 }
 

@@ -1,76 +1,77 @@
-/* Transactions over several groups, on a cluster of the real node code: what commands mean over any
- * keys, and what is left of one whose coordinator or leaders die. */
+/* Cross-group transactions on a cluster of real nodes: the semantics of commands on arbitrary keys,
+ * and recovery after a coordinator or a leader crashes. */
 #include "cluster.h"
 
 #include "base/prng.h"
 #include "redis/encoding/fields.h"
 #include "ring/ring.h"
 
-/* Slots 15495, 3300, 7365, 11298: of four groups, all of them apart. */
+/* Keys a, b, c and d are in slots 15495, 3300, 7365 and 11298, in four different groups. */
 TEST(commands_take_keys_of_any_groups)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     for (uint32_t n = 0; n < 3; n++) {
         struct client *k = client_open(&c, n);
-        client_says(k, "MSET a 1 b 2 c 3", "+OK\r\n");
-        client_says(k, "MGET a b c d", "*4\r\n$1\r\n1\r\n$1\r\n2\r\n$1\r\n3\r\n$-1\r\n");
-        client_says(k, "EXISTS a b c d a", ":4\r\n");
-        client_says(k, "MSETNX d 4 a 9", ":0\r\n");
-        client_says(k, "EXISTS d", ":0\r\n");
-        client_says(k, "MSETNX d 4 e 5", ":1\r\n");
-        client_says(k, "TOUCH a d nobody", ":2\r\n");
-        client_says(k, "RENAME a aa", "+OK\r\n");
-        client_says(k, "GET aa", "$1\r\n1\r\n");
-        client_says(k, "RENAMENX aa b", ":0\r\n");
-        client_says(k, "COPY aa f", ":1\r\n");
-        client_says(k, "DEL aa b c d e f f", ":6\r\n");
-        client_says(k, "DBSIZE", ":0\r\n");
+        client_check(k, "MSET a 1 b 2 c 3", "+OK\r\n");
+        client_check(k, "MGET a b c d", "*4\r\n$1\r\n1\r\n$1\r\n2\r\n$1\r\n3\r\n$-1\r\n");
+        client_check(k, "EXISTS a b c d a", ":4\r\n");
+        client_check(k, "MSETNX d 4 a 9", ":0\r\n");
+        client_check(k, "EXISTS d", ":0\r\n");
+        client_check(k, "MSETNX d 4 e 5", ":1\r\n");
+        client_check(k, "TOUCH a d nobody", ":2\r\n");
+        client_check(k, "RENAME a aa", "+OK\r\n");
+        client_check(k, "GET aa", "$1\r\n1\r\n");
+        client_check(k, "RENAMENX aa b", ":0\r\n");
+        client_check(k, "COPY aa f", ":1\r\n");
+        client_check(k, "DEL aa b c d e f f", ":6\r\n");
+        client_check(k, "DBSIZE", ":0\r\n");
     }
     cluster_deinit(&c);
 }
 
 static void queue_unpack(struct client *k, const char *key)
 {
-    client_say(k, "HSET %s ~ %0*d", key, FIELDS_PACKED_MAX, 0);
-    client_say(k, "HDEL %s ~", key);
+    client_sendf(k, "HSET %s ~ %0*d", key, FIELDS_PACKED_MAX, 0);
+    client_sendf(k, "HDEL %s ~", key);
     client_expect(k, QUEUED QUEUED);
 }
 
-/* Objects get their ids where they live: what is made elsewhere meets no other object's elements.
- * `large`: with fields in records of their own. */
+/* An object gets its id from the group that stores it, so an object that a coordinator creates
+ * never collides with another object's elements. If `large` is true, the hashes have one row per
+ * field. */
 static void collections_move(bool large)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0);
-    client_says(k, "HSET a f v g w", ":2\r\n");
+    client_check(k, "HSET a f v g w", ":2\r\n");
     if (large) client_unpack(k, "a");
-    client_says(k, "PEXPIREAT a 4000000000000", ":1\r\n");
-    client_says(k, "RENAME a b", "+OK\r\n");
-    client_says(k, "PEXPIRETIME b", ":4000000000000\r\n");
-    client_says(k, "HGETALL b", "*4\r\n$1\r\nf\r\n$1\r\nv\r\n$1\r\ng\r\n$1\r\nw\r\n");
+    client_check(k, "PEXPIREAT a 4000000000000", ":1\r\n");
+    client_check(k, "RENAME a b", "+OK\r\n");
+    client_check(k, "PEXPIRETIME b", ":4000000000000\r\n");
+    client_check(k, "HGETALL b", "*4\r\n$1\r\nf\r\n$1\r\nv\r\n$1\r\ng\r\n$1\r\nw\r\n");
     if (large) client_unpack(k, "b");
-    client_says(k, "COPY b c", ":1\r\n");
-    client_says(k, "HSET c f other", ":0\r\n");
-    client_says(k, "HGET b f", "$1\r\nv\r\n");
-    client_says(k, "MULTI", "+OK\r\n");
-    client_says(k, "HSET x 1 1", QUEUED);
+    client_check(k, "COPY b c", ":1\r\n");
+    client_check(k, "HSET c f other", ":0\r\n");
+    client_check(k, "HGET b f", "$1\r\nv\r\n");
+    client_check(k, "MULTI", "+OK\r\n");
+    client_check(k, "HSET x 1 1", QUEUED);
     if (large) queue_unpack(k, "x");
-    client_says(k, "HSET y 2 2", QUEUED);
+    client_check(k, "HSET y 2 2", QUEUED);
     if (large) queue_unpack(k, "y");
-    client_says(k, "HSET x 3 3", QUEUED);
-    client_says(k, "DEL x", QUEUED);
-    client_says(k, "HSET x 4 4", QUEUED);
+    client_check(k, "HSET x 3 3", QUEUED);
+    client_check(k, "DEL x", QUEUED);
+    client_check(k, "HSET x 4 4", QUEUED);
     if (large) queue_unpack(k, "x");
-    client_says(k, "HLEN x", QUEUED);
-    client_says(
+    client_check(k, "HLEN x", QUEUED);
+    client_check(
         k, "EXEC",
         large ? "*12\r\n:1\r\n:1\r\n:1\r\n:1\r\n:1\r\n:1\r\n:1\r\n:1\r\n:1\r\n:1\r\n:1\r\n:1\r\n"
               : "*6\r\n:1\r\n:1\r\n:1\r\n:1\r\n:1\r\n:1\r\n");
-    client_says(k, "HGETALL x", "*2\r\n$1\r\n4\r\n$1\r\n4\r\n");
-    client_says(k, "HGETALL y", "*2\r\n$1\r\n2\r\n$1\r\n2\r\n");
-    client_says(k, "DBSIZE", ":4\r\n");
+    client_check(k, "HGETALL x", "*2\r\n$1\r\n4\r\n$1\r\n4\r\n");
+    client_check(k, "HGETALL y", "*2\r\n$1\r\n2\r\n$1\r\n2\r\n");
+    client_check(k, "DBSIZE", ":4\r\n");
     cluster_deinit(&c);
 }
 
@@ -80,22 +81,22 @@ TEST(collections_and_their_expiry_move_between_groups)
     collections_move(true);
 }
 
-TEST(an_exec_over_groups_is_as_one_in_a_group)
+TEST(a_cross_group_exec_behaves_like_a_single_group_exec)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 1);
-    client_says(k, "MULTI", "+OK\r\n");
-    client_says(k, "SET a 5", QUEUED);
-    client_says(k, "INCR a", QUEUED);
-    client_says(k, "HSET a f v", QUEUED);
-    client_says(k, "PING", QUEUED);
-    client_says(k, "RENAME a b", QUEUED);
-    client_says(k, "MGET a b", QUEUED);
-    client_says(k, "EXEC",
-                "*6\r\n+OK\r\n:6\r\n-WRONGTYPE Operation against a key holding the wrong kind of "
-                "value\r\n+PONG\r\n+OK\r\n*2\r\n$-1\r\n$1\r\n6\r\n");
-    client_says(k, "GET b", "$1\r\n6\r\n");
+    client_check(k, "MULTI", "+OK\r\n");
+    client_check(k, "SET a 5", QUEUED);
+    client_check(k, "INCR a", QUEUED);
+    client_check(k, "HSET a f v", QUEUED);
+    client_check(k, "PING", QUEUED);
+    client_check(k, "RENAME a b", QUEUED);
+    client_check(k, "MGET a b", QUEUED);
+    client_check(k, "EXEC",
+                 "*6\r\n+OK\r\n:6\r\n-WRONGTYPE Operation against a key holding the wrong kind of "
+                 "value\r\n+PONG\r\n+OK\r\n*2\r\n$-1\r\n$1\r\n6\r\n");
+    client_check(k, "GET b", "$1\r\n6\r\n");
     cluster_deinit(&c);
 }
 
@@ -104,43 +105,43 @@ TEST(keys_of_several_groups_are_watched)
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0), *other = client_open(&c, 1);
-    client_says(k, "MSET a 1 b 2", "+OK\r\n");
+    client_check(k, "MSET a 1 b 2", "+OK\r\n");
     for (int changes = 0; changes < 3; changes++) {
-        client_says(k, "WATCH a b nobody", "+OK\r\n");
-        if (changes == 1) client_says(other, "SET b 3", "+OK\r\n");
-        if (changes == 2) client_says(other, "MSET nobody 1 other 1", "+OK\r\n");
-        client_says(k, "MULTI", "+OK\r\n");
-        client_says(k, "INCR a", QUEUED);
-        client_says(k, "INCR c", QUEUED);
-        client_says(k, "EXEC", changes ? "*-1\r\n" : "*2\r\n:2\r\n:1\r\n");
+        client_check(k, "WATCH a b nobody", "+OK\r\n");
+        if (changes == 1) client_check(other, "SET b 3", "+OK\r\n");
+        if (changes == 2) client_check(other, "MSET nobody 1 other 1", "+OK\r\n");
+        client_check(k, "MULTI", "+OK\r\n");
+        client_check(k, "INCR a", QUEUED);
+        client_check(k, "INCR c", QUEUED);
+        client_check(k, "EXEC", changes ? "*-1\r\n" : "*2\r\n:2\r\n:1\r\n");
     }
-    client_says(k, "MGET a c", "*2\r\n$1\r\n2\r\n$1\r\n1\r\n");
+    client_check(k, "MGET a c", "*2\r\n$1\r\n2\r\n$1\r\n1\r\n");
     cluster_deinit(&c);
 }
 
-/* Whoever meets an expired key deletes it, also where it came only to read. */
+/* A command that finds an expired key deletes it, even if the command only reads. */
 TEST(expired_keys_of_several_groups_are_deleted_once)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0);
-    client_says(k, "PSETEX a 30 1", "+OK\r\n");
-    client_says(k, "PSETEX b 30 1", "+OK\r\n");
+    client_check(k, "PSETEX a 30 1", "+OK\r\n");
+    client_check(k, "PSETEX b 30 1", "+OK\r\n");
     cluster_run(&c, 31);
-    client_says(k, "MGET a b", "*2\r\n$-1\r\n$-1\r\n");
-    client_says(k, "DBSIZE", ":0\r\n");
+    client_check(k, "MGET a b", "*2\r\n$-1\r\n$-1\r\n");
+    client_check(k, "DBSIZE", ":0\r\n");
     cluster_run(&c, 1000);
-    client_says(k, "DBSIZE", ":0\r\n");
+    client_check(k, "DBSIZE", ":0\r\n");
     cluster_deinit(&c);
 }
 
-/* ---- those who die ---- */
+/* ---- crashes ---- */
 
 static int64_t number(struct client *k, const char *key)
 {
     struct buf reply = {0};
     int64_t v = 0;
-    client_say(k, "INCRBY %s 0", key);
+    client_sendf(k, "INCRBY %s 0", key);
     struct bytes r = client_reply(k, &reply);
     assert_int_equal(r.data[0], ':');
     assert_true(bytes_to_i64(bytes_of(r.data + 1, r.size - 3), &v));
@@ -150,32 +151,32 @@ static int64_t number(struct client *k, const char *key)
 
 static const char *const account[] = {"a", "b", "c", "d"};
 
-/* Node `dies` does, so many steps of 100 us after a transfer was sent to node `asks`. What is not
- * in doubt any more is whole, and nobody has a key: all that within two seconds of there being
- * leaders again. */
-static void transfer_and_die(struct cluster *c, uint32_t asks, uint32_t dies, int steps)
+/* Sends a transfer to the node `coordinator`, and crashes the node `victim` after `steps` steps of
+ * 100 us. Within two seconds after all groups have leaders again, the transfer must be applied
+ * completely or not at all, and no key may be locked. */
+static void transfer_and_crash(struct cluster *c, uint32_t coordinator, uint32_t victim, int steps)
 {
-    struct client *k = client_open(c, asks);
-    client_say(k, "MULTI");
-    client_say(k, "DECRBY a 1");
-    client_say(k, "INCRBY b 1");
-    client_say(k, "DECRBY c 1");
-    client_say(k, "INCRBY d 1");
-    client_say(k, "EXEC");
+    struct client *k = client_open(c, coordinator);
+    client_sendf(k, "MULTI");
+    client_sendf(k, "DECRBY a 1");
+    client_sendf(k, "INCRBY b 1");
+    client_sendf(k, "DECRBY c 1");
+    client_sendf(k, "INCRBY d 1");
+    client_sendf(k, "EXEC");
     for (int i = 0; i < steps; i++) world_run(c->w, world_now(c->w) + 100000, NULL);
-    cluster_kill(c, dies);
+    cluster_kill(c, victim);
     cluster_settle(c);
-    uint32_t third = 3 - asks - dies;
-    struct client *look = client_open(c, asks == dies ? (dies + 1) % 3 : third);
+    uint32_t third = 3 - coordinator - victim;
+    struct client *observer = client_open(c, coordinator == victim ? (victim + 1) % 3 : third);
     uint64_t since = world_now(c->w);
     int64_t v[4];
-    for (int i = 0; i < 4; i++) v[i] = number(look, account[i]);
+    for (int i = 0; i < 4; i++) v[i] = number(observer, account[i]);
     assert_true(world_now(c->w) - since < 2000000000ull);
     assert_int_equal(v[0], -v[1]);
     assert_int_equal(v[0], v[2]);
     assert_int_equal(v[1], v[3]);
-    client_close(k), client_close(look);
-    cluster_start(c, dies);
+    client_close(k), client_close(observer);
+    cluster_start(c, victim);
     cluster_settle(c);
     cluster_run(c, 500);
 }
@@ -184,7 +185,7 @@ TEST(a_coordinator_that_dies_leaves_all_or_nothing_and_no_locks)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
-    for (int steps = 0; steps < 60; steps += 2) transfer_and_die(&c, 0, 0, steps);
+    for (int steps = 0; steps < 60; steps += 2) transfer_and_crash(&c, 0, 0, steps);
     cluster_deinit(&c);
 }
 
@@ -193,7 +194,7 @@ TEST(a_leader_that_dies_leaves_all_or_nothing_and_no_locks)
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     for (int steps = 0; steps < 60; steps += 2)
-        transfer_and_die(&c, 0, 1 + (uint32_t)steps / 2 % 2, steps);
+        transfer_and_crash(&c, 0, 1 + (uint32_t)steps / 2 % 2, steps);
     cluster_deinit(&c);
 }
 
@@ -203,7 +204,7 @@ static int64_t info(struct cluster *c, uint32_t node, const char *name)
 {
     struct client *k = client_open(c, node);
     struct buf reply = {0};
-    client_say(k, "INFO");
+    client_sendf(k, "INFO");
     struct bytes r = client_reply(k, &reply);
     const uint8_t *at = memmem(r.data, r.size, name, strlen(name));
     assert_non_null(at);
@@ -213,7 +214,7 @@ static int64_t info(struct cluster *c, uint32_t node, const char *name)
     return v;
 }
 
-/* So many that each group locks and reads them in pieces. */
+/* There are so many keys that each group locks and reads them in pieces. */
 TEST(thousands_of_keys_are_locked_in_pieces_and_written_as_one)
 {
     enum { KEYS = 5000 };
@@ -247,21 +248,22 @@ static void push_thousands(struct client *k, const char *command, const char *ke
     buf_deinit(&text);
 }
 
-/* Reads it all from afar, beside a write. */
+/* Reads the whole list in a cross-group transaction, through a node that does not lead its group.
+ * Returns the duration in ms. */
 static double read_ms(struct cluster *c, uint32_t group, const char *key, bool falls)
 {
     struct client *k = client_open(c, cluster_other(c, group));
     struct buf all = {0};
-    client_says(k, "MULTI", "+OK\r\n");
-    client_say(k, "LRANGE %s 0 -1", key);
+    client_check(k, "MULTI", "+OK\r\n");
+    client_sendf(k, "LRANGE %s 0 -1", key);
     client_expect(k, QUEUED);
-    client_says(k, "SET c 1", QUEUED);
+    client_check(k, "SET c 1", QUEUED);
     buf_printf(&all, "*2\r\n*5000\r\n");
     for (int i = 0; i < 5000; i++)
         buf_printf(&all, "$12\r\nelement %04d\r\n", falls ? 4999 - i : i);
     buf_printf(&all, "+OK\r\n");
     uint64_t before = world_now(c->w);
-    client_say(k, "EXEC");
+    client_sendf(k, "EXEC");
     client_await(k, all.size);
     assert_true(bytes_equal(buf_bytes(&k->got), buf_bytes(&all)));
     buf_deinit(&all);
@@ -269,9 +271,9 @@ static double read_ms(struct cluster *c, uint32_t group, const char *key, bool f
     return (double)(world_now(c->w) - before) / 1e6;
 }
 
-/* Their 200 rows or so are not asked for one by one, whichever way they were made: that would take
- * some 33 ms. */
-TEST(large_collections_of_other_groups_come_in_few_pieces)
+/* The roughly 200 rows of a list are not fetched one by one, whether RPUSH or LPUSH built it. That
+ * would take about 33 ms. */
+TEST(large_collections_of_other_groups_are_fetched_in_few_requests)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -283,12 +285,12 @@ TEST(large_collections_of_other_groups_come_in_few_pieces)
     cluster_deinit(&c);
 }
 
-/* ---- a key that all want ---- */
+/* ---- a hot key ---- */
 
-/* Twelve clients, each with ten transfers to an account of its own, all out of one. The time that
- * the key is locked for is what all of it takes: a write to disk for each, and the way there. Who
- * came first has it first, so nobody is begun in vain. */
-TEST(a_key_that_all_want_is_handed_on_with_each_write)
+/* Twelve clients each make ten transfers from one shared account to their own. The total time is
+ * the time for which the shared key is locked: one disk write and one network hop per transfer.
+ * Locks are granted in order of arrival, so few transactions are retried. */
+TEST(a_hot_key_is_locked_for_one_disk_write_per_transaction)
 {
     enum { CLIENTS = 12, EACH = 10, WRITE_US = 2000 };
     struct cluster c;
@@ -300,10 +302,10 @@ TEST(a_key_that_all_want_is_handed_on_with_each_write)
     uint64_t since = world_now(c.w);
     for (int n = 0; n < EACH; n++)
         for (int i = 0; i < CLIENTS; i++) {
-            client_say(k[i], "MULTI");
-            client_say(k[i], "DECRBY hot 1");
-            client_say(k[i], "INCRBY own%d 1", i);
-            client_say(k[i], "EXEC");
+            client_sendf(k[i], "MULTI");
+            client_sendf(k[i], "DECRBY hot 1");
+            client_sendf(k[i], "INCRBY own%d 1", i);
+            client_sendf(k[i], "EXEC");
         }
     struct buf reply = {0};
     for (int n = 0; n < 4 * EACH; n++)
@@ -320,23 +322,23 @@ TEST(a_key_that_all_want_is_handed_on_with_each_write)
     cluster_deinit(&c);
 }
 
-/* Nobody waits for it, so only that it happens shows that it does. */
-TEST(what_is_over_is_soon_forgotten)
+/* No client waits for this cleanup, so only a direct check can show that it happens. */
+TEST(the_records_of_finished_transactions_are_deleted_promptly)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     for (int i = 0; i < 10; i++)
         for (uint32_t n = 0; n < 3; n++) {
             struct client *k = client_open(&c, n);
-            client_says(k, "MSET a 1 b 2 c 3", "+OK\r\n");
+            client_check(k, "MSET a 1 b 2 c 3", "+OK\r\n");
             client_close(k);
         }
     cluster_run(&c, 50);
-    for (uint32_t n = 0; n < 3; n++) client_says(client_open(&c, n), "TXN LIST", "*0\r\n");
+    for (uint32_t n = 0; n < 3; n++) client_check(client_open(&c, n), "TXN LIST", "*0\r\n");
     cluster_deinit(&c);
 }
 
-/* ---- commands that walk over keys ---- */
+/* ---- commands that scan keys ---- */
 
 static size_t keys_in(struct bytes reply)
 {
@@ -347,10 +349,10 @@ static size_t keys_in(struct bytes reply)
     return keys;
 }
 
-static size_t keys_walked(struct client *k, const char *line)
+static size_t keys_returned(struct client *k, const char *line)
 {
     struct buf reply = {0};
-    client_say(k, "%s", line);
+    client_sendf(k, "%s", line);
     size_t keys = keys_in(client_reply(k, &reply));
     buf_deinit(&reply);
     return keys;
@@ -362,8 +364,8 @@ static size_t keys_scanned(struct client *k)
     size_t keys = 0;
     unsigned long long cursor = 0;
     do {
-        client_say(k, "SCAN %llu COUNT 100", cursor);
-        struct bytes r = client_reply(k, &reply); /* "*2", "$size", the cursor ... */
+        client_sendf(k, "SCAN %llu COUNT 100", cursor);
+        struct bytes r = client_reply(k, &reply); /* "*2", "$size", the cursor, ... */
         keys += keys_in(r);
         assert_int_equal(sscanf((const char *)r.data, "*2 $%*u %llu", &cursor), 1);
     } while (cursor);
@@ -371,25 +373,30 @@ static size_t keys_scanned(struct client *k)
     return keys;
 }
 
-/* What the client of a transaction over four groups was told. It is told as soon as all are
- * prepared, some writes to disk before its effects are there. */
-static void walk_and_find(struct cluster *c, uint32_t node, int way, int keys)
+/* Checks that a keyspace command, selected by `way`, sees an acknowledged transaction over four
+ * groups. The client gets its reply as soon as all groups are prepared, which is several disk
+ * writes before the effects are applied. */
+static void expect_key_count(struct cluster *c, uint32_t node, int way, int keys)
 {
-    struct client *look = client_open(c, node);
+    struct client *observer = client_open(c, node);
     char text[24];
     snprintf(text, sizeof text, ":%d\r\n", keys);
     switch (way) {
-    case 0: assert_int_equal(keys_walked(look, "KEYS walk:*"), keys); break;
-    case 1: client_says(look, "DBSIZE", text); break;
-    case 2: assert_int_equal(keys_scanned(look), keys); break;
-    case 3: assert_int_equal(keys_walked(look, "RANDOMKEY"), keys > 0); break;
-    case 4: client_says(look, "CLUSTER COUNTKEYSINSLOT 9616", keys ? ":1\r\n" : ":0\r\n"); break;
-    default: assert_int_equal(keys_walked(look, "CLUSTER GETKEYSINSLOT 9616 9"), keys > 0); break;
+    case 0: assert_int_equal(keys_returned(observer, "KEYS walk:*"), keys); break;
+    case 1: client_check(observer, "DBSIZE", text); break;
+    case 2: assert_int_equal(keys_scanned(observer), keys); break;
+    case 3: assert_int_equal(keys_returned(observer, "RANDOMKEY"), keys > 0); break;
+    case 4:
+        client_check(observer, "CLUSTER COUNTKEYSINSLOT 9616", keys ? ":1\r\n" : ":0\r\n");
+        break;
+    default:
+        assert_int_equal(keys_returned(observer, "CLUSTER GETKEYSINSLOT 9616 9"), keys > 0);
+        break;
     }
-    client_close(look);
+    client_close(observer);
 }
 
-TEST(who_walks_over_keys_sees_what_was_answered)
+TEST(keyspace_scans_see_acknowledged_transactions)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -397,35 +404,36 @@ TEST(who_walks_over_keys_sees_what_was_answered)
     for (uint32_t n = 0; n < 3; n++)
         for (int way = 0; way < 6; way++) {
             struct client *k = client_open(&c, n);
-            client_says(k, "MSET walk:a 1 walk:b 2 walk:c 3 walk:d 4", "+OK\r\n");
-            walk_and_find(&c, (n + (uint32_t)way) % 3, way, 4);
-            client_says(k, "DEL walk:a walk:b walk:c walk:d", ":4\r\n");
-            walk_and_find(&c, (n + (uint32_t)way + 1) % 3, way, 0);
+            client_check(k, "MSET walk:a 1 walk:b 2 walk:c 3 walk:d 4", "+OK\r\n");
+            expect_key_count(&c, (n + (uint32_t)way) % 3, way, 4);
+            client_check(k, "DEL walk:a walk:b walk:c walk:d", ":4\r\n");
+            expect_key_count(&c, (n + (uint32_t)way + 1) % 3, way, 0);
             client_close(k);
         }
     cluster_deinit(&c);
 }
 
-/* ... also if who was to finish it is dead: the next leader knows who is prepared. */
-TEST(who_walks_over_keys_sees_what_was_answered_before_a_death)
+/* This also holds if the node that should finish the transaction has crashed, because the next
+ * leader knows the prepared transactions. */
+TEST(keyspace_scans_see_transactions_acknowledged_before_a_crash)
 {
     for (int way = 0; way < 3; way++)
-        for (uint32_t dies = 0; dies < 3; dies++) {
+        for (uint32_t victim = 0; victim < 3; victim++) {
             struct cluster c;
             cluster_init(&c, 3, 4, 3);
             for (uint32_t n = 0; n < 3; n++) world_disk(c.w, n)->write_ns = 3000000;
             struct client *k = client_open(&c, 0);
-            client_says(k, "MSET walk:a 1 walk:b 2 walk:c 3 walk:d 4", "+OK\r\n");
-            cluster_kill(&c, dies);
-            walk_and_find(&c, (dies + 1) % 3, way, 4);
+            client_check(k, "MSET walk:a 1 walk:b 2 walk:c 3 walk:d 4", "+OK\r\n");
+            cluster_kill(&c, victim);
+            expect_key_count(&c, (victim + 1) % 3, way, 4);
             cluster_deinit(&c);
         }
 }
 
-/* A client writes a and c, of two groups, and, once that is answered, {a}later, which is of a's
- * group. Who reads a and {a}later meanwhile, on another thread, as each read is here, may see
- * neither or both, but not the later one alone. */
-TEST(who_reads_elsewhere_sees_what_was_answered_before_what_it_sees)
+/* A client writes a and c, which are in two groups. After the reply it writes {a}later, which is in
+ * the group of a. A concurrent offloaded read of a and {a}later must not see the later write
+ * without the earlier one. */
+TEST(an_offloaded_read_sees_transactions_acknowledged_before_a_write_that_it_sees)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
@@ -436,21 +444,22 @@ TEST(who_reads_elsewhere_sees_what_was_answered_before_what_it_sees)
         world_disk(c.w, n)->write_ns = 3000000;
     }
     cluster_settle(&c);
-    cluster_run(&c, 10000);                  /* until leaderships are where they belong */
-    uint32_t leader = cluster_leader(&c, 3); /* of a's group: c's decides, and this hears of it */
-    struct client *k = client_open(&c, leader), *look = client_open(&c, leader);
+    cluster_run(&c, 10000); /* leaderships have stopped moving */
+    /* leads a's group; c's group is the primary and sends it the decision */
+    uint32_t leader = cluster_leader(&c, 3);
+    struct client *k = client_open(&c, leader), *observer = client_open(&c, leader);
     struct client *other = client_open(&c, leader);
     struct buf reply = {0};
     assert_int_not_equal(cluster_leader(&c, 1), leader);
     for (int i = 100; i < 200; i++) {
         int a = 0, later = 0;
-        client_say(other, "SET {a}other %d", i); /* something is pending when the read begins */
+        client_sendf(other, "SET {a}other %d", i); /* an entry is pending when the read begins */
         world_run(c.w, world_now(c.w) + (uint64_t)(i % 10) * 300000, NULL);
-        client_say(look, "MGET a {a}later");
-        client_say(k, "MSET a %d c %d", i, i);
+        client_sendf(observer, "MGET a {a}later");
+        client_sendf(k, "MSET a %d c %d", i, i);
         client_expect(k, "+OK\r\n");
-        client_say(k, "SET {a}later %d", i);
-        struct bytes r = client_reply(look, &reply);
+        client_sendf(k, "SET {a}later %d", i);
+        struct bytes r = client_reply(observer, &reply);
         (void)sscanf((const char *)r.data, "*2 $3 %d $3 %d", &a, &later);
         assert_true(a >= later);
         client_expect(k, "+OK\r\n");
@@ -460,42 +469,42 @@ TEST(who_reads_elsewhere_sees_what_was_answered_before_what_it_sees)
     cluster_deinit(&c);
 }
 
-/* It waits for those who were prepared when it came, and for no later ones. */
-TEST(who_walks_over_keys_is_not_held_up_by_a_stream_of_transactions)
+/* A scan waits for the transactions that were prepared when it arrived, but not for later ones. */
+TEST(a_keyspace_scan_is_not_starved_by_a_stream_of_transactions)
 {
     enum { WRITERS = 12 };
     struct cluster c;
-    struct client *k[WRITERS], *look;
+    struct client *k[WRITERS], *observer;
     struct buf reply = {0};
     cluster_init(&c, 3, 4, 3);
     for (uint32_t n = 0; n < 3; n++) world_disk(c.w, n)->write_ns = 3000000;
     for (int i = 0; i < WRITERS; i++) {
         k[i] = client_open(&c, (uint32_t)i % 3);
-        for (int j = 0; j < 40; j++) client_say(k[i], "MSET a%d 1 b%d 1 c%d 1 d%d 1", i, i, i, i);
+        for (int j = 0; j < 40; j++) client_sendf(k[i], "MSET a%d 1 b%d 1 c%d 1 d%d 1", i, i, i, i);
     }
-    look = client_open(&c, 1);
+    observer = client_open(&c, 1);
     cluster_run(&c, 50);
     uint64_t since = world_now(c.w);
-    client_say(look, "DBSIZE");
-    assert_int_equal(client_reply(look, &reply).data[0], ':');
+    client_sendf(observer, "DBSIZE");
+    assert_int_equal(client_reply(observer, &reply).data[0], ':');
     assert_true(world_now(c.w) - since < 60 * 1000000ull);
-    int answered = 0;
+    int replied = 0;
     for (int i = 0; i < WRITERS; i++) {
-        client_say(k[i], "PING");
-        while (client_reply(k[i], &reply).data[1] == 'O') answered++;
+        client_sendf(k[i], "PING");
+        while (client_reply(k[i], &reply).data[1] == 'O') replied++;
         client_close(k[i]);
     }
-    assert_int_equal(answered, WRITERS * 40);
-    client_close(look);
+    assert_int_equal(replied, WRITERS * 40);
+    client_close(observer);
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
 
-/* ---- groups that change ---- */
+/* ---- splits and merges ---- */
 
-/* So many rounds of a transfer by each of three clients at once, and of an INCR by a fourth, which
- * meets their locks. `meanwhile` is said in their midst. Transfers may be refused while a group is
- * between two owners. */
+/* In each round, three clients run a transfer concurrently, and a fourth runs an INCR that
+ * conflicts with their locks. The command `meanwhile`, if given, is sent during the rounds.
+ * Transfers may be rejected while slots move between groups. */
 static void transfers(struct cluster *c, int rounds, const char *meanwhile)
 {
     struct client *k[3], *plain = client_open(c, 0), *oper = client_open(c, 1);
@@ -505,19 +514,20 @@ static void transfers(struct cluster *c, int rounds, const char *meanwhile)
     int done = 0;
     for (uint32_t n = 0; n < 3; n++) {
         k[n] = client_open(c, n);
-        world_disk(c->w, n)->write_ns = 5000000; /* somebody is prepared nearly always */
+        /* so that some transaction is nearly always prepared */
+        world_disk(c->w, n)->write_ns = 5000000;
     }
     for (int i = 0; i < rounds; i++) {
         for (int n = 0; n < 3; n++) {
-            client_says(k[n], "MULTI", "+OK\r\n");
+            client_check(k[n], "MULTI", "+OK\r\n");
             for (int j = 0; j < 4; j++) {
-                client_say(k[n], "%s %s", j % 2 ? "INCR" : "DECR", account[j]);
+                client_sendf(k[n], "%s %s", j % 2 ? "INCR" : "DECR", account[j]);
                 client_expect(k[n], QUEUED);
             }
         }
-        for (int n = 0; n < 3; n++) client_say(k[n], "EXEC");
-        client_say(plain, "INCR %s", account[i % 4]);
-        if (meanwhile && i == rounds / 4) client_say(oper, "%s", meanwhile);
+        for (int n = 0; n < 3; n++) client_sendf(k[n], "EXEC");
+        client_sendf(plain, "INCR %s", account[i % 4]);
+        if (meanwhile && i == rounds / 4) client_sendf(oper, "%s", meanwhile);
         for (int n = 0; n < 3; n++) {
             struct bytes r = client_reply(k[n], &reply);
             assert_true(r.data[0] == '*');
@@ -550,7 +560,7 @@ static uint8_t group_state(struct cluster *c, uint32_t group)
                                                                          : RING_GROUP_FREE;
 }
 
-TEST(a_split_waits_for_who_is_prepared_and_others_for_it)
+TEST(a_split_waits_for_prepared_transactions_and_new_ones_wait_for_the_split)
 {
     struct cluster c;
     cluster_init(&c, 3, 2, 3);
@@ -562,7 +572,7 @@ TEST(a_split_waits_for_who_is_prepared_and_others_for_it)
     cluster_deinit(&c);
 }
 
-TEST(a_merge_waits_for_who_is_prepared_and_others_for_it)
+TEST(a_merge_waits_for_prepared_transactions_and_new_ones_wait_for_the_merge)
 {
     struct cluster c;
     cluster_init(&c, 3, 4, 3);

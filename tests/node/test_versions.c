@@ -1,11 +1,11 @@
-/* The cluster's level; and frames that the version before sent (tests/real/upgrade.py recorded
- * them). */
+/* The cluster version, and compatibility with frames of the previous release, which
+ * tests/real/upgrade.py recorded. */
 #include "cluster.h"
 #include "node/wire/wire.h"
 #include "paxos/msg.h"
 #include "ring/ring.h"
 
-static uint8_t level_at(struct cluster *c, uint32_t node)
+static uint8_t cluster_version_at(struct cluster *c, uint32_t node)
 {
     struct ring_row row;
     assert_true(node_ring_row(c->member[node].node, RING_ROW_SETTINGS, 0, &row));
@@ -20,51 +20,52 @@ static void restart(struct cluster *c, uint32_t node, bool held)
     cluster_run(c, 3000);
 }
 
-TEST(what_is_new_is_used_once_every_node_can_and_not_before)
+TEST(new_features_are_enabled_only_when_every_node_supports_them)
 {
     struct cluster c;
     struct buf reply = {0};
     cluster_init_held(&c, 3, 2, 3);
     cluster_run(&c, 2000);
-    cluster_kill(&c, 2); /* nobody knows as what it will come back */
+    cluster_kill(&c, 2); /* the version with which it will restart is unknown */
     restart(&c, 0, false), restart(&c, 1, false);
-    assert_int_equal(level_at(&c, 0), 0);
+    assert_int_equal(cluster_version_at(&c, 0), 0);
     restart(&c, 2, true);
     struct client *k = client_open(&c, 0);
-    client_say(
+    client_sendf(
         k,
         "LMOVEM a b LEFT LEFT\r\nEVAL \"return redis.call('lmovem','a','a','left','left')\" 1 a");
     for (int i = 0; i < 2; i++)
-        assert_true(bytes_starts_with(client_reply(k, &reply), "-ERR 'lmovem' is there once all"));
+        assert_true(
+            bytes_starts_with(client_reply(k, &reply), "-ERR 'lmovem' is available once all"));
     restart(&c, 2, false);
-    assert_int_equal(level_at(&c, 2), CLUSTER_VERSION);
-    client_says(k, "LMOVEM a b LEFT LEFT", "*-1\r\n");
+    assert_int_equal(cluster_version_at(&c, 2), CLUSTER_VERSION);
+    client_check(k, "LMOVEM a b LEFT LEFT", "*-1\r\n");
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
 
-TEST(a_node_that_holds_the_level_serves_at_the_level_that_the_cluster_has_reached)
+TEST(holding_the_cluster_version_does_not_lower_a_version_already_reached)
 {
     struct cluster c;
     cluster_init(&c, 3, 2, 3);
     cluster_run(&c, 2000);
     for (uint32_t i = 0; i < 3; i++) restart(&c, i, true);
-    client_says(client_open(&c, 2), "LMOVEM a a LEFT LEFT", "*-1\r\n");
+    client_check(client_open(&c, 2), "LMOVEM a a LEFT LEFT", "*-1\r\n");
     cluster_deinit(&c);
 }
 
-TEST(a_new_cluster_has_everything_from_its_first_moment)
+TEST(a_new_cluster_has_all_features_from_the_start)
 {
     struct cluster c;
     cluster_init(&c, 3, 2, 3);
     struct client *k = client_open(&c, 2);
     for (int i = 0; i < 200; i++, cluster_run(&c, 5))
-        client_says(k, "LMOVEM a a LEFT LEFT", "*-1\r\n");
-    assert_int_equal(level_at(&c, 2), CLUSTER_VERSION);
+        client_check(k, "LMOVEM a a LEFT LEFT", "*-1\r\n");
+    assert_int_equal(cluster_version_at(&c, 2), CLUSTER_VERSION);
     cluster_deinit(&c);
 }
 
-/* Reads one row of a frame of rows, and writes it again. */
+/* Decodes one row of a multi-row frame, and encodes it again. */
 static void rewrite_row(uint8_t type, struct reader *r, struct buf *out)
 {
     struct buf storage = {0};
@@ -107,7 +108,8 @@ static void rewrite_paxos(struct bytes payload, struct buf *out)
     wire_put_paxos(out, group, &m, value_at, true);
 }
 
-/* False: of a type that is not looked into. */
+/* Decodes a frame and encodes it again. Returns false for frame types that the test does not
+ * cover. */
 static bool rewrite(uint8_t type, struct bytes payload, struct buf *out)
 {
     struct reader r = reader_of(payload);
@@ -117,7 +119,7 @@ static bool rewrite(uint8_t type, struct bytes payload, struct buf *out)
         struct wire_create create;
         struct wire_snap snap;
         struct lease_heartbeat beat;
-        struct lease_reply answer;
+        struct lease_reply reply;
     } u;
     uint64_t synced;
     switch (type) {
@@ -128,7 +130,7 @@ static bool rewrite(uint8_t type, struct bytes payload, struct buf *out)
         if (wire_get_heartbeat(payload, &u.beat, &synced)) wire_put_heartbeat(out, &u.beat, synced);
         break;
     case WIRE_HEARTBEAT_REPLY:
-        if (wire_get_heartbeat_reply(payload, &u.answer)) wire_put_heartbeat_reply(out, &u.answer);
+        if (wire_get_heartbeat_reply(payload, &u.reply)) wire_put_heartbeat_reply(out, &u.reply);
         break;
     case WIRE_CREATE:
         if (wire_get_create(payload, &u.create)) wire_put_create(out, &u.create);
@@ -153,7 +155,7 @@ static bool rewrite(uint8_t type, struct bytes payload, struct buf *out)
     return true;
 }
 
-TEST(frames_of_the_version_before_are_read_and_written_alike)
+TEST(frames_of_the_previous_version_are_decoded_and_encoded_identically)
 {
     static uint8_t file[1 << 20];
     FILE *f = fopen(BEFORE "/frames", "r");
@@ -169,7 +171,7 @@ TEST(frames_of_the_version_before_are_read_and_written_alike)
         assert_true(frame.size && wire_open(frame, &type, &payload));
         if (!rewrite(type, payload, &again)) continue;
         if (!bytes_equal(buf_bytes(&again), frame))
-            fail_msg("a frame of type %u has changed", type);
+            fail_msg("the encoding of frame type %u has changed", type);
         types |= 1u << type;
         buf_deinit(&again);
     }

@@ -1,5 +1,5 @@
-/* wire: frames come out as they went in, and nothing that was cut, flipped or made up is taken for
- * one. */
+/* Encoding of frames between nodes. Frames survive a round trip, and truncated, corrupted or random
+ * ones are rejected. */
 #include "test.h"
 #include "base/prng.h"
 #include "node/wire/wire.h"
@@ -15,7 +15,7 @@ static struct bytes open_one(const struct buf *b, uint8_t type)
     return payload;
 }
 
-TEST(a_hello_arrives_as_it_was_said)
+TEST(a_hello_survives_a_round_trip)
 {
     struct buf b = {0};
     struct wire_hello h = {.cluster = 1,
@@ -41,7 +41,7 @@ TEST(a_hello_arrives_as_it_was_said)
     buf_deinit(&b);
 }
 
-TEST(a_report_arrives_as_it_was_said)
+TEST(a_report_survives_a_round_trip)
 {
     struct buf b = {0};
     struct wire_report r = {.leads = 1, .uptime_s = 2, .reachable_nodes = 3, .workers = 4}, got;
@@ -57,7 +57,7 @@ TEST(a_report_arrives_as_it_was_said)
     buf_deinit(&b);
 }
 
-TEST(commands_and_their_replies_arrive_as_they_were_sent_many_in_a_frame)
+TEST(batches_of_commands_and_replies_survive_a_round_trip)
 {
     struct buf b = {0}, storage = {0};
     struct bytes argv[] = {BYTES("SET"), BYTES("k"), BYTES("")};
@@ -112,7 +112,7 @@ TEST(commands_and_their_replies_arrive_as_they_were_sent_many_in_a_frame)
     buf_deinit(&storage);
 }
 
-TEST(a_frame_cut_anywhere_is_incomplete_and_a_flipped_bit_is_seen)
+TEST(a_truncated_frame_is_incomplete_and_a_flipped_bit_is_detected)
 {
     struct buf b = {0};
     struct bytes argv[] = {BYTES("GET"), BYTES("key")};
@@ -120,8 +120,8 @@ TEST(a_frame_cut_anywhere_is_incomplete_and_a_flipped_bit_is_seen)
     wire_put_command(&b, &(struct wire_command){.id = 1, .version = 2, .args = {argv, 2}});
     wire_end(&b, begun);
 
-    for (size_t cut = 0; cut < b.size; cut++)
-        assert_int_equal(wire_frame_size(bytes_of(b.data, cut)), 0);
+    for (size_t length = 0; length < b.size; length++)
+        assert_int_equal(wire_frame_size(bytes_of(b.data, length)), 0);
     for (size_t bit = 0; bit < b.size * 8; bit++) {
         uint8_t type;
         struct bytes payload;
@@ -141,7 +141,8 @@ TEST(random_payloads_never_decode_into_anything_out_of_bounds)
     prng_init(&r, 7);
     for (int i = 0; i < 20000; i++) {
         size_t size = prng_below(&r, 64);
-        uint8_t *data = malloc(size ? size : 1); /* of exactly this size, for the sanitizer */
+        /* exact size, so that the sanitizer sees an overrun */
+        uint8_t *data = malloc(size ? size : 1);
         for (size_t k = 0; k < size; k++)
             data[k] = (uint8_t)(prng_chance(&r, 500000) ? prng_below(&r, 4) : prng_u64(&r));
         struct bytes payload = bytes_of(data, size);
@@ -149,13 +150,13 @@ TEST(random_payloads_never_decode_into_anything_out_of_bounds)
         struct wire_command command;
         struct wire_reply reply;
         struct lease_heartbeat hb;
-        struct lease_reply answer;
+        struct lease_reply lease_reply;
         uint64_t synced;
         (void)wire_get_hello(payload, &hello);
         struct reader replies = reader_of(payload), commands = replies;
         while (reader_remaining(&replies) && wire_get_reply(&replies, &reply)) continue;
         (void)wire_get_heartbeat(payload, &hb, &synced);
-        (void)wire_get_heartbeat_reply(payload, &answer);
+        (void)wire_get_heartbeat_reply(payload, &lease_reply);
         while (reader_remaining(&commands) && wire_get_command(&commands, &command, &storage)) {
             assert_true(command.args.count <= size);
             for (uint32_t a = 0; a < command.args.count; a++)
@@ -168,7 +169,7 @@ TEST(random_payloads_never_decode_into_anything_out_of_bounds)
     buf_deinit(&storage);
 }
 
-TEST(only_frames_that_stand_alone_may_be_lost_or_repeated)
+TEST(only_self_contained_frames_may_be_lost_or_repeated)
 {
     struct buf b = {0};
     wire_put_heartbeat(&b, &(struct lease_heartbeat){1, 2, 3}, 4);

@@ -7,7 +7,8 @@ foreach name, sources : {'trace': ['test_trace.c'], 'reconfig': ['test_reconfig.
     dependencies: [paxos_dep, cmocka]), suite: 'unit', timeout: 300)
 endforeach
 
-# Storms and duels that must fail with a planted bug; the explorer (docs/internals/testing.md).
+# Randomized network and lease tests that must fail when a mutant is enabled, and the state-space
+# explorer (docs/internals/testing.md).
 paxos_hunt = executable('paxos_hunt', 'hunt.c', 'cluster.c', 'storm.c', 'duel.c', include_directories: paxos_test_incs,
   dependencies: [paxos_mutants_dep])
 paxos_explorer = executable('paxos_explorer', 'explorer.c', 'explorer_search.c', include_directories: paxos_test_incs,
@@ -15,7 +16,7 @@ paxos_explorer = executable('paxos_explorer', 'explorer.c', 'explorer_search.c',
 paxos_explorer_reconfig = executable('paxos_explorer_reconfig', 'explorer.c', 'explorer_search.c', include_directories: paxos_test_incs,
   c_args: '-DEXPLORER_REPLICAS=4', dependencies: [paxos_mutants_dep])
 
-# The trace tests with the bug that SYNOD_MUTANT names planted.
+# The trace tests, built to enable the mutant that SYNOD_MUTANT selects.
 paxos_trace_mutants = executable('paxos_trace_mutants', 'test_trace.c', 'mutant_env.c', include_directories: paxos_test_incs,
   dependencies: [paxos_mutants_dep, cmocka])
 

@@ -1,5 +1,6 @@
 rdb_say = executable('rdb_say', 'say.c', include_directories: test_inc, dependencies: [rdb_dep])
 test('rdb', find_program('/usr/bin/python3', 'python3'), args: [files('test_rdb.py'), rdb_say], suite: 'unit', timeout: 120)
 
-# From redis-server's dump through our commands and DUMP into redis-server again.
+# Round trip: a redis-server dump is loaded through synod's commands, then DUMP and RESTORE move it
+# back into redis-server.
 test('rdb_dump', find_program('/usr/bin/python3', 'python3'), args: [files('test_dump.py'), rdb_say, redis_drive], suite: 'unit', timeout: 120)

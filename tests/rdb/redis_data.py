@@ -1,4 +1,4 @@
-"""A redis-server of our own with data of every type in it, and what it takes to compare two."""
+"""Test helpers: start a redis-server, fill it with every data type, and compare two databases."""
 import random
 import shutil
 import socket
@@ -14,11 +14,13 @@ FUNCTION = "#!lua name=greetings\nredis.register_function('hello', function(keys
 
 
 class Redis:
-    """On a free loopback port, in a directory of its own, where SAVE writes dump.rdb."""
+    """A redis-server on a free loopback port, with a temporary directory in which SAVE writes
+    dump.rdb.
+    """
 
     def __init__(self, dump=None):
         if not shutil.which("redis-server"):
-            print("no redis-server here")
+            print("redis-server is not installed")
             sys.exit(SKIP)
         self.directory = tempfile.TemporaryDirectory()
         self.dump = f"{self.directory.name}/dump.rdb"
@@ -33,13 +35,13 @@ class Redis:
         self.client = redis.Redis(port=self.port, socket_timeout=60)
         for _ in range(400):
             if self.process.poll() is not None:
-                raise AssertionError(f"redis-server ended:\n{self.process.stdout.read()[-2000:]}")
+                raise AssertionError(f"redis-server exited:\n{self.process.stdout.read()[-2000:]}")
             try:
                 self.client.ping()
                 return
             except redis.RedisError:
                 time.sleep(0.025)
-        raise AssertionError("redis-server does not answer")
+        raise AssertionError("redis-server does not reply")
 
     def __enter__(self):
         return self
@@ -55,7 +57,9 @@ def noise(rng, size):
 
 
 def fill(c, rng=None, large=3000, streams=True):
-    """Every type, small and large, compressed and not, with times and without."""
+    """Writes every data type: small and large, compressed and uncompressed, with and without
+    expiry.
+    """
     rng = rng or random.Random(7)
     p = c.pipeline(transaction=False)
     for name, value in {
@@ -105,7 +109,9 @@ def fill_streams(p, rng, large):
 
 
 def describe(c):
-    """What makes two databases equal: for each key its type, when it expires, a digest of its value, what XINFO says of groups."""
+    """Returns a comparable description of a database: each key's type, expiry time, value digest
+    and stream consumer groups.
+    """
     keys = sorted(c.scan_iter(count=10000))
     p = c.pipeline(transaction=False)
     for key in keys:
@@ -122,7 +128,7 @@ def describe(c):
 
 
 def stream_info(c, key):
-    """All but how it lies in memory, and when consumers were seen."""
+    """Returns a stream's XINFO data without the memory layout and the consumers' idle times."""
     info = c.execute_command("XINFO", "STREAM", key)
     about = {name: value for name, value in zip(info[::2], info[1::2]) if not name.startswith(b"radix-tree")}
     groups = []

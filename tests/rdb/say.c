@@ -1,7 +1,10 @@
-/* Reads a dump, for tests:  rdb_say FILE         its commands, as a client would send them
- *                           rdb_say --hurt FILE  cut at any byte, and flipped at any bit: each ends
+/* Test tool for the RDB reader.
  *
- * What is read lies against a page that nobody may touch, so a byte too many ends the process. */
+ *   rdb_commands FILE            prints the dump as RESP commands
+ *   rdb_commands --corrupt FILE  checks that the reader survives every truncation and bit flip
+ *
+ * With --corrupt, the input ends at an inaccessible page, so an overrun of one byte crashes the
+ * process. */
 #include "base/assert.h"
 #include "rdb/read.h"
 
@@ -42,7 +45,7 @@ static bool count(void *ctx, const struct rdb_command *c)
     return true;
 }
 
-/* Whether it was read to its end. */
+/* Copies `in` so that it ends at the guard page. Returns true if the reader accepts all of it. */
 static bool try(struct bytes in, uint8_t *wall)
 {
     uint64_t bytes = 0;
@@ -71,7 +74,8 @@ static int hurt(struct buf *file)
         if (summed && bit % 97 == 0) ASSERT(!rdb_check(buf_bytes(file), error));
         file->data[bit / 8] ^= (uint8_t)(1 << bit % 8);
     }
-    printf("%zu cuts, %zu flips, of which %zu can be read\n", file->size, 8 * file->size, read);
+    printf("%zu truncations, %zu bit flips, of which %zu are still readable\n", file->size,
+           8 * file->size, read);
     return 0;
 }
 

@@ -1,5 +1,9 @@
 #!/usr/bin/env python3
-"""What redis-server has goes through our commands and comes back by DUMP and RESTORE: the same.  test_dump.py RDB_SAY REDIS_DRIVE"""
+"""Loads a redis-server dump through synod's commands, restores it into another redis-server with
+DUMP and RESTORE, and compares the two.
+
+Usage: test_dump.py RDB_COMMANDS REDIS_DRIVE
+"""
 import subprocess
 import sys
 import threading
@@ -13,14 +17,16 @@ def encode(*words):
 
 
 def ask(drive, requests, count):
-    """The last `count` replies, each a bulk string or None; of what comes before the errors are printed."""
+    """Sends the two batches in `requests`. Prints errors from the first. Returns the `count`
+    replies to the second, each a bulk string or None.
+    """
     mark = encode(b"SET", b"mark", b"=mark=") + encode(b"GET", b"mark")
     with subprocess.Popen([drive], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         writer = threading.Thread(target=lambda: (process.stdin.write(requests[0] + mark + requests[1]), process.stdin.close()))
         writer.start()
         while (line := process.stdout.readline()) != b"=mark=\r\n":
             if not line:
-                raise AssertionError("the driver ended")
+                raise AssertionError("redis_drive exited early")
             if line[:1] == b"-" and b"unknown command" not in line:
                 print(line)
         replies = []
@@ -32,7 +38,9 @@ def ask(drive, requests, count):
 
 
 def fields_that_expire(say, drive, path):
-    """No server here knows them: what comes out is what went in."""
+    """Checks hash field expiry by a round trip through synod alone, because the installed
+    redis-server may not support it.
+    """
     far = 4 * 10**12
     said = encode(b"HSET", b"h", *(w for i in range(3) for w in (b"f%d" % i, b"v%d" % i)))
     said += b"".join(encode(b"HPEXPIREAT", b"h", b"%d" % (far + 10 * i), b"FIELDS", b"1", b"f%d" % i) for i in (2, 1))
@@ -54,11 +62,11 @@ def main(say, drive):
         functions = there.pop("functions")
         dumps = ask(drive, (commands, b"".join(encode(b"DUMP", key) for key in there)), len(there))
         for (key, about), dump in zip(there.items(), dumps):
-            if dump:  # else it is missed below
+            if dump:  # a missing key shows up in the comparison below
                 target.client.restore(key, max(about[1], 0), dump, absttl=about[1] > 0)
         found = differences({**there, "functions": functions}, describe(target.client))
         if found:
-            raise AssertionError("not the same:\n" + "\n".join(found))
+            raise AssertionError("the databases differ:\n" + "\n".join(found))
         print(f"{len(there)} keys are the same")
         fields_that_expire(say, drive, f"{source.directory.name}/fields.rdb")
 

@@ -1,5 +1,9 @@
 #!/usr/bin/env python3
-"""Dumps that redis-server writes, or wrote once, become commands that make the same again; damaged ones an error.  test_rdb.py RDB_SAY"""
+"""Checks that current and old RDB formats decode to commands that recreate the data, and that
+corrupt dumps are rejected.
+
+Usage: test_rdb.py RDB_COMMANDS
+"""
 import socket
 import struct
 import subprocess
@@ -16,20 +20,20 @@ def expect(good, *what):
 
 def say(tool, dump):
     done = subprocess.run([tool, dump], capture_output=True, check=False)
-    expect(done.returncode == 0, "the dump is read", done.stderr.decode())
+    expect(done.returncode == 0, "reading the dump failed:", done.stderr.decode())
     return done.stdout
 
 
 def feed(server, commands):
-    """Sends all of it at once; every reply must be a good one."""
+    """Sends all commands in one write and checks that no reply is an error."""
     with socket.create_connection(("127.0.0.1", server.port), timeout=60) as s, s.makefile("rb") as f:
         s.sendall(commands + b"*2\r\n$4\r\nECHO\r\n$5\r\n=end=\r\n")
         while (line := f.readline()) != b"=end=\r\n":
-            expect(line, "the server answers to the end")
-            expect(line[:1] != b"-", "no command is refused", line)
+            expect(line, "the server closed the connection early")
+            expect(line[:1] != b"-", "a command was rejected:", line)
 
 
-# ---- dumps by hand: what no server here writes any more, or not yet ----
+# ---- handmade dumps, for encodings that are older or newer than the installed redis-server ----
 
 def length(n):
     return bytes([n]) if n < 64 else b"\x80" + struct.pack(">I", n)
@@ -110,7 +114,7 @@ def by_hand(tool, directory, head, rows, before=b""):
         f.write(body + (bytes(8) if head[5:] >= b"0005" or head[:1] == b"V" else b""))
     wanted = b"".join(b"*%d\r\n" % len(c) + b"".join(b"$%d\r\n%s\r\n" % (len(w), w) for w in c) for *_, said in rows.values() for c in said)
     said = say(tool, path)
-    expect(said == wanted, "by hand:", said, "and not", wanted)
+    expect(said == wanted, "the handmade dump decoded to", said, "instead of", wanted)
     if rows is not OLD:
         print(subprocess.run([tool, "--hurt", path], capture_output=True, check=True, text=True).stdout.strip())
 
@@ -121,7 +125,7 @@ def main(tool):
         source.client.save()
         feed(target, say(tool, source.dump))
         found = differences(describe(source.client), describe(target.client))
-        expect(not found, "all is the same:\n" + "\n".join(found))
+        expect(not found, "the databases differ:\n" + "\n".join(found))
         source.client.flushall()
         fill(source.client, large=30)
         for key in ("list:long", "hash:long", "string:zeros"):

@@ -1,6 +1,11 @@
 #!/usr/bin/env python3
-"""Job libraries and their like, unmodified (docs/reference/compatibility.md): a node is killed and a group moved while they work.
-apps.py SYNOD [--node-modules DIR] [--long]     --long: all of them, as `make apps` does; else BullMQ, Sidekiq and Celery."""
+"""Runs unmodified job queues and similar libraries (docs/reference/compatibility.md) while a node
+is killed and a group moves.
+
+Usage: apps.py SYNOD [--node-modules DIR] [--long]
+
+The default is BullMQ, Sidekiq and Celery. --long runs all libraries, as `make apps` does.
+"""
 import os
 import re
 import signal
@@ -17,7 +22,7 @@ JOBS, PAUSE_MS, TRIES = 200, 25, 4
 
 
 def upset(c, key):
-    """The leader of the library's busiest key dies, and comes back; then that group moves."""
+    """Kills and restarts the leader of the library's busiest key, then moves that group."""
     victim, number = c.nodes[2], c.group_of(key)
 
     def group():
@@ -26,7 +31,7 @@ def upset(c, key):
     def led_there():
         c.nodes[0].do("SYNOD", "GROUP", "TRANSFER", number, victim.id)
         return group()["leader"] == victim.id
-    until(20, "it leads", led_there)
+    until(20, "the victim leads the group", led_there)
     time.sleep(1.5)
     victim.kill()
     time.sleep(1)
@@ -42,34 +47,38 @@ def upset(c, key):
 
 
 def attempt(env, name):
-    """What went wrong, if anything, and of how many commands nobody knew the outcome."""
+    """Runs the library once. Returns (failure text or a false value, number of commands with an
+    unknown outcome).
+    """
     c = env.cluster(groups=8, spares=1).up()
     command = [*application(env, name), *map(str, (c.nodes[0].port, JOBS, PAUSE_MS, c.nodes[1].port))]
     with tempfile.TemporaryFile("w+") as said, subprocess.Popen(command, stdout=subprocess.PIPE, stderr=said, text=True, start_new_session=True) as it:
         try:
             if "ready\n" in it.stdout:
                 upset(c, APPLICATIONS[name])
-                expect(it.poll() != 0, "it was over before the group moved")
+                expect(it.poll() != 0, "the library finished before the group moved")
             it.communicate(timeout=100)
         finally:
             if it.poll() is None:
                 os.killpg(it.pid, signal.SIGKILL)
         said.seek(0)
         wrong = it.returncode and f"status {it.returncode}: {said.read()[-900:]}"
-    doubts = sum(int(re.search(rb"replies_unknown:(\d+)", n.do("INFO", "everything"))[1]) for n in c.nodes[:2])
+    doubts = sum(int(re.search(rb"replies_outcome_unknown:(\d+)", n.do("INFO", "everything"))[1]) for n in c.nodes[:2])
     c.down()
     return wrong, doubts
 
 
 def does_each_job_once(name):
-    """A command that is at its leader just as that dies may or may not be done (docs/concepts/guarantees.md), and what a library then does is its own affair:
-    only such a run may fail, and is repeated."""
+    """Returns the scenario for one library. A command that is in flight when its leader dies has an
+    unknown outcome (docs/concepts/guarantees.md), and libraries handle that differently. A failed
+    run is therefore repeated if it had such a command.
+    """
     def test(env):
         for _ in range(TRIES):
             wrong, doubts = attempt(env, name)
             if not wrong or not doubts:
                 break
-            print(f"# {name}: again, for {doubts} commands were in doubt:", wrong.strip().splitlines()[-1])
+            print(f"# {name}: retrying because {doubts} commands had an unknown outcome:", wrong.strip().splitlines()[-1])
         expect(not wrong, wrong)
     test.__name__ = name + "_does_each_job_once"
     return test

@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""Who is let in: passwords, the nodes' secret, protected mode.  auth.py SYNOD"""
+"""Access control: passwords, the cluster secret and protected mode.
+
+Usage: auth.py SYNOD
+"""
 import os
 import pathlib
 import socket
@@ -14,7 +17,7 @@ from network import Network, move_into_a_namespace
 def a_password_is_asked_of_clients_and_of_the_program_itself(env):
     c = env.cluster(nodes=1)
     n = c.nodes[0].start("--requirepass", "open sesame", "--scripting", "no")
-    until(20, "it asks for the password", lambda: n.do("GET", "a").startswith("NOAUTH"))
+    until(20, "the node requires the password", lambda: n.do("GET", "a").startswith("NOAUTH"))
     with n.conn() as k:
         expect(k.pipeline([("AUTH", "open sesame"), ("SET", "a", "x" * 100000)]) == [b"OK", b"OK"])
         expect("scripting is disabled" in k.do("EVAL", "return 1", 0))
@@ -40,7 +43,7 @@ def other_accounts_can_read_neither_data_nor_exports(env):
     for before, after, said in ((0o755, 0o700, "except its owner"), (0o1777, 0o1777, "stays open")):
         data.chmod(before)
         n.start()
-        until(20, f"the log says '{said}'", lambda said=said: said in n.said())
+        until(20, f"the log contains '{said}'", lambda said=said: said in n.said())
         n.kill()
         expect(data.stat().st_mode & 0o7777 == after, oct(data.stat().st_mode))
 
@@ -58,7 +61,7 @@ def only_who_has_the_secret_joins(env):
     refused(n.command(), "16 to 1024 bytes")
     c.guard = right
     silent = [socket.create_connection((n.host, c.any().port + 10000), 20) for _ in range(300)]
-    expect(silent[0].recv(1) == b"", "who says nothing makes room")
+    expect(silent[0].recv(1) == b"", "the oldest idle connection was not closed to admit a new one")
     c.joined(n.start())
     expect(n.do("SET", "a", 1) == b"OK")
 
@@ -73,13 +76,13 @@ def without_either_other_machines_get_nothing(env):
     refused(n.command(), "--secret-file")
     n.how = []
     n.start()
-    until(20, "clients are told why", lambda: n.conn().reply().startswith("DENIED"))
+    until(20, "clients receive DENIED", lambda: n.conn().reply().startswith("DENIED"))
     expect("loopback only" in n.said(), n.said())
     try:
         Conn((n.host, 17001))
     except ConnectionRefusedError:
         return
-    expect(False, "the peer port can be reached")
+    expect(False, "the peer port is reachable")
 
 
 if __name__ == "__main__":

@@ -1,8 +1,10 @@
-"""A bank with accounts in every group: transactions over several groups, and what clients are told of them. (transfers.py, partitions.py)
+"""A bank workload for cross-group transactions, with accounts in every group. Used by transfers.py
+and partitions.py.
 
-Tellers move money, auditors read all accounts with one MGET, a token is renamed from group to group. What they are told is judged by the
-simplest of the rules of sim/checkers/bank_check.h, which names them B1 to B5. How long an answer takes is printed, not judged; only a client that waits
-far too long is a fault."""
+Tellers transfer money, auditors read all accounts with one MGET, and one thread renames a token key
+from group to group. Replies are checked against rules B1 to B5 of sim/checkers/bank_check.h.
+Latencies are only printed, unless a client exceeds its generous timeout.
+"""
 import math
 import random
 import re
@@ -14,14 +16,14 @@ from harness import Crew, Err, expect, until
 from programs import redis_py
 
 TELLERS, AUDITORS, PLACES = 8, 3, 5
-STALL = 9.0  # seconds until all is answered again; an election takes a tenth of that
-PATIENCE = 20.0  # ... of a client whose node may be stopped meanwhile
+STALL = 9.0  # seconds within which service must resume; an election takes a tenth of that
+PATIENCE = 20.0  # client timeout in seconds; long, because the client's node may be paused
 NOT_DONE = (redis.exceptions.TryAgainError, redis.exceptions.ClusterDownError)
-OVER = ("TRYAGAIN", "CLUSTERDOWN", "TXNABORT")  # not done: again
+OVER = ("TRYAGAIN", "CLUSTERDOWN", "TXNABORT")  # the command had no effect and can be retried
 
 
 def ask(r, *words):
-    """What is answered, also if it is an error."""
+    """Returns the reply, or the text of an error reply."""
     try:
         return r.execute_command(*words)
     except redis.ResponseError as error:
@@ -29,37 +31,42 @@ def ask(r, *words):
 
 
 class Teller:
-    """What one of them sent and was told. Its n-th transfer that was done has one serial number, and no other (B3)."""
+    """One teller's requests and replies. Its n-th committed transfer has exactly one serial number
+    (B3).
+    """
 
     def __init__(self, number):
         self.counter, self.last = f"counter:{number}", f"last:{number}"
         self.sent = self.done = self.unknown = self.refused = 0
         self.nth, self.serials = {}, {}
-        self.retry = []  # for BEGIN
+        self.retry = []  # arguments for the next BEGIN
 
     def told(self, nth, serial):
-        expect(self.nth.setdefault(nth, serial) == serial, f"{self.counter}: the transfer {nth} is {self.nth[nth]}, and {serial}")
-        expect(self.serials.setdefault(serial, nth) == nth, f"{self.counter}: {serial} was done as {self.serials[serial]}, and as {nth}")
+        expect(self.nth.setdefault(nth, serial) == serial, f"{self.counter}: transfer {nth} has two serial numbers, {self.nth[nth]} and {serial}")
+        expect(self.serials.setdefault(serial, nth) == nth, f"{self.counter}: serial number {serial} committed as transfer {self.serials[serial]} and as {nth}")
 
     def answered(self, serial, nth, before):
         self.done += 1
-        expect(self.done <= nth <= self.sent - self.refused, f"{self.counter}: {self.done} were acknowledged, of {self.sent}; the counter is {nth}")
+        expect(self.done <= nth <= self.sent - self.refused, f"{self.counter}: {self.done} of {self.sent} transfers were acknowledged, but the counter is {nth}")
         self.told(nth, serial)
         self.told(nth - 1, int(before or 0))
 
 
 class Bank(Crew):
-    """Runs until it is left; then what is there must be what was acknowledged."""
+    """Runs the workload for the duration of a `with` block. Afterwards, check() compares the data
+    with the acknowledged transfers.
+    """
 
     def __init__(self, c, nodes=None):
         self.c, self.nodes = c, nodes or c.nodes
         self.accounts = accounts_of(c, 2)
-        self.step = math.lcm(*range(1, len(self.accounts)))  # any distance divides it
+        # divisible by every distance between two accounts
+        self.step = math.lcm(*range(1, len(self.accounts)))
         self.places = [f"place:{i}" for i in range(PLACES)]
         self.tellers = [Teller(i) for i in range(TELLERS)]
         self.keys = [*self.accounts, *(t.counter for t in self.tellers), *self.places]
         self.views, self.renames, self.longest, self.fault = [], 0, 0.0, None
-        self.least = [0] * TELLERS  # of each counter: what anybody was told
+        self.least = [0] * TELLERS  # the highest value of each counter that any client has seen
         self.stopping, self.lock = threading.Event(), threading.Lock()
         work = [(self.teller, t) for t in range(TELLERS)] + [(self.auditor, a) for a in range(AUDITORS)] + [(self.mover, 0)]
         self.threads = [threading.Thread(target=self.run, args=w, daemon=True) for w in work]
@@ -67,17 +74,17 @@ class Bank(Crew):
 
     def __exit__(self, kind, *_):
         ended = self.ended(2 * PATIENCE)
-        self.fault = self.fault or (None if ended else "a client still waits for its answer")
+        self.fault = self.fault or (None if ended else "a client is still waiting for its reply")
         expect(kind or self.fault is None, self.fault)
 
     def run(self, work, number):
         try:
             work(number, random.Random(number))
-        except Exception as error:  # a fault is told by whoever looks
+        except Exception as error:  # the main thread reports the failure
             self.fault = self.fault or f"{type(error).__name__}: {error}"
 
     def client(self, rng):
-        """One that is connected; None: all is over."""
+        """Returns a connected client, or None if the workload is stopping."""
         while not self.stopping.is_set() and not self.fault:
             try:
                 r = self.connect(rng.choice(self.nodes))
@@ -92,7 +99,9 @@ class Bank(Crew):
         return redis_py(host=node.host, port=node.port, socket_timeout=PATIENCE, single_connection_client=True)
 
     def each(self, rng, do):
-        """do(client) again and again, through this node and that; yields 'done', or what the answer, or none, says otherwise."""
+        """Calls do(client) repeatedly through random nodes. Yields each outcome: "done", "refused"
+        or "unknown".
+        """
         r = self.client(rng)
         while r and not self.stopping.is_set() and not self.fault:
             began, how = time.monotonic(), "done"
@@ -101,7 +110,7 @@ class Bank(Crew):
             except redis.ConnectionError:
                 how = "unknown"
             except redis.TimeoutError:
-                raise AssertionError(f"no answer within {PATIENCE} s") from None
+                raise AssertionError(f"no reply within {PATIENCE} s") from None
             except NOT_DONE:
                 how = "refused"
             except redis.ResponseError as error:
@@ -120,7 +129,9 @@ class Bank(Crew):
         return nth, before
 
     def step_by_step(self, r, me, source, to, amount):
-        """What is written is reckoned here, from what was read; one that had to give way is as old when it is tried again."""
+        """Transfers with BEGIN and COMMIT, computing the new balances on the client. An aborted
+        transaction retries with its original age.
+        """
         try:
             r.execute_command("BEGIN", *me.retry)
             r.set(source, int(r.get(source) or 0) - amount)
@@ -138,7 +149,9 @@ class Bank(Crew):
         return nth, before
 
     def teller(self, number, rng):
-        """Even ones move an amount to an account of a higher number, odd ones to a lower (B2)."""
+        """Even-numbered tellers transfer to a higher account, and odd-numbered tellers to a lower
+        one (B2).
+        """
         me = self.tellers[number]
 
         def transfer(r):
@@ -169,9 +182,9 @@ class Bank(Crew):
         counters = [int(v or 0) for v in values[n:n + TELLERS]]
         moved = sum(counters[::2]) - sum(counters[1::2])
         expect(sum(accounts) == 0, "B1: the sum is", sum(accounts), accounts)
-        expect(sum(i * v for i, v in enumerate(accounts)) == self.step * moved, "B2: these are not the transfers of", counters, accounts)
-        expect(all(a <= b for a, b in zip(least, counters)), "B4: counters went back from", least, "to", counters)
-        expect([v for v in values[n + TELLERS:] if v] == [b"token"], "the token is at", values[n + TELLERS:])
+        expect(sum(i * v for i, v in enumerate(accounts)) == self.step * moved, "B2: the balances do not match the counters", counters, accounts)
+        expect(all(a <= b for a, b in zip(least, counters)), "B4: the counters decreased from", least, "to", counters)
+        expect([v for v in values[n + TELLERS:] if v] == [b"token"], "the token must exist exactly once:", values[n + TELLERS:])
         with self.lock:
             self.least = [max(a, b) for a, b in zip(self.least, counters)]
             self.views.append((counters, accounts))
@@ -182,7 +195,8 @@ class Bank(Crew):
             to = rng.choice([i for i in range(PLACES) if i != at])
             try:
                 self.renames += r.renamenx(self.places[at], self.places[to])
-            except redis.ResponseError as error:  # one whose outcome was unknown was done just now
+            # an earlier rename with an unknown outcome has just committed
+            except redis.ResponseError as error:
                 if "no such key" not in str(error):
                     raise
         for _ in self.each(rng, move):
@@ -193,41 +207,43 @@ class Bank(Crew):
 
     def grows(self, by=30, seconds=30):
         before = self.done()
-        until(seconds, f"{by} more transfers are done", lambda: self.fault or self.done() >= before + by)
+        until(seconds, f"{by} more transfers commit", lambda: self.fault or self.done() >= before + by)
         expect(self.fault is None, self.fault)
 
     def rate(self, seconds):
-        """Acknowledged transfers a second, over the next seconds."""
+        """Returns the acknowledged transfers per second over the next `seconds`."""
         before, began = self.done(), time.monotonic()
         time.sleep(seconds)
         return (self.done() - before) / (time.monotonic() - began)
 
     def check(self):
-        """At the end, through every node: nothing is locked, nothing is lost, no key too many (`waited` has written a neighbour of each account)."""
+        """Checks through every node that no lock remains, no transfer is lost and no extra key
+        exists. The key count includes the one key per account that recovery_seconds() writes.
+        """
         for n in self.c.nodes:
-            until(20, "a transaction of all accounts is done", lambda n=n: isinstance(n.conn().pipeline(
+            until(20, "a transaction on all accounts commits", lambda n=n: isinstance(n.conn().pipeline(
                 [("MULTI",), *[("INCRBY", a, 0) for a in self.accounts], ("EXEC",)])[-1], list))
             self.audit(self.connect(n))
         for t, count in zip(self.tellers, self.views[-1][0]):
             expect(t.done <= count <= t.done + t.unknown, f"{t.counter} is {count}; {t.done} were acknowledged, {t.unknown} unknown")
         in_order = sorted(self.views, key=lambda view: sum(view[0]))
         for (one, accounts), (next_one, next_accounts) in zip(in_order, in_order[1:]):
-            expect(all(a <= b for a, b in zip(one, next_one)), "B5: of two audits none is the earlier one:", one, next_one)
-            expect(one != next_one or accounts == next_accounts, "B5: two audits with the same counters", one, accounts, next_accounts)
+            expect(all(a <= b for a, b in zip(one, next_one)), "B5: two audits cannot be ordered:", one, next_one)
+            expect(one != next_one or accounts == next_accounts, "B5: two audits have the same counters but different balances:", one, accounts, next_accounts)
         written = [*self.accounts, *self.accounts, "token", *(t for t, count in zip(self.tellers * 2, self.views[-1][0] * 2) if count)]
         keys = self.c.any().do("DBSIZE")
         expect(keys == len(written), f"there are {keys} keys, not {len(written)}")
-        until(10, "nothing is left of any transaction", lambda: not any(n.do("TXN", "LIST") for n in self.c.nodes))
+        until(10, "TXN LIST is empty on every node", lambda: not any(n.do("TXN", "LIST") for n in self.c.nodes))
         self.c.expect_equal_digests(seconds=40)
 
     def figures(self):
         done, unknown, refused = (sum(getattr(t, what) for t in self.tellers) for what in ("done", "unknown", "refused"))
         return (f"{done} transfers acknowledged, {unknown} unknown, {refused} refused; {len(self.views)} audits, {self.renames} renames; "
-                f"longest answer {self.longest:.2f} s")
+                f"longest latency {self.longest:.2f} s")
 
 
 def accounts_of(c, each):
-    """Names of accounts, as many in each group."""
+    """Returns account keys, `each` per group."""
     found, i = {}, 0
     while len(found) < c.groups or min(map(len, found.values())) < each:
         found.setdefault(c.group_of(f"account:{i}"), []).append(f"account:{i}")
@@ -236,7 +252,9 @@ def accounts_of(c, each):
 
 
 def waited(bank, nodes):
-    """Seconds until each of these nodes has answered a SET of a neighbour of each account, and an MGET of all of them."""
+    """Returns the seconds until each of `nodes` has served a SET in every account's slot and an
+    MGET of all accounts.
+    """
     began, took = time.monotonic(), []
 
     def good(n):
@@ -245,19 +263,21 @@ def waited(bank, nodes):
         return not any(isinstance(r, Err) for r in replies)
 
     def ask(n):
-        until(STALL, f"node {n.number} answers again", lambda: good(n), pause=0.01)
+        until(STALL, f"node {n.number} serves requests again", lambda: good(n), pause=0.01)
         took.append(time.monotonic() - began)
     threads = [threading.Thread(target=ask, args=(n,)) for n in nodes]
     for t in threads:
         t.start()
     for t in threads:
         t.join()
-    expect(len(took) == len(nodes) and max(took) < STALL, "a node did not answer for so long:", took)
+    expect(len(took) == len(nodes) and max(took) < STALL, "a node took too long to serve requests again:", took)
     return max(took)
 
 
 def certain(nodes, seconds=10):
-    """Seconds until none of these nodes, all of which answer, has a transaction in doubt in a group that it leads."""
+    """Returns the seconds until no group led by `nodes` has an in-doubt transaction. All of `nodes`
+    must be reachable.
+    """
     began = time.monotonic()
 
     def doubts():

@@ -1,5 +1,9 @@
 #!/usr/bin/env python3
-"""What somebody who has just installed a server does with it.  basic_usage.py SYNOD [--long]"""
+"""Basic operation of a newly installed server.
+
+Usage: basic_usage.py SYNOD [--long]
+"""
+import json
 import os
 import signal
 import sys
@@ -15,9 +19,9 @@ def a_log_that_was_moved_away_is_begun_anew_at_sighup(env):
     log = os.readlink(f"/proc/{n.process.pid}/fd/1")
     os.rename(log, log + ".1")
     n.signal(signal.SIGHUP)
-    until(10, "a new log", lambda: os.path.exists(log) and "opened again" in open(log).read())
-    expect(n.do("PING") == b"PONG", "it goes on")
-    expect(os.readlink(f"/proc/{n.process.pid}/fd/2") == log, "errors go to the new one too")
+    until(10, "the log file is reopened", lambda: os.path.exists(log) and "reopened the log file" in open(log).read())
+    expect(n.do("PING") == b"PONG", "the node does not reply after SIGHUP")
+    expect(os.readlink(f"/proc/{n.process.pid}/fd/2") == log, "stderr does not point to the new log file")
 
 
 @scenario(backends=("epoll",))
@@ -26,14 +30,14 @@ def few_descriptors_lower_maxclients_and_that_is_said(env):
     n = c.nodes[0]
     n.prefix = ["prlimit", "--nofile=200:200"]
     c.up()
-    expect("maxclients is 100, not 10000" in n.said(), n.said())
+    expect("maxclients is reduced to 100 from 10000" in n.said(), n.said())
     with n.conn() as conn:
         expect(conn.do("CONFIG", "GET", "maxclients") == [b"maxclients", b"100"])
-        expect(isinstance(conn.do("CONFIG", "SET", "maxclients", "101"), Err), "more clients than there are descriptors for")
+        expect(isinstance(conn.do("CONFIG", "SET", "maxclients", "101"), Err), "maxclients was raised above the descriptor limit")
         more = [n.conn() for _ in range(99)]
-        expect(all(one.do("SET", "a", "1") == b"OK" for one in more), "as many as it said are served")
+        expect(all(one.do("SET", "a", "1") == b"OK" for one in more), "fewer than maxclients clients were served")
         with n.conn() as late:
-            expect("max number of clients" in late.reply(), "one more is told why")
+            expect("max number of clients" in late.reply(), "the client above the limit did not receive the reason")
     for one in more:
         one.close()
 
@@ -44,10 +48,10 @@ def a_shutdown_ends_the_node_and_answers_nothing(env):
     with n.conn() as conn:
         conn.send("SHUTDOWN", "NOSAVE")
         try:
-            raise AssertionError(f"it answered {conn.reply()}")
+            raise AssertionError(f"SHUTDOWN replied {conn.reply()}")
         except Closed:
             pass
-    expect(n.ended() == 0, "its exit status")
+    expect(n.ended() == 0, "the exit status is not 0")
 
 
 @scenario(backends=("epoll",))
@@ -56,6 +60,32 @@ def a_second_cluster_at_the_same_ports_is_not_said_to_be_up(env):
     env.cleanup(lambda: run([env.synod, "cluster", "down", "--dir", home]))
     done = run([env.synod, "cluster", "up", "--dir", home, "--port", str(port)])
     expect(done.returncode == 1 and "in use" in done.stderr, done)
+
+
+@scenario(backends=("epoll",))
+def the_dead_node_timeout_is_set_under_either_name(env):
+    n = env.cluster(nodes=1).up().nodes[0]
+    for name, value, wanted_ms in (("dead-node-timeout-ms", "2m", 120000), ("grace-ms", "7000", 7000)):
+        run([env.synod, "set", name, value, "--at", f"{n.host}:{n.port}"], check=True)
+        until(10, f"{name} is {value}", lambda: json.loads(n.do("SYNOD", "STATUS"))["cluster"]["grace_ms"] == wanted_ms)
+    expect(n.do("SYNOD", "SET", "dead-node-timeout-ms", 8000) == b"OK")
+
+
+@scenario(backends=("epoll",))
+def a_wrong_port_or_password_gets_true_advice(env):
+    def expect_advice(port, advice, **variables):
+        done = run([env.synod, "status", "--at", f"127.0.0.1:{port}"], env={**os.environ, **variables})
+        expect(done.returncode == 1 and advice in done.stderr, done)
+        return done.stderr
+
+    n = env.cluster(nodes=1).up().nodes[0]
+    expect("TLS" not in expect_advice(n.port + 10000, "peer port"))
+    expect_advice(n.port + 10000, "peer port", SYNOD_PASSWORD="secret")
+    expect_advice(n.port + 1000, "HTTP")
+    expect_advice(1, "check that a node is running")
+    expect(n.do("CONFIG", "SET", "requirepass", "secret") == b"OK")
+    expect_advice(n.port, "set SYNOD_PASSWORD")
+    expect_advice(n.port, "check SYNOD_USER and SYNOD_PASSWORD", SYNOD_PASSWORD="wrong")
 
 
 if __name__ == "__main__":

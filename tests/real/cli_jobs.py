@@ -1,7 +1,11 @@
 #!/usr/bin/env python3
-"""`synod job` against nodes that are played: cli_jobs.py SYNOD. What a node says of JOB is scripted here, so that a node can be lost
-at any point of a job, errors come that a cluster gives seldom, and what is drawn is known beforehand. (With real nodes: jobs.py.)
-Prints "ok name" or "not ok name" a case."""
+"""Tests `synod job` against fake nodes. Their replies to JOB are scripted, so a test can drop a
+node at any point, return rare errors, and predict the output. job_cli.py uses real nodes.
+
+Usage: cli_jobs.py SYNOD
+
+Prints "ok name" or "not ok name" for each case.
+"""
 import fcntl
 import json
 import os
@@ -53,7 +57,9 @@ def encode(value):
 
 
 class Node:
-    """Listens, and answers each command as `answer(node, words)` says; what raises Dies ends the node: it closes all it has."""
+    """A fake node that replies to each command with `answer(node, args)`. If that raises Dies, the
+    node closes all its sockets.
+    """
 
     class Dies(Exception):
         pass
@@ -89,7 +95,9 @@ class Node:
             pass
 
     def end(self):
-        """shutdown, for close alone does not wake who accepts or reads in another thread."""
+        """Closes all sockets. Calls shutdown first, because close alone does not wake a thread that
+        is blocked in accept or read.
+        """
         for s in [self.listener, *self.open]:
             try:
                 s.shutdown(socket.SHUT_RDWR)
@@ -99,11 +107,13 @@ class Node:
 
 
 class Play:
-    """A cluster of nodes that plays one job: each STATUS shows the next of `scenes` (the last one again and again)."""
+    """A fake cluster that runs one job. Each STATUS returns the next item of `scenes`, and the last
+    item repeats.
+    """
 
     def __init__(self, scenes, nodes=1, **answers):
         self.scenes, self.answers, self.said, self.lock = list(scenes), answers, [], threading.Lock()
-        self.dies_at = None  # the first node ends at this STATUS
+        self.dies_at = None  # number of STATUS requests before the first node dies
         self.nodes = [Node(self.answer) for _ in range(nodes)]
         self.at = self.nodes[0].at
 
@@ -162,7 +172,7 @@ def check_limits(lua):
     for text in ("memory", "memory=", "memory=12xb", "memory=-1", "memory=1m=2", "memory=99999999999999999999", "memory=18014398509481984kb",
                  "heap=1mb", "time=3mb", "=3", "memory=1mb,", "cpu=1.5s"):
         done = synod("run", lua, "--limit", text)
-        case(f"--limit {text} is refused before anybody is asked", done.returncode == 2 and "--limit" in done.stderr, done)
+        case(f"--limit {text} is rejected before any request is sent", done.returncode == 2 and "--limit" in done.stderr, done)
 
 
 def check_run(lua):
@@ -170,39 +180,39 @@ def check_run(lua):
     done = synod("run", lua, "--at", play.at, "--match", "pkg:*", "--type", "hash", "--partitions", "4", "--reduce", "sum", "--rows", "2",
                  "--limit", "memory=256mb", "--limit", "time=10m,cpu=1500")
     sent = play.words("SUBMIT")[0]
-    case("a run sends its file and its options as the words of JOB SUBMIT", sent[3:] == [
+    case("run sends its file and options as arguments of JOB SUBMIT", sent[3:] == [
         "MAP", "LUA", "-- the source\n", "REDUCE", "sum", "MATCH", "pkg:*", "TYPE", "hash", "PARTITIONS", "4", "LIMITS", "MEMORY",
         str(256 << 20), "TIME", "600000", "CPU", "1500"], sent)
-    case("a name is drawn from the file's", re.fullmatch(r"top_x-[0-9a-f]{8}", sent[2]) is not None, sent[2])
+    case("the default job name derives from the file name", re.fullmatch(r"top_x-[0-9a-f]{8}", sent[2]) is not None, sent[2])
     lines = done.stdout.splitlines()
     steps = [line.split()[0] for line in lines if "%" in line]
     case("without a terminal there is a line for each step", list(dict.fromkeys(steps)) == ["cut", "map", "reduce", "publish"], done)
-    case("columns are aligned, numbers to the right, and rows beyond --rows are counted", lines[-4:] == [
+    case("columns are aligned, numbers are right-aligned, and rows beyond --rows are counted", lines[-4:] == [
         "libc6   31000", "zlib1g   9000", "... and 1 more row", "(records: 63000, method: exact)"], done)
-    case("it says what failed on the way", "done after 2.5 s: 10000 records, 10.0 MB; 1 attempt failed" in done.stdout, done)
-    case("a job without a name is forgotten, one time, after its result", done.returncode == 0 and
+    case("the summary reports failed attempts", "done after 2.5 s: 10000 records, 10.0 MB; 1 attempt failed" in done.stdout, done)
+    case("an unnamed job is forgotten once, after its result is read", done.returncode == 0 and
          [w[1] for _, w in play.said if w[0] == "JOB" and w[1] != "STATUS"] == ["SUBMIT", "RESULT", "FORGET"] and
          play.words("FORGET")[0][2] == sent[2], play.said)
     play.end()
 
     play = Play(A_JOB, result={"rows": [["a", b"\x00\xff"], ["tab\t", "é"]], "notes": {}})
     done = synod("run", lua, "--at", play.at, "--name", "mine", "--tasks", "7", "--json")
-    case("with --json there is one object on stdout, bytes that are no text in hex", done.returncode == 0 and json.loads(done.stdout) == {
+    case("--json prints one object on stdout, with binary values in hex", done.returncode == 0 and json.loads(done.stdout) == {
         "rows": [["a", {"hex": "00ff"}], ["tab\t", "é"]], "notes": {}} and "map" in done.stderr, done)
-    case("a job with a name is kept; --tasks is a word", not play.words("FORGET") and
+    case("a named job is kept, and --tasks becomes TASKS", not play.words("FORGET") and
          play.words("SUBMIT")[0][2:] == ["mine", "TASKS", "7", "LUA", "-- the source\n"], play.said)
     play.end()
 
     for more, said in ((["--json"], '{"rows": [], "notes": {"into": "out:"}}'), ([], "the result is in the keys that begin with 'out:'")):
         play = Play(A_JOB, result=Err("ERR not a job with rows"))
         done = synod("run", lua, "--at", play.at, "--into", "out:", *more)
-        case("a job INTO has no rows to ask for", done.returncode == 0 and done.stdout.splitlines()[-1] == said and not play.words("RESULT") and
+        case("no result is requested for a job with INTO", done.returncode == 0 and done.stdout.splitlines()[-1] == said and not play.words("RESULT") and
              play.words("SUBMIT")[0][-2:] == ["INTO", "out:"] and len(play.words("FORGET")) == 1, done)
         play.end()
 
     play = Play([scene("done")], result={"rows": [["\x1b[31mred", "x" * 100]], "notes": {}})
     done = synod("result", "mine", "--at", play.at)
-    case("what a terminal would obey is shown as text, and what is long is cut", done.stdout == "\\x1b[31mred  " + "x" * 57 + "...\n", done)
+    case("control characters are escaped and long values are truncated", done.stdout == "\\x1b[31mred  " + "x" * 57 + "...\n", done)
     play.end()
 
 
@@ -210,13 +220,13 @@ def check_query():
     play = Play([scene("done", 10, 2)], result={"rows": [["42"]], "notes": {"records": "42"}})
     done = synod("query", "SUM", "FIELD", "Installed-Size", "MATCH", "pkg:*", "--at", play.at)
     sent = play.words("SUBMIT")[0]
-    case("a query's words are passed on, under a drawn name", sent[3:] == ["MAP", "SUM", "FIELD", "Installed-Size", "MATCH", "pkg:*"] and
+    case("a query's arguments are forwarded under a generated job name", sent[3:] == ["MAP", "SUM", "FIELD", "Installed-Size", "MATCH", "pkg:*"] and
          sent[2].startswith("query-"), sent)
-    case("its rows are shown, and it is forgotten", done.returncode == 0 and "42\n(records: 42)\n" in done.stdout and play.words("FORGET"), done)
+    case("a query prints its rows and is then forgotten", done.returncode == 0 and "42\n(records: 42)\n" in done.stdout and play.words("FORGET"), done)
     play.end()
     play = Play([scene("done")], submit=Err("ERR unknown query 'MEDIAN'; expected COUNT, SUM"))
     done = synod("query", "MEDIAN", "--at", play.at)
-    case("what the node refuses is said in its words", done.returncode == 1 and
+    case("a node's error message is printed unchanged", done.returncode == 1 and
          done.stderr == "synod: unknown query 'MEDIAN'; expected COUNT, SUM\n" and not play.words("STATUS"), done)
     play.end()
 
@@ -224,27 +234,27 @@ def check_query():
 def check_ends(lua):
     play = Play([scene("map", 4), scene("failed", 4, error="map failed at key 'k1': map:3: no (task 4, attempt 5)")])
     done = synod("run", lua, "--at", play.at)
-    case("a job that fails is an exit status of 1 and its reason", done.returncode == 1 and "map failed at key 'k1'" in done.stderr and
+    case("a failed job exits with status 1 and prints the reason", done.returncode == 1 and "map failed at key 'k1'" in done.stderr and
          "synod job log top_x-" in done.stderr and not play.words("RESULT") and not play.words("FORGET"), done)
     play.end()
     play = Play([scene("map", 4), scene("cancelled", 4)])
     done = synod("wait", "x", "--at", play.at)
-    case("so is one that was cancelled", done.returncode == 1 and "was cancelled" in done.stderr, done)
+    case("a cancelled job exits with status 1", done.returncode == 1 and "was cancelled" in done.stderr, done)
     play.end()
     play = Play([scene("map", 4)])
     done = synod("wait", "x", "--at", play.at, "--timeout", "1")
-    case("a wait ends at its timeout", done.returncode == 1 and "not ended after 1 s" in done.stderr, done)
+    case("wait stops at its timeout", done.returncode == 1 and "not ended after 1 s" in done.stderr, done)
     play.end()
     play = Play([Err("NOJOB there is no job with that name")], forget=Err("NOJOB there is no job with that name"))
     done = synod("status", "x", "--at", play.at)
-    case("there is no such job", done.returncode == 1 and "there is no job 'x'" in done.stderr, done)
+    case("an unknown job is reported", done.returncode == 1 and "there is no job 'x'" in done.stderr, done)
     play.end()
     play = Play([scene("done")], result=RESULT, forget=Err("NOJOB there is no job with that name"))
-    case("a job that somebody else has forgotten is forgotten", synod("run", lua, "--at", play.at).returncode == 0 and play.words("FORGET"))
+    case("run succeeds if another client has already forgotten the job", synod("run", lua, "--at", play.at).returncode == 0 and play.words("FORGET"))
     play.end()
     play = Play([{"state": "dreaming"}])
     done = synod("wait", "x", "--at", play.at)
-    case("a state that is not known is no job", done.returncode == 1 and "same version" in done.stderr, done)
+    case("an unknown job state is an error", done.returncode == 1 and "same version" in done.stderr, done)
     play.end()
 
 
@@ -252,21 +262,23 @@ def check_lost_nodes(lua):
     play = Play(A_JOB, nodes=3, result=RESULT)
     play.dies_at = 4
     done = synod("run", lua, "--at", play.at)
-    case("when the node that was asked dies, another one is asked", done.returncode == 0 and "is gone" in done.stdout and
-         f"going on with the node at {play.nodes[1].at}" in done.stdout and "libc6" in done.stdout, done)
-    case("... of the nodes that the first one named, and the job is not submitted again", len(play.words("SUBMIT")) == 1 and
+    case("the command switches to another node when its node dies", done.returncode == 0 and "lost the connection" in done.stdout and
+         f"continuing with the node at {play.nodes[1].at}" in done.stdout and "libc6" in done.stdout, done)
+    case("the next node comes from CLUSTER SLOTS, and the job is not submitted again", len(play.words("SUBMIT")) == 1 and
          {n for n, w in play.said if w[1] == "RESULT"} == {1}, play.said)
     play.end()
 
     play = Play(A_JOB, result=RESULT, submit=[Err("TRYAGAIN later"), Err("UNKNOWN whether it was done"), Err("CLUSTERDOWN"), "aaaaaaaaaaaaaaaa"])
     done = synod("run", lua, "--at", play.at)
-    case("what may pass is asked again, under the same name", done.returncode == 0 and len({w[2] for w in play.words("SUBMIT")}) == 1 and
+    case("transient errors are retried with the same job name", done.returncode == 0 and len({w[2] for w in play.words("SUBMIT")}) == 1 and
          len(play.words("SUBMIT")) == 4, done, play.said)
     play.end()
 
 
 def read_terminal(words, columns, wanted=None):
-    """The raw output of synod job on a terminal, and its exit status; Ctrl-C once `wanted` was seen."""
+    """Runs `synod job` on a pseudo-terminal and returns (raw output, exit status). Sends Ctrl-C
+    when the output contains `wanted`.
+    """
     pid, fd = pty.fork()
     if pid == 0:
         os.execv(SYNOD, [SYNOD, "job", *words])
@@ -289,7 +301,7 @@ def read_terminal(words, columns, wanted=None):
 
 
 def screen_of(text):
-    """What stands on the screen at the end, a line a string."""
+    """Replays terminal output and returns the final screen as a list of lines."""
     lines, row, column = [""], 0, 0
     for token in re.findall(r"\x1b\[\d*[A-Z]|.", text, re.DOTALL):
         if token == "\r":
@@ -317,19 +329,19 @@ def check_terminal(lua):
     bars = [line for line in screen if "[" in line]
     case("on a terminal there are four bars at the end, all full", status == 0 and len(bars) == 4 and
          [b.split()[0] for b in bars] == ["cut", "map", "reduce", "publish"] and all("[" + "#" * 40 + "] 100 %" in b for b in bars), screen)
-    case("what is said stands above them, once", sum("going on with" in line for line in screen) == 1 and
-         screen.index(bars[0]) > [i for i, line in enumerate(screen) if "going on with" in line][0], screen)
-    case("they were half full on the way, with tasks and the time left", "[" + "#" * 16 + "-" * 24 + "]  40 %  4 of 10 tasks, 3 run" in text
-         and re.search(r"about \d+ s to go", text) and re.search(r"\d+ records/s, \d+\.\d MB/s", text), text)
+    case("a message appears once, above the bars", sum("continuing with" in line for line in screen) == 1 and
+         screen.index(bars[0]) > [i for i, line in enumerate(screen) if "continuing with" in line][0], screen)
+    case("a partly filled bar shows the tasks and the remaining time", "[" + "#" * 16 + "-" * 24 + "]  40 %  4 of 10 tasks, 3 run" in text
+         and re.search(r"about \d+ s left", text) and re.search(r"\d+ records/s, \d+\.\d MB/s", text), text)
     play.end()
 
     play = Play([scene("map", 4)], result=RESULT)
     text, status = read_terminal(["run", lua, "--at", play.at], 45, wanted=b" 40 %")
     screen = screen_of(text)
     bars = [line for line in screen if "[" in line]
-    case("no bar is longer than the terminal is wide", len(bars) == 4 and max(map(len, bars)) == 44, screen)
-    case("Ctrl-C ends the watching, says that the job goes on, and asks for nothing", status == 130 and
-         "The job goes on" in text and "synod job cancel top_x-" in text and {w[1] for _, w in play.said} == {"SLOTS", "SUBMIT", "STATUS"},
+    case("no bar is wider than the terminal", len(bars) == 4 and max(map(len, bars)) == 44, screen)
+    case("Ctrl-C stops watching, reports that the job continues, and sends no further request", status == 130 and
+         "The job keeps running" in text and "synod job cancel top_x-" in text and {w[1] for _, w in play.said} == {"SLOTS", "SUBMIT", "STATUS"},
          status, screen, play.said)
     play.end()
 
@@ -343,19 +355,19 @@ def check_looking():
                 forget=Err("ERR it has not ended"), result=Err("JOBRUNS it has not ended; JOB WAIT waits"))
     at = ["--at", play.at]
     done = synod("list", *at)
-    case("a list has a line for each job", done.returncode == 0 and re.search(r"^map +\S+ \S+ +1\.5 +1/4 +0/2  a$", done.stdout, re.M) and
+    case("list prints one line per job", done.returncode == 0 and re.search(r"^map +\S+ \S+ +1\.5 +1/4 +0/2  a$", done.stdout, re.M) and
          re.search(r"^failed .* 99\.0 .*b\\x1b: it broke$", done.stdout, re.M), done)
-    case("and as JSON what the node said", json.loads(synod("list", "--json", *at).stdout) == list_of)
-    case("nothing is said to be nothing", synod("history", *at).stdout == "(none)\n" and synod("history", "--json", *at).stdout == "[]\n")
-    case("a log is its lines", synod("log", "x", *at).stdout == "one\ntwo\\x1b\n")
+    case("list --json prints the node's reply", json.loads(synod("list", "--json", *at).stdout) == list_of)
+    case("an empty history is printed as empty", synod("history", *at).stdout == "(none)\n" and synod("history", "--json", *at).stdout == "[]\n")
+    case("log prints the job's log lines", synod("log", "x", *at).stdout == "one\ntwo\\x1b\n")
     done = synod("status", "x", *at)
-    case("a status has it all", "4 of 10 maps, 0 of 2 reduces; 3 run, 0 failed" in done.stdout and "00000000000000ff" in done.stdout, done)
-    case("and as JSON", json.loads(synod("status", "x", "--json", *at).stdout)["maps-done"] == 4)
-    case("cancel asks for it", synod("cancel", "x", *at).stdout == "job x is being cancelled\n" and play.words("CANCEL") == [["JOB", "CANCEL", "x"]])
+    case("status prints the progress and the snapshot", "4 of 10 maps, 0 of 2 reduces; 3 run, 0 failed" in done.stdout and "00000000000000ff" in done.stdout, done)
+    case("status --json prints the progress", json.loads(synod("status", "x", "--json", *at).stdout)["maps-done"] == 4)
+    case("cancel sends JOB CANCEL", synod("cancel", "x", *at).stdout == "job x is being cancelled\n" and play.words("CANCEL") == [["JOB", "CANCEL", "x"]])
     done = synod("forget", "x", *at)
-    case("what cannot be forgotten yet is said", done.returncode == 1 and "it has not ended" in done.stderr, done)
+    case("forget fails for a running job", done.returncode == 1 and "it has not ended" in done.stderr, done)
     done = synod("result", "x", *at)
-    case("a result that is not there yet is an error", done.returncode == 1 and "it has not ended" in done.stderr, done)
+    case("result fails for a running job", done.returncode == 1 and "it has not ended" in done.stderr, done)
     play.end()
 
 

@@ -1,5 +1,10 @@
 #!/usr/bin/env python3
-"""The program's clients against a real redis-server: cli_redis.py SYNOD SAMPLE. Prints "ok name" or "not ok name" a case."""
+"""Tests synod's client programs against a real redis-server.
+
+Usage: cli_redis.py SYNOD SAMPLE
+
+Prints "ok name" or "not ok name" for each case.
+"""
 import json
 import os
 import shutil
@@ -50,6 +55,31 @@ def check_usage():
         case(f"exit status {status} of synod {' '.join(words)}", done.returncode == status and one_line, done)
 
 
+def check_hints():
+    """Usage errors suggest the nearest name, and explain an invalid size or duration."""
+    with tempfile.NamedTemporaryFile("w") as config:
+        config.write("data d\nmemroy 1gb\n")
+        config.flush()
+        for line, hint in (("statsu", "did you mean 'status'?"),
+                           ("node drian 1", "did you mean 'drain'?"),
+                           ("group recovr", "did you mean 'recover'?"),
+                           ("cluster restrat", "did you mean 'restart'?"),
+                           ("job cancle x", "did you mean 'cancel'?"),
+                           ("log chek d", "did you mean 'check'?"),
+                           ("set replica 3", "did you mean 'replicas'?"),
+                           ("explain --txet GET a", "did you mean '--text'?"),
+                           ("server --fuond x", "did you mean '--initial-cluster'?"),
+                           ("server --io epol", "did you mean 'epoll'?"),
+                           ("job query COUNT --limit memroy=1gb", "did you mean 'memory'?"),
+                           (f"server --config {config.name}", ":2: unknown option 'memroy' (did you mean 'memory'?)"),
+                           ("server --memory 2xb", "unknown unit 'xb'"),
+                           ("server --memory 2", "from 256mb to 16tb, not '2'; a bare number is in MiB"),
+                           ("server --dead-node-timeout 1500ms", "not a whole number of seconds"),
+                           ("set dead-node-timeout-ms 250ms", "from 1s to 1d")):
+            done = synod(*line.split())
+            case(f"synod {' '.join(line.split()[:2])} prints: {hint}", done.returncode == 2 and hint in done.stderr, done)
+
+
 def check_against_redis(port):
     at = f"127.0.0.1:{port}"
     done = demo("--at", at, "--file", SAMPLE)
@@ -58,27 +88,28 @@ def check_against_redis(port):
     with open(SAMPLE, encoding="utf-8") as sample:
         field = [line for line in sample.read().split("Package: bash\n")[1].split("\n\n")[0].splitlines()
                  if line.startswith("Version: ")][0]
-    case("fields are as in the record", redis(port, "hget", "pkg:bash", "Version") == field[len("Version: "):])
+    case("hash fields match the record", redis(port, "hget", "pkg:bash", "Version") == field[len("Version: "):])
 
-    done = synod("bench", "--at", at, "--json", "--ms", "500", "--warmup-ms", "0", "--pipeline", "7", "--mix",
+    done = synod("bench", "--at", at, "--json", "--duration", "0.5s", "--warmup", "0", "--pipeline", "7", "--mix",
                  "set=2,get=1,hset=1,hget=1,incr=1,ping=1,transfer=1", "--zipf", "0.99")
     told = json.loads(done.stdout)
-    case("the load generator speaks every operation of its mix", told["ops"] > 1000 and told["errors"] == {}, done)
+    case("the load generator runs every operation of its mix", told["ops"] > 1000 and told["errors"] == {}, done)
     done = synod("bench", "--at", at, "--fill", "--keys", "1234", "--prefix", "fill:")
     count = redis(port, "eval", "return #redis.call('keys', 'fill:*')", "0")
     case("a fill writes each key once", done.returncode == 0 and count == "1234", (done, count))
 
     redis(port, "config", "set", "maxmemory", "1")
     done = synod("bench", "--at", at, "--json", "--ms", "300", "--warmup-ms", "0", "--mix", "set")
-    case("errors are counted by their kind, and are no operations", done.returncode == 1 and
+    case("errors are counted by kind and not as operations", done.returncode == 1 and
          json.loads(done.stdout)["ops"] == 0 and json.loads(done.stdout)["errors"].get("OOM", 0) > 0, done)
     done = demo("--at", at, "--file", SAMPLE)
-    case("the demo fails when a write is refused for good", done.returncode == 1 and "OOM" in done.stderr, done)
-    case("a server that is no synod is told apart", synod("status", "--at", at).returncode == 1)
+    case("the demo fails when a write is rejected permanently", done.returncode == 1 and "OOM" in done.stderr, done)
+    case("status fails against a server that is not synod", synod("status", "--at", at).returncode == 1)
 
 
 def main():
     check_usage()
+    check_hints()
     if not shutil.which("redis-server") or not shutil.which("redis-cli"):
         return 1 if failed else SKIP
     port = free_port()

@@ -1,6 +1,9 @@
 #!/usr/bin/env python3
-"""The clients that people use, against three nodes: redis-cli, redis-benchmark, redis-py, hiredis, ioredis, node-redis, valkey-glide.
-clients.py SYNOD [--hiredis PROGRAM] [--node-modules DIR]"""
+"""Tests common clients against three nodes: redis-cli, redis-benchmark, redis-py, hiredis, ioredis,
+node-redis and valkey-glide.
+
+Usage: clients.py SYNOD [--hiredis PROGRAM] [--node-modules DIR]
+"""
 import logging
 import random
 import re
@@ -26,7 +29,7 @@ def redis_cli_is_at_home(env):
     tool("redis-cli")
     c = env.cluster().up()
     a, b, d = c.nodes
-    expect(cli(a, "set", "a", "1") == "OK" and cli(d, "get", "a") == "1", "set here, get there")
+    expect(cli(a, "set", "a", "1") == "OK" and cli(d, "get", "a") == "1", "SET on one node, GET on another")
     expect(cli(b, "hset", "h", "f", "1", "g", "2") == "2" and cli(a, "hgetall", "h").split() == ["f", "1", "g", "2"])
     expect(cli(a, "--no-raw", "get", "none") == "(nil)")
     expect("ERR wrong number of arguments for 'get' command" in cli(a, "get"))
@@ -52,7 +55,7 @@ def redis_cli_pipes_scans_and_measures(env):
         f.write(feed)
     with open(path, "rb") as f:
         said = cli(c.nodes[0], "--pipe", stdin=f)
-    expect(f"errors: 0, replies: {count}" in said, "--pipe said", said)
+    expect(f"errors: 0, replies: {count}" in said, "--pipe printed", said)
     keys = cli(c.nodes[1], "--scan", "--pattern", "pipe:*").splitlines()
     expect(len(keys) == count and len(set(keys)) == count, f"--scan lists {len(keys)}, {len(set(keys))} different")
     expect(cli(c.nodes[2], "dbsize") == str(count))
@@ -95,7 +98,7 @@ def redis_py_works_plain_and_pipelined(env):
     for wrong in (lambda: a.incr("k"), lambda: a.hget("k", "f")):
         try:
             wrong()
-            raise AssertionError("an error reply raised nothing")
+            raise AssertionError("an error reply raised no exception")
         except redis.ResponseError:
             pass
     with a.pipeline(transaction=False) as p:
@@ -113,19 +116,19 @@ def redis_py_works_plain_and_pipelined(env):
     expect(a.object("encoding", "k") is not None and a.memory_usage("k") > 0)
     with a.pipeline(transaction=True) as p:
         expect(p.set("{t}a", 1).incr("{t}a").hset("{t}h", "f", "v").hgetall("{t}h").execute() == [True, 2, 1, {b"f": b"v"}])
-    with a.pipeline() as p:  # somebody else was faster
+    with a.pipeline() as p:  # another client writes the watched key first
         p.watch("{t}a")
         b.set("{t}a", 7)
         p.multi()
         p.incr("{t}a")
         try:
             p.execute()
-            raise AssertionError("what was watched has changed, and EXEC was done")
+            raise AssertionError("EXEC succeeded although a watched key changed")
         except redis.WatchError:
             pass
     expect(a.transaction(lambda p: (p.get("{t}a"), p.multi(), p.incr("{t}a")), "{t}a") == [8] and b.get("{t}a") == b"8")
     a.set("foo", 1)
-    with b.pipeline(transaction=True) as p:  # keys of any groups
+    with b.pipeline(transaction=True) as p:  # keys in different groups
         expect(p.incr("foo").hset("bar", "f", "v").set("baz", "x", ex=100).hgetall("bar").execute() == [2, 1, True, {b"f": b"v"}])
     expect(a.mget("foo", "bar", "baz") == [b"2", None, b"x"] and a.exists("foo", "bar", "baz", "none") == 3)
     expect(b.rename("baz", "qux") and 90 < a.ttl("qux") <= 100 and a.msetnx({"foo": 1, "baz": 1}) is False)
@@ -137,20 +140,23 @@ def redis_py_works_plain_and_pipelined(env):
         p.incr("foo")
         try:
             p.execute()
-            raise AssertionError("what was watched in two groups has changed, and EXEC was done")
+            raise AssertionError("EXEC succeeded although one of the keys watched in two groups changed")
         except redis.WatchError:
             pass
 
 
 @scenario()
 def the_cluster_client_of_redis_py_follows_the_leaders(env):
-    """With servers that redirect instead of forwarding, so that the client must find the leaders, and again when one is gone. (A new client
-    then: the one of redis-py 4.3, Debian's, cannot copy its own settings when it loses a node.)"""
+    """The servers redirect instead of forwarding, so the client must find the leaders, and find
+    them again after a node dies. The test uses a new client for that, because redis-py 4.3 (Debian
+    12) fails to copy its settings when it loses a node.
+    """
     c = env.cluster()
     for n in c.nodes:
         n.extra = ["--redirect", "moved"]
     c.up()
-    until(20, "leaderships have gone home", c.leads_evenly)  # a SCAN of each master misses what moves from one to the next meanwhile
+    # a SCAN of each master misses the slots whose leader changes meanwhile
+    until(20, "leaders are balanced", c.leads_evenly)
     nodes = [ClusterNode("127.0.0.1", n.port) for n in c.nodes]
     r = RedisCluster(startup_nodes=nodes, socket_timeout=15)
     for i in range(300):
@@ -166,12 +172,14 @@ def the_cluster_client_of_redis_py_follows_the_leaders(env):
     r.close()
 
     def scanned():
-        """By a client that has met no MOVED, while no leadership moves: else it leaves masters out (docs/how-to/connect.md)."""
+        """Scans with a client that has received no MOVED, while no leader changes. Otherwise the
+        client skips masters (docs/how-to/connect.md).
+        """
         before, fresh = c.leaders(), RedisCluster(startup_nodes=[ClusterNode("127.0.0.1", n.port) for n in c.nodes], socket_timeout=15)
         found = set(fresh.scan_iter("c:*"))
         fresh.close()
         return before and before == c.leaders() and [found]
-    expect(len(until(20, "no leadership moves during a SCAN", scanned)[0]) == 300)
+    expect(len(until(20, "no leader changes during a SCAN", scanned)[0]) == 300)
     c.nodes[0].kill()
 
     def all_again():
@@ -180,9 +188,9 @@ def the_cluster_client_of_redis_py_follows_the_leaders(env):
             return [r.get(f"c:{i}") for i in range(300)] == [b"%d" % (i + 1) for i in range(300)]
         except (redis.RedisError, RedisClusterException):
             return False
-    logging.disable()  # it logs whole tracebacks of what we expect, and its destructors stumble
+    logging.disable()  # redis-py logs tracebacks for expected errors, and its destructors raise
     sys.unraisablehook = lambda _: None
-    until(20, "it finds the new leaders after one node was killed", all_again)
+    until(20, "the client finds the new leaders after a node was killed", all_again)
 
 
 def program_passes(command, **words):
@@ -204,7 +212,9 @@ def hiredis_works_plain_pipelined_and_asynchronous(env):
 
 
 def npm_client(env, program, package, node=20):
-    """The same program for a library's newest version and the one before, which has another name (tests/clients/package.json)."""
+    """Runs a test program with the given npm package. The previous version of a library has an
+    alias in tests/clients/package.json.
+    """
     where = npm_folder(env)
     version = run(["node", "--version"]).stdout.strip()
     if int(version[1:].split(".")[0]) < node:
@@ -242,13 +252,13 @@ def valkey_glide_2_works_in_resp2_and_resp3_and_clustered(env):
 def all_nodes_restart_and_node_redis_and_ioredis_see_nothing_of_it(env):
     where = npm_folder(env)
     if int(run(["node", "--version"]).stdout[1:].split(".")[0]) < 20:
-        raise Skip("they need Node.js 20")
+        raise Skip("these clients need Node.js 20")
     c = env.cluster().up()
     clients = [subprocess.Popen(["env", f"CLIENT={name}", "node", "moving.js", str(c.nodes[0].port)], cwd=where, text=True,
                                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) for name in ("redis", "ioredis")]
     for it in clients:
         env.cleanup(it.kill)
-    until(30, "both count", lambda: c.ask("EXISTS", "redis:0", "ioredis:0") == 2)
+    until(30, "both clients have started writing", lambda: c.ask("EXISTS", "redis:0", "ioredis:0") == 2)
     for n in c.nodes * env.seconds(1, 5):
         n.process.terminate()
         expect(n.ended() == 0, n.said()[-300:])

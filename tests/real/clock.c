@@ -1,6 +1,6 @@
-/* Loaded before the C library (LD_PRELOAD): the wall clock of one process jumps when a test says
- * so. The file named by SYNOD_TEST_CLOCK holds one int64, nanoseconds that are added to
- * CLOCK_REALTIME; it is mapped, so a change is seen at once. */
+/* An LD_PRELOAD library that lets a test shift one process's wall clock. The file named by
+ * SYNOD_TEST_CLOCK holds one int64: nanoseconds to add to CLOCK_REALTIME. The file is
+ * memory-mapped, so a change takes effect immediately. */
 #include <fcntl.h>
 #include <stdint.h>
 #include <stdlib.h>
@@ -18,7 +18,7 @@ __attribute__((constructor)) static void clock_open(void)
     int fd = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
     void *map = fd < 0 ? MAP_FAILED : mmap(NULL, sizeof *offset, PROT_READ, MAP_SHARED, fd, 0);
     if (map == MAP_FAILED)
-        abort(); /* a test that believes it moves the clock must not run on the true one */
+        abort(); /* a test that shifts the clock must not silently run on the real one */
     offset = map;
     close(fd);
 }

@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""One cluster of real processes through its life: founding, deaths, pauses, restarts.  cluster.py SYNOD [--long]"""
+"""The life cycle of a cluster of real processes: bootstrap, kills, pauses and restarts.
+
+Usage: cluster.py SYNOD [--long]
+"""
 import random
 import re
 import sys
@@ -9,7 +12,7 @@ import time
 sys.dont_write_bytecode = True  # the source tree stays as it is
 from harness import Conn, Err, Load, expect, free_ports, main, outcome, run, scenario, until
 
-LEASE = 0.4  # seconds; of node_config
+LEASE = 0.4  # the leader lease in seconds, as in node_config
 
 
 @scenario()
@@ -26,7 +29,8 @@ def three_nodes_found_a_cluster_and_any_of_them_serves_any_key(env):
     leaders = {g["leader"] for g in c.nodes[0].status()["groups"]}
     expect(leaders <= {1, 2, 3} and 0 not in leaders, "leaders", leaders)
     c.expect_equal_digests()
-    outside = sum(c.group_of(key) != 0 for key in keys)  # group 0 has the map's rows, too, sooner or later
+    # group 0 also stores the cluster map's rows
+    outside = sum(c.group_of(key) != 0 for key in keys)
     counted = sum(keys_of for group, (_, _, keys_of) in c.nodes[2].digests().items() if group != 0)
     expect(counted == outside, f"digests count {counted} keys, not {outside}")
 
@@ -36,27 +40,29 @@ def readonly_connections_read_at_replicas_and_never_staler_than_they_allow(env):
     c = env.cluster().up()
     leader = c.leader_of("k")
     follower = c.others(leader)[0]
-    stale = lambda: int(re.search(rb"reads_stale:(\d+)", follower.do("INFO", "stats"))[1])
+    stale = lambda: int(re.search(rb"follower_reads:(\d+)", follower.do("INFO", "stats"))[1])
     with follower.conn() as conn:
-        expect(conn.do("READONLY", "MAXLAG", "-1").startswith("ERR"), "a bound that is none")
+        expect(conn.do("READONLY", "MAXLAG", "-1").startswith("ERR"), "a negative MAXLAG was accepted")
         expect(conn.do("READONLY") == b"OK", "READONLY")
         for i in range(5):
             expect(leader.do("SET", "k", i) == b"OK", "SET")
-            time.sleep(1.1)  # the bound, which is 1000 ms, and a little
+            time.sleep(1.1)  # slightly more than the default bound of 1000 ms
             got = conn.do("GET", "k")
             expect(got == b"%d" % i, "1.1 s after the write a READONLY connection reads", got)
-        expect(stale() >= 3, "replicas answered", stale(), "of 5 reads")
-        expect(conn.do("SET", "k", "x") == b"OK", "it may write")
-        expect(conn.do("READWRITE") == b"OK" and conn.do("GET", "k") == b"x", "and reads what it wrote after READWRITE")
+        expect(stale() >= 3, "followers served only", stale(), "of 5 reads")
+        expect(conn.do("SET", "k", "x") == b"OK", "a READONLY connection could not write")
+        expect(conn.do("READWRITE") == b"OK" and conn.do("GET", "k") == b"x", "the connection did not read its own write after READWRITE")
         expect(conn.do("READONLY", "MAXLAG", "0") == b"OK", "MAXLAG 0")
         before = stale()
         leader.do("SET", "k", "y")
-        expect(conn.do("GET", "k") == b"y" and stale() == before, "MAXLAG 0 reads at the leader")
+        expect(conn.do("GET", "k") == b"y" and stale() == before, "MAXLAG 0 did not read from the leader")
 
 
 @scenario(limit=90)
 def a_killed_node_is_not_missed_and_comes_back(env):
-    """Each node in turn dies by kill -9 under load. What is written through one survivor is read at once through the other, whoever led."""
+    """Kills each node in turn under load. A write through one survivor must be visible immediately
+    through the other.
+    """
     c = env.cluster().up()
     with Load(c.nodes) as load:
         for victim in c.nodes if env.long else env.rng.sample(c.nodes, 2):
@@ -75,10 +81,12 @@ def a_killed_node_is_not_missed_and_comes_back(env):
 
 
 def agree_at_every_moment(writer, reader, seconds, tag):
-    """SET through one, GET through the other, for a while, and some times at least: the value read is the one just written, or newer than none
-    other.
+    """Repeats SET through `writer` and GET through `reader` for `seconds`, and until at least six
+    pairs have succeeded. Each GET must return the value just written.
 
-    Errors of a failover are answers too; only a wrong value, a refusal that lasts or silence is a fault."""
+    Failover errors are allowed. A wrong value, a persistent error or a missing reply fails the
+    test.
+    """
     end, i, good, last_good = time.monotonic() + seconds, 0, 0, time.monotonic()
     with writer.conn(20) as w, reader.conn(20) as r:
         while time.monotonic() < end or good <= 5:
@@ -87,7 +95,7 @@ def agree_at_every_moment(writer, reader, seconds, tag):
             wrote = w.do("SET", key, i)
             read = r.do("GET", key)
             if isinstance(wrote, Err) or isinstance(read, Err):
-                expect(time.monotonic() - last_good < 12, "still refused after 12 s:", wrote, read)
+                expect(time.monotonic() - last_good < 12, "requests are still rejected after 12 s:", wrote, read)
                 continue
             expect(read == b"%d" % i, f"SET {key} {i} was acknowledged by node {writer.number}, and node {reader.number} then read", read)
             good, last_good = good + 1, time.monotonic()
@@ -107,8 +115,10 @@ def nothing_acknowledged_is_missing_after_all_nodes_are_killed_at_once(env):
 
 @scenario(limit=90)
 def a_paused_leader_never_answers_with_what_was_true_before(env):
-    """SIGSTOP of a leader for longer than its lease, while the others elect and write on. Requests that wait in its sockets when it goes
-    on must see the new values: it may not answer from a lease that ended while it slept."""
+    """Pauses a leader for longer than its lease while the others elect a new leader and write. The
+    reads queued in its sockets must see the new values when it resumes, because its lease has
+    expired.
+    """
     c = env.cluster().up()
     keys = [f"p{i}" for i in range(60)]
     for i in range(env.seconds(2, 12)):
@@ -130,7 +140,7 @@ def a_paused_leader_never_answers_with_what_was_true_before(env):
                 leader.resume()
             for k in mine * 4:
                 got = asleep.reply()
-                expect(got == f"new{i}".encode() or isinstance(got, Err), f"{k} was new{i} at a majority, and node {leader.number} answered", got)
+                expect(got == f"new{i}".encode() or isinstance(got, Err), f"a majority had {k} = new{i}, but node {leader.number} replied", got)
             for k in mine:
                 got = until_done(leader, "GET", k)
                 expect(got == f"new{i}".encode(), f"{k} through the resumed node reads", got)
@@ -140,7 +150,7 @@ def a_paused_leader_never_answers_with_what_was_true_before(env):
 
 
 def until_done(node, *command, seconds=15):
-    """Sends it again after an error of a failover, on a new connection each time."""
+    """Retries the command on a new connection until it succeeds, and returns the reply."""
     def attempt():
         try:
             reply = node.do(*command)
@@ -152,7 +162,7 @@ def until_done(node, *command, seconds=15):
 
 @scenario(limit=90)
 def an_orderly_stop_under_load_loses_nothing(env):
-    """`synod cluster up`, `kill`, `start`, `down`, as a person would, with load all the while."""
+    """Runs `synod cluster up`, `kill`, `start` and `down` under continuous load."""
     port = free_ports(3)
     where = ["--dir", f"{env.dir}/cluster"]
 
@@ -171,11 +181,11 @@ def an_orderly_stop_under_load_loses_nothing(env):
     expect(load.fault is None, load.fault)
     synod("up")
     load.check(nodes[1], at_least=200)
-    expect("UNKNOWN" not in load.replies or load.replies["UNKNOWN"] < 200, "an orderly stop leaves many outcomes unknown", load.replies)
+    expect("UNKNOWN" not in load.replies or load.replies["UNKNOWN"] < 200, "a graceful stop left many outcomes unknown:", load.replies)
 
 
 class Named:
-    """A node that `synod cluster` looks after."""
+    """A node that `synod cluster` manages."""
 
     def __init__(self, port, number):
         self.address, self.number = ("127.0.0.1", port), number
@@ -186,13 +196,15 @@ class Named:
 
 @scenario(limit=60)
 def connections_to_a_node_that_stops_orderly_get_their_answers(env):
-    """SIGTERM to one node while clients use the others: its leaderships are handed over, so no client of theirs waits for an election."""
+    """Sends SIGTERM to one node while clients use the others. The node transfers its leaderships,
+    so no client waits for an election.
+    """
     c = env.cluster().up()
     for victim in env.rng.sample(c.nodes, 2 if not env.long else 3):
         with Load(c.others(victim), pause=0.002) as load:
             load.grows()
             victim.signal(15)
-            expect(victim.ended() == 0, "exit status")
+            expect(victim.ended() == 0, "the exit status is not 0")
             load.grows(100)
         load.check(c.any())
         expect(load.stall < 5, f"a client of another node waited {load.stall:.1f} s")
@@ -216,13 +228,15 @@ def a_lagging_node_catches_up_from_the_others_logs(env):
 
 @scenario(limit=60)
 def a_minority_answers_that_it_cannot_and_does_not_hang(env):
-    """One node of three, alone: reads and writes get an error within the documented ten seconds, and nothing of it happened later."""
+    """With two of three nodes down, reads and writes fail within the documented ten seconds, and a
+    rejected write never takes effect.
+    """
     c = env.cluster().up()
     alone = c.nodes[0]
     expect(alone.do("SET", "m", "before") == b"OK")
     for n in c.others(alone):
         n.kill()
-    time.sleep(1.5)  # until its leases have run out: before that it may answer a read, and rightly
+    time.sleep(1.5)  # wait for the leases to expire; until then the node may serve reads
     answers = {}
 
     def ask(word, *command):
@@ -233,9 +247,9 @@ def a_minority_answers_that_it_cannot_and_does_not_hang(env):
         t.start()
     for t in threads:
         t.join(25)
-    expect(len(answers) == 4, "some got no answer within 25 s:", answers)
+    expect(len(answers) == 4, "some commands got no reply within 25 s:", answers)
     for word, reply in answers.items():
-        expect(isinstance(reply, Err) and reply.startswith(("CLUSTERDOWN", "UNKNOWN", "TRYAGAIN")), word, "was answered", reply)
+        expect(isinstance(reply, Err) and reply.startswith(("CLUSTERDOWN", "UNKNOWN", "TRYAGAIN")), word, "returned", reply)
     for n in c.others(alone):
         n.start()
     c.wait_ready()

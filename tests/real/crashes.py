@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""Bugs that --command-fault plants in commands: contained assertions and crash reports.  crashes.py SYNOD"""
+"""Injects bugs into commands with --command-fault to test contained assertions and crash reports.
+
+Usage: crashes.py SYNOD
+"""
 import re
 import resource
 import sys
@@ -65,9 +68,11 @@ def a_crash_leaves_a_report_without_user_data(env):
 
 
 def expect_one_crash(c):
-    """The read in front of the crashing one is resent if its reply was lost."""
+    """Checks that a crashing read kills only one node. The read before it in the pipeline is resent
+    if its reply was lost.
+    """
     expect(c.ask("SET", "a", 1) == b"OK")
-    leader = c.nodes[0]  # once the map names it, the leadership stays there
+    leader = c.nodes[0]  # once the cluster map names this node, it stays the leader
     expect(not isinstance(c.ask("SYNOD", "GROUP", "TRANSFER", 0, leader.id), Err))
     until(20, "node 1 leads", lambda: c.leaders() == [[leader.id]] * 3)
     with c.others(leader)[0].conn() as k:

@@ -1,8 +1,12 @@
 #!/usr/bin/env python3
-"""Snapshots of the whole database while it works and while nodes die: the accounts' sum is right in each.  db_snapshots.py SYNOD [--long]
+"""Takes database snapshots under load and while nodes die. The accounts must have the right sum in
+every snapshot.
 
-Transfers between accounts of all groups go on; a snapshot is made again and again, and read by its splits from the nodes that are named
-for them. How long replies were held is printed, not judged."""
+Usage: db_snapshots.py SYNOD [--long]
+
+Transfers run between accounts in all groups. Each snapshot is read split by split from the nodes
+that SNAPSHOT SPLITS lists. The duration of the snapshot freeze is printed but not checked.
+"""
 import sys
 import threading
 import time
@@ -15,7 +19,7 @@ ACCOUNTS, EACH, TELLERS = 64, 100, 6
 
 
 class Transfers(Crew):
-    """Until it is left."""
+    """Runs transfers for the duration of a `with` block."""
 
     def __init__(self, c):
         self.c, self.done, self.stopping, self.fault = c, 0, threading.Event(), None
@@ -37,7 +41,7 @@ class Transfers(Crew):
 
 def total(found):
     values = [int(v) for k, (kind, v) in found.items() if k.startswith(b"acct:")]
-    expect(len(values) == ACCOUNTS, f"all accounts are there: {len(values)}")
+    expect(len(values) == ACCOUNTS, f"the snapshot has only {len(values)} accounts")
     return sum(values)
 
 
@@ -49,11 +53,11 @@ def made(c):
 
 def cut(c):
     name = ask(c, "SNAPSHOT", "CREATE", "TTL", 60)
-    expect(total(read(c, name)) == ACCOUNTS * EACH, "the sum is what it was")
+    expect(total(read(c, name)) == ACCOUNTS * EACH, "the snapshot has the wrong sum")
     info = ask(c, "SNAPSHOT", "INFO", name)
     fields = dict(zip(info[::2], info[1::2]))
     expect(ask(c, "SNAPSHOT", "DROP", name) == 1)
-    return fields[b"hold-us"] / 1000, fields[b"transactions"]
+    return fields[b"freeze-us"] / 1000, fields[b"transactions"]
 
 
 @scenario(limit=120)
@@ -65,11 +69,11 @@ def a_snapshot_of_a_working_database_is_consistent(env):
         name = ask(c, "SNAPSHOT", "CREATE")
         before = read(c, name)
         done = t.done
-        until(20, "transfers go on", lambda: t.done > done + 100)
-        expect(before[b"h"] == (b"hash", [b"f", b"v", b"g", b"w"]), "a collection is a flat array", before[b"h"])
-        expect(read(c, name, 40) == before, "and it stays as it was")
-    print(f"# {t.done} transfers; replies were held for {sorted(held)[len(held) // 2]:.1f} ms, {max(held):.1f} at most; "
-          f"{sum(pending)} transactions were pending in the cuts", flush=True)
+        until(20, "transfers continue", lambda: t.done > done + 100)
+        expect(before[b"h"] == (b"hash", [b"f", b"v", b"g", b"w"]), "a collection is not a flat array:", before[b"h"])
+        expect(read(c, name, 40) == before, "the snapshot changed between two reads")
+    print(f"# {t.done} transfers; snapshot freeze: median {sorted(held)[len(held) // 2]:.1f} ms, max {max(held):.1f} ms; "
+          f"{sum(pending)} transactions were pending in the snapshots", flush=True)
 
 
 @scenario(limit=180, backends=("epoll",))
@@ -80,7 +84,7 @@ def snapshots_are_made_and_read_while_nodes_die(env):
             name = ask(c, "SNAPSHOT", "CREATE")
             n.kill()
             c.wait_ready(c.others(n))
-            expect(total(read(c, name)) == ACCOUNTS * EACH, "the others have it")
+            expect(total(read(c, name)) == ACCOUNTS * EACH, "the snapshot has the wrong sum on the surviving nodes")
             cut(c)
             n.start()
             c.wait_ready()

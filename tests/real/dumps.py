@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""`synod import` and `synod export`: what redis-server wrote goes in, comes out and goes into redis-server again.  dumps.py SYNOD"""
+"""Round trips through `synod import` and `synod export`, from redis-server and back.
+
+Usage: dumps.py SYNOD
+"""
 import os
 import select
 import socket
@@ -21,12 +24,13 @@ def words(cluster, command, path, *more, node=None):
 
 def synod(cluster, *args, status=0, **more):
     done = run(words(cluster, *args, **more), timeout=60)
-    expect(done.returncode == status, f"synod {' '.join(args)} ended with {done.returncode}:", done.stdout, done.stderr[-800:])
+    expect(done.returncode == status, f"synod {' '.join(args)} exited with {done.returncode}:", done.stdout, done.stderr[-800:])
     return done
 
 
 def dump_of_redis(env, keys=0):
-    """A file with every type in it, and what is in it."""
+    """Creates an RDB file with every data type. Returns its path and a description of its contents.
+    """
     path = f"{env.dir}/redis.rdb"
     with Redis() as source:
         fill(source.client)
@@ -45,7 +49,7 @@ def dump_of_redis(env, keys=0):
 def expect_same(path, wanted):
     with Redis(path) as target:
         found = differences(wanted, describe(target.client))
-    expect(not found, f"{len(found)} keys are not the same:\n" + "\n".join(found[:20]))
+    expect(not found, f"{len(found)} keys differ:\n" + "\n".join(found[:20]))
 
 
 @scenario(limit=60, backends=("epoll",))
@@ -57,16 +61,16 @@ def a_dump_goes_in_and_comes_out_the_same(env):
         data[len(data) // 2] ^= 1
         damaged.write(data)
     done = synod(c, "import", f"{env.dir}/damaged.rdb", status=1)
-    expect("checksum" in done.stderr and c.any().do("DBSIZE") == 0, "what is damaged is refused as a whole", done.stderr)
+    expect("checksum" in done.stderr and c.any().do("DBSIZE") == 0, "a corrupt dump was not rejected as a whole:", done.stderr)
 
     c.ask("SET", "string:short", "mine")
     done = synod(c, "import", path)
-    expect("\n1 existed already" in done.stdout, done.stdout)
-    expect(c.any().do("GET", "string:short") == b"mine", "what exists is left as it is")
+    expect("\n1 keys already existed" in done.stdout, done.stdout)
+    expect(c.any().do("GET", "string:short") == b"mine", "an existing key was overwritten")
     synod(c, "import", path, "--replace")
     done = synod(c, "export", f"{env.dir}/synod.rdb")
     expect(not os.path.exists(f"{env.dir}/synod.rdb.part"), done.stdout)
-    expect(not c.any().do("SNAPSHOT", "LIST"), "the snapshot is dropped")
+    expect(not c.any().do("SNAPSHOT", "LIST"), "the export did not drop its snapshot")
     expect_same(f"{env.dir}/synod.rdb", wanted)
 
 
@@ -79,21 +83,24 @@ def all_databases_go_in_and_come_out(env):
         for db in (0, 1, 15):
             k = each(source)[db]
             k.mset({f"key:{i}": db for i in range(100 + db)})
-            k.rpush("list", *(os.urandom(1000) for _ in range(1 + 300 * db)))  # the last comes in parts
+            # the largest list is sent in several parts
+            k.rpush("list", *(os.urandom(1000) for _ in range(1 + 300 * db)))
             k.expire("list", 1000 + db)
         source.client.save()
         wanted = [describe(k) for k in each(source)]
         synod(c, "import", source.dump)
     synod(c, "export", path)
     with Redis(path) as target:
-        expect([describe(k) for k in each(target)] == wanted, "each has what it had")
+        expect([describe(k) for k in each(target)] == wanted, "a database changed in the round trip")
     synod(c, "import", path, "--database", "15", "--replace")
-    expect(c.any().do("GET", "key:0") == b"15", "one alone goes into database 0")
+    expect(c.any().do("GET", "key:0") == b"15", "--database 15 did not import into database 0")
 
 
 @scenario(limit=60, backends=("epoll",))
 def values_move_by_dump_and_restore(env):
-    """Between redis-server and synod, either way; and what is made to do harm does none."""
+    """Moves values between redis-server and synod in both directions, and checks that corrupt
+    payloads do no harm.
+    """
     c = env.cluster(groups=4).up()
     with Redis() as source, Redis() as target, c.any().conn() as synod:
         fill(source.client, large=1000)
@@ -102,24 +109,27 @@ def values_move_by_dump_and_restore(env):
         for key, about in wanted.items():
             payload, ttl = source.client.dump(key), ("ABSTTL",) if about[1] > 0 else ()
             expect(synod.do("RESTORE", key, max(about[1], 0), payload, *ttl) == b"OK", "restored", key)
-            expect(synod.do("RESTORE", key, 0, payload).startswith("BUSYKEY"), "there is one already")
+            expect(synod.do("RESTORE", key, 0, payload).startswith("BUSYKEY"), "RESTORE overwrote an existing key")
             target.client.restore(key, max(about[1], 0), synod.do("DUMP", key), absttl=bool(ttl))
         target.client.function_load(FUNCTION)
         found = differences({**wanted, "functions": functions}, describe(target.client))
         expect(not found, "\n".join(found[:20]))
 
-        expect("checksum" in synod.do("RESTORE", "x", 0, payload[:-1]), "a payload is cut")
+        expect("checksum" in synod.do("RESTORE", "x", 0, payload[:-1]), "a truncated payload was accepted")
         for key in wanted:
             damaged = bytearray(synod.do("DUMP", key)[:-8])
             damaged[env.rng.randrange(len(damaged) - 2)] ^= 1 << env.rng.randrange(8)
-            said = synod.do("RESTORE", "x", 0, bytes(damaged) + bytes(8), "REPLACE")  # a sum of 0: there is none
-            expect(said == b"OK" or said == "ERR Bad data format", "whatever a payload is, there is an answer", said)
+            # a zero checksum disables the check
+            said = synod.do("RESTORE", "x", 0, bytes(damaged) + bytes(8), "REPLACE")
+            expect(said == b"OK" or said == "ERR Bad data format", "unexpected reply to a corrupt payload:", said)
         synod.do("DEL", "x")
-        expect(synod.do("DBSIZE") == len(wanted), "and nothing else")
+        expect(synod.do("DBSIZE") == len(wanted), "the corrupt payloads changed the number of keys")
 
 
 def kill_export_when(env, c, condition, *options, splits_delay_s=0):
-    """Runs an export whose control connection passes through this function, and kills it once condition(all that it has sent) is true."""
+    """Runs an export whose control connection passes through this function, and kills it once
+    condition(bytes sent so far) is true.
+    """
     node = c.any()
     with socket.create_server(("127.0.0.1", 0)) as listener:
         listener.settimeout(30)

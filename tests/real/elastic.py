@@ -1,8 +1,12 @@
 #!/usr/bin/env python3
-"""Clusters that grow, shrink, mend themselves and split, under load.  elastic.py SYNOD [--long]
+"""Clusters that grow, shrink, repair themselves and split groups under load.
 
-Load runs through every scenario and checks at the end that nothing acknowledged is lost. What takes how long is printed, not judged; only
-a client that waits far too long for its answer is a fault. What is about the map more than about I/O runs on one backend."""
+Usage: elastic.py SYNOD [--long]
+
+Every scenario ends by checking that no acknowledged write is lost. Durations are only printed,
+unless a client stalls for longer than STALL. Scenarios that hardly depend on I/O run on one
+backend.
+"""
 import os
 import shutil
 import socket
@@ -13,25 +17,30 @@ import time
 sys.dont_write_bytecode = True  # the source tree stays as it is
 from harness import Err, Load, expect, main, refused, scenario, until
 
-STALL = 9.0  # seconds that one writer may be without an acknowledged write; an election takes a tenth of that
+# maximum seconds between a writer's acknowledged writes; an election takes a tenth of that
+STALL = 9.0
 THREE = {i: (16, 16) for i in (1, 2, 3)}
 
 
 def shares(*ids, groups=16, replicas=3):
-    """What each of these nodes should have, within what is not worth a move."""
+    """Returns {node id: (min, max) replicas} for a balanced cluster, within the placement
+    tolerance.
+    """
     fair = groups * replicas / len(ids)
     return {i: (int(fair * 0.8), min(groups, int(fair * 1.2) + 1)) for i in ids}
 
 
 def finish(c, load, reader=None):
-    """The load is over: nothing is lost, replicas are equal, nobody waited too long."""
+    """Checks after the load that no write is lost, the replicas are equal, and no writer stalled
+    for too long.
+    """
     load.check(reader or c.any())
     c.expect_equal_digests(seconds=40)
-    expect(load.stall < STALL, f"a writer was without an answer for {load.stall:.1f} s: {load.replies}")
+    expect(load.stall < STALL, f"a writer stalled for {load.stall:.1f} s: {load.replies}")
 
 
 def node_state(c, node_id):
-    return next((n["state"] for n in c.any().status()["nodes"] if n["id"] == node_id), "not there")
+    return next((n["status"] for n in c.any().status()["nodes"] if n["id"] == node_id), "not listed")
 
 
 # ---- growing ----
@@ -51,7 +60,7 @@ def a_fourth_node_joins_under_load_and_takes_its_share(env):
         load.grows(50)
     print(f"# joined and balanced in {took:.1f} s; {before:.0f} writes/s before, {during:.0f} meanwhile ({100 * during / before:.0f} %); "
           f"longest stall {load.stall:.2f} s", flush=True)
-    expect(n.id == 4, "the newcomer's id is", n.id)
+    expect(n.id == 4, "the new node's id is", n.id)
     finish(c, load, n)
 
 
@@ -77,13 +86,16 @@ def one_node_alone_grows_to_three_and_its_groups_to_three_replicas(env):
 
 @scenario(limit=120, backends=("epoll",))
 def a_node_that_cannot_join_yet_says_so_and_joins_when_it_can(env):
-    """Two of three nodes are down: nobody can give an id. Before that: nobody at the address, somebody else, and a client's port."""
+    """With two of three nodes down, the cluster cannot assign a node id. The test also tries three
+    wrong addresses: a closed port, an HTTP server and a client port.
+    """
     c = env.cluster(spares=2).up()
     a, b, d = c.nodes
     wrong = c.newcomer(a)
     c.nodes.remove(wrong)
     wrong.dir, wrong.log_path = wrong.dir + "wrong", wrong.log_path + "wrong"
-    wrong.how = ["--join", f"{a.host}:{a.port}"]  # a client's port; that takes a while, so it runs along
+    # a client port; the error takes a while, so this node runs in the background
+    wrong.how = ["--join", f"{a.host}:{a.port}"]
     wrong.start()
     with Load([a], pause=0.002) as load:
         load.grows(50)
@@ -95,30 +107,30 @@ def a_node_that_cannot_join_yet_says_so_and_joins_when_it_can(env):
         for where, text in ((f"127.0.0.1:{n.port + 1000}", "onnection refused"), (f"127.0.0.1:{listener.getsockname()[1]}", "synod's peer protocol")):
             n.how = ["--join", where]
             n.start()
-            until(20, f"it says what is wrong at {where}", lambda where=where, text=text: says(n, f"joining through {where}: ", text, "; retrying"))
+            until(20, f"the log explains why joining through {where} fails", lambda where=where, text=text: says(n, f"joining through {where}: ", text, "; retrying"))
             reply = n.do("GET", "a")
-            expect(isinstance(reply, Err) and reply.startswith("CLUSTERDOWN"), "a node that has not joined answered", reply)
-            expect(isinstance(n.do("PING"), Err), "a node that has not joined says PONG")
-            expect(n.alive(), "it ended:", n.said()[-300:])
+            expect(isinstance(reply, Err) and reply.startswith("CLUSTERDOWN"), "a node that has not joined replied", reply)
+            expect(isinstance(n.do("PING"), Err), "a node that has not joined replied to PING")
+            expect(n.alive(), "the node exited:", n.said()[-300:])
             n.kill()
         b.kill(), d.kill()
         n.how = ["--join", a.peer]
         n.start()
-        until(40, "it says that it waits for a majority", lambda: says(n, "CLUSTERDOWN", "; retrying") or says(n, "UNKNOWN", "; retrying"))
+        until(40, "the log shows that the node waits for a majority", lambda: says(n, "CLUSTERDOWN", "; retrying") or says(n, "UNKNOWN", "; retrying"))
         expect(n.status()["cluster"]["state"] == "joining", n.status())
         b.start(), d.start()
         c.wait_ready([a, b, d], seconds=40)
         c.joined(n, seconds=40)
         c.settled(shares(1, 2, 3, 4))
         load.grows(50)
-    until(40, f"it says what is wrong with a client's port: {wrong.said()[-300:]}",
+    until(40, f"the log explains why joining through a client port fails: {wrong.said()[-300:]}",
           lambda: says(wrong, "not its client address", "; retrying") or says(wrong, "synod's peer protocol", "; retrying"))
     load.check(n)
     c.expect_equal_digests()
 
 
 def says(node, *texts):
-    """All in one line."""
+    """Returns true if one line of the node's log contains all `texts`."""
     return any(all(t in line for t in texts) for line in node.said().splitlines())
 
 
@@ -138,18 +150,21 @@ def a_node_killed_while_it_joins_joins_as_the_same_node(env):
     c = env.cluster(spares=2).up()
     with Load(c.nodes, pause=0.002) as load:
         load.grows(50)
-        expect(c.ask("SYNOD", "SET", "moves-max", 4) == b"OK")  # there is a map to join
+        # ensures that the cluster map is written
+        expect(c.ask("SYNOD", "SET", "moves-max", 4) == b"OK")
         n = c.newcomer()
-        for other in c.nodes[1:3]:  # it asks, and dies before there can be an answer
+        # without a majority, the node dies before its join request gets a reply
+        for other in c.nodes[1:3]:
             other.pause()
         n.start()
-        until(20, "it has its directory", lambda: "serves clients" in n.said())
+        until(20, "the node has opened its data directory", lambda: "serves clients" in n.said())
         refused(n.command(), "in use by another process", str(n.process.pid))
         time.sleep(0.3)
         n.kill()
         for other in c.nodes[1:3]:
             other.resume()
-        for _ in range(20):  # the map may have it by now; if it died too early, it asks again
+        # the cluster map may list the node by now; if not, the node sends its request again
+        for _ in range(20):
             if any(m["id"] == 4 for m in c.any().status()["nodes"]):
                 break
             time.sleep(0.1)
@@ -160,12 +175,12 @@ def a_node_killed_while_it_joins_joins_as_the_same_node(env):
             n.start()
         c.joined(n)
         c.settled(shares(1, 2, 3, 4))
-        expect(n.id == 4, "it joined as node", n.id)
+        expect(n.id == 4, "the node joined with id", n.id)
         n.kill()
         n.how = []  # a node that has joined needs no --join any more
         n.start()
         c.joined(n)
-        expect(n.id == 4, "after a restart without --join it is node", n.id)
+        expect(n.id == 4, "after a restart without --join the node's id is", n.id)
         m = c.joined(c.newcomer(n).start())
         expect(m.id == 5, "the next node's id is", m.id)
         c.settled(shares(1, 2, 3, 4, 5))
@@ -182,27 +197,27 @@ def a_node_is_drained_and_removed_under_load_and_ends(env):
     with Load(c.nodes, pause=0.001) as load:
         load.grows(200)
         reply = c.ask("SYNOD", "NODE", "REMOVE", victim.id, node=rest[0])
-        expect(isinstance(reply, Err) and reply.startswith("REFUSED") and "drain" in reply, "removing a full node was answered", reply)
+        expect(isinstance(reply, Err) and reply.startswith("REFUSED") and "drain" in reply, "removing a node that has replicas returned", reply)
         began = time.monotonic()
         expect(c.ask("SYNOD", "NODE", "DRAIN", victim.id) == b"OK")
         c.settled({n.id: (16, 16) for n in rest} | {victim.id: (0, 0)})
         took = time.monotonic() - began
         until(20, "the drained node has no replica left", lambda: not victim.digests())
-        expect(node_state(c, victim.id) == "draining", "its state is", node_state(c, victim.id))
-        load.grows(50)  # through the empty node too
+        expect(node_state(c, victim.id) == "draining", "the node's state is", node_state(c, victim.id))
+        load.grows(50)  # the load also goes through the empty node
         expect(c.ask("SYNOD", "NODE", "REMOVE", victim.id, node=rest[0]) == b"OK")
         status = victim.ended(20)
         load.nodes = rest
         load.grows(50)
         said = victim.said().strip().splitlines()[-1]
-        expect("removed from the cluster" in said, "it says why it ended:", said)
+        expect("removed from the cluster" in said, "the log does not explain the exit:", said)
         print(f"# drained in {took:.1f} s; longest stall {load.stall:.2f} s", flush=True)
         for how in (None, ["--join", rest[0].peer]):
             victim.how = how
-            expect(victim.start().ended(20) == status, "exit status of a removed node that is started again")
+            expect(victim.start().ended(20) == status, "a removed node exits with a different status when it is restarted")
             last = victim.said().strip().splitlines()[-1]
-            expect("removed" in last, f"a removed node started again ({how}) says:", last)
-        expect(all(n["id"] != victim.id for n in rest[0].status()["nodes"]), "a removed node is shown:", rest[0].status()["nodes"])
+            expect("removed" in last, f"a removed node that was restarted ({how}) logged:", last)
+        expect(all(n["id"] != victim.id for n in rest[0].status()["nodes"]), "a removed node is still listed:", rest[0].status()["nodes"])
         shutil.rmtree(victim.dir)
         c.joined(victim.start())
         expect(victim.id == 5, "an empty directory at its address joined as", victim.id)
@@ -217,28 +232,28 @@ def what_would_endanger_data_is_refused(env):
         load.grows(50)
         for word in ("DRAIN", "REMOVE"):
             reply = c.ask("SYNOD", "NODE", word, 2)
-            expect(isinstance(reply, Err) and reply.startswith("REFUSED"), f"{word} of one node of three was answered", reply)
+            expect(isinstance(reply, Err) and reply.startswith("REFUSED"), f"{word} of one node of three returned", reply)
         n = c.joined(c.newcomer().start())
         c.settled(shares(1, 2, 3, 4))
         away = c.nodes[1]
         away.kill()
         load.nodes = c.others(away)
-        until(20, "the map says that the node is down", lambda: any("node 2 is down" in m.said() for m in c.nodes))
+        until(20, "the cluster map marks the node as down", lambda: any("node 2 is down" in m.said() for m in c.nodes))
         for victim in (1, 4):
             reply = c.ask("SYNOD", "NODE", "DRAIN", victim)
-            expect(isinstance(reply, Err) and reply.startswith("REFUSED"), f"DRAIN of node {victim} while another is down was answered", reply)
+            expect(isinstance(reply, Err) and reply.startswith("REFUSED"), f"DRAIN of node {victim} while another is down returned", reply)
         for words in (("NODE", "DRAIN", 9), ("NODE", "DRAIN", 0), ("NODE", "DRAIN", "x"), ("NODE", "DRAIN"), ("GROUP", "SPLIT", 99),
                       ("GROUP", "SPLIT", 0, 0), ("GROUP", "SPLIT", 0, 16384), ("GROUP", "MOVE", 0, 1, 1), ("GROUP", "MOVE", 0, 9, 4),
                       ("GROUP", "TRANSFER", 0, 9), ("SET", "replicas", 0), ("SET", "grace-ms", 10), ("SET", "nosuch", 1), ("MAP", "BOOT")):
             reply = c.ask("SYNOD", *words)
-            expect(isinstance(reply, Err), words, "was answered", reply)
+            expect(isinstance(reply, Err), words, "returned", reply)
         away.start()
         c.wait_ready()
-        expect(all(m["state"] == "up" for m in n.status()["nodes"]), n.status()["nodes"])
+        expect(all(m["status"] == "up" for m in n.status()["nodes"]), n.status()["nodes"])
     finish(c, load, n)
 
 
-# ---- mending ----
+# ---- repair ----
 
 @scenario(limit=120, backends=("uring",))
 def a_killed_node_is_replaced_after_the_grace_time_and_may_come_back(env):
@@ -253,13 +268,13 @@ def a_killed_node_is_replaced_after_the_grace_time_and_may_come_back(env):
         victim.kill()
         c.settled({n.id: (16, 16) for n in rest} | {victim.id: (0, 0)})
         print(f"# replaced {time.monotonic() - began:.1f} s after its death", flush=True)
-        until(20, "it is gone", lambda: node_state(c, victim.id) == "gone")
+        until(20, "the node is marked dead", lambda: node_state(c, victim.id) == "dead")
         load.grows(50)
         victim.start()
         c.wait_ready([victim])
         c.settled(shares(*(n.id for n in c.nodes)))
-        expect("leaves this node" in victim.said(), "it drops what was rebuilt elsewhere:", victim.said()[-400:])
-        expect(node_state(c, victim.id) == "up", "its state is", node_state(c, victim.id))
+        expect("leaves this node" in victim.said(), "the node did not drop the replicas that were replaced:", victim.said()[-400:])
+        expect(node_state(c, victim.id) == "up", "the node's state is", node_state(c, victim.id))
         load.grows(50)
     print(f"# longest stall {load.stall:.2f} s", flush=True)
     finish(c, load, victim)
@@ -267,18 +282,18 @@ def a_killed_node_is_replaced_after_the_grace_time_and_may_come_back(env):
 
 @scenario(limit=90, backends=("epoll",))
 def a_newcomer_that_dies_for_good_while_it_gets_its_share_is_given_up(env):
-    """It is a learner of some groups by then, and a voter of others: neither is waited for."""
+    """The node dies as a learner in some groups and a voter in others. No group may wait for it."""
     c = env.cluster(spares=2).up()
     expect(c.ask("SYNOD", "SET", "grace-ms", 4000) == b"OK")
     with Load(c.nodes, pause=0.001) as load:
         load.grows(100)
         n = c.newcomer().start()
-        until(30, "the newcomer is a learner", lambda: any(r["role"] == "learner" for m in c.nodes[:3] for g in m.status()["groups"]
+        until(30, "the new node is a learner", lambda: any(r["role"] == "learner" for m in c.nodes[:3] for g in m.status()["groups"]
                                                            for r in g["replicas"]), pause=0)
         n.kill()
         load.grows(50)
         c.settled(THREE)
-        until(20, "it is gone", lambda: node_state(c, 4) == "gone")
+        until(20, "the node is marked dead", lambda: node_state(c, 4) == "dead")
         c.joined(c.newcomer().start())
         c.settled(shares(1, 2, 3, 5))
         load.grows(50)
@@ -297,8 +312,9 @@ def a_wiped_disk_comes_back_as_a_new_node_and_the_old_one_never(env):
         n.how = ["--join", rest[0].peer]
 
         def joins():
-            if not n.alive():  # the map may still have the old one among the living: then the address is refused
-                expect(not n.process.returncode or "is still running at" in n.said().splitlines()[-1], "it ended:", n.said()[-300:])
+            # the address is rejected while the cluster map lists the old node as alive
+            if not n.alive():
+                expect(not n.process.returncode or "is still running at" in n.said().splitlines()[-1], "the node exited:", n.said()[-300:])
                 n.start()
                 time.sleep(1)
             return n.status()["cluster"]["state"] != "joining"
@@ -314,9 +330,9 @@ def a_wiped_disk_comes_back_as_a_new_node_and_the_old_one_never(env):
         n.how = None
         for how in (None, ["--join", rest[0].peer]):
             n.how = how
-            expect(n.start().ended(20) == 1, "exit status of the old directory")
+            expect(n.start().ended(20) == 1, "the node with the old directory did not exit with status 1")
             last = n.said().strip().splitlines()[-1]
-            expect(f"node {old}" in last and "directory" in last, "the old directory, brought back, says:", last)
+            expect(f"node {old}" in last and "directory" in last, "the node with the old directory logged:", last)
         shutil.rmtree(n.dir)
         os.rename(f"{env.dir}/new", n.dir)
         n.how = []
@@ -330,28 +346,30 @@ def a_wiped_disk_comes_back_as_a_new_node_and_the_old_one_never(env):
 # ---- splits and moves ----
 
 def slots_of(c):
-    """{group: (first, last slot)} as the first running node knows them."""
+    """Returns {group: (first slot, last slot)} as the first running node reports them."""
     return {g["id"]: tuple(g["slots"][0]) for g in c.any().status()["groups"]}
 
 
 def expect_all_slots_once(c):
-    """Also on a node that has heard of the upper half of a split a little later."""
+    """Waits until every node maps each slot to exactly one group. A node may learn of a split's
+    upper half a little later.
+    """
     for n in c.nodes:
         def look(n=n):
             ranges = sorted(tuple(g["slots"][0]) for g in n.status()["groups"])
-            expect([lo for lo, _ in ranges] + [16384] == [0] + [hi + 1 for _, hi in ranges], "it has", ranges)
+            expect([lo for lo, _ in ranges] + [16384] == [0] + [hi + 1 for _, hi in ranges], "its ranges are", ranges)
             return True
-        until(15, f"node {n.number} knows a group for every slot, and one only", look)
+        until(15, f"node {n.number} maps every slot to exactly one group", look)
 
 
 def split(c, group, *at):
     child = c.ask("SYNOD", "GROUP", "SPLIT", group, *at)
-    expect(isinstance(child, int), f"SPLIT {group} was answered", child)
+    expect(isinstance(child, int), f"SPLIT {group} returned", child)
     return child
 
 
 def born(c, *children, seconds=30):
-    """Until every node knows these groups and leaders of them."""
+    """Waits until every node knows these groups and their leaders."""
     for n in c.nodes:
         until(seconds, f"node {n.number} knows leaders of {children}", lambda n=n: all(
             any(g["id"] == child and g["leader"] for g in n.status()["groups"]) for child in children))
@@ -366,7 +384,7 @@ def groups_split_in_a_row_under_load(env):
         for group in (0, 1, 0, 2, 0, 1):
             children.append(split(c, group))
             load.grows(20)
-        children.append(split(c, 1, slots_of(c)[1][0] + 1))  # a half of a single slot
+        children.append(split(c, 1, slots_of(c)[1][0] + 1))  # leaves a group with a single slot
         born(c, *children)
         took = time.monotonic() - began
         c.settled({i: (9, 9) for i in (1, 2, 3)})
@@ -406,10 +424,10 @@ def splits_survive_the_death_of_the_leader_and_of_all(env):
 
 
 def merged(c, child, seconds=30):
-    """Until no node has the group any more, and all slots are somebody's."""
+    """Waits until no node lists the merged group and every slot has an owner."""
     for n in c.nodes:
         until(seconds, f"node {n.number} has no group {child}", lambda n=n: not any(
-            g["id"] == child or "takes_over" in g for g in n.status()["groups"]))
+            g["id"] == child or "merges_with" in g for g in n.status()["groups"]))
     expect_all_slots_once(c)
 
 
@@ -427,10 +445,11 @@ def groups_merge_under_load_and_survive_the_death_of_all(env):
         stall = load.stall
         reply = c.ask("SYNOD", "GROUP", "MERGE", 1)
         expect(isinstance(reply, Err) and "holds the last slots" in str(reply), "the last group was merged:", reply)
-        for everybody in (False, True):  # and again, with the death of a leader, or of all, in the midst
+        # merge again while a leader, and then every node, is killed
+        for everybody in (False, True):
             child = split(c, 1)
             born(c, child)
-            until(20, "the map knows both", lambda child=child: c.ask("SYNOD", "GROUP", "MERGE", 1) == child)
+            until(20, "the cluster map has both groups", lambda child=child: c.ask("SYNOD", "GROUP", "MERGE", 1) == child)
             time.sleep(env.rng.random() * 0.3)
             if everybody:
                 c.restart_all()
@@ -440,12 +459,12 @@ def groups_merge_under_load_and_survive_the_death_of_all(env):
                 c.wait_ready([n for n in c.nodes if n is not leader])
                 leader.start()
             c.wait_ready()
-            until(20, "the merge is over or called off", lambda: not any("takes_over" in g for g in c.any().status()["groups"]))
+            until(20, "the merge has finished or was cancelled", lambda: not any("merges_with" in g for g in c.any().status()["groups"]))
             load.grows(50)
             if any(g["id"] == child for g in c.any().status()["groups"]):
-                until(20, "it is asked again", lambda child=child: c.ask("SYNOD", "GROUP", "MERGE", 1) == child)
+                until(20, "the merge is requested again", lambda child=child: c.ask("SYNOD", "GROUP", "MERGE", 1) == child)
             merged(c, child)
-        expect(sorted(slots_of(c)) == [0, 1], "there are groups", slots_of(c))
+        expect(sorted(slots_of(c)) == [0, 1], "the groups are", slots_of(c))
         c.settled({i: (2, 2) for i in (1, 2, 3)})
     print(f"# two merges in {took:.1f} s; longest stall {stall:.2f} s", flush=True)
     finish(c, load)
@@ -468,7 +487,7 @@ def groups_with_many_keys_split_by_themselves(env):
     print(f"# {load.count()} keys are in {len(slots_of(c))} groups", flush=True)
     expect(c.ask("SYNOD", "SET", "split-keys", 0) == b"OK")
     expect(c.ask("SYNOD", "SET", "merge-keys", 1000000) == b"OK")
-    until(60, "and in two again", lambda: len(c.any().status()["groups"]) == 2)
+    until(60, "the groups have merged into two", lambda: len(c.any().status()["groups"]) == 2)
     c.wait_ready()
     expect_all_slots_once(c)
     load.check(c.nodes[1])
@@ -478,11 +497,11 @@ def groups_with_many_keys_split_by_themselves(env):
 @scenario(limit=120)
 def the_leader_of_every_group_moves_while_writers_write(env):
     c = env.cluster(nodes=4, replicas=3, groups=4).up()
-    expect(c.ask("SYNOD", "SET", "moves-max", 0) == b"OK")  # nothing moves by itself
+    expect(c.ask("SYNOD", "SET", "moves-max", 0) == b"OK")  # disable automatic moves
 
     def group(number):
         return next(g for g in c.any().status()["groups"] if g["id"] == number)
-    until(30, "what was on its way before that has arrived", lambda: all(
+    until(30, "earlier moves have finished", lambda: all(
         "target" not in group(i) and len(group(i)["replicas"]) == 3 for i in range(4)))
     with Load(c.nodes, threads=6) as load:
         load.grows(200)
@@ -498,7 +517,7 @@ def the_leader_of_every_group_moves_while_writers_write(env):
             expect(c.ask("SYNOD", "GROUP", "TRANSFER", number, heir) == b"OK")
             until(30, f"node {heir} leads group {number}", lambda number=number, heir=heir: group(number)["leader"] == heir)
         load.grows(50)
-    print(f"# longest stall {load.stall:.2f} s; answers that were not OK: {load.replies}", flush=True)
+    print(f"# longest stall {load.stall:.2f} s; replies other than OK: {load.replies}", flush=True)
     expect("UNKNOWN" not in load.replies, "moves left outcomes unknown:", load.replies)
     finish(c, load)
 

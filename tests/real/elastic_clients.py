@@ -1,6 +1,10 @@
 #!/usr/bin/env python3
-"""Cluster clients while the cluster changes: redis-cli, redis-benchmark, redis-py, ioredis and node-redis go on through a join, a split, a
-drain, a removal and a kill -9, with servers that forward and with servers that redirect.  elastic_clients.py SYNOD [--node-modules DIR]"""
+"""Cluster clients during membership changes. redis-cli, redis-benchmark, redis-py, ioredis and
+node-redis keep working through a join, a split, a drain, a removal and a kill -9, with servers that
+forward and with servers that redirect.
+
+Usage: elastic_clients.py SYNOD [--node-modules DIR]
+"""
 import json
 import logging
 import signal
@@ -16,17 +20,18 @@ sys.dont_write_bytecode = True  # the source tree stays as it is
 from harness import die_with_parent, expect, main, run, scenario, until
 from programs import npm_folder, tool
 
-# What clients may meet, and do not all try again, when a node dies.
+# Errors that a client may receive when a node dies. Not every client retries them.
 KILLED = {"UNKNOWN", "CLUSTERDOWN", "TRYAGAIN"}
 
-# And the words of npm's clients for a connection that died with its node, at most twice for each of the four workers of writer.js: on the
-# connection, and once more of what was queued for the node (node-redis drops that when the slots name the node no more).
+# The npm clients' errors for a connection to a dead node. Each of the four workers of writer.js may
+# see two: one on the connection, and one for commands queued for the node, which node-redis drops
+# when the slot map no longer lists the node.
 CONNECTION = {"Error: read ECONNRESET", "Error: write ECONNRESET", "Error: Socket closed unexpectedly", "Error: Disconnects client"}
 CONNECTION_MAX = 8
 
 
 class Script:
-    """A program of tests/clients/writer.js."""
+    """A process that runs tests/clients/writer.js."""
 
     def __init__(self, library, where, nodes):
         self.name, self.count, self.last = library, 0, ""
@@ -57,8 +62,9 @@ class Script:
 
 
 class Python:
-    """Threads with redis-py's cluster client. (The one of redis-py 4.3, Debian's, cannot copy its own settings when it loses a node: that is
-    met with a new client, and only then.)"""
+    """A writer thread that uses redis-py's cluster client. It creates a new client after an error,
+    because redis-py 4.3 (Debian 12) fails to copy its settings when it loses a node.
+    """
     name = "redis-py"
 
     def __init__(self, nodes):
@@ -83,7 +89,7 @@ class Python:
                     self.acked[key] = i
                     self.count += 1
                 time.sleep(0.002)
-            except Exception as error:  # whatever it trips over is to be seen
+            except Exception as error:  # count every kind of error for the report
                 word = str(error).split(" ", maxsplit=1)[0] if isinstance(error, redis.ResponseError) else type(error).__name__
                 self.errors[word] = self.errors.get(word, 0) + 1
                 client = None
@@ -92,7 +98,7 @@ class Python:
     def stop(self):
         self.stopping.set()
         self.thread.join(40)
-        expect(not self.thread.is_alive(), "redis-py never got its answer")
+        expect(not self.thread.is_alive(), "redis-py never received its reply")
         client = until(20, "redis-py finds the cluster", self._client)
         for key, value in self.acked.items():
             got = int(client.get(key) or 0)
@@ -104,8 +110,12 @@ class Python:
 
 
 class Benchmark:
-    """redis-benchmark --cluster, again and again. It ends at the first error but one: sent by a MOVED to a node that joined after it began, it
-    gives up by itself, as against any cluster; it is begun again. So it is where one node leads everything, as it may in a cluster's first seconds."""
+    """Runs redis-benchmark --cluster repeatedly and stops at the first error.
+
+    Two errors only cause a restart, because redis-benchmark would report them against any cluster:
+    a MOVED to a node that joined after it started, and a single node that leads every group, as may
+    happen in a cluster's first seconds.
+    """
     name = "redis-benchmark"
 
     def __init__(self, nodes):
@@ -132,7 +142,7 @@ class Benchmark:
     def stop(self):
         self.kill()
         self.thread.join(10)
-        expect(not self.faults, "redis-benchmark --cluster ended with", self.faults)
+        expect(not self.faults, "redis-benchmark --cluster failed with", self.faults)
         return {}
 
     def kill(self):
@@ -142,27 +152,29 @@ class Benchmark:
 
 
 def check(c, at_rest=True):
-    """`redis-cli --cluster check`: all slots are covered at every moment; at rest nodes also agree on who has which."""
+    """Runs `redis-cli --cluster check`. All slots must always be covered. With `at_rest`, the nodes
+    must also agree on the owners.
+    """
     def look():
         for n in [n for n in c.nodes if n.alive()]:
             done = run(["redis-cli", "--cluster", "check", f"127.0.0.1:{n.port}"])
             expect("All 16384 slots covered" in done.stdout, f"through node {n.number}:", done.stdout[-500:], done.stderr[-200:])
             expect(not at_rest or (done.returncode == 0 and "ERR" not in done.stdout and "WARN" not in done.stdout), done.stdout[-700:])
         return True
-    until(30 if at_rest else 10, "redis-cli --cluster check is content", look, pause=0.5)
+    until(30 if at_rest else 10, "redis-cli --cluster check passes", look, pause=0.5)
 
 
 def all_write(writers, by=30):
     before = [w.count for w in writers]
     for w, b in zip(writers, before):
-        until(40, f"{w.name} goes on writing ({w.count}; {getattr(w, 'errors', '')} {getattr(w, 'faults', '')})", lambda w=w, b=b: w.count >= b + by)
+        until(40, f"{w.name} keeps writing ({w.count}; {getattr(w, 'errors', '')} {getattr(w, 'faults', '')})", lambda w=w, b=b: w.count >= b + by)
 
 
 def changes(env, redirect):
     for name in ("redis-cli", "redis-benchmark"):
         tool(name)
     where = npm_folder(env)
-    logging.disable()  # redis-py logs whole tracebacks of what we expect, and its destructors stumble
+    logging.disable()  # redis-py logs tracebacks for expected errors, and its destructors raise
     sys.unraisablehook = lambda _: None
     c = env.cluster(spares=1)
     for n in c.nodes:
@@ -195,16 +207,18 @@ def changes(env, redirect):
     c.settled({1: (18, 18), 3: (18, 18), 4: (18, 18)})
     check(c)
     all_write([*writers, bench])
-    bench.stop()  # it ends when it loses a connection
+    bench.stop()  # redis-benchmark exits when it loses a connection
     errors = {"node-redis": writers.pop(1).stop(), "redis-py": writers[1].errors}
-    left = errors["node-redis"].pop("Error: Disconnects client", 0)  # node-redis says so of what it has asked a node that it leaves
-    expect(not any(errors.values()) and left < 10, "before any connection was lost, clients met", errors, left)
+    # node-redis reports this for requests in flight to a node that it drops
+    left = errors["node-redis"].pop("Error: Disconnects client", 0)
+    expect(not any(errors.values()) and left < 10, "clients saw errors before any connection was lost:", errors, left)
     expect(c.ask("SYNOD", "NODE", "REMOVE", 2, node=c.nodes[0]) == b"OK", "REMOVE")
     leaver.ended(20)
     all_write(writers)
     check(c)
 
-    # node-redis keeps its commands for a node that is gone until it is back, unless a MOVED tells it to look around; so a new one here.
+    # node-redis queues commands for a dead node until the node returns, unless a MOVED makes it
+    # refresh its slot map. So start a new client here.
     stays = Script("node-redis", where, [n for n in c.nodes if n.alive()])
     env.cleanup(stays.kill)
     all_write([stays])
@@ -217,8 +231,9 @@ def changes(env, redirect):
     c.wait_ready([m for m in c.nodes if m.alive()])
     all_write(writers)
     errors = {w.name: w.stop() for w in writers}
-    print(f"# writes: {', '.join(f'{w.name} {w.count}' for w in (*writers, bench))}; errors that clients showed: {errors}", flush=True)
-    dead = CONNECTION | {f"Error: connect ECONNREFUSED 127.0.0.1:{victim.port}"}  # the one that was killed, until it was back
+    print(f"# writes: {', '.join(f'{w.name} {w.count}' for w in (*writers, bench))}; errors reported by clients: {errors}", flush=True)
+    # the killed node, until it restarted
+    dead = CONNECTION | {f"Error: connect ECONNREFUSED 127.0.0.1:{victim.port}"}
     for name in ("ioredis", "node-redis"):
         lost = sum(count for error, count in errors[name].items() if error in dead)
         expect(set(errors[name]) <= KILLED | dead and lost <= CONNECTION_MAX, name, "met", errors[name])

@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""Another engine computes over a snapshot: Dask (examples/dask) while the data changes and a node dies.  engines.py SYNOD [--long]"""
+"""Dask (examples/dask) computes over a database snapshot while the data changes and a node dies.
+
+Usage: engines.py SYNOD [--long]
+"""
 import json
 import os
 import random
@@ -29,7 +32,7 @@ def package(i):
 
 
 def plain(packages):
-    """The answer, by a loop."""
+    """Computes the expected result with a plain loop."""
     count, size, needed = Counter(), Counter(), Counter()
     for p in packages:
         count[p["Section"]] += 1
@@ -40,7 +43,9 @@ def plain(packages):
 
 
 def loaded(env, count):
-    """A cluster with packages, and something that is none, and what they come to."""
+    """Starts a cluster with `count` packages and one unrelated key. Returns (cluster, expected
+    result).
+    """
     c = env.cluster(groups=8).up()
     packages = [package(i) for i in range(count)]
     with c.nodes[0].conn() as conn:
@@ -52,7 +57,7 @@ def loaded(env, count):
 
 
 class Changes(Crew):
-    """Packages change, go and come until the `with` is left."""
+    """Updates, deletes and adds packages for the duration of a `with` block."""
 
     def __init__(self, c, count):
         self.c, self.count, self.done, self.stopping = c, count, 0, threading.Event()
@@ -72,7 +77,7 @@ class Changes(Crew):
 
     def grow(self, by):
         before = self.done
-        until(20, f"{by} more changes", lambda: self.done >= before + by)
+        until(20, f"{by} more changes are acknowledged", lambda: self.done >= before + by)
 
 
 def start(env, c, *more):
@@ -84,20 +89,20 @@ def start(env, c, *more):
 
 def answer(p):
     out, said = p.communicate(timeout=60)
-    expect(p.returncode == 0, f"sections.py ended with {p.returncode}:", said[-1500:])
+    expect(p.returncode == 0, f"sections.py exited with {p.returncode}:", said[-1500:])
     return json.loads(out)
 
 
 def listening(pid):
-    """Addresses that a process and its children listen on."""
-    import psutil  # which Dask needs, too
+    """Returns the addresses that a process and its children listen on."""
+    import psutil  # a dependency of Dask
     top = psutil.Process(pid)
     return {conn.laddr.ip for p in (top, *top.children(recursive=True)) for conn in p.connections() if conn.status == psutil.CONN_LISTEN}
 
 
 def same(result, wanted, what):
     for part, value in wanted.items():
-        expect(result[part] == value, f"{part} are not {what}: {str(result[part])[:300]}; wanted {str(value)[:300]}")
+        expect(result[part] == value, f"{part} do not match {what}: {str(result[part])[:300]}; expected {str(value)[:300]}")
 
 
 @scenario(limit=90, backends=("epoll",))
@@ -114,37 +119,39 @@ def dask_computes_what_a_loop_does_while_the_data_changes(env):
         heard = listening(p.pid)
         result = answer(p)
         expect(heard and heard <= {"127.0.0.1"}, "Dask listens on", heard)
-        same(result, before, "those of what was loaded")
+        same(result, before, "the loaded data")
         kept = read(c, name, splits=8, count=500)
         packages = [dict(zip(*[iter(w.decode() for w in flat)] * 2)) for key, (_, flat) in kept.items() if key.startswith(b"pkg:")]
-        same(result, plain(packages), "those of a loop over the snapshot")
+        same(result, plain(packages), "a loop over the snapshot")
         expect(result["answers_elsewhere"] == 0 and result["splits"] >= 8, result["answers_elsewhere"], result["splits"])
         later = answer(start(env, c))
-    expect(later["sections"] != before["sections"] and later["snapshot"] != name, "a later snapshot has the changes")
+    expect(later["sections"] != before["sections"] and later["snapshot"] != name, "a later snapshot lacks the changes")
     names = [row[1] for row in ask(c, "SNAPSHOT", "LIST")]
-    expect(names == [name.encode()], "what was given stays, what was made is dropped", names)
+    expect(names == [name.encode()], "only the snapshot passed with --snapshot should remain:", names)
 
 
 @scenario(limit=90, backends=("epoll",))
 def dask_goes_on_where_a_node_dies(env):
-    """The node is frozen before the first task and killed after it: so tasks wait for it when it dies, and others are yet to come to it."""
+    """The node is paused before the first task and killed after it. Some tasks are then waiting for
+    the node, and others have yet to contact it.
+    """
     needs_dask()
     count = env.seconds(3000, 20000)
     c, before = loaded(env, count)
     p = start(env, c)
     said = p.stderr.readline()
-    expect(said == "0 of 48 splits\n", "it has a snapshot", said)
+    expect(said == "0 of 48 splits\n", "unexpected progress line before the first split:", said)
     with Changes(c, count) as changes:
         changes.grow(20)
-        c.nodes[0].pause()  # which it was told to talk to
+        c.nodes[0].pause()  # the node passed with --at
         said = p.stderr.readline()
-        expect(said == "1 of 48 splits\n", "its first split is done", said)
+        expect(said == "1 of 48 splits\n", "unexpected progress line after the first split:", said)
         c.nodes[0].kill()
         result = answer(p)
-    same(result, before, "those of what was loaded")
-    expect(result["answers_elsewhere"] > 0, "no other node was asked than the first")
+    same(result, before, "the loaded data")
+    expect(result["answers_elsewhere"] > 0, "no split was read from a fallback node")
     c.wait_ready(c.nodes[1:])
-    expect(ask(c, "SNAPSHOT", "LIST") == [], "the snapshot is dropped")
+    expect(ask(c, "SNAPSHOT", "LIST") == [], "the snapshot was not dropped")
 
 
 @scenario(backends=("epoll",))
@@ -180,7 +187,7 @@ def a_snapshot_has_a_short_lease_that_a_thread_renews(env):
     def renewals():
         return int(re.search(rb"snapshot\|renew:calls=(\d+)", c.nodes[0].do("INFO", "commandstats"))[1])
     with Snapshot(f"127.0.0.1:{c.nodes[0].port}", lease_s=12) as snapshot:
-        expect(lease_ms(snapshot.name) <= 15000, "the lease is short")
+        expect(lease_ms(snapshot.name) <= 15000, "the lease is too long")
         until(30, "the thread renews the lease", lambda: renewals() >= 2)
 
 
@@ -196,9 +203,9 @@ def what_dask_cannot_do_is_said_in_a_sentence(env):
         last = done.stderr.splitlines()[-1:]
         expect(done.returncode == 1 and last and last[0].startswith("sections.py: ") and text in last[0] and "Traceback" not in done.stderr,
                words, done.returncode, done.stderr[-600:])
-    done = run([PYTHON, "-S", PROGRAM])  # without what Debian's packages bring
+    done = run([PYTHON, "-S", PROGRAM])  # -S hides the installed packages
     expect(done.returncode == 1 and "apt-get install python3-distributed python3-redis" in done.stderr, done.stderr)
-    expect(ask(c, "SNAPSHOT", "LIST") == [], "each dropped its snapshot")
+    expect(ask(c, "SNAPSHOT", "LIST") == [], "a failed run left its snapshot behind")
 
 
 if __name__ == "__main__":

@@ -1,5 +1,9 @@
 #!/usr/bin/env python3
-"""Keyspace notifications: random commands of all types give on three nodes what they give at redis-server.  events.py SYNOD [--long]"""
+"""Keyspace notifications: random commands of all types produce the same events on three nodes as on
+redis-server.
+
+Usage: events.py SYNOD [--long]
+"""
 import itertools
 import os
 import random
@@ -19,7 +23,7 @@ class Side:
         listener.do("PSUBSCRIBE", "*")
 
     def events(self, *commands):
-        """What the commands give rise to; the same twice in a row counts once."""
+        """Runs the commands and returns their events, with consecutive duplicates merged."""
         self.writer.pipeline([*commands, ("PUBLISH", "end", "")])
         return [event for event, _ in itertools.groupby(iter(lambda: tuple(self.listener.reply()[2:]), (b"end", b"")))]
 
@@ -30,7 +34,7 @@ def events_are_those_of_redis(env):
     redis = Redis()
     env.cleanup(redis.stop)
     if redis.release() != (7, 0):
-        raise Skip("events are those of Redis 7.0")
+        raise Skip("the comparison needs Redis 7.0")
     a, b, _ = env.cluster(groups=4).up().nodes
     sides = Side(a.conn(), b.conn()), Side(*(Conn(("127.0.0.1", redis.port)) for _ in range(2)))
     wrong, seen = {}, set()

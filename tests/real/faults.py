@@ -1,7 +1,12 @@
 #!/usr/bin/env python3
-"""Bad input and bad days: hostile clients and peers, damaged and full disks, lost disks, wrong use.  faults.py SYNOD [--clock SO]
+"""Bad input and faults: hostile clients and peers, corrupt, full and lost disks, and wrong
+arguments.
 
-None of it may lose an acknowledged write, end a node that should live, or leave a client without an answer."""
+Usage: faults.py SYNOD [--clock SO]
+
+No fault may lose an acknowledged write, stop a node that should keep running, or leave a client
+without a reply.
+"""
 import mmap
 import os
 import random
@@ -37,8 +42,8 @@ def malformed_requests_are_answered_with_an_error_and_hurt_nobody_else(env):
             with node.conn(5) as bad:
                 bad.raw(text)
                 reply = bad.reply()
-                expect(isinstance(reply, Err) and reply.startswith("ERR Protocol error"), text[:40], "was answered", reply)
-                expect(bad.rest() == b"", "more came after the error", text[:40])
+                expect(isinstance(reply, Err) and reply.startswith("ERR Protocol error"), text[:40], "returned", reply)
+                expect(bad.rest() == b"", "more data followed the error", text[:40])
             expect(good.do("PING") == b"PONG", "after", text[:40])
         for _ in range(200):
             with node.conn(5) as bad:
@@ -48,7 +53,7 @@ def malformed_requests_are_answered_with_an_error_and_hurt_nobody_else(env):
                 bad.raw(text)
                 expect(isinstance(bad.reply(), Err), text)
         for args in (["SET"], ["SET", "k"], ["NOSUCH", "x"], ["GET", "a", "b"], ["SET", "k", "v", "EX", "0"], ["INCRBY", "k", "x"]):
-            expect(isinstance(good.do(*args), Err), args, "was not refused")
+            expect(isinstance(good.do(*args), Err), args, "was not rejected")
         expect(good.do("SET", "k", "v") == b"OK")
     expect(node.alive(), node.said()[-300:])
 
@@ -65,7 +70,7 @@ def half_requests_and_slow_writers_get_their_turn(env):
             expect(quick.do("PING") == b"PONG")
         expect(slow.reply() == b"OK")
         for conn in half[:25]:
-            conn.close()  # in the middle of a request: it never happened
+            conn.close()  # an incomplete request must have no effect
         for i, conn in enumerate(half[25:], 25):
             conn.raw(encode(("SET", f"h{i}", "x" * 1000))[20 + i * 10:])
             expect(conn.reply() == b"OK")
@@ -74,20 +79,21 @@ def half_requests_and_slow_writers_get_their_turn(env):
 
 @scenario()
 def a_client_that_never_reads_costs_bounded_memory(env):
-    """It asks for gigabytes and reads none of them. The server stops reading from it; others are served; and what it asked for is
-    still right when it reads at last."""
+    """A client requests gigabytes and reads nothing. The server stops reading from it and serves
+    other clients. The replies are still correct when the client finally reads them.
+    """
     c = env.cluster().up()
     value = random.Random(2).randbytes(MIB)
     expect(c.nodes[0].do("SET", "big", value) == b"OK")
     leader = c.leader_of("big")
-    for node in (leader, c.others(leader)[0]):  # its own replies, and those that come from another node
+    for node in (leader, c.others(leader)[0]):  # covers local replies and forwarded replies
         before = node.memory()
         hungry = node.conn(10)
         hungry.sock.setblocking(False)
         asked, request, end = 0, encode(("GET", "big")) * 500, time.monotonic() + 4
         while asked < 8 * len(request) and time.monotonic() < end:
             if not select.select([], [hungry.sock], [], 0.5)[1]:
-                break  # the server does not take more
+                break  # the server has stopped reading
             asked += hungry.sock.send(request)
         with node.conn() as other:
             for i in range(100):
@@ -97,14 +103,16 @@ def a_client_that_never_reads_costs_bounded_memory(env):
         hungry.sock.setblocking(True)
         hungry.sock.settimeout(10)
         for _ in range(30):
-            expect(hungry.reply() == value, "a reply that waited is wrong")
+            expect(hungry.reply() == value, "a delayed reply is wrong")
         hungry.close()
-        expect(other_is_fine(node), "the node serves after the client went away")
+        expect(other_is_fine(node), "the node does not serve requests after the client disconnected")
 
 
 @scenario()
 def replies_that_nobody_reads_stay_bounded_when_their_leader_goes(env):
-    """Hundreds of reads are on their way to a leader that falls silent. Whoever leads next has them all, and their client reads none."""
+    """Hundreds of reads are in flight to a leader that is paused. The next leader receives all of
+    them, and the client reads no reply.
+    """
     c = env.cluster().up()
     value = random.Random(3).randbytes(MIB)
     expect(c.nodes[0].do("SET", "big", value) == b"OK")
@@ -131,7 +139,9 @@ def replies_that_nobody_reads_stay_bounded_when_their_leader_goes(env):
 
 @scenario(backends=("epoll",))
 def commands_that_are_short_one_by_one_do_not_add_up_to_one_turn(env):
-    """Else the leader is voted out before it answers, and the next one is sent all of them again."""
+    """Otherwise the leader would lose its leadership before it replies, and the next leader would
+    receive all the commands again.
+    """
     c = env.cluster(groups=1, log_mib=32).up()
     expect(c.ask("SET", "a", b"v" * (8 * MIB)) == b"OK")
     leader = c.leader_of("a")
@@ -148,9 +158,9 @@ def commands_that_are_short_one_by_one_do_not_add_up_to_one_turn(env):
         # On a busy machine the last ones may reach their deadline. A change of leader would give another error.
         others = [e for e in errors if not e.startswith("TRYAGAIN overloaded")]
         expect(not others and len(errors) < len(conns), command, (others or errors)[:1])
-        longest = [int(n.do("INFO", "turns").split(b"turn_longest_cpu_us:")[1].split()[0]) // 1000 for n in c.nodes]
-        print(f"# {command[0]}: turns of {longest} ms at most", flush=True)
-        expect(max(longest) < 150, command, "took turns of", longest, "ms")
+        longest = [int(n.do("INFO", "eventloop").split(b"eventloop_longest_cpu_us:")[1].split()[0]) // 1000 for n in c.nodes]
+        print(f"# {command[0]}: longest loop iterations {longest} ms", flush=True)
+        expect(max(longest) < 150, command, "caused loop iterations of", longest, "ms")
         for k in conns:
             k.close()
 
@@ -161,7 +171,7 @@ def other_is_fine(node):
 
 @scenario()
 def a_reply_that_is_not_read_does_not_hold_up_the_same_keys(env):
-    """One client reads a long hash bit by bit while others write to it."""
+    """One client reads a large hash slowly while another writes to it."""
     node = env.cluster(nodes=1).up().nodes[0]
     with node.conn() as c:
         for at in range(0, 20000, 500):
@@ -180,16 +190,16 @@ def a_reply_that_is_not_read_does_not_hold_up_the_same_keys(env):
 def ten_thousand_connections_are_served_and_one_more_is_told_no(env):
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    count = min(10000, hard - 600)  # the server keeps 512 for itself
+    count = min(10000, hard - 600)  # the server reserves 512 descriptors
     if count < 1000:
-        raise Skip(f"only {hard} files may be open here")
+        raise Skip(f"the open file limit is only {hard}")
     node = env.cluster(nodes=1).up().nodes[0]
     before, conns = node.memory(), []
     try:
         for i in range(count):
             conns.append(node.conn(20))
             if i % 500 == 499:
-                conns[-1].do("PING")  # so that the server's queue of connections never overflows
+                conns[-1].do("PING")  # keeps the server's accept queue from overflowing
         for at in range(0, count, 1000):
             for conn in conns[at:at + 1000]:
                 conn.send("INCR", "n")
@@ -199,14 +209,14 @@ def ten_thousand_connections_are_served_and_one_more_is_told_no(env):
         if count == 10000:
             with node.conn(10) as extra:
                 reply = extra.reply()
-                expect(isinstance(reply, Err) and "max number of clients" in reply, "client 10001 was told", reply)
+                expect(isinstance(reply, Err) and "max number of clients" in reply, "client 10001 received", reply)
         each = (node.memory() - before) // count
         print(f"# {count} connections, {each} bytes of memory each")
         expect(each < 32 * KIB, f"a connection takes {each} bytes")
     finally:
         for conn in conns:
             conn.close()
-    until(10, "the node serves after they left", lambda: other_is_fine(node))
+    until(10, "the node serves requests after the clients disconnected", lambda: other_is_fine(node))
 
 
 @scenario()
@@ -214,29 +224,29 @@ def keys_and_values_over_the_limits_are_refused_with_a_reason(env):
     c = env.cluster(log_mib=64).up()
     with c.nodes[0].conn(30) as a:
         key = b"k" * (64 * KIB)
-        expect(a.do("SET", key, "v") == b"OK", "a key of exactly 64 KiB")
+        expect(a.do("SET", key, "v") == b"OK", "a key of exactly 64 KiB was rejected")
         expect(a.do("GET", key) == b"v")
         for command in (("SET", key + b"k", "v"), ("GET", key + b"k"), ("HSET", key + b"k", "f", "v")):
             reply = a.do(*command)
-            expect(isinstance(reply, Err) and "64 KiB" in reply, command[0], "with too long a key was answered", reply)
+            expect(isinstance(reply, Err) and "64 KiB" in reply, command[0], "with an oversized key returned", reply)
         value = random.Random(3).randbytes(32 * MIB)
-        reply = until(30, "a value of exactly 32 MiB is taken", lambda: again_if_moved(a.do("SET", "big", value)))
-        expect(reply == b"OK", "a value of exactly 32 MiB was answered", reply)
+        reply = until(30, "a value of exactly 32 MiB is accepted", lambda: again_if_moved(a.do("SET", "big", value)))
+        expect(reply == b"OK", "a value of exactly 32 MiB returned", reply)
     for n in c.nodes:
         with n.conn(30) as b:
-            expect(b.do("GET", "big") == value, f"the value of 32 MiB through node {n.number}")
+            expect(b.do("GET", "big") == value, f"the 32 MiB value is wrong through node {n.number}")
             expect(b.do("STRLEN", "big") == 32 * MIB)
             grown = b.do("APPEND", "big", "x")
-            expect(isinstance(grown, Err), "APPEND beyond the limit was answered", grown)
+            expect(isinstance(grown, Err), "APPEND beyond the limit returned", grown)
             grown = b.do("SETRANGE", "big", 32 * MIB, "x")
-            expect(isinstance(grown, Err), "SETRANGE beyond the limit was answered", grown)
+            expect(isinstance(grown, Err), "SETRANGE beyond the limit returned", grown)
     with c.nodes[0].conn(30) as d:
         try:
             d.send("SET", "big", value + b"x")
         except ConnectionError:
-            pass  # refused at its announced length, before it was sent whole
+            pass  # the server rejected the declared length before the whole value was sent
         reply = d.reply()
-        expect(isinstance(reply, Err) and "Protocol error" in reply, "a value over 32 MiB was answered", reply)
+        expect(isinstance(reply, Err) and "Protocol error" in reply, "a value over 32 MiB returned", reply)
     expect(c.nodes[1].do("STRLEN", "big") == 32 * MIB)
     expect(c.nodes[1].do("DEL", "big") == 1)
     expect(all(n.alive() for n in c.nodes))
@@ -244,14 +254,18 @@ def keys_and_values_over_the_limits_are_refused_with_a_reason(env):
 
 
 def again_if_moved(reply):
-    """None for an answer that a busy machine may give, and that asks to try again."""
+    """Returns None for a retryable error, which a busy machine can cause. Otherwise returns the
+    reply.
+    """
     return None if isinstance(reply, Err) and reply.startswith(("TRYAGAIN", "UNKNOWN")) else reply
 
 
 # ---- peers ----
 
 def hello_of_another_cluster(env):
-    """The first frame of a node that was founded with a peer that we play."""
+    """Returns the first frame that a node of another cluster sends. The test poses as that node's
+    peer.
+    """
     listener = socket.create_server(("127.0.0.1", 0))
     listener.settimeout(10)
     other = env.cluster(nodes=1, groups=1)
@@ -265,7 +279,7 @@ def hello_of_another_cluster(env):
         frame = b""
         while len(frame) < 16 or len(frame) < 16 + struct.unpack_from("<I", frame)[0]:
             part = conn.recv(4096)
-            expect(part, "it says HELLO")
+            expect(part, "the node closed the connection before sending HELLO")
             frame += part
         conn.close()
         return frame
@@ -276,7 +290,9 @@ def hello_of_another_cluster(env):
 
 
 def peer_says(node, data, wait=0.3):
-    """What the node's peer port answers; None: nothing, and it keeps the connection."""
+    """Sends `data` to the node's peer port and returns the response. Returns None if the node sends
+    nothing and keeps the connection open.
+    """
     host, port = node.peer.rsplit(":", 1)
     with socket.create_connection((host, int(port)), timeout=5) as s:
         s.settimeout(wait)
@@ -301,34 +317,35 @@ def strangers_at_the_peer_port_are_refused_and_change_nothing(env):
     with Load(c.nodes, threads=2, pause=0.002) as load:
         for node in c.nodes:
             answer = peer_says(node, hello)
-            expect(answer and b"this is cluster" in answer, "another cluster's HELLO was answered", answer)
+            expect(answer and b"this is cluster" in answer, "another cluster's HELLO returned", answer)
             for _ in range(10):
                 peer_says(node, hello)
-            expect(1 <= node.said().count("it belongs to another cluster") < 10, "every refusal was logged, or none")
-            expect(hello[6:8] == b"\x01\x09", "type and version are where docs/internals/formats.md has them", hello[:16])
-            expect(peer_says(node, hello[:7] + b"\x01" + hello[8:]) == b"", "a frame of version 1 ends the connection")
+            expect(1 <= node.said().count("it belongs to another cluster") < 10, "rejections must be logged, but rate-limited")
+            expect(hello[6:8] == b"\x01\x09", "the frame's type and version differ from docs/internals/formats.md:", hello[:16])
+            expect(peer_says(node, hello[:7] + b"\x01" + hello[8:]) == b"", "a version 1 frame did not close the connection")
             for _ in range(40):
                 at = choose.randrange(4, len(hello))
                 flipped = bytearray(hello)
                 flipped[at] ^= 1 << choose.randrange(8)
                 answer = peer_says(node, bytes(flipped))
-                expect(answer == b"", f"a HELLO with a flipped bit at {at} was answered", answer)
+                expect(answer == b"", f"a HELLO with a flipped bit at {at} returned", answer)
             for garbage in (b"GET / HTTP/1.0\r\n\r\n", encode(("PING",)) * 2, choose.randbytes(4096), b"\xff" * 64, b"\0" * 64,
                             struct.pack("<I", 0xffffffff) + hello[4:]):
-                expect(peer_says(node, garbage) == b"", "garbage ends the connection", garbage[:20])
+                expect(peer_says(node, garbage) == b"", "garbage did not close the connection:", garbage[:20])
             memory = node.memory()
             idle = []
-            for _ in range(20):  # announces 90 MiB and sends nothing: believed only as it arrives
+            # declare 90 MiB and send nothing: memory may be allocated only as data arrives
+            for _ in range(20):
                 host, port = node.peer.rsplit(":", 1)
                 s = socket.create_connection((host, int(port)))
                 s.sendall(struct.pack("<I", 90 * MIB) + hello[4:16])
                 idle.append(s)
             load.grows(5)
-            expect(node.memory() - memory < 64 * MIB, f"announced sizes took {(node.memory() - memory) // MIB} MiB")
+            expect(node.memory() - memory < 64 * MIB, f"the declared sizes caused an allocation of {(node.memory() - memory) // MIB} MiB")
             for s in idle:
                 s.close()
     load.check(c.nodes[0])
-    expect(all(n.alive() for n in c.nodes), "a node ended")
+    expect(all(n.alive() for n in c.nodes), "a node exited")
     after = c.nodes[0].status()["groups"]
     expect([g["leader"] for g in before] == [g["leader"] for g in after] or load.stall < 3, "leaders changed")
     c.expect_equal_digests()
@@ -341,12 +358,12 @@ def a_node_founded_with_another_list_is_refused_and_ends(env):
     n = stranger.nodes[0]
     n.extra = ["--found", f"{n.peer},{c.nodes[0].peer},{c.nodes[1].peer}"]
     n.start()
-    expect(n.ended() == 1, "exit status; it said", n.said()[-300:])
+    expect(n.ended() == 1, "the exit status is not 1; log:", n.said()[-300:])
     expect("cluster" in n.said() and "--initial-cluster" in n.said(), n.said()[-300:])
     expect(c.nodes[0].do("SET", "a", "1") == b"OK")
 
 
-# ---- starting ----
+# ---- startup ----
 
 @scenario(needs_server=False)
 def wrong_arguments_are_told_in_one_line(env):
@@ -385,7 +402,7 @@ def a_directory_without_permission_is_told(env):
     prefix = []
     if os.geteuid() == 0:
         if not shutil.which("setpriv"):
-            raise Skip("root may write anywhere, and there is no setpriv to become somebody else")
+            raise Skip("running as root, and setpriv is not available to drop privileges")
         prefix = ["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups"]
     else:
         os.chmod(f"{env.dir}/closed", 0)
@@ -427,7 +444,7 @@ def a_directory_of_another_format_is_refused(env):
     again(lambda: damage(f"{n.dir}/engine/CURRENT", 0, b"MANIFEST-999999\n"), "engine")
     shutil.rmtree(n.dir)
     shutil.copytree(kept, n.dir)
-    damage(f"{n.dir}/identity", 0, b"\xa5" * (2 * BLOCK))  # two copies of four are enough
+    damage(f"{n.dir}/identity", 0, b"\xa5" * (2 * BLOCK))  # two of the four copies are enough
     n.start()
     c.wait_ready()
     expect(n.do("GET", "a") == b"1")
@@ -436,7 +453,9 @@ def a_directory_of_another_format_is_refused(env):
 # ---- disks ----
 
 def blocks(path):
-    """Offsets of the blocks in a segment (docs/internals/formats.md), in order, those of its present life only."""
+    """Returns (sequence number, [(offset, size) of each block]) for a WAL segment
+    (docs/internals/formats.md). Ignores blocks from before the segment was recycled.
+    """
     with open(path, "rb") as f, mmap.mmap(f.fileno(), 0, prot=mmap.PROT_READ) as m:
         if m[:8] != b"SYNODLOG":
             return 0, []
@@ -450,20 +469,22 @@ def blocks(path):
 
 
 def newest_segment(directory):
-    """(path, [(offset, size) of its blocks])"""
+    """Returns (path, [(offset, size) of each block]) for the newest WAL segment."""
     segments = []
     for name in os.listdir(directory):
         if name.startswith("log-"):
             sequence, found = blocks(os.path.join(directory, name))
             if found:
                 segments.append((sequence, os.path.join(directory, name), found))
-    expect(segments, "there is a log segment with blocks")
+    expect(segments, "no WAL segment has blocks")
     return max(segments)[1:]
 
 
 @scenario()
 def a_torn_tail_is_cut_and_said(env):
-    """The last write of a killed node is damaged as a power loss could: the node starts, says so, and comes to the same data."""
+    """Damages a killed node's last write as a power loss could. The node must start, log the
+    truncation, and converge to the same data.
+    """
     c = env.cluster().up()
     with Load(c.nodes) as load:
         load.grows(200)
@@ -473,13 +494,14 @@ def a_torn_tail_is_cut_and_said(env):
     for how in ("zeros", "garbage"):
         path, found = newest_segment(n.dir)
         at, size = found[-1]
-        start = max(80, size // 2) if size > 80 else 8  # what the checksum covers, not where it says whose it is
+        # damage checksummed bytes, not the fields that identify the block
+        start = max(80, size // 2) if size > 80 else 8
         damage(path, at + start, (b"\0" if how == "zeros" else b"\xa5") * (size - start))
         checked = run([env.synod, "log", "check", n.dir])
         expect(checked.returncode == 0 and "torn tail" in checked.stdout, f"log check ({how}):", checked)
         n.start()
         c.wait_ready()
-        expect("torn" in n.said() or "cut" in n.said(), f"the node does not say that it cut a torn tail ({how}):", n.said()[-500:])
+        expect("torn" in n.said() or "cut" in n.said(), f"the node did not log that it truncated a torn tail ({how}):", n.said()[-500:])
         c.expect_equal_digests()
         n.kill()
     n.start()
@@ -503,11 +525,11 @@ def a_byte_flipped_before_the_tail_keeps_the_node_from_starting(env):
         checked = run([env.synod, "log", "check", n.dir])
         expect(checked.returncode == 1 and "damaged" in checked.stdout + checked.stderr, "log check:", checked)
         n.start()
-        expect(n.ended() == 1, "exit status")
+        expect(n.ended() == 1, "the exit status is not 1")
         last = n.said().strip().splitlines()[-1]
-        expect("corrupt" in last or "damaged" in last, "it says what is wrong:", last)
-        expect(os.path.basename(path) in last, "it says where:", last)
-        expect("rebuil" in last or "new id" in last, "it says how to rebuild:", last)
+        expect("corrupt" in last or "damaged" in last, "the log does not name the problem:", last)
+        expect(os.path.basename(path) in last, "the log does not name the file:", last)
+        expect("rebuil" in last or "new id" in last, "the log does not explain how to rebuild:", last)
         load.grows(50)
     load.check(c.others(n)[0])
 
@@ -519,9 +541,9 @@ def a_failing_write_ends_the_node_at_once_and_the_others_go_on(env):
     n.extra = ["--fault", "write-eio-after=400"]
     c.up()
     with Load(c.nodes) as load:
-        expect(n.ended(30) == 1, "exit status")
+        expect(n.ended(30) == 1, "the exit status is not 1")
         said = n.said().strip().splitlines()[-1]
-        expect("nput/output error" in said and "log" in said, "it says why:", said)
+        expect("nput/output error" in said and "log" in said, "the log does not name the cause:", said)
         load.grows(100)
         n.extra = []
         n.start()
@@ -533,7 +555,9 @@ def a_failing_write_ends_the_node_at_once_and_the_others_go_on(env):
 
 @scenario()
 def a_node_that_lost_its_disk_is_refused_and_ends(env):
-    """Under its old name with an empty directory it could vote twice. Its old directory brought back, it is welcome."""
+    """With its old identity and an empty directory, the node could vote twice. It is accepted again
+    once its old directory is restored.
+    """
     c = env.cluster().up()
     with Load(c.nodes) as load:
         load.grows(100)
@@ -541,13 +565,13 @@ def a_node_that_lost_its_disk_is_refused_and_ends(env):
         n.kill()
         os.rename(n.dir, f"{env.dir}/kept")
         n.start()
-        expect(n.ended() == 1, "exit status; it said", n.said()[-300:])
+        expect(n.ended() == 1, "the exit status is not 1; log:", n.said()[-300:])
         last = n.said().strip().splitlines()[-1]
-        expect("lost its disk" in last, "it says why:", last)
-        expect("old data directory" in last, "it says what to do:", last)
+        expect("lost its disk" in last, "the log does not name the cause:", last)
+        expect("old data directory" in last, "the log does not name the remedy:", last)
         load.grows(100)
-        n.start()  # it tries again, and is refused again
-        expect(n.ended() == 1, "exit status of the second try")
+        n.start()  # a second attempt is rejected too
+        expect(n.ended() == 1, "the exit status of the second attempt is not 1")
         shutil.rmtree(n.dir)
         os.rename(f"{env.dir}/kept", n.dir)
         n.start()
@@ -559,7 +583,9 @@ def a_node_that_lost_its_disk_is_refused_and_ends(env):
 
 @scenario(limit=90)
 def a_full_disk_refuses_writes_and_recovers_when_there_is_room(env):
-    """A small file system of its own. Writes are refused with -OOM, reads and deletes go on; then room is made."""
+    """Fills a small file system. Writes fail with -OOM while reads and deletes work. Writes succeed
+    again after space is freed.
+    """
     small = f"{env.dir}/small"
     os.mkdir(small)
     if run(["mount", "-t", "tmpfs", "-o", "size=360m", "synod-test", small]).returncode != 0:
@@ -575,34 +601,35 @@ def a_full_disk_refuses_writes_and_recovers_when_there_is_room(env):
     with n.conn() as conn:
         for at in range(0, len(done), 50):
             got = conn.pipeline([("GET", k) for k in done[at:at + 50]])
-            expect(all(v == value for v in got), "reads go on and are right")
+            expect(all(v == value for v in got), "a read on a full disk returned a wrong value")
         for i in range(20):
             reply = conn.do("SET", f"more{i}", value)
-            expect(isinstance(reply, Err) and reply.startswith("OOM"), "a write to a full disk was answered", reply)
+            expect(isinstance(reply, Err) and reply.startswith("OOM"), "a write to a full disk returned", reply)
         gone = done[:len(done) // 2]
         for k in gone:
             reply = conn.do("DEL", k)
-            expect(reply == 1, "a delete on a full disk was answered", reply)
+            expect(reply == 1, "a delete on a full disk returned", reply)
         expect(conn.do("EXISTS", gone[0]) == 0)
-    expect("full" in n.said(), "the node says it:", n.said()[-300:])
+    expect("full" in n.said(), "the log does not report the full disk:", n.said()[-300:])
     n.kill()
     n.start()
     c.wait_ready()
-    expect(n.do("GET", done[-1]) == value, "a restart on the full disk reads what was acknowledged")
+    expect(n.do("GET", done[-1]) == value, "an acknowledged write is missing after a restart on the full disk")
     os.unlink(f"{small}/ballast")
-    until(20, "writes are accepted when there is room", lambda: n.do("SET", "again", value) == b"OK")
+    until(20, "writes are accepted after space is freed", lambda: n.do("SET", "again", value) == b"OK")
     n.kill()
     n.start()
     c.wait_ready()
     with n.conn() as conn:
         for k in done:
-            expect(conn.do("GET", k) == (None if k in gone else value), f"{k} after a full disk and a restart")
+            expect(conn.do("GET", k) == (None if k in gone else value), f"{k} is wrong after a full disk and a restart")
         expect(conn.do("GET", "again") == value)
 
 
 def fill(node, value):
-    """Writes until every write is refused for want of room, for as long as it may take to flush what was written, which makes room by
-    itself; the keys that were acknowledged."""
+    """Writes until every write has been rejected for three seconds, because a memtable flush can
+    free space in that time. Returns the acknowledged keys.
+    """
     done, refused = [], None
     with node.conn(20) as conn:
         for i in range(20000):
@@ -611,18 +638,19 @@ def fill(node, value):
                 done.append(f"{{{i % 97}}}{i}")
                 refused = None
                 continue
-            expect(reply.startswith("OOM"), "a refusal is", reply)
+            expect(reply.startswith("OOM"), "unexpected error:", reply)
             refused = refused or time.monotonic()
             if time.monotonic() > refused + 3:
                 return done
             time.sleep(0.01)
-    raise AssertionError("the disk never was full")
+    raise AssertionError("the disk never filled up")
 
 
 @scenario(limit=60)
 def one_full_disk_of_three_stops_nothing_for_good(env):
-    """Two nodes have room. The node without answers -OOM for what it leads, or hands it over; nothing acknowledged is lost, and nobody
-    waits for ever."""
+    """The node with the full disk replies -OOM for the groups that it leads, or transfers their
+    leadership. No acknowledged write is lost and no client hangs.
+    """
     small = f"{env.dir}/small"
     os.mkdir(small)
     if run(["mount", "-t", "tmpfs", "-o", "size=280m", "synod-test", small]).returncode != 0:
@@ -634,7 +662,7 @@ def one_full_disk_of_three_stops_nothing_for_good(env):
     c.up()
     with Load(c.nodes, threads=4, value=random.Random(6).randbytes(100 * KIB), tag="f") as load:
         until(40, "the small disk is full", lambda: "full" in n.said() or load.fault or not n.alive())
-        expect(n.alive(), "the node with the full disk ended:", n.said()[-300:])
+        expect(n.alive(), "the node with the full disk exited:", n.said()[-300:])
         time.sleep(2)
     for key in (k for t, done in enumerate(load.acknowledged) for k in [load.key(t, i) for i in done[-5:]]):
         for other in c.nodes:
@@ -652,8 +680,8 @@ def a_slow_disk_slows_and_breaks_nothing(env):
     c.up(seconds=30)
     with Load(c.nodes) as load:
         load.grows(200, seconds=30)
-        until(60, "the node knows that its disk is slow", lambda: "log device is slow" in n.said())
-        until(60, "a node with a slow disk leads nothing any more", lambda: n.status() and not any(
+        until(60, "the node logs that its disk is slow", lambda: "log device is slow" in n.said())
+        until(60, "the node with the slow disk leads no group", lambda: n.status() and not any(
             g["leader"] == n.number for g in c.others(n)[0].status()["groups"]))
         load.grows(50, seconds=30)
     load.check(n)
@@ -663,12 +691,12 @@ def a_slow_disk_slows_and_breaks_nothing(env):
 # ---- clocks ----
 
 class Clock:
-    """The wall clock of one node: an offset in a file, which clock.c adds."""
+    """Controls one node's wall clock through an offset file that clock.c reads."""
 
     def __init__(self, env, node):
         library = env.options.clock
         if not library:
-            raise Skip("no library that moves a process's clock (--clock)")
+            raise Skip("the clock-shifting library was not given (--clock)")
         path = f"{env.dir}/clock{node.number}"
         with open(path, "wb") as f:
             f.write(struct.pack("<q", 0))
@@ -682,8 +710,10 @@ class Clock:
 
 @scenario()
 def clock_jumps_neither_lose_writes_nor_raise_the_dead(env):
-    """The wall clocks of the nodes jump by hours, apart from each other, for less than the minute after which a jump would count. Leases
-    do not look at them, keys live as long as they were given, and what has expired stays so."""
+    """The nodes' wall clocks jump independently by hours, for less than the minute after which the
+    cluster would accept a jump. Leases are unaffected, keys keep their TTL, and expired keys stay
+    expired.
+    """
     c = env.cluster()
     clocks = [Clock(env, n) for n in c.nodes]
     c.up()
@@ -693,7 +723,8 @@ def clock_jumps_neither_lose_writes_nor_raise_the_dead(env):
         expect(c.any().do("SET", f"dead-{k}", "v", "PX", "1") == b"OK")
         expect(c.any().do("SET", f"for-ever-{k}", "v") == b"OK")
     leaders, since = None, time.monotonic()
-    while time.monotonic() < since + 3:  # they are still being spread after the founding
+    # wait until leader balancing after the bootstrap has finished
+    while time.monotonic() < since + 3:
         now = [g["leader"] for g in c.nodes[0].status()["groups"]]
         if now != leaders:
             leaders, since = now, time.monotonic()
@@ -706,13 +737,13 @@ def clock_jumps_neither_lose_writes_nor_raise_the_dead(env):
             load.grows(50)
             for n in c.nodes:
                 late = int(n.do("TIME")[0]) - time.time()
-                expect(abs(late) < 5, f"node {n.number} is {late:.1f} s from the time after jumps of", jumps)
+                expect(abs(late) < 5, f"node {n.number}'s time is off by {late:.1f} s after jumps of", jumps)
                 for k in keys:
                     expect(n.do("GET", f"dead-{k}") is None, f"dead-{k} had expired, and node {n.number} shows it again after jumps of", jumps)
-                    expect(n.do("GET", k) == b"v", f"{k} has 1000 s, and is gone through node {n.number} after jumps of", jumps)
+                    expect(n.do("GET", k) == b"v", f"{k} has a TTL of 1000 s but is missing through node {n.number} after jumps of", jumps)
                     expect(n.do("GET", f"for-ever-{k}") == b"v", f"for-ever-{k} through node {n.number}")
     load.check(c.nodes[0])
-    expect(load.stall < 2, f"a client waited {load.stall:.1f} s; leases must not look at the wall clock")
+    expect(load.stall < 2, f"a client waited {load.stall:.1f} s; leases must not depend on the wall clock")
     expect([g["leader"] for g in c.nodes[0].status()["groups"]] == leaders, "leaders changed because a wall clock jumped")
     c.expect_equal_digests()
 

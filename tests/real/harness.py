@@ -1,8 +1,10 @@
-"""What the tests with real processes share: scenarios, nodes, a RESP client that keeps nothing from its user, and load.
+"""The harness for tests with real processes: scenarios, nodes, clusters, a minimal RESP client and
+a write load.
 
-A scenario is a function whose name is a sentence. Each runs once on every I/O backend, within a time limit, in a directory of its
-own, and prints one line: "ok name (backend)", "not ok name (backend)" or "skip name (backend): reason". Whatever it started is gone
-when it ends. The exit status is 0 if nothing failed, and 77 (skipped, for Meson) if nothing ran.
+A scenario is a function whose name is a sentence. It runs once per I/O backend, with a time limit
+and its own directory, and prints one line: "ok name (backend)", "not ok name (backend)" or "skip
+name (backend): reason". All processes that it started are stopped when it ends. The exit status is
+0 if no scenario failed, and 77 (Meson's code for skipped) if none ran.
 """
 import argparse
 import ctypes
@@ -20,7 +22,7 @@ import threading
 import time
 import traceback
 
-os.environ["SYNOD_FATAL_ASSERTIONS"] = "1"  # a server under test does not contain failed assertions
+os.environ["SYNOD_FATAL_ASSERTIONS"] = "1"  # every failed assertion must stop a server under test
 
 SKIPPED = 77
 BUSY_MACHINE_FACTOR = 3  # for the time limits of scenarios, which must detect hangs and not a lack of CPU
@@ -30,11 +32,13 @@ LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 class Skip(Exception):
-    """The machine lacks what the scenario needs; the text says what."""
+    """The machine lacks something that the scenario needs. The message names it."""
 
 
 class Late(BaseException):
-    """The scenario's time is over. Not an Exception, so that no handler for a client's troubles swallows it."""
+    """The scenario exceeded its time limit. This is not an Exception, so that handlers for client
+    errors do not catch it.
+    """
 
 
 def expect(good, *what):
@@ -43,7 +47,9 @@ def expect(good, *what):
 
 
 def until(seconds, what, check, pause=0.05):
-    """Waits for check() to be true (an exception counts as false) and returns what it returned."""
+    """Polls check() until it returns a true value, and returns that value. Common exceptions count
+    as false. Fails after `seconds`; `what` describes the awaited condition.
+    """
     end = time.monotonic() + seconds
     last = None
     while True:
@@ -54,21 +60,21 @@ def until(seconds, what, check, pause=0.05):
         except (OSError, AssertionError, ValueError, KeyError) as error:
             last = error
         if time.monotonic() > end:
-            raise AssertionError(f"not within {seconds} s: {what}" + (f" ({last!r})" if last else ""))
+            raise AssertionError(f"timed out after {seconds} s waiting until {what}" + (f" ({last!r})" if last else ""))
         time.sleep(pause)
 
 
 # ---- the RESP client ----
 
 class Err(str):
-    """An error reply, as a value: tests look at errors more often than they trip over them."""
+    """An error reply. It is returned instead of raised, because tests often expect errors."""
 
     def __repr__(self):
         return f"-{self!s}"
 
 
 class Closed(ConnectionError):
-    """The server ended the connection."""
+    """The server closed the connection."""
 
 
 class Conn:
@@ -118,7 +124,7 @@ class Conn:
         return line
 
     def take(self, size):
-        """So many bytes of what comes, whatever they are."""
+        """Reads exactly `size` bytes without parsing them."""
         while len(self.buffer) < size:
             self._more()
         data = bytes(self.buffer[:size])
@@ -143,7 +149,7 @@ class Conn:
         raise AssertionError(f"not RESP: {line[:80]!r}")
 
     def rest(self):
-        """All that comes until the server closes."""
+        """Reads until the server closes the connection, and returns the bytes."""
         data = bytes(self.buffer)
         self.buffer.clear()
         while part := self.sock.recv(1 << 18):
@@ -163,7 +169,9 @@ NOT_DONE = ("TRYAGAIN", "CLUSTERDOWN", "OOM", "MOVED", "ERR", "WRONGTYPE")
 
 
 def outcome(reply):
-    """'done', 'not done' or 'unknown': what docs/concepts/guarantees.md says a reply (or an exception) tells of a write."""
+    """Classifies a write's reply or exception as "done", "not done" or "unknown"
+    (docs/concepts/guarantees.md).
+    """
     if isinstance(reply, Err):
         return "not done" if reply.startswith(NOT_DONE) else "unknown"
     return "unknown" if isinstance(reply, BaseException) else "done"
@@ -184,10 +192,10 @@ class Node:
         self.peer = peer
         self.dir = os.path.join(cluster.dir, f"node{number}")
         self.log_path = os.path.join(cluster.dir, f"node{number}.log")
-        self.id = number  # of a founder; of one that joins, what the cluster gave it (Cluster.joined)
+        self.id = number  # a node that joins later gets its id in Cluster.joined
         self.process = None
-        self.prefix = []  # words before the command: ip netns exec ...
-        self.how = None  # words for founding or joining, if not those of a founder
+        self.prefix = []  # wrapper command, such as ip netns exec ...
+        self.how = None  # bootstrap or join arguments; None means the cluster's bootstrap arguments
         self.extra = []
 
     @property
@@ -200,7 +208,7 @@ class Node:
                 "--peer", self.peer, *how, *self.cluster.guard, "--io", self.cluster.io, "--log-segment", str(self.cluster.log_mib), *self.extra, *extra]
 
     def start(self, *extra):
-        expect(not self.alive(), f"node {self.number} already runs")
+        expect(not self.alive(), f"node {self.number} is already running")
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(self.command(extra), stdout=log, stderr=log, stdin=subprocess.DEVNULL,
                                             preexec_fn=die_with_parent)
@@ -214,7 +222,7 @@ class Node:
         self.process.send_signal(number)
 
     def kill(self):
-        """As by power loss of the process: nothing of it runs any more when this returns."""
+        """Sends SIGKILL and waits for the process to exit."""
         self.process.kill()
         self.process.wait()
 
@@ -225,11 +233,11 @@ class Node:
         self.signal(signal.SIGCONT)
 
     def ended(self, seconds=15):
-        """Waits for the process to end by itself; its exit status."""
+        """Waits for the process to exit by itself and returns its exit status."""
         try:
             return self.process.wait(seconds)
         except subprocess.TimeoutExpired:
-            raise AssertionError(f"node {self.number} still runs after {seconds} s; it said: {self.said()[-400:]}") from None
+            raise AssertionError(f"node {self.number} is still running after {seconds} s; log: {self.said()[-400:]}") from None
 
     def said(self):
         try:
@@ -249,21 +257,23 @@ class Node:
         return json.loads(self.do("SYNOD", "STATUS", timeout=5))
 
     def memory(self):
-        """Resident bytes of the process."""
+        """Returns the resident memory of the process in bytes."""
         with open(f"/proc/{self.process.pid}/statm", encoding="ascii") as f:
             return int(f.read().split()[1]) * os.sysconf("SC_PAGESIZE")
 
     def digests(self):
-        """{group: (position, digest, keys)} of the replicas here."""
+        """Returns {group: (position, digest, keys)} for this node's replicas."""
         rows = [line.split() for line in self.do("SYNOD", "DIGEST").decode().splitlines()]
         return {int(r[0]): (int(r[1]), r[2], int(r[3])) for r in rows}
 
 
-PORTS_KEPT = []  # a socket a port that is ours until the scenario ends, or this program does
+PORTS_KEPT = []  # one socket per port, which reserves the port until the scenario ends
 
 
 def keep_ports(ports):
-    """Whether these are free, and no other test that runs at the same time means to use one of them: each says so by a name of its own."""
+    """Reserves the ports if they are all free, and returns whether it did. Concurrent tests exclude
+    each other by binding an abstract Unix socket named after each port.
+    """
     kept = []
     try:
         for port in ports:
@@ -281,8 +291,9 @@ def keep_ports(ports):
 
 
 def free_ports(count):
-    """A first port of `count` in a row that are free, with those for HTTP at + 1000 and their peers at + 10000; all below the system's
-    own range."""
+    """Reserves `count` consecutive ports and returns the first. Also reserves the HTTP ports (+
+    1000) and peer ports (+ 10000). All are below the ephemeral range.
+    """
     low, high = (int(p) for p in os.environ.get("SYNOD_TEST_PORTS", "7400-8390").split("-"))
     firsts = list(range(low, high + 1 - count, count))
     random.shuffle(firsts)
@@ -295,14 +306,16 @@ def free_ports(count):
 
 class Cluster:
     def __init__(self, env, nodes=3, groups=16, directory=None, addresses=None, spares=0, replicas=None, log_mib=16):
-        """spares: addresses kept for nodes that join later (newcomer). log_mib: of a log's file, which a node writes and reads whole when it
-        starts; a command may write three quarters of one."""
+        """`spares` is the number of addresses reserved for nodes that join later (see newcomer).
+        `log_mib` is the WAL segment size: a node writes and reads a whole segment at startup, and
+        one command may write three quarters of a segment.
+        """
         self.synod, self.io, self.groups, self.log_mib = env.synod, env.io, groups, log_mib
         self.dir = directory or os.path.join(env.dir, f"cluster{len(env.clusters)}")
         os.makedirs(self.dir, exist_ok=True)
         self.processes = []
         self.guard = []
-        if addresses:  # of other machines
+        if addresses:  # non-loopback addresses need a secret
             self.guard = ["--secret-file", self.secret_file(), "--protected-mode", "no"]
         else:
             first = free_ports(nodes + spares)
@@ -327,15 +340,17 @@ class Cluster:
         return self.nodes[-1]
 
     def newcomer(self, via=None):
-        """A node that, once started, joins through `via` (default: any that runs)."""
+        """Returns a new node, not yet started, that will join through `via` (default: any running
+        node).
+        """
         via = via or self.any()
         n = self._add()
         n.how = ["--join", via.peer]
         return n
 
     def joined(self, n, seconds=30):
-        """Until the node is part of the cluster and knows its leaders."""
-        until(seconds, f"node {n.number} joins; it said: {n.said()[-300:]}", lambda: n.status()["cluster"]["state"] != "joining")
+        """Waits until the node has joined the cluster and knows all leaders."""
+        until(seconds, f"node {n.number} joins; log: {n.said()[-300:]}", lambda: n.status()["cluster"]["state"] != "joining")
         n.id = n.status()["cluster"]["self"]
         self.wait_ready([n])
         return n
@@ -346,7 +361,7 @@ class Cluster:
         return self.wait_ready(seconds=seconds)
 
     def wait_ready(self, nodes=None, seconds=20):
-        """Until each of these nodes (default: all) knows a leader of every group."""
+        """Waits until each of `nodes` (default: all) knows a leader for every group."""
         for n in nodes or self.nodes:
             def ready(n=n):
                 if not n.alive():
@@ -354,11 +369,11 @@ class Cluster:
                 groups = n.status()["groups"]
                 return groups and all(g["leader"] for g in groups)
             how = until(seconds, f"node {n.number} knows a leader of every group", ready)
-            expect(how is True, f"node {n.number} ended: {n.said()[-400:]}")
+            expect(how is True, f"node {n.number} exited: {n.said()[-400:]}")
         return self
 
     def kill_all(self):
-        """All at once."""
+        """Kills all nodes at the same time."""
         for n in self.nodes:
             n.process.kill()
         for n in self.nodes:
@@ -384,7 +399,9 @@ class Cluster:
         raise AssertionError(f"no group has slot {slot}")
 
     def leader_of(self, key, asked=None):
-        """The node that leads the key's group, as `asked` (default: any that runs) sees it."""
+        """Returns the node that leads the key's group, according to `asked` (default: any running
+        node).
+        """
         group = self.group_of(key)
 
         def known():
@@ -399,7 +416,9 @@ class Cluster:
         return next(n for n in self.nodes if n.alive())
 
     def leaders(self):
-        """Who leads what, as each node knows it; None while one does not know it of a group. In the first seconds after founding it changes."""
+        """Returns each node's list of group leaders, or None if a node lacks a leader for some
+        group. Leaders change during the first seconds after the bootstrap.
+        """
         known = [[g["leader"] for g in n.status()["groups"]] for n in self.nodes]
         return known if all(all(l) for l in known) else None
 
@@ -409,13 +428,17 @@ class Cluster:
         return before and before == self.leaders()
 
     def leads_evenly(self):
-        """Until then leaderships move, with pauses of seconds."""
+        """Returns true once the leaders are balanced and stable. Until then, leaderships move at
+        intervals of seconds.
+        """
         known = self.leaders()
         shares = known and [view.count(n.id) for view in known for n in self.nodes]
         return known and max(shares) - min(shares) <= 1 and self.at_rest()
 
     def expect_equal_digests(self, seconds=20):
-        """All replicas of each group come to the same position, and wherever two are at one position their data is the same."""
+        """Waits until all replicas of each group reach the same log position. Fails immediately if
+        two replicas at one position have different data.
+        """
         def agree():
             seen = [n.digests() for n in self.nodes if n.alive()]
             same = True
@@ -426,18 +449,19 @@ class Cluster:
                     if len({r[0] for r in rows}) < len(rows):
                         raise Diverged(f"group {group}: replicas at one position differ: {sorted(rows)}")
             return same
-        until(seconds, "replicas come to equal positions and digests", agree, pause=0.1)
+        until(seconds, "the replicas reach equal positions and digests", agree, pause=0.1)
 
     def ask(self, *command, seconds=30, node=None):
-        """One of the operator's commands, again while the answer is to try again; the answer that is none of these."""
+        """Sends a command, retries it after transient errors, and returns the first other reply."""
         def attempt():
             reply = (node or self.any()).do(*command)
             return None if isinstance(reply, Err) and reply.startswith(("TRYAGAIN", "CLUSTERDOWN", "UNKNOWN")) else [reply]
         return until(seconds, " ".join(map(str, command)), attempt, pause=0.1)[0]
 
     def holders(self):
-        """{node id: groups that it has a replica of}, as the leader of each group sees it, for the others may lag; and what is under way:
-        moves, splits, learners."""
+        """Returns ({node id: groups with a replica there}, {group: move, split or learner in
+        progress}). The first comes from each group's leader, because followers may lag.
+        """
         held, under_way = {}, {}
         for n in [n for n in self.nodes if n.alive()]:
             for g in n.status()["groups"]:
@@ -450,7 +474,9 @@ class Cluster:
         return held, under_way
 
     def settled(self, shares, replicas=3, seconds=60):
-        """Until nothing is under way, every group has its replicas, and each node (by id) has as many groups as `shares` says: (least, most)."""
+        """Waits until no change is in progress, every group has `replicas` replicas, and each
+        node's replica count is within `shares`, which is {node id: (min, max)}.
+        """
         last = {}
 
         def look():
@@ -461,18 +487,18 @@ class Cluster:
             return not under_way and whole and len(groups) == len(self.any().status()["groups"]) and all(
                 least <= len(held.get(n, ())) <= most for n, (least, most) in shares.items())
         try:
-            until(seconds, f"nodes have their shares {shares} of the groups and all is quiet", look, pause=0.2)
+            until(seconds, f"the nodes have {shares} replicas and no change is in progress", look, pause=0.2)
         except AssertionError as error:
-            raise AssertionError(f"{error}; at last {last}") from None
+            raise AssertionError(f"{error}; last state: {last}") from None
 
     def down(self):
-        """Orderly: SIGTERM to all; each must end by itself with status 0."""
+        """Stops all nodes with SIGTERM and checks that each exits with status 0."""
         running = [n for n in self.nodes if n.alive()]
         for n in running:
             n.signal(signal.SIGTERM)
         for n in running:
             status = n.ended(15)
-            expect(status == 0, f"node {n.number} ended with {status}: {n.said()[-400:]}")
+            expect(status == 0, f"node {n.number} exited with {status}: {n.said()[-400:]}")
 
     def destroy(self):
         for p in self.processes:
@@ -483,13 +509,17 @@ class Cluster:
 
 
 class Diverged(Exception):
-    """Two replicas applied the same entries and have different data: never to be retried away."""
+    """Two replicas applied the same entries but have different data. until() does not catch this
+    exception.
+    """
 
 
 # ---- load ----
 
 class Crew:
-    """`self.threads`, which run until the `with` is left: `self.stopping` tells them."""
+    """A context manager that runs `self.threads` for the duration of a `with` block. The threads
+    must exit when `self.stopping` is set.
+    """
 
     def __enter__(self):
         for t in self.threads:
@@ -500,7 +530,7 @@ class Crew:
         self.stop()
 
     def ended(self, patience=30):
-        """Tells them to end. Do they?"""
+        """Signals the threads to stop. Returns true if each exits within `patience` seconds."""
         self.stopping.set()
         for t in self.threads:
             t.join(patience)
@@ -510,10 +540,12 @@ class Crew:
 
 
 class Load(Crew):
-    """Threads that write, each its own keys, through nodes taken at random, and remember what was acknowledged.
+    """Writer threads that send SETs through random nodes and record the acknowledged ones.
 
-    Every thread has keys that it writes once, and a register of its own that it overwrites with 1, 2, 3, ...: what is read later may not be
-    less than the last acknowledged value, nor more than the last one sent. `check` reads all of it back."""
+    Each thread writes a series of unique keys, and overwrites its own register key with 1, 2, 3 and
+    so on. A later read of the register must lie between the last acknowledged value and the last
+    value sent. `check` reads everything back.
+    """
 
     def __init__(self, nodes, threads=4, value=b"x" * 100, tag="w", pause=0.0):
         self.nodes, self.value, self.tag, self.pause = nodes, value, tag, pause
@@ -521,25 +553,26 @@ class Load(Crew):
         self.acknowledged = [[] for _ in range(threads)]
         self.floor, self.sent = [0] * threads, [0] * threads
         self.replies = {}
-        self.stall, self.fault = 0.0, None  # stall: the longest time that one thread was without an acknowledged write
+        # stall: the longest time in seconds that a thread went without an acknowledged write
+        self.stall, self.fault = 0.0, None
         self.lock = threading.Lock()
         self.threads = [threading.Thread(target=self._run, args=(t,), daemon=True) for t in range(threads)]
 
     def stop(self):
         if not self.ended():
-            self.fault = "a client still waits for an answer after 30 s"
+            self.fault = "a client is still waiting for a reply after 30 s"
 
     def count(self):
         return sum(len(a) for a in self.acknowledged)
 
     def rate(self, seconds):
-        """Acknowledged pairs of writes a second, over the next seconds."""
+        """Returns the acknowledged pairs of writes per second over the next `seconds`."""
         before, began = self.count(), time.monotonic()
         time.sleep(seconds)
         return (self.count() - before) / (time.monotonic() - began)
 
     def grows(self, by=20, seconds=20):
-        """Waits until that many more writes were acknowledged."""
+        """Waits until `by` more writes are acknowledged."""
         before = self.count()
         until(seconds, f"{by} more writes are acknowledged", lambda: self.count() >= before + by)
 
@@ -571,7 +604,7 @@ class Load(Crew):
                     if r != b"OK":
                         self._note(r)
             except socket.timeout:
-                self.fault = f"no answer within 25 s from {conn.sock.getpeername() if conn else '?'}"
+                self.fault = f"no reply within 25 s from {conn.sock.getpeername() if conn else '?'}"
                 conn = None
             except OSError as error:
                 self._note(error)
@@ -594,7 +627,7 @@ class Load(Crew):
                     part = done[at:at + 500]
                     got = c.pipeline([("GET", self.key(t, i)) for i in part])
                     for i, value in zip(part, got):
-                        for _ in range(20):  # a leadership may move just now; the answer then says so
+                        for _ in range(20):  # retry TRYAGAIN, which a leader change can cause
                             if not (isinstance(value, Err) and value.startswith("TRYAGAIN")):
                                 break
                             time.sleep(0.1)
@@ -613,7 +646,9 @@ SCENARIOS = []
 
 
 def scenario(limit=60, backends=BACKENDS, needs_server=True):
-    """limit: seconds after which it has hung, or None for no limit. A scenario without a server runs once."""
+    """Registers a scenario. `limit` is the time in seconds after which it counts as hung, or None.
+    A scenario that needs no server runs only once.
+    """
     def register(fn):
         SCENARIOS.append((fn, limit, backends if needs_server else ("",)))
         return fn
@@ -621,7 +656,7 @@ def scenario(limit=60, backends=BACKENDS, needs_server=True):
 
 
 class Env:
-    """What a scenario gets: the binary, the backend, a directory of its own."""
+    """The environment of one scenario: the binary, the I/O backend and a temporary directory."""
 
     def __init__(self, options, io):
         self.synod, self.io, self.long, self.options = options.synod, io, options.long, options
@@ -644,8 +679,8 @@ class Env:
         for fn in reversed(self.cleanups):
             try:
                 fn()
-            except Exception as error:  # the others must still be undone
-                print(f"# cleaning up: {error!r}")
+            except Exception as error:  # the remaining cleanups must still run
+                print(f"# cleanup failed: {error!r}")
         while PORTS_KEPT:
             PORTS_KEPT.pop().close()
         if not keep:
@@ -653,25 +688,29 @@ class Env:
 
 
 def run(command, timeout=60, check=False, **words):
-    """A program to its end, with its output as text."""
+    """Runs a program to completion and captures its output as text."""
     done = subprocess.run(command, capture_output=True, text=True, errors="replace", timeout=timeout, check=False,
                           stdin=words.pop("stdin", subprocess.DEVNULL if "input" not in words else None), **words)
     if check:
-        expect(done.returncode == 0, f"{' '.join(map(str, command))[:200]} ended with {done.returncode}: {(done.stderr or done.stdout)[-600:]}")
+        expect(done.returncode == 0, f"{' '.join(map(str, command))[:200]} exited with {done.returncode}: {(done.stderr or done.stdout)[-600:]}")
     return done
 
 
 def refused(words, *texts, status=1):
-    """The program ends by itself, at once, with this status, and says these texts in one line."""
+    """Checks that the program exits promptly with `status` and prints one line on stderr that
+    contains all `texts`.
+    """
     done = run(words, timeout=15)
     said = done.stderr.strip()
-    expect(done.returncode == status, f"{' '.join(words[1:])[:200]} ended with {done.returncode}, not {status}: {said[-300:]}")
-    expect(all(t in said for t in texts), f"{' '.join(words[1:])[:120]} said '{said[-300:]}', nothing of", texts)
-    expect(len(said.splitlines()) == 1, "not one line:", said)
+    expect(done.returncode == status, f"{' '.join(words[1:])[:200]} exited with {done.returncode}, not {status}: {said[-300:]}")
+    expect(all(t in said for t in texts), f"{' '.join(words[1:])[:120]} printed '{said[-300:]}', expected", texts)
+    expect(len(said.splitlines()) == 1, "expected one line:", said)
 
 
 def uring_works(synod):
-    """Not everywhere: containers often forbid io_uring. The server says so itself."""
+    """Starts a server to test io_uring, which containers often forbid. Returns (whether it works,
+    the server's last log line).
+    """
     with tempfile.TemporaryDirectory(prefix="synod-real-") as d:
         port = free_ports(1)
         p = subprocess.Popen([synod, "server", "--data", d, "--listen", f"127.0.0.1:{port}", "--io", "uring"], stdout=subprocess.PIPE,
@@ -690,17 +729,17 @@ def uring_works(synod):
 def options_parse(description):
     parser = argparse.ArgumentParser(description=description)
     parser.add_argument("synod", help="the synod binary")
-    parser.add_argument("--check", help="the synod-check binary, which judges histories")
-    parser.add_argument("--before", help="the program of the version before")
-    parser.add_argument("--clock", help="the library that moves a process's clock (clock.c)")
-    parser.add_argument("--hiredis", help="the client program with hiredis (tests/clients)")
-    parser.add_argument("--node-modules", help="where ioredis and redis of npm are installed; default: they are, for this run")
+    parser.add_argument("--check", help="the synod-check binary, which checks histories")
+    parser.add_argument("--before", help="the binary of the previous version")
+    parser.add_argument("--clock", help="the library that shifts a process's clock (clock.c)")
+    parser.add_argument("--hiredis", help="the hiredis test program (tests/clients)")
+    parser.add_argument("--node-modules", help="directory for the npm packages (default: a temporary directory)")
     parser.add_argument("--io", choices=[*BACKENDS, "both"], default="both")
-    parser.add_argument("--at-once", action="store_true", help="both backends at the same time")
-    parser.add_argument("--long", action="store_true", help="longer versions, for make soak")
+    parser.add_argument("--at-once", action="store_true", help="run both backends in parallel")
+    parser.add_argument("--long", action="store_true", help="run the longer variants, for make soak")
     parser.add_argument("--minutes", type=float, help="the duration of soak.py")
-    parser.add_argument("--only", help="scenarios whose name contains this")
-    parser.add_argument("--keep", action="store_true", help="keep the directory of what failed")
+    parser.add_argument("--only", help="run only the scenarios whose name contains this text")
+    parser.add_argument("--keep", action="store_true", help="keep the directories of failed scenarios")
     parser.add_argument("--seed", type=int, default=int(time.time()))
     options = parser.parse_args()
     options.synod = os.path.abspath(options.synod)
@@ -712,7 +751,7 @@ def on_alarm(*_):
 
 
 def run_scenario(fn, limit, options, io):
-    """'ok', 'not ok' or 'skip', after printing the line."""
+    """Runs one scenario, prints its result line, and returns "ok", "not ok" or "skip"."""
     name = f"{fn.__name__} ({io})" if io else fn.__name__
     try:
         env = Env(options, io)
@@ -728,7 +767,7 @@ def run_scenario(fn, limit, options, io):
         result, why = "skip", f": {reason}"
     except Late:
         result = "not ok"
-        why = f"\n    not over after {limit} s\n" + traceback.format_exc(limit=-6, chain=False)
+        why = f"\n    timed out after {limit} s\n" + traceback.format_exc(limit=-6, chain=False)
     except Exception as error:
         result = "not ok"
         why = f"\n    {error}\n" + (traceback.format_exc(limit=-6, chain=False) if not isinstance(error, AssertionError) else where(error))
@@ -740,8 +779,8 @@ def run_scenario(fn, limit, options, io):
         print(f"    seed {options.seed}" + (f", kept in {env.dir}" if options.keep else ""))
         for cluster in env.clusters:
             for n in cluster.nodes:
-                state = "runs" if n.alive() else f"ended with {n.process.returncode}" if n.process else "never ran"
-                print(f"    node {n.number} {state}; it said: " + " | ".join(n.said().splitlines()[-6:]))
+                state = "runs" if n.alive() else f"exited with {n.process.returncode}" if n.process else "never ran"
+                print(f"    node {n.number} {state}; log: " + " | ".join(n.said().splitlines()[-6:]))
     env.close(options.keep and result == "not ok")
     sys.stdout.flush()
     return result
@@ -753,7 +792,9 @@ def where(error):
 
 
 def at_once(backends):
-    """A process for each backend, at the same time: for tests that wait a lot, and cannot have others' beside them."""
+    """Runs one process per backend in parallel. This is for tests that mostly wait but must not
+    share the machine with other tests.
+    """
     runs = []
     for io in backends:
         said = tempfile.TemporaryFile("w+", errors="replace")

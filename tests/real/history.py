@@ -1,12 +1,16 @@
 #!/usr/bin/env python3
-"""Histories of real clients through real faults, judged for linearizability.  history.py SYNOD --check SYNOD_CHECK [--long]
+"""Records the histories of real clients under real faults and checks them for linearizability.
 
-Threads with redis-py work on a few keys: registers, counters, fields of hashes. What each asked and was told is written down with the
-times (the text format of src/sim/checkers/check_linear.h) and judged by synod-check. An operation whose outcome nobody can know (a lost
-connection, a timeout, -UNKNOWN) may have been done at any time or never; one that was refused (-TRYAGAIN, -CLUSTERDOWN, -OOM) must not
-have been done, so it is left out: if it was, the judge finds a value that nobody wrote.
+Usage: history.py SYNOD --check SYNOD_CHECK [--long]
 
-Partitions are in network namespaces (network.py)."""
+redis-py threads operate on a few registers, counters and hash fields. Each request and reply is
+recorded with its times, in the text format of src/sim/checkers/check_linear.h, and synod-check
+checks the result. An operation with an unknown outcome (a lost connection, a timeout, -UNKNOWN) may
+take effect at any time or never. A rejected operation (-TRYAGAIN, -CLUSTERDOWN, -OOM) must have no
+effect and is omitted; if it did take effect, the checker finds a value that no operation wrote.
+
+Partitions use network namespaces (network.py).
+"""
 import os
 import random
 import shutil
@@ -22,17 +26,18 @@ from programs import redis_py
 from network import Network, move_into_a_namespace
 
 CLIENTS = 8
-TIMEOUT = 2.0  # a client's patience, seconds
+TIMEOUT = 2.0  # client timeout in seconds
 
 
-# ---- operations: kind of the judge, command, and how a reply reads there ----
+# ---- operations: the checker's kind, the command, and the conversion of its reply ----
 
 def one_or_zero(reply):
     return "1" if reply else "0"
 
 
 def word(value):
-    """A value in the text format; what is written here is letters, digits and dots, or a number."""
+    """Converts a value to the history's text format. Values contain only letters, digits and dots.
+    """
     if value is None:
         return "nil"
     return value.decode() if isinstance(value, bytes) else str(value)
@@ -64,13 +69,13 @@ def field_op(r, key, fresh, _seen):
     return kind, f"{key}.{field}", [fresh] if kind in ("put", "create") else [], *commands[kind]
 
 
-NO_CONNECTION = Err("ERR no connection, so nothing was asked")
+NO_CONNECTION = Err("ERR no connection, so nothing was sent")
 
 KEYS = [(f"r{i}", register_op) for i in range(6)] + [(f"c{i}", counter_op) for i in range(4)] + [(f"h{i}", field_op) for i in range(4)]
 
 
 class History(Crew):
-    """Clients at work, and what they saw."""
+    """Runs the client threads and records their operations."""
 
     def __init__(self, env, nodes):
         self.env, self.nodes = env, nodes
@@ -81,14 +86,15 @@ class History(Crew):
         self.threads = [threading.Thread(target=self._run, args=(i,), daemon=True) for i in range(CLIENTS)]
 
     def stop(self):
-        expect(self.ended(), "a client never got an answer, its own time limit notwithstanding")
+        expect(self.ended(), "a client is still waiting for a reply despite its timeout")
 
     def _client(self, node):
         return redis_py(host=node.host, port=node.port, socket_timeout=TIMEOUT, socket_connect_timeout=TIMEOUT)
 
     def _run(self, number):
         r = random.Random(self.env.options.seed * 100 + number)
-        # Two clients hold on to each node, whatever happens to it; the others change when they lose one.
+        # Each node has two clients that always reconnect to it. The other clients switch nodes
+        # after a lost connection.
         home = self.nodes[number % len(self.nodes)] if number < 2 * len(self.nodes) else None
         client, count, seen = None, 0, {}
         while not self.stopping.is_set():
@@ -111,7 +117,7 @@ class History(Crew):
         kind, key, arguments, command, as_word = op
         call = time.monotonic_ns()
         try:
-            # No callback of redis-py's for replies: the words of the protocol, no booleans.
+            # Bypass redis-py's reply callbacks, which would convert replies to booleans.
             value = self._exchange(client, command)
         except (redis.RedisError, OSError) as error:
             value = error
@@ -142,7 +148,8 @@ class History(Crew):
             connection.send_command(*command)
             reply = connection.read_response()
         except redis.ResponseError as error:
-            # redis-py strips the prefix off errors that it knows and makes classes of them.
+            # redis-py strips the prefix from errors that it knows and raises a specific class
+            # instead.
             return Err(f"{type(error).__name__[:-5].upper()} {error}" if type(error) is not redis.ResponseError else str(error))
         except BaseException:
             connection.disconnect()
@@ -156,10 +163,10 @@ class History(Crew):
 
     def progress(self, by, seconds, what):
         before = self.done()
-        until(seconds, f"{by} operations are done {what} ({self.counts}, {self.errors})", lambda: self.done() >= before + by)
+        until(seconds, f"{by} operations complete {what} ({self.counts}, {self.errors})", lambda: self.done() >= before + by)
 
     def final_reads(self):
-        """What every node says of every key in the end belongs to the history too."""
+        """Reads every key through every node and adds those reads to the history."""
         for node in self.nodes:
             client = self._client(node)
             for key, make in KEYS:
@@ -175,21 +182,21 @@ class History(Crew):
         cluster.wait_ready(seconds=30)
         self.final_reads()
         cluster.expect_equal_digests()
-        print(f"# {self.counts} {self.errors} slowest answer {self.slowest:.1f} s", flush=True)
+        print(f"# {self.counts} {self.errors} slowest reply {self.slowest:.1f} s", flush=True)
         path = os.path.join(self.env.dir, "history")
         with open(path, "w", encoding="ascii") as f:
             f.write("\n".join(self.lines) + "\n")
-        expect(self.done() >= at_least, f"only {self.done()} operations were done: {self.counts}, {self.errors}")
+        expect(self.done() >= at_least, f"only {self.done()} operations completed: {self.counts}, {self.errors}")
         expect(set(self.errors) <= {"TRYAGAIN", "UNKNOWN", "CLUSTERDOWN", "ERR", "ConnectionError", "TimeoutError"}, "errors", self.errors)
         if not self.env.options.check:
-            raise Skip("no synod-check to judge it (--check)")
+            raise Skip("synod-check was not given (--check)")
         done = run([self.env.options.check, path], timeout=60)
-        if done.returncode == 3:  # no verdict: neither a proof nor a fault
+        if done.returncode == 3:  # the checker gave up without a result
             print("# " + done.stdout.strip())
             return
         if done.returncode != 0:
             kept = shutil.copy(path, os.path.join(os.environ.get("TMPDIR", "/tmp"), f"synod-history-{self.env.options.seed}"))
-            raise AssertionError(f"synod-check ended with {done.returncode} (history kept as {kept}): {(done.stdout + done.stderr)[-3000:]}")
+            raise AssertionError(f"synod-check exited with {done.returncode} (history kept as {kept}): {(done.stdout + done.stderr)[-3000:]}")
 
 
 # ---- scenarios ----
@@ -200,7 +207,7 @@ def histories_through_kills_and_pauses_are_linearizable(env):
     end = time.monotonic() + env.seconds(9, 60)
     with History(env, c.nodes) as h:
         h.progress(200, 10, "before any fault")
-        while time.monotonic() < end or h.done() < 2000:  # on a slow disk that takes longer
+        while time.monotonic() < end or h.done() < 2000:  # a slow disk needs more time
             victim = c.leader_of(env.rng.choice(KEYS)[0]) if env.rng.random() < 0.7 else env.rng.choice(c.nodes)
             if env.rng.random() < 0.5:
                 victim.kill()
@@ -221,19 +228,21 @@ def histories_through_the_death_of_all_are_linearizable(env):
     c = env.cluster().up()
     with History(env, c.nodes) as h:
         for _ in range(env.seconds(2, 12)):
-            h.progress(300, 20, "before power fails")
+            h.progress(300, 20, "before all nodes are killed")
             c.kill_all()
             time.sleep(env.rng.random() * 0.3)
             for n in c.nodes:
                 n.start()
             c.wait_ready()
-        h.progress(300, 20, "after power came back")
+        h.progress(300, 20, "after all nodes restarted")
         h.judge(c, at_least=900)
 
 
 @scenario(limit=90)
 def histories_through_partitions_are_linearizable(env):
-    """Leaders cut off from both others (and not from clients), one-way cuts, a node cut off, all cut apart; each heals."""
+    """Applies and heals each kind of partition in turn: an isolated leader, one-way drops, one
+    broken link, and all nodes isolated. Clients can always reach every node.
+    """
     net = Network(env)
     c = env.cluster(addresses=[(net.address(i), 7001) for i in (1, 2, 3)])
     for n in c.nodes:

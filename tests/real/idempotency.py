@@ -1,8 +1,11 @@
 #!/usr/bin/env python3
-"""Exactly-once requests while nodes die: clients INCR, and EXEC over groups, with tokens, and ask again whatever fails, here and there, until they
-are answered.  idempotency.py SYNOD [--long]
+"""Exactly-once requests while nodes die. Clients send INCR and cross-group EXEC with idempotency
+tokens, and retry through random nodes until they get a reply.
 
-A client knows every answer beforehand: after n of its requests that were answered its counters are n, not more and not less."""
+Usage: idempotency.py SYNOD [--long]
+
+A client can predict every reply: after n successful increments its counter is exactly n.
+"""
 import itertools
 import random
 import subprocess
@@ -14,12 +17,14 @@ sys.dont_write_bytecode = True  # the source tree stays as it is
 from harness import Crew, Err, expect, main, scenario, until
 
 CLIENTS = 6
-PATIENCE = 2.0  # then it is asked again elsewhere, while the first copy may be on its way
+PATIENCE = 2.0  # seconds before a retry on another node; the first copy may still be in flight
 AGAIN = ("UNKNOWN", "TRYAGAIN", "CLUSTERDOWN", "TXNABORT", "OOM")
 
 
 class Askers(Crew):
-    """Runs until it is left; then each counter must be what was answered."""
+    """Runs the clients for the duration of a `with` block. Each client checks every reply against
+    its own count.
+    """
 
     def __init__(self, c):
         self.c, self.fault, self.stopping = c, None, threading.Event()
@@ -28,19 +33,19 @@ class Askers(Crew):
         self.threads = [threading.Thread(target=self.run, args=(i,), daemon=True) for i in range(CLIENTS)]
 
     def two_groups(self, i):
-        """Two keys of different groups."""
+        """Returns two keys in different groups."""
         first = f"one:{i}"
         return first, next(k for k in (f"two:{i}:{n}" for n in itertools.count()) if self.c.group_of(k) != self.c.group_of(first))
 
     def __exit__(self, kind, *_):
         ended = self.ended()
         expect(kind or self.fault is None, self.fault)
-        expect(kind or ended, "a client still asks")
+        expect(kind or ended, "a client is still retrying")
 
     def run(self, i):
         try:
             self.client(i, random.Random(i))
-        except Exception as error:  # a fault is told by whoever looks
+        except Exception as error:  # the main thread reports the failure
             self.fault = self.fault or f"{type(error).__name__}: {error}"
 
     def client(self, i, rng):
@@ -57,9 +62,10 @@ class Askers(Crew):
                 commands = [("IDEMPOTENT", token, "INCR", self.keys[i][0])]
                 count = [count[0] + 1, count[1]]
                 wanted = count[0]
-            for _ in range(1 + (rng.random() < 0.1)):  # also what was answered is asked again
+            # sometimes repeat a request that has already succeeded
+            for _ in range(1 + (rng.random() < 0.1)):
                 answer = self.until_answered(rng, commands)
-                expect(answer == wanted, f"{commands} was answered", answer, "not", wanted)
+                expect(answer == wanted, f"{commands} returned", answer, "not", wanted)
             self.done[i] += 1
 
     def until_answered(self, rng, commands):
@@ -78,11 +84,11 @@ class Askers(Crew):
 
     def grows(self, by=30):
         before = sum(self.done)
-        until(30, f"{by} more requests are answered", lambda: self.fault or sum(self.done) >= before + by)
+        until(30, f"{by} more requests succeed", lambda: self.fault or sum(self.done) >= before + by)
         expect(self.fault is None, self.fault)
 
     def figures(self):
-        return f"{sum(self.done)} requests answered, {self.again} asked again, {self.unknown} times told UNKNOWN"
+        return f"{sum(self.done)} requests succeeded, {self.again} retries, {self.unknown} UNKNOWN replies"
 
 
 @scenario(limit=120)

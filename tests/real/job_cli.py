@@ -1,6 +1,9 @@
 #!/usr/bin/env python3
-"""`synod job` on live clusters: what it prints is what a loop in Python, or awk, finds in the same data; whichever node dies meanwhile.
-(What only a played node would say: cli_jobs.py.)  job_cli.py SYNOD"""
+"""Tests `synod job` on real clusters. Its output must match a Python loop or awk over the same
+data, even while nodes die. cli_jobs.py covers the cases that need fake nodes.
+
+Usage: job_cli.py SYNOD
+"""
 import collections
 import json
 import os
@@ -19,12 +22,12 @@ EXAMPLES = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", 
 def job(cluster, *words, node=None, status=0):
     at = node or cluster.any()
     done = run([cluster.synod, "job", *words, "--at", f"{at.host}:{at.port}"], timeout=120)
-    expect(done.returncode == status, f"synod job {' '.join(words)} ended with {done.returncode}:", done.stderr, done.stdout[-800:])
+    expect(done.returncode == status, f"synod job {' '.join(words)} exited with {done.returncode}:", done.stderr, done.stdout[-800:])
     return done
 
 
 def started(cluster, *words):
-    """A job command that runs in the background."""
+    """Starts a job command in the background."""
     at = cluster.any()
     return subprocess.Popen([cluster.synod, "job", *words, "--at", f"{at.host}:{at.port}"], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
@@ -42,7 +45,9 @@ def load(cluster, records):
 
 
 def packages(count, seed):
-    """{"pkg:NAME": fields}: names that others depend on are few, so that there is a ranking, with ties at its end."""
+    """Returns {"pkg:NAME": fields}. Dependencies concentrate on a few names, which gives a ranking
+    with ties at its end.
+    """
     draw = random.Random(seed)
     made = {}
     for i in range(count):
@@ -81,7 +86,7 @@ def a_ranking_is_what_awk_and_a_loop_find(env):
     expect(rows(done) == expected, done.stdout, expected)
     text = job(c, "run", f"{EXAMPLES}/top_dependencies.lua", "--match", "pkg:*", "--partitions", "1", "--rows", "3").stdout
     expect("... and 7 more rows" in text and re.search(rf"^{re.escape(expected[0][0])} +{expected[0][1]}$", text, re.M), text)
-    expect(json.loads(job(c, "history", "--json").stdout) == [], "a job without a name is in the history")
+    expect(json.loads(job(c, "history", "--json").stdout) == [], "an unnamed job is in the history")
     total = sum(int(r["Size"]) for r in records.values())
     got = rows(job(c, "query", "SUM", "FIELD", "Size", "MATCH", "pkg:*", "--json"))
     expect(got[0][-1] == str(total), got, total)
@@ -104,12 +109,13 @@ def a_job_with_a_name_is_kept_and_its_keys_are_written_at_once(env):
         sums[r["Section"]] += int(r["Size"])
     got = {k: c.any().do("GET", f"size:{k}") for k in sums}
     expect(got == {k: str(n).encode() for k, n in sums.items()}, got, sums)
-    expect([j["name"] for j in json.loads(job(c, "history", "--json").stdout)] == ["sizes"], "the history")
-    expect("state      done" in job(c, "status", "sizes").stdout and job(c, "log", "sizes").stdout, "status and log")
+    expect([j["name"] for j in json.loads(job(c, "history", "--json").stdout)] == ["sizes"], "the history does not list the job")
+    expect("state      done" in job(c, "status", "sizes").stdout and job(c, "log", "sizes").stdout, "the status or the log is wrong")
     job(c, "result", "sizes", status=1)
-    job(c, "run", source, "--match", "*", "--reduce", "sum", "--name", "sizes", status=1)  # another job of that name
-    expect("is forgotten" in job(c, "forget", "sizes").stdout, "forget")
-    expect("there is no job" in job(c, "status", "sizes", status=1).stderr, "status of what is forgotten")
+    # a different job with the same name
+    job(c, "run", source, "--match", "*", "--reduce", "sum", "--name", "sizes", status=1)
+    expect("is removed from the history" in job(c, "forget", "sizes").stdout, "forget")
+    expect("there is no job" in job(c, "status", "sizes", status=1).stderr, "a forgotten job still has a status")
 
 
 @scenario(limit=120)
@@ -123,18 +129,18 @@ def errors_of_users_code_are_told_and_a_cancelled_job_leaves_nothing(env):
         out.write("function task(i, n, emit) emit('k', 1) while true do end end\nfunction reduce(k, v, emit) emit(k, 1) end")
     said = job(c, "run", bad, "--match", "pkg:*", status=1).stderr
     expect("failed: map failed at key 'pkg:p7'" in said and "I do not like it" in said, said)
-    expect("failed" in job(c, "history").stdout, "a failed job is kept, with or without a name")
+    expect("failed" in job(c, "history").stdout, "the history does not list the failed unnamed job")
     said = job(c, "query", "MEDIAN", status=1).stderr
     expect("expected COUNT" in said, said)
     runs = started(c, "run", slow, "--tasks", "2", "--into", "out:", "--name", "slow", "--limit", "cpu=10m")
-    until(30, "it runs", lambda: json.loads(job(c, "status", "slow", "--json").stdout)["running"])
+    until(30, "the job is running", lambda: json.loads(job(c, "status", "slow", "--json").stdout)["running"])
     job(c, "forget", "slow", status=1)
     job(c, "result", "slow", status=1)
     job(c, "wait", "slow", "--timeout", "1", status=1)
     job(c, "cancel", "slow")
     _, errors = runs.communicate(timeout=60)
     expect(runs.returncode == 1 and "was cancelled" in errors, runs.returncode, errors)
-    expect(c.any().do("GET", "out:k") is None, "a cancelled job has written")
+    expect(c.any().do("GET", "out:k") is None, "a cancelled job wrote a key")
 
 
 @scenario(limit=180)
@@ -147,20 +153,21 @@ def bars_go_on_while_the_owner_and_the_node_that_was_asked_die(env):
     path = os.path.join(env.dir, "slow.lua")
     with open(path, "w", encoding="ascii") as out:
         out.write(source)
-    runs = started(c, "run", path, "--match", "pkg:*", "--partitions", "1", "--name", "slow")  # asks node 1
+    # connects to node 1
+    runs = started(c, "run", path, "--match", "pkg:*", "--partitions", "1", "--name", "slow")
 
     def half():
         v = json.loads(job(c, "status", "slow", "--json", node=c.nodes[1]).stdout)
         return v if v["state"] == "map" and v["maps-done"] > 3 else None
     owner = c.by_id(until(60, "some maps are done", half)["owner"])
     owner.kill()
-    time.sleep(2)  # the others take over
+    time.sleep(2)  # let another node take over the job
     owner.start()
     c.wait_ready()
     if owner is not c.nodes[0]:
         c.nodes[0].kill()
     said, errors = runs.communicate(timeout=120)
-    expect(runs.returncode == 0 and "going on with the node at" in said, runs.returncode, said, errors)
+    expect(runs.returncode == 0 and "continuing with the node at" in said, runs.returncode, said, errors)
     shown = [list(m.groups()) for line in said.splitlines() if (m := re.fullmatch(r"([ \d]\d \w+) +(\d+)", line))]
     expect(shown == ranking(records), said, ranking(records))
 

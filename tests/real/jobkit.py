@@ -1,5 +1,6 @@
-"""What the tests of jobs share: JOB commands as clients send them, data with its twin in Python, the processes of workers, and a look at
-what a job may leave behind: nothing."""
+"""Helpers for the job tests: JOB commands, test data with its expected results, worker processes,
+and checks that a job leaves nothing behind.
+"""
 import os
 import random
 import re
@@ -14,7 +15,7 @@ ROOT = os.path.dirname(os.path.dirname(HERE))
 ENDED = ("done", "failed", "cancelled")
 PASSING = ("TRYAGAIN", "CLUSTERDOWN", "UNKNOWN")
 
-# Some milliseconds a record, however fast the machine: for jobs that must be met while they run.
+# Lua that uses a fixed amount of CPU time, so that a test can observe a running job on any machine.
 SPIN = "local function spin(ms) local t = os.clock() while (os.clock() - t) * 1000 < ms do end end\n"
 
 
@@ -34,20 +35,21 @@ def text(value):
 class Result:
     def __init__(self, reply):
         whole = pairs(reply)
-        expect(set(whole) == {b"rows", b"notes"}, "a result is a map of rows and notes, not", repr(reply)[:200])
+        expect(set(whole) == {b"rows", b"notes"}, "expected a map of rows and notes, got", repr(reply)[:200])
         self.rows = [tuple(r) for r in whole[b"rows"]]
         self.notes = pairs(whole[b"notes"])
 
     def dict(self):
-        expect(len({r[0] for r in self.rows}) == len(self.rows), "a key is there twice")
+        expect(len({r[0] for r in self.rows}) == len(self.rows), "a key occurs twice")
         return dict(self.rows)
 
 
 class Jobs:
-    """The JOB commands of a cluster: through any node that runs, again while the answer is to try again."""
+    """Sends JOB commands through any running node and retries transient errors."""
 
     def __init__(self, c):
-        self.c, self.away = c, None  # away: a node that is paused, and not asked
+        # paused: a node that is stopped with SIGSTOP and must not be contacted
+        self.c, self.away = c, None
 
     def any(self):
         return next(n for n in self.c.nodes if n.alive() and n is not self.away)
@@ -68,12 +70,12 @@ class Jobs:
 
     def submit(self, name, *words, node=None):
         got = self.do("SUBMIT", name, *words, node=node)
-        expect(isinstance(got, bytes) and re.fullmatch(rb"[0-9a-f]{16}", got), f"JOB SUBMIT {name} was answered", repr(got))
+        expect(isinstance(got, bytes) and re.fullmatch(rb"[0-9a-f]{16}", got), f"JOB SUBMIT {name} returned", repr(got))
         return got
 
     def status(self, name, node=None):
         got = self.do("STATUS", name, node=node)
-        expect(isinstance(got, list), f"JOB STATUS {name} was answered", repr(got))
+        expect(isinstance(got, list), f"JOB STATUS {name} returned", repr(got))
         return {text(k): text(v) for k, v in pairs(got).items()}
 
     def state(self, name):
@@ -86,7 +88,7 @@ class Jobs:
         return f"{self.status(name)}; " + " | ".join(self.log(name)[-12:])
 
     def ended(self, name, seconds=60):
-        """Until it is; how."""
+        """Waits until the job ends and returns its final state."""
         def look():
             state = self.state(name)
             return state if state in ENDED else None
@@ -104,21 +106,23 @@ class Jobs:
         state = self.ended(name, seconds)
         expect(state == "failed", f"job {name} is {state}, not failed:", self.explain(name))
         error = self.status(name)["error"]
-        expect(all(s in error for s in says), f"job {name} failed with '{error}', nothing of", says)
+        expect(all(s in error for s in says), f"job {name} failed with '{error}', expected", says)
         return error
 
     def result(self, name):
         got = self.do("RESULT", name)
-        expect(isinstance(got, list), f"JOB RESULT {name} was answered", repr(got))
+        expect(isinstance(got, list), f"JOB RESULT {name} returned", repr(got))
         return Result(got)
 
     def run(self, *query, node=None):
         got = self.do("RUN", *query, node=node, seconds=60)
-        expect(isinstance(got, list), f"JOB RUN {' '.join(map(str, query))} was answered", repr(got))
+        expect(isinstance(got, list), f"JOB RUN {' '.join(map(str, query))} returned", repr(got))
         return Result(got)
 
     def caught(self, name, *states, seconds=30):
-        """Until it is in one of these states, as soon as it can be seen. An ending instead: None."""
+        """Polls until the job is in one of `states` and returns that state. Returns None if the job
+        ends first.
+        """
         def look():
             state = self.state(name)
             return state if state in states or state in ENDED else None
@@ -127,19 +131,19 @@ class Jobs:
 
     def forget(self, *names):
         for name in names:
-            expect(self.do("FORGET", name) == b"OK", f"{name} is not forgotten")
+            expect(self.do("FORGET", name) == b"OK", f"JOB FORGET {name} failed")
 
     def owner(self):
-        """The node that leads group 0."""
+        """Returns the node that leads group 0, which owns the jobs."""
         def known():
             return next(g["leader"] for g in self.any().status()["groups"] if g["id"] == 0)
         return self.c.by_id(until(15, "a leader of group 0 is known", known))
 
 
-# ---- at once ----
+# ---- concurrent calls ----
 
 def at_once(calls):
-    """All of them from threads of their own; their answers."""
+    """Runs each call in its own thread, starting them together. Returns their results."""
     answers = [None] * len(calls)
     gate = threading.Barrier(len(calls))
 
@@ -154,7 +158,7 @@ def at_once(calls):
     return answers
 
 
-# ---- what is left ----
+# ---- leaked resources ----
 
 def children(pid):
     found = []
@@ -168,7 +172,7 @@ def children(pid):
 
 
 def named(pids, name):
-    """Those of the processes whose name it is; ended ones that nobody waited for among them."""
+    """Returns the pids whose process name is `name`, including zombies."""
     found = []
     for pid in pids:
         try:
@@ -181,12 +185,13 @@ def named(pids, name):
 
 
 def workers(node):
-    """The worker processes of a node, by pid."""
+    """Returns the pids of a node's worker processes."""
     return named(children(node.process.pid), "job-worker")
 
 
 def unnamed_files(node):
-    """Files without a name (O_TMPFILE) below its directory that the node's process has open: spill files and outputs of maps."""
+    """Returns the node's open O_TMPFILE files in its data directory: spill files and map outputs.
+    """
     found = []
     for fd in os.listdir(f"/proc/{node.process.pid}/fd"):
         try:
@@ -199,38 +204,40 @@ def unnamed_files(node):
 
 
 def tasks(node):
-    """Of its attempts: how many run, how many wait, bytes of outputs."""
+    """Returns the node's [running tasks, waiting tasks, bytes of map output]."""
     info = dict(line.split(":") for line in text(node.do("INFO", "jobs")).split() if ":" in line)
     return [int(info[name]) for name in ("job_tasks_running", "job_tasks_waiting", "job_output_bytes")]
 
 
 def nothing_left(c, seconds=30):
-    """No job, no worker, no file of one, no snapshot, anywhere. Jobs that have ended may still be in the history."""
+    """Waits until no node has a job, worker, temporary file or snapshot. Finished jobs may remain
+    in the history.
+    """
     jobs = Jobs(c)
 
     def clean():
         for n in [n for n in c.nodes if n.alive()]:
             expect(jobs.do("LIST", node=n) == [], f"JOB LIST through node {n.number} shows", jobs.do("LIST", node=n))
             expect(n.do("SNAPSHOT", "LIST") == [], f"SNAPSHOT LIST through node {n.number} shows", n.do("SNAPSHOT", "LIST"))
-            kept = children(n.process.pid)  # but for the one that workers are forked from
+            kept = children(n.process.pid)  # only the fork server may remain
             expect(kept == named(kept, "job-nursery")[:1], f"node {n.number} has children", kept)
-            expect(unnamed_files(n) == [], f"node {n.number} has open", unnamed_files(n))
-            expect(not any(tasks(n)), f"node {n.number} has tasks running, waiting, bytes of outputs:", tasks(n))
+            expect(unnamed_files(n) == [], f"node {n.number} has open temporary files:", unnamed_files(n))
+            expect(not any(tasks(n)), f"node {n.number} has [running tasks, waiting tasks, output bytes]:", tasks(n))
         return True
-    until(seconds, "nothing of the jobs is left", clean, pause=0.1)
+    until(seconds, "the jobs have released all resources", clean, pause=0.1)
 
 
 def forgotten(c):
-    """All ended jobs go from the history, so that the rows of group 0 are seen to go too."""
+    """Forgets all finished jobs, which exercises the deletion of their rows in group 0."""
     jobs = Jobs(c)
     jobs.forget(*[pairs(job)[b"name"] for job in jobs.do("HISTORY")])
-    expect(jobs.do("HISTORY") == [], "the history of jobs is empty")
+    expect(jobs.do("HISTORY") == [], "the job history is not empty")
 
 
 # ---- data ----
 
 def load(c, commands, node=None):
-    """In pipelines of 500, each command again while it was refused."""
+    """Sends the commands in pipelines of 500 and retries those that fail."""
     commands = list(commands)
     with (node or c.any()).conn(30) as conn:
         for at in range(0, len(commands), 500):
@@ -240,20 +247,20 @@ def load(c, commands, node=None):
                 if not left:
                     break
                 time.sleep(0.05)
-            expect(not left, "a command is refused for ever:", repr(left[:1])[:200])
+            expect(not left, "a command keeps failing:", repr(left[:1])[:200])
 
 
 WORDS = [a + b + c for a in ("ba", "do", "ki") for b in ("lu", "me", "ra") for c in ("so", "tu", "xi", "wo")]
 
 
 def documents(count, seed=7, words=20, prefix="doc:"):
-    """{key: text}, all ASCII."""
+    """Returns {key: ASCII text}."""
     choose = random.Random(seed)
     return {f"{prefix}{i}".encode(): ", ".join(choose.choices(WORDS, k=words)).encode() for i in range(count)}
 
 
 def packages():
-    """The sample that comes with synod: {key: {field: value}}."""
+    """Returns the bundled package sample as {key: {field: value}}."""
     found = {}
     with open(os.path.join(ROOT, "examples", "data", "packages.sample"), "rb") as f:
         for paragraph in f.read().split(b"\n\n"):
@@ -288,7 +295,7 @@ def as_rows(counts):
 
 
 def read_prefix(node, prefix):
-    """{the rest of the key: value} of all string keys that begin so."""
+    """Returns {key without the prefix: value} for all string keys that start with `prefix`."""
     keys, cursor = [], b"0"
     with node.conn(30) as conn:
         while True:
@@ -311,14 +318,14 @@ def kill_worker(pid):
         return False
 
 
-# ---- jobs that are met while they run ----
+# ---- slow jobs that a test can interrupt ----
 
 DOCS = documents(300)
 COUNTS = as_rows(word_counts(DOCS.values()))
 
 
 def begun(env):
-    """A cluster that has DOCS, and jobs there."""
+    """Starts a cluster and loads DOCS. Returns (cluster, Jobs)."""
     c = env.cluster(groups=8).up()
     jobs = Jobs(c)
     load(c, as_commands(DOCS))
@@ -338,7 +345,9 @@ PUBLISHED = {f"{i}:{k}".encode(): b"x" * 1500 + str(k).encode() for i in range(4
 
 
 def slow(jobs, name, state):
-    """Submits a job that can be met in this state. Returns what the keys `name:` are to be."""
+    """Submits a job that stays in `state` long enough to be observed. Returns the expected contents
+    of the keys under `name:`.
+    """
     if state == "committing":
         jobs.submit(name, "TASKS", 4, "LUA", PUBLISHES, "INTO", f"{name}:")
         return PUBLISHED
@@ -348,7 +357,9 @@ def slow(jobs, name, state):
 
 
 def met(c, jobs, state, paused=None):
-    """Starts jobs until one was met in this state: its name, and what it is to give. With a node paused, no cut can end."""
+    """Submits jobs until one is observed in `state`. Returns (name, expected result). For the
+    snapshot state, pauses the node `paused` so that the snapshot cannot complete.
+    """
     for turn in range(20):
         name = f"{state}{turn}"
         if state == "cut":
@@ -366,9 +377,9 @@ def met(c, jobs, state, paused=None):
 def exact(c, jobs, name, twin, seconds=60):
     jobs.done(name, seconds)
     got = read_prefix(c.any(), f"{name}:")
-    expect(got == twin, f"{name}: {len(got)} keys, not {len(twin)}; or others:", [(k, v[:40], twin.get(k, b"")[:40]) for k, v in got.items()
+    expect(got == twin, f"{name}: got {len(got)} keys, expected {len(twin)}; differing values:", [(k, v[:40], twin.get(k, b"")[:40]) for k, v in got.items()
                                                                                       if twin.get(k) != v][:3], jobs.log(name)[-8:])
-    for n in c.nodes:  # a second publication would undo it
+    for n in c.nodes:  # write a marker that a second publication would overwrite
         if n.alive():
             expect(n.do("SET", f"{name}:{next(iter(twin)).decode()}", "mine") == b"OK")
             break
@@ -380,9 +391,11 @@ def still_mine(c, name, twin):
 
 
 def failed_cleanly(c, jobs, name):
-    """For want of a snapshot, and nothing was written. False: it is done."""
+    """Returns False if the job succeeded. Otherwise checks that it failed because its snapshot was
+    lost and that it wrote nothing.
+    """
     if jobs.ended(name) == "done":
         return False
     jobs.failed(name, "snapshot")
-    expect(read_prefix(c.any(), f"{name}:") == {}, f"{name} failed, and it wrote")
+    expect(read_prefix(c.any(), f"{name}:") == {}, f"{name} failed but wrote keys")
     return True

@@ -1,6 +1,9 @@
 #!/usr/bin/env python3
-"""Jobs on clusters of real processes: the examples and every built-in query beside a plain loop in Python over the same data, and what the
-JOB commands answer.  jobs.py SYNOD [--long]"""
+"""Jobs on real clusters. Compares the example jobs and every built-in query with Python loops over
+the same data, and checks the replies of the JOB commands.
+
+Usage: jobs.py SYNOD [--long]
+"""
 import math
 import random
 import re
@@ -35,7 +38,7 @@ def index(docs):
 def shop(users, orders):
     choose = random.Random(3)
     data = {b"user:%d" % u: {b"id": b"u%d" % u, b"name": b"name%d" % u} for u in range(users)}
-    for o in range(orders):  # some of them by nobody that there is
+    for o in range(orders):  # some orders refer to users that do not exist
         data[b"order:%d" % o] = {b"user": b"u%d" % choose.randrange(users + 2), b"sum": b"%d" % choose.randrange(10000)}
     return data
 
@@ -63,13 +66,13 @@ def the_examples_give_what_a_loop_in_python_gives(env):
         jobs.done(name)
     expect(read_prefix(c.nodes[0], "count:") == as_rows(word_counts(docs.values())), "words")
     counts = word_counts(v for fields in pkgs.values() for v in fields.values())
-    expect(jobs.result("words2").dict() == as_rows(counts), "words of hashes")
-    expect(jobs.result("words2").rows == sorted(jobs.result("words2").rows), "rows come in the order of their keys")
+    expect(jobs.result("words2").dict() == as_rows(counts), "wrong word counts for hashes")
+    expect(jobs.result("words2").rows == sorted(jobs.result("words2").rows), "the rows are not sorted by key")
     expect(read_prefix(c.nodes[1], "word:") == index(docs), "index")
     expect(jobs.result("needed").rows == needed(pkgs), "needed:", jobs.result("needed").rows, needed(pkgs))
     expect(read_prefix(c.nodes[2], "bill:") == bills(sales), "joined")
     pi = jobs.result("pi").dict()
-    expect(pi == jobs.result("pi again").dict(), "the same darts give the same pi")
+    expect(pi == jobs.result("pi again").dict(), "two runs with the same random numbers gave different results")
     expect(abs(float(pi[b"pi"]) - math.pi) < 5 * 1.642 / math.sqrt(6e6), pi)
     nothing_left(c)
     forgotten(c)
@@ -86,7 +89,7 @@ def number(value):
 
 
 def shown(v):
-    """A double as synod writes it."""
+    """Formats a double as synod does."""
     return repr(int(v)).encode() if v == int(v) else repr(float(v)).encode()
 
 
@@ -100,7 +103,7 @@ def near(a, b):
 
 def check_numbers(jobs, data, ask):
     sizes = [int(number(v)) for _, v in values_of(data, b"Size")]
-    expect(len(sizes) > 100, "the sample has sizes")
+    expect(len(sizes) > 100, "the sample has too few sizes")
     records = str(len(data)).encode()
     for op, twin in (("SUM", sum(sizes)), ("MIN", min(sizes)), ("MAX", max(sizes))):
         got = ask(op, "FIELD", "Size")
@@ -110,7 +113,7 @@ def check_numbers(jobs, data, ask):
     expect(got.rows[0][0] == b"avg" and near(got.rows[0][1], Fraction(sum(sizes), len(sizes))), "AVG", got.rows)
     expect(ask("COUNT").rows == [(b"count", records)], "COUNT")
     expect(ask("COUNT", "FIELD", "Tag").rows == [(b"count", b"%d" % len(values_of(data, b"Tag")))], "COUNT FIELD")
-    skips = ask("SUM", "FIELD", "Version")  # of which some are numbers and most are not
+    skips = ask("SUM", "FIELD", "Version")  # only some versions are numbers
     told = [number(v) for _, v in values_of(data, b"Version")]
     expect(near(skips.rows[0][1], sum(v for v in told if v is not None)), "SUM of versions", skips.rows)
     expect(skips.notes[b"skipped"] == b"%d" % sum(v is None for v in told), skips.notes)
@@ -160,7 +163,7 @@ def each_query_gives_what_a_loop_in_python_gives(env):
     data, sales = packages(), shop(30, 200)
     load(c, as_commands(data))
     load(c, as_commands(sales))
-    load(c, (("SET", f"pkg:{i}", i) for i in range(50)))  # of another type: TYPE leaves them out
+    load(c, (("SET", f"pkg:{i}", i) for i in range(50)))  # strings, which TYPE hash must exclude
     at = iter(range(1 << 30))
 
     def ask(*query):
@@ -173,7 +176,7 @@ def each_query_gives_what_a_loop_in_python_gives(env):
     twin = sorted((u, a, b) for u, a in orders if a.startswith(b"order:1") for w, b in orders if w == u)
     expect(joined.rows == twin, "JOIN", joined.rows[:3], twin[:3])
     nothing_left(c)
-    expect(jobs.do("HISTORY") == [], "what RUN made is in no history:", jobs.do("HISTORY"))
+    expect(jobs.do("HISTORY") == [], "JOB RUN left entries in the history:", jobs.do("HISTORY"))
     jobs.submit("q", "MAP", "SUM", "FIELD", "Size", "BY", "Section", "MATCH", "pkg:*", "TYPE", "hash", "PARTITIONS", 5, "INTO", "sum:")
     sums = Counter()
     for key, section in values_of(data, b"Section"):
@@ -189,7 +192,7 @@ def queries_over_many_strings_are_exact_or_within_what_they_state(env):
     jobs, choose = Jobs(c), random.Random(11)
     values = [choose.randrange(-10**15, 10**15) for _ in range(30000)]
     load(c, (("SET", f"n:{i}", v) for i, v in enumerate(values)))
-    expect(jobs.run("SUM", "MATCH", "n:*").rows == [(b"sum", b"%d" % sum(values))], "whole numbers are summed exactly")
+    expect(jobs.run("SUM", "MATCH", "n:*").rows == [(b"sum", b"%d" % sum(values))], "the sum of integers is not exact")
     expect(jobs.run("COUNT").rows == [(b"count", b"30000")])
     top = sorted(((-v, f"n:{i}".encode()) for i, v in enumerate(values)))[:1000]
     expect([(r[0], int(r[2])) for r in jobs.run("TOP", 1000).rows] == [(k, -v) for v, k in top], "TOP 1000")
@@ -200,13 +203,14 @@ def queries_over_many_strings_are_exact_or_within_what_they_state(env):
     expect(jobs.run("DISTINCT").rows == [(b"distinct", b"%d" % len(set(values)))])
     groups = Counter(k.split(b":")[1][:0] + k.split(b":")[0] for k in (f"n:{i}".encode() for i in range(30000)))
     expect(jobs.run("GROUP", "BY", "PART", 1).rows == [(b"n", b"%d" % groups[b"n"])])
-    got = jobs.run("GROUP", "SUM", "BY", "PART", 2, "MATCH", "n:1*")  # a group for each key: a large result, in many pieces
+    # one group per key: a large result that is sent in many pieces
+    got = jobs.run("GROUP", "SUM", "BY", "PART", 2, "MATCH", "n:1*")
     twin = sorted((f"{i}".encode(), b"%d" % v) for i, v in enumerate(values) if str(i).startswith("1"))
-    expect(got.rows == twin, "a group for each key", len(got.rows), len(twin))
+    expect(got.rows == twin, "wrong result with one group per key", len(got.rows), len(twin))
     nothing_left(c)
 
 
-# ---- bytes ----
+# ---- binary data ----
 
 @scenario(limit=60)
 def keys_and_values_may_be_any_bytes(env):
@@ -221,7 +225,7 @@ def keys_and_values_may_be_any_bytes(env):
     jobs.done(b"\xffname\x00")
     with c.nodes[1].conn() as conn:
         got = conn.pipeline([("GET", b"\xfe:" + k) for k in data])
-    expect(got == list(data.values()), "bytes come through as they are")
+    expect(got == list(data.values()), "the job changed binary data")
     expect(jobs.run("COUNT", "MATCH", b"b:\xff*").rows == [(b"count", b"%d" % sum(k.startswith(b"b:\xff") for k in data))])
     grep = jobs.run("GREP", b"\xff\xfe"[::-1], "MATCH", "b:*")
     expect([r[0] for r in grep.rows] == sorted(k for k, v in data.items() if b"\xfe\xff" in v), "GREP of bytes", grep.rows[:2])
@@ -258,25 +262,25 @@ def wrong_commands_are_told_what_is_wrong(env):
     jobs = Jobs(c)
     for i, (words, *says) in enumerate(WRONG):
         got = c.nodes[i % 3].do("JOB", *words)
-        expect(isinstance(got, Err) and any(s.lower() in got.lower() for s in says), "JOB", *words, "was answered", repr(got), "nothing of", says)
+        expect(isinstance(got, Err) and any(s.lower() in got.lower() for s in says), "JOB", *words, "returned", repr(got), "expected one of", says)
     expect(isinstance(jobs.do("HELP"), list), "JOB HELP")
     gone = c.nodes[0].do("JOB", "RUN", "COUNT", "SNAPSHOT", "00000000deadbeef")
-    expect(isinstance(gone, Err) and gone.startswith("JOBFAILED") and "snapshot" in gone, "a snapshot that never was", gone)
+    expect(isinstance(gone, Err) and gone.startswith("JOBFAILED") and "snapshot" in gone, "a job on an unknown snapshot returned", gone)
     jobs.submit("slow", "TASKS", 1, "LUA", "function task(i, n, emit) local t = os.clock() while os.clock() - t < 3 do end emit('a', 1) end",
                 "REDUCE", "SUM")
     for words, says in ((("RESULT", "slow"), "JOBRUNS"), (("FORGET", "slow"), "JOBRUNS")):
         got = jobs.do(*words)
         expect(isinstance(got, Err) and got.startswith(says), words, got)
-    expect(jobs.do("WAIT", "slow", 50) is None, "WAIT gives up after its time")
-    expect([pairs(j)[b"name"] for j in jobs.do("LIST")] == [b"slow"], "LIST shows what runs")
-    expect(jobs.do("WAIT", "slow", 20000) == b"done", "WAIT tells the end")
+    expect(jobs.do("WAIT", "slow", 50) is None, "WAIT did not time out")
+    expect([pairs(j)[b"name"] for j in jobs.do("LIST")] == [b"slow"], "LIST does not show the running job")
+    expect(jobs.do("WAIT", "slow", 20000) == b"done", "WAIT did not return the final state")
     got = jobs.do("CANCEL", "slow")
-    expect(isinstance(got, Err) and "ended" in got, "what is done is not cancelled", got)
+    expect(isinstance(got, Err) and "ended" in got, "CANCEL of a finished job returned", got)
     expect(jobs.result("slow").dict() == {b"a": b"1"})
     jobs.submit("into", "MAP", "COUNT", "INTO", "k:")
     jobs.done("into")
     got = jobs.do("RESULT", "into")
-    expect(isinstance(got, Err) and "'k:'" in got, "the result is in keys", got)
+    expect(isinstance(got, Err) and "'k:'" in got, "RESULT of a job with INTO returned", got)
     jobs.forget("slow", "into")
     expect(jobs.do("STATUS", "slow").startswith("NOJOB"))
     nothing_left(c)
@@ -288,26 +292,26 @@ def a_name_is_one_job_however_often_it_is_submitted(env):
     jobs = Jobs(c)
     load(c, (("SET", f"k:{i}", i) for i in range(100)))
     first = jobs.submit("j", "MAP", "COUNT", "MATCH", "k:*")
-    expect(jobs.submit("j", "MAP", "COUNT", "MATCH", "k:*", node=c.nodes[2]) == first, "the same again is the same job")
+    expect(jobs.submit("j", "MAP", "COUNT", "MATCH", "k:*", node=c.nodes[2]) == first, "an identical submission created another job")
     other = jobs.do("SUBMIT", "j", "MAP", "COUNT", "MATCH", "l:*")
-    expect(isinstance(other, Err) and other.startswith("JOBEXISTS"), "another one of that name", other)
+    expect(isinstance(other, Err) and other.startswith("JOBEXISTS"), "a different job with the same name returned", other)
     jobs.done("j")
-    expect(jobs.submit("j", "MAP", "COUNT", "MATCH", "k:*") == first, "after its end as well")
+    expect(jobs.submit("j", "MAP", "COUNT", "MATCH", "k:*") == first, "an identical submission after the job finished created another job")
     for turn in range(env.seconds(5, 30)):
         same = at_once([lambda n=n: jobs.do("SUBMIT", f"same{turn}", "MAP", "COUNT", "MATCH", "k:*", node=n) for n in c.nodes + c.nodes])
-        expect(len(set(same)) == 1 and isinstance(same[0], bytes), "the same from all nodes at once", same)
+        expect(len(set(same)) == 1 and isinstance(same[0], bytes), "concurrent identical submissions returned", same)
         differ = at_once([lambda n=n: jobs.do("SUBMIT", f"differ{turn}", "MAP", "COUNT", "MATCH", f"k:{n.number}*", node=n) for n in c.nodes])
         won = [d for d in differ if not isinstance(d, Err)]
-        expect(len(won) == 1 and all(d.startswith("JOBEXISTS") for d in differ if isinstance(d, Err)), "differing ones at once", differ)
+        expect(len(won) == 1 and all(d.startswith("JOBEXISTS") for d in differ if isinstance(d, Err)), "concurrent different submissions returned", differ)
         winner = next(n for n, d in zip(c.nodes, differ) if not isinstance(d, Err))
         jobs.done(f"same{turn}").done(f"differ{turn}")
         expect(jobs.result(f"same{turn}").rows == [(b"count", b"100")])
         twin = sum(str(i).startswith(str(winner.number)) for i in range(100))
-        expect(jobs.result(f"differ{turn}").rows == [(b"count", b"%d" % twin)], "the winner's spec is the job")
+        expect(jobs.result(f"differ{turn}").rows == [(b"count", b"%d" % twin)], "the result does not match the accepted submission")
         jobs.forget(f"same{turn}", f"differ{turn}")
     jobs.forget("j")
     again = jobs.submit("j", "MAP", "COUNT", "MATCH", "l:*")
-    expect(again != first, "a name that was forgotten is free")
+    expect(again != first, "a forgotten name still refers to the old job")
     jobs.done("j")
     nothing_left(c)
 
@@ -322,13 +326,13 @@ def a_job_reads_one_moment_and_a_given_snapshot_stays(env):
     load(c, (("SET", f"k:{i}", 1000000) for i in range(2000)))
     load(c, (("SET", f"k:{i}", 1000000) for i in range(2000, 2500)))
     for n in c.nodes:
-        expect(jobs.run("SUM", "MATCH", "k:*", "SNAPSHOT", snapshot, node=n).rows == [(b"sum", b"%d" % sum(range(2000)))], "as it was")
-        expect(jobs.run("SUM", "MATCH", "k:*", node=n).rows == [(b"sum", b"2500000000")], "as it is")
-    expect(len(c.nodes[1].do("SNAPSHOT", "LIST")) == 1, "a snapshot that was given stays", c.nodes[1].do("SNAPSHOT", "LIST"))
+        expect(jobs.run("SUM", "MATCH", "k:*", "SNAPSHOT", snapshot, node=n).rows == [(b"sum", b"%d" % sum(range(2000)))], "wrong sum in the given snapshot")
+        expect(jobs.run("SUM", "MATCH", "k:*", node=n).rows == [(b"sum", b"2500000000")], "wrong sum of the current data")
+    expect(len(c.nodes[1].do("SNAPSHOT", "LIST")) == 1, "the job dropped the given snapshot:", c.nodes[1].do("SNAPSHOT", "LIST"))
     expect(c.nodes[2].do("SNAPSHOT", "DROP", snapshot) == 1)
     stop = threading.Event()
 
-    def swap():  # of two keys that sum up to 100, in one transaction
+    def swap():  # transfers between two keys that sum to 100
         with c.nodes[1].conn() as conn:
             while not stop.is_set():
                 conn.pipeline([("MULTI",), ("DECRBY", "t:{a}", 7), ("INCRBY", "t:{b}", 7), ("EXEC",)])
@@ -337,7 +341,7 @@ def a_job_reads_one_moment_and_a_given_snapshot_stays(env):
     thread.start()
     try:
         for _ in range(env.seconds(10, 100)):
-            expect(jobs.run("SUM", "MATCH", "t:*").rows == [(b"sum", b"100")], "a job sees transactions whole or not at all")
+            expect(jobs.run("SUM", "MATCH", "t:*").rows == [(b"sum", b"100")], "a job saw part of a transaction")
     finally:
         stop.set()
         thread.join()
@@ -346,7 +350,9 @@ def a_job_reads_one_moment_and_a_given_snapshot_stays(env):
 
 @scenario(limit=60, backends=("uring",))
 def four_nodes_with_less_than_all_on_each(env):
-    """Each group is on three of four nodes, so maps must find their ranges, and reduces fetch from nodes that hold none of theirs."""
+    """Each group is on three of four nodes. Map tasks must run where their ranges are, and reduce
+    tasks must fetch from other nodes.
+    """
     c = env.cluster(nodes=4, groups=16).up()
     jobs = Jobs(c)
     docs = documents(1500)
@@ -359,7 +365,7 @@ def four_nodes_with_less_than_all_on_each(env):
     down.kill()
     jobs.submit("w2", "MAP", "LUA", example("word_count"), "MATCH", "doc:*", "PARTITIONS", 5)
     jobs.done("w2")
-    expect(jobs.result("w2").dict() == as_rows(word_counts(docs.values())), "words, with a node down")
+    expect(jobs.result("w2").dict() == as_rows(word_counts(docs.values())), "wrong word counts with a node down")
     down.start()
     c.wait_ready()
     nothing_left(c)

@@ -1,6 +1,9 @@
 #!/usr/bin/env python3
-"""Jobs while nodes and owners die, stop and come back, in each state of a job: each gives the exact answer once, or says why not, and leaves
-nothing behind.  jobs_failover.py SYNOD [--long]"""
+"""Kills, pauses and restarts nodes and job owners in each state of a job. Every job must publish
+the exact result once or fail with a reason, and must leave nothing behind.
+
+Usage: jobs_failover.py SYNOD [--long]
+"""
 import os
 import sys
 import time
@@ -14,7 +17,7 @@ STATES = ("cut", "map", "reduce", "committing")
 
 
 def dies(c, jobs, state, victim, paused):
-    """The victim dies while a job is in this state; the job's answer is exact all the same."""
+    """Kills `victim` while a job is in `state`, and checks that the result is still exact."""
     name, twin = met(c, jobs, state, paused)
     orphans = workers(victim)
     victim.kill()
@@ -22,7 +25,7 @@ def dies(c, jobs, state, victim, paused):
         jobs.resume()
     jobs.away = None
     exact(c, jobs, name, twin)
-    expect(not [p for p in orphans if os.path.exists(f"/proc/{p}")], "workers outlive their node")
+    expect(not [p for p in orphans if os.path.exists(f"/proc/{p}")], "workers outlived their node")
     victim.start()
     c.wait_ready()
     nothing_left(c)
@@ -66,8 +69,9 @@ def an_owner_that_was_away_longer_than_its_lease_does_no_harm(env):
         owner.resume()
         exact(c, jobs, name, twin)
         owners = [line for line in jobs.log(name) if "owns the job" in line]
-        expect(len(owners) >= 2 or state == "committing", "it had one owner only:", owners)
-        nothing_left(c, seconds=75)  # nobody told it DROP while it was away: it forgets after a minute in which it heard nothing
+        expect(len(owners) >= 2 or state == "committing", "the job had only one owner:", owners)
+        # the paused node missed the DROP, so it cleans up after a minute without messages
+        nothing_left(c, seconds=75)
         still_mine(c, name, twin)
         forgotten(c)
     c.expect_equal_digests()
@@ -75,7 +79,9 @@ def an_owner_that_was_away_longer_than_its_lease_does_no_harm(env):
 
 @scenario(limit=90, backends=("uring",))
 def when_all_nodes_die_a_job_goes_on_or_says_that_its_snapshot_is_gone(env):
-    """A snapshot survives no restart, but where the log is replayed from before the cut it is made again."""
+    """A restart discards snapshots. A replica recreates one only if it replays its log from before
+    the snapshot's position.
+    """
     c, jobs = begun(env)
     for state in ("map", "reduce"):
         name, twin = met(c, jobs, state)
@@ -100,7 +106,7 @@ def a_node_that_restarts_at_once_has_lost_its_outputs_and_they_are_made_again(en
     victim.start()
     exact(c, jobs, name, twin)
     nothing_left(c)
-    victim.pause()  # and one that only was away for a while has lost nothing
+    victim.pause()  # a node that was only paused keeps its outputs
     time.sleep(0.5)
     victim.resume()
     c.wait_ready()

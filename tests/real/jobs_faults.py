@@ -1,6 +1,10 @@
 #!/usr/bin/env python3
-"""Jobs whose workers are killed, that are cancelled, that lose their snapshot or their disk's room, and all of it at random: each gives the
-exact answer once, or says why not, and leaves nothing behind.  jobs_faults.py SYNOD [--long]"""
+"""Jobs with killed workers, cancellation, lost snapshots, full disks and random combinations of
+faults. Every job must publish the exact result once or fail with a reason, and must leave nothing
+behind.
+
+Usage: jobs_faults.py SYNOD [--long]
+"""
 import os
 import signal
 import sys
@@ -17,7 +21,7 @@ MIB = 1 << 20
 # ---- workers ----
 
 def worker_killed(c, jobs, state, tries=3):
-    until(30, "leaderships are at rest", c.leads_evenly)
+    until(30, "leaders are balanced", c.leads_evenly)
     name, twin = met(c, jobs, state)
     killed = 0
 
@@ -32,8 +36,9 @@ def worker_killed(c, jobs, state, tries=3):
     exact(c, jobs, name, twin)
     log = jobs.log(name)
     said = [line for line in log if "attempt" in line and "signal" in line or "killed" in line]
-    moved = any("(epoch 2)" in line for line in log)  # an owner that gives way says no more of its attempts
-    expect(said or (moved and tries > 1), "nobody says that a worker was killed:", log)
+    # an owner that is replaced stops logging its attempts
+    moved = any("(epoch 2)" in line for line in log)
+    expect(said or (moved and tries > 1), "the job log does not report a killed worker:", log)
     nothing_left(c)
     forgotten(c)
     if not said:
@@ -59,17 +64,19 @@ def workers_that_are_killed_are_replaced(env):
 
 @scenario(limit=90, backends=("uring",))
 def a_worker_that_is_stopped_is_given_up(env):
-    """As when the machine swaps, or somebody stops it: no heartbeat comes, so the attempt fails and is made elsewhere."""
+    """A stopped worker sends no heartbeat, as when the machine swaps. Its attempt fails and the
+    task runs again elsewhere.
+    """
     c = env.cluster(groups=4).up()
     jobs = Jobs(c)
     jobs.submit("stops", "TASKS", 6, "LUA", SPIN + "function task(i, n, emit) spin(700) emit('n', i) end", "REDUCE", "SUM")
     expect(jobs.caught("stops", "map") == "map")
-    pid = until(10, "there is a worker", lambda: next((p for n in c.nodes for p in workers(n)), None), pause=0.01)
+    pid = until(10, "a worker is running", lambda: next((p for n in c.nodes for p in workers(n)), None), pause=0.01)
     os.kill(pid, signal.SIGSTOP)
     jobs.done("stops", seconds=70)
     expect(jobs.result("stops").dict() == {b"n": b"15"}, jobs.result("stops").rows)
     nothing_left(c)
-    expect(not os.path.exists(f"/proc/{pid}"), "the stopped worker is still there")
+    expect(not os.path.exists(f"/proc/{pid}"), "the stopped worker still exists")
 
 
 # ---- cancelling ----
@@ -92,7 +99,7 @@ def cancel_ends_a_job_in_any_state(env):
             reply = jobs.do("RESULT", name)
             expect(isinstance(reply, Err) and reply.startswith("JOBFAILED") and "cancelled" in reply, reply)
             reply = jobs.do("CANCEL", name)
-            expect(isinstance(reply, Err) and "ended" in reply, "cancelled twice", reply)
+            expect(isinstance(reply, Err) and "ended" in reply, "a second CANCEL returned", reply)
         print(f"# in {state}: {how} after {time.monotonic() - began:.1f} s", flush=True)
         nothing_left(c)
         forgotten(c)
@@ -104,7 +111,9 @@ def cancel_ends_a_job_in_any_state(env):
 
 @scenario(limit=60, backends=("epoll",))
 def what_a_job_made_goes_when_the_job_is_forgotten_meanwhile(env):
-    """A snapshot that is made after the job's end and after its rows went, and workers of a job whose rows all went at once."""
+    """Covers a snapshot that completes after its job was forgotten, and the workers of a job whose
+    rows FLUSHALL deleted.
+    """
     c, jobs = begun(env)
     other = c.others(jobs.owner())[0]
     name, _ = met(c, jobs, "cut", paused=other)
@@ -120,7 +129,7 @@ def what_a_job_made_goes_when_the_job_is_forgotten_meanwhile(env):
     nothing_left(c)
     load(c, as_commands(DOCS))
     answers = at_once([lambda n=n: [jobs.run("COUNT", node=n).rows for _ in range(4)] for n in c.nodes + c.nodes])
-    expect(answers == [[[(b"count", b"300")]] * 4] * 6, "many at once", answers)
+    expect(answers == [[[(b"count", b"300")]] * 4] * 6, "concurrent queries returned", answers)
     nothing_left(c)
 
 
@@ -131,12 +140,12 @@ def a_job_whose_snapshot_is_dropped_says_so(env):
     c, jobs = begun(env)
     name, twin = met(c, jobs, "map")
     row = c.any().do("SNAPSHOT", "LIST")
-    expect(len(row) == 1, "a running job has one snapshot", row)
+    expect(len(row) == 1, "expected one snapshot for the running job:", row)
     snapshot = row[0][1] if isinstance(row[0], list) else row[0]
     expect(c.nodes[1].do("SNAPSHOT", "DROP", snapshot) == 1, "DROP of", snapshot)
     error = jobs.failed(name, "snapshot")
-    print(f"# it says: {error}", flush=True)
-    expect(read_prefix(c.any(), f"{name}:") == {}, "and it wrote")
+    print(f"# error: {error}", flush=True)
+    expect(read_prefix(c.any(), f"{name}:") == {}, "the failed job wrote keys")
     nothing_left(c)
     mine = c.nodes[0].do("SNAPSHOT", "CREATE")
     c.nodes[1].do("SNAPSHOT", "DROP", mine)
@@ -170,19 +179,20 @@ def a_node_whose_disk_is_full_fails_its_attempts_and_others_make_them(env):
             twin[k % 1000] = twin.get(k % 1000, 0) + 400 + len(f"{i}{k}")
     expect(jobs.result("big").dict() == {str(k).encode(): str(v).encode() for k, v in twin.items()}, "big")
     said = [line for line in jobs.log("big") if "No space" in line or "full" in line]
-    expect(said, "no attempt met the full disk:", jobs.log("big"))
+    expect(said, "no attempt reported the full disk:", jobs.log("big"))
     os.unlink(f"{small}/ballast")
-    expect(n.alive(), "the node with the full disk ended:", n.said()[-300:])
+    expect(n.alive(), "the node with the full disk exited:", n.said()[-300:])
     nothing_left(c)
     forgotten(c)
 
 
-# ---- all of it ----
+# ---- combined faults ----
 
 @scenario(limit=90, backends=("uring",))
 def jobs_end_well_whoever_dies_and_when(env):
-    """Jobs of all kinds while two of three nodes die at random and come back, and workers are killed: all are done, for the third one keeps
-    their snapshots."""
+    """Runs jobs of all kinds while workers and two of the three nodes are killed at random. All
+    jobs succeed, because the third node keeps their snapshots.
+    """
     c, jobs = begun(env)
     total = 0
     for turn in range(env.seconds(1, 20)):

@@ -1,6 +1,9 @@
 #!/usr/bin/env python3
-"""Users' code that does what nobody wants, in jobs on clusters of real processes: each job fails with a clear error, or gives the exact
-answer; nothing is left behind, and nobody else waits.  jobs_hostile.py SYNOD [--long]"""
+"""Hostile user code in jobs on real clusters. Every job must fail with a clear error or return the
+exact result. It must leave nothing behind and must not delay other clients.
+
+Usage: jobs_hostile.py SYNOD [--long]
+"""
 import re
 import sys
 import threading
@@ -14,7 +17,7 @@ COUNT_ALL = "function map(k, v, emit) emit('all', 1) end\n"
 FIRST = "function reduce(k, vs, emit) emit(k, vs()) end\n"
 ONE = ("CPU", 1000, "MEMORY", "16m")
 
-HOSTILE = (  # what it is called, the source of map, what the error says
+HOSTILE = (  # (job name, Lua source, accepted error texts)
     ("endless", "function map() while true do end end", ("used more than 1000 ms of CPU time",)),
     ("endless source", "while true do end", ("used more than 1000 ms of CPU time",)),
     ("memory", "function map() local t = {} for i = 1, 1e9 do t[i] = i .. 'x' end end", ("not enough memory", "LIMITS MEMORY")),
@@ -34,18 +37,19 @@ HOSTILE = (  # what it is called, the source of map, what the error says
 
 
 def hostile(jobs, name, source, says):
-    # A source runs in every map, also in those without a key; each attempt at an endless one burns a second, at a low priority.
+    # The source's top level runs in every map task, even one without keys. Each attempt at an
+    # endless source uses a second of low-priority CPU time, so run only one task.
     maps = ("TASKS", 1, "LUA", source) if name == "endless source" else ("MAP", "LUA", source, "MATCH", "doc:1")
     jobs.submit(name, *maps, "REDUCE", "COUNT", "LIMITS", *ONE, "SPILL", "8m")
     error = jobs.failed(name, seconds=240)
-    expect(any(s in error for s in says), f"{name} failed with '{error}', nothing of", says)
-    expect(error.startswith(("map failed", "loading the Lua source failed", "the task", "more than")) or "map" in error, f"{name}: whose fault is", error)
+    expect(any(s in error for s in says), f"{name} failed with '{error}', expected one of", says)
+    expect(error.startswith(("map failed", "loading the Lua source failed", "the task", "more than")) or "map" in error, f"{name}: the error does not name the failed step:", error)
     return error
 
 
 @scenario(limit=120, backends=("epoll",))
 def hostile_maps_fail_with_a_clear_error(env):
-    """Some at a time, while others' commands and a good job go on beside them."""
+    """Runs four hostile jobs at a time, alongside ordinary commands and a valid job."""
     c = env.cluster(groups=4).up()
     jobs = Jobs(c)
     docs = documents(50)
@@ -57,7 +61,7 @@ def hostile_maps_fail_with_a_clear_error(env):
             while not stop.is_set():
                 began = time.monotonic()
                 if conn.do("SET", "other", "v") != b"OK":
-                    faults.append("a SET was refused")
+                    faults.append("a SET was rejected")
                 worst[0] = max(worst[0], time.monotonic() - began)
                 time.sleep(0.005)
 
@@ -77,12 +81,12 @@ def hostile_maps_fail_with_a_clear_error(env):
         t.join()
     stop.set()
     witness.join()
-    print(f"# the longest wait beside them: {worst[0]:.2f} s", flush=True)
+    print(f"# longest SET latency during the hostile jobs: {worst[0]:.2f} s", flush=True)
     expect(not faults, *faults)
-    expect(jobs.result("good").dict() == {b"all": b"50"}, "a good job beside them")
+    expect(jobs.result("good").dict() == {b"all": b"50"}, "the valid job has a wrong result")
     expect(all(n.alive() for n in c.nodes))
     got = jobs.do("RESULT", "endless")
-    expect(isinstance(got, Err) and got.startswith("JOBFAILED") and "CPU time" in got, "RESULT of a failed job", got)
+    expect(isinstance(got, Err) and got.startswith("JOBFAILED") and "CPU time" in got, "RESULT of a failed job returned", got)
     nothing_left(c)
     forgotten(c)
 
@@ -98,7 +102,7 @@ def one_bad_record_of_many_is_named(env):
     attempts = [line for line in jobs.log("bad") if "on node" in line and "I do not like it" in line]
     expect(len(attempts) == 5, f"{len(attempts)} attempts, not five:", attempts)
     expect(len({re.search(r"on node (\d+)", line).group(1) for line in attempts}) >= 2, "all attempts were on one node:", attempts)
-    expect(c.nodes[1].do("EXISTS", "out:n") == 0, "a failed job wrote", error)
+    expect(c.nodes[1].do("EXISTS", "out:n") == 0, "a failed job wrote a key:", error)
     jobs.submit("bad reduce", "MAP", "LUA", COUNT_ALL + "function reduce(key, values, emit)\n local v = nil + 1 end", "MATCH", "doc:*")
     jobs.failed("bad reduce", "reduce failed at key 'all'", "map:3:", "arithmetic")
     jobs.submit("bad combine", "MAP", "LUA", COUNT_ALL + FIRST + "function combine(key, values, emit) error('not so') end", "MATCH", "doc:*")
@@ -130,8 +134,8 @@ def a_key_with_more_values_than_memory_is_reduced(env):
     twin = {k: b"1" for k in docs}
     twin[b"all"] = b"40000"
     twin[b"size"] = b"%d" % sum(len(b"%s,%d;" % (k, i)) + 2000 for k in docs for i in range(1, 101))
-    expect(int(twin[b"size"]) > 4 * (16 << 20), "it is more than memory")
-    expect(jobs.result("giant").dict() == twin, "giant key")
+    expect(int(twin[b"size"]) > 4 * (16 << 20), "the values do not exceed the memory limit")
+    expect(jobs.result("giant").dict() == twin, "wrong result for the giant key")
     jobs.submit("keeps", "MAP", "LUA", GIANT.replace("local n, size = 0, 0", "local n, size, kept = 0, 0, {}")
                 .replace("n = n + 1", "n = n + 1 kept[n] = v"), "MATCH", "doc:*", "LIMITS", "MEMORY", "16m")
     jobs.failed("keeps", "reduce failed at key 'all'", "not enough memory")
@@ -152,17 +156,17 @@ def outputs_are_bounded_and_large_results_refused(env):
     many = "function task(i, n, emit) for k = 1, 2600 do emit(i .. ':' .. k, k) end end\n" + FIRST
     jobs.submit("keys", "TASKS", 4, "LUA", many, "INTO", "many:")
     jobs.failed("keys", "more than 10000 keys", "RETURN")
-    expect(read_none(c, "many:"), "a publication that was refused wrote")
+    expect(read_none(c, "many:"), "a rejected publication wrote keys")
     jobs.submit("rows", "TASKS", 4, "LUA", many)
     jobs.done("rows")
     twin = {f"{i}:{k}".encode(): str(k).encode() for i in range(4) for k in range(1, 2601)}
-    expect(jobs.result("rows").dict() == twin, "as rows they are all there")
+    expect(jobs.result("rows").dict() == twin, "the returned rows are incomplete")
     fits = many.replace("2600", "2400")
     jobs.submit("fits", "TASKS", 4, "LUA", fits, "INTO", "fits:")
     jobs.done("fits")
     with c.nodes[2].conn() as conn:
         got = conn.pipeline([("GET", f"fits:{i}:{k}") for i in range(4) for k in range(1, 2401)])
-    expect(got == [str(k).encode() for _ in range(4) for k in range(1, 2401)], "9600 keys are published")
+    expect(got == [str(k).encode() for _ in range(4) for k in range(1, 2401)], "the 9600 published keys are wrong")
     nothing_left(c)
     forgotten(c)
 
@@ -178,7 +182,9 @@ def read_none(c, prefix):
 
 @scenario(limit=90, backends=("uring",))
 def time_is_up_and_jobs_queue(env):
-    """More jobs than slots take turns; a job whose TIME is over ends, whatever its code is at."""
+    """A job fails when its TIME limit expires, whatever its code is doing. Jobs queue when there
+    are more of them than worker slots.
+    """
     c = env.cluster(groups=4).up()
     jobs = Jobs(c)
     docs = documents(60)
@@ -215,11 +221,11 @@ def there_are_only_so_many_live_jobs(env):
     jobs.submit("one more", "TASKS", 1, "LUA", quick)
     jobs.done("one more")
     nothing_left(c)
-    for turn in range(70):  # and so many that have ended
+    for turn in range(70):  # the number of finished jobs is bounded too
         jobs.submit(f"h{turn}", "TASKS", 1, "LUA", quick)
         jobs.done(f"h{turn}")
     have = len(jobs.do("HISTORY"))
-    expect(have <= 65, f"{have} ended jobs are kept")
+    expect(have <= 65, f"{have} finished jobs are kept")
     forgotten(c)
 
 

@@ -1,6 +1,10 @@
 #!/usr/bin/env python3
-"""A node's memory budget: clients that ask for much and read nothing, or send large requests and stop half-way, are refused before the
-node has a fifth more than it may; others are served meanwhile. memory.py SYNOD"""
+"""Tests the memory budget. Clients request large replies without reading them, or send half of a
+large request. The node must reject them before it exceeds its budget by 20 %, and must keep serving
+other clients.
+
+Usage: memory.py SYNOD
+"""
 import re
 import select
 import signal
@@ -16,7 +20,7 @@ VALUE = 12 * MIB
 
 
 def asking(node, request):
-    """A connection that has sent this and does not read."""
+    """Returns a socket that has sent `request` and does not read."""
     s = socket.create_connection(node.address, timeout=10)
     s.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65536)
     s.sendall(request)
@@ -24,12 +28,13 @@ def asking(node, request):
 
 
 def watched(nodes, connections, limit=BUDGET * 1.2 * MIB):
-    """The most that any node has while these are opened one by one."""
+    """Returns the peak memory of any node while the iterator `connections` opens its connections.
+    """
     most = 0
     for opened in connections:
         expect(nodes[0].do("PING") == b"PONG")
         most = max(most, *(n.memory() for n in nodes))
-        expect(most < limit, f"nodes of {BUDGET} MiB have {[n.memory() // MIB for n in nodes]} with {opened} clients")
+        expect(most < limit, f"nodes with a budget of {BUDGET} MiB use {[n.memory() // MIB for n in nodes]} MiB with {opened} clients")
     return most
 
 
@@ -38,7 +43,9 @@ def info(node, field):
 
 
 def closing_error(s):
-    """Returns the error that the server sent before it closed the connection; nothing if the connection was reset."""
+    """Returns the error that the server sent before it closed the connection, or b"" if the
+    connection was reset.
+    """
     try:
         return s.recv(1000)
     except ConnectionError:
@@ -62,19 +69,20 @@ def a_node_keeps_its_memory_budget(env):
             yield i + 1
 
     most = watched(c.nodes, readers())
-    print(f"# {most // MIB} MiB at most", flush=True)
+    print(f"# peak {most // MIB} MiB", flush=True)
 
-    def newcomer_is_refused():  # memory that was in use only briefly may leave room for one more reply, which then stays unread as well
+    # freed temporary memory may admit one more reply, which then also stays unread
+    def newcomer_is_refused():
         open_ones.append(asking(node, encode(("GET", "large:1"))))
         return b"memory budget" in open_ones[-1].recv(200, socket.MSG_PEEK)
 
-    until(60, "a new client is refused", newcomer_is_refused)
-    expect(info(node, "refused_memory") > 0, "INFO does not count the refusal")
+    until(60, "a new client is rejected", newcomer_is_refused)
+    expect(info(node, "refused_memory") > 0, "INFO does not count the rejection")
     expect(max(map(peak, c.nodes)) < BUDGET * 1.2, "peaks in MiB:", [peak(n) for n in c.nodes])
-    expect(info(node, "turn_longest_cpu_us") < 1e6, "one loop iteration kept PING waiting for a second of CPU time")
+    expect(info(node, "eventloop_longest_cpu_us") < 1e6, "one loop iteration kept PING waiting for a second of CPU time")
     for s in open_ones:
         s.close()
-    until(20, "it serves again once they are gone", lambda: node.do("GET", "large:1") == b"v" * VALUE)
+    until(20, "the node serves large values after the clients disconnected", lambda: node.do("GET", "large:1") == b"v" * VALUE)
 
     half = encode(("SET", "half", b"v" * (30 * MIB)))[:20 * MIB]
     cut_off, open_ones = [], []
@@ -89,28 +97,32 @@ def a_node_keeps_its_memory_budget(env):
 
     watched(c.nodes, writers())
     cut_off += [closing_error(s) for s in select.select(open_ones, [], [], 0 if cut_off else 60)[0]]
-    expect(cut_off, "60 clients that sent 20 MiB of a request each: none was cut off")
-    expect(all(told == b"" or b"memory budget" in told for told in cut_off), "they were told", cut_off)
+    expect(cut_off, "none of 60 clients that each sent 20 MiB of a request was disconnected")
+    expect(all(told == b"" or b"memory budget" in told for told in cut_off), "the disconnected clients received", cut_off)
     for s in open_ones:
         s.close()
-    until(20, "it serves again", lambda: node.do("SET", "k", b"v" * MIB) == b"OK")
+    until(20, "the node accepts writes again", lambda: node.do("SET", "k", b"v" * MIB) == b"OK")
     c.expect_equal_digests()
 
 
 def peak(node):
-    """MiB"""
+    """Returns the node's peak resident memory in MiB."""
     with open(f"/proc/{node.process.pid}/status", encoding="ascii") as status:
         return int(status.read().split("VmHWM:")[1].split()[0]) // 1024
 
 
 def said(s):
-    """How its first reply begins that is not a mere OK or QUEUED, if that has come. Nothing is taken."""
+    """Returns the start of the first reply that is not a simple string such as OK or QUEUED,
+    without consuming it. Returns b"" if none has arrived.
+    """
     return re.sub(rb"^(\+\w+\r\n)*", b"", s.recv(64, socket.MSG_PEEK)) if select.select([s], [], [], 0)[0] else b""
 
 
 def expect_kept(env, prepare, begin=lambda node: None, nodes=1):
-    """120 clients ask for what prepare(node) gives, and read nothing; the node comes to all of them at once, or with begin(node).
-    Of several nodes it is one that does not lead `a`."""
+    """Checks the budget while 120 clients send the request that prepare(node) returns and read
+    nothing. The node processes all requests at once, or when begin(node) runs. In a cluster, the
+    clients use a node that does not lead the key `a`.
+    """
     c = env.cluster(nodes=nodes, groups=4 if nodes == 1 else 1, log_mib=32)
     for n in c.nodes:
         n.extra = ["--memory", str(BUDGET)]
@@ -126,13 +138,14 @@ def expect_kept(env, prepare, begin=lambda node: None, nodes=1):
     node.resume()
     expect(node.do("PING") == b"PONG")
     begin(node)
-    if nodes == 1:  # all are answered; of a leader, replies wait for room instead
-        until(20, "all have their reply", lambda: all(said(s).startswith((b"$", b"*", b"-")) for s in open_ones))
-        expect(any(said(s).startswith(b"-OOM") for s in open_ones), "none was refused;", peak(node), "MiB")
+    # every client gets a reply; forwarded replies would wait for reply credit instead
+    if nodes == 1:
+        until(20, "every client has a reply", lambda: all(said(s).startswith((b"$", b"*", b"-")) for s in open_ones))
+        expect(any(said(s).startswith(b"-OOM") for s in open_ones), "no request was rejected; peak", peak(node), "MiB")
     else:
-        until(20, "replies have come", lambda: peak(node) > BUDGET / 2)
+        until(20, "the replies have arrived", lambda: peak(node) > BUDGET / 2)
     most = [peak(n) for n in c.nodes]
-    print(f"# {most} MiB at most", flush=True)
+    print(f"# peak {most} MiB", flush=True)
     expect(max(most) < BUDGET * 1.2, request[:40], most, "MiB")
 
 
@@ -194,7 +207,7 @@ def so_do_scans_of_a_snapshot(env):
 @scenario(backends=("epoll",))
 def so_do_transactions_over_groups(env):
     def prepare(node):
-        keys = range(200)  # values of this size come with the locks
+        keys = range(200)  # values of this size are returned with the lock replies
         expect(node.do("MSET", *(word for key in keys for word in (key, b"v" * 60000))) == b"OK")
         return "MGET", *keys
     expect_kept(env, prepare)

@@ -1,4 +1,5 @@
-# Real processes: the program's own command line, clusters of it through good and bad days, real clients.
+# Tests with real processes: the command line, clusters with and without faults, and real client
+# libraries.
 if is_variable('cli_dep')
   test('cli', executable('test_cli', 'test_cli.c', include_directories: test_inc, dependencies: [demo_dep, cmocka]),
     suite: 'unit')
@@ -13,14 +14,19 @@ if is_variable('cli_dep')
 endif
 
 if is_variable('synod')
-  # Debian's python3 is the one that has python3-redis, whatever else is called python3 on the path.
+  # Prefer Debian's python3, because python3-redis is installed for it and not for another python3
+  # on the PATH.
   python3 = find_program('/usr/bin/python3', 'python3')
   test('cli-redis', python3, suite: 'real', timeout: 120, depends: synod_demo,
     args: [files('cli_redis.py'), synod, files('../../examples/data/packages.sample')])
 
+  test('reference', python3, suite: 'unit', timeout: 120, depends: [synod, config_reference, info_reference],
+    args: [files('../../tools/reference'), '--check', meson.project_build_root()])
+
   test('cli-jobs', python3, suite: 'real', timeout: 300, args: [files('cli_jobs.py'), synod])
 
-  # Each runs on both I/O backends; time limits are for what hangs (each scenario has its own), not for what is slow.
+  # Each test runs on both I/O backends. The timeouts detect hangs, not slowness; each scenario also
+  # has its own.
   clock = shared_module('clock', 'clock.c', name_prefix: '', override_options: ['b_sanitize=none'])
   real_tests = {
     'cluster': [],
@@ -65,14 +71,15 @@ if is_variable('synod')
     hiredis_client = executable('hiredis-client', '../clients/hiredis_client.c', dependencies: [hiredis])
     real_tests += {'clients': real_tests['clients'] + ['--hiredis', hiredis_client]}
   endif
-  # They wait much, so several run at once; but some expect an answer sooner than a busy machine may give it.
+  # The tests mostly wait, so several run in parallel. Those in `alone` check response times that a
+  # busy machine may miss.
   alone = ['faults', 'memory', 'partitions']
   longest = ['elastic', 'transactions', 'cluster', 'elastic_clients', 'history', 'operate', 'jobs_failover', 'jobs_faults', 'job_cli', 'clients',
     'tls', 'witness', 'apps', 'jobs_hostile'] # are begun first
   foreach name, more : real_tests
     test('real-' + name.replace('_', '-'), python3, suite: 'real', timeout: 2700, is_parallel: name not in alone,
       priority: (name in longest).to_int() - (name in alone).to_int(), args: [files(name + '.py'), synod, more, name in alone ? ['--at-once'] : []])
-    # The same for longer: `meson test --suite slow`, part of make soak.
+    # The long variant, for `meson test --suite slow`, which is part of `make soak`.
     test('long-' + name.replace('_', '-'), python3, suite: 'slow', timeout: 3600, is_parallel: false,
       args: [files(name + '.py'), synod, more, '--long'])
   endforeach

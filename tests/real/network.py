@@ -1,5 +1,7 @@
-"""Partitions. Each node lives in a network namespace of its own. The test itself moves into a fresh namespace first and routes between
-them, so nothing of it is seen outside, and all is gone when it ends, however it ends."""
+"""Network partitions. Each node runs in its own network namespace. The test first moves into a new
+namespace and routes between the nodes, so its changes are invisible outside and disappear when it
+exits.
+"""
 import os
 import shutil
 import subprocess
@@ -7,16 +9,19 @@ import sys
 
 from harness import Skip, run
 
-INSIDE = "SYNOD_TEST_INSIDE"  # set in the environment of the test when it has moved into its namespace
+# environment variable that is set once the test runs in its own namespace
+INSIDE = "SYNOD_TEST_INSIDE"
 
 
 class Network:
-    """Namespaces, each a veth pair away from ours, which routes between them. Packets that are routed can be dropped by their
-    source and destination; those to and from us, the clients, are not routed."""
+    """One namespace per node, each connected to the test's namespace by a veth pair. Packets
+    between nodes are routed and can be dropped by source and destination. Client traffic is not
+    routed, so it is never dropped.
+    """
 
     def __init__(self, env, nodes=3):
         if not os.environ.get(INSIDE):
-            raise Skip("no network namespace can be made here (unshare --net was refused)")
+            raise Skip("cannot create a network namespace (unshare --net failed)")
         for tool in ("ip", "nft"):
             if not shutil.which(tool):
                 raise Skip(f"{tool} is not installed")
@@ -38,7 +43,7 @@ class Network:
             with open("/proc/sys/net/ipv4/ip_forward", "w", encoding="ascii") as f:
                 f.write("1")
         except OSError as error:
-            raise Skip(f"routing cannot be switched on: {error}") from None
+            raise Skip(f"cannot enable routing: {error}") from None
         self._do("nft", "add table ip synod; add chain ip synod cuts { type filter hook forward priority 0; policy accept; }")
 
     @staticmethod
@@ -55,7 +60,7 @@ class Network:
         return ["ip", "netns", "exec", self.names[i]]
 
     def cut(self, pairs):
-        """pairs: (from, to): packets that way are dropped from now on."""
+        """Starts dropping packets for each (source, destination) pair of node numbers."""
         rules = "; ".join(f"add rule ip synod cuts ip saddr {self.address(a)} ip daddr {self.address(b)} drop" for a, b in pairs)
         run(["nft", rules], check=True)
 
@@ -71,12 +76,14 @@ class Network:
 
 
 def move_into_a_namespace():
-    """Runs this program again in network and mount namespaces of its own, if the system lets us; as root, or as a user who is root there."""
+    """Re-executes this program in new network and mount namespaces, if the system allows it. Uses a
+    user namespace if root privileges are missing.
+    """
     if os.environ.get(INSIDE) or not shutil.which("unshare"):
         return
     for more in ([], ["--user", "--map-root-user"]):
         words = ["unshare", *more, "--net", "--mount"]
-        # /run/netns is where `ip netns` keeps its names: ours are to be our own.
+        # `ip netns` stores its names in /run/netns, so mount a private /run.
         if subprocess.run([*words, "mount", "-t", "tmpfs", "tmpfs", "/run"], capture_output=True, check=False).returncode == 0:
             os.environ[INSIDE] = "1"
             shell = "mount -t tmpfs tmpfs /run && ip link set lo up; exec \"$@\""

@@ -1,5 +1,9 @@
 #!/usr/bin/env python3
-"""The operator's commands against live clusters: grow, shrink, replace, move, split; and every wrong use of them.  operate.py SYNOD"""
+"""Tests the administration commands on real clusters: grow, shrink, replace, move and split, and
+their usage errors.
+
+Usage: operate.py SYNOD
+"""
 import re
 import shutil
 import sys
@@ -10,7 +14,7 @@ from harness import Err, Load, Node, expect, free_ports, main, run, scenario, un
 
 
 class Local:
-    """A cluster that `synod cluster` looks after, in a directory of its own."""
+    """A cluster that `synod cluster` manages in its own directory."""
 
     def __init__(self, env, nodes=3, groups=8):
         self.env, self.dir = env, f"{env.dir}/local"
@@ -31,10 +35,10 @@ class Local:
     def call(self, *words, status=0):
         done = run([self.env.synod, *map(str, words)], timeout=90)
         if status is not None:
-            expect(done.returncode == status, f"synod {' '.join(map(str, words))} ended with {done.returncode}:", done.stderr, done.stdout)
+            expect(done.returncode == status, f"synod {' '.join(map(str, words))} exited with {done.returncode}:", done.stderr, done.stdout)
         if status:
             lines = done.stderr.strip().splitlines()
-            expect(len(lines) == 1, f"synod {' '.join(map(str, words))} said more, or less, than one line:", done.stderr)
+            expect(len(lines) == 1, f"synod {' '.join(map(str, words))} did not print exactly one error line:", done.stderr)
         return done.stdout + done.stderr
 
     def node(self, number):
@@ -44,16 +48,16 @@ class Local:
         return self.node(number).status()
 
     def settled(self, number=1, seconds=40):
-        """Until nothing is under way and nothing is planned."""
+        """Waits until no move or split is in progress or planned."""
         def quiet():
             s = self.json(number)
             return not any("target" in g or "splits_at" in g for g in s["groups"]) and \
                 self.ask("rebalance", "--dry-run", number=number).startswith("0 groups change")
-        until(seconds, "the cluster is in balance", quiet)
+        until(seconds, "the cluster is balanced", quiet)
 
 
 class RunningNode(Node):
-    """A node that somebody else started."""
+    """A node that another program started."""
 
     def __init__(self, port, number):
         self.host, self.port, self.number = "127.0.0.1", port, number
@@ -67,14 +71,15 @@ def every_wrong_use_is_told_in_one_line(env):
                   ["node", "capacity", "1", "x"], ["node", "undrain", "1", "--wait"], ["group"], ["group", "nonsense"], ["group", "move", "1", "2"],
                   ["group", "move", "1", "2", "x"], ["group", "split"], ["group", "split", "1", "2", "3"], ["group", "merge"], ["group", "merge", "1", "2"], ["group", "transfer", "1"],
                   ["group", "list", "1"], ["group", "split", "-1"], ["rebalance", "now"], ["rebalance", "--dry-run", "x"], ["set"],
-                  ["set", "replicas"], ["set", "nonsense", "1"], ["set", "replicas", "x"], ["set", "replicas", "1", "2"], ["set", "replicas", "-1"]):
+                  ["set", "replicas"], ["set", "nonsense", "1"], ["set", "replicas", "x"], ["set", "replicas", "1", "2"], ["set", "replicas", "-1"],
+                  ["set", "replicas", "6"], ["set", "grace-ms", "1"]):
         c.ask(*words, status=2)
     for words in (["node", "drain", "9"], ["node", "drain", "64"], ["node", "undrain", "1"], ["node", "remove", "1"], ["node", "drain", "1"],
                   ["group", "move", "0", "1", "9"], ["group", "move", "7", "1", "1"], ["group", "move", "0", "1", "1"],
                   ["group", "split", "99"], ["group", "split", "0", "0"], ["group", "split", "0", "16384"], ["group", "transfer", "0", "9"],
-                  ["group", "transfer", "9", "1"], ["set", "replicas", "6"], ["set", "grace-ms", "1"]):
+                  ["group", "transfer", "9", "1"]):
         said = c.ask(*words, status=1)
-        expect(not re.search(r"\b(ERR|REFUSED|TRYAGAIN)\b", said), "a word for programs is in what people read:", said)
+        expect(not re.search(r"\b(ERR|REFUSED|TRYAGAIN)\b", said), "the message contains a protocol error code:", said)
     for words in (["node", "list"], ["group", "list"], ["rebalance"], ["set", "replicas", "1"], ["status"]):
         run_at = [*words, "--at", "127.0.0.1:1"]
         c.call(*run_at, status=1)
@@ -93,8 +98,8 @@ def a_local_cluster_grows_shrinks_and_remembers(env):
         load.grows(100)
         expect("has joined" in c.cluster("add"))
         c.settled()
-        expect([n["state"] for n in c.json()["nodes"]] == ["up"] * 4, c.json()["nodes"])
-        expect(all(n["leads"] + n["follows"] > 0 for n in c.json()["nodes"]), "the fourth node holds nothing")
+        expect([n["status"] for n in c.json()["nodes"]] == ["up"] * 4, c.json()["nodes"])
+        expect(all(n["leads"] + n["follows"] > 0 for n in c.json()["nodes"]), "a node has no replicas")
         said = c.ask("node", "drain", 2, "--wait")
         expect("node 2 is empty" in said, said)
         expect("draining" in c.ask("node", "list") and "4 of 4 nodes up" in c.ask("status"), c.ask("status"))
@@ -125,9 +130,9 @@ def a_lost_disk_is_replaced_at_its_address_and_a_dead_node_by_a_spare(env):
         c.cluster("kill", 2)
         shutil.rmtree(f"{c.dir}/node2")
         c.cluster("start", 2)
-        until(30, "the lost disk's node is gone and replaced",
-              lambda: {n["id"]: n["state"] for n in c.json()["nodes"]} == {1: "up", 2: "gone", 3: "up", 4: "up"} and not holders(c, 2))
-        expect("gone and replaced" in c.ask("status"), c.ask("status"))
+        until(30, "the node that lost its disk is dead and replaced",
+              lambda: {n["id"]: n["status"] for n in c.json()["nodes"]} == {1: "up", 2: "dead", 3: "up", 4: "up"} and not holders(c, 2))
+        expect("is dead and its replicas were rebuilt" in c.ask("status"), c.ask("status"))
         c.ask("node", "remove", 2)
         c.cluster("add")
         c.settled()
@@ -136,7 +141,7 @@ def a_lost_disk_is_replaced_at_its_address_and_a_dead_node_by_a_spare(env):
         load.grows(50)
         expect(not holders(c, 3) and all(len(g["replicas"]) == 3 for g in c.json()["groups"]), c.json()["groups"])
         c.cluster("kill", 2)
-        c.cluster("start", 2)  # its directory is of a node that joined, and it knows that
+        c.cluster("start", 2)  # the data directory records that this node joined
         load.grows(50)
     load.check(c.node(2))
 
@@ -158,14 +163,14 @@ def groups_move_split_and_change_their_leader(env):
     until(20, "the group has moved", lambda: group["id"] in holders(c, 4) and group["id"] not in holders(c, source))
     c.ask("group", "move", group["id"], source, 4, status=1)
     c.ask("group", "transfer", group["id"], 4)
-    until(20, "node 4 leads it", lambda: next(g for g in c.json()["groups"] if g["id"] == group["id"])["leader"] == 4)
+    until(20, "node 4 leads the group", lambda: next(g for g in c.json()["groups"] if g["id"] == group["id"])["leader"] == 4)
     said = c.ask("group", "split", 1)
-    child = int(re.match(r"group (\d+) is to be born of group 1", said)[1])
-    until(20, "the child serves", lambda: any(g["id"] == child and g["leader"] for g in c.json()["groups"]))
+    child = int(re.match(r"group (\d+) will be split off from group 1", said)[1])
+    until(20, "the new group has a leader", lambda: any(g["id"] == child and g["leader"] for g in c.json()["groups"]))
     c.ask("group", "merge", 99, status=1)
     c.ask("group", "merge", 1)
-    until(30, "the child is part of it again", lambda: all(
-        g["id"] != child and "takes_over" not in g for g in c.json()["groups"]))
+    until(30, "the new group is merged back", lambda: all(
+        g["id"] != child and "merges_with" not in g for g in c.json()["groups"]))
     slots = sorted(s for g in c.json()["groups"] for s in g["slots"])
     expect(slots[0][0] == 0 and slots[-1][1] == 16383 and all(a[1] + 1 == b[0] for a, b in zip(slots, slots[1:])), "slots", slots)
     c.ask("set", "moves-max", 4)
@@ -186,7 +191,7 @@ def what_changes_a_redis_cluster_is_answered_with_the_command_that_does_it(env):
                          (["FAILOVER", "FORCE"], "group transfer"), (["REPLICATE", mine], "group move"), (["RESET"], "node drain 1"),
                          (["SET-CONFIG-EPOCH", "7"], "automatically"), (["FORGET", "nobody"], "Unknown node")):
         reply = n.do("CLUSTER", *words)
-        expect(isinstance(reply, Err) and reply.startswith("ERR ") and names in reply, words, "was answered", reply)
+        expect(isinstance(reply, Err) and reply.startswith("ERR ") and names in reply, words, "returned", reply)
     expect(n.do("CLUSTER", "SAVECONFIG") == b"OK" and n.do("CLUSTER", "BUMPEPOCH").startswith(b"STILL "))
     expect(n.do("CLUSTER", "COUNT-FAILURE-REPORTS", mine) == 0 and isinstance(n.do("CLUSTER", "COUNT-FAILURE-REPORTS", "x"), Err))
     until(30, "node 1 leads a group, so it has replicas", lambda: n.do("CLUSTER", "REPLICAS", mine))
@@ -212,7 +217,7 @@ def redis_cli_finds_every_slot_covered_on_three_and_on_four_nodes(env):
                    and "[WARNING]" not in check + info, check, info)
             expect(f"{number} masters" in info, info)
             return True
-        until(20, "redis-cli is content", fine)  # leaders may move just then
+        until(20, "redis-cli --cluster check passes", fine)  # retried, because leaders may be moving
 
 
 if __name__ == "__main__":

@@ -1,6 +1,9 @@
 #!/usr/bin/env python3
-"""Status, metrics, readiness and logs during real outages. With --long: more kinds of outage, and a real Prometheus that evaluates
-deploy/alerts.yml while each rule's fault is provoked.  outages.py SYNOD [--clock LIBRARY] [--long]"""
+"""Status, metrics, readiness and logs during real outages. --long adds more kinds of outage, and a
+real Prometheus that evaluates deploy/alerts.yml while the test provokes each rule's fault.
+
+Usage: outages.py SYNOD [--clock LIBRARY] [--long]
+"""
 import datetime
 import json
 import os
@@ -21,7 +24,7 @@ from programs import tool
 
 ALERTS = pathlib.Path(__file__).parent / "../../deploy/alerts.yml"
 ONE = ("epoll",)  # nothing here depends on the I/O backend
-OUTAGE_ALERTS = {"SynodNodeSilent", "SynodGroupWithoutLeader", "SynodClusterAbsent"}
+OUTAGE_ALERTS = {"SynodNodeUnreachable", "SynodGroupWithoutLeader", "SynodClusterAbsent"}
 
 
 def long_scenario(fn):
@@ -113,9 +116,9 @@ def lose_two_of_five(env, c, group, fail, repair):
 
     expect_everywhere(set())
     fail(first)
-    expect_everywhere(set(), "SynodNodeSilent")
+    expect_everywhere(set(), "SynodNodeUnreachable")
     fail(second)
-    expect_everywhere(lost, "SynodNodeSilent", "SynodGroupWithoutLeader")
+    expect_everywhere(lost, "SynodNodeUnreachable", "SynodGroupWithoutLeader")
     for n in survivors:
         until(30, "the log reports the loss", lambda n=n: all(f"ERROR group {g}: unavailable, no majority" in n.said() for g in lost))
     repair(first), repair(second)
@@ -172,7 +175,7 @@ def an_alert_fires_despite_a_node_that_waits_to_join_and_when_no_member_is_left(
     members[1].kill(), members[2].kill()
     newcomer.start()
     prometheus = Prometheus(env, [members[0], newcomer])
-    prometheus.expect_outage_alerts("SynodNodeSilent", "SynodGroupWithoutLeader")
+    prometheus.expect_outage_alerts("SynodNodeUnreachable", "SynodGroupWithoutLeader")
     expect(run([env.synod, "status", "--at", f"{newcomer.host}:{newcomer.port}"]).returncode == 1)
     members[0].kill()
     prometheus.expect_outage_alerts("SynodClusterAbsent")
@@ -212,13 +215,13 @@ def the_alerts_about_security_replicas_and_memory_fire(env):
     n = c.nodes[0].start("--audit-log", f"{env.dir}/audit")
     c.wait_ready()
     prometheus = Prometheus(env, [n])
-    prometheus.expect_fires("SynodAuditLost", lambda: restart(n))  # switched off
+    prometheus.expect_fires("SynodAuditLost", lambda: restart(n))  # the audit log is now disabled
     prometheus.expect_fires("SynodPasswordsGuessed", lambda: None, lambda: [n.do("AUTH", os.urandom(8).hex(), "wrong") for _ in range(5)])
     prometheus.expect_fires("SynodAuditLost", lambda: restart(n, "--audit-log", "/dev/full"), lambda: n.do("PING"))
 
     cert, key = f"{env.dir}/node.crt", f"{env.dir}/node.key"
     run([tool("openssl"), *"req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 20 -subj /CN=node".split(), "-keyout", key, "-out", cert], check=True)
-    prometheus.expect_fires("SynodCertificateEnds", lambda: restart(
+    prometheus.expect_fires("SynodCertificateExpiring", lambda: restart(
         n, "--memory", "256", "--tls-port", str(free_ports(1)), "--tls-cert-file", cert, "--tls-key-file", key, "--tls-ca-cert-file", cert))
 
     unread = []
@@ -243,7 +246,9 @@ def the_alert_about_a_contained_assertion_fires(env):
 
 @long_scenario
 def the_alert_about_ids_fires_when_replicas_move(env):
-    """Half of the replica ids would take hours, so the threshold is lowered to just above the ids that three founders use."""
+    """Using up half of the replica ids would take hours, so the threshold is lowered to just above
+    the ids that the three initial nodes use.
+    """
     c = env.cluster(groups=1, spares=1, log_mib=8)
     newcomer = c.newcomer(via=c.nodes[0])
     members = with_http(c).others(newcomer)
@@ -258,7 +263,7 @@ def the_alert_about_ids_fires_when_replicas_move(env):
 @long_scenario
 def the_alert_about_a_wrong_clock_fires(env):
     if not env.options.clock:
-        raise Skip("no library that moves a process's clock (--clock)")
+        raise Skip("the clock-shifting library was not given (--clock)")
     c, offset = with_http(env.cluster(log_mib=8)).up(), pathlib.Path(env.dir, "clock")
     offset.write_bytes(struct.pack("<q", 30 * 10**9))
     c.nodes[0].prefix = ["env", f"LD_PRELOAD={env.options.clock}", f"SYNOD_TEST_CLOCK={offset}"]
@@ -293,10 +298,10 @@ def the_advice_after_a_lost_disk_works(env):
     expect(n.start().ended() == 1)
     n.how = ["--join", re.search(r"start with --join (\S+)", n.said())[1]]
     n.start()
-    until(60, "it joins as a new node", lambda: n.status()["cluster"]["self"] == 4 and n.do("GET", "a") == b"kept")
+    until(60, "the node joins with a new id", lambda: n.status()["cluster"]["self"] == 4 and n.do("GET", "a") == b"kept")
     expect("id is outside the valid range" not in n.said(), n.said())
     removed = run([env.synod, "node", "remove", "3", "--wait", "--at", f"{n.host}:{n.port}"], check=True).stdout
-    expect("node 4 has replaced it" in removed and "may go" not in removed, "the new node uses the old one's directory:", removed)
+    expect("node 4 has replaced it" in removed and "can delete" not in removed, "the new node uses the old one's directory:", removed)
 
 
 @long_scenario

@@ -1,6 +1,9 @@
 #!/bin/bash
-# Three machines of a bare Debian with systemd, in namespaces, are set up from the package alone by the very lines of docs/how-to/operate.md.
-# package.sh SYNOD.DEB, as root. BARE names a root that debootstrap has made before.
+# Installs the package on three minimal Debian systemd containers, using exactly the commands in the
+# sh blocks of docs/how-to/install.md.
+#
+# Usage, as root: package.sh SYNOD.DEB
+# Set BARE to reuse a root directory that debootstrap created earlier.
 set -eu
 [ -n "${INSIDE:-}" ] || INSIDE=1 exec unshare --mount --cgroup --pid --fork --mount-proc "$0" "$@" # whatever is started ends with it
 top=$(cd "$(dirname "$0")/../.." && pwd)
@@ -11,7 +14,7 @@ groups=$(mktemp -d /sys/fs/cgroup/synod-test.XXXX)
 trap 'echo 1 >$groups/cgroup.kill; sleep 2; find $groups -depth -type d -delete' EXIT
 mkdir /run/test && cd /run/test
 
-lines() { awk -v n="$1" '/^```/ { fence++; next } fence == 2 * n - 1' "$top/docs/OPERATIONS.md"; }
+lines() { awk -v n="$1" '/^```/ { on = $0 == "```sh" && ++block == n; next } on' "$top/docs/how-to/install.md"; }
 on() { nsenter --all --target "$(pgrep -x -P "$(cat "pid$1")" systemd)" sh -ec "cd /root; $2"; }
 soon() { for _ in $(seq 60); do "$@" >/dev/null 2>&1 && return; sleep 1; done; tail -n 20 log*; "$@"; }
 

@@ -1,6 +1,10 @@
 #!/usr/bin/env python3
-"""Reconfiguration while the network is cut: both sides are asked, and only the one with the majority does. Transfers between accounts in all
-groups while it is cut: none is lost, done twice or in half, and soon all goes on.  partitions.py SYNOD [--long]"""
+"""Network partitions. Both sides receive reconfiguration requests, and only the majority may carry
+them out. Cross-group transfers must not be lost, duplicated or partly applied, and must resume
+soon.
+
+Usage: partitions.py SYNOD [--long]
+"""
 import sys
 import threading
 import time
@@ -12,7 +16,7 @@ from network import Network, move_into_a_namespace
 
 
 def netted(env, nodes, spares=0, **words):
-    """A cluster each of whose nodes has a network of its own."""
+    """Returns (network, cluster), with each node in its own network namespace."""
     net = Network(env, nodes)
     c = env.cluster(addresses=[(net.address(i), 7001) for i in range(1, nodes + 1)], spares=spares, **words)
     for n in c.nodes:
@@ -40,14 +44,16 @@ def asks(node, answers, *command):
 
 
 def refused(answers):
-    """What was asked on the minority's side cannot have been done."""
+    """Checks that no request on the minority side succeeded."""
     for command, reply in answers:
-        expect(isinstance(reply, (Err, OSError)), " ".join(map(str, command)), "on the minority's side was answered", reply)
+        expect(isinstance(reply, (Err, OSError)), " ".join(map(str, command)), "on the minority side returned", reply)
 
 
 @scenario(limit=120)
 def a_node_that_joins_into_a_partition_joins_the_majority(env):
-    """Node 1 is alone; node 4 joins through it, then through the others; node 1 is asked to reconfigure all the while."""
+    """Node 1 is isolated and receives reconfiguration requests. Node 4 tries to join through node
+    1, then joins through the majority.
+    """
     net, c = netted(env, 4, spares=1)
     c.up()
     a, b, d = c.nodes
@@ -56,11 +62,11 @@ def a_node_that_joins_into_a_partition_joins_the_majority(env):
     with Load([b, d], pause=0.005) as load:
         load.grows(50)
         net.cut(apart((1,), (2, 3)))
-        n.start()  # node 1 still hears it, and can do nothing for it
+        n.start()  # node 1 is reachable from the new node but cannot admit it
         answers, threads = [], []
         for command in (("SYNOD", "NODE", "DRAIN", 2), ("SYNOD", "GROUP", "SPLIT", 3), ("SYNOD", "SET", "split-keys", 77)):
             threads.append(asks(a, answers, *command))
-        until(40, f"it says that it waits: {n.said()[-300:]}", lambda: "; retrying" in n.said())
+        until(40, f"the log shows that the node retries: {n.said()[-300:]}", lambda: "; retrying" in n.said())
         expect(n.status()["cluster"]["state"] == "joining", n.status()["cluster"])
         net.cut(apart((1,), (4,)))
         n.kill()
@@ -71,26 +77,28 @@ def a_node_that_joins_into_a_partition_joins_the_majority(env):
         for t in threads:
             t.join(40)
         refused(answers)
-        expect(len(answers) == 3, "some got no answer:", answers)
+        expect(len(answers) == 3, "some requests got no reply:", answers)
         load.grows(50)
         net.heal()
         c.wait_ready()
         c.settled({i: (9, 14) for i in (1, 2, 3, 4)})
-        expect([m["state"] for m in a.status()["nodes"]] == ["up"] * 4, a.status()["nodes"])
+        expect([m["status"] for m in a.status()["nodes"]] == ["up"] * 4, a.status()["nodes"])
         load.grows(50)
     load.check(a)
     c.expect_equal_digests()
 
 
 def whole(groups):
-    """The groups, if none is in the middle of a move and all have leaders."""
+    """Returns the groups if all have a leader and none is moving. Otherwise returns None."""
     return groups if all(g["leader"] and len(g["replicas"]) == 3 for g in groups) else None
 
 
 @scenario(limit=180)
 def a_move_cut_in_two_is_finished_by_the_majority_alone(env):
-    """Four nodes, three replicas each; a node is cut off while it gives and takes replicas. It cannot change anything; the others go on, and
-    when the cut heals all is one again."""
+    """With four nodes and three replicas per group, one node is isolated while replicas move to and
+    from it. It cannot change the configuration. The majority continues, and the cluster converges
+    when the partition heals.
+    """
     net, c = netted(env, 4, replicas=3)
     c.up()
     expect(c.ask("SYNOD", "SET", "moves-max", 0) == b"OK")
@@ -110,16 +118,16 @@ def a_move_cut_in_two_is_finished_by_the_majority_alone(env):
             answers, threads = [], []
             for command in (("SYNOD", "GROUP", "SPLIT", 9), ("SYNOD", "NODE", "DRAIN", rest[0].id), ("SYNOD", "GROUP", "TRANSFER", 0, victim.id)):
                 threads.append(asks(victim, answers, *command))
-            time.sleep(1.5)  # until the victim's leases are over; before that it may well answer
+            time.sleep(1.5)  # wait for the victim's leases to expire; until then it may reply
             for command in (("SYNOD", "SET", "grace-ms", 60000), ("SYNOD", "GROUP", "TRANSFER", 1, next(
                     r["node"] for r in groups[1]["replicas"] if r["node"] != victim.id))):
                 reply = c.ask(*command, node=rest[0])
-                expect(reply == b"OK" or "no voting replica" in reply, *command, "on the majority's side was answered", reply)
+                expect(reply == b"OK" or "no voting replica" in reply, *command, "on the majority side returned", reply)
             c.wait_ready(rest)
             load.grows(50)
             for t in threads:
                 t.join(40)
-            expect(len(answers) == 3, "some got no answer:", answers)
+            expect(len(answers) == 3, "some requests got no reply:", answers)
             refused(answers)
             net.heal()
             c.wait_ready()
@@ -127,17 +135,21 @@ def a_move_cut_in_two_is_finished_by_the_majority_alone(env):
             load.grows(50)
         load.check(victim)
         c.expect_equal_digests()
-        expect(len(c.any().status()["groups"]) == 16, "a group was split on the minority's side")
+        expect(len(c.any().status()["groups"]) == 16, "a group was split on the minority side")
 
 
 # ---- transfers ----
 
-CUT = 6  # seconds: leases are over, leaders elected, and what was in doubt is resolved before it heals
-BACK = 15  # ... after it has healed, until there are half as many transfers as before: who was asked at a cut-off node answers after ten
+# seconds per partition: enough for leases to expire, elections to finish and in-doubt transactions
+# to resolve
+CUT = 6
+# seconds after healing to reach half the earlier throughput; a request to an isolated node times
+# out after ten
+BACK = 15
 
 
 def lead(c, leader):
-    """Most groups are led by this node."""
+    """Transfers the leadership of most groups to `leader`."""
     def leads_most():
         led = [g["id"] for g in leader.status()["groups"] if g["leader"] != leader.id]
         for group in led:
@@ -147,17 +159,18 @@ def lead(c, leader):
 
 
 def spread(c):
-    """Every node leads some."""
+    """Waits until every node leads a group."""
     until(60, "every node leads some groups", lambda: {g["leader"] for g in c.any().status()["groups"]} == {n.id for n in c.nodes}, pause=0.2)
 
 
 def trade_through(bank, net, pairs, served):
-    """A cut, while tellers are at all nodes; at these nodes all goes on, and soon nothing is in doubt. Then it heals. Returns what is to be
-    printed of it."""
+    """Applies and heals a partition while tellers use all nodes. The nodes in `served` must keep
+    serving and must resolve in-doubt transactions. Returns a summary line.
+    """
     rate = bank.rate(1.5)
     net.cut(pairs)
     began = time.monotonic()
-    bank.nodes = served  # for who is told that it cannot be done where it is
+    bank.nodes = served  # tellers that reconnect choose one of these nodes
     wait = waited(bank, served)
     certain(served)
     sure = time.monotonic() - began
@@ -167,14 +180,16 @@ def trade_through(bank, net, pairs, served):
     bank.nodes, healed = bank.c.nodes, time.monotonic()
     again = waited(bank, bank.c.nodes)
     certain(bank.c.nodes)
-    until(BACK, f"there are half as many transfers as the {rate:.0f}/s before", lambda: bank.rate(0.5) >= rate / 2)
-    return (f"cut: {wait:.2f} s until all answered that should, {sure:.2f} until nothing was in doubt; healed: {again:.2f} s until all answered, "
-            f"{time.monotonic() - healed:.2f} until half of {rate:.0f} transfers/s")
+    until(BACK, f"throughput reaches half of the earlier {rate:.0f} transfers/s", lambda: bank.rate(0.5) >= rate / 2)
+    return (f"partition: {wait:.2f} s until service resumed, {sure:.2f} s until no transaction was in doubt; healed: {again:.2f} s until all nodes served, "
+            f"{time.monotonic() - healed:.2f} s until half of {rate:.0f} transfers/s")
 
 
 def traded(env, prepare, *cuts):
-    """A bank on three nodes, through cuts that prepare(c, victim) makes worth while: cut(victim, [the other two]) is pairs of nodes' numbers and
-    the nodes that should serve all the same."""
+    """Runs the bank on three nodes through a series of partitions. prepare(c, victim) arranges the
+    leaders before each. Each function in `cuts` takes (victim, other nodes) and returns (pairs of
+    node numbers to block, nodes that must keep serving).
+    """
     net, c = netted(env, 3, groups=8)
     c.up()
     said = []
@@ -208,7 +223,7 @@ def transfers_are_whole_while_who_leads_most_is_not_heard_or_hears_nobody(env):
 
 @scenario(limit=120)
 def transfers_are_whole_and_go_on_while_coordinators_and_leaders_at_two_nodes_cannot_talk(env):
-    """Both reach the third, so everybody is served: groups are led where all can reach them."""
+    """Both nodes can reach the third, so leadership moves there and all clients are served."""
     def cut(victim, rest):
         return apart([victim.number], [rest[0].number]), [victim, *rest]
     traded(env, lambda c, _: spread(c), cut, cut)

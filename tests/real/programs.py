@@ -1,4 +1,4 @@
-"""Programs and libraries of others that tests with clients need."""
+"""Finds and installs the third-party programs and libraries that the client tests need."""
 import fcntl
 import filecmp
 import os
@@ -15,14 +15,16 @@ from harness import Skip, run
 HERE = os.path.dirname(os.path.abspath(__file__))
 NPM = os.path.join(os.path.dirname(HERE), "clients")
 APPS = os.path.join(os.path.dirname(HERE), "apps")
-APPLICATIONS = {  # and the key that each uses most; "any": it only publishes
+APPLICATIONS = {  # library: its busiest key, or "any" if it only publishes
     "bullmq": "bull:jobs:marker", "bullmq-tagged": "{jobs}", "bull": "bull:old:wait", "bee-queue": "bq:jobs:waiting", "node-resque": "resque:queue:b",
     "sidekiq": "queue:default", "celery": "celery", "rq": "rq:queue:a", "django-redis": ":1:lock",
     "socket.io": "any", "socket.io-streams": "socket.io", "nestjs": "any", "graphql": "any"}
 
 
 def redis_py(**words):
-    """A client of redis-py that sends nothing twice: from 6.0 on it does by itself, behind a connection that broke."""
+    """Returns a redis-py client that never retries. Since version 6.0, redis-py resends commands
+    after a broken connection by default.
+    """
     return redis.Redis(retry=Retry(NoBackoff(), 0), **words)
 
 
@@ -33,12 +35,14 @@ def tool(name):
 
 
 def npm_folder(env, source=NPM):
-    """Where the libraries are; installs them on first use, exactly the versions of the lock file."""
+    """Returns the directory with the npm packages. Installs the versions in the lock file on first
+    use.
+    """
     tool("node"), tool("npm")
     where = env.options.node_modules or os.path.join(tempfile.gettempdir(), f"synod-npm-{os.getpid()}")
     os.makedirs(where, exist_ok=True)
     with open(os.path.join(where, ".lock"), "w", encoding="ascii") as turn:
-        fcntl.flock(turn, fcntl.LOCK_EX)  # two tests use the folder
+        fcntl.flock(turn, fcntl.LOCK_EX)  # two tests share the directory
         install(source, where)
     if not env.options.node_modules:
         env.cleanup(lambda: shutil.rmtree(where, ignore_errors=True))
@@ -60,7 +64,7 @@ def install(source, where):
 
 
 def application(env, name):
-    """The command that tries it, but for PORT JOBS PAUSE-MS."""
+    """Returns the command that tests the library, without the arguments PORT JOBS PAUSE-MS."""
     if name == "sidekiq":
         tool("sidekiq")
         return ["ruby", os.path.join(HERE, "../../examples/sidekiq/jobs.rb")]

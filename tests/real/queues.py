@@ -1,7 +1,12 @@
 #!/usr/bin/env python3
-"""A queue of jobs, a board of who did how many, and a stream of what was done, each in another group, while nodes die.  queues.py SYNOD [--long]
+"""A job queue, a leaderboard and a stream of finished jobs, each in a different group, while nodes
+die.
 
-Whatever is not answered is asked again with its token, so in the end each job must have been done once, and all three must agree."""
+Usage: queues.py SYNOD [--long]
+
+A request without a reply is retried with its idempotency token. At the end, each job must have run
+once, and the three keys must agree.
+"""
 import itertools
 import random
 import socket
@@ -17,7 +22,9 @@ AGAIN = ("UNKNOWN", "TRYAGAIN", "CLUSTERDOWN", "TXNABORT", "OOM", "EXECABORT")
 
 
 class Workers(Crew):
-    """One gives jobs out until it is left; the others take them, and go on until none is left."""
+    """One producer thread runs for the duration of a `with` block. The consumer threads continue
+    until the queue is empty.
+    """
 
     def __init__(self, c):
         self.c, self.fault, self.stopping = c, None, threading.Event()
@@ -26,7 +33,7 @@ class Workers(Crew):
         self.threads = [threading.Thread(target=self.run, args=(i,), daemon=True) for i in range(WORKERS + 1)]
 
     def keys(self, *names):
-        """Keys of different groups."""
+        """Returns one key per name, all in different groups."""
         found = []
         for name in names:
             found.append(next(k for k in (f"{name}:{n}" for n in itertools.count()) if self.c.group_of(k) not in map(self.c.group_of, found)))
@@ -35,12 +42,12 @@ class Workers(Crew):
     def __exit__(self, kind, *_):
         ended = self.ended()
         expect(kind or self.fault is None, self.fault)
-        expect(kind or ended, "somebody still works")
+        expect(kind or ended, "a worker is still running")
 
     def run(self, i):
         try:
             (self.work if i < WORKERS else self.give)(i, random.Random(i))
-        except Exception as error:  # a fault is told by whoever looks
+        except Exception as error:  # the main thread reports the failure
             self.fault = self.fault or f"{type(error).__name__}: {error}"
 
     def ask(self, rng, *commands):
@@ -72,7 +79,7 @@ class Workers(Crew):
             removed, score, _ = self.ask(rng, ("MULTI",), ("LREM", mine, 1, job), ("ZINCRBY", self.board, 1, i), ("XADD", self.log, "*", "job", job),
                                          ("IDEMPOTENT", f"done:{i}:{n}", "EXEC"))
             self.done[i] += 1
-            expect(removed == 1 and int(score) == self.done[i], "worker", i, "was told", removed, score, "at its job number", self.done[i])
+            expect(removed == 1 and int(score) == self.done[i], "worker", i, "received", removed, score, "at its job number", self.done[i])
 
     def grows(self, by=30):
         before = sum(self.done)
@@ -93,7 +100,7 @@ def each_job_is_done_once_while_leaders_die(env):
             c.wait_ready()
     n = env.rng.choice(c.nodes)
     jobs = [int(fields[1]) for _, fields in c.ask("XRANGE", crew.log, "-", "+", node=n)]
-    expect(sorted(jobs) == list(range(crew.given)), "of", crew.given, "jobs", len(jobs), "were done,", len(set(jobs)), "different ones")
+    expect(sorted(jobs) == list(range(crew.given)), "of", crew.given, "jobs", len(jobs), "were done,", len(set(jobs)), "of them distinct")
     board = c.ask("ZREVRANGE", crew.board, 0, -1, "WITHSCORES", node=n)
     expect({int(w): int(s) for w, s in zip(board[::2], board[1::2])} == {i: d for i, d in enumerate(crew.done) if d}, board, crew.done)
     expect(c.ask("EXISTS", crew.waiting, *[f"taken:{i}" for i in range(WORKERS)], node=n) == 0)
@@ -102,7 +109,9 @@ def each_job_is_done_once_while_leaders_die(env):
 
 
 class Waiting:
-    """Clients of one node that wait for whatever comes to some queues, and are told of no error, whatever becomes of other nodes."""
+    """Clients of one node that block on queues with BRPOP. They must receive no error when other
+    nodes fail.
+    """
 
     def __init__(self, node, queues, clients):
         self.node, self.got, self.cut, self.errors, self.over = node, [], 0, [], False
@@ -127,7 +136,7 @@ class Waiting:
         self.over = True
         for t in self.threads:
             t.join(30)
-        expect(not any(t.is_alive() for t in self.threads), "somebody waits for ever")
+        expect(not any(t.is_alive() for t in self.threads), "a client is still blocked")
 
 
 @scenario(limit=120)
@@ -144,13 +153,13 @@ def who_waits_for_jobs_sees_nothing_of_leaders_that_die(env):
             given += 1
         victim.start()
         c.wait_ready()
-    until(30, "all is taken", lambda: c.ask("EXISTS", *queues, node=home) == 0)
+    until(30, "the queues are empty", lambda: c.ask("EXISTS", *queues, node=home) == 0)
     time.sleep(0.5)
     crew.end()
-    expect(not crew.errors, "clients were told", crew.errors[:3])
-    expect(len(set(crew.got)) == len(crew.got), "some got the same")
-    expect(given - len(crew.got) <= crew.cut, "of", given, "jobs", given - len(crew.got), "were lost, and", crew.cut, "connections cut")
-    print(f"# {given} jobs, {crew.cut} connections cut", flush=True)
+    expect(not crew.errors, "clients received errors:", crew.errors[:3])
+    expect(len(set(crew.got)) == len(crew.got), "a job was delivered twice")
+    expect(given - len(crew.got) <= crew.cut, "of", given, "jobs", given - len(crew.got), "were lost, with", crew.cut, "closed connections")
+    print(f"# {given} jobs, {crew.cut} closed connections", flush=True)
 
 
 @scenario(limit=60, backends=("epoll",))
@@ -189,7 +198,7 @@ def fields_of_a_hash_expire_by_themselves_and_stay_gone(env):
     for i in range(200):
         a.do("HSETEX", "session", "PX", 1000 if i % 2 else 600000, "FIELDS", 1, f"f{i}", "v" * 20)
     expect(b.do("HPTTL", "session", "FIELDS", 2, "f1", "nosuch")[1] == -2)
-    until(10, "half of them are gone", lambda: b.do("HLEN", "session") == 100)
+    until(10, "half of the fields have expired", lambda: b.do("HLEN", "session") == 100)
     c.restart_all()
     c.wait_ready()
     expect(a.do("HGET", "session", "f1") is None and a.do("HGET", "session", "f2") == b"v" * 20)
@@ -211,14 +220,14 @@ def a_client_that_has_disconnected_takes_no_item(env):
             pusher.send("RPUSH", f"q{i}", "job")
             n.resume()
             expect(pusher.reply() == 1)
-            until(10, "the worker is gone", lambda: b"connected_clients:1\r" in pusher.do("INFO", "clients"), pause=0.002)
+            until(10, "the worker has disconnected", lambda: b"connected_clients:1\r" in pusher.do("INFO", "clients"), pause=0.002)
             expect(pusher.do("LLEN", f"q{i}") == 1, "the item is lost")
     for commands, replies in ((b"SET a 1\r\nGET a\r\n", b"+OK\r\n$1\r\n1\r\n"), (b"INCR a\r\nBLPOP none 0\r\nINCR a\r\n", b":2\r\n")):
         with n.conn() as k:
             k.raw(commands)
             k.sock.shutdown(socket.SHUT_WR)
             expect(k.rest() == replies, "a half-closed connection got other replies to", commands)
-    expect(n.do("GET", "a") == b"2", "the command behind BLPOP ran")
+    expect(n.do("GET", "a") == b"2", "the command after BLPOP ran")
 
 
 if __name__ == "__main__":

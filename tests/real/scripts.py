@@ -1,6 +1,10 @@
 #!/usr/bin/env python3
-"""Scripts and functions on real processes, as clients use them: redis-py's register_script and pipelines, FCALL through any node, hostile
-scripts beside others' commands, libraries that go to a redis-server and come back.  scripts.py SYNOD [--long]"""
+"""Scripts and functions on real processes: redis-py's register_script and pipelines, FCALL through
+any node, hostile scripts alongside other commands, and function libraries that move to redis-server
+and back.
+
+Usage: scripts.py SYNOD [--long]
+"""
 import os
 import shutil
 import subprocess
@@ -38,7 +42,7 @@ def redis_py_registers_scripts(env):
     clients = [client_of(n) for n in c.nodes]
     incr = clients[0].register_script("return redis.call('INCRBY', KEYS[1], ARGV[1])")
     expect(incr(keys=["a"], args=[5]) == 5)
-    for k in clients:  # the others never saw it; redis-py loads it where it is told NOSCRIPT
+    for k in clients:  # redis-py loads the script again if a node replies NOSCRIPT
         expect(incr(keys=["b"], args=[1], client=k) >= 1)
     expect(clients[1].script_exists(incr.sha, "f" * 40) == [True, False])
     with clients[2].pipeline() as pipe:
@@ -52,12 +56,12 @@ def redis_py_registers_scripts(env):
     expect(sum(int(v) for v in clients[1].mget(f"account:{i}" for i in range(10))) == 1000)
     try:
         transfer(args=[1, 2, 10000])
-        expect(False, "a transfer of what is not there")
+        expect(False, "a transfer larger than the balance succeeded")
     except Exception as error:
         expect("POOR" in str(error) or "not enough" in str(error), error)
     c.restart_all()
     c.wait_ready()
-    expect(client_of(c.nodes[1]).evalsha(incr.sha, 1, "a", 1) == 7, "what was loaded is there after a restart")
+    expect(client_of(c.nodes[1]).evalsha(incr.sha, 1, "a", 1) == 7, "a loaded script is missing after a restart")
 
 
 @scenario(limit=90)
@@ -75,7 +79,7 @@ def functions_are_called_through_any_node_while_leaders_die(env):
         time.sleep(0.2)
         leader.start()
         c.wait_ready()
-        until(20, "all accounts are there", lambda: not isinstance(c.nodes[0].do("MGET", *[f"account:{i}" for i in range(8)]), Err))
+        until(20, "all accounts are readable", lambda: not isinstance(c.nodes[0].do("MGET", *[f"account:{i}" for i in range(8)]), Err))
         have = c.nodes[1].do("MGET", *[f"account:{i}" for i in range(8)])
         expect(sum(int(v) for v in have) == 800, have)
     expect(c.nodes[2].do("FUNCTION", "DELETE", "bank") == b"OK")
@@ -104,8 +108,8 @@ def scripts_that_do_not_end_disturb_nobody_for_long(env):
         worst[0] = max(worst[0], time.monotonic() - began)
     thread.join()
     expect(len(ended) == 5 and all(isinstance(e, Err) for e in ended), ended)
-    expect(leader.do("GET", "k") is None, "nothing of them is there")
-    print(f"# the longest wait beside them: {worst[0]:.2f} s", flush=True)
+    expect(leader.do("GET", "k") is None, "an aborted script left a write behind")
+    print(f"# longest SET latency during the hostile scripts: {worst[0]:.2f} s", flush=True)
     expect(c.nodes[0].do("CONFIG", "SET", "lua-time-limit", 50) == b"OK")
     answer = c.nodes[0].do("EVAL", "while true do end", 0)
     expect("more than 50 ms" in answer or "instructions" in answer, answer)
@@ -122,13 +126,13 @@ def libraries_move_to_redis_and_back(env):
         try:
             r = client_of(type("At", (), {"address": ("127.0.0.1", port)}))
             r.connection_pool.connection_kwargs["decode_responses"] = False
-            until(10, "redis-server answers", lambda: answers(r))
+            until(10, "redis-server replies", lambda: answers(r))
             code = b"#!lua name=lib\nredis.register_function('f', function() return '" + b"x" * 5000 + b"' end)"
             expect(c.nodes[0].do("FUNCTION", "LOAD", code) == b"lib")
             expect(r.execute_command("FUNCTION", "RESTORE", c.nodes[0].do("FUNCTION", "DUMP")) == b"OK")
             expect(len(r.execute_command("FCALL", "f", 0)) == 5000)
             theirs = r.execute_command("FUNCTION", "DUMP")
-            expect(len(theirs) < 1000, "theirs is compressed")
+            expect(len(theirs) < 1000, "redis-server's dump is not compressed")
             expect(c.nodes[0].do("FUNCTION", "RESTORE", theirs, "FLUSH") == b"OK")
             expect(len(c.nodes[0].do("FCALL", "f", 0)) == 5000)
         finally:

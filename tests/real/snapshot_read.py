@@ -1,16 +1,20 @@
-"""A snapshot as plain clients read it: by its splits, from the nodes that are named for them."""
+"""Reads a database snapshot as an ordinary client does: split by split, from the nodes that
+SNAPSHOT SPLITS lists.
+"""
 from harness import Err, expect
 
 
 def ask(c, *words):
-    """What some node answers; a snapshot may take some tries while leaders change."""
+    """Sends a command and checks that it succeeds. Retries transient errors, which leader changes
+    can cause.
+    """
     reply = c.ask(*words)
-    expect(not isinstance(reply, Err), f"{' '.join(map(str, words))} is answered", reply)
+    expect(not isinstance(reply, Err), f"{' '.join(map(str, words))} returned", reply)
     return reply
 
 
 def scan(c, name, split, addresses, count=7):
-    """The records of one split, from the first node of those that have it."""
+    """Returns the records of one split from the first listed node that can serve it."""
     said = None
     for address in addresses:
         node = next((n for n in c.nodes if f"{n.host}:{n.port}" == address.decode()), None)
@@ -23,18 +27,18 @@ def scan(c, name, split, addresses, count=7):
                 break
             cursor, items = said
             for key, kind, value in zip(items[::3], items[1::3], items[2::3]):
-                expect(key not in found, "each key once", key)
+                expect(key not in found, "a key was returned twice:", key)
                 found[key] = (kind, value)
             if cursor == b"0":
                 return found
-    raise AssertionError(f"nobody has split {split} of snapshot {name}: {said}")
+    raise AssertionError(f"no node has split {split} of snapshot {name}: {said}")
 
 
 def read(c, name, splits=12, count=7):
-    """{key: (type, value)} of all of it."""
+    """Returns {key: (type, value)} for the whole snapshot."""
     found = {}
     for split, addresses in ask(c, "SNAPSHOT", "SPLITS", name, splits):
         part = scan(c, name, split, addresses, count)
-        expect(not found.keys() & part.keys(), "splits do not overlap")
+        expect(not found.keys() & part.keys(), "two splits overlap")
         found.update(part)
     return found

@@ -1,5 +1,9 @@
 #!/usr/bin/env python3
-"""Snapshots between nodes: newcomers that need what the log no longer has, and what can go wrong meanwhile.  snapshot_transfer.py SYNOD [--long]"""
+"""Snapshot transfers to new nodes that cannot catch up from the log, with faults during the
+transfer.
+
+Usage: snapshot_transfer.py SYNOD [--long]
+"""
 import os
 import random
 import sys
@@ -14,7 +18,8 @@ VALUE = 128 << 10
 
 
 class Fill:
-    """Enough data that engines were flushed and logs begin behind it: keys with values that no compression makes smaller."""
+    """Writes enough incompressible data that the memtables are flushed and the logs are truncated.
+    """
 
     def __init__(self, c, mib, tag="big"):
         self.count, self.tag = mib * MIB // VALUE, tag
@@ -40,18 +45,19 @@ class Fill:
                             break
                         time.sleep(0.05)
                         reply = conn.do("SET", f"{self.tag}:{i}", self.value(i))
-                    expect(reply == b"OK", "a value was answered", reply)
+                    expect(reply == b"OK", "SET returned", reply)
         except (OSError, AssertionError) as error:
             self.faults.append(error)
 
     def check(self, node, part=4):
         with node.conn(30) as conn:
             for i in random.sample(range(self.count), self.count // part):
-                expect(conn.do("GET", f"{self.tag}:{i}") == self.value(i), f"{self.tag}:{i} through node {node.number}")
+                expect(conn.do("GET", f"{self.tag}:{i}") == self.value(i), f"{self.tag}:{i} is wrong through node {node.number}")
 
 
 def sending(c, to):
-    """(node that sends, group, percent) of a snapshot that is on its way to this node id, if there is one."""
+    """Returns (sender, group, percent) for a snapshot that is being sent to node id `to`, or None.
+    """
     for n in c.nodes:
         if n.alive() and n.id != to:
             for g in n.status()["groups"]:
@@ -62,11 +68,13 @@ def sending(c, to):
 
 
 def wait_sending(c, to):
-    """The same, once there is one. A node that has its share before we look had nothing to wait for: (None, ...)."""
+    """Waits for a snapshot transfer and returns it as sending() does. Returns (None, None, None) if
+    the node received its replicas before a transfer was observed.
+    """
     def look():
         held, under_way = c.holders()
         return sending(c, to) or ((None, None, None) if len(held.get(to, ())) >= 2 and not under_way else None)
-    return until(40, f"a snapshot is on its way to node {to}", look, pause=0)
+    return until(40, f"a snapshot is being sent to node {to}", look, pause=0)
 
 
 def sent(c):
@@ -80,7 +88,9 @@ def fair(c, ids, groups):
 
 @scenario(limit=150)
 def snapshots_end_well_whoever_is_killed_meanwhile(env):
-    """A newcomer is killed again and again while it takes its snapshots, another one's sources are; both come to all they should have."""
+    """One new node is killed repeatedly while it receives snapshots. The sender to a second new
+    node is killed too. Both new nodes must receive all their replicas.
+    """
     c = env.cluster(groups=4, spares=2).up()
     began = time.monotonic()
     fill = Fill(c, env.seconds(100, 400))
@@ -101,7 +111,7 @@ def snapshots_end_well_whoever_is_killed_meanwhile(env):
         c.joined(n)
         c.settled(fair(c, (1, 2, 3, 4), 4), seconds=90)
         print(f"# the target was killed at {killed} percent", flush=True)
-        expect(sent(c) > 0, "no snapshot was needed; the data was too little")
+        expect(sent(c) > 0, "no snapshot was sent; the test wrote too little data")
         m = c.newcomer(c.nodes[0]).start()
         source, group, percent = wait_sending(c, 5)
         if source:
@@ -140,14 +150,14 @@ def a_snapshot_that_meets_a_full_disk_is_installed_when_there_is_room(env):
                 while ballast.write(bytes(256 << 10)):
                     pass
             except OSError:
-                pass  # full
-        until(60, f"it says that its disk is full (group {taking[1]}): {n.said()[-500:]}",
+                pass  # the disk is full
+        until(60, f"the node logs that its disk is full (group {taking[1]}): {n.said()[-500:]}",
               lambda: "No space left" in n.said() or "disk is nearly full" in n.said() or not n.alive())
         time.sleep(2)
-        expect(n.alive(), "the node with the full disk ended:", n.said()[-500:])
+        expect(n.alive(), "the node with the full disk exited:", n.said()[-500:])
         load.grows(20)
         for key in ("big:0", "big:1"):
-            expect(not isinstance(n.do("GET", key), Err), f"{key} through the node with the full disk")
+            expect(not isinstance(n.do("GET", key), Err), f"GET {key} failed through the node with the full disk")
         os.unlink(f"{small}/ballast")
         c.settled(fair(c, (1, 2, 3, 4), 2), seconds=90)
         load.grows(20)

@@ -187,7 +187,7 @@ def disk_mib(directory):
 
 
 def measure(cluster, workload, seconds):
-    """Watches the cluster for so many seconds. Returns {(subject, unit): value}."""
+    """Observes the cluster for `seconds`. Returns {(subject, unit): value}."""
     pid = cluster.nodes[0].process.pid
     cpu, operations = cpu_seconds(pid), workload.operations
     time.sleep(seconds)
@@ -201,7 +201,7 @@ def measure(cluster, workload, seconds):
 
 
 def soak(cluster, workload, minutes, rng):
-    """Returns SAMPLES measurements, taken over so many minutes."""
+    """Returns SAMPLES measurements, taken over `minutes`."""
     samples, period = [], SAMPLES // KILLS
     for i in range(SAMPLES):
         if i % period == period // 2:
@@ -210,8 +210,8 @@ def soak(cluster, workload, minutes, rng):
             time.sleep(3)
             victim.start()
         samples.append(measure(cluster, workload, minutes * 60 / SAMPLES))
-        expect(all(n.alive() for n in cluster.nodes), "a node ended by itself")
-        expect(not workload.faults, "clients met unexpected errors:", workload.faults[:3])
+        expect(all(n.alive() for n in cluster.nodes), "a node exited unexpectedly")
+        expect(not workload.faults, "clients received unexpected errors:", workload.faults[:3])
         if i % period == 0:
             print(f"# minute {i * minutes / SAMPLES:.0f}: " + ", ".join(f"{who} {v:.1f} {unit}" for (who, unit), v in samples[-1].items()), flush=True)
     return samples

@@ -1,5 +1,9 @@
 #!/usr/bin/env python3
-"""What spark-redis, Flink's Bahir sink and cluster clients send, one by one, and the replies they expect (docs/how-to/connect.md).  spark.py SYNOD"""
+"""Replays the commands that spark-redis, Flink's Bahir sink and cluster clients send, and checks
+the replies that they expect (docs/how-to/connect.md).
+
+Usage: spark.py SYNOD
+"""
 import os
 import re
 import sys
@@ -11,7 +15,7 @@ from harness import Err, expect, main, scenario, until
 
 SLOTS = 16384
 PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../docs/how-to/connect.md")
-# Each command beyond the connection's that these send, with arguments that would do.
+# The data commands that these clients send, with valid example arguments.
 WANTED = {
     "GET": ("k",), "SET": ("k", "v"), "SETEX": ("k", 9, "v"), "EXPIRE": ("k", 9), "TYPE": ("k",), "SCAN": (0,),
     "HGETALL": ("h",), "HMGET": ("h", "f"), "HSET": ("h", "f", "v"), "HMSET": ("h", "f", "v"),
@@ -23,7 +27,9 @@ WANTED = {
 
 
 def exact(conn, wanted, *args):
-    """The reply, to the byte (of a longer one its beginning): its type is what clients go by."""
+    """Checks that the reply starts with exactly these bytes, because clients depend on the RESP
+    type.
+    """
     conn.send(*args)
     exact_next(conn, wanted, *args)
 
@@ -34,12 +40,12 @@ def exact_next(conn, wanted, *args):
 
 
 def ranges(conn):
-    """[(first, last, host, port of its master)] of CLUSTER SLOTS."""
+    """Returns [(first slot, last slot, master's host, master's port)] from CLUSTER SLOTS."""
     return [(lo, hi, master[0].decode(), master[1]) for lo, hi, master, *_ in conn.do("CLUSTER", "SLOTS")]
 
 
 def covered(spans):
-    """Every slot once."""
+    """Returns true if the ranges cover every slot exactly once."""
     slots = [s for lo, hi in spans for s in range(lo, hi + 1)]
     return len(slots) == SLOTS and set(slots) == set(range(SLOTS))
 
@@ -54,7 +60,9 @@ def scan_all(conn, pattern, count=100):
 
 
 def spark_keys(c, spans, pattern):
-    """What its RDD of keys has: of each range of slots, what its master scans and that is in it."""
+    """Lists keys as spark-redis does: scans the master of each slot range and keeps the keys in
+    that range.
+    """
     found = []
     for lo, hi, _, port in spans:
         with next(n for n in c.nodes if n.port == port).conn() as conn:
@@ -76,29 +84,31 @@ def a_connection_and_its_pipelines_answer_as_redis_does(env):
         with n.conn(5) as conn:
             info = dict(line.split(b":", 1) for line in conn.do("INFO").splitlines() if b":" in line)
             expect(int(info[b"redis_version"].split(b".")[0]) >= 3 and info[b"cluster_enabled"] == b"1" and info[b"loading"] == b"0", info)
-            expect(b"cluster_enabled:1\r\n" in conn.do("INFO", "cluster"), "it takes any 1 in INFO cluster for a cluster")
+            expect(b"cluster_enabled:1\r\n" in conn.do("INFO", "cluster"), "spark-redis needs a 1 in INFO cluster to detect a cluster")
             exact(conn, b"+PONG\r\n", "PING")
             exact(conn, b"+OK\r\n", "SELECT", 0)
-            expect("without any password configured" in conn.do("AUTH", "secret"), "AUTH where there is no password")
+            expect("without any password configured" in conn.do("AUTH", "secret"), "wrong reply to AUTH without a configured password")
             k, h = f"k{n.number}", f"h{n.number}"
             commands = [(b"+OK\r\n", "SET", k, "v"), (b"$1\r\nv\r\n", "GET", k), (b"$-1\r\n", "GET", "none"), (b"+OK\r\n", "SETEX", k, 100, "w"),
                         (b":1\r\n", "EXPIRE", k, 50), (b":0\r\n", "EXPIRE", "none", 50), (b":2\r\n", "HSET", h, "f", 1, "g", "x"),
                         (b"+OK\r\n", "HMSET", h, "g", "y"), (b"*4\r\n$1\r\nf\r\n$1\r\n1\r\n$1\r\ng\r\n$1\r\ny\r\n", "HGETALL", h), (b"*0\r\n", "HGETALL", "none"),
                         (b"*2\r\n$1\r\ny\r\n$-1\r\n", "HMGET", h, "g", "none"), (b"+string\r\n", "TYPE", k), (b"+hash\r\n", "TYPE", h), (b"+none\r\n", "TYPE", "none")]
-            for _, *args in commands:  # all sent, then all read
+            for _, *args in commands:  # send all commands before reading any reply
                 conn.send(*args)
             for wanted, *args in commands:
                 exact_next(conn, wanted, *args)
             exact(conn, b"+OK\r\n", "QUIT")
-            expect(conn.rest() == b"", "QUIT ends it, and nothing more was said")
+            expect(conn.rest() == b"", "data followed the reply to QUIT")
         with n.conn(5) as conn:
-            expect(conn.do("SELECT", 16).startswith("ERR "), "there is no database 16")
-            expect(conn.rest() == b"", "nobody goes on in database 0 who asked for another")
+            expect(conn.do("SELECT", 16).startswith("ERR "), "SELECT 16 succeeded")
+            expect(conn.rest() == b"", "the connection stayed open after a failed SELECT")
 
 
 @scenario()
 def the_map_has_all_slots_and_a_scan_by_it_each_key_once(env):
-    """A node's SCAN gives all keys, wherever they are led; which of them are a range's the client sorts out, so it has each once."""
+    """SCAN on any node returns the keys of the whole cluster. The client filters them by slot
+    range, so it sees each key once.
+    """
     c = env.cluster(groups=8).up()
     keys = load(c, 3000)
     for n in c.nodes:
@@ -109,9 +119,9 @@ def the_map_has_all_slots_and_a_scan_by_it_each_key_once(env):
                 (lo, hi, host, port), replicas = spans[0], len(c.nodes)
                 exact(conn, b"*%d\r\n*%d\r\n:%d\r\n:%d\r\n*4\r\n$9\r\n127.0.0.1\r\n:%d\r\n$40\r\n" % (len(spans), 2 + replicas, lo, hi, port), "CLUSTER", "SLOTS")
             expect(covered([s[:2] for s in spans]) and {s[2] for s in spans} == {"127.0.0.1"}, spans)
-            expect({s[:2]: s[3] for s in spans} == leads, "the first node of a range leads it", spans, leads)
+            expect({s[:2]: s[3] for s in spans} == leads, "the first node of a range is not its leader:", spans, leads)
             return spans
-        found = spark_keys(c, until(10, "the map is right", right), "spark:*")
+        found = spark_keys(c, until(10, "CLUSTER SLOTS is correct", right), "spark:*")
         expect(len(found) == len(keys) and set(found) == keys, f"{len(found)} keys, {len(set(found))} different, of {len(keys)}")
         with n.conn() as conn:
             found = scan_all(conn, "spark:*")
@@ -127,16 +137,16 @@ def what_was_connected_goes_on_when_leaders_move(env):
         mine = next(n for n in c.nodes if n.port == spans[0][3])
         lost = [s for s in spans if s[3] == mine.port]
         own = [k for k in sorted(keys) if any(lo <= key_slot(k) <= hi for lo, hi, *_ in lost)]
-        expect(own, "the node leads something")
+        expect(own, "the node leads none of the keys")
         with mine.conn() as old:
             other = c.others(mine)[0]
             for g in [g["id"] for g in mine.status()["groups"] if g["leader"] == mine.id]:
                 c.ask("SYNOD", "GROUP", "TRANSFER", g, other.id)
-            until(20, "it leads nothing of what it led", lambda: not {s[:2] for s in ranges(conn) if s[3] == mine.port} & {s[:2] for s in lost})
+            until(20, "the node has transferred all its leaderships", lambda: not {s[:2] for s in ranges(conn) if s[3] == mine.port} & {s[:2] for s in lost})
             replies = old.pipeline([("SET", k, "new") for k in own] + [("GET", k) for k in own])
-            expect(replies == [b"OK"] * len(own) + [b"new"] * len(own), "the old connection", {r for r in replies if r not in (b"OK", b"new")})
+            expect(replies == [b"OK"] * len(own) + [b"new"] * len(own), "the old connection received", {r for r in replies if r not in (b"OK", b"new")})
         found = spark_keys(c, spans, "spark:*")
-        expect(len(found) == len(keys) and set(found) == keys, f"by the old map: {len(found)} keys")
+        expect(len(found) == len(keys) and set(found) == keys, f"a scan with the old slot map found {len(found)} keys")
 
 
 @scenario(backends=("epoll",))
@@ -146,12 +156,12 @@ def what_there_is_not_is_refused_and_the_page_says_which(env):
         known = dict(zip(WANTED, conn.do("COMMAND", "INFO", *WANTED)))
         missing = [name for name, info in known.items() if info is None]
         with open(PAGE, encoding="utf-8") as f:
-            said = re.search(r"^Not there: (.*)$", f.read(), re.M).group(1)
-        expect(sorted(re.findall(r"`(\w+)`", said)) == sorted(missing), "the page says", said, "but missing are", missing)
+            said = re.search(r"^Unsupported commands: (.*)$", f.read(), re.M).group(1)
+        expect(sorted(re.findall(r"`(\w+)`", said)) == sorted(missing), "the document lists", said, "but the missing commands are", missing)
         for name in missing:
             before, reply, after = conn.pipeline([("SET", "a", name), (name, *WANTED[name]), ("GET", "a")])
             expect(isinstance(reply, Err) and reply.startswith(f"ERR unknown command '{name}'"), name, reply)
-            expect((before, after) == (b"OK", name.encode()), "what is before and after it in a pipeline is done", before, after)
+            expect((before, after) == (b"OK", name.encode()), "the neighbouring commands in the pipeline returned", before, after)
         for name in [n for n in WANTED if n not in missing]:
             expect(not isinstance(conn.do(name, *WANTED[name]), Err), name)
 
@@ -159,9 +169,9 @@ def what_there_is_not_is_refused_and_the_page_says_which(env):
 @scenario()
 def cluster_clients_start_up(env):
     c = env.cluster(groups=8).up()
-    until(20, "leaderships have gone home", c.leads_evenly)
+    until(20, "leaders are balanced", c.leads_evenly)
     for n in c.nodes:
-        with n.conn(5) as conn:  # Lettuce, redis-rb, Jedis, go-redis: all that any of them sends
+        with n.conn(5) as conn:  # the startup commands of Lettuce, redis-rb, Jedis and go-redis
             for words in (("CLIENT", "SETINFO", "LIB-NAME", "test"), ("CLIENT", "SETINFO", "LIB-VER", "1.0"), ("CLIENT", "SETNAME", "me"), ("READONLY",), ("READWRITE",), ("ASKING",)):
                 exact(conn, b"+OK\r\n", *words)
             expect(isinstance(conn.do("CLIENT", "ID"), int))

@@ -1,4 +1,5 @@
-/* The command line: options, the RESP client's parser, the package index, processes by identity. */
+/* Tests of the command line code: options, the RESP client's parser, the package index, process
+ * identity, status output and the load generator. */
 #include "test.h"
 #include "base/buf.h"
 #include "base/prng.h"
@@ -19,8 +20,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-/* Parses `words` as a server's arguments. Usage errors go to stderr, which nobody needs to see
- * here. */
+/* Parses `words` as the server's arguments, and discards the usage errors on stderr. */
 static int server_parse(struct server_options *o, struct options_text *text, int count,
                         const char *const *words)
 {
@@ -46,7 +46,8 @@ TEST(a_server_gets_its_defaults_from_the_listening_address)
     assert_string_equal(o.listen, "127.0.0.1:6379");
     assert_string_equal(o.peer, "127.0.0.1:16379");
     assert_string_equal(o.http, "127.0.0.1:7379");
-    assert_int_equal(o.groups, 0); /* not said: the node decides, or knows since its founding */
+    /* unset: the node uses the default, or the value stored at bootstrap */
+    assert_int_equal(o.groups, 0);
     assert_int_equal(o.replicas, 0);
 
     assert_int_equal(SERVER_PARSE(&o, "--data=d", "--listen=[::1]:7001", "--http", "[::1]:9000"),
@@ -62,9 +63,10 @@ TEST(a_founding_node_finds_itself_in_the_list)
     assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--listen", "localhost:7002", "--found",
                                   "127.0.0.1:17001,localhost:17002,127.0.0.1:17003"),
                      EXIT_DONE);
-    assert_int_equal(o.found_count, 3);
-    assert_int_equal(o.found_self, 1);
-    assert_string_equal(o.peer, "localhost:17002"); /* others look the name up at each dial */
+    assert_int_equal(o.initial_count, 3);
+    assert_int_equal(o.initial_self, 1);
+    /* peers resolve the name each time they connect */
+    assert_string_equal(o.peer, "localhost:17002");
     assert_string_equal(o.bind_peer, "127.0.0.1:17002");
     assert_string_equal(o.listen, "127.0.0.1:7002");
 }
@@ -76,7 +78,7 @@ TEST(others_are_told_an_address_that_they_can_dial)
     assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--listen", "0.0.0.0:7002", "--found",
                                   "192.0.2.7:17002,127.0.0.1:17002,127.0.0.1:17003"),
                      EXIT_DONE);
-    assert_int_equal(o.found_self, 1); /* 192.0.2.7 is none of this machine's */
+    assert_int_equal(o.initial_self, 1); /* 192.0.2.7 is not an address of this machine */
     assert_string_equal(o.bind_listen, "0.0.0.0:7002");
     assert_string_equal(o.bind_peer, "0.0.0.0:17002");
     assert_string_equal(o.listen, "127.0.0.1:7002");
@@ -109,7 +111,7 @@ TEST(wrong_use_is_told_apart_from_failure)
     assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--listen", "h:60000"),
                      EXIT_USAGE); /* peer port > 65535 */
     assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--found", "h:1,h:2"),
-                     EXIT_USAGE); /* not among them */
+                     EXIT_USAGE); /* this node is not in the list */
     assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--found", "h:1,,h:2"), EXIT_USAGE);
     assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--peer", "h:1", "--found", "h:1,h:1"),
                      EXIT_USAGE);
@@ -138,9 +140,126 @@ TEST(the_command_line_has_the_last_word_over_the_file)
     unlink(path);
 }
 
+TEST(former_option_names_are_aliases)
+{
+    static const char *const names[2][6] = {
+        {"--initial-cluster", "--hold-cluster-version", "--no-client-handoff",
+         "--restored-from-backup", "--dead-node-timeout", "--wal-segment-size"},
+        {"--found", "--hold-level", "--clients-stay", "--restored", "--grace", "--log-segment"}};
+    for (int i = 0; i < 2; i++) {
+        const char *const *n = names[i];
+        char path[] = "/tmp/synod-test-XXXXXX";
+        int fd = mkstemp(path);
+        dprintf(fd, "%s 127.0.0.1:16379\n%s\n%s yes\n%s\n%s 2m\n%s 16mb\n", n[0] + 2, n[1] + 2,
+                n[2] + 2, n[3] + 2, n[4] + 2, n[5] + 2);
+        close(fd);
+
+        struct server_options o[2];
+        struct options_text text = {0};
+        assert_int_equal(SERVER_PARSE(&o[0], "--data", "d", n[0], "127.0.0.1:16379", n[1], n[2],
+                                      n[3], n[4], "120", n[5], "16"),
+                         EXIT_DONE);
+        assert_int_equal(SERVER_PARSE(&o[1], "--data", "d", "--config", path), EXIT_DONE);
+        for (int k = 0; k < 2; k++) {
+            assert_int_equal(o[k].initial_count, 1);
+            assert_true(o[k].hold_cluster_version && o[k].no_client_handoff &&
+                        o[k].restored_from_backup);
+            assert_int_equal(o[k].dead_node_timeout_s, 120);
+            assert_int_equal(o[k].wal_segment, 16u << 20);
+        }
+        options_text_free(&text);
+        unlink(path);
+    }
+}
+
+/* ---- units and suggestions ---- */
+
+TEST(quantities_are_converted_to_the_unit_of_their_option)
+{
+    static const struct {
+        const char *text;
+        enum quantity_unit unit;
+        uint64_t value;
+    } cases[] = {
+        {"0", QUANTITY_BYTES, 0},
+        {"7k", QUANTITY_BYTES, 7168},
+        {"256MB", QUANTITY_BYTES, 256u << 20},
+        {"9223372036854775807", QUANTITY_BYTES, INT64_MAX},
+        {"512", QUANTITY_MIB, 512},
+        {"1.5GiB", QUANTITY_MIB, 1536},
+        {"2048kb", QUANTITY_MIB, 2},
+        {"250", QUANTITY_MILLISECONDS, 250},
+        {"250ms", QUANTITY_MILLISECONDS, 250},
+        {"0.25s", QUANTITY_MILLISECONDS, 250},
+        {"5m", QUANTITY_SECONDS, 300},
+        {"2d", QUANTITY_HOURS, 48},
+        {"12", QUANTITY_COUNT, 12},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        char error[QUANTITY_ERROR_SIZE], text[QUANTITY_TEXT_SIZE];
+        uint64_t value = 1, again = 1;
+        assert_true(quantity_parse(cases[i].text, cases[i].unit, &value, error));
+        assert_int_equal(value, cases[i].value);
+        assert_true(quantity_parse(quantity_format(value, cases[i].unit, text), cases[i].unit,
+                                   &again, error));
+        assert_int_equal(again, value);
+    }
+}
+
+TEST(an_invalid_quantity_is_rejected_with_its_reason)
+{
+    static const struct {
+        const char *text;
+        enum quantity_unit unit;
+        const char *reason;
+    } cases[] = {
+        {"", QUANTITY_BYTES, "expected a size"},
+        {"mb", QUANTITY_BYTES, "expected a size"},
+        {"-1", QUANTITY_SECONDS, "expected a duration"},
+        {"1k", QUANTITY_COUNT, "expected a whole number"},
+        {"1s", QUANTITY_BYTES, "unknown unit 's'"},
+        {"1mb", QUANTITY_SECONDS, "unknown unit 'mb'"},
+        {"1 mb", QUANTITY_BYTES, "unknown unit"},
+        {"1.mb", QUANTITY_BYTES, "unknown unit"},
+        {"1.5", QUANTITY_BYTES, "whole number of bytes"},
+        {"100kb", QUANTITY_MIB, "whole number of MiB"},
+        {"1500ms", QUANTITY_SECONDS, "whole number of seconds"},
+        {"9223372036854775808", QUANTITY_BYTES, "too large"},
+        {"9007199254740993g", QUANTITY_BYTES, "too large"},
+        {"18446744073709551616", QUANTITY_BYTES, "too many digits"},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        char error[QUANTITY_ERROR_SIZE];
+        uint64_t value = 42;
+        assert_false(quantity_parse(cases[i].text, cases[i].unit, &value, error));
+        assert_non_null(strstr(error, cases[i].reason));
+        assert_int_equal(value, 42);
+    }
+}
+
+TEST(only_a_near_name_is_suggested)
+{
+    static const char *const known[] = {"undrain", "drain", "list", "capacity"};
+    static const char *const cases[][2] = {
+        {"drian", "drain"},
+        {"undrian", "undrain"},
+        {"LIST", "list"},
+        {"lst", "list"},
+        {"cap", "capacity"},
+        {"nonsense", "none"},
+        {"x", "none"},
+        {"", "none"},
+        {"drain-drain-drain-drain-drain-drain-drain-drain-drain", "none"}};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct suggestion s = {.typed = bytes_str(cases[i][0])};
+        for (size_t k = 0; k < sizeof known / sizeof *known; k++) suggest_offer(&s, known[k]);
+        assert_string_equal(s.best ? s.best : "none", cases[i][1]);
+    }
+}
+
 /* ---- the client's parser ---- */
 
-/* Writes a random reply in RESP2, and what it is as a line of text, the naive twin. */
+/* Appends a random RESP2 reply to `wire`, and its expected text form to the last argument. */
 static void reply_random(struct prng *r, unsigned depth, struct buf *wire, struct buf *said)
 {
     static const char letters[] = "ab\r\n$*:\0-";
@@ -201,7 +320,7 @@ TEST(replies_are_parsed_whole_or_not_at_all_at_every_cut)
         size_t step = wire.size > 2000 ? 37 : 1;
         for (size_t cut = 0; cut < wire.size; cut += step) {
             uint8_t *copy = malloc(
-                cut ? cut : 1); /* of exactly this size, so that a sanitizer sees an overrun */
+                cut ? cut : 1); /* exactly this size, so that a sanitizer detects an overrun */
             memcpy(copy, wire.data, cut);
             assert_int_equal(client_parse(bytes_of(copy, cut), &reply, &arrays), 0);
             assert_null(arrays);
@@ -237,8 +356,8 @@ TEST(garbage_and_hostile_lengths_are_refused)
         assert_int_equal(client_parse(bytes_str(bad[i]), &reply, &arrays), -1);
         assert_null(arrays);
     }
-    /* A length that might be true takes no memory before its elements are here. (A sanitizer's own
-     * map is larger than that.) */
+    /* A plausible array length must not allocate memory before the elements arrive. The limit is
+     * skipped under ASan, whose own mappings exceed it. */
 #ifndef __SANITIZE_ADDRESS__
     struct rlimit old, tight;
     assert_int_equal(getrlimit(RLIMIT_AS, &old), 0);
@@ -310,8 +429,8 @@ TEST(a_recycled_process_number_is_never_taken_for_the_old_process)
     }
     struct process p, other;
     assert_true(process_identify(pid, &p));
-    /* Until the exec is over: in the middle of it a process has no arguments, and is alive whatever
-     * is asked for. */
+    /* Wait until the exec has finished. During an exec a process has no arguments, so it matches
+     * any argument. */
     for (int i = 0; i < 1000 && (!process_alive(&p, "60") || process_alive(&p, "61")); i++)
         usleep(1000);
     assert_true(process_alive(&p, "60"));
@@ -349,7 +468,7 @@ TEST(a_process_file_survives_the_way_through_the_disk)
 
 /* ---- status ---- */
 
-/* JSON may be written with ' for ", for the reader's sake. Free the result. */
+/* Converts ' to " so that the JSON in the tests is readable. The caller frees the result. */
 static char *json_of(const char *text)
 {
     char *json = strdup(text);
@@ -371,10 +490,10 @@ TEST(a_status_that_is_not_as_agreed_is_an_error_and_no_crash)
         CLUSTER "'nodes':[],'groups':[{'id':0,'slots':[[1]],'leader':1,'chosen':1,'replicas':[]}]}",
         CLUSTER "'nodes':[],'groups':[{'id':0,'slots':7,'leader':1,'chosen':1,'replicas':[]}]}",
     };
-    struct overview o;
+    struct cluster_status o;
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
         char error[256] = "", *json = json_of(bad[i]);
-        assert_false(overview_read(&o, bytes_str(json), error, sizeof error));
+        assert_false(status_parse(&o, bytes_str(json), error, sizeof error));
         assert_true(strlen(error) > strlen("the node's status cannot be read: "));
         assert_null(o.group);
         free(json);
@@ -384,7 +503,7 @@ TEST(a_status_that_is_not_as_agreed_is_an_error_and_no_crash)
 TEST(a_status_larger_than_foreseen_is_cut_and_no_crash)
 {
     struct buf json = {0};
-    struct overview o;
+    struct cluster_status o;
     char error[256];
     buf_append_bytes(&json, BYTES("{\"cluster\":{\"id\":\"0123456789abcdef0123456789abcdef\","
                                   "\"version\":\"1\",\"epoch\":1,\"state\":\"ok\",\"self\":1},"
@@ -400,25 +519,25 @@ TEST(a_status_larger_than_foreseen_is_cut_and_no_crash)
                    "\"lag\":0}",
                    i ? "," : "", i);
     buf_printf(&json, "]}]}");
-    assert_true(overview_read(&o, buf_bytes(&json), error, sizeof error));
-    assert_int_equal(o.group[0].range_count, OVERVIEW_RANGES_MAX);
-    assert_int_equal(o.group[0].replica_count, OVERVIEW_REPLICAS_MAX);
-    assert_int_equal(o.group[0].target_count, OVERVIEW_REPLICAS_MAX);
-    overview_free(&o);
+    assert_true(status_parse(&o, buf_bytes(&json), error, sizeof error));
+    assert_int_equal(o.group[0].range_count, STATUS_RANGES_MAX);
+    assert_int_equal(o.group[0].replica_count, STATUS_REPLICAS_MAX);
+    assert_int_equal(o.group[0].target_count, STATUS_REPLICAS_MAX);
+    status_free(&o);
     buf_deinit(&json);
 }
 
-/* What status_print makes of a text; free it. */
+/* Returns the output of status_print for a JSON status. The caller frees the result. */
 static char *status_text(const char *readable)
 {
     char *json = json_of(readable), *text = NULL, error[256];
-    struct overview o;
+    struct cluster_status o;
     size_t size;
     FILE *out = open_memstream(&text, &size);
-    assert_true(overview_read(&o, bytes_str(json), error, sizeof error));
+    assert_true(status_parse(&o, bytes_str(json), error, sizeof error));
     status_print(out, &o);
     fclose(out);
-    overview_free(&o);
+    status_free(&o);
     free(json);
     return text;
 }
@@ -441,7 +560,7 @@ TEST(a_status_is_printed_with_a_summary)
     free(text);
 }
 
-/* One that two groups tell of is one, as the group has it that knows most. */
+/* A transaction that two groups report counts once, in its most advanced state. */
 TEST(transactions_are_counted_once)
 {
     char *text = status_text(
@@ -543,8 +662,8 @@ TEST(an_empty_histogram_has_only_zeros)
     free(h);
 }
 
-/* Feeds `text` whole and byte by byte; both ways the same operations must end, in this order: o ok,
- * e error, x not the protocol. */
+/* Feeds `text` to the parser, both whole and byte by byte. Both must produce the results in
+ * `expected`: o for success, e for an error reply, x for a protocol error. */
 static void expect_heard(const struct bench_wire *start, struct bytes text, const char *expected)
 {
     for (size_t step = 1; step <= text.size; step += text.size - 1) {
@@ -555,9 +674,9 @@ static void expect_heard(const struct bench_wire *start, struct bytes text, cons
         size_t at = 0, end = 0, used;
         while (end < text.size) {
             end = end + step < text.size ? end + step : text.size;
-            enum bench_heard h;
+            enum bench_result h;
             do {
-                h = bench_wire_hear(&w, bytes_of(text.data + at, end - at), &used, &out, &error);
+                h = bench_wire_decode(&w, bytes_of(text.data + at, end - at), &used, &out, &error);
                 at += used;
                 if (h == BENCH_OK || h == BENCH_ERROR || h == BENCH_BAD)
                     strcat(heard, h == BENCH_OK ? "o" : h == BENCH_ERROR ? "e" : "x");
@@ -573,7 +692,7 @@ TEST(the_load_generator_counts_an_operation_when_it_is_answered)
 {
     struct bench_wire w = {0};
     struct buf out = {0};
-    for (int i = 0; i < 6; i++) bench_wire_say(&w, &out, BENCH_GET, BYTES("k"), BYTES(""));
+    for (int i = 0; i < 6; i++) bench_wire_encode(&w, &out, BENCH_GET, BYTES("k"), BYTES(""));
     expect_heard(&w, BYTES("$3\r\na\r\n\r\n$-1\r\n:7\r\n-ERR no\r\n+OK\r\n$0\r\n\r\n"), "oooeoo");
     expect_heard(&w, BYTES("+OK\r\n*1\r\n"), "ox");
     buf_deinit(&out);
@@ -583,7 +702,7 @@ TEST(a_write_with_wait_is_done_when_enough_replicas_have_it)
 {
     struct bench_wire w = {.wait_replicas = 2};
     struct buf out = {0};
-    for (int i = 0; i < 4; i++) bench_wire_say(&w, &out, BENCH_SET, BYTES("k"), BYTES("v"));
+    for (int i = 0; i < 4; i++) bench_wire_encode(&w, &out, BENCH_SET, BYTES("k"), BYTES("v"));
     expect_heard(&w, BYTES("+OK\r\n:2\r\n+OK\r\n:1\r\n-ERR no\r\n:2\r\n+OK\r\n-ERR no\r\n"),
                  "oeee");
     buf_deinit(&out);
@@ -654,7 +773,7 @@ TEST(an_etcd_stream_counts_when_it_ends_and_only_with_data)
     struct bench_wire w = {.etcd = true};
     struct buf out = {0};
     bench_wire_open(&w, &out);
-    for (int i = 0; i < 3; i++) bench_wire_say(&w, &out, BENCH_SET, BYTES("k"), BYTES("v"));
+    for (int i = 0; i < 3; i++) bench_wire_encode(&w, &out, BENCH_SET, BYTES("k"), BYTES("v"));
     /* SETTINGS; HEADERS 1, 3; DATA 3, 1; trailers 1, 3; stream 5 has trailers alone. */
     expect_heard(&w,
                  BYTES("\0\0\0\4\0\0\0\0\0"

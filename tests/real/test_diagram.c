@@ -1,11 +1,11 @@
-/* The pictures that `synod explain` and the demo draw, from replies as a node gives them. */
+/* Tests of the sequence diagrams that `synod explain` and the demo draw from TRACE replies. */
 #include "test.h"
 
 #include "cli/admin/trace_diagram.h"
 
 #define LINES_MAX 40
 
-/* Draws the picture of these lines and this reply. */
+/* Checks the diagram for a trace that consists of `lines` and the command's reply `own`. */
 static void expect_picture(const char *name, const char *const *lines, const char *own,
                            const char *picture)
 {
@@ -16,7 +16,7 @@ static void expect_picture(const char *name, const char *const *lines, const cha
         items[r.count] =
             (struct client_reply){.type = CLIENT_BULK, .text = bytes_str(lines[r.count])};
     items[r.count++] = (struct client_reply){.type = CLIENT_STATUS, .text = bytes_str(own)};
-    assert_true(trace_picture(&r, name, &out));
+    assert_true(trace_diagram_draw(&r, name, &out));
     buf_u8(&out, 0);
     assert_string_equal((const char *)out.data, picture);
     buf_deinit(&out);
@@ -162,9 +162,9 @@ TEST(what_is_no_trace_is_not_drawn)
                                     {.type = CLIENT_NIL}};
     struct client_reply r = {.type = CLIENT_ARRAY, .items = items, .count = 3};
     struct buf out = {0};
-    assert_false(trace_picture(&r, "GET", &out));
+    assert_false(trace_diagram_draw(&r, "GET", &out));
     r = (struct client_reply){.type = CLIENT_ERROR, .text = BYTES("ERR no")};
-    assert_false(trace_picture(&r, "GET", &out));
+    assert_false(trace_diagram_draw(&r, "GET", &out));
     assert_int_equal(out.size, 0);
 }
 

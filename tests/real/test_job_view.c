@@ -1,4 +1,5 @@
-/* What `synod job` draws and prints, from replies; and what it takes for a size and a time. */
+/* Tests of the progress bars and result tables of `synod job`, and of its parsing of sizes and
+ * durations. */
 #include "test.h"
 
 #include "cli/job/job_progress.h"
@@ -7,7 +8,7 @@
 
 #include <stdlib.h>
 
-/* A reply in RESP2; `arrays` are the caller's to free. */
+/* Parses a RESP2 reply. The caller frees `arrays`. */
 static struct client_reply reply_of(const char *wire, struct client_arrays **arrays)
 {
     struct client_reply r;
@@ -15,9 +16,10 @@ static struct client_reply reply_of(const char *wire, struct client_arrays **arr
     return r;
 }
 
-/* What the calls between have written on a terminal of this width, or, width 0, in a file. */
+/* Captures progress output as written to a terminal of a given width, or to a file if the width is
+ * 0. */
 struct canvas {
-    struct job_bars bars;
+    struct job_progress bars;
     char *text;
     size_t size;
 };
@@ -27,7 +29,7 @@ static void canvas_open(struct canvas *c, unsigned width)
     *c = (struct canvas){0};
     FILE *out = open_memstream(&c->text, &c->size);
     c->bars =
-        (struct job_bars){.out = out, .tty = width > 0, .width = width, .step = JOB_STEPS + 1};
+        (struct job_progress){.out = out, .tty = width > 0, .width = width, .step = JOB_STEPS + 1};
 }
 
 static void canvas_expect(struct canvas *c, const char *expected)
@@ -56,7 +58,7 @@ static void show(struct canvas *c, const char *state, int64_t maps, int64_t redu
                  int64_t records, uint64_t ms)
 {
     struct job_view v = view_of(state, maps, reduces, records);
-    job_bars_show(&c->bars, &v, ms);
+    job_progress_show(&c->bars, &v, ms);
 }
 
 TEST(a_line_a_second_and_one_for_each_step)
@@ -66,12 +68,14 @@ TEST(a_line_a_second_and_one_for_each_step)
     show(&c, "submitted", 0, 0, 0, 1000);
     show(&c, "cut", 0, 0, 0, 1100);
     show(&c, "map", 0, 0, 0, 1500);
-    show(&c, "map", 1, 0, 100, 2000);      /* too early for a line */
-    show(&c, "map", 2, 0, 2000, 2500);     /* 2 of 10 in a second */
-    show(&c, "map", 6, 0, 1000, 3500);     /* an attempt was lost: what it had read goes */
-    show(&c, "reduce", 10, 0, 2000, 4600); /* time left: none of its own is done yet */
-    show(&c, "map", 9, 0, 2000, 4700);     /* a map's output was lost with its node */
-    show(&c, "reduce", 10, 3, 2000, 5000); /* those that were done before say nothing of the rate */
+    show(&c, "map", 1, 0, 100, 2000);  /* too early for a line */
+    show(&c, "map", 2, 0, 2000, 2500); /* 2 of 10 in a second */
+    show(&c, "map", 6, 0, 1000, 3500); /* an attempt was lost, so its records no longer count */
+    /* no time estimate, because no reduce task has finished */
+    show(&c, "reduce", 10, 0, 2000, 4600);
+    show(&c, "map", 9, 0, 2000, 4700); /* a map's output was lost with its node */
+    /* tasks that finished earlier do not count toward the rate */
+    show(&c, "reduce", 10, 3, 2000, 5000);
     show(&c, "committing", 10, 4, 2000, 5100);
     show(&c, "done", 10, 4, 2000, 5200);
     canvas_expect(&c, "cut          0 %\n"
@@ -91,7 +95,7 @@ TEST(bars_are_redrawn_in_place_and_what_is_said_stands_above_them)
     struct canvas c;
     canvas_open(&c, 44);
     show(&c, "map", 5, 0, 0, 1000);
-    job_bars_say(&c.bars, "hello");
+    job_progress_print_line(&c.bars, "hello");
     show(&c, "failed", 5, 0, 0, 1500);
     canvas_expect(&c, "cut        [##########] 100 %  \033[K\n"
                       "map        [#####-----]  50 %  5 of 10 task\033[K\n"
@@ -117,7 +121,7 @@ TEST(a_view_is_read_by_names_in_any_order)
     assert_int_equal(v.maps, 12);
     assert_int_equal(v.records, 77);
     assert_int_equal(job_view_step(&v), JOB_STEP_REDUCE);
-    assert_false(job_view_over(&v));
+    assert_false(job_view_has_ended(&v));
     client_arrays_free(&arrays);
 
     static const char *const none[] = {"*0\r\n",
@@ -198,35 +202,6 @@ TEST(what_is_no_text_to_show_is_written_as_bytes)
         EXPECT_BYTES(buf_bytes(&out), cells[i].shown);
         buf_deinit(&out);
     }
-}
-
-/* ---- sizes and times ---- */
-
-TEST(sizes_and_times_have_units)
-{
-    uint64_t v = 0;
-    assert_true(job_words_size("0", &v) && v == 0);
-    assert_true(job_words_size("256MB", &v) && v == 256u << 20);
-    assert_true(job_words_size("7k", &v) && v == 7168);
-    assert_true(job_words_size("9223372036854775807", &v) && v == INT64_MAX);
-    assert_true(job_words_time("1h", &v) && v == 3600000);
-    assert_true(job_words_time("250ms", &v) && v == 250);
-    assert_true(job_words_time("250", &v) && v == 250);
-    v = 42;
-    static const char *const none[] = {"",
-                                       "mb",
-                                       "-1",
-                                       "1.5mb",
-                                       "1 mb",
-                                       "1tb",
-                                       "1s",
-                                       "9223372036854775808",
-                                       "18446744073709551616",
-                                       "9007199254740993g"};
-    for (size_t i = 0; i < sizeof none / sizeof *none; i++)
-        assert_false(job_words_size(none[i], &v));
-    assert_false(job_words_time("1mb", &v));
-    assert_int_equal(v, 42);
 }
 
 TEST_MAIN

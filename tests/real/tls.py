@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""TLS for clients and between nodes, on good days and bad.  tls.py SYNOD [--node-modules DIR]"""
+"""TLS for clients and between nodes, with and without faults.
+
+Usage: tls.py SYNOD [--node-modules DIR]
+"""
 import os
 import pathlib
 import select
@@ -17,7 +20,7 @@ from harness import Conn, Load, encode, expect, free_ports, main, refused, run, 
 from programs import npm_folder, tool
 
 KEY = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc"
-SHIFT = 1000  # from the plain port to that for TLS
+SHIFT = 1000  # offset from the plaintext port to the TLS port
 
 
 class Authority:
@@ -61,11 +64,11 @@ def secured(env, ca, *more, **words):
 def is_turned_away(n, connect, why):
     def told():
         try:
-            expect(False, "it was served:", connect().do("PING"))
+            expect(False, "the connection was accepted:", connect().do("PING"))
         except OSError:
             return why in n.said()
         return False
-    until(10, f"the log says '{why}'", told, pause=0.3)
+    until(10, f"the log contains '{why}'", told, pause=0.3)
 
 
 @scenario(limit=120)
@@ -94,7 +97,7 @@ def versions_and_ciphers_are_those_that_were_chosen(env):
     n.kill()
     n.extra[-4:] = ["--tls-protocols", "TLSv1.2", "--tls-ciphers", "ECDHE+CHACHA20"]
     n.start()
-    until(10, "it speaks 1.2", lambda: ca.conn(n).sock.cipher()[0] == "ECDHE-ECDSA-CHACHA20-POLY1305")
+    until(10, "the node uses TLS 1.2", lambda: ca.conn(n).sock.cipher()[0] == "ECDHE-ECDSA-CHACHA20-POLY1305")
 
 
 @scenario()
@@ -112,7 +115,7 @@ def who_breaks_off_or_speaks_no_tls_harms_nobody(env):
             os.write(changed.sock.fileno(), b"SET injected 1\r\n")
         expect(k.do("EXISTS", "injected") == 0)
     is_turned_away(n, lambda: Conn((n.host, n.port + SHIFT)), "wrong version number")
-    until(10, "all are gone", lambda: b"connected_clients:1\r" in k.do("INFO", "clients"))
+    until(10, "the broken connections are closed", lambda: b"connected_clients:1\r" in k.do("INFO", "clients"))
 
 
 @scenario()
@@ -129,7 +132,7 @@ def unfinished_large_handshakes_share_bounded_memory_and_lock_nobody_out(env):
     for k in slow:
         k.raw(hello[:-1])
         closed.register(k.sock, select.POLLIN)
-    until(9, "those beyond 32 MiB are closed", lambda: len(closed.poll(0)) >= 100)  # all time out after 10 s
+    until(9, "the handshakes beyond 32 MiB are closed", lambda: len(closed.poll(0)) >= 100)  # all time out after 10 s
     expect("too many large handshakes" in n.said() and ca.conn(n).do("PING") == b"PONG")
     for k in slow:
         k.close()
@@ -158,15 +161,15 @@ def certificates_are_changed_while_it_serves(env):
     ca = Authority(env)
     n = secured(env, ca, nodes=1).nodes[0]
     k, status = ca.conn(n), [env.synod, "status", "--at", f"{n.host}:{n.port}"]
-    expect("ends in" in n.said() and "ends in" in run(status).stdout)
+    expect("expires in" in n.said() and "expires in" in run(status).stdout)
     os.truncate(ca.dir / "node.crt", 200)
     n.signal(signal.SIGHUP)
-    until(10, "half a file is refused", lambda: "stay as they were" in n.said())
+    until(10, "the truncated certificate is rejected", lambda: "old certificates stay in use" in n.said())
     expect(ca.conn(n).sock.getpeercert() == k.sock.getpeercert())
     ca.words(when="-days 300")
     n.signal(signal.SIGHUP)
-    until(10, "it has the new one", lambda: ca.conn(n).sock.getpeercert() != k.sock.getpeercert())
-    expect(k.do("PING") == b"PONG" and "ends in" not in run(status).stdout)
+    until(10, "the node presents the new certificate", lambda: ca.conn(n).sock.getpeercert() != k.sock.getpeercert())
+    expect(k.do("PING") == b"PONG" and "expires in" not in run(status).stdout)
 
 
 @scenario(backends=("epoll",))
@@ -183,7 +186,7 @@ def config_set_changes_tls_whole_or_not_at_all(env):
     expect(ca.conn(n).sock.getpeercert() == k.sock.getpeercert())
     expect(k.do("CONFIG", "SET", "tls-cert-file", cert, "tls-key-file", locked, "tls-key-file-pass", "sesame", "tls-protocols", "TLSv1.2") == b"OK")
     n.signal(signal.SIGHUP)
-    until(10, "it reads the new ones again", lambda: "were read again" in n.said())
+    until(10, "the node reloads the new files", lambda: "reloaded the TLS certificates" in n.said())
     now = ca.conn(n).sock
     expect("next" in repr(now.getpeercert()) and now.version() == "TLSv1.2" and k.do("CONFIG", "GET", "tls-key-file")[1].decode() == locked)
     expect("sesame" not in repr(k.do("CONFIG", "GET", "*")) + pathlib.Path(env.dir, "audit").read_text("ascii"))
@@ -216,14 +219,16 @@ def nodes_get_another_authority_while_they_serve_and_who_keeps_the_old_one_stays
     last.kill()
     give(last, was, was, will)
     last.start()
-    until(20, "its peers turn it away", lambda: any("issuer" in n.said() for n in c.others(last)))
-    expect(c.ask("SET", "k", "v") == b"OK" and b"cluster_nodes_silent:2" in last.do("INFO", "cluster"))
+    until(20, "the peers reject the node", lambda: any("issuer" in n.said() for n in c.others(last)))
+    expect(c.ask("SET", "k", "v") == b"OK" and b"cluster_nodes_unreachable:2" in last.do("INFO", "cluster"))
     give(last, will, will)
     expect(c.wait_ready().ask("GET", "k", node=last) == b"v")
 
 
 def tap(door, port, heard, spoils=0):
-    """spoils: a bit is flipped each time that so many more bytes have passed."""
+    """Proxies connections to `port` and records the traffic. If `corrupt_every` is not 0, flips a
+    bit after each interval of that many bytes.
+    """
     def pour(source, sink):
         try:
             while data := source.recv(1 << 16):
@@ -232,7 +237,7 @@ def tap(door, port, heard, spoils=0):
                 sink.sendall(data[:-1] + bytes([data[-1] ^ 1]) if flips else data)
             sink.shutdown(socket.SHUT_RDWR)
         except OSError:
-            pass  # the cluster has ended
+            pass  # the cluster has stopped
     while True:
         ends = door.accept()[0], socket.create_connection(("127.0.0.1", port))
         for way in (ends, ends[::-1]):
@@ -248,7 +253,7 @@ def somebody_between_nodes_reads_nothing(env):
         threading.Thread(target=tap, args=(socket.create_server(("127.0.0.2", other.port + 10000)), other.port + 10000, heard), daemon=True).start()
         c.joined(other.start("--announce", f"127.0.0.2:{other.port}"))
         expect(c.ask("SET", "k", "planted" * 9000, node=c.nodes[0]) == b"OK" and c.ask("GET", "k", node=other))
-        until(30, "its replica has it", lambda heard=heard: len(heard) > 63000)
+        until(30, "the value has been replicated", lambda heard=heard: len(heard) > 63000)
         expect((b"planted" in heard) == (not words))
         c.down()
 
@@ -271,7 +276,7 @@ def what_somebody_between_nodes_changes_is_not_taken(env):
 def somebody_before_the_clients_port_or_the_http_port_reads_and_changes_nothing(env):
     ca, n = Authority(env), env.cluster(nodes=1).nodes[0]
     n.start(*ca.words(), "--tls-only", "yes", "--http", f"127.0.0.1:{n.port + 1000}")
-    k, context = until(20, "it listens", lambda: ca.conn(n, shift=0)), ssl.create_default_context(cafile=ca.dir / "ca.crt")
+    k, context = until(20, "the node listens", lambda: ca.conn(n, shift=0)), ssl.create_default_context(cafile=ca.dir / "ca.crt")
     for port, words, answer in ((n.port, lambda v: encode(("SET", v[:7], v)) + b"QUIT\r\n", b"+OK"),
                                 (n.port + 1000, lambda v: b"GET /metrics HTTP/1.1\r\nX: %s\r\n\r\n" % v, b"redis_up")):
         heard, door = bytearray(), socket.create_server(("127.0.0.1", 0))
@@ -284,7 +289,7 @@ def somebody_before_the_clients_port_or_the_http_port_reads_and_changes_nothing(
         with Conn(door.getsockname(), tls=context) as through:
             through.raw(words(b"changed" * 1000))
             try:
-                expect(False, "it was answered:", through.rest())
+                expect(False, "the corrupted request got a reply:", through.rest())
             except ssl.SSLError as error:
                 expect("BAD_RECORD_MAC" in str(error), error)
     expect(k.do("KEYS", "*") == [b"planted"])

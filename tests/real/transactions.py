@@ -1,5 +1,9 @@
 #!/usr/bin/env python3
-"""MULTI, EXEC, DISCARD, WATCH: beside a real redis-server, and under load while leaders die.  transactions.py SYNOD [--long]"""
+"""MULTI, EXEC, DISCARD and WATCH, compared with a real redis-server and under load while leaders
+die.
+
+Usage: transactions.py SYNOD [--long]
+"""
 import random
 import signal
 import subprocess
@@ -14,12 +18,12 @@ from harness import Conn, Err, die_with_parent, expect, free_ports, main, run, s
 from programs import redis_py, tool
 
 TAGGED = [f"{{t}}k{i}" for i in range(4)]
-SHOWN = 12  # of a failing dialogue
-FAR = 4102444800000  # a moment in 2100, ms
+SHOWN = 12  # number of steps to print after a mismatch
+FAR = 4102444800000  # a Unix time in the year 2100, in ms
 
 
 class Peer:
-    """A redis-server of our own."""
+    """A redis-server to compare with."""
 
     def __init__(self, env):
         tool("redis-server")
@@ -28,7 +32,7 @@ class Peer:
         self.process = subprocess.Popen(["redis-server", "--port", str(self.port), "--bind", "127.0.0.1", "--save", "", "--dir", self.directory.name],
                                         stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, preexec_fn=die_with_parent)
         env.cleanup(self.stop)
-        until(10, "redis-server answers", self.answers)
+        until(10, "redis-server replies", self.answers)
 
     def answers(self):
         try:
@@ -47,7 +51,7 @@ class Peer:
 
 
 def a_command(rng, keys):
-    """One that synod and Redis answer alike, right or wrong."""
+    """Returns a random valid or invalid command to which synod and Redis must reply identically."""
     key, other, third = (rng.choice(keys) for _ in range(3))
     return rng.choice([
         ("SET", key, rng.randrange(5)), ("GET", key), ("INCR", key), ("INCRBY", key, "x"), ("DEL", key), ("EXISTS", key, other),
@@ -62,7 +66,7 @@ def a_command(rng, keys):
 
 
 def a_step(rng, inside, keys):
-    """What one of two connections says next."""
+    """Returns the next random command for a connection. `inside` is true between MULTI and EXEC."""
     dice = rng.random()
     if dice < (0.16 if inside else 0.3):
         return rng.choice([("EXEC",)] * 3 + [("DISCARD",)]) if inside else rng.choice([("MULTI",), ("WATCH", rng.choice(keys)), ("WATCH", *keys)])
@@ -78,8 +82,12 @@ def ballots(c, keys):
 
 
 def dialogue(env, peer, c, seed, steps, keys, coarse):
-    """Two connections to each say the same and hear the same. Returns how often an EXEC was nil and that of Redis was not: a leader has changed,
-    which ends what was watched, or WATCH is coarse: what one entry was about counts as written by it, if it wrote anything (docs/internals/two-phase-commit.md)."""
+    """Sends the same commands on two connections to each server and compares the replies.
+
+    Returns how often synod's EXEC was nil when Redis's was not. That is allowed after a leader
+    change, which invalidates watches, and with `coarse`, where a log entry that writes counts as a
+    write of all keys it accessed (docs/internals/two-phase-commit.md).
+    """
     rng = random.Random(env.rng.random())
     theirs = [peer.conn() for _ in range(3)]
     ours = [c.nodes[(seed + i) % 3].conn() for i in range(3)]
@@ -87,7 +95,7 @@ def dialogue(env, peer, c, seed, steps, keys, coarse):
     led_by = []
     for _ in range(steps):
         if not led_by:
-            expect(theirs[2].do("DEL", *keys) is not None and isinstance(ours[2].do("DEL", *keys), int), "all is the same again")
+            expect(theirs[2].do("DEL", *keys) is not None and isinstance(ours[2].do("DEL", *keys), int), "resetting the keys failed")
             led_by = ballots(c, keys)
         who = rng.randrange(2)
         words = a_step(rng, inside[who], keys)
@@ -110,13 +118,13 @@ def dialogues(env, keys_of, coarse):
     peer, c = Peer(env), env.cluster().up()
     steps, keys = env.seconds(4000, 40000), keys_of(c)
     nil = sum(dialogue(env, peer, c, seed, steps // 3, keys, coarse) for seed in range(3))
-    print(f"# {steps} steps of two connections; {nil} times EXEC was nil where that of Redis was not", flush=True)
+    print(f"# {steps} steps on two connections; EXEC was nil {nil} times when Redis's was not", flush=True)
     expect(nil * 100 < steps)
     c.expect_equal_digests()
 
 
 def spread(c, count=4):
-    """Keys of as many groups."""
+    """Returns `count` keys, each in a different group."""
     of = {c.group_of(f"k{i}"): f"k{i}" for i in range(100)}
     return sorted(of.values())[:count]
 
@@ -168,25 +176,25 @@ def values_and_their_ttl_move_between_groups_also_large_and_expired_ones(env):
 
     def do(*words, order=lambda reply: reply):
         want, got = (order(k.do(*words)) for k in sides)
-        expect(want == got, words[:3], "is answered", repr(got)[:200], "and by Redis", repr(want)[:200])
+        expect(want == got, words[:3], "returned", repr(got)[:200], "but Redis returned", repr(want)[:200])
         return got
 
     def look(key):
         value = do("GET", key) if do("TYPE", key) == b"string" else do("HGETALL", key, order=lambda r: sorted(zip(r[::2], r[1::2])))
         return [do("PEXPIRETIME", key), value]
     do("SET", a, "x" * 3000000, "PXAT", FAR)
-    for first in range(0, 30000, 2000):  # more than a leader hands out at once
+    for first in range(0, 30000, 2000):  # more than a leader returns in one batch
         do("HSET", b, *[w for i in range(first, first + 2000) for w in (f"field {i}", f"value {i} " + "y" * 60)])
     do("PEXPIREAT", b, FAR + 1)
     large = [look(a), look(b)]
     for words in (("RENAMENX", a, b), ("COPY", a, b), ("RENAME", a, d), ("COPY", b, a), ("COPY", d, b, "REPLACE"), ("RENAME", a, d)):
         do(*words)
         do("EXISTS", a, b, d)
-    expect([look(b), look(d)] == large, "both have changed places")
+    expect([look(b), look(d)] == large, "the two values were not swapped")
     do("COPY", d, a)
     do("HSET", a, "new", 1)
     do("HDEL", d, "field 7")
-    expect((len(look(a)[1]), len(look(d)[1])) == (30001, 29999), "a copy shares nothing with what it is of")
+    expect((len(look(a)[1]), len(look(d)[1])) == (30001, 29999), "a copy shares data with its source")
     do("PERSIST", b), do("RENAME", b, d), look(d)
     for words in (("DEL", gone, gone, a), ("EXISTS", gone, gone, d), ("UNLINK", gone, gone), ("TOUCH", gone, d, d), ("RENAME", gone, d),
                   ("RENAMENX", d, gone), ("COPY", gone, d, "REPLACE"),
@@ -195,7 +203,7 @@ def values_and_their_ttl_move_between_groups_also_large_and_expired_ones(env):
         do("HSET", gone, "f", "v"), do("SET", b, "it stays"), do("SET", d, "it goes", "PXAT", FAR)
         do("PEXPIRE", gone, 15)
         for k in sides:
-            until(5, "it has expired", lambda k=k: k.do("PTTL", gone) == -2, pause=0.005)
+            until(5, "the key has expired", lambda k=k: k.do("PTTL", gone) == -2, pause=0.005)
         do(*words)
         for key in (gone, b, a, d):
             look(key)
@@ -212,9 +220,9 @@ def what_is_too_large_for_a_transaction_changes_nothing(env):
     expect(k.do("SET", a, bytes(8 << 20)) == b"OK" and k.do("MSET", b, 1, d, 2) == b"OK")
     for what, words in (("a reply of 72 MiB", [("GET", a)] * 9), ("56 MiB in one group", [("BITOP", "NOT", f"{{{b}}}{i}", a) for i in range(7)])):
         replies = k.pipeline([("MULTI",), ("INCR", b), ("INCR", d), *words, ("EXEC",)])
-        expect(isinstance(replies[-1], Err) and replies[-1].startswith("ERR"), what, "is answered", repr(replies[-1])[:200])
-        expect(k.do("MGET", b, d) == [b"1", b"2"] and k.do("DBSIZE") == 3, "something was done of", what)
-    expect(k.pipeline([("MULTI",), ("INCR", b), ("INCR", d), ("STRLEN", a), ("EXEC",)])[-1] == [2, 3, 8 << 20], "others go on")
+        expect(isinstance(replies[-1], Err) and replies[-1].startswith("ERR"), what, "returned", repr(replies[-1])[:200])
+        expect(k.do("MGET", b, d) == [b"1", b"2"] and k.do("DBSIZE") == 3, "the rejected transaction had an effect:", what)
+    expect(k.pipeline([("MULTI",), ("INCR", b), ("INCR", d), ("STRLEN", a), ("EXEC",)])[-1] == [2, 3, 8 << 20], "a later transaction failed")
     c.expect_equal_digests(seconds=40)
 
 
@@ -237,8 +245,10 @@ def the_way_of_a_transaction_is_told_and_drawn(env):
 
 @scenario(limit=60, backends=("epoll",))
 def a_pipeline_of_everything_waits_for_itself_never(env):
-    """Commands of one group, of several and of all, sent at once, while leaders are stopped: some are sent again then, and those behind them wait,
-    but not both for each other. That ended with -CLUSTERDOWN and -TXNABORT after 10 s, and there is a leader after a tenth of that."""
+    """Pipelines single-group, cross-group and cluster-wide commands while leaders are paused. Some
+    commands are resent and later ones wait for them, which must not deadlock. A deadlock shows as
+    -CLUSTERDOWN or -TXNABORT after 10 s, whereas an election takes a tenth of that.
+    """
     c = env.cluster().up()
     keys, stop = spread(c, 10), threading.Event()
 
@@ -268,7 +278,7 @@ def a_pipeline_of_everything_waits_for_itself_never(env):
 
 
 def leaders_die(c, stop, every):
-    """kill -9 of one node after another, which come back."""
+    """Kills and restarts the nodes in turn until `stop` is set. Returns the number of kills."""
     number = 0
     while not stop.wait(every):
         n = c.nodes[number % len(c.nodes)]
@@ -281,7 +291,9 @@ def leaders_die(c, stop, every):
 
 
 def stop_later(stop, seconds, enough):
-    """After so many seconds, and once enough was done: how soon a busy machine does it is not the question."""
+    """Sets `stop` after `seconds`, but not before enough() is true, because a busy machine may need
+    longer.
+    """
     def end():
         time.sleep(seconds)
         late = time.monotonic() + 40
@@ -299,7 +311,9 @@ def in_threads(count, work):
 
 
 def counters_that_watch(env, c, keys):
-    """redis-py as people write it: WATCH, GET, MULTI, SET, EXEC, and again if it was not done. All counters have the same value."""
+    """Increments counters with the usual redis-py retry loop of WATCH, GET, MULTI, SET and EXEC.
+    All counters must stay equal.
+    """
     done, unknown, aborted, errors, stop = [0], [0], [0], [], threading.Event()
     lock = threading.Lock()
 
@@ -311,7 +325,7 @@ def counters_that_watch(env, c, keys):
             p.set(key, value + 1)
         p.execute()
         if len(set(values)) > 1:
-            errors.append(f"EXEC was done after WATCH, and then {values}")
+            errors.append(f"EXEC succeeded although the watched counters differed: {values}")
 
     def note(what):
         with lock:
@@ -406,12 +420,12 @@ def transfers_keep_the_sum_while_leaders_die_and_groups_split(env):
     for t in threads:
         t.join()
     c.wait_ready()
-    expect(not wrong, "sums that were read:", [sum(map(int, w)) for w in wrong[:5]])
+    expect(not wrong, "wrong sums were read:", [sum(map(int, w)) for w in wrong[:5]])
     end = c.any().do("MGET", *accounts)
     expect(sum(map(int, end)) == total, "the sum at the end is", sum(map(int, end)))
-    expect(moved[0] > 100 and looked[0] > 50, f"{moved[0]} transfers, {looked[0]} looks")
+    expect(moved[0] > 100 and looked[0] > 50, f"only {moved[0]} transfers and {looked[0]} audits")
     c.expect_equal_digests()
-    print(f"# {moved[0]} transfers, {looked[0]} sums that were right, while {died} nodes died and a group split", flush=True)
+    print(f"# {moved[0]} transfers and {looked[0]} correct audits while {died} nodes died and a group split", flush=True)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
-"""Transactions over several groups while nodes die, stop, lead and join: a bank with accounts in every group (bank.py).
-transfers.py SYNOD [--long]"""
+"""Cross-group transactions (bank.py) while nodes die, pause, change leadership and join.
+
+Usage: transfers.py SYNOD [--long]
+"""
 import sys
 import time
 
@@ -26,18 +28,19 @@ def transfers_are_whole_while_nodes_die_and_stop(env):
         n.pause()
         stopped = waited(bank, c.others(n))
         c.wait_ready(c.others(n))
-        time.sleep(2)  # it comes back with what it had begun long after the others have done away with that
+        time.sleep(2)  # the node resumes its transactions long after the others have resolved them
         n.resume()
         c.wait_ready()
         bank.grows()
     bank.check()
-    print(f"# {bank.figures()}; all answered again {', '.join(f'{s:.2f}' for s in killed)} s after kill -9, "
+    print(f"# {bank.figures()}; service resumed {', '.join(f'{s:.2f}' for s in killed)} s after kill -9, "
           f"{stopped:.2f} s after SIGSTOP", flush=True)
 
 
 @scenario(limit=90)
 def what_a_dead_coordinator_has_locked_is_free_soon(env):
-    """It leads nothing, so nobody is to be elected: what is waited for is what it had locked."""
+    """The coordinator leads no group, so no election is needed and clients wait only for its locks.
+    """
     c = env.cluster(groups=4).up()
     victim, *rest = c.nodes
 
@@ -49,7 +52,7 @@ def what_a_dead_coordinator_has_locked_is_free_soon(env):
     with Bank(c, [victim]) as bank:
         took = []
         for _ in range(env.seconds(3, 30)):
-            until(30, "the victim leads nothing", leads_nothing)
+            until(30, "the victim leads no group", leads_nothing)
             bank.grows()
             victim.kill()
             took.append(waited(bank, rest))
@@ -57,7 +60,7 @@ def what_a_dead_coordinator_has_locked_is_free_soon(env):
             c.wait_ready()
         bank.grows()
     bank.check()
-    print(f"# {bank.figures()}; all answered {', '.join(f'{s:.2f}' for s in took)} s after kill -9 of the coordinator", flush=True)
+    print(f"# {bank.figures()}; service resumed {', '.join(f'{s:.2f}' for s in took)} s after kill -9 of the coordinator", flush=True)
 
 
 @scenario(limit=120, backends=("epoll",))
@@ -67,13 +70,13 @@ def transfers_are_whole_while_groups_split_merge_and_move(env):
         bank.grows(100)
         for group in (0, 2):
             child = c.ask("SYNOD", "GROUP", "SPLIT", group)
-            expect(isinstance(child, int), f"SPLIT {group} is answered", child)
+            expect(isinstance(child, int), f"SPLIT {group} returned", child)
             bank.grows()
         for g in c.any().status()["groups"]:
             c.ask("SYNOD", "GROUP", "TRANSFER", g["id"], env.rng.choice(c.nodes).id)
         bank.grows()
         until(20, "two groups merge", lambda: isinstance(c.ask("SYNOD", "GROUP", "MERGE", 1), int))
-        until(30, "they are one", lambda: len(c.any().status()["groups"]) == 5)
+        until(30, "the merge has finished", lambda: len(c.any().status()["groups"]) == 5)
         bank.grows()
         c.joined(c.newcomer().start())
         bank.nodes = c.nodes
@@ -85,7 +88,7 @@ def transfers_are_whole_while_groups_split_merge_and_move(env):
         c.wait_ready()
         bank.grows()
     bank.check()
-    print(f"# {bank.figures()}; all answered {wait:.2f} s after kill -9", flush=True)
+    print(f"# {bank.figures()}; service resumed {wait:.2f} s after kill -9", flush=True)
 
 
 if __name__ == "__main__":

@@ -1,8 +1,13 @@
 #!/usr/bin/env python3
-"""Versions live together.  upgrade.py SYNOD [--before OLDER [--only recorded]]
+"""Compatibility between versions.
 
-Alone it reads a data directory that the version before wrote (tests/previous_version). With that version's program, as `make upgrade-test` runs it, a loaded
-cluster is upgraded node by node, taken back, and upgraded for good. `--only recorded` writes tests/previous_version anew, when its commit has changed."""
+Usage: upgrade.py SYNOD [--before OLDER [--only recorded]]
+
+By default, reads a data directory that the previous version wrote (tests/previous_version). With
+that version's binary, as in `make upgrade-test`, a loaded cluster is upgraded node by node, rolled
+back, and upgraded permanently. `--only recorded` regenerates tests/previous_version after its
+commit has changed.
+"""
 import os
 import re
 import signal
@@ -14,9 +19,9 @@ import threading
 sys.dont_write_bytecode = True  # the source tree stays as it is
 from harness import Err, Load, Skip, expect, main, scenario, until
 
-BEFORE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../before")
+BEFORE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../previous_version")
 MANY = [str(i) for i in range(300)]
-SAMPLES = [  # what is written, what is asked, and the answer; # is a tag
+SAMPLES = [  # (write command, read command, expected reply); # is replaced by a tag
     (["SET", "#s", "ab" * 40000], ["GETRANGE", "#s", 79990, -1], b"ababababab"),
     (["SET", "#t", 1, "EXAT", 2 ** 35], ["EXPIRETIME", "#t"], 2 ** 35),
     (["HSET", "#h", "f", "v"], ["HGETALL", "#h"], [b"f", b"v"]),
@@ -49,14 +54,16 @@ def read(node, *tags, samples=SAMPLES):
 
 
 def level(node):
-    """Versions before level 1 do not report a level."""
+    """Returns the node's cluster version. Releases before cluster version 1 report none, which
+    counts as 0.
+    """
     found = re.search(rb"cluster_level:(\d+)", node.do("INFO"))
     return int(found[1]) if found else 0
 
 
 def older(env, **words):
     if not env.options.before:
-        raise Skip("make upgrade-test builds the version before")
+        raise Skip("make upgrade-test builds the previous version")
     c = env.cluster(**words)
     c.synod = os.path.abspath(env.options.before)
     return c
@@ -70,9 +77,9 @@ def files_and_the_log_of_the_version_before_are_read(env):
     n = c.up().any()
     *lasting, (words, _, _) = SAMPLES
     done = tuple(c.ask(*tagged(words, tag)) for tag in ("logged", "flushed"))
-    expect(set(done) <= {1, 2}, "a token is kept for a day; after that its request is done once more", done)
+    expect(set(done) <= {1, 2}, "a token is kept for a day, after which its request runs once more; got", done)
     read(n, "flushed", "logged", samples=lasting)
-    until(10, "the level rises", lambda: level(n) > 0)
+    until(10, "the cluster version rises", lambda: level(n) > 0)
     c.restart_all()
     read(n, "flushed", "logged", samples=lasting)
     expect(done == tuple(c.ask(*tagged(words, tag)) for tag in ("logged", "flushed")))
@@ -92,29 +99,34 @@ def a_loaded_cluster_is_upgraded_taken_back_and_upgraded_for_good(env):
         for c.synod, words in ((env.synod, ["--hold-level"]), (old, []), (env.synod, [])):
             for n in c.nodes:
                 load.grows(1000)
-                expect(all(level(other) == old_level for other in c.nodes), "the level rose too early")
+                expect(all(level(other) == old_level for other in c.nodes), "the cluster version rose too early")
                 restart(n, *words)
                 c.wait_ready()
-                until(30, "it leads again", lambda n=n: any(g["leader"] == n.id for g in n.status()["groups"]) and c.at_rest())
+                until(30, "the node leads a group again", lambda n=n: any(g["leader"] == n.id for g in n.status()["groups"]) and c.at_rest())
                 tags.append(f"step{len(tags)}")
                 write(n, tags[-1])
                 for other in c.nodes:
                     read(other, *tags)
-        until(10, "the level rises", lambda: all(level(n) > old_level for n in c.nodes))
+        until(10, "the cluster version rises", lambda: all(level(n) > old_level for n in c.nodes))
     load.check(c.any())
     c.expect_equal_digests()
-    print(f"# {load.count()} writes acknowledged; what else clients met: {load.replies}")
+    print(f"# {load.count()} writes acknowledged; other replies: {load.replies}")
     c.synod = old
     restart(n)
-    until(15, "the older version is told why it is refused", lambda: "upgraded beyond" in n.said())
-    n.kill()  # a version that knows levels has ended by itself
+    # A release without cluster versions cannot check them. Its peers reject it, unless it stops
+    # earlier at the first entry of a newer format in its own WAL.
+    reasons = ["upgraded beyond"] + (["cannot be applied"] if old_level == 0 else [])
+    until(15, "the older version logs why it is rejected", lambda: any(r in n.said() for r in reasons))
+    n.kill()  # a release that supports cluster versions has already exited
     c.synod = env.synod
     n.start()
     read(c.wait_ready().nodes[-1], *tags)
 
 
 def tap(port, frames):
-    """Passes on what comes to 127.0.0.2:port; keeps some short frames of each type."""
+    """Proxies connections from 127.0.0.2:port to 127.0.0.1:port, and records some short frames of
+    each type.
+    """
     def pour(source, sink):
         stream = source.makefile("rb")
         try:
@@ -124,7 +136,7 @@ def tap(port, frames):
                     frames.setdefault((head[6], len(frame)), frame)
                 sink.sendall(frame)
         except OSError:
-            pass  # the cluster has ended
+            pass  # the cluster has stopped
 
     with socket.create_server(("127.0.0.2", port)) as door:
         while True:
@@ -141,11 +153,11 @@ def plain(member):
 @scenario(backends=("epoll",))
 def what_the_version_before_writes_is_recorded(env):
     if env.options.only != "recorded":
-        raise Skip("only when it is asked for")
+        raise Skip("runs only with --only recorded")
     c = older(env, nodes=1, groups=2, log_mib=8, spares=1).up()
     n, frames = c.any(), {}
     write(n, "flushed")
-    for group in (0, 1):  # a split writes sorted files
+    for group in (0, 1):  # a split flushes SST files
         c.ask("SYNOD", "GROUP", "SPLIT", group)
     c.settled({1: (4, 4)}, replicas=1)
     write(n, "logged")
@@ -155,7 +167,7 @@ def what_the_version_before_writes_is_recorded(env):
     other = c.up().newcomer()
     threading.Thread(target=tap, args=(other.port + 10000, frames), daemon=True).start()
     c.joined(other.start("--announce", f"127.0.0.2:{other.port}"))
-    until(30, "it leads", lambda: any(g["leader"] == other.id for g in n.status()["groups"]) and c.at_rest())
+    until(30, "the new node leads a group", lambda: any(g["leader"] == other.id for g in n.status()["groups"]) and c.at_rest())
     write(n, "sent")
     read(n, "sent", "logged")
     with open(os.path.join(BEFORE, "frames"), "wb") as out:

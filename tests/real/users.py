@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""Users, their file, the audit, and the HTTP port.  users.py SYNOD"""
+"""ACL users, the ACL file, the audit log and the HTTP port.
+
+Usage: users.py SYNOD
+"""
 import base64
 import json
 import pathlib
@@ -14,9 +17,10 @@ from harness import Conn, encode, expect, main, refused, run, scenario, until
 from programs import tool
 
 DEPLOY = pathlib.Path(__file__).parent / "../../deploy"
+REFERENCE = pathlib.Path(__file__).parent / "../../docs/reference"
 MAKERS = {"string": "SET K V", "hash": "HSET K 1 V", "list": "RPUSH K V 1", "set": "SADD K V 1", "sorted-set": "ZADD K 1 V", "geo": "GEOADD K 1 1 V 1 1 1",
           "stream": "XADD K 1-1 1 V", "hyperloglog": "PFADD K V"}
-# What the 13 panels of redis_exporter's board ask for.
+# The metrics that the 13 panels of redis_exporter's dashboard use.
 USUAL_BOARD = """up uptime_in_seconds connected_clients blocked_clients memory_used_bytes memory_max_bytes commands_total commands_duration_seconds_total
 keyspace_hits_total keyspace_misses_total net_input_bytes_total net_output_bytes_total db_keys db_keys_expiring expired_keys_total evicted_keys_total"""
 CALL = "return redis.call(unpack(ARGV))"
@@ -29,7 +33,7 @@ def fields(pairs):
 
 
 def words_of(arguments, rng, key):
-    """Random words of the form that COMMAND DOCS gives."""
+    """Yields random arguments that follow the syntax from COMMAND DOCS."""
     for a in map(fields, arguments):
         if b"optional" in a.get("flags", []) and rng.random() < 0.7:
             continue
@@ -53,7 +57,9 @@ def commands_of(docs):
 
 
 def alone(n, admin, commands):
-    """All that a connection of its own is told, which asks for a secret behind these commands while the secret is written."""
+    """Sends `commands` and a read of a forbidden key on a new connection, while `admin` writes a
+    forbidden key. Returns all bytes received.
+    """
     with entered(n, "ann", "pw") as k:
         k.raw(b"".join(map(encode, [*commands, ("GET", "x:string")])))
         admin.do("SET", "x:SECRET", 1)
@@ -66,7 +72,9 @@ def alone(n, admin, commands):
 
 @scenario(limit=300, backends=("epoll",))
 def no_command_of_the_table_goes_beyond_its_users_keys(env):
-    """r: may be read, w: written, b: both, x: neither. The values of w: and x: must never be seen, nor get into b:; r: and x: must not change."""
+    """The user may read r:*, write w:*, do both to b:*, and neither to x:*. Values of w:* and x:*
+    must never appear in a reply or in b:*. The keys r:* and x:* must not change.
+    """
     c = env.cluster(groups=4).up()
     admin, k = c.nodes[0].conn(), c.nodes[1].conn()
     admin.do("CONFIG", "SET", "notify-keyspace-events", "KEA")
@@ -130,7 +138,7 @@ def guarded(env):
     n = c.nodes[0]
     n.extra = ["--aclfile", str(users), "--audit-log", str(audit), "--http", f"127.0.0.1:{n.port + 1000}"]
     n.start()
-    until(20, "it serves", lambda: get(n, "readyz")[0] == 200)
+    until(20, "the node is ready", lambda: get(n, "readyz")[0] == 200)
     return n, users, audit
 
 
@@ -161,7 +169,7 @@ def a_file_with_a_wrong_line_changes_nothing_and_who_is_locked_out_comes_back(en
     expect(k.do("ACL", "DELUSER", "admin") == 1 and k.rest() == b"")
     n.kill()
     n.start()
-    until(20, "it serves", lambda: get(n, "readyz")[0] == 200)
+    until(20, "the node is ready", lambda: get(n, "readyz")[0] == 200)
     expect(n.do("AUTH", "admin", "sesame1").startswith("WRONGPASS") and n.do("AUTH", "synod-rescue", "").startswith("WRONGPASS"))
     rescue = pathlib.Path(n.dir, "rescue")
     expect(rescue.stat().st_mode & 0o077 == 0 and entered(n, "synod-rescue", rescue.read_bytes()).do("ACL", "LOAD") == b"OK")
@@ -197,7 +205,7 @@ def the_audit_has_who_did_what_and_no_password_is_kept_anywhere(env):
     expect(found.returncode == 1, found)
     n.extra[3] = "/dev/full"
     n.start()
-    until(20, "a lost audit is told", lambda: re.search(r"\nsynod_audit_lost_bytes_total [1-9]", get(n, "metrics", b"admin:sesame1")[1]))
+    until(20, "the metrics report lost audit records", lambda: re.search(r"\nsynod_audit_lost_bytes_total [1-9]", get(n, "metrics", b"admin:sesame1")[1]))
 
 
 @scenario()
@@ -209,14 +217,43 @@ def metrics_are_for_who_may_ask_info_and_have_all_that_is_deployed(env):
     expect(get(n, "healthz")[0] == 200 and get(n, "")[0] == 404)
     text = get(n, "metrics", b"admin:sesame1")[1]
     values = {name: float(value) for name, value in (line.split() for line in text.splitlines() if line[0] != "#")}
-    expect(values['redis_commands_total{cmd="set"}'] == values['redis_db_keys{db="db0"}'] == 1 and values["synod_nodes_silent"] == 0, text)
+    expect(values['redis_commands_total{cmd="set"}'] == values['redis_db_keys{db="db0"}'] == 1 and values["synod_nodes_unreachable"] == 0, text)
     used = set(re.findall(r"\b(?:redis|synod)_\w+", (DEPLOY / "alerts.yml").read_text() + (DEPLOY / "grafana.json").read_text()))
     used |= {"redis_" + name for name in USUAL_BOARD.split()}
     lacking = used - {name.split("{")[0] for name in values}
-    expect(lacking == {"synod_certificate_end_timestamp_seconds"}, lacking)
+    expect(lacking == {"synod_certificate_expiry_timestamp_seconds"}, lacking)
     admin = entered(n, "admin", "sesame1")
     admin.pipeline([("GET", i if i % 4 else "busy") for i in range(40000)])
     expect(admin.do("SYNOD", "HOT")[0][:2] == [b"busy", 0] and values['synod_stage_duration_seconds_count{stage="peers"}'] > 0)
+
+
+def check_documented(page, values, optional):
+    """Checks that `values` has exactly the names of a generated reference page, except for the `optional` ones, and that aliases match."""
+    rows = re.findall(r"^\| `(\S+)` \| (\w+) \|[^|]*\| \S.*\|(?: `(\w+)`)? \|$", (REFERENCE / page).read_text(), re.M)
+    undocumented = set(values)
+    for name, kind, alias in rows:
+        pattern = re.sub(r"<\w+>", r"\\S+", name) + ("_(bucket|sum|count)" if kind == "histogram" else "")
+        found = {key for key in values if re.fullmatch(pattern, key)}
+        expect(found or name in optional, f"{page} lists {name}, but the node does not report it")
+        expect(not alias or values.get(alias) == values.get(name), f"{alias} differs from {name}", values)
+        undocumented -= found | {alias}
+    expect(not undocumented, "add these to src/node/frontend/info_fields.c and run tools/reference:", undocumented)
+
+
+@scenario(backends=("epoll",))
+def every_info_field_and_metric_is_documented_and_equals_its_alias(env):
+    n, _, _ = guarded(env)
+    admin = entered(n, "admin", "sesame1")
+    expect(admin.do("SET", "a", 1) == b"OK" and "WRONGTYPE" in admin.do("LPOP", "a"))  # fills Keyspace and Errorstats
+    lines = admin.do("INFO", "everything").decode().splitlines()
+    check_documented("info.md", dict(line.split(":", 1) for line in lines if line and line[0] != "#"),
+                     optional={"tls_certificate_expiry", "engine_gets", "engine_last_error"})
+    expect(b"\nturns_over_10ms:" in admin.do("INFO", "turns"), "the deprecated section name does not work")
+    text = get(n, "metrics", b"admin:sesame1")[1]
+    values = dict(re.findall(r"^(\w+)\S* (\S+)$", text, re.M))
+    check_documented("metrics.md", values, optional={"synod_certificate_expiry_timestamp_seconds"})
+    described = set(re.findall(r"^# HELP (\w+) \S", text, re.M))
+    expect(all(name in described or name.rpartition("_")[0] in described for name in values), "a metric has no HELP line", text)
 
 
 @scenario(backends=("epoll",))
@@ -234,7 +271,7 @@ def a_node_without_its_majority_lives_and_is_not_ready(env):
     expect(get(c.up().nodes[0], "readyz")[0] == 200)
     for other in c.nodes[1:]:
         other.kill()
-    until(20, "it is not ready", lambda: get(n, "readyz")[0] == 503 and "\nsynod_nodes_silent 2" in get(n, "metrics")[1])
+    until(20, "the node is not ready", lambda: get(n, "readyz")[0] == 503 and "\nsynod_nodes_unreachable 2" in get(n, "metrics")[1])
     expect(get(n, "healthz")[0] == 200)
 
 
@@ -259,11 +296,11 @@ def a_thousand_users_reach_who_joins_and_none_is_served_by_older_nodes(env):
     expect("upgraded" in entered(c.up().any(), "u1", 1).do("GET", "a"))
     n.extra.pop()
     c.restart_all()
-    until(20, "the cluster has them", lambda: n.do("ACL", "SETUSER", "u1") == b"OK")
+    until(20, "the cluster has stored the users", lambda: n.do("ACL", "SETUSER", "u1") == b"OK")
     expect("at most" in n.do("ACL", "SETUSER", "more"))
     other = c.newcomer()
     c.joined(other.start())
-    until(20, "it has them", lambda: other.do("AUTH", "u998", 998) == b"OK")
+    until(20, "the new node has the users", lambda: other.do("AUTH", "u998", 998) == b"OK")
     expect(entered(other, "u998", 998).do("KEYS", "*") == [])
 
 

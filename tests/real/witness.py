@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""Two nodes with data and a witness.  witness.py SYNOD [--long]"""
+"""Two data nodes and a witness.
+
+Usage: witness.py SYNOD [--long]
+"""
 import os
 import shutil
 import sys
@@ -8,11 +11,11 @@ sys.dont_write_bytecode = True  # the source tree stays as it is
 from harness import Load, expect, main, scenario, until
 
 MB = 1 << 20
-WITNESS_LOG = 6 * 64 * MB  # four segments, the one that is begun, a spare
+WITNESS_LOG = 6 * 64 * MB  # four full WAL segments, the current one and a spare
 
 
 def two_and_a_witness(env):
-    """Nodes 1 and 2 found the cluster, node 3 joins as a witness of all groups."""
+    """Nodes 1 and 2 bootstrap the cluster, and node 3 joins as the witness of all groups."""
     c = env.cluster(nodes=2, spares=1, groups=8, log_mib=64)
     c.up()
     w = c.newcomer()
@@ -29,11 +32,11 @@ def row_of(n, node_id):
 
 
 def expect_shown_as_witness(c, w):
-    expect([r["id"] for r in c.any().status()["nodes"] if r["witness"]] == [w.id], "who is shown as a witness")
+    expect([r["id"] for r in c.any().status()["nodes"] if r["witness"]] == [w.id], "the status lists the wrong witnesses")
     slots = c.nodes[0].do("CLUSTER", "SLOTS")
     expect(all(node[1] != w.port for row in slots for node in row[2:]), "clients are sent to the witness:", slots)
     expect(str(w.port).encode() not in c.nodes[0].do("CLUSTER", "NODES"), "CLUSTER NODES shows the witness")
-    expect(w.do("SYNOD", "DIGEST") == b"", "a witness has no data to show")
+    expect(w.do("SYNOD", "DIGEST") == b"", "the witness reports data")
 
 
 @scenario(limit=120)
@@ -62,17 +65,19 @@ def a_witness_stays_small(env):
     with c.nodes[0].conn(60) as conn:
         for i in range(700):
             expect(conn.do("SET", f"large:{i}", value) == b"OK")
-    until(30, "the witness lets go of its log", lambda: row_of(w, w.id)["log_bytes"] <= WITNESS_LOG)
-    sizes = {i: (row_of(c.any(), i)["disk_bytes"], row_of(c.any(), i)["log_bytes"]) for i in (1, 2, 3)}
-    print("# store and log, MB:", {i: (d // MB, l // MB) for i, (d, l) in sizes.items()}, flush=True)
-    expect(sizes[3][0] < MB and sizes[1][0] > 100 * MB, "stores have", sizes)
+    until(30, "the witness truncates its WAL", lambda: row_of(w, w.id)["wal_bytes"] <= WITNESS_LOG)
+    sizes = {i: (row_of(c.any(), i)["disk_bytes"], row_of(c.any(), i)["wal_bytes"]) for i in (1, 2, 3)}
+    print("# store and WAL, MB:", {i: (d // MB, l // MB) for i, (d, l) in sizes.items()}, flush=True)
+    expect(sizes[3][0] < MB and sizes[1][0] > 100 * MB, "unexpected (store, WAL) bytes:", sizes)
     c.nodes[0].kill()
     expect(c.ask("GET", "large:699", node=w) == value)
 
 
 @scenario(limit=180, backends=("epoll",))
 def what_the_lost_disk_had_is_with_the_witness(env):
-    """Node 2 is away while node 1 and the witness acknowledge; then node 1's disk is lost, and node 2 comes back."""
+    """Node 2 is down while node 1 and the witness acknowledge writes. Then node 1 loses its disk
+    and node 2 returns.
+    """
     c, w = two_and_a_witness(env)
     first, second, _ = c.nodes
     with Load([first, w], pause=0.001) as load:

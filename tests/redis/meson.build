@@ -1,4 +1,4 @@
-# The fixture, and tests of the Redis front.
+# The shared fixture and the tests of the Redis layer.
 world_lib = static_library('world', 'world.c', include_directories: test_inc, dependencies: [redis_dep, cmocka])
 world_dep = declare_dependency(link_with: world_lib, include_directories: test_inc, dependencies: [redis_dep, cmocka])
 
@@ -6,7 +6,8 @@ foreach t : ['resp', 'reply', 'table', 'strings', 'counted_map', 'lists', 'hash'
   test('redis_' + t, executable('test_' + t, 'test_' + t + '.c', planted, dependencies: world_dep), suite: 'unit')
 endforeach
 
-# The same random commands to redis-server and to ours; skipped where there is no redis-server.
+# Sends the same random commands to redis-server and to synod. Skipped if redis-server is not
+# installed.
 redis_drive = executable('redis_drive', 'drive.c', dependencies: [world_dep, script_dep])
 test('redis_differential', find_program('python3'), args: [files('differential.py'), redis_drive], suite: 'unit', timeout: 180)
 # Every command against every type and encoding, in each key position.

@@ -246,10 +246,9 @@ TEST(docs_are_maps_in_version_3_with_arguments_parsed_out_of_the_syntax)
 TEST(help_lists_the_subcommands_and_itself_last)
 {
     WORLD(w);
-    assert_non_null(strstr(
-        world_run(&w, "command help"),
-        "[COMMAND <subcommand> [<arg> [value] [opt] ...]. Subcommands are:, COUNT,     Get total "
-        "number of commands., "));
+    assert_non_null(strstr(world_run(&w, "command help"),
+                           "[COMMAND <subcommand> [<arg> [value] [opt] ...]. Subcommands are:, "
+                           "COUNT,     Returns the number of commands., "));
     const char *end = "HELP,     Print this help.]", *text = world_run(&w, "command help");
     assert_string_equal(text + strlen(text) - strlen(end), end);
     world_deinit(&w);

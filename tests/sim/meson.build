@@ -1,7 +1,8 @@
 test('world', executable('test_world', 'test_world.c', include_directories: test_inc, dependencies: [sim_world_dep, cmocka]),
   suite: 'unit')
 
-# Seeds: the count is SIM_SEEDS (200). Some run twice, to see that the same seed makes the same run.
+# SIM_SEEDS sets the number of seeds (default 200). Some seeds run twice to check that the
+# simulation is deterministic.
 test('sim', find_program('run-seeds'), args: [synod_sim], suite: 'sim', timeout: 1200, priority: 1)
 
 test('check', executable('test_check', 'test_check.c', include_directories: test_inc, dependencies: [check_dep, cmocka]),

@@ -1,4 +1,5 @@
-/* The judge of the bank: correct histories pass, and each kind of wrong one is caught. */
+/* The checker of the bank workload. Correct histories pass, and each kind of incorrect history is
+ * caught. */
 #include "test.h"
 #include "base/prng.h"
 #include "sim/checkers/bank_check.h"
@@ -6,20 +7,20 @@
 #define TELLERS  3
 #define ACCOUNTS 6
 
-/* A bank that does everything right, one thing after another, unless a test tampers with it. */
-struct bank_twin {
+/* A correct, serial bank. Tests tamper with its state to produce incorrect histories. */
+struct bank_model {
     struct bank_checker j;
     struct bank_view now;
     int64_t pair[2];
 };
 
-static void setup(struct bank_twin *k)
+static void setup(struct bank_model *k)
 {
-    *k = (struct bank_twin){0};
+    *k = (struct bank_model){0};
     bank_checker_init(&k->j, TELLERS, ACCOUNTS);
 }
 
-static void apply(struct bank_twin *k, uint32_t teller, uint32_t serial, uint32_t low,
+static void apply(struct bank_model *k, uint32_t teller, uint32_t serial, uint32_t low,
                   uint32_t high)
 {
     uint32_t from = teller % 2 ? high : low, to = teller % 2 ? low : high;
@@ -29,14 +30,14 @@ static void apply(struct bank_twin *k, uint32_t teller, uint32_t serial, uint32_
     k->now.last[teller] = serial;
 }
 
-static bool audit(struct bank_twin *k)
+static bool audit(struct bank_model *k)
 {
     struct bank_audit a = bank_audit_sent(&k->j);
     return bank_audit_done(&k->j, &a, &k->now);
 }
 
-/* Sent, done, answered. */
-static bool transfer(struct bank_twin *k, uint32_t teller)
+/* Sends, applies and acknowledges one transfer. Returns the checker's verdict. */
+static bool transfer(struct bank_model *k, uint32_t teller)
 {
     uint32_t serial = bank_transfer_sent(&k->j, teller);
     int64_t before = k->now.last[teller];
@@ -49,19 +50,20 @@ static bool transfer(struct bank_twin *k, uint32_t teller)
         if (!(call)) fail_msg("%s: %s", #call, (k)->j.why);                                        \
     } while (0)
 
-/* It is wrong, and says so in these words. Ends the history. */
+/* Expects the checker to reject `call` with a message that contains `words`, and frees the
+ * checker. */
 #define BAD(k, words, call)                                                                        \
     do {                                                                                           \
         if (call) fail_msg("%s is not caught", #call);                                             \
-        if (!strstr((k)->j.why, words)) fail_msg("'%s' does not say '%s'", (k)->j.why, words);     \
+        if (!strstr((k)->j.why, words)) fail_msg("'%s' does not contain '%s'", (k)->j.why, words); \
         bank_checker_deinit(&(k)->j);                                                              \
     } while (0)
 
-/* ---- what is right ---- */
+/* ---- correct histories ---- */
 
-TEST(a_sequence_of_transfers_and_audits_is_right)
+TEST(a_sequence_of_transfers_and_audits_passes)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     GOOD(&k, audit(&k));
     for (uint32_t i = 0; i < 300; i++) {
@@ -71,15 +73,15 @@ TEST(a_sequence_of_transfers_and_audits_is_right)
     bank_checker_deinit(&k.j);
 }
 
-TEST(a_transfer_without_an_answer_is_done_at_once_or_late_or_never)
+TEST(a_transfer_without_a_reply_may_be_applied_at_once_late_or_never)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     GOOD(&k, transfer(&k, 0));
     uint32_t at_once = bank_transfer_sent(&k.j, 0);
     apply(&k, 0, at_once, 1, 4);
     uint32_t late = bank_transfer_sent(&k.j, 0);
-    (void)bank_transfer_sent(&k.j, 0); /* never */
+    (void)bank_transfer_sent(&k.j, 0); /* never applied */
     GOOD(&k, transfer(&k, 0));
     GOOD(&k, audit(&k));
     apply(&k, 0, late, 2, 3);
@@ -89,9 +91,9 @@ TEST(a_transfer_without_an_answer_is_done_at_once_or_late_or_never)
     bank_checker_deinit(&k.j);
 }
 
-TEST(an_audit_may_see_a_transfer_or_not_while_it_goes_on)
+TEST(an_audit_may_or_may_not_see_a_concurrent_transfer)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     GOOD(&k, transfer(&k, 1));
     struct bank_audit early = bank_audit_sent(&k.j), late = bank_audit_sent(&k.j);
@@ -102,20 +104,20 @@ TEST(an_audit_may_see_a_transfer_or_not_while_it_goes_on)
     bank_checker_deinit(&k.j);
 }
 
-/* What a teller of the random bank is about. */
+/* A teller's transfer in progress, in a random history. */
 struct pending {
     uint32_t serial, low, high;
     int64_t counter, before;
     bool applied;
 };
 
-/* Every teller has one transfer under way, which is done at any time before its answer; some are
- * refused; of some no answer comes, and these are done later, or never. */
-TEST(random_histories_that_are_right_pass)
+/* Every teller has one transfer in flight, which is applied at some time before its reply. Some
+ * transfers are rejected. Others get no reply, and are applied later or never. */
+TEST(random_correct_histories_pass)
 {
     for (uint64_t seed = 0; seed < 200; seed++) {
         struct prng random;
-        struct bank_twin k;
+        struct bank_model k;
         struct pending p[TELLERS] = {0}, lost[TELLERS] = {0};
         prng_init(&random, seed);
         setup(&k);
@@ -147,11 +149,11 @@ TEST(random_histories_that_are_right_pass)
     }
 }
 
-/* ---- what is wrong with an audit ---- */
+/* ---- incorrect audits ---- */
 
 TEST(a_transfer_of_which_an_audit_sees_one_account_is_torn)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     GOOD(&k, transfer(&k, 0));
     k.now.account[1] += bank_amount(1, 4);
@@ -160,7 +162,7 @@ TEST(a_transfer_of_which_an_audit_sees_one_account_is_torn)
 
 TEST(a_transfer_of_which_an_audit_sees_the_accounts_but_no_count_is_torn)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     GOOD(&k, transfer(&k, 0));
     (void)bank_transfer_sent(&k.j, 0);
@@ -171,7 +173,7 @@ TEST(a_transfer_of_which_an_audit_sees_the_accounts_but_no_count_is_torn)
 
 TEST(a_transfer_of_which_an_audit_sees_the_count_but_no_serial_is_torn)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     GOOD(&k, transfer(&k, 0));
     uint32_t serial = bank_transfer_sent(&k.j, 0);
@@ -180,9 +182,9 @@ TEST(a_transfer_of_which_an_audit_sees_the_count_but_no_serial_is_torn)
     BAD(&k, "applied twice", audit(&k));
 }
 
-TEST(an_audit_that_misses_what_another_client_was_told_is_stale)
+TEST(an_audit_that_misses_an_acknowledged_transfer_is_stale)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     GOOD(&k, transfer(&k, 1));
     struct bank_view was = k.now;
@@ -191,12 +193,12 @@ TEST(an_audit_that_misses_what_another_client_was_told_is_stale)
     BAD(&k, "already 2 before", bank_audit_done(&k.j, &a, &was));
 }
 
-TEST(an_audit_that_misses_what_an_audit_saw_is_stale)
+TEST(an_audit_that_misses_a_transfer_seen_by_an_earlier_audit_is_stale)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     struct bank_view was = k.now;
-    uint32_t serial = bank_transfer_sent(&k.j, 2); /* never answered */
+    uint32_t serial = bank_transfer_sent(&k.j, 2); /* never gets a reply */
     apply(&k, 2, serial, 0, 5);
     GOOD(&k, audit(&k));
     struct bank_audit a = bank_audit_sent(&k.j);
@@ -205,10 +207,10 @@ TEST(an_audit_that_misses_what_an_audit_saw_is_stale)
 
 TEST(two_audits_that_see_two_transfers_in_different_orders_are_caught)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     struct bank_audit a = bank_audit_sent(&k.j), b = bank_audit_sent(&k.j);
-    struct bank_twin other = k;
+    struct bank_model other = k;
     uint32_t first = bank_transfer_sent(&k.j, 0), second = bank_transfer_sent(&k.j, 1);
     apply(&k, 0, first, 0, 1);
     apply(&other, 1, second, 0, 1);
@@ -218,9 +220,9 @@ TEST(two_audits_that_see_two_transfers_in_different_orders_are_caught)
 
 TEST(two_audits_after_the_same_transfers_see_the_same_accounts)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
-    struct bank_twin other = k;
+    struct bank_model other = k;
     uint32_t serial = bank_transfer_sent(&k.j, 0);
     apply(&k, 0, serial, 0, 1);
     apply(&other, 0, serial, 1, 2);
@@ -229,20 +231,20 @@ TEST(two_audits_after_the_same_transfers_see_the_same_accounts)
     BAD(&k, "different account balances", bank_audit_done(&k.j, &a, &other.now));
 }
 
-TEST(a_counter_above_what_was_sent_is_caught)
+TEST(a_counter_above_the_number_of_sent_transfers_is_caught)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     GOOD(&k, transfer(&k, 0));
     apply(&k, 0, 1, 1, 4);
     BAD(&k, "sent 1 transfers and 0 were rejected", audit(&k));
 }
 
-/* ---- what is wrong with a transfer ---- */
+/* ---- incorrect transfers ---- */
 
 TEST(an_acknowledged_transfer_that_is_lost_is_caught_by_its_teller)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     GOOD(&k, transfer(&k, 0));
     struct bank_view was = k.now;
@@ -251,10 +253,10 @@ TEST(an_acknowledged_transfer_that_is_lost_is_caught_by_its_teller)
     BAD(&k, "was already", transfer(&k, 0));
 }
 
-/* The count is right, for one without an answer was done instead. */
+/* The count is correct, because a transfer without a reply was applied instead. */
 TEST(an_acknowledged_transfer_that_is_lost_is_caught_among_unknown_ones)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     GOOD(&k, transfer(&k, 0));
     struct bank_view was = k.now;
@@ -265,19 +267,19 @@ TEST(an_acknowledged_transfer_that_is_lost_is_caught_among_unknown_ones)
     BAD(&k, "one of them was lost", audit(&k));
 }
 
-TEST(a_transfer_that_is_done_twice_is_caught_by_its_teller)
+TEST(a_transfer_applied_twice_is_caught_by_its_teller)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     GOOD(&k, transfer(&k, 0));
     apply(&k, 0, 1, 1, 4);
     BAD(&k, "sent 2 transfers and 0 were rejected", transfer(&k, 0));
 }
 
-/* The count is within what is possible, for another one was never done. */
-TEST(a_transfer_that_is_done_twice_is_caught_among_unknown_ones)
+/* The count is within bounds, because another transfer was never applied. */
+TEST(a_transfer_applied_twice_is_caught_among_unknown_ones)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     (void)bank_transfer_sent(&k.j, 0);
     GOOD(&k, transfer(&k, 0));
@@ -285,9 +287,9 @@ TEST(a_transfer_that_is_done_twice_is_caught_among_unknown_ones)
     BAD(&k, "applied twice", transfer(&k, 0));
 }
 
-TEST(a_transfer_that_is_done_twice_is_caught_by_an_audit)
+TEST(a_transfer_applied_twice_is_caught_by_an_audit)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     (void)bank_transfer_sent(&k.j, 0);
     GOOD(&k, transfer(&k, 0));
@@ -295,21 +297,21 @@ TEST(a_transfer_that_is_done_twice_is_caught_by_an_audit)
     BAD(&k, "applied twice", audit(&k));
 }
 
-TEST(a_refused_transfer_that_is_done_is_caught)
+TEST(a_rejected_transfer_that_is_applied_is_caught)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     GOOD(&k, transfer(&k, 0));
-    (void)bank_transfer_sent(&k.j, 0); /* never answered: so the count is possible */
+    (void)bank_transfer_sent(&k.j, 0); /* gets no reply, so the count is within bounds */
     uint32_t serial = bank_transfer_sent(&k.j, 0);
     GOOD(&k, bank_transfer_rejected(&k.j, 0, serial));
     apply(&k, 0, serial, 1, 4);
     BAD(&k, "was rejected but took effect", audit(&k));
 }
 
-TEST(a_transfer_that_was_seen_before_it_is_refused_is_caught)
+TEST(a_transfer_that_was_seen_before_it_is_rejected_is_caught)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     uint32_t serial = bank_transfer_sent(&k.j, 0);
     apply(&k, 0, serial, 1, 4);
@@ -317,9 +319,9 @@ TEST(a_transfer_that_was_seen_before_it_is_refused_is_caught)
     BAD(&k, "after it had taken effect", bank_transfer_rejected(&k.j, 0, serial));
 }
 
-TEST(refusals_leave_the_bounds_exact)
+TEST(rejections_leave_the_bounds_exact)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     GOOD(&k, transfer(&k, 0));
     for (int i = 0; i < 3; i++)
@@ -329,11 +331,11 @@ TEST(refusals_leave_the_bounds_exact)
     BAD(&k, "sent 6 transfers and 3 were rejected", bank_transfer_done(&k.j, 0, serial, 4, 5));
 }
 
-/* ---- the pair ---- */
+/* ---- the pair of keys that are written together ---- */
 
-TEST(a_pair_is_absent_then_of_one_value_then_of_another)
+TEST(a_pair_may_be_absent_and_then_take_successive_values)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     uint64_t early = bank_pair_read_sent(&k.j);
     GOOD(&k, bank_pair_read(&k.j, early, 0, 0));
@@ -343,7 +345,7 @@ TEST(a_pair_is_absent_then_of_one_value_then_of_another)
     uint32_t second = bank_pair_sent(&k.j);
     GOOD(&k, bank_pair_read(&k.j, before, first, first));
     bank_pair_done(&k.j, second);
-    GOOD(&k, bank_pair_read(&k.j, before, first, first)); /* it took long */
+    GOOD(&k, bank_pair_read(&k.j, before, first, first)); /* a slow read */
     GOOD(&k, bank_pair_read(&k.j, bank_pair_read_sent(&k.j), second, second));
     GOOD(&k, bank_pair_read(&k.j, bank_pair_read_sent(&k.j), lost, lost));
     GOOD(&k, bank_pair_read(&k.j, early, 0, 0));
@@ -352,7 +354,7 @@ TEST(a_pair_is_absent_then_of_one_value_then_of_another)
 
 TEST(a_torn_pair_is_caught)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     bank_pair_done(&k.j, bank_pair_sent(&k.j));
     (void)bank_pair_sent(&k.j);
@@ -361,7 +363,7 @@ TEST(a_torn_pair_is_caught)
 
 TEST(a_pair_half_absent_is_caught)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     (void)bank_pair_sent(&k.j);
     BAD(&k, "the pair differ", bank_pair_read(&k.j, bank_pair_read_sent(&k.j), 1, 0));
@@ -369,7 +371,7 @@ TEST(a_pair_half_absent_is_caught)
 
 TEST(a_stale_pair_is_caught)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     bank_pair_done(&k.j, bank_pair_sent(&k.j));
     BAD(&k, "is missing", bank_pair_read(&k.j, bank_pair_read_sent(&k.j), 0, 0));
@@ -379,9 +381,9 @@ TEST(a_stale_pair_is_caught)
     BAD(&k, "overwritten", bank_pair_read(&k.j, bank_pair_read_sent(&k.j), 1, 1));
 }
 
-TEST(a_pair_that_was_refused_and_is_there_is_caught)
+TEST(a_rejected_pair_that_is_read_is_caught)
 {
-    struct bank_twin k;
+    struct bank_model k;
     setup(&k);
     uint32_t value = bank_pair_sent(&k.j);
     GOOD(&k, bank_pair_rejected(&k.j, value));

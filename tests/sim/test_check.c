@@ -1,11 +1,11 @@
-/* The linearizability checker: histories known to be good and bad, a brute-force twin, and the text
- * format. */
+/* The linearizability checker: known good and bad histories, a comparison with brute force, and the
+ * text format. */
 #include "test.h"
 #include "base/mem.h"
 #include "base/prng.h"
 #include "sim/checkers/check_linear.h"
 
-static enum check_verdict judge_text(const char *text, struct buf *explanation)
+static enum check_verdict check_text(const char *text, struct buf *explanation)
 {
     struct check_history *h = check_new();
     struct buf error = {0};
@@ -16,10 +16,10 @@ static enum check_verdict judge_text(const char *text, struct buf *explanation)
     return verdict;
 }
 
-#define GOOD(text) assert_int_equal(judge_text(text, NULL), CHECK_LINEARIZABLE)
-#define BAD(text)  assert_int_equal(judge_text(text, NULL), CHECK_VIOLATION)
+#define GOOD(text) assert_int_equal(check_text(text, NULL), CHECK_LINEARIZABLE)
+#define BAD(text)  assert_int_equal(check_text(text, NULL), CHECK_VIOLATION)
 
-TEST(nothing_and_one_operation_are_linearizable)
+TEST(empty_and_single_operation_histories_are_checked)
 {
     GOOD("");
     GOOD("1 2 1 read k -> nil\n");
@@ -32,7 +32,7 @@ TEST(a_stale_read_is_found)
         "3 4 1 write k 2 -> ok\n"
         "5 6 2 read k -> 1\n");
     GOOD("1 2 1 write k 1 -> ok\n"
-         "3 6 1 write k 2 -> ok\n" /* still going on */
+         "3 6 1 write k 2 -> ok\n" /* still in progress */
          "4 5 2 read k -> 1\n");
 }
 
@@ -61,12 +61,12 @@ TEST(a_double_increment_is_found)
     GOOD("1 2 1 add k 1 -> 1\n"
          "1 - 2 add k 1 -> ?\n"
          "3 4 1 read k -> 2\n");
-    BAD("1 2 1 add k 1 -> 1\n" /* an unknown one may come once, not twice */
+    BAD("1 2 1 add k 1 -> 1\n" /* an unknown operation may apply once, not twice */
         "1 - 2 add k 1 -> ?\n"
         "3 4 1 read k -> 3\n");
 }
 
-TEST(a_dirty_read_of_what_is_lost_later_is_found)
+TEST(a_dirty_read_of_a_write_that_is_later_lost_is_found)
 {
     BAD("1 2 1 write k 1 -> ok\n"
         "3 - 2 write k 2 -> ?\n"
@@ -80,7 +80,7 @@ TEST(a_dirty_read_of_what_is_lost_later_is_found)
 
 TEST(a_read_of_a_write_that_failed_is_found)
 {
-    BAD("1 2 1 write k 1 -> ok\n" /* "write 2" was refused, and so is not here */
+    BAD("1 2 1 write k 1 -> ok\n" /* "write 2" was rejected, so it is omitted */
         "5 6 2 read k -> 2\n");
 }
 
@@ -112,7 +112,7 @@ TEST(an_unknown_operation_may_come_late_or_never_but_not_early)
         "6 7 2 read k -> 1\n");
 }
 
-TEST(an_unknown_count_of_what_is_no_number_changes_nothing)
+TEST(an_increment_of_a_non_number_with_unknown_outcome_changes_nothing)
 {
     GOOD("1 2 1 write k text -> ok\n"
          "3 - 2 add k 1 -> ?\n"
@@ -124,7 +124,7 @@ TEST(an_unknown_count_of_what_is_no_number_changes_nothing)
         "3 4 2 add k 1 -> 1\n");
 }
 
-TEST(each_kind_answers_as_its_command_does)
+TEST(each_operation_kind_returns_the_same_result_as_its_command)
 {
     GOOD("1 2 1 create k a -> 1\n"
          "3 4 1 create k b -> 0\n"
@@ -153,12 +153,12 @@ TEST(each_kind_answers_as_its_command_does)
     BAD("1 2 1 add k 2 -> 1\n");
 }
 
-TEST(keys_are_judged_by_themselves_and_values_as_bytes)
+TEST(keys_are_checked_independently_and_values_are_compared_as_bytes)
 {
     GOOD("1 2 1 write a 1 -> ok\n"
          "3 4 1 read b -> nil\n");
     BAD("1 2 1 write k 1 -> ok\n"
-        "3 4 1 read k -> 01\n"); /* another text, though the same number */
+        "3 4 1 read k -> 01\n"); /* the same number, but different bytes */
     BAD("1 2 1 write k \"\" -> ok\n"
         "3 4 1 read k -> nil\n");
     GOOD("1 2 1 write k \"\" -> ok\n"
@@ -171,7 +171,7 @@ TEST(keys_are_judged_by_themselves_and_values_as_bytes)
         "3 4 1 read b -> 2\n");
 }
 
-TEST(a_write_of_the_value_that_is_there_may_still_be_needed_later)
+TEST(a_write_of_the_current_value_may_still_be_needed_later)
 {
     GOOD("1 2 1 write k 1 -> ok\n"
          "3 9 2 write k 1 -> ok\n"
@@ -179,13 +179,13 @@ TEST(a_write_of_the_value_that_is_there_may_still_be_needed_later)
          "5 11 4 add k 5 -> 6\n");
 }
 
-/* ---- the brute-force twin ---- */
+/* ---- the brute-force reference ---- */
 
 enum { SMALL = 6 };
 
 struct brute {
     const struct check_op *ops;
-    uint32_t count, used; /* used: a bit an operation */
+    uint32_t count, used; /* `used` has one bit per operation */
 };
 
 struct cell {
@@ -210,8 +210,8 @@ static struct check_value flag(bool set)
     return check_value(set ? BYTES("1") : BYTES("0"));
 }
 
-/* Does the operation on the cell and returns what it answers, as a text (NULL bytes with there =
- * true: an error). Written apart from the checker's model, in another way. */
+/* Applies the operation to the cell and returns its result, or sets *error. This is deliberately
+ * written differently from the checker's model. */
 static struct check_value do_op(struct cell *c, const struct check_op *op, char old[24],
                                 bool *error)
 {
@@ -274,9 +274,9 @@ static bool brute_search(struct brute *b, struct cell at)
         if (!may) continue;
         struct cell next = at;
         char text[24];
-        struct check_value answer = do_op(&next, op, text, &error);
+        struct check_value result = do_op(&next, op, text, &error);
         if (op->outcome == CHECK_OK &&
-            (error || (op->kind != CHECK_WRITE && !value_equal(answer, op->result))))
+            (error || (op->kind != CHECK_WRITE && !value_equal(result, op->result))))
             continue;
         b->used |= 1u << i;
         bool found = brute_search(b, next);
@@ -286,13 +286,15 @@ static bool brute_search(struct brute *b, struct cell at)
     return false;
 }
 
-/* ---- random histories that are linearizable, for they were made by doing each operation at one
- * moment between call and return ---- */
+/* ---- random histories ----
+ *
+ * They are linearizable, because each operation is applied at one moment between its call and its
+ * return. */
 
-struct maker {
+struct generator {
     struct prng r;
     struct check_op *ops;
-    char (*texts)[24]; /* of results */
+    char (*texts)[24]; /* storage for the results */
     uint32_t count, capacity;
     uint64_t time;
     struct cell cell;
@@ -304,7 +306,7 @@ static struct check_value some_value(struct prng *r)
     return check_value(bytes_str(values[prng_below(r, sizeof values / sizeof *values)]));
 }
 
-static void make_call(struct maker *m, uint32_t client)
+static void make_call(struct generator *m, uint32_t client)
 {
     static const char *numbers[] = {"1", "-1", "5"};
     struct check_op *op = &m->ops[m->count++];
@@ -316,29 +318,30 @@ static void make_call(struct maker *m, uint32_t client)
     op->expected = prng_chance(&m->r, 300000) ? CHECK_NIL : some_value(&m->r);
 }
 
-/* Does it. An error would leave the history: such an operation becomes a read. */
-static void make_done(struct maker *m, uint32_t i)
+/* Applies operation i. An operation that would fail becomes a read, because histories do not
+ * contain errors. */
+static void make_done(struct generator *m, uint32_t i)
 {
     bool error;
-    struct check_value answer = do_op(&m->cell, &m->ops[i], m->texts[i], &error);
+    struct check_value result = do_op(&m->cell, &m->ops[i], m->texts[i], &error);
     if (error) {
         m->ops[i].kind = CHECK_READ;
-        answer = do_op(&m->cell, &m->ops[i], m->texts[i], &error);
+        result = do_op(&m->cell, &m->ops[i], m->texts[i], &error);
     }
-    m->ops[i].result = answer;
+    m->ops[i].result = result;
 }
 
-/* Each client calls, some time later the operation is done, some time later it returns; or its
- * answer is lost. */
-static void make_history(struct maker *m, uint64_t seed, uint32_t count, uint32_t clients,
+/* Generates a history. Each operation is called, later applied, and later still returns, unless its
+ * reply is lost. */
+static void make_history(struct generator *m, uint64_t seed, uint32_t count, uint32_t clients,
                          uint32_t unknown_ppm)
 {
     enum { CALLED = 1, DONE };
     uint32_t current[64], state[64] = {0};
     uint32_t *late = mem_alloc(count * sizeof *late),
-             late_count = 0; /* answers lost before they were done */
+             late_count = 0; /* operations whose reply was lost before they were applied */
 
-    *m = (struct maker){.capacity = count};
+    *m = (struct generator){.capacity = count};
     prng_init(&m->r, seed);
     m->ops = mem_zalloc(count * sizeof *m->ops);
     m->texts = mem_zalloc(count * sizeof *m->texts);
@@ -367,20 +370,20 @@ static void make_history(struct maker *m, uint64_t seed, uint32_t count, uint32_
     mem_free(late);
 }
 
-static void maker_deinit(struct maker *m)
+static void generator_deinit(struct generator *m)
 {
     mem_free(m->ops);
     mem_free(m->texts);
 }
 
-static struct check_history *history_of(const struct maker *m)
+static struct check_history *history_of(const struct generator *m)
 {
     struct check_history *h = check_new();
     for (uint32_t i = 0; i < m->count; i++) assert_true(check_add(h, &m->ops[i]));
     return h;
 }
 
-static enum check_verdict judge(const struct maker *m, struct buf *explanation)
+static enum check_verdict check_generated(const struct generator *m, struct buf *explanation)
 {
     struct check_history *h = history_of(m);
     enum check_verdict verdict = check_linearizable(h, CHECK_BUDGET, explanation);
@@ -388,8 +391,8 @@ static enum check_verdict judge(const struct maker *m, struct buf *explanation)
     return verdict;
 }
 
-/* Changes an answer or a time of one answered operation. */
-static void mutate(struct maker *m)
+/* Changes the result or a timestamp of one completed operation. */
+static void mutate(struct generator *m)
 {
     struct check_op *op = &m->ops[prng_below(&m->r, m->count)];
     if (op->outcome == CHECK_UNKNOWN) return;
@@ -409,53 +412,53 @@ static void mutate(struct maker *m)
     }
 }
 
-TEST(histories_that_were_made_linearizable_are_found_so)
+TEST(histories_generated_as_linearizable_pass)
 {
-    struct maker m;
+    struct generator m;
     for (uint64_t seed = 0; seed < 300; seed++) {
         make_history(&m, seed, 20 + (uint32_t)(seed % 100), 1 + (uint32_t)(seed % 8),
                      seed % 3 ? 20000 : 0);
-        assert_int_equal(judge(&m, NULL), CHECK_LINEARIZABLE);
-        maker_deinit(&m);
+        assert_int_equal(check_generated(&m, NULL), CHECK_LINEARIZABLE);
+        generator_deinit(&m);
     }
 }
 
-TEST(long_histories_of_many_clients_are_judged)
+TEST(long_histories_of_many_clients_get_a_verdict)
 {
-    struct maker m;
+    struct generator m;
     make_history(&m, 1, 20000, 12, 0);
-    assert_int_equal(judge(&m, NULL), CHECK_LINEARIZABLE);
-    maker_deinit(&m);
+    assert_int_equal(check_generated(&m, NULL), CHECK_LINEARIZABLE);
+    generator_deinit(&m);
     make_history(&m, 2, 3000, 8, 3000);
-    assert_int_equal(judge(&m, NULL), CHECK_LINEARIZABLE);
-    maker_deinit(&m);
+    assert_int_equal(check_generated(&m, NULL), CHECK_LINEARIZABLE);
+    generator_deinit(&m);
 }
 
 TEST(small_histories_get_the_verdict_of_brute_force)
 {
     uint32_t verdicts[2] = {0, 0};
-    struct maker m;
+    struct generator m;
     for (uint64_t seed = 0; seed < 20000; seed++) {
         make_history(&m, seed, 1 + (uint32_t)(seed % SMALL), 1 + (uint32_t)(seed % 4), 100000);
         for (uint64_t n = seed % 4; n > 0; n--) mutate(&m);
         struct brute b = {m.ops, m.count, 0};
         bool good = brute_search(&b, (struct cell){0});
-        assert_int_equal(judge(&m, NULL), good ? CHECK_LINEARIZABLE : CHECK_VIOLATION);
+        assert_int_equal(check_generated(&m, NULL), good ? CHECK_LINEARIZABLE : CHECK_VIOLATION);
         verdicts[good]++;
-        maker_deinit(&m);
+        generator_deinit(&m);
     }
     assert_true(verdicts[false] > 2000 && verdicts[true] > 2000);
 }
 
-TEST(the_explanation_is_itself_a_history_that_is_not_linearizable_and_no_shorter_one_is)
+TEST(the_explanation_is_a_minimal_non_linearizable_history)
 {
     uint32_t bad = 0;
-    struct maker m;
+    struct generator m;
     for (uint64_t seed = 0; seed < 300; seed++) {
         struct buf text = {0};
         make_history(&m, seed, 40, 4, 20000);
         mutate(&m);
-        if (judge(&m, &text) == CHECK_VIOLATION) {
+        if (check_generated(&m, &text) == CHECK_VIOLATION) {
             struct check_history *h = check_new(), *less = check_new();
             struct buf error = {0};
             uint64_t last = 0;
@@ -465,7 +468,7 @@ TEST(the_explanation_is_itself_a_history_that_is_not_linearizable_and_no_shorter
                 struct check_op op = check_get(h, i);
                 if (op.outcome == CHECK_OK && op.ret > last) last = op.ret;
             }
-            for (size_t i = 0; i < check_count(h); i++) { /* the last answer forgotten */
+            for (size_t i = 0; i < check_count(h); i++) { /* makes the last result unknown */
                 struct check_op op = check_get(h, i);
                 if (op.outcome == CHECK_OK && op.ret == last) op.outcome = CHECK_UNKNOWN;
                 assert_true(check_add(less, &op));
@@ -476,15 +479,15 @@ TEST(the_explanation_is_itself_a_history_that_is_not_linearizable_and_no_shorter
             bad++;
         }
         buf_deinit(&text);
-        maker_deinit(&m);
+        generator_deinit(&m);
     }
     assert_true(bad > 50);
 }
 
-TEST(an_explanation_names_the_key_and_what_has_no_place)
+TEST(an_explanation_names_the_key_and_the_operations_that_cannot_be_ordered)
 {
     struct buf text = {0};
-    assert_int_equal(judge_text("1 2 1 write good 1 -> ok\n"
+    assert_int_equal(check_text("1 2 1 write good 1 -> ok\n"
                                 "1 2 1 write bad 1 -> ok\n"
                                 "3 4 1 write bad 2 -> ok\n"
                                 "5 6 2 read bad -> 1\n"
@@ -505,13 +508,13 @@ TEST(an_explanation_names_the_key_and_what_has_no_place)
     buf_deinit(&text);
 }
 
-TEST(what_is_too_hard_is_said_to_be_so_and_a_violation_elsewhere_outweighs_it)
+TEST(an_exhausted_budget_is_reported_unless_another_key_has_a_violation)
 {
     struct check_history *h = check_new();
     struct buf text = {0};
     char value[24];
     for (int i = 0; i < 40;
-         i++) { /* 40 writes at once, and a value that none of them wrote: 40 * 2^39 pairs */
+         i++) { /* 40 concurrent writes and a read of an unwritten value: 40 * 2^39 pairs */
         snprintf(value, sizeof value, "v%d", i);
         struct check_op op = {.key = BYTES("hard"),
                               .kind = CHECK_WRITE,
@@ -577,7 +580,7 @@ TEST(a_history_written_and_read_is_the_same)
     buf_deinit(&second);
 }
 
-TEST(malformed_lines_are_refused_by_number_and_reason)
+TEST(malformed_lines_are_rejected_with_line_number_and_reason)
 {
     static const struct {
         const char *text, *error;
@@ -622,7 +625,7 @@ TEST(malformed_lines_are_refused_by_number_and_reason)
     }
 }
 
-TEST(any_text_at_all_is_read_or_refused)
+TEST(arbitrary_text_is_parsed_or_rejected)
 {
     static const char pieces[] =
         "0123 9 - -> nil ok ? read write cas add k \"a\\x4\" \"\\\" \n \n # ";
@@ -632,8 +635,7 @@ TEST(any_text_at_all_is_read_or_refused)
         struct check_history *h = check_new();
         struct buf error = {0};
         size_t size = prng_below(&r, 60);
-        char *text =
-            mem_alloc(size + 1); /* of exactly this size, so that a sanitizer sees an overrun */
+        char *text = mem_alloc(size + 1); /* exact size, so that the sanitizer sees an overrun */
         for (size_t k = 0; k < size; k++) text[k] = pieces[prng_below(&r, sizeof pieces - 1)];
         bool ok = check_read(h, bytes_of(text, size), &error);
         assert_int_equal(ok, error.size == 0);

@@ -1,9 +1,10 @@
-/* The checker of dependency cycles: a history for each anomaly, right ones, and a twin that tries
- * every order. A line is a transaction:
+/* The checker for dependency cycles: one history for each anomaly, correct histories, and a
+ * comparison with a brute-force search over all orders. Each line of a history is a transaction:
  *
  *     CALL RETURN OUTCOME OPERATION...      OUTCOME: ok, no (aborted), ? (unknown)
  *
- * a+5 appends 5 to the list a; b=1,2 reads the list b, and finds 1 and 2; b= finds it empty. */
+ * a+5 appends 5 to the list a. b=1,2 reads the list b and finds 1 and 2. b= finds the list
+ * empty. */
 #include "test.h"
 #include "base/mem.h"
 #include "base/prng.h"
@@ -41,7 +42,7 @@ static struct op op_of(const char *word)
 {
     struct op op = {.append = word[1] == '+', .key = (uint32_t)(word[0] - 'a')};
     char *at = (char *)&word[2];
-    if (word[1] != '+' && word[1] != '=') fail_msg("'%s' is no operation", word);
+    if (word[1] != '+' && word[1] != '=') fail_msg("'%s' is not an operation", word);
     if (op.append) op.value = (uint32_t)strtoul(at, &at, 10);
     while (!op.append && *at) {
         op.values[op.count++] = (uint32_t)strtoul(at, &at, 10);
@@ -62,7 +63,7 @@ static struct txn txn_of(char *line)
     return t;
 }
 
-static enum cycles_anomaly judge(const char *text, struct buf *why)
+static enum cycles_anomaly check_text(const char *text, struct buf *why)
 {
     struct cycles_history *h = cycles_new();
     char *copy = mem_strdup(text), *rest, *line = strtok_r(copy, "\n", &rest);
@@ -79,28 +80,28 @@ static enum cycles_anomaly judge(const char *text, struct buf *why)
 static void expect(const char *text, enum cycles_anomaly expected, const char *words)
 {
     struct buf why = {0};
-    char said[2000];
-    enum cycles_anomaly found = judge(text, &why);
-    snprintf(said, sizeof said, "%.*s", (int)why.size, (const char *)why.data);
+    char message[2000];
+    enum cycles_anomaly found = check_text(text, &why);
+    snprintf(message, sizeof message, "%.*s", (int)why.size, (const char *)why.data);
     if (found != expected)
-        fail_msg("%s, not %s: %s\nin\n%s", cycles_anomaly_name(found),
-                 cycles_anomaly_name(expected), said, text);
-    if (!strstr(said, words)) fail_msg("'%s' does not say '%s'", said, words);
+        fail_msg("found %s, expected %s: %s\nin\n%s", cycles_anomaly_name(found),
+                 cycles_anomaly_name(expected), message, text);
+    if (!strstr(message, words)) fail_msg("'%s' does not contain '%s'", message, words);
     buf_deinit(&why);
 }
 
 #define GOOD(text)             expect(text, CYCLES_NONE, "")
 #define BAD(name, words, text) expect(text, CYCLES_##name, words)
 
-/* ---- what is right ---- */
+/* ---- correct histories ---- */
 
-TEST(nothing_and_one_transaction_are_right)
+TEST(empty_and_single_transaction_histories_pass)
 {
     GOOD("");
     GOOD("1 2 ok a= a+1 a=1 b+2 b=2 a=1\n");
 }
 
-TEST(what_one_after_another_does_is_right)
+TEST(a_serial_history_passes)
 {
     GOOD("1 2 ok a+1 b+2\n"
          "3 4 ok a=1 b=2 a+3\n"
@@ -115,7 +116,7 @@ TEST(transactions_that_overlap_may_be_in_either_order)
          "9 10 ok a=1\n"); /* equal times overlap */
 }
 
-TEST(a_transaction_without_an_answer_is_done_at_once_or_late_or_never)
+TEST(a_transaction_without_a_reply_may_be_applied_at_once_late_or_never)
 {
     GOOD("1 - ? a+1\n"
          "2 3 ok a=1\n");
@@ -127,13 +128,13 @@ TEST(a_transaction_without_an_answer_is_done_at_once_or_late_or_never)
          "2 3 ok a= b=\n");
 }
 
-TEST(an_aborted_transaction_that_nobody_saw_is_nothing)
+TEST(an_aborted_transaction_that_is_never_read_is_ignored)
 {
     GOOD("1 2 no a+1 b+1\n"
          "3 4 ok a= b=\n");
 }
 
-TEST(an_append_that_nobody_read_comes_last)
+TEST(an_append_that_is_never_read_is_ordered_last)
 {
     GOOD("1 2 ok a+1\n"
          "3 4 ok a=1\n"
@@ -141,16 +142,16 @@ TEST(an_append_that_nobody_read_comes_last)
          "5 6 ok a+3\n");
 }
 
-/* ---- what one read shows ---- */
+/* ---- anomalies that a single read shows ---- */
 
-TEST(a_read_of_what_nobody_appended_is_garbage)
+TEST(a_read_of_a_value_that_was_never_appended_is_garbage)
 {
     BAD(GARBAGE, "T1 read 2 from k0, which no transaction appended",
         "1 2 ok a+1\n"
         "3 4 ok a=1,2\n");
 }
 
-TEST(an_append_that_is_done_twice_is_a_duplicate)
+TEST(an_append_applied_twice_is_a_duplicate)
 {
     BAD(DUPLICATE, "T1 read 1 from k0, twice",
         "1 2 ok a+1\n"
@@ -172,7 +173,7 @@ TEST(a_read_that_contradicts_its_own_transaction_is_internal)
         "3 4 ok a=1 a+2 a+3 a=1,3,2\n");
 }
 
-TEST(a_read_of_what_was_aborted_is_g1a)
+TEST(a_read_of_an_aborted_append_is_g1a)
 {
     BAD(G1A, "T1 read 1 from k0, which T0 appended, but T0 aborted",
         "1 2 no a+1\n"
@@ -185,7 +186,7 @@ TEST(a_read_between_two_appends_of_another_transaction_is_g1b)
         "1 9 ok a+1 a+2\n"
         "2 9 ok a=1\n"
         "9 9 ok a=1,2\n");
-    BAD(G1B, "after T0 had appended 1", /* whatever its outcome */
+    BAD(G1B, "after T0 had appended 1", /* regardless of its outcome */
         "1 - ? a+1 a+2\n"
         "2 9 ok a=1\n");
 }
@@ -197,7 +198,7 @@ TEST(two_reads_of_a_key_in_different_orders_are_incompatible)
         "1 9 ok a+2\n"
         "1 9 ok a=1,2\n"
         "1 9 ok a=2,1\n");
-    BAD(ORDER, "neither result is a prefix", /* one of the two is lost */
+    BAD(ORDER, "neither result is a prefix", /* one of the two appends is lost */
         "1 9 ok a+1\n"
         "1 9 ok a+2\n"
         "1 9 ok a=1\n"
@@ -212,17 +213,17 @@ TEST(writes_of_two_transactions_in_two_orders_are_g0)
         "1 9 ok a+1 b+1\n"
         "1 9 ok a+2 b+2\n"
         "1 9 ok a=1,2 b=2,1\n");
-    BAD(G0, "cycle of 2", /* one comes between the two of the other */
+    BAD(G0, "cycle of 2", /* one append lies between two of another transaction */
         "1 9 ok a+1 a+3\n"
         "1 9 ok a+2\n"
         "1 9 ok a=1,2,3\n");
-    BAD(G0, "cycle of 2", /* as no read shows 3, it comes after 2 */
+    BAD(G0, "cycle of 2", /* no read shows 3, so it comes after 2 */
         "1 9 ok a+1 a+3\n"
         "1 9 ok a+2\n"
         "1 9 ok a=1,2\n");
 }
 
-TEST(two_that_see_each_other_are_g1c)
+TEST(two_transactions_that_read_each_others_writes_are_g1c)
 {
     BAD(G1C, "T1 appended 2 to k1, which T0 read [wr]",
         "1 9 ok a+1 b=2\n"
@@ -233,7 +234,7 @@ TEST(two_that_see_each_other_are_g1c)
         "1 9 ok a=1,2\n");
 }
 
-TEST(who_sees_one_half_of_another_transaction_is_g_single)
+TEST(a_read_of_half_of_another_transaction_is_g_single)
 {
     BAD(G_SINGLE, "T1 read k1 before T0 appended 2 to it [rw]",
         "1 9 ok a+1 b+2\n"
@@ -244,19 +245,19 @@ TEST(who_sees_one_half_of_another_transaction_is_g_single)
         "1 9 ok a=1,2\n");
 }
 
-TEST(two_that_each_miss_what_the_other_wrote_are_g2)
+TEST(two_transactions_that_miss_each_others_writes_are_g2)
 {
     BAD(G2, "cycle of 2", /* write skew */
         "1 9 ok a= b+1\n"
         "1 9 ok b= a+2\n");
-    BAD(G2, "cycle of 4", /* two readers of two writes, in two orders */
+    BAD(G2, "cycle of 4", /* two readers see two writes in opposite orders */
         "1 9 ok a+1\n"
         "1 9 ok b+2\n"
         "1 9 ok a=1 b=\n"
         "1 9 ok b=2 a=\n");
 }
 
-TEST(the_strongest_guarantee_that_is_broken_names_it)
+TEST(the_strongest_broken_guarantee_names_the_anomaly)
 {
     BAD(G0, "[ww]",
         "1 9 ok a+1 b+1\n"
@@ -265,9 +266,9 @@ TEST(the_strongest_guarantee_that_is_broken_names_it)
         "1 9 ok c=1 a=\n"); /* G-single */
 }
 
-/* ---- cycles that take real time ---- */
+/* ---- cycles that include real-time order ---- */
 
-TEST(a_write_that_is_put_before_one_that_had_ended_is_g0_realtime)
+TEST(a_write_ordered_before_an_earlier_completed_write_is_g0_realtime)
 {
     BAD(G0_REALTIME, "T0 ended before T1 began [rt]",
         "1 2 ok a+1\n"
@@ -275,33 +276,33 @@ TEST(a_write_that_is_put_before_one_that_had_ended_is_g0_realtime)
         "1 9 ok a=2,1\n");
 }
 
-TEST(a_read_of_what_was_written_only_later_is_g1c_realtime)
+TEST(a_read_of_a_later_write_is_g1c_realtime)
 {
     BAD(G1C_REALTIME, "[wr]",
         "1 2 ok a=1\n"
         "3 4 ok a+1\n");
-    BAD(G1C_REALTIME, "[wr]", /* without an answer it has no end, but a beginning */
+    BAD(G1C_REALTIME, "[wr]", /* a transaction without a reply still has a start time */
         "1 2 ok a=1\n"
         "3 - ? a+1\n");
 }
 
-TEST(a_read_that_lacks_what_was_acknowledged_before_is_g_single_realtime)
+TEST(a_read_that_misses_an_acknowledged_write_is_g_single_realtime)
 {
     BAD(G_SINGLE_REALTIME, "T1 read k0 before T0 appended 1 to it [rw]",
         "1 2 ok a+1\n"
         "3 4 ok a=\n");
-    BAD(G_SINGLE_REALTIME, "[rw]", /* what another client was told, too, and stays lost */
+    BAD(G_SINGLE_REALTIME, "[rw]", /* another client's acknowledged write is lost permanently */
         "1 2 ok a+1\n"
         "1 2 ok b+1\n"
         "3 4 ok b=1\n"
         "5 6 ok a= b=1\n");
-    BAD(G_SINGLE_REALTIME, "T2 read k0", /* it saw a later version, and then the one before */
+    BAD(G_SINGLE_REALTIME, "T2 read k0", /* a later version is read, and then an earlier one */
         "1 - ? a+1\n"
         "2 3 ok a=1\n"
         "4 5 ok a=\n");
 }
 
-TEST(two_that_miss_what_came_before_only_because_of_time_are_g2_realtime)
+TEST(two_missed_writes_that_form_a_cycle_only_in_real_time_are_g2_realtime)
 {
     BAD(G2_REALTIME, "cycle of 4",
         "1 20 ok b+1\n"
@@ -312,20 +313,21 @@ TEST(two_that_miss_what_came_before_only_because_of_time_are_g2_realtime)
 
 /* ---- random histories ---- */
 
-/* Lists that do everything right, at one moment between the call and the return. */
-struct twin {
+/* A correct model of the lists. It applies each transaction at one moment between its call and its
+ * return. */
+struct model {
     struct prng random;
-    struct op list[KEYS_MAX]; /* as if it were read */
+    struct op list[KEYS_MAX]; /* each list is stored as a read of it */
     uint32_t keys, value;
     uint64_t time;
 };
 
-static uint32_t draw(struct twin *k, uint32_t bound)
+static uint32_t draw(struct model *k, uint32_t bound)
 {
     return (uint32_t)prng_below(&k->random, bound);
 }
 
-static struct txn txn_draw(struct twin *k, uint32_t ops_max)
+static struct txn txn_draw(struct model *k, uint32_t ops_max)
 {
     struct txn t = {.call = ++k->time, .ops = 1 + draw(k, ops_max)};
     for (uint32_t o = 0; o < t.ops; o++) {
@@ -335,7 +337,8 @@ static struct txn txn_draw(struct twin *k, uint32_t ops_max)
     return t;
 }
 
-/* Does what it appends; reads are right (`fill`: are made right), or it is false. */
+/* Applies the transaction's appends to `list`. If `fill` is true, stores the correct results in its
+ * reads. Otherwise returns whether the reads are correct. */
 static bool txn_apply(struct op list[KEYS_MAX], struct txn *t, bool fill)
 {
     bool right = true;
@@ -360,8 +363,8 @@ struct client {
     struct txn txn;
 };
 
-/* One step of a client. True: *t has ended. */
-static bool client_step(struct twin *k, struct client *c, struct txn *t, uint32_t ops_max)
+/* Advances a client by one step. Returns true if a transaction has ended, and stores it in *t. */
+static bool client_step(struct model *k, struct client *c, struct txn *t, uint32_t ops_max)
 {
     uint32_t dice = draw(k, 12);
     if (c->state == IDLE) {
@@ -383,8 +386,9 @@ static bool client_step(struct twin *k, struct client *c, struct txn *t, uint32_
     return true;
 }
 
-/* `count` transactions, or fewer, and those that are still under way. */
-static uint32_t history_draw(struct twin *k, uint32_t clients, uint32_t count, uint32_t ops_max,
+/* Generates at most `count` finished transactions, followed by those still in progress. Returns the
+ * total number. */
+static uint32_t history_draw(struct model *k, uint32_t clients, uint32_t count, uint32_t ops_max,
                              struct txn *t)
 {
     struct client client[CLIENTS_MAX] = {0};
@@ -403,7 +407,7 @@ static uint32_t history_draw(struct twin *k, uint32_t clients, uint32_t count, u
     return ended;
 }
 
-static enum cycles_anomaly judge_txns(const struct txn *t, uint32_t count, struct buf *why)
+static enum cycles_anomaly check_txns(const struct txn *t, uint32_t count, struct buf *why)
 {
     struct cycles_history *h = cycles_new();
     for (uint32_t i = 0; i < count; i++) history_add(h, &t[i], i);
@@ -412,27 +416,27 @@ static enum cycles_anomaly judge_txns(const struct txn *t, uint32_t count, struc
     return found;
 }
 
-TEST(random_histories_that_are_right_pass)
+TEST(random_correct_histories_pass)
 {
     static struct txn t[TXNS_MAX + CLIENTS_MAX];
     struct buf why = {0};
-    uint64_t judged = 0;
+    uint64_t checked = 0;
     for (uint64_t seed = 0; seed < 300; seed++) {
-        struct twin k = {.keys = 12};
+        struct model k = {.keys = 12};
         prng_init(&k.random, seed);
         uint32_t count = history_draw(&k, 2 + (uint32_t)seed % 6, TXNS_MAX, 4, t);
-        enum cycles_anomaly found = judge_txns(t, count, &why);
+        enum cycles_anomaly found = check_txns(t, count, &why);
         if (found)
             fail_msg("seed %u: %s: %.*s", (uint32_t)seed, cycles_anomaly_name(found), (int)why.size,
                      (char *)why.data);
-        judged += count;
+        checked += count;
     }
-    assert_true(judged > 300 * 100);
+    assert_true(checked > 300 * 100);
     buf_deinit(&why);
 }
 
-/* Is there an order of what is left, as time allows, in which every read is right? What has no
- * answer may be left out. */
+/* Returns true if the transactions not in `placed` have an order that respects real time and makes
+ * every read correct. Transactions with an unknown outcome may be omitted. */
 static bool is_serializable(struct txn *t, uint32_t count, uint32_t placed,
                             const struct op list[KEYS_MAX])
 {
@@ -452,8 +456,8 @@ static bool is_serializable(struct txn *t, uint32_t count, uint32_t placed,
     return all;
 }
 
-/* Something that a wrong database might have done. */
-static void history_spoil(struct twin *k, struct txn *t, uint32_t count)
+/* Injects one error that a faulty database might make. */
+static void history_corrupt(struct model *k, struct txn *t, uint32_t count)
 {
     struct txn *x = &t[draw(k, count)], *y = &t[draw(k, count)];
     struct op *a = &x->op[draw(k, x->ops)], *b = &y->op[draw(k, y->ops)];
@@ -461,49 +465,49 @@ static void history_spoil(struct twin *k, struct txn *t, uint32_t count)
     case 0: /* a stale read */
         if (!a->append && a->count) a->count--;
         break;
-    case 1: /* two reads of each other's time */
+    case 1: /* two reads exchange their results */
         if (!a->append && !b->append && a->key == b->key) {
             struct op was = *a;
             *a = *b, *b = was;
         }
         break;
-    case 2: /* a write that is lost, or refused and done */
+    case 2: /* a transaction is applied but reported as aborted */
         if (x->outcome == CYCLES_COMMITTED) x->outcome = CYCLES_ABORTED;
         break;
-    case 3: /* another order of two elements */
+    case 3: /* two elements change places */
         if (!a->append && a->count > 1) {
             uint32_t last = a->values[a->count - 1];
             a->values[a->count - 1] = a->values[a->count - 2];
             a->values[a->count - 2] = last;
         }
         break;
-    default: /* another time */
+    default: /* different timestamps */
         x->call = 1 + draw(k, (uint32_t)k->time);
         x->ret = x->call + draw(k, 6);
         break;
     }
 }
 
-/* What the checker calls wrong has no order. Of what has none it may miss some, for it does not
- * try; not many. */
-TEST(small_histories_are_judged_as_if_every_order_were_tried)
+/* Every history that the checker rejects must have no valid order. The checker does not try all
+ * orders, so it may miss a few invalid histories. */
+TEST(small_histories_get_the_verdict_of_brute_force)
 {
     uint32_t wrong = 0, found = 0;
     struct buf why = {0};
     for (uint64_t seed = 0; seed < 60000; seed++) {
-        struct twin k = {.keys = 2};
+        struct model k = {.keys = 2};
         struct txn t[4 + CLIENTS_MAX];
         const struct op empty[KEYS_MAX] = {0};
         prng_init(&k.random, seed);
         uint32_t count = history_draw(&k, 2 + (uint32_t)seed % 3, 4, 3, t);
-        for (uint32_t i = draw(&k, 8); i > 0; i--) history_spoil(&k, t, count);
+        for (uint32_t i = draw(&k, 8); i > 0; i--) history_corrupt(&k, t, count);
         bool right = is_serializable(t, count, 0, empty);
-        bool caught = judge_txns(t, count, &why) != CYCLES_NONE;
+        bool caught = check_txns(t, count, &why) != CYCLES_NONE;
         if (right && caught) fail_msg("seed %u: %.*s", (uint32_t)seed, (int)why.size, why.data);
         wrong += !right;
         found += caught;
     }
-    print_message("of %u wrong histories %u were found\n", wrong, found);
+    print_message("%u invalid histories, of which %u were caught\n", wrong, found);
     assert_true(wrong > 10000 && (uint64_t)found * 1000 >= (uint64_t)wrong * 990);
     buf_deinit(&why);
 }

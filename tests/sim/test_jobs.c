@@ -1,4 +1,5 @@
-/* The judge of jobs: what it counts by hand is right, and what is not so is told. */
+/* The checker for jobs. It computes the correct expected results, and describes any difference from
+ * them. */
 #include "test.h"
 #include "sim/checkers/jobs_check.h"
 
@@ -15,12 +16,12 @@ static void setup(struct jobs_records *r)
     add(r, "acct:1", "string", "-7");
     add(r, "acct:22", "string", "7");
     add(r, "teller:0", "string", "3");
-    add(r, "pair", "string", "9"); /* none of the bank's */
+    add(r, "pair", "string", "9"); /* not a key of the bank */
     add(r, "h1", "hash", "");
-    add(r, "queue", "stream", ""); /* jobs leave streams out */
+    add(r, "queue", "stream", ""); /* jobs skip streams */
 }
 
-/* key=value, in the order of their making. */
+/* Compares the rows with `text`, which lists them as key=value in order of creation. */
 static void expect(const struct jobs_rows *rows, const char *text)
 {
     char got[400] = "";
@@ -31,7 +32,7 @@ static void expect(const struct jobs_rows *rows, const char *text)
     assert_string_equal(got, text);
 }
 
-TEST(each_kind_is_counted_by_hand)
+TEST(the_expected_result_of_each_job_kind_is_computed)
 {
     static const struct {
         struct jobs_plan plan;
@@ -76,7 +77,7 @@ static bool equal(const char *const *got, const char *const *is, char why[200])
         __VA_ARGS__, NULL                                                                          \
     }
 
-TEST(what_is_wrong_with_a_result_is_told)
+TEST(a_wrong_result_is_described)
 {
     char why[200];
     assert_true(equal(ROWS("b", "2", "a", "1"), ROWS("a", "1", "b", "2"), why));
@@ -90,7 +91,7 @@ TEST(what_is_wrong_with_a_result_is_told)
     assert_string_equal(why, "the result lacks b, whose expected value is 2");
 }
 
-TEST(a_job_fails_only_for_what_there_was)
+TEST(a_job_may_fail_only_for_a_cause_that_occurred)
 {
     struct bytes lost = BYTES("JOBFAILED no node has the job's snapshot any more (nodes ...)"),
                  planted = BYTES("JOBFAILED map failed at key 'r1': map:1: planted (task 4)"),

@@ -1,9 +1,9 @@
-/* The twins that the simulator's askers judge by, beside the commands themselves: what they expect
- * is what is answered, of collections of many sizes, row by row. */
+/* Compares the simulator's reference models with the real commands. For collections of many sizes,
+ * each reply must equal the model's expectation. */
 #include "redis/world.h"
 #include "sim/workloads/model.h"
 
-/* Runs what `request` says, and says what it was answered. */
+/* Runs the RESP request and returns its reply. */
 static struct bytes run(struct world *w, const struct buf *request)
 {
     resp_reset(&w->args);
@@ -11,9 +11,9 @@ static struct bytes run(struct world *w, const struct buf *request)
     return world_run_raw(w, w->args.v, w->args.count);
 }
 
-/* Now and then another node's clock counts, which may be slower; but none goes back behind what was
- * written (shard/shard.h). */
-static void live(uint64_t seed, int commands)
+/* Runs random commands. The clock sometimes lags, as another node's clock would, but never falls
+ * behind the last write (shard/shard.h). */
+static void run_seed(uint64_t seed, int commands)
 {
     int64_t now_ms = 1700000000000, late_ms = 0, written_ms = 0;
     struct world w;
@@ -24,7 +24,7 @@ static void live(uint64_t seed, int commands)
     struct model *t = model_new("key", &random);
     while (commands--) {
         buf_clear(&request), buf_clear(&expected);
-        w.once = prng_below(&random, 8); /* else it is run twice, and all is checked */
+        w.once = prng_below(&random, 8); /* otherwise the command runs twice, with full checks */
         now_ms += (int64_t)prng_below(&random, 400);
         if (prng_below(&random, 10) == 0) late_ms = (int64_t)prng_below(&random, 3000);
         w.now_ms = now_ms - late_ms > written_ms ? now_ms - late_ms : written_ms;
@@ -37,7 +37,7 @@ static void live(uint64_t seed, int commands)
         if (w.wrote) written_ms = w.now_ms;
         if (!bytes_equal(whole, buf_bytes(&expected)) &&
             !model_accepts_reply(t, buf_bytes(&expected), whole))
-            fail_msg("seed %d: %.*s is answered %.*s, not %.*s", (int)seed, (int)request.size,
+            fail_msg("seed %d: %.*s returned %.*s, expected %.*s", (int)seed, (int)request.size,
                      (const char *)request.data, (int)whole.size, (const char *)whole.data,
                      (int)expected.size, (const char *)expected.data);
     }
@@ -46,9 +46,9 @@ static void live(uint64_t seed, int commands)
     world_deinit(&w);
 }
 
-TEST(collections_answer_as_their_twins_expect)
+TEST(collections_reply_as_their_reference_models_expect)
 {
-    for (uint64_t seed = 1; seed <= 60; seed++) live(seed, 600);
+    for (uint64_t seed = 1; seed <= 60; seed++) run_seed(seed, 600);
 }
 
 TEST_MAIN

@@ -1,4 +1,4 @@
-/* The simulated world itself: what a toy program sees of time, network and disk. */
+/* The simulated world itself: time, network and disk as a toy program sees them. */
 #include "test.h"
 
 #include "base/hash.h"
@@ -12,17 +12,17 @@ struct toy {
     struct world *w;
     uint32_t host;
     struct io *io;
-    struct io_conn *conn; /* as a client */
+    struct io_conn *conn; /* the outgoing connection */
     struct buf got;
     int opened, accepted, closed, error;
-    uint64_t turns, wake_at;
+    uint64_t iterations, wake_at;
     bool echo;
 
     struct io_file *file;
     struct io_write write[4];
     uint8_t *block[4];
     bool busy[4];
-    uint64_t next, told; /* blocks begun; blocks told complete, in order */
+    uint64_t next, completed; /* blocks started, and blocks completed in order */
     int failures;
     int works_run, works_done;
     struct io_work work;
@@ -57,10 +57,10 @@ static void toy_closed(void *ctx, struct io_conn *c, int error)
 
 static const struct io_handler toy_handler = {toy_opened, toy_data, NULL, toy_closed};
 
-static uint64_t toy_turn(void *ctx, uint64_t now)
+static uint64_t toy_iterate(void *ctx, uint64_t now)
 {
     struct toy *t = ctx;
-    t->turns++;
+    t->iterations++;
     if (t->wake_at > now) return t->wake_at;
     return UINT64_MAX;
 }
@@ -71,7 +71,7 @@ static void toy_start(struct toy *t, struct world *w, uint32_t host, bool echo)
     *t = (struct toy){.w = w, .host = host, .io = world_io(w, host), .echo = echo};
     world_boot(w, host);
     world_enter(w, host);
-    t->io->client = (struct io_client){toy_turn, t};
+    t->io->client = (struct io_client){toy_iterate, t};
     if (echo) {
         char address[32];
         struct io_listener *l;
@@ -104,7 +104,7 @@ static void toy_send(struct toy *t, const void *data, size_t size)
     world_leave(t->w, t->host);
 }
 
-static size_t toy_frame(struct bytes in) /* one byte of size, that included */
+static size_t toy_frame(struct bytes in) /* the first byte is the size, including itself */
 {
     return in.size && in.size >= in.data[0] ? in.data[0] : 0;
 }
@@ -126,8 +126,8 @@ static struct world *toy_world(uint64_t seed)
 
 /* ---- network ---- */
 
-/* Many bytes through splitting, slow links: every byte comes back once and in order. Returns the
- * hash of the run. */
+/* Echoes many bytes over slow links that fragment the stream. Every byte must come back once and in
+ * order. Returns the hash of the run. */
 static uint64_t echo_run(uint64_t seed)
 {
     struct toy server = {0}, client = {0};
@@ -162,7 +162,7 @@ TEST(bytes_of_a_connection_arrive_once_and_in_order)
     for (uint64_t seed = 1; seed <= 20; seed++) echo_run(seed);
 }
 
-TEST(the_same_seed_makes_the_same_run_and_another_another)
+TEST(the_same_seed_gives_the_same_run_and_another_seed_a_different_one)
 {
     uint64_t a = echo_run(77), b = echo_run(77), c = echo_run(78);
     assert_true(a == b);
@@ -191,7 +191,7 @@ TEST(a_big_write_passes_the_window_with_back_pressure)
     world_free(w);
 }
 
-TEST(a_connect_to_nobody_is_refused_and_one_to_a_dark_machine_times_out)
+TEST(connecting_to_a_closed_port_is_refused_and_to_a_powered_off_host_times_out)
 {
     struct toy a = {0}, b = {0};
     struct world *w = toy_world(1);
@@ -212,9 +212,9 @@ TEST(a_connect_to_nobody_is_refused_and_one_to_a_dark_machine_times_out)
     world_free(w);
 }
 
-/* Client to server blocked: the server's bytes still come, the client's wait, then the client's end
- * breaks and the server's does not. */
-TEST(a_one_way_partition_holds_one_direction_and_leaves_a_half_open_end)
+/* The link from client to server is blocked. The client's bytes are delayed until it is unblocked.
+ * After a long block, the client's end times out while the server's end stays open. */
+TEST(a_one_way_partition_blocks_one_direction_and_leaves_a_half_open_end)
 {
     struct toy server = {0}, client = {0};
     struct world *w = toy_world(9);
@@ -245,7 +245,7 @@ TEST(a_one_way_partition_holds_one_direction_and_leaves_a_half_open_end)
     world_free(w);
 }
 
-TEST(a_killed_program_is_noticed_by_its_peer_and_a_dark_machine_only_once_it_is_back)
+TEST(a_peer_notices_a_process_exit_at_once_and_a_power_loss_only_after_the_reboot)
 {
     struct toy server = {0}, client = {0};
     struct world *w = toy_world(3);
@@ -274,8 +274,9 @@ TEST(a_killed_program_is_noticed_by_its_peer_and_a_dark_machine_only_once_it_is_
     world_free(w);
 }
 
-/* Frames {5, kind, number:3}; 'm' may be disturbed, 's' may not. */
-TEST(frames_are_lost_doubled_and_reordered_whole_and_only_those_that_may_be)
+/* A frame is {5, kind, number (2 bytes), 0xee}. Kind 'm' may be lost, duplicated or reordered; kind
+ * 's' may not. */
+TEST(only_eligible_frames_are_lost_duplicated_or_reordered_and_always_whole)
 {
     struct toy a = {0}, b = {0};
     struct world *w = toy_world(21);
@@ -339,11 +340,11 @@ TEST(clocks_run_at_their_rates_and_timers_follow_them)
     t[1].wake_at = start[1] + 10 * SECOND;
     int64_t wall = io_wall_ms(t[0].io);
     world_run(w, 9 * SECOND, NULL);
-    uint64_t before = t[1].turns;
+    uint64_t before = t[1].iterations;
     world_run(w, 9949 * MILLISECOND, NULL);
-    assert_int_equal(t[1].turns, before);
-    world_run(w, 9952 * MILLISECOND, NULL); /* 10 s of a clock that is 0.5 % fast */
-    assert_int_equal(t[1].turns, before + 1);
+    assert_int_equal(t[1].iterations, before);
+    world_run(w, 9952 * MILLISECOND, NULL); /* 10 s on a clock that is 0.5% fast */
+    assert_int_equal(t[1].iterations, before + 1);
     world_run(w, 10 * SECOND, NULL);
     assert_true(io_now(t[0].io) - start[0] > 9949 * MILLISECOND &&
                 io_now(t[0].io) - start[0] < 9951 * MILLISECOND);
@@ -357,7 +358,7 @@ TEST(clocks_run_at_their_rates_and_timers_follow_them)
     world_free(w);
 }
 
-TEST(a_paused_program_gets_no_turns_and_then_finds_the_clock_moved_on)
+TEST(a_paused_program_does_not_run_and_then_finds_the_clock_advanced)
 {
     struct toy server = {0}, client = {0};
     struct world *w = toy_world(6);
@@ -366,20 +367,20 @@ TEST(a_paused_program_gets_no_turns_and_then_finds_the_clock_moved_on)
     toy_connect(&client, "10.0.0.1:7");
     world_run(w, SECOND, NULL);
     world_pause(w, 0, 2 * SECOND);
-    uint64_t turns = server.turns;
+    uint64_t iterations = server.iterations;
     toy_send(&client, "x", 1);
     world_run(w, 2900 * MILLISECOND, NULL);
-    assert_int_equal(server.turns, turns);
+    assert_int_equal(server.iterations, iterations);
     assert_int_equal(client.got.size, 0);
     world_run(w, 3100 * MILLISECOND, NULL);
-    assert_true(server.turns > turns);
+    assert_true(server.iterations > iterations);
     assert_int_equal(client.got.size, 1);
     toy_kill(&client, WORLD_EXIT);
     toy_kill(&server, WORLD_EXIT);
     world_free(w);
 }
 
-TEST(time_may_pass_between_two_readings_of_the_clock_in_one_turn)
+TEST(time_may_pass_between_two_clock_readings_in_one_loop_iteration)
 {
     struct toy t = {0};
     struct world *w = toy_world(8);
@@ -387,7 +388,7 @@ TEST(time_may_pass_between_two_readings_of_the_clock_in_one_turn)
     *world_cpu(w, 0) =
         (struct world_cpu){.stall_ppm = 500000, .stall_ns = SECOND, .iteration_ns = 1};
     uint64_t jumps = 0, last = 0;
-    for (int turn = 0; turn < 50; turn++) {
+    for (int iteration = 0; iteration < 50; iteration++) {
         world_enter(w, 0);
         uint64_t began = io_now(t.io);
         for (int i = 0; i < 10; i++) {
@@ -396,14 +397,14 @@ TEST(time_may_pass_between_two_readings_of_the_clock_in_one_turn)
             jumps += last && now > last + MILLISECOND;
             last = now;
         }
-        assert_true(last - began <= 3 * SECOND); /* no turn is late without end */
+        assert_true(last - began <= 3 * SECOND); /* the delay of an iteration is bounded */
         world_leave(w, 0);
         world_run(w, world_now(w) + 4 * SECOND, NULL);
     }
     assert_true(jumps > 100);
     *world_cpu(w, 0) = (struct world_cpu){.iteration_ns = 1};
     world_run(w, world_now(w) + 100 * SECOND, NULL);
-    assert_true(t.turns > 0);
+    assert_true(t.iterations > 0);
     assert_true(io_now(t.io) > last);
     toy_kill(&t, WORLD_EXIT);
     world_free(w);
@@ -419,11 +420,11 @@ static void log_done(void *ctx, int error)
     if (error) t->failures++;
 }
 
-/* One write under way in each of four lanes; lane i writes blocks i, i+4, ... */
+/* Each of four lanes has one write in flight. Lane i writes blocks i, i+4, ... */
 struct lane {
     struct toy *t;
     int i;
-    uint64_t number, told;
+    uint64_t number, completed;
 };
 
 static void lane_write(struct lane *l);
@@ -433,7 +434,7 @@ static void lane_done(void *ctx, int error)
     struct lane *l = ctx;
     log_done(l->t, error);
     if (error) return;
-    l->told = l->number;
+    l->completed = l->number;
     lane_write(l);
 }
 
@@ -464,7 +465,7 @@ static void log_start(struct toy *t, struct lane lane[4])
     world_leave(t->w, t->host);
 }
 
-TEST(a_crash_keeps_what_was_completed_and_tears_only_what_was_under_way)
+TEST(a_crash_keeps_completed_writes_and_tears_only_writes_in_flight)
 {
     int torn = 0, kept = 0, gone = 0;
     for (uint64_t seed = 1; seed <= 60; seed++) {
@@ -490,7 +491,7 @@ TEST(a_crash_keeps_what_was_completed_and_tears_only_what_was_under_way)
                 assert_true(word[k] == b || word[k] == 0);
                 right += word[k] == b;
             }
-            if (b <= l->told)
+            if (b <= l->completed)
                 assert_int_equal(right, IO_BLOCK / 8);
             else if (b > l->number)
                 assert_int_equal(right, 0);
@@ -517,15 +518,15 @@ TEST(a_stalled_disk_completes_nothing_until_it_resumes)
     log_start(&t, lane);
     world_disk(w, 0)->stalled = true;
     world_run(w, 10 * SECOND, NULL);
-    for (int i = 0; i < 4; i++) assert_int_equal(lane[i].told, 0);
+    for (int i = 0; i < 4; i++) assert_int_equal(lane[i].completed, 0);
     world_disk_resume(w, 0);
     world_run(w, 11 * SECOND, NULL);
-    for (int i = 0; i < 4; i++) assert_true(lane[i].told > 100);
+    for (int i = 0; i < 4; i++) assert_true(lane[i].completed > 100);
     toy_kill(&t, WORLD_EXIT);
     world_free(w);
 }
 
-TEST(a_failing_write_says_so_and_a_full_disk_creates_nothing)
+TEST(a_failed_write_is_reported_and_a_full_disk_creates_no_file)
 {
     struct toy t = {0};
     struct lane lane[4];
@@ -549,7 +550,7 @@ static void name_each(void *ctx, const char *name)
     buf_printf(ctx, "%s ", name);
 }
 
-TEST(names_are_listed_in_order_renamed_over_and_removed)
+TEST(files_are_listed_in_order_renamed_and_removed)
 {
     struct toy t = {0};
     struct world *w = toy_world(2);
@@ -584,18 +585,18 @@ TEST(damage_never_touches_the_last_write)
         struct toy t = {0};
         struct lane lane[4];
         struct world *w = toy_world(seed);
-        char what[100];
+        char description[100];
         toy_start(&t, w, 0, false);
         log_start(&t, lane);
         world_run(w, 20 * MILLISECOND, NULL);
         uint64_t last = 0;
         for (int i = 0; i < 4; i++)
-            if (lane[i].told > last) last = lane[i].told;
+            if (lane[i].completed > last) last = lane[i].completed;
         toy_kill(&t, WORLD_EXIT);
-        assert_true(
-            world_damage(w, 0, (enum world_damage)(seed % WORLD_DAMAGES), what, sizeof what));
+        assert_true(world_damage(w, 0, (enum world_damage)(seed % WORLD_DAMAGES), description,
+                                 sizeof description));
         unsigned long long block = 0;
-        assert_int_equal(sscanf(what, "log block %llu", &block), 1);
+        assert_int_equal(sscanf(description, "log block %llu", &block), 1);
         assert_true(block + 1 < last);
         world_free(w);
     }
@@ -613,7 +614,7 @@ static void toy_work_done(void *ctx)
     t->works_done++;
 }
 
-TEST(work_runs_later_and_is_told_in_a_turn)
+TEST(background_work_runs_later_and_then_calls_its_completion_callback)
 {
     struct toy t = {0};
     struct world *w = toy_world(2);

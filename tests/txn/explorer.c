@@ -1,36 +1,45 @@
-/* The explorer of transactions over groups: the real coordinator (txn/twopc.h) and the real
- * commands that it asks of groups (redis/internal/participant.h), with everything around them
- * modelled small.
+/* A model checker for cross-group transactions. It runs the real coordinator (txn/twopc.h) and the
+ * real participant commands (redis/internal/participant.h). Everything around them is a small
+ * model.
  *
- * A world is some groups of one key each (a log, a leader's lock table: explorer_group.c), some
- * transactions, each with its coordinator (or commands of one group), what these ask of groups,
- * and budgets. Its successors
- * are all that may happen next: a command that was sent arrives, in any order; what waits for locks
- * gets them; entries are chosen; an answer arrives; a leader is followed by another that has any
- * prefix of what was not chosen; a coordinator is gone; a connection is lost with what was asked,
- * so that nobody knows whether it is done (a write; it may still arrive) or it is asked twice (a
- * read); a command was certainly not done; a coordinator gives up; a group with a record of a
- * transaction asks its anchor, or the anchor tells everybody and forgets, as
- * node/replica/txn_locks.c has it; an open owner is dropped.
+ * A world is one state of the model. It has some groups with one key each (a log and the leader's
+ * lock table, see explorer_group.c), some transactions with their coordinators (or single-group
+ * commands), the requests in flight, and fault budgets. These events lead to its successors:
+ * - A request arrives, in any order, or a waiting request gets its locks.
+ * - Entries are chosen, or a reply arrives.
+ * - A new leader takes over with any prefix of the unchosen entries.
+ * - A coordinator crashes or times out.
+ * - A connection is lost with a request. A write then has an unknown outcome and may still arrive;
+ *   a read is resent.
+ * - A request fails and certainly had no effect.
+ * - A group with a transaction record queries the primary, or the primary notifies all participants
+ *   and deletes its record, as in node/replica/txn_locks.c.
+ * - A leader drops an open lock owner.
  *
- * A transaction appends its own letter to the keys that it writes to, so that a key's value tells
- * who wrote it and in which order.
+ * A transaction appends its own letter to each key that it writes, so a key's value shows its
+ * writers and their order.
  *
- * Checked in every world:
- *   1. no group has a transaction's effects while another has let go of it; none has them twice;
- *   2. who was told "aborted" is applied nowhere, who was told "committed" is let go of nowhere,
- * and was chosen at the anchor before that was said;
- *   3. the lock table is sound (locks_check), and says what the rows say.
- * And where nothing is under way, after recovery:
- *   4. nothing is left: no record, no owner, nobody waits;
- *   5. a transaction is applied by all that it writes to, or by none; by all if it was told so;
- *   6. values are those of the committed ones in some order, in which each read what it read, and
- *      who was told "committed" before another began is before it (strict serializability).
+ * These invariants are checked in every world:
+ *   1. No group has applied a transaction that another has aborted, and none applies it twice.
+ *   2. A transaction reported as aborted is applied nowhere. One reported as committed is
+ *      aborted nowhere, and was chosen at the primary before the report.
+ *   3. The lock table is valid (locks_check) and agrees with the stored records.
+ * These are checked after recovery, whenever no request is in flight:
+ *   4. No record, lock owner or waiting request remains.
+ *   5. A transaction is applied in all groups that it writes to or in none, and in all of them
+ *      if it was reported as committed.
+ *   6. Some serial order of the committed transactions explains all values and reads. In it, a
+ *      transaction reported as committed precedes those that began later (strict
+ *      serializability).
  *
- * What keeps it small, without hiding an order of events: all that is pending is chosen at once (a
- * part of it: the rest was evaluated after that; view and answers are the same), at once if no
- * leader changes any more; an answer of which nothing follows is nobody's; one recovery at a time
- * for a group and transaction. States are told apart by 128 bits of hash. */
+ * These reductions keep the state space small without hiding any order of events:
+ * - All pending entries of a group are chosen together. Choosing only a prefix is equivalent to
+ *   evaluating the rest later, with the same views and replies.
+ * - Entries are chosen immediately once no more leader changes are allowed.
+ * - A reply that has no consequence is dropped.
+ * - Only one recovery runs at a time for each group and transaction.
+ *
+ * States are identified by a 128-bit hash. */
 #include "explorer.h"
 
 #include "base/assert.h"
@@ -51,14 +60,14 @@ struct world *w;
 const char *violation;
 bool narrate;
 
-static const char *const ask_name[] = {"LOCK",    "HOLDS",  "APPLY",  "PREPARE",
-                                       "DECIDE",  "FINISH", "FORGET", "PREPARED",
-                                       "RESOLVE", "APPEND", "GET"};
+static const char *const request_name[] = {"LOCK",    "HOLDS",  "APPLY",  "PREPARE",
+                                           "DECIDE",  "FINISH", "FORGET", "PREPARED",
+                                           "RESOLVE", "APPEND", "GET"};
 
-void violate(const char *what)
+void violate(const char *message)
 {
-    if (!violation) violation = what;
-    if (narrate) printf("      VIOLATED: %s\n", what);
+    if (!violation) violation = message;
+    if (narrate) printf("      VIOLATED: %s\n", message);
 }
 
 struct txn_id id_of_txn(uint32_t t)
@@ -76,7 +85,7 @@ uint64_t start_of_txn(uint32_t t)
     return 100 + original(t);
 }
 
-/* ---- bytes, once each ---- */
+/* ---- interned byte strings ---- */
 
 enum { POOL = 4096 };
 static struct buf pool[POOL];
@@ -99,33 +108,36 @@ struct bytes pool_bytes(uint16_t id)
 
 /* ---- history ---- */
 
-uint32_t groups_with(uint32_t t, uint8_t fate)
+uint32_t groups_with(uint32_t t, uint8_t result)
 {
     uint32_t n = 0;
-    for (uint32_t g = 0; g < bound.groups; g++) n += w->fate[g][t] == fate;
+    for (uint32_t g = 0; g < bound.groups; g++) n += w->result[g][t] == result;
     return n;
 }
 
-static void check_fate(uint32_t t)
+static void check_result(uint32_t t)
 {
-    bool applied = groups_with(t, FATE_APPLIED), let_go = groups_with(t, FATE_LET_GO);
-    uint8_t told = w->txn[t].told;
-    if (applied && let_go) violate("one group has applied what another has let go of");
-    if (applied && told == TXN_ABORTED + 1) violate("who was told \"aborted\" is applied");
-    if (let_go && told == TXN_COMMITTED + 1) violate("who was told \"committed\" is let go of");
+    bool applied = groups_with(t, RESULT_APPLIED), aborted = groups_with(t, RESULT_ABORTED);
+    uint8_t reported = w->txn[t].reported;
+    if (applied && aborted) violate("one group has applied a transaction that another has aborted");
+    if (applied && reported == TXN_ABORTED + 1)
+        violate("a transaction reported as aborted is applied");
+    if (aborted && reported == TXN_COMMITTED + 1)
+        violate("a transaction reported as committed is aborted");
 }
 
 void group_chosen(uint32_t g, const struct xentry *e)
 {
-    uint8_t *fate = &w->fate[g][e->txn];
-    if (e->what == E_OTHER) return;
-    if (*fate == FATE_APPLIED && e->what == E_APPLIES) violate("a transaction is applied twice");
-    if (*fate == FATE_LET_GO) violate("a group goes on with what it has let go of");
-    if (*fate != FATE_APPLIED)
-        *fate = e->what == E_APPLIES ? FATE_APPLIED : FATE_LET_GO;
-    else if (e->what == E_LETS_GO)
-        violate("a group lets go of what it has applied");
-    check_fate(e->txn);
+    uint8_t *result = &w->result[g][e->txn];
+    if (e->kind == E_OTHER) return;
+    if (*result == RESULT_APPLIED && e->kind == E_APPLIES)
+        violate("a transaction is applied twice");
+    if (*result == RESULT_ABORTED) violate("a group continues a transaction that it has aborted");
+    if (*result != RESULT_APPLIED)
+        *result = e->kind == E_APPLIES ? RESULT_APPLIED : RESULT_ABORTED;
+    else if (e->kind == E_ABORTS)
+        violate("a group aborts a transaction that it has applied");
+    check_result(e->txn);
 }
 
 uint32_t writers(uint32_t t)
@@ -136,35 +148,36 @@ uint32_t writers(uint32_t t)
     return n;
 }
 
-static void tell(uint32_t t, uint8_t outcome)
+static void report_outcome(uint32_t t, uint8_t outcome)
 {
     static const char *const text[] = {"committed", "aborted", "unknown"};
-    if (narrate) printf("      client of T%u is told: %s\n", t, text[outcome]);
-    ASSERT(!w->txn[t].told);
-    w->txn[t].told = (uint8_t)(outcome + 1);
+    if (narrate) printf("      the client of T%u receives: %s\n", t, text[outcome]);
+    ASSERT(!w->txn[t].reported);
+    w->txn[t].reported = (uint8_t)(outcome + 1);
     for (uint32_t g = 0; g < bound.groups && outcome == TXN_COMMITTED; g++) {
-        bool chosen = w->fate[g][t] == FATE_APPLIED || (writers(t) > 1 && w->group[g].cell[1 + t]);
-        if (exclusive(t, g) && !chosen) violate("\"committed\" is told before it is chosen");
+        bool chosen =
+            w->result[g][t] == RESULT_APPLIED || (writers(t) > 1 && w->group[g].cell[1 + t]);
+        if (exclusive(t, g) && !chosen) violate("a commit is reported before it is chosen");
     }
-    check_fate(t);
+    check_result(t);
 }
 
-/* ---- asks ---- */
+/* ---- requests ---- */
 
-static void ask_add(struct xask a)
+static void request_add(struct xrequest a)
 {
-    ASSERT(w->asks < ASKS);
+    ASSERT(w->request_count < REQUESTS);
     if (narrate)
-        printf("      %s %u asks G%u: %s T%u%s\n", a.from ? "group" : "coordinator",
-               a.from ? a.from - 1u : a.txn, a.group, ask_name[a.kind], a.txn,
+        printf("      %s %u sends to G%u: %s T%u%s\n", a.from ? "group" : "coordinator",
+               a.from ? a.from - 1u : a.txn, a.group, request_name[a.kind], a.txn,
                a.kind == FINISH && a.commit ? " commit" : "");
-    w->ask[w->asks++] = a;
+    w->request[w->request_count++] = a;
 }
 
 void group_session_lost(uint32_t g, uint32_t t)
 {
-    for (uint32_t i = 0; i < w->asks; i++) {
-        struct xask *a = &w->ask[i];
+    for (uint32_t i = 0; i < w->request_count; i++) {
+        struct xrequest *a = &w->request[i];
         if (a->group != g || a->txn != t) continue;
         if (a->session) a->session = SESSION_STALE;
         if (a->got) a->got = SESSION_STALE;
@@ -172,12 +185,12 @@ void group_session_lost(uint32_t g, uint32_t t)
     if (w->txn[t].part[g].session) w->txn[t].part[g].session = SESSION_STALE;
 }
 
-static bool is_read(const struct xask *a)
+static bool is_read(const struct xrequest *a)
 {
     return a->kind == LOCK || a->kind == HOLDS || a->kind == PREPARED || a->kind == GET;
 }
 
-/* ---- coordinators: parts are the groups that a transaction has to do with ---- */
+/* ---- coordinators; a "part" is a participating group ---- */
 
 struct driver {
     struct txn machine;
@@ -190,7 +203,8 @@ static void driver_load(struct driver *d, uint32_t t)
     const struct xcoordinator *c = &w->txn[t];
     *d = (struct driver){.t = t};
     for (uint32_t i = 0; i < bound.groups; i++) {
-        uint32_t g = bound.open && t % 2 ? bound.groups - 1 - i : i; /* so that they meet */
+        /* opposite orders cause conflicts */
+        uint32_t g = bound.open && t % 2 ? bound.groups - 1 - i : i;
         if (access_of(t, g) != '.') d->group[d->count++] = g;
     }
     for (uint32_t i = 0; i < d->count; i++) {
@@ -201,10 +215,10 @@ static void driver_load(struct driver *d, uint32_t t)
     d->machine = (struct txn){.part = d->part,
                               .count = c->parts,
                               .phase = c->phase,
-                              .replied = c->answered,
+                              .replied = c->replied,
                               .in_doubt = c->in_doubt,
                               .commits = c->commits,
-                              .primary = c->anchor,
+                              .primary = c->primary,
                               .outstanding = c->open};
 }
 
@@ -220,8 +234,8 @@ static void driver_store(const struct driver *d)
     }
     c->phase = m->phase;
     c->parts = (uint8_t)m->count;
-    c->answered = m->replied, c->in_doubt = m->in_doubt, c->commits = m->commits;
-    c->anchor = (uint8_t)m->primary;
+    c->replied = m->replied, c->in_doubt = m->in_doubt, c->commits = m->commits;
+    c->primary = (uint8_t)m->primary;
     c->open = (uint8_t)m->outstanding;
 }
 
@@ -242,15 +256,15 @@ static void machine_step(uint32_t t, uint8_t event, uint32_t group)
     driver_store(&d);
 }
 
-/* The key's row with this transaction's letter behind what was read. */
+/* Appends the effect that stores the value read, followed by this transaction's letter. */
 static void put_effects(uint32_t t, uint32_t g, struct buf *out)
 {
     struct bytes old = pool_bytes(w->txn[t].part[g].read);
     struct buf value = {0};
-    if (old.size)
-        buf_append_bytes(&value, old);
+    if (old.size) buf_append_bytes(&value, old);
+    /* header of a string without expiry (redis/encoding/object.h) */
     else
-        buf_append(&value, "\1\0", 2); /* a string that does not expire (redis/encoding/object.h) */
+        buf_append(&value, "\1\0", 2);
     buf_u8(&value, letter_of(t));
     effects_put(out, group_meta(g), buf_bytes(&value));
     buf_deinit(&value);
@@ -301,22 +315,23 @@ static const uint8_t kind_of[] = {
 static void send_part(const struct driver *d, uint32_t g)
 {
     const struct xcoordinator *c = &w->txn[d->t];
-    struct xask a = {.stage = SENT,
-                     .kind = kind_of[c->part[g].asked],
-                     .txn = (uint8_t)d->t,
-                     .group = (uint8_t)g,
-                     .heard = BY_ASKER};
-    for (uint32_t i = 0; i < w->asks; i++) { /* answers to earlier ones are for nobody */
-        struct xask *o = &w->ask[i];
-        if (!o->from && o->txn == d->t && o->group == g && o->heard == BY_ASKER)
-            o->heard = BY_REQUEST;
+    struct xrequest a = {.stage = SENT,
+                         .kind = kind_of[c->part[g].last_sent],
+                         .txn = (uint8_t)d->t,
+                         .group = (uint8_t)g,
+                         .reply_to = TO_REQUESTER};
+    /* the coordinator ignores replies to earlier requests */
+    for (uint32_t i = 0; i < w->request_count; i++) {
+        struct xrequest *o = &w->request[i];
+        if (!o->from && o->txn == d->t && o->group == g && o->reply_to == TO_REQUESTER)
+            o->reply_to = TO_ROUTER;
     }
     if (a.kind <= PREPARE) a.session = c->part[g].session;
     if (a.kind == LOCK || a.kind == APPLY) a.exclusive = exclusive(d->t, g);
     if (a.kind == FINISH) a.commit = c->part[g].commit;
     if (a.kind == PREPARE) a.data = record_of(d, g);
     if (a.kind == APPLY) a.data = effects_of(d, g);
-    ask_add(a);
+    request_add(a);
 }
 
 static void evaluate(struct driver *d)
@@ -347,18 +362,18 @@ static void on_effect(void *ctx, const struct txn_effect *fx)
     uint32_t g = d->group[fx->part];
     switch (fx->type) {
     case TXN_FX_EVALUATE: evaluate(d); break;
-    case TXN_FX_REPLY: tell(d->t, fx->outcome); break;
+    case TXN_FX_REPLY: report_outcome(d->t, fx->outcome); break;
     case TXN_FX_DONE: break;
     case TXN_FX_FORGET:
-        ask_add((struct xask){.stage = SENT,
-                              .kind = FORGET,
-                              .txn = (uint8_t)d->t,
-                              .group = (uint8_t)g,
-                              .heard = BY_NOBODY});
+        request_add((struct xrequest){.stage = SENT,
+                                      .kind = FORGET,
+                                      .txn = (uint8_t)d->t,
+                                      .group = (uint8_t)g,
+                                      .reply_to = TO_NONE});
         break;
     case TXN_FX_RETRY: c->part[g].again = true; break;
     default:
-        c->part[g].asked = fx->type;
+        c->part[g].last_sent = fx->type;
         c->part[g].again = false;
         c->part[g].commit = fx->commit;
         send_part(d, g);
@@ -383,7 +398,8 @@ static void do_again(uint32_t t)
     }
 }
 
-/* Is it a command of one group? Then there is no coordinator but who sends it. UINT32_MAX: no. */
+/* Returns the group of t if it is a single-group command, which has no coordinator. Otherwise
+ * returns UINT32_MAX. */
 static uint32_t plain(uint32_t t)
 {
     for (uint32_t g = 0; g < bound.groups; g++)
@@ -394,22 +410,22 @@ static uint32_t plain(uint32_t t)
 static void do_begin_plain(uint32_t t)
 {
     uint32_t g = plain(t);
-    ask_add((struct xask){.stage = SENT,
-                          .kind = access_of(t, g) == 'a' ? APPEND : GET,
-                          .txn = (uint8_t)t,
-                          .group = (uint8_t)g,
-                          .heard = BY_ASKER});
+    request_add((struct xrequest){.stage = SENT,
+                                  .kind = access_of(t, g) == 'a' ? APPEND : GET,
+                                  .txn = (uint8_t)t,
+                                  .group = (uint8_t)g,
+                                  .reply_to = TO_REQUESTER});
 }
 
-static void plain_hears(const struct xask *a)
+static void plain_on_reply(const struct xrequest *a)
 {
     struct xcoordinator *c = &w->txn[a->txn];
-    if (a->heard != BY_ASKER) return;
+    if (a->reply_to != TO_REQUESTER) return;
     c->part[a->group].read = a->data;
     c->phase = TXN_DONE;
-    tell(a->txn, a->reply == R_OK        ? TXN_COMMITTED
-                 : a->reply == R_UNKNOWN ? TXN_UNKNOWN
-                                         : TXN_ABORTED);
+    report_outcome(a->txn, a->reply == R_OK        ? TXN_COMMITTED
+                           : a->reply == R_UNKNOWN ? TXN_UNKNOWN
+                                                   : TXN_ABORTED);
 }
 
 static void do_begin(uint32_t t)
@@ -418,7 +434,7 @@ static void do_begin(uint32_t t)
     struct xcoordinator *c = &w->txn[t];
     c->begun = true;
     for (uint32_t o = 0; o < bound.txns; o++)
-        if (w->txn[o].told == TXN_COMMITTED + 1) c->before |= (uint8_t)(1 << o);
+        if (w->txn[o].reported == TXN_COMMITTED + 1) c->before |= (uint8_t)(1 << o);
     if (plain(t) < GROUPS) {
         do_begin_plain(t);
         return;
@@ -434,32 +450,32 @@ static void do_begin(uint32_t t)
     driver_store(&d);
 }
 
-/* What it asked may still arrive; nobody hears what became of it. */
+/* Crashes the coordinator. Its requests may still arrive, but their replies are dropped. */
 static void do_crash(uint32_t t)
 {
     w->txn[t].dead = true;
-    for (uint32_t i = 0; i < w->asks; i++)
-        if (!w->ask[i].from && w->ask[i].txn == t) w->ask[i].heard = BY_NOBODY;
+    for (uint32_t i = 0; i < w->request_count; i++)
+        if (!w->request[i].from && w->request[i].txn == t) w->request[i].reply_to = TO_NONE;
 }
 
 static void finish_late(uint32_t t, uint32_t g)
 {
-    ask_add((struct xask){.stage = SENT,
-                          .kind = FINISH,
-                          .txn = (uint8_t)t,
-                          .group = (uint8_t)g,
-                          .heard = BY_REQUEST});
+    request_add((struct xrequest){.stage = SENT,
+                                  .kind = FINISH,
+                                  .txn = (uint8_t)t,
+                                  .group = (uint8_t)g,
+                                  .reply_to = TO_ROUTER});
 }
 
-static void coordinator_hears(const struct xask *a)
+static void coordinator_on_reply(const struct xrequest *a)
 {
     struct xcoordinator *c = &w->txn[a->txn];
     uint8_t event = TXN_EV_YES;
-    if (a->heard != BY_ASKER || c->phase == TXN_DONE) {
+    if (a->reply_to != TO_REQUESTER || c->phase == TXN_DONE) {
         if (a->kind == LOCK && a->reply == R_OK) finish_late(a->txn, a->group);
         return;
     }
-    ASSERT(kind_of[c->part[a->group].asked] == a->kind);
+    ASSERT(kind_of[c->part[a->group].last_sent] == a->kind);
     if (a->reply == R_UNKNOWN) event = TXN_EV_LOST;
     if (a->reply == R_FAILED) event = TXN_EV_FAILED;
     if (a->reply == R_TXNLOST || a->reply == R_ERROR || a->reply == R_FALSE) event = TXN_EV_NO;
@@ -473,56 +489,56 @@ static void coordinator_hears(const struct xask *a)
 
 /* ---- recovery: node/replica/txn_locks.c ---- */
 
-static void errand_ask(uint32_t g, uint32_t t, uint32_t to, uint8_t kind, bool commit)
+static void recovery_send(uint32_t g, uint32_t t, uint32_t to, uint8_t kind, bool commit)
 {
-    ask_add((struct xask){.stage = SENT,
-                          .kind = kind,
-                          .txn = (uint8_t)t,
-                          .group = (uint8_t)to,
-                          .from = (uint8_t)(g + 1),
-                          .heard = BY_ASKER,
-                          .commit = commit});
+    request_add((struct xrequest){.stage = SENT,
+                                  .kind = kind,
+                                  .txn = (uint8_t)t,
+                                  .group = (uint8_t)to,
+                                  .from = (uint8_t)(g + 1),
+                                  .reply_to = TO_REQUESTER,
+                                  .commit = commit});
 }
 
-static void errand_finished(uint32_t g, uint32_t t, bool ok)
+static void recovery_finished(uint32_t g, uint32_t t, bool ok)
 {
-    struct xerrand *e = &w->errand[g][t];
+    struct xrecovery *e = &w->recovery[g][t];
     e->failed |= !ok;
     if (--e->open) return;
     bool failed = e->failed;
-    *e = (struct xerrand){.phase = failed ? ERRAND_NONE : ERRAND_FORGET};
-    if (!failed) errand_ask(g, t, g, FORGET, false);
+    *e = (struct xrecovery){.phase = failed ? RECOVERY_NONE : RECOVERY_FORGET};
+    if (!failed) recovery_send(g, t, g, FORGET, false);
 }
 
-static void tell_all(uint32_t g, uint32_t t)
+static void notify_all(uint32_t g, uint32_t t)
 {
-    struct xerrand *e = &w->errand[g][t];
+    struct xrecovery *e = &w->recovery[g][t];
     const struct xowner *o = &w->group[g].owner[t];
     struct txn_record r;
-    *e = (struct xerrand){0};
+    *e = (struct xrecovery){0};
     if (o->state != LOCK_DECIDED + 1 || !txn_record_get(pool_bytes(o->record), &r)) return;
     struct reader groups = reader_of(r.groups);
-    e->phase = ERRAND_TELL;
+    e->phase = RECOVERY_NOTIFY;
     e->open = (uint8_t)r.count;
     for (uint32_t i = 0; i < r.count; i++) {
         uint32_t to = reader_u32(&groups);
         if (to == g)
-            errand_finished(g, t, true);
+            recovery_finished(g, t, true);
         else
-            errand_ask(g, t, to, FINISH, true);
+            recovery_send(g, t, to, FINISH, true);
     }
 }
 
 static void was_decided(uint32_t g, uint32_t t)
 {
-    w->errand[g][t] = (struct xerrand){.phase = ERRAND_FINISH};
-    errand_ask(g, t, g, FINISH, true);
+    w->recovery[g][t] = (struct xrecovery){.phase = RECOVERY_FINISH};
+    recovery_send(g, t, g, FINISH, true);
 }
 
-static void was_refused(uint32_t g, uint32_t t, uint32_t anchor)
+static void was_refused(uint32_t g, uint32_t t, uint32_t primary)
 {
-    w->errand[g][t] = (struct xerrand){.phase = ERRAND_RESOLVE};
-    errand_ask(g, t, anchor, RESOLVE, false);
+    w->recovery[g][t] = (struct xrecovery){.phase = RECOVERY_RESOLVE};
+    recovery_send(g, t, primary, RESOLVE, false);
 }
 
 static void gather(uint32_t g, uint32_t t, const struct txn_record *r)
@@ -533,165 +549,166 @@ static void gather(uint32_t g, uint32_t t, const struct txn_record *r)
     } else if (MUTANT(MUTANT_TXN_COMMIT_WITHOUT_PRIMARY)) {
         was_decided(g, t);
     } else {
-        w->errand[g][t] = (struct xerrand){
-            .phase = ERRAND_GATHER, .open = (uint8_t)r->count, .anchor = (uint8_t)r->primary};
+        w->recovery[g][t] = (struct xrecovery){
+            .phase = RECOVERY_GATHER, .open = (uint8_t)r->count, .primary = (uint8_t)r->primary};
         for (uint32_t i = 0; i < r->count; i++)
-            errand_ask(g, t, reader_u32(&groups), PREPARED, false);
+            recovery_send(g, t, reader_u32(&groups), PREPARED, false);
     }
 }
 
-/* The others may still be asked; what they say is for nobody. */
-static void gathers_no_more(uint32_t g, uint32_t t)
+/* The remaining PREPARED queries may still arrive, but their replies are ignored. */
+static void stop_gathering(uint32_t g, uint32_t t)
 {
-    for (uint32_t i = 0; i < w->asks; i++)
-        if (w->ask[i].from == g + 1 && w->ask[i].txn == t && w->ask[i].kind == PREPARED)
-            w->ask[i].heard = BY_NOBODY;
+    for (uint32_t i = 0; i < w->request_count; i++)
+        if (w->request[i].from == g + 1 && w->request[i].txn == t && w->request[i].kind == PREPARED)
+            w->request[i].reply_to = TO_NONE;
 }
 
-static void gather_hears(uint32_t g, uint32_t t, uint8_t reply)
+static void gather_on_reply(uint32_t g, uint32_t t, uint8_t reply)
 {
-    struct xerrand *e = &w->errand[g][t];
-    uint8_t anchor = e->anchor;
+    struct xrecovery *e = &w->recovery[g][t];
+    uint8_t primary = e->primary;
     if (reply == R_TRUE || reply == R_FALSE) {
-        gathers_no_more(g, t);
-        reply == R_TRUE ? was_decided(g, t) : was_refused(g, t, anchor);
+        stop_gathering(g, t);
+        reply == R_TRUE ? was_decided(g, t) : was_refused(g, t, primary);
         return;
     }
     e->failed |= reply != R_TWO;
     if (--e->open) return;
-    *e = (struct xerrand){.phase = e->failed ? ERRAND_NONE : ERRAND_DECIDE, .anchor = anchor};
-    if (e->phase == ERRAND_DECIDE) errand_ask(g, t, anchor, DECIDE, true);
+    *e = (struct xrecovery){.phase = e->failed ? RECOVERY_NONE : RECOVERY_DECIDE,
+                            .primary = primary};
+    if (e->phase == RECOVERY_DECIDE) recovery_send(g, t, primary, DECIDE, true);
 }
 
-static bool is_left(uint32_t t)
+static bool is_abandoned(uint32_t t)
 {
     return w->txn[t].dead || w->txn[t].phase == TXN_DONE;
 }
 
 static void do_recover(uint32_t g, uint32_t t)
 {
-    struct xerrand *e = &w->errand[g][t];
+    struct xrecovery *e = &w->recovery[g][t];
     const struct xowner *o = &w->group[g].owner[t];
     struct txn_record r;
-    bool sound = txn_record_get(pool_bytes(o->record), &r);
-    ASSERT(sound);
+    bool valid = txn_record_get(pool_bytes(o->record), &r);
+    ASSERT(valid);
     if (o->state == LOCK_DECIDED + 1 && MUTANT(MUTANT_TXN_DECISION_BEFORE_CHOSEN)) {
-        tell_all(g, t);
+        notify_all(g, t);
     } else if (o->state == LOCK_DECIDED + 1) {
-        e->phase = ERRAND_SWEEP;
-        errand_ask(g, t, g, PREPARED, false);
+        e->phase = RECOVERY_SWEEP;
+        recovery_send(g, t, g, PREPARED, false);
     } else {
         gather(g, t, &r);
     }
 }
 
-static void errand_hears(const struct xask *a)
+static void recovery_on_reply(const struct xrequest *a)
 {
     uint32_t g = a->from - 1u, t = a->txn;
-    struct xerrand *e = &w->errand[g][t];
+    struct xrecovery *e = &w->recovery[g][t];
     bool number = a->reply == R_TRUE || a->reply == R_FALSE || a->reply == R_NONE_KNOWN;
-    bool goes_on = a->reply == R_TRUE && e->anchor != g;
-    if (a->heard != BY_ASKER) return;
+    bool goes_on = a->reply == R_TRUE && e->primary != g;
+    if (a->reply_to != TO_REQUESTER) return;
     switch (e->phase) {
-    case ERRAND_GATHER: gather_hears(g, t, a->reply); break;
-    case ERRAND_DECIDE:
-        *e = (struct xerrand){.phase = goes_on ? ERRAND_FINISH : ERRAND_NONE};
-        if (goes_on) errand_ask(g, t, g, FINISH, true);
+    case RECOVERY_GATHER: gather_on_reply(g, t, a->reply); break;
+    case RECOVERY_DECIDE:
+        *e = (struct xrecovery){.phase = goes_on ? RECOVERY_FINISH : RECOVERY_NONE};
+        if (goes_on) recovery_send(g, t, g, FINISH, true);
         break;
-    case ERRAND_RESOLVE:
-        e->phase = number ? ERRAND_FINISH : ERRAND_NONE;
-        if (number) errand_ask(g, t, g, FINISH, a->reply == R_TRUE);
+    case RECOVERY_RESOLVE:
+        e->phase = number ? RECOVERY_FINISH : RECOVERY_NONE;
+        if (number) recovery_send(g, t, g, FINISH, a->reply == R_TRUE);
         break;
-    case ERRAND_SWEEP:
+    case RECOVERY_SWEEP:
         if (a->reply == R_TRUE)
-            tell_all(g, t);
+            notify_all(g, t);
         else
-            e->phase = ERRAND_NONE;
+            e->phase = RECOVERY_NONE;
         break;
-    case ERRAND_TELL: errand_finished(g, t, a->reply == R_OK); break;
-    default: e->phase = ERRAND_NONE;
+    case RECOVERY_NOTIFY: recovery_finished(g, t, a->reply == R_OK); break;
+    default: e->phase = RECOVERY_NONE;
     }
 }
 
-static void hear(const struct xask *a)
+static void on_reply(const struct xrequest *a)
 {
     if (a->from)
-        errand_hears(a);
+        recovery_on_reply(a);
     else if (a->kind >= APPEND)
-        plain_hears(a);
+        plain_on_reply(a);
     else
-        coordinator_hears(a);
+        coordinator_on_reply(a);
 }
 
-/* ---- what goes wrong ---- */
+/* ---- faults ---- */
 
-/* The connection to the leader is lost, with what was asked over it. */
+/* Loses the connection to the leader while request k is in flight. */
 static void do_lose(uint32_t k)
 {
-    struct xask a = w->ask[k];
+    struct xrequest a = w->request[k];
     bool travels = a.stage == SENT || a.stage == WAITING;
     w->losses += 1;
-    w->ask[k].heard = BY_NOBODY; /* it may still arrive */
-    if (!travels) w->ask[k].stage = NOWHERE;
+    w->request[k].reply_to = TO_NONE; /* it may still arrive */
+    if (!travels) w->request[k].stage = NOWHERE;
     if (!is_read(&a)) {
         a.reply = R_UNKNOWN;
-        if (a.heard == BY_ASKER) hear(&a);
+        if (a.reply_to == TO_REQUESTER) on_reply(&a);
         return;
     }
     a.stage = SENT;
     a.place = a.reply = a.got = 0;
     if (a.kind == LOCK || a.kind == GET) a.data = 0;
-    ask_add(a);
+    request_add(a);
 }
 
 static void do_fail(uint32_t k)
 {
-    struct xask a = w->ask[k];
+    struct xrequest a = w->request[k];
     w->failures += 1;
-    w->ask[k].stage = NOWHERE;
+    w->request[k].stage = NOWHERE;
     a.reply = R_FAILED;
-    hear(&a);
+    on_reply(&a);
 }
 
 /* ---- canonical form ---- */
 
-static bool for_nobody(const struct xask *a)
+static bool is_irrelevant(const struct xrequest *a)
 {
     if (a->stage == NOWHERE) return true;
-    if (a->stage == SENT || a->stage == WAITING || a->heard == BY_ASKER) return false;
-    if (a->heard == BY_NOBODY) return true;
-    return a->stage == ANSWERED && !(a->kind == LOCK && a->reply == R_OK);
+    if (a->stage == SENT || a->stage == WAITING || a->reply_to == TO_REQUESTER) return false;
+    if (a->reply_to == TO_NONE) return true;
+    return a->stage == REPLIED && !(a->kind == LOCK && a->reply == R_OK);
 }
 
-static int ask_order(const void *a, const void *b)
+static int request_order(const void *a, const void *b)
 {
-    return memcmp(a, b, sizeof(struct xask));
+    return memcmp(a, b, sizeof(struct xrequest));
 }
 
-static void settle_asks(void)
+static void settle_requests(void)
 {
     uint32_t kept = 0;
-    for (uint32_t i = 0; i < w->asks; i++) {
-        struct xask a = w->ask[i];
-        if (for_nobody(&a)) continue;
-        if (a.heard != BY_ASKER && a.kind == LOCK) a.data = 0, a.got = 0;
-        w->ask[kept++] = a;
+    for (uint32_t i = 0; i < w->request_count; i++) {
+        struct xrequest a = w->request[i];
+        if (is_irrelevant(&a)) continue;
+        if (a.reply_to != TO_REQUESTER && a.kind == LOCK) a.data = 0, a.got = 0;
+        w->request[kept++] = a;
     }
-    memset(&w->ask[kept], 0, (w->asks - kept) * sizeof w->ask[0]);
-    w->asks = (uint8_t)kept;
-    qsort(w->ask, kept, sizeof w->ask[0], ask_order);
+    memset(&w->request[kept], 0, (w->request_count - kept) * sizeof w->request[0]);
+    w->request_count = (uint8_t)kept;
+    qsort(w->request, kept, sizeof w->request[0], request_order);
 }
 
 static void settle_coordinator(uint32_t t)
 {
     struct xcoordinator *c = &w->txn[t];
     bool ended = c->dead || c->phase == TXN_DONE;
-    bool lost = groups_with(t, FATE_LET_GO) || c->told == TXN_ABORTED + 1;
+    bool lost = groups_with(t, RESULT_ABORTED) || c->reported == TXN_ABORTED + 1;
     if (!ended) return;
     struct xcoordinator kept = {.begun = true,
                                 .dead = c->dead,
                                 .phase = TXN_DONE,
-                                .told = c->told,
+                                .reported = c->reported,
                                 .before = lost ? 0 : c->before,
                                 .upgraded = c->upgraded};
     for (uint32_t g = 0; g < bound.groups && !lost; g++) kept.part[g].read = c->part[g].read;
@@ -702,7 +719,7 @@ static void settle(void)
 {
     for (uint32_t g = 0; g < bound.groups && w->changes >= bound.changes; g++)
         group_choose(g, w->group[g].pending);
-    settle_asks();
+    settle_requests();
     for (uint32_t t = 0; t < bound.txns; t++) settle_coordinator(t);
 }
 
@@ -710,25 +727,25 @@ static void settle(void)
 
 static void describe(struct action x)
 {
-    static const char *const text[] = {"begin",         "deliver", "answer",  "choose",
-                                       "change leader", "crash",   "lose",    "fail",
-                                       "again",         "give up", "recover", "drop open owner"};
-    if (x.type == A_DELIVER || x.type == A_ANSWER || x.type == A_LOSE || x.type == A_FAIL) {
-        const struct xask *a = &w->ask[x.a];
-        printf("  %s %s T%u%s at G%u (of %s %u%s)\n", text[x.type], ask_name[a->kind], a->txn,
+    static const char *const text[] = {"begin",         "deliver",  "reply",   "choose",
+                                       "change leader", "crash",    "lose",    "fail",
+                                       "retry",         "time out", "recover", "drop open owner"};
+    if (x.type == A_DELIVER || x.type == A_REPLY || x.type == A_LOSE || x.type == A_FAIL) {
+        const struct xrequest *a = &w->request[x.a];
+        printf("  %s %s T%u%s at G%u (from %s %u%s)\n", text[x.type], request_name[a->kind], a->txn,
                a->kind == FINISH && a->commit ? " commit" : "", a->group,
                a->from ? "group" : "coordinator", a->from ? a->from - 1u : a->txn,
-               a->heard == BY_ASKER ? "" : ", for nobody");
+               a->reply_to == TO_REQUESTER ? "" : ", reply ignored");
     } else {
         printf("  %s %u (%u)\n", text[x.type], x.a, x.b);
     }
 }
 
-static void do_answer(uint32_t k)
+static void do_reply(uint32_t k)
 {
-    struct xask a = w->ask[k];
-    w->ask[k].stage = NOWHERE;
-    hear(&a);
+    struct xrequest a = w->request[k];
+    w->request[k].stage = NOWHERE;
+    on_reply(&a);
 }
 
 void act(struct action x)
@@ -736,8 +753,8 @@ void act(struct action x)
     if (narrate) describe(x);
     switch (x.type) {
     case A_BEGIN: do_begin(x.a); break;
-    case A_DELIVER: group_deliver(&w->ask[x.a]); break;
-    case A_ANSWER: do_answer(x.a); break;
+    case A_DELIVER: group_deliver(&w->request[x.a]); break;
+    case A_REPLY: do_reply(x.a); break;
     case A_CHOOSE: group_choose(x.a, w->group[x.a].pending); break;
     case A_CHANGE: w->changes += 1, group_change(x.a, x.b); break;
     case A_CRASH: w->crashes += 1, do_crash(x.a); break;
@@ -750,7 +767,7 @@ void act(struct action x)
         machine_step(x.a, TXN_EV_GIVE_UP, 0);
         break;
     case A_RECOVER:
-        w->recoveries = (uint8_t)(w->recoveries + !is_left(x.b));
+        w->recoveries = (uint8_t)(w->recoveries + !is_abandoned(x.b));
         do_recover(x.a, x.b);
         break;
     case A_SLOW:
@@ -762,16 +779,16 @@ void act(struct action x)
     settle();
 }
 
-static uint32_t actions_of_ask(uint8_t k, struct action *out)
+static uint32_t actions_of_request(uint8_t k, struct action *out)
 {
-    const struct xask *a = &w->ask[k];
+    const struct xrequest *a = &w->request[k];
     uint32_t n = 0;
     bool travels = a->stage == SENT || a->stage == WAITING;
     if (travels) out[n++] = (struct action){A_DELIVER, k, 0};
-    if (a->stage == ANSWERED) out[n++] = (struct action){A_ANSWER, k, 0};
-    bool lost = a->heard == BY_ASKER || (a->heard == BY_REQUEST && is_read(a));
+    if (a->stage == REPLIED) out[n++] = (struct action){A_REPLY, k, 0};
+    bool lost = a->reply_to == TO_REQUESTER || (a->reply_to == TO_ROUTER && is_read(a));
     if (w->losses < bound.losses && lost) out[n++] = (struct action){A_LOSE, k, 0};
-    if (w->failures < bound.failures && travels && a->heard == BY_ASKER)
+    if (w->failures < bound.failures && travels && a->reply_to == TO_REQUESTER)
         out[n++] = (struct action){A_FAIL, k, 0};
     return n;
 }
@@ -780,7 +797,7 @@ static uint32_t actions_of_txn(uint8_t t, struct action *out)
 {
     const struct xcoordinator *c = &w->txn[t];
     uint32_t n = 0;
-    bool first = original(t) == t || w->txn[0].told == TXN_ABORTED + 1;
+    bool first = original(t) == t || w->txn[0].reported == TXN_ABORTED + 1;
     if (!c->begun && first) out[n++] = (struct action){A_BEGIN, t, 0};
     if (!c->begun || c->phase == TXN_DONE) return n;
     if (w->crashes < bound.crashes) out[n++] = (struct action){A_CRASH, t, 0};
@@ -803,8 +820,8 @@ static uint32_t actions_of_group(uint8_t g, struct action *out)
         uint8_t state = x->owner[t].state;
         bool over = w->txn[t].phase == TXN_DONE || w->impatience < bound.impatience;
         if (state == LOCK_OPEN + 1 && over) out[n++] = (struct action){A_SLOW, g, t};
-        bool may = is_left(t) || w->recoveries < bound.recoveries;
-        if (state > LOCK_OPEN + 1 && may && !w->errand[g][t].phase)
+        bool may = is_abandoned(t) || w->recoveries < bound.recoveries;
+        if (state > LOCK_OPEN + 1 && may && !w->recovery[g][t].phase)
             out[n++] = (struct action){A_RECOVER, g, t};
     }
     return n;
@@ -813,14 +830,15 @@ static uint32_t actions_of_group(uint8_t g, struct action *out)
 uint32_t actions(struct action *out)
 {
     uint32_t n = 0;
-    for (uint8_t k = 0; k < w->asks; k++)
-        if (k == 0 || ask_order(&w->ask[k], &w->ask[k - 1])) n += actions_of_ask(k, out + n);
+    for (uint8_t k = 0; k < w->request_count; k++)
+        if (k == 0 || request_order(&w->request[k], &w->request[k - 1]))
+            n += actions_of_request(k, out + n);
     for (uint8_t t = 0; t < bound.txns; t++) n += actions_of_txn(t, out + n);
     for (uint8_t g = 0; g < bound.groups; g++) n += actions_of_group(g, out + n);
     return n;
 }
 
-void genesis(void)
+void world_reset(void)
 {
     memset(w, 0, sizeof *w);
 }

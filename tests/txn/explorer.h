@@ -1,5 +1,6 @@
-/* What the parts of the transactions' explorer share: the world (explorer.c), a group in it
- * (explorer_group.c), and the search (explorer_search.c). */
+/* Declarations shared by the parts of the transaction model checker: the model state or "world"
+ * (explorer.c), one group in it (explorer_group.c), the final checks (explorer_end.c) and the
+ * search (explorer_search.c). The program is single-threaded. */
 #ifndef SYNOD_TEST_TXN_EXPLORER_H
 #define SYNOD_TEST_TXN_EXPLORER_H
 
@@ -7,17 +8,17 @@
 #include "redis/internal/participant.h"
 #include "txn/twopc.h"
 
-enum { GROUPS = 3, TXNS = 3, ASKS = 36, PENDING = 10, CELLS = 1 + TXNS };
+enum { GROUPS = 3, TXNS = 3, REQUESTS = 36, PENDING = 10, CELLS = 1 + TXNS };
 
-/* Bytes are kept once, and named by a number; 0: none. */
+/* Interns byte strings: equal strings get the same id. The empty string has id 0. */
 uint16_t pool_id(struct bytes s);
 struct bytes pool_bytes(uint16_t id);
 
-/* A session: does a token name the open owner that is there? Nobody ever gets a token that another
- * had (G1), so one that names none now never will. */
+/* Whether a lock token refers to the leader's current open lock owner. Tokens are never reused
+ * (G1), so a stale token stays stale. */
 enum { SESSION_NONE, SESSION_LIVE, SESSION_STALE };
 
-enum ask_kind {
+enum request_kind {
     LOCK,
     HOLDS,
     APPLY,
@@ -29,10 +30,10 @@ enum ask_kind {
     RESOLVE,
     APPEND,
     GET,
-    ASK_KINDS
+    REQUEST_KINDS
 };
-enum ask_stage { NOWHERE, SENT, WAITING, HELD, ANSWERED };
-enum ask_reply {
+enum request_stage { NOWHERE, SENT, WAITING, HELD, REPLIED };
+enum request_reply {
     R_NONE,
     R_OK,
     R_TRUE,
@@ -45,96 +46,100 @@ enum ask_reply {
     R_UNKNOWN
 };
 enum {
-    BY_NOBODY,
-    BY_REQUEST,
-    BY_ASKER
-}; /* who hears the answer. BY_REQUEST: it is only sent again
-      where it was not done, and a late lock is let go of */
-
-struct xask {
-    uint8_t stage, kind, txn, group;
-    uint8_t from; /* 0: the coordinator; g + 1: an errand of group g */
-    uint8_t heard, commit, exclusive;
-    uint8_t session; /* that it is sent with */
-    uint8_t got;     /* LOCK, once evaluated: the session that it has */
-    uint8_t place;   /* HELD: how many of the pending entries it saw */
-    uint8_t reply;
-    uint16_t data; /* PREPARE: the record. APPLY: effects. LOCK, once evaluated: the key's value */
+    TO_NONE,
+    TO_ROUTER,
+    /* The receiver of a reply. TO_ROUTER means that the requester has moved on: the request is only
+     * resent if it had no effect, and a lock that is granted late is released. */
+    TO_REQUESTER
 };
 
-struct xentry { /* of a log, not yet chosen */
-    uint8_t txn, what;
+struct xrequest {
+    uint8_t stage, kind, txn, group;
+    uint8_t from; /* 0 for the coordinator, g + 1 for a recovery by group g */
+    uint8_t reply_to, commit, exclusive;
+    uint8_t session; /* the session that the request carries */
+    uint8_t got;     /* evaluated LOCK: the session that was granted */
+    uint8_t place;   /* HELD: the number of pending entries that the reply depends on */
+    uint8_t reply;
+    uint16_t data; /* PREPARE: the record. APPLY: the effects. Evaluated LOCK: the key's value. */
+};
+
+struct xentry { /* a log entry that is not yet chosen */
+    uint8_t txn, kind;
     uint8_t count, cell[2], unused;
     uint16_t value[2];
 };
-enum { E_OTHER, E_APPLIES, E_LETS_GO };
+enum { E_OTHER, E_APPLIES, E_ABORTS };
 
 struct xowner {
-    uint8_t state, exclusive; /* state: of enum lock_state, + 1. 0: there is none */
-    uint8_t sees, firm;       /* sees: how many of the pending entries */
+    uint8_t state, exclusive; /* state: enum lock_state + 1, or 0 if there is no owner */
+    uint8_t sees, committing; /* sees: the number of pending entries that it has read */
     uint16_t record;
 };
 
 struct xgroup {
-    uint16_t cell[CELLS]; /* chosen: the key's meta row, then the transactions' records */
+    uint16_t cell[CELLS]; /* chosen state: the key's meta row, then the transaction records */
     uint8_t pending, unused;
     struct xentry log[PENDING];
-    struct xowner owner[TXNS]; /* the leader's table */
+    struct xowner owner[TXNS]; /* the leader's lock table */
 };
 
 struct xcoordinator {
-    uint8_t begun, dead, phase, answered, in_doubt, commits, anchor, open;
-    uint8_t upgraded; /* the parts that are locked exclusively after all */
-    uint8_t told;     /* the outcome + 1 */
-    uint8_t before;   /* who was told "committed" before it began */
-    uint8_t parts; /* that it has so far; no byte is without a name: worlds are compared as bytes */
+    uint8_t begun, dead, phase, replied, in_doubt, commits, primary, open;
+    uint8_t upgraded; /* bit set of the groups whose lock was upgraded to exclusive */
+    uint8_t reported; /* the reported outcome + 1, or 0 */
+    uint8_t before;   /* bit set of the transactions reported as committed before this one began */
+    /* The number of participants so far. There is no padding, because worlds are compared as
+     * bytes. */
+    uint8_t parts;
     struct {
-        uint8_t writes, open, asked, commit, again, session, prepared, lost;
-        uint16_t read; /* the key's value */
+        uint8_t writes, open, last_sent, commit, again, session, prepared, lost;
+        uint16_t read; /* the key's value as it was read */
     } part[GROUPS];
 };
 
 enum {
-    ERRAND_NONE,
-    ERRAND_GATHER,
-    ERRAND_RESOLVE,
-    ERRAND_DECIDE,
-    ERRAND_FINISH,
-    ERRAND_SWEEP,
-    ERRAND_TELL,
-    ERRAND_FORGET
+    RECOVERY_NONE,
+    RECOVERY_GATHER,
+    RECOVERY_RESOLVE,
+    RECOVERY_DECIDE,
+    RECOVERY_FINISH,
+    RECOVERY_SWEEP,
+    RECOVERY_NOTIFY,
+    RECOVERY_FORGET
 };
-struct xerrand {
-    uint8_t phase, open, failed, anchor;
+struct xrecovery {
+    uint8_t phase, open, failed, primary;
 };
 
-enum { FATE_NONE, FATE_APPLIED, FATE_LET_GO };
+enum { RESULT_NONE, RESULT_APPLIED, RESULT_ABORTED };
 
 struct world {
     struct xgroup group[GROUPS];
     struct xcoordinator txn[TXNS];
-    struct xerrand errand[GROUPS][TXNS];
-    struct xask ask[ASKS]; /* sorted: a multiset */
-    uint8_t asks;
-    uint8_t crashes, changes, losses, failures, impatience, recoveries; /* used so far */
-    uint8_t fate[GROUPS][TXNS]; /* history: of what is chosen */
+    struct xrecovery recovery[GROUPS][TXNS];
+    struct xrequest request[REQUESTS]; /* a sorted multiset */
+    uint8_t request_count;
+    uint8_t crashes, changes, losses, failures, impatience, recoveries; /* budgets used so far */
+    uint8_t result[GROUPS][TXNS]; /* the chosen result of each transaction in each group */
     uint64_t unused;
 };
 
-/* How much may happen. */
+/* The size of the model and the fault budgets of one exploration. */
 struct bounds {
     uint32_t groups, txns, crashes, changes, losses, failures, impatience;
-    uint32_t recoveries;           /* of a transaction whose coordinator is still at it */
-    bool open;                     /* they get their parts one by one, as after BEGIN */
-    bool retries;                  /* the last transaction is another try of the first */
-    char access[TXNS][GROUPS + 1]; /* of each group's key: w(rite), r(ead), u(pgrade), . (none).
-                                    a, g: it is a command of this group alone, APPEND or GET */
+    uint32_t recoveries; /* recoveries of a transaction whose coordinator is still active */
+    bool open;           /* participants are added one by one, as after BEGIN */
+    bool retries;        /* the last transaction is a retry of the first */
+    /* Each transaction's access to each group's key: w (write), r (read), u (read, then write) or .
+     * (none). With a or g, it is a single-group APPEND or GET instead of a transaction. */
+    char access[TXNS][GROUPS + 1];
 };
 
 enum {
     A_BEGIN,
     A_DELIVER,
-    A_ANSWER,
+    A_REPLY,
     A_CHOOSE,
     A_CHANGE,
     A_CRASH,
@@ -150,11 +155,11 @@ struct action {
 };
 
 extern struct bounds bound;
-extern struct world *w;       /* the world at work */
-extern const char *violation; /* the first one, or NULL */
-extern bool narrate;          /* print what happens */
+extern struct world *w;       /* the current world */
+extern const char *violation; /* the first violation, or NULL */
+extern bool narrate;          /* print each event */
 
-void violate(const char *what);
+void violate(const char *message);
 struct txn_id id_of_txn(uint32_t t);
 uint64_t start_of_txn(uint32_t t);
 static inline char access_of(uint32_t t, uint32_t g)
@@ -168,30 +173,36 @@ static inline uint8_t letter_of(uint32_t t)
 
 /* ---- a group ---- */
 
-void groups_init(void); /* keys and their rows' names, within the bounds */
+void groups_init(void); /* computes the key and the row names of each group */
 struct bytes group_key(uint32_t g);
-struct bytes group_meta(uint32_t g); /* the key's row */
+struct bytes group_meta(uint32_t g); /* the name of the key's meta row */
 void group_items(uint32_t g, bool exclusive, struct buf *out);
-/* Evaluates what was asked there, or has it wait. */
-void group_deliver(struct xask *a);
-void group_choose(uint32_t g, uint32_t count); /* the first ones that are pending */
-void group_change(uint32_t g, uint32_t keep);  /* another leader */
+/* Evaluates the request at its group's leader, or marks it as waiting for a lock. */
+void group_deliver(struct xrequest *a);
+void group_choose(uint32_t g, uint32_t count); /* chooses the first `count` pending entries */
+/* changes the leader; `keep` pending entries survive */
+void group_change(uint32_t g, uint32_t keep);
 void group_drop_open(uint32_t g, uint32_t t);
-void group_session_lost(uint32_t g, uint32_t t); /* explorer.c: whoever names it names nobody now */
-void group_chosen(uint32_t g, const struct xentry *e); /* explorer.c */
+/* marks the lock tokens of t in g as stale (explorer.c) */
+void group_session_lost(uint32_t g, uint32_t t);
+/* records and checks a chosen entry (explorer.c) */
+void group_chosen(uint32_t g, const struct xentry *e);
 
 /* ---- the world ---- */
 
-uint32_t groups_with(uint32_t t, uint8_t fate); /* in how many it has this fate */
-uint32_t writers(uint32_t t);                   /* in how many it writes */
-bool exclusive(uint32_t t, uint32_t g);         /* it writes there (u: as things are) */
+uint32_t groups_with(uint32_t t, uint8_t result); /* number of groups in which t has this result */
+uint32_t writers(uint32_t t);                     /* number of groups that t writes to */
+bool exclusive(uint32_t t, uint32_t g); /* true if t writes to g; for u, only after the upgrade */
 
-void genesis(void);
-uint32_t actions(struct action *out); /* all that may happen next: room for 4 * ASKS + 64 */
+void world_reset(void);
+/* Lists all possible next actions and returns their number. `out` needs 4 * REQUESTS + 64
+ * elements. */
+uint32_t actions(struct action *out);
 void act(struct action a);
-void check_quiet(
-    void); /* where nothing is under way: recovers all, on a copy, and looks at the end */
+/* If no request is in flight, runs recovery to completion on a copy of the world and checks the
+ * final state. */
+void check_quiet(void);
 bool is_committed(uint32_t t);
-bool is_clean(void); /* nothing is left to do */
+bool is_clean(void); /* true if no request, record, lock or transaction remains */
 
 #endif

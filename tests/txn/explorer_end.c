@@ -1,16 +1,17 @@
-/* The end of a path, in the explorer of transactions: where nothing is under way, recovery is
- * brought to its end, and what is there must be what some order of the committed ones makes
- * (explorer.c). */
+/* The final checks of the transaction model checker (explorer.c). When no request is in flight,
+ * recovery runs to completion. Some serial order of the committed transactions must then explain
+ * the state. */
 #include "explorer.h"
 
 #include <stdio.h>
 
 bool is_committed(uint32_t t)
 {
-    return writers(t) ? groups_with(t, FATE_APPLIED) > 0 : w->txn[t].told == TXN_COMMITTED + 1;
+    return writers(t) ? groups_with(t, RESULT_APPLIED) > 0
+                      : w->txn[t].reported == TXN_COMMITTED + 1;
 }
 
-/* Letters that were appended to a group's key. */
+/* Returns the letters that were appended to a group's key. */
 static struct bytes letters(uint16_t value)
 {
     struct bytes b = pool_bytes(value);
@@ -59,21 +60,22 @@ static void check_end(void)
     struct serial s = {0};
     uint8_t all = 0;
     for (uint32_t t = 0; t < bound.txns; t++) {
-        uint32_t applied = groups_with(t, FATE_APPLIED);
-        if (applied && applied != writers(t)) violate("a part of a transaction is applied");
-        if (w->txn[t].told == TXN_COMMITTED + 1 && !is_committed(t))
-            violate("who was told \"committed\" is not");
+        uint32_t applied = groups_with(t, RESULT_APPLIED);
+        if (applied && applied != writers(t)) violate("a transaction is only partly applied");
+        if (w->txn[t].reported == TXN_COMMITTED + 1 && !is_committed(t))
+            violate("a transaction reported as committed is not applied");
         all |= (uint8_t)(is_committed(t) << t);
     }
     if (bound.retries && is_committed(0) && is_committed(bound.txns - 1))
-        violate("two tries of one transaction are committed");
-    if (!serial_from(&s, all)) violate("no order of the committed ones explains what is there");
+        violate("two attempts of one transaction are committed");
+    if (!serial_from(&s, all))
+        violate("no serial order of the committed transactions explains the state");
     for (uint32_t g = 0; g < bound.groups; g++) buf_deinit(&s.value[g]);
 }
 
 bool is_clean(void)
 {
-    bool clean = !w->asks;
+    bool clean = !w->request_count;
     for (uint32_t g = 0; g < bound.groups; g++) {
         clean &= !w->group[g].pending;
         for (uint32_t t = 0; t < bound.txns; t++)
@@ -86,17 +88,18 @@ bool is_clean(void)
 
 static bool is_quiet(void)
 {
-    bool quiet = !w->asks;
+    bool quiet = !w->request_count;
     for (uint32_t g = 0; g < bound.groups; g++) quiet &= !w->group[g].pending;
     for (uint32_t t = 0; t < bound.txns; t++)
         quiet &= !w->txn[t].begun || w->txn[t].phase == TXN_DONE;
     return quiet;
 }
 
-/* With no more mishaps. */
+/* Performs one action that is not a fault and starts no transaction. Returns false if there is
+ * none. */
 static bool recover_once(void)
 {
-    struct action list[4 * ASKS + 64];
+    struct action list[4 * REQUESTS + 64];
     uint32_t n = actions(list);
     for (uint32_t i = 0; i < n; i++) {
         if (list[i].type == A_BEGIN) continue;
@@ -114,7 +117,8 @@ void check_quiet(void)
     kept = *w;
     bool open = false;
     for (int i = 0; i < 200 && !violation && !is_clean(); i++) open = !recover_once();
-    if (!violation && (open || !is_clean())) violate("recovery leaves something behind");
+    if (!violation && (open || !is_clean()))
+        violate("recovery leaves a request, record or lock behind");
     if (!violation) check_end();
     if (violation && narrate) printf("  (after recovery)\n");
     *w = kept;

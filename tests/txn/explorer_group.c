@@ -1,7 +1,7 @@
-/* A group in the explorer's world: rows, a log whose last entries are not chosen yet, and a leader
- * with its lock table. Commands are the real ones, evaluated over a view as the node does it
- * (node/router/request.c, node/replica/txn_locks.c); the table is made anew for each from what the
- * world says of it, and the world from what it is afterwards. */
+/* A group in the transaction model checker: its rows, a log whose last entries are not yet chosen,
+ * and a leader with a lock table. The real commands are evaluated on a view, as in a node
+ * (node/router/request.c, node/replica/txn_locks.c). The lock table is rebuilt from the world
+ * before each command, and stored back afterwards. */
 #include "explorer.h"
 
 #include "base/assert.h"
@@ -18,13 +18,13 @@ static struct name {
     uint8_t data[NAME];
     size_t size;
 } cell_name[GROUPS][CELLS], key_name[GROUPS];
-static const struct command *command[ASK_KINDS];
-static const char *const command_text[ASK_KINDS] = {"lock",    "holds",  "apply",  "prepare",
-                                                    "decide",  "finish", "forget", "prepared",
-                                                    "resolve", "append", "get"};
+static const struct command *command[REQUEST_KINDS];
+static const char *const command_text[REQUEST_KINDS] = {"lock",    "holds",  "apply",  "prepare",
+                                                        "decide",  "finish", "forget", "prepared",
+                                                        "resolve", "append", "get"};
 
 static struct view view;
-static struct lock_table table; /* of the group at work */
+static struct lock_table table; /* the lock table of the current group */
 static struct buf reply_text;
 
 /* ---- names ---- */
@@ -67,7 +67,7 @@ void groups_init(void)
     struct buf row = {0};
     char full[32];
     view_init(&view);
-    for (int k = 0; k < ASK_KINDS; k++) {
+    for (int k = 0; k < REQUEST_KINDS; k++) {
         snprintf(full, sizeof full, "%s%s", k < APPEND ? "synod|" : "", command_text[k]);
         command[k] = command_named(full);
         ASSERT(command[k]);
@@ -109,7 +109,7 @@ static uint32_t cell_of(uint32_t g, struct bytes key)
 
 struct source {
     const struct xgroup *group;
-    uint32_t g, saw; /* the last pending entry that something was read of, from 1 */
+    uint32_t g, saw; /* saw: the last pending entry that was read, counted from 1 */
 };
 
 static uint16_t cell_now(const struct xgroup *x, uint32_t cell, uint32_t *saw)
@@ -139,7 +139,7 @@ static enum view_result source_range(void *ctx, struct bytes lo, struct bytes hi
     return VIEW_MISS;
 }
 
-/* ---- the lock table, out of the world and back ---- */
+/* ---- loading and storing the lock table ---- */
 
 static void table_load_owner(uint32_t g, uint32_t t)
 {
@@ -147,18 +147,18 @@ static void table_load_owner(uint32_t g, uint32_t t)
     struct bytes record = pool_bytes(o->record);
     struct txn_record r = {0};
     struct buf items = {0};
-    table.tokens = t; /* an owner's token is the number of its transaction, from 1 */
+    table.tokens = t; /* an owner's token is its transaction's number, counted from 1 */
     if (o->state == LOCK_OPEN + 1) {
         group_items(g, o->exclusive, &items);
         bool taken =
             locks_take(&table, id_of_txn(t), start_of_txn(t), buf_bytes(&items), 0) == LOCKS_TAKEN;
         ASSERT(taken);
         locks_find(&table, id_of_txn(t))->read_position = o->sees;
-        locks_find(&table, id_of_txn(t))->committing = o->firm;
+        locks_find(&table, id_of_txn(t))->committing = o->committing;
         buf_deinit(&items);
     } else {
-        bool sound = txn_record_get(record, &r);
-        ASSERT(sound);
+        bool valid = txn_record_get(record, &r);
+        ASSERT(valid);
         (void)locks_restore(&table, id_of_txn(t), r.start, (enum lock_state)(o->state - 1), r.items,
                             record, 0);
     }
@@ -170,31 +170,33 @@ static void table_load(uint32_t g)
     locks_clear(&table);
     for (uint32_t t = 0; t < bound.txns; t++)
         if (w->group[g].owner[t].state) table_load_owner(g, t), owners++;
-    ASSERT(table.owners == owners); /* nobody was in another's way */
+    ASSERT(table.owners == owners); /* no owner has wounded another */
     table.tokens = TXNS;
 }
 
-/* What the table says of who is prepared or has decided, the rows say too. */
+/* Checks that the lock table and the stored record agree on whether t is prepared or decided. */
 static void check_rows(uint32_t g, uint32_t t)
 {
     uint32_t saw = 0;
     const struct xowner *o = &w->group[g].owner[t];
     uint16_t row = cell_now(&w->group[g], 1 + t, &saw);
     struct bytes record = pool_bytes(row);
-    if (MUTANT(MUTANT_TXN_LOCKS_NOT_RESTORED)) return; /* that it leads to harm is to be shown */
-    if (row != o->record) violate("the lock table does not say what the rows say");
+    /* the mutant must be caught by its consequences */
+    if (MUTANT(MUTANT_TXN_LOCKS_NOT_RESTORED)) return;
+    if (row != o->record) violate("the lock table disagrees with the stored record");
     if (row && o->state != (record.data[0] == TXN_PREPARED ? LOCK_PREPARED : LOCK_DECIDED) + 1)
-        violate("an owner's state is not what its row says");
+        violate("a lock owner's state disagrees with its record");
 }
 
-/* Has somebody who is open the group's key to itself? Nobody who is younger may share it then. */
+/* Returns true if the group's key is locked exclusively, by testing whether a younger transaction
+ * can take a shared lock. */
 static bool taken(uint32_t g)
 {
-    struct txn_id nobody = {UINT64_MAX, UINT64_MAX};
+    struct txn_id probe = {UINT64_MAX, UINT64_MAX};
     struct buf items = {0};
     group_items(g, false, &items);
-    bool free = locks_take(&table, nobody, UINT64_MAX, buf_bytes(&items), 0) == LOCKS_TAKEN;
-    if (free) locks_drop(&table, locks_find(&table, nobody));
+    bool free = locks_take(&table, probe, UINT64_MAX, buf_bytes(&items), 0) == LOCKS_TAKEN;
+    if (free) locks_drop(&table, locks_find(&table, probe));
     buf_deinit(&items);
     return !free;
 }
@@ -211,33 +213,34 @@ static void table_store(uint32_t g)
         if (!o) continue;
         x->state = (uint8_t)(o->state + 1);
         x->record = pool_id(o->record);
-        x->firm = o->committing && o->state == LOCK_OPEN;
+        x->committing = o->committing && o->state == LOCK_OPEN;
         x->sees = o->state == LOCK_OPEN ? (uint8_t)o->read_position : 0;
-        if (o->state == LOCK_OPEN) /* who has the key to itself */
+        if (o->state == LOCK_OPEN) /* find out whether the lock is exclusive */
             x->exclusive = taken(g);
     }
     locks_clear(&table);
     for (uint32_t t = 0; t < bound.txns; t++) check_rows(g, t);
 }
 
-/* ---- what is asked, as a command ---- */
+/* ---- encoding requests as commands ---- */
 
-struct call {
+struct command_args {
     struct bytes v[10];
     struct cmd_args args;
     struct buf id, number, items;
     uint8_t letter;
 };
 
-static uint64_t token_of(const struct xask *a)
+static uint64_t token_of(const struct xrequest *a)
 {
-    /* With the bug, each leadership gives 1, 2 and so on: an owner's token is that of the last. */
+    /* With the mutant, each leader issues the tokens 1, 2 and so on, so a stale token matches a
+     * current owner. */
     if (a->session == SESSION_STALE && !MUTANT(MUTANT_TXN_TOKEN_UNCHECKED)) return 1000;
     return a->session == SESSION_NONE ? 0 : a->txn + 1u;
 }
 
-/* A command of one group. */
-static void call_make_plain(struct call *c, const struct xask *a)
+/* Builds the arguments of a single-group command. */
+static void args_make_plain(struct command_args *c, const struct xrequest *a)
 {
     c->letter = letter_of(a->txn);
     c->args = (struct cmd_args){c->v, a->kind == APPEND ? 3 : 2};
@@ -245,10 +248,10 @@ static void call_make_plain(struct call *c, const struct xask *a)
     c->v[2] = bytes_of(&c->letter, 1);
 }
 
-static void call_make(struct call *c, const struct xask *a)
+static void args_make(struct command_args *c, const struct xrequest *a)
 {
     struct bytes n, data = pool_bytes(a->data);
-    *c = (struct call){.args = {c->v, 3}};
+    *c = (struct command_args){.args = {c->v, 3}};
     txn_put_id(&c->id, id_of_txn(a->txn));
     buf_u64(&c->number, start_of_txn(a->txn));
     buf_u64(&c->number, token_of(a));
@@ -271,15 +274,16 @@ static void call_make(struct call *c, const struct xask *a)
     }
 }
 
-static void call_free(struct call *c)
+static void args_free(struct command_args *c)
 {
     buf_deinit(&c->id), buf_deinit(&c->number), buf_deinit(&c->items);
 }
 
-/* ---- what it answered ---- */
+/* ---- decoding replies ---- */
 
-/* token, now, newest; then one range with the key's row in it, or without (shard/remote_rows.h). */
-static void take_locked(struct xask *a, struct bytes reply)
+/* Decodes the reply to LOCK: token, now and newest, followed by one range that may contain the
+ * key's row (shard/remote_rows.h). */
+static void take_locked(struct xrequest *a, struct bytes reply)
 {
     struct reader r = reader_of(reply);
     while (reader_remaining(&r) && reader_u8(&r) != '\n') {
@@ -297,8 +301,8 @@ static void take_locked(struct xask *a, struct bytes reply)
     a->got = SESSION_LIVE;
 }
 
-/* GET: as the row that it was read from (redis/encoding/object.h). */
-static void take_value(struct xask *a, struct bytes reply)
+/* Converts the reply to GET back into the row that it was read from (redis/encoding/object.h). */
+static void take_value(struct xrequest *a, struct bytes reply)
 {
     struct buf row = {0};
     struct reader r = reader_of(reply);
@@ -312,7 +316,7 @@ static void take_value(struct xask *a, struct bytes reply)
     buf_deinit(&row);
 }
 
-static void take_reply(struct xask *a, struct bytes reply)
+static void take_reply(struct xrequest *a, struct bytes reply)
 {
     ASSERT(reply.size > 2);
     if (a->kind >= APPEND) {
@@ -337,7 +341,7 @@ static void take_reply(struct xask *a, struct bytes reply)
     }
 }
 
-/* ---- evaluating ---- */
+/* ---- evaluation ---- */
 
 static void log_add(uint32_t g, uint32_t t)
 {
@@ -358,23 +362,23 @@ static void log_add(uint32_t g, uint32_t t)
         del |= f.op == EFFECT_DEL && was.size && was.data[0] == TXN_PREPARED;
         e.count++;
     }
-    e.what = put ? E_APPLIES : del ? E_LETS_GO : E_OTHER;
+    e.kind = put ? E_APPLIES : del ? E_ABORTS : E_OTHER;
     ASSERT(x->pending < PENDING);
     x->log[x->pending++] = e;
 }
 
-/* A LOCK that still waits must not begin what has ended. */
-static void call_off(uint32_t g, uint32_t t)
+/* Fails the waiting LOCKs of t, because they must not reopen a transaction that has ended. */
+static void cancel_waiting_locks(uint32_t g, uint32_t t)
 {
-    for (uint32_t i = 0; i < w->asks; i++) {
-        struct xask *a = &w->ask[i];
+    for (uint32_t i = 0; i < w->request_count; i++) {
+        struct xrequest *a = &w->request[i];
         if (a->stage != WAITING || a->kind != LOCK || a->group != g || a->txn != t) continue;
-        a->stage = ANSWERED;
+        a->stage = REPLIED;
         a->reply = R_TXNLOST;
     }
 }
 
-static void evaluate(struct xask *a, const struct cmd_args *args)
+static void evaluate(struct xrequest *a, const struct cmd_args *args)
 {
     struct source from = {&w->group[a->group], a->group, 0};
     struct view_source source = {source_get, source_range, &from};
@@ -393,18 +397,18 @@ static void evaluate(struct xask *a, const struct cmd_args *args)
     if (a->kind < APPEND)
         from.saw = (uint32_t)txn_reply_position(&table, command[a->kind], args, from.saw);
     a->place = (uint8_t)from.saw;
-    a->stage = from.saw && !MUTANT(MUTANT_REPLY_BEFORE_CHOSEN) ? HELD : ANSWERED;
+    a->stage = from.saw && !MUTANT(MUTANT_REPLY_BEFORE_CHOSEN) ? HELD : REPLIED;
 }
 
-void group_deliver(struct xask *a)
+void group_deliver(struct xrequest *a)
 {
-    struct call c;
+    struct command_args c;
     uint8_t group = a->group, txn = a->txn, kind = a->kind;
     table_load(group);
-    call_make(&c, a);
-    if (kind >= APPEND) call_make_plain(&c, a);
-    bool barless = kind != LOCK && MUTANT(MUTANT_TXN_COMMAND_IGNORES_LOCKS);
-    if (barless || txn_admits(&table, command[kind], &c.args, 0)) {
+    args_make(&c, a);
+    if (kind >= APPEND) args_make_plain(&c, a);
+    bool ignores_locks = kind != LOCK && MUTANT(MUTANT_TXN_COMMAND_IGNORES_LOCKS);
+    if (ignores_locks || txn_admits(&table, command[kind], &c.args, 0)) {
         evaluate(a, &c.args);
         if (narrate)
             printf("      -> %.*s\n", (int)(reply_text.size > 30 ? 3 : reply_text.size - 2),
@@ -412,10 +416,10 @@ void group_deliver(struct xask *a)
     } else {
         a->stage = WAITING;
     }
-    call_free(&c);
+    args_free(&c);
     bool done = a->stage != WAITING;
     table_store(group);
-    if (done && (kind == FINISH || kind == RESOLVE)) call_off(group, txn);
+    if (done && (kind == FINISH || kind == RESOLVE)) cancel_waiting_locks(group, txn);
 }
 
 /* ---- the log ---- */
@@ -436,30 +440,30 @@ void group_choose(uint32_t g, uint32_t count)
     memset(x->log + x->pending, 0, (PENDING - x->pending) * sizeof x->log[0]);
     for (uint32_t t = 0; t < bound.txns; t++)
         x->owner[t].sees = (uint8_t)(x->owner[t].sees > count ? x->owner[t].sees - count : 0);
-    for (uint32_t i = 0; i < w->asks; i++) {
-        struct xask *a = &w->ask[i];
+    for (uint32_t i = 0; i < w->request_count; i++) {
+        struct xrequest *a = &w->request[i];
         if (a->group != g || a->stage != HELD) continue;
         a->place = (uint8_t)(a->place > count ? a->place - count : 0);
-        if (!a->place) a->stage = ANSWERED;
+        if (!a->place) a->stage = REPLIED;
     }
     for (uint32_t i = 0; i < count; i++) group_chosen(g, &chosen[i]);
 }
 
-/* As node/replica/txn_locks.c: from the rows, and nothing else. */
+/* Restores the locks of t from its stored record alone, as node/replica/txn_locks.c does. */
 static void restore(uint32_t g, uint32_t t)
 {
     struct bytes record = pool_bytes(w->group[g].cell[1 + t]);
     struct txn_record r;
     struct txn_id id;
     if (!record.size) return;
-    bool sound = txn_row_id(name_bytes(&cell_name[g][1 + t]), &id) && txn_record_get(record, &r);
-    ASSERT(sound && txn_equal(id, id_of_txn(t)));
+    bool valid = txn_row_id(name_bytes(&cell_name[g][1 + t]), &id) && txn_record_get(record, &r);
+    ASSERT(valid && txn_equal(id, id_of_txn(t)));
     enum lock_state state = r.state == TXN_PREPARED ? LOCK_PREPARED : LOCK_DECIDED;
     (void)locks_restore(&table, id, r.start, state, r.items, record, 0);
 }
 
-/* What was evaluated and not chosen is gone; so are owners that are not prepared. Asks of which
- * nothing was done are sent to the next leader, by whoever is there to send them. */
+/* Unchosen entries beyond `keep` are lost, and so are unprepared lock owners. Requests that had no
+ * effect are resent to the new leader if their sender is still alive. */
 void group_change(uint32_t g, uint32_t keep)
 {
     struct xgroup *x = &w->group[g];
@@ -467,10 +471,10 @@ void group_change(uint32_t g, uint32_t keep)
     x->pending = 0;
     memset(x->log, 0, sizeof x->log);
     for (uint32_t t = 0; t < bound.txns; t++) group_session_lost(g, t);
-    for (uint32_t i = 0; i < w->asks; i++) {
-        struct xask *a = &w->ask[i];
+    for (uint32_t i = 0; i < w->request_count; i++) {
+        struct xrequest *a = &w->request[i];
         if (a->group != g || (a->stage != WAITING && a->stage != HELD)) continue;
-        a->stage = a->heard == BY_NOBODY ? NOWHERE : SENT;
+        a->stage = a->reply_to == TO_NONE ? NOWHERE : SENT;
         a->place = a->reply = a->got = 0;
         if (a->kind == LOCK || a->kind == GET) a->data = 0;
     }

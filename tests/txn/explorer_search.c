@@ -1,14 +1,16 @@
-/* The search of the transactions' explorer: breadth first over all worlds within the bounds, each
- * once, or random walks. explorer.c says what a world is and what is checked in it.
+/* The search of the transaction model checker. It either visits every world within the bounds once,
+ * breadth first, or takes random walks. explorer.c describes the worlds and their invariants.
  *
- *   explorer [--groups N] [--access WW,RW ...] [--retries 1] [--open 1] [--crashes N] [--changes N]
- *            [--losses N] [--failures N] [--impatience N] [--recoveries N] [--mutant N] [--walks N]
- * [--seed S]
- *            [--max-states N]
+ *   explorer [--groups N] [--access WW,RW ...] [--retries 1] [--open 1] [--crashes N]
+ *            [--changes N] [--losses N] [--failures N] [--impatience N] [--recoveries N]
+ *            [--mutant N] [--walks N] [--seed S] [--max-states N]
  *
- * --access: a transaction each, what it does with each group's key: w, r, u (reads, then writes),
- * . (nothing); a, g: it is no transaction but APPEND or GET of that group. Exit status: 0 nothing
- * found, 1 found (the path is printed), 2 usage or memory. */
+ * --access has one word per transaction, with one letter for each group's key: w (write), r (read),
+ * u (read, then write) or . (none). With a or g, the word is a single-group APPEND or GET instead
+ * of a transaction. --changes bounds the leader changes, and --impatience the timeouts.
+ *
+ * Exit status: 0 for no violation, 1 for a violation (its path is printed), 2 for wrong usage or
+ * too many states. */
 #include "explorer.h"
 
 #include "explore.h"
@@ -22,18 +24,19 @@
 int mutant_active;
 sigjmp_buf on_assert;
 
-enum { LIST = 4 * ASKS + 64, WALK_STEPS = 400 };
-_Static_assert(sizeof(struct world) % 8 == 0, "worlds are kept as words");
+enum { LIST = 4 * REQUESTS + 64, WALK_STEPS = 400 };
+_Static_assert(sizeof(struct world) % 8 == 0, "worlds are stored as 64-bit words");
 
-/* ---- one action, and what it broke ---- */
+/* ---- executing and checking one action ---- */
 
-static uint64_t transitions, ends, ends_with[TXNS + 1]; /* so many transactions committed */
+/* indexed by the number of committed transactions */
+static uint64_t transitions, ends, ends_with[TXNS + 1];
 
-/* An assertion of what is explored is a violation too. */
+/* A failed assertion in the code under test also counts as a violation. */
 static void try_act(struct action a)
 {
     if (sigsetjmp(on_assert, 0)) {
-        violate("an assertion failed (its text is above)");
+        violate("an assertion failed (see its message above)");
         return;
     }
     act(a);
@@ -54,14 +57,14 @@ static bool same(struct hash128 x, struct hash128 y)
     return x.a == y.a && x.b == y.b;
 }
 
-/* ---- breadth first ---- */
+/* ---- breadth-first search ---- */
 
 struct node {
     uint32_t parent;
     struct action action;
 };
 static struct node *nodes;
-static struct queue queue; /* of nodes not yet expanded */
+static struct queue queue; /* search nodes that are not yet expanded */
 static struct seen seen;
 static uint64_t states, states_max = 8000000;
 
@@ -80,7 +83,7 @@ static void remember(uint32_t parent, struct action a)
 
 static void replay(const struct action *path, size_t n)
 {
-    genesis();
+    world_reset();
     narrate = true;
     violation = NULL;
     printf("counter-example, %zu steps:\n", n);
@@ -103,12 +106,12 @@ static int found(uint32_t at, const struct action *last)
 static void search_init(void)
 {
     nodes = must(malloc(states_max * sizeof *nodes));
-    genesis();
+    world_reset();
     (void)seen_add(&seen, world_hash());
     remember(0, (struct action){0});
 }
 
-/* All that may follow a world: 0, or the exit status. */
+/* Explores all successors of a world. Returns 0, or the exit status if the search must stop. */
 static int successors(uint32_t at)
 {
     static struct action list[LIST];
@@ -137,7 +140,7 @@ static int successors(uint32_t at)
         end_add();
         return 0;
     }
-    violate("nothing more can happen, and it is not over");
+    violate("deadlock: no action is possible, but work remains");
     return found(at, NULL);
 }
 
@@ -145,7 +148,7 @@ static void print_bounds(void)
 {
     printf(": %u groups, ", bound.groups);
     for (uint32_t t = 0; t < bound.txns; t++) printf("%s%s", t ? "," : "", bound.access[t]);
-    printf("%s; %u crashes, %u changes, %u losses, %u failures, %u impatience\n",
+    printf("%s; %u crashes, %u leader changes, %u losses, %u failures, %u timeouts\n",
            bound.open      ? " (open)"
            : bound.retries ? " (retried)"
                            : "",
@@ -173,20 +176,21 @@ static int search(void)
     return 0;
 }
 
-/* ---- walks ---- */
+/* ---- random walks ---- */
 
-static bool is_mishap(struct action a)
+static bool is_fault(struct action a)
 {
     return (a.type >= A_CHANGE && a.type <= A_FAIL) || a.type >= A_GIVE_UP;
 }
 
-/* Mishaps as often as this walk has them: else most transactions would end before they began. */
+/* Picks a random action, but accepts a fault only with the probability `faults_ppm`. Otherwise most
+ * transactions would be aborted right after they begin. */
 static struct action walk_choice(struct prng *r, const struct action *list, uint32_t n,
-                                 uint32_t mishaps_ppm)
+                                 uint32_t faults_ppm)
 {
     for (int i = 0; i < 20; i++) {
         struct action a = list[prng_below(r, n)];
-        if (!is_mishap(a) || prng_chance(r, mishaps_ppm)) return a;
+        if (!is_fault(a) || prng_chance(r, faults_ppm)) return a;
     }
     return list[prng_below(r, n)];
 }
@@ -197,10 +201,10 @@ static int walk_one(uint64_t seed)
     struct prng r;
     uint32_t n, length = 0;
     prng_init(&r, seed);
-    uint32_t mishaps_ppm = 1000000u >> (1 + prng_below(&r, 8));
-    genesis();
+    uint32_t faults_ppm = 1000000u >> (1 + prng_below(&r, 8));
+    world_reset();
     while (length < WALK_STEPS && (n = actions(list)) > 0) {
-        struct action a = walk_choice(&r, list, n, mishaps_ppm);
+        struct action a = walk_choice(&r, list, n, faults_ppm);
         path[length++] = a;
         try_act(a);
         if (!violation) continue;
@@ -262,7 +266,7 @@ static bool take_bound(const char *name, const char *value)
     return false;
 }
 
-/* The last transaction is another try of the first. */
+/* Adds a transaction that is a retry of the first. */
 static void add_retry(void)
 {
     bound.retries = true;
@@ -294,7 +298,7 @@ int main(int argc, char **argv)
             states_max = (uint64_t)atoll(v);
         else
             good = take_bound(a, v);
-        if (!good) return fprintf(stderr, "txn explorer: what is %s %s?\n", a, v), 2;
+        if (!good) return fprintf(stderr, "txn explorer: invalid option: %s %s\n", a, v), 2;
     }
     if (retries && bound.txns < TXNS) add_retry();
     static struct world world;

@@ -1,9 +1,9 @@
-# The explorer, with the bugs that it must find planted in what it explores (docs/internals/testing.md).
+# The state-space explorer, built with the mutants that it must detect (docs/internals/testing.md).
 txn_explorer = executable('txn_explorer', 'explorer.c', 'explorer_group.c', 'explorer_end.c', 'explorer_search.c',
   files('../../src/txn/twopc.c', '../../src/redis/internal/participant.c'), c_args: '-DSYNOD_MUTANTS', include_directories: [test_inc, inc],
   dependencies: [redis_dep, view_dep, base_dep])
 
-# Exhaustive within these bounds; the walks go further.
+# Exhaustive within these bounds. The random walks cover larger bounds.
 foreach name, args : {
     'one': ['--access', 'ww', '--crashes', '1', '--changes', '1', '--losses', '1', '--failures', '1', '--impatience', '1'],
     'one, leaders': ['--access', 'ww', '--crashes', '1', '--changes', '2', '--losses', '1'],

@@ -1,41 +1,42 @@
-/* A time line as text: who takes part stands side by side, time goes down, and what one says to
- * another is an arrow. Plain ASCII, at most PICTURE_WIDTH columns, the same for the same calls.
+/* Draws a sequence diagram as text. Each participant has a vertical lane, time runs downward, and
+ * each message is an arrow. The output is deterministic ASCII of at most DIAGRAM_WIDTH columns.
  *
  *         ms  client        node 1             group 3
  *                         coordinator       node 2 leads
  *       0.00    |-- MSET ---->|                  |
- *       0.01    |             |-- LOCK --------->|
- */
+ *       0.01    |             |-- LOCK --------->| */
 #ifndef SYNOD_CLI_ADMIN_DIAGRAM_H
 #define SYNOD_CLI_ADMIN_DIAGRAM_H
 
 #include "base/buf.h"
 
-#define PICTURE_WIDTH 100
-#define PICTURE_LANES 6
+#define DIAGRAM_WIDTH 100
+#define DIAGRAM_LANES 6
 
-struct picture {
-    struct picture_lane {
+struct diagram {
+    struct diagram_lane {
         char head[2][20];
-        size_t x; /* column of its line */
-    } lane[PICTURE_LANES];
+        size_t x; /* The column of the lane's vertical line. */
+    } lane[DIAGRAM_LANES];
     size_t lanes;
-    struct picture_event {
+    struct diagram_event {
         double us;
         int from, to;
-        char text[PICTURE_WIDTH];
+        char text[DIAGRAM_WIDTH];
     } * event;
     size_t events;
 };
 
-/* {0} is empty. The lanes come first. What it returns counts from 0; -1: there is no room. */
-int picture_lane(struct picture *p, const char *head, const char *under);
-/* At this time, in us, one lane tells another; or, from == to, something happens there; or, from
- * < 0, to all of it. Events may come in any order; those of one time are drawn as they came. Lanes
- * that have no room (to < 0 <= from) are left out. */
-void picture_event(struct picture *p, double us, int from, int to, const char *text);
-#define PICTURE_EVERYWHERE (-2)
-void picture_draw(struct picture *p, struct buf *out);
-void picture_deinit(struct picture *p);
+/* Adds a lane with a two-line heading to a diagram, which starts as {0}. A lane must be added
+ * before its events. Returns the lane's index, or -1 if the diagram already has DIAGRAM_LANES. */
+int diagram_add_lane(struct diagram *p, const char *head, const char *subtitle);
+/* Adds an event at time `us` (microseconds): a message between two lanes, a note on one lane if
+ * from == to, or a banner across all lanes if `from` is DIAGRAM_ALL_LANES. Events may be added in
+ * any order, and those with equal times keep their order. An event on lane -1 is ignored. */
+void diagram_add_event(struct diagram *p, double us, int from, int to, const char *text);
+#define DIAGRAM_ALL_LANES (-2)
+/* Appends the diagram to `out`. The diagram must have at least one lane. */
+void diagram_draw(struct diagram *p, struct buf *out);
+void diagram_deinit(struct diagram *p);
 
 #endif

@@ -1,8 +1,8 @@
-/* synod explain [--at HOST:PORT] [--text] command ...: runs one command with TRACE and draws its
- * way through the cluster. */
+/* synod explain: runs one command under TRACE and draws its path through the cluster. */
 #include "cli/client.h"
 #include "cli/commands.h"
 #include "cli/options.h"
+#include "cli/request.h"
 #include "cli/admin/trace_diagram.h"
 
 #include <stdio.h>
@@ -10,17 +10,11 @@
 #include <string.h>
 
 static const char usage[] =
-    "usage: synod explain [--at HOST:PORT] [--text] command [argument ...]\n"
-    "  Runs the command and draws its path with times: of one group, Accept, on disk, chosen; "
-    "over\n"
-    "  groups (MSET a 1 b 2), locks, Prepared at each, the decision, and its end at each. \"* on "
-    "disk:\n"
-    "  1,3\" is an entry of a group's log that is on the disks of these nodes, and so chosen; its "
-    "time\n"
-    "  and that of all that happens at other nodes than the first is a guess, for each has its "
-    "own\n"
-    "  clock.\n"
-    "  --text prints the lines as the node says them, with more figures.\n";
+    "usage: synod explain [options] COMMAND [ARGUMENT ...]\n\n"
+    "Runs one command, including its writes, and draws its path as a sequence diagram. For one\n"
+    "group, the diagram shows the Paxos round. For several groups (try MSET a 1 b 2), it shows\n"
+    "the phases of two-phase commit. \"* on disk: 1,3\" marks a log entry that is durable on\n"
+    "nodes 1 and 3. Times at other nodes are estimates, because each node has its own clock.\n";
 
 static void print_reply(const struct client_reply *r, int depth)
 {
@@ -42,21 +36,21 @@ static void print_reply(const struct client_reply *r, int depth)
 
 static void print_path(const struct client_reply *r, const char *name, bool as_text)
 {
-    struct buf picture = {0};
-    if (!as_text && trace_picture(r, name, &picture))
-        fwrite(picture.data, 1, picture.size, stdout);
+    struct buf diagram = {0};
+    if (!as_text && trace_diagram_draw(r, name, &diagram))
+        fwrite(diagram.data, 1, diagram.size, stdout);
     else
         for (size_t i = 0; i + 1 < r->count; i++)
             printf("%.*s\n", (int)r->items[i].text.size, (const char *)r->items[i].text.data);
-    buf_deinit(&picture);
+    buf_deinit(&diagram);
 }
 
 static int explain(struct client *c, bool as_text, int argc, char **argv)
 {
-    struct bytes words[64] = {BYTES("TRACE")};
+    struct bytes args[64] = {BYTES("TRACE")};
     size_t count = 1;
-    for (int i = 0; i < argc && count < 64; i++) words[count++] = bytes_str(argv[i]);
-    client_append(c, count, words);
+    for (int i = 0; i < argc && count < 64; i++) args[count++] = bytes_str(argv[i]);
+    client_append(c, count, args);
     const struct client_reply *r = client_wait(c);
     if (!r) return cli_fail("%s", client_error(c));
     if (r->type != CLIENT_ARRAY || r->count == 0) {
@@ -71,28 +65,24 @@ static int explain(struct client *c, bool as_text, int argc, char **argv)
 
 int cmd_explain(int argc, char **argv)
 {
-    char error[256];
-    const char *at = NULL;
-    int first = 1;
+    char at[OPTION_ADDRESS_MAX] = "";
     bool as_text = false;
-    for (; first < argc && argv[first][0] == '-'; first++) {
-        if (first + 1 < argc && strcmp(argv[first], "--at") == 0)
-            at = argv[++first];
-        else if (strcmp(argv[first], "--text") == 0)
-            as_text = true;
-        else
-            break;
-    }
-    if (first >= argc || argv[first][0] == '-') {
-        bool asked = first < argc && (bytes_equal(bytes_str(argv[first]), BYTES("--help")) ||
-                                      bytes_equal(bytes_str(argv[first]), BYTES("-h")));
-        fputs(usage, asked ? stdout : stderr);
-        return asked ? EXIT_DONE : EXIT_USAGE;
-    }
-    struct client *c = client_connect(at ? at : "127.0.0.1:7001", 15000, error, sizeof error);
-    if (!c && !at) c = client_connect("127.0.0.1:6379", 15000, error, sizeof error);
-    if (!c) return cli_fail("%s", error);
-    int status = explain(c, as_text, argc - first, argv + first);
+    const struct option table[] = {
+        ADMIN_OPTION_AT(at),
+        {"text", OPTION_FLAG, &as_text,
+         .help = "Print the node's detailed trace instead of the diagram."},
+        {0},
+    };
+    int arg_count;
+    int status = options_parse(&(struct options){usage, table, .stop_at_positional = true}, argc,
+                               argv, &arg_count, NULL);
+    if (status != EXIT_DONE) return status;
+    if (arg_count == 0)
+        return cli_usage(argv[0], "missing argument: the command to run, such as SET a 1");
+
+    struct client *c = admin_connect(at);
+    if (!c) return EXIT_FAILED;
+    status = explain(c, as_text, arg_count, argv + 1);
     client_free(c);
     return status;
 }

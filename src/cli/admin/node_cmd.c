@@ -1,4 +1,4 @@
-/* synod node list|drain|undrain|remove|capacity. */
+/* synod node: lists, drains and removes nodes, and changes their capacity. */
 #include "cli/request.h"
 #include "cli/commands.h"
 #include "cli/options.h"
@@ -8,12 +8,15 @@
 #include <string.h>
 
 static const char usage[] =
-    "usage: synod node list                 the nodes and what they hold\n"
-    "       synod node drain ID             its replicas move to other nodes, until it is empty\n"
-    "       synod node undrain ID           it stays, and gets replicas again\n"
-    "       synod node remove ID            an empty node leaves for good; one that is down is "
-    "given up\n"
-    "       synod node capacity ID N        how much of the data it takes; 100 is one share\n\n";
+    "usage: synod node list                 List the nodes with their state, replicas and disk "
+    "use\n"
+    "       synod node drain ID             Move all of a node's replicas to other nodes\n"
+    "       synod node undrain ID           Cancel a drain, so that the node receives replicas "
+    "again\n"
+    "       synod node remove ID            Permanently remove a node that is drained or down\n"
+    "       synod node capacity ID N        Set a node's relative share of the data (normally "
+    "100)\n\n"
+    "Removing a node that is down declares it dead, and its replicas are rebuilt on other nodes.\n";
 
 struct node_request {
     const char *verb;
@@ -24,45 +27,48 @@ struct node_request {
 
 static int node_list(struct client **c, const struct node_request *q)
 {
-    struct overview o;
-    if (!ask_overview(c, q->at, &o)) return EXIT_FAILED;
+    struct cluster_status o;
+    if (!admin_fetch_status(c, q->at, &o)) return EXIT_FAILED;
     status_print_nodes(stdout, &o);
-    overview_free(&o);
+    status_free(&o);
     return EXIT_DONE;
 }
 
 static int node_drain(struct client **c, const struct node_request *q)
 {
-    struct overview o;
-    int status = ask_done(*c, "SYNOD NODE DRAIN %lld", (long long)q->id);
+    struct cluster_status o;
+    int status = admin_call_ok(*c, "SYNOD NODE DRAIN %lld", (long long)q->id);
     if (status != EXIT_DONE) return status;
     if (q->wait) {
-        status = ask_until_empty(c, q->at, q->id);
+        status = admin_wait_until_drained(c, q->at, q->id);
         if (status == EXIT_DONE)
-            printf("node %lld is empty; `synod node remove %lld` lets it go\n", (long long)q->id,
-                   (long long)q->id);
+            printf("node %lld is empty; `synod node remove %lld` removes it from the cluster\n",
+                   (long long)q->id, (long long)q->id);
         return status;
     }
-    if (!ask_overview(c, q->at, &o)) return EXIT_FAILED;
-    printf("node %lld is draining, %zu replicas to go; `synod node drain %lld --wait` waits\n",
-           (long long)q->id, overview_holds(&o, q->id), (long long)q->id);
-    overview_free(&o);
+    if (!admin_fetch_status(c, q->at, &o)) return EXIT_FAILED;
+    printf("node %lld is draining, %zu replicas left; `synod node drain %lld --wait` waits until "
+           "it is empty\n",
+           (long long)q->id, status_replica_count(&o, q->id), (long long)q->id);
+    status_free(&o);
     return EXIT_DONE;
 }
 
 static int node_undrain(struct client **c, const struct node_request *q)
 {
-    int status = ask_done(*c, "SYNOD NODE UNDRAIN %lld", (long long)q->id);
-    if (status == EXIT_DONE) printf("node %lld stays\n", (long long)q->id);
+    int status = admin_call_ok(*c, "SYNOD NODE UNDRAIN %lld", (long long)q->id);
+    if (status == EXIT_DONE)
+        printf("node %lld stays in the cluster and can receive replicas again\n", (long long)q->id);
     return status;
 }
 
-/* A node that is asked to remove itself ends before it can answer: another one is asked. */
-static bool ask_another(struct client **c, struct node_request *q)
+/* Switches to another node if the connected node is the one to remove, because that node would exit
+ * before it could reply. */
+static bool connect_to_other_node(struct client **c, struct node_request *q)
 {
-    struct overview o;
+    struct cluster_status o;
     char error[256];
-    if (!ask_overview(c, q->at, &o)) return false;
+    if (!admin_fetch_status(c, q->at, &o)) return false;
     for (size_t i = 0; i < o.node_count && o.self == q->id; i++) {
         if (o.node[i].id == q->id || !o.node[i].up) continue;
         struct client *other = client_connect(o.node[i].address, 5000, error, sizeof error);
@@ -72,15 +78,15 @@ static bool ask_another(struct client **c, struct node_request *q)
         snprintf(q->at, sizeof q->at, "%s", o.node[i].address);
         break;
     }
-    overview_free(&o);
+    status_free(&o);
     return true;
 }
 
 /* Returns the id of a later node that has the same peer address as node `id`, or 0. Such a node has
  * replaced it after a lost disk, and usually keeps its data in the same directory. */
-static int64_t successor_of(const struct overview *o, int64_t id)
+static int64_t successor_of(const struct cluster_status *o, int64_t id)
 {
-    const struct overview_node *old = overview_node(o, id);
+    const struct status_node *old = status_find_node(o, id);
     int64_t successor = 0;
     for (size_t i = 0; old && old->peer[0] && i < o->node_count; i++)
         if (o->node[i].id > id && strcmp(o->node[i].peer, old->peer) == 0)
@@ -91,18 +97,19 @@ static int64_t successor_of(const struct overview *o, int64_t id)
 static int node_remove(struct client **c, const struct node_request *request)
 {
     struct node_request other = *request, *q = &other;
-    struct overview o;
-    if (!ask_another(c, q) || !ask_overview(c, q->at, &o)) return EXIT_FAILED;
+    struct cluster_status o;
+    if (!connect_to_other_node(c, q) || !admin_fetch_status(c, q->at, &o)) return EXIT_FAILED;
     int64_t successor = successor_of(&o, q->id);
-    overview_free(&o);
-    int status = q->wait ? ask_remove_and_wait(c, q->at, q->id)
-                         : ask_done(*c, "SYNOD NODE REMOVE %lld", (long long)q->id);
+    status_free(&o);
+    int status = q->wait ? admin_remove_node(c, q->at, q->id)
+                         : admin_call_ok(*c, "SYNOD NODE REMOVE %lld", (long long)q->id);
     if (status == EXIT_DONE && successor)
         printf("node %lld is removed; node %lld has replaced it at the same address, so keep the "
                "process and the data directory there\n",
                (long long)q->id, (long long)successor);
     else if (status == EXIT_DONE)
-        printf("node %lld is removed; its process ends by itself, its data directory may go\n",
+        printf("node %lld is removed; its process exits by itself, and you can delete its data "
+               "directory\n",
                (long long)q->id);
     return status;
 }
@@ -110,34 +117,35 @@ static int node_remove(struct client **c, const struct node_request *request)
 static int node_capacity(struct client **c, const struct node_request *q)
 {
     int status =
-        ask_done(*c, "SYNOD NODE CAPACITY %lld %lld", (long long)q->id, (long long)q->number);
+        admin_call_ok(*c, "SYNOD NODE CAPACITY %lld %lld", (long long)q->id, (long long)q->number);
     if (status == EXIT_DONE)
-        printf("node %lld has capacity %lld now; data moves by itself (`synod rebalance`)\n",
+        printf("node %lld now has capacity %lld; replicas move automatically (see `synod "
+               "rebalance`)\n",
                (long long)q->id, (long long)q->number);
     return status;
 }
 
 static const struct {
     const char *verb, *takes;
-    int words; /* behind the verb */
+    int arg_count; /* Arguments after the verb. */
     bool waits;
     int (*run)(struct client **c, const struct node_request *q);
 } verbs[] = {
-    {"list", "nothing", 0, false, node_list},
-    {"drain", "a node's number", 1, true, node_drain},
-    {"undrain", "a node's number", 1, false, node_undrain},
-    {"remove", "a node's number", 1, true, node_remove},
-    {"capacity", "a node's number and a capacity", 2, false, node_capacity},
+    {"list", "no arguments", 0, false, node_list},
+    {"drain", "a node id", 1, true, node_drain},
+    {"undrain", "a node id", 1, false, node_undrain},
+    {"remove", "a node id", 1, true, node_remove},
+    {"capacity", "a node id and a capacity", 2, false, node_capacity},
 };
 
-static int words_parse(const char *command, struct node_request *q, int words, char **word,
-                       const char *takes)
+static int args_parse(const char *command, struct node_request *q, int arg_count, char **args,
+                      const char *takes)
 {
-    if (words > 0 && (!bytes_to_i64(bytes_str(word[0]), &q->id) || q->id < 1))
-        return cli_usage(command, "%s takes %s, and '%s' is none", q->verb, takes, word[0]);
-    if (words > 1 &&
-        (!bytes_to_i64(bytes_str(word[1]), &q->number) || q->number < 1 || q->number > 1000000))
-        return cli_usage(command, "a capacity is 1 to 1000000, not '%s'", word[1]);
+    if (arg_count > 0 && (!bytes_to_i64(bytes_str(args[0]), &q->id) || q->id < 1))
+        return cli_usage(command, "%s takes %s, not '%s'", q->verb, takes, args[0]);
+    if (arg_count > 1 &&
+        (!bytes_to_i64(bytes_str(args[1]), &q->number) || q->number < 1 || q->number > 1000000))
+        return cli_usage(command, "the capacity must be from 1 to 1000000, not '%s'", args[1]);
     return EXIT_DONE;
 }
 
@@ -145,24 +153,29 @@ int cmd_node(int argc, char **argv)
 {
     struct node_request q = {0};
     const struct option table[] = {
-        {"at", OPTION_ADDRESS, q.at, .value = "HOST:PORT",
-         .help = "any node's client address (one of ./synod-data, 127.0.0.1:7001, or 6379)"},
-        {"wait", OPTION_FLAG, &q.wait, .help = "drain, remove: until it is done, with a bar"},
+        ADMIN_OPTION_AT(q.at),
+        {"wait", OPTION_FLAG, &q.wait,
+         .help =
+             "For drain and remove: wait until the operation is complete, and show its progress."},
         {0},
     };
-    int words;
-    int status = options_parse(&(struct options){usage, table}, argc, argv, &words, NULL);
+    int arg_count;
+    int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count, NULL);
     if (status != EXIT_DONE) return status;
-    if (words == 0) return cli_usage(argv[0], "list, drain, undrain, remove or capacity?");
+    if (arg_count == 0)
+        return cli_usage(argv[0], "missing subcommand: list, drain, undrain, remove or capacity");
 
     q.verb = argv[1];
+    struct suggestion nearest = {.typed = bytes_str(q.verb)};
     for (size_t i = 0; i < sizeof verbs / sizeof *verbs; i++) {
+        suggest_offer(&nearest, verbs[i].verb);
         if (strcmp(verbs[i].verb, q.verb) != 0) continue;
-        if (words - 1 != verbs[i].words)
+        if (arg_count - 1 != verbs[i].arg_count)
             return cli_usage(argv[0], "%s takes %s", q.verb, verbs[i].takes);
-        if (q.wait && !verbs[i].waits) return cli_usage(argv[0], "%s takes no --wait", q.verb);
-        status = words_parse(argv[0], &q, verbs[i].words, argv + 2, verbs[i].takes);
-        struct client *c = status == EXIT_DONE ? ask_connect(q.at) : NULL;
+        if (q.wait && !verbs[i].waits)
+            return cli_usage(argv[0], "%s does not accept --wait", q.verb);
+        status = args_parse(argv[0], &q, verbs[i].arg_count, argv + 2, verbs[i].takes);
+        struct client *c = status == EXIT_DONE ? admin_connect(q.at) : NULL;
         if (c)
             status = verbs[i].run(&c, &q);
         else if (status == EXIT_DONE)
@@ -170,5 +183,5 @@ int cmd_node(int argc, char **argv)
         client_free(c);
         return status;
     }
-    return cli_usage(argv[0], "there is no '%s'", q.verb);
+    return cli_unknown(argv[0], "subcommand", &nearest);
 }

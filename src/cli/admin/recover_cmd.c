@@ -1,5 +1,5 @@
-/* synod group recover DIR: groups whose majority is gone for good go on with what one data
- * directory has (node/cluster/unsafe_recovery.c). Its node must not be running. */
+/* synod group recover: restarts groups that have permanently lost their majority from the replicas
+ * in one data directory (node/cluster/unsafe_recovery.c). The directory's node must be stopped. */
 #include "base/mem.h"
 #include "cli/commands.h"
 #include "cli/options.h"
@@ -14,27 +14,33 @@
 #include <unistd.h>
 
 static const char usage[] =
-    "usage: synod group recover DIR             what this data directory has of each group\n"
-    "       synod group recover DIR G ...       these groups go on from it alone\n"
-    "       synod group recover DIR all         and all that it has\n"
-    "  For groups whose other replicas are gone for good. The node must be stopped.\n"
-    "  Compare the directories that are left, and take for each group the one with the\n"
-    "  highest ballot and last position: what only the lost ones had is lost. Never start\n"
-    "  those again with their old data: with empty directories and --join they come back.\n\n";
+    "usage: synod group recover DIR             List the replicas in this data directory\n"
+    "       synod group recover DIR G ...       Make these replicas the only members of their "
+    "groups\n"
+    "       synod group recover DIR all         Do so for every replica in the directory\n\n"
+    "A last resort for groups that have permanently lost a majority of their replicas. Writes "
+    "that\n"
+    "only the lost replicas had are lost. The node that owns DIR must be stopped.\n\n"
+    "Compare the surviving directories, and recover each group from the one with the highest "
+    "ballot\n"
+    "and last position. Never start the other replicas' nodes with their old data again. Add them\n"
+    "back with an empty directory and --join.\n";
 
-struct patient {
+struct data_directory {
     struct host *host;
     struct engine *engine;
     struct node_surviving_replica *list;
     uint32_t count;
 };
 
-static bool open_all(struct patient *p, const char *dir, char *error, size_t size)
+static bool open_all(struct data_directory *p, const char *dir, char *error, size_t size)
 {
     char path[4096];
     snprintf(path, sizeof path, "%s/identity", dir);
     if (access(path, R_OK) != 0) {
-        snprintf(error, size, "'%s' is no data directory of a node: %s", dir, strerror(errno));
+        snprintf(error, size,
+                 "'%s' is not a node's data directory: cannot read its identity file: %s", dir,
+                 strerror(errno));
         return false;
     }
     p->host = host_new(&(struct host_options){.data_dir = dir, .backend = HOST_EPOLL}, error, size);
@@ -46,7 +52,7 @@ static bool open_all(struct patient *p, const char *dir, char *error, size_t siz
            node_surviving_replicas(host_io(p->host), p->engine, &p->list, &p->count, error, size);
 }
 
-static void close_all(struct patient *p)
+static void close_all(struct data_directory *p)
 {
     mem_free(p->list);
     if (p->engine) engine_close(p->engine);
@@ -62,10 +68,10 @@ static void print_time(int64_t ms)
     printf("%-20s", text);
 }
 
-static void print_survivors(const struct patient *p)
+static void print_survivors(const struct data_directory *p)
 {
     printf("%-6s %-12s %-9s %-16s %-14s %-12s %-20s%s\n", "group", "slots", "replicas", "ballot",
-           "last position", "in the store", "written until", "recovered");
+           "last position", "applied", "last write", "recovered");
     for (uint32_t i = 0; i < p->count; i++) {
         const struct node_surviving_replica *s = &p->list[i];
         char slots[24], ballot[32];
@@ -90,49 +96,55 @@ static bool is_named(const struct node_surviving_replica *s, int count, char **n
     return false;
 }
 
-static bool asks_yes(uint32_t groups)
+static bool confirm(uint32_t groups)
 {
     char line[16] = "";
-    printf(
-        "\n%u groups go on with this. What only their other replicas had is lost, and those may\n"
-        "never be started again with their data. Type 'yes': ",
-        groups);
+    printf("\n%u groups will continue from this directory alone. Writes that only their other "
+           "replicas\n"
+           "had will be lost, and those nodes must never be started with their old data.\n"
+           "Type 'yes' to continue: ",
+           groups);
     fflush(stdout);
     return fgets(line, sizeof line, stdin) && strcmp(line, "yes\n") == 0;
 }
 
-static int recover(struct patient *p, int count, char **names, bool yes)
+static int recover(struct data_directory *p, int count, char **names, bool yes)
 {
     uint32_t groups = 0;
     int64_t now_ms = (int64_t)time(NULL) * 1000;
     for (uint32_t i = 0; i < p->count; i++) groups += is_named(&p->list[i], count, names);
-    if (!groups) return cli_fail("this directory has none of these groups");
-    if (!yes && !asks_yes(groups)) return cli_fail("nothing was changed");
+    if (!groups)
+        return cli_fail(
+            "this directory has no replica of these groups; choose from the list above");
+    if (!yes && !confirm(groups))
+        return cli_fail("recovery was not confirmed; nothing was changed");
     for (uint32_t i = 0; i < p->count; i++) {
         if (!is_named(&p->list[i], count, names)) continue;
         int error = node_unsafe_recover(host_io(p->host), p->engine, &p->list[i], now_ms);
-        if (error) return cli_fail("group %u: %s", p->list[i].group, strerror(-error));
+        if (error)
+            return cli_fail("cannot recover group %u: %s", p->list[i].group, strerror(-error));
     }
-    printf("%u groups are this node's alone now: start it\n", groups);
+    printf("recovered %u groups with this node as their only member; start the node now\n", groups);
     return EXIT_DONE;
 }
 
 int group_recover(int argc, char **argv)
 {
     bool yes = false;
-    const struct option table[] = {{"yes", OPTION_FLAG, &yes, .help = "do not ask"}, {0}};
-    struct patient p = {0};
+    const struct option table[] = {
+        {"yes", OPTION_FLAG, &yes, .help = "Do not prompt for confirmation."}, {0}};
+    struct data_directory p = {0};
     char error[512];
-    int words;
-    int status = options_parse(&(struct options){usage, table}, argc, argv, &words, NULL);
+    int arg_count;
+    int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count, NULL);
     if (status != EXIT_DONE) return status;
-    if (words == 0) return cli_usage(argv[0], "which data directory?");
+    if (arg_count == 0) return cli_usage(argv[0], "missing argument: the data directory");
     if (!open_all(&p, argv[1], error, sizeof error)) {
         close_all(&p);
         return cli_fail("%s", error);
     }
     print_survivors(&p);
-    if (words > 1) status = recover(&p, words - 1, argv + 2, yes);
+    if (arg_count > 1) status = recover(&p, arg_count - 1, argv + 2, yes);
     close_all(&p);
     return status;
 }

@@ -1,4 +1,4 @@
-/* synod status: asks a node, and the leaders, prints tables. */
+/* synod status: fetches the status from one node and from the group leaders, and prints tables. */
 #include "cli/admin/status.h"
 
 #include "base/buf.h"
@@ -11,7 +11,7 @@
 
 #define MOVE_BAR 20
 
-/* "1.5 GB": three figures at most, decimal units as disks are sold. */
+/* Formats a size like "1.5 GB", with at most three digits and decimal units. */
 static const char *size_text(int64_t bytes, char out[16])
 {
     static const char unit[] = "BkMGTPE";
@@ -25,7 +25,7 @@ static const char *size_text(int64_t bytes, char out[16])
     return out;
 }
 
-/* "-" for what was not said. */
+/* Formats a count, or "-" if it was not reported. */
 static const char *count_text(int64_t count, char out[24])
 {
     snprintf(out, 24, count < 0 ? "-" : "%lld", (long long)count);
@@ -46,41 +46,43 @@ static const char *time_text(int64_t seconds, char out[24])
 
 /* ---- nodes ---- */
 
-static void print_node(FILE *out, const struct overview_node *n, int address, int zone)
+static void print_node(FILE *out, const struct status_node *n, int address, int zone, int state)
 {
     char d[16], l[16], r[16], m[16], k[24], o[24], t[24];
-    fprintf(out, "%4lld  %-*s  %-*s  %-8s  %5lld  %7lld  %9s  %7s  %7s  %7s  %7s  %6s  %6s  %-8s",
-            (long long)n->id, address, n->address, zone, n->zone, n->state, (long long)n->leads,
-            (long long)n->follows, count_text(n->keys, k), count_text(n->ops_per_s, o),
-            size_text(n->disk_bytes, d), size_text(n->log_bytes, l), size_text(n->memory_bytes, m),
-            size_text(n->room_bytes, r), time_text(n->uptime_s, t), n->io);
+    fprintf(out, "%4lld  %-*s  %-*s  %-*s  %5lld  %7lld  %9s  %7s  %7s  %7s  %7s  %6s  %6s  %-8s",
+            (long long)n->id, address, n->address, zone, n->zone, state, n->state,
+            (long long)n->leads, (long long)n->follows, count_text(n->keys, k),
+            count_text(n->ops_per_s, o), size_text(n->disk_bytes, d), size_text(n->wal_bytes, l),
+            size_text(n->memory_bytes, m), size_text(n->disk_free_bytes, r),
+            time_text(n->uptime_s, t), n->io);
     if (n->witness) fputs("  witness", out);
     if (n->capacity != 100) fprintf(out, "  capacity %lld", (long long)n->capacity);
-    if (n->tasks) fprintf(out, "  tasks of jobs: %lld", (long long)n->tasks);
-    if (n->pins) fprintf(out, "  keeps %lld states for snapshots", (long long)n->pins);
+    if (n->tasks) fprintf(out, "  job tasks: %lld", (long long)n->tasks);
+    if (n->pins) fprintf(out, "  pinned snapshot states: %lld", (long long)n->pins);
     if (!n->up && n->age_ms >= 1000)
-        fprintf(out, "  silent for %s", time_text(n->age_ms / 1000, t));
+        fprintf(out, "  unreachable for %s", time_text(n->age_ms / 1000, t));
     fputc('\n', out);
 }
 
-void status_print_nodes(FILE *out, const struct overview *o)
+void status_print_nodes(FILE *out, const struct cluster_status *o)
 {
-    int address = 7, zone = 4;
+    int address = 7, zone = 4, state = 8;
     for (size_t i = 0; i < o->node_count; i++) {
         int size = (int)strlen(o->node[i].address), z = (int)strlen(o->node[i].zone);
         if (size > address) address = size;
         if (z > zone) zone = z;
+        if ((int)strlen(o->node[i].state) > state) state = (int)strlen(o->node[i].state);
     }
-    fprintf(out, "%4s  %-*s  %-*s  %-8s  %5s  %7s  %9s  %7s  %7s  %7s  %7s  %6s  %6s  %s\n", "node",
-            address, "address", zone, "zone", "state", "leads", "follows", "keys", "ops/s", "disk",
-            "log", "memory", "room", "uptime", "io");
-    for (size_t i = 0; i < o->node_count; i++) print_node(out, &o->node[i], address, zone);
+    fprintf(out, "%4s  %-*s  %-*s  %-*s  %5s  %7s  %9s  %7s  %7s  %7s  %7s  %6s  %6s  %s\n", "node",
+            address, "address", zone, "zone", state, "state", "leads", "follows", "keys", "ops/s",
+            "disk", "wal", "memory", "free", "uptime", "io");
+    for (size_t i = 0; i < o->node_count; i++) print_node(out, &o->node[i], address, zone, state);
 }
 
 /* ---- groups ---- */
 
-/* "0-1023,2048". */
-static void slots_text(const struct overview_group *g, struct buf *out)
+/* Formats the slot ranges like "0-1023,2048". */
+static void slots_text(const struct status_group *g, struct buf *out)
 {
     buf_clear(out);
     for (size_t i = 0; i < g->range_count; i++) {
@@ -90,12 +92,12 @@ static void slots_text(const struct overview_group *g, struct buf *out)
     if (out->size == 0) buf_printf(out, "-");
 }
 
-/* "1:leader  2:0  3:learner+12": each replica's node with its role or lag. */
-static void replicas_text(const struct overview_group *g, struct buf *out)
+/* Formats each replica's node id with its role or lag, like "1:leader 2:0 3:learner+12". */
+static void replicas_text(const struct status_group *g, struct buf *out)
 {
     buf_clear(out);
     for (size_t i = 0; i < g->replica_count; i++) {
-        const struct overview_replica *r = &g->replica[i];
+        const struct status_replica *r = &g->replica[i];
         bool learner = strcmp(r->role, "learner") == 0, follower = strcmp(r->role, "follower") == 0;
         buf_printf(out, i ? "  %lld:" : "%lld:", (long long)r->node);
         if (!follower) buf_printf(out, "%s", r->role);
@@ -108,13 +110,13 @@ static void replicas_text(const struct overview_group *g, struct buf *out)
     }
 }
 
-void status_print_groups(FILE *out, const struct overview *o)
+void status_print_groups(FILE *out, const struct cluster_status *o)
 {
     struct buf slots = {0}, replicas = {0};
     fprintf(out, "%5s  %-15s  %6s  %9s  %7s  %12s  %s\n", "group", "slots", "leader", "keys",
             "ops/s", "chosen", "replicas (node:lag)");
     for (size_t i = 0; i < o->group_count; i++) {
-        const struct overview_group *g = &o->group[i];
+        const struct status_group *g = &o->group[i];
         char leader[24] = "none", k[24], ops[24];
         if (g->leader) snprintf(leader, sizeof leader, "%lld", (long long)g->leader);
         slots_text(g, &slots);
@@ -130,12 +132,12 @@ void status_print_groups(FILE *out, const struct overview *o)
 
 /* ---- moves ---- */
 
-/* What a replica that is to come is doing. */
-static void print_arrival(FILE *out, const struct overview_replica *r)
+/* Prints the progress of a replica that is being added to its group. */
+static void print_incoming_replica(FILE *out, const struct status_replica *r)
 {
     char bar[MOVE_BAR + 3], size[16];
     if (r->snapshot_percent >= 0) {
-        bar_text(bar, MOVE_BAR, (size_t)r->snapshot_percent, 100);
+        progress_format_bar(bar, MOVE_BAR, (size_t)r->snapshot_percent, 100);
         fprintf(out, "  snapshot %s %lld %%, %s sent", bar, (long long)r->snapshot_percent,
                 size_text(r->snapshot_bytes, size));
         int64_t left = 100 - r->snapshot_percent;
@@ -144,83 +146,87 @@ static void print_arrival(FILE *out, const struct overview_replica *r)
                     (double)r->snapshot_ms / 1000 * (double)left / (double)r->snapshot_percent +
                         0.5);
     } else if (strcmp(r->role, "down") == 0) {
-        fprintf(out, "  waits: that node is down");
+        fprintf(out, "  waiting, because that node is down");
     } else if (strcmp(r->role, "learner") == 0) {
         if (r->lag > 0)
-            fprintf(out, "  catching up, %lld positions behind", (long long)r->lag);
+            fprintf(out, "  catching up, %lld log entries behind", (long long)r->lag);
         else
-            fprintf(out, "  caught up, is to vote");
+            fprintf(out, "  caught up, about to become a voter");
     }
 }
 
-static bool votes(const struct overview_group *g, int64_t node)
+static bool votes(const struct status_group *g, int64_t node)
 {
     for (size_t i = 0; i < g->replica_count; i++)
         if (g->replica[i].node == node) return g->replica[i].votes;
     return false;
 }
 
-/* "group 3: 1 -> 4": who goes, who comes. */
-static void print_move(FILE *out, const struct overview_group *g)
+/* Prints a move like "group 3: 1 -> 4", from the nodes that leave to the nodes that join. */
+static void print_move(FILE *out, const struct status_group *g)
 {
-    bool first = true, arrives = false, comes = false;
-    for (size_t i = 0; i < g->target_count; i++) comes |= !votes(g, g->target[i]);
+    bool first = true, started = false, gains_voter = false;
+    for (size_t i = 0; i < g->target_count; i++) gains_voter |= !votes(g, g->target[i]);
     fprintf(out, "group %lld:", (long long)g->id);
     for (size_t i = 0; i < g->replica_count; i++) {
-        if (overview_targets(g, g->replica[i].node)) continue;
+        if (status_is_target(g, g->replica[i].node)) continue;
         fprintf(out, first ? " %lld" : ", %lld", (long long)g->replica[i].node);
         first = false;
     }
-    if (!comes) {
+    if (!gains_voter) {
         fprintf(out, first ? " is done\n" : " leaves\n");
         return;
     }
     fprintf(out, first ? " +" : " ->");
     first = true;
     for (size_t i = 0; i < g->target_count; i++) {
-        const struct overview_replica *r = NULL;
+        const struct status_replica *r = NULL;
         for (size_t k = 0; k < g->replica_count; k++)
             if (g->replica[k].node == g->target[i]) r = &g->replica[k];
         if (votes(g, g->target[i])) continue;
         fprintf(out, first ? " %lld" : ", %lld", (long long)g->target[i]);
         first = false;
-        arrives |= r != NULL;
-        if (r) print_arrival(out, r);
+        started |= r != NULL;
+        if (r) print_incoming_replica(out, r);
     }
-    fprintf(out, arrives ? "\n" : "  is to begin\n");
+    fprintf(out, started ? "\n" : "  not started yet\n");
 }
 
-void status_print_moves(FILE *out, const struct overview *o)
+void status_print_moves(FILE *out, const struct cluster_status *o)
 {
     for (size_t i = 0; i < o->group_count; i++) {
-        const struct overview_group *g = &o->group[i];
+        const struct status_group *g = &o->group[i];
         if (g->target_count) print_move(out, g);
         if (g->splits_at)
             fprintf(out, "group %lld: splits at slot %lld\n", (long long)g->id,
                     (long long)g->splits_at);
-        if (g->takes_over)
+        if (g->merges_with)
             fprintf(out, "group %lld: takes over group %lld\n", (long long)g->id,
-                    (long long)g->takes_over);
+                    (long long)g->merges_with);
     }
     for (size_t i = 0; i < o->node_count; i++) {
-        const struct overview_node *n = &o->node[i];
-        size_t holds = overview_holds(o, n->id);
-        bool draining = strcmp(n->state, "draining") == 0, gone = strcmp(n->state, "gone") == 0;
-        if (draining && holds)
-            fprintf(out, "node %lld drains: %zu replicas to go\n", (long long)n->id, holds);
+        const struct status_node *n = &o->node[i];
+        size_t replica_count = status_replica_count(o, n->id);
+        bool draining = strcmp(n->state, "draining") == 0, dead = strcmp(n->state, "dead") == 0;
+        if (draining && replica_count)
+            fprintf(out, "node %lld is draining: %zu replicas left\n", (long long)n->id,
+                    replica_count);
         else if (draining)
-            fprintf(out, "node %lld is empty; `synod node remove %lld` lets it go\n",
+            fprintf(out,
+                    "node %lld is empty; `synod node remove %lld` removes it from the cluster\n",
                     (long long)n->id, (long long)n->id);
-        else if (gone && holds)
-            fprintf(out, "node %lld is gone: %zu replicas are to be rebuilt elsewhere\n",
-                    (long long)n->id, holds);
-        else if (gone)
-            fprintf(out, "node %lld is gone and replaced; `synod node remove %lld` forgets it\n",
+        else if (dead && replica_count)
+            fprintf(out, "node %lld is dead: %zu replicas remain to be rebuilt on other nodes\n",
+                    (long long)n->id, replica_count);
+        else if (dead)
+            fprintf(out,
+                    "node %lld is dead and its replicas were rebuilt; `synod node remove %lld` "
+                    "removes it from the cluster\n",
                     (long long)n->id, (long long)n->id);
     }
 }
 
-static void print_recovered(FILE *out, const struct overview *o)
+static void print_recovered(FILE *out, const struct cluster_status *o)
 {
     size_t count = 0;
     int64_t last = 0;
@@ -233,73 +239,72 @@ static void print_recovered(FILE *out, const struct overview *o)
     time_t at = (time_t)(last / 1000);
     if (!count) return;
     strftime(date, sizeof date, "%Y-%m-%d %H:%M:%S", localtime_r(&at, &tm));
-    fprintf(
-        out,
-        "%zu groups were recovered from one disk, last at %s: what only their lost replicas had "
-        "is missing\n",
-        count, date);
+    fprintf(out,
+            "%zu groups were recovered from a single replica, most recently at %s; writes that "
+            "only their lost replicas had are missing\n",
+            count, date);
 }
 
-void status_print_transactions(FILE *out, const struct overview *o)
+void status_print_transactions(FILE *out, const struct cluster_status *o)
 {
-    size_t count[OVERVIEW_DECIDED + 1] = {0};
-    const struct overview_txn *oldest = NULL;
+    size_t count[STATUS_TXN_DECIDED + 1] = {0};
+    const struct status_txn *oldest = NULL;
     for (size_t i = 0; i < o->txn_count; i++) {
-        const struct overview_txn *t = &o->txn[i];
+        const struct status_txn *t = &o->txn[i];
         count[t->state]++;
         if (!oldest || t->age_ms > oldest->age_ms) oldest = t;
     }
     if (!oldest) return;
     fprintf(out,
-            "transactions over groups: %zu open, %zu prepared, %zu in doubt, %zu committed and "
-            "ending%s; the oldest is %s, since %.1f s\n",
-            count[OVERVIEW_OPEN], count[OVERVIEW_PREPARED], count[OVERVIEW_IN_DOUBT],
-            count[OVERVIEW_DECIDED], o->txn_count == OVERVIEW_TXNS_MAX ? " (and more)" : "",
+            "cross-group transactions: %zu open, %zu prepared, %zu in doubt, %zu committed and "
+            "finishing%s; the oldest, %s, began %.1f s ago\n",
+            count[STATUS_TXN_OPEN], count[STATUS_TXN_PREPARED], count[STATUS_TXN_IN_DOUBT],
+            count[STATUS_TXN_DECIDED], o->txn_count == STATUS_TXNS_MAX ? " (and more)" : "",
             oldest->id, (double)oldest->age_ms / 1000);
 }
 
-static void print_rebuilds(FILE *out, const struct overview_group *g)
+static void print_rebuilds(FILE *out, const struct status_group *g)
 {
     for (size_t i = 0; i < g->replica_count; i++) {
-        const struct overview_replica *r = &g->replica[i];
+        const struct status_replica *r = &g->replica[i];
         if (!r->rebuild[0]) continue;
-        fprintf(out, "group %lld: the replica on node %lld is to be rebuilt (%s)", (long long)g->id,
-                (long long)r->node, r->rebuild);
+        fprintf(out, "group %lld: the replica on node %lld needs to be rebuilt (%s)",
+                (long long)g->id, (long long)r->node, r->rebuild);
         if (r->snapshot_percent >= 0)
             fprintf(out, ": %lld %% sent", (long long)r->snapshot_percent);
         fputc('\n', out);
     }
 }
 
-/* ---- the whole ---- */
+/* ---- summary ---- */
 
-static void print_summary(FILE *out, const struct overview *o)
+static void print_summary(FILE *out, const struct cluster_status *o)
 {
-    size_t up = 0, gone = 0, led = 0, moves = overview_moves(o);
+    size_t up = 0, dead = 0, led = 0, moves = status_move_count(o);
     int64_t lag = 0;
     for (size_t i = 0; i < o->node_count; i++) {
-        bool is_gone = strcmp(o->node[i].state, "gone") == 0;
-        up += o->node[i].up && !is_gone;
-        gone += is_gone;
+        bool is_dead = strcmp(o->node[i].state, "dead") == 0;
+        up += o->node[i].up && !is_dead;
+        dead += is_dead;
     }
     for (size_t i = 0; i < o->group_count; i++) {
-        const struct overview_node *leader = overview_node(o, o->group[i].leader);
+        const struct status_node *leader = status_find_node(o, o->group[i].leader);
         led += leader && leader->up;
         for (size_t k = 0; k < o->group[i].replica_count; k++)
             if (o->group[i].replica[k].lag > lag) lag = o->group[i].replica[k].lag;
     }
     fprintf(out, "%zu of %zu nodes up%s, %zu of %zu groups have a leader, largest lag %lld", up,
-            o->node_count - gone, gone ? " (without those that are gone)" : "", led, o->group_count,
+            o->node_count - dead, dead ? " (not counting dead nodes)" : "", led, o->group_count,
             (long long)lag);
-    if (moves) fprintf(out, ", %zu move%s under way", moves, moves == 1 ? "" : "s");
+    if (moves) fprintf(out, ", %zu move%s in progress", moves, moves == 1 ? "" : "s");
     if (o->moves_max == 0 && o->group_count) fprintf(out, ", all moves stopped (moves-max 0)");
     fputc('\n', out);
 }
 
-void status_print(FILE *out, const struct overview *o)
+void status_print(FILE *out, const struct cluster_status *o)
 {
-    fprintf(out, "cluster %s  state %s  epoch %lld  (asked node %lld, version %s)\n\n", o->cluster,
-            o->state, (long long)o->epoch, (long long)o->self, o->version);
+    fprintf(out, "cluster %s  state %s  epoch %lld  (reported by node %lld, version %s)\n\n",
+            o->cluster, o->state, (long long)o->epoch, (long long)o->self, o->version);
     status_print_nodes(out, o);
     fputc('\n', out);
     status_print_groups(out, o);
@@ -309,22 +314,24 @@ void status_print(FILE *out, const struct overview *o)
     status_print_transactions(out, o);
     print_summary(out, o);
     print_recovered(out, o);
-    int64_t days = (o->certificate_ends - time(NULL)) / 86400;
-    if (o->certificate_ends && days < 30)
-        fprintf(out, "the certificate of node %lld ends in %lld days\n", (long long)o->self,
-                (long long)days);
+    int64_t days = (o->certificate_expiry_s - time(NULL)) / 86400;
+    if (o->certificate_expiry_s && days < 30)
+        fprintf(
+            out,
+            "the TLS certificate of node %lld expires in %lld days; replace it and send SIGHUP\n",
+            (long long)o->self, (long long)days);
 }
 
 /* Returns the exit status: success only if every group is served. */
-static int status_verdict(const struct overview *o)
+static int status_exit_code(const struct cluster_status *o)
 {
     fflush(stdout);
     if (strcmp(o->state, "ok") == 0 || strcmp(o->state, "degraded") == 0) return EXIT_DONE;
     if (strcmp(o->state, "failing") == 0)
         return cli_fail("some groups have no leader that node %lld can reach, so their keys are "
-                        "unavailable; bring the nodes that are down back",
+                        "unavailable; restart or reconnect the nodes that are down",
                         (long long)o->self);
-    return cli_fail("the node does not take part in a cluster (state %s); its log has the reason",
+    return cli_fail("the node is not a member of a cluster (state %s); see its log for the reason",
                     o->state);
 }
 
@@ -333,15 +340,16 @@ static int status_json(struct client *c)
     const struct client_reply *r = client_call(c, "SYNOD STATUS");
     if (!r) return cli_fail("%s", client_error(c));
     if (r->type != CLIENT_BULK)
-        return cli_fail("the server does not answer SYNOD STATUS: %.*s; is it a synod?",
+        return cli_fail("SYNOD STATUS failed: %.*s; check that the server is a synod node and that "
+                        "the user may run this command",
                         (int)r->text.size, (const char *)r->text.data);
     fwrite(r->text.data, 1, r->text.size, stdout);
     putchar('\n');
-    struct overview o;
+    struct cluster_status o;
     char error[256];
-    int status = overview_read(&o, r->text, error, sizeof error) ? status_verdict(&o)
-                                                                 : cli_fail("%s", error);
-    overview_free(&o);
+    int status = status_parse(&o, r->text, error, sizeof error) ? status_exit_code(&o)
+                                                                : cli_fail("%s", error);
+    status_free(&o);
     return status;
 }
 
@@ -350,25 +358,28 @@ int cmd_status(int argc, char **argv)
     char at[OPTION_ADDRESS_MAX] = "", error[256];
     bool as_json = false;
     const struct option table[] = {
-        {"at", OPTION_ADDRESS, at, .value = "HOST:PORT",
-         .help = "any node's client address (one of ./synod-data, 127.0.0.1:7001, or 6379)"},
-        {"json", OPTION_FLAG, &as_json, .help = "as the node says it, for programs"},
+        ADMIN_OPTION_AT(at),
+        {"json", OPTION_FLAG, &as_json,
+         .help = "Print the node's reply as JSON instead of tables."},
         {0},
     };
-    int status = options_parse(&(struct options){"usage: synod status [--at HOST:PORT] [--json]\n"
-                                                 "Exits with 1 unless every group has a leader.\n",
-                                                 table},
-                               argc, argv, NULL, NULL);
+    int status = options_parse(
+        &(struct options){
+            "usage: synod status [--at HOST:PORT] [--json]\n\n"
+            "Shows the nodes, the groups with their leaders and replication lag, and the moves\n"
+            "in progress. Exits with 1 unless every group has a leader.\n",
+            table},
+        argc, argv, NULL, NULL);
     if (status != EXIT_DONE) return status;
-    struct client *c = ask_connect(at);
+    struct client *c = admin_connect(at);
     if (!c) return EXIT_FAILED;
-    struct overview o;
+    struct cluster_status o;
     if (as_json) {
         status = status_json(c);
-    } else if (overview_ask(&o, c, error, sizeof error)) {
+    } else if (status_fetch(&o, c, error, sizeof error)) {
         status_print(stdout, &o);
-        status = status_verdict(&o);
-        overview_free(&o);
+        status = status_exit_code(&o);
+        status_free(&o);
     } else {
         status = cli_fail("%s", error);
     }

@@ -1,79 +1,81 @@
-/* `synod status`, and the contract of the text it reads.
+/* Prints the tables of `synod status`, and documents the JSON from which they are made.
  *
- * The command SYNOD STATUS, sent to any node, answers one bulk string, a JSON object. The node that
- * answers knows its own figures at first hand and others' as they last reported them (`age_ms`
- * old). Every field below is there, save where "may be missing" is said; readers ignore fields they
- * do not know, so new ones may be added. Numbers are integers; sizes are bytes.
+ * Any node replies to SYNOD STATUS with one JSON object in a bulk string. The node's own figures
+ * are current; those of other nodes come from their last reports. Fields are always present unless
+ * marked optional. Readers must ignore unknown fields. Numbers are integers, and sizes are in
+ * bytes. Renamed fields also appear under their deprecated names, which
+ * node/frontend/status_aliases.c lists.
  *
- * {
- *   "cluster": {
- *     "id": "0123456789abcdef",     16 hex digits, made at founding
- *     "version": "0.9.0",           of the answering node
- *     "epoch": 1,                   of the cluster map; 0: it is not written yet
- *     "state": "ok",                "ok": every group has a leader that serves; "degraded": that,
- *                                   but a replica is down or rebuilt; "failing": some group has
- *                                   none; "joining": the answering node is of no cluster yet
- *     "self": 1,                    id of the answering node
- *     "replicas": 3,                a group is to have, as far as there are nodes
- *     "grace_ms": 300000,           a node that is down for longer is replaced
- *     "moves_max": 4,               groups that change members at once
- *     "split_keys": 0               a group with more keys is split; 0: never
- *   },
- *   "nodes": [{
- *     "id": 1,
- *     "address": "127.0.0.1:7001",  for clients
- *     "peer": "127.0.0.1:17001",
- *     "zone": "default",
- *     "state": "up",                "up", "down" (not heard of lately), "slow" (its log device is),
- *                                   "cut" (another hears more nodes than it), "full" (its disk
- *                                   is), or what the map says:
- *                                   "joining", "draining", "gone" (down for longer than the grace
- *                                   time, or given up: its replicas are rebuilt elsewhere)
- *     "up": true,                   heard of lately, whatever its state
- *     "witness": false,             true: it holds votes and a log, and no data
- *     "capacity": 100,              weight; 100 is one share
- *     "age_ms": 0,                  since its last report; 0 for self
- *     "leads": 6,                   groups it leads
- *     "follows": 10,                groups it has another replica of
- *     "keys": 1234,                 of the replicas it has; may be missing
- *     "disk_bytes": 0,              engine files
- *     "log_bytes": 0,               log segments, allocated
- *     "room_bytes": 0,              free where they live
- *     "memory_bytes": 0,            resident
- *     "ops_per_s": 0,               commands served lately; may be missing
- *     "uptime_s": 0,
- *     "io": "io_uring"              or "epoll"
- *   }, ...],
- *   "groups": [{
- *     "id": 0,
- *     "slots": [[0, 1023]],         ranges, ends included
- *     "leader": 1,                  node id; 0: no reachable node serves the group
- *     "ballot": "3.1",              round.replica; may be missing
- *     "chosen": 57,                 highest position up to which all are chosen; 0 where the
- *                                   answering node has no replica
- *     "keys": 1234, "ops_per_s": 0, as its leader last said; may be missing
- *     "target": [1, 3, 4],          nodes that are to hold it; missing: as it is
- *     "transactions": [{            over groups, with something locked or written here: said by the
- *       "id": "1.7.42",             group's leader alone, 64 at most; missing: none
- *       "state": "prepared",        "open", "prepared", "in doubt" (prepared, and its coordinator
- * is gone or does not go on), "decided" "age_ms": 12                since its first try began
- *     }, ...],
- *     "splits_at": 512,             slots from here on are to be another group; missing: no split
- *     "takes_over": 7,              the group after it is to become part of it; missing: no merge
- *     "replicas": [{
- *       "node": 1,
- *       "role": "leader",           "leader", "follower", "learner", "down"
- *       "votes": true,              false for a learner, also one that is down; may be missing
- *       "applied": 57,
- *       "lag": 0,                   leader's chosen less this replica's applied; -1 unknown
- *       "snapshot_percent": 40,     of a snapshot on its way to it, with the bytes sent so far and
- *       "snapshot_bytes": 0,        the time since it began: said by the group's leader alone;
- *       "snapshot_ms": 0            missing: none is
- *       "rebuild": "why"            its state is not to be relied on: it gets that of another, once
- *                                   one could lead in its place; missing: all is well
- *     }, ...]
- *   }, ...]
- * } */
+ * "cluster": an object
+ *   id             16 hex digits, generated at bootstrap
+ *   version        the replying node's software version
+ *   epoch          the version of the cluster map; 0 until the map is first written
+ *   state          "ok": every group has a serving leader
+ *                  "degraded": the same, but a replica is down or being rebuilt
+ *                  "failing": some group has no leader
+ *                  "joining": the replying node is not yet a member of a cluster
+ *   self           the replying node's id
+ *   replicas       the desired number of replicas per group
+ *   dead_node_timeout_ms
+ *                  a node that is down for longer is replaced
+ *   moves_max      the most groups that may change members at once
+ *   split_keys     a group with more keys is split; 0 disables this
+ *   snapshot_pins  replica states that the replying node retains for database snapshots
+ *   certificate_expiry_s
+ *                  the Unix time at which the replying node's TLS certificate expires (optional)
+ *
+ * "nodes": an array of objects
+ *   id, zone, uptime_s
+ *   address, peer  HOST:PORT for clients and for other nodes
+ *   status         "up", "joining" or "draining"
+ *                  "down": no recent message from the node
+ *                  "slow": its WAL device is slow
+ *                  "partitioned": another node can reach more nodes than it can
+ *                  "full": its disk is full
+ *                  "dead": down for too long, or removed while down; its replicas are rebuilt
+ *                  on other nodes
+ *   up             true if a message arrived recently, in any state
+ *   witness        true if the node votes and stores the log, but no data
+ *   capacity       its weight in placement; 100 is the standard
+ *   age_ms         the age of its last report; 0 for the replying node
+ *   leads, follows the numbers of its leader replicas and other replicas
+ *   keys           keys in its replicas (optional)
+ *   disk_bytes     the size of the storage engine's files
+ *   wal_bytes      the size of the allocated WAL segments
+ *   disk_free_bytes
+ *                  free disk space
+ *   memory_bytes   resident memory
+ *   ops_per_s      the recent command rate (optional)
+ *   tasks          job tasks that are running or waiting
+ *   snapshot_pins  replica states that it retains for database snapshots
+ *   io             "io_uring" or "epoll"
+ *
+ * "groups": an array of objects
+ *   id
+ *   slots          inclusive ranges, such as [[0, 1023]]
+ *   leader         a node id; 0 if no reachable node serves the group
+ *   ballot         "round.replica" (optional)
+ *   chosen         the commit index; 0 if the replying node has no replica
+ *   keys           as last reported by the leader (optional); likewise ops_per_s
+ *   target         during a move, the ids of the nodes that will hold the group
+ *   splits_at      during a split, the first slot of the new group
+ *   merges_with    during a merge, the group that this one absorbs
+ *   transactions   up to 64 cross-group transactions with locks or writes in the group
+ *                  (optional; reported only by the leader), each with:
+ *     id           such as "1.7.42"
+ *     state        "open", "prepared", "decided", or "in doubt": prepared, and its
+ *                  coordinator has failed or stalled
+ *     age_ms       the time since its first attempt began
+ *   replicas       an array of objects, each with:
+ *     node, applied
+ *     role         "leader", "follower", "learner" or "down"
+ *     votes        false for a learner, even if it is down (optional)
+ *     lag          the leader's `chosen` minus this replica's `applied`; -1 if unknown
+ *     rebuild      why the replica's state is not trusted (optional); the state is replaced
+ *                  by a snapshot once another replica could lead in its place
+ *     snapshot_percent, snapshot_bytes, snapshot_ms
+ *                  the progress, bytes sent and duration of a snapshot transfer to the
+ *                  replica (optional; reported only by the leader) */
 #ifndef SYNOD_CLI_ADMIN_STATUS_H
 #define SYNOD_CLI_ADMIN_STATUS_H
 
@@ -81,12 +83,13 @@
 
 #include <stdio.h>
 
-/* Tables for people: the whole of `synod status`, and its parts. */
-void status_print(FILE *out, const struct overview *o);
-void status_print_nodes(FILE *out, const struct overview *o);
-void status_print_groups(FILE *out, const struct overview *o);
-void status_print_moves(FILE *out, const struct overview *o); /* nothing where nothing moves */
-/* Transactions over groups, each counted once; nothing where there are none. */
-void status_print_transactions(FILE *out, const struct overview *o);
+/* Prints the complete output of `synod status`. The functions below each print one part of it. */
+void status_print(FILE *out, const struct cluster_status *o);
+void status_print_nodes(FILE *out, const struct cluster_status *o);
+void status_print_groups(FILE *out, const struct cluster_status *o);
+/* Prints nothing if no move is in progress. */
+void status_print_moves(FILE *out, const struct cluster_status *o);
+/* Prints a one-line summary of the cross-group transactions in progress, if there are any. */
+void status_print_transactions(FILE *out, const struct cluster_status *o);
 
 #endif

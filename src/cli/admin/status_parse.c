@@ -1,68 +1,70 @@
-/* SYNOD STATUS as structs. */
+/* Fetches and parses the reply of SYNOD STATUS. */
 #include "cli/admin/status_parse.h"
 
 #include "base/mem.h"
+#include "node/frontend/status_aliases.h"
 
 #include <jansson.h>
 #include <stdio.h>
 
-#define ASK_MS 1000
+#define LEADER_TIMEOUT_MS 1000
 
-/* ---- reading ---- */
+/* ---- parsing ---- */
 
 static void text_copy(char *to, size_t size, const char *from)
 {
     snprintf(to, size, "%s", from ? from : "");
 }
 
-static bool read_cluster(struct overview *o, json_t *j, json_error_t *error)
+static bool read_cluster(struct cluster_status *o, json_t *j, json_error_t *error)
 {
     const char *id, *version, *state;
-    json_int_t epoch, self, replicas = -1, grace = -1, moves = -1;
+    json_int_t epoch, self, replicas = -1, dead_node_timeout = -1, moves = -1;
     if (json_unpack_ex(j, error, 0, "{s:s, s:s, s:I, s:s, s:I, s?I, s?I, s?I}", "id", &id,
                        "version", &version, "epoch", &epoch, "state", &state, "self", &self,
-                       "replicas", &replicas, "grace_ms", &grace, "moves_max", &moves))
+                       "replicas", &replicas, "dead_node_timeout_ms", &dead_node_timeout,
+                       "moves_max", &moves))
         return false;
     text_copy(o->cluster, sizeof o->cluster, id);
     text_copy(o->version, sizeof o->version, version);
     text_copy(o->state, sizeof o->state, state);
     o->epoch = epoch, o->self = self, o->replicas = replicas;
-    o->certificate_ends = json_integer_value(json_object_get(j, "certificate_ends"));
-    o->grace_ms = grace, o->moves_max = moves;
+    o->certificate_expiry_s = json_integer_value(json_object_get(j, "certificate_expiry_s"));
+    o->dead_node_timeout_ms = dead_node_timeout, o->moves_max = moves;
     return true;
 }
 
-static bool read_node(struct overview_node *n, json_t *j, json_error_t *error)
+static bool read_node(struct status_node *n, json_t *j, json_error_t *error)
 {
     const char *address, *peer = NULL, *zone, *state, *io;
-    json_int_t id, age, leads, follows, disk, log, room, memory, uptime,
+    json_int_t id, age, leads, follows, disk, log, disk_free, memory, uptime,
         keys = -1, ops = -1, capacity = 100, tasks = 0, pins = 0;
     int up = -1, witness = 0;
     if (json_unpack_ex(
             j, error, 0,
             "{s:I, s:s, s?s, s:s, s:s, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:s, s?I, s?I, "
             "s?I, s?b, s?b, s?I, s?I}",
-            "id", &id, "address", &address, "peer", &peer, "zone", &zone, "state", &state, "age_ms",
-            &age, "leads", &leads, "follows", &follows, "disk_bytes", &disk, "log_bytes", &log,
-            "room_bytes", &room, "memory_bytes", &memory, "uptime_s", &uptime, "io", &io, "keys",
-            &keys, "ops_per_s", &ops, "capacity", &capacity, "up", &up, "witness", &witness,
-            "tasks", &tasks, "pins", &pins))
+            "id", &id, "address", &address, "peer", &peer, "zone", &zone, "status", &state,
+            "age_ms", &age, "leads", &leads, "follows", &follows, "disk_bytes", &disk, "wal_bytes",
+            &log, "disk_free_bytes", &disk_free, "memory_bytes", &memory, "uptime_s", &uptime, "io",
+            &io, "keys", &keys, "ops_per_s", &ops, "capacity", &capacity, "up", &up, "witness",
+            &witness, "tasks", &tasks, "snapshot_pins", &pins))
         return false;
-    *n = (struct overview_node){.id = id,
-                                .age_ms = age,
-                                .witness = witness != 0,
-                                .capacity = capacity,
-                                .leads = leads,
-                                .follows = follows,
-                                .keys = keys,
-                                .disk_bytes = disk,
-                                .log_bytes = log,
-                                .room_bytes = room,
-                                .memory_bytes = memory,
-                                .ops_per_s = ops,
-                                .uptime_s = uptime,
-                                .tasks = tasks,
-                                .pins = pins};
+    *n = (struct status_node){.id = id,
+                              .age_ms = age,
+                              .witness = witness != 0,
+                              .capacity = capacity,
+                              .leads = leads,
+                              .follows = follows,
+                              .keys = keys,
+                              .disk_bytes = disk,
+                              .wal_bytes = log,
+                              .disk_free_bytes = disk_free,
+                              .memory_bytes = memory,
+                              .ops_per_s = ops,
+                              .uptime_s = uptime,
+                              .tasks = tasks,
+                              .pins = pins};
     text_copy(n->address, sizeof n->address, address);
     text_copy(n->peer, sizeof n->peer, peer);
     text_copy(n->zone, sizeof n->zone, zone);
@@ -72,7 +74,7 @@ static bool read_node(struct overview_node *n, json_t *j, json_error_t *error)
     return true;
 }
 
-static bool read_replica(struct overview_replica *r, json_t *j, json_error_t *error)
+static bool read_replica(struct status_replica *r, json_t *j, json_error_t *error)
 {
     json_int_t node, applied, lag, percent = -1, bytes = 0, ms = 0;
     const char *role, *rebuild = "";
@@ -82,68 +84,68 @@ static bool read_replica(struct overview_replica *r, json_t *j, json_error_t *er
                        &rebuild, "snapshot_percent", &percent, "snapshot_bytes", &bytes,
                        "snapshot_ms", &ms))
         return false;
-    *r = (struct overview_replica){.node = node,
-                                   .applied = applied,
-                                   .lag = lag,
-                                   .snapshot_percent = percent,
-                                   .snapshot_bytes = bytes,
-                                   .snapshot_ms = ms};
+    *r = (struct status_replica){.node = node,
+                                 .applied = applied,
+                                 .lag = lag,
+                                 .snapshot_percent = percent,
+                                 .snapshot_bytes = bytes,
+                                 .snapshot_ms = ms};
     text_copy(r->role, sizeof r->role, role);
     text_copy(r->rebuild, sizeof r->rebuild, rebuild);
     r->votes = votes >= 0 ? votes : strcmp(role, "learner") != 0;
     return true;
 }
 
-static bool read_arrays(struct overview_group *g, json_t *slots, json_t *replicas, json_t *target,
+static bool read_arrays(struct status_group *g, json_t *slots, json_t *replicas, json_t *target,
                         json_error_t *error)
 {
     size_t i;
     json_t *item;
     if (json_unpack_ex(slots, error, 0, "[*]") || json_unpack_ex(replicas, error, 0, "[*]"))
-        return false; /* each is an array */
+        return false; /* Both must be arrays. */
     json_array_foreach(slots, i, item)
     {
         json_int_t lo, hi;
         if (json_unpack_ex(item, error, 0, "[I, I]", &lo, &hi)) return false;
-        if (i == OVERVIEW_RANGES_MAX) break;
+        if (i == STATUS_RANGES_MAX) break;
         g->slots[g->range_count][0] = lo;
         g->slots[g->range_count++][1] = hi;
     }
     json_array_foreach(replicas, i, item)
     {
-        if (i == OVERVIEW_REPLICAS_MAX) break;
+        if (i == STATUS_REPLICAS_MAX) break;
         if (!read_replica(&g->replica[g->replica_count++], item, error)) return false;
     }
     json_array_foreach(target, i, item)
     {
-        if (i < OVERVIEW_REPLICAS_MAX) g->target[g->target_count++] = json_integer_value(item);
+        if (i < STATUS_REPLICAS_MAX) g->target[g->target_count++] = json_integer_value(item);
     }
     return true;
 }
 
-/* What another group says of the same one is joined. */
-static void add_txn(struct overview *o, const struct overview_txn *txn)
+/* Adds a transaction, or merges it with another group's report of the same transaction. */
+static void add_txn(struct cluster_status *o, const struct status_txn *txn)
 {
     size_t i = 0;
     while (i < o->txn_count && strcmp(o->txn[i].id, txn->id) != 0) i++;
-    if (i == OVERVIEW_TXNS_MAX) return;
-    if (!o->txn) o->txn = mem_zalloc(OVERVIEW_TXNS_MAX * sizeof *o->txn);
+    if (i == STATUS_TXNS_MAX) return;
+    if (!o->txn) o->txn = mem_zalloc(STATUS_TXNS_MAX * sizeof *o->txn);
     if (i == o->txn_count) o->txn[o->txn_count++] = *txn;
     if (txn->state > o->txn[i].state) o->txn[i].state = txn->state;
     if (txn->age_ms > o->txn[i].age_ms) o->txn[i].age_ms = txn->age_ms;
 }
 
-static bool read_transactions(struct overview *o, json_t *j, json_error_t *error)
+static bool read_transactions(struct cluster_status *o, json_t *j, json_error_t *error)
 {
-    static const char *const states[] = {[OVERVIEW_OPEN] = "open",
-                                         [OVERVIEW_PREPARED] = "prepared",
-                                         [OVERVIEW_IN_DOUBT] = "in doubt",
-                                         [OVERVIEW_DECIDED] = "decided"};
+    static const char *const states[] = {[STATUS_TXN_OPEN] = "open",
+                                         [STATUS_TXN_PREPARED] = "prepared",
+                                         [STATUS_TXN_IN_DOUBT] = "in doubt",
+                                         [STATUS_TXN_DECIDED] = "decided"};
     size_t i;
     json_t *item;
     json_array_foreach(json_object_get(j, "transactions"), i, item)
     {
-        struct overview_txn txn = {.state = OVERVIEW_OPEN};
+        struct status_txn txn = {.state = STATUS_TXN_OPEN};
         const char *id, *state;
         json_int_t age;
         if (json_unpack_ex(item, error, 0, "{s:s, s:s, s:I}", "id", &id, "state", &state, "age_ms",
@@ -151,31 +153,31 @@ static bool read_transactions(struct overview *o, json_t *j, json_error_t *error
             return false;
         text_copy(txn.id, sizeof txn.id, id);
         txn.age_ms = age;
-        for (uint8_t s = 0; s <= OVERVIEW_DECIDED; s++)
+        for (uint8_t s = 0; s <= STATUS_TXN_DECIDED; s++)
             if (strcmp(state, states[s]) == 0) txn.state = s;
         add_txn(o, &txn);
     }
     return true;
 }
 
-static bool read_group(struct overview_group *g, json_t *j, json_error_t *error)
+static bool read_group(struct status_group *g, json_t *j, json_error_t *error)
 {
-    json_int_t id, leader, chosen, keys = -1, ops = -1, splits_at = 0, takes_over = 0,
+    json_int_t id, leader, chosen, keys = -1, ops = -1, splits_at = 0, merges_with = 0,
                                    recovered = 0;
     json_t *slots, *replicas, *target = NULL;
-    *g = (struct overview_group){0};
+    *g = (struct status_group){0};
     if (json_unpack_ex(j, error, 0, "{s:I, s:o, s:I, s:I, s:o, s?I, s?I, s?I, s?I, s?I, s?o}", "id",
                        &id, "slots", &slots, "leader", &leader, "chosen", &chosen, "replicas",
                        &replicas, "keys", &keys, "ops_per_s", &ops, "splits_at", &splits_at,
-                       "takes_over", &takes_over, "recovered_ms", &recovered, "target", &target))
+                       "merges_with", &merges_with, "recovered_ms", &recovered, "target", &target))
         return false;
     g->id = id, g->leader = leader, g->chosen = chosen;
-    g->keys = keys, g->ops_per_s = ops, g->splits_at = splits_at, g->takes_over = takes_over;
+    g->keys = keys, g->ops_per_s = ops, g->splits_at = splits_at, g->merges_with = merges_with;
     g->recovered_ms = recovered;
     return read_arrays(g, slots, replicas, target, error);
 }
 
-static bool read_all(struct overview *o, json_t *root, json_error_t *error)
+static bool read_all(struct cluster_status *o, json_t *root, json_error_t *error)
 {
     json_t *cluster, *nodes, *groups, *item;
     size_t i;
@@ -187,7 +189,7 @@ static bool read_all(struct overview *o, json_t *root, json_error_t *error)
     o->group = mem_zalloc((json_array_size(groups) + 1) * sizeof *o->group);
     json_array_foreach(nodes, i, item)
     {
-        if (i == OVERVIEW_NODES_MAX) break;
+        if (i == STATUS_NODES_MAX) break;
         if (!read_node(&o->node[o->node_count++], item, error)) return false;
     }
     json_array_foreach(groups, i, item)
@@ -198,120 +200,129 @@ static bool read_all(struct overview *o, json_t *root, json_error_t *error)
     return true;
 }
 
-bool overview_read(struct overview *o, struct bytes json, char *error, size_t error_size)
+bool status_parse(struct cluster_status *o, struct bytes json, char *error, size_t error_size)
 {
     json_error_t why;
-    *o = (struct overview){0};
+    *o = (struct cluster_status){0};
     json_t *root = json_loadb((const char *)json.data, json.size, 0, &why);
+    status_aliases_fill(root); /* a node of the previous release sends only the old names */
     bool good = root && read_all(o, root, &why);
     if (!good) {
-        snprintf(error, error_size, "the node's status cannot be read: %s", why.text);
-        overview_free(o);
+        snprintf(
+            error, error_size,
+            "cannot parse the node's status: %s; check that the node runs a compatible version",
+            why.text);
+        status_free(o);
     }
     json_decref(root);
     return good;
 }
 
-void overview_free(struct overview *o)
+void status_free(struct cluster_status *o)
 {
     mem_free(o->group);
     mem_free(o->txn);
-    *o = (struct overview){0};
+    *o = (struct cluster_status){0};
 }
 
-/* ---- asking ---- */
+/* ---- fetching ---- */
 
-static bool ask_one(struct overview *o, struct client *c, char *error, size_t error_size)
+static bool fetch_from_node(struct cluster_status *o, struct client *c, char *error,
+                            size_t error_size)
 {
     const struct client_reply *r = client_call(c, "SYNOD STATUS");
-    *o = (struct overview){0};
+    *o = (struct cluster_status){0};
     if (!r)
         snprintf(error, error_size, "%s", client_error(c));
     else if (r->type != CLIENT_BULK)
-        snprintf(error, error_size, "the server does not answer SYNOD STATUS: %.*s; is it a synod?",
+        snprintf(error, error_size,
+                 "SYNOD STATUS failed: %.*s; check that the server is a synod node and that the "
+                 "user may run this command",
                  (int)(r->text.size < 120 ? r->text.size : 120), (const char *)r->text.data);
     else
-        return overview_read(o, r->text, error, error_size);
+        return status_parse(o, r->text, error, error_size);
     return false;
 }
 
-/* What a group's leader says of it goes before what others say. */
-static void take_led(struct overview *o, const struct overview *by)
+/* Replaces the data of each group that the reporting node `by` leads, because the leader's data is
+ * the most accurate. */
+static void merge_leader_report(struct cluster_status *o, const struct cluster_status *by)
 {
     for (size_t i = 0; i < o->group_count; i++) {
-        const struct overview_group *said = overview_group(by, o->group[i].id);
-        if (said && said->leader == by->self) o->group[i] = *said;
+        const struct status_group *reported = status_find_group(by, o->group[i].id);
+        if (reported && reported->leader == by->self) o->group[i] = *reported;
     }
     for (size_t i = 0; i < by->txn_count; i++) add_txn(o, &by->txn[i]);
 }
 
-bool overview_ask(struct overview *o, struct client *c, char *error, size_t error_size)
+bool status_fetch(struct cluster_status *o, struct client *c, char *error, size_t error_size)
 {
     char ignored[256];
-    if (!ask_one(o, c, error, error_size)) return false;
+    if (!fetch_from_node(o, c, error, error_size)) return false;
     for (size_t i = 0; i < o->node_count; i++) {
-        const struct overview_node *n = &o->node[i];
-        struct overview more;
+        const struct status_node *n = &o->node[i];
+        struct cluster_status more;
         if (n->id == o->self || !n->up || !n->leads) continue;
-        struct client *to = client_connect(n->address, ASK_MS, ignored, sizeof ignored);
-        if (to && ask_one(&more, to, ignored, sizeof ignored)) {
-            if (strcmp(more.cluster, o->cluster) == 0) take_led(o, &more);
-            overview_free(&more);
+        struct client *to = client_connect(n->address, LEADER_TIMEOUT_MS, ignored, sizeof ignored);
+        if (to && fetch_from_node(&more, to, ignored, sizeof ignored)) {
+            if (strcmp(more.cluster, o->cluster) == 0) merge_leader_report(o, &more);
+            status_free(&more);
         }
         client_free(to);
     }
     return true;
 }
 
-/* ---- facts ---- */
+/* ---- lookups ---- */
 
-const struct overview_node *overview_node(const struct overview *o, int64_t id)
+const struct status_node *status_find_node(const struct cluster_status *o, int64_t id)
 {
     for (size_t i = 0; i < o->node_count; i++)
         if (o->node[i].id == id) return &o->node[i];
     return NULL;
 }
 
-const struct overview_node *overview_node_at(const struct overview *o, const char *address)
+const struct status_node *status_find_node_at(const struct cluster_status *o, const char *address)
 {
-    const struct overview_node *found = NULL;
-    for (size_t i = 0; i < o->node_count; i++) /* the newest at it: an older one is its lost disk */
+    const struct status_node *found = NULL;
+    /* Take the newest: older nodes at this address lost their disks. */
+    for (size_t i = 0; i < o->node_count; i++)
         if (strcmp(o->node[i].address, address) == 0) found = &o->node[i];
     return found;
 }
 
-const struct overview_group *overview_group(const struct overview *o, int64_t id)
+const struct status_group *status_find_group(const struct cluster_status *o, int64_t id)
 {
     for (size_t i = 0; i < o->group_count; i++)
         if (o->group[i].id == id) return &o->group[i];
     return NULL;
 }
 
-bool overview_has(const struct overview_group *g, int64_t node)
+bool status_has_replica_on(const struct status_group *g, int64_t node)
 {
     for (size_t i = 0; i < g->replica_count; i++)
         if (g->replica[i].node == node) return true;
     return false;
 }
 
-bool overview_targets(const struct overview_group *g, int64_t node)
+bool status_is_target(const struct status_group *g, int64_t node)
 {
     for (size_t i = 0; i < g->target_count; i++)
         if (g->target[i] == node) return true;
     return false;
 }
 
-size_t overview_holds(const struct overview *o, int64_t node)
+size_t status_replica_count(const struct cluster_status *o, int64_t node)
 {
     size_t count = 0;
-    for (size_t i = 0; i < o->group_count; i++) count += overview_has(&o->group[i], node);
+    for (size_t i = 0; i < o->group_count; i++) count += status_has_replica_on(&o->group[i], node);
     return count;
 }
 
-size_t overview_moves(const struct overview *o)
+size_t status_move_count(const struct cluster_status *o)
 {
     size_t count = 0;
     for (size_t i = 0; i < o->group_count; i++)
-        count += o->group[i].target_count || o->group[i].splits_at || o->group[i].takes_over;
+        count += o->group[i].target_count || o->group[i].splits_at || o->group[i].merges_with;
     return count;
 }

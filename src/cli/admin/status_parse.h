@@ -1,89 +1,102 @@
-/* A cluster as its nodes tell it: SYNOD STATUS (cli/admin/status.h has the contract of that text),
- * read into plain structs for whoever prints it, waits for it, or draws a bar.
+/* Parses the JSON reply of SYNOD STATUS into plain structs, for commands that print the cluster's
+ * state or wait for it to change. cli/admin/status.h documents the JSON.
  *
- * One node's answer is all that overview_read needs. overview_ask goes further: it asks the leader
- * of each group as well, for only a group's leader knows how far the others are and what snapshots
- * are on their way. */
+ * status_parse reads the reply of one node. status_fetch also queries every group's leader, because
+ * only a leader knows its followers' lag and the progress of snapshot transfers. */
 #ifndef SYNOD_CLI_ADMIN_STATUS_PARSE_H
 #define SYNOD_CLI_ADMIN_STATUS_PARSE_H
 
 #include "base/bytes.h"
 #include "cli/client.h"
 
-#define OVERVIEW_NODES_MAX    63
-#define OVERVIEW_REPLICAS_MAX 8
-#define OVERVIEW_RANGES_MAX   8
-#define OVERVIEW_TXNS_MAX     1024
+#define STATUS_NODES_MAX    63
+#define STATUS_REPLICAS_MAX 8
+#define STATUS_RANGES_MAX   8
+#define STATUS_TXNS_MAX     1024
 
-struct overview_node {
+struct status_node {
     int64_t id;
     char address[80], peer[80], zone[40], state[16], io[16];
-    bool up;      /* heard of, whatever else its state is */
-    bool witness; /* it holds no data */
-    int64_t age_ms, capacity, leads, follows, keys /* -1: not said */, disk_bytes, log_bytes,
-        room_bytes, memory_bytes, ops_per_s /* -1 */, uptime_s, tasks /* of jobs */,
-        pins /* states kept for snapshots */;
+    bool up;      /* Recently reachable, in any state. */
+    bool witness; /* Votes, but stores no data. */
+    int64_t age_ms, capacity, leads, follows, keys /* -1 if unknown */, disk_bytes, wal_bytes,
+        disk_free_bytes, memory_bytes, ops_per_s /* -1 if unknown */, uptime_s,
+        tasks /* running job tasks */, pins /* replica states pinned for snapshots */;
 };
 
-struct overview_replica {
-    int64_t node, applied, lag /* -1: unknown */;
+struct status_replica {
+    int64_t node, applied, lag /* -1 if unknown */;
     char role[16];
     bool votes;
-    char rebuild[100]; /* why it is; empty: it is not */
-    int64_t snapshot_percent /* -1: none is on its way */, snapshot_bytes, snapshot_ms;
+    char rebuild[100]; /* Why the replica must be rebuilt; empty if it is healthy. */
+    int64_t snapshot_percent /* -1 without a transfer */, snapshot_bytes, snapshot_ms;
 };
 
-/* Of one over groups, in one of them; greater is further. */
-enum overview_txn_state { OVERVIEW_OPEN, OVERVIEW_PREPARED, OVERVIEW_IN_DOUBT, OVERVIEW_DECIDED };
-struct overview_txn {
+/* The state of a cross-group transaction in one participant group, in order of progress. */
+enum status_txn_state {
+    STATUS_TXN_OPEN,
+    STATUS_TXN_PREPARED,
+    STATUS_TXN_IN_DOUBT,
+    STATUS_TXN_DECIDED
+};
+struct status_txn {
     char id[48];
     int64_t age_ms;
     uint8_t state;
 };
 
-struct overview_group {
-    int64_t id, leader /* 0: none known */, chosen, keys /* -1 */, ops_per_s /* -1 */;
-    int64_t slots[OVERVIEW_RANGES_MAX][2]; /* ranges, ends included */
+struct status_group {
+    int64_t id, leader /* 0 if unknown */, chosen, keys /* -1 if unknown */,
+        ops_per_s /* -1 if unknown */;
+    int64_t slots[STATUS_RANGES_MAX][2]; /* Inclusive ranges. */
     size_t range_count;
-    struct overview_replica replica[OVERVIEW_REPLICAS_MAX];
+    struct status_replica replica[STATUS_REPLICAS_MAX];
     size_t replica_count;
-    int64_t target[OVERVIEW_REPLICAS_MAX]; /* nodes that are to hold it; none: as it is */
+    /* The nodes that will hold the group after its move; empty if it is not moving. */
+    int64_t target[STATUS_REPLICAS_MAX];
     size_t target_count;
-    int64_t splits_at;    /* slot from which on it is to be another group; 0: no split */
-    int64_t recovered_ms; /* when it went on without its majority; 0: never */
-    int64_t takes_over;   /* group whose slots it is to take over; 0: none */
+    int64_t splits_at; /* The first slot of the new group during a split; otherwise 0. */
+    /* The Unix time of the last `synod group recover`; 0 if there was none. */
+    int64_t recovered_ms;
+    int64_t merges_with; /* The group that this one absorbs during a merge; otherwise 0. */
 };
 
-struct overview {
+struct cluster_status {
     char cluster[20], version[20], state[16];
-    int64_t epoch, self, replicas, grace_ms, moves_max; /* -1: not said */
-    int64_t certificate_ends; /* of the node that was asked, s since 1970; 0: it has none */
-    struct overview_node node[OVERVIEW_NODES_MAX];
+    int64_t epoch, self, replicas, dead_node_timeout_ms, moves_max; /* -1 if not reported. */
+    /* The Unix time at which the replying node's TLS certificate expires; 0 without a
+     * certificate. */
+    int64_t certificate_expiry_s;
+    struct status_node node[STATUS_NODES_MAX];
     size_t node_count;
-    struct overview_group *group;
+    struct status_group *group;
     size_t group_count;
-    struct overview_txn *txn; /* each once, as the group has it that knows most */
+    /* Each transaction once, in the most advanced state that a group reported. */
+    struct status_txn *txn;
     size_t txn_count;
 };
 
-/* Reads the JSON text. False, with a line in error[error_size], if it is not as agreed; *o is then
- * empty. Free with overview_free in any case. */
-bool overview_read(struct overview *o, struct bytes json, char *error, size_t error_size);
-void overview_free(struct overview *o);
+/* Parses the JSON text into *o. If the text is malformed, returns false with a message in `error`
+ * and leaves *o empty. In both cases the caller frees *o with status_free. */
+bool status_parse(struct cluster_status *o, struct bytes json, char *error, size_t error_size);
+void status_free(struct cluster_status *o);
 
-/* Asks the node at the other end of `c`, and then the leaders of groups; who does not answer
- * within a second is left out. False, with a line in error, if the first does not answer. */
-bool overview_ask(struct overview *o, struct client *c, char *error, size_t error_size);
+/* Fetches the status from the node connected to `c`, and refines it with the reports of the group
+ * leaders. Skips a leader that does not reply within a second. Returns false, with a message in
+ * `error`, if the first request fails. */
+bool status_fetch(struct cluster_status *o, struct client *c, char *error, size_t error_size);
 
-/* ---- facts ---- */
+/* ---- lookups; the find functions return NULL if nothing matches ---- */
 
-const struct overview_node *overview_node(const struct overview *o, int64_t id); /* or NULL */
-const struct overview_node *overview_node_at(const struct overview *o, const char *address);
-const struct overview_group *overview_group(const struct overview *o, int64_t id);
-bool overview_has(const struct overview_group *g, int64_t node); /* has it a replica there? */
-size_t overview_holds(const struct overview *o, int64_t node);   /* replicas on that node */
-bool overview_targets(const struct overview_group *g, int64_t node);
-/* Groups that change members, or are to be split or merged. */
-size_t overview_moves(const struct overview *o);
+const struct status_node *status_find_node(const struct cluster_status *o, int64_t id);
+const struct status_node *status_find_node_at(const struct cluster_status *o, const char *address);
+const struct status_group *status_find_group(const struct cluster_status *o, int64_t id);
+bool status_has_replica_on(const struct status_group *g, int64_t node);
+/* Returns the number of replicas on the node. */
+size_t status_replica_count(const struct cluster_status *o, int64_t node);
+/* Returns true if the node will hold a replica of the group after the current move. */
+bool status_is_target(const struct status_group *g, int64_t node);
+/* Returns the number of groups that are changing members, splitting or merging. */
+size_t status_move_count(const struct cluster_status *o);
 
 #endif

@@ -1,5 +1,4 @@
-/* synod log dump|check DIR: reads a node's log for people, without changing it. The node must not
- * be running. */
+/* synod log: prints or checks the write-ahead log of a stopped node, without changing it. */
 #include "cli/commands.h"
 #include "cli/options.h"
 #include "host/host.h"
@@ -10,6 +9,11 @@
 #include <string.h>
 #include <unistd.h>
 
+static const char usage[] =
+    "usage: synod log dump DIR              Print each record of a node's write-ahead log\n"
+    "       synod log check DIR             Print only a summary and any damage\n\n"
+    "DIR is the data directory of a stopped node. Exits with 1 if the log is corrupt.\n";
+
 static void print_line(void *ctx, const char *text)
 {
     (void)ctx;
@@ -19,20 +23,22 @@ static void print_line(void *ctx, const char *text)
 int cmd_log(int argc, char **argv)
 {
     char error[512];
-    bool dump = argc == 3 && strcmp(argv[1], "dump") == 0;
-    if (argc == 2 && strcmp(argv[1], "--help") == 0) {
-        puts(
-            "usage: synod log dump DIR     the log of a node that does not run, one line a record\n"
-            "       synod log check DIR    its damage only");
-        return EXIT_DONE;
+    int arg_count;
+    int status =
+        options_parse(&(struct options){usage, &(struct option){0}}, argc, argv, &arg_count, NULL);
+    if (status != EXIT_DONE) return status;
+    if (arg_count == 0) return cli_usage(argv[0], "missing subcommand: dump or check");
+    bool dump = strcmp(argv[1], "dump") == 0;
+    if (!dump && strcmp(argv[1], "check") != 0) {
+        struct suggestion nearest = {.typed = bytes_str(argv[1])};
+        suggest_offer(&nearest, "dump");
+        suggest_offer(&nearest, "check");
+        return cli_unknown(argv[0], "subcommand", &nearest);
     }
-    if (argc != 3 || (!dump && strcmp(argv[1], "check") != 0)) {
-        fprintf(stderr, "synod log: say 'synod log dump DIR' (one line a record) or 'synod log "
-                        "check DIR' (damage only)\n");
-        return EXIT_USAGE;
-    }
+    if (arg_count != 2) return cli_usage(argv[0], "%s takes one data directory", argv[1]);
+
     if (access(argv[2], R_OK | X_OK) != 0)
-        return cli_fail("cannot read directory '%s': %s", argv[2], strerror(errno));
+        return cli_fail("cannot read the data directory '%s': %s", argv[2], strerror(errno));
     struct host *host = host_new(&(struct host_options){.data_dir = argv[2], .backend = HOST_EPOLL},
                                  error, sizeof error);
     if (!host) return cli_fail("%s", error);

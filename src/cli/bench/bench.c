@@ -1,7 +1,7 @@
-/* synod bench: a closed-loop load generator. One thread, N connections; each sends P operations,
- * waits for all answers, and sends the next. So what is measured is a server under N * P operations
- * at a time, and the generator's own share of the machine is the same for every server. Latency is
- * from handing the batch to the socket to reading the answer. */
+/* synod bench: a closed-loop load generator. One thread drives N connections. Each connection sends
+ * a batch of P operations, waits for all replies, and sends the next batch. The server therefore
+ * has up to N * P operations in flight, and the generator's overhead is the same for every server.
+ * Latency is measured from writing a batch to the socket until reading the operation's reply. */
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/prng.h"
@@ -32,25 +32,27 @@
 #define RECEIVE_BYTES (64u << 10)
 #define RECONNECT_NS  20000000ull
 
-static const char usage[] = "usage: synod bench [options]\n"
-                            "  Loads servers that speak RESP (synod, Redis) or, with --etcd, etcd, "
-                            "and says what they did.\n\n";
+static const char usage[] =
+    "usage: synod bench [options]\n\n"
+    "Generates load on servers that use the Redis protocol, and reports throughput and latency. "
+    "Each\n"
+    "connection sends a batch of operations and waits for all replies before it sends the next.\n";
 
 struct conn {
-    int fd; /* -1: not connected */
+    int fd; /* -1 while disconnected. */
     unsigned address;
-    unsigned owed; /* operations of the batch without an answer yet */
-    bool blocked;  /* waiting for room to send */
+    unsigned outstanding; /* Operations of the current batch that have no reply yet. */
+    bool blocked;         /* The socket's send buffer is full. */
     uint64_t batch_ns, reopen_ns;
     struct buf in, out;
-    size_t sent; /* bytes of `out` that left */
+    size_t sent; /* Bytes of `out` already sent. */
     struct bench_wire wire;
 };
 
 enum transfer { TRANSFER_ANY, TRANSFER_TAG };
 
 struct error_kind {
-    char word[KIND_BYTES];
+    char code[KIND_BYTES];
     uint64_t count;
 };
 
@@ -62,7 +64,7 @@ struct bench {
     unsigned pids;
     unsigned weight[BENCH_OPS], weight_sum;
     uint64_t clients, pipeline, value_bytes, keys, requests, wait_replicas, seed;
-    uint64_t seconds_ms, warmup_ms;
+    uint64_t duration_ms, warmup_ms;
     const char *prefix;
     double zipf;
     int transfer; /* enum transfer */
@@ -73,33 +75,34 @@ struct bench {
     struct prng random;
     struct bench_keys draws;
     uint8_t *value;
-    uint64_t issued, done; /* operations, warm-up included */
+    uint64_t issued, done; /* Operations, including the warm-up. */
     bool measuring;
-    struct histogram latency;  /* ns */
-    uint64_t heard_ns, gap_ns; /* the last success; the longest time between two */
+    struct histogram latency;         /* In nanoseconds. */
+    uint64_t last_success_ns, gap_ns; /* gap_ns is the longest time between two successes. */
     struct error_kind kind[KINDS_MAX];
     unsigned kinds;
     uint64_t errors;
 };
 
-/* Counts an error under its first word, as Redis's errors have their kind there. */
+/* Counts an error under its first word, which is the error code in Redis. */
 static void error_count(struct bench *b, struct bytes text)
 {
     size_t size = 0;
     while (size < text.size && text.data[size] > ' ' && size + 1 < KIND_BYTES) size++;
     b->errors++;
     for (unsigned i = 0; i < b->kinds; i++) {
-        if (strlen(b->kind[i].word) != size || memcmp(b->kind[i].word, text.data, size) != 0)
+        if (strlen(b->kind[i].code) != size || memcmp(b->kind[i].code, text.data, size) != 0)
             continue;
         b->kind[i].count++;
         return;
     }
-    if (b->kinds == KINDS_MAX) return; /* in the sum all the same */
+    if (b->kinds == KINDS_MAX) return; /* The error still counts in the total. */
     struct error_kind *k = &b->kind[b->kinds++];
-    memcpy(k->word, text.data, size);
-    k->word[size] = 0;
-    for (char *c = k->word; *c; c++)
-        if (*c < '!' || *c > '~' || *c == '"' || *c == '\\') *c = '?'; /* it goes into JSON */
+    memcpy(k->code, text.data, size);
+    k->code[size] = 0;
+    /* The code is printed inside a JSON string. */
+    for (char *c = k->code; *c; c++)
+        if (*c < '!' || *c > '~' || *c == '"' || *c == '\\') *c = '?';
     k->count = 1;
 }
 
@@ -116,7 +119,7 @@ static void conn_close(struct bench *b, struct conn *c, const char *why)
     error_count(b, bytes_str(why));
     close(c->fd);
     c->fd = -1;
-    c->owed = 0;
+    c->outstanding = 0;
     c->address = (c->address + 1) % b->addresses;
     c->reopen_ns = clock_ns() + RECONNECT_NS;
 }
@@ -154,16 +157,16 @@ static enum bench_op op_choose(struct bench *b)
     return (enum bench_op)op;
 }
 
-static struct bytes account(const struct bench *b, uint64_t number, char *out, size_t room)
+static struct bytes account(const struct bench *b, uint64_t number, char *out, size_t size_max)
 {
     unsigned long long tag = bench_keys_tag(&b->draws, number), n = number;
     int size = b->transfer == TRANSFER_TAG
-                   ? snprintf(out, room, "{%.64st%llu}%012llu", b->prefix, tag, n)
-                   : snprintf(out, room, "%.64st%012llu", b->prefix, n);
+                   ? snprintf(out, size_max, "{%.64st%llu}%012llu", b->prefix, tag, n)
+                   : snprintf(out, size_max, "%.64st%012llu", b->prefix, n);
     return bytes_of(out, (size_t)size);
 }
 
-static void transfer_say(struct bench *b, struct conn *c, uint64_t from)
+static void append_transfer(struct bench *b, struct conn *c, uint64_t from)
 {
     char text[2][128];
     uint64_t to = b->transfer == TRANSFER_TAG ? bench_keys_tagged(&b->draws, from, &b->random)
@@ -173,11 +176,11 @@ static void transfer_say(struct bench *b, struct conn *c, uint64_t from)
                         1 + (uint32_t)prng_below(&b->random, 100));
 }
 
-static void op_say(struct bench *b, struct conn *c, enum bench_op op, uint64_t number)
+static void append_op(struct bench *b, struct conn *c, enum bench_op op, uint64_t number)
 {
     char key[128];
     if (op == BENCH_TRANSFER) {
-        transfer_say(b, c, number);
+        append_transfer(b, c, number);
         return;
     }
     int size = snprintf(key, sizeof key, "%.64s%c%012llu", b->prefix,
@@ -185,21 +188,21 @@ static void op_say(struct bench *b, struct conn *c, enum bench_op op, uint64_t n
                         : op == BENCH_INCR                   ? 'n'
                                                              : 's',
                         (unsigned long long)number);
-    bench_wire_say(&c->wire, &c->out, op, bytes_of(key, (size_t)size),
-                   bytes_of(b->value, b->value_bytes));
+    bench_wire_encode(&c->wire, &c->out, op, bytes_of(key, (size_t)size),
+                      bytes_of(b->value, b->value_bytes));
 }
 
-/* Fills the connection's window with new operations, as far as any are left. */
+/* Sends the connection's next batch, which is smaller if few requests remain. */
 static void batch_start(struct bench *b, struct conn *c)
 {
     for (uint64_t i = 0; i < b->pipeline && (b->requests == 0 || b->issued < b->requests); i++) {
         enum bench_op op = op_choose(b);
-        op_say(b, c, op, b->fill ? b->issued % b->keys : bench_keys_draw(&b->draws, &b->random));
-        c->owed++;
+        append_op(b, c, op, b->fill ? b->issued % b->keys : bench_keys_draw(&b->draws, &b->random));
+        c->outstanding++;
         b->issued++;
     }
     c->batch_ns = clock_ns();
-    if (c->owed || c->out.size) conn_flush(b, c);
+    if (c->outstanding || c->out.size) conn_flush(b, c);
 }
 
 static void conn_open(struct bench *b, struct conn *c)
@@ -226,31 +229,31 @@ static void conn_open(struct bench *b, struct conn *c)
 static void success(struct bench *b, uint64_t took, uint64_t now)
 {
     histogram_add(&b->latency, took);
-    if (now - b->heard_ns > b->gap_ns) b->gap_ns = now - b->heard_ns;
-    b->heard_ns = now;
+    if (now - b->last_success_ns > b->gap_ns) b->gap_ns = now - b->last_success_ns;
+    b->last_success_ns = now;
 }
 
-/* Takes all whole answers that are in the buffer. */
-static bool answers_take(struct bench *b, struct conn *c, uint64_t now)
+/* Consumes all complete replies in the receive buffer. Returns false on a protocol error. */
+static bool consume_replies(struct bench *b, struct conn *c, uint64_t now)
 {
     size_t at = 0, used;
-    enum bench_heard heard = BENCH_OTHER;
-    while (heard != BENCH_MORE && heard != BENCH_BAD) {
+    enum bench_result result = BENCH_OTHER;
+    while (result != BENCH_MORE && result != BENCH_BAD) {
         struct bytes error = {0};
-        heard = bench_wire_hear(&c->wire, bytes_of(c->in.data + at, c->in.size - at), &used,
-                                &c->out, &error);
+        result = bench_wire_decode(&c->wire, bytes_of(c->in.data + at, c->in.size - at), &used,
+                                   &c->out, &error);
         at += used;
-        if (heard != BENCH_OK && heard != BENCH_ERROR) continue;
-        if (c->owed == 0) return false;
-        c->owed--;
+        if (result != BENCH_OK && result != BENCH_ERROR) continue;
+        if (c->outstanding == 0) return false;
+        c->outstanding--;
         b->done++;
-        if (heard == BENCH_ERROR)
+        if (result == BENCH_ERROR)
             error_count(b, error);
         else if (b->measuring)
             success(b, now - c->batch_ns, now);
     }
     buf_drop_front(&c->in, at);
-    return heard != BENCH_BAD;
+    return result != BENCH_BAD;
 }
 
 static void conn_receive(struct bench *b, struct conn *c)
@@ -262,11 +265,11 @@ static void conn_receive(struct bench *b, struct conn *c)
         return;
     }
     c->in.size += (size_t)n;
-    if (!answers_take(b, c, clock_ns())) {
+    if (!consume_replies(b, c, clock_ns())) {
         conn_close(b, c, "PROTOCOL");
         return;
     }
-    if (c->owed == 0)
+    if (c->outstanding == 0)
         batch_start(b, c);
     else if (c->out.size && !c->blocked)
         conn_flush(b, c);
@@ -276,7 +279,7 @@ static void conn_receive(struct bench *b, struct conn *c)
 
 static void measure_start(struct bench *b, uint64_t now)
 {
-    b->heard_ns = now;
+    b->last_success_ns = now;
     b->gap_ns = 0;
     memset(&b->latency, 0, sizeof b->latency);
     memset(b->kind, 0, sizeof b->kind);
@@ -292,7 +295,7 @@ static uint64_t cpu_sum(const struct bench *b)
     return sum;
 }
 
-static void bench_turn(struct bench *b)
+static void bench_poll(struct bench *b)
 {
     struct epoll_event event[256];
     int n = epoll_wait(b->epoll, event, 256, 5);
@@ -303,7 +306,7 @@ static void bench_turn(struct bench *b)
     }
 }
 
-/* Lost connections are opened again, after a while and elsewhere. */
+/* Reopens failed connections after a delay, each to the next address in the list. */
 static void conns_reopen(struct bench *b, uint64_t now)
 {
     for (uint64_t i = 0; i < b->clients; i++)
@@ -318,9 +321,10 @@ struct measure {
 static void bench_run(struct bench *b, struct measure *m)
 {
     uint64_t start = clock_ns(), begin = start + b->warmup_ms * 1000000, check = start;
-    uint64_t end = b->requests ? UINT64_MAX : begin + b->seconds_ms * 1000000, now = start, cpu = 0;
+    uint64_t end = b->requests ? UINT64_MAX : begin + b->duration_ms * 1000000, now = start,
+             cpu = 0;
     if (b->requests) begin = start;
-    b->heard_ns = begin;
+    b->last_success_ns = begin;
     for (uint64_t i = 0; i < b->clients; i++) conn_open(b, &b->conn[i]);
 
     while (now < end && (b->requests == 0 || b->done < b->requests)) {
@@ -330,19 +334,19 @@ static void bench_run(struct bench *b, struct measure *m)
             begin = now;
             cpu = cpu_sum(b);
         }
-        bench_turn(b);
+        bench_poll(b);
         now = clock_ns();
         if (now < check) continue;
         check = now + RECONNECT_NS;
         conns_reopen(b, now);
         if (b->requests && b->issued == b->requests &&
-            b->errors) { /* a lost connection took its operations along */
-            uint64_t owed = 0;
-            for (uint64_t i = 0; i < b->clients; i++) owed += b->conn[i].owed;
-            if (owed == 0) break;
+            b->errors) { /* Operations on a failed connection never complete. */
+            uint64_t outstanding = 0;
+            for (uint64_t i = 0; i < b->clients; i++) outstanding += b->conn[i].outstanding;
+            if (outstanding == 0) break;
         }
     }
-    if (now - b->heard_ns > b->gap_ns) b->gap_ns = now - b->heard_ns;
+    if (now - b->last_success_ns > b->gap_ns) b->gap_ns = now - b->last_success_ns;
     m->seconds = (double)(now - begin) / 1e9;
     m->cpu_us_per_op = b->latency.count ? (double)(cpu_sum(b) - cpu) / (double)b->latency.count : 0;
     for (unsigned i = 0; i < b->pids; i++) m->memory += process_memory(b->pid[i]);
@@ -363,7 +367,7 @@ static void report(const struct bench *b, const struct measure *m)
                (unsigned long long)h->count, m->seconds, rate, p50, p99, p999, max,
                (double)b->gap_ns / 1e3, m->cpu_us_per_op, (unsigned long long)m->memory);
         for (unsigned i = 0; i < b->kinds; i++)
-            printf("%s\"%s\":%llu", i ? "," : "", b->kind[i].word,
+            printf("%s\"%s\":%llu", i ? "," : "", b->kind[i].code,
                    (unsigned long long)b->kind[i].count);
         puts("}}");
         return;
@@ -373,11 +377,11 @@ static void report(const struct bench *b, const struct measure *m)
            p999 / 1e3, max / 1e3);
     printf("longest time without a success: %.3f ms\n", (double)b->gap_ns / 1e6);
     if (b->pids)
-        printf("servers: %.2f us of CPU an operation, %.1f MB\n", m->cpu_us_per_op,
+        printf("servers: %.2f us of CPU per operation, %.1f MB of memory\n", m->cpu_us_per_op,
                (double)m->memory / 1e6);
     if (b->errors) printf("errors: %llu\n", (unsigned long long)b->errors);
     for (unsigned i = 0; i < b->kinds; i++)
-        printf("  %-20s %llu\n", b->kind[i].word, (unsigned long long)b->kind[i].count);
+        printf("  %-20s %llu\n", b->kind[i].code, (unsigned long long)b->kind[i].count);
 }
 
 /* ---- options ---- */
@@ -389,16 +393,18 @@ static int addresses_parse(struct bench *b, const char *command, const char *lis
         uint16_t port;
         size_t size = strcspn(at, ",");
         if (size >= sizeof one || b->addresses == ADDRESSES_MAX)
-            return cli_usage(command, "--at has too much in it");
+            return cli_usage(command,
+                             "--at has more than 32 addresses, or an address that is too long");
         memcpy(one, at, size);
         one[size] = 0;
         if (!address_split(one, host, sizeof host, &port))
-            return cli_usage(command, "'%s' is no HOST:PORT", one);
+            return cli_usage(command, "invalid address '%s' in --at: expected HOST:PORT", one);
         snprintf(service, sizeof service, "%u", port);
 
         struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *found;
         int error = getaddrinfo(host, service, &hints, &found);
-        if (error) return cli_fail("cannot find %s: %s", host, gai_strerror(error));
+        if (error)
+            return cli_fail("cannot resolve the host name %s: %s", host, gai_strerror(error));
         memcpy(&b->address[b->addresses], found->ai_addr, found->ai_addrlen);
         b->address_size[b->addresses++] = found->ai_addrlen;
         freeaddrinfo(found);
@@ -413,14 +419,14 @@ static int pids_parse(struct bench *b, const char *command, const char *list)
         char *end;
         long pid = strtol(at, &end, 10);
         if (pid <= 0 || (*end && *end != ',') || b->pids == PIDS_MAX)
-            return cli_usage(command, "--pids takes process numbers with commas between them");
+            return cli_usage(command, "--pids takes up to 32 process ids, separated by commas");
         b->pid[b->pids++] = (pid_t)pid;
         at = *end ? end + 1 : end;
     }
     return EXIT_DONE;
 }
 
-/* "set=50,get=50", or "set" alone. */
+/* Parses a mix like "set=50,get=50". An operation without a weight has weight 1. */
 static int mix_parse(struct bench *b, const char *command, const char *mix)
 {
     static const char *const name[BENCH_OPS] = {"set",  "get",  "hset",    "hget",
@@ -433,9 +439,9 @@ static int mix_parse(struct bench *b, const char *command, const char *mix)
         char *end = (char *)at + size;
         unsigned long weight = *end == '=' ? strtoul(end + 1, &end, 10) : 1;
         if (op == BENCH_OPS || weight == 0 || weight > 1000000 || (*end && *end != ','))
-            return cli_usage(
-                command,
-                "--mix takes set, get, hset, hget, incr, ping, transfer with weights: set=1,get=9");
+            return cli_usage(command,
+                             "--mix takes weighted operations such as set=1,get=9; the operations "
+                             "are set, get, hset, hget, incr, ping and transfer");
         b->weight[op] += (unsigned)weight;
         b->weight_sum += (unsigned)weight;
         if (!*end) return EXIT_DONE;
@@ -448,9 +454,10 @@ static int zipf_parse(struct bench *b, const char *command, const char *text)
     char *end;
     b->zipf = strtod(text, &end);
     if (end == text || *end || !(b->zipf >= 0 && b->zipf < 1))
-        return cli_usage(command, "--zipf takes a number from 0 to below 1, not '%s'", text);
+        return cli_usage(command, "--zipf must be at least 0 and less than 1, not '%s'", text);
     if (b->zipf > 0 && b->keys > BENCH_ZIPF_KEYS_MAX)
-        return cli_usage(command, "--zipf takes %u --keys at most", BENCH_ZIPF_KEYS_MAX);
+        return cli_usage(command, "--zipf supports at most %u keys; reduce --keys",
+                         BENCH_ZIPF_KEYS_MAX);
     return EXIT_DONE;
 }
 
@@ -463,7 +470,7 @@ static int bench_begin(struct bench *b, const char *command, const char *at, con
         status = mix_parse(b, command, b->fill && !mix ? "set" : mix ? mix : "set=1,get=1");
     if (status != EXIT_DONE) return status;
     if (b->weight[BENCH_TRANSFER] && b->keys < 2)
-        return cli_usage(command, "a transfer takes two --keys");
+        return cli_usage(command, "the transfer operation needs --keys of at least 2");
     bench_keys_init(&b->draws, b->keys, b->zipf);
     if (b->fill) b->requests = b->keys;
 
@@ -472,11 +479,12 @@ static int bench_begin(struct bench *b, const char *command, const char *at, con
         files.rlim_cur = files.rlim_max;
         (void)setrlimit(RLIMIT_NOFILE, &files);
         if (files.rlim_cur < b->clients + 64)
-            return cli_fail("%llu clients need more open files than `ulimit -n` allows",
+            return cli_fail("%llu clients need more open files than the limit allows; raise "
+                            "`ulimit -n` or reduce --clients",
                             (unsigned long long)b->clients);
     }
     b->epoll = epoll_create1(EPOLL_CLOEXEC);
-    if (b->epoll < 0) return cli_fail("cannot make an epoll instance: %s", strerror(errno));
+    if (b->epoll < 0) return cli_fail("cannot create an epoll instance: %s", strerror(errno));
     prng_init(&b->random, b->seed);
     b->value = mem_alloc(b->value_bytes + 1);
     for (uint64_t i = 0; i < b->value_bytes; i++)
@@ -509,44 +517,52 @@ int cmd_bench(int argc, char **argv)
                         .pipeline = 1,
                         .value_bytes = 100,
                         .keys = 100000,
-                        .seconds_ms = 5000,
+                        .duration_ms = 5000,
                         .warmup_ms = 500,
                         .seed = 1,
                         .prefix = "bench:",
                         .epoll = -1};
     const struct option table[] = {
         {"at", OPTION_TEXT, &at, .value = "HOST:PORT,...",
-         .help = "servers; connections take turns (127.0.0.1:7001)"},
-        {"clients", OPTION_NUMBER, &b->clients, 1, 60000, .value = "N", .help = "connections (50)"},
+         .help = "The servers' addresses. Connections are spread over them evenly. Default: "
+                 "127.0.0.1:7001."},
+        {"clients", OPTION_NUMBER, &b->clients, 1, 60000, .value = "N",
+         .help = "The number of connections. Default: 50."},
         {"pipeline", OPTION_NUMBER, &b->pipeline, 1, BENCH_PIPELINE_MAX, .value = "P",
-         .help = "operations at once on each (1)"},
+         .help = "The number of operations in each batch of a connection. Default: 1."},
         {"mix", OPTION_TEXT, &mix, .value = "OP=WEIGHT,...",
-         .help = "of set, get, hset, hget, incr, ping, transfer (set=1,get=1)"},
-        {"transfer", OPTION_CHOICE, &b->transfer, .words = transfers, .value = "any|tag",
-         .help = "between any two keys, or two with the same hash tag (any)"},
+         .help = "The operations and their relative weights: set, get, hset, hget, incr, ping and "
+                 "transfer (a transaction over two keys). Default: set=1,get=1."},
+        {"transfer", OPTION_CHOICE, &b->transfer, .choices = transfers, .value = "any|tag",
+         .help = "Whether a transfer uses any two keys, or two keys with the same hash tag. "
+                 "Default: any."},
         {"wait", OPTION_NUMBER, &b->wait_replicas, 0, 99, .value = "R",
-         .help = "WAIT R 0 behind each write, not transfers (0: none)"},
-        {"value-size", OPTION_NUMBER, &b->value_bytes, 0, 32u << 20, .value = "BYTES",
-         .help = "(100)"},
+         .help = "Send WAIT R 0 after each write, except after transfers. Default: 0 (no WAIT)."},
+        {"value-size", OPTION_NUMBER, &b->value_bytes, 0, 32u << 20, .value = "SIZE",
+         .unit = QUANTITY_BYTES, .help = "The size of each written value. Default: 100."},
         {"keys", OPTION_NUMBER, &b->keys, 1, UINT32_MAX, .value = "N",
-         .help = "drawn from so many, evenly (100000)"},
+         .help = "The number of distinct keys. Default: 100000."},
         {"zipf", OPTION_TEXT, &zipf, .value = "S",
-         .help = "not evenly: the i-th as often as 1 / i^S, 0 <= S < 1 (0)"},
-        {"prefix", OPTION_TEXT, &b->prefix, .value = "TEXT", .help = "of every key (bench:)"},
-        {"fill", OPTION_FLAG, &b->fill, .help = "each key once, in order, instead of for a time"},
+         .help = "The skew of the key distribution, from 0 to below 1: the i-th key has weight 1 / "
+                 "i^S. Default: 0 (uniform)."},
+        {"prefix", OPTION_TEXT, &b->prefix, .value = "TEXT",
+         .help = "The prefix of every key. Default: \"bench:\"."},
+        {"fill", OPTION_FLAG, &b->fill,
+         .help = "Write each key once, in order, instead of running for a fixed time."},
         {"requests", OPTION_NUMBER, &b->requests, 0, INT64_MAX, .value = "N",
-         .help = "so many instead of for a time"},
-        {"ms", OPTION_NUMBER, &b->seconds_ms, 1, 86400000, .value = "MS",
-         .help = "how long (5000)"},
-        {"warmup-ms", OPTION_NUMBER, &b->warmup_ms, 0, 3600000, .value = "MS",
-         .help = "before measuring (500)"},
+         .help = "Stop after this many operations. Default: 0 (run for a fixed time)."},
+        {"duration", OPTION_NUMBER, &b->duration_ms, 1, 86400000, .value = "DURATION",
+         .unit = QUANTITY_MILLISECONDS, .alias = "ms", .help = "How long to measure. Default: 5s."},
+        {"warmup", OPTION_NUMBER, &b->warmup_ms, 0, 3600000, .value = "DURATION",
+         .unit = QUANTITY_MILLISECONDS, .alias = "warmup-ms",
+         .help = "How long to generate load before measuring. Default: 500ms."},
         {"pids", OPTION_TEXT, &pids, .value = "PID,...",
-         .help = "the servers' processes: CPU and memory"},
+         .help = "Also report the CPU time and memory of these server processes. Default: none."},
         {"seed", OPTION_NUMBER, &b->seed, 0, INT64_MAX, .value = "S",
-         .help = "of keys and mix (1)"},
+         .help = "The random seed for keys and operations. Default: 1."},
         {"etcd", OPTION_FLAG, &b->etcd,
-         .help = "they are etcd servers: Put, Range and Txn by gRPC"},
-        {"json", OPTION_FLAG, &b->as_json, .help = "one JSON object"},
+         .help = "The servers run etcd: send Put, Range and Txn requests over gRPC."},
+        {"json", OPTION_FLAG, &b->as_json, .help = "Print the results as one JSON object."},
         {0},
     };
     struct options_text text = {0};
@@ -557,7 +573,10 @@ int cmd_bench(int argc, char **argv)
         struct measure m = {0};
         bench_run(b, &m);
         report(b, &m);
-        if (b->latency.count == 0) status = cli_fail("not one operation succeeded at %s", at);
+        if (b->latency.count == 0)
+            status = cli_fail("no operation succeeded at %s; check that a server listens there and "
+                              "needs no password or TLS",
+                              at);
     }
     bench_end(b);
     options_text_free(&text);

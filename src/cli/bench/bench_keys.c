@@ -1,4 +1,4 @@
-/* Zipf's distribution after Gray, Sundaresan, Englert, Baclawski and Weinberger, "Quickly
+/* The Zipf generator follows Gray, Sundaresan, Englert, Baclawski and Weinberger, "Quickly
  * Generating Billion-Record Synthetic Databases", 1994, section 3. */
 #include "cli/bench/bench_keys.h"
 
@@ -12,7 +12,7 @@ void bench_keys_init(struct bench_keys *k, uint64_t count, double zipf)
     *k = (struct bench_keys){.count = count, .zipf = zipf};
     if (zipf <= 0) return;
     for (uint64_t i = 1; i <= count; i++) k->zeta += pow((double)i, -zipf);
-    k->half = 1 + pow(0.5, zipf); /* the first two's weight */
+    k->half = 1 + pow(0.5, zipf); /* The total weight of the first two keys. */
     if (count > 2) k->eta = (1 - pow(2.0 / (double)count, 1 - zipf)) / (1 - k->half / k->zeta);
 }
 

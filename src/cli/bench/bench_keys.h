@@ -1,25 +1,29 @@
-/* Which keys a load meets: all alike, or few of them most of the time. Pure. */
+/* Chooses the keys for the load generator, from a uniform or a Zipf distribution. Keys are numbers
+ * from 0 to count - 1. The functions do no I/O and use the caller's random generator. */
 #ifndef SYNOD_CLI_BENCH_BENCH_KEYS_H
 #define SYNOD_CLI_BENCH_BENCH_KEYS_H
 
 #include "base/prng.h"
 
-#define BENCH_ZIPF_KEYS_MAX 100000000u /* each is looked at once, at the start */
-#define BENCH_TAG_KEYS      10         /* accounts under one hash tag, or a few more */
+#define BENCH_ZIPF_KEYS_MAX 100000000u /* Initialization visits every key once. */
+#define BENCH_TAG_KEYS      10         /* The minimum number of accounts that share a hash tag. */
 
 struct bench_keys {
     uint64_t count;
-    double zipf, zeta, eta, half; /* zipf 0: all alike */
+    double zipf, zeta, eta, half; /* A zipf of 0 means uniform. */
 };
 
-/* 0 <= zipf < 1: key i is drawn with a probability in proportion to (i + 1) ^ -zipf. */
+/* Prepares a distribution in which key i has a probability proportional to (i + 1) ^ -zipf.
+ * Requires count > 0 and 0 <= zipf < 1. */
 void bench_keys_init(struct bench_keys *k, uint64_t count, double zipf);
 uint64_t bench_keys_draw(const struct bench_keys *k, struct prng *random);
 
-/* The other account of a transfer from `from`, never the same. Of at least two. */
+/* Draws the destination account for a transfer from the account `from`. The result differs from
+ * `from`, so there must be at least two keys. */
 uint64_t bench_keys_other(const struct bench_keys *k, uint64_t from, struct prng *random);
-/* The same, one whose tag is from's. */
+/* Returns the number of the hash tag to which the key `number` belongs. */
 uint64_t bench_keys_tag(const struct bench_keys *k, uint64_t number);
+/* Like bench_keys_other, but draws an account that has the same hash tag as `from`. */
 uint64_t bench_keys_tagged(const struct bench_keys *k, uint64_t from, struct prng *random);
 
 #endif

@@ -1,9 +1,7 @@
-/* RESP2 and just enough of gRPC.
- *
- * The gRPC side sends requests with literal header fields only (RFC 7541, 6.2.2) and understands of
- * the answers what a load generator needs: a stream that carried DATA and then ended was answered;
- * one that ended without DATA was refused (gRPC sends errors as trailers alone). It keeps the
- * flow-control windows open and answers SETTINGS and PING. */
+/* RESP2 and a minimal gRPC client for the load generator. gRPC requests use only literal header
+ * fields (RFC 7541, 6.2.2). A stream that ends after a DATA frame counts as a success. A stream
+ * that ends without DATA counts as an error, because gRPC sends errors as trailers alone. The
+ * client keeps the flow-control windows open and acknowledges SETTINGS and PING. */
 #include "cli/bench/bench_wire.h"
 
 #include "base/assert.h"
@@ -12,25 +10,25 @@
 
 /* ---- RESP ---- */
 
-enum { OWED_OP, OWED_BEFORE_WAIT, OWED_WAIT, OWED_BEFORE_EXEC, OWED_EXEC };
+enum { EXPECT_OP, EXPECT_BEFORE_WAIT, EXPECT_WAIT, EXPECT_BEFORE_EXEC, EXPECT_EXEC };
 
-static void resp_word(struct buf *out, struct bytes word)
+static void resp_put_arg(struct buf *out, struct bytes arg)
 {
     char head[24];
-    int size = snprintf(head, sizeof head, "$%zu\r\n", word.size);
+    int size = snprintf(head, sizeof head, "$%zu\r\n", arg.size);
     buf_append(out, head, (size_t)size);
-    buf_append_bytes(out, word);
+    buf_append_bytes(out, arg);
     buf_append(out, "\r\n", 2);
 }
 
-static void resp_owe(struct bench_wire *w, uint8_t kind)
+static void resp_expect(struct bench_wire *w, uint8_t kind)
 {
-    ASSERT(w->count < sizeof w->owed);
-    w->owed[(w->first + w->count++) % sizeof w->owed] = kind;
+    ASSERT(w->count < sizeof w->outstanding);
+    w->outstanding[(w->first + w->count++) % sizeof w->outstanding] = kind;
 }
 
-static void resp_say(struct bench_wire *w, struct buf *out, enum bench_op op, struct bytes key,
-                     struct bytes value)
+static void resp_encode(struct bench_wire *w, struct buf *out, enum bench_op op, struct bytes key,
+                        struct bytes value)
 {
     static const struct {
         const char *head;
@@ -44,34 +42,34 @@ static void resp_say(struct bench_wire *w, struct buf *out, enum bench_op op, st
         [BENCH_PING] = {"*1\r\n$4\r\nPING\r\n", false, false, false, false},
     };
     buf_append(out, form[op].head, strlen(form[op].head));
-    if (form[op].keyed) resp_word(out, key);
-    if (form[op].field) resp_word(out, BYTES("field"));
-    if (form[op].valued) resp_word(out, value);
+    if (form[op].keyed) resp_put_arg(out, key);
+    if (form[op].field) resp_put_arg(out, BYTES("field"));
+    if (form[op].valued) resp_put_arg(out, value);
 
     bool wait = w->wait_replicas && form[op].writes;
-    resp_owe(w, wait ? OWED_BEFORE_WAIT : OWED_OP);
+    resp_expect(w, wait ? EXPECT_BEFORE_WAIT : EXPECT_OP);
     if (!wait) return;
     char request[64];
     int size = snprintf(request, sizeof request, "*3\r\n$4\r\nWAIT\r\n$%d\r\n%u\r\n$1\r\n0\r\n",
                         w->wait_replicas < 10 ? 1 : 2, w->wait_replicas);
     buf_append(out, request, (size_t)size);
-    resp_owe(w, OWED_WAIT);
+    resp_expect(w, EXPECT_WAIT);
 }
 
 static void resp_transfer(struct bench_wire *w, struct buf *out, struct bytes from, struct bytes to,
                           struct bytes amount)
 {
     buf_append_bytes(out, BYTES("*1\r\n$5\r\nMULTI\r\n*3\r\n$6\r\nDECRBY\r\n"));
-    resp_word(out, from), resp_word(out, amount);
+    resp_put_arg(out, from), resp_put_arg(out, amount);
     buf_append_bytes(out, BYTES("*3\r\n$6\r\nINCRBY\r\n"));
-    resp_word(out, to), resp_word(out, amount);
+    resp_put_arg(out, to), resp_put_arg(out, amount);
     buf_append_bytes(out, BYTES("*1\r\n$4\r\nEXEC\r\n"));
-    for (int i = 0; i < 3; i++) resp_owe(w, OWED_BEFORE_EXEC);
-    resp_owe(w, OWED_EXEC);
+    for (int i = 0; i < 3; i++) resp_expect(w, EXPECT_BEFORE_EXEC);
+    resp_expect(w, EXPECT_EXEC);
 }
 
-/* EXEC's answer: an array of as many replies as follow, or an error. True: this was the last of it.
- */
+/* Processes one line of an EXEC reply, which is an array or an error. Returns true if the reply is
+ * now complete. */
 static bool exec_is_over(struct bench_wire *w, uint8_t type, int64_t number)
 {
     if (type == '*') {
@@ -79,7 +77,7 @@ static bool exec_is_over(struct bench_wire *w, uint8_t type, int64_t number)
         w->left = number <= 0 ? 0 : (uint32_t)number;
         return number <= 0;
     }
-    if (w->left == 0) { /* an error instead */
+    if (w->left == 0) { /* EXEC returned an error instead of an array. */
         w->write_failed = true;
         return true;
     }
@@ -87,8 +85,8 @@ static bool exec_is_over(struct bench_wire *w, uint8_t type, int64_t number)
     return --w->left == 0;
 }
 
-static enum bench_heard resp_hear(struct bench_wire *w, struct bytes in, size_t *used,
-                                  struct bytes *error)
+static enum bench_result resp_decode(struct bench_wire *w, struct bytes in, size_t *used,
+                                     struct bytes *error)
 {
     const uint8_t *end = in.size ? memchr(in.data, '\n', in.size) : NULL;
     if (!end) return BENCH_MORE;
@@ -101,30 +99,31 @@ static enum bench_heard resp_hear(struct bench_wire *w, struct bytes in, size_t 
         if (!bytes_to_i64(line, &number) || number > (1 << 29)) return BENCH_BAD;
         if (number >= 0) *used += (size_t)number + 2;
         if (in.size < *used) return BENCH_MORE;
-    } else if (in.data[0] == ':' || (in.data[0] == '*' && w->owed[w->first] == OWED_EXEC)) {
+    } else if (in.data[0] == ':' ||
+               (in.data[0] == '*' && w->outstanding[w->first] == EXPECT_EXEC)) {
         if (!bytes_to_i64(line, &number)) return BENCH_BAD;
     } else if (in.data[0] != '+' && in.data[0] != '-') {
         return BENCH_BAD;
     }
 
     bool failed = in.data[0] == '-';
-    uint8_t kind = w->owed[w->first];
-    if (kind == OWED_EXEC && in.data[0] == '*' && w->left) return BENCH_BAD;
-    bool replaced = kind == OWED_EXEC && failed && w->left == 0;
-    if (kind == OWED_EXEC && !exec_is_over(w, in.data[0], number)) return BENCH_OTHER;
-    w->first = (w->first + 1) % sizeof w->owed;
+    uint8_t kind = w->outstanding[w->first];
+    if (kind == EXPECT_EXEC && in.data[0] == '*' && w->left) return BENCH_BAD;
+    bool replaced = kind == EXPECT_EXEC && failed && w->left == 0;
+    if (kind == EXPECT_EXEC && !exec_is_over(w, in.data[0], number)) return BENCH_OTHER;
+    w->first = (w->first + 1) % sizeof w->outstanding;
     w->count--;
     if (failed) *error = line;
-    if (kind == OWED_BEFORE_EXEC) return BENCH_OTHER;
-    if (kind == OWED_EXEC) {
+    if (kind == EXPECT_BEFORE_EXEC) return BENCH_OTHER;
+    if (kind == EXPECT_EXEC) {
         failed = w->write_failed;
         if (failed && !replaced) *error = BYTES("EXEC with an error in it");
     }
-    if (kind == OWED_BEFORE_WAIT) {
+    if (kind == EXPECT_BEFORE_WAIT) {
         w->write_failed = failed;
         return BENCH_OTHER;
     }
-    if (kind == OWED_WAIT && !failed && (w->write_failed || number < (int64_t)w->wait_replicas)) {
+    if (kind == EXPECT_WAIT && !failed && (w->write_failed || number < (int64_t)w->wait_replicas)) {
         *error = w->write_failed ? BYTES("WRITE refused before WAIT")
                                  : BYTES("WAIT reached too few replicas");
         failed = true;
@@ -186,8 +185,8 @@ static void etcd_open(struct bench_wire *w, struct buf *out)
     w->stream = 1;
 }
 
-/* One call of a method with one message. The path is a literal header field (RFC 7541), with what
- * stands before it: :method POST, :scheme http, both from the static table. */
+/* Appends one unary gRPC call. `path` holds the encoded :method POST and :scheme http from the
+ * HPACK static table (RFC 7541), followed by :path as a literal. */
 static void etcd_request(struct bench_wire *w, struct buf *out, struct bytes path,
                          struct bytes message)
 {
@@ -210,8 +209,8 @@ static void etcd_request(struct bench_wire *w, struct buf *out, struct bytes pat
     w->stream += 2;
 }
 
-static void etcd_say(struct bench_wire *w, struct buf *out, enum bench_op op, struct bytes key,
-                     struct bytes value)
+static void etcd_encode(struct bench_wire *w, struct buf *out, enum bench_op op, struct bytes key,
+                        struct bytes value)
 {
     bool writes = op == BENCH_SET || op == BENCH_HSET || op == BENCH_INCR;
     struct buf body = {0};
@@ -224,8 +223,8 @@ static void etcd_say(struct bench_wire *w, struct buf *out, enum bench_op op, st
     buf_deinit(&body);
 }
 
-static enum bench_heard etcd_hear(struct bench_wire *w, struct bytes in, size_t *used,
-                                  struct buf *out, struct bytes *error)
+static enum bench_result etcd_decode(struct bench_wire *w, struct bytes in, size_t *used,
+                                     struct buf *out, struct bytes *error)
 {
     if (in.size < FRAME_HEAD) return BENCH_MORE;
     size_t size = (size_t)in.data[0] << 16 | (size_t)in.data[1] << 8 | in.data[2];
@@ -250,12 +249,12 @@ static enum bench_heard etcd_hear(struct bench_wire *w, struct bytes in, size_t 
             window_open(out, w->data_bytes);
             w->data_bytes = 0;
         }
-        if (size >= 5) w->owed[(stream >> 1) % sizeof w->owed] = 1;
+        if (size >= 5) w->outstanding[(stream >> 1) % sizeof w->outstanding] = 1;
         return BENCH_OTHER;
     case FRAME_HEADERS:
         if (!(flags & FLAG_END_STREAM)) return BENCH_OTHER;
-        if (w->owed[(stream >> 1) % sizeof w->owed]) {
-            w->owed[(stream >> 1) % sizeof w->owed] = 0;
+        if (w->outstanding[(stream >> 1) % sizeof w->outstanding]) {
+            w->outstanding[(stream >> 1) % sizeof w->outstanding] = 0;
             return BENCH_OK;
         }
         *error = BYTES("GRPC refused");
@@ -266,7 +265,7 @@ static enum bench_heard etcd_hear(struct bench_wire *w, struct bytes in, size_t 
     }
 }
 
-/* A Txn whose success is two puts, compared to nothing. */
+/* Appends a Txn with no comparison and two puts in its success branch. */
 static void etcd_transfer(struct bench_wire *w, struct buf *out, struct bytes from, struct bytes to,
                           struct bytes amount)
 {
@@ -277,14 +276,14 @@ static void etcd_transfer(struct bench_wire *w, struct buf *out, struct bytes fr
         buf_u8(&put, 0x0a), buf_blob(&put, key[i]);
         buf_u8(&put, 0x12), buf_blob(&put, amount);
         buf_u8(&request, 0x12), buf_blob(&request, buf_bytes(&put)); /* RequestOp: request_put */
-        buf_u8(&body, 0x12), buf_blob(&body, buf_bytes(&request));   /* success */
+        buf_u8(&body, 0x12), buf_blob(&body, buf_bytes(&request));   /* TxnRequest: success */
         buf_deinit(&put), buf_deinit(&request);
     }
     etcd_request(w, out, BYTES("\x83\x86\x04\x14/etcdserverpb.KV/Txn"), buf_bytes(&body));
     buf_deinit(&body);
 }
 
-/* ---- either ---- */
+/* ---- both protocols ---- */
 
 void bench_wire_open(struct bench_wire *w, struct buf *out)
 {
@@ -292,17 +291,17 @@ void bench_wire_open(struct bench_wire *w, struct buf *out)
     w->write_failed = false;
     w->data_bytes = 0;
     w->left = 0;
-    memset(w->owed, 0, sizeof w->owed);
+    memset(w->outstanding, 0, sizeof w->outstanding);
     if (w->etcd) etcd_open(w, out);
 }
 
-void bench_wire_say(struct bench_wire *w, struct buf *out, enum bench_op op, struct bytes key,
-                    struct bytes value)
+void bench_wire_encode(struct bench_wire *w, struct buf *out, enum bench_op op, struct bytes key,
+                       struct bytes value)
 {
     if (w->etcd)
-        etcd_say(w, out, op, key, value);
+        etcd_encode(w, out, op, key, value);
     else
-        resp_say(w, out, op, key, value);
+        resp_encode(w, out, op, key, value);
 }
 
 void bench_wire_transfer(struct bench_wire *w, struct buf *out, struct bytes from, struct bytes to,
@@ -317,13 +316,13 @@ void bench_wire_transfer(struct bench_wire *w, struct buf *out, struct bytes fro
         resp_transfer(w, out, from, to, number);
 }
 
-enum bench_heard bench_wire_hear(struct bench_wire *w, struct bytes in, size_t *used,
-                                 struct buf *out, struct bytes *error)
+enum bench_result bench_wire_decode(struct bench_wire *w, struct bytes in, size_t *used,
+                                    struct buf *out, struct bytes *error)
 {
     *used = 0;
-    enum bench_heard heard =
-        w->etcd ? etcd_hear(w, in, used, out, error) : resp_hear(w, in, used, error);
-    if (heard == BENCH_MORE) *used = 0;
+    enum bench_result result =
+        w->etcd ? etcd_decode(w, in, used, out, error) : resp_decode(w, in, used, error);
+    if (result == BENCH_MORE) *used = 0;
     ASSERT(*used <= in.size);
-    return heard;
+    return result;
 }

@@ -1,8 +1,7 @@
-/* What the load generator says and hears: RESP2 to a synod or Redis server, gRPC (HTTP/2) to etcd.
- *
- * Both sides are bytes in caller's buffers; no I/O here. An operation is one request of the mix; a
- * wire may need more than one message for it (a write followed by WAIT) and tells when the whole is
- * answered. */
+/* Encodes the load generator's requests and decodes the replies: RESP2 for synod and Redis, gRPC
+ * over HTTP/2 for etcd. The functions work on the caller's buffers and do no I/O. One benchmark
+ * operation may need several messages, such as a write followed by WAIT; the decoder reports a
+ * result only when the whole operation is complete. */
 #ifndef SYNOD_CLI_BENCH_BENCH_WIRE_H
 #define SYNOD_CLI_BENCH_BENCH_WIRE_H
 
@@ -15,7 +14,7 @@ enum bench_op {
     BENCH_HGET,
     BENCH_INCR,
     BENCH_PING,
-    BENCH_TRANSFER, /* bench_wire_transfer */
+    BENCH_TRANSFER, /* Encoded by bench_wire_transfer. */
     BENCH_OPS
 };
 
@@ -23,38 +22,40 @@ enum bench_op {
 
 struct bench_wire {
     bool etcd;
-    unsigned wait_replicas; /* > 0: WAIT n 0 behind each write, whose reply must be at least n */
-    /* One connection's state. */
-    uint8_t owed[4 * BENCH_PIPELINE_MAX]; /* RESP: what the replies to come are for, a ring; etcd:
-                                             which streams have DATA */
+    /* If above 0, each write is followed by WAIT and must reach this many replicas. */
+    unsigned wait_replicas;
+    /* The state of one connection: */
+    /* RESP: a ring buffer of the kinds of the expected replies. etcd: the streams that received
+     * DATA. */
+    uint8_t outstanding[4 * BENCH_PIPELINE_MAX];
     unsigned first, count;
-    bool write_failed;   /* RESP: the reply before WAIT's was an error, or one of EXEC's replies */
-    uint32_t left;       /* RESP: of EXEC's replies */
-    uint32_t stream;     /* etcd: the next stream number */
-    uint32_t data_bytes; /* etcd: taken since the window was last opened */
+    bool write_failed;   /* RESP: the write before WAIT, or a command inside EXEC, failed. */
+    uint32_t left;       /* RESP: the elements of the EXEC reply that remain to be read. */
+    uint32_t stream;     /* etcd: the next stream id. */
+    uint32_t data_bytes; /* etcd: bytes received since the last flow-control window update. */
 };
 
-enum bench_heard {
-    BENCH_MORE,  /* nothing whole is here */
-    BENCH_OTHER, /* something that ends no operation; go on */
-    BENCH_OK,    /* an operation succeeded */
-    BENCH_ERROR, /* an operation failed: *error is its text */
-    BENCH_BAD,   /* not the protocol */
+enum bench_result {
+    BENCH_MORE,  /* The input has no complete message yet. */
+    BENCH_OTHER, /* A message was consumed, but it completes no operation. */
+    BENCH_OK,    /* An operation succeeded. */
+    BENCH_ERROR, /* An operation failed, and *error has the message. */
+    BENCH_BAD,   /* The input violates the protocol. */
 };
 
-/* At the start of a connection. */
+/* Resets the state for a new connection, and appends the protocol's preamble, if any, to `out`. */
 void bench_wire_open(struct bench_wire *w, struct buf *out);
-/* Appends one operation. */
-void bench_wire_say(struct bench_wire *w, struct buf *out, enum bench_op op, struct bytes key,
-                    struct bytes value);
-/* The same: `amount` from one counter to another, as one transaction: MULTI, DECRBY, INCRBY, EXEC.
- * etcd, which cannot count, is asked for a Txn that puts two values: less than a transfer, which
- * would have to read them first. */
+/* Appends the request for one operation to `out`. */
+void bench_wire_encode(struct bench_wire *w, struct buf *out, enum bench_op op, struct bytes key,
+                       struct bytes value);
+/* Appends a transaction that moves `amount` between two counters: MULTI, DECRBY, INCRBY, EXEC. etcd
+ * has no increment, so it receives a Txn with two puts. That is cheaper than a real transfer, which
+ * would have to read both values first. */
 void bench_wire_transfer(struct bench_wire *w, struct buf *out, struct bytes from, struct bytes to,
                          uint32_t amount);
-/* Takes one message from the front of `in`; *used bytes are done with. May append to `out`
- * (HTTP/2's own acknowledgements). */
-enum bench_heard bench_wire_hear(struct bench_wire *w, struct bytes in, size_t *used,
-                                 struct buf *out, struct bytes *error);
+/* Decodes one message from the front of `in`, and sets *used to the bytes consumed. May append
+ * HTTP/2 acknowledgements to `out`. */
+enum bench_result bench_wire_decode(struct bench_wire *w, struct bytes in, size_t *used,
+                                    struct buf *out, struct bytes *error);
 
 #endif

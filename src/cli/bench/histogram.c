@@ -1,10 +1,10 @@
-/* Logarithmic buckets, each power of two cut into equal steps. */
+/* A histogram whose buckets divide each power of two into equal steps. */
 #include "cli/bench/histogram.h"
 
 #include "base/assert.h"
 
-/* Below 64 each value has its own bucket; from there the six bits after the leading one choose the
- * step. */
+/* Each value below 64 has its own bucket. For larger values, the six bits after the leading 1
+ * select the step. */
 static unsigned bucket_of(uint64_t value)
 {
     if (value < HISTOGRAM_STEPS) return (unsigned)value;

@@ -1,5 +1,6 @@
-/* Counts of times by size, after HdrHistogram: 64 steps to each power of two, so a quantile is off
- * by less than 1.6 %. Values are microseconds or nanoseconds, as the caller likes; {0} is empty. */
+/* A latency histogram in the style of HdrHistogram. Each power of two is divided into 64 buckets,
+ * so a quantile has an error below 1.6 %. The caller chooses the unit of the values. Initialize a
+ * histogram with {0}. */
 #ifndef SYNOD_CLI_BENCH_HISTOGRAM_H
 #define SYNOD_CLI_BENCH_HISTOGRAM_H
 
@@ -14,8 +15,8 @@ struct histogram {
 };
 
 void histogram_add(struct histogram *h, uint64_t value);
-/* The value below or at which `share` (0..1) of all lie, rounded up to its bucket's end, at most
- * the maximum; 0 when empty. */
+/* Returns the quantile `share` (0 to 1), rounded up to the end of its bucket but never above the
+ * largest recorded value. Returns 0 for an empty histogram. */
 uint64_t histogram_quantile(const struct histogram *h, double share);
 
 #endif

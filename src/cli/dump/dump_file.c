@@ -11,11 +11,11 @@
 
 #define WRITE_BYTES (1u << 20)
 #define HEAD        9
-#define FOOTER      10 /* of a payload */
+#define FOOTER      10 /* The version and checksum bytes that end a DUMP payload. */
 
-static bool failed(const struct dump_file *f, const char *what)
+static bool failed(const struct dump_file *f, const char *operation)
 {
-    (void)cli_fail("cannot %s %s: %s", what, f->part, strerror(errno));
+    (void)cli_fail("cannot %s %s: %s", operation, f->part, strerror(errno));
     return false;
 }
 
@@ -33,12 +33,12 @@ static bool write_out(struct dump_file *f)
     return true;
 }
 
-static bool written(struct dump_file *f)
+static bool flush_if_full(struct dump_file *f)
 {
     return f->out.size < WRITE_BYTES || write_out(f);
 }
 
-static void put_about(struct buf *out, const char *name, const char *value)
+static void put_aux_field(struct buf *out, const char *name, const char *value)
 {
     buf_u8(out, RDB_OP_AUX);
     rdb_put_string(out, bytes_str(name));
@@ -50,15 +50,15 @@ bool dump_file_open(struct dump_file *f, const char *path)
     *f = (struct dump_file){.fd = -1, .version = RDB_VERSION};
     int size = snprintf(f->path, sizeof f->path, "%s", path);
     if (size <= 0 || (size_t)size >= sizeof f->path) {
-        (void)cli_fail("that is no name for a file");
+        (void)cli_fail("cannot create the dump file: its path is empty or too long");
         return false;
     }
     (void)snprintf(f->part, sizeof f->part, "%s.part", path);
-    (void)unlink(f->part); /* an existing file would keep its mode, or be a symbolic link */
+    (void)unlink(f->part); /* An existing file would keep its mode, or could be a symbolic link. */
     f->fd = open(f->part, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (f->fd < 0) return failed(f, "create");
     buf_printf(&f->out, "REDIS%04u", f->version);
-    put_about(&f->out, "synod-ver", SYNOD_VERSION);
+    put_aux_field(&f->out, "synod-ver", SYNOD_VERSION);
     return true;
 }
 
@@ -67,7 +67,7 @@ bool dump_file_functions(struct dump_file *f, struct bytes payload)
     if (payload.size > FOOTER) buf_append(&f->out, payload.data, payload.size - FOOTER);
     buf_u8(&f->out, RDB_OP_DATABASE);
     rdb_put_length(&f->out, 0);
-    return written(f);
+    return flush_if_full(f);
 }
 
 void dump_file_select(struct dump_file *f, uint8_t db)
@@ -105,11 +105,12 @@ bool dump_file_key(struct dump_file *f, struct bytes key, int64_t expire_ms, str
 bool dump_file_more(struct dump_file *f, struct bytes value)
 {
     buf_append_bytes(&f->out, value);
-    return written(f);
+    return flush_if_full(f);
 }
 
-/* Fields that expire need a later version: its number stands before all that was summed. */
-static bool renew_head(struct dump_file *f)
+/* Hash fields with an expiry need a newer RDB version. This rewrites the version in the header, and
+ * recomputes the checksum because it covers the header. */
+static bool rewrite_header(struct dump_file *f)
 {
     char head[HEAD + 1];
     ssize_t n;
@@ -135,7 +136,7 @@ static bool sync_directory(const struct dump_file *f)
 bool dump_file_finish(struct dump_file *f)
 {
     buf_u8(&f->out, RDB_OP_END);
-    if (!write_out(f) || (f->version != RDB_VERSION && !renew_head(f))) return false;
+    if (!write_out(f) || (f->version != RDB_VERSION && !rewrite_header(f))) return false;
     buf_u64(&f->out, f->sum);
     if (!write_out(f)) return false;
     if (fsync(f->fd) != 0) return failed(f, "sync");

@@ -1,4 +1,6 @@
-/* A dump on its way: FILE.part, which becomes FILE when it is whole and synced. */
+/* Writes a Redis dump (RDB) file for `synod export`. The data goes to FILE.part, which is renamed
+ * to FILE once it is complete and synced, so FILE is never partial. Every function that returns
+ * bool prints an error and returns false on failure. */
 #ifndef SYNOD_CLI_DUMP_DUMP_FILE_H
 #define SYNOD_CLI_DUMP_DUMP_FILE_H
 
@@ -11,21 +13,24 @@ struct dump_file {
     uint64_t size, sum;
     uint64_t keys[RDB_KINDS], total;
     uint8_t version;
-    uint8_t db; /* of the keys that come now */
+    uint8_t db; /* The database to which new keys belong. */
 };
 
-/* All that can fail says so with a line on stderr, and returns false. */
+/* Creates PATH.part and starts the RDB header. Call dump_file_close even after a failure. */
 bool dump_file_open(struct dump_file *f, const char *path);
-/* What FUNCTION DUMP gave. */
+/* Writes the function libraries. `payload` is the reply of FUNCTION DUMP. */
 bool dump_file_functions(struct dump_file *f, struct bytes payload);
-/* Keys are of this database from now on. Not in the midst of a value. */
+/* Selects the database for the following keys. Must not be called while a value is partly
+ * written. */
 void dump_file_select(struct dump_file *f, uint8_t db);
-/* A key that never expires has -1. `value`: type and value, or the beginning of that. */
+/* Writes a key. `expire_ms` is a Unix time, or -1 for no expiry. `value` is the RDB type byte
+ * followed by the serialized value, or by the first part of it. */
 bool dump_file_key(struct dump_file *f, struct bytes key, int64_t expire_ms, struct bytes value);
-/* The rest of the last key's value, or some of it. */
+/* Appends the next part of the last key's value. */
 bool dump_file_more(struct dump_file *f, struct bytes value);
+/* Writes the end marker and the checksum, syncs the file, and gives it its final name. */
 bool dump_file_finish(struct dump_file *f);
-/* Also after that; if it was not finished, nothing is left. */
+/* Releases the file, and deletes it unless dump_file_finish succeeded. */
 void dump_file_close(struct dump_file *f);
 
 #endif

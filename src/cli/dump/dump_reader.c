@@ -1,4 +1,5 @@
-/* Frames from the process: size:4 (of all that follows), type:1 (enum dump_event), payload. */
+/* The child sends frames of this form: size (4 bytes, counting the rest of the frame), type (1
+ * byte, enum dump_event), payload. */
 #include "cli/dump/dump_reader.h"
 
 #include "cli/options.h"
@@ -19,30 +20,30 @@
 
 #define FRAME_MAX  (COMMAND_VALUE_MAX + (1u << 20))
 #define READ_BYTES (256u << 10)
-#define MEMORY     (2ull << 30) /* what is packed in one string is unpacked at once */
+#define MEMORY     (2ull << 30) /* A compressed string is expanded in one piece. */
 #define CPU_MS     (24 * 3600 * 1000ull)
 
-/* ---- the process ---- */
+/* ---- the child process ---- */
 
-struct teller {
+struct child {
     int fd;
     struct buf out;
     struct rdb_reading reading;
     char error[RDB_ERROR_MAX];
 };
 
-static void tell_all(struct teller *t)
+static void child_flush(struct child *t)
 {
     for (size_t sent = 0; sent < t->out.size;) {
         ssize_t n = write(t->fd, t->out.data + sent, t->out.size - sent);
         if (n < 0 && errno == EINTR) continue;
-        if (n <= 0) _exit(1); /* nobody listens */
+        if (n <= 0) _exit(1); /* The parent has closed the pipe. */
         sent += (size_t)n;
     }
     buf_clear(&t->out);
 }
 
-static size_t frame_begin(struct teller *t, enum dump_event type)
+static size_t frame_begin(struct child *t, enum dump_event type)
 {
     size_t from = t->out.size;
     buf_u32(&t->out, 0);
@@ -50,20 +51,21 @@ static size_t frame_begin(struct teller *t, enum dump_event type)
     return from;
 }
 
-static void frame_end(struct teller *t, size_t from)
+static void frame_end(struct child *t, size_t from)
 {
     size_t size = t->out.size - from - 4;
     for (int i = 0; i < 4; i++) t->out.data[from + (size_t)i] = (uint8_t)(size >> 8 * i);
 }
 
-static bool tell(void *ctx, const struct rdb_command *c)
+static bool child_send_command(void *ctx, const struct rdb_command *c)
 {
-    struct teller *t = ctx;
+    struct child *t = ctx;
     size_t size = 0;
     for (uint32_t i = 0; i < c->count; i++) size += c->arg[i].size;
     if (size > COMMAND_VALUE_MAX) {
         (void)snprintf(t->error, sizeof t->error,
-                       "key '%.*s' has a value of %zu bytes; synod takes %u MiB",
+                       "key '%.*s' has a value of %zu bytes, but synod's limit is %u MiB; remove "
+                       "or split the key at the source",
                        (int)(c->key.size < 60 ? c->key.size : 60), (const char *)c->key.data, size,
                        COMMAND_VALUE_MAX >> 20);
         return false;
@@ -76,56 +78,55 @@ static bool tell(void *ctx, const struct rdb_command *c)
     buf_varint(&t->out, c->count);
     for (uint32_t i = 0; i < c->count; i++) buf_blob(&t->out, c->arg[i]);
     frame_end(t, from);
-    if (t->out.size >= READ_BYTES) tell_all(t);
+    if (t->out.size >= READ_BYTES) child_flush(t);
     return true;
 }
 
-static void tell_end(struct teller *t, bool good)
+static void child_send_end(struct child *t, bool good)
 {
-    const struct rdb_skipped *left = &t->reading.skipped;
+    const struct rdb_skipped *skipped = &t->reading.skipped;
     const char *error = t->reading.error[0] ? t->reading.error : t->error;
     size_t from = frame_begin(t, good ? DUMP_DONE : DUMP_FAILED);
     if (good) {
-        buf_varint(&t->out, left->expired), buf_varint(&t->out, left->empty);
-        buf_varint(&t->out, left->modules), buf_varint(&t->out, left->meta);
+        buf_varint(&t->out, skipped->expired), buf_varint(&t->out, skipped->empty);
+        buf_varint(&t->out, skipped->modules), buf_varint(&t->out, skipped->meta);
     } else {
         buf_append_bytes(&t->out, bytes_str(error));
     }
     frame_end(t, from);
-    tell_all(t);
+    child_flush(t);
 }
 
-static bool lock_in(struct teller *t)
+static bool enter_sandbox(struct child *t)
 {
     struct worker_limits limits = {.memory = MEMORY, .cpu_ms = CPU_MS, .file = 0};
     const char *step;
     if (worker_sandbox(&limits, &step)) return true;
-    (void)snprintf(
-        t->error, sizeof t->error,
-        "the process that reads the file cannot lock itself in (%s: %s); it does not run "
-        "without that",
-        step, strerror(errno));
+    (void)snprintf(t->error, sizeof t->error,
+                   "cannot sandbox the process that parses the file (%s: %s); run the import on a "
+                   "system that permits seccomp filters",
+                   step, strerror(errno));
     return false;
 }
 
-static _Noreturn void process(int fd, struct bytes file)
+static _Noreturn void child_main(int fd, struct bytes file)
 {
-    struct teller t = {.fd = fd, .reading = {.on_command = tell, .ctx = &t}};
+    struct child t = {.fd = fd, .reading = {.on_command = child_send_command, .ctx = &t}};
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     (void)close_range(3, (unsigned)fd - 1, 0);
     (void)close_range((unsigned)fd + 1, ~0u, 0);
     t.reading.now_ms = (int64_t)time(NULL) * 1000;
-    bool good = lock_in(&t) && rdb_check(file, t.error);
+    bool good = enter_sandbox(&t) && rdb_check(file, t.error);
     if (good) {
         frame_end(&t, frame_begin(&t, DUMP_CHECKED));
-        tell_all(&t);
+        child_flush(&t);
         good = rdb_read(file, &t.reading);
     }
-    tell_end(&t, good);
+    child_send_end(&t, good);
     _exit(0);
 }
 
-/* ---- who listens ---- */
+/* ---- the parent process ---- */
 
 static bool map_file(struct dump_reader *d, const char *path, struct bytes *file)
 {
@@ -140,7 +141,7 @@ static bool map_file(struct dump_reader *d, const char *path, struct bytes *file
     void *data = s.st_size ? mmap(NULL, (size_t)s.st_size, PROT_READ, MAP_PRIVATE, fd, 0) : NULL;
     (void)close(fd);
     if (data == MAP_FAILED || !data) {
-        (void)cli_fail("cannot read %s: %s", path, data ? strerror(errno) : "it is empty");
+        (void)cli_fail("cannot read %s: %s", path, data ? strerror(errno) : "the file is empty");
         return false;
     }
     (void)madvise(data, (size_t)s.st_size, MADV_SEQUENTIAL);
@@ -157,7 +158,7 @@ bool dump_reader_open(struct dump_reader *d, const char *path)
     if (pipe2(ends, O_CLOEXEC) == 0) {
         d->fd = ends[0];
         d->pid = fork();
-        if (d->pid == 0) process(ends[1], file);
+        if (d->pid == 0) child_main(ends[1], file);
         (void)close(ends[1]);
     }
     (void)munmap((void *)file.data, file.size);
@@ -174,11 +175,12 @@ void dump_reader_close(struct dump_reader *d)
         (void)kill(d->pid, SIGKILL);
         while (waitpid(d->pid, NULL, 0) < 0 && errno == EINTR) continue;
     }
-    buf_deinit(&d->in), buf_deinit(&d->words);
+    buf_deinit(&d->in), buf_deinit(&d->args);
     d->fd = -1, d->pid = 0;
 }
 
-/* Whoever has taken the process over may say no more than a dump may. */
+/* Returns true for the commands that a dump can produce. A compromised child must not be able to
+ * run any other command. */
 static bool is_known(struct bytes verb)
 {
     static const char *const known[] = {"SET",        "RPUSH",  "SADD",      "HSET",
@@ -204,11 +206,12 @@ static enum dump_event take_command(struct dump_reader *d, struct reader *r)
     c->at = reader_varint(r);
     c->key = reader_blob(r);
     c->count = (uint32_t)reader_bounded(r, reader_remaining(r));
-    buf_clear(&d->words);
-    c->arg = (struct bytes *)buf_reserve(&d->words, (c->count + 1) * sizeof *c->arg);
+    buf_clear(&d->args);
+    c->arg = (struct bytes *)buf_reserve(&d->args, (c->count + 1) * sizeof *c->arg);
     for (uint32_t i = 0; i < c->count; i++) c->arg[i] = reader_blob(r);
     if (r->bad || c->kind >= RDB_KINDS || (c->count && (c->count < 3 || !is_known(c->arg[0]))))
-        return failed(d, "the process that reads it says what no dump can");
+        return failed(d,
+                      "the parser produced an invalid command; the file is corrupt or malicious");
     return DUMP_COMMAND;
 }
 
@@ -219,8 +222,8 @@ static enum dump_event take(struct dump_reader *d, struct reader *r)
     if (type == DUMP_CHECKED) return DUMP_CHECKED;
     d->ended = true;
     if (type == DUMP_DONE) {
-        d->left.expired = reader_varint(r), d->left.empty = reader_varint(r);
-        d->left.modules = reader_varint(r), d->left.meta = reader_varint(r);
+        d->skipped.expired = reader_varint(r), d->skipped.empty = reader_varint(r);
+        d->skipped.modules = reader_varint(r), d->skipped.meta = reader_varint(r);
         return DUMP_DONE;
     }
     (void)snprintf(d->error, sizeof d->error, "%.*s", (int)reader_remaining(r),
@@ -235,7 +238,9 @@ enum dump_event dump_reader_next(struct dump_reader *d)
     while (!d->ended) {
         struct reader r = reader_of(bytes_of(d->in.data + d->used, d->in.size - d->used));
         uint32_t size = reader_u32(&r);
-        if (!r.bad && (size == 0 || size > FRAME_MAX)) return failed(d, "it is damaged");
+        if (!r.bad && (size == 0 || size > FRAME_MAX))
+            return failed(
+                d, "the parser produced an invalid message; the file is corrupt or malicious");
         if (!r.bad && reader_remaining(&r) >= size) {
             struct reader frame = reader_of(reader_take(&r, size));
             d->used += 4 + size;
@@ -247,8 +252,8 @@ enum dump_event dump_reader_next(struct dump_reader *d)
         if (n < 0 && errno == EINTR) continue;
         if (n < 0 && errno == EAGAIN) return DUMP_NOTHING;
         if (n <= 0)
-            return failed(d, "the process that reads it has ended; the file is damaged, or needs "
-                             "more memory than it may have");
+            return failed(d, "the process that parses the file exited early; the file is corrupt, "
+                             "or parsing it needs more than 2 GiB of memory");
         d->in.size += (size_t)n;
     }
     return DUMP_FAILED;

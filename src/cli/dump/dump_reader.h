@@ -1,35 +1,37 @@
-/* A dump of Redis's, read in a process of its own that has locked itself in (job/worker_sandbox.h):
- * strangers made the file, and it has 20 formats in it. What comes out are commands, of the few
- * that make data. */
+/* Reads a Redis dump (RDB) file in a sandboxed child process (job/worker_sandbox.h), because the
+ * file is untrusted and its format has some 20 encodings. The child converts the file into commands
+ * and sends them over a pipe. The parent accepts only the few commands that create data. */
 #ifndef SYNOD_CLI_DUMP_DUMP_READER_H
 #define SYNOD_CLI_DUMP_DUMP_READER_H
 
 #include "rdb/read.h"
 
 enum dump_event {
-    DUMP_NOTHING, /* for now: wait for dump_reader_fd */
-    DUMP_CHECKED, /* the file's sum is right: commands follow */
-    DUMP_COMMAND, /* or a key's end, as in rdb/read.h; until the next call */
-    DUMP_DONE,    /* `left` is set */
-    DUMP_FAILED   /* `error` is */
+    DUMP_NOTHING, /* No event yet; wait until `fd` is readable. */
+    DUMP_CHECKED, /* The file's checksum is valid, and commands follow. */
+    /* `command` is a command or the end of a key (rdb/read.h), valid until the next call. */
+    DUMP_COMMAND,
+    DUMP_DONE,  /* The whole file was read, and `skipped` is set. */
+    DUMP_FAILED /* Reading failed, and `error` has the reason. */
 };
 
 struct dump_reader {
     int pid, fd;
-    uint64_t size; /* of the file */
-    struct buf in, words;
-    size_t used; /* of `in` */
+    uint64_t size; /* The file's size in bytes. */
+    struct buf in, args;
+    size_t used; /* Bytes of `in` already consumed. */
     bool ended;
 
     struct rdb_command command;
-    struct rdb_skipped left;
+    struct rdb_skipped skipped;
     char error[RDB_ERROR_MAX];
 };
 
-/* False after a line on stderr. */
+/* Maps the file and starts the child process. Returns false after printing an error. */
 bool dump_reader_open(struct dump_reader *d, const char *path);
+/* Kills the child process and frees the buffers. */
 void dump_reader_close(struct dump_reader *d);
-/* Does not wait. */
+/* Returns the next event without blocking. */
 enum dump_event dump_reader_next(struct dump_reader *d);
 
 #endif

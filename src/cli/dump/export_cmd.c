@@ -1,4 +1,4 @@
-/* synod export: the whole database, as it was at one moment, into a dump that Redis reads. */
+/* synod export: writes a consistent snapshot of the whole database to a Redis dump (RDB) file. */
 #include "base/mem.h"
 #include "cli/request.h"
 #include "cli/progress.h"
@@ -16,22 +16,22 @@
 
 #define LEASE_DEFAULT_S    60
 #define LEASE_MAX_S        86400
-#define RENEWALS_PER_LEASE 6 /* leaves most of the lease for a failover or a stalled disk */
+#define RENEWALS_PER_LEASE 6 /* Leaves most of the lease for a failover or a stalled disk. */
 
 static const char usage[] =
-    "usage: synod export FILE.rdb [--at HOST:PORT] [--lease SECONDS]\n"
-    "  Writes all keys, as they are at this moment, and all functions into a dump that Redis "
-    "(from\n"
-    "  7.0 on), Valkey and `synod import` read. FILE.rdb appears when it is whole.\n\n";
+    "usage: synod export FILE.rdb [options]\n\n"
+    "Writes a consistent snapshot of all keys, and all functions, to a dump file that Redis 7.0 "
+    "or\n"
+    "later, Valkey and `synod import` can read. FILE.rdb appears only when it is complete.\n";
 
 struct export
 {
     struct exporter exporter;
-    struct link link;
-    struct bar bar;
+    struct retry_client client;
+    struct progress_bar bar;
     uint64_t began_ms, shown_ms;
     uint64_t lease_s;
-    uint64_t renew_at_ms; /* UINT64_MAX: the snapshot is not renewed */
+    uint64_t renew_at_ms; /* UINT64_MAX if the snapshot is not renewed. */
 };
 
 static void show(struct export *e)
@@ -41,12 +41,12 @@ static void show(struct export *e)
     double seconds = (double)(now - e->began_ms + 1) / 1000;
     if (now - e->shown_ms < 100 && !exporter_is_done(x)) return;
     e->shown_ms = now;
-    bar_show(&e->bar, x->done, x->splits, "%llu keys, %.0f keys/s, %.1f MB/s",
-             (unsigned long long)x->file.total, (double)x->file.total / seconds,
-             (double)x->file.size / 1e6 / seconds);
+    progress_update(&e->bar, x->done, x->splits, "%llu keys, %.0f keys/s, %.1f MB/s",
+                    (unsigned long long)x->file.total, (double)x->file.total / seconds,
+                    (double)x->file.size / 1e6 / seconds);
 }
 
-static void say_result(const struct export *e)
+static void print_result(const struct export *e)
 {
     static const char *const name[] = {"strings",     "lists",  "sets",
                                        "sorted sets", "hashes", "streams"};
@@ -61,54 +61,56 @@ static void say_result(const struct export *e)
     }
     putchar('\n');
     if (f->version != RDB_VERSION)
-        puts("fields of some hashes expire: only Redis 7.4 and later read this");
+        puts("some hash fields have an expiry, so loading this file into Redis needs version 7.4 "
+             "or later");
 }
 
-/* NULL after a line on stderr. */
-static const struct client_reply *ask_words(struct export *e, size_t words, const char **text)
+/* Returns a successful reply, or NULL after printing an error. */
+static const struct client_reply *call_args(struct export *e, size_t arg_count, const char **text)
 {
-    struct bytes word[4];
-    for (size_t i = 0; i < words; i++) word[i] = bytes_str(text[i]);
-    const struct client_reply *r = link_ask(&e->link, LINK_SILENT_MS, words, word);
+    struct bytes args[4];
+    for (size_t i = 0; i < arg_count; i++) args[i] = bytes_str(text[i]);
+    const struct client_reply *r =
+        retry_client_call(&e->client, RETRY_CLIENT_TIMEOUT_MS, arg_count, args);
     if (r && r->type != CLIENT_ERROR) return r;
-    if (r) (void)ask_failed(r);
+    if (r) (void)admin_report_error(r);
     return NULL;
 }
 
-#define ASK(e, ...)                                                                                \
-    ask_words((e), sizeof((const char *[]){__VA_ARGS__}) / sizeof(char *),                         \
+#define CALL(e, ...)                                                                               \
+    call_args((e), sizeof((const char *[]){__VA_ARGS__}) / sizeof(char *),                         \
               (const char *[]){__VA_ARGS__})
 
 static bool is_stopped(struct export *e)
 {
-    struct pollfd p = {.fd = e->link.stop_fd, .events = POLLIN};
+    struct pollfd p = {.fd = e->client.stop_fd, .events = POLLIN};
     return poll(&p, 1, 0) > 0;
 }
 
-/* False after a line on stderr. */
+/* Returns false after printing an error. */
 static bool create_snapshot(struct export *e, uint64_t ttl_s)
 {
     char seconds[24];
     (void)snprintf(seconds, sizeof seconds, "%llu", (unsigned long long)ttl_s);
-    const struct client_reply *r = ASK(e, "SNAPSHOT", "CREATE", "TTL", seconds);
+    const struct client_reply *r = CALL(e, "SNAPSHOT", "CREATE", "TTL", seconds);
     if (!r) return false;
     (void)snprintf(e->exporter.snapshot, sizeof e->exporter.snapshot, "%.*s", (int)r->text.size,
                    (const char *)r->text.data);
     return true;
 }
 
-/* Returns the reply, which may be an error; NULL as link_ask does. */
+/* Returns the reply, which may be an error, or NULL as retry_client_call does. */
 static const struct client_reply *send_renewal(struct export *e)
 {
     char seconds[24];
     (void)snprintf(seconds, sizeof seconds, "%llu", (unsigned long long)e->lease_s);
-    struct bytes word[] = {BYTES("SNAPSHOT"), BYTES("RENEW"), bytes_str(e->exporter.snapshot),
+    struct bytes args[] = {BYTES("SNAPSHOT"), BYTES("RENEW"), bytes_str(e->exporter.snapshot),
                            bytes_str(seconds)};
     e->renew_at_ms = clock_ms() + e->lease_s * 1000 / RENEWALS_PER_LEASE;
-    return link_ask(&e->link, LINK_SILENT_MS, 4, word);
+    return retry_client_call(&e->client, RETRY_CLIENT_TIMEOUT_MS, 4, args);
 }
 
-/* False after a line on stderr. */
+/* Returns false after printing an error. */
 static bool renew_if_due(struct export *e)
 {
     if (clock_ms() < e->renew_at_ms) return true;
@@ -118,12 +120,13 @@ static bool renew_if_due(struct export *e)
                        "was stalled; export again, if necessary with a longer --lease",
                        (unsigned long long)e->lease_s);
     else if (r && r->type == CLIENT_ERROR)
-        (void)ask_failed(r);
+        (void)admin_report_error(r);
     return r && r->type != CLIENT_ERROR;
 }
 
-/* Creates a snapshot with a short lease. If the cluster is too old to renew it, or the user may
- * not, replaces it with one that lasts as long as possible. False after a line on stderr. */
+/* Creates a snapshot with a short lease. If the cluster is too old to renew leases, or the user
+ * lacks the permission, replaces it with a snapshot that has the longest lease. Returns false after
+ * printing an error. */
 static bool lease_snapshot(struct export *e)
 {
     if (!create_snapshot(e, e->lease_s)) return false;
@@ -135,21 +138,25 @@ static bool lease_snapshot(struct export *e)
             "its snapshot with SNAPSHOT DROP, or it stays for 24 hours\n",
             (int)r->text.size, (const char *)r->text.data);
     e->renew_at_ms = UINT64_MAX;
-    return ASK(e, "SNAPSHOT", "DROP", e->exporter.snapshot) && create_snapshot(e, LEASE_MAX_S);
+    return CALL(e, "SNAPSHOT", "DROP", e->exporter.snapshot) && create_snapshot(e, LEASE_MAX_S);
 }
 
 static bool save(struct export *e)
 {
     struct exporter *x = &e->exporter;
     if (!lease_snapshot(e)) return false;
-    const struct client_reply *r = ASK(e, "FUNCTION", "DUMP");
+    const struct client_reply *r = CALL(e, "FUNCTION", "DUMP");
     if (!r || !dump_file_functions(&x->file, r->text)) return false;
-    r = ASK(e, "SNAPSHOT", "SPLITS", x->snapshot, "128");
+    r = CALL(e, "SNAPSHOT", "SPLITS", x->snapshot, "128");
     if (!r) return false;
-    if (!exporter_splits(x, r)) return (void)cli_fail("the node answers the unexpected"), false;
+    if (!exporter_splits(x, r))
+        return (void)cli_fail("unexpected reply to SNAPSHOT SPLITS; check that the node runs a "
+                              "compatible version"),
+               false;
     while (!exporter_is_done(x)) {
-        if (!exporter_run(x, e->link.stop_fd)) return false;
-        if (is_stopped(e)) return (void)cli_fail("stopped"), false;
+        if (!exporter_run(x, e->client.stop_fd)) return false;
+        if (is_stopped(e))
+            return (void)cli_fail("the export was interrupted; no file was written"), false;
         if (!exporter_is_done(x) && !renew_if_due(e)) return false;
         show(e);
     }
@@ -161,19 +168,19 @@ static int run(struct export *e, const char *address, const char *path)
     sigset_t set;
     (void)sigemptyset(&set);
     (void)sigaddset(&set, SIGINT), (void)sigaddset(&set, SIGTERM);
-    (void)sigprocmask(SIG_BLOCK, &set, NULL); /* the snapshot is to be dropped first */
-    if (!link_open(&e->link, address)) return EXIT_FAILED;
-    e->link.stop_fd = signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
+    (void)sigprocmask(SIG_BLOCK, &set, NULL); /* On a signal, drop the snapshot before exiting. */
+    if (!retry_client_open(&e->client, address)) return EXIT_FAILED;
+    e->client.stop_fd = signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
     e->began_ms = clock_ms();
-    bar_begin(&e->bar, stderr, "exporting");
+    progress_begin(&e->bar, stderr, "exporting");
     bool good = dump_file_open(&e->exporter.file, path) && save(e);
-    bar_end(&e->bar, good);
-    if (good) say_result(e);
-    if (e->link.stop_fd >= 0) (void)close(e->link.stop_fd);
-    e->link.stop_fd = -1;
-    if (e->exporter.snapshot[0]) (void)ASK(e, "SNAPSHOT", "DROP", e->exporter.snapshot);
+    progress_end(&e->bar, good);
+    if (good) print_result(e);
+    if (e->client.stop_fd >= 0) (void)close(e->client.stop_fd);
+    e->client.stop_fd = -1;
+    if (e->exporter.snapshot[0]) (void)CALL(e, "SNAPSHOT", "DROP", e->exporter.snapshot);
     exporter_deinit(&e->exporter);
-    link_close(&e->link);
+    retry_client_close(&e->client);
     return good ? EXIT_DONE : EXIT_FAILED;
 }
 
@@ -182,14 +189,16 @@ int cmd_export(int argc, char **argv)
     char address[OPTION_ADDRESS_MAX] = "";
     uint64_t lease_s = LEASE_DEFAULT_S;
     const struct option table[] = {
-        {"at", OPTION_ADDRESS, address, .value = "HOST:PORT", .help = "a node to ask"},
-        {"lease", OPTION_NUMBER, &lease_s, .value = "SECONDS", .min = 1, .max = LEASE_MAX_S,
-         .help = "how long the snapshot outlives a killed or stalled export (60)"},
+        ADMIN_OPTION_AT(address),
+        {"lease", OPTION_NUMBER, &lease_s, .value = "DURATION", .unit = QUANTITY_SECONDS, .min = 1,
+         .max = LEASE_MAX_S,
+         .help = "How long the cluster keeps the snapshot if the export is killed or stalls. "
+                 "Default: 60s."},
         {0}};
-    int words;
-    int status = options_parse(&(struct options){usage, table}, argc, argv, &words, NULL);
+    int arg_count;
+    int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count, NULL);
     if (status != EXIT_DONE) return status;
-    if (words != 1) return cli_usage(argv[0], "which file?");
+    if (arg_count != 1) return cli_usage(argv[0], "expected one argument: the dump file to write");
     struct export *e = mem_zalloc(sizeof *e);
     e->lease_s = lease_s;
     status = run(e, address, argv[1]);

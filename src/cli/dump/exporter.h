@@ -1,6 +1,8 @@
-/* Reads a snapshot by its splits, several at once, each from a node that has it, into a dump. A
- * node that dies costs the answer that was on its way: the same is asked of the next one. What is
- * too large for an answer comes in parts; meanwhile nobody else writes to the file. */
+/* Copies a database snapshot into a dump file. The snapshot is divided into splits (ranges of hash
+ * slots), and several connections each read one split from a node that has a replica of it. If a
+ * node fails, the outstanding request is resent to the next replica. A value that is too large for
+ * one reply arrives in parts, and the other connections do not write to the file until it is
+ * complete. Single-threaded. */
 #ifndef SYNOD_CLI_DUMP_EXPORTER_H
 #define SYNOD_CLI_DUMP_EXPORTER_H
 
@@ -8,26 +10,30 @@
 #include "cli/dump/dump_file.h"
 #include "cli/options.h"
 
-#define EXPORTER_READERS 6
-#define EXPORTER_HOLDERS 8
+#define EXPORTER_READERS      6
+#define EXPORTER_REPLICAS_MAX 8
 
 struct export_split {
     char range[16];
-    char address[EXPORTER_HOLDERS][OPTION_ADDRESS_MAX]; /* who has it */
+    char address[EXPORTER_REPLICAS_MAX]
+                [OPTION_ADDRESS_MAX]; /* The nodes that can serve the split. */
     unsigned addresses;
 };
 
 struct export_reader {
-    struct export_split *split; /* NULL: nothing to do */
+    struct export_split *split; /* NULL if this reader is idle. */
     struct client *client;
-    unsigned holder;  /* of split->address */
-    uint64_t dbs;     /* a bit for each that is left to read, the lowest first; 0: not known yet */
-    uint8_t selected; /* by the connection */
+    unsigned replica; /* An index into split->address. */
+    /* A bitmap of the databases that remain to be read, lowest first; 0 until it is known. */
+    uint64_t dbs;
+    uint8_t selected; /* The database that is selected on the connection. */
     char cursor[24];
-    struct buf large; /* blob and LEB128: key, when it expires plus one; of what comes in parts */
-    int64_t from;     /* of the first of these */
-    bool asked;
-    uint64_t asked_ms, connect_at_ms;
+    /* The queue of keys whose values must be read in parts. Each entry is the key as a blob, then
+     * its expiry time plus one as LEB128. */
+    struct buf large;
+    int64_t from; /* Where the next part of the first queued value begins. */
+    bool in_flight;
+    uint64_t sent_ms, connect_at_ms;
 };
 
 struct exporter {
@@ -36,14 +42,15 @@ struct exporter {
     struct export_split *split;
     size_t splits, next, done;
     struct export_reader reader[EXPORTER_READERS];
-    struct export_reader *pen; /* who is in the midst of a value */
+    struct export_reader *file_owner; /* The reader that has partly written a value, or NULL. */
     uint64_t progress_ms;
-    char error[256]; /* the last one, which another node made good */
+    char error[256]; /* The last error that caused a switch to another node. */
 };
 
-/* Takes what SNAPSHOT SPLITS answered. False: it is not that. */
+/* Loads the splits from the reply of SNAPSHOT SPLITS. Returns false if the reply is malformed. */
 bool exporter_splits(struct exporter *x, const struct client_reply *r);
-/* Reads for a moment; also returns once stop_fd can be read. False after a line on stderr. */
+/* Advances every reader by one step, and then waits up to 5 ms for replies or for stop_fd to become
+ * readable. Call it until exporter_is_done. Returns false after printing an error. */
 bool exporter_run(struct exporter *x, int stop_fd);
 static inline bool exporter_is_done(const struct exporter *x)
 {

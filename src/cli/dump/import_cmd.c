@@ -1,4 +1,4 @@
-/* synod import: a dump of Redis's or Valkey's into the cluster. */
+/* synod import: loads a Redis or Valkey dump (RDB) file into the cluster. */
 #include "cli/request.h"
 #include "cli/progress.h"
 #include "cli/clock.h"
@@ -9,27 +9,27 @@
 
 #include <stdio.h>
 
-#define REFUSED_MAX 100
+#define REJECTED_MAX 100
 
 static const char usage[] =
-    "usage: synod import FILE.rdb [--at HOST:PORT] [--replace]\n"
-    "  Writes the keys and functions of a dump that Redis (to version 8) or Valkey (to version 9)\n"
-    "  made, or `synod export`. Nothing is written unless its checksum is right.\n"
-    "  Keys that exist already are left as they are, unless --replace is given. It may be run\n"
-    "  again: with --replace, if it was stopped in the midst of a large key.\n\n";
+    "usage: synod import FILE.rdb [options]\n\n"
+    "Loads the keys and functions from a dump made by Redis (up to version 8), Valkey (up to "
+    "version\n"
+    "9) or `synod export`. Nothing is written unless the file's checksum is valid. An interrupted\n"
+    "import can be repeated; use --replace then, because a large key may be incomplete.\n";
 
 struct import {
     const char *path;
-    bool only; /* one of the dump's databases is taken, into database 0: */
+    bool only; /* Import only the dump's database `database`, into database 0. */
     uint64_t database;
-    uint64_t databases; /* that the cluster has */
+    uint64_t databases; /* The number of databases in the cluster. */
     struct dump_reader dump;
     struct importer *importer;
-    struct bar bar;
+    struct progress_bar bar;
     uint64_t began_ms, shown_ms;
-    uint64_t elsewhere; /* keys of other databases */
-    uint64_t times;     /* of fields, which this cluster cannot keep */
-    bool keeps_times, done;
+    uint64_t other_db_keys;      /* Keys skipped because of their database. */
+    uint64_t dropped_field_ttls; /* Hash field expiry times that this cluster cannot store. */
+    bool has_field_ttls, done;
 };
 
 static const char *const kind_name[RDB_KINDS][2] = {
@@ -37,7 +37,7 @@ static const char *const kind_name[RDB_KINDS][2] = {
     {"sorted set", "sorted sets"}, {"hash", "hashes"}, {"stream", "streams"},
     {"library", "libraries"}};
 
-/* ---- what it says ---- */
+/* ---- output ---- */
 
 static uint64_t total_written(const struct importer_counts *c)
 {
@@ -53,20 +53,20 @@ static void show(struct import *m)
     double seconds = (double)(now - m->began_ms + 1) / 1000;
     if (now - m->shown_ms < 100 && !m->done) return;
     m->shown_ms = now;
-    bar_show(&m->bar, (size_t)m->dump.command.at, (size_t)m->dump.size,
-             "%llu keys, %.0f keys/s, %.1f MB/s", (unsigned long long)total_written(c),
-             (double)total_written(c) / seconds, (double)c->bytes / 1e6 / seconds);
+    progress_update(&m->bar, (size_t)m->dump.command.at, (size_t)m->dump.size,
+                    "%llu keys, %.0f keys/s, %.1f MB/s", (unsigned long long)total_written(c),
+                    (double)total_written(c) / seconds, (double)c->bytes / 1e6 / seconds);
 }
 
-static void say_number(uint64_t count, const char *what)
+static void print_count(uint64_t count, const char *text)
 {
-    if (count) printf("%llu %s\n", (unsigned long long)count, what);
+    if (count) printf("%llu %s\n", (unsigned long long)count, text);
 }
 
-static void say_result(const struct import *m)
+static void print_result(const struct import *m)
 {
     const struct importer_counts *c = importer_counts(m->importer);
-    const struct rdb_skipped *left = &m->dump.left;
+    const struct rdb_skipped *skipped = &m->dump.skipped;
     const char *before = ": ";
     printf("imported %llu keys in %.1f s", (unsigned long long)total_written(c),
            (double)(clock_ms() - m->began_ms) / 1000);
@@ -77,15 +77,18 @@ static void say_result(const struct import *m)
         before = ", ";
     }
     putchar('\n');
-    say_number(c->left, "existed already and were left as they are (--replace replaces them)");
-    say_number(left->expired, "had expired");
-    say_number(left->empty, "were empty");
-    say_number(m->elsewhere, "are of other databases and were left out");
-    say_number(left->modules, "are values of modules and were left out");
-    say_number(m->times, "fields of hashes had a time to expire, which was left out: they stay");
+    print_count(c->existing,
+                "keys already existed and were not changed (use --replace to overwrite them)");
+    print_count(skipped->expired, "keys had expired and were skipped");
+    print_count(skipped->empty, "keys were empty and were skipped");
+    print_count(m->other_db_keys, "keys belong to other databases and were skipped");
+    print_count(skipped->modules, "keys have Redis module types and were skipped");
+    print_count(
+        m->dropped_field_ttls,
+        "hash fields were imported without their expiry, which this cluster does not support");
 }
 
-/* ---- what it does ---- */
+/* ---- importing ---- */
 
 static void take(struct import *m)
 {
@@ -94,15 +97,16 @@ static void take(struct import *m)
     bool wanted = m->only ? c->database == m->database : c->database < m->databases;
     if (m->only || c->kind == RDB_KIND_FUNCTION) placed.database = 0;
     if (c->kind != RDB_KIND_FUNCTION && !wanted) {
-        m->elsewhere += c->count == 0;
-    } else if (c->count && bytes_equal(c->arg[0], BYTES("HPEXPIREAT")) && !m->keeps_times) {
-        m->times++;
+        m->other_db_keys += c->count == 0;
+    } else if (c->count && bytes_equal(c->arg[0], BYTES("HPEXPIREAT")) && !m->has_field_ttls) {
+        m->dropped_field_ttls++;
     } else {
         importer_take(m->importer, &placed);
     }
 }
 
-/* Takes what there is, as far as there is room. False: it is damaged. */
+/* Passes the available commands to the importer until it is full. Returns false if the dump cannot
+ * be read. */
 static bool read_some(struct import *m)
 {
     while (!m->done && !importer_is_full(m->importer)) {
@@ -125,55 +129,58 @@ static int run(struct import *m)
         good = read_some(m);
         alive =
             importer_run(m->importer, m->done || importer_is_full(m->importer) ? -1 : m->dump.fd);
-        if (c->refused > REFUSED_MAX) break;
+        if (c->rejected > REJECTED_MAX) break;
         show(m);
     }
-    bar_end(&m->bar, good && alive);
+    progress_end(&m->bar, good && alive);
     if (!good) return cli_fail("%s: %s", m->path, m->dump.error);
-    if (!alive) return cli_fail("no node has answered for a minute: %s", c->error);
-    if (c->refused > REFUSED_MAX)
-        return cli_fail("stopped: %llu keys were refused, the last one being %s",
-                        (unsigned long long)c->refused, c->error);
-    say_result(m);
-    if (c->refused)
-        return cli_fail("%llu keys were refused, the last one being %s",
-                        (unsigned long long)c->refused, c->error);
-    if (m->elsewhere && !m->only)
-        return cli_fail(
-            "the dump has more databases than the cluster's %llu (synod server --databases)",
-            (unsigned long long)m->databases);
+    if (!alive)
+        return cli_fail("the import made no progress for 60 s; check `synod status`, then import "
+                        "again with --replace (last error: %s)",
+                        c->error);
+    if (c->rejected > REJECTED_MAX)
+        return cli_fail("import stopped after the cluster rejected %llu keys; the last was %s",
+                        (unsigned long long)c->rejected, c->error);
+    print_result(m);
+    if (c->rejected)
+        return cli_fail("the cluster rejected %llu keys; the last was %s",
+                        (unsigned long long)c->rejected, c->error);
+    if (m->other_db_keys && !m->only)
+        return cli_fail("the dump has more databases than the cluster's %llu; restart the nodes "
+                        "with a higher --databases, or import one with --database",
+                        (unsigned long long)m->databases);
     return EXIT_DONE;
 }
 
-/* COMMAND INFO answers nil for what it does not know. */
-static bool knows(struct link *l, const char *command)
+/* Returns true if the server has the command. COMMAND INFO returns nil for an unknown one. */
+static bool has_command(struct retry_client *l, const char *command)
 {
-    const struct bytes word[] = {BYTES("COMMAND"), BYTES("INFO"), bytes_str(command)};
-    const struct client_reply *r = link_ask(l, LINK_SILENT_MS, 3, word);
+    const struct bytes args[] = {BYTES("COMMAND"), BYTES("INFO"), bytes_str(command)};
+    const struct client_reply *r = retry_client_call(l, RETRY_CLIENT_TIMEOUT_MS, 3, args);
     return r && r->type == CLIENT_ARRAY && r->count == 1 && r->items[0].type == CLIENT_ARRAY;
 }
 
-static uint64_t count_databases(struct link *l)
+static uint64_t count_databases(struct retry_client *l)
 {
-    const struct bytes word[] = {BYTES("CONFIG"), BYTES("GET"), BYTES("databases")};
-    const struct client_reply *r = link_ask(l, LINK_SILENT_MS, 3, word);
+    const struct bytes args[] = {BYTES("CONFIG"), BYTES("GET"), BYTES("databases")};
+    const struct client_reply *r = retry_client_call(l, RETRY_CLIENT_TIMEOUT_MS, 3, args);
     int64_t count;
-    bool said =
+    bool valid =
         r && r->type == CLIENT_ARRAY && r->count == 2 && bytes_to_i64(r->items[1].text, &count);
-    return said ? (uint64_t)count : 1;
+    return valid ? (uint64_t)count : 1;
 }
 
 static int import(struct import *m, const char *address, bool replace)
 {
-    struct link link;
-    if (!link_open(&link, address)) return EXIT_FAILED;
-    m->keeps_times = knows(&link, "hpexpireat");
-    m->databases = count_databases(&link);
-    link_close(&link);
+    struct retry_client client;
+    if (!retry_client_open(&client, address)) return EXIT_FAILED;
+    m->has_field_ttls = has_command(&client, "hpexpireat");
+    m->databases = count_databases(&client);
+    retry_client_close(&client);
     if (!dump_reader_open(&m->dump, m->path)) return EXIT_FAILED;
-    m->importer = importer_new(link.address, link.addresses, replace);
+    m->importer = importer_new(client.address, client.addresses, replace);
     m->began_ms = clock_ms();
-    bar_begin(&m->bar, stderr, "importing");
+    progress_begin(&m->bar, stderr, "importing");
     int status = run(m);
     importer_free(m->importer);
     dump_reader_close(&m->dump);
@@ -186,15 +193,17 @@ int cmd_import(int argc, char **argv)
     char address[OPTION_ADDRESS_MAX] = "";
     bool replace = false;
     const struct option table[] = {
-        {"at", OPTION_ADDRESS, address, .value = "HOST:PORT", .help = "a node to ask"},
-        {"replace", OPTION_FLAG, &replace, .help = "keys that exist already, too"},
+        ADMIN_OPTION_AT(address),
+        {"replace", OPTION_FLAG, &replace,
+         .help = "Overwrite keys that already exist. By default they are left unchanged."},
         {"database", OPTION_NUMBER, &m.database, 0, 1 << 30, .value = "N", .given = &m.only,
-         .help = "only this one of the dump's, into database 0 (all, each into its own)"},
+         .help = "Import only this database of the dump, into database 0. Default: import every "
+                 "database under its own number."},
         {0}};
-    int words;
-    int status = options_parse(&(struct options){usage, table}, argc, argv, &words, NULL);
+    int arg_count;
+    int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count, NULL);
     if (status != EXIT_DONE) return status;
-    if (words != 1) return cli_usage(argv[0], "which file?");
+    if (arg_count != 1) return cli_usage(argv[0], "expected one argument: the dump file to read");
     m.path = argv[1];
     return import(&m, address, replace);
 }

@@ -9,78 +9,78 @@
 #include <stdio.h>
 #include <sys/random.h>
 
-#define WINDOW        256 /* steps under way on a connection */
-#define CONNECTIONS   2   /* to each address */
-#define CONNECT_MS    500
-#define SILENT_MS     10000 /* a connection that owes answers and says nothing is given up */
-#define STUCK_MS      60000
-#define RETRY_MS      20
-#define STEP_COMMANDS 512
-#define STEP_BYTES    (256u << 10)
-#define KEYS_MAX      16384
-#define BYTES_MAX     (128u << 20)
+#define WINDOW           256 /* The most steps in flight on one connection. */
+#define CONNECTIONS      2   /* Per node address. */
+#define CONNECT_MS       500
+#define REPLY_TIMEOUT_MS 10000 /* A connection that waits this long for a reply is closed. */
+#define STUCK_MS         60000
+#define RETRY_MS         20
+#define STEP_COMMANDS    512
+#define STEP_BYTES       (256u << 10)
+#define KEYS_MAX         16384
+#define BYTES_MAX        (128u << 20)
 
 struct step {
     struct step *next;
     struct buf request;
-    uint32_t replies; /* the last one tells */
-    bool asks;        /* whether the key exists */
+    uint32_t replies;      /* The number of replies to expect; the last one has the result. */
+    bool checks_existence; /* The step is an EXISTS. */
 };
 
 struct key {
-    struct key *next; /* in the line of those that wait */
+    struct key *next; /* The link in the ready queue or the retry list. */
     uint8_t kind;
     uint64_t database;
-    bool selects; /* a SELECT went before the step that is under way */
-    bool whole;   /* all its steps are here */
-    bool busy;    /* a step is under way, or waits to be */
-    bool exists;  /* it was there: nothing is written */
-    bool refused;
+    bool selects;  /* A SELECT was sent before the step in flight. */
+    bool complete; /* All steps of the key have been created. */
+    bool busy;     /* A step is in flight or queued. */
+    bool exists;   /* The key already existed, so it is not written. */
+    bool rejected;
     struct step *first, **last;
     struct buf name;
 };
 
 struct conn {
-    struct client *client; /* NULL: not connected */
+    struct client *client; /* NULL while disconnected. */
     unsigned address;
-    uint64_t database;        /* behind all that was sent */
-    struct key *sent[WINDOW]; /* a ring: who is owed answers */
+    uint64_t database;        /* The selected database once all sent commands have run. */
+    struct key *sent[WINDOW]; /* A ring buffer of the keys that await replies. */
     unsigned first, count;
-    uint32_t answers; /* that came of the oldest step */
-    char error[128];  /* the first of them that was one */
-    uint64_t heard_ms, connect_at_ms;
+    uint32_t replies_received; /* The replies received for the oldest step. */
+    char error[128];           /* The first error among those replies. */
+    uint64_t received_ms, connect_at_ms;
 };
 
 struct importer {
     char address[IMPORTER_ADDRESSES_MAX][OPTION_ADDRESS_MAX];
-    unsigned addresses, conns, turn;
+    unsigned addresses, conns, rotation;
     struct conn conn[IMPORTER_ADDRESSES_MAX * CONNECTIONS];
     struct importer_counts counts;
     bool replace;
-    uint64_t run, steps; /* what makes tokens */
+    uint64_t run, steps; /* A random id and a counter, which form idempotency tokens. */
 
-    struct key *ready, **ready_last; /* each has a step to be sent */
-    struct key *again;               /* the same, not before again_at_ms */
-    uint64_t again_at_ms, progress_ms;
+    struct key *ready, **ready_last; /* The queue of keys that have a step to send. */
+    struct key *retry;               /* Keys whose step is resent after retry_at_ms. */
+    uint64_t retry_at_ms, progress_ms;
     uint64_t keys;
     size_t bytes;
 
-    struct key *taking;
-    struct buf commands; /* of the step that is being made */
+    struct key *current_key;
+    struct buf commands; /* The commands of the step being built. */
     uint32_t command_count;
-    size_t first_body; /* of its first command: behind the number of words */
-    uint32_t first_words;
+    size_t first_body; /* The offset of the first command's arguments, after its array header. */
+    uint32_t first_arg_count;
 };
 
-/* Nothing more of it is written. */
-static bool is_over(const struct key *k)
+/* Returns true if the key's remaining steps must be skipped. */
+static bool is_abandoned(const struct key *k)
 {
-    return k->exists || k->refused;
+    return k->exists || k->rejected;
 }
 
 /* ---- steps ---- */
 
-static void wait_in_line(struct importer *i, struct key *k)
+static void enqueue_ready(struct importer *i, struct key *k)
 {
     k->busy = true;
     k->next = NULL;
@@ -93,7 +93,7 @@ static void step_add(struct importer *i, struct key *k, struct step *s)
     *k->last = s;
     k->last = &s->next;
     i->bytes += s->request.size;
-    if (!k->busy) wait_in_line(i, k);
+    if (!k->busy) enqueue_ready(i, k);
 }
 
 static void step_drop(struct importer *i, struct key *k)
@@ -106,10 +106,10 @@ static void step_drop(struct importer *i, struct key *k)
     mem_free(s);
 }
 
-static void put_word(struct buf *out, struct bytes word)
+static void put_arg(struct buf *out, struct bytes arg)
 {
-    buf_printf(out, "$%zu\r\n", word.size);
-    buf_append_bytes(out, word);
+    buf_printf(out, "$%zu\r\n", arg.size);
+    buf_append_bytes(out, arg);
     buf_append(out, "\r\n", 2);
 }
 
@@ -118,18 +118,19 @@ static void put_token(struct importer *i, struct buf *out)
     char token[48];
     int size = snprintf(token, sizeof token, "import-%016llx-%llx", (unsigned long long)i->run,
                         (unsigned long long)i->steps++);
-    put_word(out, BYTES("IDEMPOTENT"));
-    put_word(out, bytes_of(token, (size_t)size));
+    put_arg(out, BYTES("IDEMPOTENT"));
+    put_arg(out, bytes_of(token, (size_t)size));
 }
 
-static void put_command(struct importer *i, const struct bytes *word, uint32_t count)
+static void put_command(struct importer *i, const struct bytes *args, uint32_t count)
 {
     buf_printf(&i->commands, "*%u\r\n", count);
-    if (i->command_count++ == 0) i->first_body = i->commands.size, i->first_words = count;
-    for (uint32_t w = 0; w < count; w++) put_word(&i->commands, word[w]);
+    if (i->command_count++ == 0) i->first_body = i->commands.size, i->first_arg_count = count;
+    for (uint32_t w = 0; w < count; w++) put_arg(&i->commands, args[w]);
 }
 
-/* Done twice, it would do harm: items would be there twice, a delete would come late. */
+/* Returns true if repeating a step is unsafe: it would duplicate list or stream items, or a late
+ * DEL would erase later steps. */
 static bool needs_token(const struct importer *i, const struct key *k)
 {
     return k->kind == RDB_KIND_LIST || k->kind == RDB_KIND_STREAM ||
@@ -148,9 +149,9 @@ static struct step *make_step(struct importer *i, bool token)
         buf_append_bytes(out, commands);
         buf_printf(out, token ? "*3\r\n" : "*1\r\n");
         if (token) put_token(i, out);
-        put_word(out, BYTES("EXEC"));
+        put_arg(out, BYTES("EXEC"));
     } else if (token) {
-        buf_printf(out, "*%u\r\n", i->first_words + 2);
+        buf_printf(out, "*%u\r\n", i->first_arg_count + 2);
         put_token(i, out);
         buf_append(out, commands.data + i->first_body, commands.size - i->first_body);
     } else {
@@ -161,8 +162,8 @@ static struct step *make_step(struct importer *i, bool token)
 
 static void step_end(struct importer *i)
 {
-    struct key *k = i->taking;
-    if (i->command_count && !is_over(k)) step_add(i, k, make_step(i, needs_token(i, k)));
+    struct key *k = i->current_key;
+    if (i->command_count && !is_abandoned(k)) step_add(i, k, make_step(i, needs_token(i, k)));
     buf_clear(&i->commands);
     i->command_count = 0;
 }
@@ -182,7 +183,7 @@ static void key_begin(struct importer *i, const struct rdb_command *c)
     struct key *k = mem_zalloc(sizeof *k);
     *k = (struct key){.kind = c->kind, .database = c->database, .name = buf_copy(c->key)};
     k->last = &k->first;
-    i->taking = k;
+    i->current_key = k;
     i->keys++;
     if (c->kind == RDB_KIND_FUNCTION) return;
     if (i->replace) {
@@ -190,20 +191,20 @@ static void key_begin(struct importer *i, const struct rdb_command *c)
         return;
     }
     struct step *s = mem_zalloc(sizeof *s);
-    s->asks = true;
+    s->checks_existence = true;
     s->replies = 1;
     buf_printf(&s->request, "*2\r\n$6\r\nEXISTS\r\n");
-    put_word(&s->request, c->key);
+    put_arg(&s->request, c->key);
     step_add(i, k, s);
 }
 
-/* All of it is answered, or it need not be. */
+/* Counts and frees a key that has no steps left. */
 static void key_end(struct importer *i, struct key *k)
 {
     if (k->exists)
-        i->counts.left++;
-    else if (k->refused)
-        i->counts.refused++;
+        i->counts.existing++;
+    else if (k->rejected)
+        i->counts.rejected++;
     else
         i->counts.written[k->kind]++;
     key_free(i, k);
@@ -211,8 +212,8 @@ static void key_end(struct importer *i, struct key *k)
 
 void importer_take(struct importer *i, const struct rdb_command *c)
 {
-    if (!i->taking && c->count) key_begin(i, c);
-    struct key *k = i->taking;
+    if (!i->current_key && c->count) key_begin(i, c);
+    struct key *k = i->current_key;
     if (!k) return;
     if (c->count && c->kind == RDB_KIND_FUNCTION && i->replace) {
         put_command(i, (struct bytes[]){c->arg[0], c->arg[1], BYTES("REPLACE"), c->arg[2]}, 4);
@@ -222,56 +223,56 @@ void importer_take(struct importer *i, const struct rdb_command *c)
     if (!c->count || i->command_count >= STEP_COMMANDS || i->commands.size >= STEP_BYTES)
         step_end(i);
     if (c->count) return;
-    k->whole = true;
-    i->taking = NULL;
+    k->complete = true;
+    i->current_key = NULL;
     if (!k->first && !k->busy) key_end(i, k);
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
-/* Errors that say: not now, or nobody knows. */
-static bool may_pass(const char *error)
+/* Returns true for an error after which the step should be retried. */
+static bool is_transient_error(const char *error)
 {
-    static const char *const word[] = {"UNKNOWN", "TRYAGAIN",   "CLUSTERDOWN", "LOADING",
-                                       "BUSY ",   "MASTERDOWN", "TIMEOUT"};
-    for (size_t w = 0; w < sizeof word / sizeof *word; w++)
-        if (strncmp(error, word[w], strlen(word[w])) == 0) return true;
+    static const char *const codes[] = {"UNKNOWN", "TRYAGAIN",   "CLUSTERDOWN", "LOADING",
+                                        "BUSY ",   "MASTERDOWN", "TIMEOUT"};
+    for (size_t w = 0; w < sizeof codes / sizeof *codes; w++)
+        if (strncmp(error, codes[w], strlen(codes[w])) == 0) return true;
     return false;
 }
 
-static void send_again(struct importer *i, struct key *k, uint64_t now)
+static void schedule_retry(struct importer *i, struct key *k, uint64_t now)
 {
-    k->next = i->again;
-    i->again = k;
-    i->again_at_ms = now + RETRY_MS;
-    i->counts.again++;
+    k->next = i->retry;
+    i->retry = k;
+    i->retry_at_ms = now + RETRY_MS;
+    i->counts.retries++;
 }
 
-/* The step's last answer is here; *error: the first one that was an error. */
-static void step_answered(struct importer *i, struct key *k, int64_t integer, const char *error)
+/* Handles the last reply of a step. `error` is the step's first error, or "". */
+static void step_finished(struct importer *i, struct key *k, int64_t integer, const char *error)
 {
     struct step *s = k->first;
     i->progress_ms = clock_ms();
-    if (*error && may_pass(error)) {
-        send_again(i, k, i->progress_ms);
+    if (*error && is_transient_error(error)) {
+        schedule_retry(i, k, i->progress_ms);
         return;
     }
     if (*error && k->kind == RDB_KIND_FUNCTION && strstr(error, "already exists")) {
         k->exists = true;
     } else if (*error) {
-        k->refused = true;
+        k->rejected = true;
         (void)snprintf(i->counts.error, sizeof i->counts.error, "key '%.*s': %s",
                        (int)(k->name.size < 60 ? k->name.size : 60), (const char *)k->name.data,
                        error);
     }
-    if (s->asks && integer) k->exists = true;
+    if (s->checks_existence && integer) k->exists = true;
     i->counts.bytes += s->request.size;
     k->busy = false;
     step_drop(i, k);
-    while (k->first && is_over(k)) step_drop(i, k);
+    while (k->first && is_abandoned(k)) step_drop(i, k);
     if (k->first)
-        wait_in_line(i, k);
-    else if (k->whole)
+        enqueue_ready(i, k);
+    else if (k->complete)
         key_end(i, k);
 }
 
@@ -283,15 +284,15 @@ static void note_error(struct conn *c, const struct client_reply *r)
     for (size_t n = 0; r->type == CLIENT_ARRAY && n < r->count; n++) note_error(c, &r->items[n]);
 }
 
-static void answer_take(struct importer *i, struct conn *c, const struct client_reply *r)
+static void reply_take(struct importer *i, struct conn *c, const struct client_reply *r)
 {
     struct key *k = c->sent[c->first];
     note_error(c, r);
-    if (++c->answers < k->first->replies + k->selects) return;
+    if (++c->replies_received < k->first->replies + k->selects) return;
     c->first = (c->first + 1) % WINDOW;
     c->count--;
-    c->answers = 0;
-    step_answered(i, k, r->type == CLIENT_INTEGER ? r->integer : 0, c->error);
+    c->replies_received = 0;
+    step_finished(i, k, r->type == CLIENT_INTEGER ? r->integer : 0, c->error);
     c->error[0] = 0;
 }
 
@@ -303,10 +304,10 @@ static void conn_drop(struct importer *i, struct conn *c, uint64_t now)
     c->client = NULL;
     c->database = 0;
     for (; c->count; c->count--, c->first = (c->first + 1) % WINDOW)
-        send_again(i, c->sent[c->first], now);
-    c->answers = 0;
+        schedule_retry(i, c->sent[c->first], now);
+    c->replies_received = 0;
     c->error[0] = 0;
-    c->address = (c->address + 1) % i->addresses; /* another node may do better */
+    c->address = (c->address + 1) % i->addresses; /* Try another node next. */
     c->connect_at_ms = now + RETRY_MS;
 }
 
@@ -320,14 +321,14 @@ static void conn_connect(struct importer *i, struct conn *c, uint64_t now)
         c->address = (c->address + 1) % i->addresses;
         c->connect_at_ms = now + RETRY_MS;
     }
-    c->heard_ms = now;
+    c->received_ms = now;
 }
 
 static struct key *next_ready(struct importer *i, uint64_t now)
 {
-    struct key *k = i->again;
-    if (k && now >= i->again_at_ms) {
-        i->again = k->next;
+    struct key *k = i->retry;
+    if (k && now >= i->retry_at_ms) {
+        i->retry = k->next;
         return k;
     }
     k = i->ready;
@@ -345,13 +346,13 @@ static void conn_select(struct conn *c, uint64_t database)
     c->database = database;
 }
 
-/* A share of what waits, so that all connections have some. */
+/* Sends a limited number of ready steps, so that the work spreads over all connections. */
 static void conn_send(struct importer *i, struct conn *c, uint64_t now)
 {
     struct key *k;
     unsigned share = WINDOW / 4;
     size_t bytes = 0;
-    if (c->count == 0) c->heard_ms = now;
+    if (c->count == 0) c->received_ms = now;
     for (; share && c->count < WINDOW && bytes < STEP_BYTES && (k = next_ready(i, now)); share--) {
         k->selects = k->database != c->database;
         if (k->selects) conn_select(c, k->database);
@@ -366,10 +367,10 @@ static void conn_receive(struct importer *i, struct conn *c, uint64_t now)
 {
     const struct client_reply *r;
     int got = client_receive(c->client, 0), parsed = 0;
-    if (got > 0) c->heard_ms = now;
-    while (c->count && (parsed = client_next(c->client, &r)) > 0) answer_take(i, c, r);
-    bool silent = c->count && now - c->heard_ms > SILENT_MS;
-    if (got < 0 || parsed < 0 || silent) conn_drop(i, c, now);
+    if (got > 0) c->received_ms = now;
+    while (c->count && (parsed = client_next(c->client, &r)) > 0) reply_take(i, c, r);
+    bool timed_out = c->count && now - c->received_ms > REPLY_TIMEOUT_MS;
+    if (got < 0 || parsed < 0 || timed_out) conn_drop(i, c, now);
 }
 
 bool importer_run(struct importer *i, int fd)
@@ -378,11 +379,11 @@ bool importer_run(struct importer *i, int fd)
     uint64_t now = clock_ms();
     if (importer_is_idle(i)) i->progress_ms = now;
     for (unsigned n = 0; n < i->conns; n++) {
-        struct conn *c = &i->conn[(n + i->turn) % i->conns];
+        struct conn *c = &i->conn[(n + i->rotation) % i->conns];
         if (!c->client) conn_connect(i, c, now);
         if (c->client) conn_send(i, c, now);
     }
-    i->turn++;
+    i->rotation++;
     for (unsigned n = 0; n < i->conns; n++)
         p[n] = (struct pollfd){.fd = i->conn[n].client ? client_fd(i->conn[n].client) : -1,
                                .events = POLLIN};
@@ -394,7 +395,7 @@ bool importer_run(struct importer *i, int fd)
     return clock_ms() - i->progress_ms < STUCK_MS;
 }
 
-/* ---- life ---- */
+/* ---- creation and destruction ---- */
 
 struct importer *importer_new(const char (*address)[OPTION_ADDRESS_MAX], unsigned addresses,
                               bool replace)
@@ -427,8 +428,8 @@ void importer_free(struct importer *i)
         struct conn *c = &i->conn[n];
         if (c->client) conn_drop(i, c, 0);
     }
-    if (i->taking && !i->taking->busy) key_free(i, i->taking);
-    free_all(i, i->again);
+    if (i->current_key && !i->current_key->busy) key_free(i, i->current_key);
+    free_all(i, i->retry);
     free_all(i, i->ready);
     buf_deinit(&i->commands);
     mem_free(i);

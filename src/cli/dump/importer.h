@@ -1,10 +1,10 @@
-/* Writes keys into a cluster, each from the commands that make it, thousands of keys at once
- * through connections to all nodes, some of which may die meanwhile.
+/* Writes the keys of a dump into a cluster. Thousands of keys are in flight at once over
+ * connections to all nodes, and the import survives node failures. Single-threaded.
  *
- * What is sent of a key at once is a *step*: one command, or a transaction. A key has one step
- * under way; the next follows the answer. A step whose answer was lost is sent again, elsewhere:
- * that is right because it adds to a set, a hash or a sorted set what is there already, or it has a
- * token (IDEMPOTENT). So a small key appears whole or not at all; a large one grows. */
+ * A key is written in one or more steps, each a single command or a transaction. Only one step of a
+ * key is in flight at a time. If a reply is lost, the step is resent to another node. That is safe
+ * because the step is either naturally idempotent (such as SADD) or carries an IDEMPOTENT token. A
+ * small key takes one step and so appears atomically; a large key grows step by step. */
 #ifndef SYNOD_CLI_DUMP_IMPORTER_H
 #define SYNOD_CLI_DUMP_IMPORTER_H
 
@@ -17,27 +17,29 @@ struct importer;
 
 struct importer_counts {
     uint64_t written[RDB_KINDS];
-    uint64_t left; /* keys that were there already */
+    uint64_t existing; /* Keys that already existed and were not changed. */
     uint64_t
-        refused;    /* keys of which a step got an error that will not pass: `error` has the last */
-    uint64_t again; /* steps sent again */
-    uint64_t bytes; /* of requests answered */
+        rejected; /* Keys with a step that failed permanently; `error` has the latest failure. */
+    uint64_t retries; /* Steps that were resent. */
+    uint64_t bytes;   /* Bytes of completed requests. */
     char error[256];
 };
 
-/* Addresses are copied. replace: keys that exist already. */
+/* Creates an importer for the given node addresses, which it copies. With `replace`, existing keys
+ * are overwritten. */
 struct importer *importer_new(const char (*address)[OPTION_ADDRESS_MAX], unsigned addresses,
                               bool replace);
 void importer_free(struct importer *i);
 
-/* Takes the next command, or a key's end (rdb/read.h). Its database is one that the nodes have. */
+/* Queues the next command of the dump, or the end of a key (rdb/read.h). The command's database
+ * must exist in the cluster. */
 void importer_take(struct importer *i, const struct rdb_command *c);
-/* It has enough: run it before it takes more. */
+/* Returns true if the queue is full. Call importer_run before adding more commands. */
 bool importer_is_full(const struct importer *i);
-/* Nothing is under way. */
+/* Returns true if no key is queued or in flight. */
 bool importer_is_idle(const struct importer *i);
-/* Sends and receives for a moment; waits for `fd` too (-1: none). False: nobody has answered for a
- * minute. */
+/* Sends queued steps and handles replies, waiting up to 5 ms. The wait also ends when `fd` is
+ * readable (-1 for none). Returns false if no step has received a reply for a minute. */
 bool importer_run(struct importer *i, int fd);
 const struct importer_counts *importer_counts(const struct importer *i);
 

@@ -1,4 +1,4 @@
-/* synod job: runs jobs in the cluster and looks at them. */
+/* synod job: submits, monitors and cancels map-reduce jobs. */
 #include "cli/request.h"
 #include "cli/commands.h"
 #include "cli/job/job_print.h"
@@ -9,106 +9,108 @@
 #include <string.h>
 
 static const char usage[] =
-    "usage: synod job run FILE.lua [options]   runs its map and reduce over the keys, with bars\n"
-    "       synod job query WORD ...           COUNT, SUM FIELD f, TOP 10 FIELD f, GROUP AVG "
-    "FIELD\n"
-    "                                          f BY g, QUANTILES, ...; MATCH 'pkg:*' TYPE hash\n"
-    "       synod job status NAME              what it is at\n"
-    "       synod job list | history           those that run; those that have ended\n"
-    "       synod job wait NAME                bars until it ends\n"
-    "       synod job result NAME              its rows\n"
-    "       synod job log NAME                 what happened to it\n"
-    "       synod job cancel NAME              ends it, nothing of it stays\n"
-    "       synod job forget NAME              one that has ended goes from the history\n\n"
-    "A job without --name is forgotten once its result was shown. `synod job VERB --help` has the "
-    "options.\n"
-    "What a job is: docs/COMPUTE.md.\n";
+    "usage: synod job run FILE.lua             Run a Lua map-reduce program over the keys\n"
+    "       synod job query ARGUMENT ...       Run a built-in aggregate query\n"
+    "       synod job status NAME              Show a job's state and progress\n"
+    "       synod job list                     List the running jobs\n"
+    "       synod job history                  List the jobs that have ended\n"
+    "       synod job wait NAME                Show a job's progress until it ends\n"
+    "       synod job result NAME              Print a finished job's result\n"
+    "       synod job log NAME                 Print a job's event log\n"
+    "       synod job cancel NAME              Stop a job and discard its output\n"
+    "       synod job forget NAME              Remove an ended job from the history\n\n"
+    "Queries include COUNT, SUM FIELD f, TOP 10 FIELD f, GROUP AVG FIELD f BY g and QUANTILES. "
+    "Add\n"
+    "MATCH 'pkg:*' or TYPE hash to select keys. A job without --name is removed from the history "
+    "once\n"
+    "its result has been printed. See docs/concepts/jobs.md.\n\n"
+    "Run `synod job SUBCOMMAND --help` for the options.\n";
 
 #define ROWS_DEFAULT 20
 
 struct job_command {
-    const char *typed; /* "synod job run" */
+    const char *typed; /* The full command name, such as "synod job run". */
     char at[OPTION_ADDRESS_MAX];
     struct job_request request;
     uint64_t rows, timeout_s;
     bool json;
-    int words;
-    char **word;
+    int arg_count;
+    char **arg;
 };
 
 /* ---- run and query ---- */
 
-/* In a terminal one sees bars and result; a program that takes JSON gets nothing else. */
-static FILE *bars_of(const struct job_command *q)
+/* Returns the stream for progress bars. With --json, stdout must contain only the JSON. */
+static FILE *progress_stream(const struct job_command *q)
 {
     return q->json ? stderr : stdout;
 }
 
-/* Such a job has no rows: it has written keys. */
-static void say_into(const struct job_command *q)
+/* Prints the result of a job with --into, which writes keys instead of returning rows. */
+static void print_into_result(const struct job_command *q)
 {
-    const struct client_reply said[2] = {{.type = CLIENT_BULK, .text = BYTES("into")},
+    const struct client_reply note[2] = {{.type = CLIENT_BULK, .text = BYTES("into")},
                                          {.type = CLIENT_BULK, .text = bytes_str(q->request.into)}};
     const struct client_reply none = {.type = CLIENT_ARRAY};
-    const struct client_reply notes = {.type = CLIENT_ARRAY, .count = 2, .items = said};
+    const struct client_reply notes = {.type = CLIENT_ARRAY, .count = 2, .items = note};
     struct buf text = {0};
     if (q->json) return job_result_json(&(struct job_result){&none, &notes}, stdout);
-    job_result_text(said[1].text, &text);
+    job_result_text(note[1].text, &text);
     printf("the result is in the keys that begin with '%.*s'\n", (int)text.size,
            (const char *)text.data);
     buf_deinit(&text);
 }
 
-/* Submits, watches and shows it. A job whose name was drawn is forgotten if there is nothing more
- * to see of it. */
-static int submit_and_show(const struct job_command *q, const struct job_words *words)
+/* Submits the job, waits for it and prints its result. After success, a job with a generated name
+ * is removed from the history. */
+static int submit_and_show(const struct job_command *q, const struct job_args *args)
 {
-    struct link l;
+    struct retry_client client;
     char name[JOB_VIEW_NAME_MAX];
-    struct bytes typed = job_words_name(words);
+    struct bytes typed = job_args_name(args);
     if (typed.size >= sizeof name)
-        return cli_usage(q->typed, "a name has at most %zu bytes", sizeof name - 1);
+        return cli_usage(q->typed, "a job name can have at most %zu bytes", sizeof name - 1);
     snprintf(name, sizeof name, "%.*s", (int)typed.size, (const char *)typed.data);
-    if (!link_open(&l, q->at)) return EXIT_FAILED;
+    if (!retry_client_open(&client, q->at)) return EXIT_FAILED;
 
-    int status = job_run_submit(&l, words);
-    struct job_watch watch = {.name = name, .bars = bars_of(q)};
-    if (status == EXIT_DONE) fprintf(watch.bars, "job %s\n", name);
-    if (status == EXIT_DONE) status = job_run_watch(&l, &watch);
+    int status = job_run_submit(&client, args);
+    struct job_watch watch = {.name = name, .progress_out = progress_stream(q)};
+    if (status == EXIT_DONE) fprintf(watch.progress_out, "job %s\n", name);
+    if (status == EXIT_DONE) status = job_run_watch(&client, &watch);
     if (status == EXIT_DONE && q->request.into)
-        say_into(q);
+        print_into_result(q);
     else if (status == EXIT_DONE)
-        status = job_run_show(&l, name, q->rows, q->json);
-    if (status == EXIT_DONE && !q->request.name) status = job_run_forget(&l, name);
-    link_close(&l);
+        status = job_run_show(&client, name, q->rows, q->json);
+    if (status == EXIT_DONE && !q->request.name) status = job_run_forget(&client, name);
+    retry_client_close(&client);
     return status;
 }
 
 static int verb_run(const struct job_command *q)
 {
-    struct job_words words;
-    int status = job_words_of_file(&words, q->typed, &q->request, q->word[0]);
-    if (status == EXIT_DONE) status = submit_and_show(q, &words);
-    job_words_free(&words);
+    struct job_args args;
+    int status = job_args_from_file(&args, q->typed, &q->request, q->arg[0]);
+    if (status == EXIT_DONE) status = submit_and_show(q, &args);
+    job_args_free(&args);
     return status;
 }
 
 static int verb_query(const struct job_command *q)
 {
-    struct job_words words;
-    int status = job_words_of_query(&words, q->typed, &q->request, q->words, q->word);
-    if (status == EXIT_DONE) status = submit_and_show(q, &words);
-    job_words_free(&words);
+    struct job_args args;
+    int status = job_args_from_query(&args, q->typed, &q->request, q->arg_count, q->arg);
+    if (status == EXIT_DONE) status = submit_and_show(q, &args);
+    job_args_free(&args);
     return status;
 }
 
-/* ---- looking and ending ---- */
+/* ---- inspecting and ending jobs ---- */
 
-static int show_status(const struct job_command *q, struct link *l)
+static int show_status(const struct job_command *q, struct retry_client *client)
 {
     struct job_view v;
-    const struct client_reply *r = link_askf(l, "STATUS", q->word[0]);
-    if (!r || !job_view_read(r, &v)) return job_run_refused(r, q->word[0]);
+    const struct client_reply *r = retry_client_call_job(client, "STATUS", q->arg[0]);
+    if (!r || !job_view_read(r, &v)) return job_run_report_error(r, q->arg[0]);
     if (q->json)
         job_print_json(r, stdout);
     else
@@ -116,33 +118,33 @@ static int show_status(const struct job_command *q, struct link *l)
     return EXIT_DONE;
 }
 
-static int show_list(const struct job_command *q, struct link *l, const char *verb)
+static int show_list(const struct job_command *q, struct retry_client *client, const char *verb)
 {
-    const struct client_reply *r = link_askf(l, verb, NULL);
-    if (!r || r->type != CLIENT_ARRAY) return job_run_refused(r, verb);
+    const struct client_reply *r = retry_client_call_job(client, verb, NULL);
+    if (!r || r->type != CLIENT_ARRAY) return job_run_report_error(r, verb);
     if (q->json)
         job_print_json(r, stdout);
     else if (!job_print_list(r, stdout))
-        return cli_fail("the node says something of a job that is not understood; is it of the "
-                        "same version?");
+        return cli_fail("cannot parse the node's list of jobs; check that the node runs the same "
+                        "version as this program");
     return EXIT_DONE;
 }
 
-static int show_live(const struct job_command *q, struct link *l)
+static int show_live(const struct job_command *q, struct retry_client *client)
 {
-    return show_list(q, l, "LIST");
+    return show_list(q, client, "LIST");
 }
 
-static int show_history(const struct job_command *q, struct link *l)
+static int show_history(const struct job_command *q, struct retry_client *client)
 {
-    return show_list(q, l, "HISTORY");
+    return show_list(q, client, "HISTORY");
 }
 
-static int show_log(const struct job_command *q, struct link *l)
+static int show_log(const struct job_command *q, struct retry_client *client)
 {
     struct buf text = {0};
-    const struct client_reply *r = link_askf(l, "LOG", q->word[0]);
-    if (!r || r->type != CLIENT_ARRAY) return job_run_refused(r, q->word[0]);
+    const struct client_reply *r = retry_client_call_job(client, "LOG", q->arg[0]);
+    if (!r || r->type != CLIENT_ARRAY) return job_run_report_error(r, q->arg[0]);
     for (size_t i = 0; i < r->count; i++) {
         job_result_text(r->items[i].text, &text);
         buf_u8(&text, '\n');
@@ -152,34 +154,35 @@ static int show_log(const struct job_command *q, struct link *l)
     return EXIT_DONE;
 }
 
-static int change(const struct job_command *q, struct link *l, const char *verb, const char *said)
+static int change(const struct job_command *q, struct retry_client *client, const char *verb,
+                  const char *outcome)
 {
-    const struct client_reply *r = link_askf(l, verb, q->word[0]);
-    if (!r || r->type != CLIENT_STATUS) return job_run_refused(r, q->word[0]);
-    printf("job %s %s\n", q->word[0], said);
+    const struct client_reply *r = retry_client_call_job(client, verb, q->arg[0]);
+    if (!r || r->type != CLIENT_STATUS) return job_run_report_error(r, q->arg[0]);
+    printf("job %s %s\n", q->arg[0], outcome);
     return EXIT_DONE;
 }
 
-static int cancel(const struct job_command *q, struct link *l)
+static int cancel(const struct job_command *q, struct retry_client *client)
 {
-    return change(q, l, "CANCEL", "is being cancelled");
+    return change(q, client, "CANCEL", "is being cancelled");
 }
 
-static int forget(const struct job_command *q, struct link *l)
+static int forget(const struct job_command *q, struct retry_client *client)
 {
-    return change(q, l, "FORGET", "is forgotten");
+    return change(q, client, "FORGET", "is removed from the history");
 }
 
-static int wait_for_end(const struct job_command *q, struct link *l)
+static int wait_for_end(const struct job_command *q, struct retry_client *client)
 {
     struct job_watch watch = {
-        .name = q->word[0], .bars = stdout, .timeout_ms = q->timeout_s * 1000};
-    return job_run_watch(l, &watch);
+        .name = q->arg[0], .progress_out = stdout, .timeout_ms = q->timeout_s * 1000};
+    return job_run_watch(client, &watch);
 }
 
-static int show_result(const struct job_command *q, struct link *l)
+static int show_result(const struct job_command *q, struct retry_client *client)
 {
-    return job_run_show(l, q->word[0], q->rows, q->json);
+    return job_run_show(client, q->arg[0], q->rows, q->json);
 }
 
 /* ---- verbs ---- */
@@ -187,29 +190,31 @@ static int show_result(const struct job_command *q, struct link *l)
 enum { TAKES_SUBMIT = 1, TAKES_LUA = 2, TAKES_ROWS = 4, TAKES_JSON = 8, TAKES_TIMEOUT = 16 };
 
 static const struct verb {
-    const char *name, *takes;
-    int words_min, words_max;
+    const char *name;
+    const char *syntax, *takes; /* The arguments, for --help and for error messages. */
+    int args_min, args_max;
     unsigned options;
-    int (*run)(const struct job_command *q); /* opens its own link, or: */
-    int (*look)(const struct job_command *q, struct link *link);
+    /* Exactly one of the two functions is set. `run` opens its own connection. */
+    int (*run)(const struct job_command *q);
+    int (*run_connected)(const struct job_command *q, struct retry_client *client);
 } verbs[] = {
-    {"run", "one Lua file", 1, 1, TAKES_SUBMIT | TAKES_LUA | TAKES_ROWS | TAKES_JSON, verb_run,
-     NULL},
-    {"query", "the words of a query: COUNT MATCH 'pkg:*'", 1, JOB_WORDS_MAX,
+    {"run", " FILE.lua", "one Lua file", 1, 1, TAKES_SUBMIT | TAKES_LUA | TAKES_ROWS | TAKES_JSON,
+     verb_run, NULL},
+    {"query", " ARGUMENT ...", "a query, such as COUNT MATCH 'pkg:*'", 1, JOB_ARGS_MAX,
      TAKES_SUBMIT | TAKES_ROWS | TAKES_JSON, verb_query, NULL},
-    {"status", "a job's name", 1, 1, TAKES_JSON, NULL, show_status},
-    {"list", "nothing", 0, 0, TAKES_JSON, NULL, show_live},
-    {"history", "nothing", 0, 0, TAKES_JSON, NULL, show_history},
-    {"log", "a job's name", 1, 1, 0, NULL, show_log},
-    {"cancel", "a job's name", 1, 1, 0, NULL, cancel},
-    {"wait", "a job's name", 1, 1, TAKES_TIMEOUT, NULL, wait_for_end},
-    {"result", "a job's name", 1, 1, TAKES_ROWS | TAKES_JSON, NULL, show_result},
-    {"forget", "a job's name", 1, 1, 0, NULL, forget},
+    {"status", " NAME", "one job name", 1, 1, TAKES_JSON, NULL, show_status},
+    {"list", "", "no arguments", 0, 0, TAKES_JSON, NULL, show_live},
+    {"history", "", "no arguments", 0, 0, TAKES_JSON, NULL, show_history},
+    {"log", " NAME", "one job name", 1, 1, 0, NULL, show_log},
+    {"cancel", " NAME", "one job name", 1, 1, 0, NULL, cancel},
+    {"wait", " NAME", "one job name", 1, 1, TAKES_TIMEOUT, NULL, wait_for_end},
+    {"result", " NAME", "one job name", 1, 1, TAKES_ROWS | TAKES_JSON, NULL, show_result},
+    {"forget", " NAME", "one job name", 1, 1, 0, NULL, forget},
 };
 
 #define OPTIONS_MAX 20
 
-/* The options that this verb takes, ended by an empty one. */
+/* Fills `out` with the options that the verb accepts, followed by an empty entry. */
 static void options_of(const struct verb *v, struct job_command *q, struct option out[OPTIONS_MAX])
 {
     struct job_request *r = &q->request;
@@ -217,44 +222,58 @@ static void options_of(const struct verb *v, struct job_command *q, struct optio
         unsigned of;
         struct option option;
     } all[] = {
-        {0,
-         {"at", OPTION_ADDRESS, q->at, .value = "HOST:PORT",
-          .help = "any node's client address (one of ./synod-data, 127.0.0.1:7001, or 6379)"}},
+        {0, ADMIN_OPTION_AT(q->at)},
         {TAKES_SUBMIT,
-         {"name", OPTION_TEXT, &r->name, .value = "NAME", .help = "of the job; it is kept then"}},
+         {"name", OPTION_TEXT, &r->name, .value = "NAME",
+          .help = "The job's name. A named job stays in the history after it ends. Default: a "
+                  "generated name."}},
         {TAKES_SUBMIT,
          {"match", OPTION_TEXT, &r->match, .value = "PATTERN",
-          .help = "of the keys, as of KEYS (*)"}},
+          .help = "Read only keys that match this glob pattern, as in KEYS. Default: all keys."}},
         {TAKES_SUBMIT,
          {"type", OPTION_TEXT, &r->type, .value = "TYPE",
-          .help = "string, hash, list, set or zset (any)"}},
+          .help =
+              "Read only keys of this type: string, hash, list, set or zset. Default: all types."}},
         {TAKES_SUBMIT,
          {"snapshot", OPTION_TEXT, &r->snapshot, .value = "ID",
-          .help = "read this one; else the job cuts its own"}},
+          .help =
+              "Read this existing database snapshot. Default: the job creates its own snapshot."}},
         {TAKES_SUBMIT,
          {"limit", OPTION_LIST, &r->limits, .value = "NAME=VALUE",
-          .help = "time, cpu (10m); memory, spill, output (256mb). More than once"}},
+          .help = "Set a resource limit; may be repeated. The limits time and cpu are durations (a "
+                  "bare number is in milliseconds). The limits memory, spill and output are sizes "
+                  "(a bare number is in bytes). Default: time=1h, cpu=10m, memory=256mb, "
+                  "spill=16gb, output=64mb."}},
         {TAKES_LUA,
          {"into", OPTION_TEXT, &r->into, .value = "PREFIX",
-          .help = "the result becomes keys PREFIX..., all at once"}},
+          .help = "Store the result atomically in keys that begin with PREFIX. Default: print the "
+                  "result."}},
         {TAKES_LUA,
-         {"partitions", OPTION_NUMBER, &r->partitions, 1, 1024, .value = "N", .help = "reduces"}},
+         {"partitions", OPTION_NUMBER, &r->partitions, 1, 1024, .value = "N",
+          .help = "The number of reduce tasks. Default: chosen by the cluster."}},
         {TAKES_LUA,
          {"tasks", OPTION_NUMBER, &r->tasks, 1, 16384, .value = "N",
-          .help = "reads no keys: runs task(i, n, emit) so often"}},
+          .help = "Read no keys, and call the program's task(i, n, emit) N times instead. Default: "
+                  "map over the keys."}},
         {TAKES_LUA,
          {"combine", OPTION_TEXT, &r->combine, .value = "OP",
-          .help = "sum, min or max, in place of the file's combine"}},
+          .help = "Use the built-in combiner sum, min or max. Default: the program's combine "
+                  "function."}},
         {TAKES_LUA,
          {"reduce", OPTION_TEXT, &r->reduce, .value = "OP",
-          .help = "sum, count, min or max, in place of the file's reduce"}},
+          .help = "Use the built-in reducer sum, count, min or max. Default: the program's reduce "
+                  "function."}},
         {TAKES_ROWS,
          {"rows", OPTION_NUMBER, &q->rows, 0, UINT32_MAX, .value = "N",
-          .help = "shown at most (20)"}},
-        {TAKES_JSON, {"json", OPTION_FLAG, &q->json, .help = "JSON on stdout; bars on stderr"}},
+          .help = "The most rows to print in the table. Default: 20."}},
+        {TAKES_JSON,
+         {"json", OPTION_FLAG, &q->json,
+          .help = "Print JSON on standard output. Progress goes to standard error."}},
         {TAKES_TIMEOUT,
-         {"timeout", OPTION_NUMBER, &q->timeout_s, 1, 1000000, .value = "SECONDS",
-          .help = "then it fails, and the job goes on"}},
+         {"timeout", OPTION_NUMBER, &q->timeout_s, 1, 1000000, .value = "DURATION",
+          .unit = QUANTITY_SECONDS,
+          .help =
+              "Exit with an error after this time; the job keeps running. Default: no timeout."}},
     };
     size_t count = 0;
     for (size_t i = 0; i < sizeof all / sizeof *all; i++)
@@ -267,22 +286,22 @@ static int verb_parse(const struct verb *v, struct job_command *q, int argc, cha
     struct option table[OPTIONS_MAX];
     char head[160];
     options_of(v, q, table);
-    snprintf(head, sizeof head, "usage: %s [options]: takes %s\n\n", argv[0], v->takes);
-    int status = options_parse(&(struct options){head, table}, argc, argv, &q->words, NULL);
-    q->word = argv + 1;
+    snprintf(head, sizeof head, "usage: %s%s [options]\n", argv[0], v->syntax);
+    int status = options_parse(&(struct options){head, table}, argc, argv, &q->arg_count, NULL);
+    q->arg = argv + 1;
     if (status != EXIT_DONE) return status;
-    if (q->words < v->words_min || q->words > v->words_max)
-        return cli_usage(argv[0], "it takes %s", v->takes);
+    if (q->arg_count < v->args_min || q->arg_count > v->args_max)
+        return cli_usage(argv[0], "expected %s", v->takes);
     return EXIT_DONE;
 }
 
 static int verb_run_parsed(const struct verb *v, const struct job_command *q)
 {
-    struct link l;
+    struct retry_client client;
     if (v->run) return v->run(q);
-    if (!link_open(&l, q->at)) return EXIT_FAILED;
-    int status = v->look(q, &l);
-    link_close(&l);
+    if (!retry_client_open(&client, q->at)) return EXIT_FAILED;
+    int status = v->run_connected(q, &client);
+    retry_client_close(&client);
     return status;
 }
 
@@ -291,20 +310,22 @@ int cmd_job(int argc, char **argv)
     char typed[40];
     struct job_command q = {.typed = typed, .rows = ROWS_DEFAULT};
     if (argc < 2)
-        return cli_usage(argv[0],
-                         "run, query, status, list, history, wait, result, log, cancel or forget?");
-    if (strcmp(argv[1], "--help") == 0) {
+        return cli_usage(argv[0], "missing subcommand: run, query, status, list, history, wait, "
+                                  "result, log, cancel or forget");
+    if (strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-h") == 0) {
         fputs(usage, stdout);
-        return OPTIONS_HELPED;
+        return OPTIONS_HELP_SHOWN;
     }
+    if (argv[1][0] == '-') return cli_usage(argv[0], "the subcommand must come before any option");
+    struct suggestion nearest = {.typed = bytes_str(argv[1])};
     for (size_t i = 0; i < sizeof verbs / sizeof *verbs; i++) {
         const struct verb *v = &verbs[i];
+        suggest_offer(&nearest, v->name);
         if (strcmp(v->name, argv[1]) != 0) continue;
         snprintf(typed, sizeof typed, "%s %s", argv[0], v->name);
         argv[1] = typed;
         int status = verb_parse(v, &q, argc - 1, argv + 1);
         return status == EXIT_DONE ? verb_run_parsed(v, &q) : status;
     }
-    return cli_usage(
-        argv[0], "there is no '%s'; the verb comes first: run, query, status, list, ...", argv[1]);
+    return cli_unknown(argv[0], "subcommand", &nearest);
 }

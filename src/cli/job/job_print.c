@@ -1,4 +1,4 @@
-/* What JOB STATUS, JOB LIST and JOB HISTORY say, for people and for programs. */
+/* Formats the replies of JOB STATUS, JOB LIST and JOB HISTORY as text and as JSON. */
 #include "cli/job/job_print.h"
 
 #include "cli/job/job_result.h"
@@ -15,7 +15,7 @@ static const char *time_text(int64_t ms, char out[32])
     return out;
 }
 
-/* Names and errors are users' bytes. */
+/* Escapes the text, because job names and errors may contain arbitrary bytes. */
 static void put(FILE *out, const char *text)
 {
     struct buf b = {0};
@@ -41,8 +41,8 @@ void job_print(const struct job_view *v, FILE *out)
     put_named(out, "error", v->error);
     fprintf(out, "%-10s %s, took %.1f s\n", "submitted", time_text(v->submitted_ms, when),
             (double)v->spent_ms / 1000);
-    fprintf(out, "%-10s %lld of %lld maps, %lld of %lld reduces; %lld run, %lld failed\n", "tasks",
-            (long long)v->maps_done, (long long)v->maps, (long long)v->reduces_done,
+    fprintf(out, "%-10s %lld of %lld maps, %lld of %lld reduces; %lld running, %lld failed\n",
+            "tasks", (long long)v->maps_done, (long long)v->maps, (long long)v->reduces_done,
             (long long)v->reduces, (long long)v->running, (long long)v->failures);
     fprintf(out, "%-10s %lld records, %.1f MB\n", "input", (long long)v->records,
             (double)v->bytes / 1e6);
@@ -59,7 +59,7 @@ bool job_print_list(const struct client_reply *list, FILE *out)
     for (size_t i = 0; i < list->count; i++) {
         if (!job_view_read(&list->items[i], &v)) return false;
         if (i == 0)
-            fprintf(out, "%-10s  %-19s  %8s  %11s  %11s  %s\n", "state", "submitted", "took s",
+            fprintf(out, "%-10s  %-19s  %8s  %11s  %11s  %s\n", "state", "submitted", "seconds",
                     "maps", "reduces", "name");
         char maps[32], reduces[32];
         snprintf(maps, sizeof maps, "%lld/%lld", (long long)v.maps_done, (long long)v.maps);

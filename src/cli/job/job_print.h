@@ -1,4 +1,5 @@
-/* Jobs as text: one in full, or many as a table; and as JSON. */
+/* Prints the status of map-reduce jobs: one job in detail, a list of jobs as a table, or either as
+ * JSON. */
 #ifndef SYNOD_CLI_JOB_JOB_PRINT_H
 #define SYNOD_CLI_JOB_JOB_PRINT_H
 
@@ -7,10 +8,11 @@
 #include <stdio.h>
 
 void job_print(const struct job_view *v, FILE *out);
-/* An array of views, as JOB LIST and JOB HISTORY give it. False: one of them is none. */
+/* Prints the reply of JOB LIST or JOB HISTORY as a table. Returns false if the reply is
+ * malformed. */
 bool job_print_list(const struct client_reply *list, FILE *out);
 
-/* The map or the array of maps as it came. */
+/* Prints the reply of JOB STATUS, JOB LIST or JOB HISTORY as one line of JSON. */
 void job_print_json(const struct client_reply *r, FILE *out);
 
 #endif

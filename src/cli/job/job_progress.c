@@ -1,4 +1,4 @@
-/* A job's steps as bars. */
+/* Draws a progress bar for each step of a job. */
 #include "cli/job/job_progress.h"
 
 #include "base/buf.h"
@@ -11,28 +11,29 @@
 #define LINE_EVERY_MS   1000
 #define SAMPLE_EVERY_MS 250
 #define WIDTH_DEFAULT   100
-#define NOTE_WIDTH      90 /* about: a narrower terminal gets a shorter bar */
+/* The approximate columns of text on a line. A narrow terminal gets a shorter bar. */
+#define NOTE_WIDTH 90
 
-static const char *const step_name[JOB_STEPS] = {"cut", "map", "reduce", "publish"};
+static const char *const step_name[JOB_STEPS] = {"snapshot", "map", "reduce", "publish"};
 
-void job_bars_begin(struct job_bars *b, FILE *out)
+void job_progress_begin(struct job_progress *b, FILE *out)
 {
     struct winsize size;
-    *b = (struct job_bars){.out = out, .width = WIDTH_DEFAULT, .step = JOB_STEPS + 1};
+    *b = (struct job_progress){.out = out, .width = WIDTH_DEFAULT, .step = JOB_STEPS + 1};
     b->tty = isatty(fileno(out));
     if (b->tty && ioctl(fileno(out), TIOCGWINSZ, &size) == 0 && size.ws_col >= 20)
         b->width = size.ws_col;
 }
 
-/* ---- figures ---- */
+/* ---- rates and estimates ---- */
 
-static void sample_take(struct job_bars *b, const struct job_view *v, uint64_t now_ms)
+static void sample_take(struct job_progress *b, const struct job_view *v, uint64_t now_ms)
 {
-    unsigned last = (b->oldest + b->samples + JOB_BARS_SAMPLES - 1) % JOB_BARS_SAMPLES;
+    unsigned last = (b->oldest + b->samples + JOB_PROGRESS_SAMPLES - 1) % JOB_PROGRESS_SAMPLES;
     if (b->samples && now_ms < b->sample[last].at_ms + SAMPLE_EVERY_MS) return;
-    unsigned at = (b->oldest + b->samples) % JOB_BARS_SAMPLES;
-    if (b->samples == JOB_BARS_SAMPLES)
-        b->oldest = (b->oldest + 1) % JOB_BARS_SAMPLES;
+    unsigned at = (b->oldest + b->samples) % JOB_PROGRESS_SAMPLES;
+    if (b->samples == JOB_PROGRESS_SAMPLES)
+        b->oldest = (b->oldest + 1) % JOB_PROGRESS_SAMPLES;
     else
         b->samples++;
     b->sample[at].at_ms = now_ms;
@@ -40,8 +41,9 @@ static void sample_take(struct job_bars *b, const struct job_view *v, uint64_t n
     b->sample[at].bytes = v->bytes;
 }
 
-/* A second, over the samples that are kept; 0 where a lost attempt has taken more away. */
-static void rates(const struct job_bars *b, const struct job_view *v, uint64_t now_ms,
+/* Computes the rates per second over the stored samples. A rate is 0 if its total fell because a
+ * task attempt failed. */
+static void rates(const struct job_progress *b, const struct job_view *v, uint64_t now_ms,
                   double *records, double *bytes)
 {
     *records = *bytes = 0;
@@ -59,19 +61,19 @@ static void step_tasks(const struct job_view *v, unsigned step, int64_t *done, i
     *total = step == JOB_STEP_MAP ? v->maps : step == JOB_STEP_REDUCE ? v->reduces : 1;
 }
 
-static void put_time_left(const struct job_bars *b, int64_t done, int64_t total, uint64_t now_ms,
-                          struct buf *out)
+static void put_time_left(const struct job_progress *b, int64_t done, int64_t total,
+                          uint64_t now_ms, struct buf *out)
 {
     int64_t since = done - b->step_done;
     if (since <= 0 || done >= total) return;
     double s = (double)(now_ms - b->step_ms) / 1000 / (double)since * (double)(total - done);
     if (s < 90)
-        buf_printf(out, "; about %.0f s to go", s < 1 ? 1 : s);
+        buf_printf(out, "; about %.0f s left", s < 1 ? 1 : s);
     else
-        buf_printf(out, "; about %.0f min to go", s / 60);
+        buf_printf(out, "; about %.0f min left", s / 60);
 }
 
-static void put_note(const struct job_bars *b, const struct job_view *v, unsigned step,
+static void put_note(const struct job_progress *b, const struct job_view *v, unsigned step,
                      uint64_t now_ms, struct buf *out)
 {
     int64_t done, total;
@@ -81,7 +83,7 @@ static void put_note(const struct job_bars *b, const struct job_view *v, unsigne
         buf_printf(out, "%.1f s", (double)b->took_ms[step] / 1000);
     } else if (step == b->step && (step == JOB_STEP_MAP || step == JOB_STEP_REDUCE)) {
         rates(b, v, now_ms, &records, &bytes);
-        buf_printf(out, "%lld of %lld tasks, %lld run", (long long)done, (long long)total,
+        buf_printf(out, "%lld of %lld tasks, %lld running", (long long)done, (long long)total,
                    (long long)v->running);
         put_time_left(b, done, total, now_ms, out);
         if (records > 0) buf_printf(out, "; %.0f records/s, %.1f MB/s", records, bytes / 1e6);
@@ -93,8 +95,9 @@ static int percent_of(int64_t done, int64_t total)
     return total <= 0 ? 0 : done >= total ? 100 : (int)((double)done * 100 / (double)total);
 }
 
-/* How far the step is, in tasks: those before the job's are done, those after it have not begun. */
-static void step_share(const struct job_bars *b, const struct job_view *v, unsigned step,
+/* Computes a step's progress in tasks. Steps before the current one are complete, and later ones
+ * are at zero. */
+static void step_share(const struct job_progress *b, const struct job_view *v, unsigned step,
                        int64_t *done, int64_t *total)
 {
     step_tasks(v, step, done, total);
@@ -105,20 +108,21 @@ static void step_share(const struct job_bars *b, const struct job_view *v, unsig
 
 /* ---- drawing ---- */
 
-static int bar_width(const struct job_bars *b)
+static int bar_width(const struct job_progress *b)
 {
-    if (b->width >= NOTE_WIDTH + BAR_WIDTH) return BAR_WIDTH;
-    return b->width >= NOTE_WIDTH + BAR_WIDTH / 2 ? BAR_WIDTH / 2 : BAR_WIDTH / 4;
+    if (b->width >= NOTE_WIDTH + PROGRESS_BAR_WIDTH) return PROGRESS_BAR_WIDTH;
+    return b->width >= NOTE_WIDTH + PROGRESS_BAR_WIDTH / 2 ? PROGRESS_BAR_WIDTH / 2
+                                                           : PROGRESS_BAR_WIDTH / 4;
 }
 
-static void put_line(const struct job_bars *b, const struct job_view *v, unsigned step,
+static void put_line(const struct job_progress *b, const struct job_view *v, unsigned step,
                      uint64_t now_ms, struct buf *out)
 {
     struct buf line = {0};
-    char bar[BAR_WIDTH + 3];
+    char bar[PROGRESS_BAR_WIDTH + 3];
     int64_t done, total;
     step_share(b, v, step, &done, &total);
-    bar_text(bar, bar_width(b), (size_t)done, (size_t)total);
+    progress_format_bar(bar, bar_width(b), (size_t)done, (size_t)total);
     buf_printf(&line, "%-10s %s %3d %%  ", step_name[step], bar, percent_of(done, total));
     put_note(b, v, step, now_ms, &line);
     buf_append(out, line.data, line.size < b->width ? line.size : b->width - 1);
@@ -126,7 +130,7 @@ static void put_line(const struct job_bars *b, const struct job_view *v, unsigne
     buf_deinit(&line);
 }
 
-static void draw(struct job_bars *b, const struct job_view *v, uint64_t now_ms)
+static void draw(struct job_progress *b, const struct job_view *v, uint64_t now_ms)
 {
     struct buf all = {0};
     if (b->lines) buf_printf(&all, "\r\033[%uA", b->lines);
@@ -136,7 +140,7 @@ static void draw(struct job_bars *b, const struct job_view *v, uint64_t now_ms)
     buf_deinit(&all);
 }
 
-static void print(struct job_bars *b, const struct job_view *v, bool moved, uint64_t now_ms)
+static void print(struct job_progress *b, const struct job_view *v, bool moved, uint64_t now_ms)
 {
     struct buf note = {0};
     int64_t done, total;
@@ -152,7 +156,7 @@ static void print(struct job_bars *b, const struct job_view *v, bool moved, uint
     buf_deinit(&note);
 }
 
-static bool step_move(struct job_bars *b, const struct job_view *v, uint64_t now_ms)
+static bool step_move(struct job_progress *b, const struct job_view *v, uint64_t now_ms)
 {
     unsigned step = job_view_step(v);
     int64_t total;
@@ -167,7 +171,7 @@ static bool step_move(struct job_bars *b, const struct job_view *v, uint64_t now
     return true;
 }
 
-void job_bars_show(struct job_bars *b, const struct job_view *v, uint64_t now_ms)
+void job_progress_show(struct job_progress *b, const struct job_view *v, uint64_t now_ms)
 {
     bool moved = step_move(b, v, now_ms);
     sample_take(b, v, now_ms);
@@ -178,16 +182,16 @@ void job_bars_show(struct job_bars *b, const struct job_view *v, uint64_t now_ms
     fflush(b->out);
 }
 
-void job_bars_say(struct job_bars *b, const char *line)
+void job_progress_print_line(struct job_progress *b, const char *line)
 {
     if (b->lines)
-        fprintf(b->out, "\r\033[%uA\033[J", b->lines); /* the next show draws them again */
+        fprintf(b->out, "\r\033[%uA\033[J", b->lines); /* The next update redraws the bars. */
     b->lines = 0;
     fprintf(b->out, "%s\n", line);
     fflush(b->out);
 }
 
-void job_bars_end(struct job_bars *b)
+void job_progress_end(struct job_progress *b)
 {
     b->lines = 0;
     fflush(b->out);

@@ -1,15 +1,15 @@
-/* The progress of one job, drawn: a bar for each of its steps, on a terminal redrawn in place, four
- * lines; elsewhere a plain line when a step begins, and one about each second.
+/* Draws the progress of one map-reduce job. On a terminal, each of the job's four steps has a bar
+ * that is redrawn in place. Otherwise a plain line is printed when a step begins, and then about
+ * once per second.
  *
- *   cut        [########################################] 100 %  after 0.1 s
- *   map        [################------------------------]  40 %  12 of 30 tasks, 6 run; 84000
- *                                        records/s, 12.3 MB/s; about 12 s to go
- *   reduce     [----------------------------------------]   0 %
- *   publish    [----------------------------------------]   0 %
+ *   snapshot   [####################] 100 %  0.1 s
+ *   map        [########------------]  40 %  12 of 30 tasks, 6 running; about 12 s left
+ *   reduce     [--------------------]   0 %
+ *   publish    [--------------------]   0 %
  *
- * Rates are of the last seconds; what an attempt had read that is lost counts again when it is read
- * again. The time left is the step's, from how long its tasks that are done took. The clock is the
- * caller's. */
+ * Rates cover the last few seconds, and records that a retried task reads again count again. The
+ * remaining time is estimated for the current step from its finished tasks. The caller supplies the
+ * current time. */
 #ifndef SYNOD_CLI_JOB_JOB_PROGRESS_H
 #define SYNOD_CLI_JOB_JOB_PROGRESS_H
 
@@ -17,32 +17,34 @@
 
 #include <stdio.h>
 
-#define JOB_BARS_SAMPLES 16
+#define JOB_PROGRESS_SAMPLES 16
 
-struct job_bars {
+struct job_progress {
     FILE *out;
     bool tty;
-    unsigned width;    /* of the terminal: longer lines would wrap, and not be redrawn in place */
-    unsigned lines;    /* that are drawn, above the cursor */
-    unsigned step;     /* as last shown */
-    uint64_t began_ms; /* the first that was shown */
-    uint64_t step_ms;  /* when the step was first seen */
-    int64_t step_done; /* tasks that were done then */
+    /* Terminal columns. Lines are truncated, because a wrapped line cannot be redrawn. */
+    unsigned width;
+    unsigned lines;    /* The number of bar lines above the cursor. */
+    unsigned step;     /* The step that was last shown. */
+    uint64_t began_ms; /* When progress was first shown. */
+    uint64_t step_ms;  /* When the current step was first seen. */
+    int64_t step_done; /* The tasks that were already done at step_ms. */
     uint64_t took_ms[JOB_STEPS];
-    uint64_t line_ms; /* without a terminal: the last line */
+    uint64_t line_ms; /* When the last line was printed without a terminal. */
     struct {
         uint64_t at_ms;
         int64_t records, bytes;
-    } sample[JOB_BARS_SAMPLES]; /* a ring, the oldest at `oldest` */
+    } sample[JOB_PROGRESS_SAMPLES]; /* A ring buffer that starts at `oldest`. */
     unsigned oldest, samples;
 };
 
-/* Looks whether `out` is a terminal, and how wide. */
-void job_bars_begin(struct job_bars *b, FILE *out);
-void job_bars_show(struct job_bars *b, const struct job_view *v, uint64_t now_ms);
-/* A line that stays, above the bars. */
-void job_bars_say(struct job_bars *b, const char *line);
-/* No more bars: those that are drawn stay. */
-void job_bars_end(struct job_bars *b);
+/* Initializes the display, and detects whether `out` is a terminal and how wide it is. */
+void job_progress_begin(struct job_progress *b, FILE *out);
+/* Updates the display from the job's status. `now_ms` is a monotonic time. */
+void job_progress_show(struct job_progress *b, const struct job_view *v, uint64_t now_ms);
+/* Prints a permanent line above the bars. */
+void job_progress_print_line(struct job_progress *b, const char *line);
+/* Stops redrawing, and leaves the bars on the screen. */
+void job_progress_end(struct job_progress *b);
 
 #endif

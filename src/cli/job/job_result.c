@@ -1,9 +1,9 @@
-/* Rows as a table and as JSON. */
+/* Formats a job's result rows as a table or as JSON. */
 #include "cli/job/job_result.h"
 
 #include <jansson.h>
 
-#define COLUMNS_MAX 16 /* more are not shown in the table */
+#define COLUMNS_MAX 16 /* The table omits further columns. */
 #define GAP         2
 
 bool job_result_read(const struct client_reply *r, struct job_result *out)
@@ -27,7 +27,8 @@ static struct bytes cell_of(const struct client_reply *row, size_t column)
 
 /* ---- UTF-8 ---- */
 
-/* Bytes of the sequence at the front of `in`; 0: it is none that may be shown (RFC 3629). */
+/* Decodes the UTF-8 sequence at the front of `in` (RFC 3629). Returns its length, or 0 if it is
+ * invalid. */
 static size_t utf8_next(struct bytes in, uint32_t *code)
 {
     static const uint32_t lowest[] = {0, 0, 0x80, 0x800, 0x10000};
@@ -63,18 +64,19 @@ static bool is_shown(uint32_t code)
     return code >= 0x20 && !(code >= 0x7f && code < 0xa0);
 }
 
-/* Appends at most `most` columns of the text; *cut: there is more. Returns the columns. */
-static size_t put_text(struct bytes in, size_t most, struct buf *out, bool *cut)
+/* Appends at most columns_max columns of escaped text, and sets *truncated if more remains. Returns
+ * the number of columns appended. */
+static size_t put_text(struct bytes in, size_t columns_max, struct buf *out, bool *truncated)
 {
     size_t columns = 0;
-    *cut = false;
+    *truncated = false;
     while (in.size) {
         uint32_t code = 0;
         size_t size = utf8_next(in, &code);
         bool plain = size && is_shown(code);
         size_t wide = plain ? 1 : 4, taken = plain ? size : 1;
-        if (columns + wide > most) {
-            *cut = true;
+        if (columns + wide > columns_max) {
+            *truncated = true;
             return columns;
         }
         if (plain)
@@ -87,15 +89,15 @@ static size_t put_text(struct bytes in, size_t most, struct buf *out, bool *cut)
     return columns;
 }
 
-/* Appends the cell; returns its columns. */
+/* Appends the cell and returns its width in columns. */
 static size_t put_cell(struct bytes text, struct buf *out)
 {
     size_t before = out->size;
-    bool cut;
-    size_t columns = put_text(text, JOB_RESULT_CELL_MAX, out, &cut);
-    if (!cut) return columns;
+    bool truncated;
+    size_t columns = put_text(text, JOB_RESULT_CELL_MAX, out, &truncated);
+    if (!truncated) return columns;
     out->size = before;
-    columns = put_text(text, JOB_RESULT_CELL_MAX - 3, out, &cut);
+    columns = put_text(text, JOB_RESULT_CELL_MAX - 3, out, &truncated);
     buf_append_bytes(out, BYTES("..."));
     return columns + 3;
 }
@@ -107,8 +109,8 @@ void job_result_cell(struct bytes text, struct buf *out)
 
 void job_result_text(struct bytes text, struct buf *out)
 {
-    bool cut;
-    (void)put_text(text, SIZE_MAX, out, &cut);
+    bool truncated;
+    (void)put_text(text, SIZE_MAX, out, &truncated);
 }
 
 /* ---- the table ---- */
@@ -116,10 +118,10 @@ void job_result_text(struct bytes text, struct buf *out)
 struct columns {
     size_t count;
     size_t wide[COLUMNS_MAX];
-    bool text[COLUMNS_MAX]; /* some cell is no number */
+    bool text[COLUMNS_MAX]; /* The column has a cell that is not a number. */
 };
 
-static void columns_look(struct columns *c, const struct client_reply *row)
+static void columns_measure(struct columns *c, const struct client_reply *row)
 {
     struct buf ignored = {0};
     long double number;
@@ -168,7 +170,7 @@ void job_result_table(const struct job_result *r, size_t rows_max, struct buf *o
 {
     struct columns c = {0};
     size_t shown = r->rows->count < rows_max ? r->rows->count : rows_max;
-    for (size_t i = 0; i < shown; i++) columns_look(&c, &r->rows->items[i]);
+    for (size_t i = 0; i < shown; i++) columns_measure(&c, &r->rows->items[i]);
     for (size_t i = 0; i < shown; i++) put_row(&c, &r->rows->items[i], out);
     size_t more = r->rows->count - shown;
     if (r->rows->count == 0) buf_append_bytes(out, BYTES("(no rows)\n"));

@@ -1,5 +1,5 @@
-/* The result of a job, as JOB RESULT and JOB RUN give it, for people and for programs: a map of
- * "rows" (arrays of cells) and "notes" (a map of texts). */
+/* Formats the result of a map-reduce job as a table or as JSON. JOB RESULT and JOB RUN return the
+ * result as a map with "rows" (arrays of cells) and "notes" (a map of strings). */
 #ifndef SYNOD_CLI_JOB_JOB_RESULT_H
 #define SYNOD_CLI_JOB_JOB_RESULT_H
 
@@ -10,28 +10,28 @@
 
 struct json_t;
 
-#define JOB_RESULT_CELL_MAX 60 /* columns of a cell of the table; what is longer ends in "..." */
+#define JOB_RESULT_CELL_MAX 60 /* The widest table cell, in columns. Longer text ends in "...". */
 
-struct job_result { /* borrowed from the reply; rows and notes are arrays */
+struct job_result { /* Both are arrays, borrowed from the reply. */
     const struct client_reply *rows, *notes;
 };
 
-/* False: it is no such map. */
+/* Finds the rows and notes in the reply. Returns false if the reply is not a job result. */
 bool job_result_read(const struct client_reply *r, struct job_result *out);
 
-/* At most rows_max rows with aligned columns, those of numbers to the right; how many more there
- * are; the notes. What a terminal would take for a command, and what is no UTF-8, is written as
- * \x1b. */
+/* Appends a table of at most rows_max rows, the number of omitted rows, and the notes. Numeric
+ * columns are right-aligned. Control characters and invalid UTF-8 are escaped like \x1b. */
 void job_result_table(const struct job_result *r, size_t rows_max, struct buf *out);
-/* One line, {"rows": [["a", "1"], ...], "notes": {...}}, all rows. A cell that is no UTF-8 is
- * {"hex": "00ff"} in place of a text. */
+/* Prints all rows as one line of JSON: {"rows": [["a", "1"], ...], "notes": {...}}. A cell that is
+ * not valid UTF-8 is written as {"hex": "00ff"}. */
 void job_result_json(const struct job_result *r, FILE *out);
 
-/* A text as the table shows a cell. Appended. */
+/* Appends `text` as a table cell: escaped, and truncated to JOB_RESULT_CELL_MAX columns. */
 void job_result_cell(struct bytes text, struct buf *out);
-/* The same of any length. */
+/* Appends `text` with control characters and invalid UTF-8 escaped, without truncating it. */
 void job_result_text(struct bytes text, struct buf *out);
-/* ... and as the JSON has it. A new reference. */
+/* Returns `text` as a JSON string, or as {"hex": ...} if it is not valid UTF-8. The caller owns the
+ * reference. */
 struct json_t *job_result_json_text(struct bytes text);
 
 #endif

@@ -1,4 +1,4 @@
-/* One job, from its words to its rows. */
+/* Submits a job, watches it and prints its result. */
 #include "cli/job/job_run.h"
 
 #include "cli/request.h"
@@ -12,31 +12,33 @@
 #include <sys/signalfd.h>
 #include <unistd.h>
 
-#define LOOK_MS         100
-#define RESULT_AGAIN_MS 5000
+#define POLL_INTERVAL_MS 100
+#define RESULT_RETRY_MS  5000
 
-int job_run_refused(const struct client_reply *r, const char *name)
+int job_run_report_error(const struct client_reply *r, const char *name)
 {
-    if (!r) return EXIT_FAILED; /* link_ask has said it */
+    if (!r) return EXIT_FAILED; /* retry_client_call has printed the error. */
     if (client_reply_failed(r, "NOJOB"))
-        return cli_fail("there is no job '%s'; `synod job list` and `synod job history` show which "
-                        "there are",
-                        name);
-    if (r->type == CLIENT_ERROR) return ask_failed(r);
-    return cli_fail("the node answers something else than is expected of JOB; is it of the same "
-                    "version?");
+        return cli_fail(
+            "there is no job '%s'; `synod job list` and `synod job history` show the existing jobs",
+            name);
+    if (r->type == CLIENT_ERROR) return admin_report_error(r);
+    return cli_fail("unexpected reply to a JOB command; check that the node runs the same version "
+                    "as this program");
 }
 
-int job_run_submit(struct link *l, const struct job_words *w)
+int job_run_submit(struct retry_client *client, const struct job_args *w)
 {
-    const struct client_reply *r = link_ask(l, LINK_SILENT_MS, w->count, w->word);
+    const struct client_reply *r =
+        retry_client_call(client, RETRY_CLIENT_TIMEOUT_MS, w->count, w->arg);
     if (r && r->type == CLIENT_BULK) return EXIT_DONE;
-    return job_run_refused(r, w->name);
+    return job_run_report_error(r, w->name);
 }
 
 /* ---- watching ---- */
 
-/* While this is open, Ctrl-C ends the watching and not the program. */
+/* Returns a signalfd for SIGINT. Until interrupt_close, Ctrl-C ends the watch instead of the
+ * process. */
 static int interrupt_open(sigset_t *old)
 {
     sigset_t set;
@@ -54,101 +56,103 @@ static void interrupt_close(int fd, const sigset_t *old)
     sigprocmask(SIG_SETMASK, old, NULL);
 }
 
-static void say(void *bars, const char *line)
+static void print_notice(void *bars, const char *line)
 {
-    job_bars_say(bars, line);
+    job_progress_print_line(bars, line);
 }
 
 static int interrupted(const struct job_watch *w)
 {
     fprintf(stderr,
-            "\nThe job goes on. `synod job wait %s` watches it again, `synod job result %s` shows "
-            "what it gave, `synod job cancel %s` ends it.\n",
+            "\nThe job keeps running. Watch it with `synod job wait %s`, get its result with "
+            "`synod job result %s`, or stop it with `synod job cancel %s`.\n",
             w->name, w->name, w->name);
     return JOB_INTERRUPTED;
 }
 
-static int watch_turn(struct link *l, struct job_watch *w, struct job_bars *b)
+static int watch_poll(struct retry_client *client, struct job_watch *w, struct job_progress *b)
 {
-    const struct client_reply *r = link_askf(l, "STATUS", w->name);
-    if (l->stopped) return interrupted(w);
-    if (!r || !job_view_read(r, &w->view)) return job_run_refused(r, w->name);
-    job_bars_show(b, &w->view, clock_ms());
-    return w->turn && !w->turn(w->ctx, &w->view) ? EXIT_FAILED : EXIT_DONE;
+    const struct client_reply *r = retry_client_call_job(client, "STATUS", w->name);
+    if (client->stopped) return interrupted(w);
+    if (!r || !job_view_read(r, &w->view)) return job_run_report_error(r, w->name);
+    job_progress_show(b, &w->view, clock_ms());
+    return w->on_poll && !w->on_poll(w->ctx, &w->view) ? EXIT_FAILED : EXIT_DONE;
 }
 
-static void say_how_it_went(const struct job_watch *w)
+static void print_summary(const struct job_watch *w)
 {
     const struct job_view *v = &w->view;
-    fprintf(w->bars, "%s after %.1f s: %lld records, %.1f MB", v->state, (double)v->spent_ms / 1000,
-            (long long)v->records, (double)v->bytes / 1e6);
+    fprintf(w->progress_out, "%s after %.1f s: %lld records, %.1f MB", v->state,
+            (double)v->spent_ms / 1000, (long long)v->records, (double)v->bytes / 1e6);
     if (v->failures)
-        fprintf(w->bars, "; %lld attempt%s failed and %s made again", (long long)v->failures,
+        fprintf(w->progress_out, "; %lld attempt%s failed and %s retried", (long long)v->failures,
                 v->failures == 1 ? "" : "s", v->failures == 1 ? "was" : "were");
-    fputc('\n', w->bars);
-    fflush(w->bars);
+    fputc('\n', w->progress_out);
+    fflush(w->progress_out);
 }
 
-static int how_it_ended(const struct job_watch *w)
+static int report_outcome(const struct job_watch *w)
 {
     const struct job_view *v = &w->view;
     if (job_view_done(v)) {
-        say_how_it_went(w);
+        print_summary(w);
         return EXIT_DONE;
     }
     if (strcmp(v->state, "cancelled") == 0) return cli_fail("job %s was cancelled", w->name);
-    return cli_fail("job %s failed: %s (`synod job log %s` has more)", w->name,
-                    v->error[0] ? v->error : "no reason is given", w->name);
+    return cli_fail("job %s failed: %s (see `synod job log %s`)", w->name,
+                    v->error[0] ? v->error : "no reason was recorded", w->name);
 }
 
-int job_run_watch(struct link *l, struct job_watch *w)
+int job_run_watch(struct retry_client *client, struct job_watch *w)
 {
-    struct job_bars bars;
+    struct job_progress bars;
     sigset_t old;
     uint64_t began = clock_ms();
     bool late = false;
     int status = EXIT_DONE;
-    job_bars_begin(&bars, w->bars);
-    l->stop_fd = interrupt_open(&old);
-    l->say = say, l->ctx = &bars;
-    while (status == EXIT_DONE && !job_view_over(&w->view) && !late) {
-        if (w->view.state[0]) sleep_ms(LOOK_MS);
-        status = watch_turn(l, w, &bars);
+    job_progress_begin(&bars, w->progress_out);
+    client->stop_fd = interrupt_open(&old);
+    client->report = print_notice, client->ctx = &bars;
+    while (status == EXIT_DONE && !job_view_has_ended(&w->view) && !late) {
+        if (w->view.state[0]) sleep_ms(POLL_INTERVAL_MS);
+        status = watch_poll(client, w, &bars);
         late = w->timeout_ms && clock_ms() - began > w->timeout_ms;
     }
-    job_bars_end(&bars);
-    interrupt_close(l->stop_fd, &old);
-    l->stop_fd = -1;
-    l->say = NULL;
+    job_progress_end(&bars);
+    interrupt_close(client->stop_fd, &old);
+    client->stop_fd = -1;
+    client->report = NULL;
     if (status != EXIT_DONE) return status;
-    if (job_view_over(&w->view)) return how_it_ended(w);
-    return cli_fail("job %s has not ended after %llu s; it goes on", w->name,
-                    (unsigned long long)w->timeout_ms / 1000);
+    if (job_view_has_ended(&w->view)) return report_outcome(w);
+    return cli_fail(
+        "job %s has not ended after %llu s and keeps running; wait again with `synod job wait`",
+        w->name, (unsigned long long)w->timeout_ms / 1000);
 }
 
 /* ---- the result ---- */
 
-/* JOBRUNS: the node that is asked now may be behind the one that said DONE. */
-const struct client_reply *job_run_result(struct link *l, const char *name)
+/* Retries on JOBRUNS, because the connected node may lag behind the node that reported the job as
+ * done. */
+const struct client_reply *job_run_result(struct retry_client *client, const char *name)
 {
-    uint64_t until = clock_ms() + RESULT_AGAIN_MS;
-    const struct client_reply *r = link_askf(l, "RESULT", name);
+    uint64_t until = clock_ms() + RESULT_RETRY_MS;
+    const struct client_reply *r = retry_client_call_job(client, "RESULT", name);
     while (client_reply_failed(r, "JOBRUNS") && clock_ms() < until) {
-        sleep_ms(LOOK_MS);
-        r = link_askf(l, "RESULT", name);
+        sleep_ms(POLL_INTERVAL_MS);
+        r = retry_client_call_job(client, "RESULT", name);
     }
     if (r && r->type == CLIENT_ARRAY) return r;
-    (void)job_run_refused(r, name);
+    (void)job_run_report_error(r, name);
     return NULL;
 }
 
-int job_run_show(struct link *l, const char *name, size_t rows_max, bool json)
+int job_run_show(struct retry_client *client, const char *name, size_t rows_max, bool json)
 {
     struct job_result result;
     struct buf text = {0};
-    const struct client_reply *r = job_run_result(l, name);
+    const struct client_reply *r = job_run_result(client, name);
     if (!r) return EXIT_FAILED;
-    if (!job_result_read(r, &result)) return job_run_refused(r, name);
+    if (!job_result_read(r, &result)) return job_run_report_error(r, name);
     if (json)
         job_result_json(&result, stdout);
     else
@@ -158,9 +162,9 @@ int job_run_show(struct link *l, const char *name, size_t rows_max, bool json)
     return EXIT_DONE;
 }
 
-int job_run_forget(struct link *l, const char *name)
+int job_run_forget(struct retry_client *client, const char *name)
 {
-    const struct client_reply *r = link_askf(l, "FORGET", name);
+    const struct client_reply *r = retry_client_call_job(client, "FORGET", name);
     if (r && (r->type == CLIENT_STATUS || client_reply_failed(r, "NOJOB"))) return EXIT_DONE;
-    return job_run_refused(r, name);
+    return job_run_report_error(r, name);
 }

@@ -1,5 +1,6 @@
-/* Running a job from the command line: submit, watch with bars, fetch what it gave. For `synod job`
- * and the demo. All return EXIT_DONE, or EXIT_FAILED after a line on stderr. */
+/* Runs a map-reduce job from the command line: submits it, shows its progress and fetches its
+ * result. `synod job` and the demo use these functions. Those that return int return EXIT_DONE, or
+ * EXIT_FAILED after printing an error. */
 #ifndef SYNOD_CLI_JOB_JOB_RUN_H
 #define SYNOD_CLI_JOB_JOB_RUN_H
 
@@ -9,32 +10,38 @@
 
 #include <stdio.h>
 
-enum { JOB_INTERRUPTED = 130 }; /* by Ctrl-C: the job goes on, and a line has said so */
+/* The exit status after Ctrl-C. The job keeps running, and a message has explained that. */
+enum { JOB_INTERRUPTED = 130 };
 
-/* Sends it; the job runs then, whatever becomes of us. */
-int job_run_submit(struct link *l, const struct job_words *w);
+/* Submits the job. Once it is accepted, it runs even if this process exits. */
+int job_run_submit(struct retry_client *client, const struct job_args *w);
 
-/* Until the job has ended, with bars on `bars` (stdout, or stderr where stdout is for programs).
- * `turn`, if it is not NULL, is called with each look; false: gives up, EXIT_FAILED without a line.
- * timeout_ms 0: as long as it takes. */
+/* The parameters of job_run_watch. Progress is written to `progress_out`. If `on_poll` is not NULL,
+ * it is called with each new status; if it returns false, the watch ends with EXIT_FAILED and no
+ * message. A timeout_ms of 0 waits forever. */
 struct job_watch {
     const char *name;
-    FILE *bars;
+    FILE *progress_out;
     uint64_t timeout_ms;
-    bool (*turn)(void *ctx, const struct job_view *v);
+    bool (*on_poll)(void *ctx, const struct job_view *v);
     void *ctx;
-    struct job_view view; /* out: as last seen */
+    struct job_view view; /* Output: the last status received. */
 };
-int job_run_watch(struct link *l, struct job_watch *w);
+/* Polls the job and shows its progress until it ends. Returns EXIT_DONE only if the job succeeded,
+ * and JOB_INTERRUPTED after Ctrl-C. */
+int job_run_watch(struct retry_client *client, struct job_watch *w);
 
-/* JOB RESULT, as a table of at most rows_max rows or as JSON, on stdout. A job INTO has none. */
-int job_run_show(struct link *l, const char *name, size_t rows_max, bool json);
-/* The same reply, if it is there: borrowed until the next call on `l`. NULL after a line. */
-const struct client_reply *job_run_result(struct link *l, const char *name);
-/* JOB FORGET. It may be that it is forgotten already. */
-int job_run_forget(struct link *l, const char *name);
+/* Prints the job's result on stdout, as JSON or as a table of at most rows_max rows. A job with
+ * INTO has no result to print. */
+int job_run_show(struct retry_client *client, const char *name, size_t rows_max, bool json);
+/* Returns the reply of JOB RESULT, which is valid until the next call on `client`. Returns NULL
+ * after printing an error. */
+const struct client_reply *job_run_result(struct retry_client *client, const char *name);
+/* Removes the job from the history. Succeeds if the job was already removed. */
+int job_run_forget(struct retry_client *client, const char *name);
 
-/* The reply was an error, or not what was expected: a line that says so. EXIT_FAILED. */
-int job_run_refused(const struct client_reply *r, const char *name);
+/* Prints an error for a failed or unexpected reply about the job `name`, and returns EXIT_FAILED.
+ * Prints nothing if `r` is NULL. */
+int job_run_report_error(const struct client_reply *r, const char *name);
 
 #endif

@@ -1,4 +1,4 @@
-/* Jobs, read from replies. */
+/* Parses a job's status from a reply. */
 #include "cli/job/job_view.h"
 
 #include <stddef.h>
@@ -7,7 +7,7 @@
 
 static const struct {
     const char *name;
-    size_t at, room; /* room 0: a number */
+    size_t at, size; /* A size of 0 marks an integer field. */
 } fields[] = {
 #define TEXT(name, field)                                                                          \
     {                                                                                              \
@@ -40,10 +40,10 @@ static const struct {
 static const struct {
     const char *name;
     unsigned step;
-} states[] = {{"submitted", JOB_STEP_CUT}, {"cut", JOB_STEP_CUT},
-              {"map", JOB_STEP_MAP},       {"reduce", JOB_STEP_REDUCE},
-              {"done", JOB_STEPS},         {"committing", JOB_STEP_PUBLISH},
-              {"failed", JOB_STEPS + 1},   {"cancelled", JOB_STEPS + 1}};
+} states[] = {
+    {"submitted", JOB_STEP_SNAPSHOT}, {"cut", JOB_STEP_SNAPSHOT},  {"map", JOB_STEP_MAP},
+    {"reduce", JOB_STEP_REDUCE},      {"done", JOB_STEPS},         {"committing", JOB_STEP_PUBLISH},
+    {"failed", JOB_STEPS + 1},        {"cancelled", JOB_STEPS + 1}};
 
 #define STATES (sizeof states / sizeof *states)
 
@@ -61,8 +61,8 @@ static void field_set(struct job_view *v, const struct client_reply *name,
         if (!bytes_equal(name->text, bytes_str(fields[i].name))) continue;
         char *to = (char *)v + fields[i].at;
         int64_t number = value->integer;
-        if (fields[i].room)
-            (void)snprintf(to, fields[i].room, "%.*s", (int)value->text.size,
+        if (fields[i].size)
+            (void)snprintf(to, fields[i].size, "%.*s", (int)value->text.size,
                            value->text.size ? (const char *)value->text.data : "");
         else if (value->type == CLIENT_INTEGER || bytes_to_i64(value->text, &number))
             memcpy(to, &number, sizeof number);
@@ -86,7 +86,7 @@ bool job_view_read(const struct client_reply *r, struct job_view *v)
     return false;
 }
 
-bool job_view_over(const struct job_view *v)
+bool job_view_has_ended(const struct job_view *v)
 {
     return states[state_find(v)].step >= JOB_STEPS;
 }
@@ -100,7 +100,7 @@ unsigned job_view_step(const struct job_view *v)
 {
     unsigned step = states[state_find(v)].step;
     if (step <= JOB_STEPS) return step;
-    if (v->maps == 0) return JOB_STEP_CUT;
+    if (v->maps == 0) return JOB_STEP_SNAPSHOT;
     if (v->maps_done < v->maps) return JOB_STEP_MAP;
     return v->reduces_done < v->reduces ? JOB_STEP_REDUCE : JOB_STEP_PUBLISH;
 }

@@ -1,29 +1,32 @@
-/* A job as JOB STATUS, JOB LIST and JOB HISTORY tell of it: a map as a flat array of names and
- * values. Names that are not known here are passed over, for there may be more one day. */
+/* Parses the status of a map-reduce job from the replies of JOB STATUS, JOB LIST and JOB HISTORY. A
+ * status is a flat array of field names and values. Unknown fields are ignored, so that newer nodes
+ * can add some. */
 #ifndef SYNOD_CLI_JOB_JOB_VIEW_H
 #define SYNOD_CLI_JOB_JOB_VIEW_H
 
 #include "cli/client.h"
 
-#define JOB_VIEW_NAME_MAX 129 /* with its NUL */
+#define JOB_VIEW_NAME_MAX 129 /* Includes the NUL. */
 
-/* What a job goes through, as people see it: one bar each. */
-enum job_step { JOB_STEP_CUT, JOB_STEP_MAP, JOB_STEP_REDUCE, JOB_STEP_PUBLISH, JOB_STEPS };
+/* The steps of a job. The progress display has one bar for each. */
+enum job_step { JOB_STEP_SNAPSHOT, JOB_STEP_MAP, JOB_STEP_REDUCE, JOB_STEP_PUBLISH, JOB_STEPS };
 
 struct job_view {
     char name[JOB_VIEW_NAME_MAX], id[20], state[16], snapshot[20], error[800];
-    /* 0 where a list does not say: owner (a node), running, failures, records, bytes */
+    /* `owner` is the id of the node that coordinates the job. It is 0 if a list reply omits it, as
+     * are running, failures, records and bytes. */
     int64_t owner, maps, maps_done, reduces, reduces_done, running, failures, records, bytes,
         submitted_ms, spent_ms;
 };
 
-/* False if it is no such map: no name, or no state that is known. *v is then empty. */
+/* Parses one job's status. Returns false and clears *v if the reply has no name or no known
+ * state. */
 bool job_view_read(const struct client_reply *r, struct job_view *v);
 
-bool job_view_over(const struct job_view *v); /* done, failed or cancelled */
+bool job_view_has_ended(const struct job_view *v); /* Done, failed or cancelled. */
 bool job_view_done(const struct job_view *v);
-/* The step that it is at; JOB_STEPS: it is done. Of a job that failed or was cancelled, how far its
- * tasks had come. */
+/* Returns the job's current step, or JOB_STEPS if the job is done. For a failed or cancelled job,
+ * returns the step that its tasks had reached. */
 unsigned job_view_step(const struct job_view *v);
 
 #endif

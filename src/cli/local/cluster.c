@@ -1,4 +1,4 @@
-/* A cluster on this machine: its directory, its processes. */
+/* The directory and the processes of a local test cluster. */
 #include "cli/local/cluster.h"
 
 #include "base/assert.h"
@@ -27,7 +27,7 @@ struct args {
     int count;
 };
 
-/* DIR/node2.pid for (2, ".pid"), DIR/node2 for (2, ""). */
+/* Returns DIR/node2.pid for (2, ".pid"), and DIR/node2 for (2, ""). */
 static const char *node_path(const struct cluster *c, unsigned n, const char *ending,
                              char out[PATH_BYTES])
 {
@@ -54,7 +54,9 @@ static int conf_line(struct cluster *c, const char *path, int number, char *line
     int64_t n = 0;
     size_t i = 0;
     if (*line == '#' || *line == 0) return EXIT_DONE;
-    if (!value) return cli_fail("%s:%d: a name without a value", path, number);
+    if (!value)
+        return cli_fail("%s:%d: expected a name and a value; correct or delete this line", path,
+                        number);
 
     struct bytes name = bytes_of(line, (size_t)(value - line));
     while (i < sizeof names / sizeof *names && !bytes_equal(name, bytes_str(names[i]))) i++;
@@ -64,14 +66,15 @@ static int conf_line(struct cluster *c, const char *path, int number, char *line
     }
     bool node = i == 0 || i == 1 || i == 2;
     if (!bytes_to_i64(bytes_str(value + 1), &n) || n < 1 || n > (node ? CLUSTER_NODES_MAX : 65535))
-        return cli_fail("%s:%d: '%s' is no sensible number", path, number, value + 1);
+        return cli_fail("%s:%d: '%s' is not a number in the valid range; correct this line", path,
+                        number, value + 1);
     switch (i) {
-    case 0: c->founders = (unsigned)n, c->nodes += (unsigned)n; break;
+    case 0: c->initial_nodes = (unsigned)n, c->nodes += (unsigned)n; break;
     case 1: c->nodes += (unsigned)n; break;
     case 2: c->removed[n] = true; break;
     case 3: c->port = (unsigned)n; break;
     case 4: c->groups = (unsigned)n; break;
-    default: c->founded = true;
+    default: c->bootstrapped = true;
     }
     return EXIT_DONE;
 }
@@ -102,10 +105,11 @@ int cluster_open(struct cluster *c, const char *dir, bool *found)
     }
     fclose(in);
     if (status == EXIT_DONE &&
-        (c->founders == 0 || c->nodes > CLUSTER_NODES_MAX || c->port == 0 || c->groups == 0))
-        status = cli_fail("%s does not say nodes, port and groups", path);
+        (c->initial_nodes == 0 || c->nodes > CLUSTER_NODES_MAX || c->port == 0 || c->groups == 0))
+        status = cli_fail(
+            "%s lacks a valid nodes, port or groups line; correct it, or use another --dir", path);
     if (status == EXIT_DONE && found) *found = true;
-    (void)cluster_enter(c);
+    (void)cluster_use_credentials(c);
     return status;
 }
 
@@ -113,9 +117,11 @@ int cluster_create(struct cluster *c)
 {
     char whole[4096 + 1];
     if (mkdir(c->dir, 0700) < 0 && errno != EEXIST)
-        return cli_fail("cannot make %s: %s", c->dir, strerror(errno));
-    if (!realpath(c->dir, whole)) return cli_fail("cannot enter %s: %s", c->dir, strerror(errno));
-    if (strlen(whole) >= CLUSTER_DIR_MAX) return cli_fail("the path %s is too long", whole);
+        return cli_fail("cannot create the directory %s: %s", c->dir, strerror(errno));
+    if (!realpath(c->dir, whole))
+        return cli_fail("cannot resolve the path %s: %s", c->dir, strerror(errno));
+    if (strlen(whole) >= CLUSTER_DIR_MAX)
+        return cli_fail("the path %s is too long; use a shorter --dir", whole);
     strcpy(c->dir, whole);
     return cluster_save(c);
 }
@@ -127,12 +133,12 @@ int cluster_save(const struct cluster *c)
     snprintf(draft, sizeof draft, "%s.new", path);
     FILE *out = fopen(draft, "we");
     if (!out) return cli_fail("cannot write %s: %s", draft, strerror(errno));
-    fprintf(out, "# Written by `synod cluster`.\nnodes %u\nport %u\ngroups %u\n", c->founders,
+    fprintf(out, "# Written by `synod cluster`.\nnodes %u\nport %u\ngroups %u\n", c->initial_nodes,
             c->port, c->groups);
-    if (c->nodes > c->founders) fprintf(out, "added %u\n", c->nodes - c->founders);
+    if (c->nodes > c->initial_nodes) fprintf(out, "added %u\n", c->nodes - c->initial_nodes);
     for (unsigned n = 1; n <= c->nodes; n++)
         if (c->removed[n]) fprintf(out, "removed %u\n", n);
-    if (c->founded) fprintf(out, "founded 1\n");
+    if (c->bootstrapped) fprintf(out, "founded 1\n");
     if (c->extra.size) fwrite(c->extra.data, 1, c->extra.size, out);
     bool bad = ferror(out);
     if (fclose(out) != 0 || bad || rename(draft, path) < 0)
@@ -154,7 +160,8 @@ static void args_free(struct args *a)
     for (int i = 0; i < a->count; i++) mem_free(a->v[i]);
 }
 
-/* The options that were passed through; who joins takes the cluster's replicas. */
+/* Appends the saved server options. Omits --replicas for a joining node, which takes that setting
+ * from the cluster. */
 static void args_extra(struct args *a, const struct buf *extra, bool joins)
 {
     char option[600];
@@ -174,28 +181,27 @@ static void args_extra(struct args *a, const struct buf *extra, bool joins)
     }
 }
 
-static void args_found(const struct cluster *c, struct args *a)
+static void args_initial_cluster(const struct cluster *c, struct args *a)
 {
     char text[16];
-    struct buf found = {0};
-    for (unsigned i = 1; i <= c->founders; i++)
-        buf_printf(&found, "%s127.0.0.1:%u", i > 1 ? "," : "", c->port + i - 1 + 10000);
-    buf_u8(&found, 0);
-    args_add(a, "--found"), args_add(a, (const char *)found.data);
+    struct buf peers = {0};
+    for (unsigned i = 1; i <= c->initial_nodes; i++)
+        buf_printf(&peers, "%s127.0.0.1:%u", i > 1 ? "," : "", c->port + i - 1 + 10000);
+    buf_u8(&peers, 0);
+    args_add(a, "--initial-cluster"), args_add(a, (const char *)peers.data);
     snprintf(text, sizeof text, "%u", c->groups);
     args_add(a, "--groups"), args_add(a, text);
-    buf_deinit(&found);
+    buf_deinit(&peers);
 }
 
 bool cluster_joins(const struct cluster *c, unsigned n)
 {
     char path[PATH_BYTES];
-    if (n <= c->founders && !c->founded) return false;
+    if (n <= c->initial_nodes && !c->bootstrapped) return false;
     return access(node_path(c, n, "/identity", path), F_OK) < 0;
 }
 
-/* The server's arguments: what node n of this cluster is. It joins through node `via`, if that is
- * not 0. */
+/* Builds the server's arguments for node n. If `via` is not 0, the node joins through that node. */
 static void args_of_node(const struct cluster *c, unsigned n, unsigned via, struct args *a)
 {
     char path[PATH_BYTES], text[OPTION_ADDRESS_MAX];
@@ -212,28 +218,29 @@ static void args_of_node(const struct cluster *c, unsigned n, unsigned via, stru
         snprintf(text, sizeof text, "127.0.0.1:%u", c->port + via - 1 + 10000);
         args_add(a, "--join"), args_add(a, text);
     } else {
-        args_found(c, a);
+        args_initial_cluster(c, a);
     }
     args_extra(a, &c->extra, via != 0);
 }
 
-/* In the child: everything of the parent's is left behind. Does not return. */
-static _Noreturn void node_become(const char *program, struct args *a, int log)
+/* Runs in the child: detaches from the parent's session, descriptors and signal handlers, and
+ * executes the server. */
+static _Noreturn void node_exec(const char *program, struct args *a, int log)
 {
     setsid();
     int null = open("/dev/null", O_RDONLY);
     dup2(null, STDIN_FILENO);
     dup2(log, STDOUT_FILENO);
     dup2(log, STDERR_FILENO);
-    (void)syscall(SYS_close_range, 3u, ~0u,
-                  CLOSE_RANGE_CLOEXEC); /* at execv, the parent's pipe among them */
+    /* execv closes them, including the pipe that the parent waits on. */
+    (void)syscall(SYS_close_range, 3u, ~0u, CLOSE_RANGE_CLOEXEC);
     signal(SIGPIPE, SIG_DFL);
     signal(SIGINT, SIG_DFL);
     signal(SIGTERM, SIG_DFL);
     signal(SIGHUP, SIG_DFL);
 
     char *argv[ARGS_MAX + 2] = {"synod", "server"};
-    memcpy(argv + 2, a->v + 1, (size_t)a->count * sizeof *argv); /* with the ending NULL */
+    memcpy(argv + 2, a->v + 1, (size_t)a->count * sizeof *argv); /* Includes the final NULL. */
     execv(program, argv);
     dprintf(STDERR_FILENO, "synod: cannot run %s: %s\n", program, strerror(errno));
     _exit(EXIT_FAILED);
@@ -247,28 +254,28 @@ pid_t cluster_pid(const struct cluster *c, unsigned n)
     return process_alive(&p, node_path(c, n, "", path)) ? p.pid : 0;
 }
 
-/* Forks and becomes the server in the child. Returns when the child is the server or is gone, so
- * that whoever looks at its arguments from then on sees the server's: the pid, or -1. */
+/* Forks and executes the server. Returns its pid, or -1. Waits until the child has called execv or
+ * exited, so that /proc shows the server's arguments afterwards. */
 static pid_t node_spawn(const char *program, struct args *a, int log)
 {
-    int gate[2];
+    int exec_pipe[2];
     char nothing;
-    if (pipe2(gate, O_CLOEXEC) < 0) return -1;
+    if (pipe2(exec_pipe, O_CLOEXEC) < 0) return -1;
     fflush(NULL);
     pid_t pid = fork();
-    if (pid == 0) node_become(program, a, log);
-    close(gate[1]);
-    while (pid > 0 && read(gate[0], &nothing, 1) < 0 && errno == EINTR) continue;
-    close(gate[0]);
+    if (pid == 0) node_exec(program, a, log);
+    close(exec_pipe[1]);
+    while (pid > 0 && read(exec_pipe[0], &nothing, 1) < 0 && errno == EINTR) continue;
+    close(exec_pipe[0]);
     return pid;
 }
 
-/* Whom node n is to ask, if it has to join: 0 before the cluster is founded. A node that has been a
- * member knows the others, and asks nobody. */
+/* Returns the node through which node n should join, or 0 if n bootstraps the cluster. A node that
+ * already is a member ignores --join. */
 static unsigned join_via(const struct cluster *c, unsigned n)
 {
     unsigned via = cluster_running(c, n);
-    if (n <= c->founders && !c->founded) return 0;
+    if (n <= c->initial_nodes && !c->bootstrapped) return 0;
     for (unsigned i = 1; i <= c->nodes && !via; i++)
         if (i != n && !c->removed[i]) via = i;
     return via;
@@ -289,10 +296,10 @@ int cluster_start(const struct cluster *c, unsigned n)
     pid_t pid = node_spawn(c->program ? c->program : "/proc/self/exe", &a, log);
     args_free(&a);
     close(log);
-    if (pid < 0) return cli_fail("cannot start a process: %s", strerror(errno));
+    if (pid < 0) return cli_fail("cannot start a server process: %s", strerror(errno));
 
-    /* The start time is the fork's, so it may be read at once. A child that is gone already will be
-     * missed by cluster_wait. */
+    /* The start time is set by fork, so it can be read at once. cluster_wait reports a child that
+     * has already exited. */
     if (!process_identify(pid, &p)) p = (struct process){.pid = pid};
     int error = process_file_write(node_path(c, n, ".pid", path), &p);
     if (error == 0) return EXIT_DONE;
@@ -302,7 +309,7 @@ int cluster_start(const struct cluster *c, unsigned n)
 
 /* ---- waiting ---- */
 
-/* The last lines of node n's log, for the operator. */
+/* Prints the last lines of node n's log on stderr. */
 static void log_tail_print(const struct cluster *c, unsigned n)
 {
     char path[PATH_BYTES], text[2048];
@@ -319,7 +326,7 @@ static void log_tail_print(const struct cluster *c, unsigned n)
     fprintf(stderr, "%s%s", at, size && text[size - 1] == '\n' ? "" : "\n");
 }
 
-enum ready { READY_NO, READY_ANSWERS, READY_SERVES };
+enum ready { READY_NO, READY_RESPONDS, READY_SERVES };
 
 static enum ready node_ready(const struct cluster *c, unsigned n)
 {
@@ -329,7 +336,7 @@ static enum ready node_ready(const struct cluster *c, unsigned n)
     if (!client) return READY_NO;
 
     enum ready ready = READY_NO;
-    char own[40]; /* another cluster may have the port */
+    char own[40]; /* Compare process ids, because another cluster may be using the port. */
     size_t size = (size_t)snprintf(own, sizeof own, "process_id:%ld\r", (long)cluster_pid(c, n));
     const struct client_reply *r = client_call(client, "INFO server");
     bool ours = r && r->type == CLIENT_BULK && memmem(r->text.data, r->text.size, own, size);
@@ -337,19 +344,20 @@ static enum ready node_ready(const struct cluster *c, unsigned n)
     if (r && r->type == CLIENT_BULK) {
         static const char ok[] = "cluster_state:ok";
         ready =
-            memmem(r->text.data, r->text.size, ok, sizeof ok - 1) ? READY_SERVES : READY_ANSWERS;
+            memmem(r->text.data, r->text.size, ok, sizeof ok - 1) ? READY_SERVES : READY_RESPONDS;
     }
     client_free(client);
     return ready;
 }
 
-/* Whether all of them run; says which does not, and how its log ends. */
+/* Checks that the nodes from `first` to `last` are running. Reports the first one that is not, with
+ * the end of its log. */
 static int nodes_alive(const struct cluster *c, unsigned first, unsigned last)
 {
     for (unsigned n = first; n <= last; n++) {
         if (c->removed[n] || cluster_pid(c, n)) continue;
         int status =
-            cli_fail("node %u has ended; its log, %s/node%u.log, ends with:", n, c->dir, n);
+            cli_fail("node %u has exited; its log, %s/node%u.log, ends with:", n, c->dir, n);
         log_tail_print(c, n);
         return status;
     }
@@ -360,7 +368,7 @@ int cluster_wait(const struct cluster *c, unsigned n, bool any_state, uint32_t t
 {
     uint64_t deadline = clock_ms() + timeout_ms;
     unsigned first = n ? n : 1, last = n ? n : c->nodes;
-    enum ready enough = any_state ? READY_ANSWERS : READY_SERVES;
+    enum ready enough = any_state ? READY_RESPONDS : READY_SERVES;
 
     for (unsigned i = first; i <= last;) {
         if (c->removed[i] || node_ready(c, i) >= enough) {
@@ -370,34 +378,33 @@ int cluster_wait(const struct cluster *c, unsigned n, bool any_state, uint32_t t
         if (nodes_alive(c, first, last) != EXIT_DONE) return EXIT_FAILED;
         if (clock_ms() >= deadline)
             return cli_fail("node %u %s within %u s; see %s/node%u.log", i,
-                            any_state ? "does not answer" : "does not see a leader for every group",
+                            any_state ? "did not reply" : "did not see a leader for every group",
                             timeout_ms / 1000, c->dir, i);
         sleep_ms(20);
     }
-    return nodes_alive(
-        c, first, last); /* it may have been somebody else's server that answered at this port */
+    return nodes_alive(c, first, last); /* A node may have exited since it replied. */
 }
 
-unsigned cluster_running(const struct cluster *c, unsigned but)
+unsigned cluster_running(const struct cluster *c, unsigned except)
 {
     for (unsigned n = 1; n <= c->nodes; n++)
-        if (n != but && !c->removed[n] && cluster_pid(c, n)) return n;
+        if (n != except && !c->removed[n] && cluster_pid(c, n)) return n;
     return 0;
 }
 
-/* Does node `asked` hear of node n, and serve with it? */
-static bool node_is_member(const struct cluster *c, unsigned asked, unsigned n)
+/* Returns true if the node `observer` reports node n as up. */
+static bool node_is_member(const struct cluster *c, unsigned observer, unsigned n)
 {
     char address[OPTION_ADDRESS_MAX], error[256];
-    struct overview o;
-    cluster_address(c, asked, address);
+    struct cluster_status o;
+    cluster_address(c, observer, address);
     struct client *client = client_connect(address, 1000, error, sizeof error);
     bool member = false;
-    if (client && overview_ask(&o, client, error, sizeof error)) {
+    if (client && status_fetch(&o, client, error, sizeof error)) {
         cluster_address(c, n, address);
-        const struct overview_node *row = overview_node_at(&o, address);
+        const struct status_node *row = status_find_node_at(&o, address);
         member = row && strcmp(row->state, "up") == 0;
-        overview_free(&o);
+        status_free(&o);
     }
     client_free(client);
     return member;
@@ -411,7 +418,7 @@ int cluster_wait_member(const struct cluster *c, unsigned n)
     while (status == EXIT_DONE && !(via && node_is_member(c, via, n))) {
         status = nodes_alive(c, n, n);
         if (status == EXIT_DONE && clock_ms() > deadline)
-            status = cli_fail("node %u is not taken up within %d s; see %s/node%u.log", n,
+            status = cli_fail("node %u did not join the cluster within %d s; see %s/node%u.log", n,
                               CLUSTER_WAIT_MS / 1000, c->dir, n);
         sleep_ms(50);
     }
@@ -421,11 +428,12 @@ int cluster_wait_member(const struct cluster *c, unsigned n)
 int cluster_add(struct cluster *c, unsigned *n)
 {
     if (!cluster_running(c, 0))
-        return cli_fail("no node of %s is running; `synod cluster up` starts it first", c->dir);
+        return cli_fail("no node of %s is running; start the cluster with `synod cluster up` first",
+                        c->dir);
     if (c->nodes == CLUSTER_NODES_MAX)
-        return cli_fail("%s has had %d nodes, which is the most; take another --dir for a new "
-                        "cluster",
-                        c->dir, CLUSTER_NODES_MAX);
+        return cli_fail(
+            "%s has used all of its %d node numbers; create a new cluster with another --dir",
+            c->dir, CLUSTER_NODES_MAX);
     *n = ++c->nodes;
     int status = cluster_save(c);
     if (status == EXIT_DONE) status = cluster_start(c, *n);
@@ -436,7 +444,7 @@ int cluster_add(struct cluster *c, unsigned *n)
 
 /* ---- signals ---- */
 
-/* A pidfd of node n, or -1; *pid is set where there is one. */
+/* Returns a pidfd for node n and sets *pid, or returns -1 if the node is not running. */
 static int node_open(const struct cluster *c, unsigned n, pid_t *pid)
 {
     char path[PATH_BYTES];
@@ -453,12 +461,15 @@ int cluster_signal(const struct cluster *c, unsigned n, int signal)
     if (fd < 0) return cli_fail("node %u is not running; `synod cluster start %u` starts it", n, n);
 
     int error = process_signal(fd, signal);
-    bool gone = (signal != SIGKILL && signal != SIGTERM) || error || process_wait(fd, pid, DOWN_MS);
+    bool exited =
+        (signal != SIGKILL && signal != SIGTERM) || error || process_wait(fd, pid, DOWN_MS);
     close(fd);
     if (error)
         return cli_fail("cannot signal node %u (process %d): %s", n, (int)pid, strerror(-error));
-    if (!gone)
-        return cli_fail("node %u (process %d) does not die; is its disk stuck?", n, (int)pid);
+    if (!exited)
+        return cli_fail(
+            "node %u (process %d) did not exit after the signal; check whether its disk is stuck",
+            n, (int)pid);
     return EXIT_DONE;
 }
 
@@ -470,7 +481,8 @@ int cluster_restart(const struct cluster *c)
         status = cluster_signal(c, n, SIGTERM);
         if (status == EXIT_DONE) status = cluster_start(c, n);
         if (status == EXIT_DONE) status = cluster_wait(c, 0, false, CLUSTER_WAIT_MS);
-        sleep_ms(1000); /* it votes once a lease of its last life must be over */
+        /* A restarted node votes only once any lease from before the restart has expired. */
+        sleep_ms(1000);
     }
     return status;
 }
@@ -484,18 +496,20 @@ int cluster_down(const struct cluster *c)
         fd[n] = c->removed[n] ? -1 : node_open(c, n, &pid[n]);
         if (fd[n] < 0) continue;
         (void)process_signal(fd[n], SIGTERM);
-        (void)process_signal(fd[n], SIGCONT); /* a paused one hears nothing else */
+        (void)process_signal(fd[n], SIGCONT); /* A paused process cannot handle SIGTERM. */
     }
     uint64_t deadline = clock_ms() + DOWN_MS;
     for (unsigned n = 1; n <= c->nodes; n++) {
         if (fd[n] < 0) continue;
         uint64_t now = clock_ms();
         if (!process_wait(fd[n], pid[n], now < deadline ? (uint32_t)(deadline - now) : 0)) {
-            fprintf(stderr, "synod: node %u did not end within %d s; killing it\n", n,
+            fprintf(stderr, "synod: node %u did not exit within %d s; killing it\n", n,
                     DOWN_MS / 1000);
             (void)process_signal(fd[n], SIGKILL);
             if (!process_wait(fd[n], pid[n], DOWN_MS))
-                status = cli_fail("node %u (process %d) does not die", n, (int)pid[n]);
+                status = cli_fail("node %u (process %d) did not exit after SIGKILL; check whether "
+                                  "its disk is stuck",
+                                  n, (int)pid[n]);
         }
         close(fd[n]);
         if (status == EXIT_DONE) (void)unlink(node_path(c, n, ".pid", path));

@@ -1,17 +1,17 @@
-/* A cluster of background `synod server` processes on this machine, all of it under one directory:
+/* Manages a test cluster of background `synod server` processes on this machine. All of its files
+ * are in one directory:
  *
- *   cluster.conf   one "name value" a line: nodes (that found it), added (those that joined later),
- *                  removed (one line a node that left), port, groups, founded (1 once it is), and
- *                  the server options that were passed through
- *   nodeN/         node N's data (N counts from 1)
- *   nodeN.log      its output, appended to
- *   nodeN.pid      "PID START", START being the kernel's start time of that process, so that
- *                  another process which got the same number later is never taken for it
+ *   cluster.conf   one "name value" per line: nodes (the initial count), added (the count of
+ *                  later nodes), removed (one line per removed node), port, groups, founded (1
+ *                  after bootstrap), and options that are passed to every server
+ *   nodeN/         the data of node N, where N counts from 1
+ *   nodeN.log      its output
+ *   nodeN.pid      "PID START"; the process's start time guards against PID reuse
  *
- * Node N serves clients at 127.0.0.1:(port + N - 1); peers are at + 10000, http at + 1000. Numbers
- * are never used again; N is the number here, the cluster's own node id may be another. The
- * processes outlive the program that started them. Functions that can fail print one line on stderr
- * and return EXIT_FAILED (cli/options.h). */
+ * Node N serves clients at 127.0.0.1:(port + N - 1). Its peer port is 10000 higher and its HTTP
+ * port 1000 higher. N is never reused, and may differ from the node's id in the cluster. The
+ * servers outlive the program that started them. Functions that return int return EXIT_DONE, or
+ * EXIT_FAILED after printing an error. */
 #ifndef SYNOD_CLI_LOCAL_CLUSTER_H
 #define SYNOD_CLI_LOCAL_CLUSTER_H
 
@@ -22,65 +22,72 @@
 #include "base/buf.h"
 #include "cli/server/config.h"
 
-#define CLUSTER_NODES_MAX SERVER_FOUND_MAX
-#define CLUSTER_DIR_MAX   3072 /* a path, with room behind it for the names above */
+#define CLUSTER_NODES_MAX SERVER_INITIAL_NODES_MAX
+#define CLUSTER_DIR_MAX   3072 /* Leaves space in a path for the file names above. */
 #define CLUSTER_WAIT_MS   20000
 
 struct cluster {
-    char dir[CLUSTER_DIR_MAX]; /* absolute */
-    unsigned founders;         /* nodes 1 to this founded it */
-    unsigned nodes;            /* the highest number there is */
+    char dir[CLUSTER_DIR_MAX]; /* An absolute path. */
+    unsigned initial_nodes;    /* Nodes 1 to this number bootstrapped the cluster. */
+    unsigned nodes;            /* The highest node number used so far. */
     bool removed[CLUSTER_NODES_MAX + 1];
-    bool founded;
+    bool bootstrapped;
     unsigned port;
     unsigned groups;
-    const char *program; /* path of the server program (borrowed), or NULL for this program */
-    struct buf extra;    /* lines "name value" for every node's server; no NUL */
+    const char *program; /* The server's path (borrowed), or NULL for this program. */
+    struct buf extra;    /* "name value" lines of options for every server, without a NUL. */
 };
 
-/* Fills *c from DIR/cluster.conf. `found`, if not NULL, is set to whether there is one, and its
- * absence is no failure then. */
+/* Loads *c from DIR/cluster.conf. If `found` is not NULL, a missing file is not an error, and
+ * *found reports whether the file exists. */
 int cluster_open(struct cluster *c, const char *dir, bool *found);
-/* Makes c->dir, which the caller set (any path), where it is not there yet. */
+/* Creates the directory c->dir if necessary, makes that path absolute, and saves cluster.conf. */
 int cluster_create(struct cluster *c);
-/* Writes its cluster.conf, whole or not at all. */
+/* Replaces cluster.conf atomically. */
 int cluster_save(const struct cluster *c);
 void cluster_close(struct cluster *c);
 
-/* Makes what is missing in DIR/secure, and has the nodes use it. */
+/* Generates certificates, a peer secret and ACL users in DIR/secure unless they exist, and saves
+ * the server options that use them. */
 int cluster_secure(struct cluster *c);
-/* Is it such a one? Then this process is its administrator from now on (cli/client.h). */
-bool cluster_enter(const struct cluster *c);
-void cluster_say_how(const struct cluster *c); /* others come in */
+/* Returns true if the cluster was created with --secure. In that case, sets the environment
+ * variables with which this process connects as the admin user (cli/client.h). */
+bool cluster_use_credentials(const struct cluster *c);
+/* Prints example commands for connecting to a cluster that was created with --secure. */
+void cluster_print_credentials(const struct cluster *c);
 
-/* Starts node n in the background; does not wait for it. Does nothing if it is running. A node
- * that did not found the cluster, or whose data is gone, joins through one that runs. */
+/* Starts node n in the background unless it is running, and does not wait for it. A node that is
+ * not an initial member, or that has lost its data, joins through a running node. */
 int cluster_start(const struct cluster *c, unsigned n);
-/* Would node n join, if it were started now, rather than come back as who it was? */
+/* Returns true if starting node n now would make it join as a new member, instead of bootstrapping
+ * the cluster or resuming with its existing data. */
 bool cluster_joins(const struct cluster *c, unsigned n);
-/* Waits until the others have taken up node n, which joins. */
+/* Waits until another node reports the joining node n as a member that is up. */
 int cluster_wait_member(const struct cluster *c, unsigned n);
-/* Starts a new node with the next number, *n, which joins; waits until the others hear of it. */
+/* Starts a new node, stores its number in *n, and waits until it has joined the cluster. */
 int cluster_add(struct cluster *c, unsigned *n);
-/* The node has left the cluster: it is ended, and none of the functions here knows it any more. */
+/* Stops the process of node n, which has left the cluster, and marks the node as removed in
+ * cluster.conf. */
 int cluster_forget(struct cluster *c, unsigned n);
-/* The lowest number of a node that runs, other than `but`; 0: there is none. */
-unsigned cluster_running(const struct cluster *c, unsigned but);
-/* Waits until node n (0: every one there is) says that each group has a leader, or with `any_state`
- * that it answers at all. Gives up after timeout_ms, or at once when a node ends, showing the end
- * of its log. */
+/* Returns the lowest number of a running node other than `except`, or 0 if there is none. */
+unsigned cluster_running(const struct cluster *c, unsigned except);
+/* Waits until node n (or every node, if n is 0) reports a leader for every group. With `any_state`,
+ * any reply is enough. Fails after timeout_ms. If a node exits, fails at once and prints the end of
+ * its log. */
 int cluster_wait(const struct cluster *c, unsigned n, bool any_state, uint32_t timeout_ms);
-/* Sends a signal to node n, which must be running; after SIGKILL and SIGTERM it waits until the
- * process is gone. */
+/* Sends a signal to node n, which must be running. After SIGKILL or SIGTERM, waits until the
+ * process has exited. */
 int cluster_signal(const struct cluster *c, unsigned n, int signal);
-/* Stops and starts node after node, with this program; all must be running. */
+/* Restarts the nodes one at a time, and waits for the cluster to be available after each. All nodes
+ * must be running. */
 int cluster_restart(const struct cluster *c);
-/* SIGTERM to all, SIGKILL after ten seconds to those that are left. Fine if none is running. */
+/* Stops all nodes with SIGTERM, and with SIGKILL if they still run after ten seconds. Succeeds if
+ * none is running. */
 int cluster_down(const struct cluster *c);
 
-/* The process of node n, or 0 if it is not running. */
+/* Returns the process id of node n, or 0 if the node is not running. */
 pid_t cluster_pid(const struct cluster *c, unsigned n);
-/* Node n's address for clients. */
+/* Writes the client address of node n to `out`. */
 void cluster_address(const struct cluster *c, unsigned n, char out[OPTION_ADDRESS_MAX]);
 
 #endif

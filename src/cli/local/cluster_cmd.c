@@ -1,4 +1,4 @@
-/* synod cluster up|down|restart|add|remove|kill|pause|resume|start. */
+/* synod cluster: starts, stops and disrupts a test cluster on this machine. */
 #include "cli/request.h"
 #include "cli/local/cluster.h"
 #include "cli/commands.h"
@@ -8,21 +8,37 @@
 #include <stdlib.h>
 
 static const char usage[] =
-    "usage: synod cluster up [options]      start a cluster in the background, or what is missing "
-    "of it\n"
-    "       synod cluster down              end it; the data stays\n"
-    "       synod cluster restart           node by node, with this program, while it serves\n"
-    "       synod cluster add               start one more node, which joins\n"
-    "       synod cluster remove N          node N gives its data to the others, leaves and ends\n"
-    "       synod cluster kill N            node N dies as by power loss (SIGKILL)\n"
-    "       synod cluster pause N           node N stops in its tracks (SIGSTOP)\n"
-    "       synod cluster resume N          and goes on (SIGCONT)\n"
-    "       synod cluster start N           start node N again\n\n";
+    "usage: synod cluster up [options]      Start a cluster in the background, or its stopped "
+    "nodes\n"
+    "       synod cluster down              Stop all nodes and keep their data\n"
+    "       synod cluster restart           Restart the nodes one at a time, using this program\n"
+    "       synod cluster add               Start a new node that joins the cluster\n"
+    "       synod cluster remove N          Move node N's replicas away, remove it and stop it\n"
+    "       synod cluster kill N            Crash node N (SIGKILL)\n"
+    "       synod cluster pause N           Freeze node N (SIGSTOP)\n"
+    "       synod cluster resume N          Unfreeze node N (SIGCONT)\n"
+    "       synod cluster start N           Start node N again\n\n"
+    "Manages a test cluster on this machine. Every subcommand accepts --dir; the other options are "
+    "for\n"
+    "`up` only.\n";
 
-/* Options of the server's that `up` hands on. */
-static const char *const passed_names[] = {"replicas",  "io",         "read-mode", "redirect",
-                                           "log-level", "log-format", "zone",      "databases"};
-enum { PASSED = sizeof passed_names / sizeof *passed_names };
+/* The server options that `up` passes to every node. */
+static const struct {
+    const char *name, *value, *help;
+} passed_options[] = {
+    {"replicas", "N", "The number of replicas per group. Default: one on each node, up to 5."},
+    {"io", "auto|uring|epoll", "The nodes' I/O backend. Default: auto."},
+    {"read-mode", "lease|quorum",
+     "How a leader confirms its leadership for a read. Default: lease."},
+    {"redirect", "forward|moved",
+     "Whether nodes forward a command to its leader or reply with MOVED. Default: forward."},
+    {"log-level", "LEVEL",
+     "The lowest severity to log: debug, info, warn or error. Default: info."},
+    {"log-format", "text|json", "The format of the nodes' logs. Default: text."},
+    {"zone", "NAME", "The failure zone of all nodes. Default: a zone named \"default\"."},
+    {"databases", "N", "The number of databases for SELECT. Default: 16."},
+};
+enum { PASSED = sizeof passed_options / sizeof *passed_options };
 
 struct cluster_request {
     const char *dir;
@@ -36,25 +52,25 @@ static void extra_put(struct cluster *c, const struct cluster_request *q)
     if (!q->passed_given) return;
     buf_clear(&c->extra);
     for (size_t i = 0; i < PASSED; i++)
-        if (q->passed[i]) buf_printf(&c->extra, "%s %s\n", passed_names[i], q->passed[i]);
+        if (q->passed[i]) buf_printf(&c->extra, "%s %s\n", passed_options[i].name, q->passed[i]);
 }
 
-/* An existing cluster keeps its shape: silently starting another one over its data would be no
- * kindness. */
+/* Rejects options that contradict the existing cluster, instead of silently starting a different
+ * cluster on its data. */
 static int shape_check(const struct cluster *c, const struct cluster_request *q)
 {
-    if (q->secure && !cluster_enter(c))
-        return cli_fail("%s holds a cluster that was made without --secure; take another --dir",
+    if (q->secure && !cluster_use_credentials(c))
+        return cli_fail("%s holds a cluster that was created without --secure; use another --dir",
                         c->dir);
-    if ((q->nodes_given && q->nodes != c->founders) || (q->port_given && q->port != c->port) ||
+    if ((q->nodes_given && q->nodes != c->initial_nodes) || (q->port_given && q->port != c->port) ||
         (q->groups_given && q->groups != c->groups))
-        return cli_fail("%s holds a cluster founded by %u nodes with %u groups at port %u; leave "
-                        "these options out, or take another --dir",
-                        c->dir, c->founders, c->groups, c->port);
+        return cli_fail("%s holds a cluster that was created with %u nodes and %u groups at port "
+                        "%u; omit --nodes, --groups and --port, or use another --dir",
+                        c->dir, c->initial_nodes, c->groups, c->port);
     return EXIT_DONE;
 }
 
-/* Wrong values for the server are found before anything is made. */
+/* Validates the options for the servers before any file is created. */
 static int passed_check(const char *command, const struct cluster_request *q)
 {
     struct server_options options;
@@ -64,7 +80,7 @@ static int passed_check(const char *command, const struct cluster_request *q)
     int argc = 3;
     for (size_t i = 0; i < PASSED; i++) {
         if (!q->passed[i]) continue;
-        snprintf(name[i], sizeof name[i], "--%s", passed_names[i]);
+        snprintf(name[i], sizeof name[i], "--%s", passed_options[i].name);
         argv[argc++] = name[i];
         argv[argc++] = (char *)q->passed[i];
     }
@@ -80,11 +96,12 @@ static void address_print(const struct cluster *c, unsigned n)
     printf("node %u  %s  pid %d\n", n, address, (int)cluster_pid(c, n));
 }
 
-/* Once it is founded: a node whose data is gone may not found it again, it joins. */
-static int founded_save(struct cluster *c)
+/* Records that bootstrap is complete. From then on, a node that has lost its data joins the cluster
+ * instead of bootstrapping it again. */
+static int mark_bootstrapped(struct cluster *c)
 {
-    if (c->founded) return EXIT_DONE;
-    c->founded = true;
+    if (c->bootstrapped) return EXIT_DONE;
+    c->bootstrapped = true;
     return cluster_save(c);
 }
 
@@ -93,8 +110,10 @@ static int cluster_up(const char *command, const struct cluster_request *q)
     struct cluster c;
     bool found, started[CLUSTER_NODES_MAX + 1] = {0};
     if (q->port + q->nodes - 1 + 10000 > 65535)
-        return cli_usage(command, "--port %llu leaves no room for the peer ports at + 10000",
-                         (unsigned long long)q->port);
+        return cli_usage(
+            command,
+            "--port %llu is too high: the peer ports, which are 10000 higher, would exceed 65535",
+            (unsigned long long)q->port);
     int status = passed_check(command, q);
     if (status == EXIT_DONE) status = cluster_open(&c, q->dir, &found);
     if (status != EXIT_DONE) return status;
@@ -102,14 +121,15 @@ static int cluster_up(const char *command, const struct cluster_request *q)
     if (found) {
         status = shape_check(&c, q);
     } else {
-        if (strlen(q->dir) >= CLUSTER_DIR_MAX) return cli_fail("the path %s is too long", q->dir);
+        if (strlen(q->dir) >= CLUSTER_DIR_MAX)
+            return cli_fail("the path %s is too long; use a shorter --dir", q->dir);
         strcpy(c.dir, q->dir);
-        c.nodes = c.founders = (unsigned)q->nodes;
+        c.nodes = c.initial_nodes = (unsigned)q->nodes;
         c.port = (unsigned)q->port, c.groups = (unsigned)q->groups;
     }
     extra_put(&c, q);
     if (status == EXIT_DONE && (!found || q->passed_given)) status = cluster_create(&c);
-    if (status == EXIT_DONE && (found ? q->passed_given && cluster_enter(&c) : q->secure))
+    if (status == EXIT_DONE && (found ? q->passed_given && cluster_use_credentials(&c) : q->secure))
         status = cluster_secure(&c);
 
     for (unsigned n = 1; n <= c.nodes && status == EXIT_DONE; n++) {
@@ -118,11 +138,11 @@ static int cluster_up(const char *command, const struct cluster_request *q)
         status = cluster_start(&c, n);
     }
     if (status == EXIT_DONE) status = cluster_wait(&c, 0, false, CLUSTER_WAIT_MS);
-    if (status == EXIT_DONE) status = founded_save(&c);
+    if (status == EXIT_DONE) status = mark_bootstrapped(&c);
     if (status == EXIT_DONE) {
         for (unsigned n = 1; n <= c.nodes; n++)
             if (!c.removed[n]) address_print(&c, n);
-        if (cluster_enter(&c)) cluster_say_how(&c);
+        if (cluster_use_credentials(&c)) cluster_print_credentials(&c);
     } else {
         for (unsigned n = 1; n <= c.nodes; n++)
             if (started[n] && cluster_pid(&c, n)) (void)cluster_signal(&c, n, SIGTERM);
@@ -148,7 +168,8 @@ static int cluster_add_one(const char *dir)
     if (status == EXIT_DONE) status = cluster_add(&c, &n);
     if (status == EXIT_DONE) {
         address_print(&c, n);
-        printf("It has joined, and data moves to it; `synod status` shows that.\n");
+        printf("The node has joined, and replicas are moving to it; follow them with `synod "
+               "status`.\n");
     }
     cluster_close(&c);
     return status;
@@ -174,43 +195,47 @@ static int node_resume(struct cluster *c, unsigned n)
 static int node_start(struct cluster *c, unsigned n)
 {
     if (cluster_pid(c, n))
-        return cli_fail("node %u is running already (process %d)", n, (int)cluster_pid(c, n));
+        return cli_fail("node %u is already running (process %d)", n, (int)cluster_pid(c, n));
     bool joins = cluster_joins(c, n);
     int status = cluster_start(c, n);
     if (status != EXIT_DONE) return status;
     return joins ? cluster_wait_member(c, n) : cluster_wait(c, n, true, CLUSTER_WAIT_MS);
 }
 
-/* Drained first, if it is alive; else given up, and its replicas are rebuilt elsewhere. */
-static int node_leave(struct client **client, const char *at, const struct overview_node *row)
+/* Removes a node from the cluster. A node that is up is drained first. A node that is down is
+ * declared dead, and its replicas are rebuilt on other nodes. */
+static int node_leave(struct client **client, const char *at, const struct status_node *row)
 {
     int status = EXIT_DONE;
     if (row->up) {
-        status = ask_done(*client, "SYNOD NODE DRAIN %lld", (long long)row->id);
-        if (status == EXIT_DONE) status = ask_until_empty(client, at, row->id);
+        status = admin_call_ok(*client, "SYNOD NODE DRAIN %lld", (long long)row->id);
+        if (status == EXIT_DONE) status = admin_wait_until_drained(client, at, row->id);
     }
-    return status == EXIT_DONE ? ask_remove_and_wait(client, at, row->id) : status;
+    return status == EXIT_DONE ? admin_remove_node(client, at, row->id) : status;
 }
 
 static int node_remove(struct cluster *c, unsigned n)
 {
     char at[OPTION_ADDRESS_MAX], address[OPTION_ADDRESS_MAX];
-    struct overview o;
+    struct cluster_status o;
     unsigned via = cluster_running(c, n) ? cluster_running(c, n) : cluster_running(c, 0);
-    if (!via) return cli_fail("no node of %s is running to hand its data to", c->dir);
+    if (!via)
+        return cli_fail(
+            "cannot remove a node while no node of %s is running; run `synod cluster up` first",
+            c->dir);
     cluster_address(c, via, at);
     cluster_address(c, n, address);
-    struct client *client = ask_connect(at);
-    if (!client || !ask_overview(&client, at, &o)) {
+    struct client *client = admin_connect(at);
+    if (!client || !admin_fetch_status(&client, at, &o)) {
         client_free(client);
         return EXIT_FAILED;
     }
-    const struct overview_node *row = overview_node_at(&o, address);
-    int status = row ? node_leave(&client, at, row)
-                     : cli_fail("the cluster knows no node at %s; `synod node list` shows those "
-                                "it knows",
-                                address);
-    overview_free(&o);
+    const struct status_node *row = status_find_node_at(&o, address);
+    int status =
+        row ? node_leave(&client, at, row)
+            : cli_fail("the cluster has no member at %s; `synod node list` shows the members",
+                       address);
+    status_free(&o);
     client_free(client);
     if (status == EXIT_DONE) status = cluster_forget(c, n);
     if (status == EXIT_DONE)
@@ -232,7 +257,7 @@ static int cluster_one(const char *command, const char *dir, size_t verb, const 
     int64_t n;
     int status = cluster_open(&c, dir, NULL);
     if (status == EXIT_DONE && (!bytes_to_i64(bytes_str(number), &n) || n < 1 || n > c.nodes))
-        status = cli_usage(command, "%s takes a node from 1 to %u, not '%s'", one[verb].verb,
+        status = cli_usage(command, "%s takes a node number from 1 to %u, not '%s'", one[verb].verb,
                            c.nodes, number);
     else if (status == EXIT_DONE && c.removed[n])
         status = cli_fail("node %lld has left this cluster; `synod cluster add` starts a new one",
@@ -242,51 +267,67 @@ static int cluster_one(const char *command, const char *dir, size_t verb, const 
     return status;
 }
 
+/* Returns EXIT_DONE if `verb` is a subcommand, and otherwise prints an error. */
+static int verb_check(const char *command, const char *verb)
+{
+    static const char *const whole_cluster[] = {"up", "down", "restart", "add"};
+    struct suggestion nearest = {.typed = bytes_str(verb)};
+    for (size_t i = 0; i < sizeof whole_cluster / sizeof *whole_cluster; i++)
+        suggest_offer(&nearest, whole_cluster[i]);
+    for (size_t i = 0; i < sizeof one / sizeof *one; i++) suggest_offer(&nearest, one[i].verb);
+    if (nearest.best && strcmp(nearest.best, verb) == 0) return EXIT_DONE;
+    return cli_unknown(command, "subcommand", &nearest);
+}
+
 int cmd_cluster(int argc, char **argv)
 {
     struct cluster_request q = {.dir = "./synod-data", .nodes = 3, .port = 7001, .groups = 16};
     struct option table[5 + PASSED + 1] = {
         {"dir", OPTION_TEXT, &q.dir, .value = "DIR",
-         .help = "data, logs and process numbers (./synod-data)"},
+         .help = "The directory for the nodes' data, logs and pid files. Default: ./synod-data."},
         {"nodes", OPTION_NUMBER, &q.nodes, 1, CLUSTER_NODES_MAX, .value = "N",
-         .help = "up: how many (3)", .given = &q.nodes_given},
+         .help = "The number of nodes. Default: 3.", .given = &q.nodes_given},
         {"port", OPTION_NUMBER, &q.port, 1, 55535, .value = "PORT",
-         .help = "up: node N is at PORT + N - 1 (7001)", .given = &q.port_given},
-        {"groups", OPTION_NUMBER, &q.groups, 1, 16384, .value = "N", .help = "up: groups (16)",
-         .given = &q.groups_given},
-        {"secure", OPTION_FLAG, &q.secure, .help = "up: with certificates, users and an audit"},
+         .help = "The client port of node 1. Node N uses PORT + N - 1. Default: 7001.",
+         .given = &q.port_given},
+        {"groups", OPTION_NUMBER, &q.groups, 1, 16384, .value = "N",
+         .help = "The number of groups (shards). Default: 16.", .given = &q.groups_given},
+        {"secure", OPTION_FLAG, &q.secure,
+         .help =
+             "Generate certificates and users, and enable TLS, authentication and the audit log."},
     };
     for (size_t i = 0; i < PASSED; i++)
-        table[5 + i] = (struct option){passed_names[i],
+        table[5 + i] = (struct option){passed_options[i].name,
                                        OPTION_TEXT,
                                        &q.passed[i],
-                                       .value = "V",
+                                       .value = passed_options[i].value,
                                        .given = &q.passed_given,
-                                       .help = "up: handed to each server"};
+                                       .help = passed_options[i].help};
 
-    int words;
+    int arg_count;
     struct options_text text = {0};
-    int status = options_parse(&(struct options){usage, table}, argc, argv, &words, &text);
+    int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count, &text);
     options_text_free(&text);
     if (status != EXIT_DONE) return status;
 
-    const char *verb = words > 0 ? argv[1] : NULL;
+    const char *verb = arg_count > 0 ? argv[1] : NULL;
     if (!verb)
-        return cli_usage(argv[0], "up, down, restart, add, remove, kill, pause, resume or start?");
+        return cli_usage(
+            argv[0],
+            "missing subcommand: up, down, restart, add, remove, kill, pause, resume or start");
+    if (verb_check(argv[0], verb) != EXIT_DONE) return EXIT_USAGE;
     bool up = strcmp(verb, "up") == 0;
     if (!up && (q.secure || q.nodes_given || q.port_given || q.groups_given || q.passed_given))
-        return cli_usage(argv[0], "%s takes only --dir", verb);
+        return cli_usage(argv[0], "%s accepts no option other than --dir", verb);
     bool add = strcmp(verb, "add") == 0, restart = strcmp(verb, "restart") == 0;
     if (up || add || restart || strcmp(verb, "down") == 0) {
-        if (words > 1) return cli_usage(argv[0], "what is '%s'?", argv[2]);
+        if (arg_count > 1) return cli_usage(argv[0], "unexpected argument '%s'", argv[2]);
         return up    ? cluster_up(argv[0], &q)
                : add ? cluster_add_one(q.dir)
                      : cluster_all(q.dir, restart ? cluster_restart : cluster_down);
     }
-    for (size_t i = 0; i < sizeof one / sizeof *one; i++) {
-        if (strcmp(one[i].verb, verb) != 0) continue;
-        if (words != 2) return cli_usage(argv[0], "%s which node? One number", verb);
-        return cluster_one(argv[0], q.dir, i, argv[2]);
-    }
-    return cli_usage(argv[0], "there is no '%s'", verb);
+    if (arg_count != 2) return cli_usage(argv[0], "%s takes one node number", verb);
+    size_t i = 0;
+    while (strcmp(one[i].verb, verb) != 0) i++;
+    return cluster_one(argv[0], q.dir, i, argv[2]);
 }

@@ -1,4 +1,5 @@
-/* synod cluster up --secure: an authority, a certificate, a secret and two users, in DIR/secure. */
+/* synod cluster up --secure: generates a certificate authority, a node certificate, a peer secret
+ * and two ACL users in DIR/secure. */
 #include "cli/local/cluster.h"
 
 #include <stdio.h>
@@ -25,15 +26,17 @@ int cluster_secure(struct cluster *c)
         {"secret-file", "secret"},     {"aclfile", "users.acl"},     {"audit-log", "audit.log"}};
     char dir[CLUSTER_DIR_MAX + 16];
     snprintf(dir, sizeof dir, "%s/secure", c->dir);
-    if (!cluster_enter(c) && (setenv("SECURE", dir, 1) || system(script) || !cluster_enter(c)))
-        return cli_fail("cannot make certificates; is openssl installed? See %s/log", dir);
+    if (!cluster_use_credentials(c) &&
+        (setenv("SECURE", dir, 1) || system(script) || !cluster_use_credentials(c)))
+        return cli_fail(
+            "cannot generate certificates; check that openssl is installed, and see %s/log", dir);
     buf_printf(&c->extra, "tls-only yes\ntls-cluster yes\n");
     for (size_t i = 0; i < sizeof files / sizeof *files; i++)
         buf_printf(&c->extra, "%s %s/%s\n", files[i][0], dir, files[i][1]);
     return cluster_save(c);
 }
 
-bool cluster_enter(const struct cluster *c)
+bool cluster_use_credentials(const struct cluster *c)
 {
     char path[CLUSTER_DIR_MAX + 32], password[65];
     snprintf(path, sizeof path, "%s/secure/admin", c->dir);
@@ -45,9 +48,9 @@ bool cluster_enter(const struct cluster *c)
            !setenv("SYNOD_PASSWORD", password, 1);
 }
 
-void cluster_say_how(const struct cluster *c)
+void cluster_print_credentials(const struct cluster *c)
 {
-    printf("It speaks TLS alone, and has the users admin and app:\n"
+    printf("The cluster accepts only TLS and has the users admin and app. To connect:\n"
            "  S='%s/secure'\n"
            "  redis-cli --cacert $S/ca.crt -u rediss://app:$(cat $S/app)@127.0.0.1:%u\n"
            "  SYNOD_CACERT=$S/ca.crt SYNOD_USER=admin SYNOD_PASSWORD=$(cat $S/admin) synod status "

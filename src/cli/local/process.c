@@ -1,4 +1,4 @@
-/* Processes by identity, over /proc and pidfds. */
+/* Identifies and signals processes through /proc and pidfds. */
 #include "cli/local/process.h"
 
 #include "base/assert.h"
@@ -14,7 +14,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-/* Reads at most size - 1 bytes of a small file and ends them with NUL: their number, or -1. */
+/* Reads at most size - 1 bytes of a small file and appends a NUL. Returns the length, or -1. */
 static ssize_t file_read(const char *path, char *out, size_t size)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC);
@@ -25,8 +25,8 @@ static ssize_t file_read(const char *path, char *out, size_t size)
     return n;
 }
 
-/* Field `number` (from 3, the state) of /proc/PID/stat. The name before it may hold blanks and
- * brackets. */
+/* Finds field `number` (3 or higher) of /proc/PID/stat. Field 2, the name, may itself contain
+ * spaces and parentheses. */
 static const char *stat_field(const char *stat, int number)
 {
     ASSERT(number >= 3);
@@ -56,25 +56,25 @@ bool process_identify(pid_t pid, struct process *out)
     return true;
 }
 
-bool process_alive(const struct process *p, const char *word)
+bool process_alive(const struct process *p, const char *argument)
 {
     char path[64], line[8192];
     struct process now;
     if (!process_identify(p->pid, &now) || now.start != p->start) return false;
     snprintf(path, sizeof path, "/proc/%d/cmdline", (int)p->pid);
     ssize_t size = file_read(path, line, sizeof line);
-    if (size == 0) return true; /* in the middle of execve, between the old arguments and the new */
+    if (size == 0) return true; /* The command line is briefly empty during execve. */
     for (const char *at = line; at < line + size; at += strlen(at) + 1)
-        if (strcmp(at, word) == 0) return true;
+        if (strcmp(at, argument) == 0) return true;
     return false;
 }
 
-int process_open(const struct process *p, const char *word)
+int process_open(const struct process *p, const char *argument)
 {
     int fd = (int)syscall(SYS_pidfd_open, p->pid, 0);
     if (fd < 0) return -1;
-    /* Looked at after opening: if it is the right one now, the descriptor is the right one's. */
-    if (process_alive(p, word)) return fd;
+    /* Checking after the open proves that the descriptor refers to the right process. */
+    if (process_alive(p, argument)) return fd;
     close(fd);
     return -1;
 }

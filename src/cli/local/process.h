@@ -1,4 +1,6 @@
-/* Processes that are remembered in files: identity that survives the reuse of process numbers. */
+/* Tracks background processes through pid files. A process is identified by its pid and its start
+ * time, so a later process that reuses the pid is never mistaken for it. Uses Linux's /proc and
+ * pidfds. */
 #ifndef SYNOD_CLI_LOCAL_PROCESS_H
 #define SYNOD_CLI_LOCAL_PROCESS_H
 
@@ -8,29 +10,32 @@
 
 struct process {
     pid_t pid;
-    uint64_t start; /* clock ticks after boot, field 22 of /proc/PID/stat */
+    uint64_t start; /* Clock ticks since boot: field 22 of /proc/PID/stat. */
 };
 
-/* Identity of a live process. False if there is none or it is a zombie. A zombie child of ours is
- * reaped. */
+/* Reads the identity of a running process. Returns false if the process does not exist or is a
+ * zombie. Reaps a zombie that is our child. */
 bool process_identify(pid_t pid, struct process *out);
-/* Whether this very process lives and `word` is one of its arguments (after a reboot pid and start
- * could both repeat). */
-bool process_alive(const struct process *p, const char *word);
-/* A pidfd of this very process, or -1 if it is gone: a signal sent through it can reach no other,
- * and it turns readable when the process has ended. */
-int process_open(const struct process *p, const char *word);
-int process_signal(int pidfd, int signal); /* 0 or a negative errno */
-/* Waits until the process ends; false after timeout_ms. Reaps it if it is our child. */
+/* Returns true if exactly this process is running and has `argument` on its command line. The
+ * argument is checked because both pid and start time can repeat after a reboot. */
+bool process_alive(const struct process *p, const char *argument);
+/* Returns a pidfd for exactly this process (see process_alive), or -1 if it has exited. A signal
+ * sent through the pidfd cannot reach another process. The caller closes it. */
+int process_open(const struct process *p, const char *argument);
+int process_signal(int pidfd, int signal); /* Returns 0 or a negative errno. */
+/* Waits until the process exits, and reaps it if it is our child. Returns false after
+ * timeout_ms. */
 bool process_wait(int pidfd, pid_t pid, uint32_t timeout_ms);
 
-/* A file of "PID START". Write is atomic (a new file renamed over the old). */
+/* Reads a pid file, which contains "PID START". Returns false if it is missing or malformed. */
 bool process_file_read(const char *path, struct process *out);
-int process_file_write(const char *path, const struct process *p); /* 0 or a negative errno */
+/* Replaces a pid file atomically. Returns 0 or a negative errno. */
+int process_file_write(const char *path, const struct process *p);
 
-/* User and system time used so far, in microseconds; 0 if it is gone. Of all its threads. */
+/* Returns the user and system CPU time of all the process's threads in microseconds, or 0 if the
+ * process has exited. */
 uint64_t process_cpu_us(pid_t pid);
-/* Resident bytes; 0 if it is gone. */
+/* Returns the process's resident memory in bytes, or 0 if the process has exited. */
 uint64_t process_memory(pid_t pid);
 
 #endif

@@ -7,8 +7,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-/* A socket's address; false: the name has none. */
-static bool look_up(const char *address, struct sockaddr_storage *out, socklen_t *size)
+/* Resolves HOST:PORT, preferring IPv4. Returns false if the host has no address. */
+static bool resolve(const char *address, struct sockaddr_storage *out, socklen_t *size)
 {
     char host[256], port[8];
     uint16_t number;
@@ -32,7 +32,8 @@ static void print_host(const struct sockaddr_storage *a, socklen_t size, char *o
         snprintf(out, out_size, "127.0.0.1");
 }
 
-/* The layers below listen on numbers only: a name ("localhost") becomes its first address. */
+/* Replaces a host name such as "localhost" by its address, because the I/O layer listens only on
+ * numeric addresses. */
 static int to_number(const char *command, const char *address, char *out)
 {
     struct sockaddr_storage a;
@@ -40,30 +41,32 @@ static int to_number(const char *command, const char *address, char *out)
     char host[128], name[256];
     uint16_t port = 0;
     (void)address_split(address, name, sizeof name, &port);
-    if (!look_up(address, &a, &size))
-        return cli_usage(command, "'%s' is no address of a host", name);
+    if (!resolve(address, &a, &size))
+        return cli_usage(
+            command, "cannot resolve the host name '%s'; check its spelling, or give an IP address",
+            name);
     print_host(&a, size, host, sizeof host);
     snprintf(out, OPTION_ADDRESS_MAX, a.ss_family == AF_INET6 ? "[%s]:%u" : "%s:%u", host, port);
     return EXIT_DONE;
 }
 
-static bool is_any(const char *address)
+static bool is_wildcard(const char *address)
 {
     return strncmp(address, "0.0.0.0:", 8) == 0 || strncmp(address, "[::]:", 5) == 0;
 }
 
-/* Does the address, of a found list, lead to the socket that is bound to `bound`? */
-static bool leads_here(const char *address, const char *bound)
+/* Returns true if `address`, an entry of --initial-cluster, reaches the socket bound to `bound`. */
+static bool is_own_address(const char *address, const char *bound)
 {
     struct sockaddr_storage a;
     socklen_t size;
     char host[256], number[OPTION_ADDRESS_MAX];
     uint16_t port = 0, own = 0;
-    if (!look_up(address, &a, &size)) return false;
+    if (!resolve(address, &a, &size)) return false;
     (void)address_split(address, host, sizeof host, &port);
     (void)address_split(bound, host, sizeof host, &own);
     if (port != own) return false;
-    if (!is_any(bound))
+    if (!is_wildcard(bound))
         return to_number("", address, number) == EXIT_DONE && !strcmp(number, bound);
     /* Only an address of this machine can be bound. */
     int fd = socket(a.ss_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
@@ -76,13 +79,13 @@ static bool leads_here(const char *address, const char *bound)
     return here;
 }
 
-/* The address that this machine would speak from to that one; nothing is sent. */
+/* Finds the local source address that the kernel would use to reach `address`. Sends no packet. */
 static void host_toward(const char *address, char *out, size_t out_size)
 {
     struct sockaddr_storage a;
     socklen_t size;
     snprintf(out, out_size, "127.0.0.1");
-    if (!look_up(address, &a, &size)) return;
+    if (!resolve(address, &a, &size)) return;
     int fd = socket(a.ss_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     if (fd < 0) return;
     if (connect(fd, (struct sockaddr *)&a, size) == 0 &&
@@ -99,19 +102,19 @@ static void put_host(char *address, const char *host)
     snprintf(address, OPTION_ADDRESS_MAX, strchr(host, ':') ? "[%s]:%u" : "%s:%u", host, port);
 }
 
-/* What others are told in place of 0.0.0.0. */
+/* Finds the host to advertise in place of a wildcard address. */
 static void own_host(const struct server_options *o, char *out, size_t size)
 {
     uint16_t port;
-    if (o->found_self < o->found_count)
-        (void)address_split(o->found[o->found_self], out, size, &port);
-    else /* of a network for documentation: it asks for the way out of this one */
+    if (o->initial_self < o->initial_count)
+        (void)address_split(o->initial_cluster[o->initial_self], out, size, &port);
+    else /* 192.0.2.1 is reserved for documentation, so it selects the default route. */
         host_toward(*o->join ? o->join : "192.0.2.1:9", out, size);
 }
 
-int addresses_settle(struct server_options *o, const char *command, const char *announce)
+int addresses_resolve(struct server_options *o, const char *command, const char *announce)
 {
-    char host[256], *const told[] = {o->listen, o->peer, o->http};
+    char host[256], *const advertised[] = {o->listen, o->peer, o->http};
     uint16_t port;
     int status = to_number(command, o->listen, o->bind_listen);
     if (status == EXIT_DONE) status = to_number(command, o->peer, o->bind_peer);
@@ -119,18 +122,18 @@ int addresses_settle(struct server_options *o, const char *command, const char *
     if (status != EXIT_DONE) return status;
     if (*announce) {
         (void)address_split(announce, host, sizeof host, &port);
-        for (size_t i = 0; i < 3; i++) put_host(told[i], host);
+        for (size_t i = 0; i < 3; i++) put_host(advertised[i], host);
         snprintf(o->listen, sizeof o->listen, "%s", announce);
-    } else if (!is_any(o->bind_listen)) {
-        strcpy(o->listen, o->bind_listen); /* clients of a cluster expect numbers */
+    } else if (!is_wildcard(o->bind_listen)) {
+        strcpy(o->listen, o->bind_listen); /* Cluster clients expect numeric addresses. */
     }
-    for (o->found_self = 0; o->found_self < o->found_count; o->found_self++)
-        if (strcmp(o->found[o->found_self], o->peer) == 0 ||
-            (!*announce && leads_here(o->found[o->found_self], o->bind_peer)))
+    for (o->initial_self = 0; o->initial_self < o->initial_count; o->initial_self++)
+        if (strcmp(o->initial_cluster[o->initial_self], o->peer) == 0 ||
+            (!*announce && is_own_address(o->initial_cluster[o->initial_self], o->bind_peer)))
             break;
     own_host(o, host, sizeof host);
     for (size_t i = 0; i < 3; i++)
-        if (is_any(told[i])) put_host(told[i], host);
-    if (o->found_self < o->found_count) strcpy(o->peer, o->found[o->found_self]);
+        if (is_wildcard(advertised[i])) put_host(advertised[i], host);
+    if (o->initial_self < o->initial_count) strcpy(o->peer, o->initial_cluster[o->initial_self]);
     return EXIT_DONE;
 }

@@ -1,12 +1,15 @@
-/* Where a node listens, and where others find it. */
+/* Determines the addresses that a server binds to, and the addresses that it advertises to clients
+ * and to other nodes. */
 #ifndef SYNOD_CLI_SERVER_ADDRESSES_H
 #define SYNOD_CLI_SERVER_ADDRESSES_H
 
 #include "cli/server/config.h"
 
-/* Sets o->bind_listen and o->bind_peer, which are numbers, from `listen` and `peer`; and these, and
- * `http`, to what others are told: the host of `announce` if that is not empty; else, where a host
- * is 0.0.0.0 or [::], this machine's address as the other nodes have it. Fills found_self. */
-int addresses_settle(struct server_options *o, const char *command, const char *announce);
+/* Resolves o->listen, o->peer and o->http to the numeric o->bind_listen, o->bind_peer and
+ * o->bind_http, and then rewrites the first three as the advertised addresses. The advertised host
+ * is that of `announce`, if it is not empty. Otherwise a wildcard host (0.0.0.0 or [::]) becomes
+ * this machine's address as the other nodes see it. Also sets o->initial_self. May block on DNS.
+ * Returns EXIT_DONE, or EXIT_USAGE after printing an error. */
+int addresses_resolve(struct server_options *o, const char *command, const char *announce);
 
 #endif

@@ -28,7 +28,7 @@ static void report(void *ctx, const struct command *c, const struct assert_failu
     }
 }
 
-/* ---- planted faults ---- */
+/* ---- injected faults ---- */
 
 static void fault_assert(void)
 {
@@ -45,7 +45,7 @@ static void fault_overflow(void)
 {
     volatile char frame[512] = {1};
     if (frame[0]) fault_overflow();
-    frame[1] = 0; /* prevents a tail call */
+    frame[1] = 0; /* Prevents a tail call. */
 }
 
 static void planted_fault(void *ctx, const struct command *c)

@@ -1,6 +1,6 @@
-/* The server's policy for bugs in commands (redis/command/contain.h): contains and logs failed
- * assertions, and plants faults for tests. The callbacks run on any thread that evaluates commands.
- */
+/* The server's handling of bugs in commands (redis/command/contain.h). A failed assertion in a
+ * command is logged and fails only that command, instead of ending the process. Tests can also
+ * inject such bugs. The callbacks run on any thread that evaluates commands. */
 #ifndef SYNOD_CLI_SERVER_BUGS_H
 #define SYNOD_CLI_SERVER_BUGS_H
 
@@ -10,10 +10,10 @@
 typedef void bugs_log(void *ctx, enum log_level level, const char *line);
 
 struct bugs {
-    struct containment containment; /* for node_config; points back to this struct */
-    bugs_log *log;                  /* must be thread-safe; gets a NULL ctx */
+    struct containment containment; /* Passed in node_config; points back to this struct. */
+    bugs_log *log;                  /* Must be thread-safe. Receives a NULL ctx. */
     _Atomic int64_t logged_at_s;
-    const struct command *faulty; /* NULL: no fault is planted */
+    const struct command *faulty; /* The command with an injected fault, or NULL. */
     void (*fault)(void);
 };
 

@@ -9,9 +9,9 @@
 #define LINE_BYTES_MAX (2 * PATH_MAX + 1024)
 
 struct hierarchy {
-    const char *filesystem; /* its type in mountinfo */
-    const char *controller; /* its name in /proc/self/cgroup; empty in version 2 */
-    const char *files[3];   /* that hold a limit; ends with NULL */
+    const char *filesystem; /* The filesystem type in mountinfo. */
+    const char *controller; /* The name in /proc/self/cgroup; empty in version 2. */
+    const char *files[3];   /* The files that hold a limit; ends with NULL. */
 };
 
 static const struct hierarchy hierarchies[] = {{"cgroup2", "", {"memory.max", "memory.high"}},

@@ -1,4 +1,4 @@
-/* The options of synod server. */
+/* Defines, parses and validates the options of `synod server`. */
 #include "cli/server/config.h"
 #include "base/buf.h"
 
@@ -9,46 +9,52 @@
 #include <stdio.h>
 #include <string.h>
 
-static const char *const io_words[] = {"auto", "uring", "epoll", NULL};
-static const char *const read_mode_words[] = {"lease", "quorum", NULL};
-static const char *const log_level_words[] = {"debug", "info", "warn", "error", NULL};
-static const char *const log_format_words[] = {"text", "json", NULL};
-static const char *const no_yes[] = {"no", "yes", NULL};
-static const char *const redirect_words[] = {"forward", "moved", NULL};
+static const char *const io_choices[] = {"auto", "uring", "epoll", NULL};
+static const char *const read_mode_choices[] = {"lease", "quorum", NULL};
+static const char *const log_level_choices[] = {"debug", "info", "warn", "error", NULL};
+static const char *const log_format_choices[] = {"text", "json", NULL};
+static const char *const no_yes_choices[] = {"no", "yes", NULL};
+static const char *const redirect_choices[] = {"forward", "moved", NULL};
 
-static const char usage[] = "usage: synod server --data DIR [options]\n"
-                            "  A node of a cluster. With an empty DIR and neither --found nor "
-                            "--join it founds a cluster of one.\n\n";
+static const char usage[] = "usage: synod server --data DIR [options]\n\n"
+                            "Runs one node. With an empty DIR, the node bootstraps a new cluster "
+                            "together with the nodes in\n"
+                            "--initial-cluster, or joins an existing cluster through --join. With "
+                            "neither option it becomes\n"
+                            "a single-node cluster. SIGTERM stops the node; SIGHUP reopens its "
+                            "logs and reloads its TLS files.\n";
 
-/* Fills found[] from "HOST:PORT,HOST:PORT,...". */
-static int found_parse(struct server_options *o, const char *command, const char *list)
+/* Parses "HOST:PORT,HOST:PORT,..." into o->initial_cluster. */
+static int initial_cluster_parse(struct server_options *o, const char *command, const char *list)
 {
     for (const char *at = list;;) {
         size_t size = strcspn(at, ",");
-        if (o->found_count == SERVER_FOUND_MAX)
-            return cli_usage(
-                command, "--found names more than %d nodes; found with fewer and let others join",
-                SERVER_FOUND_MAX);
-        char *to = o->found[o->found_count];
+        if (o->initial_count == SERVER_INITIAL_NODES_MAX)
+            return cli_usage(command,
+                             "--initial-cluster lists more than %d nodes; start with fewer, and "
+                             "add the others with --join",
+                             SERVER_INITIAL_NODES_MAX);
+        char *to = o->initial_cluster[o->initial_count];
         char host[256];
         uint16_t port;
         if (size >= OPTION_ADDRESS_MAX)
-            return cli_usage(command, "--found has an address that is too long");
+            return cli_usage(command, "--initial-cluster contains an address that is too long");
         memcpy(to, at, size);
         to[size] = 0;
         if (!address_split(to, host, sizeof host, &port))
-            return cli_usage(command,
-                             "--found takes HOST:PORT,HOST:PORT,..., and '%s' is no HOST:PORT", to);
-        for (unsigned i = 0; i < o->found_count; i++)
-            if (strcmp(o->found[i], to) == 0)
-                return cli_usage(command, "--found names %s twice", to);
-        o->found_count++;
+            return cli_usage(
+                command,
+                "invalid address '%s' in --initial-cluster: expected HOST:PORT,HOST:PORT,...", to);
+        for (unsigned i = 0; i < o->initial_count; i++)
+            if (strcmp(o->initial_cluster[i], to) == 0)
+                return cli_usage(command, "--initial-cluster lists %s twice", to);
+        o->initial_count++;
         if (!at[size]) return EXIT_DONE;
         at += size + 1;
     }
 }
 
-/* A port derived from the client port, where none was given. */
+/* If `out` is empty, sets it to the client address with `offset` added to the port. */
 static int address_default(const char *command, const char *listen, const char *name,
                            unsigned offset, char *out)
 {
@@ -57,165 +63,208 @@ static int address_default(const char *command, const char *listen, const char *
     if (*out) return EXIT_DONE;
     (void)address_split(listen, host, sizeof host, &port);
     if (!address_with_port(listen, port + offset, out))
-        return cli_usage(command, "--listen's port + %u is no port; give --%s", offset, name);
+        return cli_usage(command, "the port of --listen plus %u exceeds 65535; set --%s explicitly",
+                         offset, name);
     return EXIT_DONE;
 }
 
-/* What one option alone cannot tell: how they fit together. */
-static int server_options_finish(struct server_options *o, const char *command, const char *found,
-                                 const char *announce, uint64_t replicas)
+/* Derives the addresses, and checks the constraints between options. */
+static int server_options_finish(struct server_options *o, const char *command,
+                                 const char *initial_cluster, const char *announce,
+                                 uint64_t replicas)
 {
     if (!o->data_dir)
-        return cli_usage(command, "--data DIR is needed: where should the data live?");
-    if (*o->join && (found || o->groups || replicas))
-        return cli_usage(command,
-                         "--join goes with neither --found nor --groups nor --replicas: the "
-                         "cluster that is joined has them");
+        return cli_usage(command, "--data DIR is required: the directory for this node's data");
+    if (*o->join && (initial_cluster || o->groups || replicas))
+        return cli_usage(
+            command, "--join cannot be combined with --initial-cluster, --groups or --replicas, "
+                     "because a joining node takes these settings from the cluster");
     if (o->witness && !*o->join)
-        return cli_usage(command, "--witness goes with --join: founding nodes hold data");
+        return cli_usage(command,
+                         "--witness requires --join, because the initial nodes must store data");
     int status = address_default(command, o->listen, "peer", 10000, o->peer);
     if (status == EXIT_DONE) status = address_default(command, o->listen, "http", 1000, o->http);
-    if (status == EXIT_DONE && found) status = found_parse(o, command, found);
-    if (status == EXIT_DONE) status = addresses_settle(o, command, announce);
+    if (status == EXIT_DONE && initial_cluster)
+        status = initial_cluster_parse(o, command, initial_cluster);
+    if (status == EXIT_DONE) status = addresses_resolve(o, command, announce);
     if (status != EXIT_DONE) return status;
 
     if (strcmp(o->join, o->peer) == 0)
-        return cli_usage(command, "--join takes another node's peer address; %s is this one's",
+        return cli_usage(command,
+                         "--join needs another node's peer address, but %s is this node's own",
                          o->join);
     if (strcmp(o->listen, o->peer) == 0 ||
         (*o->bind_http && (strcmp(o->listen, o->http) == 0 || strcmp(o->peer, o->http) == 0)))
         return cli_usage(command, "--listen, --peer and --http need three different addresses");
-    if (found && o->found_self == o->found_count)
-        return cli_usage(command, "this node's peer address %s is not among --found %s", o->peer,
-                         found);
+    if (initial_cluster && o->initial_self == o->initial_count)
+        return cli_usage(
+            command,
+            "this node's peer address %s is not in --initial-cluster %s; add it, or correct --peer",
+            o->peer, initial_cluster);
 
-    unsigned nodes = o->found_count ? o->found_count : 1;
-    if (replicas && found && replicas > nodes)
-        return cli_usage(command, "--replicas %u needs that many founding nodes, and there are %u",
-                         (unsigned)replicas, nodes);
+    unsigned nodes = o->initial_count ? o->initial_count : 1;
+    if (replicas && initial_cluster && replicas > nodes)
+        return cli_usage(
+            command,
+            "--replicas %u needs at least that many nodes in --initial-cluster, which lists %u",
+            (unsigned)replicas, nodes);
     o->replicas = (unsigned)replicas;
     return EXIT_DONE;
 }
 
-const char *const server_certs_words[] = {"no", "yes", "optional", NULL};
-static const char *const names_words[] = {"off", "CN", NULL};
+const char *const server_certs_choices[] = {"no", "yes", "optional", NULL};
+static const char *const names_choices[] = {"off", "CN", NULL};
 
 struct tls_choices {
     int only, cluster, certs, names, prefers;
 };
 
-static int tls_settle(struct server_options *o, const char *command, struct tls_choices said)
+static int tls_apply_options(struct server_options *o, const char *command,
+                             struct tls_choices given)
 {
-    bool wanted = o->tls_port || said.only || said.cluster;
+    bool wanted = o->tls_port || given.only || given.cluster;
     if (wanted && !(o->tls.cert_file && o->tls.key_file))
-        return cli_usage(command, "TLS needs --tls-cert-file and --tls-key-file");
+        return cli_usage(command, "TLS requires --tls-cert-file and --tls-key-file");
     if (!wanted && o->tls.cert_file)
-        return cli_usage(
-            command,
-            "nothing would use the certificate: say --tls-port, --tls-only or --tls-cluster");
-    if ((said.cluster || said.certs) && !o->tls.ca_file)
-        return cli_usage(command, "to judge others' certificates it needs --tls-ca-cert-file");
-    o->tls_only = said.only;
-    o->tls.cluster = said.cluster;
-    o->tls.client_certs = (enum host_certs)said.certs;
-    o->tls.certs_name_users = said.names;
-    o->tls.prefer_client_ciphers = !said.prefers;
+        return cli_usage(command, "--tls-cert-file has no effect without --tls-port, --tls-only "
+                                  "yes or --tls-cluster yes; add one of them");
+    if ((given.cluster || given.certs) && !o->tls.ca_file)
+        return cli_usage(command, "--tls-cluster and --tls-auth-clients require --tls-ca-cert-file "
+                                  "to verify certificates");
+    o->tls_only = given.only;
+    o->tls.cluster = given.cluster;
+    o->tls.client_certs = (enum host_certs)given.certs;
+    o->tls.certs_name_users = given.names;
+    o->tls.prefer_client_ciphers = !given.prefers;
     return EXIT_DONE;
 }
 
-/* Appends the options of who is let in, and the end of the table. */
-static void add_guard_options(struct buf *all, struct server_options *o, struct tls_choices *tls,
-                              int *protected_mode)
+/* Appends the authentication and TLS options, and the entry that ends the table. */
+static void add_security_options(struct buf *all, struct server_options *o, struct tls_choices *tls,
+                                 int *protected_mode)
 {
     const struct option table[] = {
         {"requirepass", OPTION_TEXT, &o->password, .value = "PASSWORD",
-         .help = "that clients must give; better in --config, where ps does not show it"},
+         .help = "The password that clients must send with AUTH. Set it in the config file, "
+                 "because ps shows the command line. Default: none."},
         {"secret-file", OPTION_TEXT, &o->secret_file, .value = "FILE",
-         .help = "what nodes prove to each other; the same on all"},
+         .help = "A file with the shared secret (16 to 1024 bytes) with which nodes authenticate "
+                 "each other. It must be the same on all nodes. Default: none."},
         {"other-secret-file", OPTION_TEXT, &o->other_secret_file, .value = "FILE",
-         .help = "is taken too, while the secret is being changed"},
+         .help = "A file with a second secret that is also accepted, for changing the secret "
+                 "without downtime. Default: none."},
         {"aclfile", OPTION_TEXT, &o->users_file, .value = "FILE",
-         .help = "users, for a cluster that has none yet, and for ACL LOAD and SAVE"},
+         .help = "A file of ACL users. It initializes a cluster that has no users yet, and ACL "
+                 "LOAD and ACL SAVE use it. Default: none."},
         {"audit-log", OPTION_TEXT, &o->audit_file, .value = "FILE",
-         .help = "who came, was refused, changed what: lines of JSON"},
-        {"user", OPTION_TEXT, &o->user, .value = "NAME", .help = "of this machine, to run as"},
+         .help = "Append logins, denied commands and administrative changes to this file, as one "
+                 "JSON object per line. Default: none."},
+        {"user", OPTION_TEXT, &o->user, .value = "NAME",
+         .help = "Switch to this operating system user at startup. Default: do not switch."},
         {"tls-port", OPTION_NUMBER, &o->tls_port, 1, 65535, .value = "PORT",
-         .help = "for clients with TLS, beside --listen; as far from that on all nodes"},
-        {"tls-only", OPTION_CHOICE, &tls->only, .words = no_yes, .value = "yes|no",
-         .help = "--listen and --http themselves speak TLS (no)"},
-        {"tls-cluster", OPTION_CHOICE, &tls->cluster, .words = no_yes, .value = "yes|no",
-         .help = "nodes speak TLS, and show each other certificates (no)"},
+         .help = "An additional client port that uses TLS. Its offset from the port of --listen "
+                 "must be the same on all nodes. Default: none."},
+        {"tls-only", OPTION_CHOICE, &tls->only, .choices = no_yes_choices, .value = "yes|no",
+         .help = "Require TLS on the --listen and --http addresses. Default: no."},
+        {"tls-cluster", OPTION_CHOICE, &tls->cluster, .choices = no_yes_choices, .value = "yes|no",
+         .help = "Use mutually authenticated TLS between nodes. Default: no."},
         {"tls-cert-file", OPTION_TEXT, &o->tls.cert_file, .value = "FILE",
-         .help = "this node's certificate; SIGHUP reads all these files again"},
-        {"tls-key-file", OPTION_TEXT, &o->tls.key_file, .value = "FILE", .help = "its key"},
+         .help = "This node's certificate, in PEM format. SIGHUP reloads all TLS files. Default: "
+                 "none."},
+        {"tls-key-file", OPTION_TEXT, &o->tls.key_file, .value = "FILE",
+         .help = "The private key of this node's certificate. Default: none."},
         {"tls-key-file-pass", OPTION_TEXT, &o->tls.key_password, .value = "PASSWORD",
-         .help = "if that is encrypted; better in --config, where ps does not show it"},
+         .help = "The password of an encrypted private key. Set it in the config file, because ps "
+                 "shows the command line. Default: none."},
         {"tls-ca-cert-file", OPTION_TEXT, &o->tls.ca_file, .value = "FILE",
-         .help = "the authorities of nodes' and clients' certificates"},
+         .help = "The CA certificates for verifying other nodes and clients. Default: none."},
         {"tls-crl-file", OPTION_TEXT, &o->tls.crl_file, .value = "FILE",
-         .help = "what they have revoked"},
+         .help = "The certificate revocation lists of those CAs. Default: none."},
         {"tls-protocols", OPTION_TEXT, &o->tls.protocols, .value = "LIST",
-         .help = "TLSv1.2, TLSv1.3 or both (both)"},
+         .help = "The permitted protocol versions: TLSv1.2, TLSv1.3 or both. Default: both."},
         {"tls-ciphers", OPTION_TEXT, &o->tls.ciphers, .value = "LIST",
-         .help = "of TLS 1.2, in OpenSSL's words (ECDHE+AESGCM:ECDHE+CHACHA20)"},
+         .help = "The TLS 1.2 ciphers, in OpenSSL's syntax. Default: ECDHE+AESGCM:ECDHE+CHACHA20."},
         {"tls-ciphersuites", OPTION_TEXT, &o->tls.ciphersuites, .value = "LIST",
-         .help = "of TLS 1.3 (OpenSSL's)"},
-        {"tls-prefer-server-ciphers", OPTION_CHOICE, &tls->prefers, .words = no_yes,
-         .value = "yes|no", .help = "their order counts, not the client's (yes)"},
-        {"tls-auth-clients", OPTION_CHOICE, &tls->certs, .words = server_certs_words, .value = "V",
-         .help = "yes, no or optional: clients show a certificate (no)"},
-        {"tls-auth-clients-user", OPTION_CHOICE, &tls->names, .words = names_words, .value = "V",
-         .help = "CN: its common name is the user; or off (off)"},
-        {"protected-mode", OPTION_CHOICE, protected_mode, .words = no_yes, .value = "yes|no",
-         .help = "without password or secret, be there for this machine only (yes)"},
+         .help = "The TLS 1.3 cipher suites. Default: OpenSSL's list."},
+        {"tls-prefer-server-ciphers", OPTION_CHOICE, &tls->prefers, .choices = no_yes_choices,
+         .value = "yes|no",
+         .help = "Choose the cipher by the server's order of preference instead of the client's. "
+                 "Default: yes."},
+        {"tls-auth-clients", OPTION_CHOICE, &tls->certs, .choices = server_certs_choices,
+         .value = "yes|no|optional",
+         .help = "Whether clients must present a certificate. Default: no."},
+        {"tls-auth-clients-user", OPTION_CHOICE, &tls->names, .choices = names_choices,
+         .value = "CN|off",
+         .help = "With CN, log a client in as the ACL user named by its certificate's common name. "
+                 "Default: off."},
+        {"protected-mode", OPTION_CHOICE, protected_mode, .choices = no_yes_choices,
+         .value = "yes|no",
+         .help = "Accept only local clients while no password is set, and only local peers while "
+                 "there is no --secret-file or --tls-cluster. Default: yes."},
         {0},
     };
     buf_append(all, table, sizeof table);
 }
 
 struct tuning {
-    uint64_t memory, log_segment, databases;
+    uint64_t memory, wal_segment, databases;
     int scripting;
     int io, read_mode, redirect, log_level, log_format;
 };
 
-/* Appends the options of how a node works, whatever its place in the cluster. */
+/* Appends the options for resources, request handling and logging. */
 static void add_tuning_options(struct buf *all, struct server_options *o, struct tuning *t)
 {
     const struct option table[] = {
-        {"memory", OPTION_NUMBER, &t->memory, SERVER_MEMORY_MIN >> 20, 1u << 24, .value = "MIB",
-         .help =
-             "beyond it clients are refused; a quarter caches the store (half of the machine's)"},
-        {"log-segment", OPTION_NUMBER, &t->log_segment, 8, 1024, .value = "MIB",
-         .help = "a file of the log; a command writes 3/4 of one at most (64)"},
+        {"memory", OPTION_NUMBER, &t->memory, SERVER_MEMORY_MIN >> 20, 1u << 24, .value = "SIZE",
+         .unit = QUANTITY_MIB,
+         .help = "The node's memory budget. A quarter of it caches stored data. Above three "
+                 "quarters, the node rejects client commands. Default: half of the memory of the "
+                 "machine or control group."},
+        {"wal-segment-size", OPTION_NUMBER, &t->wal_segment, 8, 1024, .value = "SIZE",
+         .unit = QUANTITY_MIB, .alias = "log-segment",
+         .help = "The size of each write-ahead log file. One command can write at most three "
+                 "quarters of this size. Default: 64mb."},
         {"databases", OPTION_NUMBER, &t->databases, 1, KEYS_DATABASES, .value = "N",
-         .help = "how many SELECT knows; the same on all nodes (16)"},
-        {"scripting", OPTION_CHOICE, &t->scripting, .words = no_yes, .value = "yes|no",
-         .help = "no: run no Lua scripts, functions or jobs; the same on all nodes (yes)"},
-        {"io", OPTION_CHOICE, &t->io, .words = io_words, .value = "auto|uring|epoll",
-         .help = "how to do I/O (auto)"},
-        {"read-mode", OPTION_CHOICE, &t->read_mode, .words = read_mode_words,
-         .value = "lease|quorum", .help = "quorum trusts no clock (lease)"},
-        {"redirect", OPTION_CHOICE, &t->redirect, .words = redirect_words, .value = "forward|moved",
-         .help = "a key that is led elsewhere (forward)"},
-        {"log-level", OPTION_CHOICE, &t->log_level, .words = log_level_words, .value = "L",
-         .help = "error, warn, info or debug (info)"},
-        {"log-format", OPTION_CHOICE, &t->log_format, .words = log_format_words,
-         .value = "text|json", .help = "json writes one object per line (text)"},
+         .help =
+             "The number of databases for SELECT. It must be the same on all nodes. Default: 16."},
+        {"scripting", OPTION_CHOICE, &t->scripting, .choices = no_yes_choices, .value = "yes|no",
+         .help = "Allow Lua scripts, functions and jobs. It must be the same on all nodes. "
+                 "Default: yes."},
+        {"io", OPTION_CHOICE, &t->io, .choices = io_choices, .value = "auto|uring|epoll",
+         .help = "The I/O backend. With auto, the node uses io_uring if it is available and epoll "
+                 "otherwise. Default: auto."},
+        {"read-mode", OPTION_CHOICE, &t->read_mode, .choices = read_mode_choices,
+         .value = "lease|quorum",
+         .help = "How a leader confirms its leadership for a read: with a time-based lease, or "
+                 "with a round trip to a quorum, which does not depend on clocks. Default: lease."},
+        {"redirect", OPTION_CHOICE, &t->redirect, .choices = redirect_choices,
+         .value = "forward|moved",
+         .help = "How to handle a command whose key has its leader on another node: forward the "
+                 "command, or reply with MOVED as Redis Cluster does. Default: forward."},
+        {"log-level", OPTION_CHOICE, &t->log_level, .choices = log_level_choices, .value = "LEVEL",
+         .help = "The lowest severity to log: debug, info, warn or error. Default: info."},
+        {"log-format", OPTION_CHOICE, &t->log_format, .choices = log_format_choices,
+         .value = "text|json",
+         .help = "The format of the log on standard output. With json, each line is one object. "
+                 "Default: text."},
         {"fault", OPTION_TEXT, &o->fault, .value = "SPEC",
-         .help = "for tests: plant a fault in this node's disk"},
+         .help = "For tests only: inject a disk fault. Default: none."},
         {"command-fault", OPTION_TEXT, &o->command_fault, .value = "SPEC",
-         .help = "for tests: plant a bug in a command"},
-        {"config", OPTION_CONFIG, .value = "FILE", .help = "lines 'name value', by these names"},
+         .help = "For tests only: inject a bug into a command (assert:NAME, segfault:NAME or "
+                 "overflow:NAME). Default: none."},
+        {"config", OPTION_CONFIG, .value = "FILE",
+         .help = "Read options from this file, as one \"name value\" per line without the dashes. "
+                 "The command line overrides the file. Default: none."},
     };
     buf_append(all, table, sizeof table);
 }
 
-static void tuning_settle(struct server_options *o, const struct tuning *t)
+static void tuning_apply(struct server_options *o, const struct tuning *t)
 {
     o->databases = (uint8_t)t->databases;
     o->memory = t->memory << 20;
-    o->log_segment = t->log_segment << 20;
+    o->wal_segment = t->wal_segment << 20;
     o->io = (enum server_io)t->io;
     o->read_mode = (enum server_read_mode)t->read_mode;
     o->log_level = (enum log_level)t->log_level;
@@ -228,62 +277,77 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
 {
     *o = (struct server_options){.listen = "127.0.0.1:6379", .zone = "default"};
     int protected_mode = 1;
-    uint64_t groups = 0, replicas = 0, capacity = 100, grace = 300;
-    struct tuning tuning = {.log_segment = 64,
+    uint64_t groups = 0, replicas = 0, capacity = 100, dead_node_timeout_s = 300;
+    struct tuning tuning = {.wal_segment = 64,
                             .scripting = 1,
                             .io = SERVER_IO_AUTO,
                             .read_mode = SERVER_READ_LEASE,
                             .log_level = LOG_LEVEL_INFO};
-    const char *found = NULL;
+    const char *initial_cluster = NULL;
     struct tls_choices tls = {.prefers = 1};
     char announce[OPTION_ADDRESS_MAX] = "";
     const struct option table[] = {
         {"data", OPTION_TEXT, &o->data_dir, .value = "DIR",
-         .help = "where the data lives; one node a directory"},
+         .help = "The directory for this node's data. Each node needs its own. Required."},
         {"listen", OPTION_ADDRESS, o->listen, .value = "HOST:PORT",
-         .help = "for clients (127.0.0.1:6379)"},
+         .help = "The address for client connections. Default: 127.0.0.1:6379."},
         {"peer", OPTION_ADDRESS, o->peer, .value = "HOST:PORT",
-         .help = "for other nodes (listen + 10000)"},
+         .help = "The address for connections from other nodes. Default: the --listen address with "
+                 "10000 added to the port."},
         {"http", OPTION_ADDRESS, o->http, .value = "HOST:PORT",
-         .help = "for /metrics, /healthz and /readyz (none)"},
+         .help = "The address of the HTTP endpoints /metrics, /healthz and /readyz. Default: no "
+                 "HTTP server."},
         {"announce", OPTION_ADDRESS, announce, .value = "HOST:PORT",
-         .help = "where clients reach it, and nodes its host, if not there"},
-        {"zone", OPTION_TEXT, &o->zone, .value = "Z",
-         .help = "failure zone; replicas spread over zones"},
-        {"found", OPTION_TEXT, &found, .value = "HOST:PORT,...",
-         .help = "found a cluster of these peer addresses"},
+         .help = "The client address to advertise if it differs from --listen, for example behind "
+                 "NAT. Other nodes use its host too. Default: the --listen address."},
+        {"zone", OPTION_TEXT, &o->zone, .value = "NAME",
+         .help = "The node's failure zone, such as a rack or data center. Each group's replicas "
+                 "are spread over zones. Default: a zone named \"default\"."},
+        {"initial-cluster", OPTION_TEXT, &initial_cluster, .alias = "found",
+         .value = "HOST:PORT,...",
+         .help = "Bootstrap a new cluster from the nodes with these peer addresses. Give every "
+                 "node the same list, including its own address. Default: a single-node cluster."},
         {"join", OPTION_ADDRESS, o->join, .value = "HOST:PORT",
-         .help = "join the cluster of this peer address"},
+         .help =
+             "Join an existing cluster through the member with this peer address. Default: none."},
         {"witness", OPTION_FLAG, &o->witness,
-         .help = "with --join: hold votes and a log, and no data"},
-        {"hold-level", OPTION_FLAG, &o->hold_level,
-         .help = "in an upgrade: use nothing new yet, so that the version before can come back"},
-        {"clients-stay", OPTION_FLAG, &o->clients_stay,
-         .help = "send no client to another node before a stop: they could not reach it"},
-        {"restored", OPTION_FLAG, &o->restored,
-         .help = "the disks of all nodes were set back; what they have is what counts"},
+         .help =
+             "With --join: vote and store the replicated log, but store no data and never lead."},
+        {"hold-cluster-version", OPTION_FLAG, &o->hold_cluster_version, .alias = "hold-level",
+         .help = "During a rolling upgrade, keep the cluster from enabling new formats, so that "
+                 "you can still roll back to the previous release."},
+        {"no-client-handoff", OPTION_FLAG, &o->no_client_handoff, .alias = "clients-stay",
+         .help = "Do not direct clients to another node before this node stops. Use it if clients "
+                 "cannot reach the other nodes' addresses."},
+        {"restored-from-backup", OPTION_FLAG, &o->restored_from_backup, .alias = "restored",
+         .help = "Start after restoring every node from backup. Writes made after the backup are "
+                 "lost."},
         {"groups", OPTION_NUMBER, &groups, 1, 16384, .value = "N",
-         .help = "groups at founding (16)"},
-        {"replicas", OPTION_NUMBER, &replicas, 1, SERVER_FOUND_MAX, .value = "R",
-         .help = "replicas a group (3; every founding node, up to 5)"},
+         .help = "The number of groups (shards) of a new cluster. Default: 16."},
+        {"replicas", OPTION_NUMBER, &replicas, 1, SERVER_INITIAL_NODES_MAX, .value = "N",
+         .help = "The number of replicas per group in a new cluster. Default: one on each initial "
+                 "node, up to 5."},
         {"capacity", OPTION_NUMBER, &capacity, 1, 1000000, .value = "N",
-         .help = "how much of the data it takes, when it joins; 100 is one share (100)"},
-        {"grace", OPTION_NUMBER, &grace, 1, 86400, .value = "S",
-         .help = "at founding: a node silent for S seconds is replaced (300)"},
+         .help = "The node's relative share of the data, recorded when it joins. A node with 200 "
+                 "receives twice as much as a node with 100. Default: 100."},
+        {"dead-node-timeout", OPTION_NUMBER, &dead_node_timeout_s, 1, 86400, .value = "DURATION",
+         .unit = QUANTITY_SECONDS, .alias = "grace",
+         .help = "How long a node may be down before its replicas are rebuilt on other nodes. "
+                 "Applies to a new cluster; change it later with `synod set`. Default: 5m."},
     };
     struct buf all = buf_copy(bytes_of(table, sizeof table));
     add_tuning_options(&all, o, &tuning);
-    add_guard_options(&all, o, &tls, &protected_mode);
+    add_security_options(&all, o, &tls, &protected_mode);
     int status = options_parse(&(struct options){usage, (void *)all.data}, argc, argv, NULL, text);
     buf_deinit(&all);
-    if (status == EXIT_DONE) status = tls_settle(o, argv[0], tls);
+    if (status == EXIT_DONE) status = tls_apply_options(o, argv[0], tls);
     if (status != EXIT_DONE) return status;
 
     strcpy(o->bind_http, o->http);
     o->groups = (unsigned)groups;
     o->capacity = (unsigned)capacity;
-    o->grace_s = (unsigned)grace;
-    tuning_settle(o, &tuning);
+    o->dead_node_timeout_s = (unsigned)dead_node_timeout_s;
+    tuning_apply(o, &tuning);
     o->protected_mode = protected_mode;
-    return server_options_finish(o, argv[0], found, announce, replicas);
+    return server_options_finish(o, argv[0], initial_cluster, announce, replicas);
 }

@@ -1,10 +1,9 @@
-/* What `synod server` was asked to do: the command line of docs/concepts/guarantees.md and of
- * `synod server
- * --help`, parsed and checked.
+/* The options of `synod server`, parsed from the command line and the config file and then
+ * validated. docs/reference/configuration.md describes each option.
  *
- * Addresses are HOST:PORT texts, ready for io_listen and io_connect. Defaults are filled in:
- * nothing here is empty but what says so. Texts that are pointers live as long as the program's
- * arguments and configuration, that is: while server_run runs. */
+ * Addresses are HOST:PORT strings, ready for io_listen and io_connect. Defaults are filled in, so a
+ * field is empty only where its comment allows that. String pointers refer to argv or to the config
+ * file's text, which both outlive server_run. */
 #ifndef SYNOD_CLI_SERVER_CONFIG_H
 #define SYNOD_CLI_SERVER_CONFIG_H
 
@@ -12,64 +11,67 @@
 #include "cli/options.h"
 #include "host/host.h"
 
-#define SERVER_FOUND_MAX 32 /* founding nodes */
+#define SERVER_INITIAL_NODES_MAX 32 /* The most addresses in --initial-cluster. */
 
 enum server_io { SERVER_IO_AUTO, SERVER_IO_URING, SERVER_IO_EPOLL };
 enum server_read_mode { SERVER_READ_LEASE, SERVER_READ_QUORUM };
 
-extern const char *const server_certs_words[]; /* by enum host_certs; then NULL */
+extern const char *const server_certs_choices[]; /* Indexed by enum host_certs; ends with NULL. */
 
 #define SERVER_MEMORY_MIN (256ull << 20)
 
 struct server_options {
     const char *data_dir;
-    char listen[OPTION_ADDRESS_MAX]; /* clients; default 127.0.0.1:6379 */
-    char peer[OPTION_ADDRESS_MAX];   /* other nodes; default listen's host, its port + 10000 */
-    char http[OPTION_ADDRESS_MAX];   /* metrics and pages; default listen's host, its port + 1000 */
-    char bind_listen[OPTION_ADDRESS_MAX], bind_peer[OPTION_ADDRESS_MAX]; /* where it listens; the
-                                        above is what others are told */
-    const char *zone;                                                    /* default "default" */
+    char listen[OPTION_ADDRESS_MAX]; /* The advertised address for clients. */
+    char peer[OPTION_ADDRESS_MAX];   /* The advertised address for other nodes. */
+    char http[OPTION_ADDRESS_MAX];   /* The advertised address for metrics and health checks. */
+    /* The numeric addresses that the server binds to. */
+    char bind_listen[OPTION_ADDRESS_MAX], bind_peer[OPTION_ADDRESS_MAX];
+    const char *zone; /* The failure zone. */
 
-    /* The founding nodes' peer addresses, in the order given, which is the same on each; this
-     * node's own `peer` is among them. Count 0 with an empty `join`: a cluster of one, if data_dir
-     * is empty. Node numbers may follow from the order. */
-    char found[SERVER_FOUND_MAX][OPTION_ADDRESS_MAX];
-    unsigned found_count;
-    unsigned found_self;           /* index of `peer` in `found`, if there is any */
-    char join[OPTION_ADDRESS_MAX]; /* any member's peer address; empty: none */
+    /* The peer addresses of the nodes that bootstrap the cluster, including this one. The order
+     * must be the same on every node, because node ids follow from it. With no addresses and no
+     * `join`, an empty data directory becomes a single-node cluster. */
+    char initial_cluster[SERVER_INITIAL_NODES_MAX][OPTION_ADDRESS_MAX];
+    unsigned initial_count;
+    unsigned initial_self; /* The index of `peer` in initial_cluster, if that is not empty. */
+    char join[OPTION_ADDRESS_MAX]; /* Any member's peer address, or empty. */
 
-    unsigned groups;      /* at founding; 0: not said (16, or as founded) */
-    unsigned capacity;    /* weight; 100 is one share */
-    unsigned grace_s;     /* at founding: a node silent for longer is replaced */
-    unsigned replicas;    /* a group; 0: not said (all founding nodes up to 5, or as founded) */
-    uint64_t log_segment; /* bytes */
-    uint64_t memory;      /* bytes, the node's budget; 0: half of the machine's */
+    unsigned groups;   /* Used at bootstrap. 0 if not given. */
+    unsigned capacity; /* The node's weight in placement; 100 is the standard. */
+    /* Used at bootstrap. A node that is down for longer is replaced. */
+    unsigned dead_node_timeout_s;
+    unsigned replicas;    /* Per group, used at bootstrap. 0 if not given. */
+    uint64_t wal_segment; /* The size of a WAL file in bytes. */
+    uint64_t memory;      /* The memory budget in bytes; 0 for half of the available memory. */
     enum server_io io;
     enum server_read_mode read_mode;
-    enum log_level log_level; /* less severe lines are not written */
+    enum log_level log_level; /* Less severe lines are not written. */
     enum log_format log_format;
-    const char *command_fault; /* for tests (cli/server/bugs.h); NULL: none */
-    const char *fault;         /* for tests: a fault of the host (host/host.h); NULL: none */
+    const char *command_fault; /* A bug to inject for tests (cli/server/bugs.h), or NULL. */
+    const char *fault;         /* A disk fault to inject for tests (host/host.h), or NULL. */
     const char *password, *secret_file, *other_secret_file, *users_file, *audit_file,
-        *user;                          /* NULL: none */
-    char bind_http[OPTION_ADDRESS_MAX]; /* empty: none was asked for */
-    struct host_tls tls;                /* without cert_file: none */
-    uint64_t tls_port;                  /* 0: none */
+        *user;                          /* NULL if not given. */
+    char bind_http[OPTION_ADDRESS_MAX]; /* Empty if HTTP is disabled. */
+    struct host_tls tls;                /* TLS is off if cert_file is NULL. */
+    uint64_t tls_port;                  /* 0 if not given. */
     bool tls_only;
     bool scripting_disabled;
-    bool protected_mode, hold_level, clients_stay;
-    bool witness;  /* with join: votes and a log, no data */
-    bool restored; /* the disks of all nodes were set back to copies: no node is refused for it */
-    uint8_t databases; /* 0: as many as usual */
-    bool redirect;     /* answer -MOVED instead of forwarding */
+    bool protected_mode, hold_cluster_version, no_client_handoff;
+    bool witness; /* Join as a node that votes and stores the log, but no data. */
+    /* All nodes were restored from backups, so accept disks that have been rolled back. */
+    bool restored_from_backup;
+    uint8_t databases; /* 0 for the default. */
+    bool redirect;     /* Reply with MOVED instead of forwarding commands. */
 };
 
-/* Fills *options from the command line; *text must outlive them. As options_parse: EXIT_DONE,
- * OPTIONS_HELPED, EXIT_USAGE after a line on stderr, EXIT_FAILED. */
+/* Parses the command line into *options. *text must outlive *options. Returns the same statuses as
+ * options_parse. */
 int server_options_parse(struct server_options *options, struct options_text *text, int argc,
                          char **argv);
 
-/* Runs the node until SIGTERM or SIGINT. Returns the program's exit status. In run.c. */
+/* Runs the node until SIGTERM or SIGINT, and then exits the process. Returns an exit status only if
+ * startup fails. Defined in run.c. */
 int server_run(const struct server_options *options);
 
 #endif

@@ -9,16 +9,16 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define IDENTITY "identity"
-#define ASIDE    "aside-"
+#define IDENTITY          "identity"
+#define QUARANTINE_PREFIX "aside-"
 
-static bool stays(const char *name)
+static bool stays_in_place(const char *name)
 {
     return name[0] == '.' || strcmp(name, IDENTITY) == 0 || strcmp(name, "LOCK") == 0 ||
-           strncmp(name, ASIDE, strlen(ASIDE)) == 0;
+           strncmp(name, QUARANTINE_PREFIX, strlen(QUARANTINE_PREFIX)) == 0;
 }
 
-/* 0 or a negative errno. */
+/* Moves the node's files between two directories. Returns 0 or a negative errno. */
 static int move_all(int from, int to)
 {
     int copy = dup(from), failed = 0;
@@ -26,12 +26,14 @@ static int move_all(int from, int to)
     if (!d) return -errno;
     rewinddir(d);
     for (const struct dirent *e; !failed && (errno = 0, e = readdir(d));)
-        if (!stays(e->d_name) && renameat(from, e->d_name, to, e->d_name) != 0) failed = -errno;
+        if (!stays_in_place(e->d_name) && renameat(from, e->d_name, to, e->d_name) != 0)
+            failed = -errno;
     closedir(d);
     return failed;
 }
 
-/* With it the old data is a whole directory, which a person may look into. */
+/* Copies the identity file, so that the quarantined data is a complete data directory that an
+ * operator can inspect. */
 static int copy_identity(int from, int to)
 {
     static char bytes[1 << 16];
@@ -45,7 +47,7 @@ static int copy_identity(int from, int to)
     return failed;
 }
 
-static int set_aside(const char *dir, const char *name)
+static int move_to_quarantine(const char *dir, const char *name)
 {
     int from = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC), to = -1, failed = 0;
     if (from < 0) return -errno;
@@ -60,21 +62,26 @@ static int set_aside(const char *dir, const char *name)
     return failed;
 }
 
-bool aside_past(struct io *io, const char *dir, log_line_fn *log, char *error, size_t error_size)
+bool quarantine_if_rolled_back(struct io *io, const char *dir, log_line_fn *log, char *error,
+                               size_t error_size)
 {
     char name[64], line[1024];
     uint64_t disk = node_rolled_back_disk_id(io);
     if (!disk) return true;
-    snprintf(name, sizeof name, ASIDE "%016llx", (unsigned long long)disk);
-    int failed = set_aside(dir, name);
+    snprintf(name, sizeof name, QUARANTINE_PREFIX "%016llx", (unsigned long long)disk);
+    int failed = move_to_quarantine(dir, name);
     if (!failed) failed = node_reset_for_rejoin(io);
     if (failed) {
-        snprintf(error, error_size, "cannot set the old data aside as %s/%s: %s", dir, name,
-                 strerror(-failed));
+        snprintf(error, error_size,
+                 "cannot move this node's rolled-back data to %s/%s: %s; correct the cause and "
+                 "start the node again",
+                 dir, name, strerror(-failed));
         return false;
     }
     snprintf(line, sizeof line,
-             "the old data is in %s/%s; once the cluster is well, it may be deleted", dir, name);
+             "this node's disk was rolled back, so it rejoins the cluster empty; its old data was "
+             "moved to %s/%s, which you can delete once `synod status` reports state ok",
+             dir, name);
     log(NULL, LOG_LEVEL_WARN, line);
     return true;
 }

@@ -1,4 +1,5 @@
-/* Runs a node in the real world: host, engine, node, signals. */
+/* Runs a node as a real process: sets up the I/O backend, the storage engine, logging and
+ * signals. */
 #include "base/crash.h"
 #include "cli/server/quarantine.h"
 #include "cli/server/bugs.h"
@@ -25,28 +26,29 @@
 #define CACHE_MIN     (32u << 20)
 #define JOB_SLOTS_MAX 8
 #define CLIENTS_MAX   10000u
-#define FILES_OWN     512u /* descriptors that are not clients': sorted files, log, peers */
+#define FILES_OWN     512u /* Descriptors reserved for RocksDB, the WAL and peers. */
 
-/* Set by the signal handler alone; one process runs one server. */
-static volatile sig_atomic_t stop_asked, reopen_asked;
+/* Set by the signal handler. They can be global because a process runs one server. */
+static volatile sig_atomic_t stop_requested, reopen_requested;
 
 static void on_signal(int number)
 {
     if (number == SIGHUP)
-        reopen_asked = 1;
+        reopen_requested = 1;
     else
-        stop_asked = 1;
+        stop_requested = 1;
 }
 
 struct server {
     struct host *host;
     struct engine *engine;
     struct node *node;
-    struct io_client inner; /* the node's turn, which ours wraps */
-    struct guard guard;
-    char found[SERVER_FOUND_MAX * OPTION_ADDRESS_MAX]; /* the node reads this while it runs */
+    struct io_client inner; /* The node's end-of-iteration callback, which the server wraps. */
+    struct security security;
+    char initial_cluster[SERVER_INITIAL_NODES_MAX *
+                         OPTION_ADDRESS_MAX]; /* The node borrows this string while it runs. */
     struct bugs bugs;
-    char log[4096]; /* the file that standard output was at the start; empty: none */
+    char log[4096]; /* The path of standard output at startup; empty if it is not a file. */
 };
 
 /* A process has one log. These are set once, before any thread starts. */
@@ -68,7 +70,8 @@ static void log_line(void *ctx, enum log_level level, const char *message)
     buf_deinit(&line);
 }
 
-/* What was acknowledged is on disk; nothing that could be done now would make it safer. */
+/* Logs the reason and exits at once. No cleanup is needed, because every acknowledged write is
+ * already on disk. */
 static void fatal(void *ctx, const char *why)
 {
     struct buf escaped = {0};
@@ -79,9 +82,9 @@ static void fatal(void *ctx, const char *why)
     _exit(EXIT_FAILED);
 }
 
-/* The same program with the same arguments, in the same process: whoever watches it sees one that
- * lives on; files and sockets are closed. Comes back only if that fails. */
-static void start_again(void)
+/* Re-executes this program with the same arguments. The pid stays the same, so a supervisor sees no
+ * exit. Files and sockets are closed. Returns only on failure. */
+static void reexec(void)
 {
     static char line[1 << 16];
     char *argv[1024];
@@ -95,11 +98,11 @@ static void start_again(void)
     if (argc) (void)execv("/proc/self/exe", argv);
 }
 
-static void again(void *ctx, const char *why)
+static void restart(void *ctx, const char *why)
 {
     log_line(ctx, LOG_LEVEL_WARN, why);
-    start_again();
-    fatal(ctx, "cannot start again by itself; start this node again");
+    reexec();
+    fatal(ctx, "this node could not restart itself; start it again manually");
 }
 
 static uint64_t resident_now(void)
@@ -112,10 +115,11 @@ static uint64_t resident_now(void)
     return (uint64_t)pages * (uint64_t)sysconf(_SC_PAGESIZE);
 }
 
-/* By itself jemalloc gives 8 MiB that are free in a row back to the kernel at once, and the next
- * large value pays for each page anew. The option does not reach the first arena, which is the
- * reactor's (findings/jemalloc-oversize-first-arena.sh). And without a thread for it, what
- * was freed goes back only while more is allocated: an idle node would keep it. */
+/* By default jemalloc returns free runs of 8 MiB to the kernel at once, so the next large value
+ * causes a page fault for every page. The option that disables this does not affect the first
+ * arena, which the event loop uses (findings/jemalloc-oversize-first-arena.sh), so allocator_tune
+ * sets it there. A background thread is enabled because jemalloc otherwise releases memory only
+ * during allocations, and an idle node would never shrink. */
 const char *malloc_conf = "oversize_threshold:0,max_background_threads:1";
 
 static void allocator_tune(void)
@@ -126,7 +130,8 @@ static void allocator_tune(void)
     (void)mallctl("arena.0.oversize_threshold", NULL, NULL, &never, sizeof never);
 }
 
-/* jemalloc keeps what was freed for some seconds. */
+/* Returns the resident memory in bytes. If that exceeds `enough`, first purges the freed pages that
+ * jemalloc retains for a few seconds. */
 static uint64_t resident(void *ctx, uint64_t enough)
 {
     char purge[32];
@@ -150,13 +155,15 @@ static uint64_t memory_budget(const struct server_options *o)
     snprintf(line, sizeof line, "the memory budget is %llu MiB; the %s has %llu MiB%s",
              (unsigned long long)(budget >> 20), limit < machine ? "control group" : "machine",
              (unsigned long long)(usable >> 20),
-             budget < usable ? "" : ", so the kernel may kill this process under load");
+             budget < usable ? ""
+                             : ", so the kernel may kill this process under load; lower --memory "
+                               "or provide more memory");
     log_line(NULL, budget < usable ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, line);
     return budget;
 }
 
-/* The log is standard output. Its file's name is remembered, for it may be moved away (logrotate).
- */
+/* Remembers the path of standard output, which is the log, so that it can be reopened after log
+ * rotation. */
 static void log_find(struct server *s)
 {
     struct stat st;
@@ -166,17 +173,19 @@ static void log_find(struct server *s)
     s->log[size > 0 ? size : 0] = 0;
 }
 
-/* SIGHUP: goes on in a file of the log's name, a new one if that was moved; errors too, if they
- * went there. */
+/* Reopens the log by its path after SIGHUP, and creates the file if it was moved away. Also
+ * redirects stderr if that went to the same file. */
 static void log_reopen(struct server *s)
 {
     struct stat out, err;
-    reopen_asked = 0;
+    reopen_requested = 0;
     int file = *s->log ? open(s->log, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600) : -1;
     if (file < 0) {
         log_line(NULL, LOG_LEVEL_WARN,
-                 *s->log ? "SIGHUP: the log cannot be opened again, and goes on as it was"
-                         : "SIGHUP: the log is no file, and goes on as it was");
+                 *s->log ? "SIGHUP: cannot reopen the log file, so logging continues in the old "
+                           "file; check the directory's permissions and free space"
+                         : "SIGHUP: standard output is not a file, so there is no log file to "
+                           "reopen; no action is needed");
         return;
     }
     bool both = fstat(STDOUT_FILENO, &out) == 0 && fstat(STDERR_FILENO, &err) == 0 &&
@@ -184,10 +193,10 @@ static void log_reopen(struct server *s)
     dup2(file, STDOUT_FILENO);
     if (both) dup2(file, STDERR_FILENO);
     close(file);
-    log_line(NULL, LOG_LEVEL_INFO, "SIGHUP: the log was opened again");
+    log_line(NULL, LOG_LEVEL_INFO, "SIGHUP: reopened the log file");
 }
 
-/* Clients that there are descriptors for. */
+/* Returns the number of clients that the limit on open files permits. */
 static uint32_t clients_limit(void)
 {
     struct rlimit files;
@@ -197,42 +206,42 @@ static uint32_t clients_limit(void)
     uint32_t limit = all > 2 * FILES_OWN ? all - FILES_OWN : all / 2;
     if (limit < CLIENTS_MAX) {
         snprintf(line, sizeof line,
-                 "maxclients is %u, not %u: this process may open %u files at most; raise that "
-                 "(ulimit -n, LimitNOFILE)",
+                 "maxclients is reduced to %u from %u because this process may open only %u files; "
+                 "raise the limit (ulimit -n, or LimitNOFILE in systemd)",
                  limit, CLIENTS_MAX, all);
         log_line(NULL, LOG_LEVEL_WARN, line);
     }
     return limit;
 }
 
-static uint64_t server_turn(void *ctx, uint64_t now)
+static uint64_t server_end_iteration(void *ctx, uint64_t now)
 {
     struct server *s = ctx;
-    if (reopen_asked) log_reopen(s), guard_reopen(&s->guard);
-    if ((stop_asked || node_wants_stop(s->node)) && node_stop(s->node)) host_stop(s->host);
+    if (reopen_requested) log_reopen(s), security_reload(&s->security);
+    if ((stop_requested || node_wants_stop(s->node)) && node_stop(s->node)) host_stop(s->host);
     uint64_t deadline = s->inner.end_iteration(s->inner.ctx, now);
-    guard_turn(&s->guard, s->node);
+    security_end_iteration(&s->security, s->node);
     return deadline;
 }
 
-/* Attempts of jobs' tasks at once: one processor is left to those who ask, and each attempt may
- * have LIMITS MEMORY. */
+/* Returns how many job tasks may run at once. One CPU is left for clients, and the number is capped
+ * because each task may use its full memory limit. */
 static uint32_t job_slots(void)
 {
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
     return cpus <= 2 ? 1 : cpus > JOB_SLOTS_MAX ? JOB_SLOTS_MAX : (uint32_t)cpus - 1;
 }
 
-static void found_list(const struct server_options *o, char *out, size_t size)
+static void initial_cluster_join(const struct server_options *o, char *out, size_t size)
 {
     size_t at = 0;
     out[0] = 0;
-    for (unsigned i = 0; i < o->found_count && at < size; i++)
-        at += (size_t)snprintf(out + at, size - at, "%s%s", i ? "," : "", o->found[i]);
+    for (unsigned i = 0; i < o->initial_count && at < size; i++)
+        at += (size_t)snprintf(out + at, size - at, "%s%s", i ? "," : "", o->initial_cluster[i]);
 }
 
-/* For blocks of the store: what is read again and again is read from memory. Clients have half of
- * the budget left (node/core/memory_budget.c). */
+/* Returns the size of the storage engine's block cache: a quarter of the memory budget. Clients may
+ * use half of the budget (node/core/memory_budget.c). */
 static size_t cache_of(uint64_t memory)
 {
     size_t part = (size_t)(memory / 4);
@@ -251,15 +260,16 @@ static bool server_open(struct server *s, const struct server_options *o, char *
     s->host =
         host_new(&(struct host_options){.data_dir = o->data_dir,
                                         .backend = backends[o->io],
-                                        /* a flush, the expiry prefetch, and clients' reads */
+                                        /* For a flush, the expiry prefetch, and clients' reads. */
                                         .pool_threads = 3,
-                                        /* two for reading outputs, and the store */
+                                        /* Two more, for reading task outputs and for the store. */
                                         .batch_threads = job_slots() + NODE_JOB_EXTRA_SLOTS + 2,
                                         .log = log_line,
                                         .fault = o->fault},
                  error, error_size);
     if (!s->host) return false;
-    if (!o->restored && !aside_past(host_io(s->host), o->data_dir, log_line, error, error_size))
+    if (!o->restored_from_backup &&
+        !quarantine_if_rolled_back(host_io(s->host), o->data_dir, log_line, error, error_size))
         return false;
     uint64_t memory = memory_budget(o);
     snprintf(path, sizeof path, "%s/engine", o->data_dir);
@@ -269,23 +279,23 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                                                  .fatal = fatal},
                                   error, error_size);
     if (!s->engine) return false;
-    found_list(o, s->found, sizeof s->found);
+    initial_cluster_join(o, s->initial_cluster, sizeof s->initial_cluster);
     uint32_t limit = clients_limit();
     struct node_config config = {.listen = o->listen,
                                  .peer = o->peer,
                                  .password = o->password,
-                                 .no_client_handoff = o->clients_stay,
-                                 .hold_cluster_version = o->hold_level,
+                                 .no_client_handoff = o->no_client_handoff,
+                                 .hold_cluster_version = o->hold_cluster_version,
                                  .protected_mode = o->protected_mode,
                                  .scripting_disabled = o->scripting_disabled,
                                  .http = o->http,
                                  .zone = o->zone,
                                  .join = *o->join ? o->join : NULL,
                                  .witness = o->witness,
-                                 .restored_from_backup = o->restored,
+                                 .restored_from_backup = o->restored_from_backup,
                                  .capacity = o->capacity,
-                                 .dead_node_timeout_ms = o->grace_s * 1000,
-                                 .initial_cluster = o->found_count ? s->found : NULL,
+                                 .dead_node_timeout_ms = o->dead_node_timeout_s * 1000,
+                                 .initial_cluster = o->initial_count ? s->initial_cluster : NULL,
                                  .groups = o->groups,
                                  .replicas = o->replicas,
                                  .read_mode = o->read_mode == SERVER_READ_QUORUM ? NODE_READ_QUORUM
@@ -302,17 +312,18 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                  .backend_name = host_backend_name(s->host),
                                  .log_line = log_line,
                                  .fatal = fatal,
-                                 .restart = again,
-                                 .wal_segment_bytes = o->log_segment,
+                                 .restart = restart,
+                                 .wal_segment_bytes = o->wal_segment,
                                  .budget_bytes = memory,
                                  .resident_bytes = resident};
-    if (!guard_open(&s->guard, s->host, &config, error, error_size)) return false;
+    if (!security_configure(&s->security, s->host, &config, error, error_size)) return false;
     s->node = node_new(host_io(s->host), &config, error, error_size);
     return s->node != NULL;
 }
 
-/* sd_notify(3): it listens. Not only once it serves, for that may take the other nodes. */
-static void tell_systemd(void)
+/* Reports readiness to systemd (sd_notify(3)) as soon as the node listens. Waiting until it serves
+ * requests could take until other nodes start. */
+static void notify_systemd(void)
 {
     struct sockaddr_un to = {AF_UNIX};
     const char *path = getenv("NOTIFY_SOCKET");
@@ -327,7 +338,7 @@ static void tell_systemd(void)
 
 int server_run(const struct server_options *options)
 {
-    struct server s = {.guard = {options, log_line}};
+    struct server s = {.security = {options, log_line}};
     char error[512];
     struct sigaction act = {.sa_handler = on_signal};
 
@@ -340,26 +351,27 @@ int server_run(const struct server_options *options)
     log_find(&s);
     allocator_tune();
     signal(SIGPIPE, SIG_IGN);
-    int status = guard_begin(&s.guard);
+    int status = security_init(&s.security);
     if (status != EXIT_DONE) return status;
     if (!server_open(&s, options, error, sizeof error)) return cli_fail("%s", error);
 
     s.inner = host_io(s.host)->client;
-    host_io(s.host)->client = (struct io_client){server_turn, &s};
+    host_io(s.host)->client = (struct io_client){server_end_iteration, &s};
     char line[1024];
-    char who[32] = "joining";
-    if (node_id(s.node)) snprintf(who, sizeof who, "node %u", node_id(s.node));
-    snprintf(line, sizeof line, "synod %s: %s, serves clients on %s, peers on %s (%s)",
-             SYNOD_VERSION, who, options->listen, options->peer, host_backend_name(s.host));
+    char identity[32] = "joining";
+    if (node_id(s.node)) snprintf(identity, sizeof identity, "node %u", node_id(s.node));
+    snprintf(line, sizeof line, "synod %s: %s, serves clients on %s and peers on %s (%s)",
+             SYNOD_VERSION, identity, options->listen, options->peer, host_backend_name(s.host));
     log_line(NULL, LOG_LEVEL_INFO, line);
-    tell_systemd();
+    notify_systemd();
     host_run(s.host);
-    if (!stop_asked && node_wants_restart(s.node)) {
-        start_again();
-        log_line(NULL, LOG_LEVEL_ERROR, "the node cannot start itself again; start it");
+    if (!stop_requested && node_wants_restart(s.node)) {
+        reexec();
+        log_line(NULL, LOG_LEVEL_ERROR,
+                 "this node could not restart itself; start it again manually");
     }
     log_line(NULL, LOG_LEVEL_INFO, "stopped");
-    /* Everything acknowledged is in the log; memory and files are the system's to take back. */
+    /* Every acknowledged write is in the WAL, and the kernel reclaims memory and files. */
     fflush(NULL);
     _exit(EXIT_DONE);
 }

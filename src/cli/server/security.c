@@ -13,12 +13,12 @@
 #include <time.h>
 #include <unistd.h>
 
-#define SECRET_MIN 16 /* bytes */
+#define SECRET_MIN 16 /* In bytes. */
 #define SECRET_MAX 1024
 #define FILE_MAX   (512u << 10)
 #define DAY_S      86400
 
-/* ---- files: 0 or a negative errno ---- */
+/* ---- files; these functions return 0 or a negative errno ---- */
 
 static int file_read(const char *path, struct buf *text)
 {
@@ -36,7 +36,7 @@ static int write_all(int file, struct bytes text)
     return size < 0 ? -errno : (size_t)size < text.size ? -ENOSPC : 0;
 }
 
-/* Whole or not at all, for its owner alone. */
+/* Replaces a file atomically with one that only its owner can access. */
 static int file_replace(const char *path, struct bytes text, bool durable)
 {
     char fresh[PATH_MAX + 8];
@@ -51,13 +51,13 @@ static int file_replace(const char *path, struct bytes text, bool durable)
 
 static int users_file(void *ctx, bool writes, struct buf *text)
 {
-    const char *path = ((struct guard *)ctx)->options->users_file;
+    const char *path = ((struct security *)ctx)->options->users_file;
     return writes ? file_replace(path, buf_bytes(text), true) : file_read(path, text);
 }
 
-/* ---- the audit ---- */
+/* ---- the audit log ---- */
 
-static bool audit_open(struct guard *g)
+static bool audit_open(struct security *g)
 {
     int file = open(g->options->audit_file, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
     if (file < 0) return false;
@@ -68,23 +68,25 @@ static bool audit_open(struct guard *g)
 
 static void audit_line(void *ctx, struct bytes line)
 {
-    buf_append_bytes(&((struct guard *)ctx)->audit_lines, line);
+    buf_append_bytes(&((struct security *)ctx)->audit_lines, line);
 }
 
-static void audit_write(struct guard *g)
+static void audit_write(struct security *g)
 {
-    if (g->audit_fails) (void)write_all(g->audit_file, BYTES("\n")); /* behind a part of a line */
+    /* End a partly written line. */
+    if (g->audit_fails) (void)write_all(g->audit_file, BYTES("\n"));
     bool fails = write_all(g->audit_file, buf_bytes(&g->audit_lines)) != 0;
-    if (fails) g->said.audit_lost_bytes += g->audit_lines.size;
+    if (fails) g->host_info.audit_lost_bytes += g->audit_lines.size;
     if (fails != g->audit_fails)
         g->log(NULL, fails ? LOG_LEVEL_ERROR : LOG_LEVEL_INFO,
-               fails ? "the audit cannot be written: its lines are lost"
-                     : "the audit is written again");
+               fails ? "cannot write the audit log, so audit records are being lost; check the "
+                       "free space on the disk of --audit-log"
+                     : "writing to the audit log has resumed");
     g->audit_fails = fails;
     buf_deinit(&g->audit_lines);
 }
 
-/* ---- TLS, as the options and CONFIG SET have it ---- */
+/* ---- TLS settings from the options and from CONFIG SET ---- */
 
 enum { CERT, KEY, PASSWORD, CA, CRL, PROTOCOLS, CIPHERS, SUITES, CERTS, PREFERS, TLS_SETTINGS };
 
@@ -95,47 +97,50 @@ static const char **tls_text(struct host_tls *t, size_t i)
     return text[i];
 }
 
-/* Returns what is wrong, or NULL. */
+/* Applies the changed settings `to` to *t. Returns an error message, or NULL. */
 static const char *tls_change(struct host_tls *t, char *const *to)
 {
     for (size_t i = 0; i < CERTS; i++)
         if (to[i]) *tls_text(t, i) = *to[i] || i <= KEY ? to[i] : NULL;
     if (to[CERTS]) t->client_certs = HOST_CERTS_NO;
-    while (to[CERTS] && strcasecmp(to[CERTS], server_certs_words[t->client_certs]) != 0)
+    while (to[CERTS] && strcasecmp(to[CERTS], server_certs_choices[t->client_certs]) != 0)
         if (t->client_certs++ == HOST_CERTS_OPTIONAL)
-            return "tls-auth-clients is yes, no or optional";
+            return "tls-auth-clients must be yes, no or optional";
     if (to[PREFERS]) t->prefer_client_ciphers = strcasecmp(to[PREFERS], "yes") != 0;
     if (to[PREFERS] && t->prefer_client_ciphers && strcasecmp(to[PREFERS], "no") != 0)
-        return "tls-prefer-server-ciphers is yes or no";
+        return "tls-prefer-server-ciphers must be yes or no";
     if ((t->cluster || t->client_certs) && !t->ca_file)
-        return "to judge others' certificates it needs tls-ca-cert-file";
+        return "tls-ca-cert-file is required to verify the certificates of clients or nodes";
     return NULL;
 }
 
-/* For connections from now on. False: `error` has a line, and all is as it was. */
-static bool tls_load(struct guard *g, char *const *changes, char *error, size_t error_size)
+/* Loads the TLS configuration for future connections. On failure, returns false with a message in
+ * `error` and keeps the old configuration. */
+static bool tls_load(struct security *g, char *const *changes, char *error, size_t error_size)
 {
     struct host_tls t = g->options->tls;
-    const char *wrong = t.cert_file ? tls_change(&t, changes) : "this node was started without TLS";
+    const char *wrong = t.cert_file ? tls_change(&t, changes)
+                                    : "this node was started without TLS; restart it with "
+                                      "--tls-cert-file and --tls-key-file";
     if (wrong) snprintf(error, error_size, "%s", wrong);
     return !wrong &&
-           host_configure_tls(g->host, &t, &g->said.certificate_expiry_s, error, error_size);
+           host_configure_tls(g->host, &t, &g->host_info.certificate_expiry_s, error, error_size);
 }
 
 static const char *tls_get(void *ctx, size_t i)
 {
-    struct guard *g = ctx;
+    struct security *g = ctx;
     struct host_tls t = g->options->tls;
     (void)tls_change(&t, g->tls);
-    if (i == CERTS) return server_certs_words[t.client_certs];
+    if (i == CERTS) return server_certs_choices[t.client_certs];
     if (i == PREFERS) return t.prefer_client_ciphers ? "no" : "yes";
     return i != PASSWORD && *tls_text(&t, i) ? *tls_text(&t, i) : "";
 }
 
 static bool tls_set(void *ctx, const struct bytes *const *value, char *error, size_t error_size)
 {
-    struct guard *g = ctx;
-    char *to[TLS_SETTINGS], why[400] = "a value is too long, or no text";
+    struct security *g = ctx;
+    char *to[TLS_SETTINGS], why[400] = "a value is too long or contains a NUL byte";
     bool good = true;
     for (size_t i = 0; i < TLS_SETTINGS; i++) {
         size_t size = value[i] && value[i]->size < PATH_MAX ? value[i]->size : 0;
@@ -159,79 +164,87 @@ static const struct node_settings tls_settings = {
     tls_get,
     tls_set};
 
-/* ---- at the start ---- */
+/* ---- startup ---- */
 
-static int become(const char *name)
+static int switch_user(const char *name)
 {
-    const struct passwd *who = getpwnam(name);
-    if (!who) return cli_fail("--user: this machine has no user '%s'", name);
-    if (getuid() == who->pw_uid ||
-        (!initgroups(name, who->pw_gid) && !setgid(who->pw_gid) && !setuid(who->pw_uid)))
+    const struct passwd *account = getpwnam(name);
+    if (!account) return cli_fail("--user: this machine has no user '%s'", name);
+    if (getuid() == account->pw_uid || (!initgroups(name, account->pw_gid) &&
+                                        !setgid(account->pw_gid) && !setuid(account->pw_uid)))
         return EXIT_DONE;
-    return cli_fail("--user: cannot become '%s': %s", name, strerror(errno));
+    return cli_fail(
+        "--user: cannot switch to the user '%s': %s; start the server as root or as that user",
+        name, strerror(errno));
 }
 
-/* All of the file, but for the ends of lines behind it. */
+/* Reads a secret, which is the whole file without trailing newlines. */
 static int secret_read(struct buf *s, const char *path)
 {
     if (!path) return EXIT_DONE;
     int result = file_read(path, s);
-    if (result) return cli_fail("cannot read --secret-file %s: %s", path, strerror(-result));
+    if (result) return cli_fail("cannot read the secret file %s: %s", path, strerror(-result));
     while (s->size && (s->data[s->size - 1] == '\n' || s->data[s->size - 1] == '\r')) s->size--;
     if (s->size >= SECRET_MIN && s->size <= SECRET_MAX) return EXIT_DONE;
-    return cli_fail(
-        "a secret has %d to %d bytes; make one by: head -c 32 /dev/urandom | base64 > %s",
-        SECRET_MIN, SECRET_MAX, path);
+    return cli_fail("the secret must have %d to %d bytes; generate one with: head -c 32 "
+                    "/dev/urandom | base64 > %s",
+                    SECRET_MIN, SECRET_MAX, path);
 }
 
-static const char *address_put(char out[GUARD_ADDRESS], const char *scheme, const char *address)
+static const char *address_put(char out[SECURITY_ADDRESS_MAX], const char *scheme,
+                               const char *address)
 {
-    snprintf(out, GUARD_ADDRESS, "%s%s", scheme, address);
+    snprintf(out, SECURITY_ADDRESS_MAX, "%s%s", scheme, address);
     return out;
 }
 
-/* Whoever is let in at the peer port may read and write everything. */
-static int peer_port_settle(struct guard *g, const struct server_options *o)
+/* Restricts an unauthenticated peer port to loopback, or refuses to start, because a peer can read
+ * and write all data. */
+static int protect_peer_port(struct security *g, const struct server_options *o)
 {
     address_put(g->bind_peer, o->tls.cluster ? HOST_TLS_NODES : "", o->bind_peer);
     if (g->secret.size || o->tls.cluster) return EXIT_DONE;
     if (!o->protected_mode && !io_is_loopback(o->bind_peer)) {
         g->log(NULL, LOG_LEVEL_WARN,
-               "no --secret-file, and --protected-mode no: whoever reaches the peer port "
-               "may read and write everything");
+               "the peer port is unauthenticated (no --secret-file, and --protected-mode no): any "
+               "host that can reach it can read and write all data; set --secret-file unless the "
+               "network is trusted");
         return EXIT_DONE;
     }
     if (!io_is_loopback(o->bind_peer)) {
-        if ((o->found_count > 1 || *o->join) && !io_is_loopback(o->peer))
-            return cli_fail("other machines are let in at %s only with --secret-file FILE, the "
-                            "same on all nodes (head -c 32 /dev/urandom | base64 > FILE); or, on a "
-                            "network that you trust, with --protected-mode no",
-                            o->peer);
+        if ((o->initial_count > 1 || *o->join) && !io_is_loopback(o->peer))
+            return cli_fail(
+                "refusing to open the peer port %s to other machines without authentication; set "
+                "--secret-file FILE with the same secret on all nodes (head -c 32 /dev/urandom | "
+                "base64 > FILE), or, on a trusted network, --protected-mode no",
+                o->peer);
         snprintf(g->bind_peer, sizeof g->bind_peer, "127.0.0.1%s", strrchr(o->bind_peer, ':'));
         g->log(NULL, LOG_LEVEL_WARN,
-               "no --secret-file: the peer port listens on loopback only, so nodes of "
-               "other machines cannot reach it");
+               "no --secret-file is set, so the peer port listens on loopback only; set it before "
+               "adding nodes on other machines");
     } else if (o->password || o->users_file) {
         g->log(NULL, LOG_LEVEL_WARN,
-               "no --secret-file: who is on this machine needs no password at the peer port");
+               "no --secret-file is set, so local users can bypass the password through the peer "
+               "port; set --secret-file to prevent this");
     }
     return EXIT_DONE;
 }
 
-int guard_begin(struct guard *g)
+int security_init(struct security *g)
 {
     const struct server_options *o = g->options;
-    int status = o->user ? become(o->user) : EXIT_DONE;
+    int status = o->user ? switch_user(o->user) : EXIT_DONE;
     (void)prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
     if (status == EXIT_DONE) status = secret_read(&g->secret, o->secret_file);
     if (status == EXIT_DONE) status = secret_read(&g->other_secret, o->other_secret_file);
     if (status == EXIT_DONE && o->audit_file && !audit_open(g))
         status = cli_fail("cannot write --audit-log %s: %s", o->audit_file, strerror(errno));
-    return status == EXIT_DONE ? peer_port_settle(g, o) : status;
+    return status == EXIT_DONE ? protect_peer_port(g, o) : status;
 }
 
-/* A new one with each start. NULL: the disk is full, say. */
-static const char *rescue_make(struct guard *g)
+/* Generates the password for emergency access, new at each start, and writes it to DATA/rescue.
+ * Returns NULL on failure, for example if the disk is full. */
+static const char *rescue_password_create(struct security *g)
 {
     uint8_t random[sizeof g->rescue / 2];
     char path[PATH_MAX];
@@ -241,8 +254,8 @@ static const char *rescue_make(struct guard *g)
     return file_replace(path, bytes_str(g->rescue), false) ? NULL : g->rescue;
 }
 
-bool guard_open(struct guard *g, struct host *h, struct node_config *c, char *error,
-                size_t error_size)
+bool security_configure(struct security *g, struct host *h, struct node_config *c, char *error,
+                        size_t error_size)
 {
     const struct server_options *o = g->options;
     const char *port = strrchr(o->bind_listen, ':');
@@ -250,7 +263,7 @@ bool guard_open(struct guard *g, struct host *h, struct node_config *c, char *er
     c->ctx = g;
     c->settings = &tls_settings;
     c->secret = buf_bytes(&g->secret), c->other_secret = buf_bytes(&g->other_secret);
-    c->rescue_password = rescue_make(g);
+    c->rescue_password = rescue_password_create(g);
     c->users_file = o->users_file ? users_file : NULL;
     c->audit = o->audit_file ? audit_line : NULL;
     c->bind_peer = g->bind_peer;
@@ -266,38 +279,40 @@ bool guard_open(struct guard *g, struct host *h, struct node_config *c, char *er
     return !o->tls.cert_file || tls_load(g, g->tls, error, error_size);
 }
 
-/* ---- while it runs ---- */
+/* ---- while the server runs ---- */
 
-static void warn_of_end(struct guard *g)
+static void warn_if_certificate_expires(struct security *g)
 {
     char line[128];
-    int64_t now = time(NULL), days = (g->said.certificate_expiry_s - now) / DAY_S;
+    int64_t now = time(NULL), days = (g->host_info.certificate_expiry_s - now) / DAY_S;
     if (days >= 30 || now < g->warned_s + DAY_S) return;
     g->warned_s = now;
     snprintf(line, sizeof line,
-             "the certificate ends in %lld days: replace its files, and send SIGHUP",
+             "this node's TLS certificate expires in %lld days; replace its files and send SIGHUP",
              (long long)days);
     g->log(NULL, LOG_LEVEL_WARN, line);
 }
 
-void guard_turn(struct guard *g, struct node *n)
+void security_end_iteration(struct security *g, struct node *n)
 {
     if (g->audit_lines.size) audit_write(g);
-    if (g->said.certificate_expiry_s) warn_of_end(g);
-    *node_host_info(n) = g->said;
+    if (g->host_info.certificate_expiry_s) warn_if_certificate_expires(g);
+    *node_host_info(n) = g->host_info;
 }
 
-void guard_reopen(struct guard *g)
+void security_reload(struct security *g)
 {
     const struct server_options *o = g->options;
     char error[512];
     if (o->audit_file && !audit_open(g))
         g->log(NULL, LOG_LEVEL_ERROR,
-               "SIGHUP: the audit cannot be opened again, and goes on as it was");
+               "SIGHUP: cannot reopen the audit log, so records still go to the old file; check "
+               "the path and permissions of --audit-log");
     if (!o->tls.cert_file) return;
     bool good = tls_load(g, g->tls, error, sizeof error);
     if (!good) g->log(NULL, LOG_LEVEL_ERROR, error);
     g->log(NULL, good ? LOG_LEVEL_INFO : LOG_LEVEL_ERROR,
-           good ? "SIGHUP: the certificates were read again"
-                : "SIGHUP: the certificates stay as they were");
+           good ? "SIGHUP: reloaded the TLS certificates"
+                : "SIGHUP: cannot reload the TLS files, so the old certificates stay in use; "
+                  "correct the error above and send SIGHUP again");
 }

@@ -1,37 +1,44 @@
-/* The server's files and duties that concern who is let in (docs/how-to/secure.md): secrets, users,
- * the audit, certificates, its own rights. */
+/* The process-level part of the server's security (docs/how-to/secure.md): it reads the peer
+ * secrets and the ACL file, writes the audit log, loads TLS certificates and drops privileges. All
+ * functions run on the event loop's thread. */
 #ifndef SYNOD_CLI_SERVER_SECURITY_H
 #define SYNOD_CLI_SERVER_SECURITY_H
 
 #include "cli/server/config.h"
 #include "node/node.h"
 
-#define GUARD_ADDRESS (OPTION_ADDRESS_MAX + 16)
+#define SECURITY_ADDRESS_MAX (OPTION_ADDRESS_MAX + 16)
 
-struct guard {
+struct security {
     const struct server_options *options;
     log_line_fn *log;
     struct buf secret, other_secret, audit_lines;
     char rescue[65];
-    char bind_client[GUARD_ADDRESS], bind_tls[GUARD_ADDRESS], bind_peer[GUARD_ADDRESS],
-        bind_http[GUARD_ADDRESS];
+    char bind_client[SECURITY_ADDRESS_MAX], bind_tls[SECURITY_ADDRESS_MAX],
+        bind_peer[SECURITY_ADDRESS_MAX], bind_http[SECURITY_ADDRESS_MAX];
     struct host *host;
-    char *tls[NODE_SETTINGS_MAX]; /* what CONFIG SET has changed, by tls_settings; else NULL */
+    /* TLS settings changed by CONFIG SET, indexed like tls_settings; NULL where unchanged. */
+    char *tls[NODE_SETTINGS_MAX];
     int audit_file;
     bool audit_fails;
-    struct node_host_info said;
+    struct node_host_info host_info;
     int64_t warned_s;
 };
 
-/* Before anything is opened; `options` and `log` are set. EXIT_DONE, or EXIT_FAILED after a line.
- */
-int guard_begin(struct guard *g);
-/* Once the data directory is the host's: fills in its part of the node's configuration, `ctx` too.
- * False: `error` has a line. */
-bool guard_open(struct guard *g, struct host *h, struct node_config *config, char *error,
-                size_t error_size);
-/* At the end of each turn, before anything is sent. */
-void guard_turn(struct guard *g, struct node *n);
-void guard_reopen(struct guard *g); /* SIGHUP */
+/* Switches to --user, reads the secrets, opens the audit log and decides where the peer port may
+ * listen. Set `options` and `log` first, and call this before opening the data directory. Returns
+ * EXIT_DONE, or EXIT_FAILED after printing an error. */
+int security_init(struct security *g);
+/* Fills in the security fields, bind addresses and `ctx` of the node's configuration, and loads the
+ * TLS files. Call it once the host has locked the data directory. Returns false with a message in
+ * `error`. */
+bool security_configure(struct security *g, struct host *h, struct node_config *config, char *error,
+                        size_t error_size);
+/* Writes buffered audit records and warns if the certificate expires soon. Call it at the end of
+ * each event loop iteration, before replies are sent. */
+void security_end_iteration(struct security *g, struct node *n);
+/* Reopens the audit log and reloads the TLS files, after SIGHUP. Failures are logged, and the old
+ * files stay in use. */
+void security_reload(struct security *g);
 
 #endif

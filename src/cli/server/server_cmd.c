@@ -1,4 +1,4 @@
-/* synod server: options in, a node runs. */
+/* synod server: parses the options and runs a node. */
 #include "cli/commands.h"
 #include "cli/server/config.h"
 

@@ -7,15 +7,15 @@
 
 static const char *const phases[] = {[TXN_LOCKING] = "locking",
                                      [TXN_EVALUATING] = "evaluating",
-                                     [TXN_VALIDATING_WRITERS] = "holding",
-                                     [TXN_VALIDATING_READERS] = "holding",
+                                     [TXN_VALIDATING_WRITERS] = "validating",
+                                     [TXN_VALIDATING_READERS] = "validating",
                                      [TXN_VOTING] = "voting",
                                      [TXN_RESOLVING] = "resolving",
-                                     [TXN_CONFIRMING_ABORT] = "witnessing",
+                                     [TXN_CONFIRMING_ABORT] = "confirming-abort",
                                      [TXN_APPLYING] = "applying",
                                      [TXN_DECIDING] = "deciding",
                                      [TXN_FINISHING] = "finishing",
-                                     [TXN_DONE] = "over"};
+                                     [TXN_DONE] = "done"};
 static const char *const states[] = {
     [LOCK_OPEN] = "open", [LOCK_PREPARED] = "prepared", [LOCK_DECIDED] = "decided"};
 

@@ -81,7 +81,8 @@ static const char *note_of(const struct status_query *q, const struct transactio
         return lost ? "the coordinator is lost; the locks are being released"
                     : "the transaction holds locks or waits for them; nothing is decided";
     return q->no_reply
-               ? "no group that replied knows the transaction; the groups listed as silent may "
+               ? "no group that replied knows the transaction; the groups listed as unreachable "
+                 "may "
                  "know it"
                : "the transaction has committed or aborted everywhere, or never existed; only its "
                  "coordinator knows a transaction that still waits for its first lock";
@@ -106,7 +107,7 @@ static void put_groups(const struct status_query *q, struct reply *out)
     for (uint32_t i = 0; i < q->count; i++) {
         uint8_t state = q->found[i].state;
         reply_array(out, 2), reply_i64(out, q->found[i].group);
-        reply_bulk_str(out, state == STATE_NO_REPLY ? "silent" : states[state]);
+        reply_bulk_str(out, state == STATE_NO_REPLY ? "unreachable" : states[state]);
     }
     buf_append_bytes(out->out, buf_bytes(&rest));
     buf_deinit(&rest);
@@ -116,9 +117,10 @@ static void put_status(const struct status_query *q, struct reply *out)
 {
     const struct transaction *t = coordinated(q->node, q->id);
     uint64_t start = t ? t->start : q->start;
+    int64_t primary = q->recorded ? (int64_t)q->primary : -1;
     struct buf name = {0};
     txn_put_name(&name, q->id);
-    reply_map(out, 8);
+    reply_map(out, 9);
     reply_bulk_str(out, "id"), reply_bulk(out, buf_bytes(&name));
     reply_bulk_str(out, "state"), reply_bulk_str(out, state_of(q, t));
     reply_bulk_str(out, "note"), reply_bulk_str(out, note_of(q, t));
@@ -129,8 +131,9 @@ static void put_status(const struct status_query *q, struct reply *out)
     else
         reply_nil(out);
     reply_bulk_str(out, "age-ms"), reply_i64(out, start ? txn_age_ms(q->node, start) : -1);
-    reply_bulk_str(out, "anchor"), reply_i64(out, q->recorded ? (int64_t)q->primary : -1);
+    reply_bulk_str(out, "primary"), reply_i64(out, primary);
     reply_bulk_str(out, "groups"), put_groups(q, out);
+    reply_bulk_str(out, "anchor"), reply_i64(out, primary); /* deprecated alias */
     buf_deinit(&name);
 }
 

@@ -264,9 +264,7 @@ static void put_stages(const struct node *n, struct buf *out)
     const char *metric = "synod_stage_duration_seconds";
     struct wal_stats log;
     wal_stats(n->wal, &log);
-    metrics_head(out, metric, "histogram",
-                 "Time that commands spend in each stage on this node; the evaluate and peers "
-                 "stages are sampled.");
+    metrics_head(out, metric);
     put_prometheus_histogram(metric, "stage=\"queue\"", &n->command_stats.queue, 2, out);
     put_prometheus_histogram(metric, "stage=\"evaluate\"", &n->command_stats.evaluate, 2, out);
     put_prometheus_histogram(metric, "stage=\"disk\"", &log.write_latency, 2, out);
@@ -275,13 +273,11 @@ static void put_stages(const struct node *n, struct buf *out)
 
 void command_stats_put_metrics(struct node *n, struct buf *out)
 {
-    metrics_head(out, "redis_commands_total", "counter", "Commands that this node has replied to.");
+    metrics_head(out, "redis_commands_total");
     each_used(n, put_calls, out);
-    metrics_head(out, "redis_commands_duration_seconds_total", "counter",
-                 "Total time that clients have waited for replies.");
+    metrics_head(out, "redis_commands_duration_seconds_total");
     each_used(n, put_seconds, out);
-    metrics_head(out, HISTOGRAM, "histogram",
-                 "Time from the arrival of a command until its reply is ready to be sent.");
+    metrics_head(out, HISTOGRAM);
     each_used(n, put_buckets, out);
     put_stages(n, out);
 }

@@ -10,6 +10,7 @@ struct setting {
     /* If not NULL, the setting is cluster-wide. This function changes it, and `set` only validates
      * the value. */
     void (*set_cluster_wide)(struct local_context *l, struct bytes value);
+    const char *help; /* For docs/reference/configuration.md; states the unit and the default. */
 };
 
 static void get_empty(struct node *n, struct buf *out)
@@ -275,39 +276,67 @@ static void get_channels(struct node *n, struct buf *out)
 }
 
 static const struct setting settings[] = {
-    {"acl-pubsub-default", get_channels, NULL},
-    {"acllog-max-len", get_acl_log_max, set_acl_log_max},
-    {"appendfsync", get_always, NULL},
-    {"appendonly", get_yes, NULL},
-    {"begin-timeout-max", get_begin_max, set_begin_max},
-    {"busy-reply-threshold", get_script_time, set_script_time},
-    {"cluster-enabled", get_cluster, NULL},
-    {"bind", get_bind, NULL},
-    {"daemonize", get_no, NULL},
-    {"replicaof", get_empty, NULL},
-    {"slaveof", get_empty, NULL},
-    {"databases", get_databases, NULL},
-    {"lua-time-limit", get_script_time, set_script_time},
-    {"maxclients", get_clients, set_clients},
-    {"maxmemory", get_maxmemory, NULL},
-    {"maxmemory-clients", get_maxmemory, NULL},
-    {"maxmemory-policy", get_policy, NULL},
-    {"node-memory", get_budget, set_budget},
-    {"notify-keyspace-events", get_events, check_events, set_cluster_events},
-    {"port", get_port, NULL},
-    {"protected-mode", get_protected, set_protected},
-    {"proto-max-bulk-len", get_bulk, NULL},
-    {"read-mode", get_read_mode, set_read_mode},
-    {"requirepass", get_empty, check_password, acl_set_default_password},
-    {"scripting", get_scripting, NULL},
-    {"slowlog-log-slower-than", get_slow, set_slow},
-    {"slowlog-max-len", get_slow_max, set_slow_max},
-    {"snapshot-rate", get_snapshot_rate, set_snapshot_rate},
-    {"timeout", get_idle, set_idle},
-    {"tls-port", get_tls_port, NULL},
-    {"tracking-table-max-keys", get_tracked, set_tracked},
-    {"cluster-announce-ip", get_empty, NULL},
-    {"replica-read-only", get_no, NULL},
+    {"acl-pubsub-default", get_channels,
+     .help = "Always resetchannels: a new ACL user may use no pub/sub channel."},
+    {"acllog-max-len", get_acl_log_max, set_acl_log_max,
+     .help = "The most entries in ACL LOG, from 0 to 10000. Default: 128."},
+    {"appendfsync", get_always, .help = "Fixed at always: a write is durable before its reply."},
+    {"appendonly", get_yes, .help = "Always yes, because every write goes to the write-ahead log."},
+    {"begin-timeout-max", get_begin_max, set_begin_max,
+     .help = "The longest timeout that BEGIN may request, in milliseconds, from 1 to 3600000. "
+             "Default: 3600000."},
+    {"busy-reply-threshold", get_script_time, set_script_time,
+     .help = "The time limit of a script in milliseconds, from 1 to 5000. Values above about 250 "
+             "can delay heartbeats and cause elections. Default: 200."},
+    {"cluster-enabled", get_cluster,
+     .help = "yes if the cluster has other nodes, and otherwise no."},
+    {"bind", get_bind, .help = "The host of the address on which the node listens for clients."},
+    {"daemonize", get_no, .help = "Always no."},
+    {"replicaof", get_empty, .help = "Always empty, because synod does not use Redis replication."},
+    {"slaveof", get_empty, .help = "Another name for replicaof."},
+    {"databases", get_databases, .help = "The value of --databases."},
+    {"lua-time-limit", get_script_time, set_script_time,
+     .help = "Another name for busy-reply-threshold."},
+    {"maxclients", get_clients, set_clients,
+     .help = "The most client connections. The limit on open files caps it. Default: 10000."},
+    {"maxmemory", get_maxmemory,
+     .help = "Always 0, because data is stored on disk. See node-memory."},
+    {"maxmemory-clients", get_maxmemory, .help = "Always 0. See node-memory."},
+    {"maxmemory-policy", get_policy, .help = "Always noeviction: synod never evicts keys."},
+    {"node-memory", get_budget, set_budget,
+     .help = "The memory budget in bytes: at least 268435456, or 0 for no limit. Default: the "
+             "value of --memory."},
+    {"notify-keyspace-events", get_events, check_events, set_cluster_events,
+     .help = "The classes of keyspace events to publish, with the same letters as in Redis. "
+             "Default: empty (no events)."},
+    {"port", get_port, .help = "The advertised client port."},
+    {"protected-mode", get_protected, set_protected,
+     .help = "With yes, the node accepts only local clients while no password is set. Default: the "
+             "value of --protected-mode."},
+    {"proto-max-bulk-len", get_bulk,
+     .help = "The longest argument of a command, in bytes. Always 33554432."},
+    {"read-mode", get_read_mode, set_read_mode,
+     .help = "lease or quorum. Default: the value of --read-mode."},
+    {"requirepass", get_empty, check_password, acl_set_default_password,
+     .help = "The password of the default user, at most 512 bytes. CONFIG GET never reveals it. "
+             "Default: the value of --requirepass."},
+    {"scripting", get_scripting, .help = "The value of --scripting."},
+    {"slowlog-log-slower-than", get_slow, set_slow,
+     .help = "The duration in microseconds from which a command enters SLOWLOG. A negative value "
+             "disables the log. Default: 10000."},
+    {"slowlog-max-len", get_slow_max, set_slow_max,
+     .help = "The most entries in SLOWLOG, at most 128. Default: 128."},
+    {"snapshot-rate", get_snapshot_rate, set_snapshot_rate,
+     .help = "The most bytes per second for each snapshot that the node sends to another replica. "
+             "Default: 0 (no limit)."},
+    {"timeout", get_idle, set_idle,
+     .help = "The idle time in seconds after which a client is disconnected. Default: 0 (never)."},
+    {"tls-port", get_tls_port, .help = "The value of --tls-port, or 0."},
+    {"tracking-table-max-keys", get_tracked, set_tracked,
+     .help = "The most keys that the node tracks for client-side caching; 0 means no limit. "
+             "Default: 1000000."},
+    {"cluster-announce-ip", get_empty, .help = "Always empty. See --announce."},
+    {"replica-read-only", get_no, .help = "Always no, because every node accepts writes."},
 };
 #define SETTING_COUNT (sizeof settings / sizeof *settings)
 
@@ -377,6 +406,16 @@ static void ignored_set(struct node *n, size_t i, struct bytes value)
     mem_free(n->ignored_settings[i]);
     n->ignored_settings[i] = mem_zalloc(value.size + 1);
     if (value.size) memcpy(n->ignored_settings[i], value.data, value.size);
+}
+
+void config_describe(struct buf *out)
+{
+    for (const struct setting *s = settings; s < settings + SETTING_COUNT; s++) {
+        const char *scope = s->set_cluster_wide ? "cluster" : s->set ? "node" : "read-only";
+        buf_printf(out, "%s\t%s\t%s\n", s->name, scope, s->help);
+    }
+    for (size_t i = 0; i < IGNORED_COUNT; i++)
+        buf_printf(out, "%s\tignored\t%s\n", ignored_settings[i].name, ignored_settings[i].value);
 }
 
 void config_deinit(struct node *n)

@@ -183,12 +183,8 @@ void http_tick(struct node *n);
 void http_free(struct node *n);
 /* Appends all metrics in the Prometheus text format. */
 void metrics_put(struct node *n, struct buf *out);
-/* Appends the HELP and TYPE lines of a Prometheus metric. */
-static inline void metrics_head(struct buf *out, const char *name, const char *type,
-                                const char *help)
-{
-    buf_printf(out, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
-}
+/* Appends the HELP and TYPE lines of a metric, which must have a row in info_fields[]. */
+void metrics_head(struct buf *out, const char *name);
 void command_stats_put_metrics(struct node *n, struct buf *out);
 bool cluster_has_any_leader(struct node *n); /* Returns true if at least one group has a leader. */
 /* Returns the number of groups for which this node knows of no leader. */
@@ -308,6 +304,9 @@ bool dispatch_moved(struct client *c, struct group *g, uint16_t slot);
 
 /* ---- config.c ---- */
 void config_deinit(struct node *n);
+/* Appends one line of tab-separated fields for each CONFIG parameter: its name, its scope (cluster,
+ * node, read-only or ignored), and its description or, if it is ignored, its initial value. */
+void config_describe(struct buf *out);
 
 /* ---- snapshot.c ---- */
 void snapshot_scans_free(struct node *n);

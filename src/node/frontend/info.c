@@ -1,7 +1,9 @@
 /* The INFO command. It has the sections and fields that Redis tools read. A field either has a true
  * value or is omitted. */
 #include "node/frontend/frontend.h"
+#include "base/assert.h"
 #include "base/mem.h"
+#include "node/frontend/info_fields.h"
 #include "redis/command/contain.h"
 #include "shard/key_layout.h"
 
@@ -22,27 +24,26 @@ static void info_server(struct node *n, struct buf *out)
     uint64_t up = (n->now - n->started_at) / (1000 * MS);
     buf_printf(out,
                "redis_version:7.2.0\r\nsynod_version:" SYNOD_VERSION
-               "\r\nredis_mode:%s\r\nos:Linux\r\narch_"
-               "bits:64\r\n",
+               "\r\nredis_mode:%s\r\nos:Linux\r\narch_bits:64\r\n",
                node_has_peers(n) ? "cluster" : "standalone");
     buf_printf(out,
-               "multiplexing_api:%s\r\nprocess_id:%ld\r\nrun_id:%s\r\ntcp_port:%s\r\nserver_time_"
-               "usec:%lld\r\n",
+               "multiplexing_api:%s\r\nprocess_id:%ld\r\nrun_id:%s\r\ntcp_port:%s\r\n"
+               "server_time_usec:%lld\r\n",
                n->config.backend_name ? n->config.backend_name : "?", (long)getpid(), n->run_id,
                port_of(n->listen), (long long)n->wall_ms * 1000);
     buf_printf(out,
-               "uptime_in_seconds:%llu\r\nuptime_in_days:%llu\r\nhz:100\r\nnode_id:%u\r\ncluster_"
-               "id:%016llx\r\n",
+               "uptime_in_seconds:%llu\r\nuptime_in_days:%llu\r\nhz:100\r\nnode_id:%u\r\n"
+               "cluster_id:%016llx\r\n",
                (unsigned long long)up, (unsigned long long)up / 86400, n->identity.node,
                (unsigned long long)n->identity.cluster);
-    buf_printf(out, "cluster_level:%u\r\nnode_level:%u\r\n", node_cluster_version(n),
+    buf_printf(out, "cluster_version:%u\r\ncluster_version_max:%u\r\n", node_cluster_version(n),
                node_cluster_version_max(n));
     if (n->host_info.certificate_expiry_s)
-        buf_printf(out, "tls_certificate_ends:%lld\r\n",
+        buf_printf(out, "tls_certificate_expiry:%lld\r\n",
                    (long long)n->host_info.certificate_expiry_s);
     buf_printf(out, "audit_enabled:%d\r\naudit_lost_bytes:%llu\r\n", n->config.audit != NULL,
                (unsigned long long)n->host_info.audit_lost_bytes);
-    buf_printf(out, "clock_wrong_ms:%lld\r\n", (long long)clock_correction_ms(&n->clock));
+    buf_printf(out, "clock_offset_ms:%lld\r\n", (long long)clock_correction_ms(&n->clock));
 }
 
 static void info_clients(struct node *n, struct buf *out)
@@ -71,18 +72,19 @@ static void info_memory(struct node *n, struct buf *out)
     for (uint32_t i = 0; i < n->group_count; i++)
         if (n->group[i]->shard) memtable_bytes += layers_memory(n->group[i]->shard->layers);
     buf_printf(out,
-               "used_memory:%llu\r\nused_memory_human:%.2fM\r\nused_memory_rss:%llu\r\nused_memory_"
-               "peak:%llu\r\nnode_"
-               "memory_budget:%llu\r\nrecent_bytes:%zu\r\nrecent_limit:%zu\r\n",
+               "used_memory:%llu\r\nused_memory_human:%.2fM\r\nused_memory_rss:%llu\r\n"
+               "used_memory_peak:%llu\r\nnode_memory_budget:%llu\r\nmemtable_bytes:%zu\r\n"
+               "memtable_limit_bytes:%zu\r\n",
                (unsigned long long)memory, (double)memory / 1048576.0, (unsigned long long)memory,
                (unsigned long long)peak, (unsigned long long)n->config.budget_bytes, memtable_bytes,
                n->config.memtable_bytes);
-    buf_printf(
-        out, "used_memory_vm_eval:%zu\r\nnumber_of_cached_scripts:%u\r\nnumber_of_functions:%u\r\n",
-        script_engine_memory(n->scripts.engine), script_engine_count(n->scripts.engine),
-        n->scripts.names);
-    buf_printf(out, "maxmemory:0\r\nmaxmemory_human:0B\r\nmaxmemory_policy:noeviction\r\nmem_"
-                    "allocator:jemalloc\r\n");
+    buf_printf(out,
+               "used_memory_vm_eval:%zu\r\nnumber_of_cached_scripts:%u\r\n"
+               "number_of_functions:%u\r\n",
+               script_engine_memory(n->scripts.engine), script_engine_count(n->scripts.engine),
+               n->scripts.names);
+    buf_printf(out, "maxmemory:0\r\nmaxmemory_human:0B\r\nmaxmemory_policy:noeviction\r\n"
+                    "mem_allocator:jemalloc\r\n");
 }
 
 static void info_persistence(struct node *n, struct buf *out)
@@ -90,22 +92,22 @@ static void info_persistence(struct node *n, struct buf *out)
     struct wal_stats s;
     wal_stats(n->wal, &s);
     buf_printf(out,
-               "loading:%d\r\naof_enabled:1\r\nrdb_changes_since_last_save:0\r\nrdb_bgsave_in_"
-               "progress:0\r\naof_last_write_status:ok\r\n",
+               "loading:%d\r\naof_enabled:1\r\nrdb_changes_since_last_save:0\r\n"
+               "rdb_bgsave_in_progress:0\r\naof_last_write_status:ok\r\n",
                !n->active); /* ioredis waits until `loading` is 0 */
     buf_printf(out,
-               "log_records:%llu\r\nlog_bytes:%llu\r\nlog_writes:%llu\r\nlog_segments:%llu\r\nlog_"
-               "segment_bytes:%llu\r\nlog_recycled:%llu\r\n",
+               "wal_records:%llu\r\nwal_bytes:%llu\r\nwal_writes:%llu\r\nwal_segments:%llu\r\n"
+               "wal_segment_bytes:%llu\r\nwal_segments_recycled:%llu\r\n",
                (unsigned long long)s.records, (unsigned long long)s.bytes,
                (unsigned long long)s.writes, (unsigned long long)s.segments,
                (unsigned long long)s.segment_bytes, (unsigned long long)s.recycled);
     buf_printf(out,
-               "log_write_us_avg:%llu\r\nlog_write_us_max:%llu\r\nlog_full:%d\r\n"
-               "log_reserve_bytes:%llu\r\n",
+               "wal_write_us_avg:%llu\r\nwal_write_us_max:%llu\r\ndisk_full:%d\r\n"
+               "wal_reserve_bytes:%llu\r\n",
                (unsigned long long)(s.writes ? s.write_ns_total / s.writes / 1000 : 0),
                (unsigned long long)s.write_ns_max / 1000, n->wal_full,
                (unsigned long long)s.reserve_bytes);
-    buf_printf(out, "log_write_us:%llu\r\ndisk_free_bytes:%lld\r\n",
+    buf_printf(out, "wal_write_us:%llu\r\ndisk_free_bytes:%lld\r\n",
                (unsigned long long)s.write_ns_total / 1000, (long long)io_disk_free_bytes(n->io));
     if (n->config.engine) n->config.engine->ops->stats(n->config.engine, out);
 }
@@ -145,27 +147,28 @@ static void info_stats(struct node *n, struct buf *out)
 {
     const struct node_stats *s = &n->stats;
     buf_printf(out,
-               "total_connections_received:%llu\r\ntotal_commands_processed:%llu\r\ninstantaneous_"
-               "ops_per_sec:%llu\r\ntotal_net_input_bytes:%llu\r\n",
+               "total_connections_received:%llu\r\ntotal_commands_processed:%llu\r\n"
+               "instantaneous_ops_per_sec:%llu\r\ntotal_net_input_bytes:%llu\r\n",
                (unsigned long long)s->connections, (unsigned long long)s->commands,
                (unsigned long long)n->ops_per_s, (unsigned long long)s->net_in);
     buf_printf(out,
-               "rejected_connections:%llu\r\nclients_closed_unread:%llu\r\ncommands_evaluated:%"
-               "llu\r\ncommands_forwarded:%"
-               "llu\r\ncommands_for_peers:%llu\r\nread_misses:%llu\r\n",
+               "rejected_connections:%llu\r\nslow_clients_closed:%llu\r\n"
+               "commands_evaluated:%llu\r\ncommands_forwarded:%llu\r\n"
+               "commands_from_peers:%llu\r\nread_cache_misses:%llu\r\n",
                (unsigned long long)s->rejected, (unsigned long long)s->slow_clients_closed,
                (unsigned long long)s->evaluated, (unsigned long long)s->forwarded,
                (unsigned long long)s->forwarded_in, (unsigned long long)s->misses);
     buf_printf(out,
-               "entries_chosen:%llu\r\neffects_bytes:%llu\r\nread_rounds_lease:%llu\r\nread_rounds_"
-               "quorum:%llu\r\nleaderships_begun:%llu\r\n",
+               "entries_chosen:%llu\r\nproposed_bytes:%llu\r\nread_rounds_lease:%llu\r\n"
+               "read_rounds_quorum:%llu\r\nelections_won:%llu\r\n",
                (unsigned long long)s->entries, (unsigned long long)s->effects_bytes,
                (unsigned long long)s->reads_lease, (unsigned long long)s->reads_quorum,
                (unsigned long long)s->elections);
     buf_printf(out,
-               "replies_not_done:%llu\r\nreplies_unknown:%llu\r\nrefused_full:%llu\r\nbad_frames:%"
-               "llu\r\nfetches_served:%llu\r\nsnapshots_sent:%llu\r\nsnapshots_taken:%llu\r\nreads_"
-               "stale:%llu\r\nrefused_memory:%llu\r\n",
+               "replies_not_executed:%llu\r\nreplies_outcome_unknown:%llu\r\n"
+               "refused_disk_full:%llu\r\nbad_frames:%llu\r\ncatchup_reads:%llu\r\n"
+               "snapshots_sent:%llu\r\nsnapshots_received:%llu\r\nfollower_reads:%llu\r\n"
+               "refused_memory:%llu\r\n",
                (unsigned long long)s->not_done, (unsigned long long)s->unknown,
                (unsigned long long)s->refused_full, (unsigned long long)s->bad_frames,
                (unsigned long long)s->learned, (unsigned long long)s->snapshots_sent,
@@ -184,16 +187,16 @@ static void info_stats(struct node *n, struct buf *out)
                    (unsigned long long)s->denied[i]);
     const struct pubsub_bus *bus = n->pubsub;
     buf_printf(out,
-               "pubsub_channels:%u\r\npubsub_patterns:%u\r\npubsubshard_channels:%u\r\npubsub_"
-               "dropped:%llu\r\n",
+               "pubsub_channels:%u\r\npubsub_patterns:%u\r\npubsubshard_channels:%u\r\n"
+               "pubsub_dropped:%llu\r\n",
                bus->used[TOPIC_CHANNEL], bus->used[TOPIC_PATTERN], bus->used[TOPIC_SHARD],
                (unsigned long long)bus->dropped);
-    buf_append_bytes(out, BYTES("evicted_keys:0\r\nevicted_clients:0\r\n"
-                                "latest_fork_usec:0\r\ntotal_forks:0\r\n"
-                                "sync_full:0\r\nsync_partial_ok:0\r\nsync_partial_err:0\r\n"));
+    buf_append_bytes(
+        out, BYTES("evicted_keys:0\r\nevicted_clients:0\r\nlatest_fork_usec:0\r\ntotal_forks:0\r\n"
+                   "sync_full:0\r\nsync_partial_ok:0\r\nsync_partial_err:0\r\n"));
     buf_printf(out,
-               "transactions_over_groups:%llu\r\ntransactions_retried:%llu\r\ntransactions_aborted:"
-               "%llu\r\n",
+               "transactions_committed:%llu\r\ntransactions_retried:%llu\r\n"
+               "transactions_aborted:%llu\r\n",
                (unsigned long long)s->txn_committed, (unsigned long long)s->txn_retried,
                (unsigned long long)s->txn_aborted);
     buf_printf(out, "transactions_stalled:%llu\r\ntransactions_readers_aborted:%llu\r\n",
@@ -228,9 +231,9 @@ static void info_replication(struct node *n, struct buf *out)
     follower_bits &= ~(1ull << n->identity.node);
     followers = (uint32_t)__builtin_popcountll(follower_bits);
     buf_printf(out,
-               "role:master\r\nconnected_slaves:%u\r\nmaster_replid:%s\r\nmaster_repl_offset:%"
-               "llu\r\ngroups_here:%u\r\n"
-               "groups_led:%u\r\nreplicas_wanted:%u\r\n",
+               "role:master\r\nconnected_slaves:%u\r\nmaster_replid:%s\r\n"
+               "master_repl_offset:%llu\r\nlocal_replicas:%u\r\ngroups_led:%u\r\n"
+               "replication_factor:%u\r\n",
                followers, n->run_id, (unsigned long long)offset, here, leads, n->ring.replicas);
     buf_printf(out, "replicas_to_rebuild:%u\r\nreplicas_without_source:%u\r\n", suspect,
                without_source);
@@ -266,8 +269,8 @@ static void info_cluster(struct node *n, struct buf *out)
                "cluster_enabled:%d\r\ncluster_nodes:%u\r\ncluster_groups:%u\r\n"
                "cluster_map_epoch:%llu\r\n",
                node_has_peers(n), nodes, groups, (unsigned long long)n->ring.epoch);
-    buf_printf(out, "cluster_nodes_silent:%u\r\ncluster_groups_without_leader:%u\r\n", unreachable,
-               cluster_leaderless_groups(n));
+    buf_printf(out, "cluster_nodes_unreachable:%u\r\ncluster_groups_without_leader:%u\r\n",
+               unreachable, cluster_leaderless_groups(n));
 }
 
 static void info_keyspace(struct node *n, struct buf *out)
@@ -290,13 +293,14 @@ static void info_keyspace(struct node *n, struct buf *out)
 static void info_snapshots(struct node *n, struct buf *out)
 {
     const struct node_stats *s = &n->stats;
-    buf_printf(
-        out,
-        "snapshot_cuts_made:%llu\r\nsnapshot_cuts_void:%llu\r\nsnapshot_hold_last_us:%llu\r\n"
-        "snapshot_hold_max_us:%llu\r\nsnapshot_states_kept:%u\r\n",
-        (unsigned long long)s->db_snapshots_created, (unsigned long long)s->db_snapshots_aborted,
-        (unsigned long long)(s->freeze_last_ns / 1000),
-        (unsigned long long)(s->freeze_max_ns / 1000), n->pin_count);
+    buf_printf(out,
+               "snapshots_created:%llu\r\nsnapshots_aborted:%llu\r\n"
+               "snapshot_freeze_last_us:%llu\r\nsnapshot_freeze_max_us:%llu\r\n"
+               "snapshot_pins:%u\r\n",
+               (unsigned long long)s->db_snapshots_created,
+               (unsigned long long)s->db_snapshots_aborted,
+               (unsigned long long)(s->freeze_last_ns / 1000),
+               (unsigned long long)(s->freeze_max_ns / 1000), n->pin_count);
 }
 
 static unsigned long long ppm(uint64_t used, uint64_t limit)
@@ -330,16 +334,16 @@ static void info_jobs(struct node *n, struct buf *out)
 {
     struct tasks_load load = tasks_load(n);
     buf_printf(out,
-               "job_tasks_at_once:%u\r\njob_tasks_running:%u\r\njob_tasks_waiting:%u\r\n"
+               "job_tasks_max:%u\r\njob_tasks_running:%u\r\njob_tasks_waiting:%u\r\n"
                "job_output_bytes:%llu\r\n",
                tasks_slots(n), load.running, load.waiting, (unsigned long long)load.output_bytes);
 }
 
 static void put_iteration(struct buf *out, const char *name, const struct io_iteration *t)
 {
-    buf_printf(out, "turn_%s_us:%llu\r\nturn_%s_cpu_us:%llu\r\nturn_%s_did:%s", name,
-               (unsigned long long)t->ns / 1000, name, (unsigned long long)t->cpu_ns / 1000, name,
-               t->activity ? t->activity : "");
+    buf_printf(out, "eventloop_%s_us:%llu\r\neventloop_%s_cpu_us:%llu\r\neventloop_%s_activity:%s",
+               name, (unsigned long long)t->ns / 1000, name, (unsigned long long)t->cpu_ns / 1000,
+               name, t->activity ? t->activity : "");
     if (t->activity && t->group != UINT32_MAX) buf_printf(out, " (group %u)", t->group);
     buf_append_bytes(out, BYTES("\r\n"));
 }
@@ -350,53 +354,79 @@ static void info_event_loop(struct node *n, struct buf *out)
 {
     struct io_loop_stats t;
     io_get_loop_stats(n->io, &t);
-    buf_printf(out, "turns_over_10ms:%llu\r\ncommands_on_other_threads:%llu\r\n",
+    buf_printf(out, "eventloop_stalls:%llu\r\ncommands_offloaded:%llu\r\n",
                (unsigned long long)t.stall_count, (unsigned long long)n->stats.offloaded);
     put_iteration(out, "longest", &t.longest);
-    put_iteration(out, "lately", &t.longest_recent);
+    put_iteration(out, "recent_longest", &t.longest_recent);
 }
 
+/* Each title has a heading row in info_fields[], and both tables have the same order. */
 static const struct {
-    const char *name, *title;
+    const char *title;
     info_section *fn;
+    bool on_request; /* as in Redis, the section is left out of the default output */
 } sections[] = {
-    {"server", "Server", info_server},
-    {"clients", "Clients", info_clients},
-    {"memory", "Memory", info_memory},
-    {"persistence", "Persistence", info_persistence},
-    {"stats", "Stats", info_stats},
-    {"replication", "Replication", info_replication},
-    {"cpu", "CPU", info_cpu},
-    {"commandstats", "Commandstats", info_commandstats},
-    {"latencystats", "Latencystats", info_latencystats},
-    {"errorstats", "Errorstats", info_errorstats},
-    {"turns", "Turns", info_event_loop},
-    {"cluster", "Cluster", info_cluster},
-    {"snapshots", "Snapshots", info_snapshots},
-    {"jobs", "Jobs", info_jobs},
-    {"limits", "Limits", info_limits},
-    {"keyspace", "Keyspace", info_keyspace},
+    {"Server", info_server},
+    {"Clients", info_clients},
+    {"Memory", info_memory},
+    {"Persistence", info_persistence},
+    {"Stats", info_stats},
+    {"Replication", info_replication},
+    {"CPU", info_cpu},
+    {"Commandstats", info_commandstats, true},
+    {"Latencystats", info_latencystats, true},
+    {"Errorstats", info_errorstats},
+    {"Eventloop", info_event_loop},
+    {"Cluster", info_cluster},
+    {"Snapshots", info_snapshots},
+    {"Jobs", info_jobs},
+    {"Limits", info_limits},
+    {"Keyspace", info_keyspace},
 };
 
-/* As in Redis, the per-command sections are included only on explicit request. */
-static bool section_wanted(const struct cmd_args *a, const char *name)
+/* Returns the title under which the arguments request the section, or NULL if they do not. */
+static const char *requested_title(const struct cmd_args *a, const struct info_field *heading,
+                                   bool by_default)
 {
-    bool usual = strcmp(name, "commandstats") != 0 && strcmp(name, "latencystats") != 0;
-    if (a->count == 1) return usual;
-    for (uint32_t i = 1; i < a->count; i++)
-        if (bytes_equal_nocase(a->v[i], name) || bytes_equal_nocase(a->v[i], "all") ||
+    if (a->count == 1) return by_default ? heading->name : NULL;
+    for (uint32_t i = 1; i < a->count; i++) {
+        if (bytes_equal_nocase(a->v[i], heading->name) || bytes_equal_nocase(a->v[i], "all") ||
             bytes_equal_nocase(a->v[i], "everything") ||
-            (bytes_equal_nocase(a->v[i], "default") && usual))
-            return true;
-    return false;
+            (by_default && bytes_equal_nocase(a->v[i], "default")))
+            return heading->name;
+        if (heading->alias && bytes_equal_nocase(a->v[i], heading->alias)) return heading->alias;
+    }
+    return NULL;
+}
+
+/* Repeats each renamed field of a section under its deprecated name. The section's text begins at
+ * offset `start`. */
+static void put_aliases(const struct info_field *heading, struct buf *text, size_t start)
+{
+    struct bytes section = bytes_of(text->data + start, text->size - start), value;
+    struct buf aliases = {0};
+    for (const struct info_field *f = heading + 1; f->type > INFO_SECTION; f++)
+        if (f->alias && info_find_value(section, f->name, &value))
+            buf_printf(&aliases, "%s:%.*s\r\n", f->alias, (int)value.size,
+                       (const char *)value.data);
+    buf_append_bytes(text, buf_bytes(&aliases));
+    buf_deinit(&aliases);
 }
 
 void info_put(struct node *n, const struct cmd_args *a, struct buf *text)
 {
-    for (size_t i = 0; i < sizeof sections / sizeof *sections; i++) {
-        if (!section_wanted(a, sections[i].name)) continue;
-        buf_printf(text, "%s# %s\r\n", text->size ? "\r\n" : "", sections[i].title);
-        sections[i].fn(n, text);
+    size_t i = 0;
+    for (const struct info_field *f = info_fields; f->type != INFO_END; f++) {
+        if (f->type != INFO_SECTION) continue;
+        ASSERT(i < sizeof sections / sizeof *sections && strcmp(sections[i].title, f->name) == 0);
+        const char *title = requested_title(a, f, !sections[i].on_request);
+        if (title) {
+            size_t start = text->size;
+            buf_printf(text, "%s# %s\r\n", start ? "\r\n" : "", title);
+            sections[i].fn(n, text);
+            put_aliases(f, text, start);
+        }
+        i++;
     }
 }
 

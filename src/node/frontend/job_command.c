@@ -49,10 +49,18 @@ struct job_request {
 };
 
 static const char *const phase_name[] = {
-    [JOB_SUBMITTED] = "submitted",   [JOB_SNAPSHOT] = "cut",        [JOB_MAP] = "map",
+    [JOB_SUBMITTED] = "submitted",   [JOB_SNAPSHOT] = "snapshot",   [JOB_MAP] = "map",
     [JOB_REDUCE] = "reduce",         [JOB_DONE] = "done",           [JOB_FAILED] = "failed",
     [JOB_COMMITTING] = "committing", [JOB_CANCELLED] = "cancelled",
 };
+
+/* Returns the value of the field "state". It equals "phase", except that it keeps the old name of
+ * the snapshot phase, because the CLI of the previous release rejects a state that it does not
+ * know. */
+static const char *state_name(uint8_t phase)
+{
+    return phase == JOB_SNAPSHOT ? "cut" : phase_name[phase];
+}
 
 /* ---- finishing a request ---- */
 
@@ -325,10 +333,10 @@ static void put_status(struct reply *out, const struct job_rows *rows,
 {
     struct job_progress progress;
     if (!job_progress_get(rows->progress, &progress)) progress = (struct job_progress){0};
-    reply_map(out, 16);
+    reply_map(out, 17);
     reply_bulk_str(out, "name"), reply_bulk(out, rows->name);
     put_id(out, "id", rows->job);
-    reply_bulk_str(out, "state"), reply_bulk_str(out, phase_name[h->phase]);
+    reply_bulk_str(out, "state"), reply_bulk_str(out, state_name(h->phase));
     put_number(out, "owner", progress.node);
     put_number(out, "maps", h->maps);
     put_number(out, "maps-done", h->maps_done);
@@ -342,6 +350,7 @@ static void put_status(struct reply *out, const struct job_rows *rows,
     put_number(out, "spent-ms", h->phase >= JOB_DONE ? (uint64_t)h->spent_ms : progress.spent_ms);
     put_id(out, "snapshot", h->snapshot);
     reply_bulk_str(out, "error"), reply_bulk(out, h->error);
+    reply_bulk_str(out, "phase"), reply_bulk_str(out, phase_name[h->phase]);
 }
 
 static void put_log(struct reply *out, struct bytes log)
@@ -396,7 +405,7 @@ static void handle_wait(struct job_request *c, const struct job_rows *rows,
         if (h->phase < JOB_DONE)
             reply_nil(&out);
         else
-            reply_bulk_str(&out, phase_name[h->phase]);
+            reply_bulk_str(&out, state_name(h->phase));
         finish(c);
     }
 }
@@ -495,15 +504,16 @@ static void on_list_reply(void *ctx, struct parsed_reply got)
         /* the error may name any key; only JOB STATUS checks the job's key patterns */
         if (!sees_all) s.error.size = 0;
         count++;
-        reply_map(&to, 10);
+        reply_map(&to, 11);
         reply_bulk_str(&to, "name"), reply_bulk(&to, s.name);
         put_id(&to, "id", s.job);
-        reply_bulk_str(&to, "state"), reply_bulk_str(&to, phase_name[s.phase]);
+        reply_bulk_str(&to, "state"), reply_bulk_str(&to, state_name(s.phase));
         put_number(&to, "submitted-ms", s.submitted_ms);
         put_number(&to, "spent-ms", s.spent_ms);
         put_number(&to, "maps", s.maps), put_number(&to, "maps-done", s.maps_done);
         put_number(&to, "reduces", s.reduces), put_number(&to, "reduces-done", s.reduces_done);
         reply_bulk_str(&to, "error"), reply_bulk(&to, s.error);
+        reply_bulk_str(&to, "phase"), reply_bulk_str(&to, phase_name[s.phase]);
     }
     reply_array(&out, count);
     buf_append_bytes(out.out, buf_bytes(&items));

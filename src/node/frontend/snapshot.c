@@ -136,19 +136,37 @@ static void reply_no_snapshot(struct reply *out)
                      "new one with SNAPSHOT CREATE");
 }
 
-static void put_head(const struct node *n, const struct db_snapshot_meta *s, struct reply *out)
+/* Writes a snapshot as a map: for SNAPSHOT INFO if `details` is set, otherwise for SNAPSHOT LIST.
+ * The deprecated names come last. */
+static void put_snapshot(const struct node *n, const struct db_snapshot_meta *s, bool details,
+                         struct reply *out)
 {
-    char name[DB_SNAPSHOT_NAME_BYTES + 1];
+    char id[DB_SNAPSHOT_NAME_BYTES + 1];
     int64_t left_ms = (int64_t)s->expires_ms - n->wall_ms;
-    db_snapshot_name_put(name, s->id);
-    reply_bulk_str(out, "id"), reply_bulk_str(out, name);
-    reply_bulk_str(out, "made-ms"), reply_i64(out, (int64_t)s->created_ms);
-    reply_bulk_str(out, "ttl-ms"), reply_i64(out, left_ms > 0 ? left_ms : 0);
-    reply_bulk_str(out, "hold-us"), reply_i64(out, (int64_t)(s->freeze_ns / 1000));
-    reply_bulk_str(out, "groups"), reply_i64(out, s->parts);
-    reply_bulk_str(out, "kept-here"), reply_i64(out, groups_count_pins(n, s->id));
+    const struct {
+        const char *name;
+        int64_t value;
+        const char *alias;
+    } field[] = {
+        {"created-ms", (int64_t)s->created_ms, "made-ms"},
+        {"ttl-ms", left_ms > 0 ? left_ms : 0},
+        {"freeze-us", (int64_t)(s->freeze_ns / 1000), "hold-us"},
+        {"groups", s->parts},
+        {"local-pins", groups_count_pins(n, s->id), "kept-here"},
+        /* The last two fields are the details. */
+        {"coordinator", s->node},
+        {"transactions", (int64_t)(s->committed_txns.size / DB_SNAPSHOT_TXN_ID_BYTES)},
+    };
+    size_t count = sizeof field / sizeof *field - (details ? 0 : 2), aliases = 0;
+    for (size_t i = 0; i < count; i++) aliases += field[i].alias != NULL;
+    db_snapshot_name_put(id, s->id);
+    reply_map(out, 1 + count + aliases);
+    reply_bulk_str(out, "id"), reply_bulk_str(out, id);
+    for (size_t i = 0; i < count; i++)
+        reply_bulk_str(out, field[i].name), reply_i64(out, field[i].value);
+    for (size_t i = 0; i < count; i++)
+        if (field[i].alias) reply_bulk_str(out, field[i].alias), reply_i64(out, field[i].value);
 }
-#define HEAD_PAIRS 6
 
 static void handle_info(struct snapshot_lookup *q, const struct db_snapshot_meta *s,
                         struct reply *out)
@@ -157,11 +175,7 @@ static void handle_info(struct snapshot_lookup *q, const struct db_snapshot_meta
         reply_no_snapshot(out);
         return;
     }
-    reply_map(out, HEAD_PAIRS + 2);
-    put_head(q->node, s, out);
-    reply_bulk_str(out, "coordinator"), reply_i64(out, s->node);
-    reply_bulk_str(out, "transactions"),
-        reply_i64(out, (int64_t)(s->committed_txns.size / DB_SNAPSHOT_TXN_ID_BYTES));
+    put_snapshot(q->node, s, true, out);
 }
 
 static void handle_drop(struct snapshot_lookup *q, const struct db_snapshot_meta *s,
@@ -194,8 +208,7 @@ static void on_list_reply(void *ctx, struct parsed_reply got)
         for (struct parsed_reply row; reply_parse_next(&got, &row);) {
             struct db_snapshot_meta s = {0};
             (void)db_snapshot_meta_get(row.bytes, &s);
-            reply_map(&out, HEAD_PAIRS);
-            put_head(q->node, &s, &out);
+            put_snapshot(q->node, &s, false, &out);
         }
     } else {
         reply_error_bytes(&out, got.bytes);

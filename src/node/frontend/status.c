@@ -2,6 +2,7 @@
 #include "node/frontend/frontend.h"
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"
+#include "node/frontend/status_aliases.h"
 
 #include <jansson.h>
 
@@ -57,8 +58,9 @@ static const char *node_state(struct node *n, uint16_t id)
     bool here = id == n->identity.node;
     if (here ? n->health.slow_wal.unhealthy : n->peers[id]->report.slow_wal) return "slow";
     if (here ? n->health.disk_full.unhealthy : n->peers[id]->report.disk_full) return "full";
-    return (here ? n->health.partitioned.unhealthy : n->peers[id]->report.partitioned) ? "cut"
-                                                                                       : "up";
+    return (here ? n->health.partitioned.unhealthy : n->peers[id]->report.partitioned)
+               ? "partitioned"
+               : "up";
 }
 
 static json_t *node_json(struct node *n, uint16_t id)
@@ -76,17 +78,18 @@ static json_t *node_json(struct node *n, uint16_t id)
     uint64_t age = p ? (p->report_at ? (n->now - p->report_at) / MS : 0) : 0;
     const char *zone = row->zone[0] ? row->zone : p ? p->zone : n->zone;
     const char *client = p && p->client[0] ? p->client : p ? row->client : n->listen;
-    return json_pack(
-        "{s:i, s:s, s:s, s:s, s:s, s:b, s:b, s:i, s:I, s:I, s:I, s:I, s:I, s:I, s:I, "
-        "s:I, s:I, s:I, s:I, s:I, s:s}",
-        "id", (int)id, "address", client, "peer", row->peer, "zone", zone[0] ? zone : "default",
-        "state", node_state(n, id), "up", (int)node_is_up(n, id), "witness", (int)row->witness,
-        "capacity", (int)row->capacity, "age_ms", (json_int_t)age, "leads", (json_int_t)r->leads,
-        "follows", (json_int_t)follows, "keys", (json_int_t)r->keys, "disk_bytes",
-        (json_int_t)r->disk_bytes, "log_bytes", (json_int_t)r->wal_bytes, "room_bytes",
-        (json_int_t)r->disk_free_bytes, "memory_bytes", (json_int_t)r->memory_bytes, "ops_per_s",
-        (json_int_t)r->ops_per_s, "uptime_s", (json_int_t)r->uptime_s, "tasks",
-        (json_int_t)r->tasks, "pins", (json_int_t)r->pins, "io", r->uring ? "io_uring" : "epoll");
+    return json_pack("{s:i, s:s, s:s, s:s, s:s, s:b, s:b, s:i, s:I, s:I, s:I, s:I, s:I, s:I, s:I, "
+                     "s:I, s:I, s:I, s:I, s:I, s:s}",
+                     "id", (int)id, "address", client, "peer", row->peer, "zone",
+                     zone[0] ? zone : "default", "status", node_state(n, id), "up",
+                     (int)node_is_up(n, id), "witness", (int)row->witness, "capacity",
+                     (int)row->capacity, "age_ms", (json_int_t)age, "leads", (json_int_t)r->leads,
+                     "follows", (json_int_t)follows, "keys", (json_int_t)r->keys, "disk_bytes",
+                     (json_int_t)r->disk_bytes, "wal_bytes", (json_int_t)r->wal_bytes,
+                     "disk_free_bytes", (json_int_t)r->disk_free_bytes, "memory_bytes",
+                     (json_int_t)r->memory_bytes, "ops_per_s", (json_int_t)r->ops_per_s, "uptime_s",
+                     (json_int_t)r->uptime_s, "tasks", (json_int_t)r->tasks, "snapshot_pins",
+                     (json_int_t)r->pins, "io", r->uring ? "io_uring" : "epoll");
 }
 
 static const char *role_name(struct group *g, const struct paxos_member *m)
@@ -192,7 +195,7 @@ static json_t *group_json(struct group *g)
     if (g->shard && g->shard->recovered_ms)
         json_object_set_new(j, "recovered_ms", json_integer((json_int_t)g->shard->recovered_ms));
     if (g->row.split_id) json_object_set_new(j, "splits_at", json_integer(g->row.split_at));
-    if (g->row.merge_id) json_object_set_new(j, "takes_over", json_integer(g->row.merge_id));
+    if (g->row.merge_id) json_object_set_new(j, "merges_with", json_integer(g->row.merge_id));
     return j;
 }
 
@@ -233,16 +236,17 @@ void status_json(struct node *n, struct buf *out)
         if (node_is_member(n, i)) json_array_append_new(nodes, node_json(n, i));
     for (uint32_t i = 0; i < n->group_count; i++)
         if (group_exists(n->group[i])) json_array_append_new(groups, group_json(n->group[i]));
-    json_t *whole =
-        json_pack("{s:{s:s, s:s, s:I, s:s, s:i, s:i, s:I, s:i, s:I, s:I}, s:o, s:o}", "cluster",
-                  "id", id, "version", SYNOD_VERSION, "epoch", (json_int_t)n->ring.epoch, "state",
-                  cluster_state(n), "self", (int)n->identity.node, "replicas",
-                  (int)n->ring.replicas, "grace_ms", (json_int_t)n->ring.dead_node_timeout_ms,
-                  "moves_max", (int)n->ring.moves_max, "split_keys", (json_int_t)n->ring.split_keys,
-                  "states_kept", (json_int_t)n->pin_count, "nodes", nodes, "groups", groups);
+    json_t *whole = json_pack(
+        "{s:{s:s, s:s, s:I, s:s, s:i, s:i, s:I, s:i, s:I, s:I}, s:o, s:o}", "cluster", "id", id,
+        "version", SYNOD_VERSION, "epoch", (json_int_t)n->ring.epoch, "state", cluster_state(n),
+        "self", (int)n->identity.node, "replicas", (int)n->ring.replicas, "dead_node_timeout_ms",
+        (json_int_t)n->ring.dead_node_timeout_ms, "moves_max", (int)n->ring.moves_max, "split_keys",
+        (json_int_t)n->ring.split_keys, "snapshot_pins", (json_int_t)n->pin_count, "nodes", nodes,
+        "groups", groups);
     if (n->host_info.certificate_expiry_s)
-        json_object_set_new(json_object_get(whole, "cluster"), "certificate_ends",
+        json_object_set_new(json_object_get(whole, "cluster"), "certificate_expiry_s",
                             json_integer(n->host_info.certificate_expiry_s));
+    status_aliases_fill(whole);
     char *text = json_dumps(whole, JSON_COMPACT);
     if (text) buf_append_bytes(out, bytes_str(text));
     free(text);

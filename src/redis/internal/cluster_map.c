@@ -617,7 +617,8 @@ static void cmd_set(struct view *v, const struct cmd_args *a, struct reply *out)
     if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &value)) return;
     if (arg_is(a, 2, "replicas") && value >= 1 && value <= 5)
         c.settings.replicas = (uint32_t)value;
-    else if (arg_is(a, 2, "grace-ms") && value >= 1000 && value <= 86400000)
+    else if ((arg_is(a, 2, "dead-node-timeout-ms") || arg_is(a, 2, "grace-ms")) && value >= 1000 &&
+             value <= 86400000)
         c.settings.dead_node_timeout_ms = (uint32_t)value;
     else if (arg_is(a, 2, "moves-max") && value >= 0 && value <= RING_GROUPS_MAX)
         c.settings.moves_max = (uint32_t)value;
@@ -628,9 +629,11 @@ static void cmd_set(struct view *v, const struct cmd_args *a, struct reply *out)
     else if (arg_is(a, 2, "merge-keys") && value >= 0)
         c.settings.merge_keys = (uint64_t)value;
     else {
-        reply_error(out, "ERR unknown setting or value out of range; the settings are replicas "
-                         "1-5, grace-ms 1000-86400000, moves-max 0-16384 (0 stops all moves), and "
-                         "split-keys, split-ops and merge-keys (0 disables each)");
+        reply_error(
+            out,
+            "ERR unknown setting or value out of range; the settings are replicas "
+            "1-5, dead-node-timeout-ms 1000-86400000, moves-max 0-16384 (0 stops all moves), and "
+            "split-keys, split-ops and merge-keys (0 disables each)");
         return;
     }
     c.settings.epoch++;
@@ -673,7 +676,8 @@ const struct command ring_commands[] = {
      CMD_FANOUT_NONE, idempotency_run, "cluster", "synod 0.1", "That of the wrapped command",
      "Runs a request at most once per idempotency token", "", .kind = CMD_IS_ONCE},
     SYSTEM("set", 4, 0, cmd_set, "Changes a cluster-wide setting",
-           "<replicas | grace-ms | moves-max | split-keys | split-ops | merge-keys> value"),
+           "<replicas | dead-node-timeout-ms | grace-ms | moves-max | split-keys | split-ops | "
+           "merge-keys> value"),
     {"watch", "synod", -3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY, 2, -1, 1, CMD_FANOUT_NONE,
      multi_watch, "cluster", "synod 0.1", "O(1) for every key",
      "Starts watching keys of one group, and returns their versions", "key [key ...]"},

@@ -69,7 +69,7 @@ static bool take_jobs(struct job_workload *k, struct bytes raw, enum job_request
     struct bytes *item = items_of(raw, &count);
     if (!item) return false;
     if (count) {
-        struct bytes name = value_of(item[0], 10, "name").text;
+        struct bytes name = value_of(item[0], 11, "name").text;
         snprintf(k->name, sizeof k->name, "%.*s", (int)name.size, (const char *)name.data);
     }
     k->client[0].next = count ? then : otherwise;
@@ -98,8 +98,9 @@ static bool take_snapshots(struct job_workload *k, const struct sim_client *c, s
     k->leaks = 0;
     for (uint32_t i = 0; i < count; i++) {
         /* 0 if it has expired by that clock */
-        int64_t left = value_of(item[i], 6, "ttl-ms").number;
-        k->leaks += left && k->wall_ms + left - value_of(item[i], 6, "made-ms").number > TTL_JOBS;
+        int64_t left = value_of(item[i], 9, "ttl-ms").number;
+        k->leaks +=
+            left && k->wall_ms + left - value_of(item[i], 9, "created-ms").number > TTL_JOBS;
     }
     mem_free(item);
     k->client[0].next = c->node == k->wall_node && !k->leaks ? REQ_PUBLISHED : REQ_TIME;

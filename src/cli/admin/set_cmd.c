@@ -1,0 +1,89 @@
+/* synod set: changes a setting that is stored in the cluster map. */
+#include "cli/commands.h"
+#include "cli/options.h"
+#include "cli/request.h"
+
+#include <stdio.h>
+
+static const char usage[] =
+    "usage: synod set NAME VALUE [options]\n\n"
+    "Changes a setting of the whole cluster. The setting is replicated and survives restarts.\n\n"
+    "Settings:\n";
+
+/* A change to one setting. */
+struct change {
+    char at[OPTION_ADDRESS_MAX];
+    const char *name; /* The name to send to the cluster. */
+    enum quantity_unit unit;
+    uint64_t value;
+};
+
+/* Parses the command line against `settings`, whose entries all store into change->value. */
+static int parse_arguments(const struct option *settings, struct change *change, int argc,
+                           char **argv)
+{
+    const struct option table[] = {ADMIN_OPTION_AT(change->at), {0}};
+    struct buf help = buf_copy(bytes_str(usage));
+    int arg_count;
+    options_describe(settings, "", &help);
+    buf_u8(&help, 0);
+    int status = options_parse(&(struct options){(const char *)help.data, table}, argc, argv,
+                               &arg_count, NULL);
+    buf_deinit(&help);
+    if (status != EXIT_DONE) return status;
+    if (arg_count != 2) return cli_usage(argv[0], "expected a setting's name and its new value");
+
+    struct suggestion nearest = {.typed = bytes_str(argv[1])};
+    const struct option *setting = option_find(settings, nearest.typed);
+    if (!setting) {
+        option_suggest(settings, &nearest);
+        return cli_unknown(argv[0], "setting", &nearest);
+    }
+    /* Nodes of every release accept the former name. */
+    change->name = setting->alias ? setting->alias : setting->name;
+    change->unit = setting->unit;
+    return option_set(argv[0], argv[1], setting, argv[2]);
+}
+
+static int parse_change(struct change *change, int argc, char **argv)
+{
+    uint64_t *value = &change->value;
+    const struct option settings[] = {
+        {"replicas", OPTION_NUMBER, value, 1, 5, .value = "N",
+         .help = "The number of replicas per group, as far as there are enough nodes. Default: the "
+                 "value of --replicas at bootstrap."},
+        {"dead-node-timeout-ms", OPTION_NUMBER, value, 1000, 86400000, .value = "DURATION",
+         .unit = QUANTITY_MILLISECONDS, .alias = "grace-ms",
+         .help = "How long a node may be down before its replicas are rebuilt on other nodes. "
+                 "Default: the value of --dead-node-timeout at bootstrap, normally 5m."},
+        {"moves-max", OPTION_NUMBER, value, 0, 16384, .value = "N",
+         .help = "The most groups that may move replicas at the same time; 0 stops all moves. "
+                 "Default: 4."},
+        {"split-keys", OPTION_NUMBER, value, 0, INT64_MAX, .value = "N",
+         .help = "Split a group that has more keys than this; 0 disables it. Default: 0."},
+        {"split-ops", OPTION_NUMBER, value, 0, INT64_MAX, .value = "N",
+         .help = "Split a group that serves more commands per second than this; 0 disables it. "
+                 "Default: 0."},
+        {"merge-keys", OPTION_NUMBER, value, 0, INT64_MAX, .value = "N",
+         .help = "Merge two groups with adjacent slots that together have fewer keys than this; 0 "
+                 "disables it. Default: 0."},
+        {0},
+    };
+    return parse_arguments(settings, change, argc, argv);
+}
+
+int cmd_set(int argc, char **argv)
+{
+    struct change change = {0};
+    char text[QUANTITY_TEXT_SIZE];
+    int status = parse_change(&change, argc, argv);
+    if (status != EXIT_DONE) return status;
+
+    struct client *c = admin_connect(change.at);
+    if (!c) return EXIT_FAILED;
+    status = admin_call_ok(c, "SYNOD SET %s %llu", change.name, (unsigned long long)change.value);
+    if (status == EXIT_DONE)
+        printf("%s is %s now\n", argv[1], quantity_format(change.value, change.unit, text));
+    client_free(c);
+    return status;
+}

@@ -1,0 +1,37 @@
+/* Parses and formats numbers with units, such as "2gb" and "250ms", for options and settings.
+ *
+ * Sizes use b, kb, mb, gb and tb, which are powers of 1024; k or kib, and so on, mean the same.
+ * Durations use ms, s, m (or min), h and d. Case is ignored. The functions are pure. */
+#ifndef SYNOD_CLI_QUANTITY_H
+#define SYNOD_CLI_QUANTITY_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+/* The unit in which a value is stored. A number without a suffix is taken to be in this unit. */
+enum quantity_unit {
+    QUANTITY_COUNT, /* A plain integer, which accepts no suffix. */
+    QUANTITY_BYTES,
+    QUANTITY_MIB,
+    QUANTITY_MILLISECONDS,
+    QUANTITY_SECONDS,
+    QUANTITY_HOURS,
+};
+
+#define QUANTITY_TEXT_SIZE  32
+#define QUANTITY_ERROR_SIZE 96
+
+/* Converts `text` to a whole number of `unit`, at most INT64_MAX. A decimal fraction such as
+ * "1.5gb" is accepted if the result is whole. On failure, returns false, leaves *out unchanged and
+ * writes the reason to `error`. */
+bool quantity_parse(const char *text, enum quantity_unit unit, uint64_t *out,
+                    char error[QUANTITY_ERROR_SIZE]);
+
+/* Formats `value` with the largest suffix that represents it exactly, and returns `out`. */
+const char *quantity_format(uint64_t value, enum quantity_unit unit, char out[QUANTITY_TEXT_SIZE]);
+
+/* Returns the unit's name for messages, such as "seconds". */
+const char *quantity_unit_name(enum quantity_unit unit);
+
+#endif

@@ -1,0 +1,26 @@
+/* Finds the known name that is nearest to a mistyped one, for "did you mean" hints.
+ *
+ * Start with `struct suggestion s = {.typed = ...}`, offer each known name, and read the hint. The
+ * functions are pure, and all strings are borrowed. */
+#ifndef SYNOD_CLI_SUGGEST_H
+#define SYNOD_CLI_SUGGEST_H
+
+#include "base/bytes.h"
+
+struct suggestion {
+    struct bytes typed;
+    const char *best; /* NULL while no offered name is near enough. */
+    size_t distance;  /* From `typed` to `best`. */
+    char hint[96];
+};
+
+/* Considers one known name. The name is near enough if it begins with the typed text, or if at most
+ * a third of the typed characters need an edit. Among equally near names, the first one wins. */
+void suggest_offer(struct suggestion *s, const char *name);
+/* Like suggest_offer for the deprecated name `alias`, but a match suggests `name`. */
+void suggest_offer_alias(struct suggestion *s, const char *alias, const char *name);
+
+/* Returns " (did you mean 'PREFIXNAME'?)", or "" if no name was near. The text is stored in *s. */
+const char *suggest_hint(struct suggestion *s, const char *prefix);
+
+#endif

@@ -1,0 +1,50 @@
+/* The catalog of INFO fields and Prometheus metrics: names, types, units, descriptions and
+ * deprecated aliases. INFO takes its aliases from this table, /metrics its names and HELP lines,
+ * and docs/reference/info.md and docs/reference/metrics.md are generated from it.
+ *
+ * Every field that INFO prints and every metric needs a row; tests/real/users.py checks that. The
+ * table is constant, so any thread may read it. */
+#ifndef SYNOD_NODE_FRONTEND_INFO_FIELDS_H
+#define SYNOD_NODE_FRONTEND_INFO_FIELDS_H
+
+#include "base/bytes.h"
+
+enum info_type {
+    INFO_END,     /* the row that ends the table */
+    INFO_SECTION, /* a heading; the rows up to the next heading belong to its section */
+    INFO_TEXT,    /* a string, an identifier or a list of name=value pairs */
+    INFO_COUNTER,
+    INFO_GAUGE,
+    INFO_HISTOGRAM
+};
+
+enum info_unit { INFO_NO_UNIT, INFO_BYTES, INFO_SECONDS, INFO_MS, INFO_US, INFO_PPM };
+
+struct info_field {
+    /* The name in INFO, in which <...> stands for a variable part. NULL: the row is only a metric.
+     */
+    const char *name;
+    enum info_type type;
+    enum info_unit unit; /* of the value in INFO */
+    /* Must not name the unit, because a metric converts the value to seconds or to a ratio. */
+    const char *description;
+    const char *alias;        /* deprecated name in INFO, or NULL */
+    const char *metric;       /* name in /metrics, or NULL */
+    const char *metric_alias; /* deprecated name in /metrics, or NULL */
+    const char *labels;       /* of the metric, separated by commas; NULL: none */
+};
+extern const struct info_field info_fields[];
+
+struct info_unit_names {
+    const char *in_info, *in_metric; /* empty for a plain number */
+    const char
+        *exponent; /* appended to the digits from INFO to convert them to the metric's unit */
+};
+extern const struct info_unit_names info_units[]; /* indexed by enum info_unit */
+extern const char *const info_type_names[];       /* indexed by enum info_type, from INFO_TEXT on */
+
+/* Finds the line "name:value" in INFO text, which must start with a section heading. *value then
+ * points into `text`. Returns false if the field is absent. */
+bool info_find_value(struct bytes text, const char *name, struct bytes *value);
+
+#endif

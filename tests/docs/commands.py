@@ -1,0 +1,143 @@
+#!/usr/bin/env python3
+"""Runs the commands in a document as written and checks their output: commands.py SYNOD DOCUMENT
+
+Each line of an `sh` code block is a command. In a `console` block, a command starts with "$ " and
+is followed by its output. Lines with a redis-cli prompt are the input of the command above them.
+A `text` block shows the output of the preceding command.
+
+Every command must succeed. Its output must match the lines shown, except for spacing, and a line
+"..." stands for any number of lines. If the comment <!-- numbers vary --> precedes a block, any
+number matches any other.
+
+The commands run in a private network namespace, so that the default ports are free, and in a
+temporary directory that looks like a built source tree. `make run` uses the real Makefile and the
+bundled sample data. `make test` is skipped, because it would start this test again.
+"""
+import dataclasses
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "tests/real"))
+import network
+
+SKIPPED = 77
+COMMAND_TIMEOUT_S = 600
+STATUS_TIMEOUT_S = 60
+DEMO_LINES_MAX = 99
+
+BLOCK = re.compile(r"^(<!-- numbers vary -->\n+)?```(\w*)\n(.*?)^```$", re.M | re.S)
+REDIS_PROMPT = re.compile(r"127\.0\.0\.1:\d+(?:\(TX\))?> (.*)")
+
+
+@dataclasses.dataclass
+class Command:
+    text: str
+    input: str = ""
+    shown: list = None  # None if the document shows no output
+    numbers_vary: bool = False
+
+
+def parse(markdown):
+    commands = []
+    for numbers_vary, language, body in BLOCK.findall(markdown):
+        if language == "sh":
+            commands += [Command(line) for line in body.splitlines() if line.strip()]
+        elif language == "text":
+            commands[-1].shown, commands[-1].numbers_vary = body.splitlines(), bool(numbers_vary)
+        elif language == "console":
+            for line in body.splitlines():
+                if line.startswith("$ "):
+                    commands.append(Command(line[2:], shown=[], numbers_vary=bool(numbers_vary)))
+                elif prompt := REDIS_PROMPT.fullmatch(line):
+                    commands[-1].input += prompt[1] + "\n"
+                else:
+                    commands[-1].shown.append(line)
+    return commands
+
+
+def matches(command, output):
+    def normalize(lines):
+        lines = [" ".join(line.split()) for line in lines if line.strip()]
+        return [re.sub(r"\d+(\.\d+)?", "0", line) for line in lines] if command.numbers_vary else lines
+
+    if command.shown is None:
+        return True
+    pattern = "".join(r"(?:.*\n)*" if line == "..." else re.escape(line + "\n") for line in normalize(command.shown))
+    return bool(re.fullmatch(pattern, "".join(line + "\n" for line in normalize(output.splitlines()))))
+
+
+def comparison_detects_differences():
+    exact, varying = parse("```console\n$ a\nx  1\n...\nz\n```\n<!-- numbers vary -->\n```console\n$ b\n1.5 s\n```\n")
+    return (matches(exact, "x 1\ny\nz\n") and not matches(exact, "x 2\nz\n") and not matches(exact, "x 1\nz\nmore\n")
+            and matches(varying, "20 s\n") and not matches(varying, "20 ms\n"))
+
+
+def prepare_tree(tree, synod):
+    """Fills `tree` with links to the sources and the built programs. Returns the environment."""
+    for directory in ("build", "tools", "bin"):
+        (tree / directory).mkdir()
+    for name in ("Makefile", "examples", "tools/quiet"):
+        (tree / name).symlink_to(ROOT / name)
+    for name in ("synod", "synod-demo"):
+        (tree / "build" / name).symlink_to(synod.with_name(name))
+    (tree / "build/build.ninja").write_text("build synod: phony\nbuild synod-demo: phony\n")
+    # These stubs keep the test from installing packages, and make the demo use its sample data.
+    for name in ("tools/deps", "bin/apt-cache"):
+        (tree / name).write_text("#!/bin/sh\n")
+        (tree / name).chmod(0o755)
+    # An enclosing make exports its options. FAKETTY makes redis-cli format replies as on a terminal.
+    environment = {k: v for k, v in os.environ.items() if not re.fullmatch(r"MAKE.*|MFLAGS|VARIANT|RUN", k)}
+    return {**environment, "PATH": f"{tree}/bin:{os.environ['PATH']}", "FAKETTY": "1", "SYNOD_FATAL_ASSERTIONS": "1"}
+
+
+def check(command, tree, environment):
+    """Runs a command and prints the result. Retries `synod status`, which lags behind the cluster."""
+    deadline = time.monotonic() + (STATUS_TIMEOUT_S if "synod status" in command.text else 0)
+    while True:
+        done = subprocess.run(command.text, shell=True, cwd=tree, env=environment, input=command.input, text=True,
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=COMMAND_TIMEOUT_S, check=False)
+        good = done.returncode == 0 and matches(command, done.stdout)
+        if good or time.monotonic() > deadline:
+            break
+        time.sleep(0.2)
+    lines = done.stdout.splitlines()
+    too_long = command.text.startswith("make run") and len(lines) > DEMO_LINES_MAX
+    print("ok" if good and not too_long else "not ok", command.text, flush=True)
+    if too_long:
+        print(f"    it printed {len(lines)} lines; the limit is {DEMO_LINES_MAX}")
+    if not good:
+        print("    the document shows:", *(command.shown or []), sep="\n    | ")
+        print(f"    the command exited with status {done.returncode} and printed:", *lines, sep="\n    | ")
+    return good and not too_long
+
+
+def main():
+    network.move_into_a_namespace()
+    if not os.environ.get(network.INSIDE) or not shutil.which("redis-cli"):
+        print("skip: this test needs redis-cli and permission to create a network namespace")
+        return SKIPPED
+    synod, document = (Path(argument).resolve() for argument in sys.argv[1:])
+    commands = [c for c in parse(document.read_text()) if not c.text.startswith("make test")]
+    good = bool(commands) and comparison_detects_differences()
+    print("ok" if good else "not ok", "the document has commands, and the comparison detects differences")
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    with tempfile.TemporaryDirectory(prefix="synod-docs-") as directory:
+        tree = Path(directory)
+        environment = prepare_tree(tree, synod)
+        try:
+            good = good and all(check(command, tree, environment) for command in commands)
+        finally:
+            subprocess.run([synod, "cluster", "down"], cwd=tree, capture_output=True, check=False)
+    return 0 if good else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
