@@ -47,7 +47,7 @@ static const struct io_handler echo_handler = {
 
 struct measure {
     double cpu_s;
-    uint64_t waits, turns;
+    uint64_t waits, iterations;
 };
 
 static struct host *server_host;
@@ -83,7 +83,7 @@ static _Noreturn void server_main(enum host_backend backend, int pipe_fd)
     struct measure m = {.cpu_s = cpu_seconds() - before};
     struct host_stats s;
     host_stats(server_host, &s);
-    m.waits = s.waits, m.turns = s.iterations;
+    m.waits = s.waits, m.iterations = s.iterations;
     ASSERT(write(pipe_fd, &m, sizeof m) == sizeof m);
     host_free(server_host);
     exit(0);

@@ -40,7 +40,7 @@ static uint64_t size_of(struct prng *r, char kind)
     return 16000000 / (1000 + any * 15) * 1000;
 }
 
-static void found(struct cluster *c, size_t nodes, size_t groups, char kind)
+static void bootstrap(struct cluster *c, size_t nodes, size_t groups, char kind)
 {
     struct prng r;
     prng_init(&r, 7);
@@ -117,29 +117,29 @@ static void crowd(struct cluster *c, size_t few)
 static void run(size_t nodes, size_t groups, char kind, const char *name)
 {
     struct cluster c;
-    found(&c, nodes, groups, kind);
+    bootstrap(&c, nodes, groups, kind);
     printf(
         "\n%s\n\n"
         "| | CPU ms | imbalance before %% | after %% | replicas moved | moved | leaders changed | "
         "leaders' imbalance %% |\n|---|--:|--:|--:|--:|--:|--:|--:|\n",
         name);
-    plan(&c, "founding");
+    plan(&c, "bootstrap");
     adopt(&c);
     plan(&c, "nothing to do");
-    struct placement_group *founded = malloc(groups * sizeof *founded);
-    memcpy(founded, c.groups, groups * sizeof *founded);
+    struct placement_group *initial = malloc(groups * sizeof *initial);
+    memcpy(initial, c.groups, groups * sizeof *initial);
 
     c.in.node_count = nodes + 1;
     plan(&c, "1 joins");
     c.in.node_count = nodes + 10;
     plan(&c, "10 join");
-    restore(&c, founded, nodes);
+    restore(&c, initial, nodes);
     set_roles(&c, 5, 1, 1, PLACEMENT_DRAINING);
     plan(&c, "1 leaves");
-    restore(&c, founded, nodes);
+    restore(&c, initial, nodes);
     set_roles(&c, 5, 37, 10, PLACEMENT_DRAINING);
     plan(&c, "10 leave");
-    restore(&c, founded, nodes);
+    restore(&c, initial, nodes);
     set_roles(&c, 0, ZONES, nodes / ZONES, PLACEMENT_DOWN);
     plan(&c, "a zone is down");
     set_roles(&c, 0, ZONES, nodes / ZONES, PLACEMENT_DEAD);
@@ -149,7 +149,7 @@ static void run(size_t nodes, size_t groups, char kind, const char *name)
     plan(&c, "the zone is back, empty");
     crowd(&c, nodes / 5);
     plan(&c, "all on a fifth of the nodes");
-    free(founded);
+    free(initial);
     free(c.nodes);
     free(c.groups);
     free(c.targets);

@@ -56,7 +56,7 @@ static uint8_t (*make_keys(uint64_t seed))[KEY_SIZE]
     return key;
 }
 
-static void bench_table(uint8_t (*key)[KEY_SIZE], const unsigned *order)
+static void bench_memtable(uint8_t (*key)[KEY_SIZE], const unsigned *order)
 {
     uint8_t value[VALUE_SIZE] = {0};
     struct bytes v = bytes_of(value, VALUE_SIZE);
@@ -146,7 +146,7 @@ static long resident_kb(void)
     return pages * (sysconf(_SC_PAGESIZE) / 1024);
 }
 
-static void bench_space(const char *dir, uint8_t (*key)[KEY_SIZE], const unsigned *order)
+static void bench_layers(const char *dir, uint8_t (*key)[KEY_SIZE], const unsigned *order)
 {
     char error[256];
     long before = resident_kb();
@@ -218,7 +218,7 @@ struct transfer {
     uint64_t out_ns, in_ns, out_cpu_ns, in_cpu_ns;
 };
 
-static void transfer_answer(void *ctx, int error)
+static void transfer_done(void *ctx, int error)
 {
     ((struct transfer *)ctx)->error = error;
 }
@@ -251,9 +251,9 @@ static void transfer_work(struct transfer *t, uint64_t *ns, uint64_t *cpu_ns)
 static struct shard *transfer_shard(struct transfer *t, struct engine *e)
 {
     char error[256];
-    struct shard_record_update birth = {
+    struct shard_record_update record = {
         .record = {.state = SHARD_LIVE, .replica = 1, .slot_hi = SLOT_COUNT}};
-    (void)shard_write_records_now(e, &birth, 1);
+    (void)shard_write_records_now(e, &record, 1);
     struct shard *s = shard_new(
         &(struct shard_options){.io = &t->io.io, .engine = e, .flushed = transfer_flushed}, error,
         sizeof error);
@@ -294,17 +294,17 @@ static uint64_t transfer_run(struct transfer *t, struct snapshot_out *o)
                                                       .engine = t->to,
                                                       .replica = 1,
                                                       .header = snapshot_out_header(o),
-                                                      .begun = transfer_answer,
+                                                      .begun = transfer_done,
                                                       .ctx = t});
     transfer_work(t, &t->in_ns, &t->in_cpu_ns);
     while (!t->error && !snapshot_out_ended(o)) {
         snapshot_out_next(o, transfer_chunk, t);
         transfer_work(t, &t->out_ns, &t->out_cpu_ns);
         bytes += t->chunk.size;
-        snapshot_in_chunk(in, buf_copy(t->chunk), transfer_answer, t);
+        snapshot_in_chunk(in, buf_copy(t->chunk), transfer_done, t);
         transfer_work(t, &t->in_ns, &t->in_cpu_ns);
     }
-    snapshot_in_finish(in, transfer_answer, t);
+    snapshot_in_finish(in, transfer_done, t);
     transfer_work(t, &t->in_ns, &t->in_cpu_ns);
     if (t->error) printf("the install failed: %d\n", t->error);
     snapshot_in_free(in);
@@ -353,15 +353,15 @@ static int remove_one(const char *path, const struct stat *st, int type, struct 
 
 int main(int argc, char **argv)
 {
-    char made[] = "/tmp/synod-bench-XXXXXX";
-    const char *dir = argc > 1 ? argv[1] : mkdtemp(made);
+    char temporary[] = "/tmp/synod-bench-XXXXXX";
+    const char *dir = argc > 1 ? argv[1] : mkdtemp(temporary);
     uint8_t(*key)[KEY_SIZE] = make_keys(1);
     unsigned *order = malloc(KEYS * sizeof *order);
     struct prng r;
     prng_init(&r, 2);
     for (unsigned i = 0; i < KEYS; i++) order[i] = (unsigned)prng_below(&r, KEYS);
-    bench_table(key, order);
-    bench_space(dir, key, order);
+    bench_memtable(key, order);
+    bench_layers(dir, key, order);
     bench_install(dir, 1000000000, 100);
     bench_install(dir, 1000000000, 1000);
     if (argc == 1) (void)nftw(dir, remove_one, 16, FTW_DEPTH | FTW_PHYS);

@@ -1,6 +1,6 @@
 #!/bin/sh
 # jemalloc 5.3.0: the option oversize_threshold:0, which turns the special treatment of allocations from 8 MiB on off, does not reach arena 0, the main
-# thread's. opt.oversize_threshold says 0 and other threads' arenas obey, but arena 0 keeps 8 MiB: what is freed there in runs of that size still goes back
+# thread's. opt.oversize_threshold says 0 and other threads' arenas obey, but arena 0 keeps 8 MiB: memory that is freed there in runs of that size still goes back
 # to the kernel at once, and is faulted in again page by page. Writing arena.0.oversize_threshold by mallctl does what the option should.
 #
 # Output seen on 2026-12-25 (page faults of ten rounds of allocate, fill, free, in units of one round):

@@ -1,7 +1,7 @@
 #!/bin/sh
 # redis-cli 7.0.15 (Debian 12) cannot read an attribute, one of RESP3's types, though the redis-server of the same release sends them: it takes the
 # whole reply for a broken protocol, prints nothing of the answer that follows the attribute, and ends with status 1. All other types of RESP3 it reads.
-# Who sends attributes to clients that said HELLO 3 should not count on this one.
+# A server must not assume that this client can read attributes after HELLO 3.
 #
 # Output seen on 2026-12-23:
 #   map: 0 (false) 1 (true) 2 (false)

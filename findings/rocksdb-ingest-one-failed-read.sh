@@ -2,7 +2,7 @@
 # RocksDB 7.8.3 (Debian 12): one read that fails while IngestExternalFile takes a sorted file in can go unreported. The call says OK; then Get
 # finds none of the file's 1000 keys, while an iterator of the same database sees all of them, and nothing is logged as damaged.
 # It is the fifth read of the new file here: the one for its last key. Releases 9.9.3, 10.1.3 and 10.10.1 report the error instead.
-# Who ingests files with 7.8 should compare what DB::GetLiveFilesMetaData lists (smallestkey, largestkey) with what was written.
+# A program that ingests files with 7.8 should compare the key range from DB::GetLiveFilesMetaData (smallestkey, largestkey) with the keys that it wrote.
 #
 # Output seen on 2026-12-22, seven lines like the first and one like the second:
 #   read 0 failed: ingest says IO error: this read fails; Get finds 0 of 1000 keys, an iterator 0

@@ -1,6 +1,6 @@
-/* Two ends of src/host/tls.h shake hands and say a word. The input says in which pieces their bytes
- * arrive, and which are changed on the way: the word arrives as it was said, or (only if something
- * was changed) not at all. */
+/* libFuzzer target in which two TLS endpoints (src/host/tls.h) perform a handshake and each send
+ * one message. The input selects how the bytes are fragmented and which bits are flipped in
+ * transit. A message must arrive intact. It may be lost only if a bit was flipped. */
 #include "host/tls.h"
 
 #include <stdlib.h>
@@ -24,7 +24,7 @@ static struct tls_context *context(void)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct tls end[2];
-    struct buf heard = {0};
+    struct buf received = {0};
     struct reader plan = reader_of(bytes_of(data, size));
     bool open[2] = {0}, changed = false;
     tls_init(&end[0], context(), TLS_CONNECT_NODE), tls_init(&end[1], context(), TLS_ACCEPT_NODE);
@@ -37,12 +37,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         end[to].in = bytes_of(wire->data, piece);
         if (!open[to] && (result = tls_handshake(&end[to])) == TLS_DONE)
             open[to] = tls_write(&end[to], BYTES("word"));
-        if (open[to]) result = tls_read(&end[to], &heard);
+        if (open[to]) result = tls_read(&end[to], &received);
         buf_drop_front(wire, piece);
     }
-    if (!bytes_equal(buf_bytes(&heard), BYTES("wordword")) &&
-        (!changed || (heard.size && !bytes_equal(buf_bytes(&heard), BYTES("word")))))
+    if (!bytes_equal(buf_bytes(&received), BYTES("wordword")) &&
+        (!changed || (received.size && !bytes_equal(buf_bytes(&received), BYTES("word")))))
         abort();
-    tls_deinit(&end[0]), tls_deinit(&end[1]), buf_deinit(&heard);
+    tls_deinit(&end[0]), tls_deinit(&end[1]), buf_deinit(&received);
     return 0;
 }

@@ -1,7 +1,10 @@
-/* Fuzzes the log's decoders. The first byte chooses: 0 a record's body under a right checksum (so
- * that the fuzzer gets past it); 1 raw records; 2 a block's payload under a right header; 3 a raw
- * block and a raw segment header. What decodes must encode to something that decodes to the same.
- */
+/* libFuzzer target for the WAL decoders. The first byte selects how the rest is interpreted:
+ * - 0: a record body, wrapped in a valid checksum so that the fuzzer reaches the body's decoder
+ * - 1: raw records
+ * - 2: a block payload, wrapped in a valid header
+ * - 3: a raw block and a raw segment header
+ *
+ * Every record that decodes must survive a round trip through the encoder. */
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,6 +1,6 @@
-/* libFuzzer: dumps, from whoever made them. The first byte chooses: a file, or a payload of DUMP of
- * Redis's or of Valkey's newest version. What is read must have been there; commands have words,
- * and a key's come together. */
+/* libFuzzer target for untrusted RDB data. The first byte selects an RDB file, or a DUMP payload in
+ * the newest version of Redis or of Valkey. The reader must stay within the input, report offsets
+ * in ascending order, and produce commands that are empty or have at least three arguments. */
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -20,7 +20,8 @@ static bool take(void *ctx, const struct rdb_command *c)
     ASSERT(c->kind < RDB_KINDS && c->at >= s->at && c->at <= s->size);
     ASSERT(c->count == 0 || c->count >= 3);
     s->at = c->at;
-    for (uint32_t i = 0; i < c->count; i++) s->sum ^= hash64(c->arg[i], s->sum); /* reads it */
+    /* Reads the argument, so that ASan checks it. */
+    for (uint32_t i = 0; i < c->count; i++) s->sum ^= hash64(c->arg[i], s->sum);
     return true;
 }
 

@@ -1,22 +1,23 @@
-/* libFuzzer: the RESP request and reply parsers. Whatever the bytes, a request parsed whole and the
- * same one parsed in two pieces (the first byte says where it is cut), moved between them, must
- * agree; sizes stay within the input. */
+/* libFuzzer target for the RESP request and reply parsers. Parsing a request in one piece must give
+ * the same result as parsing it in two, even though the buffer moves in between. The first byte
+ * selects the split point. Returned sizes must stay within the input. */
 #include "base/assert.h"
 #include "base/mem.h"
 #include "redis/protocol/resp.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-/* What a parse said, with what its slices held, for the input may be gone when it is compared. */
-struct said {
+/* The result of one parse. It holds a copy of the arguments, because the input may be freed before
+ * the comparison. */
+struct parse_result {
     int64_t size;
     uint32_t count;
     struct buf args;
 };
 
-static struct said say(struct resp_args *a, struct bytes in)
+static struct parse_result parse(struct resp_args *a, struct bytes in)
 {
-    struct said s = {.size = resp_parse(a, in)};
+    struct parse_result s = {.size = resp_parse(a, in)};
     ASSERT(s.size >= -1 && s.size <= (int64_t)in.size);
     ASSERT((s.size == -1) == (a->error != NULL));
     ASSERT(s.size != 0 || a->want > in.size);
@@ -25,11 +26,11 @@ static struct said say(struct resp_args *a, struct bytes in)
     return s;
 }
 
-/* In a copy of its own, so that the sanitizer sees a read past the end or of what was freed. */
-static struct said say_copy(struct resp_args *a, struct bytes in)
+/* Parses a heap copy of the input, so that ASan detects an overrun or a use after free. */
+static struct parse_result parse_copy(struct resp_args *a, struct bytes in)
 {
     void *copy = mem_dup(in.data, in.size);
-    struct said s = say(a, bytes_of(copy, in.size));
+    struct parse_result s = parse(a, bytes_of(copy, in.size));
     mem_free(copy);
     return s;
 }
@@ -37,10 +38,10 @@ static struct said say_copy(struct resp_args *a, struct bytes in)
 static void check_request(struct bytes in, size_t cut)
 {
     struct resp_args whole = {0}, pieces = {0};
-    struct said a = say_copy(&whole, in), first = say_copy(&pieces, bytes_of(in.data, cut)),
-                b = first;
+    struct parse_result a = parse_copy(&whole, in),
+                        first = parse_copy(&pieces, bytes_of(in.data, cut)), b = first;
 
-    if (first.size == 0) b = say_copy(&pieces, in);
+    if (first.size == 0) b = parse_copy(&pieces, in);
     ASSERT(a.size == b.size && a.count == b.count);
     ASSERT(bytes_equal(buf_bytes(&a.args), buf_bytes(&b.args)));
     buf_deinit(&a.args);

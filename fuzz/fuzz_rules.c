@@ -1,5 +1,5 @@
-/* A file of users. What is taken must give the very same rights once it has been through the
- * cluster map, for it is kept as text. */
+/* libFuzzer target for the ACL file parser. The cluster map stores users as text, so every accepted
+ * user must have the same permissions after being encoded and decoded again. */
 #include "redis/acl/users.h"
 
 #include <stdlib.h>

@@ -1,5 +1,6 @@
-/* Whatever a peer sends: frames, and the messages in them, with the checksum mended so that the
- * decoders behind it are reached. */
+/* libFuzzer target for the frames and messages that nodes exchange. The input is also passed
+ * directly to the message decoders, so that the frame checksum does not hide them from the
+ * fuzzer. */
 #include "base/hash.h"
 #include "node/wire/wire.h"
 #include "paxos/msg.h"
@@ -10,8 +11,8 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-/* What decodes must encode again, and decode to the same. */
-static void paxos_again(const struct paxos_message *m, const struct bytes *values)
+/* Checks that a decoded Paxos message survives a round trip through the encoder. */
+static void check_paxos_round_trip(const struct paxos_message *m, const struct bytes *values)
 {
     struct buf out = {0};
     struct paxos_message again;
@@ -26,8 +27,9 @@ static void paxos_again(const struct paxos_message *m, const struct bytes *value
     buf_deinit(&out);
 }
 
-/* No two first messages prove a secret that their sender has not. */
-static void guess(struct bytes both, bool dials)
+/* Checks that a peer without the cluster secret cannot authenticate with the two messages in
+ * `both`. */
+static void check_auth_fails(struct bytes both, bool dials)
 {
     struct peer_auth p;
     struct buf out = {0};
@@ -54,7 +56,7 @@ static void payload_any(struct bytes payload, struct buf *storage)
     struct bytes values[64];
 
     (void)wire_get_hello(payload, &hello);
-    guess(payload, false), guess(payload, true);
+    check_auth_fails(payload, false), check_auth_fails(payload, true);
     (void)ring_row_decode(payload, &(struct ring_row){0});
     struct reader commands = r, replies = r;
     while (reader_remaining(&commands) && wire_get_command(&commands, &command, storage)) continue;
@@ -63,7 +65,7 @@ static void payload_any(struct bytes payload, struct buf *storage)
     (void)wire_get_heartbeat_reply(payload, &answer);
     wire_get_report(&r, &report);
     while (reader_remaining(&r) && wire_get_state(&r, &state)) continue;
-    if (paxos_message_decode(payload, &m, entries, values, 64)) paxos_again(&m, values);
+    if (paxos_message_decode(payload, &m, entries, values, 64)) check_paxos_round_trip(&m, values);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -1,5 +1,7 @@
-/* What the explorers share: worlds kept as words, the set of those that were seen, and a way back
- * from an assertion. For one translation unit each, which defines the world. */
+/* Helpers for the explorers, which are exhaustive state-space searches: a compressed state
+ * encoding, a queue of states, a set of visited states, and recovery from failed assertions. Each
+ * explorer includes this header in one translation unit and defines its own state. Not
+ * thread-safe. */
 #ifndef SYNOD_TESTS_EXPLORE_H
 #define SYNOD_TESTS_EXPLORE_H
 
@@ -18,11 +20,11 @@ static inline void *must(void *p)
     return p;
 }
 
-/* ---- worlds as few words: for each 64 a mask of those that are not 0, then these ---- */
+/* ---- state compression: a mask of the nonzero words in each 64, followed by those words ---- */
 
-#define SQUEEZED_WORDS(size) ((size) / 8 + (size) / 512 + 1) /* at most */
+#define SQUEEZED_WORDS(size) ((size) / 8 + (size) / 512 + 1) /* Upper bound for `size` bytes. */
 
-/* Returns the end of what it wrote. */
+/* Compresses `size` bytes (a multiple of 8) into `to`. Returns the end of the output. */
 static inline uint64_t *squeeze(const void *from, size_t size, uint64_t *to)
 {
     const uint64_t *in = from;
@@ -36,7 +38,7 @@ static inline uint64_t *squeeze(const void *from, size_t size, uint64_t *to)
     return to;
 }
 
-/* Returns the end of what it read. */
+/* Reverses squeeze. Returns the end of the consumed input. */
 static inline const uint64_t *expand(const uint64_t *from, void *to, size_t size)
 {
     uint64_t *out = to;
@@ -47,7 +49,7 @@ static inline const uint64_t *expand(const uint64_t *from, void *to, size_t size
     return from;
 }
 
-/* ---- worlds that wait for their turn: first in, first out. {0} is empty ---- */
+/* ---- FIFO queue of states to expand; {0} is an empty queue ---- */
 
 enum { CHUNK_WORDS = 1 << 17 };
 struct chunk {
@@ -57,11 +59,11 @@ struct chunk {
 };
 struct queue {
     struct chunk *first, *last;
-    size_t read; /* of the first */
+    size_t read; /* Words consumed from the first chunk. */
 };
 
-/* Where the next one may be written, of so many words at most. */
-static inline uint64_t *queue_room(struct queue *q, size_t words)
+/* Returns space for the next state, which may take up to `words` words. */
+static inline uint64_t *queue_reserve(struct queue *q, size_t words)
 {
     if (!q->last || q->last->used + words > CHUNK_WORDS) {
         struct chunk *c = must(malloc(sizeof *c));
@@ -76,7 +78,7 @@ static inline uint64_t *queue_room(struct queue *q, size_t words)
     return q->last->word + q->last->used;
 }
 
-/* It was written there, up to `end`. */
+/* Enqueues the state that the caller wrote into the reserved space, up to `end`. */
 static inline void queue_put(struct queue *q, const uint64_t *end)
 {
     q->last->used = (size_t)(end - q->last->word);
@@ -93,16 +95,16 @@ static inline const uint64_t *queue_first(struct queue *q)
     return q->first->word + q->read;
 }
 
-/* It was read, up to `end`. */
+/* Dequeues the first state, which ends at `end`. */
 static inline void queue_drop(struct queue *q, const uint64_t *end)
 {
     q->read = (size_t)(end - q->first->word);
 }
 
-/* ---- the set of those that were seen, by their hashes. {0} is empty ---- */
+/* ---- set of the hashes of visited states; {0} is an empty set ---- */
 
 struct hash128 {
-    uint64_t a, b; /* a: 0 in a free slot */
+    uint64_t a, b; /* `a` is 0 in a free slot. */
 };
 
 struct seen {
@@ -110,7 +112,7 @@ struct seen {
     uint64_t mask, count;
 };
 
-/* Where it is, or the free slot where it belongs. */
+/* Returns the slot that holds `h`, or the free slot where it belongs. */
 static inline struct hash128 *seen_slot(const struct seen *s, struct hash128 h)
 {
     uint64_t i = h.b & s->mask;
@@ -118,7 +120,8 @@ static inline struct hash128 *seen_slot(const struct seen *s, struct hash128 h)
     return &s->slot[i];
 }
 
-/* Nearly every look at it misses the caches; large pages at least spare the walk to its page. */
+/* Doubles the table. Nearly every lookup misses the CPU caches, so the table uses huge pages to
+ * avoid a TLB miss as well. */
 static inline void seen_grow(struct seen *s)
 {
     struct seen old = *s;
@@ -132,7 +135,7 @@ static inline void seen_grow(struct seen *s)
     munmap(old.slot, (old.mask + 1) * sizeof *old.slot);
 }
 
-/* False: it was there. */
+/* Adds `h` to the set. Returns false if it was already present. */
 static inline bool seen_add(struct seen *s, struct hash128 h)
 {
     if (2 * s->count >= s->mask) seen_grow(s);
@@ -146,7 +149,8 @@ static inline bool seen_add(struct seen *s, struct hash128 h)
 
 /* ---- assertions ---- */
 
-/* An assertion that fails comes back to where sigsetjmp(on_assert, 0) was called. */
+/* With on_abort as the SIGABRT handler, a failed assertion jumps back to the caller of
+ * sigsetjmp(on_assert, 0). */
 extern sigjmp_buf on_assert;
 
 static inline void on_abort(int sig)

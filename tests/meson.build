@@ -3,7 +3,7 @@ cmocka = declare_dependency(dependencies: dependency('cmocka'), compile_args: '-
 test_inc = include_directories('.')
 # In the build of tools/canary, some unit tests read the number of the mutant to enable from the
 # environment.
-planted = '-DSYNOD_MUTANTS' in get_option('c_args') ? files('paxos/mutant_env.c') : []
+mutant_env = '-DSYNOD_MUTANTS' in get_option('c_args') ? files('paxos/mutant_env.c') : []
 
 subdir('base')
 subdir('paxos')

@@ -1,6 +1,6 @@
-/* TEST(name_is_a_sentence) { ... } on top of cmocka: every TEST of the file runs, in file order,
- * when the file is linked with test_main (at its foot: TEST_MAIN). Checks are cmocka's
- * (assert_int_equal, assert_true, ...); EXPECT_* here add what cmocka lacks. */
+/* A thin layer over cmocka. TEST(name_is_a_sentence) { ... } defines and registers a test, and
+ * TEST_MAIN at the end of the file runs all tests in file order. Tests use cmocka's checks
+ * (assert_int_equal, assert_true, ...) and the EXPECT_* macros that this header adds. */
 #ifndef SYNOD_TEST_H
 #define SYNOD_TEST_H
 
@@ -29,7 +29,7 @@ extern size_t test_count;
     }                                                                                              \
     static void test_name(void **state_ __attribute__((unused)))
 
-/* Once in each test program. */
+/* Defines main(). Use it once in each test program. */
 #define TEST_MAIN                                                                                  \
     struct CMUnitTest test_list[TESTS_MAX];                                                        \
     size_t test_count;                                                                             \

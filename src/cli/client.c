@@ -249,7 +249,7 @@ static bool authenticate(struct client *c, const char *address, char *error, siz
     if (client_reply_is(r, CLIENT_STATUS, "OK")) return true;
     if (r)
         snprintf(error, error_size,
-                 "cannot log in to %s: %.*s; check SYNOD_USER and SYNOD_PASSWORD", address,
+                 "cannot log in to %s; check SYNOD_USER and SYNOD_PASSWORD: %.*s", address,
                  (int)r->text.size, (const char *)r->text.data);
     else
         snprintf(error, error_size, "%s", c->error);
@@ -427,24 +427,48 @@ static bool probe_tls(int fd, uint64_t deadline)
     return uses_tls;
 }
 
-/* Explains a connection that ended before its first reply. A TLS port and a peer port both just
- * close on a plain RESP request, so a second connection finds out which of them this is. */
+/* Returns true if the server on the new connection `fd` replies to an HTTP request. */
+static bool probe_http(int fd, uint64_t deadline)
+{
+    static const char request[] = "GET /healthz HTTP/1.0\r\n\r\n";
+    char head[5];
+    return send(fd, request, sizeof request - 1, MSG_NOSIGNAL) > 0 &&
+           wait_for(fd, POLLIN, deadline) == 1 && recv(fd, head, sizeof head, 0) == sizeof head &&
+           memcmp(head, "HTTP/", sizeof head) == 0;
+}
+
+/* Returns advice for a port that closed a plain RESP connection without replying. A node's TLS,
+ * HTTP and peer ports all do that, so new connections are needed to distinguish them. */
+static const char *diagnose_port(const char *address)
+{
+    static const struct {
+        bool (*matches)(int fd, uint64_t deadline);
+        const char *advice;
+    } probes[] = {
+        {probe_tls, "this port uses TLS, so set SYNOD_CACERT to the file with the CA certificate"},
+        {probe_http, "it is an HTTP port, so use the node's client port (--listen)"},
+    };
+    for (size_t i = 0; i < sizeof probes / sizeof *probes; i++) {
+        char ignored[64];
+        uint64_t deadline = clock_ms() + PROBE_TIMEOUT_MS;
+        int fd = address_connect(address, deadline, ignored, sizeof ignored);
+        if (fd < 0) return "the node may have stopped";
+        bool matches = probes[i].matches(fd, deadline);
+        close(fd);
+        if (matches) return probes[i].advice;
+    }
+    return "it is probably a peer port, so use the node's client port (--listen), which by default "
+           "is 10000 lower";
+}
+
+/* Fails a client whose connection ended before the first reply. */
 static void explain_no_reply(struct client *c)
 {
-    char ignored[64];
-    uint64_t deadline = clock_ms() + PROBE_TIMEOUT_MS;
-    int fd = c->tls ? -1 : address_connect(c->address, deadline, ignored, sizeof ignored);
-    const char *advice = "the node may have stopped";
-    if (c->tls)
-        advice = "either it is a peer port (use the node's client port), or it requires a valid "
-                 "client certificate in SYNOD_CERT";
-    else if (fd >= 0 && probe_tls(fd, deadline))
-        advice = "this port uses TLS, so set SYNOD_CACERT to the file with the CA certificate";
-    else if (fd >= 0)
-        advice = "it is probably a peer port, so use the node's client port (--listen), which by "
-                 "default is 10000 lower";
-    if (fd >= 0) close(fd);
-    client_failed(c, "%s closed the connection without replying; %s", c->address, advice);
+    static const char tls_advice[] =
+        "either it is a peer port or an HTTP port (use the node's client port), or it requires a "
+        "valid client certificate in SYNOD_CERT";
+    client_failed(c, "%s closed the connection without replying; %s", c->address,
+                  c->tls ? tls_advice : diagnose_port(c->address));
 }
 
 int client_receive(struct client *c, uint32_t wait_ms)

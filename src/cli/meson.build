@@ -8,9 +8,9 @@ cli_sources = files(
   'server/config.c', 'server/logger.c', 'suggest.c')
 # The CLI shares this one file with the node, and is also linked without the node.
 cli_sources += files('../node/frontend/status_aliases.c')
-cli_needs = [base_dep, jansson, ssl, crypto]
-cli_lib = static_library('synod_cli', cli_sources, include_directories: inc, dependencies: cli_needs)
-cli_dep = declare_dependency(link_with: cli_lib, dependencies: cli_needs)
+cli_dependencies = [base_dep, jansson, ssl, crypto]
+cli_lib = static_library('synod_cli', cli_sources, include_directories: inc, dependencies: cli_dependencies)
+cli_dep = declare_dependency(link_with: cli_lib, dependencies: cli_dependencies)
 
 # The subcommands of the synod program, which the top-level meson.build links.
 cli_main = files(

@@ -59,6 +59,10 @@ bool demo_dask(struct demo *d)
     snprintf(log, sizeof log, "%s/dask.log", d->cluster.dir);
     snprintf(command, sizeof command, PYTHON " '%s' --at %s 2>'%s'", path, d->loader.address[0],
              log);
+    if (d->verbose)
+        demo_print(
+            d,
+            "Dask computes these tables. Of alternative dependencies, it counts only the first.");
     int status = run_and_show(d, command);
     if (status != 0) {
         cli_fail("%s failed with exit status %d; its error output is in %s", path, status, log);

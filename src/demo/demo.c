@@ -23,7 +23,7 @@ static const char usage[] =
     "  scripts, queries and transactions while nodes are killed, added and removed, and checks\n"
     "  that no acknowledged write is lost. The cluster keeps running unless --exit is given.\n"
     "  To save disk space, a new cluster has 8 MiB WAL segments, so one command can write at\n"
-    "  most 6 MiB.\n\n";
+    "  most 6 MiB.\n";
 
 struct client *demo_connect(const char *address)
 {
@@ -295,25 +295,25 @@ int main(int argc, char **argv)
     signal(SIGPIPE, SIG_IGN);
     struct demo_options q = {.dir = DEFAULT_DIR, .port = 7001, .groups = 16, .nodes = 3};
     const struct option table[] = {
-        {"exit", OPTION_FLAG, &q.stop_at_end, .help = "stop the cluster when the demo ends"},
+        {"exit", OPTION_FLAG, &q.stop_at_end, .help = "Stop the cluster when the demo ends."},
         {"verbose", OPTION_FLAG, &q.verbose,
-         .help = "also print result tables and a diagram of one transaction"},
+         .help = "Also print result tables and a diagram of one transaction."},
         {"dir", OPTION_TEXT, &q.dir, .value = "DIR",
-         .help = "directory for the cluster's data and logs (default: ./synod-data)"},
+         .help = "The directory for the cluster's data and logs. Default: ./synod-data."},
         {"port", OPTION_NUMBER, &q.port, 1, 55500, .value = "PORT",
-         .help = "client port of the first node (default: 7001)"},
+         .help = "The client port of the first node. Default: 7001."},
         {"nodes", OPTION_NUMBER, &q.nodes, 3, CLUSTER_NODES_MAX, .value = "N",
-         .help = "initial number of nodes (default: 3)"},
+         .help = "The initial number of nodes. Default: 3."},
         {"groups", OPTION_NUMBER, &q.groups, 1, 16384, .value = "N",
-         .help = "initial number of groups (default: 16)"},
+         .help = "The initial number of groups. Default: 16."},
         {"file", OPTION_TEXT, &q.file, .value = "FILE",
-         .help = "read package records from FILE instead of apt-cache"},
+         .help = "Read package records from FILE instead of apt-cache."},
         {"at", OPTION_TEXT, &q.at, .value = "HOST:PORT,...",
-         .help = "only load these running servers and read the records back"},
-        {"io", OPTION_TEXT, &q.io, .value = "V",
-         .help = "--io option for the nodes of a new cluster"},
-        {"read-mode", OPTION_TEXT, &q.read_mode, .value = "V",
-         .help = "--read-mode option for the nodes of a new cluster"},
+         .help = "Only load these running servers and read the records back."},
+        {"io", OPTION_TEXT, &q.io, .value = "BACKEND",
+         .help = "The --io option for the nodes of a new cluster."},
+        {"read-mode", OPTION_TEXT, &q.read_mode, .value = "MODE",
+         .help = "The --read-mode option for the nodes of a new cluster."},
         {0},
     };
     struct options_text text = {0};

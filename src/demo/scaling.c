@@ -104,8 +104,8 @@ static void step_begin(struct scaling *s)
     s->began_ns = clock_ns();
 }
 
-/* Returns the cluster id of node number `n` and stores its replica count in *holds. Returns 0 after
- * printing an error. */
+/* Returns the cluster id of node number `n` and stores its replica count in *replicas. Returns 0
+ * after printing an error. */
 static int64_t node_id(struct scaling *s, unsigned n, size_t *replicas)
 {
     char address[OPTION_ADDRESS_MAX];

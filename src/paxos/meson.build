@@ -18,4 +18,4 @@ synod_paxos_dep = declare_dependency(link_with: synod_paxos, include_directories
 install_headers('paxos.h', 'lease.h', 'msg.h', subdir: 'synod/paxos')
 install_headers('../base/bytes.h', '../base/buf.h', subdir: 'synod/base')
 import('pkgconfig').generate(name: 'synod-paxos', filebase: 'synod-paxos', libraries: synod_paxos, subdirs: 'synod',
-  description: 'Multi-Paxos for one group, as a pure machine: an event goes in, effects come out', version: meson.project_version())
+  description: 'Multi-Paxos for one group, as a state machine without I/O', version: meson.project_version())

@@ -234,7 +234,7 @@ int shard_records_check(struct engine *e, const struct shard_record *records, ui
     for (uint32_t i = 0; i < count; i++) check_range(&c, &records[i]);
     if (c.count) qsort(c.range, c.count, sizeof *c.range, slot_compare);
     for (size_t i = 1; i < c.count && !c.error; i++)
-        if (c.range[i].slot_lo < c.range[i - 1].slot_hi) c.error = -EEXIST; /* INV-BIRTH-1 */
+        if (c.range[i].slot_lo < c.range[i - 1].slot_hi) c.error = -EEXIST; /* INV-RECORD-1 */
     mem_free(c.range);
     return c.error;
 }

@@ -5,8 +5,8 @@
  * Every flush rewrites the record atomically with the data. The functions here write it when no
  * shard is open: when a replica is created, removed or repaired.
  *
- * INV-BIRTH-1: the slot ranges of a node's LIVE and INSTALLING replicas are disjoint.
- * INV-BIRTH-2: the replica id in a group's record never decreases, and an id in a tombstone (DEAD)
+ * INV-RECORD-1: the slot ranges of a node's LIVE and INSTALLING replicas are disjoint.
+ * INV-RECORD-2: the replica id in a group's record never decreases, and an id in a tombstone (DEAD)
  * is never used again.
  *
  * Writes that would violate an invariant are rejected.
@@ -86,8 +86,8 @@ struct shard_record_update {
  * shard may be open on those groups. The returned handle is needed only for shard_write_abandon.
  *
  * `done` runs on the event loop with 0 or a negative errno. After an error nothing has changed.
- * -EEXIST (slots overlap another replica's, INV-BIRTH-1) and -ESTALE (replica id already used,
- * INV-BIRTH-2) are permanent. Others, such as -ENOSPC, may be retried. */
+ * -EEXIST (slots overlap another replica's, INV-RECORD-1) and -ESTALE (replica id already used,
+ * INV-RECORD-2) are permanent. Others, such as -ENOSPC, may be retried. */
 struct shard_write;
 struct shard_write *shard_write_records(struct io *io, struct engine *e,
                                         const struct shard_record_update *updates, uint32_t count,

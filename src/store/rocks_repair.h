@@ -1,12 +1,12 @@
 /* Removes damaged SST files from the RocksDB store. A compaction that reads a damaged file stops
  * RocksDB permanently, and an open store has no call to drop a file from its upper levels. The node
  * therefore writes a repair plan atomically into the store's directory, and the plan is executed
- * when the store is next opened. An interrupted repair runs again. The plan's format is:
+ * when the store is next opened. An interrupted repair runs again. The plan is the file `mend`:
  *
- *   PATH/mend:  magic:8 "ynodmend", checksum:8 (XXH3 of the rest),
- *               count:4 of damaged files (number:8 each),
- *               count:4 of ranges to wipe (blobs lo, hi),
- *               count:4 of rows (blobs key, value)
+ *   magic:8 "ynodmend", checksum:8 (XXH3 of the rest),
+ *   count:4 of damaged files (number:8 each),
+ *   count:4 of ranges to wipe (blobs lo, hi),
+ *   count:4 of rows (blobs key, value)
  *
  * The rows are all system keys (prefix 0xffff), because the damaged files may have held some of
  * them. The functions that access the disk block. */

@@ -24,9 +24,9 @@ def job(n):
 task = app.task(job, name="job")
 
 
-def worker(*words):
+def worker(*args):
     far = f"redis://127.0.0.1:{(sys.argv[5:] or sys.argv[2:])[0]}"
-    process = subprocess.Popen([sys.executable, "-B", *words], cwd=os.path.dirname(os.path.abspath(__file__)), stdout=sys.stderr,
+    process = subprocess.Popen([sys.executable, "-B", *args], cwd=os.path.dirname(os.path.abspath(__file__)), stdout=sys.stderr,
                                env={**os.environ, "URL": far, "RQ_REDIS_URL": far})
     atexit.register(process.kill)
 
@@ -36,7 +36,7 @@ def worker(*words):
 
 def celery():
     worker("-m", "celery", "-A", "pyapps", "-q", "worker", "--pool", "solo", "--prefetch-multiplier", "0")
-    return task.delay, lambda given: given.get(timeout=40)
+    return task.delay, lambda handles: handles.get(timeout=40)
 
 
 def rq():
@@ -45,11 +45,11 @@ def rq():
     worker("-c", "from rq.cli import main; main()", "worker", "-q", "-w", "rq.SimpleWorker", "a", "b")
     queues = [Queue(name, connection=Redis.from_url(URL)) for name in "ab"]
 
-    def result(given):
+    def result(handles):
         limit = time.monotonic() + 40
-        while not given.is_finished and time.monotonic() < limit:
+        while not handles.is_finished and time.monotonic() < limit:
             time.sleep(0.01)
-        return given.return_value()
+        return handles.return_value()
     return lambda n: queues[n % 2].enqueue("pyapps.job", n), result
 
 
@@ -58,7 +58,7 @@ def django():
     settings.configure(CACHES={name: {"BACKEND": "django_redis.cache.RedisCache", "LOCATION": f"{URL}/{db}"} for name, db in (("default", 1), ("other", 2))})
     from django.core.cache import cache, caches
 
-    def give(n):
+    def submit(n):
         with cache.lock("lock", timeout=30):
             cache.set_many({f"a{n}": job(n) - 1, f"b{n}": [n]})
             cache.incr(f"a{n}")
@@ -67,21 +67,21 @@ def django():
             caches["other"].clear()
             assert cache.delete_pattern("b*") and not caches["other"].get("a")
         return f"a{n}"
-    return give, cache.get
+    return submit, cache.get
 
 
 def main(name, jobs, pause):
     with tempfile.NamedTemporaryFile() as done:
         os.environ["DONE"] = done.name
-        give, result = {"celery": celery, "rq": rq, "django-redis": django}[name]()
-        assert result(give(-1)) == 1
+        submit, result = {"celery": celery, "rq": rq, "django-redis": django}[name]()
+        assert result(submit(-1)) == 1
         print("ready", flush=True)
         time.sleep(1)
-        began, given = time.monotonic(), []
+        began, handles = time.monotonic(), []
         for n in range(jobs):
-            given.append(give(n))
+            handles.append(submit(n))
             time.sleep(pause)
-        for n, it in enumerate(given):
+        for n, it in enumerate(handles):
             assert result(it) == n + 2, f"job {n} has no result, or a wrong one"
         assert sorted(map(int, done.read().split())) == list(range(-1, jobs))
         print(f"{jobs} done, each once: {jobs / (time.monotonic() - began):.0f} a second")

@@ -1,4 +1,4 @@
-/* base: numbers, globs, maps, buffers and generators do what their headers say. */
+/* Tests for src/base: number parsing, globs, maps, buffers, random numbers and timers. */
 #include "test.h"
 #include "base/timer.h"
 #include "base/buf.h"
@@ -69,7 +69,7 @@ TEST(globs_match_as_in_redis)
     assert_true(bytes_glob(BYTES("HeL*"), BYTES("hELlo"), true));
 }
 
-/* For patterns of letters, '?' and '*'. */
+/* Reference matcher for patterns that consist of letters, '?' and '*'. */
 static bool naive_glob(const char *pattern, const char *text)
 {
     if (*pattern == '*')
@@ -159,15 +159,14 @@ TEST(a_bounded_number_is_no_larger_than_its_bound)
     buf_deinit(&b);
 }
 
-TEST(a_reader_takes_apart_what_a_buffer_wrote_and_never_reads_past_the_end)
+TEST(a_reader_decodes_the_contents_of_a_buffer_and_never_reads_past_the_end)
 {
     struct buf b = {0};
     buf_u8(&b, 1), buf_u16(&b, 2), buf_u32(&b, 3), buf_u64(&b, 4), buf_varint(&b, UINT64_MAX),
         buf_blob(&b, BYTES("abc"));
 
     for (size_t cut = 0; cut <= b.size; cut++) {
-        uint8_t *copy =
-            malloc(cut ? cut : 1); /* of exactly this size, so that a sanitizer sees an overrun */
+        uint8_t *copy = malloc(cut ? cut : 1); /* The exact size lets ASan detect an overrun. */
         memcpy(copy, b.data, cut);
         struct reader r = reader_of(bytes_of(copy, cut));
         bool same = reader_u8(&r) == 1;
@@ -199,34 +198,33 @@ TEST(the_same_seed_gives_the_same_numbers)
 }
 
 struct timed {
-    struct timer alarm;
-    uint64_t due; /* by the twin; UINT64_MAX: not set */
+    struct timer timer;
+    uint64_t due; /* Deadline in the model, or UINT64_MAX if the timer is not set. */
     const uint64_t *now;
 };
 
-static void timed_rings(struct timer *a)
+static void timed_fire(struct timer *a)
 {
     struct timed *t = (struct timed *)a;
     assert_int_equal(t->due, *t->now);
     t->due = UINT64_MAX;
 }
 
-TEST(alarms_ring_when_a_naive_twin_says)
+TEST(timers_fire_at_the_same_times_as_in_a_reference_model)
 {
     struct timed timed[200];
     struct timer_heap all = {0};
     struct prng random;
     uint64_t now = 0;
     prng_init(&random, 1);
-    for (int i = 0; i < 200; i++)
-        timed[i] = (struct timed){{.fire = timed_rings}, UINT64_MAX, &now};
+    for (int i = 0; i < 200; i++) timed[i] = (struct timed){{.fire = timed_fire}, UINT64_MAX, &now};
     for (; now < 50000; now++) {
         struct timed *t = &timed[prng_below(&random, 200)];
         uint64_t at = now + prng_below(&random, 1000), next = UINT64_MAX;
         if (at % 4 == 0)
-            timer_cancel(&all, &t->alarm), t->due = UINT64_MAX;
+            timer_cancel(&all, &t->timer), t->due = UINT64_MAX;
         else
-            timer_set(&all, &t->alarm, at), t->due = at < t->due ? at : t->due;
+            timer_set(&all, &t->timer, at), t->due = at < t->due ? at : t->due;
         timer_heap_fire(&all, now, 200);
         for (int i = 0; i < 200; i++)
             if (timed[i].due < next) next = timed[i].due;

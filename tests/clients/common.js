@@ -1,4 +1,5 @@
-// What the libraries of npm are asked to do. A test is a name and a function; each prints "ok name" or "not ok name: why".
+// The test runner for the npm client libraries. A test is a name and a function. Each prints
+// "ok name" or "not ok name: reason".
 'use strict';
 const assert = require('node:assert');
 
@@ -9,7 +10,7 @@ async function runAll(tests) {
   for (const [name, fn] of Object.entries(tests)) {
     let timer;
     try {
-      const late = new Promise((_, reject) => { timer = setTimeout(() => reject(new Error(`not over after ${LIMIT_MS} ms`)), LIMIT_MS); });
+      const late = new Promise((_, reject) => { timer = setTimeout(() => reject(new Error(`timed out after ${LIMIT_MS} ms`)), LIMIT_MS); });
       await Promise.race([fn(), late]);
       console.log(`ok ${name}`);
     } catch (error) {
@@ -19,7 +20,7 @@ async function runAll(tests) {
       clearTimeout(timer);
     }
   }
-  process.exit(failed ? 1 : 0); // connections that a failed test left open must not keep us
+  process.exit(failed ? 1 : 0); // exit even if a failed test left connections open
 }
 
 const ports = process.argv.slice(2).map(Number);

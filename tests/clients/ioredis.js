@@ -1,4 +1,4 @@
-// ioredis against a cluster of three: node ioredis.js PORT PORT PORT
+// ioredis against a three-node cluster: node ioredis.js PORT PORT PORT
 'use strict';
 const Redis = require(process.env.CLIENT || 'ioredis');
 const { assert, ports, runAll } = require('./common.js');
@@ -37,7 +37,7 @@ runAll({
     r.disconnect();
   },
 
-  async 'ioredis does a transaction as a whole'() {
+  async 'ioredis runs a transaction atomically'() {
     const [a, b] = [new Redis(ports[0], '127.0.0.1', options), new Redis(ports[1], '127.0.0.1', options)];
     await a.del('{io:t}n', '{io:t}h');
     assert.deepStrictEqual(await a.multi().incr('{io:t}n').hset('{io:t}h', 'f', 'v').hget('{io:t}h', 'f').exec(), [[null, 1], [null, 1], [null, 'v']]);
@@ -49,7 +49,7 @@ runAll({
     a.disconnect(), b.disconnect();
   },
 
-  async 'ioredis does a transaction over any slots as a whole'() {
+  async 'ioredis runs a cross-slot transaction atomically'() {
     const [a, b] = [new Redis(ports[0], '127.0.0.1', options), new Redis(ports[1], '127.0.0.1', options)];
     const keys = Array.from({ length: 30 }, (_, i) => `io:any:${i}`);
     await a.del(keys);
@@ -72,7 +72,7 @@ runAll({
     a.disconnect(), b.disconnect();
   },
 
-  async 'the cluster client of ioredis has commands with keys of any slots'() {
+  async 'the cluster client of ioredis runs cross-slot commands'() {
     const c = new Redis.Cluster(ports.map(port => ({ host: '127.0.0.1', port })), { redisOptions: options });
     const keys = Array.from({ length: 30 }, (_, i) => `io:cany:${i}`);
     await c.mset(Object.fromEntries(keys.map(key => [key, key])));

@@ -1,4 +1,5 @@
-// A plain client with its defaults counts until its input ends, while nodes are restarted. CLIENT=redis|ioredis node moving.js PORT
+// A plain client with default settings increments counters until stdin closes, while nodes restart.
+// Usage: CLIENT=redis|ioredis node moving.js PORT
 'use strict';
 const assert = require('node:assert');
 

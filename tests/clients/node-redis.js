@@ -1,4 +1,4 @@
-// node-redis against a cluster of three, RESP2 and RESP3: node node-redis.js PORT PORT PORT
+// node-redis against a three-node cluster, RESP2 and RESP3: node node-redis.js PORT PORT PORT
 'use strict';
 const { createClient, createCluster, RESP_TYPES, WatchError } = require(process.env.CLIENT || 'redis');
 const { assert, ports, runAll } = require('./common.js');
@@ -39,7 +39,7 @@ for (const RESP of [2, 3]) {
     c.destroy();
   };
 
-  tests[`node-redis pipelines what is asked in one tick (RESP${RESP})`] = async () => {
+  tests[`node-redis pipelines the commands of one tick (RESP${RESP})`] = async () => {
     const c = await open(ports[1], RESP);
     await c.del('nr:n');
     const got = await Promise.all(Array.from({ length: 1000 }, () => c.incr('nr:n')));
@@ -47,7 +47,7 @@ for (const RESP of [2, 3]) {
     c.destroy();
   };
 
-  tests[`node-redis does a transaction as a whole (RESP${RESP})`] = async () => {
+  tests[`node-redis runs a transaction atomically (RESP${RESP})`] = async () => {
     const [a, b] = [await open(ports[0], RESP), await open(ports[1], RESP)];
     await a.del(['{nr:t}n', '{nr:t}h']);
     const done = await a.multi().incr('{nr:t}n').hSet('{nr:t}h', 'f', 'v').hGet('{nr:t}h', 'f').exec();
@@ -59,7 +59,7 @@ for (const RESP of [2, 3]) {
     a.destroy(), b.destroy();
   };
 
-  tests[`node-redis does a transaction over any slots as a whole (RESP${RESP})`] = async () => {
+  tests[`node-redis runs a cross-slot transaction atomically (RESP${RESP})`] = async () => {
     const [a, b] = [await open(ports[0], RESP), await open(ports[1], RESP)];
     const keys = Array.from({ length: 30 }, (_, i) => `nr:any:${i}`);
     await a.del([...keys, 'nr:any:h']);
@@ -82,7 +82,7 @@ for (const RESP of [2, 3]) {
     a.destroy(), b.destroy();
   };
 
-  tests[`the cluster client of node-redis has commands with keys of any slots (RESP${RESP})`] = async () => {
+  tests[`the cluster client of node-redis runs cross-slot commands (RESP${RESP})`] = async () => {
     const c = createCluster({ RESP, rootNodes: ports.map(port => ({ socket: { host: '127.0.0.1', port } })) });
     c.on('error', error => console.log(`# ${error}`));
     await c.connect();
@@ -118,13 +118,13 @@ for (const RESP of [2, 3]) {
   };
 }
 
-tests['node-redis caches, and is told of writes through another node'] = async () => {
+tests['node-redis invalidates its cache after writes through another node'] = async () => {
   const c = createClient({ RESP: 3, socket: { host: '127.0.0.1', port: ports[0] }, clientSideCache: { maxEntries: 100 } });
   const writer = await open(ports[1], 2);
   await c.connect();
   for (let i = 0; i < 100; i++) {
     await writer.set(`nr:cached:${i % 10}`, String(i));
-    await c.ping(); // it has read what was pushed
+    await c.ping(); // the client has now read the invalidation
     for (let again = 0; again < 3; again++) assert.strictEqual(await c.get(`nr:cached:${i % 10}`), String(i));
   }
   assert(c.clientSideCache.stats().hitCount > 150);

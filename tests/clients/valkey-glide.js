@@ -1,9 +1,9 @@
-// valkey-glide against a cluster of three, its plain client and its cluster client: node valkey-glide.js PORT PORT PORT
+// valkey-glide against a three-node cluster, its plain client and its cluster client: node valkey-glide.js PORT PORT PORT
 'use strict';
 const { Batch, ClusterBatch, Decoder, GlideClient, GlideClusterClient, Logger, ProtocolVersion, Script, TimeUnit } = require('@valkey/valkey-glide');
 const { assert, ports, runAll } = require('./common.js');
 
-Logger.setLoggerConfig('off'); // it would tell of each error that we provoke
+Logger.setLoggerConfig('off'); // otherwise it logs every expected error
 const addresses = ports.map(port => ({ host: '127.0.0.1', port }));
 const keys = (name, count) => Array.from({ length: count }, (_, i) => `vg:${name}:${i}`);
 

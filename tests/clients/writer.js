@@ -1,9 +1,10 @@
-// A cluster client that writes until it is told to stop, while the cluster changes: node writer.js ioredis|node-redis PORT...
-// Says "count N" now and then; at "stop" on its input it reads all back and says what it saw, as one line of JSON.
+// A cluster client that writes while the cluster changes: node writer.js ioredis|node-redis PORT...
+// It prints "count N" periodically. When it reads "stop" on stdin, it reads all keys back and
+// prints the result as one line of JSON.
 'use strict';
 const [library, ...ports] = process.argv.slice(2);
 const WORKERS = 4, KEYS = 50;
-const before = parseInt(process.versions.node) < 20 ? '-5' : ''; // the newest need Node.js 20
+const before = parseInt(process.versions.node) < 20 ? '-5' : ''; // the newest versions need Node.js 20
 
 async function open() {
   if (library === 'ioredis') {

@@ -710,7 +710,7 @@ static void world_reset(void)
 
 static void remember(uint32_t parent, struct action a)
 {
-    uint64_t *to = queue_room(&queue, SQUEEZED_WORDS(sizeof *w));
+    uint64_t *to = queue_reserve(&queue, SQUEEZED_WORDS(sizeof *w));
     queue_put(&queue, squeeze(w, sizeof *w, to));
     nodes[states++] = (struct node){parent, a};
 }

@@ -1,5 +1,5 @@
 # The state-space explorer for database snapshots. It is built with the mutants that it must detect.
-cut_explorer = executable('cut_explorer', 'explorer.c', files('../../src/txn/twopc.c', '../../src/txn/db_snapshot.c', '../../src/txn/freeze.c',
+db_snapshot_explorer = executable('db_snapshot_explorer', 'explorer.c', files('../../src/txn/twopc.c', '../../src/txn/db_snapshot.c', '../../src/txn/freeze.c',
   '../../src/redis/internal/db_snapshot.c'), c_args: '-DSYNOD_MUTANTS', include_directories: [test_inc, inc],
   dependencies: [redis_dep, view_dep, base_dep])
 
@@ -10,8 +10,8 @@ foreach name, args : {
     'a transaction': ['--actors', 'T3', '--attempts', '1', '--losses', '0', '--doubles', '0', '--changes', '1', '--runouts', '1', '--crashes', '1'],
     'a transaction that is read': ['--actors', 'T45', '--attempts', '1', '--losses', '0', '--doubles', '0', '--changes', '1', '--runouts', '1', '--crashes', '0'],
     'early': ['--actors', '12T', '--attempts', '1', '--losses', '0', '--doubles', '0', '--changes', '0', '--runouts', '1', '--crashes', '0', '--early', '1']}
-  test('cut explorer ' + name, cut_explorer, args: args, suite: 'explorer', timeout: 300)
+  test('db_snapshot explorer ' + name, db_snapshot_explorer, args: args, suite: 'explorer', timeout: 300)
 endforeach
-test('cut mutants', find_program('mutants.sh'), args: cut_explorer, suite: 'explorer', timeout: 300)
-test('cut_machine', executable('test_cut_machine', 'test_machine.c', planted, include_directories: test_inc,
+test('db_snapshot mutants', find_program('mutants.sh'), args: db_snapshot_explorer, suite: 'explorer', timeout: 300)
+test('db_snapshot_machine', executable('test_db_snapshot_machine', 'test_machine.c', mutant_env, include_directories: test_inc,
   dependencies: [txn_dep, base_dep, cmocka]), suite: 'unit')

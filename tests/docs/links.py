@@ -15,8 +15,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 README_WORDS_MAX = 800
 INDEX = "docs/README.md"
-# These files name paths that do not exist: former ones, and those of the self-test.
-PATH_CHECK_EXEMPT = ("CHANGELOG.md", "tests/docs/links.py")
+# These files name paths that do not exist: former ones, and the inputs of self-tests.
+PATH_CHECK_EXEMPT = ("CHANGELOG.md", "tests/docs/links.py", "tools/tidy")
 
 CODE_BLOCK = re.compile(r"^ *(```+|~~~+).*?^ *\1 *$", re.M | re.S)
 CODE_SPAN = re.compile(r"(`+)(?:(?!\n\n).)+?\1", re.S)

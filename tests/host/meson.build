@@ -3,6 +3,6 @@ foreach name : ['conn', 'loop', 'files']
     executable('test_host_' + name, 'test_' + name + '.c', include_directories: test_inc, dependencies: [host_dep, cmocka]),
     suite: 'unit', timeout: 120)
 endforeach
-test('host_dns', executable('test_host_names', 'test_dns.c', include_directories: test_inc,
+test('host_dns', executable('test_host_dns', 'test_dns.c', include_directories: test_inc,
   dependencies: [host_dep, cmocka], link_args: '-Wl,--wrap=getaddrinfo'), suite: 'unit', timeout: 120)
 executable('host_echo', '../../bench/host_echo.c', dependencies: host_dep, build_by_default: false)

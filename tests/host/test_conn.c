@@ -1,9 +1,10 @@
-/* host: connections keep the contract of base/io.h on both backends. */
+/* Tests that the host's connections obey the contract of base/io.h, on both io_uring and epoll. */
 #include "world.h"
 
 #include <pthread.h>
 
-/* The byte at each place of a stream, so that a lost, doubled or moved byte shows. */
+/* Returns the expected byte at offset `at` of a test stream. The value depends on the offset, so
+ * that a lost, duplicated or reordered byte is detected. */
 static uint8_t stream_byte(uint64_t at)
 {
     return (uint8_t)((at * 0x9e3779b97f4a7c15u) >> 56);
@@ -23,21 +24,23 @@ static bool stream_matches(const uint8_t *data, uint64_t at, size_t size)
     return true;
 }
 
-/* One end, and all that it is told. Which parts act is chosen by the test. */
+/* One endpoint of a connection. It records the callbacks that it receives, and each test sets the
+ * fields that select its behavior. */
 struct end {
     struct io_conn *conn;
     int opened, closed, drained, calls;
     int error;
-    bool inside;       /* a call of ours into io is going on: no handler may run */
+    bool inside;       /* The test is inside a call to io, so no handler may run. */
     uint64_t received; /* bytes consumed */
     bool wrong;
-    size_t take_multiple; /* consume only whole portions of this; 0: everything */
-    bool echo, close_at_once, close_in_data, flush, hold;
+    size_t take_multiple; /* Consume only multiples of this many bytes; 0 consumes all input. */
+    bool echo, close_at_once, close_in_data, flush, consume_nothing;
     size_t raise_limit;
-    size_t in_max; /* the most that was ever offered at once */
+    size_t in_max; /* the largest input of one callback, in bytes */
     struct prng prng;
     bool pause_often, paused;
-    size_t say_at_data; /* append so much of the stream, then close with flush */
+    /* On input, send this many bytes of the test stream and close the connection. */
+    size_t send_on_data;
     size_t drop_in_drained;
 };
 
@@ -57,7 +60,7 @@ static size_t end_data(void *ctx, struct io_conn *c, struct bytes in)
     if (e->inside || e->paused || in.size == 0 || e->closed) e->wrong = true;
     if (in.size > e->in_max) e->in_max = in.size;
     if (e->raise_limit) io_conn_set_limit(c, e->raise_limit);
-    if (e->hold) return 0;
+    if (e->consume_nothing) return 0;
     size_t take = e->take_multiple ? in.size / e->take_multiple * e->take_multiple : in.size;
     if (e->pause_often && prng_chance(&e->prng, 100000)) {
         take = take / 2 / (e->take_multiple ? e->take_multiple : 1) *
@@ -68,8 +71,8 @@ static size_t end_data(void *ctx, struct io_conn *c, struct bytes in)
     if (!stream_matches(in.data, e->received, take)) e->wrong = true;
     e->received += take;
     if (e->echo) buf_append(io_conn_out(c), in.data, take);
-    if (e->say_at_data) stream_append(io_conn_out(c), 0, e->say_at_data);
-    if (e->close_in_data || e->say_at_data) io_conn_close(c, e->flush);
+    if (e->send_on_data) stream_append(io_conn_out(c), 0, e->send_on_data);
+    if (e->close_in_data || e->send_on_data) io_conn_close(c, e->flush);
     return take;
 }
 
@@ -121,7 +124,7 @@ static bool end_has_data(void *ctx)
     return ((struct end *)ctx)->calls > 0;
 }
 
-/* ---- streams ---- */
+/* ---- Data transfer ---- */
 
 struct echo_run {
     struct end server, client;
@@ -147,7 +150,7 @@ static bool echo_run_step(void *ctx)
     return r->client.received == r->size || r->client.closed || r->server.closed;
 }
 
-BOTH(a_big_stream_comes_back_byte_for_byte_through_an_echo_that_pauses_and_leaves_rests)
+BOTH(a_large_stream_is_echoed_intact_despite_pauses_and_partial_reads)
 {
     struct world w = {0};
     struct echo_run r = {.size = 7 * 1500000};
@@ -196,7 +199,7 @@ static bool slow_reader_step(void *ctx)
     return s->server.drained && s->read == s->appended;
 }
 
-BOTH(what_a_peer_does_not_read_waits_and_drained_is_called_once_it_has_read)
+BOTH(output_is_buffered_for_a_slow_reader_and_drained_is_called_once)
 {
     struct world w = {0};
     struct slow_reader s = {0};
@@ -216,7 +219,7 @@ BOTH(what_a_peer_does_not_read_waits_and_drained_is_called_once_it_has_read)
     world_end(&w);
 }
 
-BOTH(bytes_appended_before_the_connection_is_made_are_sent_after)
+BOTH(bytes_appended_while_connecting_are_sent_once_connected)
 {
     struct world w = {0};
     struct end server = {0}, client = {0};
@@ -235,8 +238,9 @@ BOTH(bytes_appended_before_the_connection_is_made_are_sent_after)
     world_end(&w);
 }
 
-/* A name is looked up at each dial; closed meanwhile, or freed with the host, it is forgotten. */
-BOTH(a_host_may_be_named)
+/* Each connect resolves the host name. A lookup is abandoned if its connection is closed or the
+ * host is freed before it completes. */
+BOTH(an_address_may_contain_a_host_name)
 {
     struct world w = {0};
     struct end server = {0}, client = {0}, none = {0};
@@ -259,32 +263,32 @@ BOTH(a_host_may_be_named)
     world_end(&w);
 }
 
-/* ---- ends ---- */
+/* ---- Closing connections ---- */
 
-BOTH(a_refused_connection_is_told_later_and_never_opened)
+BOTH(a_failed_connect_is_reported_asynchronously_and_never_opens)
 {
     struct world w = {0};
-    struct end client = {0}, nonsense = {0};
+    struct end client = {0}, malformed = {0};
     char address[32];
     world_start(&w, backend, NULL);
     struct io_listener *l = world_listen(&w, &end_handler, NULL, address);
     io_unlisten(w.io, l);
     world_idle(&w, 5);
     end_connect(&w, &client, address);
-    end_connect(&w, &nonsense, "over the hills");
-    assert_int_equal(client.closed + nonsense.closed, 0);
+    end_connect(&w, &malformed, "over the hills");
+    assert_int_equal(client.closed + malformed.closed, 0);
 
     world_run(&w, end_is_closed, &client);
-    world_run(&w, end_is_closed, &nonsense);
+    world_run(&w, end_is_closed, &malformed);
 
     assert_int_equal(client.error, -ECONNREFUSED);
-    assert_int_equal(nonsense.error, -EINVAL);
-    assert_int_equal(client.opened + nonsense.opened, 0);
-    assert_false(client.wrong || nonsense.wrong);
+    assert_int_equal(malformed.error, -EINVAL);
+    assert_int_equal(client.opened + malformed.opened, 0);
+    assert_false(client.wrong || malformed.wrong);
     world_end(&w);
 }
 
-BOTH(the_end_of_a_stream_is_told_after_its_last_byte_and_a_reset_as_an_error)
+BOTH(end_of_stream_is_reported_after_the_last_byte_and_a_reset_as_an_error)
 {
     struct world w = {0};
     struct end server = {.take_multiple = 7}, reset = {0};
@@ -313,15 +317,15 @@ BOTH(the_end_of_a_stream_is_told_after_its_last_byte_and_a_reset_as_an_error)
     world_end(&w);
 }
 
-struct half {
+struct raw_reader {
     int fd;
     size_t got;
     bool ended;
 };
 
-static bool half_reads_to_the_end(void *ctx)
+static bool raw_reader_reaches_eof(void *ctx)
 {
-    struct half *s = ctx;
+    struct raw_reader *s = ctx;
     static uint8_t data[1 << 18];
     ssize_t n = recv(s->fd, data, sizeof data, 0);
     if (n > 0 && stream_matches(data, s->got, (size_t)n)) s->got += (size_t)n;
@@ -329,7 +333,7 @@ static bool half_reads_to_the_end(void *ctx)
     return n == 0 || (n < 0 && errno != EAGAIN);
 }
 
-BOTH(a_peer_that_shuts_its_sending_half_still_gets_its_answer)
+BOTH(a_peer_that_half_closes_still_receives_its_reply)
 {
     struct world w = {0};
     struct end server = {.echo = true};
@@ -337,12 +341,12 @@ BOTH(a_peer_that_shuts_its_sending_half_still_gets_its_answer)
     char address[32];
     world_start(&w, backend, NULL);
     world_listen(&w, &end_handler, &server, address);
-    struct half s = {.fd = world_socket(address)};
+    struct raw_reader s = {.fd = world_socket(address)};
     stream_append(&b, 0, 100);
     assert_int_equal(send(s.fd, b.data, b.size, 0), b.size);
     shutdown(s.fd, SHUT_WR);
 
-    world_run(&w, half_reads_to_the_end, &s);
+    world_run(&w, raw_reader_reaches_eof, &s);
 
     assert_true(s.ended);
     assert_int_equal(s.got, 100);
@@ -355,19 +359,19 @@ BOTH(a_peer_that_shuts_its_sending_half_still_gets_its_answer)
 BOTH(closing_with_flush_delivers_the_last_bytes_even_when_input_is_left_unread)
 {
     struct world w = {0};
-    struct end server = {.say_at_data = 3000000, .flush = true};
+    struct end server = {.send_on_data = 3000000, .flush = true};
     struct buf b = {0};
     char address[32];
     world_start(&w, backend, NULL);
     world_listen(&w, &end_handler, &server, address);
-    struct half s = {.fd = world_socket(address)};
+    struct raw_reader s = {.fd = world_socket(address)};
     stream_append(&b, 0, 200000);
     ssize_t sent = send(s.fd, b.data, b.size, 0);
     assert_true(sent > 0);
 
     world_run(&w, end_has_data, &server);
-    (void)!send(s.fd, b.data, 1000, MSG_NOSIGNAL); /* arrives after the close */
-    world_run(&w, half_reads_to_the_end, &s);
+    (void)!send(s.fd, b.data, 1000, MSG_NOSIGNAL); /* arrives after the server has closed */
+    world_run(&w, raw_reader_reaches_eof, &s);
 
     assert_true(s.ended);
     assert_int_equal(s.got, 3000000);
@@ -412,8 +416,8 @@ BOTH(a_connection_may_be_closed_while_it_connects)
     world_start(&w, backend, NULL);
     world_listen(&w, &end_handler, &server, address);
     io_conn_close(end_connect(&w, &client, address), true);
-    struct io_conn *c = end_connect(
-        &w, &client, "192.0.2.1:9"); /* an address that nobody has: it may connect for long */
+    /* This address is unassigned, so the connect may stay in progress for long. */
+    struct io_conn *c = end_connect(&w, &client, "192.0.2.1:9");
     world_idle(&w, 3);
     if (!client.closed) io_conn_close(c, false);
     world_idle(&w, 5);
@@ -425,9 +429,9 @@ BOTH(a_connection_may_be_closed_while_it_connects)
     world_end(&w);
 }
 
-/* ---- limits and pausing ---- */
+/* ---- Input limits and pausing ---- */
 
-BOTH(a_paused_connection_hears_nothing_and_then_all_of_it)
+BOTH(a_paused_connection_delivers_its_input_only_after_it_resumes)
 {
     struct world w = {0};
     struct end server = {0};
@@ -461,26 +465,26 @@ BOTH(a_paused_connection_hears_nothing_and_then_all_of_it)
     world_end(&w);
 }
 
-struct kept {
+struct buffering_run {
     struct end server;
     int fd;
     struct buf b;
     size_t sent;
 };
 
-static bool all_is_kept(void *ctx)
+static bool all_is_buffered(void *ctx)
 {
-    struct kept *k = ctx;
+    struct buffering_run *k = ctx;
     ssize_t n = send(k->fd, k->b.data + k->sent, k->b.size - k->sent, MSG_NOSIGNAL);
     if (n > 0) k->sent += (size_t)n;
     return k->server.conn->input_bytes == k->b.size;
 }
 
-/* 20 MB are more than the kernel keeps for both ends. */
-BOTH(a_paused_connection_is_read_on_as_far_as_it_keeps)
+/* The test sends 20 MiB, which is more than the kernel buffers for both endpoints. */
+BOTH(a_paused_connection_buffers_input_up_to_its_limit)
 {
     struct world w = {0};
-    struct kept k = {0};
+    struct buffering_run k = {0};
     char address[32];
     world_start(&w, backend, NULL);
     world_listen(&w, &end_handler, &k.server, address);
@@ -490,9 +494,9 @@ BOTH(a_paused_connection_is_read_on_as_far_as_it_keeps)
     io_conn_pause(k.server.conn, true);
     stream_append(&k.b, 0, 20u << 20);
 
-    world_run(&w, all_is_kept, &k);
+    world_run(&w, all_is_buffered, &k);
 
-    close(k.fd); /* its end comes behind its bytes */
+    close(k.fd); /* The end of the stream arrives after the buffered bytes. */
     world_idle(&w, 5);
     assert_int_equal(k.server.calls + k.server.closed, 0);
     assert_true(w.io->input_memory >= k.b.size);
@@ -505,10 +509,10 @@ BOTH(a_paused_connection_is_read_on_as_far_as_it_keeps)
     world_end(&w);
 }
 
-BOTH(a_paused_connection_is_not_read_beyond_what_all_may_keep)
+BOTH(a_paused_connection_stops_reading_at_the_total_input_memory_limit)
 {
     struct world w = {0};
-    struct kept k = {0};
+    struct buffering_run k = {0};
     char address[32];
     world_start(&w, backend, NULL);
     world_listen(&w, &end_handler, &k.server, address);
@@ -518,12 +522,12 @@ BOTH(a_paused_connection_is_not_read_beyond_what_all_may_keep)
     w.io->input_memory_max = 1u << 20;
     io_conn_pause(k.server.conn, true);
     stream_append(&k.b, 0, 20u << 20);
-    for (int i = 0; i < 200; i++) (void)all_is_kept(&k), world_idle(&w, 1);
+    for (int i = 0; i < 200; i++) (void)all_is_buffered(&k), world_idle(&w, 1);
     assert_true(w.io->input_memory >= 1u << 20 && w.io->input_memory <= 4u << 20);
 
     w.io->input_memory_max = 0;
-    io_conn_pause(k.server.conn, true); /* there is room again */
-    world_run(&w, all_is_kept, &k);
+    io_conn_pause(k.server.conn, true); /* resumes buffering, now without a total limit */
+    world_run(&w, all_is_buffered, &k);
 
     close(k.fd);
     io_conn_pause(k.server.conn, false);
@@ -532,39 +536,40 @@ BOTH(a_paused_connection_is_not_read_beyond_what_all_may_keep)
     world_end(&w);
 }
 
-BOTH(a_request_that_outgrows_its_limit_closes_the_connection)
+BOTH(input_that_exceeds_its_limit_closes_the_connection)
 {
     struct world w = {0};
-    struct end server = {.hold = true}, roomy = {.hold = true, .raise_limit = 150000};
+    struct end server = {.consume_nothing = true},
+               raised = {.consume_nothing = true, .raise_limit = 150000};
     struct buf b = {0};
     char address[32], other[32];
     world_start(&w, backend, NULL);
     world_listen(&w, &end_handler, &server, address);
-    world_listen(&w, &end_handler, &roomy, other);
+    world_listen(&w, &end_handler, &raised, other);
     struct end client = {0}, client2 = {0};
     stream_append(io_conn_out(end_connect(&w, &client, address)), 0, 200000);
     stream_append(io_conn_out(end_connect(&w, &client2, other)), 0, 200000);
 
     world_run(&w, end_is_closed, &server);
-    world_run(&w, end_is_closed, &roomy);
+    world_run(&w, end_is_closed, &raised);
 
     assert_int_equal(server.error, -EMSGSIZE);
     assert_int_equal(server.in_max, 64 << 10);
-    assert_int_equal(roomy.error, -EMSGSIZE);
-    assert_int_equal(roomy.in_max, 150000);
-    assert_false(server.wrong || roomy.wrong);
+    assert_int_equal(raised.error, -EMSGSIZE);
+    assert_int_equal(raised.in_max, 150000);
+    assert_false(server.wrong || raised.wrong);
     buf_deinit(&b);
     world_end(&w);
 }
 
-struct hesitant {
+struct pausing_reader {
     struct end end;
     bool waiting;
 };
 
-static size_t hesitant_data(void *ctx, struct io_conn *c, struct bytes in)
+static size_t pausing_reader_data(void *ctx, struct io_conn *c, struct bytes in)
 {
-    struct hesitant *s = ctx;
+    struct pausing_reader *s = ctx;
     if (!s->waiting && in.size < c->in_limit) return 0;
     if (!s->waiting) {
         s->waiting = true;
@@ -575,42 +580,43 @@ static size_t hesitant_data(void *ctx, struct io_conn *c, struct bytes in)
     return in.size;
 }
 
-static const struct io_handler hesitant_handler = {end_opened, hesitant_data, NULL, end_closed};
+static const struct io_handler pausing_reader_handler = {end_opened, pausing_reader_data, NULL,
+                                                         end_closed};
 
-static bool hesitant_waits(void *ctx)
+static bool pausing_reader_is_paused(void *ctx)
 {
-    return ((struct hesitant *)ctx)->waiting;
+    return ((struct pausing_reader *)ctx)->waiting;
 }
 
-static bool hesitant_has_all(void *ctx)
+static bool pausing_reader_has_all(void *ctx)
 {
-    return ((struct hesitant *)ctx)->end.received == 200000;
+    return ((struct pausing_reader *)ctx)->end.received == 200000;
 }
 
-BOTH(pausing_at_the_limit_is_not_outgrowing_it)
+BOTH(pausing_at_the_input_limit_does_not_close_the_connection)
 {
     struct world w = {0};
-    struct hesitant server = {0};
+    struct pausing_reader server = {0};
     struct end client = {0};
     char address[32];
     world_start(&w, backend, NULL);
-    world_listen(&w, &hesitant_handler, &server, address);
+    world_listen(&w, &pausing_reader_handler, &server, address);
     stream_append(io_conn_out(end_connect(&w, &client, address)), 0, 200000);
-    world_run(&w, hesitant_waits, &server);
+    world_run(&w, pausing_reader_is_paused, &server);
     world_idle(&w, 5);
     assert_int_equal(server.end.closed, 0);
     io_conn_pause(server.end.conn, false);
-    world_run(&w, hesitant_has_all, &server);
+    world_run(&w, pausing_reader_has_all, &server);
     assert_int_equal(server.end.closed, 0);
     world_end(&w);
 }
 
-/* ---- many ---- */
+/* ---- Many connections ---- */
 
 enum { MANY = 2000 };
 
 struct many {
-    struct end server; /* all of them share it; only counts matter */
+    struct end server; /* shared by all accepted connections; only its counters matter */
     struct end client[MANY];
     int phase;
 };
@@ -640,7 +646,7 @@ static bool many_are_open(void *ctx)
     return m->server.opened == MANY;
 }
 
-static bool many_are_answered(void *ctx)
+static bool many_have_replies(void *ctx)
 {
     struct many *m = ctx;
     for (int i = 0; i < MANY; i++)
@@ -663,7 +669,7 @@ BOTH(two_thousand_connections_are_served_at_once)
     for (int i = 0; i < MANY; i++) end_connect(&w, &m->client[i], address);
     world_run(&w, many_are_open, m);
     for (int i = 0; i < MANY; i++) stream_append(io_conn_out(m->client[i].conn), 0, 100);
-    world_run(&w, many_are_answered, m);
+    world_run(&w, many_have_replies, m);
     for (int i = 0; i < MANY; i++) {
         assert_false(m->client[i].wrong);
         io_conn_close(m->client[i].conn, i % 2);
@@ -678,7 +684,7 @@ BOTH(two_thousand_connections_are_served_at_once)
     mem_free(m);
 }
 
-BOTH(a_port_that_is_taken_is_refused_and_free_again_after_unlisten)
+BOTH(listening_on_a_used_port_fails_until_the_port_is_released)
 {
     struct world w = {0};
     struct io_listener *l, *second;
@@ -696,10 +702,10 @@ BOTH(a_port_that_is_taken_is_refused_and_free_again_after_unlisten)
     world_end(&w);
 }
 
-BOTH(a_host_is_freed_with_everything_under_way)
+BOTH(a_host_can_be_freed_with_transfers_in_progress)
 {
     struct world w = {0};
-    struct end server = {.hold = true}, client[20] = {0};
+    struct end server = {.consume_nothing = true}, client[20] = {0};
     char address[32];
     world_start(&w, backend, NULL);
     world_listen(&w, &end_handler, &server, address);

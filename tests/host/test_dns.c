@@ -1,12 +1,12 @@
-/* DNS lookups, with a name server that answers names beginning with "slow" only when the test
- * lets it. Every name resolves to 127.0.0.1. */
+/* Tests asynchronous DNS lookups. A fake resolver maps every name to 127.0.0.1, and blocks on names
+ * that begin with "slow" until the test releases it. */
 #include "world.h"
 
 #include <netdb.h>
 #include <semaphore.h>
 #include <stdatomic.h>
 
-static sem_t answers;
+static sem_t release_lookup;
 static atomic_int slow_lookups;
 
 int __real_getaddrinfo(const char *, const char *, const struct addrinfo *, struct addrinfo **);
@@ -16,7 +16,7 @@ int __wrap_getaddrinfo(const char *name, const char *port, const struct addrinfo
 {
     if (strncmp(name, "slow", 4) == 0) {
         slow_lookups++;
-        while (sem_wait(&answers) != 0) continue;
+        while (sem_wait(&release_lookup) != 0) continue;
     }
     return __real_getaddrinfo("127.0.0.1", port, hints, found);
 }
@@ -46,7 +46,7 @@ struct fixture {
     char address[32], log[1024];
 };
 
-static void keep_line(void *ctx, enum log_level level, const char *line)
+static void capture_log(void *ctx, enum log_level level, const char *line)
 {
     struct fixture *f = ctx;
     size_t at = strlen(f->log);
@@ -58,12 +58,13 @@ static void begin(struct fixture *f, enum host_backend backend)
 {
     char error[256];
     *f = (struct fixture){0};
-    f->w.host = host_new(&(struct host_options){.backend = backend, .log = keep_line, .log_ctx = f},
-                         error, sizeof error);
+    f->w.host =
+        host_new(&(struct host_options){.backend = backend, .log = capture_log, .log_ctx = f},
+                 error, sizeof error);
     f->w.io = host_io(f->w.host);
-    f->w.io->client = (struct io_client){world_turn, &f->w};
+    f->w.io->client = (struct io_client){world_end_iteration, &f->w};
     world_listen(&f->w, &handler, NULL, f->address);
-    sem_init(&answers, 0, 0);
+    sem_init(&release_lookup, 0, 0);
     slow_lookups = 0;
 }
 
@@ -80,7 +81,7 @@ static bool two_lookups_hang(void *ctx)
     return slow_lookups == 2;
 }
 
-BOTH(lookups_that_hang_delay_no_other_name_however_often_they_are_dialled)
+BOTH(repeated_connects_to_hanging_names_do_not_delay_other_lookups)
 {
     struct fixture f;
     bool live = false, slow = false;
@@ -93,7 +94,7 @@ BOTH(lookups_that_hang_delay_no_other_name_however_often_they_are_dialled)
     world_run(&f.w, two_lookups_hang, NULL);
     assert_false(slow);
 
-    sem_post(&answers), sem_post(&answers);
+    sem_post(&release_lookup), sem_post(&release_lookup);
     world_run(&f.w, world_is_set, &slow);
     assert_int_equal(slow_lookups, 2);
     world_end(&f.w);
@@ -107,14 +108,14 @@ static bool redial_until_logged(void *ctx)
     return f->log[0];
 }
 
-TEST(a_slow_lookup_is_logged_once_and_its_answer_serves_a_later_dial)
+TEST(a_slow_lookup_is_logged_once_and_its_result_is_reused)
 {
     struct fixture f;
     bool first = false, later = false;
     begin(&f, HOST_EPOLL);
     world_run(&f.w, redial_until_logged, &f);
     dial(&f, "slow", &first);
-    sem_post(&answers);
+    sem_post(&release_lookup);
     world_run(&f.w, world_is_set, &first);
 
     dial(&f, "slow", &later);

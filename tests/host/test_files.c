@@ -1,4 +1,5 @@
-/* host: files are made whole, written durably, and refused with a clear word. */
+/* Tests the host's files: creation is atomic, writes are durable, and failures have clear
+ * errors. */
 #include "world.h"
 #include "host/internal.h"
 
@@ -73,7 +74,7 @@ static void append_name(void *ctx, const char *name)
     strcat(ctx, " ");
 }
 
-ALL(files_are_made_listed_renamed_and_removed)
+ALL(files_are_created_listed_renamed_and_removed)
 {
     struct world w = {0};
     struct io_file *f;
@@ -103,7 +104,7 @@ ALL(files_are_made_listed_renamed_and_removed)
     world_end(&w);
 }
 
-ALL(a_new_file_is_zeros_that_take_up_room)
+ALL(a_new_file_is_preallocated_and_reads_as_zeros)
 {
     struct world w = {0};
     struct io_file *f;
@@ -125,24 +126,24 @@ ALL(a_new_file_is_zeros_that_take_up_room)
     world_end(&w);
 }
 
-struct twin {
+struct write_batch {
     struct op op[16];
     int done, errors;
 };
 
-static void twin_done(void *ctx, int error)
+static void write_batch_done(void *ctx, int error)
 {
-    struct twin *t = ctx;
+    struct write_batch *t = ctx;
     t->done++;
     t->errors += error != 0;
 }
 
-static bool twin_is_done(void *ctx)
+static bool write_batch_is_done(void *ctx)
 {
-    return ((struct twin *)ctx)->done == 16;
+    return ((struct write_batch *)ctx)->done == 16;
 }
 
-ALL(random_writes_at_once_leave_what_they_leave_in_memory)
+ALL(concurrent_random_writes_match_an_in_memory_model)
 {
     struct world w = {0};
     struct io_file *f;
@@ -155,9 +156,10 @@ ALL(random_writes_at_once_leave_what_they_leave_in_memory)
             *back = aligned(FILE_BYTES);
 
     for (int round = 0; round < 20; round++) {
-        struct twin t = {0};
+        struct write_batch t = {0};
         for (int i = 0; i < 16;
-             i++) { /* each in its own four blocks, so their order does not matter */
+             /* Each write has its own four blocks, so the order of the writes does not matter. */
+             i++) {
             uint8_t *p = data + i * 4 * IO_BLOCK;
             size_t blocks = 1 + prng_below(&r, 4);
             uint64_t offset = ((uint64_t)i * 4 + prng_below(&r, 5 - blocks)) * IO_BLOCK;
@@ -166,11 +168,11 @@ ALL(random_writes_at_once_leave_what_they_leave_in_memory)
             t.op[i].write = (struct io_write){.data = p,
                                               .size = blocks * IO_BLOCK,
                                               .offset = offset,
-                                              .done = twin_done,
+                                              .done = write_batch_done,
                                               .ctx = &t};
             io_file_write(w.io, f, &t.op[i].write);
         }
-        world_run(&w, twin_is_done, &t);
+        world_run(&w, write_batch_is_done, &t);
         assert_int_equal(t.errors, 0);
     }
     assert_int_equal(read_and_wait(&w, f, back, FILE_BYTES, 0), FILE_BYTES);
@@ -187,7 +189,7 @@ ALL(random_writes_at_once_leave_what_they_leave_in_memory)
     world_end(&w);
 }
 
-ALL(blocking_reads_and_writes_of_any_alignment_agree_with_memory)
+ALL(unaligned_blocking_reads_and_writes_match_an_in_memory_model)
 {
     struct world w = {0};
     struct io_file *f;
@@ -222,7 +224,7 @@ ALL(blocking_reads_and_writes_of_any_alignment_agree_with_memory)
     world_end(&w);
 }
 
-struct both_ways {
+struct pool_io {
     struct world *w;
     struct io_file *f;
     struct io_work work;
@@ -230,9 +232,9 @@ struct both_ways {
     bool done;
 };
 
-static void both_ways_run(void *ctx)
+static void pool_io_run(void *ctx)
 {
-    struct both_ways *b = ctx;
+    struct pool_io *b = ctx;
     uint8_t data[1000], back[1000];
     for (int i = 0; i < 20 && !b->error; i++) {
         memset(data, i, sizeof data);
@@ -248,15 +250,15 @@ static void both_ways_run(void *ctx)
     if (!b->error) io_file_close(b->w->io, g);
 }
 
-static void both_ways_done(void *ctx)
+static void pool_io_done(void *ctx)
 {
-    ((struct both_ways *)ctx)->done = true;
+    ((struct pool_io *)ctx)->done = true;
 }
 
-ALL(pool_threads_may_use_files_while_the_reactor_writes)
+ALL(pool_threads_may_use_files_while_the_event_loop_writes)
 {
     struct world w = {0};
-    struct both_ways b = {.w = &w, .work = {both_ways_run, both_ways_done, &b}};
+    struct pool_io b = {.w = &w, .work = {pool_io_run, pool_io_done, &b}};
     world_make_dir(&w);
     world_start(&w, backend, NULL);
     assert_int_equal(io_file_open(w.io, "f", FILE_BYTES, &b.f), 0);
@@ -271,7 +273,7 @@ ALL(pool_threads_may_use_files_while_the_reactor_writes)
     world_end(&w);
 }
 
-ALL(a_file_closed_under_a_write_stays_until_the_write_is_done)
+ALL(closing_a_file_lets_a_pending_write_complete)
 {
     struct world w = {0};
     struct io_file *f;
@@ -291,16 +293,16 @@ ALL(a_file_closed_under_a_write_stays_until_the_write_is_done)
     assert_int_equal(io_file_read_blocking(w.io, f, data, IO_BLOCK, 0), IO_BLOCK);
     assert_int_equal(data[77], 5);
     o.done = 0;
-    io_file_write(w.io, f,
-                  &o.write); /* and a host freed under a write waits for it, and tells nobody */
+    /* Freeing the host waits for this write, but does not run its callback. */
+    io_file_write(w.io, f, &o.write);
     world_end(&w);
     assert_int_equal(o.done, 0);
     free(data);
 }
 
-/* A limit on the file's size makes the kernel write the first half only: the rest must be tried,
- * and its error told. */
-ALL(a_write_that_the_system_cuts_short_is_never_called_done)
+/* A file size limit makes the kernel write only the first half. The host must try to write the rest
+ * and report the error of that attempt. */
+ALL(a_short_write_is_never_reported_as_successful)
 {
     struct world w = {0};
     struct io_file *f;
@@ -321,9 +323,9 @@ ALL(a_write_that_the_system_cuts_short_is_never_called_done)
     world_end(&w);
 }
 
-/* ---- faults ---- */
+/* ---- Injected faults ---- */
 
-ALL(planted_faults_fail_writes_delay_them_and_hide_room)
+ALL(injected_faults_fail_writes_delay_them_and_limit_free_space)
 {
     struct world w = {0};
     struct io_file *f;
@@ -346,7 +348,7 @@ ALL(planted_faults_fail_writes_delay_them_and_hide_room)
     world_end(&w);
 }
 
-TEST(an_unknown_fault_is_refused_by_name)
+TEST(an_invalid_fault_specification_is_rejected)
 {
     static const char *bad[] = {"write-eio",
                                 "write-eio-after=",
@@ -364,7 +366,7 @@ TEST(an_unknown_fault_is_refused_by_name)
     }
 }
 
-/* ---- the directory ---- */
+/* ---- The data directory ---- */
 
 static struct host *try_dir(const char *dir, char error[256])
 {
@@ -373,7 +375,7 @@ static struct host *try_dir(const char *dir, char error[256])
     return host_new(&options, error, 256);
 }
 
-TEST(a_directory_serves_one_host_at_a_time)
+TEST(only_one_host_at_a_time_can_lock_a_data_directory)
 {
     struct world w = {0};
     char error[256], pid[32];
@@ -390,7 +392,7 @@ TEST(a_directory_serves_one_host_at_a_time)
     world_end(&w);
 }
 
-TEST(a_missing_directory_is_made_with_its_parents_and_a_file_is_refused)
+TEST(a_missing_directory_is_created_with_its_parents_and_a_file_path_is_rejected)
 {
     struct world w = {0};
     char error[256], path[256], file[300];
@@ -409,7 +411,7 @@ TEST(a_missing_directory_is_made_with_its_parents_and_a_file_is_refused)
     rmdir(w.dir);
 }
 
-TEST(a_directory_without_permission_is_refused_with_that_word)
+TEST(an_unwritable_directory_is_rejected_with_permission_denied)
 {
     struct world w = {0};
     int status;
@@ -428,7 +430,7 @@ TEST(a_directory_without_permission_is_refused_with_that_word)
     assert_int_equal(status, 0);
 }
 
-TEST(a_file_that_a_crash_left_half_made_is_removed_at_the_start)
+TEST(a_partially_created_file_is_removed_at_startup)
 {
     struct world w = {0};
     char path[256];
@@ -442,7 +444,7 @@ TEST(a_file_that_a_crash_left_half_made_is_removed_at_the_start)
     world_end(&w);
 }
 
-ALL(a_file_system_without_direct_io_serves_too)
+ALL(files_work_on_a_file_system_without_direct_io)
 {
     struct world w = {.dir = "/dev/shm/synod-test-XXXXXX"};
     struct io_file *f;
@@ -460,9 +462,9 @@ ALL(a_file_system_without_direct_io_serves_too)
     world_end(&w);
 }
 
-/* ---- who writes ---- */
+/* ---- Writing through io_uring or through threads ---- */
 
-static void put_word(const char *dir, const char *name, const char *word)
+static void write_text_file(const char *dir, const char *name, const char *word)
 {
     char path[256];
     snprintf(path, sizeof path, "%s/%s", dir, name);
@@ -476,20 +478,21 @@ TEST(a_disk_with_a_cache_and_without_fua_needs_flushes)
 {
     struct world w = {0};
     world_make_dir(&w);
-    assert_false(file_pool_queue_needs_flush(w.dir)); /* nothing known: tmpfs, overlay */
-    put_word(w.dir, "write_cache", "write back\n");
-    assert_true(file_pool_queue_needs_flush(w.dir)); /* an older Linux says nothing of FUA */
-    put_word(w.dir, "fua", "0\n");
-    assert_true(file_pool_queue_needs_flush(w.dir));
-    put_word(w.dir, "fua", "1\n");
+    /* no information, as on tmpfs or overlayfs */
     assert_false(file_pool_queue_needs_flush(w.dir));
-    put_word(w.dir, "write_cache", "write through\n");
-    put_word(w.dir, "fua", "0\n");
+    write_text_file(w.dir, "write_cache", "write back\n");
+    assert_true(file_pool_queue_needs_flush(w.dir)); /* Older kernels do not report FUA support. */
+    write_text_file(w.dir, "fua", "0\n");
+    assert_true(file_pool_queue_needs_flush(w.dir));
+    write_text_file(w.dir, "fua", "1\n");
+    assert_false(file_pool_queue_needs_flush(w.dir));
+    write_text_file(w.dir, "write_cache", "write through\n");
+    write_text_file(w.dir, "fua", "0\n");
     assert_false(file_pool_queue_needs_flush(w.dir));
     world_remove_dir(w.dir);
 }
 
-TEST(flushes_are_asked_of_the_disk_under_the_directory)
+TEST(the_need_for_flushes_is_read_from_the_disk_of_the_directory)
 {
     struct world w = {.dir = "/dev/shm/synod-test-XXXXXX"};
     struct stat st;
@@ -511,11 +514,11 @@ TEST(flushes_are_asked_of_the_disk_under_the_directory)
     world_remove_dir(w.dir);
 }
 
-TEST(threads_write_while_the_node_computes_and_the_disk_needs_flushes)
+TEST(threads_do_the_writes_during_batch_work_if_the_disk_needs_flushes)
 {
     static const uint64_t ms = 1000000;
     struct host h = {.writes = HOST_WRITES_AUTO};
-    assert_false(file_pool_handles_writes(&h, 5 * ms)); /* nothing was ever computed */
+    assert_false(file_pool_handles_writes(&h, 5 * ms)); /* No batch work has run yet. */
     h.batch_started_at = 1000 * ms;
     assert_true(file_pool_handles_writes(&h, 1000 * ms));
     assert_true(file_pool_handles_writes(&h, 5999 * ms));
@@ -536,8 +539,8 @@ static void set_flag(void *ctx)
     *(bool *)ctx = true;
 }
 
-/* Threads of pools; the kernel's own for io_uring are not counted. */
-static int threads(void)
+/* Counts the threads of this process, except the kernel's io_uring workers. */
+static int count_threads(void)
 {
     int count = 0;
     char path[300], name[32];
@@ -554,7 +557,7 @@ static int threads(void)
     return count;
 }
 
-TEST(batch_work_gives_writes_to_threads)
+TEST(batch_work_moves_writes_to_pool_threads)
 {
     struct world w = {0};
     struct io_file *f;
@@ -566,15 +569,15 @@ TEST(batch_work_gives_writes_to_threads)
     w.host->writes = HOST_WRITES_AUTO; /* as on a disk that needs flushes */
     assert_int_equal(io_file_open(w.io, "f", FILE_BYTES, &f), 0);
     uint8_t *data = aligned(IO_BLOCK);
-    int before = threads();
+    int before = count_threads();
     assert_int_equal(write_and_wait(&w, f, data, IO_BLOCK, 0), 0);
-    assert_int_equal(threads(), before);
+    assert_int_equal(count_threads(), before);
 
     io_work(w.io, &work);
     world_run(&w, world_is_set, &done);
-    before = threads();
+    before = count_threads();
     assert_int_equal(write_and_wait(&w, f, data, IO_BLOCK, 0), 0);
-    assert_true(threads() > before);
+    assert_true(count_threads() > before);
     io_file_close(w.io, f);
     free(data);
     world_end(&w);

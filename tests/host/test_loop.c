@@ -1,4 +1,5 @@
-/* host: turns, timers, threads, signals, descriptors that run out, and the choice of a backend. */
+/* Tests the host's event loop: iterations, deadlines, thread pools, signals, running out of file
+ * descriptors, and backend selection. */
 #include "world.h"
 
 #include <linux/filter.h>
@@ -13,16 +14,16 @@
 #include <sys/time.h>
 #include <sys/wait.h>
 
-struct clockwork {
+struct deadline_client {
     struct host *host;
     uint64_t deadline;
-    int early, turns;
+    int early, iterations;
 };
 
-static uint64_t clockwork_turn(void *ctx, uint64_t now)
+static uint64_t deadline_iteration(void *ctx, uint64_t now)
 {
-    struct clockwork *c = ctx;
-    c->turns++;
+    struct deadline_client *c = ctx;
+    c->iterations++;
     if (now >= c->deadline)
         host_stop(c->host);
     else
@@ -30,27 +31,28 @@ static uint64_t clockwork_turn(void *ctx, uint64_t now)
     return c->deadline;
 }
 
-BOTH(a_turn_comes_at_the_deadline_and_not_again_and_again_before)
+BOTH(the_loop_sleeps_until_the_deadline_without_spinning)
 {
     struct world w = {0};
     world_start(&w, backend, NULL);
-    struct clockwork c = {.host = w.host};
-    w.io->client = (struct io_client){clockwork_turn, &c};
+    struct deadline_client c = {.host = w.host};
+    w.io->client = (struct io_client){deadline_iteration, &c};
     static const uint64_t wait_us[] = {0, 50, 900, 30000};
     for (size_t i = 0; i < sizeof wait_us / sizeof *wait_us; i++) {
-        c.turns = c.early = 0;
+        c.iterations = c.early = 0;
         c.deadline = io_now(w.io) + wait_us[i] * 1000;
         host_run(w.host);
         assert_true(io_now(w.io) >= c.deadline);
-        assert_true(c.early <= 5); /* it slept; a spinning loop has thousands */
+        /* The loop slept; a busy loop would iterate thousands of times. */
+        assert_true(c.early <= 5);
     }
     world_end(&w);
 }
 
-static uint64_t past_turn(void *ctx, uint64_t now)
+static uint64_t past_deadline_iteration(void *ctx, uint64_t now)
 {
-    struct clockwork *c = ctx;
-    if (++c->turns == 1000) host_stop(c->host);
+    struct deadline_client *c = ctx;
+    if (++c->iterations == 1000) host_stop(c->host);
     return now - 1;
 }
 
@@ -58,14 +60,14 @@ BOTH(a_deadline_in_the_past_means_do_not_sleep)
 {
     struct world w = {0};
     world_start(&w, backend, NULL);
-    struct clockwork c = {.host = w.host};
-    w.io->client = (struct io_client){past_turn, &c};
+    struct deadline_client c = {.host = w.host};
+    w.io->client = (struct io_client){past_deadline_iteration, &c};
     host_run(w.host);
-    assert_int_equal(c.turns, 1000);
+    assert_int_equal(c.iterations, 1000);
     world_end(&w);
 }
 
-/* ---- threads ---- */
+/* ---- Threads ---- */
 
 struct task {
     struct io_work work;
@@ -76,7 +78,7 @@ struct task {
 
 struct tasks {
     struct task task[100];
-    pthread_t reactor;
+    pthread_t loop_thread;
     int done;
     bool wrong, inside;
 };
@@ -94,8 +96,8 @@ static void task_done(void *ctx)
     t->done++;
     t->all->done++;
     if (t->ran != 1 || t->done != 1 || t->all->inside ||
-        !pthread_equal(pthread_self(), t->all->reactor) ||
-        pthread_equal(t->ran_on, t->all->reactor))
+        !pthread_equal(pthread_self(), t->all->loop_thread) ||
+        pthread_equal(t->ran_on, t->all->loop_thread))
         t->all->wrong = true;
 }
 
@@ -104,10 +106,10 @@ static bool tasks_are_done(void *ctx)
     return ((struct tasks *)ctx)->done == 100;
 }
 
-BOTH(work_runs_on_a_pool_thread_and_is_done_on_the_reactor_once)
+BOTH(work_runs_on_a_pool_thread_and_completes_once_on_the_event_loop)
 {
     struct world w = {0};
-    struct tasks all = {.reactor = pthread_self(), .inside = true};
+    struct tasks all = {.loop_thread = pthread_self(), .inside = true};
     world_start(&w, backend, NULL);
     for (int i = 0; i < 100; i++) {
         all.task[i] = (struct task){.work = {task_run, task_done, &all.task[i]}, .all = &all};
@@ -125,7 +127,8 @@ struct batch {
     int done;
 };
 
-/* Until other work has run: were that to wait for these, nothing would ever end. */
+/* Blocks until the ordinary work item has run. If that item had to wait for batch work, the test
+ * would deadlock. */
 static void batch_run(void *ctx)
 {
     struct batch *b = ctx;
@@ -151,7 +154,7 @@ static bool batch_is_done(void *ctx)
     return ((struct batch *)ctx)->done == 6;
 }
 
-BOTH(batch_work_keeps_no_other_work_waiting_and_has_a_low_priority)
+BOTH(batch_work_has_low_priority_and_does_not_block_other_work)
 {
     struct world w = {0};
     struct batch b = {0};
@@ -160,7 +163,7 @@ BOTH(batch_work_keeps_no_other_work_waiting_and_has_a_low_priority)
         b.work[i] = (struct io_work){batch_run, batch_done, &b, .batch = true};
         io_work(w.io, &b.work[i]);
     }
-    usleep(50000); /* they have all threads that they can get */
+    usleep(50000); /* lets the batch items occupy all their threads */
     b.quick = (struct io_work){quick_run, batch_done, &b};
     io_work(w.io, &b.quick);
     world_run(&w, batch_is_done, &b);
@@ -180,7 +183,7 @@ static void task_never_done(void *ctx)
     *(bool *)ctx = true;
 }
 
-BOTH(work_that_is_under_way_when_the_host_is_freed_is_never_done)
+BOTH(freeing_the_host_skips_the_callbacks_of_pending_work)
 {
     struct world w = {0};
     bool done = false;
@@ -196,17 +199,17 @@ BOTH(work_that_is_under_way_when_the_host_is_freed_is_never_done)
 
 struct waker {
     struct host *host;
-    atomic_bool asked;
-    atomic_int heard;
+    atomic_bool requested;
+    atomic_int handled;
     int target;
 };
 
-static uint64_t waker_turn(void *ctx, uint64_t now)
+static uint64_t waker_iteration(void *ctx, uint64_t now)
 {
     struct waker *k = ctx;
     (void)now;
-    if (!atomic_exchange(&k->asked, false)) return UINT64_MAX;
-    if (atomic_fetch_add(&k->heard, 1) + 1 == k->target) host_stop(k->host);
+    if (!atomic_exchange(&k->requested, false)) return UINT64_MAX;
+    if (atomic_fetch_add(&k->handled, 1) + 1 == k->target) host_stop(k->host);
     return UINT64_MAX;
 }
 
@@ -214,26 +217,26 @@ static void *waker_thread(void *ctx)
 {
     struct waker *k = ctx;
     for (int i = 0; i < k->target; i++) {
-        atomic_store(&k->asked, true);
+        atomic_store(&k->requested, true);
         io_wake(host_io(k->host));
-        while (atomic_load(&k->heard) <= i) sched_yield(); /* hangs here if a wake is ever lost */
+        while (atomic_load(&k->handled) <= i) sched_yield(); /* hangs here if a wakeup is lost */
     }
     return NULL;
 }
 
-BOTH(no_wake_from_another_thread_is_lost)
+BOTH(no_wakeup_from_another_thread_is_lost)
 {
     struct world w = {0};
     pthread_t thread;
     world_start(&w, backend, NULL);
     struct waker k = {.host = w.host, .target = 3000};
-    w.io->client = (struct io_client){waker_turn, &k};
+    w.io->client = (struct io_client){waker_iteration, &k};
     alarm(60);
     assert_int_equal(pthread_create(&thread, NULL, waker_thread, &k), 0);
     host_run(w.host);
     pthread_join(thread, NULL);
     alarm(0);
-    assert_int_equal(k.heard, 3000);
+    assert_int_equal(k.handled, 3000);
     world_end(&w);
 }
 
@@ -245,7 +248,7 @@ static void on_signal(int number)
     host_stop(signalled);
 }
 
-static uint64_t signal_turn(void *ctx, uint64_t now)
+static uint64_t signal_iteration(void *ctx, uint64_t now)
 {
     bool *sent = ctx;
     (void)now;
@@ -264,99 +267,101 @@ BOTH(a_signal_handler_may_stop_a_sleeping_host_and_it_may_run_again)
     world_start(&w, backend, NULL);
     signalled = w.host;
     signal(SIGALRM, on_signal);
-    w.io->client = (struct io_client){signal_turn, &sent};
+    w.io->client = (struct io_client){signal_iteration, &sent};
     host_run(w.host);
     assert_true(sent);
     sent = false;
     host_run(w.host);
     assert_true(sent);
     signal(SIGALRM, SIG_DFL);
-    host_stop(w.host); /* before it runs: not forgotten */
+    host_stop(w.host); /* A stop request before host_run still takes effect. */
     sent = true;
     host_run(w.host);
     world_end(&w);
 }
 
-/* ---- descriptors ---- */
+/* ---- File descriptors ---- */
 
-struct crowd {
+struct acceptor {
     int opened;
 };
 
-static void crowd_opened(void *ctx, struct io_conn *c)
+static void acceptor_opened(void *ctx, struct io_conn *c)
 {
-    ((struct crowd *)ctx)->opened++;
+    ((struct acceptor *)ctx)->opened++;
     (void)c;
 }
-static size_t crowd_data(void *ctx, struct io_conn *c, struct bytes in)
+static size_t acceptor_data(void *ctx, struct io_conn *c, struct bytes in)
 {
     (void)ctx, (void)c;
     return in.size;
 }
-static void crowd_closed(void *ctx, struct io_conn *c, int error)
+static void acceptor_closed(void *ctx, struct io_conn *c, int error)
 {
     (void)ctx, (void)c, (void)error;
 }
-static const struct io_handler crowd_handler = {crowd_opened, crowd_data, NULL, crowd_closed};
+static const struct io_handler acceptor_handler = {acceptor_opened, acceptor_data, NULL,
+                                                   acceptor_closed};
 
-static bool crowd_is_in(void *ctx)
+static bool acceptor_has_all(void *ctx)
 {
-    return ((struct crowd *)ctx)->opened == 20;
+    return ((struct acceptor *)ctx)->opened == 20;
 }
 
-struct later {
+struct delay {
     struct io *io;
     uint64_t end;
 };
 
-static bool later_is_now(void *ctx)
+static bool delay_has_passed(void *ctx)
 {
-    struct later *l = ctx;
+    struct delay *l = ctx;
     return io_now(l->io) >= l->end;
 }
 
-BOTH(when_descriptors_run_out_accepting_pauses_and_goes_on)
+BOTH(accepting_pauses_when_descriptors_run_out_and_resumes_later)
 {
     struct world w = {0};
-    struct crowd crowd = {0};
+    struct acceptor acceptor = {0};
     struct rlimit old, tight;
     char address[32];
     world_start(&w, backend, NULL);
-    world_listen(&w, &crowd_handler, &crowd, address);
-    pid_t pid = fork(); /* the clients have descriptors of their own */
+    world_listen(&w, &acceptor_handler, &acceptor, address);
+    pid_t pid = fork(); /* The clients run in a child, which has its own descriptor limit. */
     if (pid == 0) {
         prctl(PR_SET_PDEATHSIG, SIGKILL);
         for (int i = 0; i < 20; i++) (void)world_socket(address);
         pause();
     }
-    int next = dup(0); /* io_uring takes the limit that holds when accepting is armed, so it is set
-                          before the first turn */
+    /* io_uring captures the descriptor limit when the accept is submitted, so the test sets the
+     * limit before the first iteration. */
+    int next = dup(0);
     close(next);
     getrlimit(RLIMIT_NOFILE, &old);
     tight = (struct rlimit){(rlim_t)next + 5, old.rlim_max};
     setrlimit(RLIMIT_NOFILE, &tight);
-    struct later l = {w.io, io_now(w.io) + 350 * 1000000ull};
-    world_run(&w, later_is_now, &l);
+    struct delay l = {w.io, io_now(w.io) + 350 * 1000000ull};
+    world_run(&w, delay_has_passed, &l);
     struct host_stats stats;
     host_stats(w.host, &stats);
-    assert_in_range(crowd.opened, 1, 5);
+    assert_in_range(acceptor.opened, 1, 5);
     assert_true(stats.accept_pauses >= 2 && stats.accept_pauses <= 10);
 
     setrlimit(RLIMIT_NOFILE, &old);
-    world_run(&w, crowd_is_in, &crowd);
+    world_run(&w, acceptor_has_all, &acceptor);
     kill(pid, SIGKILL);
     waitpid(pid, NULL, 0);
     world_end(&w);
 }
 
-/* ---- long turns ---- */
+/* ---- Event loop stalls ---- */
 
-static void keep_line(void *ctx, enum log_level level, const char *line)
+static void capture_log(void *ctx, enum log_level level, const char *line)
 {
-    char *kept = ctx;
+    char *logged = ctx;
     (void)level;
-    strcat(kept, line);
-    strcat(kept, "\n");
+    strcat(logged, line);
+    strcat(logged, "\n");
 }
 
 static void spin(struct io *io, uint64_t ns)
@@ -364,18 +369,18 @@ static void spin(struct io *io, uint64_t ns)
     for (uint64_t from = io_now(io); io_now(io) - from < ns;) continue;
 }
 
-struct long_turn {
+struct stall {
     struct host *host;
-    int turns;
+    int iterations;
     bool sleeps;
 };
 
-/* Three things in one turn, the second of which takes long. */
-static uint64_t long_turn(void *ctx, uint64_t now)
+/* Runs three activities in the second iteration. The second activity takes 60 ms. */
+static uint64_t stall_iteration(void *ctx, uint64_t now)
 {
-    struct long_turn *l = ctx;
+    struct stall *l = ctx;
     struct io *io = host_io(l->host);
-    if (++l->turns == 2) {
+    if (++l->iterations == 2) {
         io_set_activity(io, "first", UINT32_MAX);
         io_set_activity(io, "second", 7);
         if (l->sleeps)
@@ -385,46 +390,46 @@ static uint64_t long_turn(void *ctx, uint64_t now)
         io_set_activity(io, "third", 8);
         spin(io, 1000000);
     }
-    if (l->turns == 4) host_stop(l->host);
+    if (l->iterations == 4) host_stop(l->host);
     return now + 1000000;
 }
 
-static void long_turn_run(enum host_backend backend, bool sleeps, char kept[1024],
-                          struct io_loop_stats *turns)
+static void stall_run(enum host_backend backend, bool sleeps, char logged[1024],
+                      struct io_loop_stats *stats)
 {
     char error[256];
-    struct host_options options = {.backend = backend, .log = keep_line, .log_ctx = kept};
-    struct long_turn l = {.host = host_new(&options, error, sizeof error), .sleeps = sleeps};
+    struct host_options options = {.backend = backend, .log = capture_log, .log_ctx = logged};
+    struct stall l = {.host = host_new(&options, error, sizeof error), .sleeps = sleeps};
     assert_non_null(l.host);
-    host_io(l.host)->client = (struct io_client){long_turn, &l};
+    host_io(l.host)->client = (struct io_client){stall_iteration, &l};
     host_run(l.host);
-    io_get_loop_stats(host_io(l.host), turns);
+    io_get_loop_stats(host_io(l.host), stats);
     host_free(l.host);
 }
 
-BOTH(a_long_turn_is_noted_with_what_took_longest)
+BOTH(a_stall_is_recorded_with_its_longest_activity)
 {
-    char kept[1024] = "";
+    char logged[1024] = "";
     struct io_loop_stats t;
-    long_turn_run(backend, false, kept, &t);
+    stall_run(backend, false, logged, &t);
     assert_true(t.stall_count >= 1);
     assert_true(t.longest.ns >= 61000000 && t.longest.cpu_ns <= t.longest.ns);
     assert_string_equal(t.longest.activity, "second");
     assert_int_equal(t.longest.group, 7);
     assert_int_equal(t.longest_recent.ns, t.longest.ns);
-    assert_non_null(strstr(kept, "longest activity: second, group 7\n"));
+    assert_non_null(strstr(logged, "longest activity: second, group 7\n"));
 }
 
-BOTH(a_turn_that_waits_takes_no_processor_time)
+BOTH(an_iteration_that_sleeps_is_not_charged_cpu_time)
 {
-    char kept[1024] = "";
+    char logged[1024] = "";
     struct io_loop_stats t;
-    long_turn_run(backend, true, kept, &t);
+    stall_run(backend, true, logged, &t);
     assert_true(t.longest.ns >= 61000000);
     assert_true(t.longest.cpu_ns < t.longest.ns - 50000000);
 }
 
-/* ---- the choice of a backend ---- */
+/* ---- Backend selection ---- */
 
 static int forbid_io_uring(void)
 {
@@ -441,17 +446,17 @@ static int forbid_io_uring(void)
 
 static int forbidden_child(void)
 {
-    char kept[1024] = "", error[256] = "";
-    struct host_options options = {.log = keep_line, .log_ctx = kept};
+    char logged[1024] = "", error[256] = "";
+    struct host_options options = {.log = capture_log, .log_ctx = logged};
     if (forbid_io_uring() != 0) return 77;
     struct host *h = host_new(&options, error, sizeof error);
     if (!h || strcmp(host_backend_name(h), "epoll") != 0) return 1;
-    char *end = strchr(kept, '\n');
-    if (!end || end[1] != 0 || !strstr(kept, "Operation not permitted") ||
-        !strstr(kept, "using epoll"))
+    char *end = strchr(logged, '\n');
+    if (!end || end[1] != 0 || !strstr(logged, "Operation not permitted") ||
+        !strstr(logged, "using epoll"))
         return 2;
-    struct clockwork c = {.host = h, .deadline = io_now(host_io(h)) + 1000000};
-    host_io(h)->client = (struct io_client){clockwork_turn, &c};
+    struct deadline_client c = {.host = h, .deadline = io_now(host_io(h)) + 1000000};
+    host_io(h)->client = (struct io_client){deadline_iteration, &c};
     host_run(h);
     host_free(h);
 
@@ -460,7 +465,7 @@ static int forbidden_child(void)
     return h || !strstr(error, "io_uring cannot be used") ? 3 : 0;
 }
 
-TEST(where_io_uring_is_forbidden_epoll_serves_and_one_line_says_so)
+TEST(the_host_falls_back_to_epoll_and_logs_one_line_if_io_uring_is_forbidden)
 {
     int status;
     pid_t pid = fork();
@@ -471,7 +476,7 @@ TEST(where_io_uring_is_forbidden_epoll_serves_and_one_line_says_so)
     assert_int_equal(WEXITSTATUS(status), 0);
 }
 
-TEST(auto_takes_io_uring_where_it_may)
+TEST(the_default_backend_is_io_uring_if_available)
 {
     char error[256];
     struct host_options options = {0};
@@ -481,7 +486,7 @@ TEST(auto_takes_io_uring_where_it_may)
     host_free(h);
 }
 
-TEST(random_numbers_differ_and_the_wall_clock_is_of_our_time)
+TEST(random_numbers_differ_and_the_wall_clock_is_plausible)
 {
     struct world w = {0};
     world_start(&w, HOST_EPOLL, NULL);

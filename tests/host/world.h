@@ -1,5 +1,6 @@
-/* A host under test: one backend, a condition to run until, a watchdog. BOTH(name) makes a test of
- * each backend from one body; where the machine forbids io_uring, its tests are skipped by name. */
+/* The fixture for host tests. It runs the event loop on one backend until a condition holds, and
+ * fails the test after a timeout. BOTH(name) defines one test per backend from one body. The
+ * io_uring tests are skipped on a machine that forbids io_uring. */
 #ifndef SYNOD_TESTS_HOST_WORLD_H
 #define SYNOD_TESTS_HOST_WORLD_H
 
@@ -29,23 +30,24 @@
     WORLD_TEST(name, on_epoll, HOST_EPOLL)                                                         \
     static void name##_body(enum host_backend backend)
 
-/* A third world for what is about files: io_uring whose writes go to threads. */
+/* A third configuration for file tests: io_uring, with writes done by pool threads. ALL(name)
+ * defines a test for each of the three. */
 #define WORLD_WRITES_BY_THREADS ((enum host_backend)100)
 #define ALL(name)                                                                                  \
     static void name##_body(enum host_backend backend);                                            \
     WORLD_TEST(name, with_writes_by_threads, WORLD_WRITES_BY_THREADS)                              \
     BOTH(name)
 
-#define WORLD_PATIENCE_NS (60 * 1000000000ull) /* only for hangs: no test is about time */
+#define WORLD_TIMEOUT_NS (60 * 1000000000ull) /* only detects hangs; no test measures time */
 
 struct world {
     struct host *host;
     struct io *io;
     bool (*until)(void *ctx);
     void *ctx;
-    uint64_t give_up;
-    bool gave_up;
-    char dir[128]; /* empty: no files */
+    uint64_t deadline;
+    bool timed_out;
+    char dir[128]; /* the data directory; empty if the test uses no files */
 };
 
 static inline bool world_has_uring(void)
@@ -57,13 +59,13 @@ static inline bool world_has_uring(void)
     return h != NULL;
 }
 
-static inline uint64_t world_turn(void *ctx, uint64_t now)
+static inline uint64_t world_end_iteration(void *ctx, uint64_t now)
 {
     struct world *w = ctx;
     if (w->until(w->ctx)) {
         host_stop(w->host);
-    } else if (now > w->give_up) {
-        w->gave_up = true;
+    } else if (now > w->deadline) {
+        w->timed_out = true;
         host_stop(w->host);
     }
     return now + 2000000;
@@ -81,7 +83,7 @@ static inline void world_start(struct world *w, enum host_backend backend, const
     w->host = host_new(&options, error, sizeof error);
     if (!w->host) fail_msg("%s", error);
     w->io = host_io(w->host);
-    w->io->client.end_iteration = world_turn;
+    w->io->client.end_iteration = world_end_iteration;
     w->io->client.ctx = w;
 }
 
@@ -92,13 +94,14 @@ static inline void world_make_dir(struct world *w)
     assert_non_null(mkdtemp(w->dir));
 }
 
+/* Runs the event loop until `until(ctx)` returns true. Fails the test on a timeout. */
 static inline void world_run(struct world *w, bool (*until)(void *ctx), void *ctx)
 {
     w->until = until;
     w->ctx = ctx;
-    w->give_up = io_now(w->io) + WORLD_PATIENCE_NS;
+    w->deadline = io_now(w->io) + WORLD_TIMEOUT_NS;
     host_run(w->host);
-    assert_false(w->gave_up);
+    assert_false(w->timed_out);
 }
 
 static inline bool world_is_set(void *flag)
@@ -106,14 +109,14 @@ static inline bool world_is_set(void *flag)
     return *(bool *)flag;
 }
 
-/* Some more turns, to see that nothing further happens. */
-static inline bool world_count_down(void *turns)
+/* Counts loop iterations for world_idle, which lets a test check that nothing further happens. */
+static inline bool world_count_down(void *iterations)
 {
-    return --*(int *)turns <= 0;
+    return --*(int *)iterations <= 0;
 }
-static inline void world_idle(struct world *w, int turns)
+static inline void world_idle(struct world *w, int iterations)
 {
-    world_run(w, world_count_down, &turns);
+    world_run(w, world_count_down, &iterations);
 }
 
 static inline void world_remove_dir(const char *path)
@@ -133,6 +136,7 @@ static inline void world_end(struct world *w)
     if (*w->dir) world_remove_dir(w->dir);
 }
 
+/* Listens on a free loopback port, and writes "127.0.0.1:PORT" to `address`. */
 static inline struct io_listener *world_listen(struct world *w, const struct io_handler *handler,
                                                void *ctx, char address[32])
 {
@@ -142,7 +146,8 @@ static inline struct io_listener *world_listen(struct world *w, const struct io_
     return l;
 }
 
-/* A peer that is a bare socket, for what our own side never does. */
+/* Connects a plain non-blocking socket to `address` and returns it. Tests use it for peer behavior
+ * that the host's own connections never show. */
 static inline int world_socket(const char *address)
 {
     struct sockaddr_in a = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};

@@ -1,4 +1,4 @@
-/* The program that the tests start as a nursery of workers. */
+/* The program that the tests start as the fork server, which creates worker processes. */
 #include "job/fork_server.h"
 
 int main(void)

@@ -1,8 +1,8 @@
-/* A world for the machine of a job: a home group that keeps its record, nodes with workers that are
- * pure functions, owners that come and go, and messages that are late, lost or doubled. The job is
- * a word count, so what is published can be compared with a count by hand.
- *
- * One seed, one run. Faults stop after `faults` steps, so every run must end. */
+/* A simulator for the job state machine. It models the meta group that stores the job record, nodes
+ * whose workers are pure functions, owners that crash and are replaced, and messages that are
+ * delayed, lost or duplicated. The job is a word count, so its published output can be compared
+ * with a direct count. The seed determines the whole run. Faults stop after a fixed number of
+ * steps, so every run must terminate. */
 #ifndef TESTS_JOB_WORLD_H
 #define TESTS_JOB_WORLD_H
 
@@ -24,19 +24,20 @@ struct world_attempt {
     uint32_t task, node;
     struct job_attempt id;
     bool alive, ended;
-    struct job_attempt input[WORLD_MAPS]; /* of a reduce: the winners it was told */
+    /* for a reduce: the winning map attempts that it was given */
+    struct job_attempt input[WORLD_MAPS];
     uint32_t input_node[WORLD_MAPS];
     bool has_output;
     uint32_t output[WORLD_WORDS];
 };
 
-struct world_op { /* something on its way to the home group, or to all nodes */
+struct world_op { /* An operation in flight to the meta group or to all nodes. */
     bool live;
     uint8_t type; /* a job_effect_type */
     uint64_t epoch, revision, base_epoch, base_revision;
     struct buf record;
-    uint32_t answers;               /* which owner gets the answer */
-    uint32_t winner[WORLD_REDUCES]; /* index of attempts, PUBLISH */
+    uint32_t owner;                 /* the index of the owner that receives the reply */
+    uint32_t winner[WORLD_REDUCES]; /* for PUBLISH: indexes into world.attempt */
 };
 
 struct world_owner {
@@ -49,10 +50,10 @@ struct world_owner {
 struct world {
     struct prng random;
     uint32_t maps, reduces, words[WORLD_MAPS][WORLD_WORDS];
-    bool cut, calm;
+    bool uses_snapshot, faults_off;
     int64_t now_ms;
-    uint64_t home_epoch, home_revision;
-    struct buf home;
+    uint64_t stored_epoch, stored_revision;
+    struct buf stored_record;
     struct world_owner owner[WORLD_OWNERS];
     struct world_attempt *attempt;
     uint32_t attempts;
@@ -65,8 +66,8 @@ struct world {
 
 enum { WORLD_FAULTS = 1, WORLD_CANCELS = 2 };
 
-/* Runs one job from `seed` to its end; returns the phase that its record ended in. Fails the test
- * where an invariant does not hold. */
+/* Runs one job from `seed` to completion, and returns the final phase in its record. `flags` is a
+ * combination of WORLD_FAULTS and WORLD_CANCELS. Fails the test if an invariant is violated. */
 enum job_phase world_run(uint64_t seed, unsigned flags);
 
 #endif

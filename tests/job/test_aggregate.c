@@ -1,5 +1,6 @@
-/* Each built-in query beside a naive twin that has all values in an array: random records, dealt
- * out to a few tasks, their partials cut for a few reducers and merged in any order. */
+/* Compares each built-in query with a naive reference model that keeps all values in an array.
+ * Random records are distributed over a few map tasks. Their partial results are split into
+ * partitions and merged in random order. */
 #include "test.h"
 #include "base/mem.h"
 #include "base/prng.h"
@@ -9,10 +10,10 @@
 
 enum { KEYS = 300, ITEMS = 4, TASKS = 5, ROWS = 200000, TEXT = 48 };
 
-struct value { /* one of the twin's */
+struct value { /* One value in the reference model. */
     char key[TEXT], name[TEXT], text[TEXT];
     uint8_t type;
-    bool first; /* of its key */
+    bool first; /* the first value of its key */
 };
 
 struct world {
@@ -68,7 +69,7 @@ static bool has(const struct rows *r, const char *line)
     return false;
 }
 
-/* ---- data ---- */
+/* ---- Test data ---- */
 
 static void random_text(struct prng *r, char *out)
 {
@@ -153,7 +154,8 @@ static struct job_spec query(const char *line)
     return s;
 }
 
-/* Dealt out, fed, encoded for `partitions`, merged in a random order, in two steps. */
+/* Runs a query as a job would. Feeds each stream to a map task, encodes the partial results for
+ * `partitions` partitions, and merges them in random order, in two stages. */
 static struct rows distributed(struct world *w, const struct job_spec *s, uint32_t partitions)
 {
     struct aggregate *task[TASKS];
@@ -189,9 +191,9 @@ static struct rows distributed(struct world *w, const struct job_spec *s, uint32
     return rows;
 }
 
-/* ---- the twin ---- */
+/* ---- The reference model ---- */
 
-static bool wanted(const struct value *v, const char *field)
+static bool has_field(const struct value *v, const char *field)
 {
     return !*field || !strcmp(v->name, field);
 }
@@ -207,8 +209,9 @@ static int text_order(const void *a, const void *b)
     return strcmp(*(char *const *)a, *(char *const *)b);
 }
 
-/* Notes apart, both have the same rows; in the same order if `ordered`. */
-static void same(struct rows *got, struct rows *expected, bool ordered)
+/* Checks that both lists have the same rows, ignoring note rows. The order must match too if
+ * `ordered` is set. Frees both lists. */
+static void expect_same_rows(struct rows *got, struct rows *expected, bool ordered)
 {
     size_t n = 0;
     for (size_t i = 0; i < got->n; i++) {
@@ -230,7 +233,7 @@ static void same(struct rows *got, struct rows *expected, bool ordered)
     rows_free(expected);
 }
 
-static const char *whole_text(__int128 v, char *to)
+static const char *integer_text(__int128 v, char *to)
 {
     char back[48];
     int n = 0, at = 0;
@@ -244,8 +247,8 @@ static const char *whole_text(__int128 v, char *to)
     return to;
 }
 
-/* Of the values that are whole only, so that the expected sum is exact. */
-static void only_whole(struct world *w, uint64_t seed)
+/* Generates only integer values, so that the expected sum is exact. */
+static void init_with_integers(struct world *w, uint64_t seed)
 {
     world_init(w, seed, KEYS);
     for (int t = 0; t < TASKS; t++) buf_clear(&w->stream[t]);
@@ -276,26 +279,26 @@ TEST(count_is_the_number_of_keys_or_of_fields)
         char records[40];
         (void)snprintf(records, sizeof records, "#records|%zu", q == 2 ? n : w.keys);
         assert_true(has(&got, records));
-        same(&got, &expected, true);
+        expect_same_rows(&got, &expected, true);
     }
     world_free(&w);
 }
 
-TEST(the_sum_of_whole_numbers_is_exact_beyond_64_bits)
+TEST(the_sum_of_integers_is_exact_beyond_64_bits)
 {
     struct world w;
     char text[48];
-    only_whole(&w, 2);
+    init_with_integers(&w, 2);
     struct job_spec s = query("SUM");
     struct rows got = distributed(&w, &s, 1), expected = rows_new();
     __int128 sum = 0;
     for (size_t i = 0; i < w.n; i++) sum += strtoll(w.v[i].text, NULL, 10);
-    row_add(&expected, "sum|%s", whole_text(sum, text));
-    same(&got, &expected, true);
+    row_add(&expected, "sum|%s", integer_text(sum, text));
+    expect_same_rows(&got, &expected, true);
     world_free(&w);
 }
 
-TEST(sum_min_max_and_avg_are_those_of_the_numbers_and_the_rest_is_counted)
+TEST(sum_min_max_and_avg_use_numeric_values_and_count_the_others_as_skipped)
 {
     for (uint64_t seed = 1; seed <= 20; seed++) {
         static const char *const field[] = {"", "price", "note"};
@@ -312,7 +315,7 @@ TEST(sum_min_max_and_avg_are_those_of_the_numbers_and_the_rest_is_counted)
                 double d, min = INFINITY, max = -INFINITY;
                 size_t n = 0, skipped = 0;
                 for (size_t i = 0; i < w.n; i++) {
-                    if (!wanted(&w.v[i], field[f])) continue;
+                    if (!has_field(&w.v[i], field[f])) continue;
                     if (!numeric(&w.v[i], &d)) {
                         skipped++;
                         continue;
@@ -351,14 +354,14 @@ static int by_rank(const void *a, const void *b)
     return order ? order : strcmp(x->name, y->name);
 }
 
-TEST(top_has_the_largest_in_order_and_of_equal_ones_the_smaller_keys)
+TEST(top_returns_the_largest_values_in_order_and_breaks_ties_by_key)
 {
     for (uint64_t seed = 1; seed <= 20; seed++) {
         struct world w;
         world_init(&w, seed, KEYS);
         uint32_t n = 1 + (uint32_t)prng_below(&w.r, 60);
         char line[60];
-        bool hashes = seed % 2; /* few numbers, so many are equal */
+        bool hashes = seed % 2; /* These have few distinct numbers, so there are many ties. */
         (void)snprintf(line, sizeof line, "TOP %u FIELD id%s", n, hashes ? " TYPE hash" : "");
         struct job_spec s = query(line);
         struct rows got = distributed(&w, &s, 2), expected = rows_new();
@@ -366,19 +369,19 @@ TEST(top_has_the_largest_in_order_and_of_equal_ones_the_smaller_keys)
         size_t count = 0;
         double d;
         for (size_t i = 0; i < w.n; i++)
-            if (wanted(&w.v[i], "id") && numeric(&w.v[i], &d) &&
+            if (has_field(&w.v[i], "id") && numeric(&w.v[i], &d) &&
                 (!hashes || w.v[i].type == RECORD_HASH))
                 v[count++] = w.v[i];
         qsort(v, count, sizeof *v, by_rank);
         for (size_t i = 0; i < n && i < count; i++)
             row_add(&expected, "%s|%s|%.15g", v[i].key, v[i].name, strtod(v[i].text, NULL));
         mem_free(v);
-        same(&got, &expected, true);
+        expect_same_rows(&got, &expected, true);
         world_free(&w);
     }
 }
 
-TEST(distinct_is_exact_while_few_and_says_so)
+TEST(distinct_is_exact_for_few_values_and_reports_its_method)
 {
     struct world w;
     world_init(&w, 4, KEYS);
@@ -387,15 +390,15 @@ TEST(distinct_is_exact_while_few_and_says_so)
     size_t n = 0;
     for (size_t i = 0; i < w.n; i++) {
         bool seen = false;
-        if (w.v[i].type != RECORD_HASH || !wanted(&w.v[i], "color")) continue;
+        if (w.v[i].type != RECORD_HASH || !has_field(&w.v[i], "color")) continue;
         for (size_t j = 0; j < i && !seen; j++)
-            seen = w.v[j].type == RECORD_HASH && wanted(&w.v[j], "color") &&
+            seen = w.v[j].type == RECORD_HASH && has_field(&w.v[j], "color") &&
                    !strcmp(w.v[i].text, w.v[j].text);
         n += !seen;
     }
     row_add(&expected, "distinct|%zu", n);
     assert_true(has(&got, "#method|exact"));
-    same(&got, &expected, true);
+    expect_same_rows(&got, &expected, true);
     world_free(&w);
 }
 
@@ -413,8 +416,8 @@ static void feed_number(struct aggregate *a, uint64_t key, double v)
     buf_deinit(&b);
 }
 
-/* Each of the parts that are merged has half of its values in common with the next. */
-TEST(distinct_of_many_is_within_two_per_cent_and_says_that_it_is_an_estimate)
+/* The two merged aggregates have half of their values in common. */
+TEST(distinct_of_many_values_is_an_estimate_within_two_percent)
 {
     struct job_spec s = query("DISTINCT");
     static const size_t size[] = {AGGREGATE_EXACT_MAX / 3, AGGREGATE_EXACT_MAX, 150000, 600000};
@@ -434,7 +437,7 @@ TEST(distinct_of_many_is_within_two_per_cent_and_says_that_it_is_an_estimate)
         bool exact = distinct <= AGGREGATE_EXACT_MAX;
         assert_int_equal(exact, has(&got, "#method|exact"));
         if (fabs(is - (double)distinct) > (exact ? 0 : 0.02 * (double)distinct))
-            fail_msg("%g of %zu", is, distinct);
+            fail_msg("the estimate is %g, but there are %zu distinct values", is, distinct);
         rows_free(&got);
         buf_deinit(&partial);
         aggregate_free(a);
@@ -454,13 +457,14 @@ static double shape(struct prng *r, int kind, size_t i, size_t n)
     case 0: return (double)i;
     case 1: return (double)(n - i);
     case 2: return (double)prng_below(r, 1000000) / 7;
-    case 3: return 1e6 / (double)(1 + prng_below(r, 1000)); /* few large ones, many small */
+    /* a few large values and many small ones */
+    case 3: return 1e6 / (double)(1 + prng_below(r, 1000));
     default: return (double)prng_below(r, 3);
     }
 }
 
-/* The rank of an answer is an interval where values are equal. */
-TEST(quantiles_are_within_half_a_hundredth_of_the_rank_asked_for)
+/* If several values are equal, the rank of a result is an interval. */
+TEST(quantiles_are_within_half_a_percent_of_the_requested_rank)
 {
     struct job_spec s = query("QUANTILES");
     struct prng r;
@@ -492,7 +496,7 @@ TEST(quantiles_are_within_half_a_hundredth_of_the_rank_asked_for)
                 size_t below = 0, upto;
                 while (below < n && v[below] < is) below++;
                 for (upto = below; upto < n && v[upto] <= is;) upto++;
-                assert_true(upto > below); /* one of the values */
+                assert_true(upto > below); /* The result is one of the input values. */
                 double lo = (double)below / (double)n, hi = (double)upto / (double)n;
                 double off = at < lo ? lo - at : at > hi ? at - hi : 0;
                 if (off > worst) worst = off;
@@ -506,10 +510,10 @@ TEST(quantiles_are_within_half_a_hundredth_of_the_rank_asked_for)
             buf_deinit(&partial);
             aggregate_free(all);
         }
-    print_message("the worst rank was off by %.5f\n", worst);
+    print_message("the largest rank error was %.5f\n", worst);
 }
 
-TEST(a_histogram_counts_each_number_in_its_bucket_and_widens_them_only_as_far_as_it_must)
+TEST(a_histogram_counts_each_number_and_widens_its_buckets_only_as_needed)
 {
     static const char *const line[] = {"HISTOGRAM FIELD id", "HISTOGRAM STEP 0.25",
                                        "HISTOGRAM FIELD price STEP 100"};
@@ -522,10 +526,10 @@ TEST(a_histogram_counts_each_number_in_its_bucket_and_widens_them_only_as_far_as
             const char *field = q == 0 ? "id" : q == 1 ? "" : "price";
             double width = s.query.step, d, *low = mem_alloc(w.n * sizeof *low);
             size_t buckets, n;
-            for (;; width *= 2) { /* what the least width is, by trying */
+            for (;; width *= 2) { /* Find the smallest sufficient width by trial. */
                 n = buckets = 0;
                 for (size_t i = 0; i < w.n; i++) {
-                    if (!wanted(&w.v[i], field) || !numeric(&w.v[i], &d)) continue;
+                    if (!has_field(&w.v[i], field) || !numeric(&w.v[i], &d)) continue;
                     low[n++] = floor(fmax(fmin(floor(d / s.query.step), 4e18), -4e18) /
                                      (width / s.query.step));
                 }
@@ -538,7 +542,7 @@ TEST(a_histogram_counts_each_number_in_its_bucket_and_widens_them_only_as_far_as
                     row_add(&expected, "%.15g|%zu", low[i] * width, i + 1 - from);
                     from = i + 1;
                 }
-            /* Shown with as many digits as it takes: compare as numbers. */
+            /* The query prints as many digits as needed, so compare the bounds as numbers. */
             size_t at = 0;
             for (size_t i = 0; i < got.n; i++) {
                 if (got.text[i][0] == '#') continue;
@@ -555,7 +559,7 @@ TEST(a_histogram_counts_each_number_in_its_bucket_and_widens_them_only_as_far_as
         }
 }
 
-/* Of what group is the key of v? NULL: of none. */
+/* Returns the GROUP BY label of the key of `v`, or NULL if the key has none. */
 static const char *group_of(struct world *w, const struct value *v, int part)
 {
     static char text[TEXT];
@@ -573,7 +577,7 @@ static const char *group_of(struct world *w, const struct value *v, int part)
     return NULL;
 }
 
-TEST(groups_are_what_a_table_by_hand_says)
+TEST(group_by_matches_the_reference_model)
 {
     static const struct {
         const char *line, *field;
@@ -595,8 +599,9 @@ TEST(groups_are_what_a_table_by_hand_says)
             for (size_t i = 0; i < w.n; i++) {
                 const struct value *v = &w.v[i];
                 if (s.type && v->type + 1 != s.type) continue;
-                bool counts = *row[q].field ? wanted(v, row[q].field) && (q == 3 || numeric(v, &d))
-                                            : v->first;
+                bool counts = *row[q].field
+                                  ? has_field(v, row[q].field) && (q == 3 || numeric(v, &d))
+                                  : v->first;
                 const char *g = counts ? group_of(&w, v, row[q].part) : NULL;
                 if (!g) continue;
                 size_t at = 0;
@@ -609,7 +614,7 @@ TEST(groups_are_what_a_table_by_hand_says)
                 value[at] = q == 1 ? fmax(value[at], d) : value[at] + (q == 2 ? d : 1);
             }
             for (size_t i = 0; i < groups; i++) row_add(&expected, "%s|%.15g", name[i], value[i]);
-            same(&got, &expected, false);
+            expect_same_rows(&got, &expected, false);
             world_free(&w);
         }
 }
@@ -623,17 +628,17 @@ TEST(a_join_has_every_pair_with_equal_fields_once)
         struct rows got = distributed(&w, &s, 3), expected = rows_new();
         for (size_t i = 0; i < w.n; i++)
             for (size_t j = 0; j < w.n; j++)
-                if (wanted(&w.v[i], "id") && wanted(&w.v[j], "id") && w.v[i].key[0] == 'u' &&
+                if (has_field(&w.v[i], "id") && has_field(&w.v[j], "id") && w.v[i].key[0] == 'u' &&
                     w.v[j].key[0] == 'o' && strtod(w.v[i].text, NULL) == strtod(w.v[j].text, NULL))
                     row_add(&expected, "%.15g|%s|%s", strtod(w.v[i].text, NULL), w.v[i].key,
                             w.v[j].key);
         assert_true(expected.n > 10);
-        same(&got, &expected, false);
+        expect_same_rows(&got, &expected, false);
         world_free(&w);
     }
 }
 
-TEST(grep_finds_every_value_that_has_the_text)
+TEST(grep_finds_every_value_that_contains_the_text)
 {
     struct world w;
     world_init(&w, 8, KEYS);
@@ -643,14 +648,13 @@ TEST(grep_finds_every_value_that_has_the_text)
         if (w.v[i].type != RECORD_ZSET && strstr(w.v[i].text, "needle"))
             row_add(&expected, "%s|%s|%s", w.v[i].key, w.v[i].name, w.v[i].text);
     assert_true(expected.n > 10);
-    same(&got, &expected, false);
+    expect_same_rows(&got, &expected, false);
     world_free(&w);
 }
 
-/* All of `words` (blanks between) as strings, fed to two aggregates that are merged into a third;
- * its first row.
- */
-static void first_row(const char *line, const char *words, const char *expected)
+/* Feeds the space-separated `words` as string values to two aggregates, merges these into a third,
+ * and checks that its first row equals `expected`. */
+static void expect_first_row(const char *line, const char *words, const char *expected)
 {
     struct job_spec s = query(line);
     struct aggregate *a = aggregate_new(&s, 1 << 20), *b = aggregate_new(&s, 1 << 20),
@@ -684,21 +688,22 @@ static void first_row(const char *line, const char *words, const char *expected)
     buf_deinit(&partial);
 }
 
-TEST(numbers_at_the_edges_are_what_they_are)
+TEST(numeric_edge_cases_give_correct_results)
 {
-    first_row("MIN", "7 5 9", "min|5");
-    first_row("MAX", "-7 -5 -9", "max|-5");
-    first_row("MIN", "7", "min|7");
-    first_row("SUM", "9223372036854775807 9223372036854775807", "sum|18446744073709551614");
-    first_row("SUM", "9999999999999999999 1", "sum|1e+19"); /* not a whole number of 64 bits */
-    first_row("SUM", "1e16 1e16 1.5 1.5 -1e16 -1e16", "sum|3");
-    first_row("SUM", "0.5 0.25 -0.75 x", "sum|0");
-    first_row("TOP 1", "5 5 5", "a||5");
-    first_row("TOP 1", "4 inf", "b||inf");
-    first_row("HISTOGRAM STEP 10", "9 -1 9", "-10|1");
+    expect_first_row("MIN", "7 5 9", "min|5");
+    expect_first_row("MAX", "-7 -5 -9", "max|-5");
+    expect_first_row("MIN", "7", "min|7");
+    expect_first_row("SUM", "9223372036854775807 9223372036854775807", "sum|18446744073709551614");
+    expect_first_row("SUM", "9999999999999999999 1",
+                     "sum|1e+19"); /* does not fit a 64-bit integer */
+    expect_first_row("SUM", "1e16 1e16 1.5 1.5 -1e16 -1e16", "sum|3");
+    expect_first_row("SUM", "0.5 0.25 -0.75 x", "sum|0");
+    expect_first_row("TOP 1", "5 5 5", "a||5");
+    expect_first_row("TOP 1", "4 inf", "b||inf");
+    expect_first_row("HISTOGRAM STEP 10", "9 -1 9", "-10|1");
 }
 
-TEST(the_parts_of_a_large_collection_are_one_key)
+TEST(the_parts_of_a_large_collection_count_as_one_key)
 {
     struct job_spec s = query("COUNT");
     struct aggregate *a = aggregate_new(&s, 1 << 20), *b = aggregate_new(&s, 1 << 20);
@@ -727,8 +732,8 @@ TEST(the_parts_of_a_large_collection_are_one_key)
     buf_deinit(&partial);
 }
 
-/* Over all partitions a record is one record, wherever its group went. */
-TEST(records_are_counted_once_whatever_the_number_of_partitions)
+/* Summed over all partitions, each record counts once, regardless of the partition of its group. */
+TEST(records_are_counted_once_for_any_number_of_partitions)
 {
     struct world w;
     world_init(&w, 21, 50);
@@ -743,7 +748,7 @@ TEST(records_are_counted_once_whatever_the_number_of_partitions)
     world_free(&w);
 }
 
-TEST(what_takes_too_much_memory_says_so_and_what_is_bounded_never_does)
+TEST(unbounded_queries_report_the_memory_limit_and_bounded_ones_stay_below_it)
 {
     static const struct {
         const char *line;
@@ -776,12 +781,12 @@ TEST(what_takes_too_much_memory_says_so_and_what_is_bounded_never_does)
     }
 }
 
-TEST(a_register_that_no_hash_could_have_is_refused)
+TEST(an_impossible_hyperloglog_register_is_rejected)
 {
     struct job_spec s = query("DISTINCT");
     struct aggregate *a = aggregate_new(&s, 1 << 20);
     struct buf partial = {0};
-    buf_append(&partial, "\1\7\0\0\0\0", 6); /* version, DISTINCT, three counts, not exact */
+    buf_append(&partial, "\1\7\0\0\0\0", 6); /* version, DISTINCT, three counts, "not exact" */
     memset(buf_reserve(&partial, 16384), 51, 16384);
     partial.size += 16384;
     assert_int_equal(aggregate_merge(a, buf_bytes(&partial)), AGGREGATE_OK);
@@ -791,7 +796,7 @@ TEST(a_register_that_no_hash_could_have_is_refused)
     buf_deinit(&partial);
 }
 
-TEST(a_damaged_partial_is_refused_or_harmless)
+TEST(a_corrupt_partial_result_is_rejected_or_harmless)
 {
     static const char *const line[] = {"COUNT",           "TOP 5",           "DISTINCT",
                                        "QUANTILES",       "GREP e",          "HISTOGRAM",

@@ -1,5 +1,5 @@
-/* Attempts computed in this process and in one of their own give the same, byte for byte; and what
- * they gave, kept by partition in memory or in a file. */
+/* Tests that an attempt gives byte-identical results in this process and in a worker process. Also
+ * tests the storage of an attempt's output by partition, in memory or in a file. */
 #include "test.h"
 #include "worker_rig.h"
 #include "base/mem.h"
@@ -11,7 +11,7 @@
 #include <sys/vfs.h>
 #include <unistd.h>
 
-/* ---- an attempt, through the engine ---- */
+/* ---- Running an attempt through the task engine ---- */
 
 struct result {
     bool done;
@@ -33,7 +33,8 @@ static void feed(struct task_engine *e, bool reduces, struct bytes *in)
 {
     struct record r;
     if (reduces) {
-        size_t n = in->size < 70001 ? in->size : 70001; /* cut anywhere */
+        /* splits the input in the middle of pairs */
+        size_t n = in->size < 70001 ? in->size : 70001;
         task_engine_feed(e, bytes_of(in->data, n));
         *in = bytes_of(in->data + n, in->size - n);
     } else {
@@ -54,7 +55,7 @@ static struct result run(const struct job_spec *s, const struct rig_options *o, 
                                                .tasks = s->tasks,
                                                .partitions = o->partitions ? o->partitions : 1,
                                                .reduces = o->reduces},
-                                      .fork_server = process ? rig_nursery() : NULL,
+                                      .fork_server = process ? rig_fork_server() : NULL,
                                       .dir = "/tmp",
                                       .out = put,
                                       .ctx = &r});
@@ -75,9 +76,11 @@ static void result_free(struct result *r)
     for (int i = 0; i < RIG_PARTITIONS_MAX; i++) buf_deinit(&r->pairs[i]);
 }
 
-/* Both ways, and by a worker that the test feeds by itself: what the three agree on. */
-static struct result run_alike(const struct job_spec *s, const struct rig_options *o,
-                               struct bytes in)
+/* Runs an attempt in three ways: through the engine in this process, through the engine in a worker
+ * process, and in a worker that the test feeds directly. Checks that the results agree and returns
+ * the first. */
+static struct result run_and_compare(const struct job_spec *s, const struct rig_options *o,
+                                     struct bytes in)
 {
     struct result here = run(s, o, false, in), there = run(s, o, true, in);
     struct rig_result worker = rig_run(s, o, in);
@@ -95,16 +98,17 @@ static struct result run_alike(const struct job_spec *s, const struct rig_option
     return here;
 }
 
-/* A map into three partitions, then their reduces: the rows of the first that has any. */
-static size_t job_alike(const struct job_spec *s, struct bytes in)
+/* Runs one map with three partitions and then their reduces, each in all three ways. Returns the
+ * total number of output rows. */
+static size_t run_job_and_compare(const struct job_spec *s, struct bytes in)
 {
     size_t rows = 0;
     struct rig_options o = {.task = 2, .attempt = 1, .partitions = 3};
-    struct result map = run_alike(s, &o, in);
+    struct result map = run_and_compare(s, &o, in);
     if (!map.done) fail_msg("%s", map.error);
     for (uint32_t p = 0; p < 3; p++) {
-        struct result reduce = run_alike(s, &(struct rig_options){.task = p, .reduces = true},
-                                         buf_bytes(&map.pairs[p]));
+        struct result reduce = run_and_compare(s, &(struct rig_options){.task = p, .reduces = true},
+                                               buf_bytes(&map.pairs[p]));
         if (!reduce.done) fail_msg("%s", reduce.error);
         rows += reduce.counts.pairs_out;
         result_free(&reduce);
@@ -137,9 +141,10 @@ static struct buf some_records(int count)
     return out;
 }
 
-/* ---- engines ---- */
+/* ---- In-process and worker engines ---- */
 
-/* Strings of words, or hashes that have what some example wants of them. */
+/* Returns input for the example jobs: strings of words, or hashes with the fields that the examples
+ * read. */
 static struct buf examples_input(bool strings)
 {
     struct buf out = {0};
@@ -164,7 +169,7 @@ static struct buf examples_input(bool strings)
     return out;
 }
 
-TEST(the_examples_give_the_same_in_this_process_and_in_one_of_their_own)
+TEST(example_jobs_give_the_same_results_in_process_and_in_a_worker)
 {
     static const struct {
         const char *name;
@@ -180,18 +185,18 @@ TEST(the_examples_give_the_same_in_this_process_and_in_one_of_their_own)
         char *source = rig_file(path);
         struct buf in = examples_input(example[i].strings);
         struct job_spec s = RIG_SPEC("j", "MAP", "LUA", source);
-        size_t rows = job_alike(&s, buf_bytes(&in));
+        size_t rows = run_job_and_compare(&s, buf_bytes(&in));
         assert_true(rows >= example[i].rows && (i > 1 || rows == example[i].rows));
         buf_deinit(&in);
         mem_free(source);
     }
     char *source = rig_file("examples/jobs/monte_carlo_pi.lua");
     struct job_spec s = RIG_SPEC("j", "TASKS", "4", "LUA", source);
-    assert_true(job_alike(&s, (struct bytes){0}) > 0);
+    assert_true(run_job_and_compare(&s, (struct bytes){0}) > 0);
     mem_free(source);
 }
 
-TEST(queries_give_the_same_in_this_process_and_in_one_of_their_own)
+TEST(queries_give_the_same_results_in_process_and_in_a_worker)
 {
     static const char *const query[][6] = {{"COUNT"},
                                            {"SUM", "FIELD", "n"},
@@ -210,12 +215,12 @@ TEST(queries_give_the_same_in_this_process_and_in_one_of_their_own)
         size_t n = 2;
         for (int i = 0; i < 6 && query[q][i]; i++) word[n++] = query[q][i];
         struct job_spec s = rig_spec(word, n);
-        assert_true(job_alike(&s, buf_bytes(&in)) > 0);
+        assert_true(run_job_and_compare(&s, buf_bytes(&in)) > 0);
     }
     buf_deinit(&in);
 }
 
-TEST(errors_are_the_same_in_this_process_and_in_one_of_their_own)
+TEST(errors_are_the_same_in_process_and_in_a_worker)
 {
     static const char *const source[] = {
         "function map(k, v, emit) error('I do not like it') end",
@@ -229,7 +234,7 @@ TEST(errors_are_the_same_in_this_process_and_in_one_of_their_own)
         struct job_spec s =
             RIG_SPEC("j", "MAP", "LUA", source[i], "REDUCE", "COUNT", "LIMITS", "MEMORY", "32m");
         struct result r =
-            run_alike(&s, &(struct rig_options){.task = 4, .attempt = 2}, buf_bytes(&in));
+            run_and_compare(&s, &(struct rig_options){.task = 4, .attempt = 2}, buf_bytes(&in));
         assert_false(r.done);
         assert_true(r.error[0]);
         result_free(&r);
@@ -237,8 +242,8 @@ TEST(errors_are_the_same_in_this_process_and_in_one_of_their_own)
     buf_deinit(&in);
 }
 
-/* A hash of 3 MiB is divided on its way to users' code, and comes as a whole to a query. */
-TEST(large_collections_come_whole_to_queries_and_in_parts_to_lua)
+/* A 3 MiB hash is passed to Lua code in several parts, and to a built-in query in one piece. */
+TEST(large_collections_reach_queries_whole_and_lua_in_parts)
 {
     enum { ITEMS = 30000 };
     struct buf in = {0}, value = {0};
@@ -276,11 +281,12 @@ TEST(large_collections_come_whole_to_queries_and_in_parts_to_lua)
     buf_deinit(&value);
 }
 
-/* ---- outputs ---- */
+/* ---- Output storage ---- */
 
 enum { PARTITIONS = 7, PUTS = 60 };
 
-/* Every byte of every partition, read from every offset in pieces of `step`. */
+/* Reads each partition in pieces of `step` bytes at overlapping offsets, and compares every
+ * byte. */
 static void reads_back(const struct job_output *o, const struct buf *expected, size_t step)
 {
     for (uint32_t p = 0; p < PARTITIONS; p++) {
@@ -313,7 +319,7 @@ TEST(an_output_reads_back_from_memory_and_from_files_at_every_offset)
             uint8_t data[700];
             uint32_t p = i * PARTITIONS / PUTS;
             size_t size = 1 + prng_below(&r, sizeof data - 1);
-            if (p == 2 || p == 6) continue; /* nothing for these */
+            if (p == 2 || p == 6) continue; /* These partitions stay empty. */
             for (size_t k = 0; k < size; k++) data[k] = (uint8_t)prng_u64(&r);
             assert_true(job_output_put(o, p, bytes_of(data, size), why));
             buf_append(&expected[p], data, size);
@@ -332,7 +338,7 @@ TEST(an_output_reads_back_from_memory_and_from_files_at_every_offset)
     }
 }
 
-TEST(an_output_takes_no_partitions_out_of_order_and_no_more_than_its_bound)
+TEST(an_output_rejects_out_of_order_partitions_and_data_beyond_its_limit)
 {
     char why[TASK_ERROR_MAX];
     struct job_output *o = job_output_new(
@@ -347,8 +353,8 @@ TEST(an_output_takes_no_partitions_out_of_order_and_no_more_than_its_bound)
     job_output_release(o);
 }
 
-/* A file system of its own; needs to be root. */
-TEST(a_full_disk_fails_an_output_and_nothing_of_it_stays)
+/* Mounts a small tmpfs, so the test is skipped unless it runs as root. */
+TEST(a_full_disk_fails_an_output_and_releasing_it_frees_the_space)
 {
     char dir[] = "/tmp/synod-job-XXXXXX", why[TASK_ERROR_MAX] = "";
     static uint8_t piece[256 << 10];

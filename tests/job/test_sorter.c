@@ -1,4 +1,5 @@
-/* The external sort beside qsort, with and without combining, in memory and over many runs. */
+/* Compares the external sort with qsort: with and without a combiner, in memory and with many
+ * spilled runs. */
 #include "test.h"
 #include "base/mem.h"
 #include "base/prng.h"
@@ -63,7 +64,7 @@ static void compare(struct sorter *s, const struct pair *p, uint32_t n)
     assert_int_equal(groups_next(g, &partition, &key), 0);
 }
 
-TEST(pairs_come_out_in_order_and_equal_keys_in_the_order_they_came)
+TEST(pairs_are_sorted_and_equal_keys_keep_their_insertion_order)
 {
     static const struct {
         uint32_t n, keys;
@@ -83,7 +84,7 @@ TEST(pairs_come_out_in_order_and_equal_keys_in_the_order_they_came)
     }
 }
 
-/* More runs than are merged at once. */
+/* The input produces more runs than one merge pass can read. */
 TEST(hundreds_of_runs_are_merged_in_passes)
 {
     enum { N = 1200000 };
@@ -111,7 +112,7 @@ static bool count(void *ctx, struct groups *g, uint32_t partition, struct bytes 
     char text[30];
     (void)snprintf(text, sizeof text, "%llu", (unsigned long long)sum);
     sorter_write(out, partition, key,
-                 bytes_of(text, strlen(text) + 1)); /* with its NUL, for strtoull */
+                 bytes_of(text, strlen(text) + 1)); /* includes the NUL, for strtoull */
     return true;
 }
 
@@ -167,7 +168,7 @@ TEST(one_key_in_three_partitions_is_three_groups)
     sorter_free(s);
 }
 
-TEST(a_group_may_be_left_before_its_end)
+TEST(the_remaining_values_of_a_group_can_be_skipped)
 {
     struct sorter *s = sorter_new(&(struct sorter_options){.spill_fd = -1});
     struct pair *p = pairs_new(3, 1000, 10);
@@ -187,7 +188,7 @@ TEST(a_group_may_be_left_before_its_end)
     mem_free(p);
 }
 
-TEST(a_spill_file_that_was_cut_or_changed_is_noticed)
+TEST(a_truncated_spill_file_is_detected)
 {
     int fd = memfd_create("spill", 0);
     struct pair *p = pairs_new(3, 60000, 1000);

@@ -1,12 +1,13 @@
-/* What JOB SUBMIT and JOB RUN understand, and the stream of records. */
+/* Tests the argument parser of JOB SUBMIT and JOB RUN, and the encoding of job specifications and
+ * input records. */
 #include "test.h"
 #include "base/prng.h"
 #include "job/records.h"
 #include "job/spec.h"
 
-enum { WORDS_MAX = 40 };
+enum { ARGS_MAX = 40 };
 
-/* Words between blanks; '_' in one stands for a blank. */
+/* Splits `line` into arguments at spaces. An underscore in an argument stands for a space. */
 static size_t split(char *line, struct bytes *arg)
 {
     size_t n = 0;
@@ -21,14 +22,14 @@ static size_t split(char *line, struct bytes *arg)
 static bool parse(const char *line, struct job_spec *s, struct job_spec_error *e)
 {
     static char copy[512];
-    struct bytes arg[WORDS_MAX];
+    struct bytes arg[ARGS_MAX];
     (void)snprintf(copy, sizeof copy, "%s", line);
     size_t n = split(copy, arg);
     bool run = bytes_equal(arg[0], BYTES("RUN"));
     return run ? job_spec_run(arg + 1, n - 1, s, e) : job_spec_submit(arg + 1, n - 1, s, e);
 }
 
-TEST(a_submitted_job_with_every_clause_is_understood)
+TEST(job_submit_parses_every_clause)
 {
     struct job_spec s;
     struct job_spec_error e;
@@ -55,7 +56,7 @@ TEST(a_submitted_job_with_every_clause_is_understood)
     assert_int_equal(s.limits.output, 2048);
 }
 
-TEST(queries_are_understood)
+TEST(built_in_queries_are_parsed)
 {
     static const struct {
         const char *line;
@@ -93,10 +94,10 @@ TEST(queries_are_understood)
     }
 }
 
-TEST(what_is_wrong_is_said_with_what_is_expected)
+TEST(parse_errors_name_the_problem_and_the_expected_syntax)
 {
     static const struct {
-        const char *line, *said;
+        const char *line, *error;
     } row[] = {
         {"RUN", "a query is missing; expected COUNT"},
         {"RUN MEDIAN", "unknown query 'MEDIAN'; expected COUNT"},
@@ -135,25 +136,26 @@ TEST(what_is_wrong_is_said_with_what_is_expected)
         struct job_spec s;
         struct job_spec_error e = {{0}};
         if (parse(row[i].line, &s, &e)) fail_msg("'%s' was accepted", row[i].line);
-        if (strncmp(e.text, row[i].said, strlen(row[i].said)) != 0)
-            fail_msg("'%s' says: %s\nexpected: %s", row[i].line, e.text, row[i].said);
+        if (strncmp(e.text, row[i].error, strlen(row[i].error)) != 0)
+            fail_msg("'%s' failed with: %s\nexpected: %s", row[i].line, e.text, row[i].error);
     }
 }
 
-TEST(keys_are_wanted_by_pattern_and_type)
+TEST(keys_are_filtered_by_pattern_and_type)
 {
     struct job_spec s;
     struct job_spec_error e;
     assert_true(parse("RUN GREP user:* MATCH order:* TYPE hash", &s, &e));
     assert_true(job_spec_matches(&s, BYTES("order:1"), RECORD_HASH));
     assert_false(job_spec_matches(&s, BYTES("order:1"), RECORD_STRING));
-    assert_false(job_spec_matches(&s, BYTES("user:1"), RECORD_HASH)); /* its text, not a pattern */
+    /* GREP's argument is text, not a key pattern. */
+    assert_false(job_spec_matches(&s, BYTES("user:1"), RECORD_HASH));
     assert_true(parse("RUN JOIN user:* FIELD id MATCH order:*", &s, &e));
     assert_true(job_spec_matches(&s, BYTES("user:1"), RECORD_HASH));
     assert_false(job_spec_matches(&s, BYTES("item:1"), RECORD_HASH));
 }
 
-TEST(a_spec_comes_back_from_its_bytes_and_not_from_fewer)
+TEST(a_spec_survives_a_round_trip_and_a_truncated_one_is_rejected)
 {
     struct job_spec s, back;
     struct job_spec_error e;
@@ -182,7 +184,8 @@ TEST(a_spec_comes_back_from_its_bytes_and_not_from_fewer)
     assert_false(job_spec_decode(buf_bytes(&again), &back));
     struct prng r;
     prng_init(&r, 3);
-    for (int i = 0; i < 20000; i++) { /* any bytes are a spec within bounds, or none */
+    /* Corrupt bytes are rejected, or decode to a specification that is within bounds. */
+    for (int i = 0; i < 20000; i++) {
         size_t at = prng_below(&r, b.size);
         uint8_t was = b.data[at];
         b.data[at] = (uint8_t)prng_u64(&r);
@@ -196,31 +199,31 @@ TEST(a_spec_comes_back_from_its_bytes_and_not_from_fewer)
     buf_deinit(&again);
 }
 
-static struct bytes random_bytes(struct prng *r, uint8_t *room, size_t max)
+static struct bytes random_bytes(struct prng *r, uint8_t *storage, size_t max)
 {
     size_t n = prng_below(r, max + 1);
-    for (size_t i = 0; i < n; i++) room[i] = (uint8_t)prng_u64(r);
-    return bytes_of(room, n);
+    for (size_t i = 0; i < n; i++) storage[i] = (uint8_t)prng_u64(r);
+    return bytes_of(storage, n);
 }
 
 enum { RECORDS = 500, ITEMS = 6, PIECE = 40 };
 
-struct twin {
-    uint8_t type, further;
+struct model_record {
+    uint8_t type, continuation;
     uint8_t bytes[1 + 2 * ITEMS][PIECE];
     struct bytes key;
     uint32_t count;
     struct record_item item[ITEMS];
 };
 
-static void write_twin(struct prng *r, struct twin *t, struct buf *out)
+static void write_random_record(struct prng *r, struct model_record *t, struct buf *out)
 {
     t->type = (uint8_t)prng_below(r, RECORD_TYPES);
-    t->further = t->type != RECORD_STRING && prng_below(r, 2);
+    t->continuation = t->type != RECORD_STRING && prng_below(r, 2);
     t->key = random_bytes(r, t->bytes[0], PIECE);
     t->count = t->type == RECORD_STRING ? 1 : (uint32_t)prng_below(r, ITEMS);
     struct record_writer w = {0};
-    if (t->type != RECORD_STRING) w = record_begin(out, t->type, t->key, t->further);
+    if (t->type != RECORD_STRING) w = record_begin(out, t->type, t->key, t->continuation);
     for (uint32_t i = 0; i < t->count; i++) {
         struct record_item *it = &t->item[i];
         *it = (struct record_item){0};
@@ -238,13 +241,13 @@ static void write_twin(struct prng *r, struct twin *t, struct buf *out)
     if (t->type != RECORD_STRING) record_end(&w);
 }
 
-static void read_twin(const struct twin *t, const struct record *r)
+static void expect_record(const struct model_record *t, const struct record *r)
 {
     struct record_item it;
     struct reader at = record_items(r);
     uint32_t n = 0;
     assert_int_equal(r->type, t->type);
-    assert_int_equal(r->continuation, t->further);
+    assert_int_equal(r->continuation, t->continuation);
     assert_int_equal(r->count, t->count);
     assert_true(bytes_equal(r->key, t->key));
     for (; record_item(r, &at, &it); n++) {
@@ -257,13 +260,13 @@ static void read_twin(const struct twin *t, const struct record *r)
     assert_int_equal(n, t->count);
 }
 
-TEST(records_come_back_as_they_were_written_wherever_the_stream_is_cut)
+TEST(records_survive_a_round_trip_wherever_the_stream_is_split)
 {
-    static struct twin t[RECORDS];
+    static struct model_record t[RECORDS];
     struct prng r;
     struct buf out = {0};
     prng_init(&r, 5);
-    for (int i = 0; i < RECORDS; i++) write_twin(&r, &t[i], &out);
+    for (int i = 0; i < RECORDS; i++) write_random_record(&r, &t[i], &out);
     size_t there = 0;
     int n = 0;
     for (struct bytes s = {out.data, 0}; n < RECORDS;) {
@@ -271,7 +274,7 @@ TEST(records_come_back_as_they_were_written_wherever_the_stream_is_cut)
         enum record_result got = record_next(&s, &rec);
         assert_int_not_equal(got, RECORD_BAD);
         if (got == RECORD_OK) {
-            read_twin(&t[n++], &rec);
+            expect_record(&t[n++], &rec);
             continue;
         }
         assert_true(there < out.size);
@@ -282,17 +285,18 @@ TEST(records_come_back_as_they_were_written_wherever_the_stream_is_cut)
     buf_deinit(&out);
 }
 
-TEST(whatever_the_bytes_no_record_reaches_beyond_them)
+TEST(a_corrupt_record_never_points_outside_its_buffer)
 {
     struct prng r;
-    static struct twin t;
+    static struct model_record t;
     prng_init(&r, 6);
     for (int round = 0; round < 20000; round++) {
         struct buf out = {0};
-        write_twin(&r, &t, &out);
+        write_random_record(&r, &t, &out);
         for (int i = 0; i < 2; i++)
             out.data[prng_below(&r, out.size)] ^= (uint8_t)(1 << prng_below(&r, 8));
-        struct bytes exact = {malloc(out.size), out.size}, s = exact; /* for the sanitizer */
+        /* An exact allocation lets the sanitizer detect overruns. */
+        struct bytes exact = {malloc(out.size), out.size}, s = exact;
         memcpy((void *)exact.data, out.data, out.size);
         struct record rec;
         struct record_item it;
@@ -309,7 +313,7 @@ TEST(whatever_the_bytes_no_record_reaches_beyond_them)
     }
 }
 
-TEST(a_frame_too_large_is_neither_written_nor_believed)
+TEST(an_oversized_record_is_rejected_by_writer_and_reader)
 {
     struct buf out = {0};
     struct record rec;

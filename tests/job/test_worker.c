@@ -1,5 +1,5 @@
-/* Tasks in real worker processes: what they compute, and how they end when the user's code, the
- * disk or somebody with a kill does what nobody wants. */
+/* Tests tasks in real worker processes: their results, and how they fail when the user's code
+ * misbehaves, the disk is full or the worker is killed. */
 #include "test.h"
 #include "worker_rig.h"
 #include "base/hash.h"
@@ -40,8 +40,8 @@ static void put_hash(struct buf *out, const char *key, const char *f1, const cha
     record_end(&w);
 }
 
-/* One record, one map task that is to fail: its error. */
-static struct rig_result fails(const char *source, const struct rig_options *o)
+/* Runs a map task over one record, checks that it fails, and returns the result. */
+static struct rig_result run_failing_map(const char *source, const struct rig_options *o)
 {
     struct buf in = {0};
     put_string(&in, "the key", "the value");
@@ -53,15 +53,16 @@ static struct rig_result fails(const char *source, const struct rig_options *o)
     return r;
 }
 
-static void fails_with(const char *source, const char *said)
+static void fails_with(const char *source, const char *expected_error)
 {
-    struct rig_result r = fails(source, &(struct rig_options){.task = 4, .attempt = 2});
-    if (!strstr(r.error, said)) fail_msg("it says: %s\nexpected: %s", r.error, said);
+    struct rig_result r = run_failing_map(source, &(struct rig_options){.task = 4, .attempt = 2});
+    if (!strstr(r.error, expected_error))
+        fail_msg("the error is: %s\nexpected: %s", r.error, expected_error);
     assert_true(r.user);
     rig_free(&r);
 }
 
-/* ---- the examples ---- */
+/* ---- The example jobs ---- */
 
 enum { WORDS = 40, MAPS = 3, TEXTS = 60 };
 
@@ -84,7 +85,7 @@ static const char *word(uint32_t w)
     return text;
 }
 
-/* `line` is among the lines of `all`. */
+/* Returns true if `line` is one of the lines of `all`. */
 static bool has_line(const struct buf *all, const char *line)
 {
     size_t n = strlen(line);
@@ -100,7 +101,7 @@ static size_t lines(const struct buf *all)
     return n;
 }
 
-TEST(words_are_counted_as_a_loop_would_in_lua_and_with_sums_in_c)
+TEST(word_count_is_correct_with_lua_and_with_built_in_reducers)
 {
     char *source = rig_file("examples/jobs/word_count.lua");
     struct job_spec spec[2] = {
@@ -123,7 +124,8 @@ TEST(words_are_counted_as_a_loop_would_in_lua_and_with_sums_in_c)
         for (uint32_t w = 0; w < WORDS; w++) {
             char line[60];
             (void)snprintf(line, sizeof line, "%s=%u", word(w), count[w]);
-            if (!has_line(&out, line)) fail_msg("no %s in\n%s", line, (const char *)out.data);
+            if (!has_line(&out, line))
+                fail_msg("the line %s is missing from\n%s", line, (const char *)out.data);
         }
         assert_int_equal(lines(&out), WORDS);
         buf_deinit(&out);
@@ -132,13 +134,13 @@ TEST(words_are_counted_as_a_loop_would_in_lua_and_with_sums_in_c)
     mem_free(source);
 }
 
-static void same_lines(struct buf out, const char *expected)
+static void expect_lines(struct buf out, const char *expected)
 {
     assert_string_equal((const char *)out.data, expected);
     buf_deinit(&out);
 }
 
-TEST(the_other_examples_give_what_they_promise)
+TEST(the_other_example_jobs_give_their_documented_results)
 {
     struct buf in[2] = {{0}};
     struct bytes input[2];
@@ -147,7 +149,7 @@ TEST(the_other_examples_give_what_they_promise)
     put_string(&in[0], "doc:1", "the cat, the dog");
     put_string(&in[1], "doc:2", "The bird");
     for (int i = 0; i < 2; i++) input[i] = buf_bytes(&in[i]);
-    same_lines(rig_job(&s, input, 2, 3), "bird=doc:2\ncat=doc:1\ndog=doc:1\nthe=doc:1 doc:2\n");
+    expect_lines(rig_job(&s, input, 2, 3), "bird=doc:2\ncat=doc:1\ndog=doc:1\nthe=doc:1 doc:2\n");
     mem_free(source);
 
     source = rig_file("examples/jobs/join.lua");
@@ -159,7 +161,7 @@ TEST(the_other_examples_give_what_they_promise)
     put_hash(&in[1], "user:y", "id", "3", "name", "Bob");
     put_hash(&in[1], "order:9", "user", "1", "sum", "1=2");
     for (int i = 0; i < 2; i++) input[i] = buf_bytes(&in[i]);
-    same_lines(rig_job(&s, input, 2, 3), "7=Ann owes 30\n9=Ann owes 1=2\n");
+    expect_lines(rig_job(&s, input, 2, 3), "7=Ann owes 30\n9=Ann owes 1=2\n");
     mem_free(source);
 
     source = rig_file("examples/jobs/top_dependencies.lua");
@@ -169,7 +171,7 @@ TEST(the_other_examples_give_what_they_promise)
     put_hash(&in[0], "pkg:b", "Depends", "libc6, libc6 (<< 9)", "name", "b");
     put_hash(&in[1], "pkg:c", "name", "c", "size", "1");
     for (int i = 0; i < 2; i++) input[i] = buf_bytes(&in[i]);
-    same_lines(rig_job(&s, input, 2, 1), " 1 libc6=2\n 2 libz1=1\n 3 libz2=1\n");
+    expect_lines(rig_job(&s, input, 2, 1), " 1 libc6=2\n 2 libz1=1\n 3 libz2=1\n");
     mem_free(source);
     for (int i = 0; i < 2; i++) buf_deinit(&in[i]);
 
@@ -182,7 +184,7 @@ TEST(the_other_examples_give_what_they_promise)
     mem_free(source);
 }
 
-TEST(a_query_through_workers_is_the_query)
+TEST(a_query_gives_the_correct_result_in_workers)
 {
     struct job_spec s = RIG_SPEC("q", "MAP", "SUM", "FIELD", "n", "BY", "g");
     struct buf in[2] = {{0}};
@@ -193,7 +195,7 @@ TEST(a_query_through_workers_is_the_query)
         put_hash(&in[i % 2], key, "n", n, "g", i % 3 ? "other" : "third");
     }
     struct bytes input[2] = {buf_bytes(&in[0]), buf_bytes(&in[1])};
-    same_lines(rig_job(&s, input, 2, 4), "other=332667\nthird=166833\n");
+    expect_lines(rig_job(&s, input, 2, 4), "other=332667\nthird=166833\n");
     for (int i = 0; i < 2; i++) buf_deinit(&in[i]);
 }
 
@@ -219,7 +221,7 @@ TEST(a_map_sends_each_key_to_the_partition_of_its_hash)
     buf_deinit(&in);
 }
 
-TEST(clocks_work_behind_the_sandbox)
+TEST(clocks_work_in_the_sandbox)
 {
     struct job_spec s = RIG_SPEC("p", "TASKS", "1", "LUA",
                                  "function task(i, n, emit) emit(os.time{year = 2020, month = 1, "
@@ -233,7 +235,7 @@ TEST(clocks_work_behind_the_sandbox)
     rig_free(&r);
 }
 
-TEST(all_types_reach_map_as_lua_has_them)
+TEST(all_data_types_reach_map_as_lua_values)
 {
     static const char source[] =
         "function map(k, v, emit, type)\n"
@@ -255,19 +257,19 @@ TEST(all_types_reach_map_as_lua_has_them)
     assert_true(record_put_item(&w, &(struct record_item){.value = BYTES("2")}));
     record_end(&w);
     struct bytes input = buf_bytes(&in);
-    same_lines(rig_job(&s, &input, 1, 1),
-               "a=str\na=true\nb=true\nb=xy\nc=2.5\nc=true\nd=list212\nd=true\n");
+    expect_lines(rig_job(&s, &input, 1, 1),
+                 "a=str\na=true\nb=true\nb=xy\nc=2.5\nc=true\nd=list212\nd=true\n");
     buf_deinit(&in);
 }
 
-/* ---- what goes wrong ---- */
+/* ---- Failures ---- */
 
-TEST(an_endless_loop_ends_by_the_limit_of_cpu_time)
+TEST(an_endless_loop_is_stopped_by_the_cpu_time_limit)
 {
     fails_with("function map() while true do end end", "used more than 1000 ms of CPU time");
 }
 
-TEST(memory_bombs_end_with_an_error_that_says_so)
+TEST(excessive_allocation_fails_with_a_memory_error)
 {
     fails_with("function map() local t = {} for i = 1, 1e9 do t[i] = i .. 'x' end end",
                "not enough memory; raise LIMITS MEMORY");
@@ -315,11 +317,11 @@ TEST(an_error_names_function_key_line_task_and_attempt)
                "emit was given a nil for a value");
 }
 
-TEST(user_code_finds_no_way_out)
+TEST(user_code_cannot_reach_unsafe_lua_functions)
 {
     struct job_spec bytecode = RIG_SPEC("j", "MAP", "LUA", "-", "REDUCE", "COUNT");
-    bytecode.map =
-        BYTES("\033LJ\002\002"); /* as a peer could send it: the parser refuses it, too */
+    /* A peer could send bytecode, so the Lua loader must reject it too. */
+    bytecode.map = BYTES("\033LJ\002\002");
     struct rig_result r = rig_run(&bytecode, &(struct rig_options){0}, (struct bytes){0});
     assert_non_null(strstr(r.error, "attempt to load chunk with wrong mode"));
     rig_free(&r);
@@ -332,9 +334,9 @@ TEST(user_code_finds_no_way_out)
         char source[300];
         (void)snprintf(source, sizeof source, "function map() error('%s is ' .. type(%s)) end",
                        nothing[i], nothing[i]);
-        char said[60];
-        (void)snprintf(said, sizeof said, "%s is nil", nothing[i]);
-        fails_with(source, said);
+        char expected_error[60];
+        (void)snprintf(expected_error, sizeof expected_error, "%s is nil", nothing[i]);
+        fails_with(source, expected_error);
     }
     fails_with("function map() io.open('/etc/passwd') end",
                "attempt to index global 'io' (a nil value)");
@@ -344,8 +346,9 @@ TEST(user_code_finds_no_way_out)
     fails_with("function map() error(type(getmetatable('').__index.dump)) end", "nil");
 }
 
-/* Every call in a child of its own, locked in as a worker is; the kernel's verdict. */
-static int after_sandbox(int what)
+/* Runs the numbered system call in a child process that has a worker's sandbox. Returns the child's
+ * exit status, or the negated number of the signal that killed it. */
+static int run_sandboxed(int call)
 {
     pid_t pid = fork();
     if (pid == 0) {
@@ -354,7 +357,7 @@ static int after_sandbox(int what)
         int fd = memfd_create("x", 0);
         char c = 0;
         if (!worker_sandbox(&limits, &step)) _exit(77);
-        switch (what) {
+        switch (call) {
         case 0: _exit(write(fd, "x", 1) == 1 && pread(fd, &c, 1, 0) == 1 && c == 'x' ? 0 : 1);
         case 1: (void)!open("/dev/null", O_RDONLY); break;
         case 2: (void)!socket(AF_INET, SOCK_STREAM, 0); break;
@@ -377,20 +380,20 @@ static int after_sandbox(int what)
     return WIFSIGNALED(status) ? -WTERMSIG(status) : WEXITSTATUS(status);
 }
 
-TEST(the_kernel_kills_whoever_calls_what_is_forbidden)
+TEST(the_kernel_kills_a_worker_that_makes_a_forbidden_system_call)
 {
-    assert_int_equal(after_sandbox(0), 0);
-    for (int what = 1; what <= 7; what++) assert_int_equal(after_sandbox(what), -SIGSYS);
-    assert_int_equal(after_sandbox(8), -SIGABRT);
+    assert_int_equal(run_sandboxed(0), 0);
+    for (int call = 1; call <= 7; call++) assert_int_equal(run_sandboxed(call), -SIGSYS);
+    assert_int_equal(run_sandboxed(8), -SIGABRT);
 #if !defined(__SANITIZE_ADDRESS__)
-    assert_int_equal(after_sandbox(9), 0);
+    assert_int_equal(run_sandboxed(9), 0);
 #endif
-    assert_int_equal(after_sandbox(10), 0);
+    assert_int_equal(run_sandboxed(10), 0);
 }
 
 enum { VALUES = 2000000, VALUE_BYTES = 100 };
 
-/* 200 MB under one key, with 32 MiB of memory. */
+/* The reduce receives 200 MB under one key, with a memory limit of 32 MiB. */
 TEST(a_reduce_with_a_giant_key_needs_no_more_memory_than_its_limit)
 {
     static const char source[] = "function map() end\n"
@@ -412,7 +415,7 @@ TEST(a_reduce_with_a_giant_key_needs_no_more_memory_than_its_limit)
     if (!r.done) fail_msg("%s", r.error);
     struct buf out = rig_lines(&r.pairs[0]);
     assert_string_equal((const char *)out.data, "giant2000000=200000000\n");
-    print_message("%.0f MB in, %llu KiB of memory at most\n", (double)in.size / 1e6,
+    print_message("%.0f MB of input, peak memory %llu KiB\n", (double)in.size / 1e6,
                   (unsigned long long)r.rss_kib_max);
     assert_true(r.rss_kib_max > 0 && r.rss_kib_max < 64 << 10);
     buf_deinit(&out);
@@ -421,7 +424,7 @@ TEST(a_reduce_with_a_giant_key_needs_no_more_memory_than_its_limit)
     rig_free(&r);
 }
 
-TEST(a_killed_worker_is_noticed_whoever_killed_it)
+TEST(a_killed_worker_is_reported_as_a_failure)
 {
     struct job_spec s =
         RIG_SPEC("j", "MAP", "LUA", "function map(k, v, emit) emit(k, v) end", "REDUCE", "COUNT");
@@ -434,7 +437,7 @@ TEST(a_killed_worker_is_noticed_whoever_killed_it)
     buf_deinit(&in);
 }
 
-/* Pairs enough for several runs; combined they would be one. */
+/* A map function that emits enough pairs for several spilled runs. */
 static const char spiller[] =
     "function map(k, v, emit) for i = 1, 40000 do emit(k .. i, v) end end";
 
@@ -451,8 +454,8 @@ static struct rig_result spills_to(int fd, const char *spill_max)
     return r;
 }
 
-/* Combine runs in the midst of an emit of map's, whose own pair must come through it unharmed. And
- * `values` of an earlier group are over. */
+/* The combine function can run during an emit call of the map function, and must not corrupt the
+ * pair being emitted. The `values` iterator of an earlier group must be exhausted. */
 TEST(combine_in_lua_may_run_at_any_emit_and_changes_no_result)
 {
     static const char source[] =
@@ -481,8 +484,8 @@ TEST(combine_in_lua_may_run_at_any_emit_and_changes_no_result)
     struct job_spec throws = RIG_SPEC("j", "MAP", "LUA", late, "LIMITS", "MEMORY", "16m");
     struct rig_result thrown =
         rig_run(&throws, &(struct rig_options){.partitions = 1}, buf_bytes(&in));
-    assert_non_null(
-        strstr(thrown.error, "map failed at key 'x'")); /* not at one that was combined */
+    /* The error names the map's key, not a key that was combined. */
+    assert_non_null(strstr(thrown.error, "map failed at key 'x'"));
     rig_free(&thrown);
     struct rig_result end =
         rig_run(&s, &(struct rig_options){.reduces = true}, buf_bytes(&map.pairs[0]));
@@ -501,7 +504,7 @@ TEST(combine_in_lua_may_run_at_any_emit_and_changes_no_result)
     buf_deinit(&in);
 }
 
-TEST(a_full_spill_file_fails_the_task_and_says_why)
+TEST(a_full_spill_file_fails_the_task_with_a_clear_error)
 {
     struct rig_result r = spills_to(0, "1g");
     if (!r.done) fail_msg("%s", r.error);
@@ -524,13 +527,13 @@ TEST(a_full_spill_file_fails_the_task_and_says_why)
     (void)close(fd);
 }
 
-/* A file system of its own; needs to be root. */
-TEST(a_full_disk_fails_the_task_and_says_why)
+/* Mounts a small tmpfs, so the test is skipped unless it runs as root. */
+TEST(a_full_disk_fails_the_task_with_a_clear_error)
 {
     char dir[] = "/tmp/synod-job-XXXXXX";
     assert_non_null(mkdtemp(dir));
     if (mount("tmpfs", dir, "tmpfs", 0, "size=2m")) {
-        print_message("not root: no small file system\n");
+        print_message("skipped: mounting a small file system requires root\n");
         (void)rmdir(dir);
         skip();
     }
@@ -544,7 +547,7 @@ TEST(a_full_disk_fails_the_task_and_says_why)
     rig_free(&r);
 }
 
-TEST(a_query_with_too_many_groups_says_so_before_its_memory_is_out)
+TEST(a_query_with_too_many_groups_fails_before_it_runs_out_of_memory)
 {
     struct job_spec s = RIG_SPEC("q", "MAP", "COUNT", "BY", "PART", "1", "LIMITS", "MEMORY", "16m");
     struct buf in = {0};
@@ -577,7 +580,7 @@ TEST(too_much_output_fails_the_reduce)
     buf_deinit(&value);
 }
 
-TEST(damaged_input_is_refused_with_a_word)
+TEST(corrupt_input_is_rejected_with_a_clear_error)
 {
     struct job_spec s = RIG_SPEC("j", "MAP", "LUA", "function map() end", "REDUCE", "COUNT");
     struct rig_result r = rig_run(&s, &(struct rig_options){0}, BYTES("\x05\x00\x00\x00\x70zzzz"));
@@ -592,7 +595,7 @@ TEST(damaged_input_is_refused_with_a_word)
     rig_free(&r);
 }
 
-TEST(a_task_repeats_itself_and_no_other)
+TEST(random_numbers_repeat_across_attempts_and_differ_across_tasks)
 {
     struct job_spec s = RIG_SPEC("j", "TASKS", "3", "LUA",
                                  "function task(i, n, emit) emit(i .. '/' .. n, math.random()) end",
@@ -613,7 +616,7 @@ TEST(a_task_repeats_itself_and_no_other)
     for (int i = 0; i < 3; i++) buf_deinit(&out[i]);
 }
 
-TEST(progress_comes_once_a_second_whatever_the_code_is_at)
+TEST(progress_is_reported_every_second_even_while_user_code_runs)
 {
     static const char source[] = "function map(k, v, emit) if k == 'slow' then local t = "
                                  "os.clock() while os.clock() < t + 2.5 do end end end";
@@ -636,16 +639,15 @@ static void take_row(void *ctx, const struct aggregate_row *row)
                    (int)row->cell[1].size, (const char *)row->cell[1].data);
 }
 
-/* Enough rows that whatever the C library does to sort them is done behind the sandbox. */
-/* The heartbeat comes while a frame is half written, for the node reads nothing. */
-TEST(a_heartbeat_never_comes_between_the_parts_of_a_frame)
+/* A heartbeat becomes due while a frame is half written, because the test stops reading. */
+TEST(a_heartbeat_never_interrupts_a_partly_written_frame)
 {
     struct job_spec s = RIG_SPEC("j", "MAP", "LUA",
                                  "function map(k, v, emit) for i = 1, 100000 do emit(i, v) end end",
                                  "REDUCE", "COUNT");
     struct buf in = {0};
     put_string(&in, "k", "a value of some thirty bytes, so");
-    struct rig_result r = rig_run(&s, &(struct rig_options){.deaf_ms = 2500}, buf_bytes(&in));
+    struct rig_result r = rig_run(&s, &(struct rig_options){.read_delay_ms = 2500}, buf_bytes(&in));
     if (!r.done) fail_msg("%s", r.error);
     assert_int_equal(r.last.pairs_out, 100000);
     assert_int_equal(r.last.bytes_out, r.pairs[0].size);
@@ -653,7 +655,7 @@ TEST(a_heartbeat_never_comes_between_the_parts_of_a_frame)
     buf_deinit(&in);
 }
 
-TEST(every_query_works_behind_the_sandbox)
+TEST(every_query_works_in_the_sandbox)
 {
     static const char *const query[][6] = {{"COUNT"},
                                            {"AVG", "FIELD", "n"},
@@ -702,7 +704,7 @@ TEST(every_query_works_behind_the_sandbox)
     buf_deinit(&in);
 }
 
-/* ---- where they come from ---- */
+/* ---- The fork server ---- */
 
 static pid_t child_named(const char *name)
 {
@@ -723,19 +725,20 @@ static pid_t child_named(const char *name)
     return 0;
 }
 
-static void works(void)
+static void expect_worker_runs(void)
 {
-    struct rig_result r = fails("function map() error('here') end", &(struct rig_options){0});
+    struct rig_result r =
+        run_failing_map("function map() error('here') end", &(struct rig_options){0});
     if (!strstr(r.error, "here")) fail_msg("%s", r.error);
     rig_free(&r);
     assert_int_equal(child_named("job-worker"), 0);
 }
 
-TEST(a_worker_computes_when_nothing_else_does)
+TEST(a_worker_runs_at_idle_priority)
 {
     char error[WORKER_ERROR_MAX];
     struct job_spec s = RIG_SPEC("j", "MAP", "LUA", "function map() end", "REDUCE", "COUNT");
-    struct worker_options wo = {.fork_server = rig_nursery(), .spill_fd = -1};
+    struct worker_options wo = {.fork_server = rig_fork_server(), .spill_fd = -1};
     struct worker *w = worker_spawn(&wo, &s, &(struct worker_task){0}, error);
     if (!w) fail_msg("%s", error);
     for (int i = 0; i < 1000 && sched_getscheduler(worker_pid(w)) != SCHED_IDLE; i++) usleep(10000);
@@ -744,56 +747,59 @@ TEST(a_worker_computes_when_nothing_else_does)
     worker_free(w);
 }
 
-TEST(a_nursery_that_dies_or_stands_still_is_replaced)
+TEST(a_fork_server_that_dies_or_hangs_is_replaced)
 {
-    works();
+    expect_worker_runs();
     pid_t first = child_named("job-nursery");
     assert_true(first > 0);
-    works();
+    expect_worker_runs();
     assert_int_equal(child_named("job-nursery"), first);
     assert_int_equal(kill(first, SIGKILL), 0);
-    works();
+    expect_worker_runs();
     pid_t second = child_named("job-nursery");
     assert_true(second > 0 && second != first);
     assert_int_equal(kill(second, SIGSTOP), 0);
-    works(); /* after ten seconds */
+    expect_worker_runs(); /* succeeds after a timeout of ten seconds */
     assert_true(child_named("job-nursery") != second);
 }
 
-TEST(a_program_that_is_none_is_told)
+TEST(an_unusable_worker_program_is_reported)
 {
     static const char *const programs[] = {"/bin/true", "/no/such/program"};
-    static const char *const said[] = {"the fork server exited", "No such file or directory"};
+    static const char *const expected_error[] = {"the fork server exited",
+                                                 "No such file or directory"};
     struct job_spec s = RIG_SPEC("j", "MAP", "LUA", "function map() end", "REDUCE", "COUNT");
     for (int i = 0; i < 2; i++) {
         char error[WORKER_ERROR_MAX] = "";
         struct fork_server *n = fork_server_new(programs[i]);
         struct worker_options wo = {.fork_server = n, .spill_fd = -1};
         assert_null(worker_spawn(&wo, &s, &(struct worker_task){0}, error));
-        if (!strstr(error, programs[i]) || !strstr(error, said[i])) fail_msg("%s", error);
+        if (!strstr(error, programs[i]) || !strstr(error, expected_error[i])) fail_msg("%s", error);
         fork_server_free(n);
     }
 }
 
-/* Several threads may want one at once. */
-static void *spawns(void *nursery)
+/* Spawns 20 workers. Several threads run this function at once. Returns NULL or an error
+ * message. */
+static void *spawn_workers(void *server)
 {
     struct job_spec s = RIG_SPEC("j", "MAP", "LUA", "function map() end", "REDUCE", "COUNT");
-    struct worker_options wo = {.fork_server = nursery, .spill_fd = -1};
+    struct worker_options wo = {.fork_server = server, .spill_fd = -1};
     char error[WORKER_ERROR_MAX];
     for (int i = 0; i < 20; i++) {
         struct worker *w = worker_spawn(&wo, &s, &(struct worker_task){0}, error);
-        if (!w) return "a worker was not born";
+        if (!w) return "worker_spawn failed";
         worker_free(w);
     }
     return NULL;
 }
 
-TEST(threads_share_a_nursery)
+TEST(threads_can_share_a_fork_server)
 {
     pthread_t thread[4];
     struct fork_server *n = fork_server_new(getenv("JOB_WORKER"));
-    for (int i = 0; i < 4; i++) assert_int_equal(pthread_create(&thread[i], NULL, spawns, n), 0);
+    for (int i = 0; i < 4; i++)
+        assert_int_equal(pthread_create(&thread[i], NULL, spawn_workers, n), 0);
     for (int i = 0; i < 4; i++) {
         void *wrong;
         assert_int_equal(pthread_join(thread[i], &wrong), 0);

@@ -36,7 +36,7 @@ static void note_memory(struct worker *w, struct rig_result *r)
     if (f) (void)fclose(f);
 }
 
-/* False: it has ended. */
+/* Records one event in `r`. Returns false if the attempt has ended. */
 static bool on_event(struct worker *w, const struct worker_event *ev, struct rig_result *r)
 {
     switch (ev->type) {
@@ -76,12 +76,12 @@ static void feed(struct worker *w, struct bytes *input, bool *ended, uint64_t *f
     (void)worker_write(w);
 }
 
-struct fork_server *rig_nursery(void)
+struct fork_server *rig_fork_server(void)
 {
-    static struct fork_server *nursery;
+    static struct fork_server *server;
     assert_non_null(getenv("JOB_WORKER"));
-    if (!nursery) nursery = fork_server_new(getenv("JOB_WORKER"));
-    return nursery;
+    if (!server) server = fork_server_new(getenv("JOB_WORKER"));
+    return server;
 }
 
 struct rig_result rig_run(const struct job_spec *spec, const struct rig_options *o,
@@ -89,7 +89,7 @@ struct rig_result rig_run(const struct job_spec *spec, const struct rig_options 
 {
     struct rig_result r = {0};
     int spill = o->spill_fd ? o->spill_fd : worker_spill_open("/tmp");
-    struct worker_options wo = {.fork_server = rig_nursery(), .spill_fd = spill};
+    struct worker_options wo = {.fork_server = rig_fork_server(), .spill_fd = spill};
     struct worker_task task = {.task = o->task,
                                .attempt = o->attempt,
                                .tasks = spec->tasks,
@@ -103,16 +103,16 @@ struct rig_result rig_run(const struct job_spec *spec, const struct rig_options 
     if (!w) fail_msg("%s", r.error);
     for (bool on = true; on;) {
         struct worker_event ev;
-        if (now_ms() > end) fail_msg("the worker has not ended");
+        if (now_ms() > end) fail_msg("the worker did not finish before the timeout");
         feed(w, &input, &ended, &fed, o->kill_after);
-        if (ended && o->deaf_ms && now_ms() < end - timeout_ms + o->deaf_ms) {
+        if (ended && o->read_delay_ms && now_ms() < end - timeout_ms + o->read_delay_ms) {
             (void)poll(NULL, 0, 10);
             continue;
         }
         struct pollfd p = {.fd = worker_fd(w),
                            .events = (short)(POLLIN | (worker_wants_write(w) ? POLLOUT : 0))};
         (void)poll(&p, 1, 100);
-        if (ended) note_memory(w, &r); /* a fast one may never come to a heartbeat */
+        if (ended) note_memory(w, &r); /* A fast worker may finish before its first heartbeat. */
         while (on && (ev = worker_next(w)).type != WORKER_EV_NOTHING) on = on_event(w, &ev, &r);
     }
     worker_free(w);
@@ -140,7 +140,7 @@ struct buf rig_lines(const struct buf *pairs)
         struct bytes key = reader_blob(&r), value = reader_blob(&r);
         assert_false(r.bad);
         assert_true(task_value_get(value, &v));
-        if (v.kind == TASK_ROW && v.bytes.data[0]) continue; /* a note */
+        if (v.kind == TASK_ROW && v.bytes.data[0]) continue; /* a note row, not a result */
         struct bytes shown = task_value_text(&v, text);
         buf_printf(&out, "%.*s=%.*s\n", (int)key.size, (const char *)key.data, (int)shown.size,
                    (const char *)shown.data);
@@ -194,7 +194,7 @@ char *rig_file(const char *path)
     char full[500];
     (void)snprintf(full, sizeof full, "%s/%s", getenv("SOURCE_ROOT"), path);
     FILE *f = fopen(full, "r");
-    if (!f) fail_msg("no %s", full);
+    if (!f) fail_msg("cannot open %s", full);
     char *text = mem_zalloc(1 << 20);
     size_t n = fread(text, 1, (1 << 20) - 1, f);
     assert_true(n > 0);

@@ -1,7 +1,7 @@
 /* Gives tests access to a node's internals. This is a separate file because the node's headers and
  * cluster.h both define a struct client. */
-#ifndef SYNOD_TESTS_NODE_NODE_ASKS_H
-#define SYNOD_TESTS_NODE_NODE_ASKS_H
+#ifndef SYNOD_TESTS_NODE_INTERNAL_REQUESTS_H
+#define SYNOD_TESTS_NODE_INTERNAL_REQUESTS_H
 
 #include "node/node.h"
 #include "redis/command/command.h"

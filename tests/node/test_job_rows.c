@@ -8,19 +8,6 @@
 #include "redis/job_record_of.h"
 #include "redis/internal/participant.h"
 
-/* No node owns these jobs: the tests send the owner's commands. The linker's --wrap option
- * determines the names of these stubs. */
-void __wrap_jobs_slow(struct node *n);
-void __wrap_jobs_look_now(struct node *n);
-void __wrap_jobs_slow(struct node *n)
-{
-    (void)n;
-}
-void __wrap_jobs_look_now(struct node *n)
-{
-    (void)n;
-}
-
 /* ---- internal requests ---- */
 
 struct received {
@@ -103,7 +90,7 @@ static uint64_t new_job(struct cluster *c, uint32_t node)
     return job;
 }
 
-static void send_record(struct cluster *c, uint32_t node, uint64_t job, struct at at,
+static void send_record(struct cluster *c, uint32_t node, uint64_t job, struct record_fields at,
                         struct received *a)
 {
     struct arg_list list = {0};
@@ -117,7 +104,7 @@ static void send_record(struct cluster *c, uint32_t node, uint64_t job, struct a
     buf_deinit(&record);
 }
 
-static void expect_record(struct cluster *c, uint32_t node, uint64_t job, struct at at,
+static void expect_record(struct cluster *c, uint32_t node, uint64_t job, struct record_fields at,
                           const char *text)
 {
     struct received a = {0};
@@ -131,7 +118,7 @@ static void send_publish(struct cluster *c, uint32_t node, uint64_t job, bool ke
                          struct received *a)
 {
     struct arg_list list = {0};
-    struct buf record = record_of((struct at){1, 2, JOB_DONE, false});
+    struct buf record = record_of((struct record_fields){1, 2, JOB_DONE, false});
     static const char *const key[] = {"a", "b", "c", "d"};
     put(&list, BYTES("SYNOD")), put(&list, BYTES("JOB-PUBLISH"));
     put_number(&list, job), put_number(&list, 1), put_number(&list, 1);
@@ -158,7 +145,7 @@ TEST(a_publication_is_one_transaction_over_groups)
         client_check(k, "HSET b f v", ":1\r\n");
         send_publish(&c, node, job, true, &a);
         expect(&c, &a, ":0\r\n");
-        expect_record(&c, node, job, (struct at){1, 1, JOB_COMMITTING, false}, ":1\r\n");
+        expect_record(&c, node, job, (struct record_fields){1, 1, JOB_COMMITTING, false}, ":1\r\n");
         client_check(k, "EXISTS a b c d", ":1\r\n");
         send_publish(&c, node, job, true, &a);
         expect(&c, &a, ":1\r\n");
@@ -167,8 +154,8 @@ TEST(a_publication_is_one_transaction_over_groups)
         send_publish(&c, (node + 1) % 3, job, true, &a); /* already published */
         expect(&c, &a, ":1\r\n");
         client_check(k, "MGET a b c d", NOTHING);
-        expect_record(&c, node, job, (struct at){1, 3, JOB_FAILED, false}, ":0\r\n");
-        expect_record(&c, node, job, (struct at){1, 3, JOB_DONE, true}, ":1\r\n");
+        expect_record(&c, node, job, (struct record_fields){1, 3, JOB_FAILED, false}, ":0\r\n");
+        expect_record(&c, node, job, (struct record_fields){1, 3, JOB_DONE, true}, ":1\r\n");
         cluster_deinit(&c);
     }
 }
@@ -180,10 +167,10 @@ TEST(a_publication_without_keys_changes_only_the_job_record)
     cluster_init(&c, 3, 4, 3);
     uint32_t node = cluster_other(&c, 0);
     uint64_t job = new_job(&c, node);
-    expect_record(&c, node, job, (struct at){1, 1, JOB_COMMITTING, false}, ":1\r\n");
+    expect_record(&c, node, job, (struct record_fields){1, 1, JOB_COMMITTING, false}, ":1\r\n");
     send_publish(&c, node, job, false, &a);
     expect(&c, &a, ":1\r\n");
-    expect_record(&c, node, job, (struct at){1, 2, JOB_FAILED, false}, ":0\r\n");
+    expect_record(&c, node, job, (struct record_fields){1, 2, JOB_FAILED, false}, ":0\r\n");
     cluster_deinit(&c);
 }
 
@@ -223,8 +210,8 @@ TEST(a_record_update_waits_for_a_publication_but_other_jobs_do_not)
     uint64_t job = new_job(&c, node);
     struct txn_id id = internal_txn_id(c.member[node].node, 1u << 30);
     send_lock(&c, node, job, id);
-    send_record(&c, node, job, (struct at){1, 1, JOB_MAP, false}, &a);
-    expect_record(&c, node, job + 1, (struct at){1, 1, JOB_MAP, false}, "$-1\r\n");
+    send_record(&c, node, job, (struct record_fields){1, 1, JOB_MAP, false}, &a);
+    expect_record(&c, node, job + 1, (struct record_fields){1, 1, JOB_MAP, false}, "$-1\r\n");
     struct client *k = client_open(&c, node);
     client_check(k, "SCRIPT EXISTS x", "*1\r\n:0\r\n");
     cluster_run(&c, 1000);
@@ -250,7 +237,7 @@ TEST(a_publication_is_atomic_when_its_coordinator_crashes)
         cluster_init(&c, 3, 4, 3);
         uint32_t node = cluster_other(&c, 0), observer = cluster_leader(&c, 0);
         uint64_t job = new_job(&c, node);
-        expect_record(&c, node, job, (struct at){1, 1, JOB_COMMITTING, false}, ":1\r\n");
+        expect_record(&c, node, job, (struct record_fields){1, 1, JOB_COMMITTING, false}, ":1\r\n");
         send_publish(&c, node, job, true, &a);
         for (int i = 0; i < steps; i++) world_run(c.w, world_now(c.w) + 100000, NULL);
         cluster_kill(&c, node);
@@ -258,7 +245,7 @@ TEST(a_publication_is_atomic_when_its_coordinator_crashes)
         assert_int_equal(a.times, 1); /* an outcome, or an error because the node stopped */
         buf_deinit(&a.text);
         a = (struct received){0};
-        send_record(&c, observer, job, (struct at){1, 2, JOB_FAILED, false}, &a);
+        send_record(&c, observer, job, (struct record_fields){1, 2, JOB_FAILED, false}, &a);
         for (int i = 0; i < 1000 && !a.times; i++) cluster_run(&c, 10);
         assert_true(a.text.size == 4 && a.text.data[0] == ':');
         bool done = a.text.data[1] == '0';
@@ -309,13 +296,13 @@ TEST(staged_output_survives_restarts_and_is_deleted_with_its_job)
     put_number(&list, job);
     for (int i = 0; i < 4; i++) put_number(&list, i == 1);
     put(&list, BYTES("pairs"));
-    expect_record(&c, 0, job, (struct at){1, 1, JOB_REDUCE, false}, ":1\r\n");
+    expect_record(&c, 0, job, (struct record_fields){1, 1, JOB_REDUCE, false}, ":1\r\n");
     send_internal(&c, 1, "synod|job", &list, &a);
     expect(&c, &a, ":1\r\n");
     expect_staged(&c, job, "$5\r\npairs\r\n");
     restart_all(&c);
     expect_staged(&c, job, "$5\r\npairs\r\n");
-    expect_record(&c, 0, job, (struct at){1, 2, JOB_FAILED, false}, ":1\r\n");
+    expect_record(&c, 0, job, (struct record_fields){1, 2, JOB_FAILED, false}, ":1\r\n");
     list = (struct arg_list){0};
     put(&list, BYTES("FORGET"));
     put_number(&list, job);
@@ -337,8 +324,8 @@ TEST(a_publication_sets_ten_thousand_keys)
     static char name[JOB_PUBLISH_KEYS][16], value[100];
     cluster_init(&c, 3, 4, 3);
     uint64_t job = new_job(&c, 1);
-    expect_record(&c, 1, job, (struct at){1, 1, JOB_COMMITTING, false}, ":1\r\n");
-    struct buf record = record_of((struct at){1, 2, JOB_DONE, false});
+    expect_record(&c, 1, job, (struct record_fields){1, 1, JOB_COMMITTING, false}, ":1\r\n");
+    struct buf record = record_of((struct record_fields){1, 2, JOB_DONE, false});
     put(&head, BYTES("SYNOD")), put(&head, BYTES("JOB-PUBLISH"));
     put_number(&head, job), put_number(&head, 1), put_number(&head, 1);
     put(&head, buf_bytes(&record));
@@ -358,7 +345,7 @@ TEST(a_publication_sets_ten_thousand_keys)
     client_check(k, "STRLEN key9999", ":100\r\n");
     client_check(k, "FLUSHALL", "+OK\r\n");
     client_check(k, "DBSIZE", ":0\r\n");
-    expect_record(&c, 0, job, (struct at){1, 3, JOB_DONE, true}, "$-1\r\n");
+    expect_record(&c, 0, job, (struct record_fields){1, 3, JOB_DONE, true}, "$-1\r\n");
     buf_deinit(&record);
     cluster_deinit(&c);
 }

@@ -1,3 +1,4 @@
+/* The simulator for the consensus core that cluster.h describes. */
 #include "cluster.h"
 #include "base/mem.h"
 #include "paxos/msg.h"
@@ -15,9 +16,9 @@ struct value {
     uint64_t id;
 };
 
-static void violate(struct cluster *c, const char *what)
+static void violate(struct cluster *c, const char *message)
 {
-    if (!c->violation) c->violation = what;
+    if (!c->violation) c->violation = message;
 }
 
 static void *handle_new(struct cluster *c, uint64_t id)
@@ -38,7 +39,7 @@ static void handle_free(void *handle)
     free(handle);
 }
 
-#define CONFIG_VALUE (1ull << 32) /* and above: the values that are configurations */
+#define CONFIG_VALUE (1ull << 32) /* Value ids from here up denote configurations. */
 
 static struct bytes value_of(void *handle)
 {
@@ -58,7 +59,7 @@ uint64_t cluster_local(const struct cluster *c, const struct replica *r)
     return (uint64_t)((double)c->now * r->rate) + (uint64_t)r->skew;
 }
 
-/* ---- network ---- */
+/* ---- Network ---- */
 
 static void net_put(struct cluster *c, const struct packet *p)
 {
@@ -78,7 +79,7 @@ static struct packet packet_copy(const struct packet *p)
     return copy;
 }
 
-/* Takes the packet's entries. */
+/* Sends a packet, which may be lost, duplicated or delayed. Takes ownership of its entries. */
 static void net_send(struct cluster *c, struct packet p)
 {
     struct replica *from = &c->r[p.from], *to = &c->r[p.to];
@@ -89,13 +90,14 @@ static void net_send(struct cluster *c, struct packet p)
         struct packet q = packet_copy(&p);
         q.at = c->now + c->opt.delay_min +
                prng_below(&c->prng, c->opt.delay_max - c->opt.delay_min + 1);
-        if (prng_chance(&c->prng, 2000) && c->opt.drop_ppm) q.at += 400 * MS; /* very late */
+        /* a rare, very long delay */
+        if (prng_chance(&c->prng, 2000) && c->opt.drop_ppm) q.at += 400 * MS;
         net_put(c, &q);
     }
     if (p.message.entry_count) free(p.message.entries);
 }
 
-/* ---- effects ---- */
+/* ---- Effects ---- */
 
 static void disk_append(struct replica *r, struct record rec)
 {
@@ -104,39 +106,40 @@ static void disk_append(struct replica *r, struct record rec)
     r->disk[r->records++] = rec;
 }
 
-/* A configuration was chosen: those it names come into being, knowing it and nothing else. */
+/* Records a chosen configuration and creates its new members, which start with that configuration
+ * and an empty state. */
 static void note_config(struct replica *r, const struct paxos_entry *e)
 {
     struct cluster *c = r->world;
 
     if (e->position <= c->newest_id.position) return;
     if (e->base.position != c->newest_id.position || e->base.origin != c->newest_id.origin)
-        violate(c, "a configuration followed another than the one in force");
+        violate(c, "a valid configuration is not based on the configuration in force");
     c->newest = c->configs[handle_id(e->value) - CONFIG_VALUE];
     c->newest_id = (struct paxos_id){e->position, e->origin};
     for (int i = 0; i < c->newest.count; i++) {
         struct replica *m = &c->r[c->newest.member[i].replica];
         if (m->exists) continue;
-        m->exists = m->birth = true;
+        m->exists = m->needs_start = true;
         m->flushed.config = c->newest;
         m->flushed.config_id = c->newest_id;
     }
 }
 
-/* Whether a CONFIG entry is valid is the same everywhere, but below a replica's own configuration,
- * where it cannot know. */
+/* All replicas must agree on whether a CONFIG entry is valid. The exception is an entry below a
+ * replica's own configuration, which that replica cannot check. */
 static void check_config(struct replica *r, const struct paxos_effect *fx, bool valid)
 {
     bool below = fx->position < paxos_config_id(r->px).position;
     if (valid != fx->valid && !(below && !fx->valid))
-        violate(r->world, "a configuration is valid here and not there");
+        violate(r->world, "replicas disagree on whether a CONFIG entry is valid");
 }
 
 static void apply(struct replica *r, const struct paxos_effect *fx)
 {
     struct cluster *c = r->world;
     const struct paxos_entry *e = fx->entry;
-    if (e->position != r->applied + 1) violate(c, "chosen out of order");
+    if (e->position != r->applied + 1) violate(c, "entries were reported as chosen out of order");
     bool valid = e->kind == PAXOS_DATA && e->base.position == r->last_valid.position &&
                  e->base.origin == r->last_valid.origin;
     r->applied = e->position;
@@ -146,27 +149,28 @@ static void apply(struct replica *r, const struct paxos_effect *fx)
     }
     if (e->kind == PAXOS_CONFIG && fx->valid) note_config(r, e);
     if (e->kind != PAXOS_CONFIG && valid != fx->valid)
-        violate(c, "validity differs from the fold of valid entries");
-    if (handle_id(e->value) != e->hash) violate(c, "a value is not what its hash says");
+        violate(c, "an entry's validity does not match the chain of valid entries");
+    if (handle_id(e->value) != e->hash) violate(c, "an entry's value does not match its hash");
     if (e->position >= POSITIONS_MAX) return;
     typeof(c->truth[0]) *truth = &c->truth[e->position];
     if (!truth->set) {
-        truth->set = true, truth->hash = e->hash, truth->born = e->origin, truth->kind = e->kind,
+        truth->set = true, truth->hash = e->hash, truth->origin = e->origin, truth->kind = e->kind,
         truth->state = r->state;
         truth->valid = e->kind == PAXOS_CONFIG ? fx->valid : valid;
         c->valid += valid;
-    } else if (truth->hash != e->hash || truth->born != e->origin || truth->kind != e->kind) {
-        violate(c, "two values chosen for one position");
+    } else if (truth->hash != e->hash || truth->origin != e->origin || truth->kind != e->kind) {
+        violate(c, "two different values were chosen at one position");
     } else if (e->kind == PAXOS_CONFIG) {
         check_config(r, fx, truth->valid);
     } else if (truth->state != r->state) {
-        violate(c, "states differ at one position");
+        violate(c, "two replicas have different states at the same position");
     }
 }
 
-/* When a leader sees something chosen, no other that lacks it may hold a lease: it would miss it.
- * (A leader that has it may: one that an older configuration elected can find again, and choose
- * again, what the holder has long since left behind.) */
+/* When a leader learns that an entry is chosen, no older leader that lacks the entry may hold a
+ * lease, because its reads would miss the entry. A leader that has the entry may hold one: a leader
+ * elected by an older configuration can find and choose again an entry that the lease holder
+ * applied long ago. */
 static void check_leases(struct replica *r)
 {
     struct cluster *c = r->world;
@@ -194,7 +198,7 @@ static struct packet packet_of(const struct replica *r, const struct paxos_messa
 static void send(struct replica *r, const struct paxos_effect *fx)
 {
     if (fx->message->to != fx->to || fx->message->from != r->id)
-        violate(r->world, "a message with a wrong address");
+        violate(r->world, "a message has the wrong sender or receiver");
     struct packet p = packet_of(r, fx->message);
     r->world->sent += 1;
     uint64_t on_disk = 0;
@@ -217,13 +221,15 @@ static void send_snapshot(struct replica *r, uint16_t to)
     net_send(r->world, p);
 }
 
-/* The log is the truth: reads chosen entries back, as a node does. */
+/* Serves a fetch by reading chosen entries back from the log, as a node does, or by sending a
+ * snapshot. */
 static void serve_fetch(struct replica *r, const struct paxos_effect *fx)
 {
     struct cluster *c = r->world;
     struct paxos_entry entries[16];
     uint32_t count = 0;
-    if (fx->position <= r->snapped || (c->opt.snapshots && prng_chance(&c->prng, 300000))) {
+    if (fx->position <= r->snapshot_position ||
+        (c->opt.snapshots && prng_chance(&c->prng, 300000))) {
         if (!r->installing) send_snapshot(r, fx->to);
         return;
     }
@@ -235,7 +241,7 @@ static void serve_fetch(struct replica *r, const struct paxos_effect *fx)
         if (!found) violate(c, "a chosen entry is not in the log");
         if (!found) return;
         if (c->truth[p].set && c->truth[p].hash != found->hash)
-            violate(c, "the log holds another value than was chosen");
+            violate(c, "the log holds a different value than the chosen one");
         entries[count++] = *found;
     }
     struct paxos_message m = {.type = PAXOS_LEARN,
@@ -283,7 +289,8 @@ static void on_effect(void *ctx, const struct paxos_effect *fx)
     case PAXOS_FX_READ_READY:
         for (uint64_t s = r->reads_done + 1; s <= fx->seq; s++)
             if (r->read_floor[s % 64] > fx->position)
-                violate(c, "a confirmed read misses a write that was answered before it");
+                violate(c,
+                        "a quorum-confirmed read misses a write that was acknowledged before it");
         r->reads_done = fx->seq;
         break;
     case PAXOS_FX_SERVE_FETCH: serve_fetch(r, fx); break;
@@ -304,7 +311,8 @@ void cluster_step(struct cluster *c, uint16_t id, struct paxos_event ev)
     ev.random = prng_u64(&c->prng);
     uint32_t wanted = paxos_window_needed(r->px, &ev);
     if (wanted > r->capacity) {
-        free(paxos_window_replace(r->px, r->ring = mem_alloc(wanted * paxos_cell_size()), wanted));
+        free(
+            paxos_window_replace(r->px, r->window = mem_alloc(wanted * paxos_cell_size()), wanted));
         r->capacity = wanted;
     }
     paxos_step(r->px, &ev, &sink);
@@ -316,7 +324,7 @@ void cluster_step(struct cluster *c, uint16_t id, struct paxos_event ev)
     }
 }
 
-/* ---- life ---- */
+/* ---- Disk, crash and restart ---- */
 
 static void synced(struct cluster *c, struct replica *r)
 {
@@ -359,7 +367,7 @@ static void restore(struct cluster *c, struct replica *r, const struct paxos_sin
             if (e.value) e.value = handle_new(c, (uint64_t)(uintptr_t)e.value);
             uint32_t wanted = paxos_restore_window_needed(r->px, e.position);
             if (wanted > r->capacity) {
-                free(paxos_window_replace(r->px, r->ring = mem_alloc(wanted * paxos_cell_size()),
+                free(paxos_window_replace(r->px, r->window = mem_alloc(wanted * paxos_cell_size()),
                                           wanted));
                 r->capacity = wanted;
             }
@@ -388,19 +396,18 @@ void cluster_start(struct cluster *c, uint16_t id)
                               .value_of = value_of};
     uint64_t now = cluster_local(c, r);
     r->incarnation += 1;
-    lease_init(&r->leases, id, r->incarnation, LEASE, EPSILON, now, !r->ever);
-    r->ever = true;
+    lease_init(&r->leases, id, r->incarnation, LEASE, EPSILON, now, !r->has_started);
+    r->has_started = true;
     r->px = mem_alloc(paxos_size());
     r->capacity = 8;
-    r->ring = mem_alloc(r->capacity * paxos_cell_size());
-    paxos_init(r->px, &o, r->ring, r->capacity);
+    r->window = mem_alloc(r->capacity * paxos_cell_size());
+    paxos_init(r->px, &o, r->window, r->capacity);
     restore(c, r, &sink);
     r->up = true;
     r->lsn = 0;
     for (size_t i = 0; i < r->records; i++) r->disk[i].lsn = r->disk[i].lsn ? ++r->lsn : 0;
     paxos_start(r->px, now, prng_u64(&c->prng), r->lsn, &sink);
-    if (paxos_promised(r->px) < r->promise_seen)
-        violate(c, "a promise was forgotten over a restart");
+    if (paxos_promised(r->px) < r->promise_seen) violate(c, "a promise was lost in a restart");
     if (r->durable < r->records) r->sync_at = c->now + c->opt.sync_min, r->sync_to = r->records;
     cluster_step(c, id, (struct paxos_event){.type = PAXOS_EV_TICK});
 }
@@ -412,7 +419,7 @@ void cluster_crash(struct cluster *c, uint16_t id, bool lose)
     if (!r->up) return;
     r->up = false;
     paxos_deinit(r->px, &sink);
-    free(r->px), free(r->ring);
+    free(r->px), free(r->window);
     for (size_t i = 0; i < r->waits; i++)
         if (r->wait[i].packet.message.entry_count) free(r->wait[i].packet.message.entries);
     r->waits = 0;
@@ -431,17 +438,17 @@ struct cluster *cluster_new(const struct cluster_options *opt)
     for (int i = 0; i <= CLUSTER_MAX; i++)
         for (int k = 0; k <= CLUSTER_MAX; k++) c->linked[i][k] = true;
     c->now = 1000 * MS;
-    c->founding.count = (uint8_t)(opt->members ? opt->members : opt->count);
-    c->founding.next_replica = CLUSTER_MAX + 1;
-    for (uint16_t i = 1; i <= c->founding.count; i++)
-        c->founding.member[i - 1] = (struct paxos_member){.replica = i, .node = i};
-    c->newest = c->founding;
+    c->initial.count = (uint8_t)(opt->members ? opt->members : opt->count);
+    c->initial.next_replica = CLUSTER_MAX + 1;
+    for (uint16_t i = 1; i <= c->initial.count; i++)
+        c->initial.member[i - 1] = (struct paxos_member){.replica = i, .node = i};
+    c->newest = c->initial;
     for (int i = 1; i <= opt->count; i++) {
         struct replica *r = &c->r[i];
         r->world = c;
         r->id = (uint16_t)i;
-        r->exists = i <= c->founding.count;
-        r->flushed.config = c->founding;
+        r->exists = i <= c->initial.count;
+        r->flushed.config = c->initial;
         r->rate =
             1.0 + ((double)prng_below(&c->prng, 2 * opt->drift_ppm + 1) - opt->drift_ppm) * 1e-6;
         r->skew = (int64_t)(prng_below(&c->prng, 1000) * MS);
@@ -459,21 +466,22 @@ void cluster_free(struct cluster *c)
     for (size_t i = 0; i < c->net_count; i++)
         if (c->net[i].message.entry_count) free(c->net[i].message.entries);
     if (c->handles)
-        fprintf(stderr, "cluster: %llu handles were never given back\n",
+        fprintf(stderr, "cluster: %llu value handles were never released\n",
                 (unsigned long long)c->handles),
             abort();
     free(c->net), free(c->configs);
     free(c);
 }
 
-/* A snapshot takes the place of the state: the marker, then the work, then the jump. */
+/* Starts to replace the state with a snapshot. This sets the marker; install_end switches to the
+ * new state after a random delay. */
 static void install_begin(struct replica *r, const struct snapshot *s)
 {
     struct cluster *c = r->world;
     struct paxos_sink sink = sink_of(r);
     if (r->installing || s->applied <= r->applied || r->durable < r->records) return;
     paxos_install_begin(r->px, &sink);
-    if (!paxos_installing(r->px)) return; /* it leads */
+    if (!paxos_installing(r->px)) return; /* A leader installs no snapshot. */
     r->installing = true;
     r->install = *s;
     r->install_base = r->applied, r->install_valid = r->last_valid;
@@ -489,7 +497,7 @@ static void install_end(struct replica *r)
     r->installing = false;
     r->applied = s->applied, r->state = s->state, r->last_valid = s->last_valid;
     r->flushed = *s;
-    r->snapped = s->applied;
+    r->snapshot_position = s->applied;
 
     r->flushed.config = *paxos_config(r->px), r->flushed.config_id = paxos_config_id(r->px);
     if (s->config_id.position > r->flushed.config_id.position)
@@ -505,11 +513,11 @@ static void deliver(struct cluster *c, struct packet p)
     if (r->up && !r->cut_in && p.type == PACKET_HEARTBEAT) {
         struct packet a = {.to = p.from,
                            .from = p.to,
-                           .type = PACKET_ANSWER,
-                           .answer = lease_on_heartbeat(&r->leases, p.from, &p.heartbeat, now)};
+                           .type = PACKET_REPLY,
+                           .reply = lease_on_heartbeat(&r->leases, p.from, &p.heartbeat, now)};
         net_send(c, a);
-    } else if (r->up && !r->cut_in && p.type == PACKET_ANSWER) {
-        lease_on_reply(&r->leases, p.from, &p.answer, now);
+    } else if (r->up && !r->cut_in && p.type == PACKET_REPLY) {
+        lease_on_reply(&r->leases, p.from, &p.reply, now);
     } else if (r->up && !r->cut_in && p.type == PACKET_SNAPSHOT) {
         install_begin(r, &p.snapshot);
     } else if (r->up && !r->cut_in) {
@@ -563,7 +571,7 @@ void cluster_read(struct cluster *c, uint16_t id)
     if (paxos_lease_end(r->px) > cluster_local(c, r)) {
         r->lease_reads += 1;
         if (r->applied < c->chosen_max)
-            violate(c, "a read under a lease misses a write that was answered before it");
+            violate(c, "a lease read misses a write that was acknowledged before it");
     }
     r->read_seq += 1;
     r->read_floor[r->read_seq % 64] = c->chosen_max;
@@ -574,7 +582,7 @@ static void tick(struct cluster *c)
 {
     for (int i = 1; i <= c->opt.count; i++) {
         struct replica *r = &c->r[i];
-        if (r->birth) r->birth = false, cluster_start(c, r->id);
+        if (r->needs_start) r->needs_start = false, cluster_start(c, r->id);
         if (!r->up) continue;
         install_end(r);
         uint64_t now = cluster_local(c, r);
@@ -588,7 +596,7 @@ static void tick(struct cluster *c)
                                    .heartbeat = lease_send(&r->leases, (uint16_t)k, now)};
                 net_send(c, p);
             }
-        /* As in a node: what the engine persists never runs ahead of the log. */
+        /* As in a node, the flushed state is never ahead of the durable log. */
         if (r->durable == r->records && !r->installing && prng_chance(&c->prng, 20000))
             r->flushed = (struct snapshot){r->applied, r->state, r->last_valid,
                                            *paxos_config(r->px), paxos_config_id(r->px)};

@@ -1,31 +1,42 @@
-/* The explorer: breadth-first search over the real paxos_step.
+/* The Paxos model checker (the "explorer"): a breadth-first search over the real paxos_step.
  *
- * A world is three replicas (machine, ring, lease rows, disk), a network and a few budgets. Its
- * successors are all that may happen next: any message in the network is delivered (or, from a
- * budget, delivered and kept: a duplicate), a log write completes, a replica crashes, keeping any
- * prefix of what was not on disk, and restarts; a replica campaigns; a leader proposes. A message
- * that is never delivered is lost. So all orders, losses and delays are covered within the bounds.
- * With --leases there is also time: it passes by one unit, heartbeats are sent and answered (as
- * messages, so they too arrive late or never), and leaders hand over or resign.
+ * A state ("world") consists of three replicas, a network and a few event budgets. Each replica has
+ * a state machine, a log window, lease rows and a disk. The successors of a state result from these
+ * actions:
+ * - Any message in the network is delivered. Within a budget, it may also be kept as a duplicate.
+ * - A log write completes.
+ * - A replica crashes, keeps any prefix of its unsynced records, and restarts.
+ * - A replica campaigns, or a leader proposes an entry.
+ * - With --leases: time advances by one unit, a heartbeat is sent, or a leader transfers its
+ *   leadership or resigns. Heartbeats and their replies are messages, so they too can be delayed or
+ *   lost.
  *
- * Checked in every world: P-numbers are those of docs/internals/paxos.md.
- *   one value per ballot and position (P3); what anybody takes as chosen was accepted by a
- * majority, on disk, at one ballot, and no position has two such values (agreement); valid or not
- * is what the fold of chosen entries says, equal on all replicas (P7); promises survive restarts
- * (P2); no promise, accepted or prepare leaves before all appends ahead of it are on disk (P2); a
- * leader that serves holds everything chosen (P5); nothing is chosen at one leader while another's
- * lease runs (P8).
+ * A message that is never delivered counts as lost. The search therefore covers all orders, losses
+ * and delays within the bounds.
  *
- * Bounds that keep it small, none of which hides an order of events: campaigns begin with PREPARE
- * (the pre-vote changes nothing that is checked here); refusals that carry no information but a
- * ballot are lost; messages that their receiver can only ignore are taken out; the first campaign
- * is replica 2's (replicas differ only in the order of their ids, and the others come after or
- * before it). States are told apart by a 128-bit hash of what matters in them.
+ * These properties are checked in every state. The rule numbers refer to docs/internals/paxos.md.
+ * - There is one value per ballot and position (P3).
+ * - An entry that any replica treats as chosen was accepted by a majority, on disk, at one ballot.
+ *   No position has two such values (agreement).
+ * - An entry's validity follows from the chain of chosen entries and is the same on all replicas
+ *   (P7).
+ * - Promises survive restarts (P2).
+ * - PROMISE, ACCEPTED and PREPARE are sent only after all earlier appends are on disk (P2).
+ * - A serving leader has all chosen entries (P5).
+ * - No leader chooses an entry while another leader's lease is valid (P8).
  *
- * With four replicas (EXPLORER_REPLICAS) leaders also change the members, {1,2,3} -> {2,3,4} ->
- * {4}. Who decides at a position is then found from the history alone: the chosen CONFIG entries
- * below it, each on its base; and a vote counts only if its proposer counts that configuration's
- * votes. */
+ * These reductions keep the state space small without hiding any order of events:
+ * - Campaigns begin with PREPARE, because the pre-vote affects no checked property.
+ * - Rejections that carry only a ballot are dropped.
+ * - Messages that their receiver can only ignore are removed.
+ * - Replica 2 campaigns first, because replicas differ only in the order of their ids, and replica
+ *   2 has both a lower and a higher peer.
+ * - States are compared by a 128-bit hash of their relevant fields.
+ *
+ * With four replicas (EXPLORER_REPLICAS), leaders also change the membership: {1,2,3} -> {2,3,4} ->
+ * {4}. The checker then derives the configuration in force at a position from the history alone, by
+ * following the chosen CONFIG entries below it whose bases match. A vote counts only if its
+ * proposer counts the votes of that configuration. */
 #include "explorer.h"
 
 #include "base/buf.h"
@@ -38,17 +49,17 @@
 
 struct bounds bound = {2, 1, 1, 1, 0, 0, 0, 1, N == 3 ? 0 : 1, 1, false};
 
-struct world *w;                    /* the world at work */
-static struct lease_table table[N]; /* its lease tables, rows loaded */
+struct world *w;                    /* the current state */
+static struct lease_table table[N]; /* the current state's lease tables; leases_load fills them */
 const char *violation;
-bool out_of_bounds, narrate;
+bool out_of_bounds, verbose;
 
-void violate(const char *what)
+void violate(const char *message)
 {
-    if (!violation) violation = what;
+    if (!violation) violation = message;
 }
 
-/* ---- identity ---- */
+/* ---- Entry and ballot identities ---- */
 
 static uint64_t entry_identity(const struct paxos_entry *e)
 {
@@ -64,11 +75,12 @@ static int ballot_index(paxos_ballot b)
     return (int)((round - 1) * N + id - 1);
 }
 
-/* ---- who decides where: from the history alone, not by what a machine believes ---- */
+/* ---- The configuration in force, derived from the history and not from any replica ---- */
 
-#define CONFIG_VALUE 1000 /* and above: the values that are configurations */
+#define CONFIG_VALUE 1000 /* Values from here up denote configurations. */
 enum { CONFIGS = 3 };
-/* {1,2,3}, with learner 4 if there are four and --learners is not 0; {2,3,4}; {4}. */
+/* The voters of each configuration as a bit mask: {1,2,3}, {2,3,4} and {4}. The first also has
+ * learner 4 if there are four replicas and --learners is not 0. */
 static const uint8_t config_voters[CONFIGS] = {0x7, 0xe, 0x8};
 
 static struct paxos_config config_of(uint32_t number)
@@ -110,43 +122,45 @@ static bool majority(uint8_t members, uint32_t config)
     return __builtin_popcount(members & voters) * 2 > __builtin_popcount(voters);
 }
 
-struct force {
+struct active_config {
     uint32_t config;
-    uint8_t position, born; /* of the entry that set it; born: index + 1 */
+    uint8_t position, origin; /* The CONFIG entry that set it. `origin` is a ballot index plus 1. */
 };
 
-/* Is what was accepted there chosen? Only a proposer that counts the votes of the configuration in
- * force can come to know; what others accepted is no vote for it (docs/internals/paxos.md, P15). */
+/* Returns true if the entry proposed at ballot index `b` and position `p` is chosen under `config`.
+ * Only a proposer that counts the votes of the configuration in force can get an entry chosen;
+ * acceptances for other proposers are not votes (docs/internals/paxos.md, P15). */
 static bool is_choice(int b, uint64_t p, uint32_t config)
 {
     return w->accepted[b][p] && w->under[b][p] == config && majority(w->accepted[b][p], config);
 }
 
-/* The configuration in force above position p, if f is at p. */
-static struct force force_above(uint64_t p, struct force f)
+/* Returns the configuration in force above position `p`, given that `f` is in force at `p`. */
+static struct active_config config_above(uint64_t p, struct active_config f)
 {
     for (int b = 0; b < BALLOTS && w->configs; b++) {
         const struct xconfig *c = &w->config[b][p];
-        if (c->next && c->base_position == f.position && c->base_born == f.born &&
+        if (c->next && c->base_position == f.position && c->base_origin == f.origin &&
             is_choice(b, p, f.config))
-            return (struct force){c->next, (uint8_t)p, c->born};
+            return (struct active_config){c->next, (uint8_t)p, c->origin};
     }
     return f;
 }
 
-/* The configuration in force at position p: those chosen below it, one after the other. */
-static struct force in_force(uint64_t p)
+/* Returns the configuration in force at position `p`, by applying the chosen CONFIG entries below
+ * it in order. */
+static struct active_config config_at(uint64_t p)
 {
-    struct force f = {0, 0, 0};
-    for (uint64_t q = 1; q < p && w->configs; q++) f = force_above(q, f);
+    struct active_config f = {0, 0, 0};
+    for (uint64_t q = 1; q < p && w->configs; q++) f = config_above(q, f);
     return f;
 }
 
-/* ---- effects ---- */
+/* ---- Effects ---- */
 
 static bool is_chosen_on_disk(const struct paxos_entry *e)
 {
-    struct force f = in_force(e->position);
+    struct active_config f = config_at(e->position);
     for (int b = 0; b < BALLOTS; b++)
         if (is_choice(b, e->position, f.config) && w->value[b][e->position] == entry_identity(e))
             return true;
@@ -155,7 +169,7 @@ static bool is_chosen_on_disk(const struct paxos_entry *e)
 
 static void check_agreement(uint64_t from)
 {
-    struct force f = in_force(from);
+    struct active_config f = config_at(from);
     for (uint64_t p = from; p < POSITIONS && (p == from || w->configs); p++) {
         uint64_t chosen = 0;
         for (int b = 0; b < BALLOTS; b++) {
@@ -164,18 +178,19 @@ static void check_agreement(uint64_t from)
                 violate("agreement: two values were accepted by majorities at one position");
             chosen = w->value[b][p];
         }
-        f = force_above(p, f);
+        f = config_above(p, f);
     }
 }
 
-/* A machine is where the entries it took as chosen have brought it. */
+/* Checks that a replica's configuration matches the CONFIG entries that it has treated as
+ * chosen. */
 static void check_config(const struct xreplica *r, const struct paxos_effect *fx)
 {
-    struct force before = in_force(fx->position), after = in_force(fx->position + 1);
+    struct active_config before = config_at(fx->position), after = config_at(fx->position + 1);
     if (fx->valid != (before.position != after.position))
-        violate("a CONFIG entry is valid where it does not follow the configuration in force");
+        violate("a CONFIG entry's validity does not match the configuration in force");
     if (r->px.opt.config_id.position != after.position)
-        violate("a machine is in another configuration than the one in force");
+        violate("a replica's configuration differs from the one in force");
 }
 
 static uint64_t local_now(void)
@@ -197,7 +212,8 @@ static void on_append(struct xreplica *r, struct xrecord rec)
     if (!rec.promised) {
         rec.learned = rec.chosen >= rec.entry.position;
         uint64_t *value = &w->value[b][rec.entry.position], identity = entry_identity(&rec.entry);
-        if (*value && *value != identity) violate("two values at one ballot and position");
+        if (*value && *value != identity)
+            violate("two values were proposed at one ballot and position");
         *value = identity;
         const struct paxos_entry *e = &rec.entry;
         if (r->px.role == PAXOS_LEADER) w->under[b][e->position] = number_of(&r->px.opt.config);
@@ -210,11 +226,11 @@ static void on_append(struct xreplica *r, struct xrecord rec)
     r->tail[r->tail_count++] = rec;
 }
 
-static bool wanted(const struct paxos_message *m)
+static bool should_send(const struct paxos_message *m)
 {
     switch (m->type) {
-    case PAXOS_FETCH: /* this, or a gap, begins a catch-up; from a budget, beyond which they are
-                         lost */
+    /* A FETCH or a gap report starts a catch-up. Once that budget is used up, they are dropped. */
+    case PAXOS_FETCH:
         if (w->fetches == bound.fetches) return false;
         w->fetches += 1;
         return true;
@@ -234,7 +250,7 @@ static void describe(const struct xmessage *x)
 {
     const struct paxos_message *m = &x->m;
     if (m->type >= X_HEARTBEAT) {
-        printf("%s %u->%u sent at %llu", m->type == X_HEARTBEAT ? "heartbeat" : "answer", m->from,
+        printf("%s %u->%u sent at %llu", m->type == X_HEARTBEAT ? "heartbeat" : "reply", m->from,
                m->to, (unsigned long long)((m->position - EPOCH) / UNIT));
         return;
     }
@@ -243,7 +259,7 @@ static void describe(const struct xmessage *x)
            paxos_ballot_replica(m->ballot), (unsigned long long)m->position,
            (unsigned long long)m->chosen);
     for (uint32_t i = 0; i < m->entry_count; i++)
-        printf(" [%llu: %s v=%llu b=%llu.%u born=%llu.%u base=%llu]",
+        printf(" [%llu: %s v=%llu b=%llu.%u origin=%llu.%u base=%llu]",
                (unsigned long long)x->entry[i].position,
                x->entry[i].kind == PAXOS_NOOP   ? "noop"
                : x->entry[i].kind == PAXOS_DATA ? "data"
@@ -267,7 +283,7 @@ static void net_put(const struct xmessage *x)
 static void on_send(struct xreplica *r, const struct paxos_effect *fx)
 {
     const struct paxos_message *m = fx->message;
-    if (!wanted(m)) return;
+    if (!should_send(m)) return;
     if (m->entry_count > ENTRIES) {
         out_of_bounds = true;
         return;
@@ -275,13 +291,13 @@ static void on_send(struct xreplica *r, const struct paxos_effect *fx)
     bool depends = m->type == PAXOS_PREPARE || m->type == PAXOS_PROMISE ||
                    m->type == PAXOS_ACCEPTED || m->type == PAXOS_CONFIRMED;
     if (depends && r->tail_count && fx->after_lsn < r->tail[r->tail_count - 1].lsn)
-        violate("a message leaves before what it speaks of is on disk");
+        violate("a message is sent before the records that it depends on are on disk");
     struct xmessage x;
     memset(&x, 0, sizeof x);
     x.m = *m;
     x.m.entries = NULL;
     for (uint32_t i = 0; i < m->entry_count; i++) x.entry[i] = m->entries[i];
-    if (narrate)
+    if (verbose)
         printf("      sends "), describe(&x), printf("%s\n", fx->after_lsn ? " (after sync)" : "");
     if (r->tail_count == 0 || fx->after_lsn < r->tail[0].lsn) {
         net_put(&x);
@@ -296,7 +312,7 @@ static void on_send(struct xreplica *r, const struct paxos_effect *fx)
 static void on_chosen(struct xreplica *r, const struct paxos_effect *fx)
 {
     const struct paxos_entry *e = fx->entry;
-    if (narrate)
+    if (verbose)
         printf("      chosen at %u: %llu v=%llu%s\n", r->px.opt.replica,
                (unsigned long long)e->position, (unsigned long long)e->hash,
                fx->valid ? " valid" : "");
@@ -307,15 +323,17 @@ static void on_chosen(struct xreplica *r, const struct paxos_effect *fx)
         r->last_valid = (struct paxos_id){e->position, e->origin};
         r->fold = hash_mix(r->fold ^ entry_identity(e));
     }
-    if (e->position != r->applied + 1) violate("chosen out of order");
+    if (e->position != r->applied + 1) violate("entries were reported as chosen out of order");
     r->applied = e->position;
     if (e->kind != PAXOS_CONFIG && valid != fx->valid)
-        violate("effect chain: an entry was applied on another state than it was evaluated on");
-    if (!is_chosen_on_disk(e)) violate("an entry was taken as chosen that no majority has on disk");
+        violate("effect chain: an entry was applied to a different state than it was evaluated on");
+    if (!is_chosen_on_disk(e))
+        violate("an entry was treated as chosen although no majority has it on disk");
     uint64_t *truth = &w->truth[e->position], *fold = &w->fold[e->position];
     if (*truth && *truth != entry_identity(e))
-        violate("agreement: two replicas took different values as chosen");
-    if (*truth && *fold != r->fold) violate("states differ at one position");
+        violate("agreement: two replicas treated different values as chosen");
+    if (*truth && *fold != r->fold)
+        violate("two replicas have different states at the same position");
     *truth = entry_identity(e);
     *fold = r->fold;
     if (e->kind == PAXOS_CONFIG) check_config(r, fx);
@@ -324,11 +342,12 @@ static void on_chosen(struct xreplica *r, const struct paxos_effect *fx)
         const struct paxos *o = &w->r[i].px;
         if (o != &r->px && o->role == PAXOS_LEADER && o->ballot < r->px.ballot &&
             o->chosen < e->position && paxos_lease_end(o) > local_now())
-            violate("lease: an entry is chosen while another leader's lease runs");
+            violate("lease: an entry was chosen while another leader's lease was valid");
     }
 }
 
-/* The log of a follower that is asked for chosen entries: the newest record of each position. */
+/* Serves a fetch of chosen entries from the replica's log, with the newest record of each
+ * position. */
 static void on_serve_fetch(struct xreplica *r, const struct paxos_effect *fx)
 {
     struct xmessage x;
@@ -348,14 +367,14 @@ static void on_serve_fetch(struct xreplica *r, const struct paxos_effect *fx)
     net_put(&x);
 }
 
-/* A leader that begins to serve holds all that was or may yet be chosen below its ballot. (Above
- * it, others may lead already: that is what leases and confirmations are for.) */
+/* A leader that starts serving must have every entry that is chosen at a lower ballot. Other
+ * replicas may already lead at higher ballots; leases and read confirmations handle that case. */
 static void check_complete(const struct xreplica *r)
 {
     for (uint64_t p = r->px.chosen + 1; p < POSITIONS; p++)
         for (int b = 0; b < ballot_index(r->px.ballot); b++)
-            if (is_choice(b, p, in_force(p).config))
-                violate("a leader serves that lacks something chosen before it");
+            if (is_choice(b, p, config_at(p).config))
+                violate("a leader is serving although it lacks an entry chosen at a lower ballot");
 }
 
 static void on_effect(void *ctx, const struct paxos_effect *fx)
@@ -391,7 +410,7 @@ static void step(struct xreplica *r, struct paxos_event ev)
 {
     struct paxos_sink sink = sink_of(r);
     ev.now = local_now();
-    if (paxos_window_needed(&r->px, &ev) > RING) {
+    if (paxos_window_needed(&r->px, &ev) > WINDOW_CELLS) {
         out_of_bounds = true;
         return;
     }
@@ -399,7 +418,7 @@ static void step(struct xreplica *r, struct paxos_event ev)
     if (!out_of_bounds) paxos_check(&r->px);
 }
 
-/* ---- disk ---- */
+/* ---- Disk ---- */
 
 static void record_sync(struct xreplica *r, const struct xrecord *rec)
 {
@@ -411,7 +430,7 @@ static void record_sync(struct xreplica *r, const struct xrecord *rec)
     }
     r->disk_entry[rec->entry.position] = rec->entry;
     if (rec->chosen > r->disk_hint) r->disk_hint = rec->chosen;
-    if (rec->learned) return; /* known chosen, but no vote */
+    if (rec->learned) return; /* A learned entry is known to be chosen, but is not a vote. */
     w->accepted[ballot_index(rec->entry.ballot)][rec->entry.position] |= (uint8_t)(1 << (r - w->r));
     check_agreement(rec->entry.position);
 }
@@ -441,7 +460,7 @@ static void boot(struct xreplica *r, uint16_t id, bool fresh)
     r->incarnation += 1;
     lease_init(&table[id - 1], id, r->incarnation, bound.leases ? 2 * UNIT : UNIT, 0, local_now(),
                fresh || !bound.leases);
-    paxos_init(&r->px, &o, r->ring, RING);
+    paxos_init(&r->px, &o, r->window, WINDOW_CELLS);
     r->applied = r->fold = 0;
     r->last_valid = (struct paxos_id){0, 0};
     if (r->disk_own) paxos_restore_promise(&r->px, r->disk_own);
@@ -454,7 +473,7 @@ static void boot(struct xreplica *r, uint16_t id, bool fresh)
     paxos_restore_chosen(&r->px, r->disk_hint);
     paxos_start(&r->px, local_now(), 0, 0, &sink);
     r->px.campaign_at = UINT64_MAX;
-    if (r->px.promised < r->disk_promised) violate("a promise was forgotten over a restart");
+    if (r->px.promised < r->disk_promised) violate("a promise was lost in a restart");
 }
 
 static void do_crash(struct xreplica *r, uint32_t keep)
@@ -464,7 +483,10 @@ static void do_crash(struct xreplica *r, uint32_t keep)
     boot(r, (uint16_t)(r - w->r + 1), false);
 }
 
-/* ---- canonical form: what matters in a world, as words. Each function returns their end ---- */
+/* ---- Canonical form ----
+ *
+ * The put functions write the relevant fields of a state as 64-bit words, and return the end of
+ * their output. */
 
 static uint64_t *put_entry(uint64_t *to, const struct paxos_entry *e)
 {
@@ -481,7 +503,8 @@ static struct hash128 hash_of(const uint64_t *from, const uint64_t *end)
     return (struct hash128){h.low64, h.high64};
 }
 
-/* Of a multiset, for the order of messages does not matter: the sum of their hashes. */
+/* Adds a message to the hash of a multiset. Hashes are summed because the order of messages does
+ * not matter. */
 static void add_message(struct hash128 *sum, const struct xmessage *x)
 {
     const struct paxos_message *m = &x->m;
@@ -526,8 +549,8 @@ static uint64_t *put_machine(uint64_t *to, const struct paxos *px)
         *to++ = px->opt.config_id.position, *to++ = px->opt.config_id.origin, *to++ = px->config_at;
     for (int i = 0; i < px->opt.config.count && px->role >= PAXOS_CANDIDATE; i++) {
         const struct paxos_peer *p = &px->peer[i];
-        /* What was chosen needs no more votes: whether a third came tells only how far back the
-         * ring reaches. */
+        /* Chosen entries need no more votes. A third vote affects only how far back the log window
+         * reaches. */
         *to++ = p->match > px->chosen ? p->match : px->chosen;
         *to++ = p->next > px->chosen ? p->next : px->chosen + 1;
         *to++ = p->paused;
@@ -558,14 +581,15 @@ static uint64_t *put_replica(uint64_t *to, const struct xreplica *r)
         *to++ = p->granted_until, *to++ = p->groups_taken;
         *to++ = p->supported_until, *to++ = p->supported_mark;
     }
-    if (bound.leases) *to++ = r->silent_until, *to++ = r->incarnation;
+    if (bound.leases) *to++ = r->no_promise_until, *to++ = r->incarnation;
     return to;
 }
 
-/* Who accepted what; but more votes for what is chosen change nothing. */
+/* Writes the votes of each ballot and position. Votes for a chosen value are omitted, because they
+ * change nothing. */
 static uint64_t *put_votes(uint64_t *to)
 {
-    struct force f = {0, 0, 0};
+    struct active_config f = {0, 0, 0};
     for (uint64_t p = 1; p < POSITIONS; p++) {
         uint64_t chosen = 0;
         for (int b = 0; b < BALLOTS; b++)
@@ -573,7 +597,7 @@ static uint64_t *put_votes(uint64_t *to)
         for (uint64_t b = 0; b < BALLOTS; b++)
             if (w->accepted[b][p] && w->value[b][p] != chosen)
                 *to++ = p << 24 | b << 16 | w->accepted[b][p] << 8 | w->under[b][p];
-        f = force_above(p, f);
+        f = config_above(p, f);
     }
     return to;
 }
@@ -591,8 +615,8 @@ struct hash128 world_hash(void)
     return hash_of(word, put_votes(to));
 }
 
-/* Whether delivery can only be ignored, now and after any crash. */
-static bool pointless(const struct xmessage *x)
+/* Returns true if the receiver can only ignore this message, both now and after any crash. */
+static bool is_ignorable(const struct xmessage *x)
 {
     const struct paxos_message *m = &x->m;
     const struct xreplica *r = &w->r[m->to - 1];
@@ -619,9 +643,9 @@ static bool pointless(const struct xmessage *x)
     }
 }
 
-/* Of two cumulative messages (accepted, commit) of one ballot between the same two, the older says
- * nothing the newer does not. */
-static bool overtaken(uint32_t i)
+/* Returns true if a newer message makes message `i` redundant. ACCEPTED and COMMIT are cumulative,
+ * so the newer of two with the same ballot, sender and receiver implies the older. */
+static bool is_superseded(uint32_t i)
 {
     const struct paxos_message *m = &w->net[i].m;
     if (m->type != PAXOS_ACCEPTED && m->type != PAXOS_COMMIT) return false;
@@ -634,21 +658,22 @@ static bool overtaken(uint32_t i)
     return false;
 }
 
-static void settle(void)
+static void reduce_state(void)
 {
+    /* With no crashes left, the time of a sync is visible only through messages, which can be
+     * delayed anyway. */
     if (w->crashes >= bound.crashes)
-        for (int i = 0; i < N; i++)
-            do_sync(&w->r[i]); /* with no crash to come, only messages can tell when it happened */
+        for (int i = 0; i < N; i++) do_sync(&w->r[i]);
     uint32_t kept = 0;
     for (uint32_t i = 0; i < w->net_count; i++) {
-        if (pointless(&w->net[i]) || overtaken(i)) continue;
+        if (is_ignorable(&w->net[i]) || is_superseded(i)) continue;
         if (kept < i) w->net[kept] = w->net[i];
         kept++;
     }
     w->net_count = kept;
 }
 
-/* ---- actions ---- */
+/* ---- Actions ---- */
 
 static void deliver_lease(struct xmessage *x)
 {
@@ -660,7 +685,7 @@ static void deliver_lease(struct xmessage *x)
         struct lease_reply a = lease_on_heartbeat(t, m->from, &hb, local_now());
         struct xmessage y;
         memset(&y, 0, sizeof y);
-        y.m = (struct paxos_message){.type = X_ANSWER,
+        y.m = (struct paxos_message){.type = X_REPLY,
                                      .from = m->to,
                                      .to = m->from,
                                      .position = a.t_send,
@@ -680,7 +705,7 @@ static void do_deliver(uint32_t k, bool keep)
         w->net_count -= 1;
         memmove(&w->net[k], &w->net[k + 1], (w->net_count - k) * sizeof w->net[0]);
     }
-    if (narrate) printf("  %s ", keep ? "deliver and keep" : "deliver"), describe(&x), printf("\n");
+    if (verbose) printf("  %s ", keep ? "deliver and keep" : "deliver"), describe(&x), printf("\n");
     if (x.m.type >= X_HEARTBEAT) {
         deliver_lease(&x);
         return;
@@ -717,9 +742,9 @@ static void leases_load(void)
 {
     for (int i = 0; i < N; i++) {
         struct xreplica *r = &w->r[i];
-        r->px.window = r->ring;
+        r->px.window = r->window;
         memcpy(table[i].peer, r->lease, sizeof r->lease);
-        table[i].no_promise_until = r->silent_until;
+        table[i].no_promise_until = r->no_promise_until;
         table[i].incarnation = r->incarnation;
     }
 }
@@ -728,7 +753,7 @@ static void leases_store(void)
 {
     for (int i = 0; i < N; i++) {
         memcpy(w->r[i].lease, table[i].peer, sizeof w->r[i].lease);
-        w->r[i].silent_until = table[i].no_promise_until;
+        w->r[i].no_promise_until = table[i].no_promise_until;
     }
 }
 
@@ -738,7 +763,7 @@ void act(struct action a)
     static const char *const name[] = {"",         "",        "sync",        "crash",
                                        "campaign", "propose", "time passes", "heartbeat",
                                        "transfer", "resign",  "reconfigure"};
-    if (narrate && a.type >= A_SYNC)
+    if (verbose && a.type >= A_SYNC)
         printf("  %s replica %u (%u)\n", name[a.type], a.replica + 1, a.arg);
     leases_load();
     switch (a.type) {
@@ -749,14 +774,15 @@ void act(struct action a)
     case A_CAMPAIGN: do_campaign(r); break;
     case A_PROPOSE:
         w->data += 1;
-        /* Said to be so large that a message carries one only: re-proposals then go one by one. */
+        /* The declared size is so large that a message carries only one entry. Adopted entries are
+         * therefore proposed again one at a time. */
         step(r, (struct paxos_event){.type = PAXOS_EV_PROPOSE,
                                      .value = (void *)(uintptr_t)w->data,
                                      .size = 1 << 20,
                                      .hash = w->data});
         break;
     case A_RECONFIGURE: {
-        uint64_t value = CONFIG_VALUE + in_force(POSITIONS).config + 1;
+        uint64_t value = CONFIG_VALUE + config_at(POSITIONS).config + 1;
         w->configs += 1;
         step(r, (struct paxos_event){.type = PAXOS_EV_RECONFIGURE,
                                      .value = (void *)(uintptr_t)value,
@@ -772,7 +798,7 @@ void act(struct action a)
     case A_RESIGN: w->handovers += 1, step(r, (struct paxos_event){.type = PAXOS_EV_RESIGN}); break;
     default: abort();
     }
-    settle();
+    reduce_state();
     leases_store();
 }
 
@@ -788,8 +814,8 @@ uint32_t actions(struct action *out)
 {
     uint32_t n = 0;
     leases_load();
-    /* What a replica that does not lead has not yet on disk, nobody else can know of: so it is
-     * written, or lost, at once. */
+    /* No other replica can observe the unsynced records of a non-leader, so they are synced or lost
+     * immediately. */
     for (uint8_t i = 0; i < N; i++) {
         const struct xreplica *r = &w->r[i];
         if (!r->tail_count || r->px.role == PAXOS_LEADER) continue;
@@ -813,7 +839,7 @@ uint32_t actions(struct action *out)
         if (w->data < bound.data && paxos_can_propose(&r->px, 1))
             out[n++] = (struct action){A_PROPOSE, i, 0};
         if (w->configs < bound.configs && paxos_can_reconfigure(&r->px) &&
-            in_force(POSITIONS).config + 1 < CONFIGS)
+            config_at(POSITIONS).config + 1 < CONFIGS)
             out[n++] = (struct action){A_RECONFIGURE, i, 0};
         if (w->handovers < bound.handovers && r->px.role == PAXOS_FOLLOWER && r->px.ballot)
             out[n++] = (struct action){A_RESIGN, i, 0};
@@ -830,7 +856,7 @@ uint32_t actions(struct action *out)
     return n;
 }
 
-void genesis(void)
+void world_init(void)
 {
     memset(w, 0, sizeof *w);
     memset(table, 0, sizeof table);

@@ -1,5 +1,5 @@
-/* What the explorer's two halves share: the world (explorer.c) and the search (explorer_search.c).
- */
+/* Declarations shared by the two parts of the Paxos model checker: the model (explorer.c) and the
+ * search (explorer_search.c). A "world" is one state of the model. */
 #ifndef SYNOD_TEST_PAXOS_EXPLORER_H
 #define SYNOD_TEST_PAXOS_EXPLORER_H
 
@@ -7,12 +7,13 @@
 #include "paxos/internal.h"
 
 #ifndef EXPLORER_REPLICAS
-#define EXPLORER_REPLICAS 3 /* the build makes one of 4, too */
+#define EXPLORER_REPLICAS 3 /* The build also makes a variant with 4. */
 #endif
 
 enum {
-    N = EXPLORER_REPLICAS, /* 3, or 4, of which the last is a learner and the members may change */
-    RING = 16,
+    /* 3 or 4. With 4, the last replica starts as a learner and the membership may change. */
+    N = EXPLORER_REPLICAS,
+    WINDOW_CELLS = 16,
     ENTRIES = 6,
     NET = N == 3 ? 40 : 64,
     TAIL = 12,
@@ -21,18 +22,19 @@ enum {
     ROUNDS = 5,
     BALLOTS = ROUNDS * N
 };
-#define UNIT  1000000ull /* of time; multiples of what drift arithmetic divides by */
+/* One step of model time, in ns. It is a multiple of the divisor in the drift calculation. */
+#define UNIT  1000000ull
 #define EPOCH (1000 * UNIT)
 
-enum { X_HEARTBEAT = 100, X_ANSWER };
+enum { X_HEARTBEAT = 100, X_REPLY };
 
 struct xmessage {
-    struct paxos_message m; /* entries: NULL; see below */
+    struct paxos_message m; /* m.entries is NULL; the entries are in `entry`. */
     struct paxos_entry entry[ENTRIES];
 };
 
 struct xrecord {
-    uint64_t promised; /* a promise, or: */
+    uint64_t promised; /* nonzero for a promise record; otherwise this is an entry record */
     struct paxos_entry entry;
     uint64_t chosen, lsn;
     bool learned;
@@ -40,18 +42,19 @@ struct xrecord {
 
 struct xreplica {
     struct paxos px;
-    struct paxos_cell ring[RING];
+    struct paxos_cell window[WINDOW_CELLS];
     struct lease_peer lease[N + 1];
-    uint64_t silent_until;
+    uint64_t no_promise_until;
     uint32_t incarnation;
-    /* disk: what is synced, folded; then the tail that a crash may cut */
+    /* The disk: a summary of the synced records, and the counts of unsynced records (`tail`), which
+     * a crash may lose, and of delayed messages (`wait`). */
     uint64_t disk_promised, disk_hint, disk_own;
     struct paxos_entry disk_entry[POSITIONS];
     uint32_t tail_count, wait_count;
-    /* the state machine */
+    /* The application's state machine. */
     uint64_t applied, fold;
     struct paxos_id last_valid;
-    /* up to their counts, beyond which nobody looks: */
+    /* Only the first tail_count and wait_count elements are meaningful. */
     struct xrecord tail[TAIL];
     struct {
         uint64_t after;
@@ -59,28 +62,30 @@ struct xreplica {
     } wait[WAITS];
 };
 
-/* A CONFIG entry as the history keeps it: which configuration, on which base, born when (ballots as
- * indices + 1). */
+/* A CONFIG entry in the history: the number of its configuration, its base and its origin. A ballot
+ * is stored as its index plus 1. */
 struct xconfig {
-    uint8_t next, base_position, base_born, born;
+    uint8_t next, base_position, base_origin, origin;
 };
 
 struct world {
     struct xreplica r[N];
     uint64_t now;
     uint32_t net_count;
-    uint32_t campaigns, data, crashes, dups, times, beats, handovers, fetches; /* used so far */
+    /* the budgets used so far */
+    uint32_t campaigns, data, crashes, dups, times, beats, handovers, fetches;
     uint32_t configs;
-    /* history */
-    uint64_t value[BALLOTS][POSITIONS];   /* proposed at (ballot, position): identity hash */
-    uint8_t accepted[BALLOTS][POSITIONS]; /* by whom, on disk */
+    /* The history of proposals and votes, from which the checker derives the chosen entries. */
+    /* the identity hash of the entry proposed at (ballot, position) */
+    uint64_t value[BALLOTS][POSITIONS];
+    uint8_t accepted[BALLOTS][POSITIONS]; /* a bit for each replica that has accepted it on disk */
     struct xconfig config[BALLOTS][POSITIONS];
     uint8_t under[BALLOTS][POSITIONS]; /* the configuration whose votes its proposer counts */
     uint64_t truth[POSITIONS], fold[POSITIONS];
-    struct xmessage net[NET]; /* up to its count */
+    struct xmessage net[NET]; /* Only the first net_count elements are meaningful. */
 };
 
-/* How much may happen. */
+/* The maximum number of each kind of event on one path. */
 struct bounds {
     uint32_t ballots, data, crashes, dups, times, beats, handovers, fetches, configs, learners;
     bool leases;
@@ -104,14 +109,16 @@ struct action {
 };
 
 extern struct bounds bound;
-extern struct world *w;       /* the world at work */
-extern const char *violation; /* the first one, or NULL */
-extern bool out_of_bounds;    /* of the last action's result */
-extern bool narrate;          /* print what happens */
+extern struct world *w;       /* the current state */
+extern const char *violation; /* the first violated property, or NULL */
+extern bool out_of_bounds;    /* The last action led to a state outside the bounds. */
+extern bool verbose;          /* Print each step. */
 
-void violate(const char *what);
-void genesis(void);
-uint32_t actions(struct action *out); /* all that may happen next: room for 4 * NET */
+void violate(const char *message);
+void world_init(void);
+/* Writes all enabled actions to `out`, which must have space for 4 * NET, and returns their
+ * number. */
+uint32_t actions(struct action *out);
 void act(struct action a);
 struct hash128 world_hash(void);
 

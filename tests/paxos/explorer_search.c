@@ -1,11 +1,12 @@
-/* The explorer's search: breadth first over all worlds within the bounds, each once, or random
- * walks. explorer.c says what a world is and what is checked in it.
+/* The search of the Paxos model checker. It visits each state within the bounds once, breadth
+ * first, or takes random walks. explorer.c defines the states and the checked properties.
  *
- *   explorer [--ballots N] [--data N] [--crashes N] [--dups N] [--fetches N] [--leases]
- *            [--configs N] [--learners 0] [--mutant N] [--walks N] [--seed S] [--max-states N]
+ *    explorer [--ballots N] [--data N] [--crashes N] [--dups N] [--fetches N] [--leases]
+ *             [--configs N] [--learners 0] [--mutant N] [--walks N] [--seed S] [--max-states N]
  *
- * --walks: random paths instead of breadth first, for bounds that are too wide to exhaust. Exit
- * status: 0 nothing found, 1 found (the path is printed), 2 usage or memory. */
+ * --walks samples random paths, for bounds that are too wide for an exhaustive search. The exit
+ * status is 0 if no violation was found, 1 if one was found (its path is printed), and 2 for a
+ * usage error or lack of memory. */
 #include "explorer.h"
 
 #include "base/prng.h"
@@ -15,19 +16,19 @@
 int mutant_active;
 sigjmp_buf on_assert;
 
-/* ---- the search ---- */
+/* ---- Search ---- */
 
 struct node {
     uint32_t parent;
     struct action action;
 };
 static struct node *nodes;
-static struct queue queue; /* of nodes not yet expanded */
+static struct queue queue; /* the states that are not yet expanded */
 static struct seen seen;
 static uint64_t states, states_max = 12000000, transitions;
 
-/* A world is large, and most of it arrays that are hardly used. So it is kept and copied in parts,
- * without what is beyond their counts; each count is in a part before that of its array. */
+/* A state is large, and consists mostly of nearly empty arrays. It is therefore stored and copied
+ * in parts that omit the unused elements. Each count is in an earlier part than its array. */
 enum { PARTS = 3 * N + 2 };
 struct part {
     size_t at, size;
@@ -49,7 +50,7 @@ static struct part part_of(const struct world *x, uint32_t i)
 
 static void remember(uint32_t parent, struct action a)
 {
-    uint64_t *to = queue_room(&queue, SQUEEZED_WORDS(sizeof *w) + PARTS);
+    uint64_t *to = queue_reserve(&queue, SQUEEZED_WORDS(sizeof *w) + PARTS);
     for (uint32_t i = 0; i < PARTS; i++) {
         struct part p = part_of(w, i);
         to = squeeze((char *)w + p.at, p.size, to);
@@ -76,13 +77,13 @@ static void copy_world(struct world *to, const struct world *from)
     }
 }
 
-/* Does `a` from the present world; false if the result is outside the bounds. An assertion of the
- * core is a violation too. */
+/* Applies action `a` to the current state. Returns false if the result is outside the bounds. A
+ * failed assertion in the consensus core counts as a violation. */
 static bool try_act(struct action a)
 {
     out_of_bounds = false;
     if (sigsetjmp(on_assert, 0)) {
-        violate("an assertion of the core failed (its text is above)");
+        violate("an assertion in the consensus core failed (see the message above)");
         return true;
     }
     act(a);
@@ -96,12 +97,12 @@ static void print_path(uint32_t at, struct action last)
     size_t n = 0;
     path[n++] = last;
     for (; at; at = nodes[at].parent) path[n++] = nodes[at].action;
-    genesis();
-    narrate = true;
+    world_init();
+    verbose = true;
     violation = NULL;
     printf("counter-example, %zu steps:\n", n);
     while (n-- > 0) (void)try_act(path[n]);
-    narrate = false;
+    verbose = false;
 }
 
 static int search(void)
@@ -111,7 +112,7 @@ static int search(void)
     nodes = must(malloc(states_max * sizeof *nodes));
     uint64_t depth_end = 1, depth = 0;
     clock_t start = clock();
-    genesis();
+    world_init();
     (void)seen_add(&seen, world_hash());
     remember(0, (struct action){0});
     for (uint64_t at = 0; at < states; at++) {
@@ -123,8 +124,8 @@ static int search(void)
             if (i) copy_world(w, &before);
             bool inside = try_act(list[i]);
             if (violation) {
-                const char *what = violation;
-                printf("VIOLATED: %s (mutant %d, after %llu states)\n", what, mutant_active,
+                const char *message = violation;
+                printf("VIOLATED: %s (mutant %d, after %llu states)\n", message, mutant_active,
                        (unsigned long long)states);
                 print_path((uint32_t)at, list[i]);
                 return 1;
@@ -159,7 +160,7 @@ static int walk(uint64_t walks, uint64_t seed)
     nodes = must(malloc(sizeof *nodes));
     for (uint64_t k = 0; k < walks; k++) {
         prng_init(&r, seed + k);
-        genesis();
+        world_init();
         uint32_t n = 0, length = 0;
         while (length < 400 && (n = actions(list)) > 0) {
             struct action a = list[prng_below(&r, n)];
@@ -169,8 +170,8 @@ static int walk(uint64_t walks, uint64_t seed)
             if (violation) {
                 printf("VIOLATED: %s (mutant %d, walk %llu, %u steps)\n", violation, mutant_active,
                        (unsigned long long)(seed + k), length);
-                genesis();
-                narrate = true;
+                world_init();
+                verbose = true;
                 for (uint32_t i = 0; i < length; i++) (void)try_act(path[i]);
                 return 1;
             }

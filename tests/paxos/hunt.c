@@ -1,6 +1,8 @@
-/* hunt [--mutant N] [--seeds N] [--seed S] [--reconfigure 1]: runs lease duels and storms with
- * planted bug N until one fails. Exit status 1: found (the mutant is dead); 0: it survived. With
- * mutant 0 the storms must all pass. */
+/* hunt [--mutant N] [--seeds N] [--seed S] [--reconfigure 1]
+ *
+ * Enables mutant N, a deliberately planted bug, and runs the randomized lease tests (duel.h) and
+ * fault tests (storm.h) until one fails. The exit status is 1 if the mutant was detected and 0 if
+ * it survived. With mutant 0, all runs must pass. */
 #include "base/mutant.h"
 #include "duel.h"
 #include "storm.h"
@@ -14,7 +16,7 @@
 
 int mutant_active;
 
-/* An assertion in the core is a kill as good as a checker's. */
+/* A failed assertion in the consensus core also counts as detecting the mutant. */
 static void on_abort(int sig)
 {
     (void)sig;
@@ -34,7 +36,10 @@ int main(int argc, char **argv)
     signal(SIGABRT, on_abort);
     for (uint64_t seed = first; seed < first + 10 * seeds; seed++)
         if (lease_duel(seed, 5000))
-            return printf("mutant %d: a lease outlived its grant\n", mutant_active), 1;
+            return printf(
+                       "mutant %d: the holder relied on a lease that had expired at the granter\n",
+                       mutant_active),
+                   1;
     for (uint64_t seed = first; seed < first + seeds; seed++) {
         const char *failure =
             reconfigure ? storm_reconfigure(seed) : storm_run(seed, seed % 4 == 3 ? 5 : 3);
@@ -42,6 +47,6 @@ int main(int argc, char **argv)
         printf("mutant %d: seed %llu: %s\n", mutant_active, (unsigned long long)seed, failure);
         return 1;
     }
-    printf("mutant %d: %llu storms passed\n", mutant_active, (unsigned long long)seeds);
+    printf("mutant %d: %llu random fault runs passed\n", mutant_active, (unsigned long long)seeds);
     return 0;
 }

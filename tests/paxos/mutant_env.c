@@ -1,4 +1,5 @@
-/* Plants the bug that SYNOD_MUTANT names, before the tests of this program run. */
+/* Enables the mutant (planted bug) whose number is in SYNOD_MUTANT, before this program's tests
+ * run. */
 #include "base/mutant.h"
 
 #include <stdlib.h>

@@ -1,13 +1,16 @@
-/* One machine under test, and the trace of what it does.
+/* A fixture that runs one Paxos state machine and records its effects as a text trace. Entry values
+ * are single letters.
  *
- *   NODE(n, .id = 1, .replicas = 3);                      a fresh machine, synced, whose own
- * campaigns are far off node_recv(&n, PREPARE(.from = 2, .ballot = B(7, 2))); an event goes in
- *   EXPECT_TRACE(&n, "append promise b=7.2 lsn=1\n" ...); what came out since the last look; values
- * are single letters
+ *    NODE(n, .id = 1, .replicas = 3);
+ *        creates a new replica whose log is synced and whose first campaign is far in the future;
+ *    node_recv(&n, PREPARE(.from = 2, .ballot = B(7, 2)));
+ *        delivers an event;
+ *    EXPECT_TRACE(&n, "append promise b=7.2 lsn=1\n" ...);
+ *        checks the effects since the previous check.
  *
- * With TRACE_REWRITE=1 in the environment a difference does not fail: it prints what came out, and
- * rewrite.py puts it into the source. Commit a rewrite only if you can say why each line changed.
- */
+ * With TRACE_REWRITE=1 in the environment, a mismatch prints the actual trace instead of failing,
+ * and rewrite.py copies that trace into the source. Commit a rewrite only if you can explain each
+ * changed line. */
 #ifndef SYNOD_TEST_PAXOS_NODE_H
 #define SYNOD_TEST_PAXOS_NODE_H
 
@@ -23,21 +26,22 @@
 struct node {
     uint16_t id, replicas, preferred;
     uint32_t window, retain;
-    uint64_t promised; /* restored */
-    char config;       /* a letter of the table below; 0: voters 1 to `replicas` */
+    uint64_t promised; /* a promise to restore at startup, or 0 */
+    char config;       /* a letter for node_config; 0 means voters 1 to `replicas` */
     struct paxos_id config_id;
-    bool restarted; /* must wait for leases it granted */
+    bool restarted; /* The replica must wait for leases granted before the restart. */
     uint64_t now;
     struct paxos px;
-    struct paxos_cell ring[64];
+    struct paxos_cell cells[64];
     struct lease_table leases;
     char trace[16384];
     size_t length;
-    int held[128]; /* letters given to the machine and not given back */
+    int held[128]; /* by letter: value handles that the state machine still owns */
     bool quiet;
 };
 
-/* The configurations that tests speak of by a small letter: replica r lives on node r. */
+/* Looks up a configuration by its lowercase letter, and returns false for any other character. In
+ * the table, 'l' precedes a learner and 'w' a witness. Replica r is on node r. */
 static inline bool node_config(char letter, struct paxos_config *out)
 {
     static const char *const members[] = {"123", "234", "4",   "12",   "123l4", "12w3",
@@ -53,7 +57,8 @@ static inline bool node_config(char letter, struct paxos_config *out)
     return true;
 }
 
-/* The bytes of a letter: a configuration, or nothing that is one. Good until the next call. */
+/* Returns the bytes of a value: the encoded configuration for a configuration letter, and otherwise
+ * bytes that do not decode as one. The result is valid until the next call. */
 static inline struct bytes node_value(void *handle)
 {
     static uint8_t bytes[64];
@@ -82,7 +87,7 @@ static inline void node_note_entry(struct node *n, const struct paxos_entry *e)
     node_note(n, " [%llu b=%llu.%u", (unsigned long long)e->position,
               (unsigned long long)paxos_ballot_round(e->ballot), paxos_ballot_replica(e->ballot));
     if (e->origin != e->ballot)
-        node_note(n, " born=%llu.%u", (unsigned long long)paxos_ballot_round(e->origin),
+        node_note(n, " origin=%llu.%u", (unsigned long long)paxos_ballot_round(e->origin),
                   paxos_ballot_replica(e->origin));
     if (e->kind == PAXOS_NOOP)
         node_note(n, " noop]");
@@ -168,7 +173,7 @@ static inline struct paxos_sink node_sink(struct node *n)
     return (struct paxos_sink){node_emit, n};
 }
 
-/* Initialises without starting, so that a test can restore something first. */
+/* Initializes the replica without starting it, so that a test can restore state first. */
 static inline void node_init(struct node *n)
 {
     if (!n->window) n->window = 4;
@@ -188,7 +193,7 @@ static inline void node_init(struct node *n)
         o.config.member[i - 1] = (struct paxos_member){.replica = i, .node = i};
     if (n->config) assert_true(node_config(n->config, &o.config));
     lease_init(&n->leases, n->id, 1, NODE_LEASE, 0, n->now, !n->restarted);
-    paxos_init(&n->px, &o, n->ring, 64);
+    paxos_init(&n->px, &o, n->cells, 64);
 }
 
 static inline void node_start(struct node *n)
@@ -224,7 +229,7 @@ static inline void node_recv(struct node *n, struct paxos_message m)
         if (m.entries[i].value) n->held[(uintptr_t)m.entries[i].value] += 1;
     node_step(n, (struct paxos_event){.type = PAXOS_EV_MESSAGE, .message = &m});
     for (uint32_t i = 0; i < m.entry_count; i++)
-        assert_null(m.entries[i].value); /* taken or given back, never forgotten */
+        assert_null(m.entries[i].value); /* Each value must be taken or released, never leaked. */
 }
 
 static inline void node_sync(struct node *n)
@@ -256,20 +261,20 @@ static inline void node_reconfigure(struct node *n, char letter)
                                       .hash = (uint64_t)letter});
 }
 
-static inline void node_forget_trace(struct node *n)
+static inline void node_clear_trace(struct node *n)
 {
     n->length = 0;
     n->trace[0] = 0;
 }
 
-/* Hears from `peer`'s node (grants it a lease), or is answered by it (is granted one, at `mark`).
- */
-static inline void node_hear(struct node *n, uint16_t peer)
+/* Delivers a heartbeat from the node of `peer`, which grants that node a lease. */
+static inline void node_heartbeat_from(struct node *n, uint16_t peer)
 {
     struct lease_heartbeat hb = {.incarnation = 1, .seq = 1, .t_send = n->now};
     (void)lease_on_heartbeat(&n->leases, peer, &hb, n->now);
 }
 
+/* Completes a heartbeat exchange in which `peer` grants this node a lease with the given mark. */
 static inline void node_supported(struct node *n, uint16_t peer, uint64_t mark)
 {
     struct lease_heartbeat hb = lease_send(&n->leases, peer, n->now);
@@ -277,14 +282,14 @@ static inline void node_supported(struct node *n, uint16_t peer, uint64_t mark)
     lease_on_reply(&n->leases, peer, &a, n->now);
 }
 
-#define E(pos, b_, letter, base_pos, base_born)                                                    \
+#define E(pos, b_, letter, base_pos, base_origin)                                                  \
     {                                                                                              \
-        .position = pos, .ballot = b_, .origin = b_, .base = {base_pos, base_born},                \
+        .position = pos, .ballot = b_, .origin = b_, .base = {base_pos, base_origin},              \
         .hash = (letter), .size = 10, .kind = PAXOS_DATA, .value = (void *)(uintptr_t)(letter)     \
     }
-#define CONFIG(pos, b_, letter, base_pos, base_born)                                               \
+#define CONFIG(pos, b_, letter, base_pos, base_origin)                                             \
     {                                                                                              \
-        .position = pos, .ballot = b_, .origin = b_, .base = {base_pos, base_born},                \
+        .position = pos, .ballot = b_, .origin = b_, .base = {base_pos, base_origin},              \
         .hash = (letter), .size = 10, .kind = PAXOS_CONFIG, .value = (void *)(uintptr_t)(letter)   \
     }
 #define NOOP(pos, b_)                                                                              \
@@ -319,11 +324,11 @@ static inline void node_expect(struct node *n, const char *expected, const char 
         else
             fail_msg("%s:%d: the trace is\n%s\nexpected\n%s", file, line, n->trace, expected);
     }
-    node_forget_trace(n);
+    node_clear_trace(n);
 }
 #define EXPECT_TRACE(n, expected) node_expect(n, expected, __FILE__, __LINE__)
 
-/* Ends the machine: it gives back each value it still holds, exactly once. */
+/* Destroys the state machine, and checks that it releases each remaining value exactly once. */
 static inline void node_end(struct node *n)
 {
     struct paxos_sink sink = node_sink(n);
@@ -332,7 +337,8 @@ static inline void node_end(struct node *n)
     for (int i = 0; i < 128; i++) assert_int_equal(n->held[i], 0);
 }
 
-/* A leader at ballot 1.id whose barrier, position 1, is chosen and known to all. */
+/* Makes the replica a serving leader at ballot 1.id. Its barrier at position 1 is chosen, and all
+ * members know that. */
 static inline void node_lead(struct node *n)
 {
     uint16_t a = n->id == 1 ? 2 : 1, b = n->id == 3 ? 2 : 3;

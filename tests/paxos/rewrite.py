@@ -1,7 +1,11 @@
 #!/usr/bin/env python3
-"""Puts new traces into a test: TRACE_REWRITE=1 ./test_trace 2>&1 | tests/paxos/rewrite.py tests/paxos/test_trace.c
+"""Replaces the expected traces in a test with the actual ones.
 
-Read the diff before committing it: each changed line is a change of behaviour that somebody must be able to explain."""
+    TRACE_REWRITE=1 ./test_trace 2>&1 | tests/paxos/rewrite.py tests/paxos/test_trace.c
+
+Review the diff before you commit it. Each changed line is a change of behavior that needs an
+explanation.
+"""
 import re
 import sys
 

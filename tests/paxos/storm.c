@@ -21,7 +21,8 @@ static uint8_t random_role(struct prng *r)
     return dice == 0 ? PAXOS_WITNESS : dice == 1 ? PAXOS_LEARNER : PAXOS_VOTER;
 }
 
-/* One member comes, one goes (the leader, often), both, or all are others. */
+/* Returns a random next configuration. It adds members, removes members (often the leader), does
+ * both, or is chosen from scratch. */
 static struct paxos_config random_config(struct cluster *c, struct prng *r, uint16_t leader)
 {
     struct paxos_config next = *paxos_config(c->r[leader].px);
@@ -29,8 +30,8 @@ static struct paxos_config random_config(struct cluster *c, struct prng *r, uint
     uint64_t how = prng_below(r, 5);
     if (how == 4) next.count = 0;
     for (int k = next.count - 1; k >= 0 && how >= 2; k--) {
-        uint16_t gone = prng_below(r, 2) ? leader : (uint16_t)(1 + prng_below(r, count));
-        if (next.member[k].replica == gone) next.member[k] = next.member[--next.count];
+        uint16_t removed = prng_below(r, 2) ? leader : (uint16_t)(1 + prng_below(r, count));
+        if (next.member[k].replica == removed) next.member[k] = next.member[--next.count];
     }
     for (uint16_t id = (uint16_t)(1 + prng_below(r, count)), n = 0; n < count;
          n++, id = id % count + 1) {
@@ -86,12 +87,13 @@ static void fault(struct cluster *c, struct prng *r)
     case 12:
         if (c->r[a].up) cluster_step(c, a, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
         break;
-    default: /* a crash and a quick return */ cluster_crash(c, a, true); cluster_start(c, a);
+    default: /* a crash and an immediate restart */ cluster_crash(c, a, true); cluster_start(c, a);
     }
 }
 
-/* Faults pile up to a limit, or most runs would be spent without a majority. */
-static void mend_some(struct cluster *c, struct prng *r)
+/* Heals some faults when too many have accumulated. Otherwise the group would lack a majority for
+ * most of the run. */
+static void heal_some(struct cluster *c, struct prng *r)
 {
     int down = 0, cut = 0;
     for (uint16_t i = 1; i <= c->opt.count; i++) {
@@ -115,7 +117,8 @@ static void dump(const struct cluster *c)
         fprintf(stderr,
                 "  %d: %s leader=%u promised=%llx ballot=%llx released=%llx floor=%llu chosen=%llu "
                 "streamed=%llu last=%llu "
-                "heard=%llu follow=%llx lsn=%llu/%llu config=%llu.%llx self=%d installing=%d\n",
+                "known_chosen=%llu followed=%llx lsn=%llu/%llu config=%llu.%llx self=%d "
+                "installing=%d\n",
                 i, role[paxos_role(px)], paxos_leader(px), (unsigned long long)px->promised,
                 (unsigned long long)px->ballot, (unsigned long long)px->released,
                 (unsigned long long)px->floor, (unsigned long long)px->chosen,
@@ -138,13 +141,13 @@ static void dump(const struct cluster *c)
     }
 }
 
-static const char *storm_rage(struct cluster *c, struct prng *r)
+static const char *storm_drive(struct cluster *c, struct prng *r)
 {
     for (int i = 0; i < 40 && !c->violation; i++) {
         cluster_run(c, prng_below(r, 3) ? prng_below(r, 50) * MS : prng_below(r, 600) * MS,
                     (1 + prng_below(r, 20)) * MS);
         fault(c, r);
-        mend_some(c, r);
+        heal_some(c, r);
     }
     if (c->violation) return c->violation;
     uint64_t valid = c->valid;
@@ -153,7 +156,7 @@ static const char *storm_rage(struct cluster *c, struct prng *r)
     for (int i = 0; i < 10 && c->valid == valid; i++) cluster_run(c, 200 * MS, 2 * MS);
     if (c->violation) return c->violation;
     if (getenv("STORM_VERBOSE") && !(settled && c->valid > valid)) dump(c);
-    return settled && c->valid > valid ? NULL : "no progress after everything healed";
+    return settled && c->valid > valid ? NULL : "no progress after all faults were healed";
 }
 
 static const char *storm(uint64_t seed, int count, int members)
@@ -174,7 +177,7 @@ static const char *storm(uint64_t seed, int count, int members)
                                 .window = (uint32_t)(1 + prng_below(&r, 32)),
                                 .retain_bytes = (uint32_t)prng_below(&r, 5000)};
     struct cluster *c = cluster_new(&o);
-    const char *failure = storm_rage(c, &r);
+    const char *failure = storm_drive(c, &r);
     if (getenv("STORM_VERBOSE"))
         fprintf(stderr,
                 "seed %llu: %llu chosen, %llu valid of %llu proposed, %llu leaderships, %llu "

@@ -1,5 +1,5 @@
-/* Leases: whatever the clocks do within the drift bound, nobody counts on a grant that has ended.
- */
+/* Tests leases between nodes. While clocks stay within the drift bound, no node may rely on a lease
+ * that has expired at its granter. */
 #include "test.h"
 #include "base/prng.h"
 #include "paxos/lease.h"
@@ -7,7 +7,7 @@
 
 #define L 1000000000ull
 
-TEST(a_grant_binds_until_it_runs_out)
+TEST(a_lease_grant_blocks_promises_until_it_expires)
 {
     struct lease_table t;
     lease_init(&t, 1, 1, L, 5000, 100, true);
@@ -29,7 +29,7 @@ TEST(a_restarted_node_waits_and_a_fresh_one_does_not)
     assert_true(lease_allows(&t, 2, 100 + L));
 }
 
-TEST(support_counts_from_sending_less_the_drift_of_two_clocks)
+TEST(a_lease_counts_from_the_send_time_minus_the_drift_of_two_clocks)
 {
     struct lease_table t;
     lease_init(&t, 1, 1, L, 5000, 0, true);
@@ -40,7 +40,7 @@ TEST(support_counts_from_sending_less_the_drift_of_two_clocks)
     assert_int_equal(lease_supported_until(&t, 2, 8), 0);
 }
 
-TEST(answers_to_what_was_never_sent_are_not_believed)
+TEST(replies_to_heartbeats_that_were_never_sent_are_ignored)
 {
     struct lease_table t;
     lease_init(&t, 1, 3, L, 5000, 0, true);
@@ -50,7 +50,7 @@ TEST(answers_to_what_was_never_sent_are_not_believed)
     struct lease_reply former = {.incarnation = 1,
                                  .seq = 2ull << 32 | 1,
                                  .t_send = 900,
-                                 .mark = 9}; /* to my last incarnation */
+                                 .mark = 9}; /* a reply to this node's previous incarnation */
     lease_on_reply(&t, 2, &future, 2000);
     lease_on_reply(&t, 2, &ahead, 2000);
     lease_on_reply(&t, 2, &former, 2000);
@@ -58,13 +58,13 @@ TEST(answers_to_what_was_never_sent_are_not_believed)
     assert_int_equal(lease_supported_until(&t, 2, 9), 0);
 }
 
-TEST(leases_go_on_when_heartbeats_marks_and_incarnations_pass_32_bits)
+TEST(leases_work_when_sequence_numbers_marks_and_incarnations_exceed_32_bits)
 {
-    for (uint64_t life = UINT32_MAX - 1; life < UINT32_MAX + 3ull; life++) {
+    for (uint64_t incarnation = UINT32_MAX - 1; incarnation < UINT32_MAX + 3ull; incarnation++) {
         struct lease_table leader, follower;
-        lease_init(&leader, 1, life, L, 5000, 0, true);
-        lease_init(&follower, 2, life, L, 5000, 0, true);
-        follower.peer[1].incarnation = life - 1;
+        lease_init(&leader, 1, incarnation, L, 5000, 0, true);
+        lease_init(&follower, 2, incarnation, L, 5000, 0, true);
+        follower.peer[1].incarnation = incarnation - 1;
         leader.peer[2].seq = follower.peer[1].groups_taken = UINT32_MAX - 2;
         for (uint64_t now = L; now < 6 * L; now += L) {
             uint64_t old_mark = lease_mark(&follower, 1);
@@ -79,7 +79,7 @@ TEST(leases_go_on_when_heartbeats_marks_and_incarnations_pass_32_bits)
     }
 }
 
-TEST(a_heartbeat_of_an_ended_incarnation_earns_nothing)
+TEST(a_heartbeat_from_an_old_incarnation_gets_no_lease)
 {
     struct lease_table t;
     lease_init(&t, 1, 1, L, 5000, 0, true);
@@ -91,7 +91,7 @@ TEST(a_heartbeat_of_an_ended_incarnation_earns_nothing)
     assert_true(lease_allows(&t, 2, 100 + L));
 }
 
-TEST(taking_a_group_away_changes_the_mark)
+TEST(promising_a_group_to_another_node_changes_the_mark)
 {
     struct lease_table t;
     lease_init(&t, 1, 1, L, 5000, 0, true);
@@ -101,7 +101,7 @@ TEST(taking_a_group_away_changes_the_mark)
     assert_int_equal(lease_mark(&t, 3), mark);
 }
 
-TEST(silence_is_suspected_after_the_timeout)
+TEST(a_node_without_heartbeats_is_suspected_after_the_timeout)
 {
     struct lease_table t;
     lease_init(&t, 1, 1, L, 5000, 0, true);
@@ -113,16 +113,17 @@ TEST(silence_is_suspected_after_the_timeout)
     assert_true(lease_suspects(&t, 2, 100, 0, 2101));
 }
 
-TEST(no_lease_outlives_its_grant_while_clocks_keep_to_the_drift_bound)
+TEST(no_lease_outlives_its_grant_while_clocks_stay_within_the_drift_bound)
 {
     for (uint64_t seed = 1; seed <= 3000; seed++)
         if (lease_duel(seed, 5000))
-            fail_msg("seed %llu: a lease outlived its grant", (unsigned long long)seed);
+            fail_msg("seed %llu: the holder relied on a lease that had expired at the granter",
+                     (unsigned long long)seed);
 }
 
-/* The test of the test: with clocks that drift further apart than was promised, it does go wrong.
- */
-TEST(the_duel_notices_clocks_outside_the_bound)
+/* Checks that the previous test can fail: clocks that drift beyond the bound must cause a
+ * violation. */
+TEST(the_random_lease_test_detects_clocks_outside_the_drift_bound)
 {
     int found = 0;
     for (uint64_t seed = 1; seed <= 3000; seed++) found += lease_duel(seed, 30000);

@@ -1,4 +1,5 @@
-/* The byte form: what was written is read back, and nothing else is accepted. */
+/* Tests the encoding of Paxos messages: a message survives a round trip, and malformed input is
+ * rejected. */
 #include "test.h"
 #include "base/prng.h"
 #include "paxos/msg.h"
@@ -61,7 +62,7 @@ TEST(a_message_is_read_back_as_it_was_written)
     buf_deinit(&b);
 }
 
-TEST(every_truncation_and_every_excess_is_refused)
+TEST(truncated_messages_and_trailing_bytes_are_rejected)
 {
     struct paxos_entry e[2], r[2];
     struct bytes v[2];
@@ -75,13 +76,13 @@ TEST(every_truncation_and_every_excess_is_refused)
         free(copy);
     }
     assert_false(paxos_message_decode(buf_bytes(&b), &read, r, v,
-                                      1)); /* more entries than there is room for */
+                                      1)); /* more entries than the arrays can hold */
     buf_u8(&b, 0);
     assert_false(paxos_message_decode(buf_bytes(&b), &read, r, v, 2));
     buf_deinit(&b);
 }
 
-TEST(flipped_bytes_never_read_outside_the_message)
+TEST(decoding_corrupt_bytes_never_reads_outside_the_message)
 {
     struct paxos_entry e[2], r[2];
     struct bytes v[2];

@@ -1,4 +1,5 @@
-/* Replicas over a bad network: agreement always, progress as soon as a majority can talk. */
+/* Tests replicas on an unreliable network. They must always agree, and must make progress as soon
+ * as a majority can communicate. */
 #include "test.h"
 #include "storm.h"
 
@@ -9,7 +10,7 @@ static void check(const struct cluster *c, uint64_t seed)
                  (unsigned long long)(c->now / MS), c->violation);
 }
 
-static struct cluster_options calm(uint64_t seed, int count)
+static struct cluster_options fault_free_options(uint64_t seed, int count)
 {
     return (struct cluster_options){.seed = seed,
                                     .count = count,
@@ -25,7 +26,7 @@ static struct cluster_options calm(uint64_t seed, int count)
 TEST(three_and_five_replicas_elect_the_preferred_one_and_agree)
 {
     for (int count = 3; count <= 5; count++) {
-        struct cluster_options o = calm((uint64_t)count, count);
+        struct cluster_options o = fault_free_options((uint64_t)count, count);
         struct cluster *c = cluster_new(&o);
         cluster_run(c, 100 * MS, MS);
         assert_int_equal(cluster_leader(c), 1);
@@ -40,7 +41,7 @@ TEST(three_and_five_replicas_elect_the_preferred_one_and_agree)
 
 TEST(a_single_replica_elects_itself_at_once)
 {
-    struct cluster_options o = calm(1, 1);
+    struct cluster_options o = fault_free_options(1, 1);
     struct cluster *c = cluster_new(&o);
     cluster_run(c, 5 * MS, 0);
     assert_int_equal(cluster_leader(c), 1);
@@ -54,10 +55,10 @@ TEST(a_single_replica_elects_itself_at_once)
     cluster_free(c);
 }
 
-TEST(a_leaders_death_costs_about_a_lease_and_no_write)
+TEST(failover_takes_about_one_lease_duration_and_loses_no_write)
 {
     for (uint64_t seed = 1; seed <= 20; seed++) {
-        struct cluster_options o = calm(seed, 3);
+        struct cluster_options o = fault_free_options(seed, 3);
         struct cluster *c = cluster_new(&o);
         cluster_run(c, 500 * MS, MS);
         uint16_t old = cluster_leader(c);
@@ -80,21 +81,23 @@ static void run_random(uint64_t seed, int count)
     if (failure) fail_msg("seed %llu, %d replicas: %s", (unsigned long long)seed, count, failure);
 }
 
-TEST(three_replicas_agree_under_random_faults_and_go_on_after_them)
+TEST(three_replicas_agree_under_random_faults_and_make_progress_afterwards)
 {
     for (uint64_t seed = 1; seed <= 150; seed++) run_random(seed, 3);
 }
 
-TEST(five_replicas_agree_under_random_faults_and_go_on_after_them)
+TEST(five_replicas_agree_under_random_faults_and_make_progress_afterwards)
 {
     for (uint64_t seed = 1001; seed <= 1060; seed++) run_random(seed, 5);
 }
 
-/* ---- partial connectivity: progress within some election timeouts, one change of
- * leader a fault ---- */
+/* ---- Partial connectivity ----
+ *
+ * The group must make progress within a few election timeouts, with about one leader change per
+ * fault. */
 
 /* Connects only the given pairs. */
-static void only(struct cluster *c, const int (*pair)[2], int pairs)
+static void connect_only(struct cluster *c, const int (*pair)[2], int pairs)
 {
     for (uint16_t a = 1; a <= c->opt.count; a++)
         for (uint16_t b = 1; b < a; b++) cluster_link(c, a, b, false);
@@ -113,7 +116,7 @@ static void expect_progress(struct cluster *c, uint64_t leaders_max, uint64_t se
         fail_msg("seed %llu: only %llu writes in 2 s", (unsigned long long)seed,
                  (unsigned long long)(c->valid - valid));
     if (c->leaders > leaders + leaders_max)
-        fail_msg("seed %llu: %llu leaders in 5 s", (unsigned long long)seed,
+        fail_msg("seed %llu: %llu leader changes in 5 s", (unsigned long long)seed,
                  (unsigned long long)(c->leaders - leaders));
 }
 
@@ -122,33 +125,33 @@ TEST(a_chain_of_three_or_five_makes_progress_under_a_stable_leader)
     static const int chain[4][2] = {{1, 2}, {2, 3}, {3, 4}, {4, 5}};
     for (uint64_t seed = 1; seed <= 20; seed++)
         for (int count = 3; count <= 5; count += 2) {
-            struct cluster_options o = calm(seed, count);
+            struct cluster_options o = fault_free_options(seed, count);
             struct cluster *c = cluster_new(&o);
             cluster_run(c, 300 * MS, 2 * MS);
-            only(c, chain, count - 1);
+            connect_only(c, chain, count - 1);
             expect_progress(c, 3, seed);
             cluster_free(c);
         }
 }
 
-TEST(a_star_makes_progress_whoever_led_before)
+TEST(a_star_topology_makes_progress_regardless_of_the_previous_leader)
 {
     static const int star[4][2] = {{3, 1}, {3, 2}, {3, 4}, {3, 5}};
     for (uint64_t seed = 1; seed <= 20; seed++) {
-        struct cluster_options o = calm(seed, 5);
+        struct cluster_options o = fault_free_options(seed, 5);
         struct cluster *c = cluster_new(&o);
         cluster_run(c, 300 * MS, 2 * MS);
-        only(c, star, 4);
+        connect_only(c, star, 4);
         expect_progress(c, 3, seed);
         cluster_free(c);
     }
 }
 
-TEST(one_cut_link_costs_at_most_one_change_of_leader)
+TEST(one_broken_link_causes_at_most_one_leader_change)
 {
     for (uint64_t seed = 1; seed <= 20; seed++)
         for (uint16_t other = 2; other <= 3; other++) {
-            struct cluster_options o = calm(seed, 3);
+            struct cluster_options o = fault_free_options(seed, 3);
             struct cluster *c = cluster_new(&o);
             cluster_run(c, 300 * MS, 2 * MS);
             cluster_link(c, 1, other, false);
@@ -161,7 +164,7 @@ TEST(a_leader_that_only_sends_or_only_receives_is_replaced_once)
 {
     for (uint64_t seed = 1; seed <= 20; seed++)
         for (int way = 0; way < 2; way++) {
-            struct cluster_options o = calm(seed, 3);
+            struct cluster_options o = fault_free_options(seed, 3);
             struct cluster *c = cluster_new(&o);
             cluster_run(c, 300 * MS, 2 * MS);
             assert_int_equal(cluster_leader(c), 1);
@@ -179,7 +182,7 @@ TEST(a_follower_that_only_sends_or_only_receives_changes_nothing)
 {
     for (uint64_t seed = 1; seed <= 20; seed++)
         for (int way = 0; way < 2; way++) {
-            struct cluster_options o = calm(seed, 3);
+            struct cluster_options o = fault_free_options(seed, 3);
             struct cluster *c = cluster_new(&o);
             cluster_run(c, 300 * MS, 2 * MS);
             if (way)
@@ -194,12 +197,12 @@ TEST(a_follower_that_only_sends_or_only_receives_changes_nothing)
         }
 }
 
-/* A follower that was away long returns under load and catches up, from the log first, then into
- * the stream. */
+/* A follower returns under load after a long outage. It catches up from the log, and then joins the
+ * leader's stream of ACCEPT messages. */
 TEST(a_lagging_follower_converges_under_load)
 {
     for (uint64_t seed = 1; seed <= 10; seed++) {
-        struct cluster_options o = calm(seed, 3);
+        struct cluster_options o = fault_free_options(seed, 3);
         struct cluster *c = cluster_new(&o);
         cluster_run(c, 300 * MS, 2 * MS);
         cluster_crash(c, 3, true);
@@ -218,7 +221,7 @@ TEST(a_lagging_follower_converges_under_load)
 TEST(transfer_moves_leadership_without_waiting_for_a_lease)
 {
     for (uint64_t seed = 1; seed <= 20; seed++) {
-        struct cluster_options o = calm(seed, 3);
+        struct cluster_options o = fault_free_options(seed, 3);
         struct cluster *c = cluster_new(&o);
         cluster_run(c, 300 * MS, 2 * MS);
         assert_int_equal(cluster_leader(c), 1);
@@ -231,9 +234,9 @@ TEST(transfer_moves_leadership_without_waiting_for_a_lease)
     }
 }
 
-/* ---- reconfiguration (docs/internals/paxos.md, P13 to P19) ---- */
+/* ---- Reconfiguration (docs/internals/paxos.md, P13 to P19) ---- */
 
-TEST(members_change_at_random_under_random_faults_and_the_group_goes_on)
+TEST(the_group_survives_random_membership_changes_under_random_faults)
 {
     for (uint64_t seed = 1; seed <= 400; seed++) {
         const char *failure = storm_reconfigure(seed);
@@ -249,7 +252,8 @@ static struct paxos_config voters(uint16_t first, uint16_t last)
     return c;
 }
 
-/* Runs until `next` is the configuration, and somebody of it serves. */
+/* Proposes `next`, runs until one of its members is the serving leader, and checks that writes
+ * succeed. */
 static void change(struct cluster *c, const struct paxos_config *next, uint64_t seed)
 {
     uint16_t leader = cluster_leader(c);
@@ -262,19 +266,20 @@ static void change(struct cluster *c, const struct paxos_config *next, uint64_t 
             (!cluster_member(c, leader) || c->newest.member[0].replica != next->member[0].replica))
             leader = 0;
     }
-    if (!leader) fail_msg("seed %llu: nobody leads the new members", (unsigned long long)seed);
+    if (!leader)
+        fail_msg("seed %llu: the new configuration has no leader", (unsigned long long)seed);
     valid = c->valid;
     cluster_run(c, 500 * MS, 2 * MS);
     check(c, seed);
     assert_true(c->valid > valid + 100);
 }
 
-/* {1} -> {1,2} -> {1,2,3} -> {4,5,6}, none of whom knew anything -> {6}: a leader that stays goes
- * on at its ballot, one that goes hands over. */
+/* The membership changes from {1} to {1,2}, {1,2,3}, {4,5,6} (all empty replicas) and {6}. A leader
+ * that remains a member keeps its ballot, and a removed leader is replaced. */
 TEST(a_group_grows_moves_to_other_nodes_and_shrinks_under_load)
 {
     for (uint64_t seed = 1; seed <= 20; seed++) {
-        struct cluster_options o = calm(seed, 6);
+        struct cluster_options o = fault_free_options(seed, 6);
         o.members = 1;
         struct cluster *c = cluster_new(&o);
         cluster_run(c, 200 * MS, 2 * MS);
@@ -291,10 +296,11 @@ TEST(a_group_grows_moves_to_other_nodes_and_shrinks_under_load)
     }
 }
 
-/* Whoever left, and the leader with it, are silent again once somebody leads (P11). */
-TEST(a_group_that_changed_its_members_is_silent_again)
+/* Once the new configuration has a leader and is idle, no replica sends messages, including the
+ * removed ones (P11). */
+TEST(a_group_becomes_quiescent_again_after_a_membership_change)
 {
-    struct cluster_options o = calm(3, 6);
+    struct cluster_options o = fault_free_options(3, 6);
     o.members = 3;
     struct cluster *c = cluster_new(&o);
     cluster_run(c, 300 * MS, 2 * MS);

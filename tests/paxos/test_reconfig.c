@@ -1,13 +1,13 @@
-/* The rules of reconfiguration, one test a rule (docs/internals/paxos.md, P13 to P19).
- * Configurations are the small letters of node.h: a = {1,2,3}, b = {2,3,4}, c = {4}, d = {1,2}, e =
- * {1,2,3, learner 4}, f = {1,2, witness 3}, g = {1,4,5}, h = {4,5,6}, i = {1, learner 2}, j =
- * {learner 1,4,5}. */
+/* Tests the reconfiguration rules P13 to P19 of docs/internals/paxos.md, one rule per test.
+ * Lowercase letters denote the configurations of node.h: a = {1,2,3}, b = {2,3,4}, c = {4}, d =
+ * {1,2}, e = {1,2,3, learner 4}, f = {1,2, witness 3}, g = {1,4,5}, h = {4,5,6}, i = {1, learner
+ * 2}, j = {learner 1, 4, 5}. */
 #include "node.h"
 #include "base/prng.h"
 
-#define ID(position, born) ((struct paxos_id){position, born})
+#define ID(position, origin) ((struct paxos_id){position, origin})
 
-static void ask_reconfigure(struct node *n, char letter)
+static void propose_config(struct node *n, char letter)
 {
     assert_true(paxos_can_reconfigure(&n->px));
     node_reconfigure(n, letter);
@@ -20,9 +20,9 @@ static void accepted(struct node *n, uint16_t from, uint64_t position)
                           .chosen = paxos_chosen(&n->px), .mark = 7));
 }
 
-/* ---- the byte form ---- */
+/* ---- Encoding ---- */
 
-TEST(a_configuration_is_read_back_and_nothing_unsound_is_read)
+TEST(a_configuration_survives_a_round_trip_and_invalid_ones_are_rejected)
 {
     struct paxos_config c, read;
     struct buf b = {0};
@@ -57,7 +57,7 @@ TEST(a_configuration_is_read_back_and_nothing_unsound_is_read)
     buf_deinit(&b);
 }
 
-TEST(a_config_entry_that_does_not_decode_is_hostile)
+TEST(a_config_entry_that_does_not_decode_is_counted_as_malformed)
 {
     NODE(n, .id = 1, .config = 'a');
     node_recv(&n, ACCEPT(.from = 2, .ballot = B(1, 2), ENTRIES(CONFIG(1, B(1, 2), 'Z', 0, 0))));
@@ -66,10 +66,11 @@ TEST(a_config_entry_that_does_not_decode_is_hostile)
     node_end(&n);
 }
 
-/* ---- the barrier, and the switch (P13, P14) ---- */
+/* ---- One change at a time, and switching configurations (P13, P14) ---- */
 
-/* Entries below it may be outstanding; nothing goes above it; the lease is void until it is chosen
- * (P17). The leader stays: it goes on at its ballot, under the new quorum. */
+/* Entries below a CONFIG entry may still be in flight. Until it is chosen, the leader proposes
+ * nothing above it and has no lease (P17). This leader remains a voter, so it continues at its
+ * ballot with the new quorum. */
 TEST(nothing_is_proposed_above_an_unchosen_configuration)
 {
     NODE(n, .id = 2, .config = 'a');
@@ -77,8 +78,8 @@ TEST(nothing_is_proposed_above_an_unchosen_configuration)
     node_supported(&n, 1, 7);
     node_propose(&n, 'A');
     assert_true(paxos_lease_end(&n.px) > n.now);
-    node_forget_trace(&n);
-    ask_reconfigure(&n, 'b');
+    node_clear_trace(&n);
+    propose_config(&n, 'b');
     EXPECT_TRACE(&n, "append [3 b=1.2 config b on 0] chosen=1 lsn=4\n"
                      "send 2->1 accept b=1.2 at=2 chosen=1 [3 b=1.2 config b on 0]\n"
                      "send 2->3 accept b=1.2 at=2 chosen=1 [3 b=1.2 config b on 0]\n");
@@ -97,10 +98,10 @@ TEST(nothing_is_proposed_above_an_unchosen_configuration)
     assert_true(paxos_config_id(&n.px).position == 3 && paxos_config_id(&n.px).origin == B(1, 2));
     assert_true(paxos_can_propose(&n.px, 1) && paxos_can_reconfigure(&n.px));
 
-    /* Above it 3 or 4 are needed: what 1, which left, says counts no more. */
+    /* Later entries need the vote of replica 3 or 4. The removed replica 1 no longer counts. */
     node_propose(&n, 'B');
     node_sync(&n);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     accepted(&n, 1, 4);
     EXPECT_TRACE(&n, "");
     accepted(&n, 3, 4);
@@ -110,14 +111,14 @@ TEST(nothing_is_proposed_above_an_unchosen_configuration)
     node_end(&n);
 }
 
-/* What was known of a member stays with its id when its index changes, a mark too; of a new member
- * nothing is known, whatever its node's heartbeats say (P17). */
-TEST(support_is_counted_over_the_new_members_only)
+/* A member's progress and lease mark stay with its replica id when its index changes. A new
+ * member's support counts only from its first reply, regardless of its node's heartbeats (P17). */
+TEST(lease_support_counts_only_the_new_members)
 {
     NODE(n, .id = 2, .config = 'a');
     node_lead(&n);
     node_supported(&n, 1, 7);
-    ask_reconfigure(&n, 'b');
+    propose_config(&n, 'b');
     node_supported(&n, 4, 1ull << 32);
     accepted(&n, 1, 2);
     assert_int_equal(paxos_match(&n.px, 1), 0);
@@ -135,15 +136,15 @@ TEST(support_is_counted_over_the_new_members_only)
     node_end(&n);
 }
 
-/* A round of confirmations that was open begins again among the new members. */
+/* An open confirmation round restarts with the new members. */
 TEST(a_read_that_waits_is_confirmed_by_the_new_members)
 {
     NODE(n, .id = 2, .config = 'a');
     node_lead(&n);
-    ask_reconfigure(&n, 'b');
+    propose_config(&n, 'b');
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_READ, .seq = 1});
     accepted(&n, 1, 2);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, CONFIRMED(.from = 1, .ballot = B(1, 2), .seq = 1, .mark = 7));
     node_recv(&n, CONFIRMED(.from = 3, .ballot = B(1, 2), .seq = 1, .mark = 7));
     EXPECT_TRACE(&n, "");
@@ -152,14 +153,15 @@ TEST(a_read_that_waits_is_confirmed_by_the_new_members)
     node_end(&n);
 }
 
-/* A follower switches when it learns that the entry is chosen, not when it accepts it. */
+/* A follower switches configurations when it learns that the entry is chosen, not when it accepts
+ * the entry. */
 TEST(a_follower_switches_when_the_entry_is_chosen)
 {
     NODE(n, .id = 3, .config = 'a');
     node_recv(&n, ACCEPT(.from = 2, .ballot = B(1, 2),
                          ENTRIES(NOOP(1, B(1, 2)), CONFIG(2, B(1, 2), 'b', 0, 0))));
     assert_int_equal(paxos_config_id(&n.px).position, 0);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, COMMIT(.from = 2, .ballot = B(1, 2), .chosen = 2, .config = 2));
     EXPECT_TRACE(&n, "chosen [1 b=1.2 noop]\n"
                      "chosen [2 b=1.2 config b on 0] valid take\n");
@@ -168,8 +170,8 @@ TEST(a_follower_switches_when_the_entry_is_chosen)
     node_end(&n);
 }
 
-/* An entry that stands on another configuration than the one in force is skipped, by all alike
- * (P13); and it is no barrier to a leader who finds it. */
+/* All replicas skip a CONFIG entry whose base is not the configuration in force (P13). A leader
+ * that adopts such an entry continues to propose above it. */
 TEST(a_configuration_on_another_base_changes_nothing)
 {
     NODE(n, .id = 3, .config = 'b', .config_id = ID(4, B(1, 2)));
@@ -182,21 +184,22 @@ TEST(a_configuration_on_another_base_changes_nothing)
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
     node_recv(&n, PREVOTE_OK(.from = 4, .ballot = n.px.prevote_ballot));
     node_sync(&n);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, PROMISE(.from = 4, .ballot = n.px.ballot, .config = 4));
-    EXPECT_TRACE(&n, "append [6 b=3.3 born=2.2 config c on 0] chosen=5 lsn=5\n"
-                     "append [7 b=3.3 born=2.2 A on 3] chosen=5 lsn=6\n"
-                     "append [8 b=3.3 noop] chosen=5 lsn=7\n"
-                     "role leader leader=3\n"
-                     "send 3->2 accept b=3.3 at=5 chosen=5 config=4 [6 b=3.3 born=2.2 config c on "
-                     "0] [7 b=3.3 born=2.2 A on 3] [8 b=3.3 noop]\n"
-                     "send 3->4 accept b=3.3 at=5 chosen=5 config=4 [6 b=3.3 born=2.2 config c on "
-                     "0] [7 b=3.3 born=2.2 A on 3] [8 b=3.3 noop]\n");
+    EXPECT_TRACE(&n,
+                 "append [6 b=3.3 origin=2.2 config c on 0] chosen=5 lsn=5\n"
+                 "append [7 b=3.3 origin=2.2 A on 3] chosen=5 lsn=6\n"
+                 "append [8 b=3.3 noop] chosen=5 lsn=7\n"
+                 "role leader leader=3\n"
+                 "send 3->2 accept b=3.3 at=5 chosen=5 config=4 [6 b=3.3 origin=2.2 config c on "
+                 "0] [7 b=3.3 origin=2.2 A on 3] [8 b=3.3 noop]\n"
+                 "send 3->4 accept b=3.3 at=5 chosen=5 config=4 [6 b=3.3 origin=2.2 config c on "
+                 "0] [7 b=3.3 origin=2.2 A on 3] [8 b=3.3 noop]\n");
     node_sync(&n);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, ACCEPTED(.from = 4, .ballot = n.px.ballot, .position = 8, .config = 4));
-    EXPECT_TRACE(&n, "chosen [6 b=3.3 born=2.2 config c on 0]\n"
-                     "chosen [7 b=3.3 born=2.2 A on 3] valid\n"
+    EXPECT_TRACE(&n, "chosen [6 b=3.3 origin=2.2 config c on 0]\n"
+                     "chosen [7 b=3.3 origin=2.2 A on 3] valid\n"
                      "chosen [8 b=3.3 noop]\n"
                      "serving\n"
                      "send 3->2 commit b=3.3 chosen=8 config=4\n"
@@ -205,11 +208,12 @@ TEST(a_configuration_on_another_base_changes_nothing)
     node_end(&n);
 }
 
-/* ---- phase 1 again (P15) ---- */
+/* ---- Repeating phase 1 (P15) ---- */
 
-/* A leader that finds a configuration proposes it, and nothing beyond it: not what it found further
- * up either, which stays where it is. Once it is chosen, it asks the new members. */
-TEST(a_leader_that_adopted_a_configuration_asks_its_members_before_it_goes_on)
+/* A leader that finds a CONFIG entry in phase 1 proposes that entry but nothing above it, not even
+ * other entries that it found, which stay in place. Once the entry is chosen, the leader repeats
+ * phase 1 with the new members. */
+TEST(a_leader_that_adopted_a_configuration_repeats_phase_1_with_its_members)
 {
     NODE(n, .id = 3, .config = 'a');
     node_recv(&n, ACCEPT(.from = 1, .ballot = B(1, 1),
@@ -222,22 +226,22 @@ TEST(a_leader_that_adopted_a_configuration_asks_its_members_before_it_goes_on)
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
     node_recv(&n, PREVOTE_OK(.from = 1, .ballot = n.px.prevote_ballot));
     node_sync(&n);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, PROMISE(.from = 1, .ballot = n.px.ballot,
                           ENTRIES(E(2, B(1, 1), 'A', 0, 0), E(3, B(1, 1), 'B', 2, B(1, 1)),
                                   E(4, B(1, 1), 'C', 3, B(1, 1)))));
-    EXPECT_TRACE(&n, "append [2 b=3.3 born=2.2 config b on 0] chosen=1 lsn=9\n"
+    EXPECT_TRACE(&n, "append [2 b=3.3 origin=2.2 config b on 0] chosen=1 lsn=9\n"
                      "release A\n"
                      "release B\n"
                      "release C\n"
                      "role leader leader=3\n"
-                     "send 3->1 accept b=3.3 at=1 chosen=1 [2 b=3.3 born=2.2 config b on 0]\n"
-                     "send 3->2 accept b=3.3 at=1 chosen=1 [2 b=3.3 born=2.2 config b on 0]\n");
+                     "send 3->1 accept b=3.3 at=1 chosen=1 [2 b=3.3 origin=2.2 config b on 0]\n"
+                     "send 3->2 accept b=3.3 at=1 chosen=1 [2 b=3.3 origin=2.2 config b on 0]\n");
     assert_false(paxos_serving(&n.px));
     node_sync(&n);
     node_recv(&n, ACCEPTED(.from = 1, .ballot = n.px.ballot, .position = 2, .chosen = 1));
     EXPECT_TRACE(&n, "send 3->1 commit b=3.3 chosen=2 config=2\n"
-                     "chosen [2 b=3.3 born=2.2 config b on 0] valid\n"
+                     "chosen [2 b=3.3 origin=2.2 config b on 0] valid\n"
                      "send 3->2 commit b=3.3 chosen=2 config=2\n"
                      "send 3->4 commit b=3.3 chosen=2 config=2\n"
                      "dropped from 3\n"
@@ -248,20 +252,22 @@ TEST(a_leader_that_adopted_a_configuration_asks_its_members_before_it_goes_on)
                      "send 3->2 prepare b=4.3 promised=4.3 at=2 chosen=2 config=2 after=10\n"
                      "send 3->4 prepare b=4.3 promised=4.3 at=2 chosen=2 config=2 after=10\n");
     node_sync(&n);
-    node_recv(&n, PROMISE(.from = 1, .ballot = n.px.ballot)); /* it left */
+    node_recv(&n, PROMISE(.from = 1, .ballot = n.px.ballot)); /* Replica 1 was removed. */
     EXPECT_TRACE(&n, "");
     node_recv(&n, PROMISE(.from = 4, .ballot = n.px.ballot));
     EXPECT_TRACE(
         &n,
-        "append [3 b=4.3 born=1.1 B on 2] chosen=2 lsn=11\n"
+        "append [3 b=4.3 origin=1.1 B on 2] chosen=2 lsn=11\n"
         "append [4 b=4.3 noop] chosen=2 lsn=12\n"
         "role leader leader=3\n"
-        "send 3->2 accept b=4.3 at=2 chosen=2 config=2 [3 b=4.3 born=1.1 B on 2] [4 b=4.3 noop]\n"
-        "send 3->4 accept b=4.3 at=2 chosen=2 config=2 [3 b=4.3 born=1.1 B on 2] [4 b=4.3 noop]\n");
+        "send 3->2 accept b=4.3 at=2 chosen=2 config=2 [3 b=4.3 origin=1.1 B on 2] [4 b=4.3 noop]\n"
+        "send 3->4 accept b=4.3 at=2 chosen=2 config=2 [3 b=4.3 origin=1.1 B on 2] [4 b=4.3 "
+        "noop]\n");
     node_end(&n);
 }
 
-/* A member that already has more than the adopted entry, chosen, says so; that much counts. */
+/* A member whose chosen position is already above the adopted entry reports that position. Its
+ * reply counts as a vote for the entry. */
 TEST(a_member_that_is_ahead_of_an_adopted_configuration_helps_to_choose_it)
 {
     NODE(n, .id = 3, .config = 'a');
@@ -273,11 +279,11 @@ TEST(a_member_that_is_ahead_of_an_adopted_configuration_helps_to_choose_it)
     node_sync(&n);
     node_recv(&n, PROMISE(.from = 1, .ballot = n.px.ballot));
     node_sync(&n);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n,
               ACCEPTED(.from = 2, .ballot = n.px.ballot, .position = 9, .chosen = 9, .config = 1));
     EXPECT_TRACE(&n, "send 3->1 commit b=3.3 chosen=1 config=1\n"
-                     "chosen [1 b=3.3 born=2.2 config b on 0] valid\n"
+                     "chosen [1 b=3.3 origin=2.2 config b on 0] valid\n"
                      "send 3->2 commit b=3.3 chosen=1 config=1\n"
                      "send 3->4 commit b=3.3 chosen=1 config=1\n"
                      "dropped from 2\n"
@@ -290,15 +296,16 @@ TEST(a_member_that_is_ahead_of_an_adopted_configuration_helps_to_choose_it)
     node_end(&n);
 }
 
-/* The leader that proposed a configuration goes on above it without asking, so whoever campaigns
- * under that configuration goes above that leader's ballot, even if it never promised it (P15). */
-TEST(a_candidate_goes_above_the_ballot_that_chose_its_configuration)
+/* The leader that proposed a configuration continues above it without a new phase 1. Any candidate
+ * in that configuration must therefore use a higher ballot than that leader's, even if it never
+ * promised that ballot (P15). */
+TEST(a_candidate_uses_a_ballot_above_the_origin_of_its_configuration)
 {
     NODE(n, .id = 4, .config = 'b', .config_id = ID(2, B(7, 2)));
     node_recv(&n, LEARN(.from = 3, .chosen = 2, .config = 2,
                         ENTRIES(NOOP(1, B(7, 2)), CONFIG(2, B(7, 2), 'b', 0, 0))));
     assert_int_equal(paxos_promised(&n.px), 0);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
     EXPECT_TRACE(&n, "role precandidate leader=0\n"
                      "send 4->2 prevote b=8.4 at=2 chosen=2 config=2\n"
@@ -306,13 +313,13 @@ TEST(a_candidate_goes_above_the_ballot_that_chose_its_configuration)
     node_end(&n);
 }
 
-/* A candidate that learns of a configuration begins anew. */
+/* A candidate that learns of a new configuration abandons its campaign. */
 TEST(a_candidate_whose_configuration_changes_starts_over)
 {
     NODE(n, .id = 3, .config = 'a');
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
     node_recv(&n, PREVOTE_OK(.from = 1, .ballot = B(1, 3)));
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, LEARN(.from = 2, .chosen = 2, .config = 2,
                         ENTRIES(NOOP(1, B(1, 2)), CONFIG(2, B(1, 2), 'b', 0, 0))));
     EXPECT_TRACE(&n, "append [1 b=1.2 noop] chosen=1 lsn=2\n"
@@ -326,8 +333,9 @@ TEST(a_candidate_whose_configuration_changes_starts_over)
     node_end(&n);
 }
 
-/* A configuration ahead of the state (a new learner is born so): it is not entered again on the way
- * there, and nobody leads before the state has reached it. */
+/* A new learner starts with a configuration that is ahead of its state. Replaying older CONFIG
+ * entries must not change that configuration, and the replica must not lead until its state has
+ * reached it. */
 TEST(a_replica_behind_its_own_configuration_neither_switches_back_nor_leads)
 {
     NODE(n, .id = 4, .config = 'b', .config_id = ID(3, B(1, 2)));
@@ -335,7 +343,7 @@ TEST(a_replica_behind_its_own_configuration_neither_switches_back_nor_leads)
     node_recv(&n, PREVOTE_OK(.from = 2, .ballot = n.px.prevote_ballot, .config = 3));
     node_recv(&n, PREVOTE_OK(.from = 3, .ballot = n.px.prevote_ballot, .config = 3));
     assert_int_equal(paxos_role(&n.px), PAXOS_PRECANDIDATE);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, LEARN(.from = 2, .chosen = 4, .config = 3,
                         ENTRIES(NOOP(1, B(1, 2)), CONFIG(2, B(1, 2), 'e', 0, 0),
                                 CONFIG(3, B(1, 2), 'b', 2, B(1, 2)))));
@@ -350,16 +358,17 @@ TEST(a_replica_behind_its_own_configuration_neither_switches_back_nor_leads)
     node_end(&n);
 }
 
-/* ---- leaving (P18) ---- */
+/* ---- Leaving the group (P18) ---- */
 
-/* It tells old and new members the watermark, then that nobody leads, so that one campaigns soon.
- * As nobody has answered, it reminds the new voters after a while, ever less often. */
-TEST(a_leader_that_is_no_voter_any_more_tells_everybody_and_steps_down)
+/* The removed leader sends the chosen position to the old and new members. It then sends RESIGNED,
+ * so that a new voter campaigns soon. Until the new voters reply, it sends them reminders with
+ * back-off. */
+TEST(a_removed_leader_notifies_all_members_and_steps_down)
 {
     NODE(n, .id = 1, .config = 'e');
     node_lead(&n);
-    ask_reconfigure(&n, 'c');
-    node_forget_trace(&n);
+    propose_config(&n, 'c');
+    node_clear_trace(&n);
     accepted(&n, 2, 2);
     EXPECT_TRACE(&n, "send 1->2 commit b=1.1 chosen=2 config=2\n"
                      "send 1->3 commit b=1.1 chosen=2 config=2\n"
@@ -371,7 +380,7 @@ TEST(a_leader_that_is_no_voter_any_more_tells_everybody_and_steps_down)
                      "send 1->4 resigned b=1.1 chosen=2 config=2\n");
     assert_false(paxos_is_voter(&n.px));
     assert_int_equal(paxos_lease_end(&n.px), 0);
-    node_hear(&n, 4);
+    node_heartbeat_from(&n, 4);
     assert_int_equal(paxos_deadline(&n.px), n.now + NODE_TIMEOUT / 4);
     node_tick(&n, 250);
     EXPECT_TRACE(&n, "append chosen 2\n"
@@ -385,12 +394,12 @@ TEST(a_leader_that_is_no_voter_any_more_tells_everybody_and_steps_down)
     EXPECT_TRACE(&n, "");
     assert_true(paxos_deadline(&n.px) == UINT64_MAX);
 
-    /* The one it was left to campaigns, alone. */
+    /* The only remaining voter campaigns and elects itself. */
     NODE(f, .id = 4, .config = 'e');
     node_recv(&f, ACCEPT(.from = 1, .ballot = B(1, 1),
                          ENTRIES(NOOP(1, B(1, 1)), CONFIG(2, B(1, 1), 'c', 0, 0))));
     node_sync(&f);
-    node_forget_trace(&f);
+    node_clear_trace(&f);
     node_recv(&f, COMMIT(.from = 1, .ballot = B(1, 1), .chosen = 2, .config = 2));
     node_recv(&f, RESIGNED(.from = 1, .ballot = B(1, 1), .chosen = 2, .config = 2));
     EXPECT_TRACE(&f, "chosen [1 b=1.1 noop]\n"
@@ -411,45 +420,46 @@ TEST(a_leader_that_is_no_voter_any_more_tells_everybody_and_steps_down)
     node_end(&n), node_end(&f);
 }
 
-/* The only voter that knew of it is silent, and the other asks nobody: who cannot lead reminds it,
- * and goes on, if rarely, until somebody does lead (seed 11000006). */
-TEST(without_a_leader_who_cannot_lead_reminds_the_voters)
+/* The only voter that knows the configuration is unreachable, and the other voter sends no
+ * requests. The witness, which cannot lead, sends reminders to that voter with back-off until the
+ * group has a leader (seed 11000006). */
+TEST(a_witness_without_a_leader_sends_reminders_to_the_voters)
 {
     NODE(n, .id = 3, .config = 'a');
     node_recv(&n, ACCEPT(.from = 1, .ballot = B(1, 1),
                          ENTRIES(NOOP(1, B(1, 1)), CONFIG(2, B(1, 1), 'f', 0, 0))));
     node_sync(&n);
     node_recv(&n, COMMIT(.from = 1, .ballot = B(1, 1), .chosen = 2, .config = 2));
-    node_hear(&n, 1), node_hear(&n, 2);
+    node_heartbeat_from(&n, 1), node_heartbeat_from(&n, 2);
     node_tick(&n, 300);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_tick(&n, 300);
-    EXPECT_TRACE(&n, ""); /* 1 leads, and knows */
-    node_hear(&n, 2);
+    EXPECT_TRACE(&n, ""); /* Replica 1 leads and knows the configuration. */
+    node_heartbeat_from(&n, 2);
     node_tick(&n, 600);
     EXPECT_TRACE(&n, "role follower leader=0\n");
-    node_hear(&n, 2);
+    node_heartbeat_from(&n, 2);
     node_tick(&n, 1000);
     EXPECT_TRACE(&n, "send 3->2 learn at=2 chosen=2 config=2\n");
-    node_hear(&n, 2);
+    node_heartbeat_from(&n, 2);
     node_recv(&n, PREVOTE(.from = 2, .ballot = B(2, 2), .position = 2, .chosen = 2, .config = 2));
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_tick(&n, 3000);
     EXPECT_TRACE(&n, "");
-    node_hear(&n, 2);
-    node_tick(&n, 1000); /* it asked, and never led */
+    node_heartbeat_from(&n, 2);
+    node_tick(&n, 1000); /* Replica 2 campaigned but never became leader. */
     EXPECT_TRACE(&n, "send 3->2 learn at=2 chosen=2 config=2\n");
     node_recv(&n, ACCEPT(.from = 2, .ballot = B(2, 2), .config = 2, .chosen = 2, .position = 2,
                          ENTRIES(NOOP(3, B(2, 2)))));
     node_sync(&n);
-    node_forget_trace(&n);
-    node_hear(&n, 2);
+    node_clear_trace(&n);
+    node_heartbeat_from(&n, 2);
     node_tick(&n, 500);
     EXPECT_TRACE(&n, "");
     node_end(&n);
 }
 
-/* One that became a learner is told like the others, and stays. */
+/* A leader that becomes a learner steps down like a removed leader, but remains a member. */
 TEST(a_leader_that_becomes_a_learner_steps_down)
 {
     NODE(n, .id = 1, .config = 'g');
@@ -461,8 +471,8 @@ TEST(a_leader_that_becomes_a_learner_steps_down)
     node_sync(&n);
     accepted(&n, 4, 1);
     n.quiet = false;
-    ask_reconfigure(&n, 'j');
-    node_forget_trace(&n);
+    propose_config(&n, 'j');
+    node_clear_trace(&n);
     accepted(&n, 5, 2);
     EXPECT_TRACE(&n, "chosen [2 b=1.1 config j on 0] valid\n"
                      "send 1->4 commit b=1.1 chosen=2 config=2\n"
@@ -475,13 +485,13 @@ TEST(a_leader_that_becomes_a_learner_steps_down)
     node_end(&n);
 }
 
-/* A replica that left never campaigns, and needs no ticks. */
-TEST(a_removed_replica_only_answers)
+/* A removed replica never campaigns and needs no ticks. */
+TEST(a_removed_replica_serves_fetches_but_never_campaigns)
 {
     NODE(n, .id = 1, .config = 'b', .config_id = ID(2, B(1, 2)));
     struct paxos_sink sink = node_sink(&n);
     paxos_installed(&n.px, 2, ID(0, 0), paxos_config(&n.px), paxos_config_id(&n.px), &sink);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
     EXPECT_TRACE(&n, "");
     node_tick(&n, 20000);
@@ -491,22 +501,22 @@ TEST(a_removed_replica_only_answers)
     node_end(&n);
 }
 
-/* ---- roles ---- */
+/* ---- Learners and witnesses ---- */
 
-TEST(a_learner_does_not_count)
+TEST(a_learner_does_not_count_towards_a_quorum)
 {
     NODE(n, .id = 1, .config = 'e');
     node_lead(&n);
     node_propose(&n, 'A');
     node_sync(&n);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     accepted(&n, 4, 2);
     EXPECT_TRACE(&n, "");
     assert_int_equal(paxos_match(&n.px, 4), 2);
     node_supported(&n, 4, 7);
     assert_int_equal(paxos_lease_end(&n.px), 0);
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_READ, .seq = 1});
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, CONFIRMED(.from = 4, .ballot = B(1, 1), .seq = 1, .mark = 7));
     EXPECT_TRACE(&n, "");
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_TRANSFER, .to = 4});
@@ -547,13 +557,14 @@ TEST(a_witness_votes_and_never_campaigns)
     node_end(&n), node_end(&l);
 }
 
-/* The leader's disk is lost, and what it chose with the witness is nowhere else: the other voter
- * gets it with the witness's promise, and below the witness's watermark by asking. */
-TEST(what_only_a_witness_has_is_learned_from_it)
+/* The leader's disk is lost, and some chosen entries exist only on the witness. The other voter
+ * fetches the entries up to the witness's chosen position, and receives the rest in the witness's
+ * promise. */
+TEST(entries_that_only_a_witness_has_are_recovered_from_it)
 {
     NODE(l, .id = 2, .config = 'f');
     node_step(&l, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
-    node_forget_trace(&l);
+    node_clear_trace(&l);
     node_recv(&l, NACK(.from = 3, .ballot = l.px.prevote_ballot, .promised = B(1, 1), .position = 1,
                        .chosen = 1, .flags = PAXOS_F_BEHIND));
     EXPECT_TRACE(&l, "send 2->3 fetch at=1\n"
@@ -565,9 +576,9 @@ TEST(what_only_a_witness_has_is_learned_from_it)
     node_recv(&l, PROMISE(.from = 3, .ballot = l.px.ballot, .chosen = 1, .mark = 7,
                           ENTRIES(E(2, B(1, 1), 'B', 1, B(1, 1)))));
     node_sync(&l);
-    node_forget_trace(&l);
+    node_clear_trace(&l);
     accepted(&l, 3, 3);
-    EXPECT_TRACE(&l, "chosen [2 b=2.2 born=1.1 B on 1] valid\n"
+    EXPECT_TRACE(&l, "chosen [2 b=2.2 origin=1.1 B on 1] valid\n"
                      "chosen [3 b=2.2 noop]\n"
                      "serving\n"
                      "send 2->1 commit b=2.2 chosen=3\n"
@@ -575,17 +586,17 @@ TEST(what_only_a_witness_has_is_learned_from_it)
     node_end(&l);
 }
 
-/* ---- one voter, and more ---- */
+/* ---- Growing from one voter ---- */
 
-/* Alone, its own disk chooses the entry; above it the newcomer is needed, which catches up first.
- */
-TEST(a_single_voter_takes_a_second)
+/* The sole voter chooses the CONFIG entry with its own disk write. Later entries need the new
+ * member, which catches up first. */
+TEST(a_single_voter_adds_a_second_voter)
 {
     NODE(n, .id = 1, .config = 'i');
     node_sync(&n);
     node_sync(&n);
     assert_true(paxos_serving(&n.px) && paxos_lease_end(&n.px) == UINT64_MAX);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_reconfigure(&n, 'd');
     assert_int_equal(paxos_lease_end(&n.px), 0);
     EXPECT_TRACE(&n, "append [2 b=1.1 config d on 0] chosen=1 lsn=3\n"
@@ -596,7 +607,7 @@ TEST(a_single_voter_takes_a_second)
     assert_int_equal(paxos_lease_end(&n.px), 0);
     node_propose(&n, 'A');
     node_sync(&n);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     assert_int_equal(paxos_chosen(&n.px), 2);
     node_recv(&n, NACK(.from = 2, .ballot = B(1, 1), .promised = B(1, 1), .position = 1,
                        .flags = PAXOS_F_GAP));
@@ -612,14 +623,14 @@ TEST(a_single_voter_takes_a_second)
     node_end(&n);
 }
 
-/* A member that is new to all is asked, told, and left alone while its node is silent (P11). */
-TEST(a_new_member_that_is_silent_is_left_alone)
+/* The leader sends nothing more to a new member while that member's node is unreachable (P11). */
+TEST(an_unreachable_new_member_is_not_probed)
 {
     NODE(n, .id = 1, .config = 'i');
     node_sync(&n), node_sync(&n);
     node_reconfigure(&n, 'g');
     node_sync(&n);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     n.quiet = true;
     for (int i = 0; i < 11; i++) node_tick(&n, 100);
     n.quiet = false;
@@ -629,15 +640,16 @@ TEST(a_new_member_that_is_silent_is_left_alone)
     node_end(&n);
 }
 
-/* ---- strangers (P16) ---- */
+/* ---- Non-members (P16) ---- */
 
-/* One of an older configuration that asks for votes is told that it is behind: it fetches. */
-TEST(a_stranger_of_an_older_configuration_is_told_that_it_is_behind)
+/* A non-member with an older configuration that requests votes is rejected as behind, which makes
+ * it fetch the missing entries. */
+TEST(a_non_member_with_an_older_configuration_is_rejected_as_behind)
 {
     NODE(n, .id = 3, .config = 'b', .config_id = ID(2, B(1, 2)));
     struct paxos_sink sink = node_sink(&n);
     paxos_installed(&n.px, 2, ID(0, 0), paxos_config(&n.px), paxos_config_id(&n.px), &sink);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, PREVOTE(.from = 1, .ballot = B(9, 1), .position = 9));
     node_recv(&n, PREPARE(.from = 1, .ballot = B(9, 1), .position = 9));
     node_recv(&n, ACCEPT(.from = 1, .ballot = B(9, 1), .position = 1, ENTRIES(NOOP(2, B(9, 1)))));
@@ -650,11 +662,11 @@ TEST(a_stranger_of_an_older_configuration_is_told_that_it_is_behind)
     node_recv(&n, FETCH(.from = 1, .position = 1));
     EXPECT_TRACE(&n, "serve fetch to=1 1..2\n");
 
-    /* So a leader that was removed, and does not know, learns of it. */
+    /* This is how a removed leader learns of its removal. */
     NODE(l, .id = 1, .config = 'a');
     node_lead(&l);
     node_propose(&l, 'A');
-    node_forget_trace(&l);
+    node_clear_trace(&l);
     node_recv(&l, NACK(.from = 3, .ballot = B(1, 1), .promised = B(1, 2), .position = 2,
                        .config = 2, .flags = PAXOS_F_BEHIND));
     EXPECT_TRACE(&l, "dropped from 2\n"
@@ -665,10 +677,10 @@ TEST(a_stranger_of_an_older_configuration_is_told_that_it_is_behind)
     node_end(&n), node_end(&l);
 }
 
-/* One of my configuration or a newer one is answered as a member is: it is I who lag, and an
- * acceptor's word does not depend on what it knows of the members. Support it cannot keep is not
- * claimed. */
-TEST(a_stranger_of_a_newer_configuration_is_answered_as_a_member)
+/* An unknown sender with the same or a newer configuration gets the same replies as a member,
+ * because the receiver is the one that lags, and an acceptor's decisions do not depend on the
+ * membership. The acceptor sends no lease mark, because it could not honor that lease. */
+TEST(a_non_member_with_a_newer_configuration_is_treated_as_a_member)
 {
     NODE(n, .id = 3, .config = 'a');
     node_recv(&n, PREVOTE(.from = 4, .ballot = B(3, 4), .position = 0, .config = 2));
@@ -683,13 +695,13 @@ TEST(a_stranger_of_a_newer_configuration_is_answered_as_a_member)
     assert_int_equal(paxos_leader(&n.px), 4);
     assert_int_equal(paxos_mark_for(&n.px, 4), 0);
     assert_int_not_equal(paxos_mark_for(&n.px, 2), 0);
-    /* It heard of a configuration that it does not have, and asks for it. */
+    /* The replica has seen evidence of a newer configuration, so it fetches it. */
     node_tick(&n, 130);
     EXPECT_TRACE(&n, "send 3->4 fetch at=1\n");
     node_end(&n);
 }
 
-TEST(votes_of_strangers_do_not_count)
+TEST(votes_of_non_members_do_not_count)
 {
     NODE(n, .id = 3, .config = 'a');
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
@@ -703,7 +715,7 @@ TEST(votes_of_strangers_do_not_count)
     node_sync(&n);
     node_recv(&n, ACCEPTED(.from = 4, .ballot = B(1, 3), .position = 1));
     assert_int_equal(paxos_chosen(&n.px), 0);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, NACK(.from = 4, .ballot = B(1, 3), .promised = B(8, 4), .position = 1,
                        .flags = PAXOS_F_GAP));
     node_recv(&n, CONFIRMED(.from = 4, .ballot = B(1, 3), .seq = 1));
@@ -712,9 +724,9 @@ TEST(votes_of_strangers_do_not_count)
     node_end(&n);
 }
 
-/* A restarted acceptor may have known the holder's node before, and forgotten the configuration
- * that said so: it waits for the lease it may have granted (P17). */
-TEST(a_restarted_acceptor_waits_even_for_a_holder_it_does_not_know)
+/* Before its restart, an acceptor may have known the lease holder's node from a configuration that
+ * it has since forgotten. It must wait for any lease that it may have granted (P17). */
+TEST(a_restarted_acceptor_waits_even_for_an_unknown_lease_holder)
 {
     NODE(n, .id = 3, .config = 'a', .promised = B(5, 4), .restarted = true);
     node_recv(&n, PREPARE(.from = 2, .ballot = B(6, 2)));
@@ -726,10 +738,11 @@ TEST(a_restarted_acceptor_waits_even_for_a_holder_it_does_not_know)
     node_end(&n);
 }
 
-/* ---- snapshots (P19) ---- */
+/* ---- Snapshots (P19) ---- */
 
-/* While the state is replaced nothing is chosen here and nobody campaigns; the acceptor goes on. */
-TEST(an_installing_replica_accepts_and_promises_and_chooses_nothing)
+/* While a snapshot replaces its state, a replica marks nothing as chosen and does not campaign. It
+ * continues to work as an acceptor. */
+TEST(a_replica_installing_a_snapshot_accepts_and_promises_but_chooses_nothing)
 {
     NODE(n, .id = 3, .config = 'a');
     struct paxos_sink sink = node_sink(&n);
@@ -737,7 +750,7 @@ TEST(an_installing_replica_accepts_and_promises_and_chooses_nothing)
     paxos_install_begin(&n.px, &sink);
     assert_true(paxos_installing(&n.px));
     assert_int_equal(paxos_role(&n.px), PAXOS_FOLLOWER);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, ACCEPT(.from = 2, .ballot = B(1, 2), .chosen = 2,
                          ENTRIES(NOOP(1, B(1, 2)), E(2, B(1, 2), 'A', 0, 0),
                                  E(3, B(1, 2), 'B', 2, B(1, 2)))));
@@ -751,9 +764,9 @@ TEST(an_installing_replica_accepts_and_promises_and_chooses_nothing)
                      "append [3 b=1.2 B on 2] chosen=0 lsn=4\n"
                      "send 3->2 accepted b=1.2 at=3 after=4\n");
     assert_int_equal(paxos_chosen(&n.px), 0);
-    /* A gap in what is chosen is not named: the snapshot will fill it. One above that is, or nobody
-     * would, for a leader sends a snapshot only once its own beginning is chosen (seed 1055 of a
-     * simulation with pieces of 16 bytes). */
+    /* The replica does not report a gap among chosen entries, because the snapshot will fill it. It
+     * must report a gap above them, because a leader sends a snapshot only after its own barrier is
+     * chosen (found by simulator seed 1055 with 16-byte chunks). */
     node_recv(&n, ACCEPT(.from = 2, .ballot = B(1, 2), .position = 5, .chosen = 5));
     EXPECT_TRACE(&n, "send 3->2 accepted b=1.2 at=3\n");
     node_recv(&n, ACCEPT(.from = 2, .ballot = B(1, 2), .position = 5, .chosen = 3));
@@ -777,7 +790,7 @@ TEST(an_installing_replica_accepts_and_promises_and_chooses_nothing)
     node_end(&n);
 }
 
-TEST(an_installation_that_a_crash_cut_short_is_resumed)
+TEST(a_snapshot_installation_resumes_after_a_crash)
 {
     struct node n = {.id = 3, .config = 'a'};
     node_init(&n);
@@ -797,9 +810,9 @@ TEST(an_installation_that_a_crash_cut_short_is_resumed)
     node_end(&n);
 }
 
-/* The record of an installation under way knows its position alone. A snapshot of just that
- * position is new enough, and says what the entries above it stand on. */
-TEST(a_resumed_installation_may_end_where_it_began)
+/* The record of an interrupted installation stores only the applied position. A snapshot at exactly
+ * that position is new enough, and supplies the base of the entries above it. */
+TEST(a_resumed_installation_accepts_a_snapshot_at_its_starting_position)
 {
     struct node n = {.id = 3, .config = 'a'};
     node_init(&n);
@@ -810,14 +823,15 @@ TEST(a_resumed_installation_may_end_where_it_began)
     paxos_installed(&n.px, 5, ID(5, B(1, 2)), paxos_config(&n.px), ID(0, 0), &sink);
     node_recv(&n, ACCEPT(.from = 2, .ballot = B(2, 2), .position = 5,
                          ENTRIES(E(6, B(2, 2), 'A', 5, B(1, 2)))));
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, COMMIT(.from = 2, .ballot = B(2, 2), .chosen = 6));
     EXPECT_TRACE(&n, "chosen [6 b=2.2 A on 5] valid take\n");
     node_end(&n);
 }
 
-/* After a restart configurations come from the log, above what the state had applied. */
-TEST(recovery_switches_where_the_log_says_that_it_is_chosen)
+/* After a restart, the replica recovers configurations from the log entries above its applied
+ * position. */
+TEST(recovery_switches_only_to_configurations_that_the_log_marks_as_chosen)
 {
     struct node n = {.id = 3, .config = 'a'};
     node_init(&n);
@@ -837,14 +851,15 @@ TEST(recovery_switches_where_the_log_says_that_it_is_chosen)
     node_end(&n);
 }
 
-/* ---- hostile input ---- */
+/* ---- Malformed input ---- */
 
 static char any_letter(struct prng *r)
 {
     return (char)('a' + (int)prng_below(r, 11));
 }
 
-/* Messages of members and strangers, with configurations in them: no assertion, no handle lost. */
+/* Random messages from members and non-members, with CONFIG entries, must not fail an assertion or
+ * leak a value handle. */
 TEST(random_messages_with_configurations_never_break_an_invariant)
 {
     struct prng r;

@@ -1,14 +1,14 @@
-/* The machine's rules, one test a rule (docs/internals/paxos.md has the numbers): an event goes in,
- * the trace of effects is compared. */
+/* Tests the rules of the Paxos state machine, one rule per test. Each test delivers events and
+ * compares the trace of effects. The rule numbers refer to docs/internals/paxos.md. */
 #include "node.h"
 #include "base/prng.h"
 
-/* ---- phase 1: the acceptor ---- */
+/* ---- Phase 1: the acceptor ---- */
 
-/* An acceptor bound to ballot 7 refuses ballot 5 and names the ballot it is bound to, so that the
- * loser can jump past it (P1). Saying yes to ballot 7 again is allowed, for replies get lost, but
- * it appends nothing. The promise leaves only once it is on disk (P2). */
-TEST(acceptor_refuses_a_lower_ballot)
+/* An acceptor that has promised ballot 7 rejects ballot 5 and reports its promise, so that the
+ * candidate can pick a higher ballot (P1). It promises ballot 7 again, because replies can be lost,
+ * but appends nothing for that. A promise is sent only after it is on disk (P2). */
+TEST(an_acceptor_rejects_a_lower_ballot)
 {
     NODE(n, .id = 1, .replicas = 3);
 
@@ -23,8 +23,8 @@ TEST(acceptor_refuses_a_lower_ballot)
     node_end(&n);
 }
 
-/* A promise carries what was accepted above the candidate's watermark, values included, even what
- * is not on disk yet: the reply waits for that too. */
+/* A promise carries the entries accepted above the candidate's chosen position, with their values.
+ * That includes entries that are not yet on disk, so the reply waits for them too. */
 TEST(a_promise_carries_the_accepted_entries_and_waits_for_the_disk)
 {
     NODE(n, .id = 1, .replicas = 3);
@@ -45,25 +45,25 @@ TEST(a_promise_carries_the_accepted_entries_and_waits_for_the_disk)
     node_end(&n);
 }
 
-/* A candidate that lacks what is chosen would ask for positions whose values are gone: it must
- * learn first. */
-TEST(a_candidate_behind_the_chosen_watermark_is_told_so_and_fetches)
+/* A candidate that lacks chosen entries would need values that acceptors no longer keep in memory.
+ * It must fetch those entries first. */
+TEST(a_candidate_that_lacks_chosen_entries_is_rejected_and_fetches_them)
 {
     NODE(a, .id = 1, .replicas = 3);
     node_recv(&a, ACCEPT(.from = 2, .ballot = B(1, 2), .chosen = 2,
                          ENTRIES(NOOP(1, B(1, 2)), E(2, B(1, 2), 'A', 0, 0))));
     node_sync(&a);
-    node_forget_trace(&a);
+    node_clear_trace(&a);
     node_recv(&a, PREPARE(.from = 3, .ballot = B(2, 3), .position = 1));
     EXPECT_TRACE(&a, "send 1->3 nack b=2.3 promised=1.2 at=2 chosen=2 behind\n");
 
     NODE(c, .id = 3, .replicas = 3);
     node_step(&c, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
-    node_forget_trace(&c);
+    node_clear_trace(&c);
     node_recv(&c, NACK(.from = 1, .ballot = B(1, 3), .position = 2, .flags = PAXOS_F_BEHIND));
     EXPECT_TRACE(&c, "send 3->1 fetch at=1\n"
                      "role follower leader=0\n");
-    /* Having learned, it campaigns again at once. */
+    /* After catching up, the replica campaigns again immediately. */
     node_recv(&c,
               LEARN(.from = 1, .chosen = 2, ENTRIES(NOOP(1, B(1, 2)), E(2, B(1, 2), 'A', 0, 0))));
     EXPECT_TRACE(&c, "append [1 b=1.2 noop] chosen=1 lsn=1\n"
@@ -78,11 +78,11 @@ TEST(a_candidate_behind_the_chosen_watermark_is_told_so_and_fetches)
     node_end(&c);
 }
 
-/* ---- phase 1: the candidate ---- */
+/* ---- Phase 1: the candidate ---- */
 
-/* PREPARE leaves only when the candidate's own promise is on disk, so that a restart never uses the
- * ballot again (P3). */
-TEST(a_candidate_promises_itself_on_disk_before_it_asks)
+/* PREPARE is sent only after the candidate's own promise is on disk, so that the ballot is never
+ * reused after a restart (P3). */
+TEST(a_candidate_persists_its_own_promise_before_it_sends_prepare)
 {
     NODE(n, .id = 2, .replicas = 3);
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
@@ -94,7 +94,7 @@ TEST(a_candidate_promises_itself_on_disk_before_it_asks)
                      "role candidate leader=0\n"
                      "send 2->1 prepare b=1.2 promised=1.2 after=1\n"
                      "send 2->3 prepare b=1.2 promised=1.2 after=1\n");
-    /* Another's promise alone is no majority while its own is not on disk. */
+    /* One peer's promise is not a majority until the candidate's own promise is on disk. */
     node_recv(&n, PROMISE(.from = 1, .ballot = B(1, 2)));
     EXPECT_TRACE(&n, "");
     node_sync(&n);
@@ -105,7 +105,7 @@ TEST(a_candidate_promises_itself_on_disk_before_it_asks)
     node_end(&n);
 }
 
-/* A restarted leader does not lead, and its next ballot is above the one it used. */
+/* A restarted leader is no longer the leader, and its next ballot is above the one that it used. */
 TEST(a_ballot_is_never_used_again_after_a_restart)
 {
     NODE(n, .id = 2, .replicas = 3, .promised = B(4, 2));
@@ -116,9 +116,9 @@ TEST(a_ballot_is_never_used_again_after_a_restart)
     node_end(&n);
 }
 
-/* Per position the highest ballot wins; gaps get a no-op; a barrier goes on top; everything is
- * proposed again at the new ballot with its birth kept, and nothing above is dropped (P4, P5).
- * Served is only when the barrier is chosen. */
+/* At each position the entry with the highest ballot wins, gaps get a no-op, and a barrier follows.
+ * All entries are proposed again at the new ballot and keep their origin, and no later entry is
+ * dropped (P4, P5). The leader starts serving only when the barrier is chosen. */
 TEST(a_new_leader_adopts_the_highest_ballot_per_position_and_serves_after_its_barrier)
 {
     NODE(n, .id = 2, .replicas = 3);
@@ -127,38 +127,39 @@ TEST(a_new_leader_adopts_the_highest_ballot_per_position_and_serves_after_its_ba
                                  E(3, B(1, 1), 'C', 2, B(1, 1)))));
     node_sync(&n);
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, PREVOTE_OK(.from = 3, .ballot = B(2, 2)));
     node_sync(&n);
     EXPECT_TRACE(&n, "append promise b=2.2 lsn=5\n"
                      "role candidate leader=0\n"
                      "send 2->1 prepare b=2.2 promised=2.2 after=5\n"
                      "send 2->3 prepare b=2.2 promised=2.2 after=5\n");
-    /* Replica 3 was led meanwhile by itself at 1.3, which filled position 2 with a no-op. */
+    /* Meanwhile, replica 3 led at ballot 1.3 and filled position 2 with a no-op. */
     node_recv(&n, PROMISE(.from = 3, .ballot = B(2, 2),
                           ENTRIES(E(1, B(1, 1), 'A', 0, 0), NOOP(2, B(1, 3)))));
-    EXPECT_TRACE(&n, "append [1 b=2.2 born=1.1 A on 0] chosen=0 lsn=6\n"
-                     "release A\n"
-                     "append [2 b=2.2 born=1.3 noop] chosen=0 lsn=7\n"
-                     "release B\n"
-                     "append [3 b=2.2 born=1.1 C on 2] chosen=0 lsn=8\n"
-                     "append [4 b=2.2 noop] chosen=0 lsn=9\n"
-                     "role leader leader=2\n"
-                     "send 2->1 accept b=2.2 [1 b=2.2 born=1.1 A on 0] [2 b=2.2 born=1.3 noop] [3 "
-                     "b=2.2 born=1.1 C on 2] [4 b=2.2 noop]\n"
-                     "send 2->3 accept b=2.2 [1 b=2.2 born=1.1 A on 0] [2 b=2.2 born=1.3 noop] [3 "
-                     "b=2.2 born=1.1 C on 2] [4 b=2.2 noop]\n");
+    EXPECT_TRACE(&n,
+                 "append [1 b=2.2 origin=1.1 A on 0] chosen=0 lsn=6\n"
+                 "release A\n"
+                 "append [2 b=2.2 origin=1.3 noop] chosen=0 lsn=7\n"
+                 "release B\n"
+                 "append [3 b=2.2 origin=1.1 C on 2] chosen=0 lsn=8\n"
+                 "append [4 b=2.2 noop] chosen=0 lsn=9\n"
+                 "role leader leader=2\n"
+                 "send 2->1 accept b=2.2 [1 b=2.2 origin=1.1 A on 0] [2 b=2.2 origin=1.3 noop] [3 "
+                 "b=2.2 origin=1.1 C on 2] [4 b=2.2 noop]\n"
+                 "send 2->3 accept b=2.2 [1 b=2.2 origin=1.1 A on 0] [2 b=2.2 origin=1.3 noop] [3 "
+                 "b=2.2 origin=1.1 C on 2] [4 b=2.2 noop]\n");
     node_sync(&n);
     node_recv(&n, ACCEPTED(.from = 3, .ballot = B(2, 2), .position = 4));
-    /* C stood on B, which was never chosen: everybody skips it. */
-    EXPECT_TRACE(&n, "chosen [1 b=2.2 born=1.1 A on 0] valid\n"
-                     "chosen [2 b=2.2 born=1.3 noop]\n"
-                     "chosen [3 b=2.2 born=1.1 C on 2]\n"
+    /* C is based on B, which was never chosen, so all replicas skip C. */
+    EXPECT_TRACE(&n, "chosen [1 b=2.2 origin=1.1 A on 0] valid\n"
+                     "chosen [2 b=2.2 origin=1.3 noop]\n"
+                     "chosen [3 b=2.2 origin=1.1 C on 2]\n"
                      "chosen [4 b=2.2 noop]\n"
                      "serving\n"
                      "send 2->1 commit b=2.2 chosen=4\n"
                      "send 2->3 commit b=2.2 chosen=4\n");
-    /* A proposal stands on the last valid entry, and the next one on that proposal. */
+    /* The first proposal is based on the last valid entry, and the second on the first. */
     node_propose(&n, 'D');
     node_propose(&n, 'E');
     EXPECT_TRACE(&n, "append [5 b=2.2 D on 1] chosen=4 lsn=10\n"
@@ -170,34 +171,34 @@ TEST(a_new_leader_adopts_the_highest_ballot_per_position_and_serves_after_its_ba
     node_end(&n);
 }
 
-/* Promises about a position nobody accepted: a no-op fills it, for a later entry may have been
- * chosen. */
+/* A position at which no member of the quorum accepted an entry gets a no-op, because a later entry
+ * may have been chosen. */
 TEST(a_gap_below_an_adopted_entry_is_filled_with_a_noop)
 {
     NODE(n, .id = 2, .replicas = 3);
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
     node_recv(&n, PREVOTE_OK(.from = 3, .ballot = B(1, 2)));
     node_sync(&n);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, PROMISE(.from = 3, .ballot = B(1, 2), ENTRIES(E(2, B(1, 1), 'B', 1, B(1, 1)))));
     EXPECT_TRACE(
         &n, "append [1 b=1.2 noop] chosen=0 lsn=2\n"
-            "append [2 b=1.2 born=1.1 B on 1] chosen=0 lsn=3\n"
+            "append [2 b=1.2 origin=1.1 B on 1] chosen=0 lsn=3\n"
             "append [3 b=1.2 noop] chosen=0 lsn=4\n"
             "role leader leader=2\n"
-            "send 2->1 accept b=1.2 [1 b=1.2 noop] [2 b=1.2 born=1.1 B on 1] [3 b=1.2 noop]\n"
-            "send 2->3 accept b=1.2 [1 b=1.2 noop] [2 b=1.2 born=1.1 B on 1] [3 b=1.2 noop]\n");
+            "send 2->1 accept b=1.2 [1 b=1.2 noop] [2 b=1.2 origin=1.1 B on 1] [3 b=1.2 noop]\n"
+            "send 2->3 accept b=1.2 [1 b=1.2 noop] [2 b=1.2 origin=1.1 B on 1] [3 b=1.2 noop]\n");
     node_end(&n);
 }
 
-/* Two candidates: the one refused jumps past the ballot it was told. */
-TEST(a_refused_candidate_jumps_past_the_ballot_that_beat_it)
+/* Of two competing candidates, the rejected one retries above the ballot in the rejection. */
+TEST(a_rejected_candidate_retries_above_the_reported_ballot)
 {
     NODE(n, .id = 2, .replicas = 3);
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
     node_recv(&n, PREVOTE_OK(.from = 3, .ballot = B(1, 2)));
     node_sync(&n);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, NACK(.from = 3, .ballot = B(1, 2), .promised = B(9, 1)));
     EXPECT_TRACE(&n, "role follower leader=0\n"
                      "send 2->1 resigned b=1.2\n"
@@ -209,23 +210,23 @@ TEST(a_refused_candidate_jumps_past_the_ballot_that_beat_it)
     node_end(&n);
 }
 
-/* ---- pre-vote and leases ---- */
+/* ---- Pre-vote and leases ---- */
 
-TEST(a_prevote_changes_nothing_and_is_refused_while_the_leader_is_heard)
+TEST(a_prevote_changes_nothing_and_is_rejected_while_the_leader_has_a_lease)
 {
     NODE(n, .id = 1, .replicas = 3);
     node_recv(&n, PREVOTE(.from = 3, .ballot = B(1, 3)));
     EXPECT_TRACE(&n, "send 1->3 prevote_ok b=1.3\n");
     node_recv(&n, ACCEPT(.from = 2, .ballot = B(2, 2), ENTRIES(NOOP(1, B(2, 2)))));
     node_sync(&n);
-    node_hear(&n, 2);
-    node_forget_trace(&n);
+    node_heartbeat_from(&n, 2);
+    node_clear_trace(&n);
     node_recv(&n, PREVOTE(.from = 3, .ballot = B(3, 3)));
     EXPECT_TRACE(&n, "send 1->3 nack b=3.3 promised=2.2 lease\n");
     node_recv(&n, PREPARE(.from = 3, .ballot = B(3, 3)));
     EXPECT_TRACE(&n, "send 1->3 nack b=3.3 promised=2.2 lease\n");
-    /* The grant runs out, the node stays silent: now it may be taken away, and the mark says so to
-     * the old leader's node. */
+    /* The lease expires without a new heartbeat. The acceptor may now promise the group to another
+     * candidate, and changes its mark so that the old leader's node notices. */
     uint64_t mark = lease_mark(&n.leases, 2);
     n.now += NODE_LEASE + MS;
     node_recv(&n, PREPARE(.from = 3, .ballot = B(3, 3)));
@@ -236,25 +237,26 @@ TEST(a_prevote_changes_nothing_and_is_refused_while_the_leader_is_heard)
     node_end(&n);
 }
 
-/* Whose last ballot is dead leads at none of its earlier ones either, though its node is heard, and
- * whoever is bound to such a one never heard of the later (seed 6000446). */
-TEST(a_ballot_is_dead_once_a_later_one_of_its_replica_is)
+/* A replica that has released its latest ballot does not lead at any earlier ballot either, even
+ * though its node still sends heartbeats. That must also free an acceptor that promised an earlier
+ * ballot and never saw the later one (seed 6000446). */
+TEST(releasing_a_ballot_also_releases_the_earlier_ballots_of_its_replica)
 {
     NODE(n, .id = 1, .replicas = 3);
     node_recv(&n, ACCEPT(.from = 2, .ballot = B(2, 2), ENTRIES(NOOP(1, B(2, 2)))));
     node_sync(&n);
-    node_hear(&n, 2);
+    node_heartbeat_from(&n, 2);
     node_recv(&n, PREVOTE(.from = 2, .ballot = B(6, 2), .promised = B(5, 2), .released = B(5, 2)));
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, PREPARE(.from = 3, .ballot = B(7, 3)));
     EXPECT_TRACE(&n, "append promise b=7.3 lsn=3\n"
                      "send 1->3 promise b=7.3 [1 b=2.2 noop] after=3\n");
     node_end(&n);
 }
 
-/* Grants are volatile: after a restart an acceptor promises nothing to anybody but the one it is
- * bound to, for a lease's time. */
-TEST(a_restarted_acceptor_waits_a_lease_before_it_promises_away)
+/* Lease grants are not persisted. For one lease duration after a restart, an acceptor therefore
+ * makes promises only to the replica that holds its current promise. */
+TEST(a_restarted_acceptor_waits_one_lease_duration_before_promising_another_replica)
 {
     NODE(n, .id = 1, .replicas = 3, .promised = B(2, 2), .restarted = true);
     node_recv(&n, PREPARE(.from = 3, .ballot = B(3, 3)));
@@ -265,16 +267,17 @@ TEST(a_restarted_acceptor_waits_a_lease_before_it_promises_away)
     node_end(&n);
 }
 
-/* A leader heard of no more: pre-vote after the election timeout and a little, by replica order. */
-TEST(a_follower_campaigns_when_its_leaders_node_is_silent)
+/* When the leader's heartbeats stop, a follower starts a pre-vote after the election timeout plus a
+ * short delay that depends on the replica's order. */
+TEST(a_follower_abandons_a_leader_whose_heartbeats_stop)
 {
     NODE(n, .id = 1, .replicas = 3);
-    node_hear(&n, 2);
+    node_heartbeat_from(&n, 2);
     node_recv(&n, ACCEPT(.from = 2, .ballot = B(2, 2), ENTRIES(NOOP(1, B(2, 2)))));
     node_sync(&n);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_tick(&n, 900);
-    node_hear(&n, 2);
+    node_heartbeat_from(&n, 2);
     node_tick(&n, 900);
     EXPECT_TRACE(&n, "");
     node_tick(&n, 200);
@@ -282,8 +285,8 @@ TEST(a_follower_campaigns_when_its_leaders_node_is_silent)
     node_end(&n);
 }
 
-/* A leader's lease ends with the support of the quorum-th best supporter, and only supporters count
- * whose mark is the one they sent while bound to this ballot. */
+/* A leader's lease lasts while a quorum supports it. A peer counts only if its current mark equals
+ * the mark that it sent for this ballot. */
 TEST(a_lease_lasts_as_long_as_a_quorum_supports_it_under_the_same_mark)
 {
     NODE(n, .id = 1, .replicas = 3);
@@ -293,13 +296,13 @@ TEST(a_lease_lasts_as_long_as_a_quorum_supports_it_under_the_same_mark)
     node_supported(&n, 2, 7);
     assert_int_equal(paxos_lease_end(&n.px), t0 + NODE_LEASE);
     n.now += 500 * MS;
-    node_supported(&n, 3, 8); /* it promised some group away from this node meanwhile */
+    /* Node 3 has promised one of this node's groups to another candidate. */
+    node_supported(&n, 3, 8);
     assert_int_equal(paxos_lease_end(&n.px), t0 + NODE_LEASE);
     node_supported(&n, 3, 7);
-    assert_int_equal(
-        paxos_lease_end(&n.px),
-        t0 + NODE_LEASE); /* an older mark does not bring back what was lost: equal time */
-    /* Asked whether it is still bound to this ballot, it says yes under its new mark. */
+    assert_int_equal(paxos_lease_end(&n.px),
+                     t0 + NODE_LEASE); /* A reply with the older mark does not extend the lease. */
+    /* Replica 3 confirms this ballot with its new mark, so its support counts again. */
     n.now += 100 * MS;
     node_supported(&n, 3, 8);
     node_recv(&n, CONFIRMED(.from = 3, .ballot = n.px.ballot, .mark = 8));
@@ -307,14 +310,14 @@ TEST(a_lease_lasts_as_long_as_a_quorum_supports_it_under_the_same_mark)
     node_end(&n);
 }
 
-/* Without a quorum's support for a lease and an election timeout a leader gives up, and says so:
- * the others need not wait. */
+/* A leader that has had no quorum's support for a lease duration plus an election timeout steps
+ * down. It announces that, so that the other replicas need not wait. */
 TEST(a_leader_without_support_steps_down)
 {
     NODE(n, .id = 1, .replicas = 3);
     node_lead(&n);
     node_propose(&n, 'A');
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     n.quiet = true;
     for (int i = 0; i < 31; i++) node_tick(&n, 100);
     n.quiet = false;
@@ -323,8 +326,9 @@ TEST(a_leader_without_support_steps_down)
     node_end(&n);
 }
 
-/* Replica 3 may still follow 1.1, with A at position 2. */
-TEST(a_follower_that_resigns_vouches_for_nothing)
+/* RESIGNED from a follower must carry no chosen position. Replica 3 may still follow ballot 1.1
+ * with A at position 2, and would treat A as chosen. */
+TEST(a_follower_that_resigns_sends_no_chosen_position)
 {
     NODE(n, .id = 1, .replicas = 3);
     node_lead(&n);
@@ -333,19 +337,19 @@ TEST(a_follower_that_resigns_vouches_for_nothing)
     node_recv(&n, LEARN(.from = 2, .chosen = 2, ENTRIES(NOOP(2, B(2, 2)))));
     node_sync(&n);
     assert_int_equal(n.px.chosen, 2);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_RESIGN});
     EXPECT_TRACE(&n, "send 1->2 resigned b=1.1 released=1.1\n"
                      "send 1->3 resigned b=1.1 released=1.1\n");
     node_end(&n);
 }
 
-TEST(a_resigned_leader_frees_the_others_at_once)
+TEST(a_leader_that_resigns_frees_the_others_from_its_lease_immediately)
 {
     NODE(n, .id = 1, .replicas = 3);
     node_lead(&n);
     node_propose(&n, 'A');
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_RESIGN});
     EXPECT_TRACE(&n, "dropped from 2\n"
                      "role follower leader=0\n"
@@ -354,10 +358,10 @@ TEST(a_resigned_leader_frees_the_others_at_once)
     assert_int_equal(paxos_lease_end(&n.px), 0);
 
     NODE(f, .id = 2, .replicas = 3);
-    node_hear(&f, 1);
+    node_heartbeat_from(&f, 1);
     node_recv(&f, ACCEPT(.from = 1, .ballot = B(1, 1), ENTRIES(NOOP(1, B(1, 1)))));
     node_sync(&f);
-    node_forget_trace(&f);
+    node_clear_trace(&f);
     node_recv(&f, RESIGNED(.from = 1, .ballot = B(1, 1), .chosen = 1));
     EXPECT_TRACE(&f, "chosen [1 b=1.1 noop]\n"
                      "role follower leader=0\n");
@@ -368,15 +372,16 @@ TEST(a_resigned_leader_frees_the_others_at_once)
     node_end(&f);
 }
 
-/* ---- phase 2 ---- */
+/* ---- Phase 2 ---- */
 
-/* Accepts go out while the leader's own write is under way, which counts once it is on disk; a
- * majority makes it chosen; with nothing more in the pipeline the notice goes at once (P5, P6). */
+/* The leader sends ACCEPT while its own log write is in progress, and counts its own vote once that
+ * write is on disk. A majority makes the entry chosen. With no other entry in flight, COMMIT is
+ * sent immediately (P5, P6). */
 TEST(an_entry_is_chosen_when_a_majority_has_it_on_disk)
 {
     NODE(n, .id = 1, .replicas = 3);
     node_lead(&n);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_propose(&n, 'A');
     EXPECT_TRACE(&n, "append [2 b=1.1 A on 0] chosen=1 lsn=3\n"
                      "send 1->2 accept b=1.1 at=1 chosen=1 [2 b=1.1 A on 0]\n"
@@ -397,7 +402,7 @@ TEST(two_followers_on_disk_choose_without_the_leaders_own_disk)
     NODE(n, .id = 1, .replicas = 3);
     node_lead(&n);
     node_propose(&n, 'A');
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, ACCEPTED(.from = 2, .ballot = B(1, 1), .position = 2, .chosen = 1));
     node_recv(&n, ACCEPTED(.from = 3, .ballot = B(1, 1), .position = 2, .chosen = 1));
     EXPECT_TRACE(&n, "chosen [2 b=1.1 A on 0] valid\n"
@@ -407,13 +412,13 @@ TEST(two_followers_on_disk_choose_without_the_leaders_own_disk)
     node_end(&n);
 }
 
-TEST(a_full_window_lets_nothing_more_in)
+TEST(a_full_inflight_window_blocks_new_proposals)
 {
     NODE(n, .id = 1, .replicas = 3, .window = 2);
     node_lead(&n);
     assert_true(paxos_can_propose(&n.px, 10));
     node_propose(&n, 'A');
-    assert_false(paxos_can_propose(&n.px, 991)); /* bytes */
+    assert_false(paxos_can_propose(&n.px, 991)); /* exceeds the byte limit */
     node_propose(&n, 'B');
     assert_false(paxos_can_propose(&n.px, 1));
     node_sync(&n);
@@ -421,13 +426,14 @@ TEST(a_full_window_lets_nothing_more_in)
     assert_true(paxos_can_propose(&n.px, 1));
     node_sync(&n);
     node_recv(&n, ACCEPTED(.from = 2, .ballot = B(1, 1), .position = 3));
-    assert_true(paxos_can_propose(&n.px, 5000)); /* one is always allowed */
+    /* One entry is always allowed, regardless of its size. */
+    assert_true(paxos_can_propose(&n.px, 5000));
     node_end(&n);
 }
 
-/* Accepts of one ballot are taken in order: one that comes early is held, not accepted, and the gap
- * is named (P5). */
-TEST(an_early_accept_is_held_until_its_turn)
+/* Entries of one ballot are accepted in order. An entry that arrives early is kept as pending,
+ * without being accepted, and the follower reports the gap (P5). */
+TEST(an_early_accept_stays_pending_until_the_gap_is_filled)
 {
     NODE(n, .id = 2, .replicas = 3);
     node_recv(
@@ -444,14 +450,15 @@ TEST(an_early_accept_is_held_until_its_turn)
     node_end(&n);
 }
 
-/* What is held is not accepted: a promise does not speak of it, and it ends with its ballot. */
-TEST(a_held_entry_is_not_reported_as_accepted)
+/* A pending entry is not accepted. A promise does not include it, and it is discarded when its
+ * ballot ends. */
+TEST(a_pending_entry_is_not_reported_as_accepted)
 {
     NODE(n, .id = 2, .replicas = 3);
     node_recv(
         &n, ACCEPT(.from = 1, .ballot = B(1, 1), .position = 1, ENTRIES(E(2, B(1, 1), 'A', 0, 0))));
     node_sync(&n);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, PREPARE(.from = 3, .ballot = B(2, 3)));
     EXPECT_TRACE(&n, "append promise b=2.3 lsn=2\n"
                      "role follower leader=0\n"
@@ -464,14 +471,14 @@ TEST(a_held_entry_is_not_reported_as_accepted)
     node_end(&n);
 }
 
-/* A commit notice of ballot 2 says nothing about what was accepted at ballot 1 (P6; mpaxos.pml
+/* A commit notice of ballot 2 does not cover entries that were accepted at ballot 1 (P6; mpaxos.pml
  * -DLEARN). */
 TEST(a_commit_notice_covers_only_what_was_accepted_at_its_ballot)
 {
     NODE(n, .id = 3, .replicas = 3);
     node_recv(&n, ACCEPT(.from = 1, .ballot = B(1, 1), ENTRIES(E(1, B(1, 1), 'A', 0, 0))));
     node_sync(&n);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, COMMIT(.from = 2, .ballot = B(2, 2), .chosen = 1));
     EXPECT_TRACE(&n, "role follower leader=2\n"
                      "send 3->2 fetch at=1\n");
@@ -483,15 +490,15 @@ TEST(a_commit_notice_covers_only_what_was_accepted_at_its_ballot)
     node_end(&n);
 }
 
-/* What was held at ballot 1 and is accepted later is not covered by what ballot 2 is known to have
- * chosen meanwhile (P6). The explorer found it with a fourth member. */
-TEST(a_held_entry_is_not_chosen_by_the_notice_of_another_ballot)
+/* An entry that was pending at ballot 1 and is accepted later is not covered by a commit notice of
+ * ballot 2 that arrived in between (P6). The model checker found this bug with four replicas. */
+TEST(a_pending_entry_is_not_chosen_by_the_commit_notice_of_another_ballot)
 {
     NODE(n, .id = 3, .replicas = 5);
     node_recv(&n, COMMIT(.from = 1, .ballot = B(2, 1), .chosen = 2));
     node_recv(
         &n, ACCEPT(.from = 2, .ballot = B(1, 2), .position = 1, ENTRIES(E(2, B(1, 2), 'A', 0, 0))));
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, ACCEPT(.from = 2, .ballot = B(1, 2), ENTRIES(NOOP(1, B(1, 2)))));
     EXPECT_TRACE(&n, "append [1 b=1.2 noop] chosen=0 lsn=2\n"
                      "append [2 b=1.2 A on 0] chosen=0 lsn=3\n"
@@ -499,8 +506,8 @@ TEST(a_held_entry_is_not_chosen_by_the_notice_of_another_ballot)
     node_end(&n);
 }
 
-/* A new leader proposes position 1 again; what an older ballot left at 2 and 3 stays until it is
- * overwritten (P5; mpaxos.pml -DTRUNC). */
+/* A new leader proposes position 1 again. The entries of an older ballot at positions 2 and 3 stay
+ * until they are overwritten (P5; mpaxos.pml -DTRUNC). */
 TEST(an_accepted_suffix_survives_the_acceptance_of_an_earlier_position_at_a_higher_ballot)
 {
     NODE(n, .id = 3, .replicas = 3);
@@ -509,7 +516,7 @@ TEST(an_accepted_suffix_survives_the_acceptance_of_an_earlier_position_at_a_high
                                  E(3, B(1, 1), 'C', 2, B(1, 1)))));
     node_recv(&n, ACCEPT(.from = 2, .ballot = B(2, 2), ENTRIES(E(1, B(2, 2), 'A', 0, 0))));
     node_sync(&n);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, PREPARE(.from = 1, .ballot = B(3, 1)));
     EXPECT_TRACE(
         &n, "append promise b=3.1 lsn=7\n"
@@ -518,7 +525,7 @@ TEST(an_accepted_suffix_survives_the_acceptance_of_an_earlier_position_at_a_high
     node_end(&n);
 }
 
-TEST(an_accept_below_the_promise_is_refused)
+TEST(an_accept_below_the_promise_is_rejected)
 {
     NODE(n, .id = 3, .replicas = 3, .promised = B(5, 2));
     node_recv(&n, ACCEPT(.from = 1, .ballot = B(4, 1), ENTRIES(E(1, B(4, 1), 'A', 0, 0))));
@@ -527,15 +534,15 @@ TEST(an_accept_below_the_promise_is_refused)
     node_end(&n);
 }
 
-/* A member bound above the leader's ballot by a campaign that failed: the leader goes above it, and
- * drops no proposal. */
-TEST(a_leader_refused_by_a_higher_ballot_leads_from_above)
+/* A failed campaign has left a member with a promise above the leader's ballot. The leader
+ * campaigns with a still higher ballot, and its proposals are not lost. */
+TEST(a_leader_rejected_by_a_higher_promise_campaigns_above_it)
 {
     NODE(n, .id = 1, .replicas = 3);
     node_lead(&n);
     node_propose(&n, 'A');
     node_sync(&n);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, NACK(.from = 3, .ballot = B(1, 1), .promised = B(6, 3)));
     EXPECT_TRACE(&n, "dropped from 2\n"
                      "role follower leader=0\n"
@@ -545,18 +552,18 @@ TEST(a_leader_refused_by_a_higher_ballot_leads_from_above)
                      "send 1->3 prepare b=7.1 promised=7.1 at=1 chosen=1 after=4\n");
     node_sync(&n);
     node_recv(&n, PROMISE(.from = 2, .ballot = B(7, 1)));
-    EXPECT_TRACE(&n,
-                 "append [2 b=7.1 born=1.1 A on 0] chosen=1 lsn=5\n"
-                 "append [3 b=7.1 noop] chosen=1 lsn=6\n"
-                 "role leader leader=1\n"
-                 "send 1->2 accept b=7.1 at=1 chosen=1 [2 b=7.1 born=1.1 A on 0] [3 b=7.1 noop]\n"
-                 "send 1->3 accept b=7.1 at=1 chosen=1 [2 b=7.1 born=1.1 A on 0] [3 b=7.1 noop]\n");
+    EXPECT_TRACE(
+        &n, "append [2 b=7.1 origin=1.1 A on 0] chosen=1 lsn=5\n"
+            "append [3 b=7.1 noop] chosen=1 lsn=6\n"
+            "role leader leader=1\n"
+            "send 1->2 accept b=7.1 at=1 chosen=1 [2 b=7.1 origin=1.1 A on 0] [3 b=7.1 noop]\n"
+            "send 1->3 accept b=7.1 at=1 chosen=1 [2 b=7.1 origin=1.1 A on 0] [3 b=7.1 noop]\n");
     node_end(&n);
 }
 
-/* ---- catch-up ---- */
+/* ---- Catch-up ---- */
 
-TEST(a_gap_near_the_end_is_repaired_from_memory_and_the_stream_goes_on)
+TEST(a_recent_gap_is_repaired_from_memory_and_replication_continues)
 {
     NODE(n, .id = 1, .replicas = 3);
     node_lead(&n);
@@ -564,12 +571,12 @@ TEST(a_gap_near_the_end_is_repaired_from_memory_and_the_stream_goes_on)
     node_propose(&n, 'B');
     node_sync(&n);
     node_recv(&n, ACCEPTED(.from = 2, .ballot = B(1, 1), .position = 2, .chosen = 1));
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, NACK(.from = 3, .ballot = B(1, 1), .promised = B(1, 1), .position = 2,
                        .flags = PAXOS_F_GAP));
     EXPECT_TRACE(&n, "send 1->3 learn b=1.1 at=1 chosen=2 stream [2 b=1.1 A on 0]\n"
                      "send 1->3 accept b=1.1 at=2 chosen=2 [3 b=1.1 B on 2]\n");
-    /* The next accepts behind the same gap tell nothing new. */
+    /* A second report of the same gap does not trigger another repair. */
     node_recv(&n, NACK(.from = 3, .ballot = B(1, 1), .promised = B(1, 1), .position = 2,
                        .flags = PAXOS_F_GAP));
     EXPECT_TRACE(&n, "");
@@ -586,11 +593,11 @@ TEST(a_follower_far_behind_is_served_from_the_log_and_then_joins_the_stream)
         node_recv(&n, ACCEPTED(.from = 2, .ballot = B(1, 1),
                                .position = paxos_next_position(&n.px) - 1, .chosen = 1));
     }
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_recv(&n, NACK(.from = 3, .ballot = B(1, 1), .promised = B(1, 1), .position = 2,
                        .flags = PAXOS_F_GAP));
     EXPECT_TRACE(&n, "serve fetch to=3 2..4\n");
-    node_propose(&n, 'D'); /* not streamed to one that is far behind */
+    node_propose(&n, 'D'); /* not sent to the follower that is far behind */
     EXPECT_TRACE(&n, "append [5 b=1.1 D on 4] chosen=4 lsn=6\n"
                      "send 1->2 accept b=1.1 at=4 chosen=4 [5 b=1.1 D on 4]\n");
     node_recv(&n, FETCH(.from = 3, .position = 5));
@@ -598,7 +605,7 @@ TEST(a_follower_far_behind_is_served_from_the_log_and_then_joins_the_stream)
     node_end(&n);
 }
 
-TEST(a_follower_learns_in_order_asks_for_more_and_tells_the_leader_when_it_has_all)
+TEST(a_follower_fetches_in_order_and_notifies_the_leader_when_it_has_caught_up)
 {
     NODE(n, .id = 3, .replicas = 3);
     node_recv(&n, COMMIT(.from = 1, .ballot = B(1, 1), .chosen = 3));
@@ -618,15 +625,15 @@ TEST(a_follower_learns_in_order_asks_for_more_and_tells_the_leader_when_it_has_a
     node_end(&n);
 }
 
-/* Lost messages are found out by asking, with back-off, and never by sending everything again. */
-TEST(a_silent_gap_is_probed_on_ticks_with_back_off)
+/* The leader detects lost messages by probing with back-off. It never resends all entries. */
+TEST(a_follower_that_does_not_reply_is_probed_with_back_off)
 {
     NODE(n, .id = 1, .replicas = 3);
     node_lead(&n);
     node_propose(&n, 'A');
-    node_forget_trace(&n);
-    node_hear(&n, 2);
-    node_hear(&n, 3);
+    node_clear_trace(&n);
+    node_heartbeat_from(&n, 2);
+    node_heartbeat_from(&n, 3);
     node_supported(&n, 2, 7);
     node_tick(&n, 100);
     EXPECT_TRACE(&n, "");
@@ -641,22 +648,23 @@ TEST(a_silent_gap_is_probed_on_ticks_with_back_off)
     node_end(&n);
 }
 
-/* A leader that is busy with members who have all needs no ticks of theirs: a peer that comes back
- * from silence is found only by looking. */
-TEST(a_busy_leader_looks_again_at_a_peer_that_lags_in_silence)
+/* A busy leader needs no ticks for members that are up to date. It must still schedule ticks for an
+ * unreachable member, because only a tick notices that the member is reachable again. */
+TEST(a_busy_leader_notices_when_an_unreachable_peer_returns)
 {
     NODE(n, .id = 1, .replicas = 3);
     node_lead(&n);
-    for (uint64_t i = 0; i < 600; i++) { /* for the first half of it 3 is silent */
+    /* Node 3 is unreachable for the first half of the loop. */
+    for (uint64_t i = 0; i < 600; i++) {
         n.now += 10 * MS;
-        node_hear(&n, 2);
-        if (i > 300) node_hear(&n, 3);
+        node_heartbeat_from(&n, 2);
+        if (i > 300) node_heartbeat_from(&n, 3);
         node_supported(&n, 2, 7);
         node_propose(&n, 'A');
         node_sync(&n);
         node_recv(&n, ACCEPTED(.from = 2, .ballot = B(1, 1), .position = i + 2, .chosen = i + 2,
                                .mark = 7));
-        node_forget_trace(&n);
+        node_clear_trace(&n);
         if (n.now >= paxos_deadline(&n.px)) node_tick(&n, 0);
         if (i == 300) assert_false(n.px.peer[2].live);
     }
@@ -664,14 +672,14 @@ TEST(a_busy_leader_looks_again_at_a_peer_that_lags_in_silence)
     node_end(&n);
 }
 
-TEST(a_quiet_group_needs_no_ticks_but_for_leases_and_writes_its_watermark_once)
+TEST(an_idle_follower_writes_its_chosen_position_once_and_then_ticks_only_for_leases)
 {
     NODE(n, .id = 2, .replicas = 3);
-    node_hear(&n, 1);
+    node_heartbeat_from(&n, 1);
     node_recv(&n, ACCEPT(.from = 1, .ballot = B(1, 1), ENTRIES(NOOP(1, B(1, 1)))));
     node_sync(&n);
     node_recv(&n, COMMIT(.from = 1, .ballot = B(1, 1), .chosen = 1));
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     assert_int_equal(paxos_deadline(&n.px), n.now + NODE_TIMEOUT / 4);
     assert_false(paxos_is_quiescent(&n.px, n.now));
     node_tick(&n, 250);
@@ -682,12 +690,12 @@ TEST(a_quiet_group_needs_no_ticks_but_for_leases_and_writes_its_watermark_once)
     node_end(&n);
 }
 
-/* It rests while its leader's node is heard of, or, at the leader, while a quorum supports it; and
- * all that it holds then fits one slot. */
-TEST(a_quiet_group_rests_until_a_node_falls_silent)
+/* A follower is quiescent while its leader's node sends heartbeats, and a leader is quiescent while
+ * a quorum supports it. The log window then needs only one cell. */
+TEST(an_idle_group_is_quiescent_until_a_node_becomes_unreachable)
 {
     NODE(f, .id = 2, .replicas = 3);
-    node_hear(&f, 1);
+    node_heartbeat_from(&f, 1);
     node_recv(&f,
               ACCEPT(.from = 1, .ballot = B(1, 1), ENTRIES(NOOP(1, B(1, 1)), NOOP(2, B(1, 1)))));
     node_sync(&f);
@@ -712,7 +720,7 @@ TEST(a_quiet_group_rests_until_a_node_falls_silent)
     node_end(&n);
 }
 
-/* ---- recovery ---- */
+/* ---- Recovery ---- */
 
 static void restore(struct node *n, struct paxos_entry e, uint64_t chosen)
 {
@@ -722,10 +730,10 @@ static void restore(struct node *n, struct paxos_entry e, uint64_t chosen)
     paxos_restore_chosen(&n->px, chosen);
 }
 
-/* Entries at or below the applied position are let go; hints say what is chosen; what was accepted
- * at a ballot binds to it even where no promise record is left (P2); a later record of a position
- * replaces an earlier one. */
-TEST(recovery_restores_promise_entries_and_watermark)
+/* Recovery releases entries at or below the applied position, and takes the chosen position from
+ * the hints in the log. An accepted entry implies a promise of its ballot even if no promise record
+ * is left (P2). A later record for a position replaces an earlier one. */
+TEST(recovery_restores_the_promise_the_entries_and_the_chosen_position)
 {
     struct node n = {.id = 1, .replicas = 3};
     node_init(&n);
@@ -741,7 +749,7 @@ TEST(recovery_restores_promise_entries_and_watermark)
     EXPECT_TRACE(&n, "chosen [3 b=1.1 B on 2] valid take\n");
     assert_int_equal(paxos_promised(&n.px), B(3, 2));
     assert_int_equal(paxos_chosen(&n.px), 3);
-    /* Its leader, still in office, goes on where it was; nothing is accepted twice. */
+    /* The same leader continues where it was, and no entry is accepted twice. */
     node_recv(&n, ACCEPT(.from = 2, .ballot = B(3, 2), .position = 4, .chosen = 4));
     EXPECT_TRACE(&n, "role follower leader=2\n"
                      "chosen [4 b=3.2 D on 3] valid take\n"
@@ -749,15 +757,15 @@ TEST(recovery_restores_promise_entries_and_watermark)
     node_end(&n);
 }
 
-/* ---- reads ---- */
+/* ---- Reads ---- */
 
-/* One round answers all reads that came before it began; later ones wait for the next; an answer to
- * an old round counts nothing. */
+/* One confirmation round serves all reads that arrived before it began. Later reads wait for the
+ * next round, and a reply to an old round does not count. */
 TEST(reads_are_confirmed_in_batches_by_a_quorum)
 {
     NODE(n, .id = 1, .replicas = 3);
     node_lead(&n);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_READ, .seq = 1});
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_READ, .seq = 2});
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_READ, .seq = 3});
@@ -774,7 +782,7 @@ TEST(reads_are_confirmed_in_batches_by_a_quorum)
     node_end(&n);
 }
 
-TEST(a_member_bound_higher_does_not_confirm_and_its_answer_ends_the_leadership)
+TEST(a_member_with_a_higher_promise_rejects_a_read_confirmation)
 {
     NODE(n, .id = 2, .replicas = 3, .promised = B(5, 3));
     node_recv(&n, CONFIRM(.from = 1, .ballot = B(4, 1), .seq = 1));
@@ -789,26 +797,26 @@ TEST(no_read_is_confirmed_before_the_leader_serves)
     node_recv(&n, PREVOTE_OK(.from = 2, .ballot = B(1, 1)));
     node_sync(&n);
     node_recv(&n, PROMISE(.from = 2, .ballot = B(1, 1)));
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_READ, .seq = 1});
     EXPECT_TRACE(&n, "");
     assert_int_equal(paxos_lease_end(&n.px), 0);
     node_end(&n);
 }
 
-/* ---- transfer ---- */
+/* ---- Leadership transfer ---- */
 
-/* Drain, wait until the target has everything, give up the lease, and only then tell the target; it
- * campaigns without a pre-vote, and the others are freed from the lease by the word of the old
- * leader that PREPARE carries. */
-TEST(leadership_is_transferred_to_a_replica_that_has_everything)
+/* The leader stops proposing, waits until the target has all entries, gives up its lease, and only
+ * then sends TIMEOUT_NOW. The target campaigns without a pre-vote. Its PREPARE carries the released
+ * ballot, which frees the other replicas from the lease. */
+TEST(leadership_is_transferred_once_the_target_has_all_entries)
 {
     NODE(n, .id = 1, .replicas = 3);
     node_lead(&n);
     node_supported(&n, 2, 7);
     node_propose(&n, 'A');
     node_sync(&n);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_TRANSFER, .to = 3});
     EXPECT_TRACE(&n, "");
     assert_false(paxos_can_propose(&n.px, 1));
@@ -826,8 +834,8 @@ TEST(leadership_is_transferred_to_a_replica_that_has_everything)
     node_recv(&f, ACCEPT(.from = 1, .ballot = B(1, 1), .chosen = 0,
                          ENTRIES(NOOP(1, B(1, 1)), E(2, B(1, 1), 'A', 0, 0))));
     node_sync(&f);
-    node_hear(&f, 1);
-    node_forget_trace(&f);
+    node_heartbeat_from(&f, 1);
+    node_clear_trace(&f);
     node_recv(&f, TIMEOUT_NOW(.from = 1, .ballot = B(1, 1), .released = B(1, 1), .chosen = 2));
     EXPECT_TRACE(&f, "role follower leader=0\n"
                      "chosen [1 b=1.1 noop]\n"
@@ -840,15 +848,15 @@ TEST(leadership_is_transferred_to_a_replica_that_has_everything)
     node_end(&f);
 }
 
-/* The old leader counts on nobody at the ballot that it released: its node's mark, on which the
- * leases of its other groups stand, stays as it is (L3). */
-TEST(a_promise_at_a_released_ballot_takes_nothing_from_the_old_leader)
+/* The old leader no longer relies on a ballot that it has released. The mark for its node therefore
+ * stays the same, which preserves the leases of its other groups (L3). */
+TEST(a_promise_after_a_released_ballot_keeps_the_lease_mark_of_the_old_leader)
 {
     NODE(n, .id = 2, .replicas = 3);
     node_recv(&n, ACCEPT(.from = 1, .ballot = B(1, 1), ENTRIES(NOOP(1, B(1, 1)))));
     node_sync(&n);
-    node_hear(&n, 1);
-    node_forget_trace(&n);
+    node_heartbeat_from(&n, 1);
+    node_clear_trace(&n);
     uint64_t mark = lease_mark(&n.leases, 1);
     node_recv(&n, PREPARE(.from = 3, .ballot = B(2, 3), .released = B(1, 1)));
     EXPECT_TRACE(&n, "append promise b=2.3 lsn=3\n"
@@ -858,16 +866,16 @@ TEST(a_promise_at_a_released_ballot_takes_nothing_from_the_old_leader)
     node_end(&n);
 }
 
-/* Not replaced in time, the old leader takes a new ballot: the word that the old one is released
- * cannot be taken back. */
-TEST(a_transfer_that_fails_ends_in_a_new_ballot_of_the_old_leader)
+/* If no new leader takes over in time, the old leader campaigns with a new ballot, because the
+ * release of the old ballot cannot be withdrawn. */
+TEST(after_a_failed_transfer_the_old_leader_campaigns_with_a_new_ballot)
 {
     NODE(n, .id = 1, .replicas = 3);
     node_lead(&n);
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_TRANSFER, .to = 3});
-    node_hear(&n, 2);
+    node_heartbeat_from(&n, 2);
     node_supported(&n, 2, 7);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     node_tick(&n, 1001);
     EXPECT_TRACE(&n, "dropped from 2\n"
                      "role follower leader=0\n"
@@ -879,7 +887,7 @@ TEST(a_transfer_that_fails_ends_in_a_new_ballot_of_the_old_leader)
     node_end(&n);
 }
 
-/* ---- founding ---- */
+/* ---- Bootstrap ---- */
 
 TEST(the_preferred_replica_of_a_fresh_group_campaigns_first)
 {
@@ -892,7 +900,7 @@ TEST(the_preferred_replica_of_a_fresh_group_campaigns_first)
     node_end(&a), node_end(&b), node_end(&c);
 }
 
-TEST(a_single_replica_leads_as_soon_as_its_disk_allows)
+TEST(a_single_replica_leads_as_soon_as_its_log_is_synced)
 {
     NODE(n, .id = 1, .replicas = 1);
     EXPECT_TRACE(&n, "append promise b=1.1 lsn=1\n"
@@ -907,33 +915,34 @@ TEST(a_single_replica_leads_as_soon_as_its_disk_allows)
     node_end(&n);
 }
 
-/* ---- hostile input ---- */
+/* ---- Malformed input ---- */
 
-TEST(messages_that_no_member_would_send_are_counted_and_change_nothing)
+TEST(malformed_messages_are_counted_and_change_nothing)
 {
     NODE(n, .id = 1, .replicas = 3);
     node_lead(&n);
-    node_forget_trace(&n);
+    node_clear_trace(&n);
     struct paxos before = n.px;
     paxos_ballot b = B(9, 2);
     struct paxos_message bad[] = {
-        PREPARE(.from = 0, .ballot = B(9, 0)),                              /* nobody */
-        PREPARE(.from = 1, .ballot = B(9, 1)),                              /* myself */
-        PREPARE(.from = 2, .to = 3, .ballot = b),                           /* not to me */
-        PREPARE(.from = 2, .ballot = B(9, 3)),                              /* another's ballot */
-        MESSAGE(77, .from = 2),                                             /* no such type */
-        ACCEPT(.from = 2, .ballot = B(9, 3), ENTRIES(NOOP(2, B(9, 3)))),    /* another's ballot */
-        ACCEPT(.from = 2, .ballot = b, .position = 5, ENTRIES(NOOP(2, b))), /* not where it says */
+        PREPARE(.from = 0, .ballot = B(9, 0)),    /* invalid sender */
+        PREPARE(.from = 1, .ballot = B(9, 1)),    /* sent by the receiver */
+        PREPARE(.from = 2, .to = 3, .ballot = b), /* wrong receiver */
+        PREPARE(.from = 2, .ballot = B(9, 3)),    /* not the sender's ballot */
+        MESSAGE(77, .from = 2),                   /* unknown type */
+        /* not the sender's ballot */
+        ACCEPT(.from = 2, .ballot = B(9, 3), ENTRIES(NOOP(2, B(9, 3)))),
+        ACCEPT(.from = 2, .ballot = b, .position = 5, ENTRIES(NOOP(2, b))), /* wrong position */
         ACCEPT(.from = 2, .ballot = b, .position = 1,
-               ENTRIES(NOOP(2, b), NOOP(2, b))), /* not in order */
+               ENTRIES(NOOP(2, b), NOOP(2, b))), /* entries out of order */
         ACCEPT(.from = 2, .ballot = b, .position = 1,
-               ENTRIES(NOOP(2, B(8, 2)))), /* of another ballot */
+               ENTRIES(NOOP(2, B(8, 2)))), /* entry of another ballot */
         ACCEPT(.from = 2, .ballot = b, .position = 1,
-               ENTRIES(E(2, b, 'A', 2, b))), /* stands on itself */
+               ENTRIES(E(2, b, 'A', 2, b))), /* entry based on itself */
         ACCEPT(.from = 2, .ballot = b, .position = 1,
                ENTRIES({.position = 2, .ballot = b, .origin = b, .kind = 9})),
         ACCEPT(.from = 2, .ballot = b, .position = UINT64_MAX),
-        PREPARE(.from = 2, .ballot = B(1ull << 47, 2)), /* would end the ballots */
+        PREPARE(.from = 2, .ballot = B(1ull << 47, 2)), /* would exhaust the rounds */
         COMMIT(.from = 2, .ballot = B(9, 3), .chosen = 5),
         FETCH(.from = 2, .position = 0),
         FETCH(.from = 2, .position = 99),
@@ -947,13 +956,13 @@ TEST(messages_that_no_member_would_send_are_counted_and_change_nothing)
         node_recv(&n, bad[i]);
         n.quiet = false;
         if (paxos_stats(&n.px)->malformed != count + 1)
-            fail_msg("message %zu was not counted as hostile", i);
+            fail_msg("message %zu was not counted as malformed", i);
         if (n.px.role != before.role || n.px.promised != before.promised ||
             n.px.last != before.last || n.px.lsn != before.lsn)
-            fail_msg("message %zu changed something", i);
+            fail_msg("malformed message %zu changed the replica's state", i);
     }
     node_recv(&n, ACCEPTED(.from = 2, .ballot = B(1, 1),
-                           .position = 99)); /* stale or a lie: never believed */
+                           .position = 99)); /* A position that was never proposed is ignored. */
     assert_int_equal(paxos_match(&n.px, 2), 1);
     node_end(&n);
 }
@@ -963,7 +972,7 @@ static uint16_t below(struct prng *r, uint16_t bound)
     return (uint16_t)prng_below(r, bound);
 }
 
-/* Any bytes in any field: no assertion, no handle lost. */
+/* Random values in all fields must not fail an assertion or leak a value handle. */
 TEST(random_messages_never_break_an_invariant)
 {
     struct prng r;
@@ -996,8 +1005,9 @@ TEST(random_messages_never_break_an_invariant)
                                       .mark = 7,
                                       .entry_count = count,
                                       .entries = e};
-            /* An honest cluster chooses one value a position; LEARN of rubbish is not something
-             * paxos can survive, so it is left to the explorer and the storms. */
+            /* A correct cluster chooses one value per position, and Paxos cannot tolerate a LEARN
+             * with other values. LEARN is therefore left to the model checker and the randomized
+             * fault tests. */
             if (m.type != PAXOS_LEARN) node_recv(&n, m);
             if (below(&r, 4) == 0) node_sync(&n);
             if (below(&r, 8) == 0) node_tick(&n, below(&r, 500));
@@ -1007,8 +1017,8 @@ TEST(random_messages_never_break_an_invariant)
     }
 }
 
-/* Seed 300345: one that waits for a snapshot says it again and again. */
-TEST(word_that_nobody_leads_does_not_put_a_campaign_off)
+/* A replica that waits for a snapshot sends RESIGNED repeatedly (seed 300345). */
+TEST(repeated_resigned_messages_do_not_postpone_a_campaign)
 {
     NODE(n, .id = 3, .replicas = 3);
     node_recv(&n, RESIGNED(.from = 1, .ballot = B(1, 1)));

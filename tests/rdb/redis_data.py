@@ -118,13 +118,13 @@ def describe(c):
         p.type(key)
         p.execute_command("PEXPIRETIME", key)
         p.execute_command("DEBUG", "DIGEST-VALUE", key)
-    said = p.execute()
-    found = {key: [said[3 * i], said[3 * i + 1], said[3 * i + 2]] for i, key in enumerate(keys)}
-    for key, about in found.items():
+    output = p.execute()
+    results = {key: [output[3 * i], output[3 * i + 1], output[3 * i + 2]] for i, key in enumerate(keys)}
+    for key, about in results.items():
         if about[0] == b"stream":
             about.append(stream_info(c, key))
-    found["functions"] = c.execute_command("FUNCTION", "DUMP")
-    return found
+    results["functions"] = c.execute_command("FUNCTION", "DUMP")
+    return results
 
 
 def stream_info(c, key):

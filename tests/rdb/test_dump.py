@@ -8,15 +8,15 @@ import subprocess
 import sys
 import threading
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from redis_data import Redis, describe, differences, fill
 
 
-def encode(*words):
-    return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(w), w) for w in words)
+def encode(*args):
+    return b"*%d\r\n" % len(args) + b"".join(b"$%d\r\n%s\r\n" % (len(w), w) for w in args)
 
 
-def ask(drive, requests, count):
+def execute(drive, requests, count):
     """Sends the two batches in `requests`. Prints errors from the first. Returns the `count`
     replies to the second, each a bulk string or None.
     """
@@ -37,38 +37,38 @@ def ask(drive, requests, count):
     return replies
 
 
-def fields_that_expire(say, drive, path):
+def fields_that_expire(to_commands, drive, path):
     """Checks hash field expiry by a round trip through synod alone, because the installed
     redis-server may not support it.
     """
     far = 4 * 10**12
-    said = encode(b"HSET", b"h", *(w for i in range(3) for w in (b"f%d" % i, b"v%d" % i)))
-    said += b"".join(encode(b"HPEXPIREAT", b"h", b"%d" % (far + 10 * i), b"FIELDS", b"1", b"f%d" % i) for i in (2, 1))
-    dump, = ask(drive, (said, encode(b"DUMP", b"h")), 1)
+    commands = encode(b"HSET", b"h", *(w for i in range(3) for w in (b"f%d" % i, b"v%d" % i)))
+    commands += b"".join(encode(b"HPEXPIREAT", b"h", b"%d" % (far + 10 * i), b"FIELDS", b"1", b"f%d" % i) for i in (2, 1))
+    dump, = execute(drive, (commands, encode(b"DUMP", b"h")), 1)
     with open(path, "wb") as f:
         f.write(b"REDIS0012" + dump[:1] + b"\x01h" + dump[1:-10] + b"\xff" + bytes(8))
-    back = subprocess.run([say, path], capture_output=True, check=True).stdout
-    if sorted(back.split(b"\r\n")) != sorted(said.split(b"\r\n")):
-        raise AssertionError(f"{dump} of {said} became {back}")
+    back = subprocess.run([to_commands, path], capture_output=True, check=True).stdout
+    if sorted(back.split(b"\r\n")) != sorted(commands.split(b"\r\n")):
+        raise AssertionError(f"{dump} of {commands} became {back}")
 
 
-def main(say, drive):
+def main(to_commands, drive):
     with Redis() as source, Redis() as target:
         fill(source.client)
         source.client.function_flush()
         source.client.save()
-        commands = subprocess.run([say, source.dump], capture_output=True, check=True).stdout
+        commands = subprocess.run([to_commands, source.dump], capture_output=True, check=True).stdout
         there = describe(source.client)
         functions = there.pop("functions")
-        dumps = ask(drive, (commands, b"".join(encode(b"DUMP", key) for key in there)), len(there))
+        dumps = execute(drive, (commands, b"".join(encode(b"DUMP", key) for key in there)), len(there))
         for (key, about), dump in zip(there.items(), dumps):
             if dump:  # a missing key shows up in the comparison below
                 target.client.restore(key, max(about[1], 0), dump, absttl=about[1] > 0)
-        found = differences({**there, "functions": functions}, describe(target.client))
-        if found:
-            raise AssertionError("the databases differ:\n" + "\n".join(found))
+        results = differences({**there, "functions": functions}, describe(target.client))
+        if results:
+            raise AssertionError("the databases differ:\n" + "\n".join(results))
         print(f"{len(there)} keys are the same")
-        fields_that_expire(say, drive, f"{source.directory.name}/fields.rdb")
+        fields_that_expire(to_commands, drive, f"{source.directory.name}/fields.rdb")
 
 
 main(*sys.argv[1:])

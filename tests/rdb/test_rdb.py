@@ -9,7 +9,7 @@ import struct
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from redis_data import Redis, describe, differences, fill
 
 
@@ -18,7 +18,7 @@ def expect(good, *what):
         raise AssertionError(" ".join(str(w) for w in what))
 
 
-def say(tool, dump):
+def to_commands(tool, dump):
     done = subprocess.run([tool, dump], capture_output=True, check=False)
     expect(done.returncode == 0, "reading the dump failed:", done.stderr.decode())
     return done.stdout
@@ -107,34 +107,34 @@ VALKEY = {
 MODULE = b"\xf7" + length(9) + b"\x02\x02" + b"\x05" + string(b"note") + b"\x00" + b"\x07" + string(b"mod") + length(9) + b"\x04" + bytes(8) + b"\x00"
 
 
-def by_hand(tool, directory, head, rows, before=b""):
+def check_handmade_dump(tool, directory, head, rows, before=b""):
     path = f"{directory}/by-hand.rdb"
     body = head + before + b"".join(bytes([kind]) + string(key) + value for key, (kind, value, _) in rows.items()) + b"\xff"
     with open(path, "wb") as f:
         f.write(body + (bytes(8) if head[5:] >= b"0005" or head[:1] == b"V" else b""))
-    wanted = b"".join(b"*%d\r\n" % len(c) + b"".join(b"$%d\r\n%s\r\n" % (len(w), w) for w in c) for *_, said in rows.values() for c in said)
-    said = say(tool, path)
-    expect(said == wanted, "the handmade dump decoded to", said, "instead of", wanted)
+    expected = b"".join(b"*%d\r\n" % len(c) + b"".join(b"$%d\r\n%s\r\n" % (len(w), w) for w in c) for *_, output in rows.values() for c in output)
+    output = to_commands(tool, path)
+    expect(output == expected, "the handmade dump decoded to", output, "instead of", expected)
     if rows is not OLD:
-        print(subprocess.run([tool, "--hurt", path], capture_output=True, check=True, text=True).stdout.strip())
+        print(subprocess.run([tool, "--corrupt", path], capture_output=True, check=True, text=True).stdout.strip())
 
 
 def main(tool):
     with Redis() as source, Redis() as target:
         fill(source.client)
         source.client.save()
-        feed(target, say(tool, source.dump))
-        found = differences(describe(source.client), describe(target.client))
-        expect(not found, "the databases differ:\n" + "\n".join(found))
+        feed(target, to_commands(tool, source.dump))
+        results = differences(describe(source.client), describe(target.client))
+        expect(not results, "the databases differ:\n" + "\n".join(results))
         source.client.flushall()
         fill(source.client, large=30)
         for key in ("list:long", "hash:long", "string:zeros"):
             source.client.delete(key)
         source.client.save()
-        print(subprocess.run([tool, "--hurt", source.dump], capture_output=True, check=True, text=True).stdout.strip())
-        by_hand(tool, source.directory.name, b"REDIS0003", OLD)
-        by_hand(tool, source.directory.name, b"REDIS0013", NEW, MODULE)
-        by_hand(tool, source.directory.name, b"VALKEY080", VALKEY)
+        print(subprocess.run([tool, "--corrupt", source.dump], capture_output=True, check=True, text=True).stdout.strip())
+        check_handmade_dump(tool, source.directory.name, b"REDIS0003", OLD)
+        check_handmade_dump(tool, source.directory.name, b"REDIS0013", NEW, MODULE)
+        check_handmade_dump(tool, source.directory.name, b"VALKEY080", VALKEY)
 
 
 main(sys.argv[1])

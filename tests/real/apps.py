@@ -14,14 +14,14 @@ import sys
 import tempfile
 import time
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import expect, main, scenario, until
 from programs import APPLICATIONS, application
 
 JOBS, PAUSE_MS, TRIES = 200, 25, 4
 
 
-def upset(c, key):
+def kill_leader_and_move_group(c, key):
     """Kills and restarts the leader of the library's busiest key, then moves that group."""
     victim, number = c.nodes[2], c.group_of(key)
 
@@ -52,20 +52,20 @@ def attempt(env, name):
     """
     c = env.cluster(groups=8, spares=1).up()
     command = [*application(env, name), *map(str, (c.nodes[0].port, JOBS, PAUSE_MS, c.nodes[1].port))]
-    with tempfile.TemporaryFile("w+") as said, subprocess.Popen(command, stdout=subprocess.PIPE, stderr=said, text=True, start_new_session=True) as it:
+    with tempfile.TemporaryFile("w+") as output, subprocess.Popen(command, stdout=subprocess.PIPE, stderr=output, text=True, start_new_session=True) as it:
         try:
             if "ready\n" in it.stdout:
-                upset(c, APPLICATIONS[name])
+                kill_leader_and_move_group(c, APPLICATIONS[name])
                 expect(it.poll() != 0, "the library finished before the group moved")
             it.communicate(timeout=100)
         finally:
             if it.poll() is None:
                 os.killpg(it.pid, signal.SIGKILL)
-        said.seek(0)
-        wrong = it.returncode and f"status {it.returncode}: {said.read()[-900:]}"
-    doubts = sum(int(re.search(rb"replies_outcome_unknown:(\d+)", n.do("INFO", "everything"))[1]) for n in c.nodes[:2])
+        output.seek(0)
+        wrong = it.returncode and f"status {it.returncode}: {output.read()[-900:]}"
+    unknown_count = sum(int(re.search(rb"replies_outcome_unknown:(\d+)", n.do("INFO", "everything"))[1]) for n in c.nodes[:2])
     c.down()
-    return wrong, doubts
+    return wrong, unknown_count
 
 
 def does_each_job_once(name):
@@ -75,10 +75,10 @@ def does_each_job_once(name):
     """
     def test(env):
         for _ in range(TRIES):
-            wrong, doubts = attempt(env, name)
-            if not wrong or not doubts:
+            wrong, unknown_count = attempt(env, name)
+            if not wrong or not unknown_count:
                 break
-            print(f"# {name}: retrying because {doubts} commands had an unknown outcome:", wrong.strip().splitlines()[-1])
+            print(f"# {name}: retrying because {unknown_count} commands had an unknown outcome:", wrong.strip().splitlines()[-1])
         expect(not wrong, wrong)
     test.__name__ = name + "_does_each_job_once"
     return test

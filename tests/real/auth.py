@@ -8,24 +8,24 @@ import pathlib
 import socket
 import sys
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Conn, expect, main, options_parse, refused, run, scenario, until
 from network import Network, move_into_a_namespace
 
 
 @scenario(backends=("epoll",))
-def a_password_is_asked_of_clients_and_of_the_program_itself(env):
+def clients_and_the_cli_need_the_password(env):
     c = env.cluster(nodes=1)
     n = c.nodes[0].start("--requirepass", "open sesame", "--scripting", "no")
     until(20, "the node requires the password", lambda: n.do("GET", "a").startswith("NOAUTH"))
     with n.conn() as k:
         expect(k.pipeline([("AUTH", "open sesame"), ("SET", "a", "x" * 100000)]) == [b"OK", b"OK"])
         expect("scripting is disabled" in k.do("EVAL", "return 1", 0))
-    words = [env.synod, "status", "--at", f"{n.host}:{n.port}"]
-    refused(words, "SYNOD_PASSWORD")
-    refused(["env", "SYNOD_PASSWORD=shut", *words], "WRONGPASS")
-    run(["env", "SYNOD_PASSWORD=open sesame", env.synod, "export", os.path.join(env.dir, "all.rdb"), *words[2:]], check=True)
-    expect("sesame" not in n.said(), n.said())
+    args = [env.synod, "status", "--at", f"{n.host}:{n.port}"]
+    refused(args, "SYNOD_PASSWORD")
+    refused(["env", "SYNOD_PASSWORD=shut", *args], "WRONGPASS")
+    run(["env", "SYNOD_PASSWORD=open sesame", env.synod, "export", os.path.join(env.dir, "all.rdb"), *args[2:]], check=True)
+    expect("sesame" not in n.log_text(), n.log_text())
 
 
 @scenario(backends=("epoll",))
@@ -40,26 +40,26 @@ def other_accounts_can_read_neither_data_nor_exports(env):
     n.kill()
     exposed = [path for path in (dump, data, *data.rglob("*")) if path.stat().st_mode & 0o077]
     expect(not exposed and (data / "engine/CURRENT").exists(), exposed)
-    for before, after, said in ((0o755, 0o700, "except its owner"), (0o1777, 0o1777, "stays open")):
+    for before, after, text in ((0o755, 0o700, "except its owner"), (0o1777, 0o1777, "stays open")):
         data.chmod(before)
         n.start()
-        until(20, f"the log contains '{said}'", lambda said=said: said in n.said())
+        until(20, f"the log contains '{text}'", lambda text=text: text in n.log_text())
         n.kill()
         expect(data.stat().st_mode & 0o7777 == after, oct(data.stat().st_mode))
 
 
 @scenario()
-def only_who_has_the_secret_joins(env):
+def only_nodes_with_the_secret_can_join(env):
     c = env.cluster(nodes=2, groups=2, spares=1)
-    right = c.guard = ["--secret-file", c.secret_file()]
+    right = c.security_args = ["--secret-file", c.secret_file()]
     c.up()
     n = c.newcomer()
-    for c.guard in ([], ["--secret-file", c.secret_file("another")]):
+    for c.security_args in ([], ["--secret-file", c.secret_file("another")]):
         refused(n.command(), "same --secret-file")
     expect(len(c.any().status()["nodes"]) == 2)
-    c.guard = ["--secret-file", "/dev/null"]
+    c.security_args = ["--secret-file", "/dev/null"]
     refused(n.command(), "16 to 1024 bytes")
-    c.guard = right
+    c.security_args = right
     silent = [socket.create_connection((n.host, c.any().port + 10000), 20) for _ in range(300)]
     expect(silent[0].recv(1) == b"", "the oldest idle connection was not closed to admit a new one")
     c.joined(n.start())
@@ -67,17 +67,17 @@ def only_who_has_the_secret_joins(env):
 
 
 @scenario(backends=("epoll",))
-def without_either_other_machines_get_nothing(env):
+def remote_hosts_are_rejected_without_a_password_or_secret(env):
     net = Network(env, 2)
     c = env.cluster(addresses=[(net.address(i), 7001) for i in (1, 2)])
-    c.guard = []
+    c.security_args = []
     n = c.nodes[0]
     n.prefix = net.prefix(1)
     refused(n.command(), "--secret-file")
-    n.how = []
+    n.start_args = []
     n.start()
     until(20, "clients receive DENIED", lambda: n.conn().reply().startswith("DENIED"))
-    expect("loopback only" in n.said(), n.said())
+    expect("loopback only" in n.log_text(), n.log_text())
     try:
         Conn((n.host, 17001))
     except ConnectionRefusedError:
@@ -86,7 +86,7 @@ def without_either_other_machines_get_nothing(env):
 
 
 if __name__ == "__main__":
-    options = options_parse(__doc__)  # wrong arguments are told before anything moves
-    if not options.at_once or options.io != "both":  # else each of the two moves by itself
+    options = options_parse(__doc__)  # report usage errors before entering the namespace
+    if not options.at_once or options.io != "both":  # otherwise each child process enters its own
         move_into_a_namespace()
     sys.exit(main())

@@ -12,20 +12,20 @@ import threading
 import time
 
 import redis
-from harness import Crew, Err, expect, until
+from harness import ThreadGroup, Err, expect, until
 from programs import redis_py
 
 TELLERS, AUDITORS, PLACES = 8, 3, 5
 STALL = 9.0  # seconds within which service must resume; an election takes a tenth of that
-PATIENCE = 20.0  # client timeout in seconds; long, because the client's node may be paused
+CLIENT_TIMEOUT = 20.0  # client timeout in seconds; long, because the client's node may be paused
 NOT_DONE = (redis.exceptions.TryAgainError, redis.exceptions.ClusterDownError)
-OVER = ("TRYAGAIN", "CLUSTERDOWN", "TXNABORT")  # the command had no effect and can be retried
+RETRYABLE = ("TRYAGAIN", "CLUSTERDOWN", "TXNABORT")  # the command had no effect and can be retried
 
 
-def ask(r, *words):
+def execute(r, *args):
     """Returns the reply, or the text of an error reply."""
     try:
-        return r.execute_command(*words)
+        return r.execute_command(*args)
     except redis.ResponseError as error:
         return str(error).encode()
 
@@ -41,18 +41,18 @@ class Teller:
         self.nth, self.serials = {}, {}
         self.retry = []  # arguments for the next BEGIN
 
-    def told(self, nth, serial):
+    def record_serial(self, nth, serial):
         expect(self.nth.setdefault(nth, serial) == serial, f"{self.counter}: transfer {nth} has two serial numbers, {self.nth[nth]} and {serial}")
         expect(self.serials.setdefault(serial, nth) == nth, f"{self.counter}: serial number {serial} committed as transfer {self.serials[serial]} and as {nth}")
 
-    def answered(self, serial, nth, before):
+    def record_commit(self, serial, nth, before):
         self.done += 1
         expect(self.done <= nth <= self.sent - self.refused, f"{self.counter}: {self.done} of {self.sent} transfers were acknowledged, but the counter is {nth}")
-        self.told(nth, serial)
-        self.told(nth - 1, int(before or 0))
+        self.record_serial(nth, serial)
+        self.record_serial(nth - 1, int(before or 0))
 
 
-class Bank(Crew):
+class Bank(ThreadGroup):
     """Runs the workload for the duration of a `with` block. Afterwards, check() compares the data
     with the acknowledged transfers.
     """
@@ -70,10 +70,10 @@ class Bank(Crew):
         self.stopping, self.lock = threading.Event(), threading.Lock()
         work = [(self.teller, t) for t in range(TELLERS)] + [(self.auditor, a) for a in range(AUDITORS)] + [(self.mover, 0)]
         self.threads = [threading.Thread(target=self.run, args=w, daemon=True) for w in work]
-        expect(c.ask("SET", self.places[0], "token") == b"OK")
+        expect(c.execute("SET", self.places[0], "token") == b"OK")
 
     def __exit__(self, kind, *_):
-        ended = self.ended(2 * PATIENCE)
+        ended = self.ended(2 * CLIENT_TIMEOUT)
         self.fault = self.fault or (None if ended else "a client is still waiting for its reply")
         expect(kind or self.fault is None, self.fault)
 
@@ -96,9 +96,9 @@ class Bank(Crew):
 
     @staticmethod
     def connect(node):
-        return redis_py(host=node.host, port=node.port, socket_timeout=PATIENCE, single_connection_client=True)
+        return redis_py(host=node.host, port=node.port, socket_timeout=CLIENT_TIMEOUT, single_connection_client=True)
 
-    def each(self, rng, do):
+    def repeat(self, rng, do):
         """Calls do(client) repeatedly through random nodes. Yields each outcome: "done", "refused"
         or "unknown".
         """
@@ -110,11 +110,11 @@ class Bank(Crew):
             except redis.ConnectionError:
                 how = "unknown"
             except redis.TimeoutError:
-                raise AssertionError(f"no reply within {PATIENCE} s") from None
+                raise AssertionError(f"no reply within {CLIENT_TIMEOUT} s") from None
             except NOT_DONE:
                 how = "refused"
             except redis.ResponseError as error:
-                expect(str(error).startswith((*OVER, "UNKNOWN")), error)
+                expect(str(error).startswith((*RETRYABLE, "UNKNOWN")), error)
                 how = "unknown" if str(error).startswith("UNKNOWN") else "refused"
             self.longest = max(self.longest, time.monotonic() - began)
             yield how
@@ -122,13 +122,13 @@ class Bank(Crew):
                 r.close()
                 r = self.client(rng)
 
-    def at_once(self, r, me, source, to, amount):
+    def transfer_with_multi(self, r, me, source, to, amount):
         with r.pipeline(transaction=True) as p:
             p.decrby(source, amount).incrby(to, amount)
             _, _, nth, before = p.incr(me.counter).set(me.last, me.sent, get=True).execute()
         return nth, before
 
-    def step_by_step(self, r, me, source, to, amount):
+    def transfer_with_begin(self, r, me, source, to, amount):
         """Transfers with BEGIN and COMMIT, computing the new balances on the client. An aborted
         transaction retries with its original age.
         """
@@ -142,7 +142,7 @@ class Bank(Crew):
         except redis.ResponseError as error:
             number = re.search(r"BEGIN RETRY (\d+)", str(error))
             me.retry = ["RETRY", number[1]] if number else []
-            left = ask(r, "ROLLBACK")
+            left = execute(r, "ROLLBACK")
             expect(left == b"OK" or b"without BEGIN" in left, left)
             raise
         me.retry = []
@@ -158,25 +158,25 @@ class Bank(Crew):
             low, high = sorted(rng.sample(range(len(self.accounts)), 2))
             source, to = (low, high) if number % 2 == 0 else (high, low)
             me.sent += 1
-            way = self.step_by_step if rng.random() < 0.3 else self.at_once
+            way = self.transfer_with_begin if rng.random() < 0.3 else self.transfer_with_multi
             nth, before = way(r, me, self.accounts[source], self.accounts[to], self.step // (high - low))
-            me.answered(me.sent, nth, before)
+            me.record_commit(me.sent, nth, before)
             with self.lock:
                 self.least[number] = max(self.least[number], nth)
-        for how in self.each(rng, transfer):
+        for how in self.repeat(rng, transfer):
             me.refused += how == "refused"
             me.unknown += how == "unknown"
 
     def auditor(self, _, rng):
-        for _ in self.each(rng, self.audit):
+        for _ in self.repeat(rng, self.audit):
             pass
 
     def audit(self, r):
         with self.lock:
             least = [*self.least]
-        self.judge(least, r.mget(self.keys))
+        self.check_audit(least, r.mget(self.keys))
 
-    def judge(self, least, values):
+    def check_audit(self, least, values):
         n = len(self.accounts)
         accounts = [int(v or 0) for v in values[:n]]
         counters = [int(v or 0) for v in values[n:n + TELLERS]]
@@ -199,13 +199,13 @@ class Bank(Crew):
             except redis.ResponseError as error:
                 if "no such key" not in str(error):
                     raise
-        for _ in self.each(rng, move):
+        for _ in self.repeat(rng, move):
             pass
 
     def done(self):
         return sum(t.done for t in self.tellers)
 
-    def grows(self, by=30, seconds=30):
+    def wait_progress(self, by=30, seconds=30):
         before = self.done()
         until(seconds, f"{by} more transfers commit", lambda: self.fault or self.done() >= before + by)
         expect(self.fault is None, self.fault)
@@ -236,7 +236,7 @@ class Bank(Crew):
         until(10, "TXN LIST is empty on every node", lambda: not any(n.do("TXN", "LIST") for n in self.c.nodes))
         self.c.expect_equal_digests(seconds=40)
 
-    def figures(self):
+    def summary(self):
         done, unknown, refused = (sum(getattr(t, what) for t in self.tellers) for what in ("done", "unknown", "refused"))
         return (f"{done} transfers acknowledged, {unknown} unknown, {refused} refused; {len(self.views)} audits, {self.renames} renames; "
                 f"longest latency {self.longest:.2f} s")
@@ -244,14 +244,14 @@ class Bank(Crew):
 
 def accounts_of(c, each):
     """Returns account keys, `each` per group."""
-    found, i = {}, 0
-    while len(found) < c.groups or min(map(len, found.values())) < each:
-        found.setdefault(c.group_of(f"account:{i}"), []).append(f"account:{i}")
+    by_group, i = {}, 0
+    while len(by_group) < c.groups or min(map(len, by_group.values())) < each:
+        by_group.setdefault(c.group_of(f"account:{i}"), []).append(f"account:{i}")
         i += 1
-    return [name for names in found.values() for name in names[:each]]
+    return [name for names in by_group.values() for name in names[:each]]
 
 
-def waited(bank, nodes):
+def recovery_seconds(bank, nodes):
     """Returns the seconds until each of `nodes` has served a SET in every account's slot and an
     MGET of all accounts.
     """
@@ -262,10 +262,10 @@ def waited(bank, nodes):
             replies = k.pipeline([*[("SET", f"{{{a}}}n", 1) for a in bank.accounts], ("MGET", *bank.accounts)])
         return not any(isinstance(r, Err) for r in replies)
 
-    def ask(n):
+    def execute(n):
         until(STALL, f"node {n.number} serves requests again", lambda: good(n), pause=0.01)
         took.append(time.monotonic() - began)
-    threads = [threading.Thread(target=ask, args=(n,)) for n in nodes]
+    threads = [threading.Thread(target=execute, args=(n,)) for n in nodes]
     for t in threads:
         t.start()
     for t in threads:
@@ -274,13 +274,13 @@ def waited(bank, nodes):
     return max(took)
 
 
-def certain(nodes, seconds=10):
+def resolution_seconds(nodes, seconds=10):
     """Returns the seconds until no group led by `nodes` has an in-doubt transaction. All of `nodes`
     must be reachable.
     """
     began = time.monotonic()
 
-    def doubts():
+    def in_doubt():
         return [t for n in nodes for g in n.status()["groups"] for t in g.get("transactions", ()) if t["state"] == "in doubt"]
-    until(seconds, "no transaction is in doubt", lambda: not doubts())
+    until(seconds, "no transaction is in doubt", lambda: not in_doubt())
     return time.monotonic() - began

@@ -8,12 +8,12 @@ import os
 import signal
 import sys
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
-from harness import Closed, Err, expect, main, run, scenario, until
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from harness import Closed, Err, expect, free_ports, main, run, scenario, until
 
 
 @scenario(backends=("epoll",))
-def a_log_that_was_moved_away_is_begun_anew_at_sighup(env):
+def sighup_reopens_a_rotated_log_file(env):
     c = env.cluster(nodes=1).up()
     n = c.nodes[0]
     log = os.readlink(f"/proc/{n.process.pid}/fd/1")
@@ -25,12 +25,12 @@ def a_log_that_was_moved_away_is_begun_anew_at_sighup(env):
 
 
 @scenario(backends=("epoll",))
-def few_descriptors_lower_maxclients_and_that_is_said(env):
+def a_low_descriptor_limit_lowers_maxclients_and_is_logged(env):
     c = env.cluster(nodes=1)
     n = c.nodes[0]
     n.prefix = ["prlimit", "--nofile=200:200"]
     c.up()
-    expect("maxclients is reduced to 100 from 10000" in n.said(), n.said())
+    expect("maxclients is reduced to 100 from 10000" in n.log_text(), n.log_text())
     with n.conn() as conn:
         expect(conn.do("CONFIG", "GET", "maxclients") == [b"maxclients", b"100"])
         expect(isinstance(conn.do("CONFIG", "SET", "maxclients", "101"), Err), "maxclients was raised above the descriptor limit")
@@ -43,7 +43,7 @@ def few_descriptors_lower_maxclients_and_that_is_said(env):
 
 
 @scenario(backends=("epoll",))
-def a_shutdown_ends_the_node_and_answers_nothing(env):
+def shutdown_stops_the_node_without_a_reply(env):
     n = env.cluster(nodes=1).up().nodes[0]
     with n.conn() as conn:
         conn.send("SHUTDOWN", "NOSAVE")
@@ -55,7 +55,7 @@ def a_shutdown_ends_the_node_and_answers_nothing(env):
 
 
 @scenario(backends=("epoll",))
-def a_second_cluster_at_the_same_ports_is_not_said_to_be_up(env):
+def cluster_up_fails_when_another_cluster_uses_the_ports(env):
     port, home = env.cluster().up().nodes[0].port, env.dir + "/second"
     env.cleanup(lambda: run([env.synod, "cluster", "down", "--dir", home]))
     done = run([env.synod, "cluster", "up", "--dir", home, "--port", str(port)])
@@ -72,13 +72,28 @@ def the_dead_node_timeout_is_set_under_either_name(env):
 
 
 @scenario(backends=("epoll",))
+def former_option_names_in_cluster_conf_still_work(env):
+    port, home = free_ports(1), env.dir + "/old"
+    os.mkdir(home)
+    with open(home + "/cluster.conf", "w") as conf:
+        conf.write(f"nodes 1\nport {port}\ngroups 1\ngrace 7\nlog-segment 8\n")
+    env.cleanup(lambda: run([env.synod, "cluster", "down", "--dir", home]))
+    run([env.synod, "cluster", "up", "--dir", home], check=True)
+    status = [env.synod, "status", "--json", "--at", f"127.0.0.1:{port}"]
+    until(10, "the timeout is 7 s", lambda: json.loads(run(status).stdout)["cluster"].get("grace_ms") == 7000)
+
+
+@scenario(backends=("epoll",))
 def a_wrong_port_or_password_gets_true_advice(env):
     def expect_advice(port, advice, **variables):
         done = run([env.synod, "status", "--at", f"127.0.0.1:{port}"], env={**os.environ, **variables})
         expect(done.returncode == 1 and advice in done.stderr, done)
         return done.stderr
 
-    n = env.cluster(nodes=1).up().nodes[0]
+    c = env.cluster(nodes=1)
+    n = c.nodes[0]
+    n.extra = ["--http", f"{n.host}:{n.port + 1000}"]
+    c.up()
     expect("TLS" not in expect_advice(n.port + 10000, "peer port"))
     expect_advice(n.port + 10000, "peer port", SYNOD_PASSWORD="secret")
     expect_advice(n.port + 1000, "HTTP")

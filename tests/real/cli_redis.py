@@ -27,13 +27,13 @@ def case(name, good, detail=""):
         print("   ", detail)
 
 
-def synod(*words, timeout=60):
-    return subprocess.run([SYNOD, *words], capture_output=True, text=True, timeout=timeout, check=False)
+def synod(*args, timeout=60):
+    return subprocess.run([SYNOD, *args], capture_output=True, text=True, timeout=timeout, check=False)
 
 
-def demo(*words):
+def demo(*args):
     program = os.path.join(os.path.dirname(os.path.abspath(SYNOD)), "synod-demo")
-    return subprocess.run([program, *words], capture_output=True, text=True, timeout=60, check=False)
+    return subprocess.run([program, *args], capture_output=True, text=True, timeout=60, check=False)
 
 
 def free_port():
@@ -42,17 +42,17 @@ def free_port():
         return probe.getsockname()[1]
 
 
-def redis(port, *words):
-    return subprocess.run(["redis-cli", "-p", str(port), *words], capture_output=True, text=True, check=False).stdout.strip()
+def redis(port, *args):
+    return subprocess.run(["redis-cli", "-p", str(port), *args], capture_output=True, text=True, check=False).stdout.strip()
 
 
 def check_usage():
-    for words, status in ((["nonsense"], 2), ([], 2), (["server"], 2), (["cluster", "kill"], 2), (["help"], 0),
-                          (["version"], 0), (["server", "--help"], 0), (["status", "--at", "127.0.0.1:1"], 1),
-                          (["cluster", "down", "--dir", "/nonexistent"], 1)):
-        done = synod(*words)
+    for args, status in ((["nonsense"], 2), ([], 2), (["server"], 2), (["cluster", "kill"], 2), (["help"], 0),
+                         (["version"], 0), (["server", "--help"], 0), (["status", "--at", "127.0.0.1:1"], 1),
+                         (["cluster", "down", "--dir", "/nonexistent"], 1)):
+        done = synod(*args)
         one_line = status == 0 or len(done.stderr.strip().splitlines()) == 1
-        case(f"exit status {status} of synod {' '.join(words)}", done.returncode == status and one_line, done)
+        case(f"exit status {status} of synod {' '.join(args)}", done.returncode == status and one_line, done)
 
 
 def check_hints():
@@ -92,8 +92,8 @@ def check_against_redis(port):
 
     done = synod("bench", "--at", at, "--json", "--duration", "0.5s", "--warmup", "0", "--pipeline", "7", "--mix",
                  "set=2,get=1,hset=1,hget=1,incr=1,ping=1,transfer=1", "--zipf", "0.99")
-    told = json.loads(done.stdout)
-    case("the load generator runs every operation of its mix", told["ops"] > 1000 and told["errors"] == {}, done)
+    report = json.loads(done.stdout)
+    case("the load generator runs every operation of its mix", report["ops"] > 1000 and report["errors"] == {}, done)
     done = synod("bench", "--at", at, "--fill", "--keys", "1234", "--prefix", "fill:")
     count = redis(port, "eval", "return #redis.call('keys', 'fill:*')", "0")
     case("a fill writes each key once", done.returncode == 0 and count == "1234", (done, count))

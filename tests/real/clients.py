@@ -15,17 +15,17 @@ import redis
 from redis.cluster import ClusterNode, RedisCluster
 from redis.exceptions import RedisClusterException
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Skip, encode, expect, main, run, scenario, until
 from programs import  npm_folder, tool
 
 
-def cli(node, *words, **more):
-    return run(["redis-cli", "-p", str(node.port), *words], **more).stdout.rstrip("\n")
+def cli(node, *args, **more):
+    return run(["redis-cli", "-p", str(node.port), *args], **more).stdout.rstrip("\n")
 
 
 @scenario()
-def redis_cli_is_at_home(env):
+def redis_cli_runs_basic_commands(env):
     tool("redis-cli")
     c = env.cluster().up()
     a, b, d = c.nodes
@@ -54,8 +54,8 @@ def redis_cli_pipes_scans_and_measures(env):
     with open(path, "wb") as f:
         f.write(feed)
     with open(path, "rb") as f:
-        said = cli(c.nodes[0], "--pipe", stdin=f)
-    expect(f"errors: 0, replies: {count}" in said, "--pipe printed", said)
+        output = cli(c.nodes[0], "--pipe", stdin=f)
+    expect(f"errors: 0, replies: {count}" in output, "--pipe printed", output)
     keys = cli(c.nodes[1], "--scan", "--pattern", "pipe:*").splitlines()
     expect(len(keys) == count and len(set(keys)) == count, f"--scan lists {len(keys)}, {len(set(keys))} different")
     expect(cli(c.nodes[2], "dbsize") == str(count))
@@ -65,9 +65,9 @@ def redis_cli_pipes_scans_and_measures(env):
     with open(path, "rb") as f:
         expect(cli(c.nodes[0], "-x", "set", "pipe:big", stdin=f) == "OK", "-x")
     expect(cli(c.nodes[1], "strlen", "pipe:big") == str(len(big)))
-    for words, text in ((["--bigkeys"], "pipe:big"), (["--memkeys"], "pipe:big")):
-        done = run(["redis-cli", "-p", str(c.nodes[2].port), *words], timeout=40)
-        expect(done.returncode == 0 and text in done.stdout and "WRONG" not in done.stdout, words, done.stdout[-400:], done.stderr[-400:])
+    for args, text in ((["--bigkeys"], "pipe:big"), (["--memkeys"], "pipe:big")):
+        done = run(["redis-cli", "-p", str(c.nodes[2].port), *args], timeout=40)
+        expect(done.returncode == 0 and text in done.stdout and "WRONG" not in done.stdout, args, done.stdout[-400:], done.stderr[-400:])
 
 
 @scenario()
@@ -75,14 +75,14 @@ def redis_benchmark_runs_its_tests(env):
     tool("redis-benchmark")
     c = env.cluster().up()
     port = str(c.nodes[0].port)
-    for words in (["-t", "ping,set,get,incr,hset", "-n", "5000"], ["-t", "set,get", "-n", "20000", "-P", "16", "-r", "1000"],
-                  ["-t", "set,get", "-n", "5000", "-d", "4096", "--cluster"], ["-t", "get,set", "-n", "5000", "-3"],
-                  ["-n", "3000", "-r", "1000", "hset", "h:__rand_int__", "f", "v"]):
-        done = run(["redis-benchmark", "-p", port, "-q", *words], timeout=50)
+    for args in (["-t", "ping,set,get,incr,hset", "-n", "5000"], ["-t", "set,get", "-n", "20000", "-P", "16", "-r", "1000"],
+                 ["-t", "set,get", "-n", "5000", "-d", "4096", "--cluster"], ["-t", "get,set", "-n", "5000", "-3"],
+                 ["-n", "3000", "-r", "1000", "hset", "h:__rand_int__", "f", "v"]):
+        done = run(["redis-benchmark", "-p", port, "-q", *args], timeout=50)
         text = re.sub(r"[^\n]*\r", "", done.stdout)
-        expect(done.returncode == 0, words, done.stdout[-400:], done.stderr[-400:])
-        expect("rror" not in text + done.stderr.replace("Could not fetch server CONFIG", ""), words, text[-400:], done.stderr[-400:])
-        expect("requests per second" in text, words, text[-300:])
+        expect(done.returncode == 0, args, done.stdout[-400:], done.stderr[-400:])
+        expect("rror" not in text + done.stderr.replace("Could not fetch server CONFIG", ""), args, text[-400:], done.stderr[-400:])
+        expect("requests per second" in text, args, text[-300:])
     c.expect_equal_digests()
 
 
@@ -156,7 +156,7 @@ def the_cluster_client_of_redis_py_follows_the_leaders(env):
         n.extra = ["--redirect", "moved"]
     c.up()
     # a SCAN of each master misses the slots whose leader changes meanwhile
-    until(20, "leaders are balanced", c.leads_evenly)
+    until(20, "leaders are balanced", c.leaders_balanced)
     nodes = [ClusterNode("127.0.0.1", n.port) for n in c.nodes]
     r = RedisCluster(startup_nodes=nodes, socket_timeout=15)
     for i in range(300):
@@ -176,9 +176,9 @@ def the_cluster_client_of_redis_py_follows_the_leaders(env):
         client skips masters (docs/how-to/connect.md).
         """
         before, fresh = c.leaders(), RedisCluster(startup_nodes=[ClusterNode("127.0.0.1", n.port) for n in c.nodes], socket_timeout=15)
-        found = set(fresh.scan_iter("c:*"))
+        keys = set(fresh.scan_iter("c:*"))
         fresh.close()
-        return before and before == c.leaders() and [found]
+        return before and before == c.leaders() and [keys]
     expect(len(until(20, "no leader changes during a SCAN", scanned)[0]) == 300)
     c.nodes[0].kill()
 
@@ -193,8 +193,8 @@ def the_cluster_client_of_redis_py_follows_the_leaders(env):
     until(20, "the client finds the new leaders after a node was killed", all_again)
 
 
-def program_passes(command, **words):
-    done = run(command, timeout=50, **words)
+def program_passes(command, **kwargs):
+    done = run(command, timeout=50, **kwargs)
     sys.stdout.write("".join(f"# {line}\n" for line in done.stdout.splitlines() if not line.startswith("ok ")))
     expect(done.returncode == 0 and "\nok " in "\n" + done.stdout and "not ok" not in done.stdout, done.stdout[-3000:], done.stderr[-1500:])
 
@@ -249,7 +249,7 @@ def valkey_glide_2_works_in_resp2_and_resp3_and_clustered(env):
 
 
 @scenario(limit=270)
-def all_nodes_restart_and_node_redis_and_ioredis_see_nothing_of_it(env):
+def node_redis_and_ioredis_see_no_error_during_a_rolling_restart(env):
     where = npm_folder(env)
     if int(run(["node", "--version"]).stdout[1:].split(".")[0]) < 20:
         raise Skip("these clients need Node.js 20")
@@ -258,17 +258,17 @@ def all_nodes_restart_and_node_redis_and_ioredis_see_nothing_of_it(env):
                                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) for name in ("redis", "ioredis")]
     for it in clients:
         env.cleanup(it.kill)
-    until(30, "both clients have started writing", lambda: c.ask("EXISTS", "redis:0", "ioredis:0") == 2)
-    for n in c.nodes * env.seconds(1, 5):
+    until(30, "both clients have started writing", lambda: c.execute("EXISTS", "redis:0", "ioredis:0") == 2)
+    for n in c.nodes * env.scale(1, 5):
         n.process.terminate()
-        expect(n.ended() == 0, n.said()[-300:])
+        expect(n.ended() == 0, n.log_text()[-300:])
         n.start()
         c.wait_ready()
         time.sleep(1)
     for it in clients:
-        said = it.communicate(timeout=30)[0]
-        expect(it.returncode == 0, said[-900:])
-        print("#", said.strip())
+        output = it.communicate(timeout=30)[0]
+        expect(it.returncode == 0, output[-900:])
+        print("#", output.strip())
 
 
 if __name__ == "__main__":

@@ -9,14 +9,14 @@ import sys
 import threading
 import time
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Conn, Err, Load, expect, free_ports, main, outcome, run, scenario, until
 
 LEASE = 0.4  # the leader lease in seconds, as in node_config
 
 
 @scenario()
-def three_nodes_found_a_cluster_and_any_of_them_serves_any_key(env):
+def three_nodes_bootstrap_a_cluster_and_each_serves_any_key(env):
     c = env.cluster().up()
     keys = [f"k{i}" for i in range(64)]
     for i, key in enumerate(keys):
@@ -36,7 +36,7 @@ def three_nodes_found_a_cluster_and_any_of_them_serves_any_key(env):
 
 
 @scenario(limit=60)
-def readonly_connections_read_at_replicas_and_never_staler_than_they_allow(env):
+def readonly_connections_read_from_followers_within_their_lag_bound(env):
     c = env.cluster().up()
     leader = c.leader_of("k")
     follower = c.others(leader)[0]
@@ -59,28 +59,28 @@ def readonly_connections_read_at_replicas_and_never_staler_than_they_allow(env):
 
 
 @scenario(limit=90)
-def a_killed_node_is_not_missed_and_comes_back(env):
+def the_cluster_keeps_serving_while_a_node_is_killed_and_restarted(env):
     """Kills each node in turn under load. A write through one survivor must be visible immediately
     through the other.
     """
     c = env.cluster().up()
     with Load(c.nodes) as load:
         for victim in c.nodes if env.long else env.rng.sample(c.nodes, 2):
-            load.grows()
+            load.wait_progress()
             victim.kill()
             a, b = c.others(victim)
-            agree_at_every_moment(a, b, seconds=env.seconds(1.5, 10), tag=f"v{victim.number}")
+            expect_read_after_write(a, b, seconds=env.scale(1.5, 10), tag=f"v{victim.number}")
             c.wait_ready([a, b])
-            load.grows()
+            load.wait_progress()
             victim.start()
             c.wait_ready()
-            load.grows()
+            load.wait_progress()
     expect(load.fault is None, load.fault)
     load.check(c.nodes[0])
     c.expect_equal_digests()
 
 
-def agree_at_every_moment(writer, reader, seconds, tag):
+def expect_read_after_write(writer, reader, seconds, tag):
     """Repeats SET through `writer` and GET through `reader` for `seconds`, and until at least six
     pairs have succeeded. Each GET must return the value just written.
 
@@ -105,23 +105,23 @@ def agree_at_every_moment(writer, reader, seconds, tag):
 def nothing_acknowledged_is_missing_after_all_nodes_are_killed_at_once(env):
     c = env.cluster().up()
     with Load(c.nodes, threads=6) as load:
-        for _ in range(env.seconds(2, 10)):
-            load.grows(200)
+        for _ in range(env.scale(2, 10)):
+            load.wait_progress(200)
             c.restart_all()
-            load.grows(50)
+            load.wait_progress(50)
     load.check(c.nodes[env.rng.randrange(3)], at_least=500)
     c.expect_equal_digests()
 
 
 @scenario(limit=90)
-def a_paused_leader_never_answers_with_what_was_true_before(env):
+def a_paused_leader_never_serves_stale_reads(env):
     """Pauses a leader for longer than its lease while the others elect a new leader and write. The
     reads queued in its sockets must see the new values when it resumes, because its lease has
     expired.
     """
     c = env.cluster().up()
     keys = [f"p{i}" for i in range(60)]
-    for i in range(env.seconds(2, 12)):
+    for i in range(env.scale(2, 12)):
         leader = c.leader_of(keys[0])
         a, b = c.others(leader)
         mine = [k for k in keys if c.leader_of(k, a) is leader][:8]
@@ -135,7 +135,7 @@ def a_paused_leader_never_answers_with_what_was_true_before(env):
                 for k in mine:
                     until_done(b, "SET", k, f"new{i}")
                 time.sleep(3 * LEASE)
-                load.grows()
+                load.wait_progress()
             finally:
                 leader.resume()
             for k in mine * 4:
@@ -161,22 +161,22 @@ def until_done(node, *command, seconds=15):
 
 
 @scenario(limit=90)
-def an_orderly_stop_under_load_loses_nothing(env):
+def a_graceful_stop_under_load_loses_nothing(env):
     """Runs `synod cluster up`, `kill`, `start` and `down` under continuous load."""
     port = free_ports(3)
     where = ["--dir", f"{env.dir}/cluster"]
 
-    def synod(*words):
-        return run([env.synod, "cluster", *words, *where], check=True)
+    def synod(*args):
+        return run([env.synod, "cluster", *args, *where], check=True)
     env.cleanup(lambda: run([env.synod, "cluster", "down", *where], timeout=30))
     synod("up", "--port", str(port), "--io", env.io)
-    nodes = [Named(port + i, i + 1) for i in range(3)]
+    nodes = [ManagedNode(port + i, i + 1) for i in range(3)]
     with Load(nodes) as load:
-        load.grows(100)
+        load.wait_progress(100)
         synod("kill", "2")
-        load.grows(50)
+        load.wait_progress(50)
         synod("start", "2")
-        load.grows(50)
+        load.wait_progress(50)
         synod("down")
     expect(load.fault is None, load.fault)
     synod("up")
@@ -184,7 +184,7 @@ def an_orderly_stop_under_load_loses_nothing(env):
     expect("UNKNOWN" not in load.replies or load.replies["UNKNOWN"] < 200, "a graceful stop left many outcomes unknown:", load.replies)
 
 
-class Named:
+class ManagedNode:
     """A node that `synod cluster` manages."""
 
     def __init__(self, port, number):
@@ -195,17 +195,17 @@ class Named:
 
 
 @scenario(limit=60)
-def connections_to_a_node_that_stops_orderly_get_their_answers(env):
+def a_graceful_stop_does_not_stall_clients_of_other_nodes(env):
     """Sends SIGTERM to one node while clients use the others. The node transfers its leaderships,
     so no client waits for an election.
     """
     c = env.cluster().up()
     for victim in env.rng.sample(c.nodes, 2 if not env.long else 3):
         with Load(c.others(victim), pause=0.002) as load:
-            load.grows()
+            load.wait_progress()
             victim.signal(15)
             expect(victim.ended() == 0, "the exit status is not 0")
-            load.grows(100)
+            load.wait_progress(100)
         load.check(c.any())
         expect(load.stall < 5, f"a client of another node waited {load.stall:.1f} s")
         victim.start()
@@ -216,18 +216,18 @@ def connections_to_a_node_that_stops_orderly_get_their_answers(env):
 @scenario(limit=60)
 def a_lagging_node_catches_up_from_the_others_logs(env):
     c = env.cluster().up()
-    away = env.rng.choice(c.nodes)
-    away.kill()
-    with Load(c.others(away), threads=4, value=random.Random(1).randbytes(4000)) as load:
-        load.grows(2000 * (1 if not env.long else 20), seconds=60)
-    away.start()
+    lagging = env.rng.choice(c.nodes)
+    lagging.kill()
+    with Load(c.others(lagging), threads=4, value=random.Random(1).randbytes(4000)) as load:
+        load.wait_progress(2000 * (1 if not env.long else 20), seconds=60)
+    lagging.start()
     c.wait_ready()
     c.expect_equal_digests(seconds=40)
-    load.check(away)
+    load.check(lagging)
 
 
 @scenario(limit=60)
-def a_minority_answers_that_it_cannot_and_does_not_hang(env):
+def a_minority_returns_errors_instead_of_hanging(env):
     """With two of three nodes down, reads and writes fail within the documented ten seconds, and a
     rejected write never takes effect.
     """
@@ -239,9 +239,9 @@ def a_minority_answers_that_it_cannot_and_does_not_hang(env):
     time.sleep(1.5)  # wait for the leases to expire; until then the node may serve reads
     answers = {}
 
-    def ask(word, *command):
+    def execute(word, *command):
         answers[word] = alone.do(*command, timeout=25)
-    threads = [threading.Thread(target=ask, args=a, daemon=True)
+    threads = [threading.Thread(target=execute, args=a, daemon=True)
                for a in (("set", "SET", "m", "after"), ("get", "GET", "m"), ("set2", "SET", "other", "1"), ("dbsize", "DBSIZE"))]
     for t in threads:
         t.start()

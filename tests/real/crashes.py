@@ -7,7 +7,7 @@ import re
 import resource
 import sys
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import SCENARIOS, Err, expect, main, scenario, until
 from tls import Authority, secured
 
@@ -47,7 +47,7 @@ def a_failed_assertion_in_a_command_fails_only_its_request(env):
         reply = n.do(*command)
         expect(isinstance(reply, Err) and reply.startswith("ERR internal error"), command[0], reply)
     expect(n.do("EXISTS", "written") == 0 and counter(n, "internal_errors") == 3)
-    log = n.said()
+    log = n.log_text()
     expect(re.search(r"ERROR .*command 'lcs' failed the assertion", log) and re.search(r"#\d+ contain_run ", log), log)
     expect(SECRET not in log, log)
 
@@ -58,11 +58,11 @@ def a_crash_leaves_a_report_without_user_data(env):
                                             ("overflow", "SIGSEGV", SECRET, "the event loop"), ("overflow", "SIGSEGV", "long", "a background thread")):
         n = cluster_with(env, fault + ":lcs").any()
         expect(n.do("MSET", SECRET, SECRET, "long", LONG_TEXT) == b"OK")
-        version = re.search(r"synod (\S+): ", n.said())[1]
+        version = re.search(r"synod (\S+): ", n.log_text())[1]
         reply = try_command(n, "LCS", key, key)
         expect(thread != "the event loop" or "the node crashed" in str(reply), reply)
         expect(n.ended() < 0, "the node did not die of a signal")
-        log = n.said()
+        log = n.log_text()
         expect(re.search(rf"version: {version}\nsignal: {signal_name}, in {thread}\ncommand: lcs\n", log), log)
         expect(re.search(rf"#\d+ fault_{fault}\b", log) and "end of the crash report" in log and SECRET not in log, log)
 
@@ -71,9 +71,9 @@ def expect_one_crash(c):
     """Checks that a crashing read kills only one node. The read before it in the pipeline is resent
     if its reply was lost.
     """
-    expect(c.ask("SET", "a", 1) == b"OK")
+    expect(c.execute("SET", "a", 1) == b"OK")
     leader = c.nodes[0]  # once the cluster map names this node, it stays the leader
-    expect(not isinstance(c.ask("SYNOD", "GROUP", "TRANSFER", 0, leader.id), Err))
+    expect(not isinstance(c.execute("SYNOD", "GROUP", "TRANSFER", 0, leader.id), Err))
     until(20, "node 1 leads", lambda: c.leaders() == [[leader.id]] * 3)
     with c.others(leader)[0].conn() as k:
         expect(k.do("GET", "a") == b"1")
@@ -89,7 +89,7 @@ def a_read_that_crashes_its_leader_is_not_sent_to_the_next_one(env):
 
 
 @scenario(backends=("epoll",))
-def the_same_holds_with_tls_between_the_nodes(env):
+def a_read_that_crashes_its_leader_is_not_resent_over_tls(env):
     expect_one_crash(secured(env, Authority(env), "--command-fault", "segfault:strlen", groups=1))
 
 

@@ -11,14 +11,14 @@ import sys
 import threading
 import time
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
-from harness import Closed, Crew, expect, main, scenario, until
-from snapshot_read import ask, read
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from harness import Closed, ThreadGroup, expect, main, scenario, until
+from snapshot_read import execute, read
 
 ACCOUNTS, EACH, TELLERS = 64, 100, 6
 
 
-class Transfers(Crew):
+class Transfers(ThreadGroup):
     """Runs transfers for the duration of a `with` block."""
 
     def __init__(self, c):
@@ -39,56 +39,56 @@ class Transfers(Crew):
                 time.sleep(0.05)
 
 
-def total(found):
-    values = [int(v) for k, (kind, v) in found.items() if k.startswith(b"acct:")]
+def total(records):
+    values = [int(v) for k, (kind, v) in records.items() if k.startswith(b"acct:")]
     expect(len(values) == ACCOUNTS, f"the snapshot has only {len(values)} accounts")
     return sum(values)
 
 
-def made(c):
+def create_accounts(c):
     for i in range(ACCOUNTS):
-        expect(c.ask("SET", f"acct:{i}", EACH) == b"OK")
+        expect(c.execute("SET", f"acct:{i}", EACH) == b"OK")
     return c
 
 
-def cut(c):
-    name = ask(c, "SNAPSHOT", "CREATE", "TTL", 60)
+def check_snapshot(c):
+    name = execute(c, "SNAPSHOT", "CREATE", "TTL", 60)
     expect(total(read(c, name)) == ACCOUNTS * EACH, "the snapshot has the wrong sum")
-    info = ask(c, "SNAPSHOT", "INFO", name)
+    info = execute(c, "SNAPSHOT", "INFO", name)
     fields = dict(zip(info[::2], info[1::2]))
-    expect(ask(c, "SNAPSHOT", "DROP", name) == 1)
+    expect(execute(c, "SNAPSHOT", "DROP", name) == 1)
     return fields[b"freeze-us"] / 1000, fields[b"transactions"]
 
 
 @scenario(limit=120)
-def a_snapshot_of_a_working_database_is_consistent(env):
-    c = made(env.cluster(groups=8).up())
-    expect(c.ask("HSET", "h", "f", "v", "g", "w") == 2)
+def a_snapshot_taken_under_load_is_consistent(env):
+    c = create_accounts(env.cluster(groups=8).up())
+    expect(c.execute("HSET", "h", "f", "v", "g", "w") == 2)
     with Transfers(c) as t:
-        held, pending = zip(*(cut(c) for _ in range(env.seconds(20, 200))))
-        name = ask(c, "SNAPSHOT", "CREATE")
+        freeze_ms, pending = zip(*(check_snapshot(c) for _ in range(env.scale(20, 200))))
+        name = execute(c, "SNAPSHOT", "CREATE")
         before = read(c, name)
         done = t.done
         until(20, "transfers continue", lambda: t.done > done + 100)
         expect(before[b"h"] == (b"hash", [b"f", b"v", b"g", b"w"]), "a collection is not a flat array:", before[b"h"])
         expect(read(c, name, 40) == before, "the snapshot changed between two reads")
-    print(f"# {t.done} transfers; snapshot freeze: median {sorted(held)[len(held) // 2]:.1f} ms, max {max(held):.1f} ms; "
+    print(f"# {t.done} transfers; snapshot freeze: median {sorted(freeze_ms)[len(freeze_ms) // 2]:.1f} ms, max {max(freeze_ms):.1f} ms; "
           f"{sum(pending)} transactions were pending in the snapshots", flush=True)
 
 
 @scenario(limit=180, backends=("epoll",))
-def snapshots_are_made_and_read_while_nodes_die(env):
-    c = made(env.cluster(groups=8).up())
+def snapshots_are_created_and_read_while_nodes_die(env):
+    c = create_accounts(env.cluster(groups=8).up())
     with Transfers(c) as t:
         for n in c.nodes:
-            name = ask(c, "SNAPSHOT", "CREATE")
+            name = execute(c, "SNAPSHOT", "CREATE")
             n.kill()
             c.wait_ready(c.others(n))
             expect(total(read(c, name)) == ACCOUNTS * EACH, "the snapshot has the wrong sum on the surviving nodes")
-            cut(c)
+            check_snapshot(c)
             n.start()
             c.wait_ready()
-            cut(c)
+            check_snapshot(c)
     expect(t.done > 100, f"{t.done} transfers")
 
 

@@ -8,7 +8,7 @@ import shutil
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import expect, main, scenario, until
 
 KEYS = 300
@@ -27,50 +27,50 @@ def expect_all(node, value):
 
 
 @scenario(limit=90)
-def a_disk_that_was_set_back_loses_nothing_and_its_node_joins_anew_by_itself(env):
+def a_node_with_a_rolled_back_disk_rejoins_with_a_new_id_and_no_write_is_lost(env):
     """The only node with all writes is down, one node is rolled back, and the third lags. No node
     may serve stale data. All writes are readable once the first node returns.
     """
     c = env.cluster().up()
-    whole, back, lags = c.nodes
-    write(whole, "old")
-    back.kill()
-    shutil.copytree(back.dir, back.dir + ".copy")
-    back.start()
+    current, rolled_back, lagging = c.nodes
+    write(current, "old")
+    rolled_back.kill()
+    shutil.copytree(rolled_back.dir, rolled_back.dir + ".copy")
+    rolled_back.start()
     c.wait_ready()
-    lags.kill()
-    until(15, "the two remaining nodes accept writes", lambda: whole.do("SET", "k0", "x") == b"OK" and all(
-        g["leader"] in (1, 2) for g in whole.status()["groups"]))
-    write(whole, "new")
-    whole.kill()
-    back.kill()
-    shutil.rmtree(back.dir)
-    os.rename(back.dir + ".copy", back.dir)
-    back.start()
-    lags.start()
-    until(20, "the rolled-back node is rejected", lambda: "starts again, and waits" in back.said())
-    expect(all(not g["leader"] or g["leader"] == 1 for g in lags.status()["groups"]), "a rolled-back or lagging node leads a group")
-    whole.start()
-    until(40, "the node joins with a new id; log: " + back.said()[-300:], lambda: back.status()["cluster"]["self"] == 4)
+    lagging.kill()
+    until(15, "the two remaining nodes accept writes", lambda: current.do("SET", "k0", "x") == b"OK" and all(
+        g["leader"] in (1, 2) for g in current.status()["groups"]))
+    write(current, "new")
+    current.kill()
+    rolled_back.kill()
+    shutil.rmtree(rolled_back.dir)
+    os.rename(rolled_back.dir + ".copy", rolled_back.dir)
+    rolled_back.start()
+    lagging.start()
+    until(20, "the rolled-back node is rejected", lambda: "starts again, and waits" in rolled_back.log_text())
+    expect(all(not g["leader"] or g["leader"] == 1 for g in lagging.status()["groups"]), "a rolled-back or lagging node leads a group")
+    current.start()
+    until(40, "the node joins with a new id; log: " + rolled_back.log_text()[-300:], lambda: rolled_back.status()["cluster"]["self"] == 4)
     c.wait_ready()
     for n in c.nodes:
         expect_all(n, "new")
-    expect(any(name.startswith("aside-") for name in os.listdir(back.dir)), "the old data was not quarantined")
-    back.kill()
-    back.start()  # with its original arguments
+    expect(any(name.startswith("aside-") for name in os.listdir(rolled_back.dir)), "the old data was not quarantined")
+    rolled_back.kill()
+    rolled_back.start()  # with its original arguments
     c.wait_ready()
-    expect_all(back, "new")
+    expect_all(rolled_back, "new")
 
 
 @scenario(limit=90)
-def a_survivor_alone_is_recovered_and_new_nodes_get_all_it_has(env):
+def a_lone_survivor_is_recovered_and_replicates_its_data_to_new_nodes(env):
     c = env.cluster(spares=2).up()
     survivor = c.nodes[1]
     write(survivor, "v")
     c.kill_all()
     for n in c.others(survivor):
         shutil.rmtree(n.dir)
-    run = lambda *words: subprocess.run([c.synod, "group", "recover", survivor.dir, *words], capture_output=True, text=True, check=False)
+    run = lambda *args: subprocess.run([c.synod, "group", "recover", survivor.dir, *args], capture_output=True, text=True, check=False)
     shown = run()
     expect(shown.returncode == 0 and len(shown.stdout.splitlines()) == 17, shown.stdout, shown.stderr)
     expect(run("99", "--yes").returncode != 0, "recovering an unknown group succeeded")

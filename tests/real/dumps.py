@@ -10,20 +10,20 @@ import subprocess
 import sys
 import time
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "rdb"))
 import redis
 from harness import expect, main, run, scenario
 from redis_data import FUNCTION, Redis, describe, differences, fill
 
 
-def words(cluster, command, path, *more, node=None):
+def command_line(cluster, command, path, *more, node=None):
     at = node or cluster.any()
     return [cluster.synod, command, path, "--at", f"{at.host}:{at.port}", *more]
 
 
 def synod(cluster, *args, status=0, **more):
-    done = run(words(cluster, *args, **more), timeout=60)
+    done = run(command_line(cluster, *args, **more), timeout=60)
     expect(done.returncode == status, f"synod {' '.join(args)} exited with {done.returncode}:", done.stdout, done.stderr[-800:])
     return done
 
@@ -46,15 +46,15 @@ def dump_of_redis(env, keys=0):
         return path, describe(source.client)
 
 
-def expect_same(path, wanted):
+def expect_same(path, expected):
     with Redis(path) as target:
-        found = differences(wanted, describe(target.client))
-    expect(not found, f"{len(found)} keys differ:\n" + "\n".join(found[:20]))
+        different = differences(expected, describe(target.client))
+    expect(not different, f"{len(different)} keys differ:\n" + "\n".join(different[:20]))
 
 
 @scenario(limit=60, backends=("epoll",))
-def a_dump_goes_in_and_comes_out_the_same(env):
-    path, wanted = dump_of_redis(env)
+def import_and_export_preserve_every_data_type(env):
+    path, expected = dump_of_redis(env)
     c = env.cluster(groups=4).up()
     with open(path, "rb") as f, open(f"{env.dir}/damaged.rdb", "wb") as damaged:
         data = bytearray(f.read())
@@ -63,7 +63,7 @@ def a_dump_goes_in_and_comes_out_the_same(env):
     done = synod(c, "import", f"{env.dir}/damaged.rdb", status=1)
     expect("checksum" in done.stderr and c.any().do("DBSIZE") == 0, "a corrupt dump was not rejected as a whole:", done.stderr)
 
-    c.ask("SET", "string:short", "mine")
+    c.execute("SET", "string:short", "mine")
     done = synod(c, "import", path)
     expect("\n1 keys already existed" in done.stdout, done.stdout)
     expect(c.any().do("GET", "string:short") == b"mine", "an existing key was overwritten")
@@ -71,11 +71,11 @@ def a_dump_goes_in_and_comes_out_the_same(env):
     done = synod(c, "export", f"{env.dir}/synod.rdb")
     expect(not os.path.exists(f"{env.dir}/synod.rdb.part"), done.stdout)
     expect(not c.any().do("SNAPSHOT", "LIST"), "the export did not drop its snapshot")
-    expect_same(f"{env.dir}/synod.rdb", wanted)
+    expect_same(f"{env.dir}/synod.rdb", expected)
 
 
 @scenario(limit=60, backends=("epoll",))
-def all_databases_go_in_and_come_out(env):
+def import_and_export_preserve_all_databases(env):
     def each(server):
         return [redis.Redis(port=server.port, db=db) for db in range(16)]
     c, path = env.cluster(groups=4).up(), f"{env.dir}/synod.rdb"
@@ -87,11 +87,11 @@ def all_databases_go_in_and_come_out(env):
             k.rpush("list", *(os.urandom(1000) for _ in range(1 + 300 * db)))
             k.expire("list", 1000 + db)
         source.client.save()
-        wanted = [describe(k) for k in each(source)]
+        expected = [describe(k) for k in each(source)]
         synod(c, "import", source.dump)
     synod(c, "export", path)
     with Redis(path) as target:
-        expect([describe(k) for k in each(target)] == wanted, "a database changed in the round trip")
+        expect([describe(k) for k in each(target)] == expected, "a database changed in the round trip")
     synod(c, "import", path, "--database", "15", "--replace")
     expect(c.any().do("GET", "key:0") == b"15", "--database 15 did not import into database 0")
 
@@ -104,26 +104,26 @@ def values_move_by_dump_and_restore(env):
     c = env.cluster(groups=4).up()
     with Redis() as source, Redis() as target, c.any().conn() as synod:
         fill(source.client, large=1000)
-        wanted = describe(source.client)
-        functions = wanted.pop("functions")
-        for key, about in wanted.items():
+        expected = describe(source.client)
+        functions = expected.pop("functions")
+        for key, about in expected.items():
             payload, ttl = source.client.dump(key), ("ABSTTL",) if about[1] > 0 else ()
             expect(synod.do("RESTORE", key, max(about[1], 0), payload, *ttl) == b"OK", "restored", key)
             expect(synod.do("RESTORE", key, 0, payload).startswith("BUSYKEY"), "RESTORE overwrote an existing key")
             target.client.restore(key, max(about[1], 0), synod.do("DUMP", key), absttl=bool(ttl))
         target.client.function_load(FUNCTION)
-        found = differences({**wanted, "functions": functions}, describe(target.client))
-        expect(not found, "\n".join(found[:20]))
+        different = differences({**expected, "functions": functions}, describe(target.client))
+        expect(not different, "\n".join(different[:20]))
 
         expect("checksum" in synod.do("RESTORE", "x", 0, payload[:-1]), "a truncated payload was accepted")
-        for key in wanted:
+        for key in expected:
             damaged = bytearray(synod.do("DUMP", key)[:-8])
             damaged[env.rng.randrange(len(damaged) - 2)] ^= 1 << env.rng.randrange(8)
             # a zero checksum disables the check
-            said = synod.do("RESTORE", "x", 0, bytes(damaged) + bytes(8), "REPLACE")
-            expect(said == b"OK" or said == "ERR Bad data format", "unexpected reply to a corrupt payload:", said)
+            output = synod.do("RESTORE", "x", 0, bytes(damaged) + bytes(8), "REPLACE")
+            expect(output == b"OK" or output == "ERR Bad data format", "unexpected reply to a corrupt payload:", output)
         synod.do("DEL", "x")
-        expect(synod.do("DBSIZE") == len(wanted), "the corrupt payloads changed the number of keys")
+        expect(synod.do("DBSIZE") == len(expected), "the corrupt payloads changed the number of keys")
 
 
 def kill_export_when(env, c, condition, *options, splits_delay_s=0):
@@ -161,23 +161,23 @@ def a_killed_export_leaves_a_snapshot_with_a_short_lease(env):
 
 
 @scenario(limit=90, backends=("epoll",))
-def both_go_on_when_a_node_dies(env):
-    path, wanted = dump_of_redis(env, keys=5000)
+def import_and_export_continue_when_a_node_dies(env):
+    path, expected = dump_of_redis(env, keys=5000)
     c = env.cluster(groups=4).up()
 
     def while_one_dies(victim, *args):
-        process = subprocess.Popen(words(c, *args, node=victim), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        process = subprocess.Popen(command_line(c, *args, node=victim), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         time.sleep(0.3 + env.rng.random() / 2)
         victim.kill()
-        said, error = process.communicate(timeout=60)
-        expect(process.returncode == 0, said, error[-800:])
+        output, error = process.communicate(timeout=60)
+        expect(process.returncode == 0, output, error[-800:])
         victim.start()
         c.wait_ready()
-        return said
+        return output
 
     while_one_dies(c.nodes[0], "import", path)
     while_one_dies(c.nodes[1], "export", f"{env.dir}/synod.rdb")
-    expect_same(f"{env.dir}/synod.rdb", wanted)
+    expect_same(f"{env.dir}/synod.rdb", expected)
 
 
 if __name__ == "__main__":

@@ -14,7 +14,7 @@ import sys
 import threading
 import time
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Err, Load, expect, main, refused, scenario, until
 
 # maximum seconds between a writer's acknowledged writes; an election takes a tenth of that
@@ -49,7 +49,7 @@ def node_state(c, node_id):
 def a_fourth_node_joins_under_load_and_takes_its_share(env):
     c = env.cluster(spares=1).up()
     with Load(c.nodes, pause=0.001) as load:
-        load.grows(200)
+        load.wait_progress(200)
         before = load.rate(1.5)
         count, began = load.count(), time.monotonic()
         n = c.joined(c.newcomer().start())
@@ -57,7 +57,7 @@ def a_fourth_node_joins_under_load_and_takes_its_share(env):
         took = time.monotonic() - began
         during = (load.count() - count) / took
         load.nodes = [*c.nodes]
-        load.grows(50)
+        load.wait_progress(50)
     print(f"# joined and balanced in {took:.1f} s; {before:.0f} writes/s before, {during:.0f} meanwhile ({100 * during / before:.0f} %); "
           f"longest stall {load.stall:.2f} s", flush=True)
     expect(n.id == 4, "the new node's id is", n.id)
@@ -68,24 +68,24 @@ def a_fourth_node_joins_under_load_and_takes_its_share(env):
 def one_node_alone_grows_to_three_and_its_groups_to_three_replicas(env):
     c = env.cluster(nodes=1, spares=2)
     first = c.nodes[0]
-    c.founding = []
+    c.bootstrap_args = []
     c.up()
     with Load([first], pause=0.001) as load:
-        load.grows(200)
+        load.wait_progress(200)
         for _ in range(2):
             c.joined(c.newcomer(first).start())
         c.settled(THREE)
-        load.grows(50)
+        load.wait_progress(50)
         first.kill()
         load.nodes = c.nodes[1:]
-        load.grows(50)
+        load.wait_progress(50)
         first.start()
         c.wait_ready()
     finish(c, load, c.nodes[2])
 
 
 @scenario(limit=120, backends=("epoll",))
-def a_node_that_cannot_join_yet_says_so_and_joins_when_it_can(env):
+def a_node_that_cannot_join_logs_the_cause_and_retries(env):
     """With two of three nodes down, the cluster cannot assign a node id. The test also tries three
     wrong addresses: a closed port, an HTTP server and a client port.
     """
@@ -95,46 +95,46 @@ def a_node_that_cannot_join_yet_says_so_and_joins_when_it_can(env):
     c.nodes.remove(wrong)
     wrong.dir, wrong.log_path = wrong.dir + "wrong", wrong.log_path + "wrong"
     # a client port; the error takes a while, so this node runs in the background
-    wrong.how = ["--join", f"{a.host}:{a.port}"]
+    wrong.start_args = ["--join", f"{a.host}:{a.port}"]
     wrong.start()
     with Load([a], pause=0.002) as load:
-        load.grows(50)
+        load.wait_progress(50)
         n = c.newcomer(a)
         listener = socket.create_server(("127.0.0.1", 0))
-        stranger = threading.Thread(target=speak_http, args=(listener,), daemon=True)
-        stranger.start()
+        http_server = threading.Thread(target=serve_http, args=(listener,), daemon=True)
+        http_server.start()
         env.cleanup(listener.close)
         for where, text in ((f"127.0.0.1:{n.port + 1000}", "onnection refused"), (f"127.0.0.1:{listener.getsockname()[1]}", "synod's peer protocol")):
-            n.how = ["--join", where]
+            n.start_args = ["--join", where]
             n.start()
-            until(20, f"the log explains why joining through {where} fails", lambda where=where, text=text: says(n, f"joining through {where}: ", text, "; retrying"))
+            until(20, f"the log explains why joining through {where} fails", lambda where=where, text=text: has_log_line(n, f"joining through {where}: ", text, "; retrying"))
             reply = n.do("GET", "a")
             expect(isinstance(reply, Err) and reply.startswith("CLUSTERDOWN"), "a node that has not joined replied", reply)
             expect(isinstance(n.do("PING"), Err), "a node that has not joined replied to PING")
-            expect(n.alive(), "the node exited:", n.said()[-300:])
+            expect(n.alive(), "the node exited:", n.log_text()[-300:])
             n.kill()
         b.kill(), d.kill()
-        n.how = ["--join", a.peer]
+        n.start_args = ["--join", a.peer]
         n.start()
-        until(40, "the log shows that the node waits for a majority", lambda: says(n, "CLUSTERDOWN", "; retrying") or says(n, "UNKNOWN", "; retrying"))
+        until(40, "the log shows that the node waits for a majority", lambda: has_log_line(n, "CLUSTERDOWN", "; retrying") or has_log_line(n, "UNKNOWN", "; retrying"))
         expect(n.status()["cluster"]["state"] == "joining", n.status())
         b.start(), d.start()
         c.wait_ready([a, b, d], seconds=40)
         c.joined(n, seconds=40)
         c.settled(shares(1, 2, 3, 4))
-        load.grows(50)
-    until(40, f"the log explains why joining through a client port fails: {wrong.said()[-300:]}",
-          lambda: says(wrong, "not its client address", "; retrying") or says(wrong, "synod's peer protocol", "; retrying"))
+        load.wait_progress(50)
+    until(40, f"the log explains why joining through a client port fails: {wrong.log_text()[-300:]}",
+          lambda: has_log_line(wrong, "not its client address", "; retrying") or has_log_line(wrong, "synod's peer protocol", "; retrying"))
     load.check(n)
     c.expect_equal_digests()
 
 
-def says(node, *texts):
+def has_log_line(node, *texts):
     """Returns true if one line of the node's log contains all `texts`."""
-    return any(all(t in line for t in texts) for line in node.said().splitlines())
+    return any(all(t in line for t in texts) for line in node.log_text().splitlines())
 
 
-def speak_http(listener):
+def serve_http(listener):
     while True:
         try:
             conn, _ = listener.accept()
@@ -149,15 +149,15 @@ def speak_http(listener):
 def a_node_killed_while_it_joins_joins_as_the_same_node(env):
     c = env.cluster(spares=2).up()
     with Load(c.nodes, pause=0.002) as load:
-        load.grows(50)
+        load.wait_progress(50)
         # ensures that the cluster map is written
-        expect(c.ask("SYNOD", "SET", "moves-max", 4) == b"OK")
+        expect(c.execute("SYNOD", "SET", "moves-max", 4) == b"OK")
         n = c.newcomer()
         # without a majority, the node dies before its join request gets a reply
         for other in c.nodes[1:3]:
             other.pause()
         n.start()
-        until(20, "the node has opened its data directory", lambda: "serves clients" in n.said())
+        until(20, "the node has opened its data directory", lambda: "serves clients" in n.log_text())
         refused(n.command(), "in use by another process", str(n.process.pid))
         time.sleep(0.3)
         n.kill()
@@ -169,7 +169,7 @@ def a_node_killed_while_it_joins_joins_as_the_same_node(env):
                 break
             time.sleep(0.1)
         n.start()
-        for i in range(env.seconds(5, 20)):
+        for i in range(env.scale(5, 20)):
             time.sleep(env.rng.random() * 0.15 * (i + 1))
             n.kill()
             n.start()
@@ -177,7 +177,7 @@ def a_node_killed_while_it_joins_joins_as_the_same_node(env):
         c.settled(shares(1, 2, 3, 4))
         expect(n.id == 4, "the node joined with id", n.id)
         n.kill()
-        n.how = []  # a node that has joined needs no --join any more
+        n.start_args = []  # a node that has joined needs no --join any more
         n.start()
         c.joined(n)
         expect(n.id == 4, "after a restart without --join the node's id is", n.id)
@@ -190,32 +190,32 @@ def a_node_killed_while_it_joins_joins_as_the_same_node(env):
 # ---- shrinking ----
 
 @scenario(limit=90)
-def a_node_is_drained_and_removed_under_load_and_ends(env):
+def a_node_is_drained_and_removed_under_load_and_exits(env):
     c = env.cluster(nodes=4, replicas=3).up()
     victim = env.rng.choice(c.nodes)
     rest = c.others(victim)
     with Load(c.nodes, pause=0.001) as load:
-        load.grows(200)
-        reply = c.ask("SYNOD", "NODE", "REMOVE", victim.id, node=rest[0])
+        load.wait_progress(200)
+        reply = c.execute("SYNOD", "NODE", "REMOVE", victim.id, node=rest[0])
         expect(isinstance(reply, Err) and reply.startswith("REFUSED") and "drain" in reply, "removing a node that has replicas returned", reply)
         began = time.monotonic()
-        expect(c.ask("SYNOD", "NODE", "DRAIN", victim.id) == b"OK")
+        expect(c.execute("SYNOD", "NODE", "DRAIN", victim.id) == b"OK")
         c.settled({n.id: (16, 16) for n in rest} | {victim.id: (0, 0)})
         took = time.monotonic() - began
         until(20, "the drained node has no replica left", lambda: not victim.digests())
         expect(node_state(c, victim.id) == "draining", "the node's state is", node_state(c, victim.id))
-        load.grows(50)  # the load also goes through the empty node
-        expect(c.ask("SYNOD", "NODE", "REMOVE", victim.id, node=rest[0]) == b"OK")
+        load.wait_progress(50)  # the load also goes through the empty node
+        expect(c.execute("SYNOD", "NODE", "REMOVE", victim.id, node=rest[0]) == b"OK")
         status = victim.ended(20)
         load.nodes = rest
-        load.grows(50)
-        said = victim.said().strip().splitlines()[-1]
-        expect("removed from the cluster" in said, "the log does not explain the exit:", said)
+        load.wait_progress(50)
+        last_line = victim.log_text().strip().splitlines()[-1]
+        expect("removed from the cluster" in last_line, "the log does not explain the exit:", last_line)
         print(f"# drained in {took:.1f} s; longest stall {load.stall:.2f} s", flush=True)
         for how in (None, ["--join", rest[0].peer]):
-            victim.how = how
+            victim.start_args = how
             expect(victim.start().ended(20) == status, "a removed node exits with a different status when it is restarted")
-            last = victim.said().strip().splitlines()[-1]
+            last = victim.log_text().strip().splitlines()[-1]
             expect("removed" in last, f"a removed node that was restarted ({how}) logged:", last)
         expect(all(n["id"] != victim.id for n in rest[0].status()["nodes"]), "a removed node is still listed:", rest[0].status()["nodes"])
         shutil.rmtree(victim.dir)
@@ -226,28 +226,28 @@ def a_node_is_drained_and_removed_under_load_and_ends(env):
 
 
 @scenario(limit=60, backends=("uring",))
-def what_would_endanger_data_is_refused(env):
+def changes_that_would_endanger_data_are_rejected(env):
     c = env.cluster(spares=1).up()
     with Load(c.nodes, threads=2, pause=0.002) as load:
-        load.grows(50)
+        load.wait_progress(50)
         for word in ("DRAIN", "REMOVE"):
-            reply = c.ask("SYNOD", "NODE", word, 2)
+            reply = c.execute("SYNOD", "NODE", word, 2)
             expect(isinstance(reply, Err) and reply.startswith("REFUSED"), f"{word} of one node of three returned", reply)
         n = c.joined(c.newcomer().start())
         c.settled(shares(1, 2, 3, 4))
-        away = c.nodes[1]
-        away.kill()
-        load.nodes = c.others(away)
-        until(20, "the cluster map marks the node as down", lambda: any("node 2 is down" in m.said() for m in c.nodes))
+        down = c.nodes[1]
+        down.kill()
+        load.nodes = c.others(down)
+        until(20, "the cluster map marks the node as down", lambda: any("node 2 is down" in m.log_text() for m in c.nodes))
         for victim in (1, 4):
-            reply = c.ask("SYNOD", "NODE", "DRAIN", victim)
+            reply = c.execute("SYNOD", "NODE", "DRAIN", victim)
             expect(isinstance(reply, Err) and reply.startswith("REFUSED"), f"DRAIN of node {victim} while another is down returned", reply)
-        for words in (("NODE", "DRAIN", 9), ("NODE", "DRAIN", 0), ("NODE", "DRAIN", "x"), ("NODE", "DRAIN"), ("GROUP", "SPLIT", 99),
-                      ("GROUP", "SPLIT", 0, 0), ("GROUP", "SPLIT", 0, 16384), ("GROUP", "MOVE", 0, 1, 1), ("GROUP", "MOVE", 0, 9, 4),
-                      ("GROUP", "TRANSFER", 0, 9), ("SET", "replicas", 0), ("SET", "grace-ms", 10), ("SET", "nosuch", 1), ("MAP", "BOOT")):
-            reply = c.ask("SYNOD", *words)
-            expect(isinstance(reply, Err), words, "returned", reply)
-        away.start()
+        for args in (("NODE", "DRAIN", 9), ("NODE", "DRAIN", 0), ("NODE", "DRAIN", "x"), ("NODE", "DRAIN"), ("GROUP", "SPLIT", 99),
+                     ("GROUP", "SPLIT", 0, 0), ("GROUP", "SPLIT", 0, 16384), ("GROUP", "MOVE", 0, 1, 1), ("GROUP", "MOVE", 0, 9, 4),
+                     ("GROUP", "TRANSFER", 0, 9), ("SET", "replicas", 0), ("SET", "grace-ms", 10), ("SET", "nosuch", 1), ("MAP", "BOOT")):
+            reply = c.execute("SYNOD", *args)
+            expect(isinstance(reply, Err), args, "returned", reply)
+        down.start()
         c.wait_ready()
         expect(all(m["status"] == "up" for m in n.status()["nodes"]), n.status()["nodes"])
     finish(c, load, n)
@@ -256,65 +256,65 @@ def what_would_endanger_data_is_refused(env):
 # ---- repair ----
 
 @scenario(limit=120, backends=("uring",))
-def a_killed_node_is_replaced_after_the_grace_time_and_may_come_back(env):
+def a_killed_node_is_replaced_after_the_dead_node_timeout_and_can_return(env):
     c = env.cluster(nodes=4, replicas=3).up()
     victim = env.rng.choice(c.nodes)
     rest = c.others(victim)
-    expect(c.ask("SYNOD", "SET", "grace-ms", 5000) == b"OK")
+    expect(c.execute("SYNOD", "SET", "grace-ms", 5000) == b"OK")
     c.settled(shares(1, 2, 3, 4))
     with Load(rest, pause=0.001) as load:
-        load.grows(200)
+        load.wait_progress(200)
         began = time.monotonic()
         victim.kill()
         c.settled({n.id: (16, 16) for n in rest} | {victim.id: (0, 0)})
         print(f"# replaced {time.monotonic() - began:.1f} s after its death", flush=True)
         until(20, "the node is marked dead", lambda: node_state(c, victim.id) == "dead")
-        load.grows(50)
+        load.wait_progress(50)
         victim.start()
         c.wait_ready([victim])
         c.settled(shares(*(n.id for n in c.nodes)))
-        expect("leaves this node" in victim.said(), "the node did not drop the replicas that were replaced:", victim.said()[-400:])
+        expect("leaves this node" in victim.log_text(), "the node did not drop the replicas that were replaced:", victim.log_text()[-400:])
         expect(node_state(c, victim.id) == "up", "the node's state is", node_state(c, victim.id))
-        load.grows(50)
+        load.wait_progress(50)
     print(f"# longest stall {load.stall:.2f} s", flush=True)
     finish(c, load, victim)
 
 
 @scenario(limit=90, backends=("epoll",))
-def a_newcomer_that_dies_for_good_while_it_gets_its_share_is_given_up(env):
+def a_new_node_that_dies_during_rebalancing_is_replaced(env):
     """The node dies as a learner in some groups and a voter in others. No group may wait for it."""
     c = env.cluster(spares=2).up()
-    expect(c.ask("SYNOD", "SET", "grace-ms", 4000) == b"OK")
+    expect(c.execute("SYNOD", "SET", "grace-ms", 4000) == b"OK")
     with Load(c.nodes, pause=0.001) as load:
-        load.grows(100)
+        load.wait_progress(100)
         n = c.newcomer().start()
         until(30, "the new node is a learner", lambda: any(r["role"] == "learner" for m in c.nodes[:3] for g in m.status()["groups"]
                                                            for r in g["replicas"]), pause=0)
         n.kill()
-        load.grows(50)
+        load.wait_progress(50)
         c.settled(THREE)
         until(20, "the node is marked dead", lambda: node_state(c, 4) == "dead")
         c.joined(c.newcomer().start())
         c.settled(shares(1, 2, 3, 5))
-        load.grows(50)
+        load.wait_progress(50)
     finish(c, load, c.nodes[4])
 
 
 @scenario(limit=120, backends=("epoll",))
-def a_wiped_disk_comes_back_as_a_new_node_and_the_old_one_never(env):
+def a_wiped_node_rejoins_with_a_new_id_and_its_old_directory_is_rejected(env):
     c = env.cluster().up()
     n = env.rng.choice(c.nodes)
     rest, old, kept = c.others(n), n.id, f"{env.dir}/kept"
     with Load(rest, pause=0.002) as load:
-        load.grows(100)
+        load.wait_progress(100)
         n.kill()
         os.rename(n.dir, kept)
-        n.how = ["--join", rest[0].peer]
+        n.start_args = ["--join", rest[0].peer]
 
         def joins():
             # the address is rejected while the cluster map lists the old node as alive
             if not n.alive():
-                expect(not n.process.returncode or "is still running at" in n.said().splitlines()[-1], "the node exited:", n.said()[-300:])
+                expect(not n.process.returncode or "is still running at" in n.log_text().splitlines()[-1], "the node exited:", n.log_text()[-300:])
                 n.start()
                 time.sleep(1)
             return n.status()["cluster"]["state"] != "joining"
@@ -323,23 +323,23 @@ def a_wiped_disk_comes_back_as_a_new_node_and_the_old_one_never(env):
         c.joined(n)
         expect(n.id == 4, "the new node's id is", n.id)
         c.settled({m.id: (16, 16) for m in c.nodes} | {old: (0, 0)})
-        load.grows(50)
+        load.wait_progress(50)
         n.kill()
         os.rename(n.dir, f"{env.dir}/new")
         os.rename(kept, n.dir)
-        n.how = None
+        n.start_args = None
         for how in (None, ["--join", rest[0].peer]):
-            n.how = how
+            n.start_args = how
             expect(n.start().ended(20) == 1, "the node with the old directory did not exit with status 1")
-            last = n.said().strip().splitlines()[-1]
+            last = n.log_text().strip().splitlines()[-1]
             expect(f"node {old}" in last and "directory" in last, "the node with the old directory logged:", last)
         shutil.rmtree(n.dir)
         os.rename(f"{env.dir}/new", n.dir)
-        n.how = []
+        n.start_args = []
         n.start()
         c.joined(n)
         expect(n.id == 4, "the new directory is node", n.id)
-        load.grows(50)
+        load.wait_progress(50)
     finish(c, load, n)
 
 
@@ -355,20 +355,20 @@ def expect_all_slots_once(c):
     upper half a little later.
     """
     for n in c.nodes:
-        def look(n=n):
+        def poll(n=n):
             ranges = sorted(tuple(g["slots"][0]) for g in n.status()["groups"])
             expect([lo for lo, _ in ranges] + [16384] == [0] + [hi + 1 for _, hi in ranges], "its ranges are", ranges)
             return True
-        until(15, f"node {n.number} maps every slot to exactly one group", look)
+        until(15, f"node {n.number} maps every slot to exactly one group", poll)
 
 
 def split(c, group, *at):
-    child = c.ask("SYNOD", "GROUP", "SPLIT", group, *at)
+    child = c.execute("SYNOD", "GROUP", "SPLIT", group, *at)
     expect(isinstance(child, int), f"SPLIT {group} returned", child)
     return child
 
 
-def born(c, *children, seconds=30):
+def wait_for_groups(c, *children, seconds=30):
     """Waits until every node knows these groups and their leaders."""
     for n in c.nodes:
         until(seconds, f"node {n.number} knows leaders of {children}", lambda n=n: all(
@@ -376,54 +376,54 @@ def born(c, *children, seconds=30):
 
 
 @scenario(limit=90)
-def groups_split_in_a_row_under_load(env):
+def groups_split_repeatedly_under_load(env):
     c = env.cluster(groups=2).up()
     with Load(c.nodes, threads=6) as load:
-        load.grows(300)
+        load.wait_progress(300)
         began, children = time.monotonic(), []
         for group in (0, 1, 0, 2, 0, 1):
             children.append(split(c, group))
-            load.grows(20)
+            load.wait_progress(20)
         children.append(split(c, 1, slots_of(c)[1][0] + 1))  # leaves a group with a single slot
-        born(c, *children)
+        wait_for_groups(c, *children)
         took = time.monotonic() - began
         c.settled({i: (9, 9) for i in (1, 2, 3)})
         expect_all_slots_once(c)
-        load.grows(100)
-        reply = c.ask("SYNOD", "GROUP", "SPLIT", 1)
+        load.wait_progress(100)
+        reply = c.execute("SYNOD", "GROUP", "SPLIT", 1)
         expect(isinstance(reply, Err), "a group of one slot was split:", reply)
     print(f"# {len(children)} splits in {took:.1f} s; longest stall {load.stall:.2f} s", flush=True)
     finish(c, load)
 
 
 @scenario(limit=90)
-def splits_survive_the_death_of_the_leader_and_of_all(env):
+def splits_survive_killing_the_leader_or_all_nodes(env):
     c = env.cluster(groups=2).up()
     with Load(c.nodes, threads=6) as load:
-        load.grows(300)
+        load.wait_progress(300)
         for group in (0, 1):
             child = split(c, group)
             leader = c.by_id(next(g["leader"] for g in c.any().status()["groups"] if g["id"] == group) or 1)
             time.sleep(env.rng.random() * 0.15)
             leader.kill()
-            born_elsewhere = [n for n in c.nodes if n is not leader]
-            c.wait_ready(born_elsewhere)
-            load.grows(50)
+            survivors = [n for n in c.nodes if n is not leader]
+            c.wait_ready(survivors)
+            load.wait_progress(50)
             leader.start()
-            born(c, child)
+            wait_for_groups(c, child)
         for group in (0, 1, 2):
             child = split(c, group)
             time.sleep(env.rng.random() * 0.15)
             c.restart_all()
-            born(c, child)
-            load.grows(50)
+            wait_for_groups(c, child)
+            load.wait_progress(50)
         c.settled({i: (7, 7) for i in (1, 2, 3)})
         expect_all_slots_once(c)
     load.check(c.nodes[env.rng.randrange(3)])
     c.expect_equal_digests()
 
 
-def merged(c, child, seconds=30):
+def wait_merged(c, child, seconds=30):
     """Waits until no node lists the merged group and every slot has an owner."""
     for n in c.nodes:
         until(seconds, f"node {n.number} has no group {child}", lambda n=n: not any(
@@ -432,26 +432,26 @@ def merged(c, child, seconds=30):
 
 
 @scenario(limit=120)
-def groups_merge_under_load_and_survive_the_death_of_all(env):
+def groups_merge_under_load_and_survive_killing_all_nodes(env):
     c = env.cluster(groups=4).up()
     with Load(c.nodes, threads=6) as load:
-        load.grows(300)
+        load.wait_progress(300)
         began = time.monotonic()
         for child in (2, 3):
-            expect(c.ask("SYNOD", "GROUP", "MERGE", 1) == child, f"group 1 did not take over group {child}")
-            merged(c, child)
+            expect(c.execute("SYNOD", "GROUP", "MERGE", 1) == child, f"group 1 did not take over group {child}")
+            wait_merged(c, child)
         took = time.monotonic() - began
-        load.grows(100)
+        load.wait_progress(100)
         stall = load.stall
-        reply = c.ask("SYNOD", "GROUP", "MERGE", 1)
+        reply = c.execute("SYNOD", "GROUP", "MERGE", 1)
         expect(isinstance(reply, Err) and "holds the last slots" in str(reply), "the last group was merged:", reply)
         # merge again while a leader, and then every node, is killed
-        for everybody in (False, True):
+        for kill_all in (False, True):
             child = split(c, 1)
-            born(c, child)
-            until(20, "the cluster map has both groups", lambda child=child: c.ask("SYNOD", "GROUP", "MERGE", 1) == child)
+            wait_for_groups(c, child)
+            until(20, "the cluster map has both groups", lambda child=child: c.execute("SYNOD", "GROUP", "MERGE", 1) == child)
             time.sleep(env.rng.random() * 0.3)
-            if everybody:
+            if kill_all:
                 c.restart_all()
             else:
                 leader = c.by_id(next(g["leader"] for g in c.any().status()["groups"] if g["id"] == 1) or 1)
@@ -460,10 +460,10 @@ def groups_merge_under_load_and_survive_the_death_of_all(env):
                 leader.start()
             c.wait_ready()
             until(20, "the merge has finished or was cancelled", lambda: not any("merges_with" in g for g in c.any().status()["groups"]))
-            load.grows(50)
+            load.wait_progress(50)
             if any(g["id"] == child for g in c.any().status()["groups"]):
-                until(20, "the merge is requested again", lambda child=child: c.ask("SYNOD", "GROUP", "MERGE", 1) == child)
-            merged(c, child)
+                until(20, "the merge is requested again", lambda child=child: c.execute("SYNOD", "GROUP", "MERGE", 1) == child)
+            wait_merged(c, child)
         expect(sorted(slots_of(c)) == [0, 1], "the groups are", slots_of(c))
         c.settled({i: (2, 2) for i in (1, 2, 3)})
     print(f"# two merges in {took:.1f} s; longest stall {stall:.2f} s", flush=True)
@@ -471,11 +471,11 @@ def groups_merge_under_load_and_survive_the_death_of_all(env):
 
 
 @scenario(limit=90, backends=("uring",))
-def groups_with_many_keys_split_by_themselves(env):
+def groups_split_and_merge_automatically_by_key_count(env):
     c = env.cluster(groups=1).up()
-    expect(c.ask("SYNOD", "SET", "split-keys", 500) == b"OK")
+    expect(c.execute("SYNOD", "SET", "split-keys", 500) == b"OK")
     with Load(c.nodes, threads=4) as load:
-        load.grows(1500, seconds=40)
+        load.wait_progress(1500, seconds=40)
     load.stop()
 
     def small():
@@ -485,8 +485,8 @@ def groups_with_many_keys_split_by_themselves(env):
     c.wait_ready()
     expect_all_slots_once(c)
     print(f"# {load.count()} keys are in {len(slots_of(c))} groups", flush=True)
-    expect(c.ask("SYNOD", "SET", "split-keys", 0) == b"OK")
-    expect(c.ask("SYNOD", "SET", "merge-keys", 1000000) == b"OK")
+    expect(c.execute("SYNOD", "SET", "split-keys", 0) == b"OK")
+    expect(c.execute("SYNOD", "SET", "merge-keys", 1000000) == b"OK")
     until(60, "the groups have merged into two", lambda: len(c.any().status()["groups"]) == 2)
     c.wait_ready()
     expect_all_slots_once(c)
@@ -497,26 +497,26 @@ def groups_with_many_keys_split_by_themselves(env):
 @scenario(limit=120)
 def the_leader_of_every_group_moves_while_writers_write(env):
     c = env.cluster(nodes=4, replicas=3, groups=4).up()
-    expect(c.ask("SYNOD", "SET", "moves-max", 0) == b"OK")  # disable automatic moves
+    expect(c.execute("SYNOD", "SET", "moves-max", 0) == b"OK")  # disable automatic moves
 
     def group(number):
         return next(g for g in c.any().status()["groups"] if g["id"] == number)
     until(30, "earlier moves have finished", lambda: all(
         "target" not in group(i) and len(group(i)["replicas"]) == 3 for i in range(4)))
     with Load(c.nodes, threads=6) as load:
-        load.grows(200)
+        load.wait_progress(200)
         for number in range(4):
             g = until(15, f"group {number} has a leader", lambda number=number: group(number)["leader"] and group(number))
             members = {r["node"] for r in g["replicas"]}
             source, to = g["leader"], next(n.id for n in c.nodes if n.id not in members)
-            expect(c.ask("SYNOD", "GROUP", "MOVE", number, source, to) == b"OK")
+            expect(c.execute("SYNOD", "GROUP", "MOVE", number, source, to) == b"OK")
             after = members - {source} | {to}
             until(30, f"group {number} moved from {source} to {to}", lambda number=number, after=after: "target" not in group(number) and
                   {r["node"] for r in group(number)["replicas"]} == after and group(number)["leader"] in after)
-            heir = env.rng.choice(sorted(after - {group(number)["leader"]}))
-            expect(c.ask("SYNOD", "GROUP", "TRANSFER", number, heir) == b"OK")
-            until(30, f"node {heir} leads group {number}", lambda number=number, heir=heir: group(number)["leader"] == heir)
-        load.grows(50)
+            new_leader = env.rng.choice(sorted(after - {group(number)["leader"]}))
+            expect(c.execute("SYNOD", "GROUP", "TRANSFER", number, new_leader) == b"OK")
+            until(30, f"node {new_leader} leads group {number}", lambda number=number, new_leader=new_leader: group(number)["leader"] == new_leader)
+        load.wait_progress(50)
     print(f"# longest stall {load.stall:.2f} s; replies other than OK: {load.replies}", flush=True)
     expect("UNKNOWN" not in load.replies, "moves left outcomes unknown:", load.replies)
     finish(c, load)

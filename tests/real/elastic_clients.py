@@ -16,7 +16,7 @@ import time
 import redis
 from redis.cluster import ClusterNode, RedisCluster
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import die_with_parent, expect, main, run, scenario, until
 from programs import npm_folder, tool
 
@@ -52,9 +52,9 @@ class Script:
         self.process.stdin.flush()
         self.process.wait(40)
         self.thread.join(5)
-        said = json.loads(self.last)
-        expect(not said["lost"], f"{self.name} lost", said["lost"][:3])
-        return said["errors"]
+        output = json.loads(self.last)
+        expect(not output["lost"], f"{self.name} lost", output["lost"][:3])
+        return output["errors"]
 
     def kill(self):
         self.process.kill()
@@ -129,13 +129,13 @@ class Benchmark:
             self.process = subprocess.Popen(["redis-benchmark", "-p", str(self.nodes[0].port), "--cluster", "-t", "set", "-n", "400", "-c", "3",
                                              "-r", "1000", "-q"], text=True, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                                             stderr=subprocess.STDOUT, preexec_fn=die_with_parent)
-            said = self.process.communicate()[0].replace("Could not fetch server CONFIG", "")
+            output = self.process.communicate()[0].replace("Could not fetch server CONFIG", "")
             if self.stopping.is_set():
                 return
-            if "could not find node with ID" in said or "Invalid cluster: 1 node(s)" in said:
+            if "could not find node with ID" in output or "Invalid cluster: 1 node(s)" in output:
                 continue
-            if self.process.returncode or "rror" in said:
-                self.faults.append(said[-300:])
+            if self.process.returncode or "rror" in output:
+                self.faults.append(output[-300:])
                 return
             self.count += 400
 
@@ -151,17 +151,17 @@ class Benchmark:
             self.process.send_signal(signal.SIGKILL)
 
 
-def check(c, at_rest=True):
-    """Runs `redis-cli --cluster check`. All slots must always be covered. With `at_rest`, the nodes
+def check(c, stable=True):
+    """Runs `redis-cli --cluster check`. All slots must always be covered. With `stable`, the nodes
     must also agree on the owners.
     """
-    def look():
+    def poll():
         for n in [n for n in c.nodes if n.alive()]:
             done = run(["redis-cli", "--cluster", "check", f"127.0.0.1:{n.port}"])
             expect("All 16384 slots covered" in done.stdout, f"through node {n.number}:", done.stdout[-500:], done.stderr[-200:])
-            expect(not at_rest or (done.returncode == 0 and "ERR" not in done.stdout and "WARN" not in done.stdout), done.stdout[-700:])
+            expect(not stable or (done.returncode == 0 and "ERR" not in done.stdout and "WARN" not in done.stdout), done.stdout[-700:])
         return True
-    until(30 if at_rest else 10, "redis-cli --cluster check passes", look, pause=0.5)
+    until(30 if stable else 10, "redis-cli --cluster check passes", poll, pause=0.5)
 
 
 def all_write(writers, by=30):
@@ -170,7 +170,7 @@ def all_write(writers, by=30):
         until(40, f"{w.name} keeps writing ({w.count}; {getattr(w, 'errors', '')} {getattr(w, 'faults', '')})", lambda w=w, b=b: w.count >= b + by)
 
 
-def changes(env, redirect):
+def run_membership_changes(env, redirect):
     for name in ("redis-cli", "redis-benchmark"):
         tool(name)
     where = npm_folder(env)
@@ -190,20 +190,20 @@ def changes(env, redirect):
     n.extra = ["--redirect", redirect]
     n.start()
     c.joined(n)
-    check(c, at_rest=False)
+    check(c, stable=False)
     c.settled({i: (9, 14) for i in (1, 2, 3, 4)})
     check(c)
     all_write([*writers, bench])
 
     for group in (0, 5):
-        expect(isinstance(c.ask("SYNOD", "GROUP", "SPLIT", group), int), "SPLIT")
-        check(c, at_rest=False)
+        expect(isinstance(c.execute("SYNOD", "GROUP", "SPLIT", group), int), "SPLIT")
+        check(c, stable=False)
     c.settled({i: (10, 16) for i in (1, 2, 3, 4)})
     check(c)
     all_write([*writers, bench])
 
     leaver = c.nodes[1]
-    expect(c.ask("SYNOD", "NODE", "DRAIN", 2) == b"OK", "DRAIN")
+    expect(c.execute("SYNOD", "NODE", "DRAIN", 2) == b"OK", "DRAIN")
     c.settled({1: (18, 18), 3: (18, 18), 4: (18, 18)})
     check(c)
     all_write([*writers, bench])
@@ -212,7 +212,7 @@ def changes(env, redirect):
     # node-redis reports this for requests in flight to a node that it drops
     left = errors["node-redis"].pop("Error: Disconnects client", 0)
     expect(not any(errors.values()) and left < 10, "clients saw errors before any connection was lost:", errors, left)
-    expect(c.ask("SYNOD", "NODE", "REMOVE", 2, node=c.nodes[0]) == b"OK", "REMOVE")
+    expect(c.execute("SYNOD", "NODE", "REMOVE", 2, node=c.nodes[0]) == b"OK", "REMOVE")
     leaver.ended(20)
     all_write(writers)
     check(c)
@@ -224,7 +224,7 @@ def changes(env, redirect):
     all_write([stays])
     victim = c.nodes[2]
     victim.kill()
-    check(c, at_rest=False)
+    check(c, stable=False)
     all_write(writers)
     victim.start()
     writers.append(stays)
@@ -242,13 +242,13 @@ def changes(env, redirect):
 
 
 @scenario(limit=150)
-def cluster_clients_go_on_through_changes_of_servers_that_forward(env):
-    changes(env, "forward")
+def cluster_clients_survive_membership_changes_with_forwarding(env):
+    run_membership_changes(env, "forward")
 
 
 @scenario(limit=150)
-def cluster_clients_go_on_through_changes_of_servers_that_redirect(env):
-    changes(env, "moved")
+def cluster_clients_survive_membership_changes_with_redirects(env):
+    run_membership_changes(env, "moved")
 
 
 if __name__ == "__main__":

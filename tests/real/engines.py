@@ -12,9 +12,9 @@ import sys
 import threading
 from collections import Counter
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
-from harness import Crew, Err, Skip, die_with_parent, expect, main, run, scenario, until
-from snapshot_read import ask, read
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from harness import ThreadGroup, Err, Skip, die_with_parent, expect, main, run, scenario, until
+from snapshot_read import execute, read
 
 PROGRAM = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../examples/dask/sections.py")
 PYTHON = "/usr/bin/python3"
@@ -31,7 +31,7 @@ def package(i):
     return {"Section": SECTIONS[i * i % len(SECTIONS)], "Installed-Size": str(i * 7 % 1000), **({"Depends": needs} if needs else {})}
 
 
-def plain(packages):
+def expected_result(packages):
     """Computes the expected result with a plain loop."""
     count, size, needed = Counter(), Counter(), Counter()
     for p in packages:
@@ -53,10 +53,10 @@ def loaded(env, count):
             replies = conn.pipeline([("HSET", f"pkg:{i}", *(w for pair in packages[i].items() for w in pair)) for i in range(at, min(at + 500, count))])
             expect(all(isinstance(r, int) for r in replies), replies[:3])
         expect(conn.do("SET", "other:1", "x") == b"OK")
-    return c, plain(packages)
+    return c, expected_result(packages)
 
 
-class Changes(Crew):
+class Changes(ThreadGroup):
     """Updates, deletes and adds packages for the duration of a `with` block."""
 
     def __init__(self, c, count):
@@ -75,7 +75,7 @@ class Changes(Crew):
             except OSError:
                 conn = None
 
-    def grow(self, by):
+    def wait_progress(self, by):
         before = self.done
         until(20, f"{by} more changes are acknowledged", lambda: self.done >= before + by)
 
@@ -88,8 +88,8 @@ def start(env, c, *more):
 
 
 def answer(p):
-    out, said = p.communicate(timeout=60)
-    expect(p.returncode == 0, f"sections.py exited with {p.returncode}:", said[-1500:])
+    out, output = p.communicate(timeout=60)
+    expect(p.returncode == 0, f"sections.py exited with {p.returncode}:", output[-1500:])
     return json.loads(out)
 
 
@@ -100,78 +100,78 @@ def listening(pid):
     return {conn.laddr.ip for p in (top, *top.children(recursive=True)) for conn in p.connections() if conn.status == psutil.CONN_LISTEN}
 
 
-def same(result, wanted, what):
-    for part, value in wanted.items():
+def expect_same(result, expected, what):
+    for part, value in expected.items():
         expect(result[part] == value, f"{part} do not match {what}: {str(result[part])[:300]}; expected {str(value)[:300]}")
 
 
 @scenario(limit=90, backends=("epoll",))
-def dask_computes_what_a_loop_does_while_the_data_changes(env):
+def dask_matches_a_plain_loop_while_the_data_changes(env):
     needs_dask()
-    count = env.seconds(3000, 20000)
+    count = env.scale(3000, 20000)
     c, before = loaded(env, count)
-    name = ask(c, "SNAPSHOT", "CREATE").decode()
+    name = execute(c, "SNAPSHOT", "CREATE").decode()
     with Changes(c, count) as changes:
-        changes.grow(200)
+        changes.wait_progress(200)
         p = start(env, c, "--snapshot", name)
-        while (said := p.stderr.readline()) and not said.startswith("1 of "):
+        while (output := p.stderr.readline()) and not output.startswith("1 of "):
             pass
-        heard = listening(p.pid)
+        addresses = listening(p.pid)
         result = answer(p)
-        expect(heard and heard <= {"127.0.0.1"}, "Dask listens on", heard)
-        same(result, before, "the loaded data")
+        expect(addresses and addresses <= {"127.0.0.1"}, "Dask listens on", addresses)
+        expect_same(result, before, "the loaded data")
         kept = read(c, name, splits=8, count=500)
         packages = [dict(zip(*[iter(w.decode() for w in flat)] * 2)) for key, (_, flat) in kept.items() if key.startswith(b"pkg:")]
-        same(result, plain(packages), "a loop over the snapshot")
+        expect_same(result, expected_result(packages), "a loop over the snapshot")
         expect(result["answers_elsewhere"] == 0 and result["splits"] >= 8, result["answers_elsewhere"], result["splits"])
         later = answer(start(env, c))
     expect(later["sections"] != before["sections"] and later["snapshot"] != name, "a later snapshot lacks the changes")
-    names = [row[1] for row in ask(c, "SNAPSHOT", "LIST")]
+    names = [row[1] for row in execute(c, "SNAPSHOT", "LIST")]
     expect(names == [name.encode()], "only the snapshot passed with --snapshot should remain:", names)
 
 
 @scenario(limit=90, backends=("epoll",))
-def dask_goes_on_where_a_node_dies(env):
+def dask_continues_when_a_node_dies(env):
     """The node is paused before the first task and killed after it. Some tasks are then waiting for
     the node, and others have yet to contact it.
     """
     needs_dask()
-    count = env.seconds(3000, 20000)
+    count = env.scale(3000, 20000)
     c, before = loaded(env, count)
     p = start(env, c)
-    said = p.stderr.readline()
-    expect(said == "0 of 48 splits\n", "unexpected progress line before the first split:", said)
+    output = p.stderr.readline()
+    expect(output == "0 of 48 splits\n", "unexpected progress line before the first split:", output)
     with Changes(c, count) as changes:
-        changes.grow(20)
+        changes.wait_progress(20)
         c.nodes[0].pause()  # the node passed with --at
-        said = p.stderr.readline()
-        expect(said == "1 of 48 splits\n", "unexpected progress line after the first split:", said)
+        output = p.stderr.readline()
+        expect(output == "1 of 48 splits\n", "unexpected progress line after the first split:", output)
         c.nodes[0].kill()
         result = answer(p)
-    same(result, before, "the loaded data")
+    expect_same(result, before, "the loaded data")
     expect(result["answers_elsewhere"] > 0, "no split was read from a fallback node")
     c.wait_ready(c.nodes[1:])
-    expect(ask(c, "SNAPSHOT", "LIST") == [], "the snapshot was not dropped")
+    expect(execute(c, "SNAPSHOT", "LIST") == [], "the snapshot was not dropped")
 
 
 @scenario(backends=("epoll",))
-def a_split_goes_on_at_its_cursor_where_its_node_dies(env):
+def a_split_resumes_at_its_cursor_when_its_node_dies(env):
     needs_dask()
     sys.path.insert(0, os.path.dirname(PROGRAM))
     from snapshot import Snapshot, records
     c, _ = loaded(env, 2000)
     with Snapshot(f"127.0.0.1:{c.nodes[2].port}") as snapshot:
         split, addresses = snapshot.splits(1)[0]
-        wanted = [key for batch, _ in records(snapshot.name, split, addresses) for key, _, _ in batch]
-        expect(len(wanted) > 100 and len(set(wanted)) == len(wanted), f"{len(wanted)} keys of a split")
+        expected = [key for batch, _ in records(snapshot.name, split, addresses) for key, _, _ in batch]
+        expect(len(expected) > 100 and len(set(expected)) == len(expected), f"{len(expected)} keys of a split")
         walk = records(snapshot.name, split, addresses, count=9)
-        batch, who = next(walk)
-        next(n for n in c.nodes if f"{n.host}:{n.port}" == who).kill()
+        batch, first_node = next(walk)
+        next(n for n in c.nodes if f"{n.host}:{n.port}" == first_node).kill()
         got, others = [key for key, _, _ in batch], set()
         for batch, other in walk:
             got += [key for key, _, _ in batch]
             others.add(other)
-    expect(got == wanted and who not in others, f"{len(got)} keys of {len(wanted)}, {len(set(got))} different; from {who}, then {others}")
+    expect(got == expected and first_node not in others, f"{len(got)} keys of {len(expected)}, {len(set(got))} different; from {first_node}, then {others}")
 
 
 @scenario(backends=("epoll",))
@@ -181,7 +181,7 @@ def a_snapshot_has_a_short_lease_that_a_thread_renews(env):
     c = env.cluster(groups=4).up()
 
     def lease_ms(name):
-        row = ask(c, "SNAPSHOT", "INFO", name)
+        row = execute(c, "SNAPSHOT", "INFO", name)
         return dict(zip(row[::2], row[1::2]))[b"ttl-ms"]
 
     def renewals():
@@ -192,20 +192,20 @@ def a_snapshot_has_a_short_lease_that_a_thread_renews(env):
 
 
 @scenario(limit=120, backends=("epoll",))
-def what_dask_cannot_do_is_said_in_a_sentence(env):
+def the_dask_example_reports_errors_without_a_traceback(env):
     needs_dask()
     c, _ = loaded(env, 20)
     at = f"127.0.0.1:{c.nodes[0].port}"
-    for words, text in ((["--at", "127.0.0.1:1"], "Connection refused"), (["--at", at, "--by", "Sektion"], "20 hashes that match pkg:* has a field Sektion"),
-                        (["--at", at, "--match", "none:*"], "no hash matches none:*"), (["--at", at, "--splits", "9999"], "splits must be 1 to 4096"),
-                        (["--at", at, "--snapshot", "x"], "16 hexadecimal")):
-        done = run([PYTHON, PROGRAM, *words])
+    for args, text in ((["--at", "127.0.0.1:1"], "Connection refused"), (["--at", at, "--by", "Sektion"], "20 hashes that match pkg:* has a field Sektion"),
+                       (["--at", at, "--match", "none:*"], "no hash matches none:*"), (["--at", at, "--splits", "9999"], "splits must be 1 to 4096"),
+                       (["--at", at, "--snapshot", "x"], "16 hexadecimal")):
+        done = run([PYTHON, PROGRAM, *args])
         last = done.stderr.splitlines()[-1:]
         expect(done.returncode == 1 and last and last[0].startswith("sections.py: ") and text in last[0] and "Traceback" not in done.stderr,
-               words, done.returncode, done.stderr[-600:])
+               args, done.returncode, done.stderr[-600:])
     done = run([PYTHON, "-S", PROGRAM])  # -S hides the installed packages
     expect(done.returncode == 1 and "apt-get install python3-distributed python3-redis" in done.stderr, done.stderr)
-    expect(ask(c, "SNAPSHOT", "LIST") == [], "a failed run left its snapshot behind")
+    expect(execute(c, "SNAPSHOT", "LIST") == [], "a failed run left its snapshot behind")
 
 
 if __name__ == "__main__":

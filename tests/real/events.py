@@ -9,7 +9,7 @@ import os
 import random
 import sys
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../redis"))
 from differential import AREAS, Redis, Words
 from harness import Conn, Skip, expect, main, scenario
@@ -29,7 +29,7 @@ class Side:
 
 
 @scenario(limit=300, backends=("epoll",))
-def events_are_those_of_redis(env):
+def keyspace_events_match_redis(env):
     tool("redis-server")
     redis = Redis()
     env.cleanup(redis.stop)
@@ -42,7 +42,7 @@ def events_are_those_of_redis(env):
         w = Words(random.Random(area))
         for side in sides:
             side.events(["FLUSHALL"])
-        for i in range(env.seconds(300, 5000)):
+        for i in range(env.scale(300, 5000)):
             command = AREAS[area](w)
             alone = i % 4 or command[0].upper().startswith((b"FLUSH", b"KEYS"))
             ours, theirs = (side.events(*([command] if alone else [["MULTI"], command, ["EXEC"]])) for side in sides)

@@ -19,8 +19,8 @@ import subprocess
 import sys
 import time
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
-from harness import Closed, Conn, Err, Load, Skip, die_with_parent, encode, expect, free_ports, main, refused, run, scenario, until
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from harness import Err, Load, Skip, die_with_parent, encode, expect, free_ports, main, refused, run, scenario, until
 
 KIB, MIB = 1 << 10, 1 << 20
 BLOCK = 4096
@@ -34,7 +34,7 @@ MALFORMED = (b"*1\r\n:1\r\n", b"*1\r\n$abc\r\nPING\r\n", b"*1\r\n$-5\r\n", b"*99
 
 
 @scenario()
-def malformed_requests_are_answered_with_an_error_and_hurt_nobody_else(env):
+def malformed_requests_get_an_error_and_do_not_affect_other_clients(env):
     c = env.cluster(nodes=1).up()
     node, choose = c.nodes[0], random.Random(1)
     with node.conn() as good:
@@ -55,11 +55,11 @@ def malformed_requests_are_answered_with_an_error_and_hurt_nobody_else(env):
         for args in (["SET"], ["SET", "k"], ["NOSUCH", "x"], ["GET", "a", "b"], ["SET", "k", "v", "EX", "0"], ["INCRBY", "k", "x"]):
             expect(isinstance(good.do(*args), Err), args, "was not rejected")
         expect(good.do("SET", "k", "v") == b"OK")
-    expect(node.alive(), node.said()[-300:])
+    expect(node.alive(), node.log_text()[-300:])
 
 
 @scenario()
-def half_requests_and_slow_writers_get_their_turn(env):
+def partial_and_slowly_sent_requests_are_served(env):
     node = env.cluster(nodes=1).up().nodes[0]
     half = [node.conn() for _ in range(50)]
     for i, conn in enumerate(half):
@@ -88,28 +88,28 @@ def a_client_that_never_reads_costs_bounded_memory(env):
     leader = c.leader_of("big")
     for node in (leader, c.others(leader)[0]):  # covers local replies and forwarded replies
         before = node.memory()
-        hungry = node.conn(10)
-        hungry.sock.setblocking(False)
-        asked, request, end = 0, encode(("GET", "big")) * 500, time.monotonic() + 4
-        while asked < 8 * len(request) and time.monotonic() < end:
-            if not select.select([], [hungry.sock], [], 0.5)[1]:
+        unread = node.conn(10)
+        unread.sock.setblocking(False)
+        sent, request, end = 0, encode(("GET", "big")) * 500, time.monotonic() + 4
+        while sent < 8 * len(request) and time.monotonic() < end:
+            if not select.select([], [unread.sock], [], 0.5)[1]:
                 break  # the server has stopped reading
-            asked += hungry.sock.send(request)
+            sent += unread.sock.send(request)
         with node.conn() as other:
             for i in range(100):
                 expect(other.do("SET", f"o{i}", i) == b"OK")
         grown = [n.memory() for n in c.nodes]
         expect(node.memory() - before < 192 * MIB, f"node {node.number} grew by {(node.memory() - before) // MIB} MiB;", grown)
-        hungry.sock.setblocking(True)
-        hungry.sock.settimeout(10)
+        unread.sock.setblocking(True)
+        unread.sock.settimeout(10)
         for _ in range(30):
-            expect(hungry.reply() == value, "a delayed reply is wrong")
-        hungry.close()
-        expect(other_is_fine(node), "the node does not serve requests after the client disconnected")
+            expect(unread.reply() == value, "a delayed reply is wrong")
+        unread.close()
+        expect(serves_requests(node), "the node does not serve requests after the client disconnected")
 
 
 @scenario()
-def replies_that_nobody_reads_stay_bounded_when_their_leader_goes(env):
+def unread_replies_stay_bounded_during_a_failover(env):
     """Hundreds of reads are in flight to a leader that is paused. The next leader receives all of
     them, and the client reads no reply.
     """
@@ -120,8 +120,8 @@ def replies_that_nobody_reads_stay_bounded_when_their_leader_goes(env):
     rest = c.others(leader)
     before = {n.number: n.memory() for n in rest}
     leader.pause()
-    hungry = [n.conn(20) for n in rest]
-    for conn in hungry:
+    unread = [n.conn(20) for n in rest]
+    for conn in unread:
         conn.raw(encode(("GET", "big")) * 500)
     until(15, "another node leads", lambda: next(g["leader"] for g in rest[0].status()["groups"] if g["id"] == group) not in (0, leader.number))
     end = time.monotonic() + 2
@@ -130,7 +130,7 @@ def replies_that_nobody_reads_stay_bounded_when_their_leader_goes(env):
             grown = (n.memory() - before[n.number]) // MIB
             expect(grown < 64, f"node {n.number} grew by {grown} MiB")
         time.sleep(0.05)
-    for conn in hungry:
+    for conn in unread:
         for i in range(500):
             expect(conn.reply() == value, "reply", i, "is wrong")
         conn.close()
@@ -138,12 +138,12 @@ def replies_that_nobody_reads_stay_bounded_when_their_leader_goes(env):
 
 
 @scenario(backends=("epoll",))
-def commands_that_are_short_one_by_one_do_not_add_up_to_one_turn(env):
+def many_short_commands_do_not_stall_one_loop_iteration(env):
     """Otherwise the leader would lose its leadership before it replies, and the next leader would
     receive all the commands again.
     """
     c = env.cluster(groups=1, log_mib=32).up()
-    expect(c.ask("SET", "a", b"v" * (8 * MIB)) == b"OK")
+    expect(c.execute("SET", "a", b"v" * (8 * MIB)) == b"OK")
     leader = c.leader_of("a")
     script = "local sum = 0 for i = 1, 600000 do sum = sum + i end return 1"
     for node, command in ((c.others(leader)[0], ("DUMP", "a")), (c.others(leader)[0], ("EVAL_RO", script, 1, "a")),
@@ -165,12 +165,12 @@ def commands_that_are_short_one_by_one_do_not_add_up_to_one_turn(env):
             k.close()
 
 
-def other_is_fine(node):
+def serves_requests(node):
     return node.do("PING") == b"PONG" and node.do("SET", "fine", "1") == b"OK"
 
 
 @scenario()
-def a_reply_that_is_not_read_does_not_hold_up_the_same_keys(env):
+def an_unread_reply_does_not_block_writes_to_its_key(env):
     """One client reads a large hash slowly while another writes to it."""
     node = env.cluster(nodes=1).up().nodes[0]
     with node.conn() as c:
@@ -187,7 +187,7 @@ def a_reply_that_is_not_read_does_not_hold_up_the_same_keys(env):
 
 
 @scenario(limit=90)
-def ten_thousand_connections_are_served_and_one_more_is_told_no(env):
+def ten_thousand_connections_are_served_and_the_next_is_rejected(env):
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     count = min(10000, hard - 600)  # the server reserves 512 descriptors
@@ -216,7 +216,7 @@ def ten_thousand_connections_are_served_and_one_more_is_told_no(env):
     finally:
         for conn in conns:
             conn.close()
-    until(10, "the node serves requests after the clients disconnected", lambda: other_is_fine(node))
+    until(10, "the node serves requests after the clients disconnected", lambda: serves_requests(node))
 
 
 @scenario()
@@ -230,7 +230,7 @@ def keys_and_values_over_the_limits_are_refused_with_a_reason(env):
             reply = a.do(*command)
             expect(isinstance(reply, Err) and "64 KiB" in reply, command[0], "with an oversized key returned", reply)
         value = random.Random(3).randbytes(32 * MIB)
-        reply = until(30, "a value of exactly 32 MiB is accepted", lambda: again_if_moved(a.do("SET", "big", value)))
+        reply = until(30, "a value of exactly 32 MiB is accepted", lambda: unless_retryable(a.do("SET", "big", value)))
         expect(reply == b"OK", "a value of exactly 32 MiB returned", reply)
     for n in c.nodes:
         with n.conn(30) as b:
@@ -253,7 +253,7 @@ def keys_and_values_over_the_limits_are_refused_with_a_reason(env):
     c.expect_equal_digests()
 
 
-def again_if_moved(reply):
+def unless_retryable(reply):
     """Returns None for a retryable error, which a busy machine can cause. Otherwise returns the
     reply.
     """
@@ -289,7 +289,7 @@ def hello_of_another_cluster(env):
         listener.close()
 
 
-def peer_says(node, data, wait=0.3):
+def peer_response(node, data, wait=0.3):
     """Sends `data` to the node's peer port and returns the response. Returns None if the node sends
     nothing and keeps the connection open.
     """
@@ -309,29 +309,29 @@ def peer_says(node, data, wait=0.3):
 
 
 @scenario()
-def strangers_at_the_peer_port_are_refused_and_change_nothing(env):
+def non_members_at_the_peer_port_are_rejected_and_change_nothing(env):
     hello = hello_of_another_cluster(env)
     c = env.cluster().up()
     choose = random.Random(4)
     before = c.nodes[0].status()["groups"]
     with Load(c.nodes, threads=2, pause=0.002) as load:
         for node in c.nodes:
-            answer = peer_says(node, hello)
+            answer = peer_response(node, hello)
             expect(answer and b"this is cluster" in answer, "another cluster's HELLO returned", answer)
             for _ in range(10):
-                peer_says(node, hello)
-            expect(1 <= node.said().count("it belongs to another cluster") < 10, "rejections must be logged, but rate-limited")
+                peer_response(node, hello)
+            expect(1 <= node.log_text().count("it belongs to another cluster") < 10, "rejections must be logged, but rate-limited")
             expect(hello[6:8] == b"\x01\x09", "the frame's type and version differ from docs/internals/formats.md:", hello[:16])
-            expect(peer_says(node, hello[:7] + b"\x01" + hello[8:]) == b"", "a version 1 frame did not close the connection")
+            expect(peer_response(node, hello[:7] + b"\x01" + hello[8:]) == b"", "a version 1 frame did not close the connection")
             for _ in range(40):
                 at = choose.randrange(4, len(hello))
                 flipped = bytearray(hello)
                 flipped[at] ^= 1 << choose.randrange(8)
-                answer = peer_says(node, bytes(flipped))
+                answer = peer_response(node, bytes(flipped))
                 expect(answer == b"", f"a HELLO with a flipped bit at {at} returned", answer)
             for garbage in (b"GET / HTTP/1.0\r\n\r\n", encode(("PING",)) * 2, choose.randbytes(4096), b"\xff" * 64, b"\0" * 64,
                             struct.pack("<I", 0xffffffff) + hello[4:]):
-                expect(peer_says(node, garbage) == b"", "garbage did not close the connection:", garbage[:20])
+                expect(peer_response(node, garbage) == b"", "garbage did not close the connection:", garbage[:20])
             memory = node.memory()
             idle = []
             # declare 90 MiB and send nothing: memory may be allocated only as data arrives
@@ -340,7 +340,7 @@ def strangers_at_the_peer_port_are_refused_and_change_nothing(env):
                 s = socket.create_connection((host, int(port)))
                 s.sendall(struct.pack("<I", 90 * MIB) + hello[4:16])
                 idle.append(s)
-            load.grows(5)
+            load.wait_progress(5)
             expect(node.memory() - memory < 64 * MIB, f"the declared sizes caused an allocation of {(node.memory() - memory) // MIB} MiB")
             for s in idle:
                 s.close()
@@ -352,35 +352,35 @@ def strangers_at_the_peer_port_are_refused_and_change_nothing(env):
 
 
 @scenario()
-def a_node_founded_with_another_list_is_refused_and_ends(env):
+def a_node_with_a_different_initial_cluster_is_rejected_and_exits(env):
     c = env.cluster().up()
-    stranger = env.cluster(nodes=1)
-    n = stranger.nodes[0]
+    other_cluster = env.cluster(nodes=1)
+    n = other_cluster.nodes[0]
     n.extra = ["--found", f"{n.peer},{c.nodes[0].peer},{c.nodes[1].peer}"]
     n.start()
-    expect(n.ended() == 1, "the exit status is not 1; log:", n.said()[-300:])
-    expect("cluster" in n.said() and "--initial-cluster" in n.said(), n.said()[-300:])
+    expect(n.ended() == 1, "the exit status is not 1; log:", n.log_text()[-300:])
+    expect("cluster" in n.log_text() and "--initial-cluster" in n.log_text(), n.log_text()[-300:])
     expect(c.nodes[0].do("SET", "a", "1") == b"OK")
 
 
 # ---- startup ----
 
 @scenario(needs_server=False)
-def wrong_arguments_are_told_in_one_line(env):
+def wrong_arguments_are_reported_in_one_line(env):
     env.io = "auto"
     port = free_ports(4)
     base = [env.synod, "server", "--data", f"{env.dir}/w", "--listen", f"127.0.0.1:{port}"]
-    for words, status, text in (
+    for args, status, text in (
             (["--groups", "0"], 2, "groups"), (["--groups", "many"], 2, "groups"), (["--io", "kqueue"], 2, "io"), (["--nosuch"], 2, "nosuch"),
             (["--found", f"127.0.0.1:{port + 1},127.0.0.1:{port + 2}"], 2, "found"), (["--read-mode", "guess"], 2, "read-mode"),
             (["--replicas", "3"], 1, "replicas"), (["--fault", "gremlins=1"], 1, "fault"), (["--config", f"{env.dir}/none"], 1, "none")):
-        refused(base + words, text, status=status)
+        refused(base + args, text, status=status)
     refused([env.synod, "server", "--data", f"{env.dir}/v", "--listen", "no.such.host.invalid:7000"], "no.such.host.invalid", status=2)
     refused([env.synod, "server", "--listen", f"127.0.0.1:{port}"], "--data", status=2)
 
 
 @scenario()
-def a_taken_port_and_a_taken_directory_are_told(env):
+def a_port_or_directory_in_use_is_reported(env):
     c = env.cluster(nodes=1).up()
     n = c.nodes[0]
     refused(n.command(), "in use by another process", str(n.process.pid))
@@ -389,11 +389,11 @@ def a_taken_port_and_a_taken_directory_are_told(env):
     refused([env.synod, "server", *other, "--listen", f"127.0.0.1:{n.port}", "--peer", f"127.0.0.1:{spare + 10000}"],
             f"127.0.0.1:{n.port}", "Address already in use")
     refused([env.synod, "server", *other, "--listen", f"127.0.0.1:{spare}", "--peer", n.peer], n.peer, "Address already in use")
-    expect(other_is_fine(n))
+    expect(serves_requests(n))
 
 
 @scenario(needs_server=False)
-def a_directory_without_permission_is_told(env):
+def an_inaccessible_directory_is_reported(env):
     os.chmod(env.dir, 0o755)
     binary = f"{env.dir}/synod"
     shutil.copy(env.synod, binary)
@@ -460,12 +460,12 @@ def blocks(path):
         if m[:8] != b"SYNODLOG":
             return 0, []
         sequence = struct.unpack_from("<Q", m, 32)[0]
-        found, at = [], BLOCK
+        offsets, at = [], BLOCK
         while at + 80 <= len(m) and m[at:at + 4] == b"SBLK" and struct.unpack_from("<Q", m, at + 24)[0] == sequence:
             size = 80 + struct.unpack_from("<I", m, at + 72)[0]
-            found.append((at, size))
+            offsets.append((at, size))
             at += (size + BLOCK - 1) // BLOCK * BLOCK
-        return sequence, found
+        return sequence, offsets
 
 
 def newest_segment(directory):
@@ -473,27 +473,27 @@ def newest_segment(directory):
     segments = []
     for name in os.listdir(directory):
         if name.startswith("log-"):
-            sequence, found = blocks(os.path.join(directory, name))
-            if found:
-                segments.append((sequence, os.path.join(directory, name), found))
+            sequence, offsets = blocks(os.path.join(directory, name))
+            if offsets:
+                segments.append((sequence, os.path.join(directory, name), offsets))
     expect(segments, "no WAL segment has blocks")
     return max(segments)[1:]
 
 
 @scenario()
-def a_torn_tail_is_cut_and_said(env):
+def a_torn_wal_tail_is_truncated_and_logged(env):
     """Damages a killed node's last write as a power loss could. The node must start, log the
     truncation, and converge to the same data.
     """
     c = env.cluster().up()
     with Load(c.nodes) as load:
-        load.grows(200)
+        load.wait_progress(200)
         n = env.rng.choice(c.nodes)
         n.kill()
-        load.grows(50)
+        load.wait_progress(50)
     for how in ("zeros", "garbage"):
-        path, found = newest_segment(n.dir)
-        at, size = found[-1]
+        path, offsets = newest_segment(n.dir)
+        at, size = offsets[-1]
         # damage checksummed bytes, not the fields that identify the block
         start = max(80, size // 2) if size > 80 else 8
         damage(path, at + start, (b"\0" if how == "zeros" else b"\xa5") * (size - start))
@@ -501,7 +501,7 @@ def a_torn_tail_is_cut_and_said(env):
         expect(checked.returncode == 0 and "torn tail" in checked.stdout, f"log check ({how}):", checked)
         n.start()
         c.wait_ready()
-        expect("torn" in n.said() or "cut" in n.said(), f"the node did not log that it truncated a torn tail ({how}):", n.said()[-500:])
+        expect("torn" in n.log_text() or "cut" in n.log_text(), f"the node did not log that it truncated a torn tail ({how}):", n.log_text()[-500:])
         c.expect_equal_digests()
         n.kill()
     n.start()
@@ -513,11 +513,11 @@ def a_torn_tail_is_cut_and_said(env):
 def a_byte_flipped_before_the_tail_keeps_the_node_from_starting(env):
     c = env.cluster().up()
     with Load(c.nodes) as load:
-        load.grows(200)
+        load.wait_progress(200)
         n = env.rng.choice(c.nodes)
         n.kill()
-        path, found = newest_segment(n.dir)
-        at, size = found[len(found) // 2]
+        path, offsets = newest_segment(n.dir)
+        at, size = offsets[len(offsets) // 2]
         with open(path, "rb") as f:
             f.seek(at + 80 + (size - 80) // 2)
             byte = f.read(1)[0]
@@ -526,63 +526,63 @@ def a_byte_flipped_before_the_tail_keeps_the_node_from_starting(env):
         expect(checked.returncode == 1 and "damaged" in checked.stdout + checked.stderr, "log check:", checked)
         n.start()
         expect(n.ended() == 1, "the exit status is not 1")
-        last = n.said().strip().splitlines()[-1]
+        last = n.log_text().strip().splitlines()[-1]
         expect("corrupt" in last or "damaged" in last, "the log does not name the problem:", last)
         expect(os.path.basename(path) in last, "the log does not name the file:", last)
         expect("rebuil" in last or "new id" in last, "the log does not explain how to rebuild:", last)
-        load.grows(50)
+        load.wait_progress(50)
     load.check(c.others(n)[0])
 
 
 @scenario()
-def a_failing_write_ends_the_node_at_once_and_the_others_go_on(env):
+def a_failed_wal_write_stops_the_node_and_the_others_continue(env):
     c = env.cluster()
     n = env.rng.choice(c.nodes)
     n.extra = ["--fault", "write-eio-after=400"]
     c.up()
     with Load(c.nodes) as load:
         expect(n.ended(30) == 1, "the exit status is not 1")
-        said = n.said().strip().splitlines()[-1]
-        expect("nput/output error" in said and "log" in said, "the log does not name the cause:", said)
-        load.grows(100)
+        last_line = n.log_text().strip().splitlines()[-1]
+        expect("nput/output error" in last_line and "log" in last_line, "the log does not name the cause:", last_line)
+        load.wait_progress(100)
         n.extra = []
         n.start()
         c.wait_ready()
-        load.grows(100)
+        load.wait_progress(100)
     load.check(n)
     c.expect_equal_digests()
 
 
 @scenario()
-def a_node_that_lost_its_disk_is_refused_and_ends(env):
+def a_node_that_lost_its_disk_is_rejected_and_exits(env):
     """With its old identity and an empty directory, the node could vote twice. It is accepted again
     once its old directory is restored.
     """
     c = env.cluster().up()
     with Load(c.nodes) as load:
-        load.grows(100)
+        load.wait_progress(100)
         n = env.rng.choice(c.nodes)
         n.kill()
         os.rename(n.dir, f"{env.dir}/kept")
         n.start()
-        expect(n.ended() == 1, "the exit status is not 1; log:", n.said()[-300:])
-        last = n.said().strip().splitlines()[-1]
+        expect(n.ended() == 1, "the exit status is not 1; log:", n.log_text()[-300:])
+        last = n.log_text().strip().splitlines()[-1]
         expect("lost its disk" in last, "the log does not name the cause:", last)
         expect("old data directory" in last, "the log does not name the remedy:", last)
-        load.grows(100)
+        load.wait_progress(100)
         n.start()  # a second attempt is rejected too
         expect(n.ended() == 1, "the exit status of the second attempt is not 1")
         shutil.rmtree(n.dir)
         os.rename(f"{env.dir}/kept", n.dir)
         n.start()
         c.wait_ready()
-        load.grows(100)
+        load.wait_progress(100)
     load.check(n)
     c.expect_equal_digests()
 
 
 @scenario(limit=90)
-def a_full_disk_refuses_writes_and_recovers_when_there_is_room(env):
+def a_full_disk_rejects_writes_until_space_is_freed(env):
     """Fills a small file system. Writes fail with -OOM while reads and deletes work. Writes succeed
     again after space is freed.
     """
@@ -597,7 +597,7 @@ def a_full_disk_refuses_writes_and_recovers_when_there_is_room(env):
     with open(f"{small}/ballast", "wb") as ballast:
         os.posix_fallocate(ballast.fileno(), 0, 80 * MIB)
     done = fill(n, value)
-    expect(len(done) >= 100, f"only {len(done)} writes before the disk was full: {n.said()[-300:]}")
+    expect(len(done) >= 100, f"only {len(done)} writes before the disk was full: {n.log_text()[-300:]}")
     with n.conn() as conn:
         for at in range(0, len(done), 50):
             got = conn.pipeline([("GET", k) for k in done[at:at + 50]])
@@ -605,12 +605,12 @@ def a_full_disk_refuses_writes_and_recovers_when_there_is_room(env):
         for i in range(20):
             reply = conn.do("SET", f"more{i}", value)
             expect(isinstance(reply, Err) and reply.startswith("OOM"), "a write to a full disk returned", reply)
-        gone = done[:len(done) // 2]
-        for k in gone:
+        deleted = done[:len(done) // 2]
+        for k in deleted:
             reply = conn.do("DEL", k)
             expect(reply == 1, "a delete on a full disk returned", reply)
-        expect(conn.do("EXISTS", gone[0]) == 0)
-    expect("full" in n.said(), "the log does not report the full disk:", n.said()[-300:])
+        expect(conn.do("EXISTS", deleted[0]) == 0)
+    expect("full" in n.log_text(), "the log does not report the full disk:", n.log_text()[-300:])
     n.kill()
     n.start()
     c.wait_ready()
@@ -622,7 +622,7 @@ def a_full_disk_refuses_writes_and_recovers_when_there_is_room(env):
     c.wait_ready()
     with n.conn() as conn:
         for k in done:
-            expect(conn.do("GET", k) == (None if k in gone else value), f"{k} is wrong after a full disk and a restart")
+            expect(conn.do("GET", k) == (None if k in deleted else value), f"{k} is wrong after a full disk and a restart")
         expect(conn.do("GET", "again") == value)
 
 
@@ -647,7 +647,7 @@ def fill(node, value):
 
 
 @scenario(limit=60)
-def one_full_disk_of_three_stops_nothing_for_good(env):
+def one_full_disk_of_three_loses_no_write_and_hangs_no_client(env):
     """The node with the full disk replies -OOM for the groups that it leads, or transfers their
     leadership. No acknowledged write is lost and no client hangs.
     """
@@ -661,8 +661,8 @@ def one_full_disk_of_three_stops_nothing_for_good(env):
     n.dir = f"{small}/data"
     c.up()
     with Load(c.nodes, threads=4, value=random.Random(6).randbytes(100 * KIB), tag="f") as load:
-        until(40, "the small disk is full", lambda: "full" in n.said() or load.fault or not n.alive())
-        expect(n.alive(), "the node with the full disk exited:", n.said()[-300:])
+        until(40, "the small disk is full", lambda: "full" in n.log_text() or load.fault or not n.alive())
+        expect(n.alive(), "the node with the full disk exited:", n.log_text()[-300:])
         time.sleep(2)
     for key in (k for t, done in enumerate(load.acknowledged) for k in [load.key(t, i) for i in done[-5:]]):
         for other in c.nodes:
@@ -673,17 +673,17 @@ def one_full_disk_of_three_stops_nothing_for_good(env):
 
 
 @scenario(limit=120)
-def a_slow_disk_slows_and_breaks_nothing(env):
+def a_node_with_a_slow_disk_gives_up_its_leaderships(env):
     c = env.cluster()
     n = env.rng.choice(c.nodes)
     n.extra = ["--fault", "dsync-delay-ms=100"]
     c.up(seconds=30)
     with Load(c.nodes) as load:
-        load.grows(200, seconds=30)
-        until(60, "the node logs that its disk is slow", lambda: "log device is slow" in n.said())
+        load.wait_progress(200, seconds=30)
+        until(60, "the node logs that its disk is slow", lambda: "log device is slow" in n.log_text())
         until(60, "the node with the slow disk leads no group", lambda: n.status() and not any(
             g["leader"] == n.number for g in c.others(n)[0].status()["groups"]))
-        load.grows(50, seconds=30)
+        load.wait_progress(50, seconds=30)
     load.check(n)
     c.expect_equal_digests()
 
@@ -709,7 +709,7 @@ class Clock:
 
 
 @scenario()
-def clock_jumps_neither_lose_writes_nor_raise_the_dead(env):
+def clock_jumps_neither_lose_writes_nor_revive_expired_keys(env):
     """The nodes' wall clocks jump independently by hours, for less than the minute after which the
     cluster would accept a jump. Leases are unaffected, keys keep their TTL, and expired keys stay
     expired.
@@ -734,7 +734,7 @@ def clock_jumps_neither_lose_writes_nor_raise_the_dead(env):
         for jumps in ((2, 2, 2), (-3, 2, -1), (0, 0, 0), (0.0001, -0.0002, 48), (0, 0, 0)):
             for clock, jump in zip(clocks, jumps):
                 clock.jump(jump * hours)
-            load.grows(50)
+            load.wait_progress(50)
             for n in c.nodes:
                 late = int(n.do("TIME")[0]) - time.time()
                 expect(abs(late) < 5, f"node {n.number}'s time is off by {late:.1f} s after jumps of", jumps)

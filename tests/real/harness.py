@@ -35,7 +35,7 @@ class Skip(Exception):
     """The machine lacks something that the scenario needs. The message names it."""
 
 
-class Late(BaseException):
+class ScenarioTimeout(BaseException):
     """The scenario exceeded its time limit. This is not an Exception, so that handlers for client
     errors do not catch it.
     """
@@ -195,7 +195,7 @@ class Node:
         self.id = number  # a node that joins later gets its id in Cluster.joined
         self.process = None
         self.prefix = []  # wrapper command, such as ip netns exec ...
-        self.how = None  # bootstrap or join arguments; None means the cluster's bootstrap arguments
+        self.start_args = None  # bootstrap or join arguments; None means the cluster's bootstrap arguments
         self.extra = []
 
     @property
@@ -203,9 +203,9 @@ class Node:
         return (self.host, self.port)
 
     def command(self, extra=()):
-        how = self.cluster.founding if self.how is None else self.how
+        how = self.cluster.bootstrap_args if self.start_args is None else self.start_args
         return [*self.prefix, self.cluster.synod, "server", "--data", self.dir, "--listen", f"{self.host}:{self.port}",
-                "--peer", self.peer, *how, *self.cluster.guard, "--io", self.cluster.io, "--log-segment", str(self.cluster.log_mib), *self.extra, *extra]
+                "--peer", self.peer, *how, *self.cluster.security_args, "--io", self.cluster.io, "--log-segment", str(self.cluster.log_mib), *self.extra, *extra]
 
     def start(self, *extra):
         expect(not self.alive(), f"node {self.number} is already running")
@@ -237,9 +237,9 @@ class Node:
         try:
             return self.process.wait(seconds)
         except subprocess.TimeoutExpired:
-            raise AssertionError(f"node {self.number} is still running after {seconds} s; log: {self.said()[-400:]}") from None
+            raise AssertionError(f"node {self.number} is still running after {seconds} s; log: {self.log_text()[-400:]}") from None
 
-    def said(self):
+    def log_text(self):
         try:
             with open(self.log_path, encoding="utf-8", errors="replace") as log:
                 return log.read()
@@ -267,10 +267,10 @@ class Node:
         return {int(r[0]): (int(r[1]), r[2], int(r[3])) for r in rows}
 
 
-PORTS_KEPT = []  # one socket per port, which reserves the port until the scenario ends
+RESERVED_PORTS = []  # one socket per port, which reserves the port until the scenario ends
 
 
-def keep_ports(ports):
+def reserve_ports(ports):
     """Reserves the ports if they are all free, and returns whether it did. Concurrent tests exclude
     each other by binding an abstract Unix socket named after each port.
     """
@@ -286,7 +286,7 @@ def keep_ports(ports):
         for mark in kept:
             mark.close()
         return False
-    PORTS_KEPT.extend(kept)
+    RESERVED_PORTS.extend(kept)
     return True
 
 
@@ -299,7 +299,7 @@ def free_ports(count):
     random.shuffle(firsts)
     for first in firsts:
         span = range(first, first + count)
-        if keep_ports([p + more for more in (0, 1000, 10000) for p in span]):
+        if reserve_ports([p + more for more in (0, 1000, 10000) for p in span]):
             return first
     raise Skip(f"no {count} free ports in a row between {low} and {high}")
 
@@ -314,9 +314,9 @@ class Cluster:
         self.dir = directory or os.path.join(env.dir, f"cluster{len(env.clusters)}")
         os.makedirs(self.dir, exist_ok=True)
         self.processes = []
-        self.guard = []
+        self.security_args = []
         if addresses:  # non-loopback addresses need a secret
-            self.guard = ["--secret-file", self.secret_file(), "--protected-mode", "no"]
+            self.security_args = ["--secret-file", self.secret_file(), "--protected-mode", "no"]
         else:
             first = free_ports(nodes + spares)
             addresses = [("127.0.0.1", first + i) for i in range(nodes + spares)]
@@ -324,8 +324,8 @@ class Cluster:
         self.spares = addresses
         for _ in range(len(addresses) - spares):
             self._add()
-        self.founding = ["--found", ",".join(n.peer for n in self.nodes), "--groups", str(groups)]
-        self.founding += ["--replicas", str(replicas)] if replicas else []
+        self.bootstrap_args = ["--found", ",".join(n.peer for n in self.nodes), "--groups", str(groups)]
+        self.bootstrap_args += ["--replicas", str(replicas)] if replicas else []
         env.clusters.append(self)
 
     def secret_file(self, name="secret"):
@@ -345,12 +345,12 @@ class Cluster:
         """
         via = via or self.any()
         n = self._add()
-        n.how = ["--join", via.peer]
+        n.start_args = ["--join", via.peer]
         return n
 
     def joined(self, n, seconds=30):
         """Waits until the node has joined the cluster and knows all leaders."""
-        until(seconds, f"node {n.number} joins; log: {n.said()[-300:]}", lambda: n.status()["cluster"]["state"] != "joining")
+        until(seconds, f"node {n.number} joins; log: {n.log_text()[-300:]}", lambda: n.status()["cluster"]["state"] != "joining")
         n.id = n.status()["cluster"]["self"]
         self.wait_ready([n])
         return n
@@ -369,7 +369,7 @@ class Cluster:
                 groups = n.status()["groups"]
                 return groups and all(g["leader"] for g in groups)
             how = until(seconds, f"node {n.number} knows a leader of every group", ready)
-            expect(how is True, f"node {n.number} exited: {n.said()[-400:]}")
+            expect(how is True, f"node {n.number} exited: {n.log_text()[-400:]}")
         return self
 
     def kill_all(self):
@@ -398,14 +398,14 @@ class Cluster:
                 return g["id"]
         raise AssertionError(f"no group has slot {slot}")
 
-    def leader_of(self, key, asked=None):
-        """Returns the node that leads the key's group, according to `asked` (default: any running
+    def leader_of(self, key, via=None):
+        """Returns the node that leads the key's group, according to `via` (default: any running
         node).
         """
         group = self.group_of(key)
 
         def known():
-            rows = (asked or self.any()).status()["groups"]
+            rows = (via or self.any()).status()["groups"]
             return next(g["leader"] for g in rows if g["id"] == group)
         return self.by_id(until(15, f"a leader of group {group} is known", known))
 
@@ -422,18 +422,18 @@ class Cluster:
         known = [[g["leader"] for g in n.status()["groups"]] for n in self.nodes]
         return known if all(all(l) for l in known) else None
 
-    def at_rest(self):
+    def leaders_stable(self):
         before = self.leaders()
         time.sleep(0.5)
         return before and before == self.leaders()
 
-    def leads_evenly(self):
+    def leaders_balanced(self):
         """Returns true once the leaders are balanced and stable. Until then, leaderships move at
         intervals of seconds.
         """
         known = self.leaders()
         shares = known and [view.count(n.id) for view in known for n in self.nodes]
-        return known and max(shares) - min(shares) <= 1 and self.at_rest()
+        return known and max(shares) - min(shares) <= 1 and self.leaders_stable()
 
     def expect_equal_digests(self, seconds=20):
         """Waits until all replicas of each group reach the same log position. Fails immediately if
@@ -451,27 +451,27 @@ class Cluster:
             return same
         until(seconds, "the replicas reach equal positions and digests", agree, pause=0.1)
 
-    def ask(self, *command, seconds=30, node=None):
+    def execute(self, *command, seconds=30, node=None):
         """Sends a command, retries it after transient errors, and returns the first other reply."""
         def attempt():
             reply = (node or self.any()).do(*command)
             return None if isinstance(reply, Err) and reply.startswith(("TRYAGAIN", "CLUSTERDOWN", "UNKNOWN")) else [reply]
         return until(seconds, " ".join(map(str, command)), attempt, pause=0.1)[0]
 
-    def holders(self):
+    def replica_holders(self):
         """Returns ({node id: groups with a replica there}, {group: move, split or learner in
         progress}). The first comes from each group's leader, because followers may lag.
         """
-        held, under_way = {}, {}
+        held, in_progress = {}, {}
         for n in [n for n in self.nodes if n.alive()]:
             for g in n.status()["groups"]:
                 here = {r["node"]: r["role"] for r in g["replicas"]}
                 if "target" in g or "splits_at" in g or "learner" in here.values():
-                    under_way[g["id"]] = {"here": here, **{w: g[w] for w in ("target", "splits_at") if w in g}}
+                    in_progress[g["id"]] = {"here": here, **{w: g[w] for w in ("target", "splits_at") if w in g}}
                 if g["leader"] == n.id:
                     for node in here:
                         held.setdefault(node, set()).add(g["id"])
-        return held, under_way
+        return held, in_progress
 
     def settled(self, shares, replicas=3, seconds=60):
         """Waits until no change is in progress, every group has `replicas` replicas, and each
@@ -479,15 +479,15 @@ class Cluster:
         """
         last = {}
 
-        def look():
-            held, under_way = self.holders()
+        def poll():
+            held, in_progress = self.replica_holders()
             groups = set().union(*held.values()) if held else set()
-            last.update(held={n: len(g) for n, g in held.items()}, under_way=under_way)
+            last.update(held={n: len(g) for n, g in held.items()}, in_progress=in_progress)
             whole = all(sum(g in h for h in held.values()) == replicas for g in groups)
-            return not under_way and whole and len(groups) == len(self.any().status()["groups"]) and all(
+            return not in_progress and whole and len(groups) == len(self.any().status()["groups"]) and all(
                 least <= len(held.get(n, ())) <= most for n, (least, most) in shares.items())
         try:
-            until(seconds, f"the nodes have {shares} replicas and no change is in progress", look, pause=0.2)
+            until(seconds, f"the nodes have {shares} replicas and no change is in progress", poll, pause=0.2)
         except AssertionError as error:
             raise AssertionError(f"{error}; last state: {last}") from None
 
@@ -498,7 +498,7 @@ class Cluster:
             n.signal(signal.SIGTERM)
         for n in running:
             status = n.ended(15)
-            expect(status == 0, f"node {n.number} exited with {status}: {n.said()[-400:]}")
+            expect(status == 0, f"node {n.number} exited with {status}: {n.log_text()[-400:]}")
 
     def destroy(self):
         for p in self.processes:
@@ -516,7 +516,7 @@ class Diverged(Exception):
 
 # ---- load ----
 
-class Crew:
+class ThreadGroup:
     """A context manager that runs `self.threads` for the duration of a `with` block. The threads
     must exit when `self.stopping` is set.
     """
@@ -539,7 +539,7 @@ class Crew:
     stop = ended
 
 
-class Load(Crew):
+class Load(ThreadGroup):
     """Writer threads that send SETs through random nodes and record the acknowledged ones.
 
     Each thread writes a series of unique keys, and overwrites its own register key with 1, 2, 3 and
@@ -571,7 +571,7 @@ class Load(Crew):
         time.sleep(seconds)
         return (self.count() - before) / (time.monotonic() - began)
 
-    def grows(self, by=20, seconds=20):
+    def wait_progress(self, by=20, seconds=20):
         """Waits until `by` more writes are acknowledged."""
         before = self.count()
         until(seconds, f"{by} more writes are acknowledged", lambda: self.count() >= before + by)
@@ -664,10 +664,10 @@ class Env:
         self.clusters, self.cleanups = [], []
         self.rng = random.Random(options.seed)
 
-    def cluster(self, **words):
-        return Cluster(self, **words)
+    def cluster(self, **kwargs):
+        return Cluster(self, **kwargs)
 
-    def seconds(self, short, long):
+    def scale(self, short, long):
         return long if self.long else short
 
     def cleanup(self, fn):
@@ -681,30 +681,30 @@ class Env:
                 fn()
             except Exception as error:  # the remaining cleanups must still run
                 print(f"# cleanup failed: {error!r}")
-        while PORTS_KEPT:
-            PORTS_KEPT.pop().close()
+        while RESERVED_PORTS:
+            RESERVED_PORTS.pop().close()
         if not keep:
             shutil.rmtree(self.dir, ignore_errors=True)
 
 
-def run(command, timeout=60, check=False, **words):
+def run(command, timeout=60, check=False, **kwargs):
     """Runs a program to completion and captures its output as text."""
     done = subprocess.run(command, capture_output=True, text=True, errors="replace", timeout=timeout, check=False,
-                          stdin=words.pop("stdin", subprocess.DEVNULL if "input" not in words else None), **words)
+                          stdin=kwargs.pop("stdin", subprocess.DEVNULL if "input" not in kwargs else None), **kwargs)
     if check:
         expect(done.returncode == 0, f"{' '.join(map(str, command))[:200]} exited with {done.returncode}: {(done.stderr or done.stdout)[-600:]}")
     return done
 
 
-def refused(words, *texts, status=1):
+def refused(args, *texts, status=1):
     """Checks that the program exits promptly with `status` and prints one line on stderr that
     contains all `texts`.
     """
-    done = run(words, timeout=15)
-    said = done.stderr.strip()
-    expect(done.returncode == status, f"{' '.join(words[1:])[:200]} exited with {done.returncode}, not {status}: {said[-300:]}")
-    expect(all(t in said for t in texts), f"{' '.join(words[1:])[:120]} printed '{said[-300:]}', expected", texts)
-    expect(len(said.splitlines()) == 1, "expected one line:", said)
+    done = run(args, timeout=15)
+    output = done.stderr.strip()
+    expect(done.returncode == status, f"{' '.join(args[1:])[:200]} exited with {done.returncode}, not {status}: {output[-300:]}")
+    expect(all(t in output for t in texts), f"{' '.join(args[1:])[:120]} printed '{output[-300:]}', expected", texts)
+    expect(len(output.splitlines()) == 1, "expected one line:", output)
 
 
 def uring_works(synod):
@@ -746,8 +746,8 @@ def options_parse(description):
     return options
 
 
-def on_alarm(*_):
-    raise Late()
+def on_timeout(*_):
+    raise ScenarioTimeout()
 
 
 def run_scenario(fn, limit, options, io):
@@ -765,7 +765,7 @@ def run_scenario(fn, limit, options, io):
         fn(env)
     except Skip as reason:
         result, why = "skip", f": {reason}"
-    except Late:
+    except ScenarioTimeout:
         result = "not ok"
         why = f"\n    timed out after {limit} s\n" + traceback.format_exc(limit=-6, chain=False)
     except Exception as error:
@@ -780,7 +780,7 @@ def run_scenario(fn, limit, options, io):
         for cluster in env.clusters:
             for n in cluster.nodes:
                 state = "runs" if n.alive() else f"exited with {n.process.returncode}" if n.process else "never ran"
-                print(f"    node {n.number} {state}; log: " + " | ".join(n.said().splitlines()[-6:]))
+                print(f"    node {n.number} {state}; log: " + " | ".join(n.log_text().splitlines()[-6:]))
     env.close(options.keep and result == "not ok")
     sys.stdout.flush()
     return result
@@ -791,20 +791,20 @@ def where(error):
     return "".join(f"      {os.path.basename(f.filename)}:{f.lineno} {f.line}\n" for f in frames[-3:])
 
 
-def at_once(backends):
+def run_in_parallel(backends):
     """Runs one process per backend in parallel. This is for tests that mostly wait but must not
     share the machine with other tests.
     """
     runs = []
     for io in backends:
-        said = tempfile.TemporaryFile("w+", errors="replace")
-        runs.append((said, subprocess.Popen([sys.executable, *sys.argv, "--io", io], stdin=subprocess.DEVNULL, stdout=said, stderr=subprocess.STDOUT,
-                                            preexec_fn=die_with_parent)))
+        output = tempfile.TemporaryFile("w+", errors="replace")
+        runs.append((output, subprocess.Popen([sys.executable, *sys.argv, "--io", io], stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT,
+                                              preexec_fn=die_with_parent)))
     results = set()
-    for said, process in runs:
+    for output, process in runs:
         results.add(process.wait())
-        said.seek(0)
-        print(said.read(), end="", flush=True)
+        output.seek(0)
+        print(output.read(), end="", flush=True)
     if results == {SKIPPED}:
         return SKIPPED
     return 0 if results <= {0, SKIPPED} else 1
@@ -812,19 +812,19 @@ def at_once(backends):
 
 def main(description=None):
     options = options_parse(description or inspect.getmodule(inspect.stack()[1][0]).__doc__)
-    signal.signal(signal.SIGALRM, on_alarm)
+    signal.signal(signal.SIGALRM, on_timeout)
     backends = BACKENDS if options.io == "both" else (options.io,)
     if options.at_once and options.io == "both":
-        return at_once(backends)
+        return run_in_parallel(backends)
     forbidden = None
     if "uring" in backends:
-        good, said = uring_works(options.synod)
-        forbidden = None if good else said
+        good, output = uring_works(options.synod)
+        forbidden = None if good else output
     results = []
-    for fn, limit, wanted in SCENARIOS:
+    for fn, limit, supported in SCENARIOS:
         if options.only and options.only not in fn.__name__:
             continue
-        for io in wanted:
+        for io in supported:
             if io in BACKENDS and io not in backends or not io and options.at_once and options.io != BACKENDS[0]:
                 continue
             if io == "uring" and forbidden:

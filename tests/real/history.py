@@ -20,8 +20,8 @@ import time
 
 import redis
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
-from harness import Crew, Err, Skip, expect, main, options_parse, outcome, run, scenario, until
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from harness import ThreadGroup, Err, Skip, expect, main, options_parse, outcome, run, scenario, until
 from programs import redis_py
 from network import Network, move_into_a_namespace
 
@@ -74,7 +74,7 @@ NO_CONNECTION = Err("ERR no connection, so nothing was sent")
 KEYS = [(f"r{i}", register_op) for i in range(6)] + [(f"c{i}", counter_op) for i in range(4)] + [(f"h{i}", field_op) for i in range(4)]
 
 
-class History(Crew):
+class History(ThreadGroup):
     """Runs the client threads and records their operations."""
 
     def __init__(self, env, nodes):
@@ -103,10 +103,10 @@ class History(Crew):
             count += 1
             key, make = r.choice(KEYS)
             op = make(r, key, f"v{number}.{count}", seen.get(key, "v0.0"))
-            value, fate = self._do(number, client, op)
-            if fate == "done" and op[0] == "read" and isinstance(value, bytes):
+            value, result = self._do(number, client, op)
+            if result == "done" and op[0] == "read" and isinstance(value, bytes):
                 seen[key] = value.decode()
-            if fate == "done":
+            if result == "done":
                 continue
             if isinstance(value, Exception) or value == NO_CONNECTION:
                 client.close()
@@ -122,20 +122,20 @@ class History(Crew):
         except (redis.RedisError, OSError) as error:
             value = error
         ret = time.monotonic_ns()
-        fate = outcome(value)
-        if fate == "done":
+        result = outcome(value)
+        if result == "done":
             line = f"{call} {ret} {number} {kind} {key} {' '.join(arguments)} -> {as_word(value)}"
         else:
             line = f"{call} - {number} {kind} {key} {' '.join(arguments)} -> ?"
         with self.lock:
-            self.counts[fate] += 1
+            self.counts[result] += 1
             self.slowest = max(self.slowest, (ret - call) / 1e9)
-            if fate != "done":
+            if result != "done":
                 name = value.split(" ")[0] if isinstance(value, Err) else type(value).__name__
                 self.errors[name] = self.errors.get(name, 0) + 1
-            if fate == "done" or (fate == "unknown" and kind != "read"):
+            if result == "done" or (result == "unknown" and kind != "read"):
                 self.lines.append(line)
-        return value, fate
+        return value, result
 
     @staticmethod
     def _exchange(client, command):
@@ -177,7 +177,7 @@ class History(Crew):
                     until(20, f"{key} is read through node {node.number}",
                           lambda op=op: self._do(CLIENTS + node.number, client, op)[1] == "done")
 
-    def judge(self, cluster, at_least):
+    def check(self, cluster, at_least):
         self.stop()
         cluster.wait_ready(seconds=30)
         self.final_reads()
@@ -204,7 +204,7 @@ class History(Crew):
 @scenario(limit=75)
 def histories_through_kills_and_pauses_are_linearizable(env):
     c = env.cluster().up()
-    end = time.monotonic() + env.seconds(9, 60)
+    end = time.monotonic() + env.scale(9, 60)
     with History(env, c.nodes) as h:
         h.progress(200, 10, "before any fault")
         while time.monotonic() < end or h.done() < 2000:  # a slow disk needs more time
@@ -220,14 +220,14 @@ def histories_through_kills_and_pauses_are_linearizable(env):
                 victim.resume()
             h.progress(50, 15, f"with node {victim.number} back")
             c.wait_ready()
-        h.judge(c, at_least=2000)
+        h.check(c, at_least=2000)
 
 
 @scenario(limit=75)
-def histories_through_the_death_of_all_are_linearizable(env):
+def histories_through_full_cluster_restarts_are_linearizable(env):
     c = env.cluster().up()
     with History(env, c.nodes) as h:
-        for _ in range(env.seconds(2, 12)):
+        for _ in range(env.scale(2, 12)):
             h.progress(300, 20, "before all nodes are killed")
             c.kill_all()
             time.sleep(env.rng.random() * 0.3)
@@ -235,7 +235,7 @@ def histories_through_the_death_of_all_are_linearizable(env):
                 n.start()
             c.wait_ready()
         h.progress(300, 20, "after all nodes restarted")
-        h.judge(c, at_least=900)
+        h.check(c, at_least=900)
 
 
 @scenario(limit=90)
@@ -248,18 +248,18 @@ def histories_through_partitions_are_linearizable(env):
     for n in c.nodes:
         n.prefix = net.prefix(n.number)
     c.up()
-    end = time.monotonic() + env.seconds(14, 90)
-    faults = env.rng.sample(CUTS, len(CUTS))
+    end = time.monotonic() + env.scale(14, 90)
+    faults = env.rng.sample(PARTITIONS, len(PARTITIONS))
     with History(env, c.nodes) as h:
         h.progress(200, 10, "before any fault")
         while faults or time.monotonic() < end:
-            cut = faults.pop() if faults else env.rng.choice(CUTS)
+            cut = faults.pop() if faults else env.rng.choice(PARTITIONS)
             leader = c.leader_of(env.rng.choice(KEYS)[0], env.rng.choice(c.nodes))
             others = c.others(leader)
             env.rng.shuffle(others)
             began = time.monotonic()
             net.cut(cut(leader.number, *(n.number for n in others)))
-            if cut is not all_apart:
+            if cut is not all_isolated:
                 h.progress(30, 15, f"in spite of {cut.__name__} around node {leader.number}")
             served = time.monotonic()
             time.sleep(0.7 + env.rng.random())
@@ -267,18 +267,18 @@ def histories_through_partitions_are_linearizable(env):
             healed = time.monotonic()
             h.progress(50, 20, f"after {cut.__name__} around node {leader.number} healed")
             print(f"# {cut.__name__}: served again after {served - began:.1f} s, healed for {time.monotonic() - healed:.1f} s", flush=True)
-        h.judge(c, at_least=1000)
+        h.check(c, at_least=1000)
 
 
-def leader_alone(leader, a, b):
+def leader_isolated(leader, a, b):
     return [(leader, a), (a, leader), (leader, b), (b, leader)]
 
 
-def leader_is_not_heard(leader, a, b):
+def leader_cannot_send(leader, a, b):
     return [(leader, a), (leader, b)]
 
 
-def leader_hears_nothing(leader, a, b):
+def leader_cannot_receive(leader, a, b):
     return [(a, leader), (b, leader)]
 
 
@@ -290,14 +290,14 @@ def leader_loses_one_follower(leader, a, _b):
     return [(leader, a), (a, leader)]
 
 
-def all_apart(leader, a, b):
-    return leader_alone(leader, a, b) + [(a, b), (b, a)]
+def all_isolated(leader, a, b):
+    return leader_isolated(leader, a, b) + [(a, b), (b, a)]
 
 
-CUTS = [leader_alone, leader_is_not_heard, leader_hears_nothing, one_way_between_followers_and_leader, leader_loses_one_follower, all_apart]
+PARTITIONS = [leader_isolated, leader_cannot_send, leader_cannot_receive, one_way_between_followers_and_leader, leader_loses_one_follower, all_isolated]
 
 
 if __name__ == "__main__":
-    options_parse(__doc__)  # wrong arguments are told before anything moves
+    options_parse(__doc__)  # report usage errors before entering the namespace
     move_into_a_namespace()
     sys.exit(main())

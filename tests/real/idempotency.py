@@ -13,22 +13,22 @@ import sys
 import threading
 import time
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
-from harness import Crew, Err, expect, main, scenario, until
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from harness import ThreadGroup, Err, expect, main, scenario, until
 
 CLIENTS = 6
-PATIENCE = 2.0  # seconds before a retry on another node; the first copy may still be in flight
-AGAIN = ("UNKNOWN", "TRYAGAIN", "CLUSTERDOWN", "TXNABORT", "OOM")
+CLIENT_TIMEOUT = 2.0  # seconds before a retry on another node; the first copy may still be in flight
+RETRYABLE = ("UNKNOWN", "TRYAGAIN", "CLUSTERDOWN", "TXNABORT", "OOM")
 
 
-class Askers(Crew):
+class RetryingClients(ThreadGroup):
     """Runs the clients for the duration of a `with` block. Each client checks every reply against
     its own count.
     """
 
     def __init__(self, c):
         self.c, self.fault, self.stopping = c, None, threading.Event()
-        self.done, self.again, self.unknown = [0] * CLIENTS, 0, 0
+        self.done, self.retries, self.unknown = [0] * CLIENTS, 0, 0
         self.keys = [self.two_groups(i) for i in range(CLIENTS)]
         self.threads = [threading.Thread(target=self.run, args=(i,), daemon=True) for i in range(CLIENTS)]
 
@@ -57,78 +57,78 @@ class Askers(Crew):
             if several:
                 commands = [("MULTI",), *[("INCR", k) for k in self.keys[i]], ("IDEMPOTENT", token, "EXEC")]
                 count = [count[0] + 1, count[1] + 1]
-                wanted = count
+                expected = count
             else:
                 commands = [("IDEMPOTENT", token, "INCR", self.keys[i][0])]
                 count = [count[0] + 1, count[1]]
-                wanted = count[0]
+                expected = count[0]
             # sometimes repeat a request that has already succeeded
             for _ in range(1 + (rng.random() < 0.1)):
                 answer = self.until_answered(rng, commands)
-                expect(answer == wanted, f"{commands} returned", answer, "not", wanted)
+                expect(answer == expected, f"{commands} returned", answer, "not", expected)
             self.done[i] += 1
 
     def until_answered(self, rng, commands):
         while True:
             try:
-                with rng.choice(self.c.nodes).conn(timeout=rng.choice((0.05, PATIENCE))) as k:
+                with rng.choice(self.c.nodes).conn(timeout=rng.choice((0.05, CLIENT_TIMEOUT))) as k:
                     answer = k.pipeline(commands)[-1]
             except OSError:
                 answer = Err("UNKNOWN")
             if not isinstance(answer, Err):
                 return answer
-            expect(answer.startswith((*AGAIN, "EXECABORT")), answer)
-            self.again += 1
+            expect(answer.startswith((*RETRYABLE, "EXECABORT")), answer)
+            self.retries += 1
             self.unknown += answer.startswith("UNKNOWN the")
             time.sleep(0.01)
 
-    def grows(self, by=30):
+    def wait_progress(self, by=30):
         before = sum(self.done)
         until(30, f"{by} more requests succeed", lambda: self.fault or sum(self.done) >= before + by)
         expect(self.fault is None, self.fault)
 
-    def figures(self):
-        return f"{sum(self.done)} requests succeeded, {self.again} retries, {self.unknown} UNKNOWN replies"
+    def summary(self):
+        return f"{sum(self.done)} requests succeeded, {self.retries} retries, {self.unknown} UNKNOWN replies"
 
 
 @scenario(limit=120)
 def each_request_is_done_once_while_leaders_die(env):
     c = env.cluster(groups=8).up()
-    with Askers(c) as askers:
-        askers.grows(100)
-        for _ in range(env.seconds(4, 40)):
-            leader = c.leader_of(askers.keys[0][0])
+    with RetryingClients(c) as clients:
+        clients.wait_progress(100)
+        for _ in range(env.scale(4, 40)):
+            leader = c.leader_of(clients.keys[0][0])
             leader.kill()
-            askers.grows()
+            clients.wait_progress()
             leader.start()
             c.wait_ready()
-            askers.grows()
+            clients.wait_progress()
         n = env.rng.choice(c.nodes)
         n.pause()
-        askers.grows(10)
+        clients.wait_progress(10)
         n.resume()
         c.restart_all()
         c.wait_ready()
-        askers.grows()
+        clients.wait_progress()
     c.expect_equal_digests(seconds=40)
-    print(f"# {askers.figures()}", flush=True)
+    print(f"# {clients.summary()}", flush=True)
 
 
 @scenario(limit=60, backends=("epoll",))
-def by_hand_a_token_gives_the_first_answer(env):
+def a_repeated_token_returns_the_first_reply(env):
     c = env.cluster(groups=4).up()
 
-    def say(n, *words):
-        return subprocess.run(["redis-cli", "-p", str(n.port), *words], capture_output=True, text=True, timeout=20, check=True).stdout.strip()
+    def redis_cli(n, *args):
+        return subprocess.run(["redis-cli", "-p", str(n.port), *args], capture_output=True, text=True, timeout=20, check=True).stdout.strip()
     for n in c.nodes * 2:
-        expect(say(n, "idempotent", "t1", "incr", "a") == "1")
-        expect(say(n, "idempotent", "t2", "mset", "b", "1", "c", "2") == "OK")
-        expect(say(n, "dbsize") == "3")
+        expect(redis_cli(n, "idempotent", "t1", "incr", "a") == "1")
+        expect(redis_cli(n, "idempotent", "t2", "mset", "b", "1", "c", "2") == "OK")
+        expect(redis_cli(n, "dbsize") == "3")
     c.restart_all()
     c.wait_ready()
     for n in c.nodes:
-        expect(say(n, "idempotent", "t1", "incr", "a") == "1")
-    expect(say(c.nodes[0], "incr", "a") == "2")
+        expect(redis_cli(n, "idempotent", "t1", "incr", "a") == "1")
+    expect(redis_cli(c.nodes[0], "incr", "a") == "2")
 
 
 if __name__ == "__main__":

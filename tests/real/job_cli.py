@@ -13,23 +13,23 @@ import subprocess
 import sys
 import time
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Cluster, expect, main, run, scenario, until
 
 EXAMPLES = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "examples", "jobs")
 
 
-def job(cluster, *words, node=None, status=0):
+def job(cluster, *args, node=None, status=0):
     at = node or cluster.any()
-    done = run([cluster.synod, "job", *words, "--at", f"{at.host}:{at.port}"], timeout=120)
-    expect(done.returncode == status, f"synod job {' '.join(words)} exited with {done.returncode}:", done.stderr, done.stdout[-800:])
+    done = run([cluster.synod, "job", *args, "--at", f"{at.host}:{at.port}"], timeout=120)
+    expect(done.returncode == status, f"synod job {' '.join(args)} exited with {done.returncode}:", done.stderr, done.stdout[-800:])
     return done
 
 
-def started(cluster, *words):
+def started(cluster, *args):
     """Starts a job command in the background."""
     at = cluster.any()
-    return subprocess.Popen([cluster.synod, "job", *words, "--at", f"{at.host}:{at.port}"], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+    return subprocess.Popen([cluster.synod, "job", *args, "--at", f"{at.host}:{at.port}"], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
 
 def rows(done):
@@ -49,12 +49,12 @@ def packages(count, seed):
     with ties at its end.
     """
     draw = random.Random(seed)
-    made = {}
+    created = {}
     for i in range(count):
         needs = [f"lib{int(draw.paretovariate(0.8)) % 40}" for _ in range(draw.randrange(5))]
         text = ", ".join(n + draw.choice(["", " (>= 1.2)", ":any", " | other"]) for n in needs)
-        made[f"pkg:p{i}"] = {"Package": f"p{i}", "Size": str(draw.randrange(10000)), "Section": draw.choice("abc"), **({"Depends": text} if text else {})}
-    return made
+        created[f"pkg:p{i}"] = {"Package": f"p{i}", "Size": str(draw.randrange(10000)), "Section": draw.choice("abc"), **({"Depends": text} if text else {})}
+    return created
 
 
 def ranking(records):
@@ -70,12 +70,12 @@ def by_awk(env, records):
         for fields in records.values():
             out.write("".join(f"{name}: {value}\n" for name, value in fields.items()) + "\n")
     command = f"awk -f '{EXAMPLES}/top_dependencies.awk' '{path}' | sort -k1,1nr -k2,2 | sed -n 1,10p"
-    said = subprocess.run(command, shell=True, check=True, capture_output=True, text=True, env={**os.environ, "LC_ALL": "C"}).stdout
-    return [[f"{i + 1:2d} {line.split()[1]}", line.split()[0]] for i, line in enumerate(said.splitlines())]
+    output = subprocess.run(command, shell=True, check=True, capture_output=True, text=True, env={**os.environ, "LC_ALL": "C"}).stdout
+    return [[f"{i + 1:2d} {line.split()[1]}", line.split()[0]] for i, line in enumerate(output.splitlines())]
 
 
 @scenario(limit=120)
-def a_ranking_is_what_awk_and_a_loop_find(env):
+def a_ranking_matches_awk_and_a_python_loop(env):
     c = Cluster(env).up()
     records = packages(3000, 1)
     load(c, records)
@@ -95,15 +95,15 @@ def a_ranking_is_what_awk_and_a_loop_find(env):
 
 
 @scenario(limit=120)
-def a_job_with_a_name_is_kept_and_its_keys_are_written_at_once(env):
+def a_named_job_is_kept_and_publishes_its_keys(env):
     c = Cluster(env).up()
     records = packages(500, 2)
     load(c, records)
     source = os.path.join(env.dir, "sections.lua")
     with open(source, "w", encoding="ascii") as out:
         out.write("function map(key, p, emit) emit(p.Section, tonumber(p.Size)) end")
-    said = job(c, "run", source, "--match", "pkg:*", "--reduce", "sum", "--combine", "sum", "--into", "size:", "--name", "sizes").stdout
-    expect("the result is in the keys that begin with 'size:'" in said, said)
+    output = job(c, "run", source, "--match", "pkg:*", "--reduce", "sum", "--combine", "sum", "--into", "size:", "--name", "sizes").stdout
+    expect("the result is in the keys that begin with 'size:'" in output, output)
     sums = collections.Counter()
     for r in records.values():
         sums[r["Section"]] += int(r["Size"])
@@ -119,7 +119,7 @@ def a_job_with_a_name_is_kept_and_its_keys_are_written_at_once(env):
 
 
 @scenario(limit=120)
-def errors_of_users_code_are_told_and_a_cancelled_job_leaves_nothing(env):
+def errors_in_user_code_are_reported_and_a_cancelled_job_writes_nothing(env):
     c = Cluster(env, groups=4).up()
     load(c, packages(100, 3))
     bad, slow = os.path.join(env.dir, "bad.lua"), os.path.join(env.dir, "slow.lua")
@@ -127,11 +127,11 @@ def errors_of_users_code_are_told_and_a_cancelled_job_leaves_nothing(env):
         out.write("function map(key, p, emit)\n  if key == 'pkg:p7' then error('I do not like it') end\nend\nfunction reduce(k, v, emit) end")
     with open(slow, "w", encoding="ascii") as out:
         out.write("function task(i, n, emit) emit('k', 1) while true do end end\nfunction reduce(k, v, emit) emit(k, 1) end")
-    said = job(c, "run", bad, "--match", "pkg:*", status=1).stderr
-    expect("failed: map failed at key 'pkg:p7'" in said and "I do not like it" in said, said)
+    output = job(c, "run", bad, "--match", "pkg:*", status=1).stderr
+    expect("failed: map failed at key 'pkg:p7'" in output and "I do not like it" in output, output)
     expect("failed" in job(c, "history").stdout, "the history does not list the failed unnamed job")
-    said = job(c, "query", "MEDIAN", status=1).stderr
-    expect("expected COUNT" in said, said)
+    output = job(c, "query", "MEDIAN", status=1).stderr
+    expect("expected COUNT" in output, output)
     runs = started(c, "run", slow, "--tasks", "2", "--into", "out:", "--name", "slow", "--limit", "cpu=10m")
     until(30, "the job is running", lambda: json.loads(job(c, "status", "slow", "--json").stdout)["running"])
     job(c, "forget", "slow", status=1)
@@ -144,7 +144,7 @@ def errors_of_users_code_are_told_and_a_cancelled_job_leaves_nothing(env):
 
 
 @scenario(limit=180)
-def bars_go_on_while_the_owner_and_the_node_that_was_asked_die(env):
+def job_run_continues_when_the_owner_and_the_contacted_node_die(env):
     c = Cluster(env).up()
     records = packages(4000, 4)
     load(c, records)
@@ -166,10 +166,10 @@ def bars_go_on_while_the_owner_and_the_node_that_was_asked_die(env):
     c.wait_ready()
     if owner is not c.nodes[0]:
         c.nodes[0].kill()
-    said, errors = runs.communicate(timeout=120)
-    expect(runs.returncode == 0 and "continuing with the node at" in said, runs.returncode, said, errors)
-    shown = [list(m.groups()) for line in said.splitlines() if (m := re.fullmatch(r"([ \d]\d \w+) +(\d+)", line))]
-    expect(shown == ranking(records), said, ranking(records))
+    output, errors = runs.communicate(timeout=120)
+    expect(runs.returncode == 0 and "continuing with the node at" in output, runs.returncode, output, errors)
+    shown = [list(m.groups()) for line in output.splitlines() if (m := re.fullmatch(r"([ \d]\d \w+) +(\d+)", line))]
+    expect(shown == ranking(records), output, ranking(records))
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ from harness import Err, expect, until
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
 ENDED = ("done", "failed", "cancelled")
-PASSING = ("TRYAGAIN", "CLUSTERDOWN", "UNKNOWN")
+TRANSIENT = ("TRYAGAIN", "CLUSTERDOWN", "UNKNOWN")
 
 # Lua that uses a fixed amount of CPU time, so that a test can observe a running job on any machine.
 SPIN = "local function spin(ms) local t = os.clock() while (os.clock() - t) * 1000 < ms do end end\n"
@@ -49,27 +49,27 @@ class Jobs:
 
     def __init__(self, c):
         # paused: a node that is stopped with SIGSTOP and must not be contacted
-        self.c, self.away = c, None
+        self.c, self.paused = c, None
 
     def any(self):
-        return next(n for n in self.c.nodes if n.alive() and n is not self.away)
+        return next(n for n in self.c.nodes if n.alive() and n is not self.paused)
 
     def pause(self, n):
         n.pause()
-        self.away = n
+        self.paused = n
 
     def resume(self):
-        self.away.resume()
-        self.away = None
+        self.paused.resume()
+        self.paused = None
 
-    def do(self, *words, node=None, seconds=30):
+    def do(self, *args, node=None, seconds=30):
         def attempt():
-            reply = (node or self.any()).do("JOB", *words, timeout=max(15.0, seconds))
-            return None if isinstance(reply, Err) and reply.startswith(PASSING) else [reply]
-        return until(seconds, "JOB " + " ".join(str(w)[:40] for w in words), attempt, pause=0.02)[0]
+            reply = (node or self.any()).do("JOB", *args, timeout=max(15.0, seconds))
+            return None if isinstance(reply, Err) and reply.startswith(TRANSIENT) else [reply]
+        return until(seconds, "JOB " + " ".join(str(w)[:40] for w in args), attempt, pause=0.02)[0]
 
-    def submit(self, name, *words, node=None):
-        got = self.do("SUBMIT", name, *words, node=node)
+    def submit(self, name, *args, node=None):
+        got = self.do("SUBMIT", name, *args, node=node)
         expect(isinstance(got, bytes) and re.fullmatch(rb"[0-9a-f]{16}", got), f"JOB SUBMIT {name} returned", repr(got))
         return got
 
@@ -89,11 +89,11 @@ class Jobs:
 
     def ended(self, name, seconds=60):
         """Waits until the job ends and returns its final state."""
-        def look():
+        def poll():
             state = self.state(name)
             return state if state in ENDED else None
         try:
-            return until(seconds, f"job {name} ends", look)
+            return until(seconds, f"job {name} ends", poll)
         except AssertionError as late:
             raise AssertionError(f"{late}: {self.explain(name)}") from None
 
@@ -102,11 +102,11 @@ class Jobs:
         expect(state == "done", f"job {name} is {state}, not done:", self.explain(name))
         return self
 
-    def failed(self, name, *says, seconds=60):
+    def failed(self, name, *texts, seconds=60):
         state = self.ended(name, seconds)
         expect(state == "failed", f"job {name} is {state}, not failed:", self.explain(name))
         error = self.status(name)["error"]
-        expect(all(s in error for s in says), f"job {name} failed with '{error}', expected", says)
+        expect(all(s in error for s in texts), f"job {name} failed with '{error}', expected", texts)
         return error
 
     def result(self, name):
@@ -119,14 +119,14 @@ class Jobs:
         expect(isinstance(got, list), f"JOB RUN {' '.join(map(str, query))} returned", repr(got))
         return Result(got)
 
-    def caught(self, name, *states, seconds=30):
+    def wait_state(self, name, *states, seconds=30):
         """Polls until the job is in one of `states` and returns that state. Returns None if the job
         ends first.
         """
-        def look():
+        def poll():
             state = self.state(name)
             return state if state in states or state in ENDED else None
-        state = until(seconds, f"job {name} is in {states}", look, pause=0.001)
+        state = until(seconds, f"job {name} is in {states}", poll, pause=0.001)
         return state if state in states else None
 
     def forget(self, *names):
@@ -142,13 +142,13 @@ class Jobs:
 
 # ---- concurrent calls ----
 
-def at_once(calls):
+def concurrently(calls):
     """Runs each call in its own thread, starting them together. Returns their results."""
     answers = [None] * len(calls)
-    gate = threading.Barrier(len(calls))
+    barrier = threading.Barrier(len(calls))
 
     def one(i):
-        gate.wait()
+        barrier.wait()
         answers[i] = calls[i]()
     threads = [threading.Thread(target=one, args=(i,)) for i in range(len(calls))]
     for t in threads:
@@ -161,27 +161,27 @@ def at_once(calls):
 # ---- leaked resources ----
 
 def children(pid):
-    found = []
+    results = []
     try:
         for task in os.listdir(f"/proc/{pid}/task"):
             with open(f"/proc/{pid}/task/{task}/children", encoding="ascii") as f:
-                found += [int(p) for p in f.read().split()]
+                results += [int(p) for p in f.read().split()]
     except OSError:
         pass
-    return found
+    return results
 
 
 def named(pids, name):
     """Returns the pids whose process name is `name`, including zombies."""
-    found = []
+    results = []
     for pid in pids:
         try:
             with open(f"/proc/{pid}/comm", encoding="ascii") as f:
                 if f.read() == name + "\n":
-                    found.append(pid)
+                    results.append(pid)
         except OSError:
             pass
-    return found
+    return results
 
 
 def workers(node):
@@ -192,15 +192,15 @@ def workers(node):
 def unnamed_files(node):
     """Returns the node's open O_TMPFILE files in its data directory: spill files and map outputs.
     """
-    found = []
+    results = []
     for fd in os.listdir(f"/proc/{node.process.pid}/fd"):
         try:
             to = os.readlink(f"/proc/{node.process.pid}/fd/{fd}")
         except OSError:
             continue
         if re.fullmatch(re.escape(node.dir) + r"/#\d+ \(deleted\)", to):
-            found.append(to)
-    return found
+            results.append(to)
+    return results
 
 
 def tasks(node):
@@ -209,7 +209,7 @@ def tasks(node):
     return [int(info[name]) for name in ("job_tasks_running", "job_tasks_waiting", "job_output_bytes")]
 
 
-def nothing_left(c, seconds=30):
+def expect_nothing_left(c, seconds=30):
     """Waits until no node has a job, worker, temporary file or snapshot. Finished jobs may remain
     in the history.
     """
@@ -227,7 +227,7 @@ def nothing_left(c, seconds=30):
     until(seconds, "the jobs have released all resources", clean, pause=0.1)
 
 
-def forgotten(c):
+def forget_all(c):
     """Forgets all finished jobs, which exercises the deletion of their rows in group 0."""
     jobs = Jobs(c)
     jobs.forget(*[pairs(job)[b"name"] for job in jobs.do("HISTORY")])
@@ -253,15 +253,15 @@ def load(c, commands, node=None):
 WORDS = [a + b + c for a in ("ba", "do", "ki") for b in ("lu", "me", "ra") for c in ("so", "tu", "xi", "wo")]
 
 
-def documents(count, seed=7, words=20, prefix="doc:"):
+def documents(count, seed=7, length=20, prefix="doc:"):
     """Returns {key: ASCII text}."""
     choose = random.Random(seed)
-    return {f"{prefix}{i}".encode(): ", ".join(choose.choices(WORDS, k=words)).encode() for i in range(count)}
+    return {f"{prefix}{i}".encode(): ", ".join(choose.choices(WORDS, k=length)).encode() for i in range(count)}
 
 
 def packages():
     """Returns the bundled package sample as {key: {field: value}}."""
-    found = {}
+    results = {}
     with open(os.path.join(ROOT, "examples", "data", "packages.sample"), "rb") as f:
         for paragraph in f.read().split(b"\n\n"):
             fields = {}
@@ -270,8 +270,8 @@ def packages():
                 if colon:
                     fields[name] = value.strip()
             if b"Package" in fields:
-                found[b"pkg:" + fields[b"Package"]] = fields
-    return found
+                results[b"pkg:" + fields[b"Package"]] = fields
+    return results
 
 
 def as_commands(data):
@@ -324,7 +324,7 @@ DOCS = documents(300)
 COUNTS = as_rows(word_counts(DOCS.values()))
 
 
-def begun(env):
+def cluster_with_docs(env):
     """Starts a cluster and loads DOCS. Returns (cluster, Jobs)."""
     c = env.cluster(groups=8).up()
     jobs = Jobs(c)
@@ -344,7 +344,7 @@ PUBLISHES = "function task(i, n, emit) for k = 1, 2000 do emit(i .. ':' .. k, ('
 PUBLISHED = {f"{i}:{k}".encode(): b"x" * 1500 + str(k).encode() for i in range(4) for k in range(1, 2001)}
 
 
-def slow(jobs, name, state):
+def submit_slow(jobs, name, state):
     """Submits a job that stays in `state` long enough to be observed. Returns the expected contents
     of the keys under `name:`.
     """
@@ -356,17 +356,17 @@ def slow(jobs, name, state):
     return COUNTS
 
 
-def met(c, jobs, state, paused=None):
+def catch_job(c, jobs, state, paused=None):
     """Submits jobs until one is observed in `state`. Returns (name, expected result). For the
     snapshot state, pauses the node `paused` so that the snapshot cannot complete.
     """
-    for turn in range(20):
-        name = f"{state}{turn}"
+    for round_number in range(20):
+        name = f"{state}{round_number}"
         if state == "cut":
             jobs.pause(paused)
-        twin = slow(jobs, name, state)
-        if jobs.caught(name, state):
-            return name, twin
+        expected = submit_slow(jobs, name, state)
+        if jobs.wait_state(name, state):
+            return name, expected
         if state == "cut":
             jobs.resume()
         jobs.done(name)
@@ -374,19 +374,19 @@ def met(c, jobs, state, paused=None):
     raise AssertionError(f"no job was ever seen in {state}")
 
 
-def exact(c, jobs, name, twin, seconds=60):
+def expect_exact(c, jobs, name, expected, seconds=60):
     jobs.done(name, seconds)
     got = read_prefix(c.any(), f"{name}:")
-    expect(got == twin, f"{name}: got {len(got)} keys, expected {len(twin)}; differing values:", [(k, v[:40], twin.get(k, b"")[:40]) for k, v in got.items()
-                                                                                      if twin.get(k) != v][:3], jobs.log(name)[-8:])
+    expect(got == expected, f"{name}: got {len(got)} keys, expected {len(expected)}; differing values:", [(k, v[:40], expected.get(k, b"")[:40]) for k, v in got.items()
+                                                                                      if expected.get(k) != v][:3], jobs.log(name)[-8:])
     for n in c.nodes:  # write a marker that a second publication would overwrite
         if n.alive():
-            expect(n.do("SET", f"{name}:{next(iter(twin)).decode()}", "mine") == b"OK")
+            expect(n.do("SET", f"{name}:{next(iter(expected)).decode()}", "mine") == b"OK")
             break
 
 
-def still_mine(c, name, twin):
-    key = f"{name}:{next(iter(twin)).decode()}"
+def expect_not_republished(c, name, expected):
+    key = f"{name}:{next(iter(expected)).decode()}"
     expect(c.any().do("GET", key) == b"mine", f"{key} was written again after the job was done")
 
 

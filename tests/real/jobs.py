@@ -12,9 +12,9 @@ import threading
 from collections import Counter, defaultdict
 from fractions import Fraction
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Err, expect, main, scenario
-from jobkit import (Jobs, as_commands, as_rows, at_once, documents, example, forgotten, load, nothing_left, packages, pairs, read_prefix, word_counts)
+from jobkit import (Jobs, as_commands, as_rows, concurrently, documents, example, forget_all, load, expect_nothing_left, packages, pairs, read_prefix, word_counts)
 
 
 # ---- the examples ----
@@ -29,8 +29,8 @@ def needed(data):
 
 def index(docs):
     keys = defaultdict(set)
-    for key, said in docs.items():
-        for word in re.findall(rb"[A-Za-z]+", said.lower()):
+    for key, content in docs.items():
+        for word in re.findall(rb"[A-Za-z]+", content.lower()):
             keys[word].add(key)
     return {word: b" ".join(sorted(k)) for word, k in keys.items()}
 
@@ -49,7 +49,7 @@ def bills(data):
 
 
 @scenario(limit=90)
-def the_examples_give_what_a_loop_in_python_gives(env):
+def the_example_jobs_match_python_loops(env):
     c = env.cluster(groups=8).up()
     jobs = Jobs(c)
     pkgs, docs, sales = packages(), documents(400), shop(40, 300)
@@ -74,8 +74,8 @@ def the_examples_give_what_a_loop_in_python_gives(env):
     pi = jobs.result("pi").dict()
     expect(pi == jobs.result("pi again").dict(), "two runs with the same random numbers gave different results")
     expect(abs(float(pi[b"pi"]) - math.pi) < 5 * 1.642 / math.sqrt(6e6), pi)
-    nothing_left(c)
-    forgotten(c)
+    expect_nothing_left(c)
+    forget_all(c)
     c.expect_equal_digests()
 
 
@@ -88,7 +88,7 @@ def number(value):
         return None
 
 
-def shown(v):
+def format_double(v):
     """Formats a double as synod does."""
     return repr(int(v)).encode() if v == int(v) else repr(float(v)).encode()
 
@@ -101,63 +101,63 @@ def near(a, b):
     return math.isclose(float(a), float(b), rel_tol=1e-14)
 
 
-def check_numbers(jobs, data, ask):
+def check_numbers(jobs, data, run_query):
     sizes = [int(number(v)) for _, v in values_of(data, b"Size")]
     expect(len(sizes) > 100, "the sample has too few sizes")
     records = str(len(data)).encode()
-    for op, twin in (("SUM", sum(sizes)), ("MIN", min(sizes)), ("MAX", max(sizes))):
-        got = ask(op, "FIELD", "Size")
-        expect(got.rows == [(op.lower().encode(), str(twin).encode())], op, got.rows, twin)
+    for op, expected in (("SUM", sum(sizes)), ("MIN", min(sizes)), ("MAX", max(sizes))):
+        got = run_query(op, "FIELD", "Size")
+        expect(got.rows == [(op.lower().encode(), str(expected).encode())], op, got.rows, expected)
         expect(got.notes[b"records"] == records and got.notes[b"values"] == b"%d" % len(sizes), got.notes)
-    got = ask("AVG", "FIELD", "Size")
+    got = run_query("AVG", "FIELD", "Size")
     expect(got.rows[0][0] == b"avg" and near(got.rows[0][1], Fraction(sum(sizes), len(sizes))), "AVG", got.rows)
-    expect(ask("COUNT").rows == [(b"count", records)], "COUNT")
-    expect(ask("COUNT", "FIELD", "Tag").rows == [(b"count", b"%d" % len(values_of(data, b"Tag")))], "COUNT FIELD")
-    skips = ask("SUM", "FIELD", "Version")  # only some versions are numbers
-    told = [number(v) for _, v in values_of(data, b"Version")]
-    expect(near(skips.rows[0][1], sum(v for v in told if v is not None)), "SUM of versions", skips.rows)
-    expect(skips.notes[b"skipped"] == b"%d" % sum(v is None for v in told), skips.notes)
+    expect(run_query("COUNT").rows == [(b"count", records)], "COUNT")
+    expect(run_query("COUNT", "FIELD", "Tag").rows == [(b"count", b"%d" % len(values_of(data, b"Tag")))], "COUNT FIELD")
+    skips = run_query("SUM", "FIELD", "Version")  # only some versions are numbers
+    versions = [number(v) for _, v in values_of(data, b"Version")]
+    expect(near(skips.rows[0][1], sum(v for v in versions if v is not None)), "SUM of versions", skips.rows)
+    expect(skips.notes[b"skipped"] == b"%d" % sum(v is None for v in versions), skips.notes)
     ranks = sorted(sizes)
-    got = ask("QUANTILES", "FIELD", "Size")
+    got = run_query("QUANTILES", "FIELD", "Size")
     expect(got.notes[b"method"] == b"exact" and len(got.rows) == 12, got.notes)
     for q, v in got.rows:
         at = max(0, math.ceil(float(q) * len(ranks)) - 1)
         expect(int(v) == ranks[at], f"quantile {q} is {v}, not {ranks[at]}")
-    got = ask("HISTOGRAM", "STEP", 50000, "FIELD", "Size")
+    got = run_query("HISTOGRAM", "STEP", 50000, "FIELD", "Size")
     width = int(got.notes[b"width"])
-    twin = Counter(s // width * width for s in sizes)
-    expect(width % 50000 == 0 and [(int(a), int(n)) for a, n in got.rows] == sorted(twin.items()), "HISTOGRAM", got.rows)
+    expected = Counter(s // width * width for s in sizes)
+    expect(width % 50000 == 0 and [(int(a), int(n)) for a, n in got.rows] == sorted(expected.items()), "HISTOGRAM", got.rows)
 
 
-def check_groups(data, ask):
+def check_groups(data, run_query):
     size = {k: int(v) for k, v in values_of(data, b"Size")}
     groups = defaultdict(list)
     for key, section in values_of(data, b"Section"):
         groups[section].append(key)
     for op, fn in (("COUNT", len), ("SUM", lambda k: sum(size[x] for x in k)), ("MIN", lambda k: min(size[x] for x in k)),
                    ("MAX", lambda k: max(size[x] for x in k))):
-        words = (op, "BY", "Section") if op == "COUNT" else (op, "FIELD", "Size", "BY", "Section")
-        got = ask(*words)
-        twin = [(s, b"%d" % fn(k)) for s, k in sorted(groups.items())]
-        expect(got.rows == twin, words, got.rows[:4], twin[:4])
-    expect(ask("GROUP", "BY", "Section").rows == [(s, b"%d" % len(k)) for s, k in sorted(groups.items())], "GROUP")
+        args = (op, "BY", "Section") if op == "COUNT" else (op, "FIELD", "Size", "BY", "Section")
+        got = run_query(*args)
+        expected = [(s, b"%d" % fn(k)) for s, k in sorted(groups.items())]
+        expect(got.rows == expected, args, got.rows[:4], expected[:4])
+    expect(run_query("GROUP", "BY", "Section").rows == [(s, b"%d" % len(k)) for s, k in sorted(groups.items())], "GROUP")
     parts = Counter(k.split(b":")[0] for k in data)
-    expect(ask("GROUP", "COUNT", "BY", "PART", 1).rows == [(p, b"%d" % n) for p, n in sorted(parts.items())], "BY PART")
+    expect(run_query("GROUP", "COUNT", "BY", "PART", 1).rows == [(p, b"%d" % n) for p, n in sorted(parts.items())], "BY PART")
 
 
-def check_rows(data, ask):
+def check_rows(data, run_query):
     top = sorted(((-int(v), k) for k, v in values_of(data, b"Size")))[:25]
-    expect(ask("TOP", 25, "FIELD", "Size").rows == [(k, b"Size", b"%d" % -v) for v, k in top], "TOP")
+    expect(run_query("TOP", 25, "FIELD", "Size").rows == [(k, b"Size", b"%d" % -v) for v, k in top], "TOP")
     sections = {v for _, v in values_of(data, b"Section")}
-    got = ask("DISTINCT", "FIELD", "Section")
+    got = run_query("DISTINCT", "FIELD", "Section")
     expect(got.rows == [(b"distinct", b"%d" % len(sections))] and got.notes[b"method"] == b"exact", "DISTINCT", got.rows)
-    got = ask("GREP", "game", "FIELD", "Tag")
+    got = run_query("GREP", "game", "FIELD", "Tag")
     expect([r[0] for r in got.rows] == [k for k, v in values_of(data, b"Tag") if b"game" in v], "GREP", got.rows)
     expect(all(r[1] == b"Tag" and b"game" in r[2] for r in got.rows) and got.rows, "GREP shows", got.rows[:2])
 
 
 @scenario(limit=120)
-def each_query_gives_what_a_loop_in_python_gives(env):
+def each_query_matches_a_python_loop(env):
     c = env.cluster(groups=8).up()
     jobs = Jobs(c)
     data, sales = packages(), shop(30, 200)
@@ -166,16 +166,16 @@ def each_query_gives_what_a_loop_in_python_gives(env):
     load(c, (("SET", f"pkg:{i}", i) for i in range(50)))  # strings, which TYPE hash must exclude
     at = iter(range(1 << 30))
 
-    def ask(*query):
+    def run_query(*query):
         return jobs.run(*query, "MATCH", "pkg:*", "TYPE", "hash", node=c.nodes[next(at) % 3])
-    check_numbers(jobs, data, ask)
-    check_groups(data, ask)
-    check_rows(data, ask)
+    check_numbers(jobs, data, run_query)
+    check_groups(data, run_query)
+    check_rows(data, run_query)
     joined = jobs.run("JOIN", "order:*", "FIELD", "user", "MATCH", "order:1*")
     orders = sorted((v[b"user"], k) for k, v in sales.items() if k.startswith(b"order:"))
-    twin = sorted((u, a, b) for u, a in orders if a.startswith(b"order:1") for w, b in orders if w == u)
-    expect(joined.rows == twin, "JOIN", joined.rows[:3], twin[:3])
-    nothing_left(c)
+    expected = sorted((u, a, b) for u, a in orders if a.startswith(b"order:1") for w, b in orders if w == u)
+    expect(joined.rows == expected, "JOIN", joined.rows[:3], expected[:3])
+    expect_nothing_left(c)
     expect(jobs.do("HISTORY") == [], "JOB RUN left entries in the history:", jobs.do("HISTORY"))
     jobs.submit("q", "MAP", "SUM", "FIELD", "Size", "BY", "Section", "MATCH", "pkg:*", "TYPE", "hash", "PARTITIONS", 5, "INTO", "sum:")
     sums = Counter()
@@ -183,11 +183,11 @@ def each_query_gives_what_a_loop_in_python_gives(env):
         sums[section] += int(data[key].get(b"Size", 0))
     jobs.done("q")
     expect(read_prefix(c.nodes[1], "sum:") == as_rows(sums), "a query's rows INTO keys")
-    nothing_left(c)
+    expect_nothing_left(c)
 
 
 @scenario(limit=90, backends=("epoll",))
-def queries_over_many_strings_are_exact_or_within_what_they_state(env):
+def queries_over_many_strings_are_exact_or_within_their_error_bound(env):
     c = env.cluster(groups=8).up()
     jobs, choose = Jobs(c), random.Random(11)
     values = [choose.randrange(-10**15, 10**15) for _ in range(30000)]
@@ -205,9 +205,9 @@ def queries_over_many_strings_are_exact_or_within_what_they_state(env):
     expect(jobs.run("GROUP", "BY", "PART", 1).rows == [(b"n", b"%d" % groups[b"n"])])
     # one group per key: a large result that is sent in many pieces
     got = jobs.run("GROUP", "SUM", "BY", "PART", 2, "MATCH", "n:1*")
-    twin = sorted((f"{i}".encode(), b"%d" % v) for i, v in enumerate(values) if str(i).startswith("1"))
-    expect(got.rows == twin, "wrong result with one group per key", len(got.rows), len(twin))
-    nothing_left(c)
+    expected = sorted((f"{i}".encode(), b"%d" % v) for i, v in enumerate(values) if str(i).startswith("1"))
+    expect(got.rows == expected, "wrong result with one group per key", len(got.rows), len(expected))
+    expect_nothing_left(c)
 
 
 # ---- binary data ----
@@ -229,7 +229,7 @@ def keys_and_values_may_be_any_bytes(env):
     expect(jobs.run("COUNT", "MATCH", b"b:\xff*").rows == [(b"count", b"%d" % sum(k.startswith(b"b:\xff") for k in data))])
     grep = jobs.run("GREP", b"\xff\xfe"[::-1], "MATCH", "b:*")
     expect([r[0] for r in grep.rows] == sorted(k for k, v in data.items() if b"\xfe\xff" in v), "GREP of bytes", grep.rows[:2])
-    nothing_left(c)
+    expect_nothing_left(c)
 
 
 # ---- commands ----
@@ -257,20 +257,20 @@ WRONG = (
 
 
 @scenario(limit=60, backends=("uring",))
-def wrong_commands_are_told_what_is_wrong(env):
+def invalid_job_commands_get_specific_errors(env):
     c = env.cluster(groups=4).up()
     jobs = Jobs(c)
-    for i, (words, *says) in enumerate(WRONG):
-        got = c.nodes[i % 3].do("JOB", *words)
-        expect(isinstance(got, Err) and any(s.lower() in got.lower() for s in says), "JOB", *words, "returned", repr(got), "expected one of", says)
+    for i, (args, *texts) in enumerate(WRONG):
+        got = c.nodes[i % 3].do("JOB", *args)
+        expect(isinstance(got, Err) and any(s.lower() in got.lower() for s in texts), "JOB", *args, "returned", repr(got), "expected one of", texts)
     expect(isinstance(jobs.do("HELP"), list), "JOB HELP")
-    gone = c.nodes[0].do("JOB", "RUN", "COUNT", "SNAPSHOT", "00000000deadbeef")
-    expect(isinstance(gone, Err) and gone.startswith("JOBFAILED") and "snapshot" in gone, "a job on an unknown snapshot returned", gone)
+    unknown = c.nodes[0].do("JOB", "RUN", "COUNT", "SNAPSHOT", "00000000deadbeef")
+    expect(isinstance(unknown, Err) and unknown.startswith("JOBFAILED") and "snapshot" in unknown, "a job on an unknown snapshot returned", unknown)
     jobs.submit("slow", "TASKS", 1, "LUA", "function task(i, n, emit) local t = os.clock() while os.clock() - t < 3 do end emit('a', 1) end",
                 "REDUCE", "SUM")
-    for words, says in ((("RESULT", "slow"), "JOBRUNS"), (("FORGET", "slow"), "JOBRUNS")):
-        got = jobs.do(*words)
-        expect(isinstance(got, Err) and got.startswith(says), words, got)
+    for args, texts in ((("RESULT", "slow"), "JOBRUNS"), (("FORGET", "slow"), "JOBRUNS")):
+        got = jobs.do(*args)
+        expect(isinstance(got, Err) and got.startswith(texts), args, got)
     expect(jobs.do("WAIT", "slow", 50) is None, "WAIT did not time out")
     expect([pairs(j)[b"name"] for j in jobs.do("LIST")] == [b"slow"], "LIST does not show the running job")
     expect(jobs.do("WAIT", "slow", 20000) == b"done", "WAIT did not return the final state")
@@ -283,11 +283,11 @@ def wrong_commands_are_told_what_is_wrong(env):
     expect(isinstance(got, Err) and "'k:'" in got, "RESULT of a job with INTO returned", got)
     jobs.forget("slow", "into")
     expect(jobs.do("STATUS", "slow").startswith("NOJOB"))
-    nothing_left(c)
+    expect_nothing_left(c)
 
 
 @scenario(limit=60, backends=("epoll",))
-def a_name_is_one_job_however_often_it_is_submitted(env):
+def repeated_submissions_of_a_name_create_one_job(env):
     c = env.cluster(groups=4).up()
     jobs = Jobs(c)
     load(c, (("SET", f"k:{i}", i) for i in range(100)))
@@ -297,27 +297,27 @@ def a_name_is_one_job_however_often_it_is_submitted(env):
     expect(isinstance(other, Err) and other.startswith("JOBEXISTS"), "a different job with the same name returned", other)
     jobs.done("j")
     expect(jobs.submit("j", "MAP", "COUNT", "MATCH", "k:*") == first, "an identical submission after the job finished created another job")
-    for turn in range(env.seconds(5, 30)):
-        same = at_once([lambda n=n: jobs.do("SUBMIT", f"same{turn}", "MAP", "COUNT", "MATCH", "k:*", node=n) for n in c.nodes + c.nodes])
+    for round_number in range(env.scale(5, 30)):
+        same = concurrently([lambda n=n: jobs.do("SUBMIT", f"same{round_number}", "MAP", "COUNT", "MATCH", "k:*", node=n) for n in c.nodes + c.nodes])
         expect(len(set(same)) == 1 and isinstance(same[0], bytes), "concurrent identical submissions returned", same)
-        differ = at_once([lambda n=n: jobs.do("SUBMIT", f"differ{turn}", "MAP", "COUNT", "MATCH", f"k:{n.number}*", node=n) for n in c.nodes])
+        differ = concurrently([lambda n=n: jobs.do("SUBMIT", f"differ{round_number}", "MAP", "COUNT", "MATCH", f"k:{n.number}*", node=n) for n in c.nodes])
         won = [d for d in differ if not isinstance(d, Err)]
         expect(len(won) == 1 and all(d.startswith("JOBEXISTS") for d in differ if isinstance(d, Err)), "concurrent different submissions returned", differ)
         winner = next(n for n, d in zip(c.nodes, differ) if not isinstance(d, Err))
-        jobs.done(f"same{turn}").done(f"differ{turn}")
-        expect(jobs.result(f"same{turn}").rows == [(b"count", b"100")])
-        twin = sum(str(i).startswith(str(winner.number)) for i in range(100))
-        expect(jobs.result(f"differ{turn}").rows == [(b"count", b"%d" % twin)], "the result does not match the accepted submission")
-        jobs.forget(f"same{turn}", f"differ{turn}")
+        jobs.done(f"same{round_number}").done(f"differ{round_number}")
+        expect(jobs.result(f"same{round_number}").rows == [(b"count", b"100")])
+        expected = sum(str(i).startswith(str(winner.number)) for i in range(100))
+        expect(jobs.result(f"differ{round_number}").rows == [(b"count", b"%d" % expected)], "the result does not match the accepted submission")
+        jobs.forget(f"same{round_number}", f"differ{round_number}")
     jobs.forget("j")
     again = jobs.submit("j", "MAP", "COUNT", "MATCH", "l:*")
     expect(again != first, "a forgotten name still refers to the old job")
     jobs.done("j")
-    nothing_left(c)
+    expect_nothing_left(c)
 
 
 @scenario(limit=60, backends=("epoll",))
-def a_job_reads_one_moment_and_a_given_snapshot_stays(env):
+def a_job_reads_a_consistent_snapshot_and_does_not_drop_a_given_one(env):
     c = env.cluster(groups=8).up()
     jobs = Jobs(c)
     load(c, (("SET", f"k:{i}", i) for i in range(2000)))
@@ -340,16 +340,16 @@ def a_job_reads_one_moment_and_a_given_snapshot_stays(env):
     thread = threading.Thread(target=swap)
     thread.start()
     try:
-        for _ in range(env.seconds(10, 100)):
+        for _ in range(env.scale(10, 100)):
             expect(jobs.run("SUM", "MATCH", "t:*").rows == [(b"sum", b"100")], "a job saw part of a transaction")
     finally:
         stop.set()
         thread.join()
-    nothing_left(c)
+    expect_nothing_left(c)
 
 
 @scenario(limit=60, backends=("uring",))
-def four_nodes_with_less_than_all_on_each(env):
+def jobs_run_when_no_node_has_all_the_data(env):
     """Each group is on three of four nodes. Map tasks must run where their ranges are, and reduce
     tasks must fetch from other nodes.
     """
@@ -368,7 +368,7 @@ def four_nodes_with_less_than_all_on_each(env):
     expect(jobs.result("w2").dict() == as_rows(word_counts(docs.values())), "wrong word counts with a node down")
     down.start()
     c.wait_ready()
-    nothing_left(c)
+    expect_nothing_left(c)
 
 
 if __name__ == "__main__":

@@ -10,10 +10,10 @@ import signal
 import sys
 import time
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Err, Skip, expect, main, run, scenario, until
-from jobkit import (DOCS, ENDED, SPIN, Jobs, as_commands, at_once, begun, exact, forgotten, kill_worker, load, met, nothing_left, read_prefix,
-                    slow, still_mine, workers)
+from jobkit import (DOCS, ENDED, SPIN, Jobs, as_commands, concurrently, cluster_with_docs, expect_exact, forget_all, kill_worker, load, catch_job, expect_nothing_left, read_prefix,
+                    submit_slow, expect_not_republished, workers)
 
 MIB = 1 << 20
 
@@ -21,61 +21,61 @@ MIB = 1 << 20
 # ---- workers ----
 
 def worker_killed(c, jobs, state, tries=3):
-    until(30, "leaders are balanced", c.leads_evenly)
-    name, twin = met(c, jobs, state)
+    until(30, "leaders are balanced", c.leaders_balanced)
+    name, expected = catch_job(c, jobs, state)
     killed = 0
 
-    def hit():
+    def kill_workers():
         nonlocal killed
         for n in c.nodes:
             for pid in workers(n)[:1]:
                 killed += kill_worker(pid)
         return killed >= 3 or jobs.state(name) in ENDED
-    until(20, "three workers were killed", hit, pause=0.1)
+    until(20, "three workers were killed", kill_workers, pause=0.1)
     expect(killed, "no worker was killed in", state)
-    exact(c, jobs, name, twin)
+    expect_exact(c, jobs, name, expected)
     log = jobs.log(name)
-    said = [line for line in log if "attempt" in line and "signal" in line or "killed" in line]
+    reports = [line for line in log if "attempt" in line and "signal" in line or "killed" in line]
     # an owner that is replaced stops logging its attempts
     moved = any("(epoch 2)" in line for line in log)
-    expect(said or (moved and tries > 1), "the job log does not report a killed worker:", log)
-    nothing_left(c)
-    forgotten(c)
-    if not said:
+    expect(reports or (moved and tries > 1), "the job log does not report a killed worker:", log)
+    expect_nothing_left(c)
+    forget_all(c)
+    if not reports:
         worker_killed(c, jobs, state, tries - 1)
 
 
 @scenario(limit=150, backends=("epoll",))
 def workers_that_are_killed_are_replaced(env):
-    c, jobs = begun(env)
+    c, jobs = cluster_with_docs(env)
     worker_killed(c, jobs, "map")
     worker_killed(c, jobs, "reduce")
     jobs.submit("hopeless", "TASKS", 1, "LUA", "function task(i, n, emit) while true do end end", "REDUCE", "SUM")
 
-    def hit():
+    def kill_workers():
         for n in c.nodes:
             for pid in workers(n):
                 kill_worker(pid)
         return jobs.state("hopeless") in ENDED
-    until(40, "five attempts were killed", hit, pause=0.1)
+    until(40, "five attempts were killed", kill_workers, pause=0.1)
     jobs.failed("hopeless", "signal")
-    nothing_left(c)
+    expect_nothing_left(c)
 
 
 @scenario(limit=90, backends=("uring",))
-def a_worker_that_is_stopped_is_given_up(env):
+def a_stopped_worker_times_out_and_is_replaced(env):
     """A stopped worker sends no heartbeat, as when the machine swaps. Its attempt fails and the
     task runs again elsewhere.
     """
     c = env.cluster(groups=4).up()
     jobs = Jobs(c)
     jobs.submit("stops", "TASKS", 6, "LUA", SPIN + "function task(i, n, emit) spin(700) emit('n', i) end", "REDUCE", "SUM")
-    expect(jobs.caught("stops", "map") == "map")
+    expect(jobs.wait_state("stops", "map") == "map")
     pid = until(10, "a worker is running", lambda: next((p for n in c.nodes for p in workers(n)), None), pause=0.01)
     os.kill(pid, signal.SIGSTOP)
     jobs.done("stops", seconds=70)
     expect(jobs.result("stops").dict() == {b"n": b"15"}, jobs.result("stops").rows)
-    nothing_left(c)
+    expect_nothing_left(c)
     expect(not os.path.exists(f"/proc/{pid}"), "the stopped worker still exists")
 
 
@@ -83,10 +83,10 @@ def a_worker_that_is_stopped_is_given_up(env):
 
 @scenario(limit=90, backends=("uring",))
 def cancel_ends_a_job_in_any_state(env):
-    c, jobs = begun(env)
+    c, jobs = cluster_with_docs(env)
     for state in ("cut", "map", "reduce", "committing"):
         other = c.others(jobs.owner())[0]
-        name, twin = met(c, jobs, state, paused=other)
+        name, expected = catch_job(c, jobs, state, paused=other)
         began = time.monotonic()
         expect(jobs.do("CANCEL", name, node=jobs.owner()) == b"OK")
         if state == "cut":
@@ -94,51 +94,51 @@ def cancel_ends_a_job_in_any_state(env):
         how = jobs.ended(name, 20)
         expect(how == "cancelled" or (how == "done" and state == "committing"), f"cancelled in {state}: {how}")
         got = read_prefix(c.nodes[1], f"{name}:")
-        expect(got == (twin if how == "done" else {}), f"{how}, and there are {len(got)} keys")
+        expect(got == (expected if how == "done" else {}), f"{how}, and there are {len(got)} keys")
         if how == "cancelled":
             reply = jobs.do("RESULT", name)
             expect(isinstance(reply, Err) and reply.startswith("JOBFAILED") and "cancelled" in reply, reply)
             reply = jobs.do("CANCEL", name)
             expect(isinstance(reply, Err) and "ended" in reply, "a second CANCEL returned", reply)
         print(f"# in {state}: {how} after {time.monotonic() - began:.1f} s", flush=True)
-        nothing_left(c)
-        forgotten(c)
+        expect_nothing_left(c)
+        forget_all(c)
     jobs.submit("early", "MAP", "COUNT")
     expect(jobs.do("CANCEL", "early") == b"OK" or jobs.state("early") == "done")
     jobs.ended("early")
-    nothing_left(c)
+    expect_nothing_left(c)
 
 
 @scenario(limit=60, backends=("epoll",))
-def what_a_job_made_goes_when_the_job_is_forgotten_meanwhile(env):
+def a_job_that_is_forgotten_early_leaks_no_resources(env):
     """Covers a snapshot that completes after its job was forgotten, and the workers of a job whose
     rows FLUSHALL deleted.
     """
-    c, jobs = begun(env)
+    c, jobs = cluster_with_docs(env)
     other = c.others(jobs.owner())[0]
-    name, _ = met(c, jobs, "cut", paused=other)
+    name, _ = catch_job(c, jobs, "cut", paused=other)
     expect(jobs.do("CANCEL", name, node=jobs.owner()) == b"OK")
     expect(jobs.ended(name) == "cancelled")
     jobs.forget(name)
     jobs.resume()
     time.sleep(2)
-    nothing_left(c)
+    expect_nothing_left(c)
     jobs.submit("endless", "MAP", "LUA", "function map() while true do end end", "REDUCE", "SUM", "MATCH", "doc:*")
     until(20, "workers run", lambda: [p for n in c.nodes for p in workers(n)])
     expect(c.nodes[1].do("FLUSHALL") == b"OK")
-    nothing_left(c)
+    expect_nothing_left(c)
     load(c, as_commands(DOCS))
-    answers = at_once([lambda n=n: [jobs.run("COUNT", node=n).rows for _ in range(4)] for n in c.nodes + c.nodes])
+    answers = concurrently([lambda n=n: [jobs.run("COUNT", node=n).rows for _ in range(4)] for n in c.nodes + c.nodes])
     expect(answers == [[[(b"count", b"300")]] * 4] * 6, "concurrent queries returned", answers)
-    nothing_left(c)
+    expect_nothing_left(c)
 
 
 # ---- snapshots and disks ----
 
 @scenario(limit=60, backends=("epoll",))
-def a_job_whose_snapshot_is_dropped_says_so(env):
-    c, jobs = begun(env)
-    name, twin = met(c, jobs, "map")
+def a_job_fails_with_a_reason_when_its_snapshot_is_dropped(env):
+    c, jobs = cluster_with_docs(env)
+    name, expected = catch_job(c, jobs, "map")
     row = c.any().do("SNAPSHOT", "LIST")
     expect(len(row) == 1, "expected one snapshot for the running job:", row)
     snapshot = row[0][1] if isinstance(row[0], list) else row[0]
@@ -146,17 +146,17 @@ def a_job_whose_snapshot_is_dropped_says_so(env):
     error = jobs.failed(name, "snapshot")
     print(f"# error: {error}", flush=True)
     expect(read_prefix(c.any(), f"{name}:") == {}, "the failed job wrote keys")
-    nothing_left(c)
+    expect_nothing_left(c)
     mine = c.nodes[0].do("SNAPSHOT", "CREATE")
     c.nodes[1].do("SNAPSHOT", "DROP", mine)
     jobs.submit("given", "MAP", "COUNT", "SNAPSHOT", mine)
     jobs.failed("given", "snapshot")
-    nothing_left(c)
-    forgotten(c)
+    expect_nothing_left(c)
+    forget_all(c)
 
 
 @scenario(limit=90, backends=("epoll",))
-def a_node_whose_disk_is_full_fails_its_attempts_and_others_make_them(env):
+def attempts_that_fail_on_a_full_disk_are_retried_on_other_nodes(env):
     small = f"{env.dir}/small"
     os.mkdir(small)
     if run(["mount", "-t", "tmpfs", "-o", "size=200m", "synod-test", small]).returncode != 0:
@@ -168,38 +168,38 @@ def a_node_whose_disk_is_full_fails_its_attempts_and_others_make_them(env):
     c.up()
     jobs = Jobs(c)
     with open(f"{small}/ballast", "wb") as ballast:
-        room = os.statvfs(small)
-        os.posix_fallocate(ballast.fileno(), 0, max(MIB, room.f_bavail * room.f_bsize - 100 * MIB))
+        space = os.statvfs(small)
+        os.posix_fallocate(ballast.fileno(), 0, max(MIB, space.f_bavail * space.f_bsize - 100 * MIB))
     jobs.submit("big", "TASKS", 6, "LUA", "function task(i, n, emit) for k = 1, 150000 do emit(k % 1000, ('x'):rep(400) .. i .. k) end end\n"
                 "function reduce(k, vs, emit) local n = 0 for v in vs do n = n + #v end emit(k, n) end", "LIMITS", "MEMORY", "16m")
     jobs.done("big", seconds=80)
-    twin = {}
+    expected = {}
     for i in range(6):
         for k in range(1, 150001):
-            twin[k % 1000] = twin.get(k % 1000, 0) + 400 + len(f"{i}{k}")
-    expect(jobs.result("big").dict() == {str(k).encode(): str(v).encode() for k, v in twin.items()}, "big")
-    said = [line for line in jobs.log("big") if "No space" in line or "full" in line]
-    expect(said, "no attempt reported the full disk:", jobs.log("big"))
+            expected[k % 1000] = expected.get(k % 1000, 0) + 400 + len(f"{i}{k}")
+    expect(jobs.result("big").dict() == {str(k).encode(): str(v).encode() for k, v in expected.items()}, "big")
+    reports = [line for line in jobs.log("big") if "No space" in line or "full" in line]
+    expect(reports, "no attempt reported the full disk:", jobs.log("big"))
     os.unlink(f"{small}/ballast")
-    expect(n.alive(), "the node with the full disk exited:", n.said()[-300:])
-    nothing_left(c)
-    forgotten(c)
+    expect(n.alive(), "the node with the full disk exited:", n.log_text()[-300:])
+    expect_nothing_left(c)
+    forget_all(c)
 
 
 # ---- combined faults ----
 
 @scenario(limit=90, backends=("uring",))
-def jobs_end_well_whoever_dies_and_when(env):
+def jobs_succeed_while_nodes_and_workers_are_killed_at_random(env):
     """Runs jobs of all kinds while workers and two of the three nodes are killed at random. All
     jobs succeed, because the third node keeps their snapshots.
     """
-    c, jobs = begun(env)
+    c, jobs = cluster_with_docs(env)
     total = 0
-    for turn in range(env.seconds(1, 20)):
-        twins, killed = {}, 0
+    for round_number in range(env.scale(1, 20)):
+        expected_by_job, killed = {}, 0
         for i, state in enumerate(("map", "reduce", "committing")):
-            twins[f"{turn}-{i}"] = slow(jobs, f"{turn}-{i}", state)
-        while any(jobs.state(name) not in ENDED for name in twins):
+            expected_by_job[f"{round_number}-{i}"] = submit_slow(jobs, f"{round_number}-{i}", state)
+        while any(jobs.state(name) not in ENDED for name in expected_by_job):
             time.sleep(env.rng.random() * 0.8)
             victim = env.rng.choice(c.nodes[:2])
             if env.rng.random() < 0.3 and killed < 4:  # the fifth failure of one task fails its job
@@ -214,12 +214,12 @@ def jobs_end_well_whoever_dies_and_when(env):
             total += 1
             if total % 4 == 0:
                 time.sleep(3)
-        for name, twin in twins.items():
-            exact(c, jobs, name, twin)
-        nothing_left(c)
-        for name, twin in twins.items():
-            still_mine(c, name, twin)
-        forgotten(c)
+        for name, expected in expected_by_job.items():
+            expect_exact(c, jobs, name, expected)
+        expect_nothing_left(c)
+        for name, expected in expected_by_job.items():
+            expect_not_republished(c, name, expected)
+        forget_all(c)
     print(f"# nodes died {total} times", flush=True)
     c.expect_equal_digests()
 

@@ -9,9 +9,9 @@ import sys
 import threading
 import time
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Err, expect, main, scenario
-from jobkit import SPIN, Jobs, as_commands, as_rows, documents, forgotten, load, nothing_left, word_counts
+from jobkit import SPIN, Jobs, as_commands, as_rows, documents, forget_all, load, expect_nothing_left, word_counts
 
 COUNT_ALL = "function map(k, v, emit) emit('all', 1) end\n"
 FIRST = "function reduce(k, vs, emit) emit(k, vs()) end\n"
@@ -36,13 +36,13 @@ HOSTILE = (  # (job name, Lua source, accepted error texts)
 )
 
 
-def hostile(jobs, name, source, says):
+def hostile(jobs, name, source, texts):
     # The source's top level runs in every map task, even one without keys. Each attempt at an
     # endless source uses a second of low-priority CPU time, so run only one task.
     maps = ("TASKS", 1, "LUA", source) if name == "endless source" else ("MAP", "LUA", source, "MATCH", "doc:1")
     jobs.submit(name, *maps, "REDUCE", "COUNT", "LIMITS", *ONE, "SPILL", "8m")
     error = jobs.failed(name, seconds=240)
-    expect(any(s in error for s in says), f"{name} failed with '{error}', expected one of", says)
+    expect(any(s in error for s in texts), f"{name} failed with '{error}', expected one of", texts)
     expect(error.startswith(("map failed", "loading the Lua source failed", "the task", "more than")) or "map" in error, f"{name}: the error does not name the failed step:", error)
     return error
 
@@ -56,7 +56,7 @@ def hostile_maps_fail_with_a_clear_error(env):
     load(c, as_commands(docs))
     faults, worst, stop = [], [0.0], threading.Event()
 
-    def beside():
+    def write_meanwhile():
         with c.nodes[0].conn(30) as conn:
             while not stop.is_set():
                 began = time.monotonic()
@@ -65,34 +65,34 @@ def hostile_maps_fail_with_a_clear_error(env):
                 worst[0] = max(worst[0], time.monotonic() - began)
                 time.sleep(0.005)
 
-    def some(part):
-        for name, source, says in part:
+    def run_jobs(part):
+        for name, source, texts in part:
             try:
-                hostile(jobs, name, source, says)
+                hostile(jobs, name, source, texts)
             except Exception as error:
                 faults.append(f"{name}: {error}")
-    threads = [threading.Thread(target=some, args=(HOSTILE[i::4],)) for i in range(4)]
-    witness = threading.Thread(target=beside)
-    for t in [*threads, witness]:
+    threads = [threading.Thread(target=run_jobs, args=(HOSTILE[i::4],)) for i in range(4)]
+    writer = threading.Thread(target=write_meanwhile)
+    for t in [*threads, writer]:
         t.start()
     jobs.submit("good", "MAP", "LUA", COUNT_ALL, "COMBINE", "SUM", "REDUCE", "SUM", "MATCH", "doc:*")
     jobs.done("good", seconds=240)
     for t in threads:
         t.join()
     stop.set()
-    witness.join()
+    writer.join()
     print(f"# longest SET latency during the hostile jobs: {worst[0]:.2f} s", flush=True)
     expect(not faults, *faults)
     expect(jobs.result("good").dict() == {b"all": b"50"}, "the valid job has a wrong result")
     expect(all(n.alive() for n in c.nodes))
     got = jobs.do("RESULT", "endless")
     expect(isinstance(got, Err) and got.startswith("JOBFAILED") and "CPU time" in got, "RESULT of a failed job returned", got)
-    nothing_left(c)
-    forgotten(c)
+    expect_nothing_left(c)
+    forget_all(c)
 
 
 @scenario(limit=90)
-def one_bad_record_of_many_is_named(env):
+def the_error_names_the_one_bad_record(env):
     c = env.cluster(groups=8).up()
     jobs = Jobs(c)
     load(c, as_commands(documents(2000)))
@@ -109,8 +109,8 @@ def one_bad_record_of_many_is_named(env):
     jobs.failed("bad combine", "combine failed", "not so")
     jobs.submit("no reduce", "MAP", "LUA", COUNT_ALL, "MATCH", "doc:5")
     jobs.failed("no reduce", "the Lua source defines no function reduce; define it or add a REDUCE clause")
-    nothing_left(c)
-    forgotten(c)
+    expect_nothing_left(c)
+    forget_all(c)
 
 
 GIANT = """
@@ -127,22 +127,22 @@ end
 def a_key_with_more_values_than_memory_is_reduced(env):
     c = env.cluster(groups=4).up()
     jobs = Jobs(c)
-    docs = documents(400, words=1)
+    docs = documents(400, length=1)
     load(c, as_commands(docs))
     jobs.submit("giant", "MAP", "LUA", GIANT, "MATCH", "doc:*", "LIMITS", "MEMORY", "16m")
     jobs.done("giant", seconds=60)
-    twin = {k: b"1" for k in docs}
-    twin[b"all"] = b"40000"
-    twin[b"size"] = b"%d" % sum(len(b"%s,%d;" % (k, i)) + 2000 for k in docs for i in range(1, 101))
-    expect(int(twin[b"size"]) > 4 * (16 << 20), "the values do not exceed the memory limit")
-    expect(jobs.result("giant").dict() == twin, "wrong result for the giant key")
+    expected = {k: b"1" for k in docs}
+    expected[b"all"] = b"40000"
+    expected[b"size"] = b"%d" % sum(len(b"%s,%d;" % (k, i)) + 2000 for k in docs for i in range(1, 101))
+    expect(int(expected[b"size"]) > 4 * (16 << 20), "the values do not exceed the memory limit")
+    expect(jobs.result("giant").dict() == expected, "wrong result for the giant key")
     jobs.submit("keeps", "MAP", "LUA", GIANT.replace("local n, size = 0, 0", "local n, size, kept = 0, 0, {}")
                 .replace("n = n + 1", "n = n + 1 kept[n] = v"), "MATCH", "doc:*", "LIMITS", "MEMORY", "16m")
     jobs.failed("keeps", "reduce failed at key 'all'", "not enough memory")
     jobs.submit("spill", "MAP", "LUA", GIANT, "MATCH", "doc:*", "LIMITS", "MEMORY", "16m", "SPILL", "1m")
     jobs.failed("spill", "more than 1048576 bytes")
-    nothing_left(c)
-    forgotten(c)
+    expect_nothing_left(c)
+    forget_all(c)
 
 
 @scenario(limit=90, backends=("uring",))
@@ -156,33 +156,33 @@ def outputs_are_bounded_and_large_results_refused(env):
     many = "function task(i, n, emit) for k = 1, 2600 do emit(i .. ':' .. k, k) end end\n" + FIRST
     jobs.submit("keys", "TASKS", 4, "LUA", many, "INTO", "many:")
     jobs.failed("keys", "more than 10000 keys", "RETURN")
-    expect(read_none(c, "many:"), "a rejected publication wrote keys")
+    expect(no_keys_with_prefix(c, "many:"), "a rejected publication wrote keys")
     jobs.submit("rows", "TASKS", 4, "LUA", many)
     jobs.done("rows")
-    twin = {f"{i}:{k}".encode(): str(k).encode() for i in range(4) for k in range(1, 2601)}
-    expect(jobs.result("rows").dict() == twin, "the returned rows are incomplete")
+    expected = {f"{i}:{k}".encode(): str(k).encode() for i in range(4) for k in range(1, 2601)}
+    expect(jobs.result("rows").dict() == expected, "the returned rows are incomplete")
     fits = many.replace("2600", "2400")
     jobs.submit("fits", "TASKS", 4, "LUA", fits, "INTO", "fits:")
     jobs.done("fits")
     with c.nodes[2].conn() as conn:
         got = conn.pipeline([("GET", f"fits:{i}:{k}") for i in range(4) for k in range(1, 2401)])
     expect(got == [str(k).encode() for _ in range(4) for k in range(1, 2401)], "the 9600 published keys are wrong")
-    nothing_left(c)
-    forgotten(c)
+    expect_nothing_left(c)
+    forget_all(c)
 
 
-def read_none(c, prefix):
+def no_keys_with_prefix(c, prefix):
     cursor, keys = b"0", []
     while True:
-        cursor, some = c.nodes[0].do("SCAN", cursor, "MATCH", prefix + "*", "COUNT", 1000)
-        keys += some
+        cursor, run_jobs = c.nodes[0].do("SCAN", cursor, "MATCH", prefix + "*", "COUNT", 1000)
+        keys += run_jobs
         if cursor == b"0":
             return not keys
 
 
 @scenario(limit=90, backends=("uring",))
-def time_is_up_and_jobs_queue(env):
-    """A job fails when its TIME limit expires, whatever its code is doing. Jobs queue when there
+def the_time_limit_fails_a_job_and_excess_jobs_queue(env):
+    """A job fails when its TIME limit expires, even if its code is still running. Jobs queue when there
     are more of them than worker slots.
     """
     c = env.cluster(groups=4).up()
@@ -192,20 +192,20 @@ def time_is_up_and_jobs_queue(env):
     jobs.submit("late", "MAP", "LUA", SPIN + "function map(k, v, emit) spin(3000) emit(k, 1) end", "REDUCE", "SUM", "MATCH", "doc:*",
                 "LIMITS", "TIME", 3000)
     jobs.failed("late", "LIMITS TIME", seconds=20)
-    twin = as_rows(word_counts(docs.values()))
+    expected = as_rows(word_counts(docs.values()))
     source = SPIN + "function map(k, v, emit) spin(2) for w in v:gmatch('%a+') do emit(w, 1) end end"
     names = [f"j{i}" for i in range(12)]
     for i, name in enumerate(names):
         jobs.submit(name, "MAP", "LUA", source, "COMBINE", "SUM", "REDUCE", "SUM", "MATCH", "doc:*", node=c.nodes[i % 3])
     for name in names:
         jobs.done(name, seconds=80)
-        expect(jobs.result(name).dict() == twin, name)
-    nothing_left(c)
-    forgotten(c)
+        expect(jobs.result(name).dict() == expected, name)
+    expect_nothing_left(c)
+    forget_all(c)
 
 
 @scenario(limit=60, backends=("epoll",))
-def there_are_only_so_many_live_jobs(env):
+def the_numbers_of_running_and_finished_jobs_are_bounded(env):
     c = env.cluster(groups=4).up()
     jobs = Jobs(c)
     task = "function task(i, n, emit) while true do end end\n" + FIRST
@@ -220,13 +220,13 @@ def there_are_only_so_many_live_jobs(env):
         expect(jobs.ended(f"j{i}") == "cancelled")
     jobs.submit("one more", "TASKS", 1, "LUA", quick)
     jobs.done("one more")
-    nothing_left(c)
-    for turn in range(70):  # the number of finished jobs is bounded too
-        jobs.submit(f"h{turn}", "TASKS", 1, "LUA", quick)
-        jobs.done(f"h{turn}")
+    expect_nothing_left(c)
+    for round_number in range(70):  # the number of finished jobs is bounded too
+        jobs.submit(f"h{round_number}", "TASKS", 1, "LUA", quick)
+        jobs.done(f"h{round_number}")
     have = len(jobs.do("HISTORY"))
     expect(have <= 65, f"{have} finished jobs are kept")
-    forgotten(c)
+    forget_all(c)
 
 
 if __name__ == "__main__":

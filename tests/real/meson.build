@@ -75,7 +75,7 @@ if is_variable('synod')
   # busy machine may miss.
   alone = ['faults', 'memory', 'partitions']
   longest = ['elastic', 'transactions', 'cluster', 'elastic_clients', 'history', 'operate', 'jobs_failover', 'jobs_faults', 'job_cli', 'clients',
-    'tls', 'witness', 'apps', 'jobs_hostile'] # are begun first
+    'tls', 'witness', 'apps', 'jobs_hostile'] # started first
   foreach name, more : real_tests
     test('real-' + name.replace('_', '-'), python3, suite: 'real', timeout: 2700, is_parallel: name not in alone,
       priority: (name in longest).to_int() - (name in alone).to_int(), args: [files(name + '.py'), synod, more, name in alone ? ['--at-once'] : []])

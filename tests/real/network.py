@@ -82,9 +82,9 @@ def move_into_a_namespace():
     if os.environ.get(INSIDE) or not shutil.which("unshare"):
         return
     for more in ([], ["--user", "--map-root-user"]):
-        words = ["unshare", *more, "--net", "--mount"]
+        args = ["unshare", *more, "--net", "--mount"]
         # `ip netns` stores its names in /run/netns, so mount a private /run.
-        if subprocess.run([*words, "mount", "-t", "tmpfs", "tmpfs", "/run"], capture_output=True, check=False).returncode == 0:
+        if subprocess.run([*args, "mount", "-t", "tmpfs", "tmpfs", "/run"], capture_output=True, check=False).returncode == 0:
             os.environ[INSIDE] = "1"
             shell = "mount -t tmpfs tmpfs /run && ip link set lo up; exec \"$@\""
-            os.execvp(words[0], [*words, "sh", "-c", shell, "sh", sys.executable, *sys.argv])
+            os.execvp(args[0], [*args, "sh", "-c", shell, "sh", sys.executable, *sys.argv])

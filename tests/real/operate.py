@@ -7,9 +7,8 @@ Usage: operate.py SYNOD
 import re
 import shutil
 import sys
-import time
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Err, Load, Node, expect, free_ports, main, run, scenario, until
 
 
@@ -23,22 +22,22 @@ class Local:
         self.cluster("up", "--nodes", nodes, "--groups", groups, "--port", self.port, "--io", env.io)
         until(20, "the cluster map is written", lambda: self.json()["cluster"]["epoch"])
 
-    def cluster(self, *words, status=0):
-        return self.call("cluster", *words, "--dir", self.dir, status=status)
+    def cluster(self, *args, status=0):
+        return self.call("cluster", *args, "--dir", self.dir, status=status)
 
     def at(self, number=1):
         return f"127.0.0.1:{self.port + number - 1}"
 
-    def ask(self, *words, number=1, status=0):
-        return self.call(*words, "--at", self.at(number), status=status)
+    def execute(self, *args, number=1, status=0):
+        return self.call(*args, "--at", self.at(number), status=status)
 
-    def call(self, *words, status=0):
-        done = run([self.env.synod, *map(str, words)], timeout=90)
+    def call(self, *args, status=0):
+        done = run([self.env.synod, *map(str, args)], timeout=90)
         if status is not None:
-            expect(done.returncode == status, f"synod {' '.join(map(str, words))} exited with {done.returncode}:", done.stderr, done.stdout)
+            expect(done.returncode == status, f"synod {' '.join(map(str, args))} exited with {done.returncode}:", done.stderr, done.stdout)
         if status:
             lines = done.stderr.strip().splitlines()
-            expect(len(lines) == 1, f"synod {' '.join(map(str, words))} did not print exactly one error line:", done.stderr)
+            expect(len(lines) == 1, f"synod {' '.join(map(str, args))} did not print exactly one error line:", done.stderr)
         return done.stdout + done.stderr
 
     def node(self, number):
@@ -52,7 +51,7 @@ class Local:
         def quiet():
             s = self.json(number)
             return not any("target" in g or "splits_at" in g for g in s["groups"]) and \
-                self.ask("rebalance", "--dry-run", number=number).startswith("0 groups change")
+                self.execute("rebalance", "--dry-run", number=number).startswith("0 groups change")
         until(seconds, "the cluster is balanced", quiet)
 
 
@@ -64,61 +63,61 @@ class RunningNode(Node):
 
 
 @scenario(backends=("epoll",))
-def every_wrong_use_is_told_in_one_line(env):
+def every_usage_error_is_reported_in_one_line(env):
     c = Local(env, nodes=1, groups=1)
-    for words in (["node"], ["node", "nonsense"], ["node", "drain"], ["node", "drain", "x"], ["node", "drain", "0"], ["node", "drain", "1", "2"],
-                  ["node", "list", "1"], ["node", "list", "--wait"], ["node", "capacity", "1"], ["node", "capacity", "1", "0"],
-                  ["node", "capacity", "1", "x"], ["node", "undrain", "1", "--wait"], ["group"], ["group", "nonsense"], ["group", "move", "1", "2"],
-                  ["group", "move", "1", "2", "x"], ["group", "split"], ["group", "split", "1", "2", "3"], ["group", "merge"], ["group", "merge", "1", "2"], ["group", "transfer", "1"],
-                  ["group", "list", "1"], ["group", "split", "-1"], ["rebalance", "now"], ["rebalance", "--dry-run", "x"], ["set"],
-                  ["set", "replicas"], ["set", "nonsense", "1"], ["set", "replicas", "x"], ["set", "replicas", "1", "2"], ["set", "replicas", "-1"],
-                  ["set", "replicas", "6"], ["set", "grace-ms", "1"]):
-        c.ask(*words, status=2)
-    for words in (["node", "drain", "9"], ["node", "drain", "64"], ["node", "undrain", "1"], ["node", "remove", "1"], ["node", "drain", "1"],
-                  ["group", "move", "0", "1", "9"], ["group", "move", "7", "1", "1"], ["group", "move", "0", "1", "1"],
-                  ["group", "split", "99"], ["group", "split", "0", "0"], ["group", "split", "0", "16384"], ["group", "transfer", "0", "9"],
-                  ["group", "transfer", "9", "1"]):
-        said = c.ask(*words, status=1)
-        expect(not re.search(r"\b(ERR|REFUSED|TRYAGAIN)\b", said), "the message contains a protocol error code:", said)
-    for words in (["node", "list"], ["group", "list"], ["rebalance"], ["set", "replicas", "1"], ["status"]):
-        run_at = [*words, "--at", "127.0.0.1:1"]
+    for args in (["node"], ["node", "nonsense"], ["node", "drain"], ["node", "drain", "x"], ["node", "drain", "0"], ["node", "drain", "1", "2"],
+                 ["node", "list", "1"], ["node", "list", "--wait"], ["node", "capacity", "1"], ["node", "capacity", "1", "0"],
+                 ["node", "capacity", "1", "x"], ["node", "undrain", "1", "--wait"], ["group"], ["group", "nonsense"], ["group", "move", "1", "2"],
+                 ["group", "move", "1", "2", "x"], ["group", "split"], ["group", "split", "1", "2", "3"], ["group", "merge"], ["group", "merge", "1", "2"], ["group", "transfer", "1"],
+                 ["group", "list", "1"], ["group", "split", "-1"], ["rebalance", "now"], ["rebalance", "--dry-run", "x"], ["set"],
+                 ["set", "replicas"], ["set", "nonsense", "1"], ["set", "replicas", "x"], ["set", "replicas", "1", "2"], ["set", "replicas", "-1"],
+                 ["set", "replicas", "6"], ["set", "grace-ms", "1"]):
+        c.execute(*args, status=2)
+    for args in (["node", "drain", "9"], ["node", "drain", "64"], ["node", "undrain", "1"], ["node", "remove", "1"], ["node", "drain", "1"],
+                 ["group", "move", "0", "1", "9"], ["group", "move", "7", "1", "1"], ["group", "move", "0", "1", "1"],
+                 ["group", "split", "99"], ["group", "split", "0", "0"], ["group", "split", "0", "16384"], ["group", "transfer", "0", "9"],
+                 ["group", "transfer", "9", "1"]):
+        output = c.execute(*args, status=1)
+        expect(not re.search(r"\b(ERR|REFUSED|TRYAGAIN)\b", output), "the message contains a protocol error code:", output)
+    for args in (["node", "list"], ["group", "list"], ["rebalance"], ["set", "replicas", "1"], ["status"]):
+        run_at = [*args, "--at", "127.0.0.1:1"]
         c.call(*run_at, status=1)
-        c.call(*words, "--at", "nowhere", status=2)
-    for words in (["add", "1"], ["remove"], ["remove", "x"], ["remove", "9"], ["remove", "1", "2"], ["kill"], ["add", "--nodes", "3"], ["nonsense"], []):
-        c.cluster(*words, status=2)
+        c.call(*args, "--at", "nowhere", status=2)
+    for args in (["add", "1"], ["remove"], ["remove", "x"], ["remove", "9"], ["remove", "1", "2"], ["kill"], ["add", "--nodes", "3"], ["nonsense"], []):
+        c.cluster(*args, status=2)
     c.cluster("remove", "1", status=1)
     for command in ("node", "group", "rebalance", "set", "cluster", "status"):
         expect("usage: synod " + command in c.call(command, "--help"), command)
 
 
 @scenario(limit=120)
-def a_local_cluster_grows_shrinks_and_remembers(env):
+def a_local_cluster_grows_shrinks_and_keeps_its_members_across_restarts(env):
     c = Local(env)
     with Load([c.node(n) for n in (1, 3)], threads=2) as load:
-        load.grows(100)
+        load.wait_progress(100)
         expect("has joined" in c.cluster("add"))
         c.settled()
         expect([n["status"] for n in c.json()["nodes"]] == ["up"] * 4, c.json()["nodes"])
         expect(all(n["leads"] + n["follows"] > 0 for n in c.json()["nodes"]), "a node has no replicas")
-        said = c.ask("node", "drain", 2, "--wait")
-        expect("node 2 is empty" in said, said)
-        expect("draining" in c.ask("node", "list") and "4 of 4 nodes up" in c.ask("status"), c.ask("status"))
-        expect("node 2 stays" in c.ask("node", "undrain", 2))
+        output = c.execute("node", "drain", 2, "--wait")
+        expect("node 2 is empty" in output, output)
+        expect("draining" in c.execute("node", "list") and "4 of 4 nodes up" in c.execute("status"), c.execute("status"))
+        expect("node 2 stays" in c.execute("node", "undrain", 2))
         c.settled()
         expect("has left" in c.cluster("remove", 2))
         c.cluster("start", 2, status=1)
         c.cluster("kill", 2, status=1)
-        load.grows(50)
+        load.wait_progress(50)
         c.cluster("kill", 4)
-        load.grows(50)
+        load.wait_progress(50)
         c.cluster("start", 4)
         c.cluster("pause", 4)
         c.cluster("resume", 4)
-        load.grows(50)
+        load.wait_progress(50)
     load.check(c.node(1))
     c.cluster("down")
-    said = c.cluster("up")
-    expect(re.findall(r"^node (\d+)", said, re.M) == ["1", "3", "4"], said)
+    output = c.cluster("up")
+    expect(re.findall(r"^node (\d+)", output, re.M) == ["1", "3", "4"], output)
     load.check(c.node(4))
 
 
@@ -126,23 +125,23 @@ def a_local_cluster_grows_shrinks_and_remembers(env):
 def a_lost_disk_is_replaced_at_its_address_and_a_dead_node_by_a_spare(env):
     c = Local(env)
     with Load([c.node(1)], threads=2) as load:
-        load.grows(100)
+        load.wait_progress(100)
         c.cluster("kill", 2)
         shutil.rmtree(f"{c.dir}/node2")
         c.cluster("start", 2)
         until(30, "the node that lost its disk is dead and replaced",
               lambda: {n["id"]: n["status"] for n in c.json()["nodes"]} == {1: "up", 2: "dead", 3: "up", 4: "up"} and not holders(c, 2))
-        expect("is dead and its replicas were rebuilt" in c.ask("status"), c.ask("status"))
-        c.ask("node", "remove", 2)
+        expect("is dead and its replicas were rebuilt" in c.execute("status"), c.execute("status"))
+        c.execute("node", "remove", 2)
         c.cluster("add")
         c.settled()
         c.cluster("kill", 3)
         expect("has left" in c.cluster("remove", 3))
-        load.grows(50)
+        load.wait_progress(50)
         expect(not holders(c, 3) and all(len(g["replicas"]) == 3 for g in c.json()["groups"]), c.json()["groups"])
         c.cluster("kill", 2)
         c.cluster("start", 2)  # the data directory records that this node joined
-        load.grows(50)
+        load.wait_progress(50)
     load.check(c.node(2))
 
 
@@ -155,43 +154,43 @@ def groups_move_split_and_change_their_leader(env):
     c = Local(env)
     c.cluster("add")
     c.settled()
-    c.ask("set", "moves-max", 0)
-    expect("All moves are stopped" in c.ask("rebalance") and "moves-max 0" in c.ask("status"), c.ask("rebalance"))
+    c.execute("set", "moves-max", 0)
+    expect("All moves are stopped" in c.execute("rebalance") and "moves-max 0" in c.execute("status"), c.execute("rebalance"))
     group = next(g for g in c.json()["groups"] if 4 not in [r["node"] for r in g["replicas"]])
     source = next(r["node"] for r in group["replicas"] if r["node"] != group["leader"])
-    c.ask("group", "move", group["id"], source, 4)
+    c.execute("group", "move", group["id"], source, 4)
     until(20, "the group has moved", lambda: group["id"] in holders(c, 4) and group["id"] not in holders(c, source))
-    c.ask("group", "move", group["id"], source, 4, status=1)
-    c.ask("group", "transfer", group["id"], 4)
+    c.execute("group", "move", group["id"], source, 4, status=1)
+    c.execute("group", "transfer", group["id"], 4)
     until(20, "node 4 leads the group", lambda: next(g for g in c.json()["groups"] if g["id"] == group["id"])["leader"] == 4)
-    said = c.ask("group", "split", 1)
-    child = int(re.match(r"group (\d+) will be split off from group 1", said)[1])
+    output = c.execute("group", "split", 1)
+    child = int(re.match(r"group (\d+) will be split off from group 1", output)[1])
     until(20, "the new group has a leader", lambda: any(g["id"] == child and g["leader"] for g in c.json()["groups"]))
-    c.ask("group", "merge", 99, status=1)
-    c.ask("group", "merge", 1)
+    c.execute("group", "merge", 99, status=1)
+    c.execute("group", "merge", 1)
     until(30, "the new group is merged back", lambda: all(
         g["id"] != child and "merges_with" not in g for g in c.json()["groups"]))
     slots = sorted(s for g in c.json()["groups"] for s in g["slots"])
     expect(slots[0][0] == 0 and slots[-1][1] == 16383 and all(a[1] + 1 == b[0] for a, b in zip(slots, slots[1:])), "slots", slots)
-    c.ask("set", "moves-max", 4)
-    c.ask("node", "capacity", 1, 300)
+    c.execute("set", "moves-max", 4)
+    c.execute("node", "capacity", 1, 300)
     c.settled()
-    expect("capacity 300" in c.ask("status"), c.ask("status"))
+    expect("capacity 300" in c.execute("status"), c.execute("status"))
 
 
 @scenario(limit=60)
-def what_changes_a_redis_cluster_is_answered_with_the_command_that_does_it(env):
+def redis_cluster_admin_commands_name_their_synod_equivalent(env):
     c = Local(env)
     c.cluster("add")
     n = c.node(1)
     mine = n.do("CLUSTER", "MYID").decode()
-    for words, names in ((["MEET", "127.0.0.1", "7009"], "--join"), (["FORGET", mine], "node remove 1"), (["ADDSLOTS", "1"], "group move"),
-                         (["ADDSLOTSRANGE", "1", "2"], "group move"), (["DELSLOTS", "1"], "group move"), (["DELSLOTSRANGE", "1", "2"], "group move"),
-                         (["SETSLOT", "1", "STABLE"], "group split"), (["FLUSHSLOTS"], "group split"), (["FAILOVER"], "group transfer"),
-                         (["FAILOVER", "FORCE"], "group transfer"), (["REPLICATE", mine], "group move"), (["RESET"], "node drain 1"),
-                         (["SET-CONFIG-EPOCH", "7"], "automatically"), (["FORGET", "nobody"], "Unknown node")):
-        reply = n.do("CLUSTER", *words)
-        expect(isinstance(reply, Err) and reply.startswith("ERR ") and names in reply, words, "returned", reply)
+    for args, names in ((["MEET", "127.0.0.1", "7009"], "--join"), (["FORGET", mine], "node remove 1"), (["ADDSLOTS", "1"], "group move"),
+                        (["ADDSLOTSRANGE", "1", "2"], "group move"), (["DELSLOTS", "1"], "group move"), (["DELSLOTSRANGE", "1", "2"], "group move"),
+                        (["SETSLOT", "1", "STABLE"], "group split"), (["FLUSHSLOTS"], "group split"), (["FAILOVER"], "group transfer"),
+                        (["FAILOVER", "FORCE"], "group transfer"), (["REPLICATE", mine], "group move"), (["RESET"], "node drain 1"),
+                        (["SET-CONFIG-EPOCH", "7"], "automatically"), (["FORGET", "nobody"], "Unknown node")):
+        reply = n.do("CLUSTER", *args)
+        expect(isinstance(reply, Err) and reply.startswith("ERR ") and names in reply, args, "returned", reply)
     expect(n.do("CLUSTER", "SAVECONFIG") == b"OK" and n.do("CLUSTER", "BUMPEPOCH").startswith(b"STILL "))
     expect(n.do("CLUSTER", "COUNT-FAILURE-REPORTS", mine) == 0 and isinstance(n.do("CLUSTER", "COUNT-FAILURE-REPORTS", "x"), Err))
     until(30, "node 1 leads a group, so it has replicas", lambda: n.do("CLUSTER", "REPLICAS", mine))

@@ -17,7 +17,7 @@ import sys
 import urllib.error
 import urllib.request
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Skip, die_with_parent, expect, free_ports, main, options_parse, run, scenario, until
 from network import Network, move_into_a_namespace
 from programs import tool
@@ -62,13 +62,13 @@ class Prometheus:
         process = subprocess.Popen(["prometheus", f"--config.file={config}", f"--storage.tsdb.path={env.dir}/tsdb", f"--web.listen-address={self.address}"],
                                    stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, preexec_fn=die_with_parent)
         env.cleanup(lambda: (process.kill(), process.wait()))
-        until(60, "Prometheus has scraped every node", lambda: len(self.ask("query?query=count_over_time(redis_up[1m])%3E1")["result"]) == len(nodes), 0.5)
+        until(60, "Prometheus has scraped every node", lambda: len(self.execute("query?query=count_over_time(redis_up[1m])%3E1")["result"]) == len(nodes), 0.5)
 
-    def ask(self, path):
+    def execute(self, path):
         return json.loads(http(self.address, f"api/v1/{path}")[1])["data"]
 
     def firing(self):
-        return {a["labels"]["alertname"] for a in self.ask("alerts")["alerts"] if a["state"] == "firing"}
+        return {a["labels"]["alertname"] for a in self.execute("alerts")["alerts"] if a["state"] == "firing"}
 
     def expect_outage_alerts(self, *names):
         until(60, f"the outage alerts are exactly {names}", lambda: self.firing() & OUTAGE_ALERTS == set(names), 0.5)
@@ -83,8 +83,8 @@ class Prometheus:
 
 def expect_reports(env, n, lost, total=16):
     """Every interface of the node reports that exactly the groups in `lost` are unavailable."""
-    words = [env.synod, "status", "--at", f"{n.host}:{n.port}"]
-    text, as_json = run(words), run([*words, "--json"])
+    args = [env.synod, "status", "--at", f"{n.host}:{n.port}"]
+    text, as_json = run(args), run([*args, "--json"])
     status = json.loads(as_json.stdout)
     expect({g["id"] for g in status["groups"] if not g["leader"]} == lost, as_json.stdout)
     expect((status["cluster"]["state"] == "failing") == bool(lost), status["cluster"])
@@ -120,11 +120,11 @@ def lose_two_of_five(env, c, group, fail, repair):
     fail(second)
     expect_everywhere(lost, "SynodNodeUnreachable", "SynodGroupWithoutLeader")
     for n in survivors:
-        until(30, "the log reports the loss", lambda n=n: all(f"ERROR group {g}: unavailable, no majority" in n.said() for g in lost))
+        until(30, "the log reports the loss", lambda n=n: all(f"ERROR group {g}: unavailable, no majority" in n.log_text() for g in lost))
     repair(first), repair(second)
     expect_everywhere(set())
     for n in survivors:
-        until(30, "the log reports the recovery", lambda n=n: all(f"INFO  group {g}: available again" in n.said() for g in lost))
+        until(30, "the log reports the recovery", lambda n=n: all(f"INFO  group {g}: available again" in n.log_text() for g in lost))
 
 
 def five(env):
@@ -133,7 +133,7 @@ def five(env):
 
 def terminate(n):
     n.signal(signal.SIGTERM)
-    expect(n.ended() == 0, n.said()[-300:])
+    expect(n.ended() == 0, n.log_text()[-300:])
 
 
 @scenario(limit=120, backends=ONE)
@@ -183,9 +183,9 @@ def an_alert_fires_despite_a_node_that_waits_to_join_and_when_no_member_is_left(
 
 # ---- the other alerts ----
 
-def restart(n, *words):
+def restart(n, *args):
     n.kill()
-    n.start(*words)
+    n.start(*args)
     n.cluster.wait_ready([n], seconds=60)
 
 
@@ -226,11 +226,11 @@ def the_alerts_about_security_replicas_and_memory_fire(env):
 
     unread = []
 
-    def ask_and_do_not_read():
+    def request_without_reading():
         for _ in range(4):
             unread.append(n.conn())
             unread[-1].send("GET", "large")
-    prometheus.expect_fires("SynodMemoryUsedUp", lambda: n.do("SET", "large", b"v" * (20 << 20)), ask_and_do_not_read)
+    prometheus.expect_fires("SynodMemoryUsedUp", lambda: n.do("SET", "large", b"v" * (20 << 20)), request_without_reading)
     for k in unread:
         k.close()
     prometheus.expect_fires("SynodReplicaDamaged", lambda: n.do("SYNOD", "REBUILD", 1))  # there is no peer to rebuild it from
@@ -257,7 +257,7 @@ def the_alert_about_ids_fires_when_replicas_move(env):
     c.wait_ready(members)
     prometheus = Prometheus(env, members, lambda rules: rules.replace("ids_used_ratio) > 0.5", f"ids_used_ratio) > {4.5 / 65279}"))
     c.joined(newcomer.start())
-    prometheus.expect_fires("SynodIdsRunningOut", lambda: until(30, "the move starts", lambda: c.ask("SYNOD", "GROUP", "MOVE", 0, 3, 4) == b"OK"))
+    prometheus.expect_fires("SynodIdsRunningOut", lambda: until(30, "the move starts", lambda: c.execute("SYNOD", "GROUP", "MOVE", 0, 3, 4) == b"OK"))
 
 
 @long_scenario
@@ -281,7 +281,7 @@ def the_log_honours_its_level_and_format(env):
     c.wait_ready()
     n.do("EVAL", "redis.log(redis.LOG_NOTICE, 'hidden') redis.log(redis.LOG_WARNING, ARGV[1])", 0, 'shown\n"')
     terminate(n)
-    lines = [json.loads(line) for line in n.said().splitlines()]
+    lines = [json.loads(line) for line in n.log_text().splitlines()]
     expect({line["level"] for line in lines} == {"warn"} and sum("shown" in line["message"] for line in lines) == 1, lines)
     at = datetime.datetime.strptime(lines[-1]["time"], "%Y-%m-%dT%H:%M:%S.%f%z")
     expect(abs(datetime.datetime.now(datetime.timezone.utc) - at) < datetime.timedelta(hours=1), "not UTC:", at)
@@ -296,10 +296,10 @@ def the_advice_after_a_lost_disk_works(env):
     n.kill()
     shutil.rmtree(n.dir)
     expect(n.start().ended() == 1)
-    n.how = ["--join", re.search(r"start with --join (\S+)", n.said())[1]]
+    n.start_args = ["--join", re.search(r"start with --join (\S+)", n.log_text())[1]]
     n.start()
     until(60, "the node joins with a new id", lambda: n.status()["cluster"]["self"] == 4 and n.do("GET", "a") == b"kept")
-    expect("id is outside the valid range" not in n.said(), n.said())
+    expect("id is outside the valid range" not in n.log_text(), n.log_text())
     removed = run([env.synod, "node", "remove", "3", "--wait", "--at", f"{n.host}:{n.port}"], check=True).stdout
     expect("node 4 has replaced it" in removed and "can delete" not in removed, "the new node uses the old one's directory:", removed)
 
@@ -312,24 +312,24 @@ def a_node_that_cannot_join_names_the_cause(env):
     n.kill(), other.kill()
     until(20, "group 0 has no leader", lambda: survivor.status()["cluster"]["state"] == "failing")
     shutil.rmtree(n.dir)
-    n.how = ["--join", survivor.peer]
+    n.start_args = ["--join", survivor.peer]
     n.start()
-    until(40, "the log names group 0", lambda: "no node can join while group 0" in n.said())
+    until(40, "the log names group 0", lambda: "no node can join while group 0" in n.log_text())
     status = run([env.synod, "status", "--at", f"{n.host}:{n.port}"])
     expect(status.returncode == 1 and "state joining" in status.stdout and "moves-max" not in status.stdout, status.stdout)
 
 
 @scenario(backends=ONE)
-def a_node_logs_that_it_founds_a_cluster_of_its_own(env):
+def a_node_logs_that_it_bootstraps_its_own_cluster(env):
     c = env.cluster(nodes=1, log_mib=8)
     n = c.nodes[0]
-    n.how = []
+    n.start_args = []
     n.start()
     c.wait_ready()
     terminate(n)
     n.start()
     c.wait_ready()
-    expect(n.said().count("bootstrapping a new cluster of one node") == 1, n.said())
+    expect(n.log_text().count("bootstrapping a new cluster of one node") == 1, n.log_text())
 
 
 if __name__ == "__main__":

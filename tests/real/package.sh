@@ -5,7 +5,7 @@
 # Usage, as root: package.sh SYNOD.DEB
 # Set BARE to reuse a root directory that debootstrap created earlier.
 set -eu
-[ -n "${INSIDE:-}" ] || INSIDE=1 exec unshare --mount --cgroup --pid --fork --mount-proc "$0" "$@" # whatever is started ends with it
+[ -n "${INSIDE:-}" ] || INSIDE=1 exec unshare --mount --cgroup --pid --fork --mount-proc "$0" "$@" # all child processes exit with the namespace
 top=$(cd "$(dirname "$0")/../.." && pwd)
 package=$(realpath "$1")
 mount -t tmpfs none /run
@@ -25,7 +25,7 @@ else
 fi
 cp "$package" "$top/examples/jobs/top_dependencies.lua" bare/root
 cp /etc/hosts bare/etc
-chroot bare sh -ec 'apt-get update; apt-get install -y --download-only /root/synod.deb' >/dev/null # the machines reach each other alone
+chroot bare sh -ec 'apt-get update; apt-get install -y --download-only /root/synod.deb' >/dev/null # the containers have no outside network
 (cd bare/root && lines 1 | sh -e 2>/dev/null)
 
 ip netns add switch
@@ -47,12 +47,12 @@ well="$(lines 3) --json | grep -q '\"state\": *\"ok\"'"
 cli='REDISCLI_AUTH=$(cat password) redis-cli --tls --cacert ca.crt --user admin -h 10.0.0.2'
 soon on 1 "$well"
 on 1 "$(lines 3) | tail -n 1"
-echo "ok three machines are a cluster"
+echo "ok three machines form a cluster"
 on 1 "$well; seq -f 'HSET pkg:%g Depends libc6,zlib' 3000 | $cli >/dev/null; synod job run top_dependencies.lua --at 10.0.0.1:6379 | grep 3000 >/dev/null"
-echo "ok a job with a loop runs under the unit"
+echo "ok a Lua job runs under the systemd unit"
 for i in 1 2 3; do
     on $i "systemctl restart synod"
     soon on 1 "$well"
 done
 on 2 "logrotate -f /etc/logrotate.d/synod; sleep 1; $cli dbsize | grep -qx 3000; grep -q auth /var/log/synod/audit.log; ! pgrep -u root -x synod"
-echo "ok it is restarted, its audit is rotated, and it is not root"
+echo "ok the service restarts, rotates its audit log, and does not run as root"

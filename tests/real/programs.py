@@ -21,11 +21,11 @@ APPLICATIONS = {  # library: its busiest key, or "any" if it only publishes
     "socket.io": "any", "socket.io-streams": "socket.io", "nestjs": "any", "graphql": "any"}
 
 
-def redis_py(**words):
+def redis_py(**kwargs):
     """Returns a redis-py client that never retries. Since version 6.0, redis-py resends commands
     after a broken connection by default.
     """
-    return redis.Redis(retry=Retry(NoBackoff(), 0), **words)
+    return redis.Redis(retry=Retry(NoBackoff(), 0), **kwargs)
 
 
 def tool(name):
@@ -41,8 +41,8 @@ def npm_folder(env, source=NPM):
     tool("node"), tool("npm")
     where = env.options.node_modules or os.path.join(tempfile.gettempdir(), f"synod-npm-{os.getpid()}")
     os.makedirs(where, exist_ok=True)
-    with open(os.path.join(where, ".lock"), "w", encoding="ascii") as turn:
-        fcntl.flock(turn, fcntl.LOCK_EX)  # two tests share the directory
+    with open(os.path.join(where, ".lock"), "w", encoding="ascii") as lock_file:
+        fcntl.flock(lock_file, fcntl.LOCK_EX)  # two tests share the directory
         install(source, where)
     if not env.options.node_modules:
         env.cleanup(lambda: shutil.rmtree(where, ignore_errors=True))

@@ -14,14 +14,14 @@ import sys
 import threading
 import time
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
-from harness import Crew, Err, Load, expect, main, scenario, until
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from harness import ThreadGroup, Err, Load, expect, main, scenario, until
 
 WORKERS = 4
-AGAIN = ("UNKNOWN", "TRYAGAIN", "CLUSTERDOWN", "TXNABORT", "OOM", "EXECABORT")
+RETRYABLE = ("UNKNOWN", "TRYAGAIN", "CLUSTERDOWN", "TXNABORT", "OOM", "EXECABORT")
 
 
-class Workers(Crew):
+class Workers(ThreadGroup):
     """One producer thread runs for the duration of a `with` block. The consumer threads continue
     until the queue is empty.
     """
@@ -34,10 +34,10 @@ class Workers(Crew):
 
     def keys(self, *names):
         """Returns one key per name, all in different groups."""
-        found = []
+        results = []
         for name in names:
-            found.append(next(k for k in (f"{name}:{n}" for n in itertools.count()) if self.c.group_of(k) not in map(self.c.group_of, found)))
-        return found
+            results.append(next(k for k in (f"{name}:{n}" for n in itertools.count()) if self.c.group_of(k) not in map(self.c.group_of, results)))
+        return results
 
     def __exit__(self, kind, *_):
         ended = self.ended()
@@ -46,11 +46,11 @@ class Workers(Crew):
 
     def run(self, i):
         try:
-            (self.work if i < WORKERS else self.give)(i, random.Random(i))
+            (self.work if i < WORKERS else self.produce)(i, random.Random(i))
         except Exception as error:  # the main thread reports the failure
             self.fault = self.fault or f"{type(error).__name__}: {error}"
 
-    def ask(self, rng, *commands):
+    def execute(self, rng, *commands):
         while True:
             try:
                 with rng.choice(self.c.nodes).conn(timeout=2) as k:
@@ -59,29 +59,29 @@ class Workers(Crew):
                 answer = Err("UNKNOWN")
             if not isinstance(answer, Err):
                 return answer
-            expect(answer.startswith(AGAIN), answer)
+            expect(answer.startswith(RETRYABLE), answer)
             time.sleep(0.01)
 
-    def give(self, _, rng):
+    def produce(self, _, rng):
         while not self.stopping.is_set() and not self.fault:
-            self.ask(rng, ("IDEMPOTENT", f"job:{self.given}", "LPUSH", self.waiting, self.given))
+            self.execute(rng, ("IDEMPOTENT", f"job:{self.given}", "LPUSH", self.waiting, self.given))
             self.given += 1
 
     def work(self, i, rng):
         mine = f"taken:{i}"
         for n in itertools.count():
             last = self.stopping.is_set()
-            job = self.ask(rng, ("IDEMPOTENT", f"take:{i}:{n}", "LMOVE", self.waiting, mine, "RIGHT", "LEFT"))
+            job = self.execute(rng, ("IDEMPOTENT", f"take:{i}:{n}", "LMOVE", self.waiting, mine, "RIGHT", "LEFT"))
             if job is None and (last or self.fault):
                 return
             if job is None:
                 continue
-            removed, score, _ = self.ask(rng, ("MULTI",), ("LREM", mine, 1, job), ("ZINCRBY", self.board, 1, i), ("XADD", self.log, "*", "job", job),
-                                         ("IDEMPOTENT", f"done:{i}:{n}", "EXEC"))
+            removed, score, _ = self.execute(rng, ("MULTI",), ("LREM", mine, 1, job), ("ZINCRBY", self.board, 1, i), ("XADD", self.log, "*", "job", job),
+                                             ("IDEMPOTENT", f"done:{i}:{n}", "EXEC"))
             self.done[i] += 1
             expect(removed == 1 and int(score) == self.done[i], "worker", i, "received", removed, score, "at its job number", self.done[i])
 
-    def grows(self, by=30):
+    def wait_progress(self, by=30):
         before = sum(self.done)
         until(30, f"{by} more jobs are done", lambda: self.fault or sum(self.done) >= before + by)
         expect(self.fault is None, self.fault)
@@ -90,31 +90,31 @@ class Workers(Crew):
 @scenario(limit=120)
 def each_job_is_done_once_while_leaders_die(env):
     c = env.cluster(groups=8).up()
-    with Workers(c) as crew:
-        crew.grows()
-        for key in (crew.waiting, crew.board, crew.log) * env.seconds(1, 10):
+    with Workers(c) as workers:
+        workers.wait_progress()
+        for key in (workers.waiting, workers.board, workers.log) * env.scale(1, 10):
             leader = c.leader_of(key)
             leader.kill()
-            crew.grows()
+            workers.wait_progress()
             leader.start()
             c.wait_ready()
     n = env.rng.choice(c.nodes)
-    jobs = [int(fields[1]) for _, fields in c.ask("XRANGE", crew.log, "-", "+", node=n)]
-    expect(sorted(jobs) == list(range(crew.given)), "of", crew.given, "jobs", len(jobs), "were done,", len(set(jobs)), "of them distinct")
-    board = c.ask("ZREVRANGE", crew.board, 0, -1, "WITHSCORES", node=n)
-    expect({int(w): int(s) for w, s in zip(board[::2], board[1::2])} == {i: d for i, d in enumerate(crew.done) if d}, board, crew.done)
-    expect(c.ask("EXISTS", crew.waiting, *[f"taken:{i}" for i in range(WORKERS)], node=n) == 0)
+    jobs = [int(fields[1]) for _, fields in c.execute("XRANGE", workers.log, "-", "+", node=n)]
+    expect(sorted(jobs) == list(range(workers.given)), "of", workers.given, "jobs", len(jobs), "were done,", len(set(jobs)), "of them distinct")
+    board = c.execute("ZREVRANGE", workers.board, 0, -1, "WITHSCORES", node=n)
+    expect({int(w): int(s) for w, s in zip(board[::2], board[1::2])} == {i: d for i, d in enumerate(workers.done) if d}, board, workers.done)
+    expect(c.execute("EXISTS", workers.waiting, *[f"taken:{i}" for i in range(WORKERS)], node=n) == 0)
     c.expect_equal_digests(seconds=40)
-    print(f"# {crew.given} jobs", flush=True)
+    print(f"# {workers.given} jobs", flush=True)
 
 
-class Waiting:
+class BlockedClients:
     """Clients of one node that block on queues with BRPOP. They must receive no error when other
     nodes fail.
     """
 
     def __init__(self, node, queues, clients):
-        self.node, self.got, self.cut, self.errors, self.over = node, [], 0, [], False
+        self.node, self.got, self.closed, self.errors, self.over = node, [], 0, [], False
         self.threads = [threading.Thread(target=self.run, args=(queues if i % 2 else queues[:1],), daemon=True) for i in range(clients)]
         for t in self.threads:
             t.start()
@@ -130,7 +130,7 @@ class Waiting:
                         elif reply:
                             self.got.append(int(reply[1]))
             except OSError:
-                self.cut += 1
+                self.closed += 1
 
     def end(self):
         self.over = True
@@ -140,26 +140,26 @@ class Waiting:
 
 
 @scenario(limit=120)
-def who_waits_for_jobs_sees_nothing_of_leaders_that_die(env):
+def blocked_clients_see_no_error_when_leaders_die(env):
     c = env.cluster(groups=8).up()
     queues = [f"q{i}" for i in range(4)]
     home, *others = c.nodes
-    crew, given = Waiting(home, queues, 20), 0
-    for _ in range(env.seconds(4, 40)):
+    workers, given = BlockedClients(home, queues, 20), 0
+    for _ in range(env.scale(4, 40)):
         victim = env.rng.choice(others)
         victim.kill()
         for _ in range(100):
-            c.ask("IDEMPOTENT", f"give:{given}", "LPUSH", queues[0] if given % 2 else env.rng.choice(queues), given, node=home)
+            c.execute("IDEMPOTENT", f"give:{given}", "LPUSH", queues[0] if given % 2 else env.rng.choice(queues), given, node=home)
             given += 1
         victim.start()
         c.wait_ready()
-    until(30, "the queues are empty", lambda: c.ask("EXISTS", *queues, node=home) == 0)
+    until(30, "the queues are empty", lambda: c.execute("EXISTS", *queues, node=home) == 0)
     time.sleep(0.5)
-    crew.end()
-    expect(not crew.errors, "clients received errors:", crew.errors[:3])
-    expect(len(set(crew.got)) == len(crew.got), "a job was delivered twice")
-    expect(given - len(crew.got) <= crew.cut, "of", given, "jobs", given - len(crew.got), "were lost, with", crew.cut, "closed connections")
-    print(f"# {given} jobs, {crew.cut} closed connections", flush=True)
+    workers.end()
+    expect(not workers.errors, "clients received errors:", workers.errors[:3])
+    expect(len(set(workers.got)) == len(workers.got), "a job was delivered twice")
+    expect(given - len(workers.got) <= workers.closed, "of", given, "jobs", given - len(workers.got), "were lost, with", workers.closed, "closed connections")
+    print(f"# {given} jobs, {workers.closed} closed connections", flush=True)
 
 
 @scenario(limit=60, backends=("epoll",))
@@ -173,15 +173,15 @@ def snapshots_and_jobs_read_every_type(env):
     a.do("RPUSH", "l", 1, 2)
     a.do("HSETEX", "h", "EX", 100, "FIELDS", 1, "f", "v")
     snapshot = a.do("SNAPSHOT", "CREATE")
-    _, said = a.do("SNAPSHOT", "SCAN", snapshot, "0-16383", 0, "WITHVALUES", "MATCH", "?")
-    expect({said[i]: said[i + 2] for i in range(0, len(said), 3)} == {
-        b"z": [b"a", b"5", b"b", b"7.5"], b"x": [[b"5-1", [b"f", b"v", b"g", b"w"]]], b"s": [b"m"], b"l": [b"1", b"2"], b"h": [b"f", b"v"]}, said)
+    _, records = a.do("SNAPSHOT", "SCAN", snapshot, "0-16383", 0, "WITHVALUES", "MATCH", "?")
+    expect({records[i]: records[i + 2] for i in range(0, len(records), 3)} == {
+        b"z": [b"a", b"5", b"b", b"7.5"], b"x": [[b"5-1", [b"f", b"v", b"g", b"w"]]], b"s": [b"m"], b"l": [b"1", b"2"], b"h": [b"f", b"v"]}, records)
     summed = a.do("JOB", "RUN", "SUM", "TYPE", "zset")
     expect("b'499512.5'" in repr(summed), summed)
 
 
 @scenario(limit=60, backends=("epoll",))
-def long_writes_beside_short_ones_lose_nothing(env):
+def concurrent_long_and_short_writes_lose_nothing(env):
     c = env.cluster(groups=1, log_mib=32).up()
     with Load(c.nodes, pause=0.001) as load:
         for i, n in enumerate(c.nodes):
@@ -192,7 +192,7 @@ def long_writes_beside_short_ones_lose_nothing(env):
 
 
 @scenario(limit=60, backends=("epoll",))
-def fields_of_a_hash_expire_by_themselves_and_stay_gone(env):
+def hash_fields_expire_and_stay_expired_after_a_restart(env):
     c = env.cluster(groups=4).up()
     a, b = c.nodes[0], c.nodes[1]
     for i in range(200):

@@ -13,7 +13,7 @@ import tempfile
 import threading
 import time
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Err, Skip, expect, free_ports, main, scenario, until
 from programs import redis_py
 
@@ -70,7 +70,7 @@ def functions_are_called_through_any_node_while_leaders_die(env):
     code = "#!lua name=bank\nredis.register_function('transfer', function(keys, ARGV)" + TRANSFER + "end)"
     expect(c.nodes[0].do("FUNCTION", "LOAD", code) == b"bank")
     c.nodes[0].do("MSET", *[w for i in range(8) for w in (f"account:{i}", 100)])
-    for _ in range(env.seconds(2, 20)):
+    for _ in range(env.scale(2, 20)):
         for i in range(20):
             answer = c.nodes[i % 3].do("FCALL", "transfer", 0, i % 8, (i + 3) % 8, 1)
             expect(not isinstance(answer, Err) or answer.startswith("POOR"), answer)
@@ -87,11 +87,11 @@ def functions_are_called_through_any_node_while_leaders_die(env):
 
 
 @scenario(limit=90)
-def scripts_that_do_not_end_disturb_nobody_for_long(env):
+def endless_scripts_are_aborted_and_delay_other_clients_only_briefly(env):
     c = env.cluster(groups=4).up()
     leader = c.leader_of("k")
-    asks = {n: n.do("INFO", "stats") for n in c.nodes}
-    expect(all(asks.values()))
+    stats = {n: n.do("INFO", "stats") for n in c.nodes}
+    expect(all(stats.values()))
     ended, worst = [], [0.0]
 
     def hostile():
@@ -148,17 +148,17 @@ def answers(r):
 
 
 @scenario(backends=("epoll",))
-def tokens_of_a_lock_rise_whoever_dies(env):
+def fencing_tokens_increase_across_node_restarts(env):
     c = env.cluster().up()
     with open(os.path.join(os.path.dirname(__file__), "../../examples/locks.lua"), encoding="utf-8") as code:
-        expect(c.ask("FUNCTION", "LOAD", code.read()) == b"locks")
+        expect(c.execute("FUNCTION", "LOAD", code.read()) == b"locks")
     for token, n in enumerate(c.nodes, 1):
-        expect(until(10, "the lock is free", lambda n=n: c.ask("FCALL", "lock", 1, "l", n.id, 60000)) == token)
+        expect(until(10, "the lock is free", lambda n=n: c.execute("FCALL", "lock", 1, "l", n.id, 60000)) == token)
         n.kill()
         n.start()
-        expect(c.wait_ready().ask("FCALL", "lock", 1, "l", "other", 100) is None and c.ask("FCALL", "unlock", 1, "l", token - 1) == 0)
-        expect(c.ask("FCALL_RO", "holder", 1, "l")[1] == token)
-        expect(c.ask("FCALL", "unlock", 1, "l", token) if token == 1 else c.ask("FCALL", "lock", 1, "l", n.id, 50) == token)
+        expect(c.wait_ready().execute("FCALL", "lock", 1, "l", "other", 100) is None and c.execute("FCALL", "unlock", 1, "l", token - 1) == 0)
+        expect(c.execute("FCALL_RO", "holder", 1, "l")[1] == token)
+        expect(c.execute("FCALL", "unlock", 1, "l", token) if token == 1 else c.execute("FCALL", "lock", 1, "l", n.id, 50) == token)
 
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ import sys
 import threading
 import time
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Err, Load, Skip, expect, main, run, scenario, until
 
 MIB = 1 << 20
@@ -71,10 +71,10 @@ def wait_sending(c, to):
     """Waits for a snapshot transfer and returns it as sending() does. Returns (None, None, None) if
     the node received its replicas before a transfer was observed.
     """
-    def look():
-        held, under_way = c.holders()
-        return sending(c, to) or ((None, None, None) if len(held.get(to, ())) >= 2 and not under_way else None)
-    return until(40, f"a snapshot is being sent to node {to}", look, pause=0)
+    def poll():
+        held, in_progress = c.replica_holders()
+        return sending(c, to) or ((None, None, None) if len(held.get(to, ())) >= 2 and not in_progress else None)
+    return until(40, f"a snapshot is being sent to node {to}", poll, pause=0)
 
 
 def sent(c):
@@ -87,19 +87,19 @@ def fair(c, ids, groups):
 
 
 @scenario(limit=150)
-def snapshots_end_well_whoever_is_killed_meanwhile(env):
+def snapshot_transfers_complete_when_the_sender_or_receiver_is_killed(env):
     """One new node is killed repeatedly while it receives snapshots. The sender to a second new
     node is killed too. Both new nodes must receive all their replicas.
     """
     c = env.cluster(groups=4, spares=2).up()
     began = time.monotonic()
-    fill = Fill(c, env.seconds(100, 400))
+    fill = Fill(c, env.scale(100, 400))
     print(f"# {fill.count * VALUE // MIB} MiB were written in {time.monotonic() - began:.1f} s", flush=True)
     with Load(c.nodes, threads=2, pause=0.005) as load:
-        load.grows(20)
+        load.wait_progress(20)
         n = c.newcomer(c.nodes[0]).start()
         killed = []
-        for _ in range(env.seconds(3, 10)):
+        for _ in range(env.scale(3, 10)):
             percent = wait_sending(c, 4)[2]
             if percent is None:
                 break
@@ -117,20 +117,20 @@ def snapshots_end_well_whoever_is_killed_meanwhile(env):
         if source:
             source.kill()
             print(f"# the source of group {group} was killed at {percent} percent", flush=True)
-            load.grows(20, seconds=30)
+            load.wait_progress(20, seconds=30)
             time.sleep(env.rng.random())
             source.start()
         c.joined(m)
         c.wait_ready()
         c.settled(fair(c, (1, 2, 3, 4, 5), 4), seconds=90)
-        load.grows(20)
+        load.wait_progress(20)
     load.check(m)
     c.expect_equal_digests(seconds=40)
     fill.check(m)
 
 
 @scenario(limit=150)
-def a_snapshot_that_meets_a_full_disk_is_installed_when_there_is_room(env):
+def a_snapshot_blocked_by_a_full_disk_is_installed_after_space_is_freed(env):
     small = f"{env.dir}/small"
     os.mkdir(small)
     if run(["mount", "-t", "tmpfs", "-o", "size=600m", "synod-test", small]).returncode != 0:
@@ -139,7 +139,7 @@ def a_snapshot_that_meets_a_full_disk_is_installed_when_there_is_room(env):
     c = env.cluster(groups=2, spares=1).up()
     fill = Fill(c, 100)
     with Load(c.nodes, threads=2, pause=0.005) as load:
-        load.grows(20)
+        load.wait_progress(20)
         n = c.newcomer()
         n.dir = f"{small}/data"
         n.start()
@@ -151,16 +151,16 @@ def a_snapshot_that_meets_a_full_disk_is_installed_when_there_is_room(env):
                     pass
             except OSError:
                 pass  # the disk is full
-        until(60, f"the node logs that its disk is full (group {taking[1]}): {n.said()[-500:]}",
-              lambda: "No space left" in n.said() or "disk is nearly full" in n.said() or not n.alive())
+        until(60, f"the node logs that its disk is full (group {taking[1]}): {n.log_text()[-500:]}",
+              lambda: "No space left" in n.log_text() or "disk is nearly full" in n.log_text() or not n.alive())
         time.sleep(2)
-        expect(n.alive(), "the node with the full disk exited:", n.said()[-500:])
-        load.grows(20)
+        expect(n.alive(), "the node with the full disk exited:", n.log_text()[-500:])
+        load.wait_progress(20)
         for key in ("big:0", "big:1"):
             expect(not isinstance(n.do("GET", key), Err), f"GET {key} failed through the node with the full disk")
         os.unlink(f"{small}/ballast")
         c.settled(fair(c, (1, 2, 3, 4), 2), seconds=90)
-        load.grows(20)
+        load.wait_progress(20)
     load.check(n)
     c.expect_equal_digests(seconds=40)
     fill.check(n)

@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""Long uptime on real processes: soak.py SYNOD [--minutes N]
+"""A soak test of long uptime with real processes.
+
+Usage: soak.py SYNOD [--minutes N]
 
 Three nodes serve a mixed workload at a fixed rate. The workload creates and deletes data all the time, but the amount of live data is
 constant, so every resource must level off. Clients connect and vanish, and nodes 2 and 3 are killed and restarted now and then. Node 1 is never
@@ -15,8 +17,8 @@ import sys
 import threading
 import time
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
-from harness import Crew, Err, Skip, encode, expect, main, scenario
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from harness import ThreadGroup, Err, Skip, encode, expect, main, scenario
 
 MIB = 1 << 20
 MEMORY_BUDGET_MIB = 256  # small, so that the caches and the memtables reach their limits during the warm-up
@@ -46,7 +48,7 @@ def trends_upward(series, unit):
 
 
 @scenario(needs_server=False)
-def the_trend_detector_tells_a_leak_from_a_warm_up_a_sawtooth_and_peaks(env):
+def the_trend_detector_distinguishes_a_leak_from_a_warm_up_a_sawtooth_and_peaks(env):
     steps = range(SAMPLES)
     steady = {"warm-up": [min(5 * i, 200) for i in steps], "sawtooth": [200 + i % 20 * 10 for i in steps],
               "late peaks": [900 if i > 180 and i % 2 else 200 for i in steps]}
@@ -102,7 +104,7 @@ def abandoned(rng, i):
 STEPS_PER_SECOND = {overwrite: 40, sessions: 30, capped_collections: 30, transactions: 15, bulk_deletes: 1, queries: 1 / 30, abandoned: 15}
 
 
-class Workload(Crew):
+class Workload(ThreadGroup):
     """One paced thread for each kind of step, and one that counts acknowledged increments."""
 
     def __init__(self, nodes):
@@ -213,7 +215,7 @@ def soak(cluster, workload, minutes, rng):
         expect(all(n.alive() for n in cluster.nodes), "a node exited unexpectedly")
         expect(not workload.faults, "clients received unexpected errors:", workload.faults[:3])
         if i % period == 0:
-            print(f"# minute {i * minutes / SAMPLES:.0f}: " + ", ".join(f"{who} {v:.1f} {unit}" for (who, unit), v in samples[-1].items()), flush=True)
+            print(f"# minute {i * minutes / SAMPLES:.0f}: " + ", ".join(f"{subject} {v:.1f} {unit}" for (subject, unit), v in samples[-1].items()), flush=True)
     return samples
 
 
@@ -241,10 +243,10 @@ def resources_level_off_under_a_constant_amount_of_live_data(env):
     print(f"# {workload.operations} operations, {KILLS} kills; errors that clients may retry: {workload.errors}")
     rising = report(samples)
 
-    counter = int(cluster.ask("GET", "counter"))
+    counter = int(cluster.execute("GET", "counter"))
     expect(workload.increments_acknowledged <= counter <= workload.increments_sent,
            f"the counter is {counter} after {workload.increments_acknowledged} acknowledged increments of {workload.increments_sent}")
-    balances = cluster.ask("MGET", *(f"account:{n}" for n in range(ACCOUNTS)))
+    balances = cluster.execute("MGET", *(f"account:{n}" for n in range(ACCOUNTS)))
     expect(sum(int(b or 0) for b in balances) == 0, "a transfer was applied in part:", balances)
     cluster.expect_equal_digests(seconds=90)
     expect(not rising, "these trend upward:", "; ".join(rising))

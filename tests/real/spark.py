@@ -10,13 +10,13 @@ import sys
 
 from redis.crc import key_slot
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Err, expect, main, scenario, until
 
 SLOTS = 16384
 PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../docs/how-to/connect.md")
 # The data commands that these clients send, with valid example arguments.
-WANTED = {
+REQUIRED = {
     "GET": ("k",), "SET": ("k", "v"), "SETEX": ("k", 9, "v"), "EXPIRE": ("k", 9), "TYPE": ("k",), "SCAN": (0,),
     "HGETALL": ("h",), "HMGET": ("h", "f"), "HSET": ("h", "f", "v"), "HMSET": ("h", "f", "v"),
     "LRANGE": ("l", 0, -1), "RPUSH": ("l", "v"), "LPUSH": ("l", "v"), "LTRIM": ("l", 0, 1), "BLPOP": ("l", 1),
@@ -26,17 +26,17 @@ WANTED = {
 }
 
 
-def exact(conn, wanted, *args):
+def exact(conn, expected, *args):
     """Checks that the reply starts with exactly these bytes, because clients depend on the RESP
     type.
     """
     conn.send(*args)
-    exact_next(conn, wanted, *args)
+    exact_next(conn, expected, *args)
 
 
-def exact_next(conn, wanted, *args):
-    got = conn.take(len(wanted))
-    expect(got == wanted, " ".join(map(str, args)), "answered", got, "not", wanted)
+def exact_next(conn, expected, *args):
+    got = conn.take(len(expected))
+    expect(got == expected, " ".join(map(str, args)), "answered", got, "not", expected)
 
 
 def ranges(conn):
@@ -51,23 +51,23 @@ def covered(spans):
 
 
 def scan_all(conn, pattern, count=100):
-    found, cursor = [], b"0"
+    scanned, cursor = [], b"0"
     while True:
         cursor, keys = conn.do("SCAN", cursor, "MATCH", pattern, "COUNT", count)
-        found += keys
+        scanned += keys
         if cursor == b"0":
-            return found
+            return scanned
 
 
 def spark_keys(c, spans, pattern):
     """Lists keys as spark-redis does: scans the master of each slot range and keeps the keys in
     that range.
     """
-    found = []
+    scanned = []
     for lo, hi, _, port in spans:
         with next(n for n in c.nodes if n.port == port).conn() as conn:
-            found += [k for k in scan_all(conn, pattern) if lo <= key_slot(k) <= hi]
-    return found
+            scanned += [k for k in scan_all(conn, pattern) if lo <= key_slot(k) <= hi]
+    return scanned
 
 
 def load(c, count):
@@ -78,7 +78,7 @@ def load(c, count):
 
 
 @scenario()
-def a_connection_and_its_pipelines_answer_as_redis_does(env):
+def connection_commands_and_pipelines_reply_as_redis_does(env):
     c = env.cluster(groups=8).up()
     for n in c.nodes:
         with n.conn(5) as conn:
@@ -95,8 +95,8 @@ def a_connection_and_its_pipelines_answer_as_redis_does(env):
                         (b"*2\r\n$1\r\ny\r\n$-1\r\n", "HMGET", h, "g", "none"), (b"+string\r\n", "TYPE", k), (b"+hash\r\n", "TYPE", h), (b"+none\r\n", "TYPE", "none")]
             for _, *args in commands:  # send all commands before reading any reply
                 conn.send(*args)
-            for wanted, *args in commands:
-                exact_next(conn, wanted, *args)
+            for expected, *args in commands:
+                exact_next(conn, expected, *args)
             exact(conn, b"+OK\r\n", "QUIT")
             expect(conn.rest() == b"", "data followed the reply to QUIT")
         with n.conn(5) as conn:
@@ -105,7 +105,7 @@ def a_connection_and_its_pipelines_answer_as_redis_does(env):
 
 
 @scenario()
-def the_map_has_all_slots_and_a_scan_by_it_each_key_once(env):
+def the_slot_map_covers_all_slots_and_a_scan_by_range_finds_each_key_once(env):
     """SCAN on any node returns the keys of the whole cluster. The client filters them by slot
     range, so it sees each key once.
     """
@@ -121,15 +121,15 @@ def the_map_has_all_slots_and_a_scan_by_it_each_key_once(env):
             expect(covered([s[:2] for s in spans]) and {s[2] for s in spans} == {"127.0.0.1"}, spans)
             expect({s[:2]: s[3] for s in spans} == leads, "the first node of a range is not its leader:", spans, leads)
             return spans
-        found = spark_keys(c, until(10, "CLUSTER SLOTS is correct", right), "spark:*")
-        expect(len(found) == len(keys) and set(found) == keys, f"{len(found)} keys, {len(set(found))} different, of {len(keys)}")
+        scanned = spark_keys(c, until(10, "CLUSTER SLOTS is correct", right), "spark:*")
+        expect(len(scanned) == len(keys) and set(scanned) == keys, f"{len(scanned)} keys, {len(set(scanned))} different, of {len(keys)}")
         with n.conn() as conn:
-            found = scan_all(conn, "spark:*")
-            expect(len(found) == len(keys) and set(found) == keys, f"one node's SCAN: {len(found)} keys")
+            scanned = scan_all(conn, "spark:*")
+            expect(len(scanned) == len(keys) and set(scanned) == keys, f"one node's SCAN: {len(scanned)} keys")
 
 
 @scenario()
-def what_was_connected_goes_on_when_leaders_move(env):
+def open_connections_keep_working_when_leaders_move(env):
     c = env.cluster(groups=8).up()
     keys = load(c, 1000)
     with c.nodes[0].conn() as conn:
@@ -141,39 +141,39 @@ def what_was_connected_goes_on_when_leaders_move(env):
         with mine.conn() as old:
             other = c.others(mine)[0]
             for g in [g["id"] for g in mine.status()["groups"] if g["leader"] == mine.id]:
-                c.ask("SYNOD", "GROUP", "TRANSFER", g, other.id)
+                c.execute("SYNOD", "GROUP", "TRANSFER", g, other.id)
             until(20, "the node has transferred all its leaderships", lambda: not {s[:2] for s in ranges(conn) if s[3] == mine.port} & {s[:2] for s in lost})
             replies = old.pipeline([("SET", k, "new") for k in own] + [("GET", k) for k in own])
             expect(replies == [b"OK"] * len(own) + [b"new"] * len(own), "the old connection received", {r for r in replies if r not in (b"OK", b"new")})
-        found = spark_keys(c, spans, "spark:*")
-        expect(len(found) == len(keys) and set(found) == keys, f"a scan with the old slot map found {len(found)} keys")
+        scanned = spark_keys(c, spans, "spark:*")
+        expect(len(scanned) == len(keys) and set(scanned) == keys, f"a scan with the old slot map found {len(scanned)} keys")
 
 
 @scenario(backends=("epoll",))
-def what_there_is_not_is_refused_and_the_page_says_which(env):
+def unsupported_commands_are_rejected_and_documented(env):
     c = env.cluster(groups=4).up()
     with c.nodes[0].conn() as conn:
-        known = dict(zip(WANTED, conn.do("COMMAND", "INFO", *WANTED)))
+        known = dict(zip(REQUIRED, conn.do("COMMAND", "INFO", *REQUIRED)))
         missing = [name for name, info in known.items() if info is None]
         with open(PAGE, encoding="utf-8") as f:
-            said = re.search(r"^Unsupported commands: (.*)$", f.read(), re.M).group(1)
-        expect(sorted(re.findall(r"`(\w+)`", said)) == sorted(missing), "the document lists", said, "but the missing commands are", missing)
+            documented = re.search(r"^Unsupported commands: (.*)$", f.read(), re.M).group(1)
+        expect(sorted(re.findall(r"`(\w+)`", documented)) == sorted(missing), "the document lists", documented, "but the missing commands are", missing)
         for name in missing:
-            before, reply, after = conn.pipeline([("SET", "a", name), (name, *WANTED[name]), ("GET", "a")])
+            before, reply, after = conn.pipeline([("SET", "a", name), (name, *REQUIRED[name]), ("GET", "a")])
             expect(isinstance(reply, Err) and reply.startswith(f"ERR unknown command '{name}'"), name, reply)
             expect((before, after) == (b"OK", name.encode()), "the neighbouring commands in the pipeline returned", before, after)
-        for name in [n for n in WANTED if n not in missing]:
-            expect(not isinstance(conn.do(name, *WANTED[name]), Err), name)
+        for name in [n for n in REQUIRED if n not in missing]:
+            expect(not isinstance(conn.do(name, *REQUIRED[name]), Err), name)
 
 
 @scenario()
 def cluster_clients_start_up(env):
     c = env.cluster(groups=8).up()
-    until(20, "leaders are balanced", c.leads_evenly)
+    until(20, "leaders are balanced", c.leaders_balanced)
     for n in c.nodes:
         with n.conn(5) as conn:  # the startup commands of Lettuce, redis-rb, Jedis and go-redis
-            for words in (("CLIENT", "SETINFO", "LIB-NAME", "test"), ("CLIENT", "SETINFO", "LIB-VER", "1.0"), ("CLIENT", "SETNAME", "me"), ("READONLY",), ("READWRITE",), ("ASKING",)):
-                exact(conn, b"+OK\r\n", *words)
+            for args in (("CLIENT", "SETINFO", "LIB-NAME", "test"), ("CLIENT", "SETINFO", "LIB-VER", "1.0"), ("CLIENT", "SETNAME", "me"), ("READONLY",), ("READWRITE",), ("ASKING",)):
+                exact(conn, b"+OK\r\n", *args)
             expect(isinstance(conn.do("CLIENT", "ID"), int))
             expect(b"cluster_state:ok\r\n" in conn.do("CLUSTER", "INFO"))
             commands = conn.do("COMMAND")

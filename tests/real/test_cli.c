@@ -56,7 +56,7 @@ TEST(a_server_gets_its_defaults_from_the_listening_address)
     assert_string_equal(o.http, "[::1]:9000");
 }
 
-TEST(a_founding_node_finds_itself_in_the_list)
+TEST(a_bootstrapping_node_finds_itself_in_the_initial_cluster)
 {
     struct server_options o;
     struct options_text text = {0};
@@ -71,7 +71,7 @@ TEST(a_founding_node_finds_itself_in_the_list)
     assert_string_equal(o.listen, "127.0.0.1:7002");
 }
 
-TEST(others_are_told_an_address_that_they_can_dial)
+TEST(a_node_announces_an_address_that_peers_can_reach)
 {
     struct server_options o;
     struct options_text text = {0};
@@ -96,7 +96,7 @@ TEST(others_are_told_an_address_that_they_can_dial)
     assert_string_equal(o.bind_listen, "127.0.0.1:7002");
 }
 
-TEST(wrong_use_is_told_apart_from_failure)
+TEST(usage_errors_and_failures_have_different_exit_statuses)
 {
     struct server_options o;
     struct options_text text = {0};
@@ -122,7 +122,7 @@ TEST(wrong_use_is_told_apart_from_failure)
     assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--config", "/nonexistent"), EXIT_FAILED);
 }
 
-TEST(the_command_line_has_the_last_word_over_the_file)
+TEST(the_command_line_overrides_the_config_file)
 {
     char path[] = "/tmp/synod-test-XXXXXX";
     int fd = mkstemp(path);
@@ -260,62 +260,68 @@ TEST(only_a_near_name_is_suggested)
 /* ---- the client's parser ---- */
 
 /* Appends a random RESP2 reply to `wire`, and its expected text form to the last argument. */
-static void reply_random(struct prng *r, unsigned depth, struct buf *wire, struct buf *said)
+static void reply_random(struct prng *r, unsigned depth, struct buf *wire,
+                         struct buf *expected_text)
 {
     static const char letters[] = "ab\r\n$*:\0-";
     uint64_t kind = prng_below(r, depth < 4 ? 6 : 5), size = prng_below(r, 9);
     switch (kind) {
-    case 0: buf_printf(wire, "+OK%u\r\n", depth), buf_printf(said, "+OK%u ", depth); break;
-    case 1: buf_printf(wire, "-ERR %u\r\n", depth), buf_printf(said, "-ERR %u ", depth); break;
-    case 2:
-        buf_printf(wire, ":-%d\r\n", (int)size + 1), buf_printf(said, ":-%d ", (int)size + 1);
+    case 0: buf_printf(wire, "+OK%u\r\n", depth), buf_printf(expected_text, "+OK%u ", depth); break;
+    case 1:
+        buf_printf(wire, "-ERR %u\r\n", depth), buf_printf(expected_text, "-ERR %u ", depth);
         break;
-    case 3: buf_printf(wire, size & 1 ? "$-1\r\n" : "*-1\r\n"), buf_printf(said, "nil "); break;
+    case 2:
+        buf_printf(wire, ":-%d\r\n", (int)size + 1),
+            buf_printf(expected_text, ":-%d ", (int)size + 1);
+        break;
+    case 3:
+        buf_printf(wire, size & 1 ? "$-1\r\n" : "*-1\r\n"), buf_printf(expected_text, "nil ");
+        break;
     case 4:
         buf_printf(wire, "$%d\r\n", (int)size);
-        buf_printf(said, "$%d ", (int)size);
+        buf_printf(expected_text, "$%d ", (int)size);
         for (uint64_t i = 0; i < size; i++) {
             uint8_t c = (uint8_t)letters[prng_below(r, sizeof letters)];
-            buf_u8(wire, c), buf_u8(said, c);
+            buf_u8(wire, c), buf_u8(expected_text, c);
         }
         buf_printf(wire, "\r\n");
         break;
     default:
-        buf_printf(wire, "*%d\r\n", (int)size), buf_printf(said, "*%d ", (int)size);
-        for (uint64_t i = 0; i < size; i++) reply_random(r, depth + 1, wire, said);
+        buf_printf(wire, "*%d\r\n", (int)size), buf_printf(expected_text, "*%d ", (int)size);
+        for (uint64_t i = 0; i < size; i++) reply_random(r, depth + 1, wire, expected_text);
     }
 }
 
-static void reply_say(const struct client_reply *r, struct buf *said)
+static void reply_to_text(const struct client_reply *r, struct buf *expected_text)
 {
     switch (r->type) {
     case CLIENT_STATUS:
-        buf_printf(said, "+%.*s ", (int)r->text.size, (const char *)r->text.data);
+        buf_printf(expected_text, "+%.*s ", (int)r->text.size, (const char *)r->text.data);
         break;
     case CLIENT_ERROR:
-        buf_printf(said, "-%.*s ", (int)r->text.size, (const char *)r->text.data);
+        buf_printf(expected_text, "-%.*s ", (int)r->text.size, (const char *)r->text.data);
         break;
-    case CLIENT_INTEGER: buf_printf(said, ":%d ", (int)r->integer); break;
-    case CLIENT_NIL: buf_printf(said, "nil "); break;
+    case CLIENT_INTEGER: buf_printf(expected_text, ":%d ", (int)r->integer); break;
+    case CLIENT_NIL: buf_printf(expected_text, "nil "); break;
     case CLIENT_BULK:
-        buf_printf(said, "$%zu ", r->text.size);
-        buf_append_bytes(said, r->text);
+        buf_printf(expected_text, "$%zu ", r->text.size);
+        buf_append_bytes(expected_text, r->text);
         break;
     case CLIENT_ARRAY:
-        buf_printf(said, "*%zu ", r->count);
-        for (size_t i = 0; i < r->count; i++) reply_say(&r->items[i], said);
+        buf_printf(expected_text, "*%zu ", r->count);
+        for (size_t i = 0; i < r->count; i++) reply_to_text(&r->items[i], expected_text);
     }
 }
 
-TEST(replies_are_parsed_whole_or_not_at_all_at_every_cut)
+TEST(a_reply_truncated_at_any_byte_is_incomplete)
 {
     struct prng r;
     prng_init(&r, 3);
     for (int round = 0; round < 300; round++) {
-        struct buf wire = {0}, said = {0}, heard = {0};
+        struct buf wire = {0}, expected_text = {0}, actual = {0};
         struct client_arrays *arrays = NULL;
         struct client_reply reply;
-        reply_random(&r, 0, &wire, &said);
+        reply_random(&r, 0, &wire, &expected_text);
 
         size_t step = wire.size > 2000 ? 37 : 1;
         for (size_t cut = 0; cut < wire.size; cut += step) {
@@ -327,10 +333,10 @@ TEST(replies_are_parsed_whole_or_not_at_all_at_every_cut)
             free(copy);
         }
         assert_int_equal(client_parse(buf_bytes(&wire), &reply, &arrays), wire.size);
-        reply_say(&reply, &heard);
-        assert_true(bytes_equal(buf_bytes(&said), buf_bytes(&heard)));
+        reply_to_text(&reply, &actual);
+        assert_true(bytes_equal(buf_bytes(&expected_text), buf_bytes(&actual)));
         client_arrays_free(&arrays);
-        buf_deinit(&wire), buf_deinit(&said), buf_deinit(&heard);
+        buf_deinit(&wire), buf_deinit(&expected_text), buf_deinit(&actual);
     }
 }
 
@@ -410,7 +416,7 @@ TEST(the_last_version_of_a_package_wins_and_long_values_stay_whole)
     packages_deinit(&p);
 }
 
-TEST(a_digest_of_fields_tells_a_name_from_a_value)
+TEST(a_field_digest_distinguishes_the_name_from_the_value)
 {
     assert_true(package_field_digest(BYTES("a"), BYTES("b")) !=
                 package_field_digest(BYTES("b"), BYTES("a")));
@@ -452,7 +458,7 @@ TEST(a_recycled_process_number_is_never_taken_for_the_old_process)
     assert_int_equal(waitpid(pid, NULL, WNOHANG), -1); /* reaped */
 }
 
-TEST(a_process_file_survives_the_way_through_the_disk)
+TEST(a_pid_file_reads_back_as_written)
 {
     char path[] = "/tmp/synod-test-XXXXXX";
     close(mkstemp(path));
@@ -479,7 +485,7 @@ static char *json_of(const char *text)
 
 #define CLUSTER "{'cluster':{'id':'x','version':'1','epoch':1,'state':'degraded','self':1},"
 
-TEST(a_status_that_is_not_as_agreed_is_an_error_and_no_crash)
+TEST(a_malformed_status_is_an_error)
 {
     static const char *const bad[] = {
         "",
@@ -500,7 +506,7 @@ TEST(a_status_that_is_not_as_agreed_is_an_error_and_no_crash)
     }
 }
 
-TEST(a_status_larger_than_foreseen_is_cut_and_no_crash)
+TEST(an_oversized_status_is_truncated)
 {
     struct buf json = {0};
     struct cluster_status o;
@@ -571,8 +577,8 @@ TEST(transactions_are_counted_once)
         "{'id':1,'slots':[],'leader':1,'chosen':0,'replicas':[],'transactions':["
         "{'id':'2.2.4','state':'in doubt','age_ms':7100},"
         "{'id':'1.2.3','state':'decided','age_ms':19}]}]}");
-    assert_non_null(strstr(text, "transactions over groups: 1 open, 0 prepared, 1 in doubt, 1 "
-                                 "committed and ending; the oldest is 2.2.4, since 7.1 s\n"));
+    assert_non_null(strstr(text, "cross-group transactions: 1 open, 0 prepared, 1 in doubt, 1 "
+                                 "committed and finishing; the oldest, 2.2.4, began 7.1 s ago\n"));
     free(text);
 }
 
@@ -580,7 +586,7 @@ TEST(transactions_are_counted_once)
     "'zone':'z','age_ms':0,'leads':1,'follows':0,'disk_bytes':1,'log_bytes':1,'room_bytes':2,"     \
     "'memory_bytes':3,'uptime_s':4,'io':'epoll'}"
 
-TEST(moves_under_way_say_who_goes_who_comes_and_how_far_it_is)
+TEST(a_move_shows_its_source_target_and_progress)
 {
     char *text = status_text(
         CLUSTER
@@ -597,15 +603,15 @@ TEST(moves_under_way_say_who_goes_who_comes_and_how_far_it_is)
     assert_non_null(strstr(text, "group 3: 1 -> 5  snapshot [########------------] 40 %, 2.0 MB "
                                  "sent, about 6 s\n"));
     assert_non_null(strstr(text, "group 4: splits at slot 9000\n"));
-    assert_non_null(strstr(text, "node 1 drains: 1 replicas to go\n"));
-    assert_non_null(
-        strstr(text, "node 4 is gone and replaced; `synod node remove 4` forgets it\n"));
-    assert_non_null(strstr(text, "2 of 3 nodes up (without those that are gone), 2 of 2 groups "
-                                 "have a leader, largest lag 57, 2 moves under way\n"));
+    assert_non_null(strstr(text, "node 1 is draining: 1 replicas left\n"));
+    assert_non_null(strstr(text, "node 4 is dead and its replicas were rebuilt; `synod node remove "
+                                 "4` removes it from the cluster\n"));
+    assert_non_null(strstr(text, "2 of 3 nodes up (not counting dead nodes), 2 of 2 groups "
+                                 "have a leader, largest lag 57, 2 moves in progress\n"));
     free(text);
 }
 
-TEST(a_group_that_only_loses_or_only_gains_a_replica_is_told_so)
+TEST(a_move_that_only_adds_or_only_removes_a_replica_is_shown)
 {
     char *text = status_text(
         CLUSTER
@@ -618,9 +624,9 @@ TEST(a_group_that_only_loses_or_only_gains_a_replica_is_told_so)
         "{'node':2,'role':'follower','applied':1,'lag':0}]},"
         "{'id':1,'slots':[],'leader':1,'chosen':1,'target':[1,2],'replicas':["
         "{'node':1,'role':'leader','applied':1,'lag':0}]}]}");
-    assert_non_null(strstr(text, "group 2: 1 -> 3  waits: that node is down\n"));
+    assert_non_null(strstr(text, "group 2: 1 -> 3  waiting, because that node is down\n"));
     assert_non_null(strstr(text, "group 0: 2 leaves\n"));
-    assert_non_null(strstr(text, "group 1: + 2  is to begin\n"));
+    assert_non_null(strstr(text, "group 1: + 2  not started yet\n"));
     free(text);
 }
 
@@ -664,13 +670,13 @@ TEST(an_empty_histogram_has_only_zeros)
 
 /* Feeds `text` to the parser, both whole and byte by byte. Both must produce the results in
  * `expected`: o for success, e for an error reply, x for a protocol error. */
-static void expect_heard(const struct bench_wire *start, struct bytes text, const char *expected)
+static void expect_results(const struct bench_wire *start, struct bytes text, const char *expected)
 {
     for (size_t step = 1; step <= text.size; step += text.size - 1) {
         struct bench_wire w = *start;
         struct buf out = {0};
         struct bytes error;
-        char heard[32] = "";
+        char actual[32] = "";
         size_t at = 0, end = 0, used;
         while (end < text.size) {
             end = end + step < text.size ? end + step : text.size;
@@ -679,22 +685,22 @@ static void expect_heard(const struct bench_wire *start, struct bytes text, cons
                 h = bench_wire_decode(&w, bytes_of(text.data + at, end - at), &used, &out, &error);
                 at += used;
                 if (h == BENCH_OK || h == BENCH_ERROR || h == BENCH_BAD)
-                    strcat(heard, h == BENCH_OK ? "o" : h == BENCH_ERROR ? "e" : "x");
+                    strcat(actual, h == BENCH_OK ? "o" : h == BENCH_ERROR ? "e" : "x");
             } while (h != BENCH_MORE && h != BENCH_BAD);
             if (h == BENCH_BAD) break;
         }
-        assert_string_equal(heard, expected);
+        assert_string_equal(actual, expected);
         buf_deinit(&out);
     }
 }
 
-TEST(the_load_generator_counts_an_operation_when_it_is_answered)
+TEST(the_load_generator_counts_an_operation_at_its_reply)
 {
     struct bench_wire w = {0};
     struct buf out = {0};
     for (int i = 0; i < 6; i++) bench_wire_encode(&w, &out, BENCH_GET, BYTES("k"), BYTES(""));
-    expect_heard(&w, BYTES("$3\r\na\r\n\r\n$-1\r\n:7\r\n-ERR no\r\n+OK\r\n$0\r\n\r\n"), "oooeoo");
-    expect_heard(&w, BYTES("+OK\r\n*1\r\n"), "ox");
+    expect_results(&w, BYTES("$3\r\na\r\n\r\n$-1\r\n:7\r\n-ERR no\r\n+OK\r\n$0\r\n\r\n"), "oooeoo");
+    expect_results(&w, BYTES("+OK\r\n*1\r\n"), "ox");
     buf_deinit(&out);
 }
 
@@ -703,12 +709,12 @@ TEST(a_write_with_wait_is_done_when_enough_replicas_have_it)
     struct bench_wire w = {.wait_replicas = 2};
     struct buf out = {0};
     for (int i = 0; i < 4; i++) bench_wire_encode(&w, &out, BENCH_SET, BYTES("k"), BYTES("v"));
-    expect_heard(&w, BYTES("+OK\r\n:2\r\n+OK\r\n:1\r\n-ERR no\r\n:2\r\n+OK\r\n-ERR no\r\n"),
-                 "oeee");
+    expect_results(&w, BYTES("+OK\r\n:2\r\n+OK\r\n:1\r\n-ERR no\r\n:2\r\n+OK\r\n-ERR no\r\n"),
+                   "oeee");
     buf_deinit(&out);
 }
 
-TEST(a_transfer_is_done_when_exec_is_answered_with_no_error_in_it)
+TEST(a_transfer_succeeds_only_if_the_exec_reply_has_no_error)
 {
     struct bench_wire w = {0};
     struct buf out = {0};
@@ -718,17 +724,17 @@ TEST(a_transfer_is_done_when_exec_is_answered_with_no_error_in_it)
     assert_int_equal(out.size, 5 * one.size);
     assert_memory_equal(out.data, one.data, one.size);
 #define QUEUED "+OK\r\n+QUEUED\r\n+QUEUED\r\n"
-    expect_heard(&w,
-                 BYTES(QUEUED "*2\r\n:-7\r\n:7\r\n" QUEUED "-TXNABORT no\r\n"
-                              "-ERR no\r\n-ERR no\r\n+QUEUED\r\n-EXECABORT no\r\n" QUEUED
-                              "*2\r\n-ERR no\r\n:7\r\n" QUEUED "*-1\r\n"),
-                 "oeeee");
-    expect_heard(&w, BYTES(QUEUED "*2\r\n*1\r\n"), "x");
-    expect_heard(&w, BYTES("*2\r\n"), "x");
+    expect_results(&w,
+                   BYTES(QUEUED "*2\r\n:-7\r\n:7\r\n" QUEUED "-TXNABORT no\r\n"
+                                "-ERR no\r\n-ERR no\r\n+QUEUED\r\n-EXECABORT no\r\n" QUEUED
+                                "*2\r\n-ERR no\r\n:7\r\n" QUEUED "*-1\r\n"),
+                   "oeeee");
+    expect_results(&w, BYTES(QUEUED "*2\r\n*1\r\n"), "x");
+    expect_results(&w, BYTES("*2\r\n"), "x");
     buf_deinit(&out);
 }
 
-TEST(keys_are_drawn_as_often_as_they_should_be)
+TEST(keys_follow_the_requested_distribution)
 {
     static const double zipf[] = {0, 0.5, 0.99};
     enum { KEYS = 1000, DRAWS = 200000 };
@@ -749,7 +755,7 @@ TEST(keys_are_drawn_as_often_as_they_should_be)
     free(seen);
 }
 
-TEST(the_other_account_is_another_one_under_the_same_tag)
+TEST(a_transfer_picks_a_different_account_with_the_same_tag)
 {
     static const uint64_t count[] = {2, 3, 9, 10, 25, 10000};
     for (size_t c = 0; c < sizeof count / sizeof *count; c++) {
@@ -775,12 +781,12 @@ TEST(an_etcd_stream_counts_when_it_ends_and_only_with_data)
     bench_wire_open(&w, &out);
     for (int i = 0; i < 3; i++) bench_wire_encode(&w, &out, BENCH_SET, BYTES("k"), BYTES("v"));
     /* SETTINGS; HEADERS 1, 3; DATA 3, 1; trailers 1, 3; stream 5 has trailers alone. */
-    expect_heard(&w,
-                 BYTES("\0\0\0\4\0\0\0\0\0"
-                       "\0\0\1\1\4\0\0\0\1z\0\0\1\1\4\0\0\0\3z"
-                       "\0\0\5\0\0\0\0\0\3\0\0\0\0\0\0\0\5\0\0\0\0\0\1\0\0\0\0\0"
-                       "\0\0\1\1\5\0\0\0\1z\0\0\1\1\5\0\0\0\3z\0\0\1\1\5\0\0\0\5z"),
-                 "ooe");
+    expect_results(&w,
+                   BYTES("\0\0\0\4\0\0\0\0\0"
+                         "\0\0\1\1\4\0\0\0\1z\0\0\1\1\4\0\0\0\3z"
+                         "\0\0\5\0\0\0\0\0\3\0\0\0\0\0\0\0\5\0\0\0\0\0\1\0\0\0\0\0"
+                         "\0\0\1\1\5\0\0\0\1z\0\0\1\1\5\0\0\0\3z\0\0\1\1\5\0\0\0\5z"),
+                   "ooe");
     buf_deinit(&out);
 }
 

@@ -6,7 +6,7 @@
 #define LINES_MAX 40
 
 /* Checks the diagram for a trace that consists of `lines` and the command's reply `own`. */
-static void expect_picture(const char *name, const char *const *lines, const char *own,
+static void expect_diagram(const char *name, const char *const *lines, const char *own,
                            const char *picture)
 {
     struct client_reply items[LINES_MAX];
@@ -22,7 +22,7 @@ static void expect_picture(const char *name, const char *const *lines, const cha
     buf_deinit(&out);
 }
 
-TEST(a_transaction_over_two_groups)
+TEST(a_transaction_over_two_groups_is_drawn)
 {
     static const char *const lines[] = {
         "transaction over 2 groups, coordinated by node 2, tries: 1",
@@ -43,7 +43,7 @@ TEST(a_transaction_over_two_groups)
         "    3620.0       5020.0  FINISH    group 3 at node 1: applied",
         "total at node 2: 3601.0 us to the answer, 5021.9 us until all was over",
         NULL};
-    expect_picture(
+    expect_diagram(
         "MSET", lines, "OK",
         "        ms  client         node 2                   group 15                   group 3\n"
         "                         coordinator              node 3 leads              node 1 leads\n"
@@ -63,11 +63,11 @@ TEST(a_transaction_over_two_groups)
         "      3.60     |<------- OK --|                         |                         |\n"
         "      3.62     |              |-- FINISH ---------------------------------------->|\n"
         "      5.02     |              |<--------------------------------------- applied --|\n"
-        "answered after 3.60 ms; all was over after 5.02 ms\n"
-        "(* on disk: nodes whose disks have this entry of the group's log)\n");
+        "replied after 3.60 ms; all was over after 5.02 ms\n"
+        "(* on disk: the nodes that have made this log entry durable)\n");
 }
 
-TEST(a_second_try_and_what_is_not_answered)
+TEST(a_retry_and_a_request_without_a_reply_are_drawn)
 {
     static const char *const lines[] = {
         "transaction over 1 group, coordinated by node 1, tries: 2",
@@ -82,7 +82,7 @@ TEST(a_second_try_and_what_is_not_answered)
         "... and 3 more steps",
         "total at node 1: 50.0 us to the answer, 70.0 us until the rest was not waited for",
         NULL};
-    expect_picture("RENAME", lines, "OK",
+    expect_diagram("RENAME", lines, "OK",
                    "        ms  client         node 1                    group 0\n"
                    "                         coordinator              node 1 leads\n"
                    "      0.00     |-- RENAME --->|                         |\n"
@@ -94,10 +94,10 @@ TEST(a_second_try_and_what_is_not_answered)
                    "      0.09     === try 2, as transaction 1.1.2 ==========\n"
                    "      0.09     |              |-- FINISH -------------->|\n"
                    "... and 3 more steps\n"
-                   "answered after 0.05 ms; the rest was not waited for after 0.07 ms\n");
+                   "replied after 0.05 ms; the rest was not waited for after 0.07 ms\n");
 }
 
-TEST(more_groups_than_fit)
+TEST(groups_that_do_not_fit_are_counted)
 {
     static const char *const lines[] = {
         "transaction over 7 groups, coordinated by node 1, tries: 1",
@@ -112,7 +112,7 @@ TEST(more_groups_than_fit)
         "11.0 12.0 HOLDS group 6 at node 1: all is still locked",
         "12.0 2100.0 HOLDS group 0 at node 1: all is still locked",
         NULL};
-    expect_picture(
+    expect_diagram(
         "MGET", lines, "OK",
         "        ms  client         node 1       group 0      group 1      group 2      group 3\n"
         "                         coordinator node 1 leads node 1 leads   no leader  node 1 leads\n"
@@ -122,7 +122,7 @@ TEST(more_groups_than_fit)
         "3 more groups are not drawn\n");
 }
 
-TEST(a_set_that_is_forwarded)
+TEST(a_forwarded_set_is_drawn)
 {
     static const char *const lines[] = {
         "hash: slot 15495, group 15 (slots 15360-16383)",
@@ -137,10 +137,10 @@ TEST(a_set_that_is_forwarded)
         "  +720.0 us  reply released",
         "total at node 2: 820.0 us",
         NULL};
-    expect_picture(
+    expect_diagram(
         "SET", lines, "OK",
         "        ms  client         node 2                    node 1                    node 3\n"
-        "                          was asked              leads group 15                replica\n"
+        "                          forwards               leads group 15                replica\n"
         "      0.00     |-- SET ------>|                         |                         |\n"
         "      0.00     |              |-- forwarded ----------->|                         |\n"
         "      0.05     |              |                         | evaluates               |\n"
@@ -152,10 +152,10 @@ TEST(a_set_that_is_forwarded)
         "      0.75     |              |                         | * chosen, applied       |\n"
         "      0.77     |              |<------------------ OK --|                         |\n"
         "      0.82     |<------- OK --|                         |                         |\n"
-        "answered after 0.82 ms\n");
+        "replied after 0.82 ms\n");
 }
 
-TEST(what_is_no_trace_is_not_drawn)
+TEST(a_reply_that_is_not_a_trace_is_not_drawn)
 {
     struct client_reply items[3] = {{.type = CLIENT_BULK, .text = BYTES("transaction over")},
                                     {.type = CLIENT_BULK, .text = BYTES("hash: slot")},

@@ -61,7 +61,7 @@ static void show(struct canvas *c, const char *state, int64_t maps, int64_t redu
     job_progress_show(&c->bars, &v, ms);
 }
 
-TEST(a_line_a_second_and_one_for_each_step)
+TEST(a_file_gets_one_progress_line_per_second_and_per_step)
 {
     struct canvas c;
     canvas_open(&c, 0);
@@ -78,31 +78,31 @@ TEST(a_line_a_second_and_one_for_each_step)
     show(&c, "reduce", 10, 3, 2000, 5000);
     show(&c, "committing", 10, 4, 2000, 5100);
     show(&c, "done", 10, 4, 2000, 5200);
-    canvas_expect(&c, "cut          0 %\n"
-                      "map          0 %  0 of 10 tasks, 2 run\n"
-                      "map         20 %  2 of 10 tasks, 2 run; about 4 s to go; 2000 records/s, "
+    canvas_expect(&c, "snapshot     0 %\n"
+                      "map          0 %  0 of 10 tasks, 2 running\n"
+                      "map         20 %  2 of 10 tasks, 2 running; about 4 s left; 2000 records/s, "
                       "0.2 MB/s\n"
-                      "map         60 %  6 of 10 tasks, 2 run; about 1 s to go; 500 records/s, "
+                      "map         60 %  6 of 10 tasks, 2 running; about 1 s left; 500 records/s, "
                       "0.1 MB/s\n"
-                      "reduce       0 %  0 of 4 tasks, 2 run\n"
-                      "map         90 %  9 of 10 tasks, 2 run\n"
-                      "reduce      75 %  3 of 4 tasks, 2 run\n"
+                      "reduce       0 %  0 of 4 tasks, 2 running\n"
+                      "map         90 %  9 of 10 tasks, 2 running\n"
+                      "reduce      75 %  3 of 4 tasks, 2 running\n"
                       "publish      0 %\n");
 }
 
-TEST(bars_are_redrawn_in_place_and_what_is_said_stands_above_them)
+TEST(bars_are_redrawn_in_place_below_any_message)
 {
     struct canvas c;
     canvas_open(&c, 44);
     show(&c, "map", 5, 0, 0, 1000);
     job_progress_print_line(&c.bars, "hello");
     show(&c, "failed", 5, 0, 0, 1500);
-    canvas_expect(&c, "cut        [##########] 100 %  \033[K\n"
+    canvas_expect(&c, "snapshot   [##########] 100 %  \033[K\n"
                       "map        [#####-----]  50 %  5 of 10 task\033[K\n"
                       "reduce     [----------]   0 %  \033[K\n"
                       "publish    [----------]   0 %  \033[K\n"
                       "\r\033[4A\033[Jhello\n"
-                      "cut        [##########] 100 %  \033[K\n"
+                      "snapshot   [##########] 100 %  \033[K\n"
                       "map        [#####-----]  50 %  5 of 10 task\033[K\n"
                       "reduce     [----------]   0 %  \033[K\n"
                       "publish    [----------]   0 %  \033[K\n");
@@ -137,7 +137,7 @@ TEST(a_view_is_read_by_names_in_any_order)
     }
 }
 
-TEST(a_text_longer_than_its_room_is_cut)
+TEST(a_name_longer_than_its_buffer_is_truncated)
 {
     struct client_reply item[4] = {{.type = CLIENT_BULK, .text = BYTES("state")},
                                    {.type = CLIENT_BULK, .text = BYTES("map")},
@@ -169,7 +169,7 @@ static void expect_table(const char *wire, size_t rows, const char *expected)
     client_arrays_free(&arrays);
 }
 
-TEST(columns_of_numbers_stand_to_the_right)
+TEST(numeric_columns_are_right_aligned)
 {
     expect_table("*4\r\n$4\r\nrows\r\n*3\r\n*2\r\n$1\r\na\r\n$2\r\n10\r\n*2\r\n$3\r\nbcd\r\n$5\r\n"
                  "-2.25\r\n*1\r\n$2\r\n\303\251\r\n$5\r\nnotes\r\n*0\r\n",
@@ -181,7 +181,7 @@ TEST(columns_of_numbers_stand_to_the_right)
                  "(no rows)\n(n: 1)\n");
 }
 
-TEST(what_is_no_text_to_show_is_written_as_bytes)
+TEST(unprintable_bytes_are_escaped)
 {
     static const struct {
         struct bytes in;
@@ -202,6 +202,11 @@ TEST(what_is_no_text_to_show_is_written_as_bytes)
         EXPECT_BYTES(buf_bytes(&out), cells[i].shown);
         buf_deinit(&out);
     }
+}
+
+TEST(a_job_whose_status_was_not_read_yet_has_not_ended)
+{
+    assert_false(job_view_has_ended(&(struct job_view){0}));
 }
 
 TEST_MAIN

@@ -15,7 +15,7 @@ import time
 
 import redis
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Conn, Load, encode, expect, free_ports, main, refused, run, scenario, until
 from programs import npm_folder, tool
 
@@ -33,8 +33,8 @@ class Authority:
                                        "private_key=ca.key\ndefault_md=sha256\npolicy=p\ncopy_extensions=copy\nunique_subject=no\n[p]\ncommonName=supplied\n")
         self.openssl(f"req -x509 {KEY} -subj /CN={name} -keyout ca.key -out ca.crt -addext keyUsage=keyCertSign,cRLSign")
 
-    def openssl(self, words):
-        run(["openssl", *words.split()], cwd=self.dir, check=True)
+    def openssl(self, args):
+        run(["openssl", *args.split()], cwd=self.dir, check=True)
 
     def issue(self, name, use="clientAuth", when="-days 20"):
         use = f"-addext extendedKeyUsage={use}" if use else ""
@@ -42,7 +42,7 @@ class Authority:
         self.openssl(f"ca -config conf -batch -notext -in csr -out {name}.crt {when}")
         return f"{self.dir}/{name}.crt", f"{self.dir}/{name}.key"
 
-    def words(self, name="node", **how):
+    def server_args(self, name="node", **how):
         cert, key = self.issue(name, "serverAuth", **how)
         return ["--tls-cert-file", cert, "--tls-key-file", key, "--tls-ca-cert-file", f"{self.dir}/ca.crt"]
 
@@ -54,25 +54,25 @@ class Authority:
         return Conn((n.host, n.port + shift), tls=context)
 
 
-def secured(env, ca, *more, **words):
-    c, files = env.cluster(**words), ca.words()
+def secured(env, ca, *more, **kwargs):
+    c, files = env.cluster(**kwargs), ca.server_args()
     for n in c.nodes:
         n.extra = [*files, "--tls-cluster", "yes", "--tls-port", str(n.port + SHIFT), *more]
     return c.up()
 
 
-def is_turned_away(n, connect, why):
-    def told():
+def expect_rejected(n, connect, why):
+    def is_logged():
         try:
             expect(False, "the connection was accepted:", connect().do("PING"))
         except OSError:
-            return why in n.said()
+            return why in n.log_text()
         return False
-    until(10, f"the log contains '{why}'", told, pause=0.3)
+    until(10, f"the log contains '{why}'", is_logged, pause=0.3)
 
 
 @scenario(limit=120)
-def small_and_large_go_through_both_versions_and_between_nodes(env):
+def small_and_large_values_pass_over_both_tls_versions_and_between_nodes(env):
     ca = Authority(env)
     c = secured(env, ca)
     silent, value = Conn((c.nodes[0].host, c.nodes[0].port + SHIFT), timeout=30), os.urandom(3 << 20)
@@ -85,15 +85,15 @@ def small_and_large_go_through_both_versions_and_between_nodes(env):
         expect([k.reply() for _ in range(9)] == [value] * 8 + [b"OK"] and k.rest() == b"")
     c.nodes[2].kill()
     c.nodes[2].start()
-    expect(c.wait_ready().ask("GET", "v", node=c.nodes[2]) == value and silent.rest() == b"")
+    expect(c.wait_ready().execute("GET", "v", node=c.nodes[2]) == value and silent.rest() == b"")
 
 
 @scenario(backends=("epoll",))
-def versions_and_ciphers_are_those_that_were_chosen(env):
+def only_the_configured_versions_and_ciphers_are_used(env):
     ca = Authority(env)
     n = secured(env, ca, "--tls-protocols", "TLSv1.3", "--tls-ciphersuites", "TLS_AES_128_GCM_SHA256", nodes=1).nodes[0]
     expect(ca.conn(n).sock.cipher()[0] == "TLS_AES_128_GCM_SHA256")
-    is_turned_away(n, lambda: ca.conn(n, version=ssl.TLSVersion.TLSv1_2), "unsupported protocol")
+    expect_rejected(n, lambda: ca.conn(n, version=ssl.TLSVersion.TLSv1_2), "unsupported protocol")
     n.kill()
     n.extra[-4:] = ["--tls-protocols", "TLSv1.2", "--tls-ciphers", "ECDHE+CHACHA20"]
     n.start()
@@ -101,7 +101,7 @@ def versions_and_ciphers_are_those_that_were_chosen(env):
 
 
 @scenario()
-def who_breaks_off_or_speaks_no_tls_harms_nobody(env):
+def aborted_handshakes_and_plaintext_do_not_affect_other_clients(env):
     ca = Authority(env)
     n = secured(env, ca, nodes=1).nodes[0]
     k, hello = ca.conn(n), ssl.MemoryBIO()
@@ -114,12 +114,12 @@ def who_breaks_off_or_speaks_no_tls_harms_nobody(env):
             hasty.raw(hello[:size])
             os.write(changed.sock.fileno(), b"SET injected 1\r\n")
         expect(k.do("EXISTS", "injected") == 0)
-    is_turned_away(n, lambda: Conn((n.host, n.port + SHIFT)), "wrong version number")
+    expect_rejected(n, lambda: Conn((n.host, n.port + SHIFT)), "wrong version number")
     until(10, "the broken connections are closed", lambda: b"connected_clients:1\r" in k.do("INFO", "clients"))
 
 
 @scenario()
-def unfinished_large_handshakes_share_bounded_memory_and_lock_nobody_out(env):
+def unfinished_large_handshakes_use_bounded_memory_and_block_no_client(env):
     ca = Authority(env)
     n = secured(env, ca, nodes=1, groups=1).nodes[0]
     large, out = ssl.create_default_context(cafile=ca.dir / "ca.crt"), ssl.MemoryBIO()
@@ -133,14 +133,14 @@ def unfinished_large_handshakes_share_bounded_memory_and_lock_nobody_out(env):
         k.raw(hello[:-1])
         closed.register(k.sock, select.POLLIN)
     until(9, "the handshakes beyond 32 MiB are closed", lambda: len(closed.poll(0)) >= 100)  # all time out after 10 s
-    expect("too many large handshakes" in n.said() and ca.conn(n).do("PING") == b"PONG")
+    expect("too many large handshakes" in n.log_text() and ca.conn(n).do("PING") == b"PONG")
     for k in slow:
         k.close()
     until(20, "a large handshake succeeds again", lambda: Conn((n.host, n.port + SHIFT), tls=large).do("PING") == b"PONG")
 
 
 @scenario(backends=("epoll",))
-def a_certificate_names_its_user_and_bad_ones_are_told_apart(env):
+def a_certificate_selects_its_user_and_each_bad_one_logs_its_own_reason(env):
     ca = Authority(env)
     ann, revoked = ca.issue("ann"), ca.issue("revoked")
     ca.openssl("ca -config conf -revoke revoked.crt")
@@ -151,29 +151,30 @@ def a_certificate_names_its_user_and_bad_ones_are_told_apart(env):
     past, future = "-startdate 200101000000Z -enddate 210101000000Z", "-startdate 480101000000Z -enddate 490101000000Z"
     for own, shift, why in ((None, SHIFT, "did not return a certificate"), (revoked, SHIFT, "revoked"), (ca.issue("old", when=past), SHIFT, "has expired"),
                             (Authority(env, "theirs").issue("ann"), SHIFT, "issuer"), (ann, 10000, "purpose"), (ca.issue("any", None), 10000, "node certificate")):
-        is_turned_away(n, lambda own=own, shift=shift: ca.conn(n, own, shift), why)
+        expect_rejected(n, lambda own=own, shift=shift: ca.conn(n, own, shift), why)
     for when in (past, future):
-        refused([env.synod, "server", "--data", env.dir + "/other", "--tls-only", "yes", *ca.words("other", when=when)], "other.crt", "clock")
+        refused([env.synod, "server", "--data", env.dir + "/other", "--tls-only", "yes", *ca.server_args("other", when=when)], "other.crt", "clock")
 
 
 @scenario(backends=("epoll",))
-def certificates_are_changed_while_it_serves(env):
+def certificates_are_reloaded_without_a_restart(env):
     ca = Authority(env)
     n = secured(env, ca, nodes=1).nodes[0]
     k, status = ca.conn(n), [env.synod, "status", "--at", f"{n.host}:{n.port}"]
-    expect("expires in" in n.said() and "expires in" in run(status).stdout)
+    expect("this port uses TLS" in run([env.synod, "status", "--at", f"{n.host}:{n.port + SHIFT}"]).stderr)
+    expect("expires in" in n.log_text() and "expires in" in run(status).stdout)
     os.truncate(ca.dir / "node.crt", 200)
     n.signal(signal.SIGHUP)
-    until(10, "the truncated certificate is rejected", lambda: "old certificates stay in use" in n.said())
+    until(10, "the truncated certificate is rejected", lambda: "old certificates stay in use" in n.log_text())
     expect(ca.conn(n).sock.getpeercert() == k.sock.getpeercert())
-    ca.words(when="-days 300")
+    ca.server_args(when="-days 300")
     n.signal(signal.SIGHUP)
     until(10, "the node presents the new certificate", lambda: ca.conn(n).sock.getpeercert() != k.sock.getpeercert())
     expect(k.do("PING") == b"PONG" and "expires in" not in run(status).stdout)
 
 
 @scenario(backends=("epoll",))
-def config_set_changes_tls_whole_or_not_at_all(env):
+def config_set_changes_tls_settings_atomically(env):
     ca = Authority(env)
     n = secured(env, ca, "--audit-log", env.dir + "/audit", nodes=1).nodes[0]
     k, (cert, key) = ca.conn(n), ca.issue("next", "serverAuth")
@@ -186,108 +187,108 @@ def config_set_changes_tls_whole_or_not_at_all(env):
     expect(ca.conn(n).sock.getpeercert() == k.sock.getpeercert())
     expect(k.do("CONFIG", "SET", "tls-cert-file", cert, "tls-key-file", locked, "tls-key-file-pass", "sesame", "tls-protocols", "TLSv1.2") == b"OK")
     n.signal(signal.SIGHUP)
-    until(10, "the node reloads the new files", lambda: "reloaded the TLS certificates" in n.said())
+    until(10, "the node reloads the new files", lambda: "reloaded the TLS certificates" in n.log_text())
     now = ca.conn(n).sock
     expect("next" in repr(now.getpeercert()) and now.version() == "TLSv1.2" and k.do("CONFIG", "GET", "tls-key-file")[1].decode() == locked)
     expect("sesame" not in repr(k.do("CONFIG", "GET", "*")) + pathlib.Path(env.dir, "audit").read_text("ascii"))
     expect(k.do("CONFIG", "SET", "tls-auth-clients", "yes", "tls-key-file", key) == b"OK")
-    is_turned_away(n, lambda: ca.conn(n), "did not return a certificate")
+    expect_rejected(n, lambda: ca.conn(n), "did not return a certificate")
 
 
 @scenario(limit=120, backends=("epoll",))
-def nodes_get_another_authority_while_they_serve_and_who_keeps_the_old_one_stays_out(env):
+def the_ca_is_rotated_under_load_and_a_node_with_an_old_certificate_is_rejected(env):
     old, new, c = Authority(env), Authority(env, "new"), env.cluster()
-    was, will = old.words()[1::2], new.words()[1::2]
+    was, will = old.server_args()[1::2], new.server_args()[1::2]
 
-    def give(n, own, *trusted):
+    def install_certificates(n, own, *trusted):
         for name, files in (("crt", own[:1]), ("key", own[1:2]), ("ca", [t[2] for t in trusted])):
             pathlib.Path(f"{n.dir}.{name}").write_bytes(b"".join(pathlib.Path(f).read_bytes() for f in files))
         if n.alive():
             n.signal(signal.SIGHUP)
 
     for n in c.nodes:
-        give(n, was, was)
+        install_certificates(n, was, was)
         n.extra = ["--tls-cert-file", f"{n.dir}.crt", "--tls-key-file", f"{n.dir}.key", "--tls-ca-cert-file", f"{n.dir}.ca", "--tls-cluster", "yes"]
     with Load(c.up().nodes, threads=2, pause=0.01) as load:
         for step in ((was, was, will), (will, was, will), (will, will)):
             for n in c.nodes:
-                give(n, *step)
-            load.grows()
+                install_certificates(n, *step)
+            load.wait_progress()
     load.check(c.nodes[0])
     expect(not load.replies, load.replies)
     last = c.nodes[2]
     last.kill()
-    give(last, was, was, will)
+    install_certificates(last, was, was, will)
     last.start()
-    until(20, "the peers reject the node", lambda: any("issuer" in n.said() for n in c.others(last)))
-    expect(c.ask("SET", "k", "v") == b"OK" and b"cluster_nodes_unreachable:2" in last.do("INFO", "cluster"))
-    give(last, will, will)
-    expect(c.wait_ready().ask("GET", "k", node=last) == b"v")
+    until(20, "the peers reject the node", lambda: any("issuer" in n.log_text() for n in c.others(last)))
+    expect(c.execute("SET", "k", "v") == b"OK" and b"cluster_nodes_unreachable:2" in last.do("INFO", "cluster"))
+    install_certificates(last, will, will)
+    expect(c.wait_ready().execute("GET", "k", node=last) == b"v")
 
 
-def tap(door, port, heard, spoils=0):
+def proxy(listener, port, traffic, corrupt_every=0):
     """Proxies connections to `port` and records the traffic. If `corrupt_every` is not 0, flips a
     bit after each interval of that many bytes.
     """
-    def pour(source, sink):
+    def forward(source, sink):
         try:
             while data := source.recv(1 << 16):
-                heard.extend(data)
-                flips = spoils and len(heard) % spoils < len(data)
+                traffic.extend(data)
+                flips = corrupt_every and len(traffic) % corrupt_every < len(data)
                 sink.sendall(data[:-1] + bytes([data[-1] ^ 1]) if flips else data)
             sink.shutdown(socket.SHUT_RDWR)
         except OSError:
             pass  # the cluster has stopped
     while True:
-        ends = door.accept()[0], socket.create_connection(("127.0.0.1", port))
+        ends = listener.accept()[0], socket.create_connection(("127.0.0.1", port))
         for way in (ends, ends[::-1]):
-            threading.Thread(target=pour, args=way, daemon=True).start()
+            threading.Thread(target=forward, args=way, daemon=True).start()
 
 
 @scenario(backends=("epoll",))
-def somebody_between_nodes_reads_nothing(env):
-    for words in ([], [*Authority(env).words(), "--tls-cluster", "yes"]):
-        c, heard = env.cluster(nodes=1, groups=1, spares=1), bytearray()
-        c.guard = words
+def an_eavesdropper_between_nodes_sees_no_plaintext(env):
+    for args in ([], [*Authority(env).server_args(), "--tls-cluster", "yes"]):
+        c, traffic = env.cluster(nodes=1, groups=1, spares=1), bytearray()
+        c.security_args = args
         other = c.up().newcomer()
-        threading.Thread(target=tap, args=(socket.create_server(("127.0.0.2", other.port + 10000)), other.port + 10000, heard), daemon=True).start()
+        threading.Thread(target=proxy, args=(socket.create_server(("127.0.0.2", other.port + 10000)), other.port + 10000, traffic), daemon=True).start()
         c.joined(other.start("--announce", f"127.0.0.2:{other.port}"))
-        expect(c.ask("SET", "k", "planted" * 9000, node=c.nodes[0]) == b"OK" and c.ask("GET", "k", node=other))
-        until(30, "the value has been replicated", lambda heard=heard: len(heard) > 63000)
-        expect((b"planted" in heard) == (not words))
+        expect(c.execute("SET", "k", "planted" * 9000, node=c.nodes[0]) == b"OK" and c.execute("GET", "k", node=other))
+        until(30, "the value has been replicated", lambda traffic=traffic: len(traffic) > 63000)
+        expect((b"planted" in traffic) == (not args))
         c.down()
 
 
 @scenario(limit=120, backends=("epoll",))
-def what_somebody_between_nodes_changes_is_not_taken(env):
-    c, heard = env.cluster(nodes=1, groups=1, spares=1), bytearray()
-    c.guard = [*Authority(env).words(), "--tls-cluster", "yes"]
+def traffic_modified_between_nodes_is_rejected(env):
+    c, traffic = env.cluster(nodes=1, groups=1, spares=1), bytearray()
+    c.security_args = [*Authority(env).server_args(), "--tls-cluster", "yes"]
     other = c.up().newcomer()
-    threading.Thread(target=tap, args=(socket.create_server(("127.0.0.2", other.port + 10000)), other.port + 10000, heard, 100000), daemon=True).start()
+    threading.Thread(target=proxy, args=(socket.create_server(("127.0.0.2", other.port + 10000)), other.port + 10000, traffic, 100000), daemon=True).start()
     c.joined(other.start("--announce", f"127.0.0.2:{other.port}"))
     c.settled({}, replicas=2)
     for i in range(40):
-        expect(c.ask("SET", i, "planted" * 1000) == b"OK")
+        expect(c.execute("SET", i, "planted" * 1000) == b"OK")
     c.expect_equal_digests()
-    expect(len(heard) > 200000 and "bad record mac" in c.nodes[0].said() + other.said(), len(heard), other.said())
+    expect(len(traffic) > 200000 and "bad record mac" in c.nodes[0].log_text() + other.log_text(), len(traffic), other.log_text())
 
 
 @scenario(backends=("epoll",))
-def somebody_before_the_clients_port_or_the_http_port_reads_and_changes_nothing(env):
+def client_and_http_traffic_cannot_be_read_or_modified(env):
     ca, n = Authority(env), env.cluster(nodes=1).nodes[0]
-    n.start(*ca.words(), "--tls-only", "yes", "--http", f"127.0.0.1:{n.port + 1000}")
+    n.start(*ca.server_args(), "--tls-only", "yes", "--http", f"127.0.0.1:{n.port + 1000}")
     k, context = until(20, "the node listens", lambda: ca.conn(n, shift=0)), ssl.create_default_context(cafile=ca.dir / "ca.crt")
-    for port, words, answer in ((n.port, lambda v: encode(("SET", v[:7], v)) + b"QUIT\r\n", b"+OK"),
-                                (n.port + 1000, lambda v: b"GET /metrics HTTP/1.1\r\nX: %s\r\n\r\n" % v, b"redis_up")):
-        heard, door = bytearray(), socket.create_server(("127.0.0.1", 0))
-        threading.Thread(target=tap, args=(door, port, heard), daemon=True).start()
-        with Conn(door.getsockname(), tls=context) as through:
-            through.raw(words(b"planted" * 100))
-            expect(answer in through.rest() and len(heard) > 700 and b"planted" not in heard and b"redis_up" not in heard)
-        heard, door = bytearray(), socket.create_server(("127.0.0.1", 0))
-        threading.Thread(target=tap, args=(door, port, heard, 5000), daemon=True).start()
-        with Conn(door.getsockname(), tls=context) as through:
-            through.raw(words(b"changed" * 1000))
+    for port, args, answer in ((n.port, lambda v: encode(("SET", v[:7], v)) + b"QUIT\r\n", b"+OK"),
+                               (n.port + 1000, lambda v: b"GET /metrics HTTP/1.1\r\nX: %s\r\n\r\n" % v, b"redis_up")):
+        traffic, listener = bytearray(), socket.create_server(("127.0.0.1", 0))
+        threading.Thread(target=proxy, args=(listener, port, traffic), daemon=True).start()
+        with Conn(listener.getsockname(), tls=context) as through:
+            through.raw(args(b"planted" * 100))
+            expect(answer in through.rest() and len(traffic) > 700 and b"planted" not in traffic and b"redis_up" not in traffic)
+        traffic, listener = bytearray(), socket.create_server(("127.0.0.1", 0))
+        threading.Thread(target=proxy, args=(listener, port, traffic, 5000), daemon=True).start()
+        with Conn(listener.getsockname(), tls=context) as through:
+            through.raw(args(b"changed" * 1000))
             try:
                 expect(False, "the corrupted request got a reply:", through.rest())
             except ssl.SSLError as error:
@@ -296,12 +297,12 @@ def somebody_before_the_clients_port_or_the_http_port_reads_and_changes_nothing(
 
 
 @scenario(limit=120, backends=("epoll",))
-def the_secret_is_changed_node_by_node(env):
+def the_secret_is_rotated_node_by_node(env):
     c = env.cluster()
     old, new = c.secret_file("old"), c.secret_file("new")
-    c.guard = ["--secret-file", old, "--other-secret-file", new]
+    c.security_args = ["--secret-file", old, "--other-secret-file", new]
     c.up()
-    for c.guard in (["--secret-file", new, "--other-secret-file", old], ["--secret-file", new]):
+    for c.security_args in (["--secret-file", new, "--other-secret-file", old], ["--secret-file", new]):
         for n in c.nodes:
             n.kill()
             n.start()
@@ -309,7 +310,7 @@ def the_secret_is_changed_node_by_node(env):
 
 
 @scenario(limit=270, backends=("epoll",))
-def a_secure_cluster_is_one_command_away_and_takes_rediss_addresses(env):
+def cluster_up_secure_accepts_clients_with_rediss_urls(env):
     where, port, home = npm_folder(env), free_ports(3), pathlib.Path(env.dir, "local")
     env.cleanup(lambda: run([env.synod, "cluster", "down", "--dir", home]))
     run([env.synod, "cluster", "up", "--secure", "--dir", home, "--port", str(port)], check=True)

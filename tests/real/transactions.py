@@ -12,7 +12,7 @@ import tempfile
 import threading
 import time
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 import redis
 from harness import Conn, Err, die_with_parent, expect, free_ports, main, run, scenario, until
 from programs import redis_py, tool
@@ -50,7 +50,7 @@ class Peer:
         self.directory.cleanup()
 
 
-def a_command(rng, keys):
+def random_command(rng, keys):
     """Returns a random valid or invalid command to which synod and Redis must reply identically."""
     key, other, third = (rng.choice(keys) for _ in range(3))
     return rng.choice([
@@ -65,7 +65,7 @@ def a_command(rng, keys):
         ("GETEX", key, "EXAT", FAR // 1000), ("GETEX", key, "PERSIST"), ("SETRANGE", key, 1, ""), ("SET", key, 1, "KEEPTTL"), ("HDEL", key, "g", "q")])
 
 
-def a_step(rng, inside, keys):
+def random_step(rng, inside, keys):
     """Returns the next random command for a connection. `inside` is true between MULTI and EXEC."""
     dice = rng.random()
     if dice < (0.16 if inside else 0.3):
@@ -73,7 +73,7 @@ def a_step(rng, inside, keys):
     if dice < 0.4:
         return rng.choice([("MULTI",), ("EXEC",), ("DISCARD",), ("WATCH", rng.choice(keys)), ("UNWATCH",), ("EXEC", "x"), ("MULTI", "x"), ("WATCH",),
                            ("RESET",)])
-    return a_command(rng, keys)
+    return random_command(rng, keys)
 
 
 def ballots(c, keys):
@@ -91,24 +91,24 @@ def dialogue(env, peer, c, seed, steps, keys, coarse):
     rng = random.Random(env.rng.random())
     theirs = [peer.conn() for _ in range(3)]
     ours = [c.nodes[(seed + i) % 3].conn() for i in range(3)]
-    inside, said, nil = [False, False], [], 0
+    inside, history, nil = [False, False], [], 0
     led_by = []
     for _ in range(steps):
         if not led_by:
             expect(theirs[2].do("DEL", *keys) is not None and isinstance(ours[2].do("DEL", *keys), int), "resetting the keys failed")
             led_by = ballots(c, keys)
-        who = rng.randrange(2)
-        words = a_step(rng, inside[who], keys)
-        want, got = theirs[who].do(*words), ours[who].do(*words)
-        said.append((who, words, want, got))
-        if words == ("MULTI",) and want == b"OK":
-            inside[who] = True
-        if words[0] in ("EXEC", "DISCARD", "RESET") and len(words) == 1:
-            inside[who] = False
-        if words == ("EXEC",) and got is None and want is not None and (coarse or ballots(c, keys) != led_by):
+        client = rng.randrange(2)
+        args = random_step(rng, inside[client], keys)
+        want, got = theirs[client].do(*args), ours[client].do(*args)
+        history.append((client, args, want, got))
+        if args == ("MULTI",) and want == b"OK":
+            inside[client] = True
+        if args[0] in ("EXEC", "DISCARD", "RESET") and len(args) == 1:
+            inside[client] = False
+        if args == ("EXEC",) and got is None and want is not None and (coarse or ballots(c, keys) != led_by):
             nil, led_by = nil + 1, []
         else:
-            expect(want == got, "after", *said[-SHOWN:])
+            expect(want == got, "after", *history[-SHOWN:])
     for k in theirs + ours:
         k.close()
     return nil
@@ -116,7 +116,7 @@ def dialogue(env, peer, c, seed, steps, keys, coarse):
 
 def dialogues(env, keys_of, coarse):
     peer, c = Peer(env), env.cluster().up()
-    steps, keys = env.seconds(4000, 40000), keys_of(c)
+    steps, keys = env.scale(4000, 40000), keys_of(c)
     nil = sum(dialogue(env, peer, c, seed, steps // 3, keys, coarse) for seed in range(3))
     print(f"# {steps} steps on two connections; EXEC was nil {nil} times when Redis's was not", flush=True)
     expect(nil * 100 < steps)
@@ -130,16 +130,16 @@ def spread(c, count=4):
 
 
 @scenario(limit=120)
-def transactions_answer_as_redis_does(env):
+def transactions_reply_as_redis_does(env):
     dialogues(env, lambda c: TAGGED, coarse=True)
 
 
 @scenario(limit=120)
-def transactions_over_groups_answer_as_redis_does(env):
+def cross_group_transactions_reply_as_redis_does(env):
     dialogues(env, spread, coarse=False)
 
 
-def a_database_command(rng, keys):
+def random_database_command(rng, keys):
     key, other, db = rng.choice(keys), rng.choice(keys), rng.choice([0, 1, 15])
     return rng.choice([
         ("SELECT", db), ("SELECT", db), ("MOVE", key, db), ("MOVE", key, rng.choice([16, -1, "x"])), ("COPY", key, other, "DB", db),
@@ -147,79 +147,79 @@ def a_database_command(rng, keys):
         ("EVAL", "redis.call('select', ARGV[1]) return redis.call('setnx', ARGV[2], 5)", 1, key, db, other),
         rng.choice([("DBSIZE",), ("EVAL", "local k = redis.call('keys', ARGV[1]) table.sort(k) return k", 1, key, rng.choice(["*", "k*"]))] * 4 +
                    [("FLUSHDB",), ("EVAL", "redis.call('flushall') return redis.call('randomkey')", 0)]),
-        *(a_command(rng, keys) for _ in range(8))])
+        *(random_command(rng, keys) for _ in range(8))])
 
 
 @scenario(limit=120, backends=("epoll",))
-def numbered_databases_answer_as_those_of_redis_do(env):
+def numbered_databases_behave_as_in_redis(env):
     peer, c = Peer(env), env.cluster(groups=4).up()
-    rng, keys, said = env.rng, spread(c, 2) + TAGGED[:2], []
+    rng, keys, history = env.rng, spread(c, 2) + TAGGED[:2], []
     pairs = [(peer.conn(), n.conn()) for n in c.nodes]
-    for _ in range(env.seconds(1500, 20000)):
-        who, dice, steps = rng.randrange(3), rng.random(), [a_database_command(rng, keys)]
+    for _ in range(env.scale(1500, 20000)):
+        client, dice, steps = rng.randrange(3), rng.random(), [random_database_command(rng, keys)]
         if dice < 0.15:
-            steps = [("MULTI",), *(a_database_command(rng, keys) for _ in range(rng.randrange(6))), ("EXEC",)]
+            steps = [("MULTI",), *(random_database_command(rng, keys) for _ in range(rng.randrange(6))), ("EXEC",)]
         elif dice < 0.3:
             steps = [rng.choice([("DBSIZE",), ("KEYS", "*")] * 5 + [("FLUSHDB",), ("FLUSHDB",), ("FLUSHALL",), ("RESET",)])]
-        for words in steps:
-            want, got = (sorted(k.do(*words)) if words[0] == "KEYS" else k.do(*words) for k in pairs[who])
-            said.append((who, words, want, got))
-            expect(want == got, "after", *said[-SHOWN:])
+        for args in steps:
+            want, got = (sorted(k.do(*args)) if args[0] == "KEYS" else k.do(*args) for k in pairs[client])
+            history.append((client, args, want, got))
+            expect(want == got, "after", *history[-SHOWN:])
     c.expect_equal_digests()
 
 
 @scenario(limit=60)
-def values_and_their_ttl_move_between_groups_also_large_and_expired_ones(env):
+def large_and_expired_values_move_between_groups_with_their_ttl(env):
     peer, c = Peer(env), env.cluster().up()
-    a, b, d, gone = spread(c)
+    a, b, d, expired = spread(c)
     sides = [peer.conn(), c.nodes[0].conn()]
 
-    def do(*words, order=lambda reply: reply):
-        want, got = (order(k.do(*words)) for k in sides)
-        expect(want == got, words[:3], "returned", repr(got)[:200], "but Redis returned", repr(want)[:200])
+    def do(*args, order=lambda reply: reply):
+        want, got = (order(k.do(*args)) for k in sides)
+        expect(want == got, args[:3], "returned", repr(got)[:200], "but Redis returned", repr(want)[:200])
         return got
 
-    def look(key):
+    def read_key(key):
         value = do("GET", key) if do("TYPE", key) == b"string" else do("HGETALL", key, order=lambda r: sorted(zip(r[::2], r[1::2])))
         return [do("PEXPIRETIME", key), value]
     do("SET", a, "x" * 3000000, "PXAT", FAR)
     for first in range(0, 30000, 2000):  # more than a leader returns in one batch
         do("HSET", b, *[w for i in range(first, first + 2000) for w in (f"field {i}", f"value {i} " + "y" * 60)])
     do("PEXPIREAT", b, FAR + 1)
-    large = [look(a), look(b)]
-    for words in (("RENAMENX", a, b), ("COPY", a, b), ("RENAME", a, d), ("COPY", b, a), ("COPY", d, b, "REPLACE"), ("RENAME", a, d)):
-        do(*words)
+    large = [read_key(a), read_key(b)]
+    for args in (("RENAMENX", a, b), ("COPY", a, b), ("RENAME", a, d), ("COPY", b, a), ("COPY", d, b, "REPLACE"), ("RENAME", a, d)):
+        do(*args)
         do("EXISTS", a, b, d)
-    expect([look(b), look(d)] == large, "the two values were not swapped")
+    expect([read_key(b), read_key(d)] == large, "the two values were not swapped")
     do("COPY", d, a)
     do("HSET", a, "new", 1)
     do("HDEL", d, "field 7")
-    expect((len(look(a)[1]), len(look(d)[1])) == (30001, 29999), "a copy shares data with its source")
-    do("PERSIST", b), do("RENAME", b, d), look(d)
-    for words in (("DEL", gone, gone, a), ("EXISTS", gone, gone, d), ("UNLINK", gone, gone), ("TOUCH", gone, d, d), ("RENAME", gone, d),
-                  ("RENAMENX", d, gone), ("COPY", gone, d, "REPLACE"),
-                  ("COPY", d, gone), ("MSETNX", gone, 1, a, 2), ("MSET", gone, 1, a, 2), ("MGET", gone, d, a, "none")):
-        do("DEL", gone, a, b, d)
-        do("HSET", gone, "f", "v"), do("SET", b, "it stays"), do("SET", d, "it goes", "PXAT", FAR)
-        do("PEXPIRE", gone, 15)
+    expect((len(read_key(a)[1]), len(read_key(d)[1])) == (30001, 29999), "a copy shares data with its source")
+    do("PERSIST", b), do("RENAME", b, d), read_key(d)
+    for args in (("DEL", expired, expired, a), ("EXISTS", expired, expired, d), ("UNLINK", expired, expired), ("TOUCH", expired, d, d), ("RENAME", expired, d),
+                 ("RENAMENX", d, expired), ("COPY", expired, d, "REPLACE"),
+                 ("COPY", d, expired), ("MSETNX", expired, 1, a, 2), ("MSET", expired, 1, a, 2), ("MGET", expired, d, a, "none")):
+        do("DEL", expired, a, b, d)
+        do("HSET", expired, "f", "v"), do("SET", b, "it stays"), do("SET", d, "it goes", "PXAT", FAR)
+        do("PEXPIRE", expired, 15)
         for k in sides:
-            until(5, "the key has expired", lambda k=k: k.do("PTTL", gone) == -2, pause=0.005)
-        do(*words)
-        for key in (gone, b, a, d):
-            look(key)
+            until(5, "the key has expired", lambda k=k: k.do("PTTL", expired) == -2, pause=0.005)
+        do(*args)
+        for key in (expired, b, a, d):
+            read_key(key)
         do("DBSIZE")
-        do("MULTI"), do("SET", a, 1), do("GET", gone), do("TYPE", d), do("EXEC")
+        do("MULTI"), do("SET", a, 1), do("GET", expired), do("TYPE", d), do("EXEC")
     c.expect_equal_digests()
 
 
 @scenario(limit=60)
-def what_is_too_large_for_a_transaction_changes_nothing(env):
+def an_oversized_transaction_changes_nothing(env):
     c = env.cluster().up()
     a, b, d, _ = spread(c)
     k = c.nodes[1].conn()
     expect(k.do("SET", a, bytes(8 << 20)) == b"OK" and k.do("MSET", b, 1, d, 2) == b"OK")
-    for what, words in (("a reply of 72 MiB", [("GET", a)] * 9), ("56 MiB in one group", [("BITOP", "NOT", f"{{{b}}}{i}", a) for i in range(7)])):
-        replies = k.pipeline([("MULTI",), ("INCR", b), ("INCR", d), *words, ("EXEC",)])
+    for what, args in (("a reply of 72 MiB", [("GET", a)] * 9), ("56 MiB in one group", [("BITOP", "NOT", f"{{{b}}}{i}", a) for i in range(7)])):
+        replies = k.pipeline([("MULTI",), ("INCR", b), ("INCR", d), *args, ("EXEC",)])
         expect(isinstance(replies[-1], Err) and replies[-1].startswith("ERR"), what, "returned", repr(replies[-1])[:200])
         expect(k.do("MGET", b, d) == [b"1", b"2"] and k.do("DBSIZE") == 3, "the rejected transaction had an effect:", what)
     expect(k.pipeline([("MULTI",), ("INCR", b), ("INCR", d), ("STRLEN", a), ("EXEC",)])[-1] == [2, 3, 8 << 20], "a later transaction failed")
@@ -227,24 +227,24 @@ def what_is_too_large_for_a_transaction_changes_nothing(env):
 
 
 @scenario(limit=60)
-def the_way_of_a_transaction_is_told_and_drawn(env):
+def trace_and_explain_show_the_phases_of_a_transaction(env):
     c = env.cluster().up()
     keys, n = spread(c, 3), c.nodes[1]
-    words = ["MSET", *(w for key in keys for w in (key, "1"))]
-    lines = run(["redis-cli", "-p", str(n.port), "TRACE", *words]).stdout.strip().splitlines()
+    args = ["MSET", *(w for key in keys for w in (key, "1"))]
+    lines = run(["redis-cli", "-p", str(n.port), "TRACE", *args]).stdout.strip().splitlines()
     expect(lines[0] == "transaction over 3 groups, coordinated by node 2, tries: 1" and lines[-1] == "OK", *lines)
     for phase, count in (("LOCK", 3), ("PREPARE", 3), ("DECIDE", 1), ("FINISH", 2)):
         expect(sum(f"  {phase} " in line and "not answered" not in line for line in lines) == count, phase, *lines)
-    picture = run([c.synod, "explain", "--at", f"{n.host}:{n.port}", *words]).stdout
+    picture = run([c.synod, "explain", "--at", f"{n.host}:{n.port}", *args]).stdout
     expect(picture.count("-- PREPARE -") == 3 and picture.count("prepared --|") == 3 and "-- DECIDE -" in picture and "applied --|" in picture, picture)
     expect(picture.endswith("reply: OK\n") and max(map(len, picture.splitlines())) <= 100, picture)
     k = n.conn()
-    told = k.pipeline([("MULTI",), ("INCR", keys[0]), ("INCR", keys[1]), ("TRACE", "EXEC")])[-1]
-    expect(told[-1] == [2, 2] and told[0].startswith(b"transaction over 2 groups"), told)
+    received = k.pipeline([("MULTI",), ("INCR", keys[0]), ("INCR", keys[1]), ("TRACE", "EXEC")])[-1]
+    expect(received[-1] == [2, 2] and received[0].startswith(b"transaction over 2 groups"), received)
 
 
 @scenario(limit=60, backends=("epoll",))
-def a_pipeline_of_everything_waits_for_itself_never(env):
+def a_mixed_pipeline_does_not_deadlock_during_failovers(env):
     """Pipelines single-group, cross-group and cluster-wide commands while leaders are paused. Some
     commands are resent and later ones wait for them, which must not deadlock. A deadlock shows as
     -CLUSTERDOWN or -TXNABORT after 10 s, whereas an election takes a tenth of that.
@@ -261,23 +261,23 @@ def a_pipeline_of_everything_waits_for_itself_never(env):
     env.cleanup(stop.set)
     pauser = threading.Thread(target=pause, daemon=True)
     pauser.start()
-    said, end = {}, time.monotonic() + env.seconds(8, 60)
+    history, end = {}, time.monotonic() + env.scale(8, 60)
     with c.nodes[0].conn(30) as k:
         while time.monotonic() < end:
-            words = []
+            args = []
             for _ in range(400):
                 a, b = env.rng.sample(keys, 2)
-                words += [("MULTI",), ("INCR", a), ("INCR", b), ("EXEC",), ("GET", a), env.rng.choice([("MGET", *keys), ("DBSIZE",), ("EXISTS", a)])]
-            for r in k.pipeline(words):
+                args += [("MULTI",), ("INCR", a), ("INCR", b), ("EXEC",), ("GET", a), env.rng.choice([("MGET", *keys), ("DBSIZE",), ("EXISTS", a)])]
+            for r in k.pipeline(args):
                 what = r.split(" ")[0] if isinstance(r, Err) else "good"
-                said[what] = said.get(what, 0) + 1
+                history[what] = history.get(what, 0) + 1
     stop.set()
     pauser.join()
-    print(f"# {said}", flush=True)
-    expect(not {"CLUSTERDOWN", "TXNABORT"} & set(said), said)
+    print(f"# {history}", flush=True)
+    expect(not {"CLUSTERDOWN", "TXNABORT"} & set(history), history)
 
 
-def leaders_die(c, stop, every):
+def kill_nodes_in_rotation(c, stop, every):
     """Kills and restarts the nodes in turn until `stop` is set. Returns the number of kills."""
     number = 0
     while not stop.wait(every):
@@ -310,7 +310,7 @@ def in_threads(count, work):
     return threads
 
 
-def counters_that_watch(env, c, keys):
+def run_watched_counters(env, c, keys):
     """Increments counters with the usual redis-py retry loop of WATCH, GET, MULTI, SET and EXEC.
     All counters must stay equal.
     """
@@ -352,13 +352,13 @@ def counters_that_watch(env, c, keys):
                     errors.append(repr(error))
 
     threads = in_threads(6, count)
-    stop_later(stop, env.seconds(5, 60), lambda: done[0] > 50)
-    died = leaders_die(c, stop, 1.2)
+    stop_later(stop, env.scale(5, 60), lambda: done[0] > 50)
+    died = kill_nodes_in_rotation(c, stop, 1.2)
     for t in threads:
         t.join()
     expect(not errors, errors[:3])
     c.wait_ready()
-    values = [int(v) for v in c.ask("MGET", *keys)]
+    values = [int(v) for v in c.execute("MGET", *keys)]
     expect(len(set(values)) == 1 and done[0] <= values[0] <= done[0] + unknown[0],
            f"{done[0]} increments were acknowledged, {unknown[0]} unknown, counters are {values}")
     expect(done[0] > 50 and aborted[0] > 0, f"{done[0]} done, {aborted[0]} aborted")
@@ -366,14 +366,14 @@ def counters_that_watch(env, c, keys):
 
 
 @scenario(limit=120)
-def counters_that_watch_lose_no_increment(env):
-    counters_that_watch(env, env.cluster(groups=4).up(), ["{t}counter"])
+def a_watched_counter_loses_no_increment(env):
+    run_watched_counters(env, env.cluster(groups=4).up(), ["{t}counter"])
 
 
 @scenario(limit=120)
-def counters_of_two_groups_that_watch_are_equal(env):
+def watched_counters_in_two_groups_stay_equal(env):
     c = env.cluster(groups=4).up()
-    counters_that_watch(env, c, spread(c, 2))
+    run_watched_counters(env, c, spread(c, 2))
 
 
 @scenario(limit=120)
@@ -382,7 +382,7 @@ def transfers_keep_the_sum_while_leaders_die_and_groups_split(env):
     accounts = [f"{{bank}}{i}" for i in range(10)]
     total = 1000 * len(accounts)
     c.any().do("MSET", *[w for a in accounts for w in (a, 1000)])
-    stop, wrong, moved, looked = threading.Event(), [], [0], [0]
+    stop, wrong, moved, audits = threading.Event(), [], [0], [0]
 
     def conn_of(i):
         while not stop.is_set():
@@ -399,7 +399,7 @@ def transfers_keep_the_sum_while_leaders_die_and_groups_split(env):
                 if i % 3 == 0:
                     replies = k.pipeline([("MULTI",), *[("GET", a) for a in accounts], ("EXEC",)])
                     if isinstance(replies[-1], list):
-                        looked[0] += 1
+                        audits[0] += 1
                         if sum(map(int, replies[-1])) != total:
                             wrong.append(replies[-1])
                 else:
@@ -412,20 +412,20 @@ def transfers_keep_the_sum_while_leaders_die_and_groups_split(env):
                 k = conn_of(i)
 
     threads = in_threads(6, work)
-    stop_later(stop, env.seconds(5, 60), lambda: moved[0] > 100 and looked[0] > 50)
+    stop_later(stop, env.scale(5, 60), lambda: moved[0] > 100 and audits[0] > 50)
     time.sleep(1)
     group = c.group_of("{bank}0")
-    c.ask("SYNOD", "GROUP", "SPLIT", group)
-    died = leaders_die(c, stop, 1.5)
+    c.execute("SYNOD", "GROUP", "SPLIT", group)
+    died = kill_nodes_in_rotation(c, stop, 1.5)
     for t in threads:
         t.join()
     c.wait_ready()
     expect(not wrong, "wrong sums were read:", [sum(map(int, w)) for w in wrong[:5]])
     end = c.any().do("MGET", *accounts)
     expect(sum(map(int, end)) == total, "the sum at the end is", sum(map(int, end)))
-    expect(moved[0] > 100 and looked[0] > 50, f"only {moved[0]} transfers and {looked[0]} audits")
+    expect(moved[0] > 100 and audits[0] > 50, f"only {moved[0]} transfers and {audits[0]} audits")
     c.expect_equal_digests()
-    print(f"# {moved[0]} transfers and {looked[0]} correct audits while {died} nodes died and a group split", flush=True)
+    print(f"# {moved[0]} transfers and {audits[0]} correct audits while {died} nodes died and a group split", flush=True)
 
 
 if __name__ == "__main__":

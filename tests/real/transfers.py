@@ -6,39 +6,39 @@ Usage: transfers.py SYNOD [--long]
 import sys
 import time
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
-from bank import Bank, waited
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from bank import Bank, recovery_seconds
 from harness import expect, main, scenario, until
 
 
 @scenario(limit=120)
-def transfers_are_whole_while_nodes_die_and_stop(env):
+def transfers_stay_atomic_while_nodes_are_killed_and_paused(env):
     c = env.cluster(groups=8).up()
     with Bank(c) as bank:
-        bank.grows(100)
+        bank.wait_progress(100)
         killed = []
-        for n in c.nodes * env.seconds(1, 8):
+        for n in c.nodes * env.scale(1, 8):
             n.kill()
-            killed.append(waited(bank, c.others(n)))
-            bank.grows()
+            killed.append(recovery_seconds(bank, c.others(n)))
+            bank.wait_progress()
             n.start()
             c.wait_ready()
-            bank.grows()
+            bank.wait_progress()
         n = env.rng.choice(c.nodes)
         n.pause()
-        stopped = waited(bank, c.others(n))
+        stopped = recovery_seconds(bank, c.others(n))
         c.wait_ready(c.others(n))
         time.sleep(2)  # the node resumes its transactions long after the others have resolved them
         n.resume()
         c.wait_ready()
-        bank.grows()
+        bank.wait_progress()
     bank.check()
-    print(f"# {bank.figures()}; service resumed {', '.join(f'{s:.2f}' for s in killed)} s after kill -9, "
+    print(f"# {bank.summary()}; service resumed {', '.join(f'{s:.2f}' for s in killed)} s after kill -9, "
           f"{stopped:.2f} s after SIGSTOP", flush=True)
 
 
 @scenario(limit=90)
-def what_a_dead_coordinator_has_locked_is_free_soon(env):
+def the_locks_of_a_dead_coordinator_are_released_soon(env):
     """The coordinator leads no group, so no election is needed and clients wait only for its locks.
     """
     c = env.cluster(groups=4).up()
@@ -47,48 +47,48 @@ def what_a_dead_coordinator_has_locked_is_free_soon(env):
     def leads_nothing():
         led = [g["id"] for g in rest[0].status()["groups"] if g["leader"] not in (rest[0].id, rest[1].id)]
         for group in led:
-            c.ask("SYNOD", "GROUP", "TRANSFER", group, env.rng.choice(rest).id, node=rest[0])
+            c.execute("SYNOD", "GROUP", "TRANSFER", group, env.rng.choice(rest).id, node=rest[0])
         return not led
     with Bank(c, [victim]) as bank:
         took = []
-        for _ in range(env.seconds(3, 30)):
+        for _ in range(env.scale(3, 30)):
             until(30, "the victim leads no group", leads_nothing)
-            bank.grows()
+            bank.wait_progress()
             victim.kill()
-            took.append(waited(bank, rest))
+            took.append(recovery_seconds(bank, rest))
             victim.start()
             c.wait_ready()
-        bank.grows()
+        bank.wait_progress()
     bank.check()
-    print(f"# {bank.figures()}; service resumed {', '.join(f'{s:.2f}' for s in took)} s after kill -9 of the coordinator", flush=True)
+    print(f"# {bank.summary()}; service resumed {', '.join(f'{s:.2f}' for s in took)} s after kill -9 of the coordinator", flush=True)
 
 
 @scenario(limit=120, backends=("epoll",))
-def transfers_are_whole_while_groups_split_merge_and_move(env):
+def transfers_stay_atomic_while_groups_split_merge_and_move(env):
     c = env.cluster(groups=4, spares=1).up()
     with Bank(c) as bank:
-        bank.grows(100)
+        bank.wait_progress(100)
         for group in (0, 2):
-            child = c.ask("SYNOD", "GROUP", "SPLIT", group)
+            child = c.execute("SYNOD", "GROUP", "SPLIT", group)
             expect(isinstance(child, int), f"SPLIT {group} returned", child)
-            bank.grows()
+            bank.wait_progress()
         for g in c.any().status()["groups"]:
-            c.ask("SYNOD", "GROUP", "TRANSFER", g["id"], env.rng.choice(c.nodes).id)
-        bank.grows()
-        until(20, "two groups merge", lambda: isinstance(c.ask("SYNOD", "GROUP", "MERGE", 1), int))
+            c.execute("SYNOD", "GROUP", "TRANSFER", g["id"], env.rng.choice(c.nodes).id)
+        bank.wait_progress()
+        until(20, "two groups merge", lambda: isinstance(c.execute("SYNOD", "GROUP", "MERGE", 1), int))
         until(30, "the merge has finished", lambda: len(c.any().status()["groups"]) == 5)
-        bank.grows()
+        bank.wait_progress()
         c.joined(c.newcomer().start())
         bank.nodes = c.nodes
         c.settled({i: (3, 4) for i in (1, 2, 3, 4)})
-        bank.grows()
+        bank.wait_progress()
         c.nodes[0].kill()
-        wait = waited(bank, c.nodes[1:])
+        wait = recovery_seconds(bank, c.nodes[1:])
         c.nodes[0].start()
         c.wait_ready()
-        bank.grows()
+        bank.wait_progress()
     bank.check()
-    print(f"# {bank.figures()}; service resumed {wait:.2f} s after kill -9", flush=True)
+    print(f"# {bank.summary()}; service resumed {wait:.2f} s after kill -9", flush=True)
 
 
 if __name__ == "__main__":

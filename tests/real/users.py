@@ -12,7 +12,7 @@ import sys
 import urllib.error
 import urllib.request
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Conn, encode, expect, main, refused, run, scenario, until
 from programs import tool
 
@@ -21,7 +21,7 @@ REFERENCE = pathlib.Path(__file__).parent / "../../docs/reference"
 MAKERS = {"string": "SET K V", "hash": "HSET K 1 V", "list": "RPUSH K V 1", "set": "SADD K V 1", "sorted-set": "ZADD K 1 V", "geo": "GEOADD K 1 1 V 1 1 1",
           "stream": "XADD K 1-1 1 V", "hyperloglog": "PFADD K V"}
 # The metrics that the 13 panels of redis_exporter's dashboard use.
-USUAL_BOARD = """up uptime_in_seconds connected_clients blocked_clients memory_used_bytes memory_max_bytes commands_total commands_duration_seconds_total
+EXPORTER_DASHBOARD = """up uptime_in_seconds connected_clients blocked_clients memory_used_bytes memory_max_bytes commands_total commands_duration_seconds_total
 keyspace_hits_total keyspace_misses_total net_input_bytes_total net_output_bytes_total db_keys db_keys_expiring expired_keys_total evicted_keys_total"""
 CALL = "return redis.call(unpack(ARGV))"
 CONTEXTS = [lambda c: [c], lambda c: [["MULTI"], c, ["EXEC"]], lambda c: [["BEGIN"], c, ["COMMIT"]], lambda c: [["EVAL", CALL, 0, *c]],
@@ -32,7 +32,7 @@ def fields(pairs):
     return {k.decode(): v for k, v in zip(pairs[::2], pairs[1::2])}
 
 
-def words_of(arguments, rng, key):
+def random_arguments(arguments, rng, key):
     """Yields random arguments that follow the syntax from COMMAND DOCS."""
     for a in map(fields, arguments):
         if b"optional" in a.get("flags", []) and rng.random() < 0.7:
@@ -40,7 +40,7 @@ def words_of(arguments, rng, key):
         if "token" in a:
             yield a["token"]
         if "arguments" in a:
-            yield from words_of([rng.choice(a["arguments"])] if a["type"] == b"oneof" else a["arguments"], rng, key)
+            yield from random_arguments([rng.choice(a["arguments"])] if a["type"] == b"oneof" else a["arguments"], rng, key)
         elif a["type"] == b"key":
             yield key()
         elif a["type"] != b"pure-token":
@@ -56,11 +56,11 @@ def commands_of(docs):
             yield name, doc["group"].decode(), doc.get("arguments", [])
 
 
-def alone(n, admin, commands):
+def run_on_new_connection(n, admin, commands):
     """Sends `commands` and a read of a forbidden key on a new connection, while `admin` writes a
     forbidden key. Returns all bytes received.
     """
-    with entered(n, "ann", "pw") as k:
+    with authenticated(n, "ann", "pw") as k:
         k.raw(b"".join(map(encode, [*commands, ("GET", "x:string")])))
         admin.do("SET", "x:SECRET", 1)
         try:
@@ -71,7 +71,7 @@ def alone(n, admin, commands):
 
 
 @scenario(limit=300, backends=("epoll",))
-def no_command_of_the_table_goes_beyond_its_users_keys(env):
+def no_command_accesses_keys_outside_its_users_patterns(env):
     """The user may read r:*, write w:*, do both to b:*, and neither to x:*. Values of w:* and x:*
     must never appear in a reply or in b:*. The keys r:* and x:* must not change.
     """
@@ -89,10 +89,10 @@ def no_command_of_the_table_goes_beyond_its_users_keys(env):
         fill = [[{"K": key, "V": "SECRET" if key[0] in "wx" else "open"}.get(w, w) for w in MAKERS[kind].split()] for key in keys]
         dumps = [("DUMP", key) for key in keys]
         before = admin.pipeline([("DEL", *keys), *fill, *dumps])[-4:]
-        for context in CONTEXTS * env.seconds(1, 10):
-            command = [*name.split("|"), *words_of(arguments, env.rng, lambda keys=keys: env.rng.choice(keys))]
+        for context in CONTEXTS * env.scale(1, 10):
+            command = [*name.split("|"), *random_arguments(arguments, env.rng, lambda keys=keys: env.rng.choice(keys))]
             changes_it = group in ("connection", "transactions", "pubsub") or name.startswith(("wait", "readonly"))
-            replies = repr(alone(c.nodes[1], admin, context(command)) if changes_it else k.pipeline(context(command)))
+            replies = repr(run_on_new_connection(c.nodes[1], admin, context(command)) if changes_it else k.pipeline(context(command)))
             after = admin.pipeline(dumps)
             expect("SECRET" not in replies + repr(after[3]) and after[:2] == before[:2], context(command), replies)
             tried, allowed = tried + 1, allowed + ("Err" not in replies and "NOPERM" not in replies)
@@ -103,7 +103,7 @@ def no_command_of_the_table_goes_beyond_its_users_keys(env):
 
 
 @scenario(backends=("epoll",))
-def a_job_keeps_to_the_keys_of_its_user(env):
+def a_job_accesses_only_the_keys_of_its_user(env):
     c = env.cluster(groups=4).up()
     admin, k = c.nodes[0].conn(), c.nodes[1].conn()
     admin.do("ACL", "SETUSER", "ann", "on", ">pw", "~b:*", "%R~r:*", "%W~w:*", "%R~g?:[ab]*", "+@job", "+get", "(~x:* +get)", "(~d:* +@job db=1)")
@@ -123,15 +123,15 @@ def a_job_keeps_to_the_keys_of_its_user(env):
     refused += [("RUN", "COUNT"), ("RUN", "JOIN", "x:*", "FIELD", "f", "MATCH", "r:*"), ("SUBMIT", "r:new", "MAP", "COUNT", "MATCH", "r:*")]
     refused += [("SUBMIT", "b:new", "MAP", "LUA", copies, "MATCH", "r:*", "INTO", prefix) for prefix in ("w", "r:", "x:", "g?:[ab]*")]
     refused += [(what, name) for what in ("STATUS", "RESULT", "LOG", "WAIT", "CANCEL", "FORGET") for name in ("b:all", "x:other", "x:none")]
-    for words in (*refused, ("FORGET", "r:some")):
-        expect(str(k.do("JOB", *words)).startswith("NOPERM"), words)
+    for args in (*refused, ("FORGET", "r:some")):
+        expect(str(k.do("JOB", *args)).startswith("NOPERM"), args)
     expect(k.do("JOB", "RESULT", "r:some")[1][0][-1] == b"2" and k.do("JOB", "FORGET", "b:mine") == b"OK")
     history = k.do("JOB", "HISTORY")
     expect([job[1] for job in history] == [b"b:all", b"r:some"] and "SECRET" not in repr(history) and "SECRET" in repr(admin.do("JOB", "HISTORY")), history)
     expect(b"job|forget" in repr(c.nodes[1].do("ACL", "LOG")).encode())
 
 
-def guarded(env):
+def node_with_acl_file(env):
     users, audit = pathlib.Path(env.dir, "users"), pathlib.Path(env.dir, "audit")
     users.write_text("# all\nuser default off\nuser admin on >sesame1 ~* &* +@all\n\nuser app on >sesame2 audit=writes ~a* +@string +eval\n", "ascii")
     c = env.cluster(nodes=1)
@@ -142,14 +142,14 @@ def guarded(env):
     return n, users, audit
 
 
-def entered(n, *who):
+def authenticated(n, *credentials):
     k = n.conn()
-    expect(k.do("AUTH", *who) == b"OK", who)
+    expect(k.do("AUTH", *credentials) == b"OK", credentials)
     return k
 
 
-def get(n, path, who=None):
-    request = urllib.request.Request(f"http://127.0.0.1:{n.port + 1000}/{path}", headers={"Authorization": b"Basic " + base64.b64encode(who)} if who else {})
+def get(n, path, credentials=None):
+    request = urllib.request.Request(f"http://127.0.0.1:{n.port + 1000}/{path}", headers={"Authorization": b"Basic " + base64.b64encode(credentials)} if credentials else {})
     try:
         with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=15) as answer:
             return answer.status, answer.read().decode()
@@ -158,9 +158,9 @@ def get(n, path, who=None):
 
 
 @scenario(backends=("epoll",))
-def a_file_with_a_wrong_line_changes_nothing_and_who_is_locked_out_comes_back(env):
-    n, users, _ = guarded(env)
-    k = entered(n, "admin", "sesame1")
+def an_invalid_acl_file_changes_nothing_and_the_rescue_user_restores_access(env):
+    n, users, _ = node_with_acl_file(env)
+    k = authenticated(n, "admin", "sesame1")
     before = k.do("ACL", "LIST")
     users.write_text("user new on\n\nuser app +nosuch\n", "ascii")
     expect("line 3" in k.do("ACL", "LOAD") and k.do("ACL", "LIST") == before)
@@ -172,19 +172,19 @@ def a_file_with_a_wrong_line_changes_nothing_and_who_is_locked_out_comes_back(en
     until(20, "the node is ready", lambda: get(n, "readyz")[0] == 200)
     expect(n.do("AUTH", "admin", "sesame1").startswith("WRONGPASS") and n.do("AUTH", "synod-rescue", "").startswith("WRONGPASS"))
     rescue = pathlib.Path(n.dir, "rescue")
-    expect(rescue.stat().st_mode & 0o077 == 0 and entered(n, "synod-rescue", rescue.read_bytes()).do("ACL", "LOAD") == b"OK")
-    entered(n, "admin", "sesame1")
+    expect(rescue.stat().st_mode & 0o077 == 0 and authenticated(n, "synod-rescue", rescue.read_bytes()).do("ACL", "LOAD") == b"OK")
+    authenticated(n, "admin", "sesame1")
 
 
 @scenario(backends=("epoll",))
-def the_audit_has_who_did_what_and_no_password_is_kept_anywhere(env):
-    n, _, audit = guarded(env)
-    k, monitor = entered(n, "admin", "sesame1"), entered(n, "admin", "sesame1")
+def the_audit_log_records_users_and_commands_and_no_password_is_stored(env):
+    n, _, audit = node_with_acl_file(env)
+    k, monitor = authenticated(n, "admin", "sesame1"), authenticated(n, "admin", "sesame1")
     monitor.do("MONITOR")
     k.pipeline([("CONFIG", "SET", "slowlog-log-slower-than", 0, "requirepass", "sesame3"), ("ACL", "SETUSER", "bob", ">sesame4", "+get"),
                 ("ACL", "SETUSER", ">sesame6"), ("ACL", "SETUSER", "bob", "nosesame"), ("ACL", "DRYRUN", "bob", "AUTH", "sesame7"),
                 ("AUTH", "sesame5", "sesame5"), ("HELLO", 2, "AUTH", "admin", "sesame1")])
-    entered(n, "app", "sesame2").pipeline([("SET", b'a"\n\xff', "value"), ("EVAL", CALL, 0, "INCR", "a2"), ("GET", "a"), ("GET", "b")])
+    authenticated(n, "app", "sesame2").pipeline([("SET", b'a"\n\xff', "value"), ("EVAL", CALL, 0, "INCR", "a2"), ("GET", "a"), ("GET", "b")])
     recorded = [["JOB", "RUN", "COUNT"], ["JOB", "SUBMIT", "j", "MAP", "COUNT"], ["SCRIPT", "FLUSH"],
                 *(["JOB", verb, "j"] for verb in ("RESULT", "LOG", "CANCEL", "FORGET"))]
     k.pipeline([*recorded, ("JOB", "STATUS", "j")])
@@ -199,30 +199,30 @@ def the_audit_has_who_did_what_and_no_password_is_kept_anywhere(env):
         expect(line in lines, line, lines)
     expect([what for event, _, what in lines if event == "admin" and what[0] in ("JOB", "SCRIPT")] == recorded, lines)
     expect(fields(k.do("ACL", "LOG")[0])["object"] == b"b" and not any(event == "read" for event, _, _ in lines))
-    expect("sesame" not in repr([seen, lines, n.said(), k.pipeline([("SLOWLOG", "GET", -1), ("ACL", "LOG"), ("ACL", "LIST"), ("CONFIG", "GET", "*")])]))
+    expect("sesame" not in repr([seen, lines, n.log_text(), k.pipeline([("SLOWLOG", "GET", -1), ("ACL", "LOG"), ("ACL", "LIST"), ("CONFIG", "GET", "*")])]))
     n.kill()
-    found = run(["grep", "-r", "sesame", n.dir])
-    expect(found.returncode == 1, found)
+    results = run(["grep", "-r", "sesame", n.dir])
+    expect(results.returncode == 1, results)
     n.extra[3] = "/dev/full"
     n.start()
     until(20, "the metrics report lost audit records", lambda: re.search(r"\nsynod_audit_lost_bytes_total [1-9]", get(n, "metrics", b"admin:sesame1")[1]))
 
 
 @scenario()
-def metrics_are_for_who_may_ask_info_and_have_all_that_is_deployed(env):
-    n, _, _ = guarded(env)
+def metrics_need_the_info_permission_and_cover_the_shipped_dashboards(env):
+    n, _, _ = node_with_acl_file(env)
     silent = [Conn(("127.0.0.1", n.port + 1000)) for _ in range(100)]
-    expect(entered(n, "app", "sesame2").do("SET", "a", 1) == b"OK" and silent[0].rest() == b"")
-    expect([get(n, "metrics", who)[0] for who in (None, b"admin:", b"admin", b"app:sesame2")] == [401, 401, 401, 403])
+    expect(authenticated(n, "app", "sesame2").do("SET", "a", 1) == b"OK" and silent[0].rest() == b"")
+    expect([get(n, "metrics", credentials)[0] for credentials in (None, b"admin:", b"admin", b"app:sesame2")] == [401, 401, 401, 403])
     expect(get(n, "healthz")[0] == 200 and get(n, "")[0] == 404)
     text = get(n, "metrics", b"admin:sesame1")[1]
     values = {name: float(value) for name, value in (line.split() for line in text.splitlines() if line[0] != "#")}
     expect(values['redis_commands_total{cmd="set"}'] == values['redis_db_keys{db="db0"}'] == 1 and values["synod_nodes_unreachable"] == 0, text)
     used = set(re.findall(r"\b(?:redis|synod)_\w+", (DEPLOY / "alerts.yml").read_text() + (DEPLOY / "grafana.json").read_text()))
-    used |= {"redis_" + name for name in USUAL_BOARD.split()}
+    used |= {"redis_" + name for name in EXPORTER_DASHBOARD.split()}
     lacking = used - {name.split("{")[0] for name in values}
     expect(lacking == {"synod_certificate_expiry_timestamp_seconds"}, lacking)
-    admin = entered(n, "admin", "sesame1")
+    admin = authenticated(n, "admin", "sesame1")
     admin.pipeline([("GET", i if i % 4 else "busy") for i in range(40000)])
     expect(admin.do("SYNOD", "HOT")[0][:2] == [b"busy", 0] and values['synod_stage_duration_seconds_count{stage="peers"}'] > 0)
 
@@ -233,17 +233,17 @@ def check_documented(page, values, optional):
     undocumented = set(values)
     for name, kind, alias in rows:
         pattern = re.sub(r"<\w+>", r"\\S+", name) + ("_(bucket|sum|count)" if kind == "histogram" else "")
-        found = {key for key in values if re.fullmatch(pattern, key)}
-        expect(found or name in optional, f"{page} lists {name}, but the node does not report it")
+        results = {key for key in values if re.fullmatch(pattern, key)}
+        expect(results or name in optional, f"{page} lists {name}, but the node does not report it")
         expect(not alias or values.get(alias) == values.get(name), f"{alias} differs from {name}", values)
-        undocumented -= found | {alias}
+        undocumented -= results | {alias}
     expect(not undocumented, "add these to src/node/frontend/info_fields.c and run tools/reference:", undocumented)
 
 
 @scenario(backends=("epoll",))
 def every_info_field_and_metric_is_documented_and_equals_its_alias(env):
-    n, _, _ = guarded(env)
-    admin = entered(n, "admin", "sesame1")
+    n, _, _ = node_with_acl_file(env)
+    admin = authenticated(n, "admin", "sesame1")
     expect(admin.do("SET", "a", 1) == b"OK" and "WRONGTYPE" in admin.do("LPOP", "a"))  # fills Keyspace and Errorstats
     lines = admin.do("INFO", "everything").decode().splitlines()
     check_documented("info.md", dict(line.split(":", 1) for line in lines if line and line[0] != "#"),
@@ -259,12 +259,12 @@ def every_info_field_and_metric_is_documented_and_equals_its_alias(env):
 @scenario(backends=("epoll",))
 def prometheus_finds_no_fault_in_metrics_and_rules(env):
     run([tool("promtool"), "check", "rules", DEPLOY / "alerts.yml"], check=True)
-    n, _, _ = guarded(env)
+    n, _, _ = node_with_acl_file(env)
     run(["promtool", "check", "metrics"], input=get(n, "metrics", b"admin:sesame1")[1], check=True)
 
 
 @scenario(backends=("epoll",))
-def a_node_without_its_majority_lives_and_is_not_ready(env):
+def a_node_without_a_majority_is_live_but_not_ready(env):
     c = env.cluster()
     n = c.nodes[0]
     n.extra = ["--http", f"127.0.0.1:{n.port + 1000}"]
@@ -288,12 +288,12 @@ def connections_that_linger_leave_descriptors_for_files(env):
 
 
 @scenario(backends=("epoll",))
-def a_thousand_users_reach_who_joins_and_none_is_served_by_older_nodes(env):
+def a_thousand_users_reach_a_new_node_and_need_the_new_cluster_version(env):
     c, users = env.cluster(nodes=1, spares=1), pathlib.Path(env.dir, "users")
     users.write_text("".join(f"user u{i} on >{i} ~a ~{'x' * 120} +@read\n" for i in range(999)), "ascii")
     n = c.nodes[0]
     n.extra = ["--aclfile", str(users), "--hold-level"]
-    expect("upgraded" in entered(c.up().any(), "u1", 1).do("GET", "a"))
+    expect("upgraded" in authenticated(c.up().any(), "u1", 1).do("GET", "a"))
     n.extra.pop()
     c.restart_all()
     until(20, "the cluster has stored the users", lambda: n.do("ACL", "SETUSER", "u1") == b"OK")
@@ -301,7 +301,7 @@ def a_thousand_users_reach_who_joins_and_none_is_served_by_older_nodes(env):
     other = c.newcomer()
     c.joined(other.start())
     until(20, "the new node has the users", lambda: other.do("AUTH", "u998", 998) == b"OK")
-    expect(entered(other, "u998", 998).do("KEYS", "*") == [])
+    expect(authenticated(other, "u998", 998).do("KEYS", "*") == [])
 
 
 if __name__ == "__main__":

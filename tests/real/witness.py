@@ -7,7 +7,7 @@ import os
 import shutil
 import sys
 
-sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Load, expect, main, scenario, until
 
 MB = 1 << 20
@@ -40,19 +40,19 @@ def expect_shown_as_witness(c, w):
 
 
 @scenario(limit=120)
-def two_nodes_and_a_witness_go_on_whichever_is_killed(env):
+def two_nodes_and_a_witness_survive_killing_any_one(env):
     c, w = two_and_a_witness(env)
     expect_shown_as_witness(c, w)
     with Load(c.nodes, pause=0.001) as load:
-        load.grows(200)
+        load.wait_progress(200)
         for n in (c.leader_of("a"), *(c.nodes[:2]), w):
             n.kill()
             load.nodes = c.others(n)
-            load.grows(100)
+            load.wait_progress(100)
             n.start()
             c.wait_ready()
             load.nodes = c.nodes
-            load.grows(100)
+            load.wait_progress(100)
     load.check(w)
     c.expect_equal_digests(40)
     print(f"# longest stall {load.stall:.2f} s", flush=True)
@@ -70,27 +70,27 @@ def a_witness_stays_small(env):
     print("# store and WAL, MB:", {i: (d // MB, l // MB) for i, (d, l) in sizes.items()}, flush=True)
     expect(sizes[3][0] < MB and sizes[1][0] > 100 * MB, "unexpected (store, WAL) bytes:", sizes)
     c.nodes[0].kill()
-    expect(c.ask("GET", "large:699", node=w) == value)
+    expect(c.execute("GET", "large:699", node=w) == value)
 
 
 @scenario(limit=180, backends=("epoll",))
-def what_the_lost_disk_had_is_with_the_witness(env):
+def the_witness_preserves_the_writes_of_a_lost_disk(env):
     """Node 2 is down while node 1 and the witness acknowledge writes. Then node 1 loses its disk
     and node 2 returns.
     """
     c, w = two_and_a_witness(env)
     first, second, _ = c.nodes
     with Load([first, w], pause=0.001) as load:
-        load.grows(200)
+        load.wait_progress(200)
         second.kill()
-        load.grows(2000, seconds=60)
+        load.wait_progress(2000, seconds=60)
     first.kill()
     shutil.rmtree(first.dir)
     second.start()
     c.wait_ready([second, w])
     load.check(second, at_least=2000)
 
-    first.how = ["--join", second.peer]
+    first.start_args = ["--join", second.peer]
     c.joined(first.start(), seconds=60)
     c.settled({first.id: (8, 8), 2: (8, 8), 3: (8, 8)})
     load.check(first, at_least=2000)

@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
-"""Random commands, given both to redis-server and to synod's commands (drive.c): replies must be equal.
+"""Sends the same random commands to redis-server and to synod (drive.c) and compares the replies.
 
     differential.py DRIVE [COMMANDS [SEED]]
 
-Every area runs in RESP2 and RESP3. Where the order of a reply is free (HGETALL, KEYS) it is sorted first, where time is in it (TTL) it
-is rounded. Known differences are listed in `forgive`, each with its reason. Without redis-server: skipped (exit 77).
+Every area of commands runs in RESP2 and RESP3. Replies with an unspecified order (HGETALL, KEYS)
+are sorted first, and times (TTL) are compared with a tolerance. `forgive` lists the intended
+differences with their reasons. The test is skipped (exit status 77) if redis-server is not
+installed.
 """
 import hashlib
 import math
@@ -25,8 +27,8 @@ import words_streams
 import words_zsets
 
 SKIP = 77
-AT_ONCE = 50  # commands: who waits for each answer waits for a turn of the processor each time
-PIPE_BYTES = 32 << 10  # a pipe holds twice as much
+AT_ONCE = 50  # Commands per pipeline. Waiting for each reply would cost a context switch each time.
+PIPE_BYTES = 32 << 10  # Half the capacity of a pipe.
 
 
 class Error(str):
@@ -34,13 +36,13 @@ class Error(str):
 
 
 class Simple(str):
-    """A simple string: OK is not 'OK'."""
+    """A RESP simple string, which must not compare equal to a bulk string."""
 
 
 def read_reply(f):
     line = f.readline()
     if not line.endswith(b"\r\n"):
-        raise EOFError("the other side closed")
+        raise EOFError("the server closed the connection")
     kind, rest = line[:1], line[1:-2]
     if kind == b"+":
         return Simple(rest.decode("latin1"))
@@ -64,7 +66,7 @@ def read_reply(f):
         return float(rest)
     if kind == b"(":
         return ("big", rest)
-    raise ValueError(f"reply of kind {kind!r}")
+    raise ValueError(f"unknown RESP type {kind!r}")
 
 
 def encode(args):
@@ -72,7 +74,7 @@ def encode(args):
 
 
 class Redis:
-    """A redis-server of our own, without persistence, on a free loopback port."""
+    """A private redis-server without persistence, on a free loopback port."""
 
     def __init__(self):
         with socket.socket() as probe:
@@ -92,12 +94,12 @@ class Redis:
                 return
             except OSError:
                 time.sleep(0.05)
-        raise RuntimeError("redis-server does not answer")
+        raise RuntimeError("redis-server does not accept connections")
 
     def release(self):
-        """(7, 0) for 7.0.15"""
-        said = subprocess.run(["redis-server", "--version"], capture_output=True, text=True, check=True).stdout
-        return tuple(int(n) for n in re.search(r"v=(\d+)\.(\d+)", said).groups())
+        """Returns the major and minor version, such as (7, 0) for 7.0.15."""
+        output = subprocess.run(["redis-server", "--version"], capture_output=True, text=True, check=True).stdout
+        return tuple(int(n) for n in re.search(r"v=(\d+)\.(\d+)", output).groups())
 
     def connect(self, version):
         stream = socket.create_connection(("127.0.0.1", self.port), timeout=60).makefile("rwb")
@@ -115,7 +117,7 @@ class Redis:
 
 
 class Peer:
-    """Whoever answers commands."""
+    """A RESP connection to redis-server or to the driver."""
 
     def __init__(self, stream_in, stream_out):
         self.stream_in, self.stream_out = stream_in, stream_out
@@ -141,10 +143,10 @@ class Driver(Peer):
     def stop(self):
         self.stream_in.close()
         if self.process.wait() != 0:
-            raise RuntimeError(f"the driver ended with {self.process.returncode}")
+            raise RuntimeError(f"the driver exited with status {self.process.returncode}")
 
 
-# ---- what is said ----
+# ---- command generators ----
 
 KEYS = [b"a", b"b", b"c", b"d", b"{t}e", b"h1", b"h2", b"h3"]
 INTEGERS = [b"0", b"1", b"-1", b"2", b"-2", b"5", b"10", b"-10", b"100", b"1000", b"9223372036854775807", b"-9223372036854775808",
@@ -156,7 +158,7 @@ FIELDS = [b"f1", b"f2", b"f3", b"f4", b"", b"long field name"]
 
 
 class Words:
-    """Random words, from one seed."""
+    """Generates random arguments from one seed."""
 
     def __init__(self, rng):
         self.rng = rng
@@ -183,11 +185,11 @@ class Words:
         return [make() for _ in range(self.rng.randint(1, most))]
 
     def options(self, choices, most=3):
-        """A few options, right or wrong, each a list of words."""
+        """Returns the arguments of up to `most` random options, which may be invalid."""
         return [w for _ in range(self.rng.randint(0, most)) for w in self.one(choices)]
 
     def expiry(self):
-        """A time to live no test outlives, or a wrong one."""
+        """Returns a TTL that is either longer than the test or invalid."""
         return self.one([b"100", b"5000", b"100000", b"0", b"-1", b"x", b"9223372036854775807", b"9223372036854775", b"92233720368547758"])
 
     def unix(self, unit):
@@ -239,7 +241,7 @@ def strings(w):
 
 
 def texts(w):
-    """Two strings over few letters, and what LCS says of them."""
+    """Generates LCS commands on two strings over a small alphabet."""
     def text():
         return bytes(w.rng.choice(b"ab" if w.rng.random() < 0.5 else b"abcd") for _ in range(w.rng.randint(0, 30)))
     return w.one([
@@ -253,7 +255,7 @@ def texts(w):
 
 
 def bits(w):
-    """Short strings, so that places and fields often meet, or lie around the end."""
+    """Generates bitmap commands on short strings, so that offsets often overlap or pass the end."""
     def k():
         return w.one([b"a", b"b", b"c", b"h1"] if w.rng.random() < 0.1 else [b"a", b"b", b"c"])
 
@@ -313,7 +315,7 @@ def bits(w):
 
 
 def hll_value(rng, damaged):
-    """A HyperLogLog as one may come from elsewhere: dense, or sparse in runs that we would write otherwise."""
+    """Returns a HyperLogLog from another producer: dense, or sparse with runs unlike synod's."""
     if rng.random() < 0.3:
         body = bytes(rng.choices(b"\x00\x00\x41\x10\x04", k=12288))
     else:
@@ -332,7 +334,9 @@ def hll_value(rng, damaged):
 
 
 def hll_registers(value):
-    """What a HyperLogLog's value tells: a dense one's bytes, and a sparse one's registers, whose runs may be divided otherwise."""
+    """Normalizes a HyperLogLog: returns the bytes of a dense one, or the registers of a sparse one,
+    because equal registers can be encoded as different runs.
+    """
     body, registers, at = value[16:], [], 0
     if value[4] == 0:
         return body
@@ -430,8 +434,8 @@ def keys(w):
     ])()
 
 
-# Scripts that say something of the rules: conversions, errors, the sandbox, the libraries. None fails after it has written: Redis
-# keeps what was written, synod does not.
+# Scripts that exercise type conversions, errors, the sandbox and the libraries. No script fails
+# after a write, because Redis keeps such writes and synod discards them.
 SCRIPTS = [line for line in r"""
 return 1
 return {1, 2.7, -3.9, "a", true, false, {1, {2}}, nil, 5}
@@ -732,12 +736,14 @@ for
 """.splitlines() if line]
 
 
-# What Redis has changed since 7.0, which synod answers like: left out where the redis-server beside us is newer.
+# synod follows Redis 7.0. These scripts behave differently in later versions, so they are skipped
+# if the installed redis-server is newer.
 CHANGED = {
-    'return {type(os), 1}',  # there is os.clock now
-    'return redis.call("set", KEYS[1], 1/3)',  # numbers become text in their shortest form, no more with 17 digits
+    'return {type(os), 1}',  # Later versions have os.clock.
+    # Later versions use the shortest form, not 17 digits.
+    'return redis.call("set", KEYS[1], 1/3)',
     'return redis.call("set", KEYS[1], -0.1)',
-    'return redis.log(9, "x")',  # another text
+    'return redis.log(9, "x")',  # The error text has changed.
 }
 
 
@@ -796,7 +802,7 @@ def scripts(w):
 
 
 def wrong(w):
-    """Any command with any number of any arguments: arity and error texts."""
+    """Generates commands with arbitrary arguments, to compare arity checks and error texts."""
     names = [b"SET", b"GET", b"GETEX", b"MSET", b"INCR", b"APPEND", b"LCS", b"HSET", b"HGET", b"HDEL", b"HINCRBY", b"HSCAN", b"HRANDFIELD",
              b"EXPIRE", b"TTL", b"DEL", b"COPY", b"RENAME", b"TYPE", b"nosuch", b"GETRANGE", b"SETRANGE", b"SETEX", b"PERSIST", b"KEYS",
              b"no\r\nsuch", b"x" * 200, b"", b"CONFIG", b"CLIENT", b"DBSIZE", b"OBJECT", b"COMMAND"]
@@ -816,7 +822,7 @@ AREAS = {"scripts": scripts, "strings": strings, "lcs": texts, "bits": bits, "hy
          "wrong arguments": wrong, **{name: area for words in WORDS for name, area in words.AREAS.items()}}
 
 
-# ---- what is compared ----
+# ---- comparison of replies ----
 
 UNORDERED = {b"HKEYS", b"HVALS", b"KEYS"} | words_sets.UNORDERED
 
@@ -826,14 +832,14 @@ def pairs(items):
 
 
 def unordered(reply):
-    """Lists, maps and sets at any depth without their order."""
+    """Sorts lists, maps and sets at every depth."""
     if isinstance(reply, dict):
         reply = [unordered(pair) for pair in reply["map"]]
     return sorted((unordered(r) for r in reply), key=repr) if isinstance(reply, list) else reply
 
 
 def plain(reply, command):
-    """The reply without what is free."""
+    """Normalizes the parts of a reply that Redis leaves unspecified."""
     reply = words_zsets.plain(reply, command)
     name = command[0].upper()
     if name == b"FUNCTION":
@@ -866,32 +872,35 @@ def same(ours, theirs, command):
 
 
 def forgive(ours, theirs, command):
-    """Differences that are meant."""
+    """Returns true if the difference between the two replies is intended."""
     name = command[0].upper()
     if name == b"OBJECT":
-        return isinstance(ours, (int, bytes)) and type(ours) is type(theirs)  # encodings, and integers that Redis shares
+        # Encodings and the reference counts of shared integers differ.
+        return isinstance(ours, (int, bytes)) and type(ours) is type(theirs)
     if name in (b"SCAN", b"HSCAN") and ours == "ERR invalid cursor":
-        return True  # strtoul, which Redis uses, takes a minus sign, and nothing at all for 0
+        return True  # Redis uses strtoul, which accepts a minus sign and an empty string.
     if name in (b"XPENDING", b"XINFO"):
         return words_streams.same_but_for_times(ours, theirs)
     if name == b"XADD" and command[1] == b"far" and isinstance(theirs, bytes):
-        return isinstance(ours, bytes)  # its first id may be the time
+        return isinstance(ours, bytes)  # The first id may come from the clock.
     if name == b"HSCAN" and isinstance(theirs, list) and (theirs[0] != b"0" or command[2] != b"0"):
-        return ours[0] == b"0"  # a small hash comes whole; Redis divides it once one of its values was long
+        # synod returns a small hash in one call. Redis does not if a value was ever long.
+        return ours[0] == b"0"
     if name == b"HRANDFIELD" and isinstance(theirs, list) and len(command) > 2 and command[2].startswith(b"-"):
         return isinstance(ours, list) and len(ours) == len(theirs)
     if name == b"HRANDFIELD" and isinstance(theirs, bytes):
-        return isinstance(ours, bytes)  # any field will do
+        return isinstance(ours, bytes)  # Any field is valid.
     if name == b"HRANDFIELD" and isinstance(theirs, Error) and "must between" in theirs:
-        return "must between" in ours  # ours names the limit
+        return "must between" in ours  # synod's error names its own limit.
     if name == b"BITCOUNT" and len(command) == 5 and ours == "ERR syntax error":
-        return theirs == 0  # of an empty range Redis 7.0 does not look at the unit
+        return theirs == 0  # Redis 7.0 does not check the unit if the range is empty.
     if name == b"BITPOS" and len(command) == 6 and ours == "ERR value is not an integer or out of range":
-        return theirs == "ERR syntax error"  # both the end and the unit are wrong, and Redis looks at the unit first
+        # Both end and unit are invalid, and Redis checks the unit first.
+        return theirs == "ERR syntax error"
     if isinstance(theirs, Error) and isinstance(ours, Error) and theirs == ERR_BIT_OFFSET:
-        return ours.startswith(theirs + " (")  # ours names the limit
+        return ours.startswith(theirs + " (")  # synod's error names its own limit.
     if isinstance(theirs, Error) and isinstance(ours, Error) and "maximum allowed size" in theirs:
-        return "maximum allowed size" in ours  # ours names the limit
+        return "maximum allowed size" in ours  # synod's error names its own limit.
     return any(words.forgive(ours, theirs, command) for words in (words_sets, words_sort, words_zsets, words_geo))
 
 
@@ -906,20 +915,25 @@ def same_numbers(a, b):
         return False
 
 
-def means_more_now(command):
-    """Since Redis 7.0: a negative offset, and + for the last entry."""
+def changed_since_7_0(command):
+    """Returns true if the meaning changed after Redis 7.0: a negative LIMIT offset, or + in XREAD.
+    """
     return (b"LIMIT", b"-") in zip(command, (word[:1] for word in command[1:])) or (command[0] == b"XREAD" and b"+" in command)
 
 
 def forgive_newer(ours, theirs, command):
-    """synod answers like Redis 7.0. Later ones word errors, and write numbers, in other ways; and look at BITCOUNT's arguments before its key."""
+    """Accepts the differences between Redis 7.0, which synod follows, and later versions. Those
+    word errors and format numbers differently, and check BITCOUNT's arguments before its key.
+    """
     if isinstance(theirs, Error):
         return isinstance(ours, Error) or command[0].upper() in (b"BITCOUNT", b"BITPOS")
     return same_numbers(plain(ours, command), plain(theirs, command))
 
 
 def parts(commands):
-    """The commands, some at a time, with their bytes: so few that a pipe takes them before anybody reads an answer."""
+    """Yields batches of commands with their encoding. Each batch fits into a pipe, so sending it
+    does not block before the replies are read.
+    """
     part, data = [], b""
     for command in commands:
         more = encode(command)
@@ -931,8 +945,8 @@ def parts(commands):
     yield part, data
 
 
-def answers(ours, theirs, commands):
-    """Each command with both answers."""
+def replies(ours, theirs, commands):
+    """Yields each command with the replies of synod and of redis-server."""
     for part, data in parts(commands):
         ours.send(data)
         theirs.send(data)
@@ -944,17 +958,17 @@ def compare(area, redis, driver_path, version, commands, seed):
     w = Words(random.Random(f"{area} {version} {seed}"))
     theirs, ours = redis.connect(version), Driver(driver_path, version)
     last, newer = [], redis.release() > (7, 0)
-    asked = (c for c in (AREAS[area](w) for _ in range(commands)) if not (newer and means_more_now(c)))
-    for number, (command, a, b) in enumerate(answers(ours, theirs, asked)):
+    generated = (c for c in (AREAS[area](w) for _ in range(commands)) if not (newer and changed_since_7_0(c)))
+    for number, (command, a, b) in enumerate(replies(ours, theirs, generated)):
         last = (last + [command])[-12:]
         if not same(a, b, command) and not forgive(a, b, command) and not (newer and forgive_newer(a, b, command)):
-            print(f"not ok {area} in RESP{version} answer as redis-server does")
-            print(f"  seed {seed}, command {number}: {command}\n  synod: {a!r}\n  redis: {b!r}\n  before it:")
+            print(f"not ok {area}: RESP{version} replies match redis-server")
+            print(f"  seed {seed}, command {number}: {command}\n  synod: {a!r}\n  redis: {b!r}\n  preceding commands:")
             for c in last[:-1]:
                 print(f"    {c}")
             return False
     ours.stop()
-    print(f"ok {area} in RESP{version} answer as redis-server does ({commands} random commands)")
+    print(f"ok {area}: RESP{version} replies match redis-server ({commands} random commands)")
     return True
 
 
@@ -966,26 +980,28 @@ LINES = [b"SET a 1\r\n", b"set  b 'x y'\n", b'set c "\\x41\\n\\q"\r\n', b"GET a\
          b"*2\r\n$3\r\nget\r\n$1\r\na\r\n"]
 
 
-def ask(peer, data):
+def send_raw(peer, data):
     try:
         peer.send(data)
     except BrokenPipeError:
-        pass  # refused before all of it was read: the reason is there to read
+        pass  # The server rejected the request before reading all of it, and has sent its error.
     return peer.reply()
 
 
 def compare_bytes(redis, driver_path):
-    """Requests as bytes: inline commands, and malformed ones, each on a connection of its own, for it ends with them."""
+    """Compares inline commands and malformed requests. Each malformed request gets a new
+    connection, because the server closes the connection afterwards.
+    """
     good = True
     theirs, ours = redis.connect(2), Driver(driver_path, 2)
     for data in LINES + MALFORMED:
         if data in MALFORMED:
             theirs, ours = redis.connect(2), Driver(driver_path, 2)
-        a, b = ask(ours, data), ask(theirs, data)
-        if a != b and not a.startswith(b + " ("):  # ours may name the limit behind Redis's words
+        a, b = send_raw(ours, data), send_raw(theirs, data)
+        if a != b and not a.startswith(b + " ("):  # synod may append its limit to Redis's error.
             print(f"  {data[:60]}\n  synod: {a!r}\n  redis: {b!r}")
             good = False
-    print(f"{'ok' if good else 'not ok'} lines and malformed requests are answered as redis-server does ({len(LINES + MALFORMED)} of them)")
+    print(f"{'ok' if good else 'not ok'} replies to inline and malformed requests match redis-server ({len(LINES + MALFORMED)} requests)")
     return good
 
 
@@ -999,7 +1015,8 @@ def main():
     redis = Redis()
     if redis.release() > (7, 0):
         SCRIPTS[:] = [text for text in SCRIPTS if text not in CHANGED]
-        for area in ("sort", "groups of consumers", "large groups"):  # what they do has changed, not only how it is said
+        # Their behavior changed after 7.0.
+        for area in ("sort", "groups of consumers", "large groups"):
             print(f"skip {area}: redis-server is newer than 7.0")
             del AREAS[area]
     try:

@@ -1,9 +1,10 @@
-/* Runs requests from standard input in a world (world.h), misses, checks and all, and writes the
- * raw replies to standard output. HELLO 2 and HELLO 3 change the version of RESP; the clock is the
- * machine's. differential.py and matrix.py compare it with redis-server.
+/* The driver that differential.py and matrix.py compare with redis-server. It reads requests from
+ * standard input, runs them in the test fixture (world.h) with its injected cache misses and
+ * invariant checks, and writes the raw replies to standard output. It uses the real clock. HELLO 2
+ * and HELLO 3 select the RESP version.
  *
- * Two more words prepare keys. UNCHECKED before a request runs it once and without the world's
- * checks. BACKDATE key gives the key an expiry in the past, and leaves it stored. */
+ * Two extra commands help to set up keys. The prefix UNCHECKED runs a request once, without the
+ * fixture's checks. BACKDATE key sets the key's expiry in the past without deleting the key. */
 #include "redis/world.h"
 #include "script/engine.h"
 
@@ -28,7 +29,8 @@ static bool write_all(struct bytes s)
     return true;
 }
 
-/* What a node does before a command is evaluated (node/frontend/script.c). */
+/* Replaces a function's name with its code, as a node does before evaluation
+ * (node/frontend/script.c). */
 static void resolve_function(struct world *w, struct bytes *name)
 {
     static struct buf text;
@@ -76,7 +78,7 @@ static void resolve(struct world *w, struct script_engine *e, struct resp_args *
 
 static struct bytes backdate(struct world *w, struct bytes key)
 {
-    w->now_ms -= 60000; /* until the next request */
+    w->now_ms -= 60000; /* The next request resets the clock. */
     return world_run_raw(w, (struct bytes[]){BYTES("pexpire"), key, BYTES("1")}, 3);
 }
 
@@ -86,14 +88,15 @@ static struct bytes run(struct world *w, struct script_engine *e, struct resp_ar
         w->version = (uint8_t)(args->v[1].data[0] - '0');
         return BYTES("+OK\r\n");
     }
-    w->once = args->count > 1 && bytes_equal_nocase(args->v[0], "unchecked");
-    struct resp_args rest = {.v = args->v + w->once, .count = args->count - w->once};
+    w->unchecked = args->count > 1 && bytes_equal_nocase(args->v[0], "unchecked");
+    struct resp_args rest = {.v = args->v + w->unchecked, .count = args->count - w->unchecked};
     if (rest.count == 2 && bytes_equal_nocase(rest.v[0], "backdate")) return backdate(w, rest.v[1]);
     resolve(w, e, &rest);
     return world_run_raw(w, rest.v, rest.count);
 }
 
-/* Runs every whole request in `in` and drops it. */
+/* Runs and removes every complete request in `in`. Returns false after a protocol or write
+ * error. */
 static bool run_all(struct world *w, struct script_engine *e, struct resp_args *args,
                     struct buf *in)
 {
@@ -117,14 +120,14 @@ int main(void)
     struct resp_args args = {0};
     struct buf in = {0};
     ssize_t n;
-    bool sound = true;
+    bool ok = true;
 
     world_init(&w);
     struct script_engine *e = script_engine_new(&(struct script_host){0});
     w.scripts = script_engine_runner(e);
-    while (sound && (n = read(STDIN_FILENO, buf_reserve(&in, 65536), 65536)) > 0) {
+    while (ok && (n = read(STDIN_FILENO, buf_reserve(&in, 65536), 65536)) > 0) {
         in.size += (size_t)n;
-        sound = run_all(&w, e, &args, &in);
+        ok = run_all(&w, e, &args, &in);
     }
     buf_deinit(&in);
     resp_args_deinit(&args);

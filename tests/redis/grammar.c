@@ -6,14 +6,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define REQUEST_BYTES (256u << 10) /* repetition ends beyond this size */
-#define MANY          3000         /* repetitions, in the requests that test amplification */
+#define REQUEST_BYTES (256u << 10) /* Repetition stops beyond this request size. */
+#define MANY          3000         /* Repetitions in requests that test amplification. */
 
 /* ---- kinds of arguments ----
- *
- * A pool is a list of words. Some stand for others: "_" is the empty string, "#N" a number below N,
- * "m#N" the same behind a letter, "@N" a string of N bytes, and "+N" and "+Ns" the time N
- * milliseconds or seconds from now. */
+ * A pool is a space-separated list of values with these abbreviations: "_" is the empty string,
+ * "#N" a number below N, "m#N" such a number after a letter, "@N" a string of N bytes, and "+N" and
+ * "+Ns" the time N milliseconds or seconds from now. */
 
 #define INTEGERS                                                                                   \
     "0 -1 -2 65535 65536 -65536 2147483647 2147483648 -2147483648 -2147483649 4294967295 "         \
@@ -37,7 +36,7 @@
 
 static const struct kind {
     const char *placeholders;
-    const char *group; /* the kind is for commands of this group only; NULL: for all */
+    const char *group; /* Restricts the kind to one command group; NULL for all groups. */
     const char *usual, *extreme;
 } kinds[] = {
     {"start end", "stream", "- + - + #9 #9-#3 (#9", IDS},
@@ -89,14 +88,15 @@ static const struct kind {
     {"query how", NULL, "count sum", STRINGS},
     {"ip ip:port", NULL, "10.0.0.9 10.0.0.9:1", STRINGS},
     {"yes/no", NULL, "yes no", STRINGS},
-    {"replicas dead-node-timeout-ms grace-ms moves-max split-keys split-ops merge-keys", NULL, "m#2", STRINGS},
+    {"replicas dead-node-timeout-ms grace-ms moves-max split-keys split-ops merge-keys", NULL,
+     "m#2", STRINGS},
 };
 
 #define KEY_PLACEHOLDERS   "key key1 key2 newkey source sourcekey destination destkey"
 #define COUNT_PLACEHOLDERS "numkeys numfields numids"
 #define DUMP_PLACEHOLDER   "serialized-value"
 
-/* Each type has keys of its own, and a script that makes a large value under KEYS[1]. */
+/* Each type has its own keys and a script that creates a large value at KEYS[1]. */
 #define FILL(call) "for i=0,ARGV[1] do redis.call(" call ") end"
 static const struct type {
     const char *group, *key, *fill;
@@ -117,7 +117,7 @@ static const struct type {
 };
 #define TYPES (sizeof types / sizeof *types)
 
-/* ---- lists of words ---- */
+/* ---- space-separated lists ---- */
 
 static struct bytes next_word(const char **list)
 {
@@ -155,9 +155,9 @@ static struct bytes any_word(struct grammar *g, const char *list)
     return next_word(&list);
 }
 
-/* ---- words of the request ---- */
+/* ---- arguments of the request ---- */
 
-/* Valid until the next one is added. */
+/* Appends an empty argument. The pointer is valid until the next one is added. */
 static struct buf *add_word(struct grammar *g)
 {
     if (g->words == g->capacity) {
@@ -165,7 +165,7 @@ static struct buf *add_word(struct grammar *g)
         g->word = mem_realloc(g->word, g->capacity * sizeof *g->word);
     }
     g->word[g->words] = (struct buf){0};
-    (void)buf_reserve(&g->word[g->words], 1); /* as in a parsed request, no word is NULL */
+    (void)buf_reserve(&g->word[g->words], 1); /* As in a parsed request, the data is never NULL. */
     return &g->word[g->words++];
 }
 
@@ -179,7 +179,7 @@ static void drop_words(struct grammar *g, uint32_t from)
     while (g->words > from) buf_deinit(&g->word[--g->words]);
 }
 
-/* Expands a word of a pool. */
+/* Appends a random value from the pool and expands its abbreviations. */
 static void add_from_pool(struct grammar *g, const char *pool)
 {
     struct bytes text = any_word(g, pool);
@@ -206,7 +206,7 @@ static const struct type *type_of(struct grammar *g, const char *group)
     return &types[grammar_choose(g, TYPES)];
 }
 
-/* Two keys of a type share a slot, and the third lies elsewhere. */
+/* Appends one of the type's three keys. Two share a slot, and the third is in another slot. */
 static void add_key(struct grammar *g, const struct type *t)
 {
     uint32_t which = grammar_choose(g, 5) / 2;
@@ -226,7 +226,7 @@ static void add_argument(struct grammar *g, struct bytes placeholder)
         g->counted = 0;
         (void)add_word(g);
     } else {
-        ASSERT(has_word(DUMP_PLACEHOLDER, placeholder)); /* grammar_unknown_placeholder */
+        ASSERT(has_word(DUMP_PLACEHOLDER, placeholder)); /* See grammar_unknown_placeholder. */
         add_text(g, buf_bytes(&g->dump));
     }
 }
@@ -235,7 +235,7 @@ static void add_argument(struct grammar *g, struct bytes placeholder)
 
 #define PUNCTUATION " []<>|"
 
-/* The `|`, `]` or `>` that ends the alternative at `p`, or the end of the syntax. */
+/* Returns the `|`, `]` or `>` that ends the alternative at `p`, or the end of the syntax. */
 static const char *alternative_end(const char *p)
 {
     for (int depth = 0; *p && (depth || !strchr("|]>", *p)); p++)
@@ -245,7 +245,8 @@ static const char *alternative_end(const char *p)
 
 static void add_sequence(struct grammar *g, const char *p);
 
-/* Adds the words from `from` on again and again: the same key or field, thousands of times. */
+/* Repeats the arguments from index `from` onward, so that one key or field occurs thousands of
+ * times. */
 static void add_copies(struct grammar *g, uint32_t from, uint32_t counted)
 {
     uint32_t to = g->words;
@@ -259,7 +260,7 @@ static void add_copies(struct grammar *g, uint32_t from, uint32_t counted)
     }
 }
 
-/* `p` is at the opening bracket. Returns the position behind the closing one. */
+/* Expands the bracketed group that opens at `p`. Returns the position after its closing bracket. */
 static const char *add_group(struct grammar *g, const char *p)
 {
     uint32_t alternatives = 1, times = 1, from = g->words, counted = g->counted;
@@ -311,7 +312,7 @@ struct bytes grammar_unknown_placeholder(const struct command *c)
 
 /* ---- requests ---- */
 
-/* Cuts the request short, or swaps, replaces or adds a word behind the one at `name`. */
+/* Truncates the request, or swaps, replaces or adds an argument after index `name`. */
 static void damage(struct grammar *g, uint32_t name)
 {
     if (g->words == name + 1 || grammar_one_in(g, 2)) add_from_pool(g, INTEGERS " " STRINGS);
@@ -380,7 +381,7 @@ void grammar_print(const struct cmd_args *a)
         fprintf(stderr, "'%.*s'", (int)(a->v[i].size < 64 ? a->v[i].size : 64), a->v[i].data);
         a->v[i].size > 64 ? fprintf(stderr, "(%zu bytes) ", a->v[i].size) : fprintf(stderr, " ");
     }
-    fprintf(stderr, "(%u words)\n", a->count);
+    fprintf(stderr, "(%u arguments)\n", a->count);
 }
 
 void grammar_note_reply(struct grammar *g, struct bytes reply)
@@ -395,7 +396,8 @@ void grammar_note_reply(struct grammar *g, struct bytes reply)
 void grammar_init(struct grammar *g, struct bytes choices, bool (*takes)(const struct command *c))
 {
     *g = (struct grammar){.choices = reader_of(choices)};
-    buf_append_bytes(&g->dump, BYTES("\x00\xc0\n\n\x00n\x9fWE\x0e\xae\x63\xbb")); /* of "10" */
+    /* A dump of "10". */
+    buf_append_bytes(&g->dump, BYTES("\x00\xc0\n\n\x00n\x9fWE\x0e\xae\x63\xbb"));
     ASSERT(command_rows() <= GRAMMAR_ROWS_MAX);
     for (const struct command_rows *t = command_table; t < command_table + COMMAND_TABLE_COUNT; t++)
         for (const struct command *c = t->row; c < t->row + *t->count; c++)

@@ -9,7 +9,7 @@ void *__real_mem_realloc(void *old, size_t size), *__wrap_mem_realloc(void *old,
 void *__real_mem_dup(const void *data, size_t size), *__wrap_mem_dup(const void *data, size_t size);
 void __real_mem_free(void *p), __wrap_mem_free(void *p);
 
-static int64_t live, peak; /* bytes, relative to the mark */
+static int64_t live, peak; /* In bytes, relative to the last heap_mark. */
 
 void heap_mark(void)
 {

@@ -6,7 +6,7 @@
 #include <stddef.h>
 
 void heap_mark(void);
-/* The highest number of allocated bytes since heap_mark, less the number at that moment. */
+/* Returns the peak number of allocated bytes since heap_mark, minus the number at that call. */
 size_t heap_peak(void);
 
 #endif

@@ -1,17 +1,17 @@
-/* A record that says this: of a job with one map task and one reduce. */
+/* Builds the encoded record of a job with one map task and one reduce task from a few fields. */
 #ifndef SYNOD_TESTS_REDIS_JOB_RECORD_OF_H
 #define SYNOD_TESTS_REDIS_JOB_RECORD_OF_H
 
 #include "job/job_record.h"
 
-struct at {
+struct record_fields {
     uint64_t epoch, revision;
     uint8_t phase;
     bool dropped;
     uint64_t snapshot;
 };
 
-static inline struct buf record_of(struct at at)
+static inline struct buf record_of(struct record_fields at)
 {
     struct buf out = {0};
     struct job j;

@@ -1,12 +1,14 @@
 #!/usr/bin/env python3
-"""Every command of the table against every type and encoding, in each key position.
+"""Runs every command against every type and encoding, in each key position.
 
     matrix.py DRIVE [COMMAND ...]
 
-The list of commands comes from the table (COMMAND), and the test fails if one with keys has no template in matrix_templates.py. For each
-template and each of its keys in turn, that key is put into every state of STATES. Then each number that is marked # is replaced by
-extreme ones. The reply and the keys' contents afterwards must equal those of redis-server 7.0, and an expired key must behave like a
-missing one. Commands that Redis 7.0 lacks get the second check, and the driver's own (world.h).
+The list of commands comes from COMMAND, and the test fails if a command with keys has no template
+in matrix_templates.py. Each key of each template is put into every state of STATES in turn. Then
+each number that is marked with # is replaced by extreme values. The reply and the resulting
+contents of the keys must equal those of redis-server 7.0, and an expired key must behave like a
+missing one. Commands that Redis 7.0 lacks get only the expiry check and the driver's own checks
+(world.h).
 """
 import hashlib
 import re
@@ -19,15 +21,15 @@ from matrix_templates import NEEDS_A_NODE, TEMPLATES, WITHOUT_KEYS
 
 EXTREMES = [b"0", b"-1", b"2147483648", b"-2147483649", b"4294967296", b"4611686018427387904", b"9223372036854775807",
             b"-9223372036854775807", b"-9223372036854775808", b"18446744073709551615", b"1e308", b"-inf", b"nan", b""]
-LARGE = 140  # elements: several rows in synod, and no listpack in Redis
-LONG = b"x" * 600  # an element with a row of its own
+LARGE = 140  # Enough elements for several rows in synod, and too many for a listpack in Redis.
+LONG = b"x" * 600  # An element that is large enough to get its own row.
 
 SCRIPT = b"return redis.pcall('strlen', KEYS[1])"
 LIBRARY = (b"#!lua name=matrix\nredis.register_function{function_name='length', flags={'no-writes'}, "
            b"callback=function(keys) return redis.pcall('strlen', keys[1]) end}")
 WORDS = {"SCRIPT": SCRIPT, "SHA": hashlib.sha1(SCRIPT).hexdigest().encode(), "PAYLOAD": b"\x00\xc0\n\n\x00n\x9fWE\x0e\xaec\xbb"}
 
-# The contents of keys, in a form that both servers must agree on.
+# A script that returns the contents of keys in a form that both servers must agree on.
 CONTENTS = b"""
 local function sorted(t) table.sort(t) return t end
 local function text(t)
@@ -76,13 +78,14 @@ def places(count):
     return numbers(count, lambda n: [b"%g" % (int(n) ** 0.7), b"%g" % (int(n) ** 0.6), n])
 
 
-# (type, encoding): a command that makes such a key; None stands for the key.
+# Maps (type, encoding) to a command that creates such a key. None stands for the key.
 VALUES = {
     ("string", "small"): [b"set", None, b"12"],
     ("string", "empty"): [b"set", None, b""],
     ("string", "large"): [b"setrange", None, b"70000", b"end"],
     ("hyperloglog", "small"): [b"pfadd", None, b"a", b"b"],
-    ("hyperloglog", "large"): [b"set", None, b"HYLL" + b"\0" * 11 + b"\x80" + b"\x41\x10\x04" * 4096],  # dense, each register 1
+    # Dense; all registers are 1.
+    ("hyperloglog", "large"): [b"set", None, b"HYLL" + b"\0" * 11 + b"\x80" + b"\x41\x10\x04" * 4096],
     ("hash", "small"): [b"hset", None] + numbers(3, lambda n: [n, n]),
     ("hash", "large"): [b"hset", None, b"long", LONG] + numbers(LARGE, lambda n: [n, n]),
     ("list", "small"): [b"rpush", None] + numbers(3),
@@ -121,7 +124,9 @@ class Template:
         return {at: MISSING if kind == "missing" else (kind, size, False) for at, kind in self.keys.items()}
 
     def cases(self):
-        """Yields the request, and the state of each key by its position. A missing key comes before the expired ones."""
+        """Yields each request with the states of its keys by position. The case with a missing key
+        precedes the cases with an expired key.
+        """
         for at in self.keys or [0]:
             for state in STATES:
                 yield self.words, {**self.states(), at: state}
@@ -136,7 +141,7 @@ def split(text):
 
 
 def table_of(server):
-    """Name: (has keys, flags), for all commands and subcommands."""
+    """Maps the name of every command and subcommand to (has keys, flags)."""
     rows = server.run([b"command"])
     return {row[0].decode(): (bool(row[8]), row[2]) for top in rows for row in [top] + top[9]}
 
@@ -151,7 +156,7 @@ class Server:
         self.contents = peer.run([b"script", b"load", CONTENTS])
 
     def setup(self, at, state):
-        """The encoded commands that put a key into a state."""
+        """Returns the encoded commands that put a key into a state."""
         if (at, state) not in self.setups:
             kind, size, expired = state
             key = b"k%d" % at
@@ -165,7 +170,8 @@ class Server:
         commands = [encode([b"unchecked"] * self.is_driver + [b"flushall"])]
         commands += [command for at, state in states.items() for command in self.setup(at, state)]
         self.pending = len(commands)
-        self.queued = "blocking" in flags and not self.is_driver  # inside MULTI, Redis does not wait
+        # Redis does not block inside MULTI.
+        self.queued = "blocking" in flags and not self.is_driver
         self.writes = "write" in flags
         commands += [encode([b"multi"]), encode(request), encode([b"exec"])] if self.queued else [encode(request)]
         if self.writes:
@@ -174,7 +180,7 @@ class Server:
         self.peer.send(b"".join(commands))
 
     def finish(self):
-        """The reply, and the contents of the keys."""
+        """Returns the reply and the contents of the keys."""
         for _ in range(self.pending + 2 * self.queued):
             reply = self.peer.reply()
             assert not isinstance(reply, Error), reply
@@ -183,20 +189,22 @@ class Server:
 
 
 def is_intended(ours, theirs, request):
-    """Differences in replies that differential.py does not meet."""
+    """Returns true for intended differences that do not occur in differential.py."""
     name = request[0]
     if name in (b"dump", b"memory"):
-        return type(ours) is type(theirs)  # encodings and sizes are each server's own
+        return type(ours) is type(theirs)  # Encodings and sizes differ between the servers.
     if name in (b"blmove", b"brpoplpush") and theirs is None:
-        return ours == "nil array"  # Redis answers the same after a timeout, but not inside MULTI
+        # Redis returns a nil array after a timeout too, but not inside MULTI.
+        return ours == "nil array"
     if name == b"zrandmember" and request[2:] == [b"-3"] and isinstance(theirs, list):
         return isinstance(ours, list) and len(ours) == len(theirs)
     if name == b"scan":
-        return [b"%d" % ours[0], ours[2]] == theirs  # the driver gives a group's part of the reply, which a node completes
+        return [b"%d" % ours[0], ours[2]] == theirs  # The driver returns one group's partial reply.
     if name == b"dbsize":
-        return ours - theirs in (0, 1)  # as in Redis, an expired key counts until it is deleted; the reference never had it
+        # An expired key counts until it is deleted, as in Redis. The reference server never had it.
+        return ours - theirs in (0, 1)
     if name == b"lcs" and "transient memory" in str(theirs):
-        return "transient memory" in str(ours)  # synod names its limit
+        return "transient memory" in str(ours)  # synod's error names its own limit.
     return False
 
 
@@ -250,11 +258,12 @@ def check(template, flags, ours, theirs):
 
 
 def same_without_reference(a, b, request):
-    return request[0] in (b"xadd", b"scan", b"dbsize") or a == b  # a new id may be the time; the others count stored keys
+    # A new stream id may come from the clock, and SCAN and DBSIZE count expired keys.
+    return request[0] in (b"xadd", b"scan", b"dbsize") or a == b
 
 
 def check_coverage(templates, table, driver):
-    """Each command with keys has a template, and K marks exactly its keys."""
+    """Checks that each command with keys has a template, and that K marks exactly its keys."""
     lacking = {name for name, (has_keys, _) in table.items() if has_keys} - {t.name(table) for t in templates} - NEEDS_A_NODE
     for name in sorted(lacking):
         print(f"not ok {name} has no template in matrix_templates.py")

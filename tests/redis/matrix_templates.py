@@ -1,11 +1,13 @@
-"""Arguments for each command of the table that has keys, for matrix.py.
+"""Request templates for matrix.py, covering every command that has keys.
 
-A template is a valid request for keys of the type under which it is listed. Templates are separated by newlines or semicolons.
-    K       a key of that type; K:set is a key of another type, K:missing one that does not exist
+A template is a valid request for keys of the type under which it is listed. Templates are separated
+by newlines or semicolons.
+    K       a key of that type; K:set is a key of another type, and K:missing does not exist
     #5      the number 5, which the test also replaces by extreme numbers
-    !       as first word: Redis 7.0 has the command but not this form, so there is nothing to compare with
+    !       as the first word: Redis 7.0 lacks this form of the command, so it is not compared
 
-A count that only sets how long a reply or a wait is has no #, because the reference server would try to honour it.
+A count that only sets the length of a reply or of a wait has no #, because the reference server
+would try to honor it.
 """
 
 TEMPLATES = {
@@ -77,8 +79,8 @@ TEMPLATES = {
     """,
 }
 
-# These have no key arguments, but they see every key.
+# These commands have no key arguments, but they access every key.
 WITHOUT_KEYS = "keys *; scan 0 count 1000; scan 0 count 1000 type list; dbsize; randomkey; flushall; flushdb"
 
-# The driver has no node, and a node answers these by itself.
+# The node itself handles these commands, and the driver has no node.
 NEEDS_A_NODE = {"watch", "idempotent"}

@@ -3,7 +3,7 @@ world_lib = static_library('world', 'world.c', include_directories: test_inc, de
 world_dep = declare_dependency(link_with: world_lib, include_directories: test_inc, dependencies: [redis_dep, cmocka])
 
 foreach t : ['resp', 'reply', 'table', 'strings', 'counted_map', 'lists', 'hash', 'keys', 'cluster_map', 'idempotency', 'job', 'bitmaps', 'hll', 'sets', 'zsets', 'streams', 'geo']
-  test('redis_' + t, executable('test_' + t, 'test_' + t + '.c', planted, dependencies: world_dep), suite: 'unit')
+  test('redis_' + t, executable('test_' + t, 'test_' + t + '.c', mutant_env, dependencies: world_dep), suite: 'unit')
 endforeach
 
 # Sends the same random commands to redis-server and to synod. Skipped if redis-server is not
@@ -15,12 +15,12 @@ test('redis_matrix', find_program('python3'), args: [files('matrix.py'), redis_d
 
 # Prints docs/reference/commands.md; with its path as argument, checks that it is up to date.
 redis_reference = executable('redis_reference', 'reference.c', dependencies: redis_dep)
-test('redis_reference', redis_reference, args: meson.project_source_root() / 'docs' / 'COMMANDS.md', suite: 'unit')
+test('redis_reference', redis_reference, args: meson.project_source_root() / 'docs/reference/commands.md', suite: 'unit')
 
 # Requests from the grammar of the command table. tools/fuzz runs the same sessions under libFuzzer.
 grammar_lib = static_library('grammar', 'grammar.c', include_directories: test_inc, dependencies: redis_dep)
 heap_dep = declare_dependency(sources: files('heap.c'),
   link_args: '-Wl,--wrap=mem_alloc,--wrap=mem_zalloc,--wrap=mem_realloc,--wrap=mem_dup,--wrap=mem_free')
-test('redis_fuzz', executable('test_fuzz', 'test_fuzz.c', 'session.c', planted, link_with: grammar_lib,
+test('redis_fuzz', executable('test_fuzz', 'test_fuzz.c', 'session.c', mutant_env, link_with: grammar_lib,
   dependencies: [world_dep, script_dep, heap_dep]), suite: 'unit', timeout: 300)
-test('redis_memory', executable('test_memory', 'test_memory.c', planted, dependencies: [world_dep, script_dep, heap_dep]), suite: 'unit')
+test('redis_memory', executable('test_memory', 'test_memory.c', mutant_env, dependencies: [world_dep, script_dep, heap_dep]), suite: 'unit')

@@ -1,5 +1,5 @@
-/* Prints the reference page made from the command table; with a path, checks that the file there is
- * that page, and that no command is missing from it. */
+/* Prints docs/reference/commands.md, which is generated from the command table. Given a path,
+ * checks instead that the file is up to date and lists every command. */
 #include "redis/command/command.h"
 
 #include <ctype.h>
@@ -11,7 +11,7 @@ struct search {
     int missing;
 };
 
-static void look_for(void *ctx, const struct command *c)
+static void check_listed(void *ctx, const struct command *c)
 {
     struct search *s = ctx;
     char name[COMMAND_NAME_MAX], cell[COMMAND_NAME_MAX + 8];
@@ -19,17 +19,17 @@ static void look_for(void *ctx, const struct command *c)
     for (char *at = name; *at; at++) *at = *at == '|' ? ' ' : (char)toupper((unsigned char)*at);
     (void)snprintf(cell, sizeof cell, "| **%s**", name);
     if ((!(c->flags & CMD_CONTAINER) || c->arity == -1) && !strstr(s->page, cell)) {
-        printf("not ok %s is on the page\n", name);
+        printf("not ok %s is listed on the page\n", name);
         s->missing++;
     }
-    (void)command_children(c, look_for, s);
+    (void)command_children(c, check_listed, s);
 }
 
-static int check_whole(struct buf *page)
+static int check_complete(struct buf *page)
 {
     buf_u8(page, 0);
     struct search s = {.page = (const char *)page->data};
-    (void)command_children(NULL, look_for, &s);
+    (void)command_children(NULL, check_listed, &s);
     page->size--;
     return s.missing != 0;
 }
@@ -41,12 +41,12 @@ static int check(const char *path, struct bytes page)
     size_t size = f ? fread(text, 1, sizeof text, f) : 0;
     if (f) fclose(f);
     if (bytes_equal(page, bytes_of(text, size))) {
-        printf("ok docs/reference/commands.md is what the command table says\n");
+        printf("ok docs/reference/commands.md matches the command table\n");
         return 0;
     }
-    printf("not ok docs/reference/commands.md is what the command table says\n");
-    printf("  %s is %s; redis_reference > docs/reference/commands.md writes it\n", path,
-           f ? "out of date" : "not there");
+    printf("not ok docs/reference/commands.md matches the command table\n");
+    printf("  %s is %s; regenerate it with redis_reference > docs/reference/commands.md\n", path,
+           f ? "out of date" : "missing");
     return 1;
 }
 
@@ -56,7 +56,7 @@ int main(int argc, char **argv)
     int status = 0;
     command_reference(&page);
     if (argc > 1)
-        status = check(argv[1], buf_bytes(&page)) | check_whole(&page);
+        status = check(argv[1], buf_bytes(&page)) | check_complete(&page);
     else
         status = fwrite(page.data, 1, page.size, stdout) != page.size;
     buf_deinit(&page);

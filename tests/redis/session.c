@@ -11,8 +11,9 @@
 #define LIMIT (256u << 10)
 static const struct world_limits usual = {LIMIT, LIMIT, LIMIT, .work_ns = 50 * 1000000};
 #define SCRIPT_LIMIT (4 * LIMIT)
-/* Buffers grow by doubling, a view may hold four times its effects, and a script has a reply of
- * its own. A request that is not limited passes this bound many times over. */
+/* The bound is generous because buffers grow by doubling, a view may hold four times its effects,
+ * and a script has its own reply buffer. A request that ignores its limits exceeds it many times
+ * over. */
 #define PEAK_MAX (16 * LIMIT)
 
 #define BATCH_MAX 4
@@ -44,7 +45,7 @@ static struct cmd_args next_request(struct session *s)
     return a;
 }
 
-/* One limit is so low that it interrupts many commands, each time at another point. */
+/* Returns limits of which one is low enough to interrupt many commands, at a random point. */
 static struct world_limits tight_limits(struct grammar *g)
 {
     struct world_limits l = usual;
@@ -67,14 +68,14 @@ static void check_limits(struct session *s, const struct command *c, const struc
     if (peak > *most) *most = peak;
     if (peak > PEAK_MAX) {
         grammar_print(a);
-        fail_msg("this request allocated %zu bytes at a time", peak);
+        fail_msg("this request had a peak allocation of %zu bytes", peak);
     }
     if (!world_try(&s->world, a, tight_limits(&s->grammar), &s->other_reply)) {
         s->stats->interrupted++;
     } else if (done && !(c->flags & CMD_SCANS_KEYSPACE) && !strstr(c->name, "scan") &&
                !bytes_equal(buf_bytes(&s->reply), buf_bytes(&s->other_reply))) {
         grammar_print(a);
-        fail_msg("this request has another reply under tight limits");
+        fail_msg("this request returns a different reply under tight limits");
     }
 }
 
@@ -88,13 +89,13 @@ static struct bytes run(struct session *s, const struct cmd_args *a)
     return reply;
 }
 
-/* A transaction, in the form in which a node sends it to a leader (redis/command/multi.h). */
+/* Runs a transaction in the form in which a node sends it to a leader (redis/command/multi.h). */
 static void run_transaction(struct session *s)
 {
     struct buf item[BATCH_MAX] = {0};
     struct bytes v[3 + BATCH_MAX] = {BYTES("synod"), BYTES("exec"), BYTES("")};
     uint32_t count = 1 + grammar_choose(&s->grammar, BATCH_MAX);
-    if (s->trace) fprintf(stderr, "the next %u are a transaction\n", count);
+    if (s->trace) fprintf(stderr, "the next %u requests form a transaction\n", count);
     for (uint32_t i = 0; i < count; i++) {
         struct cmd_args a = next_request(s);
         multi_put_command(&item[i], &a);

@@ -1,14 +1,14 @@
-/* Bitmaps: what differential.py cannot ask redis-server 7.0, which are the operations that it does
- * not have, strings in pieces, and what a change costs. */
+/* Bitmap tests that differential.py cannot cover: operations that Redis 7.0 lacks, strings that are
+ * stored in chunks, and the number of bytes that a change writes. */
 #include "redis/world.h"
 #include "base/prng.h"
 #include "redis/encoding/string_value.h"
 #include "shard/key_layout.h"
 
-TEST(a_bit_of_a_long_string_costs_its_piece)
+TEST(setting_a_bit_of_a_long_string_writes_only_one_chunk)
 {
     WORLD(w);
-    EXPECT_RUN(&w, "setbit a 80000007 1", "0"); /* what lies between takes no room */
+    EXPECT_RUN(&w, "setbit a 80000007 1", "0"); /* The gap is not stored. */
     assert_int_equal(world_rows(&w, KEYS_SUB), 1);
     EXPECT_RUN(&w, "strlen a", "10000001");
     EXPECT_RUN(&w, "setbit a 3 1", "0");
@@ -27,12 +27,12 @@ TEST(a_bit_of_a_long_string_costs_its_piece)
     world_deinit(&w);
 }
 
-TEST(no_bit_lies_beyond_32_mib)
+TEST(bit_offsets_beyond_32_mib_are_rejected)
 {
     static const char *const beyond =
         "ERR bit offset is not an integer or out of range (strings have at most 32 MiB in synod)";
     WORLD(w);
-    w.once = true;
+    w.unchecked = true;
     EXPECT_RUN(&w, "setbit a 268435455 1", "0");
     EXPECT_RUN(&w, "strlen a", "33554432");
     EXPECT_RUN(&w, "setbit a 268435456 1", beyond);
@@ -40,7 +40,7 @@ TEST(no_bit_lies_beyond_32_mib)
     EXPECT_RUN(&w, "setbit a 9223372036854775807 1", beyond);
     EXPECT_RUN(&w, "setbit a 9223372036854775808 1",
                "ERR bit offset is not an integer or out of range");
-    EXPECT_RUN(&w, "bitfield a get u8 268435452", "[16]"); /* zeros follow */
+    EXPECT_RUN(&w, "bitfield a get u8 268435452", "[16]"); /* Bits past the end read as zero. */
     EXPECT_RUN(&w, "bitfield a set u8 268435452 1",
                "ERR string exceeds maximum allowed size (32 MiB in synod)");
     EXPECT_RUN(&w, "bitfield a set u4 268435452 6 get u4 #67108863", "[1, 6]");
@@ -49,7 +49,7 @@ TEST(no_bit_lies_beyond_32_mib)
     world_deinit(&w);
 }
 
-TEST(a_field_may_lie_over_two_pieces_and_each_is_written_once)
+TEST(a_bitfield_may_span_two_chunks_and_each_is_written_once)
 {
     WORLD(w);
     EXPECT_RUN(&w, "setrange a 300000 x", "300001");
@@ -66,7 +66,7 @@ TEST(a_field_may_lie_over_two_pieces_and_each_is_written_once)
     world_deinit(&w);
 }
 
-TEST(a_short_string_becomes_long_when_fields_lie_far_apart)
+TEST(bitfield_at_distant_offsets_converts_a_short_string_to_chunks)
 {
     WORLD(w);
     EXPECT_RUN(&w, "set a hello ex 100", "OK");
@@ -78,7 +78,7 @@ TEST(a_short_string_becomes_long_when_fields_lie_far_apart)
     world_deinit(&w);
 }
 
-TEST(bitop_replaces_its_target_with_its_time_to_live_and_all)
+TEST(bitop_replaces_its_destination_and_clears_the_ttl)
 {
     WORLD(w);
     EXPECT_RUN(&w, "mset a abc b \"\"", "OK");
@@ -88,7 +88,7 @@ TEST(bitop_replaces_its_target_with_its_time_to_live_and_all)
     EXPECT_RUN(&w, "bitop not c b", "0");
     EXPECT_RUN(&w, "exists c", "0");
     world_run(&w, "hset h f v");
-    EXPECT_RUN(&w, "bitop and h a", "3"); /* whatever it was */
+    EXPECT_RUN(&w, "bitop and h a", "3"); /* The destination may have any type. */
     EXPECT_RUN(&w, "get h", "'abc'");
     EXPECT_RUN(&w, "bitop andor d a",
                "ERR BITOP ANDOR must be called with at least two source keys.");
@@ -98,11 +98,11 @@ TEST(bitop_replaces_its_target_with_its_time_to_live_and_all)
     world_deinit(&w);
 }
 
-/* ---- against a naive twin ---- */
+/* ---- comparison with a reference model ---- */
 
 #define SOURCES 4
 
-/* Bit by bit: what the documentation of Redis 8.2 says of each. */
+/* Computes one result bit as the Redis 8.2 documentation defines the operation. */
 static bool expected_bit(const char *op, const bool *bit, uint32_t sources)
 {
     uint32_t ones = 0, others;
@@ -149,7 +149,7 @@ static void expect_bitop(struct world *w, const char *op, const struct sources *
     assert_memory_equal(got.data, reply, (size_t)head + size);
 }
 
-TEST(every_bitop_agrees_with_a_naive_twin)
+TEST(every_bitop_agrees_with_a_reference_model)
 {
     static const char *const ops[] = {"and", "or", "xor", "diff", "diff1", "andor", "one"};
     WORLD(w);

@@ -1,5 +1,5 @@
-/* The cluster map's commands, over the rows they keep: what each changes, and what each refuses and
- * why. */
+/* Tests for the commands that change the cluster map: the rows that each command writes, and the
+ * requests that it rejects. */
 #include "redis/world.h"
 #include "ring/ring.h"
 #include "shard/key_layout.h"
@@ -56,7 +56,7 @@ static struct ring_group group_row(uint32_t id)
     return g;
 }
 
-/* Nodes 1 to 3 with disks 101 to 103, and two groups on all of them. */
+/* Bootstraps nodes 1 to 3 with disk ids 101 to 103, and two groups with a replica on each node. */
 static void boot(struct world *w)
 {
     struct buf row[1 + 3 + GROUPS] = {0};
@@ -98,7 +98,7 @@ static void report(struct world *w, const struct ring_group *g)
     assert_memory_equal(world_run((w), (line)), (start), strlen(start))
 #define JOIN_4 "synod map join 104 100 10.0.0.4:17000 10.0.0.4:7000 \"\" east"
 
-TEST(before_the_map_is_written_every_change_asks_to_be_tried_again)
+TEST(changes_before_bootstrap_return_tryagain)
 {
     WORLD(w);
     EXPECT_BEGINS(&w, "synod node drain 1", "TRYAGAIN");
@@ -120,7 +120,7 @@ TEST(a_map_is_written_once_and_a_second_boot_changes_nothing)
     world_deinit(&w);
 }
 
-TEST(a_newcomer_gets_the_next_id_and_the_same_one_however_often_it_asks)
+TEST(a_joining_node_gets_the_next_id_and_keeps_it_on_retries)
 {
     struct world w;
     boot(&w);
@@ -130,13 +130,13 @@ TEST(a_newcomer_gets_the_next_id_and_the_same_one_however_often_it_asks)
     assert_string_equal(node_of(&w, 4).zone, "east");
     EXPECT_RUN(&w, "synod map join 105 100 10.0.0.5:17000 10.0.0.5:7000 \"\" east", "5");
     EXPECT_RUN(&w, "synod map join 104 300 10.0.0.9:17000 10.0.0.9:7000 \"\" west",
-               "4"); /* it moved */
+               "4"); /* The node has a new address. */
     assert_string_equal(node_of(&w, 4).peer, "10.0.0.9:17000");
     assert_int_equal(node_of(&w, 4).capacity, 100);
     world_deinit(&w);
 }
 
-TEST(a_capacity_counts_as_first_said_and_then_as_the_operator_sets_it)
+TEST(a_repeated_join_keeps_the_capacity_that_the_operator_set)
 {
     struct world w;
     boot(&w);
@@ -147,22 +147,22 @@ TEST(a_capacity_counts_as_first_said_and_then_as_the_operator_sets_it)
     world_deinit(&w);
 }
 
-TEST(a_new_disk_at_the_address_of_a_live_node_is_refused_and_of_a_dead_one_takes_its_place)
+TEST(a_new_disk_at_a_known_address_replaces_the_node_only_if_it_is_down)
 {
     struct world w;
     boot(&w);
     EXPECT_BEGINS(&w, "synod map join 999 100 10.0.0.2:17000 10.0.0.2:7000 \"\" z", "INUSE");
-    EXPECT_RUN(&w, "synod map state 2 4", "OK"); /* DOWN */
+    EXPECT_RUN(&w, "synod map state 2 4", "OK"); /* State 4 is RING_NODE_DOWN. */
     EXPECT_RUN(&w, "synod map join 999 100 10.0.0.2:17000 10.0.0.2:7000 \"\" z", "4");
     assert_int_equal(node_of(&w, 2).state, RING_NODE_DEAD);
     assert_int_equal(node_of(&w, 2).disk, 102);
     EXPECT_RUN(&w, "synod map join 999 100 10.0.0.2:17000 10.0.0.2:7000 \"\" z",
-               "4"); /* said twice: it stays the heir */
+               "4"); /* A repeated join returns the same replacement node. */
     assert_int_equal(node_of(&w, 2).peer[0], '1');
     world_deinit(&w);
 }
 
-TEST(a_node_that_drained_goes_on_draining_when_it_comes_back_from_silence)
+TEST(a_draining_node_resumes_draining_after_it_was_down)
 {
     struct world w;
     boot(&w);
@@ -180,7 +180,7 @@ TEST(a_node_that_drained_goes_on_draining_when_it_comes_back_from_silence)
     world_deinit(&w);
 }
 
-TEST(the_last_spare_is_not_drained)
+TEST(a_drain_that_would_leave_too_few_nodes_is_rejected)
 {
     struct world w;
     boot(&w);
@@ -193,9 +193,9 @@ TEST(the_last_spare_is_not_drained)
     world_deinit(&w);
 }
 
-/* A node that joins as a witness is one for ever, whatever it says later. Two nodes with data and
- * it are enough for groups of three; a replica moves between nodes of one kind. */
-TEST(a_witness_stands_for_the_third_replica_and_takes_no_data)
+/* The first join decides permanently whether a node is a witness. Two data nodes and a witness are
+ * enough for groups of three. A replica moves only between nodes of the same kind. */
+TEST(a_witness_counts_as_the_third_replica_and_takes_no_data)
 {
     struct world w;
     boot(&w);
@@ -217,7 +217,7 @@ TEST(a_witness_stands_for_the_third_replica_and_takes_no_data)
     world_deinit(&w);
 }
 
-TEST(nothing_is_drained_that_a_group_needs_for_its_majority)
+TEST(a_node_that_a_group_needs_for_its_majority_is_not_drained)
 {
     struct world w;
     boot(&w);
@@ -236,7 +236,7 @@ TEST(nothing_is_drained_that_a_group_needs_for_its_majority)
     world_deinit(&w);
 }
 
-TEST(an_empty_node_is_removed_for_good_and_its_disk_refused)
+TEST(an_empty_node_is_removed_permanently_and_its_disk_cannot_rejoin)
 {
     struct world w;
     boot(&w);
@@ -246,7 +246,7 @@ TEST(an_empty_node_is_removed_for_good_and_its_disk_refused)
     EXPECT_BEGINS(&w, JOIN_4, "REMOVED");
     EXPECT_RUN(&w, "synod map state 4 2", "ERR syntax error");
     EXPECT_RUN(&w, "synod map join 204 100 10.0.0.4:17000 10.0.0.4:7000 \"\" z",
-               "5"); /* a new disk there */
+               "5"); /* A new disk at the same address may join. */
     EXPECT_BEGINS(&w, "synod node remove 9", "ERR there is no node 9");
     world_deinit(&w);
 }
@@ -275,13 +275,13 @@ TEST(a_target_lasts_until_a_report_shows_exactly_its_voters)
     assert_int_equal(group_of(&w, 0).config.member[0].node, 4);
     struct ring_group old = group_row(0);
     old.config_position = 6;
-    report(&w, &old); /* a leader that was deposed: late, and changes nothing */
+    report(&w, &old); /* A late report from a deposed leader changes nothing. */
     assert_false(w.wrote);
     assert_int_equal(group_of(&w, 0).config.member[0].node, 4);
     world_deinit(&w);
 }
 
-TEST(moves_and_transfers_name_what_is_wrong)
+TEST(invalid_moves_and_leader_transfers_report_the_cause)
 {
     struct world w;
     boot(&w);
@@ -297,7 +297,7 @@ TEST(moves_and_transfers_name_what_is_wrong)
     world_deinit(&w);
 }
 
-TEST(a_split_gives_out_an_id_and_the_slots_change_hands_when_it_is_made)
+TEST(a_split_allocates_a_group_id_and_moves_the_slots_when_it_completes)
 {
     struct world w;
     boot(&w);
@@ -305,14 +305,15 @@ TEST(a_split_gives_out_an_id_and_the_slots_change_hands_when_it_is_made)
     EXPECT_RUN(&w, "synod group split 1 9000", "2");
     assert_int_equal(group_of(&w, 1).slot_hi, 16384);
     assert_int_equal(group_of(&w, 2).state, RING_GROUP_CREATING);
-    EXPECT_RUN(&w, "synod map born 1 9001", "OK"); /* not the split that was asked for */
+    EXPECT_RUN(&w, "synod map born 1 9001", "OK"); /* This is not the requested split. */
     assert_false(w.wrote);
     EXPECT_RUN(&w, "synod map born 1 9000", "OK");
     assert_int_equal(group_of(&w, 1).slot_hi, 9000);
     assert_int_equal(group_of(&w, 2).slot_lo, 9000);
     assert_int_equal(group_of(&w, 2).slot_hi, 16384);
     assert_int_equal(group_of(&w, 2).state, RING_GROUP_SERVING);
-    /* The parent's members are a guess, which removes nobody's replica (seed 501561). */
+    /* The child starts with its parent's members. Position 0 marks them as a guess, so that no
+     * replica is removed because of them (seed 501561). */
     assert_int_equal(group_of(&w, 2).config.count, group_of(&w, 1).config.count);
     assert_int_equal(group_of(&w, 2).config_position, 0);
     EXPECT_RUN(&w, "synod map born 1 9000", "OK");
@@ -321,7 +322,7 @@ TEST(a_split_gives_out_an_id_and_the_slots_change_hands_when_it_is_made)
     world_deinit(&w);
 }
 
-/* Groups 1 and 2 beside group 0. */
+/* Bootstraps the cluster and splits group 1, which gives groups 0, 1 and 2. */
 static void boot_three(struct world *w)
 {
     boot(w);
@@ -336,7 +337,8 @@ TEST(a_merge_is_sealed_once_and_then_ends_in_one_group)
     EXPECT_BEGINS(&w, "synod group merge 0", "ERR group 0 holds the cluster map");
     EXPECT_BEGINS(&w, "synod group merge 2", "ERR group 2 holds the last slots");
     EXPECT_BEGINS(&w, "synod group merge 9", "ERR there is no group 9");
-    EXPECT_RUN(&w, "synod map open 2", "1"); /* a group that is sealed and that nobody merges */
+    /* A sealed group that is not part of a merge may reopen. */
+    EXPECT_RUN(&w, "synod map open 2", "1");
     EXPECT_RUN(&w, "synod map sealed 2 5", "1");
     EXPECT_RUN(&w, "synod group merge 1", "2");
     assert_int_equal(group_of(&w, 1).merge_id, 2);
@@ -344,17 +346,17 @@ TEST(a_merge_is_sealed_once_and_then_ends_in_one_group)
     EXPECT_BEGINS(&w, "synod group split 1", "TRYAGAIN");
     EXPECT_BEGINS(&w, "synod group split 2", "TRYAGAIN");
     EXPECT_BEGINS(&w, "synod group merge 1", "TRYAGAIN");
-    EXPECT_RUN(&w, "synod map open 2", "1"); /* called off */
+    EXPECT_RUN(&w, "synod map open 2", "1"); /* Cancels the merge. */
     assert_int_equal(group_of(&w, 1).merge_id, 0);
     assert_false(group_of(&w, 2).merging);
 
     EXPECT_RUN(&w, "synod group merge 1", "2");
     EXPECT_RUN(&w, "synod map sealed 2 7", "0");
     assert_int_equal(group_of(&w, 2).sealed, 7);
-    EXPECT_RUN(&w, "synod map open 2", "0");     /* too late */
-    EXPECT_RUN(&w, "synod map sealed 2 6", "0"); /* an old word */
+    EXPECT_RUN(&w, "synod map open 2", "0");     /* It is too late to cancel. */
+    EXPECT_RUN(&w, "synod map sealed 2 6", "0"); /* A stale report. */
     assert_false(w.wrote);
-    EXPECT_RUN(&w, "synod map merged 1 3", "OK"); /* of another merge */
+    EXPECT_RUN(&w, "synod map merged 1 3", "OK"); /* A report about another merge. */
     assert_false(w.wrote);
     EXPECT_RUN(&w, "synod map merged 1 2", "OK");
     assert_int_equal(group_of(&w, 1).slot_hi, 16384);
@@ -363,12 +365,12 @@ TEST(a_merge_is_sealed_once_and_then_ends_in_one_group)
     EXPECT_RUN(&w, "synod map merged 1 2", "OK");
     assert_false(w.wrote);
     EXPECT_BEGINS(&w, "synod group split 2", "ERR there is no group 2");
-    EXPECT_RUN(&w, "synod group split 1", "3"); /* ids are not used again */
+    EXPECT_RUN(&w, "synod group split 1", "3"); /* Group ids are not reused. */
     world_deinit(&w);
 }
 
-/* Neighbours that are on different nodes meet first; and if the left one has gone elsewhere since
- * the right one was sealed, it goes back. */
+/* Neighbors on different nodes are first moved to the same nodes. If the left group moves away
+ * after the right group was sealed, it is moved back. */
 TEST(a_merge_needs_both_groups_on_the_same_nodes)
 {
     struct world w;
@@ -382,7 +384,7 @@ TEST(a_merge_needs_both_groups_on_the_same_nodes)
     EXPECT_RUN(&w, "synod group merge 1", "2");
     assert_int_equal(group_of(&w, 2).target_count, 3);
     assert_true(ring_group_is_target((struct ring_group[]){group_of(&w, 2)}, 1));
-    EXPECT_RUN(&w, "synod map sealed 2 7", "1"); /* they have not met */
+    EXPECT_RUN(&w, "synod map sealed 2 7", "1"); /* The groups are still on different nodes. */
     assert_int_equal(group_of(&w, 1).merge_id, 0);
 
     g.config_position = 8;
@@ -419,7 +421,7 @@ TEST(every_change_raises_the_epoch_by_one_and_marks_the_rows_it_changed)
     world_deinit(&w);
 }
 
-TEST(flushall_leaves_the_map)
+TEST(flushall_keeps_the_cluster_map)
 {
     struct world w;
     boot(&w);
@@ -432,7 +434,7 @@ TEST(flushall_leaves_the_map)
     world_deinit(&w);
 }
 
-TEST(rows_that_are_cut_short_or_beyond_their_bounds_are_not_taken)
+TEST(truncated_or_out_of_range_rows_are_rejected)
 {
     struct ring_row row = {.type = RING_ROW_GROUP, .group = group_row(1)}, back;
     struct buf bytes = {0};
@@ -444,7 +446,7 @@ TEST(rows_that_are_cut_short_or_beyond_their_bounds_are_not_taken)
     buf_u8(&bytes, 0);
     assert_false(ring_row_decode(buf_bytes(&bytes), &back));
     buf_clear(&bytes);
-    row.group.slot_hi = 100; /* below slot_lo */
+    row.group.slot_hi = 100; /* Below slot_lo. */
     ring_row_encode(&row, &bytes);
     assert_false(ring_row_decode(buf_bytes(&bytes), &back));
     buf_deinit(&bytes);

@@ -1,33 +1,33 @@
-/* The counted ordered map beside a naive twin, a sorted array: random changes, each few of them a
- * command of its own, so that all is written and read back; after each the whole structure is
- * checked. */
+/* Compares the counted map with a sorted array under random changes. Every few changes form one
+ * command, so that all rows are written and read back. The whole structure is checked after each
+ * command. */
 #include "test.h"
 #include "base/mem.h"
 #include "redis/encoding/counted_map.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 
-#define TWIN_MAX 4000
+#define MODEL_MAX 4000
 
 struct item {
     struct buf key, value;
 };
 
-struct twin {
+struct model {
     struct prng random;
-    struct item items[TWIN_MAX];
+    struct item items[MODEL_MAX];
     size_t count;
-    struct map rows; /* id -> struct buf */
-    struct buf head; /* as elements_put wrote it */
+    struct map rows; /* Maps a row id to a struct buf. */
+    struct buf head; /* The output of counted_map_encode. */
     struct counted_map_rows at;
     struct view view;
     bool sequence, growing, prefix;
-    uint64_t next; /* of keys that rise */
+    uint64_t next; /* The next key in runs that insert ascending keys. */
 };
 
 static enum view_result get(void *ctx, struct bytes key, struct bytes *value)
 {
-    struct twin *t = ctx;
+    struct model *t = ctx;
     uint64_t id;
     assert_true(counted_map_row_id(key, &id));
     struct buf *row = map_get(&t->rows, id);
@@ -43,7 +43,7 @@ static void row_free(struct buf *row)
     mem_free(row);
 }
 
-static void apply(struct twin *t)
+static void apply(struct model *t)
 {
     struct reader r = reader_of(buf_bytes(&t->view.effects));
     struct effect e;
@@ -58,7 +58,7 @@ static void apply(struct twin *t)
     }
 }
 
-static void begin(struct twin *t, struct counted_map *e)
+static void begin(struct model *t, struct counted_map *e)
 {
     struct reader r = reader_of(buf_bytes(&t->head));
     struct view_source source = {.get = get, .ctx = t};
@@ -69,7 +69,7 @@ static void begin(struct twin *t, struct counted_map *e)
     assert_int_equal(e->count, t->count);
 }
 
-static void end(struct twin *t, struct counted_map *e)
+static void end(struct model *t, struct counted_map *e)
 {
     struct buf head = {0};
     counted_map_encode(e, &head);
@@ -81,7 +81,7 @@ static void end(struct twin *t, struct counted_map *e)
     apply(t);
 }
 
-static void random_bytes(struct twin *t, struct buf *out)
+static void random_bytes(struct model *t, struct buf *out)
 {
     size_t size = prng_below(&t->random, 30);
     if (prng_chance(&t->random, 10000)) size = prng_below(&t->random, 3 * COUNTED_MAP_LEAF_BYTES);
@@ -89,21 +89,21 @@ static void random_bytes(struct twin *t, struct buf *out)
     for (size_t i = 0; i < size; i++) buf_u8(out, (uint8_t)prng_below(&t->random, 4));
 }
 
-static size_t twin_place(const struct twin *t, struct bytes key)
+static size_t model_place(const struct model *t, struct bytes key)
 {
     size_t at = 0;
     while (at < t->count && bytes_compare(buf_bytes(&t->items[at].key), key) < 0) at++;
     return at;
 }
 
-static void twin_insert(struct twin *t, size_t at, struct buf key, struct buf value)
+static void model_insert(struct model *t, size_t at, struct buf key, struct buf value)
 {
     memmove(&t->items[at + 1], &t->items[at], (t->count - at) * sizeof t->items[0]);
     t->items[at] = (struct item){key, value};
     t->count++;
 }
 
-static void put(struct twin *t, struct counted_map *e)
+static void put(struct model *t, struct counted_map *e)
 {
     struct counted_map_cursor p;
     struct buf key = {0}, value = {0};
@@ -117,7 +117,7 @@ static void put(struct twin *t, struct counted_map *e)
             buf_printf(&key, "%09d", (int)t->next++);
         else
             random_bytes(t, &key);
-        at = twin_place(t, buf_bytes(&key));
+        at = model_place(t, buf_bytes(&key));
         bool there = at < t->count && bytes_equal(buf_bytes(&t->items[at].key), buf_bytes(&key));
         assert_int_equal(counted_map_find(e, buf_bytes(&key), &p), there);
         assert_int_equal(p.rank, at);
@@ -131,22 +131,22 @@ static void put(struct twin *t, struct counted_map *e)
         }
     }
     assert_true(counted_map_insert(e, &p, buf_bytes(&key), buf_bytes(&value)));
-    twin_insert(t, at, key, value);
+    model_insert(t, at, key, value);
 }
 
-static void append(struct twin *t, struct counted_map *e)
+static void append(struct model *t, struct counted_map *e)
 {
     struct counted_map_cursor p;
     assert_false(counted_map_at(e, t->count, &p));
-    for (uint64_t n = prng_below(&t->random, 20); n && t->count < TWIN_MAX; n--) {
+    for (uint64_t n = prng_below(&t->random, 20); n && t->count < MODEL_MAX; n--) {
         struct buf value = {0};
         random_bytes(t, &value);
         assert_true(counted_map_append(e, &p, (struct bytes){0}, buf_bytes(&value)));
-        twin_insert(t, t->count, (struct buf){0}, value);
+        model_insert(t, t->count, (struct buf){0}, value);
     }
 }
 
-static void take(struct twin *t, struct counted_map *e)
+static void remove_range(struct model *t, struct counted_map *e)
 {
     size_t most = prng_chance(&t->random, 50000) ? t->count : 3;
     size_t n = 1 + prng_below(&t->random, most < t->count ? most : t->count);
@@ -161,14 +161,14 @@ static void take(struct twin *t, struct counted_map *e)
     memmove(&t->items[from], &t->items[from + n], (t->count - from) * sizeof t->items[0]);
 }
 
-static void expect(const struct twin *t, const struct counted_map_cursor *p, size_t at)
+static void expect(const struct model *t, const struct counted_map_cursor *p, size_t at)
 {
     assert_int_equal(p->rank, at);
     assert_true(bytes_equal(p->key, buf_bytes(&t->items[at].key)));
     assert_true(bytes_equal(p->value, buf_bytes(&t->items[at].value)));
 }
 
-static void look(struct twin *t, struct counted_map *e)
+static void check_map(struct model *t, struct counted_map *e)
 {
     struct counted_map_cursor p;
     uint64_t runs;
@@ -186,16 +186,16 @@ static void look(struct twin *t, struct counted_map *e)
 
     struct buf key = {0};
     random_bytes(t, &key);
-    at = twin_place(t, buf_bytes(&key));
+    at = model_place(t, buf_bytes(&key));
     assert_int_equal(counted_map_seek(e, buf_bytes(&key), &p), at < t->count);
     assert_int_equal(p.rank, at);
     if (at < t->count) expect(t, &p, at);
     buf_deinit(&key);
 }
 
-static void twin_run(uint64_t seed, uint32_t commands)
+static void model_run(uint64_t seed, uint32_t commands)
 {
-    struct twin *t = mem_zalloc(sizeof *t);
+    struct model *t = mem_zalloc(sizeof *t);
     struct counted_map e = {0};
     prng_init(&t->random, seed);
     view_init(&t->view);
@@ -206,19 +206,19 @@ static void twin_run(uint64_t seed, uint32_t commands)
     counted_map_encode(&e, &t->head);
     for (uint32_t i = 0; i < commands; i++) {
         if (t->count == 0) t->growing = true;
-        if (t->count > TWIN_MAX / 2 || prng_chance(&t->random, 2000)) t->growing = false;
+        if (t->count > MODEL_MAX / 2 || prng_chance(&t->random, 2000)) t->growing = false;
         begin(t, &e);
         if (t->sequence && t->growing && prng_chance(&t->random, 300000)) append(t, &e);
-        for (uint64_t n = 1 + prng_below(&t->random, 20); n && t->count + 2 < TWIN_MAX; n--) {
+        for (uint64_t n = 1 + prng_below(&t->random, 20); n && t->count + 2 < MODEL_MAX; n--) {
             bool more = prng_chance(&t->random, t->growing ? 800000 : 300000);
             if (more || t->count == 0)
                 put(t, &e);
             else
-                take(t, &e);
+                remove_range(t, &e);
         }
         end(t, &e);
         begin(t, &e);
-        look(t, &e);
+        check_map(t, &e);
         assert_int_equal(t->view.effects.size, 0);
         counted_map_rows_deinit(&t->at);
     }
@@ -235,9 +235,9 @@ static void twin_run(uint64_t seed, uint32_t commands)
     mem_free(t);
 }
 
-TEST(it_is_what_a_sorted_array_is)
+TEST(a_counted_map_agrees_with_a_sorted_array)
 {
-    for (uint64_t seed = 1; seed <= 24; seed++) twin_run(seed, 400);
+    for (uint64_t seed = 1; seed <= 24; seed++) model_run(seed, 400);
 }
 
 TEST(row_keys_sort_by_id_and_short_ids_keep_their_four_bytes)

@@ -1,11 +1,12 @@
-/* A short run of the command fuzzer (session.h) on fixed seeds. FUZZ_SEED and FUZZ_SEEDS in the
- * environment choose others; FUZZ_PEAKS prints the most memory that each command took. */
+/* A short run of the command fuzzer (session.h) on fixed seeds. The environment variables FUZZ_SEED
+ * and FUZZ_SEEDS select the first seed and the number of seeds. FUZZ_PEAKS prints each command's
+ * peak memory use. */
 #include "test.h"
 #include "base/prng.h"
 #include "redis/session.h"
 
 #define SEEDS        100
-#define CHOICE_BYTES 6000 /* about 300 requests */
+#define CHOICE_BYTES 6000 /* About 300 requests. */
 
 static unsigned long setting(const char *name, unsigned long otherwise)
 {
@@ -45,7 +46,7 @@ static bool always_fails(const char *name)
     return strcmp(name, "object|freq") == 0 || strcmp(name, "object|idletime") == 0;
 }
 
-/* The name of a command that has not succeeded yet, or false. */
+/* Returns true and sets `name` if some command has not succeeded yet. */
 static bool find_untested(const struct session_stats *stats, char name[COMMAND_NAME_MAX])
 {
     struct grammar g;
@@ -78,7 +79,8 @@ TEST(random_requests_keep_all_invariants_and_each_command_succeeds_sometimes)
     char name[COMMAND_NAME_MAX];
     unsigned long seed = setting("FUZZ_SEED", 1), end = seed + setting("FUZZ_SEEDS", SEEDS);
     while (seed < end) run_seed(seed++, &stats);
-    /* A change of the table changes all requests, so a rare success may need more seeds. */
+    /* Any change to the command table changes all generated requests, so a command that rarely
+     * succeeds may need more seeds. */
     while (!getenv("FUZZ_SEEDS") && find_untested(&stats, name)) {
         if (seed == end + 10 * SEEDS)
             fail_msg("%s never succeeds: see its syntax and grammar.c", name);

@@ -1,5 +1,5 @@
-/* Places: what differential.py cannot see beside redis-server: that a search looks wherever
- * something may be, also where Redis does not, and which keys GEORADIUS has. */
+/* Geo tests that differential.py cannot cover: a search examines every area that may contain a
+ * match, even where Redis does not, and GEORADIUS reports all its keys. */
 #include "redis/encoding/geohash.h"
 #include "redis/world.h"
 #include "base/prng.h"
@@ -23,8 +23,8 @@ static bool covered(const struct geohash_shape *s, uint64_t score)
     return in;
 }
 
-/* Around the poles, over the date line, from a metre to all of the earth. */
-TEST(whatever_lies_in_a_shape_is_covered)
+/* The shapes include the poles and the date line, and range from one meter to the whole earth. */
+TEST(the_search_ranges_cover_every_point_inside_a_shape)
 {
     struct prng r;
     double distance;
@@ -52,7 +52,7 @@ TEST(whatever_lies_in_a_shape_is_covered)
     assert_true(inside > 50000);
 }
 
-TEST(places_on_the_edge_of_the_map_are_found)
+TEST(points_on_the_edge_of_the_map_are_found)
 {
     WORLD(w);
     EXPECT_RUN(&w, "geoadd g 180 0 east -180 0 west 0 85.05112878 north", "3");
@@ -62,7 +62,7 @@ TEST(places_on_the_edge_of_the_map_are_found)
     world_deinit(&w);
 }
 
-TEST(georadius_has_the_keys_that_it_stores_to)
+TEST(the_keys_of_georadius_include_its_store_destinations)
 {
     WORLD(w);
     EXPECT_RUN(&w, "command getkeys georadius g 1 2 3 km count store store a storedist b",

@@ -1,5 +1,5 @@
-/* Hashes: each command's answers, with and without misses; the invariants of the records below are
- * checked after each by the world. */
+/* Tests for the hash commands. The fixture (world.h) runs each command with and without cache
+ * misses and then checks the invariants of the stored rows. */
 #include "redis/world.h"
 #include "base/mem.h"
 #include "base/prng.h"
@@ -47,7 +47,7 @@ TEST(setting_a_field_that_exists_writes_one_record)
 {
     WORLD(w);
     EXPECT_RUN(&w, "hset h a 1", "1");
-    assert_int_equal(effect_count(&w), 2); /* and one key more */
+    assert_int_equal(effect_count(&w), 2); /* The second effect increments the key count. */
     EXPECT_RUN(&w, "hset h a 2", "0");
     assert_int_equal(effect_count(&w), 1);
     put_sized(&w, "h", "big", FIELDS_PACKED_MAX);
@@ -115,7 +115,7 @@ TEST(every_hash_command_refuses_a_string)
     world_deinit(&w);
 }
 
-TEST(the_key_goes_with_its_last_field)
+TEST(deleting_the_last_field_deletes_the_key)
 {
     WORLD(w);
     world_run(&w, "hset h a 1 b 2 c 3");
@@ -157,7 +157,7 @@ TEST(hsetnx_leaves_a_field_that_exists_alone)
     world_deinit(&w);
 }
 
-TEST(hincrby_counts_and_says_why_when_it_cannot)
+TEST(hincrby_increments_and_rejects_non_integers_and_overflow)
 {
     WORLD(w);
     EXPECT_RUN(&w, "hincrby h n 5", "5");
@@ -187,7 +187,7 @@ TEST(hincrbyfloat_prints_as_redis_does)
     world_deinit(&w);
 }
 
-TEST(a_field_name_has_the_limit_of_keys)
+TEST(a_field_name_has_the_same_size_limit_as_a_key)
 {
     WORLD(w);
     char *name = malloc(COMMAND_KEY_MAX + 1);
@@ -208,10 +208,10 @@ TEST(an_expired_hash_is_gone_and_a_new_one_has_none_of_its_fields)
     world_run(&w, "hset h a 1 b 2");
     EXPECT_RUN(&w, "pexpire h 100", "1");
     EXPECT_RUN(&w, "hset h c 3", "1");
-    EXPECT_RUN(&w, "pttl h", "100"); /* setting a field keeps the expiry */
+    EXPECT_RUN(&w, "pttl h", "100"); /* Setting a field keeps the expiry. */
     w.now_ms += 101;
     EXPECT_RUN(&w, "hget h a", "nil");
-    assert_true(w.wrote); /* and the deletion is proposed */
+    assert_true(w.wrote); /* The read proposes the deletion. */
     assert_int_equal(w.count, 0);
 
     world_run(&w, "hset h a 1 b 2");
@@ -232,7 +232,7 @@ static uint32_t text_items(const char *text)
     return quotes / 2;
 }
 
-TEST(hrandfield_gives_different_fields_or_with_a_negative_count_any)
+TEST(hrandfield_returns_distinct_fields_unless_the_count_is_negative)
 {
     WORLD(w);
     world_run(&w, "hset h a 1 b 2 c 3 d 4");
@@ -258,12 +258,13 @@ TEST(hrandfield_gives_different_fields_or_with_a_negative_count_any)
     world_deinit(&w);
 }
 
-/* 8 fields, 8000 draws of each kind: 1000 expected each, with a deviation of about 30. */
+/* Draws 8000 times from 8 fields with each form of the command. Each field expects 1000 hits, with
+ * a standard deviation of about 30. */
 TEST(hrandfield_is_fair)
 {
     static const char *lines[] = {"hrandfield h", "hrandfield h 1", "hrandfield h -1"};
     WORLD(w);
-    w.once = true;
+    w.unchecked = true;
     world_run(&w, "hset h a 1 aa 2 aaa 3 aaaa 4 z 5 zz 6 zzz 7 zzzz 8");
     for (size_t l = 0; l < sizeof lines / sizeof *lines; l++) {
         uint32_t hits[8] = {0};
@@ -276,10 +277,10 @@ TEST(hrandfield_is_fair)
     world_deinit(&w);
 }
 
-TEST(hrandfield_refuses_a_reply_that_the_client_asked_to_be_endless)
+TEST(hrandfield_rejects_a_count_that_makes_the_reply_too_large)
 {
     WORLD(w);
-    w.once = true;
+    w.unchecked = true;
     char *value = malloc(1000);
     memset(value, 'v', 1000);
     struct bytes v[4] = {BYTES("hset"), BYTES("h"), BYTES("f"), bytes_of(value, 1000)};
@@ -311,8 +312,8 @@ TEST(hscan_returns_a_small_hash_whole)
     world_deinit(&w);
 }
 
-/* A name of 1 to 10 bytes of few kinds, zeros among them: names that differ only in padding or
- * behind 7 bytes are common. */
+/* Returns a name of up to 10 bytes from a small alphabet that includes zero. Many names therefore
+ * differ only in trailing zeros or after the seventh byte. */
 static struct bytes scan_name(uint8_t name[16], uint32_t number)
 {
     static const uint8_t letters[] = {0, 0, 1, 'a', 0xff};
@@ -331,8 +332,8 @@ static void scan_set(struct world *w, uint32_t number, bool there)
     world_run_args(w, v, there ? 4 : 3);
 }
 
-/* Walks h to the end, changing the fields with odd numbers between the calls; marks what was seen.
- * Returns the number of calls. */
+/* Scans `h` to the end and marks the returned fields in `seen`. Changes odd-numbered fields between
+ * calls. Returns the number of calls. */
 static uint32_t scan_under_churn(struct world *w, struct prng *r, uint32_t fields, bool *seen,
                                  const char *count)
 {
@@ -345,11 +346,12 @@ static uint32_t scan_under_churn(struct world *w, struct prng *r, uint32_t field
         snprintf(text, sizeof text, "%llu", (unsigned long long)cursor);
         v[2] = bytes_str(text);
         struct bytes reply = world_run_raw(w, v, 6);
-        const char *at = strchr((const char *)reply.data, '\n') + 1; /* behind *2 */
-        at = strchr(at, '\n') + 1; /* behind $size of the cursor */
+        const char *at = strchr((const char *)reply.data, '\n') + 1; /* Skips "*2". */
+        at = strchr(at, '\n') + 1; /* Skips the cursor's "$size". */
         before = cursor;
         cursor = strtoull(at, NULL, 10);
-        assert_true(cursor == 0 || (cursor > before && cursor < 1ull << 53)); /* fits a double */
+        /* Fits into a double. */
+        assert_true(cursor == 0 || (cursor > before && cursor < 1ull << 53));
         for (uint32_t i = 0; i < fields; i++) {
             uint8_t name[16], item[32];
             struct bytes s = scan_name(name, i);
@@ -365,20 +367,20 @@ static uint32_t scan_under_churn(struct world *w, struct prng *r, uint32_t field
     return calls;
 }
 
-TEST(hscan_returns_every_field_that_is_there_all_the_time)
+TEST(hscan_returns_every_field_that_exists_throughout_the_scan)
 {
     enum { FIELDS = 2400 };
     WORLD(w);
     struct prng r;
     prng_init(&r, 7);
-    w.once = true;
+    w.unchecked = true;
     for (uint32_t i = 0; i < FIELDS; i++) scan_set(&w, i, true);
     for (int round = 0; round < 3; round++) {
         static bool seen[FIELDS];
         memset(seen, 0, sizeof seen);
-        for (uint32_t i = 0; i < FIELDS; i += 2)
-            scan_set(&w, i, true); /* an odd number may have the same name */
-        /* Odd fields that share the name of an even one must stay. */
+        /* An odd-numbered field with the same name may have been deleted. */
+        for (uint32_t i = 0; i < FIELDS; i += 2) scan_set(&w, i, true);
+        /* The check below skips fields that share their name with an odd-numbered one. */
         uint32_t calls = scan_under_churn(&w, &r, FIELDS, seen, round ? "100" : "10");
         assert_true(calls > 5);
         for (uint32_t i = 0; i < FIELDS; i += 2) {
@@ -392,17 +394,17 @@ TEST(hscan_returns_every_field_that_is_there_all_the_time)
     world_deinit(&w);
 }
 
-TEST(hscan_gives_count_fields_a_call_whatever_they_are_called)
+TEST(hscan_returns_count_fields_per_call_even_if_names_share_a_prefix)
 {
     WORLD(w);
-    w.once = true;
+    w.unchecked = true;
     char line[64];
     uint64_t seen = 0, cursor = 0;
     for (int i = 0; i < 1000; i++) {
         snprintf(line, sizeof line, "hset h same-prefix-%d v", i);
         world_run(&w, line);
     }
-    w.once = false;
+    w.unchecked = false;
     do {
         snprintf(line, sizeof line, "hscan h %llu count 10 novalues", (unsigned long long)cursor);
         const char *text = world_run(&w, line);
@@ -416,39 +418,39 @@ TEST(hscan_gives_count_fields_a_call_whatever_they_are_called)
     world_deinit(&w);
 }
 
-/* ---- against a naive twin ---- */
+/* ---- comparison with a reference model ---- */
 
-enum { TWIN_FIELDS = 12 };
+enum { MODEL_FIELDS = 12 };
 
-struct twin {
-    bool there[TWIN_FIELDS];
-    int64_t value[TWIN_FIELDS];
+struct model {
+    bool there[MODEL_FIELDS];
+    int64_t value[MODEL_FIELDS];
 };
 
-static uint32_t twin_count(const struct twin *t)
+static uint32_t model_count(const struct model *t)
 {
     uint32_t n = 0;
-    for (int i = 0; i < TWIN_FIELDS; i++) n += t->there[i];
+    for (int i = 0; i < MODEL_FIELDS; i++) n += t->there[i];
     return n;
 }
 
-static void twin_expect(struct world *w, const char *line, int64_t expected)
+static void model_expect(struct world *w, const char *line, int64_t expected)
 {
     char text[32];
     snprintf(text, sizeof text, "%lld", (long long)expected);
     assert_string_equal(world_run(w, line), text);
 }
 
-/* `prefix` of all names: how long they are decides how the hash is stored. */
-static void twin_run(const char *prefix)
+/* All field names start with `prefix`. Its length determines the encoding of the hash. */
+static void model_run(const char *prefix)
 {
     WORLD(w);
-    struct twin t = {0};
+    struct model t = {0};
     struct prng r;
     char line[320];
     prng_init(&r, 3);
     for (int step = 0; step < 3000; step++) {
-        int f = (int)prng_below(&r, TWIN_FIELDS), g = (int)prng_below(&r, TWIN_FIELDS);
+        int f = (int)prng_below(&r, MODEL_FIELDS), g = (int)prng_below(&r, MODEL_FIELDS);
         int64_t n = (int64_t)prng_below(&r, 1000) - 500, expected;
         switch (prng_below(&r, 6)) {
         case 0:
@@ -475,21 +477,21 @@ static void twin_run(const char *prefix)
             snprintf(line, sizeof line, "hsetnx h %s%d %lld", prefix, f, (long long)n);
             break;
         case 4:
-            expected = twin_count(&t);
+            expected = model_count(&t);
             snprintf(line, sizeof line, "hlen h");
             break;
         default:
-            expected = twin_count(&t) > 0;
+            expected = model_count(&t) > 0;
             if (prng_chance(&r, 900000)) {
                 snprintf(line, sizeof line, "exists h");
             } else {
                 snprintf(line, sizeof line, "del h");
-                t = (struct twin){0};
+                t = (struct model){0};
             }
         }
-        twin_expect(&w, line, expected);
+        model_expect(&w, line, expected);
         snprintf(line, sizeof line, "hincrby h %s%d 0", prefix, g);
-        if (t.there[g]) twin_expect(&w, line, t.value[g]);
+        if (t.there[g]) model_expect(&w, line, t.value[g]);
     }
     world_deinit(&w);
 }
@@ -498,25 +500,26 @@ TEST(random_commands_agree_with_an_array)
 {
     char prefix[128];
     for (size_t size = 0; size < sizeof prefix;
-         size += 9) { /* from 80 on it does not stay packed */
+         size += 9) { /* From 80 bytes, the hash outgrows the packed encoding. */
         memset(prefix, 'f', size);
         prefix[size] = 0;
-        twin_run(prefix);
+        model_run(prefix);
     }
 }
 
-/* ---- packed, and not ---- */
+/* ---- packed and unpacked encodings ---- */
 
-#define FITS (FIELDS_PACKED_MAX - 1 - 1 - 2) /* beside a name of one byte and the two lengths */
+/* Leaves space for a one-byte name and two lengths. */
+#define FITS (FIELDS_PACKED_MAX - 1 - 1 - 2)
 
-TEST(a_hash_is_one_record_up_to_a_size_and_runs_past_it)
+TEST(a_hash_is_packed_into_one_row_only_up_to_a_size_limit)
 {
     WORLD(w);
     put_sized(&w, "h", "a", FITS);
     assert_int_equal(w.count, 1);
     put_sized(&w, "h", "a", FITS + 1);
     assert_int_equal(world_rows(&w, KEYS_SUB), 1);
-    put_sized(&w, "h", "a", 1); /* and back */
+    put_sized(&w, "h", "a", 1); /* The hash shrinks back to one row. */
     put_sized(&w, "h", "b", 1);
     EXPECT_RUN(&w, "hmget h a b", "['v', 'v']");
     assert_int_equal(w.count, 1);
@@ -541,11 +544,12 @@ TEST(a_hash_that_grows_past_the_size_keeps_every_field_once)
     EXPECT_RUN(&w, "hlen h", "5");
     EXPECT_RUN(&w, "hmget h a b c d", "['one', 'new', '3', '5']");
     EXPECT_RUN(&w, "hstrlen h big", "1199");
-    EXPECT_RUN(&w, "hkeys h", "['d', 'b', 'big', 'c', 'a']"); /* by a hash of them */
+    /* Ordered by the hash of the name. */
+    EXPECT_RUN(&w, "hkeys h", "['d', 'b', 'big', 'c', 'a']");
     world_deinit(&w);
 }
 
-TEST(what_is_packed_is_copied_renamed_and_expires_as_the_rest)
+TEST(a_packed_hash_supports_copy_rename_and_expiry)
 {
     WORLD(w);
     world_run(&w, "hset {k}h a 1 b 2");
@@ -565,7 +569,7 @@ TEST(what_is_packed_is_copied_renamed_and_expires_as_the_rest)
     world_deinit(&w);
 }
 
-/* ---- as versions before wrote it ---- */
+/* ---- the encoding of earlier versions ---- */
 
 static void old_hash(struct world *w, const char *name, int fields)
 {
@@ -586,7 +590,7 @@ static void old_hash(struct world *w, const char *name, int fields)
     buf_deinit(&effects), buf_deinit(&key), buf_deinit(&value);
 }
 
-TEST(a_hash_of_rows_is_read_and_changed_as_it_is)
+TEST(a_legacy_hash_with_one_row_per_field_is_read_and_changed_in_place)
 {
     WORLD(w);
     old_hash(&w, "h", 4);
@@ -598,7 +602,7 @@ TEST(a_hash_of_rows_is_read_and_changed_as_it_is)
     assert_int_equal(world_rows(&w, KEYS_SUB), 4);
     EXPECT_RUN(&w, "hscan h 0",
                "['0', ['f001', 'new', 'f002', '42', 'f003', '003', 'f004', '004']]");
-    EXPECT_RUN(&w, "hpexpire h 100 fields 1 f003", "[1]"); /* now it is in maps */
+    EXPECT_RUN(&w, "hpexpire h 100 fields 1 f003", "[1]"); /* Converts the hash to counted maps. */
     assert_int_equal(world_rows(&w, KEYS_SUB), 0);
     EXPECT_RUN(&w, "hmget h f000 f001 f002 f003 f004", "[nil, 'new', '42', '003', '004']");
     old_hash(&w, "old", 3);
@@ -609,7 +613,7 @@ TEST(a_hash_of_rows_is_read_and_changed_as_it_is)
     world_deinit(&w);
 }
 
-/* ---- fields that expire ---- */
+/* ---- field expiry ---- */
 
 TEST(fields_expire_one_by_one_and_the_key_with_the_last)
 {
@@ -629,11 +633,11 @@ TEST(fields_expire_one_by_one_and_the_key_with_the_last)
     w.now_ms += 1;
     EXPECT_RUN(&w, "hlen h", "3");
     EXPECT_RUN(&w, "hget h b", "nil");
-    EXPECT_RUN(&w, "hset h b again a again", "1"); /* a is set anew: it expires no more */
+    EXPECT_RUN(&w, "hset h b again a again", "1"); /* Setting `a` clears its expiry. */
     w.now_ms += 400;
     EXPECT_RUN(&w, "hkeys h", "['d', 'b', 'c', 'a']");
     EXPECT_RUN(&w, "hdel h a b d", "3");
-    EXPECT_RUN(&w, "hincrby h c 1", "4"); /* that keeps its time */
+    EXPECT_RUN(&w, "hincrby h c 1", "4"); /* HINCRBY keeps the field's expiry. */
     w.now_ms += 10000;
     EXPECT_RUN(&w, "hgetall h", "[]");
     EXPECT_RUN(&w, "exists h", "0");
@@ -641,7 +645,7 @@ TEST(fields_expire_one_by_one_and_the_key_with_the_last)
     world_deinit(&w);
 }
 
-TEST(many_fields_that_are_over_are_there_for_nobody)
+TEST(many_expired_fields_are_invisible_to_all_commands)
 {
     WORLD(w);
     char line[64];
@@ -653,7 +657,7 @@ TEST(many_fields_that_are_over_are_there_for_nobody)
     EXPECT_RUN(&w, "copy g i", "1");
     w.now_ms += 51;
     EXPECT_RUN(&w, "hlen g", "100");
-    assert_true(w.wrote); /* what was seen gone stays gone */
+    assert_true(w.wrote); /* The read deletes the expired fields, so they cannot reappear. */
     assert_int_equal(text_items(world_run(&w, "hrandfield g 1000")), 100);
     assert_int_equal(text_items(world_run(&w, "hkeys g")), 100);
     EXPECT_RUN(&w, "hget i f1", "nil");
@@ -664,7 +668,7 @@ TEST(many_fields_that_are_over_are_there_for_nobody)
     world_deinit(&w);
 }
 
-TEST(hgetex_and_hsetex_read_and_set_with_a_time)
+TEST(hgetex_and_hsetex_read_and_set_fields_with_a_ttl)
 {
     WORLD(w);
     EXPECT_RUN(&w, "hsetex h fields 2 a 1 b 2", "1");

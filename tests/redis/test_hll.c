@@ -1,5 +1,5 @@
-/* HyperLogLogs: what they count, and that no value, however broken, does harm. The numbers are
- * those that redis-server 7.0 answers; differential.py compares more of them. */
+/* Tests for HyperLogLog estimates and for the safe handling of corrupt values. The expected numbers
+ * come from redis-server 7.0, and differential.py compares more of them. */
 #include "redis/world.h"
 #include "base/prng.h"
 #include "shard/key_layout.h"
@@ -7,7 +7,7 @@
 static const char *const broken = "INVALIDOBJ Corrupted HLL object detected";
 static const char *const other = "WRONGTYPE Key is not a valid HyperLogLog string value.";
 
-/* PFADD a with the numbers from `from` up to `to`, a hundred at a time. */
+/* Adds the numbers in [from, to) to the key `a`, 100 per PFADD. */
 static void count(struct world *w, int from, int to)
 {
     char text[100][12];
@@ -20,7 +20,7 @@ static void count(struct world *w, int from, int to)
     }
 }
 
-TEST(it_counts_as_redis_does)
+TEST(pfcount_returns_the_same_estimates_as_redis)
 {
     WORLD(w);
     EXPECT_RUN(&w, "pfcount a", "0");
@@ -37,11 +37,11 @@ TEST(it_counts_as_redis_does)
     EXPECT_RUN(&w, "pfdebug encoding a", "dense");
     EXPECT_RUN(&w, "strlen a", "12304");
     count(&w, 0, 10000);
-    assert_false(w.wrote); /* nothing new */
+    assert_false(w.wrote); /* No register has changed. */
     world_deinit(&w);
 }
 
-TEST(a_value_is_written_as_redis_writes_it_and_may_come_from_there)
+TEST(values_use_the_same_encoding_as_redis)
 {
     WORLD(w);
     EXPECT_RUN(&w, "pfadd a x y", "1");
@@ -53,7 +53,7 @@ TEST(a_value_is_written_as_redis_writes_it_and_may_come_from_there)
     EXPECT_RUN(&w, "pfdebug todense a", "0");
     EXPECT_RUN(&w, "pfdebug decode a", "ERR HLL encoding is not sparse");
     EXPECT_RUN(&w, "pfcount a", "2");
-    /* Its answer is believed while it says that it is true. */
+    /* The cached cardinality is used as long as the header marks it as valid. */
     EXPECT_RUN(
         &w, "set b \"HYLL\\x01\\x00\\x00\\x00\\x07\\x00\\x00\\x00\\x00\\x00\\x00\\x00\\x7f\\xff\"",
         "OK");
@@ -84,10 +84,10 @@ TEST(merging_keeps_the_time_to_live_and_leaves_the_sources_alone)
     world_deinit(&w);
 }
 
-/* ---- broken values ---- */
+/* ---- corrupt values ---- */
 
-/* Makes `a`, the only key, this string, in memory of just its size: so a sanitizer sees who reads
- * beyond it. */
+/* Sets `a`, the only key, to `value` in an allocation of the exact size, so that ASan detects an
+ * overrun. */
 static void set_exact(struct world *w, struct bytes value)
 {
     struct bytes v[] = {BYTES("set"), BYTES("a"), value};
@@ -98,8 +98,8 @@ static void set_exact(struct world *w, struct bytes value)
     w->rows[0].value = exact;
 }
 
-/* Every command answers; a value that is refused is left as it is. */
-static void ask_all(struct world *w, struct bytes value)
+/* Runs each command on `value` and checks that a rejected value is left unchanged. */
+static void run_all_commands(struct world *w, struct bytes value)
 {
     static const char *const lines[] = {"pfcount a",        "pfcount a b",      "pfadd a x y z",
                                         "pfdebug decode a", "pfdebug getreg a", "pfmerge a b"};
@@ -110,20 +110,20 @@ static void ask_all(struct world *w, struct bytes value)
     }
 }
 
-static struct bytes value_of_a(struct world *w, struct buf *room)
+static struct bytes value_of_a(struct world *w, struct buf *storage)
 {
     const struct buf *value = &w->rows[0].value;
-    buf_clear(room);
-    buf_append(room, value->data + 2, value->size - 2); /* redis/encoding/object.h */
-    return buf_bytes(room);
+    buf_clear(storage);
+    buf_append(storage, value->data + 2, value->size - 2); /* See redis/encoding/object.h. */
+    return buf_bytes(storage);
 }
 
-TEST(a_cut_value_is_refused)
+TEST(a_truncated_value_is_rejected)
 {
     WORLD(w);
-    struct buf room = {0};
+    struct buf storage = {0};
     count(&w, 0, 50);
-    struct bytes whole = value_of_a(&w, &room);
+    struct bytes whole = value_of_a(&w, &storage);
     assert_true(whole.size > 100);
     for (size_t size = 0; size < whole.size; size++) {
         set_exact(&w, bytes_of(whole.data, size));
@@ -133,35 +133,35 @@ TEST(a_cut_value_is_refused)
     }
     EXPECT_RUN(&w, "flushall", "OK");
     count(&w, 0, 5000);
-    whole = value_of_a(&w, &room);
+    whole = value_of_a(&w, &storage);
     assert_int_equal(whole.size, 12304);
     for (size_t size = 12300; size < whole.size; size++) {
         set_exact(&w, bytes_of(whole.data, size));
         EXPECT_RUN(&w, "pfcount a", other);
     }
-    buf_deinit(&room);
+    buf_deinit(&storage);
     world_deinit(&w);
 }
 
-TEST(a_flipped_value_does_no_harm)
+TEST(a_value_with_flipped_bits_is_handled_safely)
 {
     WORLD(w);
-    struct buf room = {0};
+    struct buf storage = {0};
     struct prng r;
     prng_init(&r, 3);
     for (int elements = 30; elements <= 3000; elements *= 10) {
         EXPECT_RUN(&w, "flushall", "OK");
         count(&w, 0, elements);
-        (void)value_of_a(&w, &room);
+        (void)value_of_a(&w, &storage);
         for (int round = 0; round < 300; round++) {
-            size_t at = (size_t)prng_below(&r, prng_below(&r, 4) ? room.size : 20);
-            uint8_t was = room.data[at];
-            room.data[at] ^= (uint8_t)(1 << prng_below(&r, 8));
-            ask_all(&w, buf_bytes(&room));
-            if (prng_below(&r, 3)) room.data[at] = was; /* or they add up */
+            size_t at = (size_t)prng_below(&r, prng_below(&r, 4) ? storage.size : 20);
+            uint8_t was = storage.data[at];
+            storage.data[at] ^= (uint8_t)(1 << prng_below(&r, 8));
+            run_all_commands(&w, buf_bytes(&storage));
+            if (prng_below(&r, 3)) storage.data[at] = was; /* Otherwise the flips accumulate. */
         }
     }
-    buf_deinit(&room);
+    buf_deinit(&storage);
     world_deinit(&w);
 }
 

@@ -1,5 +1,5 @@
-/* Exactly-once requests where they are evaluated: the first answer comes again, and nothing is done
- * a second time. */
+/* Tests for the evaluation of requests with an idempotency token. A repeated request returns the
+ * first reply and is not executed again. */
 #include "redis/world.h"
 #include "redis/command/idempotency.h"
 #include "redis/acl/user.h"
@@ -10,7 +10,7 @@
     "use a new token"
 #define BAD "ERR malformed internal SYNOD ONCE request from another node; this is a bug in synod"
 
-TEST(a_repeated_request_gets_the_first_answer_and_does_nothing)
+TEST(a_repeated_request_gets_the_first_reply_and_changes_nothing)
 {
     WORLD(w);
     EXPECT_RUN(&w, "synod once t incrby a 5", "5");
@@ -27,8 +27,8 @@ TEST(a_repeated_request_gets_the_first_answer_and_does_nothing)
     world_deinit(&w);
 }
 
-/* Also that something failed, or was not to be done: a late copy does not do it after all. */
-TEST(every_answer_of_an_evaluation_is_kept)
+/* Failures are stored too, so that a delayed duplicate cannot succeed later. */
+TEST(error_and_nil_replies_are_stored_too)
 {
     WORLD(w);
     EXPECT_RUN(&w, "set a x", "OK");
@@ -54,13 +54,13 @@ TEST(a_token_of_another_request_is_refused)
     EXPECT_RUN(&w, "synod once t incr a", OTHER);
     EXPECT_RUN(&w, "synod once t append a 5", OTHER);
     assert_false(w.wrote);
-    EXPECT_RUN(&w, "synod once t incrby b 5", "5"); /* of another slot: another token */
+    EXPECT_RUN(&w, "synod once t incrby b 5", "5"); /* Tokens are scoped to a slot. */
     EXPECT_RUN(&w, "synod once s mset a 12 b 3", "OK");
     EXPECT_RUN(&w, "synod once s mset a 1 2b 3", OTHER);
     world_deinit(&w);
 }
 
-TEST(an_answer_is_forgotten_when_its_time_has_come_and_not_before)
+TEST(a_stored_reply_expires_after_its_ttl_and_not_before)
 {
     WORLD(w);
     int64_t begin = w.now_ms;
@@ -76,8 +76,8 @@ TEST(an_answer_is_forgotten_when_its_time_has_come_and_not_before)
     world_deinit(&w);
 }
 
-/* Not counted, not found by a walk; FLUSHALL forgets them. */
-TEST(answers_are_no_keys)
+/* DBSIZE and SCAN ignore stored replies, and FLUSHALL deletes them. */
+TEST(stored_replies_are_not_visible_as_keys)
 {
     WORLD(w);
     EXPECT_RUN(&w, "synod once t incr {a}1", "1");
@@ -92,7 +92,7 @@ TEST(answers_are_no_keys)
     world_deinit(&w);
 }
 
-TEST(an_answer_is_of_one_version_of_the_protocol)
+TEST(a_stored_reply_is_valid_for_one_resp_version_only)
 {
     WORLD(w);
     EXPECT_RUN(&w, "set a 1", "OK");
@@ -106,7 +106,7 @@ TEST(an_answer_is_of_one_version_of_the_protocol)
     world_deinit(&w);
 }
 
-TEST(what_nobody_sends_is_refused)
+TEST(malformed_internal_requests_are_rejected)
 {
     WORLD(w);
     EXPECT_RUN(&w, "synod once t get a", BAD);
@@ -161,15 +161,15 @@ TEST(an_equal_fingerprint_does_not_reveal_the_reply_of_another_user)
     world_deinit(&w);
 }
 
-TEST(a_reply_stored_below_level_3_has_the_old_format_and_stays_valid)
+TEST(a_reply_stored_below_cluster_version_3_has_the_old_format_and_stays_valid)
 {
     const struct user ann = {.id = 2}, bob = {.id = 3};
     WORLD(w);
     w.user = &ann;
-    w.level = 2;
+    w.cluster_version = 2;
     EXPECT_RUN(&w, "synod once t incr a", "1");
     assert_memory_equal(stored_fingerprint(&w) + 8, "\2:1\r\n", 5);
-    w.level = 3;
+    w.cluster_version = 3;
     EXPECT_RUN(&w, "synod once t incr a", "1");
     w.user = &bob;
     EXPECT_RUN(&w, "synod once t incr a", OTHER);

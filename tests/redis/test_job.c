@@ -1,4 +1,5 @@
-/* The rows of jobs where they are evaluated: what each command changes, and what it refuses. */
+/* Tests for the internal commands that maintain the rows of jobs: the changes that each command
+ * makes, and the requests that it rejects. */
 #include "redis/world.h"
 #include "base/prng.h"
 #include "redis/internal/db_snapshot.h"
@@ -11,32 +12,32 @@
 
 #define BAD "ERR malformed internal job request from another node; this is a bug in synod"
 
-/* ---- saying it ---- */
+/* ---- building commands ---- */
 
-struct said { /* arguments; those that are numbers are kept here */
+struct arg_list { /* Command arguments, with storage for the numeric ones. */
     struct bytes v[64];
     uint8_t number[64][8];
     bool is_number[64];
     uint32_t count;
 };
 
-static void word(struct said *s, struct bytes w)
+static void word(struct arg_list *s, struct bytes w)
 {
     s->v[s->count++] = w;
 }
 
-static void number(struct said *s, uint64_t n)
+static void number(struct arg_list *s, uint64_t n)
 {
     for (int i = 0; i < 8; i++) s->number[s->count][i] = (uint8_t)(n >> 8 * i);
     s->is_number[s->count++] = true;
 }
 
-static struct said said(const char *command, const char *what)
+static struct arg_list new_args(const char *command, const char *subcommand)
 {
-    struct said s = {0};
+    struct arg_list s = {0};
     word(&s, BYTES("SYNOD"));
     word(&s, bytes_str(command));
-    if (what) word(&s, bytes_str(what));
+    if (subcommand) word(&s, bytes_str(subcommand));
     return s;
 }
 
@@ -46,27 +47,27 @@ static struct said said(const char *command, const char *what)
         for (size_t i_ = 0; i_ < sizeof list / sizeof *list; i_++) number(&(s), list[i_]);         \
     } while (0)
 
-/* Borrows from where s is now. */
-static struct cmd_args args_of(struct said *s)
+/* The result borrows from `s`, which must not move while the result is in use. */
+static struct cmd_args args_of(struct arg_list *s)
 {
     for (uint32_t i = 0; i < s->count; i++)
         if (s->is_number[i]) s->v[i] = bytes_of(s->number[i], 8);
     return (struct cmd_args){s->v, s->count};
 }
 
-static const char *run_said(struct world *w, struct said *s)
+static const char *run_args(struct world *w, struct arg_list *s)
 {
     struct cmd_args a = args_of(s);
     return world_run_args(w, a.v, a.count);
 }
 
-static struct bytes run_raw(struct world *w, struct said *s)
+static struct bytes run_raw(struct world *w, struct arg_list *s)
 {
     struct cmd_args a = args_of(s);
     return world_run_raw(w, a.v, a.count);
 }
 
-#define EXPECT_SAID(w, s, expected) assert_string_equal(run_said(w, &(s)), expected)
+#define EXPECT_ARGS(w, s, expected) assert_string_equal(run_args(w, &(s)), expected)
 
 static struct bytes bulk(struct bytes reply)
 {
@@ -84,7 +85,8 @@ static uint64_t job_of(struct bytes reply)
     return reader_u64(&r);
 }
 
-/* A spec that has a name of its own, so that two differ. */
+/* Returns an encoded job spec that contains `name`, so that different names give different
+ * specs. */
 static struct buf spec_of(const char *name, bool into)
 {
     struct buf out = {0};
@@ -108,51 +110,51 @@ static uint64_t new_job(struct world *w, const char *name, bool into)
     return job;
 }
 
-static const char *record(struct world *w, uint64_t job, struct at at, uint64_t base_epoch,
-                          uint64_t base_revision)
+static const char *record(struct world *w, uint64_t job, struct record_fields at,
+                          uint64_t base_epoch, uint64_t base_revision)
 {
     struct buf bytes = record_of(at);
-    struct said s = said("JOB", "RECORD");
+    struct arg_list s = new_args("JOB", "RECORD");
     NUMBERS(s, job, at.epoch, at.revision, base_epoch, base_revision);
     word(&s, buf_bytes(&bytes));
-    const char *reply = run_said(w, &s);
+    const char *reply = run_args(w, &s);
     buf_deinit(&bytes);
     return reply;
 }
 
 #define EXPECT_RECORD(w, job, base_epoch, base_revision, expected, ...)                            \
-    assert_string_equal(record(w, job, (struct at){__VA_ARGS__}, base_epoch, base_revision),       \
-                        expected)
+    assert_string_equal(                                                                           \
+        record(w, job, (struct record_fields){__VA_ARGS__}, base_epoch, base_revision), expected)
 
 static const char *publish(struct world *w, uint64_t job, uint64_t epoch, uint64_t revision,
                            const char *const *pairs)
 {
-    struct buf bytes = record_of((struct at){epoch, revision + 1, JOB_DONE, false});
-    struct said s = said("JOB-PUBLISH", NULL);
+    struct buf bytes = record_of((struct record_fields){epoch, revision + 1, JOB_DONE, false});
+    struct arg_list s = new_args("JOB-PUBLISH", NULL);
     NUMBERS(s, job, epoch, revision);
     word(&s, buf_bytes(&bytes));
     for (; pairs && *pairs; pairs++) word(&s, bytes_str(*pairs));
-    const char *reply = run_said(w, &s);
+    const char *reply = run_args(w, &s);
     buf_deinit(&bytes);
     return reply;
 }
 
-static struct said about(const char *what, uint64_t job)
+static struct arg_list job_args(const char *subcommand, uint64_t job)
 {
-    struct said s = said("JOB", what);
+    struct arg_list s = new_args("JOB", subcommand);
     number(&s, job);
     return s;
 }
 
-static const char *ask(struct world *w, const char *what, uint64_t job)
+static const char *run_for_job(struct world *w, const char *subcommand, uint64_t job)
 {
-    struct said s = about(what, job);
-    return run_said(w, &s);
+    struct arg_list s = job_args(subcommand, job);
+    return run_args(w, &s);
 }
 
 static struct job_owned own(struct world *w, uint64_t job)
 {
-    struct said s = about("OWN", job);
+    struct arg_list s = job_args("OWN", job);
     struct job_owned o;
     assert_true(job_owned_get(bulk(run_raw(w, &s)), &o));
     return o;
@@ -169,27 +171,27 @@ static struct job_rows get(struct world *w, const char *name)
 static const char *stage(struct world *w, uint64_t job, uint64_t epoch, uint32_t n, uint32_t piece,
                          const char *pairs)
 {
-    struct said s = said("JOB", "STAGE");
+    struct arg_list s = new_args("JOB", "STAGE");
     NUMBERS(s, job, 1, epoch, n, piece);
     word(&s, bytes_str(pairs));
-    return run_said(w, &s);
+    return run_args(w, &s);
 }
 
 static const char *staged(struct world *w, uint64_t job, uint64_t epoch, uint32_t n, uint32_t piece)
 {
-    struct said s = said("JOB-READ", "STAGED");
+    struct arg_list s = new_args("JOB-READ", "STAGED");
     NUMBERS(s, job, 1, epoch, n, piece);
-    return run_said(w, &s);
+    return run_args(w, &s);
 }
 
 static const char *clean(struct world *w, uint64_t job, uint64_t epoch)
 {
-    struct said s = said("JOB", "CLEAN");
+    struct arg_list s = new_args("JOB", "CLEAN");
     NUMBERS(s, job, epoch);
-    return run_said(w, &s);
+    return run_args(w, &s);
 }
 
-/* Rows of this kind that the job has. */
+/* Returns the number of job rows of this kind. */
 static uint32_t rows_of(const struct world *w, uint8_t kind)
 {
     uint32_t n = 0;
@@ -202,7 +204,7 @@ static uint32_t rows_of(const struct world *w, uint8_t kind)
 
 /* ---- NEW ---- */
 
-TEST(a_job_that_is_asked_for_twice_is_one)
+TEST(submitting_a_job_twice_creates_one_job)
 {
     WORLD(w);
     uint64_t a = new_job(&w, "a", false), b = new_job(&w, "b", false);
@@ -225,7 +227,7 @@ TEST(a_job_that_is_asked_for_twice_is_one)
     world_deinit(&w);
 }
 
-/* The next id that is drawn is taken: another one is. */
+/* Resetting the seed draws an id that is in use, so the command must draw another. */
 TEST(ids_do_not_collide)
 {
     WORLD(w);
@@ -237,14 +239,14 @@ TEST(ids_do_not_collide)
     world_deinit(&w);
 }
 
-TEST(what_is_malformed_is_an_error)
+TEST(malformed_job_commands_are_rejected)
 {
     WORLD(w);
     EXPECT_RUN(&w, "synod job new a nospec", BAD);
     EXPECT_RUN(&w, "synod job new a", BAD);
     EXPECT_RUN(&w, "synod job own 1", BAD);
     EXPECT_RUN(&w, "synod job nosuch 12345678", BAD);
-    EXPECT_RUN(&w, "synod job get a", BAD); /* of JOB-READ */
+    EXPECT_RUN(&w, "synod job get a", BAD); /* GET belongs to JOB-READ. */
     EXPECT_RUN(&w, "synod job-read cancel 12345678", BAD);
     struct buf spec = spec_of("a", false);
     char name[JOB_NAME_MAX + 2] = {0};
@@ -258,13 +260,13 @@ TEST(what_is_malformed_is_an_error)
     assert_string_equal(world_run_args(&w, v, 5), BAD);
 
     uint64_t job = new_job(&w, "a", false);
-    struct said s = about("RECORD", job);
+    struct arg_list s = job_args("RECORD", job);
     NUMBERS(s, 1, 1, 0, 0);
     word(&s, BYTES("norecord"));
-    EXPECT_SAID(&w, s, BAD);
-    struct buf record = record_of((struct at){1, 2, JOB_MAP, false});
-    s.v[s.count - 1] = buf_bytes(&record); /* of another revision than said */
-    EXPECT_SAID(&w, s, BAD);
+    EXPECT_ARGS(&w, s, BAD);
+    struct buf record = record_of((struct record_fields){1, 2, JOB_MAP, false});
+    s.v[s.count - 1] = buf_bytes(&record); /* Its revision differs from the argument. */
+    EXPECT_ARGS(&w, s, BAD);
     assert_int_equal(rows_of(&w, 'r'), 0);
     buf_deinit(&spec), buf_deinit(&record);
     world_deinit(&w);
@@ -276,12 +278,12 @@ static void end_job(struct world *w, uint64_t job, bool dropped)
     if (dropped) EXPECT_RECORD(w, job, 0, 0, "1", 1, 2, JOB_FAILED, true);
 }
 
-TEST(so_many_jobs_live_and_so_many_are_remembered)
+TEST(the_numbers_of_active_and_finished_jobs_are_bounded)
 {
     WORLD(w);
     char name[16];
     uint64_t job[JOB_LIVE_MAX], first = 0;
-    w.once = true;
+    w.unchecked = true;
     for (int i = 0; i < JOB_LIVE_MAX; i++) {
         snprintf(name, sizeof name, "live%d", i);
         job[i] = new_job(&w, name, false);
@@ -291,7 +293,7 @@ TEST(so_many_jobs_live_and_so_many_are_remembered)
     assert_string_equal(world_run_args(&w, v, 5),
                         "ERR there are 16 unfinished jobs, which is the limit; wait for one to "
                         "end, or stop one with JOB CANCEL");
-    end_job(&w, job[0], false); /* the oldest of all, but not cleaned */
+    end_job(&w, job[0], false); /* This job is the oldest, but it is not cleaned up yet. */
     for (int i = 0; i < JOB_HISTORY_MAX + 1; i++) {
         w.now_ms++;
         snprintf(name, sizeof name, "old%d", i);
@@ -300,20 +302,20 @@ TEST(so_many_jobs_live_and_so_many_are_remembered)
         end_job(&w, old, true);
     }
     assert_int_equal(rows_of(&w, 'j'), JOB_LIVE_MAX + JOB_HISTORY_MAX);
-    w.once = false;
+    w.unchecked = false;
     new_job(&w, "x", false);
     assert_int_equal(rows_of(&w, 'j'), JOB_LIVE_MAX + JOB_HISTORY_MAX);
     EXPECT_RUN(&w, "synod job-read get old0", "nil");
     EXPECT_RUN(&w, "synod job-read get old1", "nil");
     (void)get(&w, "live0"), (void)get(&w, "old2");
-    assert_string_equal(ask(&w, "CANCEL", first), "nil");
+    assert_string_equal(run_for_job(&w, "CANCEL", first), "nil");
     assert_int_equal(rows_of(&w, 'n'), rows_of(&w, 'j'));
     assert_int_equal(rows_of(&w, 'h'), rows_of(&w, 'r'));
     buf_deinit(&spec);
     world_deinit(&w);
 }
 
-/* ---- owning and recording ---- */
+/* ---- ownership and records ---- */
 
 TEST(each_owner_has_a_higher_epoch)
 {
@@ -324,88 +326,92 @@ TEST(each_owner_has_a_higher_epoch)
     assert_true(o.epoch == 1 && o.submitted_ms + 5 == (uint64_t)w.now_ms);
     assert_true(!o.cancelled && bytes_equal(o.name, BYTES("a")) && o.record.size == 0);
     EXPECT_RECORD(&w, job, 0, 0, "1", 1, 1, JOB_MAP, false);
-    assert_string_equal(ask(&w, "CANCEL", job), "1");
+    assert_string_equal(run_for_job(&w, "CANCEL", job), "1");
     o = own(&w, job);
-    struct buf was = record_of((struct at){1, 1, JOB_MAP, false});
+    struct buf was = record_of((struct record_fields){1, 1, JOB_MAP, false});
     assert_true(o.epoch == 2 && o.cancelled && bytes_equal(o.record, buf_bytes(&was)));
-    assert_string_equal(ask(&w, "OWN", job + 1), "nil");
+    assert_string_equal(run_for_job(&w, "OWN", job + 1), "nil");
     assert_false(w.wrote);
     buf_deinit(&was);
     world_deinit(&w);
 }
 
-struct twin { /* what the world should have of one job's record */
-    bool is;
-    struct at at;
+struct model { /* The expected record of one job. */
+    bool exists;
+    struct record_fields at;
 };
 
-/* The rule as it stands at the head of job/job_state.h, word by word. */
-static const char *twin_record(struct twin *t, struct at r, uint64_t base_epoch,
-                               uint64_t base_revision)
+/* A literal implementation of the update rule at the top of job/job_state.h. */
+static const char *model_record(struct model *t, struct record_fields r, uint64_t base_epoch,
+                                uint64_t base_revision)
 {
-    const struct at *c = &t->at;
-    if (t->is && c->epoch == r.epoch && c->revision == r.revision)
-        return c->phase == r.phase ? "1" : "0"; /* DONE by a publication, FAILED by its owner */
-    bool first = !t->is && base_epoch == 0 && base_revision == 0;
-    bool same_epoch = t->is && c->epoch == r.epoch && c->revision < r.revision;
-    bool on_base = t->is && c->epoch == base_epoch && c->revision == base_revision;
-    bool back = t->is && (r.epoch < c->epoch || (r.epoch == c->epoch && r.revision < c->revision));
+    const struct record_fields *c = &t->at;
+    /* A publication and the owner may write DONE and FAILED at the same revision. */
+    if (t->exists && c->epoch == r.epoch && c->revision == r.revision)
+        return c->phase == r.phase ? "1" : "0";
+    bool first = !t->exists && base_epoch == 0 && base_revision == 0;
+    bool same_epoch = t->exists && c->epoch == r.epoch && c->revision < r.revision;
+    bool on_base = t->exists && c->epoch == base_epoch && c->revision == base_revision;
+    bool back =
+        t->exists && (r.epoch < c->epoch || (r.epoch == c->epoch && r.revision < c->revision));
     if (!(first || same_epoch || on_base) || back) return "0";
-    if (t->is && c->phase >= JOB_DONE && (r.phase != c->phase || (c->dropped && !r.dropped)))
+    if (t->exists && c->phase >= JOB_DONE && (r.phase != c->phase || (c->dropped && !r.dropped)))
         return "0";
-    if (r.phase == JOB_DONE && !(t->is && c->phase == JOB_DONE))
+    if (r.phase == JOB_DONE && !(t->exists && c->phase == JOB_DONE))
         return "ERR a job can be marked DONE only by SYNOD JOB-PUBLISH; this is a bug in synod";
-    *t = (struct twin){true, r};
+    *t = (struct model){true, r};
     return "1";
 }
 
-static const char *twin_publish(struct twin *t, uint64_t epoch, uint64_t revision)
+static const char *model_publish(struct model *t, uint64_t epoch, uint64_t revision)
 {
-    if (t->is && t->at.epoch == epoch && t->at.revision == revision + 1 && t->at.phase == JOB_DONE)
+    if (t->exists && t->at.epoch == epoch && t->at.revision == revision + 1 &&
+        t->at.phase == JOB_DONE)
         return "1";
-    if (!t->is || t->at.epoch != epoch || t->at.revision != revision ||
+    if (!t->exists || t->at.epoch != epoch || t->at.revision != revision ||
         t->at.phase != JOB_COMMITTING)
         return "0";
-    t->at = (struct at){epoch, revision + 1, JOB_DONE, false};
+    t->at = (struct record_fields){epoch, revision + 1, JOB_DONE, false};
     return "1";
 }
 
-static void expect_twin(struct world *w, const struct twin *t)
+static void expect_model(struct world *w, const struct model *t)
 {
     struct job_rows rows = get(w, "a");
     struct buf want = {0};
-    if (t->is) want = record_of(t->at);
+    if (t->exists) want = record_of(t->at);
     assert_true(bytes_equal(rows.record, buf_bytes(&want)));
     buf_deinit(&want);
 }
 
-TEST(records_follow_each_other_as_in_a_naive_twin)
+TEST(record_updates_agree_with_a_reference_model)
 {
     struct prng r;
     uint32_t ended = 0, done = 0, refused = 0;
     prng_init(&r, 4711);
     for (int round = 0; round < 60; round++) {
         WORLD(w);
-        w.once = round > 10;
-        struct twin t = {0};
+        w.unchecked = round > 10;
+        struct model t = {0};
         uint64_t job = new_job(&w, "a", false);
         for (int i = 0; i < 40; i++) {
             uint64_t epoch = 1 + prng_below(&r, 3), revision = 1 + prng_below(&r, 5);
-            bool knows = prng_below(&r, 2); /* the base that is there */
+            bool knows = prng_below(&r, 2); /* Whether to use the stored record as the base. */
             uint64_t be = knows ? t.at.epoch : prng_below(&r, 3);
             uint64_t br = knows ? t.at.revision : prng_below(&r, 4);
             uint8_t phase = (uint8_t)(i < 8 ? JOB_COMMITTING : prng_below(&r, JOB_CANCELLED + 1));
             if (prng_below(&r, 3) == 0) {
                 if (knows) epoch = t.at.epoch + !t.at.epoch, revision = t.at.revision;
                 assert_string_equal(publish(&w, job, epoch, revision, NULL),
-                                    twin_publish(&t, epoch, revision));
+                                    model_publish(&t, epoch, revision));
             } else {
-                struct at at = {epoch, revision, phase, phase >= JOB_DONE && prng_below(&r, 2)};
-                const char *want = twin_record(&t, at, be, br);
+                struct record_fields at = {epoch, revision, phase,
+                                           phase >= JOB_DONE && prng_below(&r, 2)};
+                const char *want = model_record(&t, at, be, br);
                 refused += want[0] == '0';
                 assert_string_equal(record(&w, job, at, be, br), want);
             }
-            expect_twin(&w, &t);
+            expect_model(&w, &t);
         }
         ended += t.at.phase > JOB_DONE;
         done += t.at.phase == JOB_DONE;
@@ -414,8 +420,8 @@ TEST(records_follow_each_other_as_in_a_naive_twin)
     assert_true(ended > 5 && done > 5 && refused > 100);
 }
 
-/* J6: whoever read the record before the end was written has no base to write on. */
-TEST(an_end_on_record_stays)
+/* J6: an owner that read the record before the final phase was written has no valid base. */
+TEST(a_recorded_final_phase_never_changes)
 {
     WORLD(w);
     uint64_t job = new_job(&w, "a", false);
@@ -424,43 +430,44 @@ TEST(an_end_on_record_stays)
     EXPECT_RECORD(&w, job, 1, 1, "0", 2, 2, JOB_MAP, false);
     EXPECT_RECORD(&w, job, 1, 2, "0", 2, 3, JOB_MAP, false);
     EXPECT_RECORD(&w, job, 1, 2, "0", 2, 3, JOB_CANCELLED, false);
-    EXPECT_RECORD(&w, job, 1, 2, "1", 2, 3, JOB_FAILED, false); /* its next owner begins */
+    EXPECT_RECORD(&w, job, 1, 2, "1", 2, 3, JOB_FAILED, false); /* The next owner takes over. */
     EXPECT_RECORD(&w, job, 1, 2, "1", 2, 4, JOB_FAILED, true);
-    EXPECT_RECORD(&w, job, 1, 2, "1", 2, 5, JOB_FAILED, true); /* nobody knew of the one before */
+    /* The owner never learned that the previous write succeeded. */
+    EXPECT_RECORD(&w, job, 1, 2, "1", 2, 5, JOB_FAILED, true);
     EXPECT_RECORD(&w, job, 1, 2, "0", 2, 6, JOB_FAILED, false);
-    EXPECT_RECORD(&w, job + 1, 0, 0, "nil", 1, 1, JOB_MAP, false); /* no such job */
+    EXPECT_RECORD(&w, job + 1, 0, 0, "nil", 1, 1, JOB_MAP, false); /* The job does not exist. */
     assert_int_equal(rows_of(&w, 'r'), 1);
     world_deinit(&w);
 }
 
-TEST(news_are_of_the_last_owner)
+TEST(only_the_latest_owner_can_report_progress)
 {
     WORLD(w);
-    struct job_progress news = {.epoch = 1, .node = 3, .maps = 7, .bytes = 1ull << 40}, back;
+    struct job_progress progress = {.epoch = 1, .node = 3, .maps = 7, .bytes = 1ull << 40}, back;
     struct buf text = {0};
     uint64_t job = new_job(&w, "a", false);
-    job_progress_put(&text, &news);
-    struct said s = about("NEWS", job);
+    job_progress_put(&text, &progress);
+    struct arg_list s = job_args("NEWS", job);
     number(&s, 1);
     word(&s, BYTES("p"));
     word(&s, buf_bytes(&text));
-    EXPECT_SAID(&w, s, "0");
+    EXPECT_ARGS(&w, s, "0");
     (void)own(&w, job);
-    EXPECT_SAID(&w, s, "1");
+    EXPECT_ARGS(&w, s, "1");
     assert_true(job_progress_get(get(&w, "a").progress, &back));
-    assert_true(back.node == 3 && back.maps == 7 && back.bytes == news.bytes);
+    assert_true(back.node == 3 && back.maps == 7 && back.bytes == progress.bytes);
     s.v[6].size--;
-    EXPECT_SAID(&w, s, BAD);
+    EXPECT_ARGS(&w, s, BAD);
     s.v[5] = BYTES("l"), s.v[6] = BYTES("a line");
-    EXPECT_SAID(&w, s, "1");
+    EXPECT_ARGS(&w, s, "1");
     assert_true(bytes_equal(get(&w, "a").log, BYTES("a line")));
     (void)own(&w, job);
-    EXPECT_SAID(&w, s, "0");
+    EXPECT_ARGS(&w, s, "0");
     EXPECT_RECORD(&w, job, 0, 0, "1", 2, 1, JOB_FAILED, false);
-    assert_string_equal(ask(&w, "FORGET", job), "1");
-    EXPECT_SAID(&w, s, "nil");
+    assert_string_equal(run_for_job(&w, "FORGET", job), "1");
+    EXPECT_ARGS(&w, s, "nil");
     s.v[5] = BYTES("j");
-    EXPECT_SAID(&w, s, BAD);
+    EXPECT_ARGS(&w, s, BAD);
     world_deinit(&w);
     buf_deinit(&text);
 }
@@ -477,19 +484,19 @@ TEST(pairs_are_staged_while_the_job_reduces)
     EXPECT_RECORD(&w, job, 0, 0, "1", 1, 2, JOB_REDUCE, false);
     assert_string_equal(stage(&w, job, 2, 1, 0, "x"), "0");
     assert_string_equal(stage(&w, job, 1, 1, 0, "one"), "1");
-    assert_string_equal(stage(&w, job, 1, 1, 0, "one"), "1"); /* it came twice */
+    assert_string_equal(stage(&w, job, 1, 1, 0, "one"), "1"); /* A duplicate. */
     assert_string_equal(stage(&w, job, 1, 1, 1, "two"), "1");
     assert_string_equal(stage(&w, job, 1, 2, 0, "loser"), "1");
     assert_string_equal(staged(&w, job, 1, 1, 0), "'one'");
     assert_string_equal(staged(&w, job, 1, 1, 1), "'two'");
     assert_string_equal(staged(&w, job, 1, 1, 2), "nil");
-    struct said s = said("JOB", "UNSTAGE");
+    struct arg_list s = new_args("JOB", "UNSTAGE");
     NUMBERS(s, job, 1, 1, 2);
-    EXPECT_SAID(&w, s, "1");
+    EXPECT_ARGS(&w, s, "1");
     assert_string_equal(staged(&w, job, 1, 2, 0), "nil");
     assert_string_equal(staged(&w, job, 1, 1, 1), "'two'");
     assert_int_equal(rows_of(&w, 's'), 2);
-    assert_string_equal(stage(&w, job, 1, 2, 0, "late"), "1"); /* it was under way */
+    assert_string_equal(stage(&w, job, 1, 2, 0, "late"), "1"); /* A delayed request. */
     assert_string_equal(staged(&w, job, 1, 2, 0), "'late'");
     world_deinit(&w);
 }
@@ -506,7 +513,7 @@ static uint64_t done_job(struct world *w, const char *name, bool into)
     return job;
 }
 
-TEST(what_is_staged_goes_but_for_a_result)
+TEST(cleanup_deletes_staged_rows_unless_they_are_the_result)
 {
     WORLD(w);
     uint64_t into = done_job(&w, "into", true), rows = done_job(&w, "rows", false);
@@ -516,7 +523,7 @@ TEST(what_is_staged_goes_but_for_a_result)
     assert_string_equal(stage(&w, failed, 1, 1, 0, "one"), "1");
     EXPECT_RECORD(&w, failed, 0, 0, "1", 1, 2, JOB_FAILED, false);
 
-    assert_string_equal(clean(&w, into, 2), "0"); /* an epoch that nobody was given */
+    assert_string_equal(clean(&w, into, 2), "0"); /* No owner has this epoch. */
     assert_int_equal(rows_of(&w, 's'), 3);
     assert_string_equal(clean(&w, into, 1), "1");
     assert_string_equal(clean(&w, into, 1), "1");
@@ -527,27 +534,27 @@ TEST(what_is_staged_goes_but_for_a_result)
     assert_string_equal(staged(&w, rows, 1, 1, 0), "'one'");
     assert_string_equal(stage(&w, into, 1, 1, 0, "late"), "0");
     assert_int_equal(rows_of(&w, 's'), 1);
-    assert_string_equal(ask(&w, "FORGET", rows), "1");
+    assert_string_equal(run_for_job(&w, "FORGET", rows), "1");
     assert_int_equal(rows_of(&w, 's') + rows_of(&w, 't'), 0);
     assert_string_equal(clean(&w, rows, 1), "nil");
     world_deinit(&w);
 }
 
-/* ---- the users' ---- */
+/* ---- user commands ---- */
 
-TEST(an_ended_job_is_not_cancelled_and_a_living_one_not_forgotten)
+TEST(a_finished_job_cannot_be_cancelled_and_an_active_one_cannot_be_forgotten)
 {
     WORLD(w);
     uint64_t a = new_job(&w, "a", false);
-    assert_string_equal(ask(&w, "FORGET", a), "0");
-    assert_string_equal(ask(&w, "CANCEL", a), "1");
+    assert_string_equal(run_for_job(&w, "FORGET", a), "0");
+    assert_string_equal(run_for_job(&w, "CANCEL", a), "1");
     assert_true(get(&w, "a").cancelled);
     EXPECT_RECORD(&w, a, 0, 0, "1", 1, 1, JOB_CANCELLED, false);
-    assert_string_equal(ask(&w, "CANCEL", a), "0");
-    assert_string_equal(ask(&w, "FORGET", a), "1");
+    assert_string_equal(run_for_job(&w, "CANCEL", a), "0");
+    assert_string_equal(run_for_job(&w, "FORGET", a), "1");
     assert_int_equal(w.count, 0);
-    assert_string_equal(ask(&w, "FORGET", a), "nil");
-    assert_string_equal(ask(&w, "CANCEL", a), "nil");
+    assert_string_equal(run_for_job(&w, "FORGET", a), "nil");
+    assert_string_equal(run_for_job(&w, "CANCEL", a), "nil");
     new_job(&w, "a", true);
     EXPECT_RUN(&w, "flushall", "OK");
     assert_int_equal(w.count, 0);
@@ -570,61 +577,61 @@ static struct reader array(struct bytes reply, char count)
     return r;
 }
 
-/* ---- their snapshots ---- */
+/* ---- snapshots of jobs ---- */
 
-static void put_snapshot(struct world *w, uint64_t cut, uint64_t job)
+static void put_snapshot(struct world *w, uint64_t snapshot_id, uint64_t job)
 {
     struct buf part = {0}, row = {0};
     db_snapshot_part_put(&part, &(struct db_snapshot_meta_part){0, 0, 16384, 1});
-    db_snapshot_meta_put(&row, &(struct db_snapshot_meta){.id = cut,
+    db_snapshot_meta_put(&row, &(struct db_snapshot_meta){.id = snapshot_id,
                                                           .expires_ms = 60000,
                                                           .node = 1,
                                                           .job = job,
                                                           .parts = 1,
                                                           .part = buf_bytes(&part)});
-    struct said s = said("SNAPSHOT", "PUT");
+    struct arg_list s = new_args("SNAPSHOT", "PUT");
     word(&s, buf_bytes(&row));
-    EXPECT_SAID(w, s, "OK");
+    EXPECT_ARGS(w, s, "OK");
     buf_deinit(&part), buf_deinit(&row);
 }
 
-static void expect_orphans(struct world *w, const uint64_t *cut, uint32_t count)
+static void expect_orphans(struct world *w, const uint64_t *snapshot_id, uint32_t count)
 {
-    struct said s = said("SNAPSHOT-READ", "ORPHANS");
-    struct bytes cuts = bulk(run_raw(w, &s));
-    struct reader r = reader_of(cuts);
-    assert_int_equal(cuts.size, 8 * count);
-    for (uint32_t i = 0; i < count; i++) assert_int_equal(reader_u64(&r), cut[i]);
+    struct arg_list s = new_args("SNAPSHOT-READ", "ORPHANS");
+    struct bytes snapshot_ids = bulk(run_raw(w, &s));
+    struct reader r = reader_of(snapshot_ids);
+    assert_int_equal(snapshot_ids.size, 8 * count);
+    for (uint32_t i = 0; i < count; i++) assert_int_equal(reader_u64(&r), snapshot_id[i]);
 }
 #define EXPECT_ORPHANS(w, ...)                                                                     \
     expect_orphans(w, (const uint64_t[]){__VA_ARGS__},                                             \
                    sizeof((const uint64_t[]){__VA_ARGS__}) / sizeof(uint64_t))
 
 /* Found by the simulator (seeds 10 and 53). */
-TEST(a_snapshot_that_its_job_has_no_use_for_is_an_orphan)
+TEST(a_snapshot_that_its_job_no_longer_needs_is_an_orphan)
 {
     WORLD(w);
     uint64_t job = new_job(&w, "one", true), other = new_job(&w, "other", true);
-    assert_string_not_equal(ask(&w, "OWN", job), "(nil)");
-    put_snapshot(&w, 11, 0); /* a user's */
+    assert_string_not_equal(run_for_job(&w, "OWN", job), "(nil)");
+    put_snapshot(&w, 11, 0); /* Created by a user. */
     put_snapshot(&w, 12, job);
-    put_snapshot(&w, 13, job); /* of an owner that died before it wrote it down? */
+    put_snapshot(&w, 13, job); /* Its owner may have failed before recording it. */
     put_snapshot(&w, 14, other);
-    expect_orphans(&w, NULL, 0); /* nobody knows yet */
+    expect_orphans(&w, NULL, 0); /* The job has no record yet. */
     EXPECT_RECORD(&w, job, 0, 0, "1", 1, 1, JOB_MAP, false, 12);
     EXPECT_ORPHANS(&w, 13);
     EXPECT_RECORD(&w, job, 1, 1, "1", 1, 2, JOB_FAILED, false, 12);
-    EXPECT_ORPHANS(&w, 13); /* its owner is about to drop it */
+    EXPECT_ORPHANS(&w, 13); /* The owner is about to drop snapshot 12. */
     EXPECT_RECORD(&w, job, 1, 2, "1", 1, 3, JOB_FAILED, true, 12);
     EXPECT_ORPHANS(&w, 12, 13);
     EXPECT_RECORD(&w, other, 0, 0, "1", 1, 1, JOB_FAILED, false, 14);
     EXPECT_ORPHANS(&w, 12, 13);
-    assert_string_equal(ask(&w, "FORGET", other), "1");
+    assert_string_equal(run_for_job(&w, "FORGET", other), "1");
     EXPECT_ORPHANS(&w, 12, 13, 14);
     world_deinit(&w);
 }
 
-TEST(lists_say_how_far_jobs_are)
+TEST(job_lists_report_the_progress_of_each_job)
 {
     WORLD(w);
     uint64_t job[3];
@@ -632,7 +639,7 @@ TEST(lists_say_how_far_jobs_are)
     static const char *const name[] = {"first", "second", "third"};
     for (int i = 0; i < 3; i++) job[i] = new_job(&w, name[i], false), w.now_ms++;
     end_job(&w, job[0], false), end_job(&w, job[2], true);
-    (void)ask(&w, "CANCEL", job[1]);
+    (void)run_for_job(&w, "CANCEL", job[1]);
     struct bytes v[] = {BYTES("SYNOD"), BYTES("JOB-READ"), BYTES("LIST")};
     struct reader r = array(world_run_raw(&w, v, 3), '3');
     for (int i = 0; i < 3; i++) {
@@ -694,44 +701,45 @@ TEST(a_publication_that_is_malformed_or_too_large_is_an_error)
     EXPECT_RECORD(&w, job, 0, 0, "1", 1, 1, JOB_COMMITTING, false);
     static const char *const odd[] = {"k", NULL};
     assert_string_equal(publish(&w, job, 1, 1, odd), BAD);
-    struct buf record = record_of((struct at){1, 2, JOB_FAILED, false}), key = {0};
-    struct said s = said("JOB-PUBLISH", NULL);
+    struct buf record = record_of((struct record_fields){1, 2, JOB_FAILED, false}), key = {0};
+    struct arg_list s = new_args("JOB-PUBLISH", NULL);
     NUMBERS(s, job, 1, 1);
     word(&s, buf_bytes(&record));
-    EXPECT_SAID(&w, s, BAD);
+    EXPECT_ARGS(&w, s, BAD);
     buf_deinit(&record);
-    record = record_of((struct at){1, 2, JOB_DONE, false});
+    record = record_of((struct record_fields){1, 2, JOB_DONE, false});
     s.v[s.count - 1] = buf_bytes(&record);
     memset(buf_reserve(&key, COMMAND_KEY_MAX + 1), 'k', COMMAND_KEY_MAX + 1);
     word(&s, bytes_of(key.data, COMMAND_KEY_MAX + 1));
     word(&s, BYTES("v"));
-    EXPECT_SAID(&w, s, "ERR key is too long (the limit is 64 KiB in synod)");
+    EXPECT_ARGS(&w, s, "ERR key is too long (the limit is 64 KiB in synod)");
     assert_false(w.wrote);
     s.count -= 2;
-    EXPECT_SAID(&w, s, "1");
+    EXPECT_ARGS(&w, s, "1");
     buf_deinit(&record), buf_deinit(&key);
     world_deinit(&w);
 }
 
-static bool admits(struct lock_table *l, struct said *s)
+static bool admits(struct lock_table *l, struct arg_list *s)
 {
     struct cmd_args a = args_of(s);
     return txn_admits(l, command_find(&a, NULL), &a, 0);
 }
 
-/* While a transaction that publishes has the row, nothing else changes the record; all that is
- * about other rows of the group goes on. */
+/* While a publishing transaction locks the job's record, no other command can change the record.
+ * Commands on the group's other rows proceed. */
 TEST(records_and_publications_exclude_each_other)
 {
     struct lock_table l = {0};
     struct buf items = {0}, row = {0};
-    struct said p = said("JOB-PUBLISH", NULL), r = about("RECORD", 7), f = about("FORGET", 7);
+    struct arg_list p = new_args("JOB-PUBLISH", NULL), r = job_args("RECORD", 7),
+                    f = job_args("FORGET", 7);
     NUMBERS(p, 7, 1, 1);
     word(&p, BYTES("record"));
     NUMBERS(r, 1, 1, 0, 0);
     word(&r, BYTES("record"));
-    struct said other = about("RECORD", 8), o = about("OWN", 7), n = about("NEWS", 7);
-    struct said load = {.v = {BYTES("SCRIPT"), BYTES("LOAD"), BYTES("x")}, .count = 3};
+    struct arg_list other = job_args("RECORD", 8), o = job_args("OWN", 7), n = job_args("NEWS", 7);
+    struct arg_list load = {.v = {BYTES("SCRIPT"), BYTES("LOAD"), BYTES("x")}, .count = 3};
     struct cmd_args pa = args_of(&p), oa = args_of(&o);
     assert_true(txn_row_key(command_find(&pa, NULL), &pa, &row));
     locks_put_item(&items, LOCK_RECORD, buf_bytes(&row));
@@ -748,11 +756,11 @@ TEST(records_and_publications_exclude_each_other)
     buf_deinit(&items), buf_deinit(&row);
 }
 
-/* ---- as bytes ---- */
+/* ---- encodings ---- */
 
 typedef bool decodes(struct bytes in);
 
-static bool news(struct bytes in)
+static bool decodes_progress(struct bytes in)
 {
     struct job_progress n;
     return job_progress_get(in, &n);
@@ -785,14 +793,14 @@ static void expect_whole(decodes *decode, struct buf *b)
     buf_clear(b);
 }
 
-TEST(encodings_are_whole_or_refused)
+TEST(truncated_or_overlong_encodings_are_rejected)
 {
     WORLD(w);
     struct buf b = {0};
     job_progress_put(&b, &(struct job_progress){.phase = JOB_MAP, .maps = 5});
-    expect_whole(news, &b);
+    expect_whole(decodes_progress, &b);
     job_progress_put(&b, &(struct job_progress){.phase = JOB_CANCELLED + 1});
-    assert_false(news(buf_bytes(&b)));
+    assert_false(decodes_progress(buf_bytes(&b)));
     buf_clear(&b);
 
     struct job_summary s = {1, 2, 3, JOB_FAILED, true, 4, 5, 6, 7, BYTES("name"), BYTES("why")};
@@ -806,7 +814,7 @@ TEST(encodings_are_whole_or_refused)
     expect_whole(summary, &b);
 
     uint64_t job = new_job(&w, "a", false);
-    struct said own = about("OWN", job);
+    struct arg_list own = job_args("OWN", job);
     buf_append_bytes(&b, bulk(run_raw(&w, &own)));
     expect_whole(owned, &b);
     struct bytes v[] = {BYTES("SYNOD"), BYTES("JOB-READ"), BYTES("GET"), BYTES("a")};

@@ -1,4 +1,5 @@
-/* Keys of any type: existence, expiry, renaming and copying, and the walks over the key space. */
+/* Tests for commands on keys of any type: existence, expiry, renaming, copying and keyspace
+ * scans. */
 #include "redis/encoding/collection.h"
 #include "redis/world.h"
 #include "base/assert.h"
@@ -9,7 +10,7 @@
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 
-TEST(del_unlink_exists_and_touch_count_what_they_met)
+TEST(del_unlink_exists_and_touch_count_the_keys_that_exist)
 {
     WORLD(w);
     world_run(&w, "set a 1");
@@ -38,7 +39,7 @@ TEST(type_names_the_type)
 
 /* ---- expiry ---- */
 
-TEST(a_time_to_live_is_set_told_and_removed)
+TEST(a_ttl_can_be_set_read_and_removed)
 {
     WORLD(w);
     w.now_ms = 1000000;
@@ -81,11 +82,11 @@ TEST(a_key_lives_to_the_end_of_its_last_millisecond)
     EXPECT_RUN(&w, "scan 0", "[0, 1, ['a']]");
     w.now_ms += 1;
     EXPECT_RUN(&w, "scan 0", "[0, 1, []]");
-    assert_false(w.wrote); /* a walk passes over it */
+    assert_false(w.wrote); /* A scan skips the expired key without deleting it. */
     EXPECT_RUN(&w, "keys *", "[]");
     EXPECT_RUN(&w, "randomkey", "nil");
     EXPECT_RUN(&w, "dbsize", "1");
-    EXPECT_RUN(&w, "pttl a", "-2"); /* a reader deletes it */
+    EXPECT_RUN(&w, "pttl a", "-2"); /* A read deletes the key. */
     assert_true(w.wrote);
     EXPECT_RUN(&w, "dbsize", "0");
     assert_int_equal(w.count, 0);
@@ -111,7 +112,7 @@ TEST(expire_obeys_nx_xx_gt_lt)
     WORLD(w);
     world_run(&w, "set a 1");
     EXPECT_RUN(&w, "expire a 10 xx", "0");
-    EXPECT_RUN(&w, "expire a 10 gt", "0"); /* no expiry is the latest of all */
+    EXPECT_RUN(&w, "expire a 10 gt", "0"); /* A key without a TTL counts as expiring last. */
     EXPECT_RUN(&w, "expire a 10 nx", "1");
     EXPECT_RUN(&w, "expire a 20 NX", "0");
     EXPECT_RUN(&w, "expire a 10 gt", "0");
@@ -169,7 +170,7 @@ TEST(rename_moves_value_and_expiry_within_a_slot_and_between_slots)
         EXPECT_RUN(&w, line, "100");
 
         world_run(&w, "set a text");
-        snprintf(line, sizeof line, "rename a %s", to[i]); /* a string over a hash */
+        snprintf(line, sizeof line, "rename a %s", to[i]); /* A string replaces a hash. */
         EXPECT_RUN(&w, line, "OK");
         snprintf(line, sizeof line, "get %s", to[i]);
         EXPECT_RUN(&w, line, "'text'");
@@ -177,10 +178,10 @@ TEST(rename_moves_value_and_expiry_within_a_slot_and_between_slots)
         EXPECT_RUN(&w, line, "-1");
 
         world_run(&w, "hset a x 1");
-        snprintf(line, sizeof line, "rename a %s", to[i]); /* and a hash over a string */
+        snprintf(line, sizeof line, "rename a %s", to[i]); /* A hash replaces a string. */
         EXPECT_RUN(&w, line, "OK");
         world_run(&w, "hset a y 1");
-        EXPECT_RUN(&w, line, "OK"); /* and a hash over a hash */
+        EXPECT_RUN(&w, line, "OK"); /* A hash replaces a hash. */
         snprintf(line, sizeof line, "hgetall %s", to[i]);
         EXPECT_RUN(&w, line, "['y', '1']");
         EXPECT_RUN(&w, "dbsize", "1");
@@ -188,10 +189,10 @@ TEST(rename_moves_value_and_expiry_within_a_slot_and_between_slots)
     world_deinit(&w);
 }
 
-TEST(a_hash_renamed_within_its_slot_costs_no_field)
+TEST(renaming_a_hash_within_its_slot_rewrites_no_fields)
 {
     WORLD(w);
-    w.once = true;
+    w.unchecked = true;
     char line[64];
     for (int i = 0; i < 1000; i++) {
         snprintf(line, sizeof line, "hset {a}h field%d value", i);
@@ -199,13 +200,13 @@ TEST(a_hash_renamed_within_its_slot_costs_no_field)
     }
     EXPECT_RUN(&w, "rename {a}h {a}g", "OK");
     assert_true(w.effects.size < 200);
-    EXPECT_RUN(&w, "hset {a}h new 1", "1"); /* and another hash of the old name is another hash */
+    EXPECT_RUN(&w, "hset {a}h new 1", "1"); /* A new hash with the old name is independent. */
     world_check(&w);
     EXPECT_RUN(&w, "hlen {a}g", "1000");
     world_deinit(&w);
 }
 
-TEST(rename_tells_when_there_is_nothing_to_do_it_with)
+TEST(rename_and_renamenx_handle_missing_identical_and_existing_keys)
 {
     WORLD(w);
     EXPECT_RUN(&w, "rename a b", "ERR no such key");
@@ -219,7 +220,7 @@ TEST(rename_tells_when_there_is_nothing_to_do_it_with)
     EXPECT_RUN(&w, "get b", "'1'");
     EXPECT_RUN(&w, "pexpire b 10", "1");
     w.now_ms += 11;
-    EXPECT_RUN(&w, "renamenx a b", "1"); /* an expired key is in nobody's way */
+    EXPECT_RUN(&w, "renamenx a b", "1"); /* An expired destination counts as absent. */
     EXPECT_RUN(&w, "get b", "'2'");
     EXPECT_RUN(&w, "ttl b", "-1");
     world_deinit(&w);
@@ -265,7 +266,7 @@ TEST(copy_leaves_the_source_and_shares_nothing_with_it)
 TEST(a_hash_too_large_for_one_log_entry_is_not_copied_and_nothing_changes)
 {
     WORLD(w);
-    w.once = true;
+    w.unchecked = true;
     size_t size = 12u << 20;
     uint8_t *value = mem_zalloc(size);
     for (int i = 0; i < 3; i++) {
@@ -284,7 +285,7 @@ TEST(a_hash_too_large_for_one_log_entry_is_not_copied_and_nothing_changes)
 
 /* ---- OBJECT, MEMORY, FLUSHALL ---- */
 
-TEST(object_tells_what_redis_would_call_it)
+TEST(object_encoding_returns_the_names_that_redis_uses)
 {
     WORLD(w);
     world_run(&w, "set n 12345");
@@ -308,7 +309,7 @@ TEST(object_tells_what_redis_would_call_it)
     world_deinit(&w);
 }
 
-TEST(memory_usage_grows_with_what_is_stored_and_samples_agree_where_fields_do)
+TEST(memory_usage_grows_with_the_value_and_validates_samples)
 {
     WORLD(w);
     char line[64], first[32];
@@ -317,7 +318,7 @@ TEST(memory_usage_grows_with_what_is_stored_and_samples_agree_where_fields_do)
     world_run(&w, "append s 0123456789");
     assert_int_equal(strtoll(world_run(&w, "memory usage s"), NULL, 10), small + 10);
     EXPECT_RUN(&w, "memory usage none", "nil");
-    w.once = true;
+    w.unchecked = true;
     for (int i = 100; i < 300; i++) {
         snprintf(line, sizeof line, "hset h field%d value%d", i, i);
         world_run(&w, line);
@@ -339,16 +340,17 @@ TEST(memory_usage_samples_the_whole_collection)
 {
     static char item[90000];
     WORLD(w);
-    w.once = true;
+    w.unchecked = true;
     world_add(&w, "rpush l", "", 0, 300);
     struct bytes push[] = {BYTES("rpush"), BYTES("l"), bytes_of(item, sizeof item)};
     for (int i = 0; i < 100; i++) (void)world_run_raw(&w, push, 3);
-    w.once = false;
+    w.unchecked = false;
     assert_in_range(number_of(&w, "memory usage l samples 0"), 9000000, 9020000);
     assert_in_range(number_of(&w, "memory usage l samples 9223372036854775807"), 9000000, 9020000);
     assert_in_range(number_of(&w, "memory usage l samples 100"), 8500000, 9500000);
     assert_in_range(number_of(&w, "memory usage l"), 7000000, 11000000);
-    assert_in_range(number_of(&w, "memory usage l samples 1"), 1000, 10000); /* a short item */
+    /* Samples only a short item. */
+    assert_in_range(number_of(&w, "memory usage l samples 1"), 1000, 10000);
     world_deinit(&w);
 }
 
@@ -390,7 +392,7 @@ TEST(flushdb_does_not_wipe_a_group_that_holds_a_job)
 {
     struct buf key = {0}, effects = {0};
     WORLD(w);
-    w.once = true; /* the row is no valid job */
+    w.unchecked = true; /* The row is not a valid job. */
     keys_kind(&key, 0, KEYS_JOB);
     effects_put(&effects, buf_bytes(&key), BYTES("job"));
     world_apply(&w, buf_bytes(&effects));
@@ -401,13 +403,13 @@ TEST(flushdb_does_not_wipe_a_group_that_holds_a_job)
     world_deinit(&w);
 }
 
-/* ---- walks ---- */
+/* ---- keyspace scans ---- */
 
-/* One group's part of a world: what a leader sees that serves the slots [lo, hi). */
+/* A view source over the fixture's rows, which run_in_group restricts to one group's slots. */
 static enum view_result part_get(void *ctx, struct bytes key, struct bytes *value)
 {
     (void)ctx, (void)key, (void)value;
-    fail_msg("a walk reads no single key");
+    fail_msg("a scan must not read single keys");
     return VIEW_MISS;
 }
 
@@ -430,7 +432,8 @@ static enum view_result part_range(void *ctx, struct bytes lo, struct bytes hi, 
     return VIEW_ABSENT;
 }
 
-/* Runs a walking command in the group [lo, hi); the reply as text, to be freed. */
+/* Runs a scanning command in a group with the slots [lo, hi). Returns the reply as text, which the
+ * caller frees. */
 static char *run_in_group(struct world *w, cmd_fn *fn, struct bytes *v, uint32_t count, uint16_t lo,
                           uint16_t hi)
 {
@@ -454,7 +457,7 @@ static uint16_t group_of(uint64_t cursor, uint16_t slots_each)
     return (uint16_t)((cursor >> SCAN_HASH_BITS) / slots_each * slots_each);
 }
 
-/* The number n of each key 'kn' in a reply. */
+/* Increments seen[n] for each key 'kn' in a reply. */
 static void mark_keys(const char *text, uint32_t *seen)
 {
     while ((text = strstr(text, "'k"))) {
@@ -476,9 +479,9 @@ static void churn(struct world *w, struct prng *r, uint32_t keys)
     w->now_ms += 1;
 }
 
-/* Keys with even numbers stay, odd ones come and go; the cluster is cut into groups in several
- * ways. */
-TEST(scan_returns_every_key_that_is_there_all_the_time_whatever_the_groups)
+/* Even-numbered keys persist while odd-numbered keys change. Each round divides the slots into
+ * groups differently. */
+TEST(scan_returns_every_key_that_exists_throughout_for_any_group_layout)
 {
     enum { KEYS = 1500 };
     static const uint16_t slots_each[] = {16384, 1024, 5461, 128};
@@ -487,7 +490,7 @@ TEST(scan_returns_every_key_that_is_there_all_the_time_whatever_the_groups)
     struct prng r;
     char line[64];
     prng_init(&r, 11);
-    w.once = true;
+    w.unchecked = true;
     for (unsigned i = 0; i < KEYS; i++) {
         snprintf(line, sizeof line, i % 4 < 2 ? "set k%u v" : "hset k%u f v g v", i);
         world_run(&w, line);
@@ -507,7 +510,7 @@ TEST(scan_returns_every_key_that_is_there_all_the_time_whatever_the_groups)
             mark_keys(text, seen);
             before = cursor;
             cursor = strtoull(text + 1, NULL, 10);
-            /* A double has it exactly. */
+            /* The cursor must fit into a double exactly. */
             assert_true(cursor == 0 || (cursor > before && cursor < 1ull << 53));
             mem_free(text);
             churn(&w, &r, KEYS);
@@ -521,13 +524,13 @@ TEST(scan_returns_every_key_that_is_there_all_the_time_whatever_the_groups)
 TEST(scan_takes_count_keys_and_filters_by_pattern_and_type)
 {
     WORLD(w);
-    w.once = true;
+    w.unchecked = true;
     char line[64];
     for (int i = 0; i < 50; i++) {
         snprintf(line, sizeof line, i % 2 ? "set {t}s%d v" : "hset {t}h%d f v", i);
         world_run(&w, line);
     }
-    w.once = false;
+    w.unchecked = false;
     const char *text = world_run(&w, "scan 0 count 7");
     uint32_t quotes = 0;
     for (const char *p = text; *p; p++) quotes += *p == '\'';
@@ -543,7 +546,7 @@ TEST(scan_takes_count_keys_and_filters_by_pattern_and_type)
     EXPECT_RUN(&w, "scan 0 novalues", "ERR syntax error");
     EXPECT_RUN(&w, "scan x", "ERR invalid cursor");
     EXPECT_RUN(&w, "scan 0 count -3", "ERR syntax error");
-    EXPECT_RUN(&w, "scan 9007199254740991", "[0, 0, []]"); /* the last place of the last slot */
+    EXPECT_RUN(&w, "scan 9007199254740991", "[0, 0, []]"); /* The last cursor of the last slot. */
     EXPECT_RUN(&w, "scan 9007199254740992", "ERR invalid cursor");
     world_deinit(&w);
 }
@@ -558,13 +561,13 @@ TEST(keys_with_equal_hashes_come_in_one_call)
 {
     WORLD(w);
     char line[64];
-    w.once = true;
+    w.unchecked = true;
     for (int i = 10; i < 30; i++) {
         snprintf(line, sizeof line, "set {t}k%d v", i);
         world_run(&w, line);
     }
-    for (size_t i = 0; i < w.count; i++)
-        memset(w.rows[i].key.data + 3, i < 8 ? 1 : 2, 6); /* the hash: chance would take years */
+    /* Forces hash collisions, which would take years to find by chance. */
+    for (size_t i = 0; i < w.count; i++) memset(w.rows[i].key.data + 3, i < 8 ? 1 : 2, 6);
     qsort(w.rows, w.count, sizeof *w.rows, row_compare);
 
     uint16_t slot = slot_of(BYTES("t"));
@@ -586,7 +589,7 @@ TEST(keys_with_equal_hashes_come_in_one_call)
     world_deinit(&w);
 }
 
-TEST(a_scan_in_a_group_that_does_not_hold_the_cursor_is_sent_back)
+TEST(a_scan_with_the_cursor_of_another_group_returns_tryagain)
 {
     WORLD(w);
     struct bytes v[2] = {BYTES("scan"), BYTES("0")};
@@ -601,7 +604,7 @@ TEST(a_scan_in_a_group_that_does_not_hold_the_cursor_is_sent_back)
     world_deinit(&w);
 }
 
-TEST(keys_gives_what_matches_in_the_groups_own_slots)
+TEST(keys_returns_the_matching_keys_in_the_slots_of_the_group)
 {
     WORLD(w);
     world_run(&w, "set foo 1");
@@ -630,7 +633,7 @@ TEST(the_slot_commands_count_and_list_one_slot)
     snprintf(line, sizeof line, "cluster countkeysinslot %u", slot_of(BYTES("s")));
     EXPECT_RUN(&w, line, "3");
     w.now_ms += 6;
-    EXPECT_RUN(&w, line, "3"); /* expired, not deleted */
+    EXPECT_RUN(&w, line, "3"); /* The expired key is not deleted yet. */
     snprintf(line, sizeof line, "cluster getkeysinslot %u 2", slot_of(BYTES("s")));
     assert_int_equal(strlen(world_run(&w, line)), strlen("['{s}1', '{s}2']"));
     snprintf(line, sizeof line, "cluster getkeysinslot %u 100", slot_of(BYTES("s")));
@@ -655,14 +658,14 @@ TEST(randomkey_returns_each_of_a_few_keys_about_as_often)
         world_run(&w, line);
     }
     world_run(&w, "randomkey");
-    w.once = true;
+    w.unchecked = true;
     for (int i = 0; i < 5000; i++) mark_keys(world_run(&w, "randomkey"), seen);
     for (int i = 0; i < 10; i++) assert_in_range(seen[i], 400, 600);
     world_deinit(&w);
 }
 
-/* world_check compares keys, counts, elements and expiries with a full walk of the records after
- * each command. */
+/* After each command, world_check verifies keys, counts, elements and expiries with a full scan of
+ * the rows. */
 TEST(counts_and_records_agree_at_all_times_under_random_commands)
 {
     static const char *forms[] = {"set k%u v",

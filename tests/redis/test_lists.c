@@ -1,5 +1,5 @@
-/* Lists: what differential.py cannot see beside redis-server: how much a change writes, and that
- * long items and long lists stay whole. */
+/* List tests that differential.py cannot cover: the number of bytes that a change writes, and the
+ * integrity of long items and long lists. */
 #include "redis/world.h"
 #include "shard/key_layout.h"
 
@@ -19,7 +19,7 @@ TEST(a_change_of_a_long_list_writes_little)
     world_deinit(&w);
 }
 
-TEST(long_items_lie_alone)
+TEST(a_long_item_is_not_rewritten_when_its_neighbors_change)
 {
     WORLD(w);
     struct buf item = {0};
@@ -44,7 +44,7 @@ TEST(long_items_lie_alone)
     world_deinit(&w);
 }
 
-TEST(many_items_move_one_by_one_or_as_they_stand)
+TEST(lmovem_moves_items_one_by_one_or_in_bulk)
 {
     WORLD(w);
     EXPECT_RUN(&w, "rpush a 1 2 3 4 5 6 7 8 9", "9");

@@ -1,5 +1,5 @@
-/* Short requests that would allocate much are refused before they do. The limits are far below a
- * node's, and each request would take some tens of MiB without them. */
+/* Tests that a short request which would allocate a lot of memory is rejected before it does. The
+ * limits here are far below a node's. Without them, each request would take tens of MiB. */
 #include "base/mem.h"
 #include "redis/heap.h"
 #include "redis/world.h"
@@ -10,7 +10,8 @@
 
 static const struct world_limits limits = {.reply = LIMIT, .effects = LIMIT, .memory = LIMIT};
 
-/* Runs `head`, then `part` so many times, then `tail`. Checks the peak and returns the reply. */
+/* Runs the command made of `head`, `times` copies of `part`, and `tail`. Checks the peak allocation
+ * and returns the reply. */
 static const char *repeat(struct world *w, const char *head, const char *part, int times,
                           const char *tail, size_t peak_max)
 {
@@ -40,13 +41,13 @@ static void refused(struct world *w, const char *head, const char *part, int tim
     w->limits = (struct world_limits){0};
 }
 
-/* Runs the line, with a word of `size` bytes that ends in `number` behind it. */
+/* Runs `line` with one more argument, which is `number` padded with zeros to `size` bytes. */
 static void with_long_word(struct world *w, const char *line, int size, int number)
 {
     struct buf word = {0};
     buf_printf(&word, "%0*d", size, number);
     buf_u8(&word, 0);
-    w->once = true;
+    w->unchecked = true;
     assert_true(strncmp(repeat(w, line, "", 0, (char *)word.data, SIZE_MAX), "ERR", 3) != 0);
     buf_deinit(&word);
 }
@@ -86,7 +87,8 @@ TEST(sort_is_refused_before_it_multiplies_items_or_weights)
 TEST(a_key_that_is_named_many_times_is_not_copied_each_time)
 {
     WORLD(w);
-    for (int i = 0; i < 4; i++) with_long_word(&w, "zadd long 1", 30000, i); /* a long root */
+    /* Makes the root row large. */
+    for (int i = 0; i < 4; i++) with_long_word(&w, "zadd long 1", 30000, i);
     refused(&w, "zunion 300", "long", 300, "");
     world_add(&w, "sadd s", "", 0, 1000);
     refused(&w, "zunion 300", "s", 300, "");
@@ -157,7 +159,8 @@ TEST(command_descriptions_are_not_repeated_without_limit)
     assert_string_equal(repeat(&w, "command docs", "cluster", 5000, "", 3 << 20), error);
     assert_string_equal(repeat(&w, "command info", "cluster", 5000, "", 3 << 20), error);
     (void)world_run(&w, "command docs");
-    assert_in_range(w.first.size, 50000, 1 << 19); /* so naming each command once is allowed */
+    /* Naming each command once stays within the limit. */
+    assert_in_range(w.first.size, 50000, 1 << 19);
     world_deinit(&w);
 }
 

@@ -1,4 +1,4 @@
-/* Replies, byte by byte, in both versions. */
+/* Tests for the exact bytes of replies in RESP2 and RESP3. */
 #include "test.h"
 #include "base/prng.h"
 #include "redis/protocol/reply_parse.h"
@@ -21,13 +21,13 @@
         EXPECT_REPLY(3, call, three);                                                              \
     } while (0)
 
-TEST(each_type_is_written_as_its_version_has_it)
+TEST(each_reply_type_is_encoded_for_resp2_and_resp3)
 {
     EXPECT_BOTH(reply_ok(&r), "+OK\r\n", "+OK\r\n");
     EXPECT_BOTH(reply_simple(&r, "PONG"), "+PONG\r\n", "+PONG\r\n");
     EXPECT_BOTH(reply_error(&r, "ERR no"), "-ERR no\r\n", "-ERR no\r\n");
     EXPECT_BOTH(reply_errorf(&r, "ERR %d\r\n+OK", 7), "-ERR 7  +OK\r\n",
-                "-ERR 7  +OK\r\n"); /* one line, whatever is in it */
+                "-ERR 7  +OK\r\n"); /* Line breaks in an error are replaced. */
     EXPECT_BOTH(reply_bulk(&r, BYTES("a\r\n")), "$3\r\na\r\n\r\n", "$3\r\na\r\n\r\n");
     EXPECT_BOTH(reply_bulk(&r, (struct bytes){0}), "$0\r\n\r\n", "$0\r\n\r\n");
     EXPECT_BOTH(reply_bulk_i64(&r, -12), "$3\r\n-12\r\n", "$3\r\n-12\r\n");
@@ -41,7 +41,7 @@ TEST(each_type_is_written_as_its_version_has_it)
     EXPECT_BOTH(reply_verbatim(&r, BYTES("hi")), "$2\r\nhi\r\n", "=6\r\ntxt:hi\r\n");
 }
 
-TEST(doubles_are_as_short_as_reads_back)
+TEST(doubles_use_the_shortest_form_that_round_trips)
 {
     EXPECT_BOTH(reply_double(&r, 0.1), "$3\r\n0.1\r\n", ",0.1\r\n");
     EXPECT_BOTH(reply_double(&r, 3), "$1\r\n3\r\n", ",3\r\n");
@@ -70,7 +70,7 @@ TEST(integers_are_written_as_printf_writes_them)
     }
 }
 
-TEST(numbers_for_people_have_no_exponent_and_no_idle_zeros)
+TEST(human_readable_numbers_have_no_exponent_and_no_trailing_zeros)
 {
     static const struct {
         long double v;
@@ -89,7 +89,7 @@ TEST(numbers_for_people_have_no_exponent_and_no_idle_zeros)
     char text[REPLY_HUMAN_MAX];
     for (size_t i = 0; i < sizeof row / sizeof *row; i++)
         EXPECT_BYTES(bytes_of(text, reply_format_human(text, row[i].v)), row[i].text);
-    assert_true(reply_format_human(text, 1e4932L) > 4900); /* the longest there is fits */
+    assert_true(reply_format_human(text, 1e4932L) > 4900); /* The longest number fits. */
 }
 
 TEST(a_reply_is_read_back_as_a_status_and_a_value)
@@ -107,7 +107,7 @@ TEST(a_reply_is_read_back_as_a_status_and_a_value)
     assert_int_equal(reply_parse(BYTES("-ERR no\r\n")).status, REPLY_STATUS_REJECTED);
 }
 
-TEST(a_reply_that_is_cut_short_says_nothing)
+TEST(a_truncated_reply_has_an_unknown_status)
 {
     struct bytes whole = BYTES("$10\r\n0123456789\r\n");
     for (size_t size = 0; size < whole.size; size++)

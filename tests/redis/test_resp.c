@@ -1,13 +1,13 @@
-/* The RESP parser: what Redis takes, it takes; what Redis refuses, it refuses with the same words;
- * no cut of the input, at any byte, makes it read past the end or answer otherwise. */
+/* Tests for the RESP parser. It accepts the same requests as Redis and rejects the others with the
+ * same errors. Splitting the input at any byte causes neither an overrun nor a different result. */
 #include "test.h"
 #include "base/mem.h"
 #include "base/prng.h"
 #include "redis/protocol/reply.h"
 #include "redis/protocol/resp.h"
 
-/* Parses a copy of exactly this size, so that a sanitizer sees an overrun. The arguments are put
- * into `out`, each behind a '|'. */
+/* Parses a copy of the exact size, so that ASan detects an overrun. Writes the arguments to `out`,
+ * each preceded by '|'. */
 static int64_t parse_copy(struct resp_args *a, struct bytes in, struct buf *out)
 {
     uint8_t *copy = mem_dup(in.data, in.size);
@@ -38,7 +38,7 @@ static void expect_error(struct bytes in, const char *expected)
     struct resp_args a = {0};
     struct buf out = {0};
     if (parse_copy(&a, in, &out) != -1)
-        fail_msg("'%.*s' is not refused", (int)in.size, (const char *)in.data);
+        fail_msg("'%.*s' was not rejected", (int)in.size, (const char *)in.data);
     assert_string_equal(a.error, expected);
     resp_args_deinit(&a);
     buf_deinit(&out);
@@ -53,7 +53,7 @@ TEST(arrays_of_bulk_strings_are_requests)
     expect_args(BYTES("*-1\r\n"), BYTES(""));
 }
 
-TEST(a_line_of_words_is_a_request_with_redis_quoting)
+TEST(inline_commands_are_parsed_with_redis_quoting)
 {
     expect_args(BYTES("PING\r\n"), BYTES("|PING"));
     expect_args(BYTES("PING\n"), BYTES("|PING"));
@@ -65,7 +65,7 @@ TEST(a_line_of_words_is_a_request_with_redis_quoting)
     expect_args(BYTES("set pre\"fix\" ''\r\n"), BYTES("|set|prefix|"));
 }
 
-TEST(malformed_requests_are_refused_in_the_words_of_redis)
+TEST(malformed_requests_are_rejected_with_the_errors_of_redis)
 {
     expect_error(BYTES("*x\r\n"), "Protocol error: invalid multibulk length");
     expect_error(BYTES("*10000000\r\n"), "Protocol error: invalid multibulk length");
@@ -101,13 +101,13 @@ TEST(a_line_without_an_end_is_refused_when_it_is_too_long)
     resp_args_deinit(&a);
 }
 
-TEST(a_size_is_not_believed_before_its_bytes_arrive)
+TEST(a_declared_size_allocates_nothing_before_the_bytes_arrive)
 {
     struct resp_args a = {0};
     struct bytes in = BYTES("*1048576\r\n$33554432\r\nx");
     assert_int_equal(resp_parse(&a, in), 0);
     assert_true(a.want > (32u << 20) && a.want < (32u << 20) + 100);
-    assert_int_equal(a.capacity, 0); /* nothing was made ready for a million arguments */
+    assert_int_equal(a.capacity, 0); /* No space was allocated for the million arguments. */
     resp_args_deinit(&a);
 }
 
@@ -126,7 +126,7 @@ TEST(a_request_beyond_64_mib_is_refused)
     resp_args_deinit(&a);
 }
 
-/* ---- against itself: whole, and in pieces that move ---- */
+/* ---- incremental parsing from a buffer that moves ---- */
 
 static void random_request(struct prng *r, struct buf *in, struct buf *expected)
 {
@@ -147,7 +147,7 @@ static void random_request(struct prng *r, struct buf *in, struct buf *expected)
     }
 }
 
-TEST(a_request_cut_at_any_byte_waits_and_goes_on_where_it_was)
+TEST(parsing_resumes_after_a_request_is_split_at_any_byte)
 {
     struct resp_args a = {0};
     struct buf in = {0}, expected = {0}, out = {0};
@@ -162,7 +162,7 @@ TEST(a_request_cut_at_any_byte_waits_and_goes_on_where_it_was)
             assert_int_equal(parse_copy(&a, buf_bytes(&in), &out), in.size);
             assert_true(bytes_equal(buf_bytes(&out), buf_bytes(&expected)));
         }
-        for (size_t size = 0, step; size < in.size; size += step) { /* in many pieces */
+        for (size_t size = 0, step; size < in.size; size += step) { /* Many small pieces. */
             step = 1 + (size_t)prng_below(&r, 8);
             if (size + step >= in.size) break;
             assert_int_equal(parse_copy(&a, bytes_of(in.data, size + step), &out), 0);
@@ -185,7 +185,7 @@ TEST(a_request_of_a_hundred_thousand_arguments_in_small_pieces_takes_linear_work
     for (size_t have = 1; have < in.size; have += 50) {
         size_t before = a.have;
         assert_int_equal(resp_parse(&a, bytes_of(in.data, have)), 0);
-        assert_true(a.have - before <= 6); /* only what is new was parsed */
+        assert_true(a.have - before <= 6); /* Only the new bytes were parsed. */
     }
     size = resp_parse(&a, buf_bytes(&in));
     assert_int_equal(size, in.size);
@@ -261,7 +261,7 @@ static void random_reply(struct prng *r, struct reply *out, int depth)
     }
 }
 
-TEST(the_size_of_a_reply_is_known_only_when_all_of_it_is_there)
+TEST(the_size_of_a_reply_is_known_only_when_it_is_complete)
 {
     struct buf b = {0};
     struct prng r;
@@ -274,19 +274,19 @@ TEST(the_size_of_a_reply_is_known_only_when_all_of_it_is_there)
         for (size_t cut = 0; cut < whole; cut++)
             assert_int_equal(resp_reply_size(bytes_of(b.data, cut)), 0);
         assert_int_equal(resp_reply_size(buf_bytes(&b)), whole);
-        random_reply(&r, &out, 1); /* what follows does not matter */
+        random_reply(&r, &out, 1); /* Following bytes do not change the size. */
         assert_int_equal(resp_reply_size(buf_bytes(&b)), whole);
     }
     buf_deinit(&b);
 }
 
-TEST(replies_that_are_none_are_malformed)
+TEST(malformed_replies_are_rejected)
 {
     static const char *bad[] = {"x\r\n",   "$x\r\n", "$-2\r\n",          "$1\r\nabc",
                                 "*-2\r\n", "+a\rb",  "$99999999999\r\n", "*99999999999\r\n",
                                 "%-1\r\n"};
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
-        if (resp_reply_size(bytes_str(bad[i])) != -1) fail_msg("'%s' is taken", bad[i]);
+        if (resp_reply_size(bytes_str(bad[i])) != -1) fail_msg("'%s' was accepted", bad[i]);
     }
     struct buf deep = {0};
     for (int i = 0; i < 32; i++) buf_printf(&deep, "*1\r\n");
@@ -297,7 +297,7 @@ TEST(replies_that_are_none_are_malformed)
     assert_int_equal(resp_reply_size(buf_bytes(&deep)), -1);
     buf_deinit(&deep);
     assert_int_equal(resp_reply_size(BYTES("|1\r\n+k\r\n+v\r\n:1\r\n")),
-                     16); /* an attribute belongs to what it describes */
+                     16); /* An attribute counts as part of the reply that follows it. */
 }
 
 TEST_MAIN

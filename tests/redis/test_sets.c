@@ -1,5 +1,5 @@
-/* Sets: what differential.py cannot see beside redis-server: how much a change writes, that SSCAN
- * loses nobody, that chance is fair, and commands newer than Redis 7.0. */
+/* Set tests that differential.py cannot cover: the number of bytes that a change writes, the
+ * completeness of SSCAN, the uniformity of random members, and commands newer than Redis 7.0. */
 #include "redis/world.h"
 
 TEST(a_change_of_a_large_set_writes_little)
@@ -41,7 +41,7 @@ TEST(large_sets_are_combined)
     world_deinit(&w);
 }
 
-/* One call: marks what of 0 ... 4999 it returned; returns the next cursor. */
+/* Calls SSCAN once, marks the returned members in `seen`, and returns the next cursor. */
 static uint64_t scan(struct world *w, uint64_t cursor, bool *seen, int *most)
 {
     char text[32];
@@ -60,7 +60,7 @@ static uint64_t scan(struct world *w, uint64_t cursor, bool *seen, int *most)
     return (uint64_t)next;
 }
 
-TEST(a_scan_returns_all_that_is_there_all_the_time)
+TEST(sscan_returns_every_member_that_exists_throughout_the_scan)
 {
     WORLD(w);
     bool seen[7000] = {0};
@@ -79,12 +79,12 @@ TEST(a_scan_returns_all_that_is_there_all_the_time)
     world_deinit(&w);
 }
 
-TEST(each_member_is_as_likely)
+TEST(srandmember_is_uniform_and_limits_its_reply)
 {
     WORLD(w);
     int drawn[20] = {0};
     world_add(&w, "sadd s", "", 10, 30);
-    w.once = true;
+    w.unchecked = true;
     for (int round = 0; round < 4000; round++) {
         const char *line = round % 3 == 0   ? "srandmember s 3"
                            : round % 3 == 1 ? "srandmember s 15"
@@ -92,7 +92,8 @@ TEST(each_member_is_as_likely)
         for (const char *at = world_run(&w, line); (at = strchr(at, '\'')); at += 4)
             drawn[atoi(at + 1) - 10]++;
     }
-    for (int i = 0; i < 20; i++) assert_in_range(drawn[i], 1400, 1800); /* 1600 */
+    /* The expected value is 1600. */
+    for (int i = 0; i < 20; i++) assert_in_range(drawn[i], 1400, 1800);
     EXPECT_RUN(&w, "srandmember s -2000000",
                "ERR value is out of range, value must between -1048576 and 9223372036854775807");
     struct buf member = {0};

@@ -1,5 +1,5 @@
-/* Streams: what differential.py cannot see beside redis-server: the clock, and how much a change
- * writes. */
+/* Stream tests that differential.py cannot cover: behavior that depends on the clock, and the
+ * number of bytes that a change writes. */
 #include "redis/world.h"
 #include "shard/key_layout.h"
 
@@ -23,12 +23,12 @@ TEST(ids_come_from_the_clock_and_always_rise)
 static void add_many(struct world *w, int count)
 {
     char line[64];
-    w->once = true;
+    w->unchecked = true;
     for (int i = 1; i <= count; i++) {
         snprintf(line, sizeof line, "xadd s %d-0 sensor %d value %d", i, i % 10, i);
         (void)world_run(w, line);
     }
-    w->once = false;
+    w->unchecked = false;
 }
 
 TEST(a_change_of_a_long_stream_writes_little)
@@ -54,11 +54,11 @@ TEST(a_change_of_a_large_group_writes_little)
     WORLD(w);
     add_many(&w, 50000);
     EXPECT_RUN(&w, "xgroup create s g 0", "OK");
-    w.once = true;
+    w.unchecked = true;
     for (int i = 0; i < 100; i++)
         (void)world_run(&w, i % 2 ? "xreadgroup group g odd count 490 streams s >"
                                   : "xreadgroup group g even count 490 streams s >");
-    w.once = false;
+    w.unchecked = false;
     EXPECT_RUN(&w, "xpending s g",
                "[49000, '1-0', '49000-0', [['even', '24500'], ['odd', '24500']]]");
     EXPECT_RUN(&w, "xack s g 25000-0", "1");
@@ -70,13 +70,13 @@ TEST(a_change_of_a_large_group_writes_little)
     assert_true(w.effects.size < 3072);
     EXPECT_RUN(&w, "xadd s 50001 f v", "'50001-0'");
     assert_true(w.effects.size < 3072);
-    w.once = true;
+    w.unchecked = true;
     EXPECT_RUN(&w, "xgroup delconsumer s g even", "24500");
     EXPECT_RUN(&w, "xgroup destroy s g", "1");
     world_deinit(&w);
 }
 
-TEST(what_has_been_idle_for_long_enough_may_be_claimed)
+TEST(entries_that_were_idle_long_enough_can_be_claimed)
 {
     WORLD(w);
     add_many(&w, 3);
@@ -98,7 +98,7 @@ TEST(what_has_been_idle_for_long_enough_may_be_claimed)
     world_deinit(&w);
 }
 
-/* Entries 1-0 to 3-0, delivered to two groups. */
+/* Creates the entries 1-0 to 3-0 and delivers them to two consumer groups. */
 static void two_groups(struct world *w)
 {
     (void)world_run(w, "del s");
@@ -109,7 +109,7 @@ static void two_groups(struct world *w)
     (void)world_run(w, "xreadgroup group h c streams s >");
 }
 
-TEST(entries_are_deleted_with_a_look_at_the_groups)
+TEST(xdelex_and_xackdel_respect_consumer_group_references)
 {
     WORLD(w);
     EXPECT_RUN(&w, "xdelex s ids 2 1 2", "[-1, -1]");
@@ -125,7 +125,7 @@ TEST(entries_are_deleted_with_a_look_at_the_groups)
     EXPECT_RUN(&w, "xdelex s delref ids 1 3", "[-1]");
     EXPECT_RUN(&w, "xpending s g", "[0, nil, nil, nil-array]");
     EXPECT_RUN(&w, "xadd s 4 f v", "'4-0'");
-    EXPECT_RUN(&w, "xdelex s acked ids 1 4", "[2]"); /* no group has got it */
+    EXPECT_RUN(&w, "xdelex s acked ids 1 4", "[2]"); /* No group has received the entry. */
     EXPECT_RUN(&w, "xdelex s acked delref ids 1 4", "ERR syntax error");
     EXPECT_RUN(&w, "xdelex s ids 0 4", "ERR Number of IDs must be a positive integer");
     EXPECT_RUN(&w, "xdelex s ids 2 4",
@@ -133,7 +133,7 @@ TEST(entries_are_deleted_with_a_look_at_the_groups)
     world_deinit(&w);
 }
 
-TEST(streams_are_trimmed_with_a_look_at_the_groups)
+TEST(trimming_respects_consumer_group_references)
 {
     WORLD(w);
     two_groups(&w);
@@ -157,7 +157,7 @@ TEST(an_entry_that_is_sent_again_is_added_once)
     EXPECT_RUN(&w, "xadd s idmpauto p * a 1 b 2", "'1000-2'");
     EXPECT_RUN(&w, "xadd s idmpauto p maxlen 9 * b 2 a 1", "'1000-2'");
     EXPECT_RUN(&w, "xadd s idmpauto p * b 1 a 2", "'1000-3'");
-    w.now_ms += 100000; /* the time that they count */
+    w.now_ms += 100000; /* Passes the default IDMP-DURATION. */
     EXPECT_RUN(&w, "xadd s idmp p 1 * f v", "'101000-0'");
     EXPECT_RUN(&w, "xadd s idmp p 1 * f v", "'101000-0'");
     EXPECT_RUN(&w, "xcfgset s idmp-maxsize 2", "OK");

@@ -1,5 +1,6 @@
-/* String commands: each one's answers and effects; differential.py holds them against redis-server
- * with random arguments, here stand the cases that need a clock, or that Redis 7 does not have. */
+/* Tests for the replies and writes of string commands. differential.py compares these commands with
+ * redis-server, so this file concentrates on cases that need a controlled clock or that Redis 7
+ * lacks. */
 #include "redis/world.h"
 #include "base/mem.h"
 #include "base/prng.h"
@@ -61,14 +62,15 @@ TEST(set_obeys_nx_xx_get_and_keepttl)
 TEST(set_compares_with_ifeq_and_ifne)
 {
     WORLD(w);
-    EXPECT_RUN(&w, "set a 1 ifeq 1", "nil"); /* an absent key equals nothing */
+    EXPECT_RUN(&w, "set a 1 ifeq 1", "nil"); /* An absent key equals no value. */
     EXPECT_RUN(&w, "get a", "nil");
     EXPECT_RUN(&w, "set a 1 ifne 1", "OK");
     EXPECT_RUN(&w, "set a 2 ifne 1", "nil");
     EXPECT_RUN(&w, "set a 2 ifeq x", "nil");
     EXPECT_RUN(&w, "set a 2 ifeq 1", "OK");
     EXPECT_RUN(&w, "set a 3 ifeq 2 get ex 10", "'2'");
-    EXPECT_RUN(&w, "set a 4 ifeq 2 get", "'3'"); /* not set; the old value all the same */
+    /* Returns the old value although the condition fails. */
+    EXPECT_RUN(&w, "set a 4 ifeq 2 get", "'3'");
     EXPECT_RUN(&w, "get a", "'3'");
     EXPECT_RUN(&w, "ttl a", "10");
     EXPECT_RUN(&w, "set a 4 ifeq 3 nx", "ERR syntax error");
@@ -78,12 +80,12 @@ TEST(set_compares_with_ifeq_and_ifne)
     world_run(&w, "hset h f v");
     EXPECT_RUN(&w, "set h 1 ifne x",
                "WRONGTYPE Operation against a key holding the wrong kind of value");
-    EXPECT_RUN(&w, "set h 1", "OK"); /* without a comparison SET replaces whatever is there */
+    EXPECT_RUN(&w, "set h 1", "OK"); /* Without a condition, SET replaces a key of any type. */
     assert_int_equal(world_rows(&w, KEYS_SUB), 0);
     world_deinit(&w);
 }
 
-TEST(delex_deletes_only_what_compares)
+TEST(delex_deletes_only_if_the_condition_holds)
 {
     WORLD(w);
     EXPECT_RUN(&w, "delex a", "0");
@@ -102,12 +104,12 @@ TEST(delex_deletes_only_what_compares)
     world_deinit(&w);
 }
 
-TEST(a_digest_stands_for_its_value)
+TEST(conditions_can_compare_the_digest_of_a_value)
 {
     WORLD(w);
     EXPECT_RUN(&w, "digest a", "nil");
     EXPECT_RUN(&w, "set a \"Hello world\"", "OK");
-    EXPECT_RUN(&w, "digest a", "'b6acb9d84a38ff74'"); /* as Redis's documentation has it */
+    EXPECT_RUN(&w, "digest a", "'b6acb9d84a38ff74'"); /* The example in the Redis documentation. */
     EXPECT_RUN(&w, "set a 1 ifdne b6acb9d84a38ff74", "nil");
     EXPECT_RUN(&w, "set a 1 ifdeq b6acb9d84a38ff75", "nil");
     EXPECT_RUN(&w, "set b 1 ifdeq b6acb9d84a38ff74", "nil");
@@ -142,7 +144,7 @@ TEST(msetex_sets_all_with_one_time_to_live_or_none)
     EXPECT_RUN(&w, "mget a b c", "['4', '2', '4']");
     EXPECT_RUN(&w, "ttl a", "100");
     EXPECT_RUN(&w, "ttl c", "-1");
-    EXPECT_RUN(&w, "msetex 2 nx 1 nx 2 nx", "1"); /* a key may be called so */
+    EXPECT_RUN(&w, "msetex 2 nx 1 nx 2 nx", "1"); /* A key may have the name of an option. */
     EXPECT_RUN(&w, "get nx", "'2'");
     EXPECT_RUN(&w, "msetex 0 a 1", "ERR invalid numkeys value");
     EXPECT_RUN(&w, "msetex x a 1", "ERR invalid numkeys value");
@@ -153,7 +155,7 @@ TEST(msetex_sets_all_with_one_time_to_live_or_none)
     world_deinit(&w);
 }
 
-/* Numbers as the documentation of Redis 8.8 has them. */
+/* The expected values follow the Redis 8.8 documentation. */
 TEST(increx_stays_within_its_bounds)
 {
     WORLD(w);
@@ -217,7 +219,7 @@ TEST(increx_sets_the_time_to_live_unless_there_is_one)
     world_deinit(&w);
 }
 
-TEST(an_expired_key_is_absent_and_whoever_meets_it_deletes_it)
+TEST(an_expired_key_is_absent_and_any_access_deletes_it)
 {
     static const char *meet[] = {"get a",    "getex a ex 10", "getdel a",
                                  "strlen a", "mget a",        "getrange a 0 -1",
@@ -226,12 +228,14 @@ TEST(an_expired_key_is_absent_and_whoever_meets_it_deletes_it)
         WORLD(w);
         EXPECT_RUN(&w, "set a 1 px 100", "OK");
         w.now_ms += 100;
-        EXPECT_RUN(&w, "get a", "'1'"); /* as in Redis, it lives through its last millisecond */
+        /* As in Redis, the key exists during its last millisecond. */
+        EXPECT_RUN(&w, "get a", "'1'");
         assert_false(w.wrote);
         w.now_ms += 1;
         world_run(&w, meet[i]);
-        assert_true(w.wrote); /* the deletion is logged, so that no later leader with a slower clock
-                                 shows the key again */
+        /* The deletion is replicated, so that a later leader with a slower clock cannot show the
+         * key again. */
+        assert_true(w.wrote);
         assert_int_equal(w.count, 0);
         assert_int_equal(w.keys, 0);
         w.now_ms -= 50;
@@ -240,7 +244,7 @@ TEST(an_expired_key_is_absent_and_whoever_meets_it_deletes_it)
     }
 }
 
-TEST(an_expired_key_does_not_lend_its_value_or_time_to_a_new_one)
+TEST(a_new_key_inherits_neither_value_nor_ttl_from_an_expired_one)
 {
     WORLD(w);
     world_run(&w, "set n 5 px 10");
@@ -269,7 +273,7 @@ TEST(getex_moves_removes_and_ends_the_time_to_live)
     EXPECT_RUN(&w, "ttl a", "-1");
     EXPECT_RUN(&w, "getex a exat 1", "'1'");
     EXPECT_RUN(&w, "exists a", "0");
-    EXPECT_RUN(&w, "getex a ex 0", "nil"); /* the key is looked up before the time is looked at */
+    EXPECT_RUN(&w, "getex a ex 0", "nil"); /* The key is looked up before the time is validated. */
     EXPECT_RUN(&w, "getex a keepttl", "ERR syntax error");
     world_deinit(&w);
 }
@@ -304,7 +308,7 @@ TEST(several_keys_are_set_in_order_or_not_at_all)
 TEST(values_over_32_mib_are_refused_and_change_nothing)
 {
     WORLD(w);
-    w.once = true; /* two runs of 32 MiB each are slow under a sanitizer */
+    w.unchecked = true; /* Two runs of 32 MiB each are slow under a sanitizer. */
     EXPECT_RUN(&w, "setrange a 33554431 x", "33554432");
     EXPECT_RUN(&w, "append a x", "ERR string exceeds maximum allowed size (32 MiB in synod)");
     EXPECT_RUN(&w, "setrange a 33554432 x",
@@ -319,7 +323,7 @@ TEST(values_over_32_mib_are_refused_and_change_nothing)
     world_deinit(&w);
 }
 
-TEST(lcs_refuses_a_table_that_would_hold_the_node_up)
+TEST(lcs_rejects_inputs_that_need_too_large_a_table)
 {
     WORLD(w);
     world_run(&w, "setrange a 8191 x");
@@ -335,8 +339,8 @@ TEST(lcs_refuses_a_table_that_would_hold_the_node_up)
     world_deinit(&w);
 }
 
-/* An earlier command of the same evaluation wrote the key: what a command then borrows are the
- * view's own bytes, which move when it writes. (A transaction runs its commands this way.) */
+/* The commands of a transaction share one view. A command that reads an earlier command's write
+ * borrows bytes from the view, and those bytes move when the command writes. */
 TEST(commands_that_run_in_one_view_see_each_other)
 {
     static const char *line[] = {"set a 5",         "incr a",     "append a x", "set b abc px 5",
@@ -350,7 +354,7 @@ TEST(commands_that_run_in_one_view_see_each_other)
     struct resp_args args = {0};
 
     view_begin(&w.view, &source, w.now_ms, 1, 1, 0, SLOT_COUNT);
-    w.view.wiped = true; /* nothing is read from the source */
+    w.view.wiped = true; /* Prevents reads from the source. */
     for (size_t i = 0; i < sizeof line / sizeof *line; i++) {
         struct reply reply = {&out, 2};
         buf_clear(&out), buf_clear(&text), buf_clear(&w.text);
@@ -366,31 +370,31 @@ TEST(commands_that_run_in_one_view_see_each_other)
     world_deinit(&w);
 }
 
-/* ---- against a naive twin ---- */
+/* ---- comparison with a reference model ---- */
 
-#define TWIN_KEYS 4
-struct twin {
-    bool there[TWIN_KEYS];
-    int64_t value[TWIN_KEYS], expire_ms[TWIN_KEYS];
+#define MODEL_KEYS 4
+struct model {
+    bool there[MODEL_KEYS];
+    int64_t value[MODEL_KEYS], expire_ms[MODEL_KEYS];
 };
 
-static void twin_expire(struct twin *t, int64_t now_ms)
+static void model_expire(struct model *t, int64_t now_ms)
 {
-    for (int k = 0; k < TWIN_KEYS; k++)
+    for (int k = 0; k < MODEL_KEYS; k++)
         if (t->there[k] && t->expire_ms[k] >= 0 && now_ms > t->expire_ms[k]) t->there[k] = false;
 }
 
-TEST(counters_with_times_to_live_agree_with_a_naive_twin_as_the_clock_goes_on)
+TEST(counters_with_ttls_agree_with_a_reference_model_as_time_passes)
 {
     WORLD(w);
-    struct twin t = {0};
+    struct model t = {0};
     struct prng r;
     prng_init(&r, 9);
     for (int step = 0; step < 20000; step++) {
         char line[64], expected[64];
-        int k = (int)prng_below(&r, TWIN_KEYS), n = (int)prng_below(&r, 50) - 25;
+        int k = (int)prng_below(&r, MODEL_KEYS), n = (int)prng_below(&r, 50) - 25;
         w.now_ms += (int64_t)prng_below(&r, 20);
-        twin_expire(&t, w.now_ms);
+        model_expire(&t, w.now_ms);
         switch (prng_below(&r, 4)) {
         case 0:
             (void)snprintf(line, sizeof line, "set k%d %d px %d", k, n, n + 26);
@@ -417,24 +421,24 @@ TEST(counters_with_times_to_live_agree_with_a_naive_twin_as_the_clock_goes_on)
     world_deinit(&w);
 }
 
-/* ---- strings in pieces ---- */
+/* ---- chunked strings ---- */
 
 #define LONG_KEYS 3
 #define LONG_MAX  (3 * STRING_VALUE_CHUNK + 100)
 
-struct long_twin {
+struct long_model {
     struct world *w;
     struct prng r;
-    uint8_t *bytes[LONG_KEYS]; /* LONG_MAX of each */
-    int64_t size[LONG_KEYS];   /* -1: no such key */
+    uint8_t *bytes[LONG_KEYS]; /* LONG_MAX bytes each. */
+    int64_t size[LONG_KEYS];   /* -1 if the key does not exist. */
     int64_t expire_ms[LONG_KEYS];
-    uint8_t *room;
+    uint8_t *scratch;
 };
 
-static const char *const long_key[LONG_KEYS] = {"{a}1", "{a}2", "b"}; /* two of one slot */
+static const char *const long_key[LONG_KEYS] = {"{a}1", "{a}2", "b"}; /* Two keys share a slot. */
 
-/* Often at the edge of a piece, or near it. */
-static size_t some_size(struct long_twin *t, size_t most)
+/* Returns a random size up to `most`, usually at or near a chunk boundary. */
+static size_t some_size(struct long_model *t, size_t most)
 {
     size_t n = prng_below(&t->r, 4)
                    ? prng_below(&t->r, 4) * STRING_VALUE_CHUNK + prng_below(&t->r, 5)
@@ -443,16 +447,16 @@ static size_t some_size(struct long_twin *t, size_t most)
     return n < most ? n : most;
 }
 
-static struct bytes some_bytes(struct long_twin *t, size_t most)
+static struct bytes some_bytes(struct long_model *t, size_t most)
 {
     size_t size = some_size(t, most);
     uint64_t x = prng_u64(&t->r) | 1;
     for (size_t i = 0; i < size; i++)
-        t->room[i] = (uint8_t)((x = x * 6364136223846793005u + 9) >> 56);
-    return bytes_of(t->room, size);
+        t->scratch[i] = (uint8_t)((x = x * 6364136223846793005u + 9) >> 56);
+    return bytes_of(t->scratch, size);
 }
 
-static void expect_reply(struct long_twin *t, struct bytes *v, uint32_t count, struct bytes bulk)
+static void expect_reply(struct long_model *t, struct bytes *v, uint32_t count, struct bytes bulk)
 {
     char head[32];
     struct bytes got = world_run_raw(t->w, v, count);
@@ -463,7 +467,7 @@ static void expect_reply(struct long_twin *t, struct bytes *v, uint32_t count, s
     assert_memory_equal(got.data + n + bulk.size, "\r\n", 2);
 }
 
-static void expect_text(struct long_twin *t, struct bytes *v, uint32_t count, const char *text)
+static void expect_text(struct long_model *t, struct bytes *v, uint32_t count, const char *text)
 {
     assert_string_equal(world_run_args(t->w, v, count), text);
 }
@@ -473,8 +477,8 @@ static struct bytes number(char *text, size_t size, int64_t n)
     return bytes_of(text, (size_t)snprintf(text, size, "%lld", (long long)n));
 }
 
-/* Writes `piece` at `at` and says what length the reply must have. */
-static void twin_write(struct long_twin *t, int k, size_t at, struct bytes piece)
+/* Writes `piece` at offset `at` in the model and updates the string's size. */
+static void model_write(struct long_model *t, int k, size_t at, struct bytes piece)
 {
     int64_t had = t->size[k] < 0 ? 0 : t->size[k], end = (int64_t)(at + piece.size);
     if (t->size[k] < 0) t->expire_ms[k] = -1;
@@ -483,20 +487,20 @@ static void twin_write(struct long_twin *t, int k, size_t at, struct bytes piece
     t->size[k] = end > had ? end : had;
 }
 
-static void twin_copy(struct long_twin *t, int from, int to)
+static void model_copy(struct long_model *t, int from, int to)
 {
     memcpy(t->bytes[to], t->bytes[from], LONG_MAX);
     t->size[to] = t->size[from];
     t->expire_ms[to] = t->expire_ms[from];
 }
 
-static struct bytes own_bytes(const struct long_twin *t, int k)
+static struct bytes own_bytes(const struct long_model *t, int k)
 {
     return bytes_of(t->bytes[k], t->size[k] < 0 ? 0 : (size_t)t->size[k]);
 }
 
-/* SET, APPEND or SETRANGE. */
-static void step_write(struct long_twin *t, int k, uint64_t how)
+/* Runs SET, APPEND or SETRANGE. */
+static void step_write(struct long_model *t, int k, uint64_t how)
 {
     char text[2][32];
     struct bytes v[4] = {{0}, bytes_str(long_key[k])}, piece;
@@ -505,24 +509,24 @@ static void step_write(struct long_twin *t, int k, uint64_t how)
         v[0] = bytes_str("set"), v[2] = piece = some_bytes(t, LONG_MAX);
         expect_text(t, v, 3, "OK");
         t->size[k] = -1;
-        twin_write(t, k, 0, piece);
+        model_write(t, k, 0, piece);
     } else if (how == 1) {
         v[0] = bytes_str("append"), v[2] = piece = some_bytes(t, LONG_MAX - had);
-        twin_write(t, k, had, piece);
+        model_write(t, k, had, piece);
         (void)number(text[0], sizeof text[0], t->size[k]);
         expect_text(t, v, 3, text[0]);
     } else {
         at = some_size(t, LONG_MAX);
         v[0] = bytes_str("setrange"), v[2] = number(text[0], sizeof text[0], (int64_t)at);
         v[3] = piece = some_bytes(t, LONG_MAX - at);
-        if (piece.size) twin_write(t, k, at, piece);
+        if (piece.size) model_write(t, k, at, piece);
         (void)number(text[1], sizeof text[1], t->size[k] < 0 ? 0 : t->size[k]);
         expect_text(t, v, 4, text[1]);
     }
 }
 
-/* Sets it if it is, or is not, what it is. */
-static void step_compare(struct long_twin *t, int k)
+/* Runs SET with IFEQ or IFNE against the key's current value. */
+static void step_compare(struct long_model *t, int k)
 {
     struct bytes piece = some_bytes(t, LONG_MAX);
     bool equal = prng_below(&t->r, 2), there = t->size[k] >= 0;
@@ -532,21 +536,21 @@ static void step_compare(struct long_twin *t, int k)
     expect_text(t, v, 6, equal == there ? "OK" : "nil");
     if (equal != there) return;
     if (there) t->size[k] = 0;
-    twin_write(t, k, 0, piece);
+    model_write(t, k, 0, piece);
 }
 
-static void step_move(struct long_twin *t, int k, bool copy)
+static void step_move(struct long_model *t, int k, bool copy)
 {
     int to = (int)prng_below(&t->r, LONG_KEYS);
     struct bytes v[] = {bytes_str(copy ? "copy" : "rename"), bytes_str(long_key[k]),
                         bytes_str(long_key[to]), bytes_str("replace")};
     if (k == to || t->size[k] < 0) return;
     expect_text(t, v, copy ? 4 : 3, copy ? "1" : "OK");
-    twin_copy(t, k, to);
+    model_copy(t, k, to);
     if (!copy) t->size[k] = -1;
 }
 
-static void step_long(struct long_twin *t)
+static void step_long(struct long_model *t)
 {
     char text[2][32];
     int k = (int)prng_below(&t->r, LONG_KEYS);
@@ -560,7 +564,8 @@ static void step_long(struct long_twin *t)
         v[0] = bytes_str("getrange"), v[2] = number(text[0], sizeof text[0], (int64_t)at);
         piece = bytes_of(own.data + at, some_size(t, own.size - at));
         v[3] = number(text[1], sizeof text[1], (int64_t)(at + piece.size) - 1);
-        if (at + piece.size) expect_reply(t, v, 4, piece); /* -1 is the end */
+        /* An end offset of -1 would mean the whole string. */
+        if (at + piece.size) expect_reply(t, v, 4, piece);
         break;
     case 7: step_move(t, k, true); break;
     case 8: step_move(t, k, false); break;
@@ -579,10 +584,10 @@ static void step_long(struct long_twin *t)
     }
 }
 
-TEST(strings_in_pieces_agree_with_a_naive_twin)
+TEST(chunked_strings_agree_with_a_reference_model)
 {
     WORLD(w);
-    struct long_twin t = {.w = &w, .size = {-1, -1, -1}, .room = mem_alloc(LONG_MAX)};
+    struct long_model t = {.w = &w, .size = {-1, -1, -1}, .scratch = mem_alloc(LONG_MAX)};
     char text[32];
     prng_init(&t.r, 17);
     for (int k = 0; k < LONG_KEYS; k++) t.bytes[k] = mem_zalloc(LONG_MAX);
@@ -600,14 +605,14 @@ TEST(strings_in_pieces_agree_with_a_naive_twin)
         }
     }
     for (int k = 0; k < LONG_KEYS; k++) mem_free(t.bytes[k]);
-    mem_free(t.room);
+    mem_free(t.scratch);
     world_deinit(&w);
 }
 
-TEST(a_change_to_a_long_string_writes_what_it_changes)
+TEST(a_change_to_a_long_string_writes_only_the_affected_chunks)
 {
     WORLD(w);
-    EXPECT_RUN(&w, "setrange a 10000000 x", "10000001"); /* what lies between takes no room */
+    EXPECT_RUN(&w, "setrange a 10000000 x", "10000001"); /* The gap is not stored. */
     assert_int_equal(world_rows(&w, KEYS_SUB), 1);
     EXPECT_RUN(&w, "append a yz", "10000003");
     assert_true(w.effects.size < 2 * STRING_VALUE_CHUNK);
@@ -622,7 +627,7 @@ TEST(a_change_to_a_long_string_writes_what_it_changes)
     world_deinit(&w);
 }
 
-/* As a version without pieces left it: all in the meta record. */
+/* Stores a long string entirely in its metadata row, as versions without chunks did. */
 static void set_whole(struct world *w)
 {
     EXPECT_RUN(w, "flushall", "OK");
@@ -634,7 +639,7 @@ static void set_whole(struct world *w)
     value->size += more;
 }
 
-TEST(a_long_string_without_pieces_is_read_and_changed)
+TEST(a_legacy_long_string_without_chunks_is_read_and_changed)
 {
     WORLD(w);
     set_whole(&w);

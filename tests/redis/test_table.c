@@ -1,5 +1,5 @@
-/* The command table: its rows are sound, every name is found, COMMAND and HELP say what the rows
- * say. */
+/* Tests for the command table: its rows are valid, every name can be looked up, and COMMAND and
+ * HELP match the rows. */
 #include "redis/world.h"
 #include "redis/command/docs.h"
 #include "redis/command/tables.h"
@@ -18,13 +18,13 @@ static const struct command *find(const char *name, const char *sub, bool *conta
     return command_find(&(struct cmd_args){v, sub ? 2 : 1}, container);
 }
 
-TEST(rows_stand_in_the_order_that_the_search_needs)
+TEST(rows_are_sorted_by_name)
 {
     for (size_t t = 0; t < COMMAND_TABLE_COUNT; t++) {
         char before[COMMAND_NAME_MAX] = "", name[COMMAND_NAME_MAX];
         for (size_t i = 0; i < *command_table[t].count; i++) {
             command_full_name(&command_table[t].row[i], name);
-            if (strcmp(before, name) >= 0) fail_msg("'%s' stands before '%s'", before, name);
+            if (strcmp(before, name) >= 0) fail_msg("'%s' must not precede '%s'", before, name);
             strcpy(before, name);
         }
     }
@@ -37,7 +37,7 @@ static void expect_found(const struct command *c)
 
     command_full_name(c, name);
     assert_true(strlen(name) < 40);
-    assert_ptr_equal(command_named(name), c); /* and so no name stands twice */
+    assert_ptr_equal(command_named(name), c); /* This also proves that names are unique. */
     assert_ptr_equal(find(first, second, NULL), c);
     for (char *p = name; *p; p++) *p = (char)(*p >= 'a' && *p <= 'z' ? *p - 32 : *p);
     if (!c->parent) assert_ptr_equal(find(name, NULL, NULL), c);
@@ -50,7 +50,7 @@ TEST(every_row_is_found_by_its_name_in_any_case)
     each_row(expect_found);
 }
 
-static void expect_sound(const struct command *c)
+static void expect_valid(const struct command *c)
 {
     static const char *groups[] = {"list",         "set",       "sorted-set", "stream", "string",
                                    "hash",         "generic",   "connection", "server", "cluster",
@@ -62,29 +62,29 @@ static void expect_sound(const struct command *c)
     command_full_name(c, name);
     for (size_t i = 0; i < sizeof groups / sizeof *groups; i++)
         known |= strcmp(c->group, groups[i]) == 0;
-    if (!known) fail_msg("%s: group %s", name, c->group);
+    if (!known) fail_msg("%s: unknown group %s", name, c->group);
     if (!c->since || !c->complexity || !c->summary || !c->syntax || !c->summary[0])
-        fail_msg("%s: a text is missing", name);
-    if (!docs_syntax_ok(c)) fail_msg("%s: the syntax '%s' is not understood", name, c->syntax);
+        fail_msg("%s: a documentation field is missing", name);
+    if (!docs_syntax_ok(c)) fail_msg("%s: cannot parse the syntax '%s'", name, c->syntax);
     if (c->arity == 0 || (c->parent && c->arity > 0 && c->arity < 2)) fail_msg("%s: arity", name);
     if ((c->fn != NULL) == (container || (c->flags & CMD_LOCAL)))
-        fail_msg("%s: a function, or none", name);
+        fail_msg("%s: must have a function unless it is a container or CMD_LOCAL", name);
     if ((c->flags & CMD_WRITE) && (c->flags & CMD_READONLY))
-        fail_msg("%s: writes and only reads", name);
+        fail_msg("%s: has both CMD_WRITE and CMD_READONLY", name);
     if (c->fn && !(c->flags & (CMD_WRITE | CMD_READONLY | CMD_PUBLISH)))
-        fail_msg("%s: neither writes nor reads", name);
+        fail_msg("%s: needs CMD_WRITE, CMD_READONLY or CMD_PUBLISH", name);
     if ((c->first > 0) != (c->step > 0)) fail_msg("%s: keys", name);
     if (c->parent && !(command_named(c->parent)->flags & CMD_CONTAINER))
-        fail_msg("%s: its parent is no container", name);
+        fail_msg("%s: its parent is not a container", name);
     if (strcmp(c->complexity, "") == 0) fail_msg("%s: complexity", name);
 }
 
-TEST(every_row_is_sound)
+TEST(every_row_is_valid)
 {
-    each_row(expect_sound);
+    each_row(expect_valid);
 }
 
-TEST(unknown_names_are_not_found_and_containers_say_so)
+TEST(lookup_distinguishes_unknown_commands_from_unknown_subcommands)
 {
     bool container = true;
     assert_null(find("nosuch", NULL, &container));
@@ -102,7 +102,7 @@ TEST(unknown_names_are_not_found_and_containers_say_so)
     assert_null(find("client",
                      "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa",
                      &container));
-    assert_null(find("nosuch", NULL, NULL)); /* unknown until it is true */
+    assert_null(find("nosuch", NULL, NULL)); /* The last argument may be NULL. */
 }
 
 TEST(errors_before_a_command_runs_are_worded_as_redis_words_them)
@@ -189,7 +189,8 @@ TEST(command_describes_itself_to_clients)
     EXPECT_RUN(&w, "command getkeys memory usage k", "['k']");
     EXPECT_RUN(&w, "command getkeysandflags get a", "[['a', [RO, access]]]");
     EXPECT_RUN(&w, "command getkeys xread count 2 block 5 streams a b 0 $", "['a', 'b']");
-    EXPECT_RUN(&w, "command getkeys xread streams a b 0", "['a', 'b']"); /* XREAD says why not */
+    /* XREAD itself reports the error. */
+    EXPECT_RUN(&w, "command getkeys xread streams a b 0", "['a', 'b']");
     EXPECT_RUN(&w, "command getkeys xreadgroup group streams c noack streams a >", "['a']");
     EXPECT_RUN(&w, "command getkeys xread count 2 a 0",
                "ERR Invalid arguments specified for command");
@@ -235,7 +236,7 @@ TEST(docs_are_maps_in_version_3_with_arguments_parsed_out_of_the_syntax)
         "{'name': 'value', 'type': 'string', 'display_text': 'value'}]}]}}");
     assert_non_null(strstr(world_run(&w, "command docs client"),
                            "'subcommands': {'client|caching': {'summary': "));
-    (void)world_run(&w, "command docs"); /* well formed: the world checks the size of every reply */
+    (void)world_run(&w, "command docs"); /* The fixture checks that every reply is well formed. */
     (void)world_run(&w, "command");
     w.version = 2;
     (void)world_run(&w, "command docs");

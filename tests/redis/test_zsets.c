@@ -1,17 +1,17 @@
-/* Sorted sets: what differential.py cannot see beside redis-server 7.0: how much a change writes,
- * that a walk over a large set finds all, and what is newer. */
+/* Sorted set tests that differential.py cannot cover: the number of bytes that a change writes, the
+ * completeness of ZSCAN on a large set, and features newer than Redis 7.0. */
 #include "redis/world.h"
 #include "shard/key_layout.h"
 
 #define MEMBERS 50000
 
-/* The member "member number i" has score i % 1000, so that neighbours in one order are far apart in
- * the other. */
+/* Gives "member number i" the score i % 1000, so that neighbors in score order are far apart in
+ * member order. */
 static void fill(struct world *w)
 {
     char text[2000][32];
     struct bytes add[2002] = {BYTES("zadd"), BYTES("z")};
-    w->once = true;
+    w->unchecked = true;
     for (int i = 0; i < MEMBERS; i++) {
         int at = i % 1000 * 2;
         int size = snprintf(text[at], sizeof text[0], "%d", i % 1000);
@@ -20,10 +20,10 @@ static void fill(struct world *w)
         add[3 + at] = bytes_of(text[at + 1], (size_t)size);
         if (i % 1000 == 999) assert_string_equal(world_run_args(w, add, 2002), "1000");
     }
-    w->once = false;
+    w->unchecked = false;
 }
 
-TEST(ranges_of_members_are_right_where_these_rise_with_their_scores)
+TEST(lexicographic_ranges_are_correct_if_members_and_scores_have_the_same_order)
 {
     WORLD(w);
     EXPECT_RUN(&w, "zadd z 1 a 2 b 3 c 4 d", "4");
@@ -54,20 +54,20 @@ TEST(a_change_of_a_large_set_writes_little)
     world_deinit(&w);
 }
 
-TEST(a_walk_over_a_changing_set_finds_what_stays)
+TEST(zscan_returns_every_member_that_exists_throughout_the_scan)
 {
     WORLD(w);
     static uint8_t seen[MEMBERS];
     char line[64] = "zscan z 0 count 1000", member[64];
     fill(&w);
-    w.once = true;
+    w.unchecked = true;
     int calls = 0;
     for (unsigned long long cursor = 1; cursor; calls++) {
         const char *at = world_run(&w, line);
         assert_int_equal(sscanf(at, "['%llu'", &cursor), 1);
         int found = 0;
         for (; (at = strstr(at, "member number ")); found++, at += 14) seen[atoi(at + 14)]++;
-        assert_true(!cursor || (found > 900 && found <= 1000)); /* and some new ones */
+        assert_true(!cursor || (found > 900 && found <= 1000)); /* The rest are new members. */
         (void)snprintf(line, sizeof line, "zscan z %llu count 1000", cursor);
         (void)snprintf(member, sizeof member, "zadd z %d \"new %d\"", calls, calls);
         EXPECT_RUN(&w, member, "1");
@@ -76,8 +76,8 @@ TEST(a_walk_over_a_changing_set_finds_what_stays)
     world_deinit(&w);
 }
 
-/* 7.2.0 */
-TEST(a_rank_is_told_with_its_score)
+/* WITHSCORE was added in Redis 7.2.0. */
+TEST(zrank_withscore_returns_the_rank_and_the_score)
 {
     WORLD(w);
     EXPECT_RUN(&w, "zadd z 1 a 2.5 b", "2");

@@ -1,4 +1,4 @@
-"""Random commands on places, for differential.py."""
+"""Random geo commands for differential.py."""
 import words_zsets
 
 CITIES = [(13.361389, 38.115556), (15.087269, 37.502669), (-0.1276, 51.5072), (179.9, -17.8), (-179.9, -17.7), (0, 0), (139.69, 35.69), (-122.4, 37.8)]
@@ -36,7 +36,7 @@ def geo(w):
 
     count = [b"COUNT", w.one([b"1", b"5", b"100", b"0" if rng.random() < 0.1 else b"3"])]
     order = [w.one([b"ASC", b"DESC", b"asc"])]
-    told = [[b"WITHDIST"], [b"WITHHASH"], [b"WITHCOORD"], order, count]
+    reply_options = [[b"WITHDIST"], [b"WITHHASH"], [b"WITHCOORD"], order, count]
     odd = [[b"junk"], [b"ANY"], [b"COUNT"], [b"STORE"], [b"BYBOX"]] if rng.random() < 0.1 else [order]
     center = w.one([lambda: [b"FROMMEMBER", m()], lambda: [b"FROMLONLAT"] + place()])
     shape = w.one([lambda: [b"BYRADIUS"] + distance(), lambda: [b"BYBOX", size()] + distance()])
@@ -57,13 +57,13 @@ def geo(w):
         lambda: [b"GEODIST", k(), m(), m()] + w.options([[unit()]], 1 if rng.random() < 0.9 else 2),
         lambda: [b"GEOHASH", k()] + w.some(m) if rng.random() < 0.9 else [b"GEOHASH", k()],
         lambda: [b"GEOPOS", k()] + w.some(m) if rng.random() < 0.9 else [b"GEOPOS", k()],
-        lambda: [b"GEOSEARCH", k()] + search() + w.options(told + odd, 4),
-        lambda: [b"GEOSEARCH", k()] + search() + w.options(told + odd, 4),
+        lambda: [b"GEOSEARCH", k()] + search() + w.options(reply_options + odd, 4),
+        lambda: [b"GEOSEARCH", k()] + search() + w.options(reply_options + odd, 4),
         lambda: [b"GEOSEARCH", k()] + search() + [b"WITHDIST", b"ASC"],
         lambda: [b"GEOSEARCHSTORE", k(), k()] + search() + w.options([[b"STOREDIST"], count, order] + odd, 2),
-        lambda: [w.one([b"GEORADIUS", b"GEORADIUS_RO"]), k()] + place() + distance() + w.options(told + odd, 3),
-        lambda: [w.one([b"GEORADIUSBYMEMBER", b"GEORADIUSBYMEMBER_RO"]), k(), m()] + distance() + w.options(told + odd, 3),
-        lambda: [b"GEORADIUS", k()] + place() + distance() + store + w.options(told, rng.random() < 0.1),
+        lambda: [w.one([b"GEORADIUS", b"GEORADIUS_RO"]), k()] + place() + distance() + w.options(reply_options + odd, 3),
+        lambda: [w.one([b"GEORADIUSBYMEMBER", b"GEORADIUSBYMEMBER_RO"]), k(), m()] + distance() + w.options(reply_options + odd, 3),
+        lambda: [b"GEORADIUS", k()] + place() + distance() + store + w.options(reply_options, rng.random() < 0.1),
         lambda: [b"GEORADIUSBYMEMBER", k(), m()] + distance() + store + w.options([count], 1),
         lambda: [b"ZRANGE", k(), b"0", b"-1", b"WITHSCORES"],
         lambda: [b"ZREM", k(), m()],
@@ -79,7 +79,7 @@ def forgive(ours, theirs, command):
     if not name.startswith(b"GEO") or not isinstance(ours, list) or not isinstance(theirs, list):
         return False
     if b"ANY" in options:
-        return len(ours) == len(theirs)  # any will do
+        return len(ours) == len(theirs)  # Any matching members are valid.
     if b"ASC" not in options and b"DESC" not in options and b"COUNT" not in options:
-        ours, theirs = sorted(ours, key=repr), sorted(theirs, key=repr)  # the order is free
+        ours, theirs = sorted(ours, key=repr), sorted(theirs, key=repr)  # The order is unspecified.
     return words_zsets.same_scores(ours, theirs)

@@ -1,4 +1,4 @@
-"""Random commands on lists, for differential.py."""
+"""Random list commands for differential.py."""
 
 
 def lists(w):

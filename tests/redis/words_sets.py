@@ -1,4 +1,4 @@
-"""Random commands on sets, for differential.py."""
+"""Random set commands for differential.py."""
 
 UNORDERED = {b"SMEMBERS", b"SINTER", b"SUNION", b"SDIFF"}
 
@@ -51,7 +51,7 @@ def sets(w):
 
 
 def plain(reply, command):
-    """SPOP and SRANDMEMBER of all members."""
+    """Sorts the replies of SPOP, SRANDMEMBER and SSCAN, whose order is unspecified."""
     if isinstance(reply, list) and command[0].upper() in (b"SPOP", b"SRANDMEMBER"):
         return sorted(reply, key=repr)
     if isinstance(reply, list) and command[0].upper() == b"SSCAN":
@@ -62,14 +62,14 @@ def plain(reply, command):
 def forgive(ours, theirs, command):
     name = command[0].upper()
     if name == b"SRANDMEMBER" and isinstance(theirs, bytes):
-        return isinstance(ours, bytes)  # any member will do
+        return isinstance(ours, bytes)  # Any member is valid.
     if name == b"SRANDMEMBER" and isinstance(theirs, list) and isinstance(ours, list):
         different = command[2][:1] != b"-"
         return len(ours) == len(theirs) and (not different or len(set(ours)) == len(ours))
     if name == b"SRANDMEMBER" and "must between" in str(theirs):
-        return "must between" in str(ours)  # ours names the limit
+        return "must between" in str(ours)  # synod's error names its own limit.
     if name == b"SSCAN" and isinstance(ours, list) and command[-1] == b"3":
-        return True  # parts: test_sets.c
+        return True  # test_sets.c covers scans that take several calls.
     return False
 
 

@@ -1,4 +1,4 @@
-"""Random commands on SORT, for differential.py."""
+"""Random SORT commands for differential.py."""
 
 
 def sort(w):
@@ -14,11 +14,12 @@ def sort(w):
     limit = [b"LIMIT", w.one([b"0", b"1", b"5", b"-3", b"100", b"x"]), w.one([b"0", b"3", b"10", b"-1", b"100", b"2"])]
     options = [[b"DESC"], [b"ASC"], [b"ALPHA"], [b"desc", b"Alpha"], limit, limit, [b"BY", b"w_*"], [b"BY", b"h_*->f"], [b"BY", pattern()],
                [b"GET", b"#"], [b"GET", pattern()], [b"GET", pattern()]]
-    said = [[option for option in options if word not in option] for word in (b"BY", b"ALPHA")]  # both: nothing says the order of some
-    said[1].remove([b"desc", b"Alpha"])
+    # With both BY and ALPHA, the order of some elements is unspecified.
+    ordered = [[option for option in options if word not in option] for word in (b"BY", b"ALPHA")]
+    ordered[1].remove([b"desc", b"Alpha"])
     wrong = [[b"junk"], [b"BY"], [b"LIMIT", b"1"], [b"GET"], [b"STORE"]]
 
-    def by_constant():  # of lists, whose order is known
+    def by_constant():  # Used only on lists, whose order is defined.
         return [b"BY", w.one([b"nosort", b"#"])] + w.options([[b"DESC"], limit, [b"GET", b"#"], [b"GET", b"w_*"]])
 
     return w.one([
@@ -33,7 +34,7 @@ def sort(w):
         lambda: [b"SORT_RO", k()] + w.options(options, 4),
         lambda: [b"SORT", k()] + w.options(options + wrong, 3),
         lambda: [b"SORT", w.one([b"l1", b"l2", b"words"])] + by_constant(),
-        lambda: [b"SORT", k(), b"STORE", w.one([b"l1", b"out", b"s2"])] + w.options(w.one(said), 3) if w.rng.random() < 0.4 else [b"LRANGE", b"out", b"0", b"-1"],
+        lambda: [b"SORT", k(), b"STORE", w.one([b"l1", b"out", b"s2"])] + w.options(w.one(ordered), 3) if w.rng.random() < 0.4 else [b"LRANGE", b"out", b"0", b"-1"],
         lambda: [b"SORT", k(), b"STORE", b"out", b"BY", b"nosort"],
         lambda: [b"SORT_RO", k(), b"STORE", b"out"],
         lambda: [b"LRANGE", b"out", b"0", b"-1"],
@@ -43,7 +44,9 @@ def sort(w):
 
 
 def forgive(ours, theirs, command):
-    """Where nothing says the order: a set BY a constant; keys without a weight that are compared by it as words."""
+    """Accepts a different order where it is unspecified: for a set sorted BY a constant, and for
+    elements without a weight under ALPHA.
+    """
     words = [word.lower() for word in command]
     if words[0] not in (b"sort", b"sort_ro") or not isinstance(ours, list) or not isinstance(theirs, list) or b"by" not in words:
         return False

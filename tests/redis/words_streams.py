@@ -1,8 +1,10 @@
-"""Random commands on streams, for differential.py. Ids are given, or come after one that no clock reaches, so that both make the same."""
+"""Random stream commands for differential.py. Ids are explicit or follow an id in the far future,
+so that both servers generate the same ids.
+"""
 import re
 
 FAR = b"99999999999999"
-SLOW = {"long streams": 20, "large groups": 20}  # areas that get so many times fewer commands
+SLOW = {"long streams": 20, "large groups": 20}  # Divides the number of commands in these areas.
 
 
 def number(w):
@@ -14,7 +16,7 @@ def entry(w):
 
 
 def place(w):
-    """An end of an interval, right or wrong."""
+    """Returns a range boundary, which may be invalid."""
     return w.one([b"-", b"+", entry(w), entry(w), b"(" + entry(w), b"(-", b"(", b"x", b"5-x", b"-5", b"007-01", b"18446744073709551615",
                   b"18446744073709551616", b"(0-0", b"(18446744073709551615-18446744073709551615", b"$", b">", b""])
 
@@ -72,7 +74,9 @@ MANY = b"for i = 1, ARGV[2] do redis.call('XADD', KEYS[1], ARGV[1] + i .. '-1', 
 
 
 def long_streams(w):
-    """Thousands of entries; without ~, for there Redis's blocks count."""
+    """Generates streams with thousands of entries. Avoids ~, because its result depends on Redis's
+    internal blocks.
+    """
     last = w.__dict__.setdefault("long", [0])
 
     def k():
@@ -98,7 +102,10 @@ def long_streams(w):
 
 
 def idle(w):
-    """Nothing is idle for longer than a test takes, but what was claimed with a time long ago: so both agree what is."""
+    """Returns a minimum idle time that is zero, invalid or longer than the test. Only entries that
+    were claimed with an old time reach the long one, so both servers agree on which entries are
+    idle.
+    """
     return w.one([b"0", b"0", b"0", b"100000", b"100000", b"-1", b"x"])
 
 
@@ -167,7 +174,7 @@ def groups(w):
 
 
 def large_groups(w):
-    """Thousands of pending entries."""
+    """Generates consumer groups with thousands of pending entries."""
     last = w.__dict__.setdefault("large", [0])
 
     def g():
@@ -203,10 +210,10 @@ def large_groups(w):
 AREAS = {"streams": streams, "long streams": long_streams, "groups of consumers": groups, "large groups": large_groups}
 
 
-# ---- comparing ----
+# ---- comparison of replies ----
 
 TIMES = (b"idle", b"seen-time")
-BLOCKS = (b"radix-tree-keys", b"radix-tree-nodes")  # of Redis's tree: ours is another
+BLOCKS = (b"radix-tree-keys", b"radix-tree-nodes")  # synod has no radix tree.
 SINCE_7_2 = (b"inactive", b"active-time")
 
 
@@ -215,7 +222,7 @@ def is_id(x):
 
 
 def without_times(x, times):
-    """The reply with its times put into a list, and without what Redis has said only since 7.2."""
+    """Returns the reply without the fields that Redis 7.2 added, and moves its times to `times`."""
     if isinstance(x, dict):
         return {"map": [without_times(pair, times) for pair in x["map"] if pair[0] not in SINCE_7_2]}
     if not isinstance(x, list):

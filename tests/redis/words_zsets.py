@@ -1,4 +1,4 @@
-"""Random commands on sorted sets, for differential.py."""
+"""Random sorted set commands for differential.py."""
 
 SCORES = [b"0", b"1", b"-1", b"2", b"3", b"5", b"1.5", b"-1.5", b"0.1", b"1e3", b"1e-7", b"3.0e5", b"-0", b"inf", b"-inf", b"+inf", b"1e20", b"1e17",
           b"123456789012345678", b"1234567890123456.5", b"3479099956230698", b"1e15", b"-1e16", b"4.9e-324", b"1.7976931348623157e308", b"3.3333333333333335",
@@ -17,7 +17,7 @@ class Sorted:
         return self.w.one([b"z1", b"z2", b"z3"] * 4 + [b"a", b"nosuch", b"s1"])
 
     def names(self):
-        """A key all of whose scores are equal."""
+        """Returns a key whose members all have the same score."""
         return self.w.one([b"n1", b"n2"])
 
     def member(self):
@@ -34,7 +34,7 @@ class Sorted:
         return [x for _ in range(self.w.rng.randint(1, most)) for x in (self.score(), self.member())]
 
     def good(self, most):
-        """Pairs without a wrong score, so that sets grow."""
+        """Returns score and member pairs with only valid scores, so that sets grow."""
         rng = self.w.rng
         return [x for _ in range(rng.randint(1, most)) for x in (b"%d" % rng.randint(-99, 999) if rng.random() < 0.7 else self.w.one(SCORES), self.member())]
 
@@ -107,7 +107,7 @@ def sorted_sets(w):
 
 
 def several_sorted_sets(w):
-    """Unions and the like. Plain sets take part."""
+    """Generates unions, intersections and differences, which also take plain sets as input."""
     z = Sorted(w)
 
     def k():
@@ -147,7 +147,7 @@ AREAS = {"sorted sets": sorted_sets, "several sorted sets": several_sorted_sets}
 
 
 def plain(reply, command):
-    """The reply without what is free: the order in which ZSCAN and ZRANDMEMBER tell."""
+    """Sorts the replies of ZSCAN and ZRANDMEMBER, whose order is unspecified."""
     name = command[0].upper()
     if not isinstance(reply, list) or name not in (b"ZSCAN", b"ZRANDMEMBER"):
         return reply
@@ -169,14 +169,17 @@ def number(text):
 
 
 def same_scores(ours, theirs):
-    """Redis 7.0 writes a score with 17 digits, 0.10000000000000001; later ones as we do, 0.1. Both read back as the same number."""
+    """Compares scores as numbers. Redis 7.0 prints 17 digits (0.10000000000000001), whereas synod
+    and later versions print the shortest form (0.1).
+    """
     if isinstance(ours, list) and isinstance(theirs, list):
         return len(ours) == len(theirs) and all(same_scores(a, b) for a, b in zip(ours, theirs))
     if ours == theirs:
         return True
     if not isinstance(ours, bytes) or not isinstance(theirs, bytes) or number(ours) is None:
         return False
-    return b"%.17g" % number(ours) == theirs or number(ours) == number(theirs) == 0  # Redis forgets the sign of 0 too, while a set is small
+    # Redis also drops the sign of zero in small sets.
+    return b"%.17g" % number(ours) == theirs or number(ours) == number(theirs) == 0
 
 
 def forgive(ours, theirs, command):
@@ -184,10 +187,10 @@ def forgive(ours, theirs, command):
     if not name.startswith((b"Z", b"BZ")):
         return False
     if name == b"ZRANDMEMBER" and isinstance(theirs, bytes):
-        return isinstance(ours, bytes)  # any member will do
+        return isinstance(ours, bytes)  # Any member is valid.
     if name == b"ZSCAN" and isinstance(theirs, list) and isinstance(ours, list):
         if b"0" != theirs[0] or b"0" != ours[0] or command[2] != b"0":
-            return True  # which part of a large set comes first is free, and what is large
-        # Redis writes whole numbers of up to 19 digits in full here, where the set is small
+            return True  # The division of a large set into calls is unspecified.
+        # For a small set, Redis prints integer scores of up to 19 digits in full here.
         return [[m, number(s)] for m, s in pairs(ours[1])] == [[m, number(s)] for m, s in pairs(theirs[1])]
     return same_scores(plain(ours, command), plain(theirs, command))

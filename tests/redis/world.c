@@ -12,8 +12,11 @@
 
 void world_init(struct world *w)
 {
-    *w = (struct world){
-        .now_ms = 1700000000000, .seed = 1, .position = 1, .version = 2, .level = UINT8_MAX};
+    *w = (struct world){.now_ms = 1700000000000,
+                        .seed = 1,
+                        .position = 1,
+                        .version = 2,
+                        .cluster_version = UINT8_MAX};
     w->keys_of_slot = mem_zalloc(SLOT_COUNT * sizeof *w->keys_of_slot);
     view_init(&w->view);
 }
@@ -49,9 +52,9 @@ void world_deinit(struct world *w)
     *w = (struct world){0};
 }
 
-/* ---- the source ---- */
+/* ---- the view's data source ---- */
 
-/* Index of the first row with a key >= `key`. */
+/* Returns the index of the first row with a key >= `key`. */
 static size_t row_find(const struct world *w, struct bytes key)
 {
     size_t lo = 0, hi = w->count;
@@ -70,10 +73,11 @@ static bool row_is(const struct world *w, size_t i, struct bytes key)
     return i < w->count && bytes_equal(buf_bytes(&w->rows[i].key), key);
 }
 
-/* Is all of [lo, hi), or the key lo if hi is empty, at hand? */
-static bool at_hand(const struct world *w, struct bytes lo, struct bytes hi)
+/* Returns true if all of [lo, hi), or the key `lo` if `hi` is empty, can be read without a cache
+ * miss. */
+static bool in_memory(const struct world *w, struct bytes lo, struct bytes hi)
 {
-    if (!w->missing) return true;
+    if (!w->injects_misses) return true;
     for (uint32_t i = 0; i < w->fetched_count; i++) {
         struct bytes flo = buf_bytes(&w->fetched[i].lo), fhi = buf_bytes(&w->fetched[i].hi);
         if (fhi.size == 0 && hi.size == 0 && bytes_equal(flo, lo)) return true;
@@ -86,21 +90,21 @@ static bool at_hand(const struct world *w, struct bytes lo, struct bytes hi)
 static enum view_result source_get(void *ctx, struct bytes key, struct bytes *value)
 {
     struct world *w = ctx;
-    if (!at_hand(w, key, (struct bytes){0})) return VIEW_MISS;
+    if (!in_memory(w, key, (struct bytes){0})) return VIEW_MISS;
     size_t i = row_find(w, key);
     if (!row_is(w, i, key)) return VIEW_ABSENT;
     *value = buf_bytes(&w->rows[i].value);
     return VIEW_FOUND;
 }
 
-/* A range that is not at hand is visited for its first half, as a cache may hold a part; then it
- * misses. */
+/* For a range that is not in memory, visits the first half and then reports a cache miss, because a
+ * real cache may hold part of a range. */
 static enum view_result source_range(void *ctx, struct bytes lo, struct bytes hi, bool reverse,
                                      view_each *each, void *each_ctx)
 {
     struct world *w = ctx;
     size_t from = row_find(w, lo), to = row_find(w, hi), visited = 0;
-    bool whole = at_hand(w, lo, hi);
+    bool whole = in_memory(w, lo, hi);
 
     ASSERT(hi.size > 0 && from <= to);
     for (size_t n = to - from; n > 0; n--, visited++) {
@@ -124,7 +128,7 @@ static void fetch(struct world *w)
     w->misses++;
 }
 
-/* ---- applying ---- */
+/* ---- applying effects ---- */
 
 static void row_put(struct world *w, struct bytes key, struct bytes value)
 {
@@ -180,13 +184,13 @@ void world_apply(struct world *w, struct bytes effects)
             w->keys_of_slot[e.slot] += e.delta;
             w->keys += e.delta;
             break;
-        default: fail_msg("an effect that is none: %d", e.op);
+        default: fail_msg("unknown effect type %d", e.op);
         }
     }
     assert_int_equal(more, 0);
 }
 
-/* ---- running ---- */
+/* ---- running commands ---- */
 
 static uint64_t one_listener(const struct audience *a, struct view *v, uint8_t kind,
                              struct bytes channel)
@@ -217,7 +221,7 @@ static void evaluate(struct world *w, const struct command *c, const struct cmd_
     w->view.keys = w->keys;
     w->view.scripts = w->scripts;
     w->view.user = w->user;
-    w->view.cluster_version = w->level;
+    w->view.cluster_version = w->cluster_version;
     w->view.events = w->events;
     if (w->events) w->view.audience = &audience;
     set_limits(&w->view, &w->limits, out);
@@ -246,25 +250,25 @@ struct bytes world_restore_payload(const struct world *w, struct bytes payload, 
     return buf_bytes(out);
 }
 
-/* Again from the start until nothing is missing: replies and effects must not know the difference.
- */
+/* Restarts the command after each cache miss until it completes. The reply and the effects must
+ * equal those of the first run. */
 static void evaluate_with_misses(struct world *w, const struct command *c, const struct cmd_args *a)
 {
     fetched_clear(w);
-    w->missing = true;
+    w->injects_misses = true;
     w->misses = 0;
     evaluate(w, c, a, &w->second);
     while (w->view.missed) {
         assert_int_equal(w->view.refused, VIEW_ALLOWED);
-        assert_true(w->misses < 100000); /* else the command asks for the same thing for ever */
+        assert_true(w->misses < 100000); /* Detects a command that misses forever. */
         fetch(w);
         evaluate(w, c, a, &w->second);
     }
-    w->missing = false;
+    w->injects_misses = false;
     if (!bytes_equal(buf_bytes(&w->first), buf_bytes(&w->second)))
-        fail_msg("%s answers otherwise after misses", c->name);
+        fail_msg("%s returns a different reply after cache misses", c->name);
     if (!bytes_equal(buf_bytes(&w->effects), buf_bytes(&w->view.effects)))
-        fail_msg("%s writes otherwise after misses", c->name);
+        fail_msg("%s has different effects after cache misses", c->name);
 }
 
 struct bytes world_run_raw(struct world *w, struct bytes *v, uint32_t count)
@@ -290,12 +294,12 @@ struct bytes world_run_raw(struct world *w, struct bytes *v, uint32_t count)
     } else {
         buf_clear(&w->effects);
         buf_append_bytes(&w->effects, buf_bytes(&w->view.effects));
-        if (!w->once) evaluate_with_misses(w, c, &a);
+        if (!w->unchecked) evaluate_with_misses(w, c, &a);
         w->wrote = w->effects.size > 0;
         world_apply(w, buf_bytes(&w->effects));
         w->position++;
         w->seed++;
-        if (!w->once && w->wrote) world_check(w);
+        if (!w->unchecked && w->wrote) world_check(w);
     }
     assert_int_equal(resp_reply_size(buf_bytes(&w->first)), w->first.size);
     return buf_bytes(&w->first);
@@ -316,7 +320,7 @@ const char *world_run(struct world *w, const char *line)
     buf_printf(&request, "%s\r\n", line);
     resp_reset(&w->args);
     int64_t size = resp_parse(&w->args, buf_bytes(&request));
-    if (size != (int64_t)request.size) fail_msg("not a line: %s", line);
+    if (size != (int64_t)request.size) fail_msg("not a valid inline command: %s", line);
     const char *text = world_run_args(w, w->args.v, w->args.count);
     buf_deinit(&request);
     return text;
@@ -325,8 +329,8 @@ const char *world_run(struct world *w, const char *line)
 void world_add(struct world *w, const char *line, const char *prefix, int from, int to)
 {
     struct buf text = {0};
-    bool once = w->once;
-    w->once = true;
+    bool unchecked = w->unchecked;
+    w->unchecked = true;
     for (int i = from; i < to;) {
         buf_clear(&text);
         buf_printf(&text, "%s", line);
@@ -335,7 +339,7 @@ void world_add(struct world *w, const char *line, const char *prefix, int from, 
         buf_u8(&text, 0);
         (void)world_run(w, (const char *)text.data);
     }
-    w->once = once;
+    w->unchecked = unchecked;
     buf_deinit(&text);
 }
 
@@ -445,7 +449,7 @@ size_t world_rows(const struct world *w, uint8_t kind)
     return n;
 }
 
-/* As world_rows for KEYS_EXPIRY or KEYS_FIELDS, in all databases. */
+/* Like world_rows for KEYS_EXPIRY or KEYS_FIELD_EXPIRY, but counts all databases. */
 static size_t due_rows(const struct world *w, uint8_t kind)
 {
     size_t n = world_rows(w, kind);
@@ -464,7 +468,7 @@ static size_t rows_below(const struct world *w, struct bytes prefix)
     return i - from;
 }
 
-/* The fields of a packed hash; they rise. */
+/* Returns the number of fields in a packed hash and checks that their names ascend. */
 static uint64_t pack_count(struct bytes pack)
 {
     struct reader r = reader_of(pack);
@@ -480,14 +484,14 @@ static uint64_t pack_count(struct bytes pack)
     return count;
 }
 
-/* Returns the number of its rows. */
+/* Checks a collection and returns the number of its rows. */
 static size_t collection_check(struct world *w, const struct object *o, uint8_t db)
 {
     struct collection c;
     struct buf key = {0};
     uint64_t runs = 0, all = 0;
     struct view_source source = {source_get, source_range, w};
-    w->missing = false;
+    w->injects_misses = false;
     view_begin(&w->view, &source, w->now_ms, 1, 1, 0, SLOT_COUNT);
     collection_open(&w->view, o, &c);
     assert_int_equal(collection_count(&c), o->count);
@@ -554,12 +558,12 @@ void world_check(struct world *w)
     }
     assert_int_equal(due_rows(w, KEYS_EXPIRY), expiries);
     assert_int_equal(world_rows(w, KEYS_SUB), elements);
-    size_t once = world_rows(w, KEYS_IDEMPOTENCY);
-    assert_int_equal(world_rows(w, KEYS_IDEMPOTENCY_EXPIRY), once);
+    size_t idempotency_rows = world_rows(w, KEYS_IDEMPOTENCY);
+    assert_int_equal(world_rows(w, KEYS_IDEMPOTENCY_EXPIRY), idempotency_rows);
     size_t system =
         world_rows(w, KEYS_SYSTEM) + world_rows(w, KEYS_SCRIPT) + world_rows(w, KEYS_JOB);
-    size_t due = due_rows(w, KEYS_FIELD_EXPIRY); /* some may be of keys that are gone */
-    assert_int_equal(metas + expiries + elements + due + 2 * once + system, w->count);
+    size_t due = due_rows(w, KEYS_FIELD_EXPIRY); /* Some may belong to deleted keys. */
+    assert_int_equal(metas + expiries + elements + due + 2 * idempotency_rows + system, w->count);
     for (uint32_t s = 0; s < SLOT_COUNT; s++) {
         assert_true(w->keys_of_slot[s] >= 0);
         counted += w->keys_of_slot[s];

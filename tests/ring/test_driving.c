@@ -1,18 +1,18 @@
-/* Moves made as the driver makes them: planned again whenever one begins or ends, a few under way
- * at once, which end in any order. What is planned beside a move must take it as made; then all
- * comes to rest. */
+/* Simulates the placement driver. It plans again whenever a move starts or ends, and runs a few
+ * moves at once, which end in random order. A plan must treat running moves as completed; the
+ * placement then converges. */
 #include "test.h"
 #include "base/prng.h"
 #include "ring/placement.h"
 
 #define NODES  12
 #define GROUPS 24
-#define MOVES  3 /* under way at once */
+#define MOVES  3 /* the maximum number of concurrent moves */
 
 struct world {
     struct placement_node node[NODES];
-    struct placement_group group[GROUPS]; /* as they are */
-    struct placement_group then[GROUPS];  /* ... and as moves under way will leave them */
+    struct placement_group group[GROUPS];     /* the current placement */
+    struct placement_group projected[GROUPS]; /* the placement after the running moves */
     struct placement_target target[GROUPS];
     struct placement_summary sum;
     struct placement_input in;
@@ -24,13 +24,13 @@ static void world_init(struct world *w, size_t nodes, size_t groups)
 {
     *w = (struct world){0};
     assert_true(nodes <= NODES && groups <= GROUPS);
-    w->in = (struct placement_input){w->node, nodes, w->then, groups, {3, 50, 1, 0, 3}};
+    w->in = (struct placement_input){w->node, nodes, w->projected, groups, {3, 50, 1, 0, 3}};
     for (size_t i = 0; i < nodes; i++)
         w->node[i] = (struct placement_node){.id = (uint16_t)(i + 1), .zone = 1, .capacity = 100};
     for (size_t g = 0; g < groups; g++) w->group[g].id = (uint32_t)g;
 }
 
-static void make(struct placement_group *g, const struct placement_move *m)
+static void apply_move(struct placement_group *g, const struct placement_move *m)
 {
     for (size_t i = 0; m->drop && i < g->count; i++)
         if (g->node[i] == m->drop) g->node[i] = g->node[--g->count];
@@ -38,14 +38,14 @@ static void make(struct placement_group *g, const struct placement_move *m)
     if (g->leader == m->drop) g->leader = g->node[0];
 }
 
-/* Begins the most urgent move that there is room for. */
-static bool begin(struct world *w)
+/* Plans, and starts the most urgent move that the limits allow. Returns false if there is none. */
+static bool start_move(struct world *w)
 {
     size_t size = placement_scratch_size(w->in.node_count, w->in.group_count);
     void *scratch = malloc(size);
-    memcpy(w->then, w->group, sizeof w->then);
+    memcpy(w->projected, w->group, sizeof w->projected);
     for (size_t i = 0; i < w->running_count; i++)
-        make(&w->then[w->running[i].group], &w->running[i]);
+        apply_move(&w->projected[w->running[i].group], &w->running[i]);
     placement_plan(&w->in, scratch, w->target, &w->sum);
     struct placement_move move[MOVES];
     bool any = w->running_count < MOVES &&
@@ -56,29 +56,29 @@ static bool begin(struct world *w)
     return any;
 }
 
-static void end(struct world *w, size_t i)
+static void finish_move(struct world *w, size_t i)
 {
-    make(&w->group[w->running[i].group], &w->running[i]);
+    apply_move(&w->group[w->running[i].group], &w->running[i]);
     w->running[i] = w->running[--w->running_count];
     w->made++;
 }
 
-/* True if it came to rest within so many moves. */
+/* Runs moves until none is left. Returns true if that took at most `most` moves. */
 static bool drive(struct world *w, struct prng *r, size_t most)
 {
     while (w->made <= most) {
-        if (begin(w)) continue;
+        if (start_move(w)) continue;
         if (!w->running_count) return true;
-        end(w, prng_below(r, w->running_count));
+        finish_move(w, prng_below(r, w->running_count));
     }
     return false;
 }
 
-static void found(struct world *w)
+static void bootstrap(struct world *w)
 {
     size_t size = placement_scratch_size(w->in.node_count, w->in.group_count);
     void *scratch = malloc(size);
-    memcpy(w->then, w->group, sizeof w->then);
+    memcpy(w->projected, w->group, sizeof w->projected);
     placement_plan(&w->in, scratch, w->target, &w->sum);
     for (size_t g = 0; g < w->in.group_count; g++) {
         w->group[g].count = w->target[g].count;
@@ -88,13 +88,14 @@ static void found(struct world *w)
     free(scratch);
 }
 
-static void is_on(struct world *w, size_t g, uint64_t size, uint16_t a, uint16_t b, uint16_t c)
+static void place_group(struct world *w, size_t g, uint64_t size, uint16_t a, uint16_t b,
+                        uint16_t c)
 {
     w->group[g] = (struct placement_group){
         .id = (uint32_t)g, .size = size, .count = 3, .node = {a, b, c}, .leader = a};
 }
 
-TEST(an_exchange_is_not_undone_by_the_next)
+TEST(an_exchange_of_replicas_is_not_undone_by_the_next_plan)
 {
     struct prng r;
     prng_init(&r, 1);
@@ -104,15 +105,15 @@ TEST(an_exchange_is_not_undone_by_the_next)
         w.node[1].role = PLACEMENT_DOWN;
         w.node[2].capacity = 63;
         w.node[3].capacity = 292;
-        is_on(&w, 0, 10, 4, 6, 7);
-        is_on(&w, 1, 31, 4, 3, 5);
-        is_on(&w, 2, 7, 4, 1, 5);
-        is_on(&w, 3, 6, 1, 6, 4);
+        place_group(&w, 0, 10, 4, 6, 7);
+        place_group(&w, 1, 31, 4, 3, 5);
+        place_group(&w, 2, 7, 4, 1, 5);
+        place_group(&w, 3, 6, 1, 6, 4);
         assert_true(drive(&w, &r, 6));
     }
 }
 
-TEST(any_cluster_comes_to_rest)
+TEST(placement_converges_in_random_clusters)
 {
     struct prng r;
     prng_init(&r, 2);
@@ -124,20 +125,20 @@ TEST(any_cluster_comes_to_rest)
             if (prng_below(&r, 3) == 0) w.node[k].capacity = (uint32_t)(50 + prng_below(&r, 250));
             w.node[k].zone = (uint16_t)(1 + prng_below(&r, 1 + prng_below(&r, 4)));
         }
-        found(&w);
+        bootstrap(&w);
         for (size_t g = 0; g < w.in.group_count; g++) w.group[g].size = prng_below(&r, 40);
         if (prng_below(&r, 2)) w.node[prng_below(&r, w.in.node_count)].role = PLACEMENT_DRAINING;
         if (prng_below(&r, 2)) w.node[prng_below(&r, w.in.node_count)].role = PLACEMENT_DEAD;
         if (prng_below(&r, 2)) w.node[prng_below(&r, w.in.node_count)].capacity = 300;
-        begin(&w);
+        start_move(&w);
         size_t least = w.sum.replicas_moved;
-        if (!drive(&w, &r, 10 * least + 40)) fail_msg("world %d does not come to rest", i);
+        if (!drive(&w, &r, 10 * least + 40)) fail_msg("cluster %d does not converge", i);
         wanted += least;
         made += w.made;
         if (w.made > least && w.made - least > longest) longest = w.made - least;
     }
-    print_message("%zu moves made, %zu planned at first; at most %zu more\n", made, wanted,
-                  longest);
+    print_message("%zu moves made, %zu in the initial plans; at most %zu extra in one cluster\n",
+                  made, wanted, longest);
     assert_true(made <= wanted + wanted / 4);
 }
 

@@ -1,6 +1,6 @@
-/* placement: each rule (R1 to R8 of placement.h) by an example, and the moves towards a plan; then
- * random clusters against a naive checker of all rules, against planning again, and against brute
- * force. */
+/* Tests placement. Examples cover the rules R1 to R8 of placement.h and the moves that carry out a
+ * plan. Plans for random clusters are then checked against a naive checker of all rules, against a
+ * second planning run, and against brute force. */
 #include "test.h"
 #include "base/prng.h"
 #include "ring/placement.h"
@@ -8,7 +8,7 @@
 #define NODES_MAX  128
 #define GROUPS_MAX 2048
 
-/* ---- a cluster to plan for ---- */
+/* ---- The fixture ---- */
 
 struct world {
     struct placement_node node[NODES_MAX];
@@ -18,7 +18,8 @@ struct world {
     struct placement_input in;
 };
 
-/* Nodes 1 to `nodes` in one zone each, `groups` groups of equal size that are yet to be founded. */
+/* Creates nodes 1 to `nodes`, each in its own zone, and `groups` groups of equal size that have no
+ * replicas yet. */
 static struct world *world_new(size_t nodes, size_t groups, uint8_t replicas)
 {
     struct world *w = calloc(1, sizeof *w);
@@ -81,7 +82,7 @@ static void expect_voters(const struct world *w, size_t g, const uint16_t *ids)
     assert_int_equal(w->target[g].count, count);
 }
 
-/* ---- the rules, counted naively ---- */
+/* ---- A naive checker of the rules ---- */
 
 static enum placement_role role(const struct world *w, uint16_t id)
 {
@@ -105,7 +106,7 @@ static unsigned count_role(const struct world *w, const uint16_t *ids, size_t co
     return found;
 }
 
-static unsigned holding(const struct world *w)
+static unsigned active_nodes(const struct world *w)
 {
     unsigned found = 0;
     for (size_t i = 0; i < w->in.node_count; i++) found += w->node[i].role == PLACEMENT_ACTIVE;
@@ -119,18 +120,19 @@ static unsigned least(unsigned a, unsigned b)
 
 #define ZONES_MAX NODES_MAX
 
-/* What one group has now and will have, by zone; and the numbers R3 and R4 give. */
+/* A group's current and target voters, counted by node role and by zone, with the replica count
+ * (R3) and the limit per zone (R4). */
 struct tally {
-    unsigned holds, keeps, leaves;             /* voters now */
-    unsigned to_hold, to_keep, to_leave, news; /* targets */
+    unsigned active, down, draining;                 /* current voters */
+    unsigned to_active, to_down, to_draining, added; /* target voters */
     unsigned want, most;
-    unsigned holds_in[ZONES_MAX], keeps_in[ZONES_MAX], room_in[ZONES_MAX], to_in[ZONES_MAX];
+    unsigned active_in[ZONES_MAX], down_in[ZONES_MAX], nodes_in[ZONES_MAX], to_in[ZONES_MAX];
 };
 
 static unsigned fits(const struct tally *t, unsigned most)
 {
     unsigned sum = 0;
-    for (size_t z = 0; z < ZONES_MAX; z++) sum += least(t->room_in[z] + t->keeps_in[z], most);
+    for (size_t z = 0; z < ZONES_MAX; z++) sum += least(t->nodes_in[z] + t->down_in[z], most);
     return sum;
 }
 
@@ -139,24 +141,24 @@ static struct tally tally(const struct world *w, size_t g)
     const struct placement_group *now = &w->group[g];
     const struct placement_target *to = &w->target[g];
     struct tally t = {0};
-    t.holds = count_role(w, now->node, now->count, PLACEMENT_ACTIVE);
-    t.keeps = count_role(w, now->node, now->count, PLACEMENT_DOWN);
-    t.leaves = count_role(w, now->node, now->count, PLACEMENT_DRAINING);
-    t.to_hold = count_role(w, to->node, to->count, PLACEMENT_ACTIVE);
-    t.to_keep = count_role(w, to->node, to->count, PLACEMENT_DOWN);
-    t.to_leave = count_role(w, to->node, to->count, PLACEMENT_DRAINING);
+    t.active = count_role(w, now->node, now->count, PLACEMENT_ACTIVE);
+    t.down = count_role(w, now->node, now->count, PLACEMENT_DOWN);
+    t.draining = count_role(w, now->node, now->count, PLACEMENT_DRAINING);
+    t.to_active = count_role(w, to->node, to->count, PLACEMENT_ACTIVE);
+    t.to_down = count_role(w, to->node, to->count, PLACEMENT_DOWN);
+    t.to_draining = count_role(w, to->node, to->count, PLACEMENT_DRAINING);
     for (size_t i = 0; i < w->in.node_count; i++)
-        t.room_in[w->node[i].zone] += w->node[i].role == PLACEMENT_ACTIVE;
+        t.nodes_in[w->node[i].zone] += w->node[i].role == PLACEMENT_ACTIVE;
     for (size_t i = 0; i < now->count; i++)
-        if (role(w, now->node[i]) == PLACEMENT_ACTIVE) t.holds_in[zone(w, now->node[i])]++;
+        if (role(w, now->node[i]) == PLACEMENT_ACTIVE) t.active_in[zone(w, now->node[i])]++;
     for (size_t i = 0; i < to->count; i++) {
-        t.news += !among(now->node, now->count, to->node[i]);
-        if (role(w, to->node[i]) == PLACEMENT_DOWN) t.keeps_in[zone(w, to->node[i])]++;
+        t.added += !among(now->node, now->count, to->node[i]);
+        if (role(w, to->node[i]) == PLACEMENT_DOWN) t.down_in[zone(w, to->node[i])]++;
         enum placement_role r = role(w, to->node[i]);
         if (r == PLACEMENT_DRAINING || r == PLACEMENT_DEAD) continue;
         t.to_in[zone(w, to->node[i])]++;
     }
-    t.want = least(w->in.options.replicas, holding(w) + t.keeps);
+    t.want = least(w->in.options.replicas, active_nodes(w) + t.down);
     for (t.most = 1; fits(&t, t.most) < t.want; t.most++) assert_true(t.most < 8);
     return t;
 }
@@ -164,7 +166,7 @@ static struct tally tally(const struct world *w, size_t g)
 static bool is_lost(const struct world *w, size_t g)
 {
     struct tally t = tally(w, g);
-    return w->group[g].count && !t.holds && !t.keeps && !t.leaves;
+    return w->group[g].count && !t.active && !t.down && !t.draining;
 }
 
 static void check_group(const struct world *w, size_t g)
@@ -184,22 +186,22 @@ static void check_group(const struct world *w, size_t g)
         assert_false(changed);
         return;
     }
-    unsigned surplus = t.holds + t.keeps > t.want ? t.holds + t.keeps - t.want : 0;
-    assert_int_equal(t.to_keep, t.keeps - least(t.keeps, surplus)); /* R2 */
-    assert_int_equal(t.to_hold + t.to_keep, t.want);                /* R3 */
-    assert_int_equal(t.to_leave, least(t.leaves, w->in.options.replicas - t.want));
-    assert_int_equal(t.to_hold + t.to_keep + t.to_leave, to->count);
+    unsigned surplus = t.active + t.down > t.want ? t.active + t.down - t.want : 0;
+    assert_int_equal(t.to_down, t.down - least(t.down, surplus)); /* R2 */
+    assert_int_equal(t.to_active + t.to_down, t.want);            /* R3 */
+    assert_int_equal(t.to_draining, least(t.draining, w->in.options.replicas - t.want));
+    assert_int_equal(t.to_active + t.to_down + t.to_draining, to->count);
     unsigned may_stay = 0;
     for (size_t z = 0; z < ZONES_MAX; z++) { /* R4 */
-        unsigned most = t.most > t.keeps_in[z] ? t.most : t.keeps_in[z];
+        unsigned most = t.most > t.down_in[z] ? t.most : t.down_in[z];
         assert_true(t.to_in[z] <= most);
-        may_stay += least(t.holds_in[z], most - t.keeps_in[z]);
+        may_stay += least(t.active_in[z], most - t.down_in[z]);
     }
-    may_stay = least(may_stay, t.want - t.to_keep);
-    unsigned stay = t.to_hold - t.news; /* R5, R6 */
+    may_stay = least(may_stay, t.want - t.to_down);
+    unsigned stay = t.to_active - t.added; /* R5, R6 */
     assert_true(stay <= may_stay);
     bool balanced =
-        !t.to_keep && (w->in.options.tolerance_permille < 10000 || w->sum.imbalance_before > 10000);
+        !t.to_down && (w->in.options.tolerance_permille < 10000 || w->sum.imbalance_before > 10000);
     if (!balanced) assert_int_equal(stay, may_stay);
 }
 
@@ -238,13 +240,13 @@ static void check_summary(const struct world *w)
         s.groups_lost += is_lost(w, g);
         if (is_lost(w, g)) continue;
         s.groups_under_replicated += t.want < w->in.options.replicas;
-        s.groups_drain_blocked += t.to_leave > 0;
+        s.groups_drain_blocked += t.to_draining > 0;
         bool crowded = false;
         for (size_t z = 0; z < ZONES_MAX; z++) crowded |= t.to_in[z] > 1;
         s.groups_crowded += crowded;
         if (!w->group[g].count) continue;
-        s.replicas_moved += t.news;
-        s.size_moved += t.news * w->group[g].size;
+        s.replicas_moved += t.added;
+        s.size_moved += t.added * w->group[g].size;
     }
     assert_int_equal(w->sum.groups_changed, s.groups_changed);
     assert_int_equal(w->sum.groups_lost, s.groups_lost);
@@ -267,7 +269,8 @@ static void plan_and_check(struct world *w)
     check_summary(w);
 }
 
-/* Plans until there are no more leaders held back; then once more, which must change nothing. */
+/* Adopts the plan and plans again, until the limit on leader changes no longer applies. The last
+ * plan must change nothing. */
 static void settle(struct world *w)
 {
     for (int i = 0; i < 50; i++) {
@@ -282,7 +285,8 @@ static void settle(struct world *w)
     fail_msg("leaders keep changing");
 }
 
-/* How far the worst node is from its share, by size alone, capacities and zones not limiting. */
+/* Returns the largest relative deviation of a node from an equal share. Only group sizes count;
+ * capacities and zones are ignored. */
 static double imbalance_of(const struct world *w)
 {
     double held[NODES_MAX + 1] = {0}, total = 0, worst = 0;
@@ -293,21 +297,21 @@ static double imbalance_of(const struct world *w)
         }
     for (size_t i = 0; i < w->in.node_count; i++) {
         if (w->node[i].role != PLACEMENT_ACTIVE) continue;
-        double off = held[w->node[i].id] * holding(w) / total - 1;
+        double off = held[w->node[i].id] * active_nodes(w) / total - 1;
         if (off < 0) off = -off;
         if (off > worst) worst = off;
     }
     return worst;
 }
 
-/* ---- R1 to R4: where replicas may be ---- */
+/* ---- R1 to R4: where replicas may be placed ---- */
 
-TEST(a_group_is_founded_on_as_many_nodes_as_wanted)
+TEST(a_new_group_gets_the_desired_number_of_replicas)
 {
     struct world *w = world_new(5, 20, 3);
     plan_and_check(w);
     assert_int_equal(w->target[7].count, 3);
-    assert_int_equal(w->sum.replicas_moved, 0); /* nothing to copy */
+    assert_int_equal(w->sum.replicas_moved, 0); /* A new group has no data to copy. */
     assert_int_equal(w->sum.imbalance_after, 0);
     free(w);
 }
@@ -345,7 +349,7 @@ TEST(a_group_short_of_replicas_gets_more)
     free(w);
 }
 
-TEST(a_group_with_too_many_loses_the_dead_then_the_leaving_then_the_down)
+TEST(surplus_replicas_are_dropped_from_dead_then_draining_then_down_nodes)
 {
     struct world *w = world_new(6, 1, 3);
     w->in.options.tolerance_permille = 60000;
@@ -358,7 +362,7 @@ TEST(a_group_with_too_many_loses_the_dead_then_the_leaving_then_the_down)
     free(w);
 }
 
-TEST(a_group_with_too_many_keeps_its_leader_and_empties_the_fullest)
+TEST(dropping_a_surplus_replica_keeps_the_leader_and_relieves_the_fullest_node)
 {
     struct world *w = world_new(4, 3, 2);
     w->in.options.tolerance_permille = 60000;
@@ -413,7 +417,7 @@ TEST(a_group_whose_voters_are_all_dead_is_left_alone)
     free(w);
 }
 
-TEST(a_leaving_voter_moves_where_a_node_holds)
+TEST(a_voter_on_a_draining_node_moves_to_an_active_node)
 {
     struct world *w = world_new(4, 1, 3);
     ON(w, 0, 1, 2, 3);
@@ -423,19 +427,19 @@ TEST(a_leaving_voter_moves_where_a_node_holds)
     free(w);
 }
 
-TEST(a_leaving_voter_stays_where_no_other_node_holds)
+TEST(a_voter_on_a_draining_node_stays_if_no_active_node_can_take_it)
 {
     struct world *w = world_new(3, 1, 3);
     ON(w, 0, 1, 2, 3);
     w->node[0].role = PLACEMENT_DRAINING;
     plan_and_check(w);
     EXPECT_ON(w, 0, 1, 2, 3);
-    assert_int_not_equal(w->target[0].leader, 1); /* but it leads no more */
+    assert_int_not_equal(w->target[0].leader, 1); /* The draining node no longer leads. */
     assert_int_equal(w->sum.groups_drain_blocked, 1);
     free(w);
 }
 
-TEST(with_only_leaving_voters_the_leader_stays)
+TEST(the_leader_stays_if_all_voters_are_on_draining_nodes)
 {
     struct world *w = world_new(2, 1, 2);
     ON(w, 0, 2, 1);
@@ -446,7 +450,8 @@ TEST(with_only_leaving_voters_the_leader_stays)
     free(w);
 }
 
-/* R8: what becomes of one group of three on nodes 1 to 4, of which the last is a witness. */
+/* The fixture for R8: one group that needs three replicas, and nodes 1 to 4. Node 3 has the role
+ * `third`, and node 4 is a witness node. */
 static struct world *with_witness(enum placement_role third)
 {
     struct world *w = world_new(4, 1, 3);
@@ -458,20 +463,20 @@ static struct world *with_witness(enum placement_role third)
 TEST(two_replicas_with_data_get_a_witness_and_three_do_not)
 {
     struct world *w = with_witness(PLACEMENT_DEAD);
-    plan(w); /* founded */
+    plan(w); /* the initial placement */
     EXPECT_ON(w, 0, 1, 2, 4);
     assert_int_not_equal(w->target[0].leader, 4);
     assert_int_equal(w->sum.groups_under_replicated, 0);
     adopt(w);
     plan(w);
     assert_false(w->target[0].changed);
-    w->node[2].role = PLACEMENT_ACTIVE; /* a third node for data: the witness goes */
+    w->node[2].role = PLACEMENT_ACTIVE; /* A third data node replaces the witness. */
     plan(w);
     EXPECT_ON(w, 0, 1, 2, 3);
     free(w);
 }
 
-TEST(a_witness_takes_the_place_of_one_that_died_or_leaves_but_not_of_one_that_is_down)
+TEST(a_witness_replaces_a_voter_on_a_dead_or_draining_node_but_not_on_a_down_node)
 {
     static const enum placement_role third[] = {PLACEMENT_DEAD, PLACEMENT_DRAINING};
     for (size_t i = 0; i < 2; i++) {
@@ -490,7 +495,7 @@ TEST(a_witness_takes_the_place_of_one_that_died_or_leaves_but_not_of_one_that_is
     free(w);
 }
 
-TEST(a_witness_stays_while_it_is_down_and_is_replaced_when_it_leaves_or_died)
+TEST(a_witness_stays_on_a_down_node_and_is_replaced_on_a_draining_or_dead_node)
 {
     static const enum placement_role role[] = {PLACEMENT_ACTIVE, PLACEMENT_DOWN, PLACEMENT_DRAINING,
                                                PLACEMENT_DEAD};
@@ -502,7 +507,7 @@ TEST(a_witness_stays_while_it_is_down_and_is_replaced_when_it_leaves_or_died)
         ON(w, 0, 1, 2, 4);
         plan(w);
         EXPECT_ON(w, 0, 1, 2, i < 2 ? 4 : 5);
-        w->in.node_count = 4; /* and if there is no other */
+        w->in.node_count = 4; /* Repeat without a second witness node. */
         plan(w);
         if (i < 3)
             EXPECT_ON(w, 0, 1, 2, 4);
@@ -512,7 +517,7 @@ TEST(a_witness_stays_while_it_is_down_and_is_replaced_when_it_leaves_or_died)
     }
 }
 
-/* One is no tie, and three of five are none either; four of five are. */
+/* With five desired replicas, only an even number of data replicas (two or four) gets a witness. */
 TEST(a_witness_only_breaks_ties)
 {
     for (size_t data = 1; data <= 5; data++) {
@@ -526,7 +531,7 @@ TEST(a_witness_only_breaks_ties)
     }
 }
 
-TEST(witnesses_spread_over_their_nodes_and_weigh_nothing)
+TEST(witnesses_are_spread_evenly_and_have_no_weight)
 {
     struct world *w = world_new(4, 100, 3);
     size_t on[5] = {0};
@@ -542,7 +547,7 @@ TEST(witnesses_spread_over_their_nodes_and_weigh_nothing)
     free(w);
 }
 
-TEST(a_node_that_is_down_keeps_what_it_has_and_gets_nothing_and_leads_nothing)
+TEST(a_down_node_keeps_its_replicas_but_gets_no_new_replicas_or_leaders)
 {
     struct world *w = world_new(4, 8, 3);
     for (size_t g = 0; g < 4; g++) ON(w, g, 1, 2, 3);
@@ -555,7 +560,7 @@ TEST(a_node_that_is_down_keeps_what_it_has_and_gets_nothing_and_leads_nothing)
     free(w);
 }
 
-TEST(a_voter_is_not_moved_for_balance_out_of_a_group_with_one_that_is_down)
+TEST(a_group_with_a_voter_on_a_down_node_is_not_rebalanced)
 {
     struct world *w = world_new(5, 8, 3);
     for (size_t g = 0; g < 8; g++) ON(w, g, 1, 2, 3);
@@ -566,7 +571,7 @@ TEST(a_voter_is_not_moved_for_balance_out_of_a_group_with_one_that_is_down)
     free(w);
 }
 
-TEST(what_a_down_node_has_is_not_asked_of_its_zone_again)
+TEST(replicas_on_a_down_node_count_towards_the_share_of_its_zone)
 {
     struct world *w = world_new(6, 30, 3);
     for (int i = 0; i < 6; i++) w->node[i].zone = (uint16_t)(i % 3);
@@ -575,20 +580,24 @@ TEST(what_a_down_node_has_is_not_asked_of_its_zone_again)
     w->node[0].role = PLACEMENT_DOWN;
     plan_and_check(w);
     assert_int_equal(w->sum.groups_changed, 0);
-    assert_int_equal(w->sum.imbalance_after, 0); /* its neighbour's share: the other fifteen */
+    /* The share of its zone's other node is the remaining 15 groups. */
+    assert_int_equal(w->sum.imbalance_after, 0);
     free(w);
 }
 
 TEST(no_zone_has_two_replicas_while_zones_suffice)
 {
     struct world *w = world_new(9, 30, 3);
-    for (int i = 0; i < 9; i++) w->node[i].zone = (uint16_t)(i < 7 ? 0 : i - 6); /* 7, 1, 1 */
+    /* zones of 7, 1 and 1 nodes */
+    for (int i = 0; i < 9; i++) w->node[i].zone = (uint16_t)(i < 7 ? 0 : i - 6);
     plan_and_check(w);
     for (size_t g = 0; g < 30; g++) assert_true(will_have(w, g, 8) && will_have(w, g, 9));
     assert_int_equal(w->sum.groups_crowded, 0);
-    /* Seven nodes share one replica of each; that is their fair share. */
+    /* The seven nodes of zone 0 together hold one replica of each group, which is their fair
+     * share. */
     assert_int_equal(w->sum.nodes_stuck, 7);
-    assert_true(w->sum.imbalance_after < 200); /* 30 over 7 */
+    /* 30 replicas do not divide evenly among 7 nodes. */
+    assert_true(w->sum.imbalance_after < 200);
     free(w);
 }
 
@@ -596,13 +605,14 @@ TEST(with_fewer_zones_than_replicas_none_has_more_than_it_must)
 {
     struct world *w = world_new(8, 30, 5);
     for (int i = 0; i < 8; i++) w->node[i].zone = (uint16_t)(i < 6);
-    plan_and_check(w); /* zones of two and of six: two and three replicas */
+    /* The zone of two nodes gets two replicas, and the zone of six gets three. */
+    plan_and_check(w);
     assert_true(will_have(w, 0, 7) && will_have(w, 0, 8));
     assert_int_equal(w->sum.groups_crowded, 30);
     free(w);
 }
 
-TEST(two_replicas_in_one_zone_part_when_another_zone_comes)
+TEST(two_replicas_in_one_zone_are_separated_when_another_zone_is_available)
 {
     struct world *w = world_new(4, 1, 3);
     w->in.options.tolerance_permille = 60000;
@@ -613,7 +623,7 @@ TEST(two_replicas_in_one_zone_part_when_another_zone_comes)
     free(w);
 }
 
-TEST(a_node_down_counts_for_its_zone)
+TEST(a_voter_on_a_down_node_counts_for_its_zone)
 {
     struct world *w = world_new(4, 1, 3);
     w->in.options.tolerance_permille = 60000;
@@ -625,7 +635,7 @@ TEST(a_node_down_counts_for_its_zone)
     free(w);
 }
 
-/* ---- R5, R6: balance and movement ---- */
+/* ---- R5, R6: balance and data movement ---- */
 
 TEST(nodes_get_replicas_by_capacity)
 {
@@ -634,23 +644,23 @@ TEST(nodes_get_replicas_by_capacity)
     plan_and_check(w);
     size_t held = 0;
     for (size_t g = 0; g < 300; g++) held += will_have(w, g, 1);
-    assert_in_range(held, 219, 231); /* 600 * 3/8, less or more half of the tolerance */
+    assert_in_range(held, 219, 231); /* 600 * 3/8, plus or minus half the tolerance */
     free(w);
 }
 
-TEST(capacity_never_gives_a_node_more_than_one_of_each_group)
+TEST(capacity_never_gives_a_node_more_than_one_replica_of_a_group)
 {
     struct world *w = world_new(4, 60, 2);
     w->node[0].capacity = 100000;
     plan_and_check(w);
     size_t held = 0;
     for (size_t g = 0; g < 60; g++) held += will_have(w, g, 1);
-    assert_in_range(held, 57, 60);           /* all, within the tolerance */
-    assert_int_equal(w->sum.nodes_stuck, 0); /* the others have 20 each */
+    assert_in_range(held, 57, 60);           /* all groups, within the tolerance */
+    assert_int_equal(w->sum.nodes_stuck, 0); /* The other nodes have 20 each. */
     free(w);
 }
 
-TEST(groups_without_size_or_load_spread_by_number)
+TEST(groups_without_size_or_load_are_balanced_by_count)
 {
     struct world *w = world_new(5, 50, 3);
     for (size_t g = 0; g < 50; g++) w->group[g].size = w->group[g].load = 0;
@@ -662,12 +672,13 @@ TEST(groups_without_size_or_load_spread_by_number)
     free(w);
 }
 
-TEST(load_counts_as_the_options_say)
+TEST(load_is_weighted_according_to_the_options)
 {
     struct world *w = world_new(4, 8, 1);
     w->in.options.size_part = 0;
     w->in.options.load_part = 1;
-    for (size_t g = 0; g < 4; g++) w->group[g].load = 1000; /* four hot ones: one a node */
+    /* four hot groups, one for each node */
+    for (size_t g = 0; g < 4; g++) w->group[g].load = 1000;
     plan_and_check(w);
     for (size_t g = 1; g < 4; g++) assert_int_not_equal(w->target[g].node[0], w->target[0].node[0]);
     free(w);
@@ -696,20 +707,20 @@ TEST(a_group_heavier_than_a_nodes_share_fills_its_nodes)
     for (size_t g = 0; g < 101; g++)
         if (g != 40) assert_int_not_equal(w->target[g].node[0], full);
     assert_int_equal(w->sum.groups_heavy, 1);
-    assert_int_equal(w->sum.nodes_stuck, 0); /* the others are even among themselves */
+    assert_int_equal(w->sum.nodes_stuck, 0); /* The other nodes are balanced among themselves. */
     free(w);
 }
 
-TEST(small_groups_level_out_what_large_ones_left_uneven)
+TEST(small_groups_even_out_the_imbalance_that_large_groups_leave)
 {
     struct world *w = world_new(20, 400, 3);
     for (size_t g = 0; g < 400; g++) w->group[g].size = 16000 / (1 + g % 40);
     plan_and_check(w);
-    assert_true(w->sum.imbalance_after <= 5); /* a large one is a sixth of a node's share */
+    assert_true(w->sum.imbalance_after <= 5); /* A large group is a sixth of a node's share. */
     free(w);
 }
 
-TEST(two_nodes_exchange_replicas_where_no_single_one_would_do)
+TEST(two_nodes_exchange_replicas_if_no_single_move_helps)
 {
     struct world *w = world_new(2, 4, 1);
     static const uint64_t size[] = {600, 450, 450, 300};
@@ -723,10 +734,9 @@ TEST(two_nodes_exchange_replicas_where_no_single_one_would_do)
     free(w);
 }
 
-/* A founded group goes to the emptier node and is too much for it; it moves on, though one of the
- * node's own would do as well. */
-/* Seed 70413: with every key written the other one of two groups was the larger, and both moved. */
-TEST(groups_of_nearly_one_size_do_not_change_places)
+/* Regression test for seed 70413: each written key changed which of two groups was larger, and both
+ * groups moved each time. */
+TEST(groups_of_nearly_equal_size_are_not_exchanged)
 {
     struct world *w = world_new(2, 2, 1);
     w->node[1].capacity = 200;
@@ -743,10 +753,10 @@ TEST(groups_of_nearly_one_size_do_not_change_places)
     free(w);
 }
 
-TEST(what_this_plan_placed_is_rather_moved_than_what_was_there)
+TEST(rebalancing_prefers_newly_placed_replicas_to_existing_ones)
 {
     struct world *w = world_new(2, 101, 1);
-    w->node[0].capacity = 10; /* shares: 1000 and 10000 */
+    w->node[0].capacity = 10; /* The nodes' shares are 1000 and 10000. */
     for (size_t g = 3; g < 101; g++) {
         ON(w, g, 2);
         w->group[g].size = 100;
@@ -762,8 +772,9 @@ TEST(what_this_plan_placed_is_rather_moved_than_what_was_there)
     free(w);
 }
 
-/* A founded cluster with sizes of one to three; nodes in ten zones. */
-static struct world *founded(size_t nodes, size_t groups, uint64_t seed)
+/* Returns a cluster after its initial placement. Group sizes vary by a factor of three, and the
+ * nodes are in ten zones. */
+static struct world *bootstrapped(size_t nodes, size_t groups, uint64_t seed)
 {
     struct world *w = world_new(nodes, groups, 3);
     struct prng r;
@@ -776,10 +787,10 @@ static struct world *founded(size_t nodes, size_t groups, uint64_t seed)
     return w;
 }
 
-TEST(a_node_that_joins_gets_its_share_and_no_more_moves)
+TEST(a_joining_node_gets_its_share_and_nothing_else_moves)
 {
     for (size_t joining = 1; joining <= 10; joining += 9) {
-        struct world *w = founded(100, 2000, joining);
+        struct world *w = bootstrapped(100, 2000, joining);
         w->in.node_count += joining;
         plan_and_check(w);
         uint64_t total = 0;
@@ -792,11 +803,11 @@ TEST(a_node_that_joins_gets_its_share_and_no_more_moves)
     }
 }
 
-TEST(a_node_that_leaves_or_dies_moves_what_it_held_and_no_more)
+TEST(only_the_replicas_of_a_draining_or_dead_node_move)
 {
     static const uint8_t ways[] = {PLACEMENT_DRAINING, PLACEMENT_DEAD};
     for (int way = 0; way < 2; way++) {
-        struct world *w = founded(100, 2000, 5);
+        struct world *w = bootstrapped(100, 2000, 5);
         uint64_t held = 0;
         w->node[41].role = ways[way];
         for (size_t g = 0; g < 2000; g++)
@@ -809,7 +820,7 @@ TEST(a_node_that_leaves_or_dies_moves_what_it_held_and_no_more)
     }
 }
 
-TEST(what_a_dead_node_held_is_rebuilt_by_many)
+TEST(many_nodes_share_the_rebuild_of_a_dead_node)
 {
     struct world *w = world_new(100, 1600, 3);
     bool helps[NODES_MAX + 1] = {false};
@@ -818,7 +829,7 @@ TEST(what_a_dead_node_held_is_rebuilt_by_many)
     for (size_t g = 0; g < 1600; g++)
         for (size_t i = 0; will_have(w, g, 1) && i < 3; i++) helps[w->target[g].node[i]] = true;
     for (size_t i = 2; i <= 100; i++) helping += helps[i];
-    assert_true(helping >= 40); /* of 96 that are partners at most */
+    assert_true(helping >= 40); /* at most 96 nodes can share a group with node 1 */
     free(w);
 }
 
@@ -831,7 +842,7 @@ static size_t led_by(const struct world *w, uint16_t id)
     return count;
 }
 
-TEST(leaders_spread)
+TEST(leaders_are_spread_evenly)
 {
     struct world *w = world_new(5, 100, 3);
     plan_and_check(w);
@@ -839,11 +850,12 @@ TEST(leaders_spread)
     free(w);
 }
 
-TEST(leaders_spread_by_load)
+TEST(leaders_are_spread_by_load)
 {
     struct world *w = world_new(3, 20, 3);
     w->in.options.load_part = 1;
-    for (size_t g = 0; g < 20; g++) w->group[g].load = g ? 10 : 95; /* 0 is half a node's share */
+    /* Group 0 has the load of one node's share. */
+    for (size_t g = 0; g < 20; g++) w->group[g].load = g ? 10 : 95;
     plan_and_check(w);
     assert_in_range(led_by(w, w->target[0].leader), 1, 2);
     free(w);
@@ -861,9 +873,9 @@ TEST(at_most_a_quarter_of_the_leaders_change_at_once)
     free(w);
 }
 
-/* 1 leads four, 2 three, 3 two; 1 and 3 have no group in common. (4 is down, so that replicas stay
- * where they are.) */
-TEST(a_leader_too_many_is_handed_on_through_a_neighbour)
+/* Node 1 leads four groups, node 2 three and node 3 two. Nodes 1 and 3 have no group in common.
+ * Node 4 is down, so that no replica moves. */
+TEST(leaders_are_rebalanced_through_an_intermediate_node)
 {
     struct world *w = world_new(4, 9, 3);
     w->node[3].role = PLACEMENT_DOWN;
@@ -877,7 +889,7 @@ TEST(a_leader_too_many_is_handed_on_through_a_neighbour)
     free(w);
 }
 
-TEST(a_group_without_a_leader_gets_the_voter_that_leads_least)
+TEST(a_leaderless_group_gets_the_voter_with_the_fewest_leaderships)
 {
     struct world *w = world_new(3, 3, 3);
     w->in.options.tolerance_permille = 60000;
@@ -901,7 +913,7 @@ TEST(leaders_within_the_tolerance_stay)
     free(w);
 }
 
-/* ---- the moves to make now ---- */
+/* ---- Selecting the next moves ---- */
 
 struct moves {
     struct placement_move move[64];
@@ -922,13 +934,13 @@ static struct moves first_moves(struct world *w, const struct placement_move *ru
     return m;
 }
 
-static void aim(struct world *w, size_t g, const uint16_t *ids)
+static void set_target(struct world *w, size_t g, const uint16_t *ids)
 {
     struct placement_target *to = &w->target[g];
     for (to->count = 0; ids[to->count]; to->count++) to->node[to->count] = ids[to->count];
     to->changed = true;
 }
-#define TO(w, g, ...) aim(w, g, (const uint16_t[]){__VA_ARGS__, 0})
+#define TO(w, g, ...) set_target(w, g, (const uint16_t[]){__VA_ARGS__, 0})
 
 #define EXPECT_MOVE(m, group_, source_, add_, drop_)                                               \
     do {                                                                                           \
@@ -942,13 +954,13 @@ TEST(the_most_urgent_groups_move_first)
 {
     struct world *w = world_new(20, 5, 3);
     ON(w, 0, 1, 2, 3);
-    TO(w, 0, 1, 2, 4); /* balance */
+    TO(w, 0, 1, 2, 4); /* for balance only */
     ON(w, 1, 5, 6, 7);
-    TO(w, 1, 5, 6, 8); /* 7 leaves */
+    TO(w, 1, 5, 6, 8); /* Node 7 is draining. */
     ON(w, 2, 9, 10, 11, 17, 18);
-    TO(w, 2, 9, 10, 12, 17, 18); /* 11 is dead; one more may die */
+    TO(w, 2, 9, 10, 12, 17, 18); /* Node 11 is dead; the group can survive one more failure. */
     ON(w, 3, 13, 14, 15);
-    TO(w, 3, 14, 15, 16); /* 13 is dead; none more may die */
+    TO(w, 3, 14, 15, 16); /* Node 13 is dead; the group cannot survive another failure. */
     ON(w, 4, 19, 20);     /* nothing to do */
     w->node[7 - 1].role = PLACEMENT_DRAINING;
     w->node[11 - 1].role = w->node[13 - 1].role = PLACEMENT_DEAD;
@@ -966,19 +978,19 @@ TEST(no_node_sends_or_receives_more_than_its_limit)
 {
     struct world *w = world_new(12, 4, 3);
     for (size_t g = 0; g < 4; g++) {
-        ON(w, g, (uint16_t)(g + 1), 6, 7); /* each from another */
-        TO(w, g, (uint16_t)(g + 1), 6, 8); /* all to 8 */
+        ON(w, g, (uint16_t)(g + 1), 6, 7); /* each from a different source */
+        TO(w, g, (uint16_t)(g + 1), 6, 8); /* all to node 8 */
     }
     assert_int_equal(first_moves(w, NULL, 0, 10, 2).count, 2);
     for (size_t g = 0; g < 4; g++) {
-        ON(w, g, 5, 6, 7); /* all from 5 */
+        ON(w, g, 5, 6, 7); /* all from node 5 */
         TO(w, g, 5, 6, (uint16_t)(9 + g));
     }
     assert_int_equal(first_moves(w, NULL, 0, 10, 3).count, 3);
     free(w);
 }
 
-TEST(moves_under_way_count_and_their_groups_wait)
+TEST(running_moves_count_towards_the_limits_and_block_their_groups)
 {
     struct world *w = world_new(12, 3, 3);
     for (size_t g = 0; g < 3; g++) {
@@ -988,7 +1000,7 @@ TEST(moves_under_way_count_and_their_groups_wait)
     struct placement_move running = {.group = 0, .source = 1, .add = 8, .drop = 7};
     struct moves m = first_moves(w, &running, 1, 10, 1);
     assert_int_equal(m.count, 1);
-    EXPECT_MOVE(m.move[0], 2, 3, 9, 7); /* 1 waits for 8 */
+    EXPECT_MOVE(m.move[0], 2, 3, 9, 7); /* Group 1 waits for node 8. */
     m = first_moves(w, &running, 1, 10, 5);
     assert_int_equal(m.count, 2);
     EXPECT_MOVE(m.move[0], 1, 2, 8, 7);
@@ -1008,16 +1020,16 @@ TEST(a_group_without_a_majority_cannot_move)
     free(w);
 }
 
-TEST(a_step_adds_before_it_drops_and_drops_the_dead_first)
+TEST(a_move_adds_before_it_drops_and_drops_dead_voters_first)
 {
     struct world *w = world_new(8, 4, 3);
-    ON(w, 3, 4, 5, 6); /* 6 is dead, but counts until there are four */
+    ON(w, 3, 4, 5, 6); /* Node 6 is dead, but is not dropped until the group has four voters. */
     TO(w, 3, 4, 5, 2, 8);
-    ON(w, 0, 1); /* too few: nothing to drop */
+    ON(w, 0, 1); /* too few voters: nothing to drop */
     TO(w, 0, 1, 2, 3);
-    ON(w, 1, 4, 5, 6, 7); /* too many: nothing to add */
+    ON(w, 1, 4, 5, 6, 7); /* too many voters: nothing to add */
     TO(w, 1, 4, 5, 7);
-    ON(w, 2, 4, 5, 6, 7, 3); /* 6 is dead, 4 leads */
+    ON(w, 2, 4, 5, 6, 7, 3); /* Node 6 is dead, and node 4 leads. */
     TO(w, 2, 3, 7, 8);
     w->node[6 - 1].role = PLACEMENT_DEAD;
     struct moves m = first_moves(w, NULL, 0, 10, 5);
@@ -1029,7 +1041,7 @@ TEST(a_step_adds_before_it_drops_and_drops_the_dead_first)
     free(w);
 }
 
-/* Carries one step out; a leader that is dropped hands over to the first voter. */
+/* Applies one move. If the leader is dropped, the first voter becomes the leader. */
 static void make_move(struct world *w, const struct placement_move *m)
 {
     struct placement_group *now = &w->group[m->group];
@@ -1044,7 +1056,7 @@ static void make_move(struct world *w, const struct placement_move *m)
     if (!among(now->node, now->count, now->leader)) now->leader = now->node[0];
 }
 
-TEST(moves_step_by_step_reach_the_plan)
+TEST(successive_moves_reach_the_planned_placement)
 {
     struct prng r;
     prng_init(&r, 6);
@@ -1065,12 +1077,12 @@ TEST(moves_step_by_step_reach_the_plan)
             plan_and_check(w);
         } while (m.count);
         assert_int_equal(w->sum.groups_changed, 0);
-        assert_true(moved <= wanted + wanted / 4 + 3); /* plans made under way wander little */
+        assert_true(moved <= wanted + wanted / 4 + 3); /* Replanning adds few extra moves. */
         free(w);
     }
 }
 
-/* ---- random clusters ---- */
+/* ---- Random clusters ---- */
 
 static uint64_t any_size(struct prng *r, unsigned kind)
 {
@@ -1085,9 +1097,8 @@ static void any_voters(struct prng *r, struct world *w, size_t g)
     struct placement_group *now = &w->group[g];
     size_t wanted = prng_below(r, PLACEMENT_REPLICAS_MAX + 1);
     for (now->count = 0; wanted--;) {
-        uint16_t id = prng_below(r, 20)
-                          ? w->node[prng_below(r, w->in.node_count)].id
-                          : (uint16_t)(1000 + prng_below(r, 5)); /* a node nobody knows */
+        uint16_t id = prng_below(r, 20) ? w->node[prng_below(r, w->in.node_count)].id
+                                        : (uint16_t)(1000 + prng_below(r, 5)); /* an unknown node */
         if (!among(now->node, now->count, id)) now->node[now->count++] = id;
     }
     now->leader = now->count && prng_below(r, 4) ? now->node[prng_below(r, now->count)] : 0;
@@ -1100,7 +1111,7 @@ static struct world *any_world(struct prng *r)
     static const uint16_t tolerance[] = {50, 50, 100, 0, 60000};
     size_t zones = 1 + prng_below(r, 8), calm = prng_below(r, 3), kind = prng_below(r, 4);
     uint16_t id = 0, off = tolerance[prng_below(r, 5)];
-    bool even = off > 10000; /* where nothing is to be moved for balance */
+    bool even = off > 10000; /* With such a tolerance, nothing should move for balance. */
     w->in.options = (struct placement_options){
         w->in.options.replicas, tolerance[prng_below(r, 5)], (uint16_t)prng_below(r, 4),
         (uint16_t)prng_below(r, 4), (uint16_t)prng_below(r, 4)};
@@ -1118,7 +1129,7 @@ static struct world *any_world(struct prng *r)
     return w;
 }
 
-TEST(any_plan_keeps_the_rules_and_is_final)
+TEST(plans_for_random_clusters_obey_the_rules_and_are_stable)
 {
     struct prng r;
     prng_init(&r, 1);
@@ -1152,7 +1163,7 @@ static void any_event(struct prng *r, struct world *w)
     }
 }
 
-TEST(a_cluster_that_lives_keeps_the_rules)
+TEST(plans_obey_the_rules_while_a_cluster_changes_at_random)
 {
     struct prng r;
     for (uint64_t seed = 1; seed <= 30; seed++) {
@@ -1192,7 +1203,7 @@ TEST(the_same_input_gives_the_same_plan)
     }
 }
 
-TEST(the_imbalance_told_is_the_one_that_is)
+TEST(the_reported_imbalance_matches_a_direct_calculation)
 {
     struct prng r;
     prng_init(&r, 4);
@@ -1207,10 +1218,11 @@ TEST(the_imbalance_told_is_the_one_that_is)
     }
 }
 
-/* ---- brute force ---- */
+/* ---- Brute force ---- */
 
-/* Every way to place all groups on two of five nodes each: the least to be copied for an imbalance
- * of at most `allowed`, in size; and the least imbalance of all. */
+/* The optimum over all ways to place each group on two of up to five nodes. `moved` is the smallest
+ * total size to copy for an imbalance of at most `allowed`, and `imbalance` is the smallest
+ * possible imbalance. */
 struct best {
     uint64_t moved;
     double imbalance;
@@ -1228,14 +1240,14 @@ static void search(const struct world *w, struct world *t, size_t g, uint64_t mo
     for (uint16_t a = 1; a <= w->in.node_count; a++)
         for (uint16_t b = (uint16_t)(a + 1); b <= w->in.node_count; b++) {
             if (role(w, a) != PLACEMENT_ACTIVE || role(w, b) != PLACEMENT_ACTIVE) continue;
-            unsigned news = !among(w->group[g].node, w->group[g].count, a) +
-                            !among(w->group[g].node, w->group[g].count, b);
+            unsigned added = !among(w->group[g].node, w->group[g].count, a) +
+                             !among(w->group[g].node, w->group[g].count, b);
             t->target[g] = (struct placement_target){.count = 2, .node = {a, b}};
-            search(w, t, g + 1, moved + news * w->group[g].size, allowed, best);
+            search(w, t, g + 1, moved + added * w->group[g].size, allowed, best);
         }
 }
 
-TEST(tiny_clusters_are_nearly_as_good_as_the_best_there_is)
+TEST(plans_for_tiny_clusters_are_close_to_the_optimum)
 {
     struct prng r;
     uint64_t moved = 0, least_moved = 0;
@@ -1264,7 +1276,7 @@ TEST(tiny_clusters_are_nearly_as_good_as_the_best_there_is)
         free(t);
         free(w);
     }
-    print_message("moved %.3f of the least; off by %.3f, the least is %.3f\n",
+    print_message("moved %.3f times the minimum; imbalance %.3f, minimum %.3f\n",
                   (double)moved / (double)least_moved, off / 150, least_off / 150);
     assert_true(moved * 100 <= least_moved * 110);
     assert_true(off / 150 < least_off / 150 + 0.05);

@@ -1,4 +1,5 @@
-/* levels: shares and extremes against naive twins. */
+/* Tests the fair shares of nodes, and compares the search for the least and most loaded node with a
+ * linear scan. */
 #include "test.h"
 #include "base/prng.h"
 #include "ring/shares.h"
@@ -26,7 +27,7 @@ static struct world world_of(size_t places, size_t zones)
     return w;
 }
 
-TEST(shares_are_by_capacity)
+TEST(shares_are_proportional_to_capacity)
 {
     struct world w = world_of(3, 1);
     w.l.capacity[1] = 200;
@@ -36,7 +37,7 @@ TEST(shares_are_by_capacity)
     free(w.memory);
 }
 
-TEST(what_a_place_cannot_take_the_others_share)
+TEST(load_above_the_limit_of_a_node_is_shared_by_the_others)
 {
     struct world w = world_of(3, 1);
     w.l.limit[1] = 400;
@@ -46,7 +47,7 @@ TEST(what_a_place_cannot_take_the_others_share)
     free(w.memory);
 }
 
-TEST(what_a_zone_cannot_take_the_others_share)
+TEST(load_above_the_limit_of_a_zone_is_shared_by_the_others)
 {
     struct world w = world_of(6, 3);
     w.zone[1].limit = 500;
@@ -56,7 +57,7 @@ TEST(what_a_zone_cannot_take_the_others_share)
     free(w.memory);
 }
 
-TEST(a_place_without_capacity_has_no_share_and_is_no_answer)
+TEST(a_node_without_capacity_has_no_share_and_is_never_selected)
 {
     struct world w = world_of(3, 1);
     w.l.capacity[0] = 0;
@@ -73,7 +74,8 @@ TEST(a_place_without_capacity_has_no_share_and_is_no_answer)
     free(w.memory);
 }
 
-/* Within the thousandth in which a hash decides. */
+/* Returns true if `found` has the lowest or highest fill in the range. Differences below 1/1024 are
+ * ignored, because a hash breaks such ties. */
 static bool is_extreme(const struct world *w, uint16_t found, uint32_t first, uint32_t end,
                        bool lowest)
 {
@@ -84,7 +86,7 @@ static bool is_extreme(const struct world *w, uint16_t found, uint32_t first, ui
     return found >= first && found < end;
 }
 
-TEST(lowest_and_highest_are_those_of_a_scan)
+TEST(lowest_and_highest_match_a_linear_scan)
 {
     struct prng r;
     prng_init(&r, 1);

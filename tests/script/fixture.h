@@ -1,5 +1,5 @@
-/* A world with scripts (redis/world.h: each command is evaluated twice, with and without misses).
- */
+/* The command fixture (redis/world.h) with a script engine. Each command is evaluated twice, with
+ * and without cache misses. */
 #ifndef SYNOD_TESTS_SCRIPT_FIXTURE_H
 #define SYNOD_TESTS_SCRIPT_FIXTURE_H
 
@@ -26,7 +26,7 @@ static inline void fixture_deinit(struct fixture *f)
     script_engine_free(f->e);
 }
 
-/* EVAL code 1 k v -> the reply as text (world_run). */
+/* Runs `EVAL code 1 k v` and returns the reply in the notation of world_run. */
 static inline const char *fixture_eval(struct fixture *f, const char *code)
 {
     struct bytes v[] = {BYTES("EVAL"), bytes_str(code), BYTES("1"), BYTES("k"), BYTES("v")};
@@ -35,12 +35,13 @@ static inline const char *fixture_eval(struct fixture *f, const char *code)
 
 #define EXPECT_EVAL(f, code, expected) assert_string_equal(fixture_eval((f), (code)), (expected))
 
-/* It answers an error in which this is found. */
+/* Checks that the script returns an ERR reply that contains `text`. */
 static inline void expect_error(struct fixture *f, const char *code, const char *text)
 {
     const char *reply = fixture_eval(f, code);
     if (strncmp(reply, "ERR ", 4) != 0 || !strstr(reply, text))
-        fail_msg("%s\n  answers %.300s\n  and not an error with '%s'", code, reply, text);
+        fail_msg("%s\n  returned %.300s\n  instead of an error that contains '%s'", code, reply,
+                 text);
 }
 
 #endif

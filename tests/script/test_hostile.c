@@ -1,16 +1,16 @@
-/* Scripts that mean harm: they end, they leave nothing, and the next one finds everything as it was
- * (INV-SCRIPT-1, 2, 3). */
+/* Tests with hostile scripts. Each script must terminate, lose its writes if it fails, and leave
+ * the environment unchanged for the next script (INV-SCRIPT-1, 2 and 3). */
 #include "fixture.h"
 
 static void hostile_init(struct fixture *f)
 {
     fixture_init(f);
-    f->w.once = true; /* each of them is long enough once */
+    f->w.unchecked = true; /* These scripts are too slow to run twice. */
     *script_engine_limits(f->e) = (struct script_limits){
         .steps = 2000000, .memory = 8 << 20, .cache_bytes = 1 << 20, .cache_count = 100};
 }
 
-/* ---- those that do not end ---- */
+/* ---- endless scripts ---- */
 
 static const char *const endless[] = {
     "while true do end",
@@ -39,7 +39,7 @@ static const char *const endless[] = {
     "while true do string.gsub(('x'):rep(1000), 'x', 'y') end",
     "return string.find(('a'):rep(5000), ('a*'):rep(20) .. 'b')",
     "return string.match(('a'):rep(5000), ('a-'):rep(20) .. 'b')",
-    "return string.find(('('):rep(100000), '%b()')" /* ends, or does not in time: both will do */,
+    "return string.find(('('):rep(100000), '%b()')" /* May finish or be stopped. */,
     "while true do pcall(string.find, ('a'):rep(5000), ('a?'):rep(50) .. ('a'):rep(50)) end",
     "while true do loadstring(('x = 1 '):rep(1000)) end",
     "local t = {} for i = 1, 1e5 do t[i] = i end while true do cjson.encode(t) end",
@@ -57,7 +57,7 @@ static const char *const endless[] = {
     "load(function() return 'x = 1 ' end)",
 };
 
-TEST(what_does_not_end_is_ended)
+TEST(endless_scripts_are_stopped)
 {
     struct fixture f;
     hostile_init(&f);
@@ -68,7 +68,7 @@ TEST(what_does_not_end_is_ended)
         const char *reply = fixture_eval(&f, (const char *)code.data);
         bool ended = strncmp(reply, "ERR ", 4) == 0;
         if (!ended && !strstr(endless[i], "%b()"))
-            fail_msg("%s\n  answers %.200s", endless[i], reply);
+            fail_msg("%s\n  returned %.200s", endless[i], reply);
         if (ended) EXPECT_RUN(&f.w, "EXISTS a", "0");
         EXPECT_RUN(&f.w, "DEL a", ended ? "0" : "1");
         buf_deinit(&code);
@@ -78,18 +78,19 @@ TEST(what_does_not_end_is_ended)
     fixture_deinit(&f);
 }
 
-/* A clock ends it, too; it stands still while there is nothing to look at. */
-static uint64_t passing(void *ctx)
+/* A fake clock that advances by 1 ms each time it is read. */
+static uint64_t advancing_clock(void *ctx)
 {
     return *(uint64_t *)ctx += 1000000;
 }
 
-TEST(a_clock_ends_what_takes_too_long)
+TEST(a_script_is_stopped_at_its_time_limit)
 {
     struct fixture f;
     uint64_t now = 7;
     fixture_init(&f);
-    struct script_engine *e = script_engine_new(&(struct script_host){.now = passing, .ctx = &now});
+    struct script_engine *e =
+        script_engine_new(&(struct script_host){.now = advancing_clock, .ctx = &now});
     script_engine_limits(e)->time_ns = 50 * 1000000ull;
     f.w.scripts = script_engine_runner(e);
     expect_error(&f, "redis.call('set', 'a', 1) while true do end",
@@ -100,8 +101,9 @@ TEST(a_clock_ends_what_takes_too_long)
     fixture_deinit(&f);
 }
 
-/* Each is a few instructions, and harmless; but more than a thousand steps inside Lua's library. */
-TEST(what_loops_inside_one_instruction_is_counted)
+/* Each script is harmless and has few instructions, but takes more than 1000 steps inside Lua's
+ * library. */
+TEST(loops_inside_library_functions_count_toward_the_instruction_limit)
 {
     static const char *const loops[] = {"table.sort(t)",
                                         "table.sort(t, rawequal)",
@@ -126,13 +128,14 @@ TEST(what_loops_inside_one_instruction_is_counted)
     fixture_deinit(&f);
 }
 
-/* Each look takes a millisecond of this clock. */
-TEST(beside_large_values_the_clock_is_looked_at_more_often)
+/* Each reading of the fake clock takes 1 ms, so frequent checks reach the time limit. */
+TEST(the_time_limit_is_checked_more_often_after_large_allocations)
 {
     struct fixture f;
     uint64_t now = 0;
     fixture_init(&f);
-    struct script_engine *e = script_engine_new(&(struct script_host){.now = passing, .ctx = &now});
+    struct script_engine *e =
+        script_engine_new(&(struct script_host){.now = advancing_clock, .ctx = &now});
     f.w.scripts = script_engine_runner(e);
     expect_error(&f, "local s = ('x'):rep(1e7) for i = 1, 2000 do end", "200 ms");
     expect_error(&f, "coroutine.wrap(function() ('y'):rep(1e7) end)() for i = 1, 2000 do end",
@@ -142,7 +145,7 @@ TEST(beside_large_values_the_clock_is_looked_at_more_often)
     fixture_deinit(&f);
 }
 
-/* ---- those that want all memory ---- */
+/* ---- scripts that exhaust memory ---- */
 
 static const char *const greedy[] = {
     "local s = 'x' while true do s = s .. s end",
@@ -177,7 +180,7 @@ static const char *const greedy[] = {
     "error(setmetatable({}, {__tostring = function() error('x') end}))",
 };
 
-TEST(what_wants_all_memory_gets_an_error)
+TEST(scripts_that_exhaust_memory_get_an_error)
 {
     struct fixture f;
     hostile_init(&f);
@@ -185,7 +188,7 @@ TEST(what_wants_all_memory_gets_an_error)
     size_t before = script_engine_memory(f.e);
     for (size_t i = 0; i < sizeof greedy / sizeof *greedy; i++) {
         const char *reply = fixture_eval(&f, greedy[i]);
-        if (strncmp(reply, "ERR ", 4) != 0) fail_msg("%s\n  answers %.200s", greedy[i], reply);
+        if (strncmp(reply, "ERR ", 4) != 0) fail_msg("%s\n  returned %.200s", greedy[i], reply);
         assert_true(script_engine_memory(f.e) < before + (20u << 20));
     }
     expect_error(&f, greedy[0], "not enough memory");
@@ -193,8 +196,8 @@ TEST(what_wants_all_memory_gets_an_error)
     fixture_deinit(&f);
 }
 
-/* An ordinary script, with a little more memory each time, until it is enough. */
-TEST(memory_may_end_anywhere)
+/* Runs an ordinary script with a slowly rising memory limit until it succeeds. */
+TEST(a_script_fails_cleanly_at_any_memory_limit)
 {
     static const char code[] =
         "local f = coroutine.wrap(function(...) return cjson.encode{...} end) "
@@ -214,8 +217,8 @@ TEST(memory_may_end_anywhere)
     }
 }
 
-/* With all the memory that they may have they would use up the C stack. */
-TEST(coroutines_in_each_other_are_counted)
+/* With a high memory limit, nested coroutines would otherwise overflow the C stack. */
+TEST(the_nesting_depth_of_coroutines_is_limited)
 {
     struct fixture f;
     hostile_init(&f);
@@ -234,7 +237,7 @@ TEST(coroutines_in_each_other_are_counted)
     fixture_deinit(&f);
 }
 
-/* ---- those whose answer has no end ---- */
+/* ---- oversized replies ---- */
 
 static enum view_result nothing_there(void *ctx, struct bytes key, struct bytes *value)
 {
@@ -251,13 +254,13 @@ static enum view_result no_rows(void *ctx, struct bytes lo, struct bytes hi, boo
 
 static enum view_result missing(void *ctx, struct bytes key, struct bytes *value)
 {
-    int *asked = ctx;
+    int *reads = ctx;
     (void)key, (void)value;
-    ++*asked;
+    ++*reads;
     return VIEW_MISS;
 }
 
-/* Runs it on a view as a node does, and leaves that as it is then. */
+/* Runs the script on `v` as a node does, and leaves the view for the caller to inspect. */
 static void run_on(struct fixture *f, struct view *v, const struct view_source *source,
                    const char *code, struct buf *out)
 {
@@ -269,7 +272,7 @@ static void run_on(struct fixture *f, struct view *v, const struct view_source *
     script_engine_runner(f->e)->run(script_engine_runner(f->e), v, &call, &(struct reply){out, 2});
 }
 
-TEST(an_answer_without_end_is_refused)
+TEST(an_oversized_or_cyclic_reply_is_rejected)
 {
     struct fixture f;
     struct view v;
@@ -285,8 +288,8 @@ TEST(an_answer_without_end_is_refused)
     };
     for (size_t i = 0; i < 3; i++) {
         run_on(&f, &v, &source, code[i], &out);
-        bool refused = v.refused == VIEW_REPLY_TOO_LARGE ||
-                       out.size > v.reply_max; /* which whoever runs sees */
+        /* The caller of a script checks the reply's size. */
+        bool refused = v.refused == VIEW_REPLY_TOO_LARGE || out.size > v.reply_max;
         if (!refused) fail_msg("%s: %.100s", code[i], (const char *)out.data);
     }
     run_on(&f, &v, &source, "local t = {} t[1] = t return t", &out);
@@ -297,9 +300,9 @@ TEST(an_answer_without_end_is_refused)
     fixture_deinit(&f);
 }
 
-/* ---- a run that missed ---- */
+/* ---- cache misses ---- */
 
-TEST(nothing_catches_a_miss)
+TEST(a_script_cannot_catch_a_cache_miss)
 {
     static const char *const code[] = {
         "redis.call('get', 'a')",
@@ -320,24 +323,26 @@ TEST(nothing_catches_a_miss)
     struct fixture f;
     struct view v;
     struct buf out = {0};
-    int asked;
-    struct view_source source = {missing, no_rows, &asked};
+    int reads;
+    struct view_source source = {missing, no_rows, &reads};
     hostile_init(&f);
     view_init(&v);
     for (size_t i = 0; i < sizeof code / sizeof *code; i++) {
-        asked = 0;
+        reads = 0;
         run_on(&f, &v, &source, code[i], &out);
-        if (!v.missed || asked != 1 || v.refused) fail_msg("%s: asked %d times", code[i], asked);
+        if (!v.missed || reads != 1 || v.refused)
+            fail_msg("%s: read the source %d times", code[i], reads);
     }
     view_deinit(&v);
     buf_deinit(&out);
     fixture_deinit(&f);
 }
 
-/* ---- those that change what is there ---- */
+/* ---- scripts that tamper with the environment ---- */
 
-/* All that can be reached from _G, by name and kind; what functions do is asked of some. */
-#define PORTRAIT                                                                                   \
+/* A script that lists the name and type of everything reachable from _G, and the results of some
+ * functions. */
+#define DESCRIBE_GLOBALS                                                                           \
     "local seen, lines = {}, {} "                                                                  \
     "local function walk(t, name) "                                                                \
     "  if seen[t] then return end "                                                                \
@@ -357,7 +362,7 @@ TEST(nothing_catches_a_miss)
     "tostring(redis.call('get', 'nobody')) "                                                       \
     "return table.concat(lines, '\\n')"
 
-static const char *const meddling[] = {
+static const char *const tampering[] = {
     "x = 1",
     "_G.x = 1",
     "_G._G = nil",
@@ -416,19 +421,20 @@ static const char *const meddling[] = {
     "ffi.C.exit(1)",
 };
 
-TEST(nothing_a_script_does_is_there_in_the_next_run)
+TEST(a_script_cannot_change_the_environment_of_the_next_run)
 {
     struct fixture f;
     hostile_init(&f);
     uint64_t seed = f.w.seed;
-    char *before = strdup(fixture_eval(&f, PORTRAIT));
+    char *before = strdup(fixture_eval(&f, DESCRIBE_GLOBALS));
     assert_non_null(strstr(before, "_G.string.upper=function"));
     assert_null(strstr(before, "_G.os"));
-    for (size_t i = 0; i < sizeof meddling / sizeof *meddling; i++) {
-        (void)fixture_eval(&f, meddling[i]);
+    for (size_t i = 0; i < sizeof tampering / sizeof *tampering; i++) {
+        (void)fixture_eval(&f, tampering[i]);
         f.w.seed = seed;
-        const char *after = fixture_eval(&f, PORTRAIT);
-        if (strcmp(before, after) != 0) fail_msg("%s changes what the next one sees", meddling[i]);
+        const char *after = fixture_eval(&f, DESCRIBE_GLOBALS);
+        if (strcmp(before, after) != 0)
+            fail_msg("%s changes the environment of the next script", tampering[i]);
     }
     free(before);
     fixture_deinit(&f);
@@ -443,7 +449,7 @@ TEST(a_table_that_is_raised_is_not_written_to)
     fixture_deinit(&f);
 }
 
-/* Bytecode is not checked by anybody: a crafted one could do anything. */
+/* Lua does not verify bytecode, so crafted bytecode could escape the sandbox. */
 TEST(no_bytecode_is_loaded)
 {
     struct fixture f;
@@ -457,20 +463,20 @@ TEST(no_bytecode_is_loaded)
                 "['nil', 1]");
     EXPECT_EVAL(&f, "return {type(loadstring(string.dump(function() return 1 end), 'b', 'b')), 1}",
                 "['nil', 1]");
-    struct bytes ask[] = {BYTES("EVAL"), BYTES("return string.dump(function() return 7 end)"),
-                          BYTES("0")};
-    struct bytes reply = world_run_raw(&f.w, ask, 3);
+    struct bytes request[] = {BYTES("EVAL"), BYTES("return string.dump(function() return 7 end)"),
+                              BYTES("0")};
+    struct bytes reply = world_run_raw(&f.w, request, 3);
     const uint8_t *line = memchr(reply.data, '\n', reply.size);
     struct buf code = {0};
     buf_append(&code, line + 1, reply.size - (size_t)(line + 1 - reply.data) - 2);
-    ask[1] = buf_bytes(&code);
-    assert_non_null(strstr(world_run_args(&f.w, ask, 3), "Error compiling script"));
+    request[1] = buf_bytes(&code);
+    assert_non_null(strstr(world_run_args(&f.w, request, 3), "Error compiling script"));
     buf_deinit(&code);
     expect_error(&f, "\x1b", "bytecode is not loaded");
     fixture_deinit(&f);
 }
 
-TEST(code_that_was_met_is_bounded)
+TEST(the_script_cache_is_bounded)
 {
     struct fixture f;
     struct bytes body;
@@ -499,7 +505,7 @@ TEST(code_that_was_met_is_bounded)
     fixture_deinit(&f);
 }
 
-/* Tokens of Lua, each ended by a bar. */
+/* Lua tokens, each terminated by '|'. */
 static const char tokens[] =
     "local |t|s|f|=|(|)|{|}|[|]|function |end |return |if |then |while |do |for |in |"
     "pairs|pcall|string|.|:|rep|gsub|find|format|,|1|-1|1e9|'x'|'%s*'|'(.-)'|..|+|#|==|"
@@ -518,8 +524,8 @@ static struct bytes any_token(struct prng *random)
     return bytes_of(at, (size_t)(bar - at));
 }
 
-/* Random tokens of Lua, one after another: whatever comes of it is an answer. */
-TEST(random_programs_are_answered)
+/* Every random sequence of Lua tokens must produce a reply. */
+TEST(random_programs_always_get_a_reply)
 {
     struct fixture f;
     struct prng random;

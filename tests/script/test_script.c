@@ -1,6 +1,6 @@
-/* What scripts and functions mean: on a world of one group, where every run is made a second time
- * with misses in it. How replies are converted, and what errors say, is held against redis-server
- * in redis/differential.py. */
+/* Tests for the semantics of scripts and functions in one group. The fixture repeats every run with
+ * cache misses. redis/differential.py compares reply conversions and error texts with
+ * redis-server. */
 #include "fixture.h"
 
 TEST(a_script_reads_and_writes_keys_that_it_declared_and_others)
@@ -17,8 +17,9 @@ TEST(a_script_reads_and_writes_keys_that_it_declared_and_others)
     fixture_deinit(&f);
 }
 
-/* Redis keeps what was written before an error; here a script is a transaction (INV-SCRIPT-3). */
-TEST(a_script_that_fails_leaves_nothing)
+/* Redis keeps the writes that precede an error. In synod, a script is a transaction
+ * (INV-SCRIPT-3). */
+TEST(a_failed_script_is_rolled_back)
 {
     struct fixture f;
     fixture_init(&f);
@@ -33,11 +34,11 @@ TEST(a_script_that_fails_leaves_nothing)
                 "'on'");
     EXPECT_RUN(&f.w, "GET a", "'1'");
     EXPECT_EVAL(&f, "redis.call('set', 'a', 2) return redis.error_reply('my error')", "my error");
-    EXPECT_RUN(&f.w, "GET a", "'2'"); /* an error that is returned is an answer */
+    EXPECT_RUN(&f.w, "GET a", "'2'"); /* Returning an error value is not a failure. */
     fixture_deinit(&f);
 }
 
-TEST(a_script_sees_what_it_wrote)
+TEST(a_script_reads_its_own_writes)
 {
     struct fixture f;
     fixture_init(&f);
@@ -63,7 +64,7 @@ TEST(any_bytes_pass_through)
     fixture_deinit(&f);
 }
 
-TEST(time_and_chance_are_the_evaluations)
+TEST(time_and_random_numbers_come_from_the_evaluation)
 {
     struct fixture f;
     fixture_init(&f);
@@ -92,7 +93,7 @@ TEST(read_only_scripts_do_not_write)
     fixture_deinit(&f);
 }
 
-TEST(scripts_run_inside_a_transaction_and_behind_a_token)
+TEST(a_script_with_an_idempotency_token_runs_once)
 {
     struct fixture f;
     fixture_init(&f);
@@ -109,7 +110,7 @@ TEST(scripts_run_inside_a_transaction_and_behind_a_token)
     fixture_deinit(&f);
 }
 
-/* ---- what is loaded ---- */
+/* ---- loaded scripts and functions ---- */
 
 TEST(loaded_scripts_are_rows_and_bounded)
 {
@@ -120,7 +121,7 @@ TEST(loaded_scripts_are_rows_and_bounded)
     assert_string_equal(world_run_args(&f.w, load, 3), sha);
     assert_true(f.w.wrote);
     assert_string_equal(world_run_args(&f.w, load, 3), sha);
-    assert_false(f.w.wrote); /* it is there */
+    assert_false(f.w.wrote); /* The script is already stored. */
     EXPECT_RUN(&f.w, "SCRIPT EXISTS e0e1f9fabfc9d4800c877a703b823ac0578ff8db e0 +", "[1, 0, 1]");
     EXPECT_RUN(&f.w, "SYNOD SCRIPT e0e1f9fabfc9d4800c877a703b823ac0578ff8db", "'return 1'");
     EXPECT_RUN(&f.w, "FLUSHALL", "OK");
@@ -129,7 +130,7 @@ TEST(loaded_scripts_are_rows_and_bounded)
     EXPECT_RUN(&f.w, "SCRIPT EXISTS e0e1f9fabfc9d4800c877a703b823ac0578ff8db", "[0]");
 
     struct buf body = {0};
-    f.w.once = true;
+    f.w.unchecked = true;
     for (int i = 0; i < 9; i++) {
         buf_clear(&body);
         buf_printf(&body, "return %d --", i);
@@ -169,7 +170,7 @@ static const char *call(struct fixture *f, const char *function, const char *cod
     "#!lua name=counter\nlocal n = 0\nredis.register_function('count', function(keys, args) n = "  \
     "n + 1 return {n, keys[1], args[1], redis.call('incr', keys[1])} end)"
 
-TEST(functions_begin_anew_with_each_call)
+TEST(functions_keep_no_state_between_calls)
 {
     struct fixture f;
     fixture_init(&f);
@@ -179,7 +180,8 @@ TEST(functions_begin_anew_with_each_call)
     assert_string_equal(call(&f, "count", COUNTER), "[1, 'k', 'v', 1]");
     assert_string_equal(call(&f, "count", COUNTER), "[1, 'k', 'v', 2]");
     assert_string_equal(call(&f, "nosuch", COUNTER), "ERR Function not found");
-    EXPECT_RUN(&f.w, "FCALL count 0", "ERR Function not found"); /* nobody put its code there */
+    /* Only a node resolves a function's name to its code. */
+    EXPECT_RUN(&f.w, "FCALL count 0", "ERR Function not found");
     fixture_deinit(&f);
 }
 
@@ -197,7 +199,7 @@ TEST(function_names_are_unique_across_libraries_and_their_number_is_bounded)
 {
     struct fixture f;
     fixture_init(&f);
-    f.w.once = true;
+    f.w.unchecked = true;
     for (char name[] = "a"; name[0] <= 'j'; name[0]++)
         assert_int_equal(load_many(&f, name, name, 10000)[0], '\'');
     assert_non_null(strstr(load_many(&f, "k", "k", 1), "limited to 100000 functions"));
@@ -207,7 +209,7 @@ TEST(function_names_are_unique_across_libraries_and_their_number_is_bounded)
     fixture_deinit(&f);
 }
 
-/* FUNCTION RESTORE ... REPLACE of two libraries that each register one function. */
+/* Runs FUNCTION RESTORE ... REPLACE with two libraries that each register one function. */
 static const char *restore_two(struct fixture *f, const char *const library[2],
                                const char *const function[2])
 {
@@ -233,18 +235,18 @@ TEST(the_libraries_of_a_payload_are_checked_against_each_other)
     assert_string_equal(restore_two(&f, aa, ab), "ERR Library a already exists");
     assert_string_equal(restore_two(&f, ab, aa), "ERR Function a already exists");
     assert_string_equal(restore_two(&f, ab, ab), "OK");
-    assert_string_equal(restore_two(&f, ab, ba), "OK"); /* the functions change libraries */
+    assert_string_equal(restore_two(&f, ab, ba), "OK"); /* The libraries swap their functions. */
     fixture_deinit(&f);
 }
 
-TEST(a_payload_restores_what_was_dumped)
+TEST(function_restore_accepts_only_an_intact_dump)
 {
     struct fixture f;
     struct buf dump = {0};
     fixture_init(&f);
     assert_string_equal(load_library(&f, COUNTER, false), "'counter'");
-    struct bytes ask[] = {BYTES("FUNCTION"), BYTES("DUMP")};
-    struct bytes reply = world_run_raw(&f.w, ask, 2);
+    struct bytes request[] = {BYTES("FUNCTION"), BYTES("DUMP")};
+    struct bytes reply = world_run_raw(&f.w, request, 2);
     const uint8_t *line = memchr(reply.data, '\n', reply.size);
     buf_append(&dump, line + 1, reply.size - (size_t)(line + 1 - reply.data) - 2);
 
@@ -258,7 +260,7 @@ TEST(a_payload_restores_what_was_dumped)
     EXPECT_RUN(&f.w, "FUNCTION STATS",
                "['running_script', nil, 'engines', ['LUA', ['libraries_count', 1, "
                "'functions_count', 1]]]");
-    for (size_t i = 0; i < dump.size; i++) { /* a payload of which any byte is wrong is refused */
+    for (size_t i = 0; i < dump.size; i++) { /* A change to any byte must be rejected. */
         dump.data[i] ^= 1;
         assert_string_equal(world_run_args(&f.w, put, 4),
                             "ERR DUMP payload version or checksum are wrong");
@@ -273,7 +275,7 @@ TEST(a_payload_restores_what_was_dumped)
     fixture_deinit(&f);
 }
 
-/* What a redis-server 7.0.15 dumped: its string is compressed. */
+/* This payload comes from redis-server 7.0.15 and contains a compressed string. */
 TEST(a_payload_of_redis_is_understood)
 {
     struct fixture f;

@@ -1,5 +1,5 @@
-/* What the tests of replicas share: a disk with an engine on it and the shards that are open there,
- * entries made by hand, and small helpers. */
+/* Shared fixture for the shard tests. A site is one node's disk, with its storage engine and its
+ * open shards. The helpers apply hand-built log entries and transfer snapshots between sites. */
 #ifndef SYNOD_TESTS_SITE_H
 #define SYNOD_TESTS_SITE_H
 
@@ -17,28 +17,28 @@
 #include <ftw.h>
 #include <unistd.h>
 
-#define SITE_GROUPS 32
-#define SITE_GATHER (3u << 20)
+#define SITE_GROUPS       32
+#define SITE_INGEST_BYTES (3u << 20)
 
 struct site {
     struct pool pool;
-    bool rocks, witness; /* witness: of its shards, none has data */
+    bool rocks, witness; /* If `witness` is set, the shards store no data. */
     char dir[64];
     struct engine_mem_disk *disk;
     struct engine *engine;
     struct value_cache *cache;
-    struct shard *shard[SITE_GROUPS]; /* by group */
-    uint32_t born;                    /* groups, as bits, that a flush brought since last looked */
-    int flush_error, error;           /* of the last flush; of the last call that answers so */
-    uint32_t answers;
+    struct shard *shard[SITE_GROUPS]; /* Indexed by group id. */
+    uint32_t children;      /* Bit mask of the split children that flushes have created. */
+    int flush_error, error; /* Results of the last flush and of the last other async call. */
+    uint32_t completions;
     char text[300];
 };
 
-static inline void site_answer(void *ctx, int error)
+static inline void site_completed(void *ctx, int error)
 {
     struct site *s = ctx;
     s->error = error;
-    s->answers++;
+    s->completions++;
 }
 
 static inline void site_flushed(void *ctx, struct shard *s, int error)
@@ -49,13 +49,13 @@ static inline void site_flushed(void *ctx, struct shard *s, int error)
 
 static inline struct shard *site_open_shard(struct site *s, uint32_t group);
 
-static inline void site_born(void *ctx, struct shard *parent, const struct shard_record *r)
+static inline void site_child_created(void *ctx, struct shard *parent, const struct shard_record *r)
 {
     struct site *s = ctx;
     assert_int_equal(r->state, SHARD_LIVE);
     assert_int_equal(r->slot_lo >= parent->slot_hi, true);
     assert_int_equal(r->replica, parent->replica);
-    s->born |= 1u << r->group;
+    s->children |= 1u << r->group;
     if (!site_open_shard(s, r->group)) fail_msg("%s", s->text);
     assert_int_equal(s->shard[r->group]->applied, r->applied);
     assert_int_equal(s->shard[r->group]->slot_hi, r->slot_hi);
@@ -70,7 +70,7 @@ static inline struct shard *site_open_shard(struct site *s, uint32_t group)
                                                                .group = group,
                                                                .witness = s->witness,
                                                                .flushed = site_flushed,
-                                                               .child_created = site_born,
+                                                               .child_created = site_child_created,
                                                                .ctx = s},
                                        s->text, sizeof s->text);
 }
@@ -99,7 +99,7 @@ static inline void site_start(struct site *s)
         s->engine = engine_mem_open(s->disk);
     }
     s->cache = value_cache_new(64u << 10);
-    s->born = 0;
+    s->children = 0;
     if (!shard_list(s->engine, site_open_each, s, s->text, sizeof s->text)) fail_msg("%s", s->text);
 }
 
@@ -117,7 +117,7 @@ static inline void site_init(struct site *s, bool rocks)
     pool_init(&s->pool);
     if (rocks) {
         strcpy(s->dir, "/tmp/synod-test-XXXXXX");
-        if (!mkdtemp(s->dir)) fail_msg("no temporary directory");
+        if (!mkdtemp(s->dir)) fail_msg("cannot create a temporary directory");
     } else {
         s->disk = engine_mem_disk_new();
     }
@@ -150,7 +150,7 @@ static inline int site_write(struct site *s, struct shard_record r, bool wipe)
     return shard_write_records_now(s->engine, &b, 1);
 }
 
-static inline void site_birth(struct site *s, struct shard_record r)
+static inline void site_create_shard(struct site *s, struct shard_record r)
 {
     assert_int_equal(site_write(s, r, false), 0);
     if (!site_open_shard(s, r.group)) fail_msg("%s", s->text);
@@ -163,9 +163,9 @@ static inline int site_flush(struct site *s, uint32_t group)
     return s->flush_error;
 }
 
-/* ---- entries ---- */
+/* ---- log entries ---- */
 
-/* The value of an entry begins; effects_* follow. */
+/* Starts the value of a log entry. The caller appends to it with effects_*. */
 static inline void value_begin(struct buf *v)
 {
     buf_clear(v);
@@ -183,7 +183,7 @@ static inline void site_apply(struct shard *s, struct bytes value)
 static inline void key_of(struct buf *out, uint16_t slot, uint32_t n)
 {
     keys_kind(out, slot, KEYS_META);
-    buf_printf(out, "%06ukey%u", n, n); /* as long as a hash, then the name */
+    buf_printf(out, "%06ukey%u", n, n); /* Six bytes stand in for the hash before the name. */
 }
 
 static inline void site_put(struct shard *s, uint16_t slot, uint32_t n, const char *text)
@@ -222,7 +222,7 @@ static inline uint64_t site_digest(struct shard *s, uint64_t *keys)
     return digest;
 }
 
-/* Two replicas hold the same. */
+/* Checks that two replicas have the same state. */
 static inline void same_state(struct shard *a, struct shard *b)
 {
     uint64_t keys_a, keys_b;
@@ -270,29 +270,29 @@ static inline struct snapshot_in *site_install(struct site *to, uint32_t group, 
                                                       .witness = to->witness,
                                                       .header = header,
                                                       .watermark = 1,
-                                                      .ingest_bytes = SITE_GATHER,
-                                                      .begun = site_answer,
+                                                      .ingest_bytes = SITE_INGEST_BYTES,
+                                                      .begun = site_completed,
                                                       .ctx = to});
     if (in) pool_finish(&to->pool);
     return in;
 }
 
-static inline int site_take(struct site *to, struct snapshot_in *in, struct bytes chunk)
+static inline int site_receive_chunk(struct site *to, struct snapshot_in *in, struct bytes chunk)
 {
-    snapshot_in_chunk(in, buf_copy(chunk), site_answer, to);
+    snapshot_in_chunk(in, buf_copy(chunk), site_completed, to);
     pool_finish(&to->pool);
     return to->error;
 }
 
 static inline int site_finish(struct site *to, struct snapshot_in *in)
 {
-    snapshot_in_finish(in, site_answer, to);
+    snapshot_in_finish(in, site_completed, to);
     pool_finish(&to->pool);
     return to->error;
 }
 
-/* A whole install: everything of `o` goes to the replica of `group` at `to`, whose shard is closed
- * before and open after. 0, or what the first step that failed said. */
+/* Installs the whole snapshot `o` into the replica of `group` at `to`. The shard must be closed,
+ * and is opened on success. Returns 0 or the error of the first step that failed. */
 static inline int site_transfer(struct site *from, struct snapshot_out *o, struct site *to,
                                 uint32_t group, uint16_t replica)
 {
@@ -301,7 +301,7 @@ static inline int site_transfer(struct site *from, struct snapshot_out *o, struc
     assert_non_null(in);
     while (!to->error && !snapshot_out_ended(o)) {
         site_next_chunk(from, o, &chunk);
-        (void)site_take(to, in, buf_bytes(&chunk));
+        (void)site_receive_chunk(to, in, buf_bytes(&chunk));
     }
     if (!to->error) (void)site_finish(to, in);
     snapshot_in_free(in);

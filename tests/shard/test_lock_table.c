@@ -1,4 +1,4 @@
-/* Locks: each rule alone, and all of them against a naive twin. */
+/* Tests for the lock table: each rule separately, then all rules against a reference model. */
 #include "test.h"
 
 #include "base/hash.h"
@@ -6,10 +6,10 @@
 #include "base/prng.h"
 #include "shard/lock_table.h"
 
-/* ---- the rules ---- */
+/* ---- individual rules ---- */
 
-/* A transaction that began at n, and what it does; items are written "+a -b": a exclusively, b
- * shared. */
+/* Transaction n has the start time n. In a list of items, "+a" locks a exclusively and "-b" takes a
+ * shared lock on b. */
 static struct txn_id txn(uint64_t n)
 {
     return (struct txn_id){1, n};
@@ -37,7 +37,7 @@ static void advance(struct lock_table *l, uint64_t n, enum lock_state state)
     locks_check(l);
 }
 
-TEST(a_key_is_shared_by_readers_and_a_writers_alone)
+TEST(readers_share_a_lock_and_a_writer_holds_it_exclusively)
 {
     struct lock_table l = {0};
     assert_false(locks_conflict(&l, BYTES("a"), LOCK_EXCLUSIVE));
@@ -52,7 +52,7 @@ TEST(a_key_is_shared_by_readers_and_a_writers_alone)
     locks_clear(&l);
 }
 
-TEST(who_only_reads_waits_for_who_is_prepared_and_not_for_who_is_open)
+TEST(a_plain_read_waits_for_a_prepared_writer_but_not_for_an_open_one)
 {
     struct lock_table l = {0};
     take(&l, 1, "+a -b");
@@ -64,7 +64,7 @@ TEST(who_only_reads_waits_for_who_is_prepared_and_not_for_who_is_open)
     locks_clear(&l);
 }
 
-TEST(an_open_owner_that_began_later_loses_all_it_has)
+TEST(a_younger_open_transaction_is_wounded_and_loses_all_its_locks)
 {
     struct lock_table l = {0};
     assert_int_equal(take(&l, 5, "-a -b"), LOCKS_TAKEN);
@@ -77,7 +77,7 @@ TEST(an_open_owner_that_began_later_loses_all_it_has)
     locks_clear(&l);
 }
 
-TEST(of_two_that_began_together_the_id_tells_the_older)
+TEST(the_transaction_id_breaks_a_tie_in_age)
 {
     struct lock_table l = {0};
     struct buf items = {0};
@@ -91,7 +91,7 @@ TEST(of_two_that_began_together_the_id_tells_the_older)
     locks_clear(&l);
 }
 
-TEST(a_prepared_owner_is_waited_for_by_whoever_began_earlier)
+TEST(an_older_transaction_waits_for_a_prepared_one)
 {
     struct lock_table l = {0};
     assert_int_equal(take(&l, 5, "+a"), LOCKS_TAKEN);
@@ -113,13 +113,13 @@ TEST(a_decided_owner_stays_but_its_keys_are_free)
     locks_clear(&l);
 }
 
-TEST(who_waits_takes_nothing_and_drops_nobody)
+TEST(a_request_that_must_wait_acquires_no_locks_and_wounds_no_transaction)
 {
     struct lock_table l = {0};
     assert_int_equal(take(&l, 1, "-b"), LOCKS_TAKEN);
     assert_int_equal(take(&l, 9, "+a"), LOCKS_TAKEN);
     uint64_t tokens = l.tokens;
-    assert_int_equal(take(&l, 5, "+c +a +b"), LOCKS_WAIT); /* a is to be had, b is not */
+    assert_int_equal(take(&l, 5, "+c +a +b"), LOCKS_WAIT); /* `a` is available, but `b` is not. */
     assert_non_null(locks_find(&l, txn(9)));
     assert_null(locks_find(&l, txn(5)));
     assert_false(locks_conflict(&l, BYTES("c"), LOCK_EXCLUSIVE));
@@ -135,7 +135,7 @@ TEST(a_shared_key_becomes_exclusive_if_no_older_one_shares_it)
     assert_int_equal(take(&l, 2, "+a"), LOCKS_WAIT);
     assert_int_equal(take(&l, 1, "+a"), LOCKS_TAKEN);
     assert_null(locks_find(&l, txn(2)));
-    assert_int_equal(take(&l, 1, "-a"), LOCKS_TAKEN); /* which takes nothing back */
+    assert_int_equal(take(&l, 1, "-a"), LOCKS_TAKEN); /* Does not downgrade the lock. */
     assert_int_equal(take(&l, 2, "-a"), LOCKS_WAIT);
     locks_clear(&l);
 }
@@ -172,40 +172,40 @@ TEST(items_are_visited_in_the_order_in_which_they_were_put)
     buf_deinit(&seen);
 }
 
-TEST(items_cut_short_or_of_an_unknown_mode_are_refused)
+TEST(truncated_items_and_unknown_modes_are_rejected)
 {
     struct buf items = {0};
-    struct bytes sound = {0};
+    struct bytes encoded = {0};
     put_items(&items, "+a -b");
     locks_put_item(&items, LOCK_SHARED, (struct bytes){0});
-    assert_int_equal(items.size, 8); /* mode, size, key; the last is empty */
+    assert_int_equal(items.size, 8); /* Each item is mode, size and key. The last key is empty. */
     for (size_t size = 0; size <= items.size; size++) {
-        sound = bytes_of(items.data, size);
-        assert_int_equal(locks_items_valid(sound),
+        encoded = bytes_of(items.data, size);
+        assert_int_equal(locks_items_valid(encoded),
                          size == 0 || size == 3 || size == 6 || size == 8);
     }
     for (size_t at = 0; at < items.size; at += 3)
         for (unsigned mode = 0; mode < 256; mode++) {
             uint8_t was = items.data[at];
             items.data[at] = (uint8_t)mode;
-            assert_int_equal(locks_items_valid(sound), mode <= LOCK_EXCLUSIVE);
+            assert_int_equal(locks_items_valid(encoded), mode <= LOCK_EXCLUSIVE);
             items.data[at] = was;
         }
     assert_true(locks_items_valid(bytes_of("\2\2ab", 4)));
-    assert_false(locks_items_valid(bytes_of("\2\1a", 3))); /* a row has a slot */
+    assert_false(locks_items_valid(bytes_of("\2\1a", 3))); /* A row key must contain a slot. */
     assert_false(locks_items_valid(bytes_of("\1\xff\xff\xff\xff\xff\xff\xff\xff\xff\1", 11)));
     assert_false(locks_items_valid(bytes_of("\0\x80", 2)));
     buf_deinit(&items);
 }
 
-/* ---- the naive twin: owners in an array, each with a mode for every key there is ---- */
+/* ---- reference model: an array of owners, each with a mode for every key ---- */
 
 #define KEYS   200
-#define OWNERS 24 /* ids that are used: so many at once */
+#define OWNERS 24 /* Number of distinct transaction ids. */
 
-enum { FREE, SHARED, EXCLUSIVE }; /* a lock_mode, and 1 */
+enum { FREE, SHARED, EXCLUSIVE }; /* SHARED and EXCLUSIVE are the lock_mode plus 1. */
 
-struct twin_owner {
+struct model_owner {
     struct txn_id id;
     uint64_t start, token, at;
     int state;
@@ -213,13 +213,13 @@ struct twin_owner {
     uint8_t mode[KEYS];
 };
 
-struct twin {
-    struct twin_owner owner[OWNERS]; /* in the order in which they began */
+struct model {
+    struct model_owner owner[OWNERS]; /* In order of creation. */
     int owners;
     uint64_t tokens;
 };
 
-struct twin_items {
+struct model_items {
     struct buf bytes;
     int count;
     struct {
@@ -227,42 +227,42 @@ struct twin_items {
     } item[16];
 };
 
-static struct twin_owner *twin_find(struct twin *t, struct txn_id id)
+static struct model_owner *model_find(struct model *t, struct txn_id id)
 {
     for (int i = 0; i < t->owners; i++)
         if (txn_equal(t->owner[i].id, id)) return &t->owner[i];
     return NULL;
 }
 
-static void twin_drop(struct twin *t, struct twin_owner *o)
+static void model_drop(struct model *t, struct model_owner *o)
 {
     t->owners--;
     memmove(o, o + 1, (size_t)(&t->owner[t->owners] - o) * sizeof *o);
 }
 
-static struct twin_owner *twin_begin(struct twin *t, struct txn_id id, uint64_t start)
+static struct model_owner *model_begin(struct model *t, struct txn_id id, uint64_t start)
 {
     assert_true(t->owners < OWNERS);
-    struct twin_owner *o = &t->owner[t->owners++];
-    *o = (struct twin_owner){.id = id, .start = start, .token = ++t->tokens};
+    struct model_owner *o = &t->owner[t->owners++];
+    *o = (struct model_owner){.id = id, .start = start, .token = ++t->tokens};
     return o;
 }
 
-static bool twin_older(const struct twin_owner *a, uint64_t start, struct txn_id id)
+static bool model_older(const struct model_owner *a, uint64_t start, struct txn_id id)
 {
     if (a->start != start) return a->start < start;
     return a->id.coordinator < id.coordinator ||
            (a->id.coordinator == id.coordinator && a->id.seq < id.seq);
 }
 
-static bool twin_in_the_way(const struct twin_owner *o, struct txn_id id, unsigned key,
+static bool model_conflicts(const struct model_owner *o, struct txn_id id, unsigned key,
                             unsigned mode)
 {
     return !txn_equal(o->id, id) && o->mode[key] &&
            (o->mode[key] == EXCLUSIVE || mode == EXCLUSIVE);
 }
 
-static void twin_hold(struct twin_owner *o, const struct twin_items *items)
+static void model_acquire(struct model_owner *o, const struct model_items *items)
 {
     for (int i = 0; i < items->count; i++) {
         uint8_t *mode = &o->mode[items->item[i].key];
@@ -270,31 +270,30 @@ static void twin_hold(struct twin_owner *o, const struct twin_items *items)
     }
 }
 
-static enum locks_result twin_take(struct twin *t, struct txn_id id, uint64_t start,
-                                   const struct twin_items *items, uint64_t now)
+static enum locks_result model_take(struct model *t, struct txn_id id, uint64_t start,
+                                    const struct model_items *items, uint64_t now)
 {
-    struct twin_owner *me = twin_find(t, id);
+    struct model_owner *me = model_find(t, id);
     bool drop[OWNERS] = {0};
     if (me) start = me->start;
     for (int i = 0; i < items->count; i++)
         for (int o = 0; o < t->owners; o++) {
-            struct twin_owner *other = &t->owner[o];
-            if (!twin_in_the_way(other, id, items->item[i].key, items->item[i].mode)) continue;
-            if (other->state == LOCK_PREPARED || twin_older(other, start, id)) return LOCKS_WAIT;
+            struct model_owner *other = &t->owner[o];
+            if (!model_conflicts(other, id, items->item[i].key, items->item[i].mode)) continue;
+            if (other->state == LOCK_PREPARED || model_older(other, start, id)) return LOCKS_WAIT;
             drop[o] = true;
         }
     for (int o = t->owners - 1; o >= 0; o--)
-        if (drop[o]) twin_drop(t, &t->owner[o]);
-    me = twin_find(t, id);
-    if (!me) me = twin_begin(t, id, start);
+        if (drop[o]) model_drop(t, &t->owner[o]);
+    me = model_find(t, id);
+    if (!me) me = model_begin(t, id, start);
     me->at = now;
-    twin_hold(me, items);
+    model_acquire(me, items);
     return LOCKS_TAKEN;
 }
 
-/* The strongest mode in which anybody has the key. */
-/* Is somebody who is prepared going to write to it? */
-static bool twin_written(const struct twin *t, unsigned key)
+/* Returns true if a prepared transaction holds the key exclusively. */
+static bool model_written(const struct model *t, unsigned key)
 {
     bool written = false;
     for (int o = 0; o < t->owners; o++)
@@ -302,7 +301,8 @@ static bool twin_written(const struct twin *t, unsigned key)
     return written;
 }
 
-static unsigned twin_strongest(const struct twin *t, unsigned key)
+/* Returns the strongest mode in which any owner holds the key. */
+static unsigned model_strongest(const struct model *t, unsigned key)
 {
     unsigned strongest = FREE;
     for (int o = 0; o < t->owners; o++)
@@ -310,16 +310,16 @@ static unsigned twin_strongest(const struct twin *t, unsigned key)
     return strongest;
 }
 
-/* ---- the rig ---- */
+/* ---- fixture ---- */
 
 struct rig {
     struct lock_table locks;
-    struct twin twin;
+    struct model model;
     struct prng random;
     struct buf key[KEYS];
     unsigned keys;
     uint64_t now;
-    struct twin_items items;
+    struct model_items items;
     unsigned taken, waited, dropped, restored, advanced;
 };
 
@@ -328,7 +328,7 @@ static struct rig *rig_new(uint64_t seed, unsigned keys)
     struct rig *r = mem_zalloc(sizeof *r);
     prng_init(&r->random, seed);
     r->keys = keys;
-    for (unsigned k = 1; k < keys; k++) { /* the first is empty */
+    for (unsigned k = 1; k < keys; k++) { /* Key 0 is empty. */
         buf_printf(&r->key[k], "%u", k);
         buf_u8(&r->key[k], 0);
         for (unsigned i = 0; i < k; i++) buf_u8(&r->key[k], (uint8_t)i);
@@ -349,23 +349,24 @@ static unsigned below(struct rig *r, unsigned bound)
     return (unsigned)prng_below(&r->random, bound);
 }
 
-/* One of OWNERS ids. Those of a pair have one hash in the table of owners (src/shard/lock_table.c).
- */
+/* Returns the nth transaction id. Ids 2k and 2k + 1 collide in the hash table of owners
+ * (src/shard/lock_table.c). */
 static struct txn_id id_at(unsigned n)
 {
-    uint64_t who = n / 8, seq = n / 2 % 4;
-    if (n % 2 == 0) return (struct txn_id){who, seq};
-    return (struct txn_id){100 + who, seq ^ hash_mix(who) ^ hash_mix(100 + who)};
+    uint64_t coordinator = n / 8, seq = n / 2 % 4;
+    if (n % 2 == 0) return (struct txn_id){coordinator, seq};
+    return (struct txn_id){100 + coordinator,
+                           seq ^ hash_mix(coordinator) ^ hash_mix(100 + coordinator)};
 }
 
 static void random_items(struct rig *r, bool free_only)
 {
-    struct twin_items *items = &r->items;
+    struct model_items *items = &r->items;
     buf_clear(&items->bytes);
     items->count = 0;
     for (unsigned left = below(r, below(r, 4) ? 4 : 16); left > 0; left--) {
         unsigned key = below(r, r->keys), mode = below(r, 3) ? SHARED : EXCLUSIVE;
-        unsigned others = twin_strongest(&r->twin, key);
+        unsigned others = model_strongest(&r->model, key);
         if (free_only && others && (others == EXCLUSIVE || mode == EXCLUSIVE)) continue;
         items->item[items->count].key = key;
         items->item[items->count++].mode = mode;
@@ -377,30 +378,30 @@ static void random_items(struct rig *r, bool free_only)
 
 static void operate_take(struct rig *r, struct txn_id id)
 {
-    const struct twin_owner *o = twin_find(&r->twin, id);
+    const struct model_owner *o = model_find(&r->model, id);
     if (o && o->state != LOCK_OPEN) return;
     uint64_t start = below(r, 10);
     random_items(r, false);
-    int owners = r->twin.owners + !o;
-    enum locks_result expected = twin_take(&r->twin, id, start, &r->items, r->now);
+    int owners = r->model.owners + !o;
+    enum locks_result expected = model_take(&r->model, id, start, &r->items, r->now);
     assert_int_equal(locks_take(&r->locks, id, start, buf_bytes(&r->items.bytes), r->now),
                      expected);
     r->taken += expected == LOCKS_TAKEN;
     r->waited += expected == LOCKS_WAIT;
-    r->dropped += expected == LOCKS_TAKEN && r->twin.owners < owners;
+    r->dropped += expected == LOCKS_TAKEN && r->model.owners < owners;
 }
 
 static void operate_restore(struct rig *r, struct txn_id id)
 {
-    if (twin_find(&r->twin, id)) return;
+    if (model_find(&r->model, id)) return;
     enum lock_state state = below(r, 2) ? LOCK_PREPARED : LOCK_DECIDED;
     random_items(r, true);
     if (state == LOCK_DECIDED) r->items.count = 0, buf_clear(&r->items.bytes);
-    struct twin_owner *o = twin_begin(&r->twin, id, below(r, 10));
+    struct model_owner *o = model_begin(&r->model, id, below(r, 10));
     o->state = (int)state;
     o->at = r->now;
     snprintf(o->record, sizeof o->record, "r%u", (unsigned)r->now);
-    twin_hold(o, &r->items);
+    model_acquire(o, &r->items);
     const struct lock_owner *made = locks_restore(
         &r->locks, id, o->start, state, buf_bytes(&r->items.bytes), bytes_str(o->record), r->now);
     assert_ptr_equal(made, locks_find(&r->locks, id));
@@ -409,7 +410,7 @@ static void operate_restore(struct rig *r, struct txn_id id)
 
 static void operate_advance(struct rig *r, struct txn_id id)
 {
-    struct twin_owner *o = twin_find(&r->twin, id);
+    struct model_owner *o = model_find(&r->model, id);
     if (!o || o->state == LOCK_DECIDED) return;
     o->state++;
     o->at = r->now;
@@ -422,9 +423,9 @@ static void operate_advance(struct rig *r, struct txn_id id)
 
 static void operate_drop(struct rig *r, struct txn_id id)
 {
-    struct twin_owner *o = twin_find(&r->twin, id);
+    struct model_owner *o = model_find(&r->model, id);
     if (!o) return;
-    twin_drop(&r->twin, o);
+    model_drop(&r->model, o);
     locks_drop(&r->locks, locks_find(&r->locks, id));
 }
 
@@ -443,7 +444,7 @@ static void rig_operate(struct rig *r)
         operate_drop(r, id);
     } else {
         locks_clear(&r->locks);
-        r->twin.owners = 0; /* tokens go on */
+        r->model.owners = 0; /* The token counter is not reset. */
     }
 }
 
@@ -451,8 +452,8 @@ static void rig_compare(struct rig *r)
 {
     const struct lock_owner *o = r->locks.first;
     uint32_t held = 0;
-    for (int i = 0; i < r->twin.owners; i++, o = o->next) {
-        const struct twin_owner *t = &r->twin.owner[i];
+    for (int i = 0; i < r->model.owners; i++, o = o->next) {
+        const struct model_owner *t = &r->model.owner[i];
         uint32_t before = held;
         for (unsigned k = 0; k < r->keys; k++) held += t->mode[k] != FREE;
         assert_non_null(o);
@@ -466,17 +467,17 @@ static void rig_compare(struct rig *r)
         assert_int_equal(o->locks != NULL, held > before);
     }
     assert_null(o);
-    assert_int_equal(r->locks.owners, r->twin.owners);
-    assert_int_equal(r->locks.tokens, r->twin.tokens);
+    assert_int_equal(r->locks.owners, r->model.owners);
+    assert_int_equal(r->locks.tokens, r->model.tokens);
     assert_int_equal(r->locks.held, held);
     for (unsigned k = 0; k < r->keys; k++) {
-        unsigned strongest = twin_strongest(&r->twin, k);
+        unsigned strongest = model_strongest(&r->model, k);
         struct bytes key = buf_bytes(&r->key[k]);
-        assert_int_equal(locks_conflict(&r->locks, key, LOCK_SHARED), twin_written(&r->twin, k));
+        assert_int_equal(locks_conflict(&r->locks, key, LOCK_SHARED), model_written(&r->model, k));
         assert_int_equal(locks_conflict(&r->locks, key, LOCK_EXCLUSIVE), strongest != FREE);
     }
     for (unsigned n = 0; n < OWNERS; n++)
-        assert_int_equal(!locks_find(&r->locks, id_at(n)), !twin_find(&r->twin, id_at(n)));
+        assert_int_equal(!locks_find(&r->locks, id_at(n)), !model_find(&r->model, id_at(n)));
 }
 
 static void operations(uint64_t seed, unsigned keys)
@@ -487,12 +488,13 @@ static void operations(uint64_t seed, unsigned keys)
         locks_check(&r->locks);
         rig_compare(r);
     }
-    assert_true(r->taken > 5 && r->waited > 5 && r->dropped > 5); /* none is rare */
+    /* Every outcome must occur often enough. */
+    assert_true(r->taken > 5 && r->waited > 5 && r->dropped > 5);
     assert_true(r->restored > 5 && r->advanced > 5);
     rig_free(r);
 }
 
-TEST(locks_do_what_a_naive_twin_does)
+TEST(the_lock_table_agrees_with_a_reference_model)
 {
     for (uint64_t seed = 1; seed <= 10; seed++) {
         operations(seed, 3);

@@ -1,5 +1,6 @@
-/* Records of replicas: what is written is what is listed, all of it or nothing; what would break
- * the rules (INV-BIRTH-1, -2) is refused; what is damaged is told. */
+/* Tests for the metadata records of replicas. Records are written atomically and listed unchanged.
+ * Writes that would violate INV-RECORD-1 or INV-RECORD-2 (shard/metadata.h) are rejected, and
+ * damaged records are reported. */
 #include "test.h"
 
 #include "../store/pool.h"
@@ -10,7 +11,7 @@
 
 #include <errno.h>
 
-/* ---- a disk with an engine ---- */
+/* ---- fixture ---- */
 
 struct rig {
     struct pool pool;
@@ -19,7 +20,7 @@ struct rig {
     struct shard_record listed[16];
     struct buf config[16];
     uint32_t count;
-    int error, answers;
+    int error, completions;
     char text[300];
 };
 
@@ -57,20 +58,21 @@ static void written(void *ctx, int error)
 {
     struct rig *r = ctx;
     r->error = error;
-    r->answers++;
+    r->completions++;
 }
 
 static int write_records(struct rig *r, const struct shard_record_update *b, uint32_t count)
 {
-    r->answers = 0;
+    r->completions = 0;
     (void)shard_write_records(&r->pool.io, r->engine, b, count, written, r);
-    assert_int_equal(r->answers, 0);
+    assert_int_equal(r->completions, 0);
     pool_finish(&r->pool);
-    assert_int_equal(r->answers, 1);
+    assert_int_equal(r->completions, 1);
     return r->error;
 }
 
-static struct shard_record_update birth(uint32_t group, uint16_t replica, uint16_t lo, uint16_t hi)
+static struct shard_record_update live_record(uint32_t group, uint16_t replica, uint16_t lo,
+                                              uint16_t hi)
 {
     return (struct shard_record_update){
         .record = {
@@ -99,8 +101,8 @@ TEST(a_record_is_listed_as_it_was_written)
 {
     struct rig r;
     rig_init(&r);
-    struct shard_record_update b[3] = {birth(7, 3, 100, 200), birth(2, 9, 200, 16384),
-                                       birth(300, 1, 0, 1)};
+    struct shard_record_update b[3] = {live_record(7, 3, 100, 200), live_record(2, 9, 200, 16384),
+                                       live_record(300, 1, 0, 1)};
     b[0].record.applied = 12345678901;
     b[0].record.last_valid = (struct paxos_id){5, 6};
     b[0].record.now_ms = -7;
@@ -140,7 +142,7 @@ TEST(a_full_disk_leaves_all_records_as_they_were)
 {
     struct rig r;
     rig_init(&r);
-    struct shard_record_update b[2] = {birth(1, 1, 0, 8), birth(2, 1, 8, 16)};
+    struct shard_record_update b[2] = {live_record(1, 1, 0, 8), live_record(2, 1, 8, 16)};
     engine_mem_set_full(r.disk, true);
     assert_int_equal(write_records(&r, b, 2), -ENOSPC);
     assert_true(list(&r));
@@ -156,16 +158,16 @@ TEST(replicas_whose_slots_overlap_are_refused)
 {
     struct rig r;
     rig_init(&r);
-    struct shard_record_update a = birth(1, 1, 0, 8), over = birth(2, 1, 7, 16),
-                               next = birth(3, 1, 8, 16);
-    struct shard_record_update both[2] = {birth(4, 1, 100, 201), birth(5, 1, 200, 300)};
+    struct shard_record_update a = live_record(1, 1, 0, 8), over = live_record(2, 1, 7, 16),
+                               next = live_record(3, 1, 8, 16);
+    struct shard_record_update both[2] = {live_record(4, 1, 100, 201), live_record(5, 1, 200, 300)};
     assert_int_equal(write_records(&r, &a, 1), 0);
     assert_int_equal(write_records(&r, &over, 1), -EEXIST);
     assert_int_equal(write_records(&r, &next, 1), 0);
     assert_int_equal(write_records(&r, both, 2), -EEXIST);
     assert_true(list(&r));
     assert_int_equal(r.count, 2);
-    /* dropped, its slots are free */
+    /* Dropping a replica frees its slots. */
     a.record.state = SHARD_DEAD;
     assert_int_equal(write_records(&r, &a, 1), 0);
     over.record.slot_hi = 8;
@@ -177,11 +179,11 @@ TEST(an_id_that_a_tombstone_names_is_never_used_again)
 {
     struct rig r;
     rig_init(&r);
-    struct shard_record_update b = birth(1, 5, 0, 8);
+    struct shard_record_update b = live_record(1, 5, 0, 8);
     assert_int_equal(write_records(&r, &b, 1), 0);
     b.record.state = SHARD_DEAD;
     assert_int_equal(write_records(&r, &b, 1), 0);
-    assert_int_equal(write_records(&r, &b, 1), 0); /* once more does no harm */
+    assert_int_equal(write_records(&r, &b, 1), 0); /* Writing the tombstone again is harmless. */
     b.record.state = SHARD_LIVE;
     assert_int_equal(write_records(&r, &b, 1), -ESTALE);
     b.record.replica = 4;
@@ -194,7 +196,7 @@ TEST(an_id_that_a_tombstone_names_is_never_used_again)
     rig_deinit(&r);
 }
 
-/* ---- damage ---- */
+/* ---- damaged records ---- */
 
 struct raw {
     struct buf key;
@@ -222,12 +224,12 @@ static void write_raw(struct rig *r, uint32_t group, struct bytes value)
     buf_deinit(&raw.key);
 }
 
-TEST(a_damaged_record_is_told_and_not_opened)
+TEST(a_damaged_record_is_reported_and_not_opened)
 {
     struct rig r;
     rig_init(&r);
     struct buf good = {0};
-    struct shard_record record = birth(1, 5, 3, 8).record;
+    struct shard_record record = live_record(1, 5, 3, 8).record;
     record.config = BYTES("config");
     shard_record_encode(&record, &good);
     for (size_t cut = 0; cut < good.size; cut++) {
@@ -246,8 +248,8 @@ TEST(a_damaged_record_is_told_and_not_opened)
     assert_int_equal(s->keys, 11);
     shard_check(s);
     shard_free(s);
-    shard_record_encode_count(&good,
-                              (struct shard_slot_count){8, 0, 1}); /* a slot of somebody else */
+    /* The slot is outside the replica's range. */
+    shard_record_encode_count(&good, (struct shard_slot_count){8, 0, 1});
     write_raw(&r, 1, buf_bytes(&good));
     assert_false(list(&r));
     assert_null(open_shard(&r, 1, NULL));
@@ -288,7 +290,7 @@ TEST(a_dropped_replica_leaves_its_tombstone_and_nothing_else_not_even_in_the_cac
     struct rig r;
     rig_init(&r);
     struct value_cache *cache = value_cache_new(1u << 20);
-    struct shard_record_update b[2] = {birth(1, 1, 0, 8), birth(2, 1, 8, 16)};
+    struct shard_record_update b[2] = {live_record(1, 1, 0, 8), live_record(2, 1, 8, 16)};
     struct bytes value, mine = BYTES("\0\3mkey"), other = BYTES("\0\11mkey");
     assert_int_equal(write_records(&r, b, 2), 0);
     struct shard *one = open_shard(&r, 1, cache), *two = open_shard(&r, 2, cache);
@@ -302,7 +304,7 @@ TEST(a_dropped_replica_leaves_its_tombstone_and_nothing_else_not_even_in_the_cac
     b[0].record.state = SHARD_DEAD;
     b[0].wipe_data = true;
     assert_int_equal(write_records(&r, b, 1), 0);
-    b[0] = birth(1, 2, 0, 8);
+    b[0] = live_record(1, 2, 0, 8);
     assert_int_equal(write_records(&r, b, 1), 0);
     one = open_shard(&r, 1, cache);
     assert_int_equal(layers_get(one->layers, mine, true, &value), ENGINE_ABSENT);
@@ -315,11 +317,11 @@ TEST(a_dropped_replica_leaves_its_tombstone_and_nothing_else_not_even_in_the_cac
 
 /* ---- configurations ---- */
 
-TEST(a_configuration_entry_becomes_the_records_and_leaves_the_effect_chain_alone)
+TEST(a_configuration_entry_is_persisted_and_does_not_change_the_last_valid_entry)
 {
     struct rig r;
     rig_init(&r);
-    struct shard_record_update b = birth(1, 1, 0, 8);
+    struct shard_record_update b = live_record(1, 1, 0, 8);
     b.record.config = BYTES("founding");
     assert_int_equal(write_records(&r, &b, 1), 0);
     struct shard *s = open_shard(&r, 1, NULL);
@@ -348,7 +350,7 @@ TEST(a_joiner_does_not_go_back_to_a_configuration_before_its_own)
 {
     struct rig r;
     rig_init(&r);
-    struct shard_record_update b = birth(1, 4, 0, 8);
+    struct shard_record_update b = live_record(1, 4, 0, 8);
     b.record.config = BYTES("with me");
     b.record.config_id = (struct paxos_id){5, 9};
     assert_int_equal(write_records(&r, &b, 1), 0);

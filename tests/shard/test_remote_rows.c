@@ -1,33 +1,35 @@
-/* Rows from elsewhere, against a map that knows all. */
+/* Tests for the cache of rows that a coordinator fetches from other groups, against a complete copy
+ * of the data. */
 #include "test.h"
 
 #include "base/mem.h"
 #include "base/prng.h"
 #include "shard/remote_rows.h"
 
-/* ---- the truth: a value for each of a few keys, which are in order ---- */
+/* ---- the remote data: a value for each of a few sorted keys ---- */
 
-#define KEYS 121 /* all of up to four letters */
+#define KEYS 121 /* All strings of up to four letters from an alphabet of three. */
 
 struct truth {
-    uint8_t value[KEYS]; /* 0: absent */
+    uint8_t value[KEYS]; /* 0 means absent. */
 };
 
 struct rig {
     struct buf key[KEYS];
-    uint8_t bytes[512];       /* what values are made of */
-    struct truth truth, twin; /* what is on the far side; what the near view should show */
+    uint8_t bytes[512]; /* Random bytes from which values are sliced. */
+    /* The remote group's data, and the data that the local view should show. */
+    struct truth truth, expected;
     struct remote_rows *rows;
-    struct view near, far;
+    struct view local, remote;
     struct prng random, misses;
-    uint32_t miss_ppm; /* of the far side's own source */
+    uint32_t miss_ppm; /* Cache miss rate of the remote source. */
     size_t fetches, fetches_max;
-    struct buf answer;
-    bool single; /* the answer is about one key */
+    struct buf reply;
+    bool single; /* True if `reply` is for a single key. */
 };
 
-/* A word and those that begin with it. The letters are such that "w" and "w\0" meet, and that what
- * lies above 0xff is tried. */
+/* Generates `word` and all longer keys with that prefix, in order. The alphabet covers adjacent
+ * keys such as "w" and "w\0", and keys that end in 0xff. */
 static size_t keys_make(struct rig *r, size_t at, const char *word, size_t size)
 {
     static const char letter[3] = {0, 'a', (char)0xff};
@@ -47,7 +49,7 @@ static struct bytes key_at(const struct rig *r, size_t i)
     return buf_bytes(&r->key[i]);
 }
 
-/* The first that is not below `key`. */
+/* Returns the index of the first key that is not below `key`. */
 static size_t key_index(const struct rig *r, struct bytes key)
 {
     size_t i = 0;
@@ -85,7 +87,7 @@ static enum view_result truth_range(void *ctx, struct bytes lo, struct bytes hi,
     return VIEW_ABSENT;
 }
 
-/* ---- the rig ---- */
+/* ---- fixture ---- */
 
 static struct rig *rig_new(uint64_t seed)
 {
@@ -95,8 +97,8 @@ static struct rig *rig_new(uint64_t seed)
     prng_init(&r->misses, seed + 1);
     for (size_t i = 0; i < sizeof r->bytes; i++) r->bytes[i] = (uint8_t)prng_u64(&r->random);
     r->rows = remote_rows_new();
-    view_init(&r->near);
-    view_init(&r->far);
+    view_init(&r->local);
+    view_init(&r->remote);
     return r;
 }
 
@@ -104,75 +106,76 @@ static void rig_free(struct rig *r)
 {
     for (size_t i = 0; i < KEYS; i++) buf_deinit(&r->key[i]);
     remote_rows_free(r->rows);
-    view_deinit(&r->near);
-    view_deinit(&r->far);
-    buf_deinit(&r->answer);
+    view_deinit(&r->local);
+    view_deinit(&r->remote);
+    buf_deinit(&r->reply);
     mem_free(r);
 }
 
-/* Key number i is there if it is a multiple of `step`. */
+/* Makes key i exist if i is a multiple of `step`. */
 static void rig_fill(struct rig *r, size_t step)
 {
     for (size_t i = 0; i < KEYS; i++) r->truth.value[i] = i % step ? 0 : (uint8_t)(i + 1);
 }
 
-static void near_begin(struct rig *r)
+static void local_begin(struct rig *r)
 {
     struct view_source source = remote_rows_source(r->rows);
-    view_begin(&r->near, &source, 1000, 1, 1 << 16, 0, 4);
-    r->twin = r->truth;
+    view_begin(&r->local, &source, 1000, 1, 1 << 16, 0, 4);
+    r->expected = r->truth;
 }
 
-static bool ask(struct rig *r, struct bytes lo, struct bytes hi, bool reverse, size_t bytes_max)
+static bool request_rows(struct rig *r, struct bytes lo, struct bytes hi, bool reverse,
+                         size_t bytes_max)
 {
     struct view_source source = {truth_get, truth_range, r};
-    view_begin(&r->far, &source, 1000, 1, 1 << 16, 0, 4);
-    buf_clear(&r->answer);
+    view_begin(&r->remote, &source, 1000, 1, 1 << 16, 0, 4);
+    buf_clear(&r->reply);
     r->single = !hi.size;
-    buf_u8(&r->answer, 'x');
-    if (remote_rows_encode(&r->far, lo, hi, reverse, bytes_max, &r->answer)) {
-        buf_drop_front(&r->answer, 1);
+    buf_u8(&r->reply, 'x');
+    if (remote_rows_encode(&r->remote, lo, hi, reverse, bytes_max, &r->reply)) {
+        buf_drop_front(&r->reply, 1);
         return true;
     }
-    assert_true(r->far.missed);
-    assert_int_equal(r->answer.size, 1);
+    assert_true(r->remote.missed);
+    assert_int_equal(r->reply.size, 1);
     return false;
 }
 
-static bool take(struct rig *r)
+static bool add_reply(struct rig *r)
 {
-    struct reader in = reader_of(buf_bytes(&r->answer));
+    struct reader in = reader_of(buf_bytes(&r->reply));
     return remote_rows_add(r->rows, &in, r->single) && reader_remaining(&in) == 0;
 }
 
 static void fetch(struct rig *r, size_t lo, size_t hi, bool reverse, size_t bytes_max)
 {
-    assert_true(ask(r, key_at(r, lo), key_at(r, hi), reverse, bytes_max));
-    assert_true(take(r));
+    assert_true(request_rows(r, key_at(r, lo), key_at(r, hi), reverse, bytes_max));
+    assert_true(add_reply(r));
 }
 
 static enum view_result get(struct rig *r, size_t i)
 {
     struct bytes value;
-    near_begin(r);
-    enum view_result result = view_get(&r->near, key_at(r, i), &value);
+    local_begin(r);
+    enum view_result result = view_get(&r->local, key_at(r, i), &value);
     if (result == VIEW_FOUND) assert_true(bytes_equal(value, value_of(r, r->truth.value[i])));
     return result;
 }
 
 struct walk {
     struct rig *rig;
-    size_t a, b; /* what is left: keys [a, b) */
+    size_t a, b; /* The keys [a, b) remain. */
     bool reverse;
-    uint64_t left; /* stop after so many */
+    uint64_t left; /* Rows to visit before stopping. */
 };
 
-/* The next that the twin has: its index; KEYS if there is none. */
+/* Returns the index of the next expected key, or KEYS if there is none. */
 static size_t walk_next(struct walk *w)
 {
     while (w->a < w->b) {
         size_t i = w->reverse ? --w->b : w->a++;
-        if (w->rig->twin.value[i]) return i;
+        if (w->rig->expected.value[i]) return i;
     }
     return KEYS;
 }
@@ -183,7 +186,7 @@ static bool walk_each(void *ctx, struct bytes key, struct bytes value)
     size_t i = walk_next(w);
     assert_true(i < KEYS);
     assert_true(bytes_equal(key, key_at(w->rig, i)));
-    assert_true(bytes_equal(value, value_of(w->rig, w->rig->twin.value[i])));
+    assert_true(bytes_equal(value, value_of(w->rig, w->rig->expected.value[i])));
     return --w->left > 0;
 }
 
@@ -191,15 +194,15 @@ static enum view_result walk(struct rig *r, size_t lo, size_t hi, bool reverse, 
 {
     struct walk w = {r, lo, hi, reverse, left};
     enum view_result result =
-        view_range(&r->near, key_at(r, lo), key_at(r, hi), reverse, walk_each, &w);
-    if (result == VIEW_ABSENT) assert_int_equal(walk_next(&w), KEYS); /* nothing left out */
+        view_range(&r->local, key_at(r, lo), key_at(r, hi), reverse, walk_each, &w);
+    if (result == VIEW_ABSENT) assert_int_equal(walk_next(&w), KEYS); /* No key was skipped. */
     if (result == VIEW_FOUND) assert_int_equal(w.left, 0);
     return result;
 }
 
 static enum view_result range(struct rig *r, size_t lo, size_t hi, bool reverse, uint64_t left)
 {
-    near_begin(r);
+    local_begin(r);
     return walk(r, lo, hi, reverse, left);
 }
 
@@ -213,16 +216,16 @@ static void expect_missing(struct rig *r, size_t lo, size_t hi, bool reverse, st
     buf_deinit(&a), buf_deinit(&b);
 }
 
-/* ---- the rules ---- */
+/* ---- individual rules ---- */
 
-TEST(a_key_is_known_present_or_absent_and_so_is_nothing_else)
+TEST(fetching_a_key_makes_only_that_key_known)
 {
     struct rig *r = rig_new(1);
     rig_fill(r, 2);
     for (size_t i = 50; i < 52; i++) {
         assert_int_equal(get(r, i), VIEW_MISS);
-        assert_true(ask(r, key_at(r, i), (struct bytes){0}, false, 0));
-        assert_true(take(r));
+        assert_true(request_rows(r, key_at(r, i), (struct bytes){0}, false, 0));
+        assert_true(add_reply(r));
         assert_int_equal(get(r, i), i == 50 ? VIEW_FOUND : VIEW_ABSENT);
         assert_int_equal(get(r, i - 1), i == 50 ? VIEW_MISS : VIEW_FOUND);
         assert_int_equal(get(r, i + 1), VIEW_MISS);
@@ -233,16 +236,16 @@ TEST(a_key_is_known_present_or_absent_and_so_is_nothing_else)
     rig_free(r);
 }
 
-TEST(a_range_cut_short_is_known_up_to_its_last_row_in_the_direction_of_reading)
+TEST(a_truncated_range_is_known_up_to_its_last_row_in_scan_order)
 {
     struct rig *r = rig_new(1);
     rig_fill(r, 14);
-    fetch(r, 16, 95, false, 0); /* one row: 28; its key and a zero is key 29 */
+    fetch(r, 16, 95, false, 0); /* Fetches only key 28. Key 29 is key 28 plus a zero byte. */
     assert_int_equal(range(r, 16, 29, false, 9), VIEW_ABSENT);
     assert_int_equal(range(r, 16, 30, false, 9), VIEW_MISS);
-    assert_int_equal(range(r, 16, 95, false, 1), VIEW_FOUND); /* it wants no more */
+    assert_int_equal(range(r, 16, 95, false, 1), VIEW_FOUND); /* The scan stops after one row. */
     assert_int_equal(range(r, 16, 95, false, 2), VIEW_MISS);
-    fetch(r, 16, 95, true, 0); /* 84 */
+    fetch(r, 16, 95, true, 0); /* Fetches only key 84. */
     assert_int_equal(range(r, 84, 95, true, 9), VIEW_ABSENT);
     assert_int_equal(range(r, 83, 95, true, 9), VIEW_MISS);
     assert_int_equal(range(r, 16, 95, true, 1), VIEW_FOUND);
@@ -251,7 +254,7 @@ TEST(a_range_cut_short_is_known_up_to_its_last_row_in_the_direction_of_reading)
     rig_free(r);
 }
 
-TEST(what_is_missing_is_the_first_gap_in_the_direction_of_reading)
+TEST(the_missing_range_is_the_first_gap_in_scan_order)
 {
     struct rig *r = rig_new(1);
     struct bytes none = {0};
@@ -266,13 +269,13 @@ TEST(what_is_missing_is_the_first_gap_in_the_direction_of_reading)
     }
     expect_missing(r, 10, 90, false, key_at(r, 10), key_at(r, 20));
     expect_missing(r, 10, 90, true, key_at(r, 70), key_at(r, 90));
-    fetch(r, 30, 60, false, SIZE_MAX); /* now they are one */
+    fetch(r, 30, 60, false, SIZE_MAX); /* Joins the two known ranges. */
     expect_missing(r, 20, 70, false, none, none);
     assert_int_equal(range(r, 20, 70, true, UINT64_MAX), VIEW_ABSENT);
     rig_free(r);
 }
 
-TEST(a_range_that_comes_again_replaces_what_was_known_in_it)
+TEST(a_refetched_range_replaces_the_cached_rows)
 {
     struct rig *r = rig_new(1);
     rig_fill(r, 2);
@@ -286,92 +289,94 @@ TEST(a_range_that_comes_again_replaces_what_was_known_in_it)
     rig_free(r);
 }
 
-/* An answer made by hand: in [b, f), the rows `keys`, one letter each. */
-static bool take_letters(struct rig *r, const char *lo, const char *hi, const char *keys,
-                         uint32_t count)
+/* Adds a hand-built reply for [lo, hi) that declares `count` rows and has one row for each letter
+ * of `keys`. */
+static bool add_letters(struct rig *r, const char *lo, const char *hi, const char *keys,
+                        uint32_t count)
 {
-    buf_clear(&r->answer);
-    buf_blob(&r->answer, bytes_str(lo));
-    buf_blob(&r->answer, bytes_str(hi));
-    buf_u32(&r->answer, count);
+    buf_clear(&r->reply);
+    buf_blob(&r->reply, bytes_str(lo));
+    buf_blob(&r->reply, bytes_str(hi));
+    buf_u32(&r->reply, count);
     for (; *keys; keys++) {
-        buf_blob(&r->answer, bytes_of(keys, 1));
-        buf_blob(&r->answer, BYTES("value"));
+        buf_blob(&r->reply, bytes_of(keys, 1));
+        buf_blob(&r->reply, BYTES("value"));
     }
-    return take(r);
+    return add_reply(r);
 }
 
-TEST(a_malformed_answer_is_refused_and_nothing_is_taken)
+TEST(a_malformed_reply_is_rejected_and_adds_no_rows)
 {
     struct rig *r = rig_new(1);
-    assert_false(take_letters(r, "b", "f", "ac", 2)); /* below */
-    assert_false(take_letters(r, "b", "f", "cf", 2)); /* above */
-    assert_false(take_letters(r, "b", "f", "dc", 2)); /* falling */
-    assert_false(take_letters(r, "b", "f", "cc", 2)); /* twice */
-    assert_false(take_letters(r, "b", "f", "cd", 3)); /* fewer than it says */
-    assert_false(take_letters(r, "b", "f", "cd", UINT32_MAX));
-    assert_false(take_letters(r, "f", "b", "", 0));
-    assert_false(take_letters(r, "b", "b", "", 0));
-    assert_false(take_letters(r, "b", "", "", 0));
+    assert_false(add_letters(r, "b", "f", "ac", 2)); /* A key below the range. */
+    assert_false(add_letters(r, "b", "f", "cf", 2)); /* A key above the range. */
+    assert_false(add_letters(r, "b", "f", "dc", 2)); /* Descending keys. */
+    assert_false(add_letters(r, "b", "f", "cc", 2)); /* A duplicate key. */
+    assert_false(add_letters(r, "b", "f", "cd", 3)); /* Fewer rows than declared. */
+    assert_false(add_letters(r, "b", "f", "cd", UINT32_MAX));
+    assert_false(add_letters(r, "f", "b", "", 0));
+    assert_false(add_letters(r, "b", "b", "", 0));
+    assert_false(add_letters(r, "b", "", "", 0));
     assert_int_equal(remote_rows_bytes(r->rows), 0);
 
     rig_fill(r, 2);
-    assert_true(ask(r, key_at(r, 10), key_at(r, 30), false, SIZE_MAX));
-    for (size_t size = r->answer.size; r->answer.size = --size, size > 0;) assert_false(take(r));
+    assert_true(request_rows(r, key_at(r, 10), key_at(r, 30), false, SIZE_MAX));
+    for (size_t size = r->reply.size; r->reply.size = --size, size > 0;) assert_false(add_reply(r));
     assert_int_equal(remote_rows_bytes(r->rows), 0);
-    assert_true(take_letters(r, "b", "f", "be", 2));
+    assert_true(add_letters(r, "b", "f", "be", 2));
     rig_free(r);
 }
 
-TEST(a_far_side_that_misses_on_its_way_answers_nothing)
+TEST(a_cache_miss_in_the_remote_group_produces_no_partial_reply)
 {
     struct rig *r = rig_new(1);
-    size_t answers = 0;
+    size_t replies = 0;
     rig_fill(r, 10);
     r->miss_ppm = 100000;
-    for (int i = 0; i < 100; i++) answers += ask(r, key_at(r, 0), key_at(r, 100), i % 2, SIZE_MAX);
-    assert_in_range(answers, 1, 99);
+    for (int i = 0; i < 100; i++)
+        replies += request_rows(r, key_at(r, 0), key_at(r, 100), i % 2, SIZE_MAX);
+    assert_in_range(replies, 1, 99);
     rig_free(r);
 }
 
-/* ---- near against far ---- */
+/* ---- random operations ---- */
 
-/* Asks for what the near view missed, as its coordinator does. */
+/* Fetches the rows that caused the local view's cache miss, as a coordinator does. */
 static void fetch_missed(struct rig *r)
 {
-    struct view *v = &r->near;
+    struct view *v = &r->local;
     size_t bytes_max = prng_below(&r->misses, 200);
     assert_int_equal(v->refused, VIEW_ALLOWED);
     remote_rows_missing(r->rows, &v->miss_lo, &v->miss_hi, v->miss_reverse);
     struct bytes lo = buf_bytes(&v->miss_lo), hi = buf_bytes(&v->miss_hi);
-    assert_true(lo.size > 0); /* something is missing, then */
-    while (!ask(r, lo, hi, v->miss_reverse, bytes_max)) continue;
-    assert_true(take(r));
+    assert_true(lo.size > 0); /* A cache miss implies a gap. */
+    while (!request_rows(r, lo, hi, v->miss_reverse, bytes_max)) continue;
+    assert_true(add_reply(r));
     assert_true(++r->fetches <= r->fetches_max);
 }
 
 static void operate(struct rig *r)
 {
     size_t i = prng_below(&r->random, KEYS), k = prng_below(&r->random, KEYS);
-    uint8_t what = (uint8_t)prng_below(&r->random, 8), value = (uint8_t)prng_u64(&r->random);
+    uint8_t operation = (uint8_t)prng_below(&r->random, 8), value = (uint8_t)prng_u64(&r->random);
     struct bytes got;
-    if (what < 2) {
-        r->twin.value[i] = what ? value : 0;
-        if (r->twin.value[i])
-            view_put(&r->near, key_at(r, i), value_of(r, value));
+    if (operation < 2) {
+        r->expected.value[i] = operation ? value : 0;
+        if (r->expected.value[i])
+            view_put(&r->local, key_at(r, i), value_of(r, value));
         else
-            view_del(&r->near, key_at(r, i));
-    } else if (what < 4) {
-        enum view_result result = view_get(&r->near, key_at(r, i), &got);
+            view_del(&r->local, key_at(r, i));
+    } else if (operation < 4) {
+        enum view_result result = view_get(&r->local, key_at(r, i), &got);
         if (result == VIEW_MISS) return;
-        assert_int_equal(result == VIEW_FOUND, r->twin.value[i] != 0);
-        assert_true(bytes_equal(got, value_of(r, r->twin.value[i])));
+        assert_int_equal(result == VIEW_FOUND, r->expected.value[i] != 0);
+        assert_true(bytes_equal(got, value_of(r, r->expected.value[i])));
     } else {
-        (void)walk(r, i, k, what % 2, what < 6 ? UINT64_MAX : 1U + value % 6);
+        (void)walk(r, i, k, operation % 2, operation < 6 ? UINT64_MAX : 1U + value % 6);
     }
 }
 
-/* Another truth, of which nothing is known. */
+/* Generates new remote data and clears the cache. */
 static void rig_renew(struct rig *r)
 {
     remote_rows_clear(r->rows);
@@ -381,7 +386,7 @@ static void rig_renew(struct rig *r)
     for (size_t i = 0; i < KEYS; i++) r->fetches_max += r->truth.value[i] != 0;
 }
 
-/* Evaluates the same operations until they do not miss. */
+/* Repeats the same operations until they complete without a cache miss. */
 static void evaluation(struct rig *r)
 {
     uint64_t operations = prng_below(&r->random, 12);
@@ -389,16 +394,16 @@ static void evaluation(struct rig *r)
     r->fetches_max += 3 * operations;
     do {
         r->random = begin;
-        near_begin(r);
-        for (uint64_t i = 0; i < operations && !r->near.missed; i++) operate(r);
-        if (r->near.missed) fetch_missed(r);
-    } while (r->near.missed);
+        local_begin(r);
+        for (uint64_t i = 0; i < operations && !r->local.missed; i++) operate(r);
+        if (r->local.missed) fetch_missed(r);
+    } while (r->local.missed);
 }
 
-/* A fetch brings a row, or all of a gap. An operation makes one gap at most, for it goes on where
- * the answer before ended; and one fetch is its last. A single key that was fetched may come again
- * in a range. So there are no more than rows + 3 x operations. */
-TEST(a_view_over_fetched_rows_shows_what_the_far_side_has)
+/* The number of fetches is at most rows + 3 * operations. Each fetch returns a row or closes a gap.
+ * An operation creates at most one gap, because it continues where the previous reply ended, and it
+ * has one final fetch. A key that was fetched alone may be fetched again in a range. */
+TEST(a_view_over_fetched_rows_matches_the_remote_data)
 {
     for (uint64_t seed = 1; seed <= 100; seed++) {
         struct rig *r = rig_new(seed);

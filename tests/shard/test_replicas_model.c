@@ -1,7 +1,7 @@
-/* Groups with a replica on each of a few disks, under random entries, flushes, crashes, full disks,
- * splits, merges, drops and snapshots, against a naive twin: per group an array of what it holds at
- * its newest position, with the digest at each position kept. Whatever a disk has been through,
- * each replica on it must be exactly its group at the position it says. */
+/* Model-based test of groups that have a replica on each of a few disks. It applies random entries,
+ * flushes, crashes, full disks, splits, merges, drops and snapshots. The model holds each group's
+ * latest data and its digest at every log position. After any sequence of events, each replica must
+ * match the model at the replica's applied position. */
 #include "site.h"
 
 enum {
@@ -15,23 +15,23 @@ enum {
     SEEDS_MAX = 40
 };
 
-/* ---- the twin ---- */
+/* ---- reference model ---- */
 
 struct entry {
-    struct buf value, config; /* config: of the group once this is applied */
+    struct buf value, config; /* `config` is the group's configuration after this entry. */
     uint8_t kind;
-    uint16_t slot_hi; /* then */
+    uint16_t slot_hi; /* After this entry. */
     uint64_t digest, keys, objid_base;
     int64_t live;
     bool merge;
-    uint32_t merged; /* then: the group that is taken over */
+    uint32_t merged; /* For a merge, the absorbed group. */
 };
 
 struct group {
-    bool sealed; /* for good */
+    bool sealed; /* The model never unseals a group. */
     uint64_t objid_base;
     uint16_t slot_lo, slot_hi;
-    uint64_t base; /* position at which it began; entry[p - base] is that of position p */
+    uint64_t base; /* The group's first position. Position p is entry[p - base]. */
     uint64_t last;
     struct entry *entry;
 };
@@ -39,16 +39,17 @@ struct group {
 struct model {
     struct group group[SITE_GROUPS];
     uint32_t groups;
-    uint32_t value[SLOTS][KEYS]; /* 0: absent; else the seed of its bytes */
+    uint32_t value[SLOTS][KEYS]; /* The seed of the value's bytes, or 0 if absent. */
     uint64_t objid[SLOTS][OBJECTS];
     uint64_t objids;
     uint32_t values;
     struct site site[SITES];
-    uint16_t replica[SITES][SITE_GROUPS]; /* last id used there */
+    uint16_t replica[SITES][SITE_GROUPS]; /* The last replica id used on each site. */
     struct prng r;
     struct buf key, bytes, chunk;
     struct {
-        uint32_t splits, merges, flushes, failed, crashes, installs, cut, drops, births, refused;
+        uint32_t splits, merges, flushes, failed, crashes, installs, interrupted, drops, created,
+            refused;
     } seen;
 };
 
@@ -74,7 +75,7 @@ static struct bytes value_bytes(struct model *m, uint32_t value)
     return buf_bytes(&m->bytes);
 }
 
-/* Notes what the group is at its newest position. */
+/* Records the group's state at its latest position. */
 static void group_note(struct model *m, struct group *g)
 {
     struct entry *e = &g->entry[g->last - g->base];
@@ -114,7 +115,7 @@ static struct group *group_new(struct model *m, uint16_t lo, uint16_t hi, uint64
     return g;
 }
 
-/* ---- entries ---- */
+/* ---- log entries ---- */
 
 static void write_key(struct model *m, struct buf *v, uint16_t slot, unsigned k, uint32_t value)
 {
@@ -134,7 +135,7 @@ static void trash_object(struct model *m, struct buf *v, uint16_t slot, unsigned
     effects_trash(v, buf_bytes(&prefix));
     buf_deinit(&prefix);
     memset(&m->value[slot][PLAIN + o * MEMBERS], 0, MEMBERS * sizeof m->value[0][0]);
-    m->objid[slot][o] = ++m->objids; /* never the same again */
+    m->objid[slot][o] = ++m->objids; /* Object ids are never reused. */
 }
 
 static void write_some(struct model *m, struct group *g, struct buf *v)
@@ -155,7 +156,7 @@ static void write_some(struct model *m, struct group *g, struct buf *v)
     }
 }
 
-/* The right neighbour is sealed and taken over. */
+/* Seals the right neighbor of a random group and merges it into that group. */
 static void step_merge(struct model *m)
 {
     struct group *g = &m->group[prng_below(&m->r, m->groups)], *right = NULL;
@@ -207,7 +208,7 @@ static void step_entry(struct model *m)
     group_note(m, g);
 }
 
-/* ---- checking ---- */
+/* ---- checks ---- */
 
 static void check_shard(struct model *m, struct shard *s)
 {
@@ -231,7 +232,7 @@ static void check_site(struct model *m, struct site *s)
         if (s->shard[g]) check_shard(m, s->shard[g]);
 }
 
-/* ---- what happens to a disk ---- */
+/* ---- events on a site ---- */
 
 static void settle(struct model *m, struct site *s)
 {
@@ -240,7 +241,8 @@ static void settle(struct model *m, struct site *s)
     m->seen.failed += s->flush_error != 0;
 }
 
-/* As a node must: a merge waits for the other replica, which goes. */
+/* Delays a merge entry until both replicas are ready and then closes the absorbed one, as a node
+ * must. */
 static bool may_apply(struct model *m, struct site *s, struct shard *shard, const struct entry *e)
 {
     if (!e->merge) return true;
@@ -300,12 +302,13 @@ static void step_drop(struct model *m, struct site *s)
         site_record(g, s->shard[g]->replica, s->shard[g]->slot_lo, s->shard[g]->slot_hi);
     struct shard_record_update b = {r, true};
     b.record.state = SHARD_DEAD;
-    if (shard_has_unflushed_child(s->shard[g])) return; /* what waits to be born would go with it */
+    /* The drop would also delete the unflushed split child. */
+    if (shard_has_unflushed_child(s->shard[g])) return;
     site_close_shard(s, g);
     s->error = 0;
-    (void)shard_write_records(&s->pool.io, s->engine, &b, 1, site_answer, s);
+    (void)shard_write_records(&s->pool.io, s->engine, &b, 1, site_completed, s);
     pool_finish(&s->pool);
-    if (s->error) { /* the disk is full: it is there still */
+    if (s->error) { /* The disk is full, so the replica still exists. */
         assert_int_equal(s->error, -ENOSPC);
         assert_non_null(site_open_shard(s, g));
     } else {
@@ -329,14 +332,14 @@ static void records_of(struct site *s, struct shard_record *list)
         fail_msg("%s", s->text);
 }
 
-/* A group comes to a disk that has no replica of it: with a new id, empty. */
+/* Creates an empty replica with a new id on a site that has no replica of the group. */
 static bool join(struct model *m, struct site *to, uint32_t g, const struct shard_record *records)
 {
     const struct shard_record *old = &records[g];
     struct shard_record r =
         site_record(g, (uint16_t)(old->replica + 10), m->group[g].slot_lo, m->group[g].slot_hi);
     bool overlaps = false;
-    r.state = SHARD_INSTALLING; /* only a snapshot can bring it */
+    r.state = SHARD_INSTALLING; /* Only a snapshot can make the replica live. */
     for (uint32_t i = 0; i < SITE_GROUPS; i++)
         overlaps |= i != g && records[i].replica && records[i].state != SHARD_DEAD &&
                     records[i].slot_lo < r.slot_hi && r.slot_lo < records[i].slot_hi;
@@ -347,7 +350,7 @@ static bool join(struct model *m, struct site *to, uint32_t g, const struct shar
     } else if (error) {
         assert_int_equal(error, -ENOSPC);
     } else {
-        m->seen.births++;
+        m->seen.created++;
     }
     if (old->state == SHARD_DEAD && !overlaps) {
         r.replica = old->replica;
@@ -356,10 +359,11 @@ static bool join(struct model *m, struct site *to, uint32_t g, const struct shar
     return error == 0;
 }
 
-/* One job of an install: done, or cut by a crash with or without its effect. */
-static bool job(struct model *m, struct site *s, uint32_t cut_ppm)
+/* Completes one background job of an install, or crashes before or after the job has run. Returns
+ * false after a crash. */
+static bool job(struct model *m, struct site *s, uint32_t crash_ppm)
 {
-    if (!prng_chance(&m->r, cut_ppm)) {
+    if (!prng_chance(&m->r, crash_ppm)) {
         pool_finish(&s->pool);
         return true;
     }
@@ -371,7 +375,7 @@ static bool job(struct model *m, struct site *s, uint32_t cut_ppm)
 static void transfer(struct model *m, struct site *from, struct snapshot_out *o, struct site *to,
                      uint32_t g, uint16_t replica, uint64_t watermark)
 {
-    uint32_t cut_ppm = prng_below(&m->r, 2) ? 0 : 300000;
+    uint32_t crash_ppm = prng_below(&m->r, 2) ? 0 : 300000;
     uint64_t position = snapshot_out_position(o);
     to->error = 0;
     struct snapshot_in *in =
@@ -383,25 +387,25 @@ static void transfer(struct model *m, struct site *from, struct snapshot_out *o,
                                                       .header = snapshot_out_header(o),
                                                       .watermark = watermark,
                                                       .ingest_bytes = 1 + prng_below(&m->r, 20000),
-                                                      .begun = site_answer,
+                                                      .begun = site_completed,
                                                       .ctx = to});
     assert_non_null(in);
-    bool going = job(m, to, cut_ppm);
+    bool going = job(m, to, crash_ppm);
     while (going && !to->error && !snapshot_in_complete(in)) {
         site_next_chunk(from, o, &m->chunk);
-        snapshot_in_chunk(in, buf_copy(buf_bytes(&m->chunk)), site_answer, to);
-        going = job(m, to, cut_ppm);
+        snapshot_in_chunk(in, buf_copy(buf_bytes(&m->chunk)), site_completed, to);
+        going = job(m, to, crash_ppm);
     }
     if (going && !to->error) {
-        snapshot_in_finish(in, site_answer, to);
-        going = job(m, to, cut_ppm);
+        snapshot_in_finish(in, site_completed, to);
+        going = job(m, to, crash_ppm);
     }
     if (going && to->error)
         assert_true(to->error == -ENOSPC || to->error == -EEXIST || to->error == -ESTALE);
     m->seen.refused += going && to->error == -EEXIST;
     if (!going) {
         snapshot_in_abandon(in);
-        m->seen.cut++;
+        m->seen.interrupted++;
         crash(m, to);
         return;
     }
@@ -425,7 +429,8 @@ static void step_snapshot(struct model *m, struct site *from, struct site *to)
     settle(m, from);
     settle(m, to);
     records_of(to, list);
-    if (list[g].state == SHARD_LIVE && !to->shard[g]) return; /* it was taken over just now */
+    /* The group has just been absorbed by a merge. */
+    if (list[g].state == SHARD_LIVE && !to->shard[g]) return;
     if (list[g].replica == 0 || list[g].state == SHARD_DEAD) {
         if (!join(m, to, g, list)) return;
         records_of(to, list);
@@ -439,7 +444,7 @@ static void step_snapshot(struct model *m, struct site *from, struct site *to)
     snapshot_out_free(o);
 }
 
-/* ---- a run ---- */
+/* ---- random runs ---- */
 
 static struct model *model_new(uint64_t seed, bool rocks)
 {
@@ -522,28 +527,28 @@ static struct model *random_run(uint64_t seed, bool rocks, int steps)
     return m;
 }
 
-TEST(every_replica_is_its_group_at_the_position_it_says)
+TEST(every_replica_matches_the_model_at_its_applied_position)
 {
-    uint64_t splits = 0, merges = 0, installs = 0, cut = 0, failed = 0, refused = 0, drops = 0,
-             births = 0;
+    uint64_t splits = 0, merges = 0, installs = 0, interrupted = 0, failed = 0, refused = 0,
+             drops = 0, created = 0;
     for (uint64_t seed = 1; seed <= SEEDS_MAX; seed++) {
         struct model *m = random_run(seed, false, 3000);
         splits += m->seen.splits;
         merges += m->seen.merges;
         installs += m->seen.installs;
-        cut += m->seen.cut;
+        interrupted += m->seen.interrupted;
         failed += m->seen.failed;
         refused += m->seen.refused;
         drops += m->seen.drops;
-        births += m->seen.births;
+        created += m->seen.created;
         model_free(m);
     }
-    /* what the runs are for did happen */
-    assert_true(splits > 200 && merges > 150 && installs > 100 && cut > 50 && failed > 100);
-    assert_true(refused > 20 && drops > 60 && births > 40);
+    /* The runs must have exercised every kind of event. */
+    assert_true(splits > 200 && merges > 150 && installs > 100 && interrupted > 50 && failed > 100);
+    assert_true(refused > 20 && drops > 60 && created > 40);
 }
 
-TEST(every_replica_is_its_group_at_the_position_it_says_on_rocks)
+TEST(every_replica_matches_the_model_at_its_applied_position_on_rocksdb)
 {
     for (uint64_t seed = 101; seed <= 103; seed++) model_free(random_run(seed, true, 1200));
 }

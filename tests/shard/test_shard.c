@@ -1,5 +1,5 @@
-/* A group's state at its leader and at a follower: what is evaluated at one and applied at both is
- * the same, whatever is flushed, lost or evaluated in between. */
+/* Tests for one group's state on a leader and a follower. Commands are evaluated on the leader and
+ * applied on both. The states must stay equal across flushes, lost entries and restarts. */
 #include "test.h"
 
 #include "../store/pool.h"
@@ -26,7 +26,7 @@ struct replica {
     struct shard *shard;
     uint64_t flushes;
     int error;
-    struct buf system; /* what the system callback said, as text */
+    struct buf system; /* The calls of the system row callback, as text. */
 };
 
 static void replica_system(void *ctx, struct shard *s, struct bytes suffix, struct bytes value,
@@ -56,7 +56,7 @@ static void replica_open(struct replica *r, uint32_t miss_ppm, uint64_t seed)
     r->engine = engine_mem_open(r->disk);
     engine_mem_set_miss(r->engine, miss_ppm, seed);
     r->cache = value_cache_new(16u << 10);
-    if (!r->shard) { /* the first time */
+    if (!r->shard) { /* The first open. */
         struct shard_record_update b = {
             .record = {.state = SHARD_LIVE, .replica = 1, .slot_hi = SLOTS}};
         assert_int_equal(shard_write_records_now(r->engine, &b, 1), 0);
@@ -107,7 +107,7 @@ static void same_state(struct replica *a, struct replica *b)
         assert_int_equal(shard_slot_keys(a->shard, s), shard_slot_keys(b->shard, s));
 }
 
-/* ---- a leader and the entries it proposed ---- */
+/* ---- a leader and its proposed entries ---- */
 
 struct proposed {
     struct paxos_entry entry;
@@ -119,7 +119,7 @@ struct rig {
     struct view view;
     struct prng random;
     struct proposed log[20000];
-    uint64_t count, chosen; /* log[0 ... count) are proposed, the first `chosen` of them chosen */
+    uint64_t count, chosen; /* log[0, count) are proposed, and log[0, chosen) are chosen. */
     paxos_ballot ballot;
     int64_t now_ms;
     struct buf line, reply;
@@ -170,7 +170,8 @@ static void done(void *ctx, struct layers_fetch *fetch)
     assert_true(fetch->result != ENGINE_E_IO);
 }
 
-/* Evaluates a line of plain words at the leader, fetching as a node does. */
+/* Evaluates a line of space-separated arguments on the leader. Fetches rows after each cache miss,
+ * as a node does. */
 static enum shard_result evaluate(struct rig *r, const char *line, uint64_t *saw)
 {
     uint32_t count = 0;
@@ -189,7 +190,7 @@ static enum shard_result evaluate(struct rig *r, const char *line, uint64_t *saw
         enum shard_result result =
             shard_evaluate(r->leader.shard, &r->view, &task, r->now_ms, prng_u64(&r->random), saw);
         if (result != SHARD_MISS) return result;
-        task.block = ++r->misses % 12 == 0; /* a range longer than a fetch */
+        task.block = ++r->misses % 12 == 0; /* Some ranges are longer than one fetch. */
         struct layers_fetch f = {.done = done};
         buf_append_bytes(&f.lo, buf_bytes(&r->view.miss_lo));
         buf_append_bytes(&f.hi, buf_bytes(&r->view.miss_hi));
@@ -216,7 +217,7 @@ static void propose(struct rig *r)
     shard_proposed(s);
 }
 
-/* The next proposed entry is chosen. */
+/* Marks the next proposed entry as chosen and applies it on both replicas. */
 static void choose(struct rig *r)
 {
     if (r->chosen == r->count) return;
@@ -234,8 +235,8 @@ static void settle(struct rig *r)
     same_state(&r->leader, &r->follower);
 }
 
-/* The leadership ends: what is proposed and not chosen is never chosen. Then it begins again. */
-static void lose(struct rig *r)
+/* Ends the leader term, discards all entries that are not chosen, and starts a new term. */
+static void lose_leadership(struct rig *r)
 {
     shard_end_leading(r->leader.shard);
     while (r->count > r->chosen) buf_deinit(&r->log[--r->count].value);
@@ -244,7 +245,7 @@ static void lose(struct rig *r)
     shard_begin_leading(r->leader.shard, r->leader.shard->applied + 1);
 }
 
-/* ctx: NULL, or a flag that says that all keys are locked. */
+/* Sweep callback. `ctx` is NULL or points to a flag that makes all keys appear locked. */
 static bool touch(void *ctx, struct view *v, struct bytes row)
 {
     struct object o;
@@ -258,18 +259,18 @@ static bool touch(void *ctx, struct view *v, struct bytes row)
 
 static enum sweep_result sweep(struct rig *r, uint64_t budget_ns, bool locked)
 {
-    struct buf notices = {0};
+    struct buf messages = {0};
     uint64_t keys = 0;
     struct sweep_step step = {
         .fn = touch, .ctx = &locked, .now_ms = r->now_ms, .budget_ns = budget_ns};
-    sweep_collect(r->leader.shard, &notices, &keys);
-    buf_deinit(&notices);
+    sweep_collect(r->leader.shard, &messages, &keys);
+    buf_deinit(&messages);
     return sweep_step(r->leader.shard, &r->view, &step);
 }
 
 /* ---- random commands ---- */
 
-/* Tags whose slots are below SLOTS, found once. */
+/* Returns one of 40 keys whose slots are below SLOTS. */
 static const char *random_key(struct rig *r, char out[40])
 {
     static const char *const names[] = {"a", "b", "c", "d", "e", "f", "g", "h"};
@@ -307,7 +308,7 @@ static void maybe_flush(struct rig *r, struct replica *p)
     assert_int_equal(p->error, 0);
 }
 
-/* A replica forgets all but what it flushed, and gets the entries behind that again. */
+/* Restarts the follower, which loses its unflushed state, and reapplies the later entries. */
 static void restart_follower(struct rig *r)
 {
     struct replica *f = &r->follower;
@@ -344,7 +345,7 @@ static void random_run(uint64_t seed, uint32_t miss_ppm)
             if (prng_below(&r->random, 4) == 0) r->now_ms -= (int64_t)prng_below(&r->random, 5000);
             break;
         case 15:
-            if (prng_below(&r->random, 5) == 0) lose(r);
+            if (prng_below(&r->random, 5) == 0) lose_leadership(r);
             break;
         case 16:
             if (prng_below(&r->random, 5) == 0) restart_follower(r);
@@ -359,7 +360,7 @@ static void random_run(uint64_t seed, uint32_t miss_ppm)
     rig_free(r);
 }
 
-TEST(a_follower_that_applies_has_what_the_leader_evaluated)
+TEST(a_follower_reaches_the_state_that_the_leader_evaluated)
 {
     for (uint64_t seed = 1; seed <= 15; seed++) random_run(seed, 0);
 }
@@ -382,13 +383,13 @@ TEST(pending_writes_are_seen_counted_and_forgotten_with_the_leadership)
     snprintf(line, sizeof line, "GET %s", key);
     (void)evaluate(r, line, &saw);
     EXPECT_BYTES(buf_bytes(&r->reply), "$1\r\nv\r\n");
-    assert_int_equal(saw, 1); /* the answer waits for position 1 */
+    assert_int_equal(saw, 1); /* The reply must wait for position 1. */
     (void)evaluate(r, "DBSIZE", &saw);
     EXPECT_BYTES(buf_bytes(&r->reply), ":1\r\n");
     assert_int_equal(saw, 1);
 
     propose(r);
-    lose(r);
+    lose_leadership(r);
     (void)evaluate(r, line, &saw);
     EXPECT_BYTES(buf_bytes(&r->reply), "$-1\r\n");
     assert_int_equal(saw, 0);
@@ -397,7 +398,7 @@ TEST(pending_writes_are_seen_counted_and_forgotten_with_the_leadership)
     rig_free(r);
 }
 
-TEST(what_is_applied_needs_no_waiting)
+TEST(a_read_of_applied_data_needs_no_reply_barrier)
 {
     struct rig *r = rig_new(1, 0);
     uint64_t saw;
@@ -412,7 +413,7 @@ TEST(what_is_applied_needs_no_waiting)
     rig_free(r);
 }
 
-/* ---- refusals ---- */
+/* ---- rejected commands and entries ---- */
 
 TEST(a_command_that_would_write_too_much_changes_nothing)
 {
@@ -473,7 +474,7 @@ TEST(malformed_effects_are_refused_whole)
     }
     buf_clear(&bad);
     buf_append_bytes(&bad, buf_bytes(&good));
-    bad.data[0] = 2; /* another version */
+    bad.data[0] = 2; /* An unknown format version. */
     assert_false(apply_value(r, buf_bytes(&bad)));
     assert_int_equal(digest(&r->follower, &keys), before);
     assert_int_equal(r->follower.shard->applied, 0);
@@ -487,7 +488,7 @@ TEST(malformed_effects_are_refused_whole)
 /* ---- system rows ---- */
 
 struct row {
-    const char *suffix, *value; /* value NULL: deleted */
+    const char *suffix, *value; /* A NULL value deletes the row. */
 };
 
 static void run_row(void *ctx, struct view *v)
@@ -524,32 +525,32 @@ static void expect_rows(struct replica *p, const char *text)
     buf_deinit(&out);
 }
 
-static void expect_told(struct replica *p, const char *text)
+static void expect_reported(struct replica *p, const char *text)
 {
     EXPECT_BYTES(buf_bytes(&p->system), text);
     buf_clear(&p->system);
 }
 
-TEST(system_rows_are_told_to_leader_and_follower_as_they_are_applied)
+TEST(system_rows_are_reported_on_leader_and_follower_when_applied)
 {
     struct rig *r = rig_new(1, 0);
     write_row(r, "a", "1");
     write_row(r, "b", "2");
     propose(r);
-    expect_told(&r->leader, "");
+    expect_reported(&r->leader, "");
     expect_rows(&r->leader, "");
     settle(r);
-    expect_told(&r->leader, "+a=1 +b=2 ");
-    expect_told(&r->follower, "+a=1 +b=2 ");
+    expect_reported(&r->leader, "+a=1 +b=2 ");
+    expect_reported(&r->follower, "+a=1 +b=2 ");
     expect_rows(&r->follower, "a=1 b=2 ");
     write_row(r, "a", NULL);
-    expect_rows(&r->leader, "a=1 b=2 "); /* pending */
+    expect_rows(&r->leader, "a=1 b=2 "); /* The deletion is still pending. */
     settle(r);
-    expect_told(&r->follower, "-a= ");
+    expect_reported(&r->follower, "-a= ");
     expect_rows(&r->leader, "b=2 ");
     write_row(r, "never", "chosen");
     propose(r);
-    lose(r);
+    lose_leadership(r);
     expect_rows(&r->leader, "b=2 ");
     rig_free(r);
 }
@@ -603,7 +604,7 @@ TEST(no_command_shows_a_system_row)
     char key[40], line[80];
     snprintf(line, sizeof line, "SET %s v", random_key(r, key));
     (void)evaluate(r, line, &saw);
-    for (int i = 0; i < 50; i++) { /* wherever it starts from */
+    for (int i = 0; i < 50; i++) { /* Tries many random starting points. */
         (void)evaluate(r, "RANDOMKEY", &saw);
         assert_non_null(strstr((char *)r->reply.data, key));
     }
@@ -621,7 +622,7 @@ static void expire_all(struct rig *r)
     settle(r);
 }
 
-TEST(keys_go_when_their_time_has_come_and_not_before)
+TEST(the_sweep_deletes_keys_after_their_expiry_and_not_before)
 {
     struct rig *r = rig_new(1, 0);
     uint64_t saw;
@@ -637,7 +638,7 @@ TEST(keys_go_when_their_time_has_come_and_not_before)
     for (int i = 1; i <= 6; i++) {
         r->now_ms += 50;
         expire_all(r);
-        /* a key lives through the millisecond that its expiry names */
+        /* A key still exists during the millisecond of its expiry time. */
         int64_t alive = 300 - (50 * i - 100);
         assert_int_equal(r->leader.shard->keys, alive > 300 ? 300 : alive);
     }
@@ -647,8 +648,8 @@ TEST(keys_go_when_their_time_has_come_and_not_before)
     rig_free(r);
 }
 
-/* The sweep goes on from one to the other, whichever comes first. */
-TEST(kept_answers_go_as_keys_do)
+/* The sweep handles keys and stored replies in the order in which they expire. */
+TEST(the_sweep_deletes_stored_idempotent_replies_as_well_as_keys)
 {
     struct rig *r = rig_new(1, 0);
     uint64_t saw, nothing, keys;
@@ -661,7 +662,7 @@ TEST(kept_answers_go_as_keys_do)
     }
     settle(r);
     r->now_ms += IDEMPOTENCY_TTL_MS;
-    expire_all(r); /* the answers live through this millisecond */
+    expire_all(r); /* The stored replies still exist in this millisecond. */
     assert_int_equal(r->leader.shard->keys, 100);
     r->now_ms++;
     expire_all(r);
@@ -669,7 +670,7 @@ TEST(kept_answers_go_as_keys_do)
     r->now_ms += 99;
     expire_all(r);
     assert_int_equal(r->leader.shard->keys, 0);
-    assert_int_equal(digest(&r->leader, &keys), nothing); /* no row is left */
+    assert_int_equal(digest(&r->leader, &keys), nothing); /* No row is left. */
     assert_int_equal(digest(&r->follower, &keys), nothing);
     rig_free(r);
 }
@@ -685,7 +686,7 @@ TEST(an_expiry_that_was_lost_with_the_leadership_is_done_by_the_next)
     r->now_ms += 20;
     for (int i = 0; i < 10 && !r->leader.shard->batch.size; i++) (void)sweep(r, 100000, false);
     assert_true(r->leader.shard->batch.size > 0);
-    lose(r);
+    lose_leadership(r);
     assert_int_equal(r->leader.shard->keys, 1);
     expire_all(r);
     assert_int_equal(r->leader.shard->keys, 0);
@@ -716,8 +717,8 @@ TEST(a_key_that_is_set_behind_the_sweep_in_the_same_slot_expires)
     (void)random_key(r, key);
     snprintf(line, sizeof line, "SET {%s}late v PX 100000", key);
     (void)evaluate(r, line, &saw);
-    while (r->leader.shard->sweep.from.size == 0) /* until it has passed the slot's 'x' rows */
-        assert_int_equal(sweep(r, 1, false), SWEEP_MORE);
+    /* Runs until the sweep has passed the slot's expiry rows. */
+    while (r->leader.shard->sweep.from.size == 0) assert_int_equal(sweep(r, 1, false), SWEEP_MORE);
     snprintf(line, sizeof line, "SET {%s}soon v PX 10", key);
     (void)evaluate(r, line, &saw);
     expire_all(r);
@@ -746,7 +747,7 @@ TEST(the_time_of_a_group_never_goes_back)
     rig_free(r);
 }
 
-TEST(active_expiry_after_a_restart_asks_for_what_is_not_in_memory)
+TEST(active_expiry_after_a_restart_prefetches_rows_from_disk)
 {
     struct rig *r = rig_new(1, 0);
     uint64_t saw;
@@ -765,7 +766,7 @@ TEST(active_expiry_after_a_restart_asks_for_what_is_not_in_memory)
     for (enum sweep_result result; (result = sweep(r, 100000, false)) != SWEEP_DONE;) {
         if (result == SWEEP_MORE) continue;
         assert_int_equal(result, SWEEP_MISS);
-        assert_int_equal(++fetches, 1); /* one prefetch covers all slots */
+        assert_int_equal(++fetches, 1); /* One prefetch covers all slots. */
         struct sweep_prefetch *p = sweep_prefetch_new(r->leader.shard, touch, r->now_ms);
         assert_true(sweep_prefetch_run(p));
         sweep_prefetch_free(p);
@@ -776,9 +777,9 @@ TEST(active_expiry_after_a_restart_asks_for_what_is_not_in_memory)
     rig_free(r);
 }
 
-/* ---- the flush record ---- */
+/* ---- flushes and restarts ---- */
 
-TEST(a_restart_knows_position_counts_time_and_chain_from_the_flush)
+TEST(a_restart_recovers_position_key_counts_time_and_last_valid_entry)
 {
     struct rig *r = rig_new(3, 0);
     for (int i = 0; i < 200; i++) random_command(r), propose(r);

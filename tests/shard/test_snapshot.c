@@ -1,8 +1,9 @@
-/* Snapshots: what arrives is what was sent, whatever the connection does; what is damaged, out of
- * place or not for this replica is refused; a crash anywhere leaves one of three states. */
+/* Tests for replica snapshots. The receiver ends with the sender's state even if chunks are lost or
+ * reordered. Damaged, misplaced and misdirected data is rejected. A crash at any step leaves the
+ * old state, an INSTALLING marker or the new state. */
 #include "site.h"
 
-/* Two disks, a group of slots [0, 8) on each. */
+/* Two sites, each with a replica of a group that has the slots [0, 8). */
 struct rig {
     struct site from, to;
     struct buf chunk;
@@ -16,10 +17,10 @@ static void rig_init(struct rig *r, bool rocks)
     struct shard_record record = site_record(1, 1, 0, 8);
     record.config = BYTES("members");
     record.objid_base = 77;
-    site_birth(&r->from, record);
+    site_create_shard(&r->from, record);
     record.replica = 4;
     record.objid_base = 0;
-    site_birth(&r->to, record);
+    site_create_shard(&r->to, record);
 }
 
 static void rig_deinit(struct rig *r)
@@ -29,7 +30,7 @@ static void rig_deinit(struct rig *r)
     buf_deinit(&r->chunk);
 }
 
-/* Keys of about `size` bytes each, flushed. */
+/* Writes and flushes `count` keys with values of `size` bytes. */
 static void fill(struct site *s, uint32_t group, uint32_t count, size_t size)
 {
     struct shard *shard = s->shard[group];
@@ -44,14 +45,14 @@ static void fill(struct site *s, uint32_t group, uint32_t count, size_t size)
     assert_int_equal(site_flush(s, group), 0);
 }
 
-/* ---- the plain way ---- */
+/* ---- normal transfers ---- */
 
 static void whole_transfer(bool rocks)
 {
     struct rig r;
     rig_init(&r, rocks);
     fill(&r.from, 1, 3000, 2000);
-    fill(&r.to, 1, 10, 5); /* what was there goes */
+    fill(&r.to, 1, 10, 5); /* The install must discard these keys. */
     struct snapshot_out *o = snapshot_out_new(r.from.shard[1]);
     site_close_shard(&r.to, 1);
     assert_int_equal(site_transfer(&r.from, o, &r.to, 1, 4), 0);
@@ -65,12 +66,12 @@ static void whole_transfer(bool rocks)
     rig_deinit(&r);
 }
 
-TEST(an_installed_replica_is_the_one_that_was_sent)
+TEST(an_installed_snapshot_reproduces_the_state_of_the_sender)
 {
     whole_transfer(false);
 }
 
-TEST(an_installed_replica_is_the_one_that_was_sent_on_rocks)
+TEST(an_installed_snapshot_reproduces_the_state_of_the_sender_on_rocksdb)
 {
     whole_transfer(true);
 }
@@ -105,8 +106,9 @@ static bool engine_is_empty(struct site *s)
     return empty;
 }
 
-/* The header is all that a witness takes. It goes on from there with what entries say of itself: a
- * split, the chain, the time; and nothing but its records is ever in the engine. */
+/* A witness installs only the snapshot's header. It then tracks only the metadata in log entries:
+ * splits, the last valid entry and the time. Its engine never holds anything but replica
+ * records. */
 TEST(a_witness_begins_at_a_snapshots_position_and_has_no_data)
 {
     struct rig r;
@@ -135,7 +137,7 @@ TEST(a_witness_begins_at_a_snapshots_position_and_has_no_data)
         shard_check(both[i]);
     }
     assert_int_equal(site_flush(&r.to, 1), 0);
-    assert_int_equal(r.to.born, 1u << 2);
+    assert_int_equal(r.to.children, 1u << 2);
     site_stop(&r.to);
     site_start(&r.to);
     assert_int_equal(r.to.shard[1]->applied, from->applied);
@@ -146,7 +148,7 @@ TEST(a_witness_begins_at_a_snapshots_position_and_has_no_data)
     rig_deinit(&r);
 }
 
-TEST(a_snapshot_stays_what_it_was_while_its_shard_goes_on)
+TEST(later_writes_to_the_shard_do_not_change_a_snapshot)
 {
     for (int rocks = 0; rocks < 2; rocks++) {
         struct rig r;
@@ -190,7 +192,7 @@ TEST(no_snapshot_is_taken_while_the_engine_is_about_to_change)
     rig_deinit(&r);
 }
 
-TEST(what_was_cached_of_the_old_state_is_not_read_after_an_install)
+TEST(an_install_invalidates_cached_values)
 {
     struct rig r;
     rig_init(&r, false);
@@ -215,9 +217,9 @@ TEST(what_was_cached_of_the_old_state_is_not_read_after_an_install)
     rig_deinit(&r);
 }
 
-/* ---- connections that break ---- */
+/* ---- broken connections ---- */
 
-TEST(a_transfer_goes_on_where_it_was_lost)
+TEST(a_transfer_resumes_after_the_last_received_key)
 {
     struct rig r;
     rig_init(&r, false);
@@ -234,7 +236,7 @@ TEST(a_transfer_goes_on_where_it_was_lost)
             assert_true(snapshot_out_seek(o, snapshot_in_last_key(in)));
             continue;
         }
-        assert_int_equal(site_take(&r.to, in, buf_bytes(&r.chunk)), 0);
+        assert_int_equal(site_receive_chunk(&r.to, in, buf_bytes(&r.chunk)), 0);
     }
     assert_int_equal(site_finish(&r.to, in), 0);
     snapshot_in_free(in);
@@ -261,11 +263,12 @@ TEST(chunks_that_are_lost_repeated_or_swapped_are_refused_and_do_no_harm)
     struct snapshot_in *in = site_install(&r.to, 1, 4, snapshot_out_header(o));
     for (uint32_t i = 0; i < count; i++) {
         for (uint32_t j = 0; j < count; j++)
-            if (j != i) assert_int_equal(site_take(&r.to, in, buf_bytes(&chunk[j])), -EPROTO);
+            if (j != i)
+                assert_int_equal(site_receive_chunk(&r.to, in, buf_bytes(&chunk[j])), -EPROTO);
         assert_int_equal(site_finish(&r.to, in), -EPROTO);
-        assert_int_equal(site_take(&r.to, in, buf_bytes(&chunk[i])), 0);
+        assert_int_equal(site_receive_chunk(&r.to, in, buf_bytes(&chunk[i])), 0);
     }
-    assert_int_equal(site_take(&r.to, in, buf_bytes(&chunk[0])), -EPROTO);
+    assert_int_equal(site_receive_chunk(&r.to, in, buf_bytes(&chunk[0])), -EPROTO);
     assert_int_equal(site_finish(&r.to, in), 0);
     snapshot_in_free(in);
     snapshot_out_free(o);
@@ -275,9 +278,9 @@ TEST(chunks_that_are_lost_repeated_or_swapped_are_refused_and_do_no_harm)
     rig_deinit(&r);
 }
 
-/* ---- damage ---- */
+/* ---- damaged data ---- */
 
-TEST(every_flipped_bit_and_every_cut_of_a_chunk_or_header_is_refused)
+TEST(every_bit_flip_and_truncation_of_a_chunk_or_header_is_rejected)
 {
     struct rig r;
     rig_init(&r, false);
@@ -300,18 +303,18 @@ TEST(every_flipped_bit_and_every_cut_of_a_chunk_or_header_is_refused)
     site_next_chunk(&r.from, o, &r.chunk);
     for (size_t i = 0; i < r.chunk.size * 8; i++) {
         r.chunk.data[i / 8] ^= (uint8_t)(1u << i % 8);
-        assert_int_equal(site_take(&r.to, in, buf_bytes(&r.chunk)), -EBADMSG);
+        assert_int_equal(site_receive_chunk(&r.to, in, buf_bytes(&r.chunk)), -EBADMSG);
         r.chunk.data[i / 8] ^= (uint8_t)(1u << i % 8);
-        assert_true(site_take(&r.to, in, bytes_of(r.chunk.data, i / 8)) < 0);
+        assert_true(site_receive_chunk(&r.to, in, bytes_of(r.chunk.data, i / 8)) < 0);
     }
-    assert_int_equal(site_take(&r.to, in, buf_bytes(&r.chunk)), 0);
+    assert_int_equal(site_receive_chunk(&r.to, in, buf_bytes(&r.chunk)), 0);
     snapshot_in_free(in);
     snapshot_out_free(o);
     buf_deinit(&header);
     rig_deinit(&r);
 }
 
-/* A chunk made by somebody who knows the checksum. */
+/* Delivers a crafted chunk that has a valid checksum, and returns the result. */
 static int hostile(struct rig *r, struct snapshot_in *in, struct bytes header, struct bytes pairs)
 {
     struct reader seed = reader_of(bytes_of(header.data + header.size - 8, 8));
@@ -321,7 +324,7 @@ static int hostile(struct rig *r, struct snapshot_in *in, struct bytes header, s
     buf_blob(&r->chunk, snapshot_in_last_key(in));
     buf_append_bytes(&r->chunk, pairs);
     buf_u64(&r->chunk, hash64(buf_bytes(&r->chunk), reader_u64(&seed)));
-    return site_take(&r->to, in, buf_bytes(&r->chunk));
+    return site_receive_chunk(&r->to, in, buf_bytes(&r->chunk));
 }
 
 TEST(keys_out_of_order_or_range_and_impossible_sizes_are_refused)
@@ -334,17 +337,17 @@ TEST(keys_out_of_order_or_range_and_impossible_sizes_are_refused)
     site_close_shard(&r.to, 1);
     struct snapshot_in *in = site_install(&r.to, 1, 4, header);
     static const struct bytes bad[] = {
-        BYTES("\4\0\10mk\1v"),                               /* slot 8 */
-        BYTES("\2\0\1\1v"),                                  /* no kind */
-        BYTES("\0\1v"),                                      /* no key */
-        BYTES("\4\0\1mb\1v\4\0\1ma\1v"),                     /* falling */
-        BYTES("\4\0\1mb\1v\4\0\1mb\1v"),                     /* twice */
-        BYTES("\4\0\1mb\2v"),                                /* a value too short */
-        BYTES("\4\0\1mb\xff\xff\xff\xff\xff\xff\xff\x7fxx"), /* a value of exabytes */
-        BYTES("\xff\xff\xff\xff\xff\xff\xff\xff\xff\1m"),    /* a key of all bytes there are */
-        BYTES("\4\0\1mb"),                                   /* no value */
+        BYTES("\4\0\10mk\1v"),                               /* Slot 8 is out of range. */
+        BYTES("\2\0\1\1v"),                                  /* No row kind. */
+        BYTES("\0\1v"),                                      /* An empty key. */
+        BYTES("\4\0\1mb\1v\4\0\1ma\1v"),                     /* Descending keys. */
+        BYTES("\4\0\1mb\1v\4\0\1mb\1v"),                     /* A duplicate key. */
+        BYTES("\4\0\1mb\2v"),                                /* A truncated value. */
+        BYTES("\4\0\1mb\xff\xff\xff\xff\xff\xff\xff\x7fxx"), /* A huge value size. */
+        BYTES("\xff\xff\xff\xff\xff\xff\xff\xff\xff\1m"),    /* A key size of 2^64 - 1. */
+        BYTES("\4\0\1mb"),                                   /* No value. */
         BYTES("\7\xff\xff"
-              "a\0\0\0\1\1v"), /* a record */
+              "a\0\0\0\1\1v"), /* A replica's metadata record. */
     };
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++)
         assert_int_equal(hostile(&r, in, header, bad[i]), -EPROTO);
@@ -352,7 +355,7 @@ TEST(keys_out_of_order_or_range_and_impossible_sizes_are_refused)
     assert_int_equal(hostile(&r, in, header, BYTES("\4\0\1ma\1v")), -EPROTO);
     size_t size = SNAPSHOT_CHUNK_MAX + 1;
     uint8_t *huge = mem_zalloc(size);
-    assert_int_equal(site_take(&r.to, in, bytes_of(huge, size)), -EPROTO);
+    assert_int_equal(site_receive_chunk(&r.to, in, bytes_of(huge, size)), -EPROTO);
     mem_free(huge);
     snapshot_in_free(in);
     snapshot_out_free(o);
@@ -370,16 +373,16 @@ TEST(a_chunk_of_another_snapshot_is_refused)
     site_close_shard(&r.to, 1);
     struct snapshot_in *in = site_install(&r.to, 1, 4, snapshot_out_header(first));
     site_next_chunk(&r.from, second, &r.chunk);
-    assert_int_equal(site_take(&r.to, in, buf_bytes(&r.chunk)), -EBADMSG);
+    assert_int_equal(site_receive_chunk(&r.to, in, buf_bytes(&r.chunk)), -EBADMSG);
     snapshot_in_free(in);
     snapshot_out_free(first);
     snapshot_out_free(second);
     rig_deinit(&r);
 }
 
-/* ---- who may be installed ---- */
+/* ---- preconditions of an install ---- */
 
-TEST(an_install_is_refused_where_it_would_harm)
+TEST(a_stale_misdirected_or_overlapping_install_is_rejected)
 {
     struct rig r;
     rig_init(&r, false);
@@ -391,9 +394,9 @@ TEST(an_install_is_refused_where_it_would_harm)
     site_close_shard(&r.to, 1);
 
     snapshot_in_free(site_install(&r.to, 1, 4, header));
-    assert_int_equal(r.to.error, -ESTALE); /* it has applied more */
+    assert_int_equal(r.to.error, -ESTALE); /* The receiver is ahead of the snapshot. */
     snapshot_in_free(site_install(&r.to, 1, 5, header));
-    assert_int_equal(r.to.error, -ESTALE); /* another replica */
+    assert_int_equal(r.to.error, -ESTALE); /* The replica id is wrong. */
     assert_null(site_install(&r.to, 2, 4, header));
     assert_non_null(site_open_shard(&r.to, 1));
     assert_int_equal(site_digest(r.to.shard[1], &keys), before);
@@ -402,13 +405,13 @@ TEST(an_install_is_refused_where_it_would_harm)
     site_init(&third, false);
     snapshot_in_free(site_install(&third, 1, 4, header));
     assert_int_equal(third.error, -ENOENT);
-    site_birth(&third, site_record(1, 4, 0, 4));
-    site_birth(&third, site_record(2, 4, 4, 8));
+    site_create_shard(&third, site_record(1, 4, 0, 4));
+    site_create_shard(&third, site_record(2, 4, 4, 8));
     site_put(third.shard[2], 5, 1, "mine");
     assert_int_equal(site_flush(&third, 2), 0);
     site_close_shard(&third, 1);
     snapshot_in_free(site_install(&third, 1, 4, header));
-    assert_int_equal(third.error, -EEXIST); /* half of it is another group's here */
+    assert_int_equal(third.error, -EEXIST); /* Another local group owns half of the slots. */
     (void)site_digest(third.shard[2], &keys);
     assert_int_equal(keys, 1);
     site_deinit(&third);
@@ -416,7 +419,7 @@ TEST(an_install_is_refused_where_it_would_harm)
     rig_deinit(&r);
 }
 
-TEST(the_later_configuration_stays_and_the_id_does_too)
+TEST(an_install_keeps_the_newer_configuration_and_the_replica_id)
 {
     for (int later = 0; later < 2; later++) {
         struct rig r;
@@ -440,7 +443,7 @@ TEST(the_later_configuration_stays_and_the_id_does_too)
     }
 }
 
-TEST(an_install_never_takes_a_replica_back_not_even_from_a_marker)
+TEST(an_install_never_rolls_a_replica_back_even_after_an_interrupted_install)
 {
     struct rig r;
     rig_init(&r, false);
@@ -454,15 +457,15 @@ TEST(an_install_never_takes_a_replica_back_not_even_from_a_marker)
                                     .group = 1,
                                     .replica = 4,
                                     .header = snapshot_out_header(early),
-                                    .watermark = 6, /* it knows more chosen than applied */
-                                    .begun = site_answer,
+                                    .watermark = 6, /* Chosen, but not yet applied. */
+                                    .begun = site_completed,
                                     .ctx = &r.to};
     for (int marked = 0; marked < 2; marked++) {
         struct snapshot_in *in = snapshot_in_new(&o);
         pool_finish(&r.to.pool);
         assert_int_equal(r.to.error, -ESTALE);
         snapshot_in_free(in);
-        o.watermark = 0; /* but the marker knows it then */
+        o.watermark = 0; /* In the second round, the marker holds the position. */
         struct shard_record mark = site_record(1, 4, 0, 8);
         mark.state = SHARD_INSTALLING;
         mark.applied = 6;
@@ -475,8 +478,8 @@ TEST(an_install_never_takes_a_replica_back_not_even_from_a_marker)
     rig_deinit(&r);
 }
 
-/* The slots of the snapshot need not be those that the replica had: it may have missed splits and
- * merges. */
+/* The snapshot's slots may differ from the replica's, because the replica may have missed splits
+ * and merges. */
 TEST(an_install_wipes_the_slots_it_had_and_the_slots_it_gets)
 {
     struct rig r;
@@ -490,20 +493,20 @@ TEST(an_install_wipes_the_slots_it_had_and_the_slots_it_gets)
     site_close_shard(&r.to, 1);
     assert_int_equal(site_transfer(&r.from, low, &r.to, 1, 4), 0);
     same_state(r.from.shard[1], r.to.shard[1]);
-    site_birth(&r.to, site_record(2, 4, 4, 8)); /* finds nothing there */
+    site_create_shard(&r.to, site_record(2, 4, 4, 8)); /* The old slots must be empty. */
     (void)site_digest(r.to.shard[2], &keys);
     assert_int_equal(keys, 0);
     snapshot_out_free(low);
 
-    struct site third; /* something of nobody lies in slots that come */
+    struct site third; /* Has leftover rows in the slots that the install adds. */
     site_init(&third, false);
-    site_birth(&third, site_record(3, 1, 2, 4));
+    site_create_shard(&third, site_record(3, 1, 2, 4));
     fill(&third, 3, 40, 10);
     site_close_shard(&third, 3);
     struct shard_record dead = site_record(3, 1, 2, 4);
     dead.state = SHARD_DEAD;
     assert_int_equal(site_write(&third, dead, false), 0);
-    site_birth(&third, site_record(1, 4, 0, 2));
+    site_create_shard(&third, site_record(1, 4, 0, 2));
     site_close_shard(&third, 1);
     struct snapshot_out *o = snapshot_out_new(r.from.shard[1]);
     assert_int_equal(site_transfer(&r.from, o, &third, 1, 4), 0);
@@ -513,20 +516,20 @@ TEST(an_install_wipes_the_slots_it_had_and_the_slots_it_gets)
     rig_deinit(&r);
 }
 
-/* ---- disks that are full, objects that go ---- */
+/* ---- full disks and cancellation ---- */
 
 TEST(a_full_disk_delays_an_install_and_breaks_nothing)
 {
     struct rig r;
     rig_init(&r, false);
-    fill(&r.from, 1, 40, 256u << 10); /* more than is gathered */
+    fill(&r.from, 1, 40, 256u << 10); /* More than one ingest batch. */
     struct snapshot_out *o = snapshot_out_new(r.from.shard[1]);
     site_close_shard(&r.to, 1);
     engine_mem_set_full(r.to.disk, true);
     struct snapshot_in *in = site_install(&r.to, 1, 4, snapshot_out_header(o));
     assert_int_equal(r.to.error, -ENOSPC);
     snapshot_in_free(in);
-    assert_non_null(site_open_shard(&r.to, 1)); /* the old state */
+    assert_non_null(site_open_shard(&r.to, 1)); /* The old state is intact. */
     site_close_shard(&r.to, 1);
     engine_mem_set_full(r.to.disk, false);
     in = site_install(&r.to, 1, 4, snapshot_out_header(o));
@@ -534,12 +537,12 @@ TEST(a_full_disk_delays_an_install_and_breaks_nothing)
     while (!snapshot_in_complete(in)) {
         site_next_chunk(&r.from, o, &r.chunk);
         engine_mem_set_full(r.to.disk, true);
-        int error = site_take(&r.to, in, buf_bytes(&r.chunk));
+        int error = site_receive_chunk(&r.to, in, buf_bytes(&r.chunk));
         engine_mem_set_full(r.to.disk, false);
         if (!error) continue;
         assert_int_equal(error, -ENOSPC);
         refused++;
-        assert_int_equal(site_take(&r.to, in, buf_bytes(&r.chunk)), 0);
+        assert_int_equal(site_receive_chunk(&r.to, in, buf_bytes(&r.chunk)), 0);
     }
     assert_true(refused > 0);
     engine_mem_set_full(r.to.disk, true);
@@ -553,7 +556,7 @@ TEST(a_full_disk_delays_an_install_and_breaks_nothing)
     rig_deinit(&r);
 }
 
-TEST(freeing_while_the_pool_works_waits_for_it_and_calls_nobody)
+TEST(freeing_during_background_work_is_deferred_and_runs_no_callback)
 {
     struct rig r;
     rig_init(&r, false);
@@ -564,12 +567,12 @@ TEST(freeing_while_the_pool_works_waits_for_it_and_calls_nobody)
     site_next_chunk(&r.from, o, &r.chunk);
     assert_true(snapshot_out_seek(o, (struct bytes){0}));
     for (int ran = 0; ran < 2; ran++) {
-        uint32_t answers = r.to.answers;
-        snapshot_in_chunk(in, buf_copy(buf_bytes(&r.chunk)), site_answer, &r.to);
+        uint32_t answers = r.to.completions;
+        snapshot_in_chunk(in, buf_copy(buf_bytes(&r.chunk)), site_completed, &r.to);
         if (ran) pool_run(&r.to.pool);
         snapshot_in_free(in);
         pool_finish(&r.to.pool);
-        assert_int_equal(r.to.answers, answers);
+        assert_int_equal(r.to.completions, answers);
         if (!ran) in = site_install(&r.to, 1, 4, snapshot_out_header(o));
     }
     size_t size = r.chunk.size;
@@ -596,8 +599,8 @@ static void found_each(void *ctx, const struct shard_record *r)
     f->record = *r;
 }
 
-/* Lets an install do `steps` jobs, then crashes: the last of them has run (or not) and was not
- * answered. True: the install was over before that. */
+/* Completes `steps` background jobs of an install, starts one more, and crashes before its
+ * callback. That job has run if `ran` is set. Returns true if it was the install's final job. */
 static bool crash_after(struct rig *r, struct snapshot_out *o, uint32_t steps, bool ran)
 {
     struct snapshot_in *in = NULL;
@@ -614,15 +617,15 @@ static bool crash_after(struct rig *r, struct snapshot_out *o, uint32_t steps, b
                                                                .replica = 4,
                                                                .header = snapshot_out_header(o),
                                                                .watermark = 3,
-                                                               .ingest_bytes = SITE_GATHER,
-                                                               .begun = site_answer,
+                                                               .ingest_bytes = SITE_INGEST_BYTES,
+                                                               .begun = site_completed,
                                                                .ctx = &r->to});
         else if (snapshot_in_complete(in)) {
-            snapshot_in_finish(in, site_answer, &r->to);
+            snapshot_in_finish(in, site_completed, &r->to);
             over = true;
         } else {
             site_next_chunk(&r->from, o, &r->chunk);
-            snapshot_in_chunk(in, buf_copy(buf_bytes(&r->chunk)), site_answer, &r->to);
+            snapshot_in_chunk(in, buf_copy(buf_bytes(&r->chunk)), site_completed, &r->to);
         }
         if (last && ran) pool_run(&r->to.pool);
         if (!last) pool_finish(&r->to.pool);
@@ -637,7 +640,7 @@ static void crashes(bool rocks)
 {
     struct rig r;
     rig_init(&r, rocks);
-    fill(&r.from, 1, 40, 256u << 10); /* several ingests */
+    fill(&r.from, 1, 40, 256u << 10); /* Several ingest batches. */
     fill(&r.to, 1, 20, 100);
     uint64_t keys, old = site_digest(r.to.shard[1], &keys),
                    new = site_digest(r.from.shard[1], &keys);
@@ -645,7 +648,7 @@ static void crashes(bool rocks)
     uint32_t installing = 0, live = 0;
     for (uint32_t step = 0, over = 0; !over; step++) {
         for (int ran = 0; ran < 2; ran++) {
-            /* the old state again */
+            /* Restores the old state. */
             site_close_shard(&r.to, 1);
             struct shard_record record = site_record(1, 4, 0, 8);
             assert_int_equal(site_write(&r.to, record, true), 0);
@@ -663,9 +666,10 @@ static void crashes(bool rocks)
             if (f.record.state == SHARD_INSTALLING) {
                 installing++;
                 assert_null(r.to.shard[1]);
-                assert_int_equal(f.record.applied, 20); /* what it had, which is more than 3 */
+                /* The old position, which exceeds the watermark of 3. */
+                assert_int_equal(f.record.applied, 20);
                 assert_true(step > 0 || ran);
-                /* begun again, it ends well */
+                /* A restarted install must succeed. */
                 assert_true(snapshot_out_seek(o, (struct bytes){0}));
                 assert_int_equal(site_transfer(&r.from, o, &r.to, 1, 4), 0);
                 same_state(r.from.shard[1], r.to.shard[1]);
@@ -690,7 +694,7 @@ TEST(a_crash_at_any_step_leaves_the_old_state_the_marker_or_the_new_state)
     crashes(false);
 }
 
-TEST(a_crash_at_any_step_leaves_the_old_state_the_marker_or_the_new_state_on_rocks)
+TEST(a_crash_at_any_step_leaves_the_old_state_the_marker_or_the_new_state_on_rocksdb)
 {
     crashes(true);
 }

@@ -1,15 +1,16 @@
-/* Splits: from the entry on there are two groups, and from the flush on two replicas, whatever was
- * wiped, trashed, flushed or lost around it. */
+/* Tests for splits and merges. A split creates two groups when its entry is applied, and two
+ * durable replicas at the next flush. This must hold with wipes, deleted collections, flushes and
+ * crashes around the split. */
 #include "site.h"
 
-/* One disk, group 1 of slots [0, 8). */
+/* Creates one site with group 1, which has the slots [0, 8). */
 static void rig_init(struct site *s, bool rocks)
 {
     struct shard_record r = site_record(1, 3, 0, 8);
     site_init(s, rocks);
     r.config = BYTES("members");
     r.objid_base = 500;
-    site_birth(s, r);
+    site_create_shard(s, r);
 }
 
 static bool has(struct shard *s, uint16_t slot, uint32_t n)
@@ -37,9 +38,9 @@ static void restart(struct site *s)
     site_start(s);
 }
 
-/* ---- two replicas from the flush on, one before ---- */
+/* ---- the flush creates the split child ---- */
 
-static void flush_bears(bool rocks)
+static void flush_creates_child(bool rocks)
 {
     struct site s;
     rig_init(&s, rocks);
@@ -52,9 +53,9 @@ static void flush_bears(bool rocks)
     assert_int_equal(s.shard[1]->keys, 10);
     assert_int_equal(keys_of(s.shard[1]), 10);
     assert_true(shard_has_unflushed_child(s.shard[1]));
-    assert_int_equal(s.born, 0);
+    assert_int_equal(s.children, 0);
 
-    restart(&s); /* too early: as if it had not been */
+    restart(&s); /* A crash before the flush undoes the split. */
     assert_null(s.shard[2]);
     assert_int_equal(s.shard[1]->slot_hi, 8);
     assert_int_equal(keys_of(s.shard[1]), 8);
@@ -63,11 +64,11 @@ static void flush_bears(bool rocks)
     site_put(s.shard[1], 0, 99, "after the split");
 
     assert_true(shard_flush(s.shard[1]));
-    assert_int_equal(s.born, 0);
+    assert_int_equal(s.children, 0);
     pool_run(&s.pool);
-    assert_int_equal(s.born, 0);
+    assert_int_equal(s.children, 0);
     pool_finish(&s.pool);
-    assert_int_equal(s.born, 1u << 2);
+    assert_int_equal(s.children, 1u << 2);
     assert_false(shard_has_unflushed_child(s.shard[1]));
     for (int again = 0; again < 2; again++, restart(&s)) {
         struct shard *one = s.shard[1], *two = s.shard[2];
@@ -91,17 +92,17 @@ static void flush_bears(bool rocks)
     site_deinit(&s);
 }
 
-TEST(a_flush_brings_both_replicas_and_a_crash_before_it_none_of_it)
+TEST(a_flush_persists_a_split_and_an_earlier_crash_undoes_it)
 {
-    flush_bears(false);
+    flush_creates_child(false);
 }
 
-TEST(a_flush_brings_both_replicas_and_a_crash_before_it_none_of_it_on_rocks)
+TEST(a_flush_persists_a_split_and_an_earlier_crash_undoes_it_on_rocksdb)
 {
-    flush_bears(true);
+    flush_creates_child(true);
 }
 
-TEST(a_flush_that_ran_and_was_not_told_has_borne)
+TEST(the_split_child_survives_a_crash_between_the_flush_and_its_callback)
 {
     struct site s;
     rig_init(&s, false);
@@ -115,7 +116,7 @@ TEST(a_flush_that_ran_and_was_not_told_has_borne)
     site_deinit(&s);
 }
 
-TEST(a_failed_flush_bears_nothing_and_the_next_one_does)
+TEST(a_failed_flush_creates_no_split_child_and_the_retry_does)
 {
     struct site s;
     rig_init(&s, false);
@@ -123,15 +124,15 @@ TEST(a_failed_flush_bears_nothing_and_the_next_one_does)
     site_split(s.shard[1], 2, 5);
     engine_mem_set_full(s.disk, true);
     assert_int_equal(site_flush(&s, 1), -ENOSPC);
-    assert_int_equal(s.born, 0);
+    assert_int_equal(s.children, 0);
     assert_true(shard_has_unflushed_child(s.shard[1]));
     site_put(s.shard[1], 0, 1, "meanwhile");
-    site_split(s.shard[1], 3, 2); /* another, that waits for the flush after */
+    site_split(s.shard[1], 3, 2); /* This split must wait for a later flush. */
     engine_mem_set_full(s.disk, false);
     assert_int_equal(site_flush(&s, 1), 0);
-    assert_int_equal(s.born, 1u << 2);
+    assert_int_equal(s.children, 1u << 2);
     assert_int_equal(site_flush(&s, 1), 0);
-    assert_int_equal(s.born, 1u << 2 | 1u << 3);
+    assert_int_equal(s.children, 1u << 2 | 1u << 3);
     restart(&s);
     assert_int_equal(keys_of(s.shard[1]), 1);
     assert_int_equal(keys_of(s.shard[2]), 1);
@@ -145,18 +146,18 @@ TEST(splits_that_wait_for_one_flush_are_all_in_it)
     struct site s;
     rig_init(&s, false);
     for (uint16_t slot = 0; slot < 8; slot++) site_put(s.shard[1], slot, slot, "v");
-    assert_true(shard_flush(s.shard[1])); /* under way while they come */
+    assert_true(shard_flush(s.shard[1])); /* This flush is in progress during the splits. */
     pool_run(&s.pool);
     site_split(s.shard[1], 9, 6);
     site_wipe(s.shard[1]);
     site_put(s.shard[1], 4, 40, "v");
     site_put(s.shard[1], 1, 41, "v");
-    site_split(s.shard[1], 0, 3); /* its record sorts before its parent's */
+    site_split(s.shard[1], 0, 3); /* The child's record sorts before its parent's. */
     site_put(s.shard[1], 1, 42, "v");
     pool_finish(&s.pool);
-    assert_int_equal(s.born, 0);
+    assert_int_equal(s.children, 0);
     assert_int_equal(site_flush(&s, 1), 0);
-    assert_int_equal(s.born, 1u << 9 | 1u << 0);
+    assert_int_equal(s.children, 1u << 9 | 1u << 0);
     restart(&s);
     assert_int_equal(keys_of(s.shard[1]), 2);
     assert_int_equal(keys_of(s.shard[9]), 2);
@@ -229,10 +230,10 @@ TEST(trash_of_the_upper_half_is_removed_although_the_lower_half_was_wiped_later)
     site_deinit(&s);
 }
 
-/* ---- at the leader ---- */
+/* ---- on the leader ---- */
 
 struct act {
-    uint16_t slot, at; /* at > 0: a split there */
+    uint16_t slot, at; /* A nonzero `at` requests a split at that slot. */
     uint32_t group;
     bool write, wipe, seal, open;
     uint64_t objid;
@@ -258,7 +259,7 @@ static void act_run(void *ctx, struct view *v)
     buf_deinit(&key);
 }
 
-/* The refusal, or VIEW_ALLOWED if it was done. */
+/* Evaluates the action. Returns the reason for its rejection, or VIEW_ALLOWED. */
 static int act(struct shard *s, struct view *v, struct act *a)
 {
     uint64_t saw;
@@ -290,13 +291,13 @@ TEST(a_split_is_alone_in_its_entry_and_nothing_is_written_behind_it_until_it_is_
     shard_begin_leading(one, one->applied + 1);
     assert_int_equal(act(one, &v, &high), VIEW_ALLOWED);
     uint64_t objid = high.objid;
-    assert_int_equal(objid, 501ull << 16);                    /* objid_base and position */
-    assert_int_equal(act(one, &v, &split), VIEW_RETRY_LATER); /* the batch has something */
+    assert_int_equal(objid, 501ull << 16);                    /* objid_base plus position. */
+    assert_int_equal(act(one, &v, &split), VIEW_RETRY_LATER); /* The batch is not empty. */
     choose_batch(one);
     assert_int_equal(act(one, &v, &split), VIEW_ALLOWED);
     assert_int_equal(act(one, &v, &low), VIEW_RETRY_LATER);
     assert_int_equal(act(one, &v, &wipe), VIEW_RETRY_LATER);
-    assert_int_equal(act(one, &v, &read), VIEW_ALLOWED); /* reads go on */
+    assert_int_equal(act(one, &v, &read), VIEW_ALLOWED); /* Reads continue. */
     assert_int_equal(read.found, VIEW_FOUND);
     assert_int_equal(sweep_step(one, &v, &(struct sweep_step){.now_ms = 5000, .budget_ns = 1}),
                      SWEEP_WAIT);
@@ -315,7 +316,7 @@ TEST(a_split_is_alone_in_its_entry_and_nothing_is_written_behind_it_until_it_is_
     assert_int_equal(act(two, &v, &read), VIEW_ALLOWED);
     assert_int_equal(read.found, VIEW_FOUND);
     assert_int_equal(act(two, &v, &high), VIEW_ALLOWED);
-    assert_int_equal(high.objid, 503ull << 16); /* its first position is 3 */
+    assert_int_equal(high.objid, 503ull << 16); /* The child's first position is 3. */
     assert_int_equal(act(two, &v, &low), VIEW_CROSS_GROUP);
     view_deinit(&v);
     site_deinit(&s);
@@ -356,7 +357,7 @@ TEST(a_split_waits_for_a_configuration_that_was_proposed_before_it)
     shard_begin_leading(one, 1);
     shard_proposed_config(one);
     assert_int_equal(act(one, &v, &split), VIEW_RETRY_LATER);
-    assert_int_equal(act(one, &v, &high), VIEW_ALLOWED); /* at position 2 */
+    assert_int_equal(act(one, &v, &high), VIEW_ALLOWED); /* At position 2. */
     struct paxos_entry e = {.position = 1, .ballot = 9, .origin = 9, .kind = PAXOS_CONFIG};
     assert_true(shard_apply(one, &e, true, BYTES("others"), true));
     choose_batch(one);
@@ -370,7 +371,7 @@ TEST(a_split_waits_for_a_configuration_that_was_proposed_before_it)
     site_deinit(&s);
 }
 
-TEST(what_a_replayed_split_bears_has_the_configuration_of_then)
+TEST(the_child_of_a_replayed_split_has_the_configuration_from_the_entry)
 {
     struct site s;
     struct buf v = {0};
@@ -378,7 +379,7 @@ TEST(what_a_replayed_split_bears_has_the_configuration_of_then)
     struct shard_record r = site_record(1, 7, 0, 8);
     r.config = BYTES("with me");
     r.config_id = (struct paxos_id){99, 9};
-    site_birth(&s, r);
+    site_create_shard(&s, r);
     value_begin(&v);
     effects_split(&v, 2, 5, BYTES("before me"));
     site_apply(s.shard[1], buf_bytes(&v));
@@ -390,9 +391,9 @@ TEST(what_a_replayed_split_bears_has_the_configuration_of_then)
     site_deinit(&s);
 }
 
-/* ---- splits that are none ---- */
+/* ---- invalid splits ---- */
 
-TEST(a_split_outside_the_group_of_itself_or_with_company_is_refused)
+TEST(a_split_with_an_invalid_slot_or_group_or_with_other_effects_is_rejected)
 {
     struct site s;
     struct view v;
@@ -431,7 +432,8 @@ static void seal_value(struct buf *v, bool on)
     effects_seal(v, on);
 }
 
-/* Groups 1 of [0, 5) and 2 of [5, 8), some of it flushed; 2 is sealed at its position 2. */
+/* Creates group 1 with the slots [0, 5) and group 2 with [5, 8), partly flushed. Group 2 is sealed
+ * at its position 2. */
 static void pair_init(struct site *s, bool rocks)
 {
     struct buf v = {0};
@@ -439,8 +441,8 @@ static void pair_init(struct site *s, bool rocks)
     site_init(s, rocks);
     b.objid_base = 900;
     a.objid_base = 10;
-    site_birth(s, a);
-    site_birth(s, b);
+    site_create_shard(s, a);
+    site_create_shard(s, b);
     site_put(s->shard[1], 1, 1, "left, flushed");
     site_put(s->shard[2], 6, 1, "right");
     assert_int_equal(site_flush(s, 1), 0);
@@ -459,7 +461,7 @@ static void merge_takes_over(bool rocks)
     value_begin(&merge);
     effects_merge(&merge, 2, 2, false);
     assert_int_equal(site_flush(&s, 2), 0);
-    assert_false(shard_merge_ready(s.shard[1], 2, 2)); /* a wipe is in memory */
+    assert_false(shard_merge_ready(s.shard[1], 2, 2)); /* A wipe is not flushed yet. */
     assert_int_equal(site_flush(&s, 1), 0);
     assert_true(shard_merge_ready(s.shard[1], 2, 2));
     site_put(s.shard[1], 1, 4, "left, in memory");
@@ -480,7 +482,8 @@ static void merge_takes_over(bool rocks)
     assert_int_equal(keys_of(s.shard[1]), 2);
     assert_int_equal(s.shard[1]->keys, 2);
     assert_int_equal(s.shard[1]->objid_base, 902);
-    assert_int_equal(site_write(&s, site_record(2, 6, 5, 8), false), -ESTALE); /* its tombstone */
+    /* The absorbed replica has a tombstone. */
+    assert_int_equal(site_write(&s, site_record(2, 6, 5, 8), false), -ESTALE);
     site_wipe(s.shard[1]);
     site_put(s.shard[1], 7, 3, "new");
     assert_int_equal(site_flush(&s, 1), 0);
@@ -490,17 +493,17 @@ static void merge_takes_over(bool rocks)
     site_deinit(&s);
 }
 
-TEST(a_merge_takes_the_right_neighbour_over_in_one_flush)
+TEST(a_merge_absorbs_the_right_neighbor_in_one_flush)
 {
     merge_takes_over(false);
 }
 
-TEST(a_merge_takes_the_right_neighbour_over_in_one_flush_on_rocks)
+TEST(a_merge_absorbs_the_right_neighbor_in_one_flush_on_rocksdb)
 {
     merge_takes_over(true);
 }
 
-TEST(a_dense_merge_goes_on_just_above_the_object_ids_of_both_groups)
+TEST(a_dense_merge_continues_just_above_the_object_ids_of_both_groups)
 {
     for (uint64_t left_base = 10; left_base <= 1000; left_base *= 10) {
         struct site s;
@@ -520,7 +523,7 @@ TEST(a_dense_merge_goes_on_just_above_the_object_ids_of_both_groups)
     }
 }
 
-TEST(a_merge_with_another_than_the_sealed_neighbour_is_not_applied)
+TEST(a_merge_is_applied_only_with_the_sealed_neighbor)
 {
     struct site s;
     struct buf v = {0};
@@ -538,7 +541,7 @@ TEST(a_merge_with_another_than_the_sealed_neighbour_is_not_applied)
     }
     value_begin(&v);
     effects_count(&v, 1, 0, 0);
-    assert_false(shard_value_merges(buf_bytes(&v), &group, &sealed)); /* any other entry */
+    assert_false(shard_value_merges(buf_bytes(&v), &group, &sealed)); /* Not a merge entry. */
     buf_deinit(&v);
     site_deinit(&s);
 }

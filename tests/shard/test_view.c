@@ -1,4 +1,4 @@
-/* The view against a naive map, and what it refuses. */
+/* Compares the view with a reference map, and tests the view's limits. */
 #include "test.h"
 
 #include "base/mem.h"
@@ -6,7 +6,7 @@
 #include "shard/effects.h"
 #include "shard/view.h"
 
-/* ---- the naive twin: rows in no order, looked at one by one ---- */
+/* ---- reference map: unsorted rows with linear search ---- */
 
 struct row {
     struct buf key, value;
@@ -62,7 +62,7 @@ static void map_copy(struct map *to, const struct map *from)
         map_set(to, buf_bytes(&from->row[i].key), buf_bytes(&from->row[i].value));
 }
 
-/* The row that follows `after` (NULL: the first) in [lo, hi). */
+/* Returns the row in [lo, hi) that follows `after`, or the first row if `after` is NULL. */
 static struct row *map_next(struct map *m, struct bytes lo, struct bytes hi,
                             const struct row *after, bool reverse)
 {
@@ -79,7 +79,7 @@ static struct row *map_next(struct map *m, struct bytes lo, struct bytes hi,
     return best;
 }
 
-/* ---- a source that misses ---- */
+/* ---- a source with random cache misses ---- */
 
 struct source {
     struct map *map;
@@ -108,12 +108,12 @@ static enum view_result source_range(void *ctx, struct bytes lo, struct bytes hi
     return VIEW_ABSENT;
 }
 
-/* ---- the rig ---- */
+/* ---- fixture ---- */
 
 struct rig {
     struct view view;
-    struct map state, twin; /* what is applied; what the view should show */
-    struct map kept;        /* ... and showed at `mark`, which it may be rewound to */
+    struct map state, expected; /* The applied data, and the data that the view should show. */
+    struct map at_mark;         /* The expected data after a rewind to `mark`. */
     size_t mark;
     struct source source;
     struct prng random;
@@ -133,8 +133,8 @@ static void rig_free(struct rig *r)
 {
     view_deinit(&r->view);
     map_clear_rows(&r->state);
-    map_clear_rows(&r->twin);
-    map_clear_rows(&r->kept);
+    map_clear_rows(&r->expected);
+    map_clear_rows(&r->at_mark);
     struct buf *bufs[] = {&r->key, &r->value, &r->lo, &r->hi};
     for (size_t i = 0; i < 4; i++) buf_deinit(bufs[i]);
     mem_free(r);
@@ -144,12 +144,12 @@ static void rig_begin(struct rig *r)
 {
     struct view_source source = {source_get, source_range, &r->source};
     view_begin(&r->view, &source, 1000, prng_u64(&r->random), 1 << 16, 0, 4);
-    map_copy(&r->twin, &r->state);
-    map_copy(&r->kept, &r->state);
+    map_copy(&r->expected, &r->state);
+    map_copy(&r->at_mark, &r->state);
     r->mark = 0;
 }
 
-/* Keys of the four slots 0..3, few enough to meet again. */
+/* Returns a key in slots 0 to 3, from a set small enough that keys recur. */
 static struct bytes random_key(struct rig *r, struct buf *out)
 {
     buf_clear(out);
@@ -173,13 +173,13 @@ struct walk {
     const struct row *at;
     struct bytes lo, hi;
     bool reverse;
-    uint64_t left; /* stop after so many */
+    uint64_t left; /* Rows to visit before stopping. */
 };
 
 static bool walk_each(void *ctx, struct bytes key, struct bytes value)
 {
     struct walk *w = ctx;
-    w->at = map_next(&w->rig->twin, w->lo, w->hi, w->at, w->reverse);
+    w->at = map_next(&w->rig->expected, w->lo, w->hi, w->at, w->reverse);
     assert_non_null(w->at);
     assert_true(bytes_equal(key, buf_bytes(&w->at->key)));
     assert_true(bytes_equal(value, buf_bytes(&w->at->value)));
@@ -199,7 +199,7 @@ static void check_range(struct rig *r)
         assert_true(bytes_equal(buf_bytes(&r->view.miss_hi), w.hi));
         assert_int_equal(r->view.miss_reverse, w.reverse);
     } else if (result == VIEW_ABSENT) {
-        assert_null(map_next(&r->twin, w.lo, w.hi, w.at, w.reverse)); /* nothing left out */
+        assert_null(map_next(&r->expected, w.lo, w.hi, w.at, w.reverse)); /* No row was skipped. */
     } else {
         assert_int_equal(w.left, 0);
     }
@@ -208,7 +208,7 @@ static void check_range(struct rig *r)
 static void check_get(struct rig *r, struct bytes key)
 {
     struct bytes value;
-    const struct row *row = map_row(&r->twin, key);
+    const struct row *row = map_row(&r->expected, key);
     switch (view_get(&r->view, key, &value)) {
     case VIEW_FOUND:
         assert_non_null(row);
@@ -223,18 +223,18 @@ static void check_get(struct rig *r, struct bytes key)
     }
 }
 
-/* Writes what was read under another key: the value is a slice of the view's own effects if it was
- * written in this evaluation. */
+/* Copies a value to another key. If this evaluation wrote the value, the source points into the
+ * view's own effects buffer. */
 static void copy_within(struct rig *r)
 {
     struct bytes from = random_key(r, &r->lo), to = random_key(r, &r->hi), value;
     if (view_get(&r->view, from, &value) != VIEW_FOUND) return;
-    const struct row *row = map_row(&r->twin, from);
+    const struct row *row = map_row(&r->expected, from);
     assert_non_null(row);
     buf_clear(&r->value);
     buf_append_bytes(&r->value, buf_bytes(&row->value));
     view_put(&r->view, to, value);
-    map_set(&r->twin, to, buf_bytes(&r->value));
+    map_set(&r->expected, to, buf_bytes(&r->value));
 }
 
 static void rig_operate(struct rig *r)
@@ -246,13 +246,13 @@ static void rig_operate(struct rig *r)
     case 2: {
         struct bytes value = random_value(r);
         view_put(&r->view, key, value);
-        map_set(&r->twin, key, value);
+        map_set(&r->expected, key, value);
         break;
     }
     case 3:
     case 4:
         view_del(&r->view, key);
-        map_unset(&r->twin, key);
+        map_unset(&r->expected, key);
         break;
     case 5: copy_within(r); break;
     case 6:
@@ -261,11 +261,11 @@ static void rig_operate(struct rig *r)
     default:
         if (prng_below(&r->random, 10)) break;
         view_wipe(&r->view);
-        map_clear_rows(&r->twin);
+        map_clear_rows(&r->expected);
     }
 }
 
-/* A follower would do this with the effects. */
+/* Applies the effects to the map, as a follower would. */
 static void effects_apply(struct map *m, struct bytes effects)
 {
     struct reader reader = reader_of(effects);
@@ -289,17 +289,17 @@ static void maps_equal(struct map *a, struct map *b)
     }
 }
 
-/* A point to go back to, or a way back: also from a miss. */
+/* Randomly sets a mark or rewinds to the last one. A rewind also clears a cache miss. */
 static void rig_mark_or_rewind(struct rig *r)
 {
     uint64_t dice = prng_below(&r->random, 40);
     if (r->view.wiped) return;
     if (dice == 0 && !r->view.missed) {
-        map_copy(&r->kept, &r->twin);
+        map_copy(&r->at_mark, &r->expected);
         r->mark = r->view.effects.size;
     } else if (dice == 1 || (r->view.missed && dice < 30)) {
         view_rewind(&r->view, (struct view_mark){r->mark});
-        map_copy(&r->twin, &r->kept);
+        map_copy(&r->expected, &r->at_mark);
     }
 }
 
@@ -316,34 +316,34 @@ static void evaluations(uint64_t seed, uint32_t miss_ppm)
             misses += r->view.missed;
             rig_mark_or_rewind(r);
         }
-        if (r->view.missed) continue; /* thrown away */
+        if (r->view.missed) continue; /* The evaluation is discarded. */
         assert_int_equal(r->view.refused, VIEW_ALLOWED);
         size_t size = r->view.effects.size, less = r->view.overwritten;
         if (round % 2) view_compact(&r->view);
         assert_true(round % 2 == 0 || r->view.effects.size + less <= size);
         effects_apply(&r->state, buf_bytes(&r->view.effects));
-        maps_equal(&r->state, &r->twin);
+        maps_equal(&r->state, &r->expected);
     }
     assert_int_equal(misses > 0, miss_ppm > 0);
     rig_free(r);
 }
 
-TEST(a_view_shows_what_a_naive_map_shows)
+TEST(a_view_agrees_with_a_reference_map)
 {
     for (uint64_t seed = 1; seed <= 20; seed++) evaluations(seed, 0);
 }
 
-TEST(a_view_that_missed_says_what_and_one_that_did_not_is_right)
+TEST(a_view_either_reports_the_range_of_a_cache_miss_or_is_correct)
 {
     for (uint64_t seed = 1; seed <= 20; seed++) evaluations(seed, 30000);
 }
 
-/* ---- what a missed view does ---- */
+/* ---- behavior after a cache miss ---- */
 
 static bool never(void *ctx, struct bytes key, struct bytes value)
 {
     (void)ctx, (void)key, (void)value;
-    fail_msg("a missed view visited a key");
+    fail_msg("the view visited a key after a cache miss");
     return false;
 }
 
@@ -363,7 +363,7 @@ TEST(after_a_miss_nothing_is_read_and_the_first_miss_is_the_one_to_fetch)
     rig_free(r);
 }
 
-/* ---- refusals ---- */
+/* ---- limits ---- */
 
 TEST(effects_beyond_the_bound_are_refused_and_the_view_reads_no_more)
 {
@@ -379,7 +379,7 @@ TEST(effects_beyond_the_bound_are_refused_and_the_view_reads_no_more)
     assert_int_equal(view_get(&r->view, bytes_of("\0\1a", 3), &value), VIEW_MISS);
     size_t size = r->view.effects.size;
     for (int i = 0; i < 1000; i++) view_put(&r->view, bytes_of("\0\1c", 3), bytes_of(large, 8));
-    assert_int_equal(r->view.effects.size, size); /* a command that goes on takes no memory */
+    assert_int_equal(r->view.effects.size, size); /* Further writes take no memory. */
     rig_begin(r);
     assert_int_equal(r->view.refused, VIEW_ALLOWED);
     rig_free(r);
@@ -420,7 +420,7 @@ TEST(a_reply_that_grows_beyond_its_bound_ends_the_reading)
             view_range(&r->view, bytes_of("\0\1", 2), bytes_of("\0\2", 2), reverse, grow, &g),
             VIEW_MISS);
         assert_int_equal(r->view.refused, VIEW_REPLY_TOO_LARGE);
-        assert_int_equal(g.visited, 11); /* the one that went over, and no more */
+        assert_int_equal(g.visited, 11); /* Stops at the first row beyond the limit. */
         assert_int_equal(view_get(&r->view, bytes_of("\0\1\0", 3), &value), VIEW_MISS);
     }
     buf_deinit(&out);
@@ -430,7 +430,7 @@ TEST(a_reply_that_grows_beyond_its_bound_ends_the_reading)
 TEST(keys_outside_the_slots_are_refused)
 {
     struct rig *r = rig_new(1, 0);
-    rig_begin(r); /* slots 0 to 3 */
+    rig_begin(r); /* The view has slots 0 to 3. */
     view_put(&r->view, bytes_of("\0\3a", 3), BYTES("v"));
     assert_int_equal(r->view.refused, VIEW_ALLOWED);
     view_put(&r->view, bytes_of("\0\4a", 3), BYTES("v"));

@@ -1,4 +1,4 @@
-/* Who waits for keys: each rule alone, and all of them against a naive twin. */
+/* Tests for the table of requests that wait for keys, mainly against a reference model. */
 #include "test.h"
 
 #include "base/mem.h"
@@ -6,18 +6,18 @@
 #include "shard/wait_table.h"
 
 #define KEYS    6
-#define CLASSES 3 /* 0: takes nothing */
+#define CLASSES 3 /* Waiters of class 0 consume nothing, so a write wakes them all. */
 #define WAITERS 40
 
-struct one {               /* of the twin */
-    struct waiter *waiter; /* NULL: it does not wait */
+struct model_waiter {
+    struct waiter *waiter; /* NULL if not waiting. */
     uint64_t since, order;
     bool at[KEYS][CLASSES], woken;
 };
 
-struct twin {
+struct model {
     struct wait_table w;
-    struct one one[WAITERS];
+    struct model_waiter one[WAITERS];
     uint64_t orders;
 };
 
@@ -27,11 +27,11 @@ static struct bytes key_of(uint32_t i)
     return bytes_of(names + i, 1);
 }
 
-static void add(struct twin *t, struct one *o, uint64_t since, struct prng *random)
+static void add(struct model *t, struct model_waiter *o, uint64_t since, struct prng *random)
 {
     struct waits_item item[4];
     uint32_t items = 1 + (uint32_t)prng_below(random, 4);
-    *o = (struct one){.since = since, .order = ++t->orders};
+    *o = (struct model_waiter){.since = since, .order = ++t->orders};
     for (uint32_t i = 0; i < items; i++) {
         uint32_t key = (uint32_t)prng_below(random, KEYS),
                  class = (uint32_t)prng_below(random, CLASSES);
@@ -41,22 +41,23 @@ static void add(struct twin *t, struct one *o, uint64_t since, struct prng *rand
     o->waiter = waits_add(&t->w, o, since, item, items);
 }
 
-static void drop(struct twin *t, struct one *o)
+static void drop(struct model *t, struct model_waiter *o)
 {
     waits_drop(&t->w, o->waiter);
     o->waiter = NULL;
 }
 
-static void wake(void *ctx, void *who)
+static void wake(void *ctx, void *owner)
 {
-    struct one *o = who;
+    struct model_waiter *o = owner;
     assert_false(o->woken);
     o->woken = true;
     drop(ctx, o);
 }
 
-/* Of a class the one that began first; who began at the same time may be any. */
-static bool is_first(const struct twin *t, const struct one *o, uint32_t key, uint32_t class)
+/* Returns true if no waiter of this key and class started before `o`. Ties may go either way. */
+static bool is_first(const struct model *t, const struct model_waiter *o, uint32_t key,
+                     uint32_t class)
 {
     for (uint32_t i = 0; i < WAITERS; i++)
         if (t->one[i].waiter && t->one[i].at[key][class] && t->one[i].since < o->since)
@@ -64,7 +65,7 @@ static bool is_first(const struct twin *t, const struct one *o, uint32_t key, ui
     return true;
 }
 
-static void write_key(struct twin *t, uint32_t key)
+static void write_key(struct model *t, uint32_t key)
 {
     bool must[WAITERS] = {0};
     for (uint32_t i = 0; i < WAITERS; i++)
@@ -77,17 +78,17 @@ static void write_key(struct twin *t, uint32_t key)
     }
 }
 
-TEST(whoever_a_naive_twin_would_wake_is_woken)
+TEST(a_write_wakes_the_same_waiters_as_in_a_reference_model)
 {
     for (uint64_t seed = 0; seed < 300; seed++) {
         struct prng random;
-        struct twin t = {0};
+        struct model t = {0};
         prng_init(&random, seed);
         for (int step = 0; step < 300; step++) {
-            struct one *o = &t.one[prng_below(&random, WAITERS)];
+            struct model_waiter *o = &t.one[prng_below(&random, WAITERS)];
             if (prng_below(&random, 3) == 0)
                 write_key(&t, (uint32_t)prng_below(&random, KEYS));
-            else if (!o->waiter) /* each began at a time of its own */
+            else if (!o->waiter) /* Start times are unique. */
                 add(&t, o, prng_below(&random, 1000) * WAITERS + (uint64_t)(o - t.one), &random);
             else if (prng_below(&random, 2))
                 drop(&t, o);
@@ -99,13 +100,13 @@ TEST(whoever_a_naive_twin_would_wake_is_woken)
     }
 }
 
-static void count(void *ctx, void *who)
+static void count(void *ctx, void *owner)
 {
-    (void)who;
+    (void)owner;
     ++*(int *)ctx;
 }
 
-TEST(who_is_woken_and_stays_can_be_woken_again)
+TEST(a_waiter_that_stays_registered_can_be_woken_again)
 {
     struct wait_table w = {0};
     int woken = 0;

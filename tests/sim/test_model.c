@@ -24,7 +24,8 @@ static void run_seed(uint64_t seed, int commands)
     struct model *t = model_new("key", &random);
     while (commands--) {
         buf_clear(&request), buf_clear(&expected);
-        w.once = prng_below(&random, 8); /* otherwise the command runs twice, with full checks */
+        w.unchecked =
+            prng_below(&random, 8); /* otherwise the command runs twice, with full checks */
         now_ms += (int64_t)prng_below(&random, 400);
         if (prng_below(&random, 10) == 0) late_ms = (int64_t)prng_below(&random, 3000);
         w.now_ms = now_ms - late_ms > written_ms ? now_ms - late_ms : written_ms;

@@ -1,5 +1,5 @@
-/* A pool without threads for tests: work waits until the test says run, and its end until the test
- * says done. */
+/* A worker pool without threads, for tests. Queued jobs run only when the test calls pool_run, and
+ * their completion callbacks run only in pool_finish. */
 #ifndef SYNOD_TESTS_POOL_H
 #define SYNOD_TESTS_POOL_H
 
@@ -10,7 +10,7 @@
 struct pool {
     struct io io;
     struct io_work *queue[64];
-    size_t count, ran; /* queue[0 ... ran) have run and wait for done */
+    size_t count, ran; /* queue[0, ran) have run and await their callbacks. */
 };
 
 static inline void pool_work(struct io *io, struct io_work *w)
@@ -47,7 +47,8 @@ static inline void pool_finish(struct pool *p)
     }
 }
 
-/* A crash: what had not run never happened, what had run did. */
+/* Simulates a crash. Jobs that have run keep their effects, the others never run, and no callback
+ * is called. */
 static inline void pool_crash(struct pool *p)
 {
     p->count = p->ran = 0;

@@ -1,5 +1,5 @@
-/* A space on either engine: what each call promises, told one at a time. The random comparison is
- * in test_layers_model.c. */
+/* Tests each guarantee of store/layers.h on both storage engines. test_layers_model.c has the
+ * randomized test. */
 #include "world.h"
 #include "base/prng.h"
 
@@ -11,21 +11,21 @@
         for (struct world w, *once_ = (world_init(&w, rocks_, miss, 1), &w); once_;                \
              once_ = NULL, world_deinit(&w))
 
-TEST(what_was_flushed_is_there_after_a_crash_and_what_was_not_is_gone)
+TEST(only_flushed_writes_survive_a_crash)
 {
     BOTH(w, 0)
     {
         struct buf record = {0};
-        assert_int_equal(layers_flushed_record(w.space, &record), ENGINE_ABSENT);
+        assert_int_equal(layers_flushed_record(w.layers, &record), ENGINE_ABSENT);
         world_put(&w, 1, "a1", "one");
         world_put(&w, 2, "a2", "two");
         world_put(&w, 3, "a3", "pending");
         world_flush(&w, 2, "at 2");
         EXPECT_BYTES(world_get(&w, "a3", true), "pending");
-        layers_set_applied(w.space, 3);
+        layers_set_applied(w.layers, 3);
 
         world_crash(&w);
-        assert_int_equal(layers_flushed_record(w.space, &record), ENGINE_FOUND);
+        assert_int_equal(layers_flushed_record(w.layers, &record), ENGINE_FOUND);
         EXPECT_BYTES(buf_bytes(&record), "at 2");
         EXPECT_BYTES(world_get(&w, "a1", true), "one");
         EXPECT_BYTES(world_get(&w, "a2", true), "two");
@@ -34,16 +34,16 @@ TEST(what_was_flushed_is_there_after_a_crash_and_what_was_not_is_gone)
     }
 }
 
-TEST(a_flush_under_way_hides_nothing_and_a_second_one_is_refused)
+TEST(a_running_flush_hides_no_data_and_a_second_one_is_rejected)
 {
     BOTH(w, 0)
     {
         world_put(&w, 1, "a1", "one");
-        assert_true(layers_flush(w.space, 1, BYTES("r")));
-        assert_true(layers_flushing(w.space));
+        assert_true(layers_flush(w.layers, 1, BYTES("r")));
+        assert_true(layers_flushing(w.layers));
         EXPECT_BYTES(world_get(&w, "a1", true), "one");
         world_put(&w, 2, "a1", "new");
-        assert_false(layers_flush(w.space, 2, BYTES("r")));
+        assert_false(layers_flush(w.layers, 2, BYTES("r")));
         pool_run(&w.pool);
         EXPECT_BYTES(world_get(&w, "a1", true), "new");
         assert_int_equal(w.reports, 0);
@@ -51,28 +51,29 @@ TEST(a_flush_under_way_hides_nothing_and_a_second_one_is_refused)
         assert_int_equal(w.flushed, 1);
         EXPECT_BYTES(world_get(&w, "a1", true), "new");
         world_flush(&w, 2, "r");
-        assert_false(layers_flush(w.space, 2, BYTES("r"))); /* nothing happened since */
-        world_flush(&w, 3, "r");                            /* only the position moved */
+        /* Nothing changed since the last flush. */
+        assert_false(layers_flush(w.layers, 2, BYTES("r")));
+        world_flush(&w, 3, "r"); /* Only the position has advanced. */
     }
 }
 
-TEST(a_failed_flush_keeps_its_table_and_the_next_call_tries_again)
+TEST(a_failed_flush_keeps_its_memtable_and_the_next_call_retries)
 {
     struct world w;
     world_init(&w, false, 0, 1);
     world_put(&w, 1, "a1", "one");
     engine_mem_set_full(w.disk, true);
-    assert_true(layers_flush(w.space, 1, BYTES("at 1")));
+    assert_true(layers_flush(w.layers, 1, BYTES("at 1")));
     pool_finish(&w.pool);
-    assert_int_equal(w.error, -28); /* no space */
+    assert_int_equal(w.error, -28); /* -ENOSPC */
     EXPECT_BYTES(world_get(&w, "a1", true), "one");
     world_put(&w, 2, "a2", "two");
 
     engine_mem_set_full(w.disk, false);
-    assert_true(layers_flush(w.space, 2, BYTES("at 2")));
+    assert_true(layers_flush(w.layers, 2, BYTES("at 2")));
     pool_finish(&w.pool);
     assert_int_equal(w.error, 0);
-    assert_int_equal(w.flushed, 1); /* the old table first, with its own record */
+    assert_int_equal(w.flushed, 1); /* The old memtable is flushed first, with its own record. */
     world_flush(&w, 2, "at 2");
     world_deinit(&w);
 }
@@ -84,10 +85,10 @@ TEST(a_wipe_hides_all_layers_at_once_and_the_flush_carries_it)
         world_put(&w, 1, "a1", "engine");
         world_flush(&w, 1, "r");
         world_put(&w, 2, "a2", "frozen");
-        assert_true(layers_flush(w.space, 2, BYTES("r")));
+        assert_true(layers_flush(w.layers, 2, BYTES("r")));
         world_put(&w, 3, "a3", "recent");
-        EXPECT_BYTES(world_get(&w, "a1", true), "engine"); /* now in the cache */
-        layers_wipe(w.space, 4);
+        EXPECT_BYTES(world_get(&w, "a1", true), "engine"); /* The value is now cached. */
+        layers_wipe(w.layers, 4);
         world_put(&w, 4, "a4", "after");
         for (int i = 0; i < 2; i++) {
             EXPECT_BYTES(world_get(&w, "a1", true), "(absent)");
@@ -96,7 +97,7 @@ TEST(a_wipe_hides_all_layers_at_once_and_the_flush_carries_it)
             EXPECT_BYTES(world_get(&w, "a4", true), "after");
             struct bytes value;
             uint64_t position;
-            (void)layers_get_at(w.space, BYTES("a1"), true, &value, &position);
+            (void)layers_get_at(w.layers, BYTES("a1"), true, &value, &position);
             assert_int_equal(position, i == 0 ? 4 : 0);
             if (i == 0) pool_finish(&w.pool), world_flush(&w, 4, "r");
         }
@@ -113,10 +114,10 @@ TEST(a_dropped_wipe_brings_everything_back)
         world_put(&w, 1, "a1", "engine");
         world_flush(&w, 1, "r");
         world_put(&w, 2, "a2", "recent");
-        layers_set_applied(w.space, 2);
-        layers_wipe(w.space, 3);
+        layers_set_applied(w.layers, 2);
+        layers_wipe(w.layers, 3);
         EXPECT_BYTES(world_get(&w, "a1", true), "(absent)");
-        layers_drop_pending(w.space);
+        layers_drop_pending(w.layers);
         EXPECT_BYTES(world_get(&w, "a1", true), "engine");
         EXPECT_BYTES(world_get(&w, "a2", true), "recent");
     }
@@ -149,36 +150,36 @@ TEST(digests_are_equal_however_the_data_is_layered_and_whether_or_not_trash_was_
         world_put(&w, 2, "s/1/a", "member");
         world_put(&w, 2, "s/1/b", "member");
         world_put(&w, 3, "s/2/a", "member");
-        layers_set_applied(w.space, 3);
-        assert_int_equal(layers_digest(w.space, &digest[0], &keys[0]), ENGINE_FOUND);
+        layers_set_applied(w.layers, 3);
+        assert_int_equal(layers_digest(w.layers, &digest[0], &keys[0]), ENGINE_FOUND);
         assert_int_equal(keys[0], 4);
 
         world_flush(&w, 3, "r");
-        assert_int_equal(layers_digest(w.space, &digest[1], &keys[1]), ENGINE_FOUND);
+        assert_int_equal(layers_digest(w.layers, &digest[1], &keys[1]), ENGINE_FOUND);
         assert_true(digest[0] == digest[1]);
-        layers_trash(w.space, 4, BYTES("s/1/"));
-        assert_int_equal(layers_digest(w.space, &digest[1], &keys[1]), ENGINE_FOUND);
-        assert_true(digest[0] == digest[1]); /* pending */
+        layers_trash(w.layers, 4, BYTES("s/1/"));
+        assert_int_equal(layers_digest(w.layers, &digest[1], &keys[1]), ENGINE_FOUND);
+        assert_true(digest[0] == digest[1]); /* The trash is still pending. */
 
-        layers_set_applied(w.space, 4);
-        assert_int_equal(layers_digest(w.space, &digest[1], &keys[1]),
-                         ENGINE_FOUND); /* remembered in the recent table */
+        layers_set_applied(w.layers, 4);
+        assert_int_equal(layers_digest(w.layers, &digest[1], &keys[1]),
+                         ENGINE_FOUND); /* The trash is recorded in the memtable. */
         assert_true(digest[0] != digest[1]);
         assert_int_equal(keys[1], 2);
-        assert_true(layers_flush(w.space, 4, BYTES("r")));
-        assert_int_equal(layers_digest(w.space, &digest[2], &keys[2]),
-                         ENGINE_FOUND); /* in the frozen one */
+        assert_true(layers_flush(w.layers, 4, BYTES("r")));
+        assert_int_equal(layers_digest(w.layers, &digest[2], &keys[2]),
+                         ENGINE_FOUND); /* The trash is in the immutable memtable. */
         assert_int_equal(engine_keys(w.engine), 4);
         pool_finish(&w.pool);
-        assert_int_equal(layers_digest(w.space, &digest[3], &keys[3]),
-                         ENGINE_FOUND); /* in the engine */
+        assert_int_equal(layers_digest(w.layers, &digest[3], &keys[3]),
+                         ENGINE_FOUND); /* The engine has deleted the rows. */
         assert_int_equal(engine_keys(w.engine), 2);
         assert_true(digest[1] == digest[2] && digest[2] == digest[3]);
         assert_int_equal(keys[3], 2);
 
         world_put(&w, 5, "a1", "two");
-        layers_set_applied(w.space, 5);
-        assert_int_equal(layers_digest(w.space, &digest[2], &keys[2]), ENGINE_FOUND);
+        layers_set_applied(w.layers, 5);
+        assert_int_equal(layers_digest(w.layers, &digest[2], &keys[2]), ENGINE_FOUND);
         assert_true(digest[2] != digest[3]);
     }
 }
@@ -195,8 +196,8 @@ static int fetch(struct world *w, const char *lo, const char *hi, bool reverse, 
     struct layers_fetch f = {.reverse = reverse, .limit = limit, .done = fetched, .ctx = &done};
     buf_append_bytes(&f.lo, bytes_str(lo));
     buf_append_bytes(&f.hi, bytes_str(hi));
-    layers_fetch(w->space, &f);
-    assert_int_equal(done, 0); /* never from inside the call */
+    layers_fetch(w->layers, &f);
+    assert_int_equal(done, 0); /* The callback never runs inside the call. */
     pool_finish(&w->pool);
     assert_true(f.result == ENGINE_FOUND || f.result == ENGINE_ABSENT);
     buf_deinit(&f.lo);
@@ -211,7 +212,7 @@ TEST(a_read_that_would_wait_for_the_disk_misses_is_fetched_and_then_hits)
         world_put(&w, 1, "a1", "one");
         world_put(&w, 1, "a2", "two");
         world_flush(&w, 1, "r");
-        world_crash(&w); /* nothing cached */
+        world_crash(&w); /* Empties the caches. */
         EXPECT_BYTES(world_get(&w, "a1", false), "(miss)");
         assert_int_equal(fetch(&w, "a1", "", false, 1), 1);
         EXPECT_BYTES(world_get(&w, "a1", false), "one");
@@ -219,18 +220,18 @@ TEST(a_read_that_would_wait_for_the_disk_misses_is_fetched_and_then_hits)
         uint64_t keys = 0;
         world_crash(&w);
         assert_int_equal(
-            layers_range(w.space, BYTES("a"), BYTES("b"), false, false, count_keys, &keys),
+            layers_range(w.layers, BYTES("a"), BYTES("b"), false, false, count_keys, &keys),
             ENGINE_MISS);
         assert_int_equal(fetch(&w, "a", "b", false, 0), 1);
         assert_int_equal(
-            layers_range(w.space, BYTES("a"), BYTES("b"), false, false, count_keys, &keys),
+            layers_range(w.layers, BYTES("a"), BYTES("b"), false, false, count_keys, &keys),
             ENGINE_ABSENT);
         assert_int_equal(keys, 2);
     }
 }
 
-/* The limit counts live keys: those that a table deleted must be stepped over too, or the read
- * would miss for ever. */
+/* The limit counts only live keys. The fetch must also load the keys that a memtable has deleted,
+ * or the read would miss forever. */
 TEST(a_limited_fetch_reaches_past_keys_that_are_deleted_in_memory)
 {
     struct world w;
@@ -240,11 +241,11 @@ TEST(a_limited_fetch_reaches_past_keys_that_are_deleted_in_memory)
         (void)snprintf(key, sizeof key, "a%02d", i), world_put(&w, 1, key, "x");
     world_flush(&w, 1, "r");
     for (int i = 0; i < 50; i++)
-        (void)snprintf(key, sizeof key, "a%02d", i), layers_del(w.space, 2, bytes_str(key));
+        (void)snprintf(key, sizeof key, "a%02d", i), layers_del(w.layers, 2, bytes_str(key));
     assert_int_equal(fetch(&w, "a", "b", false, 3), 1);
     uint64_t keys = 0;
     enum engine_result result =
-        layers_range(w.space, BYTES("a"), BYTES("a53"), false, false, count_keys, &keys);
+        layers_range(w.layers, BYTES("a"), BYTES("a53"), false, false, count_keys, &keys);
     assert_int_equal(result, ENGINE_ABSENT);
     assert_int_equal(keys, 3);
     world_deinit(&w);
@@ -268,7 +269,7 @@ static void pin_has(const struct layers_pin *p, const char *const *pairs)
 {
     struct engine_iter *scan = NULL;
     struct bytes value;
-    for (; *pairs; pairs += 2) { /* in any order */
+    for (; *pairs; pairs += 2) { /* The keys may be in any order. */
         enum engine_result r =
             layers_pin_get(p, &scan, BYTES("a"), BYTES("z"), bytes_str(pairs[0]), &value);
         assert_int_equal(r, *pairs[1] ? ENGINE_FOUND : ENGINE_ABSENT);
@@ -277,7 +278,7 @@ static void pin_has(const struct layers_pin *p, const char *const *pairs)
     layers_pin_scan_end(p, scan);
 }
 
-TEST(a_kept_state_is_settled_by_a_copy_if_it_is_small_and_by_a_flush_if_not)
+TEST(a_pin_is_detached_by_a_copy_if_it_is_small_and_by_a_flush_if_not)
 {
     BOTH(w, 0)
     {
@@ -287,53 +288,53 @@ TEST(a_kept_state_is_settled_by_a_copy_if_it_is_small_and_by_a_flush_if_not)
         world_put(&w, 1, "a2", "two");
         world_flush(&w, 1, "r");
         world_put(&w, 2, "a3", "three");
-        layers_del(w.space, 2, BYTES("a1"));
-        layers_set_applied(w.space, 2);
-        struct layers_pin *small = layers_pin_new(w.space);
+        layers_del(w.layers, 2, BYTES("a1"));
+        layers_set_applied(w.layers, 2);
+        struct layers_pin *small = layers_pin_new(w.layers);
         world_put(&w, 3, "a4", "later");
-        layers_del(w.space, 3, BYTES("a2"));
-        layers_set_applied(w.space, 3);
+        layers_del(w.layers, 3, BYTES("a2"));
+        layers_set_applied(w.layers, 3);
         assert_true(layers_pin_detach(small));
-        assert_false(layers_flushing(w.space));
+        assert_false(layers_flushing(w.layers));
         world_put(&w, 4, "a3", large);
-        layers_set_applied(w.space, 4);
-        struct layers_pin *big = layers_pin_new(w.space);
+        layers_set_applied(w.layers, 4);
+        struct layers_pin *big = layers_pin_new(w.layers);
         assert_false(layers_pin_detach(big));
-        assert_true(layers_flush(w.space, 4, BYTES("r")));
+        assert_true(layers_flush(w.layers, 4, BYTES("r")));
         assert_true(layers_pin_detach(big));
         pool_finish(&w.pool);
         pin_holds(small, 2); /* a2 and a3 */
         pin_has(small, (const char *const[]){"a3", "three", "a2", "two", "a1", "", "a4", "", "a0",
                                              "", "b", "", "a2", "two", NULL});
         pin_holds(big, 2); /* a3 and a4 */
-        layers_wipe(w.space, 5);
-        layers_set_applied(w.space, 5);
-        struct layers_pin *wiped = layers_pin_new(w.space);
-        assert_false(layers_pin_detach(wiped)); /* a copy would not hide what is below */
+        layers_wipe(w.layers, 5);
+        layers_set_applied(w.layers, 5);
+        struct layers_pin *wiped = layers_pin_new(w.layers);
+        assert_false(layers_pin_detach(wiped)); /* A copy would not hide the lower layers. */
         pin_holds(wiped, 0);
         pin_has(wiped, (const char *const[]){"a2", "", "a3", "", NULL});
         layers_pin_free(small), layers_pin_free(big), layers_pin_free(wiped);
     }
 }
 
-/* The pool read the old value, then the key was written and flushed, then the read reported: the
- * cache must not take it. */
-TEST(a_fetch_that_comes_back_late_does_not_cache_what_was_overwritten_meanwhile)
+/* A worker reads the old value, the key is then overwritten and flushed, and only then does the
+ * read complete. The cache must not store the old value. */
+TEST(a_late_fetch_does_not_cache_an_overwritten_value)
 {
     BOTH(w, 0)
     {
         world_put(&w, 1, "a1", "old");
         world_put(&w, 1, "a2", "other");
         world_flush(&w, 1, "r");
-        EXPECT_BYTES(world_get(&w, "a2", true), "other"); /* the cache is not empty */
+        EXPECT_BYTES(world_get(&w, "a2", true), "other"); /* Makes the cache nonempty. */
         int done = 0;
         struct layers_fetch f = {.done = fetched, .ctx = &done};
         buf_append(&f.lo, "a1", 2);
-        layers_fetch(w.space, &f);
-        pool_run(&w.pool); /* has read "old" */
+        layers_fetch(w.layers, &f);
+        pool_run(&w.pool); /* The worker has read "old". */
         world_put(&w, 2, "a1", "new");
-        assert_true(layers_flush(w.space, 2, BYTES("r")));
-        struct io_work *read = w.pool.queue[0]; /* its report is late */
+        assert_true(layers_flush(w.layers, 2, BYTES("r")));
+        struct io_work *read = w.pool.queue[0]; /* Delays the read's callback. */
         w.pool.queue[0] = w.pool.queue[1];
         w.pool.count = 1;
         w.pool.ran = 0;
@@ -346,7 +347,7 @@ TEST(a_fetch_that_comes_back_late_does_not_cache_what_was_overwritten_meanwhile)
     }
 }
 
-TEST(values_stay_borrowed_until_the_end_of_the_turn_though_the_cache_is_small)
+TEST(borrowed_values_outlive_eviction_until_the_loop_iteration_ends)
 {
     BOTH(w, 0)
     {
@@ -372,7 +373,7 @@ TEST(values_stay_borrowed_until_the_end_of_the_turn_though_the_cache_is_small)
     }
 }
 
-TEST(a_space_without_a_cache_works_too)
+TEST(layers_work_without_a_cache)
 {
     BOTH(w, 0)
     {
@@ -398,8 +399,8 @@ TEST(a_space_without_a_cache_works_too)
     }
 }
 
-/* A value that no cache can hold would miss for ever: the runner's last resort, block = true, must
- * not. */
+/* A value that fits into no cache would miss forever. The caller's last resort, a blocking read,
+ * must still succeed. */
 TEST(a_value_larger_than_every_cache_is_still_read)
 {
     BOTH(w, 0)
@@ -409,12 +410,12 @@ TEST(a_value_larger_than_every_cache_is_still_read)
         struct prng r;
         prng_init(&r, 1);
         for (size_t i = 0; i < size; i++) large[i] = (uint8_t)prng_u64(&r);
-        layers_put(w.space, 1, BYTES("a1"), bytes_of(large, size));
+        layers_put(w.layers, 1, BYTES("a1"), bytes_of(large, size));
         world_flush(&w, 1, "r");
         world_crash(&w);
         assert_int_equal(fetch(&w, "a1", "", false, 1), 1);
         struct bytes value;
-        assert_int_equal(layers_get(w.space, BYTES("a1"), true, &value), ENGINE_FOUND);
+        assert_int_equal(layers_get(w.layers, BYTES("a1"), true, &value), ENGINE_FOUND);
         assert_true(bytes_equal(value, bytes_of(large, size)));
         value_cache_end_iteration(w.cache);
         free(large);
@@ -428,8 +429,8 @@ static void *run_work(void *ctx)
     return NULL;
 }
 
-/* What a real pool does: the frozen table is written on another thread while this one reads it and
- * writes the recent one. */
+/* As with a real worker pool, another thread flushes the immutable memtable while this thread reads
+ * it and writes to the active memtable. */
 TEST(a_flush_on_another_thread_disturbs_no_reader)
 {
     BOTH(w, 0)
@@ -441,7 +442,7 @@ TEST(a_flush_on_another_thread_disturbs_no_reader)
                 (void)snprintf(value, sizeof value, "%d", i + (int)round);
                 world_put(&w, round, key, value);
             }
-            assert_true(layers_flush(w.space, round, BYTES("r")));
+            assert_true(layers_flush(w.layers, round, BYTES("r")));
             pthread_t thread;
             assert_int_equal(pthread_create(&thread, NULL, run_work, w.pool.queue[0]), 0);
             for (int i = 0; i < 3000; i++) {
@@ -453,7 +454,7 @@ TEST(a_flush_on_another_thread_disturbs_no_reader)
                 if (i % 2 == 0) world_put(&w, round + 1, key, "even");
             }
             assert_int_equal(pthread_join(thread, NULL), 0);
-            w.pool.ran = 1; /* its run is behind it */
+            w.pool.ran = 1; /* The thread has already run the job. */
             pool_finish(&w.pool);
             assert_int_equal(w.flushed, round);
             value_cache_end_iteration(w.cache);

@@ -1,4 +1,4 @@
-/* The ordered table: its tree, its versions and its memory. */
+/* Tests for the memtable: its B-tree, its versions and its memory use. */
 #include "test.h"
 #include "base/buf.h"
 #include "base/prng.h"
@@ -8,10 +8,10 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-static struct bytes key_of(uint64_t n, uint8_t *room)
+static struct bytes key_of(uint64_t n, uint8_t *storage)
 {
-    be64_put(room, n);
-    return bytes_of(room, 8);
+    be64_put(storage, n);
+    return bytes_of(storage, 8);
 }
 
 static struct bytes get(struct memtable *t, const char *key)
@@ -30,7 +30,7 @@ static void put(struct memtable *t, uint64_t position, const char *key, const ch
     memtable_check(t);
 }
 
-TEST(a_slab_gives_every_size_its_room_and_reuses_what_was_freed)
+TEST(a_slab_allocates_every_size_and_reuses_freed_blocks)
 {
     struct slab s;
     slab_init(&s);
@@ -51,7 +51,7 @@ TEST(a_slab_gives_every_size_its_room_and_reuses_what_was_freed)
     assert_true(s.bytes >= held + (1u << 20));
     slab_free(&s, big, 1u << 20);
     assert_int_equal(s.bytes, held);
-    (void)slab_alloc(&s, 1u << 20); /* freed with the slab */
+    (void)slab_alloc(&s, 1u << 20); /* slab_deinit frees this block. */
     slab_deinit(&s);
 }
 
@@ -70,13 +70,13 @@ TEST(pending_versions_hide_applied_ones_until_they_are_dropped)
     memtable_check(t);
     EXPECT_BYTES(get(t, "a"), "old");
     EXPECT_BYTES(get(t, "b"), "(none)");
-    put(t, 2, "a", "another"); /* another leader's entry at the same position */
+    put(t, 2, "a", "another"); /* Another leader's entry at the same position. */
     memtable_set_applied(t, 2);
     EXPECT_BYTES(get(t, "a"), "another");
     memtable_free(t);
 }
 
-TEST(a_wipe_deletes_what_was_written_before_it_even_in_its_own_entry)
+TEST(a_wipe_deletes_earlier_writes_even_in_its_own_entry)
 {
     struct memtable *t = memtable_new(0);
     put(t, 1, "a", "1");
@@ -105,8 +105,8 @@ TEST(a_counter_written_a_million_times_holds_a_few_versions)
     for (uint64_t i = 1; i <= 1000000; i++) {
         (void)snprintf(text, sizeof text, "%llu", (unsigned long long)i);
         memtable_put(t, i, BYTES("counter"), bytes_str(text));
-        if (i >= 100)
-            memtable_set_applied(t, i - 99); /* a window of pending entries, as a leader has */
+        /* Keeps a window of pending entries, as a leader does. */
+        if (i >= 100) memtable_set_applied(t, i - 99);
     }
     EXPECT_BYTES(get(t, "counter"), "1000000");
     assert_true(memtable_bytes(t) < 20000);
@@ -117,10 +117,10 @@ TEST(a_counter_written_a_million_times_holds_a_few_versions)
 TEST(writes_at_a_position_that_is_applied_already_leave_no_older_version)
 {
     struct memtable *t = memtable_new(0);
-    uint8_t room[8];
+    uint8_t storage[8];
     for (uint64_t i = 1; i <= 100000; i++) {
         memtable_set_applied(t, i);
-        memtable_put(t, i, BYTES("counter"), key_of(i, room));
+        memtable_put(t, i, BYTES("counter"), key_of(i, storage));
         assert_false(memtable_has_pending(t));
     }
     memtable_check(t);
@@ -147,7 +147,8 @@ TEST(a_value_may_be_written_back_from_the_table_itself)
     struct bytes value;
     put(t, 1, "a", "abcdefgh");
     assert_int_equal(memtable_get(t, BYTES("a"), &value, NULL), MEMTABLE_VALUE);
-    memtable_put(t, 1, BYTES("a"), bytes_of(value.data + 1, 7)); /* same room: in place */
+    /* The same size class, so the update is in place. */
+    memtable_put(t, 1, BYTES("a"), bytes_of(value.data + 1, 7));
     EXPECT_BYTES(get(t, "a"), "bcdefgh");
     memtable_set_applied(t, 1);
     assert_int_equal(memtable_get(t, BYTES("a"), &value, NULL), MEMTABLE_VALUE);
@@ -191,9 +192,9 @@ TEST(splitting_off_the_pending_writes_leaves_two_tables_that_stack_to_the_same)
     memtable_free(young);
 }
 
-/* Keys of shapes that make nodes share prefixes, lose them again, and compare equal in their
- * numbers. */
-static struct bytes odd_key(struct prng *r, uint8_t *room)
+/* Returns keys that make tree nodes gain and lose common prefixes, and that often tie in the nodes'
+ * integer comparison. */
+static struct bytes odd_key(struct prng *r, uint8_t *storage)
 {
     size_t size = 0;
     static const char *stem[] = {"", "m", "mmmmmmmmmmmm",
@@ -201,16 +202,16 @@ static struct bytes odd_key(struct prng *r, uint8_t *room)
                                  "s\0\0\0\0\0\0\0\0"};
     static const uint8_t stem_size[] = {0, 1, 12, 50, 9};
     size_t which = prng_below(r, 5);
-    memcpy(room, stem[which], stem_size[which]);
+    memcpy(storage, stem[which], stem_size[which]);
     size = stem_size[which];
     for (size_t more = prng_below(r, 5); more > 0; more--)
-        room[size++] = (uint8_t)(prng_below(r, 4) * 85);
+        storage[size++] = (uint8_t)(prng_below(r, 4) * 85);
     if (prng_below(r, 2)) {
         uint64_t n = prng_below(r, 3000);
-        room[size++] = (uint8_t)(n >> 8);
-        room[size++] = (uint8_t)n;
+        storage[size++] = (uint8_t)(n >> 8);
+        storage[size++] = (uint8_t)n;
     }
-    return bytes_of(room, size);
+    return bytes_of(storage, size);
 }
 
 enum { MODEL = 40000 };
@@ -260,17 +261,17 @@ TEST(the_tree_agrees_with_a_sorted_array_on_keys_of_awkward_shapes)
     struct memtable *t = memtable_new(0);
     struct prng r;
     prng_init(&r, 7);
-    uint8_t room[80], text[8];
+    uint8_t storage[80], text[8];
     struct bytes key, value;
 
     for (uint64_t i = 1; i <= 40000; i++) {
-        key = odd_key(&r, room);
+        key = odd_key(&r, storage);
         be64_put(text, i);
         memtable_put(t, i, key, bytes_of(text, 8));
         memtable_set_applied(t, i);
         model_put(m, key, i);
         if (i % 5000 == 0) memtable_check(t);
-        key = odd_key(&r, room);
+        key = odd_key(&r, storage);
         size_t at = model_lower(m, key);
         bool there = at < m->count && bytes_equal(m->key[at], key);
         assert_int_equal(memtable_get(t, key, &value, NULL),
@@ -280,8 +281,8 @@ TEST(the_tree_agrees_with_a_sorted_array_on_keys_of_awkward_shapes)
     assert_int_equal(memtable_keys(t), m->count);
     assert_true(m->count > 5000);
 
-    for (int i = 0; i < 2000; i++) { /* seeks, forward and backward */
-        key = odd_key(&r, room);
+    for (int i = 0; i < 2000; i++) { /* Seeks and scans in both directions. */
+        key = odd_key(&r, storage);
         size_t at = model_lower(m, key);
         struct memtable_cursor c;
         struct bytes k;
@@ -305,25 +306,25 @@ TEST(the_tree_agrees_with_a_sorted_array_on_keys_of_awkward_shapes)
     memtable_free(t);
 }
 
-TEST(keys_that_rise_fill_their_leaves_and_dropping_them_all_leaves_nothing)
+TEST(ascending_keys_fill_their_leaves_and_can_all_be_dropped)
 {
     struct memtable *t = memtable_new(0);
-    uint8_t room[8];
-    for (uint64_t i = 0; i < 100000; i++) memtable_put(t, 1, key_of(i, room), (struct bytes){0});
+    uint8_t storage[8];
+    for (uint64_t i = 0; i < 100000; i++) memtable_put(t, 1, key_of(i, storage), (struct bytes){0});
     memtable_check(t);
-    /* 16 bytes of head, 8 of key, 17 of a full leaf, 11 of the list of pending writes; little else
-     */
+    /* Each key takes 16 bytes of header, 8 of key, 17 in a full leaf and 11 in the list of pending
+     * writes, with 4 to spare. */
     assert_true(memtable_bytes(t) < 100000 * (16 + 8 + 17 + 11 + 4));
     memtable_drop_pending(t);
     memtable_check(t);
     assert_int_equal(memtable_keys(t), 0);
     struct memtable_cursor c;
     struct bytes k, v;
-    memtable_seek(t, key_of(5, room), UINT64_MAX, &c);
+    memtable_seek(t, key_of(5, storage), UINT64_MAX, &c);
     assert_int_equal(memtable_next(&c, &k, &v), MEMTABLE_NONE);
     for (uint64_t i = 0; i < 1000; i++)
-        memtable_put(t, 1, key_of(i * 77 % 1000, room),
-                     (struct bytes){0}); /* into emptied leaves */
+        memtable_put(t, 1, key_of(i * 77 % 1000, storage),
+                     (struct bytes){0}); /* Inserts into the emptied leaves. */
     memtable_check(t);
     assert_int_equal(memtable_keys(t), 1000);
     memtable_free(t);
@@ -334,47 +335,47 @@ TEST(memory_beyond_keys_and_values_stays_below_48_bytes_a_key)
     struct memtable *t = memtable_new(0);
     struct prng r;
     prng_init(&r, 3);
-    uint8_t room[24] = {0}, value[100] = {0};
+    uint8_t storage[24] = {0}, value[100] = {0};
     for (uint64_t i = 1; i <= 200000; i++) {
-        be64_put(room, prng_u64(&r));
-        be64_put(room + 8, i);
-        memtable_put(t, i, bytes_of(room, 20), bytes_of(value, sizeof value));
+        be64_put(storage, prng_u64(&r));
+        be64_put(storage + 8, i);
+        memtable_put(t, i, bytes_of(storage, 20), bytes_of(value, sizeof value));
         memtable_set_applied(t, i);
     }
     size_t overhead = memtable_bytes(t) / 200000 - 120;
-    if (overhead > 48) fail_msg("%zu bytes a key", overhead);
+    if (overhead > 48) fail_msg("the overhead is %zu bytes per key", overhead);
     memtable_free(t);
 }
 
-/* ---- a kept position, while the table is written to ---- */
+/* ---- reading a pinned position during writes ---- */
 
-#define KEPT_KEYS 2000ull /* the even numbers below twice as many; their values are their keys */
+#define PINNED_KEYS 2000ull /* The keys are the first even numbers. Each value equals its key. */
 
 struct churn {
     struct memtable *table;
     struct prng random;
     uint64_t position;
     atomic_uint walks;
-    bool sound;
+    bool valid;
 };
 
 static void churn_begin(struct churn *c)
 {
-    uint8_t room[8];
-    *c = (struct churn){.table = memtable_new(0), .position = 1, .sound = true};
+    uint8_t storage[8];
+    *c = (struct churn){.table = memtable_new(0), .position = 1, .valid = true};
     prng_init(&c->random, 7);
-    for (uint64_t i = 0; i < KEPT_KEYS; i++)
-        memtable_put(c->table, 1, key_of(2 * i, room), bytes_of(room, 8));
+    for (uint64_t i = 0; i < PINNED_KEYS; i++)
+        memtable_put(c->table, 1, key_of(2 * i, storage), bytes_of(storage, 8));
     memtable_set_applied(c->table, 1);
     memtable_pin(c->table, 1);
 }
 
 static void churn_step(struct churn *c)
 {
-    uint8_t room[8];
+    uint8_t storage[8];
     for (int i = 0; i < 20; i++)
-        memtable_put(c->table, c->position + 1, key_of(prng_below(&c->random, 2 * KEPT_KEYS), room),
-                     BYTES("later"));
+        memtable_put(c->table, c->position + 1,
+                     key_of(prng_below(&c->random, 2 * PINNED_KEYS), storage), BYTES("later"));
     if (prng_below(&c->random, 500) == 0) memtable_wipe(c->table, c->position + 1);
     if (prng_below(&c->random, 4))
         memtable_drop_pending(c->table);
@@ -389,10 +390,10 @@ static void churn_walk(struct churn *c, bool steps)
     uint64_t count = 0;
     memtable_seek_pinned(c->table, BYTES(""), 1, &at);
     for (; memtable_next(&at, &key, &value) == MEMTABLE_VALUE; count++) {
-        c->sound &= be64_get(key.data) == 2 * count && bytes_equal(key, value);
+        c->valid &= be64_get(key.data) == 2 * count && bytes_equal(key, value);
         if (steps) churn_step(c);
     }
-    c->sound &= count == KEPT_KEYS;
+    c->valid &= count == PINNED_KEYS;
 }
 
 static void *churn_walks(void *ctx)
@@ -402,20 +403,20 @@ static void *churn_walks(void *ctx)
     return NULL;
 }
 
-TEST(a_kept_position_is_walked_between_writes_and_beside_them)
+TEST(a_pinned_position_is_stable_under_interleaved_and_concurrent_writes)
 {
-    for (int beside = 0; beside < 2; beside++) {
+    for (int concurrent = 0; concurrent < 2; concurrent++) {
         struct churn c;
         pthread_t reader;
         churn_begin(&c);
-        if (beside) {
+        if (concurrent) {
             assert_int_equal(pthread_create(&reader, NULL, churn_walks, &c), 0);
             while (c.walks < 200) churn_step(&c);
             assert_int_equal(pthread_join(reader, NULL), 0);
         } else {
             churn_walk(&c, true);
         }
-        assert_true(c.sound);
+        assert_true(c.valid);
         memtable_unpin(c.table, 1);
         memtable_free(c.table);
     }

@@ -1,4 +1,5 @@
-/* The RocksDB engine returns the space of garbage by itself (store/rocks_reclaim.h). */
+/* Tests that the RocksDB engine reclaims the disk space of garbage automatically
+ * (store/rocks_reclaim.h). */
 #include "world.h"
 #include "base/prng.h"
 #include "store/rocks_reclaim.h"
@@ -6,14 +7,14 @@
 #define MB        1000000u
 #define ROWS      1000
 #define ROW_BYTES 8000
-#define POLLS_MAX 6000 /* of 10 ms */
+#define POLLS_MAX 6000 /* Polls are 10 ms apart. */
 
 struct store {
     char dir[64];
     struct engine *engine;
 };
 
-/* pause_ms 0: without the background thread. */
+/* Reopens the engine. A `pause_ms` of 0 disables the background thread. */
 static void store_reopen(struct store *s, uint32_t pause_ms)
 {
     char error[256];
@@ -28,7 +29,7 @@ static void store_reopen(struct store *s, uint32_t pause_ms)
 static void store_init(struct store *s)
 {
     *s = (struct store){.dir = "/tmp/synod-test-XXXXXX"};
-    if (!mkdtemp(s->dir)) fail_msg("no temporary directory");
+    if (!mkdtemp(s->dir)) fail_msg("cannot create a temporary directory");
     store_reopen(s, 0);
 }
 
@@ -38,10 +39,10 @@ static void store_deinit(struct store *s)
     world_remove_dir(s->dir);
 }
 
-/* The keys next, next + step, ... below end. */
+/* A source of the keys next, next + step, ... below end. */
 struct rows {
     unsigned next, end, step;
-    size_t value_bytes; /* 0: deletions */
+    size_t value_bytes; /* 0 produces deletions. */
     struct prng random;
     char key[16];
     uint64_t value[ROW_BYTES / 8];
@@ -115,7 +116,7 @@ TEST(a_third_of_the_rows_is_reclaimed_once_the_store_is_quiet)
     store_init(&s);
     store_reopen(&s, 1);
     ingest(&s, 0, ROWS, 1, ROW_BYTES);
-    ingest(&s, 0, ROWS, 3, 8); /* overwritten, not deleted */
+    ingest(&s, 0, ROWS, 3, 8); /* Overwrites the rows instead of deleting them. */
     await_disk_below(&s, 6 * MB);
     store_deinit(&s);
 }
@@ -141,7 +142,8 @@ TEST(garbage_that_a_snapshot_needs_is_reclaimed_only_after_its_release)
     ingest(&s, 0, ROWS, 1, ROW_BYTES);
     struct engine_snapshot *snapshot = engine_snapshot_new(s.engine);
     ingest(&s, 0, 3 * ROWS / 4, 1, 0);
-    uint64_t live = 0; /* only a survey of both batches finds a quarter of the rows */
+    /* Only a survey that covers both batches finds a quarter of the rows live. */
+    uint64_t live = 0;
     for (int i = 0; i < POLLS_MAX && (live < MB || live > 3 * MB); i++, usleep(10000))
         live = stat_of(&s, "engine_live_data_bytes");
     assert_in_range(live, MB, 3 * MB);
@@ -154,16 +156,16 @@ TEST(garbage_that_a_snapshot_needs_is_reclaimed_only_after_its_release)
     store_deinit(&s);
 }
 
-static uint64_t room_of(void *ctx)
+static uint64_t free_bytes_of(void *ctx)
 {
     return __atomic_load_n((uint64_t *)ctx, __ATOMIC_RELAXED);
 }
 
-TEST(a_compaction_waits_until_the_disk_has_room_for_the_live_rows)
+TEST(a_compaction_waits_until_the_disk_has_space_for_the_live_rows)
 {
     struct store s;
     char *error = NULL;
-    uint64_t room = MB / 2;
+    uint64_t free_bytes = MB / 2;
     store_init(&s);
     ingest(&s, 0, ROWS, 1, ROW_BYTES);
     ingest(&s, 0, 3 * ROWS / 4, 1, 0);
@@ -172,12 +174,12 @@ TEST(a_compaction_waits_until_the_disk_has_room_for_the_live_rows)
     rocksdb_options_t *options = rocksdb_options_create();
     rocksdb_t *db = rocksdb_open(options, s.dir, &error);
     assert_non_null(db);
-    struct rocks_reclaim *r = rocks_reclaim_start(
-        &(struct rocks_reclaim_options){.db = db, .pause_ms = 1, .budget = room_of, .ctx = &room});
+    struct rocks_reclaim *r = rocks_reclaim_start(&(struct rocks_reclaim_options){
+        .db = db, .pause_ms = 1, .budget = free_bytes_of, .ctx = &free_bytes});
     for (int i = 0; i < POLLS_MAX && !rocks_reclaim_stats(r).surveys; i++) usleep(10000);
     assert_true(rocks_reclaim_stats(r).surveys > 0);
     assert_int_equal(rocks_reclaim_stats(r).compactions, 0);
-    __atomic_store_n(&room, 4 * MB, __ATOMIC_RELAXED);
+    __atomic_store_n(&free_bytes, 4 * MB, __ATOMIC_RELAXED);
     for (int i = 0; i < POLLS_MAX && !rocks_reclaim_stats(r).compactions; i++) usleep(10000);
     assert_in_range(rocks_range_bytes(db, BYTES("a"), BYTES("z")), MB, 3 * MB);
     rocks_reclaim_stop(r);

@@ -1,5 +1,5 @@
-/* The engine on RocksDB beyond what the twin shares with it: what survives SIGKILL, damage, a
- * second opener, files across levels. */
+/* Tests for behavior that only the RocksDB engine has: atomicity under SIGKILL, damaged files, a
+ * second process opening the store, and scans across several SST files. */
 #include "world.h"
 #include "base/prng.h"
 
@@ -11,7 +11,7 @@
 static void make_dir(char *dir)
 {
     strcpy(dir, "/tmp/synod-test-XXXXXX");
-    if (!mkdtemp(dir)) fail_msg("no temporary directory");
+    if (!mkdtemp(dir)) fail_msg("cannot create a temporary directory");
 }
 
 static struct engine *open_at(const char *dir, char *error, size_t error_size)
@@ -41,7 +41,7 @@ static bool batch_next(void *ctx, struct bytes *key, struct bytes *value, bool *
     if (b->at == b->count) return false;
     (void)snprintf(b->key, sizeof b->key, "k%06u", b->first + b->at++);
     for (size_t i = 0; i < b->value_size; i++)
-        b->value[i] = (char)prng_u64(&b->random); /* does not compress */
+        b->value[i] = (char)prng_u64(&b->random); /* Incompressible. */
     *key = bytes_str(b->key);
     *value = bytes_of(b->value, b->value_size);
     *deleted = false;
@@ -67,19 +67,19 @@ static enum engine_result walk(struct engine *e, bool reverse, bool block, unsig
     return result;
 }
 
-/* RocksDB before 8.6 forgets a failed read at the start of a level's second or later file
- * (INV-ROCKS-1): the walk would end there as if nothing followed. */
-TEST(a_walk_that_meets_a_file_not_in_the_cache_misses_and_does_not_end)
+/* RocksDB before 8.6 loses a read error at the start of any file of a level but the first
+ * (INV-ROCKS-1). The scan would then end as if no keys followed. */
+TEST(a_scan_that_reaches_an_uncached_file_reports_a_cache_miss_and_not_the_end)
 {
     char dir[64];
     make_dir(dir);
     struct engine *e = must_open(dir);
-    for (unsigned f = 0; f < 3; f++)
-        assert_int_equal(ingest(e, f * 1000, 100, 1000), 0); /* three files side by side */
+    /* Creates three files with disjoint ranges. */
+    for (unsigned f = 0; f < 3; f++) assert_int_equal(ingest(e, f * 1000, 100, 1000), 0);
     engine_close(e);
     e = must_open(dir);
 
-    struct engine_iter *it; /* warms the first file only */
+    struct engine_iter *it; /* Loads only the first file into the cache. */
     struct bytes key, value;
     struct buf last = {0};
     assert_int_equal(engine_iter_new(e, BYTES("k"), BYTES("k000099"), false, true, &it),
@@ -103,7 +103,7 @@ TEST(a_walk_that_meets_a_file_not_in_the_cache_misses_and_does_not_end)
     world_remove_dir(dir);
 }
 
-/* Flips a byte in the first block of the largest-named sorted file. */
+/* Flips a bit in the first block of the SST file with the highest number. */
 static void damage_last_file(const char *dir)
 {
     char last[300] = "", path[400];
@@ -121,7 +121,7 @@ static void damage_last_file(const char *dir)
     close(fd);
 }
 
-TEST(a_flipped_byte_is_an_error_and_never_a_key_that_is_not_there)
+TEST(a_flipped_byte_causes_an_error_and_never_a_missing_key)
 {
     char dir[64];
     make_dir(dir);
@@ -146,7 +146,7 @@ TEST(a_flipped_byte_is_an_error_and_never_a_key_that_is_not_there)
     world_remove_dir(dir);
 }
 
-TEST(a_store_that_cannot_be_opened_says_why_and_what_to_do)
+TEST(a_failed_open_reports_the_cause)
 {
     char dir[64], path[128], error[256];
     make_dir(dir);
@@ -168,7 +168,7 @@ TEST(a_store_that_cannot_be_opened_says_why_and_what_to_do)
     world_remove_dir(dir);
 }
 
-TEST(files_a_crash_left_half_way_into_the_store_are_removed_at_open)
+TEST(leftover_ingest_files_are_removed_at_open)
 {
     char dir[64], path[128];
     make_dir(dir);
@@ -185,23 +185,23 @@ TEST(files_a_crash_left_half_way_into_the_store_are_removed_at_open)
     world_remove_dir(dir);
 }
 
-TEST(a_batch_of_several_files_goes_in_whole)
+TEST(a_batch_of_several_files_is_ingested_completely)
 {
     char dir[64];
     make_dir(dir);
     struct engine *e = must_open(dir);
     unsigned keys;
-    assert_int_equal(ingest(e, 0, 80000, 1800), 0); /* over 128 MiB */
+    assert_int_equal(ingest(e, 0, 80000, 1800), 0); /* Over 128 MiB. */
     assert_int_equal(walk(e, false, true, &keys), ENGINE_ABSENT);
     assert_int_equal(keys, 80000);
-    assert_true(e->ops->disk_bytes(e) > 100u << 20); /* more than one file holds */
+    assert_true(e->ops->disk_bytes(e) > 100u << 20); /* More than fits into one file. */
     engine_close(e);
     world_remove_dir(dir);
 }
 
-/* Until the deletions are merged away each walk must step over all of them; the store sees to that
- * by itself. */
-TEST(a_large_wipe_is_merged_away_soon)
+/* Until a compaction removes the deletions, every scan must skip them all. The engine starts that
+ * compaction by itself. */
+TEST(a_large_wipe_is_compacted_soon)
 {
     char dir[64];
     make_dir(dir);
@@ -234,9 +234,9 @@ static bool delete_next(void *ctx, struct bytes *key, struct bytes *value, bool 
     return b->at <= b->count;
 }
 
-/* Too few deletions for the store to merge them by itself: on a full disk their room is asked for.
- */
-TEST(what_few_deletions_free_can_be_reclaimed)
+/* These deletions are too few to trigger a compaction. A node with a full disk requests one
+ * explicitly. */
+TEST(the_space_of_a_few_deletions_can_be_reclaimed_on_request)
 {
     char dir[64];
     make_dir(dir);
@@ -288,7 +288,7 @@ static void must_have(struct engine *e, const char *key, const char *value)
     buf_deinit(&got);
 }
 
-/* All files, from the beginning: the damage that was found last, if any. */
+/* Scrubs all files. Returns the number of damaged ones and stores the last finding in `damage`. */
 static unsigned scrub_all(struct engine *e, struct engine_damage *damage)
 {
     uint64_t place = 0;
@@ -305,9 +305,9 @@ static unsigned scrub_all(struct engine *e, struct engine_damage *damage)
     return found;
 }
 
-/* The damaged file goes, with all that it had, when the store is opened again; system keys stay,
- * and are as the mending says; the rest is as it was. A second opening mends nothing. */
-TEST(a_store_gets_rid_of_a_file_that_cannot_be_read)
+/* The next open removes the damaged file with all its rows. System keys survive, with the updates
+ * from the repair, and other rows are unchanged. A second open repairs nothing. */
+TEST(repair_removes_an_unreadable_file)
 {
     char dir[64];
     make_dir(dir);
@@ -367,8 +367,8 @@ TEST(a_store_gets_rid_of_a_file_that_cannot_be_read)
 
 enum { RANGE_KEYS = 400 };
 
-/* Round n wipes, writes every key but those of n mod 7, and trashes a prefix of round n - 1:
- * whatever was cut off shows. */
+/* Round n writes every key, but deletes those congruent to n mod 7. It also wipes the store or
+ * trashes the prefix of round n - 1. A partial flush is therefore detectable. */
 static void child_flush_forever(const char *dir)
 {
     struct world w = {.rocks = true};
@@ -377,7 +377,7 @@ static void child_flush_forever(const char *dir)
     world_open(&w);
     struct buf record = {0};
     uint64_t n = 0;
-    if (layers_flushed_record(w.space, &record) == ENGINE_FOUND) {
+    if (layers_flushed_record(w.layers, &record) == ENGINE_FOUND) {
         buf_u8(&record, 0);
         n = strtoull((char *)record.data, NULL, 10);
     }
@@ -385,22 +385,22 @@ static void child_flush_forever(const char *dir)
         char key[32], value[32], text[32];
         n++;
         (void)snprintf(value, sizeof value, "%llu", (unsigned long long)n);
-        if (n % 3 == 0) layers_wipe(w.space, n);
+        if (n % 3 == 0) layers_wipe(w.layers, n);
         (void)snprintf(key, sizeof key, "t%llu/", (unsigned long long)n - 1);
-        if (n % 3 && n > 1) layers_trash(w.space, n, bytes_str(key));
+        if (n % 3 && n > 1) layers_trash(w.layers, n, bytes_str(key));
         for (unsigned k = 0; k < RANGE_KEYS; k++) {
             (void)snprintf(key, sizeof key, "m%03u", k);
             if (k % 7 == n % 7)
-                layers_del(w.space, n, bytes_str(key));
+                layers_del(w.layers, n, bytes_str(key));
             else
-                layers_put(w.space, n, bytes_str(key), bytes_str(value));
+                layers_put(w.layers, n, bytes_str(key), bytes_str(value));
         }
         for (unsigned k = 0; k < 20; k++) {
             (void)snprintf(key, sizeof key, "t%llu/%u", (unsigned long long)n, k);
-            layers_put(w.space, n, bytes_str(key), bytes_str(value));
+            layers_put(w.layers, n, bytes_str(key), bytes_str(value));
         }
         (void)snprintf(text, sizeof text, "%llu", (unsigned long long)n);
-        if (!layers_flush(w.space, n, bytes_str(text))) _exit(3);
+        if (!layers_flush(w.layers, n, bytes_str(text))) _exit(3);
         pool_finish(&w.pool);
         if (w.error) _exit(4);
     }
@@ -428,14 +428,15 @@ static bool expect_key(void *ctx, struct bytes key, struct bytes value)
     return true;
 }
 
-TEST(killed_at_any_moment_the_store_holds_one_flush_whole_with_its_wipes_trash_and_record)
+TEST(a_flush_is_atomic_under_sigkill_including_its_wipes_trash_and_record)
 {
     char dir[64];
     make_dir(dir);
     struct prng r;
     prng_init(&r, 5);
     uint64_t before = 0;
-    /* A busy machine gets less far from one death to the next: then it takes more of them. */
+    /* On a busy machine the child makes less progress before each kill, so more rounds are
+     * needed. */
     for (int round = 0; round < 25 || (before <= 5 && round < 500); round++) {
         pid_t child = fork();
         if (child == 0) child_flush_forever(dir);
@@ -450,13 +451,13 @@ TEST(killed_at_any_moment_the_store_holds_one_flush_whole_with_its_wipes_trash_a
         strcpy(w.dir, dir);
         world_open(&w);
         struct buf record = {0};
-        if (layers_flushed_record(w.space, &record) == ENGINE_FOUND) {
+        if (layers_flushed_record(w.layers, &record) == ENGINE_FOUND) {
             buf_u8(&record, 0);
             struct expect x = {.n = strtoull((char *)record.data, NULL, 10)};
             assert_true(x.n >= before);
             before = x.n;
             assert_int_equal(
-                layers_range(w.space, BYTES("a"), BYTES("z"), false, true, expect_key, &x),
+                layers_range(w.layers, BYTES("a"), BYTES("z"), false, true, expect_key, &x),
                 ENGINE_ABSENT);
             unsigned deleted = 0;
             for (unsigned k = 0; k < RANGE_KEYS; k++) deleted += k % 7 == x.n % 7;

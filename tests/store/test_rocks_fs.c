@@ -1,5 +1,5 @@
-/* Every call that RocksDB makes of its files fails once, in turn: whatever was ingested is there
- * when the store is opened again, and what was under way is there whole or not at all. */
+/* Fails each of RocksDB's file system calls in turn. After the store is reopened, every completed
+ * ingest must be present, and an interrupted ingest must be either complete or absent. */
 #include "world.h"
 #include "base/prng.h"
 #include "store/rocks_fs.h"
@@ -10,17 +10,17 @@
 
 #define KEYS    60u
 #define MEMBERS 10u
-#define STEPS   6 /* enough for a merge */
+#define STEPS   6 /* Enough to trigger a compaction. */
 
-/* In the place of libc's, also for RocksDB: after a merge that failed it sleeps for a second, and
- * so does whoever closes it. A millisecond does for an error that has passed. */
+/* Overrides libc's usleep, also for RocksDB. After a failed compaction RocksDB sleeps for a second,
+ * which also delays closing it. A millisecond is enough for a transient error. */
 int usleep(useconds_t us)
 {
     return nanosleep(&(struct timespec){.tv_nsec = us < 1000 ? (long)us * 1000 : 1000000}, NULL);
 }
 
-/* Step n gives all keys the value n, but for every seventh, which it deletes; and new members, in
- * the place of the last step's, which are wiped. */
+/* Step n sets all keys to n, except that it deletes every seventh key. It also wipes the previous
+ * step's members and writes new ones. */
 struct step {
     unsigned n, at;
     char key[24], value[400];
@@ -40,12 +40,12 @@ static bool step_next(void *ctx, struct bytes *key, struct bytes *value, bool *d
     for (size_t i = 0; i < sizeof s->value; i++) s->value[i] = (char)prng_u64(&r);
     (void)snprintf(s->value, sizeof s->value, "%u", s->n);
     *key = bytes_str(s->key);
-    *value = bytes_of(s->value, sizeof s->value); /* several blocks a file */
+    *value = bytes_of(s->value, sizeof s->value); /* Gives each file several blocks. */
     *deleted = k < KEYS && k % 7 == s->n % 7;
     return true;
 }
 
-static int take(struct engine *e, unsigned n)
+static int ingest_step(struct engine *e, unsigned n)
 {
     struct engine_range wipe = {BYTES("m"), BYTES("n")};
     struct step s = {.n = n};
@@ -53,8 +53,9 @@ static int take(struct engine *e, unsigned n)
         e, &(struct engine_source){.next = step_next, .ctx = &s, .wipe = &wipe, .wipe_count = 1});
 }
 
-/* The step that it is at; all of it is there, and nothing else. 0: empty. */
-static unsigned look(struct engine *e)
+/* Checks that the store holds exactly the data of one step. Returns that step, or 0 if the store is
+ * empty. */
+static unsigned stored_step(struct engine *e)
 {
     struct engine_iter *it;
     struct bytes key, value;
@@ -76,7 +77,7 @@ static unsigned look(struct engine *e)
     return n;
 }
 
-static void note_end(void *ctx, const char *why)
+static void count_fatal(void *ctx, const char *why)
 {
     assert_true(why[0]);
     ++*(unsigned *)ctx;
@@ -87,14 +88,14 @@ static struct engine *open_with(const char *dir, struct rocks_fs_plan *plan, uns
     char error[512] = "";
     struct engine *e = engine_rocks_open(
         &(struct engine_rocks_options){
-            .path = dir, .cache_bytes = 1u << 20, .fatal = note_end, .ctx = ends, .plan = plan},
+            .path = dir, .cache_bytes = 1u << 20, .fatal = count_fatal, .ctx = ends, .plan = plan},
         error, sizeof error);
     if (!e && !plan) fail_msg("%s", error);
     assert_true(e || error[0]);
     return e;
 }
 
-static void await_merge(struct engine *e)
+static void await_compaction(struct engine *e)
 {
     for (int i = 0; i < 8; i++) {
         struct buf text = {0};
@@ -108,24 +109,24 @@ static void await_merge(struct engine *e)
     }
 }
 
-/* The last step that was taken, from `n` on. */
-static unsigned live(const char *dir, struct rocks_fs_plan *plan, unsigned n, unsigned *ends)
+/* Ingests the steps after `n` until one fails. Returns the last step that succeeded. */
+static unsigned run_steps(const char *dir, struct rocks_fs_plan *plan, unsigned n, unsigned *ends)
 {
     struct engine *e = open_with(dir, plan, ends);
     if (!e) return n;
     for (int i = 0; i < STEPS; i++) {
         struct engine_snapshot *s = engine_snapshot_new(e);
-        int error = take(e, n + 1);
+        int error = ingest_step(e, n + 1);
         engine_snapshot_free(e, s);
         if (error) break;
         n++;
-        await_merge(e);
+        await_compaction(e);
     }
     engine_close(e);
     return n;
 }
 
-/* In memory if there is such a place: nobody pulls the plug here, and there are many syncs. */
+/* Prefers tmpfs, because the test makes many fsync calls and does not simulate power loss. */
 static void make_dir(char *dir)
 {
     strcpy(dir, "/dev/shm/synod-test-XXXXXX");
@@ -134,7 +135,8 @@ static void make_dir(char *dir)
     assert_non_null(mkdtemp(dir));
 }
 
-/* more: so many calls after it fail, too. Returns how often the store has ended. */
+/* Fails each matching call in turn, together with the `more` calls after it. Returns the number of
+ * fatal errors that the engine reported. */
 static unsigned fail_each(unsigned calls, const char *part, uint64_t more, int error)
 {
     char dir[64];
@@ -143,12 +145,13 @@ static unsigned fail_each(unsigned calls, const char *part, uint64_t more, int e
     for (uint64_t nth = 1;; nth++) {
         struct rocks_fs_plan plan = {
             .calls = calls, .part = part, .nth = nth, .more = more, .error = error};
-        unsigned last = live(dir, &plan, n, &ends);
+        unsigned last = run_steps(dir, &plan, n, &ends);
         struct engine *e = open_with(dir, NULL, NULL);
-        n = look(e);
+        n = stored_step(e);
         if (n != last && n != last + 1)
-            fail_msg("call %u of kind %u failed: step %u was taken, %u is there", (unsigned)nth,
-                     calls, last, n);
+            fail_msg(
+                "after call %u of kind %u failed, step %u was ingested but the store holds step %u",
+                (unsigned)nth, calls, last, n);
         engine_close(e);
         if (plan.count < nth) break;
     }
@@ -156,24 +159,25 @@ static unsigned fail_each(unsigned calls, const char *part, uint64_t more, int e
     return ends;
 }
 
-TEST(whatever_write_fails_all_that_was_taken_is_there)
+TEST(ingested_data_survives_any_failed_write)
 {
     assert_true(fail_each(ROCKS_FS_WRITE, "", 0, EIO) > 0);
 }
 
-TEST(whatever_sync_fails_all_that_was_taken_is_there)
+TEST(ingested_data_survives_any_failed_fsync)
 {
     assert_true(fail_each(ROCKS_FS_SYNC, "", 0, EIO) > 0);
     assert_true(fail_each(ROCKS_FS_SYNC, "MANIFEST", UINT32_MAX, EIO) > 0);
 }
 
-TEST(whatever_file_cannot_be_made_moved_closed_or_deleted_all_that_was_taken_is_there)
+TEST(ingested_data_survives_any_failed_create_rename_close_or_delete)
 {
     assert_true(fail_each(ROCKS_FS_CREATE | ROCKS_FS_MOVE | ROCKS_FS_CLOSE, "", 0, EIO) > 0);
     assert_int_equal(fail_each(ROCKS_FS_DELETE, "", 0, EIO), 0);
 }
 
-/* For sorted files RocksDB waits for room; its manifest is what it cannot do without. */
+/* RocksDB waits for free space when it writes SST files. A failed write to its manifest is
+ * fatal. */
 TEST(on_a_full_disk_the_process_is_not_aborted)
 {
     assert_int_equal(fail_each(ROCKS_FS_WRITE | ROCKS_FS_SYNC, ".sst", 0, ENOSPC), 0);
@@ -186,8 +190,9 @@ static void end_process(void *ctx, const char *why)
     _exit(7);
 }
 
-/* True: it ended itself. */
-static bool take_in_child(const char *dir, struct rocks_fs_plan *plan, unsigned n, int *error)
+/* Ingests step `n` in a child process. Returns true if the child exited through the fatal error
+ * callback. */
+static bool ingest_in_child(const char *dir, struct rocks_fs_plan *plan, unsigned n, int *error)
 {
     int status;
     pid_t child = fork();
@@ -197,18 +202,17 @@ static bool take_in_child(const char *dir, struct rocks_fs_plan *plan, unsigned 
             &(struct engine_rocks_options){
                 .path = dir, .cache_bytes = 1u << 20, .fatal = end_process, .plan = plan},
             text, sizeof text);
-        _exit(e ? -take(e, n) : 99);
+        _exit(e ? -ingest_step(e, n) : 99);
     }
     assert_int_equal(waitpid(child, &status, 0), child);
-    assert_true(WIFEXITED(status)); /* not aborted */
+    assert_true(WIFEXITED(status)); /* The child must not abort. */
     *error = WEXITSTATUS(status);
     return *error == 7;
 }
 
-/* Before it is taken it is left out; while it is taken the process ends, for RocksDB would not
- * look.
- */
-TEST(a_file_that_cannot_be_read_back_is_not_taken)
+/* A read error before the ingest rejects the file. A read error during the ingest ends the process,
+ * because RocksDB would ignore it. */
+TEST(a_file_that_cannot_be_read_back_is_not_ingested)
 {
     char dir[64];
     make_dir(dir);
@@ -217,9 +221,9 @@ TEST(a_file_that_cannot_be_read_back_is_not_taken)
         struct rocks_fs_plan plan = {
             .calls = ROCKS_FS_READ, .part = INGEST_DIR "/", .nth = nth, .error = EIO};
         int error;
-        bool ended = take_in_child(dir, &plan, n, &error);
+        bool ended = ingest_in_child(dir, &plan, n, &error);
         struct engine *e = open_with(dir, NULL, NULL);
-        assert_int_equal(look(e), error ? n - 1 : n);
+        assert_int_equal(stored_step(e), error ? n - 1 : n);
         engine_close(e);
         if (!error) break;
         ended ? ends++ : refused++;

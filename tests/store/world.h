@@ -1,5 +1,5 @@
-/* What the tests of spaces share: a directory of their own, a space on either engine, and small
- * helpers. */
+/* Shared fixture for the store tests: layers over either the in-memory engine or RocksDB in a
+ * temporary directory. */
 #ifndef SYNOD_TESTS_WORLD_H
 #define SYNOD_TESTS_WORLD_H
 
@@ -17,14 +17,14 @@
 struct world {
     struct pool pool;
     bool rocks;
-    char dir[64];                 /* of rocks */
-    struct engine_mem_disk *disk; /* of mem */
+    char dir[64];                 /* RocksDB only. */
+    struct engine_mem_disk *disk; /* In-memory engine only. */
     struct engine *engine;
     struct value_cache *cache;
-    struct layers *space;
+    struct layers *layers;
     uint32_t miss_ppm;
     uint64_t seed;
-    /* the last report of a flush */
+    /* Results reported by the flush callback. */
     uint64_t flushed, reports;
     int error;
 };
@@ -70,12 +70,12 @@ static inline void world_open(struct world *w)
                                .applied_key = APPLIED_KEY,
                                .flushed = world_flushed,
                                .ctx = w};
-    w->space = layers_new(&o);
+    w->layers = layers_new(&o);
 }
 
 static inline void world_close(struct world *w)
 {
-    layers_free(w->space);
+    layers_free(w->layers);
     value_cache_free(w->cache);
     engine_close(w->engine);
 }
@@ -93,7 +93,7 @@ static inline void world_init(struct world *w, bool rocks, uint32_t miss_ppm, ui
     pool_init(&w->pool);
     if (rocks) {
         strcpy(w->dir, "/tmp/synod-test-XXXXXX");
-        if (!mkdtemp(w->dir)) fail_msg("no temporary directory");
+        if (!mkdtemp(w->dir)) fail_msg("cannot create a temporary directory");
     } else {
         w->disk = engine_mem_disk_new();
     }
@@ -109,13 +109,13 @@ static inline void world_deinit(struct world *w)
 
 static inline void world_put(struct world *w, uint64_t position, const char *key, const char *value)
 {
-    layers_put(w->space, position, bytes_str(key), bytes_str(value));
+    layers_put(w->layers, position, bytes_str(key), bytes_str(value));
 }
 
 static inline struct bytes world_get(struct world *w, const char *key, bool block)
 {
     struct bytes value;
-    switch (layers_get(w->space, bytes_str(key), block, &value)) {
+    switch (layers_get(w->layers, bytes_str(key), block, &value)) {
     case ENGINE_FOUND: return value;
     case ENGINE_ABSENT: return BYTES("(absent)");
     case ENGINE_MISS: return BYTES("(miss)");
@@ -125,7 +125,7 @@ static inline struct bytes world_get(struct world *w, const char *key, bool bloc
 
 static inline void world_flush(struct world *w, uint64_t applied, const char *record)
 {
-    assert_true(layers_flush(w->space, applied, bytes_str(record)));
+    assert_true(layers_flush(w->layers, applied, bytes_str(record)));
     pool_finish(&w->pool);
     assert_int_equal(w->error, 0);
     assert_int_equal(w->flushed, applied);

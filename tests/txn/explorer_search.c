@@ -76,7 +76,7 @@ static struct hash128 world_hash(void)
 
 static void remember(uint32_t parent, struct action a)
 {
-    uint64_t *to = queue_room(&queue, SQUEEZED_WORDS(sizeof *w));
+    uint64_t *to = queue_reserve(&queue, SQUEEZED_WORDS(sizeof *w));
     queue_put(&queue, squeeze(w, sizeof *w, to));
     nodes[states++] = (struct node){parent, a};
 }

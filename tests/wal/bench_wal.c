@@ -1,5 +1,5 @@
-/* What an appended record costs in CPU, without a disk: ns a record for several sizes and batches.
- * Not a test: it has no limit. */
+/* Measures the CPU time per appended record on a fake disk, for several record and batch sizes.
+ * This benchmark has no pass or fail threshold. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
@@ -77,7 +77,7 @@ static void measure(uint32_t size, uint32_t batch)
             for (uint32_t g = 0; g < GROUPS; g++) wal_set_floor(l, g, position);
     }
     uint64_t took = cpu_ns() - start;
-    printf("%5u bytes, %4u a write: %6.1f ns a record\n", size, batch,
+    printf("%5u bytes, %4u records per write: %6.1f ns per record\n", size, batch,
            (double)took / (double)records);
     wal_abandon(l);
     fake_deinit(&f);
@@ -90,7 +90,7 @@ static void count(void *ctx, const struct wal_record *r)
     ++*(uint64_t *)ctx;
 }
 
-/* Restart: a log of about 200 MB, CPU time from opening to the last record replayed. */
+/* Measures the CPU time to open and replay a WAL of about 200 MB. */
 static void measure_replay(uint32_t size)
 {
     struct fake_io f;
@@ -125,7 +125,7 @@ static void measure_replay(uint32_t size)
     uint64_t start = cpu_ns();
     if (wal_open(&f.io, &options, count, &replayed, &l, error, sizeof error)) abort();
     uint64_t took = cpu_ns() - start;
-    printf("%5u bytes: %llu records replayed in %.0f ms, %.0f ns a record\n", size,
+    printf("%5u bytes: %llu records replayed in %.0f ms, %.0f ns per record\n", size,
            (unsigned long long)replayed, (double)took / 1e6, (double)took / (double)replayed);
     wal_abandon(l);
     fake_deinit(&f);

@@ -14,7 +14,7 @@ struct io_file {
 
 struct fake_op {
     struct list link;
-    uint32_t index; /* of the file */
+    uint32_t index; /* Index of the file. */
     struct io_write *write;
     struct io_read *read;
     struct io_work *work;
@@ -53,8 +53,8 @@ static int fake_open(struct io *io, const char *name, uint64_t create_size, stru
     struct fake_file *file = fake_find(f, name);
     if (!file && !create_size) return -ENOENT;
     if (!file) {
-        if (f->room < (int64_t)create_size) return -ENOSPC;
-        if (f->room != INT64_MAX) f->room -= (int64_t)create_size;
+        if (f->free_bytes < (int64_t)create_size) return -ENOSPC;
+        if (f->free_bytes != INT64_MAX) f->free_bytes -= (int64_t)create_size;
         uint32_t i = 0;
         while (i < f->file_count && f->file[i].data) i++;
         if (i == f->file_count) f->file_count++;
@@ -95,8 +95,8 @@ static void fake_write(struct io *io, struct io_file *file, struct io_write *w)
     struct fake_io *f = fake_of(io);
     ASSERT((uintptr_t)w->data % IO_BLOCK == 0 && w->size % IO_BLOCK == 0 &&
            w->offset % IO_BLOCK == 0);
-    ASSERT(w->size > 0 && w->offset + w->size <=
-                              f->file[file->index].size); /* never beyond what was preallocated */
+    /* Writes must stay within the preallocated size. */
+    ASSERT(w->size > 0 && w->offset + w->size <= f->file[file->index].size);
     f->writes++;
     f->write_bytes += w->size;
     push_op(f, (struct fake_op){.index = file->index, .write = w});
@@ -146,7 +146,7 @@ static int fake_remove(struct io *io, const char *name)
     struct fake_io *f = fake_of(io);
     struct fake_file *file = fake_find(f, name);
     if (!file) return -ENOENT;
-    if (f->room != INT64_MAX) f->room += (int64_t)file->size;
+    if (f->free_bytes != INT64_MAX) f->free_bytes += (int64_t)file->size;
     mem_free(file->data);
     file->data = NULL;
     return 0;
@@ -171,9 +171,9 @@ static int fake_list(struct io *io, const char *prefix, void (*each)(void *ctx, 
     return 0;
 }
 
-static int64_t fake_room(struct io *io)
+static int64_t fake_free_bytes(struct io *io)
 {
-    return fake_of(io)->room;
+    return fake_of(io)->free_bytes;
 }
 
 static void fake_work(struct io *io, struct io_work *w)
@@ -195,13 +195,13 @@ static const struct io_ops fake_ops = {
     .file_rename = fake_rename,
     .file_remove = fake_remove,
     .file_list = fake_list,
-    .disk_free_bytes = fake_room,
+    .disk_free_bytes = fake_free_bytes,
     .work = fake_work,
 };
 
 void fake_init(struct fake_io *f, uint64_t seed)
 {
-    *f = (struct fake_io){.io.ops = &fake_ops, .room = INT64_MAX, .now = 1000000000};
+    *f = (struct fake_io){.io.ops = &fake_ops, .free_bytes = INT64_MAX, .now = 1000000000};
     prng_init(&f->random, seed);
     list_init(&f->ops);
     list_init(&f->handles);
@@ -238,7 +238,7 @@ void fake_run_one(struct fake_io *f, uint32_t i)
     struct fake_op *op = LIST_OF(link, struct fake_op, link);
     list_remove(link);
     f->op_count--;
-    struct fake_op copy = *op; /* for a completion may never return here */
+    struct fake_op copy = *op; /* Frees first, because the callback may longjmp. */
     mem_free(op);
     complete(f, &copy);
 }

@@ -1,6 +1,7 @@
-/* A struct io with files only, in memory, for the log's tests: operations complete when the test
- * says so and in the order it (or its generator) chooses; a crash keeps what completed and any
- * subset of the blocks or sectors of what had not; bits flip; the disk fills; writes fail. */
+/* An in-memory struct io with only file operations, for the WAL tests. The test decides when and in
+ * which order operations complete. A simulated crash keeps completed writes and any subset of the
+ * blocks or sectors of the writes in flight. Tests can also flip bits, fill the disk and fail
+ * writes. */
 #ifndef SYNOD_FAKE_IO_H
 #define SYNOD_FAKE_IO_H
 
@@ -17,31 +18,33 @@ struct fake_file {
 };
 
 struct fake_io {
-    struct io io; /* first */
+    struct io io; /* Must be the first field. */
     struct prng random;
     struct fake_file file[FAKE_FILES_MAX];
     uint32_t file_count;
-    struct list ops; /* not completed */
+    struct list ops; /* Operations in flight. */
     uint32_t op_count;
-    struct list handles; /* open ones */
+    struct list handles; /* Open file handles. */
     uint64_t now;
-    int64_t room;        /* bytes a new file may take; INT64_MAX: no limit */
-    int fail_writes;     /* errno for the next writes; 0: none */
-    bool discard_writes; /* for measuring: data is not copied */
-    uint32_t opened;     /* handles not closed */
+    int64_t free_bytes;  /* Bytes available for new files; INT64_MAX for no limit. */
+    int fail_writes;     /* If nonzero, writes fail with this errno. */
+    bool discard_writes; /* Skips copying the data, for benchmarks. */
+    uint32_t opened;     /* Number of open handles. */
     uint64_t writes, write_bytes;
 };
 
 void fake_init(struct fake_io *f, uint64_t seed);
 void fake_deinit(struct fake_io *f);
-/* Completes up to `count` operations, oldest first, or in random order. Returns how many. */
+/* Completes up to `count` operations, oldest first or in random order. Returns the number
+ * completed. */
 uint32_t fake_run(struct fake_io *f, uint32_t count, bool shuffled);
-/* Completes the i-th operation (0: oldest). */
+/* Completes the i-th operation in flight, where 0 is the oldest. */
 void fake_run_one(struct fake_io *f, uint32_t i);
-/* Power fails: operations under way and open files are forgotten, but each block (or each sector)
- * of a write lands with probability ppm in a million. */
+/* Simulates a power failure, which discards open handles and operations in flight. Each block or
+ * sector of a write in flight reaches the disk with a probability of `ppm` per million. */
 void fake_crash(struct fake_io *f, uint32_t ppm);
-/* As fake_crash; bit i of the mask says whether the i-th write under way lands, whole. */
+/* Like fake_crash, but the i-th write in flight reaches the disk completely if bit i of the mask is
+ * set, and not at all otherwise. */
 void fake_crash_landing(struct fake_io *f, uint64_t write_mask);
 struct fake_file *fake_find(struct fake_io *f, const char *name);
 void fake_flip(struct fake_io *f, const char *name, uint64_t byte);

@@ -15,7 +15,7 @@ static _Noreturn void rig_fatal(void *ctx, const char *why)
     struct rig *g = ctx;
     snprintf(g->fatal, sizeof g->fatal, "%s", why);
     if (g->expects_fatal) longjmp(g->on_fatal, 1);
-    fprintf(stderr, "unexpected: %s\n", why);
+    fprintf(stderr, "unexpected fatal WAL error: %s\n", why);
     abort();
 }
 
@@ -72,7 +72,7 @@ enum wal_open_result rig_open(struct rig *g)
 void rig_start(struct rig *g)
 {
     enum wal_open_result e = rig_open(g);
-    if (e) fail_msg("open: %d %s", e, g->error);
+    if (e) fail_msg("cannot open the WAL: result %d, %s", e, g->error);
     wal_check(g->l);
 }
 
@@ -153,7 +153,7 @@ const char *rig_read(struct rig *g, uint32_t group, uint64_t position)
                             .text = "-"};
     wal_read(g->l, &one.read);
     assert_false(one.done);
-    wal_start_reads(g->l); /* without starting writes, so that what is in memory stays there */
+    wal_start_reads(g->l); /* Starts no writes, so that queued records stay in memory. */
     for (uint32_t i = 0; !one.done && g->f.op_count; i++) fake_run_one(&g->f, g->f.op_count - 1);
     assert_true(one.done);
     return one.text;

@@ -1,116 +1,127 @@
-/* The classifier, a row a case: what is on disk, whether it opens, and where it was cut.
- * docs/internals/formats.md, "Torn or corrupt". */
+/* Table-driven tests for distinguishing a torn tail (an incomplete last write) from corruption.
+ * Each case gives the contents of the disk, the result of opening it, and the last record replayed.
+ * See docs/internals/formats.md. */
 #include "test.h"
 
 #include "base/hash.h"
 #include "rig.h"
 #include "store/wal_record.h"
 
-/* A disk is written as words. Files are log-000001 .. 9, of 8 pages.
- *   H<file>[q<sequence>]:<lsn>             a segment header; its sequence is the file's number
- * unless q says other B<file>[q<sequence>]@<page>:<lsn>+<n>  a block of n records from lsn on each
- * followed by any of <number (synced), e number (epoch, 1), o number (oldest, 1), x (one bit is
- * flipped), m number (misdirected: it says it belongs to that page). Z<file> is a file of zeros. */
+/* A disk is described by a list of tokens. The files are log-000001 to log-000009, of 8 pages each.
+ *
+ *   H<file>[q<sequence>]:<lsn>              a segment header
+ *   B<file>[q<sequence>]@<page>:<lsn>+<n>   a block of n records, starting at lsn
+ *   Z<file>                                 a file of zeros
+ *
+ * The sequence defaults to the file's number. H and B tokens accept these suffixes:
+ *
+ *   <N   the synced LSN is N; a block thereby proves that the records up to N were durable
+ *   eN   the epoch is N (default 1)
+ *   oN   the oldest live segment is N (default 1)
+ *   mN   a misdirected write: the block claims to belong at page N
+ *   x    one bit is flipped */
 struct row {
-    const char *what;
+    const char *description;
     const char *disk;
     enum wal_open_result result;
-    uint64_t last; /* lsn of the last record replayed */
-    int print;     /* what log_print returns */
+    uint64_t last; /* LSN of the last record replayed. */
+    int print;     /* Expected result of wal_print. */
 };
 
 static const struct row rows[] = {
-    {"a new log", "H1:1", WAL_OPENED, 0, 0},
-    {"a new log and its spare", "H1:1 Z2", WAL_OPENED, 0, 0},
+    {"a new WAL", "H1:1", WAL_OPENED, 0, 0},
+    {"a new WAL with a spare segment", "H1:1 Z2", WAL_OPENED, 0, 0},
     {"one block", "H1:1 B1@1:1+10<0", WAL_OPENED, 10, 0},
-    {"blocks in a row", "H1:1 B1@1:1+10<0 B1@2:11+5<10 B1@3:16+1<15", WAL_OPENED, 16, 0},
+    {"consecutive blocks", "H1:1 B1@1:1+10<0 B1@2:11+5<10 B1@3:16+1<15", WAL_OPENED, 16, 0},
     {"two segments", "H1:1 B1@1:1+10<0 H2:11<10 B2@1:11+5<10", WAL_OPENED, 15, 0},
 
     {"the last block is torn", "H1:1 B1@1:1+10<0 B1@2:11+5<10x", WAL_OPENED, 10, 1},
     {"the only block is torn", "H1:1 B1@1:1+10<0x", WAL_OPENED, 0, 1},
-    {"two in flight, only the second landed", "H1:1 B1@1:1+10<0 B1@3:21+5<10", WAL_OPENED, 10, 1},
-    {"two in flight, the first is torn", "H1:1 B1@1:1+10<0 B1@2:11+10<10x B1@3:21+5<10", WAL_OPENED,
-     10, 1},
-    {"two in flight from the start, the first is torn", "H1:1 B1@1:1+10<0x B1@2:11+5<0", WAL_OPENED,
-     0, 1},
+    {"two writes in flight, only the second reached the disk", "H1:1 B1@1:1+10<0 B1@3:21+5<10",
+     WAL_OPENED, 10, 1},
+    {"two writes in flight, the first is torn", "H1:1 B1@1:1+10<0 B1@2:11+10<10x B1@3:21+5<10",
+     WAL_OPENED, 10, 1},
+    {"the first two writes in flight, the first is torn", "H1:1 B1@1:1+10<0x B1@2:11+5<0",
+     WAL_OPENED, 0, 1},
 
-    {"a damaged block that the next proves", "H1:1 B1@1:1+10<0 B1@2:11+10<10x B1@3:21+5<20",
+    {"a damaged block that the next block proves durable",
+     "H1:1 B1@1:1+10<0 B1@2:11+10<10x B1@3:21+5<20", WAL_E_CORRUPT, 0, 2},
+    {"a lost block that the next block proves durable", "H1:1 B1@1:1+10<0 B1@3:21+5<20",
      WAL_E_CORRUPT, 0, 2},
-    {"a lost block that the next proves", "H1:1 B1@1:1+10<0 B1@3:21+5<20", WAL_E_CORRUPT, 0, 2},
-    {"a damaged block of which the first records are proven",
+    {"a damaged block whose first records are proven durable",
      "H1:1 B1@1:1+10<0 B1@2:11+10<10x B1@3:21+5<11", WAL_E_CORRUPT, 0, 2},
-    {"a damaged block that only the one after next proves",
+    {"a damaged block that only the block after next proves durable",
      "H1:1 B1@1:1+10<0x B1@2:11+10<0 B1@3:21+5<10", WAL_E_CORRUPT, 0, 2},
-    {"a damaged block and a torn one, then proof",
+    {"a damaged block and a torn one, followed by proof of durability",
      "H1:1 B1@1:1+10<0 B1@2:11+1<10x B1@3:12+1<10x B1@4:13+1<11", WAL_E_CORRUPT, 0, 2},
-    {"a damaged last block that the idle beat proves",
+    {"a damaged last block that the idle marker proves durable",
      "H1:1 B1@1:1+10<0 B1@2:11+5<10x B1@3:16+1<15", WAL_E_CORRUPT, 0, 2},
-    {"a damaged idle beat", "H1:1 B1@1:1+10<0 B1@2:11+5<10 B1@3:16+1<15x", WAL_OPENED, 15, 1},
-    {"a proven block that was written to another place",
-     "H1:1 B1@1:1+10<0 B1@2:11+10<10m5 B1@3:21+5<20", WAL_E_CORRUPT, 0, 2},
+    {"a damaged idle marker", "H1:1 B1@1:1+10<0 B1@2:11+5<10 B1@3:16+1<15x", WAL_OPENED, 15, 1},
+    {"a misdirected block that is proven durable", "H1:1 B1@1:1+10<0 B1@2:11+10<10m5 B1@3:21+5<20",
+     WAL_E_CORRUPT, 0, 2},
 
-    {"the next segment's first write landed without its header", "H1:1 B1@1:1+10<0 Z2 B2@1:11+5<10",
+    {"the next segment has its first block but no header", "H1:1 B1@1:1+10<0 Z2 B2@1:11+5<10",
      WAL_OPENED, 10, 1},
     {"the next segment's header is torn", "H1:1 B1@1:1+10<0 H2:11<10x B2@1:11+5<10", WAL_OPENED, 10,
      1},
-    {"the next segment's header landed alone", "H1:1 B1@1:1+10<0 H2:11<10", WAL_OPENED, 10, 1},
-    {"the next segment's first write is lost, its second landed",
-     "H1:1 B1@1:1+10<0 Z2 B2@2:16+5<10", WAL_OPENED, 10, 1},
-    {"the next segment's header is damaged, which its second block proves",
+    {"the next segment has only its header", "H1:1 B1@1:1+10<0 H2:11<10", WAL_OPENED, 10, 1},
+    {"the next segment has its second write but not its first", "H1:1 B1@1:1+10<0 Z2 B2@2:16+5<10",
+     WAL_OPENED, 10, 1},
+    {"the next segment's header is damaged and proven durable",
      "H1:1 B1@1:1+10<0 H2:11<10x B2@1:11+5<10 B2@2:16+1<15", WAL_E_CORRUPT, 0, 2},
-    {"a segment's last block is damaged, which the next header proves",
+    {"a segment's damaged last block that the next header proves durable",
      "H1:1 B1@1:1+10<0 B1@2:11+1<10x H2:12<11", WAL_E_CORRUPT, 0, 2},
-    {"a segment's last block is torn, the next segment's write landed",
+    {"a segment's last block is torn, the next segment was written",
      "H1:1 B1@1:1+10<0 B1@2:11+1<10x H2:12<10 B2@1:12+1<10", WAL_OPENED, 10, 1},
 
     {"a segment is missing", "H1:1 B1@1:1+10<0 H3:21<20 B3@1:21+1<20", WAL_E_CORRUPT, 0, 2},
-    {"a segment never landed, the one after it did", "H1:1 B1@1:1+10<0 H3:21<10 B3@1:21+1<10",
-     WAL_OPENED, 10, 1},
+    {"a segment was never written, but the one after it was",
+     "H1:1 B1@1:1+10<0 H3:21<10 B3@1:21+1<10", WAL_OPENED, 10, 1},
     {"the oldest segment is missing", "H2:11<10 B2@1:11+1<10", WAL_E_CORRUPT, 0, 2},
-    {"segments before the oldest are missing", "H3:21<20o3 B3@1:21+1<20o3", WAL_OPENED, 21, 0},
-    {"a segment before the oldest is damaged", "H1:1x B1@1:1+10<0x H2:11<10o2 B2@1:11+1<10o2",
-     WAL_OPENED, 11, 0},
-    {"only a block of the newest segment says which is the oldest",
+    {"retired segments are missing", "H3:21<20o3 B3@1:21+1<20o3", WAL_OPENED, 21, 0},
+    {"a retired segment is damaged", "H1:1x B1@1:1+10<0x H2:11<10o2 B2@1:11+1<10o2", WAL_OPENED, 11,
+     0},
+    {"only a block of the newest segment records which segment is the oldest",
      "H1:1x H2:11<10 B2@1:11+1<10 B2@2:12+1<11o2", WAL_OPENED, 12, 0},
     {"the oldest segment was being overwritten, header torn",
      "H1q3:12x B1@1:1+10<0 H2:11<10 B2@1:11+1<10o2", WAL_OPENED, 11, 0},
     {"the oldest segment was overwritten",
      "H1q3:12<11o2 B1q3@1:12+3<11o2 B1@2:5+5<4 H2:11<10 B2@1:11+1<10o2", WAL_OPENED, 14, 0},
 
-    {"blocks of the file's earlier life", "H2:11<10o2 B2@1:11+1<10o2 B2q1@2:5+1<4 B2q1@3:6+1<5",
+    {"stale blocks in a recycled file", "H2:11<10o2 B2@1:11+1<10o2 B2q1@2:5+1<4 B2q1@3:6+1<5",
      WAL_OPENED, 11, 0},
-    {"what an earlier opening cut off comes to lie behind the tail",
+    {"a block that an earlier open discarded follows the tail",
      "H1:1 B1@1:1+10<0 B1@2:11+1<10e2 B1@3:12+1<10", WAL_OPENED, 11, 0},
-    {"what was cut off claims more than the tail", "H1:1 B1@1:1+10<0 B1@2:11+1<10e2 B1@3:21+1<20",
-     WAL_OPENED, 11, 0},
-    {"a cut segment's header, after the log went on in the one before",
+    {"a discarded block has a synced LSN beyond the tail",
+     "H1:1 B1@1:1+10<0 B1@2:11+1<10e2 B1@3:21+1<20", WAL_OPENED, 11, 0},
+    {"a discarded segment's header, after the WAL continued in the previous segment",
      "H1:1 B1@1:1+10<0 B1@2:11+1<10e2 H2:12<10 B2@1:12+1<10", WAL_OPENED, 11, 0},
-    {"two files claim a sequence: one was cut off",
+    {"two files have the same sequence, and one was discarded",
      "H1:1 B1@1:1+10<0e1 H2:11<10 B2@1:11+1<10 H3q2:11<10e2 B3q2@1:11+4<10e2", WAL_OPENED, 14, 0},
-    {"the first block of an opening is damaged, the next proves it",
+    {"the first block of an epoch is damaged and proven durable",
      "H1:1 B1@1:1+10<0 B1@2:11+1<10e2x B1@3:12+1<11e2", WAL_E_CORRUPT, 0, 2},
-    {"the first block of an opening is torn, the next landed",
+    {"the first block of an epoch is torn, the next was written",
      "H1:1 B1@1:1+10<0 B1@2:11+1<10e2x B1@3:12+1<10e2", WAL_OPENED, 10, 1},
-    {"damage before an opening, proven by it", "H1:1 B1@1:1+10<0 B1@2:11+5<10x B1@3:16+1<15e2",
-     WAL_E_CORRUPT, 0, 2},
+    {"a damaged block that a later epoch proves durable",
+     "H1:1 B1@1:1+10<0 B1@2:11+5<10x B1@3:16+1<15e2", WAL_E_CORRUPT, 0, 2},
 
     {"a block of another segment in the right place", "H1:1 B1@1:1+10<0 B1q2@2:11+1<10", WAL_OPENED,
      10, 1},
-    {"a segment's header and first block are not of one write",
+    {"a segment's header and first block come from different writes",
      "H1:1 B1@1:1+10<0 H2:11<10 B2@1:11+1<10e2", WAL_OPENED, 10, 1},
-    {"a cut segment's header would continue a later opening",
+    {"a discarded segment's header appears to continue a later epoch",
      "H1:1 B1@1:1+10<0e2 H2:11<10 B2@1:11+1<10", WAL_OPENED, 10, 0},
 
-    {"a notice ends a segment", "H1:1 B1@1:1+10<0 B1@2:11+0<10 H2:11<10 B2@1:11+1<10", WAL_OPENED,
-     11, 0},
-    {"a damaged notice harms nobody", "H1:1 B1@1:1+10<0 B1@2:11+0<10x H2:11<10 B2@1:11+1<10",
+    {"an empty block ends a segment", "H1:1 B1@1:1+10<0 B1@2:11+0<10 H2:11<10 B2@1:11+1<10",
+     WAL_OPENED, 11, 0},
+    {"a damaged empty block is harmless", "H1:1 B1@1:1+10<0 B1@2:11+0<10x H2:11<10 B2@1:11+1<10",
      WAL_OPENED, 11, 0},
 
     {"the only header is damaged", "H1:1x B1@1:1+10<0", WAL_E_CORRUPT, 0, 2},
-    {"zeros alone are no log", "Z1", WAL_E_FORMAT, 0, 2},
+    {"a file of zeros is not a WAL", "Z1", WAL_E_FORMAT, 0, 2},
 };
 
-enum { PAGES = 8, LOG_ID = 0x1234567 };
+enum { PAGES = 8, WAL_ID = 0x1234567 };
 
 static uint64_t number(const char **p)
 {
@@ -126,18 +137,18 @@ static void put_block(struct wal_block_header *h, uint8_t *page)
     for (uint32_t i = 0; i < h->count; i++) {
         uint32_t check;
         struct wal_record r = {.type = WAL_CHOSEN, .group = 1, .replica = 1, .chosen = h->lsn + i};
-        at += wal_record_encode(&r, LOG_ID, at, &check);
+        at += wal_record_encode(&r, WAL_ID, at, &check);
     }
     h->payload = (uint32_t)(at - page - (long)sizeof *h);
     wal_block_encode(h, page);
 }
 
-/* One word of the language above. */
+/* Writes one token of a disk description. */
 static void put_word(struct fake_io *f, const char *p, const char *end)
 {
     bool block = *p == 'B', zeros = *p == 'Z', flip = false;
     uint64_t file = number(&p), page = 0;
-    struct wal_block_header h = {.wal_id = LOG_ID, .sequence = file, .epoch = 1, .oldest = 1};
+    struct wal_block_header h = {.wal_id = WAL_ID, .sequence = file, .epoch = 1, .oldest = 1};
     h.page_index = UINT32_MAX;
     while (p < end) {
         switch (*p) {
@@ -150,7 +161,7 @@ static void put_word(struct fake_io *f, const char *p, const char *end)
         case 'o': h.oldest = number(&p); break;
         case 'm': h.page_index = (uint32_t)number(&p); break;
         case 'x': flip = true, p++; break;
-        default: fail_msg("bad word at '%s'", p);
+        default: fail_msg("invalid disk description at '%s'", p);
         }
     }
     char name[32];
@@ -160,7 +171,7 @@ static void put_word(struct fake_io *f, const char *p, const char *end)
     io_file_close(&f->io, handle);
     uint8_t *data = fake_find(f, name)->data + page * IO_BLOCK;
     if (h.page_index == UINT32_MAX) h.page_index = (uint32_t)page;
-    struct wal_segment_header s = {.wal_id = LOG_ID,
+    struct wal_segment_header s = {.wal_id = WAL_ID,
                                    .sequence = h.sequence,
                                    .epoch = h.epoch,
                                    .lsn = h.lsn,
@@ -170,7 +181,8 @@ static void put_word(struct fake_io *f, const char *p, const char *end)
         put_block(&h, data);
     else if (!zeros)
         wal_segment_header_encode(&s, data);
-    if (flip) data[block ? 70 : 18] ^= 4; /* in the place; in the version */
+    /* Either byte is covered by the header's checksum. */
+    if (flip) data[block ? 70 : 18] ^= 4;
 }
 
 static void put_disk(struct fake_io *f, const char *disk)
@@ -192,8 +204,9 @@ static void ignore_line(void *ctx, const char *text)
     (void)text;
 }
 
-/* Else a sequence that is given out again would be there twice. */
-static void expect_no_header_beyond_the_cut(const struct rig *g)
+/* Opening must erase the headers of discarded segments. Otherwise a reused sequence number would
+ * appear in two files. */
+static void expect_no_header_beyond_the_tail(const struct rig *g)
 {
     for (uint32_t i = 0; i < g->f.file_count; i++) {
         const struct fake_file *f = &g->f.file[i];
@@ -205,7 +218,7 @@ static void expect_no_header_beyond_the_cut(const struct rig *g)
     }
 }
 
-TEST(each_kind_of_damage_is_told_from_a_torn_write)
+TEST(each_kind_of_corruption_is_distinguished_from_a_torn_write)
 {
     for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
         const struct row *row = &rows[i];
@@ -217,20 +230,20 @@ TEST(each_kind_of_damage_is_told_from_a_torn_write)
         uint64_t last = g.replayed_count ? g.replayed[g.replayed_count - 1].r.chosen : 0;
         if (e != row->result || (!e && (last != row->last || wal_synced(g.l) != last)) ||
             print != row->print)
-            fail_msg("%s: result %d (%s), last %d, print %d", row->what, e, g.error, (int)last,
-                     print);
+            fail_msg("%s: result %d (%s), last %d, print %d", row->description, e, g.error,
+                     (int)last, print);
         for (uint32_t k = 1; k < g.replayed_count; k++)
             assert_true(g.replayed[k].r.chosen == g.replayed[k - 1].r.chosen + 1);
-        /* a line for the operator: damage, or a torn tail that was cut */
+        /* The operator gets a message for corruption and for a discarded torn tail. */
         assert_int_equal(strlen(g.error) > 0, e != WAL_OPENED || row->print == 1);
-        if (!e) expect_no_header_beyond_the_cut(&g);
+        if (!e) expect_no_header_beyond_the_tail(&g);
         rig_deinit(&g);
     }
 }
 
-/* What was cut once stays cut: after the next opening wrote its first block, and also if that write
- * is lost. */
-TEST(every_cut_is_final)
+/* A discarded tail must not reappear, whether or not the first write after the open reaches the
+ * disk. */
+TEST(a_truncated_tail_never_reappears)
 {
     for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
         const struct row *row = &rows[i];
@@ -244,7 +257,7 @@ TEST(every_cut_is_final)
             rig_crash(&g, landed ? UINT64_MAX : 0);
             rig_start(&g);
             uint64_t last = g.replayed_count ? g.replayed[g.replayed_count - 1].r.chosen : 0;
-            if (last != row->last) fail_msg("%s: last %d", row->what, (int)last);
+            if (last != row->last) fail_msg("%s: last %d", row->description, (int)last);
             rig_append_promise(&g, 9, 5);
             rig_settle(&g);
             rig_crash(&g, 0);
@@ -255,7 +268,7 @@ TEST(every_cut_is_final)
     }
 }
 
-TEST(a_file_of_another_format_version_or_another_log_is_named)
+TEST(a_file_of_another_format_version_or_another_wal_is_reported)
 {
     struct rig g;
     rig_init(&g, 1, PAGES * IO_BLOCK);

@@ -1,9 +1,10 @@
-/* The log against a naive model under random appends, floors, drops, reads, full disks, crashes and
- * flipped bits: what was reported synced is replayed, nothing is invented, order is kept, promises
- * and live entries survive collection, reads return what was appended.
+/* Compares the WAL with a reference model under random appends, floor changes, drops, reads, full
+ * disks, crashes and bit flips. Every record that was reported durable is replayed in order, and no
+ * record is invented. Promises and live entries survive garbage collection, and reads return the
+ * appended data.
  *
- * Every record but a drop carries a serial (as its ballot's round, or its watermark), so a replayed
- * record says which appended one it is. */
+ * Every record except a drop carries a serial number as its ballot's round or its watermark. The
+ * serial identifies the appended record that a replayed one corresponds to. */
 #include "test.h"
 
 #include "base/mem.h"
@@ -11,11 +12,11 @@
 
 enum { SEGMENT = 16 * IO_BLOCK, GROUPS = 6, POSITIONS = 4000, SERIALS = 20000 };
 
-struct said { /* what was appended */
+struct appended { /* A record that the test has appended. */
     uint8_t type;
     uint32_t group;
     uint64_t position;
-    uint64_t serial; /* 0: a drop */
+    uint64_t serial; /* 0 for a drop. */
     uint64_t lsn;
     uint32_t size;
 };
@@ -23,14 +24,14 @@ struct said { /* what was appended */
 struct model {
     struct rig g;
     struct prng random;
-    struct said *said;
+    struct appended *appended;
     uint32_t count;
     uint64_t serial;
     uint64_t next[GROUPS], floor[GROUPS];
-    uint64_t reads, hits, crashes, cuts;
+    uint64_t reads, hits, crashes, truncations;
 };
 
-/* What a list of records means. */
+/* The state that results from a sequence of records. */
 struct state {
     bool there[GROUPS];
     uint64_t promise[GROUPS];
@@ -44,30 +45,31 @@ static void value_of(uint64_t serial, uint32_t size, uint8_t *out)
 
 /* ---- appending ---- */
 
-static void say(struct model *m, struct said said, const struct wal_record *r)
+static void append_record(struct model *m, struct appended appended, const struct wal_record *r)
 {
-    said.lsn = wal_append(m->g.l, r);
-    m->said = mem_realloc(m->said, (m->count + 1) * sizeof *m->said);
-    m->said[m->count++] = said;
+    appended.lsn = wal_append(m->g.l, r);
+    m->appended = mem_realloc(m->appended, (m->count + 1) * sizeof *m->appended);
+    m->appended[m->count++] = appended;
 }
 
-static struct wal_record record_of(const struct said *said, uint8_t *value)
+static struct wal_record record_of(const struct appended *appended, uint8_t *value)
 {
-    struct wal_record r = {
-        .type = said->type, .group = said->group, .replica = (uint16_t)(said->group + 1)};
-    if (said->type == WAL_PROMISE) r.promised = paxos_ballot_make(said->serial, 1);
-    if (said->type == WAL_CHOSEN) r.chosen = said->serial;
-    if (said->type != WAL_ENTRY) return r;
-    value_of(said->serial, said->size, value);
-    r.chosen = said->serial;
-    r.value = bytes_of(value, said->size);
-    r.entry = (struct paxos_entry){.position = said->position,
-                                   .ballot = paxos_ballot_make(said->serial, 1),
-                                   .origin = said->serial,
-                                   .base = {said->position - 1, said->serial + 1},
-                                   .hash = said->serial * 3,
-                                   .size = said->size,
-                                   .kind = said->size ? PAXOS_DATA : PAXOS_NOOP};
+    struct wal_record r = {.type = appended->type,
+                           .group = appended->group,
+                           .replica = (uint16_t)(appended->group + 1)};
+    if (appended->type == WAL_PROMISE) r.promised = paxos_ballot_make(appended->serial, 1);
+    if (appended->type == WAL_CHOSEN) r.chosen = appended->serial;
+    if (appended->type != WAL_ENTRY) return r;
+    value_of(appended->serial, appended->size, value);
+    r.chosen = appended->serial;
+    r.value = bytes_of(value, appended->size);
+    r.entry = (struct paxos_entry){.position = appended->position,
+                                   .ballot = paxos_ballot_make(appended->serial, 1),
+                                   .origin = appended->serial,
+                                   .base = {appended->position - 1, appended->serial + 1},
+                                   .hash = appended->serial * 3,
+                                   .size = appended->size,
+                                   .kind = appended->size ? PAXOS_DATA : PAXOS_NOOP};
     return r;
 }
 
@@ -77,20 +79,20 @@ static void append(struct model *m, uint8_t type, uint32_t group, uint64_t posit
     uint32_t limit = prng_chance(&m->random, 20000)    ? 40000
                      : prng_chance(&m->random, 200000) ? 3000
                                                        : 200;
-    struct said said = {.type = type,
-                        .group = group,
-                        .position = position,
-                        .serial = type == WAL_DROP ? 0 : ++m->serial,
-                        .size = (uint32_t)prng_below(&m->random, limit)};
+    struct appended appended = {.type = type,
+                                .group = group,
+                                .position = position,
+                                .serial = type == WAL_DROP ? 0 : ++m->serial,
+                                .size = (uint32_t)prng_below(&m->random, limit)};
     if (m->count >= SERIALS) return;
-    struct wal_record r = record_of(&said, value);
-    say(m, said, &r);
+    struct wal_record r = record_of(&appended, value);
+    append_record(m, appended, &r);
 }
 
 static void append_something(struct model *m)
 {
-    uint32_t group = (uint32_t)prng_below(
-        &m->random, prng_chance(&m->random, 700000) ? 2 : GROUPS); /* some are colder */
+    /* Most appends go to two hot groups. */
+    uint32_t group = (uint32_t)prng_below(&m->random, prng_chance(&m->random, 700000) ? 2 : GROUPS);
     uint64_t next = m->next[group], dice = prng_below(&m->random, 1000);
     if (wal_space_state(m->g.l) == WAL_SPACE_NONE || next + 1 >= POSITIONS) return;
     if (dice < 800)
@@ -122,7 +124,7 @@ struct model_read {
 static uint64_t latest(const struct model *m, uint32_t group, uint64_t position)
 {
     for (uint32_t i = m->count; i-- > 0;) {
-        const struct said *s = &m->said[i];
+        const struct appended *s = &m->appended[i];
         if (s->group != group) continue;
         if (s->type == WAL_DROP) return 0;
         if (s->type == WAL_ENTRY && s->position == position) return s->serial;
@@ -130,27 +132,28 @@ static uint64_t latest(const struct model *m, uint32_t group, uint64_t position)
     return 0;
 }
 
-static const struct said *said_by_serial(const struct model *m, uint64_t serial)
+static const struct appended *appended_by_serial(const struct model *m, uint64_t serial)
 {
     for (uint32_t i = m->count; i-- > 0;)
-        if (m->said[i].serial == serial) return &m->said[i];
+        if (m->appended[i].serial == serial) return &m->appended[i];
     return NULL;
 }
 
 static void expect_same(const struct model *m, const struct wal_record *r, uint64_t serial)
 {
     static uint8_t value[SEGMENT];
-    const struct said *said = said_by_serial(m, serial);
-    if (!said) fail_msg("record with serial %d was never appended", (int)serial);
-    struct wal_record expected = record_of(said, value);
+    const struct appended *appended = appended_by_serial(m, serial);
+    if (!appended) fail_msg("record with serial %d was never appended", (int)serial);
+    struct wal_record expected = record_of(appended, value);
     assert_int_equal(r->group, expected.group);
     assert_int_equal(r->replica, expected.replica);
     if (r->type != WAL_ENTRY)
-        return; /* a moved promise carries a later watermark, and may stem from an entry */
+        return; /* A rewritten promise has a later watermark and may derive from an entry. */
     assert_int_equal(r->type, expected.type);
-    /* A moved entry carries the latest watermark of its group, for its first record may die. */
+    /* A rewritten entry carries its group's latest watermark, because the segment that first
+     * recorded that watermark may be retired. */
     if (r->chosen != expected.chosen) {
-        const struct said *later = said_by_serial(m, r->chosen);
+        const struct appended *later = appended_by_serial(m, r->chosen);
         assert_true(r->chosen > expected.chosen && later && later->group == r->group);
     }
     assert_true(r->entry.position == expected.entry.position);
@@ -216,7 +219,8 @@ static void fold(struct state *s, uint8_t type, uint32_t group, uint64_t positio
     if (type != WAL_CHOSEN && serial > s->promise[group]) s->promise[group] = serial;
 }
 
-/* Checks each replayed record and their order, folds them, and cuts the model to what survived. */
+/* Checks the replayed records and their order, folds them into `replayed`, and truncates the model
+ * to the records that survived. */
 static void take_replay(struct model *m, uint64_t reported, struct state *replayed)
 {
     uint64_t last = 0, drops = 0;
@@ -230,14 +234,15 @@ static void take_replay(struct model *m, uint64_t reported, struct state *replay
     }
     uint32_t kept = 0;
     for (uint32_t i = 0; i < m->count; i++)
-        if (m->said[i].serial && m->said[i].serial <= last) kept = i + 1;
-    while (drops && kept < m->count && m->said[kept].type == WAL_DROP) kept++, drops--;
+        if (m->appended[i].serial && m->appended[i].serial <= last) kept = i + 1;
+    while (drops && kept < m->count && m->appended[kept].type == WAL_DROP) kept++, drops--;
     for (uint32_t i = kept; i < m->count; i++) {
-        if (m->said[i].lsn <= reported)
-            fail_msg("record %u (type %d, lsn %d) was reported synced (up to %d) and is gone", i,
-                     m->said[i].type, (int)m->said[i].lsn, (int)reported);
+        if (m->appended[i].lsn <= reported)
+            fail_msg("record %u (type %d, LSN %d) was reported durable (up to LSN %d) but was not "
+                     "replayed",
+                     i, m->appended[i].type, (int)m->appended[i].lsn, (int)reported);
     }
-    m->cuts += kept < m->count;
+    m->truncations += kept < m->count;
     m->count = kept;
 }
 
@@ -246,7 +251,8 @@ static void compare(struct model *m, uint64_t reported)
     struct state *expected = mem_zalloc(sizeof *expected), *replayed = mem_zalloc(sizeof *replayed);
     take_replay(m, reported, replayed);
     for (uint32_t i = 0; i < m->count; i++)
-        fold(expected, m->said[i].type, m->said[i].group, m->said[i].position, m->said[i].serial);
+        fold(expected, m->appended[i].type, m->appended[i].group, m->appended[i].position,
+             m->appended[i].serial);
     for (uint32_t group = 0; group < GROUPS; group++) {
         assert_int_equal(replayed->there[group], expected->there[group]);
         assert_int_equal(wal_has_group(m->g.l, group), expected->there[group]);
@@ -267,8 +273,8 @@ static void restart(struct model *m)
         wal_set_floor(m->g.l, group, m->floor[group]);
         if (m->next[group] < m->floor[group]) m->next[group] = m->floor[group];
     }
-    /* lsns begin anew behind what was replayed: what the model keeps is synced. */
-    for (uint32_t i = 0; i < m->count; i++) m->said[i].lsn = 0;
+    /* LSNs restart after the replayed records. All records still in the model are durable. */
+    for (uint32_t i = 0; i < m->count; i++) m->appended[i].lsn = 0;
 }
 
 static void crash(struct model *m)
@@ -281,7 +287,7 @@ static void crash(struct model *m)
     restart(m);
 }
 
-/* ---- the runs ---- */
+/* ---- random runs ---- */
 
 static void relieve(struct model *m)
 {
@@ -309,7 +315,8 @@ static void step(struct model *m)
     else if (dice < 990)
         relieve(m);
     else if (dice < 994)
-        m->g.f.room = prng_chance(&m->random, 500000) ? 0 : INT64_MAX, m->g.f.now += WAL_RETRY_NS;
+        m->g.f.free_bytes = prng_chance(&m->random, 500000) ? 0 : INT64_MAX,
+        m->g.f.now += WAL_RETRY_NS;
     else if (dice < 996)
         wal_check(m->g.l);
 }
@@ -327,11 +334,11 @@ static void model_init(struct model *m, uint64_t seed)
 static void model_deinit(struct model *m)
 {
     rig_deinit(&m->g);
-    mem_free(m->said);
+    mem_free(m->appended);
 }
 
-/* Reads are begun and finished between crashes, for one that a crash swallows would never be freed.
- */
+/* Completes all reads before returning, because a read that a crash interrupts would never be
+ * freed. */
 static void read_some(struct model *m)
 {
     for (int i = 0; i < 5; i++) start_read(m);
@@ -340,9 +347,9 @@ static void read_some(struct model *m)
     rig_settle(&m->g);
 }
 
-TEST(a_log_that_crashes_at_random_agrees_with_a_naive_model)
+TEST(the_wal_agrees_with_a_reference_model_under_random_crashes)
 {
-    uint64_t reads = 0, hits = 0, cuts = 0, recycled = 0;
+    uint64_t reads = 0, hits = 0, truncations = 0, recycled = 0;
     for (uint64_t seed = 1; seed <= 40; seed++) {
         struct model m;
         model_init(&m, seed);
@@ -353,23 +360,23 @@ TEST(a_log_that_crashes_at_random_agrees_with_a_naive_model)
             recycled += m.g.l->stats.recycled;
             crash(&m);
         }
-        m.g.f.room = INT64_MAX;
+        m.g.f.free_bytes = INT64_MAX;
         m.g.f.now += WAL_RETRY_NS;
         for (int i = 0; i < 4; i++) rig_settle(&m.g);
         assert_true(wal_synced(m.g.l) == wal_appended(m.g.l));
         recycled += m.g.l->stats.recycled;
         crash(&m);
-        reads += m.reads, hits += m.hits, cuts += m.cuts;
+        reads += m.reads, hits += m.hits, truncations += m.truncations;
         model_deinit(&m);
     }
-    print_message("%d reads, %d found, %d cuts, %d recycled\n", (int)reads, (int)hits, (int)cuts,
-                  (int)recycled);
-    /* The runs did meet what they are for. */
-    assert_true(reads > 1000 && hits > reads / 4 && cuts > 50 && recycled > 300);
+    print_message("%d reads, %d found, %d truncated tails, %d recycled segments\n", (int)reads,
+                  (int)hits, (int)truncations, (int)recycled);
+    /* The runs must have exercised every kind of event. */
+    assert_true(reads > 1000 && hits > reads / 4 && truncations > 50 && recycled > 300);
 }
 
-/* Damage anywhere in what was proven durable is either noticed or harmless (padding, old lives);
- * never a silent loss. */
+/* Damage to data that is proven durable must be detected, unless it hits padding or stale blocks of
+ * a recycled file. It must never cause a silent loss. */
 TEST(a_flipped_bit_or_a_lost_page_is_noticed_or_harmless)
 {
     uint32_t noticed = 0, harmless = 0;
@@ -377,20 +384,21 @@ TEST(a_flipped_bit_or_a_lost_page_is_noticed_or_harmless)
         struct model m;
         model_init(&m, seed);
         for (int i = 0; i < 600; i++) step(&m);
-        m.g.f.room = INT64_MAX;
+        m.g.f.free_bytes = INT64_MAX;
         for (int i = 0; i < 4; i++) {
-            m.g.f.now += WAL_RETRY_NS; /* idle: the beat is written */
+            m.g.f.now += WAL_RETRY_NS; /* The idle WAL writes a marker record. */
             rig_settle(&m.g);
         }
         const struct wal_segment *s = m.g.l->segment[prng_below(&m.random, m.g.l->segment_count)];
         uint64_t at = prng_below(&m.random,
                                  s == m.g.l->segment[m.g.l->segment_count - 1] ? s->end : s->bytes);
         uint64_t page = at & ~(uint64_t)(IO_BLOCK - 1);
-        if (prng_chance(&m.random, 500000))
-            fake_flip(&m.g.f, s->name, at);
+        if (prng_chance(&m.random, 500000)) fake_flip(&m.g.f, s->name, at);
+        /* Simulates a lost write. */
         else
-            memset(fake_find(&m.g.f, s->name)->data + page, 0, IO_BLOCK); /* never arrived */
-        uint64_t reported = m.g.synced - 1; /* the beat itself is not proven, and nobody's */
+            memset(fake_find(&m.g.f, s->name)->data + page, 0, IO_BLOCK);
+        /* The marker itself is not proven durable and holds no data. */
+        uint64_t reported = m.g.synced - 1;
         rig_crash(&m.g, 0);
         enum wal_open_result e = rig_open(&m.g);
         if (e) {

@@ -1,5 +1,5 @@
-/* The bytes of records, blocks and segment headers: what is written is read, and nothing else is
- * taken for it. */
+/* Tests for the encoding of WAL records, blocks and segment headers. Valid data round-trips, and
+ * damaged or foreign data is rejected. */
 #include "test.h"
 
 #include "base/hash.h"
@@ -40,7 +40,7 @@ static bool same(const struct wal_record *a, const struct wal_record *b)
            x->hash == y->hash && x->size == y->size && x->kind == y->kind;
 }
 
-TEST(a_record_is_read_as_it_was_written_and_no_prefix_or_flip_of_it_is)
+TEST(a_record_round_trips_and_truncations_and_bit_flips_are_rejected)
 {
     struct prng p;
     uint8_t value[300], out[512];
@@ -51,7 +51,7 @@ TEST(a_record_is_read_as_it_was_written_and_no_prefix_or_flip_of_it_is)
         uint32_t check, check_back;
         size_t size = wal_record_encode(&r, ID, out, &check);
         assert_true(size <= wal_record_size_max(&r));
-        uint8_t *exact = mem_dup(out, size); /* so that a sanitizer sees an overrun */
+        uint8_t *exact = mem_dup(out, size); /* The exact size lets ASan detect an overrun. */
         struct bytes in = bytes_of(exact, size);
         assert_true(wal_record_decode(&in, ID, &back, &check_back));
         assert_true(in.size == 0 && check == check_back && same(&r, &back));
@@ -67,8 +67,8 @@ TEST(a_record_is_read_as_it_was_written_and_no_prefix_or_flip_of_it_is)
     }
 }
 
-/* A body with a right checksum that no writer of ours made. */
-static bool takes(const void *body, uint32_t size)
+/* Returns true if a crafted record body with a valid checksum decodes. */
+static bool decodes(const void *body, uint32_t size)
 {
     uint8_t out[128];
     struct wal_record r;
@@ -83,24 +83,26 @@ static bool takes(const void *body, uint32_t size)
 
 TEST(a_malformed_body_is_refused_even_with_a_right_checksum)
 {
-    assert_true(takes("\x04\x01\x01", 3)); /* a beat */
-    assert_false(takes("", 0));
-    assert_false(takes("\x00\x01\x01", 3)); /* no such type */
-    assert_false(takes("\x06\x01\x01", 3));
-    assert_false(takes("\x04\x01\x01\x00", 4)); /* something behind it */
-    assert_false(takes("\x04\x01", 2));
-    assert_false(takes("\x04\x01\x80\x80\x04", 5));         /* a replica beyond 16 bits */
-    assert_false(takes("\x04\x80\x80\x80\x80\x10\x01", 7)); /* a group beyond 32 */
-    assert_true(takes("\x03\x01\x01\x05", 4));
+    assert_true(decodes("\x04\x01\x01", 3)); /* A marker record. */
+    assert_false(decodes("", 0));
+    assert_false(decodes("\x00\x01\x01", 3)); /* An unknown type. */
+    assert_false(decodes("\x06\x01\x01", 3));
+    assert_false(decodes("\x04\x01\x01\x00", 4)); /* A trailing byte. */
+    assert_false(decodes("\x04\x01", 2));
+    assert_false(decodes("\x04\x01\x80\x80\x04", 5));         /* A replica id above 16 bits. */
+    assert_false(decodes("\x04\x80\x80\x80\x80\x10\x01", 7)); /* A group id above 32 bits. */
+    assert_true(decodes("\x03\x01\x01\x05", 4));
+    assert_false(decodes("\x03\x01\x01\xff\xff\xff\xff\xff\xff\xff\xff\xff\x02",
+                         13)); /* A varint above 64 bits. */
+    assert_true(decodes("\x02\x01\x01\x01\x00\x01\x01\x01\x00\x00hhhhhhhh", 18));
+    /* Position 0. */
+    assert_false(decodes("\x02\x01\x01\x01\x00\x00\x01\x01\x00\x00hhhhhhhh", 18));
     assert_false(
-        takes("\x03\x01\x01\xff\xff\xff\xff\xff\xff\xff\xff\xff\x02", 13)); /* a varint beyond 64 */
-    assert_true(takes("\x02\x01\x01\x01\x00\x01\x01\x01\x00\x00hhhhhhhh", 18));
-    assert_false(takes("\x02\x01\x01\x01\x00\x00\x01\x01\x00\x00hhhhhhhh", 18)); /* position 0 */
-    assert_false(takes("\x02\x01\x01\x03\x00\x01\x01\x01\x00\x00hhhhhhhh", 18)); /* no such kind */
-    assert_false(takes("\x02\x01\x01\x01\x00\x01\x01\x01\x00\x00hhhhhhh", 17));
+        decodes("\x02\x01\x01\x03\x00\x01\x01\x01\x00\x00hhhhhhhh", 18)); /* An unknown kind. */
+    assert_false(decodes("\x02\x01\x01\x01\x00\x01\x01\x01\x00\x00hhhhhhh", 17));
 }
 
-TEST(a_block_is_taken_only_whole_in_its_place_and_of_its_log)
+TEST(a_block_is_accepted_only_if_intact_at_its_offset_and_from_the_same_wal)
 {
     static uint8_t page[2 * IO_BLOCK];
     struct wal_block_header h = {.wal_id = ID,
@@ -128,7 +130,7 @@ TEST(a_block_is_taken_only_whole_in_its_place_and_of_its_log)
         if (at >= offsetof(struct wal_block_header, reserved) + 4 && at < sizeof h) continue;
         page[at] ^= 1;
         if (wal_block_decode(in, ID, 5 * IO_BLOCK, &back))
-            fail_msg("a flip at %zu went unnoticed", at);
+            fail_msg("a bit flip at offset %zu was not detected", at);
         page[at] ^= 1;
     }
     assert_true(wal_block_decode(in, ID, 5 * IO_BLOCK, &back));

@@ -1,4 +1,5 @@
-/* The log on a fake disk: group commit, segments, garbage, reading back, full and failing disks. */
+/* Tests for the WAL on a fake disk: group commit, segments, garbage collection, reads, and full or
+ * failing disks. */
 #include "test.h"
 
 #include "base/mem.h"
@@ -11,7 +12,7 @@ enum { SEGMENT = 16 * IO_BLOCK };
     rig_init(&name, __LINE__, SEGMENT);                                                            \
     rig_start(&name)
 
-/* A value that takes about `size` bytes on disk. */
+/* Returns a value that takes about `size` bytes on disk. */
 static const char *filler(size_t size)
 {
     static char text[SEGMENT];
@@ -20,8 +21,8 @@ static const char *filler(size_t size)
     return text;
 }
 
-/* Appends entries of a group until the log has gone on to a new segment; returns the next position.
- */
+/* Appends entries to a group until the WAL has moved to a new segment. Returns the next
+ * position. */
 static uint64_t fill_segment(struct rig *g, uint32_t group, uint64_t position)
 {
     uint64_t sequence = g->l->segment[g->l->segment_count - 1]->sequence;
@@ -33,7 +34,7 @@ static uint64_t fill_segment(struct rig *g, uint32_t group, uint64_t position)
     return position;
 }
 
-TEST(what_was_synced_comes_back_in_order_with_all_its_fields)
+TEST(synced_records_are_replayed_in_order_with_all_their_fields)
 {
     RIG(g);
     struct wal_record e = rig_entry(3, 41, 6, BYTES("hello"));
@@ -66,13 +67,13 @@ TEST(what_was_synced_comes_back_in_order_with_all_its_fields)
     rig_deinit(&g);
 }
 
-TEST(what_a_turn_appends_leaves_as_one_write_and_at_most_two_are_in_flight)
+TEST(each_loop_iteration_starts_one_write_and_at_most_two_are_in_flight)
 {
     RIG(g);
     rig_settle(&g);
     uint64_t before = g.f.writes;
     rig_append_entry(&g, 1, 1, 1, "value");
-    assert_true(g.f.writes == before); /* nothing leaves before the end of the turn */
+    assert_true(g.f.writes == before); /* No write starts before the loop iteration ends. */
     wal_end_iteration(g.l);
     assert_true(g.f.writes == before + 1);
     for (uint64_t i = 2; i <= 5; i++) {
@@ -82,18 +83,18 @@ TEST(what_a_turn_appends_leaves_as_one_write_and_at_most_two_are_in_flight)
     assert_true(g.f.writes == before + 2);
     fake_run_one(&g.f, 0);
     wal_end_iteration(g.l);
-    assert_true(g.f.writes == before + 3); /* the three that queued meanwhile, together */
+    assert_true(g.f.writes == before + 3); /* One write holds the three queued entries. */
     rig_settle(&g);
     assert_true(wal_synced(g.l) == wal_appended(g.l));
     rig_deinit(&g);
 }
 
-TEST(behind_a_write_of_many_records_the_next_gathers_until_that_ends_or_is_slow)
+TEST(appends_are_batched_behind_a_large_write_until_it_completes_or_is_slow)
 {
     RIG(g);
     rig_settle(&g);
     uint64_t before = g.f.writes, position = 0;
-    for (int turn = 0; turn < 3; turn++) {
+    for (int iteration = 0; iteration < 3; iteration++) {
         for (int i = 0; i < 10; i++) rig_append_entry(&g, 1, ++position, 1, "value");
         wal_end_iteration(g.l);
     }
@@ -136,14 +137,14 @@ TEST(a_write_that_never_completed_is_never_reported_even_if_a_later_one_landed)
     wal_end_iteration(g.l);
     rig_append_entry(&g, 1, 3, 1, "landed");
     wal_end_iteration(g.l);
-    rig_crash(&g, 2); /* the second write landed, the first did not */
+    rig_crash(&g, 2); /* Only the second write reaches the disk. */
     rig_start(&g);
     assert_non_null(rig_replayed_entry(&g, 1, 1));
     assert_null(rig_replayed_entry(&g, 1, 2));
     assert_null(rig_replayed_entry(&g, 1, 3));
 
-    /* A write of the first one's size, so that the second one's leftover lies right behind it, with
-     * just the lsn that follows. */
+    /* This write has the same size as the lost one. The discarded second write therefore follows it
+     * directly and has the next LSN. */
     rig_append_entry(&g, 1, 2, 2, "new");
     wal_end_iteration(g.l);
     rig_crash(&g, 1);
@@ -153,7 +154,7 @@ TEST(a_write_that_never_completed_is_never_reported_even_if_a_later_one_landed)
     rig_deinit(&g);
 }
 
-TEST(a_log_goes_on_over_segments_whose_files_were_made_before_they_were_needed)
+TEST(the_wal_continues_across_preallocated_segments)
 {
     RIG(g);
     uint64_t next = 1;
@@ -178,7 +179,7 @@ TEST(an_entry_that_does_not_fit_into_the_rest_of_a_segment_starts_the_next)
     rig_crash(&g, 0);
     rig_start(&g);
     assert_int_equal(g.replayed_count, 3);
-    assert_int_equal(strlen(rig_read(&g, 1, 2)), 255); /* as much as the rig keeps */
+    assert_int_equal(strlen(rig_read(&g, 1, 2)), 255); /* rig_read truncates to 255 bytes. */
     assert_string_equal(rig_read(&g, 1, 3), "small");
     rig_deinit(&g);
 }
@@ -253,7 +254,7 @@ TEST(a_range_is_read_in_order_within_its_budget)
     rig_deinit(&g);
 }
 
-TEST(what_is_below_the_floor_is_not_read_any_more)
+TEST(entries_below_the_floor_cannot_be_read)
 {
     RIG(g);
     for (uint64_t i = 1; i <= 300; i++) rig_append_entry(&g, 1, i, 1, "v");
@@ -263,7 +264,7 @@ TEST(what_is_below_the_floor_is_not_read_any_more)
     assert_true(wal_first(g.l, 1) == 130);
     assert_string_equal(rig_read(&g, 1, 129), "-");
     assert_string_equal(rig_read(&g, 1, 130), "v");
-    wal_set_floor(g.l, 1, 100); /* never goes back */
+    wal_set_floor(g.l, 1, 100); /* The floor never decreases. */
     assert_true(wal_first(g.l, 1) == 130);
     wal_set_floor(g.l, 1, 301);
     wal_check(g.l);
@@ -271,13 +272,13 @@ TEST(what_is_below_the_floor_is_not_read_any_more)
     rig_append_entry(&g, 1, 300, 2, "late");
     assert_true(wal_first(g.l, 1) == 0 && g.l->segment[0]->live == 0);
     assert_string_equal(rig_read(&g, 1, 300), "-");
-    rig_append_entry(&g, 1, 90000000000, 1, "far"); /* after a snapshot */
+    rig_append_entry(&g, 1, 90000000000, 1, "far"); /* As after a snapshot install. */
     assert_true(wal_first(g.l, 1) == 90000000000);
     assert_string_equal(rig_read(&g, 1, 90000000000), "far");
     rig_deinit(&g);
 }
 
-TEST(a_damaged_record_is_not_handed_out)
+TEST(a_damaged_record_is_not_returned)
 {
     RIG(g);
     rig_append_entry(&g, 1, 1, 1, "sound");
@@ -293,9 +294,9 @@ TEST(a_damaged_record_is_not_handed_out)
     rig_deinit(&g);
 }
 
-/* The disk lost the latest write of that place, say, and gives an older record, as sound, of the
- * same position. */
-TEST(a_sound_record_that_is_not_the_one_appended_is_not_handed_out)
+/* Simulates a lost or misdirected write: the disk returns an older record for the same log
+ * position, with a valid checksum. */
+TEST(a_stale_record_with_a_valid_checksum_is_not_returned)
 {
     RIG(g);
     rig_append_entry(&g, 1, 1, 1, "old");
@@ -311,7 +312,7 @@ TEST(a_sound_record_that_is_not_the_one_appended_is_not_handed_out)
     rig_deinit(&g);
 }
 
-TEST(an_entry_replaced_during_a_read_is_not_handed_out)
+TEST(an_entry_replaced_during_a_read_is_not_returned)
 {
     RIG(g);
     rig_append_entry(&g, 1, 1, 1, "v");
@@ -328,7 +329,7 @@ TEST(an_entry_replaced_during_a_read_is_not_handed_out)
     rig_deinit(&g);
 }
 
-TEST(a_group_dropped_during_a_read_is_not_handed_out)
+TEST(entries_of_a_group_dropped_during_a_read_are_not_returned)
 {
     RIG(g);
     rig_append_entry(&g, 1, 1, 1, "v");
@@ -345,7 +346,7 @@ TEST(a_group_dropped_during_a_read_is_not_handed_out)
     rig_deinit(&g);
 }
 
-TEST(a_segment_in_which_nothing_counts_is_used_again)
+TEST(a_segment_without_live_records_is_recycled)
 {
     RIG(g);
     uint64_t next = 1;
@@ -367,7 +368,7 @@ TEST(a_segment_in_which_nothing_counts_is_used_again)
     rig_deinit(&g);
 }
 
-TEST(a_promise_that_lives_only_in_a_dying_segment_is_moved_first)
+TEST(a_promise_is_rewritten_before_its_only_segment_is_retired)
 {
     RIG(g);
     rig_append_promise(&g, 5, 77);
@@ -390,7 +391,7 @@ TEST(a_promise_that_lives_only_in_a_dying_segment_is_moved_first)
     rig_deinit(&g);
 }
 
-TEST(a_segment_dies_only_when_what_replaced_its_records_is_on_disk)
+TEST(a_segment_is_retired_only_after_its_rewritten_records_are_durable)
 {
     RIG(g);
     rig_append_promise(&g, 5, 77);
@@ -398,7 +399,7 @@ TEST(a_segment_dies_only_when_what_replaced_its_records_is_on_disk)
     rig_settle(&g);
     wal_set_floor(g.l, 1, next - 1);
     uint64_t oldest = g.l->segment[0]->sequence;
-    wal_end_iteration(g.l); /* the promise is appended again, and being written */
+    wal_end_iteration(g.l); /* The promise is appended again, and its write is in flight. */
     wal_end_iteration(g.l);
     assert_true(g.l->segment[0]->sequence == oldest);
     rig_crash(&g, 0);
@@ -443,7 +444,7 @@ TEST(a_replaced_entry_holds_its_segment_until_its_successor_is_on_disk)
     rig_deinit(&g);
 }
 
-TEST(a_death_is_on_disk_only_with_a_block_that_says_so)
+TEST(a_retirement_is_durable_only_after_a_later_block_records_it)
 {
     RIG(g);
     uint64_t next = fill_segment(&g, 1, 1);
@@ -463,7 +464,7 @@ TEST(a_death_is_on_disk_only_with_a_block_that_says_so)
     rig_deinit(&g);
 }
 
-TEST(the_few_entries_of_a_cold_group_are_moved_and_a_large_group_is_named)
+TEST(over_quota_a_cold_group_is_rewritten_and_a_large_group_is_reported)
 {
     RIG(g);
     g.l->options.quota_bytes = 3 * SEGMENT;
@@ -493,9 +494,9 @@ TEST(the_few_entries_of_a_cold_group_are_moved_and_a_large_group_is_named)
     rig_deinit(&g);
 }
 
-/* A node tells its peers how far it durably knows what is chosen, and they let go of their entries
- * up there. So the word for it must outlive the segment it was written in. */
-TEST(the_watermark_of_a_cold_group_outlives_the_segment_that_said_it)
+/* A node reports its durable chosen watermark to its peers, which then discard their entries up to
+ * that position. The watermark must therefore outlive the segment in which it was written. */
+TEST(the_watermark_of_a_cold_group_outlives_the_segment_that_recorded_it)
 {
     RIG(g);
     g.l->options.quota_bytes = 3 * SEGMENT;
@@ -507,14 +508,15 @@ TEST(the_watermark_of_a_cold_group_outlives_the_segment_that_said_it)
     wal_set_floor(g.l, 1, next - 10);
     for (int i = 0; i < 4; i++) rig_settle(&g);
     assert_true(g.l->segment[0]->sequence > 2);
-    fill_segment(&g, 1, next); /* a durable block says that the first segments are dead */
+    /* A durable block now records that the first segments are retired. */
+    fill_segment(&g, 1, next);
     rig_settle(&g);
 
     rig_crash(&g, 0);
     rig_start(&g);
     for (uint32_t k = 0; k < g.replayed_count; k++) {
         const struct wal_record *r = &g.replayed[k].r;
-        assert_false(r->group == 2 && r->type == WAL_CHOSEN); /* what was said first is gone */
+        assert_false(r->group == 2 && r->type == WAL_CHOSEN); /* The original record is gone. */
         if (r->group == 2 && r->chosen > known) known = r->chosen;
     }
     assert_true(known == 10);
@@ -554,7 +556,7 @@ TEST(a_segment_is_not_used_again_while_it_is_being_read)
     assert_int_equal(read->pins, 1);
     wal_set_floor(g.l, 1, next);
     for (int i = 0; i < 4;
-         i++) { /* everything completes but the read, which is the oldest operation */
+         i++) { /* Completes everything except the read, which is the oldest operation. */
         rig_append_entry(&g, 2, 2, 1, "y");
         wal_end_iteration(g.l);
         while (g.f.op_count > 1) fake_run_one(&g.f, 1);
@@ -585,11 +587,11 @@ TEST(a_dropped_and_recreated_group_does_not_get_its_old_records_back)
     rig_deinit(&g);
 }
 
-TEST(a_full_disk_holds_appends_back_and_they_leave_when_there_is_room)
+TEST(a_full_disk_delays_appends_until_space_is_available)
 {
     RIG(g);
-    rig_settle(&g); /* there is one spare */
-    g.f.room = 0;
+    rig_settle(&g); /* There is now one spare segment. */
+    g.f.free_bytes = 0;
     assert_int_equal(wal_space_state(g.l), WAL_SPACE_OK);
     uint64_t next = fill_segment(&g, 1, 1);
     rig_settle(&g);
@@ -605,9 +607,9 @@ TEST(a_full_disk_holds_appends_back_and_they_leave_when_there_is_room)
     rig_settle(&g);
     assert_true(wal_synced(g.l) == synced);
 
-    g.f.room = 20 * SEGMENT;
+    g.f.free_bytes = 20 * SEGMENT;
     rig_settle(&g);
-    assert_true(wal_synced(g.l) == synced); /* tried once a second */
+    assert_true(wal_synced(g.l) == synced); /* The WAL retries only once per second. */
     assert_true(wal_deadline(g.l) <= g.f.now + WAL_RETRY_NS);
     g.f.now += WAL_RETRY_NS;
     for (int i = 0; i < 5; i++) rig_settle(&g);
@@ -619,13 +621,13 @@ TEST(a_full_disk_holds_appends_back_and_they_leave_when_there_is_room)
     rig_deinit(&g);
 }
 
-/* The last segment is full, no file can be made, and the only way on is the oldest segment, whose
- * death no block has told yet. */
-TEST(on_a_full_disk_a_segment_that_dies_makes_room_by_itself)
+/* The last segment is full and no file can be created. The WAL can continue only by reusing the
+ * oldest segment, although no block has recorded its retirement yet. */
+TEST(on_a_full_disk_a_retired_segment_is_reused_without_new_space)
 {
     RIG(g);
     rig_settle(&g);
-    g.f.room = 0;
+    g.f.free_bytes = 0;
     uint64_t next = fill_segment(&g, 1, 1), last_of_first = next - 2;
     while (wal_space_state(g.l) != WAL_SPACE_NONE) {
         rig_append_entry(&g, 1, next++, 1, filler(3000));
@@ -643,38 +645,38 @@ TEST(on_a_full_disk_a_segment_that_dies_makes_room_by_itself)
     rig_deinit(&g);
 }
 
-/* What is in memory must fit the disk once more before segments die (L6): the log neither takes
- * that room for a segment nor lets clients fill it. */
-TEST(the_log_leaves_the_engine_the_room_to_flush_in)
+/* Memtables must be flushed before segments can be retired (L6 in store/wal_internal.h). The WAL
+ * neither uses the space reserved for that flush nor lets clients fill it. */
+TEST(the_wal_reserves_disk_space_for_memtable_flushes)
 {
     RIG(g);
     rig_settle(&g);
-    g.f.room = 3 * SEGMENT;
+    g.f.free_bytes = 3 * SEGMENT;
     wal_set_reserve(g.l, SEGMENT, SEGMENT);
-    uint64_t next = fill_segment(&g, 1, 1); /* takes the spare; the room would do for another */
+    uint64_t next = fill_segment(&g, 1, 1); /* Uses the spare. There is space for another one. */
     rig_settle(&g);
     assert_int_equal(wal_space_state(g.l), WAL_SPACE_OK);
     assert_int_equal(g.l->spare_count, 1);
-    assert_true(g.f.room == 2 * SEGMENT);
+    assert_true(g.f.free_bytes == 2 * SEGMENT);
 
-    wal_set_reserve(g.l, 2 * SEGMENT - SEGMENT / 4, 0); /* fits, and hardly more */
+    wal_set_reserve(g.l, 2 * SEGMENT - SEGMENT / 4, 0); /* The reserve barely fits. */
     uint64_t end = fill_segment(&g, 1, next);
     rig_settle(&g);
     g.f.now += WAL_RETRY_NS;
     rig_settle(&g);
-    assert_true(g.f.room == 2 * SEGMENT); /* no segment was made of it */
+    assert_true(g.f.free_bytes == 2 * SEGMENT); /* No segment was created from the reserve. */
     assert_int_equal(wal_space_state(g.l), WAL_SPACE_LOW);
     wal_set_reserve(g.l, 2 * SEGMENT - 1, 0);
     rig_settle(&g);
     assert_int_equal(wal_space_state(g.l), WAL_SPACE_NONE);
 
-    wal_set_floor(g.l, 1, next - 1); /* flushed: the oldest segment dies and is the spare */
+    wal_set_floor(g.l, 1, next - 1); /* After a flush, the oldest segment becomes the spare. */
     wal_set_reserve(g.l, SEGMENT / 4, 0);
     rig_settle(&g);
     rig_append_entry(&g, 1, end, 1, "a block that tells of the death");
     for (int i = 0; i < 4; i++) rig_settle(&g);
     assert_int_equal(g.l->spare_count, 1);
-    assert_true(g.f.room == 2 * SEGMENT);
+    assert_true(g.f.free_bytes == 2 * SEGMENT);
     assert_int_equal(wal_space_state(g.l), WAL_SPACE_OK);
     rig_deinit(&g);
 }
@@ -683,17 +685,17 @@ TEST(a_spare_is_given_up_for_an_engine_that_cannot_write)
 {
     RIG(g);
     rig_settle(&g);
-    g.f.room = 0;
+    g.f.free_bytes = 0;
     assert_int_equal(g.l->spare_count, 1);
     wal_release_spare(g.l);
     rig_settle(&g);
     assert_int_equal(g.l->spare_count, 0);
-    assert_true(g.f.room == SEGMENT);
+    assert_true(g.f.free_bytes == SEGMENT);
     wal_set_reserve(g.l, SEGMENT, 0);
     rig_settle(&g);
-    assert_true(g.f.room == SEGMENT); /* it does not come back at once */
+    assert_true(g.f.free_bytes == SEGMENT); /* The spare is not recreated immediately. */
     assert_int_equal(wal_space_state(g.l), WAL_SPACE_NONE);
-    g.f.room = 3 * SEGMENT;
+    g.f.free_bytes = 3 * SEGMENT;
     wal_set_reserve(g.l, SEGMENT, 0);
     g.f.now += WAL_RETRY_NS;
     for (int i = 0; i < 3; i++) rig_settle(&g);
@@ -713,15 +715,15 @@ TEST(a_failed_write_ends_the_process_and_reports_nothing)
     g.expects_fatal = true;
     if (!setjmp(g.on_fatal)) {
         fake_run_one(&g.f, 0);
-        fail_msg("a failed write went unnoticed");
+        fail_msg("a failed write was not reported as fatal");
     }
     assert_true(wal_synced(g.l) == synced);
     assert_non_null(strstr(g.fatal, "log-000001"));
-    g.l->pending = 0; /* the completion never came back */
+    g.l->pending = 0; /* The completion callback never returned. */
     rig_deinit(&g);
 }
 
-TEST(an_idle_log_proves_its_last_write_once)
+TEST(an_idle_wal_writes_one_marker_that_proves_its_last_write_durable)
 {
     RIG(g);
     rig_settle(&g);
@@ -740,13 +742,13 @@ TEST(an_idle_log_proves_its_last_write_once)
     const struct wal_location *p = index_find(index_group(g.l, 1), 1);
     fake_flip(&g.f, "log-000001", p->offset);
     rig_crash(&g, 0);
-    assert_int_equal(rig_open(&g),
-                     WAL_E_CORRUPT); /* without the beat it would have been a torn write */
+    /* Without the marker, the damage would look like a torn write. */
+    assert_int_equal(rig_open(&g), WAL_E_CORRUPT);
     assert_non_null(strstr(g.error, "log-000001"));
     rig_deinit(&g);
 }
 
-TEST(an_opening_proves_what_it_replayed)
+TEST(opening_the_wal_proves_the_replayed_records_durable)
 {
     RIG(g);
     rig_append_entry(&g, 1, 1, 1, "v");
@@ -762,7 +764,7 @@ TEST(an_opening_proves_what_it_replayed)
     rig_deinit(&g);
 }
 
-TEST(a_log_is_ended_with_writes_reads_and_files_under_way)
+TEST(the_wal_can_be_freed_with_writes_reads_and_file_creation_in_flight)
 {
     RIG(g);
     rig_append_entry(&g, 1, 1, 1, "v");
@@ -772,7 +774,7 @@ TEST(a_log_is_ended_with_writes_reads_and_files_under_way)
         .group = 1, .position = 1, .last = 1, .bytes_max = 100, .done = range_done, .ctx = &range};
     wal_read(g.l, &range.read);
     rig_append_entry(&g, 1, 2, 1, "w");
-    g.l->spare_count = 0; /* forgets its spare, so that it makes another */
+    g.l->spare_count = 0; /* Forgets the spare, so that the WAL creates another. */
     uint32_t opened = g.f.opened;
     wal_end_iteration(g.l);
     assert_int_equal(g.f.op_count, 3);
@@ -781,7 +783,7 @@ TEST(a_log_is_ended_with_writes_reads_and_files_under_way)
     g.l = NULL;
     fake_run(&g.f, UINT32_MAX, false);
     assert_int_equal(range.calls, 0);
-    assert_true(opened == 2 && g.f.opened == 1); /* the forgotten spare's */
+    assert_true(opened == 2 && g.f.opened == 1); /* The forgotten spare is still open. */
     rig_start(&g);
     assert_non_null(rig_replayed_entry(&g, 1, 2));
     rig_deinit(&g);
@@ -800,7 +802,7 @@ static void take_line(void *ctx, const char *text)
     snprintf(lines->last, sizeof lines->last, "%s", text);
 }
 
-TEST(a_log_is_printed_without_being_changed)
+TEST(printing_the_wal_does_not_change_it)
 {
     RIG(g);
     for (uint64_t i = 1; i <= 30; i++) rig_append_entry(&g, 1, i, 1, "v");
@@ -818,8 +820,8 @@ TEST(a_log_is_printed_without_being_changed)
     rig_deinit(&g);
 }
 
-/* A torn write leaves a file as long as it was: who cuts one takes what had been on disk. */
-TEST(a_segment_that_was_cut_short_is_damage_and_no_torn_tail)
+/* A torn write never shortens a file, so a shorter file has lost durable data. */
+TEST(a_truncated_segment_file_is_corruption_and_not_a_torn_tail)
 {
     for (int beyond = 0; beyond < 3; beyond++) {
         struct rig g;
@@ -830,7 +832,8 @@ TEST(a_segment_that_was_cut_short_is_damage_and_no_torn_tail)
             rig_settle(&g);
         }
         rig_crash(&g, 0);
-        /* Behind the header; in the header, where the spare tells the size; and all of it. */
+        /* Truncates after the header, inside the header (where only the spare reveals the expected
+         * size), and to zero bytes. */
         static const uint64_t left[] = {5 * IO_BLOCK, 512, 0};
         fake_find(&g.f, "log-000001")->size = left[beyond];
         assert_int_equal(rig_open(&g), WAL_E_CORRUPT);

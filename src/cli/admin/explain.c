@@ -11,10 +11,11 @@
 
 static const char usage[] =
     "usage: synod explain [options] COMMAND [ARGUMENT ...]\n\n"
-    "Runs one command, including its writes, and draws its path as a sequence diagram. For one\n"
-    "group, the diagram shows the Paxos round. For several groups (try MSET a 1 b 2), it shows\n"
-    "the phases of two-phase commit. \"* on disk: 1,3\" marks a log entry that is durable on\n"
-    "nodes 1 and 3. Times at other nodes are estimates, because each node has its own clock.\n";
+    "Runs one command, including its writes, and draws its path as a sequence diagram. For\n"
+    "one group, the diagram shows the Paxos round. For several groups (try MSET a 1 b 2), it\n"
+    "shows the phases of two-phase commit. \"* on disk: 1,3\" marks a log entry that is\n"
+    "durable on nodes 1 and 3. Times at other nodes are estimates, because each node has its\n"
+    "own clock.\n";
 
 static void print_reply(const struct client_reply *r, int depth)
 {

@@ -11,20 +11,18 @@
 static const char group_usage[] =
     "usage: synod group list                List the groups, their replicas and moves in progress\n"
     "       synod group move G FROM TO      Move group G's replica from node FROM to node TO\n"
-    "       synod group split G [SLOT]      Split off the slots from SLOT on (default: the "
-    "middle)\n"
+    "       synod group split G [SLOT]      Split at SLOT (default: in the middle)\n"
     "       synod group merge G             Merge the group that has the next slots into group G\n"
     "       synod group transfer G NODE     Make node NODE the leader of group G\n"
-    "       synod group recover DIR ...     Recover groups that have lost their majority for "
-    "good\n\n"
-    "A group is a set of replicas that stores a range of hash slots. The cluster places replicas "
-    "and\n"
-    "leaders automatically; these commands request a change by hand and do not wait for it.\n";
+    "       synod group recover DIR ...     Recover groups that lost their majority\n\n"
+    "A group is a set of replicas that stores a range of hash slots. The cluster places\n"
+    "replicas and leaders automatically; these commands request a change by hand and do not\n"
+    "wait for it.\n";
 
 static const char rebalance_usage[] =
     "usage: synod rebalance [--dry-run] [--at HOST:PORT]\n\n"
-    "Shows the replica moves in progress or, if there are none, the planned moves. The cluster\n"
-    "rebalances automatically, so this command changes nothing.\n";
+    "Shows the replica moves in progress or, if there are none, the planned moves. The\n"
+    "cluster rebalances automatically, so this command changes nothing.\n";
 
 /* ---- group ---- */
 

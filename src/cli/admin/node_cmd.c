@@ -16,7 +16,8 @@ static const char usage[] =
     "       synod node remove ID            Permanently remove a node that is drained or down\n"
     "       synod node capacity ID N        Set a node's relative share of the data (normally "
     "100)\n\n"
-    "Removing a node that is down declares it dead, and its replicas are rebuilt on other nodes.\n";
+    "Removing a node that is down declares it dead, and its replicas are rebuilt on other\n"
+    "nodes.\n";
 
 struct node_request {
     const char *verb;

@@ -18,13 +18,11 @@ static const char usage[] =
     "       synod group recover DIR G ...       Make these replicas the only members of their "
     "groups\n"
     "       synod group recover DIR all         Do so for every replica in the directory\n\n"
-    "A last resort for groups that have permanently lost a majority of their replicas. Writes "
-    "that\n"
-    "only the lost replicas had are lost. The node that owns DIR must be stopped.\n\n"
-    "Compare the surviving directories, and recover each group from the one with the highest "
-    "ballot\n"
-    "and last position. Never start the other replicas' nodes with their old data again. Add them\n"
-    "back with an empty directory and --join.\n";
+    "A last resort for groups that have permanently lost a majority of their replicas. Writes\n"
+    "that only the lost replicas had are lost. The node that owns DIR must be stopped.\n\n"
+    "Compare the surviving directories, and recover each group from the one with the highest\n"
+    "ballot and last position. Never start the other replicas' nodes with their old data\n"
+    "again. Add them back with an empty directory and --join.\n";
 
 struct data_directory {
     struct host *host;

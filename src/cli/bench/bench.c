@@ -34,9 +34,9 @@
 
 static const char usage[] =
     "usage: synod bench [options]\n\n"
-    "Generates load on servers that use the Redis protocol, and reports throughput and latency. "
-    "Each\n"
-    "connection sends a batch of operations and waits for all replies before it sends the next.\n";
+    "Generates load on servers that use the Redis protocol, and reports throughput and\n"
+    "latency. Each connection sends a batch of operations and waits for all replies before it\n"
+    "sends the next.\n";
 
 struct conn {
     int fd; /* -1 while disconnected. */

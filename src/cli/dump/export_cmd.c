@@ -20,9 +20,9 @@
 
 static const char usage[] =
     "usage: synod export FILE.rdb [options]\n\n"
-    "Writes a consistent snapshot of all keys, and all functions, to a dump file that Redis 7.0 "
-    "or\n"
-    "later, Valkey and `synod import` can read. FILE.rdb appears only when it is complete.\n";
+    "Writes a consistent snapshot of all keys, and all functions, to a dump file that Redis\n"
+    "7.0 or later, Valkey and `synod import` can read. FILE.rdb appears only when it is\n"
+    "complete.\n";
 
 struct export
 {

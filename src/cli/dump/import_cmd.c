@@ -13,10 +13,10 @@
 
 static const char usage[] =
     "usage: synod import FILE.rdb [options]\n\n"
-    "Loads the keys and functions from a dump made by Redis (up to version 8), Valkey (up to "
-    "version\n"
-    "9) or `synod export`. Nothing is written unless the file's checksum is valid. An interrupted\n"
-    "import can be repeated; use --replace then, because a large key may be incomplete.\n";
+    "Loads the keys and functions from a dump made by Redis (up to version 8), Valkey (up to\n"
+    "version 9) or `synod export`. Nothing is written unless the file's checksum is valid. An\n"
+    "interrupted import can be repeated; use --replace then, because a large key may be\n"
+    "incomplete.\n";
 
 struct import {
     const char *path;

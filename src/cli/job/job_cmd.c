@@ -19,11 +19,9 @@ static const char usage[] =
     "       synod job log NAME                 Print a job's event log\n"
     "       synod job cancel NAME              Stop a job and discard its output\n"
     "       synod job forget NAME              Remove an ended job from the history\n\n"
-    "Queries include COUNT, SUM FIELD f, TOP 10 FIELD f, GROUP AVG FIELD f BY g and QUANTILES. "
-    "Add\n"
-    "MATCH 'pkg:*' or TYPE hash to select keys. A job without --name is removed from the history "
-    "once\n"
-    "its result has been printed. See docs/concepts/jobs.md.\n\n"
+    "Queries include COUNT, SUM FIELD f, TOP 10 FIELD f, GROUP AVG FIELD f BY g and\n"
+    "QUANTILES. Add MATCH 'pkg:*' or TYPE hash to select keys. A job without --name is\n"
+    "removed from the history once its result has been printed. See docs/concepts/jobs.md.\n\n"
     "Run `synod job SUBCOMMAND --help` for the options.\n";
 
 #define ROWS_DEFAULT 20
@@ -250,7 +248,7 @@ static void options_of(const struct verb *v, struct job_command *q, struct optio
                   "result."}},
         {TAKES_LUA,
          {"partitions", OPTION_NUMBER, &r->partitions, 1, 1024, .value = "N",
-          .help = "The number of reduce tasks. Default: chosen by the cluster."}},
+          .help = "The number of reduce tasks. Default: 4."}},
         {TAKES_LUA,
          {"tasks", OPTION_NUMBER, &r->tasks, 1, 16384, .value = "N",
           .help = "Read no keys, and call the program's task(i, n, emit) N times instead. Default: "

@@ -88,7 +88,8 @@ bool job_view_read(const struct client_reply *r, struct job_view *v)
 
 bool job_view_has_ended(const struct job_view *v)
 {
-    return states[state_find(v)].step >= JOB_STEPS;
+    size_t state = state_find(v);
+    return state < STATES && states[state].step >= JOB_STEPS;
 }
 
 bool job_view_done(const struct job_view *v)

@@ -23,7 +23,8 @@ struct job_view {
  * state. */
 bool job_view_read(const struct client_reply *r, struct job_view *v);
 
-bool job_view_has_ended(const struct job_view *v); /* Done, failed or cancelled. */
+bool job_view_has_ended(
+    const struct job_view *v); /* Done, failed or cancelled; false if *v is empty. */
 bool job_view_done(const struct job_view *v);
 /* Returns the job's current step, or JOB_STEPS if the job is done. For a failed or cancelled job,
  * returns the step that its tasks had reached. */

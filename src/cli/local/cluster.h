@@ -2,7 +2,7 @@
  * are in one directory:
  *
  *   cluster.conf   one "name value" per line: nodes (the initial count), added (the count of
- *                  later nodes), removed (one line per removed node), port, groups, founded (1
+ *                  later nodes), removed (one line per removed node), port, groups, `founded` (1
  *                  after bootstrap), and options that are passed to every server
  *   nodeN/         the data of node N, where N counts from 1
  *   nodeN.log      its output

@@ -18,9 +18,8 @@ static const char usage[] =
     "       synod cluster pause N           Freeze node N (SIGSTOP)\n"
     "       synod cluster resume N          Unfreeze node N (SIGCONT)\n"
     "       synod cluster start N           Start node N again\n\n"
-    "Manages a test cluster on this machine. Every subcommand accepts --dir; the other options are "
-    "for\n"
-    "`up` only.\n";
+    "Manages a test cluster on this machine. Every subcommand accepts --dir; the other\n"
+    "options are for `up` only.\n";
 
 /* The server options that `up` passes to every node. */
 static const struct {

@@ -16,13 +16,12 @@ static const char *const log_format_choices[] = {"text", "json", NULL};
 static const char *const no_yes_choices[] = {"no", "yes", NULL};
 static const char *const redirect_choices[] = {"forward", "moved", NULL};
 
-static const char usage[] = "usage: synod server --data DIR [options]\n\n"
-                            "Runs one node. With an empty DIR, the node bootstraps a new cluster "
-                            "together with the nodes in\n"
-                            "--initial-cluster, or joins an existing cluster through --join. With "
-                            "neither option it becomes\n"
-                            "a single-node cluster. SIGTERM stops the node; SIGHUP reopens its "
-                            "logs and reloads its TLS files.\n";
+static const char usage[] =
+    "usage: synod server --data DIR [options]\n\n"
+    "Runs one node. With an empty DIR, the node bootstraps a new cluster together with the\n"
+    "nodes in --initial-cluster, or joins an existing cluster through --join. With neither\n"
+    "option it becomes a single-node cluster. SIGTERM stops the node; SIGHUP reopens its logs\n"
+    "and reloads its TLS files.\n";
 
 /* Parses "HOST:PORT,HOST:PORT,..." into o->initial_cluster. */
 static int initial_cluster_parse(struct server_options *o, const char *command, const char *list)

@@ -33,8 +33,6 @@
 #define TASK_JOB_TIMEOUT     (60000 * MS)
 #define TASK_REPORT_INTERVAL (1000 * MS)
 #define TASK_FETCH_RETRY     (2000 * MS)
-/* Intended timeout for fetching map output from an unreachable node. Currently unused. */
-#define TASK_FETCH_DEAD_TIMEOUT (4000 * MS)
 /* A reduce attempt fails if a map's node sends it no data for this long. */
 #define TASK_FETCH_TIMEOUT (20000 * MS)
 #define TASK_OPEN_TIMEOUT  (10000 * MS)

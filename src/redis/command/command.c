@@ -497,7 +497,13 @@ void command_reference(struct buf *out)
                     "version if Redis has no\n"
                     "such command.\n\n"
                     "Keys are limited to 64 KiB, values to 32 MiB, and requests to 64 MiB and "
-                    "1048576 arguments.\n");
+                    "1048576 arguments.\n\n"
+                    "See also [limits](limits.md), [errors](errors.md), [compatibility with "
+                    "Redis](compatibility.md) and\n"
+                    "[guarantees](../concepts/guarantees.md). For background, read about\n"
+                    "[transactions](../concepts/transactions.md), "
+                    "[scripts](../concepts/scripts.md),\n"
+                    "[snapshots](../concepts/snapshots.md) and [jobs](../concepts/jobs.md).\n");
     for (size_t i = 0; i < sizeof sections / sizeof *sections; i++) {
         struct page p = {out, sections[i].group};
         buf_printf(out,

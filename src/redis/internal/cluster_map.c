@@ -197,10 +197,10 @@ static void map_report(struct view *v, const struct cmd_args *a, struct reply *o
     reply_ok(out);
 }
 
-/* MAP BORN parent at: records that the parent group has split at slot `at`, and that its upper half
- * is now a group. The child gets the parent's members, unless its own leader has already reported.
- * That report must not be overwritten: the members may have changed since the split, and a node
- * that is missing from the recorded configuration deletes its replica. */
+/* `MAP BORN parent at` records that the parent group has split at slot `at`, and that its upper
+ * half is now a group. The child gets the parent's members, unless its own leader has already
+ * reported. That report must not be overwritten: the members may have changed since the split, and
+ * a node that is missing from the recorded configuration deletes its replica. */
 static void map_split_done(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;

@@ -227,7 +227,6 @@ bool jobs_may_fail(uint32_t conditions, struct bytes reason)
         {JOBS_FAULTS | JOBS_DROPPED, "no node has the job's snapshot any more"},
         {JOBS_FAULTS | JOBS_DROPPED, "there is no snapshot with that id"},
         {JOBS_FAULTS, "the snapshot's metadata could not be read"},
-        {JOBS_FAULTS, "group 0 does not answer"},
         {JOBS_FAULTS, "the snapshot cannot be read"},
         {JOBS_FAULTS, "the storage engine failed to read the snapshot"},
         {JOBS_FAULTS, "cannot reach node"},

@@ -27,7 +27,7 @@ static struct buf read_file(const char *path)
     return b;
 }
 
-static bool say(void *ctx, const struct rdb_command *c)
+static bool print_command(void *ctx, const struct rdb_command *c)
 {
     (void)ctx;
     if (c->count) printf("*%u\r\n", c->count);
@@ -46,32 +46,33 @@ static bool count(void *ctx, const struct rdb_command *c)
 }
 
 /* Copies `in` so that it ends at the guard page. Returns true if the reader accepts all of it. */
-static bool try(struct bytes in, uint8_t *wall)
+static bool read_guarded(struct bytes in, uint8_t *guard_page)
 {
     uint64_t bytes = 0;
     struct rdb_reading r = {.on_command = count, .ctx = &bytes};
-    uint8_t *at = wall - in.size;
+    uint8_t *at = guard_page - in.size;
     memcpy(at, in.data, in.size);
     bool good = rdb_read(bytes_of(at, in.size), &r);
     ASSERT(good == (r.error[0] == 0));
     return good;
 }
 
-static int hurt(struct buf *file)
+static int check_corruptions(struct buf *file)
 {
-    size_t page = (size_t)getpagesize(), room = (file->size + page) / page * page, read = 0;
+    size_t page = (size_t)getpagesize(), usable = (file->size + page) / page * page, read = 0;
     uint8_t *pages =
-        mmap(NULL, room + page, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    uint8_t *wall = pages + room;
-    ASSERT(pages != MAP_FAILED && mprotect(wall, page, PROT_NONE) == 0);
-    bool summed = memcmp(file->data + file->size - 8, &(uint64_t){0}, 8) != 0;
-    ASSERT(try(buf_bytes(file), wall));
-    for (size_t size = 0; size < file->size; size++) ASSERT(!try(bytes_of(file->data, size), wall));
+        mmap(NULL, usable + page, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    uint8_t *guard_page = pages + usable;
+    ASSERT(pages != MAP_FAILED && mprotect(guard_page, page, PROT_NONE) == 0);
+    bool has_checksum = memcmp(file->data + file->size - 8, &(uint64_t){0}, 8) != 0;
+    ASSERT(read_guarded(buf_bytes(file), guard_page));
+    for (size_t size = 0; size < file->size; size++)
+        ASSERT(!read_guarded(bytes_of(file->data, size), guard_page));
     for (size_t bit = 0; bit < 8 * file->size; bit++) {
         char error[RDB_ERROR_MAX];
         file->data[bit / 8] ^= (uint8_t)(1 << bit % 8);
-        read += try(buf_bytes(file), wall);
-        if (summed && bit % 97 == 0) ASSERT(!rdb_check(buf_bytes(file), error));
+        read += read_guarded(buf_bytes(file), guard_page);
+        if (has_checksum && bit % 97 == 0) ASSERT(!rdb_check(buf_bytes(file), error));
         file->data[bit / 8] ^= (uint8_t)(1 << bit % 8);
     }
     printf("%zu truncations, %zu bit flips, of which %zu are still readable\n", file->size,
@@ -81,12 +82,12 @@ static int hurt(struct buf *file)
 
 int main(int argc, char **argv)
 {
-    bool hurts = argc == 3 && strcmp(argv[1], "--hurt") == 0;
+    bool corrupt = argc == 3 && strcmp(argv[1], "--corrupt") == 0;
     struct buf file = read_file(argv[argc - 1]);
-    struct rdb_reading r = {.on_command = say, .now_ms = (int64_t)time(NULL) * 1000};
+    struct rdb_reading r = {.on_command = print_command, .now_ms = (int64_t)time(NULL) * 1000};
     int status = 0;
-    if (hurts) {
-        status = hurt(&file);
+    if (corrupt) {
+        status = check_corruptions(&file);
     } else if (!rdb_check(buf_bytes(&file), r.error) || !rdb_read(buf_bytes(&file), &r)) {
         (void)fprintf(stderr, "%s\n", r.error);
         status = 1;

@@ -25,9 +25,9 @@ def options_of(description, *more):
 
 
 def folder():
-    made = tempfile.mkdtemp(prefix="synod-bench-")
-    atexit.register(shutil.rmtree, made, ignore_errors=True)
-    return made
+    created = tempfile.mkdtemp(prefix="synod-bench-")
+    atexit.register(shutil.rmtree, created, ignore_errors=True)
+    return created
 
 
 def started(*systems):
