@@ -5,6 +5,7 @@
 #include "base/assert.h"
 #include "base/crash.h"
 #include "node/router/last_reply.h"
+#include "node/router/obstacle.h"
 #include "redis/command/blocking.h"
 #include "redis/command/notify.h"
 
@@ -147,11 +148,16 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
 
     struct eval_options options = options_of(c);
     options.cheap_only = slice_is_over(n);
-    /* EXEC was admitted as a local command, without this check */
-    bool refused = cmd->kind == CMD_IS_BATCH && !budget_available(n);
-    bool served = !refused && group_accepts_commands(g) && slice_admits(n, cmd) &&
-                  group_has_slot(g, slot) && (!(cmd->flags & CMD_WRITE) || group_can_write(g)) &&
-                  txn_may_run(g, cmd, a, n->now, NULL);
+    /* Admission has checked the memory budget, except for EXEC, which is a local command there. */
+    struct obstacle_query query = {.command = cmd,
+                                   .args = a,
+                                   .slot = slot,
+                                   .time_sliced = true,
+                                   .budgeted = cmd->kind == CMD_IS_BATCH,
+                                   .arrived_at = n->now};
+    enum obstacle obstacle = obstacle_find(g, query);
+    /* A full disk is reported below, without the cost of a request. */
+    bool served = obstacle == OBSTACLE_NONE || obstacle == OBSTACLE_DISK_FULL;
     bool overtakes = c->request_count && c->request_epoch != n->leader_epoch;
     /* if it may block, later commands must wait for it */
     bool waits = blocking_timeout(cmd, a, &ms);
@@ -172,7 +178,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
         (void)dispatch_later(c, cmd, a, g, slot, false);
         return;
     }
-    if (replica_rejects_disk_full(n, cmd, a)) {
+    if (obstacle == OBSTACLE_DISK_FULL) {
         n->stats.refused_full++;
         reply_error(&out, ERR_DISK_FULL);
         client_queue_reply(c, BARRIER_NONE, before);

@@ -13,6 +13,7 @@
 #include "base/crash.h"
 #include "base/mem.h"
 #include "node/router/last_reply.h"
+#include "node/router/obstacle.h"
 #include "redis/command/blocking.h"
 #include "redis/encoding/string_value.h"
 #include "redis/internal/db_snapshot.h"
@@ -639,38 +640,51 @@ static enum attempt evaluate(struct request *r, struct group *g)
     return ATTEMPT_FINISHED;
 }
 
-enum attempt request_evaluate(struct request *r, struct group *g)
+static enum attempt wait_or_reject(struct request *r, struct group *g, enum obstacle obstacle)
 {
     struct node *n = r->node;
-    if (!list_empty(&r->slice.link) || (!slice_admits(n, r->command) && is_time_sliced(r)))
-        return wait_for_slice(r, g);
-    bool locked = r->offload && offload_has_locks(r, g);
-    r->lock_blocked = false;
-    r->lock_wait = (struct lock_wait){0};
-    if (!group_accepts_commands(g) && !txn_allowed_when_sealed(g, r->command))
-        return waits_for(r, g, WAIT_LEADER);
-    if (replica_rejects_disk_full(n, r->command, &r->args)) {
+    switch (obstacle) {
+    case OBSTACLE_DISK_FULL:
         n->stats.refused_full++;
         request_error(r, ERR_DISK_FULL);
         return ATTEMPT_FINISHED;
-    }
-    if (is_for_client(r) && !budget_available(n)) {
+    case OBSTACLE_MEMORY:
         n->stats.refused_memory++;
         request_error(r, ERR_MEMORY_BUDGET);
         return ATTEMPT_FINISHED;
-    }
-    if (!group_has_slots_of(g, r)) {
+    case OBSTACLE_SLOT_MOVED:
         /* until the cluster map shows the slot's new group */
         if (!r->origin) return waits_for(r, g, WAIT_LEADER);
         request_fail(r, node_cluster_version(n) >= 3 ? WIRE_MOVED : WIRE_NOT_DONE);
         return ATTEMPT_FINISHED;
-    }
-    if (r->writes && !group_can_write(g)) return waits_for(r, g, WAIT_APPLY);
-    if (!locked && !txn_may_run(g, r->command, &r->args, r->arrived_at, &r->claim)) {
+    case OBSTACLE_LOG_FULL: return waits_for(r, g, WAIT_APPLY);
+    case OBSTACLE_LOCKED:
         r->lock_blocked = !txn_is_group_command(r->command);
         r->lock_wait = txn_blocking_key(&g->locks, r->command, &r->args);
         return waits_for(r, g, WAIT_LOCK);
+    default: ASSERT(obstacle == OBSTACLE_NOT_SERVING); return waits_for(r, g, WAIT_LEADER);
     }
+}
+
+enum attempt request_evaluate(struct request *r, struct group *g)
+{
+    struct node *n = r->node;
+    if (!list_empty(&r->slice.link)) return wait_for_slice(r, g);
+    bool locked = r->offload && offload_has_locks(r, g);
+    struct obstacle_query query = {.command = r->command,
+                                   .args = &r->args,
+                                   .slot = r->keyed ? r->slot : -1,
+                                   .slot_hi = r->keyed ? r->slot_hi : 0,
+                                   .time_sliced = is_time_sliced(r),
+                                   .budgeted = is_for_client(r),
+                                   .holds_locks = locked,
+                                   .arrived_at = r->arrived_at,
+                                   .claim = &r->claim};
+    enum obstacle obstacle = obstacle_find(g, query);
+    if (obstacle == OBSTACLE_TIME_SLICE) return wait_for_slice(r, g);
+    r->lock_blocked = false;
+    r->lock_wait = (struct lock_wait){0};
+    if (obstacle != OBSTACLE_NONE) return wait_or_reject(r, g, obstacle);
     (void)waits_for(r, g, r->wait_replicas ? WAIT_REPLICAS : WAIT_APPLY);
     if (r->wait_replicas) return wait_evaluate(r, g, n->now >= r->deadline);
     if (!staged_write_step(r, g, offload_result(r))) return ATTEMPT_WAITING;

@@ -134,12 +134,6 @@ struct request {
 };
 
 /* ---- request.c ---- */
-/* Returns true if the group has all the slots that the request covers. */
-static inline bool group_has_slots_of(const struct group *g, const struct request *r)
-{
-    return !r->keyed || (group_has_slot(g, r->slot) && (!r->slot_hi || r->slot_hi <= g->slot_hi ||
-                                                        MUTANT(MUTANT_SERVE_SPLIT_OFF_SLOTS)));
-}
 /* Handles a command that peer `p` forwarded on `conn`. If `frame` is not NULL, it contains the
  * arguments and may be retained instead of copying them. */
 void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_command *w,

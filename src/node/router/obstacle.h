@@ -1,0 +1,51 @@
+/* Decides whether a command may be evaluated in a group on this node now. The fast path for local
+ * clients (dispatch_group) and every attempt at a request (request_evaluate) use this one check.
+ * It is inline because it runs for every GET and SET. Threading: event loop only. */
+#ifndef SYNOD_NODE_ROUTER_OBSTACLE_H
+#define SYNOD_NODE_ROUTER_OBSTACLE_H
+
+#include "node/router/router.h"
+
+/* The reasons why a command cannot run, in the order in which they are checked. */
+enum obstacle {
+    OBSTACLE_NONE,
+    OBSTACLE_TIME_SLICE,  /* this loop iteration has no time left for the command */
+    OBSTACLE_NOT_SERVING, /* this node does not lead the group, or accepts no new commands in it */
+    OBSTACLE_DISK_FULL,   /* the command needs disk space, and must be rejected */
+    OBSTACLE_MEMORY,      /* the memory budget is used up, and the command must be rejected */
+    OBSTACLE_SLOT_MOVED,  /* the group does not have all of the command's slots */
+    OBSTACLE_LOG_FULL,    /* the group has no capacity for another write */
+    OBSTACLE_LOCKED,      /* a transaction has locked the command's keys */
+};
+
+struct obstacle_query {
+    const struct command *command;
+    const struct cmd_args *args;
+    int32_t slot;              /* the command's first slot; negative: it is not routed by slot */
+    uint16_t slot_hi;          /* it covers the slots [slot, slot_hi); 0: only `slot` */
+    bool time_sliced;          /* it must wait if the time slice is used up */
+    bool budgeted;             /* it must be checked against the memory budget */
+    bool holds_locks;          /* it has already locked its keys */
+    uint64_t arrived_at;       /* when it reached this node */
+    struct lock_claim **claim; /* its place in the lock queue; NULL: it will not wait there */
+};
+
+/* Returns the first reason why the command cannot be evaluated now. The last check has side
+ * effects: it may queue the command for locks, or abort younger transactions (txn_may_run). */
+static inline enum obstacle obstacle_find(struct group *g, struct obstacle_query q)
+{
+    struct node *n = g->node;
+    const struct command *cmd = q.command;
+    if (q.time_sliced && !slice_admits(n, cmd)) return OBSTACLE_TIME_SLICE;
+    if (!group_accepts_commands(g) && !txn_allowed_when_sealed(g, cmd)) return OBSTACLE_NOT_SERVING;
+    if (replica_rejects_disk_full(n, cmd, q.args)) return OBSTACLE_DISK_FULL;
+    if (q.budgeted && !budget_available(n)) return OBSTACLE_MEMORY;
+    if (!group_has_slot(g, q.slot) || (q.slot_hi && !group_has_slot(g, q.slot_hi - 1)))
+        return OBSTACLE_SLOT_MOVED;
+    if (cmd->flags & CMD_WRITE && !group_can_write(g)) return OBSTACLE_LOG_FULL;
+    if (!q.holds_locks && !txn_may_run(g, cmd, q.args, q.arrived_at, q.claim))
+        return OBSTACLE_LOCKED;
+    return OBSTACLE_NONE;
+}
+
+#endif
