@@ -221,7 +221,7 @@ static int api_sha1hex(lua_State *L)
     const char *text = lua_tolstring(L, 1, &size);
     if (!text) text = "", size = 0;
     engine_charge(engine_of(L), L, size / 16);
-    sha1_hex(bytes_of(text, size), sha);
+    script_sha1_hex(bytes_of(text, size), sha);
     lua_pushlstring(L, sha, sizeof sha);
     return 1;
 }

@@ -49,7 +49,7 @@ static struct chunk *chunk_add(struct script_engine *e, enum chunk_kind kind, st
     c->kind = (uint8_t)kind;
     c->ref = LUA_NOREF;
     c->code = bytes_of(mem_dup(code.data, code.size), code.size);
-    sha1_hex(code, c->sha);
+    script_sha1_hex(code, c->sha);
     list_push_front(&e->chunks, &c->used);
     e->chunk_count++;
     e->chunk_bytes += code.size;

@@ -18,7 +18,7 @@
 
 #include "base/list.h"
 #include "base/map.h"
-#include "base/sha1.h"
+#include "redis/command/script.h"
 #include "script/engine.h"
 
 #include <lauxlib.h>

@@ -1,5 +1,8 @@
 /* ACL users and their permissions, on a cluster. tests/real/users.py covers every command. */
 #include "cluster.h"
+#include "node/core/core.h"
+
+#include <jansson.h>
 
 #define OK "+OK\r\n"
 
@@ -250,6 +253,47 @@ TEST(a_pattern_that_ends_in_a_star_follows_the_normal_glob_rules)
     for (size_t i = 0; i < sizeof allowed / sizeof *allowed; i++)
         expect_prefix(k, allowed[i], "$-1"), expect_prefix(k, refused[i], "-NOPERM");
     cluster_deinit(&c);
+}
+
+static struct buf last_audit_line;
+
+static void keep_audit_line(void *ctx, struct bytes line)
+{
+    (void)ctx;
+    buf_clear(&last_audit_line);
+    buf_append_bytes(&last_audit_line, line);
+}
+
+TEST(an_audit_line_is_ascii_json_for_any_bytes_in_a_key)
+{
+    struct cluster c;
+    struct buf request = {0}, expected = {0};
+    (void)with_ann(&c, "~* +@all audit=all");
+    struct client *k = ann(&c, 0);
+    c.member[0].node->config.audit = keep_audit_line;
+    buf_printf(&request, "*2\r\n$3\r\nGET\r\n$1025\r\n");
+    buf_printf(&expected, "[\"GET\",\"");
+    for (unsigned i = 0; i < 1024; i++) {
+        buf_u8(&request, (uint8_t)i);
+        buf_printf(&expected, "\\u%04x", i % 256);
+    }
+    buf_printf(&request, "x\r\n");
+    buf_printf(&expected, "...\"]");
+
+    client_send(k, buf_bytes(&request));
+    client_expect(k, "$-1\r\n");
+
+    struct bytes text = buf_bytes(&last_audit_line);
+    assert_true(bytes_starts_with(text, "{\"ms\":") && text.data[text.size - 1] == '\n');
+    for (size_t i = 0; i + 1 < text.size; i++) assert_in_range(text.data[i], ' ', 0x7f);
+    json_t *line = json_loadb((const char *)text.data, text.size, JSON_ALLOW_NUL, NULL);
+    json_t *args = json_loadb((const char *)expected.data, expected.size, JSON_ALLOW_NUL, NULL);
+    assert_true(json_equal(json_object_get(line, "what"), args));
+    assert_string_equal(json_string_value(json_object_get(line, "event")), "read");
+    assert_string_equal(json_string_value(json_object_get(line, "user")), "ann");
+    json_decref(line), json_decref(args);
+    cluster_deinit(&c);
+    buf_deinit(&request), buf_deinit(&expected), buf_deinit(&last_audit_line);
 }
 
 TEST(a_token_is_the_same_once_its_user_is_audited)

@@ -5,7 +5,7 @@
 
 #include "redis/world.h"
 #include "base/prng.h"
-#include "base/sha1.h"
+#include "redis/command/script.h"
 #include "script/engine.h"
 
 struct fixture {

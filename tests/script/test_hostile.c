@@ -488,10 +488,10 @@ TEST(the_script_cache_is_bounded)
         (void)fixture_eval(&f, code);
         assert_true(script_engine_count(f.e) <= 10);
     }
-    sha1_hex(bytes_str(code), sha);
+    script_sha1_hex(bytes_str(code), sha);
     assert_true(script_engine_body(f.e, bytes_of(sha, sizeof sha), &body));
     assert_true(bytes_equal(body, bytes_str(code)));
-    sha1_hex(BYTES("return 1"), sha);
+    script_sha1_hex(BYTES("return 1"), sha);
     assert_false(script_engine_body(f.e, bytes_of(sha, sizeof sha), &body));
     size_t before = script_engine_memory(f.e);
     for (int i = 0; i < 2000; i++) {

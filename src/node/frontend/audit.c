@@ -1,63 +1,71 @@
 /* The audit log, which has one JSON object per line (docs/how-to/secure.md), and MONITOR. Both show
  * the commands of this node's clients after admission. Neither ever shows a password. */
+#include "base/assert.h"
 #include "node/frontend/server_commands.h"
+
+#include <jansson.h>
 
 #define ARG_BYTES_MAX    1024u /* longer arguments are truncated */
 #define MONITOR_ARGS_MAX 1024u /* MONITOR omits further arguments */
 
-/* Appends a quoted string. An unprintable byte is written as `escape` followed by two hex
- * digits. */
-static void put_quoted(struct buf *out, struct bytes s, const char *escape)
+/* Returns a JSON string in which each byte of `s` is the code point of the same value. Arguments
+ * are arbitrary bytes, and jansson rejects a string that is not valid UTF-8. */
+static json_t *string_of(struct bytes s)
 {
-    buf_u8(out, '"');
+    char utf8[2 * ARG_BYTES_MAX + sizeof "..."], *at = utf8;
     for (size_t i = 0; i < s.size && i < ARG_BYTES_MAX; i++) {
         uint8_t b = s.data[i];
-        if (b == '"' || b == '\\') buf_u8(out, '\\');
-        if (b < ' ' || b > '~') {
-            buf_append_bytes(out, bytes_str(escape));
-            buf_append(out, &"0123456789abcdef"[b / 16], 1);
-            b = (uint8_t) "0123456789abcdef"[b % 16];
-        }
-        buf_u8(out, b);
+        if (b >= 0x80) *at++ = (char)(0xc0 | b >> 6);
+        *at++ = (char)(b >= 0x80 ? b & 0xbf : b);
     }
-    buf_append_bytes(out, s.size > ARG_BYTES_MAX ? BYTES("...\"") : BYTES("\""));
+    if (s.size > ARG_BYTES_MAX) at = stpcpy(at, "...");
+    return json_stringn_nocheck(utf8, (size_t)(at - utf8));
 }
 
-static void put_arg(void *ctx, struct bytes word)
+/* jansson fails only if it is out of memory, which ends the process here as it does elsewhere. */
+static void put_field(json_t *line, const char *name, json_t *take_value)
 {
-    struct buf *line = ctx;
-    if (line->data[line->size - 1] != '[') buf_u8(line, ',');
-    put_quoted(line, word, "\\u00");
+    int error = json_object_set_new_nocheck(line, name, take_value);
+    ASSERT(!error);
 }
 
-/* Starts an audit line. `u` is NULL if there is no authenticated user. A user without a client
+static void put_arg(void *args, struct bytes word)
+{
+    int error = json_array_append_new(args, string_of(word));
+    ASSERT(!error);
+}
+
+static int append_text(const char *text, size_t size, void *buf)
+{
+    buf_append(buf, text, size);
+    return 0;
+}
+
+/* Writes one audit line. `u` is NULL if there is no authenticated user. A user without a client
  * means that a script ran the command. */
-static struct buf line_begin(struct node *n, const struct client *c, const struct user *u,
-                             uint8_t db, const char *event)
+static void write_line(struct node *n, const struct client *c, const struct user *u, uint8_t db,
+                       const char *event, json_t *take_args)
 {
-    struct buf line = {0};
-    buf_printf(&line, "{\"ms\":%lld,\"event\":\"%s\"", (long long)n->wall_ms, event);
+    json_t *line = json_object();
+    struct buf text = {0};
+    put_field(line, "ms", json_integer((json_int_t)n->wall_ms));
+    put_field(line, "event", json_string_nocheck(event));
     if (n->access.audit_rate.dropped)
-        buf_printf(&line, ",\"left_out\":%llu", (unsigned long long)n->access.audit_rate.dropped);
+        put_field(line, "left_out", json_integer((json_int_t)n->access.audit_rate.dropped));
     n->access.audit_rate.dropped = 0;
-    if (c)
-        buf_printf(&line, ",\"client\":%llu,\"from\":\"%s\"", (unsigned long long)c->id,
-                   c->conn->peer);
-    else if (u)
-        buf_append_bytes(&line, BYTES(",\"from\":\"script\""));
+    if (c) put_field(line, "client", json_integer((json_int_t)c->id));
     if (c || u) {
-        buf_printf(&line, ",\"db\":%u,\"user\":", db);
-        put_quoted(&line, bytes_str(u ? u->name : ""), "\\u00");
+        put_field(line, "from", string_of(bytes_str(c ? c->conn->peer : "script")));
+        put_field(line, "db", json_integer(db));
+        put_field(line, "user", string_of(bytes_str(u ? u->name : "")));
     }
-    buf_append_bytes(&line, BYTES(",\"what\":["));
-    return line;
-}
-
-static void line_end(const struct node *n, struct buf *take_line)
-{
-    buf_append_bytes(take_line, BYTES("]}\n"));
-    n->config.audit(n->config.ctx, buf_bytes(take_line));
-    buf_deinit(take_line);
+    put_field(line, "what", take_args);
+    int error = json_dump_callback(line, append_text, &text, JSON_COMPACT | JSON_ENSURE_ASCII);
+    ASSERT(!error);
+    buf_u8(&text, '\n');
+    n->config.audit(n->config.ctx, buf_bytes(&text));
+    buf_deinit(&text);
+    json_decref(line);
 }
 
 /* Limits events without an authenticated client to a burst of 1000 lines and then ten per second,
@@ -71,10 +79,9 @@ void audit_event(struct node *n, const struct client *c, const char *event,
                  const struct bytes *word, uint32_t count)
 {
     if (!n->config.audit || ((!c || c->needs_auth) && is_rate_limited(n))) return;
-    struct buf line =
-        line_begin(n, c, c && !c->needs_auth ? c->user : NULL, c ? multi_database(c) : 0, event);
-    for (uint32_t i = 0; i < count; i++) put_arg(&line, word[i]);
-    line_end(n, &line);
+    json_t *args = json_array();
+    for (uint32_t i = 0; i < count; i++) put_arg(args, word[i]);
+    write_line(n, c, c && !c->needs_auth ? c->user : NULL, c ? multi_database(c) : 0, event, args);
 }
 
 /* Returns true for commands that are recorded for every user, with all their arguments. */
@@ -102,12 +109,13 @@ static void record(struct node *n, const struct client *c, const struct user *u,
                                               : ACL_ACCESS_READ;
     if (!all_args && !(u->audit & access && (cmd->first || cmd->flags & CMD_SCANS_KEYSPACE)))
         return;
-    struct buf line = line_begin(n, c, u, db, all_args ? "admin" : writes ? "write" : "read");
+    const char *event = all_args ? "admin" : writes ? "write" : "read";
+    json_t *args = json_array();
     all_args |= cmd->flags & CMD_UNDECLARED_KEYS; /* its patterns name keys */
     for (uint32_t i = 0; i < (all_args ? a->count : cmd->parent ? 2 : 1); i++)
-        put_arg(&line, acl_redact_argument(cmd, a, i));
-    if (!all_args) (void)command_keys(cmd, a, put_arg, &line);
-    line_end(n, &line);
+        put_arg(args, acl_redact_argument(cmd, a, i));
+    if (!all_args) (void)command_keys(cmd, a, put_arg, args);
+    write_line(n, c, u, db, event, args);
 }
 
 void audit_script_command(void *node, const struct user *u, const struct command *cmd,
@@ -115,6 +123,23 @@ void audit_script_command(void *node, const struct user *u, const struct command
 {
     struct node *n = node;
     if (n->config.audit) record(n, NULL, u, db, cmd, a);
+}
+
+/* Appends an argument as MONITOR shows it: in quotes, with unprintable bytes as \xHH. */
+static void put_quoted(struct buf *out, struct bytes s)
+{
+    buf_u8(out, '"');
+    for (size_t i = 0; i < s.size && i < ARG_BYTES_MAX; i++) {
+        uint8_t b = s.data[i];
+        if (b == '"' || b == '\\') buf_u8(out, '\\');
+        if (b < ' ' || b > '~') {
+            buf_append_bytes(out, BYTES("\\x"));
+            buf_append(out, &"0123456789abcdef"[b / 16], 1);
+            b = (uint8_t) "0123456789abcdef"[b % 16];
+        }
+        buf_u8(out, b);
+    }
+    buf_append_bytes(out, s.size > ARG_BYTES_MAX ? BYTES("...\"") : BYTES("\""));
 }
 
 void audit_command(struct client *c, const struct command *cmd, const struct cmd_args *a)
@@ -127,7 +152,7 @@ void audit_command(struct client *c, const struct command *cmd, const struct cmd
     buf_printf(&line, "+%lld.%03d000 [%u %s]", (long long)n->wall_ms / 1000,
                (int)(n->wall_ms % 1000), c->db, c->conn->peer);
     for (uint32_t i = 0; i < a->count && i < MONITOR_ARGS_MAX; i++)
-        buf_u8(&line, ' '), put_quoted(&line, acl_redact_argument(cmd, a, i), "\\x");
+        buf_u8(&line, ' '), put_quoted(&line, acl_redact_argument(cmd, a, i));
     buf_append_bytes(&line, BYTES("\r\n"));
     for (struct list *l = all->next; l != all; l = l->next)
         if (l != &c->monitor)

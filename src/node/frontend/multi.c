@@ -6,7 +6,7 @@
  * commands such as PING run on this node at EXEC, and their replies travel with the transaction. */
 #include "node/frontend/frontend.h"
 #include "base/mem.h"
-#include "base/sha1.h"
+#include "redis/command/script.h"
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"
 #include "redis/internal/participant.h"
@@ -266,7 +266,7 @@ static const struct command *original_command(const struct client *c, uint8_t db
         cmd->kind == CMD_IS_FCALL ? memchr(a->v[1].data, '\n', a->v[1].size) : NULL;
     if (end) a->v[1].size = (size_t)(end - a->v[1].data);
     if (cmd->kind != CMD_IS_EVAL || !user_check_command(c->user, cmd, a, db).kind) return cmd;
-    sha1_hex(a->v[1], sha);
+    script_sha1_hex(a->v[1], sha);
     a->v[1] = bytes_of(sha, SHA1_HEX);
     return command_named(cmd->flags & CMD_WRITE ? "evalsha" : "evalsha_ro");
 }

@@ -11,7 +11,6 @@
  * fresh fetch. */
 #include "node/frontend/frontend.h"
 #include "base/mem.h"
-#include "base/sha1.h"
 #include "redis/command/script.h"
 
 #include <stdlib.h>

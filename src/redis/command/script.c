@@ -1,5 +1,4 @@
 #include "redis/command/script.h"
-#include "base/sha1.h"
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/tables.h"
@@ -202,7 +201,7 @@ static void load(struct view *v, const struct cmd_args *a, struct reply *out)
     struct script_counts counts;
     struct bytes body = a->v[2], value;
     char sha[SHA1_HEX];
-    sha1_hex(body, sha);
+    script_sha1_hex(body, sha);
     script_row_key(&key, 's', bytes_of(sha, sizeof sha));
     enum view_result found = view_get(v, buf_bytes(&key), &value);
     if (found == VIEW_MISS || !script_counts_get(v, &counts)) {

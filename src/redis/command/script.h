@@ -28,6 +28,12 @@
     "ERR Library names can only contain letters, numbers, or underscores(_) and must be at least " \
     "one character long"
 
+#define SHA1_HEX 40
+/* Writes the SHA-1 digest of `s`, by which Redis names a script, as 40 lower-case hexadecimal
+ * digits without a NUL. Do not use it where collision resistance matters. Any thread may call it.
+ */
+void script_sha1_hex(struct bytes s, char out[SHA1_HEX]);
+
 enum script_flag {
     SCRIPT_NO_WRITES = 1 << 0,
     SCRIPT_ALLOW_OOM = 1 << 1,
