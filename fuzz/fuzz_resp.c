@@ -3,6 +3,7 @@
  * selects the split point. Returned sizes must stay within the input. */
 #include "base/assert.h"
 #include "base/mem.h"
+#include "redis/protocol/reply_parse.h"
 #include "redis/protocol/resp.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -53,10 +54,15 @@ static void check_request(struct bytes in, size_t cut)
 static void check_reply(struct bytes in)
 {
     void *copy = mem_dup(in.data, in.size);
-    int64_t size = resp_reply_size(bytes_of(copy, in.size));
+    int64_t size = reply_parse_size(bytes_of(copy, in.size));
     ASSERT(size >= -1 && size <= (int64_t)in.size);
-    if (size > 0) ASSERT(resp_reply_size(bytes_of(copy, (size_t)size)) == size);
-    if (size > 1) ASSERT(resp_reply_size(bytes_of(copy, (size_t)size - 1)) == 0);
+    if (size > 0) ASSERT(reply_parse_size(bytes_of(copy, (size_t)size)) == size);
+    if (size > 1) ASSERT(reply_parse_size(bytes_of(copy, (size_t)size - 1)) == 0);
+    if (size > 0) {
+        struct parsed_reply reply = reply_parse(bytes_of(copy, (size_t)size)), item;
+        ASSERT(reply.bytes.size < (size_t)size);
+        while (reply_parse_next(&reply, &item)) ASSERT(item.bytes.size < (size_t)size);
+    }
     mem_free(copy);
 }
 

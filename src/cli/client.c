@@ -1,4 +1,4 @@
-/* The RESP2 client of the command-line tools: a socket, two buffers and a reply parser. */
+/* The RESP2 client of the command-line tools: a socket and two buffers. */
 #include "cli/client.h"
 
 #include "base/assert.h"
@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "cli/clock.h"
 #include "cli/options.h"
+#include "redis/protocol/reply_parse.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -54,95 +55,40 @@ void client_arrays_free(struct client_arrays **arrays)
     }
 }
 
-/* Takes the line at offset *at, without its CRLF. Returns false if the line is incomplete. */
-static bool line_take(struct bytes in, size_t *at, struct bytes *line)
+/* Consumes one reply of `in`, which reply_parse_size has validated, and builds its tree. Returns
+ * false for a type that RESP2 does not have. */
+static bool build_tree(struct bytes *in, struct client_reply *out, struct client_arrays **arrays)
 {
-    const uint8_t *start = in.data + *at;
-    const uint8_t *end = memchr(start, '\n', in.size - *at);
-    if (!end || end == start || end[-1] != '\r') return false;
-    *line = bytes_of(start, (size_t)(end - 1 - start));
-    *at = (size_t)(end + 1 - in.data);
-    return true;
-}
-
-enum parse { PARSE_DONE, PARSE_MORE, PARSE_BAD };
-
-static enum parse reply_parse(struct bytes in, size_t *at, unsigned depth, struct client_reply *out,
-                              struct client_arrays **arrays);
-
-static enum parse bulk_parse(struct bytes in, size_t *at, int64_t size, struct client_reply *out)
-{
-    if (size == -1) {
-        out->type = CLIENT_NIL;
-        return PARSE_DONE;
+    struct parsed_reply o;
+    size_t size = (size_t)reply_parse_element(*in, &o);
+    *in = bytes_of(in->data + size, in->size - size);
+    switch (o.type) {
+    case REPLY_TYPE_NIL: *out = (struct client_reply){CLIENT_NIL}; return true;
+    case REPLY_TYPE_INTEGER: *out = (struct client_reply){CLIENT_INTEGER, o.number}; return true;
+    case REPLY_TYPE_SIMPLE:
+        *out = (struct client_reply){CLIENT_STATUS, .text = o.bytes};
+        return true;
+    case REPLY_TYPE_ERROR: *out = (struct client_reply){CLIENT_ERROR, .text = o.bytes}; return true;
+    case REPLY_TYPE_STRING: *out = (struct client_reply){CLIENT_BULK, .text = o.bytes}; return true;
+    case REPLY_TYPE_ARRAY: break;
+    default: return false;
     }
-    if (size < 0 || size > CLIENT_REPLY_MAX) return PARSE_BAD;
-    if (in.size - *at < (size_t)size + 2) return PARSE_MORE;
-    if (in.data[*at + (size_t)size] != '\r' || in.data[*at + (size_t)size + 1] != '\n')
-        return PARSE_BAD;
-    out->type = CLIENT_BULK;
-    out->text = bytes_of(in.data + *at, (size_t)size);
-    *at += (size_t)size + 2;
-    return PARSE_DONE;
-}
-
-static enum parse array_parse(struct bytes in, size_t *at, int64_t count, unsigned depth,
-                              struct client_reply *out, struct client_arrays **arrays)
-{
-    if (count == -1) {
-        out->type = CLIENT_NIL;
-        return PARSE_DONE;
-    }
-    if (count < 0 || count > CLIENT_REPLY_MAX / 4 || depth == CLIENT_DEPTH_MAX) return PARSE_BAD;
-    /* No element is shorter than four bytes, so the allocation is bounded by the data received. */
-    if ((size_t)count > (in.size - *at) / 4) return PARSE_MORE;
-
-    struct client_arrays *a = mem_alloc(sizeof *a + (size_t)count * sizeof *a->items);
+    struct client_arrays *a = mem_alloc(sizeof *a + (size_t)o.number * sizeof *a->items);
     a->next = *arrays;
     *arrays = a;
-    *out = (struct client_reply){.type = CLIENT_ARRAY, .count = (size_t)count, .items = a->items};
-    for (size_t i = 0; i < (size_t)count; i++) {
-        enum parse p = reply_parse(in, at, depth + 1, &a->items[i], arrays);
-        if (p != PARSE_DONE) return p;
-    }
-    return PARSE_DONE;
-}
-
-static enum parse reply_parse(struct bytes in, size_t *at, unsigned depth, struct client_reply *out,
-                              struct client_arrays **arrays)
-{
-    struct bytes line;
-    *out = (struct client_reply){.type = CLIENT_NIL};
-    if (!line_take(in, at, &line)) return PARSE_MORE;
-    if (line.size == 0) return PARSE_BAD;
-
-    struct bytes rest = bytes_of(line.data + 1, line.size - 1);
-    int64_t number;
-    switch (line.data[0]) {
-    case '+': *out = (struct client_reply){.type = CLIENT_STATUS, .text = rest}; return PARSE_DONE;
-    case '-': *out = (struct client_reply){.type = CLIENT_ERROR, .text = rest}; return PARSE_DONE;
-    case ':':
-        if (!bytes_to_i64(rest, &number)) return PARSE_BAD;
-        *out = (struct client_reply){.type = CLIENT_INTEGER, .integer = number};
-        return PARSE_DONE;
-    case '$': return bytes_to_i64(rest, &number) ? bulk_parse(in, at, number, out) : PARSE_BAD;
-    case '*':
-        return bytes_to_i64(rest, &number) ? array_parse(in, at, number, depth, out, arrays)
-                                           : PARSE_BAD;
-    default: return PARSE_BAD;
-    }
+    *out = (struct client_reply){CLIENT_ARRAY, .count = (size_t)o.number, .items = a->items};
+    for (size_t i = 0; i < out->count; i++)
+        if (!build_tree(in, &a->items[i], arrays)) return false;
+    return true;
 }
 
 int64_t client_parse(struct bytes in, struct client_reply *out, struct client_arrays **arrays)
 {
-    size_t at = 0;
-    if (in.size == 0) return 0;
-    enum parse p = reply_parse(in, &at, 0, out, arrays);
-    ASSERT(at <= in.size);
-    if (p == PARSE_DONE) return (int64_t)at;
+    int64_t size = reply_parse_size(in);
+    if (size > 0 && build_tree(&in, out, arrays)) return size;
     client_arrays_free(arrays);
     *out = (struct client_reply){.type = CLIENT_NIL};
-    return p == PARSE_MORE ? 0 : -1;
+    return size > 0 ? REPLY_MALFORMED : size;
 }
 
 /* ---- the connection ---- */

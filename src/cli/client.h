@@ -6,14 +6,13 @@
  * fails; free the client and connect again.
  *
  * A server cannot make the client use unbounded memory: a reply has at most CLIENT_REPLY_MAX bytes,
- * and arrays nest at most CLIENT_DEPTH_MAX deep. */
+ * and arrays nest at most REPLY_PARSE_DEPTH_MAX deep. */
 #ifndef SYNOD_CLI_CLIENT_H
 #define SYNOD_CLI_CLIENT_H
 
 #include "base/bytes.h"
 
 #define CLIENT_REPLY_MAX (256u << 20)
-#define CLIENT_DEPTH_MAX 8
 
 enum client_type {
     CLIENT_STATUS,

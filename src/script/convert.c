@@ -2,31 +2,13 @@
  * type conversion). Unless the script has called redis.setresp(3), replies produce neither nil nor
  * maps. */
 #include "base/assert.h"
+#include "redis/protocol/reply_parse.h"
 #include "script/internal.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 /* ---- reply to Lua ---- */
-
-/* Consumes one line and returns it without the CRLF. The reply comes from synod itself, so it is
- * well formed. */
-static struct bytes take_line(struct bytes *in)
-{
-    const uint8_t *end = memchr(in->data, '\r', in->size);
-    ASSERT(end && end + 1 < in->data + in->size);
-    struct bytes line = bytes_of(in->data, (size_t)(end - in->data));
-    *in = bytes_of(end + 2, in->size - line.size - 2);
-    return line;
-}
-
-static struct bytes take_bytes(struct bytes *in, size_t size)
-{
-    ASSERT(in->size >= size + 2);
-    struct bytes s = bytes_of(in->data, size);
-    *in = bytes_of(in->data + size + 2, in->size - size - 2);
-    return s;
-}
 
 static void push_bytes(lua_State *L, struct bytes s)
 {
@@ -93,46 +75,32 @@ static void push_verbatim(lua_State *L, struct bytes s)
     lua_setfield(L, -2, "verbatim_string");
 }
 
-static void push_counted(struct script_engine *e, lua_State *L, uint8_t type, int64_t count,
-                         struct bytes *in)
-{
-    if (count < 0) {
-        push_nothing(e, L);
-        return;
-    }
-    switch (type) {
-    case '$': push_bytes(L, take_bytes(in, (size_t)count)); break;
-    case '=': push_verbatim(L, take_bytes(in, (size_t)count)); break;
-    case '*': push_array(e, L, count, in); break;
-    case '%': push_map(e, L, count, in); break;
-    default: push_set(e, L, count, in);
-    }
-}
-
+/* Consumes one reply of `in`. It comes from synod itself, so it is well formed. */
 static void push_value(struct script_engine *e, lua_State *L, struct bytes *in)
 {
-    int64_t number = 0;
-    uint8_t type = in->data[0];
+    struct parsed_reply o;
     luaL_checkstack(L, 6, "reached lua stack limit");
     engine_charge(e, L, 2);
-    struct bytes line = take_line(in);
-    line = bytes_of(line.data + 1, line.size - 1);
-    switch (type) {
-    case ':':
-        (void)bytes_to_i64(line, &number);
-        lua_pushnumber(L, (lua_Number)number);
-        break;
-    case '+': push_field(L, "ok", line); break;
-    case '-': push_field(L, "err", line); break;
-    case '_': lua_pushnil(L); break;
-    case '#': lua_pushboolean(L, line.data[0] == 't'); break;
-    case ',':
+    int64_t size = reply_parse_element(*in, &o);
+    ASSERT(size > 0);
+    *in = bytes_of(in->data + size, in->size - (size_t)size);
+    switch (o.type) {
+    case REPLY_TYPE_INTEGER: lua_pushnumber(L, (lua_Number)o.number); break;
+    case REPLY_TYPE_STRING: push_bytes(L, o.bytes); break;
+    case REPLY_TYPE_SIMPLE: push_field(L, "ok", o.bytes); break;
+    case REPLY_TYPE_ERROR: push_field(L, "err", o.bytes); break;
+    case REPLY_TYPE_NIL: push_nothing(e, L); break;
+    case REPLY_TYPE_BOOLEAN: lua_pushboolean(L, (int)o.number); break;
+    case REPLY_TYPE_DOUBLE:
         lua_createtable(L, 0, 1);
-        lua_pushnumber(L, strtod((const char *)line.data, NULL));
+        lua_pushnumber(L, strtod((const char *)o.bytes.data, NULL));
         lua_setfield(L, -2, "double");
         break;
-    case '(': push_field(L, "big_number", line); break;
-    default: (void)bytes_to_i64(line, &number); push_counted(e, L, type, number, in);
+    case REPLY_TYPE_BIG_NUMBER: push_field(L, "big_number", o.bytes); break;
+    case REPLY_TYPE_VERBATIM: push_verbatim(L, o.bytes); break;
+    case REPLY_TYPE_ARRAY: push_array(e, L, o.number, in); break;
+    case REPLY_TYPE_MAP: push_map(e, L, o.number / 2, in); break;
+    default: push_set(e, L, o.number, in);
     }
 }
 

@@ -4,7 +4,7 @@
 #include "base/mem.h"
 #include "node/wire/wire.h"
 #include "redis/encoding/fields.h"
-#include "redis/protocol/resp.h"
+#include "redis/protocol/reply_parse.h"
 #include "ring/ring.h"
 
 static void on_fatal(void *ctx, const char *why)
@@ -422,7 +422,7 @@ struct bytes client_reply(struct client *c, struct buf *storage)
 {
     int64_t size = 0;
     for (int i = 0; i < 30000; i++) {
-        size = resp_reply_size(buf_bytes(&c->got));
+        size = reply_parse_size(buf_bytes(&c->got));
         if (size || !c->conn) break;
         world_run(c->cluster->w, world_now(c->cluster->w) + MILLISECOND, NULL);
     }

@@ -8,7 +8,7 @@
 
 #include "base/prng.h"
 #include "redis/grammar.h"
-#include "redis/protocol/resp.h"
+#include "redis/protocol/reply_parse.h"
 
 #define SEEDS            40
 #define CHOICE_BYTES     8000
@@ -65,7 +65,7 @@ static bool exchange(struct fuzz *f, const struct cmd_args *a)
     f->requests++;
     for (int ms = 0; ms < REPLY_TIMEOUT_MS && !size && client->conn; ms += 2) {
         cluster_run(&f->cluster, 2);
-        size = resp_reply_size(buf_bytes(&client->got));
+        size = reply_parse_size(buf_bytes(&client->got));
     }
     if (size <= 0) return false;
     f->replied++;

@@ -27,7 +27,7 @@ static void on_reply(void *ctx, struct parsed_reply got)
     case REPLY_TYPE_ARRAY:
         reply_array(&out, (size_t)got.number), buf_append_bytes(&a->text, got.bytes);
         break;
-    case REPLY_TYPE_OTHER: reply_ok(&out);
+    default: reply_ok(&out);
     }
     a->times++;
 }

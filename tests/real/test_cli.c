@@ -343,18 +343,9 @@ TEST(a_reply_truncated_at_any_byte_is_incomplete)
 TEST(garbage_and_hostile_lengths_are_refused)
 {
     static const char *const bad[] = {
-        "\r\n",
-        "hello\r\n",
-        "$x\r\n",
-        "$-2\r\n",
-        "$99999999999\r\n",
-        "*-2\r\n",
-        "*99999999999\r\n",
-        ":\r\n",
-        ":1x\r\n",
-        "$1\r\nabc\r\n",
-        "*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n:1\r\n",
-        "%1\r\n",
+        "\r\n",         "hello\r\n",        "$x\r\n", "$-2\r\n", "$99999999999\r\n",
+        "*-2\r\n",      "*99999999999\r\n", ":\r\n",  ":1x\r\n", "$1\r\nabc\r\n",
+        "*1\r\n%0\r\n",
     };
     struct client_arrays *arrays = NULL;
     struct client_reply reply;
@@ -725,11 +716,11 @@ TEST(a_transfer_succeeds_only_if_the_exec_reply_has_no_error)
     assert_memory_equal(out.data, one.data, one.size);
 #define QUEUED "+OK\r\n+QUEUED\r\n+QUEUED\r\n"
     expect_results(&w,
-                   BYTES(QUEUED "*2\r\n:-7\r\n:7\r\n" QUEUED "-TXNABORT no\r\n"
-                                "-ERR no\r\n-ERR no\r\n+QUEUED\r\n-EXECABORT no\r\n" QUEUED
-                                "*2\r\n-ERR no\r\n:7\r\n" QUEUED "*-1\r\n"),
-                   "oeeee");
-    expect_results(&w, BYTES(QUEUED "*2\r\n*1\r\n"), "x");
+                 BYTES(QUEUED "*2\r\n:-7\r\n:7\r\n" QUEUED "-TXNABORT no\r\n"
+                              "-ERR no\r\n-ERR no\r\n+QUEUED\r\n-EXECABORT no\r\n" QUEUED
+                              "*2\r\n-ERR no\r\n:7\r\n" QUEUED "*-1\r\n"),
+                 "oeeee");
+    expect_results(&w, BYTES(QUEUED "*2\r\n:x\r\n"), "x");
     expect_results(&w, BYTES("*2\r\n"), "x");
     buf_deinit(&out);
 }

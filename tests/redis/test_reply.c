@@ -114,4 +114,120 @@ TEST(a_truncated_reply_has_an_unknown_status)
         assert_int_equal(reply_parse(bytes_of(whole.data, size)).status, REPLY_STATUS_UNKNOWN);
 }
 
+static void random_reply(struct prng *r, struct reply *out, int depth)
+{
+    switch (prng_below(r, depth ? 13 : 9)) {
+    case 0: reply_ok(out); break;
+    case 1: reply_error(out, "ERR x"); break;
+    case 2: reply_i64(out, (int64_t)prng_u64(r)); break;
+    case 3: reply_bulk(out, BYTES("a\r\nb")); break;
+    case 4: reply_nil(out); break;
+    case 5: reply_nil_array(out); break;
+    case 6: reply_double(out, 1.5L); break;
+    case 7: reply_bool(out, true); break;
+    case 8: reply_verbatim(out, BYTES("text")); break;
+    case 9:
+        reply_map(out, 2);
+        for (int i = 0; i < 4; i++) random_reply(r, out, depth - 1);
+        break;
+    case 10: reply_array(out, 0); break;
+    default:
+        reply_array(out, 3);
+        for (int i = 0; i < 3; i++) random_reply(r, out, depth - 1);
+    }
+}
+
+TEST(every_prefix_of_a_reply_is_incomplete)
+{
+    struct buf b = {0};
+    struct prng r;
+    prng_init(&r, 11);
+    for (int round = 0; round < 2000; round++) {
+        struct reply out = {&b, (uint8_t)(2 + prng_below(&r, 2))};
+        buf_clear(&b);
+        random_reply(&r, &out, 4);
+        size_t whole = b.size;
+        for (size_t cut = 0; cut < whole; cut++)
+            assert_int_equal(reply_parse_size(bytes_of(b.data, cut)), REPLY_INCOMPLETE);
+        assert_int_equal(reply_parse_size(buf_bytes(&b)), whole);
+        random_reply(&r, &out, 1); /* a following reply is ignored */
+        assert_int_equal(reply_parse_size(buf_bytes(&b)), whole);
+    }
+    buf_deinit(&b);
+}
+
+TEST(each_type_of_element_is_parsed_with_its_value)
+{
+    static const struct {
+        const char *wire;
+        enum reply_type type;
+        int64_t number;
+        const char *text;
+    } row[] = {
+        {"+OK\r\n", REPLY_TYPE_SIMPLE, 0, "OK"},
+        {"-ERR x\r\n", REPLY_TYPE_ERROR, 0, "ERR x"},
+        {"!5\r\nERR\nx\r\n", REPLY_TYPE_ERROR, 0, "ERR\nx"},
+        {":-7\r\n", REPLY_TYPE_INTEGER, -7, "-7"},
+        {"$0\r\n\r\n", REPLY_TYPE_STRING, 0, ""},
+        {"=5\r\ntxt:a\r\n", REPLY_TYPE_VERBATIM, 0, "txt:a"},
+        {"$-1\r\n", REPLY_TYPE_NIL, 0, ""},
+        {"*-1\r\n", REPLY_TYPE_NIL, 0, ""},
+        {"_\r\n", REPLY_TYPE_NIL, 0, ""},
+        {"#t\r\n", REPLY_TYPE_BOOLEAN, 1, "t"},
+        {",-inf\r\n", REPLY_TYPE_DOUBLE, 0, "-inf"},
+        {"(12\r\n", REPLY_TYPE_BIG_NUMBER, 0, "12"},
+        {"*1\r\n_\r\n", REPLY_TYPE_ARRAY, 1, "_\r\n"},
+        {"~1\r\n_\r\n", REPLY_TYPE_SET, 1, "_\r\n"},
+        {">1\r\n_\r\n", REPLY_TYPE_PUSH, 1, "_\r\n"},
+        {"%1\r\n_\r\n_\r\n", REPLY_TYPE_MAP, 2, "_\r\n_\r\n"},
+        {"|1\r\n_\r\n_\r\n:1\r\n", REPLY_TYPE_ATTRIBUTE, 3, "_\r\n_\r\n:1\r\n"},
+    };
+    for (size_t i = 0; i < sizeof row / sizeof *row; i++) {
+        struct bytes wire = bytes_str(row[i].wire);
+        struct parsed_reply o = reply_parse(wire);
+        assert_int_equal(o.type, row[i].type);
+        assert_int_equal(o.number, row[i].number);
+        EXPECT_BYTES(o.bytes, row[i].text);
+        assert_int_equal(reply_parse_size(wire), wire.size);
+        for (size_t cut = 0; cut < wire.size; cut++)
+            assert_int_equal(reply_parse_size(bytes_of(wire.data, cut)), REPLY_INCOMPLETE);
+    }
+}
+
+TEST(malformed_replies_are_rejected)
+{
+    static const char *const bad[] = {"x",
+                                      "\r\n",
+                                      "$x\r\n",
+                                      "$-2\r\n",
+                                      "$1\r\nabc",
+                                      "*-2\r\n",
+                                      "%-1\r\n",
+                                      "~-1\r\n",
+                                      "+a\rb",
+                                      "+a\nb",
+                                      ":\r\n",
+                                      ":1x\r\n",
+                                      "#x\r\n",
+                                      "_x\r\n",
+                                      "=3\r\ntxt\r\n",
+                                      "*2\r\n:1\r\nx",
+                                      "$99999999999\r\n",
+                                      "*99999999999\r\n",
+                                      "$111111111111111111111"};
+    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++)
+        if (reply_parse_size(bytes_str(bad[i])) != REPLY_MALFORMED)
+            fail_msg("'%s' was not rejected", bad[i]);
+}
+
+TEST(the_nesting_of_a_reply_is_bounded)
+{
+    struct buf deep = {0};
+    for (int i = 0; i <= REPLY_PARSE_DEPTH_MAX; i++) buf_printf(&deep, "*1\r\n");
+    buf_printf(&deep, ":1\r\n");
+    assert_int_equal(reply_parse_size(buf_bytes(&deep)), REPLY_MALFORMED);
+    assert_int_equal(reply_parse_size(bytes_of(deep.data + 4, deep.size - 4)), deep.size - 4);
+    buf_deinit(&deep);
+}
+
 TEST_MAIN

@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "base/prng.h"
 #include "redis/protocol/reply.h"
+#include "redis/protocol/reply_parse.h"
 #include "redis/protocol/resp.h"
 
 /* Parses a copy of the exact size, so that ASan detects an overrun. Writes the arguments to `out`,
@@ -228,76 +229,12 @@ TEST(random_bytes_never_make_the_parser_read_past_the_end)
         assert_true(size >= -1 && size <= (int64_t)in.size);
         assert_true((size == -1) == (a.error != NULL));
         uint8_t *copy = mem_dup(in.data, in.size);
-        size = resp_reply_size(bytes_of(copy, in.size));
+        size = reply_parse_size(bytes_of(copy, in.size));
         assert_true(size >= -1 && size <= (int64_t)in.size);
         mem_free(copy);
         resp_args_deinit(&a);
     }
     buf_deinit(&in), buf_deinit(&out);
-}
-
-/* ---- replies ---- */
-
-static void random_reply(struct prng *r, struct reply *out, int depth)
-{
-    switch (prng_below(r, depth ? 13 : 9)) {
-    case 0: reply_ok(out); break;
-    case 1: reply_error(out, "ERR x"); break;
-    case 2: reply_i64(out, (int64_t)prng_u64(r)); break;
-    case 3: reply_bulk(out, BYTES("a\r\nb")); break;
-    case 4: reply_nil(out); break;
-    case 5: reply_nil_array(out); break;
-    case 6: reply_double(out, 1.5L); break;
-    case 7: reply_bool(out, true); break;
-    case 8: reply_verbatim(out, BYTES("text")); break;
-    case 9:
-        reply_map(out, 2);
-        for (int i = 0; i < 4; i++) random_reply(r, out, depth - 1);
-        break;
-    case 10: reply_array(out, 0); break;
-    default:
-        reply_array(out, 3);
-        for (int i = 0; i < 3; i++) random_reply(r, out, depth - 1);
-    }
-}
-
-TEST(the_size_of_a_reply_is_known_only_when_it_is_complete)
-{
-    struct buf b = {0};
-    struct prng r;
-    prng_init(&r, 11);
-    for (int round = 0; round < 2000; round++) {
-        struct reply out = {&b, (uint8_t)(2 + prng_below(&r, 2))};
-        buf_clear(&b);
-        random_reply(&r, &out, 4);
-        size_t whole = b.size;
-        for (size_t cut = 0; cut < whole; cut++)
-            assert_int_equal(resp_reply_size(bytes_of(b.data, cut)), 0);
-        assert_int_equal(resp_reply_size(buf_bytes(&b)), whole);
-        random_reply(&r, &out, 1); /* Following bytes do not change the size. */
-        assert_int_equal(resp_reply_size(buf_bytes(&b)), whole);
-    }
-    buf_deinit(&b);
-}
-
-TEST(malformed_replies_are_rejected)
-{
-    static const char *bad[] = {"x\r\n",   "$x\r\n", "$-2\r\n",          "$1\r\nabc",
-                                "*-2\r\n", "+a\rb",  "$99999999999\r\n", "*99999999999\r\n",
-                                "%-1\r\n"};
-    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
-        if (resp_reply_size(bytes_str(bad[i])) != -1) fail_msg("'%s' was accepted", bad[i]);
-    }
-    struct buf deep = {0};
-    for (int i = 0; i < 32; i++) buf_printf(&deep, "*1\r\n");
-    buf_printf(&deep, ":1\r\n");
-    assert_int_equal(resp_reply_size(buf_bytes(&deep)), deep.size);
-    buf_clear(&deep);
-    for (int i = 0; i < 33; i++) buf_printf(&deep, "*1\r\n");
-    assert_int_equal(resp_reply_size(buf_bytes(&deep)), -1);
-    buf_deinit(&deep);
-    assert_int_equal(resp_reply_size(BYTES("|1\r\n+k\r\n+v\r\n:1\r\n")),
-                     16); /* An attribute counts as part of the reply that follows it. */
 }
 
 TEST_MAIN

@@ -4,6 +4,7 @@
 #include "rdb/read.h"
 #include "redis/encoding/collection.h"
 #include "redis/encoding/string_value.h"
+#include "redis/protocol/reply_parse.h"
 #include "redis/types/dump.h"
 #include "redis/encoding/zset.h"
 #include "ring/slot.h"
@@ -301,7 +302,7 @@ struct bytes world_run_raw(struct world *w, struct bytes *v, uint32_t count)
         w->seed++;
         if (!w->unchecked && w->wrote) world_check(w);
     }
-    assert_int_equal(resp_reply_size(buf_bytes(&w->first)), w->first.size);
+    assert_int_equal(reply_parse_size(buf_bytes(&w->first)), w->first.size);
     return buf_bytes(&w->first);
 }
 

@@ -5,6 +5,7 @@
 #include "cli/bench/bench_wire.h"
 
 #include "base/assert.h"
+#include "redis/protocol/reply_parse.h"
 
 #include <stdio.h>
 
@@ -68,67 +69,43 @@ static void resp_transfer(struct bench_wire *w, struct buf *out, struct bytes fr
     resp_expect(w, EXPECT_EXEC);
 }
 
-/* Processes one line of an EXEC reply, which is an array or an error. Returns true if the reply is
- * now complete. */
-static bool exec_is_over(struct bench_wire *w, uint8_t type, int64_t number)
+/* Returns true if the reply of EXEC is a non-empty array of integers. */
+static bool exec_succeeded(struct parsed_reply reply)
 {
-    if (type == '*') {
-        w->write_failed = number <= 0;
-        w->left = number <= 0 ? 0 : (uint32_t)number;
-        return number <= 0;
-    }
-    if (w->left == 0) { /* EXEC returned an error instead of an array. */
-        w->write_failed = true;
-        return true;
-    }
-    w->write_failed |= type == '-';
-    return --w->left == 0;
+    bool ok = reply.type == REPLY_TYPE_ARRAY && reply.number > 0;
+    for (struct parsed_reply item; ok && reply_parse_next(&reply, &item);)
+        ok = item.type == REPLY_TYPE_INTEGER;
+    return ok;
 }
 
 static enum bench_result resp_decode(struct bench_wire *w, struct bytes in, size_t *used,
                                      struct bytes *error)
 {
-    const uint8_t *end = in.size ? memchr(in.data, '\n', in.size) : NULL;
-    if (!end) return BENCH_MORE;
-    if (end - in.data < 2 || w->count == 0) return BENCH_BAD;
+    struct parsed_reply reply;
+    int64_t size = reply_parse_element(in, &reply);
+    if (size > 0 && reply_is_aggregate(reply))
+        size = w->outstanding[w->first] == EXPECT_EXEC ? reply_parse_size(in) : REPLY_MALFORMED;
+    if (size == REPLY_INCOMPLETE) return BENCH_MORE;
+    if (size == REPLY_MALFORMED || w->count == 0) return BENCH_BAD;
+    *used = (size_t)size;
 
-    struct bytes line = bytes_of(in.data + 1, (size_t)(end - in.data) - 2);
-    int64_t number = 0;
-    *used = (size_t)(end + 1 - in.data);
-    if (in.data[0] == '$') {
-        if (!bytes_to_i64(line, &number) || number > (1 << 29)) return BENCH_BAD;
-        if (number >= 0) *used += (size_t)number + 2;
-        if (in.size < *used) return BENCH_MORE;
-    } else if (in.data[0] == ':' ||
-               (in.data[0] == '*' && w->outstanding[w->first] == EXPECT_EXEC)) {
-        if (!bytes_to_i64(line, &number)) return BENCH_BAD;
-    } else if (in.data[0] != '+' && in.data[0] != '-') {
-        return BENCH_BAD;
-    }
-
-    bool failed = in.data[0] == '-';
     uint8_t kind = w->outstanding[w->first];
-    if (kind == EXPECT_EXEC && in.data[0] == '*' && w->left) return BENCH_BAD;
-    bool replaced = kind == EXPECT_EXEC && failed && w->left == 0;
-    if (kind == EXPECT_EXEC && !exec_is_over(w, in.data[0], number)) return BENCH_OTHER;
     w->first = (w->first + 1) % sizeof w->outstanding;
     w->count--;
-    if (failed) *error = line;
-    if (kind == EXPECT_BEFORE_EXEC) return BENCH_OTHER;
-    if (kind == EXPECT_EXEC) {
-        failed = w->write_failed;
-        if (failed && !replaced) *error = BYTES("EXEC with an error in it");
-    }
-    if (kind == EXPECT_BEFORE_WAIT) {
-        w->write_failed = failed;
-        return BENCH_OTHER;
-    }
-    if (kind == EXPECT_WAIT && !failed && (w->write_failed || number < (int64_t)w->wait_replicas)) {
-        *error = w->write_failed ? BYTES("WRITE refused before WAIT")
-                                 : BYTES("WAIT reached too few replicas");
-        failed = true;
-    }
-    return failed ? BENCH_ERROR : BENCH_OK;
+    bool failed = reply.type == REPLY_TYPE_ERROR;
+    if (kind == EXPECT_BEFORE_WAIT) w->write_failed = failed;
+    if (kind == EXPECT_BEFORE_WAIT || kind == EXPECT_BEFORE_EXEC) return BENCH_OTHER;
+    if (failed)
+        *error = reply.bytes;
+    else if (kind == EXPECT_EXEC && !exec_succeeded(reply))
+        *error = BYTES("EXEC with an error in it");
+    else if (kind == EXPECT_WAIT && w->write_failed)
+        *error = BYTES("WRITE refused before WAIT");
+    else if (kind == EXPECT_WAIT && reply.number < (int64_t)w->wait_replicas)
+        *error = BYTES("WAIT reached too few replicas");
+    else
+        return BENCH_OK;
+    return BENCH_ERROR;
 }
 
 /* ---- etcd: gRPC over HTTP/2 (RFC 9113) ---- */
@@ -290,7 +267,6 @@ void bench_wire_open(struct bench_wire *w, struct buf *out)
     w->first = w->count = 0;
     w->write_failed = false;
     w->data_bytes = 0;
-    w->left = 0;
     memset(w->outstanding, 0, sizeof w->outstanding);
     if (w->etcd) etcd_open(w, out);
 }

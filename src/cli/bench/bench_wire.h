@@ -29,8 +29,7 @@ struct bench_wire {
      * DATA. */
     uint8_t outstanding[4 * BENCH_PIPELINE_MAX];
     unsigned first, count;
-    bool write_failed;   /* RESP: the write before WAIT, or a command inside EXEC, failed. */
-    uint32_t left;       /* RESP: the elements of the EXEC reply that remain to be read. */
+    bool write_failed;   /* RESP: the write before WAIT failed. */
     uint32_t stream;     /* etcd: the next stream id. */
     uint32_t data_bytes; /* etcd: bytes received since the last flow-control window update. */
 };

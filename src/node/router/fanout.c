@@ -298,7 +298,7 @@ static void parent_add(struct request *p, struct bytes reply)
         if (got.number < p->sum) p->sum = got.number;
     } else {
         p->sum += got.number;
-        buf_append_bytes(&p->reply, got.bytes);
+        if (got.type == REPLY_TYPE_ARRAY) buf_append_bytes(&p->reply, got.bytes);
     }
 }
 

@@ -21,6 +21,7 @@
 #define SYNOD_REDIS_COMMAND_BLOCKING_H
 
 #include "redis/command/command.h"
+#include "redis/protocol/reply_parse.h"
 
 #define AWAIT_NOW UINT64_MAX
 
@@ -71,8 +72,7 @@ void blocking_cmd_pass(struct view *v, const struct cmd_args *a, struct reply *o
  * ordered after those writes. */
 static inline bool blocking_is_wakeup(const struct command *c, struct bytes reply)
 {
-    return c->fn == blocking_cmd_await && reply.size > 1 && reply.data[0] == '$' &&
-           reply.data[1] != '-';
+    return c->fn == blocking_cmd_await && reply_parse(reply).type == REPLY_TYPE_STRING;
 }
 /* Returns true for SYNOD AWAIT and SYNOD PASS. */
 static inline bool blocking_is_internal(const struct command *c)

@@ -1,11 +1,22 @@
-/* Parses a RESP reply into a status and a value, for code that sends commands to groups. Nodes
- * exchange replies in the same RESP encoding that clients receive.
+/* The only parser of RESP2 and RESP3 replies. Nodes use it for the replies that they exchange, and
+ * so do scripts, the command-line client and the simulator's clients.
  *
- * The parser does not allocate memory or keep state. Its results borrow from the input. */
+ * A reply is a sequence of elements. An aggregate (array, map, set, push or attribute) is one
+ * element that gives a count, followed by that many nested replies.
+ *
+ * The parser accepts any input. It does not allocate memory or keep state, so any thread may call
+ * it, and a caller with an incomplete reply calls again once more bytes have arrived. Its results
+ * borrow from the input. */
 #ifndef SYNOD_REDIS_PROTOCOL_REPLY_PARSE_H
 #define SYNOD_REDIS_PROTOCOL_REPLY_PARSE_H
 
 #include "base/bytes.h"
+
+#define REPLY_PARSE_DEPTH_MAX 32        /* aggregates nested in each other */
+#define REPLY_PARSE_BYTES_MAX (1 << 30) /* bytes of one string or line */
+
+/* Results of the functions that otherwise return a size. */
+enum { REPLY_INCOMPLETE = 0, REPLY_MALFORMED = -1 };
 
 enum reply_status {
     REPLY_STATUS_OK,
@@ -25,24 +36,46 @@ enum reply_type {
     REPLY_TYPE_ERROR, /* the status is not OK; `bytes` is the error message */
     REPLY_TYPE_NIL,
     REPLY_TYPE_INTEGER,
-    REPLY_TYPE_STRING,
-    REPLY_TYPE_ARRAY, /* `number` is the item count; `bytes` starts at the first item */
-    REPLY_TYPE_OTHER, /* +OK, and types that nodes do not request from each other */
+    REPLY_TYPE_STRING, /* a bulk string */
+    REPLY_TYPE_SIMPLE, /* a simple string, such as +OK */
+    REPLY_TYPE_BOOLEAN,
+    REPLY_TYPE_DOUBLE,
+    REPLY_TYPE_BIG_NUMBER,
+    REPLY_TYPE_VERBATIM, /* `bytes` starts with the format, such as "txt:" */
+    /* This and all later types are aggregates. */
+    REPLY_TYPE_ARRAY,
+    REPLY_TYPE_SET,
+    REPLY_TYPE_PUSH,
+    REPLY_TYPE_MAP,       /* its items are keys and values in turn */
+    REPLY_TYPE_ATTRIBUTE, /* like a map, with one more item: the reply that it annotates */
 };
 
 struct parsed_reply {
     enum reply_status status;
     enum reply_type type;
+    /* The value of an integer or boolean, or the item count of an aggregate. Otherwise 0. */
     int64_t number;
-    struct bytes bytes; /* borrowed from the reply */
+    /* The value as text. For an aggregate, the rest of the input from its first item on. */
+    struct bytes bytes;
 };
 
-/* Parses a RESP2 or RESP3 reply. An empty or truncated reply yields an error with the status
- * REPLY_STATUS_UNKNOWN. */
+/* Parses the first element of `in`, without the items of an aggregate. Returns its size in bytes,
+ * REPLY_INCOMPLETE or REPLY_MALFORMED. `out` is valid only if a size is returned. */
+int64_t reply_parse_element(struct bytes in, struct parsed_reply *out);
+/* Validates the first reply in `in`, with all nested replies. Returns its size in bytes,
+ * REPLY_INCOMPLETE or REPLY_MALFORMED. */
+int64_t reply_parse_size(struct bytes in);
+/* Parses the first element of a reply that should be complete. If the element is missing, truncated
+ * or malformed, returns an error with the status REPLY_STATUS_UNKNOWN. */
 struct parsed_reply reply_parse(struct bytes reply);
 /* Parses the next item of `array` into `item` and advances the array. Returns false if no item is
  * left or the reply is not an array. A nested array is supported only as the last item. */
 bool reply_parse_next(struct parsed_reply *array, struct parsed_reply *item);
+
+static inline bool reply_is_aggregate(struct parsed_reply o)
+{
+    return o.type >= REPLY_TYPE_ARRAY;
+}
 
 /* Returns true if the reply is the integer `number`. */
 static inline bool reply_is_integer(struct parsed_reply o, int64_t number)

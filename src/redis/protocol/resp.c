@@ -5,8 +5,6 @@
 #include <ctype.h>
 
 #define NUMBER_LINE_MAX 32 /* a longer line cannot be a type byte, a number and CR LF */
-#define REPLY_DEPTH_MAX 32
-#define REPLY_BULK_MAX  (1u << 30)
 
 void resp_args_deinit(struct resp_args *a)
 {
@@ -254,70 +252,4 @@ int64_t resp_parse(struct resp_args *a, struct bytes in)
         if (known != 1) return known;
     }
     return parse_bulks(a, in);
-}
-
-/* ---- replies ---- */
-
-enum reply_size { REPLY_PART = 0, REPLY_BAD = -1 };
-
-/* Returns the offset after a bulk body of `size` bytes and its CR LF, or REPLY_PART or
- * REPLY_BAD. */
-static int64_t bulk_end(struct bytes in, size_t at, int64_t size)
-{
-    if (size == -1) return (int64_t)at;
-    if (size < 0 || size > REPLY_BULK_MAX) return REPLY_BAD;
-    size_t end = at + (size_t)size + 2;
-    if (end > in.size) return REPLY_PART;
-    return in.data[end - 2] == '\r' && in.data[end - 1] == '\n' ? (int64_t)end : REPLY_BAD;
-}
-
-/* Returns the offset after the next CR LF, or REPLY_PART or REPLY_BAD. */
-static int64_t line_end(struct bytes in, size_t at)
-{
-    const uint8_t *cr = at < in.size ? memchr(in.data + at, '\r', in.size - at) : NULL;
-    if (!cr || cr + 1 == in.data + in.size) return REPLY_PART;
-    return cr[1] == '\n' ? cr + 2 - in.data : REPLY_BAD;
-}
-
-/* Returns the number of replies nested in an aggregate of length `count`, or -1 if the length is
- * invalid. An attribute also includes the reply that it annotates. */
-static int64_t children(uint8_t type, int64_t count)
-{
-    if (count == -1 && type == '*') return 0;
-    if (count < 0 || count > INT32_MAX) return -1;
-    if (type == '%') return 2 * count;
-    return type == '|' ? 2 * count + 1 : count;
-}
-
-int64_t resp_reply_size(struct bytes in)
-{
-    int64_t left[REPLY_DEPTH_MAX + 1] = {1}, count, end = 0; /* unread replies at each depth */
-    unsigned depth = 0;
-    size_t at = 0;
-
-    for (;;) {
-        while (left[depth] == 0)
-            if (depth-- == 0) return (int64_t)at;
-        left[depth]--;
-        if (at >= in.size) return REPLY_PART;
-        const uint8_t type = in.data[at], *next;
-        if (strchr("+-:,#_(", type) && type) {
-            end = line_end(in, at + 1);
-        } else if (strchr("$=!*~>%|", type) && type) {
-            enum line l = take_number(in.data + at + 1, in.data + in.size, &count, &next);
-            if (l != LINE_WHOLE) return l == LINE_PART ? REPLY_PART : REPLY_BAD;
-            end = next - in.data;
-            if (strchr("$=!", type)) {
-                end = bulk_end(in, (size_t)end, count);
-            } else {
-                if (depth == REPLY_DEPTH_MAX) return REPLY_BAD;
-                left[++depth] = children(type, count);
-                if (left[depth] < 0) return REPLY_BAD;
-            }
-        } else {
-            return REPLY_BAD;
-        }
-        if (end <= 0) return end;
-        at = (size_t)end;
-    }
 }

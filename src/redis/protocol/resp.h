@@ -54,9 +54,4 @@ void resp_args_deinit(struct resp_args *a);
 void resp_reset(struct resp_args *a);
 int64_t resp_parse(struct resp_args *a, struct bytes in);
 
-/* Returns the size in bytes of the complete reply at the start of `in`, 0 if it is incomplete, or
- * -1 if it is malformed. Accepts all RESP2 and RESP3 types, nested up to 32 deep. Each call parses
- * from the start. Used by clients and for forwarding replies. */
-int64_t resp_reply_size(struct bytes in);
-
 #endif

@@ -246,22 +246,22 @@ static void handle_reply(struct operator* o, struct bytes raw)
                                         "REFUSED",   "ERR there is",   "ERR node",
                                         "ERR group", "ERR a capacity", "IOERR"};
     struct sim *s = o->s;
-    struct reply_view v = reply_read(raw);
+    struct parsed_reply v = reply_parse(raw);
     world_hash_event(s->w, 'O', hash64(raw, 0), 0);
-    world_log(s->w, s->clients_host, "operator: %s: %.*s", o->command, (int)v.text.size,
-              (const char *)v.text.data);
+    world_log(s->w, s->clients_host, "operator: %s: %.*s", o->command, (int)v.bytes.size,
+              (const char *)v.bytes.data);
     o->awaits_reply = false;
-    if (v.kind == REPLY_NUMBER || (v.kind == REPLY_TEXT && bytes_equal(v.text, BYTES("OK")))) {
+    if (v.type == REPLY_TYPE_INTEGER || (reply_is_text(v) && bytes_equal(v.bytes, BYTES("OK")))) {
         if (o->enabling_moves) o->moves_enabled = true;
         SIM_COUNT(s, admin_ok);
         return;
     }
-    if (v.kind == REPLY_ERROR && bytes_starts_with(v.text, "UNKNOWN")) {
+    if (v.type == REPLY_TYPE_ERROR && bytes_starts_with(v.bytes, "UNKNOWN")) {
         SIM_COUNT(s, admin_unknown);
         return;
     }
-    for (size_t i = 0; i < sizeof words / sizeof *words && v.kind == REPLY_ERROR; i++) {
-        if (!bytes_starts_with(v.text, words[i])) continue;
+    for (size_t i = 0; i < sizeof words / sizeof *words && v.type == REPLY_TYPE_ERROR; i++) {
+        if (!bytes_starts_with(v.bytes, words[i])) continue;
         SIM_COUNT(s, admin_rejected);
         o->switch_node = s->faults_ended;
         return;
@@ -292,7 +292,7 @@ static void on_opened(void *ctx, struct io_conn *conn)
 static size_t on_data(void *ctx, struct io_conn *conn, struct bytes in)
 {
     struct operator* o = ctx;
-    int64_t n = reply_size(in);
+    int64_t n = reply_parse_size(in);
     (void)conn;
     if (n == 0) return 0;
     if (n < 0 || !o->awaits_reply) {

@@ -206,14 +206,14 @@ static bool read_list(struct bytes text, struct buf *out, uint32_t *count)
 /* Parses an array reply of numbers and appends them to `out`. Returns false if it is malformed. */
 static bool read_items(struct bytes raw, struct buf *out, uint32_t *count)
 {
-    struct reply_view v = reply_read(raw);
+    struct parsed_reply v = reply_parse(raw);
     struct bytes item[APPENDS_MAX];
-    if (v.kind != REPLY_MANY || v.number > APPENDS_MAX) return false;
+    if (v.type != REPLY_TYPE_ARRAY || v.number > APPENDS_MAX) return false;
     *count = (uint32_t)v.number;
     if (!reply_items(raw, item, *count)) return false;
     for (uint32_t i = 0; i < *count; i++) {
         int64_t number;
-        if (!bytes_to_i64(reply_read(item[i]).text, &number)) return false;
+        if (!bytes_to_i64(reply_parse(item[i]).bytes, &number)) return false;
         uint32_t value = (uint32_t)number;
         buf_append(out, &value, sizeof value);
     }
@@ -222,11 +222,12 @@ static bool read_items(struct bytes raw, struct buf *out, uint32_t *count)
 
 static bool parse_op_reply(struct append_workload *a, struct cycles_op *op, struct bytes raw)
 {
-    struct reply_view v = reply_read(raw);
-    if (op->append) return v.kind == REPLY_NUMBER;
+    struct parsed_reply v = reply_parse(raw);
+    if (op->append) return v.type == REPLY_TYPE_INTEGER;
     if (a->uses_redis_lists) return read_items(raw, &a->values, &op->count);
-    if (v.kind != REPLY_NIL && v.kind != REPLY_TEXT) return false;
-    return read_list(v.kind == REPLY_NIL ? (struct bytes){0} : v.text, &a->values, &op->count);
+    if (v.type != REPLY_TYPE_NIL && !reply_is_text(v)) return false;
+    return read_list(v.type == REPLY_TYPE_NIL ? (struct bytes){0} : v.bytes, &a->values,
+                     &op->count);
 }
 
 static bool parse_replies(struct append_workload *a, struct list_client *t, struct bytes raw)

@@ -193,10 +193,10 @@ static void on_rejected(struct bank *b, struct sim_client *c)
 /* Parses a reply as a number; nil counts as 0. Returns false if it is not a number. */
 static bool item_number(struct bytes item, int64_t *number)
 {
-    struct reply_view v = reply_read(item);
-    *number = v.kind == REPLY_NUMBER ? v.number : 0;
-    return v.kind == REPLY_NIL || v.kind == REPLY_NUMBER ||
-           (v.kind == REPLY_TEXT && bytes_to_i64(v.text, number));
+    struct parsed_reply v = reply_parse(item);
+    *number = v.type == REPLY_TYPE_INTEGER ? v.number : 0;
+    return v.type == REPLY_TYPE_NIL || v.type == REPLY_TYPE_INTEGER ||
+           (reply_is_text(v) && bytes_to_i64(v.bytes, number));
 }
 
 /* Parses an array reply and undoes the random order of the request. Returns false if the reply is
@@ -222,8 +222,8 @@ static void on_done(struct bank *b, struct sim_client *c, struct bytes raw)
 {
     struct bank_client *t = &b->client[c->id];
     int64_t value[VALUES_MAX] = {0};
-    struct reply_view v = reply_read(raw);
-    bool ok = v.kind == REPLY_TEXT && bytes_equal(v.text, BYTES("OK"));
+    struct parsed_reply v = reply_parse(raw);
+    bool ok = reply_is_text(v) && bytes_equal(v.bytes, BYTES("OK"));
     if (t->kind == REQ_PAIR_WRITE ? !ok : !parse_values(t, raw, value)) {
         sim_client_fail_protocol(c, raw);
         return;

@@ -132,11 +132,11 @@ static void sim_client_failed(struct sim_client *c, struct bytes text)
 /* Handles the reply to MULTI or to a queued command. A queued command may be rejected. */
 static void sim_client_continue_multi(struct sim_client *c, struct bytes raw)
 {
-    struct reply_view v = reply_read(raw);
+    struct parsed_reply v = reply_parse(raw);
     struct bytes expected = c->replies_received == 1 ? BYTES("OK") : BYTES("QUEUED");
-    if (v.kind == REPLY_ERROR && c->replies_received > 1 && is_rejection(v.text)) {
-        sim_client_note_error(c, v.text);
-    } else if (v.kind != REPLY_TEXT || !bytes_equal(v.text, expected)) {
+    if (v.type == REPLY_TYPE_ERROR && c->replies_received > 1 && is_rejection(v.bytes)) {
+        sim_client_note_error(c, v.bytes);
+    } else if (!reply_is_text(v) || !bytes_equal(v.bytes, expected)) {
         sim_client_fail_protocol(c, raw);
         return;
     }
@@ -147,11 +147,11 @@ static void sim_client_continue_multi(struct sim_client *c, struct bytes raw)
  * the transaction. */
 static void sim_client_continue_interactive(struct sim_client *c, struct bytes raw)
 {
-    struct reply_view v = reply_read(raw);
-    if (v.kind == REPLY_ERROR && is_rejection(v.text)) {
+    struct parsed_reply v = reply_parse(raw);
+    if (v.type == REPLY_TYPE_ERROR && is_rejection(v.bytes)) {
         c->switch_node = true;
-        sim_client_failed(c, v.text);
-    } else if (v.kind == REPLY_ERROR) {
+        sim_client_failed(c, v.bytes);
+    } else if (v.type == REPLY_TYPE_ERROR) {
         sim_client_fail_protocol(c, raw);
     } else {
         if (c->replies_received > 1) buf_append_bytes(&c->replies, raw);
@@ -175,19 +175,19 @@ static void sim_client_committed(struct sim_client *c)
 
 static void sim_client_on_reply(struct sim_client *c, struct bytes raw)
 {
-    struct reply_view v = reply_read(raw);
+    struct parsed_reply v = reply_parse(raw);
     world_hash_event(c->pool->s->w, c->pool->ops->hash_tag, c->id, hash64(raw, 0));
     c->sent_at = io_now(c->pool->io);
     c->replies_received++;
     if (c->replies_received < c->commands)
         (c->interactive ? sim_client_continue_interactive : sim_client_continue_multi)(c, raw);
-    else if (v.kind != REPLY_ERROR && c->interactive)
+    else if (v.type != REPLY_TYPE_ERROR && c->interactive)
         sim_client_committed(c);
-    else if (v.kind != REPLY_ERROR)
+    else if (v.type != REPLY_TYPE_ERROR)
         sim_client_ended(c, OUTCOME_DONE, raw);
-    else if (is_rejection(v.text) || bytes_starts_with(v.text, "UNKNOWN"))
-        sim_client_failed(c, v.text);
-    else if (c->pool->ops->accepts_error && c->pool->ops->accepts_error(c->pool->ctx, c, v.text))
+    else if (is_rejection(v.bytes) || bytes_starts_with(v.bytes, "UNKNOWN"))
+        sim_client_failed(c, v.bytes);
+    else if (c->pool->ops->accepts_error && c->pool->ops->accepts_error(c->pool->ctx, c, v.bytes))
         sim_client_ended(c, OUTCOME_DONE, raw);
     else
         sim_client_fail_protocol(c, raw);
@@ -218,7 +218,7 @@ static size_t on_data(void *ctx, struct io_conn *conn, struct bytes in)
     (void)conn;
     while (used < in.size) {
         struct bytes left = {in.data + used, in.size - used};
-        int64_t n = reply_size(left);
+        int64_t n = reply_parse_size(left);
         if (n == 0) break;
         if (!c->open && bytes_equal(left, BYTES("+OK\r\n"))) {
             c->open = true;

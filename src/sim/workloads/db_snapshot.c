@@ -197,18 +197,18 @@ static bool take_scan(struct snapshot_workload *k, struct bytes raw)
 {
     struct bytes part[2];
     if (!reply_items(raw, part, 2)) return false;
-    struct reply_view cursor = reply_read(part[0]), many = reply_read(part[1]);
-    if (cursor.kind != REPLY_TEXT || many.kind != REPLY_MANY || many.number % 3) return false;
+    struct parsed_reply cursor = reply_parse(part[0]), many = reply_parse(part[1]);
+    if (!reply_is_text(cursor) || many.type != REPLY_TYPE_ARRAY || many.number % 3) return false;
     struct bytes *item = mem_alloc((size_t)(many.number + 1) * sizeof *item);
     (void)reply_items(part[1], item, (uint32_t)many.number);
     for (int64_t i = 0; i < many.number; i += 3) {
-        struct reply_view value = reply_read(item[i + 2]);
-        if (value.kind == REPLY_TEXT) take_record(k, reply_read(item[i]).text, value.text);
+        struct parsed_reply value = reply_parse(item[i + 2]);
+        if (reply_is_text(value)) take_record(k, reply_parse(item[i]).bytes, value.bytes);
     }
     mem_free(item);
-    snprintf(k->cursor, sizeof k->cursor, "%.*s", (int)cursor.text.size,
-             (const char *)cursor.text.data);
-    if (text_is(cursor.text, "0")) k->at++, k->tries = 0;
+    snprintf(k->cursor, sizeof k->cursor, "%.*s", (int)cursor.bytes.size,
+             (const char *)cursor.bytes.data);
+    if (text_is(cursor.bytes, "0")) k->at++, k->tries = 0;
     if (k->at == k->splits) check_snapshot(k);
     return true;
 }
@@ -223,10 +223,10 @@ static bool take_splits(struct snapshot_workload *k, struct bytes raw)
 
 static bool take_created(struct snapshot_workload *k, struct bytes raw)
 {
-    struct reply_view v = reply_read(raw);
-    if (v.kind != REPLY_TEXT || v.text.size != 16) return false;
+    struct parsed_reply v = reply_parse(raw);
+    if (!reply_is_text(v) || v.bytes.size != 16) return false;
     SIM_COUNT(k->pool.s, db_snapshots);
-    snprintf(k->id, sizeof k->id, "%.*s", (int)v.text.size, (const char *)v.text.data);
+    snprintf(k->id, sizeof k->id, "%.*s", (int)v.bytes.size, (const char *)v.bytes.data);
     bank_snapshot_replied(k->pool.s->bank, k->bank);
     for (uint32_t i = 0; i < CHAINS; i++) k->ceiling[i] = k->chain[i].x_sent;
     k->next = REQ_SPLITS;
@@ -263,9 +263,9 @@ static void snapshot_request_failed(struct snapshot_workload *k, struct sim_clie
 static void chain_done(struct snapshot_workload *k, struct sim_client *c, struct bytes raw)
 {
     struct causal_chain *h = &k->chain[c->id - 1];
-    struct reply_view v = reply_read(raw);
-    int64_t number = v.kind == REPLY_NUMBER ? v.number : 0;
-    if (v.kind == REPLY_TEXT && h->kind == REQ_READ && !bytes_to_i64(v.text, &number)) {
+    struct parsed_reply v = reply_parse(raw);
+    int64_t number = v.type == REPLY_TYPE_INTEGER ? v.number : 0;
+    if (reply_is_text(v) && h->kind == REQ_READ && !bytes_to_i64(v.bytes, &number)) {
         sim_client_fail_protocol(c, raw);
         return;
     }

@@ -215,15 +215,15 @@ static void last_reply(struct retry_client *k, struct bytes raw)
 {
     struct retry_workload *a = k->workload;
     struct request *r = &k->request;
-    struct reply_view v = reply_read(raw);
+    struct parsed_reply v = reply_parse(raw);
     k->in_flight = false;
-    if (v.kind == REPLY_ERROR && is_retryable(v.text)) {
+    if (v.type == REPLY_TYPE_ERROR && is_retryable(v.bytes)) {
         SIM_COUNT(a->s, idempotent_retries);
-        snprintf(k->last_error, sizeof k->last_error, "%.*s", (int)v.text.size,
-                 (const char *)v.text.data);
+        snprintf(k->last_error, sizeof k->last_error, "%.*s", (int)v.bytes.size,
+                 (const char *)v.bytes.data);
         k->next_at = io_now(a->io) + draw(a, 1, 60) * MILLISECOND;
         if (draw(a, 0, 1)) k->deadline = 0; /* retries on a new connection */
-    } else if (v.kind == REPLY_NIL && r->watches) {
+    } else if (v.type == REPLY_TYPE_NIL && r->watches) {
         buf_clear(&r->expected);
         buf_append_bytes(&r->expected, raw);
         r->adds[0] = r->adds[1] = 0; /* the transaction was not applied and never will be */
@@ -243,7 +243,7 @@ static size_t on_data(void *ctx, struct io_conn *conn, struct bytes in)
     (void)conn;
     while (used < in.size) {
         struct bytes rest = {in.data + used, in.size - used};
-        int64_t n = reply_size(rest);
+        int64_t n = reply_parse_size(rest);
         if (n == 0) break;
         if (n < 0 || !k->in_flight) {
             report_mismatch(k, rest);

@@ -48,9 +48,9 @@ void job_client_scan_ended(struct job_client *w, bool read)
 
 static bool take_created(struct job_client *w, struct bytes raw)
 {
-    struct reply_view v = reply_read(raw);
-    if (v.kind != REPLY_TEXT || v.text.size != 16) return false;
-    text_take(w->id, sizeof w->id, v.text);
+    struct parsed_reply v = reply_parse(raw);
+    if (!reply_is_text(v) || v.bytes.size != 16) return false;
+    text_take(w->id, sizeof w->id, v.bytes);
     snprintf(w->cursor, sizeof w->cursor, "0");
     w->next = REQ_SPLITS;
     return true;
@@ -70,20 +70,20 @@ static bool take_scan(struct job_workload *k, struct job_client *w, struct bytes
 {
     struct bytes part[2];
     if (!reply_items(raw, part, 2)) return false;
-    struct reply_view cursor = reply_read(part[0]), many = reply_read(part[1]);
-    if (cursor.kind != REPLY_TEXT || many.kind != REPLY_MANY || many.number % 3) return false;
+    struct parsed_reply cursor = reply_parse(part[0]), many = reply_parse(part[1]);
+    if (!reply_is_text(cursor) || many.type != REPLY_TYPE_ARRAY || many.number % 3) return false;
     struct bytes *item = mem_alloc((size_t)(many.number + 1) * sizeof *item);
     (void)reply_items(part[1], item, (uint32_t)many.number);
     for (int64_t i = 0; i < many.number; i += 3) {
-        struct reply_view value = reply_read(item[i + 2]);
-        struct bytes text = value.kind == REPLY_TEXT ? value.text : (struct bytes){0};
-        if (!jobs_records_add(&w->records, reply_read(item[i]).text, reply_read(item[i + 1]).text,
-                              text))
+        struct parsed_reply value = reply_parse(item[i + 2]);
+        struct bytes text = reply_is_text(value) ? value.bytes : (struct bytes){0};
+        if (!jobs_records_add(&w->records, reply_parse(item[i]).bytes,
+                              reply_parse(item[i + 1]).bytes, text))
             job_workload_fail(k, "none", "a key appears twice in the input snapshot");
     }
     mem_free(item);
-    text_take(w->cursor, sizeof w->cursor, cursor.text);
-    if (text_is(cursor.text, "0")) w->split_at++, w->tries = 0;
+    text_take(w->cursor, sizeof w->cursor, cursor.bytes);
+    if (text_is(cursor.bytes, "0")) w->split_at++, w->tries = 0;
     if (w->split_at == w->splits) job_client_scan_ended(w, true);
     return true;
 }
@@ -100,10 +100,10 @@ static void take_id(struct job_workload *k, struct tracked_job *e, struct bytes 
 static bool take_submitted(struct job_workload *k, struct job_client *w, struct bytes raw)
 {
     struct tracked_job *e = &w->job[w->at];
-    struct reply_view v = reply_read(raw);
-    if (v.kind != REPLY_TEXT || v.text.size != 16) return false;
+    struct parsed_reply v = reply_parse(raw);
+    if (!reply_is_text(v) || v.bytes.size != 16) return false;
     SIM_COUNT(k->pool.s, jobs);
-    take_id(k, e, v.text);
+    take_id(k, e, v.bytes);
     e->known = e->plan.kind == JOBS_TASKS || (e->uses_client_snapshot && w->read);
     e->fails = e->known && !jobs_expected(&e->plan, &w->records, &e->expected);
     job_workload_record_output(k, e);
@@ -116,13 +116,13 @@ static bool take_waited(struct job_workload *k, struct job_client *w, struct byt
     static const char *const ends[] = {
         [TRACKED_DONE] = "done", [TRACKED_FAILED] = "failed", [TRACKED_CANCELLED] = "cancelled"};
     struct tracked_job *e = &w->job[w->at];
-    struct reply_view v = reply_read(raw);
-    if (v.kind == REPLY_NIL) {
+    struct parsed_reply v = reply_parse(raw);
+    if (v.type == REPLY_TYPE_NIL) {
         if (++e->waits == e->cancel_after) w->next = REQ_CANCEL;
         return true;
     }
-    for (uint8_t end = TRACKED_DONE; end <= TRACKED_CANCELLED && v.kind == REPLY_TEXT; end++)
-        if (text_is(v.text, ends[end])) e->state = end;
+    for (uint8_t end = TRACKED_DONE; end <= TRACKED_CANCELLED && reply_is_text(v); end++)
+        if (text_is(v.bytes, ends[end])) e->state = end;
     if (e->state == TRACKED_RUNNING) return false;
     if (e->state == TRACKED_CANCELLED && !e->cancelled)
         job_workload_fail(k, e->name, "it was cancelled although no client requested that");
@@ -142,13 +142,13 @@ static bool read_rows(struct bytes raw, struct jobs_rows *rows)
 {
     struct bytes part[4], cell[2];
     if (!reply_items(raw, part, 4)) return false;
-    struct reply_view many = reply_read(part[1]);
-    if (many.kind != REPLY_MANY) return false;
+    struct parsed_reply many = reply_parse(part[1]);
+    if (many.type != REPLY_TYPE_ARRAY) return false;
     struct bytes *item = mem_alloc((size_t)(many.number + 1) * sizeof *item);
     bool good = reply_items(part[1], item, (uint32_t)many.number);
     for (int64_t i = 0; good && i < many.number; i++)
         good = reply_items(item[i], cell, 2) &&
-               jobs_rows_add(rows, reply_read(cell[0]).text, reply_read(cell[1]).text);
+               jobs_rows_add(rows, reply_parse(cell[0]).bytes, reply_parse(cell[1]).bytes);
     mem_free(item);
     return good;
 }
@@ -216,13 +216,13 @@ static bool take_result(struct job_workload *k, struct job_client *w, struct sim
                         struct bytes raw)
 {
     struct tracked_job *e = &w->job[w->at];
-    struct reply_view v = reply_read(raw);
+    struct parsed_reply v = reply_parse(raw);
     bool keys = e->into && e->known && !e->fails && !e->submit_unresolved && e->expected.count;
     w->next = REQ_RESULT_AGAIN;
     c->switch_node = true;
-    if (e->state == TRACKED_DONE && v.kind != REPLY_ERROR) return take_rows(k, w, e, raw);
-    if (e->state == TRACKED_DONE || v.kind != REPLY_ERROR) return false;
-    if (e->state == TRACKED_FAILED) check_failure(k, w, e, v.text);
+    if (e->state == TRACKED_DONE && v.type != REPLY_TYPE_ERROR) return take_rows(k, w, e, raw);
+    if (e->state == TRACKED_DONE || v.type != REPLY_TYPE_ERROR) return false;
+    if (e->state == TRACKED_FAILED) check_failure(k, w, e, v.bytes);
     if (e->state == TRACKED_CANCELLED) SIM_COUNT(k->pool.s, jobs_cancelled);
     if (keys)
         w->next = REQ_KEYS;
@@ -248,12 +248,12 @@ static bool take_keys(struct job_workload *k, struct job_client *w, struct bytes
     char why[200];
     for (uint32_t i = 0; good && i < e->expected.count; i++) {
         const struct jobs_row *row = &e->expected.row[i];
-        struct reply_view v = reply_read(item[i]);
-        bool right = v.kind == REPLY_TEXT && text_is(v.text, row->value);
-        if (done ? right : v.kind == REPLY_NIL) continue;
+        struct parsed_reply v = reply_parse(item[i]);
+        bool right = reply_is_text(v) && text_is(v.bytes, row->value);
+        if (done ? right : v.type == REPLY_TYPE_NIL) continue;
         snprintf(why, sizeof why,
                  "output key %s%s is '%.*s'; the job is %s and its expected output is '%s'",
-                 e->prefix, row->key, (int)v.text.size, (const char *)v.text.data,
+                 e->prefix, row->key, (int)v.bytes.size, (const char *)v.bytes.data,
                  done ? "done" : "not done", row->value);
         job_workload_fail(k, e->name, why);
     }
@@ -287,9 +287,9 @@ void job_client_duplicate_ended(struct job_client *w, enum request_outcome how)
 
 static bool take_duplicate(struct job_workload *k, struct job_client *w, struct bytes raw)
 {
-    struct reply_view v = reply_read(raw);
-    bool good = v.kind == REPLY_TEXT && v.text.size == 16;
-    if (good) take_id(k, w->duplicate, v.text);
+    struct parsed_reply v = reply_parse(raw);
+    bool good = reply_is_text(v) && v.bytes.size == 16;
+    if (good) take_id(k, w->duplicate, v.bytes);
     SIM_COUNT(k->pool.s, jobs_duplicated);
     job_client_duplicate_ended(w, OUTCOME_DONE);
     return good;

@@ -37,23 +37,23 @@ void job_cleanup_next_request(struct job_workload *k, struct sim_client *c)
 
 /* Returns the value of field `name` in a map reply with `pairs` fields, or an error view if it is
  * missing. */
-static struct reply_view value_of(struct bytes map, uint32_t pairs, const char *name)
+static struct parsed_reply value_of(struct bytes map, uint32_t pairs, const char *name)
 {
     struct bytes item[40];
     ASSERT(2 * pairs <= 40);
     if (reply_items(map, item, 2 * pairs))
         for (uint32_t i = 0; i < pairs; i++)
-            if (bytes_equal(reply_read(item[2 * i]).text, bytes_str(name)))
-                return reply_read(item[2 * i + 1]);
-    return (struct reply_view){REPLY_ERROR, 0, {0}};
+            if (bytes_equal(reply_parse(item[2 * i]).bytes, bytes_str(name)))
+                return reply_parse(item[2 * i + 1]);
+    return (struct parsed_reply){.type = REPLY_TYPE_ERROR};
 }
 
 /* Returns the items of an array reply and stores their number in *count. The caller frees the
  * result. Returns NULL if the reply is not an array. */
 static struct bytes *items_of(struct bytes raw, uint32_t *count)
 {
-    struct reply_view v = reply_read(raw);
-    if (v.kind != REPLY_MANY) return NULL;
+    struct parsed_reply v = reply_parse(raw);
+    if (v.type != REPLY_TYPE_ARRAY) return NULL;
     struct bytes *item = mem_alloc((size_t)(v.number + 1) * sizeof *item);
     (void)reply_items(raw, item, (uint32_t)v.number);
     *count = (uint32_t)v.number;
@@ -69,7 +69,7 @@ static bool take_jobs(struct job_workload *k, struct bytes raw, enum job_request
     struct bytes *item = items_of(raw, &count);
     if (!item) return false;
     if (count) {
-        struct bytes name = value_of(item[0], 11, "name").text;
+        struct bytes name = value_of(item[0], 11, "name").bytes;
         snprintf(k->name, sizeof k->name, "%.*s", (int)name.size, (const char *)name.data);
     }
     k->client[0].next = count ? then : otherwise;
@@ -81,7 +81,7 @@ static bool take_time(struct job_workload *k, const struct sim_client *c, struct
 {
     struct bytes part[2];
     int64_t s;
-    if (!reply_items(raw, part, 2) || !bytes_to_i64(reply_read(part[0]).text, &s)) return false;
+    if (!reply_items(raw, part, 2) || !bytes_to_i64(reply_parse(part[0]).bytes, &s)) return false;
     k->wall_ms = s * 1000;
     k->wall_node = c->node;
     k->client[0].next = REQ_SNAPSHOTS;
@@ -148,7 +148,7 @@ static bool take_published(struct job_workload *k, struct bytes raw)
     if (!item) return false;
     for (uint32_t i = 0; i < k->outputs; i++) k->output[i].found = 0;
     for (uint32_t i = 0; i < count; i++)
-        if (!is_named_again(item, i)) check_key(k, reply_read(item[i]).text);
+        if (!is_named_again(item, i)) check_key(k, reply_parse(item[i]).bytes);
     for (uint32_t i = 0; i < k->outputs; i++) {
         const struct job_output_keys *b = &k->output[i];
         bool all = b->found == b->rows.count;

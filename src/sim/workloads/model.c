@@ -506,9 +506,9 @@ bool model_accepts_reply(struct model *t, struct bytes expected, struct bytes ra
         return false;
     for (uint32_t i = 0; i < t->named_count; i++) {
         struct field *f = &t->field[t->first + i];
-        struct reply_view v = reply_read(is[i]);
+        struct parsed_reply v = reply_parse(is[i]);
         if (bytes_equal(should[i], is[i])) continue;
-        if (!f->may_have_expired || (v.kind != REPLY_NIL && v.number != -2)) return false;
+        if (!f->may_have_expired || (v.type != REPLY_TYPE_NIL && v.number != -2)) return false;
         f->value = 0;
     }
     return true;

@@ -93,9 +93,9 @@ static bool next_request(void *ctx, struct sim_client *c)
 /* A missing key counts as 0. */
 static int64_t value_of(struct bytes item)
 {
-    struct reply_view v = reply_read(item);
-    int64_t value = v.kind == REPLY_NUMBER ? v.number : 0;
-    if (v.kind == REPLY_TEXT) (void)bytes_to_i64(v.text, &value);
+    struct parsed_reply v = reply_parse(item);
+    int64_t value = v.type == REPLY_TYPE_INTEGER ? v.number : 0;
+    if (reply_is_text(v)) (void)bytes_to_i64(v.bytes, &value);
     return value;
 }
 

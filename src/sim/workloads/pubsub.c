@@ -97,8 +97,8 @@ static bool on_push(void *ctx, struct sim_client *c, struct bytes raw)
         SIM_COUNT(l->pool.s, invalidated);
         return true;
     }
-    if (!bytes_equal(reply_read(item[0]).text, BYTES("message"))) return false;
-    if (!bytes_to_i64(reply_read(item[2]).text, &number) || (size_t)number >= l->message.size)
+    if (!bytes_equal(reply_parse(item[0]).bytes, BYTES("message"))) return false;
+    if (!bytes_to_i64(reply_parse(item[2]).bytes, &number) || (size_t)number >= l->message.size)
         return false;
     mark(l, (size_t)number, (uint8_t)(1 << c->id));
     if (number < h->newest && (size_t)number >= l->first)
@@ -132,12 +132,12 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     if (c->id == PUBLISHER && how == OUTCOME_REJECTED) mark(l, l->message.size - 1, REJECTED);
     if (how != OUTCOME_DONE) return;
     if (c->id == PUBLISHER) {
-        if (reply_items(raw, item, 3)) l->value = reply_read(item[0]).number;
+        if (reply_items(raw, item, 3)) l->value = reply_parse(item[0]).number;
     } else if (!strcmp(c->request_name, "PING")) {
         on_ping_reply(l, c);
     } else if (h->step++ == STEP_READ) {
         h->value = h->pings = 0;
-        (void)bytes_to_i64(reply_read(raw).text, &h->value);
+        (void)bytes_to_i64(reply_parse(raw).bytes, &h->value);
     }
 }
 

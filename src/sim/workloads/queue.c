@@ -95,19 +95,19 @@ static bool next_request(void *ctx, struct sim_client *c)
 static bool parse_item(struct bytes raw, int64_t *item_number)
 {
     struct bytes item[2], one;
-    if (reply_read(raw).kind == REPLY_TEXT) return bytes_to_i64(reply_read(raw).text, item_number);
+    if (reply_is_text(reply_parse(raw))) return bytes_to_i64(reply_parse(raw).bytes, item_number);
     if (!reply_items(raw, item, 2)) return false;
-    if (reply_read(item[1]).kind == REPLY_MANY) {
+    if (reply_parse(item[1]).type == REPLY_TYPE_ARRAY) {
         if (!reply_items(item[1], &one, 1)) return false;
         item[1] = one;
     }
-    return bytes_to_i64(reply_read(item[1]).text, item_number);
+    return bytes_to_i64(reply_parse(item[1]).bytes, item_number);
 }
 
 static void on_popped(struct queues *q, struct sim_client *c, struct bytes raw)
 {
     int64_t item_number;
-    if (reply_read(raw).kind == REPLY_NIL) {
+    if (reply_parse(raw).type == REPLY_TYPE_NIL) {
         q->empty |= q->proves_empty[c->id];
     } else if (!parse_item(raw, &item_number) || item_number < 0 ||
                (size_t)item_number >= q->items.size) {

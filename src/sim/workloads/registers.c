@@ -441,13 +441,13 @@ static void client_fail_protocol(struct client *c, const struct pending *p, stru
              c->node + 1, shown, (const char *)raw.data);
 }
 
-static void required_on_reply(struct required_op *d, struct reply_view v)
+static void required_on_reply(struct required_op *d, struct parsed_reply v)
 {
     if (!d) return;
-    d->state = v.kind == REPLY_ERROR ? REQUIRED_OPEN : REQUIRED_DONE;
-    if (v.kind != REPLY_ERROR) return;
-    size_t n = v.text.size < sizeof d->last_error - 1 ? v.text.size : sizeof d->last_error - 1;
-    memcpy(d->last_error, v.text.data, n);
+    d->state = v.type == REPLY_TYPE_ERROR ? REQUIRED_OPEN : REQUIRED_DONE;
+    if (v.type != REPLY_TYPE_ERROR) return;
+    size_t n = v.bytes.size < sizeof d->last_error - 1 ? v.bytes.size : sizeof d->last_error - 1;
+    memcpy(d->last_error, v.bytes.data, n);
     d->last_error[n] = 0;
 }
 
@@ -462,27 +462,29 @@ static void op_unknown(struct client *c, const struct pending *p)
 
 /* Parses the reply to an operation on an object. Returns false if that operation cannot return such
  * a reply. */
-static bool parse_op_result(struct client *c, const struct history_op *op, struct reply_view v,
+static bool parse_op_result(struct client *c, const struct history_op *op, struct parsed_reply v,
                             bool *nil, int64_t *result)
 {
     const struct object *o = &c->l->object[op->object];
-    *nil = v.kind == REPLY_NIL;
+    *nil = v.type == REPLY_TYPE_NIL;
     *result = 0;
     switch (op->kind) {
     case HISTORY_READ:
     case HISTORY_SWAP:
     case HISTORY_TAKE:
         if (*nil) return true;
-        if (v.kind != REPLY_TEXT || !value_number(c->l, o, v.text, result)) return false;
+        if (!reply_is_text(v) || !value_number(c->l, o, v.bytes, result)) return false;
         if (op->kind == HISTORY_READ) c->seen[op->object] = *result;
         return true;
-    case HISTORY_WRITE: return v.kind == REPLY_TEXT && bytes_equal(v.text, BYTES("OK"));
+    case HISTORY_WRITE: return reply_is_text(v) && bytes_equal(v.bytes, BYTES("OK"));
     case HISTORY_COMPARE:
         *nil = false;
-        *result = v.kind == REPLY_TEXT;
-        return v.kind == REPLY_NIL || v.kind == REPLY_TEXT;
-    case HISTORY_ADD: *result = v.number; return v.kind == REPLY_NUMBER;
-    default: *result = v.number; return v.kind == REPLY_NUMBER && (v.number == 0 || v.number == 1);
+        *result = reply_is_text(v);
+        return v.type == REPLY_TYPE_NIL || reply_is_text(v);
+    case HISTORY_ADD: *result = v.number; return v.type == REPLY_TYPE_INTEGER;
+    default:
+        *result = v.number;
+        return v.type == REPLY_TYPE_INTEGER && (v.number == 0 || v.number == 1);
     }
 }
 
@@ -493,24 +495,24 @@ static struct bytes transaction_op_reply(const struct pending *p, int64_t added,
     struct bytes item[3];
     if (!reply_items(raw, item, p->items)) return (struct bytes){0};
     if (p->items == 1) return item[0];
-    struct reply_view before = reply_read(item[0]), op = reply_read(item[1]),
-                      after = reply_read(item[2]);
+    struct parsed_reply before = reply_parse(item[0]), op = reply_parse(item[1]),
+                        after = reply_parse(item[2]);
     int64_t had = 0, has;
-    bool known = before.kind == REPLY_NIL || bytes_to_i64(before.text, &had);
-    if (!known || op.kind != REPLY_NUMBER || !bytes_to_i64(after.text, &has) || has != op.number ||
-        has != had + added)
+    bool known = before.type == REPLY_TYPE_NIL || bytes_to_i64(before.bytes, &had);
+    if (!known || op.type != REPLY_TYPE_INTEGER || !bytes_to_i64(after.bytes, &has) ||
+        has != op.number || has != had + added)
         return (struct bytes){0};
     return item[1];
 }
 
 static void client_on_reply(struct client *c, const struct pending *p, struct bytes raw)
 {
-    if (p->items && p->watches && reply_read(raw).kind == REPLY_NIL) {
+    if (p->items && p->watches && reply_parse(raw).type == REPLY_TYPE_NIL) {
         history_return(&c->l->s->history, p->op, HISTORY_REJECTED, false, 0);
         SIM_COUNT(c->l->s, watch_aborts);
         return;
     }
-    if (p->items && reply_read(raw).kind != REPLY_ERROR) {
+    if (p->items && reply_parse(raw).type != REPLY_TYPE_ERROR) {
         int64_t added = c->l->s->history.op[p->op].arg;
         struct bytes result = transaction_op_reply(p, added, raw);
         if (!result.size) {
@@ -522,10 +524,10 @@ static void client_on_reply(struct client *c, const struct pending *p, struct by
 
     struct registers *l = c->l;
     struct sim *s = l->s;
-    struct reply_view v = reply_read(raw);
+    struct parsed_reply v = reply_parse(raw);
     bool unknown =
-        v.kind == REPLY_ERROR && v.text.size >= 7 && memcmp(v.text.data, "UNKNOWN", 7) == 0;
-    bool refused = v.kind == REPLY_ERROR && is_rejection(v.text);
+        v.type == REPLY_TYPE_ERROR && v.bytes.size >= 7 && memcmp(v.bytes.data, "UNKNOWN", 7) == 0;
+    bool refused = v.type == REPLY_TYPE_ERROR && is_rejection(v.bytes);
     bool nil;
     int64_t result;
 
@@ -533,15 +535,15 @@ static void client_on_reply(struct client *c, const struct pending *p, struct by
     required_on_reply(p->required, v);
     if (refused || unknown)
         world_log(s->w, s->clients_host, "client %u, node %u: %s: %.*s", c->id, c->node + 1,
-                  p->name, (int)v.text.size, (const char *)v.text.data);
-    c->switch_node |= refused && s->faults_ended && v.text.size > 16 &&
-                      memcmp(v.text.data, "CLUSTERDOWN this", 16) == 0;
-    if (c->watched && (v.kind == REPLY_ERROR || (p->watches && v.kind == REPLY_NIL))) {
+                  p->name, (int)v.bytes.size, (const char *)v.bytes.data);
+    c->switch_node |= refused && s->faults_ended && v.bytes.size > 16 &&
+                      memcmp(v.bytes.data, "CLUSTERDOWN this", 16) == 0;
+    if (c->watched && (v.type == REPLY_TYPE_ERROR || (p->watches && v.type == REPLY_TYPE_NIL))) {
         c->watched = 0;
         c->unwatch = true;
     }
     if (refused || unknown) c->next_at = io_now(l->io) + draw(l, 5, 80) * MILLISECOND;
-    if (v.kind == REPLY_ERROR && !refused && !unknown) {
+    if (v.type == REPLY_TYPE_ERROR && !refused && !unknown) {
         client_fail_protocol(c, p, raw);
     } else if (p->op == NO_OP) {
         return;
@@ -550,7 +552,7 @@ static void client_on_reply(struct client *c, const struct pending *p, struct by
     } else if (refused) {
         history_return(&s->history, p->op, HISTORY_REJECTED, false, 0);
         SIM_COUNT(s, ops_rejected);
-        s->result->cover.ops_oom += v.text.size > 3 && memcmp(v.text.data, "OOM", 3) == 0;
+        s->result->cover.ops_oom += v.bytes.size > 3 && memcmp(v.bytes.data, "OOM", 3) == 0;
     } else if (parse_op_result(c, &s->history.op[p->op], v, &nil, &result)) {
         history_return(&s->history, p->op, HISTORY_DONE, nil, result);
         SIM_COUNT(s, ops_done);
@@ -593,7 +595,7 @@ static size_t on_data(void *ctx, struct io_conn *conn, struct bytes in)
     (void)ctx;
     while (used < in.size) {
         struct bytes left = {in.data + used, in.size - used};
-        int64_t n = reply_size(left);
+        int64_t n = reply_parse_size(left);
         if (n == 0) break;
         struct pending first = c->count ? c->pending[0] : (struct pending){NO_OP, NULL, "nothing"};
         if (n < 0 || c->count == 0) {

@@ -1,23 +1,16 @@
-/* Parses RESP2 and RESP3 replies for the simulated clients. */
+/* Helpers for the simulated clients, on top of the reply parser. */
 #ifndef SYNOD_SIM_WORKLOADS_REPLY_H
 #define SYNOD_SIM_WORKLOADS_REPLY_H
 
-#include "base/bytes.h"
+#include "redis/protocol/reply_parse.h"
 
-/* Returns the size in bytes of the first reply in `in`, 0 if it is incomplete, or -1 if it is
- * malformed. */
-int64_t reply_size(struct bytes in);
-
-enum reply_kind { REPLY_NIL, REPLY_NUMBER, REPLY_TEXT, REPLY_ERROR, REPLY_MANY };
-struct reply_view {
-    enum reply_kind kind;
-    int64_t number;    /* the value for REPLY_NUMBER, or the number of elements for REPLY_MANY */
-    struct bytes text; /* for REPLY_TEXT and REPLY_ERROR: the payload, borrowed from the input */
-};
-/* Returns the type and value of a complete, well-formed reply. */
-struct reply_view reply_read(struct bytes raw);
-/* Splits an array reply into its elements, which are borrowed from the input. Returns false unless
- * it is an array of exactly `count` elements. */
+/* Returns true for a bulk string or a simple string. */
+static inline bool reply_is_text(struct parsed_reply v)
+{
+    return v.type == REPLY_TYPE_STRING || v.type == REPLY_TYPE_SIMPLE;
+}
+/* Splits a complete reply into its items, which are borrowed from the input. Returns false unless
+ * it is an aggregate of exactly `count` items. */
 bool reply_items(struct bytes raw, struct bytes *item, uint32_t count);
 
 /* Maximum number of splits (slot ranges of a snapshot) that reply_splits accepts. */

@@ -208,7 +208,7 @@ static void check_scan(struct visibility_workload *o, struct sim_client *c, stru
 {
     struct bytes item[2];
     if (!reply_items(raw, item, 2)) return sim_client_fail_protocol(c, raw);
-    if (bytes_equal(reply_read(item[0]).text, BYTES("0"))) check_keys(o, c, item[1]);
+    if (bytes_equal(reply_parse(item[0]).bytes, BYTES("0"))) check_keys(o, c, item[1]);
 }
 
 /* Checks only a lower bound, because other clients have keys too: the count must be at least
@@ -230,7 +230,7 @@ static void check_all(struct visibility_workload *o, struct sim_client *c, struc
     struct bytes keys;
     if (!reply_items(raw, &keys, 1)) return sim_client_fail_protocol(c, raw);
     check_keys(o, c, keys);
-    if (reply_read(keys).number % KEYS)
+    if (reply_parse(keys).number % KEYS)
         sim_fail(o->pool.s, SIM_LINEARIZABILITY,
                  "visibility client %u, node %u: KEYS in MULTI returned only some of the keys that "
                  "were written together",
@@ -268,10 +268,10 @@ static void check_read(struct visibility_workload *o, struct sim_client *c, stru
     struct visibility_client *l = &o->client[c->id];
     const struct key_set *f = &o->client[l->read_owner].keys;
     struct newest_seen *newest = &l->seen[l->read_owner];
-    struct reply_view v = reply_read(raw);
+    struct parsed_reply v = reply_parse(raw);
     int64_t value = 0;
     if (l->read_set_number != f->number || f->deleting) return;
-    if (v.kind == REPLY_TEXT && !bytes_to_i64(v.text, &value)) {
+    if (reply_is_text(v) && !bytes_to_i64(v.bytes, &value)) {
         sim_client_fail_protocol(c, raw);
         return;
     }
@@ -330,9 +330,9 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
         if (l->keys.deleted) key_set_renew(o, &l->keys);
         break;
     case REQ_SCAN: check_scan(o, c, raw); break;
-    case REQ_COUNT: check_count(o, c, reply_read(raw).number, 1); break;
-    case REQ_SIZE: check_count(o, c, reply_read(raw).number, KEYS); break;
-    case REQ_RANDOM: check_count(o, c, reply_read(raw).kind != REPLY_NIL, 1); break;
+    case REQ_COUNT: check_count(o, c, reply_parse(raw).number, 1); break;
+    case REQ_SIZE: check_count(o, c, reply_parse(raw).number, KEYS); break;
+    case REQ_RANDOM: check_count(o, c, reply_parse(raw).type != REPLY_TYPE_NIL, 1); break;
     case REQ_ALL: check_all(o, c, raw); break;
     case REQ_SLOT: check_slot(o, c, raw); break;
     case REQ_READ: check_read(o, c, raw);
