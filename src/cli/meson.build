@@ -1,6 +1,7 @@
 # The code that does not depend on a node. synod, synod-demo, synod-sim and the tests link it.
 cli_sources = files(
   'admin/diagram.c', 'admin/status.c', 'admin/status_parse.c', 'admin/trace_diagram.c',
+  'bench/bench.c',
   'bench/bench_keys.c', 'bench/bench_wire.c', 'bench/histogram.c', 'client.c', 'job/job_args.c',
   'job/job_print.c', 'job/job_progress.c', 'job/job_result.c', 'job/job_run.c', 'job/job_view.c',
   'local/cluster.c', 'local/cluster_secure.c', 'local/process.c', 'options.c', 'progress.c',
@@ -15,7 +16,7 @@ cli_dep = declare_dependency(link_with: cli_lib, dependencies: cli_dependencies)
 # The subcommands of the synod program, which the top-level meson.build links.
 cli_main = files(
   'admin/explain.c', 'admin/group_cmd.c', 'admin/node_cmd.c', 'admin/recover_cmd.c',
-  'admin/set_cmd.c', 'admin/wal_cmd.c', 'bench/bench.c', 'dump/dump_file.c', 'dump/dump_reader.c',
+  'admin/set_cmd.c', 'admin/wal_cmd.c', 'dump/dump_file.c', 'dump/dump_reader.c',
   'dump/export_cmd.c',
   'dump/exporter.c', 'dump/import_cmd.c', 'dump/importer.c', 'job/job_cmd.c', 'local/cluster_cmd.c',
   'main.c', 'server/bugs.c', 'server/quarantine.c', 'server/run.c', 'server/security.c',

@@ -3,6 +3,8 @@
 if is_variable('cli_dep')
   test('cli', executable('test_cli', 'test_cli.c', include_directories: test_inc, dependencies: [demo_dep, cmocka]),
     suite: 'unit')
+  test('etcd-wire', executable('test_etcd_wire', 'test_etcd_wire.c', '../../bench/etcd_wire.c',
+    include_directories: test_inc, dependencies: [base_dep, cmocka]), suite: 'unit')
   test('cli-diagram', executable('test_diagram', 'test_diagram.c', include_directories: test_inc, dependencies: [cli_dep, cmocka]),
     suite: 'unit')
   test('cli-job-view', executable('test_job_view', 'test_job_view.c', include_directories: test_inc, dependencies: [cli_dep, cmocka]),

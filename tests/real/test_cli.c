@@ -709,7 +709,7 @@ TEST(a_transfer_succeeds_only_if_the_exec_reply_has_no_error)
 {
     struct bench_wire w = {0};
     struct buf out = {0};
-    for (int i = 0; i < 5; i++) bench_wire_transfer(&w, &out, BYTES("a"), BYTES("b"), 7);
+    for (int i = 0; i < 5; i++) bench_wire_transfer(&w, &out, BYTES("a"), BYTES("b"), BYTES("7"));
     struct bytes one = BYTES("*1\r\n$5\r\nMULTI\r\n*3\r\n$6\r\nDECRBY\r\n$1\r\na\r\n$1\r\n7\r\n"
                              "*3\r\n$6\r\nINCRBY\r\n$1\r\nb\r\n$1\r\n7\r\n*1\r\n$4\r\nEXEC\r\n");
     assert_int_equal(out.size, 5 * one.size);
@@ -763,22 +763,6 @@ TEST(a_transfer_picks_a_different_account_with_the_same_tag)
             assert_int_equal(bench_keys_tag(&k, to), bench_keys_tag(&k, from));
         }
     }
-}
-
-TEST(an_etcd_stream_counts_when_it_ends_and_only_with_data)
-{
-    struct bench_wire w = {.etcd = true};
-    struct buf out = {0};
-    bench_wire_open(&w, &out);
-    for (int i = 0; i < 3; i++) bench_wire_encode(&w, &out, BENCH_SET, BYTES("k"), BYTES("v"));
-    /* SETTINGS; HEADERS 1, 3; DATA 3, 1; trailers 1, 3; stream 5 has trailers alone. */
-    expect_results(&w,
-                   BYTES("\0\0\0\4\0\0\0\0\0"
-                         "\0\0\1\1\4\0\0\0\1z\0\0\1\1\4\0\0\0\3z"
-                         "\0\0\5\0\0\0\0\0\3\0\0\0\0\0\0\0\5\0\0\0\0\0\1\0\0\0\0\0"
-                         "\0\0\1\1\5\0\0\0\1z\0\0\1\1\5\0\0\0\3z\0\0\1\1\5\0\0\0\5z"),
-                   "ooe");
-    buf_deinit(&out);
 }
 
 TEST_MAIN

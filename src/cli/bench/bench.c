@@ -2,6 +2,8 @@
  * a batch of P operations, waits for all replies, and sends the next batch. The server therefore
  * has up to N * P operations in flight, and the generator's overhead is the same for every server.
  * Latency is measured from writing a batch to the socket until reading the operation's reply. */
+#include "cli/bench/bench.h"
+
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/prng.h"
@@ -32,7 +34,7 @@
 #define RECEIVE_BYTES (64u << 10)
 #define RECONNECT_NS  20000000ull
 
-static const char usage[] =
+static const char resp_usage[] =
     "usage: synod bench [options]\n\n"
     "Generates load on servers that use the Redis protocol, and reports throughput and\n"
     "latency. Each connection sends a batch of operations and waits for all replies before it\n"
@@ -46,7 +48,7 @@ struct conn {
     uint64_t batch_ns, reopen_ns;
     struct buf in, out;
     size_t sent; /* Bytes of `out` already sent. */
-    struct bench_wire wire;
+    void *wire;  /* The protocol's state. */
 };
 
 enum transfer { TRANSFER_ANY, TRANSFER_TAG };
@@ -57,6 +59,7 @@ struct error_kind {
 };
 
 struct bench {
+    const struct bench_protocol *protocol;
     struct sockaddr_storage address[ADDRESSES_MAX];
     socklen_t address_size[ADDRESSES_MAX];
     unsigned addresses;
@@ -68,7 +71,7 @@ struct bench {
     const char *prefix;
     double zipf;
     int transfer; /* enum transfer */
-    bool etcd, as_json, fill;
+    bool as_json, fill;
 
     struct conn *conn;
     int epoll;
@@ -168,12 +171,12 @@ static struct bytes account(const struct bench *b, uint64_t number, char *out, s
 
 static void append_transfer(struct bench *b, struct conn *c, uint64_t from)
 {
-    char text[2][128];
+    char text[2][128], amount[16];
     uint64_t to = b->transfer == TRANSFER_TAG ? bench_keys_tagged(&b->draws, from, &b->random)
                                               : bench_keys_other(&b->draws, from, &b->random);
-    bench_wire_transfer(&c->wire, &c->out, account(b, from, text[0], sizeof text[0]),
-                        account(b, to, text[1], sizeof text[1]),
-                        1 + (uint32_t)prng_below(&b->random, 100));
+    int size = snprintf(amount, sizeof amount, "%u", 1 + (unsigned)prng_below(&b->random, 100));
+    b->protocol->transfer(c->wire, &c->out, account(b, from, text[0], sizeof text[0]),
+                          account(b, to, text[1], sizeof text[1]), bytes_of(amount, (size_t)size));
 }
 
 static void append_op(struct bench *b, struct conn *c, enum bench_op op, uint64_t number)
@@ -188,8 +191,8 @@ static void append_op(struct bench *b, struct conn *c, enum bench_op op, uint64_
                         : op == BENCH_INCR                   ? 'n'
                                                              : 's',
                         (unsigned long long)number);
-    bench_wire_encode(&c->wire, &c->out, op, bytes_of(key, (size_t)size),
-                      bytes_of(b->value, b->value_bytes));
+    b->protocol->encode(c->wire, &c->out, op, bytes_of(key, (size_t)size),
+                        bytes_of(b->value, b->value_bytes));
 }
 
 /* Sends the connection's next batch, which is smaller if few requests remain. */
@@ -219,10 +222,8 @@ static void conn_open(struct bench *b, struct conn *c)
     buf_clear(&c->in), buf_clear(&c->out);
     c->sent = 0;
     c->blocked = false;
-    c->wire.etcd = b->etcd;
-    c->wire.wait_replicas = (unsigned)b->wait_replicas;
     conn_watch(b, c, EPOLL_CTL_ADD);
-    bench_wire_open(&c->wire, &c->out);
+    b->protocol->open(c->wire, (unsigned)b->wait_replicas, &c->out);
     batch_start(b, c);
 }
 
@@ -240,8 +241,8 @@ static bool consume_replies(struct bench *b, struct conn *c, uint64_t now)
     enum bench_result result = BENCH_OTHER;
     while (result != BENCH_MORE && result != BENCH_BAD) {
         struct bytes error = {0};
-        result = bench_wire_decode(&c->wire, bytes_of(c->in.data + at, c->in.size - at), &used,
-                                   &c->out, &error);
+        result = b->protocol->decode(c->wire, bytes_of(c->in.data + at, c->in.size - at), &used,
+                                     &c->out, &error);
         at += used;
         if (result != BENCH_OK && result != BENCH_ERROR) continue;
         if (c->outstanding == 0) return false;
@@ -491,7 +492,9 @@ static int bench_begin(struct bench *b, const char *command, const char *at, con
         b->value[i] = (uint8_t)('a' + prng_below(&b->random, 26));
     b->conn = mem_zalloc(b->clients * sizeof *b->conn);
     for (uint64_t i = 0; i < b->clients; i++)
-        b->conn[i].fd = -1, b->conn[i].address = (unsigned)(i % b->addresses);
+        b->conn[i] = (struct conn){.fd = -1,
+                                   .address = (unsigned)(i % b->addresses),
+                                   .wire = mem_zalloc(b->protocol->wire_bytes)};
     return EXIT_DONE;
 }
 
@@ -501,6 +504,7 @@ static void bench_end(struct bench *b)
         if (b->conn[i].fd >= 0) close(b->conn[i].fd);
         buf_deinit(&b->conn[i].in);
         buf_deinit(&b->conn[i].out);
+        mem_free(b->conn[i].wire);
     }
     if (b->epoll >= 0) close(b->epoll);
     mem_free(b->conn);
@@ -508,12 +512,13 @@ static void bench_end(struct bench *b)
     mem_free(b);
 }
 
-int cmd_bench(int argc, char **argv)
+int bench_main(int argc, char **argv, const struct bench_protocol *protocol, const char *usage)
 {
     struct bench *b = mem_zalloc(sizeof *b);
     const char *at = "127.0.0.1:7001", *pids = NULL, *mix = NULL, *zipf = "0";
     static const char *const transfers[] = {"any", "tag", NULL};
-    *b = (struct bench){.clients = 50,
+    *b = (struct bench){.protocol = protocol,
+                        .clients = 50,
                         .pipeline = 1,
                         .value_bytes = 100,
                         .keys = 100000,
@@ -560,8 +565,6 @@ int cmd_bench(int argc, char **argv)
          .help = "Also report the CPU time and memory of these server processes. Default: none."},
         {"seed", OPTION_NUMBER, &b->seed, 0, INT64_MAX, .value = "S",
          .help = "The random seed for keys and operations. Default: 1."},
-        {"etcd", OPTION_FLAG, &b->etcd,
-         .help = "The servers run etcd: send Put, Range and Txn requests over gRPC."},
         {"json", OPTION_FLAG, &b->as_json, .help = "Print the results as one JSON object."},
         {0},
     };
@@ -581,4 +584,9 @@ int cmd_bench(int argc, char **argv)
     bench_end(b);
     options_text_free(&text);
     return status;
+}
+
+int cmd_bench(int argc, char **argv)
+{
+    return bench_main(argc, argv, &bench_resp, resp_usage);
 }
