@@ -21,11 +21,11 @@ static bool needs_flush(const struct group *g)
 /* Each module does its due work and schedules its own next tick (group_due). */
 void group_on_timer(struct timer *a)
 {
-    struct group *g = LIST_OF(a, struct group, tick_timer);
-    if (g->node->dead) return;
+    struct group *g = LIST_OF(a, struct group, schedule.tick_timer);
+    if (g->node->lifecycle.dead) return;
     io_set_activity(g->node->io, "running the tick of a group", g->id);
-    g->busy = false;
-    g->report_due |= g->leading; /* the lease may have expired or been renewed */
+    g->schedule.busy = false;
+    g->report.due |= g->leading; /* the lease may have expired or been renewed */
     group_signal(g, WAIT_ANY_REASON);
     replica_lifecycle_tick(g);
     pins_tick(g);
@@ -35,53 +35,53 @@ void group_on_timer(struct timer *a)
     rebuild_tick(g);
     transfer_tick(g);
     if (!g->shard) return;
-    if (needs_flush(g) && group_due(g, g->flush_retry_at)) (void)group_flush(g);
+    if (needs_flush(g) && group_due(g, g->retention.flush_retry_at)) (void)group_flush(g);
     group_expire(g);
     txn_recover_tick(g);
     group_freeze_tick(g);
     reconcile(g);
-    if (g->shard->batch.size || g->desired_config.size)
+    if (g->shard->batch.size || g->reconcile.desired_config.size)
         group_wake(g); /* a full Paxos window or a leadership transfer delayed it */
 }
 
 static void update_rates(struct node *n)
 {
-    if (n->now - n->ops_at < 1000 * MS) return;
-    uint64_t passed = n->now - n->ops_at;
-    n->ops_per_s = (n->stats.commands - n->ops_before) * 1000 * MS / passed;
-    n->ops_before = n->stats.commands;
-    n->ops_at = n->now;
+    if (n->now - n->loop.ops_at < 1000 * MS) return;
+    uint64_t passed = n->now - n->loop.ops_at;
+    n->loop.ops_per_s = (n->stats.commands - n->loop.ops_before) * 1000 * MS / passed;
+    n->loop.ops_before = n->stats.commands;
+    n->loop.ops_at = n->now;
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];
-        uint64_t rate = (g->load - g->load_before) * 1000 * MS / passed;
-        if (rate == g->load_rate && !rate) continue;
-        g->load_rate = rate;
-        g->load_before = g->load;
-        g->report_due = true;
+        uint64_t rate = (g->load.total - g->load.before) * 1000 * MS / passed;
+        if (rate == g->load.rate && !rate) continue;
+        g->load.rate = rate;
+        g->load.before = g->load.total;
+        group_mark_report_due(g);
     }
 }
 
 /* Each module does its due work and schedules its own next tick (node_due). */
 void node_on_timer(struct timer *a)
 {
-    struct node *n = LIST_OF(a, struct node, tick_timer);
-    if (n->dead) return;
+    struct node *n = LIST_OF(a, struct node, loop.tick_timer);
+    if (n->lifecycle.dead) return;
     io_set_activity(n->io, "running the tick of the node", UINT32_MAX);
-    n->ticked_at = n->now;
-    n->campaigns_started = 0;
-    n->replies_ready = true; /* a queued reply may have timed out */
+    n->loop.ticked_at = n->now;
+    n->replicas.campaigns_started = 0;
+    n->loop.replies_ready = true; /* a queued reply may have timed out */
     enum wal_space_state space = wal_space_state(n->wal);
     bool full = space != WAL_SPACE_OK;
-    if (full != n->wal_full)
+    if (full != n->wal_status.full)
         node_log(n, full ? LOG_LEVEL_ERROR : LOG_LEVEL_INFO,
                  full ? "this node's disk is nearly full: writes are rejected until there is free "
                         "space; delete data or enlarge the disk"
                       : "this node's disk has free space again: writes are accepted");
-    n->wal_full = full;
-    n->wal_blocked = space == WAL_SPACE_NONE;
+    n->wal_status.full = full;
+    n->wal_status.blocked = space == WAL_SPACE_NONE;
     if (peers_changed(n))
         for (uint32_t i = 0; i < n->group_count; i++)
-            timer_set(&n->timers, &n->group[i]->tick_timer, n->now);
+            timer_set(&n->timers, &n->group[i]->schedule.tick_timer, n->now);
     auth_tick(n);
     http_tick(n);
     clients_tick(n);
@@ -102,7 +102,7 @@ void node_on_timer(struct timer *a)
     health_tick(n);
     availability_tick(n);
     group_log_tick(n);
-    if (n->active && node_every(n, &n->wal_probe_at, WAL_PROBE_INTERVAL)) {
+    if (n->lifecycle.active && node_every(n, &n->loop.wal_probe_at, WAL_PROBE_INTERVAL)) {
         if (n->now - wal_last_completion(n->wal) > WAL_PROBE_INTERVAL)
             (void)wal_append(n->wal, &(struct wal_record){.type = WAL_MARKER});
     }
@@ -111,18 +111,18 @@ void node_on_timer(struct timer *a)
 static void release_replies(struct node *n)
 {
     struct list *next;
-    n->replies_ready = false;
+    n->loop.replies_ready = false;
     io_set_activity(n->io, "sending replies", UINT32_MAX);
     slice_begin(n);
     request_release_evaluated(n);
     slice_begin(n);
-    for (struct list *l = n->clients_with_replies.next; l != &n->clients_with_replies; l = next) {
+    for (struct list *l = n->clients.with_replies.next; l != &n->clients.with_replies; l = next) {
         next = l->next;
         /* rotate the list, so that this client is served first next time */
         if (slice_is_over(n)) {
-            list_remove(&n->clients_with_replies);
-            list_push(l, &n->clients_with_replies);
-            n->replies_ready = true;
+            list_remove(&n->clients.with_replies);
+            list_push(l, &n->clients.with_replies);
+            n->loop.replies_ready = true;
             return;
         }
         client_flush_replies(LIST_OF(l, struct client, waiting));
@@ -133,16 +133,17 @@ static void release_replies(struct node *n)
 /* A group that becomes ready again during this pass is handled in the next iteration. */
 static void groups_end_iteration(struct node *n)
 {
-    for (struct list *l; !wal_is_batching(n->wal, n->now) && (l = list_pop(&n->batching_groups));)
-        group_mark_ready(LIST_OF(l, struct group, batching));
-    struct group *g = n->ready_groups, *next;
-    n->ready_groups = NULL;
+    for (struct list *l;
+         !wal_is_batching(n->wal, n->now) && (l = list_pop(&n->replicas.batching_groups));)
+        group_mark_ready(LIST_OF(l, struct group, schedule.batching));
+    struct group *g = n->replicas.ready_groups, *next;
+    n->replicas.ready_groups = NULL;
     slice_begin(n);
-    for (; g && !n->dead; g = next) {
-        next = g->ready_next;
-        g->ready = false;
+    for (; g && !n->lifecycle.dead; g = next) {
+        next = g->schedule.ready_next;
+        g->schedule.ready = false;
         io_set_activity(n->io, "proposing", g->id);
-        if (g->signalled) request_retry_group(g);
+        if (g->queue.signalled) request_retry_group(g);
         group_end_iteration(g);
     }
 }
@@ -159,11 +160,11 @@ static void scratch_trim(struct node *n)
 uint64_t loop_iterate(void *ctx, uint64_t now)
 {
     struct node *n = ctx;
-    if (n->dead) return UINT64_MAX;
-    if (n->had_event) timer_set(&n->timers, &n->tick_timer, n->ticked_at + TICK);
+    if (n->lifecycle.dead) return UINT64_MAX;
+    if (n->loop.had_event) timer_set(&n->timers, &n->loop.tick_timer, n->loop.ticked_at + TICK);
     node_begin_event(n);
     n->now = now;
-    n->iteration_commands = 0;
+    n->clients.iteration_commands = 0;
 
     peers_tick(n);
     timer_heap_fire(&n->timers, now, TIMERS_PER_ITERATION_MAX);
@@ -172,9 +173,9 @@ uint64_t loop_iterate(void *ctx, uint64_t now)
     bool more = jobs_end_iteration(n);
     more |= expiry_turn(n);
     groups_end_iteration(n);
-    if (n->dead) return UINT64_MAX;
+    if (n->lifecycle.dead) return UINT64_MAX;
     wal_end_iteration(n->wal);
-    if (n->replies_ready) release_replies(n);
+    if (n->loop.replies_ready) release_replies(n);
     credit_grant_waiting(n);
     more |= pubsub_end_iteration(n);
     peers_flush(n);
@@ -183,14 +184,17 @@ uint64_t loop_iterate(void *ctx, uint64_t now)
     trace_use(NULL);
 
     slice_begin(n); /* a fresh time slice for the I/O handlers */
-    n->last_iteration_at = now;
-    n->had_event = false;
-    if (!n->state_at) node_schedule_tick(n, 0);
+    n->loop.last_iteration_at = now;
+    n->loop.had_event = false;
+    if (!n->transport.state_at) node_schedule_tick(n, 0);
     uint64_t deadline = timer_heap_next(&n->timers), wal_at = wal_deadline(n->wal);
     if (wal_at < deadline) deadline = wal_at;
-    if (n->node_id_max > 1 && n->heartbeat_at < deadline) deadline = n->heartbeat_at;
-    return n->replies_ready || n->ready_groups || more || !list_empty(&n->slice.waiting) ? now
-                                                                                         : deadline;
+    if (n->node_id_max > 1 && n->transport.heartbeat_at < deadline)
+        deadline = n->transport.heartbeat_at;
+    return n->loop.replies_ready || n->replicas.ready_groups || more ||
+                   !list_empty(&n->slice.waiting)
+               ? now
+               : deadline;
 }
 
 void node_check(struct node *n)

@@ -36,11 +36,11 @@ static void config_defaults(struct node_config *c)
     if (!c->cache_bytes) c->cache_bytes = 32u << 20;
     default_u64(&c->inline_read_ns, 2 * MS);
     default_u64(&c->inline_write_ns, 5 * c->inline_read_ns);
-    default_u32(&c->lease_ms, 400);
-    default_u32(&c->drift_ppm, 5000);
-    default_u32(&c->heartbeat_ms, 50);
-    default_u32(&c->election_ms, 300);
-    default_u32(&c->campaigns_max, 128);
+    default_u32(&c->timing.lease_ms, 400);
+    default_u32(&c->timing.drift_ppm, 5000);
+    default_u32(&c->timing.heartbeat_ms, 50);
+    default_u32(&c->timing.election_ms, 300);
+    default_u32(&c->timing.campaigns_max, 128);
     default_u32(&c->txn_queue_ms, 7000);
     default_u32(&c->clients_max, 10000);
     default_u32(&c->clients_limit, 1000000);
@@ -53,8 +53,9 @@ static void config_defaults(struct node_config *c)
 static void set_entry_limits(struct node *n)
 {
     size_t segment = (size_t)n->config.wal_segment_bytes;
-    n->batch_max = segment / 8 < SHARD_BATCH_MAX ? segment / 8 : SHARD_BATCH_MAX;
-    n->effects_max = segment / 4 * 3 < SHARD_EFFECTS_MAX ? segment / 4 * 3 : SHARD_EFFECTS_MAX;
+    n->replicas.batch_max = segment / 8 < SHARD_BATCH_MAX ? segment / 8 : SHARD_BATCH_MAX;
+    n->replicas.effects_max =
+        segment / 4 * 3 < SHARD_EFFECTS_MAX ? segment / 4 * 3 : SHARD_EFFECTS_MAX;
 }
 
 /* ---- groups ---- */
@@ -72,22 +73,23 @@ static void on_wal_synced(void *ctx, uint64_t wal_lsn)
     /* A group's marks are in order, so only its last synced one matters. Collect those first, then
      * step each group once. */
     struct group *touched = NULL;
-    while (n->mark_count && n->marks[n->mark_head].wal_lsn <= wal_lsn) {
-        struct append_mark *m = &n->marks[n->mark_head];
-        if (m->group && !m->group->synced_next) {
-            m->group->synced_next =
+    while (n->replicas.marks.count &&
+           n->replicas.marks.item[n->replicas.marks.head].wal_lsn <= wal_lsn) {
+        struct append_mark *m = &n->replicas.marks.item[n->replicas.marks.head];
+        if (m->group && !m->group->wal.synced_next) {
+            m->group->wal.synced_next =
                 touched ? touched : m->group; /* the end of the chain points to itself */
             touched = m->group;
         }
-        if (m->group) m->group->synced_to = m->lsn; /* NULL: the replica was dropped */
-        n->mark_head = (n->mark_head + 1) % n->mark_capacity;
-        n->mark_count--;
+        if (m->group) m->group->wal.synced_to = m->lsn; /* NULL: the replica was dropped */
+        n->replicas.marks.head = (n->replicas.marks.head + 1) % n->replicas.marks.capacity;
+        n->replicas.marks.count--;
     }
     while (touched) {
         struct group *g = touched;
-        touched = g->synced_next == g ? NULL : g->synced_next;
-        g->synced_next = NULL;
-        group_synced(g, g->synced_to);
+        touched = g->wal.synced_next == g ? NULL : g->wal.synced_next;
+        g->wal.synced_next = NULL;
+        group_synced(g, g->wal.synced_to);
     }
 }
 
@@ -119,7 +121,7 @@ static bool open_state(struct node *n, char *error, size_t error_size)
     groups_update_routes(n);
     if (wal_open(n->io, &options, restore_record, n, &n->wal, error, error_size) != WAL_OPENED)
         return false;
-    n->wal_end_at_open = wal_synced(n->wal);
+    n->wal_status.end_at_open = wal_synced(n->wal);
     if (error_size && error[0]) node_log(n, LOG_LEVEL_WARN, "%s", error);
     for (uint32_t i = 0; i < n->group_count; i++)
         if (n->group[i]->px) group_skip_wal_before_snapshot(n->group[i]);
@@ -168,43 +170,44 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
 {
     struct node *n = mem_zalloc(sizeof *n);
     n->io = io;
-    n->replica_hooks = &replica_hooks;
-    n->router_hooks = &router_hooks;
-    n->cluster_hooks = &cluster_hooks;
+    n->hooks.replica = &replica_hooks;
+    n->hooks.router = &router_hooks;
+    n->hooks.cluster = &cluster_hooks;
     n->config = *config;
     config_defaults(&n->config);
     set_entry_limits(n);
-    n->client_id = n->request_id = n->txn_seq = n->slow_id = config->age.counters;
-    n->state_round = (uint32_t)config->age.counters;
-    snprintf(n->listen, sizeof n->listen, "%s", config->listen);
-    snprintf(n->peer_address, sizeof n->peer_address, "%s", config->peer);
-    snprintf(n->http, sizeof n->http, "%s", config->http ? config->http : "");
-    snprintf(n->zone, sizeof n->zone, "%s", config->zone ? config->zone : "");
-    list_init(&n->clients);
-    list_init(&n->clients_with_replies);
-    list_init(&n->requests);
-    list_init(&n->parked_requests);
-    list_init(&n->spare_requests);
-    list_init(&n->evaluated_requests);
-    list_init(&n->credit_waiters);
+    n->clients.last_id = n->router.last_id = n->replicas.txn_seq = n->frontend.slowlog.id =
+        config->age.counters;
+    n->transport.state_round = (uint32_t)config->age.counters;
+    snprintf(n->advertised.client, sizeof n->advertised.client, "%s", config->listen);
+    snprintf(n->advertised.peer, sizeof n->advertised.peer, "%s", config->peer);
+    snprintf(n->advertised.http, sizeof n->advertised.http, "%s", config->http ? config->http : "");
+    snprintf(n->advertised.zone, sizeof n->advertised.zone, "%s", config->zone ? config->zone : "");
+    list_init(&n->clients.all);
+    list_init(&n->clients.with_replies);
+    list_init(&n->router.requests);
+    list_init(&n->router.parked);
+    list_init(&n->router.spares);
+    list_init(&n->router.evaluated);
+    list_init(&n->router.credit_waiters);
     list_init(&n->memory.waiting[0]), list_init(&n->memory.waiting[1]);
     list_init(&n->memory.waiting_with_locks);
-    list_init(&n->learns);
-    list_init(&n->batching_groups);
-    list_init(&n->join_requests);
-    list_init(&n->handshake.pending);
+    list_init(&n->replicas.learns);
+    list_init(&n->replicas.batching_groups);
+    list_init(&n->cluster.join_requests);
+    list_init(&n->cluster.handshake.pending);
     list_init(&n->access.monitors);
-    list_init(&n->http_clients);
-    list_init(&n->traces);
-    list_init(&n->txns);
+    list_init(&n->frontend.http_clients);
+    list_init(&n->replicas.traces);
+    list_init(&n->coordinator.txns);
     list_init(&n->slice.waiting);
-    list_init(&n->db_snapshots);
+    list_init(&n->coordinator.db_snapshots);
     jobs_init(n);
-    list_init(&n->snapshot_opens);
-    list_init(&n->snapshot_scans);
-    list_init(&n->setting_changes), list_init(&n->restores);
-    n->tick_timer.fire = node_on_timer;
-    n->deadline_timer.fire = request_check_deadlines;
+    list_init(&n->coordinator.snapshot_opens);
+    list_init(&n->frontend.snapshot_scans);
+    list_init(&n->frontend.setting_changes), list_init(&n->frontend.restores);
+    n->loop.tick_timer.fire = node_on_timer;
+    n->router.deadline_timer.fire = request_check_deadlines;
     view_init(&n->view);
     script_init(n);
     local_handlers_init(n);
@@ -213,13 +216,13 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     expiry_init(n);
     shadows_init(n);
     prng_init(&n->random, io_random(io));
-    n->slow_micros = 10000;
-    n->slow_max = SLOW_ENTRIES;
+    n->frontend.slowlog.micros = 10000;
+    n->frontend.slowlog.max = SLOW_ENTRIES;
     clock_init(&n->clock, (int64_t)(io_now(io) / MS), io_wall_ms(io));
-    n->begin_timeout_ms_max = TXN_SESSION_TIMEOUT_MS_MAX;
+    n->frontend.begin_timeout_ms_max = TXN_SESSION_TIMEOUT_MS_MAX;
     node_begin_event(n);
-    n->started_at = n->now;
-    n->started_ms = n->wall_ms;
+    n->lifecycle.started_at = n->now;
+    n->lifecycle.started_ms = n->wall_ms;
     return n;
 }
 
@@ -236,20 +239,21 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
     if (!identity_open(n, &fresh, error, error_size) || !open_state(n, error, error_size))
         goto fail;
     pubsub_init(n);
-    bool has_map = n->identity.node && n->ring_known; /* otherwise fetch it from any known node */
+    bool has_map =
+        n->identity.node && n->cluster.map.known; /* otherwise fetch it from any known node */
     if (!has_map && !join_start(n, error, error_size)) goto fail;
-    const char *peer = config->bind_peer ? config->bind_peer : n->peer_address;
-    const char *client = config->bind_client ? config->bind_client : n->listen;
-    if (!listen_on(n, peer, &peer_in_handler, &n->peer_listener, error, error_size)) goto fail;
-    if (!listen_on(n, client, &client_handler, &n->client_listener, error, error_size)) goto fail;
-    if (!listen_on(n, config->bind_tls, &client_handler, &n->tls_listener, error, error_size) ||
-        !listen_on(n, config->bind_http, &http_handler, &n->http_listener, error, error_size))
+    const char *peer = config->bind_peer ? config->bind_peer : n->advertised.peer;
+    const char *client = config->bind_client ? config->bind_client : n->advertised.client;
+    if (!listen_on(n, peer, &peer_in_handler, &n->listeners.peer, error, error_size)) goto fail;
+    if (!listen_on(n, client, &client_handler, &n->listeners.client, error, error_size)) goto fail;
+    if (!listen_on(n, config->bind_tls, &client_handler, &n->listeners.tls, error, error_size) ||
+        !listen_on(n, config->bind_http, &http_handler, &n->listeners.http, error, error_size))
         goto fail;
     if (has_map) node_on_id_assigned(n);
     if (has_map && n->identity.bootstrapped && !n->identity.rolled_back)
         node_start_participating(n);
     io->client = (struct io_client){loop_iterate, n};
-    n->started = true;
+    n->lifecycle.started = true;
     return n;
 fail:
     node_free(n);
@@ -261,19 +265,19 @@ void node_free(struct node *n)
     if (!n) return;
     command_stats_deinit(n);
     config_deinit(n);
-    mem_free(n->server_commands);
+    mem_free(n->frontend.server_commands);
     trace_use(n->config.trace ? n->config.trace : &n->trace);
-    n->dead = true;
+    n->lifecycle.dead = true;
     n->io->client = (struct io_client){0};
-    if (n->client_listener) io_unlisten(n->io, n->client_listener);
-    if (n->tls_listener) io_unlisten(n->io, n->tls_listener);
+    if (n->listeners.client) io_unlisten(n->io, n->listeners.client);
+    if (n->listeners.tls) io_unlisten(n->io, n->listeners.tls);
     http_free(n);
-    if (n->peer_listener) io_unlisten(n->io, n->peer_listener);
-    while (!list_empty(&n->clients)) {
-        struct client *c = LIST_OF(n->clients.next, struct client, link);
+    if (n->listeners.peer) io_unlisten(n->io, n->listeners.peer);
+    while (!list_empty(&n->clients.all)) {
+        struct client *c = LIST_OF(n->clients.all.next, struct client, link);
         client_disconnect(c, false);
     }
-    map_deinit(&n->clients_by_id);
+    map_deinit(&n->clients.by_id);
     txn_free_all(n);
     db_snapshot_creations_free(n);
     snapshot_opens_free(n);
@@ -289,7 +293,7 @@ void node_free(struct node *n)
     join_free(n);
     join_free_requests(n);
     peers_free(n);
-    if (n->wal && n->started)
+    if (n->wal && n->lifecycle.started)
         wal_abandon(n->wal);
     else if (n->wal)
         wal_free(n->wal);
@@ -304,7 +308,7 @@ void node_free(struct node *n)
     txn_gc_free(n);
     ring_free(n);
     mem_free(n->slot_group);
-    mem_free(n->marks);
+    mem_free(n->replicas.marks.item);
     value_cache_free(n->cache);
     view_deinit(&n->view);
     script_deinit(n);
@@ -321,15 +325,15 @@ void node_free(struct node *n)
 
 bool node_wants_stop(const struct node *n)
 {
-    return n->shutdown_requested || n->restart_requested;
+    return n->frontend.shutdown.requested || n->storage.restart_requested;
 }
 
 bool node_wants_restart(const struct node *n)
 {
-    return n->restart_requested && !n->shutdown_requested;
+    return n->storage.restart_requested && !n->frontend.shutdown.requested;
 }
 
 struct node_host_info *node_host_info(struct node *n)
 {
-    return &n->host_info;
+    return &n->frontend.host_info;
 }

@@ -21,8 +21,8 @@
 #define NODE_INITIAL_NODES_MAX 16 /* most nodes that can bootstrap a cluster */
 #define NODE_GROUPS_MAX        16384
 #define NODE_PASSWORD_MAX      512 /* bytes */
-/* Task attempts that may run in addition to job_slots, one for each job that has no attempt on this
- * node. */
+/* Task attempts that may run in addition to jobs.slots, one for each job that has no attempt on
+ * this node. */
 #define NODE_JOB_EXTRA_SLOTS 8
 
 enum node_read_mode { NODE_READ_LEASE, NODE_READ_QUORUM };
@@ -44,7 +44,7 @@ enum node_replica_event {
 #define NODE_SETTINGS_MAX 16
 
 /* Settings that the embedding program adds to CONFIG GET and CONFIG SET. Both callbacks receive
- * node_config.ctx. */
+ * node_config.callbacks.ctx. */
 struct node_settings {
     const char *name[NODE_SETTINGS_MAX]; /* terminated by NULL */
     const char *(*get)(void *ctx, size_t i);
@@ -54,6 +54,54 @@ struct node_settings {
 };
 
 struct containment; /* redis/command/contain.h */
+
+/* The timing of leases and elections. */
+struct node_timing {
+    uint32_t lease_ms;      /* leader lease duration; 0: 400 */
+    uint32_t drift_ppm;     /* clock rate error that leases tolerate; 0: 5000 */
+    uint32_t heartbeat_ms;  /* 0: 50 */
+    uint32_t election_ms;   /* 0: 300 */
+    uint32_t campaigns_max; /* most concurrent elections that this node starts; 0: 128 */
+};
+
+/* The resources for the tasks of map-reduce jobs. */
+struct node_job_config {
+    uint32_t slots;  /* most concurrent task attempts of jobs; 0: run none */
+    const char *dir; /* directory for jobs' temporary files; NULL: outputs stay in memory */
+    /* Executable of the fork server that starts workers for users' Lua (job/fork_server.h). NULL:
+     * Lua runs in the node's own process. */
+    const char *program;
+};
+
+/* The functions through which a node calls the program that contains it. Each receives `ctx`. */
+struct node_callbacks {
+    log_line_fn *log_line; /* receives each operator log line; may be NULL */
+    /* Receives one audit log line: JSON, including the newline. May be NULL. */
+    void (*audit)(void *ctx, struct bytes line);
+    /* Reads the ACL file into `text`, or writes it from `text` if `write` is set. Returns 0 or a
+     * negative errno. NULL: the node has no ACL file. */
+    int (*users_file)(void *ctx, bool write, struct buf *text);
+    /* Called when the node cannot continue, for example after a failed WAL write or when its disk
+     * was replaced. Must terminate the node. The server prints the reason and calls _exit. The
+     * simulator marks the node as crashed and ignores all io calls while the stack unwinds. */
+    void (*fatal)(void *ctx, const char *reason);
+    /* Like `fatal`, but a restart needs no operator action, so the caller may restart the node at
+     * once (after moving a rolled-back data directory aside). NULL: `fatal` is called instead. */
+    void (*restart)(void *ctx, const char *reason);
+    /* Hook for the simulator's checkers: a chosen log entry was applied (`valid`) or skipped on
+     * this node. May be NULL. */
+    void (*on_applied)(void *ctx, uint32_t group, const struct paxos_entry *entry, bool valid,
+                       uint64_t effects_hash);
+    /* Hook for the simulator's checkers: reports a lifecycle event of a local replica. `position`
+     * and `last_valid` describe the replica's state after the event, or the snapshot that it sends.
+     * May be NULL. */
+    void (*on_replica_event)(void *ctx, enum node_replica_event event, uint32_t group,
+                             uint16_t replica, uint64_t position, struct paxos_id last_valid);
+    /* Returns the process's resident memory in bytes. If that exceeds `target_bytes`, first returns
+     * free memory to the kernel. May be NULL. */
+    uint64_t (*resident_bytes)(void *ctx, uint64_t target_bytes);
+    void *ctx;
+};
 
 struct node_config {
     const char *listen;                  /* advertised client address, "host:port" */
@@ -84,11 +132,7 @@ struct node_config {
     const char *password; /* client password (requirepass); may be NULL */
     /* Password of the emergency user, which can repair the ACL users; may be NULL. */
     const char *rescue_password;
-    /* Reads the ACL file into `text`, or writes it from `text` if `write` is set. Returns 0 or a
-     * negative errno. NULL: the node has no ACL file. */
-    int (*users_file)(void *ctx, bool write, struct buf *text);
-    /* Receives one audit log line: JSON, including the newline. May be NULL. */
-    void (*audit)(void *ctx, struct bytes line);
+    struct node_callbacks callbacks;
     const struct node_settings *settings; /* may be NULL */
     const char *bind_tls, *bind_http;     /* addresses for TLS clients and HTTP; NULL: disabled */
     int tls_port_offset;                  /* TLS port minus plaintext port; the same on all nodes */
@@ -113,19 +157,11 @@ struct node_config {
     /* The same limit for commands that need locks and copied rows when offloaded, such as writes;
      * 0: 5 times inline_read_ns. */
     uint64_t inline_write_ns;
-    uint32_t lease_ms;      /* leader lease duration; 0: 400 */
-    uint32_t drift_ppm;     /* clock rate error that leases tolerate; 0: 5000 */
-    uint32_t heartbeat_ms;  /* 0: 50 */
-    uint32_t election_ms;   /* 0: 300 */
-    uint32_t campaigns_max; /* most concurrent elections that this node starts; 0: 128 */
+    struct node_timing timing;
     uint32_t txn_queue_ms;  /* longest expected wait for a contended key; 0: 7000 */
     uint32_t clients_max;   /* maxclients; 0: 10000 */
     uint32_t clients_limit; /* upper bound for changes of clients_max; 0: 1,000,000 */
-    uint32_t job_slots;     /* most concurrent task attempts of jobs; 0: run none */
-    const char *job_dir;    /* directory for jobs' temporary files; NULL: outputs stay in memory */
-    /* Executable of the fork server that starts workers for users' Lua (job/fork_server.h). NULL:
-     * Lua runs in the node's own process. */
-    const char *job_program;
+    struct node_job_config jobs;
     uint64_t snapshot_rate; /* bytes per second for each outgoing snapshot; 0: no limit */
     size_t snapshot_chunk;  /* bytes per snapshot chunk; 0: SNAPSHOT_CHUNK */
     /* Lets tests start a new cluster with the counters of a long-running one. Must be the same on
@@ -137,28 +173,6 @@ struct node_config {
     struct trace *trace;             /* buffer for recent events; NULL: the node's own */
     struct containment *containment; /* borrowed until node_free; NULL: all assertions are fatal */
     const char *backend_name;        /* for INFO: "io_uring", "epoll", "sim" */
-
-    log_line_fn *log_line; /* receives each operator log line; may be NULL */
-    /* Called when the node cannot continue, for example after a failed WAL write or when its disk
-     * was replaced. Must terminate the node. The server prints the reason and calls _exit. The
-     * simulator marks the node as crashed and ignores all io calls while the stack unwinds. */
-    void (*fatal)(void *ctx, const char *reason);
-    /* Like `fatal`, but a restart needs no operator action, so the caller may restart the node at
-     * once (after moving a rolled-back data directory aside). NULL: `fatal` is called instead. */
-    void (*restart)(void *ctx, const char *reason);
-    /* Hook for the simulator's checkers: a chosen log entry was applied (`valid`) or skipped on
-     * this node. May be NULL. */
-    void (*on_applied)(void *ctx, uint32_t group, const struct paxos_entry *entry, bool valid,
-                       uint64_t effects_hash);
-    /* Hook for the simulator's checkers: reports a lifecycle event of a local replica. `position`
-     * and `last_valid` describe the replica's state after the event, or the snapshot that it sends.
-     * May be NULL. */
-    void (*on_replica_event)(void *ctx, enum node_replica_event event, uint32_t group,
-                             uint16_t replica, uint64_t position, struct paxos_id last_valid);
-    /* Returns the process's resident memory in bytes. If that exceeds `target_bytes`, first returns
-     * free memory to the kernel. May be NULL. */
-    uint64_t (*resident_bytes)(void *ctx, uint64_t target_bytes);
-    void *ctx;
 };
 
 struct node;
@@ -170,9 +184,9 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
 void node_free(struct node *n);
 
 /* Returns the disk id of a data directory that was detected as rolled back (see
- * node_config.restart). Returns 0 if the directory is not rolled back or must not be discarded. For
- * a nonzero result the caller, before opening the engine, moves every file except "identity" aside
- * and calls node_reset_for_rejoin. Blocks. */
+ * node_config.callbacks.restart). Returns 0 if the directory is not rolled back or must not be
+ * discarded. For a nonzero result the caller, before opening the engine, moves every file except
+ * "identity" aside and calls node_reset_for_rejoin. Blocks. */
 uint64_t node_rolled_back_disk_id(struct io *io);
 /* Resets the identity file so that the node joins as a new member. Returns 0 or a negative
  * errno. */

@@ -146,8 +146,8 @@ void leader_begin(struct step_ctx *t)
     px->campaign_at = UINT64_MAX;
     px->attempts = 0;
     px->stats.elected += 1;
-    px->serving = px->lease_released = px->round_open = false;
-    px->transfer_to = 0;
+    px->serving = px->transfer.lease_released = px->read.round_open = false;
+    px->transfer.to = 0;
     px->config_at = 0;
     adopt_all(t);
 
@@ -277,7 +277,7 @@ static void leader_reconfigured(struct step_ctx *t, bool adopted)
      * (P15), and the leadership continues. The quorum check and any read round start again, because
      * support from the old members does not count for the new ones. */
     px->leader_since = px->quorum_at = px->checked_at = t->now;
-    if (px->round_open) px->round_open = false, read_start(t);
+    if (px->read.round_open) px->read.round_open = false, read_start(t);
     log_window_trim(t);
     election_transfer_ready(t);
 }

@@ -231,7 +231,7 @@ void config_switch(struct step_ctx *t, const struct paxos_config *next, struct p
     px->opt.config = *next;
     px->opt.config_id = id;
     px->self = (int8_t)paxos_member_of(px, px->opt.replica);
-    px->votes = px->confirms = 0;
+    px->votes = px->read.confirms = 0;
     px->config_switched = true;
     px->remind_at = 0;
     px->remind_wait = paxos_is_voter(px) ? 0 : px->opt.election_timeout_ns / 4;

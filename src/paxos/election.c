@@ -141,11 +141,11 @@ void election_step_down(struct step_ctx *t, bool announce)
     if (was == PAXOS_LEADER)
         paxos_emit(t, (struct paxos_effect){.type = PAXOS_FX_DROPPED, .position = px->chosen + 1});
     px->serving = false;
-    px->round_open = false;
-    px->read_done = px->read_requested;
-    px->transfer_to = 0;
+    px->read.round_open = false;
+    px->read.done = px->read.requested;
+    px->transfer.to = 0;
     px->config_at = 0;
-    px->votes = px->confirms = 0;
+    px->votes = px->read.confirms = 0;
     role_set(t, PAXOS_FOLLOWER, 0);
     log_window_clear_pending(t);
     log_window_trim(t); /* followers keep no chosen entries in memory */
@@ -474,24 +474,24 @@ void election_on_transfer(struct step_ctx *t, uint16_t to)
 {
     struct paxos *px = t->px;
     int i = paxos_member_of(px, to);
-    if (!paxos_serving(px) || px->transfer_to || px->config_at || i < 0 || i == px->self ||
+    if (!paxos_serving(px) || px->transfer.to || px->config_at || i < 0 || i == px->self ||
         px->opt.config.member[i].role != PAXOS_VOTER)
         return;
-    px->transfer_to = to;
-    px->transfer_until = t->now + px->opt.election_timeout_ns;
+    px->transfer.to = to;
+    px->transfer.until = t->now + px->opt.election_timeout_ns;
     election_transfer_ready(t);
 }
 
 void election_transfer_ready(struct step_ctx *t)
 {
     struct paxos *px = t->px;
-    if (px->role != PAXOS_LEADER || !px->transfer_to || px->lease_released) return;
-    int i = paxos_member_of(px, px->transfer_to);
+    if (px->role != PAXOS_LEADER || !px->transfer.to || px->transfer.lease_released) return;
+    int i = paxos_member_of(px, px->transfer.to);
     if (px->chosen < px->streamed || px->peer[i].match < px->streamed) return;
 
-    px->lease_released = true;
-    px->transfer_until = t->now + px->opt.election_timeout_ns;
-    paxos_send(t, px->transfer_to, 0,
+    px->transfer.lease_released = true;
+    px->transfer.until = t->now + px->opt.election_timeout_ns;
+    paxos_send(t, px->transfer.to, 0,
                (struct paxos_message){.type = PAXOS_TIMEOUT_NOW,
                                       .ballot = px->ballot,
                                       .released = px->ballot,
@@ -538,9 +538,9 @@ void election_on_resigned(struct step_ctx *t, const struct paxos_message *m)
 static void transfer_tick(struct step_ctx *t)
 {
     struct paxos *px = t->px;
-    if (!px->transfer_to || t->now < px->transfer_until) return;
-    px->transfer_to = 0;
-    if (!px->lease_released) return; /* the target never caught up; keep leading */
+    if (!px->transfer.to || t->now < px->transfer.until) return;
+    px->transfer.to = 0;
+    if (!px->transfer.lease_released) return; /* the target never caught up; keep leading */
     election_step_down(t, false);
     election_prepare(t);
 }
@@ -565,7 +565,7 @@ void election_tick(struct step_ctx *t)
 
 uint64_t election_deadline(const struct paxos *px)
 {
-    if (px->role == PAXOS_LEADER) return px->transfer_to ? px->transfer_until : UINT64_MAX;
+    if (px->role == PAXOS_LEADER) return px->transfer.to ? px->transfer.until : UINT64_MAX;
     if (px->role != PAXOS_FOLLOWER)
         return px->vote_resend_at < px->candidate_until ? px->vote_resend_at : px->candidate_until;
     if (px->leader == 0) return paxos_may_campaign(px) ? px->campaign_at : UINT64_MAX;

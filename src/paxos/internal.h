@@ -50,6 +50,26 @@ struct paxos_peer {
     bool live;   /* the peer's node has been in contact recently */
 };
 
+/* A leader's transfer of its leadership to another replica. */
+struct paxos_transfer {
+    uint16_t to;         /* target replica; 0 if no transfer is in progress */
+    bool lease_released; /* this ballot's lease was released for a transfer */
+    uint64_t until;
+};
+
+/* Quorum reads (read.c). One confirmation round runs at a time. */
+struct paxos_read_state {
+    uint64_t round; /* current round number; replies to other rounds are ignored */
+    bool round_open;
+    uint8_t confirms;
+    uint64_t round_seq; /* highest read sequence number that this round confirms */
+    uint64_t round_position;
+    uint64_t round_started;
+    uint64_t round_resend_at;
+    uint64_t requested; /* highest read sequence number requested so far */
+    uint64_t done;
+};
+
 struct paxos {
     struct paxos_options opt;
     struct paxos_cell *window;
@@ -110,20 +130,9 @@ struct paxos {
     uint64_t quorum_at;      /* when a quorum was last known to support this leader */
     uint64_t checked_at;     /* when that support was last checked */
     uint64_t busy_at;        /* when an entry was last chosen */
-    uint16_t transfer_to;    /* target replica of a leadership transfer, or 0 */
-    bool lease_released;     /* this ballot's lease was released for a transfer */
-    uint64_t transfer_until;
+    struct paxos_transfer transfer;
 
-    /* Quorum reads. One confirmation round runs at a time. */
-    uint64_t round; /* current round number; replies to other rounds are ignored */
-    bool round_open;
-    uint64_t round_seq; /* highest read sequence number that this round confirms */
-    uint64_t round_position;
-    uint64_t round_started;
-    uint64_t round_resend_at;
-    uint64_t read_requested; /* highest read sequence number requested so far */
-    uint64_t read_done;
-    uint8_t confirms;
+    struct paxos_read_state read;
 
     struct paxos_peer peer[PAXOS_MEMBERS_MAX];
     struct paxos_stats stats;

@@ -491,12 +491,12 @@ bool paxos_serving(const struct paxos *px)
 
 bool paxos_transferring(const struct paxos *px)
 {
-    return px->role == PAXOS_LEADER && px->transfer_to;
+    return px->role == PAXOS_LEADER && px->transfer.to;
 }
 
 bool paxos_can_propose(const struct paxos *px, uint32_t size)
 {
-    if (!paxos_serving(px) || px->transfer_to) return false;
+    if (!paxos_serving(px) || px->transfer.to) return false;
     if (px->config_at && !MUTANT(MUTANT_NO_CONFIG_BARRIER)) return false; /* P14 */
     if (px->last == px->chosen) return true; /* one entry is always allowed */
     return px->last - px->chosen < px->opt.inflight_entries_max &&
@@ -505,7 +505,7 @@ bool paxos_can_propose(const struct paxos *px, uint32_t size)
 
 bool paxos_can_reconfigure(const struct paxos *px)
 {
-    return paxos_serving(px) && !px->transfer_to && !px->config_at;
+    return paxos_serving(px) && !px->transfer.to && !px->config_at;
 }
 
 const struct paxos_config *paxos_config(const struct paxos *px)
@@ -551,7 +551,7 @@ struct paxos_id paxos_last_valid(const struct paxos *px)
 uint64_t paxos_lease_end(const struct paxos *px)
 {
     if (!paxos_serving(px)) return 0;
-    if (px->lease_released && !MUTANT(MUTANT_LEASE_KEPT_ON_TRANSFER)) return 0;
+    if (px->transfer.lease_released && !MUTANT(MUTANT_LEASE_KEPT_ON_TRANSFER)) return 0;
     if (px->config_at && !MUTANT(MUTANT_LEASE_OVER_CONFIG)) return 0; /* P17 */
     return read_support_end(px);
 }
@@ -576,7 +576,8 @@ bool paxos_is_quiescent(const struct paxos *px, uint64_t now)
 {
     if (px->last > px->floor || px->remind_at || catchup_deadline(px) != UINT64_MAX) return false;
     if (px->role == PAXOS_LEADER)
-        return px->serving && !px->transfer_to && !px->round_open && read_support_end(px) > now;
+        return px->serving && !px->transfer.to && !px->read.round_open &&
+               read_support_end(px) > now;
     /* The caller reports a node as unreachable only if it has received a heartbeat from it
      * before. */
     uint16_t node = px->leader ? paxos_node_of(px, px->leader) : 0;

@@ -33,31 +33,31 @@ static void confirm_send(struct step_ctx *t)
 {
     struct paxos *px = t->px;
     for (int i = 0; i < px->opt.config.count; i++)
-        if (i != px->self && paxos_member_votes(px, i) && !(px->confirms >> i & 1))
+        if (i != px->self && paxos_member_votes(px, i) && !(px->read.confirms >> i & 1))
             paxos_send(t, px->opt.config.member[i].replica, 0,
                        (struct paxos_message){.type = PAXOS_CONFIRM,
                                               .ballot = px->ballot,
-                                              .seq = px->round,
+                                              .seq = px->read.round,
                                               .chosen = px->chosen});
-    px->round_resend_at = t->now + px->opt.election_timeout_ns / 8;
+    px->read.round_resend_at = t->now + px->opt.election_timeout_ns / 8;
 }
 
 static void round_close_if_confirmed(struct step_ctx *t)
 {
     struct paxos *px = t->px;
-    if (!px->round_open ||
-        paxos_count_votes(px, px->confirms) < paxos_quorum_prepare(&px->opt.config))
+    if (!px->read.round_open ||
+        paxos_count_votes(px, px->read.confirms) < paxos_quorum_prepare(&px->opt.config))
         return;
 
-    px->round_open = false;
-    if (px->quorum_at < px->round_started) px->quorum_at = px->round_started;
-    if (px->round_seq > px->read_done) {
-        px->read_done = px->round_seq;
+    px->read.round_open = false;
+    if (px->quorum_at < px->read.round_started) px->quorum_at = px->read.round_started;
+    if (px->read.round_seq > px->read.done) {
+        px->read.done = px->read.round_seq;
         paxos_emit(t, (struct paxos_effect){.type = PAXOS_FX_READ_READY,
-                                            .seq = px->round_seq,
-                                            .position = px->round_position});
+                                            .seq = px->read.round_seq,
+                                            .position = px->read.round_position});
     }
-    if (px->read_requested > px->read_done) read_start(t);
+    if (px->read.requested > px->read.done) read_start(t);
 }
 
 /* Starts a confirmation round for all waiting reads. The read position is the current chosen
@@ -65,13 +65,13 @@ static void round_close_if_confirmed(struct step_ctx *t)
 void read_start(struct step_ctx *t)
 {
     struct paxos *px = t->px;
-    ASSERT(px->role == PAXOS_LEADER && !px->round_open);
-    px->round_open = true;
-    px->round += 1;
-    px->round_seq = px->serving ? px->read_requested : 0;
-    px->round_position = px->chosen;
-    px->round_started = t->now;
-    px->confirms = (uint8_t)(1u << px->self);
+    ASSERT(px->role == PAXOS_LEADER && !px->read.round_open);
+    px->read.round_open = true;
+    px->read.round += 1;
+    px->read.round_seq = px->serving ? px->read.requested : 0;
+    px->read.round_position = px->chosen;
+    px->read.round_started = t->now;
+    px->read.confirms = (uint8_t)(1u << px->self);
     confirm_send(t);
     round_close_if_confirmed(t); /* a sole voter is a quorum by itself */
 }
@@ -80,8 +80,8 @@ void read_request(struct step_ctx *t, uint64_t seq)
 {
     struct paxos *px = t->px;
     if (!paxos_serving(px)) return;
-    if (seq > px->read_requested) px->read_requested = seq;
-    if (!px->round_open && px->read_requested > px->read_done) read_start(t);
+    if (seq > px->read.requested) px->read.requested = seq;
+    if (!px->read.round_open && px->read.requested > px->read.done) read_start(t);
 }
 
 /* Handles CONFIRM. Replies CONFIRMED if the sender's ballot is still the promised one. A quorum of
@@ -123,8 +123,8 @@ void read_on_confirmed(struct step_ctx *t, const struct paxos_message *m)
     int i = paxos_member_of(px, m->from);
     px->peer[i].mark = m->mark;
     px->peer[i].marked = px->peer[i].live = true;
-    if (m->seq != px->round && !MUTANT(MUTANT_STALE_CONFIRM)) return;
-    px->confirms |= (uint8_t)(1u << i);
+    if (m->seq != px->read.round && !MUTANT(MUTANT_STALE_CONFIRM)) return;
+    px->read.confirms |= (uint8_t)(1u << i);
     round_close_if_confirmed(t);
 }
 
@@ -146,9 +146,9 @@ void read_tick(struct step_ctx *t)
         election_step_down(t, true);
         return;
     }
-    if (px->round_open) {
-        if (t->now >= px->round_resend_at) confirm_send(t);
-    } else if (!supported && t->now >= px->round_resend_at) {
+    if (px->read.round_open) {
+        if (t->now >= px->read.round_resend_at) confirm_send(t);
+    } else if (!supported && t->now >= px->read.round_resend_at) {
         read_start(t);
     }
 }
@@ -156,8 +156,8 @@ void read_tick(struct step_ctx *t)
 uint64_t read_deadline(const struct paxos *px)
 {
     if (px->role != PAXOS_LEADER || paxos_is_sole_voter(px)) return UINT64_MAX;
-    if (px->round_open) return px->round_resend_at;
+    if (px->read.round_open) return px->read.round_resend_at;
     uint64_t end = read_support_end(px), check = px->quorum_at + px->opt.leases->duration;
     uint64_t at = end < check ? end : check;
-    return at > px->round_resend_at ? at : px->round_resend_at;
+    return at > px->read.round_resend_at ? at : px->read.round_resend_at;
 }

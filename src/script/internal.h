@@ -74,8 +74,8 @@ struct key_discovery {
     /* The current run has received a guessed reply, so its result will be discarded. */
     bool active;
     uint32_t commands; /* The number of commands that this run has actually executed. */
-    /* The value of view->guesses at the latest guessed reply. A decrease shows that a new key was
-     * found. */
+    /* The value of view->miss.guesses at the latest guessed reply. A decrease shows that a new key
+     * was found. */
     uint32_t guesses;
     /* The number of instructions allowed for finding each new key, and the instruction count at
      * which the run stops. */

@@ -50,12 +50,12 @@ bool key_discovery_guess(struct script_engine *e, const struct command *c)
     struct key_discovery *s = &e->key_discovery;
     struct view *v = e->view;
     uint32_t i = sample_of(s, c);
-    if (!v->touch_denied || !v->guesses || i == s->samples) return false;
+    if (!v->miss.touch_denied || !v->miss.guesses || i == s->samples) return false;
     if (!s->active) s->step_budget = STEP_BUDGET_FACTOR * (e->steps + e->stride) / s->commands;
-    if (!s->active || v->guesses < s->guesses) s->step_deadline = e->steps + s->step_budget;
+    if (!s->active || v->miss.guesses < s->guesses) s->step_deadline = e->steps + s->step_budget;
     s->active = true;
-    s->guesses = v->guesses;
-    v->missed = v->touch_denied = false; /* key_discovery_end() sets both flags again. */
+    s->guesses = v->miss.guesses;
+    v->missed = v->miss.touch_denied = false; /* key_discovery_end() sets both flags again. */
     buf_append_bytes(&e->reply, buf_bytes(&s->sample[i].reply));
     return true;
 }
@@ -63,6 +63,6 @@ bool key_discovery_guess(struct script_engine *e, const struct command *c)
 void key_discovery_end(const struct key_discovery *s, struct view *v)
 {
     if (!s->active) return;
-    v->missed = v->touch_denied = true;
+    v->missed = v->miss.touch_denied = true;
     v->refused = VIEW_ALLOWED;
 }

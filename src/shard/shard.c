@@ -595,7 +595,7 @@ static void batch_add(struct shard *s, struct view *v)
         if (e.op == EFFECT_WIPE) key_counts_wipe_pending(&s->key_counts);
         if (effect_needs_own_entry(&e)) s->boundary = s->next;
     }
-    s->objects = (uint32_t)(v->objid_next - objid_first(s));
+    s->objects = (uint32_t)(v->objids.next - objid_first(s));
     ASSERT(s->objects <= SHARD_OBJECTS_MAX);
     s->written_high = s->next;
 }
@@ -607,10 +607,10 @@ static void evaluation_begin(struct shard *s, struct view *v, struct source *sou
     ASSERT(s->next > 0);
     view_begin(v, &src, wall_ms > s->now_ms ? wall_ms : s->now_ms, random,
                objid_first(s) | s->objects, s->slot_lo, s->slot_hi);
-    v->objids_exhausted = s->objid_base + s->next > SHARD_OBJID_POSITION_MAX;
+    v->objids.exhausted = s->objid_base + s->next > SHARD_OBJID_POSITION_MAX;
     v->mixed = key_counts_is_mixed(&s->key_counts);
     v->effects_max = s->effects_max;
-    v->config = buf_bytes(&s->config);
+    v->leader.config = buf_bytes(&s->config);
 }
 
 static void task_run(const struct shard *s, struct view *v, const struct shard_task *task)
@@ -641,9 +641,9 @@ enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct s
         return SHARD_REFUSED;
     }
     task_run(s, v, task);
-    if (v->objid_next - objid_first(s) > SHARD_OBJECTS_MAX && !v->refused)
+    if (v->objids.next - objid_first(s) > SHARD_OBJECTS_MAX && !v->refused)
         v->refused = VIEW_EFFECTS_TOO_LARGE;
-    if (v->objids_exhausted && v->objid_next != (objid_first(s) | s->objects) && !v->refused)
+    if (v->objids.exhausted && v->objids.next != (objid_first(s) | s->objects) && !v->refused)
         v->refused = VIEW_NO_OBJIDS;
     *pending_position = source.pending_position;
     if (source.failed) return SHARD_FAILED;

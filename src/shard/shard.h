@@ -184,7 +184,7 @@ void shard_end_leading(struct shard *s);
 
 enum shard_result {
     SHARD_DONE,
-    /* A cache miss; nothing changed. The view's miss_lo and miss_hi give the keys to fetch. */
+    /* A cache miss; nothing changed. The view's miss.lo and miss.hi give the keys to fetch. */
     SHARD_MISS,
     SHARD_FAILED, /* The engine failed to read; nothing changed. */
     /* Rejected for the reason in the view's `refused`; nothing changed. *pending_position is

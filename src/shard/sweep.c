@@ -190,7 +190,7 @@ static void chunk_commit(struct shard *s, const struct chunk *c, const struct vi
     if (view_wrote(v)) {
         w->pending.position = s->next;
         w->pending.bytes += v->effects.size + v->messages.size;
-        w->pending.keys += v->expired;
+        w->pending.keys += v->counts.expired;
         buf_append_bytes(&w->pending.messages, buf_bytes(&v->messages));
     }
     lower(&w->next_ms, c->next_ms);
@@ -220,7 +220,7 @@ static enum sweep_result step_chunk(struct shard *s, struct view *v, struct swee
         visit_end(w); /* Skip the slot so that it does not delay the others. Its hint stays due. */
     buf_deinit(&c.to);
     if (result == SHARD_MISS) {
-        if (MUTANT(MUTANT_SWEEP_COUNTS_MISSED)) w->pending.keys += v->expired;
+        if (MUTANT(MUTANT_SWEEP_COUNTS_MISSED)) w->pending.keys += v->counts.expired;
         /* A prefetch reads the applied state, in which the same hash fields would be next. */
         return w->within_row && w->pending.position > s->applied ? SWEEP_WAIT : SWEEP_MISS;
     }

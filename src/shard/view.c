@@ -29,12 +29,12 @@ void view_deinit(struct view *v)
     buf_deinit(&v->effects);
     buf_deinit(&v->messages);
     buf_deinit(&v->event_facts);
-    buf_deinit(&v->miss_lo);
-    buf_deinit(&v->miss_hi);
+    buf_deinit(&v->miss.lo);
+    buf_deinit(&v->miss.hi);
     buf_deinit(&v->locked);
-    mem_free(v->writes);
-    mem_free(v->index);
-    mem_free(v->order);
+    mem_free(v->writes.item);
+    mem_free(v->writes.index);
+    mem_free(v->writes.order);
     *v = (struct view){0};
 }
 
@@ -49,30 +49,30 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->mixed = false;
     v->dbs_written = 0;
     prng_init(&v->random, random_seed);
-    v->objid_next = objid_next;
-    v->objids_exhausted = false;
+    v->objids.next = objid_next;
+    v->objids.exhausted = false;
     v->run_id_start = 0;
     v->slot_lo = slot_lo;
     v->slot_hi = slot_hi;
     buf_clear(&v->effects);
     v->overwritten = 0;
-    v->write_count = v->order_count = 0; /* The index is rebuilt on demand. */
-    v->wiped = v->structural = v->missed = v->touch_denied = false;
+    v->writes.count = v->writes.order_count = 0; /* The index is rebuilt on demand. */
+    v->wiped = v->structural = v->missed = v->miss.touch_denied = false;
     v->refused = VIEW_ALLOWED;
     v->effects_max = SIZE_MAX;
     v->work = 0;
     v->meters = (struct view_meters){0};
-    v->hits = v->keys_absent = v->expired = 0;
+    v->counts.hits = v->counts.keys_absent = v->counts.expired = 0;
     v->work_max = UINT64_MAX;
     v->reply = NULL;
     v->reply_shortfall = 0;
     v->memory = 0;
     v->memory_max = SIZE_MAX;
-    v->watch = NULL;
-    v->locks = NULL;
+    v->leader.watch = NULL;
+    v->leader.locks = NULL;
     v->scripts = NULL;
-    v->staged_value = NULL;
-    v->staged_write_set = NULL;
+    v->staged.value = NULL;
+    v->staged.write_set = NULL;
     v->watches_unchanged = false;
     v->touch = NULL;
     v->containment = NULL;
@@ -82,10 +82,10 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->user = NULL;
     buf_clear(&v->event_facts);
     buf_clear(&v->messages);
-    v->guesses = 0;
-    v->freeze = NULL;
+    v->miss.guesses = 0;
+    v->leader.freeze = NULL;
     v->cluster_version = UINT8_MAX;
-    v->config = (struct bytes){0};
+    v->leader.config = (struct bytes){0};
 }
 
 /* ---- limits and refusals ---- */
@@ -170,9 +170,9 @@ bool view_allocates(struct view *v, size_t size)
     if (MUTANT(MUTANT_MEMORY_UNCHECKED)) return !v->missed;
     /* After a cache miss, a command may compute meaningless sizes, and it runs again anyway. After
      * a denied key, it continues to announce more keys, and that must be bounded too. */
-    if (v->memory > v->memory_max && (!v->missed || v->touch_denied)) {
+    if (v->memory > v->memory_max && (!v->missed || v->miss.touch_denied)) {
         view_refuse(v, VIEW_MEMORY);
-        v->touch_denied = false;
+        v->miss.touch_denied = false;
     }
     return !v->missed;
 }
@@ -208,13 +208,13 @@ static struct bytes write_value(const struct view *v, const struct view_write *w
 
 bool view_touch(struct view *v, struct bytes key, bool writes)
 {
-    if (v->missed && !v->touch_denied) return false;
+    if (v->missed && !v->miss.touch_denied) return false;
     struct assert_scope *scope = assert_suspend();
     bool allowed = !v->touch || v->touch(v->touch_ctx, v, key, writes);
     assert_resume(scope);
     if (allowed) return !v->missed;
     v->missed = true;
-    v->touch_denied = !v->refused;
+    v->miss.touch_denied = !v->refused;
     return false;
 }
 
@@ -228,32 +228,33 @@ bool view_require_coordinator(struct view *v)
 
 static uint32_t *index_slot(const struct view *v, struct bytes key)
 {
-    uint32_t i = (uint32_t)hash64(key, 1) & v->index_mask;
-    while (v->index[i] && !bytes_equal(write_key(v, &v->writes[v->index[i] - 1]), key))
-        i = (i + 1) & v->index_mask;
-    return &v->index[i];
+    uint32_t i = (uint32_t)hash64(key, 1) & v->writes.index_mask;
+    while (v->writes.index[i] &&
+           !bytes_equal(write_key(v, &v->writes.item[v->writes.index[i] - 1]), key))
+        i = (i + 1) & v->writes.index_mask;
+    return &v->writes.index[i];
 }
 
 /* Rebuilds the index of all writes, in a hash table that is at most half full. */
 static void index_make(struct view *v)
 {
-    uint32_t capacity = v->index ? v->index_mask + 1 : 64;
-    while (capacity < 4 * v->write_count) capacity *= 2;
-    mem_free(v->index);
-    v->index = mem_zalloc(capacity * sizeof *v->index);
-    v->index_mask = capacity - 1;
-    for (uint32_t i = 0; i < v->write_count; i++)
-        *index_slot(v, write_key(v, &v->writes[i])) = i + 1;
+    uint32_t capacity = v->writes.index ? v->writes.index_mask + 1 : 64;
+    while (capacity < 4 * v->writes.count) capacity *= 2;
+    mem_free(v->writes.index);
+    v->writes.index = mem_zalloc(capacity * sizeof *v->writes.index);
+    v->writes.index_mask = capacity - 1;
+    for (uint32_t i = 0; i < v->writes.count; i++)
+        *index_slot(v, write_key(v, &v->writes.item[i])) = i + 1;
 }
 
 static struct view_write *write_find(const struct view *v, struct bytes key)
 {
-    if (v->write_count > INDEX_FROM) {
+    if (v->writes.count > INDEX_FROM) {
         uint32_t i = *index_slot(v, key);
-        return i ? &v->writes[i - 1] : NULL;
+        return i ? &v->writes.item[i - 1] : NULL;
     }
-    for (uint32_t i = 0; i < v->write_count; i++)
-        if (bytes_equal(write_key(v, &v->writes[i]), key)) return &v->writes[i];
+    for (uint32_t i = 0; i < v->writes.count; i++)
+        if (bytes_equal(write_key(v, &v->writes.item[i]), key)) return &v->writes.item[i];
     return NULL;
 }
 
@@ -265,16 +266,16 @@ static void write_add(struct view *v, const struct view_write *w)
         *old = *w;
         return;
     }
-    if (v->write_count == v->write_capacity) {
-        v->write_capacity = v->write_capacity ? 2 * v->write_capacity : 16;
-        v->writes = mem_realloc(v->writes, v->write_capacity * sizeof *v->writes);
+    if (v->writes.count == v->writes.capacity) {
+        v->writes.capacity = v->writes.capacity ? 2 * v->writes.capacity : 16;
+        v->writes.item = mem_realloc(v->writes.item, v->writes.capacity * sizeof *v->writes.item);
     }
-    v->writes[v->write_count++] = *w;
-    if (v->write_count <= INDEX_FROM) return;
-    if (v->write_count == INDEX_FROM + 1 || v->write_count * 2 > v->index_mask) {
+    v->writes.item[v->writes.count++] = *w;
+    if (v->writes.count <= INDEX_FROM) return;
+    if (v->writes.count == INDEX_FROM + 1 || v->writes.count * 2 > v->writes.index_mask) {
         index_make(v);
     } else {
-        *index_slot(v, write_key(v, w)) = v->write_count;
+        *index_slot(v, write_key(v, w)) = v->writes.count;
     }
 }
 
@@ -338,7 +339,7 @@ void view_split(struct view *v, uint32_t group, uint16_t at)
         view_refuse(v, VIEW_CROSS_GROUP);
         return;
     }
-    effects_split(&v->effects, group, at, v->config);
+    effects_split(&v->effects, group, at, v->leader.config);
     v->structural = true;
 }
 
@@ -383,7 +384,7 @@ void view_prevent_wipe(struct view *v, uint16_t slot)
 
 uint64_t view_new_objid(struct view *v)
 {
-    return v->objid_next++;
+    return v->objids.next++;
 }
 
 bool view_has_written(const struct view *v, struct bytes key)
@@ -394,8 +395,8 @@ bool view_has_written(const struct view *v, struct bytes key)
 void view_copy_writes(struct view *v, struct bytes from, struct bytes to)
 {
     ASSERT(from.size == to.size);
-    for (uint32_t i = 0, count = v->write_count; i < count; i++) {
-        struct view_write w = v->writes[i];
+    for (uint32_t i = 0, count = v->writes.count; i < count; i++) {
+        struct view_write w = v->writes.item[i];
         if (w.key_size < from.size || memcmp(write_key(v, &w).data, from.data, from.size) != 0)
             continue;
         struct buf key = buf_copy(write_key(v, &w));
@@ -424,14 +425,14 @@ void view_rewind(struct view *v, struct view_mark to)
     size_t effects = to.effects;
     struct effect e;
     ASSERT(effects <= v->effects.size && !v->wiped && !v->structural);
-    v->missed = v->touch_denied = false;
+    v->missed = v->miss.touch_denied = false;
     v->refused = VIEW_ALLOWED;
     v->messages.size = to.messages;
-    v->expired = to.expired;
+    v->counts.expired = to.expired;
     if (effects == v->effects.size) return;
     v->effects.size = effects;
     v->overwritten = 0;
-    v->write_count = v->order_count = 0;
+    v->writes.count = v->writes.order_count = 0;
     struct reader r = reader_of(buf_bytes(&v->effects));
     while (effects_next(&r, &e) == 1) write_reindex(v, &e);
 }
@@ -455,7 +456,7 @@ void view_compact(struct view *v)
     buf_deinit(&v->effects);
     v->effects = all;
     v->overwritten = 0;
-    v->write_count = v->order_count = 0;
+    v->writes.count = v->writes.order_count = 0;
     r = reader_of(buf_bytes(&v->effects));
     while (effects_next(&r, &e) == 1) write_reindex(v, &e);
 }
@@ -466,17 +467,17 @@ static enum view_result view_miss(struct view *v, struct bytes lo, struct bytes 
 {
     if (v->missed) return VIEW_MISS;
     v->missed = true;
-    v->miss_reverse = reverse;
-    buf_clear(&v->miss_lo);
-    buf_clear(&v->miss_hi);
-    buf_append_bytes(&v->miss_lo, lo);
-    buf_append_bytes(&v->miss_hi, hi);
+    v->miss.reverse = reverse;
+    buf_clear(&v->miss.lo);
+    buf_clear(&v->miss.hi);
+    buf_append_bytes(&v->miss.lo, lo);
+    buf_append_bytes(&v->miss.hi, hi);
     return VIEW_MISS;
 }
 
 void view_miss_all(struct view *v, struct bytes lo, struct bytes hi)
 {
-    struct bytes missed = buf_bytes(&v->miss_lo);
+    struct bytes missed = buf_bytes(&v->miss.lo);
     if (!v->missed || v->refused || bytes_compare(missed, lo) < 0 || bytes_compare(missed, hi) >= 0)
         return;
     v->missed = false;
@@ -510,17 +511,17 @@ enum view_result view_get(struct view *v, struct bytes key, struct bytes *value)
 static int order_compare(const void *a, const void *b, void *ctx)
 {
     const struct view *v = ctx;
-    return bytes_compare(write_key(v, &v->writes[*(const uint32_t *)a]),
-                         write_key(v, &v->writes[*(const uint32_t *)b]));
+    return bytes_compare(write_key(v, &v->writes.item[*(const uint32_t *)a]),
+                         write_key(v, &v->writes.item[*(const uint32_t *)b]));
 }
 
 static void order_make(struct view *v)
 {
-    if (v->order_count == v->write_count) return;
-    v->order = mem_realloc(v->order, v->write_count * sizeof *v->order);
-    for (uint32_t i = 0; i < v->write_count; i++) v->order[i] = i;
-    qsort_r(v->order, v->write_count, sizeof *v->order, order_compare, v);
-    v->order_count = v->write_count;
+    if (v->writes.order_count == v->writes.count) return;
+    v->writes.order = mem_realloc(v->writes.order, v->writes.count * sizeof *v->writes.order);
+    for (uint32_t i = 0; i < v->writes.count; i++) v->writes.order[i] = i;
+    qsort_r(v->writes.order, v->writes.count, sizeof *v->writes.order, order_compare, v);
+    v->writes.order_count = v->writes.count;
 }
 
 /* Merges the view's own writes into the rows that the source yields. `at` moves through order[] in
@@ -536,8 +537,8 @@ struct merge {
 
 static const struct view_write *merge_peek(const struct merge *m)
 {
-    if (m->at < 0 || m->at >= (int64_t)m->v->order_count) return NULL;
-    const struct view_write *w = &m->v->writes[m->v->order[m->at]];
+    if (m->at < 0 || m->at >= (int64_t)m->v->writes.order_count) return NULL;
+    const struct view_write *w = &m->v->writes.item[m->v->writes.order[m->at]];
     struct bytes key = write_key(m->v, w);
     bool inside = bytes_compare(key, m->lo) >= 0 && bytes_compare(key, m->hi) < 0;
     return inside ? w : NULL;
@@ -605,10 +606,10 @@ static enum view_result source_walk(struct merge *m)
 static int64_t order_first(const struct view *v, struct bytes lo, struct bytes hi, bool reverse)
 {
     struct bytes bound = reverse ? hi : lo;
-    uint32_t a = 0, b = v->order_count; /* Find the first index with key >= bound. */
+    uint32_t a = 0, b = v->writes.order_count; /* Find the first index with key >= bound. */
     while (a < b) {
         uint32_t mid = a + (b - a) / 2;
-        if (bytes_compare(write_key(v, &v->writes[v->order[mid]]), bound) < 0)
+        if (bytes_compare(write_key(v, &v->writes.item[v->writes.order[mid]]), bound) < 0)
             a = mid + 1;
         else
             b = mid;
@@ -620,7 +621,7 @@ enum view_result view_range(struct view *v, struct bytes lo, struct bytes hi, bo
                             view_each *each, void *ctx)
 {
     if (v->missed || !may_read_range(v, lo, hi)) return VIEW_MISS;
-    if (v->write_count) order_make(v);
+    if (v->writes.count) order_make(v);
     struct merge m = {v, lo, hi, reverse, false, order_first(v, lo, hi, reverse), each, ctx};
     if (!v->wiped && source_walk(&m) == VIEW_MISS) return view_miss(v, lo, hi, reverse);
     const struct view_write *w;
@@ -658,7 +659,7 @@ void view_wipe(struct view *v)
     }
     if (!v->missed) {
         effects_wipe(&v->effects);
-        v->write_count = v->order_count = 0;
+        v->writes.count = v->writes.order_count = 0;
         v->wiped = true;
     }
     struct reader r = reader_of(buf_bytes(&rows));

@@ -6,7 +6,7 @@
  *
  * Cache misses. A read of data that is not in memory returns VIEW_MISS and sets `missed`. The
  * command must then return immediately, and its reply is ignored. The runner fetches the keys in
- * miss_lo and miss_hi and runs the command again.
+ * miss.lo and miss.hi and runs the command again.
  *
  * Refusals. A view refuses a command that accesses keys outside the group's slots, or whose effects
  * or reply outgrow a log entry or a network frame. A refusal also sets `missed`, so the command
@@ -102,6 +102,65 @@ struct view_meters {
     int64_t audience_steps;
 };
 
+/* The state of the group's leader, which the runner sets when it evaluates a command there. */
+struct view_leader {
+    /* The group's encoded membership, needed for a split; empty after view_begin. */
+    struct bytes config;
+    /* The leader's state for WATCH, cross-group transactions and database snapshots. The runner
+     * sets these pointers; they are NULL after view_begin. */
+    struct watch *watch;
+    struct lock_table *locks;
+    struct freeze *freeze; /* This leader's reply freeze for a database snapshot (txn/freeze.h). */
+    uint64_t leadership;   /* Uniquely identifies the current leader term. */
+    uint32_t group;
+};
+
+/* Data that was written to the log before the command, because it is too large for one entry. */
+struct view_staged {
+    /* The parts of a long string that were written before the command; NULL after view_begin. */
+    struct staged_string *value;
+    /* The rows that were already written for a write set computed elsewhere; NULL after
+     * view_begin. */
+    const struct write_set_staging *write_set;
+};
+
+/* Key statistics of one evaluation. */
+struct view_counts {
+    /* Counts of keys found, not found, and deleted because they had expired. */
+    uint32_t hits, keys_absent, expired;
+};
+
+/* The keys that the evaluation has written, with indexes for lookups and range reads. */
+struct view_writes {
+    struct view_write *item; /* One element per written key, in order of first write. */
+    uint32_t count, capacity;
+    /* Hash table from a key to its index in `item` plus 1; 0 marks a free bucket. The size is a
+     * power of two. */
+    uint32_t *index;
+    uint32_t *order; /* Indexes of `item` sorted by key, built when a range is read. */
+    uint32_t index_mask;
+    uint32_t order_count; /* The number of writes that `order` covers. */
+};
+
+/* The data that the evaluation needs before it can be repeated.  */
+struct view_miss {
+    /* The data to fetch after a miss: the range [lo, hi), or one key if `hi` is
+     * empty. */
+    struct buf lo, hi;
+    /* Set by `touch` when it denies a key: how many more keys the runner would lock
+     * speculatively. */
+    uint32_t guesses;
+    bool reverse;
+    bool touch_denied; /* view.missed is set only because `touch` denied a key. */
+};
+
+/* The allocation of object ids. */
+struct view_objids {
+    uint64_t next; /* The next unused object id. */
+    /* Set by the shard: an evaluation that takes an object id is refused. */
+    bool exhausted;
+};
+
 struct view {
     struct view_source source;
     int64_t now_ms;
@@ -114,23 +173,13 @@ struct view {
     /* The group's number of keys in the database when the evaluation began (DBSIZE). */
     int64_t keys;
     struct prng random;
-    uint64_t objid_next; /* The next unused object id. */
-    /* Set by the shard: an evaluation that takes an object id is refused. */
-    bool objids_exhausted;
+    struct view_objids objids;
     /* For tests: a new collection numbers its rows (runs) above this value. */
     uint64_t run_id_start;
     uint16_t slot_lo, slot_hi; /* The hash slots [slot_lo, slot_hi) that the command may access. */
-    /* The group's encoded membership, needed for a split; empty after view_begin. */
-    struct bytes config;
-    size_t effects_max; /* Limit on the bytes of effects; SIZE_MAX after view_begin. */
-    /* The leader's state for WATCH, cross-group transactions and database snapshots. The runner
-     * sets these pointers; they are NULL after view_begin. */
-    struct watch *watch;
-    struct lock_table *locks;
-    struct freeze *freeze; /* This leader's reply freeze for a database snapshot (txn/freeze.h). */
-    uint32_t group;
+    struct view_leader leader;
+    size_t effects_max;      /* Limit on the bytes of effects; SIZE_MAX after view_begin. */
     uint8_t cluster_version; /* The cluster version (ring/ring.h); the maximum after view_begin. */
-    uint64_t leadership;     /* Uniquely identifies the current leader term. */
     /* The reply buffer, whose size is checked on each read. NULL after view_begin, which disables
      * the check. */
     const struct buf *reply;
@@ -140,13 +189,8 @@ struct view {
     size_t memory, memory_max;
     /* The runner's script engine, for EVAL and FCALL; NULL after view_begin. */
     struct script_runner *scripts;
-    /* The parts of a long string that were written before the command; NULL after view_begin. */
-    struct staged_string *staged_value;
-    /* The rows that were already written for a write set computed elsewhere; NULL after
-     * view_begin. */
-    const struct write_set_staging *staged_write_set;
-    /* Counts of keys found, not found, and deleted because they had expired. */
-    uint32_t hits, keys_absent, expired;
+    struct view_staged staged;
+    struct view_counts counts;
     /* Estimated CPU time so far and its limit, in nanoseconds. view_begin sets no limit. */
     uint64_t work, work_max;
     struct view_meters meters; /* Zero after view_begin. */
@@ -173,31 +217,18 @@ struct view {
     uint16_t events;
     /* The running command's key accesses, from which its keyspace notifications are derived. */
     struct buf event_facts;
-    /* Set by `touch` when it denies a key: how many more keys the runner would lock
-     * speculatively. */
-    uint32_t guesses;
+    struct view_miss miss;
 
     /* The encoded effects in call order (shard/effects.h), which the runner proposes. */
     struct buf effects;
     /* Approximate bytes of effects that later writes to the same keys have superseded. */
     size_t overwritten;
-    struct view_write *writes; /* One element per written key, in order of first write. */
-    uint32_t write_count, write_capacity;
-    /* Hash table from a key to its index in `writes` plus 1; 0 marks a free bucket. The size is a
-     * power of two. */
-    uint32_t *index;
-    uint32_t index_mask;
-    uint32_t *order;      /* Indexes of `writes` sorted by key, built when a range is read. */
-    uint32_t order_count; /* The number of writes that `order` covers. */
-    bool wiped;           /* view_wipe was called, so the source is hidden. */
+    struct view_writes writes;
+    bool wiped;      /* view_wipe was called, so the source is hidden. */
     bool structural; /* The effects are a split, seal or merge, so nothing else may be written. */
 
-    bool missed, miss_reverse;
-    bool touch_denied; /* `missed` is set only because `touch` denied a key. */
+    bool missed;
     uint8_t refused;   /* enum view_refusal */
-    /* The data to fetch after a miss: the range [miss_lo, miss_hi), or one key if miss_hi is
-     * empty. */
-    struct buf miss_lo, miss_hi;
     struct buf locked; /* After view_refuse_locked: the lock item that the command needs. */
 };
 
@@ -268,7 +299,7 @@ struct view_mark {
 };
 static inline struct view_mark view_mark(const struct view *v)
 {
-    return (struct view_mark){v->effects.size, v->messages.size, v->expired};
+    return (struct view_mark){v->effects.size, v->messages.size, v->counts.expired};
 }
 /* Rolls the view back to a savepoint from view_mark. Undoes the later writes and Pub/Sub messages,
  * and clears any cache miss or refusal. Not allowed after a wipe, split, seal or merge. */

@@ -238,10 +238,10 @@ void members_init(struct sim *s)
         m->config.initial_cluster = s->initial_nodes > 1 ? s->initial_cluster : NULL;
         m->config.groups = s->initial_groups;
         m->config.backend_name = "sim";
-        m->config.fatal = member_fatal;
-        m->config.on_applied = on_applied;
-        m->config.on_replica_event = on_replica;
-        m->config.ctx = m;
+        m->config.callbacks.fatal = member_fatal;
+        m->config.callbacks.on_applied = on_applied;
+        m->config.callbacks.on_replica_event = on_replica;
+        m->config.callbacks.ctx = m;
         if (i >= s->initial_nodes) m->state = MEMBER_IDLE;
         m->config.witness = s->witness && i == s->initial_nodes;
     }

@@ -214,7 +214,7 @@ bool member_start(struct member *m);
 void member_kill(struct member *m, enum world_death how);
 /* Callback for world_options.died. Fails the run if no injected fault explains the exit. */
 void member_died(void *ctx, uint32_t host);
-/* Callback for node_config.fatal. Records the reason and ends the simulated process. */
+/* Callback for node_config.callbacks.fatal. Records the reason and ends the simulated process. */
 void member_fatal(void *ctx, const char *why);
 /* Inspects every replica on every running node and fails the run if an invariant is violated. */
 void members_check_invariants(struct sim *s);

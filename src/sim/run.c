@@ -139,20 +139,22 @@ static void draw_knobs(struct sim *s)
     c->cache_bytes = (size_t)PICK(s, 4u << 10, 64u << 10, 4u << 20);
     /* Leases that last much longer than an election test that lease grants are respected. Large
      * clock drift, with the nodes configured to expect it, tests the drift margin. */
-    c->lease_ms = (uint32_t)PICK(s, 100, 200, 400, 400, 1000, 2000);
-    c->election_ms = (uint32_t)(c->lease_ms * PICK(s, 1, 2, 3, 4, 6) / 4);
-    if (c->election_ms < 75) c->election_ms = 75;
-    uint32_t beat = c->lease_ms < c->election_ms ? c->lease_ms : c->election_ms;
-    c->heartbeat_ms = (uint32_t)(beat / PICK(s, 4, 8, 10));
-    c->drift_ppm = (uint32_t)PICK(s, 5000, 5000, 20000, 100000);
-    c->campaigns_max = (uint32_t)PICK(s, 0, 1, 2);
-    c->job_slots = 2;
+    c->timing.lease_ms = (uint32_t)PICK(s, 100, 200, 400, 400, 1000, 2000);
+    c->timing.election_ms = (uint32_t)(c->timing.lease_ms * PICK(s, 1, 2, 3, 4, 6) / 4);
+    if (c->timing.election_ms < 75) c->timing.election_ms = 75;
+    uint32_t beat =
+        c->timing.lease_ms < c->timing.election_ms ? c->timing.lease_ms : c->timing.election_ms;
+    c->timing.heartbeat_ms = (uint32_t)(beat / PICK(s, 4, 8, 10));
+    c->timing.drift_ppm = (uint32_t)PICK(s, 5000, 5000, 20000, 100000);
+    c->timing.campaigns_max = (uint32_t)PICK(s, 0, 1, 2);
+    c->jobs.slots = 2;
     c->txn_queue_ms = overload_queue_ms(s);
     if (s->groups == 2) c->secret = BYTES("what the nodes of this run share");
-    s->drift_ppm = s->options.drift_ppm ? s->options.drift_ppm : (int32_t)c->drift_ppm;
-    s->latency_ns = draw(s, 0, 2)
-                        ? 50 * MICROSECOND
-                        : draw(s, 1, c->election_ms < 640 ? c->election_ms / 16 : 40) * MILLISECOND;
+    s->drift_ppm = s->options.drift_ppm ? s->options.drift_ppm : (int32_t)c->timing.drift_ppm;
+    s->latency_ns =
+        draw(s, 0, 2) ? 50 * MICROSECOND
+                      : draw(s, 1, c->timing.election_ms < 640 ? c->timing.election_ms / 16 : 40) *
+                            MILLISECOND;
     s->write_ns = PICK(s, 80 * MICROSECOND, 80 * MICROSECOND, MILLISECOND, 8 * MILLISECOND);
     /* A value of 1 offloads every command to another thread. */
     c->inline_read_ns = PICK(s, 0, 0, 1, 1000);
@@ -408,8 +410,9 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
         "%u nodes, %u spare%s, %u groups, %s reads, lease %u ms, election %u ms, heartbeat %u "
         "ms, drift %u ppm",
         s->initial_nodes, s->nodes - s->initial_nodes, s->witness ? " (including a witness)" : "",
-        s->groups, s->knobs.read_mode == NODE_READ_LEASE ? "lease" : "quorum", s->knobs.lease_ms,
-        s->knobs.election_ms, s->knobs.heartbeat_ms, s->knobs.drift_ppm);
+        s->groups, s->knobs.read_mode == NODE_READ_LEASE ? "lease" : "quorum",
+        s->knobs.timing.lease_ms, s->knobs.timing.election_ms, s->knobs.timing.heartbeat_ms,
+        s->knobs.timing.drift_ppm);
     if (s->knobs.age.counters)
         world_log(s->w, s->clients_host, "counters start at %llu, replica ids at %u",
                   (unsigned long long)s->knobs.age.counters, s->knobs.age.replica_id);

@@ -264,8 +264,8 @@ static void evaluate_snapshot_command(struct request *a)
     struct bytes v[5] = {BYTES("SYNOD"), BYTES("x"), {arg[0], 8}, {arg[1], 8}, {arg[2], 8}};
     buf_clear(&reply);
     view_begin(&view, &none, 0, 0, 0, (uint16_t)(a->group * 100), (uint16_t)(a->group * 100 + 100));
-    view.freeze = &x->freeze;
-    view.leadership = x->term + 1u;
+    view.leader.freeze = &x->freeze;
+    view.leader.leadership = x->term + 1u;
     x->freeze.now = 1;
     fn[a->kind](&view, &(struct cmd_args){v, 5}, &(struct reply){&reply, 2});
     a->yes = reply.data[0] != '-';

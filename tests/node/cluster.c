@@ -141,10 +141,10 @@ static void member_init(struct cluster *c, uint32_t i)
     m->config = (struct node_config){.listen = m->listen,
                                      .peer = m->peer,
                                      .backend_name = "sim",
-                                     .job_slots = 2,
-                                     .fatal = on_fatal,
-                                     .on_replica_event = on_replica,
-                                     .ctx = m};
+                                     .jobs.slots = 2,
+                                     .callbacks.fatal = on_fatal,
+                                     .callbacks.on_replica_event = on_replica,
+                                     .callbacks.ctx = m};
 }
 
 static void join(struct cluster *c, uint32_t node, uint32_t through, bool witness)

@@ -41,10 +41,10 @@ void internal_disable_job_owner(struct node *n)
 
 uint64_t internal_next_tick(const struct node *n, uint32_t group)
 {
-    return n->group[group]->tick_timer.at;
+    return n->group[group]->schedule.tick_timer.at;
 }
 
 uint32_t internal_pin_count(const struct node *n)
 {
-    return n->pin_count;
+    return n->replicas.pin_count;
 }

@@ -141,7 +141,7 @@ TEST(log_lines_of_scripts_are_quoted_and_rate_limited)
     struct cluster c;
     cluster_init(&c, 1, 1, 1);
     cluster_kill(&c, 0);
-    c.member[0].config.log_line = keep_script_line;
+    c.member[0].config.callbacks.log_line = keep_script_line;
     cluster_start(&c, 0);
     cluster_settle(&c);
     struct client *k = client_open(&c, 0);

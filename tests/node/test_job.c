@@ -247,7 +247,7 @@ static void crash_while_sizes_change(uint64_t ms)
     uint32_t leader = cluster_leader(&c, 0);
     struct client *k = client_open(&c, (leader + 2) % 3);
     struct buf reply = {0};
-    c.member[leader].node->config.job_slots = 0; /* so that map outputs survive its crash */
+    c.member[leader].node->config.jobs.slots = 0; /* so that map outputs survive its crash */
     fill(k);
     submit(k, "j", MAP, NULL);
     cluster_run(&c, ms);

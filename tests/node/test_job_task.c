@@ -571,7 +571,7 @@ TEST(large_outputs_go_through_files_and_many_pieces)
 {
     struct owner o;
     owner_init(&o, KEYS);
-    for (uint16_t i = 1; i <= 2; i++) node_of(&o, i)->config.job_dir = "/tmp";
+    for (uint16_t i = 1; i <= 2; i++) node_of(&o, i)->config.jobs.dir = "/tmp";
     BEGIN(&o, "MAP", "LUA",
           "function map(k, v, emit) for i = 1, 8 do emit(k .. i, v .. (' '):rep(8192)) end end",
           "REDUCE", "LUA",
@@ -665,7 +665,7 @@ TEST(worker_processes_give_the_same_result_and_are_killed_in_endless_loops)
     owner_init(&o, KEYS);
     for (uint16_t i = 1; i <= 2; i++) {
         node_of(&o, i)->tasks->fork_server = fork_server_new(getenv("JOB_WORKER"));
-        node_of(&o, i)->config.job_dir = "/tmp";
+        node_of(&o, i)->config.jobs.dir = "/tmp";
     }
     BEGIN(&o, "MAP", "LUA", BY_THREE, "REDUCE", "SUM");
     run_maps(&o);
@@ -703,7 +703,7 @@ TEST(a_full_disk_fails_attempts_that_spill_or_store_output_and_leaves_no_files)
     }
     owner_init(&o, KEYS);
     assert_int_equal(statfs(dir, &before), 0);
-    node_of(&o, 1)->config.job_dir = dir;
+    node_of(&o, 1)->config.jobs.dir = dir;
     /* 10 MB of output: below the first memory limit, above the second */
     static const char source[] =
         "function map(k, v, emit) for i = 1, 8 do emit(k .. i, (' '):rep(8192)) end end";
@@ -792,7 +792,7 @@ TEST(a_node_rejects_attempts_that_it_cannot_track_or_run)
     m.slot_lo = 5, m.slot_hi = 3;
     deliver(&o, 1, m);
     assert_non_null(strstr(report_of(1, 2)->text, "corrupt task"));
-    node_of(&o, 1)->config.job_slots = 0;
+    node_of(&o, 1)->config.jobs.slots = 0;
     deliver(&o, 1, start_of(&o, 1, 3));
     assert_non_null(strstr(report_of(1, 3)->text, "cannot run job tasks"));
     assert_int_equal(attempts(&o, 1), 0);

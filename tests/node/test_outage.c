@@ -43,7 +43,7 @@ static void begin(struct cluster *c, uint32_t nodes, uint32_t groups)
     cluster_init(c, nodes, groups, 3);
     for (uint32_t i = 0; i < nodes; i++) cluster_kill(c, i);
     for (uint32_t i = 0; i < nodes; i++) {
-        c->member[i].config.log_line = keep_line;
+        c->member[i].config.callbacks.log_line = keep_line;
         cluster_start(c, i);
     }
     cluster_settle(c);

@@ -787,7 +787,7 @@ static void start_with_budget(struct cluster *c, uint32_t node)
 {
     cluster_kill(c, node);
     c->member[node].config.budget_bytes = 1u << 30;
-    c->member[node].config.resident_bytes = resident;
+    c->member[node].config.callbacks.resident_bytes = resident;
     cluster_start(c, node);
     cluster_run(c, 2000);
 }

@@ -270,7 +270,7 @@ TEST(an_audit_line_is_ascii_json_for_any_bytes_in_a_key)
     struct buf request = {0}, expected = {0};
     (void)with_ann(&c, "~* +@all audit=all");
     struct client *k = ann(&c, 0);
-    c.member[0].node->config.audit = keep_audit_line;
+    c.member[0].node->config.callbacks.audit = keep_audit_line;
     buf_printf(&request, "*2\r\n$3\r\nGET\r\n$1025\r\n");
     buf_printf(&expected, "[\"GET\",\"");
     for (unsigned i = 0; i < 1024; i++) {

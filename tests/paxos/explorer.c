@@ -541,8 +541,8 @@ static uint64_t *put_machine(uint64_t *to, const struct paxos *px)
                               px->chain.position,
                               px->chain.origin,
                               bound.leases ? px->released : 0,
-                              px->transfer_to,
-                              px->lease_released};
+                              px->transfer.to,
+                              px->transfer.lease_released};
     memcpy(to, field, sizeof field);
     to += sizeof field / sizeof *field;
     if (bound.configs)

@@ -124,8 +124,8 @@ static void fetch(struct world *w)
     }
     struct world_fetch *f = &w->fetched[w->fetched_count++];
     *f = (struct world_fetch){0};
-    buf_append_bytes(&f->lo, buf_bytes(&w->view.miss_lo));
-    buf_append_bytes(&f->hi, buf_bytes(&w->view.miss_hi));
+    buf_append_bytes(&f->lo, buf_bytes(&w->view.miss.lo));
+    buf_append_bytes(&f->hi, buf_bytes(&w->view.miss.hi));
     w->misses++;
 }
 

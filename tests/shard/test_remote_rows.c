@@ -347,10 +347,10 @@ static void fetch_missed(struct rig *r)
     struct view *v = &r->local;
     size_t bytes_max = prng_below(&r->misses, 200);
     assert_int_equal(v->refused, VIEW_ALLOWED);
-    remote_rows_missing(r->rows, &v->miss_lo, &v->miss_hi, v->miss_reverse);
-    struct bytes lo = buf_bytes(&v->miss_lo), hi = buf_bytes(&v->miss_hi);
+    remote_rows_missing(r->rows, &v->miss.lo, &v->miss.hi, v->miss.reverse);
+    struct bytes lo = buf_bytes(&v->miss.lo), hi = buf_bytes(&v->miss.hi);
     assert_true(lo.size > 0); /* A cache miss implies a gap. */
-    while (!request_rows(r, lo, hi, v->miss_reverse, bytes_max)) continue;
+    while (!request_rows(r, lo, hi, v->miss.reverse, bytes_max)) continue;
     assert_true(add_reply(r));
     assert_true(++r->fetches <= r->fetches_max);
 }

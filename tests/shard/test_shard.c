@@ -192,9 +192,9 @@ static enum shard_result evaluate(struct rig *r, const char *line, uint64_t *saw
         if (result != SHARD_MISS) return result;
         task.block = ++r->misses % 12 == 0; /* Some ranges are longer than one fetch. */
         struct layers_fetch f = {.done = done};
-        buf_append_bytes(&f.lo, buf_bytes(&r->view.miss_lo));
-        buf_append_bytes(&f.hi, buf_bytes(&r->view.miss_hi));
-        f.reverse = r->view.miss_reverse;
+        buf_append_bytes(&f.lo, buf_bytes(&r->view.miss.lo));
+        buf_append_bytes(&f.hi, buf_bytes(&r->view.miss.hi));
+        f.reverse = r->view.miss.reverse;
         layers_fetch(r->leader.shard->layers, &f);
         pool_finish(&r->leader.pool);
         buf_deinit(&f.lo);

@@ -195,9 +195,9 @@ static void check_range(struct rig *r)
     enum view_result result = view_range(&r->view, w.lo, w.hi, w.reverse, walk_each, &w);
     if (result == VIEW_MISS) {
         assert_true(r->view.missed);
-        assert_true(bytes_equal(buf_bytes(&r->view.miss_lo), w.lo));
-        assert_true(bytes_equal(buf_bytes(&r->view.miss_hi), w.hi));
-        assert_int_equal(r->view.miss_reverse, w.reverse);
+        assert_true(bytes_equal(buf_bytes(&r->view.miss.lo), w.lo));
+        assert_true(bytes_equal(buf_bytes(&r->view.miss.hi), w.hi));
+        assert_int_equal(r->view.miss.reverse, w.reverse);
     } else if (result == VIEW_ABSENT) {
         assert_null(map_next(&r->expected, w.lo, w.hi, w.at, w.reverse)); /* No row was skipped. */
     } else {
@@ -217,8 +217,8 @@ static void check_get(struct rig *r, struct bytes key)
     case VIEW_ABSENT: assert_null(row); break;
     case VIEW_MISS:
         assert_true(r->view.missed && !r->view.wiped);
-        assert_true(bytes_equal(buf_bytes(&r->view.miss_lo), key));
-        assert_int_equal(r->view.miss_hi.size, 0);
+        assert_true(bytes_equal(buf_bytes(&r->view.miss.lo), key));
+        assert_int_equal(r->view.miss.hi.size, 0);
         break;
     }
 }
@@ -357,7 +357,7 @@ TEST(after_a_miss_nothing_is_read_and_the_first_miss_is_the_one_to_fetch)
     assert_int_equal(
         view_range(&r->view, bytes_of("\0\1", 2), bytes_of("\0\2", 2), false, never, NULL),
         VIEW_MISS);
-    assert_true(bytes_equal(buf_bytes(&r->view.miss_lo), bytes_of("\0\1a", 3)));
+    assert_true(bytes_equal(buf_bytes(&r->view.miss.lo), bytes_of("\0\1a", 3)));
     rig_begin(r);
     assert_false(r->view.missed);
     rig_free(r);

@@ -385,7 +385,7 @@ static void evaluate(struct xrequest *a, const struct cmd_args *args)
     struct reply out = {&reply_text, 2};
     buf_clear(&reply_text);
     view_begin(&view, &source, 0, 0, 0, slot_lo(a->group), slot_lo(a->group + 1));
-    view.locks = &table;
+    view.leader.locks = &table;
     command[a->kind]->fn(&view, args, &out);
     ASSERT(!view.missed && !view.refused);
     take_reply(a, buf_bytes(&reply_text));

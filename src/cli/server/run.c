@@ -306,16 +306,16 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                  .clients_limit = limit,
                                  .engine = s->engine,
                                  .containment = &s->bugs.containment,
-                                 .job_slots = job_slots(),
-                                 .job_dir = o->data_dir,
-                                 .job_program = "/proc/self/exe",
+                                 .jobs.slots = job_slots(),
+                                 .jobs.dir = o->data_dir,
+                                 .jobs.program = "/proc/self/exe",
                                  .backend_name = host_backend_name(s->host),
-                                 .log_line = log_line,
-                                 .fatal = fatal,
-                                 .restart = restart,
+                                 .callbacks.log_line = log_line,
+                                 .callbacks.fatal = fatal,
+                                 .callbacks.restart = restart,
                                  .wal_segment_bytes = o->wal_segment,
                                  .budget_bytes = memory,
-                                 .resident_bytes = resident};
+                                 .callbacks.resident_bytes = resident};
     if (!security_configure(&s->security, s->host, &config, error, error_size)) return false;
     s->node = node_new(host_io(s->host), &config, error, error_size);
     return s->node != NULL;

@@ -260,12 +260,12 @@ bool security_configure(struct security *g, struct host *h, struct node_config *
     const struct server_options *o = g->options;
     const char *port = strrchr(o->bind_listen, ':');
     g->host = h;
-    c->ctx = g;
+    c->callbacks.ctx = g;
     c->settings = &tls_settings;
     c->secret = buf_bytes(&g->secret), c->other_secret = buf_bytes(&g->other_secret);
     c->rescue_password = rescue_password_create(g);
-    c->users_file = o->users_file ? users_file : NULL;
-    c->audit = o->audit_file ? audit_line : NULL;
+    c->callbacks.users_file = o->users_file ? users_file : NULL;
+    c->callbacks.audit = o->audit_file ? audit_line : NULL;
     c->bind_peer = g->bind_peer;
     c->bind_client = address_put(g->bind_client, o->tls_only ? HOST_TLS : "", o->bind_listen);
     if (*o->bind_http)

@@ -32,13 +32,13 @@ void availability_record(struct peer *p, uint32_t group, bool leads)
     if (((*word & bit) != 0) == leads) return;
     if (!leads && MUTANT(MUTANT_LEADER_NEVER_RETRACTS)) return;
     *word ^= bit;
-    p->node->availability.changed = true;
+    p->node->cluster.availability.changed = true;
 }
 
 void availability_forget(struct peer *p)
 {
     memset(p->watch.leads, 0, sizeof p->watch.leads);
-    p->node->availability.changed = true;
+    p->node->cluster.availability.changed = true;
 }
 
 static bool serves(const struct group *g, uint16_t node)
@@ -135,7 +135,7 @@ static uint64_t outage_start(const struct group *g)
 {
     const struct node *n = g->node;
     const struct peer *last = n->peers[g->availability.leader];
-    uint64_t timeout = n->config.election_ms * MS;
+    uint64_t timeout = n->config.timing.election_ms * MS;
     if (!last || !last->watch.lost_at) return n->now;
     return n->now - last->watch.lost_at > timeout ? n->now - timeout : last->watch.lost_at;
 }
@@ -187,7 +187,7 @@ static void watch_peer(struct peer *p)
     bool reachable = node_is_reachable(n, p->id);
     if (reachable == w->reachable) return;
     w->reachable = reachable;
-    n->availability.changed = true;
+    n->cluster.availability.changed = true;
     if (!reachable) {
         w->lost_at = p->last_received_at;
         log_peer_lost(p);
@@ -206,8 +206,8 @@ static void watch_peer(struct peer *p)
 static void log_missing_peers(struct node *n)
 {
     bool bootstrapping = n->identity.node_count && !n->ring.epoch;
-    struct availability *a = &n->availability;
-    if (a->remind_at == UINT64_MAX || !node_due(n, n->started_at + CONNECT_WAIT) ||
+    struct availability *a = &n->cluster.availability;
+    if (a->remind_at == UINT64_MAX || !node_due(n, n->lifecycle.started_at + CONNECT_WAIT) ||
         !node_due(n, a->remind_at))
         return;
     a->remind_at = bootstrapping ? n->now + REMIND_EVERY : UINT64_MAX;
@@ -224,9 +224,9 @@ static void log_missing_peers(struct node *n)
 
 void availability_tick(struct node *n)
 {
-    struct availability *a = &n->availability;
+    struct availability *a = &n->cluster.availability;
     log_missing_peers(n);
-    if (!n->active) return;
+    if (!n->lifecycle.active) return;
     if (a->ticked_at && n->now - a->ticked_at > STALL)
         node_log(n, LOG_LEVEL_WARN,
                  "the event loop did not run for up to %llu ms (the process was paused or "

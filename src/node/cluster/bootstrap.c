@@ -233,7 +233,7 @@ void ring_bootstrap(struct node *n)
                                      .next_node = (uint16_t)(id->node_count + 1),
                                      .dead_node_timeout_ms = n->config.dead_node_timeout_ms,
                                      .moves_max = 4};
-    n->ring_known = true;
+    n->cluster.map.known = true;
     for (uint16_t i = 1; i <= id->node_count; i++) {
         struct ring_node *row = &n->ring_node[i];
         *row = (struct ring_node){.id = i, .state = RING_NODE_SERVING, .capacity = 100};
@@ -263,24 +263,24 @@ void ring_bootstrap(struct node *n)
 static void run_id_init(struct node *n)
 {
     for (int i = 0; i < 40; i++)
-        n->run_id[i] =
+        n->cluster.run_id[i] =
             "0123456789abcdef"[hash_mix(n->identity.disk + (uint64_t)(n->identity.node * 64 + i)) &
                                15];
 }
 
 void node_start_participating(struct node *n)
 {
-    ASSERT(!n->active && n->identity.bootstrapped);
+    ASSERT(!n->lifecycle.active && n->identity.bootstrapped);
     /* A node in its first incarnation has granted no leases, so it need not wait for forgotten
      * leases to expire. */
     uint64_t start = n->config.age.counters;
     bool fresh = n->identity.incarnation == start + 1 || MUTANT(MUTANT_NO_RESTART_WAIT);
-    lease_init(&n->leases, n->identity.node, n->identity.incarnation, n->config.lease_ms * MS,
-               n->config.drift_ppm, io_now(n->io), fresh);
+    lease_init(&n->leases, n->identity.node, n->identity.incarnation,
+               n->config.timing.lease_ms * MS, n->config.timing.drift_ppm, io_now(n->io), fresh);
     for (int i = 0; i < LEASE_NODES_MAX; i++)
         n->leases.peer[i].seq = n->leases.peer[i].groups_taken = (uint32_t)start;
-    n->active = true;
-    for (uint32_t i = 0; i < n->group_count && !n->dead; i++) group_start(n->group[i]);
+    n->lifecycle.active = true;
+    for (uint32_t i = 0; i < n->group_count && !n->lifecycle.dead; i++) group_start(n->group[i]);
 }
 
 void node_on_id_assigned(struct node *n)

@@ -58,7 +58,7 @@ static void identity_write_done(void *ctx)
                    "cannot write the identity file: %s; this node is stopping; check the data "
                    "directory's disk and restart it",
                    strerror(-error));
-    else if (n->identity_dirty)
+    else if (n->cluster.identity_dirty)
         identity_write_start(n);
     else
         peers_on_records_durable(n);
@@ -66,26 +66,26 @@ static void identity_write_done(void *ctx)
 
 static void identity_write_start(struct node *n)
 {
-    struct identity_write *w = n->identity_write = mem_alloc(sizeof *w);
+    struct identity_write *w = n->cluster.identity_write = mem_alloc(sizeof *w);
     *w = (struct identity_write){
         .work = {.run = identity_write_run, .done = identity_write_done, .ctx = w},
         .node = n,
         .io = n->io,
         .identity = n->identity};
     n->identity.sequence++; /* identity_save increments the copy's sequence too */
-    n->identity_dirty = false;
+    n->cluster.identity_dirty = false;
     io_work(n->io, &w->work);
 }
 
 void rollback_free(struct node *n)
 {
-    mem_free(n->identity_write);
-    n->identity_write = NULL;
+    mem_free(n->cluster.identity_write);
+    n->cluster.identity_write = NULL;
 }
 
 bool rollback_records_durable(const struct node *n)
 {
-    return !n->identity_write;
+    return !n->cluster.identity_write;
 }
 
 void rollback_record_peer(struct node *n, const struct peer *p, const struct wire_hello *h,
@@ -98,8 +98,8 @@ void rollback_record_peer(struct node *n, const struct peer *p, const struct wir
     if (!new_disk && known->id == h->history.id[0]) return;
     if (new_disk) id->disks[p->id] = h->disk;
     *known = (struct incarnation){h->incarnation, h->history.id[0]};
-    if (n->identity_write)
-        n->identity_dirty = true;
+    if (n->cluster.identity_write)
+        n->cluster.identity_dirty = true;
     else
         identity_write_start(n);
 }
@@ -117,7 +117,7 @@ static bool is_replaceable(struct node *n, uint16_t id)
             continue;
         if (!leader || leader == id) return false;
     }
-    return n->active && n->ring.epoch;
+    return n->lifecycle.active && n->ring.epoch;
 }
 
 void rollback_reject_peer(struct node *n, struct io_conn *c, struct peer *p)
@@ -157,7 +157,8 @@ static void list_peers(const struct node *n, char *out, size_t size)
 static void stop_rolled_back(struct node *n, struct peer *p, const char *text, bool replaceable)
 {
     struct identity *id = &n->identity;
-    if (n->identity_write) return; /* the peer repeats the rejection on the next connection */
+    if (n->cluster.identity_write)
+        return; /* the peer repeats the rejection on the next connection */
     if (id->rolled_back && !replaceable) {
         peer_warn(p, text, p->address);
         return;
@@ -186,7 +187,7 @@ static void stop_rolled_back(struct node *n, struct peer *p, const char *text, b
 static void restart_to_join(struct node *n)
 {
     struct identity *id = &n->identity;
-    if (n->identity_write) return; /* the next connection is rejected too */
+    if (n->cluster.identity_write) return; /* the next connection is rejected too */
     id->rolled_back = true;
     snprintf(id->join, sizeof id->join, "%s", n->config.join);
     int error = identity_save(n->io, id);

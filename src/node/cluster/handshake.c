@@ -17,14 +17,15 @@ struct pending_conn {
 void handshake_begin_auth(struct node *n, struct io_conn *c, struct peer_auth *auth, bool outgoing)
 {
     uint64_t nonce_seed[4] = {n->identity.disk, n->identity.history.id[0], n->now,
-                              ++n->handshake.challenges};
+                              ++n->cluster.handshake.challenges};
     peer_auth_begin(auth, n->config.secret, outgoing, nonce_seed, io_conn_out(c));
     if (!outgoing) auth->other_secret = n->config.other_secret;
 }
 
 static struct pending_conn *pending_conn_of(const struct node *n, const struct io_conn *c)
 {
-    for (struct list *l = n->handshake.pending.prev; l != &n->handshake.pending; l = l->prev)
+    for (struct list *l = n->cluster.handshake.pending.prev; l != &n->cluster.handshake.pending;
+         l = l->prev)
         if (LIST_OF(l, struct pending_conn, link)->conn == c)
             return LIST_OF(l, struct pending_conn, link);
     return NULL;
@@ -35,13 +36,13 @@ void handshake_remove(struct node *n, const struct io_conn *c)
     struct pending_conn *v = pending_conn_of(n, c);
     if (!v) return;
     list_remove(&v->link);
-    n->handshake.count--;
+    n->cluster.handshake.count--;
     mem_free(v);
 }
 
 static void close_oldest(struct node *n)
 {
-    struct io_conn *c = LIST_OF(n->handshake.pending.next, struct pending_conn, link)->conn;
+    struct io_conn *c = LIST_OF(n->cluster.handshake.pending.next, struct pending_conn, link)->conn;
     handshake_remove(n, c);
     join_conn_lost(n, c);
     io_conn_close(c, false);
@@ -49,12 +50,12 @@ static void close_oldest(struct node *n)
 
 void handshake_accept(struct node *n, struct io_conn *c)
 {
-    if (n->handshake.count == PENDING_CONNS_MAX) close_oldest(n);
+    if (n->cluster.handshake.count == PENDING_CONNS_MAX) close_oldest(n);
     struct pending_conn *v = mem_zalloc(sizeof *v);
     v->conn = c;
     handshake_begin_auth(n, c, &v->auth, false);
-    list_push(&n->handshake.pending, &v->link);
-    n->handshake.count++;
+    list_push(&n->cluster.handshake.pending, &v->link);
+    n->cluster.handshake.count++;
 }
 
 struct peer_auth *handshake_auth_of(const struct node *n, const struct io_conn *c)
@@ -64,8 +65,8 @@ struct peer_auth *handshake_auth_of(const struct node *n, const struct io_conn *
 
 bool handshake_may_warn(struct node *n)
 {
-    if (n->now < n->handshake.warn_at) return false;
-    n->handshake.warn_at = n->now + WARN_EVERY;
+    if (n->now < n->cluster.handshake.warn_at) return false;
+    n->cluster.handshake.warn_at = n->now + WARN_EVERY;
     return true;
 }
 
@@ -79,5 +80,5 @@ void handshake_reject(struct node *n, struct io_conn *c)
 
 void handshake_free(struct node *n)
 {
-    while (n->handshake.count) close_oldest(n);
+    while (n->cluster.handshake.count) close_oldest(n);
 }

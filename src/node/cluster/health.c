@@ -36,7 +36,7 @@
  * in progress if that is larger. */
 static uint64_t sample_write_us(struct node *n)
 {
-    struct health *h = &n->health;
+    struct health *h = &n->cluster.health;
     struct wal_stats s;
     wal_stats(n->wal, &s);
     uint64_t writes = s.writes - h->writes, ns = s.write_ns_total - h->write_ns;
@@ -74,7 +74,7 @@ static bool condition_update(struct health_condition *a, bool bad, uint64_t now,
 
 static void check_wal_latency(struct node *n)
 {
-    struct health *h = &n->health;
+    struct health *h = &n->cluster.health;
     uint64_t us = sample_write_us(n), others = median_of_others(n);
     if (us) h->write_us = us; /* an idle WAL keeps the previous estimate */
     bool bad = others && h->write_us > SLOW_WRITE_US_MIN && h->write_us > SLOW_FACTOR * others;
@@ -92,7 +92,7 @@ static void check_wal_latency(struct node *n)
 
 static void check_connectivity(struct node *n)
 {
-    struct health *h = &n->health;
+    struct health *h = &n->cluster.health;
     uint64_t most = 0;
     h->reachable_nodes = 0;
     for (uint16_t i = 1; i <= n->node_id_max; i++) {
@@ -103,7 +103,7 @@ static void check_connectivity(struct node *n)
     if (!condition_update(&h->partitioned, h->reachable_nodes < most, n->now, PARTITIONED_AFTER,
                           PARTITIONED_CLEARS_AFTER))
         return;
-    n->state_at = 0; /* send a STATE frame to the peers at once */
+    node_send_state_now(n); /* send a STATE frame to the peers at once */
     if (h->partitioned.unhealthy)
         node_log(n, LOG_LEVEL_WARN,
                  "partial network partition: this node reaches %llu other nodes, but a peer "
@@ -117,8 +117,8 @@ static void check_connectivity(struct node *n)
 
 static void check_disk_space(struct node *n)
 {
-    struct health *h = &n->health;
-    if (!condition_update(&h->disk_full, n->wal_full, n->now, FULL_AFTER, FULL_CLEARS_AFTER))
+    struct health *h = &n->cluster.health;
+    if (!condition_update(&h->disk_full, n->wal_status.full, n->now, FULL_AFTER, FULL_CLEARS_AFTER))
         return;
     node_log(n, h->disk_full.unhealthy ? LOG_LEVEL_WARN : LOG_LEVEL_INFO,
              h->disk_full.unhealthy
@@ -131,7 +131,7 @@ static void check_disk_space(struct node *n)
  * (clock.h). */
 static void check_clock(struct node *n)
 {
-    struct health *h = &n->health;
+    struct health *h = &n->cluster.health;
     int64_t offset_ms = clock_correction_ms(&n->clock);
     if (!condition_update(&h->clock_skewed, offset_ms != 0, n->now, CLOCK_AFTER, CLOCK_AFTER))
         return;
@@ -148,8 +148,8 @@ static void check_clock(struct node *n)
 
 void health_tick(struct node *n)
 {
-    struct health *h = &n->health;
-    if (!n->active || !node_every(n, &h->check_at, CHECK_EVERY)) return;
+    struct health *h = &n->cluster.health;
+    if (!n->lifecycle.active || !node_every(n, &h->check_at, CHECK_EVERY)) return;
     if (n->now >= h->full_check_at) {
         h->full_check_at = n->now + MEASURE_EVERY;
         check_wal_latency(n);
@@ -170,8 +170,8 @@ void health_tick(struct node *n)
  * forever. */
 void health_rebalance_leaders(struct node *n)
 {
-    if (!node_due(n, n->leader_balance_at) || n->stopping) return;
-    n->leader_balance_at = n->now + REBALANCE_EVERY + io_random(n->io) % REBALANCE_EVERY;
+    if (!node_due(n, n->cluster.leader_balance_at) || n->frontend.shutdown.stopping) return;
+    n->cluster.leader_balance_at = n->now + REBALANCE_EVERY + io_random(n->io) % REBALANCE_EVERY;
     uint32_t transferred = 0;
     for (uint32_t i = 0; i < n->group_count && transferred < REBALANCE_GROUPS_MAX; i++) {
         struct group *g = n->group[i];
@@ -181,7 +181,8 @@ void health_rebalance_leaders(struct node *n)
         const struct group_peer *gp = p ? group_peer(g, preferred) : NULL;
         if (gp && gp->suspect) continue;
         if (!p || !p->out_ready || !peer_accepts_leadership(n, preferred) ||
-            n->now - p->up_since < REBALANCE_DELAY || n->now - g->term_started_at < REBALANCE_DELAY)
+            n->now - p->up_since < REBALANCE_DELAY ||
+            n->now - g->leadership.started_at < REBALANCE_DELAY)
             continue;
         if (paxos_match(g->px, to) + 64 < paxos_chosen(g->px)) continue;
         group_hand_over(g, to);

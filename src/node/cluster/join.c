@@ -105,10 +105,10 @@ static void send_join_if_authenticated(struct joining *j)
                                       .capacity = n->config.capacity,
                                       .witness = n->identity.witness,
                                       .cluster_version = node_cluster_version_max(n),
-                                      .peer = bytes_str(n->peer_address),
-                                      .client = bytes_str(n->listen),
-                                      .http = bytes_str(n->http),
-                                      .zone = bytes_str(n->zone)});
+                                      .peer = bytes_str(n->advertised.peer),
+                                      .client = bytes_str(n->advertised.client),
+                                      .http = bytes_str(n->advertised.http),
+                                      .zone = bytes_str(n->advertised.zone)});
 }
 
 static size_t joining_data(void *ctx, struct io_conn *c, struct bytes in)
@@ -132,7 +132,7 @@ static size_t joining_data(void *ctx, struct io_conn *c, struct bytes in)
     if (good && type == WIRE_JOINED) failed = on_joined(n, payload);
     io_conn_close(c, false);
     j->conn = NULL;
-    if (n->active) return in.size; /* join_tick frees j */
+    if (n->lifecycle.active) return in.size; /* join_tick frees j */
     struct bytes text =
         good
             ? payload
@@ -176,24 +176,25 @@ bool join_start(struct node *n, char *error, size_t error_size)
                        "with --join HOST:PORT, the peer address of any member");
         return false;
     }
-    n->joining = mem_zalloc(sizeof *n->joining);
-    n->joining->node = n;
-    n->joining->began_at = n->now;
+    n->cluster.joining = mem_zalloc(sizeof *n->cluster.joining);
+    n->cluster.joining->node = n;
+    n->cluster.joining->began_at = n->now;
     return true;
 }
 
 void join_free(struct node *n)
 {
-    if (n->joining && n->joining->conn) io_conn_close(n->joining->conn, false);
-    mem_free(n->joining);
-    n->joining = NULL;
+    if (n->cluster.joining && n->cluster.joining->conn)
+        io_conn_close(n->cluster.joining->conn, false);
+    mem_free(n->cluster.joining);
+    n->cluster.joining = NULL;
 }
 
 void join_tick(struct node *n)
 {
-    struct joining *j = n->joining;
+    struct joining *j = n->cluster.joining;
     if (!j) return;
-    if (n->active) {
+    if (n->lifecycle.active) {
         join_free(n);
         return;
     }
@@ -252,7 +253,7 @@ void join_on_request(struct node *n, struct io_conn *c, struct bytes payload)
 {
     struct wire_join w;
     char disk[24], capacity[24];
-    if (!wire_get_join(payload, &w) || !n->active || !n->ring_known) {
+    if (!wire_get_join(payload, &w) || !n->lifecycle.active || !n->cluster.map.known) {
         wire_put_text(io_conn_out(c), WIRE_REFUSE,
                       "TRYAGAIN the contacted node is not a member of a cluster yet");
         return;
@@ -273,13 +274,14 @@ void join_on_request(struct node *n, struct io_conn *c, struct bytes payload)
     struct join_request *a = mem_zalloc(sizeof *a);
     a->node = n;
     a->conn = c;
-    list_push(&n->join_requests, &a->link);
+    list_push(&n->cluster.join_requests, &a->link);
     ring_send_command(n, arg, sizeof arg / sizeof *arg - !w.witness, on_join_result, a);
 }
 
 void join_conn_lost(struct node *n, struct io_conn *c)
 {
-    for (struct list *l = n->join_requests.next; l != &n->join_requests; l = l->next) {
+    for (struct list *l = n->cluster.join_requests.next; l != &n->cluster.join_requests;
+         l = l->next) {
         struct join_request *a = LIST_OF(l, struct join_request, link);
         if (a->conn == c) a->conn = NULL;
     }
@@ -288,7 +290,8 @@ void join_conn_lost(struct node *n, struct io_conn *c)
 void join_free_requests(struct node *n)
 {
     struct list *l;
-    while ((l = list_pop(&n->join_requests))) mem_free(LIST_OF(l, struct join_request, link));
+    while ((l = list_pop(&n->cluster.join_requests)))
+        mem_free(LIST_OF(l, struct join_request, link));
 }
 
 /* ---- rejoining after a disk rollback ---- */

@@ -67,7 +67,9 @@ static void log_resize(struct node *n, const struct ring_group *old, const struc
 
 void map_log_group(struct node *n, const struct ring_group *old, const struct ring_group *row)
 {
-    if (!n->started || old->state != RING_GROUP_SERVING || row->state != RING_GROUP_SERVING) return;
+    if (!n->lifecycle.started || old->state != RING_GROUP_SERVING ||
+        row->state != RING_GROUP_SERVING)
+        return;
     log_move(n, old, row);
     log_resize(n, old, row);
 }

@@ -31,12 +31,12 @@ static void apply_group_row(struct node *n, const struct ring_group *row)
     map_log_group(n, &g->row, row);
     g->row = *row;
     /* a local replica is the authority for these fields */
-    if (!g->px && !g->shard && !g->dropping) {
+    if (!g->px && !g->shard && !g->lifecycle.dropping) {
         g->slot_lo = row->slot_lo;
         g->slot_hi = row->slot_hi;
         g->config = row->config;
     }
-    g->reconcile_at = 0;
+    group_reconcile_soon(g);
     group_mark_active(g);
     if (moved) groups_update_routes(n);
 }
@@ -45,14 +45,15 @@ void ring_apply_row(struct node *n, const struct ring_row *row)
 {
     switch (row->type) {
     case RING_ROW_SETTINGS:
-        if (n->ring_known && row->settings.epoch <= n->ring.epoch) return;
+        if (n->cluster.map.known && row->settings.epoch <= n->ring.epoch) return;
         if (row->settings.cluster_version > CLUSTER_VERSION) node_fatal(n, TEXT_VERSION_TOO_OLD);
-        if (n->started && n->ring.epoch && row->settings.cluster_version > n->ring.cluster_version)
+        if (n->lifecycle.started && n->ring.epoch &&
+            row->settings.cluster_version > n->ring.cluster_version)
             node_log(n, LOG_LEVEL_INFO, "all nodes are upgraded; the cluster version is now %u",
                      row->settings.cluster_version);
         n->ring = row->settings;
-        n->ring_known = true;
-        n->state_at = 0; /* announce the new epoch to the peers at once */
+        n->cluster.map.known = true;
+        node_send_state_now(n); /* announce the new epoch to the peers at once */
         break;
     case RING_ROW_NODE: {
         struct ring_node *at = &n->ring_node[row->node.id];
@@ -64,11 +65,11 @@ void ring_apply_row(struct node *n, const struct ring_row *row)
     case RING_ROW_USERS:
         if (row->users.epoch <= n->access.epoch) return;
         n->access.epoch = row->users.epoch;
-        n->cluster_hooks->users_changed(n, row->users.list);
+        n->hooks.cluster->users_changed(n, row->users.list);
         break;
     default: apply_group_row(n, &row->group); break;
     }
-    n->ring_dirty = true;
+    n->cluster.map.dirty = true;
 }
 
 void ring_row_stored(void *ctx, struct bytes suffix, struct bytes value)
@@ -117,7 +118,7 @@ void ring_put_rows(struct node *n, uint64_t above, struct buf *out)
 void ring_put_request(const struct node *n, struct buf *out)
 {
     size_t begun = wire_begin(out, WIRE_RING_REQUEST);
-    buf_u64(out, n->ring_known ? n->ring.epoch : 0);
+    buf_u64(out, n->cluster.map.known ? n->ring.epoch : 0);
     wire_end(out, begun);
 }
 
@@ -125,7 +126,7 @@ void ring_on_peer_epoch(struct peer *p, uint64_t epoch)
 {
     struct node *n = p->node;
     p->epoch = epoch;
-    if (epoch <= n->ring.epoch && n->ring_known) return;
+    if (epoch <= n->ring.epoch && n->cluster.map.known) return;
     struct buf *out = epoch ? peer_out(n, p->id) : NULL;
     if (out) ring_put_request(n, out);
 }
@@ -134,7 +135,7 @@ void ring_on_request(struct peer *p, struct bytes payload)
 {
     struct reader r = reader_of(payload);
     uint64_t above = reader_u64(&r);
-    struct buf *out = p->node->ring_known && !r.bad ? peer_out(p->node, p->id) : NULL;
+    struct buf *out = p->node->cluster.map.known && !r.bad ? peer_out(p->node, p->id) : NULL;
     if (!out) return;
     size_t begun = wire_begin(out, WIRE_RING);
     ring_put_rows(p->node, above, out);
@@ -189,15 +190,15 @@ static void save_done(void *ctx)
 {
     struct ring_save *s = ctx;
     struct node *n = s->node;
-    if (s->error) n->ring_dirty = true; /* the next ring_tick retries */
+    if (s->error) n->cluster.map.dirty = true; /* the next ring_tick retries */
     ring_free(n);
 }
 
 void ring_free(struct node *n)
 {
-    if (n->ring_saving) buf_deinit(&n->ring_saving->bytes);
-    mem_free(n->ring_saving);
-    n->ring_saving = NULL;
+    if (n->cluster.map.saving) buf_deinit(&n->cluster.map.saving->bytes);
+    mem_free(n->cluster.map.saving);
+    n->cluster.map.saving = NULL;
 }
 
 static struct ring_save *save_new(struct node *n)
@@ -223,8 +224,8 @@ static void ring_save(struct node *n)
 {
     struct ring_save *s = save_new(n);
     s->work = (struct io_work){.run = save_run, .done = save_done, .ctx = s};
-    n->ring_dirty = false;
-    n->ring_saving = s;
+    n->cluster.map.dirty = false;
+    n->cluster.map.saving = s;
     io_work(n->io, &s->work);
 }
 
@@ -274,7 +275,7 @@ bool ring_load(struct node *n, char *error, size_t error_size)
         mem_free(bytes);
     }
     io_file_close(n->io, f);
-    n->ring_dirty = false;
+    n->cluster.map.dirty = false;
     return true;
 }
 
@@ -291,7 +292,7 @@ static void on_command_reply(void *ctx, struct parsed_reply result)
 {
     struct node *n = ctx;
     (void)result;
-    n->ring_request_pending = false;
+    n->cluster.map.request_pending = false;
 }
 
 /* Returns true if this node has recorded a disk id for node i, and that node participates. Only
@@ -333,9 +334,9 @@ static bool propose_first_map(struct node *n)
 
 static bool own_row_is_current(const struct node *n, const struct ring_node *row)
 {
-    return row->disk == n->identity.disk && strcmp(row->client, n->listen) == 0 &&
-           strcmp(row->peer, n->peer_address) == 0 && strcmp(row->http, n->http) == 0 &&
-           strcmp(row->zone, n->zone) == 0;
+    return row->disk == n->identity.disk && strcmp(row->client, n->advertised.client) == 0 &&
+           strcmp(row->peer, n->advertised.peer) == 0 &&
+           strcmp(row->http, n->advertised.http) == 0 && strcmp(row->zone, n->advertised.zone) == 0;
 }
 
 /* Updates this node's row with the addresses, zone and capacity that it was started with. */
@@ -346,22 +347,22 @@ static void register_self(struct node *n)
         BYTES("JOIN"),
         bytes_of(disk, (size_t)snprintf(disk, sizeof disk, "%lld", (long long)n->identity.disk)),
         bytes_of(capacity, (size_t)snprintf(capacity, sizeof capacity, "%u", n->config.capacity)),
-        bytes_str(n->peer_address),
-        bytes_str(n->listen),
-        bytes_str(n->http),
-        bytes_str(n->zone)};
+        bytes_str(n->advertised.peer),
+        bytes_str(n->advertised.client),
+        bytes_str(n->advertised.http),
+        bytes_str(n->advertised.zone)};
     ring_send_command(n, arg, sizeof arg / sizeof *arg, on_command_reply, n);
 }
 
 void ring_tick(struct node *n)
 {
-    if (n->ring_dirty && !n->ring_saving && n->ring_known) ring_save(n);
-    if (!n->active || n->ring_request_pending || !node_every(n, &n->ring_next_at, REGISTER_EVERY) ||
-        !n->group_count)
+    if (n->cluster.map.dirty && !n->cluster.map.saving && n->cluster.map.known) ring_save(n);
+    if (!n->lifecycle.active || n->cluster.map.request_pending ||
+        !node_every(n, &n->cluster.map.next_at, REGISTER_EVERY) || !n->group_count)
         return;
     if (n->ring.epoch == 0)
-        n->ring_request_pending =
+        n->cluster.map.request_pending =
             n->group[0]->leading && n->identity.node_count && propose_first_map(n);
     else if (!own_row_is_current(n, &n->ring_node[n->identity.node]))
-        n->ring_request_pending = true, register_self(n);
+        n->cluster.map.request_pending = true, register_self(n);
 }

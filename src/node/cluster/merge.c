@@ -19,15 +19,16 @@
 static void run_seal(void *ctx, struct view *v)
 {
     const struct group *g = ctx;
-    view_seal(v, !g->may_unseal);
+    view_seal(v, !g->reconcile.may_unseal);
 }
 
 /* Group 0 replies 1 to SEALED or OPEN if the group may reopen. */
 static void on_seal_reply(void *ctx, struct parsed_reply result)
 {
     struct group *g = ctx;
-    g->meta_request_pending = false;
-    g->may_unseal |= reply_is_integer(result, 1) && g->leading && g->term == g->meta_request_term;
+    g->reconcile.meta_request_pending = false;
+    g->reconcile.may_unseal |=
+        reply_is_integer(result, 1) && g->leading && g->term == g->reconcile.meta_request_term;
 }
 
 static bool all_live(const struct group *g)
@@ -62,14 +63,14 @@ static void reconcile_sealed(struct group *g)
 {
     struct node *n = g->node;
     uint64_t at = g->shard->sealed;
-    if (!g->sealed_since) g->sealed_since = n->now;
-    if (g->may_unseal) {
+    if (!g->reconcile.sealed_since) g->reconcile.sealed_since = n->now;
+    if (g->reconcile.may_unseal) {
         reconcile_propose_exclusive(g, run_seal);
-    } else if (g->meta_request_pending || g->row.sealed == at) {
+    } else if (g->reconcile.meta_request_pending || g->row.sealed == at) {
         return;
     } else if (g->row.merging && flushed_by_all(g, at, true)) {
         reconcile_send(g, "SEALED", (uint64_t[]){g->id, at}, 2, on_seal_reply);
-    } else if (!g->row.merging || n->now > g->sealed_since + SEALED_MAX) {
+    } else if (!g->row.merging || n->now > g->reconcile.sealed_since + SEALED_MAX) {
         reconcile_send(g, "OPEN", (uint64_t[]){g->id}, 1, on_seal_reply);
     }
 }
@@ -81,9 +82,9 @@ static void reconcile_seal(struct group *g)
         if (g->node->group[i]->row.merge_id == g->id) left = g->node->group[i];
     bool may = left && all_live(g) && group_leader_node(left) &&
                ring_same_nodes(&left->row.config, &g->config);
-    if (may && (g->reshape_position || txn_drain_for_reshape(g)))
+    if (may && (g->reconcile.reshape_position || txn_drain_for_reshape(g)))
         reconcile_propose_exclusive(g, run_seal);
-    else if (!may && !g->meta_request_pending && left)
+    else if (!may && !g->reconcile.meta_request_pending && left)
         reconcile_send(g, "OPEN", (uint64_t[]){g->id}, 1, reconcile_on_reply);
 }
 
@@ -101,7 +102,7 @@ static void run_merge(void *ctx, struct view *v)
 static bool has_sealed_replica(struct group *g, uint32_t right, uint64_t sealed)
 {
     const struct group *r = group_find(g->node, right);
-    return r && r->px && !r->suspect && shard_merge_ready(g->shard, right, sealed);
+    return r && r->px && !r->rebuild.suspect && shard_merge_ready(g->shard, right, sealed);
 }
 
 /* Returns true if this node held the very replica that was sealed and has since written its
@@ -112,7 +113,7 @@ static bool neighbour_has_tombstone(const struct group *g)
     int at = right && right->row.sealed
                  ? paxos_config_member(&right->row.config, g->node->identity.node)
                  : -1;
-    return at >= 0 && right->tombstone >= right->row.config.member[at].replica;
+    return at >= 0 && right->lifecycle.tombstone >= right->row.config.member[at].replica;
 }
 
 /* An applied entry is chosen, so any replica that has applied the merge may report it. Followers
@@ -122,9 +123,10 @@ static bool neighbour_has_tombstone(const struct group *g)
 bool merge_report(struct group *g)
 {
     bool done = g->slot_hi > g->row.slot_hi &&
-                (g->leading || g->absorbed_group == g->row.merge_id || neighbour_has_tombstone(g));
+                (g->leading || g->lifecycle.absorbed_group == g->row.merge_id ||
+                 neighbour_has_tombstone(g));
     if (!g->row.merge_id || !done) return false;
-    if (!g->meta_request_pending)
+    if (!g->reconcile.meta_request_pending)
         reconcile_send(g, "MERGED", (uint64_t[]){g->id, g->row.merge_id}, 2, reconcile_on_reply);
     return true;
 }
@@ -133,7 +135,7 @@ static void reconcile_merge(struct group *g)
 {
     const struct group *right = group_find(g->node, g->row.merge_id);
     if (merge_report(g)) return;
-    if (!right || !right->row.sealed || g->reshape_position ||
+    if (!right || !right->row.sealed || g->reconcile.reshape_position ||
         !ring_same_nodes(&g->config, &right->row.config))
         return;
     if (flushed_by_all(g, g->shard->wiped, false) &&
@@ -147,8 +149,8 @@ void merge_reconcile(struct group *g)
         reconcile_sealed(g);
         return;
     }
-    g->may_unseal = false;
-    g->sealed_since = 0;
+    g->reconcile.may_unseal = false;
+    g->reconcile.sealed_since = 0;
     if (g->row.merging)
         reconcile_seal(g);
     else if (g->row.merge_id)
@@ -167,7 +169,7 @@ bool merge_before_apply(struct group *g, const struct paxos_entry *e)
         return false;
     }
     replica_merge_into(group_get_or_create(g->node, id), g, e->position);
-    g->absorbed_group = id;
+    g->lifecycle.absorbed_group = id;
     trace_line("group %u: takes over group %u at position %llu", g->id, id,
                (unsigned long long)e->position);
     return true;

@@ -36,18 +36,18 @@ struct placement_driver {
 
 static struct placement_driver *driver_of(struct node *n)
 {
-    if (!n->placement_driver) {
-        n->placement_driver = mem_zalloc(sizeof *n->placement_driver);
-        n->placement_driver->node = n;
+    if (!n->cluster.placement_driver) {
+        n->cluster.placement_driver = mem_zalloc(sizeof *n->cluster.placement_driver);
+        n->cluster.placement_driver->node = n;
     }
-    return n->placement_driver;
+    return n->cluster.placement_driver;
 }
 
 void placement_driver_free(struct node *n)
 {
-    if (n->placement_driver) mem_free(n->placement_driver->reports);
-    mem_free(n->placement_driver);
-    n->placement_driver = NULL;
+    if (n->cluster.placement_driver) mem_free(n->cluster.placement_driver->reports);
+    mem_free(n->cluster.placement_driver);
+    n->cluster.placement_driver = NULL;
 }
 
 static struct group_report *report_of(struct placement_driver *d, uint32_t group)
@@ -71,21 +71,21 @@ static struct group_report current_report(struct node *n, uint32_t group)
 {
     const struct group *g = n->group[group];
     if (g->leading && g->shard)
-        return (struct group_report){(uint64_t)g->shard->keys, g->load_rate, n->identity.node};
+        return (struct group_report){(uint64_t)g->shard->keys, g->load.rate, n->identity.node};
     return *report_of(driver_of(n), group);
 }
 
 uint64_t placement_driver_group_keys(const struct node *n, uint32_t group)
 {
-    return n->placement_driver && group < n->placement_driver->report_count
-               ? n->placement_driver->reports[group].keys
+    return n->cluster.placement_driver && group < n->cluster.placement_driver->report_count
+               ? n->cluster.placement_driver->reports[group].keys
                : 0;
 }
 
 uint64_t placement_driver_group_load(const struct node *n, uint32_t group)
 {
-    return n->placement_driver && group < n->placement_driver->report_count
-               ? n->placement_driver->reports[group].load
+    return n->cluster.placement_driver && group < n->cluster.placement_driver->report_count
+               ? n->cluster.placement_driver->reports[group].load
                : 0;
 }
 
@@ -439,7 +439,7 @@ static bool raise_cluster_version(struct placement_driver *d)
 
 void placement_driver_tick(struct node *n)
 {
-    if (!node_every(n, &n->placement_driver_at, TICK_EVERY) || !n->group_count) return;
+    if (!node_every(n, &n->cluster.placement_driver_at, TICK_EVERY) || !n->group_count) return;
     struct placement_driver *d = driver_of(n);
     if (!n->group[0]->leading || !n->ring.epoch) {
         d->leading = false;

@@ -25,7 +25,7 @@ void reconcile_on_reply(void *ctx, struct parsed_reply result)
 {
     struct group *g = ctx;
     (void)result;
-    g->meta_request_pending = false;
+    g->reconcile.meta_request_pending = false;
 }
 
 void reconcile_send(struct group *g, const char *subcommand, const uint64_t *number, uint32_t count,
@@ -37,8 +37,8 @@ void reconcile_send(struct group *g, const char *subcommand, const uint64_t *num
     for (uint32_t i = 0; i < count; i++)
         arg[1 + i] =
             bytes_of(text[i], (size_t)snprintf(text[i], 24, "%llu", (unsigned long long)number[i]));
-    g->meta_request_pending = true;
-    g->meta_request_term = g->term;
+    g->reconcile.meta_request_pending = true;
+    g->reconcile.meta_request_term = g->term;
     ring_send_command(g->node, arg, 1 + count, done, g);
 }
 
@@ -58,7 +58,7 @@ static void report_config(struct group *g)
     r.group.config = g->config;
     r.group.config_position = g->config_id.position;
     ring_row_encode(&r, &row);
-    g->meta_request_pending = true;
+    g->reconcile.meta_request_pending = true;
     ring_send_command(g->node, (struct bytes[]){BYTES("REPORT"), buf_bytes(&row)}, 2,
                       reconcile_on_reply, g);
     buf_deinit(&row);
@@ -95,10 +95,10 @@ static int live_voters(const struct group *g, const struct paxos_config *c, int 
 
 static void request_config(struct group *g, const struct paxos_config *c)
 {
-    buf_clear(&g->desired_config);
-    paxos_config_encode(c, &g->desired_config);
-    g->draining = true;
-    g->drain_since = g->node->now;
+    buf_clear(&g->reconcile.desired_config);
+    paxos_config_encode(c, &g->reconcile.desired_config);
+    g->reconcile.draining = true;
+    g->reconcile.drain_since = g->node->now;
     group_wake(g);
 }
 
@@ -184,8 +184,8 @@ static void hand_over_to_target(struct group *g)
 
 static bool may_change(const struct group *g)
 {
-    return paxos_can_reconfigure(g->px) && !g->desired_config.size && !g->draining &&
-           !g->shard->sealed;
+    return paxos_can_reconfigure(g->px) && !g->reconcile.desired_config.size &&
+           !g->reconcile.draining && !g->shard->sealed;
 }
 
 /* Removes learners that remain although the group has no target. They come from a move that was
@@ -198,7 +198,7 @@ static bool drop_learners(struct group *g)
         if (g->config.member[i].role != PAXOS_LEARNER) c.member[c.count++] = g->config.member[i];
     if (c.count == g->config.count) return false;
     if (may_change(g)) request_config(g, &c);
-    group_schedule_tick(g, g->reconcile_at);
+    group_schedule_tick(g, g->reconcile.next_at);
     return true;
 }
 
@@ -235,22 +235,22 @@ void reconcile_propose_exclusive(struct group *g, void (*run)(void *ctx, struct 
 {
     struct node *n = g->node;
     struct shard *s = g->shard;
-    if (g->desired_config.size || g->reshape_position) return;
-    if (!g->draining) {
+    if (g->reconcile.desired_config.size || g->reconcile.reshape_position) return;
+    if (!g->reconcile.draining) {
         if (layers_flushing(s->layers)) return;
         if (layers_memtable_bytes(s->layers) > EXCLUSIVE_MEMTABLE_BYTES_MAX && group_flush(g))
             return;
-        g->draining = true;
-        g->drain_since = n->now;
+        g->reconcile.draining = true;
+        g->reconcile.drain_since = n->now;
     }
     if (s->batch.size || !paxos_can_propose(g->px, 64)) return;
-    struct shard_task task = {.run = run, .ctx = g, .on_sealed = g->may_unseal};
+    struct shard_task task = {.run = run, .ctx = g, .on_sealed = g->reconcile.may_unseal};
     uint64_t position;
     if (shard_evaluate(s, &n->view, &task, group_time_ms(g), prng_u64(&n->random), &position) !=
         SHARD_DONE)
         return;
-    g->reshape_position = position;
-    g->dirty = true;
+    g->reconcile.reshape_position = position;
+    g->leadership.dirty = true;
     group_wake(g);
 }
 
@@ -264,17 +264,21 @@ static void run_split(void *ctx, struct view *v)
  * refer to groups by id (docs/internals/two-phase-commit.md). */
 static void reconcile_split(struct group *g)
 {
-    if (g->reshape_position || txn_drain_for_reshape(g)) reconcile_propose_exclusive(g, run_split);
+    if (g->reconcile.reshape_position || txn_drain_for_reshape(g))
+        reconcile_propose_exclusive(g, run_split);
 }
 
 static void drain_tick(struct group *g)
 {
-    bool over = g->reshape_position && g->shard->applied >= g->reshape_position;
-    if (over) g->reshape_position = 0, g->draining = false, txn_drain_end(g);
-    if (!g->draining || g->reshape_position || !group_due(g, g->drain_since + DRAIN_MAX)) return;
-    buf_clear(&g->desired_config); /* timed out: let the waiting writes run, and retry later */
-    g->draining = false;
-    g->reconcile_at = g->node->now + DRAIN_MAX;
+    bool over = g->reconcile.reshape_position && g->shard->applied >= g->reconcile.reshape_position;
+    if (over) g->reconcile.reshape_position = 0, g->reconcile.draining = false, txn_drain_end(g);
+    if (!g->reconcile.draining || g->reconcile.reshape_position ||
+        !group_due(g, g->reconcile.drain_since + DRAIN_MAX))
+        return;
+    buf_clear(
+        &g->reconcile.desired_config); /* timed out: let the waiting writes run, and retry later */
+    g->reconcile.draining = false;
+    g->reconcile.next_at = g->node->now + DRAIN_MAX;
     group_signal(g, WAIT_ANY_REASON);
 }
 
@@ -301,8 +305,8 @@ static bool split_child_exists(const struct group *g)
  * CREATE to the other members. */
 static void follower_tick(struct group *g)
 {
-    if (g->broken || !group_due(g, g->reconcile_at)) return;
-    g->reconcile_at = g->node->now + ACTIVE_EVERY;
+    if (g->broken || !group_due(g, g->reconcile.next_at)) return;
+    g->reconcile.next_at = g->node->now + ACTIVE_EVERY;
     if (!paxos_leader(g->px) && paxos_is_voter(g->px)) send_missing_creates(g);
     if (g->node->ring.epoch) (void)merge_report(g);
     group_release_dead_ballot(g);
@@ -312,7 +316,7 @@ static void follower_tick(struct group *g)
  * pending. */
 static bool differs_from_map(const struct group *g)
 {
-    return ring_group_is_changing(&g->row) || g->shard->sealed || g->draining ||
+    return ring_group_is_changing(&g->row) || g->shard->sealed || g->reconcile.draining ||
            !paxos_leader(g->px) || g->config_id.position != g->row.config_position;
 }
 
@@ -323,14 +327,14 @@ void reconcile(struct group *g)
     if (!g->leading) follower_tick(g);
     if (!g->leading || g->broken) return;
     drain_tick(g);
-    if (!group_due(g, g->reconcile_at) || group_is_frozen(g)) return;
-    g->reconcile_at = n->now + ACTIVE_EVERY;
+    if (!group_due(g, g->reconcile.next_at) || group_is_frozen(g)) return;
+    g->reconcile.next_at = n->now + ACTIVE_EVERY;
     send_missing_creates(g);
     if (!n->ring.epoch || g->row.state == RING_GROUP_FREE) return;
     bool reached = g->row.target_count && ring_group_target_reached(&g->row, &g->config);
-    if (!g->meta_request_pending && split_child_exists(g))
+    if (!g->reconcile.meta_request_pending && split_child_exists(g))
         reconcile_send(g, "BORN", (uint64_t[]){g->id, g->slot_hi}, 2, reconcile_on_reply);
-    else if (!g->meta_request_pending &&
+    else if (!g->reconcile.meta_request_pending &&
              (g->row.config_position < g->config_id.position || reached) && may_report(g))
         report_config(g);
     if (g->shard->sealed)

@@ -39,7 +39,7 @@ static void open_record(void *ctx, const struct shard_record *r)
     }
     struct group *g = group_get_or_create(o->n, r->group);
     if (r->state == SHARD_DEAD)
-        g->tombstone = r->replica;
+        g->lifecycle.tombstone = r->replica;
     else
         o->failed = !group_open(g, r, o->error, o->error_size);
     if (g->px && !o->failed) group_notify_checker(g, NODE_REPLICA_OPENED);
@@ -130,10 +130,10 @@ struct replica_creation {
 
 void replica_free_creation(struct group *g)
 {
-    if (!g->creation) return;
-    buf_deinit(&g->creation->config);
-    mem_free(g->creation);
-    g->creation = NULL;
+    if (!g->lifecycle.creation) return;
+    buf_deinit(&g->lifecycle.creation->config);
+    mem_free(g->lifecycle.creation);
+    g->lifecycle.creation = NULL;
 }
 
 static void on_created(void *ctx, int error)
@@ -141,10 +141,10 @@ static void on_created(void *ctx, int error)
     struct replica_creation *b = ctx;
     struct group *g = b->group;
     struct node *n = g->node;
-    g->writing = NULL;
+    g->lifecycle.writing = NULL;
     char why[200] = "";
     node_begin_event(n);
-    g->lifecycle_pending = false;
+    g->lifecycle.pending = false;
     if (error) {
         node_log(n, LOG_LEVEL_ERROR,
                  "group %u: cannot create a replica on this node: %s; the leader will retry; check "
@@ -158,7 +158,7 @@ static void on_created(void *ctx, int error)
             group_notify_checker(g, NODE_REPLICA_CREATED);
             group_start(g);
         }
-        n->state_at = 0;
+        node_send_state_now(n);
         trace_line("group %u: replica %u was created", g->id, g->replica);
     }
     replica_free_creation(g);
@@ -168,7 +168,7 @@ static bool range_is_taken(struct node *n, const struct wire_create *w)
 {
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
-        bool here = g->px || g->dropping || g->lifecycle_pending;
+        bool here = g->px || g->lifecycle.dropping || g->lifecycle.pending;
         /* the slots of a pending split child still belong to its parent in the store */
         if (g->shard && shard_has_unflushed_child(g->shard)) return true;
         if (here && i != w->group && g->slot_lo < w->slot_hi && w->slot_lo < g->slot_hi)
@@ -192,8 +192,9 @@ void replica_on_create(struct peer *p, struct bytes payload)
         return;
     }
     struct group *g = group_get_or_create(n, w.group);
-    bool tombstoned = w.replica <= g->tombstone && !MUTANT(MUTANT_TOMBSTONE_IGNORED);
-    if (!n->active || g->lifecycle_pending || g->dropping || tombstoned || w.replica <= g->replica)
+    bool tombstoned = w.replica <= g->lifecycle.tombstone && !MUTANT(MUTANT_TOMBSTONE_IGNORED);
+    if (!n->lifecycle.active || g->lifecycle.pending || g->lifecycle.dropping || tombstoned ||
+        w.replica <= g->replica)
         return;
     if (g->px) { /* an older replica, which must be dropped first */
         replica_drop(g);
@@ -211,11 +212,11 @@ void replica_on_create(struct peer *p, struct bytes payload)
         .slot_hi = w.slot_hi,
         .config_id = w.config_id,
         .config = buf_bytes(&b->config)};
-    g->lifecycle_pending = true;
+    g->lifecycle.pending = true;
     g->slot_lo = w.slot_lo;
     g->slot_hi = w.slot_hi;
-    g->creation = b;
-    g->writing = shard_write_records(
+    g->lifecycle.creation = b;
+    g->lifecycle.writing = shard_write_records(
         n->io, n->config.engine,
         &(struct shard_record_update){.record = b->record, .wipe_data = true}, 1, on_created, b);
 }
@@ -256,13 +257,13 @@ void replica_on_split_child(void *ctx, struct shard *s, const struct shard_recor
     (void)s;
     node_begin_event(n);
     struct group *g = group_get_or_create(n, child->group);
-    if (g->px || g->lifecycle_pending || child->replica <= g->tombstone) return;
+    if (g->px || g->lifecycle.pending || child->replica <= g->lifecycle.tombstone) return;
     /* the parent's configuration predates this replica */
     if (!has_replica(child->config, child->replica)) {
         g->replica = child->replica;
         g->slot_lo = child->slot_lo;
         g->slot_hi = child->slot_hi;
-        g->dropping = true;
+        g->lifecycle.dropping = true;
         group_mark_active(g);
         return;
     }
@@ -273,9 +274,9 @@ void replica_on_split_child(void *ctx, struct shard *s, const struct shard_recor
     group_notify_checker(g, NODE_REPLICA_SPLIT);
     group_start(g);
     /* the child has the same suspect data */
-    if (parent->suspect) group_rebuild(g, parent->suspect_reason);
+    if (parent->rebuild.suspect) group_rebuild(g, parent->rebuild.reason);
     if (parent->leading) group_step(g, &(struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
-    n->state_at = 0;
+    node_send_state_now(n);
     groups_update_routes(n);
     trace_line("group %u: created by a split of group %u", g->id, parent->id);
 }
@@ -284,12 +285,12 @@ void replica_on_split_child(void *ctx, struct shard *s, const struct shard_recor
 
 void replica_drop(struct group *g)
 {
-    if (g->dropping) return;
+    if (g->lifecycle.dropping) return;
     group_log(g->node, g->id, GROUP_EVENT_DROPPED, "replica %u leaves this node", g->replica);
     transfer_end(g);
     group_stop(g);
     pins_drop(g);
-    g->dropping = true;
+    g->lifecycle.dropping = true;
     group_mark_active(g);
     g->leader_hint = 0;
     groups_update_routes(g->node);
@@ -300,9 +301,9 @@ void replica_merge_into(struct group *g, struct group *merged_into, uint64_t at)
     group_notify_checker(g, NODE_REPLICA_MERGED);
     transfer_end(g);
     group_stop(g);
-    g->dropping = true;
-    g->merged_into = merged_into;
-    g->merged_at = at;
+    g->lifecycle.dropping = true;
+    g->lifecycle.merged_into = merged_into;
+    g->lifecycle.merged_at = at;
     g->leader_hint = 0;
     group_mark_active(g);
 }
@@ -311,25 +312,25 @@ static void finish_removal(struct group *g)
 {
     struct node *n = g->node;
     group_notify_checker(g, NODE_REPLICA_DROPPED);
-    g->tombstone = g->replica;
+    g->lifecycle.tombstone = g->replica;
     g->replica = 0;
-    g->dropping = false;
-    g->merged_into = NULL;
+    g->lifecycle.dropping = false;
+    g->lifecycle.merged_into = NULL;
     g->config = g->row.config;
     g->config_id = (struct paxos_id){0};
     g->slot_lo = g->row.slot_lo;
     g->slot_hi = g->row.slot_hi;
     wal_drop_group(n->wal, g->id);
-    n->state_at = 0;
-    trace_line("group %u: replica %u was removed", g->id, g->tombstone);
+    node_send_state_now(n);
+    trace_line("group %u: replica %u was removed", g->id, g->lifecycle.tombstone);
 }
 
 static void on_tombstone_written(void *ctx, int error)
 {
     struct group *g = ctx;
     node_begin_event(g->node);
-    g->writing = NULL;
-    g->lifecycle_pending = false;
+    g->lifecycle.writing = NULL;
+    g->lifecycle.pending = false;
     if (!error) finish_removal(g); /* after an error, remove_replica retries */
 }
 
@@ -340,7 +341,8 @@ static void remove_merged(struct group *g)
 {
     shard_free(g->shard);
     g->shard = NULL;
-    if (g->merged_into->shard->flushed >= g->merged_at || MUTANT(MUTANT_MERGED_DROPPED_EARLY))
+    if (g->lifecycle.merged_into->shard->flushed >= g->lifecycle.merged_at ||
+        MUTANT(MUTANT_MERGED_DROPPED_EARLY))
         finish_removal(g);
 }
 
@@ -352,29 +354,30 @@ static bool is_flushing(const struct group *g)
 static void remove_replica(struct group *g)
 {
     struct node *n = g->node;
-    const struct group *merged_into = g->merged_into;
-    bool used =
-        is_flushing(g) || g->learns || g->installing || (merged_into && is_flushing(merged_into));
-    if (used || g->lifecycle_pending || n->now < g->flush_retry_at || group_has_unflushed_merge(g))
+    const struct group *merged_into = g->lifecycle.merged_into;
+    bool used = is_flushing(g) || g->wal.learns || g->transfer.installing ||
+                (merged_into && is_flushing(merged_into));
+    if (used || g->lifecycle.pending || n->now < g->retention.flush_retry_at ||
+        group_has_unflushed_merge(g))
         return;
-    if (merged_into && !merged_into->dropping) {
+    if (merged_into && !merged_into->lifecycle.dropping) {
         remove_merged(g);
         return;
     }
     /* the merged group is being removed too, before it has persisted the merge */
-    g->merged_into = NULL;
+    g->lifecycle.merged_into = NULL;
     shard_free(g->shard);
     g->shard = NULL;
-    g->lifecycle_pending = true;
-    g->flush_retry_at = n->now + 1000 * MS;
+    g->lifecycle.pending = true;
+    g->retention.flush_retry_at = n->now + 1000 * MS;
     struct shard_record r = {.group = g->id,
                              .state = SHARD_DEAD,
                              .replica = g->replica,
                              .slot_lo = g->slot_lo,
                              .slot_hi = g->slot_hi};
-    g->writing = shard_write_records(n->io, n->config.engine,
-                                     &(struct shard_record_update){.record = r, .wipe_data = true},
-                                     1, on_tombstone_written, g);
+    g->lifecycle.writing = shard_write_records(
+        n->io, n->config.engine, &(struct shard_record_update){.record = r, .wipe_data = true}, 1,
+        on_tombstone_written, g);
 }
 
 /* Returns true if the local replica of the left neighbour has yet to apply the merge with this
@@ -408,9 +411,9 @@ static bool is_removed(const struct group *g)
 
 void replica_lifecycle_tick(struct group *g)
 {
-    if (g->dropping || (g->px && ring_is_merged_away(&g->row)))
+    if (g->lifecycle.dropping || (g->px && ring_is_merged_away(&g->row)))
         group_mark_active(g); /* keep ticking, because progress depends on other groups */
-    if (g->dropping)
+    if (g->lifecycle.dropping)
         remove_replica(g);
     else if (g->px && is_removed(g))
         replica_drop(g);

@@ -57,11 +57,11 @@ void transfer_stop(struct group *g, struct group_peer *gp)
 {
     struct sending *s = gp->sending;
     if (!s) return;
-    if (g->node->dead)
+    if (g->node->lifecycle.dead)
         snapshot_out_abandon(s->out);
     else
         snapshot_out_free(s->out);
-    g->node->sending_count--;
+    g->node->cluster.sending_count--;
     gp->sending = NULL;
     mem_free(s);
 }
@@ -69,7 +69,7 @@ void transfer_stop(struct group *g, struct group_peer *gp)
 uint64_t transfer_floor(const struct group *g)
 {
     uint64_t floor = UINT64_MAX;
-    for (int i = 0; i < GROUP_PEERS && g->transferring; i++)
+    for (int i = 0; i < GROUP_PEERS && g->transfer.active; i++)
         if (g->peer[i].sending && g->peer[i].sending->position + 1 < floor)
             floor = g->peer[i].sending->position + 1;
     return floor;
@@ -77,7 +77,7 @@ uint64_t transfer_floor(const struct group *g)
 
 bool transfer_progress(struct group *g, uint16_t node, struct transfer_progress *out)
 {
-    const struct group_peer *gp = g->transferring ? group_peer(g, node) : NULL;
+    const struct group_peer *gp = g->transfer.active ? group_peer(g, node) : NULL;
     const struct sending *s = gp ? gp->sending : NULL;
     if (!s) return false;
     *out = (struct transfer_progress){s->percent, s->bytes, (g->node->now - s->began_at) / MS};
@@ -162,7 +162,7 @@ static void send_start(struct group *g, struct group_peer *gp)
 {
     struct node *n = g->node;
     uint16_t replica = group_replica_on(g, gp->node);
-    if (n->sending_count >= TRANSFERS_MAX || gp->replica != replica ||
+    if (n->cluster.sending_count >= TRANSFERS_MAX || gp->replica != replica ||
         n->now < gp->snapshot_retry_at || !peer_out(n, gp->node))
         return;
     uint64_t least = gp->suspect && gp->snapshot_position_min > gp->chosen
@@ -172,7 +172,7 @@ static void send_start(struct group *g, struct group_peer *gp)
     if (g->shard->sealed && least > g->shard->sealed) least = g->shard->sealed;
     /* an older snapshot is useless to a receiver that had more before its loss */
     if (g->shard->flushed < least) {
-        if (n->now >= g->flush_retry_at) (void)group_flush(g);
+        if (n->now >= g->retention.flush_retry_at) (void)group_flush(g);
         return;
     }
     if (n->ring_node[gp->node].witness && !witness_may_begin(g)) return;
@@ -189,7 +189,7 @@ static void send_start(struct group *g, struct group_peer *gp)
     s->progress_at = s->began_at = n->now;
     gp->sending = s;
     gp->needs_snapshot = false;
-    n->sending_count++;
+    n->cluster.sending_count++;
     n->stats.snapshots_sent++;
     trace_line("group %u: snapshot of position %llu for node %u", g->id,
                (unsigned long long)s->position, s->node);
@@ -301,16 +301,16 @@ static void queue_clear(struct installing *i)
 
 static void install_end(struct group *g)
 {
-    struct installing *i = g->installing;
+    struct installing *i = g->transfer.installing;
     if (!i) return;
-    if (i->in && g->node->dead)
+    if (i->in && g->node->lifecycle.dead)
         snapshot_in_abandon(i->in);
     else if (i->in)
         snapshot_in_free(i->in);
     queue_clear(i);
     buf_deinit(&i->header);
-    g->node->installing_count--;
-    g->installing = NULL;
+    g->node->cluster.installing_count--;
+    g->transfer.installing = NULL;
     mem_free(i);
 }
 
@@ -451,7 +451,7 @@ static void install_start(struct installing *i)
  * should start a new installation. */
 static bool handle_repeated_begin(struct group *g, uint16_t from, uint64_t id)
 {
-    struct installing *i = g->installing;
+    struct installing *i = g->transfer.installing;
     if (!i) return false;
     if (i->id == id && i->from == from) {
         i->received_at = g->node->now;
@@ -471,7 +471,7 @@ void transfer_on_begin(struct peer *p, struct bytes payload)
     struct wire_snap w;
     struct shard_record r;
     struct group *g = wire_get_snap(payload, &w) ? group_find(n, w.group) : NULL;
-    if (!g || !g->px || g->dropping || g->damaged || w.replica != g->replica ||
+    if (!g || !g->px || g->lifecycle.dropping || g->damaged || w.replica != g->replica ||
         handle_repeated_begin(g, p->id, w.id))
         return;
     if (!snapshot_header_read(g->id, w.bytes, &r)) {
@@ -483,7 +483,7 @@ void transfer_on_begin(struct peer *p, struct bytes payload)
     /* Reject a snapshot that is too old for the log to continue from. Also reject one instead of
      * queueing it when all installation slots are busy, because those installations may be waiting
      * for the sender's slots. */
-    if (r.applied < paxos_chosen(g->px) || n->installing_count >= TRANSFERS_MAX)
+    if (r.applied < paxos_chosen(g->px) || n->cluster.installing_count >= TRANSFERS_MAX)
         return send_ack(g, p->id, w.id, 0, WIRE_SNAP_REFUSED, (struct bytes){0});
     if (!paxos_installing(g->px)) group_install_begin(g);
     if (!paxos_installing(g->px)) return;
@@ -494,8 +494,8 @@ void transfer_on_begin(struct peer *p, struct bytes payload)
     i->received_at = n->now;
     buf_append_bytes(&i->header, w.bytes);
     list_init(&i->queue);
-    g->installing = i;
-    n->installing_count++;
+    g->transfer.installing = i;
+    n->cluster.installing_count++;
     group_mark_active(g);
     install_start(i);
 }
@@ -505,7 +505,7 @@ void transfer_on_chunk(struct peer *p, struct bytes payload)
     struct node *n = p->node;
     struct wire_snap w;
     struct group *g = wire_get_snap(payload, &w) ? group_find(n, w.group) : NULL;
-    struct installing *i = g ? g->installing : NULL;
+    struct installing *i = g ? g->transfer.installing : NULL;
     if (!i || i->id != w.id || i->from != p->id || !i->begun) return;
     i->received_at = n->now;
     /* a gap; the receiver later requests a resend */
@@ -526,7 +526,7 @@ void transfer_on_chunk(struct peer *p, struct bytes payload)
 void transfer_end(struct group *g)
 {
     for (int i = 0; i < GROUP_PEERS; i++) transfer_stop(g, &g->peer[i]);
-    g->transferring = false;
+    g->transfer.active = false;
     install_end(g);
 }
 
@@ -541,7 +541,7 @@ static bool install_timed_out(const struct installing *i, uint16_t leader)
 static void install_tick(struct group *g)
 {
     struct node *n = g->node;
-    struct installing *i = g->installing;
+    struct installing *i = g->transfer.installing;
     uint16_t leader = group_leader_node(g);
     /* scrub.c removes the damaged data first, and waits for this installation to end */
     if (g->damaged) {
@@ -550,15 +550,15 @@ static void install_tick(struct group *g)
     }
     if (i) {
         install_start(i);
-        i = g->installing;
+        i = g->transfer.installing;
         if (i && install_timed_out(i, leader)) install_end(g);
-        i = g->installing;
+        i = g->transfer.installing;
         if (i && n->now < i->received_at + REQUEST_AGAIN_AFTER) return;
     }
     /* Request a snapshot again, because the sender may have lost its leadership or its state. A
      * sender that is still sending ignores the request. */
-    if (n->now < g->snapshot_request_at || !leader || leader == n->identity.node) return;
-    g->snapshot_request_at = n->now + RETRY_AFTER;
+    if (n->now < g->transfer.request_at || !leader || leader == n->identity.node) return;
+    g->transfer.request_at = n->now + RETRY_AFTER;
     send_ack(g, leader, 0, 0, WIRE_SNAP_CONTINUE, (struct bytes){0});
 }
 
@@ -567,18 +567,20 @@ static void install_tick(struct group *g)
  * snapshot does not campaign, so it must resign explicitly, or they would follow it forever. */
 static void announce_not_leader(struct group *g)
 {
-    if (!g->node->active || paxos_leader(g->px) || g->node->now < g->resign_at) return;
-    g->resign_at = g->node->now + BEGIN_EVERY;
+    if (!g->node->lifecycle.active || paxos_leader(g->px) || g->node->now < g->transfer.resign_at)
+        return;
+    g->transfer.resign_at = g->node->now + BEGIN_EVERY;
     group_step(g, &(struct paxos_event){.type = PAXOS_EV_RESIGN});
 }
 
 void transfer_tick(struct group *g)
 {
-    if (g->installing || paxos_installing(g->px) || g->transferring) group_mark_active(g);
+    if (g->transfer.installing || paxos_installing(g->px) || g->transfer.active)
+        group_mark_active(g);
     if (paxos_installing(g->px)) announce_not_leader(g);
-    if (g->installing || paxos_installing(g->px)) install_tick(g);
-    if (!g->transferring) return;
-    g->transferring = false;
+    if (g->transfer.installing || paxos_installing(g->px)) install_tick(g);
+    if (!g->transfer.active) return;
+    g->transfer.active = false;
     for (int i = 0; i < GROUP_PEERS; i++) {
         struct group_peer *gp = &g->peer[i];
         if (!may_send(g)) {
@@ -586,6 +588,6 @@ void transfer_tick(struct group *g)
             gp->needs_snapshot = false;
         }
         if (gp->node && (gp->needs_snapshot || gp->sending)) sender_tick(g, gp);
-        g->transferring |= gp->needs_snapshot || gp->sending;
+        g->transfer.active |= gp->needs_snapshot || gp->sending;
     }
 }

@@ -55,15 +55,15 @@ static void send_hello(struct node *n, struct io_conn *c, uint16_t to)
                                         .node = n->identity.node,
                                         .disk = n->identity.disk,
                                         .history = lives,
-                                        .wal_end = n->wal_end_at_open,
+                                        .wal_end = n->wal_status.end_at_open,
                                         .cluster_version = node_cluster_version_max(n),
                                         .incarnation = n->identity.incarnation,
                                         .receiver_disk = disk_of(n, to),
                                         .wall_ms = clock_local(&n->clock, boot_ms(n)),
-                                        .peer = bytes_str(n->peer_address),
-                                        .client = bytes_str(n->listen),
-                                        .http = bytes_str(n->http),
-                                        .zone = bytes_str(n->zone)});
+                                        .peer = bytes_str(n->advertised.peer),
+                                        .client = bytes_str(n->advertised.client),
+                                        .http = bytes_str(n->advertised.http),
+                                        .zone = bytes_str(n->advertised.zone)});
 }
 
 /* ---- HELLO ---- */
@@ -166,7 +166,7 @@ static void reject_new_disk(struct node *n, struct io_conn *c, uint16_t id)
              "node %u lost its disk: the cluster has another data directory on record for it. "
              "Restore the old data directory, or start with --join %s instead of "
              "--initial-cluster, --groups and --replicas to rebuild it as a new node",
-             id, n->peer_address);
+             id, n->advertised.peer);
     wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
     if (n->peers[id])
         peer_warn(n->peers[id],
@@ -267,7 +267,7 @@ static void on_state(struct node *n, struct peer *p, struct bytes payload)
             /* without a local replica, STATE frames are the only source */
         } else if (s.leads && g->leader_hint != p->id) {
             g->leader_hint = p->id;
-            n->leader_epoch++;
+            node_note_leader_change(n);
             group_signal(g, WAIT_ANY_REASON);
         }
     }
@@ -281,14 +281,14 @@ static void on_paxos(struct node *n, struct peer *p, struct bytes payload, struc
         n->stats.bad_frames++;
         return;
     }
-    if (n->active) group_message(n->group[group], message, whole, p->id);
+    if (n->lifecycle.active) group_message(n->group[group], message, whole, p->id);
 }
 
 static void on_heartbeat(struct node *n, struct peer *p, struct bytes payload)
 {
     struct lease_heartbeat hb;
     uint64_t synced;
-    if (!wire_get_heartbeat(payload, &hb, &synced) || !n->active) return;
+    if (!wire_get_heartbeat(payload, &hb, &synced) || !n->lifecycle.active) return;
     if (synced > p->wal_synced) p->wal_synced = synced;
     p->heartbeat_sent_at = hb.t_send;
     struct lease_reply a = lease_on_heartbeat(&n->leases, p->id, &hb, io_now(n->io));
@@ -319,7 +319,7 @@ static bool on_commands(struct node *n, struct peer *p, struct io_conn *c, struc
 {
     struct reader r = reader_of(payload);
     struct wire_command command;
-    while (reader_remaining(&r) && c == p->in && !n->dead) {
+    while (reader_remaining(&r) && c == p->in && !n->lifecycle.dead) {
         if (!wire_get_command(&r, &command, &n->scratch)) return false;
         if (command.args.count)
             request_from_peer(p, c, &command, whole);
@@ -350,7 +350,7 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
     switch (type) {
     case WIRE_HEARTBEAT: on_heartbeat(n, p, payload); return true;
     case WIRE_HEARTBEAT_REPLY:
-        if (n->active && wire_get_heartbeat_reply(payload, &lease_reply))
+        if (n->lifecycle.active && wire_get_heartbeat_reply(payload, &lease_reply))
             lease_on_reply(&n->leases, p->id, &lease_reply, io_now(n->io));
         return true;
     case WIRE_STATE: on_state(n, p, payload); return true;
@@ -361,9 +361,9 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
     case WIRE_SNAP_BEGIN: transfer_on_begin(p, payload); return true;
     case WIRE_SNAP_CHUNK: transfer_on_chunk(p, payload); return true;
     case WIRE_SNAP_ACK: transfer_on_ack(p, payload); return true;
-    case WIRE_JOB: n->cluster_hooks->job_frame(p, payload); return true;
+    case WIRE_JOB: n->hooks.cluster->job_frame(p, payload); return true;
     case WIRE_PUBSUB:
-        if (!n->cluster_hooks->pubsub_frame(p, payload)) break;
+        if (!n->hooks.cluster->pubsub_frame(p, payload)) break;
         return true;
     case WIRE_COMMAND:
         if (!on_commands(n, p, c, payload, whole)) break;
@@ -423,7 +423,7 @@ static bool on_handshake_frame(struct node *n, struct io_conn *c, uint8_t type,
 static size_t take_frames(struct node *n, struct io_conn *c, struct bytes in, struct peer **peer)
 {
     size_t done = 0;
-    while (done < in.size && !n->dead) {
+    while (done < in.size && !n->lifecycle.dead) {
         struct bytes rest = bytes_of(in.data + done, in.size - done), frame, payload;
         struct shared_buf *whole;
         size_t size = next_frame(*peer, c, rest, &frame, &whole);
@@ -460,7 +460,7 @@ static void finish_handshake(struct peer *p)
         p->out_ready = true;
         p->up_since = p->last_received_at = n->now;
         p->state_sent_at = 0;
-        n->state_at = 0;
+        node_send_state_now(n);
         p->backoff = 0;
         for (uint32_t i = 0; i < n->group_count; i++) group_signal(n->group[i], WAIT_ANY_REASON);
     }
@@ -470,7 +470,7 @@ static void finish_handshake(struct peer *p)
 
 void peers_on_records_durable(struct node *n)
 {
-    for (int i = 1; i <= n->node_id_max && !n->dead; i++)
+    for (int i = 1; i <= n->node_id_max && !n->lifecycle.dead; i++)
         if (n->peers[i] && (n->peers[i]->in_hello_pending || n->peers[i]->out_hello_pending))
             finish_handshake(n->peers[i]);
 }
@@ -482,7 +482,7 @@ void peers_on_records_durable(struct node *n)
 static void in_lost(struct peer *p)
 {
     request_conn_lost(p->node, p->in);
-    p->node->cluster_hooks->peer_lost(p);
+    p->node->hooks.cluster->peer_lost(p);
     availability_forget(p);
     buf_clear(&p->replies);
     buf_clear(&p->in_frames);
@@ -535,7 +535,7 @@ static size_t in_data(void *ctx, struct io_conn *c, struct bytes in)
     size_t done = take_frames(n, c, in, &p);
     if (p) p->last_received_at = n->now;
     if (done != SIZE_MAX) return done;
-    if (!n->dead) {
+    if (!n->lifecycle.dead) {
         in_closed(n, c, 0);
         io_conn_close(c, true);
     }
@@ -601,7 +601,7 @@ static size_t out_data(void *ctx, struct io_conn *c, struct bytes in)
     node_begin_event(n);
     size_t done = take_frames(n, c, in, &at);
     if (done != SIZE_MAX) return done;
-    if (!n->dead) {
+    if (!n->lifecycle.dead) {
         io_conn_close(c, false);
         out_down(p);
     }
@@ -634,7 +634,7 @@ static bool pick_seed_address(struct node *n, char *out, size_t size)
     uint32_t count = 0;
     for (const char *at = list; at && *at; at += *at == ',') {
         size_t length = strcspn(at, ",");
-        bool own = length == strlen(n->peer_address) && !memcmp(at, n->peer_address, length);
+        bool own = length == strlen(n->advertised.peer) && !memcmp(at, n->advertised.peer, length);
         if (!own && length < size && io_random(n->io) % ++count == 0)
             copy_text(out, size, bytes_of(at, length));
         at += length;
@@ -679,7 +679,7 @@ static void state_of(struct group *g, struct wire_state *s)
     s->log_first = wal_first(g->node->wal, g->id);
     s->leads = group_serves(g);
     s->has_lease = s->leads && paxos_lease_end(g->px) > io_now(g->node->io);
-    s->suspect = g->suspect != REPLICA_HEALTHY || (!g->shard && paxos_is_voter(g->px));
+    s->suspect = g->rebuild.suspect != REPLICA_HEALTHY || (!g->shard && paxos_is_voter(g->px));
     if (!g->shard) return;
     s->applied = g->shard->applied;
     s->checksum_origin = g->shard->checksum.origin;
@@ -689,7 +689,7 @@ static void state_of(struct group *g, struct wire_state *s)
                            &s->checkpoint_checksum))
         s->checkpoint_checksum = 0;
     s->keys = (uint64_t)g->shard->keys;
-    s->load = g->load_rate;
+    s->load = g->load.rate;
 }
 
 /* Returns true if the peer has received no STATE frame on this connection yet, so it needs every
@@ -704,21 +704,21 @@ static bool needs_full_state(const struct peer *p)
  * round. `all`, if not NULL, receives every row. The row of an idle group is not recomputed. */
 static bool collect_states(struct node *n, struct buf *all, struct buf *changed)
 {
-    bool full = n->state_round++ % STATE_FULL_EVERY == 0;
+    bool full = n->transport.state_round++ % STATE_FULL_EVERY == 0;
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];
         struct wire_state s;
-        if (!g->report_due && !full && !all) continue;
-        if (!g->px && !g->reported.replica) continue;
-        s = g->reported;
-        if (g->report_due) state_of(g, &s);
+        if (!g->report.due && !full && !all) continue;
+        if (!g->px && !g->report.sent.replica) continue;
+        s = g->report.sent;
+        if (g->report.due) state_of(g, &s);
         /* the group is still active, or a WAL write is pending */
-        g->report_due = g->busy || g->hint_next;
-        if (full || memcmp(&s, &g->reported, sizeof s) != 0) wire_put_state(changed, &s);
+        g->report.due = g->schedule.busy || g->retention.hint_next;
+        if (full || memcmp(&s, &g->report.sent, sizeof s) != 0) wire_put_state(changed, &s);
         if (all) wire_put_state(all, &s);
-        n->reported_keys += s.keys - g->reported.keys;
-        n->reported_leads += (uint64_t)s.leads - g->reported.leads;
-        g->reported = s;
+        n->transport.reported_keys += s.keys - g->report.sent.keys;
+        n->transport.reported_leads += (uint64_t)s.leads - g->report.sent.leads;
+        g->report.sent = s;
     }
     return full;
 }
@@ -727,12 +727,12 @@ static void send_states(struct node *n)
 {
     struct wire_report report;
     struct buf all = {0}, changed = {0};
-    n->cluster_hooks->fill_report(n, &report);
+    n->hooks.cluster->fill_report(n, &report);
     bool fresh = false;
     for (int i = 1; i <= n->node_id_max; i++) fresh |= n->peers[i] && needs_full_state(n->peers[i]);
     bool full = collect_states(n, fresh ? &all : NULL, &changed);
-    report.keys = n->reported_keys;
-    report.leads = n->reported_leads;
+    report.keys = n->transport.reported_keys;
+    report.leads = n->transport.reported_leads;
     for (int i = 1; i <= n->node_id_max; i++) {
         struct peer *p = n->peers[i];
         struct buf *out = p ? peer_out(n, p->id) : NULL;
@@ -753,7 +753,7 @@ static void send_states(struct node *n)
 
 static bool may_send_heartbeat(const struct node *n)
 {
-    return wal_write_age(n->wal, n->now) < n->config.lease_ms * MS;
+    return wal_write_age(n->wal, n->now) < n->config.timing.lease_ms * MS;
 }
 
 /* A peer sends a frame every half second. One that is silent for much longer is paused or
@@ -780,8 +780,9 @@ static bool is_address_reused(const struct node *n, const struct peer *p)
 
 void peers_tick(struct node *n)
 {
-    bool heartbeat = n->active && n->now >= n->heartbeat_at && may_send_heartbeat(n);
-    bool state = n->now >= n->state_at;
+    bool heartbeat =
+        n->lifecycle.active && n->now >= n->transport.heartbeat_at && may_send_heartbeat(n);
+    bool state = n->now >= n->transport.state_at;
     for (int i = 1; i <= n->node_id_max; i++) {
         struct peer *p = n->peers[i];
         if (p && p->removed) peer_free(p), p = NULL;
@@ -803,8 +804,9 @@ void peers_tick(struct node *n)
         wire_put_heartbeat(out, &hb, wal_synced(n->wal));
     }
     if (state) send_states(n);
-    if (n->now >= n->heartbeat_at) n->heartbeat_at = n->now + n->config.heartbeat_ms * MS;
-    if (n->now >= n->state_at) n->state_at = n->now + 500 * MS;
+    if (n->now >= n->transport.heartbeat_at)
+        n->transport.heartbeat_at = n->now + n->config.timing.heartbeat_ms * MS;
+    if (n->now >= n->transport.state_at) n->transport.state_at = n->now + 500 * MS;
 }
 
 /* Iterates over node ids instead of peers, because a removed node has no peer but becomes
@@ -815,10 +817,10 @@ bool peers_changed(struct node *n)
     for (uint16_t i = 1; i <= n->node_id_max; i++) {
         if (i == n->identity.node) continue;
         const struct lease_peer *l = &n->leases.peer[i];
-        struct peer_liveness *seen = &n->peer_liveness[i],
-                             now = {.silent =
-                                        lease_suspects(&n->leases, i, n->config.election_ms * MS,
-                                                       n->started_at, n->now),
+        struct peer_liveness *seen = &n->transport.liveness[i],
+                             now = {.silent = lease_suspects(&n->leases, i,
+                                                             n->config.timing.election_ms * MS,
+                                                             n->lifecycle.started_at, n->now),
                                     .connected = n->peers[i] && n->peers[i]->out_ready,
                                     .supports = l->supported_until > n->now,
                                     .mark = l->supported_mark};
@@ -826,8 +828,8 @@ bool peers_changed(struct node *n)
                    now.supports != seen->supports || now.mark != seen->mark;
         *seen = now;
         if (!now.silent)
-            node_schedule_tick(n, (l->heartbeat_at ? l->heartbeat_at : n->started_at) +
-                                      n->config.election_ms * MS + 1);
+            node_schedule_tick(n, (l->heartbeat_at ? l->heartbeat_at : n->lifecycle.started_at) +
+                                      n->config.timing.election_ms * MS + 1);
         if (now.supports) node_schedule_tick(n, l->supported_until);
     }
     return changed;

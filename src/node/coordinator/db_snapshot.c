@@ -71,14 +71,14 @@ static void finish(struct snapshot_creation *c)
     struct request *r = c->r;
     c->r = NULL;
     c->over = true;
-    r->children = 0;
+    request_release_parent(r);
     request_done(r);
 }
 
 static void fail(struct snapshot_creation *c, const char *text)
 {
     reply_error(&(struct reply){&c->r->reply, c->r->version}, text);
-    c->r->refused = true;
+    c->r->failure.refused = true;
     finish(c);
 }
 
@@ -371,7 +371,8 @@ static void creation_tick(struct snapshot_creation *c)
 void db_snapshot_creations_tick(struct node *n)
 {
     struct list *next;
-    for (struct list *l = n->db_snapshots.next; l != &n->db_snapshots; l = next) {
+    for (struct list *l = n->coordinator.db_snapshots.next; l != &n->coordinator.db_snapshots;
+         l = next) {
         struct snapshot_creation *c = LIST_OF(l, struct snapshot_creation, link);
         next = l->next;
         creation_tick(c);
@@ -384,7 +385,7 @@ void db_snapshot_create(struct node *n, struct request *r, uint64_t ttl_ms, uint
     struct snapshot_creation *c = mem_zalloc(sizeof *c);
     *c = (struct snapshot_creation){
         .node = n, .r = r, .ttl_ms = ttl_ms, .job = job, .deadline = n->now + RETRY_FOR};
-    list_push(&n->db_snapshots, &c->link);
+    list_push(&n->coordinator.db_snapshots, &c->link);
     start_attempt(c);
 }
 
@@ -392,7 +393,8 @@ void db_snapshot_create(struct node *n, struct request *r, uint64_t ttl_ms, uint
 void db_snapshot_creations_free(struct node *n)
 {
     struct list *next;
-    for (struct list *l = n->db_snapshots.next; l != &n->db_snapshots; l = next) {
+    for (struct list *l = n->coordinator.db_snapshots.next; l != &n->coordinator.db_snapshots;
+         l = next) {
         struct snapshot_creation *c = LIST_OF(l, struct snapshot_creation, link);
         next = l->next;
         c->over = true;

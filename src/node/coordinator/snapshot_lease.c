@@ -13,16 +13,18 @@
 static void leases_received(void *ctx, struct parsed_reply result)
 {
     struct node *n = ctx;
-    n->snapshot_poll.pending = false;
-    if (n->dead || result.status != REPLY_STATUS_OK || result.type != REPLY_TYPE_STRING) return;
+    n->coordinator.snapshot_poll.pending = false;
+    if (n->lifecycle.dead || result.status != REPLY_STATUS_OK || result.type != REPLY_TYPE_STRING)
+        return;
     for (uint32_t i = 0; i < n->group_count; i++)
-        pins_apply_leases(n->group[i], result.bytes, n->snapshot_poll.requested_at);
+        pins_apply_leases(n->group[i], result.bytes, n->coordinator.snapshot_poll.requested_at);
 }
 
 void snapshot_leases_tick(struct node *n)
 {
-    struct snapshot_poll *poll = &n->snapshot_poll;
-    if (!n->pin_count || node_cluster_version(n) < DB_SNAPSHOT_LEASE_CLUSTER_VERSION) return;
+    struct snapshot_poll *poll = &n->coordinator.snapshot_poll;
+    if (!n->replicas.pin_count || node_cluster_version(n) < DB_SNAPSHOT_LEASE_CLUSTER_VERSION)
+        return;
     if (!node_every(n, &poll->next_at, POLL_EVERY) || poll->pending) return;
     poll->pending = true;
     poll->requested_at = n->now;

@@ -148,7 +148,7 @@ void snapshot_open(struct node *n, uint64_t snapshot_id, uint16_t slot_lo, uint1
                                   .done = done,
                                   .ctx = ctx};
     p->readers++;
-    list_push(&n->snapshot_opens, &s->link);
+    list_push(&n->coordinator.snapshot_opens, &s->link);
     open_tick(s);
 }
 
@@ -160,7 +160,8 @@ void snapshot_close(struct snapshot_stream *s)
 void snapshot_opens_tick(struct node *n)
 {
     struct list *next;
-    for (struct list *l = n->snapshot_opens.next; l != &n->snapshot_opens; l = next) {
+    for (struct list *l = n->coordinator.snapshot_opens.next; l != &n->coordinator.snapshot_opens;
+         l = next) {
         next = l->next;
         open_tick(LIST_OF(l, struct snapshot_stream, link));
     }
@@ -169,7 +170,8 @@ void snapshot_opens_tick(struct node *n)
 void snapshot_opens_free(struct node *n)
 {
     struct list *next;
-    for (struct list *l = n->snapshot_opens.next; l != &n->snapshot_opens; l = next) {
+    for (struct list *l = n->coordinator.snapshot_opens.next; l != &n->coordinator.snapshot_opens;
+         l = next) {
         struct snapshot_stream *s = LIST_OF(l, struct snapshot_stream, link);
         next = l->next;
         s->node_stopped = true;

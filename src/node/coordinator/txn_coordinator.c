@@ -87,7 +87,7 @@ struct transaction *transaction_new(struct node *n, struct request *r)
     t->began_at = n->now;
     t->rows = remote_rows_new();
     t->seed = prng_u64(&n->random);
-    list_push(&n->txns, &t->link);
+    list_push(&n->coordinator.txns, &t->link);
     return t;
 }
 
@@ -133,7 +133,7 @@ static bool parse_lock_reply(struct transaction *t, struct txn_participant *p,
     int64_t now_ms = (int64_t)reader_u64(&r);
     uint64_t newest = reader_u64(&r);
     if (now_ms > t->now_ms) t->now_ms = now_ms;
-    if (newest > t->node->txn_clock) t->node->txn_clock = newest;
+    if (newest > t->node->replicas.txn_clock) t->node->replicas.txn_clock = newest;
     while (reader_remaining(&r))
         if (!remote_rows_add(t->rows, &r, !p->lo.size || !p->hi.size)) return false;
     return true;
@@ -208,7 +208,7 @@ static void send_finish(struct transaction *t, uint32_t i, uint64_t seq, bool co
 /* Returns true for a LOCK that was granted after its transaction had been aborted. */
 static bool locked_late(const struct part_request *a, struct parsed_reply result)
 {
-    return a->locks && !a->t->node->dead && result.status == REPLY_STATUS_OK;
+    return a->locks && !a->t->node->lifecycle.dead && result.status == REPLY_STATUS_OK;
 }
 
 static void on_reply(void *ctx, struct parsed_reply result)
@@ -343,26 +343,26 @@ void transaction_reply(struct transaction *t)
     struct request *r = t->r;
     txn_queue_leave(t);
     t->r = NULL;
-    t->wait_until = 0;
+    t->interactive.wait_until = 0;
     r->owner_timer = NULL;
-    if (t->view) transaction_tick_at(t, t->keepalive_at);
+    if (t->view) transaction_tick_at(t, t->interactive.keepalive_at);
     buf_clear(&r->reply);
     buf_move(&r->reply, &t->reply);
     if (t->trace) {
         txn_trace_client_reply(t, r);
         return;
     }
-    r->children = 0;
+    request_release_parent(r);
     request_done(r);
 }
 
 static void fail_with_error(struct transaction *t, const char *text)
 {
-    if (t->session) txn_session_aborted(t->session, text);
+    if (t->interactive.session) txn_session_aborted(t->interactive.session, text);
     if (!t->r) return;
     buf_clear(&t->reply);
     reply_error(&(struct reply){&t->reply, t->r->version}, text);
-    t->r->refused = true;
+    t->r->failure.refused = true;
     transaction_reply(t);
 }
 
@@ -403,8 +403,8 @@ static const char *explain_timeout(struct transaction *t)
     enum timeout_cause cause = TIMEOUT_LOCKED;
     if (lacks_leader(t))
         cause = TIMEOUT_NO_LEADER;
-    else if (t->abort_pending) /* it was being evaluated, or waited for a time slice */
-        cause = t->long_running ? TIMEOUT_LONG : TIMEOUT_BUSY;
+    else if (t->eval.abort_pending) /* it was being evaluated, or waited for a time slice */
+        cause = t->eval.long_running ? TIMEOUT_LONG : TIMEOUT_BUSY;
     if (t->r->client) timeout_count(t->node, cause);
     return cause == TIMEOUT_LOCKED ? TEXT_TXN_LOCKED : timeout_text(cause);
 }
@@ -441,7 +441,7 @@ static void on_aborted(struct transaction *t)
         buf_printf(&text, "%s", explain_timeout(t));
     buf_u8(&text, 0);
     n->stats.txn_aborted++;
-    if (t->r && !t->view && !t->error.size) t->r->gave_up = true;
+    if (t->r && !t->view && !t->error.size) t->r->failure.gave_up = true;
     fail_with_error(t, (const char *)text.data);
     buf_deinit(&text);
 }
@@ -450,9 +450,9 @@ static void on_effect(void *ctx, const struct txn_effect *fx);
 
 void transaction_event(struct transaction *t, uint8_t event, uint32_t part)
 {
-    ASSERT(!t->offload || event == TXN_EV_GIVE_UP);
-    if (t->offload)
-        t->abort_pending = true;
+    ASSERT(!t->eval.offload || event == TXN_EV_GIVE_UP);
+    if (t->eval.offload)
+        t->eval.abort_pending = true;
     else
         txn_step(&t->machine, &(struct txn_event){event, part}, on_effect, t);
 }
@@ -461,12 +461,12 @@ void transaction_event(struct transaction *t, uint8_t event, uint32_t part)
 
 void transaction_reject(struct transaction *t)
 {
-    if (t->session) {
+    if (t->interactive.session) {
         buf_append_bytes(&t->error, reply_parse(buf_bytes(&t->reply)).bytes);
         buf_u8(&t->error, 0);
-        txn_session_aborted(t->session, (const char *)t->error.data);
+        txn_session_aborted(t->interactive.session, (const char *)t->error.data);
     }
-    t->r->refused = true;
+    t->r->failure.refused = true;
     transaction_reply(t);
     transaction_event(t, TXN_EV_REJECTED, 0);
 }
@@ -507,7 +507,7 @@ static void on_outcome(struct transaction *t, uint8_t outcome)
         if (request_retry_if_idempotent(t->r)) {
             (void)start_retry(t);
         } else {
-            t->r->unknown = true;
+            t->r->failure.unknown = true;
             bool slow = t->node->now > t->deadline && !lacks_leader(t);
             fail_with_error(t, slow ? ERR_WRITE_TIMEOUT : ERR_OUTCOME_UNKNOWN);
         }
@@ -564,7 +564,7 @@ static void begin(struct transaction *t)
 {
     t->begun = true;
     t->tried_at = t->node->now;
-    t->r->begun = true;
+    t->r->fanout.begun = true;
     if (t->r->abandoned) {
         t->over = true;
         transaction_reply(t);
@@ -587,7 +587,7 @@ static void begin(struct transaction *t)
 static void reject_queued(struct transaction *t, enum txn_admission why)
 {
     t->begun = t->over = true;
-    t->r->gave_up = why != TXN_ADMIT_OVERLOAD;
+    t->r->failure.gave_up = why != TXN_ADMIT_OVERLOAD;
     if (why == TXN_ADMIT_OVERLOAD) {
         timeout_count(t->node, TIMEOUT_BUSY);
         fail_with_error(t, TEXT_CONTENDED);
@@ -618,7 +618,8 @@ static void transaction_tick(struct timer *a)
      * released. */
     bool early = t->machine.phase <= TXN_VALIDATING_READERS;
     uint64_t deadline = t->commit_until > t->deadline ? t->commit_until : t->deadline;
-    bool late = n->now > deadline || (t->wait_until && n->now > t->wait_until) ||
+    bool late = n->now > deadline ||
+                (t->interactive.wait_until && n->now > t->interactive.wait_until) ||
                 (early && t->r && t->r->abandoned);
     if (!t->begun) {
         if (n->now >= t->begin_at && !transaction_must_wait(t)) begin_if_admitted(t);
@@ -631,8 +632,8 @@ static void transaction_tick(struct timer *a)
     }
     txn_queue_check_blocked(t);
     transaction_stall_tick(t);
-    const uint64_t times[] = {t->begin_at, t->resend_at, deadline + 1, t->wait_until + 1,
-                              t->keepalive_at};
+    const uint64_t times[] = {t->begin_at, t->resend_at, deadline + 1,
+                              t->interactive.wait_until + 1, t->interactive.keepalive_at};
     for (size_t i = 0; i < sizeof times / sizeof *times; i++)
         if (times[i] > n->now) transaction_tick_at(t, times[i]);
     transaction_free_if_over(t);
@@ -642,7 +643,7 @@ static void transaction_tick(struct timer *a)
 static void begin_with(struct request *r, bool traced)
 {
     struct node *n = r->node;
-    r->children = 1;
+    request_claim_parent(r);
     struct transaction *t = transaction_new(n, r);
     t->start = txn_age(n);
     t->deadline = n->now + REQUEST_DEADLINE;
@@ -661,16 +662,16 @@ void txn_run(struct node *n, const struct router_command *c)
 
 void txn_from_request(struct request *r)
 {
-    bool traced = r->traced;
+    bool traced = r->trace.enabled;
     list_remove(&r->link);
-    trace_end(r->timeline);
-    r->timeline = NULL;
-    r->traced = r->keyed = false;
+    trace_end(r->trace.timeline);
+    r->trace.timeline = NULL;
+    r->trace.enabled = r->keyed = false;
     r->group = UINT32_MAX;
     r->barrier = BARRIER_NONE;
     r->state = REQUEST_RUNNING;
     r->sent = false;
-    if (r->client && !r->client->pipeline_blocker) r->client->pipeline_blocker = r;
+    if (r->client && !r->client->pipeline_blocker) client_block_pipeline(r->client, r);
     begin_with(r, traced);
 }
 
@@ -684,7 +685,7 @@ uint32_t txn_kill_scripts(struct node *n)
 {
     uint32_t killed = 0;
     struct list *next;
-    for (struct list *l = n->txns.next; l != &n->txns; l = next) {
+    for (struct list *l = n->coordinator.txns.next; l != &n->coordinator.txns; l = next) {
         struct transaction *t = LIST_OF(l, struct transaction, link);
         next = l->next;
         bool early = t->begun && t->machine.phase <= TXN_VALIDATING_READERS && !t->over;
@@ -704,19 +705,19 @@ uint32_t txn_kill_scripts(struct node *n)
 void txn_free_all(struct node *n)
 {
     struct list *next;
-    for (struct list *l = n->txns.next; l != &n->txns; l = next) {
+    for (struct list *l = n->coordinator.txns.next; l != &n->coordinator.txns; l = next) {
         next = l->next;
         struct transaction *t = LIST_OF(l, struct transaction, link);
         t->over = true;
         if (t->r) t->r->owner_timer = NULL;
         t->r = NULL;
-        if (t->session)
-            txn_session_aborted(t->session,
+        if (t->interactive.session)
+            txn_session_aborted(t->interactive.session,
                                 "CLUSTERDOWN the node is shutting down, so the transaction was "
                                 "aborted; retry on another node");
         if (t->trace) txn_trace_drop(t);
         txn_queue_leave(t);
         transaction_free_if_over(t);
     }
-    map_deinit(&n->txn_queue.keys);
+    map_deinit(&n->coordinator.txn_queue.keys);
 }

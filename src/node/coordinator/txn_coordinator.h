@@ -69,6 +69,47 @@ struct txn_stall {
     struct buf items; /* the encoded locks that the stalled attempt had requested in `group` */
 };
 
+/* The evaluation of a transaction's current command (txn_eval.c, txn_offload.c). */
+struct txn_evaluation {
+    uint64_t loop_ns; /* total time in ns that its evaluations have taken on the event loop */
+    /* Number of locked keys that the current evaluation accessed before its first unlocked key. */
+    uint32_t keys_used;
+    /* number of locks requested for keys that were discovered at run time */
+    uint32_t keys_discovered;
+    /* The current evaluation accessed keys that are not locked yet. The current locking round
+     * requests them. */
+    bool needs_locks;
+    bool discovers_keys; /* the command discovers its keys while it runs, as a script does */
+    /* the command takes too long for the event loop and runs on a worker thread */
+    bool long_running;
+    /* An abort was requested while `offload` was set. It is carried out afterwards. */
+    bool abort_pending;
+    /* Not NULL while the evaluation runs on a worker thread or waits for a time slice. */
+    struct txn_offload *offload;
+    /* For an interactive transaction: its write set before the current evaluation, so that the
+     * evaluation can be undone. */
+    struct view_mark mark;
+    /* The random generator's state before the evaluation, so that a repeated evaluation accesses
+     * the same keys. */
+    struct prng random;
+};
+
+/* The copy of a large value between groups that is in progress (txn_copy.c). */
+struct txn_copy {
+    struct buf row, lo, hi, staged;
+    uint32_t from, to;
+};
+
+/* The client's side of a transaction that BEGIN opened (txn_interactive.c). */
+struct txn_interactive {
+    /* The client's session. NULL once the client has disconnected or has sent COMMIT or
+     * ROLLBACK. */
+    struct session *session;
+    /* the current command is waiting for the client's earlier commands to finish */
+    bool command_waiting;
+    uint64_t wait_until, keepalive_at;
+};
+
 /* One attempt at a cross-group transaction. A retry is a new object with a new id. */
 struct transaction {
     struct list link; /* in the node's list of transactions that it coordinates */
@@ -105,48 +146,19 @@ struct transaction {
     int64_t now_ms;
     uint64_t seed;        /* random seed, the same for every evaluation of this attempt */
     bool undeclared_keys; /* a script or a scan accessed keys that the command did not declare */
-    /* The current evaluation accessed keys that are not locked yet. The current locking round
-     * requests them. */
-    bool needs_locks;
-    /* Number of locked keys that the current evaluation accessed before its first unlocked key. */
-    uint32_t keys_used;
+    struct txn_evaluation eval;
     uint32_t evaluations;
-    /* The following fields describe the command that is being evaluated. */
-    uint64_t eval_ns;    /* total time in ns that its evaluations have taken on the event loop */
-    bool discovers_keys; /* the command discovers its keys while it runs, as a script does */
-    /* number of locks requested for keys that were discovered at run time */
-    uint32_t keys_discovered;
-    /* the command takes too long for the event loop and runs on a worker thread */
-    bool long_running;
-    /* Not NULL while the evaluation runs on a worker thread or waits for a time slice. */
-    struct txn_offload *offload;
-    /* An abort was requested while `offload` was set. It is carried out afterwards. */
-    bool abort_pending;
-    /* For an interactive transaction: its write set before the current evaluation, so that the
-     * evaluation can be undone. */
-    struct view_mark mark;
-    /* The random generator's state before the evaluation, so that a repeated evaluation accesses
-     * the same keys. */
-    struct prng random;
     /* Maps the hash of a collection to how often a row of it had to be fetched from its leader. */
     struct map missed;
     struct buf reply, error, messages;
     uint32_t expired; /* number of expired keys that the transaction's writes delete */
-    struct {
-        struct buf row, lo, hi, staged;
-        uint32_t from, to;
-    } copy; /* the copy of a large value between groups that is in progress (txn_copy.c) */
+    struct txn_copy copy;
     struct txn_trace *trace; /* NULL unless the client requested TRACE output */
     /* The following fields are for an interactive transaction, which BEGIN opens and whose commands
      * arrive one by one. */
     struct view *view; /* the uncommitted writes of its commands; NULL if it is not interactive */
-    /* The client's session. NULL once the client has disconnected or has sent COMMIT or
-     * ROLLBACK. */
-    struct session *session;
+    struct txn_interactive interactive;
     uint32_t round; /* number of the current locking round; each command starts a new one */
-    /* the current command is waiting for the client's earlier commands to finish */
-    bool command_waiting;
-    uint64_t wait_until, keepalive_at;
 };
 
 /* Returns true for an interactive transaction that is waiting for its client's next command. */

@@ -36,10 +36,11 @@ static void on_rows_read(void *ctx, struct parsed_reply result);
 static void read_next(struct transaction *t)
 {
     uint64_t now = t->node->now;
-    if (t->tries < TRIES_MAX) *(t->view ? &t->wait_until : &t->deadline) = now + REQUEST_DEADLINE;
+    if (t->tries < TRIES_MAX)
+        *(t->view ? &t->interactive.wait_until : &t->deadline) = now + REQUEST_DEADLINE;
     request_set_deadline(t->r, now + REQUEST_DEADLINE);
-    if (now >= t->keepalive_at) {
-        t->keepalive_at = now + KEEPALIVE_EVERY;
+    if (now >= t->interactive.keepalive_at) {
+        t->interactive.keepalive_at = now + KEEPALIVE_EVERY;
         for (uint32_t i = 0; i < t->parts; i++)
             transaction_read(t, i, (struct bytes){0}, (struct bytes){0}, on_reply);
     }

@@ -144,9 +144,9 @@ static void fetch_more(struct transaction *t, const struct view *v)
 {
     struct buf lo = {0}, hi = {0};
     uint32_t i = t->parts;
-    buf_append_bytes(&lo, buf_bytes(&v->miss_lo));
-    buf_append_bytes(&hi, buf_bytes(&v->miss_hi));
-    bool reverse = widen_fetch(t, &lo, &hi) || v->miss_reverse;
+    buf_append_bytes(&lo, buf_bytes(&v->miss.lo));
+    buf_append_bytes(&hi, buf_bytes(&v->miss.hi));
+    bool reverse = widen_fetch(t, &lo, &hi) || v->miss.reverse;
     remote_rows_missing(t->rows, &lo, &hi, reverse);
     if (scan_txn_is_page(buf_bytes(&lo))) transaction_plan_scan(t, buf_bytes(&lo));
     if (lo.size >= 2 && be16_get(lo.data) < SLOT_COUNT)
@@ -189,9 +189,10 @@ static void fetch_first_pages(struct transaction *t, struct bytes first)
 
 static bool fits(const struct transaction *t, const struct view *v)
 {
-    if (v->objid_next - WRITE_SET_TEMP_ID_MIN > TXN_OBJECTS_MAX) return false;
+    if (v->objids.next - WRITE_SET_TEMP_ID_MIN > TXN_OBJECTS_MAX) return false;
     for (uint32_t i = 0; i < t->parts; i++)
-        if (t->part[i].effects.size + t->part[i].items.size + RECORD_SPARE > t->node->effects_max)
+        if (t->part[i].effects.size + t->part[i].items.size + RECORD_SPARE >
+            t->node->replicas.effects_max)
             return false;
     return true;
 }
@@ -204,17 +205,17 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
     enum lock_mode mode = writes ? LOCK_EXCLUSIVE : LOCK_SHARED;
     struct txn_lock_item *item = transaction_item_of(t, key);
     bool planned = item && item->mode >= mode;
-    t->discovers_keys = true;
-    if (planned && !(t->needs_locks && item->round == t->round)) {
-        if (!t->needs_locks && item->used_in != t->evaluations) t->keys_used++;
+    t->eval.discovers_keys = true;
+    if (planned && !(t->eval.needs_locks && item->round == t->round)) {
+        if (!t->eval.needs_locks && item->used_in != t->evaluations) t->eval.keys_used++;
         item->used_in = t->evaluations;
         return true;
     }
-    if (!t->needs_locks) t->round++;
-    t->needs_locks = true;
-    if (!planned) transaction_plan_key(t, key, mode), t->keys_discovered++;
-    uint32_t most = t->keys_used < GUESS_AFTER ? 0 : GUESS_FACTOR * t->keys_used;
-    v->guesses = most > t->keys_discovered ? most - t->keys_discovered : 0;
+    if (!t->eval.needs_locks) t->round++;
+    t->eval.needs_locks = true;
+    if (!planned) transaction_plan_key(t, key, mode), t->eval.keys_discovered++;
+    uint32_t most = t->eval.keys_used < GUESS_AFTER ? 0 : GUESS_FACTOR * t->eval.keys_used;
+    v->miss.guesses = most > t->eval.keys_discovered ? most - t->eval.keys_discovered : 0;
     return false;
 }
 
@@ -242,21 +243,21 @@ static void fetch_missing(struct transaction *t, const struct view *v)
 {
     uint64_t most =
         SCRIPT_EVAL_TIME_FACTOR * script_engine_limits(t->node->scripts.engine)->time_ns;
-    if (!t->discovers_keys) most = EVAL_TIME_MAX;
-    if (t->eval_ns > most || ++t->fetches > FETCHES_MAX)
+    if (!t->eval.discovers_keys) most = EVAL_TIME_MAX;
+    if (t->eval.loop_ns > most || ++t->fetches > FETCHES_MAX)
         transaction_reject_with(t, "ERR the transaction needed too many round trips for undeclared "
                                    "keys or for parts of large values; nothing was changed; "
                                    "declare its keys, or split it into smaller transactions");
-    else if (t->needs_locks && t->node->now < t->deadline && txn_queue_defer(t))
+    else if (t->eval.needs_locks && t->node->now < t->deadline && txn_queue_defer(t))
         transaction_retry(t);
-    else if (t->needs_locks)
+    else if (t->eval.needs_locks)
         (void)transaction_lock_round(t, 0);
-    else if (scan_txn_is_first_page(buf_bytes(&v->miss_lo)) &&
+    else if (scan_txn_is_first_page(buf_bytes(&v->miss.lo)) &&
              t->node->group_count <= SCAN_PARALLEL_GROUPS_MAX &&
              remote_rows_bytes(t->rows) < PREFETCH_BYTES_MAX)
-        fetch_first_pages(t, buf_bytes(&v->miss_lo));
-    else if (staged_copy_is_request(buf_bytes(&v->miss_lo)))
-        transaction_copy(t, buf_bytes(&v->miss_lo));
+        fetch_first_pages(t, buf_bytes(&v->miss.lo));
+    else if (staged_copy_is_request(buf_bytes(&v->miss.lo)))
+        transaction_copy(t, buf_bytes(&v->miss.lo));
     else
         fetch_more(t, v);
 }
@@ -279,11 +280,11 @@ static bool uses_locked_slot(const struct transaction *t, const struct command *
 static bool is_overtaken(const struct transaction *t)
 {
     const struct client *c = t->r->client;
-    for (uint32_t i = c ? (uint32_t)(t->r->seq - c->reply_seq) + 1 : 0; c && i < c->reply_count;
+    for (uint32_t i = c ? (uint32_t)(t->r->seq - c->replies.seq) + 1 : 0; c && i < c->replies.count;
          i++) {
         const struct queued_reply *a = client_reply_at(c, i);
         const struct request *o = a->request;
-        if (o ? o->keyed && o->state != REQUEST_WAITING && !o->refused &&
+        if (o ? o->keyed && o->state != REQUEST_WAITING && !o->failure.refused &&
                     uses_locked_slot(t, o->command, o->slot)
               : a->evaluated_command && a->slot >= 0 &&
                     uses_locked_slot(t, a->evaluated_command, (uint16_t)a->slot))
@@ -295,13 +296,13 @@ static bool is_overtaken(const struct transaction *t)
 static void start_commit(struct transaction *t, const struct view *v)
 {
     if (t->undeclared_keys && is_overtaken(t)) return transaction_reject_with(t, ERR_OVERTAKEN);
-    if (t->node->router_hooks->abandoned(t->r) && !MUTANT(MUTANT_BLOCK_IN_TXN))
+    if (t->node->hooks.router->abandoned(t->r) && !MUTANT(MUTANT_BLOCK_IN_TXN))
         return transaction_reject_with(t, ERR_CLIENT_DISCONNECTED);
     txn_queue_leave(t); /* the successor's LOCK travels while this transaction commits */
     if (t->view || t->undeclared_keys) transaction_put_all_items(t);
     split_effects(t, v);
     buf_append_bytes(&t->messages, buf_bytes(&v->messages));
-    t->expired = v->expired;
+    t->expired = v->counts.expired;
     if (fits(t, v))
         transaction_event(t, TXN_EV_EVALUATED, 0);
     else
@@ -331,8 +332,8 @@ void transaction_open_view(struct transaction *t)
 void transaction_prepare_view(struct transaction *t, struct view *v)
 {
     if (!t->view) view_open(t, v);
-    t->mark = view_mark(v);
-    t->random = v->random;
+    t->eval.mark = view_mark(v);
+    t->eval.random = v->random;
     buf_clear(&t->reply);
     v->now_ms = t->now_ms;
     v->effects_max = WRITES_MAX;
@@ -348,8 +349,8 @@ void transaction_prepare_view(struct transaction *t, struct view *v)
     v->at_coordinator = v->watches_unchanged = true;
     v->interactive = t->view;
     v->touch_ctx = t;
-    t->needs_locks = false;
-    t->keys_used = 0;
+    t->eval.needs_locks = false;
+    t->eval.keys_used = 0;
     t->evaluations++;
 }
 
@@ -366,8 +367,8 @@ void transaction_run(struct transaction *t, struct view *v)
 static void undo_command(struct transaction *t, bool will_rerun)
 {
     if (!t->view) return;
-    view_rewind(t->view, t->mark);
-    if (will_rerun) t->view->random = t->random;
+    view_rewind(t->view, t->eval.mark);
+    if (will_rerun) t->view->random = t->eval.random;
 }
 
 static void on_evaluated(struct transaction *t, struct view *v)
@@ -381,7 +382,7 @@ static void on_evaluated(struct transaction *t, struct view *v)
         return t->view ? transaction_reply(t) : transaction_reject(t);
     }
     if (v->missed) return undo_command(t, true), fetch_missing(t, v);
-    uint32_t more = upgrade_locks(t, v, t->mark.effects);
+    uint32_t more = upgrade_locks(t, v, t->eval.mark.effects);
     if (more != UINT32_MAX) return undo_command(t, true), lock_more(t, more);
     if (t->view) return transaction_reply(t);
     if (t->parts == 1) script_note_cross_group(t->node, t->r->command, &t->r->args, false);
@@ -401,16 +402,16 @@ static void evaluate(struct transaction *t, bool bounded)
     crash_note_push(&note);
     transaction_run(t, v);
     crash_note_pop(&note);
-    t->eval_ns += io_now(n->io) - before;
+    t->eval.loop_ns += io_now(n->io) - before;
     slice_spend(n, v->work, t->reply.size);
     slice_measure(n);
-    if (t->needs_locks) {
+    if (t->eval.needs_locks) {
         ASSERT(v->missed);         /* INV-SCRIPT-4 */
         v->refused = VIEW_ALLOWED; /* the planned locks must be taken regardless of the result */
     }
     if (v->refused != VIEW_LONG_RUNNING || !bounded) return on_evaluated(t, v);
     undo_command(t, true);
-    t->long_running = true;
+    t->eval.long_running = true;
     transaction_offload(t);
 }
 
@@ -457,7 +458,7 @@ void transaction_evaluate(struct transaction *t)
         commit(t);
     else if (!budget_available(t->node)) /* the reply needs memory in addition to the rows */
         transaction_reject_with(t, ERR_MEMORY_BUDGET);
-    else if (t->long_running)
+    else if (t->eval.long_running)
         transaction_offload(t);
     else if (slice_is_over(t->node))
         transaction_yield(t);

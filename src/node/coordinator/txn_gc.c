@@ -18,8 +18,8 @@ struct txn_gc {
 
 static void flush_group(struct node *n, uint32_t group)
 {
-    struct buf ids = n->txn_gc->ids[group];
-    n->txn_gc->ids[group] = (struct buf){0};
+    struct buf ids = n->coordinator.txn_gc->ids[group];
+    n->coordinator.txn_gc->ids[group] = (struct buf){0};
     struct bytes arg = buf_bytes(&ids);
     router_send_args(n, group, "synod|forget", &arg, 1, NULL, NULL);
     buf_deinit(&ids);
@@ -34,10 +34,10 @@ static void flush_all(struct timer *a)
 
 void txn_gc_schedule(struct node *n, uint32_t group, struct txn_id id)
 {
-    if (!n->txn_gc)
-        n->txn_gc =
-            mem_dup(&(struct txn_gc){.node = n, .timer.fire = flush_all}, sizeof *n->txn_gc);
-    struct txn_gc *f = n->txn_gc;
+    if (!n->coordinator.txn_gc)
+        n->coordinator.txn_gc = mem_dup(&(struct txn_gc){.node = n, .timer.fire = flush_all},
+                                        sizeof *n->coordinator.txn_gc);
+    struct txn_gc *f = n->coordinator.txn_gc;
     if (group >= f->groups) {
         uint32_t groups = group + 64;
         f->ids = mem_realloc(f->ids, groups * sizeof *f->ids);
@@ -51,9 +51,9 @@ void txn_gc_schedule(struct node *n, uint32_t group, struct txn_id id)
 
 void txn_gc_free(struct node *n)
 {
-    struct txn_gc *f = n->txn_gc;
+    struct txn_gc *f = n->coordinator.txn_gc;
     for (uint32_t i = 0; f && i < f->groups; i++) buf_deinit(&f->ids[i]);
     if (f) mem_free(f->ids), timer_cancel(&n->timers, &f->timer);
     mem_free(f);
-    n->txn_gc = NULL;
+    n->coordinator.txn_gc = NULL;
 }

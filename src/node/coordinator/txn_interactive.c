@@ -51,7 +51,7 @@ static void savepoints_truncate(struct session *s, uint32_t count)
 static void session_detach(struct client *c)
 {
     struct session *s = c->session;
-    if (s->t) s->t->session = NULL;
+    if (s->t) s->t->interactive.session = NULL;
     savepoints_truncate(s, 0);
     mem_free(s->savepoint);
     mem_free(s->abort_error);
@@ -64,7 +64,8 @@ void txn_session_free(struct client *c)
     struct transaction *t = c->session ? c->session->t : NULL;
     if (!c->session) return;
     session_detach(c);
-    if (t && !c->node->dead) transaction_event(t, t->r ? TXN_EV_GIVE_UP : TXN_EV_REJECTED, 0);
+    if (t && !c->node->lifecycle.dead)
+        transaction_event(t, t->r ? TXN_EV_GIVE_UP : TXN_EV_REJECTED, 0);
 }
 
 const struct client *txn_session_client(const struct session *s)
@@ -74,7 +75,7 @@ const struct client *txn_session_client(const struct session *s)
 
 void txn_session_aborted(struct session *s, const char *why)
 {
-    s->t->session = NULL;
+    s->t->interactive.session = NULL;
     s->t = NULL;
     mem_free(s->abort_error);
     s->abort_error = mem_strdup(why);
@@ -101,17 +102,18 @@ static bool age_is_valid(struct node *n, int64_t age)
 static bool parse_begin(struct node *n, const struct cmd_args *a, struct options *o,
                         struct reply *out)
 {
-    *o = (struct options){
-        .timeout_ms = TIMEOUT_MS < n->begin_timeout_ms_max ? TIMEOUT_MS : n->begin_timeout_ms_max};
+    *o = (struct options){.timeout_ms = TIMEOUT_MS < n->frontend.begin_timeout_ms_max
+                                            ? TIMEOUT_MS
+                                            : n->frontend.begin_timeout_ms_max};
     for (uint32_t i = 1; i < a->count; i += 2) {
         int64_t v = 0;
         bool more = i + 1 < a->count;
         if (more && is_word(a->v[i], "read") && is_word(a->v[i + 1], "only")) {
             o->read_only = true;
         } else if (more && is_word(a->v[i], "timeout")) {
-            if (!bytes_to_i64(a->v[i + 1], &v) || v < 1 || v > n->begin_timeout_ms_max) {
+            if (!bytes_to_i64(a->v[i + 1], &v) || v < 1 || v > n->frontend.begin_timeout_ms_max) {
                 reply_errorf(out, "ERR BEGIN TIMEOUT must be an integer from 1 to %lld ms",
-                             (long long)n->begin_timeout_ms_max);
+                             (long long)n->frontend.begin_timeout_ms_max);
                 return false;
             }
             o->timeout_ms = v;
@@ -144,11 +146,11 @@ void txn_session_begin(struct client *c, const struct cmd_args *a, struct reply 
     struct transaction *t = s->t = transaction_new(n, NULL);
     s->client = c;
     s->read_only = o.read_only;
-    t->session = s;
+    t->interactive.session = s;
     t->start = o.start ? o.start : txn_age(n);
     t->deadline = n->now + (uint64_t)o.timeout_ms * MS;
     t->begun = t->allowed_on_full_disk = true;
-    t->keepalive_at = n->now + KEEPALIVE_EVERY;
+    t->interactive.keepalive_at = n->now + KEEPALIVE_EVERY;
     t->now_ms = n->wall_ms;
     txn_init_interactive(&t->machine);
     transaction_open_view(t);
@@ -173,9 +175,9 @@ static void command_start(struct transaction *t)
     uint64_t now = t->node->now;
     bool confirms = t->r->command->fn && now > CONFIRM_AFTER;
     t->round++;
-    t->fetches = t->keys_discovered = 0;
-    t->eval_ns = 0;
-    t->discovers_keys = t->long_running = false;
+    t->fetches = t->eval.keys_discovered = 0;
+    t->eval.loop_ns = 0;
+    t->eval.discovers_keys = t->eval.long_running = false;
     map_deinit(&t->missed);
     if (t->r->command->fn)
         transaction_plan_command(t);
@@ -190,10 +192,10 @@ static struct request *session_request(struct client *c, const struct command *c
 {
     struct transaction *t = c->session->t;
     struct request *r = request_new_parent(c, cmd, a);
-    r->children = 1; /* the transaction completes the request */
+    request_claim_parent(r); /* the transaction completes the request */
     transaction_attach_request(t, r);
-    t->command_waiting = true;
-    t->wait_until = c->node->now + REQUEST_DEADLINE;
+    t->interactive.command_waiting = true;
+    t->interactive.wait_until = c->node->now + REQUEST_DEADLINE;
     return r;
 }
 
@@ -202,12 +204,12 @@ static void send_keepalives(struct transaction *t);
 void txn_session_tick(struct transaction *t)
 {
     struct node *n = t->node;
-    if (t->command_waiting && t->r && !transaction_must_wait(t)) {
-        t->command_waiting = false;
-        t->r->begun = true;
+    if (t->interactive.command_waiting && t->r && !transaction_must_wait(t)) {
+        t->interactive.command_waiting = false;
+        t->r->fanout.begun = true;
         command_start(t);
-    } else if (transaction_idle(t) && n->now >= t->keepalive_at) {
-        t->keepalive_at = n->now + KEEPALIVE_EVERY;
+    } else if (transaction_idle(t) && n->now >= t->interactive.keepalive_at) {
+        t->interactive.keepalive_at = n->now + KEEPALIVE_EVERY;
         send_keepalives(t);
     }
 }

@@ -79,9 +79,9 @@ static void put_head(struct reply *out, struct txn_id id, const char *role, cons
 static void put_coordinated(const struct transaction *t, struct reply *out)
 {
     const struct node *n = t->node;
-    const struct client *c = t->session ? txn_session_client(t->session)
-                             : t->r     ? t->r->client
-                                        : NULL;
+    const struct client *c = t->interactive.session ? txn_session_client(t->interactive.session)
+                             : t->r                 ? t->r->client
+                                                    : NULL;
     put_head(out, t->id, "coordinator", txn_phase_name(t), (n->now - t->began_at) / MS, c,
              t->parts);
     for (uint32_t i = 0; i < t->parts; i++) reply_i64(out, t->part[i].group);
@@ -90,7 +90,8 @@ static void put_coordinated(const struct transaction *t, struct reply *out)
 static size_t count_all(const struct node *n)
 {
     size_t count = 0;
-    for (const struct list *l = n->txns.next; l != &n->txns; l = l->next) count++;
+    for (const struct list *l = n->coordinator.txns.next; l != &n->coordinator.txns; l = l->next)
+        count++;
     for (uint32_t g = 0; g < n->group_count; g++) count += n->group[g]->locks.owners;
     return count;
 }
@@ -98,7 +99,7 @@ static size_t count_all(const struct node *n)
 void txn_list(struct node *n, struct reply *out)
 {
     reply_array(out, count_all(n));
-    for (const struct list *l = n->txns.next; l != &n->txns; l = l->next)
+    for (const struct list *l = n->coordinator.txns.next; l != &n->coordinator.txns; l = l->next)
         put_coordinated(LIST_OF(l, const struct transaction, link), out);
     for (uint32_t g = 0; g < n->group_count; g++) {
         for (const struct lock_owner *o = n->group[g]->locks.first; o; o = o->next) {

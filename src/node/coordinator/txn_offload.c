@@ -45,8 +45,8 @@ static void done(void *ctx)
     struct transaction *t = a->t;
     node_begin_event(t->node);
     io_set_activity(t->node->io, t->r->command->name, UINT32_MAX);
-    t->offload = NULL;
-    if (t->abort_pending)
+    t->eval.offload = NULL;
+    if (t->eval.abort_pending)
         transaction_event(t, TXN_EV_GIVE_UP, 0);
     else if (a->job.over_budget)
         transaction_reject_with(t, ERR_MEMORY_BUDGET);
@@ -58,7 +58,7 @@ static void done(void *ctx)
 
 void transaction_offload(struct transaction *t)
 {
-    struct txn_offload *a = t->offload = mem_zalloc(sizeof *a);
+    struct txn_offload *a = t->eval.offload = mem_zalloc(sizeof *a);
     *a = (struct txn_offload){.job.holds_locks = true, .t = t};
     struct view *v = view_of(a);
     transaction_prepare_view(t, v);
@@ -72,20 +72,20 @@ void transaction_offload(struct transaction *t)
 static void on_time_slice(struct slice_waiter *w)
 {
     struct transaction *t = LIST_OF(w, struct txn_offload, slice)->t;
-    txn_offload_free(t->offload);
-    t->offload = NULL;
-    t->abort_pending ? transaction_event(t, TXN_EV_GIVE_UP, 0) : transaction_evaluate(t);
+    txn_offload_free(t->eval.offload);
+    t->eval.offload = NULL;
+    t->eval.abort_pending ? transaction_event(t, TXN_EV_GIVE_UP, 0) : transaction_evaluate(t);
     transaction_free_if_over(t);
 }
 
 void transaction_yield(struct transaction *t)
 {
-    struct txn_offload *a = t->offload = mem_zalloc(sizeof *a);
+    struct txn_offload *a = t->eval.offload = mem_zalloc(sizeof *a);
     *a = (struct txn_offload){.slice.resume = on_time_slice, .t = t};
     slice_wait(t->node, &a->slice);
 }
 
 void transaction_offload_free(struct transaction *t)
 {
-    if (t->offload) txn_offload_free(t->offload);
+    if (t->eval.offload) txn_offload_free(t->eval.offload);
 }

@@ -60,7 +60,7 @@ struct queue_entry {
 
 static struct txn_queue *queues_of(const struct queue_entry *e)
 {
-    return &e->t->node->txn_queue;
+    return &e->t->node->coordinator.txn_queue;
 }
 
 static struct key_queue *queue_of(const struct queue_entry *e, const struct queue_key *k)

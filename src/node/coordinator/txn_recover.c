@@ -231,7 +231,7 @@ static void owner_tick(struct group *g, struct lock_owner *o)
         if (lost || age > IN_DOUBT_AFTER) recover_prepared(g, o);
         break;
     default:
-        if (lost || age > IN_DOUBT_AFTER || n->now < g->txn_pause_until) recover_decided(g, o);
+        if (lost || age > IN_DOUBT_AFTER || n->now < g->txn_pause.until) recover_decided(g, o);
     }
 }
 

@@ -51,7 +51,7 @@ static void record_state(struct status_query *q, uint32_t group, struct bytes st
 
 static const struct transaction *coordinated(const struct node *n, struct txn_id id)
 {
-    for (const struct list *l = n->txns.next; l != &n->txns; l = l->next) {
+    for (const struct list *l = n->coordinator.txns.next; l != &n->coordinator.txns; l = l->next) {
         const struct transaction *t = LIST_OF(l, const struct transaction, link);
         if (txn_equal(t->id, id)) return t;
     }
@@ -142,9 +142,9 @@ static void put_status(const struct status_query *q, struct reply *out)
 static void query_release(struct status_query *q)
 {
     if (--q->in_flight) return;
-    if (!q->node->dead) {
+    if (!q->node->lifecycle.dead) {
         put_status(q, &(struct reply){&q->r->reply, q->r->version});
-        q->r->children = 0;
+        request_release_parent(q->r);
         request_done(q->r);
     }
     buf_deinit(&q->groups);
@@ -196,7 +196,7 @@ void txn_status(struct client *c, const struct command *cmd, const struct cmd_ar
     struct status_query *q = mem_zalloc(sizeof *q);
     *q = (struct status_query){
         .node = n, .id = id, .in_flight = 1, .r = request_new_parent(c, cmd, a)};
-    q->r->children = 1; /* query_release completes the request */
+    request_claim_parent(q->r); /* query_release completes the request */
     q->found = mem_zalloc(n->group_count * sizeof *q->found);
     for (uint32_t i = 0; i < n->group_count; i++)
         if (fanout_includes(n->group[i])) query_group(q, i);

@@ -115,7 +115,7 @@ static void send_reply(struct txn_trace *trace)
     struct request *r = trace->r;
     put_reply(trace);
     trace->r = NULL;
-    r->children = 0;
+    request_release_parent(r);
     request_done(r);
 }
 
@@ -124,7 +124,7 @@ void txn_trace_end(struct transaction *t)
     struct txn_trace *trace = t->trace;
     t->trace = NULL;
     if (--trace->refs) return;
-    if (trace->r && !trace->node->dead) send_reply(trace);
+    if (trace->r && !trace->node->lifecycle.dead) send_reply(trace);
     mem_free(trace->step);
     mem_free(trace);
 }

@@ -12,7 +12,8 @@ void node_log(struct node *n, enum log_level level, const char *format, ...)
     (void)vsnprintf(line, sizeof line, format, args);
     va_end(args);
     trace_line("log: %s", line);
-    if (n->config.log_line) n->config.log_line(n->config.ctx, level, line);
+    if (n->config.callbacks.log_line)
+        n->config.callbacks.log_line(n->config.callbacks.ctx, level, line);
 }
 
 void node_fatal(struct node *n, const char *format, ...)
@@ -22,9 +23,9 @@ void node_fatal(struct node *n, const char *format, ...)
     va_start(args, format);
     (void)vsnprintf(line, sizeof line, format, args);
     va_end(args);
-    if (n->dead) return;
-    n->dead = true;
-    n->config.fatal(n->config.ctx, line);
+    if (n->lifecycle.dead) return;
+    n->lifecycle.dead = true;
+    n->config.callbacks.fatal(n->config.callbacks.ctx, line);
 }
 
 void node_restart(struct node *n, const char *format, ...)
@@ -34,16 +35,17 @@ void node_restart(struct node *n, const char *format, ...)
     va_start(args, format);
     (void)vsnprintf(line, sizeof line, format, args);
     va_end(args);
-    if (n->dead) return;
-    n->dead = true;
-    (n->config.restart ? n->config.restart : n->config.fatal)(n->config.ctx, line);
+    if (n->lifecycle.dead) return;
+    n->lifecycle.dead = true;
+    (n->config.callbacks.restart ? n->config.callbacks.restart
+                                 : n->config.callbacks.fatal)(n->config.callbacks.ctx, line);
 }
 
 void node_begin_event(struct node *n)
 {
     n->now = io_now(n->io);
     n->wall_ms = clock_read(&n->clock, (int64_t)(n->now / MS), io_wall_ms(n->io));
-    n->had_event = true;
+    n->loop.had_event = true;
     io_set_activity(n->io, "handling an event", UINT32_MAX);
     trace_use(n->config.trace ? n->config.trace : &n->trace);
 }
@@ -53,7 +55,8 @@ bool node_is_reachable(struct node *n, uint16_t id)
     if (id == n->identity.node) return true;
     const struct peer *p = id <= NODE_NODES_MAX ? n->peers[id] : NULL;
     return p && p->out_ready &&
-           !lease_suspects(&n->leases, id, n->config.election_ms * MS, n->started_at, n->now);
+           !lease_suspects(&n->leases, id, n->config.timing.election_ms * MS,
+                           n->lifecycle.started_at, n->now);
 }
 
 /* A new disk that joins at a dead node's address replaces that node. An address belongs to one
@@ -93,7 +96,7 @@ int64_t txn_age_ms(const struct node *n, uint64_t start)
 const char *node_client_address(const struct node *n, uint16_t id)
 {
     const struct peer *p = n->peers[id];
-    return p && p->client[0] ? p->client : p ? n->ring_node[id].client : n->listen;
+    return p && p->client[0] ? p->client : p ? n->ring_node[id].client : n->advertised.client;
 }
 
 uint8_t node_cluster_version_common(const struct node *n, bool strict)

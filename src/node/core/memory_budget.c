@@ -26,7 +26,8 @@ static uint64_t admission_limit(const struct node *n)
 
 static bool is_enforced(const struct node *n)
 {
-    return n->config.budget_bytes && n->config.resident_bytes && !MUTANT(MUTANT_BUDGET_IGNORED);
+    return n->config.budget_bytes && n->config.callbacks.resident_bytes &&
+           !MUTANT(MUTANT_BUDGET_IGNORED);
 }
 
 void budget_refresh(struct node *n)
@@ -35,7 +36,8 @@ void budget_refresh(struct node *n)
     bool due = n->now >= n->memory.at ||
                taken - n->memory.allocated_bytes > n->config.budget_bytes / REFRESH_DIVISOR;
     if (!due || !is_enforced(n)) return;
-    n->memory.resident_bytes = n->config.resident_bytes(n->config.ctx, admission_limit(n));
+    n->memory.resident_bytes =
+        n->config.callbacks.resident_bytes(n->config.callbacks.ctx, admission_limit(n));
     n->memory.allocated_bytes = taken;
     n->memory.at = n->now + CHECK_INTERVAL;
 }

@@ -1,5 +1,5 @@
-/* State of higher node modules that struct node embeds by value. Each struct names the module that
- * owns it. Times are monotonic ns unless a name gives another unit. */
+/* Small structs that struct node and its parts (node_modules.h) embed by value. Each struct names
+ * the module that owns it. Times are monotonic ns unless a name gives another unit. */
 #ifndef SYNOD_NODE_CORE_NODE_STATE_H
 #define SYNOD_NODE_CORE_NODE_STATE_H
 
@@ -62,6 +62,8 @@ struct access { /* client authentication (auth.c), audit log and MONITOR (audit.
 };
 
 struct shutdown_state { /* progress of a graceful shutdown (shutdown.c) */
+    bool requested;     /* a client sent SHUTDOWN */
+    bool stopping;      /* the node has begun to hand over its groups and clients */
     uint64_t since, check_at, busy_at;
     uint64_t peer_commands; /* commands received from peers, as of the last check */
 };
@@ -81,6 +83,31 @@ struct txn_queue {     /* transactions that wait for contended keys (coordinator
     struct map keys;   /* hash of a contended key -> its FIFO */
     uint32_t waiting;  /* in all FIFOs */
     uint64_t arrivals; /* transactions that ever waited */
+};
+
+struct time_slice {  /* the time allowance of the current phase of an iteration (time_slice.c) */
+    int64_t left_ns; /* remaining time of the slice */
+    uint64_t at;     /* when left_ns was last updated */
+    struct list waiting; /* work that waits for a later slice */
+};
+
+struct memory_budget { /* memory use, and offloaded work that waits for memory (memory_budget.c) */
+    /* Resident bytes and mem_allocated_total() at the last refresh; time of the next refresh. */
+    uint64_t resident_bytes, allocated_bytes, at;
+    /* Queued budget_work items, by thread pool; items that hold key locks are queued separately. */
+    struct list waiting[2], waiting_with_locks;
+    bool prefer_lock_holders;
+    uint32_t running[2];
+};
+
+/* Invalidations for client-side caching. replica/key_watchers.c collects the keys, and
+ * frontend/pubsub_bus.c sends them. */
+struct cache_invalidation {
+    bool enabled; /* some node has a tracking client */
+    /* Keys written here in this iteration. Each item is a writer id (8 bytes) and a key (blob), or
+     * INVALIDATE_ALL (8 bytes). */
+    struct buf keys;
+    uint64_t acked_round; /* all tracking clients' nodes have acknowledged this pubsub.round */
 };
 
 struct node_stats {

@@ -37,7 +37,8 @@ void slice_run_waiters(struct node *n)
 {
     if (list_empty(&n->slice.waiting)) return;
     slice_begin(n);
-    for (struct list *l; !slice_is_over(n) && !n->dead && (l = list_pop(&n->slice.waiting));) {
+    for (struct list *l;
+         !slice_is_over(n) && !n->lifecycle.dead && (l = list_pop(&n->slice.waiting));) {
         struct slice_waiter *w = LIST_OF(l, struct slice_waiter, link);
         w->resume(w);
     }

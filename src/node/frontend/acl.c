@@ -89,7 +89,7 @@ static void deluser(struct local_context *l)
 int acl_read_file(struct node *n, struct buf *text)
 {
     struct buf file = {0};
-    int result = n->config.users_file(n->config.ctx, false, &file);
+    int result = n->config.callbacks.users_file(n->config.callbacks.ctx, false, &file);
     const uint8_t *at = file.data;
     for (struct bytes rest = buf_bytes(&file), word; user_next_word(&rest, &word); at = rest.data) {
         buf_append(text, at, (size_t)(word.data - at));
@@ -109,14 +109,14 @@ static int write_file(struct node *n, struct buf *text)
 {
     const struct users *all = n->access.users;
     for (uint32_t i = 0; i < all->count; i++) put_line(all->user[i], text), buf_u8(text, '\n');
-    return n->config.users_file(n->config.ctx, true, text);
+    return n->config.callbacks.users_file(n->config.callbacks.ctx, true, text);
 }
 
 /* ACL LOAD, or ACL SAVE if the handler's variant is set. */
 static void load_or_save(struct local_context *l)
 {
     struct buf text = {0};
-    if (!l->n->config.users_file)
+    if (!l->n->config.callbacks.users_file)
         return reply_error(l->out,
                            "ERR this node was started without --aclfile, so there is no file to "
                            "load or save; users are stored durably in the cluster without one");

@@ -63,7 +63,7 @@ static void write_line(struct node *n, const struct client *c, const struct user
     int error = json_dump_callback(line, append_text, &text, JSON_COMPACT | JSON_ENSURE_ASCII);
     ASSERT(!error);
     buf_u8(&text, '\n');
-    n->config.audit(n->config.ctx, buf_bytes(&text));
+    n->config.callbacks.audit(n->config.callbacks.ctx, buf_bytes(&text));
     buf_deinit(&text);
     json_decref(line);
 }
@@ -78,7 +78,7 @@ static bool is_rate_limited(struct node *n)
 void audit_event(struct node *n, const struct client *c, const char *event,
                  const struct bytes *word, uint32_t count)
 {
-    if (!n->config.audit || ((!c || c->needs_auth) && is_rate_limited(n))) return;
+    if (!n->config.callbacks.audit || ((!c || c->needs_auth) && is_rate_limited(n))) return;
     json_t *args = json_array();
     for (uint32_t i = 0; i < count; i++) put_arg(args, word[i]);
     write_line(n, c, c && !c->needs_auth ? c->user : NULL, c ? multi_database(c) : 0, event, args);
@@ -122,7 +122,7 @@ void audit_script_command(void *node, const struct user *u, const struct command
                           const struct cmd_args *a, uint8_t db)
 {
     struct node *n = node;
-    if (n->config.audit) record(n, NULL, u, db, cmd, a);
+    if (n->config.callbacks.audit) record(n, NULL, u, db, cmd, a);
 }
 
 /* Appends an argument as MONITOR shows it: in quotes, with unprintable bytes as \xHH. */
@@ -147,7 +147,7 @@ void audit_command(struct client *c, const struct command *cmd, const struct cmd
     struct node *n = c->node;
     struct list *all = &n->access.monitors;
     struct buf line = {0};
-    if (n->config.audit) record(n, c, c->user, multi_database(c), cmd, a);
+    if (n->config.callbacks.audit) record(n, c, c->user, multi_database(c), cmd, a);
     if (list_empty(all) || cmd->flags & CMD_ADMIN) return;
     buf_printf(&line, "+%lld.%03d000 [%u %s]", (long long)n->wall_ms / 1000,
                (int)(n->wall_ms % 1000), c->db, c->conn->peer);
@@ -164,7 +164,7 @@ static void monitor(struct local_context *l)
 {
     struct client *c = l->c;
     if (list_empty(&c->monitor)) list_push(&l->n->access.monitors, &c->monitor);
-    c->pushes_after = c->reply_seq + c->reply_count + 1;
+    c->pushes_after = c->replies.seq + c->replies.count + 1;
     reply_ok(l->out);
 }
 

@@ -153,7 +153,7 @@ bool auth_rate_limit_admit(struct client *c)
 
 const char *auth_connection_error(const struct node *n, const struct io_conn *conn)
 {
-    if (n->client_count >= n->config.clients_max) return "ERR max number of clients reached";
+    if (n->clients.count >= n->config.clients_max) return "ERR max number of clients reached";
     if (!auth_protected_mode_rejects(n, conn)) return NULL;
     return "DENIED synod is in protected mode: no password is set, so it accepts only connections "
            "from its own machine. Start it with --requirepass or, on a trusted network, with "
@@ -222,12 +222,13 @@ void auth_apply_users(struct node *n, struct bytes row)
     a->row = buf_copy(row);
     all->on_denied = on_denied, all->on_script_call = audit_script_command, all->ctx = n;
     if (all->user[0]->nopass) apply_rules(all->user[0], buf_bytes(&a->password));
-    for (struct list *l = n->clients.next; l != &n->clients; l = l->next) {
+    for (struct list *l = n->clients.all.next; l != &n->clients.all; l = l->next) {
         struct client *c = LIST_OF(l, struct client, link);
         if (c->user == &a->rescue_user) continue;
         struct user *old_user = c->user, *u = map_get(&all->by_id, old_user->id);
         /* such a client still gets the reply to its change */
-        bool changes_config = c->pipeline_blocker && c->pipeline_blocker->changes_setting;
+        bool changes_config =
+            c->pipeline_blocker && c->pipeline_blocker->frontend.purpose == PURPOSE_SETTING;
         set_user(c, u ? u : &all->unknown_user, c->authenticated || changes_config);
         if (u && may_stay_connected(c, old_user)) continue;
         c->closing = true;
@@ -268,7 +269,7 @@ bool auth_init(struct node *n, char *error, size_t error_size)
         buf_u8(&a->password, '#'), auth_hash(bytes_str(n->config.password), &a->password);
     user_init(&a->rescue_user, NULL, UINT32_MAX - 1, BYTES(USERS_RESCUE));
     apply_rules(&a->rescue_user, BYTES("on audit=all ~* &* +@all"));
-    bool good = !n->config.users_file || load_file(n, &row, error, error_size);
+    bool good = !n->config.callbacks.users_file || load_file(n, &row, error, error_size);
     auth_apply_users(n, buf_bytes(&row));
     buf_deinit(&row);
     audit_event(n, NULL, "start", NULL, 0);

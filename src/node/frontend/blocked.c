@@ -63,7 +63,7 @@ struct blocked {
     /* CLIENT UNBLOCK arrived while the command ran; finish at the next nil */
     bool unblock_pending;
     const char *unblock_error; /* the error to finish with then, or NULL for nil */
-    bool counted;              /* included in node->blocked_count */
+    bool counted;              /* included in node->clients.blocked_count */
     uint32_t woken_by_group;
     /* by argument index, the stream ids that replace a $; NULL if none does */
     char (*stream_ids)[STREAM_ID_BYTES_MAX];
@@ -84,7 +84,7 @@ static void on_timer(struct timer *a);
 
 static bool may_wait(const struct request *r, uint64_t *ms)
 {
-    return r->client && !r->traced && !r->client->session &&
+    return r->client && !r->trace.enabled && !r->client->session &&
            blocking_timeout(r->command, &r->args, ms);
 }
 
@@ -92,7 +92,8 @@ static bool may_wait(const struct request *r, uint64_t *ms)
  * may send BLPOP, half-close, and read an item that was already there. */
 static uint64_t abandoned_from(const struct request *r)
 {
-    return r->blocked && r->blocked->waited ? r->arrived_at : r->arrived_at + FIRST_TRY_NS;
+    return r->frontend.blocked && r->frontend.blocked->waited ? r->arrived_at
+                                                              : r->arrived_at + FIRST_TRY_NS;
 }
 
 bool blocked_is_abandoned(const struct request *r)
@@ -107,7 +108,7 @@ bool blocked_is_abandoned(const struct request *r)
 static void close_without_reply(struct request *r)
 {
     if (MUTANT(MUTANT_BLOCK_PIPELINE)) return;
-    r->gave_up = true;
+    r->failure.gave_up = true;
     r->client->closing = true;
 }
 
@@ -157,8 +158,10 @@ static void await_args_add_item(void *ctx, const struct blocking_item *item)
 static struct request *send_to_group(struct request *r, uint32_t group, const char *name,
                                      struct bytes first)
 {
-    struct await_args g = {
-        .node = r->node, .group = group, .keys_only = !first.size, .first = r->blocked->first_try};
+    struct await_args g = {.node = r->node,
+                           .group = group,
+                           .keys_only = !first.size,
+                           .first = r->frontend.blocked->first_try};
     uint32_t head = first.size > 0;
     if (head) await_args_add(&g, first);
     blocking_items(r->command, &r->args, await_args_add_item, &g);
@@ -185,7 +188,7 @@ static void count_as_blocked(struct blocked *b)
     blocking_items(b->r->command, &b->r->args, find_unresolved_id, &unknown);
     if (b->probing || b->counted || unknown) return;
     b->counted = true;
-    b->r->node->blocked_count++;
+    b->r->node->clients.blocked_count++;
 }
 
 static void send_await(struct blocked *b, struct group_wait *w)
@@ -201,9 +204,9 @@ static void send_await(struct blocked *b, struct group_wait *w)
     }
     w->r->deadline = UINT64_MAX;
     request_set_parked(w->r, true);
-    w->r->done = on_await_reply;
-    w->r->done_ctx = w;
-    if (!b->probing) w->r->blocked_since = b->r->arrived_at;
+    w->r->callback.done = on_await_reply;
+    w->r->callback.ctx = w;
+    if (!b->probing) w->r->key_wait.blocked_since = b->r->arrived_at;
 }
 
 static void add_group(void *ctx, const struct blocking_item *item)
@@ -239,7 +242,7 @@ static void send_awaits(struct blocked *b)
 /* Cancels a SYNOD AWAIT whose reply is no longer needed. */
 static void cancel_await(struct request *q)
 {
-    q->done = NULL;
+    q->callback.done = NULL;
     q->abandoned = true;
     if (q->state == REQUEST_FORWARDED) {
         credit_cancel(q, false);
@@ -261,7 +264,7 @@ static void pass_wakeup(struct request *r, uint32_t group)
 static void stop_waiting(struct blocked *b)
 {
     struct request *r = b->r;
-    r->node->blocked_count -= b->counted;
+    r->node->clients.blocked_count -= b->counted;
     b->counted = false;
     for (uint32_t i = 0; i < b->wait_count; i++) {
         buf_deinit(&b->waits[i].key);
@@ -436,15 +439,15 @@ static struct blocked *blocked_new(struct request *r)
 /* Blocks the request. `needs_probe` is true if a key may already have data. */
 static void start_waiting(struct request *r, uint64_t until, bool needs_probe)
 {
-    if (!r->blocked) r->blocked = blocked_new(r);
-    r->blocked->needs_probe = needs_probe;
+    if (!r->frontend.blocked) r->frontend.blocked = blocked_new(r);
+    r->frontend.blocked->needs_probe = needs_probe;
     r->client->expects_to_block = true;
-    r->blocked->deadline = until;
+    r->frontend.blocked->deadline = until;
     r->state = REQUEST_RUNNING;
     r->deadline = UINT64_MAX;
     request_set_parked(r, true);
-    if (!r->client->pipeline_blocker) r->client->pipeline_blocker = r;
-    send_awaits(r->blocked);
+    if (!r->client->pipeline_blocker) client_block_pipeline(r->client, r);
+    send_awaits(r->frontend.blocked);
 }
 
 static uint64_t deadline_of(const struct request *r, uint64_t ms)
@@ -456,7 +459,7 @@ static uint64_t deadline_of(const struct request *r, uint64_t ms)
  * returns true. A blocked client treats such a key as missing. */
 static bool wrongtype_to_nil(struct request *r)
 {
-    const struct blocked *b = r->blocked;
+    const struct blocked *b = r->frontend.blocked;
     bool other = b && b->woken && may_narrow(r->command) &&
                  request_outcome(r).status == REPLY_STATUS_WRONGTYPE;
     if (!other) return false;
@@ -470,7 +473,7 @@ static bool wrongtype_to_nil(struct request *r)
 static bool transient_error_to_nil(struct request *r)
 {
     if (!reply_is_retryable(request_outcome(r))) return false;
-    r->gave_up = false;
+    r->failure.gave_up = false;
     buf_clear(&r->reply);
     reply_nil_array(&(struct reply){&r->reply, r->version});
     return true;
@@ -503,13 +506,13 @@ static void pass_unused_wakeup(struct blocked *b, bool nil)
 
 bool blocked_on_reply(struct request *r)
 {
-    struct blocked *b = r->blocked;
+    struct blocked *b = r->frontend.blocked;
     struct client *c = r->client;
     uint64_t ms, now = r->node->now;
     bool all_keys = !b || !b->narrowed_args; /* otherwise nil does not cover the other keys */
     if (b) widen(b);
     if (!may_wait(r, &ms) || (b && b->finished)) return false;
-    if (r->unknown) return false; /* it may have taken an item */
+    if (r->failure.unknown) return false; /* it may have taken an item */
     if (transient_error_to_nil(r)) {
         all_keys = false;
     } else {
@@ -573,8 +576,8 @@ bool blocked_wait_first(struct client *c, const struct command *cmd, const struc
     if (waits) {
         struct request *r = request_new_parent(c, cmd, a);
         buf_append_bytes(&r->reply, buf_bytes(&nil));
-        r->blocked = blocked_new(r);
-        r->blocked->first_try = true;
+        r->frontend.blocked = blocked_new(r);
+        r->frontend.blocked->first_try = true;
         start_waiting(r, deadline_of(r, ms), true);
     }
     buf_deinit(&nil);
@@ -583,13 +586,13 @@ bool blocked_wait_first(struct client *c, const struct command *cmd, const struc
 
 bool blocked_is_waiting(const struct request *r)
 {
-    return r && r->blocked && r->blocked->wait_count > 0;
+    return r && r->frontend.blocked && r->frontend.blocked->wait_count > 0;
 }
 
 bool blocked_unblock(struct client *c, const char *error)
 {
     struct request *r = c->pipeline_blocker;
-    struct blocked *b = r ? r->blocked : NULL;
+    struct blocked *b = r ? r->frontend.blocked : NULL;
     if (!b || b->finished) return false;
     if (b->wait_count) {
         set_error_reply(r, error);
@@ -606,8 +609,8 @@ void blocked_client_ended(struct client *c)
     struct request *r = c->pipeline_blocker;
     uint64_t ms;
     if (!r || !may_wait(r, &ms)) return;
-    if (!r->blocked) r->blocked = blocked_new(r);
-    cancel_if_ended(r->blocked);
+    if (!r->frontend.blocked) r->frontend.blocked = blocked_new(r);
+    cancel_if_ended(r->frontend.blocked);
 }
 
 static void on_timer(struct timer *a)
@@ -628,11 +631,11 @@ static void on_timer(struct timer *a)
 
 void blocked_free(struct request *r)
 {
-    struct blocked *b = r->blocked;
+    struct blocked *b = r->frontend.blocked;
     widen(b);
     stop_waiting(b);
     if (b->woken) pass_wakeup(r, b->woken_by_group);
-    r->blocked = NULL;
+    r->frontend.blocked = NULL;
     mem_free(b->stream_ids);
     mem_free(b);
 }

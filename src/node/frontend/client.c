@@ -33,12 +33,12 @@
 
 static void request_finish(struct client *c, struct request *r, struct buf *out, bool silent)
 {
-    size_t size = r->reply.size, less = c->reply_expected - c->reply_expected / 8;
+    size_t size = r->reply.size, less = c->requests.reply_expected - c->requests.reply_expected / 8;
     if (!silent) buf_move(out, &r->reply);
-    c->reply_expected = size > less ? size : less;
-    ASSERT(c->request_count > 0 && c->request_bytes >= r->charged_bytes);
-    c->request_count--;
-    c->request_bytes -= r->charged_bytes;
+    c->requests.reply_expected = size > less ? size : less;
+    ASSERT(c->requests.count > 0 && c->requests.bytes >= r->charge.args_bytes);
+    c->requests.count--;
+    c->requests.bytes -= r->charge.args_bytes;
     client_reserve_reply(r, 0);
     request_free(r);
 }
@@ -63,15 +63,15 @@ static const char *failure_text(enum barrier_state state, bool timed_out)
 /* Moves the first queued reply to the connection. Returns false if it cannot be sent yet. */
 static bool send_next_reply(struct client *c)
 {
-    struct queued_reply *a = &c->replies[c->reply_head];
+    struct queued_reply *a = &c->replies.item[c->replies.head];
     struct buf *out = io_conn_out(c->conn);
     struct reply err = {out, c->version};
     enum barrier_state state;
 
     if (a->request) {
         if (a->request->state != REQUEST_DONE) return false;
-        c->node->stats.unknown += a->request->unknown;
-        if (a->request->gave_up && closes_on_failure(c, a)) return false;
+        c->node->stats.unknown += a->request->failure.unknown;
+        if (a->request->failure.gave_up && closes_on_failure(c, a)) return false;
         command_stats_record(c, a, buf_bytes(&a->request->reply));
         request_finish(c, a->request, out, a->silent);
     } else {
@@ -82,19 +82,19 @@ static bool send_next_reply(struct client *c)
         if (timed_out) state = a->barrier.read_seq ? BARRIER_NOT_DONE : BARRIER_UNKNOWN;
         c->node->stats.unknown += state == BARRIER_UNKNOWN;
         if (state != BARRIER_READY && closes_on_failure(c, a)) return false;
-        command_stats_record(c, a, bytes_of(c->reply_buf.data + c->reply_buf_at, a->size));
+        command_stats_record(c, a, bytes_of(c->replies.buf.data + c->replies.buf_at, a->size));
         if (state == BARRIER_READY)
-            buf_append(out, c->reply_buf.data + c->reply_buf_at, a->size);
+            buf_append(out, c->replies.buf.data + c->replies.buf_at, a->size);
         else if (!a->silent)
             reply_error(&err, failure_text(state, timed_out));
         if (state == BARRIER_NOT_DONE) c->node->stats.not_done++;
     }
-    c->reply_buf_at += a->size;
-    c->args_buf_at += a->args_size;
-    c->reply_head = (c->reply_head + 1) & (c->reply_capacity - 1);
-    c->reply_count--;
-    c->reply_seq++;
-    c->progress_at = c->node->now;
+    c->replies.buf_at += a->size;
+    c->replies.args_buf_at += a->args_size;
+    c->replies.head = (c->replies.head + 1) & (c->replies.capacity - 1);
+    c->replies.count--;
+    c->replies.seq++;
+    c->output.progress_at = c->node->now;
     return true;
 }
 
@@ -103,8 +103,8 @@ static bool send_next_reply(struct client *c)
 static bool is_dormant(const struct client *c)
 {
     const struct request *r = client_first_request(c);
-    bool in_transaction = c->reply_count == 1 && r && r == c->pipeline_blocker && r->owner_timer;
-    return c->reply_count == 0 || in_transaction || blocked_is_waiting(r);
+    bool in_transaction = c->replies.count == 1 && r && r == c->pipeline_blocker && r->owner_timer;
+    return c->replies.count == 0 || in_transaction || blocked_is_waiting(r);
 }
 
 void client_flush_replies(struct client *c)
@@ -112,16 +112,16 @@ void client_flush_replies(struct client *c)
     bool was_at_limit = client_reply_buffer_full(c), sent = false;
     client_requeue_lost(c);
     size_t before = c->conn->out.size;
-    while (c->reply_count && io_conn_backlog(c->conn) <= IO_OUT_HIGH && send_next_reply(c))
+    while (c->replies.count && io_conn_backlog(c->conn) <= IO_OUT_HIGH && send_next_reply(c))
         sent = true;
     slice_spend(c->node, 0, c->conn->out.size - before);
     if (sent && was_at_limit && c->pipeline_blocker)
         request_wake(c->pipeline_blocker); /* it may have been waiting for the queue to shrink */
-    buf_drop_consumed(&c->reply_buf, &c->reply_buf_at);
-    buf_drop_consumed(&c->args_buf, &c->args_buf_at);
+    buf_drop_consumed(&c->replies.buf, &c->replies.buf_at);
+    buf_drop_consumed(&c->replies.args_buf, &c->replies.args_buf_at);
     if (is_dormant(c)) list_remove(&c->waiting);
-    if (c->reply_count == 0) c->fenced = false;
-    if (c->in_doubt || (c->closing && c->reply_count == 0)) {
+    if (c->replies.count == 0) c->fenced = false;
+    if (c->in_doubt || (c->closing && c->replies.count == 0)) {
         client_disconnect(c, true);
         return;
     }
@@ -133,7 +133,7 @@ void client_flush_replies(struct client *c)
 /* Closes the oldest unauthenticated connection, to make space for a new one. */
 static void evict_unauthenticated(struct node *n)
 {
-    for (struct list *l = n->clients.next; l != &n->clients; l = l->next) {
+    for (struct list *l = n->clients.all.next; l != &n->clients.all; l = l->next) {
         struct client *c = LIST_OF(l, struct client, link);
         if (c->needs_auth) return client_disconnect(c, false);
     }
@@ -143,7 +143,7 @@ static void client_opened(void *ctx, struct io_conn *conn)
 {
     struct node *n = ctx;
     node_begin_event(n);
-    if (n->client_count >= n->config.clients_max) evict_unauthenticated(n);
+    if (n->clients.count >= n->config.clients_max) evict_unauthenticated(n);
     const char *refusal = auth_connection_error(n, conn);
     if (refusal) {
         n->stats.rejected++;
@@ -155,17 +155,17 @@ static void client_opened(void *ctx, struct io_conn *conn)
     struct client *c = mem_zalloc(sizeof *c);
     c->node = n;
     c->conn = conn;
-    c->id = ++n->client_id;
+    c->id = ++n->clients.last_id;
     c->version = 2;
     list_init(&c->monitor);
     auth_begin(c);
     audit_event(n, c, "connect", NULL, 0);
     c->created_at = c->active_at = n->now;
     c->created_ms = n->wall_ms;
-    list_push(&n->clients, &c->link);
-    map_put(&n->clients_by_id, c->id, c);
+    list_push(&n->clients.all, &c->link);
+    map_put(&n->clients.by_id, c->id, c);
     list_init(&c->waiting);
-    n->client_count++;
+    n->clients.count++;
     n->stats.connections++;
     io_conn_set_user(conn, c);
     io_conn_set_limit(conn, RESP_REQUEST_MAX + 1024);
@@ -177,24 +177,24 @@ static void client_destroy(struct client *c)
     request_client_gone(n, c);
     auth_end(c);
     list_remove(&c->monitor);
-    n->deferred_clients -= c->deferred;
+    n->clients.deferred_count -= c->deferred;
     txn_session_free(c);
     subscriber_free(c);
     tracking_end(c);
-    (void)map_remove(&n->clients_by_id, c->id);
+    (void)map_remove(&n->clients.by_id, c->id);
     script_client_closed(c);
     restore_cancel(c);
     list_remove(&c->link);
     list_remove(&c->waiting);
-    n->client_count--;
+    n->clients.count--;
     io_conn_set_user(c->conn, NULL);
     resp_args_deinit(&c->args);
-    buf_deinit(&c->reply_buf);
-    buf_deinit(&c->args_buf);
+    buf_deinit(&c->replies.buf);
+    buf_deinit(&c->replies.args_buf);
     multi_free(c);
-    mem_free(c->replies);
-    mem_free(c->written);
-    mem_free(c->read_floors);
+    mem_free(c->replies.item);
+    mem_free(c->written.bits);
+    mem_free(c->follower_reads.floors);
     mem_free(c);
 }
 
@@ -208,8 +208,8 @@ void client_disconnect(struct client *c, bool flush)
 static void reply_error_and_close(struct client *c, const char *kind, const char *text)
 {
     c->last_command = NULL;
-    size_t before = c->reply_buf.size;
-    reply_errorf(&(struct reply){&c->reply_buf, c->version}, "%s%s", kind, text);
+    size_t before = c->replies.buf.size;
+    reply_errorf(&(struct reply){&c->replies.buf, c->version}, "%s%s", kind, text);
     c->reply_mode = CLIENT_REPLY_ON;
     client_queue_reply(c, BARRIER_NONE, before);
     c->closing = true;
@@ -226,7 +226,7 @@ static bool reject_bad_input(struct client *c, int64_t size, size_t left)
             c, "ERR ",
             "Protocol error: unauthenticated request of more than 16 KiB; send AUTH first");
     else if (c->needs_auth &&
-             io_conn_backlog(c->conn) + c->reply_buf.size > UNAUTHENTICATED_BYTES_MAX)
+             io_conn_backlog(c->conn) + c->replies.buf.size > UNAUTHENTICATED_BYTES_MAX)
         reply_error_and_close(c, "NOAUTH ", "Authentication required; the connection is closed.");
     else if (size == 0 && left > REQUEST_LARGE && !budget_available(c->node))
         reply_error_and_close(c, "", ERR_MEMORY_BUDGET);
@@ -247,14 +247,14 @@ static void client_unpause(struct client *c)
 {
     if (!c->deferred) return;
     c->stalled = c->deferred = false;
-    c->node->deferred_clients--;
+    c->node->clients.deferred_count--;
     client_update_pause(c);
 }
 
 static void clients_unpause(struct node *n)
 {
-    if (!n->deferred_clients || !node_due(n, n->pause_until)) return;
-    for (struct list *l = n->clients.next, *next; l != &n->clients; l = next) {
+    if (!n->clients.deferred_count || !node_due(n, n->clients.pause_until)) return;
+    for (struct list *l = n->clients.all.next, *next; l != &n->clients.all; l = next) {
         next = l->next;
         client_unpause(LIST_OF(l, struct client, link));
     }
@@ -274,8 +274,8 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     c->active_at = n->now;
     /* part of the time slice that is left for other clients */
     int64_t reserved_ns = n->slice.left_ns / (slice_is_over(n) ? 1 : 2);
-    while (done < in.size && !client_must_pause(c) && !n->dead) {
-        if ((n->iteration_commands >= ITERATION_COMMANDS_MAX &&
+    while (done < in.size && !client_must_pause(c) && !n->lifecycle.dead) {
+        if ((n->clients.iteration_commands >= ITERATION_COMMANDS_MAX &&
              commands >= ITERATION_COMMANDS_PER_CLIENT) ||
             n->slice.left_ns < reserved_ns) {
             yield_to_other_clients(c);
@@ -290,7 +290,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
         if (!c->args.count || dispatch_command(c)) done += (size_t)size;
         resp_reset(&c->args);
         commands++;
-        n->iteration_commands++;
+        n->clients.iteration_commands++;
     }
     if (conn->ended) blocked_client_ended(c); /* a blocking command may have started only now */
     c->in_bytes += done;
@@ -300,7 +300,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
                                            ? auth_client_bytes_max(c)
                                            : CLIENT_INPUT_BYTES_MAX);
     if (c->closing &&
-        c->reply_count == 0) { /* QUIT with nothing in flight: the out-buffer has the OK */
+        c->replies.count == 0) { /* QUIT with nothing in flight: the out-buffer has the OK */
         client_disconnect(c, true);
         return in.size;
     }
@@ -342,9 +342,10 @@ static bool is_stuck(struct client *c)
 {
     size_t unread = io_conn_backlog(c->conn);
     bool full = c->paused && unread && !io_conn_reads_while_paused(c->conn);
-    if (full && unread == c->unread_bytes) return c->node->now - c->progress_at > CLIENT_STUCK_NS;
-    c->unread_bytes = unread;
-    c->progress_at = c->node->now;
+    if (full && unread == c->output.unread_bytes)
+        return c->node->now - c->output.progress_at > CLIENT_STUCK_NS;
+    c->output.unread_bytes = unread;
+    c->output.progress_at = c->node->now;
     return false;
 }
 
@@ -374,8 +375,8 @@ static void close_marked(struct client *c)
  * for anything. */
 static bool is_idle(const struct client *c)
 {
-    uint64_t timeout_ns = c->node->idle_timeout_ns;
-    return timeout_ns && !c->reply_count && !c->session && !c->stalled && !c->subscriber &&
+    uint64_t timeout_ns = c->node->clients.idle_timeout_ns;
+    return timeout_ns && !c->replies.count && !c->session && !c->stalled && !c->subscriber &&
            c->node->now - c->active_at > timeout_ns;
 }
 
@@ -390,10 +391,10 @@ void clients_tick(struct node *n)
 {
     struct list *next;
     clients_unpause(n);
-    if (!node_every(n, &n->clients_tick_at, CLIENTS_TICK_NS)) return;
+    if (!node_every(n, &n->clients.tick_at, CLIENTS_TICK_NS)) return;
     if (n->ring_node[n->identity.node].state == RING_NODE_DRAINING)
         (void)shutdown_notify_clients(n);
-    for (struct list *l = n->clients.next; l != &n->clients; l = next) {
+    for (struct list *l = n->clients.all.next; l != &n->clients.all; l = next) {
         next = l->next;
         struct client *c = LIST_OF(l, struct client, link);
         if (is_stuck(c))

@@ -43,9 +43,9 @@ static void local_client_pause(struct local_context *l)
         reply_error(l->out, ERR_SYNTAX);
     } else {
         uint64_t until = n->now + (uint64_t)ms * MS;
-        bool on = n->now < n->pause_until;
-        n->pause_all = !writes || (on && n->pause_all);
-        if (!on || until > n->pause_until) n->pause_until = until;
+        bool on = n->now < n->clients.pause_until;
+        n->clients.pause_all = !writes || (on && n->clients.pause_all);
+        if (!on || until > n->clients.pause_until) n->clients.pause_until = until;
         reply_ok(l->out);
     }
 }
@@ -68,7 +68,7 @@ static void local_client_unblock(struct local_context *l)
 
 static void local_client_unpause(struct local_context *l)
 {
-    l->n->pause_until = 0;
+    l->n->clients.pause_until = 0;
     reply_ok(l->out);
 }
 
@@ -160,7 +160,7 @@ static void local_client_list(struct local_context *l)
     } else if (!all && !typed) {
         reply_error(l->out, ERR_SYNTAX);
     } else if (all || type_parse(l, l->a->v[3], &excluded_types)) {
-        const struct list *clients = &l->n->clients;
+        const struct list *clients = &l->n->clients.all;
         for (struct list *at = clients->next; at != clients; at = at->next)
             if (!is_excluded(LIST_OF(at, struct client, link), excluded_types))
                 client_put_info(LIST_OF(at, struct client, link), &text);
@@ -227,7 +227,7 @@ static bool kill_matches(const struct local_context *l, const struct kill_filter
         return false;
     return (!k->user || k->user == c->user) &&
            (!k->addr.data || bytes_equal(k->addr, bytes_str(c->conn->peer))) &&
-           (!k->laddr.data || bytes_equal(k->laddr, bytes_str(l->n->listen)));
+           (!k->laddr.data || bytes_equal(k->laddr, bytes_str(l->n->advertised.client)));
 }
 
 static void local_client_kill(struct local_context *l)
@@ -236,7 +236,7 @@ static void local_client_kill(struct local_context *l)
     int64_t killed = 0;
     struct list *next;
     if (!kill_parse(l, &k)) return;
-    for (struct list *at = l->n->clients.next; at != &l->n->clients; at = next) {
+    for (struct list *at = l->n->clients.all.next; at != &l->n->clients.all; at = next) {
         next = at->next;
         struct client *c = LIST_OF(at, struct client, link);
         if (!kill_matches(l, &k, c)) continue;

@@ -12,7 +12,7 @@
 
 static void finish(struct request *r)
 {
-    r->children = 0;
+    request_release_parent(r);
     request_done(r);
 }
 
@@ -21,9 +21,9 @@ static void on_reply(void *ctx, struct parsed_reply got)
     struct request *r = ctx;
     struct parsed_reply epoch = {0};
     bool done = reply_parse_next(&got, &epoch);
-    r->cursor = (uint64_t)epoch.number;
-    r->began = r->node->now + RETRY_DELAY_NS;
-    list_push(&r->node->setting_changes, &r->link);
+    r->fanout.cursor = (uint64_t)epoch.number;
+    r->frontend.retry_at = r->node->now + RETRY_DELAY_NS;
+    list_push(&r->node->frontend.setting_changes, &r->link);
     if (done) {
         buf_append_bytes(&r->reply, got.bytes);
     } else if (!reply_is_retryable(got) || r->node->now > r->deadline) {
@@ -42,9 +42,9 @@ void cluster_config_change(struct local_context *l, struct bytes *args, uint32_t
         return reply_error(l->out, "ERR this cluster-wide setting cannot be changed until all "
                                    "nodes are upgraded (see INFO server)");
     struct request *r = request_new_parent(l->c, l->cmd, &(struct cmd_args){args, count});
-    r->changes_setting = true;
-    r->children = 1; /* this module completes the request, so the router must not */
-    list_push(&l->n->setting_changes, &r->link);
+    r->frontend.purpose = PURPOSE_SETTING;
+    request_claim_parent(r);
+    list_push(&l->n->frontend.setting_changes, &r->link);
 }
 
 static bool all_nodes_have_epoch(struct node *n, uint64_t epoch)
@@ -56,15 +56,17 @@ static bool all_nodes_have_epoch(struct node *n, uint64_t epoch)
 
 void cluster_config_end_iteration(struct node *n)
 {
-    for (struct list *l = n->setting_changes.next, *next; l != &n->setting_changes; l = next) {
+    for (struct list *l = n->frontend.setting_changes.next, *next;
+         l != &n->frontend.setting_changes; l = next) {
         struct request *r = LIST_OF(l, struct request, link);
         next = l->next;
-        if (!r->cursor) {
-            if (!node_due(n, r->began) || (r->client && client_first_request(r->client) != r))
+        if (!r->fanout.cursor) {
+            if (!node_due(n, r->frontend.retry_at) ||
+                (r->client && client_first_request(r->client) != r))
                 continue;
             list_remove(l);
             ring_send_command(n, r->args.v, r->args.count, on_reply, r);
-        } else if (all_nodes_have_epoch(n, r->cursor)) {
+        } else if (all_nodes_have_epoch(n, r->fanout.cursor)) {
             finish(r);
         } else if (node_due(n, r->deadline)) {
             buf_clear(&r->reply);

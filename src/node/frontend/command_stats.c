@@ -38,10 +38,12 @@ static void count_error(struct command_stats *u, struct bytes error)
 static void slowlog_add(struct client *c, int64_t micros)
 {
     struct node *n = c->node;
-    if (n->slow_micros < 0 || micros < n->slow_micros || !n->slow_max) return;
-    struct slow_entry *e = &n->slow[n->slow_count++ % SLOW_ENTRIES];
+    if (n->frontend.slowlog.micros < 0 || micros < n->frontend.slowlog.micros ||
+        !n->frontend.slowlog.max)
+        return;
+    struct slow_entry *e = &n->frontend.slowlog.entry[n->frontend.slowlog.count++ % SLOW_ENTRIES];
     buf_deinit(&e->args);
-    *e = (struct slow_entry){.id = n->slow_id++, .at_ms = n->wall_ms, .micros = micros};
+    *e = (struct slow_entry){.id = n->frontend.slowlog.id++, .at_ms = n->wall_ms, .micros = micros};
     client_put_slowlog_args(c, &e->args);
     snprintf(e->client, sizeof e->client, "%s", c->conn->peer);
     memcpy(e->client_name, c->name, sizeof e->client_name);
@@ -49,7 +51,8 @@ static void slowlog_add(struct client *c, int64_t micros)
 
 uint64_t slowlog_length(const struct node *n)
 {
-    return n->slow_count < n->slow_max ? n->slow_count : n->slow_max;
+    return n->frontend.slowlog.count < n->frontend.slowlog.max ? n->frontend.slowlog.count
+                                                               : n->frontend.slowlog.max;
 }
 
 void slowlog_reply(struct node *n, int64_t want, struct reply *out)
@@ -58,7 +61,8 @@ void slowlog_reply(struct node *n, int64_t want, struct reply *out)
     if (want >= 0 && (uint64_t)want < have) have = (uint64_t)want;
     reply_array(out, have);
     for (uint64_t i = 0; i < have; i++) {
-        const struct slow_entry *e = &n->slow[(n->slow_count - 1 - i) % SLOW_ENTRIES];
+        const struct slow_entry *e =
+            &n->frontend.slowlog.entry[(n->frontend.slowlog.count - 1 - i) % SLOW_ENTRIES];
         struct reader r = reader_of(buf_bytes(&e->args));
         size_t words = 0;
         for (; reader_remaining(&r); words++) (void)reader_blob(&r);
@@ -100,7 +104,7 @@ void command_stats_reset(struct node *n)
 void command_stats_deinit(struct node *n)
 {
     command_stats_reset(n);
-    for (int i = 0; i < SLOW_ENTRIES; i++) buf_deinit(&n->slow[i].args);
+    for (int i = 0; i < SLOW_ENTRIES; i++) buf_deinit(&n->frontend.slowlog.entry[i].args);
 }
 
 /* ---- INFO and LATENCY HISTOGRAM ---- */
@@ -292,22 +296,23 @@ void client_put_info(struct client *c, struct buf *out)
     buf_printf(out,
                "id=%llu addr=%s laddr=%s fd=%llu name=%s age=%llu idle=%llu flags=%s db=%u sub=%u "
                "psub=%u ssub=%u multi=%lld qbuf=0 qbuf-free=0 ",
-               (unsigned long long)c->id, c->conn->peer, n->listen, (unsigned long long)c->id,
-               c->name, (unsigned long long)((n->now - c->created_at) / (1000 * MS)),
+               (unsigned long long)c->id, c->conn->peer, n->advertised.client,
+               (unsigned long long)c->id, c->name,
+               (unsigned long long)((n->now - c->created_at) / (1000 * MS)),
                (unsigned long long)((n->now - c->active_at) / (1000 * MS)),
-               c->pipeline_blocker && c->pipeline_blocker->blocked ? "b"
-               : multi_count(c) >= 0                               ? "x"
-               : c->subscriber                                     ? "P"
-               : !list_empty(&c->monitor)                          ? "O"
-               : c->tracker                                        ? "t"
-               : c->readonly                                       ? "r"
-                                                                   : "N",
+               c->pipeline_blocker && c->pipeline_blocker->frontend.blocked ? "b"
+               : multi_count(c) >= 0                                        ? "x"
+               : c->subscriber                                              ? "P"
+               : !list_empty(&c->monitor)                                   ? "O"
+               : c->tracker                                                 ? "t"
+               : c->readonly                                                ? "r"
+                                                                            : "N",
                c->db, subscriber_count(c, TOPIC_CHANNEL), subscriber_count(c, TOPIC_PATTERN),
                subscriber_count(c, TOPIC_SHARD), (long long)multi_count(c));
     buf_printf(out,
                "argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=%zu oll=0 omem=%zu tot-mem=%zu events=r "
                "cmd=%s user=%s redir=%lld resp=%u lib-name=%s lib-ver=%s\n",
-               c->conn->out.size, c->reply_buf.capacity, sizeof *c + c->reply_buf.capacity, command,
-               c->user->name, c->tracker ? (long long)c->tracker->redirect : -1, c->version,
-               c->lib_name, c->lib_version);
+               c->conn->out.size, c->replies.buf.capacity, sizeof *c + c->replies.buf.capacity,
+               command, c->user->name, c->tracker ? (long long)c->tracker->redirect : -1,
+               c->version, c->lib_name, c->lib_version);
 }

@@ -60,14 +60,14 @@ static void get_cluster(struct node *n, struct buf *out)
 
 static void get_bind(struct node *n, struct buf *out)
 {
-    const char *at = n->config.bind_client ? n->config.bind_client : n->listen;
+    const char *at = n->config.bind_client ? n->config.bind_client : n->advertised.client;
     if (strchr(at, '/')) at = strrchr(at, '/') + 1;
     buf_append(out, at, (size_t)(strrchr(at, ':') - at));
 }
 
 static void get_port(struct node *n, struct buf *out)
 {
-    const char *colon = strrchr(n->listen, ':');
+    const char *colon = strrchr(n->advertised.client, ':');
     buf_append_bytes(out, bytes_str(colon ? colon + 1 : "0"));
 }
 
@@ -92,64 +92,65 @@ static bool set_clients(struct node *n, struct bytes value)
 
 static void get_tracked(struct node *n, struct buf *out)
 {
-    buf_printf(out, "%llu", (unsigned long long)n->tracking->keys_max);
+    buf_printf(out, "%llu", (unsigned long long)n->frontend.tracking->keys_max);
 }
 
 static bool set_tracked(struct node *n, struct bytes value)
 {
     int64_t limit;
     if (!bytes_to_i64(value, &limit) || limit < 0) return false;
-    n->tracking->keys_max = (uint64_t)limit;
+    n->frontend.tracking->keys_max = (uint64_t)limit;
     return true;
 }
 
 static void get_slow(struct node *n, struct buf *out)
 {
-    buf_printf(out, "%lld", (long long)n->slow_micros);
+    buf_printf(out, "%lld", (long long)n->frontend.slowlog.micros);
 }
 
 static bool set_slow(struct node *n, struct bytes value)
 {
-    return bytes_to_i64(value, &n->slow_micros);
+    return bytes_to_i64(value, &n->frontend.slowlog.micros);
 }
 
 static void get_slow_max(struct node *n, struct buf *out)
 {
-    buf_printf(out, "%llu", (unsigned long long)n->slow_max);
+    buf_printf(out, "%llu", (unsigned long long)n->frontend.slowlog.max);
 }
 
 static bool set_slow_max(struct node *n, struct bytes value)
 {
     int64_t max;
     if (!bytes_to_i64(value, &max) || max < 0) return false;
-    n->slow_max = max < SLOW_ENTRIES ? (uint64_t)max : SLOW_ENTRIES;
-    if (n->slow_count > n->slow_max) n->slow_count = n->slow_max ? n->slow_count : 0;
+    n->frontend.slowlog.max = max < SLOW_ENTRIES ? (uint64_t)max : SLOW_ENTRIES;
+    if (n->frontend.slowlog.count > n->frontend.slowlog.max)
+        n->frontend.slowlog.count = n->frontend.slowlog.max ? n->frontend.slowlog.count : 0;
     return true;
 }
 
 static void get_idle(struct node *n, struct buf *out)
 {
-    buf_printf(out, "%llu", (unsigned long long)(n->idle_timeout_ns / (1000 * MS)));
+    buf_printf(out, "%llu", (unsigned long long)(n->clients.idle_timeout_ns / (1000 * MS)));
 }
 
 static bool set_idle(struct node *n, struct bytes value)
 {
     int64_t seconds;
     if (!bytes_to_i64(value, &seconds) || seconds < 0 || seconds > 1000000000) return false;
-    n->idle_timeout_ns = (uint64_t)seconds * 1000 * MS;
+    n->clients.idle_timeout_ns = (uint64_t)seconds * 1000 * MS;
     return true;
 }
 
 static void get_begin_max(struct node *n, struct buf *out)
 {
-    buf_printf(out, "%lld", (long long)n->begin_timeout_ms_max);
+    buf_printf(out, "%lld", (long long)n->frontend.begin_timeout_ms_max);
 }
 
 static bool set_begin_max(struct node *n, struct bytes value)
 {
     int64_t ms;
     if (!bytes_to_i64(value, &ms) || ms < 1 || ms > TXN_SESSION_TIMEOUT_MS_MAX) return false;
-    n->begin_timeout_ms_max = ms;
+    n->frontend.begin_timeout_ms_max = ms;
     return true;
 }
 
@@ -387,8 +388,9 @@ static const struct ignored_setting {
 
 static const char *ignored_value(const struct node *n, size_t i)
 {
-    return n->ignored_settings && n->ignored_settings[i] ? n->ignored_settings[i]
-                                                         : ignored_settings[i].value;
+    return n->frontend.ignored_settings && n->frontend.ignored_settings[i]
+               ? n->frontend.ignored_settings[i]
+               : ignored_settings[i].value;
 }
 
 /* Returns the index of an ignored setting, or IGNORED_COUNT if the name is not one of them. */
@@ -401,11 +403,12 @@ static size_t ignored_find(struct bytes name)
 
 static void ignored_set(struct node *n, size_t i, struct bytes value)
 {
-    if (!n->ignored_settings)
-        n->ignored_settings = mem_zalloc(IGNORED_COUNT * sizeof *n->ignored_settings);
-    mem_free(n->ignored_settings[i]);
-    n->ignored_settings[i] = mem_zalloc(value.size + 1);
-    if (value.size) memcpy(n->ignored_settings[i], value.data, value.size);
+    if (!n->frontend.ignored_settings)
+        n->frontend.ignored_settings =
+            mem_zalloc(IGNORED_COUNT * sizeof *n->frontend.ignored_settings);
+    mem_free(n->frontend.ignored_settings[i]);
+    n->frontend.ignored_settings[i] = mem_zalloc(value.size + 1);
+    if (value.size) memcpy(n->frontend.ignored_settings[i], value.data, value.size);
 }
 
 void config_describe(struct buf *out)
@@ -420,9 +423,9 @@ void config_describe(struct buf *out)
 
 void config_deinit(struct node *n)
 {
-    for (size_t i = 0; i < IGNORED_COUNT && n->ignored_settings; i++)
-        mem_free(n->ignored_settings[i]);
-    mem_free(n->ignored_settings);
+    for (size_t i = 0; i < IGNORED_COUNT && n->frontend.ignored_settings; i++)
+        mem_free(n->frontend.ignored_settings[i]);
+    mem_free(n->frontend.ignored_settings);
 }
 
 #define GET_PATTERNS_MAX 8192u /* bytes; each pattern is matched against every setting's name */
@@ -461,7 +464,7 @@ static bool host_setting_set(struct local_context *l)
         size_t at = host_setting_find(l->n, l->a->v[i]);
         if (at != SIZE_MAX) value[at] = &l->a->v[i + 1], any = true;
     }
-    if (!any || l->n->config.settings->set(l->n->config.ctx, value, error, sizeof error))
+    if (!any || l->n->config.settings->set(l->n->config.callbacks.ctx, value, error, sizeof error))
         return true;
     return reply_errorf(l->out, "ERR CONFIG SET failed - %s", error), false;
 }
@@ -483,7 +486,7 @@ static void local_config_get(struct local_context *l)
     for (size_t i = 0; host_setting_name(l->n, i); i++) {
         if (!setting_matches(l, host_setting_name(l->n, i))) continue;
         reply_bulk_str(l->out, host_setting_name(l->n, i));
-        reply_bulk_str(l->out, l->n->config.settings->get(l->n->config.ctx, i));
+        reply_bulk_str(l->out, l->n->config.settings->get(l->n->config.callbacks.ctx, i));
     }
     for (size_t i = 0; i < SETTING_COUNT; i++) {
         if (!setting_matches(l, settings[i].name)) continue;

@@ -19,15 +19,15 @@ void client_close_async(struct client *c, const char *why)
 {
     c->closing = true;
     c->close_reason = why;
-    c->node->clients_tick_at = 0;
+    c->node->clients.tick_at = 0;
     /* close it before any more work is done for it */
-    timer_set(&c->node->timers, &c->node->tick_timer, 0);
+    timer_set(&c->node->timers, &c->node->loop.tick_timer, 0);
 }
 
 void client_push_or_close(struct client *c, struct bytes push)
 {
     struct node *n = c->node;
-    size_t behind = io_conn_backlog(c->conn) + c->reply_buf.size - c->reply_buf_at;
+    size_t behind = io_conn_backlog(c->conn) + c->replies.buf.size - c->replies.buf_at;
     if (c->closing) return;
     if (behind + push.size > IO_OUT_LOW) {
         budget_charge(n, push.size);
@@ -59,5 +59,5 @@ bool client_may_select(struct client *c, int64_t db, struct reply *out)
 
 struct client *client_by_id(struct node *n, uint64_t id)
 {
-    return map_get(&n->clients_by_id, id);
+    return map_get(&n->clients.by_id, id);
 }

@@ -72,7 +72,7 @@ bool dispatch_is_pausable_write(struct node *n, const struct command *cmd, const
 static bool pause_client(struct client *c)
 {
     c->stalled = c->deferred = true;
-    c->node->deferred_clients++;
+    c->node->clients.deferred_count++;
     return true;
 }
 
@@ -80,7 +80,7 @@ static bool pause_client(struct client *c)
  * replies must not accumulate. */
 static bool must_read_first(struct client *c)
 {
-    size_t unread = io_conn_backlog(c->conn) + c->reply_buf.size - c->reply_buf_at;
+    size_t unread = io_conn_backlog(c->conn) + c->replies.buf.size - c->replies.buf_at;
     return unread > UNREAD_MAX && !budget_available(c->node) && pause_client(c);
 }
 
@@ -91,8 +91,8 @@ static bool is_fenced(struct client *c, const struct command *cmd, const struct 
 {
     uint64_t ms;
     bool blocks =
-        c->request_count && cmd->blocks_on && multi_count(c) < 0 && blocking_timeout(cmd, a, &ms);
-    c->fenced = blocks || (cmd->flags & CMD_FENCE && c->reply_count);
+        c->requests.count && cmd->blocks_on && multi_count(c) < 0 && blocking_timeout(cmd, a, &ms);
+    c->fenced = blocks || (cmd->flags & CMD_FENCE && c->replies.count);
     return c->fenced;
 }
 
@@ -103,9 +103,9 @@ static bool must_pause(struct client *c, const struct command *cmd, const struct
     struct node *n = c->node;
     bool exec = cmd->kind == CMD_IS_EXEC;
     uint32_t flags = exec ? multi_flags(c) : cmd->flags;
-    bool paused =
-        n->now < n->pause_until && !(cmd->flags & CMD_NOPAUSE) &&
-        (n->pause_all || (exec ? flags & CMD_PAUSED : dispatch_is_pausable_write(n, cmd, a)));
+    bool paused = n->now < n->clients.pause_until && !(cmd->flags & CMD_NOPAUSE) &&
+                  (n->clients.pause_all ||
+                   (exec ? flags & CMD_PAUSED : dispatch_is_pausable_write(n, cmd, a)));
     bool waits = (paused || (flags & CMD_PUBLISH && pubsub_is_lagging(n))) &&
                  (exec || multi_count(c) < 0); /* otherwise the command is only queued */
     if (c->user->bytes_max) waits |= client_in_flight(c) > auth_client_bytes_max(c);
@@ -115,7 +115,7 @@ static bool must_pause(struct client *c, const struct command *cmd, const struct
 void local_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
                    struct reply *out)
 {
-    const struct local_handler *row = c->node->server_commands[command_index(cmd)];
+    const struct local_handler *row = c->node->frontend.server_commands[command_index(cmd)];
     ASSERT(row); /* tests/node/test_clients.c runs every local command */
     row->fn(&(struct local_context){c, c->node, cmd, a, out, row});
 }
@@ -171,9 +171,9 @@ static bool reject_http(struct client *c, const struct cmd_args *a, struct reply
 static bool dispatch(struct client *c, const struct command *cmd)
 {
     struct cmd_args a = {c->args.v, c->args.count}, rest;
-    struct reply out = {&c->reply_buf, c->version};
-    size_t before = c->reply_buf.size;
-    uint32_t answers = c->reply_count;
+    struct reply out = {&c->replies.buf, c->version};
+    size_t before = c->replies.buf.size;
+    uint32_t answers = c->replies.count;
     const struct command *inner = command_unwrap(cmd, &a, &rest);
     bool exec = inner && inner->kind == CMD_IS_EXEC;
     enum resolve_result how = RESOLVE_REJECTED;
@@ -189,7 +189,7 @@ static bool dispatch(struct client *c, const struct command *cmd)
     c->node->stats.commands++;
     c->commands++;
     if (how == RESOLVE_READY) {
-        if (c->node->config.audit || !list_empty(&c->node->access.monitors))
+        if (c->node->config.callbacks.audit || !list_empty(&c->node->access.monitors))
             audit_command(c, inner, &rest);
         /* script_resolve may have rewritten it to EVAL */
         if (cmd->kind == CMD_IS_EVALSHA) cmd = command_find(&a, NULL);
@@ -201,7 +201,7 @@ static bool dispatch(struct client *c, const struct command *cmd)
     }
     if (c->tracker && multi_count(c) < 0 && !(cmd && cmd->parent && cmd->flags & CMD_LOCAL))
         c->tracker->caching = false;
-    if (c->reply_count == answers) client_queue_reply(c, BARRIER_NONE, before);
+    if (c->replies.count == answers) client_queue_reply(c, BARRIER_NONE, before);
     return true;
 }
 
@@ -225,9 +225,9 @@ void request_sleep(struct client *c, const struct command *cmd, const struct cmd
     request_set_command(r, cmd, a, c->version);
     r->group = UINT32_MAX;
     r->state = REQUEST_RUNNING;
-    r->sleeping = true;
+    r->frontend.purpose = PURPOSE_SLEEP;
     request_set_deadline(r, c->node->now + ns);
-    c->pipeline_blocker = r;
+    client_block_pipeline(c, r);
 }
 
 void request_trace(struct client *c, const struct cmd_args *a, struct reply *out)
@@ -243,7 +243,7 @@ void request_trace(struct client *c, const struct cmd_args *a, struct reply *out
 bool frontend_on_reply(struct request *r)
 {
     if (r->client->tracker) tracking_on_reply(r);
-    if (r->watching) multi_on_watch_reply(r);
-    if (r->selects) multi_on_exec_reply(r);
+    if (r->frontend.purpose == PURPOSE_WATCH) multi_on_watch_reply(r);
+    if (r->frontend.purpose == PURPOSE_SELECT) multi_on_exec_reply(r);
     return blocked_on_reply(r);
 }

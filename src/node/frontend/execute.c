@@ -13,7 +13,7 @@ static struct request *make_request(struct client *c, const struct command *cmd,
                                     const struct cmd_args *a, const struct group *g, int32_t slot)
 {
     struct request *r = client_queue_request(c);
-    if (c->request_count == 1) c->request_epoch = c->node->leader_epoch;
+    client_note_request_epoch(c);
     request_set_command(r, cmd, a, c->version);
     r->group = g->id;
     r->keyed = slot >= 0;
@@ -29,13 +29,13 @@ static struct request *dispatch_later(struct client *c, const struct command *cm
                                       const struct cmd_args *a, struct group *g, int32_t slot,
                                       bool missed)
 {
-    bool ordered = c->request_count == 0 || c->request_epoch == c->node->leader_epoch;
+    bool ordered = c->requests.count == 0 || c->requests.epoch == c->node->leader_epoch;
     struct request *r = make_request(c, cmd, a, g, slot);
     if (missed) {
         r->misses = 1;
         request_wait(r, g);
         request_fetch(r, g);
-        c->pipeline_blocker = r;
+        client_block_pipeline(c, r);
         return r;
     }
     if (!group_serves(g) && ordered && request_forward(r, g)) {
@@ -43,7 +43,7 @@ static struct request *dispatch_later(struct client *c, const struct command *cm
         return r;
     }
     request_wait(r, g);
-    c->pipeline_blocker = r;
+    client_block_pipeline(c, r);
     group_signal(g, WAIT_ANY_REASON);
     return r;
 }
@@ -56,14 +56,14 @@ static void dispatch_idempotent(struct client *c, const struct command *cmd,
     struct request *r = make_request(c, cmd, a, g, slot);
     r->sent = true;
     request_wait(r, g);
-    if (request_evaluate(r, g) == ATTEMPT_WAITING) c->pipeline_blocker = r;
+    if (request_evaluate(r, g) == ATTEMPT_WAITING) client_block_pipeline(c, r);
 }
 
 /* Moves the reply of an evaluated command from the client's buffer into a request. This is needed
  * if the command published messages, because only a request can store them. */
 static void reply_with_messages(struct request *r, struct reply_barrier barrier, size_t held_before)
 {
-    struct buf *held = &r->client->reply_buf;
+    struct buf *held = &r->client->replies.buf;
     buf_append(&r->reply, held->data + held_before, held->size - held_before);
     held->size = held_before;
     client_reserve_reply(r, r->reply.size);
@@ -77,11 +77,11 @@ void dispatch_publish(struct client *c, const struct command *cmd, const struct 
 {
     struct view *v = &c->node->view;
     struct request *r = client_queue_request(c);
-    if (c->request_count == 1) c->request_epoch = c->node->leader_epoch;
+    client_note_request_epoch(c);
     r->command = cmd;
     r->group = UINT32_MAX;
     view_begin(v, &(struct view_source){0}, 0, 0, 0, 0, 0);
-    v->audience = c->node->subscribers;
+    v->audience = c->node->pubsub.subscribers;
     v->containment = c->node->config.containment;
     struct reply out = {&r->reply, r->version};
     command_run(cmd, v, a, &out);
@@ -97,9 +97,9 @@ bool dispatch_moved(struct client *c, struct group *g, uint16_t slot)
     struct node *n = c->node;
     uint16_t leader = group_leader_node(g);
     struct peer *p = n->peers[leader];
-    size_t before = c->reply_buf.size;
+    size_t before = c->replies.buf.size;
     if (!n->config.redirect || !p || !p->client[0]) return false;
-    reply_errorf(&(struct reply){&c->reply_buf, c->version}, "MOVED %u %s", slot,
+    reply_errorf(&(struct reply){&c->replies.buf, c->version}, "MOVED %u %s", slot,
                  client_address_of(c, leader).text);
     client_queue_reply(c, BARRIER_NONE, before);
     return true;
@@ -118,18 +118,18 @@ static struct eval_options options_of(const struct client *c)
 static bool try_follower_read(struct client *c, const struct command *cmd, const struct cmd_args *a,
                               struct group *g, int32_t slot)
 {
-    size_t before = c->reply_buf.size;
+    size_t before = c->replies.buf.size;
     bool may = c->readonly && !c->tracker && cmd->flags & CMD_READONLY && !group_serves(g) &&
                group_has_slot(g, slot);
-    if (!may || group_staleness(g) > c->lag_max_ms * MS) return false;
+    if (!may || group_staleness(g) > c->follower_reads.lag_max_ms * MS) return false;
     if (!client_may_follower_read(c, g) || !txn_allows_follower_read(g, cmd, a)) return false;
     /* During a snapshot freeze, the leader may be withholding writes that this replica already
      * has. */
-    if (c->node->now < g->follower_reads_after && !MUTANT(MUTANT_FREEZE_ALLOWS_FOLLOWER_READS))
+    if (c->node->now < g->follower.reads_after && !MUTANT(MUTANT_FREEZE_ALLOWS_FOLLOWER_READS))
         return false;
     struct crash_note note = {.on_crash = last_reply_to_client, .ctx = c};
     crash_note_push(&note);
-    bool done = replica_follower_read(g, cmd, a, options_of(c), &c->reply_buf);
+    bool done = replica_follower_read(g, cmd, a, options_of(c), &c->replies.buf);
     crash_note_pop(&note);
     if (!done) return false;
     c->node->stats.follower_reads++;
@@ -141,8 +141,8 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
                     struct group *g, int32_t slot)
 {
     struct node *n = c->node;
-    struct reply out = {&c->reply_buf, c->version};
-    size_t before = c->reply_buf.size;
+    struct reply out = {&c->replies.buf, c->version};
+    size_t before = c->replies.buf.size;
     struct reply_barrier barrier;
     uint64_t ms;
 
@@ -158,7 +158,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
     enum obstacle obstacle = obstacle_find(g, query);
     /* A full disk is reported below, without the cost of a request. */
     bool served = obstacle == OBSTACLE_NONE || obstacle == OBSTACLE_DISK_FULL;
-    bool overtakes = c->request_count && c->request_epoch != n->leader_epoch;
+    bool overtakes = c->requests.count && c->requests.epoch != n->leader_epoch;
     /* if it may block, later commands must wait for it */
     bool waits = blocking_timeout(cmd, a, &ms);
     if (!served || overtakes || waits) {
@@ -167,7 +167,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
         if (may_move && dispatch_moved(c, g, (uint16_t)slot)) return;
         if (waits && c->expects_to_block && blocked_wait_first(c, cmd, a)) return;
         struct request *r = dispatch_later(c, cmd, a, g, slot, false);
-        if (waits) c->pipeline_blocker = r;
+        if (waits) client_block_pipeline(c, r);
         return;
     }
     if (cmd->kind == CMD_IS_ONCE) {
@@ -187,7 +187,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
     if (cmd->flags & CMD_WRITE) client_note_write(c, g->id);
     struct crash_note note = {.on_crash = last_reply_to_client, .ctx = c};
     crash_note_push(&note);
-    enum eval_result ran = replica_evaluate(g, cmd, a, options, &c->reply_buf, &barrier);
+    enum eval_result ran = replica_evaluate(g, cmd, a, options, &c->replies.buf, &barrier);
     crash_note_pop(&note);
     switch (ran) {
     case EVAL_DONE:
@@ -205,7 +205,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
     case EVAL_NEEDS_CREDIT: break;
     case EVAL_LONG_RUNNING:
         (void)dispatch_later(c, cmd, a, g, slot, false);
-        c->pipeline_blocker->long_running = !options.cheap_only;
+        c->pipeline_blocker->offload.long_running = !options.cheap_only;
         break;
     case EVAL_CROSS_GROUP: script_note_cross_group(n, cmd, a, true); txn_begin(c, cmd, a, false);
     }
@@ -228,11 +228,7 @@ void dispatch_retry(struct request *r)
     struct node *n = r->node;
     const struct group *g = route_keys(n, r->command, &r->args, &r->slot);
     client_restart_timing(r->client, r);
-    r->sent = r->begun = r->refused = r->gave_up = r->maybe_executed = r->lock_blocked =
-        r->long_running = false;
-    r->misses = 0;
-    r->age = 0;
-    r->barrier = BARRIER_NONE;
+    request_reset_attempt(r);
     request_set_deadline(r, n->now + REQUEST_DEADLINE);
     request_set_parked(r, false);
     if (!g) {
@@ -247,9 +243,9 @@ void dispatch_traced(struct client *c, const struct command *cmd, const struct c
                      struct group *g, int32_t slot)
 {
     struct request *r = make_request(c, cmd, a, g, slot);
-    r->traced = true;
-    r->began = io_now(c->node->io);
+    r->trace.enabled = true;
+    r->trace.began = io_now(c->node->io);
     request_wait(r, g);
-    c->pipeline_blocker = r;
+    client_block_pipeline(c, r);
     group_signal(g, WAIT_ANY_REASON);
 }

@@ -106,7 +106,7 @@ bool blocked_wait_first(struct client *c, const struct command *cmd, const struc
 /* Called when a client's request has its reply. Returns true if the request is a blocking command
  * that found nothing: the reply is then withheld, and the request waits for its keys. */
 bool blocked_on_reply(struct request *r);
-/* Cancels the wait of a request and frees r->blocked, which must not be NULL. */
+/* Cancels the wait of a request and frees r->frontend.blocked, which must not be NULL. */
 void blocked_free(struct request *r);
 /* Returns true if the request is waiting for its keys to become ready. `r` may be NULL. */
 bool blocked_is_waiting(const struct request *r);

@@ -33,8 +33,9 @@ static void close_connection(struct io_conn *conn, bool flush)
 
 static struct scraper *oldest(const struct node *n)
 {
-    return list_empty(&n->http_clients) ? NULL
-                                        : LIST_OF(n->http_clients.next, struct scraper, link);
+    return list_empty(&n->frontend.http_clients)
+               ? NULL
+               : LIST_OF(n->frontend.http_clients.next, struct scraper, link);
 }
 
 static void opened(void *ctx, struct io_conn *conn)
@@ -43,10 +44,12 @@ static void opened(void *ctx, struct io_conn *conn)
     struct scraper *s = mem_alloc(sizeof *s);
     int count = 0;
     node_begin_event(n);
-    for (struct list *l = n->http_clients.next; l != &n->http_clients; l = l->next) count++;
+    for (struct list *l = n->frontend.http_clients.next; l != &n->frontend.http_clients;
+         l = l->next)
+        count++;
     if (count == SCRAPERS_MAX) close_connection(oldest(n)->conn, false);
     *s = (struct scraper){.conn = conn, .connected_at = n->now};
-    list_push(&n->http_clients, &s->link);
+    list_push(&n->frontend.http_clients, &s->link);
     io_conn_set_user(conn, s);
     io_conn_set_limit(conn, HEAD_MAX);
 }
@@ -80,8 +83,9 @@ static const char *handle_request(struct node *n, const struct io_conn *conn, co
     if (strncmp(head, "GET ", 4) != 0) return "501 Not Implemented";
     if (is_path(head, "/healthz")) return "200 OK";
     if (is_path(head, "/readyz"))
-        return n->active && !n->stopping && cluster_has_any_leader(n) ? "200 OK"
-                                                                      : "503 Service Unavailable";
+        return n->lifecycle.active && !n->frontend.shutdown.stopping && cluster_has_any_leader(n)
+                   ? "200 OK"
+                   : "503 Service Unavailable";
     if (!is_path(head, "/metrics")) return "404 Not Found";
     const struct user *u = auth_protected_mode_rejects(n, conn) ? NULL : user_of(n, conn, head);
     if (!u) return "401 Unauthorized\r\nWWW-Authenticate: Basic realm=\"synod\"";
@@ -122,6 +126,6 @@ void http_tick(struct node *n)
 
 void http_free(struct node *n)
 {
-    if (n->http_listener) io_unlisten(n->io, n->http_listener);
+    if (n->listeners.http) io_unlisten(n->io, n->listeners.http);
     while (oldest(n)) close_connection(oldest(n)->conn, false);
 }

@@ -21,7 +21,7 @@ static const char *port_of(const char *address)
 
 static void info_server(struct node *n, struct buf *out)
 {
-    uint64_t up = (n->now - n->started_at) / (1000 * MS);
+    uint64_t up = (n->now - n->lifecycle.started_at) / (1000 * MS);
     buf_printf(out,
                "redis_version:7.2.0\r\nsynod_version:" SYNOD_VERSION
                "\r\nredis_mode:%s\r\nos:Linux\r\narch_bits:64\r\n",
@@ -29,8 +29,8 @@ static void info_server(struct node *n, struct buf *out)
     buf_printf(out,
                "multiplexing_api:%s\r\nprocess_id:%ld\r\nrun_id:%s\r\ntcp_port:%s\r\n"
                "server_time_usec:%lld\r\n",
-               n->config.backend_name ? n->config.backend_name : "?", (long)getpid(), n->run_id,
-               port_of(n->listen), (long long)n->wall_ms * 1000);
+               n->config.backend_name ? n->config.backend_name : "?", (long)getpid(),
+               n->cluster.run_id, port_of(n->advertised.client), (long long)n->wall_ms * 1000);
     buf_printf(out,
                "uptime_in_seconds:%llu\r\nuptime_in_days:%llu\r\nhz:100\r\nnode_id:%u\r\n"
                "cluster_id:%016llx\r\n",
@@ -38,19 +38,21 @@ static void info_server(struct node *n, struct buf *out)
                (unsigned long long)n->identity.cluster);
     buf_printf(out, "cluster_version:%u\r\ncluster_version_max:%u\r\n", node_cluster_version(n),
                node_cluster_version_max(n));
-    if (n->host_info.certificate_expiry_s)
+    if (n->frontend.host_info.certificate_expiry_s)
         buf_printf(out, "tls_certificate_expiry:%lld\r\n",
-                   (long long)n->host_info.certificate_expiry_s);
-    buf_printf(out, "audit_enabled:%d\r\naudit_lost_bytes:%llu\r\n", n->config.audit != NULL,
-               (unsigned long long)n->host_info.audit_lost_bytes);
+                   (long long)n->frontend.host_info.certificate_expiry_s);
+    buf_printf(out, "audit_enabled:%d\r\naudit_lost_bytes:%llu\r\n",
+               n->config.callbacks.audit != NULL,
+               (unsigned long long)n->frontend.host_info.audit_lost_bytes);
     buf_printf(out, "clock_offset_ms:%lld\r\n", (long long)clock_correction_ms(&n->clock));
 }
 
 static void info_clients(struct node *n, struct buf *out)
 {
     buf_printf(out, "connected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:%u\r\n",
-               n->client_count, n->config.clients_max, n->deferred_clients + n->blocked_count);
-    const struct tracking *t = n->tracking;
+               n->clients.count, n->config.clients_max,
+               n->clients.deferred_count + n->clients.blocked_count);
+    const struct tracking *t = n->frontend.tracking;
     buf_printf(out,
                "tracking_clients:%zu\r\ntracking_total_keys:%zu\r\ntracking_total_items:%llu\r\n"
                "tracking_total_prefixes:%llu\r\n",
@@ -60,7 +62,9 @@ static void info_clients(struct node *n, struct buf *out)
 
 uint64_t info_memory_bytes(struct node *n)
 {
-    return n->config.resident_bytes ? n->config.resident_bytes(n->config.ctx, UINT64_MAX) : 0;
+    return n->config.callbacks.resident_bytes
+               ? n->config.callbacks.resident_bytes(n->config.callbacks.ctx, UINT64_MAX)
+               : 0;
 }
 
 static void info_memory(struct node *n, struct buf *out)
@@ -94,7 +98,7 @@ static void info_persistence(struct node *n, struct buf *out)
     buf_printf(out,
                "loading:%d\r\naof_enabled:1\r\nrdb_changes_since_last_save:0\r\n"
                "rdb_bgsave_in_progress:0\r\naof_last_write_status:ok\r\n",
-               !n->active); /* ioredis waits until `loading` is 0 */
+               !n->lifecycle.active); /* ioredis waits until `loading` is 0 */
     buf_printf(out,
                "wal_records:%llu\r\nwal_bytes:%llu\r\nwal_writes:%llu\r\nwal_segments:%llu\r\n"
                "wal_segment_bytes:%llu\r\nwal_segments_recycled:%llu\r\n",
@@ -105,7 +109,7 @@ static void info_persistence(struct node *n, struct buf *out)
                "wal_write_us_avg:%llu\r\nwal_write_us_max:%llu\r\ndisk_full:%d\r\n"
                "wal_reserve_bytes:%llu\r\n",
                (unsigned long long)(s.writes ? s.write_ns_total / s.writes / 1000 : 0),
-               (unsigned long long)s.write_ns_max / 1000, n->wal_full,
+               (unsigned long long)s.write_ns_max / 1000, n->wal_status.full,
                (unsigned long long)s.reserve_bytes);
     buf_printf(out, "wal_write_us:%llu\r\ndisk_free_bytes:%lld\r\n",
                (unsigned long long)s.write_ns_total / 1000, (long long)io_disk_free_bytes(n->io));
@@ -133,8 +137,8 @@ static void info_overload(const struct node *n, struct buf *out)
         const char *name;
         uint64_t value;
     } fields[] = {{"lock_conflicts", n->stats.lock_conflicts},
-                  {"transaction_queue_length", n->txn_queue.waiting},
-                  {"transactions_queued", n->txn_queue.arrivals},
+                  {"transaction_queue_length", n->coordinator.txn_queue.waiting},
+                  {"transactions_queued", n->coordinator.txn_queue.arrivals},
                   {"refused_overload", n->stats.refused_overload},
                   {"refused_locked", n->stats.refused_locked},
                   {"refused_no_leader", n->stats.refused_no_leader},
@@ -150,7 +154,7 @@ static void info_stats(struct node *n, struct buf *out)
                "total_connections_received:%llu\r\ntotal_commands_processed:%llu\r\n"
                "instantaneous_ops_per_sec:%llu\r\ntotal_net_input_bytes:%llu\r\n",
                (unsigned long long)s->connections, (unsigned long long)s->commands,
-               (unsigned long long)n->ops_per_s, (unsigned long long)s->net_in);
+               (unsigned long long)n->loop.ops_per_s, (unsigned long long)s->net_in);
     buf_printf(out,
                "rejected_connections:%llu\r\nslow_clients_closed:%llu\r\n"
                "commands_evaluated:%llu\r\ncommands_forwarded:%llu\r\n"
@@ -185,7 +189,7 @@ static void info_stats(struct node *n, struct buf *out)
     for (int i = DENIED_COMMAND; i <= DENIED_AUTH; i++)
         buf_printf(out, "acl_access_denied_%s:%llu\r\n", denied[i],
                    (unsigned long long)s->denied[i]);
-    const struct pubsub_bus *bus = n->pubsub;
+    const struct pubsub_bus *bus = n->pubsub.bus;
     buf_printf(out,
                "pubsub_channels:%u\r\npubsub_patterns:%u\r\npubsubshard_channels:%u\r\n"
                "pubsub_dropped:%llu\r\n",
@@ -221,8 +225,8 @@ static void info_replication(struct node *n, struct buf *out)
         const struct group *g = n->group[i];
         here += g->px != NULL;
         leads += g->leading;
-        suspect += g->suspect != REPLICA_HEALTHY;
-        without_source += g->suspect && g->no_successor;
+        suspect += g->rebuild.suspect != REPLICA_HEALTHY;
+        without_source += g->rebuild.suspect && g->rebuild.no_successor;
         offset += g->leading ? paxos_chosen(g->px) : 0;
         for (int m = 0; m < g->config.count && g->leading; m++)
             if (node_is_reachable(n, g->config.member[m].node))
@@ -234,7 +238,8 @@ static void info_replication(struct node *n, struct buf *out)
                "role:master\r\nconnected_slaves:%u\r\nmaster_replid:%s\r\n"
                "master_repl_offset:%llu\r\nlocal_replicas:%u\r\ngroups_led:%u\r\n"
                "replication_factor:%u\r\n",
-               followers, n->run_id, (unsigned long long)offset, here, leads, n->ring.replicas);
+               followers, n->cluster.run_id, (unsigned long long)offset, here, leads,
+               n->ring.replicas);
     buf_printf(out, "replicas_to_rebuild:%u\r\nreplicas_without_source:%u\r\n", suspect,
                without_source);
     for (uint32_t i = 0; i < n->group_count; i++) {
@@ -300,7 +305,7 @@ static void info_snapshots(struct node *n, struct buf *out)
                (unsigned long long)s->db_snapshots_created,
                (unsigned long long)s->db_snapshots_aborted,
                (unsigned long long)(s->freeze_last_ns / 1000),
-               (unsigned long long)(s->freeze_max_ns / 1000), n->pin_count);
+               (unsigned long long)(s->freeze_max_ns / 1000), n->replicas.pin_count);
 }
 
 static unsigned long long ppm(uint64_t used, uint64_t limit)

@@ -90,7 +90,7 @@ static void finish(struct job_request *c)
         jobs_call_numbers(c->node, "synod|job", "FORGET", &c->id, 1, (struct bytes){0}, NULL, NULL);
     job_request_free(c);
     fetch_next_result(r->node);
-    r->children = 0;
+    request_release_parent(r);
     request_done(r);
 }
 
@@ -542,7 +542,7 @@ static struct job_request *job_request_new(struct client *client, const struct c
                               .op = (uint8_t)op,
                               .began = client->node->now,
                               .until = UINT64_MAX};
-    c->r->children = 1; /* this module completes the request, so the router must not */
+    request_claim_parent(c->r);
     list_push(&c->node->jobs->client_commands, &c->link);
     return c;
 }

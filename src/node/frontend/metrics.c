@@ -48,7 +48,7 @@ static void put_groups(struct node *n, struct buf *out)
         for (uint8_t db = 0; db < g->shard->key_counts.dbs; db++)
             keys[db] += g->shard->key_counts.db[db].keys;
         buf_printf(out, "synod_group_commands_total{group=\"%u\",slots=\"%u-%u\"} %llu\n", i,
-                   g->slot_lo, g->slot_hi - 1, (unsigned long long)g->load);
+                   g->slot_lo, g->slot_hi - 1, (unsigned long long)g->load.total);
     }
     metrics_head(out, "redis_db_keys");
     for (int db = 0; db < KEYS_DATABASES; db++)
@@ -65,7 +65,7 @@ void metrics_put(struct node *n, struct buf *out)
     struct buf info = {0};
     info_put(n, &(struct cmd_args){.count = 1}, &info);
     metrics_head(out, "redis_up");
-    buf_printf(out, "redis_up %d\n", n->active);
+    buf_printf(out, "redis_up %d\n", n->lifecycle.active);
     for (const struct info_field *f = info_fields; f->type != INFO_END; f++)
         if (f->name && f->metric) put_field(f, buf_bytes(&info), out);
     buf_deinit(&info);

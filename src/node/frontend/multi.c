@@ -238,8 +238,8 @@ static void exec_send(struct client *c, const struct command *cmd, const struct 
         dispatch_keyed(c, cmd, a, traced, out);
     } else if (route_group(c, cmd, a, &slot, out) || slot == SLOT_CROSS_GROUP) {
         txn_begin(c, cmd, a, traced);
-        c->pipeline_blocker->selects = true;
-        c->pipeline_blocker->selected = dbs.last;
+        c->pipeline_blocker->frontend.purpose = PURPOSE_SELECT;
+        c->pipeline_blocker->frontend.selected = dbs.last;
     }
     c->db = dbs.before;
 }
@@ -250,7 +250,7 @@ void multi_on_exec_reply(struct request *r)
     struct parsed_reply got = request_outcome(r), lines = got;
     bool traced = c->last_command->kind == CMD_IS_TRACE;
     for (struct parsed_reply item; traced && reply_parse_next(&lines, &item);) got = item;
-    if (got.type == REPLY_TYPE_ARRAY) c->db = r->selected;
+    if (got.type == REPLY_TYPE_ARRAY) c->db = r->frontend.selected;
     /* the client's current database is unknown */
     if (got.status == REPLY_STATUS_UNKNOWN) c->closing = true;
 }
@@ -365,7 +365,7 @@ static void watch_groups(struct client *c, const struct cmd_args *a)
     struct node *n = c->node;
     struct request *r = request_new_parent(c, command_named("synod|watch-all"), a);
     bool *sent = mem_zalloc(n->group_count * sizeof *sent);
-    r->watching = true;
+    r->frontend.purpose = PURPOSE_WATCH;
     for (uint32_t i = 2; i < a->count; i++) {
         uint32_t group = n->slot_group[slot_of(a->v[i])];
         if (!sent[group]) watch_part(r, a, group);
@@ -376,7 +376,6 @@ static void watch_groups(struct client *c, const struct cmd_args *a)
 
 void multi_watch_keys(struct client *c, const struct cmd_args *a, struct reply *out)
 {
-    struct node *n = c->node;
     int32_t slot;
     if (c->multi && c->multi->active) {
         reply_error(out, "ERR WATCH inside MULTI is not allowed");
@@ -396,14 +395,14 @@ void multi_watch_keys(struct client *c, const struct cmd_args *a, struct reply *
     struct group *g = route_group(c, cmd, &inner, &slot, out);
     if (g) {
         struct request *r = client_queue_request(c);
-        if (c->request_count == 1) c->request_epoch = n->leader_epoch;
+        client_note_request_epoch(c);
         request_set_command(r, cmd, &inner, c->version);
         r->group = g->id;
-        r->watching = true;
+        r->frontend.purpose = PURPOSE_WATCH;
         r->keyed = true;
         r->slot = (uint16_t)slot;
         request_wait(r, g);
-        c->pipeline_blocker = r;
+        client_block_pipeline(c, r);
         group_signal(g, WAIT_ANY_REASON);
     } else if (slot == SLOT_CROSS_GROUP) {
         watch_groups(c, &inner);

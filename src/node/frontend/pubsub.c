@@ -23,7 +23,7 @@ static void confirm(const struct local_context *l, struct request *r, const stru
 static struct request *confirmation_request(struct local_context *l)
 {
     struct request *r = pubsub_reply_after_sync(l->c, l->cmd);
-    client_reply_at(l->c, l->c->reply_count - 1)->silent = false;
+    client_reply_at(l->c, l->c->replies.count - 1)->silent = false;
     l->c->pushes_after = r->seq + 1;
     return r;
 }
@@ -50,7 +50,7 @@ static void unsubscribe(struct local_context *l)
     uint8_t kind = (uint8_t)l->handler->variant;
     struct request *r = confirmation_request(l);
     for (uint32_t i = 1; i < l->a->count; i++) {
-        subscriber_remove(l->c, topic_find(l->n->pubsub, kind, l->a->v[i]));
+        subscriber_remove(l->c, topic_find(l->n->pubsub.bus, kind, l->a->v[i]));
         confirm(l, r, &l->a->v[i]);
     }
     for (struct topic *t; l->a->count == 1 && (t = subscriber_first(l->c, kind));) {
@@ -74,7 +74,7 @@ static uint32_t subscribers(const struct local_context *l, const struct topic *t
 /* PUBSUB CHANNELS and SHARDCHANNELS list the topics. PUBSUB NUMPAT replies with their number. */
 static void topics(struct local_context *l)
 {
-    const struct list *all = &l->n->pubsub->topics[l->handler->variant];
+    const struct list *all = &l->n->pubsub.bus->topics[l->handler->variant];
     size_t count = 0, before = l->out->out->size;
     bool named = l->handler->variant != TOPIC_PATTERN;
     struct glob_meter meter = {0};
@@ -104,7 +104,7 @@ static void numsub(struct local_context *l)
     reply_array(l->out, 2 * (size_t)(l->a->count - 2));
     for (uint32_t i = 2; i < l->a->count; i++) {
         reply_bulk(l->out, l->a->v[i]);
-        reply_i64(l->out, subscribers(l, topic_find(l->n->pubsub, (uint8_t)l->handler->variant,
+        reply_i64(l->out, subscribers(l, topic_find(l->n->pubsub.bus, (uint8_t)l->handler->variant,
                                                     l->a->v[i])));
     }
 }

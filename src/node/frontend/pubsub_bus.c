@@ -36,7 +36,7 @@ static struct peer *connected_peer(const struct node *n, uint16_t id)
 
 static void records_send(struct peer *p)
 {
-    struct buf *rows = &p->node->pubsub->peer[p->id].records;
+    struct buf *rows = &p->node->pubsub.bus->peer[p->id].records;
     if (!rows->size) return;
     size_t begun = wire_begin(&p->out_frames, WIRE_PUBSUB);
     buf_append_bytes(&p->out_frames, buf_bytes(rows));
@@ -46,7 +46,7 @@ static void records_send(struct peer *p)
 
 static struct buf *record_begin(struct peer *p, uint8_t type)
 {
-    struct buf *rows = &p->node->pubsub->peer[p->id].records;
+    struct buf *rows = &p->node->pubsub.bus->peer[p->id].records;
     if (rows->size >= FRAME_BYTES) records_send(p);
     buf_u8(rows, type);
     return rows;
@@ -74,7 +74,7 @@ static void send_changes(struct pubsub_bus *bus, struct peer *p)
         send_count(p, LIST_OF(l, struct topic, changed));
     if (!fresh && !pp->ack_due && !bus->round_due) return;
     struct buf *row = record_begin(p, 'r');
-    buf_u64(row, p->node->pubsub_round);
+    buf_u64(row, p->node->pubsub.round);
     buf_u64(row, pp->received_round);
     buf_u8(row, (uint8_t)(bus->lagging | bus->tracking << 1));
     pp->ack_due = false;
@@ -107,14 +107,14 @@ static void add_nodes(void *ctx, struct topic *t)
 static void route(struct node *n, const struct message *message, int64_t *steps)
 {
     uint64_t nodes = 0;
-    if (!topics_search(n->pubsub, &(struct topic_search){0}, message, steps, add_nodes, &nodes))
+    if (!topics_search(n->pubsub.bus, &(struct topic_search){0}, message, steps, add_nodes, &nodes))
         nodes = UINT64_MAX;
-    if (nodes & 1) enqueue(n->pubsub, message);
+    if (nodes & 1) enqueue(n->pubsub.bus, message);
     for (uint16_t i = 1; i <= n->node_id_max; i++) {
         struct peer *p = connected_peer(n, i);
-        if (!p || (n->pubsub->peer[i].received_round && !(nodes >> i & 1))) continue;
+        if (!p || (n->pubsub.bus->peer[i].received_round && !(nodes >> i & 1))) continue;
         if (backlog_bytes(p) > QUEUE_MAX / 2)
-            n->pubsub->dropped++; /* leave the rest of the buffer for replication */
+            n->pubsub.bus->dropped++; /* leave the rest of the buffer for replication */
         else
             message_put(record_begin(p, 'n'), message);
     }
@@ -122,14 +122,14 @@ static void route(struct node *n, const struct message *message, int64_t *steps)
 
 bool pubsub_is_lagging(const struct node *n)
 {
-    bool just_started = n->now < n->started_at + STARTUP_CONNECT_NS;
+    bool just_started = n->now < n->lifecycle.started_at + STARTUP_CONNECT_NS;
     for (uint16_t i = 1; i <= n->node_id_max; i++) {
         const struct peer *p = n->peers[i];
-        if (p && (p->out_ready ? backlog_bytes(p) > LAG_BYTES || n->pubsub->peer[i].lagging
+        if (p && (p->out_ready ? backlog_bytes(p) > LAG_BYTES || n->pubsub.bus->peer[i].lagging
                                : just_started))
             return true;
     }
-    return n->pubsub->lagging;
+    return n->pubsub.bus->lagging;
 }
 
 /* ---- receiving from other nodes ---- */
@@ -140,18 +140,18 @@ static void receive_count(struct peer *p, struct reader *r)
     struct bytes name = reader_blob(r);
     uint32_t count = (uint32_t)reader_varint(r);
     r->bad |= kind >= TOPIC_KINDS;
-    if (!r->bad) topic_set_remote_count(p->node->pubsub, kind, name, p->id, count);
+    if (!r->bad) topic_set_remote_count(p->node->pubsub.bus, kind, name, p->id, count);
 }
 
 static void receive_round(struct peer *p, struct reader *r)
 {
-    struct pubsub_peer *pp = &p->node->pubsub->peer[p->id];
+    struct pubsub_peer *pp = &p->node->pubsub.bus->peer[p->id];
     uint64_t round = reader_u64(r);
     pp->ack_due |= round != pp->received_round;
     pp->received_round = round;
     uint64_t echoed = reader_u64(r);
     /* a later round is from before a restart */
-    pp->acked_round = echoed <= p->node->pubsub_round ? echoed : 0;
+    pp->acked_round = echoed <= p->node->pubsub.round ? echoed : 0;
     uint8_t flags = reader_u8(r);
     pp->lagging = flags & 1;
     p->node->invalidation.enabled |= pp->tracking = flags & 2;
@@ -170,7 +170,7 @@ bool pubsub_on_frame(struct peer *p, struct bytes payload)
         else if (type == 's')
             tracking_invalidate(p->node, reader_blob(&r));
         else if (type == 'n' && message_next(&r, &message))
-            enqueue(p->node->pubsub, &message);
+            enqueue(p->node->pubsub.bus, &message);
         else
             return false;
     }
@@ -193,7 +193,7 @@ static void forget_node(struct pubsub_bus *bus, uint16_t node)
 
 void pubsub_peer_lost(struct peer *p)
 {
-    forget_node(p->node->pubsub, p->id);
+    forget_node(p->node->pubsub.bus, p->id);
 }
 
 /* ---- delivery to subscribers ---- */
@@ -242,10 +242,10 @@ static void deliver(struct pubsub_bus *bus)
 
 struct request *pubsub_reply_after_sync(struct client *c, const struct command *cmd)
 {
-    struct pubsub_bus *bus = c->node->pubsub;
+    struct pubsub_bus *bus = c->node->pubsub.bus;
     struct request *r = request_new_parent(c, cmd, &(struct cmd_args){0});
-    r->children = 1; /* this module completes the request, so the router must not */
-    r->cursor = ++c->node->pubsub_round;
+    request_claim_parent(r);
+    r->fanout.cursor = ++c->node->pubsub.round;
     bus->round_due = true;
     list_push(&bus->awaiting_round, &r->link);
     return r;
@@ -258,18 +258,18 @@ static bool all_acked(struct node *n, uint64_t round)
     for (uint16_t i = 1; i <= n->node_id_max && !MUTANT(MUTANT_SUBSCRIBED_EARLY); i++) {
         bool counts = connected_peer(n, i)
                           ? node_is_reachable(n, i)
-                          : n->peers[i] && n->now < n->started_at + STARTUP_CONNECT_NS;
-        if (counts && n->pubsub->peer[i].acked_round < round) return false;
+                          : n->peers[i] && n->now < n->lifecycle.started_at + STARTUP_CONNECT_NS;
+        if (counts && n->pubsub.bus->peer[i].acked_round < round) return false;
     }
     return true;
 }
 
 static void finish_synced_requests(struct node *n)
 {
-    while (!list_empty(&n->pubsub->awaiting_round)) {
-        struct request *r = LIST_OF(n->pubsub->awaiting_round.next, struct request, link);
-        if (!all_acked(n, r->cursor) && !node_due(n, r->deadline)) return;
-        r->children = 0;
+    while (!list_empty(&n->pubsub.bus->awaiting_round)) {
+        struct request *r = LIST_OF(n->pubsub.bus->awaiting_round.next, struct request, link);
+        if (!all_acked(n, r->fanout.cursor) && !node_due(n, r->deadline)) return;
+        request_release_parent(r);
         request_done(r);
     }
 }
@@ -278,7 +278,7 @@ static void finish_synced_requests(struct node *n)
  * gap since the last loop iteration. */
 static bool receives_all_invalidations(struct node *n)
 {
-    struct pubsub_bus *bus = n->pubsub;
+    struct pubsub_bus *bus = n->pubsub.bus;
     bool all = true;
     for (uint16_t i = 1; i <= n->node_id_max; i++) {
         const struct peer *p = connected_peer(n, i);
@@ -291,7 +291,7 @@ static bool receives_all_invalidations(struct node *n)
     }
     if (!bus->tracking_resync) return all;
     bus->tracking_resync = false;
-    bus->tracking_since_round = n->pubsub_round += !bus->round_due;
+    bus->tracking_since_round = n->pubsub.round += !bus->round_due;
     bus->round_due = true;
     return n->node_id_max == 1;
 }
@@ -301,28 +301,28 @@ static bool receives_all_invalidations(struct node *n)
 static uint64_t send_invalidations(struct node *n, uint16_t id, struct bytes keys)
 {
     static const uint64_t all = INVALIDATE_ALL;
-    struct pubsub_peer *pp = &n->pubsub->peer[id];
+    struct pubsub_peer *pp = &n->pubsub.bus->peer[id];
     struct peer *p = connected_peer(n, id);
     bool fits = p && backlog_bytes(p) + keys.size < QUEUE_MAX / 2;
     if (fits && (pp->missed_invalidations || keys.size))
         buf_blob(record_begin(p, 's'), pp->missed_invalidations ? bytes_of(&all, 8) : keys);
     pp->missed_invalidations = !fits && (pp->missed_invalidations || keys.size);
-    return node_is_reachable(n, id) ? pp->acked_round : n->pubsub_round;
+    return node_is_reachable(n, id) ? pp->acked_round : n->pubsub.round;
 }
 
 static void flush_invalidations(struct node *n)
 {
-    struct pubsub_bus *bus = n->pubsub;
+    struct pubsub_bus *bus = n->pubsub.bus;
     struct bytes keys = buf_bytes(&n->invalidation.keys);
-    bool tracks = n->tracking->trackers.count > 0;
+    bool tracks = n->frontend.tracking->trackers.count > 0;
     if (keys.size || (tracks != bus->tracking && !bus->round_due))
-        n->pubsub_round++, bus->round_due = true;
+        n->pubsub.round++, bus->round_due = true;
     bus->tracking_resync |= tracks && !bus->tracking;
     bus->tracking = tracks;
     tracking_invalidate(n, keys);
     tracking_end_iteration(n, !tracks || receives_all_invalidations(n));
-    n->invalidation.enabled = tracks || n->tracking->keys.count;
-    uint64_t all_acked_round = n->pubsub_round;
+    n->invalidation.enabled = tracks || n->frontend.tracking->keys.count;
+    uint64_t all_acked_round = n->pubsub.round;
     for (uint16_t i = 1; i <= n->node_id_max; i++) {
         if (!bus->peer[i].tracking || !n->peers[i]) continue;
         uint64_t acked_round = send_invalidations(n, i, keys);
@@ -330,19 +330,20 @@ static void flush_invalidations(struct node *n)
         n->invalidation.enabled = true;
     }
     if (all_acked_round > n->invalidation.acked_round)
-        n->invalidation.acked_round = all_acked_round, n->replies_ready = true;
+        n->invalidation.acked_round = all_acked_round, node_mark_replies_ready(n);
     buf_deinit(&n->invalidation.keys);
 }
 
 bool pubsub_end_iteration(struct node *n)
 {
-    struct pubsub_bus *bus = n->pubsub;
+    struct pubsub_bus *bus = n->pubsub.bus;
     struct message message;
-    if (n->messages.size) {
+    if (n->pubsub.messages.size) {
         int64_t steps = ITERATION_STEPS_MAX;
-        for (struct reader r = reader_of(buf_bytes(&n->messages)); message_next(&r, &message);)
+        for (struct reader r = reader_of(buf_bytes(&n->pubsub.messages));
+             message_next(&r, &message);)
             if (message.kind != MESSAGE_KEY_READ) route(n, &message, &steps);
-        buf_deinit(&n->messages);
+        buf_deinit(&n->pubsub.messages);
     }
     if (bus->queue.size) {
         io_set_activity(n->io, "delivering pub/sub messages", UINT32_MAX);
@@ -382,28 +383,28 @@ static uint64_t audience_count(const struct audience *a, struct view *v, uint8_t
 
 void pubsub_init(struct node *n)
 {
-    struct pubsub_bus *bus = n->pubsub = mem_zalloc(sizeof *bus);
+    struct pubsub_bus *bus = n->pubsub.bus = mem_zalloc(sizeof *bus);
     bus->audience.count = audience_count;
-    n->subscribers = &bus->audience;
+    n->pubsub.subscribers = &bus->audience;
     bus->seed = n->identity.history.id[0];
     tracking_init(n);
     /* A random start keeps the rounds of this process apart from those that peers may still echo
      * from before a restart, and still allows more than 2^63 rounds. */
-    n->pubsub_round = n->identity.history.id[0] >> 1;
+    n->pubsub.round = n->identity.history.id[0] >> 1;
     for (int kind = 0; kind < TOPIC_KINDS; kind++) list_init(&bus->topics[kind]);
     list_init(&bus->changed), list_init(&bus->awaiting_round);
 }
 
 void pubsub_free(struct node *n)
 {
-    struct pubsub_bus *bus = n->pubsub;
+    struct pubsub_bus *bus = n->pubsub.bus;
     if (!bus) return;
     for (struct list *l; (l = list_pop(&bus->changed));)
         topic_free_if_unused(bus, LIST_OF(l, struct topic, changed));
     for (uint16_t i = 1; i <= n->node_id_max; i++) forget_node(bus, i);
     map_deinit(&bus->by_name);
     tracking_end_iteration(n, true);
-    mem_free(n->tracking), buf_deinit(&n->invalidation.keys);
-    buf_deinit(&bus->queue), buf_deinit(&n->messages);
+    mem_free(n->frontend.tracking), buf_deinit(&n->invalidation.keys);
+    buf_deinit(&bus->queue), buf_deinit(&n->pubsub.messages);
     mem_free(bus);
 }

@@ -28,8 +28,8 @@ static void restore_task_free(struct restore_task *u)
 
 void restore_free_all(struct node *n)
 {
-    while (!list_empty(&n->restores))
-        restore_task_free(LIST_OF(n->restores.next, struct restore_task, link));
+    while (!list_empty(&n->frontend.restores))
+        restore_task_free(LIST_OF(n->frontend.restores.next, struct restore_task, link));
 }
 
 static void run(void *ctx)
@@ -59,10 +59,10 @@ static void begin(struct client *c, struct bytes payload)
         .node = n, .client = c, .payload = buf_copy(payload), .now_ms = n->wall_ms};
     u->work = (struct io_work){.run = run, .done = done, .ctx = u, .client_waiting = true};
     buf_u8(&u->commands, RESTORE_COMMANDS);
-    list_push(&n->restores, &u->link);
+    list_push(&n->frontend.restores, &u->link);
     c->restore = u;
     c->stalled = true;
-    c->stalled_for_functions = false;
+    c->script_wait.for_functions = false;
     io_work(n->io, &u->work);
 }
 

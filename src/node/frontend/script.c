@@ -80,15 +80,14 @@ void script_deinit(struct node *n)
 static void stall(struct client *c)
 {
     c->stalled = true;
-    c->script_fetched = c->script_failed = false;
-    if (!c->stalled_since) c->stalled_since = c->node->now;
+    c->script_wait.fetch = SCRIPT_FETCH_UNFINISHED;
+    if (!c->script_wait.since) c->script_wait.since = c->node->now;
 }
 
 static void unstall(struct client *c, bool failed)
 {
     c->stalled = false;
-    c->script_fetched = true;
-    c->script_failed = failed;
+    c->script_wait.fetch = failed ? SCRIPT_FETCH_FAILED : SCRIPT_FETCH_DONE;
     client_update_pause(c);
 }
 
@@ -97,9 +96,9 @@ void script_client_closed(struct client *c)
 {
     struct node *n = c->node;
     if (!c->stalled) return;
-    for (struct list *l = n->requests.next; l != &n->requests; l = l->next) {
+    for (struct list *l = n->router.requests.next; l != &n->router.requests; l = l->next) {
         struct request *r = LIST_OF(l, struct request, all);
-        if (r->done && r->done_ctx == c) r->done = NULL;
+        if (r->callback.done && r->callback.ctx == c) r->callback.done = NULL;
     }
 }
 
@@ -178,9 +177,9 @@ static void on_functions_reply(void *ctx, struct parsed_reply got)
     }
     *(good ? &s->requested_at : &s->failed_at) = s->pending_since;
     s->pending_since = 0;
-    for (struct list *l = n->clients.next; l != &n->clients; l = l->next) {
+    for (struct list *l = n->clients.all.next; l != &n->clients.all; l = l->next) {
         struct client *c = LIST_OF(l, struct client, link);
-        if (c->stalled && c->stalled_for_functions) unstall(c, !good);
+        if (c->stalled && c->script_wait.for_functions) unstall(c, !good);
     }
 }
 
@@ -204,11 +203,12 @@ static enum resolve_result resolve_function(struct client *c, struct bytes *name
     const struct script_name *found = function_named(s, *name);
     bool changed = s->requested_at <= s->changed_at;
     bool fresh = s->requested_at && !changed && n->now < s->requested_at + LIBRARY_CACHE_NS;
-    bool fetched_since_stall = c->stalled_since && !changed && s->requested_at >= c->stalled_since;
-    if (c->script_failed) return RESOLVE_REJECTED;
+    bool fetched_since_stall =
+        c->script_wait.since && !changed && s->requested_at >= c->script_wait.since;
+    if (c->script_wait.fetch == SCRIPT_FETCH_FAILED) return RESOLVE_REJECTED;
     if (!fetched_since_stall && !(fresh && found)) {
         stall(c);
-        c->stalled_for_functions = true;
+        c->script_wait.for_functions = true;
         fetch_functions(n);
         return RESOLVE_STALLED;
     }
@@ -241,7 +241,7 @@ static void fetch_body(struct client *c, struct bytes sha)
         lower[i] = (char)(d >= 'A' && d <= 'F' ? d + 32 : d);
     }
     stall(c);
-    c->stalled_for_functions = false;
+    c->script_wait.for_functions = false;
     send_to_meta_group(c->node, "synod|script", bytes_of(lower, sizeof lower), on_body_reply, c);
 }
 
@@ -253,9 +253,10 @@ static enum resolve_result resolve_sha(struct client *c, struct bytes *name, str
         *sha = body;
         return RESOLVE_READY;
     }
-    if (c->script_failed) return RESOLVE_REJECTED;
+    if (c->script_wait.fetch == SCRIPT_FETCH_FAILED) return RESOLVE_REJECTED;
     /* the leader then replies NOSCRIPT */
-    if (c->script_fetched || sha->size != SHA1_HEX) return RESOLVE_READY;
+    if (c->script_wait.fetch != SCRIPT_FETCH_UNFINISHED || sha->size != SHA1_HEX)
+        return RESOLVE_READY;
     fetch_body(c, *sha);
     return RESOLVE_STALLED;
 }
@@ -310,7 +311,7 @@ enum resolve_result script_resolve(struct client *c, const struct command *cmd, 
 
 void script_reset_lookup(struct client *c)
 {
-    c->stalled_since = 0;
-    c->script_fetched = c->script_failed = false;
+    c->script_wait.since = 0;
+    c->script_wait.fetch = SCRIPT_FETCH_UNFINISHED;
     restore_cancel(c);
 }

@@ -22,7 +22,7 @@ static void pong_as_message(struct local_context *l)
  * send commands. */
 static void local_ping(struct local_context *l)
 {
-    if (!l->n->active)
+    if (!l->n->lifecycle.active)
         reply_error(l->out, TEXT_NOT_JOINED);
     else if (l->a->count > 2)
         reply_error(l->out, "ERR wrong number of arguments for 'ping' command");
@@ -193,7 +193,7 @@ static void local_hello(struct local_context *l)
     if (name.size) copy_to_string(c->name, sizeof c->name, name);
     c->version = l->out->version = version;
     /* pushes in the new version must follow this reply */
-    c->pushes_after = c->reply_seq + c->reply_count + 1;
+    c->pushes_after = c->replies.seq + c->replies.count + 1;
     reply_map(l->out, 7);
     reply_bulk_str(l->out, "server"), reply_bulk_str(l->out, "redis");
     reply_bulk_str(l->out, "version"), reply_bulk_str(l->out, "7.2.0");
@@ -220,7 +220,7 @@ static void local_readonly(struct local_context *l)
                             "lag twice a second, so below 600 most reads go to the leader");
     } else {
         client_set_readonly(l->c);
-        l->c->lag_max_ms = (uint32_t)ms;
+        l->c->follower_reads.lag_max_ms = (uint32_t)ms;
         reply_ok(l->out);
     }
 }
@@ -302,11 +302,11 @@ static void local_shutdown(struct local_context *l)
     if (options > ABORT || both) {
         reply_error(l->out, ERR_SYNTAX);
     } else if (options == ABORT) {
-        reply_error(l->out, l->n->shutdown_requested
+        reply_error(l->out, l->n->frontend.shutdown.requested
                                 ? "ERR the shutdown has already begun and cannot be aborted"
                                 : "ERR No shutdown in progress.");
     } else {
-        l->n->shutdown_requested = true;
+        l->n->frontend.shutdown.requested = true;
         l->c->closing = true;
     }
 }
@@ -364,7 +364,7 @@ static void local_waitaof(struct local_context *l)
     } else {
         request_wait_replicas(l->c, command_named("wait"), &(struct cmd_args){v, 3},
                               (uint64_t)timeout)
-            ->wait_disks = true;
+            ->wait.disks = true;
     }
 }
 
@@ -526,7 +526,7 @@ static void local_slowlog_len(struct local_context *l)
 
 static void local_slowlog_reset(struct local_context *l)
 {
-    l->n->slow_count = 0;
+    l->n->frontend.slowlog.count = 0;
     reply_ok(l->out);
 }
 
@@ -610,7 +610,7 @@ static void bind_handler(struct node *n, const char *name, const struct local_ha
 {
     const struct command *cmd = command_named(name);
     ASSERT(cmd && cmd->flags & CMD_LOCAL);
-    n->server_commands[command_index(cmd)] = row;
+    n->frontend.server_commands[command_index(cmd)] = row;
 }
 
 static void bind_help(void *ctx, const struct command *cmd)
@@ -629,7 +629,7 @@ void local_handlers_init(struct node *n)
                                          client_handlers,   cluster_handlers,  config_handlers,
                                          job_handlers,      shutdown_handlers, pubsub_handlers,
                                          snapshot_handlers, tracking_handlers};
-    n->server_commands = mem_zalloc(command_rows() * sizeof *n->server_commands);
+    n->frontend.server_commands = mem_zalloc(command_rows() * sizeof *n->frontend.server_commands);
     for (size_t i = 0; i < sizeof all / sizeof *all; i++)
         for (const struct local_handler *row = all[i]; row->name; row++)
             bind_handler(n, row->name, row);

@@ -72,7 +72,7 @@ uint32_t shutdown_notify_clients(struct node *n)
     uint32_t notified = 0;
     if (n->config.redirect || n->config.no_client_handoff)
         return 0; /* redirected clients keep their own slot map */
-    for (struct list *l = n->clients.next; l != &n->clients; l = l->next) {
+    for (struct list *l = n->clients.all.next; l != &n->clients.all; l = l->next) {
         struct client *c = LIST_OF(l, struct client, link);
         bool opted_in = c->handoff == CLIENT_HANDOFF_ON || c->handoff == CLIENT_HANDOFF_NO_ADDRESS;
         uint16_t target = opted_in && may_move(c) ? pick_target_node(n, c) : 0;
@@ -90,7 +90,7 @@ static bool transfer_leaderships(struct node *n)
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];
         if (g->leading && !paxos_transferring(g->px)) group_hand_over_to_best(g);
-        any |= g->leading && (g->successor || paxos_transferring(g->px));
+        any |= g->leading && (g->leadership.successor || paxos_transferring(g->px));
     }
     return any;
 }
@@ -99,13 +99,13 @@ static bool transfer_leaderships(struct node *n)
 static bool waits_for_nothing(const struct client *c)
 {
     const struct request *r = client_first_request(c);
-    bool too_late = c->node->now > c->node->shutdown.since + TXN_START_TIMEOUT_NS;
-    return blocked_is_waiting(r) || (too_late && r && c->reply_count == 1 && txn_is_queued(r));
+    bool too_late = c->node->now > c->node->frontend.shutdown.since + TXN_START_TIMEOUT_NS;
+    return blocked_is_waiting(r) || (too_late && r && c->replies.count == 1 && txn_is_queued(r));
 }
 
 static void close_clients(struct node *n)
 {
-    for (struct list *l = n->clients.next, *next; l != &n->clients; l = next) {
+    for (struct list *l = n->clients.all.next, *next; l != &n->clients.all; l = next) {
         struct client *c = LIST_OF(l, struct client, link);
         next = l->next;
         c->closing = true;
@@ -118,30 +118,30 @@ void node_resign(struct node *n)
     node_begin_event(n);
     node_log(n, LOG_LEVEL_INFO,
              "shutting down: handing leaderships and clients over to other nodes");
-    n->shutdown.since = n->now;
-    n->stopping = true;
-    n->state_at = 0;
+    n->frontend.shutdown.since = n->now;
+    n->frontend.shutdown.stopping = true;
+    node_send_state_now(n);
     (void)transfer_leaderships(n);
 }
 
 bool node_stop(struct node *n)
 {
-    struct shutdown_state *v = &n->shutdown;
-    if (!n->stopping) node_resign(n);
+    struct shutdown_state *v = &n->frontend.shutdown;
+    if (!n->frontend.shutdown.stopping) node_resign(n);
     node_begin_event(n);
     if (!node_every(n, &v->check_at, TICK)) return false;
     bool leads = transfer_leaderships(n);
-    if (n->client_listener) {
+    if (n->listeners.client) {
         if ((shutdown_notify_clients(n) || leads) && n->now < v->since + MOVE_SECONDS * 1000 * MS)
             return false;
-        io_unlisten(n->io, n->client_listener);
-        if (n->tls_listener) io_unlisten(n->io, n->tls_listener);
-        n->client_listener = n->tls_listener = NULL;
+        io_unlisten(n->io, n->listeners.client);
+        if (n->listeners.tls) io_unlisten(n->io, n->listeners.tls);
+        n->listeners.client = n->listeners.tls = NULL;
         v->since = v->busy_at = n->now;
     }
     close_clients(n);
-    if (n->client_count || !list_empty(&n->evaluated_requests) || !list_empty(&n->txns) ||
-        v->peer_commands != n->stats.forwarded_in)
+    if (n->clients.count || !list_empty(&n->router.evaluated) ||
+        !list_empty(&n->coordinator.txns) || v->peer_commands != n->stats.forwarded_in)
         v->busy_at = n->now;
     v->peer_commands = n->stats.forwarded_in;
     bool done = n->now > v->busy_at + QUIET_PERIOD_NS || n->now > v->since + FINISH_TIMEOUT_NS;

@@ -79,7 +79,7 @@ struct snapshot_lookup {
 
 static void finish(struct request *r)
 {
-    r->children = 0;
+    request_release_parent(r);
     request_done(r);
 }
 
@@ -88,7 +88,7 @@ static void on_lookup_reply(void *ctx, struct parsed_reply got)
     struct snapshot_lookup *q = ctx;
     struct reply out = {&q->r->reply, q->r->version};
     struct db_snapshot_meta s;
-    if (q->node->dead) {
+    if (q->node->lifecycle.dead) {
         mem_free(q);
         return;
     }
@@ -106,7 +106,7 @@ static struct request *new_request(struct client *c, const struct command *cmd,
                                    const struct cmd_args *a)
 {
     struct request *r = request_new_parent(c, cmd, a);
-    r->children = 1; /* this module completes the request, so the router must not */
+    request_claim_parent(r);
     return r;
 }
 
@@ -199,7 +199,7 @@ static void on_list_reply(void *ctx, struct parsed_reply got)
 {
     struct snapshot_lookup *q = ctx;
     struct reply out = {&q->r->reply, q->r->version};
-    if (q->node->dead) {
+    if (q->node->lifecycle.dead) {
         mem_free(q);
         return;
     }
@@ -310,8 +310,8 @@ static void scan_free(struct scan *s)
 
 void snapshot_scans_free(struct node *n)
 {
-    while (!list_empty(&n->snapshot_scans))
-        scan_free(LIST_OF(n->snapshot_scans.next, struct scan, link));
+    while (!list_empty(&n->frontend.snapshot_scans))
+        scan_free(LIST_OF(n->frontend.snapshot_scans.next, struct scan, link));
 }
 
 static bool scan_filter(void *ctx, struct bytes key, uint8_t type)
@@ -498,7 +498,7 @@ static void scan(struct local_context *l)
     /* parse again, so that the pattern points into the request's copy */
     (void)get_options(&s->r->args, s, l->out);
     s->cursor = cursor;
-    list_push(&s->node->snapshot_scans, &s->link);
+    list_push(&s->node->frontend.snapshot_scans, &s->link);
     snapshot_open(s->node, snapshot_id, lo, hi, scan_opened, s);
 }
 
@@ -520,7 +520,7 @@ static void part(struct local_context *l)
                        .part = true,
                        .of_value = {.from = (uint64_t)from, .bytes_max = PART_BYTES}};
     s->r = new_request(l->c, l->cmd, l->a);
-    list_push(&s->node->snapshot_scans, &s->link);
+    list_push(&s->node->frontend.snapshot_scans, &s->link);
     snapshot_open(s->node, snapshot_id, lo, hi, scan_opened, s);
 }
 
@@ -531,7 +531,7 @@ static void databases(struct local_context *l)
     if (!get_name(l->a, &snapshot_id, l->out) || !get_split(l->a->v[3], &lo, &hi, l->out)) return;
     struct scan *s = mem_zalloc(sizeof *s);
     *s = (struct scan){.node = l->n, .r = new_request(l->c, l->cmd, l->a), .lists_databases = true};
-    list_push(&s->node->snapshot_scans, &s->link);
+    list_push(&s->node->frontend.snapshot_scans, &s->link);
     snapshot_open(s->node, snapshot_id, lo, hi, scan_opened, s);
 }
 

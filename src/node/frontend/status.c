@@ -15,22 +15,22 @@ void status_report(struct node *n, struct wire_report *r)
     *r = (struct wire_report){.wal_bytes = s.segments * n->config.wal_segment_bytes,
                               .disk_free_bytes = (uint64_t)io_disk_free_bytes(n->io),
                               .memory_bytes = info_memory_bytes(n),
-                              .ops_per_s = n->ops_per_s,
-                              .uptime_s = (n->now - n->started_at) / (1000 * MS),
+                              .ops_per_s = n->loop.ops_per_s,
+                              .uptime_s = (n->now - n->lifecycle.started_at) / (1000 * MS),
                               .uring = n->config.backend_name &&
                                        strcmp(n->config.backend_name, "io_uring") == 0};
-    r->epoch = n->ring_known ? n->ring.epoch : 0;
-    r->write_us = n->health.write_us;
-    r->slow_wal = n->health.slow_wal.unhealthy;
-    r->partitioned = n->health.partitioned.unhealthy;
-    r->disk_full = n->health.disk_full.unhealthy;
-    r->stopping = n->stopping;
+    r->epoch = n->cluster.map.known ? n->ring.epoch : 0;
+    r->write_us = n->cluster.health.write_us;
+    r->slow_wal = n->cluster.health.slow_wal.unhealthy;
+    r->partitioned = n->cluster.health.partitioned.unhealthy;
+    r->disk_full = n->cluster.health.disk_full.unhealthy;
+    r->stopping = n->frontend.shutdown.stopping;
     r->wall_ms = clock_local(&n->clock, (int64_t)(n->now / MS));
-    r->reachable_nodes = n->health.reachable_nodes;
+    r->reachable_nodes = n->cluster.health.reachable_nodes;
     r->workers = tasks_slots(n);
     struct tasks_load load = tasks_load(n);
     r->tasks = load.running + load.waiting;
-    r->pins = n->pin_count;
+    r->pins = n->replicas.pin_count;
     r->disk_bytes = n->config.engine ? n->config.engine->ops->disk_bytes(n->config.engine) : 0;
 }
 
@@ -56,9 +56,10 @@ static const char *node_state(struct node *n, uint16_t id)
     if (!plain) return ring_node_state_name(state);
     if (!node_is_up(n, id)) return "down";
     bool here = id == n->identity.node;
-    if (here ? n->health.slow_wal.unhealthy : n->peers[id]->report.slow_wal) return "slow";
-    if (here ? n->health.disk_full.unhealthy : n->peers[id]->report.disk_full) return "full";
-    return (here ? n->health.partitioned.unhealthy : n->peers[id]->report.partitioned)
+    if (here ? n->cluster.health.slow_wal.unhealthy : n->peers[id]->report.slow_wal) return "slow";
+    if (here ? n->cluster.health.disk_full.unhealthy : n->peers[id]->report.disk_full)
+        return "full";
+    return (here ? n->cluster.health.partitioned.unhealthy : n->peers[id]->report.partitioned)
                ? "partitioned"
                : "up";
 }
@@ -76,8 +77,8 @@ static json_t *node_json(struct node *n, uint16_t id)
             follows += n->group[i]->config.member[m].node == id;
     if (follows >= r->leads) follows -= (uint32_t)r->leads;
     uint64_t age = p ? (p->report_at ? (n->now - p->report_at) / MS : 0) : 0;
-    const char *zone = row->zone[0] ? row->zone : p ? p->zone : n->zone;
-    const char *client = p && p->client[0] ? p->client : p ? row->client : n->listen;
+    const char *zone = row->zone[0] ? row->zone : p ? p->zone : n->advertised.zone;
+    const char *client = p && p->client[0] ? p->client : p ? row->client : n->advertised.client;
     return json_pack("{s:i, s:s, s:s, s:s, s:s, s:b, s:b, s:i, s:I, s:I, s:I, s:I, s:I, s:I, s:I, "
                      "s:I, s:I, s:I, s:I, s:I, s:s}",
                      "id", (int)id, "address", client, "peer", row->peer, "zone",
@@ -121,8 +122,8 @@ static json_t *replica_json(struct group *g, const struct paxos_member *m, uint6
     json_t *j = json_pack("{s:i, s:i, s:s, s:b, s:I, s:I}", "node", (int)m->node, "replica",
                           (int)m->replica, "role", role_name(g, m), "votes",
                           m->role != PAXOS_LEARNER, "applied", (json_int_t)applied, "lag", lag);
-    if (self && g->suspect)
-        json_object_set_new(j, "rebuild", json_string(g->suspect_reason));
+    if (self && g->rebuild.suspect)
+        json_object_set_new(j, "rebuild", json_string(g->rebuild.reason));
     else if (self && !g->shard && paxos_is_voter(g->px))
         json_object_set_new(j, "rebuild",
                             json_string("its data is being copied from another replica"));
@@ -185,7 +186,7 @@ static json_t *group_json(struct group *g)
         (json_int_t)(g->shard ? (uint64_t)g->shard->keys
                               : placement_driver_group_keys(g->node, g->id)),
         "ops_per_s",
-        (json_int_t)(g->leading ? g->load_rate : placement_driver_group_load(g->node, g->id)),
+        (json_int_t)(g->leading ? g->load.rate : placement_driver_group_load(g->node, g->id)),
         "replicas", replicas);
     if (json_array_size(target))
         json_object_set_new(j, "target", target);
@@ -207,8 +208,8 @@ static bool group_exists(const struct group *g)
 static bool member_is_healthy(struct group *g, const struct paxos_member *m)
 {
     const struct group_peer *gp = g->px ? group_peer(g, m->node) : NULL;
-    bool suspect =
-        m->node == g->node->identity.node ? g->suspect != REPLICA_HEALTHY : gp && gp->suspect;
+    bool suspect = m->node == g->node->identity.node ? g->rebuild.suspect != REPLICA_HEALTHY
+                                                     : gp && gp->suspect;
     return node_is_up(g->node, m->node) && !suspect;
 }
 
@@ -216,7 +217,7 @@ static const char *cluster_state(struct node *n)
 {
     const char *state = "ok";
     if (n->identity.rolled_back) return "refused"; /* see disk_rollback.c */
-    if (!n->active) return "joining";
+    if (!n->lifecycle.active) return "joining";
     if (cluster_leaderless_groups(n)) return "failing";
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
@@ -241,11 +242,11 @@ void status_json(struct node *n, struct buf *out)
         "version", SYNOD_VERSION, "epoch", (json_int_t)n->ring.epoch, "state", cluster_state(n),
         "self", (int)n->identity.node, "replicas", (int)n->ring.replicas, "dead_node_timeout_ms",
         (json_int_t)n->ring.dead_node_timeout_ms, "moves_max", (int)n->ring.moves_max, "split_keys",
-        (json_int_t)n->ring.split_keys, "snapshot_pins", (json_int_t)n->pin_count, "nodes", nodes,
-        "groups", groups);
-    if (n->host_info.certificate_expiry_s)
+        (json_int_t)n->ring.split_keys, "snapshot_pins", (json_int_t)n->replicas.pin_count, "nodes",
+        nodes, "groups", groups);
+    if (n->frontend.host_info.certificate_expiry_s)
         json_object_set_new(json_object_get(whole, "cluster"), "certificate_expiry_s",
-                            json_integer(n->host_info.certificate_expiry_s));
+                            json_integer(n->frontend.host_info.certificate_expiry_s));
     status_aliases_fill(whole);
     char *text = json_dumps(whole, JSON_COMPACT);
     if (text) buf_append_bytes(out, bytes_str(text));

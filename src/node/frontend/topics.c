@@ -84,7 +84,7 @@ bool topics_search(const struct pubsub_bus *p, struct topic_search *s,
 
 static void add_local_count(struct client *c, struct topic *t, uint32_t delta)
 {
-    struct pubsub_bus *p = c->node->pubsub;
+    struct pubsub_bus *p = c->node->pubsub.bus;
     p->used[t->kind] -= t->local_count > 0;
     t->local_count += delta;
     p->used[t->kind] += t->local_count > 0;
@@ -94,7 +94,7 @@ static void add_local_count(struct client *c, struct topic *t, uint32_t delta)
 
 void subscriber_add(struct client *c, uint8_t kind, struct bytes name)
 {
-    struct topic *t = topic_of(c->node->pubsub, kind, name);
+    struct topic *t = topic_of(c->node->pubsub.bus, kind, name);
     if (!c->subscriber) {
         c->subscriber = mem_zalloc(sizeof *c->subscriber);
         for (int i = 0; i < TOPIC_KINDS; i++) list_init(&c->subscriber->subscriptions[i]);

@@ -27,9 +27,9 @@ struct tracked {
 
 void tracking_init(struct node *n)
 {
-    n->tracking = mem_zalloc(sizeof *n->tracking);
-    n->tracking->keys_max = KEYS_MAX;
-    list_init(&n->tracking->broadcast), list_init(&n->tracking->oldest);
+    n->frontend.tracking = mem_zalloc(sizeof *n->frontend.tracking);
+    n->frontend.tracking->keys_max = KEYS_MAX;
+    list_init(&n->frontend.tracking->broadcast), list_init(&n->frontend.tracking->oldest);
 }
 
 /* ---- sending invalidations ---- */
@@ -69,14 +69,14 @@ static bool batch_add(struct tracker *t, struct bytes key, uint64_t writer)
 
 static void invalidate_key(struct node *n, struct tracked *k, uint64_t writer)
 {
-    struct tracking *all = n->tracking;
+    struct tracking *all = n->frontend.tracking;
     struct bytes key = {k->key, k->size};
     for (struct reader r = reader_of(buf_bytes(&k->ids));
          writer != INVALIDATE_ALL && reader_remaining(&r);) {
         struct tracker *t = map_get(&all->trackers, reader_u64(&r));
         if (t && !t->bcast && batch_add(t, key, writer)) send_invalidation(t);
     }
-    (void)map_remove(&all->keys, hash64(key, n->pubsub->seed));
+    (void)map_remove(&all->keys, hash64(key, n->pubsub.bus->seed));
     all->items -= k->ids.size / 8;
     all->bytes -= sizeof *k + k->size + k->ids.capacity;
     list_remove(&k->link);
@@ -88,13 +88,13 @@ static void invalidate_key(struct node *n, struct tracked *k, uint64_t writer)
  * the remaining keys may cause redundant invalidations later. */
 static void invalidate_all(struct node *n)
 {
-    struct tracking *all = n->tracking;
+    struct tracking *all = n->frontend.tracking;
     uint64_t id;
     void *value;
     for (size_t at = 0; map_next(&all->trackers, &at, &id, &value);) {
         struct tracker *t = value;
         t->batch.size = t->batched = 0;
-        if (t->client->reply_seq > t->seq) send_invalidation(t);
+        if (t->client->replies.seq > t->seq) send_invalidation(t);
     }
     for (int i = 0; i < EVICT_MAX && all->keys.count; i++)
         invalidate_key(n, LIST_OF(all->oldest.next, struct tracked, link), INVALIDATE_ALL);
@@ -117,13 +117,13 @@ static void broadcast(struct tracker *t, struct bytes key, uint64_t writer)
 
 void tracking_invalidate(struct node *n, struct bytes keys)
 {
-    struct tracking *all = n->tracking;
+    struct tracking *all = n->frontend.tracking;
     struct reader r = reader_of(keys);
     while (all->trackers.count && reader_remaining(&r) && !r.bad) {
         uint64_t writer = reader_u64(&r);
         if (writer == INVALIDATE_ALL) return invalidate_all(n);
         struct bytes key = reader_blob(&r);
-        uint64_t hash = hash64(key, n->pubsub->seed);
+        uint64_t hash = hash64(key, n->pubsub.bus->seed);
         struct tracked *k = map_get(&all->keys, hash);
         all->written_at[hash % TRACKING_RECENT_WRITES] = n->now;
         if (k) invalidate_key(n, k, writer);
@@ -143,14 +143,15 @@ static bool is_over_limit(const struct tracking *all)
 
 void tracking_end_iteration(struct node *n, bool complete)
 {
-    struct tracking *all = n->tracking;
+    struct tracking *all = n->frontend.tracking;
     complete |= MUTANT(MUTANT_INVALIDATION_IGNORES_PARTITION);
     if (complete == all->degraded || (!complete && node_due(n, all->flush_at))) {
         all->degraded = !complete;
         all->flush_at = n->now + FLUSH_INTERVAL_NS;
         invalidate_all(n);
     }
-    for (int i = 0; is_over_limit(all) && (i < EVICT_MAX || all->bytes > BYTES_MAX || n->dead); i++)
+    for (int i = 0;
+         is_over_limit(all) && (i < EVICT_MAX || all->bytes > BYTES_MAX || n->lifecycle.dead); i++)
         invalidate_key(n, LIST_OF(all->oldest.next, struct tracked, link), 0);
     if (!all->keys.count) map_deinit(&all->keys);
 }
@@ -160,8 +161,8 @@ void tracking_end_iteration(struct node *n, bool complete)
 static void track_key(void *ctx, struct bytes key)
 {
     const struct client *c = ctx;
-    struct tracking *all = c->node->tracking;
-    uint64_t hash = hash64(key, c->node->pubsub->seed);
+    struct tracking *all = c->node->frontend.tracking;
+    uint64_t hash = hash64(key, c->node->pubsub.bus->seed);
     struct tracked *k = map_get(&all->keys, hash);
     if (!k) {
         k = mem_zalloc(sizeof *k + key.size);
@@ -188,7 +189,7 @@ void tracking_on_command(struct client *c, const struct command *cmd, const stru
     /* pushes must not queue behind a command that may block forever */
     if (!cmd->fn || (cmd->blocks_on && !reads)) return;
     if (!MUTANT(MUTANT_INVALIDATION_BEFORE_REPLY))
-        c->pushes_after = c->reply_seq + c->reply_count + 1;
+        c->pushes_after = c->replies.seq + c->replies.count + 1;
     if (t->bcast || t->optin != t->caching) return;
     if (cmd->flags & CMD_SCRIPT) t->scripts_until = c->session ? UINT64_MAX : c->pushes_after;
     if (reads && cmd->first) (void)command_keys(cmd, a, track_key, c);
@@ -197,8 +198,8 @@ void tracking_on_command(struct client *c, const struct command *cmd, const stru
 static void track_script_read(void *ctx, struct bytes key)
 {
     const struct request *r = ctx;
-    uint64_t at =
-        r->node->tracking->written_at[hash64(key, r->node->pubsub->seed) % TRACKING_RECENT_WRITES];
+    uint64_t at = r->node->frontend.tracking
+                      ->written_at[hash64(key, r->node->pubsub.bus->seed) % TRACKING_RECENT_WRITES];
     at >= r->arrived_at ? (void)batch_add(r->client->tracker, key, 0) : track_key(r->client, key);
 }
 
@@ -227,10 +228,10 @@ static uint64_t prefix_count(const struct tracker *t)
 
 void tracking_begin(struct client *c, const struct tracker *options)
 {
-    struct tracking *all = c->node->tracking;
+    struct tracking *all = c->node->frontend.tracking;
     struct tracker *t = mem_dup(options, sizeof *t);
     t->client = c;
-    t->seq = c->tracker ? c->tracker->seq : c->reply_seq + c->reply_count;
+    t->seq = c->tracker ? c->tracker->seq : c->replies.seq + c->replies.count;
     t->scripts_until = c->tracker ? c->tracker->scripts_until : 0;
     tracking_end(c);
     c->tracker = t;
@@ -242,7 +243,7 @@ void tracking_begin(struct client *c, const struct tracker *options)
 
 void tracking_end(struct client *c)
 {
-    struct tracking *all = c->node->tracking;
+    struct tracking *all = c->node->frontend.tracking;
     struct tracker *t = c->tracker;
     if (!t) return;
     (void)map_remove(&all->trackers, c->id);

@@ -14,11 +14,11 @@
 static void reserve_disk_space(struct node *n, size_t memory)
 {
     struct engine *e = n->config.engine;
-    if (e && n->now >= n->engine_bytes_at) {
-        n->engine_bytes_at = n->now + ENGINE_SIZE_INTERVAL;
-        n->engine_bytes = e->ops->disk_bytes(e);
+    if (e && n->now >= n->storage.flush.engine_bytes_at) {
+        n->storage.flush.engine_bytes_at = n->now + ENGINE_SIZE_INTERVAL;
+        n->storage.flush.engine_bytes = e->ops->disk_bytes(e);
     }
-    uint64_t compaction = (n->engine_bytes + memory) / COMPACTION_RESERVE_DIVISOR;
+    uint64_t compaction = (n->storage.flush.engine_bytes + memory) / COMPACTION_RESERVE_DIVISOR;
     wal_set_reserve(n->wal, memory,
                     compaction < COMPACTION_RESERVE_MAX ? compaction : COMPACTION_RESERVE_MAX);
 }
@@ -32,7 +32,7 @@ static void reclaim_run(void *ctx) /* on a pool thread */
 static void reclaim_done(void *ctx)
 {
     struct node *n = ctx;
-    n->reclaiming = false;
+    n->storage.flush.reclaiming = false;
 }
 
 /* Deletes are still accepted on a full disk, but they free space only after a flush and a
@@ -40,12 +40,12 @@ static void reclaim_done(void *ctx)
 static void reclaim_disk_space(struct node *n, struct group *largest)
 {
     struct engine *e = n->config.engine;
-    n->reclaim_at = n->now + RECLAIM_EVERY;
+    n->storage.flush.reclaim_at = n->now + RECLAIM_EVERY;
     if (largest) (void)group_flush(largest);
-    if (!e || !e->ops->reclaim || n->reclaiming) return;
-    n->reclaiming = true;
-    n->reclaim = (struct io_work){.run = reclaim_run, .done = reclaim_done, .ctx = n};
-    io_work(n->io, &n->reclaim);
+    if (!e || !e->ops->reclaim || n->storage.flush.reclaiming) return;
+    n->storage.flush.reclaiming = true;
+    n->storage.flush.reclaim = (struct io_work){.run = reclaim_run, .done = reclaim_done, .ctx = n};
+    io_work(n->io, &n->storage.flush.reclaim);
 }
 
 /* Flushes the largest memtable if all memtables together are too large. If the WAL is too long,
@@ -56,36 +56,38 @@ void groups_flush_tick(struct node *n)
     struct group *largest = NULL;
     uint32_t oldest;
     bool flushing = false;
-    if (n->applied_bytes == n->applied_bytes_at_check && !n->memtables_over_limit && !n->wal_full &&
+    if (n->replicas.applied_bytes == n->storage.flush.applied_bytes_at_check &&
+        !n->storage.flush.memtables_over_limit && !n->wal_status.full &&
         !wal_pressure(n->wal, &oldest))
         return; /* nothing was applied, and no work is pending */
-    if (!node_every(n, &n->flush_check_at, CHECK_INTERVAL)) return;
-    n->applied_bytes_at_check = n->applied_bytes;
+    if (!node_every(n, &n->storage.flush.check_at, CHECK_INTERVAL)) return;
+    n->storage.flush.applied_bytes_at_check = n->replicas.applied_bytes;
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];
-        if (!g->shard || g->dropping) continue;
+        if (!g->shard || g->lifecycle.dropping) continue;
         flushing |= layers_flushing(g->shard->layers);
         total += layers_memory(g->shard->layers);
-        if (n->now < g->flush_retry_at) continue;
+        if (n->now < g->retention.flush_retry_at) continue;
         if (!largest || layers_memory(g->shard->layers) > layers_memory(largest->shard->layers))
             largest = g;
     }
-    n->memtables_over_limit = total > n->config.memtable_bytes;
-    bool was_full = n->write_stall;
-    n->write_stall = total > MEMTABLE_STALL_FACTOR * n->config.memtable_bytes;
-    for (uint32_t i = 0; was_full && !n->write_stall && i < n->group_count; i++)
+    n->storage.flush.memtables_over_limit = total > n->config.memtable_bytes;
+    bool was_full = n->storage.flush.write_stall;
+    n->storage.flush.write_stall = total > MEMTABLE_STALL_FACTOR * n->config.memtable_bytes;
+    for (uint32_t i = 0; was_full && !n->storage.flush.write_stall && i < n->group_count; i++)
         group_mark_active(n->group[i]);
     reserve_disk_space(n, total);
     if (flushing) return; /* one at a time */
     bool begun = false;
-    if (n->memtables_over_limit && largest) {
+    if (n->storage.flush.memtables_over_limit && largest) {
         begun = group_flush(largest);
     } else if (wal_pressure(n->wal, &oldest) && oldest < n->group_count &&
-               n->group[oldest]->shard && !n->group[oldest]->dropping &&
-               n->now >= n->group[oldest]->flush_retry_at) {
+               n->group[oldest]->shard && !n->group[oldest]->lifecycle.dropping &&
+               n->now >= n->group[oldest]->retention.flush_retry_at) {
         struct group *g = n->group[oldest];
         begun = group_flush(g);
         if (!begun) group_update_wal_floor(g);
     }
-    if (!begun && n->wal_full && n->now >= n->reclaim_at) reclaim_disk_space(n, largest);
+    if (!begun && n->wal_status.full && n->now >= n->storage.flush.reclaim_at)
+        reclaim_disk_space(n, largest);
 }

@@ -16,11 +16,11 @@ struct group *group_get_or_create(struct node *n, uint32_t id)
         g->node = n;
         g->id = n->group_count;
         g->term = (uint32_t)n->config.age.counters & ~1u; /* even while this node does not lead */
-        list_init(&g->waiting);
+        list_init(&g->queue.waiting);
         list_init(&g->pins);
         list_init(&g->expiry.link);
-        list_init(&g->batching);
-        g->tick_timer.fire = n->replica_hooks->on_timer;
+        list_init(&g->schedule.batching);
+        g->schedule.tick_timer.fire = n->hooks.replica->on_timer;
         group_mark_active(g);
         n->group[n->group_count++] = g;
     }
@@ -30,7 +30,7 @@ struct group *group_get_or_create(struct node *n, uint32_t id)
 bool group_has_unflushed_merge(const struct group *g)
 {
     for (uint32_t i = 0; i < g->node->group_count; i++)
-        if (g->node->group[i]->merged_into == g) return true;
+        if (g->node->group[i]->lifecycle.merged_into == g) return true;
     return false;
 }
 
@@ -48,10 +48,10 @@ void groups_update_routes(struct node *n)
         const struct group *g = n->group[i];
         bool merged = g->row.merge_id && g->slot_hi > g->row.slot_hi;
         bool known = g->row.state == RING_GROUP_SERVING && !merged;
-        if (known || !g->shard || g->dropping || ring_is_merged_away(&g->row)) continue;
+        if (known || !g->shard || g->lifecycle.dropping || ring_is_merged_away(&g->row)) continue;
         for (uint32_t s = g->slot_lo; s < g->slot_hi; s++) n->slot_group[s] = i;
     }
-    n->leader_epoch++;
+    node_note_leader_change(n);
     for (uint32_t i = 0; i < n->group_count; i++) {
         replica_wake_all(n->group[i]);
         group_signal(n->group[i], WAIT_ANY_REASON);

@@ -7,14 +7,15 @@ bool node_group(struct node *n, uint32_t group, struct node_group_view *out)
     struct group *g = group_find(n, group);
     if (!g || !g->px) return false;
     *out = (struct node_group_view){.leader_node = group_leader_node(g),
-                                    .is_leader = n->active && paxos_role(g->px) == PAXOS_LEADER,
+                                    .is_leader =
+                                        n->lifecycle.active && paxos_role(g->px) == PAXOS_LEADER,
                                     .serving = group_serves(g),
                                     .promised = paxos_promised(g->px),
                                     .chosen = paxos_chosen(g->px),
                                     .accepted = paxos_next_position(g->px) - 1,
                                     .log_first = wal_first(n->wal, group),
                                     .installing = g->shard == NULL,
-                                    .suspect = g->suspect != REPLICA_HEALTHY,
+                                    .suspect = g->rebuild.suspect != REPLICA_HEALTHY,
                                     .replica = g->replica,
                                     .slot_lo = g->slot_lo,
                                     .slot_hi = g->slot_hi,
@@ -53,14 +54,14 @@ bool node_knows_incarnation(const struct node *n, const struct node *of)
 
 bool node_is_active(const struct node *n)
 {
-    return n->active;
+    return n->lifecycle.active;
 }
 
 bool node_ring_row(const struct node *n, uint8_t type, uint32_t id, struct ring_row *out)
 {
     *out = (struct ring_row){.type = type};
     switch (type) {
-    case RING_ROW_SETTINGS: out->settings = n->ring; return n->ring_known;
+    case RING_ROW_SETTINGS: out->settings = n->ring; return n->cluster.map.known;
     case RING_ROW_NODE:
         if (id > RING_NODES_MAX) return false;
         out->node = n->ring_node[id];
@@ -77,10 +78,10 @@ void groups_check(struct node *n)
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];
         if (!g->px) continue;
-        if (n->active) {
+        if (n->lifecycle.active) {
             paxos_check(g->px);
             ASSERT(!g->shard || paxos_chosen(g->px) == g->shard->applied || g->broken ||
-                   g->suspect == REPLICA_LOST);
+                   g->rebuild.suspect == REPLICA_LOST);
             ASSERT(!g->leading || paxos_role(g->px) == PAXOS_LEADER);
         }
         if (g->shard) shard_check(g->shard);

@@ -32,25 +32,25 @@ struct scrub {
 
 void scrub_init(struct node *n)
 {
-    n->scrub = mem_zalloc(sizeof *n->scrub);
-    n->scrub->node = n;
-    n->scrub->at = io_now(n->io) + io_random(n->io) % PAUSE_MAX;
+    n->storage.scrub = mem_zalloc(sizeof *n->storage.scrub);
+    n->storage.scrub->node = n;
+    n->storage.scrub->at = io_now(n->io) + io_random(n->io) % PAUSE_MAX;
 }
 
 void scrub_free(struct node *n)
 {
-    buf_deinit(&n->scrub->damage.lo);
-    buf_deinit(&n->scrub->damage.hi);
-    mem_free(n->scrub->loss);
-    mem_free(n->scrub);
+    buf_deinit(&n->storage.scrub->damage.lo);
+    buf_deinit(&n->storage.scrub->damage.hi);
+    mem_free(n->storage.scrub->loss);
+    mem_free(n->storage.scrub);
 }
 
 void node_scrub(struct node *n)
 {
-    if (n->scrub->urgent) return;
-    n->scrub->urgent = true;
-    n->scrub->cursor = 0;
-    n->scrub->at = n->now;
+    if (n->storage.scrub->urgent) return;
+    n->storage.scrub->urgent = true;
+    n->storage.scrub->cursor = 0;
+    n->storage.scrub->at = n->now;
 }
 
 /* ---- scanning ---- */
@@ -74,7 +74,7 @@ static void mark_damaged(struct scrub *s)
     node_log(n, LOG_LEVEL_ERROR, "%s", s->damage.description);
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];
-        if (!g->px || g->dropping || g->slot_lo > hi || g->slot_hi <= lo) continue;
+        if (!g->px || g->lifecycle.dropping || g->slot_lo > hi || g->slot_hi <= lo) continue;
         g->damaged = true;
         group_rebuild(g, s->damage.description);
     }
@@ -99,8 +99,9 @@ static void scan_done(void *ctx)
 /* Returns true if nothing on this node uses the replica's data and another replica has a copy. */
 static bool may_discard(struct group *g)
 {
-    if (!paxos_installing(g->px) || (g->suspect && g->no_successor)) return false;
-    if (g->installing || g->lifecycle_pending || group_has_unflushed_merge(g)) return false;
+    if (!paxos_installing(g->px) || (g->rebuild.suspect && g->rebuild.no_successor)) return false;
+    if (g->transfer.installing || g->lifecycle.pending || group_has_unflushed_merge(g))
+        return false;
     return !g->shard || !layers_flushing(g->shard->layers);
 }
 
@@ -128,7 +129,7 @@ static void repair_done(void *ctx)
         node_log(n, LOG_LEVEL_WARN,
                  "this node is restarting to reopen its storage engine without the corrupt files; "
                  "the affected replicas are then rebuilt from other nodes");
-        n->restart_requested = true;
+        n->storage.restart_requested = true;
         return;
     }
     for (uint32_t i = 0; i < n->group_count; i++) n->group[i]->damaged = false;
@@ -162,9 +163,10 @@ static void repair(struct scrub *s)
 
 void scrub_tick(struct node *n)
 {
-    struct scrub *s = n->scrub;
+    struct scrub *s = n->storage.scrub;
     const struct engine *e = n->config.engine;
-    if (s->busy || !n->active || n->restart_requested || !e || !e->ops->scrub) return;
+    if (s->busy || !n->lifecycle.active || n->storage.restart_requested || !e || !e->ops->scrub)
+        return;
     if (s->needs_repair && !s->urgent && node_due(n, s->repair_at)) {
         repair(s);
     } else if (node_due(n, s->at)) {

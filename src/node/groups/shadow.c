@@ -25,10 +25,10 @@ struct shadows {
     struct group_shadow *of; /* by group id */
     uint32_t count;          /* number of groups when the last round began */
     uint64_t round_at;       /* 0: no round is planned */
-    uint64_t applied_bytes;  /* node->applied_bytes when the last round began */
+    uint64_t applied_bytes;  /* node->replicas.applied_bytes when the last round began */
     uint64_t stride;         /* one key in this many is looked up */
     bool flush_due;
-    uint64_t trimmed_bytes; /* node->applied_bytes when every group was last flushed */
+    uint64_t trimmed_bytes; /* node->replicas.applied_bytes when every group was last flushed */
     uint32_t trim_left;     /* groups with lower ids must still be flushed to shrink the WAL */
 
     struct layers_shadow *estimate; /* NULL: none is running */
@@ -39,20 +39,21 @@ struct shadows {
 
 void shadows_init(struct node *n)
 {
-    n->shadows = mem_zalloc(sizeof *n->shadows);
-    n->shadows->node = n;
+    n->storage.shadows = mem_zalloc(sizeof *n->storage.shadows);
+    n->storage.shadows->node = n;
 }
 
 void shadows_free(struct node *n)
 {
-    layers_shadow_free(n->shadows->estimate);
-    mem_free(n->shadows->of);
-    mem_free(n->shadows);
+    layers_shadow_free(n->storage.shadows->estimate);
+    mem_free(n->storage.shadows->of);
+    mem_free(n->storage.shadows);
 }
 
 static bool has_data(const struct group *g)
 {
-    return g->shard && !g->dropping && !g->shard->witness && g->shard->applied > g->shard->flushed;
+    return g->shard && !g->lifecycle.dropping && !g->shard->witness &&
+           g->shard->applied > g->shard->flushed;
 }
 
 /* ---- estimating ---- */
@@ -112,7 +113,8 @@ static void round_begin(struct shadows *s)
 
 static uint64_t threshold_bytes(const struct node *n)
 {
-    uint64_t most = n->config.memtable_bytes, least = most / SHARE, share = n->engine_bytes / SHARE;
+    uint64_t most = n->config.memtable_bytes, least = most / SHARE,
+             share = n->storage.flush.engine_bytes / SHARE;
     return share < least ? least : share > most ? most : share;
 }
 
@@ -128,14 +130,14 @@ static bool wal_is_worth_trimming(const struct shadows *s)
     const struct node_config *c = &s->node->config;
     uint64_t unit =
         c->memtable_bytes > c->wal_segment_bytes ? c->memtable_bytes : c->wal_segment_bytes;
-    return s->node->applied_bytes - s->trimmed_bytes >= 2 * unit;
+    return s->node->replicas.applied_bytes - s->trimmed_bytes >= 2 * unit;
 }
 
 static void flush_next_for_wal(struct shadows *s)
 {
     while (s->trim_left) {
         struct group *g = s->node->group[--s->trim_left];
-        if (has_data(g) && s->node->now >= g->flush_retry_at && group_flush(g)) return;
+        if (has_data(g) && s->node->now >= g->retention.flush_retry_at && group_flush(g)) return;
     }
 }
 
@@ -151,18 +153,18 @@ static void flush_most_shadowing(struct shadows *s)
         if (!most || s->of[i].bytes > s->of[most->id].bytes) most = g;
     }
     s->flush_due = most && (total >= threshold_bytes(n) || MUTANT(MUTANT_SHADOW_ALWAYS_FLUSHED));
-    if (s->flush_due && n->now >= most->flush_retry_at) (void)group_flush(most);
+    if (s->flush_due && n->now >= most->retention.flush_retry_at) (void)group_flush(most);
 }
 
 static void round_due(struct shadows *s)
 {
     struct node *n = s->node;
-    uint64_t written = n->applied_bytes - s->applied_bytes;
+    uint64_t written = n->replicas.applied_bytes - s->applied_bytes;
     bool busy = written >= n->config.memtable_bytes; /* then memtables are flushed soon anyway */
     bool quiet = written < n->config.memtable_bytes / SHARE;
-    s->applied_bytes = n->applied_bytes;
+    s->applied_bytes = n->replicas.applied_bytes;
     if (quiet && wal_is_worth_trimming(s)) {
-        s->trimmed_bytes = n->applied_bytes;
+        s->trimmed_bytes = n->replicas.applied_bytes;
         s->trim_left = n->group_count;
     }
     s->round_at = quiet ? 0 : n->now + ROUND_EVERY;
@@ -174,11 +176,12 @@ static void round_due(struct shadows *s)
 
 void shadows_tick(struct node *n)
 {
-    struct shadows *s = n->shadows;
+    struct shadows *s = n->storage.shadows;
     if (s->estimate || MUTANT(MUTANT_SHADOW_NEVER_FLUSHED)) return;
     if ((s->flush_due || s->trim_left) && !is_any_flushing(n)) /* one flush at a time */
         s->trim_left ? flush_next_for_wal(s) : flush_most_shadowing(s);
     if (s->flush_due || s->trim_left) node_schedule_tick(n, 0);
-    if (!s->round_at && n->applied_bytes != s->applied_bytes) s->round_at = n->now + ROUND_EVERY;
+    if (!s->round_at && n->replicas.applied_bytes != s->applied_bytes)
+        s->round_at = n->now + ROUND_EVERY;
     if (s->round_at && node_due(n, s->round_at)) round_due(s);
 }

@@ -32,8 +32,8 @@ static void step_done(void *ctx)
     struct task_attempt *a = ctx;
     node_begin_event(a->node);
     a->working = false;
-    a->records = a->records_done;
-    if (a->state == TASK_RUNNING) a->bytes = a->bytes_done;
+    a->records = a->step.records_done;
+    if (a->state == TASK_RUNNING) a->bytes = a->step.bytes_done;
     attempt_next(a);
 }
 
@@ -51,24 +51,24 @@ static void step_fail(struct task_attempt *a, const char *format, ...)
 static void step_fail(struct task_attempt *a, const char *format, ...)
 {
     va_list args;
-    if (a->failed) return;
-    a->failed = true;
+    if (a->step.failed) return;
+    a->step.failed = true;
     va_start(args, format);
-    (void)vsnprintf(a->error, sizeof a->error, format, args);
+    (void)vsnprintf(a->step.error, sizeof a->step.error, format, args);
     va_end(args);
 }
 
 void attempt_close(struct task_attempt *a)
 {
-    task_engine_free(a->engine);
-    a->engine = NULL;
+    task_engine_free(a->step.engine);
+    a->step.engine = NULL;
 }
 
 static void begin(struct task_attempt *a)
 {
     bool reduces = attempt_is_reduce(a);
-    if (a->engine) return;
-    a->engine = task_engine_new(
+    if (a->step.engine) return;
+    a->step.engine = task_engine_new(
         &(struct task_engine_options){.spec = &a->spec,
                                       .task = {.task = reduces ? a->task - a->maps : a->task,
                                                .attempt = a->number,
@@ -76,21 +76,21 @@ static void begin(struct task_attempt *a)
                                                .partitions = a->reduces,
                                                .reduces = reduces},
                                       .fork_server = a->node->tasks->fork_server,
-                                      .dir = a->node->config.job_dir,
+                                      .dir = a->node->config.jobs.dir,
                                       .out = job_output_put,
-                                      .ctx = a->output});
+                                      .ctx = a->step.output});
 }
 
 static void pump(struct task_attempt *a, int wait_ms)
 {
     char why[TASK_ERROR_MAX];
-    a->engine_state = task_engine_pump(a->engine, wait_ms);
-    struct task_counts counts = task_engine_counts(a->engine);
-    a->records_done = counts.records;
-    if (a->engine_state == TASK_ENGINE_RUNS) return;
-    if (a->engine_state == TASK_ENGINE_FAILED)
-        step_fail(a, "%s", task_engine_error(a->engine));
-    else if (!job_output_end(a->output, why))
+    a->step.engine_state = task_engine_pump(a->step.engine, wait_ms);
+    struct task_counts counts = task_engine_counts(a->step.engine);
+    a->step.records_done = counts.records;
+    if (a->step.engine_state == TASK_ENGINE_RUNS) return;
+    if (a->step.engine_state == TASK_ENGINE_FAILED)
+        step_fail(a, "%s", task_engine_error(a->step.engine));
+    else if (!job_output_end(a->step.output, why))
         step_fail(a, "%s", why);
     attempt_close(a);
 }
@@ -98,8 +98,8 @@ static void pump(struct task_attempt *a, int wait_ms)
 /* Signals the end of input to the engine, once, and lets the engine continue. */
 static void end_input(struct task_attempt *a)
 {
-    if (!a->end_fed) task_engine_end(a->engine);
-    a->end_fed = true;
+    if (!a->step.end_fed) task_engine_end(a->step.engine);
+    a->step.end_fed = true;
     pump(a, PUMP_MS);
 }
 
@@ -121,8 +121,8 @@ static bool key_selected(void *ctx, struct bytes key, uint8_t type)
 {
     struct task_attempt *a = ctx;
     int record = record_type_of(type);
-    buf_clear(&a->key);
-    buf_append_bytes(&a->key, key);
+    buf_clear(&a->step.key);
+    buf_append_bytes(&a->step.key, key);
     return record >= 0 && job_spec_matches(&a->spec, key, (uint8_t)record);
 }
 
@@ -150,10 +150,10 @@ static struct bytes scored_items(struct bytes items, struct buf *out)
  * have the same encoding in both. */
 static void feed_records(struct task_attempt *a, bool values)
 {
-    struct reader r = reader_of(buf_bytes(&a->records_read));
+    struct reader r = reader_of(buf_bytes(&a->step.records_read));
     struct db_snapshot_record rec;
     struct buf scored = {0};
-    while (!a->failed && db_snapshot_record_next(&r, !values, &rec)) {
+    while (!a->step.failed && db_snapshot_record_next(&r, !values, &rec)) {
         struct record to = {.type = (uint8_t)record_type_of(rec.type), .count = 1, .key = rec.key};
         if (rec.type == OBJECT_STRING) {
             to.rest = rec.value;
@@ -163,14 +163,14 @@ static void feed_records(struct task_attempt *a, bool values)
             to.rest = bytes_of(rec.item.at, (size_t)(r.at - rec.item.at));
             if (rec.type == OBJECT_ZSET) to.rest = scored_items(to.rest, &scored);
         }
-        task_engine_record(a->engine, &to);
+        task_engine_record(a->step.engine, &to);
     }
     buf_deinit(&scored);
-    a->bytes_done += a->records_read.size;
-    if (a->records_read.capacity > 4 * PIECE_BYTES)
-        buf_deinit(&a->records_read);
+    a->step.bytes_done += a->step.records_read.size;
+    if (a->step.records_read.capacity > 4 * PIECE_BYTES)
+        buf_deinit(&a->step.records_read);
     else
-        buf_clear(&a->records_read);
+        buf_clear(&a->step.records_read);
 }
 
 static void read_piece(struct task_attempt *a)
@@ -182,15 +182,15 @@ static void read_piece(struct task_attempt *a)
                                                .no_values = !values,
                                                .filter = key_selected,
                                                .ctx = a};
-    switch (snapshot_read_batch(a->stream, &a->cursor, &options, &a->records_read)) {
-    case SNAPSHOT_END: a->all_read = true; break;
+    switch (snapshot_read_batch(a->step.stream, &a->step.cursor, &options, &a->step.records_read)) {
+    case SNAPSHOT_END: a->step.all_read = true; break;
     case SNAPSHOT_MORE: break;
     case SNAPSHOT_E_TOO_LARGE:
         step_fail(a,
                   "the value of key '%.*s' is larger than %u MiB, the limit for jobs; exclude it "
                   "with MATCH",
-                  (int)(a->key.size < 100 ? a->key.size : 100), (const char *)a->key.data,
-                  SNAPSHOT_VALUE_MAX >> 20);
+                  (int)(a->step.key.size < 100 ? a->step.key.size : 100),
+                  (const char *)a->step.key.data, SNAPSHOT_VALUE_MAX >> 20);
         return;
     default:
         step_fail(a,
@@ -203,17 +203,18 @@ static void read_piece(struct task_attempt *a)
 void attempt_run_map(struct task_attempt *a)
 {
     begin(a);
-    if (!a->stream) a->all_read = true;
-    uint64_t bytes = a->bytes_done;
-    for (uint32_t i = 0; i < STEP_KEYS / PIECE_KEYS && !a->all_read && !a->failed &&
-                         a->bytes_done - bytes < STEP_BYTES && task_engine_can_feed(a->engine);
+    if (!a->step.stream) a->step.all_read = true;
+    uint64_t bytes = a->step.bytes_done;
+    for (uint32_t i = 0;
+         i < STEP_KEYS / PIECE_KEYS && !a->step.all_read && !a->step.failed &&
+         a->step.bytes_done - bytes < STEP_BYTES && task_engine_can_feed(a->step.engine);
          i++)
         read_piece(a);
-    if (a->failed) return;
-    if (a->all_read)
+    if (a->step.failed) return;
+    if (a->step.all_read)
         end_input(a);
     else
-        pump(a, task_engine_can_feed(a->engine) ? 0 : PUMP_MS);
+        pump(a, task_engine_can_feed(a->step.engine) ? 0 : PUMP_MS);
 }
 
 /* ---- reduce tasks ---- */
@@ -248,8 +249,8 @@ static bool feed_from(struct task_attempt *a, struct fetch *f)
 {
     if (f->local) read_local(a, f);
     size_t whole = complete_pairs_size(buf_bytes(&f->taken), SIZE_MAX);
-    task_engine_feed(a->engine, bytes_of(f->taken.data, whole));
-    a->bytes_done += whole;
+    task_engine_feed(a->step.engine, bytes_of(f->taken.data, whole));
+    a->step.bytes_done += whole;
     buf_drop_front(&f->taken, whole);
     f->partial_bytes = f->taken.size;
     if (f->complete && f->partial_bytes)
@@ -261,32 +262,32 @@ static bool feed_from(struct task_attempt *a, struct fetch *f)
 static void feed_fetches(struct task_attempt *a)
 {
     bool more = false;
-    for (int i = 0; i < TASK_FETCHES && !a->failed; i++) {
+    for (int i = 0; i < TASK_FETCHES && !a->step.failed; i++) {
         struct fetch *f = &a->fetch[i];
         if (!f->open || f->fed || !(f->local || f->taken.size > f->partial_bytes || f->complete))
             continue;
-        if (!task_engine_can_feed(a->engine)) {
+        if (!task_engine_can_feed(a->step.engine)) {
             more = true;
             break;
         }
         more |= feed_from(a, f);
         f->fed = f->complete;
     }
-    a->more = more;
+    a->step.more = more;
 }
 
 void attempt_run_reduce(struct task_attempt *a)
 {
     begin(a);
-    for (int i = 0; i < STEP_PIECES && !a->failed; i++) {
+    for (int i = 0; i < STEP_PIECES && !a->step.failed; i++) {
         feed_fetches(a);
-        if (!a->more || !task_engine_can_feed(a->engine)) break;
+        if (!a->step.more || !task_engine_can_feed(a->step.engine)) break;
     }
-    if (a->failed) return;
-    if (a->no_more_maps && !a->more)
+    if (a->step.failed) return;
+    if (a->step.no_more_maps && !a->step.more)
         end_input(a);
     else
-        pump(a, task_engine_can_feed(a->engine) ? 0 : PUMP_MS);
+        pump(a, task_engine_can_feed(a->step.engine) ? 0 : PUMP_MS);
 }
 
 /* ---- staging ---- */
@@ -296,22 +297,22 @@ void attempt_run_reduce(struct task_attempt *a)
 void attempt_read_staged(struct task_attempt *a)
 {
     bool end;
-    buf_clear(&a->pairs);
+    buf_clear(&a->step.pairs);
     for (size_t max = JOB_STAGE_BYTES;; max = JOB_PAIR_MAX + 64) {
-        buf_clear(&a->pairs);
-        if (!job_output_read(a->output, 0, a->staged, max, &a->pairs, &end)) {
+        buf_clear(&a->step.pairs);
+        if (!job_output_read(a->step.output, 0, a->step.staged, max, &a->step.pairs, &end)) {
             step_fail(a, "cannot read the reduce task's output from its temporary file; check the "
                          "node's disk");
             return;
         }
-        size_t whole = complete_pairs_size(buf_bytes(&a->pairs), JOB_STAGE_BYTES);
+        size_t whole = complete_pairs_size(buf_bytes(&a->step.pairs), JOB_STAGE_BYTES);
         if (whole || end) {
-            a->pairs.size = whole;
+            a->step.pairs.size = whole;
             break;
         }
         if (max > JOB_STAGE_BYTES) break;
     }
-    if (a->pairs.size > JOB_PAIR_MAX || (!a->pairs.size && !end))
+    if (a->step.pairs.size > JOB_PAIR_MAX || (!a->step.pairs.size && !end))
         step_fail(a, "a pair of the result is larger than %u MiB; emit smaller values",
                   JOB_PAIR_MAX >> 20);
 }

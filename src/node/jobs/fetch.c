@@ -45,8 +45,8 @@ static void open_next(struct task_attempt *a, struct fetch *f)
     }
     struct task_attempt *from =
         attempt_find(n, a->id, f->input.attempt.epoch, map, f->input.attempt.number);
-    if (from && from->output && from->state == TASK_ENDED)
-        f->local = job_output_retain(from->output);
+    if (from && from->step.output && from->state == TASK_ENDED)
+        f->local = job_output_retain(from->step.output);
     else
         lost(a, f);
 }
@@ -85,10 +85,10 @@ void fetch_advance(struct task_attempt *a)
         if (f->fed) close_one(f);
         if (!f->open && a->next_map < a->maps) open_next(a, f);
         if (f->open) take(a, f);
-        a->more |= f->open && (f->local || f->complete || f->taken.size > f->partial_bytes);
+        a->step.more |= f->open && (f->local || f->complete || f->taken.size > f->partial_bytes);
         open |= f->open;
     }
-    a->no_more_maps = !open && a->next_map == a->maps;
+    a->step.no_more_maps = !open && a->next_map == a->maps;
 }
 
 void fetch_on_piece(struct task_attempt *a, uint16_t from, const struct job_msg *m)

@@ -75,8 +75,8 @@ void output_on_fetch(struct node *n, uint16_t from, const struct job_msg *m)
     struct task_attempt *a = attempt_find(n, m->job, m->epoch, m->task, m->number);
     /* The attempt has not finished, so no reduce can have been given it as input. */
     if (a && a->state < TASK_ENDED) return;
-    if (a && a->output && !attempt_is_reduce(a) && m->partition < a->reduces) {
-        send_piece(n, from, a->output, m);
+    if (a && a->step.output && !attempt_is_reduce(a) && m->partition < a->reduces) {
+        send_piece(n, from, a->step.output, m);
         return;
     }
     struct job_msg gone = piece_of(m);

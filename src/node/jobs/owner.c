@@ -61,7 +61,7 @@ void jobs_free(struct node *n)
 
 static bool is_owner(const struct node *n)
 {
-    return n->active && n->group_count && group_serves(n->group[0]);
+    return n->lifecycle.active && n->group_count && group_serves(n->group[0]);
 }
 
 static struct owned_job *owned_find(const struct node *n, uint64_t id)

@@ -18,7 +18,7 @@ static void on_meta_reply(void *ctx, struct parsed_reply got)
     struct meta_call *e = ctx;
     router_done_fn *done = e->done;
     void *to = e->ctx;
-    bool dead = e->node->dead;
+    bool dead = e->node->lifecycle.dead;
     list_remove(&e->link);
     mem_free(e);
     if (done && !dead) done(to, got);

@@ -22,9 +22,9 @@ static void handle_stage_reply(struct task_attempt *a, struct parsed_reply got)
         attempt_make_tombstone(a);
     } else {
         a->piece++;
-        a->staged += a->pairs.size;
-        a->bytes = a->staged;
-        buf_clear(&a->pairs);
+        a->step.staged += a->step.pairs.size;
+        a->bytes = a->step.staged;
+        buf_clear(&a->step.pairs);
         attempt_step(a, attempt_read_staged);
     }
 }
@@ -33,7 +33,7 @@ static void on_stage_reply(void *ctx, struct parsed_reply got)
 {
     struct staging s = *(struct staging *)ctx;
     mem_free(ctx);
-    if (s.node->dead) return;
+    if (s.node->lifecycle.dead) return;
     struct task_attempt *a = attempt_find(s.node, s.job, s.epoch, s.task, s.number);
     if (a && a->state == TASK_STAGING && a->stage_in_flight && a->piece == s.piece)
         handle_stage_reply(a, got);
@@ -49,7 +49,7 @@ void stage_next(struct task_attempt *a)
 {
     uint8_t storage[5 * 8];
     struct buf numbers = {.data = storage, .capacity = sizeof storage};
-    if (!a->pairs.size) {
+    if (!a->step.pairs.size) {
         attempt_end(a, JOB_REPORT_DONE);
         return;
     }
@@ -61,7 +61,7 @@ void stage_next(struct task_attempt *a)
                           number(&numbers, a->epoch),
                           number(&numbers, a->number),
                           number(&numbers, a->piece),
-                          buf_bytes(&a->pairs)};
+                          buf_bytes(&a->step.pairs)};
     a->stage_in_flight = true;
     a->retry_at = UINT64_MAX;
     router_send(a->node, 0,

@@ -95,12 +95,12 @@ static void enter(struct task_attempt *a, enum task_state state)
 /* Frees the data that only a computing attempt needs. No step may be running. */
 static void release_inputs(struct task_attempt *a)
 {
-    if (a->stream) snapshot_close(a->stream);
-    a->stream = NULL;
+    if (a->step.stream) snapshot_close(a->step.stream);
+    a->step.stream = NULL;
     fetch_free(a);
-    buf_deinit(&a->records_read);
-    buf_deinit(&a->key);
-    buf_deinit(&a->pairs);
+    buf_deinit(&a->step.records_read);
+    buf_deinit(&a->step.key);
+    buf_deinit(&a->step.pairs);
     a->node->tasks->held_bytes -= a->inputs.size + a->spec_bytes.size;
     buf_deinit(&a->inputs);
     buf_deinit(&a->spec_bytes);
@@ -108,15 +108,15 @@ static void release_inputs(struct task_attempt *a)
 
 static void release_output(struct task_attempt *a)
 {
-    job_output_release(a->output);
-    a->output = NULL;
+    job_output_release(a->step.output);
+    a->step.output = NULL;
 }
 
 static void attempt_free(struct task_attempt *a)
 {
-    ASSERT(!a->engine || a->node->dead);
-    task_engine_free(a->engine);
-    a->engine = NULL;
+    ASSERT(!a->step.engine || a->node->lifecycle.dead);
+    task_engine_free(a->step.engine);
+    a->step.engine = NULL;
     release_inputs(a);
     release_output(a);
     list_remove(&a->link);
@@ -130,7 +130,7 @@ static void attempt_free(struct task_attempt *a)
 static void free_when_idle(struct task_attempt *a)
 {
     if (a->working || a->opening) return;
-    if (a->engine)
+    if (a->step.engine)
         attempt_step(a, attempt_close);
     else
         attempt_free(a);
@@ -191,7 +191,7 @@ void attempt_make_tombstone(struct task_attempt *a)
 static void release_ended(struct task_attempt *a)
 {
     /* The engine borrows the specification, so close it first, on a batch thread. */
-    if (a->engine) {
+    if (a->step.engine) {
         attempt_step(a, attempt_close);
         return;
     }
@@ -230,8 +230,8 @@ static void opened(void *ctx, struct snapshot_stream *s, const char *error)
     struct task_attempt *a = ctx;
     struct node *n = a->node;
     a->opening = false;
-    a->stream = s;
-    if (n->dead) return;
+    a->step.stream = s;
+    if (n->lifecycle.dead) return;
     if (a->state == TASK_DETACHED) {
         free_when_idle(a);
     } else if (s) {
@@ -265,7 +265,8 @@ static size_t output_memory(const struct tasks *t)
         const struct list *of = &LIST_OF(j, struct task_job, link)->attempts;
         for (const struct list *l = of->next; l != of; l = l->next) {
             const struct task_attempt *a = LIST_OF(l, struct task_attempt, link);
-            if (a->output && a->state == TASK_ENDED) bytes += job_output_memory(a->output);
+            if (a->step.output && a->state == TASK_ENDED)
+                bytes += job_output_memory(a->step.output);
         }
     }
     return bytes;
@@ -277,8 +278,8 @@ static void begin(struct task_attempt *a)
     struct node *n = a->node;
     bool reduces = attempt_is_reduce(a), reads = !reduces && a->slot_hi;
     size_t kept = output_memory(n->tasks);
-    a->output = job_output_new(
-        &(struct job_output_options){.dir = n->config.job_dir,
+    a->step.output = job_output_new(
+        &(struct job_output_options){.dir = n->config.jobs.dir,
                                      .partitions = reduces ? 1 : a->reduces,
                                      .memory_max = kept < TASK_MEMORY_MAX ? TASK_OUTPUT_MEMORY : 0,
                                      .bytes_max = a->spec.limits.spill});
@@ -322,12 +323,12 @@ static void fill_slots(struct node *n)
 
 static void step_failed(struct task_attempt *a)
 {
-    attempt_fail(a, JOB_REPORT_FAILED, "%s", a->error);
+    attempt_fail(a, JOB_REPORT_FAILED, "%s", a->step.error);
 }
 
 static void next_of_map(struct task_attempt *a)
 {
-    if (a->engine_state == TASK_ENGINE_DONE)
+    if (a->step.engine_state == TASK_ENGINE_DONE)
         attempt_end(a, JOB_REPORT_DONE);
     else
         attempt_step(a, attempt_run_map);
@@ -335,7 +336,7 @@ static void next_of_map(struct task_attempt *a)
 
 static void next_of_reduce(struct task_attempt *a)
 {
-    if (a->engine_state == TASK_ENGINE_DONE) {
+    if (a->step.engine_state == TASK_ENGINE_DONE) {
         a->bytes = 0;
         enter(a, TASK_STAGING);
         attempt_step(a, attempt_read_staged);
@@ -344,7 +345,8 @@ static void next_of_reduce(struct task_attempt *a)
     fetch_advance(a);
     /* A map's output was lost, which has ended this attempt. */
     if (a->state != TASK_RUNNING) return;
-    if (!a->engine || a->more || a->no_more_maps) attempt_step(a, attempt_run_reduce);
+    if (!a->step.engine || a->step.more || a->step.no_more_maps)
+        attempt_step(a, attempt_run_reduce);
 }
 
 void attempt_next(struct task_attempt *a)
@@ -352,7 +354,7 @@ void attempt_next(struct task_attempt *a)
     if (a->working) return;
     if (a->ending && has_slot(a))
         attempt_end(a, a->status);
-    else if (a->failed && has_slot(a))
+    else if (a->step.failed && has_slot(a))
         step_failed(a);
     else if (a->state == TASK_RUNNING && attempt_is_reduce(a))
         next_of_reduce(a);
@@ -455,7 +457,7 @@ static void start(struct node *n, uint16_t from, const struct job_msg *m)
     } else if (!tasks_slots(n)) {
         reject_start(n, from, m,
                      "this node is a witness or has no worker slots, so it cannot run job tasks");
-    } else if (n->wal_full) {
+    } else if (n->wal_status.full) {
         reject_start(n, from, m, "the disk of this node is nearly full; free space or add nodes");
     } else if (!j || t->attempt_count >= TASK_ATTEMPTS_MAX || t->held_bytes > TASK_HELD_MAX) {
         reject_start(
@@ -520,7 +522,7 @@ static void on_piece(struct node *n, uint16_t from, const struct job_msg *m)
 void tasks_on_message(struct node *n, uint16_t from, const struct job_msg *m)
 {
     struct task_job *j;
-    if (!n->tasks || !n->active) return;
+    if (!n->tasks || !n->lifecycle.active) return;
     switch (m->type) {
     case JOB_MSG_START: start(n, from, m); break;
     case JOB_MSG_KILL: kill_one(n, m); break;
@@ -541,7 +543,7 @@ void tasks_on_message(struct node *n, uint16_t from, const struct job_msg *m)
 void tasks_init(struct node *n)
 {
     struct tasks *t = n->tasks = mem_zalloc(sizeof *t);
-    if (n->config.job_program) t->fork_server = fork_server_new(n->config.job_program);
+    if (n->config.jobs.program) t->fork_server = fork_server_new(n->config.jobs.program);
     t->restore_worker = restore_worker_new(t->fork_server);
     struct list *all[] = {&t->jobs, &t->waiting, &t->tombstones, &t->detached, &t->sends};
     for (size_t i = 0; i < sizeof all / sizeof *all; i++) list_init(all[i]);
@@ -555,7 +557,7 @@ static void free_all(struct list *attempts)
 void tasks_free(struct node *n)
 {
     struct tasks *t = n->tasks;
-    ASSERT(n->dead);
+    ASSERT(n->lifecycle.dead);
     if (!t) return;
     while (!list_empty(&t->jobs)) {
         struct task_job *j = LIST_OF(list_pop(&t->jobs), struct task_job, link);
@@ -577,7 +579,7 @@ static void attempt_tick(struct task_attempt *a)
     if (a->state == TASK_RUNNING && attempt_is_reduce(a)) {
         fetch_tick(a);
         /* The worker process may have sent output or an error, so run a step to read it. */
-        if (!a->working && n->tasks->fork_server) a->more = true;
+        if (!a->working && n->tasks->fork_server) a->step.more = true;
     }
     if (a->state == TASK_RUNNING || (a->state == TASK_STAGING && n->now >= a->retry_at))
         attempt_next(a);
@@ -604,7 +606,7 @@ static void job_tick(struct tasks *t, struct task_job *j, uint64_t now)
 void tasks_tick(struct node *n)
 {
     struct list *next;
-    if (!n->active) return;
+    if (!n->lifecycle.active) return;
     for (struct list *l = n->tasks->jobs.next; l != &n->tasks->jobs; l = next) {
         next = l->next;
         node_schedule_tick(n, 0);
@@ -615,7 +617,7 @@ void tasks_tick(struct node *n)
 
 uint32_t tasks_slots(const struct node *n)
 {
-    return n->identity.witness ? 0 : n->config.job_slots;
+    return n->identity.witness ? 0 : n->config.jobs.slots;
 }
 
 struct tasks_load tasks_load(const struct node *n)
@@ -627,8 +629,8 @@ struct tasks_load tasks_load(const struct node *n)
         const struct list *of = &LIST_OF(j, struct task_job, link)->attempts;
         for (const struct list *l = of->next; l != of; l = l->next) {
             const struct task_attempt *a = LIST_OF(l, struct task_attempt, link);
-            if (a->output && a->state == TASK_ENDED)
-                load.output_bytes += job_output_bytes(a->output);
+            if (a->step.output && a->state == TASK_ENDED)
+                load.output_bytes += job_output_bytes(a->step.output);
         }
     }
     return load;

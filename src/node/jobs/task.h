@@ -79,13 +79,34 @@ struct fetch {
     struct buf arrived; /* A received piece that has not been handed to a computation step yet. */
     /* Whether a piece (possibly empty) has arrived, and whether it is the last one. */
     bool has_arrived, last;
-    /* Step state: while a computation step runs, its thread owns the fields below. */
     struct job_output *local; /* The map's output if it is stored on this node, otherwise NULL. */
     struct buf taken;         /* Bytes that have not been fed to the task engine yet. */
     /* The number of bytes in `taken` that belong to a pair whose end has not arrived. */
     size_t partial_bytes;
     bool complete; /* `taken` reaches the end of the partition. */
     bool fed;      /* The task engine has received the whole partition. */
+};
+
+/* The state of an attempt's computation. While a computation step runs, its thread owns these
+ * fields. */
+struct task_step {
+    /* Step state: while a computation step runs, its thread owns the fields below. */
+    struct task_engine *engine;
+    struct snapshot_stream *stream;
+    uint64_t cursor;
+    struct buf records_read;
+    struct buf key; /* The key most recently read from the snapshot, for error messages. */
+    uint64_t records_done, bytes_done;
+    struct job_output *output;
+    /* Bytes of reduce output already stored in the meta group. The next piece is read from this
+     * offset. */
+    uint64_t staged;
+    struct buf pairs;
+    bool all_read, no_more_maps, end_fed;
+    bool more; /* For a reduce: input is available, so another step can make progress. */
+    enum task_engine_state engine_state;
+    bool failed;
+    char error[TASK_ERROR_MAX];
 };
 
 struct task_attempt {
@@ -120,23 +141,7 @@ struct task_attempt {
     /* That piece has been sent to the meta group, and the reply is outstanding. */
     bool stage_in_flight;
 
-    /* Step state: while a computation step runs, its thread owns the fields below. */
-    struct task_engine *engine;
-    struct snapshot_stream *stream;
-    uint64_t cursor;
-    struct buf records_read;
-    struct buf key; /* The key most recently read from the snapshot, for error messages. */
-    uint64_t records_done, bytes_done;
-    struct job_output *output;
-    /* Bytes of reduce output already stored in the meta group. The next piece is read from this
-     * offset. */
-    uint64_t staged;
-    struct buf pairs;
-    bool all_read, no_more_maps, end_fed;
-    bool more; /* For a reduce: input is available, so another step can make progress. */
-    enum task_engine_state engine_state;
-    bool failed;
-    char error[TASK_ERROR_MAX];
+    struct task_step step;
 };
 
 struct tasks {

@@ -179,7 +179,8 @@ bool jobs_end_iteration(struct node *n)
     if (!queued.size) return false;
     struct reader r = reader_of(buf_bytes(&queued));
     n->jobs->loopback = (struct buf){0};
-    while (reader_remaining(&r) && !n->dead) receive(n, n->identity.node, reader_blob(&r));
+    while (reader_remaining(&r) && !n->lifecycle.dead)
+        receive(n, n->identity.node, reader_blob(&r));
     buf_deinit(&queued);
     return n->jobs->loopback.size > 0;
 }

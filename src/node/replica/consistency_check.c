@@ -44,7 +44,7 @@ void consistency_check(struct group *g, struct group_peer *gp, const struct wire
 {
     struct shard *own = g->shard;
     /* the state comes from a version without checksums */
-    if (own && g->leading && !own->checksum.origin) own->checksum.origin = g->term_ballot;
+    if (own && g->leading && !own->checksum.origin) own->checksum.origin = g->leadership.ballot;
     if (!own || !s->checksum_origin || !s->applied) return;
     if (s->checksum_origin != own->checksum.origin) {
         gp->consistency = CONSISTENCY_UNKNOWN;

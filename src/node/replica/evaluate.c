@@ -70,7 +70,7 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
 {
     struct evaluation *r = ctx;
     struct group *g = r->group;
-    const struct lock_table *locks = r->at_leader ? &g->locks : &g->prepared;
+    const struct lock_table *locks = r->at_leader ? &g->locks : &g->follower.prepared;
     if (!group_has_slot(g, slot_of(key)))
         v->refused = VIEW_CROSS_GROUP;
     else if (locks_conflict(locks, key, writes ? LOCK_EXCLUSIVE : LOCK_SHARED))
@@ -105,7 +105,8 @@ static void apply_write_set(struct view *v, const struct offload_result *m, stru
     (void)write_set_apply(v, m->effects);
     buf_append_bytes(&v->messages, buf_bytes(&m->view->messages));
     if (!MUTANT(MUTANT_WRITE_SET_DBS_UNREPORTED)) v->dbs_written |= m->view->dbs_written;
-    v->hits = m->view->hits, v->keys_absent = m->view->keys_absent, v->expired = m->view->expired;
+    v->counts.hits = m->view->counts.hits, v->counts.keys_absent = m->view->counts.keys_absent,
+    v->counts.expired = m->view->counts.expired;
 }
 
 static void run_command(void *ctx, struct view *v)
@@ -124,13 +125,13 @@ static void run_command(void *ctx, struct view *v)
             r->o->long_running ? 0 : replica_inline_ns_max(r->group->node, r->command, r->args);
     if (r->o->cheap_only) v->work_max = slice_cheap_ns(r->group->node);
     if (r->at_leader) {
-        v->watch = &r->group->watch;
-        v->locks = &r->group->locks;
-        v->freeze = &r->group->freeze;
-        v->group = r->group->id;
-        v->leadership = r->group->term_ballot;
+        v->leader.watch = &r->group->watch;
+        v->leader.locks = &r->group->locks;
+        v->leader.freeze = &r->group->freeze;
+        v->leader.group = r->group->id;
+        v->leader.leadership = r->group->leadership.ballot;
     }
-    v->staged_write_set = r->o->staged_effects;
+    v->staged.write_set = r->o->staged_effects;
     if (r->o->staged_string) staged_string_open(v, r->o->staged_string);
     if (r->o->offloaded)
         apply_write_set(v, r->o->offloaded, r->reply.out);
@@ -224,10 +225,10 @@ static void wake_next_waiter(void *ctx, struct bytes key)
 void replica_count_command(struct node *n, const struct command *cmd, const struct view *v)
 {
     n->stats.evaluated++;
-    n->stats.expired += v->expired;
+    n->stats.expired += v->counts.expired;
     if (!(cmd->flags & CMD_READONLY)) return;
-    n->stats.keys_found += v->hits;
-    n->stats.keys_absent += v->keys_absent;
+    n->stats.keys_found += v->counts.hits;
+    n->stats.keys_absent += v->counts.keys_absent;
 }
 
 void replica_charge_slice(struct node *n, const struct command *cmd, const struct view *v)
@@ -263,12 +264,13 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
         note_written(g, buf_bytes(&run.written));
         if (n->invalidation.enabled)
             round = replica_invalidate(g, cmd, a, buf_bytes(&run.written),
-                                       cmd->flags & CMD_WRITE && !n->view.expired ? o.writer : 0);
+                                       cmd->flags & CMD_WRITE && !n->view.counts.expired ? o.writer
+                                                                                         : 0);
     }
     buf_deinit(&run.written);
     if (cmd->kind == CMD_IS_PASS) (void)command_keys(cmd, a, wake_next_waiter, g);
     if (result == SHARD_DONE && txn_is_group_command(cmd)) txn_after_evaluate(g, cmd, a);
-    if (result == SHARD_DONE && job_wakes_owner(cmd, a)) n->replica_hooks->job_written(n);
+    if (result == SHARD_DONE && job_wakes_owner(cmd, a)) n->hooks.replica->job_written(n);
     if (result != SHARD_DONE) { /* the command had no effect */
         buf_truncate(out, before);
         buf_clear(&n->view.messages);
@@ -278,7 +280,7 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
         return EVAL_CACHE_MISS;
     }
     enum eval_result verdict = result == SHARD_REFUSED ? refusal_result(&n->view, &run) : EVAL_DONE;
-    n->reply_bytes_needed = run.reply_bytes_needed;
+    n->replicas.reply_bytes_needed = run.reply_bytes_needed;
     if (verdict != EVAL_DONE) return verdict;
     if (result == SHARD_FAILED && rebuild_on_read_error(g)) return EVAL_RETRY_LATER;
     if (result == SHARD_FAILED) replica_reply_io_error(&reply);
@@ -292,7 +294,7 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     barrier->ignores_freeze = db_snapshot_is_freeze_command(cmd);
     if (barrier->ignores_freeze) group_freeze_after_command(g);
     replica_count_command(n, cmd, &n->view);
-    g->load++;
+    g->load.total++;
     if (began) sample_command(n, cmd, a, began);
     return EVAL_DONE;
 }
@@ -314,5 +316,5 @@ bool replica_follower_read(struct group *g, const struct command *cmd, const str
 bool replica_rejects_disk_full(const struct node *n, const struct command *cmd,
                                const struct cmd_args *a)
 {
-    return n->wal_full && (cmd->flags & CMD_DENYOOM || job_needs_disk_space(cmd, a));
+    return n->wal_status.full && (cmd->flags & CMD_DENYOOM || job_needs_disk_space(cmd, a));
 }

@@ -30,16 +30,16 @@ struct expiry {
 
 void expiry_init(struct node *n)
 {
-    n->expiry = mem_zalloc(sizeof *n->expiry);
-    n->expiry->node = n;
-    list_init(&n->expiry->ready);
-    list_init(&n->expiry->needs_prefetch);
+    n->replicas.expiry = mem_zalloc(sizeof *n->replicas.expiry);
+    n->replicas.expiry->node = n;
+    list_init(&n->replicas.expiry->ready);
+    list_init(&n->replicas.expiry->needs_prefetch);
 }
 
 void expiry_free(struct node *n)
 {
-    sweep_prefetch_free(n->expiry->prefetch);
-    mem_free(n->expiry);
+    sweep_prefetch_free(n->replicas.expiry->prefetch);
+    mem_free(n->replicas.expiry);
 }
 
 /* ---- deleting ---- */
@@ -90,13 +90,13 @@ static void pause_for(struct group *g, int64_t ms)
 /* Notifications are published, and keys counted, only after the deletion is applied. */
 static void collect(struct group *g)
 {
-    sweep_collect(g->shard, &g->node->messages, &g->node->stats.expired);
+    sweep_collect(g->shard, &g->node->pubsub.messages, &g->node->stats.expired);
 }
 
 void group_expire(struct group *g)
 {
     struct node *n = g->node;
-    struct expiry *x = n->expiry;
+    struct expiry *x = n->replicas.expiry;
     if (!is_leading(g)) return;
     collect(g);
     if (!list_empty(&g->expiry.link) || (x->prefetch && x->prefetch_group == g)) return;
@@ -158,7 +158,7 @@ static void run_step(struct expiry *x, struct group *g, uint64_t budget_ns)
     enum sweep_result result = sweep_step(g->shard, &n->view, &step);
     if (step.advanced) g->expiry.prefetches = 0;
     if (g->shard->batch.size != batch_before) {
-        g->dirty = true;
+        g->leadership.dirty = true;
         group_wake(g);
     }
     switch (result) {
@@ -185,7 +185,7 @@ static struct group *queue_pop(struct list *queue)
 
 bool expiry_turn(struct node *n)
 {
-    struct expiry *x = n->expiry;
+    struct expiry *x = n->replicas.expiry;
     uint64_t commands = n->stats.evaluated - x->evaluated; /* wraps if the counters were reset */
     uint64_t budget_ns =
         commands < STEP_NS_MAX / COMMAND_NS ? STEP_NS + commands * COMMAND_NS : STEP_NS_MAX;

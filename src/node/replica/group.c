@@ -26,13 +26,13 @@ void group_release_dead_ballot(struct group *g)
     uint16_t replica = paxos_ballot_replica(ballot), node = group_node_of(g, replica);
     struct group_peer *gp = replica == g->replica ? NULL : group_peer(g, node);
     const struct peer *p = gp ? n->peers[node] : NULL;
-    if (ballot != g->last_promise) {
-        g->last_promise = ballot;
-        g->last_promise_at = n->now;
+    if (ballot != g->election.last_promise) {
+        g->election.last_promise = ballot;
+        g->election.last_promise_at = n->now;
     }
     if (!ballot || !p || !p->out_ready) return;
-    bool still_listed = p->full_state_at <= g->last_promise_at || p->full_state_at <= gp->since ||
-                        p->full_state_at <= gp->reported_at;
+    bool still_listed = p->full_state_at <= g->election.last_promise_at ||
+                        p->full_state_at <= gp->since || p->full_state_at <= gp->reported_at;
     if (gp->replica <= replica && still_listed) return;
     struct paxos_message m = {
         .type = PAXOS_RESIGNED, .from = replica, .to = g->replica, .ballot = ballot};
@@ -43,18 +43,18 @@ void group_release_dead_ballot(struct group *g)
 
 static void deferred_push(struct group *g, uint64_t after_lsn, uint16_t node, struct bytes frame)
 {
-    if (g->deferred_count == g->deferred_capacity) {
-        uint32_t capacity = g->deferred_capacity ? 2 * g->deferred_capacity : 16;
+    if (g->deferred.count == g->deferred.capacity) {
+        uint32_t capacity = g->deferred.capacity ? 2 * g->deferred.capacity : 16;
         struct deferred_message *bigger = mem_zalloc(capacity * sizeof *bigger);
-        for (uint32_t i = 0; i < g->deferred_count; i++)
-            bigger[i] = g->deferred[(g->deferred_head + i) % g->deferred_capacity];
-        mem_free(g->deferred);
-        g->deferred = bigger;
-        g->deferred_head = 0;
-        g->deferred_capacity = capacity;
+        for (uint32_t i = 0; i < g->deferred.count; i++)
+            bigger[i] = g->deferred.item[(g->deferred.head + i) % g->deferred.capacity];
+        mem_free(g->deferred.item);
+        g->deferred.item = bigger;
+        g->deferred.head = 0;
+        g->deferred.capacity = capacity;
     }
     struct deferred_message *s =
-        &g->deferred[(g->deferred_head + g->deferred_count++) % g->deferred_capacity];
+        &g->deferred.item[(g->deferred.head + g->deferred.count++) % g->deferred.capacity];
     *s = (struct deferred_message){.after_lsn = after_lsn, .node = node};
     buf_append_bytes(&s->frame, frame);
 }
@@ -63,12 +63,12 @@ static void deferred_push(struct group *g, uint64_t after_lsn, uint16_t node, st
  * later message waits for an earlier record. */
 static void deferred_send(struct group *g)
 {
-    while (g->deferred_count && g->deferred[g->deferred_head].after_lsn <= g->lsn_synced) {
-        struct deferred_message *s = &g->deferred[g->deferred_head];
+    while (g->deferred.count && g->deferred.item[g->deferred.head].after_lsn <= g->wal.lsn_synced) {
+        struct deferred_message *s = &g->deferred.item[g->deferred.head];
         peer_send(g->node, s->node, buf_bytes(&s->frame));
         buf_deinit(&s->frame);
-        g->deferred_head = (g->deferred_head + 1) % g->deferred_capacity;
-        g->deferred_count--;
+        g->deferred.head = (g->deferred.head + 1) % g->deferred.capacity;
+        g->deferred.count--;
     }
 }
 
@@ -99,7 +99,7 @@ static void fx_send(struct group *g, const struct paxos_effect *fx)
     if (!node || node == g->node->identity.node || !fits_frame(g, fx->message)) return;
     if (tracing(g) && fx->message->type == PAXOS_ACCEPT && fx->message->entry_count)
         trace_sent(g, fx->message->entries[fx->message->entry_count - 1].position, node);
-    if (fx->after_lsn <= g->lsn_synced || MUTANT(MUTANT_SKIP_SYNC_WAIT)) {
+    if (fx->after_lsn <= g->wal.lsn_synced || MUTANT(MUTANT_SKIP_SYNC_WAIT)) {
         (may_send_lazily(g, fx->message) ? peer_put_paxos_lazy
                                          : peer_put_paxos)(g->node, node, g->id, fx->message);
         return;
@@ -115,17 +115,19 @@ static void fx_send(struct group *g, const struct paxos_effect *fx)
 static void mark_push(struct node *n, uint64_t wal_lsn, uint64_t lsn, uint64_t position,
                       struct group *g)
 {
-    if (n->mark_count == n->mark_capacity) {
-        uint32_t capacity = n->mark_capacity ? 2 * n->mark_capacity : 256;
+    if (n->replicas.marks.count == n->replicas.marks.capacity) {
+        uint32_t capacity = n->replicas.marks.capacity ? 2 * n->replicas.marks.capacity : 256;
         struct append_mark *bigger = mem_alloc(capacity * sizeof *bigger);
-        for (uint32_t i = 0; i < n->mark_count; i++)
-            bigger[i] = n->marks[(n->mark_head + i) % n->mark_capacity];
-        mem_free(n->marks);
-        n->marks = bigger;
-        n->mark_head = 0;
-        n->mark_capacity = capacity;
+        for (uint32_t i = 0; i < n->replicas.marks.count; i++)
+            bigger[i] =
+                n->replicas.marks.item[(n->replicas.marks.head + i) % n->replicas.marks.capacity];
+        mem_free(n->replicas.marks.item);
+        n->replicas.marks.item = bigger;
+        n->replicas.marks.head = 0;
+        n->replicas.marks.capacity = capacity;
     }
-    n->marks[(n->mark_head + n->mark_count++) % n->mark_capacity] =
+    n->replicas.marks
+        .item[(n->replicas.marks.head + n->replicas.marks.count++) % n->replicas.marks.capacity] =
         (struct append_mark){wal_lsn, lsn, position, g};
 }
 
@@ -161,7 +163,7 @@ static void fx_append(struct group *g, const struct paxos_effect *fx)
 static void apply(struct group *g, const struct paxos_entry *e, bool valid)
 {
     struct node *n = g->node;
-    bool own = g->leading && e->origin == g->term_ballot;
+    bool own = g->leading && e->origin == g->leadership.ballot;
     uint16_t slot_hi = g->slot_hi;
 
     io_set_activity(n->io, "applying an entry", g->id);
@@ -172,14 +174,15 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
                    "corrupt memory; the node stops. Restart it, and report a bug if this repeats",
                    g->id, (unsigned long long)e->position);
     }
-    if (n->config.on_applied) n->config.on_applied(n->config.ctx, g->id, e, valid, e->hash);
+    if (n->config.callbacks.on_applied)
+        n->config.callbacks.on_applied(n->config.callbacks.ctx, g->id, e, valid, e->hash);
     group_record_proposal_result(g, e, valid);
     g->slot_hi = g->shard->slot_hi;
     /* a merge; after a split the child's creation updates the routes */
-    if (g->slot_hi > slot_hi) n->replica_hooks->slots_changed(n);
-    n->replies_ready = true;
+    if (g->slot_hi > slot_hi) n->hooks.replica->slots_changed(n);
+    node_mark_replies_ready(n);
     n->stats.entries++;
-    n->applied_bytes += e->size;
+    n->replicas.applied_bytes += e->size;
     if (g->shard->batch.size) group_wake(g); /* the Paxos window has space again */
     group_signal(g, WAIT_APPLY);
 }
@@ -190,16 +193,16 @@ static void fx_chosen(struct group *g, const struct paxos_effect *fx)
     bool data = fx->valid && e->kind == PAXOS_DATA;
 
     if (tracing(g)) trace_chosen(g, e->position);
-    if (e->position == g->sampled_position) sample_chosen(g);
-    bool can_apply = !g->broken && g->suspect != REPLICA_LOST;
-    if (can_apply && (!data || g->node->replica_hooks->can_apply(g, e))) apply(g, e, fx->valid);
+    if (e->position == g->sample.position) sample_chosen(g);
+    bool can_apply = !g->broken && g->rebuild.suspect != REPLICA_LOST;
+    if (can_apply && (!data || g->node->hooks.replica->can_apply(g, e))) apply(g, e, fx->valid);
     if (fx->take_value) shared_buf_release(e->value);
 }
 
 /* ---- catching up followers from the WAL ---- */
 
 struct learn {
-    struct list link; /* node->learns */
+    struct list link; /* node->replicas.learns */
     struct wal_read read;
     struct group *group;
     uint16_t to; /* replica */
@@ -218,7 +221,7 @@ static void learn_done(void *ctx, struct wal_read *r, const struct wal_record *r
     if (gp) gp->reading = false;
     if (gp && !count && g->px)
         group_peer_needs_snapshot(g, gp); /* the WAL has a gap: only older entries remain */
-    g->learns--;
+    g->wal.learns--;
     if (count && g->px && g->replica == l->from) {
         struct paxos_entry *entries = mem_alloc(count * sizeof *entries);
         for (uint32_t i = 0; i < count; i++) {
@@ -245,7 +248,7 @@ static void learn_done(void *ctx, struct wal_read *r, const struct wal_record *r
 void group_free_learns(struct node *n)
 {
     struct list *link;
-    while ((link = list_pop(&n->learns))) mem_free(LIST_OF(link, struct learn, link));
+    while ((link = list_pop(&n->replicas.learns))) mem_free(LIST_OF(link, struct learn, link));
 }
 
 static void fx_serve_fetch(struct group *g, const struct paxos_effect *fx)
@@ -275,9 +278,9 @@ static void fx_serve_fetch(struct group *g, const struct paxos_effect *fx)
                                 .done = learn_done,
                                 .ctx = l};
     if (gp) gp->reading = true;
-    g->learns++;
+    g->wal.learns++;
     n->stats.learned++;
-    list_push(&n->learns, &l->link);
+    list_push(&n->replicas.learns, &l->link);
     wal_read(n->wal, &l->read);
 }
 
@@ -285,16 +288,16 @@ static void fx_serve_fetch(struct group *g, const struct paxos_effect *fx)
 
 void group_set_campaigning(struct group *g, bool campaigning)
 {
-    if (g->campaigning && !campaigning) g->node->campaigning--;
-    if (!g->campaigning && campaigning) g->node->campaigning++;
-    g->campaigning = campaigning;
+    if (g->election.campaigning && !campaigning) g->node->replicas.campaigning--;
+    if (!g->election.campaigning && campaigning) g->node->replicas.campaigning++;
+    g->election.campaigning = campaigning;
 }
 
 static void fx_role(struct group *g)
 {
     enum paxos_role role = paxos_role(g->px);
     group_set_campaigning(g, role == PAXOS_PRECANDIDATE || role == PAXOS_CANDIDATE);
-    g->node->leader_epoch++;
+    node_note_leader_change(g->node);
     if (role == PAXOS_CANDIDATE)
         group_log(g->node, g->id, GROUP_EVENT_CAMPAIGN,
                   "this node started an election at ballot %llu.%u",
@@ -318,12 +321,13 @@ void group_emit(void *ctx, const struct paxos_effect *fx)
     case PAXOS_FX_ROLE: fx_role(g); break;
     case PAXOS_FX_DROPPED: group_term_end(g); break;
     case PAXOS_FX_SERVING:
-        if (g->suspect != REPLICA_LOST)
+        if (g->rebuild.suspect != REPLICA_LOST)
             group_term_begin(g); /* a lost replica resigns shortly (seed 4002375) */
         break;
     case PAXOS_FX_READ_READY:
-        if (g->leading && fx->seq > g->read_confirmed) g->read_confirmed = fx->seq;
-        g->node->replies_ready = true;
+        if (g->leading && fx->seq > g->leadership.read_confirmed)
+            g->leadership.read_confirmed = fx->seq;
+        node_mark_replies_ready(g->node);
         break;
     case PAXOS_FX_SERVE_FETCH: fx_serve_fetch(g, fx); break;
     default: ASSERT(!"the effect has one of the types in paxos.h");
@@ -332,29 +336,29 @@ void group_emit(void *ctx, const struct paxos_effect *fx)
 
 void group_window_grow(struct group *g, uint32_t wanted)
 {
-    if (wanted <= g->window_capacity) return;
-    uint32_t capacity = g->window_capacity;
+    if (wanted <= g->window.capacity) return;
+    uint32_t capacity = g->window.capacity;
     while (capacity < wanted) capacity *= 2;
     struct paxos_cell *bigger = mem_zalloc(capacity * paxos_cell_size());
     mem_free(paxos_window_replace(g->px, bigger, capacity));
-    g->window = bigger;
-    g->window_capacity = capacity;
+    g->window.cell = bigger;
+    g->window.capacity = capacity;
 }
 
 /* Frees the memory that only an active group needs. */
 static void shrink_quiescent(struct group *g)
 {
     group_update_wal_floor(g); /* a membership change or a finished transfer may have raised it */
-    if (!g->deferred_count) {
-        mem_free(g->deferred);
-        g->deferred = NULL;
-        g->deferred_capacity = g->deferred_head = 0;
+    if (!g->deferred.count) {
+        mem_free(g->deferred.item);
+        g->deferred.item = NULL;
+        g->deferred.capacity = g->deferred.head = 0;
     }
-    uint32_t least = g->px ? paxos_window_min(g->px) : g->window_capacity;
-    if (least >= g->window_capacity) return;
-    g->window_capacity = least;
-    g->window = mem_zalloc(least * paxos_cell_size());
-    mem_free(paxos_window_replace(g->px, g->window, least));
+    uint32_t least = g->px ? paxos_window_min(g->px) : g->window.capacity;
+    if (least >= g->window.capacity) return;
+    g->window.capacity = least;
+    g->window.cell = mem_zalloc(least * paxos_cell_size());
+    mem_free(paxos_window_replace(g->px, g->window.cell, least));
 }
 
 void group_window_fit(struct group *g, const struct paxos_event *ev)
@@ -365,7 +369,7 @@ void group_window_fit(struct group *g, const struct paxos_event *ev)
 void group_step(struct group *g, struct paxos_event *ev)
 {
     struct node *n = g->node;
-    if (!g->px || g->broken || n->dead) return;
+    if (!g->px || g->broken || n->lifecycle.dead) return;
     ev->now = io_now(n->io);
     ev->random = io_random(n->io);
     group_mark_active(g);
@@ -382,12 +386,12 @@ void group_config_changed(struct group *g)
     for (int i = 0; i < GROUP_PEERS; i++) {
         struct group_peer *gp = &g->peer[i];
         if (!gp->node || group_replica_on(g, gp->node)) continue;
-        g->node->replica_hooks->member_left(g, gp);
+        g->node->hooks.replica->member_left(g, gp);
         *gp = (struct group_peer){0};
     }
-    g->reconcile_at = 0;
-    g->node->state_at = 0;
-    g->node->leader_epoch++;
+    group_reconcile_soon(g);
+    node_send_state_now(g->node);
+    node_note_leader_change(g->node);
     trace_line("group %u: configuration of position %llu, %u members", g->id,
                (unsigned long long)g->config_id.position, g->config.count);
 }
@@ -419,7 +423,7 @@ void group_message(struct group *g, struct bytes payload, struct shared_buf *par
         n->stats.bad_frames++;
         return;
     }
-    if (n->wal_blocked && m.entry_count) return; /* the WAL could not store the entries */
+    if (n->wal_status.blocked && m.entry_count) return; /* the WAL could not store the entries */
     if (fetch_is_redundant(g, &m, from)) return;
     for (uint32_t i = 0; i < m.entry_count; i++) {
         if (entries[i].size == values[i].size &&
@@ -440,8 +444,8 @@ void group_message(struct group *g, struct bytes payload, struct shared_buf *par
 
 void group_synced(struct group *g, uint64_t lsn)
 {
-    ASSERT(lsn > g->lsn_synced);
-    g->lsn_synced = lsn;
+    ASSERT(lsn > g->wal.lsn_synced);
+    g->wal.lsn_synced = lsn;
     if (tracing(g)) trace_synced(g, lsn);
     deferred_send(g);
     group_step(g, &(struct paxos_event){.type = PAXOS_EV_SYNCED, .lsn = lsn});
@@ -452,20 +456,21 @@ void group_synced(struct group *g, uint64_t lsn)
 static void propose(struct group *g)
 {
     struct buf *batch = &g->shard->batch;
-    list_remove(&g->batching);
-    if (g->node->dead || !paxos_can_propose(g->px, (uint32_t)batch->size))
+    list_remove(&g->schedule.batching);
+    if (g->node->lifecycle.dead || !paxos_can_propose(g->px, (uint32_t)batch->size))
         return; /* the window is full, so the batch keeps growing */
     /* The batch also keeps growing while the WAL is busy. Larger batches mean fewer entries,
      * messages and wake-ups on all nodes. */
     if (batch->size <= WIRE_CHUNK_BYTES && wal_is_batching(g->node->wal, g->node->now))
-        return list_push(&g->node->batching_groups, &g->batching);
+        return list_push(&g->node->replicas.batching_groups, &g->schedule.batching);
 
     struct shared_buf *v =
         batch->size > WIRE_CHUNK_BYTES ? shared_buf_take(batch) : shared_buf_copy(buf_bytes(batch));
     ASSERT(paxos_next_position(g->px) == g->shard->next);
     g->node->stats.effects_bytes += v->size;
-    g->dirty = false;
-    if (!g->sampled_position) g->sampled_position = g->shard->next, g->sampled_at = g->node->now;
+    g->leadership.dirty = false;
+    if (!g->sample.position)
+        g->sample.position = g->shard->next, g->sample.proposed_at = g->node->now;
     shard_proposed(g->shard);
     group_step(g, &(struct paxos_event){.type = PAXOS_EV_PROPOSE,
                                         .value = v,
@@ -477,11 +482,12 @@ static void propose(struct group *g)
  * already assigned to the next position. */
 static void reconfigure(struct group *g)
 {
-    if (!g->desired_config.size || g->shard->batch.size || !paxos_can_reconfigure(g->px)) return;
-    struct shared_buf *v = shared_buf_copy(buf_bytes(&g->desired_config));
+    if (!g->reconcile.desired_config.size || g->shard->batch.size || !paxos_can_reconfigure(g->px))
+        return;
+    struct shared_buf *v = shared_buf_copy(buf_bytes(&g->reconcile.desired_config));
     ASSERT(paxos_next_position(g->px) == g->shard->next);
-    buf_clear(&g->desired_config);
-    g->draining = false; /* Paxos accepts no proposal until this one is chosen */
+    buf_clear(&g->reconcile.desired_config);
+    g->reconcile.draining = false; /* Paxos accepts no proposal until this one is chosen */
     shard_proposed_config(g->shard);
     group_step(g, &(struct paxos_event){.type = PAXOS_EV_RECONFIGURE,
                                         .value = v,
@@ -494,29 +500,29 @@ static void reconfigure(struct group *g)
 static void confirm_reads(struct group *g)
 {
     struct node *n = g->node;
-    uint64_t now = MUTANT(MUTANT_LEASE_BEFORE_READ) ? n->last_iteration_at : io_now(n->io);
-    g->has_unconfirmed_reads = false;
+    uint64_t now = MUTANT(MUTANT_LEASE_BEFORE_READ) ? n->loop.last_iteration_at : io_now(n->io);
+    g->leadership.has_unconfirmed_reads = false;
     if (n->config.read_mode == NODE_READ_LEASE && now < paxos_lease_end(g->px)) {
-        g->read_confirmed = g->read_open;
-        n->replies_ready = true;
+        g->leadership.read_confirmed = g->leadership.read_open;
+        node_mark_replies_ready(n);
         n->stats.reads_lease++;
     } else {
         n->stats.reads_quorum++;
-        group_step(g, &(struct paxos_event){.type = PAXOS_EV_READ, .seq = g->read_open});
+        group_step(g, &(struct paxos_event){.type = PAXOS_EV_READ, .seq = g->leadership.read_open});
     }
-    g->read_open++;
+    g->leadership.read_open++;
 }
 
 void group_end_iteration(struct group *g)
 {
     if (!g->leading || g->broken) return;
-    if (g->has_unconfirmed_reads) confirm_reads(g);
+    if (g->leadership.has_unconfirmed_reads) confirm_reads(g);
     if (g->leading && g->shard->batch.size) propose(g);
-    if (g->leading && g->desired_config.size) reconfigure(g);
-    if (g->leading && g->successor && !g->shard->batch.size) {
-        uint16_t to = g->successor;
+    if (g->leading && g->reconcile.desired_config.size) reconfigure(g);
+    if (g->leading && g->leadership.successor && !g->shard->batch.size) {
+        uint16_t to = g->leadership.successor;
         bool was_transferring = paxos_transferring(g->px);
-        g->successor = 0;
+        g->leadership.successor = 0;
         group_step(g, &(struct paxos_event){.type = PAXOS_EV_TRANSFER, .to = to});
         if (!was_transferring && paxos_transferring(g->px))
             group_log(g->node, g->id, GROUP_EVENT_HANDOVER,
@@ -532,10 +538,10 @@ static bool may_campaign(struct group *g)
     struct node *n = g->node;
     /* it will not start a new election */
     if (paxos_role(g->px) != PAXOS_FOLLOWER || paxos_leader(g->px)) return true;
-    if (n->campaigning >= n->config.campaigns_max &&
-        n->campaigns_started >= (n->config.campaigns_max + 7) / 8)
+    if (n->replicas.campaigning >= n->config.timing.campaigns_max &&
+        n->replicas.campaigns_started >= (n->config.timing.campaigns_max + 7) / 8)
         return false;
-    n->campaigns_started++;
+    n->replicas.campaigns_started++;
     return true;
 }
 
@@ -545,9 +551,9 @@ void group_paxos_tick(struct group *g)
 {
     if (g->node->now >= paxos_deadline(g->px) && may_campaign(g))
         group_step(g, &(struct paxos_event){.type = PAXOS_EV_TICK});
-    bool was_quiescent = g->quiescent;
-    g->quiescent = g->shard && paxos_is_quiescent(g->px, g->node->now);
-    if (!g->quiescent)
+    bool was_quiescent = g->schedule.quiescent;
+    g->schedule.quiescent = g->shard && paxos_is_quiescent(g->px, g->node->now);
+    if (!g->schedule.quiescent)
         group_schedule_tick(g, paxos_deadline(g->px));
     else if (!was_quiescent)
         shrink_quiescent(g);

@@ -9,6 +9,7 @@
 
 #include "node/core/core.h"
 #include "node/replica/expire.h"
+#include "node/replica/group_state.h"
 #include "paxos/msg.h"
 #include "shard/lock_queue.h"
 #include "shard/shard.h"
@@ -39,7 +40,6 @@ enum barrier_state { BARRIER_WAIT, BARRIER_READY, BARRIER_NOT_DONE, BARRIER_UNKN
 
 /* ---- groups ---- */
 
-#define GROUP_PAST_TERMS 4
 /* most undecided positions that an ended term can have */
 #define GROUP_OPEN_PROPOSALS_MAX      1024
 #define GROUP_PROPOSAL_RESULT_TIMEOUT (5000 * MS)
@@ -124,117 +124,51 @@ struct group {
     uint16_t slot_lo, slot_hi;  /* from the local replica if there is one, else from `row` */
     struct paxos_config config; /* likewise */
     struct paxos_id config_id;
-    uint16_t replica;       /* id of the local replica; 0: none */
-    uint16_t tombstone;     /* replica ids up to this were dropped here and must never be reused */
-    uint64_t installed;     /* position of the last installed snapshot; 0: none */
-    bool broken;            /* an entry failed to apply; the replica has stopped */
-    bool lifecycle_pending; /* the replica's creation or removal is being written to disk */
-    struct shard_write *writing;
-    struct replica_creation *creation; /* set if that write is a creation (replica_lifecycle.c) */
-    bool dropping; /* the replica has stopped; its data is deleted once it is unused */
-    /* The group that took over this one's slots and data, at position merged_at of its log
-     * (merge.c). */
-    struct group *merged_into;
-    uint64_t merged_at;
-    uint32_t
-        absorbed_group;   /* last group that this replica absorbed since it was opened; 0: none */
-    uint8_t suspect;      /* enum replica_health (rebuild.c) */
-    bool no_successor;    /* the replica is suspect, but no other replica could lead */
-    bool map_unreadable;  /* the cluster map rows could not be read, so it must not serve */
-    bool damaged;         /* it has keys in a corrupt file, which must be deleted first (scrub.c) */
-    char *suspect_reason; /* short text; NULL while the replica is healthy */
-    uint64_t suspect_since, successor_seen_at;
-    /* Node of a healthy leader that is ahead of this replica, even if `config` does not list it; 0:
-     * none. */
-    uint16_t ahead_leader_node;
-    struct installing *installing; /* incoming snapshot (snapshot_transfer.c), or NULL */
-    uint64_t snapshot_request_at;  /* when to request a snapshot again */
-    uint64_t resign_at;            /* when to announce again that this replica does not lead */
-    bool transferring;             /* some member needs or is receiving a snapshot */
 
+    /* Routing and scheduling, with or without a local replica. */
+    uint16_t leader_hint;   /* last known leader's node; 0: unknown */
+    uint64_t seen_position; /* highest position that a reply from a remote leader reflected */
+    struct group_queue queue;
+    struct group_schedule schedule;
+    struct group_availability availability;
+
+    /* The local replica. */
+    uint16_t replica;   /* id of the local replica; 0: none */
+    bool broken;        /* an entry failed to apply; the replica has stopped */
+    bool damaged;       /* it has keys in a corrupt file, which must be deleted first (scrub.c) */
+    uint64_t installed; /* position of the last installed snapshot; 0: none */
     struct paxos *px;
-    struct paxos_cell *window;
-    uint32_t window_capacity;
     struct shard *shard; /* NULL while a snapshot is installed */
+    struct group_window window;
+    struct group_wal wal;
+    struct deferred_messages deferred;
+    struct group_retention retention;
+    struct group_election election;
+    struct group_lifecycle lifecycle;
+    struct group_rebuild rebuild;
+    struct group_transfer transfer;
+    struct replica_report report;
+    struct group_load load;
+    struct group_follower follower;
+    struct list pins; /* states pinned for database snapshots (snapshot_pin.c) */
+    struct group_peer peer[GROUP_PEERS];
+    struct group_non_member non_member[GROUP_NON_MEMBERS];
 
-    uint64_t lsn_synced; /* last durable append, in Paxos's sequence numbers */
-    uint64_t synced_to;  /* temporary, while a WAL completion is distributed (node.c) */
-    struct group *synced_next;
-    struct deferred_message *deferred; /* ring buffer of messages that wait for the WAL */
-    uint32_t deferred_head, deferred_count, deferred_capacity;
-
+    /* The local replica as the leader. */
     uint32_t term; /* incremented when this node starts or stops leading; 0: never led */
     bool leading;  /* this node is the leader and has begun its term */
-    paxos_ballot term_ballot;
-    uint64_t term_started_at;
-    /* The read round that collects new reads, and the last round for which the leadership was
-     * confirmed. */
-    uint64_t read_open, read_confirmed;
-    bool has_unconfirmed_reads;
-    paxos_ballot last_promise; /* the promised ballot at the last check, and since when */
-    uint64_t last_promise_at;
-    uint16_t successor;   /* replica named by group_hand_over; 0: none */
-    uint8_t wait_reasons; /* enum wait_reason: superset of the waiting requests' reasons */
-    uint8_t signalled;    /* enum wait_reason: requests with these are retried in this iteration */
-    bool ready;           /* in node->ready_groups: group_end_iteration has work */
-    struct group *ready_next;
-    struct list batching; /* in node->batching_groups */
-    struct timer tick_timer;
-    bool busy;                  /* an event has occurred since the group's last tick */
-    bool quiescent;             /* idle: Paxos needs no timer until a node's liveness changes */
-    struct wire_state reported; /* the state last sent to peers */
-    bool report_due;            /* `reported` may be out of date */
-    bool campaigning;           /* counted in node->campaigning */
-    bool dirty;                 /* has a batch of writes that is not yet proposed */
-    struct past_term *past_terms[GROUP_PAST_TERMS];
-
-    bool draining; /* writes wait, because an entry that must come last will be proposed */
-    struct buf desired_config; /* membership to propose after the open batch; empty: none */
-    uint64_t drain_since;
-    uint64_t reshape_position; /* position of a SPLIT, SEAL or MERGE entry in progress; 0: none */
-    uint64_t reconcile_at;
-    bool meta_request_pending;  /* a request about this group to the meta group is in flight */
-    uint32_t meta_request_term; /* the term in which that request was sent */
-    bool may_unseal; /* the group is sealed, and the meta group has allowed it to reopen */
-    uint64_t sealed_since;
-
-    uint16_t leader_hint; /* last known leader's node; 0: unknown */
-    struct group_availability availability;
-    struct list waiting; /* waiting requests, in order, each with its wait reason */
-    int64_t time_ms;     /* the group's Unix time at time_at (group_time_ms) */
-    uint64_t time_at;
+    struct group_leadership leadership;
+    struct group_reconcile reconcile;
     struct group_expiry expiry;
-    uint64_t flush_retry_at;
-    uint64_t
-        chosen_durable; /* Position known to be chosen even after a crash; reported to peers. */
-    /* Chosen positions in WAL records that are not yet durable, oldest and newest; they will raise
-     * chosen_durable. 0: none. */
-    uint64_t hint_next, hint_next_lsn, hint_last, hint_last_lsn;
-    uint32_t learns; /* WAL reads in progress for lagging followers */
-    struct group_peer peer[GROUP_PEERS];
-    struct {
-        uint16_t replica, node;
-        /* nodes of replicas that sent messages but are not in `config` */
-    } non_member[GROUP_NON_MEMBERS];
-    struct watch watch;           /* leader: key versions for WATCH */
-    struct wait_table waits;      /* leader: clients blocked on keys (blocked.c) */
-    struct lock_table locks;      /* leader: locks of cross-group transactions (txn_locks.c) */
-    struct lock_queue lock_queue; /* leader: requests that wait for locks (lock_order.c) */
+    struct latency_sample sample;
+    struct watch watch;           /* key versions for WATCH */
+    struct wait_table waits;      /* clients blocked on keys (blocked.c) */
+    struct lock_table locks;      /* locks of cross-group transactions (txn_locks.c) */
+    struct lock_queue lock_queue; /* requests that wait for locks (lock_order.c) */
     struct reshape_wait reshape;
-    struct freeze freeze;   /* leader: delays replies for a database snapshot (snapshot_freeze.c) */
+    struct txn_pause txn_pause;
+    struct freeze freeze;   /* delays replies for a database snapshot (snapshot_freeze.c) */
     struct buf freeze_rows; /* storage for freeze.rows */
-    struct lock_table prepared; /* follower: locks of prepared transactions (txn_follower.c) */
-    bool prepared_known;        /* `prepared` is loaded; the first follower read loads it */
-    uint64_t seen_position;     /* highest position that a reply from a remote leader reflected */
-    /* no follower reads before this time, because the leader may be frozen */
-    uint64_t follower_reads_after;
-    struct list pins; /* states pinned for database snapshots (snapshot_pin.c) */
-    /* position sampled for latency, and when it was proposed; 0: none */
-    uint64_t sampled_position, sampled_at;
-    uint64_t txn_pause_until; /* new transactions wait until this time, so that old ones drain */
-    uint64_t txn_pause_age;   /* the pause applies only to transactions younger than this age */
-    /* commands evaluated: total, total a second ago, per second */
-    uint64_t load, load_before, load_rate;
 };
 
 /* Returns the id of the group's replica on `node` according to the group's membership, or 0 if
@@ -248,7 +182,7 @@ static inline uint16_t group_replica_on(const struct group *g, uint16_t node)
  * earlier. That work also runs within one TICK of any event in the group. */
 static inline void group_schedule_tick(struct group *g, uint64_t at)
 {
-    timer_set(&g->node->timers, &g->tick_timer, node_round_to_tick(g->node, at));
+    timer_set(&g->node->timers, &g->schedule.tick_timer, node_round_to_tick(g->node, at));
 }
 /* Returns true if time `at` has been reached. Otherwise schedules a group tick for that time, so
  * that the caller is certain to run again. */
@@ -261,18 +195,18 @@ static inline bool group_due(struct group *g, uint64_t at)
  * gets a tick within one TICK. */
 static inline void group_mark_active(struct group *g)
 {
-    if (g->busy) return;
-    g->quiescent = false;
-    g->report_due = g->busy = true;
+    if (g->schedule.busy) return;
+    g->schedule.quiescent = false;
+    g->report.due = g->schedule.busy = true;
     group_schedule_tick(g, 0);
 }
 /* Schedules group_end_iteration for the end of this event loop iteration. */
 static inline void group_mark_ready(struct group *g)
 {
-    if (g->ready) return;
-    g->ready = true;
-    g->ready_next = g->node->ready_groups;
-    g->node->ready_groups = g;
+    if (g->schedule.ready) return;
+    g->schedule.ready = true;
+    g->schedule.ready_next = g->node->replicas.ready_groups;
+    g->node->replicas.ready_groups = g;
 }
 static inline void group_wake(struct group *g)
 {
@@ -283,18 +217,29 @@ static inline void group_wake(struct group *g)
  * for one of them are retried in this loop iteration. */
 static inline void group_signal(struct group *g, uint8_t reasons)
 {
-    if (!(g->wait_reasons & reasons)) return;
-    g->signalled |= reasons;
+    if (!(g->queue.wait_reasons & reasons)) return;
+    g->queue.signalled |= reasons;
     group_mark_ready(g);
+}
+/* Makes the transport compare the replica's state with the last report when it next sends STATE
+ * frames. */
+static inline void group_mark_report_due(struct group *g)
+{
+    g->report.due = true;
+}
+/* Makes the group's next tick compare the group with the cluster map (cluster/reconcile.c). */
+static inline void group_reconcile_soon(struct group *g)
+{
+    g->reconcile.next_at = 0;
 }
 /* Reports a lifecycle event of the local replica to the simulator's checker, if there is one. */
 static inline void group_notify_checker(const struct group *g, enum node_replica_event event)
 {
     const struct node_config *c = &g->node->config;
     const struct shard *s = g->shard;
-    if (c->on_replica_event)
-        c->on_replica_event(c->ctx, event, g->id, g->replica, s ? s->applied : 0,
-                            s ? s->last_valid : (struct paxos_id){0});
+    if (c->callbacks.on_replica_event)
+        c->callbacks.on_replica_event(c->callbacks.ctx, event, g->id, g->replica,
+                                      s ? s->applied : 0, s ? s->last_valid : (struct paxos_id){0});
 }
 /* Returns true if the slot is in the group's range. A negative slot matches every group. */
 static inline bool group_has_slot(const struct group *g, int32_t slot)
@@ -309,11 +254,11 @@ static inline uint64_t group_flushed(const struct group *g)
 /* Returns true if the local replica's data is suspect and another replica can serve instead. */
 static inline bool group_should_step_down(const struct group *g)
 {
-    return g->suspect && !g->no_successor;
+    return g->rebuild.suspect && !g->rebuild.no_successor;
 }
 static inline bool tracing(const struct group *g)
 {
-    return !list_empty(&g->node->traces);
+    return !list_empty(&g->node->replicas.traces);
 }
 
 #endif

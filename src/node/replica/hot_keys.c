@@ -68,6 +68,6 @@ void sample_command(struct node *n, const struct command *cmd, const struct cmd_
 void sample_chosen(struct group *g)
 {
     latency_histogram_add(&g->node->command_stats.replicate,
-                          (io_now(g->node->io) - g->sampled_at) / 1000);
-    g->sampled_position = 0;
+                          (io_now(g->node->io) - g->sample.proposed_at) / 1000);
+    g->sample.position = 0;
 }

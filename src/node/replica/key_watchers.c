@@ -11,13 +11,13 @@
 void replica_wake_key(struct group *g, struct bytes key)
 {
     uint32_t blocked = g->waits.count;
-    if (blocked) waits_written(&g->waits, key, g->node->replica_hooks->wake, NULL);
+    if (blocked) waits_written(&g->waits, key, g->node->hooks.replica->wake, NULL);
     if (g->lock_queue.pops) lock_order_key_written(g, key, g->waits.count < blocked);
 }
 
 void replica_wake_all(struct group *g)
 {
-    if (g->waits.count) waits_written_all(&g->waits, g->node->replica_hooks->wake, NULL);
+    if (g->waits.count) waits_written_all(&g->waits, g->node->hooks.replica->wake, NULL);
 }
 
 /* Marks the key in every database that the command wrote to, which is nearly always one. */
@@ -124,6 +124,6 @@ uint64_t replica_invalidate(struct group *g, const struct command *cmd, const st
             invalidate_key(&s, reader_blob(&r));
     }
     return n->invalidation.keys.size > before && !MUTANT(MUTANT_INVALIDATION_LATE)
-               ? n->pubsub_round + 1
+               ? n->pubsub.round + 1
                : 0;
 }

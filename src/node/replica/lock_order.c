@@ -132,7 +132,7 @@ static void pop_defer(void *ctx, struct lock_claim *claim)
     struct group *g = ctx;
     if (claim->deferred_until || MUTANT(MUTANT_LOCK_POP_OVERTAKES)) return;
     claim->deferred_until = g->node->now + POP_DEFER_MAX;
-    claim->deferred_by = g->load;
+    claim->deferred_by = g->load.total;
     claim->stalls_at = 0; /* the woken client may need a lock itself: BLMOVE across groups */
 }
 
@@ -144,11 +144,11 @@ static void pop_resume(void *ctx, struct lock_claim *claim)
     group_signal(g, WAIT_LOCK);
 }
 
-/* One command may write a key several times; g->load distinguishes commands. */
+/* One command may write a key several times; g->load.total distinguishes commands. */
 static void pop_resume_later(void *ctx, struct lock_claim *claim)
 {
     const struct group *g = ctx;
-    if (claim->deferred_by != g->load) pop_resume(ctx, claim);
+    if (claim->deferred_by != g->load.total) pop_resume(ctx, claim);
 }
 
 void lock_order_key_written(struct group *g, struct bytes key, bool woke)

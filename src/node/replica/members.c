@@ -78,13 +78,14 @@ bool group_leader_is_reachable(const struct group *g)
 
 bool group_serves(const struct group *g)
 {
-    return g->leading && !g->broken && g->suspect != REPLICA_LOST;
+    return g->leading && !g->broken && g->rebuild.suspect != REPLICA_LOST;
 }
 
 bool group_is_elected(const struct group *g)
 {
     if (!g->px || paxos_role(g->px) != PAXOS_LEADER) return false;
-    return g->term_ballot != paxos_promised(g->px) && !g->broken && g->suspect != REPLICA_LOST;
+    return g->leadership.ballot != paxos_promised(g->px) && !g->broken &&
+           g->rebuild.suspect != REPLICA_LOST;
 }
 
 bool group_accepts_commands(const struct group *g)
@@ -95,15 +96,16 @@ bool group_accepts_commands(const struct group *g)
 
 void group_hand_over(struct group *g, uint16_t replica)
 {
-    g->successor = replica;
+    g->leadership.successor = replica;
     group_wake(g);
 }
 
 bool group_can_write(struct group *g)
 {
-    if (g->shard->batch.size >= g->shard->batch_max || g->node->write_stall || g->draining)
+    if (g->shard->batch.size >= g->shard->batch_max || g->node->storage.flush.write_stall ||
+        g->reconcile.draining)
         return false;
-    return g->dirty || paxos_can_propose(g->px, 0) || g->shard->batch.size > 0;
+    return g->leadership.dirty || paxos_can_propose(g->px, 0) || g->shard->batch.size > 0;
 }
 
 void group_hand_over_to_best(struct group *g)
@@ -151,6 +153,6 @@ bool group_master_is_local(const struct group *g)
 void group_peer_needs_snapshot(struct group *g, struct group_peer *gp)
 {
     if (!gp->needs_snapshot) gp->snapshot_position_min = g->shard ? g->shard->applied : 0;
-    gp->needs_snapshot = g->transferring = true;
+    gp->needs_snapshot = g->transfer.active = true;
     group_mark_active(g);
 }

@@ -13,7 +13,7 @@ static void map_row_applied(void *ctx, struct shard *s, struct bytes suffix, str
 {
     struct group *g = ctx;
     (void)s;
-    if (!deleted) g->node->replica_hooks->map_row(g, suffix, value);
+    if (!deleted) g->node->hooks.replica->map_row(g, suffix, value);
 }
 
 bool group_open_shard(struct group *g, char *error, size_t error_size)
@@ -25,20 +25,20 @@ bool group_open_shard(struct group *g, char *error, size_t error_size)
                                                  .cache = n->cache,
                                                  .group = g->id,
                                                  .witness = n->identity.witness,
-                                                 .batch_max = n->batch_max,
-                                                 .effects_max = n->effects_max,
+                                                 .batch_max = n->replicas.batch_max,
+                                                 .effects_max = n->replicas.effects_max,
                                                  .flushed = group_flush_done,
                                                  .system = map_row_applied,
                                                  .txn = txn_row_applied,
-                                                 .child_created = n->replica_hooks->split_applied,
+                                                 .child_created = n->hooks.replica->split_applied,
                                                  .db_snapshot = pin_on_snap_applied,
                                                  .ctx = g},
                          error, error_size);
     if (!g->shard) return false;
     g->slot_lo = g->shard->slot_lo;
     g->slot_hi = g->shard->slot_hi;
-    g->map_unreadable =
-        g->slot_lo == 0 && !shard_system_each(g->shard, n->replica_hooks->map_row, g);
+    g->rebuild.map_unreadable =
+        g->slot_lo == 0 && !shard_system_each(g->shard, n->hooks.replica->map_row, g);
     return true;
 }
 
@@ -66,19 +66,19 @@ bool group_open(struct group *g, const struct shard_record *r, char *error, size
                                     .value_of = shared_buf_bytes,
                                     .preferred = config.member[g->id % config.count].replica,
                                     .leases = &n->leases,
-                                    .election_timeout_ns = n->config.election_ms * MS,
+                                    .election_timeout_ns = n->config.timing.election_ms * MS,
                                     .round_start = n->config.age.counters,
                                     .inflight_entries_max = 256,
                                     .inflight_bytes_max = 8u << 20,
                                     .retained_bytes_max = 4u << 20};
     g->px = mem_zalloc(paxos_size());
-    g->window_capacity = 1;
-    g->window = mem_zalloc(g->window_capacity * paxos_cell_size());
-    paxos_init(g->px, &options, g->window, g->window_capacity);
+    g->window.capacity = 1;
+    g->window.cell = mem_zalloc(g->window.capacity * paxos_cell_size());
+    paxos_init(g->px, &options, g->window.cell, g->window.capacity);
     paxos_restore_applied(g->px, r->applied, r->last_valid);
     if (r->state == SHARD_INSTALLING) paxos_restore_installing(g->px);
-    g->lsn_synced = 0;
-    g->chosen_durable = g->hint_next = g->hint_last = 0;
+    g->wal.lsn_synced = 0;
+    g->retention.chosen_durable = g->retention.hint_next = g->retention.hint_last = 0;
     group_config_changed(g);
     return true;
 }
@@ -112,8 +112,8 @@ void group_installed(struct group *g, const struct paxos_config *config)
     group_update_wal_floor(g);
     consistency_reset(g);
     group_mark_active(g);
-    g->node->state_at = 0;
-    g->node->replica_hooks->slots_changed(g->node);
+    node_send_state_now(g->node);
+    g->node->hooks.replica->slots_changed(g->node);
 }
 
 void group_restore(struct group *g, const struct wal_record *r)
@@ -140,7 +140,7 @@ void group_start(struct group *g)
     group_window_fit(g, NULL);
     group_mark_active(g);
     paxos_start(g->px, io_now(n->io), io_random(n->io), 0, &(struct paxos_sink){group_emit, g});
-    g->chosen_durable = paxos_chosen(g->px);
+    g->retention.chosen_durable = paxos_chosen(g->px);
     group_config_changed(g);
 }
 
@@ -158,18 +158,19 @@ void group_stop(struct group *g)
     group_set_campaigning(g, false);
     if (g->px) paxos_deinit(g->px, &(struct paxos_sink){drop_effect, NULL});
     mem_free(g->px);
-    mem_free(g->window);
+    mem_free(g->window.cell);
     g->px = NULL;
-    g->window = NULL;
-    for (uint32_t i = 0; i < g->deferred_count; i++)
-        buf_deinit(&g->deferred[(g->deferred_head + i) % g->deferred_capacity].frame);
-    g->deferred_head = g->deferred_count = 0;
-    for (uint32_t i = 0; i < n->mark_count; i++) {
-        struct append_mark *m = &n->marks[(n->mark_head + i) % n->mark_capacity];
+    g->window.cell = NULL;
+    for (uint32_t i = 0; i < g->deferred.count; i++)
+        buf_deinit(&g->deferred.item[(g->deferred.head + i) % g->deferred.capacity].frame);
+    g->deferred.head = g->deferred.count = 0;
+    for (uint32_t i = 0; i < n->replicas.marks.count; i++) {
+        struct append_mark *m =
+            &n->replicas.marks.item[(n->replicas.marks.head + i) % n->replicas.marks.capacity];
         if (m->group == g) m->group = NULL;
     }
     rebuild_reset(g);
-    g->absorbed_group = 0;
+    g->lifecycle.absorbed_group = 0;
     memset(g->non_member, 0, sizeof g->non_member);
     memset(g->peer, 0, sizeof g->peer);
 }
@@ -178,20 +179,20 @@ void group_free(struct group *g)
 {
     if (g->px) paxos_deinit(g->px, &(struct paxos_sink){drop_effect, NULL});
     pins_free(g);
-    timer_cancel(&g->node->timers, &g->tick_timer);
+    timer_cancel(&g->node->timers, &g->schedule.tick_timer);
     buf_deinit(&g->freeze_rows);
     rebuild_reset(g);
-    shard_write_abandon(g->writing);
+    shard_write_abandon(g->lifecycle.writing);
     mem_free(g->px);
-    mem_free(g->window);
-    for (uint32_t i = 0; i < g->deferred_count; i++)
-        buf_deinit(&g->deferred[(g->deferred_head + i) % g->deferred_capacity].frame);
-    mem_free(g->deferred);
-    for (int i = 0; i < GROUP_PAST_TERMS; i++) mem_free(g->past_terms[i]);
-    buf_deinit(&g->desired_config);
+    mem_free(g->window.cell);
+    for (uint32_t i = 0; i < g->deferred.count; i++)
+        buf_deinit(&g->deferred.item[(g->deferred.head + i) % g->deferred.capacity].frame);
+    mem_free(g->deferred.item);
+    for (int i = 0; i < GROUP_PAST_TERMS; i++) mem_free(g->leadership.past_terms[i]);
+    buf_deinit(&g->reconcile.desired_config);
     shard_free(g->shard);
     watch_clear(&g->watch);
     locks_clear(&g->locks);
-    locks_clear(&g->prepared);
+    locks_clear(&g->follower.prepared);
     mem_free(g);
 }

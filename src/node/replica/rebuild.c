@@ -19,18 +19,19 @@
 
 void rebuild_reset(struct group *g)
 {
-    mem_free(g->suspect_reason);
-    g->suspect_reason = NULL;
-    g->suspect = REPLICA_HEALTHY;
-    g->no_successor = false;
-    g->report_due = true; /* report the change to peers */
+    mem_free(g->rebuild.reason);
+    g->rebuild.reason = NULL;
+    g->rebuild.suspect = REPLICA_HEALTHY;
+    g->rebuild.no_successor = false;
+    group_mark_report_due(g); /* report the change to peers */
 }
 
 /* Returns true if another replica has healthy data and could lead. */
 static bool has_successor(struct group *g)
 {
     if (MUTANT(MUTANT_LAST_COPY_REBUILT)) return true;
-    if (g->ahead_leader_node && node_is_reachable(g->node, g->ahead_leader_node)) return true;
+    if (g->rebuild.ahead_leader_node && node_is_reachable(g->node, g->rebuild.ahead_leader_node))
+        return true;
     for (int i = 0; i < g->config.count; i++) {
         const struct paxos_member *m = &g->config.member[i];
         const struct group_peer *gp = group_peer(g, m->node);
@@ -45,13 +46,13 @@ static bool has_successor(struct group *g)
 static void check_successor(struct group *g)
 {
     bool no_successor = !has_successor(g);
-    if (!no_successor) g->successor_seen_at = g->node->now;
-    if (no_successor && !g->no_successor)
+    if (!no_successor) g->rebuild.successor_seen_at = g->node->now;
+    if (no_successor && !g->rebuild.no_successor)
         node_log(g->node, LOG_LEVEL_ERROR,
                  "group %u: %s, and no other replica can take over now; this replica keeps its "
                  "data until one can. Bring the group's other nodes back",
-                 g->id, g->suspect_reason);
-    g->no_successor = no_successor;
+                 g->id, g->rebuild.reason);
+    g->rebuild.no_successor = no_successor;
 }
 
 /* Cancels the rebuild if no snapshot has begun and no replica can send one. The local data is then
@@ -59,7 +60,9 @@ static void check_successor(struct group *g)
 static void cancel_install(struct group *g)
 {
     const struct shard *s = g->shard;
-    if (!s || g->installing || g->node->now < g->successor_seen_at + NO_SUCCESSOR_TIMEOUT) return;
+    if (!s || g->transfer.installing ||
+        g->node->now < g->rebuild.successor_seen_at + NO_SUCCESSOR_TIMEOUT)
+        return;
     struct paxos_config config = g->config;
     paxos_installed(g->px, s->applied, s->last_valid, &config, g->config_id,
                     &(struct paxos_sink){group_emit, g});
@@ -69,9 +72,9 @@ static void mark_suspect(struct group *g, enum replica_health how, const char *r
 {
     struct node *n = g->node;
     rebuild_reset(g);
-    g->suspect = (uint8_t)how;
-    g->suspect_since = g->successor_seen_at = n->now;
-    g->suspect_reason = mem_strdup(reason);
+    g->rebuild.suspect = (uint8_t)how;
+    g->rebuild.since = g->rebuild.successor_seen_at = n->now;
+    g->rebuild.reason = mem_strdup(reason);
     node_log(n, LOG_LEVEL_WARN,
              "group %u: %s; this node's replica will be rebuilt from another replica", g->id,
              reason);
@@ -81,21 +84,21 @@ static void mark_suspect(struct group *g, enum replica_health how, const char *r
 
 void group_rebuild(struct group *g, const char *reason)
 {
-    if (!g->px || !g->shard || g->suspect || g->node->identity.witness) return;
+    if (!g->px || !g->shard || g->rebuild.suspect || g->node->identity.witness) return;
     if (!paxos_installing(g->px)) mark_suspect(g, REPLICA_SUSPECT, reason);
 }
 
 bool rebuild_on_read_error(struct group *g)
 {
     group_rebuild(g, "the replica's data cannot be read from the storage engine");
-    g->node->replica_hooks->unreadable(g->node);
+    g->node->hooks.replica->unreadable(g->node);
     return group_should_step_down(g);
 }
 
 void rebuild_on_election_error(struct group *g)
 {
     (void)rebuild_on_read_error(g);
-    g->suspect_since = 0; /* skip the hand-over: the term never began */
+    g->rebuild.since = 0; /* skip the hand-over: the term never began */
 }
 
 void rebuild_lost(struct group *g, const char *reason)
@@ -107,7 +110,8 @@ void rebuild_lost(struct group *g, const char *reason)
 static bool step_down(struct group *g)
 {
     if (paxos_role(g->px) != PAXOS_LEADER) return true;
-    if (g->suspect == REPLICA_SUSPECT && g->node->now < g->suspect_since + HANDOVER_TIMEOUT) {
+    if (g->rebuild.suspect == REPLICA_SUSPECT &&
+        g->node->now < g->rebuild.since + HANDOVER_TIMEOUT) {
         if (g->leading) group_hand_over_to_best(g);
         return false;
     }
@@ -117,18 +121,18 @@ static bool step_down(struct group *g)
 
 void rebuild_tick(struct group *g)
 {
-    if (!g->suspect) return;
+    if (!g->rebuild.suspect) return;
     group_mark_active(g);
-    if (g->suspect == REPLICA_SUSPECT) check_successor(g);
+    if (g->rebuild.suspect == REPLICA_SUSPECT) check_successor(g);
     if (paxos_installing(g->px)) {
-        if (g->no_successor) cancel_install(g);
+        if (g->rebuild.no_successor) cancel_install(g);
         return;
     }
-    if (g->no_successor) {
-        g->suspect_since = g->node->now;
+    if (g->rebuild.no_successor) {
+        g->rebuild.since = g->node->now;
         return;
     }
     if (!step_down(g)) return;
-    if (g->suspect == REPLICA_SUSPECT) pins_drop(g); /* pinned states are equally suspect */
+    if (g->rebuild.suspect == REPLICA_SUSPECT) pins_drop(g); /* pinned states are equally suspect */
     group_install_begin(g);
 }

@@ -82,7 +82,8 @@ void group_emit(void *ctx, const struct paxos_effect *fx);
 void group_window_grow(struct group *g, uint32_t wanted);
 /* Enlarges the Paxos log window enough to process the event; `ev` may be NULL. */
 void group_window_fit(struct group *g, const struct paxos_event *ev);
-void group_set_campaigning(struct group *g, bool campaigning); /* maintains node->campaigning */
+void group_set_campaigning(struct group *g,
+                           bool campaigning); /* maintains node->replicas.campaigning */
 /* Frees unfinished WAL reads for followers. Call it after the WAL is closed, which abandons its
  * reads. */
 void group_free_learns(struct node *n);
@@ -237,7 +238,7 @@ enum eval_result {
     EVAL_CACHE_MISS,   /* data must be read from disk; node->view names the rows */
     EVAL_LOCKED,       /* a script reached a key that a transaction has locked; retry later */
     EVAL_CROSS_GROUP,  /* the command reached a key of another group */
-    EVAL_NEEDS_CREDIT, /* the reply needs node->reply_bytes_needed, more than its credit */
+    EVAL_NEEDS_CREDIT, /* the reply needs node->replicas.reply_bytes_needed, more than its credit */
     /* a split or merge is running, or a read failed and the leader will change */
     EVAL_RETRY_LATER,
     EVAL_LONG_RUNNING, /* too slow for the event loop; offload it (offload.c) */

@@ -11,23 +11,25 @@
  * it must exclude entries that the others chose while the local write was still in flight. */
 uint64_t group_durable_chosen(struct group *g)
 {
-    if (g->hint_next && wal_synced(g->node->wal) >= g->hint_next_lsn) {
-        g->chosen_durable = g->hint_next;
-        g->hint_next = g->hint_last > g->chosen_durable ? g->hint_last : 0;
-        g->hint_next_lsn = g->hint_last_lsn;
+    if (g->retention.hint_next && wal_synced(g->node->wal) >= g->retention.hint_next_lsn) {
+        g->retention.chosen_durable = g->retention.hint_next;
+        g->retention.hint_next =
+            g->retention.hint_last > g->retention.chosen_durable ? g->retention.hint_last : 0;
+        g->retention.hint_next_lsn = g->retention.hint_last_lsn;
     }
-    return g->chosen_durable > group_flushed(g) ? g->chosen_durable : group_flushed(g);
+    return g->retention.chosen_durable > group_flushed(g) ? g->retention.chosen_durable
+                                                          : group_flushed(g);
 }
 
 /* Notes that a WAL record with this chosen position was appended. */
 void group_note_chosen_hint(struct group *g, uint64_t chosen, uint64_t wal_lsn)
 {
-    if (chosen <= g->hint_last) return;
-    g->hint_last = chosen;
-    g->hint_last_lsn = wal_lsn;
-    if (g->hint_next) return;
-    g->hint_next = chosen;
-    g->hint_next_lsn = wal_lsn;
+    if (chosen <= g->retention.hint_last) return;
+    g->retention.hint_last = chosen;
+    g->retention.hint_last_lsn = wal_lsn;
+    if (g->retention.hint_next) return;
+    g->retention.hint_next = chosen;
+    g->retention.hint_next_lsn = wal_lsn;
 }
 
 /* Returns the position up to which a member would have the chosen entries after a crash. */
@@ -82,8 +84,9 @@ void group_peer_state(struct group *g, uint16_t node, const struct wire_state *s
         g->leader_hint = node; /* in an idle group, no Paxos message would reveal the leader */
         group_signal(g, WAIT_LEADER);
     }
-    if (g->ahead_leader_node == node) g->ahead_leader_node = 0;
-    if (s->leads && !s->suspect && s->applied > paxos_chosen(g->px)) g->ahead_leader_node = node;
+    if (g->rebuild.ahead_leader_node == node) g->rebuild.ahead_leader_node = 0;
+    if (s->leads && !s->suspect && s->applied > paxos_chosen(g->px))
+        g->rebuild.ahead_leader_node = node;
     if (!gp) return;
     if (s->replica != gp->replica) { /* a new replica: its predecessor's progress does not count */
         gp->replica = s->replica;
@@ -99,7 +102,7 @@ void group_peer_state(struct group *g, uint16_t node, const struct wire_state *s
     gp->has_lease = s->has_lease;
     gp->suspect = s->suspect;
     gp->reported_at = g->node->now;
-    if (more || !g->quiescent) group_update_wal_floor(g);
+    if (more || !g->schedule.quiescent) group_update_wal_floor(g);
     consistency_check(g, gp, s);
 }
 
@@ -138,7 +141,7 @@ void group_update_wal_floor(struct group *g)
     uint32_t oldest_group;
     if (!g->shard) return;
     bool within_quota = !wal_pressure(n->wal, &oldest_group) || oldest_group != g->id;
-    uint64_t floor = g->shard->flushed + 1, needed = n->replica_hooks->log_needed(g);
+    uint64_t floor = g->shard->flushed + 1, needed = n->hooks.replica->log_needed(g);
     uint64_t known = group_majority_durable(g);
     uint64_t all_durable = has_witness(g) ? group_all_durable(g, true) : UINT64_MAX;
     if (needed < floor) floor = needed;
@@ -149,7 +152,7 @@ void group_update_wal_floor(struct group *g)
         if (gp && !gp->sending && gp->chosen + 1 < floor) floor = gp->chosen + 1;
     }
     wal_set_floor(n->wal, g->id, floor);
-    g->report_due = true;
+    group_mark_report_due(g);
 }
 
 /* The engine must never be ahead of the local WAL. An entry can be applied because a majority of
@@ -159,8 +162,9 @@ void group_update_wal_floor(struct group *g)
 bool group_wal_covers_applied(const struct group *g)
 {
     const struct node *n = g->node;
-    for (uint32_t i = 0; i < n->mark_count; i++) {
-        const struct append_mark *m = &n->marks[(n->mark_head + i) % n->mark_capacity];
+    for (uint32_t i = 0; i < n->replicas.marks.count; i++) {
+        const struct append_mark *m =
+            &n->replicas.marks.item[(n->replicas.marks.head + i) % n->replicas.marks.capacity];
         if (m->group == g && m->position && m->position <= g->shard->applied) return false;
     }
     return true;
@@ -182,11 +186,12 @@ void group_flush_done(void *ctx, struct shard *s, int error)
                  "group %u: flushing the memtable failed (%s); retrying in 1 s, no data is lost "
                  "because the WAL keeps it; check the disk",
                  g->id, strerror(-error));
-        g->flush_retry_at = n->now + 1000 * MS;
+        g->retention.flush_retry_at = n->now + 1000 * MS;
         if (error == -ENOSPC) wal_release_spare(n->wal);
         return;
     }
-    if (s->sealed) n->state_at = 0; /* the leader waits for the report that the seal is flushed */
-    n->engine_bytes_at = 0;         /* the engine has grown */
+    if (s->sealed)
+        node_send_state_now(n); /* the leader waits for the report that the seal is flushed */
+    n->storage.flush.engine_bytes_at = 0; /* the engine has grown */
     group_update_wal_floor(g);
 }

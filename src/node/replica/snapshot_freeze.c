@@ -9,7 +9,7 @@ static void note_end(struct group *g)
     struct node_stats *s = &g->node->stats;
     s->freeze_last_ns = g->freeze.last_ns;
     if (s->freeze_max_ns < s->freeze_last_ns) s->freeze_max_ns = s->freeze_last_ns;
-    g->node->replies_ready = true; /* the delayed replies may be sent */
+    node_mark_replies_ready(g->node); /* the delayed replies may be sent */
 }
 
 /* A membership change counts as a change although it moves no slots: no entry may follow it until
@@ -19,8 +19,9 @@ void group_freeze_before_command(struct group *g)
     struct freeze *h = &g->freeze;
     (void)group_is_frozen(g);
     h->now = g->node->now;
-    h->slots_changing = g->reshape_position || g->draining || g->desired_config.size ||
-                        g->shard->boundary || g->shard->sealed || paxos_transferring(g->px);
+    h->slots_changing = g->reconcile.reshape_position || g->reconcile.draining ||
+                        g->reconcile.desired_config.size || g->shard->boundary ||
+                        g->shard->sealed || paxos_transferring(g->px);
 }
 
 void group_freeze_after_command(struct group *g)

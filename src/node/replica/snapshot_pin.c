@@ -30,7 +30,7 @@ struct pin *pin_find(const struct group *g, uint64_t snapshot_id)
 void pin_end(struct pin *p)
 {
     list_remove(&p->link);
-    p->group->node->pin_count--;
+    p->group->node->replicas.pin_count--;
     layers_pin_free(p->state);
     buf_deinit(&p->transactions);
     mem_free(p);
@@ -48,7 +48,7 @@ static void note_snapped(struct group *g, uint64_t snapshot_id)
 {
     struct shard *s = g->shard;
     if (!g->leading) {
-        g->follower_reads_after = g->node->now + FREEZE_MAX_NS;
+        g->follower.reads_after = g->node->now + FREEZE_MAX_NS;
         return;
     }
     if (g->freeze.snapshot_id != snapshot_id || g->freeze.snapped) return;
@@ -90,7 +90,7 @@ void pin_on_snap_applied(void *ctx, struct shard *s, uint64_t snapshot_id, uint6
     p->expires_at = now + (ttl_ms + grace_ms) * MS;
     p->listed_by = now + (ttl_ms < PIN_LISTED_WITHIN_MS ? ttl_ms : PIN_LISTED_WITHIN_MS) * MS;
     list_push(&g->pins, &p->link);
-    n->pin_count++;
+    n->replicas.pin_count++;
     note_snapped(g, snapshot_id);
     trace_line("group %u: pinned position %llu for database snapshot %016llx", g->id,
                (unsigned long long)p->position, (unsigned long long)snapshot_id);

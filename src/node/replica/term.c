@@ -9,11 +9,11 @@
 /* Discards the changes that this leader planned to propose. */
 static void drop_pending_changes(struct group *g)
 {
-    buf_clear(&g->desired_config);
-    g->reshape_position = g->sampled_position = 0;
-    g->draining = g->may_unseal = false;
-    g->sealed_since = 0;
-    g->reconcile_at = 0;
+    buf_clear(&g->reconcile.desired_config);
+    g->reconcile.reshape_position = g->sample.position = 0;
+    g->reconcile.draining = g->reconcile.may_unseal = false;
+    g->reconcile.sealed_since = 0;
+    group_reconcile_soon(g);
 }
 
 /* Replies of the ending term wait for the results of its undecided proposals (see
@@ -25,59 +25,62 @@ void group_term_end(struct group *g)
               group_has_majority(g) ? "" : " because a majority of the voters is unreachable");
     struct past_term *p = mem_zalloc(sizeof *p);
     p->term = g->term;
-    p->ballot = g->term_ballot;
+    p->ballot = g->leadership.ballot;
     p->first = g->shard->applied + 1;
     p->end = g->shard->next; /* the open batch, at `next`, was never proposed */
-    p->read_confirmed = g->read_confirmed;
+    p->read_confirmed = g->leadership.read_confirmed;
     p->lost_at = g->node->now;
     ASSERT(p->end - p->first <=
            GROUP_OPEN_PROPOSALS_MAX); /* the Paxos window is smaller (PAXOS_INFLIGHT_MAX) */
 
-    mem_free(g->past_terms[GROUP_PAST_TERMS - 1]);
-    memmove(&g->past_terms[1], &g->past_terms[0], (GROUP_PAST_TERMS - 1) * sizeof g->past_terms[0]);
-    g->past_terms[0] = p;
+    mem_free(g->leadership.past_terms[GROUP_PAST_TERMS - 1]);
+    memmove(&g->leadership.past_terms[1], &g->leadership.past_terms[0],
+            (GROUP_PAST_TERMS - 1) * sizeof g->leadership.past_terms[0]);
+    g->leadership.past_terms[0] = p;
     g->leading = false;
-    g->dirty = false;
-    g->has_unconfirmed_reads = false;
-    g->successor = 0;
+    g->leadership.dirty = false;
+    g->leadership.has_unconfirmed_reads = false;
+    g->leadership.successor = 0;
     g->term++;
-    g->node->terms_ended++;
-    g->node->state_at = 0; /* peers learn at once that this node no longer serves the group */
-    g->node->availability.changed = true;
+    g->node->replicas.terms_ended++;
+    node_send_state_now(
+        g->node); /* peers learn at once that this node no longer serves the group */
+    node_recheck_availability(g->node);
     watch_clear(&g->watch);
     replica_wake_all(g);
     txn_term_end(g);
     group_freeze_term_end(g);
     drop_pending_changes(g);
     shard_end_leading(g->shard);
-    g->node->replies_ready = true;
+    node_mark_replies_ready(g->node);
     trace_line("group %u: leader term %u ended", g->id, g->term - 1);
 }
 
 void group_term_begin(struct group *g)
 {
     ASSERT(!g->leading);
-    g->term_ballot = paxos_promised(g->px);
+    g->leadership.ballot = paxos_promised(g->px);
     /* a leader needs the cluster map rows and the prepared transactions */
-    if (g->map_unreadable || !txn_term_begin(g)) {
+    if (g->rebuild.map_unreadable || !txn_term_begin(g)) {
         txn_term_end(g);
         rebuild_on_election_error(g);
         return;
     }
     g->term++;
     g->leading = true;
-    g->term_started_at = g->time_at = g->node->now;
-    g->time_ms = 0;
-    g->read_confirmed = g->read_open++; /* read rounds keep rising across terms */
+    g->leadership.started_at = g->leadership.time_at = g->node->now;
+    g->leadership.time_ms = 0;
+    g->leadership.read_confirmed =
+        g->leadership.read_open++; /* read rounds keep rising across terms */
     g->expiry.resume_ms = 0;
     g->node->stats.elections++;
     shard_begin_leading(g->shard, paxos_next_position(g->px));
-    g->node->state_at = 0; /* nodes without a replica learn the leader from STATE frames */
-    g->node->availability.changed = true;
+    node_send_state_now(g->node); /* nodes without a replica learn the leader from STATE frames */
+    node_recheck_availability(g->node);
     group_log(g->node, g->id, GROUP_EVENT_ELECTED,
               "this node won the election at ballot %llu.%u and serves from position %llu",
-              (unsigned long long)paxos_ballot_round(g->term_ballot),
-              paxos_ballot_replica(g->term_ballot), (unsigned long long)g->shard->next);
+              (unsigned long long)paxos_ballot_round(g->leadership.ballot),
+              paxos_ballot_replica(g->leadership.ballot), (unsigned long long)g->shard->next);
     group_signal(g, WAIT_ANY_REASON);
 }
 
@@ -87,23 +90,23 @@ void group_term_begin(struct group *g)
 int64_t group_time_ms(struct group *g)
 {
     const struct node *n = g->node;
-    int64_t passed = (int64_t)((n->now - g->time_at) / MS);
-    int64_t t = g->time_ms + passed - passed / 16;
+    int64_t passed = (int64_t)((n->now - g->leadership.time_at) / MS);
+    int64_t t = g->leadership.time_ms + passed - passed / 16;
     if (t >= n->wall_ms && t >= g->shard->now_ms) return t;
     t = n->wall_ms > g->shard->now_ms ? n->wall_ms : g->shard->now_ms;
-    g->time_ms = t;
-    g->time_at = n->now;
+    g->leadership.time_ms = t;
+    g->leadership.time_at = n->now;
     return t;
 }
 
 void group_record_proposal_result(struct group *g, const struct paxos_entry *e, bool valid)
 {
     for (int i = 0; i < GROUP_PAST_TERMS; i++) {
-        struct past_term *p = g->past_terms[i];
+        struct past_term *p = g->leadership.past_terms[i];
         if (!p || e->position < p->first || e->position >= p->end) continue;
         p->result[e->position - p->first] =
             valid && e->origin == p->ballot ? PROPOSAL_APPLIED : PROPOSAL_DISCARDED;
-        g->node->replies_ready = true;
+        node_mark_replies_ready(g->node);
     }
 }
 
@@ -112,12 +115,12 @@ void group_record_proposal_result(struct group *g, const struct paxos_entry *e, 
 void group_past_terms_tick(struct group *g)
 {
     for (int i = 0; i < GROUP_PAST_TERMS; i++) {
-        const struct past_term *p = g->past_terms[i];
+        const struct past_term *p = g->leadership.past_terms[i];
         if (!p || !group_due(g, p->lost_at + GROUP_PROPOSAL_RESULT_TIMEOUT + 1)) continue;
-        g->node->replies_ready = true;
+        node_mark_replies_ready(g->node);
         if (!group_due(g, p->lost_at + 4 * GROUP_PROPOSAL_RESULT_TIMEOUT)) continue;
-        mem_free(g->past_terms[i]);
-        g->past_terms[i] = NULL;
+        mem_free(g->leadership.past_terms[i]);
+        g->leadership.past_terms[i] = NULL;
     }
 }
 
@@ -142,11 +145,12 @@ enum barrier_state group_barrier_state(struct group *g, const struct reply_barri
     if (MUTANT(MUTANT_REPLY_BEFORE_CHOSEN)) return BARRIER_READY;
     if (h->term == g->term && group_freeze_delays(g, h)) return BARRIER_WAIT;
     if (h->term == g->term)
-        return h->position <= g->shard->applied && h->read_seq <= g->read_confirmed ? BARRIER_READY
-                                                                                    : BARRIER_WAIT;
+        return h->position <= g->shard->applied && h->read_seq <= g->leadership.read_confirmed
+                   ? BARRIER_READY
+                   : BARRIER_WAIT;
     for (int i = 0; i < GROUP_PAST_TERMS; i++)
-        if (g->past_terms[i] && g->past_terms[i]->term == h->term)
-            return past_term_barrier_state(g->node, g->past_terms[i], h);
+        if (g->leadership.past_terms[i] && g->leadership.past_terms[i]->term == h->term)
+            return past_term_barrier_state(g->node, g->leadership.past_terms[i], h);
     return h->read_seq ? BARRIER_NOT_DONE : BARRIER_UNKNOWN;
 }
 
@@ -154,11 +158,11 @@ struct reply_barrier group_barrier(struct group *g, uint64_t seen_position, bool
 {
     struct reply_barrier h = {.group = g->id, .term = g->term, .position = seen_position};
     if (wrote) {
-        g->dirty = true;
+        g->leadership.dirty = true;
         group_wake(g);
     } else {
-        h.read_seq = g->read_open;
-        g->has_unconfirmed_reads = true;
+        h.read_seq = g->leadership.read_open;
+        g->leadership.has_unconfirmed_reads = true;
         group_wake(g);
     }
     return h;

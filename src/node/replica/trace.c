@@ -16,7 +16,7 @@
 #include <stdio.h>
 
 struct timeline {
-    struct list link; /* node->traces */
+    struct list link; /* node->replicas.traces */
     uint32_t group;
     bool brief;        /* report in a single line */
     uint64_t position; /* 0: the command wrote nothing */
@@ -32,7 +32,7 @@ struct timeline *trace_begin(const struct group *g, const struct command *cmd)
     t->group = g->id;
     t->brief = txn_is_group_command(cmd);
     t->began = io_now(n->io);
-    list_push(&n->traces, &t->link);
+    list_push(&n->replicas.traces, &t->link);
     return t;
 }
 
@@ -51,7 +51,7 @@ void trace_evaluated(struct node *n, struct timeline *t, uint64_t position)
 
 /* Iterates `t` over the group's timelines whose entry is at or below the given position. */
 #define TRACES_OF(n, g, upto, t)                                                                   \
-    for (struct list *l_ = (n)->traces.next; l_ != &(n)->traces; l_ = l_->next)                    \
+    for (struct list *l_ = (n)->replicas.traces.next; l_ != &(n)->replicas.traces; l_ = l_->next)  \
         for (struct timeline *t = LIST_OF(l_, struct timeline, link);                              \
              t && t->group == (g)->id && t->position && t->position <= (upto); t = NULL)
 
@@ -141,8 +141,8 @@ void trace_report(const struct group *g, const struct timeline *t, struct buf *o
     snprintf(text, sizeof text,
              "leader: proposes the effects as the entry at position %llu, ballot %llu.%u",
              (unsigned long long)t->position,
-             (unsigned long long)paxos_ballot_round(g->term_ballot),
-             paxos_ballot_replica(g->term_ballot));
+             (unsigned long long)paxos_ballot_round(g->leadership.ballot),
+             paxos_ballot_replica(g->leadership.ballot));
     put_step(out, t->began, t->appended, text);
     for (uint16_t i = 1; i <= n->node_id_max; i++) {
         snprintf(text, sizeof text, "Accept sent to node %u", i);

@@ -15,7 +15,8 @@ static void prepared_put(void *ctx, struct bytes key, struct bytes value)
     struct txn_record r;
     struct txn_id id;
     if (txn_row_id(key, &id) && txn_record_get(value, &r) && r.state == TXN_PREPARED)
-        (void)locks_restore(&g->prepared, id, r.start, LOCK_PREPARED, r.items, value, g->node->now);
+        (void)locks_restore(&g->follower.prepared, id, r.start, LOCK_PREPARED, r.items, value,
+                            g->node->now);
 }
 
 void txn_row_applied(void *ctx, struct shard *s, struct bytes key, struct bytes value, bool deleted)
@@ -25,26 +26,26 @@ void txn_row_applied(void *ctx, struct shard *s, struct bytes key, struct bytes 
     (void)s;
     if (g->node->wal)
         wal_suspend_batching(g->node->wal, g->node->now + HURRY_FOR); /* NULL during WAL replay */
-    if (!g->prepared_known || !txn_row_id(key, &id)) return;
-    struct lock_owner *o = locks_find(&g->prepared, id);
-    if (o) locks_drop(&g->prepared, o);
+    if (!g->follower.prepared_known || !txn_row_id(key, &id)) return;
+    struct lock_owner *o = locks_find(&g->follower.prepared, id);
+    if (o) locks_drop(&g->follower.prepared, o);
     if (!deleted) prepared_put(g, key, value);
 }
 
 void txn_prepared_reset(struct group *g)
 {
-    locks_clear(&g->prepared);
-    g->prepared_known = false;
+    locks_clear(&g->follower.prepared);
+    g->follower.prepared_known = false;
 }
 
 bool txn_allows_follower_read(struct group *g, const struct command *cmd, const struct cmd_args *a)
 {
     if (MUTANT(MUTANT_FOLLOWER_READ_IGNORES_PREPARED)) return true;
-    if (!g->prepared_known && !shard_txns_each(g->shard, prepared_put, g)) {
+    if (!g->follower.prepared_known && !shard_txns_each(g->shard, prepared_put, g)) {
         txn_prepared_reset(g);
         return false;
     }
-    g->prepared_known = true;
-    if (cmd->flags & CMD_SCANS_KEYSPACE) return !g->prepared.owners;
-    return txn_admits(&g->prepared, cmd, a, g->node->now);
+    g->follower.prepared_known = true;
+    if (cmd->flags & CMD_SCANS_KEYSPACE) return !g->follower.prepared.owners;
+    return txn_admits(&g->follower.prepared, cmd, a, g->node->now);
 }

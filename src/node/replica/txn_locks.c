@@ -17,7 +17,7 @@
 struct txn_id txn_new_id(struct node *n)
 {
     uint64_t incarnation = n->identity.incarnation & ((1ull << 48) - 1);
-    return (struct txn_id){(uint64_t)n->identity.node << 48 | incarnation, ++n->txn_seq};
+    return (struct txn_id){(uint64_t)n->identity.node << 48 | incarnation, ++n->replicas.txn_seq};
 }
 
 /* The age is later than every age that this node has seen. Clocks may differ by hours, and
@@ -26,8 +26,8 @@ struct txn_id txn_new_id(struct node *n)
 uint64_t txn_age(struct node *n)
 {
     uint64_t wall = (uint64_t)n->wall_ms << 20;
-    n->txn_clock = wall > n->txn_clock ? wall : n->txn_clock + 1;
-    return n->txn_clock;
+    n->replicas.txn_clock = wall > n->replicas.txn_clock ? wall : n->replicas.txn_clock + 1;
+    return n->replicas.txn_clock;
 }
 
 /* ---- before and after an evaluation ---- */
@@ -63,14 +63,15 @@ static bool may_scan(struct group *g, uint64_t arrived_at)
  * overlap. */
 static void pause_younger(struct group *g, uint64_t age, bool has)
 {
-    if (g->node->now < g->txn_pause_until && g->txn_pause_age < age) return;
-    g->txn_pause_age = age;
-    g->txn_pause_until = has ? 0 : g->node->now + TXN_PAUSE_DURATION;
+    if (g->node->now < g->txn_pause.until && g->txn_pause.age < age) return;
+    g->txn_pause.age = age;
+    g->txn_pause.until = has ? 0 : g->node->now + TXN_PAUSE_DURATION;
 }
 
 static bool is_paused(struct group *g, uint64_t age)
 {
-    return g->reshape_position || (age > g->txn_pause_age && !group_due(g, g->txn_pause_until));
+    return g->reconcile.reshape_position ||
+           (age > g->txn_pause.age && !group_due(g, g->txn_pause.until));
 }
 
 bool txn_lock_more_local(struct group *g, struct txn_id id, uint64_t age, struct bytes items,
@@ -129,7 +130,8 @@ bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_ar
     } else if (!g->locks.owners || MUTANT(MUTANT_TXN_COMMAND_IGNORES_LOCKS)) {
         return true;
     }
-    if (g->locks.newest > g->node->txn_clock) g->node->txn_clock = g->locks.newest;
+    if (g->locks.newest > g->node->replicas.txn_clock)
+        g->node->replicas.txn_clock = g->locks.newest;
     bool only_counts =
         cmd->fanout == CMD_FANOUT_FLUSH && key_counts_is_mixed(&g->shard->key_counts);
     if (cmd->flags & CMD_SCANS_KEYSPACE || only_counts) return may_scan(g, arrived_at);
@@ -154,7 +156,7 @@ void txn_after_evaluate(struct group *g, const struct command *cmd, const struct
         return;
     txn_evaluated(&g->locks, cmd, a, g->node->now);
     if (cmd->kind == CMD_IS_FINISH || cmd->kind == CMD_IS_RESOLVE)
-        g->node->replica_hooks->txn_ended(g, id);
+        g->node->hooks.replica->txn_ended(g, id);
     if (cmd->kind != CMD_IS_HOLDS) group_signal(g, WAIT_LOCK);
 }
 
@@ -163,8 +165,8 @@ void txn_after_evaluate(struct group *g, const struct command *cmd, const struct
 bool txn_drain(struct group *g)
 {
     struct lock_owner *next;
-    g->txn_pause_until = g->node->now + TXN_PAUSE_DURATION;
-    g->txn_pause_age = 0;
+    g->txn_pause.until = g->node->now + TXN_PAUSE_DURATION;
+    g->txn_pause.age = 0;
     group_mark_active(g);
     for (struct lock_owner *o = g->locks.first; o; o = next) {
         next = o->next;
@@ -179,7 +181,7 @@ bool txn_drain_for_reshape(struct group *g)
     struct node *n = g->node;
     struct reshape_wait *w = &g->reshape;
     if (!w->age || n->now - w->requested_at > RESHAPE_LAPSE) {
-        if (g->locks.newest > n->txn_clock) n->txn_clock = g->locks.newest;
+        if (g->locks.newest > n->replicas.txn_clock) n->replicas.txn_clock = g->locks.newest;
         *w = (struct reshape_wait){.age = txn_age(n), .since = n->now};
     }
     w->requested_at = n->now;
@@ -193,7 +195,7 @@ void txn_drain_end(struct group *g)
 {
     if (MUTANT(MUTANT_LOCK_SPLIT_FIRST)) return;
     g->reshape.age = 0;
-    g->txn_pause_until = 0;
+    g->txn_pause.until = 0;
     group_signal(g, WAIT_LOCK);
 }
 
@@ -224,7 +226,7 @@ bool txn_term_begin(struct group *g)
 {
     locks_clear(&g->locks);
     txn_prepared_reset(g);
-    if (!MUTANT(MUTANT_TXN_TOKEN_UNCHECKED)) g->locks.tokens = hash_mix(g->term_ballot) >> 1;
+    if (!MUTANT(MUTANT_TXN_TOKEN_UNCHECKED)) g->locks.tokens = hash_mix(g->leadership.ballot) >> 1;
     txn_drain_end(g);
     return MUTANT(MUTANT_TXN_LOCKS_NOT_RESTORED) || shard_txns_each(g->shard, restore, g);
 }

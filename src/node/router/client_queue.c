@@ -43,12 +43,13 @@ static void put_slowlog_args(struct buf *out, const struct command *cmd,
 
 static void save_args(struct client *c, struct queued_reply *a)
 {
-    size_t before = c->args_buf.size;
-    if (!a->command || c->node->slow_micros < 0 ||
-        before - c->args_buf_at > SLOWLOG_PENDING_BYTES_MAX)
+    size_t before = c->replies.args_buf.size;
+    if (!a->command || c->node->frontend.slowlog.micros < 0 ||
+        before - c->replies.args_buf_at > SLOWLOG_PENDING_BYTES_MAX)
         return;
-    put_slowlog_args(&c->args_buf, a->command, &(struct cmd_args){c->args.v, c->args.count});
-    a->args_size = (uint32_t)(c->args_buf.size - before);
+    put_slowlog_args(&c->replies.args_buf, a->command,
+                     &(struct cmd_args){c->args.v, c->args.count});
+    a->args_size = (uint32_t)(c->replies.args_buf.size - before);
 }
 
 /* Decodes the arguments that were saved at offset `at` for an evaluated command. Their array is
@@ -56,7 +57,7 @@ static void save_args(struct client *c, struct queued_reply *a)
 static struct cmd_args saved_args_at(const struct client *c, const struct queued_reply *a,
                                      size_t at, struct buf *storage)
 {
-    struct reader r = reader_of(bytes_of(c->args_buf.data + at, a->args_size));
+    struct reader r = reader_of(bytes_of(c->replies.args_buf.data + at, a->args_size));
     uint32_t count = 0;
     for (buf_clear(storage); reader_remaining(&r); count++) {
         struct bytes arg = reader_blob(&r);
@@ -71,31 +72,31 @@ void client_put_slowlog_args(const struct client *c, struct buf *out)
     if (!a->command) return;
     if (a->evaluated_command == a->command) {
         struct buf storage = {0};
-        struct cmd_args args = saved_args_at(c, a, c->args_buf_at, &storage);
+        struct cmd_args args = saved_args_at(c, a, c->replies.args_buf_at, &storage);
         put_slowlog_args(out, a->evaluated_command, &args);
         buf_deinit(&storage);
     } else if (a->evaluated_command || !a->args_size) {
         buf_blob(out, bytes_str(a->command->name));
     } else {
-        buf_append(out, c->args_buf.data + c->args_buf_at, a->args_size);
+        buf_append(out, c->replies.args_buf.data + c->replies.args_buf_at, a->args_size);
     }
 }
 
 static struct queued_reply *reply_add(struct client *c)
 {
-    if (c->reply_count == c->reply_capacity) {
-        uint32_t capacity = c->reply_capacity ? 2 * c->reply_capacity : 8;
+    if (c->replies.count == c->replies.capacity) {
+        uint32_t capacity = c->replies.capacity ? 2 * c->replies.capacity : 8;
         struct queued_reply *bigger = mem_alloc(capacity * sizeof *bigger);
-        for (uint32_t i = 0; i < c->reply_count; i++)
-            bigger[i] = c->replies[(c->reply_head + i) & (c->reply_capacity - 1)];
-        mem_free(c->replies);
-        c->replies = bigger;
-        c->reply_head = 0;
-        c->reply_capacity = capacity;
+        for (uint32_t i = 0; i < c->replies.count; i++)
+            bigger[i] = c->replies.item[(c->replies.head + i) & (c->replies.capacity - 1)];
+        mem_free(c->replies.item);
+        c->replies.item = bigger;
+        c->replies.head = 0;
+        c->replies.capacity = capacity;
     }
-    if (c->reply_count == 0) list_push(&c->node->clients_with_replies, &c->waiting);
-    c->node->replies_ready = true;
-    return &c->replies[(c->reply_head + c->reply_count++) & (c->reply_capacity - 1)];
+    if (c->replies.count == 0) list_push(&c->node->clients.with_replies, &c->waiting);
+    node_mark_replies_ready(c->node);
+    return &c->replies.item[(c->replies.head + c->replies.count++) & (c->replies.capacity - 1)];
 }
 
 /* Returns true if CLIENT REPLY suppresses the current command's reply. The command still runs. */
@@ -111,11 +112,11 @@ static struct queued_reply *reply_add_buffered(struct client *c, struct reply_ba
                                                size_t reply_start)
 {
     bool silent = reply_silent(c);
-    if (silent) c->reply_buf.size = reply_start;
-    ASSERT(c->reply_buf.size - reply_start <= UINT32_MAX);
+    if (silent) c->replies.buf.size = reply_start;
+    ASSERT(c->replies.buf.size - reply_start <= UINT32_MAX);
     struct queued_reply *a = reply_add(c);
     *a = (struct queued_reply){.barrier = barrier,
-                               .size = (uint32_t)(c->reply_buf.size - reply_start),
+                               .size = (uint32_t)(c->replies.buf.size - reply_start),
                                .silent = silent,
                                .began = c->node->now,
                                .command = c->last_command};
@@ -131,9 +132,9 @@ void client_queue_evaluated(struct client *c, struct reply_barrier barrier, size
                             const struct command *cmd, const struct cmd_args *args, int32_t slot)
 {
     struct queued_reply *a = reply_add_buffered(c, barrier, reply_start);
-    size_t before = c->args_buf.size;
-    for (uint32_t i = 0; i < args->count; i++) buf_blob(&c->args_buf, args->v[i]);
-    a->args_size = (uint32_t)(c->args_buf.size - before);
+    size_t before = c->replies.args_buf.size;
+    for (uint32_t i = 0; i < args->count; i++) buf_blob(&c->replies.args_buf, args->v[i]);
+    a->args_size = (uint32_t)(c->replies.args_buf.size - before);
     a->evaluated_command = cmd;
     a->version = c->version;
     a->db = c->db;
@@ -143,17 +144,17 @@ void client_queue_evaluated(struct client *c, struct reply_barrier barrier, size
 
 void client_push(struct client *c, struct bytes push)
 {
-    if (c->reply_seq >= c->pushes_after) return buf_append_bytes(io_conn_out(c->conn), push);
-    buf_append_bytes(&c->reply_buf, push);
+    if (c->replies.seq >= c->pushes_after) return buf_append_bytes(io_conn_out(c->conn), push);
+    buf_append_bytes(&c->replies.buf, push);
     *reply_add(c) = (struct queued_reply){
         .barrier = BARRIER_NONE, .size = (uint32_t)push.size, .began = c->node->now};
-    c->pushes_after = c->reply_seq + c->reply_count;
+    c->pushes_after = c->replies.seq + c->replies.count;
 }
 
 /* Based on the client's recent replies, so that most replies fit. */
 static size_t initial_credit(const struct client *c)
 {
-    size_t credit = c->reply_expected + c->reply_expected / 4;
+    size_t credit = c->requests.reply_expected + c->requests.reply_expected / 4;
     return credit < REPLY_CREDIT_MIN   ? REPLY_CREDIT_MIN
            : credit > REPLY_CREDIT_MAX ? REPLY_CREDIT_MAX
                                        : credit;
@@ -164,20 +165,20 @@ static struct request *request_for(struct client *c, uint32_t i)
 {
     struct request *r = request_new(c->node);
     r->client = c;
-    r->seq = c->reply_seq + i;
+    r->seq = c->replies.seq + i;
     r->version = c->version;
     r->db = c->db;
     r->user_id = c->user_id;
-    c->request_count++;
-    r->reply_credit = initial_credit(c);
-    client_reserve_reply(r, r->reply_credit);
+    c->requests.count++;
+    r->credit.bytes = initial_credit(c);
+    client_reserve_reply(r, r->credit.bytes);
     return r;
 }
 
 struct request *client_queue_request(struct client *c)
 {
     struct node *n = c->node;
-    struct request *r = request_for(c, c->reply_count);
+    struct request *r = request_for(c, c->replies.count);
     struct queued_reply *a = reply_add(c);
     *a = (struct queued_reply){.barrier = BARRIER_NONE,
                                .silent = reply_silent(c),
@@ -192,7 +193,7 @@ struct request *client_queue_request(struct client *c)
  * later cross-group or blocking command has started without waiting for them. */
 static uint32_t first_resendable(const struct client *c)
 {
-    for (uint32_t i = c->reply_count; i && !MUTANT(MUTANT_RESENT_LATE); i--) {
+    for (uint32_t i = c->replies.count; i && !MUTANT(MUTANT_RESENT_LATE); i--) {
         const struct request *r = client_reply_at(c, i - 1)->request;
         if (!r || r->command->flags & CMD_PUBLISH) continue;
         if (r->group == UINT32_MAX || r->command->blocks_on) return i;
@@ -203,18 +204,18 @@ static uint32_t first_resendable(const struct client *c)
 void client_requeue_lost(struct client *c)
 {
     struct node *n = c->node;
-    if (c->terms_ended == n->terms_ended) return;
-    c->terms_ended = n->terms_ended;
+    if (c->replies.terms_ended == n->replicas.terms_ended) return;
+    c->replies.terms_ended = n->replicas.terms_ended;
     struct buf storage = {0};
-    size_t reply_buf_at = c->reply_buf_at, args_buf_at = c->args_buf_at;
-    for (uint32_t i = 0, first = first_resendable(c); i < c->reply_count; i++) {
+    size_t reply_buf_at = c->replies.buf_at, args_buf_at = c->replies.args_buf_at;
+    for (uint32_t i = 0, first = first_resendable(c); i < c->replies.count; i++) {
         struct queued_reply *a = client_reply_at(c, i);
         if (i >= first && a->evaluated_command && !a->request &&
             a->barrier.term != n->group[a->barrier.group]->term) {
             struct cmd_args args = saved_args_at(c, a, args_buf_at, &storage);
             struct request *r = a->request = request_for(c, i);
             request_set_command(r, a->evaluated_command, &args, a->version);
-            buf_append(&r->reply, c->reply_buf.data + reply_buf_at, a->size);
+            buf_append(&r->reply, c->replies.buf.data + reply_buf_at, a->size);
             request_set_deadline(r, a->began + REQUEST_DEADLINE);
             if (!MUTANT(MUTANT_DB_RESENT)) r->db = a->db;
             r->user_id = a->user_id;
@@ -222,8 +223,9 @@ void client_requeue_lost(struct client *c)
             r->barrier = a->barrier;
             r->keyed = a->slot >= 0;
             r->slot = (uint16_t)a->slot;
-            r->sent = n->replies_ready = true;
-            c->request_epoch = 0; /* later commands must not overtake it */
+            r->sent = true;
+            node_mark_replies_ready(n);
+            c->requests.epoch = 0; /* later commands must not overtake it */
             request_evaluated(r);
         }
         reply_buf_at += a->size;
@@ -234,65 +236,68 @@ void client_requeue_lost(struct client *c)
 
 void client_restart_timing(struct client *c, const struct request *r)
 {
-    uint32_t at = c->reply_head + (uint32_t)(r->seq - c->reply_seq);
-    c->replies[at & (c->reply_capacity - 1)].began = c->node->now;
+    uint32_t at = c->replies.head + (uint32_t)(r->seq - c->replies.seq);
+    c->replies.item[at & (c->replies.capacity - 1)].began = c->node->now;
 }
 
 void client_charge_bytes(struct client *c, struct request *r, size_t bytes)
 {
-    c->request_bytes += bytes;
-    r->charged_bytes += bytes;
+    c->requests.bytes += bytes;
+    r->charge.args_bytes += bytes;
 }
 
 void client_reserve_reply(struct request *r, size_t bytes)
 {
     if (!r->client) return;
-    ASSERT(r->client->reserved_bytes >= r->reserved_bytes);
-    r->client->reserved_bytes += bytes - r->reserved_bytes;
-    r->reserved_bytes = bytes;
+    ASSERT(r->client->requests.reserved_bytes >= r->charge.reply_bytes);
+    r->client->requests.reserved_bytes += bytes - r->charge.reply_bytes;
+    r->charge.reply_bytes = bytes;
 }
 
 void client_note_write(struct client *c, uint32_t group)
 {
     uint32_t words = group / 64 + 1;
-    if (words > c->written_words) {
-        c->written = mem_realloc(c->written, words * sizeof *c->written);
-        memset(c->written + c->written_words, 0, (words - c->written_words) * sizeof *c->written);
-        c->written_words = words;
+    if (words > c->written.words) {
+        c->written.bits = mem_realloc(c->written.bits, words * sizeof *c->written.bits);
+        memset(c->written.bits + c->written.words, 0,
+               (words - c->written.words) * sizeof *c->written.bits);
+        c->written.words = words;
     }
-    c->written[group / 64] |= 1ull << group % 64;
+    c->written.bits[group / 64] |= 1ull << group % 64;
 }
 
 /* Returns true if the client's buffered and reserved replies exceed the limit. */
 bool client_reply_buffer_full(const struct client *c)
 {
-    size_t replies =
-        c->reply_buf.size - c->reply_buf_at + c->reserved_bytes + io_conn_backlog(c->conn);
+    size_t replies = c->replies.buf.size - c->replies.buf_at + c->requests.reserved_bytes +
+                     io_conn_backlog(c->conn);
     return replies > CLIENT_REPLY_BYTES_MAX;
 }
 
 size_t client_in_flight(const struct client *c)
 {
-    return c->request_bytes + c->args_buf.size - c->args_buf_at + c->reply_buf.size -
-           c->reply_buf_at + c->reserved_bytes + io_conn_backlog(c->conn);
+    return c->requests.bytes + c->replies.args_buf.size - c->replies.args_buf_at +
+           c->replies.buf.size - c->replies.buf_at + c->requests.reserved_bytes +
+           io_conn_backlog(c->conn);
 }
 
 bool client_must_pause(const struct client *c)
 {
     return c->pipeline_blocker || c->stalled || c->fenced || c->closing ||
-           c->reply_count >= CLIENT_QUEUED_REPLIES_MAX || client_reply_buffer_full(c) ||
-           c->request_bytes + c->args_buf.size - c->args_buf_at > CLIENT_REQUEST_BYTES_MAX;
+           c->replies.count >= CLIENT_QUEUED_REPLIES_MAX || client_reply_buffer_full(c) ||
+           c->requests.bytes + c->replies.args_buf.size - c->replies.args_buf_at >
+               CLIENT_REQUEST_BYTES_MAX;
 }
 
 const struct request *client_first_request(const struct client *c)
 {
-    return c->reply_count ? c->replies[c->reply_head].request : NULL;
+    return c->replies.count ? c->replies.item[c->replies.head].request : NULL;
 }
 
 bool client_is_slow_reader(const struct client *c)
 {
     const struct request *r = client_first_request(c);
-    return io_conn_backlog(c->conn) > IO_OUT_HIGH || (r && r->credit_needed);
+    return io_conn_backlog(c->conn) > IO_OUT_HIGH || (r && r->credit.needed);
 }
 
 bool client_is_next_reply(const struct client *c, const struct request *r)
@@ -308,7 +313,7 @@ bool client_can_take_reply(const struct client *c, const struct request *r)
 void client_update_pause(struct client *c)
 {
     /* Pausing keeps a half-closed connection open until its outstanding replies are sent. */
-    bool lingers = c->conn->ended && c->reply_count && !MUTANT(MUTANT_BLOCK_HALF_CLOSE);
+    bool lingers = c->conn->ended && c->replies.count && !MUTANT(MUTANT_BLOCK_HALF_CLOSE);
     bool pause = lingers || client_must_pause(c);
     if (pause == c->paused) return;
     c->paused = pause;
@@ -325,15 +330,16 @@ void client_resume_pipeline(struct client *c)
 
 static struct read_floor *read_floor_of(struct client *c, uint32_t group)
 {
-    if (group >= c->read_floor_count) {
+    if (group >= c->follower_reads.floor_count) {
         uint32_t groups = c->node->group_count;
         ASSERT(group < groups);
-        c->read_floors = mem_realloc(c->read_floors, groups * sizeof *c->read_floors);
-        memset(c->read_floors + c->read_floor_count, 0,
-               (groups - c->read_floor_count) * sizeof *c->read_floors);
-        c->read_floor_count = groups;
+        c->follower_reads.floors =
+            mem_realloc(c->follower_reads.floors, groups * sizeof *c->follower_reads.floors);
+        memset(c->follower_reads.floors + c->follower_reads.floor_count, 0,
+               (groups - c->follower_reads.floor_count) * sizeof *c->follower_reads.floors);
+        c->follower_reads.floor_count = groups;
     }
-    return &c->read_floors[group];
+    return &c->follower_reads.floors[group];
 }
 
 /* The client's earlier commands were not tracked, so assume that it has seen everything that any
@@ -342,27 +348,28 @@ void client_set_readonly(struct client *c)
 {
     struct node *n = c->node;
     c->readonly = true;
-    if (c->read_floors) return;
+    if (c->follower_reads.floors) return;
     for (uint32_t i = 0; i < n->group_count; i++)
         *read_floor_of(c, i) =
-            (struct read_floor){n->group[i]->seen_position, c->reply_seq + c->reply_count};
+            (struct read_floor){n->group[i]->seen_position, c->replies.seq + c->replies.count};
 }
 
 void client_raise_read_floor(struct client *c, uint32_t group, uint64_t visible_position)
 {
-    if (!c->read_floors || group >= c->node->group_count) return;
+    if (!c->follower_reads.floors || group >= c->node->group_count) return;
     struct read_floor *s = read_floor_of(c, group);
     if (visible_position > s->position) s->position = visible_position;
 }
 
 void client_note_pending_group(struct client *c, uint32_t group)
 {
-    if (c->read_floors) read_floor_of(c, group)->after_reply_seq = c->reply_seq + c->reply_count;
+    if (c->follower_reads.floors)
+        read_floor_of(c, group)->after_reply_seq = c->replies.seq + c->replies.count;
 }
 
 bool client_may_follower_read(struct client *c, const struct group *g)
 {
     const struct read_floor *s = read_floor_of(c, g->id);
     return MUTANT(MUTANT_FOLLOWER_READ_IGNORES_SESSION) ||
-           (s->after_reply_seq <= c->reply_seq && s->position <= g->shard->applied);
+           (s->after_reply_seq <= c->replies.seq && s->position <= g->shard->applied);
 }

@@ -9,12 +9,12 @@
 
 struct queued_reply { /* one per command, in command order */
     struct reply_barrier barrier;
-    uint32_t size; /* size of its reply in client->reply_buf; unused if it has a request */
+    uint32_t size; /* size of its reply in client->replies.buf; unused if it has a request */
     bool silent;   /* CLIENT REPLY OFF or SKIP */
     uint64_t began;
     const struct command *command; /* NULL: unknown command */
-    /* Size of its arguments in client->args_buf: complete if evaluated_command is set, otherwise
-     * shortened for SLOWLOG. */
+    /* Size of its arguments in client->replies.args_buf: complete if evaluated_command is set,
+     * otherwise shortened for SLOWLOG. */
     uint32_t args_size;
     uint32_t user_id;
     uint8_t version, db;
@@ -52,31 +52,72 @@ struct read_floor {
     uint64_t after_reply_seq;
 };
 
+/* A client's queue of replies, with one entry for each command (client_queue.c). frontend/client.c
+ * sends and removes the entries. */
+struct client_replies {
+    struct queued_reply *item; /* ring buffer */
+    uint32_t head, count, capacity;
+    uint64_t seq;   /* sequence number of item[head] */
+    struct buf buf; /* encoded replies of evaluated commands, in order, from buf_at */
+    size_t buf_at;
+    struct buf args_buf; /* arguments of commands in progress, as blobs, from args_buf_at */
+    size_t args_buf_at;
+    uint64_t terms_ended; /* node->replicas.terms_ended when its replies were last checked */
+};
+
+/* Totals over the client's commands that became requests (client_queue.c). */
+struct client_requests {
+    uint32_t count; /* queued replies that have a request */
+    size_t bytes;   /* bytes of arguments that those requests hold */
+    /* bytes reserved for their replies: the limit, or the size once known */
+    size_t reserved_bytes;
+    size_t reply_expected; /* expected size of their next reply, from earlier ones */
+    uint64_t epoch;        /* node->leader_epoch when the oldest of them was created */
+};
+
+/* How fast the client reads its replies (frontend/client.c). */
+struct client_output {
+    size_t unread_bytes;  /* output that it had not read at the last check */
+    uint64_t progress_at; /* when it last read output, or had none to read */
+};
+
+/* The limits for a READONLY client's reads from followers (client_queue.c). */
+struct client_follower_reads {
+    struct read_floor *floors; /* by group id; NULL: it never sent READONLY */
+    uint32_t floor_count;
+    uint32_t lag_max_ms; /* READONLY: staleness limit for follower reads */
+};
+
+enum script_fetch { SCRIPT_FETCH_UNFINISHED, SCRIPT_FETCH_DONE, SCRIPT_FETCH_FAILED };
+
+/* The wait of the client's next command for Lua code from the meta group (frontend/script.c). */
+struct client_script_wait {
+    uint64_t since;     /* when the wait for script code began; 0: it has not waited */
+    uint8_t fetch;      /* enum script_fetch */
+    bool for_functions; /* it waits for the function libraries, not for one script */
+};
+
+/* The groups that the client has written to since its last WAIT (client_queue.c). */
+struct client_written {
+    uint64_t *bits; /* one bit for each group; NULL: none */
+    uint32_t words;
+};
+
 struct client {
-    struct list link;    /* node->clients */
-    struct list waiting; /* in node->clients_with_replies, unless is_dormant (client.c) */
+    struct list link;    /* node->clients.all */
+    struct list waiting; /* in node->clients.with_replies, unless is_dormant (client.c) */
     struct node *node;
     struct io_conn *conn;
     uint64_t id;
     uint8_t version;
     uint8_t db; /* SELECT */
     struct resp_args args;
-    struct queued_reply *replies; /* ring buffer */
-    uint32_t reply_head, reply_count, reply_capacity;
-    uint64_t reply_seq;   /* sequence number of replies[reply_head] */
-    struct buf reply_buf; /* encoded replies of evaluated commands, in order, from reply_buf_at */
-    size_t reply_buf_at;
-    uint32_t request_count; /* queued replies that have a request */
-    size_t request_bytes;   /* bytes of arguments that those requests hold */
-    /* bytes reserved for their replies: the limit, or the size once known */
-    size_t reserved_bytes;
-    size_t reply_expected;            /* expected size of their next reply, from earlier ones */
-    uint64_t request_epoch;           /* node->leader_epoch when the oldest of them was created */
+    struct client_replies replies;
+    struct client_requests requests;
     struct request *pipeline_blocker; /* no further command is parsed until this request is done */
     bool paused, closing;             /* closing: close once all replies are sent */
     bool in_doubt;                    /* close the connection instead of sending the next reply */
-    size_t unread_bytes;              /* output that it had not read at the last check */
-    uint64_t progress_at;             /* when it last read output, or had none to read */
+    struct client_output output;
     uint8_t reply_mode, handoff;
     bool readonly, no_evict, no_touch;
     struct user *user;  /* points into node->access */
@@ -90,39 +131,42 @@ struct client {
     bool fenced;         /* its next command waits until all its replies are sent */
     /* its last blocking command had to wait, so the next probably will (blocked.c) */
     bool expects_to_block;
-    uint32_t lag_max_ms;            /* READONLY: staleness limit for follower reads */
-    struct read_floor *read_floors; /* by group id; NULL: it never sent READONLY */
-    uint32_t read_floor_count;
+    struct client_follower_reads follower_reads;
     bool stalled; /* its next command waits: it is deferred, or needs script code (script.c) */
-    uint64_t stalled_since; /* when the wait for script code began; 0: it has not waited */
-    bool script_fetched, script_failed; /* the fetch of that code has finished; it failed */
-    bool stalled_for_functions;
+    struct client_script_wait script_wait;
     struct restore_task *restore;  /* RESTORE payload that is being parsed (restore.c) */
     struct subscriber *subscriber; /* its subscriptions (pubsub_bus.h); NULL: none */
     struct tracker *tracker;       /* CLIENT TRACKING (tracking.c); NULL: off */
     uint64_t pushes_after;
     struct multi *multi;     /* MULTI and WATCH (multi.c); NULL: neither */
     struct session *session; /* BEGIN (txn_interactive.c); NULL: none */
-    uint64_t *written;       /* bit per group: written to since the last WAIT; NULL: none */
-    uint32_t written_words;
+    struct client_written written;
     char name[64], lib_name[64], lib_version[32];
     uint64_t created_at, active_at;
     int64_t created_ms;
     const struct command *last_command; /* NULL: none, or unknown command */
-    struct buf args_buf; /* arguments of commands in progress, as blobs, from args_buf_at */
-    size_t args_buf_at;
-    uint64_t terms_ended; /* node->terms_ended when its replies were last checked */
     uint64_t commands, in_bytes;
 };
 
 /* ---- client_queue.c ---- */
+/* Stops parsing the client's commands until `r` is done. */
+static inline void client_block_pipeline(struct client *c, struct request *r)
+{
+    c->pipeline_blocker = r;
+}
+/* Call after queueing a request whose order depends on routing. If it is the client's only request,
+ * records the node's leader_epoch, which shows later whether a leader has changed since. */
+static inline void client_note_request_epoch(struct client *c)
+{
+    if (c->requests.count == 1) c->requests.epoch = c->node->leader_epoch;
+}
 /* Clears client->pipeline_blocker, so that the client's next command can be parsed. */
 void client_resume_pipeline(struct client *c);
 /* pauses or resumes reading, as client_must_pause requires */
 void client_update_pause(struct client *c);
 /* Creates a request for the current command and queues a reply that waits for it. */
 struct request *client_queue_request(struct client *c);
-/* Queues the reply that was appended to c->reply_buf at offset `reply_start`. It is sent once
+/* Queues the reply that was appended to c->replies.buf at offset `reply_start`. It is sent once
  * `barrier` is ready. */
 void client_queue_reply(struct client *c, struct reply_barrier barrier, size_t reply_start);
 /* Like client_queue_reply, for a command that this node evaluated as leader. Saves the command, so
@@ -138,7 +182,7 @@ void client_put_slowlog_args(const struct client *c, struct buf *out);
 /* Returns the i-th queued reply; 0 is the oldest. */
 static inline struct queued_reply *client_reply_at(const struct client *c, uint32_t i)
 {
-    return &c->replies[(c->reply_head + i) & (c->reply_capacity - 1)];
+    return &c->replies.item[(c->replies.head + i) & (c->replies.capacity - 1)];
 }
 /* Sends an out-of-band message, such as a pub/sub message, to the client. It is sent at once, or
  * queued if replies before sequence number c->pushes_after are still waiting. */

@@ -20,14 +20,14 @@ static void parent_finish(struct request *p);
  * group that was just merged into another. */
 bool fanout_includes(const struct group *g)
 {
-    if (g->merged_into || ring_is_merged_away(&g->row)) return false;
+    if (g->lifecycle.merged_into || ring_is_merged_away(&g->row)) return false;
     return g->row.state == RING_GROUP_SERVING || (g->shard && g->slot_lo < g->slot_hi);
 }
 
 static struct request *child_new(struct request *parent, const struct cmd_args *a, uint32_t group)
 {
     struct request *r = router_send_child(parent, parent->command, a, group);
-    if (parent->client) r->reply_credit = CHILD_REPLY_CREDIT;
+    if (parent->client) r->credit.bytes = CHILD_REPLY_CREDIT;
     return r;
 }
 
@@ -88,8 +88,8 @@ static void scan_send(struct request *p, uint16_t slot)
     uint32_t count = p->args.count + 2;
     struct bytes *v = mem_alloc(count * sizeof *v);
     char cursor[24], left[24];
-    (void)snprintf(cursor, sizeof cursor, "%llu", (unsigned long long)p->cursor);
-    (void)snprintf(left, sizeof left, "%llu", (unsigned long long)p->items);
+    (void)snprintf(cursor, sizeof cursor, "%llu", (unsigned long long)p->fanout.cursor);
+    (void)snprintf(left, sizeof left, "%llu", (unsigned long long)p->fanout.items);
     memcpy(v, p->args.v, p->args.count * sizeof *v);
     v[1] = bytes_str(cursor);
     v[count - 2] = BYTES("COUNT");
@@ -104,15 +104,15 @@ static void scan_send(struct request *p, uint16_t slot)
 static void scan_next(struct request *p)
 {
     const struct node *n = p->node;
-    uint16_t slot = (uint16_t)(p->cursor >> SCAN_HASH_BITS);
+    uint16_t slot = (uint16_t)(p->fanout.cursor >> SCAN_HASH_BITS);
     while (slot < SLOT_COUNT && belongs_to_other_master(p, n->slot_group[slot])) {
         slot = range_end(n, slot, SLOT_COUNT);
-        p->cursor = scan_slot_cursor(slot);
+        p->fanout.cursor = scan_slot_cursor(slot);
     }
     if (slot < SLOT_COUNT) {
         scan_send(p, slot);
     } else {
-        p->cursor = 0;
+        p->fanout.cursor = 0;
         parent_finish(p);
     }
 }
@@ -121,12 +121,12 @@ static void scan_begin(struct request *p)
 {
     struct scan_options options;
     struct reply out = {&p->reply, p->version};
-    if (!scan_cursor_parse(p->args.v[1], &p->cursor, &out) ||
+    if (!scan_cursor_parse(p->args.v[1], &p->fanout.cursor, &out) ||
         !scan_options_parse(&options, &p->args, 2, OBJECT_NONE, &out)) {
         request_done(p);
         return;
     }
-    p->items = options.count;
+    p->fanout.items = options.count;
     scan_next(p);
 }
 
@@ -137,14 +137,15 @@ static void scan_add(struct request *p, struct parsed_reply got)
     struct parsed_reply cursor, examined, keys;
     if (!reply_parse_next(&got, &cursor) || !reply_parse_next(&got, &examined) ||
         !reply_parse_next(&got, &keys)) {
-        p->items = 0;
+        p->fanout.items = 0;
         return;
     }
-    p->cursor = (uint64_t)cursor.number;
-    p->items -= (uint64_t)examined.number < p->items ? (uint64_t)examined.number : p->items;
-    p->sum += keys.number;
+    p->fanout.cursor = (uint64_t)cursor.number;
+    p->fanout.items -=
+        (uint64_t)examined.number < p->fanout.items ? (uint64_t)examined.number : p->fanout.items;
+    p->fanout.sum += keys.number;
     buf_append_bytes(&p->reply, keys.bytes);
-    if (p->reply.size >= PAGE_BYTES) p->items = 0;
+    if (p->reply.size >= PAGE_BYTES) p->fanout.items = 0;
 }
 
 /* ---- DELMATCH and FLUSHDB ---- */
@@ -164,18 +165,18 @@ static void delete_scan(struct request *p)
 {
     char cursor[REPLY_I64_MAX];
     struct bytes v[] = {{0},
-                        bytes_of(cursor, reply_format_i64(cursor, (int64_t)p->cursor)),
+                        bytes_of(cursor, reply_format_i64(cursor, (int64_t)p->fanout.cursor)),
                         BYTES("MATCH"),
                         p->command->fanout == CMD_FANOUT_FLUSH ? BYTES("*") : p->args.v[1],
                         BYTES("COUNT"),
                         BYTES("500")};
-    delete_send(p, "scan", v, 6, (uint16_t)(p->cursor >> SCAN_HASH_BITS));
+    delete_send(p, "scan", v, 6, (uint16_t)(p->fanout.cursor >> SCAN_HASH_BITS));
 }
 
 static void delete_begin(struct request *p)
 {
-    p->deletes = true;
-    p->sum = 0;
+    p->fanout.deletes = true;
+    p->fanout.sum = 0;
     buf_clear(&p->reply);
     delete_scan(p);
 }
@@ -196,12 +197,12 @@ static void delete_add(struct request *p, struct parsed_reply got)
 {
     struct parsed_reply cursor, examined, keys, key;
     if (got.type == REPLY_TYPE_INTEGER) {
-        p->sum += got.number;
+        p->fanout.sum += got.number;
     } else if (reply_parse_next(&got, &cursor) && reply_parse_next(&got, &examined) &&
                reply_parse_next(&got, &keys)) {
         struct bytes *v = mem_alloc(((size_t)keys.number + 1) * sizeof *v);
         uint32_t count = 1;
-        p->cursor = (uint64_t)cursor.number;
+        p->fanout.cursor = (uint64_t)cursor.number;
         while (reply_parse_next(&keys, &key)) v[count++] = key.bytes;
         if (count > 1) delete_send(p, "unlink", v, count, slot_of(v[1]));
         mem_free(v);
@@ -209,8 +210,8 @@ static void delete_add(struct request *p, struct parsed_reply got)
         reply_errorf(&(struct reply){&p->reply, p->version},
                      "UNKNOWN at least %lld keys were deleted, but not all; send the command "
                      "again. The last step failed with: %.*s",
-                     (long long)p->sum, (int)got.bytes.size, (const char *)got.bytes.data);
-        p->failed = true;
+                     (long long)p->fanout.sum, (int)got.bytes.size, (const char *)got.bytes.data);
+        p->fanout.failed = true;
     }
 }
 
@@ -221,8 +222,8 @@ static void delete_add(struct request *p, struct parsed_reply got)
 static void fanout_next_group(struct request *parent)
 {
     const struct node *n = parent->node;
-    while (parent->items++ < n->group_count) {
-        uint32_t group = parent->next_group++ % n->group_count;
+    while (parent->fanout.items++ < n->group_count) {
+        uint32_t group = parent->fanout.next_group++ % n->group_count;
         if (!fanout_includes(n->group[group]) || belongs_to_other_master(parent, group)) continue;
         (void)fanout_child(parent, group, 0, 0);
         return;
@@ -241,11 +242,11 @@ void request_fanout(struct client *c, const struct command *cmd, const struct cm
     } else if (cmd->fanout == CMD_FANOUT_FLUSH) {
         flush_begin(r);
     } else if (cmd->fanout == CMD_FANOUT_ANY) {
-        r->next_group = (uint32_t)prng_below(&n->random, n->group_count);
+        r->fanout.next_group = (uint32_t)prng_below(&n->random, n->group_count);
         fanout_next_group(r);
     } else {
         fanout_slots(r, 0, SLOT_COUNT);
-        if (!r->children) parent_finish(r);
+        if (!r->fanout.children) parent_finish(r);
     }
 }
 
@@ -253,24 +254,26 @@ static void parent_finish(struct request *p)
 {
     struct buf combined = {0};
     struct reply out = {&combined, p->version};
-    if (p->failed) {
+    if (p->fanout.failed) {
         request_done(p);
         return;
     }
-    if (p->wait_replicas) {
-        request_wait_reply(p, (uint32_t)p->sum);
+    if (p->wait.replicas) {
+        request_wait_reply(p, (uint32_t)p->fanout.sum);
         return;
     }
     switch (p->command->fanout) {
     case CMD_FANOUT_DELETE:
-    case CMD_FANOUT_SUM: reply_i64(&out, p->sum); break;
+    case CMD_FANOUT_SUM: reply_i64(&out, p->fanout.sum); break;
     case CMD_FANOUT_FLUSH:
     case CMD_FANOUT_OK: reply_ok(&out); break;
     case CMD_FANOUT_CONCAT:
-        reply_array(&out, (size_t)p->sum);
+        reply_array(&out, (size_t)p->fanout.sum);
         buf_append_bytes(&combined, buf_bytes(&p->reply));
         break;
-    case CMD_FANOUT_CURSOR: scan_reply(&out, p->cursor, (size_t)p->sum, &p->reply); break;
+    case CMD_FANOUT_CURSOR:
+        scan_reply(&out, p->fanout.cursor, (size_t)p->fanout.sum, &p->reply);
+        break;
     default: reply_nil(&out); break;
     }
     buf_deinit(&p->reply);
@@ -284,20 +287,20 @@ static void parent_add(struct request *p, struct bytes reply)
     struct parsed_reply got = reply_parse(reply);
     enum cmd_fanout how = p->command->fanout;
     bool error = got.status != REPLY_STATUS_OK;
-    if (p->failed) return;
-    if (p->deletes) {
+    if (p->fanout.failed) return;
+    if (p->fanout.deletes) {
         delete_add(p, got);
-    } else if (how == CMD_FANOUT_CURSOR && (!error || p->sum)) {
+    } else if (how == CMD_FANOUT_CURSOR && (!error || p->fanout.sum)) {
         scan_add(p, got);
         /* this reply is final */
     } else if (error || (how == CMD_FANOUT_ANY && got.type != REPLY_TYPE_NIL)) {
         buf_clear(&p->reply);
         buf_append_bytes(&p->reply, reply);
-        p->failed = true;
-    } else if (p->wait_replicas) { /* the minimum over all groups */
-        if (got.number < p->sum) p->sum = got.number;
+        p->fanout.failed = true;
+    } else if (p->wait.replicas) { /* the minimum over all groups */
+        if (got.number < p->fanout.sum) p->fanout.sum = got.number;
     } else {
-        p->sum += got.number;
+        p->fanout.sum += got.number;
         if (got.type == REPLY_TYPE_ARRAY) buf_append_bytes(&p->reply, got.bytes);
     }
 }
@@ -305,18 +308,18 @@ static void parent_add(struct request *p, struct bytes reply)
 void fanout_child_done(struct request *parent, struct request *child)
 {
     parent_add(parent, buf_bytes(&child->reply));
-    if (--parent->children) return;
+    if (--parent->fanout.children) return;
     if (parent->abandoned)
         request_free(parent);
-    else if (parent->command->fanout == CMD_FANOUT_ANY && !parent->failed)
+    else if (parent->command->fanout == CMD_FANOUT_ANY && !parent->fanout.failed)
         fanout_next_group(parent);
-    else if (parent->command->fanout == CMD_FANOUT_CURSOR && !parent->failed && parent->items &&
-             parent->cursor)
+    else if (parent->command->fanout == CMD_FANOUT_CURSOR && !parent->fanout.failed &&
+             parent->fanout.items && parent->fanout.cursor)
         scan_next(parent);
-    else if (parent->deletes && !parent->failed && parent->cursor)
+    else if (parent->fanout.deletes && !parent->fanout.failed && parent->fanout.cursor)
         delete_scan(parent);
-    else if (parent->command->fanout == CMD_FANOUT_FLUSH && !parent->deletes && !parent->failed &&
-             parent->sum)
+    else if (parent->command->fanout == CMD_FANOUT_FLUSH && !parent->fanout.deletes &&
+             !parent->fanout.failed && parent->fanout.sum)
         delete_begin(parent);
     else
         parent_finish(parent);

@@ -21,8 +21,8 @@
 
 static void send_credit(const struct request *r, uint64_t id, size_t credit)
 {
-    struct peer *p = r->node->peers[r->sent_to];
-    if (!r->mapped || !p || !p->out_ready) return;
+    struct peer *p = r->node->peers[r->forward.to];
+    if (!r->forward.mapped || !p || !p->out_ready) return;
     peer_put_command(p, &(struct wire_command){.id = id,
                                                .client = request_order_id(r),
                                                .group = r->group,
@@ -32,14 +32,14 @@ static void send_credit(const struct request *r, uint64_t id, size_t credit)
 
 void credit_release(struct request *r)
 {
-    struct peer *p = r->node->peers[r->sent_to];
-    list_remove(&r->credit_link);
-    if (r->credit_granted) {
-        ASSERT(p && p->credit_bytes >= r->credit_granted);
-        p->credit_bytes -= r->credit_granted;
-        r->node->memory.credit_bytes -= r->credit_granted;
+    struct peer *p = r->node->peers[r->forward.to];
+    list_remove(&r->credit.link);
+    if (r->credit.granted) {
+        ASSERT(p && p->credit_bytes >= r->credit.granted);
+        p->credit_bytes -= r->credit.granted;
+        r->node->router.credit_bytes -= r->credit.granted;
     }
-    r->credit_granted = r->credit_needed = 0;
+    r->credit.granted = r->credit.needed = 0;
 }
 
 void credit_on_request(struct request *r, struct bytes size)
@@ -47,33 +47,33 @@ void credit_on_request(struct request *r, struct bytes size)
     struct reader in = reader_of(size);
     uint64_t needed = reader_u64(&in);
     credit_release(r); /* the reply may have grown since an earlier grant */
-    r->credit_needed = in.bad || needed > REPLY_MAX ? REPLY_MAX : needed ? (size_t)needed : 1;
-    list_push(&r->node->credit_waiters, &r->credit_link);
+    r->credit.needed = in.bad || needed > REPLY_MAX ? REPLY_MAX : needed ? (size_t)needed : 1;
+    list_push(&r->node->router.credit_waiters, &r->credit.link);
 }
 
 /* Returns true if the reply is next for its client and the leader's total credit allows it. */
 static bool may_grant(const struct request *r)
 {
     const struct request *root = r->parent ? r->parent : r;
-    const struct peer *p = r->node->peers[r->sent_to];
-    if (p->credit_bytes && p->credit_bytes + r->credit_needed > PEER_CREDIT_MAX) return false;
+    const struct peer *p = r->node->peers[r->forward.to];
+    if (p->credit_bytes && p->credit_bytes + r->credit.needed > PEER_CREDIT_MAX) return false;
     return !root->client || client_is_next_reply(root->client, root);
 }
 
 void credit_grant_waiting(struct node *n)
 {
     struct list *next;
-    for (struct list *l = n->credit_waiters.next; l != &n->credit_waiters; l = next) {
+    for (struct list *l = n->router.credit_waiters.next; l != &n->router.credit_waiters; l = next) {
         next = l->next;
-        struct request *r = LIST_OF(l, struct request, credit_link);
+        struct request *r = LIST_OF(l, struct request, credit.link);
         if (!may_grant(r)) continue;
-        if (!budget_has(n, n->memory.credit_bytes)) return;
-        list_remove(&r->credit_link);
-        r->credit_granted = r->credit_needed;
-        n->peers[r->sent_to]->credit_bytes += r->credit_granted;
-        n->memory.credit_bytes += r->credit_granted;
-        client_reserve_reply(r, r->credit_granted);
-        send_credit(r, r->id, r->credit_granted);
+        if (!budget_has(n, n->router.credit_bytes)) return;
+        list_remove(&r->credit.link);
+        r->credit.granted = r->credit.needed;
+        n->peers[r->forward.to]->credit_bytes += r->credit.granted;
+        n->router.credit_bytes += r->credit.granted;
+        client_reserve_reply(r, r->credit.granted);
+        send_credit(r, r->id, r->credit.granted);
     }
 }
 
@@ -86,28 +86,28 @@ void credit_cancel(struct request *r, bool all)
 
 size_t credit_available(const struct request *r)
 {
-    if (!r->origin) return REPLY_MAX; /* the requester is on this node */
+    if (!r->origin.node) return REPLY_MAX; /* the requester is on this node */
     if (MUTANT(MUTANT_REPLY_CREDIT_IGNORED)) return REPLY_MAX;
-    if (!r->origin_conn || r->credit_needed || r->reply_credit == REPLY_MAX) return r->reply_credit;
-    bool busy = io_conn_backlog(r->origin_conn) > IO_OUT_HIGH;
-    return busy && r->reply_credit > BUSY_PEER_CREDIT ? BUSY_PEER_CREDIT : r->reply_credit;
+    if (!r->origin.conn || r->credit.needed || r->credit.bytes == REPLY_MAX) return r->credit.bytes;
+    bool busy = io_conn_backlog(r->origin.conn) > IO_OUT_HIGH;
+    return busy && r->credit.bytes > BUSY_PEER_CREDIT ? BUSY_PEER_CREDIT : r->credit.bytes;
 }
 
 void credit_request(struct request *r)
 {
     struct node *n = r->node;
     struct buf size = {0};
-    r->awaits_credit = true;
-    r->credit_needed = n->reply_bytes_needed;
-    if (!r->origin_conn) { /* the connection is closed, so no credit can arrive */
+    r->credit.awaited = true;
+    r->credit.needed = n->replicas.reply_bytes_needed;
+    if (!r->origin.conn) { /* the connection is closed, so no credit can arrive */
         r->abandoned = true;
         group_signal(n->group[r->group], WAIT_ANY_REASON);
         return;
     }
-    buf_u64(&size, r->credit_needed);
-    peer_put_reply(n->peers[r->origin], &(struct wire_reply){.id = r->origin_id,
-                                                             .status = WIRE_NEEDS_CREDIT,
-                                                             .reply = buf_bytes(&size)});
+    buf_u64(&size, r->credit.needed);
+    peer_put_reply(n->peers[r->origin.node], &(struct wire_reply){.id = r->origin.id,
+                                                                  .status = WIRE_NEEDS_CREDIT,
+                                                                  .reply = buf_bytes(&size)});
     buf_deinit(&size);
 }
 
@@ -116,8 +116,8 @@ void credit_request(struct request *r)
 static void discard_reply(struct request *r)
 {
     r->abandoned = !r->writes || r->command->blocks_on;
-    r->reply_credit = REPLY_MAX;
-    r->awaits_credit = false;
+    r->credit.bytes = REPLY_MAX;
+    r->credit.awaited = false;
     key_wait_end(r);
 }
 
@@ -129,14 +129,15 @@ static uint64_t order_key(uint16_t origin, uint64_t requester, uint32_t group)
 void credit_received(struct peer *p, const struct wire_command *w)
 {
     struct node *n = p->node;
-    struct request *r = map_get(&n->order_heads, order_key(p->id, w->client, w->group));
-    if (!r || (w->id && w->id != r->origin_id)) return;
+    struct request *r = map_get(&n->router.order_heads, order_key(p->id, w->client, w->group));
+    if (!r || (w->id && w->id != r->origin.id)) return;
     if (w->reply_credit) {
-        r->reply_credit = w->reply_credit < REPLY_MAX ? (size_t)w->reply_credit : REPLY_MAX;
-        r->awaits_credit = false;
+        r->credit.bytes = w->reply_credit < REPLY_MAX ? (size_t)w->reply_credit : REPLY_MAX;
+        r->credit.awaited = false;
     } else {
         discard_reply(r);
-        for (struct list *l = r->followers.next; !w->id && l != &r->followers; l = l->next)
+        for (struct list *l = r->order.followers.next; !w->id && l != &r->order.followers;
+             l = l->next)
             discard_reply(LIST_OF(l, struct request, link));
     }
     group_signal(n->group[r->group], WAIT_ANY_REASON);
@@ -146,33 +147,34 @@ void credit_received(struct peer *p, const struct wire_command *w)
 
 static uint64_t key_of(const struct request *r)
 {
-    return order_key(r->origin, r->origin_client, r->group);
+    return order_key(r->origin.node, r->origin.client, r->group);
 }
 
 bool order_queue_behind(struct request *r)
 {
     struct node *n = r->node;
-    struct request *first = n->order_heads.count ? map_get(&n->order_heads, key_of(r)) : NULL;
+    struct request *first =
+        n->router.order_heads.count ? map_get(&n->router.order_heads, key_of(r)) : NULL;
     if (!first) return false;
     r->state = REQUEST_WAITING;
-    r->order_follower = true;
-    list_push(&first->followers, &r->link);
+    r->order.role = ORDER_FOLLOWER;
+    list_push(&first->order.followers, &r->link);
     return true;
 }
 
 /* A head that has not been tried yet has just replaced one that timed out. */
 bool order_head_is_lock_blocked(const struct request *r)
 {
-    const struct request *first = map_get(&r->node->order_heads, key_of(r));
-    return first && !first->awaits_credit &&
-           (first->lock_blocked || first->wait_reason == WAIT_ANY_REASON);
+    const struct request *first = map_get(&r->node->router.order_heads, key_of(r));
+    return first && !first->credit.awaited &&
+           (first->lock.blocked || first->wait_reason == WAIT_ANY_REASON);
 }
 
 void order_become_head(struct request *r)
 {
-    ASSERT(r->origin && !r->order_head && !r->order_follower);
-    r->order_head = true;
-    map_put(&r->node->order_heads, key_of(r), r);
+    ASSERT(r->origin.node && r->order.role == ORDER_NONE);
+    r->order.role = ORDER_HEAD;
+    map_put(&r->node->router.order_heads, key_of(r), r);
 }
 
 /* The next follower takes the request's place in the group's queue and inherits the other
@@ -180,17 +182,17 @@ void order_become_head(struct request *r)
 void order_advance(struct request *r)
 {
     struct node *n = r->node;
-    if (!r->order_head) return;
-    r->order_head = false;
-    (void)map_remove(&n->order_heads, key_of(r));
-    struct list *link = list_pop(&r->followers);
+    if (r->order.role != ORDER_HEAD) return;
+    r->order.role = ORDER_NONE;
+    (void)map_remove(&n->router.order_heads, key_of(r));
+    struct list *link = list_pop(&r->order.followers);
     if (!link) return;
     struct request *next = LIST_OF(link, struct request, link);
-    list_join(&next->followers, &r->followers);
-    next->order_follower = false;
-    next->wait_reason = n->group[r->group]->wait_reasons = WAIT_ANY_REASON;
+    list_join(&next->order.followers, &r->order.followers);
+    next->order.role = ORDER_NONE;
+    next->wait_reason = n->group[r->group]->queue.wait_reasons = WAIT_ANY_REASON;
     order_become_head(next);
     bool last = list_empty(&r->link) || slice_is_over(n);
-    list_push_front(last ? n->group[r->group]->waiting.prev : &r->link, link);
+    list_push_front(last ? n->group[r->group]->queue.waiting.prev : &r->link, link);
     group_signal(n->group[r->group], WAIT_ANY_REASON);
 }

@@ -6,9 +6,9 @@
 
 void key_wait_set_age(struct request *q)
 {
-    if (!q->blocked_since || MUTANT(MUTANT_WAITER_AGE_LOST)) return;
+    if (!q->key_wait.blocked_since || MUTANT(MUTANT_WAITER_AGE_LOST)) return;
     struct buf waited = {0};
-    buf_u64(&waited, q->node->now - q->blocked_since);
+    buf_u64(&waited, q->node->now - q->key_wait.blocked_since);
     memcpy((void *)q->args.v[2].data, waited.data, waited.size); /* the request's own copy */
     buf_deinit(&waited);
 }
@@ -49,25 +49,26 @@ void key_wait_begin(struct request *r, struct group *g)
     key_wait_set_age(r);
     struct reader in = reader_of(r->args.v[2]);
     uint64_t waited = reader_u64(&in),
-             now = r->origin ? r->arrived_at : r->node->now; /* when the wait time was measured */
+             now = r->origin.node ? r->arrived_at
+                                  : r->node->now; /* when the wait time was measured */
     blocking_await_items(&r->args, add_item, &p);
     if (g->lock_queue.pops) blocking_await_items(&r->args, found_empty, g);
     list_remove(&r->link);
     r->deadline = UINT64_MAX;
     r->misses = 0;
     request_set_parked(r, true);
-    r->waiter = waits_add(&g->waits, r, waited < now ? now - waited : 0,
-                          (const struct waits_item *)(const void *)p.items.data,
-                          (uint32_t)(p.items.size / sizeof(struct waits_item)));
+    r->key_wait.waiter = waits_add(&g->waits, r, waited < now ? now - waited : 0,
+                                   (const struct waits_item *)(const void *)p.items.data,
+                                   (uint32_t)(p.items.size / sizeof(struct waits_item)));
     buf_deinit(&p.items);
 }
 
 void key_wait_end(struct request *r)
 {
     struct group *g = r->node->group[r->group];
-    if (!r->waiter) return;
-    waits_drop(&g->waits, r->waiter);
-    r->waiter = NULL;
+    if (!r->key_wait.waiter) return;
+    waits_drop(&g->waits, r->key_wait.waiter);
+    r->key_wait.waiter = NULL;
     request_wait(r, g);
     group_signal(g, WAIT_ANY_REASON);
 }

@@ -4,7 +4,7 @@
 /* Replies are matched to commands by their order, so all earlier ones must have been sent. */
 static void send_to_client(struct client *c, uint32_t own_replies)
 {
-    if (c->reply_count == own_replies && !io_conn_backlog(c->conn))
+    if (c->replies.count == own_replies && !io_conn_backlog(c->conn))
         io_conn_send_last(c->conn, BYTES(LAST_REPLY));
 }
 
@@ -15,9 +15,9 @@ static void send_to_origin(const struct request *r)
     size_t begun = wire_begin(&frame, WIRE_REPLY);
     wire_put_reply(
         &frame,
-        &(struct wire_reply){.id = r->origin_id, .status = WIRE_DONE, .reply = BYTES(LAST_REPLY)});
+        &(struct wire_reply){.id = r->origin.id, .status = WIRE_DONE, .reply = BYTES(LAST_REPLY)});
     wire_end(&frame, begun);
-    io_conn_send_last(r->origin_conn, buf_bytes(&frame));
+    io_conn_send_last(r->origin.conn, buf_bytes(&frame));
 }
 
 void last_reply_to_client(void *client)
@@ -31,9 +31,9 @@ void last_reply_to_request(void *request)
     const struct command *cmd = r->command;
     bool of_client = !(cmd->flags & (CMD_INTERNAL | CMD_GROUP | CMD_SYSTEM)) ||
                      cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE;
-    if (!of_client || r->maybe_executed || r->traced)
+    if (!of_client || r->failure.maybe_executed || r->trace.enabled)
         return; /* an earlier attempt may have taken effect */
-    if (r->origin_conn)
+    if (r->origin.conn)
         send_to_origin(r);
     else if (r->client)
         send_to_client(r->client, 1);

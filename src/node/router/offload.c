@@ -110,10 +110,10 @@ static struct lock_owner *owner_of(const struct offload *a)
 
 void offload_free(struct request *r)
 {
-    struct offload *a = r->offload;
+    struct offload *a = r->offload.state;
     if (!a) return;
     /* the claim belongs to this lock owner */
-    if (a->needs_more_locks) lock_order_leave(&r->claim);
+    if (a->needs_more_locks) lock_order_leave(&r->lock.claim);
     if (owner_of(a)) {
         locks_drop(&a->group->locks, owner_of(a));
         group_signal(a->group, WAIT_LOCK);
@@ -126,7 +126,7 @@ void offload_free(struct request *r)
     buf_deinit(&a->lo), buf_deinit(&a->hi);
     view_deinit(&a->view);
     mem_free(a);
-    r->offload = NULL;
+    r->offload.state = NULL;
 }
 
 /* ---- reading, on any thread ---- */
@@ -235,7 +235,7 @@ static void expire(void *ctx, struct view *v)
 {
     struct offload *a = ctx;
     struct group *g = a->r->node->group[a->r->group];
-    v->locks = &g->locks;
+    v->leader.locks = &g->locks;
     struct reader r = reader_of(buf_bytes(&a->view.effects));
     struct effect e;
     struct object o;
@@ -258,13 +258,14 @@ static bool delete_expired(struct offload *a)
     struct shard_task task = {.run = expire, .ctx = a, .block = true, .db = r->db};
     uint64_t seen_position;
     if (!view_wrote(&a->view)) return true;
-    a->view.expired = 0; /* the sweep or another command may have deleted the keys meanwhile */
+    a->view.counts.expired =
+        0; /* the sweep or another command may have deleted the keys meanwhile */
     if (a->term != g->term || !group_accepts_commands(g)) return false;
     if (shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), a->seed, &seen_position) !=
         SHARD_DONE)
         return false;
     if (!view_wrote(&n->view)) return true;
-    a->view.expired = n->view.expired;
+    a->view.counts.expired = n->view.counts.expired;
     request_set_messages(r, buf_bytes(&n->view.messages));
     if (n->invalidation.enabled)
         (void)replica_invalidate(g, r->command, &r->args, (struct bytes){0}, 0);
@@ -291,9 +292,9 @@ static void done(void *ctx)
         offload_free(r);
         return;
     }
-    r->lock_blocked = a->view.refused == VIEW_LOCKED;
-    if (r->lock_blocked) {
-        lock_order_add_key(g, r->command, &r->args, &a->view, &r->claim);
+    r->lock.blocked = a->view.refused == VIEW_LOCKED;
+    if (r->lock.blocked) {
+        lock_order_add_key(g, r->command, &r->args, &a->view, &r->lock.claim);
         offload_free(r);
         return group_mark_active(g); /* retry at the next tick: the lock may already be released */
     }
@@ -312,7 +313,7 @@ static void done(void *ctx)
         return;
     }
     if (a->view.refused == VIEW_REPLY_TOO_LARGE && a->view.reply_max < REPLY_MAX) {
-        n->reply_bytes_needed = a->reply_bytes_needed;
+        n->replicas.reply_bytes_needed = a->reply_bytes_needed;
         offload_free(r);
         credit_request(r);
         return;
@@ -338,7 +339,7 @@ static void done(void *ctx)
     r->barrier = a->barrier;
     replica_count_command(n, r->command, &a->view);
     offload_free(r);
-    g->load++;
+    g->load.total++;
     request_evaluated(r);
 }
 
@@ -346,7 +347,7 @@ static void done(void *ctx)
 
 static struct offload *offload_new(struct request *r, struct group *g)
 {
-    struct offload *a = r->offload = mem_zalloc(sizeof *a);
+    struct offload *a = r->offload.state = mem_zalloc(sizeof *a);
     *a = (struct offload){
         .r = r, .group = g, .term = g->term, .after_position = g->shard->written_high};
     return a;
@@ -354,10 +355,10 @@ static struct offload *offload_new(struct request *r, struct group *g)
 
 bool offload_lock(struct request *r, struct group *g)
 {
-    if (!r->age) r->age = txn_age(g->node);
-    struct lock_owner *o = txn_lock_local(g, r->age, r->command, &r->args, &r->claim);
+    if (!r->offload.age) r->offload.age = txn_age(g->node);
+    struct lock_owner *o = txn_lock_local(g, r->offload.age, r->command, &r->args, &r->lock.claim);
     if (!o) return false;
-    r->age = o->start;
+    r->offload.age = o->start;
     struct offload *a = offload_new(r, g);
     a->id = o->id;
     a->job.holds_locks = true;
@@ -369,15 +370,15 @@ bool offload_lock(struct request *r, struct group *g)
 
 bool offload_has_locks(struct request *r, struct group *g)
 {
-    const struct offload *a = r->offload;
+    const struct offload *a = r->offload.state;
     bool locks = owner_of(a) || MUTANT(MUTANT_WRITE_SET_UNLOCKED);
     if (a->group != g || a->term != g->term || (a->id.seq && !locks)) offload_free(r);
-    return r->offload && a->id.seq;
+    return r->offload.state && a->id.seq;
 }
 
 const struct offload_result *offload_result(const struct request *r)
 {
-    return r->offload && r->offload->result.view ? &r->offload->result : NULL;
+    return r->offload.state && r->offload.state->result.view ? &r->offload.state->result : NULL;
 }
 
 static void pin_state(struct offload *a, struct group *g)
@@ -405,20 +406,21 @@ static void pin_state(struct offload *a, struct group *g)
         v->effects_max = s->effects_max;
     } else {
         v->events = 0; /* `expire` publishes the keyspace events */
-        v->locks = &a->locks;
+        v->leader.locks = &a->locks;
     }
 }
 
 bool offload_step(struct request *r, struct group *g)
 {
-    struct offload *a = r->offload;
+    struct offload *a = r->offload.state;
     if (!a) { /* a transaction that locks a key later also finds it expired if this read does */
         a = offload_new(r, g);
         a->now_ms = group_time_ms(g);
         locks_copy(&a->locks, &g->locks);
     }
     if (a->needs_more_locks) {
-        if (!txn_lock_more_local(g, a->id, r->age, buf_bytes(&a->missing_locks), &r->claim))
+        if (!txn_lock_more_local(g, a->id, r->offload.age, buf_bytes(&a->missing_locks),
+                                 &r->lock.claim))
             return false;
         a->needs_more_locks = false;
         a->after_position = g->shard->written_high;

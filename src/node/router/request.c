@@ -41,25 +41,25 @@
 
 struct request *request_new(struct node *n)
 {
-    struct list *spare = list_pop(&n->spare_requests);
+    struct list *spare = list_pop(&n->router.spares);
     struct request *r = spare ? LIST_OF(spare, struct request, all) : mem_zalloc(sizeof *r);
     if (spare) {
-        n->spare_count--;
+        n->router.spare_count--;
         memset(r, 0, offsetof(struct request, bytes));
         buf_clear(&r->bytes);
         buf_clear(&r->reply);
     }
     r->node = n;
-    r->id = ++n->request_id;
+    r->id = ++n->router.last_id;
     r->arrived_at = n->now;
     r->barrier = BARRIER_NONE;
-    r->reply_credit = REPLY_MAX;
+    r->credit.bytes = REPLY_MAX;
     list_init(&r->link);
-    list_init(&r->credit_link);
+    list_init(&r->credit.link);
     list_init(&r->slice.link);
-    list_init(&r->followers);
-    list_push(&n->requests, &r->all);
-    n->request_count++;
+    list_init(&r->order.followers);
+    list_push(&n->router.requests, &r->all);
+    n->router.request_count++;
     return r;
 }
 
@@ -69,9 +69,18 @@ void request_set_deadline(struct request *r, uint64_t deadline)
     uint64_t at = deadline < n->now + DEADLINE_CHECK_INTERVAL ? deadline + 1
                                                               : n->now + DEADLINE_CHECK_INTERVAL;
     r->deadline = deadline;
-    if (!n->deadline_timer.heap_index) n->deadlines_checked_at = n->now;
-    if (!n->deadline_timer.heap_index || at < n->deadline_timer.at)
-        timer_set(&n->timers, &n->deadline_timer, node_round_to_tick(n, at));
+    if (!n->router.deadline_timer.heap_index) n->router.deadlines_checked_at = n->now;
+    if (!n->router.deadline_timer.heap_index || at < n->router.deadline_timer.at)
+        timer_set(&n->timers, &n->router.deadline_timer, node_round_to_tick(n, at));
+}
+
+void request_reset_attempt(struct request *r)
+{
+    r->sent = r->fanout.begun = r->lock.blocked = r->offload.long_running = false;
+    r->failure.refused = r->failure.gave_up = r->failure.maybe_executed = false;
+    r->misses = 0;
+    r->offload.age = 0;
+    r->barrier = BARRIER_NONE;
 }
 
 void request_set_parked(struct request *r, bool parked)
@@ -79,9 +88,9 @@ void request_set_parked(struct request *r, bool parked)
     struct node *n = r->node;
     if (r->parked == parked) return;
     r->parked = parked;
-    n->request_count += parked ? -1u : 1u;
+    n->router.request_count += parked ? -1u : 1u;
     list_remove(&r->all);
-    list_push(parked ? &n->parked_requests : &n->requests, &r->all);
+    list_push(parked ? &n->router.parked : &n->router.requests, &r->all);
     if (!parked) request_set_deadline(r, r->deadline);
 }
 
@@ -120,7 +129,7 @@ struct request *request_new_parent(struct client *c, const struct command *cmd,
                                    const struct cmd_args *a)
 {
     struct request *r = client_queue_request(c);
-    if (c->request_count == 1) c->request_epoch = c->node->leader_epoch;
+    client_note_request_epoch(c);
     request_set_command(r, cmd, a, c->version);
     r->group = UINT32_MAX;
     r->state = REQUEST_RUNNING;
@@ -131,9 +140,9 @@ struct request *request_new_parent(struct client *c, const struct command *cmd,
 /* Forgets a forwarded request, so that a late reply is ignored. */
 static void unmap(struct request *r)
 {
-    if (!r->mapped) return;
-    map_remove(&r->node->requests_by_id, r->id);
-    r->mapped = false;
+    if (!r->forward.mapped) return;
+    map_remove(&r->node->router.by_id, r->id);
+    r->forward.mapped = false;
     credit_release(r);
 }
 
@@ -149,7 +158,8 @@ void request_set_messages(struct request *r, struct bytes messages)
  * published in order, and a subscriber can read all of the client's earlier writes. */
 static void publish(struct request *r)
 {
-    if (r->state == REQUEST_DONE) buf_append_bytes(&r->node->messages, buf_bytes(&r->messages));
+    if (r->state == REQUEST_DONE)
+        buf_append_bytes(&r->node->pubsub.messages, buf_bytes(&r->messages));
     slice_spend(r->node, 0, r->messages.size);
     buf_deinit(&r->messages);
 }
@@ -164,16 +174,16 @@ static void request_destroy(struct request *r)
 void request_free(struct request *r)
 {
     if (r->messages.data) publish(r);
-    trace_end(r->timeline);
-    if (r->waiter) waits_drop(&r->node->group[r->group]->waits, r->waiter);
-    if (r->blocked) r->node->router_hooks->on_free(r);
+    trace_end(r->trace.timeline);
+    if (r->key_wait.waiter) waits_drop(&r->node->group[r->group]->waits, r->key_wait.waiter);
+    if (r->frontend.blocked) r->node->hooks.router->on_free(r);
     order_advance(r);
-    lock_order_leave(&r->claim);
+    lock_order_leave(&r->lock.claim);
     offload_free(r);
     staged_free(r);
     shared_buf_release(r->shared_args);
     list_remove(&r->all);
-    r->node->request_count -= !r->parked;
+    r->node->router.request_count -= !r->parked;
     list_remove(&r->link);
     list_remove(&r->slice.link);
     unmap(r);
@@ -182,11 +192,11 @@ void request_free(struct request *r)
     buf_deinit(&r->fetch.extra_keys);
     struct node *n = r->node;
     bool large = r->bytes.capacity > SPARE_BYTES || r->reply.capacity > SPARE_BYTES;
-    if (large || n->spare_count >= SPARES_MAX) {
+    if (large || n->router.spare_count >= SPARES_MAX) {
         request_destroy(r);
     } else {
-        list_push_front(&n->spare_requests, &r->all);
-        n->spare_count++;
+        list_push_front(&n->router.spares, &r->all);
+        n->router.spare_count++;
     }
 }
 
@@ -199,13 +209,13 @@ void request_wake(struct request *r)
     if (r->group < n->group_count)
         group_signal(n->group[r->group],
                      r->abandoned ? WAIT_ANY_REASON : WAIT_PIPELINE | WAIT_REPLY_CREDIT);
-    for (uint32_t g = 0; r->children && g < n->group_count; g++)
+    for (uint32_t g = 0; r->fanout.children && g < n->group_count; g++)
         group_signal(n->group[g], WAIT_ANY_REASON);
 }
 
 void request_wake_pipeline(const struct client *c)
 {
-    for (uint32_t i = 0; c && c->pipeline_blocker && i < c->reply_count; i++) {
+    for (uint32_t i = 0; c && c->pipeline_blocker && i < c->replies.count; i++) {
         struct request *r = client_reply_at(c, i)->request;
         if (r && r->state != REQUEST_DONE) return request_wake(r);
     }
@@ -216,7 +226,7 @@ void request_wake_pipeline(const struct client *c)
 static void next_pipeline_blocker(struct client *c)
 {
     struct request *next = NULL;
-    for (uint32_t i = 0; c->request_count > 1 && i < c->reply_count && !next; i++) {
+    for (uint32_t i = 0; c->requests.count > 1 && i < c->replies.count && !next; i++) {
         struct request *o = client_reply_at(c, i)->request;
         if (o && o->state == REQUEST_WAITING) next = o;
     }
@@ -238,8 +248,8 @@ void trace_reply(struct request *r, struct bytes wire)
     const struct group *g = n->group[r->group];
 
     if (in.bad) reply = wire, report = (struct bytes){0}; /* a plain error reply */
-    if (r->report) {
-        buf_append_bytes(r->report, report);
+    if (r->trace.report) {
+        buf_append_bytes(r->trace.report, report);
         buf_append_bytes(&r->reply, reply);
         return;
     }
@@ -249,7 +259,7 @@ void trace_reply(struct request *r, struct bytes wire)
                group_leader_node(g), group_leader_node(g) == n->identity.node ? "" : ", forwarded");
     buf_append_bytes(&text, report);
     buf_printf(&text, "total at node %u: %.1f us\n", n->identity.node,
-               (double)(io_now(n->io) - r->began) / 1000.0);
+               (double)(io_now(n->io) - r->trace.began) / 1000.0);
     trace_put_lines(&(struct reply){&combined, r->version}, buf_bytes(&text), reply);
     buf_deinit(&text);
     buf_deinit(&r->reply);
@@ -260,16 +270,17 @@ void trace_reply(struct request *r, struct bytes wire)
 static void wrap_traced(struct request *r)
 {
     struct buf report = {0}, combined = {0};
-    if (r->report) {
-        if (r->timeline) trace_report(r->node->group[r->group], r->timeline, r->report);
+    if (r->trace.report) {
+        if (r->trace.timeline)
+            trace_report(r->node->group[r->group], r->trace.timeline, r->trace.report);
         return;
     }
-    if (r->timeline) trace_report(r->node->group[r->group], r->timeline, &report);
+    if (r->trace.timeline) trace_report(r->node->group[r->group], r->trace.timeline, &report);
     buf_u32(&combined, (uint32_t)report.size);
     buf_append_bytes(&combined, buf_bytes(&report));
     buf_append_bytes(&combined, buf_bytes(&r->reply));
     buf_deinit(&report);
-    if (r->origin) {
+    if (r->origin.node) {
         buf_deinit(&r->reply);
         r->reply = combined;
     } else {
@@ -284,46 +295,47 @@ static void keep_outcome_unknown(struct request *r)
     if (request_outcome(r).status == REPLY_STATUS_OK) return;
     buf_clear(&r->reply);
     reply_error(&(struct reply){&r->reply, r->version}, ERR_OUTCOME_UNKNOWN);
-    r->refused = false;
+    r->failure.refused = false;
 }
 
 void request_done(struct request *r)
 {
     struct node *n = r->node;
     ASSERT(r->state != REQUEST_FETCHING && r->state != REQUEST_DONE);
-    if (r->maybe_executed) keep_outcome_unknown(r);
+    if (r->failure.maybe_executed) keep_outcome_unknown(r);
     if (r->command->flags & CMD_LIBRARY && r->writes) n->scripts.changed_at = n->now;
-    if (r->traced && r->state != REQUEST_FORWARDED) wrap_traced(r);
+    if (r->trace.enabled && r->state != REQUEST_FORWARDED) wrap_traced(r);
     r->state = REQUEST_DONE;
-    if (r->offload) offload_free(r);
-    lock_order_leave(&r->claim);
+    if (r->offload.state) offload_free(r);
+    lock_order_leave(&r->lock.claim);
     order_advance(r);
     list_remove(&r->link);
     list_remove(&r->slice.link);
     unmap(r);
-    if (r->client && n->router_hooks->intercept_reply(r)) return;
+    if (r->client && n->hooks.router->intercept_reply(r)) return;
     request_wake(r);
-    if (r->visible_position_out) *r->visible_position_out = r->barrier.visible_position;
+    if (r->callback.visible_position_out)
+        *r->callback.visible_position_out = r->barrier.visible_position;
     if (r->parent) {
         fanout_child_done(r->parent, r);
         request_free(r);
-    } else if (r->origin) {
-        if (r->origin_conn)
-            peer_put_reply(n->peers[r->origin],
-                           &(struct wire_reply){.id = r->origin_id,
+    } else if (r->origin.node) {
+        if (r->origin.conn)
+            peer_put_reply(n->peers[r->origin.node],
+                           &(struct wire_reply){.id = r->origin.id,
                                                 .status = WIRE_DONE,
                                                 .visible_position = r->barrier.visible_position,
                                                 .reply = buf_bytes(&r->reply),
                                                 .messages = buf_bytes(&r->messages)});
-        if (r->origin_conn) buf_clear(&r->messages);
+        if (r->origin.conn) buf_clear(&r->messages);
         request_free(r);
-    } else if (r->done) {
-        r->done(r->done_ctx, request_outcome(r));
+    } else if (r->callback.done) {
+        r->callback.done(r->callback.ctx, request_outcome(r));
         request_free(r);
     } else if (r->client) {
         if (list_empty(&r->client->waiting))
-            list_push(&n->clients_with_replies, &r->client->waiting);
-        n->replies_ready = true;
+            list_push(&n->clients.with_replies, &r->client->waiting);
+        node_mark_replies_ready(n);
         client_reserve_reply(r, r->reply.size);
         if (r->client->pipeline_blocker == r) next_pipeline_blocker(r->client);
         request_wake_pipeline(r->client);
@@ -335,7 +347,7 @@ void request_done(struct request *r)
 /* Only for requests that certainly had no effect; request_fail also handles unknown outcomes. */
 static void request_error(struct request *r, const char *text)
 {
-    r->refused = true;
+    r->failure.refused = true;
     buf_clear(&r->reply);
     reply_error(&(struct reply){&r->reply, r->version}, text);
     request_done(r);
@@ -347,7 +359,7 @@ static void time_out(struct request *r)
 {
     enum timeout_cause cause = request_timeout_cause(r);
     if (is_for_client(r) && !txn_is_group_command(r->command)) timeout_count(r->node, cause);
-    r->gave_up = true;
+    r->failure.gave_up = true;
     request_error(r, timeout_text(cause));
 }
 
@@ -366,7 +378,7 @@ bool request_retry_if_idempotent(struct request *r)
 {
     if (r->command->kind != CMD_IS_ONCE || r->abandoned || r->node->now >= r->deadline)
         return false;
-    r->maybe_executed = true;
+    r->failure.maybe_executed = true;
     return true;
 }
 
@@ -374,10 +386,10 @@ bool request_retry_if_idempotent(struct request *r)
 static void end_with_status(struct request *r, enum wire_status status, const char *text)
 {
     if (!MUTANT(MUTANT_PUBLISH_UNCOMMITTED)) buf_clear(&r->messages);
-    if (r->origin) {
-        if (r->origin_conn)
-            peer_put_reply(r->node->peers[r->origin],
-                           &(struct wire_reply){.id = r->origin_id, .status = (uint8_t)status});
+    if (r->origin.node) {
+        if (r->origin.conn)
+            peer_put_reply(r->node->peers[r->origin.node],
+                           &(struct wire_reply){.id = r->origin.id, .status = (uint8_t)status});
         request_wake(r);
         request_free(r);
         return;
@@ -389,9 +401,9 @@ static void end_with_status(struct request *r, enum wire_status status, const ch
     r->node->stats.not_done += status != WIRE_UNKNOWN;
     buf_clear(&r->reply);
     reply_error(&(struct reply){&r->reply, r->version}, text);
-    r->unknown = status == WIRE_UNKNOWN;
-    r->refused = !r->unknown;
-    r->gave_up = true;
+    r->failure.unknown = status == WIRE_UNKNOWN;
+    r->failure.refused = !r->failure.unknown;
+    r->failure.gave_up = true;
     request_done(r);
 }
 
@@ -405,7 +417,7 @@ void request_fail(struct request *r, enum wire_status status)
  * item was taken. */
 static void request_drop(struct request *r)
 {
-    r->origin && r->command->blocks_on ? request_fail(r, WIRE_NOT_DONE) : request_free(r);
+    r->origin.node && r->command->blocks_on ? request_fail(r, WIRE_NOT_DONE) : request_free(r);
 }
 
 /* ---- evaluating ---- */
@@ -446,12 +458,12 @@ void request_fetch(struct request *r, struct group *g)
     r->state = REQUEST_FETCHING;
     buf_clear(&r->fetch.lo);
     buf_clear(&r->fetch.hi);
-    buf_append_bytes(&r->fetch.lo, buf_bytes(&v->miss_lo));
-    buf_append_bytes(&r->fetch.hi, buf_bytes(&v->miss_hi));
+    buf_append_bytes(&r->fetch.lo, buf_bytes(&v->miss.lo));
+    buf_append_bytes(&r->fetch.hi, buf_bytes(&v->miss.hi));
     r->fetch.limit =
         FETCH_KEYS << 2 * (r->misses < 8 ? r->misses
                                          : 8); /* a long range is fetched in few, growing steps */
-    r->fetch.reverse = v->miss_reverse;
+    r->fetch.reverse = v->miss.reverse;
     r->fetch.done = request_fetched;
     r->fetch.ctx = r;
     layers_fetch(g->shard->layers, &r->fetch);
@@ -465,9 +477,9 @@ static bool is_older_lock(const struct request *r, const struct request *other)
 
 static enum attempt waits_for(struct request *r, struct group *g, enum wait_reason reason)
 {
-    if (reason == WAIT_PIPELINE || reason == WAIT_REPLY_CREDIT) lock_order_leave(&r->claim);
+    if (reason == WAIT_PIPELINE || reason == WAIT_REPLY_CREDIT) lock_order_leave(&r->lock.claim);
     r->wait_reason = (uint8_t)reason;
-    g->wait_reasons |= r->wait_reason;
+    g->queue.wait_reasons |= r->wait_reason;
     g->node->stats.lock_conflicts += reason == WAIT_LOCK;
     return ATTEMPT_WAITING;
 }
@@ -476,10 +488,10 @@ static enum attempt waits_for(struct request *r, struct group *g, enum wait_reas
  * would have to abort them after they took the contended keys. */
 void request_wait(struct request *r, struct group *g)
 {
-    struct list *before = &g->waiting;
+    struct list *before = &g->queue.waiting;
     list_remove(&r->link);
     r->state = REQUEST_WAITING;
-    while (before->prev != &g->waiting &&
+    while (before->prev != &g->queue.waiting &&
            is_older_lock(r, LIST_OF(before->prev, struct request, link)))
         before = before->prev;
     list_push(before, &r->link);
@@ -489,7 +501,7 @@ void request_wait(struct request *r, struct group *g)
 
 void request_start(struct request *r, uint32_t group)
 {
-    lock_order_leave(&r->claim);
+    lock_order_leave(&r->lock.claim);
     r->group = group;
     request_wait(r, r->node->group[group]);
     group_signal(r->node->group[group], WAIT_ANY_REASON);
@@ -500,10 +512,10 @@ void request_start(struct request *r, uint32_t group)
 static bool later_command_started(const struct request *r)
 {
     const struct client *c = r->client;
-    for (uint32_t i = 0; c && i < c->reply_count; i++) {
+    for (uint32_t i = 0; c && i < c->replies.count; i++) {
         const struct request *o = client_reply_at(c, i)->request;
         if (o && o->seq > r->seq && o->group == r->group && o->state != REQUEST_WAITING &&
-            !o->refused)
+            !o->failure.refused)
             return true;
     }
     return false;
@@ -514,7 +526,7 @@ static bool later_command_started(const struct request *r)
  * on. */
 static void become_cross_group(struct request *r)
 {
-    if (r->origin) {
+    if (r->origin.node) {
         request_fail(r, WIRE_CROSS_GROUP);
         return;
     }
@@ -524,27 +536,28 @@ static void become_cross_group(struct request *r)
     else if (later_command_started(r))
         request_error(r, ERR_OVERTAKEN);
     else
-        r->node->router_hooks->cross_group(r);
+        r->node->hooks.router->cross_group(r);
 }
 
 void request_evaluated(struct request *r)
 {
     struct node *n = r->node;
-    if (r->timeline) trace_evaluated(n, r->timeline, r->barrier.read_seq ? 0 : r->barrier.position);
+    if (r->trace.timeline)
+        trace_evaluated(n, r->trace.timeline, r->barrier.read_seq ? 0 : r->barrier.position);
     order_advance(r);
     list_remove(&r->link);
-    list_push(&n->evaluated_requests, &r->link);
+    list_push(&n->router.evaluated, &r->link);
     r->state = REQUEST_RUNNING;
-    n->replies_ready = true;
+    node_mark_replies_ready(n);
 }
 
 /* The offload starts on a later attempt, because the arguments may still point into a received
  * frame (request_from_peer). */
 static enum attempt start_offload(struct request *r, struct group *g)
 {
-    r->long_running = true;
-    r->lock_blocked = !replica_is_offloadable_read(r->command) && !offload_lock(r, g);
-    if (r->lock_blocked) return waits_for(r, g, WAIT_LOCK);
+    r->offload.long_running = true;
+    r->lock.blocked = !replica_is_offloadable_read(r->command) && !offload_lock(r, g);
+    if (r->lock.blocked) return waits_for(r, g, WAIT_LOCK);
     group_signal(g, WAIT_ANY_REASON);
     return ATTEMPT_WAITING;
 }
@@ -580,24 +593,24 @@ static bool is_for_client(const struct request *r)
  * each step. */
 static bool is_time_sliced(const struct request *r)
 {
-    return is_for_client(r) && !r->long_running && !r->staged;
+    return is_for_client(r) && !r->offload.long_running && !r->staged;
 }
 
 static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
 {
     const struct offload_result *offloaded = offload_result(r);
-    uint16_t node = r->client ? r->node->identity.node : r->origin;
+    uint16_t node = r->client ? r->node->identity.node : r->origin.node;
     struct eval_options o = {
         .version = r->version,
         .db = r->db,
         .block = r->misses >= MISSES_MAX || offloaded,
         .reply_credit = credit_available(r),
         .user_id = r->user_id,
-        .writer = replica_writer_id(node, r->client ? r->client->id : r->origin_client),
-        .long_running = r->long_running,
+        .writer = replica_writer_id(node, r->client ? r->client->id : r->origin.client),
+        .long_running = r->offload.long_running,
         .cheap_only = cheap_only,
         .offloaded = offloaded,
-        .wait = &r->lock_wait};
+        .wait = &r->lock.wait};
     staged_fill_options(r, &o);
     buf_clear(&r->reply);
     struct crash_note note = {.on_crash = last_reply_to_request, .ctx = r};
@@ -614,7 +627,7 @@ static enum attempt evaluate(struct request *r, struct group *g)
     bool cheap_only = slice_is_over(n) && is_time_sliced(r);
     enum eval_result result = run(r, g, cheap_only);
     if (result != EVAL_CACHE_MISS && result != EVAL_LONG_RUNNING && result != EVAL_LOCKED)
-        lock_order_leave(&r->claim);
+        lock_order_leave(&r->lock.claim);
     switch (result) {
     case EVAL_CACHE_MISS:
         if (++r->misses >= MISSES_MAX && replica_is_offloadable_read(r->command))
@@ -623,8 +636,8 @@ static enum attempt evaluate(struct request *r, struct group *g)
         return ATTEMPT_WAITING;
     case EVAL_LONG_RUNNING: return cheap_only ? wait_for_slice(r, g) : start_offload(r, g);
     case EVAL_LOCKED:
-        lock_order_add_key(g, r->command, &r->args, &n->view, &r->claim);
-        r->lock_blocked = true;
+        lock_order_add_key(g, r->command, &r->args, &n->view, &r->lock.claim);
+        r->lock.blocked = true;
         return waits_for(r, g, WAIT_LOCK);
     case EVAL_NEEDS_CREDIT: credit_request(r); return ATTEMPT_WAITING;
     case EVAL_BLOCKED: key_wait_begin(r, g); return ATTEMPT_WAITING;
@@ -654,13 +667,13 @@ static enum attempt wait_or_reject(struct request *r, struct group *g, enum obst
         return ATTEMPT_FINISHED;
     case OBSTACLE_SLOT_MOVED:
         /* until the cluster map shows the slot's new group */
-        if (!r->origin) return waits_for(r, g, WAIT_LEADER);
+        if (!r->origin.node) return waits_for(r, g, WAIT_LEADER);
         request_fail(r, node_cluster_version(n) >= 3 ? WIRE_MOVED : WIRE_NOT_DONE);
         return ATTEMPT_FINISHED;
     case OBSTACLE_LOG_FULL: return waits_for(r, g, WAIT_APPLY);
     case OBSTACLE_LOCKED:
-        r->lock_blocked = !txn_is_group_command(r->command);
-        r->lock_wait = txn_blocking_key(&g->locks, r->command, &r->args);
+        r->lock.blocked = !txn_is_group_command(r->command);
+        r->lock.wait = txn_blocking_key(&g->locks, r->command, &r->args);
         return waits_for(r, g, WAIT_LOCK);
     default: ASSERT(obstacle == OBSTACLE_NOT_SERVING); return waits_for(r, g, WAIT_LEADER);
     }
@@ -670,7 +683,7 @@ enum attempt request_evaluate(struct request *r, struct group *g)
 {
     struct node *n = r->node;
     if (!list_empty(&r->slice.link)) return wait_for_slice(r, g);
-    bool locked = r->offload && offload_has_locks(r, g);
+    bool locked = r->offload.state && offload_has_locks(r, g);
     struct obstacle_query query = {.command = r->command,
                                    .args = &r->args,
                                    .slot = r->keyed ? r->slot : -1,
@@ -679,23 +692,23 @@ enum attempt request_evaluate(struct request *r, struct group *g)
                                    .budgeted = is_for_client(r),
                                    .holds_locks = locked,
                                    .arrived_at = r->arrived_at,
-                                   .claim = &r->claim};
+                                   .claim = &r->lock.claim};
     enum obstacle obstacle = obstacle_find(g, query);
     if (obstacle == OBSTACLE_TIME_SLICE) return wait_for_slice(r, g);
-    r->lock_blocked = false;
-    r->lock_wait = (struct lock_wait){0};
+    r->lock.blocked = false;
+    r->lock.wait = (struct lock_wait){0};
     if (obstacle != OBSTACLE_NONE) return wait_or_reject(r, g, obstacle);
-    (void)waits_for(r, g, r->wait_replicas ? WAIT_REPLICAS : WAIT_APPLY);
-    if (r->wait_replicas) return wait_evaluate(r, g, n->now >= r->deadline);
+    (void)waits_for(r, g, r->wait.replicas ? WAIT_REPLICAS : WAIT_APPLY);
+    if (r->wait.replicas) return wait_evaluate(r, g, n->now >= r->deadline);
     if (!staged_write_step(r, g, offload_result(r))) return ATTEMPT_WAITING;
-    if (r->traced && !r->timeline) r->timeline = trace_begin(g, r->command);
-    bool offload =
-        locked ? !offload_result(r) : r->long_running && replica_is_offloadable_read(r->command);
+    if (r->trace.enabled && !r->trace.timeline) r->trace.timeline = trace_begin(g, r->command);
+    bool offload = locked ? !offload_result(r)
+                          : r->offload.long_running && replica_is_offloadable_read(r->command);
     if (!offload) return evaluate(r, g);
     /* an offloaded read no longer needs its place in the lock queue */
-    if (!locked) lock_order_leave(&r->claim);
-    r->lock_blocked = !offload_step(r, g);
-    return r->lock_blocked ? waits_for(r, g, WAIT_LOCK) : ATTEMPT_WAITING;
+    if (!locked) lock_order_leave(&r->lock.claim);
+    r->lock.blocked = !offload_step(r, g);
+    return r->lock.blocked ? waits_for(r, g, WAIT_LOCK) : ATTEMPT_WAITING;
 }
 
 static void request_fetched(void *ctx, struct layers_fetch *f)
@@ -707,7 +720,7 @@ static void request_fetched(void *ctx, struct layers_fetch *f)
     if (f->result == ENGINE_E_IO && !rebuild_on_read_error(n->group[r->group])) {
         buf_clear(&r->reply);
         replica_reply_io_error(&(struct reply){&r->reply, r->version});
-        r->refused = true;
+        r->failure.refused = true;
         request_done(r);
         return;
     }
@@ -750,11 +763,11 @@ bool request_forward(struct request *r, struct group *g)
                              .version = r->version,
                              .db = r->db,
                              .user_id = MUTANT(MUTANT_USER_ID_LOST) ? 0 : r->user_id,
-                             .traced = r->traced,
-                             .reply_credit = r->reply_credit,
+                             .traced = r->trace.enabled,
+                             .reply_credit = r->credit.bytes,
                              .shared_args = r->shared_args,
                              .args = r->args};
-    if (r->wait_replicas) {
+    if (r->wait.replicas) {
         wait_arguments(r, v, text);
         w.args = (struct cmd_args){v, 3};
     }
@@ -763,9 +776,9 @@ bool request_forward(struct request *r, struct group *g)
     list_remove(&r->link);
     list_remove(&r->slice.link);
     list_push(&n->peers[leader]->forwarded, &r->link);
-    map_put(&n->requests_by_id, r->id, r);
-    r->mapped = true;
-    r->sent_to = leader;
+    map_put(&n->router.by_id, r->id, r);
+    r->forward.mapped = true;
+    r->forward.to = leader;
     r->state = REQUEST_FORWARDED;
     n->stats.forwarded++;
     return true;
@@ -783,12 +796,12 @@ static bool same_group(const struct request *a, const struct request *b)
  * for credit in the same group, `r` has been overtaken (may_resend_in_order). */
 bool request_must_wait_in_pipeline(const struct client *c, const struct request *r)
 {
-    for (uint32_t i = 0; i < c->reply_count; i++) {
+    for (uint32_t i = 0; i < c->replies.count; i++) {
         const struct request *o = client_reply_at(c, i)->request;
         if (!o || o == r || o->state == REQUEST_DONE) continue;
         if (o->seq < r->seq) return true;
-        bool waits = o->state == REQUEST_WAITING || (o->children && !o->begun);
-        if (!waits && same_group(o, r)) return !o->credit_needed;
+        bool waits = o->state == REQUEST_WAITING || (o->fanout.children && !o->fanout.begun);
+        if (!waits && same_group(o, r)) return !o->credit.needed;
     }
     return false;
 }
@@ -796,7 +809,7 @@ bool request_must_wait_in_pipeline(const struct client *c, const struct request 
 /* Returns true for a read that can safely be repeated as long as its reply has not been sent. */
 static bool is_plain_read(const struct request *r)
 {
-    return r->keyed && replica_is_offloadable_read(r->command) && !r->traced &&
+    return r->keyed && replica_is_offloadable_read(r->command) && !r->trace.enabled &&
            !r->command->blocks_on;
 }
 
@@ -807,10 +820,10 @@ static bool may_resend_in_order(const struct request *r)
 {
     const struct client *c = r->client;
     for (int requeue_reads = 0; requeue_reads < 2; requeue_reads++) {
-        for (uint32_t i = (uint32_t)(r->seq - c->reply_seq) + 1; i < c->reply_count; i++) {
+        for (uint32_t i = (uint32_t)(r->seq - c->replies.seq) + 1; i < c->replies.count; i++) {
             struct request *o = client_reply_at(c, i)->request;
             if (!o || !same_group(o, r) ||
-                !(o->state == REQUEST_DONE ? !o->refused : o->credit_needed > 0))
+                !(o->state == REQUEST_DONE ? !o->failure.refused : o->credit.needed > 0))
                 continue;
             if (o->state != REQUEST_DONE || !is_plain_read(o)) return false;
             if (requeue_reads) requeue(o);
@@ -823,8 +836,8 @@ static bool may_resend_in_order(const struct request *r)
  * disk. A fan-out must fail, because it may have visited the absorbing group before the merge. */
 static void group_was_merged(struct request *r)
 {
-    if (r->wait_replicas)
-        request_wait_reply(r, r->wait_replicas - 1);
+    if (r->wait.replicas)
+        request_wait_reply(r, r->wait.replicas - 1);
     else
         request_fail(r, WIRE_NOT_DONE);
 }
@@ -834,7 +847,7 @@ static void group_was_merged(struct request *r)
  * different groups, and the request waits until the local cluster map shows that. */
 static void was_overtaken(struct request *r, struct group *g)
 {
-    if (!r->moved) return request_fail(r, WIRE_NOT_DONE);
+    if (!r->forward.moved) return request_fail(r, WIRE_NOT_DONE);
     (void)waits_for(r, g, WAIT_LEADER);
     group_mark_active(g);
 }
@@ -848,27 +861,27 @@ static void request_try(struct request *r, struct group *g)
         request_drop(r);
         return;
     }
-    if (r->command->blocks_on && g->node->router_hooks->abandoned(r) &&
+    if (r->command->blocks_on && g->node->hooks.router->abandoned(r) &&
         !MUTANT(MUTANT_BLOCK_UNPROBED)) {
         request_error(r, ERR_CLIENT_DISCONNECTED);
         return;
     }
-    if (r->cancelled) {
+    if (r->lock.cancelled) {
         request_error(r, TXN_LOST);
         return;
     }
-    if (r->slot_hi && !r->origin) fanout_narrow(r);
+    if (r->slot_hi && !r->origin.node) fanout_narrow(r);
     /* the slot has moved to another group */
-    if (r->keyed && !r->origin && g->node->slot_group[r->slot] != g->id) {
-        r->moved = false;
+    if (r->keyed && !r->origin.node && g->node->slot_group[r->slot] != g->id) {
+        r->forward.moved = false;
         request_start(r, g->node->slot_group[r->slot]);
         return;
     }
-    if (r->wait_replicas && r->parent && r->parent->abandoned) {
+    if (r->wait.replicas && r->parent && r->parent->abandoned) {
         request_wait_reply(r, 0);
         return;
     }
-    if (!r->keyed && (g->merged_into || ring_is_merged_away(&g->row))) {
+    if (!r->keyed && (g->lifecycle.merged_into || ring_is_merged_away(&g->row))) {
         group_was_merged(r);
         return;
     }
@@ -876,17 +889,17 @@ static void request_try(struct request *r, struct group *g)
     /* release its locks: the earlier request may need them */
     if (root->client && request_must_wait_in_pipeline(root->client, root))
         return offload_free(r), (void)waits_for(r, g, WAIT_PIPELINE);
-    if (r->parent) r->parent->begun = true;
+    if (r->parent) r->parent->fanout.begun = true;
     if (r->client && r->sent && !may_resend_in_order(r)) return was_overtaken(r, g);
     if (group_serves(g)) {
-        bool unread = r->awaits_credit || (r->client && !client_can_take_reply(r->client, r));
+        bool unread = r->credit.awaited || (r->client && !client_can_take_reply(r->client, r));
         /* do not hold locks while waiting for a slow client */
-        if (unread && r->age) offload_free(r);
+        if (unread && r->offload.age) offload_free(r);
         (void)(unread ? waits_for(r, g, WAIT_REPLY_CREDIT) : request_evaluate(r, g));
         return;
     }
-    lock_order_leave(&r->claim);
-    if (r->origin) {
+    lock_order_leave(&r->lock.claim);
+    if (r->origin.node) {
         if (group_is_elected(g)) return (void)waits_for(r, g, WAIT_LEADER);
         request_fail(r, WIRE_NOT_DONE);
         return;
@@ -905,23 +918,23 @@ static void request_try(struct request *r, struct group *g)
  * released key thereby keeps the others asleep. */
 static bool is_still_lock_blocked(const struct request *r, const struct group *g)
 {
-    return r->wait_reason == WAIT_LOCK && !r->abandoned && !r->cancelled &&
-           locks_still_block(&g->locks, &r->lock_wait);
+    return r->wait_reason == WAIT_LOCK && !r->abandoned && !r->lock.cancelled &&
+           locks_still_block(&g->locks, &r->lock.wait);
 }
 
 void request_retry_group(struct group *g)
 {
-    struct list *before = &g->waiting;
-    uint8_t over = g->signalled;
-    g->signalled = 0;
-    for (struct list *l; (l = before->next) != &g->waiting;) {
+    struct list *before = &g->queue.waiting;
+    uint8_t over = g->queue.signalled;
+    g->queue.signalled = 0;
+    for (struct list *l; (l = before->next) != &g->queue.waiting;) {
         struct request *r = LIST_OF(l, struct request, link);
-        if (r->wait_reason & (over | g->signalled) && !is_still_lock_blocked(r, g))
+        if (r->wait_reason & (over | g->queue.signalled) && !is_still_lock_blocked(r, g))
             request_try(r, g);
-        if (g->node->dead) return;
+        if (g->node->lifecycle.dead) return;
         if (before->next == l) before = l; /* otherwise the next request has taken its place */
     }
-    if (list_empty(&g->waiting)) g->wait_reasons = 0;
+    if (list_empty(&g->queue.waiting)) g->queue.wait_reasons = 0;
 }
 
 /* Checks only wait reasons outside the group. The end of any other reason is an event in the
@@ -934,8 +947,8 @@ static bool wait_reason_holds(const struct request *r, struct group *g)
     if (r->wait_reason == WAIT_LEADER)
         return group_serves(g) || !peer_out(g->node, group_leader_node(g));
     if (r->wait_reason == WAIT_LOCK)
-        return g->locks.owners || r->claim || g->reshape_position ||
-               g->tick_timer.at <= g->txn_pause_until + TICK;
+        return g->locks.owners || r->lock.claim || g->reconcile.reshape_position ||
+               g->schedule.tick_timer.at <= g->txn_pause.until + TICK;
     return r->wait_reason != WAIT_ANY_REASON;
 }
 
@@ -943,10 +956,11 @@ void requests_check(struct node *n)
 {
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];
-        for (struct list *l = g->waiting.next; l != &g->waiting && !g->busy; l = l->next) {
+        for (struct list *l = g->queue.waiting.next; l != &g->queue.waiting && !g->schedule.busy;
+             l = l->next) {
             const struct request *r = LIST_OF(l, struct request, link);
-            ASSERT(r->wait_reason & g->wait_reasons);
-            ASSERT(r->state != REQUEST_WAITING || r->wait_reason & g->signalled ||
+            ASSERT(r->wait_reason & g->queue.wait_reasons);
+            ASSERT(r->state != REQUEST_WAITING || r->wait_reason & g->queue.signalled ||
                    wait_reason_holds(r, g));
         }
     }
@@ -977,10 +991,10 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
         return;
     }
     struct request *r = request_new(n);
-    r->origin = p->id;
-    r->origin_conn = conn;
-    r->origin_id = w->id;
-    r->origin_client = w->client;
+    r->origin.node = p->id;
+    r->origin.conn = conn;
+    r->origin.id = w->id;
+    r->origin.client = w->client;
     r->group = g->id;
     r->command = cmd;
     r->args = w->args;
@@ -989,17 +1003,17 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
     r->user_id = w->user_id;
     r->writes = (cmd->flags & CMD_WRITE) != 0;
     request_set_deadline(r, n->now + REQUEST_DEADLINE);
-    r->traced = w->traced;
+    r->trace.enabled = w->traced;
     int32_t slot = route_slot(n, cmd, &w->args);
     r->keyed = slot >= 0 || w->slot_hi;
     r->slot = slot >= 0 ? (uint16_t)slot : w->slot_lo;
     r->slot_hi = slot >= 0 ? 0 : w->slot_hi;
-    if (waits) r->wait_replicas = wait_count(g, wait);
+    if (waits) r->wait.replicas = wait_count(g, wait);
     if (waits) request_set_deadline(r, wait_deadline(n, timeout));
-    r->reply_credit = w->reply_credit < REPLY_MAX ? (size_t)w->reply_credit : REPLY_MAX;
+    r->credit.bytes = w->reply_credit < REPLY_MAX ? (size_t)w->reply_credit : REPLY_MAX;
     if (!order_queue_behind(r)) {
         request_wait(r, g);
-        bool in_turn = cmd->kind != CMD_IS_LOCK || !(g->signalled & WAIT_LOCK);
+        bool in_turn = cmd->kind != CMD_IS_LOCK || !(g->queue.signalled & WAIT_LOCK);
         if (in_turn && request_evaluate(r, g) == ATTEMPT_FINISHED) return;
         order_become_head(r);
     }
@@ -1021,7 +1035,7 @@ static void release_evaluated(struct request *r, enum barrier_state state)
 {
     if (state == BARRIER_READY)
         request_done(r);
-    else if (r->origin)
+    else if (r->origin.node)
         request_fail(r, state == BARRIER_UNKNOWN ? WIRE_UNKNOWN : WIRE_NOT_DONE);
     else if (state == BARRIER_UNKNOWN)
         request_fail(r, WIRE_UNKNOWN);
@@ -1033,13 +1047,13 @@ static void release_evaluated(struct request *r, enum barrier_state state)
 void request_release_evaluated(struct node *n)
 {
     struct list *next;
-    for (struct list *l = n->evaluated_requests.next; l != &n->evaluated_requests; l = next) {
+    for (struct list *l = n->router.evaluated.next; l != &n->router.evaluated; l = next) {
         next = l->next;
         struct request *r = LIST_OF(l, struct request, link);
         enum barrier_state state = barrier_state(n, &r->barrier);
         if (state == BARRIER_WAIT) continue;
         if (slice_is_over(n)) {
-            n->replies_ready = true;
+            node_mark_replies_ready(n);
             return;
         }
         size_t size = r->reply.size;
@@ -1062,10 +1076,10 @@ static void note_seen(struct request *r, uint64_t visible_position)
 void request_on_reply(struct peer *p, const struct wire_reply *w)
 {
     struct node *n = p->node;
-    struct request *r = map_get(&n->requests_by_id, w->id);
+    struct request *r = map_get(&n->router.by_id, w->id);
     /* it ran although it was given up here; still publish its messages */
     if (!r || r->state != REQUEST_FORWARDED) {
-        buf_append_bytes(&n->messages, w->messages);
+        buf_append_bytes(&n->pubsub.messages, w->messages);
         return;
     }
     if (w->status == WIRE_NEEDS_CREDIT) {
@@ -1075,11 +1089,12 @@ void request_on_reply(struct peer *p, const struct wire_reply *w)
     }
     unmap(r);
     if (w->status == WIRE_DONE && !wait_should_resend(r, w->reply)) {
-        r->refused |= last_reply_is(w->reply); /* otherwise may_resend_in_order would resend it */
+        r->failure.refused |=
+            last_reply_is(w->reply); /* otherwise may_resend_in_order would resend it */
         note_seen(r, w->visible_position);
         request_set_messages(r, w->messages);
         buf_clear(&r->reply);
-        if (r->traced)
+        if (r->trace.enabled)
             trace_reply(r, w->reply);
         else
             buf_append_bytes(&r->reply, w->reply);
@@ -1089,7 +1104,7 @@ void request_on_reply(struct peer *p, const struct wire_reply *w)
     } else if (w->status == WIRE_CROSS_GROUP) {
         become_cross_group(r);
     } else {
-        r->moved = w->status == WIRE_MOVED;
+        r->forward.moved = w->status == WIRE_MOVED;
         requeue(r);
     }
 }
@@ -1114,9 +1129,9 @@ static void conn_lost(struct list *requests, const struct io_conn *conn)
     for (struct list *l = requests->next, *next; l != requests; l = next) {
         struct request *r = LIST_OF(l, struct request, all);
         next = l->next;
-        if (r->origin_conn != conn) continue;
-        r->origin_conn = NULL;
-        r->abandoned = r->awaits_credit || !r->writes; /* a write may still be executed */
+        if (r->origin.conn != conn) continue;
+        r->origin.conn = NULL;
+        r->abandoned = r->credit.awaited || !r->writes; /* a write may still be executed */
         key_wait_end(r);
         request_wake(r);
     }
@@ -1124,8 +1139,8 @@ static void conn_lost(struct list *requests, const struct io_conn *conn)
 
 void request_conn_lost(struct node *n, struct io_conn *conn)
 {
-    conn_lost(&n->requests, conn);
-    conn_lost(&n->parked_requests, conn);
+    conn_lost(&n->router.requests, conn);
+    conn_lost(&n->router.parked, conn);
     for (uint32_t i = 0; i < n->group_count; i++) replica_wake_all(n->group[i]);
 }
 
@@ -1142,23 +1157,23 @@ static void time_out_in_flight(struct request *r)
         end_with_status(r, status, r->writes ? ERR_OUTCOME_UNKNOWN : ERR_NO_LEADER);
 }
 
-/* May free the request, and also its parent, which precedes it in node->requests. */
+/* May free the request, and also its parent, which precedes it in node->router.requests. */
 static void request_expired(struct request *r)
 {
-    if (r->wait_replicas && r->state != REQUEST_DONE) {
+    if (r->wait.replicas && r->state != REQUEST_DONE) {
         wait_expired(r);
         return;
     }
     switch (r->state) {
     case REQUEST_WAITING:
-        if (r->origin)
+        if (r->origin.node)
             request_fail(r, WIRE_NOT_DONE);
         else
             time_out(r);
         break;
     case REQUEST_RUNNING:
-        if (r->children) break; /* the children have their own deadlines */
-        if (r->sleeping) {
+        if (r->fanout.children) break; /* the children have their own deadlines */
+        if (r->frontend.purpose == PURPOSE_SLEEP) {
             reply_ok(&(struct reply){&r->reply, r->version});
             request_done(r);
             break;
@@ -1166,7 +1181,7 @@ static void request_expired(struct request *r)
         time_out_in_flight(r);
         break;
     case REQUEST_FORWARDED:
-        if (r->credit_needed) credit_cancel(r, false);
+        if (r->credit.needed) credit_cancel(r, false);
         time_out_in_flight(r);
         break;
     default: break;
@@ -1179,10 +1194,10 @@ static bool is_refused_early(const struct request *r)
 {
     if (r->state != REQUEST_WAITING || r->node->now + EARLY_REJECT_MARGIN <= r->deadline)
         return false;
-    if (r->lock_blocked) return true;
-    bool in_progress = r->offload || r->staged || r->awaits_credit || r->wait_replicas;
-    return r->origin && !in_progress && is_for_client(r) && !txn_is_group_command(r->command) &&
-           group_serves(r->node->group[r->group]);
+    if (r->lock.blocked) return true;
+    bool in_progress = r->offload.state || r->staged || r->credit.awaited || r->wait.replicas;
+    return r->origin.node && !in_progress && is_for_client(r) &&
+           !txn_is_group_command(r->command) && group_serves(r->node->group[r->group]);
 }
 
 /* The deadline does not run while the request waits for its own client to read, or behind an
@@ -1190,20 +1205,21 @@ static bool is_refused_early(const struct request *r)
 static bool deadline_is_paused(const struct request *r)
 {
     const struct client *c = r->parent ? r->parent->client : r->client;
-    return r->origin ? r->awaits_credit || (r->order_follower && !order_head_is_lock_blocked(r))
-                     : c && client_is_slow_reader(c);
+    return r->origin.node ? r->credit.awaited ||
+                                (r->order.role == ORDER_FOLLOWER && !order_head_is_lock_blocked(r))
+                          : c && client_is_slow_reader(c);
 }
 
 /* All requests share one timer, because nearly all finish long before their deadline. */
 void request_check_deadlines(struct timer *timer)
 {
-    struct node *n = LIST_OF(timer, struct node, deadline_timer);
-    uint64_t before = n->deadlines_checked_at,
-             soonest = before + n->request_count * DEADLINE_CHECK_NS_PER_REQUEST;
+    struct node *n = LIST_OF(timer, struct node, router.deadline_timer);
+    uint64_t before = n->router.deadlines_checked_at,
+             soonest = before + n->router.request_count * DEADLINE_CHECK_NS_PER_REQUEST;
     struct list *next;
-    if (n->now < soonest) return timer_set(&n->timers, &n->deadline_timer, soonest);
-    n->deadlines_checked_at = n->now;
-    for (struct list *l = n->requests.next; l != &n->requests; l = next) {
+    if (n->now < soonest) return timer_set(&n->timers, &n->router.deadline_timer, soonest);
+    n->router.deadlines_checked_at = n->now;
+    for (struct list *l = n->router.requests.next; l != &n->router.requests; l = next) {
         next = l->next;
         struct request *r = LIST_OF(l, struct request, all);
         uint64_t passed =
@@ -1220,16 +1236,16 @@ void request_check_deadlines(struct timer *timer)
 void request_client_gone(struct node *n, struct client *c)
 {
     (void)n;
-    for (uint32_t i = 0; i < c->reply_count; i++) {
+    for (uint32_t i = 0; i < c->replies.count; i++) {
         struct request *r = client_reply_at(c, i)->request;
         if (!r) continue;
         bool pops = r->state == REQUEST_FORWARDED && r->command->blocks_on;
-        if (r->credit_needed || pops) credit_cancel(r, !pops);
+        if (r->credit.needed || pops) credit_cancel(r, !pops);
         r->client = NULL;
         r->abandoned = true;
         bool unread = r->state == REQUEST_FORWARDED && !r->writes;
-        bool idle =
-            r->state == REQUEST_DONE || r->state == REQUEST_WAITING || (r->blocked && r->parked);
+        bool idle = r->state == REQUEST_DONE || r->state == REQUEST_WAITING ||
+                    (r->frontend.blocked && r->parked);
         if (idle || unread)
             request_free(r);
         else
@@ -1239,17 +1255,18 @@ void request_client_gone(struct node *n, struct client *c)
 
 void request_free_all(struct node *n)
 {
-    list_join(&n->requests, &n->parked_requests);
-    while (!list_empty(&n->requests)) {
-        struct request *r = LIST_OF(n->requests.next, struct request, all);
-        if (r->done && (txn_is_group_command(r->command) || job_is_internal_command(r->command)))
-            r->done(r->done_ctx, reply_parse((struct bytes){0}));
+    list_join(&n->router.requests, &n->router.parked);
+    while (!list_empty(&n->router.requests)) {
+        struct request *r = LIST_OF(n->router.requests.next, struct request, all);
+        if (r->callback.done &&
+            (txn_is_group_command(r->command) || job_is_internal_command(r->command)))
+            r->callback.done(r->callback.ctx, reply_parse((struct bytes){0}));
         request_free(r);
     }
-    map_deinit(&n->requests_by_id);
-    map_deinit(&n->order_heads);
+    map_deinit(&n->router.by_id);
+    map_deinit(&n->router.order_heads);
     struct list *spare;
-    while ((spare = list_pop(&n->spare_requests)))
+    while ((spare = list_pop(&n->router.spares)))
         request_destroy(LIST_OF(spare, struct request, all));
 }
 
@@ -1257,10 +1274,10 @@ void request_free_all(struct node *n)
 void request_cancel_locks(struct group *g, struct txn_id id)
 {
     struct txn_id other;
-    for (struct list *l = g->waiting.next; l != &g->waiting; l = l->next) {
+    for (struct list *l = g->queue.waiting.next; l != &g->queue.waiting; l = l->next) {
         struct request *r = LIST_OF(l, struct request, link);
         if (r->command->kind == CMD_IS_LOCK && txn_get_id(r->args.v[2], &other) &&
             txn_equal(id, other))
-            r->cancelled = true;
+            r->lock.cancelled = true;
     }
 }

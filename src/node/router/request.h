@@ -6,6 +6,7 @@
 
 #include "node/router/router.h"
 #include "node/router/client_queue.h"
+#include "node/router/request_state.h"
 #include "node/router/timeout.h"
 #include "redis/command/admission.h"
 
@@ -29,105 +30,63 @@ enum request_state {
 };
 
 struct request {
-    struct list link; /* in group->waiting, peer->forwarded, node->evaluated_requests, or none */
-    struct list all;  /* in node->requests, parked_requests or spare_requests */
+    /* in group->queue.waiting, peer->forwarded, node->router.evaluated, or none */
+    struct list link;
+    struct list all; /* in `requests`, `parked` or `spares` of node->router */
     struct node *node;
-    uint8_t state;
-    uint8_t version;     /* RESP version */
-    uint8_t db;          /* the database in which it starts */
-    uint32_t user_id;    /* the requester's ACL user (redis/acl/users.h) */
-    uint8_t wait_reason; /* enum wait_reason, in state WAITING */
-    bool writes;
-    bool abandoned; /* the requester has disconnected: discard the reply */
-    bool sent;    /* it was forwarded or evaluated, so later commands of its client may have run */
-    bool failed;  /* parent: the reply is final */
-    bool refused; /* the reply is an error that guarantees no effect */
-    bool unknown; /* the reply is an error that leaves the outcome unknown */
-    bool gave_up; /* that error is due to a missing leader or unavailable locks */
-    /* it has an idempotency token, and an earlier attempt may have taken effect */
-    bool maybe_executed;
-    bool moved;  /* the leader replied WIRE_MOVED, and the local map still names its group */
-    bool mapped; /* in node->requests_by_id */
-    bool parked; /* in node->parked_requests */
     uint64_t id;
-    uint32_t group;
+    uint8_t state;       /* enum request_state */
+    uint8_t wait_reason; /* enum wait_reason, in state WAITING */
+    bool abandoned;      /* the requester has disconnected: discard the reply */
+    bool sent;   /* it was forwarded or evaluated, so later commands of its client may have run */
+    bool parked; /* in node->router.parked */
+    uint64_t arrived_at; /* when it was created on this node */
+    uint64_t deadline;
+
+    /* The command. */
     const struct command *command;
     struct cmd_args args;           /* point into `bytes`, or into shared_args */
     struct shared_buf *shared_args; /* holds large arguments; otherwise NULL */
-    uint64_t arrived_at;            /* when it was created on this node */
-    uint64_t deadline;
-    uint32_t misses;
-    struct reply_barrier barrier; /* set once it is evaluated here */
-    size_t charged_bytes;         /* its share of client->request_bytes */
-    size_t reserved_bytes;        /* its share of client->reserved_bytes */
+    uint32_t user_id;               /* the requester's ACL user (redis/acl/users.h) */
+    uint8_t version;                /* RESP version */
+    uint8_t db;                     /* the database in which it starts */
+    bool writes;
 
-    /* The requester is one of client, origin, parent and done. */
+    /* The destination. */
+    bool keyed; /* it is routed by `slot`, so it follows splits and merges */
+    uint16_t slot;
+    uint16_t slot_hi; /* a child covers the slots [slot, slot_hi); else 0 */
+    uint32_t group;
+    struct request_forwarding forward;
+
+    /* The requester is one of client, origin, parent and callback. */
     struct client *client; /* a local client; `seq` identifies the queued reply */
     uint64_t seq;
-    uint16_t origin; /* a peer's node id; its request origin_id arrived on origin_conn */
-    struct io_conn *origin_conn;
-    uint64_t origin_id, origin_client;
+    struct request_origin origin;
     struct request *parent; /* a fan-out over groups */
+    struct request_callback callback;
 
-    /* Reply credit (flow_control.c), at the forwarding node. */
-    uint16_t sent_to;        /* the leader's node */
-    size_t reply_credit;     /* bytes that the leader may send as the reply */
-    size_t credit_needed;    /* size of a reply that waits for credit; 0: it does not wait */
-    size_t credit_granted;   /* its share of peer->credit_bytes */
-    struct list credit_link; /* in node->credit_waiters until the credit is granted */
-    /* Reply credit and per-client order, at the leader. */
-    bool awaits_credit;
-    bool order_head; /* its client's oldest waiting request in the group; in node->order_heads */
-    bool order_follower; /* it is in the `followers` list of that request */
-    struct list followers;
-
-    /* Fields of a fan-out parent. */
-    bool begun;   /* a child was forwarded or evaluated */
-    bool deletes; /* it deletes keys page by page */
-    uint32_t children, next_group;
-    int64_t sum;
-    uint64_t items;
-    uint64_t cursor; /* SCAN: the position to continue from */
-
+    /* The execution. */
+    uint32_t misses;
+    struct request_failure failure;
+    struct reply_barrier barrier; /* set once it is evaluated here */
+    struct slice_waiter slice; /* waits for a time slice; it stays WAITING in its group's queue */
+    struct layers_fetch fetch;
     /* Timer of the coordinator that executes the request, or NULL. It fires when the request may be
      * next in its pipeline, or its client has disconnected. */
     struct timer *owner_timer;
-
-    struct slice_waiter slice; /* waits for a time slice; it stays WAITING in its group's queue */
-    struct layers_fetch fetch;
-    bool long_running;       /* it must be offloaded from the event loop */
-    struct offload *offload; /* state of the offload; NULL: not started (offload.c) */
-    uint64_t age;            /* its transaction age, if the offload needs locks; 0: none yet */
-    struct staged_write
-        *staged; /* data written to the log before it runs; NULL: none (staged_write.c) */
-
-    struct blocked *blocked; /* its client is or was blocked on a key (blocked.c); else NULL */
-    struct waiter *waiter;   /* at the leader: it is in group->waits instead of the group's queue */
-    uint64_t blocked_since;  /* SYNOD AWAIT: when its client began to block; 0: it does not */
-    bool changes_setting;    /* cluster_config.c */
-    bool sleeping;           /* DEBUG SLEEP: done at the deadline */
-    uint32_t wait_replicas;  /* WAIT: required replicas plus one; 0: not a WAIT */
-    uint64_t wait_position;
-    bool wait_disks;    /* WAITAOF: the reply has two numbers */
-    bool traced;        /* TRACE: the reply is wrapped (trace.c) */
-    bool watching;      /* WATCH: the reply is saved for EXEC (multi.c) */
-    bool selects;       /* EXEC: on success, its client switches database */
-    uint8_t selected;   /* the database to switch to (multi.c) */
-    bool cancelled;     /* LOCK: its transaction has ended meanwhile */
-    struct buf *report; /* receives the trace text separately from the reply; or NULL */
-    /* receives barrier.visible_position before `done` is called; or NULL */
-    uint64_t *visible_position_out;
-    struct timeline *timeline;  /* TRACE: the steps recorded at the leader */
-    bool lock_blocked;          /* it waits for keys that a transaction has locked */
-    struct lock_wait lock_wait; /* WAIT_LOCK: it is not retried while this key blocks it */
-    struct lock_claim *claim;   /* its place in the group's lock queue; NULL: none */
-    bool keyed;                 /* it is routed by `slot`, so it follows splits and merges */
-    uint16_t slot;
-    uint16_t slot_hi; /* a child covers the slots [slot, slot_hi); else 0 */
-    uint64_t began;
-    /* Completion callback for a request of this node itself (router.h). */
-    router_done_fn *done;
-    void *done_ctx;
+    /* data written to the log before it runs; NULL: none (staged_write.c) */
+    struct staged_write *staged;
+    struct request_charge charge;
+    struct request_credit credit;
+    struct request_order order;
+    struct request_fanout fanout;
+    struct request_offload offload;
+    struct request_lock lock;
+    struct request_key_wait key_wait;
+    struct request_replica_wait wait;
+    struct request_trace trace;
+    struct request_frontend frontend;
 
     struct buf messages;     /* pub/sub messages, published when it is freed in state DONE */
     struct buf bytes, reply; /* must be last: a recycled request keeps their memory */
@@ -183,6 +142,19 @@ void request_set_command(struct request *r, const struct command *cmd, const str
  * The client's later commands wait until it is done. */
 struct request *request_new_parent(struct client *c, const struct command *cmd,
                                    const struct cmd_args *a);
+/* Marks a parent request as driven by the calling module, so that the router does not complete it,
+ * not even at its deadline. The module calls request_release_parent before it completes the
+ * request. */
+static inline void request_claim_parent(struct request *r)
+{
+    r->fanout.children = 1;
+}
+static inline void request_release_parent(struct request *r)
+{
+    r->fanout.children = 0;
+}
+/* Clears the results of the previous attempt, before the request is executed again. */
+void request_reset_attempt(struct request *r);
 /* Parks or unparks a request. A parked request has no deadline, so the periodic deadline check
  * skips it. */
 void request_set_parked(struct request *r, bool parked);

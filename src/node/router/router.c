@@ -19,11 +19,11 @@ static struct request *request_of(struct node *n, const struct router_command *c
     request_set_command(r, cmd, &a, 2);
     if (a.v != few) mem_free(a.v);
     r->db = c->db;
-    r->done = c->done;
-    r->done_ctx = c->ctx;
-    r->traced = c->report != NULL;
-    r->report = c->report;
-    r->visible_position_out = c->visible_position;
+    r->callback.done = c->done;
+    r->callback.ctx = c->ctx;
+    r->trace.enabled = c->report != NULL;
+    r->trace.report = c->report;
+    r->callback.visible_position_out = c->visible_position;
     if (c->timeout_ns) request_set_deadline(r, n->now + c->timeout_ns);
     return r;
 }
@@ -55,10 +55,10 @@ struct request *router_send_child(struct request *parent, const struct command *
     request_set_command(r, cmd, a, parent->version);
     r->db = parent->db;
     /* a deleting parent may delete all keys and returns none */
-    if (!parent->deletes) r->user_id = parent->user_id;
+    if (!parent->fanout.deletes) r->user_id = parent->user_id;
 
     r->parent = parent;
-    parent->children++;
+    parent->fanout.children++;
     request_start(r, group);
     return r;
 }
@@ -68,6 +68,6 @@ struct request *router_new_local(struct node *n, const struct router_command *c)
     struct request *r = request_of(n, c);
     r->group = UINT32_MAX;
     r->state = REQUEST_RUNNING;
-    r->children = 1; /* keeps the deadline check from ending it */
+    r->fanout.children = 1; /* keeps the deadline check from ending it */
     return r;
 }

@@ -32,8 +32,8 @@ enum timeout_cause request_timeout_cause(const struct request *r)
     struct group *g = r->node->group[r->group];
     if (!group_leader_is_reachable(g) || MUTANT(MUTANT_TIMEOUT_CLUSTERDOWN))
         return TIMEOUT_NO_LEADER;
-    if (r->lock_blocked && g->locks.owners) return TIMEOUT_LOCKED;
-    if (r->order_follower) return TIMEOUT_PIPELINE;
+    if (r->lock.blocked && g->locks.owners) return TIMEOUT_LOCKED;
+    if (r->order.role == ORDER_FOLLOWER) return TIMEOUT_PIPELINE;
     switch (r->wait_reason) {
     case WAIT_LEADER: return cause_with_leader(r, g);
     case WAIT_LOCK: return g->locks.owners ? TIMEOUT_LOCKED : TIMEOUT_MOVING;
@@ -41,9 +41,10 @@ enum timeout_cause request_timeout_cause(const struct request *r)
     case WAIT_REPLY_CREDIT: return TIMEOUT_PIPELINE;
     default: break;
     }
-    if (r->long_running || r->staged) return TIMEOUT_LONG;
-    if (r->wait_reason == WAIT_APPLY) return g->draining ? TIMEOUT_MOVING : TIMEOUT_STORAGE;
-    return r->origin ? TIMEOUT_PIPELINE : TIMEOUT_BUSY; /* it has not been tried yet */
+    if (r->offload.long_running || r->staged) return TIMEOUT_LONG;
+    if (r->wait_reason == WAIT_APPLY)
+        return g->reconcile.draining ? TIMEOUT_MOVING : TIMEOUT_STORAGE;
+    return r->origin.node ? TIMEOUT_PIPELINE : TIMEOUT_BUSY; /* it has not been tried yet */
 }
 
 void timeout_count(struct node *n, enum timeout_cause cause)

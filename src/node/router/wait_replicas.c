@@ -10,7 +10,7 @@ void request_wait_reply(struct request *r, uint32_t have)
 {
     struct reply out = {&r->reply, r->version};
     buf_clear(&r->reply);
-    if (r->wait_disks) reply_array(&out, 2), reply_i64(&out, 1);
+    if (r->wait.disks) reply_array(&out, 2), reply_i64(&out, 1);
     reply_i64(&out, have);
     request_done(r);
 }
@@ -21,16 +21,16 @@ enum attempt wait_evaluate(struct request *r, struct group *g, bool last)
 {
     uint32_t have = 0;
     const struct shard *s = g->shard;
-    if (!r->wait_position || r->barrier.term != g->term) {
-        r->wait_position = s->batch.size ? s->next : s->next - 1;
+    if (!r->wait.position || r->barrier.term != g->term) {
+        r->wait.position = s->batch.size ? s->next : s->next - 1;
         r->barrier.term = g->term;
     }
     for (int i = 0; i < g->config.count; i++)
         if (g->config.member[i].replica != g->replica &&
             g->config.member[i].role != PAXOS_WITNESS &&
-            paxos_match(g->px, g->config.member[i].replica) >= r->wait_position)
+            paxos_match(g->px, g->config.member[i].replica) >= r->wait.position)
             have++;
-    if (have < r->wait_replicas - 1 && !last) return ATTEMPT_WAITING;
+    if (have < r->wait.replicas - 1 && !last) return ATTEMPT_WAITING;
     request_wait_reply(r, have);
     return ATTEMPT_FINISHED;
 }
@@ -47,11 +47,11 @@ void wait_arguments(const struct request *r, struct bytes v[3], char text[24])
 
 bool wait_should_resend(const struct request *r, struct bytes reply)
 {
-    if (!r->wait_replicas || r->node->now >= r->deadline || r->abandoned ||
+    if (!r->wait.replicas || r->node->now >= r->deadline || r->abandoned ||
         (r->parent && r->parent->abandoned))
         return false;
     struct parsed_reply have = reply_parse(reply);
-    return have.type == REPLY_TYPE_INTEGER && have.number < r->wait_replicas - 1;
+    return have.type == REPLY_TYPE_INTEGER && have.number < r->wait.replicas - 1;
 }
 
 /* Returns the requested number of replicas, capped at the group's other members, plus one. 0 can
@@ -74,11 +74,11 @@ uint64_t wait_deadline(const struct node *n, int64_t timeout_ms)
 void wait_expired(struct request *r)
 {
     struct group *g = group_find(r->node, r->group);
-    if (r->children) return; /* the children have the same deadline */
+    if (r->fanout.children) return; /* the children have the same deadline */
     if (r->state == REQUEST_FORWARDED && r->node->now <= r->deadline + WAIT_GRACE) return;
     if (r->state == REQUEST_WAITING && g && group_serves(g))
         (void)wait_evaluate(r, g, true);
-    else if (r->origin)
+    else if (r->origin.node)
         request_fail(r, WIRE_NOT_DONE);
     else
         request_wait_reply(r, 0);
@@ -94,19 +94,20 @@ struct request *request_wait_replicas(struct client *c, const struct command *cm
     int64_t requested = 0;
     (void)bytes_to_i64(a->v[1], &requested);
     struct request *r = request_new_parent(c, cmd, a);
-    r->wait_replicas = wait_count(n->group[0], requested);
+    r->wait.replicas = wait_count(n->group[0], requested);
     request_set_deadline(r, wait_deadline(n, (int64_t)timeout_ms));
-    r->sum = n->group[0]->config.count ? n->group[0]->config.count - 1 : 0;
+    r->fanout.sum = n->group[0]->config.count ? n->group[0]->config.count - 1 : 0;
     for (uint32_t g = 0; g < n->group_count; g++) {
-        bool written = g / 64 < c->written_words && c->written[g / 64] >> g % 64 & 1;
+        bool written = g / 64 < c->written.words && c->written.bits[g / 64] >> g % 64 & 1;
         if (n->group[g]->row.state != RING_GROUP_SERVING) continue;
-        if (!written && (g > 0 || c->written)) continue; /* without writes, query only group 0 */
+        if (!written && (g > 0 || c->written.bits))
+            continue; /* without writes, query only group 0 */
         struct request *child = fanout_child(r, g, 0, 0);
-        child->wait_replicas = r->wait_replicas;
+        child->wait.replicas = r->wait.replicas;
         request_set_deadline(child, r->deadline);
     }
-    mem_free(c->written);
-    c->written = NULL;
-    c->written_words = 0;
+    mem_free(c->written.bits);
+    c->written.bits = NULL;
+    c->written.words = 0;
     return r;
 }

@@ -29,7 +29,7 @@ static void invoke_contained(struct invocation *i)
     i->out->out->size = reply_size;
     v->refused = VIEW_INTERNAL_ERROR; /* overrides an earlier rejection, which would be retried */
     v->missed = true;
-    v->touch_denied = false;
+    v->miss.touch_denied = false;
     v->containment->failures++;
     v->containment->report(v->containment->ctx, i->command, &failure);
 }

@@ -225,7 +225,7 @@ static void run_with_token(struct view *v, const struct cmd_args *a, struct repl
     }
     uint64_t hash = fingerprint(c, &request) + owner_of(v);
 
-    bool blind = !v->locks && MUTANT(MUTANT_IDEMPOTENCY_NOT_CHECKED);
+    bool blind = !v->leader.locks && MUTANT(MUTANT_IDEMPOTENCY_NOT_CHECKED);
     uint64_t work_max = v->work_max;
     v->work_max = UINT64_MAX; /* do not offload before multi_exec has checked the watched keys */
     enum view_result found = blind ? VIEW_ABSENT : completion_get(v, buf_bytes(&row), &stored);

@@ -128,8 +128,9 @@ bool multi_watches_unchanged(struct view *v, struct bytes watches)
     struct object o;
     int more;
     while ((more = watched_next(&r, &w)) == 1) {
-        bool same = v->watch && w.group == v->group && w.leadership == v->leadership &&
-                    watch_version(v->watch, w.db, w.key) == w.version;
+        bool same = v->leader.watch && w.group == v->leader.group &&
+                    w.leadership == v->leader.leadership &&
+                    watch_version(v->leader.watch, w.db, w.key) == w.version;
         if (!same || object_get_in(v, w.db, w.key, &o) == OBJECT_MISSED ||
             (o.type != OBJECT_NONE) != w.existed)
             return false;
@@ -185,12 +186,13 @@ void multi_watch(struct view *v, const struct cmd_args *a, struct reply *out)
         if (object_get(v, a->v[i], &o) == OBJECT_MISSED) break;
         buf_clear(&one);
         watched_put(
-            &one, &(struct watched){.group = v->group,
-                                    .leadership = v->leadership,
-                                    .version = v->watch ? watch_begin(v->watch, v->db, a->v[i]) : 0,
-                                    .existed = o.type != OBJECT_NONE,
-                                    .db = v->db,
-                                    .key = a->v[i]});
+            &one, &(struct watched){
+                      .group = v->leader.group,
+                      .leadership = v->leader.leadership,
+                      .version = v->leader.watch ? watch_begin(v->leader.watch, v->db, a->v[i]) : 0,
+                      .existed = o.type != OBJECT_NONE,
+                      .db = v->db,
+                      .key = a->v[i]});
         reply_bulk(out, buf_bytes(&one));
     }
     buf_deinit(&one);

@@ -92,7 +92,8 @@ struct walk {
 static bool is_read_locked(const struct view *v, const struct object *o)
 {
     struct assert_scope *scope = assert_suspend(); /* assertions in the lock table are fatal */
-    bool held = v->locks && !v->locking && locks_read_by(v->locks, o->key, o->expire_ms);
+    bool held =
+        v->leader.locks && !v->locking && locks_read_by(v->leader.locks, o->key, o->expire_ms);
     assert_resume(scope);
     return held;
 }

@@ -129,7 +129,7 @@ static void expire(struct view *v, const struct object *o)
 {
     size_t facts = v->event_facts.size;
     object_delete(v, o);
-    v->expired++;
+    v->counts.expired++;
     v->event_facts.size = facts; /* do not attribute these keyspace events to the command */
     notify_publish(v, 'x', "expired", o->key);
 }
@@ -137,8 +137,8 @@ static void expire(struct view *v, const struct object *o)
 bool object_may_expire(struct view *v, struct bytes key, int64_t ms)
 {
     struct assert_scope *scope = assert_suspend(); /* assertions in the lock table are fatal */
-    bool locked = v->locks && locks_conflict(v->locks, key, LOCK_EXCLUSIVE);
-    bool read_while_live = locked && !v->locking && locks_read_by(v->locks, key, ms);
+    bool locked = v->leader.locks && locks_conflict(v->leader.locks, key, LOCK_EXCLUSIVE);
+    bool read_while_live = locked && !v->locking && locks_read_by(v->leader.locks, key, ms);
     assert_resume(scope);
     if (read_while_live && !MUTANT(MUTANT_EXPIRED_LOCKED)) view_refuse_locked(v, key, true);
     return !locked;
@@ -157,14 +157,14 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
     scratch_deinit(&s, size);
 
     if (r == VIEW_MISS) return OBJECT_MISSED;
-    v->keys_absent += r == VIEW_ABSENT;
+    v->counts.keys_absent += r == VIEW_ABSENT;
     if (r == VIEW_ABSENT) return notify_record(v, EVENT_ABSENT, key), OBJECT_OK;
     bool valid = decode_value(value, o);
     ASSERT(valid); /* the storage engine verifies checksums, so the record is intact */
     bool live = o->expire_ms < 0 || v->now_ms <= o->expire_ms;
-    v->hits += live;
+    v->counts.hits += live;
     if (live) return OBJECT_OK;
-    v->keys_absent++;
+    v->counts.keys_absent++;
     if (object_may_expire(v, key, o->expire_ms))
         expire(v, o);
     else if (v->missed)

@@ -164,7 +164,7 @@ void string_value_put(struct view *v, const struct object *original, struct byte
         object_put_string(v, original, bytes, expire_ms);
         return;
     }
-    struct staged_string *staged = v->staged_value;
+    struct staged_string *staged = v->staged.value;
     if (staged && !staged->used && staged->bytes.data == bytes.data &&
         staged->slot == original->slot) {
         struct object o = long_string_as(original, staged->objid, bytes.size, expire_ms);
@@ -295,7 +295,7 @@ void staged_string_open(struct view *v, struct staged_string *a)
     staging_row(a, &row);
     a->used = false;
     if (view_get(v, buf_bytes(&row), &none) == VIEW_FOUND || MUTANT(MUTANT_STAGED_STRING_UNCHECKED))
-        v->staged_value = a;
+        v->staged.value = a;
     buf_deinit(&row);
 }
 
@@ -309,7 +309,7 @@ static void trash(struct view *v, uint16_t slot, uint64_t objid)
 
 void staged_string_close(struct view *v)
 {
-    const struct staged_string *a = v->staged_value;
+    const struct staged_string *a = v->staged.value;
     struct buf row = {0};
     if (!a || v->missed) return;
     staging_row(a, &row);

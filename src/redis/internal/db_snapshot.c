@@ -129,7 +129,7 @@ static const char *const freeze_errors[] = {
 static bool parse_id(struct view *v, const struct cmd_args *a, uint64_t *id, struct reply *out)
 {
     *id = number_of(a->v[2]);
-    if (v->freeze && *id) return true;
+    if (v->leader.freeze && *id) return true;
     reply_error(out, ERR_BAD);
     return false;
 }
@@ -138,13 +138,13 @@ void db_snapshot_cmd_freeze(struct view *v, const struct cmd_args *a, struct rep
 {
     uint64_t id;
     if (!parse_id(v, a, &id, out)) return;
-    enum freeze_result result = freeze_begin(v->freeze, id);
+    enum freeze_result result = freeze_begin(v->leader.freeze, id);
     if (result != FREEZE_ACTIVE) {
         reply_error(out, freeze_errors[result]);
         return;
     }
     struct buf b = {0};
-    buf_u64(&b, v->leadership);
+    buf_u64(&b, v->leader.leadership);
     buf_u16(&b, v->slot_lo);
     buf_u16(&b, v->slot_hi);
     reply_bulk(out, buf_bytes(&b));
@@ -159,18 +159,20 @@ void db_snapshot_cmd_snap(struct view *v, const struct cmd_args *a, struct reply
 {
     uint64_t id, ttl_ms = number_of(a->v[4]);
     if (!parse_id(v, a, &id, out)) return;
-    bool frozen = freeze_is_active(v->freeze, v->freeze->now) && v->freeze->snapshot_id == id;
-    bool same = v->leadership == number_of(a->v[3]);
+    bool frozen = freeze_is_active(v->leader.freeze, v->leader.freeze->now) &&
+                  v->leader.freeze->snapshot_id == id;
+    bool same = v->leader.leadership == number_of(a->v[3]);
     if (!(frozen && same) && !MUTANT(MUTANT_FREEZE_FALSELY_CONFIRMED)) {
         reply_error(out, TEXT_LOST);
         return;
     }
     /* G8: like any reader, the snapshot must not be ordered before a validated transaction. It
      * cannot wait, so those transactions lose their locks and retry. */
-    for (struct lock_owner *o = v->locks ? v->locks->first : NULL, *next; o; o = next) {
+    for (struct lock_owner *o = v->leader.locks ? v->leader.locks->first : NULL, *next; o;
+         o = next) {
         next = o->next;
         if (o->committing && o->state == LOCK_OPEN && !MUTANT(MUTANT_DB_SNAPSHOT_IGNORES_VALIDATED))
-            locks_drop(v->locks, o);
+            locks_drop(v->leader.locks, o);
     }
     view_db_snapshot(v, id, ttl_ms);
     reply_ok(out);
@@ -180,8 +182,9 @@ void db_snapshot_cmd_resume(struct view *v, const struct cmd_args *a, struct rep
 {
     uint64_t id;
     if (!parse_id(v, a, &id, out)) return;
-    struct freeze *h = v->freeze;
-    bool same = v->leadership == number_of(a->v[3]) || MUTANT(MUTANT_FREEZE_FALSELY_CONFIRMED);
+    struct freeze *h = v->leader.freeze;
+    bool same =
+        v->leader.leadership == number_of(a->v[3]) || MUTANT(MUTANT_FREEZE_FALSELY_CONFIRMED);
     if (freeze_was_continuous(h, id) && same) {
         struct buf b = {0};
         buf_u64(&b, h->position);
@@ -199,8 +202,8 @@ void db_snapshot_cmd_letgo(struct view *v, const struct cmd_args *a, struct repl
 {
     uint64_t id;
     if (!parse_id(v, a, &id, out)) return;
-    if (number_of(a->v[3]) && !v->freeze->slots_changing) view_db_snapshot(v, id, 0);
-    freeze_end(v->freeze, id, v->freeze->now);
+    if (number_of(a->v[3]) && !v->leader.freeze->slots_changing) view_db_snapshot(v, id, 0);
+    freeze_end(v->leader.freeze, id, v->leader.freeze->now);
     reply_ok(out);
 }
 

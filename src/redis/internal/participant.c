@@ -93,7 +93,7 @@ static uint64_t number_of(struct bytes in)
 static struct lock_owner *owner_of(struct view *v, const struct cmd_args *a)
 {
     struct txn_id id;
-    return v->locks && txn_get_id(a->v[2], &id) ? locks_find(v->locks, id) : NULL;
+    return v->leader.locks && txn_get_id(a->v[2], &id) ? locks_find(v->leader.locks, id) : NULL;
 }
 
 /* G1: returns the transaction's lock owner if it is not yet prepared and has this token. No two
@@ -107,7 +107,7 @@ static struct lock_owner *open_owner(const struct lock_table *l, struct txn_id i
 
 static struct lock_owner *open_owner_of(struct view *v, const struct cmd_args *a)
 {
-    return open_owner(v->locks, id_of(a), number_of(a->v[3]));
+    return open_owner(v->leader.locks, id_of(a), number_of(a->v[3]));
 }
 
 static void row_key(const struct view *v, struct txn_id id, struct buf *out)
@@ -188,7 +188,7 @@ void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
     }
     buf_u64(&payload, o->token);
     buf_u64(&payload, (uint64_t)v->now_ms);
-    buf_u64(&payload, v->locks->newest);
+    buf_u64(&payload, v->leader.locks->newest);
     if (scan_txn_is_page(a->v[5]))
         r.failed = !scan_txn_build_page(v, a->v[5], &payload);
     else if (a->v[5].size)
@@ -247,7 +247,7 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
         v->refused = VIEW_EFFECTS_TOO_LARGE;
         return;
     }
-    if (v->objids_exhausted && write_set_needs_objids(r.effects)) {
+    if (v->objids.exhausted && write_set_needs_objids(r.effects)) {
         v->refused = VIEW_NO_OBJIDS;
         return;
     }
@@ -258,7 +258,7 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
 /* A prepared transaction must be able to commit, so it may use the reserve of object ids. */
 static void commit_effects(struct view *v, struct bytes effects)
 {
-    v->objids_exhausted = false;
+    v->objids.exhausted = false;
     (void)write_set_apply(v, effects);
 }
 
@@ -339,7 +339,7 @@ static struct lock_owner *next_decided(const struct lock_table *l, struct reader
 void txn_forget(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct reader ids = reader_of(a->v[2]);
-    for (struct lock_owner *o; (o = next_decided(v->locks, &ids));) row_del(v, o->id);
+    for (struct lock_owner *o; (o = next_decided(v->leader.locks, &ids));) row_del(v, o->id);
     reply_ok(out);
 }
 

@@ -20,7 +20,7 @@ static void take_copy(struct view *v, struct object o, struct bytes prefix, cons
     struct buf key = {0};
     struct bytes marker;
     keys_kind(&key, to->slot, KEYS_COPY);
-    buf_append_bytes(&key, prefix), buf_u64(&key, v->write_count), buf_append_bytes(&key, to->key);
+    buf_append_bytes(&key, prefix), buf_u64(&key, v->writes.count), buf_append_bytes(&key, to->key);
     if (view_get(v, buf_bytes(&key), &marker) == VIEW_FOUND) {
         o.slot = to->slot, o.key = to->key, o.objid = objid_of(marker);
         object_put_collection(v, to, &o);

@@ -150,8 +150,8 @@ static bool staging_claim(struct view *v, const struct write_set_staging *a)
 bool write_set_apply(struct view *v, struct bytes effects)
 {
     static const struct map none;
-    struct binding b = {v, v->staged_write_set && staging_claim(v, v->staged_write_set)
-                               ? &v->staged_write_set->ids
+    struct binding b = {v, v->staged.write_set && staging_claim(v, v->staged.write_set)
+                               ? &v->staged.write_set->ids
                                : &none};
     struct reader r = reader_of(effects);
     struct effect e;

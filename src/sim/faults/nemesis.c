@@ -322,7 +322,7 @@ void nemesis_block_link_for(struct nemesis *n, uint32_t from, uint32_t to, uint6
  * enough for the old leader's lease to matter. */
 uint64_t nemesis_election_time(struct nemesis *n)
 {
-    uint64_t both = n->s->knobs.lease_ms + n->s->knobs.election_ms;
+    uint64_t both = n->s->knobs.timing.lease_ms + n->s->knobs.timing.election_ms;
     return draw_ms(n, both / 2, 3 * both);
 }
 

@@ -36,7 +36,7 @@ void inject_lease_amnesia(struct nemesis *n)
         nemesis_block_link_for(n, i, leader->host, time);
         nemesis_block_link_for(n, leader->host, i, time);
     }
-    uint64_t at = draw_ms(n, 1, s->knobs.election_ms * 2ull);
+    uint64_t at = draw_ms(n, 1, s->knobs.timing.election_ms * 2ull);
     nemesis_after(n, at, restart_supporter, supporter, 0, 0);
     /* Also partitions the leader from that follower, so that it cannot renew the grant. */
     if (draw(n, 0, 1)) {
@@ -180,7 +180,7 @@ static uint32_t pick_extra_voter(struct nemesis *n, const struct node_group_view
 static void stale_isolate_pair(struct nemesis *n, const struct node_group_view *v)
 {
     struct stale_log_scenario *f = &n->stale;
-    uint64_t both = (n->s->knobs.lease_ms + n->s->knobs.election_ms) * MILLISECOND;
+    uint64_t both = (n->s->knobs.timing.lease_ms + n->s->knobs.timing.election_ms) * MILLISECOND;
     uint32_t third = pick_extra_voter(n, v);
     SIM_COUNT(n->s, stale_log_snapshots);
     f->final_partition = 1u << f->leader | 1u << f->laggard | 1u << third;
@@ -292,7 +292,7 @@ static void stale_begins(struct task *t)
         SIM_COUNT(s, stale_log);
         for_each_crossing_link(n, 1u << n->stale.laggard, nemesis_block_link);
         for (uint32_t i = 0; i < s->nodes; i++) nemesis_block_link(n, n->stale.leader, i);
-        nemesis_after(n, MILLISECOND, stale_await_lone_accept, 0, 0, s->knobs.election_ms);
+        nemesis_after(n, MILLISECOND, stale_await_lone_accept, 0, 0, s->knobs.timing.election_ms);
     } else if (t->c) {
         nemesis_after(n, POLL_INTERVAL, stale_begins, 0, 0, t->c - 1);
     }

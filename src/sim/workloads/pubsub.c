@@ -117,7 +117,7 @@ static void on_ping_reply(struct pubsub_workload *l, struct sim_client *c)
     uint64_t now = world_now(s->w);
     if (!is_stale(l, c->id) || !h->pings++) h->stale_since = now;
     if (h->pings > STALE_PINGS &&
-        now > h->stale_since + (2 * s->knobs.election_ms + 2000) * MILLISECOND)
+        now > h->stale_since + (2 * s->knobs.timing.election_ms + 2000) * MILLISECOND)
         sim_fail(s, SIM_LINEARIZABILITY,
                  "subscriber %u, node %u: it caches %lld and received no invalidation for the new "
                  "value %lld",

@@ -12,8 +12,8 @@
  * To start a program, call world_boot and world_enter, initialise the program on world_io, and call
  * world_leave. The world then runs its event loop. To end it, call world_die, after which its I/O
  * calls are ignored, then free its memory and call world_reap. A program that ends itself
- * (node_config.fatal) calls world_die and returns; the `died` callback runs once its stack has
- * unwound. */
+ * (node_config.callbacks.fatal) calls world_die and returns; the `died` callback runs once its
+ * stack has unwound. */
 #ifndef SYNOD_SIM_WORLD_WORLD_H
 #define SYNOD_SIM_WORLD_WORLD_H
 

@@ -1,0 +1,171 @@
+/* The parts of struct group (group.h). Each struct names the files that own it.
+ *
+ * Fields that end in _at or _since hold monotonic ns. Threading: event loop only. */
+#ifndef SYNOD_NODE_REPLICA_GROUP_STATE_H
+#define SYNOD_NODE_REPLICA_GROUP_STATE_H
+
+#include "node/core/core.h"
+#include "shard/lock_table.h"
+
+#define GROUP_PAST_TERMS 4
+
+/* The creation and removal of the local replica (cluster/replica_lifecycle.c). */
+struct group_lifecycle {
+    uint16_t tombstone; /* replica ids up to this were dropped here and must never be reused */
+    bool pending;       /* the replica's creation or removal is being written to disk */
+    bool dropping;      /* the replica has stopped; its data is deleted once it is unused */
+    uint32_t
+        absorbed_group; /* last group that this replica absorbed since it was opened; 0: none */
+    struct shard_write *writing;
+    struct replica_creation *creation; /* set if `writing` is a creation */
+    /* The group that took over this one's slots and data, at position merged_at of its log
+     * (merge.c). */
+    struct group *merged_into;
+    uint64_t merged_at;
+};
+
+/* Whether the local replica's data is unreliable and must be replaced from a peer (rebuild.c). */
+struct group_rebuild {
+    uint8_t suspect;     /* enum replica_health */
+    bool no_successor;   /* the replica is suspect, but no other replica could lead */
+    bool map_unreadable; /* the cluster map rows could not be read, so it must not serve */
+    /* Node of a healthy leader that is ahead of this replica, even if group.config does not list
+     * it; 0: none. */
+    uint16_t ahead_leader_node;
+    char *reason;               /* short text; NULL while the replica is healthy */
+    uint64_t since;             /* when the replica became suspect */
+    uint64_t successor_seen_at; /* when another replica was last seen that could lead */
+};
+
+/* Snapshot transfers to and from the local replica (cluster/snapshot_transfer.c). */
+struct group_transfer {
+    struct installing *installing; /* incoming snapshot, or NULL */
+    uint64_t request_at;           /* when to request a snapshot again */
+    uint64_t resign_at;            /* when to announce again that this replica does not lead */
+    bool active;                   /* some member needs or is receiving a snapshot */
+};
+
+/* The memory in which Paxos keeps the recent log entries (group.c). */
+struct group_window {
+    struct paxos_cell *cell;
+    uint32_t capacity;
+};
+
+/* The local replica's WAL writes and reads (group.c). */
+struct group_wal {
+    uint64_t lsn_synced; /* last durable append, in Paxos's sequence numbers */
+    uint64_t synced_to;  /* temporary, while a WAL completion is distributed (node.c) */
+    struct group *synced_next;
+    uint32_t learns; /* WAL reads in progress for lagging followers */
+};
+
+/* A ring buffer of Paxos messages that wait until a WAL write is durable (group.c). */
+struct deferred_messages {
+    struct deferred_message *item;
+    uint32_t head, count, capacity;
+};
+
+/* This node's current term as the group's leader, and its last ended terms (term.c, group.c). */
+struct group_leadership {
+    paxos_ballot ballot;
+    uint64_t started_at;
+    /* The read round that collects new reads, and the last round for which the leadership was
+     * confirmed. */
+    uint64_t read_open, read_confirmed;
+    bool has_unconfirmed_reads;
+    bool dirty;         /* has a batch of writes that is not yet proposed */
+    uint16_t successor; /* replica named by group_hand_over; 0: none */
+    int64_t time_ms;    /* the group's Unix time at time_at (group_time_ms) */
+    uint64_t time_at;
+    struct past_term *past_terms[GROUP_PAST_TERMS];
+};
+
+/* The local replica's part in elections (group.c). */
+struct group_election {
+    paxos_ballot last_promise; /* the promised ballot at the last check, and since when */
+    uint64_t last_promise_at;
+    bool campaigning; /* counted in node->replicas.campaigning */
+};
+
+/* The requests that wait for this group (router/request.c). Other modules call group_signal. */
+struct group_queue {
+    struct list waiting;  /* waiting requests, in order, each with its wait reason */
+    uint8_t wait_reasons; /* enum wait_reason: superset of the waiting requests' reasons */
+    uint8_t signalled;    /* enum wait_reason: requests with these are retried in this iteration */
+};
+
+/* When the event loop next works on the group (loop.c). Other modules call group_mark_active,
+ * group_mark_ready or group_wake. */
+struct group_schedule {
+    bool ready;     /* in node->replicas.ready_groups: group_end_iteration has work */
+    bool busy;      /* an event has occurred since the group's last tick */
+    bool quiescent; /* idle: Paxos needs no timer until a node's liveness changes */
+    struct group *ready_next;
+    struct list batching; /* in node->replicas.batching_groups */
+    struct timer tick_timer;
+};
+
+/* The local replica's entry in this node's STATE frames (cluster/transport.c). */
+struct replica_report {
+    struct wire_state sent; /* the state last sent to peers */
+    bool due;               /* `sent` may be out of date */
+};
+
+/* The leader's progress toward the members and slots that the cluster map prescribes
+ * (cluster/reconcile.c, cluster/merge.c). The end of a term discards the planned changes. */
+struct group_reconcile {
+    uint64_t next_at;          /* next run of reconcile; 0: at the next tick */
+    struct buf desired_config; /* membership to propose after the open batch; empty: none */
+    bool draining;   /* writes wait, because an entry that must come last will be proposed */
+    bool may_unseal; /* the group is sealed, and the meta group has allowed it to reopen */
+    bool meta_request_pending;  /* a request about this group to the meta group is in flight */
+    uint32_t meta_request_term; /* the term in which that request was sent */
+    uint64_t drain_since;
+    uint64_t reshape_position; /* position of a SPLIT, SEAL or MERGE entry in progress; 0: none */
+    uint64_t sealed_since;
+};
+
+/* The durable progress of the local replica, which determines how much of the WAL must be kept
+ * (retention.c). */
+struct group_retention {
+    uint64_t flush_retry_at;
+    uint64_t
+        chosen_durable; /* Position known to be chosen even after a crash; reported to peers. */
+    /* Chosen positions in WAL records that are not yet durable, oldest and newest; they will raise
+     * chosen_durable. 0: none. */
+    uint64_t hint_next, hint_next_lsn, hint_last, hint_last_lsn;
+};
+
+/* The node of a replica that sent messages but is not in group.config (members.c). */
+struct group_non_member {
+    uint16_t replica, node;
+};
+
+/* State that a follower needs to serve reads (txn_follower.c). */
+struct group_follower {
+    struct lock_table prepared; /* locks of prepared transactions */
+    bool prepared_known;        /* `prepared` is loaded; the first follower read loads it */
+    /* no follower reads before this time, because the leader may be frozen */
+    uint64_t reads_after;
+};
+
+/* The log entry whose replication latency is being measured (group.c, hot_keys.c). */
+struct latency_sample {
+    uint64_t position; /* 0: none */
+    uint64_t proposed_at;
+};
+
+/* A pause for new transactions at the leader (txn_locks.c). */
+struct txn_pause {
+    uint64_t until; /* new transactions wait until this time, so that old ones drain */
+    uint64_t age;   /* the pause applies only to transactions younger than this age */
+};
+
+/* The commands evaluated in the group on this node. loop.c derives the rate. */
+struct group_load {
+    uint64_t total;
+    uint64_t before; /* `total` a second ago */
+    uint64_t rate;   /* per second */
+};
+
+#endif
