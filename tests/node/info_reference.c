@@ -12,7 +12,7 @@
 
 static const char info_intro[] =
     "# INFO fields\n\n" GENERATED "`INFO [section ...]` reports on the node that receives the "
-                                  "command, not on the whole cluster.\n"
+    "command, not on the whole cluster.\n"
     "Without an argument it returns all sections except Commandstats and Latencystats; `INFO all`\n"
     "includes those too. Fields that Redis also has keep their Redis names. Many fields are also\n"
     "[Prometheus metrics](metrics.md).\n\n"

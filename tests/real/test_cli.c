@@ -716,10 +716,10 @@ TEST(a_transfer_succeeds_only_if_the_exec_reply_has_no_error)
     assert_memory_equal(out.data, one.data, one.size);
 #define QUEUED "+OK\r\n+QUEUED\r\n+QUEUED\r\n"
     expect_results(&w,
-                 BYTES(QUEUED "*2\r\n:-7\r\n:7\r\n" QUEUED "-TXNABORT no\r\n"
-                              "-ERR no\r\n-ERR no\r\n+QUEUED\r\n-EXECABORT no\r\n" QUEUED
-                              "*2\r\n-ERR no\r\n:7\r\n" QUEUED "*-1\r\n"),
-                 "oeeee");
+                   BYTES(QUEUED "*2\r\n:-7\r\n:7\r\n" QUEUED "-TXNABORT no\r\n"
+                                "-ERR no\r\n-ERR no\r\n+QUEUED\r\n-EXECABORT no\r\n" QUEUED
+                                "*2\r\n-ERR no\r\n:7\r\n" QUEUED "*-1\r\n"),
+                   "oeeee");
     expect_results(&w, BYTES(QUEUED "*2\r\n:x\r\n"), "x");
     expect_results(&w, BYTES("*2\r\n"), "x");
     buf_deinit(&out);
