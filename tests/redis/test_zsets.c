@@ -30,6 +30,7 @@ TEST(lexicographic_ranges_are_correct_if_members_and_scores_have_the_same_order)
     EXPECT_RUN(&w, "zlexcount z - +", "4");
     EXPECT_RUN(&w, "zlexcount z (a [c", "2");
     EXPECT_RUN(&w, "zlexcount z [c (d", "1");
+    world_deinit(&w);
 }
 
 TEST(a_change_of_a_large_set_writes_little)
