@@ -4,7 +4,9 @@
 #ifndef SYNOD_NODE_ROUTER_OBSTACLE_H
 #define SYNOD_NODE_ROUTER_OBSTACLE_H
 
-#include "node/router/router.h"
+#include "node/core/memory_budget.h"
+#include "node/core/time_slice.h"
+#include "node/replica/replica.h"
 
 /* The reasons why a command cannot run, in the order in which they are checked. */
 enum obstacle {
