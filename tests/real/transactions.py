@@ -238,6 +238,8 @@ def trace_and_explain_show_the_phases_of_a_transaction(env):
     picture = run([c.synod, "explain", "--at", f"{n.host}:{n.port}", *args]).stdout
     expect(picture.count("-- PREPARE -") == 3 and picture.count("prepared --|") == 3 and "-- DECIDE -" in picture and "applied --|" in picture, picture)
     expect(picture.endswith("reply: OK\n") and max(map(len, picture.splitlines())) <= 100, picture)
+    pushed = run([c.synod, "explain", "--at", f"{n.host}:{n.port}", "RPUSH", "list", *["x"] * 200]).stdout
+    expect(pushed.endswith("reply: (integer) 200\n"), "explain dropped arguments:", pushed)
     k = n.conn()
     received = k.pipeline([("MULTI",), ("INCR", keys[0]), ("INCR", keys[1]), ("TRACE", "EXEC")])[-1]
     expect(received[-1] == [2, 2] and received[0].startswith(b"transaction over 2 groups"), received)

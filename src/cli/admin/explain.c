@@ -1,4 +1,5 @@
 /* synod explain: runs one command under TRACE and draws its path through the cluster. */
+#include "base/mem.h"
 #include "cli/client.h"
 #include "cli/commands.h"
 #include "cli/options.h"
@@ -48,10 +49,12 @@ static void print_path(const struct client_reply *r, const char *name, bool as_t
 
 static int explain(struct client *c, bool as_text, int argc, char **argv)
 {
-    struct bytes args[64] = {BYTES("TRACE")};
-    size_t count = 1;
-    for (int i = 0; i < argc && count < 64; i++) args[count++] = bytes_str(argv[i]);
+    size_t count = (size_t)argc + 1;
+    struct bytes *args = mem_alloc(count * sizeof *args);
+    args[0] = BYTES("TRACE");
+    for (int i = 0; i < argc; i++) args[i + 1] = bytes_str(argv[i]);
     client_append(c, count, args);
+    mem_free(args);
     const struct client_reply *r = client_wait(c);
     if (!r) return cli_fail("%s", client_error(c));
     if (r->type != CLIENT_ARRAY || r->count == 0) {
