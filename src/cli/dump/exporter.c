@@ -145,7 +145,7 @@ static enum reply_outcome take_reply(struct exporter *x, struct export_reader *r
 /* Handles one reply. Returns false if the file cannot be written. */
 static bool take(struct exporter *x, struct export_reader *r, const struct client_reply *reply)
 {
-    char error[160] = "unexpected reply";
+    char error[256] = "unexpected reply";
     enum reply_outcome outcome = take_reply(x, r, reply);
     r->in_flight = false;
     if (reply->type == CLIENT_ERROR)
@@ -165,7 +165,7 @@ static bool take(struct exporter *x, struct export_reader *r, const struct clien
 /* Advances one reader. While another reader has partly written a value, replies stay unread. */
 static bool reader_step(struct exporter *x, struct export_reader *r, uint64_t now)
 {
-    char error[128];
+    char error[256];
     const struct client_reply *reply;
     if (!r->split || (x->file_owner && x->file_owner != r)) return true;
     if (!r->client) {

@@ -44,7 +44,7 @@ struct exporter {
     struct export_reader reader[EXPORTER_READERS];
     struct export_reader *file_owner; /* The reader that has partly written a value, or NULL. */
     uint64_t progress_ms;
-    char error[256]; /* The last error that caused a switch to another node. */
+    char error[512]; /* The last error that caused a switch to another node. */
 };
 
 /* Loads the splits from the reply of SNAPSHOT SPLITS. Returns false if the reply is malformed. */

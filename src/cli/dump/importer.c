@@ -47,7 +47,7 @@ struct conn {
     struct key *sent[WINDOW]; /* A ring buffer of the keys that await replies. */
     unsigned first, count;
     uint32_t replies_received; /* The replies received for the oldest step. */
-    char error[128];           /* The first error among those replies. */
+    char error[256];           /* The first error among those replies. */
     uint64_t received_ms, connect_at_ms;
 };
 
@@ -313,7 +313,7 @@ static void conn_drop(struct importer *i, struct conn *c, uint64_t now)
 
 static void conn_connect(struct importer *i, struct conn *c, uint64_t now)
 {
-    char error[128];
+    char error[256];
     if (now < c->connect_at_ms) return;
     c->client = client_connect(i->address[c->address], CONNECT_MS, error, sizeof error);
     if (!c->client) {

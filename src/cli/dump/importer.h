@@ -22,7 +22,7 @@ struct importer_counts {
         rejected; /* Keys with a step that failed permanently; `error` has the latest failure. */
     uint64_t retries; /* Steps that were resent. */
     uint64_t bytes;   /* Bytes of completed requests. */
-    char error[256];
+    char error[512];
 };
 
 /* Creates an importer for the given node addresses, which it copies. With `replace`, existing keys
