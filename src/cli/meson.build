@@ -5,7 +5,7 @@ cli_sources = files(
   'bench/bench_keys.c', 'bench/bench_wire.c', 'bench/histogram.c', 'client.c', 'job/job_args.c',
   'job/job_print.c', 'job/job_progress.c', 'job/job_result.c', 'job/job_run.c', 'job/job_view.c',
   'local/cluster.c', 'local/cluster_secure.c', 'local/process.c', 'options.c', 'progress.c',
-  'quantity.c', 'request.c', 'retry_client.c', 'server/addresses.c', 'server/cgroup.c',
+  'request.c', 'retry_client.c', 'server/addresses.c', 'server/cgroup.c',
   'server/config.c', 'server/logger.c', 'suggest.c')
 # The CLI shares this one file with the node, and is also linked without the node.
 cli_sources += files('../node/frontend/status_aliases.c')

@@ -11,7 +11,7 @@
 #define SYNOD_CLI_OPTIONS_H
 
 #include "base/buf.h"
-#include "cli/quantity.h"
+#include "base/quantity.h"
 #include "cli/suggest.h"
 
 #include <stdbool.h>

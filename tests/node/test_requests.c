@@ -888,6 +888,21 @@ TEST(trace_returns_the_path_and_the_reply_of_a_command)
     cluster_deinit(&c);
 }
 
+TEST(config_set_accepts_sizes_with_units)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 0);
+    struct client *a = client_open(&c, 0);
+    client_check(a, "CONFIG SET node-memory 1.5GB snapshot-rate 50mb", "+OK\r\n");
+    client_check(a, "CONFIG GET node-memory", "*2\r\n$11\r\nnode-memory\r\n$10\r\n1610612736\r\n");
+    client_check(a, "CONFIG GET snapshot-rate", "*2\r\n$13\r\nsnapshot-rate\r\n$8\r\n52428800\r\n");
+    client_check(a, "CONFIG SET node-memory 255mb",
+                 "-ERR CONFIG SET failed (possibly related to argument 'node-memory') - argument "
+                 "couldn't be parsed\r\n");
+    client_close(a);
+    cluster_deinit(&c);
+}
+
 TEST(the_slow_log_records_slow_commands)
 {
     struct cluster c;

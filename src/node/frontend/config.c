@@ -2,6 +2,7 @@
 #include "node/frontend/server_commands.h"
 #include "redis/command/notify.h"
 #include "base/mem.h"
+#include "base/quantity.h"
 
 struct setting {
     const char *name;
@@ -154,6 +155,15 @@ static bool set_begin_max(struct node *n, struct bytes value)
     return true;
 }
 
+/* Parses a size in bytes, which may have a unit, as in "2gb". */
+static bool parse_size(struct bytes value, uint64_t *bytes)
+{
+    char text[QUANTITY_TEXT_SIZE] = "", error[QUANTITY_ERROR_SIZE];
+    if (!value.size || value.size >= sizeof text || memchr(value.data, 0, value.size)) return false;
+    memcpy(text, value.data, value.size);
+    return quantity_parse(text, QUANTITY_BYTES, bytes, error);
+}
+
 static void get_budget(struct node *n, struct buf *out)
 {
     buf_printf(out, "%llu", (unsigned long long)n->config.budget_bytes);
@@ -161,9 +171,9 @@ static void get_budget(struct node *n, struct buf *out)
 
 static bool set_budget(struct node *n, struct bytes value)
 {
-    int64_t bytes;
-    if (!bytes_to_i64(value, &bytes) || (bytes && bytes < (int64_t)BUDGET_MIN)) return false;
-    budget_set(n, (uint64_t)bytes);
+    uint64_t bytes;
+    if (!parse_size(value, &bytes) || (bytes && bytes < BUDGET_MIN)) return false;
+    budget_set(n, bytes);
     return true;
 }
 
@@ -174,9 +184,9 @@ static void get_snapshot_rate(struct node *n, struct buf *out)
 
 static bool set_snapshot_rate(struct node *n, struct bytes value)
 {
-    int64_t rate;
-    if (!bytes_to_i64(value, &rate) || rate < 0) return false;
-    node_limit_snapshots(n, (uint64_t)rate);
+    uint64_t rate;
+    if (!parse_size(value, &rate)) return false;
+    node_limit_snapshots(n, rate);
     return true;
 }
 
@@ -305,8 +315,8 @@ static const struct setting settings[] = {
     {"maxmemory-clients", get_maxmemory, .help = "Always 0. See node-memory."},
     {"maxmemory-policy", get_policy, .help = "Always noeviction: synod never evicts keys."},
     {"node-memory", get_budget, set_budget,
-     .help = "The memory budget in bytes: at least 268435456, or 0 for no limit. Default: the "
-             "value of --memory."},
+     .help = "The memory budget in bytes or with a unit such as 2gb: at least 256mb, or 0 for no "
+             "limit. Default: the value of --memory."},
     {"notify-keyspace-events", get_events, check_events, set_cluster_events,
      .help = "The classes of keyspace events to publish, with the same letters as in Redis. "
              "Default: empty (no events)."},
@@ -329,7 +339,7 @@ static const struct setting settings[] = {
      .help = "The most entries in SLOWLOG, at most 128. Default: 128."},
     {"snapshot-rate", get_snapshot_rate, set_snapshot_rate,
      .help = "The most bytes per second for each snapshot that the node sends to another replica. "
-             "Default: 0 (no limit)."},
+             "A unit is accepted, as in 50mb. Default: 0 (no limit)."},
     {"timeout", get_idle, set_idle,
      .help = "The idle time in seconds after which a client is disconnected. Default: 0 (never)."},
     {"tls-port", get_tls_port, .help = "The value of --tls-port, or 0."},

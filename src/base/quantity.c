@@ -1,5 +1,5 @@
-/* The one parser for sizes and durations on the command line and in config files. */
-#include "cli/quantity.h"
+/* The one parser for sizes and durations in options, config files and CONFIG SET. */
+#include "base/quantity.h"
 
 #include <ctype.h>
 #include <stdio.h>

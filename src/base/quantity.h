@@ -2,8 +2,8 @@
  *
  * Sizes use b, kb, mb, gb and tb, which are powers of 1024; k or kib, and so on, mean the same.
  * Durations use ms, s, m (or min), h and d. Case is ignored. The functions are pure. */
-#ifndef SYNOD_CLI_QUANTITY_H
-#define SYNOD_CLI_QUANTITY_H
+#ifndef SYNOD_BASE_QUANTITY_H
+#define SYNOD_BASE_QUANTITY_H
 
 #include <stdbool.h>
 #include <stddef.h>
