@@ -21,6 +21,8 @@
 /* Longer than LIVENESS_BOUND because a node that has not noticed a client's disconnect keeps
  * retrying that client's transaction for up to 10 s. */
 #define CLIENTS_BOUND (2 * LIVENESS_BOUND)
+/* The part of CLIENTS_BOUND that is for serving the overload workload's backlog. */
+#define BACKLOG_ALLOWANCE (2 * SECOND)
 /* A job may spend five failed snapshot attempts of 10 s each, and an unresponsive node times out
  * only after 30 s. */
 #define JOBS_BOUND (12 * LIVENESS_BOUND)
@@ -261,7 +263,6 @@ static bool clients_done(struct sim *s, char *missing, size_t size)
            snapshot_workload_made_progress(s->snapshots, missing, size) &&
            queues_made_progress(s->queues, missing, size) &&
            readers_made_progress(s->readers, missing, size) &&
-           overload_made_progress(s->overload, missing, size) &&
            pubsub_workload_made_progress(s->pubsub, missing, size);
 }
 
@@ -280,6 +281,21 @@ static void await(struct sim *s, uint64_t began, uint64_t bound,
 {
     char missing[200];
     while (!s->stop && !done(s, missing, sizeof missing)) {
+        if (world_now(s->w) >= began + bound)
+            sim_fail(s, SIM_LIVENESS, "no progress after %u s without faults: %s",
+                     (unsigned)(bound / SECOND), missing);
+        run_for(s, 20 * MILLISECOND);
+    }
+}
+
+/* On a slow network the backlog on the hot keys alone exceeds CLIENTS_BOUND, so requests that
+ * complete extend the bound. A run that is fast, or that serves no client, gets no extension. */
+static void await_overload(struct sim *s, uint64_t began)
+{
+    char missing[200];
+    while (!s->stop && !overload_made_progress(s->overload, missing, sizeof missing)) {
+        uint64_t service_ns = overload_service_ns(s->overload), bound = CLIENTS_BOUND;
+        if (service_ns > BACKLOG_ALLOWANCE) bound += service_ns - BACKLOG_ALLOWANCE;
         if (world_now(s->w) >= began + bound)
             sim_fail(s, SIM_LIVENESS, "no progress after %u s without faults: %s",
                      (unsigned)(bound / SECOND), missing);
@@ -319,6 +335,7 @@ static void phase_liveness(struct sim *s)
     uint64_t began = world_now(s->w);
     await(s, began, LIVENESS_BOUND, registers_done);
     await(s, began, CLIENTS_BOUND, clients_done);
+    await_overload(s, began);
     await(s, began, JOBS_BOUND, jobs_done);
     run_for(s, SECOND);
     registers_stop_requests(s->registers);

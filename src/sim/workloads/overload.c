@@ -7,6 +7,12 @@
 #define BURST_EVERY (700 * MILLISECOND)
 #define BURST_LASTS (10 * MILLISECOND)
 
+/* An estimate of one transaction's turn on the hot keys, in multiples of the run's latency_ns and
+ * write_ns. Both include jitter. A single client completes one increment per 1.08 s when latency_ns
+ * is 39 ms and write_ns is 1 ms. */
+#define TURN_LATENCIES 27
+#define TURN_WRITES    8
+
 struct request_state {
     bool writes;
     int64_t floor; /* the highest value that any client had seen when the request was sent */
@@ -25,6 +31,7 @@ struct overload_workload {
     char key[2][SIM_KEY_MAX];
     int64_t highest; /* the highest counter value in any reply */
     int64_t ceiling; /* number of increments that were sent and not rejected */
+    uint32_t served; /* requests that were completed after the faults ended */
     bool faults_ended, quiet;
 };
 
@@ -113,6 +120,7 @@ static void take_reply(struct burst_pool *burst, struct sim_client *c, struct by
                  (long long)r->floor);
     if (value > burst->overload->highest) burst->overload->highest = value;
     burst->progress_required = false;
+    burst->overload->served += burst->overload->faults_ended;
     SIM_COUNT(c->pool->s, overload_done);
 }
 
@@ -167,6 +175,13 @@ void overload_require_progress(struct overload_workload *overload)
 void overload_stop_requests(struct overload_workload *overload)
 {
     if (overload) overload->quiet = true;
+}
+
+uint64_t overload_service_ns(const struct overload_workload *overload)
+{
+    if (!overload) return 0;
+    const struct sim *s = overload->burst[0].pool.s;
+    return overload->served * (TURN_LATENCIES * s->latency_ns + TURN_WRITES * s->write_ns);
 }
 
 bool overload_made_progress(const struct overload_workload *overload, char *missing, size_t size)

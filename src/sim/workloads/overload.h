@@ -19,6 +19,10 @@ void overload_free(struct overload_workload *overload);
 /* Requires each pool of clients to complete one more request. */
 void overload_require_progress(struct overload_workload *overload);
 void overload_stop_requests(struct overload_workload *overload);
+/* Returns the time that the requests completed since overload_require_progress needed on this run's
+ * network and disks. The hot keys serve one writer at a time, so a pool may have to wait that long
+ * for its turn. The time is bounded, because a served pool sends no new request. */
+uint64_t overload_service_ns(const struct overload_workload *overload);
 /* Returns true if every pool has completed its required request. Otherwise names one that has not
  * in `missing`. */
 bool overload_made_progress(const struct overload_workload *overload, char *missing, size_t size);
