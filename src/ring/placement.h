@@ -155,7 +155,8 @@ struct placement_summary {
     /* Groups whose voters are all on dead nodes. They are left unchanged, because there is no data
      * to copy. */
     size_t groups_lost;
-    /* groups that weigh more than one node's fair share and should be split */
+    /* Number of groups that should be split, because their combined size and load exceeds one
+     * node's fair share. */
     size_t groups_heavy;
     /* Nodes beyond the balance tolerance that no move or exchange of replicas can help. */
     size_t nodes_stuck;

@@ -282,7 +282,8 @@ void nemesis_heal(struct nemesis *n, uint32_t keep_down);
  * run. */
 struct registers *registers_new(struct sim *s);
 void registers_free(struct registers *l);
-/* Stops generating random requests. Required operations are still sent. */
+/* Stops the clients' random requests. They still send the reads and writes that must succeed after
+ * the faults end, by which the simulator checks liveness. */
 void registers_stop_requests(struct registers *l);
 /* Makes the clients avoid `host` for new connections. */
 void registers_avoid_host(struct registers *l, uint32_t host);

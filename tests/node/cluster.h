@@ -26,7 +26,7 @@ struct member {
     struct engine_mem_disk *disk;
     struct engine *engine;
     struct node_config config;
-    char listen[32], peer[32], fatal_message[200];
+    char listen[32], peer[32], fatal_message[400];
     uint32_t installs; /* number of snapshots installed on this node */
     uint32_t sends;    /* number of snapshot transfers that this node started */
     /* a fatal error stops the node and sets fatal_message, instead of failing the test */

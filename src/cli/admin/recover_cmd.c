@@ -120,7 +120,9 @@ static int recover(struct data_directory *p, int count, char **names, bool yes)
         if (!is_named(&p->list[i], count, names)) continue;
         int error = node_unsafe_recover(host_io(p->host), p->engine, &p->list[i], now_ms);
         if (error)
-            return cli_fail("cannot recover group %u: %s", p->list[i].group, strerror(-error));
+            return cli_fail("cannot write the new membership of group %u: %s; fix the disk, then "
+                            "run `synod group recover` again before starting the node",
+                            p->list[i].group, strerror(-error));
     }
     printf("recovered %u groups with this node as their only member; start the node now\n", groups);
     return EXIT_DONE;

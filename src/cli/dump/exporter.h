@@ -47,7 +47,8 @@ struct exporter {
     char error[512]; /* The last error that caused a switch to another node. */
 };
 
-/* Loads the splits from the reply of SNAPSHOT SPLITS. Returns false if the reply is malformed. */
+/* Loads the slot ranges that can be read in parallel, and the nodes that store each, from the reply
+ * of SNAPSHOT SPLITS. Returns false if the reply is malformed. */
 bool exporter_splits(struct exporter *x, const struct client_reply *r);
 /* Advances every reader by one step, and then waits up to 5 ms for replies or for stop_fd to become
  * readable. Call it until exporter_is_done. Returns false after printing an error. */

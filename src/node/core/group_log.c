@@ -45,7 +45,7 @@ static void summarize(struct node *n, enum group_event event)
     buf_printf(&text, "%u more %s in the last second", log->events[event] - GROUP_LOG_LINES_MAX,
                kinds[event].summary);
     for (uint16_t id = 1; event == GROUP_EVENT_NEW_LEADER && id <= NODE_NODES_MAX; id++)
-        if (log->led_by[id]) buf_printf(&text, "; node %u leads %u", id, log->led_by[id]);
+        if (log->led_by[id]) buf_printf(&text, "; node %u took over %u", id, log->led_by[id]);
     node_log(n, kinds[event].level, "%.*s (--log-level debug lists each)", (int)text.size,
              (const char *)text.data);
     buf_deinit(&text);

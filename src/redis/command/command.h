@@ -50,8 +50,8 @@ enum cmd_flag {
     CMD_UNDECLARED_KEYS = 1 << 16,
     CMD_SECRET = 1 << 17,   /* its arguments may contain passwords, so SLOWLOG omits them */
     CMD_UNQUEUED = 1 << 18, /* runs at once, even between MULTI and EXEC */
-    /* A local command that is not allowed inside a transaction, because it replies later or changes
-     * the format of replies. */
+    /* A command that the client's node answers itself and that is not allowed inside MULTI, because
+     * it replies later or changes the format of replies. */
     CMD_NOMULTI = 1 << 19,
     CMD_NOBEGIN = 1 << 20, /* a local command that is not allowed between BEGIN and COMMIT */
     /* A local command that sends requests to groups, so the node must have joined its cluster. */

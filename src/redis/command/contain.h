@@ -5,10 +5,10 @@
  * rejected with VIEW_INTERNAL_ERROR. Like any rejection, that discards all its writes, ends an
  * enclosing script despite any pcall, and prevents an idempotency token from being stored.
  *
- * Assertions stay fatal in internal, system and group commands, in the script engine, and in the
- * code that a view calls (the store and the lock table). Each command inside an EXEC, a script or
- * IDEMPOTENT is contained separately, so a failure never unwinds through Lua or the enclosing
- * command.
+ * Assertions stay fatal in commands that nodes send to each other or that change cluster metadata,
+ * in the script engine, and in the code that a view calls (the store and the lock table). Each
+ * command inside an EXEC, a script or IDEMPOTENT is contained separately, so a failure never
+ * unwinds through Lua or the enclosing command.
  *
  * Threading: one struct containment serves all threads that evaluate commands. */
 #ifndef SYNOD_REDIS_COMMAND_CONTAIN_H
