@@ -498,6 +498,33 @@ TEST(a_command_rejected_too_late_to_resend_gets_tryagain_immediately)
     cluster_deinit(&c);
 }
 
+/* The leader evaluates the first command and holds the second because it is handing over. It is
+ * descheduled before its entry is sent. When it resumes, it learns in one loop iteration that its
+ * term has ended and which node leads now. */
+TEST(a_waiting_command_does_not_overtake_one_that_was_lost_with_the_term)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 0);
+    cluster_run(&c, 4000); /* leaderships have stopped moving */
+    uint32_t leader = cluster_leader(&c, 0), successor = cluster_other(&c, 0);
+    struct client *a = client_open(&c, leader);
+    client_check(a, "SET k 0", "+OK\r\n");
+    for (uint32_t i = 0; i < 3; i++)
+        if (i != leader) world_link(c.w, leader, i)->latency_ns = 800 * MILLISECOND;
+    client_sendf(a, "APPEND k 1");
+    cluster_run(&c, 5);
+    internal_hand_over(c.member[leader].node, 0, node_id(c.member[successor].node));
+    cluster_run(&c, 20);
+    client_sendf(a, "APPEND k 2");
+    cluster_run(&c, 5);
+    world_pause(c.w, leader, 600 * MILLISECOND);
+    for (uint32_t i = 0; i < 3; i++)
+        if (i != leader) world_link(c.w, leader, i)->latency_ns = MILLISECOND;
+    client_expect(a, ":2\r\n:3\r\n");
+    client_check(a, "GET k", "$3\r\n012\r\n");
+    cluster_deinit(&c);
+}
+
 /* When the rejection arrives, the client's node already knows the new leader, and the group is
  * quiescent there. */
 TEST(a_command_that_is_rejected_late_is_rerouted_immediately)

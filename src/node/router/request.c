@@ -886,6 +886,9 @@ static void request_try(struct request *r, struct group *g)
         return;
     }
     const struct request *root = r->parent ? r->parent : r;
+    /* An earlier command whose term has just ended must become a request first, because the order
+     * checks see only requests. */
+    if (root->client) client_requeue_lost(root->client);
     /* release its locks: the earlier request may need them */
     if (root->client && request_must_wait_in_pipeline(root->client, root))
         return offload_free(r), (void)waits_for(r, g, WAIT_PIPELINE);
