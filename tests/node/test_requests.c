@@ -498,6 +498,30 @@ TEST(a_command_rejected_too_late_to_resend_gets_tryagain_immediately)
     cluster_deinit(&c);
 }
 
+/* The successor is descheduled, so the hand-over times out and the old leader is elected again. The
+ * first command waits at the leader meanwhile. The successor forwards the second one when it
+ * resumes, before it has read anything from the leader. */
+TEST(forwarded_commands_keep_their_order_when_a_hand_over_times_out)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 0);
+    cluster_run(&c, 4000); /* leaderships have stopped moving */
+    uint32_t leader = cluster_leader(&c, 0), successor = cluster_other(&c, 0);
+    struct client *a = client_open(&c, successor);
+    client_check(a, "SET k 0", "+OK\r\n");
+    world_link(c.w, successor, leader)->latency_ns = 10 * MILLISECOND;
+    cluster_run(&c, 100);
+    client_sendf(a, "APPEND k 1");
+    cluster_run(&c, 2);
+    world_pause(c.w, successor, 450 * MILLISECOND);
+    client_sendf(a, "APPEND k 2");
+    cluster_run(&c, 2);
+    internal_hand_over(c.member[leader].node, 0, node_id(c.member[successor].node));
+    client_expect(a, ":2\r\n:3\r\n");
+    client_check(a, "GET k", "$3\r\n012\r\n");
+    cluster_deinit(&c);
+}
+
 /* The leader evaluates the first command and holds the second because it is handing over. It is
  * descheduled before its entry is sent. When it resumes, it learns in one loop iteration that its
  * term has ended and which node leads now. */

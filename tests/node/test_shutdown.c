@@ -72,6 +72,27 @@ TEST(a_stopping_node_replies_to_every_command_that_it_executed)
     }
 }
 
+/* The successor is descheduled, so the hand-over times out. The stopping node campaigns again, and
+ * slow disks make that election last longer than the quiet period. */
+TEST(a_stopping_node_replies_to_forwarded_commands_that_wait_for_its_election)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    cluster_run(&c, 4000); /* leaderships have stopped moving */
+    uint32_t leader = cluster_leader(&c, 0), successor = cluster_other(&c, 0);
+    struct client *k = client_open(&c, successor);
+    client_check(k, "INCR a", ":1\r\n");
+    world_link(c.w, successor, leader)->latency_ns = 20 * MILLISECOND;
+    cluster_run(&c, 100);
+    for (uint32_t n = 0; n < c.nodes; n++) world_disk(c.w, n)->write_ns = 60 * MILLISECOND;
+    client_sendf(k, "INCR a");
+    cluster_run(&c, 2);
+    world_pause(c.w, successor, 600 * MILLISECOND);
+    stop_node(&c, leader, NULL);
+    client_expect(k, ":2\r\n");
+    cluster_deinit(&c);
+}
+
 /* With slow disks, the queue has more work than the node can finish before it stops. */
 static void stop_with_long_queue(uint64_t write_ms)
 {

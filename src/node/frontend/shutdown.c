@@ -95,6 +95,16 @@ static bool transfer_leaderships(struct node *n)
     return any;
 }
 
+/* Returns true if commands wait for the result of an election. Exiting now would leave their
+ * outcome unknown to the nodes that forwarded them. */
+static bool has_commands_awaiting_election(const struct node *n)
+{
+    for (uint32_t i = 0; i < n->group_count; i++)
+        if (group_may_serve_soon(n->group[i]) && !list_empty(&n->group[i]->queue.waiting))
+            return true;
+    return false;
+}
+
 /* Returns true if the client only waits for something that will not be executed any more. */
 static bool waits_for_nothing(const struct client *c)
 {
@@ -141,7 +151,8 @@ bool node_stop(struct node *n)
     }
     close_clients(n);
     if (n->clients.count || !list_empty(&n->router.evaluated) ||
-        !list_empty(&n->coordinator.txns) || v->peer_commands != n->stats.forwarded_in)
+        !list_empty(&n->coordinator.txns) || v->peer_commands != n->stats.forwarded_in ||
+        has_commands_awaiting_election(n))
         v->busy_at = n->now;
     v->peer_commands = n->stats.forwarded_in;
     bool done = n->now > v->busy_at + QUIET_PERIOD_NS || n->now > v->since + FINISH_TIMEOUT_NS;

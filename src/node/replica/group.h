@@ -54,6 +54,7 @@ struct past_term {
     uint64_t first, end; /* positions [first, end) were proposed but not yet applied */
     uint64_t read_confirmed;
     uint64_t lost_at;
+    bool all_decided; /* every write of the term was applied, and every read was confirmed */
     uint8_t result[GROUP_OPEN_PROPOSALS_MAX];
 };
 

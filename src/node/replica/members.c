@@ -81,11 +81,21 @@ bool group_serves(const struct group *g)
     return g->leading && !g->broken && g->rebuild.suspect != REPLICA_LOST;
 }
 
-bool group_is_elected(const struct group *g)
+/* Returns true if this node campaigns to succeed itself, for example after a hand-over timed out.
+ * The last term must have ended with every command decided. Otherwise the lost commands are
+ * rejected, and later ones must be rejected too. */
+static bool campaigns_to_succeed_itself(const struct group *g)
 {
-    if (!g->px || paxos_role(g->px) != PAXOS_LEADER) return false;
-    return g->leadership.ballot != paxos_promised(g->px) && !g->broken &&
-           g->rebuild.suspect != REPLICA_LOST;
+    const struct past_term *last = g->leadership.past_terms[0];
+    return paxos_role(g->px) == PAXOS_CANDIDATE && g->leader_hint == g->node->identity.node &&
+           last && last->all_decided;
+}
+
+bool group_may_serve_soon(const struct group *g)
+{
+    if (!g->px || g->broken || g->rebuild.suspect == REPLICA_LOST) return false;
+    if (paxos_role(g->px) == PAXOS_LEADER) return g->leadership.ballot != paxos_promised(g->px);
+    return campaigns_to_succeed_itself(g);
 }
 
 bool group_accepts_commands(const struct group *g)

@@ -176,9 +176,9 @@ bool group_can_write(struct group *g); /* true if the leader has capacity for an
 /* Returns true if this node is the group's working leader. See also group_accepts_commands. */
 bool group_serves(const struct group *g);
 /* Returns true if this node has won the election but is still learning the entries of earlier
- * leaders. Commands that arrive meanwhile must be queued: if one were rejected and the next
- * executed, the first could not be resent in order. */
-bool group_is_elected(const struct group *g);
+ * leaders, or if it was the last leader and campaigns again. Forwarded commands must be queued
+ * meanwhile: if one were rejected and the next executed, the first could not be resent in order. */
+bool group_may_serve_soon(const struct group *g);
 /* Returns true if a command may be evaluated now. That excludes a leadership hand-over, because the
  * command's outcome could be lost with the old term, while the successor can simply execute it. */
 bool group_accepts_commands(const struct group *g);

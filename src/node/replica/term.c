@@ -30,6 +30,9 @@ void group_term_end(struct group *g)
     p->end = g->shard->next; /* the open batch, at `next`, was never proposed */
     p->read_confirmed = g->leadership.read_confirmed;
     p->lost_at = g->node->now;
+    p->all_decided = p->first == p->end && !g->shard->batch.size &&
+                     !g->leadership.has_unconfirmed_reads &&
+                     p->read_confirmed + 1 == g->leadership.read_open;
     ASSERT(p->end - p->first <=
            GROUP_OPEN_PROPOSALS_MAX); /* the Paxos window is smaller (PAXOS_INFLIGHT_MAX) */
 

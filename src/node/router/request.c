@@ -903,7 +903,7 @@ static void request_try(struct request *r, struct group *g)
     }
     lock_order_leave(&r->lock.claim);
     if (r->origin.node) {
-        if (group_is_elected(g)) return (void)waits_for(r, g, WAIT_LEADER);
+        if (group_may_serve_soon(g)) return (void)waits_for(r, g, WAIT_LEADER);
         request_fail(r, WIRE_NOT_DONE);
         return;
     }
@@ -989,7 +989,7 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
     if (waits)
         admitted = bytes_to_i64(w->args.v[1], &wait) && bytes_to_i64(w->args.v[2], &timeout) &&
                    timeout >= 0;
-    if (!admitted || !g || !(group_serves(g) || group_is_elected(g))) {
+    if (!admitted || !g || !(group_serves(g) || group_may_serve_soon(g))) {
         peer_put_reply(p, &(struct wire_reply){.id = w->id, .status = WIRE_NOT_DONE});
         return;
     }
