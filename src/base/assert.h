@@ -6,9 +6,9 @@
 #ifndef SYNOD_BASE_ASSERT_H
 #define SYNOD_BASE_ASSERT_H
 
-/* Prints the failed expression, its location and the thread's recent trace events (base/trace.h),
- * then aborts the process. Inside an assertion scope (base/assert_scope.h), unwinds to that scope
- * instead. */
+/* Handles a failed assertion: prints the expression, its location and the thread's recent trace
+ * events (base/trace.h), then aborts the process. In code that runs under assert_try
+ * (base/assert_scope.h), returns to that call by longjmp instead. */
 _Noreturn void assert_fail(const char *expression, const char *file, int line);
 
 #define ASSERT(expression)                                                                         \

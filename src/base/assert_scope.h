@@ -21,14 +21,17 @@ struct assert_failure {
 };
 
 struct assert_scope;
-/* The calling thread's innermost scope, or NULL if a failed assertion is fatal. */
+/* The calling thread's innermost assertion scope (a region that catches failed assertions, like a
+ * try block), or NULL if a failed assertion is fatal. */
 extern _Thread_local struct assert_scope *assert_scope_current;
 
-/* Calls fn(ctx) in a new scope. Returns false, with *failure filled, if an assertion failed. */
+/* Calls fn(ctx) and catches any failed assertion in it, like a try block. Returns false, with
+ * *failure filled, if an assertion failed. */
 bool assert_try(void (*fn)(void *ctx), void *ctx, struct assert_failure *failure);
 
-/* Leaves the current scope, so that failed assertions are fatal again. Returns that scope, or NULL
- * if there was none; pass the result to assert_resume. */
+/* Temporarily stops catching failed assertions, so that they are fatal again. Returns the scope
+ * (try block) that was catching them, or NULL if there was none; pass the result to
+ * assert_resume. */
 static inline struct assert_scope *assert_suspend(void)
 {
     struct assert_scope *scope = assert_scope_current;
@@ -41,10 +44,12 @@ static inline void assert_resume(struct assert_scope *scope)
     assert_scope_current = scope;
 }
 
-/* Calls back into the code of a suspended scope. If an assertion fails there, returns false, so
- * that the functions in between can return normally. The caller must then call assert_unwind. */
+/* Runs a callback with failed assertions caught again, from code in which assert_suspend has made
+ * them fatal. If an assertion fails in the callback, returns false, so that the functions in
+ * between can return normally. The caller must then pass the failure on with assert_unwind. */
 bool assert_try_callback(struct assert_scope *scope, void (*fn)(void *ctx), void *ctx);
-/* Jumps back to the assert_try call that created `scope`, which then returns false. */
+/* Passes a caught assertion failure on, like a rethrow: jumps back to the assert_try call that
+ * created `scope`, which then returns false. */
 _Noreturn void assert_unwind(struct assert_scope *scope);
 
 #endif

@@ -100,10 +100,11 @@ static inline uint64_t reader_varint(struct reader *r)
     if (!r->bad && r->at < r->end && *r->at < 0x80) return *r->at++; /* fast path: one byte */
     return reader_long_varint(r);
 }
-/* Reads a varint. If the value exceeds `max`, sets r->bad and returns 0. */
+/* Decodes a variable-length integer from the reader. If the value exceeds `max`, marks the input as
+ * malformed (r->bad) and returns 0. */
 uint64_t reader_bounded(struct reader *r, uint64_t max);
-/* Consumes `size` bytes and returns them without copying. If fewer remain, sets r->bad and returns
- * empty bytes. */
+/* Consumes `size` bytes of the reader's input and returns them without copying. If fewer remain,
+ * marks the input as malformed (r->bad) and returns empty bytes. */
 struct bytes reader_take(struct reader *r, size_t size);
 static inline struct bytes reader_blob(struct reader *r)
 {

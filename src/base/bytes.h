@@ -49,7 +49,8 @@ static inline bool bytes_starts_with(struct bytes a, const char *prefix)
 
 /* Compares with a C string and ignores ASCII case, as Redis does for command and option names. */
 bool bytes_equal_nocase(struct bytes a, const char *text);
-/* Like bytes_compare, but ignores ASCII case. */
+/* Compares two byte strings in lexicographic order, ignoring ASCII case. Returns a negative value,
+ * 0 or a positive value. */
 int bytes_compare_nocase(struct bytes a, struct bytes b);
 
 /* Parses a decimal int64 as strictly as Redis's string2ll: no spaces, plus sign or leading zeros.

@@ -14,20 +14,22 @@
 /* Installs the fatal-signal handlers and calls crash_thread_begin. Call it once, before other
  * threads start. */
 void crash_install(void);
-/* Gives the calling thread a separate stack for the handler, so that a stack overflow is reported.
- * Pass the result to crash_thread_end before the thread exits. */
+/* Gives the calling thread a separate stack for the fatal-signal handler, so that a stack overflow
+ * still produces a crash report. Pass the result to crash_thread_end before the thread exits. */
 void *crash_thread_begin(void);
 void crash_thread_end(void *stack);
 /* Removes the fatal signals from a set of signals to block, because the kernel kills the process
  * without running the handler if a fault signal is blocked. */
 void crash_signals_remove(sigset_t *mask);
 
-/* Records which command a thread is running, for the crash report. Notes live on the stack and
- * nest. */
+/* Records which Redis command a thread is running, for the crash report. These records live on the
+ * stack and may nest. */
 struct crash_note {
-    /* Static strings, either of which may be NULL. `container` is the parent of a subcommand. */
+    /* The name of the running command and, for a subcommand, of its parent (such as CONFIG for
+     * CONFIG GET). Both are static strings and may be NULL. */
     const char *command, *container;
-    /* May be NULL. Called from the signal handler after the report, if this thread crashes. */
+    /* Optional callback that the signal handler calls after writing the crash report, if this
+     * thread crashes. */
     void (*on_crash)(void *ctx);
     void *ctx;
     struct crash_note *outer;

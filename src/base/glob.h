@@ -8,7 +8,8 @@
 
 #include "base/bytes.h"
 
-/* The position of a match that can be suspended. Zero it before the first call of glob_run. */
+/* The progress of a glob pattern match that can be suspended and resumed. Zero it before the first
+ * call of glob_run. */
 struct glob {
     size_t pattern_at, text_at;
     size_t star_end;  /* pattern offset after the latest '*'; 0 if there is none yet */
@@ -17,14 +18,14 @@ struct glob {
 
 enum glob_result { GLOB_MISMATCH, GLOB_MATCH, GLOB_SUSPENDED };
 
-/* Continues a match while *steps is positive and subtracts the steps taken, which may exceed *steps
- * by the length of one [class]. After GLOB_SUSPENDED, call it again with the same pattern and text.
- */
+/* Runs a glob pattern match within a work budget of *steps pattern bytes examined, and subtracts
+ * the work done, which may exceed the budget by the length of one [class]. If the budget runs out,
+ * returns GLOB_SUSPENDED; call it again with the same pattern and text to resume. */
 enum glob_result glob_run(struct glob *g, struct bytes pattern, struct bytes text, bool nocase,
                           int64_t *steps);
 
-/* Limits the total work of all glob matches in one command. Work that is linear in the length of
- * the text is not counted, so ordinary patterns never exhaust the meter. All further work shares
+/* A CPU budget for all glob pattern matches in one command. Work that is linear in the length of
+ * the text is free, so ordinary patterns never exhaust the budget. All further work shares
  * GLOB_EXCESS_MAX steps. Zero the struct before use. */
 struct glob_meter {
     int64_t excess;
@@ -34,8 +35,9 @@ struct glob_meter {
 #define GLOB_EXCESS_MAX 8000000
 #define GLOB_TOO_COSTLY "ERR matching the pattern takes too long; use a simpler pattern"
 
-/* Matches like bytes_glob and charges the work to `m`. Returns false once m->exhausted is set; the
- * command must then fail with GLOB_TOO_COSTLY. */
+/* Returns true if `text` matches the glob pattern, and charges the work to the command's CPU budget
+ * `m`. Returns false once the budget is used up (m->exhausted); the command must then fail with the
+ * error GLOB_TOO_COSTLY. */
 bool glob_metered(struct glob_meter *m, struct bytes pattern, struct bytes text, bool nocase);
 
 #endif

@@ -6,7 +6,8 @@
 #include "base/bytes.h"
 
 uint64_t hash64(struct bytes s, uint64_t seed);
-/* Returns the hash64 of `s` followed by `suffix`, without concatenating them in memory. */
+/* Returns the 64-bit hash of the bytes of `s` followed by `suffix`, without concatenating them in
+ * memory. */
 uint64_t hash64_concat(struct bytes s, struct bytes suffix, uint64_t seed);
 
 /* Scrambles a 64-bit integer with the splitmix64 finalizer. */

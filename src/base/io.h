@@ -28,7 +28,7 @@ struct io_conn;
 struct io_listener;
 struct io_file;
 
-/* ---- callbacks and requests of the node ---- */
+/* ---- callbacks and request structs that a node passes to the I/O backend ---- */
 
 struct io_client {
     /* Called once per event loop iteration, after all handlers; `now` is the current io_now.
@@ -49,37 +49,40 @@ struct io_handler {
      * that limit, the connection is closed with -EMSGSIZE. The handler may pause or close the
      * connection. */
     size_t (*data)(void *ctx, struct io_conn *c, struct bytes in);
-    /* Called when the unsent output, having exceeded IO_OUT_HIGH, falls below IO_OUT_LOW. May be
-     * NULL. */
+    /* Called when a connection's unsent output, having exceeded the high-water mark IO_OUT_HIGH,
+     * falls below the low-water mark IO_OUT_LOW, so that the writer can resume. May be NULL. */
     void (*drained)(void *ctx, struct io_conn *c);
     /* Called when the connection has ended (`error` is negative, or 0 for end of stream), or when
      * io_connect has failed, in which case `opened` was never called. Not called after
      * io_conn_close. The io_conn is freed when this callback returns. */
     void (*closed)(void *ctx, struct io_conn *c, int error);
-    /* Called when the remote end has finished sending; c->ended is set. `closed` follows as soon as
-     * the connection is not paused, so the handler can pause it in order to send more. May be
-     * NULL. */
+    /* Called when the remote end has finished sending (half-close); c->ended is set. The `closed`
+     * callback follows as soon as the connection is not paused, so the handler can pause it in
+     * order to send more. May be NULL. */
     void (*ended)(void *ctx, struct io_conn *c);
 };
 
 #define IO_OUT_HIGH (1u << 20) /* writers should stop producing at this many unsent bytes */
 #define IO_OUT_LOW  (1u << 18)
 
-/* A request for io_file_write. It must stay valid until `done` is called. */
+/* A request for an asynchronous, durable file write (io_file_write). It must stay valid until its
+ * completion callback `done` is called. */
 struct io_write {
     const void *data; /* `data`, `size` and `offset` must be aligned to IO_BLOCK, for O_DIRECT. */
     size_t size;
     uint64_t offset;
-    /* `error` is 0 if every byte is on stable storage. Otherwise it is a negative errno, and the
-     * contents of the range are unknown. */
+    /* Completion callback of a file write. `error` is 0 if every byte is on stable storage.
+     * Otherwise it is a negative errno, and the contents of the file range are unknown. */
     void (*done)(void *ctx, int error);
     void *ctx;
     void *backend[4]; /* private to the backend */
 };
 
-/* A request for io_file_read. It must stay valid until `done` is called. */
+/* A request for an asynchronous file read (io_file_read). It must stay valid until its completion
+ * callback `done` is called. */
 struct io_read {
-    void *data; /* `data`, `size` and `offset` must be aligned to IO_BLOCK. */
+    /* A file read's buffer address, size and offset must be aligned to IO_BLOCK, for O_DIRECT. */
+    void *data;
     size_t size;
     uint64_t offset;
     void (*done)(void *ctx,
@@ -99,36 +102,38 @@ struct io_work {
     void (*run)(void *ctx);
     void (*done)(void *ctx);
     void *ctx;
-    /* Set for a long computation. Such work runs at low priority on separate threads, so it delays
-     * no other work. These threads live as long as the backend. */
+    /* Set if this background work is a long computation. Such work runs at low priority on separate
+     * threads, so it delays no other work. These threads live as long as the I/O backend. */
     bool batch;
-    /* Set if a client is waiting for the result and the work may take long. Such work also has
-     * separate threads. */
+    /* Set if a client is waiting for the result of this background work and it may take long. Such
+     * work has its own thread pool, so it delays no other work. */
     bool client_waiting;
     void *backend[4];
 };
 
 /* Measurements of one event loop iteration, from wake-up until no work is left. */
 struct io_iteration {
-    /* Elapsed time and the thread's CPU time. They differ if the thread was not running. */
+    /* The wall-clock duration of an event loop iteration and its CPU time. They differ if the
+     * thread was not running. */
     uint64_t ns, cpu_ns;
     uint64_t ended_at; /* io_now at the end of the iteration */
-    /* The longest activity of the iteration, as named by io_set_activity. NULL if no iteration was
-     * recorded. */
+    /* The name of the task that took longest in this event loop iteration, as set by
+     * io_set_activity. NULL if no iteration was recorded. */
     const char *activity;
     uint32_t group; /* the group of that activity, or UINT32_MAX for none */
 };
 
-/* An event loop iteration that takes this long counts as a stall. */
+/* An event loop iteration that takes at least this long is counted as a stall in the loop's
+ * statistics. */
 #define IO_STALL_NS (10 * 1000000ull)
 
 struct io_loop_stats {
     uint64_t stall_count; /* iterations of IO_STALL_NS or more */
-    /* The longest iteration overall, and the longest of the last one to two minutes. */
+    /* The slowest event loop iteration overall, and the slowest of the last one to two minutes. */
     struct io_iteration longest, longest_recent;
 };
 
-/* ---- backend interface ---- */
+/* ---- operations that each I/O backend (io_uring, epoll, simulator) implements ---- */
 
 struct io_ops {
     /* Reads a monotonic clock in nanoseconds, without caching. The clock is CLOCK_BOOTTIME, which
@@ -168,9 +173,10 @@ struct io_ops {
 
     void (*work)(struct io *, struct io_work *);
 
-    /* The next two are NULL if the backend does not measure event loop iterations. */
+    /* The two operations for event loop timing statistics, set_activity and loop_stats, are NULL if
+     * the I/O backend does not measure them. */
     void (*set_activity)(struct io *, const char *activity, uint32_t group);
-    /* Copies the statistics to *out, or resets them if `out` is NULL. */
+    /* Copies the event loop's timing statistics to *out, or resets them if `out` is NULL. */
     void (*loop_stats)(struct io *, struct io_loop_stats *out);
 };
 
@@ -178,7 +184,9 @@ struct io {
     const struct io_ops *ops;
     struct io_client client;
     size_t input_memory; /* Bytes allocated for unconsumed input, over all connections. */
-    /* Paused connections are not read while input_memory is at or above this. 0 means no limit. */
+    /* The limit on the bytes of buffered input over all connections. At or above it, the sockets of
+     * paused connections (whose input is not being processed) are no longer read. 0 means no
+     * limit. */
     size_t input_memory_max;
 };
 
@@ -199,12 +207,13 @@ struct io_conn {
     bool tls;              /* the connection uses TLS */
     const char *cert_user; /* user named by the remote certificate, or NULL */
     bool ended;            /* the remote end has finished sending (io_handler.ended) */
-    /* Private to the backend: the connection is queued for sending; `drained` is to be called once
-     * the output falls below IO_OUT_LOW. */
+    /* Two flags private to the I/O backend: the connection has output queued for sending in this
+     * loop iteration; its owner is to be notified (`drained`) once the unsent output falls below
+     * IO_OUT_LOW. */
     bool dirty, wants_drained;
 };
 
-/* ---- wrappers around io_ops ---- */
+/* ---- the I/O functions that a node calls, which dispatch to the backend's io_ops ---- */
 
 static inline uint64_t io_now(struct io *io)
 {
@@ -256,8 +265,9 @@ static inline size_t io_conn_backlog(const struct io_conn *c)
 {
     return c->out.size + c->sending;
 }
-/* Requests a call of the `drained` handler when the unsent output falls below IO_OUT_LOW, even if
- * it never exceeded IO_OUT_HIGH. The output must currently be above IO_OUT_LOW. */
+/* Requests a call of the connection's `drained` callback when its unsent output falls below the
+ * low-water mark IO_OUT_LOW, even if it never exceeded the high-water mark. The output must
+ * currently be above IO_OUT_LOW. */
 static inline void io_conn_request_drained(struct io_conn *c)
 {
     c->wants_drained = true;
@@ -269,12 +279,11 @@ static inline void io_conn_close(struct io_conn *c, bool flush)
 {
     c->io->ops->conn_close(c->io, c, flush);
 }
-/* Pauses or resumes calls of the `data` handler, and of `closed` for an end of stream. After
- * resuming, unconsumed bytes are passed to `data` in a later step of the event loop, so a handler
- * can yield to other connections by pausing and resuming.
- *
- * A paused connection reads only as much as io_conn_set_paused_input_max allows. Pausing it again
- * rechecks whether the memory limits allow more reading. */
+/* Pauses or resumes the delivery of a connection's input, and of its end of stream, to its
+ * callbacks. After resuming, unconsumed bytes are delivered in a later step of the event loop, so a
+ * handler can yield to other connections by pausing and resuming. A paused connection buffers only
+ * as much input as io_conn_set_paused_input_max allows. Pausing it again rechecks whether the
+ * memory limits allow more reading. */
 static inline void io_conn_pause(struct io_conn *c, bool paused)
 {
     c->io->ops->conn_pause(c->io, c, paused);
@@ -315,8 +324,9 @@ static inline void io_conn_account_input(struct io_conn *c, size_t input_bytes, 
     c->input_memory = memory;
     c->input_bytes = input_bytes;
 }
-/* For backends: returns true if the connection should still be read while paused, because both its
- * own input limit and the total limit allow more. */
+/* For I/O backends: returns true if a connection whose input processing is paused should still be
+ * read from its socket, because both its own buffer limit and the limit over all connections allow
+ * more. */
 static inline bool io_conn_reads_while_paused(const struct io_conn *c)
 {
     return c->input_bytes < c->paused_input_max &&
@@ -366,8 +376,9 @@ static inline int io_file_write_blocking(struct io *io, struct io_file *f, const
 {
     return io->ops->file_write_blocking(io, f, data, size, offset);
 }
-/* Rename and remove sync the directory, so the change is durable when they return. They return 0 or
- * a negative errno. Any thread. */
+/* These two functions rename or remove a file in the data directory and fsync the directory, so the
+ * change is durable when they return. They return 0 or a negative errno. Any thread may call
+ * them. */
 static inline int io_file_rename(struct io *io, const char *from, const char *to)
 {
     return io->ops->file_rename(io, from, to);
@@ -391,8 +402,8 @@ static inline void io_work(struct io *io, struct io_work *w)
     io->ops->work(io, w);
 }
 
-/* Names the activity that the event loop is starting, so that a slow iteration can be attributed to
- * it. `activity` must be a static string. `group` is the group concerned, or UINT32_MAX for
+/* Names the task that the event loop is starting, so that a slow iteration can be attributed to it.
+ * `activity` must be a static string. `group` is the replication group concerned, or UINT32_MAX for
  * none. */
 static inline void io_set_activity(struct io *io, const char *activity, uint32_t group)
 {

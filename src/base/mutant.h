@@ -13,500 +13,661 @@
 enum mutant {
     MUTANT_NONE = 0,
 
-    /* Consensus core (src/paxos). */
+    /* Deliberate bugs in the consensus algorithm (src/paxos), which the tests must detect. */
 
-    /* Bug: an acceptor sends PROMISE and ACCEPTED before its log write is durable. */
+    /* Planted test bug: a replica acknowledges a vote or a log entry before it is durable on
+     * disk. */
     MUTANT_SKIP_SYNC_WAIT = 1,
-    /* Bug: a candidate sends PREPARE without first writing its ballot to disk. */
+    /* Planted test bug: a candidate requests votes without first writing its ballot (term number)
+     * to disk. */
     MUTANT_REUSE_BALLOT = 2,
-    /* Bug: a replica applies an entry even if it was evaluated on a different state. */
+    /* Planted test bug: a replica applies a log entry's writes although the leader computed them
+     * from a different state. */
     MUTANT_IGNORE_BASE = 3,
-    /* Bug: accepting an entry at a new ballot discards the entries accepted at higher positions. */
+    /* Planted test bug: accepting a log entry from a new leader discards all later entries, as Raft
+     * would. This is unsafe in Paxos. */
     MUTANT_TRUNCATE_SUFFIX = 4,
-    /* Bug: a COMMIT message applies the locally accepted entry, even if it has another ballot. */
+    /* Planted test bug: on a commit notice, a follower applies its own entry at that log index,
+     * even if a different leader proposed it. */
     MUTANT_COMMIT_OWN_VALUE = 5,
-    /* Bug: an entry counts as chosen with one vote less than a majority. */
+    /* Planted test bug: a log entry counts as committed with one vote less than a majority. */
     MUTANT_MAJORITY_MINUS_ONE = 6,
-    /* Bug: a restarted replica does not restore its promise. */
+    /* Planted test bug: a restarted replica forgets its vote, and so no longer rejects older
+     * leaders. */
     MUTANT_FORGET_PROMISE = 7,
-    /* Bug: a follower accepts an entry although the previous position is missing. */
+    /* Planted test bug: a follower accepts a log entry although the previous entry is missing. */
     MUTANT_GAP_ACCEPT = 8,
-    /* Bug: a new leader ignores the accepted entries in PROMISE messages. */
+    /* Planted test bug: a new leader ignores the uncommitted log entries that its voters report,
+     * and so overwrites them. */
     MUTANT_NOOP_OVER_ACCEPTED = 9,
-    /* Bug: a new leader serves requests before it knows which earlier entries were chosen. */
+    /* Planted test bug: a new leader serves requests before it knows which earlier log entries were
+     * committed. */
     MUTANT_SERVE_BEFORE_BARRIER = 10,
-    /* Bug: the leader counts its own vote before the entry is on its disk. */
+    /* Planted test bug: the leader counts itself toward a log entry's majority before the entry is
+     * on its disk. */
     MUTANT_OWN_VOTE_EARLY = 11,
-    /* Bug: of two entries accepted at one position, a new leader adopts the lower ballot. */
+    /* Planted test bug: if voters report different entries for one log index, a new leader adopts
+     * the one with the older ballot (term number). */
     MUTANT_LOWEST_BALLOT_WINS = 12,
-    /* Bug: an acceptor accepts an entry whose ballot is below its promise. */
+    /* Planted test bug: a replica accepts a log entry from a leader older than the one that it last
+     * voted for. */
     MUTANT_ACCEPT_BELOW_PROMISE = 13,
-    /* Bug: replies to an earlier confirmation round confirm a read. */
+    /* Planted test bug: replies to an earlier leadership check (like Raft's ReadIndex) are taken to
+     * confirm a later read. */
     MUTANT_STALE_CONFIRM = 14,
 
-    /* Leases (src/paxos/lease.c and read.c). */
+    /* Deliberate bugs in leader leases, which allow reads without a quorum (src/paxos/lease.c and
+     * read.c). */
 
-    /* Bug: a restarted node makes promises at once, although it has forgotten its lease grants. */
+    /* Planted test bug: a restarted node votes at once, although leader leases that it granted
+     * before the restart may still be valid. */
     MUTANT_NO_RESTART_WAIT = 20,
-    /* Bug: the lease holder makes no allowance for clock drift. */
+    /* Planted test bug: a leader makes no allowance for clock drift when it computes the end of its
+     * lease. */
     MUTANT_LEASE_NO_DRIFT = 21,
-    /* Bug: a lease is measured from the arrival of the heartbeat reply, not from the send time. */
+    /* Planted test bug: a leader measures its lease from the arrival of the heartbeat reply, not
+     * from the time it sent the heartbeat. */
     MUTANT_LEASE_FROM_RECEIPT = 22,
-    /* Bug: a replica promises to a new candidate while its lease grant to the leader is valid. */
+    /* Planted test bug: a replica votes for a new candidate while the lease that it granted to the
+     * leader is valid. */
     MUTANT_GRANT_IGNORED = 23,
-    /* Bug: a peer counts toward a lease although it has since promised groups to other leaders. */
+    /* Planted test bug: a peer counts toward a leader's lease although the peer has since voted to
+     * replace that node as a leader. */
     MUTANT_LEASE_MARK_IGNORED = 24,
-    /* Bug: a lease needs one supporter less than a quorum. */
+    /* Planted test bug: a leader's lease needs one supporting replica less than a quorum. */
     MUTANT_LEASE_MINORITY = 25,
-    /* Bug: a leader keeps using its lease after releasing it for a leadership transfer. */
+    /* Planted test bug: a leader keeps using its lease after releasing it for a leadership
+     * transfer. */
     MUTANT_LEASE_KEPT_ON_TRANSFER = 26,
 
-    /* Reconfiguration (src/paxos). */
+    /* Deliberate bugs in changes to a Paxos group's membership (src/paxos). */
 
-    /* Bug: a configuration takes effect when its entry is accepted, before it is chosen. */
+    /* Planted test bug: a membership change takes effect when its log entry is stored, before it is
+     * committed. */
     MUTANT_CONFIG_ON_ACCEPT = 27,
-    /* Bug: a learner's vote counts toward a quorum. */
+    /* Planted test bug: a learner's vote counts toward a quorum. */
     MUTANT_LEARNER_VOTES = 28,
-    /* Bug: the leader proposes entries after a configuration entry that is not yet chosen. */
+    /* Planted test bug: the leader proposes further log entries after a membership change that is
+     * not yet committed. */
     MUTANT_NO_CONFIG_BARRIER = 29,
-    /* Bug: after an earlier leader's configuration entry is chosen, the leader skips phase 1. */
+    /* Planted test bug: after committing an earlier leader's membership change, the leader does not
+     * seek election by the new members. */
     MUTANT_SKIP_PHASE1 = 30,
-    /* Bug: a configuration entry takes effect even if it was proposed on another configuration. */
+    /* Planted test bug: a membership change takes effect even if it was based on a member list that
+     * has since been replaced. */
     MUTANT_CONFIG_BASE_IGNORED = 31,
-    /* Bug: after a membership change, per-peer progress and lease marks keep their old index. */
+    /* Planted test bug: after a membership change, the leader keeps replication progress and lease
+     * state by array index, and so attributes them to the wrong peers. */
     MUTANT_PEERS_BY_INDEX = 32,
-    /* Bug: the leader uses its lease while a configuration entry is not yet chosen. */
+    /* Planted test bug: the leader serves reads under its lease while a membership change is not
+     * yet committed. */
     MUTANT_LEASE_OVER_CONFIG = 33,
-    /* Bug: a candidate may use a ballot below the one that proposed its configuration. */
+    /* Planted test bug: a candidate may use a ballot (term number) below that of the leader that
+     * proposed the current membership. */
     MUTANT_LOW_BALLOT = 34,
-    /* Bug: a replica claims lease support for a leader whose node it does not know. */
+    /* Planted test bug: a replica reports that it supports a leader's lease, although it does not
+     * know that leader's node and so cannot honour the lease. */
     MUTANT_NON_MEMBER_MARK = 35,
-    /* Bug: a new member counts toward the lease before it has replied. */
+    /* Planted test bug: a newly added replica counts toward the leader's lease before it has
+     * replied to the leader. */
     MUTANT_UNMARKED_SUPPORT = 36,
-    /* Bug: a former leader's RESIGNED message reports positions that it learned later as a
-       follower. */
+    /* Planted test bug: a former leader's resignation message reports as committed the log indexes
+     * that it learned later as a follower. */
     MUTANT_RESIGN_WITH_LATER_CHOSEN = 37,
 
-    /* Node (src/node). */
+    /* Deliberate bugs in a node's handling of reads, replies and restarts (src/node). */
 
-    /* Bug: the lease is checked against a clock value taken before the read arrived. */
+    /* Planted test bug: the leader checks its lease against a clock value taken before the read
+     * arrived. */
     MUTANT_LEASE_BEFORE_READ = 40,
-    /* Bug: a replica that lost its log votes again under its old id, because peers accept a new
-     * disk for a bootstrap node. */
+    /* Planted test bug: a replica that lost its log votes again under its old id, because peers
+     * accept an empty disk for one of the cluster's initial nodes. */
     MUTANT_LOST_DISK_REJOIN = 41,
-    /* Bug: a reply is sent before the writes that it depends on are chosen. */
+    /* Planted test bug: a client gets its reply before the writes that the reply depends on are
+     * committed. */
     MUTANT_REPLY_BEFORE_CHOSEN = 42,
-    /* Bug: speculative writes survive a loss of leadership. */
+    /* Planted test bug: a deposed leader keeps its uncommitted writes in its in-memory state. */
     MUTANT_KEEP_PENDING = 43,
-    /* Bug: a disk rollback is detected only by the start count, which a restored copy reaches again
-     * at its next start. */
+    /* Planted test bug: peers detect a node's restored (rolled-back) disk only by its count of
+     * process starts, which the restored copy reaches again at its next start. */
     MUTANT_INCARNATION_ID_IGNORED = 44,
 
-    /* Write-ahead log (src/store). */
+    /* Deliberate bugs in the write-ahead log (src/store). */
 
-    /* Bug: the WAL reports a write as durable without syncing it. */
+    /* Planted test bug: the WAL reports a write as durable without syncing it. */
     MUTANT_SKIP_WAL_SYNC = 60,
-    /* Bug: recovery truncates corruption below synced_upto as if it were a torn tail. */
+    /* Planted test bug: recovery truncates the WAL at corruption in already synced data, as if it
+     * were an incomplete last write. */
     MUTANT_WAL_TRUNCATE_CORRUPT = 61,
 
-    /* Replica records in the storage engine (src/shard). */
+    /* Deliberate bugs in how replicas are created, replaced and deleted on disk (src/shard). */
 
-    /* Bug: a snapshot installation starts without a durable marker. */
+    /* Planted test bug: a replica starts to install a snapshot without recording that on disk, so a
+     * crash leaves partial data that looks complete. */
     MUTANT_INSTALL_NO_MARKER = 62,
-    /* Bug: a split child is opened before its replica record is in the engine. */
+    /* Planted test bug: when a group's hash slots are split, the new group's replica starts before
+     * its metadata is in the storage engine. */
     MUTANT_SPLIT_CHILD_OPENED_EARLY = 63,
-    /* Bug: a dropped replica leaves no tombstone. */
+    /* Planted test bug: a deleted replica leaves no tombstone, the record that prevents its
+     * re-creation. */
     MUTANT_NO_TOMBSTONE = 64,
-    /* Bug: a snapshot installation does not delete the previous data. */
+    /* Planted test bug: a replica installs a snapshot without deleting its previous data. */
     MUTANT_INSTALL_NO_WIPE = 65,
 
-    /* Cluster membership (src/node, src/redis/internal/cluster_map.c). */
+    /* Deliberate bugs in cluster membership (src/node, src/redis/internal/cluster_map.c). */
 
-    /* Bug: a replica that was dropped on this node is created again with the same id. */
+    /* Planted test bug: a replica that was dropped on this node is created again with the same
+     * id. */
     MUTANT_TOMBSTONE_IGNORED = 70,
-    /* Bug: a replica is dropped as soon as its own configuration excludes it, without waiting for
-     * the cluster map. */
+    /* Planted test bug: a node deletes a replica as soon as the replica's own member list excludes
+     * it, without waiting for the cluster-wide metadata to confirm the removal. */
     MUTANT_DROP_BEFORE_MAP = 71,
-    /* Bug: a learner is promoted to voter before it has caught up. */
+    /* Planted test bug: a learner is promoted to voter before it has caught up. */
     MUTANT_PROMOTE_LAGGING_LEARNER = 72,
-    /* Bug: a leader serves slots that a split has removed from its group. */
+    /* Planted test bug: a leader still serves hash slots that were split off to another replication
+     * group. */
     MUTANT_SERVE_SPLIT_OFF_SLOTS = 73,
-    /* Bug: an older row of the cluster map overwrites a newer one. */
+    /* Planted test bug: an older record of the cluster map (the metadata on nodes and groups)
+     * overwrites a newer one. */
     MUTANT_MAP_ACCEPTS_OLDER_ROW = 74,
-    /* Bug: log entries below an installed snapshot are sent to peers as chosen. */
+    /* Planted test bug: a replica sends peers, as committed, stale log entries that precede a
+     * snapshot that it installed. */
     MUTANT_SERVE_LOG_BELOW_SNAPSHOT = 75,
-    /* Bug: a new replica receives the log from the beginning instead of a snapshot. */
+    /* Planted test bug: a new replica receives the log from the beginning instead of a snapshot. */
     MUTANT_NEW_REPLICA_SKIPS_SNAPSHOT = 76,
-    /* Bug: a leader sends no snapshot until it is serving. */
+    /* Planted test bug: a new leader sends no snapshot to lagging followers until it has committed
+     * an entry of its own term. */
     MUTANT_SNAPSHOT_ONLY_WHEN_SERVING = 77,
-    /* Bug: a node that sends its join request twice gets two ids. */
+    /* Planted test bug: a node that sends its join request twice gets two ids. */
     MUTANT_DISK_TWO_IDS = 79,
-    /* Bug: a sealed group serves reads while its neighbour merges it. */
+    /* Planted test bug: a replication group that was stopped for a merge into its neighbour still
+     * serves reads. */
     MUTANT_SEALED_SERVES = 80,
-    /* Bug: a merged replica is dropped before the group that absorbed it has flushed the merge. */
+    /* Planted test bug: after two replication groups merge, the absorbed replica is deleted before
+     * the surviving one has flushed the merge to disk. */
     MUTANT_MERGED_DROPPED_EARLY = 81,
-    /* Bug: the log discards entries that a member could only get from the witness. */
+    /* Planted test bug: a witness (a voter that stores only the log) discards entries that another
+     * replica can get nowhere else. */
     MUTANT_WITNESS_FORGETS = 82,
 
-    /* Transactions in one group (src/redis/command/multi.c). */
+    /* Deliberate bugs in MULTI/EXEC within one replication group (src/redis/command/multi.c). */
 
-    /* Bug: writes inside a transaction do not invalidate WATCH. */
+    /* Planted test bug: writes inside a transaction do not invalidate WATCH. */
     MUTANT_WATCH_MISSES_EXEC = 90,
 
-    /* Cross-group transactions (src/txn, src/redis/internal/participant.c, src/node). G1 to G8 are
-     * the guards in docs/internals/two-phase-commit.md. */
+    /* Deliberate bugs in two-phase commit across replication groups (src/txn,
+     * src/redis/internal/participant.c, src/node). G1 to G8 are the safety rules in
+     * docs/internals/two-phase-commit.md. */
 
-    /* Bug: G1: a leader accepts a lock token that a previous leader issued. */
+    /* Planted test bug: a leader honours a transaction's claim to locks that a previous leader
+     * granted (rule G1). */
     MUTANT_TXN_TOKEN_UNCHECKED = 91,
-    /* Bug: G3: a participant can still prepare after reporting that it is not prepared. */
+    /* Planted test bug: a two-phase commit participant can still prepare after reporting that it is
+     * not prepared (rule G3). */
     MUTANT_TXN_PREPARE_AFTER_DENIAL = 92,
-    /* Bug: G4: a transaction of which the primary has no record is reported as aborted. */
+    /* Planted test bug: a transaction is reported as aborted merely because the participant that
+     * stores its decision has no record of it (rule G4). */
     MUTANT_TXN_UNKNOWN_AS_ABORTED = 93,
-    /* Bug: G5: a long-prepared participant commits without the primary's decision. */
+    /* Planted test bug: a two-phase commit participant that has long been prepared commits without
+     * learning the decision (rule G5). */
     MUTANT_TXN_COMMIT_WITHOUT_PRIMARY = 94,
-    /* Bug: G6: a decision is reported before it is chosen. */
+    /* Planted test bug: a transaction's commit or abort decision is reported before a majority has
+     * stored it (rule G6). */
     MUTANT_TXN_DECISION_BEFORE_CHOSEN = 95,
-    /* Bug: the coordinator does not validate the locks in groups that were only read. */
+    /* Planted test bug: a transaction's coordinator does not check that it still holds its locks in
+     * the replication groups that it only read. */
     MUTANT_TXN_SKIP_VALIDATION = 96,
-    /* Bug: a new leader does not restore the locks of prepared transactions. */
+    /* Planted test bug: a new leader does not restore the locks of prepared transactions. */
     MUTANT_TXN_LOCKS_NOT_RESTORED = 97,
-    /* Bug: single-group commands ignore locks. */
+    /* Planted test bug: single-group commands ignore locks. */
     MUTANT_TXN_COMMAND_IGNORES_LOCKS = 98,
-    /* Bug: a split does not wait for prepared transactions. */
+    /* Planted test bug: a replication group splits its hash slots without waiting for prepared
+     * two-phase commits to finish. */
     MUTANT_TXN_SPLIT_IGNORES_PREPARED = 99,
-    /* Bug: the primary forgets a decision before all participants know it. */
+    /* Planted test bug: a two-phase commit's decision record is deleted before all participants
+     * know the decision. */
     MUTANT_TXN_FORGET_EARLY = 100,
 
-    /* The next mutants keep transactions atomic but break isolation. */
+    /* The following deliberate bugs keep transactions atomic but break their isolation. */
 
-    /* Bug: a transaction that writes does not validate its read locks. */
+    /* Planted test bug: a transaction that writes does not check before commit that it still holds
+     * its read locks. */
     MUTANT_TXN_WRITE_SKEW = 101,
-    /* Bug: a shared lock blocks no writer. */
+    /* Planted test bug: a transaction's shared (read) lock on a key does not block writers. */
     MUTANT_TXN_SHARED_LOCK_IGNORED = 102,
-    /* Bug: a transaction loses its locks when it prepares. */
+    /* Planted test bug: a transaction loses its locks when it prepares. */
     MUTANT_TXN_PREPARE_DROPS_LOCKS = 103,
-    /* Bug: G2: an in-doubt participant aborts the transaction without querying the others. */
+    /* Planted test bug: a prepared participant whose coordinator has failed aborts the transaction
+     * without querying the other participants (rule G2). */
     MUTANT_TXN_UNILATERAL_ABORT = 106,
-    /* Bug: a read-only participant validates although the data read is not yet chosen. */
+    /* Planted test bug: a participant that a transaction only read approves the commit although the
+     * data read is not yet replicated to a majority. */
     MUTANT_TXN_DIRTY_READ = 107,
-    /* Bug: a single-group read ignores the locks of prepared transactions. */
+    /* Planted test bug: an ordinary read does not wait for keys that a prepared two-phase commit
+     * has locked. */
     MUTANT_TXN_READ_IGNORES_PREPARED = 113,
-    /* Bug: KEYS and similar commands do not wait for prepared transactions. */
+    /* Planted test bug: KEYS and similar commands do not wait for prepared transactions. */
     MUTANT_SCAN_IGNORES_PREPARED = 108,
-    /* Bug: an offloaded read does not check its snapshot for prepared transactions. */
+    /* Planted test bug: a long read on a worker thread does not check whether prepared transactions
+     * are about to change the data that it reads. */
     MUTANT_OFFLOAD_IGNORES_PREPARED = 119,
 
-    /* Follower reads on READONLY connections (src/node). */
+    /* Deliberate bugs in reads from followers on READONLY connections (src/node). */
 
-    /* Bug: a follower serves a read although the client has already seen or written newer data. */
+    /* Planted test bug: a follower serves a read although the client has already seen or written
+     * newer data. */
     MUTANT_FOLLOWER_READ_IGNORES_SESSION = 109,
-    /* Bug: a follower serves a read although the client's own transaction is only prepared there.
-     */
+    /* Planted test bug: a follower serves a read although the client's own earlier transaction is
+     * prepared but not yet applied there. */
     MUTANT_FOLLOWER_READ_IGNORES_PREPARED = 118,
 
-    /* Database snapshots (src/txn, src/redis/internal/db_snapshot.c, src/node). */
+    /* Deliberate bugs in consistent snapshots of the whole database (src/txn,
+     * src/redis/internal/db_snapshot.c, src/node). */
 
-    /* Bug: a frozen group does not delay replies to reads. */
+    /* Planted test bug: a leader replies to reads during the freeze, the pause in replies that
+     * makes a database snapshot consistent. */
     MUTANT_FREEZE_SKIPS_READS = 110,
-    /* Bug: a group unfreezes as soon as its own SNAP entry is applied. */
+    /* Planted test bug: during a database snapshot, a replication group resumes replying as soon as
+     * its own part is taken, without waiting for the other groups. */
     MUTANT_FREEZE_ENDS_AT_SNAP = 111,
-    /* Bug: a leader confirms a freeze that has ended or never began. */
+    /* Planted test bug: a leader confirms that it is still pausing replies for a database snapshot,
+     * although the pause has ended or never began. */
     MUTANT_FREEZE_FALSELY_CONFIRMED = 112,
-    /* Bug: snapshot reads omit the writes of prepared transactions that the snapshot includes. */
+    /* Planted test bug: snapshot reads omit the writes of prepared transactions that the snapshot
+     * includes. */
     MUTANT_DB_SNAPSHOT_NO_OVERLAY = 114,
-    /* Bug: a transaction prepared in all its groups is included only if it is also decided. */
+    /* Planted test bug: a database snapshot omits a transaction that all participants have
+     * prepared, and that is thus committed, unless its decision is also recorded. */
     MUTANT_DB_SNAPSHOT_ONLY_DECIDED = 115,
-    /* Bug: the coordinator does not check that the frozen groups cover all slots. */
+    /* Planted test bug: the coordinator of a database snapshot does not check that the
+     * participating replication groups cover all hash slots. */
     MUTANT_DB_SNAPSHOT_SLOTS_UNCHECKED = 116,
-    /* Bug: follower reads continue while a group is frozen. */
+    /* Planted test bug: followers keep serving reads while their leader pauses replies for a
+     * database snapshot. */
     MUTANT_FREEZE_ALLOWS_FOLLOWER_READS = 117,
 
-    /* Idempotent requests (src/redis/command/idempotency.c). */
+    /* Deliberate bugs in idempotent requests, which a client may safely resend
+     * (src/redis/command/idempotency.c). */
 
-    /* Bug: the reply is not stored together with the request's writes. */
+    /* Planted test bug: an idempotent request's reply is not stored together with its writes, so a
+     * resent request runs again. */
     MUTANT_IDEMPOTENCY_NOT_STORED = 104,
-    /* Bug: a coordinator does not check whether the request has already run. */
+    /* Planted test bug: a transaction's coordinator does not check whether a resent idempotent
+     * request has already run. */
     MUTANT_IDEMPOTENCY_NOT_CHECKED = 105,
 
-    /* Jobs (src/job, src/redis/internal/job.c, src/node/jobs). */
+    /* Deliberate bugs in map-reduce jobs (src/job, src/redis/internal/job.c, src/node/jobs). */
 
-    /* Bug: J1: a report from an attempt of a previous job owner is accepted. */
+    /* Planted test bug: a map-reduce scheduler accepts a report from a task run that a previous
+     * scheduler started (rule J1). */
     MUTANT_JOB_ANY_ATTEMPT = 120,
-    /* Bug: J3: reduce tasks start before the winning attempts of all map tasks are recorded. */
+    /* Planted test bug: reduce tasks start before the results of all map tasks are durably recorded
+     * (rule J3). */
     MUTANT_JOB_REDUCE_EARLY = 121,
-    /* Bug: J5: staged output is dropped before the end of the job is recorded. */
+    /* Planted test bug: a map-reduce job's unpublished output is deleted before the end of the job
+     * is recorded (rule J5). */
     MUTANT_JOB_DROP_EARLY = 122,
-    /* Bug: J2: the report of a second attempt replaces the winning attempt. */
+    /* Planted test bug: a second run of a map-reduce task replaces the run whose result was already
+     * recorded (rule J2). */
     MUTANT_JOB_WINNER_REPLACED = 123,
-    /* Bug: J4: a result is published without checking the job record. */
+    /* Planted test bug: a map-reduce job publishes its result without checking that its stored
+     * state still allows that (rule J4). */
     MUTANT_JOB_PUBLISH_UNCHECKED = 124,
-    /* Bug: a job record is accepted without checking the record that it builds on. */
+    /* Planted test bug: an update to a map-reduce job's stored state is accepted although it was
+     * based on an outdated version. */
     MUTANT_JOB_BASE_IGNORED = 125,
-    /* Bug: J6: a job record is accepted after the final one. */
+    /* Planted test bug: a map-reduce job's stored outcome can still change after the job has ended
+     * (rule J6). */
     MUTANT_JOB_RECORD_AFTER_END = 126,
-    /* Bug: a new job owner gets the same epoch as the previous owner. */
+    /* Planted test bug: after a failover, the new map-reduce scheduler reuses the previous one's
+     * epoch (fencing number). */
     MUTANT_JOB_EPOCH_REUSED = 127,
-    /* Bug: attempts of previous job owners may stage output. */
+    /* Planted test bug: map-reduce tasks that a deposed scheduler started may still store
+     * output. */
     MUTANT_JOB_STAGE_ANY = 128,
-    /* Bug: cleanup also deletes the job's result. */
+    /* Planted test bug: deleting a finished map-reduce job's temporary data also deletes its
+     * result. */
     MUTANT_JOB_CLEANUP_DROPS_RESULT = 129,
-    /* Bug: output staged by losing attempts is never deleted. */
+    /* Planted test bug: the output of duplicate runs of a map-reduce task is never deleted. */
     MUTANT_JOB_STAGING_STAYS = 130,
-    /* Bug: submitting a job twice creates two jobs. */
+    /* Planted test bug: resubmitting a map-reduce job under the same name creates a second job. */
     MUTANT_JOB_NAME_TWICE = 131,
-    /* Bug: forgetting a job leaves its staged output behind. */
+    /* Planted test bug: deleting a map-reduce job's record leaves its stored reduce output
+     * behind. */
     MUTANT_JOB_FORGET_PART = 132,
-    /* Bug: a reduce task treats lost map output as empty. */
+    /* Planted test bug: a reduce task treats lost map output as empty. */
     MUTANT_JOB_LOST_OUTPUT_AS_EMPTY = 133,
-    /* Bug: a new job owner divides the snapshot into different ranges. */
+    /* Planted test bug: after a failover, the new map-reduce scheduler divides the job's input into
+     * different slot ranges than the finished tasks used. */
     MUTANT_JOB_RANGES_OVERLAP = 134,
-    /* Bug: a new job owner creates a new database snapshot but keeps the finished tasks. */
+    /* Planted test bug: after a failover, a map-reduce job reads a new database snapshot but keeps
+     * the task results from the old one. */
     MUTANT_JOB_NEW_DB_SNAPSHOT = 135,
-    /* Bug: snapshots of jobs that no longer exist are never dropped. */
+    /* Planted test bug: the input snapshots of map-reduce jobs that no longer exist are never
+     * released. */
     MUTANT_JOB_ORPHANS = 136,
-    /* Bug: a job waits forever for dead nodes. */
+    /* Planted test bug: a map-reduce job waits forever for tasks on dead nodes. */
     MUTANT_JOB_WAITS_FOR_DEAD_NODES = 137,
-    /* Bug: a duplicate piece of output is accepted twice. */
+    /* Planted test bug: a reduce task consumes a chunk of map output twice if the network
+     * duplicates it. */
     MUTANT_JOB_PIECE_TWICE = 138,
 
-    /* Cluster time (src/node/core/clock.c). */
+    /* Deliberate bugs in the wall-clock time on which the nodes agree (src/node/core/clock.c). */
 
-    /* Bug: a node uses its own wall clock, even if it jumps or disagrees with other nodes. */
+    /* Planted test bug: a node uses its own wall clock, even if it jumps or disagrees with other
+     * nodes. */
     MUTANT_WALL_CLOCK = 150,
 
-    /* Storage failures (src/store, src/shard, src/node). */
+    /* Deliberate bugs in the handling of storage failures (src/store, src/shard, src/node). */
 
-    /* Bug: a row that cannot be read is treated as absent. */
+    /* Planted test bug: a stored record that cannot be read from disk is treated as absent. */
     MUTANT_READ_ERROR_AS_ABSENT = 160,
-    /* Bug: a replica keeps running although its state checksum differs from the others'. */
+    /* Planted test bug: a replica keeps running although the checksum of its data differs from the
+     * other replicas'. */
     MUTANT_CHECKSUM_MISMATCH_IGNORED = 161,
-    /* Bug: a flush that the engine rejected counts as complete. */
+    /* Planted test bug: a memtable flush that the storage engine rejected counts as complete. */
     MUTANT_FLUSH_FAILURE_IGNORED = 162,
-    /* Bug: a replica is rebuilt although no other replica has its state. */
+    /* Planted test bug: a damaged replica is erased for rebuilding although no other replica has
+     * its data. */
     MUTANT_LAST_COPY_REBUILT = 163,
 
-    /* Collections (src/redis). A run is one node of a counted map
-     * (redis/encoding/counted_map.h). */
+    /* Deliberate bugs in Redis collection types (src/redis). Collections are B+ trees with entry
+     * counts, whose nodes the code calls runs (redis/encoding/counted_map.h). */
 
-    /* Bug: a run that absorbs its neighbour keeps its old entry count. */
+    /* Planted test bug: a node of a collection's B+ tree keeps its old entry count after it absorbs
+     * its neighbour. */
     MUTANT_RUN_UNCOUNTED = 170,
-    /* Bug: a merge of two runs keeps the wrong first key. */
+    /* Planted test bug: merging two inner nodes of a collection's B+ tree keeps a stale separator
+     * key. */
     MUTANT_RUN_KEY = 171,
-    /* Bug: a search that ends before a run's first entry returns a rank that is one too high. */
+    /* Planted test bug: a search in a collection's B+ tree that ends before a node's first entry
+     * returns a rank that is one too high. */
     MUTANT_RUN_RANK = 172,
-    /* Bug: members removed by rank keep their score entries. */
+    /* Planted test bug: sorted set members that are removed by rank stay in the set's lookup
+     * index. */
     MUTANT_ZSET_INDEX = 173,
-    /* Bug: a consumer group does not record which entries it has delivered. */
+    /* Planted test bug: a consumer group does not record which entries it has delivered. */
     MUTANT_STREAM_LAST = 174,
-    /* Bug: an acknowledged stream entry stays pending for its consumer. */
+    /* Planted test bug: an acknowledged stream entry stays pending for its consumer. */
     MUTANT_STREAM_ACKED = 175,
-    /* Bug: a hash field whose expiry was removed is still deleted at the old time. */
+    /* Planted test bug: a hash field whose expiry was removed is still deleted at the old time. */
     MUTANT_FIELD_KEEPS_OLD_EXPIRY = 176,
-    /* Bug: an expired hash field reappears under a leader with a slower clock. */
+    /* Planted test bug: an expired hash field reappears under a leader with a slower clock. */
     MUTANT_EXPIRED_FIELD_REAPPEARS = 177,
 
-    /* Blocking commands (src/node/frontend/blocked.c). */
+    /* Deliberate bugs in blocking commands such as BLPOP (src/node/frontend/blocked.c). */
 
-    /* Bug: a woken client that leaves items behind does not wake the next waiter. */
+    /* Planted test bug: a client woken from BLPOP or similar does not wake the next blocked client
+     * when items remain. */
     MUTANT_WAKEUP_NOT_PASSED_ON = 180,
-    /* Bug: waiters lose their arrival order when the leader changes. */
+    /* Planted test bug: clients blocked in BLPOP or similar lose their arrival order when the
+     * leader changes. */
     MUTANT_WAITER_AGE_LOST = 181,
-    /* Bug: a timeout returns nil before all groups have replied. */
+    /* Planted test bug: a blocking command such as BLPOP times out with nil before the leaders of
+     * all its keys have replied. */
     MUTANT_BLOCK_TIMEOUT_EARLY = 182,
-    /* Bug: a waiter is woken when a transaction is prepared instead of when it is applied. */
+    /* Planted test bug: a blocked client (BLPOP) is woken when a transaction on its key is prepared
+     * instead of when it is applied. */
     MUTANT_WAKEUP_ON_PREPARE = 183,
-    /* Bug: a disconnected client keeps waiting and consumes the next item. */
+    /* Planted test bug: a client that disconnects during BLPOP or similar keeps waiting and
+     * consumes the next item. */
     MUTANT_POP_FOR_CLOSED_CLIENT = 184,
 
-    /* Retried requests (src/node/router). */
+    /* Deliberate bugs in the resending of commands to a leader (src/node/router). */
 
-    /* Bug: a retried command runs after a transaction that its client sent later. */
+    /* Planted test bug: a retried command runs after a transaction that its client sent later. */
     MUTANT_RESENT_LATE = 185,
 
-    /* Cluster version (src/node/cluster). */
+    /* Deliberate bugs in rolling upgrades (src/node/cluster). */
 
-    /* Bug: the cluster version rises while a node is unreachable. */
+    /* Planted test bug: the cluster enables a newer format version while an unreachable node may
+     * still run old software. */
     MUTANT_CLUSTER_VERSION_RAISED_EARLY = 186,
 
-    /* Publish and subscribe (src/node/frontend/pubsub_bus.c). */
+    /* Deliberate bugs in pub/sub (src/node/frontend/pubsub_bus.c). */
 
-    /* Bug: messages are published for a command whose outcome is unknown. */
+    /* Planted test bug: a command's pub/sub messages are delivered although the command may not
+     * have committed. */
     MUTANT_PUBLISH_UNCOMMITTED = 190,
-    /* Bug: SUBSCRIBE replies before other nodes know of the subscription. */
+    /* Planted test bug: SUBSCRIBE replies before other nodes know of the subscription. */
     MUTANT_SUBSCRIBED_EARLY = 191,
-    /* Bug: a reconnected node receives only changes to subscriptions, not the full set. */
+    /* Planted test bug: a reconnected node receives only changes to subscriptions, not the full
+     * set. */
     MUTANT_SUBSCRIPTIONS_NOT_RESENT = 192,
-    /* Bug: an expiry event is published before the deletion is chosen. */
+    /* Planted test bug: a key's "expired" notification is published before its deletion is
+     * committed. */
     MUTANT_EXPIRED_EARLY = 193,
-    /* Bug: a cluster setting is acknowledged before all nodes have it. */
+    /* Planted test bug: a cluster setting is acknowledged before all nodes have it. */
     MUTANT_CLUSTER_SETTING_EARLY_REPLY = 194,
-    /* Access control. */
-    /* Bug: a forwarded command runs with all permissions. */
+    /* Deliberate bugs in access control (ACL). */
+    /* Planted test bug: a command forwarded to another node runs with all permissions instead of
+     * its ACL user's. */
     MUTANT_USER_ID_LOST = 195,
-    /* Bug: EXEC runs queued commands although their permission was revoked. */
+    /* Planted test bug: EXEC runs queued commands although their permission was revoked. */
     MUTANT_EXEC_SKIPS_ACL_CHECK = 196,
 
-    /* Numbered databases. */
+    /* Deliberate bugs in numbered databases (SELECT). */
 
-    /* Bug: a retried command runs in the database that its client has selected since. */
+    /* Planted test bug: a retried command runs in the database that its client has selected
+     * since. */
     MUTANT_DB_RESENT = 200,
-    /* Bug: waiters for the same key name in different databases share one queue. */
+    /* Planted test bug: clients blocked (BLPOP) on the same key name in different databases share
+     * one queue. */
     MUTANT_DB_SHARED_WAIT_QUEUE = 201,
-    /* Bug: a transaction does not report to the leaders which databases it writes. */
+    /* Planted test bug: a transaction does not report to the leaders which numbered databases it
+     * writes, so WATCH misses its changes. */
     MUTANT_DB_WRITES_UNREPORTED = 202,
 
-    /* Reads concurrent with transactions, and key scans inside transactions. */
+    /* Deliberate bugs in reads that are concurrent with transactions, and in key scans inside
+     * transactions. */
 
-    /* Bug: G8: a read bypasses a transaction that has already validated its read-only groups. */
+    /* Planted test bug: a read returns a key's old value instead of waiting for a transaction that
+     * has passed its final lock check and is about to write that key (rule G8). */
     MUTANT_TXN_READERS_NOT_BLOCKED = 210,
-    /* Bug: G8: a database snapshot bypasses such a transaction instead of aborting it. */
+    /* Planted test bug: a database snapshot omits, instead of aborting, a transaction that has
+     * passed its final lock check but is not yet prepared (rule G8). */
     MUTANT_DB_SNAPSHOT_IGNORES_VALIDATED = 211,
-    /* Bug: a command creates a key while a transaction that scanned all keys is open. */
+    /* Planted test bug: a command creates a key while a transaction that scanned all keys is
+     * open. */
     MUTANT_SCAN_PHANTOM_BY_COMMAND = 212,
-    /* Bug: a transaction creates a key while another one that scanned all keys is open. */
+    /* Planted test bug: a transaction creates a key while another one that scanned all keys is
+     * open. */
     MUTANT_SCAN_PHANTOM_BY_TXN = 213,
-    /* Bug: the sweep deletes the staged rows of a copy that is still in progress. */
+    /* Planted test bug: background garbage collection deletes the partly written data of a large
+     * value that is still being copied. */
     MUTANT_STAGED_COPY_SWEPT = 214,
 
-    /* Client-side caching. */
+    /* Deliberate bugs in client-side caching (CLIENT TRACKING). */
 
-    /* Bug: a writer gets its reply before the invalidation messages are delivered. */
+    /* Planted test bug: a writer gets its reply before other clients' cache invalidation messages
+     * are delivered. */
     MUTANT_INVALIDATION_LATE = 215,
-    /* Bug: no invalidation is sent for a change that leaves the key's own record unchanged. */
+    /* Planted test bug: client-side caches are not invalidated by a write that changes only a
+     * collection's elements and not the key's metadata record. */
     MUTANT_INVALIDATION_SKIPS_ELEMENTS = 216,
-    /* Bug: an invalidation is sent before the reply that it invalidates. */
+    /* Planted test bug: a client gets a cache invalidation message before the reply that it
+     * invalidates. */
     MUTANT_INVALIDATION_BEFORE_REPLY = 217,
-    /* Bug: clients keep their caches although their node cannot reach a leader. */
+    /* Planted test bug: clients keep their caches although their node cannot reach a leader. */
     MUTANT_INVALIDATION_IGNORES_PARTITION = 218,
-    /* Bug: a key is reported as expired while a transaction is about to extend its life. */
+    /* Planted test bug: a key is reported as expired while a transaction is about to extend its
+     * life. */
     MUTANT_EXPIRED_LOCKED = 219,
 
-    /* Overload. */
+    /* Deliberate bugs in the handling of overload and lock contention. */
 
-    /* Bug: every lock release retries every waiter. */
+    /* Planted test bug: releasing any key lock retries all requests that wait for locks, even on
+     * other keys. */
     MUTANT_WAKE_ALL = 258,
-    /* Bug: transactions on contended keys all start at once. */
+    /* Planted test bug: transactions on contended keys all start at once instead of queueing. */
     MUTANT_ADMISSION_NONE = 259,
-    /* Bug: scripts do not queue for undeclared keys. */
+    /* Planted test bug: a script does not queue behind other transactions for contended keys that
+     * it did not declare in KEYS. */
     MUTANT_ADMISSION_DECLARED_ONLY = 260,
-    /* Bug: a request is rejected only at its deadline. */
+    /* Planted test bug: a key's queue of transactions is unbounded, so excess transactions time out
+     * instead of being rejected early. */
     MUTANT_ADMISSION_UNBOUNDED = 261,
-    /* Bug: one blocked key fills the queues of available keys. */
+    /* Planted test bug: transactions that wait for one unavailable key also hold up the queues of
+     * their other, available keys. */
     MUTANT_ADMISSION_BLOCKS_FREE_KEYS = 262,
-    /* Bug: the head of a queue is not woken when its key is released. */
+    /* Planted test bug: the first transaction in a key's queue is not woken when the key is
+     * released. */
     MUTANT_ADMISSION_NO_WAKE = 263,
-    /* Bug: every timeout is reported as a missing leader. */
+    /* Planted test bug: every request timeout is reported as CLUSTERDOWN (no leader), even if it
+     * had another cause. */
     MUTANT_TIMEOUT_CLUSTERDOWN = 264,
 
-    /* Monotonic counters and snapshot leases (docs/reference/limits.md). */
+    /* Deliberate bugs in counter overflow and in the expiry of database snapshots
+     * (docs/reference/limits.md). */
 
-    /* Bug: an inner run's reference to a child run is read as 32 bits. */
+    /* Planted test bug: in a collection's B+ tree, the 64-bit id of a child node is read as 32
+     * bits. */
     MUTANT_RUN_ID_32 = 243,
-    /* Bug: long run ids are written before all nodes can read them. */
+    /* Planted test bug: B+ tree node ids above 32 bits are written before all servers are upgraded
+     * to read them. */
     MUTANT_RUN_ID_UNGATED = 244,
-    /* Bug: the WAL index mistakes a segment's tag for its sequence number. */
+    /* Planted test bug: the WAL's index mistakes a segment file's shortened tag for its full
+     * sequence number. */
     MUTANT_WAL_SEQUENCE_32 = 245,
-    /* Bug: the heartbeat count overflows into the incarnation. */
+    /* Planted test bug: the 32-bit heartbeat counter overflows into the adjacent bits, which
+     * identify the current run of the process. */
     MUTANT_HEARTBEAT_CARRY = 246,
-    /* Bug: replica ids are issued beyond their limit. */
+    /* Planted test bug: a replication group issues replica ids beyond the maximum id. */
     MUTANT_REPLICA_ID_UNCHECKED = 247,
-    /* Bug: each merge skips as many object ids as the group has used. */
+    /* Planted test bug: each merge of two replication groups wastes as many internal object ids as
+     * the group has used so far. */
     MUTANT_MERGE_SKIPS_IDS = 248,
-    /* Bug: replicas release a snapshot although it was renewed. */
+    /* Planted test bug: replicas release a database snapshot although its time to live was
+     * extended. */
     MUTANT_PIN_NOT_RENEWED = 249,
-    /* Bug: replicas keep a snapshot that group 0 does not list. */
+    /* Planted test bug: replicas keep a database snapshot that the cluster's metadata no longer
+     * lists. */
     MUTANT_PIN_ORPHANED = 250,
 
-    /* Status during an outage. */
+    /* Deliberate bugs in the cluster status that is reported during an outage. */
 
-    /* Bug: a leader that stepped down is still reported as the leader. */
+    /* Planted test bug: a leader that stepped down is still reported as the leader. */
     MUTANT_LEADER_NEVER_RETRACTS = 281,
 
-    /* Large values and long-running commands. */
+    /* Deliberate bugs in the handling of large values and long-running commands. */
 
-    /* Bug: small frames wait until a whole large frame has been sent. */
+    /* Planted test bug: small messages to another node wait until a whole large message has been
+     * sent. */
     MUTANT_LARGE_FRAME_FIRST = 220,
-    /* Bug: a leader sends replies without reply credit from the receiving node. */
+    /* Planted test bug: a leader ignores flow control, and sends replies for which the forwarding
+     * node has no buffer space. */
     MUTANT_REPLY_CREDIT_IGNORED = 221,
-    /* Bug: staged parts of a string are attached to their key although they were deleted. */
+    /* Planted test bug: a large string that was written in parts is attached to its key although
+     * the parts have been deleted meanwhile. */
     MUTANT_STAGED_STRING_UNCHECKED = 222,
-    /* Bug: commands are admitted beyond the memory budget. */
+    /* Planted test bug: a node admits new commands although its memory budget is used up. */
     MUTANT_BUDGET_IGNORED = 223,
-    /* Bug: staged rows are attached to their key although the sweep deleted them. */
+    /* Planted test bug: a large value that was written in parts is attached to its key although
+     * garbage collection has deleted the parts. */
     MUTANT_WRITE_SET_SWEPT = 224,
-    /* Bug: an offloaded command's write set is applied although its locks were lost. */
+    /* Planted test bug: the writes that a long command computed on a worker thread are applied
+     * although it lost its key locks. */
     MUTANT_WRITE_SET_UNLOCKED = 225,
-    /* Bug: an offloaded command is evaluated before all pending writes are applied. */
+    /* Planted test bug: a long command starts on a worker thread before earlier, uncommitted writes
+     * are applied, and so misses them. */
     MUTANT_WRITE_SET_EARLY = 226,
-    /* Bug: an offloaded command does not report which databases it writes. */
+    /* Planted test bug: a long command on a worker thread does not report which numbered databases
+     * it writes. */
     MUTANT_WRITE_SET_DBS_UNREPORTED = 227,
-    /* Bug: an offloaded command uses undeclared keys without locking them. */
+    /* Planted test bug: a long command on a worker thread uses keys that it did not declare without
+     * locking them. */
     MUTANT_WRITE_SET_UNDECLARED_KEYS = 228,
 
-    /* Memory use of commands. */
+    /* Deliberate bugs in the limits on a command's memory use. */
 
-    /* Bug: SORT accepts a hash. */
+    /* Planted test bug: SORT accepts a key of type hash instead of rejecting it. */
     MUTANT_SORT_HASH = 230,
-    /* Bug: a reply grows without limit while the command reads no rows. */
+    /* Planted test bug: a reply's size limit is not checked unless the command reads stored data,
+     * so the reply can grow without bound. */
     MUTANT_REPLY_UNCHECKED = 231,
-    /* Bug: a command's working memory has no limit. */
+    /* Planted test bug: a command's working memory has no limit. */
     MUTANT_MEMORY_UNCHECKED = 232,
-    /* Bug: an offloaded command keeps any number of rows in memory. */
+    /* Planted test bug: a long command on a worker thread keeps an unlimited number of stored
+     * records in memory. */
     MUTANT_OFFLOAD_ROWS_UNCHECKED = 233,
 
-    /* Lock waits (src/node/replica/lock_order.c, src/node/coordinator/txn_stall.c). */
+    /* Deliberate bugs in waiting for key locks (src/node/replica/lock_order.c,
+     * src/node/coordinator/txn_stall.c). */
 
-    /* Bug: a younger LOCK overtakes a waiting request. */
+    /* Planted test bug: a newer transaction takes a key lock ahead of an older request that is
+     * waiting for it. */
     MUTANT_LOCK_OVERTAKES = 265,
-    /* Bug: a waiting command counts as older than the current lock owners. */
+    /* Planted test bug: a command that waits for a key lock gets priority over the transactions
+     * that already hold it. */
     MUTANT_LOCK_WRITER_OLDEST = 266,
-    /* Bug: a writer never aborts a reader. */
+    /* Planted test bug: a waiting writer never aborts a transaction that holds a read lock, and so
+     * can starve. */
     MUTANT_LOCK_READER_STAYS = 267,
-    /* Bug: a reader loses its locks but may still commit. */
+    /* Planted test bug: a transaction whose read locks were revoked for a writer may still
+     * commit. */
     MUTANT_LOCK_READER_NOT_ABORTED = 268,
-    /* Bug: a stalled request blocks others from its unlocked keys. */
+    /* Planted test bug: a request that has long waited for one locked key also blocks others from
+     * its keys that are not locked. */
     MUTANT_LOCK_STALLED_CLAIMS = 269,
-    /* Bug: a stalled transaction keeps its locks. */
+    /* Planted test bug: a transaction that is stuck waiting for one replication group keeps its
+     * locks in the others. */
     MUTANT_LOCK_STALLED_KEEPS_LOCKS = 270,
-    /* Bug: a coordinator releases locks after it has sent PREPARE. */
+    /* Planted test bug: a two-phase commit coordinator releases a transaction's locks after it has
+     * sent PREPARE. */
     MUTANT_TXN_LATE_RELEASE = 271,
-    /* Bug: a split aborts older transactions and delays later ones. */
+    /* Planted test bug: splitting a replication group aborts older transactions instead of waiting
+     * for them, and delays later ones. */
     MUTANT_LOCK_SPLIT_FIRST = 272,
-    /* Bug: a pop that waited for a lock overtakes a woken client. */
+    /* Planted test bug: a list or sorted set pop that waited for a key lock takes the item ahead of
+     * a client that was blocked (BLPOP) for longer. */
     MUTANT_LOCK_POP_OVERTAKES = 273,
 
-    /* Idempotency tokens, and clients that disconnect. */
+    /* Deliberate bugs in idempotency tokens (request names that make resending safe), and in the
+     * handling of clients that disconnect. */
 
-    /* Bug: FLUSHDB deletes the tokens of database 0. */
+    /* Planted test bug: FLUSHDB on database 0 also deletes the idempotency tokens, so a resent
+     * request runs twice. */
     MUTANT_IDEMPOTENCY_FLUSHED = 235,
-    /* Bug: only the request fingerprint protects a stored reply from other users. */
+    /* Planted test bug: the saved reply of an idempotent request is returned to a different ACL
+     * user whose request has the same hash. */
     MUTANT_IDEMPOTENCY_ANY_USER = 236,
-    /* Bug: a woken command runs although its client has disconnected. */
+    /* Planted test bug: a blocking command such as BLPOP runs when woken although its client has
+     * disconnected. */
     MUTANT_BLOCK_UNPROBED = 237,
-    /* Bug: a disconnected client's woken command runs if it is queued at a remote leader. */
+    /* Planted test bug: a disconnected client's woken blocking command (BLPOP) still runs if it is
+     * queued at a leader on another node. */
     MUTANT_BLOCK_AT_LEADER = 238,
-    /* Bug: a disconnected client's woken command commits if it is a cross-group transaction. */
+    /* Planted test bug: a disconnected client's woken blocking command (BLMOVE) still commits if
+     * its keys span replication groups. */
     MUTANT_BLOCK_IN_TXN = 239,
-    /* Bug: commands pipelined after an abandoned blocking command still run. */
+    /* Planted test bug: commands pipelined after a blocking command (BLPOP) still run although it
+     * was cancelled by a disconnect. */
     MUTANT_BLOCK_PIPELINE = 240,
-    /* Bug: a half-closed connection loses its outstanding replies. */
+    /* Planted test bug: a client that closes only its sending direction loses its outstanding
+     * replies. */
     MUTANT_BLOCK_HALF_CLOSE = 241,
 
-    /* Expiry and disk space. */
+    /* Deliberate bugs in key expiry and in reclaiming disk space. */
 
-    /* Bug: the scan for expired keys never visits a row that is inserted behind its cursor. */
+    /* Planted test bug: the background scan for expired keys never visits an expiry record that is
+     * inserted behind its cursor. */
     MUTANT_SWEEP_FORGETS_NEW_ROW = 251,
-    /* Bug: a key that was locked during a sweep is not retried. */
+    /* Planted test bug: the background scan for expired keys never returns to a key that it skipped
+     * because it was locked. */
     MUTANT_SWEEP_FORGETS_LOCKED = 252,
-    /* Bug: each uncached slot needs its own prefetch. */
+    /* Planted test bug: the background scan for expired keys loads one hash slot from disk at a
+     * time instead of a batch. */
     MUTANT_SWEEP_PREFETCHES_ONE = 253,
-    /* Bug: expired_keys counts evaluations that were discarded. */
+    /* Planted test bug: the expired_keys statistic also counts deletions that were discarded and
+     * retried after a cache miss. */
     MUTANT_SWEEP_COUNTS_MISSED = 254,
-    /* Bug: deletions stay in a small memtable that is never flushed. */
+    /* Planted test bug: deletions stay in a small memtable that is never flushed, so their disk
+     * space is never reclaimed. */
     MUTANT_SHADOW_NEVER_FLUSHED = 255,
-    /* Bug: a memtable is flushed early for any small change. */
+    /* Planted test bug: a memtable is flushed early to reclaim disk space, however little space
+     * that frees. */
     MUTANT_SHADOW_ALWAYS_FLUSHED = 256,
-    /* Bug: compaction runs in vain on garbage that a snapshot still needs. */
+    /* Planted test bug: compaction runs in vain on garbage that a snapshot still needs. */
     MUTANT_RECLAIM_IGNORES_SNAPSHOTS = 257,
 };
 

@@ -10,7 +10,8 @@
 #include <stdint.h>
 
 struct timer {
-    /* Called at the deadline. The timer is no longer set and may be set again. */
+    /* The callback that runs when the timer expires. The timer is then no longer set and may be set
+     * again. */
     void (*fire)(struct timer *timer);
     uint64_t at;
     uint32_t heap_index; /* 0 if the timer is not set */

@@ -26,7 +26,8 @@ enum client_type {
 struct client_reply {
     enum client_type type;
     int64_t integer; /* CLIENT_INTEGER */
-    /* CLIENT_STATUS and CLIENT_ERROR (without the leading '+' or '-'), and CLIENT_BULK */
+    /* The reply's text, for a status, error or bulk string reply. The leading '+' or '-' of a
+     * status or error is removed. */
     struct bytes text;
     size_t count;                     /* CLIENT_ARRAY */
     const struct client_reply *items; /* CLIENT_ARRAY */
@@ -67,7 +68,8 @@ int client_receive(struct client *c, uint32_t wait_ms);
 /* Sends the appended requests and waits for the next reply. No earlier reply may be outstanding.
  * Returns NULL on failure; see client_error. */
 const struct client_reply *client_wait(struct client *c);
-/* Calls client_appendf and then client_wait. */
+/* Sends one command, given as a printf-style line of space-separated arguments, and waits for its
+ * reply. Returns NULL on failure. */
 const struct client_reply *client_call(struct client *c, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
@@ -84,9 +86,10 @@ static inline bool client_reply_is(const struct client_reply *r, enum client_typ
  * NULL. */
 bool client_reply_failed(const struct client_reply *r, const char *prefix);
 
-/* Parses one reply from the front of `in`. Returns the number of bytes consumed, 0 if more are
- * needed, or -1 if the input is not valid RESP. The reply's arrays are added to the list *arrays,
- * which the caller frees with client_arrays_free. Public only for tests and the fuzzer. */
+/* Parses one RESP reply from the front of `in`. Returns the number of bytes consumed, 0 if more are
+ * needed, or -1 if the input is not valid RESP. Memory allocated for array replies is added to the
+ * list *arrays, which the caller frees with client_arrays_free. Public only for tests and the
+ * fuzzer. */
 struct client_arrays;
 int64_t client_parse(struct bytes in, struct client_reply *out, struct client_arrays **arrays);
 void client_arrays_free(struct client_arrays **arrays);

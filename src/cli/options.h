@@ -20,8 +20,8 @@
 
 enum { EXIT_DONE = 0, EXIT_FAILED = 1, EXIT_USAGE = 2 };
 enum {
-    /* The user requested help and it was printed. A subcommand returns this, and main exits with
-     * 0. */
+    /* A status which means that the user requested help and the help text was printed. A subcommand
+     * returns this status, and the program then exits with 0. */
     OPTIONS_HELP_SHOWN = -1
 };
 
@@ -80,16 +80,18 @@ void options_text_free(struct options_text *text);
 int options_parse(const struct options *options, int argc, char **argv, int *positional_count,
                   struct options_text *text);
 
-/* Returns the entry of `table` that has this name or alias, or NULL. */
+/* Looks up a command-line option in `table` by its name or its former name (alias). Returns NULL if
+ * there is no such option. */
 const struct option *option_find(const struct option *table, struct bytes name);
-/* Offers the names and aliases in `table` as suggestions. */
+/* Considers every option name and alias in `table` as a candidate for the "did you mean" hint after
+ * a mistyped option. */
 void option_suggest(const struct option *table, struct suggestion *s);
-/* Validates `value` (NULL if none was given) and stores it in the option's target. `label` names
- * the option in messages, such as "--memory". Returns EXIT_DONE, or EXIT_USAGE after printing an
- * error. */
+/* Validates the text `value` (NULL if none was given) of a command-line option, and stores the
+ * result in the option's variable. `label` names the option in messages, such as "--memory".
+ * Returns EXIT_DONE, or EXIT_USAGE after printing an error. */
 int option_set(const char *command, const char *label, const struct option *o, const char *value);
-/* Appends the help for each entry of `table`, with `dashes` before each name. tools/reference
- * parses this layout. */
+/* Appends the --help text for each option in `table` to `out`, with the prefix `dashes` before each
+ * name. The documentation generator, tools/reference, parses this layout. */
 void options_describe(const struct option *table, const char *dashes, struct buf *out);
 
 /* Splits "host:port" or "[ipv6]:port", and removes the brackets. Returns false if the address is
@@ -104,8 +106,9 @@ bool address_with_port(const char *address, uint32_t port, char *out);
 int cli_fail(const char *format, ...) __attribute__((format(printf, 1, 2)));
 /* Prints "COMMAND: MESSAGE" and a pointer to --help on stderr, and returns EXIT_USAGE. */
 int cli_usage(const char *command, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* Calls cli_usage for an unknown name, with the suggestion if there is one. `kind` is a noun such
- * as "subcommand". */
+/* Prints a usage error for an unknown name on the command line, with a "did you mean" hint if a
+ * similar name exists, and returns EXIT_USAGE. `kind` is a noun for the message, such as
+ * "subcommand". */
 int cli_unknown(const char *command, const char *kind, struct suggestion *s);
 
 #endif

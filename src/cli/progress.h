@@ -17,10 +17,11 @@ struct progress_bar {
     size_t text_size; /* The length of the line on the terminal, needed to erase it. */
 };
 
-/* Initializes a bar that writes to `out`. Prints nothing yet. `verb` is borrowed. */
+/* Initializes a progress bar that writes to `out`, and prints nothing yet. `verb` is the label
+ * before the bar, such as "loading"; it is not copied. */
 void progress_begin(struct progress_bar *b, FILE *out, const char *verb);
-/* Shows the fraction done / total, followed by a printf-style note. A total of 0 counts as
- * complete. */
+/* Updates the progress bar to the fraction done / total, followed by a printf-style note. A total
+ * of 0 counts as complete. */
 void progress_update(struct progress_bar *b, size_t done, size_t total, const char *note, ...)
     __attribute__((format(printf, 4, 5)));
 /* Ends the bar's line, or erases it if `keep` is false, so that other output can follow. Does

@@ -7,7 +7,8 @@
 #include "cli/client.h"
 #include "cli/admin/status_parse.h"
 
-/* The table entry for --at. `address` is a char[OPTION_ADDRESS_MAX] to pass to admin_connect. */
+/* Defines the --at option, which selects the node that an administration command connects to, as an
+ * entry of an option table. `address` is the char[OPTION_ADDRESS_MAX] that receives the value. */
 #define ADMIN_OPTION_AT(address)                                                                   \
     {                                                                                              \
         "at", OPTION_ADDRESS, address,                                                             \
@@ -26,18 +27,20 @@ struct client *admin_connect(const char *at);
  * printing an error if the connection fails. */
 const struct client_reply *admin_call(struct client *c, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-/* Like admin_call, for a command whose reply matters only as success or failure. Returns EXIT_DONE,
- * or EXIT_FAILED after printing an error. */
+/* Sends one command whose reply matters only as success or failure, and retries it for up to three
+ * seconds while the reply is TRYAGAIN. Returns EXIT_DONE, or EXIT_FAILED after printing an
+ * error. */
 int admin_call_ok(struct client *c, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* Prints an error reply on stderr, without its leading error code, and returns EXIT_FAILED. */
 int admin_report_error(const struct client_reply *r);
 
-/* Fetches the cluster's status with status_fetch, reconnecting for up to ten seconds if the
- * connection fails. May replace *c, also with NULL. Returns false after printing an error. */
+/* Fetches the status of the cluster's nodes and groups into *o, reconnecting for up to ten seconds
+ * if the connection fails. Reconnecting replaces the connection *c, possibly with NULL. Returns
+ * false after printing an error. */
 bool admin_fetch_status(struct client **c, const char *at, struct cluster_status *o);
 
-/* Waits until the node has no replicas, and shows a progress bar. Returns EXIT_DONE, or EXIT_FAILED
- * after printing an error. */
+/* Waits until all replicas have moved off the node, and shows a progress bar. Returns EXIT_DONE, or
+ * EXIT_FAILED after printing an error. */
 int admin_wait_until_drained(struct client **c, const char *at, int64_t node);
 /* Removes the node from the cluster. A node that is down is first declared dead, and the function
  * shows a progress bar until its replicas are rebuilt on other nodes. Returns EXIT_DONE, or

@@ -21,23 +21,26 @@ struct retry_client {
     struct client *client;    /* NULL while disconnected. */
     int stop_fd;  /* A wait is interrupted when this descriptor is readable; -1 for none. */
     bool stopped; /* The last call was interrupted through stop_fd and has no reply. */
-    /* If not NULL, receives a message when a node is lost and when another one takes over. */
+    /* An optional callback that receives a line of text for the user when the client loses its
+     * connection to a node, and when it has switched to another node. */
     void (*report)(void *ctx, const char *line);
     void *ctx;
 };
 
-/* Connects like admin_connect and discovers the other nodes. Returns false after printing an
- * error. */
+/* Connects to the node at the address `at` (or at a default local address if `at` is NULL or
+ * empty), and discovers the other nodes for failover. Returns false after printing an error. */
 bool retry_client_open(struct retry_client *rc, const char *at);
 void retry_client_close(struct retry_client *rc);
 
-/* Sends a command and returns its reply, which is valid until the next call. The reply may be an
- * error that is permanent or has outlasted the retries. Fails over if a node sends nothing for
- * timeout_ms (0 waits forever). Returns NULL if the wait was interrupted through stop_fd, or after
- * printing an error if no node replied. */
+/* Sends a command, with retries, and returns its reply, which is valid until the next call. The
+ * reply may be an error that is permanent or has outlasted the retries. Switches to another node if
+ * the current one sends nothing for timeout_ms (0 waits forever). Returns NULL if the caller's
+ * cancellation descriptor (stop_fd) became readable, or after printing an error if no node
+ * replied. */
 const struct client_reply *retry_client_call(struct retry_client *rc, uint32_t timeout_ms,
                                              size_t argc, const struct bytes *argv);
-/* Sends "JOB verb [name]" with retry_client_call and the usual timeout. `name` may be NULL. */
+/* Sends the map-reduce command "JOB verb [name]", such as JOB STATUS, and returns its reply.
+ * Retries and switches nodes with the default timeout. `name`, the job's name, may be NULL. */
 const struct client_reply *retry_client_call_job(struct retry_client *rc, const char *verb,
                                                  const char *name);
 

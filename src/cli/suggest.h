@@ -14,13 +14,16 @@ struct suggestion {
     char hint[96];
 };
 
-/* Considers one known name. The name is near enough if it begins with the typed text, or if at most
- * a third of the typed characters need an edit. Among equally near names, the first one wins. */
+/* Considers one valid name as the "did you mean" suggestion for a mistyped name. The name qualifies
+ * if it begins with the typed text, or if at most a third of the typed characters need an edit.
+ * Among equally similar names, the first one wins. */
 void suggest_offer(struct suggestion *s, const char *name);
-/* Like suggest_offer for the deprecated name `alias`, but a match suggests `name`. */
+/* Compares a mistyped name with the deprecated name `alias`. If they are similar, the "did you
+ * mean" hint suggests the current name, `name`, instead of the alias. */
 void suggest_offer_alias(struct suggestion *s, const char *alias, const char *name);
 
-/* Returns " (did you mean 'PREFIXNAME'?)", or "" if no name was near. The text is stored in *s. */
+/* Returns the hint for a mistyped name, such as " (did you mean '--port'?)", with `prefix` before
+ * the suggested name. Returns "" if no valid name was similar enough. The text is stored in *s. */
 const char *suggest_hint(struct suggestion *s, const char *prefix);
 
 #endif

@@ -31,7 +31,7 @@ struct probe {
 
 enum stage { STAGE_BEFORE, STAGE_KILLED, STAGE_RECOVERED, STAGE_RESTARTED };
 
-/* The steps, in order. */
+/* The steps of the demonstration, in the order in which they run. */
 enum demo_step {
     DEMO_START,
     DEMO_FAILOVER,
@@ -62,11 +62,13 @@ struct demo {
     bool failed; /* a loader callback failed and has printed the reason */
 };
 
-/* Prints the introduction and the list of steps. */
+/* Prints the demo's introduction and the list of its steps. */
 void demo_print_plan(void);
-/* Prints the heading of a step. Prints nothing with --at. */
+/* Prints the heading of one step of the demo. Prints nothing if the demo runs against an existing
+ * cluster (--at). */
 void demo_step(struct demo *d, enum demo_step step);
-/* Redraws d->bar with a note, if stdout is a terminal. */
+/* Redraws the demo's progress bar for the fraction done / total, with a printf-style note, if
+ * stdout is a terminal. */
 void demo_progress(struct demo *d, size_t done, size_t total, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
 /* Prints one indented result line of the current step, after erasing the progress bar. */
@@ -74,51 +76,61 @@ void demo_print(struct demo *d, const char *format, ...) __attribute__((format(p
 /* Connects to `address` (HOST:PORT). The caller frees the client. Returns NULL after printing the
  * reason to stderr. */
 struct client *demo_connect(const char *address);
-/* Like demo_connect, for the running node with the lowest number. */
+/* Connects to the running demo node that has the lowest number. The caller frees the client.
+ * Returns NULL after printing the reason to stderr. */
 struct client *demo_connect_any(struct demo *d);
 /* Prints the unexpected reply `r` to stderr, or the connection error of `c` if `r` is NULL. Always
  * returns false. */
 bool demo_unexpected_reply(const struct client *c, const struct client_reply *r);
 /* Kills node number `n` with SIGKILL, and waits until its process has exited. */
 bool demo_kill(struct demo *d, unsigned n);
-/* Points the loader and the background writer at the nodes that are running now. */
+/* Gives the addresses of the currently running nodes to the demo's two clients, the bulk data
+ * loader and the background writer. */
 void demo_update_addresses(struct demo *d);
 
-/* Advances the failover step; call it repeatedly during the load. Kills the node that leads the
- * most groups once `half` of the records are loaded. Restarts it once its groups accept writes
- * again and `three_quarters` are loaded. */
+/* Advances the demo's failover step; call it repeatedly while the sample records are being loaded.
+ * Kills the node that leads the most groups once half of the records are loaded (`half`). Restarts
+ * that node once its groups accept writes again and three quarters are loaded
+ * (`three_quarters`). */
 bool demo_failover_tick(struct demo *d, bool half, bool three_quarters);
-/* Completes the failover step after the load: waits for the probe, and restarts the killed node. */
+/* Completes the demo's failover step after all records are loaded: waits until a test write to a
+ * group of the killed leader succeeds, and restarts the killed node. */
 bool demo_failover_finish(struct demo *d);
 
-/* Changes the cluster under a steady write load: adds a node, runs demo_bank, adds another node,
- * drains one, loses one permanently, and splits and merges a group. Then starts the last step by
- * reading back every acknowledged write of that load. */
+/* The demo step that changes the cluster under a steady write load. It adds a node, runs the bank
+ * transfer step, adds another node, moves all replicas off one node, loses one node permanently,
+ * and splits a group's hash slots in two and merges them again. It then begins the final
+ * verification by reading back every acknowledged write of that load. */
 bool demo_scaling(struct demo *d);
 
-/* Runs cross-group transfers while a node is killed and restarted and a replica moves. The move is
- * skipped unless the cluster has more nodes than a group has replicas. */
+/* The demo step that runs money transfers, as transactions between accounts in different groups,
+ * while a node is killed and restarted and a replica moves to another node. Checks that the total
+ * balance never changes. The move is skipped unless the cluster has more nodes than a group has
+ * replicas. */
 bool demo_bank(struct demo *d);
 
-/* Runs built-in queries, and then a map-reduce job during which the coordinating node is killed.
- * Compares the job's result with that of awk. */
+/* The demo step for map-reduce. Runs the server's built-in queries over the loaded data, and then a
+ * Lua job during which the coordinating node is killed. Checks the job's result against the same
+ * computation in awk. */
 bool demo_jobs(struct demo *d);
 /* Runs a Lua script over keys in many groups, and checks that a failing script changes nothing. */
 bool demo_script(struct demo *d);
-/* Fills and queries a sorted set, a list and a stream with the package records. */
+/* The demo step for data types: fills a sorted set, a list and a stream with the sample data
+ * (Debian package records), and queries them. */
 bool demo_types(struct demo *d);
 /* Kills the leader of a job queue while workers are blocked on it, and then restarts all nodes in
  * turn. Checks that every job runs exactly once. */
 bool demo_queue(struct demo *d);
-/* Reads a database snapshot with Dask's workers. Succeeds without doing so if Dask is not
- * installed. */
+/* The demo step that reads a database snapshot in parallel with Dask, a Python library for
+ * distributed computing. Does nothing and succeeds if Dask is not installed. */
 bool demo_dask(struct demo *d);
 
-/* Returns the node number of the node with cluster id `id`, or 0 if the demo did not start that
- * node. */
+/* Converts a node's id in the cluster to the demo's own number for that node, the N of its
+ * directory nodeN. Returns 0 if the demo did not start that node. */
 unsigned demo_node_number(const struct demo *d, const struct cluster_status *o, int64_t id);
 
-/* Checks that all replicas of each group have the same digest at a common log position. */
+/* Checks that all replicas of each group hold identical data, by comparing their checksums at the
+ * same log index. */
 bool demo_digests(struct demo *d);
 /* Checks the slot map with `redis-cli --cluster check`. Succeeds without doing so if redis-cli is
  * not installed. */

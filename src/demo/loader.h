@@ -33,14 +33,15 @@ struct loader {
     char address[LOADER_ADDRESSES_MAX][OPTION_ADDRESS_MAX];
     unsigned addresses;
     unsigned connections; /* per address, 1 to 4 */
-    /* Optional progress callback, called after each poll (about every 5 ms or sooner). Returning
-     * false aborts the pass. */
+    /* An optional progress callback, called about every 5 ms or sooner while the loader writes,
+     * verifies or deletes records. If it returns false, the loader stops. */
     bool (*on_progress)(void *ctx, const struct loader_result *so_far);
     void *ctx;
 };
 
-/* Runs one pass over all records and fills *out. Returns false, with a one-line reason in `error`,
- * if a request fails permanently, the callback aborts the pass, or no record completes for 60 s. */
+/* Deletes, writes or verifies all package records in the cluster, as selected by `pass`, and stores
+ * statistics in *out. Returns false, with a one-line reason in `error`, if a request fails
+ * permanently, the progress callback returns false, or no record completes for 60 s. */
 bool loader_run(const struct loader *l, enum loader_pass pass, struct loader_result *out,
                 char *error, size_t error_size);
 

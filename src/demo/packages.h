@@ -26,18 +26,19 @@ struct package_field {
     struct bytes name, value;
 };
 
-/* Reads and indexes the records in `file`. If `file` is NULL, uses apt-cache, or the bundled sample
- * if apt-cache has no records. Sets *source to a borrowed description of the input. Returns false,
- * with a one-line reason in `error`, if there are no records. On success, the caller frees *p with
- * packages_deinit. */
+/* Reads and indexes the Debian package records in `file`. If `file` is NULL, uses the output of
+ * apt-cache, or the bundled sample if apt-cache has no records. Sets *source to a description of
+ * the input, which the caller must not free. Returns false, with a one-line reason in `error`, if
+ * there are no records. On success, the caller frees *p with packages_deinit. */
 bool packages_read(struct packages *p, const char *file, const char **source, char *error,
                    size_t error_size);
-/* Builds p->list from p->text, which the caller has filled. */
+/* Parses the text of a Debian package index, which the caller has put in p->text, and builds the
+ * list of package records in p->list. */
 void packages_index(struct packages *p);
 void packages_deinit(struct packages *p);
 
-/* Splits `record` into fields and returns their number. The fields point into `record`. If a name
- * occurs twice, the later value is used. */
+/* Splits one package's record into its "Name: value" fields and returns their number. The fields
+ * point into `record`. If a name occurs twice, the later value is used. */
 size_t package_fields(struct bytes record, struct package_field out[PACKAGE_FIELDS_MAX]);
 
 /* Hashes one field. The sum of these hashes is a checksum of a record that does not depend on the

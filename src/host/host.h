@@ -11,12 +11,12 @@
 
 enum host_backend { HOST_AUTO, HOST_URING, HOST_EPOLL };
 /* How the io_uring backend writes files: through io_uring, on blocking threads, or (AUTO) by
- * choosing per write, depending on the disk and the load (file_pool.c). */
+ * choosing between the two for each write, depending on the disk and the load (file_pool.c). */
 enum host_writes { HOST_WRITES_AUTO, HOST_WRITES_BY_URING, HOST_WRITES_BY_THREADS };
 
 struct host_options {
-    /* Created if missing, and locked (flock on the file "LOCK") until host_free. NULL means no file
-     * access, as for clients and tests. */
+    /* The path of the node's data directory. It is created if missing, and locked (flock on the
+     * file "LOCK") until host_free. NULL means no file access, as for clients and tests. */
     const char *data_dir;
     enum host_backend backend;
     enum host_writes writes;
@@ -36,10 +36,10 @@ struct host_options {
 
 struct host;
 
-/* Creates a host; free it with host_free. On failure, returns NULL and writes the cause and the
- * remedy to `error`: for example, the data directory is not writable or is locked by another
- * process, or io_uring was requested but is forbidden. With HOST_AUTO, the host falls back to epoll
- * and logs a warning. */
+/* Creates a host, the object that owns a node's event loop, sockets, files and threads; free it
+ * with host_free. On failure, returns NULL and writes the cause and the remedy to `error`: for
+ * example, the data directory is not writable or is locked by another process, or io_uring was
+ * requested but is forbidden. With HOST_AUTO, the host falls back to epoll and logs a warning. */
 struct host *host_new(const struct host_options *options, char *error, size_t error_size);
 /* Waits for file operations in flight, closes all connections without flushing them, and frees the
  * host. Calls no callbacks. Must be called by the thread that ran host_run, if any did. Open files
@@ -65,14 +65,17 @@ void host_stop(struct host *h);
 enum host_certs { HOST_CERTS_NO, HOST_CERTS_YES, HOST_CERTS_OPTIONAL };
 
 struct host_tls {
-    /* PEM files. In cert_file, any intermediate certificates follow the node's own. */
+    /* Paths of the PEM files with the node's TLS certificate and private key. In cert_file, any
+     * intermediate certificates follow the node's own. */
     const char *cert_file, *key_file;
     const char *key_password; /* may be NULL */
-    /* As in Redis's tls-* options. NULL selects synod's default. */
+    /* The allowed TLS versions and ciphers, in the syntax of Redis's tls-protocols, tls-ciphers and
+     * tls-ciphersuites options. NULL selects synod's default. */
     const char *protocols, *ciphers, *ciphersuites;
     const char *ca_file, *crl_file; /* Used to verify remote certificates. Either may be NULL. */
     enum host_certs client_certs;   /* whether clients must present a certificate */
-    /* If set, the common name of a remote certificate becomes io_conn.cert_user. */
+    /* If set, the common name in a client's TLS certificate is taken as its ACL user name
+     * (io_conn.cert_user). */
     bool certs_name_users;
     bool prefer_client_ciphers; /* If set, the client's order of preference decides the cipher. */
     bool cluster;               /* If set, all outgoing connections go to nodes and use TLS. */
@@ -86,16 +89,19 @@ bool host_configure_tls(struct host *h, const struct host_tls *options, int64_t 
 /* Returns the port to which a listener is bound, which is useful after listening on port 0. */
 uint16_t host_listener_port(const struct io_listener *l);
 
-/* Counters for INFO and benchmarks. Read them only on the event loop's thread. */
+/* Counters of event loop, socket and file activity, for INFO and benchmarks. Read them only on the
+ * event loop's thread. */
 struct host_stats {
     uint64_t iterations; /* event loop iterations */
     uint64_t waits;      /* waits for events; each is at least one system call */
     uint64_t reads;      /* socket reads that returned data */
     uint64_t writes;     /* socket sends started */
     uint64_t accepts;
-    /* Times that accepting was paused for 100 ms, because descriptors or memory ran out. */
+    /* How often the server stopped accepting connections for 100 ms, because file descriptors or
+     * memory ran out. */
     uint64_t accept_pauses;
-    /* Completed io_file_write calls. The next two fields measure them from call to completion. */
+    /* The number of completed asynchronous file writes, followed by their total and maximum latency
+     * from call to completion. */
     uint64_t file_writes;
     uint64_t file_write_ns_total, file_write_ns_max;
     /* Current connections, including those that are connecting or closing. */

@@ -58,8 +58,9 @@ enum conn_state {
     CONN_CONNECTING, /* the poller is connecting */
     CONN_OPEN,
     CONN_FLUSHING, /* closed by its handler; the remaining output is being sent */
-    /* All output is sent and the sending half is shut down. Waiting for the remote end to close,
-     * because a TCP reset could destroy the sent data. */
+    /* Connection state during a graceful close: all output is sent and the sending half is shut
+     * down. The socket stays open until the remote end closes, because a TCP reset could destroy
+     * the sent data. */
     CONN_LINGERING,
     CONN_DEAD, /* closed; freed once ops_in_flight is 0 */
     CONN_STATES,
@@ -82,7 +83,8 @@ struct conn {
     bool hung_up : 1;       /* epoll: the remote end hung up; read until end of stream */
     /* A pool thread is running a DNS lookup or a TLS handshake step for this connection. */
     bool on_pool_thread : 1;
-    /* The handler's `opened` has not been called yet, so `closed` must not be called. */
+    /* True until the connection's owner has received its `opened` callback. If the connection ends
+     * before then, the owner gets no `closed` callback either. */
     bool unannounced : 1;
     struct tls_conn *tls;       /* NULL without TLS */
     union host_address address; /* the remote address */
@@ -127,37 +129,43 @@ struct fault {
  * on the event loop's thread. */
 struct poller_ops {
     const char *name;
-    /* Creates the poller and sets h->poller. Returns 0, or a negative errno with the failed step in
-     * `reason`. */
+    /* Creates the poller (the io_uring or epoll instance) and stores it in h->poller. Returns 0, or
+     * a negative errno with the name of the failed step in `reason`. */
     int (*start)(struct host *h, char *reason, size_t why_size);
-    /* Cancels all operations and waits for them to end, without reporting their results. */
+    /* Shuts down the poller (io_uring or epoll): cancels all I/O operations and waits for them to
+     * end, without reporting their results. */
     void (*stop)(struct host *h);
-    /* Called when host_run starts, on its thread. */
+    /* Lets the poller (io_uring or epoll) prepare on the event loop's thread, when the loop starts
+     * to run. */
     void (*enter)(struct host *h);
-    /* Submits queued operations, waits for events until `deadline` at the latest (0: does not
-     * wait), and reports them. */
+    /* Submits queued I/O operations to the kernel, waits for I/O events until `deadline` at the
+     * latest (0: does not wait), and dispatches them. */
     void (*wait)(struct host *h, uint64_t deadline);
-    /* Submits queued operations just before host_run returns. */
+    /* Submits the queued I/O operations to the kernel just before the event loop exits. */
     void (*submit)(struct host *h);
 
-    /* Starts or resumes accepting on l->fd. */
+    /* Starts or resumes accepting connections on a listening socket. */
     void (*listen)(struct host *h, struct io_listener *l);
-    void (*unlisten)(
-        struct host *h,
-        /* Stops accepting. Clears l->armed, either now or when the kernel has finished with it. */
-        struct io_listener *l);
-    /* Starts connecting. Reports the result later or before it returns (conn_connected). */
+    /* Stops accepting connections on a listening socket. Clears l->armed, either now or when the
+     * kernel has finished with the socket. */
+    void (*unlisten)(struct host *h, struct io_listener *l);
+    /* Starts an outgoing TCP connection. Reports the result by calling conn_connected, either later
+     * or before it returns. */
     void (*connect)(struct host *h, struct conn *c);
     void (*attach)(struct host *h, struct conn *c); /* Starts polling c->fd, which is connected. */
-    /* Reads the available input, or arranges to read it when it arrives. */
+    /* Reads a connection's available input from its socket, or arranges to read it when it
+     * arrives. */
     void (*read)(struct host *h, struct conn *c);
-    /* Sends c->sending from offset c->sent, and reports progress with conn_sent. */
+    /* Sends the unsent part of a connection's output buffer (c->sending from offset c->sent), and
+     * reports progress by calling conn_sent. */
     void (*send)(struct host *h, struct conn *c);
-    /* Cancels a dead connection's operations, so that c->ops_in_flight reaches 0 now or later. */
+    /* Cancels a closed connection's outstanding socket operations, so that it can be freed once
+     * their count (c->ops_in_flight) reaches 0, now or later. */
     void (*cancel)(struct host *h, struct conn *c);
-    /* Starts a file write, and reports the result with files_write_done. */
+    /* Starts an asynchronous, durable file write, and reports the result by calling
+     * files_write_done. */
     void (*file_write)(struct host *h, struct io_file *f, struct io_write *w);
-    /* Starts a file read, and reports the result with files_read_done. */
+    /* Starts an asynchronous file read, and reports the result by calling files_read_done. */
     void (*file_read)(struct host *h, struct io_file *f, struct io_read *r);
     int socket_flags; /* flags for new sockets: SOCK_NONBLOCK or 0 */
 };
@@ -166,15 +174,17 @@ extern const struct poller_ops uring_ops, epoll_ops;
 
 struct host_loop_stats { /* state of loop_stats.c; times in ns */
     uint64_t began_at;   /* start of the current iteration */
-    /* When the thread's CPU time was last sampled, that sample, and the elapsed time of all
-     * iterations since. */
+    /* For measuring the event loop's CPU use: when the thread's CPU time was last sampled, that
+     * sample, and the elapsed time of all loop iterations since. */
     uint64_t cpu_at, cpu_ns, busy_since_cpu_ns;
-    /* The current activity, and the longest activity of this iteration. */
+    /* Names of the task that the event loop is running now, and of the longest task of this
+     * iteration. They are used to report the cause of a stall. */
     const char *activity, *longest_activity;
     uint32_t activity_group, longest_group;
     uint64_t activity_began_at, longest_activity_ns; /* measured with the coarse clock */
     struct io_loop_stats total;                      /* `longest_recent` is not maintained here */
-    /* The longest iteration of the minute that began at minute_at, and of the minute before. */
+    /* The slowest event loop iteration of the current minute (which began at minute_at), and of the
+     * minute before. */
     struct io_iteration minute, previous_minute;
     uint64_t minute_at, warned_at;
     unsigned suppressed_warnings; /* warnings skipped since warned_at */
@@ -196,7 +206,8 @@ struct host {
     struct list delayed_writes; /* struct delayed_write, for fault injection */
     struct buf spare[HOST_SPARES];
     unsigned spares;
-    /* Above this many connections, each accept drops one that is closing or handshaking. */
+    /* The connection limit. Above it, each newly accepted connection evicts one that is closing or
+     * is still in its TLS handshake. */
     uint64_t conns_max;
     struct pool *pool;        /* ordinary io_work */
     struct pool *batch_pool;  /* io_work with `batch` set */
@@ -204,7 +215,8 @@ struct host {
     struct pool *dns_pool;    /* DNS lookups */
     struct list dns_entries;  /* recently dialled host names (dns.c) */
     struct pool *file_pool;   /* file I/O, kept apart from slow work (file_pool.c) */
-    /* With HOST_WRITES_AUTO, threads write for a while after batch_started_at. */
+    /* Selects whether file writes use io_uring or a thread pool. In automatic mode, the thread pool
+     * is used for a while after each long background computation starts (batch_started_at). */
     enum host_writes writes;
     uint64_t batch_started_at; /* when batch work was last submitted; 0: never */
     struct tls_context *tls;   /* The fields from here to `plain` belong to tls_conn.c. */
@@ -218,7 +230,7 @@ struct host {
 
     struct fault fault;
     int dir_fd, lock_fd; /* -1 without a data directory */
-    /* Protects `files`, because any thread may open and close files. */
+    /* Protects the list of open files, because any thread may open and close files. */
     pthread_mutex_t files_mutex;
     struct list files;
     struct host_stats stats;
@@ -244,16 +256,17 @@ static inline bool host_has_ready_work(const struct host *h)
     return h->woken || !list_empty(&h->ready) || !list_empty(&h->dirty);
 }
 
-/* ---- conn.c ---- */
+/* ---- conn.c: buffering and lifetime of network connections ---- */
 
-/* A poller reports socket events with the following functions. conn_received may call the
- * connection's handler, so only poller_ops.wait and poller_ops.read may call it. */
+/* The io_uring or epoll code reports socket events by calling the following functions.
+ * conn_received may run the connection owner's input callback, so only poller_ops.wait and
+ * poller_ops.read may call it. */
 void conn_accepted(struct io_listener *l, int fd); /* fd is a negative errno if accept failed */
 void conn_connected(struct conn *c, int error);    /* error is 0 or a negative errno */
 void conn_received(struct conn *c, const void *data, size_t size);
 void conn_eof(struct conn *c);
-/* Records a connection error (a negative errno). The handler receives it in a later step of the
- * event loop. */
+/* Records a socket error (a negative errno) on a connection. The connection's owner is notified in
+ * a later step of the event loop. */
 void conn_broken(struct conn *c, int error);
 void conn_sent(struct conn *c, size_t size);
 static inline bool conn_reading(const struct conn *c)
@@ -267,15 +280,16 @@ static inline void conn_make_ready(struct host *h, struct conn *c)
     if (list_empty(&c->ready)) list_push(&h->ready, &c->ready);
 }
 
-/* Delivers plaintext input to the connection's handler, or buffers it. This and the next three
- * functions are for tls_conn.c. */
+/* Passes plaintext input to the connection owner's input callback, or buffers it. This and the next
+ * three functions are for the TLS code in tls_conn.c. */
 void conn_deliver(struct conn *c, struct bytes plain);
 /* Closes the connection with `error`, after trying to send its buffered output. */
 void conn_reject(struct host *h, struct conn *c, int error);
 struct buf conn_buf_take(struct host *h);
 void conn_buf_recycle(struct host *h, struct buf *b);
 
-/* The remaining functions of conn.c are for host.c: event loop steps and io_ops entries. */
+/* The following connection functions are called by the event loop in host.c, or implement the
+ * socket operations of base/io.h. */
 void conn_step_all(struct host *h, uint64_t now);
 void conn_flush_all(struct host *h);
 void conn_reap(struct host *h);
@@ -292,25 +306,27 @@ bool conn_has_ended(struct io *io, struct io_conn *c);
 void conn_send_last(struct io *io, struct io_conn *c, struct bytes message);
 void conn_dirty(struct io *io, struct io_conn *c);
 
-/* ---- tls_conn.c ---- */
+/* ---- tls_conn.c: TLS encryption of network connections ---- */
 
 void tls_conn_begin(struct host *h, struct conn *c, enum tls_role role);
 void tls_conn_received(struct conn *c, struct bytes in);
-/* Encrypts buffered output into c->sending if that is empty, and updates io.sending. */
+/* Encrypts a TLS connection's buffered output into its send buffer (c->sending) if that is empty,
+ * and updates the count of unsent bytes (io.sending). */
 void tls_conn_encrypt(struct conn *c);
 void tls_conn_step_all(struct host *h, uint64_t now);
 void tls_conn_free(struct tls_conn *s); /* accepts NULL */
 
-/* ---- loop_stats.c ---- */
+/* ---- loop_stats.c: timing of event loop iterations, to detect stalls ---- */
 
-/* Marks the start of an event loop iteration; a poller calls it on waking up. A second call before
- * loop_stats_end restarts the measurement, which is for wake-ups that brought no work. */
+/* Starts timing an event loop iteration; the io_uring or epoll code calls it on waking up. A second
+ * call before loop_stats_end restarts the measurement, which is for wake-ups that brought no
+ * work. */
 void loop_stats_begin(struct host *h, uint64_t now);
 void loop_stats_end(struct host *h, uint64_t now);
 void loop_stats_set_activity(struct io *io, const char *activity, uint32_t group);
 void loop_stats_get(struct io *io, struct io_loop_stats *out);
 
-/* ---- dns.c ---- */
+/* ---- dns.c: host name lookups on background threads ---- */
 
 #define DNS_THREADS_MAX 64     /* one for each node of the largest cluster */
 void dns_free(struct host *h); /* call after freeing host.dns_pool */
@@ -318,16 +334,17 @@ void dns_free(struct host *h); /* call after freeing host.dns_pool */
  * finished. Returns false if the address is malformed. */
 bool dns_resolve(struct host *h, struct conn *c, const char *address);
 
-/* ---- files.c ---- */
+/* ---- files.c: the files of the node's data directory ---- */
 
 int files_start(struct host *h, const char *dir, char *error, size_t error_size);
 void files_stop(struct host *h);
-/* Completes the delayed writes (fault injection) that are due. */
+/* Reports the completion of file writes that fault injection has delayed to simulate a slow disk,
+ * once their delay has passed. */
 void files_step(struct host *h, uint64_t now);
 uint64_t files_deadline(struct host *h);
-/* A poller reports a finished file operation with these two functions. Success means that the whole
- * range was written durably, or read; failure is a negative errno. Both release the operation's
- * reference to `f`. */
+/* The io_uring or epoll code reports a finished file write or read with these two functions.
+ * Success means that the whole range was written durably, or read; failure is a negative errno.
+ * Both release the operation's reference to the file `f`. */
 void files_write_done(struct io_file *f, struct io_write *w, uint64_t since, int error);
 void files_read_done(struct io_file *f, struct io_read *r, int64_t result);
 /* Blocking write and read of a whole range, repeating the system call as needed. The write returns
@@ -350,15 +367,15 @@ int files_list(struct io *io, const char *prefix, void (*each)(void *ctx, const 
                void *ctx);
 int64_t files_disk_free_bytes(struct io *io);
 
-/* ---- fault.c ---- */
+/* ---- fault.c: injection of disk faults, for tests ---- */
 
-/* Parses host_options.fault into *f. On failure, returns false and names the unknown fault in
- * `error`. */
+/* Parses the comma-separated list of disk faults that a test wants injected (host_options.fault)
+ * into *f. On failure, returns false and names the unknown fault in `error`. */
 bool fault_parse(struct fault *f, const char *text, char *error, size_t error_size);
 /* Counts a file write, and returns true if fault injection should fail it. Any thread. */
 bool fault_write_fails(struct fault *f);
 
-/* ---- file_pool.c: results are reported with files_write_done or files_read_done ---- */
+/* ---- file_pool.c: file I/O on threads, which ends in files_write_done or files_read_done ---- */
 
 void file_pool_write(struct host *h, struct io_file *f, struct io_write *w);
 void file_pool_read(struct host *h, struct io_file *f, struct io_read *r);

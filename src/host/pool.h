@@ -14,9 +14,11 @@ struct pool;
 struct pool_job {
     struct list link;
     void (*run)(struct pool_job *job); /* runs on a pool thread */
-    /* Runs on the event loop, from pool_collect, and takes ownership of the job. */
+    /* Completion callback of a thread pool job. It runs on the event loop, from pool_collect, and
+     * takes ownership of the job. */
     void (*finish)(struct pool_job *job);
-    /* Called instead of `finish` if the pool is freed first. */
+    /* Cleanup callback of a thread pool job, called instead of the completion callback `finish` if
+     * the pool is freed first. */
     void (*drop)(struct pool_job *job);
 };
 
@@ -24,11 +26,12 @@ struct pool_job {
  * pool_collect. With `low_priority`, the threads run as SCHED_IDLE, so any other thread in the
  * process's session or control group preempts them. */
 struct pool *pool_new(unsigned threads, bool low_priority, void (*wake)(void *ctx), void *ctx);
-/* Waits for the running jobs, calls `drop` for every job that has not been finished, and frees the
- * pool. Accepts NULL. */
+/* Frees the thread pool after waiting for its running jobs. Every job whose completion callback has
+ * not run gets its cleanup callback `drop` instead. Accepts NULL. */
 void pool_free(struct pool *p);
 void pool_push(struct pool *p, struct pool_job *job);
-/* Calls `finish` for every job whose `run` has returned. */
+/* Runs, on the event loop, the completion callback `finish` of every job that a pool thread has
+ * completed. */
 void pool_collect(struct pool *p);
 
 #endif

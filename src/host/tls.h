@@ -9,8 +9,8 @@
 enum tls_role {
     TLS_NONE,
     TLS_ACCEPT_CLIENT, /* server side of a client connection */
-    /* Server side of a connection between nodes. Both ends present a server certificate signed by
-     * the CA. */
+    /* TLS role of the accepting side of a connection between cluster nodes. Both ends present a
+     * server certificate signed by the CA. */
     TLS_ACCEPT_NODE,
     TLS_CONNECT_NODE, /* client side of a connection between nodes */
 };
@@ -20,7 +20,8 @@ struct tls_context;
 /* Loads the certificate, key, CA and CRL files. On failure, returns NULL and writes the file and
  * the problem to `error`. */
 struct tls_context *tls_context_new(const struct host_tls *options, char *error, size_t error_size);
-/* Frees the context. Sessions created from it stay valid. Accepts NULL. */
+/* Frees a TLS context (the loaded certificates and settings). Sessions created from it stay valid.
+ * Accepts NULL. */
 void tls_context_free(struct tls_context *x);
 /* Returns the expiry time of the context's certificate in Unix seconds. */
 int64_t tls_context_expiry_s(const struct tls_context *x);
@@ -33,13 +34,15 @@ struct tls {
     struct bytes in;
     struct buf out;    /* ciphertext to send; the caller removes it */
     const char *error; /* reason for the last failure */
-    /* Common name of the remote certificate if certificates name users; otherwise empty. */
+    /* The common name in the remote end's certificate, if the server is configured to use it as the
+     * client's ACL user name; otherwise empty. */
     char cert_user[129];
     uint8_t role;
     bool certs_name_users;
 };
 
-/* TLS_WANT_INPUT means that the operation needs more bytes in tls.in. */
+/* The result of a TLS handshake or read. TLS_WANT_INPUT means that more ciphertext must arrive
+ * first. */
 enum tls_result { TLS_DONE, TLS_WANT_INPUT, TLS_CLOSED, TLS_FAILED };
 
 void tls_init(struct tls *t, struct tls_context *x, enum tls_role role);
@@ -48,10 +51,12 @@ enum tls_result tls_handshake(struct tls *t);
 /* Returns an upper bound on the bytes that OpenSSL has allocated for a long handshake message that
  * has not arrived in full, or 0 if the session is not waiting for such a message. */
 size_t tls_handshake_reserved(const struct tls *t);
-/* Frees the session but keeps `out`. Only tls_deinit may be called afterwards. */
+/* Frees a TLS session's OpenSSL state but keeps its unsent ciphertext (`out`). Only tls_deinit may
+ * be called afterwards. */
 void tls_abandon(struct tls *t);
-/* Decrypts all complete records in t->in and appends the plaintext to `plain`. Never returns
- * TLS_DONE. */
+/* Decrypts all complete TLS records in the session's received bytes (t->in) and appends the
+ * plaintext to `plain`. Never returns TLS_DONE: success is TLS_WANT_INPUT, because all input was
+ * used. */
 enum tls_result tls_read(struct tls *t, struct buf *plain);
 /* Encrypts `plain` and appends it to t->out. On failure, returns false and sets t->error. */
 bool tls_write(struct tls *t, struct bytes plain);

@@ -33,7 +33,8 @@
 
 #define AGGREGATE_EXACT_MAX 65536
 #define AGGREGATE_CELLS_MAX 3
-/* GREP returns at most this many bytes of each matching value. */
+/* A job's built-in GREP query (a text search) returns at most this many bytes of each matching
+ * value. */
 #define AGGREGATE_EXCERPT_MAX 256
 
 struct aggregate;
@@ -44,37 +45,42 @@ enum aggregate_result {
     AGGREGATE_E_FULL     /* The query's state exceeds `memory_max`. */
 };
 
-/* Creates the state of the query in `spec`, whose kind must be JOB_KIND_QUERY. Copies the parts of
- * `spec` that it needs. `memory_max` is in bytes. Free the result with aggregate_free(). */
+/* Creates the running state of a job's built-in query (COUNT, SUM, TOP and so on). `spec` is the
+ * job's specification, whose kind must be JOB_KIND_QUERY; the needed parts are copied. `memory_max`
+ * limits the state, in bytes. Free the result with aggregate_free(). */
 struct aggregate *aggregate_new(const struct job_spec *spec, size_t memory_max);
 void aggregate_free(struct aggregate *a);
 
-/* Adds one input record to the query's state. The caller must filter out records that the job does
- * not select (job_spec_matches()). After any result other than AGGREGATE_OK, the only valid call is
- * aggregate_free(). */
+/* Adds one input record (a Redis key with its value) to the running state of a built-in query. The
+ * caller must filter out keys that the job does not select (job_spec_matches()). After an error,
+ * the only valid call is aggregate_free(). */
 enum aggregate_result aggregate_feed(struct aggregate *a, const struct record *r);
 
-/* Appends to `out` the share of the partial result that belongs to reduce partition `partition` of
- * `partitions`. GROUP and JOIN spread their state over the partitions by hash. All other queries
- * use only partition 0 and append nothing for the others. */
+/* Serializes a map task's partial query result for one reduce task, number `partition` of
+ * `partitions`, and appends it to `out`. GROUP and JOIN queries spread their state over the reduce
+ * tasks by hash. All other queries send everything to reduce task 0 and append nothing for the
+ * others. */
 void aggregate_encode(const struct aggregate *a, uint32_t partition, uint32_t partitions,
                       struct buf *out);
-/* Merges a partial result into `a`. The partial result must come from aggregate_encode() for the
- * same query. */
+/* Merges a map task's partial query result into the query state `a`. The partial result must come
+ * from aggregate_encode() for the same query. */
 enum aggregate_result aggregate_merge(struct aggregate *a, struct bytes partial);
 
 struct aggregate_row {
-    /* True if the row is a (name, value) note about the result, such as the count of skipped
-     * values. */
+    /* True if this line of a query's result is a (name, value) statistic, such as the count of
+     * skipped values, instead of data. */
     bool note;
     uint8_t count;
-    /* The cells are valid only until the sink callback returns. */
+    /* The columns of one line of a query's result. They are valid only until the callback that
+     * receives the line returns. */
     struct bytes cell[AGGREGATE_CELLS_MAX];
 };
 typedef void aggregate_sink(void *ctx, const struct aggregate_row *row);
 
-/* Passes the result rows to `sink` in order, followed by notes about the result: `records` and,
- * where they apply, `skipped`, `values`, `method` and `width`. */
+/* Finishes a built-in query and passes each line of its result to the callback `sink`, in order.
+ * Statistics about the result follow: the number of input records and, where they apply, the
+ * numbers of skipped and used values, the method (exact or estimated) and the histogram's bucket
+ * width. */
 void aggregate_finish(struct aggregate *a, aggregate_sink *sink, void *ctx);
 
 #endif

@@ -11,8 +11,8 @@
 struct numbers {
     uint64_t count;
     __int128 integer_sum; /* Exact sum of the integer values. */
-    /* Sum of the other values, and its accumulated rounding error (compensated summation, Neumaier
-     * 1974). */
+    /* The sum of the non-integer values, and its accumulated rounding error (compensated summation,
+     * Neumaier 1974). */
     double float_sum, compensation;
     double min, max;
 };
@@ -31,7 +31,8 @@ void numbers_get(struct numbers *n, struct reader *r);
 /* A hash table that interns byte strings: each distinct string gets an index 0, 1, ... in insertion
  * order. A zeroed struct is an empty table. */
 struct key_table {
-    /* Open-addressing slots. Each holds an entry's index + 1, or 0 if it is free. */
+    /* The hash table's open-addressing array. Each element holds an entry's index + 1, or 0 if it
+     * is free. */
     uint32_t *slot;
     uint32_t mask; /* Number of slots - 1, or 0 before the first insertion. */
     struct key_table_entry {
@@ -42,30 +43,35 @@ struct key_table {
     struct buf text;
 };
 void key_table_deinit(struct key_table *t);
-/* Returns the index of `key`, after inserting a copy if the key is new. */
+/* Returns the index of the string `key` in the interning table, after inserting a copy if the
+ * string is new. */
 uint32_t key_table_add(struct key_table *t, struct bytes key);
 struct bytes key_table_key(const struct key_table *t, uint32_t index);
 size_t key_table_memory(const struct key_table *t);
-/* Returns an array of all entry indices, sorted by their strings. The caller frees it. */
+/* Returns an array with the indices of all strings in the interning table, sorted by string. The
+ * caller frees it. */
 uint32_t *key_table_sorted(const struct key_table *t);
 
 struct agg_kind {
     bool partitioned;
     size_t state_size;
     void (*deinit)(struct aggregate *a);
-    /* A query implements one of three input callbacks: `record` receives each whole record,
-     * `number` each numeric value, and `value` each value of any kind. */
-    /* Returns false if the record is malformed. */
+    /* Each built-in query implements one of three input callbacks: `record` receives each Redis key
+     * with its whole value, `number` each numeric value, and `value` each value of any kind. */
+    /* Callback that adds one input record (a Redis key with its value) to the query's state.
+     * Returns false if the record is malformed. */
     bool (*record)(struct aggregate *a, const struct record *r);
     void (*number)(struct aggregate *a, const struct record *r, const struct record_item *item,
                    const struct number *v);
     void (*value)(struct aggregate *a, const struct record *r, const struct record_item *item);
     void (*encode)(const struct aggregate *a, uint32_t partition, uint32_t partitions,
                    struct buf *out);
-    /* Sets r->bad if the partial result is malformed. */
+    /* Callback that reads a map task's partial query result from `r` and merges it into the query's
+     * state. Sets r->bad if the input is malformed. */
     void (*merge)(struct aggregate *a, struct reader *r);
     void (*finish)(struct aggregate *a);
-    /* Returns the size of the state in bytes. NULL if the state has a fixed upper bound. */
+    /* Callback that returns the memory used by the query's state, in bytes. NULL for a query whose
+     * state has a fixed upper bound. */
     size_t (*memory)(const struct aggregate *a);
 };
 
@@ -84,9 +90,9 @@ struct aggregate {
     void *sink_ctx;
 };
 
-/* agg_numbers_of() calls `fn` for each numeric value of the record that the query's FIELD clause
- * selects. If `fn` is NULL, it calls the query's `number` callback instead. It returns false if the
- * record is malformed. */
+/* agg_numbers_of() calls `fn` for each numeric value of an input record (a Redis key with its
+ * value) that the query's FIELD clause selects. If `fn` is NULL, it calls the query's own callback
+ * for numbers instead. It returns false if the record is malformed. */
 typedef void agg_number_fn(void *ctx, const struct number *v);
 bool agg_numbers_of(struct aggregate *a, const struct record *r, agg_number_fn *fn, void *ctx);
 bool agg_item_selected(const struct aggregate *a, const struct record *r,

@@ -11,7 +11,8 @@
 
 #include "job/task_run.h"
 
-/* The caller may feed this many bytes whenever task_engine_can_feed() is true. */
+/* The number of input bytes that the caller may pass to a running map or reduce task each time that
+ * task_engine_can_feed() returns true. */
 #define TASK_ENGINE_PIECE (256u << 10)
 
 struct task_engine;
@@ -20,21 +21,22 @@ struct fork_server; /* Defined in job/fork_server.h. */
 struct task_engine_options {
     const struct job_spec *spec; /* Borrowed until task_engine_free(). */
     struct worker_task task;
-    /* Starts the worker process for Lua code. If NULL, Lua runs in this process. */
+    /* The helper process that forks a sandboxed worker process for the task's Lua code. If NULL,
+     * Lua runs in this process. */
     struct fork_server *fork_server;
     const char *dir; /* Directory for the spill file. If NULL, the task cannot spill to disk. */
     task_out *out;
     void *ctx;
 };
 
-/* Creates an engine and starts the task. Never returns NULL: the first task_engine_pump() reports a
- * failure to start. */
+/* Creates an engine (the executor of one map or reduce task) and starts the task. Never returns
+ * NULL: the first task_engine_pump() reports a failure to start. */
 struct task_engine *task_engine_new(const struct task_engine_options *o);
-/* Frees the engine and kills its worker process, if it has one. */
+/* Frees the executor of a map or reduce task, and kills the task's worker process if it has one. */
 void task_engine_free(struct task_engine *e);
 
-/* Returns true if the engine accepts more input now. Otherwise call task_engine_pump() to let the
- * worker drain its queue. */
+/* Returns true if the running map or reduce task accepts more input now. Otherwise call
+ * task_engine_pump(), so that the task's worker process can consume its queued input. */
 bool task_engine_can_feed(const struct task_engine *e);
 /* Feeds one record (a key and its value) to a map task. A large collection is split into parts
  * before it is sent to a worker process. A string over 64 MiB fails a Lua task. */
@@ -45,13 +47,15 @@ void task_engine_feed(struct task_engine *e, struct bytes piece);
 void task_engine_end(struct task_engine *e); /* Signals the end of input. */
 
 enum task_engine_state { TASK_ENGINE_RUNS, TASK_ENGINE_DONE, TASK_ENGINE_FAILED };
-/* Advances the task and returns its state. May pass output to the `out` callback. Waits at most
- * `wait_ms` for the worker process. */
+/* Lets a map or reduce task make progress, and returns whether it is running, done or failed. May
+ * pass output to the task's output callback. Waits at most `wait_ms` for the task's worker
+ * process. */
 enum task_engine_state task_engine_pump(struct task_engine *e, int wait_ms);
 
-/* Returns a one-line error message after TASK_ENGINE_FAILED. */
+/* Returns the one-line error message of a map or reduce task that has failed. */
 const char *task_engine_error(const struct task_engine *e);
-/* Returns the task's input and output counters. Those of a worker process can be one second old. */
+/* Returns how many records and bytes the task has read and emitted. If the task runs in a worker
+ * process, the counts can be one second old. */
 struct task_counts task_engine_counts(const struct task_engine *e);
 
 #endif

@@ -14,12 +14,15 @@
 
 struct fork_server;
 
-/* When `program` is started with this as its only argument, it must call fork_server_main(). */
+/* The command-line argument that starts the executable as the fork server (the helper process that
+ * forks job workers). Given only this argument, the program must call fork_server_main(). */
 #define FORK_SERVER_ARGUMENT "job-nursery"
-/* Creates the handle without starting the server process. `program` is the path of the executable,
- * borrowed until fork_server_free(). */
+/* Creates a handle for the fork server (the helper process that forks job workers), without
+ * starting that process yet. `program` is the path of the executable, borrowed until
+ * fork_server_free(). */
 struct fork_server *fork_server_new(const char *program);
-/* Kills the server process, but not the workers that it started. Accepts NULL. */
+/* Kills the fork server process and frees its handle. The worker processes that it forked keep
+ * running. Accepts NULL. */
 void fork_server_free(struct fork_server *n);
 /* Starts a worker process that inherits `socket_fd` as WORKER_FD and `spill_fd` (-1 for none) as
  * WORKER_SPILL_FD. The caller still owns both descriptors. Thread-safe; typically blocks for about

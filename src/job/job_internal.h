@@ -13,15 +13,16 @@ struct job_step_ctx {
 
 void job_emit(struct job_step_ctx *t, struct job_effect fx);
 
-/* Assigns waiting tasks to nodes with free worker slots, and emits a JOB_FX_START effect for each.
- * Also starts second attempts of unusually slow tasks. */
+/* Assigns a job's waiting tasks to nodes with spare capacity, and emits a start request
+ * (JOB_FX_START) for each. Also starts a backup copy of each unusually slow task. */
 void job_schedule(struct job_step_ctx *t);
-/* Marks the attempt in `task->run[r]` as ended and frees its worker slot. Does not stop the worker:
- * use job_run_kill() if the worker may still be running. */
+/* Marks running attempt (execution) number `r` of a task as ended, so that its node has capacity
+ * for another task. Does not stop the worker process: use job_run_kill() if it may still be
+ * running. */
 void job_run_end(struct job *j, struct job_task *task, int r);
 void job_run_kill(struct job_step_ctx *t, uint32_t task, int r);
-/* Records the duration of a finished attempt. The scheduler uses the median duration to detect slow
- * tasks. */
+/* Records how long a finished execution of a task took. The scheduler uses the median duration to
+ * detect slow tasks. */
 void job_add_duration(struct job *j, int64_t ms);
 struct job_node *job_node_find(struct job *j, uint32_t id);
 

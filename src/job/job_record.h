@@ -23,12 +23,13 @@
 
 #define JOB_RECORD_VERSION 1
 
-/* Appends the job's persistent record to `out`. A task in state JOB_TASK_REPORTED is encoded as
- * done, because writing the record is the step that makes its completion durable. */
+/* Serializes the job's persistent state (the job record) and appends it to `out`. A task whose
+ * completion was reported but is not stored yet is encoded as done, because writing this record
+ * makes the completion durable. */
 void job_record_encode(const struct job *j, struct buf *out);
 
-/* A summary of a job record without its per-task entries. It is enough to list jobs and to reject
- * writes from an outdated owner. */
+/* A summary of a job's persistent state, without the per-task entries. It is enough to list jobs
+ * and to reject writes from a node that has been replaced as the job's scheduler. */
 struct job_record_head {
     uint8_t phase;
     bool dropped;
@@ -42,10 +43,11 @@ struct job_record_head {
  * false if the record is corrupt or has an unknown version. */
 bool job_record_peek(struct bytes record, struct job_record_head *head);
 
-/* Restores a job's state from its record when a new owner takes over. First call job_init() on `j`
- * with the job's options and an epoch higher than the record's. Afterwards send JOB_EV_BEGIN. Tasks
- * that were running become waiting. Returns false if the record is corrupt or its tasks do not fit
- * the task array; the caller must then discard `j`. */
+/* Restores a job's state from its stored record when a new node takes over scheduling the job.
+ * First call job_init() on `j` with the job's options and an epoch (the scheduler's term number)
+ * higher than the record's. Afterwards send JOB_EV_BEGIN. Tasks that were running become waiting.
+ * Returns false if the record is corrupt or its tasks do not fit the task array; the caller must
+ * then discard `j`. */
 bool job_record_decode(struct job *j, struct bytes record);
 
 #endif

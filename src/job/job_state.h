@@ -42,20 +42,24 @@
 #define JOB_RUNS_MAX    2 /* Maximum number of concurrent attempts of one task. */
 /* A failed task is retried this many times before the job fails. */
 #define JOB_RETRIES 4
-/* An attempt fails if the owner receives no report about it for this long. */
+/* A running task counts as failed if the node that schedules the job receives no progress report
+ * about it for this long. */
 #define JOB_ATTEMPT_TIMEOUT_MS 30000
 /* The job fails if all nodes that have a map task's input stay down for this long. */
 #define JOB_STRANDED_MS   30000
 #define JOB_PUBLISH_TRIES 8 /* Retries of a publication that failed for a transient reason. */
-/* Delay before retrying a failed snapshot, record write, publication or cleanup. */
+/* Delay before a job retries a failed step: creating its database snapshot, saving its state,
+ * committing its result or deleting its temporary data. */
 #define JOB_BACKOFF_MS 500
 #define JOB_ERROR_MAX  200
-/* A task gets a speculative second attempt if it runs this many times longer than the median
+/* A task gets a backup execution on another node if it runs this many times longer than the median
  * task. */
 #define JOB_SPECULATE_MULT 3
-/* Speculative attempts start only when more than this percentage of the phase's tasks is done. */
+/* Backup executions of slow tasks start only when more than this percentage of the tasks in the
+ * current phase (map or reduce) is done. */
 #define JOB_SPECULATE_PCT 75
-/* A task that has run for less than this never gets a speculative attempt. */
+/* A task that has run for less than this time never counts as slow, so it gets no backup execution
+ * on another node. */
 #define JOB_SPECULATE_MS 2000
 
 enum job_phase {
@@ -72,12 +76,13 @@ enum job_phase {
 enum job_task_state {
     JOB_TASK_WAITING,
     JOB_TASK_RUNNING,
-    JOB_TASK_REPORTED, /* An attempt has finished, but no written job record contains that yet. */
+    /* The task has finished, but the job's stored state does not show that yet. */
+    JOB_TASK_REPORTED,
     JOB_TASK_DONE
 };
 
-/* Identifies one execution of a task: the epoch of the owner that started it, and a per-task
- * sequence number within that epoch. */
+/* Identifies one attempt (execution) of a task: the epoch (term number) of the scheduling node that
+ * started it, and a per-task sequence number within that epoch. */
 struct job_attempt {
     uint64_t epoch;
     uint32_t number;
@@ -94,14 +99,18 @@ struct job_run { /* A running attempt of a task. */
 struct job_task {
     uint8_t state;
     uint8_t failures;
-    /* Number of attempts started in this epoch, which is also the latest attempt's number. */
+    /* How many executions of this task the job's current scheduling node has started. This is also
+     * the sequence number of the latest one. */
     uint32_t started;
-    /* In state REPORTED: the revision of the first job record that lists the task as done. */
+    /* For a task whose completion is not durable yet: the first revision of the job's stored state
+     * that will list the task as done. */
     uint64_t in_revision;
     uint32_t avoid; /* The node where the task last failed, or 0. */
-    /* The attempt whose output counts. Valid in states REPORTED and DONE. */
+    /* The execution of this task whose output the job uses, normally the first to finish. Valid
+     * only once the task has finished. */
     struct job_attempt winner;
-    /* The node that ran the winning attempt, and that stores the output if this is a map task. */
+    /* The node that ran the execution of this task whose output the job uses. For a map task, that
+     * node also stores the output. */
     uint32_t winner_node;
     uint64_t records, bytes; /* The counters that the winning attempt reported. */
     struct job_run run[JOB_RUNS_MAX];
@@ -115,7 +124,7 @@ struct job_task {
 
 struct job_node {
     uint32_t id; /* The node id; never 0. */
-    /* How many attempts of this job the node may run at once, and how many it is running. */
+    /* How many tasks of this job the node may run at once, and how many it is running. */
     uint16_t slots, busy;
     bool up;
 };
@@ -130,7 +139,8 @@ struct job {
     uint32_t node_capacity, nodes;
 
     uint64_t epoch;
-    /* The version of the job record that this owner read when it took over; 0 if there was none. */
+    /* The version (epoch and revision) of the job's stored state that this node read when it took
+     * over scheduling the job; 0 if there was none. */
     uint64_t base_epoch, base_revision;
     uint64_t revision;    /* The revision of the most recently requested record write. */
     uint64_t snapshot;    /* The id of the database snapshot that the job reads, or 0. */
@@ -144,7 +154,8 @@ struct job {
     bool begun;
     bool finished; /* JOB_FX_FINISHED has been emitted, and further events are ignored. */
     bool dropped;  /* The job has ended, and its temporary output and snapshot have been deleted. */
-    /* Cancellation was requested. It takes effect only if a publication in progress fails. */
+    /* A client has requested cancellation of the job. If the transaction that commits the job's
+     * result is already running, the job is cancelled only if that transaction fails. */
     bool cancelling;
     bool dirty;             /* The state has changes that no record write includes yet. */
     bool writing;           /* A record write is in flight. */
@@ -152,23 +163,23 @@ struct job {
     bool publishing;        /* The transaction that publishes the result is in flight. */
     bool dropping;          /* The job's temporary output is being deleted. */
     bool republish; /* The outcome of the last publication is unknown, so it must be sent again. */
-    /* After a failure, no snapshot, record write, publication or cleanup starts before this
-     * time. */
+    /* After a failure, the job waits until this time before it creates its snapshot, saves its
+     * state, commits its result or deletes its temporary data. */
     int64_t retry_at_ms;
-    /* True while all nodes that could run some waiting map task are down. `stranded_ms` is the time
-     * when that began. */
+    /* True while all nodes that have the input of some waiting map task are down. `stranded_ms` is
+     * the time when that outage began. */
     bool stranded;
     int64_t stranded_ms;
     uint8_t snapshot_failures, publish_failures;
     uint8_t writing_phase;     /* The phase in the most recently requested record write. */
     uint8_t written_phase;     /* The phase in the latest record whose write was confirmed. */
     uint64_t written_revision; /* The revision of the latest record whose write was confirmed. */
-    /* The numbers of tasks that a written record lists as done. */
+    /* How many map tasks and reduce tasks the job's durably stored state lists as done. */
     uint32_t maps_done, reduces_done;
     uint16_t error_size;
     char error[JOB_ERROR_MAX];
-    /* Histogram of the run times of this phase's finished attempts, with eight buckets per power of
-     * two. */
+    /* Histogram of the run times of finished tasks in the current phase (map or reduce), with eight
+     * buckets per power of two. Its median is used to detect slow tasks. */
     uint32_t durations[256];
     uint32_t duration_count;
 };
@@ -176,39 +187,46 @@ struct job {
 /* Inputs to the job state machine. Each comment names the fields of struct job_event that the event
  * uses. */
 enum job_event_type {
-    /* Starts the state machine. Send it once, after job_init() and any job_record_decode(). */
+    /* Event that starts the job's state machine. Send it once, after job_init() and any
+     * job_record_decode(). */
     JOB_EV_BEGIN,
-    /* The database snapshot with id `snapshot` is ready. Call job_set_maps() before sending this
-     * event. */
+    /* Event: the database snapshot that the job will read is ready, and has the id `snapshot`. Call
+     * job_set_maps() before sending this event. */
     JOB_EV_SNAPSHOT_CREATED,
     /* The database snapshot could not be created; `text` has the reason. */
     JOB_EV_SNAPSHOT_FAILED,
-    /* The job record with `revision`, requested by JOB_FX_WRITE, is durably replicated. */
+    /* Event: the requested write of the job's persistent state, with revision number `revision`, is
+     * durably replicated. */
     JOB_EV_WRITTEN,
-    /* The outcome of the record write is unknown, for example after a timeout. */
+    /* Event: the write of the job's persistent state may or may not have succeeded, for example
+     * after a timeout. */
     JOB_EV_WRITE_UNKNOWN,
-    /* This node no longer owns the job: a write or publication found another owner's record, or the
-     * node lost its lease. */
+    /* Event: this node must stop scheduling the job, because it has lost its lease or has found
+     * that another node has written the job's stored state. */
     JOB_EV_DEPOSED,
-    /* `attempt` of `task` is running and has processed `records` and `bytes` so far. */
+    /* Event: a progress report. Execution `attempt` of task `task` is running and has processed
+     * `records` input records and `bytes` bytes so far. */
     JOB_EV_PROGRESS,
-    /* `attempt` of `task` has finished and its output is complete. `records` and `bytes` are its
-     * final counters. */
+    /* Event: execution `attempt` of task `task` has finished and its output is complete. `records`
+     * and `bytes` are the totals that it processed. */
     JOB_EV_TASK_DONE,
     JOB_EV_TASK_FAILED, /* `attempt` of `task` has failed; `text` has the reason. */
-    /* `attempt` of `task` cannot run, because its node lacks the snapshot or the slot range. */
+    /* Event: execution `attempt` of task `task` cannot run, because its node lacks the job's
+     * database snapshot or the task's range of hash slots. */
     JOB_EV_TASK_UNFIT,
-    /* `attempt` of the reduce task `task` found that the output of attempt `winner` of the map task
-     * `input` is lost. */
+    /* Event: a reduce task (`task`, execution `attempt`) cannot fetch the output of a map task
+     * (`input`, execution `winner`), because that output is lost. The map task must run again. */
     JOB_EV_INPUT_LOST,
     JOB_EV_NODE_UP, /* `node` is available and can run `slots` attempts at once. */
-    /* `node` is unreachable or has restarted. Its running attempts and its map outputs are lost. */
+    /* Event: node `node` is unreachable or has restarted. The tasks that it was running and the map
+     * output that it stored are lost. */
     JOB_EV_NODE_LOST,
-    /* The publishing transaction has committed, so the job record is now in phase DONE. */
+    /* Event: the transaction that makes the job's result visible has committed, so the job's stored
+     * state now shows the job as done. */
     JOB_EV_PUBLISHED,
     JOB_EV_PUBLISH_UNKNOWN, /* The outcome of the publishing transaction is unknown. */
-    /* The publishing transaction definitely did not commit. `text` has the reason, and `retry` is
-     * true if it is transient. */
+    /* Event: the transaction that makes the job's result visible definitely did not commit. `text`
+     * has the reason, and `retry` is true if the failure is transient. */
     JOB_EV_PUBLISH_FAILED,
     JOB_EV_DROPPED,
     JOB_EV_DROP_FAILED,
@@ -229,22 +247,27 @@ struct job_event {
 
 /* Actions that the job state machine requests from its caller. */
 enum job_effect_type {
-    /* Notify every node to kill this job's attempts that owners with a lower epoch started. */
+    /* Action for the caller: notify every node to kill the tasks of this job that were started by
+     * earlier, replaced scheduling nodes. */
     JOB_FX_FENCE,
-    /* Create a database snapshot, call job_set_maps(), and then send JOB_EV_SNAPSHOT_CREATED. */
+    /* Action for the caller: create the database snapshot that the job will read, set the number of
+     * map tasks with job_set_maps(), and then send JOB_EV_SNAPSHOT_CREATED. */
     JOB_FX_SNAPSHOT,
     JOB_FX_START, /* Start `attempt` of `task` on `node`. */
-    /* Kill `attempt` of `task` on `node`. The state machine expects no event in response. */
+    /* Action for the caller: kill execution `attempt` of task `task` on node `node`. The state
+     * machine expects no event in response. */
     JOB_FX_KILL,
-    /* Encode the job record immediately (job_record.h) and write it as (epoch, `revision`).
-     * `base_epoch` and `base_revision` identify the earlier owner's record that it may replace. */
+    /* Action for the caller: serialize the job's state immediately (job_record.h) and store it
+     * durably as revision `revision`. `base_epoch` and `base_revision` identify the version,
+     * written by the job's previous scheduling node, that this write may replace. */
     JOB_FX_WRITE,
-    /* Publish the result in one transaction. If the stored job record has this epoch and
-     * `revision`, write the winning reduce attempts' output and the record as encoded now (DONE,
-     * revision + 1). If that DONE record is already stored, send JOB_EV_PUBLISHED. */
+    /* Action for the caller: make the job's result visible in one transaction. The transaction
+     * checks that the job's stored state is still this node's revision `revision`. It then writes
+     * the output of the reduce tasks, and the state as encoded now (phase DONE, revision + 1). If
+     * that final state is already stored, send JOB_EV_PUBLISHED. */
     JOB_FX_PUBLISH,
-    /* Delete the job's map outputs, its temporary reduce output and its snapshot. Keep a snapshot
-     * that the user supplied. */
+    /* Action for the caller, after the job has ended: delete its map output, its temporary reduce
+     * output and its database snapshot. Keep a snapshot that the user supplied. */
     JOB_FX_DROP,
     JOB_FX_FINISHED /* The last effect of a job. The caller may now free the state machine. */
 };
@@ -258,13 +281,14 @@ struct job_effect {
 typedef void job_sink(void *ctx, const struct job_effect *fx);
 
 struct job_options {
-    /* This owner's epoch, which must be higher than that of every earlier owner of the job. */
+    /* The epoch (term number) of this node as the job's scheduler. It must be higher than that of
+     * every node that scheduled the job before. */
     uint64_t epoch;
     int64_t submitted_ms;
     int64_t limit_ms; /* Limit on the job's total run time under all owners; 0 means unlimited. */
     uint32_t reduces; /* The number of reduce tasks; at least 1. */
-    /* For a `TASKS n` job, the number n of map tasks; such a job reads no keys. 0 for a job that
-     * reads a database snapshot. */
+    /* For a job submitted with `TASKS n`, which runs n computations and reads no keys: the number
+     * n. 0 for a job that reads a database snapshot. */
     uint32_t task_count;
 };
 
@@ -274,21 +298,21 @@ struct job_options {
 void job_init(struct job *j, const struct job_options *o, struct job_task *task,
               uint32_t task_capacity, struct job_node *node, uint32_t node_capacity);
 
-/* Sets the number of map tasks and resets all tasks. Call it before sending
- * JOB_EV_SNAPSHOT_CREATED, and then call job_set_holders() for each map task. Returns false, and
- * changes nothing, if the tasks do not fit the task array. */
+/* Sets the job's number of map tasks and resets all tasks. Call it before reporting that the job's
+ * snapshot is ready (JOB_EV_SNAPSHOT_CREATED), and then set each map task's eligible nodes with
+ * job_set_holders(). Returns false, and changes nothing, if the tasks do not fit the task array. */
 bool job_set_maps(struct job *j, uint32_t count);
 /* Sets the nodes that have a replica of a map task's slot range, with followers first and the
  * leader last. For a reduce task, sets the preferred nodes. Nodes beyond the first JOB_HOLDERS_MAX
  * are ignored. */
 void job_set_holders(struct job *j, uint32_t task, const uint32_t *node, uint32_t count);
 
-/* Applies one event to the job, and calls `sink` synchronously for each resulting effect, in
- * order. */
+/* Applies one event to the job's state machine, and calls `sink` synchronously for each action that
+ * the caller must perform as a result, in order. */
 void job_step(struct job *j, const struct job_event *ev, job_sink *sink, void *ctx);
 
-/* Asserts those of the invariants J1 to J6 that can be checked from the job's current state
- * alone. */
+/* Asserts that the job's state is consistent. Checks those invariants from the top of this file (J1
+ * to J6) that need only the current state. */
 void job_check(const struct job *j);
 
 static inline bool job_is_map(const struct job *j, uint32_t task)

@@ -39,8 +39,8 @@ typedef bool lua_task_out(void *ctx, uint32_t partition, struct bytes key, struc
 struct lua_task_options {
     const struct job_spec *spec; /* Borrowed until lua_task_free(). */
     bool reduces;
-    /* The task's number within its phase, and the attempt's number. Both appear in error messages,
-     * and `task` seeds math.random. */
+    /* The task's index among the job's map tasks or reduce tasks, and the number of this attempt to
+     * run it. Both appear in error messages, and the task's index seeds math.random. */
     uint32_t task, attempt;
     uint32_t partitions; /* The number of partitions of a map task's output. */
     size_t memory_max;   /* In bytes. Lua and the sorter each get half. */
@@ -53,16 +53,19 @@ struct lua_task_options {
 /* The functions below that return bool return false on error. lua_task_error() then returns a
  * message with the Lua function, line, key (if any), task and attempt, and the task can only be
  * freed. */
-/* Loads and runs the job's Lua source. Check lua_task_error() afterwards. */
+/* Creates a map or reduce task, and runs the job's Lua source so that it defines the user's
+ * functions. Check lua_task_error() afterwards. */
 struct lua_task *lua_task_new(const struct lua_task_options *o);
 void lua_task_free(struct lua_task *t);
 /* Calls the user's map function on one input record. */
 bool lua_task_record(struct lua_task *t, const struct record *r);
 /* Adds one key-value pair to the input of a reduce task. */
 bool lua_task_pair(struct lua_task *t, struct bytes key, struct bytes value);
-/* Calls the user's task(i, n, emit) function with n = `count`. */
+/* Runs one task of a job that reads no keys: calls the user's Lua function task(i, n, emit), where
+ * i is this task's index and n is `count`, the number of tasks. */
 bool lua_task_number(struct lua_task *t, uint32_t count);
-/* Ends the input, runs combine or reduce, and passes all output to the `out` callback. */
+/* Ends the task's input, runs the user's combine or reduce function over the sorted pairs, and
+ * passes all output to the task's output callback. */
 bool lua_task_end(struct lua_task *t);
 /* Returns the error message, or NULL if the task has not failed. */
 const char *lua_task_error(const struct lua_task *t);

@@ -20,20 +20,21 @@ struct job_output_options {
     uint64_t bytes_max; /* The task fails if its output exceeds this size. */
 };
 
-/* Creates an empty output with a reference count of 1. */
+/* Creates an empty store for the output of one map or reduce task, with a reference count of 1. */
 struct job_output *job_output_new(const struct job_output_options *o);
 struct job_output *job_output_retain(struct job_output *o);
 /* Drops one reference, and frees the output with the last one. Accepts NULL. */
 void job_output_release(struct job_output *o);
 
 task_out job_output_put; /* A task_out callback that appends pairs to the output given as `ctx`. */
-/* Finishes writing. If the output exceeds its memory limit, writes the remainder to the temporary
- * file. On failure, returns false with a message in `error` (TASK_ERROR_MAX bytes). */
+/* Finishes writing a task's output. If the output exceeds its memory limit, writes the remainder to
+ * its temporary file. On failure, returns false with a message in `error` (TASK_ERROR_MAX
+ * bytes). */
 bool job_output_end(struct job_output *o, char *error);
 
-/* Appends to `out` up to `max` bytes of one partition, starting `offset` bytes into it. Sets `*end`
- * if the read reached the end of the partition. Returns false if reading the temporary file
- * fails. */
+/* Reads from one partition (the share for one reduce task) of a task's stored output: appends up to
+ * `max` bytes to `out`, starting `offset` bytes into the partition. Sets `*end` if the read reached
+ * the partition's end. Returns false if reading the temporary file fails. */
 bool job_output_read(const struct job_output *o, uint32_t partition, uint64_t offset, size_t max,
                      struct buf *out, bool *end);
 uint64_t job_output_bytes(const struct job_output *o);

@@ -19,9 +19,11 @@
 
 #include "base/buf.h"
 
-/* Maximum size of one frame. A job cannot read a larger string. */
+/* Maximum encoded size of one input record (a key with its value) of a map task. A job cannot read
+ * a larger Redis string. */
 #define RECORD_BYTES_MAX (64u << 20)
-/* When a collection's frame reaches this size, the collection continues in another frame. */
+/* A large Redis collection is passed to a map task in several records. When one record reaches this
+ * size, the collection continues in the next. */
 #define RECORD_PART_BYTES (1u << 20)
 
 enum record_type { RECORD_STRING, RECORD_HASH, RECORD_LIST, RECORD_SET, RECORD_ZSET, RECORD_TYPES };
@@ -65,15 +67,17 @@ struct record_writer {
     uint32_t count;
     uint8_t type;
 };
-/* Starts a record for a collection in `out`. Add items with record_put_item() and finish with
- * record_end(). Nothing else may write to `out` in between. */
+/* Starts encoding a Redis collection (hash, list, set or sorted set) into `out`, as an input record
+ * for a map task. Add elements with record_put_item() and finish with record_end(). Nothing else
+ * may write to `out` in between. */
 struct record_writer record_begin(struct buf *out, enum record_type type, struct bytes key,
                                   bool continuation);
-/* Appends one item to the collection record. Returns false, and appends nothing, if the frame would
- * exceed RECORD_BYTES_MAX. */
+/* Appends one element of a Redis collection to the record that is being encoded. Returns false, and
+ * appends nothing, if the record would exceed its maximum size (RECORD_BYTES_MAX). */
 bool record_put_item(struct record_writer *w, const struct record_item *item);
-/* Returns true if the frame has reached RECORD_PART_BYTES. The caller should then end it and begin
- * a continuation record for the same key. */
+/* Returns true if the record being encoded for a large collection is full (RECORD_PART_BYTES). The
+ * caller should then end it, and put the remaining elements into a further record for the same
+ * key. */
 static inline bool record_part_full(const struct record_writer *w)
 {
     return w->out->size - w->start >= RECORD_PART_BYTES;

@@ -7,14 +7,16 @@
 
 #include "base/buf.h"
 
-/* Maximum size in bytes of the commands generated from one payload. */
+/* Maximum size in bytes of the Redis commands that are generated from one RESTORE payload to
+ * recreate its value. */
 #define RESTORE_WORKER_OUTPUT_MAX (32u << 20)
 
 struct restore_worker;
 struct fork_server; /* Defined in job/fork_server.h. */
 
-/* Creates a parser that starts its worker processes through the fork server `n`. If `n` is NULL,
- * payloads are parsed in this process, as the simulator requires. */
+/* Creates a parser for RESTORE payloads. It parses in sandboxed worker processes, which the helper
+ * process `n` forks. If `n` is NULL, payloads are parsed in this process, as the simulator
+ * requires. */
 struct restore_worker *restore_worker_new(struct fork_server *n);
 /* Kills the worker process and frees the parser. Accepts NULL. */
 void restore_worker_free(struct restore_worker *u);

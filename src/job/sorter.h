@@ -29,7 +29,8 @@ struct sorter_options {
     /* Approximate limit in bytes on the pairs kept in memory. Values below 1 MiB are raised to 1
      * MiB. */
     size_t memory_max;
-    /* A read-write file for the sorter's exclusive use, or -1 to fail instead of spilling. */
+    /* The temporary file for sorted data that does not fit in memory. It must be readable, writable
+     * and used only by the sorter. If -1, the sort fails when memory is full. */
     int spill_fd;
     uint64_t spill_max;      /* Limit on the total bytes written to the spill file. */
     sorter_combine *combine; /* May be NULL. */

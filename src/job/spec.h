@@ -56,7 +56,8 @@ enum job_by { JOB_BY_NOTHING, JOB_BY_FIELD, JOB_BY_PART };
 
 struct job_query {
     uint8_t op;
-    /* For GROUP: the operation applied to each group, from JOB_OP_COUNT to JOB_OP_AVG. */
+    /* For a GROUP query (like SQL's GROUP BY): the aggregate computed for each group, which is
+     * COUNT, SUM, MIN, MAX or AVG. */
     uint8_t group_op;
     uint8_t by;
     uint32_t n;         /* The n of `TOP n` or of `BY PART n`. */
@@ -69,7 +70,7 @@ struct job_query {
 enum job_kind { JOB_KIND_LUA, JOB_KIND_QUERY, JOB_KIND_TASKS };
 
 struct job_limits {
-    /* Wall-clock limit of the whole job, and CPU time limit of one task attempt. */
+    /* Wall-clock limit of the whole job, and CPU time limit of one execution of a task. */
     uint64_t time_ms, cpu_ms;
     uint64_t memory, spill; /* Memory and temporary disk limits of one task attempt, in bytes. */
     uint64_t output;        /* Limit on the output of each reduce task, in bytes. */
@@ -79,15 +80,16 @@ struct job_spec {
     struct bytes name; /* Empty for JOB RUN. */
     uint8_t kind;
     struct job_query query; /* Valid if `kind` is JOB_KIND_QUERY. */
-    /* Lua sources. If `combine` or `reduce` is empty, the function of that name from the map source
-     * is used, if it exists. */
+    /* The Lua source code of the job's map, combine and reduce steps. If the combine or reduce
+     * source is empty, the function of that name in the map source is used, if it exists. */
     struct bytes map, combine, reduce;
-    /* The built-in operation of the COMBINE and REDUCE clauses, or JOB_OP_NONE. */
+    /* The built-in operation (such as SUM) that the job uses instead of Lua code for its combine
+     * step and its reduce step, or JOB_OP_NONE. */
     uint8_t combine_op, reduce_op;
     struct bytes match; /* Glob pattern of the keys to read; "*" by default. */
     uint8_t type; /* Restricts the input to one type: enum record_type + 1, or 0 for all types. */
-    /* If true, the result is written to keys that start with `prefix`. Otherwise it is returned as
-     * rows. */
+    /* If true, the job writes its result to Redis keys that start with `prefix`. Otherwise the
+     * client reads the result as a command's reply. */
     bool into;
     struct bytes prefix;
     uint32_t partitions; /* The number of reduce tasks, or 0 for the default. */
@@ -116,8 +118,9 @@ void job_spec_encode(const struct job_spec *s, struct buf *out);
  * version, or exceeds the limits that the parser enforces. */
 bool job_spec_decode(struct bytes data, struct job_spec *out);
 
-/* Returns true if the job reads this key, according to its TYPE and MATCH clauses and any JOIN
- * pattern. `type` is an enum record_type. */
+/* Returns true if the key is part of the job's input, according to the job's filters on data type
+ * (TYPE) and key pattern (MATCH, and a JOIN query's second pattern). `type` is the key's enum
+ * record_type. */
 bool job_spec_matches(const struct job_spec *s, struct bytes key, uint8_t type);
 
 const char *job_op_name(unsigned op);

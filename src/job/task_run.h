@@ -15,24 +15,26 @@
 
 #define TASK_ERROR_MAX 700
 #define TASK_INPUT_MAX (68u << 20) /* Maximum encoded size of one input pair, in bytes. */
-/* Output pairs are passed on in batches of up to this many bytes. A larger pair is passed on
- * alone. */
+/* A task passes its output key-value pairs to its output callback in batches of up to this many
+ * bytes. A larger pair is passed alone. */
 #define TASK_OUT_BYTES (64u << 10)
 
 struct task_run;
 
-/* Identifies a task attempt to the code that computes it. */
+/* Identifies one execution of a map or reduce task to the code that computes it. */
 struct worker_task {
-    /* The task's number among the job's maps or among its reduces, and the attempt's number. */
+    /* The task's index among the job's map tasks or among its reduce tasks, and the number of this
+     * attempt to run it. */
     uint32_t task, attempt;
     uint32_t tasks;      /* For JOB_KIND_TASKS: the total number of map tasks. */
     uint32_t partitions; /* The number of partitions of a map task's output. */
     bool reduces;
 };
 
-/* Receives a batch of complete, encoded output pairs. Partitions arrive in ascending order, and
- * `pairs` is valid only during the call. To fail the task, write a message of at most
- * TASK_ERROR_MAX bytes to `error` and return false. */
+/* Callback that receives a batch of a task's encoded output key-value pairs, all for one partition
+ * (one reduce task's share). Partitions arrive in ascending order, and `pairs` is valid only during
+ * the call. To fail the task, write a message of at most TASK_ERROR_MAX bytes to `error` and return
+ * false. */
 typedef bool task_out(void *ctx, uint32_t partition, struct bytes pairs, char *error);
 
 struct task_run_options {
@@ -57,7 +59,8 @@ bool task_run_record(struct task_run *t, const struct record *r);
 /* Feeds the next bytes of the encoded input stream: records for a map task, pairs for a reduce
  * task. A piece may end in the middle of a record or pair. */
 bool task_run_feed(struct task_run *t, struct bytes piece);
-/* Ends the input, finishes the computation and emits the remaining output. */
+/* Ends the input of a map or reduce task, finishes its computation and emits its remaining
+ * output. */
 bool task_run_end(struct task_run *t);
 /* Returns the error message, or NULL if the task has not failed. */
 const char *task_run_error(const struct task_run *t);

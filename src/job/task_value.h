@@ -25,18 +25,19 @@ enum task_value_kind {
 struct task_value {
     uint8_t kind;
     double number;
-    /* For strings, partial results and rows: the bytes after the kind. Points into the decoded
-     * data. */
+    /* The payload of a value that a task emitted, if it is a string or a built-in query's partial
+     * or final result. Excludes the leading type byte, and points into the decoded buffer. */
     struct bytes bytes;
 };
 
-/* Decodes one value of a pair. Returns false if `data` is not a valid encoding. */
+/* Decodes the value of a key-value pair that a job's task emitted. Returns false if `data` is not a
+ * valid encoding. */
 bool task_value_get(struct bytes data, struct task_value *out);
 void task_value_put_number(struct buf *out, double v);
 void task_value_put_string(struct buf *out, uint8_t kind, struct bytes s);
-/* Returns the value as text, in the form that a Redis client would write: integers have no
- * exponent. For a query's result row, returns the second cell. `text` is a 40-byte buffer that the
- * result may point into. */
+/* Formats a value that a job's task emitted as text, as a Redis client would write it: integers
+ * have no exponent. For a line of a built-in query's result, returns the second column. `text` is a
+ * 40-byte buffer that the result may point into. */
 struct bytes task_value_text(const struct task_value *v, char *text);
 
 #endif

@@ -59,7 +59,8 @@ struct fork_server; /* Defined in job/fork_server.h. */
 
 struct worker_options {
     struct fork_server *fork_server; /* The fork server that creates the worker process. */
-    /* A file from worker_spill_open(), or -1. The caller still owns it and may close it after
+    /* The temporary file for the worker's data that does not fit in memory (from
+     * worker_spill_open()), or -1. The caller still owns it and may close it after
      * worker_spawn(). */
     int spill_fd;
 };
@@ -68,8 +69,8 @@ struct worker_options {
  * Returns the descriptor, or -1 with errno set. */
 int worker_spill_open(const char *dir);
 
-/* Starts a worker process and queues its START frame. On failure, returns NULL with a message in
- * `error` (WORKER_ERROR_MAX bytes). */
+/* Starts a sandboxed worker process, and queues the message that gives it its task and the job's
+ * specification. On failure, returns NULL with a message in `error` (WORKER_ERROR_MAX bytes). */
 struct worker *worker_spawn(const struct worker_options *o, const struct job_spec *spec,
                             const struct worker_task *task, char *error);
 /* Sends SIGKILL to the worker. worker_next() still returns buffered events, and finally
@@ -78,11 +79,12 @@ void worker_kill(struct worker *w);
 void worker_free(struct worker *w);
 
 int worker_pid(const struct worker *w);
-/* Returns the socket to poll. Always poll it for reading, and also for writing while
- * worker_wants_write() is true. */
+/* Returns the socket that connects this process to the worker process. Always poll it for reading,
+ * and also for writing while worker_wants_write() is true. */
 int worker_fd(const struct worker *w);
 bool worker_wants_write(const struct worker *w);
-/* Returns how many more bytes of input the caller may queue. If 0, call worker_write() first. */
+/* Returns how many more bytes of input the caller may queue for the worker process. If 0, first
+ * send queued input with worker_write(). */
 size_t worker_queue_free(const struct worker *w);
 /* Queues a copy of `piece` as input for the worker. */
 void worker_input(struct worker *w, struct bytes piece);
@@ -95,8 +97,8 @@ enum worker_event_type {
     WORKER_EV_NOTHING,  /* No event is available yet; poll the socket again. */
     WORKER_EV_OUT,      /* The worker produced the output `pairs` for `partition`. */
     WORKER_EV_PROGRESS, /* A heartbeat with the counters `records`, `bytes` and `spilled`. */
-    /* The task succeeded, with the final `records`, `bytes`, `pairs_out` and `bytes_out`. No events
-     * follow. */
+    /* Event: the worker's task succeeded. The event has the final counts of input records and
+     * bytes, and of output pairs and bytes. No events follow. */
     WORKER_EV_DONE,
     /* The task failed with the message `error`. `user` is true if the task caused the failure
      * itself, for example by a Lua error or by exceeding a limit. No events follow. */
@@ -112,8 +114,8 @@ struct worker_event {
     const char *error;
 };
 
-/* Returns the worker's next event, or WORKER_EV_NOTHING. Performs at most one non-blocking read of
- * the socket. */
+/* Returns the next event from the worker process (output, progress, success or failure), or
+ * WORKER_EV_NOTHING if none has arrived. Performs at most one non-blocking read of the socket. */
 struct worker_event worker_next(struct worker *w);
 
 #endif

@@ -8,9 +8,9 @@
 #include <stdint.h>
 
 /* Ends one iteration of the event loop, after the I/O handlers have run: fires due timers, proposes
- * the open batches, starts the WAL write, releases replies and flushes peer connections. `ctx` is
- * the node. `now` and the result are monotonic times in ns; the result is the latest time at which
- * the backend must call again. */
+ * the iteration's writes for replication, starts the WAL write, and sends finished replies and
+ * buffered messages to other nodes. `ctx` is the node. `now` and the result are monotonic times in
+ * ns; the result is the latest time at which the I/O backend must call again. */
 uint64_t loop_iterate(void *ctx, uint64_t now);
 
 /* Timer callbacks that run the periodic work (the tick) of the node and of one group. The argument

@@ -21,15 +21,15 @@
 #define NODE_INITIAL_NODES_MAX 16 /* most nodes that can bootstrap a cluster */
 #define NODE_GROUPS_MAX        16384
 #define NODE_PASSWORD_MAX      512 /* bytes */
-/* Task attempts that may run in addition to jobs.slots, one for each job that has no attempt on
- * this node. */
+/* The number of map-reduce tasks that may run on a node beyond its configured limit (jobs.slots).
+ * Only a job that has no task running on the node may use one of these extra places. */
 #define NODE_JOB_EXTRA_SLOTS 8
 
 enum node_read_mode { NODE_READ_LEASE, NODE_READ_QUORUM };
 
 enum node_replica_event {
-    /* Found in the storage engine at startup. The position is 0 if the replica still needs a
-     * snapshot. */
+    /* Replica event: the node found the replica in its storage engine at startup. The reported log
+     * index is 0 if the replica still needs a snapshot from its leader. */
     NODE_REPLICA_OPENED,
     NODE_REPLICA_CREATED,   /* created empty at the leader's request */
     NODE_REPLICA_SPLIT,     /* created as the upper half of a group that split at `position` */
@@ -43,19 +43,19 @@ enum node_replica_event {
 
 #define NODE_SETTINGS_MAX 16
 
-/* Settings that the embedding program adds to CONFIG GET and CONFIG SET. Both callbacks receive
- * node_config.callbacks.ctx. */
+/* Extra settings that the program which embeds the node exposes through CONFIG GET and CONFIG SET.
+ * The getter and the setter receive node_config.callbacks.ctx as their context. */
 struct node_settings {
     const char *name[NODE_SETTINGS_MAX]; /* terminated by NULL */
     const char *(*get)(void *ctx, size_t i);
-    /* Applies all values or none. value[i] is NULL for a setting that does not change. On failure
-     * returns false and writes one line to `error`. */
+    /* Applies the new setting values of one CONFIG SET, either all or none. value[i] is NULL for a
+     * setting that does not change. On failure returns false and writes one line to `error`. */
     bool (*set)(void *ctx, const struct bytes *const *value, char *error, size_t error_size);
 };
 
 struct containment; /* redis/command/contain.h */
 
-/* The timing of leases and elections. */
+/* The timing settings for leader leases, heartbeats and elections. */
 struct node_timing {
     uint32_t lease_ms;      /* leader lease duration; 0: 400 */
     uint32_t drift_ppm;     /* clock rate error that leases tolerate; 0: 5000 */
@@ -68,15 +68,17 @@ struct node_timing {
 struct node_job_config {
     uint32_t slots;  /* most concurrent task attempts of jobs; 0: run none */
     const char *dir; /* directory for jobs' temporary files; NULL: outputs stay in memory */
-    /* Executable of the fork server that starts workers for users' Lua (job/fork_server.h). NULL:
-     * Lua runs in the node's own process. */
+    /* Path of the helper program (the fork server, job/fork_server.h) that starts sandboxed
+     * processes for the Lua code of map-reduce jobs. NULL: that code runs in the node's own
+     * process. */
     const char *program;
 };
 
 /* The functions through which a node calls the program that contains it. Each receives `ctx`. */
 struct node_callbacks {
     log_line_fn *log_line; /* receives each operator log line; may be NULL */
-    /* Receives one audit log line: JSON, including the newline. May be NULL. */
+    /* Callback that receives each line of the security audit log: JSON, including the newline. May
+     * be NULL. */
     void (*audit)(void *ctx, struct bytes line);
     /* Reads the ACL file into `text`, or writes it from `text` if `write` is set. Returns 0 or a
      * negative errno. NULL: the node has no ACL file. */
@@ -85,16 +87,17 @@ struct node_callbacks {
      * was replaced. Must terminate the node. The server prints the reason and calls _exit. The
      * simulator marks the node as crashed and ignores all io calls while the stack unwinds. */
     void (*fatal)(void *ctx, const char *reason);
-    /* Like `fatal`, but a restart needs no operator action, so the caller may restart the node at
-     * once (after moving a rolled-back data directory aside). NULL: `fatal` is called instead. */
+    /* Called when the node cannot continue but can safely be restarted without an operator. The
+     * program may restart it at once, after moving aside a data directory that has lost writes. If
+     * this is NULL, the fatal error callback is called instead. */
     void (*restart)(void *ctx, const char *reason);
-    /* Hook for the simulator's checkers: a chosen log entry was applied (`valid`) or skipped on
-     * this node. May be NULL. */
+    /* Hook for the simulator's correctness checks: this node has applied a committed log entry
+     * (`valid` is true), or skipped it because it was computed from outdated state. May be NULL. */
     void (*on_applied)(void *ctx, uint32_t group, const struct paxos_entry *entry, bool valid,
                        uint64_t effects_hash);
-    /* Hook for the simulator's checkers: reports a lifecycle event of a local replica. `position`
-     * and `last_valid` describe the replica's state after the event, or the snapshot that it sends.
-     * May be NULL. */
+    /* Hook for the simulator's correctness checks: a local replica was created, split, deleted or
+     * the like. `position` (a log index) and `last_valid` (the last log entry that was not skipped)
+     * describe the replica's state after the event, or the snapshot that it sends. May be NULL. */
     void (*on_replica_event)(void *ctx, enum node_replica_event event, uint32_t group,
                              uint16_t replica, uint64_t position, struct paxos_id last_valid);
     /* Returns the process's resident memory in bytes. If that exceeds `target_bytes`, first returns
@@ -109,20 +112,23 @@ struct node_config {
     const char *bind_client, *bind_peer; /* addresses to bind; NULL: the advertised ones */
     const char *http; /* advertised HTTP address, for display only; may be NULL */
     const char *zone; /* failure domain; may be NULL */
-    /* Comma-separated peer addresses of the nodes that bootstrap the cluster, identical on each of
-     * them. NULL: use the data directory's cluster, or create a single-node cluster. */
+    /* Comma-separated node-to-node addresses of the nodes that form a new cluster, identical on
+     * each of them. NULL: use the cluster recorded in the data directory, or create a single-node
+     * cluster. */
     const char *initial_cluster;
     const char *join; /* peer address of any member of the cluster to join; may be NULL */
-    /* With `join`: join as a witness, which votes and keeps a log but stores no data. */
+    /* Set to join an existing cluster as a witness, a node that votes and keeps the replicated log
+     * but stores no data. */
     bool witness;
-    /* All nodes were restored from backup. The node forgets its peers' recorded incarnations, and
-     * that a peer has rejected its disk as rolled back. */
+    /* Set when all nodes were restored from backup. Nodes normally reject a peer whose disk has
+     * gone back in time; this flag erases the records that this check relies on, and any earlier
+     * rejection of this node. */
     bool restored_from_backup;
     uint32_t groups;   /* number of groups at bootstrap; 0: 16 */
     uint32_t replicas; /* Replicas per group; 0: 3, or the number of initial nodes up to 5. */
     uint32_t capacity; /* this node's weight in data placement; 0: 100, one share */
-    /* Set at bootstrap: how long a node may be unreachable before its replicas are rebuilt
-     * elsewhere; 0: 5 minutes. */
+    /* How long a node may be unreachable before its replicas are rebuilt on other nodes; 0: 5
+     * minutes. The value is read only when the cluster is first created. */
     uint32_t dead_node_timeout_ms;
     uint8_t read_mode; /* enum node_read_mode */
     uint8_t databases; /* number of databases for SELECT; 0: DATABASE_COUNT */
@@ -138,24 +144,26 @@ struct node_config {
     int tls_port_offset;                  /* TLS port minus plaintext port; the same on all nodes */
     struct bytes other_secret;            /* second secret accepted on incoming connections */
     bool no_client_handoff; /* never send clients another node's address to reconnect to */
-    /* Offer peers only the present cluster version, so that a downgrade to the previous release
-     * stays possible. */
+    /* Keeps the cluster at its present wire and disk format version after a software upgrade, so
+     * that a downgrade to the previous release stays possible. */
     bool hold_cluster_version;
     bool scripting_disabled;    /* reject all Lua: scripts, functions and jobs */
     bool protected_mode;        /* without a password, serve only local clients */
     struct engine *engine;      /* the caller opens it, and closes it after node_free */
     uint64_t wal_segment_bytes; /* 0: 64 MiB */
     uint64_t wal_quota_bytes;   /* 0: 1 GiB */
-    /* Memory budget of the process; client commands are rejected near it. 0: unlimited. */
+    /* Memory limit of the process in bytes. The node rejects client commands when it nears the
+     * limit. 0: unlimited. */
     uint64_t budget_bytes;
-    /* Limit for all active and immutable memtables; above it the largest is flushed. 0: 64 MiB. */
+    /* Limit on the total size of the node's memtables (in-memory write buffers). Above it, the
+     * largest one is flushed to disk. 0: 64 MiB. */
     size_t memtable_bytes;
     size_t cache_bytes; /* value cache; 0: 32 MiB */
     /* Estimated CPU time that a read may use on the event loop before it is offloaded to another
      * thread; 0: 2 ms. */
     uint64_t inline_read_ns;
-    /* The same limit for commands that need locks and copied rows when offloaded, such as writes;
-     * 0: 5 times inline_read_ns. */
+    /* Estimated CPU time that a write, or another command that must lock its keys, may use on the
+     * event loop before it is moved to another thread; 0: 5 times the limit for reads. */
     uint64_t inline_write_ns;
     struct node_timing timing;
     uint32_t txn_queue_ms;  /* longest expected wait for a contended key; 0: 7000 */
@@ -164,8 +172,8 @@ struct node_config {
     struct node_job_config jobs;
     uint64_t snapshot_rate; /* bytes per second for each outgoing snapshot; 0: no limit */
     size_t snapshot_chunk;  /* bytes per snapshot chunk; 0: SNAPSHOT_CHUNK */
-    /* Lets tests start a new cluster with the counters of a long-running one. Must be the same on
-     * all nodes. */
+    /* Initial counter values with which tests make a new cluster look as if it had run for a long
+     * time. They must be the same on all nodes. */
     struct node_age {
         uint64_t counters;   /* initial value of monotonic counters, instead of 0 */
         uint16_t replica_id; /* next replica id of each initial group; 0: the first free one */
@@ -183,13 +191,13 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
                       size_t error_size);
 void node_free(struct node *n);
 
-/* Returns the disk id of a data directory that was detected as rolled back (see
- * node_config.callbacks.restart). Returns 0 if the directory is not rolled back or must not be
- * discarded. For a nonzero result the caller, before opening the engine, moves every file except
- * "identity" aside and calls node_reset_for_rejoin. Blocks. */
+/* Checks whether this data directory was found to be rolled back (it has lost writes, or was
+ * restored from a copy) and may be discarded. Returns its disk id if so, and otherwise 0. For a
+ * nonzero result the caller, before opening the storage engine, moves every file except "identity"
+ * aside and calls node_reset_for_rejoin. Blocks. */
 uint64_t node_rolled_back_disk_id(struct io *io);
-/* Resets the identity file so that the node joins as a new member. Returns 0 or a negative
- * errno. */
+/* Resets the file that stores the node's identity, so that the node rejoins the cluster as a new
+ * member. Returns 0 or a negative errno. */
 int node_reset_for_rejoin(struct io *io);
 
 /* ---- recovery from quorum loss, on a stopped node (cluster/unsafe_recovery.c) ---- */
@@ -209,9 +217,10 @@ struct node_surviving_replica {
  * mem_free. On failure returns false and writes the cause to `error`. */
 bool node_surviving_replicas(struct io *io, struct engine *e, struct node_surviving_replica **out,
                              uint32_t *count, char *error, size_t error_size);
-/* Makes this replica the only member of its group. After the next start the group continues with
- * this replica's data, and new replicas are copied from it. Writes that only the other replicas had
- * are lost. Returns 0 or a negative errno. */
+/* Recovers a replication group that has lost its majority, by making this surviving replica its
+ * only member. After the next start the group continues with this replica's data, and new replicas
+ * are copied from it. Writes that only the other replicas had are lost. Returns 0 or a negative
+ * errno. */
 int node_unsafe_recover(struct io *io, struct engine *e, const struct node_surviving_replica *s,
                         int64_t now_ms);
 
@@ -222,11 +231,12 @@ struct node_host_info {
 };
 struct node_host_info *node_host_info(struct node *n);
 
-/* Transfers this node's leaderships to other nodes and stops it from taking new ones. */
+/* Makes this node hand the leader role of every replication group that it leads to another node,
+ * and stops it from becoming a leader again. */
 void node_resign(struct node *n);
-/* Advances a graceful shutdown: transfers leaderships, hands clients off and replies to commands
- * already read. Call it in every loop iteration until it returns true, which takes at most a few
- * seconds. */
+/* Advances a graceful shutdown: hands this node's leader roles to other nodes, directs clients to
+ * other nodes, and replies to commands already read. Call it in every event loop iteration until it
+ * returns true, which takes at most a few seconds. */
 bool node_stop(struct node *n);
 
 /* Returns true if a client sent SHUTDOWN or the node needs a restart. */
@@ -253,33 +263,36 @@ struct node_group_view {
 };
 bool node_group(struct node *n, uint32_t group, struct node_group_view *out);
 uint32_t node_group_count(const struct node *n);
-/* Job resources on this node, for checkers. node_jobs blocks while it counts them. `rows`: applied
- * job rows in the local replica of group 0, excluding those that await deletion. `attempts`:
- * running or queued task attempts. `bytes`: size of their outputs. */
+/* The resources that map-reduce jobs hold on this node, for the simulator's checks. node_jobs
+ * blocks while it counts them.
+ *
+ * - `rows`: job records in the local replica of group 0, excluding those that await deletion.
+ * - `attempts`: task runs that are in progress or queued.
+ * - `bytes`: the size of those tasks' outputs. */
 struct node_jobs {
     uint32_t rows, attempts;
     uint64_t bytes;
 };
 void node_jobs(struct node *n, struct node_jobs *out);
-/* Computes a hash of the local replica's live data (see layers_digest), and sets *position to the
- * log position that it covers. Blocks. Returns false if the node has no data of the group or a read
- * fails. */
+/* Computes a hash of all live data in this node's replica of a group, so that tests can compare
+ * replicas. Sets *position to the log index that the hash covers. Blocks. Returns false if the node
+ * has no data of the group or a read fails. */
 bool node_digest(struct node *n, uint32_t group, uint64_t *position, uint64_t *digest,
                  uint64_t *keys);
 uint16_t node_id(const struct node *n);    /* 0: not yet a member of a cluster */
 bool node_is_active(const struct node *n); /* true after bootstrap or join has completed */
 /* Returns true if node `n` has recorded the current incarnation (process start) of node `of`. */
 bool node_knows_incarnation(const struct node *n, const struct node *of);
-/* Copies one row of this node's copy of the cluster map; ring/ring.h defines the row types. Returns
- * false if there is no such row. */
+/* Copies one record from this node's copy of the cluster map (the table of nodes, groups and
+ * settings); ring/ring.h defines the record types. Returns false if there is no such record. */
 struct ring_row;
 bool node_ring_row(const struct node *n, uint8_t type, uint32_t id, struct ring_row *out);
 /* Asserts all invariants of the node. */
 void node_check(struct node *n);
 /* Sets the rate limit for each outgoing snapshot transfer; 0 removes the limit. */
 void node_limit_snapshots(struct node *n, uint64_t bytes_per_s);
-/* Starts an immediate checksum scan of the whole storage engine, instead of the slow background
- * scrub. */
+/* Starts verifying the checksums of all the storage engine's files now, instead of waiting for the
+ * slow background scan to reach them. */
 void node_scrub(struct node *n);
 
 #endif

@@ -1,7 +1,8 @@
 /* Declarations shared within src/paxos. Outside it, only tests and the model checker include this
- * header. Rule numbers such as P6 refer to docs/internals/paxos.md.
+ * header. Rule numbers such as P6 refer to docs/internals/paxos.md. A position is a log index, a
+ * ballot is a term number, and chosen means committed.
  *
- * The log window is a circular buffer with the recent part of the acceptor's log:
+ * The log window is a circular buffer with the recent part of a replica's log:
  *
  *      floor            chosen               streamed              last
  *        |  retained for  |  accepted at       |  accepted at older  |
@@ -9,8 +10,8 @@
  *
  * - Positions in (floor, chosen] are chosen and have been passed to the caller. Only a leader
  *   retains them; on a follower, floor equals chosen.
- * - Positions in (chosen, streamed] were accepted in order at `followed_ballot`, so a COMMIT of
- *   that ballot covers them.
+ * - Positions in (chosen, streamed] were accepted in order at `followed_ballot`, the current
+ *   leader's, so that leader's commit notices cover them.
  * - Positions in (streamed, last] hold entries of older ballots, which are kept until overwritten
  *   (P6).
  *
@@ -26,26 +27,30 @@
 
 struct paxos_cell {
     struct paxos_entry entry; /* the accepted entry; its position is 0 if there is none */
-    /* An entry that is not accepted yet: it arrived out of order (follower) or in a PROMISE
-     * (candidate). */
+    /* A log entry that is buffered but not yet written to the log, because it reached a follower
+     * out of order or reached a candidate in a vote reply. */
     struct paxos_entry pending;
-    uint64_t lsn; /* append number of `entry`; 0 if it was restored from disk */
+    uint64_t lsn; /* sequence number of the entry's log write; 0 if it was restored from disk */
 };
 
-/* The leader's view of one member's replication progress. paxos.peer is indexed like the
- * configuration's members. */
+/* The leader's record of one follower's replication progress. The array of these records is in the
+ * order of the group's member list. */
 struct paxos_peer {
-    /* The peer has all entries up to here on disk, accepted at this ballot or chosen. */
+    /* The log index up to which the follower has all entries on disk, each either committed or
+     * received from this leader (Raft's matchIndex). */
     uint64_t match;
-    uint64_t next;   /* next position to send at this ballot */
-    uint64_t chosen; /* the chosen position that the peer last reported */
-    /* The lease mark (lease.h) that the peer sent while it had promised this ballot. */
+    uint64_t next;   /* next log index to send to the follower (Raft's nextIndex) */
+    uint64_t chosen; /* the commit index that the follower last reported */
+    /* The follower's count of votes against this node's leaders, as reported while it followed this
+     * leader. It supports the leader's lease only while its heartbeat replies carry the same count
+     * (lease.h). */
     uint64_t mark;
     uint64_t resend_at;   /* when to probe the peer if it still lags */
     uint64_t resend_wait; /* current back-off between probes, in ns */
-    /* Start of the last repaired gap, which is not repaired again before resend_at. */
+    /* The first log index of the last gap in the follower's log for which the leader resent
+     * entries. The same gap is not resent before resend_at. */
     uint64_t repaired;
-    bool marked; /* `mark` is known at this ballot */
+    bool marked; /* the follower has reported `mark` in this leader's term */
     bool paused; /* no entries are streamed: the peer is far behind or unreachable */
     bool live;   /* the peer's node has been in contact recently */
 };
@@ -53,13 +58,14 @@ struct paxos_peer {
 /* A leader's transfer of its leadership to another replica. */
 struct paxos_transfer {
     uint16_t to;         /* target replica; 0 if no transfer is in progress */
-    bool lease_released; /* this ballot's lease was released for a transfer */
+    bool lease_released; /* the leader has given up its read lease for a transfer */
     uint64_t until;
 };
 
-/* Quorum reads (read.c). One confirmation round runs at a time. */
+/* State of linearizable reads that a quorum must confirm, like Raft's ReadIndex (read.c). The
+ * leader runs one leadership check, called a round, at a time. */
 struct paxos_read_state {
-    uint64_t round; /* current round number; replies to other rounds are ignored */
+    uint64_t round; /* number of the current leadership check; replies to others are ignored */
     bool round_open;
     uint8_t confirms;
     uint64_t round_seq; /* highest read sequence number that this round confirms */
@@ -77,59 +83,66 @@ struct paxos {
     int8_t self;  /* this replica's index in the configuration; -1 if not a member */
     uint8_t role; /* enum paxos_role */
     bool started;
-    /* A snapshot is replacing the state. No entry is reported as chosen meanwhile. */
+    /* True while a snapshot is replacing the replica's state. No committed log entry is delivered
+     * for applying meanwhile. */
     bool installing;
-    /* The configuration has changed, and the role has not been adjusted yet. */
+    /* True if the group's membership has changed, and this replica has not yet adjusted its role
+     * (leader, candidate or follower) to it. */
     bool config_switched;
-    /* When this non-voter next reminds the voters of the configuration (P18); 0 for never. */
+    /* When this replica, which has no vote, next reminds the voters that a membership change was
+     * committed (rule P18); 0 for never. */
     uint64_t remind_at;
     uint64_t remind_wait;
 
-    /* Acceptor and learner state. */
+    /* State that every replica has in any role: its latest vote and its progress in the log. */
     paxos_ballot promised;
     uint64_t floor, chosen, streamed, last;
     paxos_ballot followed_ballot;
     struct paxos_id last_valid;
     uint64_t lsn, synced;
-    /* During recovery, the highest position known to be chosen. Afterwards, the last chosen
-     * position written to the log as a hint. */
+    /* During crash recovery, the highest log index known to be committed. Afterwards, the commit
+     * index that was last written to the log as a hint for recovery. */
     uint64_t chosen_hint;
-    uint64_t known_chosen; /* highest position that any replica has reported as chosen */
-    /* Highest position that the leader of followed_ballot has reported as chosen. It covers only
-     * entries accepted at that ballot. */
+    uint64_t known_chosen; /* highest commit index that any replica has reported */
+    /* The highest commit index that the leader whom this replica follows has reported. It covers
+     * only the log entries received in that leader's term. */
     uint64_t leader_chosen;
-    /* When to fetch the entries between `chosen` and `known_chosen`; 0 if no fetch is scheduled. */
+    /* When to request the log entries that other replicas have reported as committed and that this
+     * replica lacks; 0 if no request is scheduled. */
     uint64_t fetch_at;
     uint16_t fetch_from;
     uint16_t leader; /* replica id of the known leader, or 0 */
     uint64_t leader_since;
 
-    /* Candidate state. */
+    /* State that a replica uses while it is a candidate in an election. */
     paxos_ballot prevote_ballot; /* the ballot proposed in the current pre-vote */
-    /* The ballot of this replica's last PREPARE. It is active only in the roles CANDIDATE and
-     * LEADER. */
+    /* The ballot (term number) with which this replica last requested votes. It is in use only
+     * while the replica is a candidate or the leader. */
     paxos_ballot ballot;
     paxos_ballot highest_seen; /* highest ballot seen in any message */
-    paxos_ballot released;     /* another replica's ballot that is known to be released */
-    uint64_t promise_lsn;      /* append number of the candidate's own promise */
-    uint64_t campaign_at;      /* when to campaign if there is still no leader; UINT64_MAX: never */
+    /* ballot (term number) of another leader that is known to have stepped down */
+    paxos_ballot released;
+    uint64_t promise_lsn; /* sequence number of the log write of the candidate's vote for itself */
+    uint64_t campaign_at; /* when to campaign if there is still no leader; UINT64_MAX: never */
     uint64_t candidate_until;
     uint64_t vote_resend_at; /* when to resend PREVOTE or PREPARE */
     uint32_t attempts;
     uint8_t votes; /* bit i is set if member i granted its vote */
 
-    /* Leader state. */
+    /* State that a replica uses only while it is the leader. */
     bool serving;
-    uint64_t barrier; /* the leader starts serving once this position is chosen */
-    /* Position of this ballot's unchosen CONFIG entry, or 0. The leader proposes nothing after it,
-     * so `streamed` ends there (P14). */
+    uint64_t barrier; /* the leader starts serving once this log index is committed */
+    /* The log index of this leader's uncommitted membership change, or 0 if there is none. The
+     * leader proposes no later entry until the change is committed (rule P14). */
     uint64_t config_at;
-    struct paxos_id chain;   /* the entry that will be the base of the next DATA proposal */
-    uint64_t inflight_bytes; /* size of the values in (chosen, last] */
-    uint64_t retained_bytes; /* size of the values in (floor, chosen] */
-    uint64_t quorum_at;      /* when a quorum was last known to support this leader */
-    uint64_t checked_at;     /* when that support was last checked */
-    uint64_t busy_at;        /* when an entry was last chosen */
+    /* the log entry from whose resulting state the next proposed writes are computed */
+    struct paxos_id chain;
+    uint64_t inflight_bytes; /* total payload size of the uncommitted log entries */
+    /* total payload size of the committed entries kept for lagging followers */
+    uint64_t retained_bytes;
+    uint64_t quorum_at;  /* when a quorum was last known to support this leader */
+    uint64_t checked_at; /* when that support was last checked */
+    uint64_t busy_at;    /* when an entry was last chosen */
     struct paxos_transfer transfer;
 
     struct paxos_read_state read;
@@ -138,8 +151,8 @@ struct paxos {
     struct paxos_stats stats;
 };
 
-/* The context of one paxos_step call: the state machine, the receiver of its effects, and the
- * event's time and random bits. */
+/* The context of one call into the Paxos state machine (paxos_step): the machine, the callback that
+ * receives its output actions, and the event's time and random bits. */
 struct step_ctx {
     struct paxos *px;
     const struct paxos_sink *sink;
@@ -147,19 +160,20 @@ struct step_ctx {
     uint64_t random;
 };
 
-/* ---- paxos.c ---- */
+/* ---- paxos.c: helpers that emit messages and log writes ---- */
 void paxos_emit(struct step_ctx *t, struct paxos_effect fx);
 void paxos_send(struct step_ctx *t, uint16_t to, uint64_t after_lsn, struct paxos_message m);
 uint64_t paxos_random(struct step_ctx *t, uint64_t bound);
 void paxos_append_promise(struct step_ctx *t, paxos_ballot ballot);
-/* Returns the append number that must be durable before a reply is sent: the latest append, or 0 if
- * all appends are already on disk. */
+/* Returns the sequence number of the log write that must be on disk before this replica replies to
+ * a peer: the latest write, or 0 if all are already on disk. */
 uint64_t paxos_reply_lsn(const struct paxos *px);
 
-/* ---- config.c ---- */
-/* Returns the replica's index in the configuration, or -1 if it is not a member. */
+/* ---- config.c: the group's member list and changes to it ---- */
+/* Returns a replica's index in the group's member list, or -1 if it is not a member. */
 int paxos_member_of(const struct paxos *px, uint16_t replica);
-/* Returns the node of a replica, or 0 if it is not a member. */
+/* Returns the id of the node that hosts a replica, or 0 if the replica is not a member of the
+ * group. */
 uint16_t paxos_node_of(const struct paxos *px, uint16_t replica);
 uint16_t paxos_lease_holder(const struct paxos *px, uint16_t replica);
 uint64_t paxos_mark_for(const struct paxos *px, uint16_t replica);
@@ -177,37 +191,41 @@ void config_remind(struct step_ctx *t, uint64_t wait);
 void config_on_message(struct step_ctx *t, const struct paxos_message *m);
 void config_tick(struct step_ctx *t);
 
-/* ---- log_window.c ---- */
+/* ---- log_window.c: the in-memory buffer of recent log entries ---- */
 struct paxos_cell *log_window_at(const struct paxos *px, uint64_t position);
-/* Returns the entry accepted at `position`, or NULL if the log window has none. */
+/* Returns the stored log entry with index `position`, or NULL if the in-memory buffer of recent
+ * entries does not have it. */
 struct paxos_entry *log_window_entry(const struct paxos *px, uint64_t position);
-/* Makes space for `position` in the log window, dropping retained chosen entries if needed. Returns
- * false if it does not fit. */
+/* Makes space for log index `position` in the in-memory buffer of recent entries, if necessary by
+ * dropping committed entries that were kept for lagging followers. Returns false if it does not
+ * fit. */
 bool log_window_reserve(struct step_ctx *t, uint64_t position);
 void log_window_release(struct step_ctx *t, void *value);
-/* Accepts entry `e` at its ballot and takes ownership of its value. Replaces any entry at that
- * position, and emits a log append whose record also carries `chosen` as a recovery hint. */
+/* Stores entry `e` in this replica's log, replacing any entry at its index, and takes ownership of
+ * its payload. Requests a disk write whose record also carries the commit index `chosen` as a hint
+ * for crash recovery. */
 void log_window_accept(struct step_ctx *t, struct paxos_entry *e, uint64_t chosen);
-/* Stores `e` as the pending (not yet accepted) entry at its position, unless one with the same or a
- * higher ballot is already there. */
+/* Buffers log entry `e` in memory without writing it to the log yet, unless an entry with the same
+ * or a higher ballot (term number) is already buffered at its index. */
 void log_window_set_pending(struct step_ctx *t, struct paxos_entry *e);
 void log_window_clear_pending(struct step_ctx *t);
-/* Marks the accepted entry at position chosen + 1 as chosen, and emits PAXOS_FX_CHOSEN. */
+/* Advances the commit index by one, and delivers the newly committed log entry to the caller
+ * (PAXOS_FX_CHOSEN). */
 void log_window_choose(struct step_ctx *t);
-/* Drops retained chosen entries that no reachable peer needs, or that exceed the retention
- * limits. */
+/* Drops from memory the committed log entries that no reachable follower still needs, or that
+ * exceed the limits on entries kept for lagging followers. */
 void log_window_trim(struct step_ctx *t);
-/* Returns the highest position that may currently be accepted. */
+/* Returns the highest log index at which this replica may currently store an entry. */
 uint64_t log_window_limit(const struct paxos *px);
 bool entry_well_formed(const struct paxos_entry *e);
 
-/* ---- election.c ---- */
+/* ---- election.c: leader election, resignation and leadership transfer ---- */
 bool election_permits(const struct paxos *px, uint16_t candidate, paxos_ballot released,
                       uint64_t now);
 void election_follow(struct step_ctx *t, const struct paxos_message *m, paxos_ballot ballot);
 void election_promise(struct step_ctx *t, paxos_ballot ballot);
 void election_leaderless(struct step_ctx *t, uint64_t delay);
-/* Records that no leader is known, and schedules a first campaign. */
+/* Records that no leader is known, and schedules this replica's first attempt to be elected. */
 void election_restart(struct step_ctx *t);
 void election_send_resigned(struct step_ctx *t, uint64_t after_lsn, paxos_ballot released);
 void election_step_down(struct step_ctx *t, bool announce);
@@ -227,7 +245,7 @@ void election_on_transfer(struct step_ctx *t, uint16_t to);
 void election_transfer_ready(struct step_ctx *t);
 uint64_t election_deadline(const struct paxos *px);
 
-/* ---- accept.c ---- */
+/* ---- accept.c: log replication and commit (Paxos phase 2) ---- */
 void leader_begin(struct step_ctx *t);
 void leader_propose(struct step_ctx *t, const struct paxos_event *ev);
 void leader_on_accepted(struct step_ctx *t, const struct paxos_message *m);
@@ -238,7 +256,7 @@ void follower_on_commit(struct step_ctx *t, const struct paxos_message *m);
 void follower_accept_pending(struct step_ctx *t);
 void follower_commit(struct step_ctx *t, uint64_t chosen);
 
-/* ---- catchup.c ---- */
+/* ---- catchup.c: sending missed log entries to lagging replicas ---- */
 void catchup_on_gap(struct step_ctx *t, int i, uint64_t missing);
 void catchup_note_chosen(struct step_ctx *t, uint16_t from, uint64_t chosen, bool at_once);
 void catchup_on_fetch(struct step_ctx *t, const struct paxos_message *m);
@@ -246,7 +264,7 @@ void catchup_on_learn(struct step_ctx *t, const struct paxos_message *m);
 void catchup_tick(struct step_ctx *t);
 uint64_t catchup_deadline(const struct paxos *px);
 
-/* ---- read.c ---- */
+/* ---- read.c: linearizable reads, by leader lease or by quorum confirmation ---- */
 uint64_t read_support_end(const struct paxos *px);
 void read_request(struct step_ctx *t, uint64_t seq);
 void read_start(struct step_ctx *t);

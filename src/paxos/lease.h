@@ -1,19 +1,19 @@
 /* Failure detection and leader leases between nodes. One heartbeat per pair of nodes serves all
- * groups. The code does no I/O and is not thread-safe; times are nanoseconds on the local clock.
- * See rules L1 to L5 in docs/internals/paxos.md.
+ * replication groups. The code does no I/O and is not thread-safe; times are nanoseconds on the
+ * local clock. See rules L1 to L5 in docs/internals/paxos.md.
  *
  * Receiver: a heartbeat from node X grants X a lease for `duration` from its receipt. During that
- * time the receiver will not promise a group that X leads to another candidate. Grants are not
+ * time the receiver will not vote for another candidate in a group that X leads. Grants are not
  * persisted, so a restarted node acts for `duration` as if it had granted a lease to every node
  * (lease_init with fresh = false).
  *
  * Sender: X relies on peer P until t_send + duration * (1 - 2 * drift), where t_send is read before
  * sending.
  *
- * Marks: P's mark for X consists of P's incarnation and the number of times that P has promised one
- * of X's groups to another candidate. X relies on P for a group only if the mark that P sent with
- * its promise for that group equals the mark in P's heartbeat reply. Equal marks prove that P took
- * no group from X in between, so grants need no list of groups. */
+ * Marks: P's mark for X consists of P's incarnation (process start number) and the number of times
+ * that P has voted for another candidate in one of X's groups. X relies on P for a group only if
+ * the mark that P sent with its vote in that group equals the mark in P's heartbeat reply. Equal
+ * marks prove that P took no group from X in between, so grants need no list of groups. */
 #ifndef SYNOD_PAXOS_LEASE_H
 #define SYNOD_PAXOS_LEASE_H
 
@@ -24,18 +24,22 @@
 #define LEASE_NODES_MAX 64 /* node ids are below this limit */
 
 struct lease_peer {
-    /* State for heartbeats received from the peer. */
+    /* State for the heartbeats received from a peer node, each of which grants that node a leader
+     * lease. */
     uint64_t heartbeat_at;  /* when its last heartbeat arrived; 0 if never */
     uint64_t granted_until; /* when the lease granted to the peer expires */
-    /* Number of the peer's groups that this node has promised to another candidate. Wraps around
+    /* How often this node has voted for another candidate in a replication group that the peer led.
+     * A change shows the peer that its leases may be void. Wraps around
      * (docs/reference/limits.md). */
     uint32_t groups_taken;
-    uint64_t incarnation; /* the peer's latest known incarnation */
-    /* State for heartbeats sent to the peer. */
-    /* The last sequence number sent: an incarnation tag in the high 32 bits and a wrapping count in
-     * the low 32 bits. */
+    uint64_t incarnation; /* the peer's latest known process start number */
+    /* State for the heartbeats sent to a peer node, whose replies extend this node's leader
+     * leases. */
+    /* The sequence number of the last heartbeat sent to the peer. The high 32 bits identify this
+     * run of the process, and the low 32 bits are a wrapping count. */
     uint64_t seq;
-    /* The latest lease expiry that the peer has granted. It is valid only with `supported_mark`. */
+    /* The time until which the peer has agreed not to vote against this node's leaders. It holds
+     * only for groups in which the peer last reported `supported_mark`, its count of such votes. */
     uint64_t supported_until;
     uint64_t supported_mark;
     uint64_t replied_at; /* when its last heartbeat reply arrived */
@@ -55,39 +59,45 @@ struct lease_heartbeat {
     uint64_t incarnation, seq, t_send;
 };
 struct lease_reply {
-    /* `incarnation` is the replying node's; `seq` and `t_send` are copied from the heartbeat. */
+    /* The reply to a lease heartbeat. `incarnation` is the replying node's process start number;
+     * the sequence number `seq` and the send time `t_send` are copied from the heartbeat. */
     uint64_t incarnation, seq, t_send;
     uint64_t mark;
 };
 
-/* Initializes the lease table of node `self`. Set `fresh` only if the node has never made a promise
- * (empty data directory); it then skips the one-lease wait that follows a restart. */
+/* Initializes the table of leader leases of node `self`. A restarted node must not vote for one
+ * lease duration, because it has forgotten the leases that it granted. Set `fresh` to skip that
+ * wait, but only if the node has never voted (empty data directory). */
 void lease_init(struct lease_table *t, uint16_t self, uint64_t incarnation, uint64_t duration_ns,
                 uint32_t drift_ppm, uint64_t now, bool fresh);
 
-/* Builds the next heartbeat for `peer`. `now` must be read before the heartbeat is sent. */
+/* Builds the next heartbeat for node `peer`, which requests a renewal of this node's leader lease.
+ * `now` must be read before the heartbeat is sent. */
 struct lease_heartbeat lease_send(struct lease_table *t, uint16_t peer, uint64_t now);
-/* Handles a heartbeat reply from `peer` and extends its support. Ignores replies to heartbeats that
- * this incarnation did not send. */
+/* Handles a heartbeat reply from node `peer`, which extends that peer's support for this node's
+ * leader leases. Ignores replies to heartbeats that this run of the process did not send. */
 void lease_on_reply(struct lease_table *t, uint16_t peer, const struct lease_reply *a,
                     uint64_t now);
-/* Returns the time until which `peer` supports this node's lease for a group in which it last sent
- * `mark`. Returns 0 if no support is known for that mark. */
+/* Returns the time until which node `peer` will not vote against this node as leader of a group.
+ * `mark` is the peer's count of such votes, as last reported in that group. Returns 0 if the peer's
+ * heartbeat replies carry a different count, or if none has arrived. */
 uint64_t lease_supported_until(const struct lease_table *t, uint16_t peer, uint64_t mark);
 
-/* Handles a heartbeat from `peer`: grants it a lease and returns the reply to send. Returns a
- * zeroed reply for an invalid peer or an outdated incarnation. */
+/* Handles a heartbeat from node `peer`: grants it a leader lease and returns the reply to send.
+ * Returns a zeroed reply if the peer id is invalid or the heartbeat is from an earlier run of the
+ * peer's process. */
 struct lease_reply lease_on_heartbeat(struct lease_table *t, uint16_t peer,
                                       const struct lease_heartbeat *hb, uint64_t now);
-/* Returns true if this node may promise a group to a new candidate, given that its current promise
- * is to a leader on node `holder`. If `holder` is this node or 0, only the wait after a restart
- * applies. */
+/* Returns true if no lease prevents this node from voting for a new candidate in a group whose
+ * current leader is on node `holder`. If `holder` is this node or 0, only the ban on voting just
+ * after a restart applies. */
 bool lease_allows(const struct lease_table *t, uint16_t holder, uint64_t now);
-/* Records that this node promised one of `holder`'s groups to another candidate, which changes its
- * mark for `holder`. Call it only after lease_allows returned true or the holder released the
- * group. */
+/* Records that this node voted for another candidate in a group that node `holder` led. Heartbeat
+ * replies report the count of such votes, so `holder` stops relying on this node for its lease.
+ * Call it only after lease_allows returned true or the holder gave up the group. */
 void lease_note_group_taken(struct lease_table *t, uint16_t holder);
-/* Returns this node's current mark for `peer`. */
+/* Returns this node's mark for node `peer`: a value that changes whenever this node restarts or
+ * votes to replace one of the peer's leaders, and that the peer uses to validate its leases. */
 uint64_t lease_mark(const struct lease_table *t, uint16_t peer);
 /* Returns true if no heartbeat from `peer` has arrived for more than `timeout` ns. If none ever
  * arrived, the time counts from `since`. */

@@ -86,14 +86,15 @@ enum rdb_opcode {
  * 0. */
 uint64_t rdb_crc64(uint64_t crc, struct bytes s);
 
-/* Decodes an RDB length. Like the other rdb_get functions, sets `r->bad` if the input is truncated
- * or malformed. */
+/* Decodes a variable-size length field from a Redis dump (RDB). Sets the reader's error flag,
+ * `r->bad`, if the input is truncated or malformed. */
 uint64_t rdb_get_length(struct reader *r);
 /* Decodes an RDB string. The result points into the input, or into the scratch buffer `plain` if
  * the string was stored compressed or as an integer. */
 struct bytes rdb_get_string(struct reader *r, struct buf *plain);
-/* Like rdb_get_string(), but sets `r->bad` if the string is longer than `max` bytes. A compressed
- * string's size is checked before it is decompressed. */
+/* Decodes a string from a Redis dump (RDB), and sets the reader's error flag, `r->bad`, if the
+ * string is longer than `max` bytes. A compressed string's size is checked before it is
+ * decompressed. The result points into the input or into the scratch buffer `plain`. */
 struct bytes rdb_get_string_bounded(struct reader *r, struct buf *plain, size_t max);
 
 void rdb_put_length(struct buf *out, uint64_t length);

@@ -27,16 +27,17 @@ struct rdb_pack {
     char number[2][24]; /* Text buffers for the two most recently returned integers. */
 };
 
-/* Returns an iterator over the encoded collection `s`, which it borrows. The iterator's `in.bad` is
- * set if the collection's header is invalid. */
+/* Returns an iterator over the items of `s`, which is a ziplist, listpack, intset or zipmap. The
+ * iterator borrows `s`. Its error flag, `in.bad`, is set if the collection's header is invalid. */
 struct rdb_pack rdb_pack_of(enum rdb_pack_kind kind, struct bytes s);
-/* Reads the next item. Returns false at the end, or with `p->in.bad` set if the data is malformed.
- * The item stays valid during one further call, and no longer than `p` and the underlying bytes. */
+/* Reads the next item of an encoded collection, such as a listpack. Returns false at the end, or
+ * with the error flag `p->in.bad` set if the data is malformed. The item stays valid during one
+ * further call, and no longer than the iterator and the encoded bytes. */
 bool rdb_pack_next(struct rdb_pack *p, struct bytes *item);
 /* Returns true if all items have been read and the collection is properly terminated. */
 bool rdb_pack_ends(const struct rdb_pack *p);
-/* Reads the next item as an integer. If it is missing or not an integer, returns false and sets
- * `p->in.bad`. */
+/* Reads the next item of an encoded collection as an integer. If the item is missing or not an
+ * integer, returns false and sets the iterator's error flag, `p->in.bad`. */
 bool rdb_pack_number(struct rdb_pack *p, int64_t *v);
 
 /* Clears `out` and starts a listpack in it. Append items with rdb_listpack_string() and

@@ -14,7 +14,8 @@
 
 #define RDB_ERROR_MAX 256
 #define RDB_ITEMS     256u /* Maximum number of collection items in one generated command. */
-/* A generated command ends with the item that takes its size past this many bytes. */
+/* Size threshold, in bytes, for splitting a large collection from a dump into several Redis
+ * commands. A command ends with the item that takes it past this size. */
 #define RDB_BYTES (256u << 10)
 
 enum rdb_kind {
@@ -33,8 +34,8 @@ struct rdb_command {
     uint8_t kind;      /* An enum rdb_kind. */
     uint64_t database; /* The key's database number, as in SELECT. */
     struct bytes key;  /* Empty for a function library. */
-    /* The number of arguments, including the command name. 0 marks the end of this key's
-     * commands. */
+    /* The number of arguments of a command generated from a dump, including the command name. 0
+     * marks the end of the commands that recreate the current key. */
     uint32_t count;
     struct bytes *arg; /* The arguments, valid only until the callback returns. */
     uint64_t at;       /* The number of dump bytes read so far. */
@@ -49,10 +50,11 @@ struct rdb_skipped {
 };
 
 struct rdb_reading {
-    /* Input: keys and hash fields that expired before this Unix time are skipped. 0 skips
-     * nothing. */
+    /* Input to the dump reader: keys and hash fields that expired before this Unix time in ms are
+     * skipped. 0 skips nothing. */
     int64_t now_ms;
-    /* Input: called for each generated command. Returning false stops the reader. */
+    /* Input to the dump reader: a callback that receives each Redis command generated from the
+     * dump. Returning false stops the reader. */
     bool (*on_command)(void *ctx, const struct rdb_command *c);
     void *ctx;
     struct rdb_skipped skipped; /* Output: counts of the skipped contents. */
@@ -73,9 +75,10 @@ bool rdb_payload_check(struct bytes payload);
 /* Converts the single value in a DUMP payload into commands that create it under `key`, and passes
  * them to the callback in `r`. The payload must have passed rdb_payload_check(). */
 bool rdb_payload_read(struct bytes payload, struct bytes key, struct rdb_reading *r);
-/* Like rdb_payload_read() with an empty key, but serializes the commands into `out`. Each command
- * is a length-prefixed blob that contains its arguments as blobs. Returns false with a message in
- * `error` if the payload is malformed or `out` grows beyond `max_bytes`. */
+/* Converts the value in a DUMP payload into Redis commands that recreate it under an empty key
+ * name, and serializes them into `out`. Each command is a length-prefixed blob that contains its
+ * arguments as blobs. Returns false with a message in `error` if the payload is malformed or `out`
+ * grows beyond `max_bytes`. */
 bool rdb_payload_commands(struct bytes payload, int64_t now_ms, size_t max_bytes, struct buf *out,
                           char error[RDB_ERROR_MAX]);
 

@@ -14,19 +14,22 @@ struct rdb_parse {
     uint32_t version;
     bool stopped;
 
-    /* The key being parsed. */
+    /* The Redis key that the parser is currently reading from the dump. */
     uint64_t database;
     struct bytes key;
     uint8_t kind;
     int64_t expire_ms; /* The key's expiry time, or -1 if it never expires. */
     uint64_t items;    /* The number of items read for this key so far. */
 
-    /* The command being built. */
+    /* The name of the Redis command, such as RPUSH, that the parser is building to recreate the
+     * current key. */
     const char *command;
-    /* The arguments that follow the command name and the key, as length-prefixed blobs. */
+    /* The arguments of the Redis command being built, after the command name and the key, as
+     * length-prefixed blobs. */
     struct buf args;
     uint32_t count;
-    /* Pending hash field expiries, as pairs of blobs: the time in ms and the field name. */
+    /* Hash field expiry times that were read from the dump but not yet emitted as commands. Each is
+     * a pair of blobs: the time in ms and the field name. */
     struct buf field_ttls;
     struct buf vector; /* Storage for the struct bytes array that is passed to the callback. */
 
@@ -41,18 +44,18 @@ static inline bool rdb_is_valkey(const struct rdb_parse *p)
 /* Records a parse error, prefixed with the current byte offset and key. Keeps only the first error.
  * Always returns false. */
 bool rdb_fail(struct rdb_parse *p, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* Returns true if the reader `r` has had no error. Otherwise records the error "`subject` is
- * truncated or corrupt" and returns false. */
+/* Returns true if the byte reader `r` has met no truncated or malformed input. Otherwise records a
+ * parse error that names `subject` as the corrupt part of the dump, and returns false. */
 bool rdb_check_reader(struct rdb_parse *p, const struct reader *r, const char *subject);
 
-/* Starts building a command for the current key. Add arguments with rdb_arg() and its variants,
- * then emit the command with rdb_end(). */
+/* Starts building a Redis command that recreates part of the key being read from the dump. Add
+ * arguments with rdb_arg() and its variants, then emit the command with rdb_end(). */
 void rdb_begin(struct rdb_parse *p, const char *verb);
 void rdb_arg(struct rdb_parse *p, struct bytes s);
 void rdb_arg_str(struct rdb_parse *p, const char *text);
 void rdb_arg_u64(struct rdb_parse *p, uint64_t v);
-/* Passes the command to the callback, unless it has no arguments. Returns false if the callback
- * stops the reader. */
+/* Finishes the Redis command being built from the dump and passes it to the caller's callback,
+ * unless it has no arguments. Returns false if the callback stops the reader. */
 bool rdb_end(struct rdb_parse *p);
 
 /* Parses a stream value of RDB type `type` and emits the commands that recreate it. Returns false

@@ -64,7 +64,8 @@
 #define PLACEMENT_GROUPS_MAX   (1u << 20)
 #define PLACEMENT_WEIGHT_ALL   ((uint64_t)1 << 38)
 
-/* How the planner treats a node. */
+/* The state of a node as the replica placement planner sees it, which determines whether the node
+ * keeps, receives or loses replicas. */
 enum placement_role {
     PLACEMENT_ACTIVE,   /* the node is up; it keeps its replicas and may receive more */
     PLACEMENT_DRAINING, /* the node is being drained; all its replicas move away */
@@ -95,18 +96,19 @@ struct placement_group {
 
 struct placement_options {
     uint8_t replicas; /* desired replicas per group, from 1 to PLACEMENT_REPLICAS_MAX */
-    /* How far a node's weight may deviate from its fair share, in thousandths, before replicas are
-     * moved for balance. A typical value is 50. */
+    /* How far the weight (combined size and traffic) of a node's replicas may deviate from the
+     * node's fair share, in thousandths, before replicas are moved for balance. A typical value is
+     * 50. */
     uint16_t tolerance_permille;
-    /* The ratio in which data size, command load and a constant amount per group contribute to a
-     * group's weight, for example 3:1:1. All zeros mean 0:0:1. Size or load is ignored if it is
-     * zero for every group. */
+    /* The ratio in which data size, command rate and a constant amount per group contribute to a
+     * group's weight, the quantity that placement balances across nodes. An example is 3:1:1; all
+     * zeros mean 0:0:1. Size or command rate is ignored if it is zero for every group. */
     uint16_t size_part, load_part, count_part;
 };
 
-/* The current state of the cluster, as input for the planner. A group with a move in progress must
- * be given as it will be after the move; otherwise two plans can undo each other forever. The
- * arrays are borrowed for the call. */
+/* The current state of the cluster, as input for the replica placement planner. A group whose
+ * replicas are being moved must be given as it will be after the move; otherwise two plans can undo
+ * each other forever. The arrays are borrowed for the call. */
 struct placement_input {
     const struct placement_node *nodes;   /* sorted by ascending id, without duplicates */
     size_t node_count;                    /* at most PLACEMENT_NODES_MAX */
@@ -118,13 +120,15 @@ struct placement_input {
 /* The planned replica nodes and leader of one group. */
 struct placement_target {
     uint8_t count;
-    /* Node ids: first the voters that stay, in input order, and then the new ones. */
+    /* Ids of the nodes that should hold the group's voting replicas: first those that already hold
+     * one, in input order, and then the new ones. */
     uint16_t node[PLACEMENT_REPLICAS_MAX];
     uint16_t leader; /* node id of the planned leader, from `node`; 0 if none of them may lead */
     bool changed;    /* `node` differs from the group's current set of voters */
 };
 
-/* Statistics about a placement plan. */
+/* Statistics about a replica placement plan: how much it moves, how well it balances the nodes, and
+ * which goals it could not meet. */
 struct placement_summary {
     size_t groups_changed;
     size_t leaders_changed; /* counts only groups whose current leader is known */
@@ -132,41 +136,48 @@ struct placement_summary {
      * group are not counted, because they copy no data. */
     size_t replicas_moved;
     uint64_t size_moved;
-    /* total weight of those replicas; all groups weigh PLACEMENT_WEIGHT_ALL */
+    /* The total weight (combined size and traffic) of the replicas that the plan copies to other
+     * nodes. The weights of all groups sum to PLACEMENT_WEIGHT_ALL. */
     uint64_t weight_moved;
-    /* A lower bound on weight_moved for any plan that obeys the placement rules. It is the largest
-     * of three amounts: the weight that R2 to R4 force to move (such as all replicas of a draining
-     * node), the weight that underloaded nodes lack (such as the whole share of a new node), and
-     * the excess weight of overloaded nodes. Only nodes beyond the tolerance count. A plan may stay
-     * below this bound by up to the tolerance. */
+    /* A lower bound on the replica weight (combined size and traffic) that any valid placement plan
+     * must move, for judging this plan's efficiency. It is the largest of three amounts: the weight
+     * that the rules R2 to R4 force to move (such as all replicas of a draining node), the weight
+     * that underloaded nodes lack (such as the whole share of a new node), and the excess weight of
+     * overloaded nodes. Only nodes beyond the balance tolerance count. A plan may stay below this
+     * bound by up to the tolerance. */
     uint64_t weight_minimum;
-    /* The largest |weight / fair share - 1| of any active node, in thousandths, before and after
-     * the plan. */
+    /* The cluster's imbalance before and after the plan: the largest relative deviation of any
+     * active node's replica load from its fair share, in thousandths. */
     uint32_t imbalance_before, imbalance_after;
     uint32_t leader_imbalance_before, leader_imbalance_after;
-    /* The remaining fields explain why the plan could not do better. */
-    /* Groups with fewer replicas than desired, because there are too few active nodes (R3). */
+    /* The remaining fields report the placement goals that the plan could not meet, such as enough
+     * replicas, spread across zones, and balance. */
+    /* Number of groups that get fewer replicas than desired, because too few nodes can accept one
+     * (rule R3). */
     size_t groups_under_replicated;
-    /* Groups with two replicas in one zone, because there are fewer zones than replicas or because
-     * voters on down nodes stay (R4). */
+    /* Number of groups that have two replicas in the same failure zone, because there are fewer
+     * zones than replicas or because replicas on unreachable nodes stay in place (rule R4). */
     size_t groups_crowded;
-    /* Groups that keep a voter on a draining node, because no active node can take it (R2). */
+    /* Number of groups that must keep a voting replica on a node that is being drained (emptied for
+     * removal), because no other node can take the replica (rule R2). */
     size_t groups_drain_blocked;
-    /* Groups whose voters are all on dead nodes. They are left unchanged, because there is no data
-     * to copy. */
+    /* Number of groups whose voting replicas are all on dead nodes. The plan leaves these groups
+     * unchanged, because no replica remains to copy the data from. */
     size_t groups_lost;
     /* Number of groups that should be split, because their combined size and load exceeds one
      * node's fair share. */
     size_t groups_heavy;
-    /* Nodes beyond the balance tolerance that no move or exchange of replicas can help. */
+    /* Number of nodes that remain too far above or below their fair share of the load, because no
+     * move or exchange of replicas improves them. */
     size_t nodes_stuck;
-    /* More leaders would have moved, but one plan may change at most a quarter of them (R7). */
+    /* True if balancing needs more leader transfers than the plan contains, because one plan may
+     * change the leaders of at most a quarter of the groups (rule R7). */
     bool leaders_capped;
     bool work_exhausted; /* the planner reached its step limit, so the caller should plan again */
 };
 
-/* Returns the number of bytes of scratch memory that placement_plan and placement_first_moves need
- * for this many nodes and groups. */
+/* Returns the number of bytes of scratch memory that the caller must provide for planning the
+ * replica placement (placement_plan, placement_first_moves) of this many nodes and groups. */
 size_t placement_scratch_size(size_t nodes, size_t groups);
 
 /* Computes the target nodes and the leader of every group.
@@ -184,8 +195,8 @@ void placement_plan(const struct placement_input *in, void *scratch,
  * steps. */
 struct placement_move {
     uint32_t group; /* group id */
-    /* Node from which the data is copied, which is the leader if it is up; 0 if no replica is
-     * added. */
+    /* Id of the node that sends the group's data to the new replica, which is the leader's node if
+     * that is up; 0 if the move adds no replica. */
     uint16_t source;
     uint16_t add;  /* node that receives a replica; 0: none */
     uint16_t drop; /* node that loses its replica once the new replica votes; 0: none */
@@ -196,17 +207,17 @@ struct placement_limits {
     uint16_t per_node; /* maximum number of concurrent moves that one node sends or receives */
 };
 
-/* Selects the replica moves to start now from a plan (`targets`), most urgent first. Groups with a
- * dead voter or too few voters come first, ordered by how close they are to losing their majority.
- * Groups with a voter on a draining node follow, and then all others.
+/* Selects the replica moves to start now from a placement plan (`targets`), most urgent first.
+ * Groups with a voter on a dead node or with too few voters come first, ordered by how close they
+ * are to losing their majority. Groups with a voter on a draining node follow, and then all others.
  *
- * `running` lists the moves in progress. They count against the limits, and their groups are
- * skipped. Groups without any replica are skipped too, and so are groups without a majority of
- * voters up, because they cannot commit a membership change. A move that only removes a replica
- * copies no data, so only limits.total applies to it.
+ * `running` lists the moves in progress. They count against the limits on concurrent moves, and
+ * their groups are skipped. Groups without any replica are skipped too, and so are groups without a
+ * majority of voters up, because they cannot commit a membership change. A move that only removes a
+ * replica copies no data, so only the cluster-wide limit applies to it.
  *
  * Returns the number of moves written to `moves`, which must have space for limits.total elements.
- * `scratch` is as for placement_plan. */
+ * `scratch` is working memory of placement_scratch_size bytes. */
 size_t placement_first_moves(const struct placement_input *in,
                              const struct placement_target *targets,
                              const struct placement_move *running, size_t running_count,

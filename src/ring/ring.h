@@ -1,15 +1,18 @@
 /* The cluster map lists the nodes, the replication groups, and the nodes that hold each group's
- * replicas. Group 0, the meta group, stores the map as rows among its own data (shard/key_layout.h,
- * KEYS_SYSTEM), so the map is replicated, snapshotted and moved like any other state. Every node
- * keeps a copy and fetches newer rows from its peers (node/cluster/map_sync.c).
+ * replicas.
  *
- * The map's epoch is a counter that grows with every change. Each row carries the epoch of its last
- * change, and the settings row carries the highest epoch. A node that has all rows up to epoch E
- * therefore needs only the rows above E.
+ * Group 0, the meta group, stores the map as rows (key-value records) among its own data
+ * (shard/key_layout.h, KEYS_SYSTEM), so the map is replicated, snapshotted and moved like any other
+ * state. There is one row per node, one per group, one for the settings and one for the users.
+ * Every node keeps a copy and fetches newer rows from its peers (node/cluster/map_sync.c).
  *
- * The map locates groups for request routing and for the placement driver. It does not decide which
- * replicas vote: only the CONFIG entries in a group's own Paxos log do, and the group's row follows
- * them with some delay.
+ * The map's epoch is a version counter that grows with every change. Each row carries the epoch of
+ * its last change, and the settings row carries the highest epoch. A node that has all rows up to
+ * epoch E therefore needs only the rows above E.
+ *
+ * The map locates groups for request routing and for the placement driver, which decides where
+ * replicas belong. The map does not decide which replicas vote: only the membership (CONFIG)
+ * entries in a group's own Paxos log do, and the group's row follows them with some delay.
  *
  * The functions here are pure and may be called from any thread. */
 #ifndef SYNOD_RING_RING_H
@@ -33,7 +36,8 @@
 
 enum ring_node_state {
     RING_NODE_FREE, /* no node has this id */
-    /* The node has a row in the map, but the placement driver has not reached it yet. */
+    /* The node has been added to the cluster map, but the placement driver (the component that
+     * assigns replicas to nodes) has not yet made contact with it. */
     RING_NODE_JOINING,
     RING_NODE_SERVING, /* the node holds replicas and may receive more */
     /* An operator is draining the node, so its replicas move to other nodes one by one. */
@@ -43,12 +47,14 @@ enum ring_node_state {
     /* The node has been unreachable for longer than the dead-node timeout, so its replicas are
      * rebuilt on other nodes. It may still return, without those replicas. */
     RING_NODE_DEAD,
-    /* The node was removed permanently, and peers reject its data directory. The row remains so
-     * that the node id is not reused. */
+    /* The node was removed from the cluster permanently, and peers reject any process that runs
+     * with its data directory. Its record stays in the cluster map so that the node id is not
+     * reused. */
     RING_NODE_REMOVED,
 };
 
-/* One node's row in the cluster map. */
+/* The record that describes one node in the cluster map: its state, addresses, zone and
+ * capacity. */
 struct ring_node {
     uint16_t id;
     uint8_t state; /* enum ring_node_state */
@@ -58,7 +64,7 @@ struct ring_node {
     bool witness;
     uint32_t capacity; /* relative weight for placement; 100 is a standard node */
     uint64_t disk;     /* random id of the node's data directory; 0 if not known yet */
-    uint64_t epoch;    /* map epoch of this row's last change */
+    uint64_t epoch;    /* version (epoch) of the cluster map at this record's last change */
     int64_t since_ms;  /* when the node entered `state`, in ms by the clock of group 0 */
     char peer[RING_ADDRESS_BYTES], client[RING_ADDRESS_BYTES], http[RING_ADDRESS_BYTES],
         zone[RING_ZONE_BYTES];
@@ -66,37 +72,42 @@ struct ring_node {
 
 enum ring_group_state {
     RING_GROUP_FREE, /* no group has this id, or the group was merged into its neighbour */
-    /* The id is reserved for a split child, and the parent group has not split yet. */
+    /* The group id is reserved for the new group that a split will create. The existing group has
+     * not yet handed over any hash slots. */
     RING_GROUP_CREATING,
     RING_GROUP_SERVING,
 };
 
-/* One group's row in the cluster map: its slots and members, and any requested move, split or
- * merge. */
+/* The record that describes one replication group in the cluster map: its hash slots, its members,
+ * and any requested change (moving replicas to other nodes, splitting its slot range, or merging
+ * with a neighbour). */
 struct ring_group {
     uint32_t id;
     uint8_t state; /* enum ring_group_state */
     uint64_t epoch;
     uint16_t slot_lo, slot_hi; /* the group owns the slots [slot_lo, slot_hi) */
-    uint64_t config_position;  /* position of `config` in the group's Paxos log */
+    /* log index of the entry that set the group's membership (`config`) */
+    uint64_t config_position;
     struct paxos_config config;
-    /* Number of entries in `target`, the nodes that should hold the group's voters. 0 means that no
-     * move is requested. */
+    /* The nodes to which the group's voting replicas should move (`target`), and their number. A
+     * count of 0 means that no move is requested. */
     uint8_t target_count;
     uint16_t target[PAXOS_MEMBERS_MAX];
     uint16_t leader;   /* preferred leader's node id; 0: no preference */
     uint32_t split_id; /* id of the new group that takes the slots from split_at on; 0: no split */
     uint16_t split_at;
-    /* Id of the right neighbour whose slots this group is to take over in a merge; 0: no merge. */
+    /* Id of the group with the next higher hash slots, if this group is to absorb it in a merge; 0
+     * if no merge is requested. */
     uint32_t merge_id;
-    bool merging; /* this group is being merged into its left neighbour */
-    /* While `merging`: the log position of the entry that sealed this group against reads and
-     * writes. It is set once every member has that entry on disk. Until then it is 0, and the merge
-     * can be cancelled. */
+    bool merging; /* this group is being absorbed by the group with the next lower hash slots */
+    /* For a group that is being merged into its neighbour: the index of the log entry that sealed
+     * it, that is, stopped all its reads and writes. The index is set once every member has that
+     * entry on disk. Until then it is 0, and the merge can be cancelled. */
     uint64_t sealed;
 };
 
-/* The settings row of the cluster map. Its epoch is the epoch of the whole map. */
+/* The record in the cluster map that holds the cluster-wide settings. Its epoch (version number) is
+ * also the version of the whole map. */
 struct ring_settings {
     uint64_t cluster, epoch;
     uint32_t replicas;   /* desired number of voters per group, if there are enough nodes */
@@ -109,18 +120,18 @@ struct ring_settings {
     uint64_t split_keys; /* a group with more keys than this is split; 0 disables this rule */
     /* a group with more commands per second than this is split; 0 disables this rule */
     uint64_t split_ops;
-    /* Two neighbouring groups with fewer keys than this in total are merged; 0 disables this
-     * rule. */
+    /* Two groups with adjacent hash slot ranges are merged into one if they have fewer keys than
+     * this in total; 0 disables this rule. */
     uint64_t merge_keys;
 };
 
-/* The row of the cluster map that holds the ACL users. */
+/* The record in the cluster map that holds the ACL users. */
 struct ring_users {
     uint64_t epoch;
     struct bytes list; /* encoded users (redis/acl/users.h); points into the decoded input */
 };
 
-/* ---- row encoding (docs/internals/formats.md) ---- */
+/* ---- encoding of the cluster map's records for storage (docs/internals/formats.md) ---- */
 
 enum ring_row_type {
     RING_ROW_SETTINGS = 's',
@@ -139,26 +150,31 @@ struct ring_row {
     };
 };
 
-/* Replaces the contents of `out` with the key under which group 0 stores a map row, without the
- * prefix that all system rows share. `type` is an enum ring_row_type. `id` is the node or group id
- * and is ignored for the settings row. */
+/* Builds the storage key of one record of the cluster map, replacing the contents of `out`. The key
+ * lacks the prefix that all internal records share. `type` selects a settings, node, group or users
+ * record (enum ring_row_type). `id` is the node or group id and is ignored for the settings
+ * record. */
 void ring_row_key(struct buf *out, uint8_t type, uint32_t id);
-/* appends the encoded row to `out` */
+/* Serializes one record of the cluster map and appends it to `out`. */
 void ring_row_encode(const struct ring_row *row, struct buf *out);
-/* Decodes one map row and checks every field against its bounds. Returns false if the input is
- * malformed or has an unknown format version. A users row borrows from `in`. */
+/* Decodes one record of the cluster map and checks every field against its bounds. Returns false if
+ * the input is malformed or has an unknown format version. A decoded record of ACL users points
+ * into `in` instead of copying it. */
 bool ring_row_decode(struct bytes in, struct ring_row *row);
-/* Returns the map epoch at which the row last changed. */
+/* Returns the epoch (version number) that the cluster map had when this record of it last
+ * changed. */
 uint64_t ring_row_epoch(const struct ring_row *row);
 
-/* ---- queries ---- */
+/* ---- functions that inspect the nodes and groups of the cluster map ---- */
 
-/* Replica ids are part of Paxos ballots and are never reused. A group issues ids below
- * RING_REPLICA_ID_END. The ids above that are reserved so that `synod group recover`, which skips
+/* Limits on the 16-bit ids that a group gives to its replicas. An id is never reused, because it is
+ * part of Paxos ballots (term numbers). A group issues ids below RING_REPLICA_ID_END. The higher
+ * ids are reserved so that disaster recovery (`synod group recover`), which skips
  * RING_REPLICA_IDS_SKIPPED ids, still works once. */
 #define RING_REPLICA_IDS_SKIPPED 256
 #define RING_REPLICA_ID_END      (UINT16_MAX - RING_REPLICA_IDS_SKIPPED)
-/* Returns true if the group has a replica id left for a new member. */
+/* Returns true if the group can still add a member. Each new member needs a fresh 16-bit replica
+ * id, and these can run out. */
 bool ring_can_add_replica(const struct paxos_config *c);
 
 static inline bool ring_node_is_live(const struct ring_node *n)
@@ -167,21 +183,24 @@ static inline bool ring_node_is_live(const struct ring_node *n)
 }
 /* Returns the name of an enum ring_node_state as a static string, or "?" for an invalid state. */
 const char *ring_node_state_name(uint8_t state);
-/* Returns true if `node` is one of the nodes that the group's requested move should end on. */
+/* Returns true if `node` is to hold a replica of the group once the requested membership change is
+ * complete. */
 bool ring_group_is_target(const struct ring_group *g, uint16_t node);
-/* Returns true if the group once existed and has been merged into its left neighbour. */
+/* Returns true if the group once existed but has been absorbed by the group with the next lower
+ * hash slots. */
 static inline bool ring_is_merged_away(const struct ring_group *g)
 {
     return g->state == RING_GROUP_FREE && g->epoch > 0;
 }
-/* Returns true if the group is not serving, or if a move, split or merge is pending. A group
- * undergoes only one such change at a time. */
+/* Returns true if the group is not serving, or if a change is pending for it: moving replicas to
+ * other nodes, splitting its hash slot range, or merging with a neighbour. A group undergoes only
+ * one such change at a time. */
 bool ring_group_is_changing(const struct ring_group *g);
-/* Returns true if both configurations have their members on the same nodes with the same roles, and
- * neither has a learner. */
+/* Returns true if two membership configurations of a group have their members on the same nodes
+ * with the same roles, and neither has a learner (a non-voting member). */
 bool ring_same_nodes(const struct paxos_config *a, const struct paxos_config *b);
-/* Returns true if the group's requested move is complete: configuration `c` has no learner, and its
- * members are exactly the target nodes. */
+/* Returns true if the group's requested membership change is complete: the configuration `c` has no
+ * learner (non-voting member), and its members are on exactly the requested nodes. */
 bool ring_group_target_reached(const struct ring_group *g, const struct paxos_config *c);
 
 #endif

@@ -21,18 +21,18 @@
 enum script_log { SCRIPT_LOG_DEBUG, SCRIPT_LOG_VERBOSE, SCRIPT_LOG_NOTICE, SCRIPT_LOG_WARNING };
 
 struct script_limits {
-    /* Time limit of one run, measured with script_host.now. Not enforced if that callback is
-     * NULL. */
+    /* Time limit of one script run in ns, measured with the clock callback script_host.now. The
+     * limit is not enforced if that callback is NULL. */
     uint64_t time_ns;
-    /* Approximate limit on the Lua instructions of one run. Work done in C is charged in the same
-     * unit. */
+    /* Approximate limit on the Lua instructions that one script run may execute. Work in C library
+     * functions counts as an equivalent number of instructions. */
     uint64_t steps;
     size_t memory;      /* Limit on the bytes that one run may have allocated at any moment. */
     size_t cache_bytes; /* Limit on the total source size of the cached scripts, in bytes. */
     uint32_t cache_count;
 };
-/* The default time limit. A script blocks the event loop, and other nodes start an election after
- * 300 ms without a heartbeat. */
+/* The default time limit of a script run. It is short because a script blocks the event loop, and
+ * other nodes start an election after 300 ms without a heartbeat. */
 #define SCRIPT_TIME_NS (200 * 1000000ull)
 #define SCRIPT_STEPS   (80 * 1000000ull)
 #define SCRIPT_MEMORY  (64u << 20)
@@ -40,7 +40,8 @@ struct script_limits {
 #define SCRIPT_COUNT   1000u
 
 struct script_host {
-    /* Returns the time in nanoseconds. If NULL, only the instruction limit bounds a run. */
+    /* Clock callback for the script time limit, which returns nanoseconds. If NULL, only the Lua
+     * instruction limit bounds a script's running time. */
     uint64_t (*now)(void *ctx);
     /* Receives the output of redis.log(). If NULL, the output is discarded. */
     void (*log)(void *ctx, enum script_log level, struct bytes text);
@@ -59,8 +60,8 @@ void script_engine_free(struct script_engine *e);
 /* Returns the interface through which commands run scripts on this engine. It is valid until the
  * engine is freed. */
 struct script_runner *script_engine_runner(struct script_engine *e);
-/* Returns the engine's limits, which start at the SCRIPT_* defaults. The caller may modify them
- * between runs. */
+/* Returns the script engine's limits on time, instructions, memory and cache size, which start at
+ * their defaults. The caller may modify them between script runs. */
 struct script_limits *script_engine_limits(struct script_engine *e);
 
 /* The engine caches recently used script sources, within the limits. script_engine_cache_add() adds

@@ -35,10 +35,11 @@
 /* The reason why the engine stopped a script early. */
 enum stop_reason {
     STOP_NONE,
-    /* The script needed a key that is not in memory or not locked, or the access was rejected. The
-     * run produces no reply. */
+    /* The script was stopped because it needed a key that is not loaded into memory or not locked
+     * yet, or because access to a key was rejected. The run produces no reply. */
     STOP_VIEW,
-    /* The script exceeded its time limit. STOP_STEPS is the same for the instruction limit. */
+    /* The script was stopped because it exceeded its time limit (STOP_TIME) or its Lua instruction
+     * limit (STOP_STEPS). */
     STOP_TIME,
     STOP_STEPS,
 };
@@ -46,7 +47,8 @@ enum stop_reason {
 enum chunk_kind { CHUNK_SCRIPT, CHUNK_LIBRARY };
 
 struct chunk { /* A cached script or function library. */
-    /* Link in engine->chunks, which is ordered from most to least recently used. */
+    /* This script's link in the script cache's list (engine->chunks), which is ordered from most to
+     * least recently used. */
     struct list used;
     uint64_t hash;
     uint8_t kind;
@@ -54,13 +56,14 @@ struct chunk { /* A cached script or function library. */
     struct bytes code; /* The source text, owned by the chunk. */
     /* Lua registry reference to the compiled function, or LUA_NOREF before compilation. */
     int ref;
-    /* The enum script_flag bits from the script's `#!lua` line. Set at compilation. */
+    /* The flags, such as no-writes, that the script declares in its `#!lua` line, as enum
+     * script_flag bits. Set at compilation. */
     uint8_t flags;
     bool declared;    /* The source has a `#!lua` line, so `flags` declares its behaviour. */
     bool cross_group; /* The script has accessed keys outside its replication group. */
 };
 
-/* The settings of the cjson library. They are reset for each run. */
+/* The settings of Lua's cjson library. They are reset before each script run. */
 struct json_options {
     bool sparse_convert, decode_invalid;
     int sparse_ratio, sparse_safe, encode_depth, decode_depth, precision;
@@ -68,17 +71,20 @@ struct json_options {
 };
 
 #define KEY_DISCOVERY_SAMPLES 16
-/* The state of key discovery, in which a script continues on guessed replies to reveal more keys
- * that need locks (key_discovery.c). */
+/* The state of key discovery (key_discovery.c). When a script accesses a key that is not locked
+ * yet, it continues on guessed command replies, so that one discarded run reveals several keys to
+ * lock. */
 struct key_discovery {
-    /* The current run has received a guessed reply, so its result will be discarded. */
+    /* True if the running script received a guessed reply for a command on a key that is not locked
+     * yet. The run then only discovers keys to lock, and its result is discarded. */
     bool active;
     uint32_t commands; /* The number of commands that this run has actually executed. */
-    /* The value of view->miss.guesses at the latest guessed reply. A decrease shows that a new key
-     * was found. */
+    /* How many more keys could be locked speculatively for the script (view->miss.guesses) when it
+     * last received a guessed reply. A decrease shows that the script has since accessed a new
+     * key. */
     uint32_t guesses;
-    /* The number of instructions allowed for finding each new key, and the instruction count at
-     * which the run stops. */
+    /* Limits for a script that runs on guessed replies to discover its keys: the Lua instructions
+     * allowed for finding each new key, and the instruction count at which the run stops. */
     uint64_t step_budget, step_deadline;
     uint32_t samples;
     struct {
@@ -88,15 +94,16 @@ struct key_discovery {
 };
 
 struct script_engine {
-    /* Must be the first field, because the runner pointer is cast to the engine. */
+    /* The interface through which commands run scripts. It must be the first field, because a
+     * pointer to it is cast to the engine. */
     struct script_runner runner;
     struct script_host host;
     struct script_limits limits;
     lua_State *lua; /* NULL until the first script is run or compiled. */
     size_t used;    /* The bytes that the Lua state has allocated. */
     size_t used_max, used_after_gc;
-    /* Suspends the memory limit, during operations in which Lua cannot survive a failed
-     * allocation. */
+    /* If true, the script memory limit is suspended, because Lua is in an operation that cannot
+     * survive a failed allocation. */
     bool unbounded;
     /* Registry references to the real table behind the read-only _G, and to the error handler
      * (sandbox.c). */
@@ -107,7 +114,8 @@ struct script_engine {
     uint32_t chunk_count;
     size_t chunk_bytes;
 
-    /* The state of the current run. */
+    /* The state of the running script, starting with its view (its private buffer of key reads and
+     * writes). */
     struct view *view;
     const struct script_call *call;
     struct reply *out;
@@ -140,8 +148,8 @@ static inline struct script_engine *engine_of(lua_State *L)
     return e;
 }
 
-/* Defined in engine.c. */
-/* Charges the running script for C work that costs as much as `steps` Lua instructions. Raises a
+/* Compiling and running Lua code under resource limits (engine.c). */
+/* Adds `steps` to the running script's instruction count, to account for work done in C. Raises a
  * Lua error, and does not return, if the script exceeds a limit or is already being stopped. */
 void engine_charge(struct script_engine *e, lua_State *L, uint64_t steps);
 /* Makes `L` (the main state or a coroutine) the running Lua thread, and installs the hook that
@@ -161,7 +169,7 @@ bool engine_protected(struct script_engine *e, lua_CFunction fn, struct buf *err
  * creation fails. */
 bool engine_open(struct script_engine *e);
 
-/* Defined in cache.c. */
+/* The cache of script sources and compiled code (cache.c). */
 void chunks_init(struct script_engine *e);
 void chunks_clear(struct script_engine *e);
 struct chunk *chunk_of(struct script_engine *e, enum chunk_kind kind, struct bytes code);
@@ -169,7 +177,7 @@ struct chunk *chunk_of(struct script_engine *e, enum chunk_kind kind, struct byt
  * fails, pushes the error message instead, frees `c` and returns false. May raise a Lua error. */
 bool chunk_push(struct script_engine *e, lua_State *L, struct chunk *c);
 
-/* Defined in sandbox.c. */
+/* The restricted global environment in which scripts run (sandbox.c). */
 /* Builds the read-only global environment of a new Lua state. May raise a Lua error. */
 void sandbox_make(struct script_engine *e, lua_State *L);
 /* Sets the globals KEYS and ARGV for a new run. Pass NULL for a function library, which has
@@ -185,30 +193,33 @@ void sandbox_push_list(lua_State *L, const struct cmd_args *a);
  * The libraries must already be open. */
 void safe_stdlib_install(lua_State *L);
 
-/* Defined in api.c. */
+/* The Lua functions that scripts use to access the database, such as redis.call (api.c). */
 void api_push(lua_State *L); /* Pushes a new table with the redis.* functions and constants. */
 /* Raises the Lua error {err = text}, without a source position. Does not return. */
 int api_error(lua_State *L, const char *text);
 
-/* Defined in key_discovery.c. */
-/* Resets key discovery at the start of each run. */
+/* Key discovery: predicting the undeclared keys that a script will access, so that they can be
+ * locked together (key_discovery.c). */
+/* Resets the state that predicts which undeclared keys a script will access. Call it at the start
+ * of each script run. */
 void key_discovery_begin(struct key_discovery *s);
-/* Remembers the real reply of an executed command, as the guess for later calls of the same
- * command. */
+/* Remembers the real reply of a command that the script executed. If the script later calls the
+ * same command on a key that is not locked yet, that reply serves as a guess, so that the script
+ * can continue and reveal more keys to lock. */
 void key_discovery_record_reply(struct key_discovery *s, const struct command *c,
                                 struct bytes reply);
 /* Call this when the script's command `c` needs a key that is not locked yet. Returns true if the
- * script may continue with a guessed reply, which is placed in `e->reply`. Returns false if the run
- * must stop. */
+ * script may continue, only to reveal more keys to lock, with a guessed reply that is placed in
+ * `e->reply`. Returns false if the script must stop. */
 bool key_discovery_guess(struct script_engine *e, const struct command *c);
 void key_discovery_end(const struct key_discovery *s, struct view *v);
 void key_discovery_deinit(struct key_discovery *s);
 
-/* Defined in convert.c. */
+/* Conversion between RESP replies and Lua values (convert.c). */
 void convert_to_lua(struct script_engine *e, lua_State *L, struct bytes reply);
 void convert_to_reply(struct script_engine *e, lua_State *L, int at);
 
-/* Defined in library.c. */
+/* Function libraries, for FUNCTION LOAD and FCALL (library.c). */
 int library_register(lua_State *L);
 /* Executes the function library of the current FCALL, so that it registers its functions, and
  * pushes the requested function. Raises a Lua error on failure. */
@@ -223,7 +234,8 @@ void json_push(lua_State *L);
 void msgpack_push(lua_State *L);
 void struct_push(lua_State *L);
 void bit_push(lua_State *L);
-/* Adds find, match, gmatch and gsub to the `string` table on top of the stack. */
+/* Adds synod's versions of the pattern functions find, match, gmatch and gsub to Lua's `string`
+ * table, which must be on top of the Lua stack. */
 void match_register(lua_State *L);
 
 #endif

@@ -49,17 +49,20 @@ struct effect {
     uint8_t db;    /* COUNT: the database number. */
     uint16_t slot; /* COUNT: the hash slot. SPLIT: the first slot of the new group. */
     uint32_t group;
-    /* MERGE: the log position at which the other group was sealed. SEAL: 1 to seal, 0 to unseal. */
+    /* For a MERGE effect, the log position at which the absorbed group was sealed (stopped
+     * serving). For a SEAL effect, 1 stops the group before a merge and 0 resumes it. */
     uint64_t sealed;
     bool dense_ids;       /* MERGE: the merged group skips only as many object ids as necessary. */
     uint64_t snapshot_id; /* DB_SNAPSHOT: the id of the database snapshot. */
     uint64_t ttl_ms;      /* DB_SNAPSHOT: how long to pin the state; 0 releases the pin. */
     int64_t delta;
-    /* For TRASH, `key` is the prefix. For SPLIT, `value` is the new group's configuration. */
+    /* The key and value that the effect writes. For a TRASH effect (delete by prefix), `key` is the
+     * prefix. For a group SPLIT, `value` is the new group's membership. */
     struct bytes key, value;
 };
 
-/* Each of these functions appends one encoded effect to `out`. */
+/* Each of these functions appends one encoded effect (a replicated change, such as a put or delete)
+ * to `out`. */
 void effects_put(struct buf *out, struct bytes key, struct bytes value);
 void effects_del(struct buf *out, struct bytes key);
 void effects_trash(struct buf *out, struct bytes prefix);
@@ -75,8 +78,9 @@ static inline bool effect_needs_own_entry(const struct effect *e)
     return e->op >= EFFECT_SPLIT && e->op <= EFFECT_MERGE;
 }
 
-/* Decodes the next effect into *e. Returns 1 on success, 0 at the end of the input, and -1 if it is
- * malformed. The key and value point into the reader's bytes. */
+/* Decodes the next effect (a replicated change, such as a put or delete) of a log entry into *e.
+ * Returns 1 on success, 0 at the end of the input, and -1 if it is malformed. The key and value
+ * point into the reader's bytes. */
 int effects_next(struct reader *r, struct effect *e);
 
 #endif

@@ -1,6 +1,6 @@
-/* The number of keys that a group holds, per Redis database and per hash slot. DBSIZE uses the
- * counts per database, and a split uses the counts per slot. A database uses memory only once a key
- * has been counted in it.
+/* The number of keys that a replication group holds, per Redis database and per hash slot. DBSIZE
+ * uses the counts per database, and dividing a group in two uses the counts per slot. A database
+ * uses memory only once it has had a key.
  *
  * Threading: event loop only. */
 #ifndef SYNOD_SHARD_KEY_COUNTS_H
@@ -14,29 +14,32 @@ struct key_counts_db {
     int64_t *slot;   /* Applied key counts, indexed by slot - slot_lo. NULL if all are 0. */
 };
 
-struct key_counts { /* To initialize, set the slot range and zero the rest. */
+/* The hash slots whose keys are counted. To initialize the struct, set this range and zero the
+ * other fields. */
+struct key_counts {
     uint16_t slot_lo, slot_hi;
     uint8_t dbs; /* One more than the highest database that was ever counted. Never decreases. */
     struct key_counts_db *db;
 };
 
 void key_counts_deinit(struct key_counts *t);
-/* Adds `delta` to a slot's key count when a log entry is applied. was_pending is true if this
- * leader has already counted the change with key_counts_add_pending. */
+/* Adds `delta` to a hash slot's key count when a log entry is applied. was_pending is true if this
+ * leader already counted the change when it ran the command (key_counts_add_pending). */
 void key_counts_add(struct key_counts *t, uint8_t db, uint16_t slot, int64_t delta,
                     bool was_pending);
 /* Sets all applied key counts to zero when a wipe (FLUSHALL) is applied. */
 void key_counts_wipe(struct key_counts *t, bool was_pending);
-/* Count the writes that a leader has evaluated but not applied yet. key_counts_drop_pending
- * discards these changes when a leader term begins or ends. */
+/* These functions track how a leader's uncommitted writes change the number of keys.
+ * key_counts_drop_pending discards those changes when a leader term begins or ends. */
 void key_counts_add_pending(struct key_counts *t, uint8_t db, int64_t delta);
 void key_counts_wipe_pending(struct key_counts *t);
 void key_counts_drop_pending(struct key_counts *t);
-/* Moves the upper end of the slot range, for a merge or split. Added slots have no keys, and the
- * keys of removed slots are subtracted. */
+/* Moves the upper end of the counted hash slot range when the group merges with another or splits
+ * in two. Added slots start with no keys, and the keys of removed slots are subtracted from the
+ * totals. */
 void key_counts_resize(struct key_counts *t, uint16_t slot_hi);
-/* Appends the key counts of the slots [lo, hi) in the format of a replica's applied record
- * (shard/metadata.h). */
+/* Appends the key counts of the hash slots [lo, hi) to `out`, encoded as in a replica's on-disk
+ * metadata record (shard/metadata.h). */
 void key_counts_encode(const struct key_counts *t, uint16_t lo, uint16_t hi, struct buf *out);
 /* Returns the number of keys in the slots [lo, hi), over all databases. */
 int64_t key_counts_sum(const struct key_counts *t, uint16_t lo, uint16_t hi);
@@ -45,8 +48,9 @@ static inline struct key_counts_db key_counts_get(const struct key_counts *t, ui
 {
     return db < t->dbs ? t->db[db] : (struct key_counts_db){0};
 }
-/* Returns true if the group ever had keys in a database other than 0, or view_prevent_wipe was
- * called. FLUSHDB must then delete keys one by one instead of wiping the group. */
+/* Returns true if FLUSHDB must delete keys one by one instead of erasing all of the group's data.
+ * That is so if the group ever had keys in a database other than 0, or holds other data that must
+ * survive FLUSHDB (view_prevent_wipe). */
 static inline bool key_counts_is_mixed(const struct key_counts *t)
 {
     return t->dbs > 1;

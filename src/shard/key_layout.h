@@ -40,40 +40,46 @@
 #define KEYS_TXN    0x02
 #define KEYS_SCRIPT 0x03
 #define KEYS_JOB    0x04
-/* KEYS_PAGE and KEYS_COPY name computed rows that are never stored (redis/command/scan_txn.h,
- * redis/internal/staged_copy.h). */
+/* Key type bytes for pseudo-records that are never stored on disk. A transaction reads them to
+ * request a page of a key scan (redis/command/scan_txn.h) or a copy of a large value
+ * (redis/internal/staged_copy.h). */
 #define KEYS_PAGE        0x05
 #define KEYS_COPY        0x06
 #define KEYS_META        'm'
 #define KEYS_IDEMPOTENCY 'o'
 #define KEYS_SUB         's'
 #define KEYS_EXPIRY      'x'
-/* The five expiry index kinds are consecutive, so that one scan covers them. */
+/* The five key type bytes of the expiry index (the on-disk list of items by expiry time) are
+ * consecutive, so that one range scan covers them all. */
 #define KEYS_IDEMPOTENCY_EXPIRY 'y'
 #define KEYS_STAGED             'z'
 #define KEYS_FIELD_EXPIRY       '{'
 #define KEYS_DB_EXPIRY          '|'
 #define KEYS_DB_META            0x80
 #define KEYS_APPLIED            'a'
-/* Replaces the slot in the keys of applied records, which so sort after all slots. */
+/* A pseudo slot number that begins the storage keys of the replicas' metadata records, so that they
+ * sort after the data of all hash slots. */
 #define KEYS_RECORDS 0xffff
 
-/* The maximum number of databases, so that a set of them fits in 64 bits. */
+/* The maximum number of Redis databases (SELECT), chosen so that a set of databases fits in a
+ * 64-bit mask. */
 #define KEYS_DATABASES 64
 
 #define KEYS_SYSTEM_HEAD 3
 #define KEYS_META_HEAD   9 /* Bytes before the user key in the key of a meta row. */
-/* Bytes before the member in the key of a collection row; also the size of an object's key
- * prefix. */
+/* Length of the storage key prefix that all elements of one collection share: hash slot, type byte
+ * and collection id. The element's own bytes follow it. */
 #define KEYS_SUB_HEAD         11
 #define KEYS_EXPIRY_HEAD      11 /* Bytes up to and including the time in any expiry index key. */
 #define KEYS_DB_EXPIRY_HEAD   13
 #define KEYS_TXN_HEAD         3
 #define KEYS_IDEMPOTENCY_HEAD 3
 
-/* Each of these functions clears `out` and writes one engine key to it. */
+/* Each of these functions clears `out` and writes to it the storage engine key of one kind of
+ * record. */
 void keys_meta(struct buf *out, uint16_t slot, uint8_t db, struct bytes key);
-/* With an empty member, writes the prefix of all rows of the object. */
+/* Builds the storage key of one element of a collection. With an empty `member`, builds the prefix
+ * that all of the collection's elements share. */
 void keys_sub(struct buf *out, uint16_t slot, uint64_t objid, struct bytes member);
 void keys_expiry(struct buf *out, uint16_t slot, uint8_t db, uint64_t ms, struct bytes key);
 void keys_idempotency(struct buf *out, uint16_t slot, struct bytes token);
@@ -83,18 +89,20 @@ void keys_field_expiry(struct buf *out, uint16_t slot, uint8_t db, uint64_t ms, 
 void keys_system(struct buf *out, struct bytes suffix);
 void keys_txn(struct buf *out, uint16_t slot, uint64_t coordinator, uint64_t seq);
 void keys_applied(struct buf *out, uint32_t group);
-/* Returns the group id in the key of an applied record, or UINT32_MAX for any other key. */
+/* If `key` is the storage key of a replica's metadata record, returns the id of that replica's
+ * group. Returns UINT32_MAX for any other key. */
 uint32_t keys_applied_group(struct bytes key);
-/* Write the lowest key of a slot, or of one kind of row in a slot. Passing SLOT_COUNT as the slot
- * gives the upper bound of all slots. */
+/* These functions build range bounds: the lowest storage key of a hash slot, or of one kind of
+ * record in a slot. Passing SLOT_COUNT as the slot gives the upper bound of all slots. */
 void keys_slot(struct buf *out, uint16_t slot);
 void keys_kind(struct buf *out, uint16_t slot, uint8_t kind);
 uint64_t keys_h48(struct bytes key);
-/* Writes the lowest possible key of a meta row in `slot` whose key hash is >= h48. SCAN resumes
- * from there. */
+/* Builds the storage key from which SCAN resumes in a hash slot. Redis keys are stored in order of
+ * a 48-bit hash, and the result precedes all keys whose hash is >= h48. */
 void keys_meta_from(struct buf *out, uint16_t slot, uint8_t db, uint64_t h48);
 
-/* The item that a row of the expiry index refers to. */
+/* The item to expire, such as a Redis key, as decoded from an entry of the expiry index (the
+ * on-disk list of items by expiry time). */
 struct keys_expiry_target {
     uint8_t kind, db; /* kind: one of KEYS_EXPIRY to KEYS_FIELD_EXPIRY. */
     struct bytes key;
@@ -105,7 +113,8 @@ static inline uint8_t keys_meta_kind(uint8_t db)
 {
     return db ? KEYS_DB_META | db : KEYS_META;
 }
-/* Returns true if the engine key is the meta row of a user key, in any database. */
+/* Returns true if the storage key belongs to a meta row (the record with a Redis key's type and
+ * expiry time), in any Redis database. */
 static inline bool keys_is_meta(struct bytes engine_key)
 {
     return engine_key.size >= KEYS_META_HEAD &&

@@ -19,7 +19,8 @@
 
 #include "shard/lock_table.h"
 
-/* A zeroed struct is an empty queue, and an empty queue owns no memory. */
+/* The requests that wait for key locks in one group. A zeroed struct is an empty queue, and an
+ * empty queue owns no memory. */
 struct lock_queue {
     struct map keys; /* Maps the hash of a key to the claims on it. */
     uint32_t claims;
@@ -35,31 +36,34 @@ struct lock_claim {
     struct claim_entry *entries;
     bool pops;        /* The claim belongs to a blocking pop, such as BLPOP. */
     bool has_waiters; /* A younger request has waited behind this claim. */
-    /* The remaining fields start at zero and are set by the caller. */
+    /* The remaining fields of a waiting request's queue entry start at zero, and the caller sets
+     * them. */
     uint64_t stalls_at; /* The time (ns) from which the claim counts as stalled. */
     uint64_t since;     /* The time (ns) at which the request began to wait. */
-    /* Used by a blocking pop that lets a woken client go first. */
+    /* A blocking pop (such as BLPOP) uses these fields to delay itself, so that a client that was
+     * already blocked on the key and has just been woken goes first. */
     uint64_t deferred_until, deferred_by;
 };
 
-/* Queues a waiting lock request, which is copied, and returns its claim. The caller ends the claim
- * with lock_queue_remove. */
+/* Queues a copy of a lock request that must wait, and returns its claim (its place in the queue).
+ * The caller ends the wait with lock_queue_remove. */
 struct lock_claim *lock_queue_add(struct lock_queue *q, const struct lock_request *request,
                                   bool pops);
-/* Adds more keys to a waiting request's claim. `items` must be a valid list of lock items
- * (shard/lock_table.h). */
+/* Adds more keys to those for which a queued lock request waits. `items` must be a valid encoded
+ * list of lock modes and keys (shard/lock_table.h). */
 void lock_queue_extend(struct lock_claim *claim, struct bytes items);
-/* Removes the claim from its queue and frees it. */
+/* Removes a waiting lock request from its queue and frees its claim (queue entry). */
 void lock_queue_remove(struct lock_claim *claim);
 
-/* Returns an older waiting request (claim) that this request must queue behind, or NULL if there is
- * none. A request does not queue for a lock that its transaction already holds in `locks`. */
+/* Returns the queue entry of an older, conflicting lock request that this request must wait behind,
+ * or NULL if there is none. A request does not queue for a lock that its transaction already holds
+ * in `locks`. */
 struct lock_claim *lock_queue_find_blocker(const struct lock_queue *q,
                                            const struct lock_table *locks,
                                            const struct lock_request *request, uint64_t now);
 
-/* Calls `each` for the claims of blocking pops (such as BLPOP) that wait for a lock on the key.
- * `each` must not add or remove claims. */
+/* Calls `each` for every blocking pop (such as BLPOP) that is queued for a lock on the key. `each`
+ * must not change the queue. */
 void lock_queue_pops(const struct lock_queue *q, struct bytes key,
                      void (*each)(void *ctx, struct lock_claim *claim), void *ctx);
 

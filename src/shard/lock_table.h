@@ -24,8 +24,9 @@
 #include "base/buf.h"
 #include "base/map.h"
 
-/* The id of one attempt of a transaction; never reused. `coordinator` is the coordinator's node id
- * << 48, plus the low 48 bits of that node's incarnation number. */
+/* The id of one attempt of a transaction; never reused. `coordinator` identifies the process that
+ * coordinates it: the node id << 48, plus the low 48 bits of a number that changes with each
+ * restart of that node. */
 struct txn_id {
     uint64_t coordinator, seq;
 };
@@ -38,9 +39,10 @@ static inline bool txn_equal(struct txn_id a, struct txn_id b)
     return a.coordinator == b.coordinator && a.seq == b.seq;
 }
 
-/* LOCK_SHARED and LOCK_EXCLUSIVE lock a user key. LOCK_RECORD exclusively locks an internal row,
- * identified by its engine key. LOCK_GROUP is a read lock on all keys of the group, including
- * absent ones; its key is any of the group's slots, as 2 bytes. */
+/* The kinds of lock that a transaction can hold. LOCK_SHARED and LOCK_EXCLUSIVE lock a Redis key.
+ * LOCK_RECORD exclusively locks an internal record, identified by its storage key. LOCK_GROUP is a
+ * read lock on all keys of the group, including absent ones; its key is any of the group's hash
+ * slots, as 2 bytes. */
 enum lock_mode { LOCK_SHARED, LOCK_EXCLUSIVE, LOCK_RECORD, LOCK_GROUP };
 enum lock_state { LOCK_OPEN, LOCK_PREPARED, LOCK_DECIDED };
 
@@ -49,21 +51,23 @@ struct lock; /* One owner's lock on one key. */
 /* A transaction that holds locks in this group, or whose commit decision is stored here. */
 struct lock_owner {
     struct txn_id id;
-    /* Start time of the transaction's first attempt. The older transaction wins a conflict. */
+    /* Start time of the transaction's first attempt. The older transaction wins a lock conflict. */
     uint64_t start;
     uint64_t token;     /* Identifies this owner. Never 0, and never reused by this table. */
     uint64_t at;        /* Time of the owner's last activity, on the caller's clock. */
     uint64_t began_at;  /* Time at which it took its first lock in this group. */
     uint64_t active_at; /* Time at which its client last ran a command (locks_note_command). */
-    /* Time at which `committing` was set; 0 if it was restored from an earlier leader. */
+    /* Time at which the transaction began to commit, from when on readers wait for the keys that it
+     * writes. It is 0 if the transaction was restored after a leader change. */
     uint64_t committing_at;
     int64_t since_ms; /* The group's clock when the transaction first read here; 0 if unknown. */
-    /* While open: the highest log position that it has read from, or 0. Set by the caller. */
+    /* The highest log position whose writes the transaction has read, or 0. The caller maintains it
+     * until the transaction is prepared (two-phase commit). */
     uint64_t read_position;
     uint8_t state;
     bool scans, writes; /* scans: it holds LOCK_GROUP. writes: it holds a LOCK_EXCLUSIVE. */
-    /* The transaction is prepared or about to be (locks_mark_committing), so readers of its write
-     * keys must wait. */
+    /* The transaction is prepared (two-phase commit) or about to be, so readers of the keys that it
+     * writes must wait. */
     bool committing;
     struct bytes record; /* If prepared or decided: a copy of its transaction record. */
     struct lock *locks;
@@ -75,7 +79,8 @@ struct lock_table {
     struct lock_owner *first, *last; /* The list of all owners. */
     struct map ids;                  /* Maps the hash of a transaction id to its owner. */
     uint32_t owners;
-    /* The number of key locks, and of owners with LOCK_GROUP. If both are 0, every key is free. */
+    /* The number of locks held on single keys, and the number of transactions with a read lock on
+     * the whole group. If both are 0, no key is locked. */
     uint32_t held, scanners;
     struct lock **bucket;
     uint32_t mask;
@@ -84,35 +89,38 @@ struct lock_table {
 };
 
 /* A zeroed struct lock_table is an empty table. */
-/* Drops all owners and locks. Call when the leader term ends. */
+/* Removes all transactions and their locks from the lock table. Call when this replica stops being
+ * the leader. */
 void locks_clear(struct lock_table *l);
 
-/* Copies all lock holders into the empty table `to`, as open owners. The copy is valid only for
- * locks_conflict with LOCK_EXCLUSIVE and for locks_read_by. */
+/* Copies all transactions that hold locks into the empty lock table `to`, as if none had begun to
+ * commit. The copy supports only two queries: whether a write must wait (locks_conflict with
+ * LOCK_EXCLUSIVE), and whether a transaction may have read a key (locks_read_by). */
 void locks_copy(struct lock_table *to, const struct lock_table *from);
 
-/* Returns the transaction's entry in the table, or NULL. */
+/* Returns the transaction's entry in the lock table, or NULL if it has none. */
 struct lock_owner *locks_find(const struct lock_table *l, struct txn_id id);
 
 enum locks_result { LOCKS_TAKEN, LOCKS_WAIT };
 
-/* Returns true if `items` is a well-formed list of lock items. Each item is a lock_mode byte
- * followed by a length-prefixed key. The key of a LOCK_RECORD or LOCK_GROUP item must have at least
- * its 2-byte slot. */
+/* Returns true if `items` is a well-formed encoded list of locks. Each item is a lock mode byte
+ * followed by a length-prefixed key. For a lock on an internal record or on the whole group, the
+ * key must contain at least its 2-byte hash slot. */
 bool locks_items_valid(struct bytes items);
 void locks_put_item(struct buf *out, enum lock_mode mode, struct bytes key);
-/* Calls `each` with the mode and key of each lock item. The list must be valid
- * (locks_items_valid). */
+/* Calls `each` with the mode and key of each lock in an encoded list of locks. The list must be
+ * well-formed (locks_items_valid). */
 void locks_items(struct bytes items, void (*each)(void *ctx, enum lock_mode mode, struct bytes key),
                  void *ctx);
 
 /* Acquires all the locks in `items` for a transaction, or none of them. Returns LOCKS_WAIT,
- * changing nothing, if one conflicts with a prepared or an older transaction. Otherwise aborts the
- * conflicting younger transactions (wound-wait) and returns LOCKS_TAKEN.
+ * changing nothing, if one conflicts with an older transaction or one that is prepared (two-phase
+ * commit). Otherwise aborts the conflicting younger transactions (wound-wait) and returns
+ * LOCKS_TAKEN.
  *
  * Requesting a lock that is already held succeeds. An upgrade from shared to exclusive conflicts
- * with the other shared holders. A transaction that is new to the table gets the next token and the
- * start time `start`; an existing one keeps its own. */
+ * with the other shared holders. A transaction that is new to the lock table gets the start time
+ * `start` and a new token (a serial number for its entry); an existing one keeps its own. */
 enum locks_result locks_take(struct lock_table *l, struct txn_id id, uint64_t start,
                              struct bytes items, uint64_t now);
 
@@ -121,77 +129,83 @@ struct lock_request {
     struct txn_id id; /* Zero for a single-group command. */
     uint64_t start;
     struct bytes items; /* A valid list of lock items (locks_items_valid). */
-    /* The request will acquire the locks. If false, its shared items conflict only with committing
-     * transactions, as in locks_conflict. */
+    /* True if the request will acquire the locks, false if it only waits for the keys to be free.
+     * In the second case, its reads wait only for transactions that have begun to commit. */
     bool acquires;
-    /* Lets the request also abort an older transaction if the conflicting lock is a revocable read
-     * lock and that transaction's last command (active_at) was before this time. 0 disables
+    /* Lets the lock request abort even an older transaction, if that one is an idle interactive
+     * transaction that has only read the key, and ran its last command before this time. 0 disables
      * this. */
     uint64_t aborts_readers_before;
 };
-/* Returns true if `a` is older than `b` in the wound-wait order: by start time, then by transaction
- * id. */
+/* Returns true if lock request `a` is older than `b`, and so wins a conflict with it. Compares the
+ * transactions' start times, then their ids. */
 bool locks_older(const struct lock_request *a, const struct lock_request *b);
-/* Returns true if the request must wait for a transaction that holds a conflicting lock. *began is
- * then the earliest time at which one of those transactions took its first lock here. */
+/* Returns true if the lock request must wait for a transaction that holds a conflicting lock.
+ * *began is then the earliest time at which one of those transactions took its first lock in this
+ * group. */
 bool locks_blocked(const struct lock_table *l, const struct lock_request *request, uint64_t *began);
-/* Aborts the transactions whose locks conflict with the request, which must not be blocked
- * (locks_blocked). Their tokens become invalid, so they cannot commit. Returns how many of them
- * were older transactions that lost a revocable read lock. */
+/* Aborts the transactions whose locks conflict with the request, so that they can no longer commit.
+ * The request must not have to wait for any of them (locks_blocked). Returns how many of them were
+ * older, idle transactions that had only read the key. */
 uint32_t locks_wound(struct lock_table *l, const struct lock_request *request);
 /* Returns true if the transaction holds a lock on the key in this mode or a stronger one. */
 bool locks_has(const struct lock_table *l, struct txn_id id, struct bytes key, enum lock_mode mode);
-/* Records a command of an open interactive transaction (BEGIN), which has just locked `items`. The
- * shared locks become revocable, so that a writer can abort the transaction if its client goes
- * idle. The exclusive locks become revocable too if the command only reads, because it then took
- * them only to delete expired keys. */
+/* Records that an interactive transaction (BEGIN) has just run a command that locked `items`. The
+ * shared locks become revocable: a writer may abort the transaction if its client goes idle. The
+ * exclusive locks become revocable too if the command only reads, because it then took them only to
+ * delete expired keys. */
 void locks_note_command(struct lock_table *l, struct lock_owner *o, struct bytes items,
                         bool only_reads, uint64_t now);
 
-/* Restores a transaction from its stored record after a leader change. A prepared transaction gets
- * its locks back, and these cannot conflict with any others. For a decided transaction, `items`
- * must be empty. */
+/* Puts a transaction back into the lock table from its stored two-phase commit record after a
+ * leader change. A prepared transaction gets its locks back, and these cannot conflict with any
+ * others. For a transaction whose outcome is already decided, the lock list `items` must be
+ * empty. */
 struct lock_owner *locks_restore(struct lock_table *l, struct txn_id id, uint64_t start,
                                  enum lock_state state, struct bytes items, struct bytes record,
                                  uint64_t now);
-/* Moves a transaction from open to prepared, or from prepared to decided, and stores a copy of its
- * record. A decided transaction releases its locks. */
+/* Moves a transaction to its next two-phase commit state, from running to prepared or from prepared
+ * to decided, and keeps a copy of its stored record. A decided transaction releases its locks. */
 void locks_advance(struct lock_table *l, struct lock_owner *o, enum lock_state state,
                    struct bytes record, uint64_t now);
-/* Marks an open transaction that has finished evaluating and needs no more locks. From now on,
- * readers wait for the keys that it writes. */
+/* Marks a transaction as committing: it has run all its commands and needs no more locks. From now
+ * on, readers wait for the keys that it writes. */
 void locks_mark_committing(struct lock_owner *o, uint64_t now);
-/* Releases all locks of a transaction, removes it from the table and frees `o`. */
+/* Releases all locks of a transaction, removes it from the lock table and frees its entry `o`. */
 void locks_drop(struct lock_table *l, struct lock_owner *o);
 
-/* Returns true if a single-group command that reads (LOCK_SHARED) or writes (LOCK_EXCLUSIVE) the
- * key must wait for a transaction's lock. A read waits only for committing transactions. Any other
- * transaction has written nothing yet, so the read is serialized before it. */
+/* Returns true if a command outside any cross-group transaction must wait for a transaction's lock
+ * before it reads (LOCK_SHARED) or writes (LOCK_EXCLUSIVE) the key. A read waits only for
+ * transactions that have begun to commit. Any other transaction has written nothing yet, so the
+ * read is serialized before it. */
 bool locks_conflict(const struct lock_table *l, struct bytes key, enum lock_mode mode);
 
 /* Returns true if a transaction that holds a lock on the key, or on the whole group, may have read
- * the key at or before the group time `ms`. */
+ * the key at or before the time `ms`, on the clock by which the group expires keys. */
 bool locks_read_by(const struct lock_table *l, struct bytes key, int64_t ms);
 
-/* The kind of request that waits for another transaction's exclusive lock. A struct lock_wait
- * records such a wait, and retrying the request is certain to fail while locks_still_block is true.
- * Waits for shared locks, revocable locks or LOCK_GROUP are not recorded. A zeroed struct records
- * no wait. */
+/* The kind of request that waits for another transaction's exclusive lock: a read, a write or a
+ * transaction. A struct lock_wait remembers the key of such a wait, so that the request is not
+ * retried in vain while the key stays locked (locks_still_block). Waits for other kinds of lock are
+ * not remembered. A zeroed struct means no wait. */
 enum lock_waiter { LOCK_WAITER_NONE, LOCK_WAITER_READ, LOCK_WAITER_WRITE, LOCK_WAITER_TXN };
 struct lock_wait {
     uint64_t key_hash;
     uint64_t start; /* For LOCK_WAITER_TXN: the start time of the waiting transaction. */
     uint8_t waiter; /* An enum lock_waiter. READ and WRITE are single-group commands. */
 };
-/* Records the key in *w if an exclusive lock on it blocks this waiter now and *w is still empty.
- * The waiter must hold no locks in this table. */
+/* If an exclusive lock on the key makes a request wait now, remembers the key in *w, so that the
+ * caller can cheaply check when to retry. Does nothing if *w already has a key. The waiting request
+ * must hold no locks in this table. */
 void locks_note_wait(const struct lock_table *l, struct bytes key, enum lock_waiter waiter,
                      uint64_t start, struct lock_wait *w);
-/* Returns true if the key recorded in *w still blocks its waiter. Takes constant time. */
+/* Returns true if the locked key that *w remembers still makes its request wait, so that a retry
+ * would fail. Takes constant time. */
 bool locks_still_block(const struct lock_table *l, const struct lock_wait *w);
 
-/* Returns true if a transaction that was already committing at the time `at` is still committing.
- * Later transactions do not count, so a caller that waits for false cannot starve. */
+/* Returns true if a transaction that had begun to commit by the time `at` has not finished yet.
+ * Transactions that began to commit later are ignored, so a caller that waits for false cannot
+ * starve. */
 bool locks_any_committing_by(const struct lock_table *l, uint64_t at);
 
 void locks_check(const struct lock_table *l); /* Asserts the invariants of the table. */

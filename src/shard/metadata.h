@@ -22,22 +22,24 @@
 
 enum shard_state {
     SHARD_LIVE = 1,
-    /* A snapshot installation is incomplete. The data in the slots is invalid and must be wiped and
-     * fetched again. */
+    /* The replica is installing a snapshot and has not finished. Its stored data is invalid and
+     * must be deleted and fetched again. */
     SHARD_INSTALLING,
-    /* A tombstone of a removed replica. This disk must never reuse this replica id or a lower one
-     * for the group. */
+    /* The replica was removed, and its metadata record remains as a tombstone. This disk must never
+     * reuse this replica id or a lower one for the group. */
     SHARD_DEAD,
 };
 
-/* The state checksum detects diverged replicas. It is a running sum of hashes over the positions
- * and values of all applied data entries. Replicas of a group at the same applied position have the
- * same sum, if they started counting from the same origin. */
-/* The origin of a checksum that has run since cluster bootstrap. */
+/* The state checksum detects replicas whose data has diverged. It is a running sum of hashes over
+ * the positions and contents of all applied log entries that carry data. Replicas of a group that
+ * have applied the same entries have the same sum, if they started summing at the same point (the
+ * origin). */
+/* The starting-point id of a replica's running data checksum if it covers every log entry since the
+ * cluster was created. */
 #define STATE_CHECKSUM_BOOTSTRAP 1
 struct state_checksum {
-    /* Identifies the starting point of the sum; 0 for a replica created before checksums
-     * existed. */
+    /* Identifies the point at which this running checksum started. Only checksums with the same
+     * starting point are comparable. It is 0 for a replica created before checksums existed. */
     uint64_t origin;
     uint64_t sum;
 };
@@ -47,30 +49,36 @@ struct shard_record {
     uint8_t state; /* enum shard_state */
     uint16_t replica;
     uint16_t slot_lo, slot_hi;
-    /* The applied log position. For INSTALLING: the replica's chosen position when the installation
-     * began. */
+    /* The log position of the last applied entry. While a snapshot is being installed, it is the
+     * highest position that the replica knew to be committed when the installation began. */
     uint64_t applied;
     struct paxos_id last_valid;
     int64_t now_ms;
-    /* Log position of the SEAL that stopped the group for a merge; 0 if it is not sealed. */
+    /* Log position of the entry that sealed the group (stopped its reads and writes) for a merge
+     * with its neighbour; 0 if it is not sealed. */
     uint64_t sealed;
-    /* Log position of the last installed snapshot, or 0. WAL entries up to this position may never
-     * have been chosen. */
+    /* Log position of the last installed snapshot, or 0. Entries up to this position in the local
+     * write-ahead log may never have been committed. */
     uint64_t installed;
-    /* Added to the log position of an entry to form the ids of the objects that it creates. */
+    /* An offset that is added to a log entry's position to form unique ids for the collections and
+     * long strings that the entry creates. */
     uint64_t objid_base;
     struct state_checksum checksum;
-    /* When unsafe recovery forced the group to continue without a majority (shard_recover); 0 if
-     * never. */
+    /* The time at which an operator forced the group to continue without a majority of its replicas
+     * (shard_recover); 0 if never. */
     int64_t recovered_ms;
-    /* The log entry that set the configuration; {0, 0} for the bootstrap configuration. */
+    /* The id of the log entry that set the group's current membership; {0, 0} for the membership
+     * with which the cluster was created. */
     struct paxos_id config_id;
-    /* The group's membership, encoded by the node and opaque here. Borrowed. */
+    /* The group's membership (its list of replicas), in an encoding that this module does not
+     * interpret. The bytes are borrowed. */
     struct bytes config;
 };
 
-/* Calls `each` for the record of every replica in the engine, including tombstones of removed
- * replicas, in group order. The record is borrowed for the call. Blocks, so use it only at startup.
+/* Calls `each` for the metadata record of every replica in this node's storage engine, including
+ * tombstones of removed replicas, in order of group id. The record is borrowed for the call.
+ * Blocks, so use it only at startup.
+ *
  * Returns false if the engine failed or a record is damaged. `error` then gives the cause and
  * remedy, and some records may have been visited. */
 bool shard_list(struct engine *e, void (*each)(void *ctx, const struct shard_record *r), void *ctx,
@@ -92,25 +100,26 @@ struct shard_write;
 struct shard_write *shard_write_records(struct io *io, struct engine *e,
                                         const struct shard_record_update *updates, uint32_t count,
                                         void (*done)(void *ctx, int error), void *ctx);
-/* A blocking version of shard_write_records, for use at startup. Returns 0 or a negative errno. */
+/* Writes replica metadata records durably and atomically, blocking the calling thread; for use at
+ * startup. Returns 0 or a negative errno. */
 int shard_write_records_now(struct engine *e, const struct shard_record_update *updates,
                             uint32_t count);
-/* A replica whose data in the engine is damaged. shard_repair wipes the slots of such replicas,
- * marks them INSTALLING so that they fetch a snapshot, and makes the engine discard its unreadable
- * files. It returns the result of the engine's `repair` operation, or a negative errno. It blocks,
- * and no shard may be open on these groups. */
+/* A replica whose data on disk is damaged. shard_repair deletes the data of such replicas, marks
+ * them so that they fetch a snapshot, and makes the storage engine discard its unreadable files. It
+ * returns 0 when done, 1 if the repair will run when the engine is next opened, or a negative
+ * errno. It blocks, and these replicas must not be open. */
 struct shard_loss {
     uint32_t group;
     uint64_t watermark; /* The highest log position that the replica knows to be chosen. */
 };
 int shard_repair(struct engine *e, const struct shard_loss *loss, uint32_t count);
-/* Overwrites the group's configuration on an operator's command, without agreement of a majority
- * (unsafe recovery). The rest of the replica is unchanged. Blocks, and the node must be stopped.
- * Returns 0 or a negative errno. */
+/* Overwrites the group's stored membership on an operator's command, without agreement of a
+ * majority (unsafe recovery). The rest of the replica is unchanged. Blocks, and the node must be
+ * stopped. Returns 0 or a negative errno. */
 int shard_recover(struct engine *e, uint32_t group, struct paxos_id config_id, struct bytes config,
                   int64_t now_ms);
-/* Frees an unfinished write after the I/O backend has been destroyed and can no longer complete
- * it. */
+/* Frees an unfinished asynchronous write of replica metadata, after the I/O backend has been
+ * destroyed and can no longer complete it. */
 void shard_write_abandon(struct shard_write *w);
 
 /* ---- for the other files in src/shard ---- */
@@ -121,21 +130,22 @@ struct shard_slot_count {
     uint64_t keys;
 };
 
-/* Appends the encoding of an applied record to `out`, except for the key counts per slot that end
- * it. */
+/* Appends the encoding of a replica's metadata record to `out`, except for the key counts per hash
+ * slot, which the caller appends afterwards. */
 void shard_record_encode(const struct shard_record *r, struct buf *out);
 void shard_record_encode_count(struct buf *out, struct shard_slot_count c);
-/* Decodes and validates an applied record. Sets *counts to a reader of its key counts for
- * shard_record_next_count. The configuration is borrowed from `value`. Returns false if the record
- * is damaged. */
+/* Decodes and validates a replica's metadata record. Sets *counts to a reader of the record's key
+ * counts per hash slot, for shard_record_next_count. The decoded membership points into `value`.
+ * Returns false if the record is damaged. */
 bool shard_record_decode(uint32_t group, struct bytes value, struct shard_record *r,
                          struct reader *counts);
-/* Decodes the next per-slot key count of an applied record. Returns 1 on success, 0 at the end, and
- * -1 if the data is damaged. */
+/* Decodes the next key count of a hash slot from a replica's metadata record. Returns 1 on success,
+ * 0 at the end, and -1 if the data is damaged. */
 int shard_record_next_count(const struct shard_record *r, struct reader *counts,
                             struct shard_slot_count *c);
-/* Checks whether these replica records may be written. Returns 0 if so, -EEXIST if slot ranges
- * would overlap, -ESTALE if a replica id was already used, or -EIO if reading failed. Blocks. */
+/* Checks whether these replica metadata records may be written to this node's disk. Returns 0 if
+ * so, -EEXIST if two replicas' hash slot ranges would overlap, -ESTALE if a replica id was already
+ * used, or -EIO if reading failed. Blocks. */
 int shard_records_check(struct engine *e, const struct shard_record *records, uint32_t count);
 
 #endif

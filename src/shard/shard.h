@@ -39,34 +39,41 @@
 #include "shard/view.h"
 #include "store/layers.h"
 
-/* A batch accepts further commands until its effects reach this many bytes. */
+/* The leader combines the writes of successive commands into one log entry until they reach this
+ * many bytes. */
 #define SHARD_BATCH_MAX   (1u << 20)
 #define SHARD_EFFECTS_MAX (48u << 20) /* Maximum bytes of effects of one command. */
-/* The highest value of objid_base + log position at which new objects (collections and long
- * strings) may be created. Object ids must stay below 2^63 (redis/internal/write_set.h). The gap up
- * to 2^47 is left for transactions that are already prepared. */
+/* The limit on a group's log position, plus its id offset (objid_base), up to which new collections
+ * and long strings may be created. Their ids are derived from that sum and must stay below 2^63
+ * (redis/internal/write_set.h). The gap up to 2^47 is left for transactions that are already
+ * prepared to commit. */
 #define SHARD_OBJID_POSITION_MAX ((1ull << 47) - (1ull << 40))
-/* Maximum number of objects that one log entry may create. */
+/* Maximum number of collections and long strings that one log entry may create. */
 #define SHARD_OBJECTS_MAX 0xffffu
 #define SHARD_CHECKPOINTS 8
-/* Log positions between saved values of the state checksum. */
+/* A replica saves its running data checksum once per this many log entries, for comparison with
+ * other replicas. */
 #define SHARD_CHECKPOINT_INTERVAL 1024
 
 struct shard {
     uint32_t group;
-    /* SHARD_LIVE, or SHARD_INSTALLING, in which nothing may be applied, flushed or read. */
+    /* Whether the replica is usable (SHARD_LIVE) or waiting for a snapshot (SHARD_INSTALLING).
+     * While it waits, nothing may be applied, flushed or read. */
     uint8_t state;
     bool witness; /* The replica stores no data, and entries update only its metadata. */
     uint16_t replica;
     uint16_t slot_lo, slot_hi;
     struct layers *layers;
-    /* Log position of the SEAL that stopped the group for a merge; 0 if it is not sealed. */
+    /* Log position of the entry that sealed the group (stopped its reads and writes) for a merge
+     * with its neighbour; 0 if it is not sealed. */
     uint64_t sealed;
-    /* Log position of the last wipe (FLUSHALL) applied since the shard was opened. */
+    /* Log position of the last FLUSHALL (deletion of all data) that was applied since this replica
+     * was opened. */
     uint64_t wiped;
     uint64_t objid_base;
     uint64_t installed; /* Log position of the last installed snapshot (metadata.h). */
-    /* The applied entry that set `config`; {0, 0} for the bootstrap configuration. */
+    /* The id of the log entry that set the group's current membership; {0, 0} for the membership
+     * with which the cluster was created. */
     struct paxos_id config_id;
     struct buf config; /* The group's membership, as the node encoded it. */
 
@@ -76,39 +83,46 @@ struct shard {
     int64_t recovered_ms;           /* Time of the last unsafe recovery; 0 if never. */
     struct {
         uint64_t position, sum; /* position is 0 while the checkpoint is unused. */
-        /* The state checksum at the most recent multiples of SHARD_CHECKPOINT_INTERVAL. */
+        /* Values of the replica's running data checksum at recent, evenly spaced log positions,
+         * kept for comparison with other replicas. */
     } checkpoint[SHARD_CHECKPOINTS];
-    /* The group's time: that of the last applied entry, or of the open batch if later. */
+    /* The clock by which the group expires keys, in ms: the timestamp of the last applied log
+     * entry, or of the entry that the leader is building if that is later. */
     int64_t now_ms;
     int64_t entry_ms; /* The time in the last applied entry, which is the same on all replicas. */
     int64_t keys;     /* Number of keys at the applied position. */
     struct key_counts key_counts; /* The key counts per database and slot. */
-    /* The group is known to have no transaction records. This saves searching for them, which reads
-     * a block of every SST file, and blocks with large values are expensive. */
+    /* True if the group is known to store no two-phase commit records. This saves searching for
+     * them, which reads a block of every SST file, and blocks with large values are expensive. */
     bool no_txn_rows;
-    /* The applied position at which shard_check last verified the key counts. */
+    /* The applied log position at which the invariant check (shard_check) last verified the key
+     * counts. */
     uint64_t counts_checked_at;
 
-    /* The fields from here to `sweep` are used only at the leader. */
+    /* The following fields, up to and including the state of active key expiry, are used only while
+     * this replica is the leader. */
     uint64_t next; /* The log position that the open batch will get. */
-    /* The highest position written to the memtable. It exceeds `applied` while writes are
-     * pending. */
+    /* The highest log position whose writes are in the memtable. It exceeds the applied position
+     * while the leader has uncommitted writes. */
     uint64_t written_high;
     uint32_t objects; /* Object ids used by the open batch. */
-    /* Position of a split, seal or merge that is evaluated but not applied yet; 0 if none. */
+    /* Log position of an entry that splits the group, merges it or stops it for a merge, and that
+     * is not applied yet; 0 if none. */
     uint64_t boundary;
-    /* Position of the last configuration entry that is proposed but not applied yet; 0 if none. */
+    /* Log position of the last membership change that is proposed but not applied yet; 0 if
+     * none. */
     uint64_t pending_config;
-    /* A replica that has applied this position has all data that the last evaluation read or
-     * wrote. */
+    /* The log position on which the leader's last command depends. A replica that has applied this
+     * position has all data that the command read or wrote. */
     uint64_t depends_on;
-    /* The value of the next entry to propose: header and effects. Empty if there is nothing to
-     * propose. */
+    /* The contents of the next log entry to propose: a header and the writes of the commands run
+     * since the last proposal. Empty if there is nothing to propose. */
     struct buf batch;
     struct sweep sweep;
 
     uint64_t flushed; /* The storage engine holds all writes up to this log position. */
-    /* Limits in bytes, at most SHARD_BATCH_MAX and SHARD_EFFECTS_MAX. */
+    /* Limits, in bytes, on the writes that are batched into one log entry and on the writes of one
+     * command. */
     size_t batch_max, effects_max;
 };
 
@@ -118,132 +132,139 @@ struct shard_options {
     struct value_cache *cache;
     uint32_t group;
     bool witness;
-    /* Limits in bytes; 0 selects SHARD_BATCH_MAX and SHARD_EFFECTS_MAX. */
+    /* Limits, in bytes, on the writes that are batched into one log entry and on the writes of one
+     * command; 0 selects the default. */
     size_t batch_max, effects_max;
     void (*flushed)(void *ctx, struct shard *s, int error);
-    /* Called when a flush has stored the record of a group that was split off this one, so that its
-     * shard can be opened. Runs before that flush's `flushed` callback and must not free `s`. The
-     * record is borrowed for the call. May be NULL. */
+    /* Called when a memtable flush has stored the metadata record of a new group that was split off
+     * this one, so that the new group's replica can be opened. Runs before that flush's `flushed`
+     * callback and must not free `s`. The record is borrowed for the call. May be NULL. */
     void (*child_created)(void *ctx, struct shard *s, const struct shard_record *child);
-    /* Called, in order, for each cluster map row (a system row in slot 0) that an applied entry
-     * puts or deletes. May be NULL. */
+    /* Called, in order, for each record of the cluster map (the cluster's nodes, groups and
+     * settings) that an applied log entry writes or deletes. May be NULL. */
     void (*system)(void *ctx, struct shard *s, struct bytes suffix, struct bytes value,
                    bool deleted);
-    /* Called for each transaction record that an applied entry puts or deletes, with its full
-     * engine key (key_layout.h). May be NULL. */
+    /* Called for each two-phase commit record that an applied log entry writes or deletes, with its
+     * full storage key (key_layout.h). May be NULL. */
     void (*txn)(void *ctx, struct shard *s, struct bytes key, struct bytes value, bool deleted);
-    /* Called after applying an entry with a DB_SNAPSHOT effect. The callback should pin the shard's
-     * current state for ttl_ms, or release the pin for this database snapshot if ttl_ms is 0. Never
-     * called on a witness. May be NULL. */
+    /* Called after applying a log entry that creates or releases a cluster-wide database snapshot.
+     * The callback should keep the replica's current state readable for ttl_ms, or release that
+     * state if ttl_ms is 0. Never called on a witness (a replica without data). May be NULL. */
     void (*db_snapshot)(void *ctx, struct shard *s, uint64_t snapshot_id, uint64_t ttl_ms);
     void *ctx;
 };
 
-/* Opens a replica's shard from its applied record in the storage engine. Blocks. A replica that is
- * waiting for a snapshot (SHARD_INSTALLING) can be opened too, but only to read its configuration.
- * Returns NULL, with a message in `error`, if the replica does not exist, the engine failed, or the
- * record is damaged. */
+/* Opens a replica's shard (its state machine) from its metadata record in the storage engine.
+ * Blocks. A replica that is waiting for a snapshot can be opened too, but only to read its
+ * membership. Returns NULL, with a message in `error`, if the replica does not exist, the engine
+ * failed, or the record is damaged. */
 struct shard *shard_new(const struct shard_options *options, char *error, size_t error_size);
 void shard_free(struct shard *s);
 
-/* Applies the next chosen log entry. If `valid` is false, the entry was evaluated on a state that
- * was never chosen, and it only advances the applied position. was_pending is true if this leader
- * evaluated the entry in its current term, so that its effects are already in the memtable.
+/* Applies the next chosen (committed) log entry to the replica's state. If `valid` is false, the
+ * entry's writes were computed from a state that was never committed, so the entry is skipped.
+ * was_pending is true if this leader produced the entry in its current term, so that its writes are
+ * already in the memtable. A valid membership entry replaces the stored membership, unless the
+ * replica was created with a newer one.
  *
- * A valid PAXOS_CONFIG entry replaces `config`, unless the replica was created with a newer
- * configuration. Returns false if the value cannot be decoded. That indicates a bug or corruption,
- * and the node must stop. */
+ * Returns false if the value cannot be decoded. That indicates a bug or corruption, and the node
+ * must stop. */
 bool shard_apply(struct shard *s, const struct paxos_entry *e, bool valid, struct bytes value,
                  bool was_pending);
 
-/* Sets *sum to the state checksum at a log position. Returns false if it is no longer known. The
- * checksum is kept only for the applied position and for recent multiples of
+/* Sets *sum to the replica's running data checksum as of a log position. Returns false if it is no
+ * longer known. The checksum is kept only for the applied position and for recent multiples of
  * SHARD_CHECKPOINT_INTERVAL. */
 bool shard_checksum_at(const struct shard *s, uint64_t position, uint64_t *sum);
-/* Rebases the state checksum onto another replica's origin (starting point), so that the two can be
- * compared from now on. `delta` is the other replica's sum minus this replica's sum at the same
- * position. */
+/* Adjusts this replica's running data checksum to the starting point (`origin`) of another
+ * replica's, so that the two can be compared from now on. `delta` is the other replica's sum minus
+ * this replica's sum at the same log position. */
 void shard_checksum_adopt(struct shard *s, uint64_t origin, uint64_t delta);
 
-/* Returns true if the value of a valid DATA entry is a group merge. Then sets *group to the group
- * being absorbed, and *sealed to the position in that group's log at which it was sealed. */
+/* Returns true if the contents of a valid data log entry merge another group into this one. Then
+ * sets *group to the group being absorbed, and *sealed to the position in that group's log at which
+ * it stopped serving. */
 bool shard_value_merges(struct bytes value, uint32_t *group, uint64_t *sealed);
-/* Returns true if an entry that merges `group` into this shard can be applied as soon as that
- * group's shard is closed. This requires that the node has a replica of `group` that is flushed up
- * to its SEAL entry at position `sealed`, and that this shard has no unflushed wipe. Reads from the
- * disk. */
+/* Returns true if a log entry that merges `group` into this group can be applied as soon as the
+ * local replica of `group` is closed. That replica must exist and be flushed up to log position
+ * `sealed`, where its group stopped serving. This replica must have no unflushed FLUSHALL. Reads
+ * from the disk. */
 bool shard_merge_ready(struct shard *s, uint32_t group, uint64_t sealed);
 
 /* ---- leader ---- */
 
-/* Starts a leader term. All chosen entries must be applied. `next` is the log position of the first
- * entry to propose. */
+/* Prepares the replica's state machine for running commands as the leader. All committed log
+ * entries must be applied. `next` is the log position of the first entry to propose. */
 void shard_begin_leading(struct shard *s, uint64_t next);
-/* Ends a leader term. Discards the open batch and all writes that are not applied yet. */
+/* Call when the replica stops being the leader. Discards the log entry that is being built and all
+ * writes that are not applied yet. */
 void shard_end_leading(struct shard *s);
 
 enum shard_result {
     SHARD_DONE,
-    /* A cache miss; nothing changed. The view's miss.lo and miss.hi give the keys to fetch. */
+    /* The command needs data that is not in memory, and nothing changed. The view's miss.lo and
+     * miss.hi give the keys to load from disk. */
     SHARD_MISS,
     SHARD_FAILED, /* The engine failed to read; nothing changed. */
-    /* Rejected for the reason in the view's `refused`; nothing changed. *pending_position is
-     * set. */
+    /* The command was rejected, and nothing changed. The reason is in view.refused. The log
+     * position that must commit before the reply is still returned. */
     SHARD_REFUSED,
 };
-/* A unit of work to evaluate on a shard, usually one command (redis/command/command.h). `run` reads
- * and writes through the view. Set reads_all if the result depends on more than the keys that it
- * reads (DBSIZE, KEYS). The reply then waits for all of the leader's pending writes. */
+/* A unit of work to run on a replica's data, usually one command (redis/command/command.h). `run`
+ * reads and writes through a view (a private buffer over the data). Set reads_all if the result
+ * depends on more than the keys that it reads (DBSIZE, KEYS). The reply then waits until all of the
+ * leader's writes so far are committed. */
 struct shard_task {
     void (*run)(void *ctx, struct view *v);
     void *ctx;
     bool reads_all;
     bool block; /* Wait for the disk instead of returning SHARD_MISS. */
-    /* The task may run on a shard that is sealed for a merge, in order to unseal it. Other tasks
-     * are rejected there. */
+    /* The command may run on a group that is sealed (stopped for a merge), in order to resume it. A
+     * sealed group rejects all other commands. */
     bool on_sealed;
     uint8_t db; /* The Redis database in which the task starts. */
 };
-/* Evaluates a task at the leader. On SHARD_DONE, its effects are in the open batch.
- * *pending_position is then the log position that must be chosen before the reply may be sent, or 0
- * if the task neither wrote nor read a pending write. On SHARD_MISS, discard the reply, fetch the
- * missing data and evaluate again. */
+/* Runs a command at the leader. On SHARD_DONE, its writes have joined the next log entry.
+ * *pending_position is then the log position that must be committed before the reply may be sent,
+ * or 0 if the command neither wrote nor read uncommitted data. On SHARD_MISS (a cache miss),
+ * discard the reply, load the missing data and run the command again. */
 enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct shard_task *task,
                                  int64_t wall_ms, uint64_t random, uint64_t *pending_position);
-/* Evaluates a task on a follower's applied state (a follower read). Any writes, such as deletions
- * of expired keys, are discarded. The task uses the time of the last applied entry, so that a key
- * never expires here before it does at the leader. */
+/* Runs a command on a follower's applied state (a follower read). Any writes, such as deletions of
+ * expired keys, are discarded. The command uses the timestamp of the last applied log entry as its
+ * clock, so that a key never expires here before it does at the leader. */
 enum shard_result shard_read(struct shard *s, struct view *v, const struct shard_task *task,
                              uint64_t random);
-/* Call after proposing the open batch at position `next`. Starts an empty batch at next + 1. The
- * caller must have copied s->batch or taken its memory. */
+/* Call after the leader has proposed its batch of writes as a log entry. Starts an empty batch for
+ * the following log position. The caller must have copied s->batch or taken its memory. */
 void shard_proposed(struct shard *s);
-/* Call after proposing an entry other than a batch, such as a configuration change, at position
- * `next`. Advances `next`. The open batch must be empty, because its effects would already be in
- * the memtable under that position. */
+/* Call after the leader has proposed a log entry that has no writes, such as a membership change.
+ * Advances the next log position. No writes may be waiting to be proposed, because they would
+ * already be in the memtable under the position that this entry took. */
 void shard_proposed_config(struct shard *s);
 
 /* ---- flushing ---- */
-/* Starts flushing the memtable to the engine. Returns false if a flush is running or there is
- * nothing to flush. */
+/* Starts flushing the replica's memtable to the storage engine. Returns false if a flush is running
+ * or there is nothing to flush. */
 bool shard_flush(struct shard *s);
-/* Returns true if a split or merge is applied but its records are not flushed yet. */
+/* Returns true if the replica has applied a split or merge of its group, but has not flushed the
+ * resulting metadata records to disk yet. */
 bool shard_has_unflushed_child(const struct shard *s);
 
-/* Calls `each` for the applied rows of the cluster map, in key order. Only the shard that owns slot
- * 0 has any. Blocks; used at startup and after installing a snapshot. Returns false if the engine
- * failed. */
+/* Calls `each` for the applied records of the cluster map (the cluster's nodes, groups and
+ * settings), in key order. Only the group that owns hash slot 0 has any. Blocks; used at startup
+ * and after installing a snapshot. Returns false if the storage engine failed. */
 bool shard_system_each(struct shard *s,
                        void (*each)(void *ctx, struct bytes suffix, struct bytes value), void *ctx);
 
-/* Calls `each` for the applied transaction records, with their full engine keys (key_layout.h).
- * Blocks. Returns false if the engine failed. */
+/* Calls `each` for the group's applied two-phase commit records, with their full storage keys
+ * (key_layout.h). Blocks. Returns false if the storage engine failed. */
 bool shard_txns_each(struct shard *s, void (*each)(void *ctx, struct bytes key, struct bytes value),
                      void *ctx);
 
-/* Returns the number of keys in a hash slot at the applied position. */
+/* Returns the number of keys in a hash slot as of the last applied log entry. */
 int64_t shard_slot_keys(const struct shard *s, uint16_t slot);
-/* Asserts the invariants of the shard and its storage layers. */
+/* Asserts the invariants of the replica's state machine and its memtables. */
 void shard_check(struct shard *s);
 
 #endif

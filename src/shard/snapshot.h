@@ -23,20 +23,24 @@
 
 #include "shard/shard.h"
 
-/* A chunk ends with the row that takes it to this many bytes. */
+/* Target size of one chunk of a snapshot transfer, in bytes. A chunk ends with the record that
+ * takes it to this size. */
 #define SNAPSHOT_CHUNK (960u << 10)
-/* The largest chunk that a receiver accepts, because a single row may be large. */
+/* The largest snapshot chunk that a receiver accepts, in bytes. It exceeds the normal chunk size
+ * because a single record may be large. */
 #define SNAPSHOT_CHUNK_MAX (64u << 20)
-/* A receiver buffers up to this many bytes per ingestion. */
+/* The receiver of a snapshot buffers up to this many bytes before it writes them to the storage
+ * engine in one batch. */
 #define SNAPSHOT_INGEST_BYTES (16u << 20)
 
 /* ---- sender ---- */
 
 struct snapshot_out;
 
-/* Starts reading a snapshot of the shard at its flushed position. The receiver gets later entries
- * from the log. Returns NULL if the engine failed, or if no snapshot is possible now: a flush is
- * running, a split or merge is not flushed yet, or the shard is itself waiting for a snapshot. */
+/* Starts reading a snapshot of a replica's state as of its last memtable flush, to send to another
+ * replica. The receiver gets later entries from the log. Returns NULL if the storage engine failed,
+ * or if no snapshot is possible now: a flush is running, a split or merge of the group is not
+ * flushed yet, or the replica is itself waiting for a snapshot. */
 struct snapshot_out *snapshot_out_new(struct shard *s);
 /* Frees the snapshot reader. If a read is in progress, it is freed when that read ends, and `done`
  * is not called. */
@@ -44,25 +48,26 @@ void snapshot_out_free(struct snapshot_out *o);
 /* Frees the snapshot reader immediately. Use only after the I/O backend has been destroyed and can
  * complete no read. */
 void snapshot_out_abandon(struct snapshot_out *o);
-/* Sets the target size of a chunk in bytes; the default is SNAPSHOT_CHUNK. A chunk may exceed it by
- * one row. */
+/* Sets the target size of the snapshot's chunks in bytes; the default is SNAPSHOT_CHUNK. A chunk
+ * may exceed it by one record. */
 void snapshot_out_set_chunk(struct snapshot_out *o, size_t bytes);
 /* Returns the encoded snapshot header, which is borrowed until `o` is freed. */
 struct bytes snapshot_out_header(const struct snapshot_out *o);
 uint64_t snapshot_out_position(const struct snapshot_out *o);
-/* Reads the next chunk on a pool thread and passes it to `done`. The chunk is borrowed until the
- * next call. `error` is 0, or -EIO, after which `o` must be freed; the engine's statistics have the
- * details. Must not be called after the last chunk. */
+/* Reads the next chunk of the snapshot on a pool thread and passes it to the callback `done`. The
+ * chunk is borrowed until the next call. `error` is 0, or -EIO, after which the reader must be
+ * freed; the storage engine's statistics have the details. Must not be called after the last
+ * chunk. */
 void snapshot_out_next(struct snapshot_out *o,
                        void (*done)(void *ctx, struct bytes chunk, int error), void *ctx);
-/* Returns true once the last chunk has been delivered. */
+/* Returns true once the sender has read the last chunk of the snapshot. */
 bool snapshot_out_ended(const struct snapshot_out *o);
 /* Estimates the progress of the snapshot in percent from the hash slot reached, assuming that keys
  * are spread evenly. Must not be called while a chunk is being read. */
 int snapshot_out_percent(const struct snapshot_out *o);
-/* Resumes a transfer: the next chunk starts after the key `after`, the last one that the receiver
- * has. An empty key restarts from the beginning. Returns false, changing nothing, if the key is
- * outside the snapshot's slots. */
+/* Resumes an interrupted snapshot transfer: the next chunk starts after the key `after`, the last
+ * one that the receiver has. An empty key restarts from the beginning. Returns false, changing
+ * nothing, if the key is outside the snapshot's hash slots. */
 bool snapshot_out_seek(struct snapshot_out *o, struct bytes after);
 
 /* ---- receiver ---- */
@@ -77,33 +82,37 @@ struct snapshot_in_options {
     uint16_t replica;    /* The id of the receiving replica, which it keeps. */
     bool witness;        /* A witness stores no data, so it needs only the header and no chunks. */
     struct bytes header; /* The sender's snapshot header; copied. */
-    /* The highest position that the replica knows to be chosen. The INSTALLING marker records this
-     * or the applied position, whichever is higher. */
+    /* The highest log position that the receiving replica knows to be committed. This or its
+     * applied position, whichever is higher, is stored when the installation begins, so that the
+     * replica never installs an older snapshot. */
     uint64_t watermark;
     size_t ingest_bytes; /* Bytes to buffer per ingestion; 0 selects SNAPSHOT_INGEST_BYTES. */
-    /* Called with 0 once the INSTALLING marker is durable and the replica's old data is wiped, so
-     * that chunks can be accepted. After a negative errno, nothing has changed:
+    /* Called with 0 once the replica is durably marked as installing a snapshot and its old data is
+     * deleted, so that chunks can be accepted. After a negative errno, nothing has changed:
      *
      * - -ENOENT: this node has no such replica.
-     * - -ESTALE: the replica id differs, or the snapshot is too old (INV-SNAPSHOT-2).
-     * - -EEXIST: another group's replica on this node owns some of the slots.
+     * - -ESTALE: the replica id differs, or the snapshot is older than the replica
+     *   (INV-SNAPSHOT-2).
+     * - -EEXIST: another group's replica on this node owns some of the hash slots.
      * - -ENOSPC or another I/O error. */
     void (*begun)(void *ctx, int error);
     void *ctx;
 };
 
 /* Decodes a snapshot header, so that the node can decide whether to install the snapshot. Returns
- * false if the header is damaged or belongs to another group. The configuration is borrowed from
+ * false if the header is damaged or belongs to another group. The decoded membership points into
  * the header. */
 bool snapshot_header_read(uint32_t group, struct bytes header, struct shard_record *r);
 
-/* Starts installing a snapshot. No shard may be open on the group. Returns NULL, changing nothing,
- * if the header is damaged or belongs to another group. */
+/* Starts installing a snapshot from another replica. The group's local state machine must be
+ * closed. Returns NULL, changing nothing, if the snapshot's header is damaged or belongs to another
+ * group. */
 struct snapshot_in *snapshot_in_new(const struct snapshot_in_options *options);
-/* Frees the receiver. If a call is in progress, it is freed when that call ends, and `done` is not
- * called. */
+/* Frees the snapshot receiver. If an asynchronous call is in progress, the receiver is freed when
+ * that call ends, and the call's callback does not run. */
 void snapshot_in_free(struct snapshot_in *in);
-/* Frees the receiver immediately. Use only after the I/O backend has been destroyed. */
+/* Frees the snapshot receiver immediately. Use only after the I/O backend has been destroyed and
+ * can complete no operation. */
 void snapshot_in_abandon(struct snapshot_in *in);
 /* Verifies and stores the next chunk, and takes ownership of its buffer. `done` receives 0 or a
  * negative errno: -EBADMSG (damaged, or from another snapshot), -EPROTO (out of sequence, or keys
@@ -111,15 +120,16 @@ void snapshot_in_abandon(struct snapshot_in *in);
  * kept, and the transfer can resume after snapshot_in_last_key. */
 void snapshot_in_chunk(struct snapshot_in *in, struct buf take_chunk,
                        void (*done)(void *ctx, int error), void *ctx);
-/* Returns the last key received, after which the sender resumes if the connection was lost. It is
- * borrowed until the next call. Must not be called while another call is in progress. */
+/* Returns the last key of the snapshot that has been received, after which the sender resumes if
+ * the connection was lost. The key is borrowed until the next call. Must not be called while an
+ * asynchronous call is in progress. */
 struct bytes snapshot_in_last_key(const struct snapshot_in *in);
-/* Returns true once the last chunk has been received. */
+/* Returns true once the last chunk of the snapshot has been received. */
 bool snapshot_in_complete(const struct snapshot_in *in);
-/* Completes the installation by ingesting the remaining rows and the replica's new record. If
- * `done` receives 0, the replica is live at the snapshot's position and its shard may be opened.
- * Otherwise it receives a negative errno (-EPROTO if chunks are missing), and the call may be
- * repeated. */
+/* Completes a snapshot installation by writing the remaining data and the replica's new metadata to
+ * the storage engine. If the callback `done` receives 0, the replica is at the snapshot's log
+ * position and may be opened. Otherwise it receives a negative errno (-EPROTO if chunks are
+ * missing), and the call may be repeated. */
 void snapshot_in_finish(struct snapshot_in *in, void (*done)(void *ctx, int error), void *ctx);
 
 #endif

@@ -18,7 +18,8 @@
 
 struct shard;
 
-/* The state of a shard's expiry sweep. It is reset when the leader term ends. */
+/* The progress of the leader's background scan that deletes expired keys (active expiry). It is
+ * reset when the leader term ends. */
 struct sweep {
     uint64_t *hint_ms; /* Per slot, a lower bound on the earliest expiry time; 0 if unknown. */
     uint64_t first_ms; /* Between passes, a lower bound on all hints. */
@@ -29,16 +30,17 @@ struct sweep {
     bool within_row;  /* The row at `from` is partly processed. */
 
     struct {
-        /* Log position of the last entry with these deletions; 0 if there are none. */
+        /* Log position of the last entry that contains deletions of expired keys that are not
+         * reported yet; 0 if there are none. */
         uint64_t position;
         uint64_t bytes, keys;
         struct buf messages;
     } pending; /* Deletions that sweep_collect has not returned yet. */
 };
 
-/* Deletes the expired item that a row of the expiry index refers to, and the row itself. A row that
- * the function leaves in place is retried in the next pass. Returns true if it deleted only a part,
- * such as some hash fields, and more is due. */
+/* A callback that deletes one expired item, such as a key, together with its entry `row` in the
+ * index of expiry times. An index entry that it leaves in place is retried in the next scan.
+ * Returns true if it deleted only a part, such as some hash fields, and more has expired. */
 typedef bool sweep_fn(void *ctx, struct view *v, struct bytes row);
 
 struct sweep_step {
@@ -59,35 +61,40 @@ enum sweep_result {
     SWEEP_FAILED, /* The engine failed to read. The slot is skipped until the next pass. */
 };
 
-/* Runs one step of the expiry sweep at the leader, starting a new pass if necessary. The deletions
- * join the batch for the next log entry. */
+/* Runs one bounded step of the leader's background scan for expired keys, starting a new scan if
+ * necessary. The deletions join the next log entry. */
 enum sweep_result sweep_step(struct shard *s, struct view *v, struct sweep_step *step);
-/* Returns the time (ms since 1970) after which a sweep step may find expired items, or 0 if a step
- * should run now. */
+/* Returns the time (ms since 1970) after which the background scan for expired keys may find any,
+ * or 0 if the scan should run now. */
 uint64_t sweep_due_ms(const struct shard *s);
-/* If all of the sweep's deletions so far are applied, appends their keyspace notifications to
- * `messages` and adds the number of expired keys to `*keys`. Otherwise does nothing. */
+/* Reports the keys that active expiry has deleted, once all those deletions are applied: appends
+ * their keyspace notifications to `messages` and adds their number to `*keys`. Does nothing before
+ * then. */
 void sweep_collect(struct shard *s, struct buf *messages, uint64_t *keys);
 
-/* A dry run of the sweep's next deletions, which loads their rows from disk into the cache. It pins
- * the applied state, so it may outlive the shard but not the engine. `fn` gets a NULL context and
- * may use only its view. */
+/* A dry run of the next deletions of expired keys, which loads their data from disk into the cache
+ * so that the real deletions need not wait. It reads a snapshot of the replica, so it may outlive
+ * the replica but not the storage engine. The deletion callback `fn` gets a NULL context and must
+ * access data only through its view argument. */
 struct sweep_prefetch;
 struct sweep_prefetch *sweep_prefetch_new(struct shard *s, sweep_fn *fn, int64_t now_ms);
-/* Runs the prefetch, on any thread. Blocks on the disk. Returns false if the engine failed to
- * read. */
+/* Loads the data of the next expired keys into the cache. May run on any thread, and blocks on the
+ * disk. Returns false if the storage engine failed to read. */
 bool sweep_prefetch_run(struct sweep_prefetch *p);
 void sweep_prefetch_free(struct sweep_prefetch *p); /* NULL is allowed */
 
 /* ---- for shard.c ---- */
 
-/* Discards the sweep's progress, expiry hints and pending deletions, and sizes the hints for the
- * shard's current slots. */
+/* Resets active expiry for a replica: discards the scan's progress, its unreported deletions and
+ * its estimates of each hash slot's earliest expiry time. Resizes those estimates to the group's
+ * current slots. */
 void sweep_reset(struct shard *s);
-/* Extends the per-slot expiry hints after a merge. The shard had `slots_before` slots before it. */
+/* Extends the table of earliest expiry times per hash slot after the group has absorbed another
+ * group. The group had `slots_before` slots before the merge. */
 void sweep_widen(struct shard *s, size_t slots_before);
-/* Call for every engine key that is put. If the key is a row of the expiry index, lowers its slot's
- * hint so that the sweep finds it (INV-SWEEP-1). */
+/* Call for every storage key that is written. If the key is an entry in the index of expiry times,
+ * lowers its hash slot's earliest expiry time, so that the scan for expired keys does not skip it
+ * (INV-SWEEP-1). */
 void sweep_note_put(struct shard *s, struct bytes key);
 void sweep_deinit(struct sweep *w);
 

@@ -27,19 +27,21 @@ struct waits_item {
     uint64_t class;
 };
 
-/* Registers a waiter for the keys in `item`. `owner` is passed to the wake callback. `since` is the
- * time at which the client began to wait, on the caller's clock, and orders the queues. The waiter
- * stays registered until waits_drop. */
+/* Registers a blocked client (such as BLPOP) as waiting for a write to the keys in `item`. `owner`
+ * is passed to the callback that wakes it. `since` is the time at which the client began to wait,
+ * on the caller's clock, and orders the queue of each key. The client stays registered until
+ * waits_drop. */
 struct waiter *waits_add(struct wait_table *w, void *owner, uint64_t since,
                          const struct waits_item *item, uint32_t items);
 void waits_drop(struct wait_table *w, struct waiter *x);
 
-/* The callback for each woken waiter. It may drop that waiter or leave it queued, but must not
- * change the table otherwise. */
+/* The callback for each blocked client that a write wakes. It may unregister that client or leave
+ * it queued, but must not change the table of blocked clients otherwise. */
 typedef void waits_wake(void *ctx, void *owner);
-/* Wakes the first waiter of each class that waits for the key, and all its waiters of class 0. */
+/* Wakes blocked clients after a write to the key. Of each class of clients that compete for the
+ * same data, only the oldest is woken. Clients that consume nothing (class 0) are all woken. */
 void waits_written(struct wait_table *w, struct bytes key, waits_wake *wake, void *ctx);
-/* Wakes every waiter in the table. */
+/* Wakes every blocked client in the table, regardless of its keys. */
 void waits_written_all(struct wait_table *w, waits_wake *wake, void *ctx);
 
 void waits_check(const struct wait_table *w); /* Asserts the invariants of the table. */

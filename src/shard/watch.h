@@ -21,9 +21,11 @@ struct watch {             /* A zeroed struct is empty. */
     struct map young, old; /* Two generations of the map from a key's hash to its version. */
 };
 
-/* Starts watching a key for writes. Returns its current version, which is never 0. */
+/* Starts watching a key for writes (WATCH). Returns the key's current version number, which EXEC
+ * later compares and which is never 0. */
 uint64_t watch_begin(struct watch *w, uint8_t db, struct bytes key);
-/* Returns the key's version, or 0 if it is not watched or has been written since. */
+/* Returns the version number of a key under WATCH, or 0 if the key is not watched or has been
+ * written since it was watched. */
 uint64_t watch_version(const struct watch *w, uint8_t db, struct bytes key);
 /* Records a write to the key, so that transactions that watch it abort. */
 void watch_written(struct watch *w, uint8_t db, struct bytes key);

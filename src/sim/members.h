@@ -22,45 +22,53 @@ struct sim;
 enum member_state {
     MEMBER_DOWN,
     MEMBER_UP,
-    /* The data is damaged or gone. Only a node with an empty disk may run on this host again. */
+    /* The simulated host's data is damaged or gone. Only a node with an empty disk may run on this
+     * host again. */
     MEMBER_LOST,
     MEMBER_IDLE, /* a spare that has not been started yet, or a node that was removed */
 };
 
-/* A member's storage engine: wraps the in-memory engine, counts operations and injects disk
- * faults. */
+/* A simulated node's storage engine, which wraps the in-memory engine, counts operations and
+ * injects disk faults. */
 struct faulty_engine {
     struct engine base; /* must be the first field */
     struct engine *inner;
     struct sim *s;
     struct member *m;
-    /* probability, in parts per million, that an ingest fails because the disk is full */
+    /* Probability, in parts per million, that flushing a memtable to the storage engine fails
+     * because the simulated disk is full. */
     uint32_t full_ppm;
-    /* Probability, in parts per million, that an ingest fails with an I/O error, which ends the
-     * node. The value survives reopening the engine. */
+    /* Probability, in parts per million, that flushing a memtable to the storage engine fails with
+     * an injected I/O error, which makes the node exit. The value survives reopening the engine. */
     uint32_t fail_ppm;
-    /* A repair is scheduled, so the engine rejects ingests until it is reopened. */
+    /* True if a repair of the storage engine is scheduled. The engine then rejects memtable flushes
+     * until it is reopened. */
     bool awaits_reopen;
 };
 
-/* The simulator's record of one group's replica on one member. It combines the events that the node
- * reported with the state that the periodic invariant check last observed. */
+/* The simulator's record of one node's replica of one replication group. It combines the events
+ * that the node reported with the state that the periodic invariant check last observed. */
 struct replica_observation {
     uint16_t replica; /* replica id; 0 if the node has reported none since it started */
-    /* Replica ids up to this one were dropped from this disk and must never reappear. */
+    /* The highest id of a replica of this group that was deleted from this node's disk. The
+     * simulator checks that no replica with this id or a lower one reappears there. */
     uint16_t dropped_id_max;
     uint64_t applied; /* log position that the replica's state corresponds to */
-    /* last observed values of replica `seen_replica` since the node started */
+    /* The replica's commit index, promised ballot (Paxos's term number) and flushed log index, as
+     * the simulator last observed them since the node started. `seen_replica` is the id of that
+     * replica. */
     uint64_t chosen, promised, flushed;
     uint16_t seen_replica;
-    /* last observed epoch of the group's row in this node's cluster map, since the node started */
+    /* The version number (epoch) of this group's record in the node's copy of the cluster map, as
+     * the simulator last observed it since the node started. */
     uint64_t row_epoch;
     bool installing; /* the replica was installing a snapshot when last observed */
-    /* log position of `config`, the last observed configuration; kept across restarts */
+    /* The replica's last observed membership configuration, and the log index of that
+     * configuration. Both are kept across restarts of the node. */
     uint64_t config_position;
     struct paxos_config config;
-    /* Log position of `durable`, the newest configuration that was observed to be flushed to
-     * disk. */
+    /* The newest membership configuration that the simulator has seen this replica flush to disk,
+     * and the log index of that configuration. */
     uint64_t durable_position;
     struct paxos_config durable;
 };
@@ -76,14 +84,16 @@ struct member {
     enum member_state state;
     struct node *node;
     struct engine_mem_disk *disk;
-    /* saved copy of the disk, for a later rollback; NULL if there is none */
+    /* A saved copy of the node's disk, which a later fault restores to simulate lost writes. NULL
+     * if there is none. */
     struct disk_copy *copy;
     struct faulty_engine engine;
     struct node_config config;
     char listen[32], peer[32], join[32];
     uint32_t start_count;
     bool has_participated; /* the node has participated in consensus, now or before a restart */
-    /* stays partitioned from all other hosts while the liveness phase checks progress */
+    /* True if this node stays partitioned from all other hosts during the final phase of the
+     * simulation, which checks that the rest of the cluster makes progress. */
     bool isolated;
     bool behind;  /* The cluster declared the node dead, and the node has not caught up since. */
     bool damaged; /* the disk was corrupted, erased or rolled back */
@@ -96,11 +106,13 @@ struct member {
     struct replica_observation observed[SIM_GROUPS_MAX];
 };
 
-/* The entry chosen at one log position, as reported by the first replica that applied it. `valid`
- * means that the entry took effect; for a CONFIG entry, that it was based on the configuration in
- * force. */
+/* The entry committed at one log index, as reported by the first replica that applied it. The
+ * simulator compares the other replicas with it. `valid` means that the entry took effect instead
+ * of being skipped; for a membership change, that it was based on the configuration in force. */
 struct agreed_entry {
-    /* last_valid: the last entry that took effect, up to and including this one */
+    /* `base` identifies the log entry on whose resulting state this entry was computed.
+     * `last_valid` identifies the last entry, up to and including this one, that took effect
+     * instead of being skipped. */
     struct paxos_id base, last_valid;
     paxos_ballot origin_ballot;
     uint64_t hash, effects_hash;
@@ -109,8 +121,9 @@ struct agreed_entry {
     bool valid;
 };
 
-/* The chosen entries of one group. The log of a group that was created by a split starts after the
- * position of the split entry. */
+/* The simulator's reference copy of one replication group's committed log, against which it checks
+ * every replica. If the group was created by splitting another group, its log starts after the
+ * index of the split entry. */
 struct agreed_log {
     bool known;
     uint64_t start, last; /* the entries at positions (start, last] are recorded */
@@ -124,7 +137,8 @@ struct agreement {
     struct agreed_log log[SIM_GROUPS_MAX];
 };
 
-/* a dead-node timeout, in ms, that is short enough to expire during a run */
+/* A dead-node timeout (how long a node may be unreachable before its replicas are rebuilt
+ * elsewhere), in ms, that is short enough to expire during a simulation. */
 #define SIM_GRACE_SHORT 10000
 /* a WAL segment size, in bytes, so small that a lagging replica soon needs a snapshot */
 #define SIM_SEGMENT_SHORT (64u << 10)
@@ -149,11 +163,12 @@ struct sim {
     bool stop;         /* a check has failed, so the run ends */
     bool faults_ended; /* the fault phase is over */
     bool elastic;      /* nodes join and leave in this run */
-    /* Hosts below initial_nodes bootstrap the cluster. The other hosts below `nodes` are spares
-     * that may join. */
+    /* Hosts with an index below `initial_nodes` form the initial cluster. The other hosts with an
+     * index below `nodes` are spares that may join later. */
     uint32_t initial_nodes, nodes;
     bool witness; /* the first spare is a witness node */
-    /* groups: the highest group count that any node has known */
+    /* The initial number of replication groups, the highest number of groups that any node has
+     * known, and the index of the host that runs the simulated clients. */
     uint32_t initial_groups, groups, clients_host;
     uint8_t node_state[64]; /* state of each node id in the newest cluster map */
     uint64_t lost_ids;      /* one bit per node id whose disk was lost or damaged */
@@ -165,13 +180,15 @@ struct sim {
     uint64_t latency_ns, write_ns;
     struct member member[SIM_NODES_MAX];
     struct agreement agreement;
-    /* for each group, the highest ballot at which a leader was seen serving */
+    /* For each replication group, the highest ballot (Paxos's term number) in which the simulator
+     * has seen a leader serve requests. */
     paxos_ballot serving[SIM_GROUPS_MAX];
     uint32_t serving_host[SIM_GROUPS_MAX];
     struct history history;
     struct nemesis *nemesis;
     struct registers *registers;
-    /* NULL if this seed does not run the workload; the same holds for the fields below */
+    /* The optional client workloads of the simulation. Each pointer is NULL if this run's random
+     * seed does not select that workload. */
     struct bank *bank;
     struct snapshot_workload *snapshots;
     struct job_workload *jobs;
@@ -187,89 +204,95 @@ struct sim {
 
 #define SIM_COUNT(s, name) ((s)->result->cover.name++)
 
-/* Fails the run with the given class and a printf-style description, and stops the simulation. Only
- * the first failure of a run is recorded. */
+/* Stops the simulation and marks it as failed, with the kind of violated property (`class`) and a
+ * printf-style description. Only the first failure of a run is recorded. */
 void sim_fail(struct sim *s, enum sim_class class, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
-/* ---- members.c and checkers/convergence.c ---- */
-/* Prepares a configuration and an empty store for every host. Starts no node. */
+/* ---- Starting, stopping and checking simulated nodes (members.c, checkers/convergence.c) ---- */
+/* Prepares a node configuration and empty storage for every simulated host. Starts no node. */
 void members_init(struct sim *s);
 void members_deinit(struct sim *s);
-/* Replaces the disk of a stopped member with an empty one and configures the member to join the
- * cluster as a new node. */
+/* Replaces the disk of a stopped simulated node with an empty one, and configures the node to join
+ * the cluster as a new node. */
 void member_wipe(struct member *m);
-/* Saves a copy of the member's disk. member_roll_back_disk later restores that copy on the stopped
- * member, which loses every promise and write that the node has made since. */
+/* Saves a copy of a simulated node's disk. member_roll_back_disk later restores that copy while the
+ * node is stopped, so that the node loses every election vote and write that it has made since. */
 void member_save_disk(struct member *m);
 void member_roll_back_disk(struct member *m);
-/* Returns true if the node has restarted since its disk was saved and all other intact nodes are
- * running and have recorded that restart. Only then can the cluster detect a rollback. */
+/* Returns true if the simulator may restore this node's disk from its saved older copy. The node
+ * must have restarted since the copy was saved, and all other intact nodes must be running and have
+ * recorded that restart. Only then can the cluster detect the rollback. */
 bool member_may_roll_back(struct member *m);
-/* Erases the disk of a stopped member but leaves its node configuration unchanged. */
+/* Erases the disk of a stopped simulated node but leaves the node's configuration unchanged. */
 void member_format(struct member *m);
 /* Starts the node. Returns false if startup fails; `exit_message` then holds the reason. */
 bool member_start(struct member *m);
 /* Kills a running node, either as a process exit or as a power loss. */
 void member_kill(struct member *m, enum world_death how);
-/* Callback for world_options.died. Fails the run if no injected fault explains the exit. */
+/* Called when a simulated node has exited by itself (world_options.died). Fails the simulation if
+ * no injected fault explains the exit. */
 void member_died(void *ctx, uint32_t host);
-/* Callback for node_config.callbacks.fatal. Records the reason and ends the simulated process. */
+/* Called when a simulated node reports a fatal error (node_config.callbacks.fatal). Records the
+ * reason and ends the simulated process. */
 void member_fatal(void *ctx, const char *why);
 /* Inspects every replica on every running node and fails the run if an invariant is violated. */
 void members_check_invariants(struct sim *s);
 /* Writes the state of every node and replica to the trace. */
 void members_print(struct sim *s);
-/* Updates the recorded group configurations from the member's running node. */
+/* Updates the simulator's record of each replication group's membership configuration from this
+ * running node. */
 void member_refresh_configs(struct member *m);
-/* Returns the running node with the newest cluster map, or NULL if no running node has a committed
- * map. */
+/* Returns the running node with the newest cluster map (the record of all nodes and groups), or
+ * NULL if no running node has a committed map. */
 struct node *members_newest_map(const struct sim *s);
-/* Returns the newest configuration of `group` that any member was seen with, and stores its log
- * position in `position` unless that is NULL. Returns NULL if there is none or the group was merged
- * away. */
+/* Returns the newest membership configuration of replication group `group` that was observed on any
+ * node, and stores its log index in `position` unless that is NULL. Returns NULL if there is none
+ * or the group was merged into another. */
 const struct paxos_config *members_newest_config(const struct sim *s, uint32_t group,
                                                  uint64_t *position);
-/* Returns true unless the member's store was corrupted and is not yet fully repaired. While this is
- * false, no other member may lose its data. */
+/* Returns true unless the simulator corrupted this node's stored data and the repair is not yet
+ * complete. While this is false, the simulator must not destroy the data of any other node. */
 bool member_store_is_intact(struct member *m);
-/* Returns true if the fault budget allows destroying this member's data permanently. */
+/* Returns true if the simulator may destroy this node's data permanently, because each of the
+ * node's replication groups would still be able to recover. */
 bool members_may_lose(struct sim *s, const struct member *m);
-/* Returns true if every replica is where the cluster map places it and has applied the whole log.
- * Otherwise writes the first discrepancy to `why`. */
+/* Returns true if every replica is on the node to which the cluster map assigns it and has applied
+ * its group's whole log. Otherwise writes the first discrepancy to `why`. */
 bool members_converged(struct sim *s, char *why, size_t size);
 /* Fails the run if two replicas of a group are at the same log position but hold different data. */
 void members_check_digests(struct sim *s);
 uint32_t members_count_up(const struct sim *s);
 
-/* ---- faults/faulty_engine.c ---- */
-/* Opens the storage engine for the member's next start. */
+/* ---- A storage engine that injects disk faults (faults/faulty_engine.c) ---- */
+/* Opens the fault-injecting storage engine of a simulated node, before the node starts. */
 void faulty_engine_open(struct member *m);
 void faulty_engine_close(struct member *m);
 
-/* ---- checkers/agreement.c ---- */
-/* Starts an empty log at `start_position` for each of the cluster's initial groups. */
+/* ---- Checks that all replicas apply the same log entries (checkers/agreement.c) ---- */
+/* For each of the cluster's initial replication groups, starts an empty reference log at index
+ * `start_position`. The entries that replicas apply are later checked against these logs. */
 void agreement_init(struct agreement *a, uint32_t groups, uint64_t start_position);
 /* Checks a replica lifecycle event that a node reported, such as creation, snapshot installation or
  * removal, against the recorded log of the group. */
 void agreement_on_replica_event(struct member *m, enum node_replica_event event, uint32_t group,
                                 uint16_t replica, uint64_t position, struct paxos_id last_valid);
-/* Returns true if `position` holds a configuration entry that took effect, or is the position of
- * the group's initial configuration. */
+/* Returns true if the group's log has, at index `position`, a membership change that took effect or
+ * the group's initial membership configuration. */
 bool agreement_is_config_position(const struct agreement *a, uint32_t group, uint64_t position);
-/* Checks that the member applies entries in order and that this entry matches the one that other
- * replicas applied at the same position. The first replica to reach a position defines the expected
- * entry. */
+/* Checks that a simulated node applies log entries in order, and that this entry matches the one
+ * that other replicas applied at the same log index. The first replica to reach an index defines
+ * the expected entry. */
 void agreement_on_applied(struct member *m, uint32_t group, const struct paxos_entry *entry,
                           bool valid, uint64_t effects_hash);
 void agreement_deinit(struct agreement *a);
 
-/* ---- faults/nemesis.c ---- */
+/* ---- The nemesis, which injects faults (faults/nemesis.c) ---- */
 struct nemesis *nemesis_new(struct sim *s);
 void nemesis_free(struct nemesis *n);
 void nemesis_start(struct nemesis *n);
-/* Handles a node that exited by itself: schedules a restart, or marks the member as lost if its
- * disk is damaged. */
+/* Handles a simulated node that exited by itself. Schedules a restart, unless the disk is damaged,
+ * in which case the node is marked as lost and can return only with an empty disk. */
 void nemesis_on_node_exit(struct nemesis *n, struct member *m);
 /* Shuts the node down gracefully and then restarts it. */
 void nemesis_graceful_restart(struct nemesis *n, struct member *m);
@@ -277,28 +300,31 @@ void nemesis_graceful_restart(struct nemesis *n, struct member *m);
  * partitioned from all others; pass UINT32_MAX for none. */
 void nemesis_heal(struct nemesis *n, uint32_t keep_down);
 
-/* ---- workloads/registers.c ---- */
-/* Creates the register workload, which every run has, and boots the host on which all clients
- * run. */
+/* ---- Clients that read and write single values, for the linearizability check
+ * (workloads/registers.c) ---- */
+/* Creates the register workload, whose clients read and write single values in every simulation.
+ * Also boots the simulated host on which the clients of all workloads run. */
 struct registers *registers_new(struct sim *s);
 void registers_free(struct registers *l);
 /* Stops the clients' random requests. They still send the reads and writes that must succeed after
  * the faults end, by which the simulator checks liveness. */
 void registers_stop_requests(struct registers *l);
-/* Makes the clients avoid `host` for new connections. */
+/* Makes the simulated clients avoid the node on `host` when they open new connections. */
 void registers_avoid_host(struct registers *l, uint32_t host);
-/* Requires one successful write in each slot range. Likewise, registers_require_reads requires
- * successful reads of every object. The clients retry each required operation until it succeeds. */
+/* These two functions start a liveness check after the faults have ended. The simulated clients
+ * must complete one write in each range of hash slots, or reads of every test value, respectively.
+ * They retry each operation until it succeeds. */
 void registers_require_writes(struct registers *l);
 void registers_require_reads(struct registers *l);
-/* Returns true if all required operations have succeeded. Otherwise describes an outstanding one in
- * `missing`. */
+/* Returns true if the clients have completed all reads and writes of the liveness check that
+ * follows the faults. Otherwise describes an outstanding operation in `missing`. */
 bool registers_made_progress(const struct registers *l, char *missing, size_t size);
 
-/* ---- faults/operator.c ---- */
+/* ---- A simulated administrator that sends cluster management commands (faults/operator.c) ---- */
 struct operator* operator_new(struct sim *s);
 void operator_free(struct operator* o);
-/* Runs the simulated operator. Returns the time at which to call it again. */
+/* Lets the simulated administrator send random cluster management commands, such as removing a
+ * node. Returns the time at which to call this function again. */
 uint64_t operator_poll(struct operator* o, uint64_t now);
 
 #endif

@@ -19,9 +19,11 @@
 enum sim_class {
     SIM_PASSED,
     SIM_AGREEMENT, /* replicas applied different entries, or applied entries out of order */
-    /* a history is not linearizable, for example after a lost write or a stale read */
+    /* Failure verdict: the clients' operations were not linearizable, for example because of a lost
+     * write or a stale read. */
     SIM_LINEARIZABILITY,
-    /* A transaction was applied or observed partially or twice, or an acknowledged one was lost. */
+    /* Failure verdict: a transaction was applied or observed partially or twice, or an acknowledged
+     * one was lost. */
     SIM_ATOMICITY,
     SIM_ISOLATION,       /* no serial order explains the results of the list transactions */
     SIM_DIVERGED,        /* replicas at the same position hold different data */
@@ -29,7 +31,8 @@ enum sim_class {
     SIM_UNEXPECTED_EXIT, /* a node exited or failed to start, and no injected fault explains it */
     SIM_PROTOCOL,        /* a client received a malformed or unexpected reply */
     SIM_NONDETERMINISM,  /* two runs of the same seed differed */
-    /* an assertion failed or the process crashed, as detected by the parent process */
+    /* Failure verdict: an assertion failed or the simulation's process crashed, as detected by its
+     * parent process. */
     SIM_ASSERTED,
     SIM_CLASSES,
 };
@@ -54,8 +57,8 @@ struct sim_options {
     uint32_t ticks; /* length of the fault phase in virtual milliseconds; 0 selects 20000 */
     uint32_t nodes; /* initial number of nodes; 0 lets the seed choose, usually 3 */
     enum sim_mode mode;
-    /* Maximum deviation of a clock's rate from true time, in parts per million. 0 selects the bound
-     * that the nodes are configured to expect. */
+    /* Maximum deviation of a simulated clock's rate from true time, in parts per million. 0 selects
+     * the drift bound that the nodes are configured to expect. */
     int32_t drift_ppm;
     bool verbose;
 };
@@ -65,25 +68,25 @@ struct sim_options {
 /* Formatting is disabled because clang-format has no stable layout for this list. */
 /* clang-format off */
 #define SIM_COVER(X)                                                                               \
-    /* injected faults */                                                                          \
+    /* counters of injected faults */                                                              \
     X(starts) X(refused_starts) X(crash) X(crash_all) X(crash_in_recovery) X(stale_log)            \
     X(stale_log_snapshots) X(power_loss) X(stop) X(pause) X(pause_long) X(partition) X(one_way)    \
     X(isolate_leader) X(lease_amnesia) X(swizzle) X(client_partition) X(slow_link) X(frame_storm)  \
     X(reset) X(wall_jump) X(rate_change) X(stall) X(disk_stall) X(disk_slow) X(disk_error)         \
     X(disk_full) X(ingest_full) X(cache_miss_storm) X(damage) X(format) X(disk_rollback)           \
-    /* run configurations, consensus, storage and network */                                       \
+    /* counters of cluster setups and of consensus, storage and network events */                  \
     X(quorum_reads) X(one_node) X(five_nodes) X(one_node_isolated) X(applied) X(noops)             \
     X(reproposed) X(invalid) X(elections) X(rival_leaders) X(flushes) X(ingests) X(cache_misses)   \
     X(frames_lost) X(frames_duplicated) X(frames_delayed) X(resets) X(timeouts) X(half_open)       \
     X(connects_refused) X(writes_torn) X(writes_failed) X(stalls)                                  \
-    /* register workload */                                                                        \
+    /* counters of client operations on single values (register workload) */                       \
     X(ops_done) X(ops_rejected) X(ops_oom) X(ops_unknown) X(reads) X(writes) X(swaps) X(adds)      \
     X(other_commands) X(pipelined) X(reconnects) X(checks_undecided)                               \
-    /* store faults */                                                                             \
+    /* counters of storage engine faults and repairs */                                            \
     X(store_error) X(store_fatal_errors) X(store_corruption) X(store_repairs)                      \
-    /* runs whose counters start just below 2^16, 2^31 or 2^32 */                                  \
+    /* runs in which the nodes' counters start near 2^16, 2^31 or 2^32, to test overflow */        \
     X(counters_16) X(counters_31) X(counters_32)                                                   \
-    /* membership changes and operator commands */                                                 \
+    /* counters of membership changes and administrative commands */                               \
     X(elastic) X(witnesses) X(witness_votes) X(witness_last_copies) X(joins) X(joined)             \
     X(joins_rejected) X(wipes) X(lost_nodes_replaced) X(long_outage) X(removed)                    \
     X(replicas_created) X(replicas_dropped) X(snapshots_sent) X(snapshots_installed)               \
@@ -92,7 +95,7 @@ struct sim_options {
     X(admin_unknown) X(drains) X(undrains) X(removes) X(moves) X(split_requests) X(merge_requests) \
     X(leadership_yields) X(transactions) X(watched) X(watch_aborts) X(leader_requests) X(settings) \
     X(capacity_requests)                                                                           \
-    /* optional workloads; a name that ends in _runs counts the seeds that had one */              \
+    /* counters of optional client workloads; a name in _runs counts the runs that had one */      \
     X(bank_runs) X(transfers) X(audits) X(pairs) X(bank_rejected) X(bank_unknown) X(list_runs)     \
     X(lists) X(lists_interactive) X(lists_done) X(lists_rejected) X(lists_unknown)                 \
     X(visibility_runs) X(visibility_checks) X(readonly_reads) X(pubsub_runs) X(messages)           \

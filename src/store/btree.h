@@ -17,8 +17,8 @@
 #define BTREE_FANOUT     61u /* Keys per node; makes a leaf exactly 1 KiB. */
 #define BTREE_PREFIX_MAX 28u
 
-/* One version of a key, in a single allocation: this header, a pointer to the next older version if
- * has_older is set, the key, and the value. */
+/* One version of a key in a memtable. A single allocation holds this header, a pointer to the next
+ * older version if there is one, the key, and the value. */
 struct btree_record {
     uint64_t position;
     uint32_t value_size;
@@ -45,8 +45,8 @@ struct btree_node {
     uint8_t leaf, shared; /* shared: length of the common prefix in bytes. */
     uint8_t prefix[BTREE_PREFIX_MAX];
     uint64_t head[BTREE_FANOUT];
-    /* In a leaf, the records. In an inner node, record[i] is the lowest key that child i + 1 may
-     * contain. */
+    /* In a leaf of the B+tree, the key-value records. In an inner node, the separators: record[i]
+     * is the lowest key that child i + 1 may contain. */
     struct btree_record *record[BTREE_FANOUT];
 };
 
@@ -65,10 +65,10 @@ struct btree {
 /* Returns the address of the pointer to the record with this key, or NULL if the key is absent. The
  * address is valid until the next insertion or removal. */
 struct btree_record **btree_find(const struct btree *t, struct bytes key);
-/* Like btree_find, but adds a missing key and returns the address of a NULL pointer. The caller
- * must store a record there immediately. */
+/* Finds or adds a key in the B+tree, and returns the address of the pointer to its record. For a
+ * new key that pointer is NULL, and the caller must store a record there immediately. */
 struct btree_record **btree_insert(struct btree *t, struct bytes key);
-/* Removes a key, which must be present. Does not free its record. */
+/* Removes a key, which must be present, from the B+tree. Does not free the key's record. */
 void btree_remove(struct btree *t, struct bytes key);
 /* Returns the leaf in which `key` belongs, and sets *at to the index of the first key >= `key` in
  * it. That index may be one past the leaf's last key. Returns NULL if nothing was ever inserted. */

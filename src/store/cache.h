@@ -23,21 +23,24 @@ enum cache_result {
     CACHE_ABSENT,
 };
 
-/* Looks up a key. Returns CACHE_VALUE and sets *value, CACHE_ABSENT if the engine is known not to
- * have the key, or CACHE_NONE on a cache miss. The value is borrowed until
- * value_cache_end_iteration. */
+/* Looks up a key in the cache of values read from disk. Returns CACHE_VALUE and sets *value,
+ * CACHE_ABSENT if the key is known not to exist on disk, or CACHE_NONE on a cache miss. The value
+ * is borrowed until the end of the event loop iteration. */
 enum cache_result cache_get(struct value_cache *c, struct bytes key, struct bytes *value);
-/* Caches the result of an engine read, unless it is too large. In both cases, returns a copy of the
- * value that is borrowed until value_cache_end_iteration. */
+/* Caches a value read from the storage engine, or the key's absence, unless the value is too large.
+ * Even then, returns a copy of the value that is borrowed until the end of the event loop
+ * iteration. */
 struct bytes cache_fill(struct value_cache *c, struct bytes key, struct bytes value, bool absent);
 void cache_invalidate(struct value_cache *c, struct bytes key);
 /* Removes all cached keys in [lo, hi). Takes time proportional to the size of the cache. */
 void cache_invalidate_range(struct value_cache *c, struct bytes lo, struct bytes hi);
-/* Reserves a key before it is read from disk on another thread. Returns a reservation id for
- * cache_fill_reserved, or 0 if the key is already cached. */
+/* Puts a placeholder for a key into the cache before another thread reads the key from disk. A
+ * write to the key removes the placeholder, which prevents caching a stale value. Returns a
+ * reservation id for cache_fill_reserved, or 0 if the key is already cached. */
 uint64_t cache_reserve(struct value_cache *c, struct bytes key);
-/* Caches the result of a disk read, but only if the key's reservation still exists. A write to the
- * key since cache_reserve has removed it. */
+/* Caches the result of a background disk read, but only if the placeholder that cache_reserve
+ * created for the key still exists. A write to the key during the read removes the placeholder,
+ * because the result may then be stale. */
 void cache_fill_reserved(struct value_cache *c, uint64_t reservation, struct bytes key,
                          struct bytes value, bool absent);
 

@@ -26,11 +26,11 @@ struct engine;
 struct engine_iter;
 struct engine_snapshot;
 
-/* A batch of changes for the engine to ingest. next() must yield its keys in strictly ascending
- * order. */
+/* A batch of puts and deletes for the storage engine to apply atomically. Its next() callback must
+ * yield the keys in strictly ascending order. */
 struct engine_source {
-    /* Yields the next change, or returns false at the end. For a deletion, it sets *deleted and
-     * value->data is NULL. Key and value are borrowed until the next call. */
+    /* Yields the batch's next put or delete, or returns false at the end. For a deletion, it sets
+     * *deleted and value->data is NULL. Key and value are borrowed until the next call. */
     bool (*next)(void *ctx, struct bytes *key, struct bytes *value, bool *deleted);
     void *ctx;
     /* Key ranges [lo, hi) whose existing data is deleted before the batch is applied. Used for
@@ -44,15 +44,17 @@ struct engine_source {
 /* A key range that has become unreadable on disk. Both `lo` and `hi` are inclusive. */
 struct engine_damage {
     struct buf lo, hi;
-    /* For log messages, such as "SST file 000123 of the storage engine is damaged". */
+    /* A description of the disk damage for log messages, such as "SST file 000123 of the storage
+     * engine is damaged". */
     char description[100];
 };
 
 struct engine_ops {
-    /* Reads one key. Clears *value, and fills it if the result is ENGINE_FOUND. */
+    /* Reads one key from the storage engine. Clears *value, and fills it if the key exists
+     * (ENGINE_FOUND). */
     enum engine_result (*get)(struct engine *e, struct bytes key, bool block, struct buf *value);
-    /* Like `get`, but reads from an engine snapshot and always blocks. Unlike a scan, it fills the
-     * block cache. */
+    /* Reads one key from a snapshot of the storage engine, waiting for the disk if necessary.
+     * Unlike a bulk scan, it fills the block cache. */
     enum engine_result (*get_at)(struct engine *e, const struct engine_snapshot *at,
                                  struct bytes key, struct buf *value);
     /* Creates an iterator over the keys in [lo, hi), in ascending order or descending if `reverse`
@@ -74,15 +76,18 @@ struct engine_ops {
      * ENGINE_ABSENT marks the end. After ENGINE_MISS or ENGINE_E_IO, the iterator may only be
      * freed. */
     enum engine_result (*iter_next)(struct engine_iter *it, struct bytes *key, struct bytes *value);
-    /* Positions an ascending iterator so that iter_next yields the first key >= `key`. The key must
-     * be in the iterator's range and is copied. The iterator keeps seeing the same state. */
+    /* Positions an ascending iterator so that it next yields the first key >= `key`. The key must
+     * be in the iterator's range and is copied. The iterator keeps reading the same point-in-time
+     * state. */
     void (*iter_seek)(struct engine_iter *it, struct bytes key);
     void (*iter_free)(struct engine_iter *it);
-    /* Makes a batch durable and visible atomically, even across a crash. The wiped ranges are
-     * deleted first, so keys of the batch survive them. Returns 0 or a negative errno: -ENOSPC if
-     * the disk is full (nothing has changed; retry later), or -EBADMSG if a checksum failed. */
+    /* Makes a sorted batch of writes durable and visible atomically, even across a crash. The
+     * batch's range deletions are applied first, so its own keys survive them. Returns 0 or a
+     * negative errno: -ENOSPC if the disk is full (nothing has changed; retry later), or -EBADMSG
+     * if a checksum failed. */
     int (*ingest)(struct engine *e, struct engine_source *source);
-    /* Appends "name:value\r\n" lines for INFO. They include engine_last_error after any failure. */
+    /* Appends the storage engine's statistics as "name:value\r\n" lines for INFO. After any
+     * failure, they include the last error message (engine_last_error). */
     void (*stats)(struct engine *e, struct buf *text);
     uint64_t (*disk_bytes)(struct engine *e);
     /* Estimates the bytes that the keys in [lo, hi) occupy on disk. Blocks; any thread may call
@@ -101,10 +106,11 @@ struct engine_ops {
      * but only one at a time. */
     uint64_t (*scrub)(struct engine *e, uint64_t *cursor, uint64_t rate,
                       struct engine_damage *damage);
-    /* Atomically discards all files that `scrub` found damaged and ingests a batch. The batch may
-     * put only system keys (prefix 0xffff), and its wiped ranges must cover the damaged keys.
-     * Blocks. Returns 0 if the repair is complete, or a negative errno. Returns 1 if the repair
-     * will run when the engine is next opened, which the caller should arrange soon. */
+    /* Atomically discards all files that the background checksum scan (`scrub`) found damaged, and
+     * applies a batch of changes. The batch may put only replica metadata keys (prefix 0xffff), and
+     * its range deletions must cover the damaged keys. Blocks. Returns 0 if the repair is complete,
+     * or a negative errno. Returns 1 if the repair will run when the engine is next opened, which
+     * the caller should arrange soon. */
     int (*repair)(struct engine *e, struct engine_source *source);
     void (*close)(struct engine *e);
 };
@@ -116,13 +122,13 @@ struct engine {
 struct engine_rocks_options {
     const char *path; /* The engine's directory, created if it is missing. The string is copied. */
     size_t cache_bytes;
-    /* Minimum time between searches for garbage to compact (rocks_reclaim.h). 0 leaves compaction
-     * entirely to RocksDB. */
+    /* Minimum time between background searches for deleted or overwritten data to compact
+     * (rocks_reclaim.h). 0 leaves compaction entirely to RocksDB. */
     uint32_t reclaim_pause_ms;
-    /* Called once, on any thread, with a one-line reason, when the engine fails to write an
-     * essential file. The engine then stops changing its files and must be reopened; all ingested
-     * data will still be there. The callback should end the process. If it is NULL, later
-     * ingestions fail. */
+    /* Called once, on any thread, with a one-line reason, when the storage engine fails to write an
+     * essential file, such as its manifest. The engine then stops changing its files and must be
+     * reopened; all data stored so far will still be there. The callback should end the process. If
+     * it is NULL, later writes fail. */
     void (*fatal)(void *ctx, const char *why);
     void *ctx;
     struct rocks_fs_plan *plan; /* Fault injection for tests (rocks_fs.h); normally NULL. */
@@ -179,23 +185,23 @@ static inline void engine_close(struct engine *e)
     e->ops->close(e);
 }
 
-/* The simulated disk of the in-memory engine. It outlives the engines that are opened on it, so
- * ingested data survives closing and reopening an engine. */
+/* The simulated disk of the in-memory storage engine that tests use. It outlives the engines that
+ * are opened on it, so stored data survives closing and reopening an engine. */
 struct engine_mem_disk;
 struct engine_mem_disk *engine_mem_disk_new(void);
-/* Returns an independent copy of the disk's current data. */
+/* Returns an independent copy of the simulated disk with its current data. */
 struct engine_mem_disk *engine_mem_disk_copy(struct engine_mem_disk *d);
 void engine_mem_disk_free(struct engine_mem_disk *d);
 struct engine *engine_mem_open(struct engine_mem_disk *d);
 /* Simulates cache misses. From now on, a non-blocking read returns ENGINE_MISS with a probability
  * of `ppm` per million, unless its key has been read with block = true before. */
 void engine_mem_set_miss(struct engine *e, uint32_t ppm, uint64_t seed);
-/* Simulates a full disk. While `full` is set, ingestion fails with -ENOSPC. */
+/* Simulates a full disk. While `full` is set, writes to the storage engine fail with -ENOSPC. */
 void engine_mem_set_full(struct engine_mem_disk *d, bool full);
-/* Simulates disk corruption. The rows now stored in [lo, hi) become unreadable until they are
- * overwritten or deleted. Returns false if the range has no rows. */
+/* Simulates disk corruption. The records now stored in the key range [lo, hi) become unreadable
+ * until they are overwritten or deleted. Returns false if the range is empty. */
 bool engine_mem_corrupt(struct engine_mem_disk *d, struct bytes lo, struct bytes hi);
-/* Returns true if any row on the simulated disk is corrupt. */
+/* Returns true if any key-value record on the simulated disk is corrupt. */
 bool engine_mem_is_corrupt(struct engine_mem_disk *d);
 
 #endif

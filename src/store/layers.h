@@ -33,43 +33,44 @@ struct layers;
 struct layers_options {
     struct io *io;
     struct engine *engine; /* Borrowed; shared by all groups of the node. */
-    /* The node's shared value cache; borrowed. If it is NULL, nothing is cached, and a value read
-     * from the engine stays valid until the next change to these layers. */
+    /* The node's shared cache of values read from disk; borrowed. If it is NULL, nothing is cached,
+     * and a value read from disk stays valid until the group's memtables next change. */
     struct value_cache *cache;
     struct bytes lo, hi; /* The group's key range [lo, hi); copied. */
-    /* The engine key of the replica's applied record (its metadata, which each flush rewrites).
-     * Must be >= hi. Copied. */
+    /* The storage key of the replica's metadata record, which each memtable flush rewrites. It must
+     * sort at or after the end of the group's key range. Copied. */
     struct bytes applied_key;
-    /* The applied record that the engine holds now, for layers_record. Copied. */
+    /* The replica's metadata record as it is now stored on disk. It is copied, so that
+     * layers_record can return it without a disk read. */
     struct bytes record;
-    /* Called when a flush ends. If error is 0, the engine holds all writes up to `position`.
-     * Otherwise error is a negative errno, and the next layers_flush retries. */
+    /* Called when a memtable flush ends. If error is 0, the storage engine holds all writes up to
+     * log position `position`. Otherwise error is a negative errno, and the next layers_flush
+     * retries. */
     void (*flushed)(void *ctx, uint64_t position, int error);
     void *ctx;
 };
 
 struct layers *layers_new(const struct layers_options *options);
-/* Frees the layers without waiting. No flush may be running, unless the I/O backend has been
- * destroyed. */
+/* Frees a group's store (its memtables over the shared storage engine) without waiting. No flush
+ * may be running, unless the I/O backend has been destroyed. */
 void layers_free(struct layers *s);
 
-/* Reads from the engine the metadata record that the last flush stored, exactly as it was passed to
- * layers_flush. The result is empty if there has been no flush. Blocks, so use it only at
- * startup. */
+/* Reads from disk the replica's metadata record, exactly as the last memtable flush stored it. The
+ * result is empty if there has been no flush. Blocks, so use it only at startup. */
 enum engine_result layers_flushed_record(struct layers *s, struct buf *record);
-/* Returns the replica's metadata record as the engine holds it, without a disk read. This is the
- * record of the last successful flush, or else the one passed to layers_new. It is borrowed until
- * the next flush ends. */
+/* Returns the replica's metadata record as it is stored on disk, without a disk read. This is the
+ * record of the last successful memtable flush, or else the one passed to layers_new. It is
+ * borrowed until the next flush ends. */
 struct bytes layers_record(const struct layers *s);
 
-/* Returns the I/O backend and the storage engine that the layers were created with. */
+/* Returns the I/O backend and the storage engine that a group's store was created with. */
 void layers_get_backend(const struct layers *s, struct io **io, struct engine **engine);
 
 /* ---- reading (includes the leader's pending writes) ---- */
-/* Reads the newest value of a key. With block = false, returns ENGINE_MISS if that needs the disk.
- * Sets *position to the log position of the memtable write or wipe that determined the result, or
- * to 0 if the result came from the engine. The caller uses it to detect that it has read a write
- * that is not chosen yet. */
+/* Reads the newest value of a key from a group's memtables or the storage engine. With block =
+ * false, returns ENGINE_MISS if that needs the disk. Sets *position to the log position of the
+ * memtable write that determined the result, or to 0 if the result came from the engine. The caller
+ * uses the position to detect that it has read an uncommitted write. */
 enum engine_result layers_get_at(struct layers *s, struct bytes key, bool block,
                                  struct bytes *value, uint64_t *position);
 static inline enum engine_result layers_get(struct layers *s, struct bytes key, bool block,
@@ -78,32 +79,35 @@ static inline enum engine_result layers_get(struct layers *s, struct bytes key, 
     uint64_t position;
     return layers_get_at(s, key, block, value, &position);
 }
-/* Calls `each` for the existing keys in [lo, hi), in ascending order or descending if `reverse` is
- * set. Returns ENGINE_FOUND if `each` stopped the scan by returning false, and ENGINE_ABSENT at the
- * end of the range. ENGINE_MISS and ENGINE_E_IO (engine.h) may occur after some keys were visited.
- * `each` must not write to the layers, and borrows key and value for the call. */
+/* Calls `each` for a group's existing keys in [lo, hi), in ascending order or descending if
+ * `reverse` is set. Returns ENGINE_FOUND if `each` stopped the scan by returning false, and
+ * ENGINE_ABSENT at the end of the range. A cache miss (ENGINE_MISS) or disk error (ENGINE_E_IO) may
+ * occur after some keys were visited. `each` must not write to the group's data, and borrows key
+ * and value for the call. */
 enum engine_result layers_range(struct layers *s, struct bytes lo, struct bytes hi, bool reverse,
                                 bool block,
                                 bool (*each)(void *ctx, struct bytes key, struct bytes value),
                                 void *ctx);
-/* Like layers_range in ascending order, but sees only applied writes, not the leader's pending
- * ones. */
+/* Calls `each` for a group's keys in [lo, hi) in ascending order. Sees only applied writes, not the
+ * leader's uncommitted ones. The results are those of layers_range. */
 enum engine_result
 layers_range_applied(struct layers *s, struct bytes lo, struct bytes hi, bool block,
                      bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx);
 /* A request to load keys from disk after a cache miss. A pool thread reads them, so that a later
- * read with block = false finds them in a cache. `done` then runs on the event loop. The layers may
- * be freed during the fetch, but their cache and engine may not. The caller fills `lo` and `hi`
- * beforehand and frees them afterwards. */
+ * non-blocking read finds them in a cache. The callback `done` then runs on the event loop. The
+ * group's store may be freed in the meantime, but the cache and the storage engine may not. The
+ * caller fills the key bounds `lo` and `hi` beforehand and frees them afterwards. */
 struct layers_fetch {
     struct buf lo, hi; /* The key range [lo, hi), or the single key `lo` if `hi` is empty. */
     bool reverse;      /* Read the range from its end. */
     uint32_t limit;    /* Maximum number of existing keys to load; 0 loads all. */
-    /* More keys to load into the engine's cache, as length-prefixed blobs. */
+    /* Further keys to load from disk into the storage engine's cache, each prefixed with its
+     * length. */
     struct buf extra_keys;
     void (*done)(void *ctx, struct layers_fetch *f);
     void *ctx;
-    /* ENGINE_FOUND or ENGINE_ABSENT on success, otherwise ENGINE_E_IO. */
+    /* The outcome of the background disk read: ENGINE_FOUND or ENGINE_ABSENT on success, otherwise
+     * ENGINE_E_IO. */
     enum engine_result result;
     /* The remaining fields are private to layers.c. */
     struct io_work work;
@@ -112,7 +116,8 @@ struct layers_fetch {
     uint64_t reservation, keys_max;
     struct buf value;
 };
-/* Starts the fetch. `f` must stay valid until its `done` callback runs. */
+/* Starts loading keys from disk into the cache on a pool thread. The request `f` must stay valid
+ * until its `done` callback runs. */
 void layers_fetch(struct layers *s, struct layers_fetch *f);
 
 /* ---- writing ---- */
@@ -120,34 +125,37 @@ void layers_fetch(struct layers *s, struct layers_fetch *f);
  * from call to call. Copies the key and value. */
 void layers_put(struct layers *s, uint64_t position, struct bytes key, struct bytes value);
 void layers_del(struct layers *s, uint64_t position, struct bytes key);
-/* Deletes all earlier data in the group's key range (FLUSHALL). Like any write, the wipe can be
- * pending and later be discarded. Takes time proportional to the number of keys in the memtable. */
+/* Deletes all earlier data in the group's key range (FLUSHALL). Like any write, this deletion is
+ * undone if its log entry is not committed. Takes time proportional to the number of keys in the
+ * memtable. */
 void layers_wipe(struct layers *s, uint64_t position);
-/* Marks all keys with this prefix as garbage from `position` on, at the cost of a single record. A
- * later flush deletes them. Until then, the result of reading them is undefined. They must never be
- * written again. */
+/* Marks all keys with this prefix as garbage from log position `position` on, at the cost of a
+ * single memtable record. A later flush deletes them. Until then, the result of reading them is
+ * undefined. They must never be written again. */
 void layers_trash(struct layers *s, uint64_t position, struct bytes prefix);
-/* Declares all writes up to log position `position` chosen and applied. The position must not
- * decrease. */
+/* Declares all writes up to log position `position` committed and applied, so that they are never
+ * discarded. The position must not decrease. */
 void layers_set_applied(struct layers *s, uint64_t position);
-/* Discards all writes above the applied position. Call when the replica loses its leadership. */
+/* Discards the memtable's writes from log entries that are not applied yet. Call when the replica
+ * stops being the leader. */
 void layers_drop_pending(struct layers *s);
-/* Splits the key range at the applied position: these layers keep [lo, at) and give up [at, hi).
- * The next flush to start writes the in-memory data of both ranges to the engine atomically,
- * together with `record` under `record_key` (which must be >= hi). After that flush, other layers
- * may be opened on [at, hi).
- *
- * No writes may be pending. All arguments are copied. Several splits may wait for the same
- * flush. */
+/* Shrinks a group's store when the group splits in two: the store keeps the keys [lo, at) and gives
+ * up [at, hi). The next memtable flush to start writes the in-memory data of both ranges to disk
+ * atomically, together with the new group's metadata `record` under `record_key` (which must be >=
+ * hi). After that flush, the new group's store may be opened on [at, hi). All writes must be
+ * applied. All arguments are copied. Several splits may wait for the same flush. */
 void layers_narrow(struct layers *s, struct bytes at, struct bytes record_key, struct bytes record);
-/* Extends the key range to [lo, new_hi) for a group merge, taking over the engine's data in the
- * added range. The next flush to start stores `record` under `record_key`. No writes may be
- * pending. No memtable may contain a wipe, because it would hide the added data. */
+/* Extends a group's key range to [lo, new_hi) when it absorbs another group, taking over that
+ * group's data on disk. The next memtable flush to start also stores the metadata `record` under
+ * `record_key`. All writes must be applied. No memtable may contain a FLUSHALL, because it would
+ * hide the added data. */
 void layers_widen(struct layers *s, struct bytes new_hi, struct bytes record_key,
                   struct bytes record);
-/* Returns true if a wipe (FLUSHALL) is in a memtable and has not been flushed yet. */
+/* Returns true if a FLUSHALL (deletion of all keys) is in a memtable and has not been written to
+ * disk yet. */
 bool layers_has_wipe(const struct layers *s);
-/* Returns true if the record of a layers_narrow or layers_widen call has not been flushed yet. */
+/* Returns true if the group was split or merged (layers_narrow, layers_widen), and the metadata
+ * record of that change has not been flushed to disk yet. */
 bool layers_has_unflushed_split(const struct layers *s);
 
 /* ---- pins: point-in-time reads ---- */
@@ -156,48 +164,50 @@ bool layers_has_unflushed_split(const struct layers *s);
  * data and never waits for the disk. */
 struct layers_pin;
 struct layers_pin *layers_pin_new(struct layers *s);
-/* Releases a pin. Call on the event loop when no thread is reading it. A pin may outlive its
- * layers, but not the engine. */
+/* Releases a pin (a read-only snapshot of a group's data). Call on the event loop when no thread is
+ * reading it. A pin may outlive the group's store, but not the storage engine. */
 void layers_pin_free(struct layers_pin *p);
-/* Tries to detach a pin from the active memtable. Any thread may read a pin, but while the pin
- * shares the active memtable, a reader takes a mutex for each row and can delay the event loop.
- * Low-priority threads must therefore wait until this function returns true.
+/* Tries to detach a pin (a read-only snapshot of a group's data) from the active memtable. Any
+ * thread may read a pin, but while the pin shares the active memtable, a reader takes a mutex for
+ * each key and can delay the event loop. Low-priority threads must therefore wait until this
+ * function returns true.
  *
  * Returns true if the pinned memtable no longer receives writes, because a flush has started, it
- * had no applied data, or the layers were freed. A memtable of at most LAYERS_PIN_COPY_MAX bytes
- * without a wipe is copied instead, so the function returns true without a flush. */
+ * had no applied data, or the group's store was freed. A memtable of at most LAYERS_PIN_COPY_MAX
+ * bytes without a FLUSHALL is copied instead, so the function returns true without a flush. */
 bool layers_pin_detach(struct layers_pin *p);
 #define LAYERS_PIN_COPY_MAX (512u << 10)
-/* Like layers_range_applied, but reads the pinned snapshot and may block on the disk. Several
- * threads may read the same pin concurrently. */
+/* Calls `each` for the keys in [lo, hi) of a pin (a read-only snapshot of a group's data), in
+ * ascending order. May block on the disk. Several threads may read the same pin concurrently. */
 enum engine_result layers_pin_range(const struct layers_pin *p, struct bytes lo, struct bytes hi,
                                     bool (*each)(void *ctx, struct bytes key, struct bytes value),
                                     void *ctx);
-/* Reads one key from the pinned snapshot. Intended for many lookups within [lo, hi), which share
- * one engine iterator. Set *scan to NULL before the first call, pass it to each call, and release
- * it with layers_pin_scan_end. The value is borrowed until the next call. */
+/* Reads one key from a pin (a read-only snapshot of a group's data). Intended for many lookups
+ * within [lo, hi), which share one storage engine iterator, *scan. Set *scan to NULL before the
+ * first call, pass it to each call, and release it with layers_pin_scan_end. The value is borrowed
+ * until the next call. */
 enum engine_result layers_pin_get(const struct layers_pin *p, struct engine_iter **scan,
                                   struct bytes lo, struct bytes hi, struct bytes key,
                                   struct bytes *value);
 void layers_pin_scan_end(const struct layers_pin *p, struct engine_iter *scan);
-/* Reads one key of the pinned snapshot into `value`, blocking if necessary, and leaves its blocks
- * in the engine's cache. */
+/* Reads one key from a pin (a read-only snapshot of a group's data) into `value`, waiting for the
+ * disk if necessary. Leaves the disk blocks in the storage engine's cache for later reads. */
 enum engine_result layers_pin_fetch(const struct layers_pin *p, struct bytes key,
                                     struct buf *value);
-/* Reads a range in order to load it into the engine's cache. It combines the pinned memtables with
- * the engine's current state, so the rows may not be from a single moment. Use them only as
- * hints. */
+/* Reads a key range in order to load it into the storage engine's cache. It combines a snapshot of
+ * the memtables with the engine's current state, so the values may not be from a single moment. Use
+ * them only as hints for further prefetching. */
 enum engine_result
 layers_pin_fetch_range(const struct layers_pin *p, struct bytes lo, struct bytes hi,
                        bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx);
 
-/* Estimates by how many bytes the engine's live data will shrink when the memtable's applied
- * deletions and overwrites are flushed. The object pins the current state, so create and free it on
- * the event loop. */
+/* An estimator of how many bytes of live data on disk the memtable's applied deletions and
+ * overwrites will make obsolete once they are flushed. It holds a snapshot of the current state, so
+ * create and free it on the event loop. */
 struct layers_shadow;
 struct layers_shadow *layers_shadow_new(struct layers *s);
-/* Computes the estimate by looking up one in `stride` of the memtable's keys in the engine. Blocks;
- * any thread may call it. */
+/* Estimates how many bytes on disk the memtable's deletions and overwrites will make obsolete, by
+ * looking up one in `stride` of its keys in the storage engine. Blocks; any thread may call it. */
 uint64_t layers_shadow_estimate(struct layers_shadow *h, uint64_t stride);
 void layers_shadow_free(struct layers_shadow *h); /* NULL is allowed */
 
@@ -205,41 +215,42 @@ void layers_shadow_free(struct layers_shadow *h); /* NULL is allowed */
 /* Returns the bytes of memory that the active and the immutable memtable use. */
 size_t layers_memory(const struct layers *s);
 size_t layers_memtable_bytes(const struct layers *s);
-/* Sets the applied position, makes the memtable immutable, and starts flushing it to the engine on
- * a pool thread. Pending writes move to the new memtable. `record` is stored under applied_key
- * atomically with the data. Returns false if a flush is already running, or if neither the data nor
- * the applied position has changed since the last one.
+/* Sets the applied log position, makes the memtable immutable, and starts flushing it to the
+ * storage engine on a pool thread. Uncommitted writes move to the new memtable. The replica's
+ * metadata `record` is stored atomically with the data. Returns false if a flush is already
+ * running, or if neither the data nor the applied position has changed since the last one.
  *
  * After a failed flush, this call retries the same immutable memtable with its original record and
  * position. Writes applied since then wait for the following flush. */
 bool layers_flush(struct layers *s, uint64_t applied, struct bytes record);
 bool layers_flushing(const struct layers *s);
 
-/* Computes a checksum (a sum of hashes) and the count of all keys at the applied position. Equal
- * data gives an equal digest, regardless of how much has been flushed. Pending writes and keys
- * marked by layers_trash are excluded. Blocks the event loop, so use it only for checks. Returns
- * ENGINE_FOUND on success. */
+/* Computes a checksum (a sum of hashes) and the count of all of a group's keys as of the last
+ * applied log entry. Equal data gives an equal checksum, regardless of how much has been flushed.
+ * Uncommitted writes and keys marked as garbage are excluded. Blocks the event loop, so use it only
+ * for checks. Returns ENGINE_FOUND on success. */
 enum engine_result layers_digest(struct layers *s, uint64_t *digest, uint64_t *keys);
 
 /* Creates the value cache that all groups of a node share, limited to bytes_max bytes. It holds
  * values read from the engine that have not been written since, and also remembers absent keys
  * (cache.h). */
 struct value_cache *value_cache_new(size_t bytes_max);
-/* Call only after all layers that use the cache are freed and their fetches have finished. */
+/* Frees the node's value cache. Call only after the stores of all groups that use it are freed and
+ * their background disk reads have finished. */
 void value_cache_free(struct value_cache *c);
-/* Removes all keys in [lo, hi) from the cache. Call after changing that range of the engine
- * directly, as a snapshot installation does. layers_new does this for its own range. Takes time
- * proportional to the size of the cache. */
+/* Removes all keys in [lo, hi) from the value cache. Call after changing that range in the storage
+ * engine without going through a memtable, as a snapshot installation does. Opening a group's store
+ * does this for its own range. Takes time proportional to the size of the cache. */
 void value_cache_invalidate(struct value_cache *c, struct bytes lo, struct bytes hi);
-/* Frees the evicted cache entries. Call once at the end of each event loop iteration. All values
- * borrowed from any group's layers become invalid. */
+/* Frees the entries evicted from the value cache. Call once at the end of each event loop
+ * iteration. All value pointers that reads of any group have returned become invalid. */
 void value_cache_end_iteration(struct value_cache *c);
 struct value_cache_stats {
     uint64_t hits, misses, entries, bytes;
 };
 void value_cache_stats(const struct value_cache *c, struct value_cache_stats *out);
 
-/* Asserts the invariants of the layers and their memtables. */
+/* Asserts the invariants of a group's store and its memtables. */
 void layers_check(const struct layers *s);
 
 #endif

@@ -23,14 +23,15 @@
 
 struct memtable;
 
-/* Creates an empty memtable whose applied log position is `applied`. */
+/* Creates an empty memtable for a replica that has applied its log up to position `applied`. */
 struct memtable *memtable_new(uint64_t applied);
-/* Releases the writer's reference. The memory is freed once all pins are released too. NULL is
- * allowed. */
+/* Releases the writer's reference to the memtable. The memory is freed once all snapshot readers
+ * have released theirs too (memtable_unpin). NULL is allowed. */
 void memtable_free(struct memtable *t);
 
-/* Pins the current applied position. Readers at `position` keep seeing the same versions, and the
- * memtable stays allocated, until memtable_unpin. */
+/* Takes a read snapshot of the memtable at `position`, which must be the current applied log
+ * position. Readers at that position keep seeing the same values, and the memtable stays allocated,
+ * until memtable_unpin. */
 void memtable_pin(struct memtable *t, uint64_t position);
 void memtable_unpin(struct memtable *t, uint64_t position);
 /* Makes the memtable immutable. No further writes are allowed. */
@@ -38,8 +39,8 @@ void memtable_freeze(struct memtable *t);
 bool memtable_is_frozen(const struct memtable *t);
 
 enum memtable_result {
-    /* The memtable has no version of the key. Older layers decide, unless a wipe hides them
-     * (memtable_last_wipe). */
+    /* The memtable has no version of the key. Look in the older memtable or on disk, unless this
+     * memtable contains a FLUSHALL (memtable_last_wipe). */
     MEMTABLE_NONE,
     MEMTABLE_VALUE,
     MEMTABLE_DELETED,
@@ -50,44 +51,49 @@ enum memtable_result {
 enum memtable_result memtable_get(const struct memtable *t, struct bytes key, struct bytes *value,
                                   uint64_t *position);
 
-/* These functions write at a log position, which must not decrease from call to call. The key and
- * value are copied, and may point into this memtable. */
+/* These functions add a write to the memtable, tagged with its log position, which must not
+ * decrease from call to call. The key and value are copied, and may point into this memtable. */
 void memtable_put(struct memtable *t, uint64_t position, struct bytes key, struct bytes value);
 void memtable_del(struct memtable *t, uint64_t position, struct bytes key);
 void memtable_wipe(struct memtable *t, uint64_t position);
 void memtable_trash(struct memtable *t, uint64_t position, struct bytes prefix);
-/* Restricts later wipes to keys below `hi`, which is copied. After a split, the keys from `hi` on
- * belong to another group and must stay unchanged until they are flushed. */
+/* Makes later FLUSHALLs in this memtable delete only keys below `hi`, which is copied. After the
+ * group splits in two, the keys from `hi` on belong to the new group and must stay unchanged until
+ * they are flushed to disk. */
 void memtable_narrow(struct memtable *t, struct bytes hi);
-/* Advances the applied position and frees the versions that are no longer visible. */
+/* Marks the memtable's writes up to this log position as applied, and frees the older versions of
+ * keys that no reader can see any more. */
 void memtable_set_applied(struct memtable *t, uint64_t position);
-/* Discards all writes above the applied position. */
+/* Discards the memtable's uncommitted writes, that is, all writes above the applied log
+ * position. */
 void memtable_drop_pending(struct memtable *t);
-/* Moves the writes above the applied position into a new memtable and returns it. `t` becomes
- * immutable. */
+/* Prepares a flush: moves the uncommitted writes (those above the applied log position) into a new
+ * memtable and returns it. The old memtable `t` becomes immutable. */
 struct memtable *memtable_split_pending(struct memtable *t);
 
-/* Returns the log position of the newest wipe at or below `upto`, or 0 if there is none. */
+/* Returns the log position of the memtable's newest FLUSHALL (deletion of all keys) at or below
+ * position `upto`, or 0 if there is none. */
 uint64_t memtable_last_wipe(const struct memtable *t, uint64_t upto);
 /* Returns the number of key prefixes that memtable_trash marked as garbage at positions <= `upto`.
  * Also stores them in `list`, unless it is NULL. The prefixes are borrowed from the memtable. */
 size_t memtable_trashed(const struct memtable *t, uint64_t upto, struct bytes *list);
 
-/* Returns true if the memtable has applied writes for a flush to store. */
+/* Returns true if the memtable has applied (committed) writes, so that a flush would have data to
+ * store. */
 bool memtable_has_applied(const struct memtable *t);
 bool memtable_has_pending(const struct memtable *t);
 uint64_t memtable_keys(const struct memtable *t);
 size_t memtable_bytes(const struct memtable *t);
 
-/* An iterator position between two keys. The memtable must not be written while a cursor is in use,
- * unless memtable_seek_pinned created the cursor. */
+/* A cursor for iterating over a memtable, positioned between two keys. The memtable must not be
+ * written while a cursor is in use, unless the cursor reads a snapshot (memtable_seek_pinned). */
 struct memtable_cursor {
     const struct memtable *memtable;
     const void *leaf;
     unsigned at;
     uint64_t upto; /* Versions at higher log positions are invisible. */
-    /* The remaining fields let a cursor from memtable_seek_pinned find its position again after the
-     * memtable has changed. */
+    /* The remaining fields let a cursor that reads a snapshot (memtable_seek_pinned) find its place
+     * again after concurrent writes have changed the memtable. */
     bool needs_lock, after_key; /* after_key: the cursor is just after `key`, not before it. */
     struct bytes key;
     uint64_t changes;
@@ -97,12 +103,14 @@ struct memtable_cursor {
  * memtable_prev the one before it. Versions above log position `upto` are invisible. */
 void memtable_seek(const struct memtable *t, struct bytes key, uint64_t upto,
                    struct memtable_cursor *c);
-/* Like memtable_seek for a pinned position `upto`, but safe on any thread while the memtable is
- * being written. The cursor supports only memtable_next. `key` must stay valid as long as the
- * cursor. The yielded keys and values are valid while the position is pinned. */
+/* Positions a cursor before the first key >= `key` in the memtable's snapshot at log position
+ * `upto` (memtable_pin). It is safe on any thread while the memtable is being written. The cursor
+ * can only move forward. `key` must stay valid as long as the cursor. The yielded keys and values
+ * are valid until the snapshot is released. */
 void memtable_seek_pinned(const struct memtable *t, struct bytes key, uint64_t upto,
                           struct memtable_cursor *c);
-/* Yields the next key, including deleted ones. Returns MEMTABLE_NONE at the end. */
+/* Advances the cursor and yields the memtable's next key, including keys with deletion tombstones.
+ * Returns MEMTABLE_NONE at the end. */
 enum memtable_result memtable_next(struct memtable_cursor *c, struct bytes *key,
                                    struct bytes *value);
 enum memtable_result memtable_prev(struct memtable_cursor *c, struct bytes *key,

@@ -1,6 +1,6 @@
-/* A merging iterator over a group's memtables and the storage engine. It yields keys in order. For
- * each key, the newest layer that has it wins, and a deletion hides the key in older layers. One
- * thread uses an iterator at a time. */
+/* A merging iterator over a group's memtables and the storage engine on disk. It yields keys in
+ * order. For each key, the newest source that has it wins, and a deletion hides the key in older
+ * sources. One thread uses an iterator at a time. */
 #ifndef SYNOD_STORE_MERGE_ITER_H
 #define SYNOD_STORE_MERGE_ITER_H
 
@@ -22,22 +22,27 @@ struct merge_iter {
     struct engine *engine;
     struct bytes lo, hi; /* Borrowed. */
     bool reverse;
-    /* ENGINE_MISS or ENGINE_E_IO after a failure, which is final; otherwise ENGINE_FOUND. */
+    /* The error that ended the iteration for good: a cache miss (ENGINE_MISS) or a disk error
+     * (ENGINE_E_IO). It is ENGINE_FOUND if there was none. */
     enum engine_result failed;
 };
 
-/* Initializes an iterator over the keys in [lo, hi). Add the memtables next, newest first, and then
- * the engine, unless a wipe hides it. Memtable versions above log position `upto` are invisible. */
+/* Initializes a merging iterator over the keys in [lo, hi). Add the memtables next, newest first,
+ * and then the storage engine, unless a FLUSHALL in a memtable hides its data. Each memtable is
+ * added with a log position `upto`, above which its writes are invisible. */
 void merge_iter_init(struct merge_iter *m, struct bytes lo, struct bytes hi, bool reverse);
 void merge_iter_add_memtable(struct merge_iter *m, const struct memtable *t, uint64_t upto);
-/* Adds a memtable that is pinned at `upto` (memtable_seek_pinned). Ascending iterators only. */
+/* Adds a memtable's snapshot at log position `upto` (memtable_pin) as a source of the merging
+ * iterator. Ascending iterators only. */
 void merge_iter_add_pinned(struct merge_iter *m, const struct memtable *t, uint64_t upto);
 void merge_iter_add_engine(struct merge_iter *m, struct engine *e, bool block);
-/* Adds an engine snapshot as the oldest layer. Reads of it may block. Ascending iterators only. */
+/* Adds a snapshot of the storage engine as the oldest source of the merging iterator. Reads of it
+ * may wait for the disk. Ascending iterators only. */
 void merge_iter_add_snapshot(struct merge_iter *m, struct engine *e,
                              const struct engine_snapshot *at);
-/* Yields the next row. On ENGINE_FOUND, key and value are borrowed until the next call. Returns
- * ENGINE_ABSENT at the end, and ENGINE_MISS or ENGINE_E_IO if the engine does. */
+/* Yields the next key and value of the merged sources. On ENGINE_FOUND, both are borrowed until the
+ * next call. Returns ENGINE_ABSENT at the end, ENGINE_MISS on a cache miss, and ENGINE_E_IO on a
+ * disk error. */
 enum engine_result merge_iter_next(struct merge_iter *m, struct bytes *key, struct bytes *value);
 void merge_iter_deinit(struct merge_iter *m);
 

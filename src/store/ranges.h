@@ -1,12 +1,14 @@
-/* A sorted list of the key ranges that memtables have marked as garbage by prefix (memtable_trash).
- * A flush deletes these ranges from the engine, and a digest skips them. */
+/* A sorted list of the key ranges that memtables have marked as garbage by prefix, such as the
+ * elements of deleted collections. A memtable flush deletes these ranges from the storage engine,
+ * and a checksum of the group's data skips them. */
 #ifndef SYNOD_STORE_RANGES_H
 #define SYNOD_STORE_RANGES_H
 
 #include "store/memtable.h"
 
 struct ranges {
-    /* Sorted by `lo`. Any two ranges are nested or disjoint, like their prefixes. */
+    /* The key ranges to delete, sorted by lower bound. Each range covers one key prefix, so any two
+     * are nested or disjoint. */
     struct engine_range *list;
     size_t count;
     struct buf ends; /* Storage for the `hi` bounds. */

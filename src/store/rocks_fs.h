@@ -54,14 +54,15 @@ struct rocks_fs_plan {
 
 struct rocks_fs;
 
-/* Creates the wrapper for the store in the directory `path`, which is copied. `fatal` is called
- * once, with a one-line reason, when an I/O error stops the store (INV-FS-1). It runs on the
- * failing thread before RocksDB sees the error, and may end the process. `plan` is borrowed and may
- * be NULL. */
+/* Creates the file system wrapper for the RocksDB store in the directory `path`, which is copied.
+ * The callback `fatal` is called once, with a one-line reason, when an I/O error stops the store
+ * (INV-FS-1). It runs on the failing thread before RocksDB sees the error, and may end the process.
+ * The fault injection `plan` is borrowed and may be NULL. */
 struct rocks_fs *rocks_fs_new(const char *path, void (*fatal)(void *ctx, const char *why),
                               void *ctx, struct rocks_fs_plan *plan);
 void rocks_fs_free(struct rocks_fs *fs); /* Call only after the store is closed. */
-/* Returns the environment to pass to rocksdb_options_set_env. It is valid as long as `fs`. */
+/* Returns the RocksDB environment that routes file access through this wrapper, for
+ * rocksdb_options_set_env. It is valid as long as the wrapper. */
 rocksdb_env_t *rocks_fs_env(struct rocks_fs *fs);
 /* Verifies all checksums of an SST file. With `direct`, reads with direct I/O to bypass the page
  * cache. Reads at most `rate` bytes per second (0 for no limit). Returns false, with a one-line
@@ -72,11 +73,13 @@ bool rocks_fs_verify(struct rocks_fs *fs, const char *file, bool direct, uint64_
  * nothing if the store has no such file. */
 void rocks_fs_remove_sst(const char *path, uint64_t file);
 
-/* The sizes of the stored versions of some keys, in uncompressed bytes of keys and values. */
+/* The sizes of all versions that RocksDB stores of a sample of keys, used to estimate how much a
+ * compaction would free. Sizes are uncompressed bytes of keys and values. */
 struct rocks_versions {
     uint64_t bytes;      /* All versions, including deletions. */
     uint64_t live_bytes; /* The newest version of each key, unless it is a deletion. */
-    /* Obsolete versions that an open snapshot may prevent compaction from dropping. */
+    /* Bytes of overwritten or deleted values that compaction may be unable to drop, because an open
+     * RocksDB snapshot may need them. */
     uint64_t pinned_bytes;
 };
 /* Adds up the sizes of the first `versions_max` stored versions of the keys from `lo` to `hi`. Both

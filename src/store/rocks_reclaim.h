@@ -26,25 +26,27 @@ struct rocks_reclaim;
 
 struct rocks_reclaim_options {
     rocksdb_t *db; /* Borrowed. */
-    /* Minimum time between garbage surveys. The store counts as idle after five such pauses without
-     * a flush. */
+    /* Minimum time between surveys, which sample RocksDB for deleted or overwritten data to
+     * compact. The store counts as idle, and is compacted more eagerly, after five such pauses
+     * without a memtable flush. */
     uint32_t pause_ms;
-    /* Returns how many bytes a compaction may write now. Called on the background thread. */
+    /* Returns how many bytes of disk space a compaction may use now. Called on the background
+     * compaction thread. */
     uint64_t (*budget)(void *ctx);
     void *ctx;
 };
 
 struct rocks_reclaim_stats {
     uint64_t surveys, compactions;
-    /* Estimated bytes of live data on disk at the last survey; UINT64_MAX before the first one
-     * ends. */
+    /* Estimated bytes of live (not deleted or overwritten) data on disk, from the last background
+     * sampling of the store; UINT64_MAX before the first one ends. */
     uint64_t live_bytes;
 };
 
 /* Starts the background compaction thread. Returns NULL, with errno set, if that fails. */
 struct rocks_reclaim *rocks_reclaim_start(const struct rocks_reclaim_options *options);
-/* Cancels a running compaction, joins the thread and frees `r`. This function and those below
- * accept a NULL `r`. */
+/* Stops the background compaction thread: cancels a running compaction, joins the thread and frees
+ * `r`. This function and those below accept a NULL `r`. */
 void rocks_reclaim_stop(struct rocks_reclaim *r);
 void rocks_reclaim_note_ingest(struct rocks_reclaim *r);
 void rocks_reclaim_note_snapshot_released(struct rocks_reclaim *r);

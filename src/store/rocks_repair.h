@@ -17,20 +17,23 @@
 
 #include <rocksdb/c.h>
 
-/* Durably writes the repair plan: the numbers of `count` damaged SST files, the ranges that
- * `source` wipes, and the store's system keys as updated by `source`. `read` holds the options for
- * reading the system keys. Returns 0 or a negative errno. */
+/* Durably writes the repair plan that is executed when RocksDB is next opened. The plan has the
+ * numbers of `count` damaged SST files, the key ranges that the batch `source` deletes, and all
+ * replica metadata records as updated by that batch. `read` holds the options for reading those
+ * records. Returns 0 or a negative errno. */
 int rocks_repair_write(const char *path, rocksdb_t *db, const rocksdb_readoptions_t *read,
                        const uint64_t *file, uint32_t count, struct engine_source *source);
 
 struct rocks_repair;
-/* Reads the repair plan of the store in `path`; free it with rocks_repair_free. Returns NULL with
- * *error set to 0 if there is no plan, or to a negative errno if it is unreadable. */
+/* Reads the saved plan for removing damaged files from the RocksDB store in `path`; free it with
+ * rocks_repair_free. Returns NULL with *error set to 0 if there is no plan, or to a negative errno
+ * if it is unreadable. */
 struct rocks_repair *rocks_repair_read(const char *path, int *error);
-/* Returns the numbers of the damaged SST files to remove, borrowed from the plan. */
-const uint64_t *rocks_repair_files(const struct rocks_repair *m, uint32_t *count);
-/* Returns the batch to ingest for the repair: the ranges to wipe and the system rows. It is
+/* Returns the file numbers of the damaged SST files that the repair plan removes. The array is
  * borrowed from the plan. */
+const uint64_t *rocks_repair_files(const struct rocks_repair *m, uint32_t *count);
+/* Returns the batch of changes that completes a repair of RocksDB: the key ranges to delete and the
+ * replica metadata records to rewrite. It is borrowed from the repair plan. */
 const struct engine_source *rocks_repair_source(struct rocks_repair *m);
 /* Durably deletes the repair plan after it has been executed. Returns 0 or a negative errno. */
 int rocks_repair_end(const char *path);

@@ -20,8 +20,8 @@ struct slab {
     uint8_t *at, *end;  /* The unused part of the newest chunk. */
     size_t chunk_bytes; /* Size of the newest chunk. */
     size_t bytes;       /* Total bytes obtained from the system allocator. */
-    /* One free list per size class. The array lives in the first chunk, so an unused slab allocates
-     * nothing. */
+    /* One list of freed blocks per size class. The array lives in the allocator's first chunk of
+     * memory, so an unused allocator allocates nothing. */
     void **free;
     struct list big;
 };
@@ -29,7 +29,8 @@ struct slab {
 void slab_init(struct slab *s);
 void slab_deinit(struct slab *s); /* Frees all blocks. */
 void *slab_alloc(struct slab *s, size_t size);
-/* `size` must be the size passed to slab_alloc, or another with the same slab_block_size. */
+/* Frees a block for reuse. `size` must be the size passed to slab_alloc, or another that rounds up
+ * to the same block size (slab_block_size). */
 void slab_free(struct slab *s, void *block, size_t size);
 /* Returns the real size of the block that an allocation of `size` bytes gets. Blocks of equal real
  * size are interchangeable. */

@@ -26,7 +26,8 @@ enum wal_record_type {
     WAL_PROMISE = 1, /* A Paxos promise; uses `promised` and `chosen`. */
     WAL_ENTRY,       /* An accepted entry; uses `entry`, `value` and `chosen`. */
     WAL_CHOSEN,      /* The highest chosen position; uses `chosen`. */
-    /* No payload. Writing it records on disk that the earlier writes have completed. */
+    /* A marker record without payload. It is written after the log goes idle, to record on disk
+     * that the earlier writes have completed. */
     WAL_MARKER,
     WAL_DROP, /* The group's replica was removed. Earlier records of the group are obsolete. */
 };
@@ -34,28 +35,29 @@ enum wal_record_type {
 struct wal_record {
     uint8_t type;
     uint32_t group;
-    /* The id, within the group, of the replica that wrote the record. A node that lost its disk
-     * gets a new replica id. */
+    /* The id, within its group, of the replica that wrote this WAL record. A node that lost its
+     * disk gets a new replica id. */
     uint16_t replica;
     paxos_ballot promised;
     uint64_t chosen; /* The highest position known to be chosen when the record was written. */
     struct paxos_entry entry; /* entry.value is unused; the bytes are in `value`. */
-    /* Borrowed. An append copies the bytes. On replay and read, they are valid during the
-     * callback. */
+    /* The contents of the log entry. An append copies these bytes. On replay and read, they are
+     * valid only during the callback. */
     struct bytes value;
 };
 
 struct wal_options {
-    /* The size of a segment file: 64 MiB by default, less in the simulator. A segment must hold the
-     * largest entry (33 MiB). */
+    /* The size of a WAL segment file: 64 MiB by default, less in the simulator. A segment must hold
+     * the largest log entry (33 MiB). */
     uint64_t segment_bytes;
-    /* When the segments exceed this size, wal_pressure names a group that keeps the oldest segment
-     * in use. */
+    /* The target limit on the WAL's total size. Above it, wal_pressure names a group whose memtable
+     * should be flushed, so that the oldest segment file can be recycled. */
     uint64_t quota_bytes;
-    /* Segments preallocated in advance (normally 1), so that writing can continue when the disk
-     * fills up. */
+    /* The number of WAL segment files to preallocate (normally 1), so that writing can continue
+     * when the disk fills up. */
     uint32_t spare_segments;
-    /* For tests: a new WAL starts its segment numbers, epochs and LSNs above this value. */
+    /* For tests of large numbers: a new WAL starts its counters (of segment files, reopenings and
+     * records) above this value. */
     uint64_t counter_start;
     void (*synced)(void *ctx, uint64_t lsn);
     void (*fatal)(void *ctx, const char *why); /* Must not return. */
@@ -65,12 +67,13 @@ struct wal_options {
 struct wal;
 
 enum wal_open_result {
-    /* Success. An incomplete last write (a torn tail) was discarded, if there was one. */
+    /* The WAL was opened successfully. An incomplete last write (a torn tail) was discarded, if
+     * there was one. */
     WAL_OPENED,
     WAL_E_IO,
     WAL_E_FORMAT, /* The files have another format version or are not WAL segments. */
-    /* Records that had been synced are damaged. They are never discarded, and the node must not
-     * start with this data. */
+    /* WAL records that had been reported as durable are damaged. They are never discarded, and the
+     * node must not start with this data. */
     WAL_E_CORRUPT,
 };
 
@@ -100,24 +103,25 @@ uint64_t wal_append(struct wal *l, const struct wal_record *r);
  * starts writing the queued records if a write may begin. */
 void wal_end_iteration(struct wal *l);
 /* Returns the time (on the io_now clock) at which wal_end_iteration must run even if the node is
- * idle, or UINT64_MAX for never. Two tasks need this timer. A marker record is written a few
- * milliseconds after the last write, which shortens the period in which corruption looks like a
- * torn write (docs/internals/formats.md). On a full disk, creating a segment is retried every
- * second. */
+ * idle, or UINT64_MAX for never. Two tasks need this timer. First, a marker record is written a few
+ * milliseconds after the last write to prove that it completed, so that later corruption of it is
+ * not mistaken for a torn write (docs/internals/formats.md). Second, on a full disk, creating a
+ * segment file is retried every second. */
 uint64_t wal_deadline(const struct wal *l);
 /* Returns the highest log sequence number up to which all records are on disk. */
 uint64_t wal_synced(const struct wal *l);
 /* Returns the log sequence number of the last appended record, which may not be on disk yet. */
 uint64_t wal_appended(const struct wal *l);
 
-/* How much disk space is left for the WAL, as of the last wal_end_iteration. */
+/* How much disk space is left for the WAL, as of the end of the last event loop iteration. */
 enum wal_space_state {
     WAL_SPACE_OK,
-    /* No spare segment can be created, or the disk lacks the space that wal_set_reserve requested.
-     * Reject client writes. */
+    /* Disk space is low, so reject client writes. No spare WAL segment file can be created, or the
+     * disk lacks the space reserved for memtable flushes and compactions. */
     WAL_SPACE_LOW,
-    /* The disk or the last segment is almost full. The rest is reserved for the flushes and records
-     * that free old segments. Appends may stall until space is freed, so accept no new entries. */
+    /* The disk or the last WAL segment file is almost full. The rest is reserved for the memtable
+     * flushes and WAL records that free old segments. Appends may stall until space is freed, so
+     * accept no new log entries. */
     WAL_SPACE_NONE,
 };
 enum wal_space_state wal_space_state(const struct wal *l);
@@ -132,36 +136,39 @@ enum wal_space_state wal_space_state(const struct wal *l);
  * WAL_SPACE_NONE if little more than flush_bytes is free. This function queries the file system;
  * call it a few times per second. */
 void wal_set_reserve(struct wal *l, uint64_t flush_bytes, uint64_t compaction_bytes);
-/* Call when a flush failed because other files have filled the disk. Deletes a spare segment to
- * free space for the engine, if there is a spare and at least a quarter of the current segment is
- * free. */
+/* Call when a memtable flush failed because other files have filled the disk. Deletes a
+ * preallocated WAL segment file to free space for the flush, if there is one and at least a quarter
+ * of the current segment is free. */
 void wal_release_spare(struct wal *l);
 
-/* Declares that the group's entries below position `floor` are no longer needed, because the engine
- * has flushed them and no lagging replica needs them. A segment without needed entries is recycled.
- * If it holds the only record of a promise, the promise is appended again first. */
+/* Declares that the group's log entries below position `floor` are no longer needed, because they
+ * are flushed to the storage engine and no lagging replica needs them. A WAL segment file without
+ * needed entries is recycled. If it holds the only record of a Paxos promise (like Raft's persisted
+ * term and vote), that record is appended again first. */
 void wal_set_floor(struct wal *l, uint32_t group, uint64_t floor);
-/* Returns the lowest log position of the group that can still be read, or 0 if there is none. */
+/* Returns the lowest log position of the group that can still be read from the WAL, or 0 if there
+ * is none. */
 uint64_t wal_first(const struct wal *l, uint32_t group);
-/* Returns true if the WAL is over its quota or the disk is full, and sets *group to a group whose
- * entries prevent recycling of the oldest segment. The caller should flush that group and then call
- * wal_set_floor. Groups with few entries in the WAL are not reported, because the WAL copies their
- * entries to its tail. */
+/* Returns true if the WAL is over its size limit or the disk is full, and sets *group to a group
+ * whose log entries prevent recycling of the oldest segment file. The caller should flush that
+ * group's memtable and then release its entries (wal_set_floor). Groups with few entries in the WAL
+ * are not reported, because the WAL copies their entries to its tail. */
 bool wal_pressure(const struct wal *l, uint32_t *group);
 /* Returns true if the WAL contains any record of the group. If a replica should exist but has no
  * records, its WAL was lost. */
 bool wal_has_group(const struct wal *l, uint32_t group);
-/* Appends a WAL_DROP record, which makes all earlier records of the group obsolete. */
+/* Call when the group's local replica is removed. Appends a WAL record that makes all earlier
+ * records of the group obsolete. */
 void wal_drop_group(struct wal *l, uint32_t group);
 
-/* A request to read the entries of `group` from `position` to `last` inclusive. It returns at most
- * about bytes_max bytes, but at least one entry.
+/* A request to read the log entries of `group` from the WAL, from `position` to `last` inclusive.
+ * It returns at most about bytes_max bytes, but at least one entry.
  *
- * `done` is called exactly once, from wal_end_iteration or later and never from within wal_read. It
- * receives `count` entries at consecutive positions starting at `position`, borrowed for the call.
- * If these are fewer than requested, read again after the last one. A count of 0 means that the
- * first entry is unavailable: it is below wal_first, was never accepted here, was dropped in the
- * meantime, or is damaged on disk. */
+ * The callback `done` is called exactly once, from wal_end_iteration or later and never from within
+ * wal_read. It receives `count` entries at consecutive positions starting at `position`, borrowed
+ * for the call. If these are fewer than requested, read again after the last one. A count of 0
+ * means that the first entry is unavailable: it was already truncated, was never stored here, was
+ * dropped in the meantime, or is damaged on disk. */
 struct wal_read {
     uint32_t group;
     uint64_t position, last;
@@ -169,12 +176,14 @@ struct wal_read {
     void (*done)(void *ctx, struct wal_read *r, const struct wal_record *records, uint32_t count);
     void *ctx;
 };
-/* Queues a read. `r` must stay valid until its `done` callback runs. */
+/* Queues an asynchronous read of log entries from the WAL. The request `r` must stay valid until
+ * its `done` callback runs. */
 void wal_read(struct wal *l, struct wal_read *r);
 
-/* Returns for how many nanoseconds the oldest write has been in flight, or 0 if none is. */
+/* Returns for how many nanoseconds the oldest unfinished disk write of the WAL has been running, or
+ * 0 if there is none. */
 uint64_t wal_write_age(const struct wal *l, uint64_t now);
-/* Returns the time (on the io_now clock) at which the last write completed. */
+/* Returns the time (on the io_now clock) at which the WAL's last disk write completed. */
 uint64_t wal_last_completion(const struct wal *l);
 /* Returns true while the WAL delays new writes in order to batch them (group commit). This is the
  * case while a write of several records is in flight and has not taken 5 ms yet. No timer fires
@@ -184,27 +193,29 @@ uint64_t wal_last_completion(const struct wal *l);
  * combine several records into one therefore loses nothing by waiting too. A write of a single
  * record delays nothing, because it indicates few clients, each waiting for its reply. */
 bool wal_is_batching(const struct wal *l, uint64_t now);
-/* Disables the batching delay until the time `until` (on the io_now clock). */
+/* Stops the WAL from delaying writes for group commit until the time `until` (on the io_now
+ * clock). */
 void wal_suspend_batching(struct wal *l, uint64_t until);
 
 /* Counters of the WAL since it was opened, and its current size. */
 struct wal_stats {
     uint64_t records, bytes, writes, segments, segment_bytes, recycled, write_ns_total,
         write_ns_max;
-    /* Reads that failed or found a damaged record. Damaged records are never returned. */
+    /* The number of WAL reads that failed or found a damaged record. Damaged records are never
+     * returned. */
     uint64_t read_errors;
     uint64_t reserve_bytes; /* Disk space left free for flushes; see wal_set_reserve. */
     struct latency_histogram write_latency; /* Histogram of write durations in microseconds. */
 };
 void wal_stats(const struct wal *l, struct wal_stats *out);
 
-/* Asserts the invariants of the segments and the index (wal_internal.h). Takes time proportional to
- * the number of live entries. */
+/* Asserts the invariants of the WAL's segment files and its in-memory index (wal_internal.h). Takes
+ * time proportional to the number of log entries that the WAL retains. */
 void wal_check(const struct wal *l);
 
 /* Prints a report on the WAL in a data directory without changing it. With `dump`, prints one line
  * per record; otherwise prints only a summary and any damage. Returns 0 if the WAL is intact, 1 if
- * it only has a torn tail, and 2 if it is corrupt or unreadable. */
+ * only its last write is incomplete, and 2 if it is corrupt or unreadable. */
 int wal_print(struct io *io, bool dump, void (*line)(void *ctx, const char *text), void *ctx);
 
 #endif

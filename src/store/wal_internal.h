@@ -27,21 +27,27 @@
 #include "store/wal_scan.h"
 
 #define WAL_IN_FLIGHT_MAX 2u /* Maximum number of concurrent writes. */
-/* A write that has taken longer than this no longer delays new writes (wal_is_batching). */
+/* For group commit, new WAL records wait for the disk write in progress, but only until that write
+ * has taken this many nanoseconds. */
 #define WAL_BATCHING_NS 5000000u
-/* A write with fewer records than this does not delay new writes. */
+/* For group commit, new WAL records wait for the disk write in progress only if that write has at
+ * least this many records. */
 #define WAL_BATCHING_RECORDS 2u
-/* Maximum size of a block, unless a single record is larger. */
+/* Maximum size of a WAL block (the records of one disk write), unless a single record is larger. */
 #define WAL_BLOCK_BYTES (4u << 20)
-/* A block buffer larger than this is freed after its write instead of being reused. */
+/* A WAL write buffer larger than this many bytes is freed after its write instead of being
+ * reused. */
 #define WAL_BLOCK_KEEP (2u << 20)
 #define WAL_IDLE_NS    5000000u /* Idle time before a marker record is written. */
-/* Interval between attempts to create a segment on a full disk. */
+/* Interval between attempts to create a WAL segment file on a full disk. */
 #define WAL_RETRY_NS 1000000000u
-/* A group with at most this many live entries is "cold" if it also meets WAL_COLD_BYTES. */
+/* The most log entries that a group may have in the WAL and still count as "cold". To free an old
+ * segment file, a cold group's entries are copied to the WAL's tail instead of flushing its
+ * memtable. WAL_COLD_BYTES also applies. */
 #define WAL_COLD_ENTRIES 32u
-/* A cold group has at most this many live bytes. Its entries are copied to the tail instead of
- * being flushed. */
+/* The most bytes of log entries that a group may have in the WAL and still count as "cold". To free
+ * an old segment file, a cold group's entries are copied to the WAL's tail instead of flushing its
+ * memtable. */
 #define WAL_COLD_BYTES   (16u << 10)
 #define WAL_EXTENT_BYTES (1u << 20) /* Maximum extent of one disk read for wal_read. */
 #define WAL_READ_RECORDS 512u
@@ -58,21 +64,23 @@ struct wal_segment {
     uint32_t promises; /* Groups whose highest promise is here and in no later segment (L3). */
     uint32_t pins;     /* Reads in flight. */
     bool reserved_block_used; /* The reserved last block has been written. */
-    /* LSN of the last record that superseded a record here. The segment is obsolete once that
-     * record is synced and both `live` and `promises` are 0. */
+    /* Log sequence number of the last WAL record that replaced a record in this segment file. The
+     * file can be recycled once that record is on disk and the file holds no other needed
+     * records. */
     uint64_t superseded_lsn;
     bool written; /* The segment's first block is on disk. */
 };
 
-/* The buffer of one disk write: a segment header (only in a segment's first block), a block header
- * and the records. */
+/* The buffer of one disk write of the WAL: a segment file header (only in a file's first write), a
+ * block header and the records. */
 struct wal_block {
     struct list link;
     struct wal *wal;
     struct wal_segment *segment;
     uint8_t *raw, *data; /* `raw` is the allocation; `data` points into it, aligned to IO_BLOCK. */
     size_t capacity;     /* Bytes available at `data`. */
-    /* Offset of the block header in `data`: IO_BLOCK in a segment's first block, otherwise 0. */
+    /* Offset of the block header in the write buffer. It is IO_BLOCK in the first write to a
+     * segment file, where the file header comes first, and otherwise 0. */
     size_t header_offset;
     size_t size;     /* Bytes used at `data`, including the headers. */
     uint64_t offset; /* File offset of the block in its segment. */
@@ -90,23 +98,24 @@ struct index_page {
     struct wal_location location[INDEX_PAGE];
 };
 
-/* The number and total size of one group's live entries in one segment. A group's runs are sorted
- * by segment sequence number. */
+/* The number and total size of one group's still needed log entries in one WAL segment file. A
+ * group keeps one such summary per segment, oldest first. */
 struct index_run {
     uint64_t sequence;
     uint32_t live;
     uint64_t bytes;
 };
 
-/* The WAL's in-memory index for one Paxos group. */
+/* The in-memory index of one replication group's records in the WAL. */
 struct wal_group {
     uint32_t id;
     uint16_t replica;
-    /* The highest ballot among promises and accepted entries. Accepting an entry implies a promise
-     * of its ballot. */
+    /* The highest ballot (Paxos's term number) that this replica has voted for or accepted a log
+     * entry from. It must reject lower ballots, even after a restart. */
     paxos_ballot promised;
     uint64_t chosen;
-    /* Sequence number of the last segment that has a record with the ballot `promised`. */
+    /* Sequence number of the last WAL segment file that records the replica's highest ballot
+     * (Paxos's term number). The ballot must be written again before that file is recycled. */
     uint64_t promise_sequence;
     uint64_t floor;
     struct index_page **page; /* Sorted by page number. */
@@ -115,7 +124,8 @@ struct wal_group {
     uint32_t run_count, run_capacity;
 };
 
-/* A job that creates or deletes a segment file on a pool thread. One job runs at a time. */
+/* A background task that creates or deletes a WAL segment file on a pool thread. One such task runs
+ * at a time. */
 struct wal_job {
     struct io_work work;
     struct io *io;
@@ -144,7 +154,8 @@ struct wal {
     struct wal_segment **segment; /* The live segments, oldest first (L1). */
     uint32_t segment_count, segment_capacity;
     struct list retired;
-    /* The oldest live segment according to the last durable block header. */
+    /* Sequence number of the oldest WAL segment file that recovery would need, as last recorded on
+     * disk. Only older files may be overwritten. */
     uint64_t oldest_durable;
     struct wal_spare *spare;
     uint32_t spare_count, spare_capacity;
@@ -153,7 +164,8 @@ struct wal {
     bool create_failed; /* The last attempt to create a segment failed. */
     uint64_t retry_at;
     uint64_t reserve; /* Bytes that the engine has yet to flush (wal_set_reserve). */
-    /* The free disk space is less than `reserve` plus space for compactions and a margin. */
+    /* True if the free disk space is less than memtable flushes and compactions need, plus a
+     * margin. */
     bool space_low;
     bool space_critical; /* The free disk space barely covers `reserve`, or is less. */
     bool release_spare;  /* wal_release_spare has requested the deletion of a spare segment. */
@@ -172,7 +184,8 @@ struct wal {
     struct wal_read rewrite;
     bool rewriting, rewrite_failed;
     uint64_t rewrite_sequence;
-    /* cold_left: more groups with few entries are waiting to have them copied to the tail. */
+    /* under_pressure: the oldest WAL segment file should be freed. cold_left: more groups with few
+     * log entries are waiting to have them copied to the WAL's tail. */
     bool under_pressure, cold_left;
     uint32_t pressure_group;
 
@@ -181,9 +194,9 @@ struct wal {
     struct wal_stats stats;
 };
 
-/* Returns the full sequence number of the live segment that contains a record. The index has one
- * location per entry, so it stores only the low 32 bits to save memory. Those suffice, because live
- * segments are consecutive (L1) and fewer than 2^32. */
+/* Returns the full sequence number of the WAL segment file that contains a record. The index has
+ * one location per log entry, so it stores only the low 32 bits to save memory. Those suffice,
+ * because the segments in use have consecutive numbers (L1) and are fewer than 2^32. */
 static inline uint64_t wal_location_sequence(const struct wal *l, const struct wal_location *p)
 {
     if (MUTANT(MUTANT_WAL_SEQUENCE_32)) return p->segment_tag;
@@ -191,40 +204,46 @@ static inline uint64_t wal_location_sequence(const struct wal *l, const struct w
     return oldest + (uint32_t)(p->segment_tag - (uint32_t)oldest);
 }
 
-/* wal_index.c */
-/* Returns the index of a group, or NULL if the WAL has no record of the group. */
+/* ---- the in-memory index of WAL records (wal_index.c) ---- */
+/* Returns the in-memory index of a group's WAL records, or NULL if the WAL has no record of the
+ * group. */
 struct wal_group *index_group(struct wal *l, uint32_t id);
-/* Updates the index for a record that was appended or replayed at `location`. */
+/* Updates the WAL's in-memory index for a record that was appended, or replayed at startup, at the
+ * file location `location`. */
 void index_record(struct wal *l, const struct wal_record *r, const struct wal_location *location);
-/* Returns the location of the entry at a log position, or NULL if the WAL does not have it. */
+/* Returns the file location of a group's log entry at `position`, or NULL if the WAL does not have
+ * it. */
 const struct wal_location *index_find(const struct wal_group *g, uint64_t position);
 /* Returns the group's lowest log position in the WAL, or 0 if there is none. */
 uint64_t index_first(const struct wal_group *g);
-/* Returns the group's lowest log position in segment `sequence`, or 0 if there is none. */
+/* Returns the group's lowest log position in the WAL segment file with the number `sequence`, or 0
+ * if there is none. */
 uint64_t index_first_in(const struct wal_group *g, uint64_t sequence);
 void index_set_floor(struct wal *l, struct wal_group *g, uint64_t floor);
 void index_drop(struct wal *l, uint32_t id);
 void index_deinit(struct wal *l);
 void index_check(const struct wal *l);
 
-/* wal.c */
-/* Returns the segment with this sequence number, which must be live. */
+/* ---- appending to the WAL (wal.c) ---- */
+/* Returns the WAL segment file with this sequence number, which must still be in use. */
 struct wal_segment *wal_segment_of(const struct wal *l, uint64_t sequence);
 uint64_t wal_put(struct wal *l, const struct wal_record *r);
-/* Must be the last call in every I/O completion callback, because it may free the WAL. */
+/* Finishes one I/O operation of the WAL. Must be the last call in every I/O completion callback,
+ * because it may free a WAL that was closed in the meantime. */
 void wal_callback_end(struct wal *l);
 bool wal_in_memory(const struct wal *l, const struct wal_location *location, const uint8_t **at);
 uint8_t *wal_align_buffer(uint8_t *raw);
 
-/* wal_gc.c */
-/* Recycles obsolete segments, creates or deletes spare segments, and updates the disk space
- * state. */
+/* ---- recycling of WAL segment files (wal_gc.c) ---- */
+/* Recycles obsolete WAL segment files, creates or deletes preallocated spare files, and updates the
+ * WAL's record of whether disk space is low. */
 void wal_gc(struct wal *l, uint64_t now);
-/* Gives a spare file to a segment that has none. Returns false if there is no spare. */
+/* Assigns a preallocated spare file to a new WAL segment that has no file yet. Returns false if
+ * there is no spare. */
 bool wal_take_spare(struct wal *l, struct wal_segment *s);
 void wal_add_spare(struct wal *l, struct io_file *file, const char *name);
 
-/* wal_read.c */
+/* ---- reading log entries back from the WAL (wal_read.c) ---- */
 void wal_start_reads(struct wal *l);
 void wal_free_reads(struct wal *l);
 

@@ -16,17 +16,18 @@
 #error "the WAL copies little-endian structs to disk; add byte swapping for this machine"
 #endif
 
-/* The header of a segment file, padded with zeros to IO_BLOCK bytes. It is written together with
- * the segment's first block in one write. */
+/* The header of a WAL segment file, padded with zeros to one disk block (IO_BLOCK bytes). It is
+ * written in the same disk write as the segment's first records. */
 struct wal_segment_header {
     char magic[8];
     uint64_t checksum; /* Covers the header's IO_BLOCK from `version` on. */
     uint32_t version;
     uint32_t pages; /* File size in IO_BLOCKs; 0 if written by a version without this field. */
-    /* A random id of this WAL. It also seeds the block and record checksums, so that a client
-     * cannot forge a block inside a value. */
+    /* A random id of this WAL. It also seeds the WAL's checksums, so that a client cannot store a
+     * value that recovery would mistake for valid WAL records. */
     uint64_t wal_id;
-    /* Increases by one per segment, and so distinguishes successive uses of a recycled file. */
+    /* The segment's sequence number. It increases by one per segment, and so distinguishes
+     * successive uses of a recycled file. */
     uint64_t sequence;
     uint64_t epoch;  /* Increases each time the WAL is opened. */
     uint64_t lsn;    /* Log sequence number (LSN) of the segment's first record. */
@@ -37,8 +38,8 @@ _Static_assert(sizeof(struct wal_segment_header) == 72, "the on-disk layout must
 _Static_assert(offsetof(struct wal_segment_header, version) == 16,
                "the on-disk layout must not change");
 
-/* The header of a block. It is followed by `payload` bytes of records, then by zeros up to the next
- * multiple of IO_BLOCK. */
+/* The header of a WAL block (the records of one disk write). It is followed by `payload` bytes of
+ * records, then by zeros up to the next multiple of the disk block size. */
 struct wal_block_header {
     uint32_t magic;
     uint32_t version;
@@ -58,11 +59,11 @@ _Static_assert(sizeof(struct wal_block_header) == 80, "the on-disk layout must n
 _Static_assert(offsetof(struct wal_block_header, wal_id) == 16,
                "the on-disk layout must not change");
 
-/* A record begins with a 64-bit checksum of all its remaining bytes and the 32-bit size of its
- * body. The body follows. */
+/* Size of a WAL record's header: a 64-bit checksum of all the record's remaining bytes, and the
+ * 32-bit size of the body that follows. */
 #define WAL_RECORD_HEADER_SIZE 12u
-/* Upper bound on the size of a record body without its value: type, kind, hash and eight
- * varints. */
+/* Upper bound, in bytes, on a WAL record's body without the log entry's contents: record type,
+ * entry kind, hash and eight varints. */
 #define WAL_RECORD_BODY_MAX 96u
 
 enum wal_decode_result {
@@ -72,30 +73,32 @@ enum wal_decode_result {
     WAL_DECODE_OTHER_VERSION,
 };
 
-/* Rounds a size up to a multiple of IO_BLOCK. */
+/* Rounds a size up to a multiple of the disk block size (IO_BLOCK). */
 static inline uint64_t wal_align_size(uint64_t bytes)
 {
     return (bytes + IO_BLOCK - 1) & ~(uint64_t)(IO_BLOCK - 1);
 }
-/* Returns the size of the block on disk in bytes, including header and padding. */
+/* Returns the size on disk of a WAL block (the records of one write) in bytes, including header and
+ * padding. */
 static inline uint64_t wal_block_disk_size(const struct wal_block_header *b)
 {
     return wal_align_size(sizeof *b + b->payload);
 }
 
-/* Encodes a segment header into the IO_BLOCK bytes at `out`. Fills in the magic, version and
- * checksum. */
+/* Encodes the header of a WAL segment file into one disk block (IO_BLOCK bytes) at `out`. Fills in
+ * the magic number, version and checksum. */
 void wal_segment_header_encode(const struct wal_segment_header *h, uint8_t *out);
-/* Decodes a segment header from `in`, the first IO_BLOCK of a file. Sets *h only for WAL_DECODE_OK
- * and WAL_DECODE_OTHER_VERSION. */
+/* Decodes the header of a WAL segment file from `in`, the file's first disk block. Sets *h only if
+ * the header is valid or has another format version. */
 enum wal_decode_result wal_segment_header_decode(struct bytes in, struct wal_segment_header *h);
 
-/* Completes a block whose payload is already in place after the header at `at`. Writes the header
- * with magic, version and checksum, and pads the block with zeros. */
+/* Completes a WAL block (the records of one disk write) whose records are already in place after
+ * the header at `at`. Writes the header with magic number, version and checksum, and pads the block
+ * with zeros. */
 void wal_block_encode(struct wal_block_header *h, uint8_t *at);
-/* Decodes the header of the block at in.data. Returns false unless the block has a valid checksum,
- * belongs to the WAL `wal_id`, and records `offset` as its own file offset. Does not decode the
- * records. */
+/* Decodes the header of the WAL block (the records of one disk write) at the start of `in`. Returns
+ * false unless the block has a valid checksum, belongs to the WAL `wal_id`, and records `offset` as
+ * its own file offset. Does not decode the records. */
 bool wal_block_decode(struct bytes in, uint64_t wal_id, uint64_t offset,
                       struct wal_block_header *h);
 
@@ -116,26 +119,30 @@ const char *wal_record_type_name(uint8_t type);
 
 /* ---- distinguishing a torn tail from corruption ---- */
 
-/* The end of the WAL as recovery finds it: the last block of the unbroken chain of valid blocks. */
+/* The end of the WAL as recovery finds it: the last of the unbroken sequence of valid blocks (disk
+ * writes). */
 struct wal_chain_end {
     uint64_t lsn;   /* LSN of the last record. */
     uint64_t epoch; /* Epoch of the last block. */
 };
 
-/* Examines a valid block or segment header that recovery found beyond the end of the block chain,
- * given its epoch and first LSN. Returns true if it was written as a continuation of the chain.
- * Returns false if it is a leftover, such as a tail that an earlier recovery discarded. */
+/* Classifies a valid header that recovery found beyond the first gap in the WAL, given its epoch
+ * (how often the WAL had been opened) and first log sequence number. Returns true if it was written
+ * as a continuation of the records before the gap. Returns false if it is a leftover, such as a
+ * tail that an earlier recovery discarded. */
 bool wal_follows_chain(struct wal_chain_end end, uint64_t epoch, uint64_t lsn);
 
 enum wal_tail_state {
-    /* Nothing shows that records beyond the end were ever durable, so the tail is discarded. */
+    /* The WAL ends in an incomplete write. Nothing shows that records beyond the last valid one
+     * were ever durable, so the rest is discarded. */
     WAL_TAIL_TORN,
-    /* Records that were durable, and so perhaps acknowledged, are missing. The WAL must not be
-     * truncated. */
+    /* The WAL is corrupt: records that were durable, and so perhaps acknowledged, are missing. The
+     * WAL must not be truncated. */
     WAL_TAIL_CORRUPT,
 };
-/* Classifies the end of the block chain as a torn write or as corruption. `proven` is the highest
- * `synced` value in the headers found beyond the end, or 0 if there are none. */
+/* Decides whether the valid part of the WAL ends because of a torn (incomplete) write or because of
+ * corruption. `proven` is the highest log sequence number that headers beyond that end record as
+ * durable, or 0 if there are none. */
 enum wal_tail_state wal_classify_tail(struct wal_chain_end end, uint64_t proven);
 
 #endif

@@ -32,9 +32,10 @@ struct wal_location {
     uint32_t check;  /* Low 32 bits of the record's checksum. */
 };
 
-/* Callbacks that receive the segments, blocks and records of the WAL in append order. */
+/* Callbacks that receive the WAL's segment files, blocks (disk writes) and records in append order
+ * during a scan. */
 struct scan_sink {
-    /* Called before the records of each segment. */
+    /* Called for each WAL segment file, before the scan delivers that file's records. */
     void (*segment)(void *ctx, const struct scan_file *f);
     void (*block)(void *ctx, const struct scan_file *f, const struct wal_block_header *h);
     void (*record)(void *ctx, const struct wal_location *location, uint64_t lsn,
@@ -48,13 +49,16 @@ struct scan {
     uint32_t count, capacity;
     uint64_t wal_id;
     uint64_t oldest; /* Sequence number of the first segment of the chain. */
-    /* The end of the chain: its last segment, and the offset after its last block. */
+    /* The end of the WAL's valid data: the sequence number of the last segment file, and the file
+     * offset after its last valid write. */
     uint64_t sequence;
     uint64_t offset;
     struct wal_chain_end end;
-    /* The highest epoch in any valid header, including leftovers outside the chain. */
+    /* The highest epoch (a counter of how often the WAL was opened) in any valid header, including
+     * leftovers beyond the end of the valid data. */
     uint64_t epoch_max;
-    /* The highest LSN that a header beyond the end of the chain records as synced. */
+    /* The highest log sequence number that a header beyond the end of the valid data records as
+     * durable. If it is past that end, the WAL is corrupt. */
     uint64_t proven;
     bool torn;      /* Data of a later write was found beyond the end of the chain. */
     uint8_t *image; /* The contents of the file with index `image_of`. */
@@ -67,8 +71,8 @@ struct scan {
  * the directory has no WAL. On failure, s->message gives the cause and location, and `sink` may
  * already have received the records before the damage. Call scan_deinit in either case. */
 enum wal_open_result scan_run(struct scan *s, struct io *io, const struct scan_sink *sink);
-/* Frees the scan and closes its files. To keep a file open, take it and set its `file` field to
- * NULL first. */
+/* Frees a WAL scan and closes its segment files. To keep a file open, take its handle and set the
+ * scan's pointer to it to NULL first. */
 void scan_deinit(struct scan *s);
 
 #endif

@@ -1,20 +1,24 @@
-/* The coordinator of one attempt to take a consistent snapshot of all groups
- * (docs/internals/snapshots.md). It is a pure state machine like txn/twopc.h: the caller passes in
- * events and performs the emitted effects. Not thread-safe.
+/* The coordinator of one attempt to take a consistent snapshot of all replication groups
+ * (docs/internals/snapshots.md). It is a pure state machine: the caller passes in events and
+ * performs the emitted actions (effects). Not thread-safe.
  *
- * 1. FREEZE: every group's leader starts delaying replies. The groups must cover each slot exactly
- *    once.
- * 2. SNAP: every group appends a SNAP entry to its log, and all these entries are chosen.
- * 3. RESUME: every leader confirms that it stayed frozen throughout, and unfreezes. The result is
- *    DB_SNAPSHOT_FX_CREATED.
+ * 1. FREEZE: every group's leader starts delaying client replies. The groups must cover each hash
+ *    slot exactly once.
+ *
+ * 2. SNAP: every group commits a SNAP entry to its log. Replicas pin (retain) their state as of
+ *    that entry.
+ *
+ * 3. RESUME: every leader confirms that it stayed frozen throughout, and unfreezes. The snapshot
+ *    then exists (DB_SNAPSHOT_FX_CREATED).
  *
  * Any failure aborts the attempt: all groups are requested to unfreeze and to drop their pinned
  * state. Each attempt has a unique id, so late messages are harmless. If the coordinator dies,
  * freezes and pinned states expire by themselves.
  *
- * A transaction is included in the snapshot if the snapshot contains its commit decision, or its
- * prepared record in every group that it writes (db_snapshot_resolve_txns). This follows Gray and
- * Lamport, "Consensus on Transaction Commit", 2006; see docs/internals/two-phase-commit.md. */
+ * A cross-group transaction is included in the snapshot if the snapshot contains its commit
+ * decision, or its prepared record in every group that it writes (db_snapshot_resolve_txns). This
+ * follows Gray and Lamport, "Consensus on Transaction Commit", 2006; see
+ * docs/internals/two-phase-commit.md. */
 #ifndef SYNOD_TXN_DB_SNAPSHOT_H
 #define SYNOD_TXN_DB_SNAPSHOT_H
 
@@ -28,10 +32,11 @@ enum db_snapshot_phase {
     DB_SNAPSHOT_FINISHED
 };
 
-struct db_snapshot_part { /* the attempt's state for one group */
+struct db_snapshot_part { /* The snapshot coordinator's state for one group. */
     bool outstanding;     /* a request to this group awaits its reply */
-    /* The group's slots, [slot_lo, slot_hi). The caller sets them before it reports a successful
-     * FREEZE. */
+    /* The hash slots that the group owns, [slot_lo, slot_hi), used to check that the snapshot
+     * covers every slot. The caller sets them when the group's leader confirms that it is delaying
+     * replies (FREEZE). */
     uint16_t slot_lo, slot_hi;
 };
 
@@ -44,8 +49,9 @@ struct db_snapshot_attempt {
 
 enum db_snapshot_event_type {
     DB_SNAPSHOT_EV_BEGIN,
-    /* The group's request succeeded: it is frozen, its SNAP entry is chosen, or it stayed frozen
-     * until RESUME. */
+    /* Event: a group completed the current step of taking the snapshot. Depending on the step, its
+     * leader has started to delay replies, has committed the log entry that marks the snapshot
+     * point, or has confirmed that it delayed replies throughout. */
     DB_SNAPSHOT_EV_YES,
     DB_SNAPSHOT_EV_NO,     /* the request failed, or its outcome is unknown */
     DB_SNAPSHOT_EV_TIMEOUT /* the attempt has timed out */
@@ -55,10 +61,13 @@ enum db_snapshot_effect_type {
     DB_SNAPSHOT_FX_FREEZE,
     DB_SNAPSHOT_FX_SNAP,
     DB_SNAPSHOT_FX_RESUME,
-    /* Unfreeze the group; the reply is ignored. If `may_be_pinned` is set, its log may hold a SNAP
-     * entry whose state must be dropped. */
+    /* Action after a failed snapshot attempt: request the group's leader to stop delaying client
+     * replies, and ignore its response. If `may_be_pinned` is set, the group may already retain a
+     * copy of its state for the snapshot, and must drop it. */
     DB_SNAPSHOT_FX_RELEASE,
-    DB_SNAPSHOT_FX_CREATED, /* The last effect is either this one or DB_SNAPSHOT_FX_ABORTED. */
+    /* The snapshot was created. Every attempt ends with either this action or
+     * DB_SNAPSHOT_FX_ABORTED. */
+    DB_SNAPSHOT_FX_CREATED,
     DB_SNAPSHOT_FX_ABORTED
 };
 struct db_snapshot_effect {
@@ -72,8 +81,9 @@ typedef void db_snapshot_sink(void *ctx, const struct db_snapshot_effect *fx);
  * per group, in slot order. */
 void db_snapshot_attempt_init(struct db_snapshot_attempt *c, struct db_snapshot_part *part,
                               uint32_t count);
-/* Processes one event, which concerns the group at index `part`, and emits the resulting effects to
- * `sink`. Events after the attempt has finished are ignored. */
+/* Advances the snapshot coordinator by one event, such as a reply from the group at index `part`.
+ * Passes the resulting actions, such as requests to send, to the callback `sink`. Events after the
+ * snapshot attempt has finished are ignored. */
 void db_snapshot_attempt_step(struct db_snapshot_attempt *c, uint8_t event, uint32_t part,
                               db_snapshot_sink *sink, void *ctx);
 
@@ -85,11 +95,12 @@ struct db_snapshot_txn_row {
     bool decided;
     uint32_t writers;      /* number of groups that the transaction writes */
     const uint8_t *groups; /* the ids of those groups, each a little-endian u32 */
-    bool included;         /* output of db_snapshot_resolve_txns */
+    bool included;         /* output: the transaction counts as committed in the snapshot */
 };
-/* Sets `included` in each row to whether its transaction counts as committed in the snapshot: one
- * row has the commit decision, or every written group has a row. Rows of the same transaction must
- * be adjacent. */
+/* Decides which cross-group transactions count as committed in a database snapshot, and sets
+ * `included` in their records. Each array element is one group's record of one transaction. A
+ * transaction counts if one record has the commit decision, or if every group that it writes has a
+ * prepared record. Records of the same transaction must be adjacent. */
 void db_snapshot_resolve_txns(struct db_snapshot_txn_row *row, uint32_t count);
 
 #endif

@@ -36,13 +36,16 @@
 enum txn_phase {
     TXN_LOCKING,
     TXN_EVALUATING,
-    /* If some groups are only read, the written groups are validated first, which makes them block
-     * readers (G8). */
+    /* The phase that checks, before a commit, that the groups to be written still hold the
+     * transaction's locks. From then on these groups also block readers of the locked keys. The
+     * phase is needed only if other groups are read but not written (guarantee G8). */
     TXN_VALIDATING_WRITERS,
     TXN_VALIDATING_READERS,
     TXN_VOTING,
     TXN_RESOLVING,
-    /* The primary has no record; checking whether another participant is still prepared. */
+    /* The phase in which the primary (the group that stores the commit decision) has no record of
+     * the transaction. The abort is certain if another participant is still prepared, so the
+     * coordinator checks that. */
     TXN_CONFIRMING_ABORT,
     TXN_APPLYING,
     TXN_DECIDING,
@@ -50,11 +53,11 @@ enum txn_phase {
     TXN_DONE
 };
 
-struct txn_part {     /* the state of one participant group */
-    bool writes;      /* the transaction writes here; set by the caller after evaluation */
+struct txn_part { /* The coordinator's state for one group that takes part in the transaction. */
+    bool writes;  /* the transaction writes here; set by the caller after evaluation */
     bool outstanding; /* a request to this group awaits its reply */
     bool prepared;    /* the group has confirmed that it is prepared */
-    bool reply_lost;  /* the reply to its PREPARE was lost */
+    bool reply_lost;  /* the reply to the PREPARE request for this group was lost */
 };
 
 enum txn_outcome { TXN_COMMITTED, TXN_ABORTED, TXN_UNKNOWN };
@@ -64,35 +67,46 @@ struct txn {
     uint32_t count;
     uint8_t phase;
     bool replied;
-    /* A participant whose PREPARE reply was lost is not prepared: it never prepared, or has already
-     * finished. */
+    /* True if a participant group was found not to be prepared after the reply to its PREPARE
+     * request was lost. The outcome is then unclear: the group either never prepared, or has
+     * already finished the transaction. */
     bool in_doubt;
-    bool commits; /* in TXN_FINISHING: the decision is to commit */
-    /* Index of the participant that stores the decision. The written group that granted its locks
-     * last is preferred, because its keys are probably the most contended. The primary releases its
-     * locks one consensus round before the others. */
+    bool commits; /* while participants are being finished: true to commit, false to abort */
+    /* Index of the primary, the participant group whose log stores the commit decision. The primary
+     * releases its locks one replication round trip before the others. The written group that
+     * granted its locks last is therefore preferred, because its keys are probably the most
+     * contended. */
     uint32_t primary;
     uint32_t outstanding; /* number of participants with an outstanding request */
 };
 
 enum txn_event_type {
     TXN_EV_BEGIN,
-    /* Result of EVALUATE: `part` needs more locks or rows. More such events may follow for other
-     * participants. */
+    /* Event: running the transaction's commands showed that more keys must be locked, or more data
+     * fetched, in the participant group `part`. More such events may follow for other groups. */
     TXN_EV_LOCK_MORE,
-    TXN_EV_EVALUATED, /* Result of EVALUATE: success; part[].writes is set. */
-    /* Result of EVALUATE: the transaction cannot run. The machine emits no TXN_FX_REPLY. */
+    /* Event: the transaction's commands ran successfully, and the caller has marked the groups that
+     * they write. */
+    TXN_EV_EVALUATED,
+    /* Event: evaluating the commands showed that the transaction cannot run. The state machine then
+     * emits no reply to the client. */
     TXN_EV_REJECTED,
-    /* The request to `part` succeeded. For QUERY_PREPARED, the group is prepared. For RESOLVE, the
-     * transaction committed. */
+    /* Event: the coordinator's request to a participant group succeeded. For a status query
+     * (QUERY_PREPARED), this means that the group is prepared. For a request to settle the outcome
+     * (RESOLVE), it means that the transaction committed. */
     TXN_EV_YES,
-    /* The request did not and never will succeed. For DECIDE, the primary has no such transaction.
-     * For RESOLVE, the transaction is now aborted. */
+    /* Event: the coordinator's request to a participant group failed and can never succeed. For a
+     * request to record the commit (DECIDE), this means that the group has no such transaction. For
+     * a request to settle the outcome (RESOLVE), it means that the transaction is now aborted. */
     TXN_EV_NO,
-    TXN_EV_NO_RECORD, /* Result of RESOLVE: the primary has no record of the transaction. */
-    TXN_EV_FAILED,    /* The request was not executed, but a retry may succeed. */
-    TXN_EV_LOST,      /* The outcome of the request is unknown. */
-    TXN_EV_GIVE_UP,   /* The transaction timed out. Not allowed while an APPLY may be in flight. */
+    /* Event: the primary (the group that stores the commit decision) was requested to settle the
+     * outcome, but has no record of the transaction. */
+    TXN_EV_NO_RECORD,
+    TXN_EV_FAILED, /* The request was not executed, but a retry may succeed. */
+    TXN_EV_LOST,   /* The outcome of the request is unknown. */
+    /* Event: the transaction timed out. The caller must not report this while a single-group commit
+     * (APPLY) may be in flight. */
+    TXN_EV_GIVE_UP,
 };
 struct txn_event {
     uint8_t type;
@@ -109,10 +123,13 @@ enum txn_effect_type {
     TXN_FX_APPLY,
     TXN_FX_DECIDE,
     TXN_FX_FINISH, /* commit or abort at the participant, according to `commit` */
-    TXN_FX_FORGET, /* Delete the decision at the primary eventually. No event is expected. */
-    TXN_FX_RETRY,  /* Resend the participant's last request after a delay. */
-    TXN_FX_REPLY,  /* Report `outcome` to the client. */
-    TXN_FX_DONE,   /* The last effect: the state machine may be freed. */
+    /* Action: eventually delete the stored commit decision, which no participant needs any more.
+     * The caller reports no result. */
+    TXN_FX_FORGET,
+    TXN_FX_RETRY, /* Action: resend the last request to a participant group after a delay. */
+    TXN_FX_REPLY, /* Action: report the transaction's outcome to the client. */
+    /* The last action of a transaction attempt; the caller may then free the state machine. */
+    TXN_FX_DONE,
 };
 struct txn_effect {
     uint8_t type, outcome;
@@ -121,17 +138,20 @@ struct txn_effect {
 };
 typedef void txn_sink(void *ctx, const struct txn_effect *fx);
 
-/* Initializes a transaction attempt over `count` groups. The caller owns the array `part`. Start
- * the attempt with TXN_EV_BEGIN. */
+/* Initializes the two-phase commit coordinator for one attempt of a transaction over `count`
+ * groups. The caller owns `part`, the array of per-group state, and starts the attempt by passing
+ * the event TXN_EV_BEGIN. */
 void txn_init(struct txn *t, struct txn_part *part, uint32_t count);
-/* Initializes an interactive transaction (BEGIN), whose commands arrive one by one. It starts in
- * TXN_EVALUATING with no participants; txn_grow adds them. */
+/* Initializes the coordinator for an interactive transaction, which a client opens with BEGIN and
+ * whose commands arrive one by one. The transaction starts with no participant groups; txn_grow
+ * adds them as its commands access keys. */
 void txn_init_interactive(struct txn *t);
-/* Adds participant groups; allowed only in TXN_EVALUATING. `part` replaces the old array and has
- * `count` elements. The caller copies the existing participants to its start, and this function
- * initializes the rest. */
+/* Adds participant groups to a running transaction, which is allowed only while its commands are
+ * being evaluated. `part` is the new, larger array of `count` participants. The caller copies the
+ * existing participants to its start, and this function initializes the rest. */
 void txn_grow(struct txn *t, struct txn_part *part, uint32_t count);
-/* Processes one event and emits the resulting effects to `sink`, in order. */
+/* Advances the two-phase commit coordinator by one event, such as a participant's reply. Passes the
+ * resulting actions (requests to send, the client's reply) in order to the callback `sink`. */
 void txn_step(struct txn *t, const struct txn_event *ev, txn_sink *sink, void *ctx);
 
 #endif

@@ -27,15 +27,19 @@ struct diagram {
     size_t events;
 };
 
-/* Adds a lane with a two-line heading to a diagram, which starts as {0}. A lane must be added
- * before its events. Returns the lane's index, or -1 if the diagram already has DIAGRAM_LANES. */
+/* Adds a lane (one participant's vertical line) with a two-line heading to a sequence diagram. A
+ * new diagram is zero-initialized, and a lane must be added before its events. Returns the lane's
+ * index, or -1 if the diagram already has the maximum number of lanes. */
 int diagram_add_lane(struct diagram *p, const char *head, const char *subtitle);
-/* Adds an event at time `us` (microseconds): a message between two lanes, a note on one lane if
- * from == to, or a banner across all lanes if `from` is DIAGRAM_ALL_LANES. Events may be added in
- * any order, and those with equal times keep their order. An event on lane -1 is ignored. */
+/* Adds an event to the sequence diagram at time `us` (microseconds). `from` and `to` are indexes of
+ * lanes (the participants' vertical lines). The event is an arrow between two lanes, a note on one
+ * lane if from == to, or a banner across all lanes if `from` is DIAGRAM_ALL_LANES. Events may be
+ * added in any order, and those with equal times keep their order. An event on lane -1 is
+ * ignored. */
 void diagram_add_event(struct diagram *p, double us, int from, int to, const char *text);
 #define DIAGRAM_ALL_LANES (-2)
-/* Appends the diagram to `out`. The diagram must have at least one lane. */
+/* Draws the sequence diagram as text and appends it to `out`. The diagram must have at least one
+ * lane (participant). */
 void diagram_draw(struct diagram *p, struct buf *out);
 void diagram_deinit(struct diagram *p);
 

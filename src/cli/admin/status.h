@@ -87,7 +87,8 @@
 void status_print(FILE *out, const struct cluster_status *o);
 void status_print_nodes(FILE *out, const struct cluster_status *o);
 void status_print_groups(FILE *out, const struct cluster_status *o);
-/* Prints nothing if no move is in progress. */
+/* Prints the part of `synod status` about replicas that are moving between nodes. Prints nothing if
+ * no move is in progress. */
 void status_print_moves(FILE *out, const struct cluster_status *o);
 /* Prints a one-line summary of the cross-group transactions in progress, if there are any. */
 void status_print_transactions(FILE *out, const struct cluster_status *o);

@@ -32,7 +32,8 @@ struct status_replica {
     int64_t snapshot_percent /* -1 without a transfer */, snapshot_bytes, snapshot_ms;
 };
 
-/* The state of a cross-group transaction in one participant group, in order of progress. */
+/* The state of a transaction that spans several replication groups, as one of these groups reports
+ * it. The states are listed in the order in which two-phase commit reaches them. */
 enum status_txn_state {
     STATUS_TXN_OPEN,
     STATUS_TXN_PREPARED,
@@ -52,11 +53,13 @@ struct status_group {
     size_t range_count;
     struct status_replica replica[STATUS_REPLICAS_MAX];
     size_t replica_count;
-    /* The nodes that will hold the group after its move; empty if it is not moving. */
+    /* The ids of the nodes that will hold the group's replicas after the current membership change;
+     * empty if there is no such change. */
     int64_t target[STATUS_REPLICAS_MAX];
     size_t target_count;
     int64_t splits_at; /* The first slot of the new group during a split; otherwise 0. */
-    /* The Unix time of the last `synod group recover`; 0 if there was none. */
+    /* The Unix time in milliseconds at which an operator last forced the group's recovery from a
+     * lost majority (`synod group recover`); 0 if that never happened. */
     int64_t recovered_ms;
     int64_t merges_with; /* The group that this one absorbs during a merge; otherwise 0. */
 };
@@ -71,13 +74,15 @@ struct cluster_status {
     size_t node_count;
     struct status_group *group;
     size_t group_count;
-    /* Each transaction once, in the most advanced state that a group reported. */
+    /* The cross-group transactions in progress. Several groups may report the same transaction; it
+     * is listed once, with the most advanced of the reported states. */
     struct status_txn *txn;
     size_t txn_count;
 };
 
-/* Parses the JSON text into *o. If the text is malformed, returns false with a message in `error`
- * and leaves *o empty. In both cases the caller frees *o with status_free. */
+/* Parses the cluster's status, the JSON reply of SYNOD STATUS, into *o. If the text is malformed,
+ * returns false with a message in `error` and leaves *o empty. In both cases the caller frees *o
+ * with status_free. */
 bool status_parse(struct cluster_status *o, struct bytes json, char *error, size_t error_size);
 void status_free(struct cluster_status *o);
 
@@ -86,7 +91,8 @@ void status_free(struct cluster_status *o);
  * `error`, if the first request fails. */
 bool status_fetch(struct cluster_status *o, struct client *c, char *error, size_t error_size);
 
-/* ---- lookups; the find functions return NULL if nothing matches ---- */
+/* ---- lookups of nodes and groups in a parsed status; the find functions return NULL if nothing
+ * matches ---- */
 
 const struct status_node *status_find_node(const struct cluster_status *o, int64_t id);
 const struct status_node *status_find_node_at(const struct cluster_status *o, const char *address);
@@ -94,9 +100,11 @@ const struct status_group *status_find_group(const struct cluster_status *o, int
 bool status_has_replica_on(const struct status_group *g, int64_t node);
 /* Returns the number of replicas on the node. */
 size_t status_replica_count(const struct cluster_status *o, int64_t node);
-/* Returns true if the node will hold a replica of the group after the current move. */
+/* Returns true if the node will hold a replica of the group after the group's current membership
+ * change. */
 bool status_is_target(const struct status_group *g, int64_t node);
-/* Returns the number of groups that are changing members, splitting or merging. */
+/* Returns the number of replication groups that are changing members, splitting their hash slot
+ * range, or merging with a neighbour. */
 size_t status_move_count(const struct cluster_status *o);
 
 #endif

@@ -7,7 +7,8 @@
 #include "base/buf.h"
 #include "cli/client.h"
 
-/* Appends the diagram and a line of total times to `out`. `name`, the traced command, labels the
+/* Draws the timed steps of one command, from the TRACE reply `r`, as a text sequence diagram.
+ * Appends the diagram and a line of total times to `out`. `name`, the traced command, labels the
  * first arrow. Returns false and appends nothing if `r` is not a TRACE reply. */
 bool trace_diagram_draw(const struct client_reply *r, const char *name, struct buf *out);
 

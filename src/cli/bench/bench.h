@@ -26,22 +26,25 @@ enum bench_result {
     BENCH_BAD,   /* The input violates the protocol. */
 };
 
-/* Encodes requests and decodes replies in the caller's buffers, without I/O. `wire` is the state of
- * one connection. An operation may need several messages, such as a write followed by WAIT; the
- * decoder reports a result only when the whole operation is complete. */
+/* The callbacks through which the load generator speaks one server protocol, such as RESP. They
+ * encode requests and decode replies in the caller's buffers, without I/O. Their argument `wire` is
+ * the protocol state of one connection. An operation may need several messages, such as a write
+ * followed by WAIT; the decoder reports a result only when the whole operation is complete. */
 struct bench_protocol {
     size_t wire_bytes; /* The size of `wire`. */
     /* Resets the state for a new connection, and appends the protocol's preamble, if any, to `out`.
      * Each write must reach `wait_replicas` replicas, if the protocol supports that. */
     void (*open)(void *wire, unsigned wait_replicas, struct buf *out);
-    /* Appends the request for one operation to `out`. */
+    /* Encodes the request for one benchmark operation, such as a SET or GET, and appends it to
+     * `out`. */
     void (*encode)(void *wire, struct buf *out, enum bench_op op, struct bytes key,
                    struct bytes value);
     /* Appends a transaction that moves `amount`, a decimal number, between two counters. */
     void (*transfer)(void *wire, struct buf *out, struct bytes from, struct bytes to,
                      struct bytes amount);
-    /* Decodes one message from the front of `in`, and sets *used to the bytes consumed. May append
-     * acknowledgements to `out`. */
+    /* Decodes one message of the server from the front of `in`, and sets *used to the bytes
+     * consumed. If the protocol requires the client to acknowledge messages, appends the
+     * acknowledgement to the send buffer `out`. */
     enum bench_result (*decode)(void *wire, struct bytes in, size_t *used, struct buf *out,
                                 struct bytes *error);
 };

@@ -18,12 +18,15 @@ struct bench_keys {
 void bench_keys_init(struct bench_keys *k, uint64_t count, double zipf);
 uint64_t bench_keys_draw(const struct bench_keys *k, struct prng *random);
 
-/* Draws the destination account for a transfer from the account `from`. The result differs from
- * `from`, so there must be at least two keys. */
+/* Picks a random destination account (a key number) for the benchmark's money transfer from the
+ * account `from`. The result differs from `from`, so there must be at least two keys. */
 uint64_t bench_keys_other(const struct bench_keys *k, uint64_t from, struct prng *random);
-/* Returns the number of the hash tag to which the key `number` belongs. */
+/* Returns the number of the Redis Cluster hash tag that the benchmark puts into the key with index
+ * `number`. Keys with the same tag are in the same hash slot. */
 uint64_t bench_keys_tag(const struct bench_keys *k, uint64_t number);
-/* Like bench_keys_other, but draws an account that has the same hash tag as `from`. */
+/* Picks a random destination account (a key number) for the benchmark's money transfer from the
+ * account `from`. The result is another account with the same hash tag, so the transfer stays
+ * within one hash slot. */
 uint64_t bench_keys_tagged(const struct bench_keys *k, uint64_t from, struct prng *random);
 
 #endif

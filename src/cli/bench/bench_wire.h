@@ -7,7 +7,8 @@
 
 extern const struct bench_protocol bench_resp;
 
-/* The state of one connection. */
+/* The load generator's RESP state for one connection, which tracks the replies that are still
+ * expected. */
 struct bench_wire {
     /* If above 0, each write is followed by WAIT and must reach this many replicas. */
     unsigned wait_replicas;
@@ -16,8 +17,9 @@ struct bench_wire {
     bool write_failed; /* The write before WAIT failed. */
 };
 
-/* The members of bench_resp, which struct bench_protocol describes. `wire` is a struct bench_wire.
- */
+/* The load generator's RESP callbacks, which encode an operation, encode a transfer transaction,
+ * and decode a reply. struct bench_protocol describes their arguments. `wire` points to the
+ * connection's struct bench_wire. */
 void bench_wire_encode(void *wire, struct buf *out, enum bench_op op, struct bytes key,
                        struct bytes value);
 void bench_wire_transfer(void *wire, struct buf *out, struct bytes from, struct bytes to,

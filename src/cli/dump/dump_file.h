@@ -16,7 +16,8 @@ struct dump_file {
     uint8_t db; /* The database to which new keys belong. */
 };
 
-/* Creates PATH.part and starts the RDB header. Call dump_file_close even after a failure. */
+/* Creates the temporary file PATH.part, into which the dump is written, and starts the RDB header.
+ * Call dump_file_close even after a failure. */
 bool dump_file_open(struct dump_file *f, const char *path);
 /* Writes the function libraries. `payload` is the reply of FUNCTION DUMP. */
 bool dump_file_functions(struct dump_file *f, struct bytes payload);
@@ -26,11 +27,12 @@ void dump_file_select(struct dump_file *f, uint8_t db);
 /* Writes a key. `expire_ms` is a Unix time, or -1 for no expiry. `value` is the RDB type byte
  * followed by the serialized value, or by the first part of it. */
 bool dump_file_key(struct dump_file *f, struct bytes key, int64_t expire_ms, struct bytes value);
-/* Appends the next part of the last key's value. */
+/* Appends the next part of the most recently written key's value to the dump. Large values are
+ * written in several parts. */
 bool dump_file_more(struct dump_file *f, struct bytes value);
 /* Writes the end marker and the checksum, syncs the file, and gives it its final name. */
 bool dump_file_finish(struct dump_file *f);
-/* Releases the file, and deletes it unless dump_file_finish succeeded. */
+/* Closes the dump file, and deletes it unless it was completed successfully (dump_file_finish). */
 void dump_file_close(struct dump_file *f);
 
 #endif

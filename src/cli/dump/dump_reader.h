@@ -9,7 +9,9 @@
 enum dump_event {
     DUMP_NOTHING, /* No event yet; wait until `fd` is readable. */
     DUMP_CHECKED, /* The file's checksum is valid, and commands follow. */
-    /* `command` is a command or the end of a key (rdb/read.h), valid until the next call. */
+    /* The reader has produced the next item from the dump: a Redis command that recreates data, or
+     * a marker for the end of one key's commands (rdb/read.h). The item is in `command` and is
+     * valid until the next call. */
     DUMP_COMMAND,
     DUMP_DONE,  /* The whole file was read, and `skipped` is set. */
     DUMP_FAILED /* Reading failed, and `error` has the reason. */
@@ -27,11 +29,13 @@ struct dump_reader {
     char error[RDB_ERROR_MAX];
 };
 
-/* Maps the file and starts the child process. Returns false after printing an error. */
+/* Maps the dump file into memory and starts the sandboxed child process that parses it. Returns
+ * false after printing an error. */
 bool dump_reader_open(struct dump_reader *d, const char *path);
-/* Kills the child process and frees the buffers. */
+/* Kills the child process that parses the dump file, and frees the reader's buffers. */
 void dump_reader_close(struct dump_reader *d);
-/* Returns the next event without blocking. */
+/* Returns the next event from parsing the dump file, without blocking: a command that recreates
+ * data, a verified checksum, the end of the file, an error, or nothing yet. */
 enum dump_event dump_reader_next(struct dump_reader *d);
 
 #endif

@@ -16,7 +16,7 @@
 struct export_split {
     char range[16];
     char address[EXPORTER_REPLICAS_MAX]
-                [OPTION_ADDRESS_MAX]; /* The nodes that can serve the split. */
+                [OPTION_ADDRESS_MAX]; /* The nodes from which this hash slot range can be read. */
     unsigned addresses;
 };
 
@@ -24,12 +24,14 @@ struct export_reader {
     struct export_split *split; /* NULL if this reader is idle. */
     struct client *client;
     unsigned replica; /* An index into split->address. */
-    /* A bitmap of the databases that remain to be read, lowest first; 0 until it is known. */
+    /* A bitmap of the numbered databases (as in SELECT) that this connection has yet to export,
+     * lowest first; 0 until the set is known. */
     uint64_t dbs;
     uint8_t selected; /* The database that is selected on the connection. */
     char cursor[24];
-    /* The queue of keys whose values must be read in parts. Each entry is the key as a blob, then
-     * its expiry time plus one as LEB128. */
+    /* The queue of keys whose values are too large for one reply and must be read in parts. Each
+     * entry is the length-prefixed key, followed by its expiry time plus one as a variable-length
+     * integer (LEB128). */
     struct buf large;
     int64_t from; /* Where the next part of the first queued value begins. */
     bool in_flight;
@@ -47,11 +49,14 @@ struct exporter {
     char error[512]; /* The last error that caused a switch to another node. */
 };
 
-/* Loads the slot ranges that can be read in parallel, and the nodes that store each, from the reply
- * of SNAPSHOT SPLITS. Returns false if the reply is malformed. */
+/* Loads the export's units of work from the reply of the SNAPSHOT SPLITS command: the hash slot
+ * ranges that can be read in parallel, and the nodes that store each. Returns false if the reply is
+ * malformed. */
 bool exporter_splits(struct exporter *x, const struct client_reply *r);
-/* Advances every reader by one step, and then waits up to 5 ms for replies or for stop_fd to become
- * readable. Call it until exporter_is_done. Returns false after printing an error. */
+/* Does one step of the export: each connection sends its next request or writes a received reply to
+ * the dump file. Then waits up to 5 ms for replies, or until the cancellation descriptor stop_fd is
+ * readable. Call it repeatedly until exporter_is_done returns true. Returns false after printing an
+ * error. */
 bool exporter_run(struct exporter *x, int stop_fd);
 static inline bool exporter_is_done(const struct exporter *x)
 {

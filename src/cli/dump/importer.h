@@ -25,21 +25,25 @@ struct importer_counts {
     char error[512];
 };
 
-/* Creates an importer for the given node addresses, which it copies. With `replace`, existing keys
- * are overwritten. */
+/* Creates an importer, which writes the keys of a dump file into the cluster through the given node
+ * addresses. The addresses are copied. With `replace`, existing keys are overwritten. */
 struct importer *importer_new(const char (*address)[OPTION_ADDRESS_MAX], unsigned addresses,
                               bool replace);
 void importer_free(struct importer *i);
 
-/* Queues the next command of the dump, or the end of a key (rdb/read.h). The command's database
- * must exist in the cluster. */
+/* Queues the next item read from the dump file for sending to the cluster. An item is a command
+ * that recreates data, or a marker for the end of one key's commands (rdb/read.h). The command's
+ * database number must exist in the cluster. */
 void importer_take(struct importer *i, const struct rdb_command *c);
-/* Returns true if the queue is full. Call importer_run before adding more commands. */
+/* Returns true if the importer's queue of commands to send is full. The caller must then run the
+ * importer (importer_run) before adding more commands. */
 bool importer_is_full(const struct importer *i);
-/* Returns true if no key is queued or in flight. */
+/* Returns true if the importer has no work left: no key is waiting to be sent or waiting for a
+ * reply. */
 bool importer_is_idle(const struct importer *i);
-/* Sends queued steps and handles replies, waiting up to 5 ms. The wait also ends when `fd` is
- * readable (-1 for none). Returns false if no step has received a reply for a minute. */
+/* Sends the importer's queued writes to the cluster and handles their replies, waiting up to 5 ms.
+ * The wait also ends when `fd` is readable (-1 for none). Returns false if no write has received a
+ * reply for a minute. */
 bool importer_run(struct importer *i, int fd);
 const struct importer_counts *importer_counts(const struct importer *i);
 

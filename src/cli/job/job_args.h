@@ -1,6 +1,6 @@
-/* Builds the arguments of a JOB SUBMIT command (job/spec.h) from the options of `synod job`. Only
- * input that a node would misread is rejected here. The node validates the rest and reports its own
- * errors. */
+/* Builds the arguments of a JOB SUBMIT command, which starts a map-reduce job (job/spec.h), from
+ * the options of `synod job`. Only input that a node would misread is rejected here. The node
+ * validates the rest and reports its own errors. */
 #ifndef SYNOD_CLI_JOB_JOB_ARGS_H
 #define SYNOD_CLI_JOB_JOB_ARGS_H
 
@@ -14,7 +14,8 @@ struct job_request {
     const char *name;                                              /* NULL generates a name. */
     const char *match, *type, *snapshot, *combine, *reduce, *into; /* NULL if not given. */
     uint64_t partitions, tasks;                                    /* 0 if not given. */
-    /* Each value is a comma-separated list like "memory=256mb,time=10m". */
+    /* The job's resource limits from the command line. Each value is a comma-separated list like
+     * "memory=256mb,time=10m". */
     struct option_list limits;
 };
 
@@ -28,12 +29,14 @@ struct job_args {
     size_t limits;
 };
 
-/* Builds a JOB SUBMIT for the Lua program in `file`. Returns EXIT_DONE, or EXIT_USAGE or
- * EXIT_FAILED after printing an error. *w borrows strings from *q, and must be freed with
- * job_args_free even after a failure. */
+/* Builds in *w the JOB SUBMIT command that runs the Lua map-reduce program in `file` with the
+ * options *q. Returns EXIT_DONE, or EXIT_USAGE or EXIT_FAILED after printing an error. *w borrows
+ * strings from *q, and must be freed with job_args_free even after a failure. */
 int job_args_from_file(struct job_args *w, const char *command, const struct job_request *q,
                        const char *file);
-/* Like job_args_from_file, for a built-in query: JOB SUBMIT name MAP query... */
+/* Builds in *w the command "JOB SUBMIT name MAP query...", which runs one of the server's built-in
+ * map-reduce queries instead of a Lua program. `arg` holds the query and its arguments. Results and
+ * ownership are as for job_args_from_file. */
 int job_args_from_query(struct job_args *w, const char *command, const struct job_request *q,
                         int arg_count, char **arg);
 void job_args_free(struct job_args *w);

@@ -22,7 +22,8 @@
 struct job_progress {
     FILE *out;
     bool tty;
-    /* Terminal columns. Lines are truncated, because a wrapped line cannot be redrawn. */
+    /* The terminal's width in columns. Progress lines are truncated to this width, because a
+     * wrapped line cannot be redrawn. */
     unsigned width;
     unsigned lines;    /* The number of bar lines above the cursor. */
     unsigned step;     /* The step that was last shown. */
@@ -42,9 +43,9 @@ struct job_progress {
 void job_progress_begin(struct job_progress *b, FILE *out);
 /* Updates the display from the job's status. `now_ms` is a monotonic time. */
 void job_progress_show(struct job_progress *b, const struct job_view *v, uint64_t now_ms);
-/* Prints a permanent line above the bars. */
+/* Prints a message above the job's progress bars, where redrawing the bars does not erase it. */
 void job_progress_print_line(struct job_progress *b, const char *line);
-/* Stops redrawing, and leaves the bars on the screen. */
+/* Stops updating the job's progress bars, and leaves them on the screen. */
 void job_progress_end(struct job_progress *b);
 
 #endif

@@ -12,18 +12,22 @@ struct json_t;
 
 #define JOB_RESULT_CELL_MAX 60 /* The widest table cell, in columns. Longer text ends in "...". */
 
-struct job_result { /* Both are arrays, borrowed from the reply. */
+/* The rows of a job's result table, and the named text notes that accompany it. Both are arrays
+ * that point into the server's reply. */
+struct job_result {
     const struct client_reply *rows, *notes;
 };
 
-/* Finds the rows and notes in the reply. Returns false if the reply is not a job result. */
+/* Extracts a map-reduce job's result, which consists of table rows and named text notes, from the
+ * server's reply. Returns false if the reply is not a job result. */
 bool job_result_read(const struct client_reply *r, struct job_result *out);
 
-/* Appends a table of at most rows_max rows, the number of omitted rows, and the notes. Numeric
- * columns are right-aligned. Control characters and invalid UTF-8 are escaped like \x1b. */
+/* Formats a job's result as text and appends it to `out`: a table of at most rows_max rows, the
+ * number of omitted rows, and any notes that accompany the result. Numeric columns are
+ * right-aligned. Control characters and invalid UTF-8 are escaped like \x1b. */
 void job_result_table(const struct job_result *r, size_t rows_max, struct buf *out);
-/* Prints all rows as one line of JSON: {"rows": [["a", "1"], ...], "notes": {...}}. A cell that is
- * not valid UTF-8 is written as {"hex": "00ff"}. */
+/* Prints a job's whole result as one line of JSON: {"rows": [["a", "1"], ...], "notes": {...}}. A
+ * cell that is not valid UTF-8 is written as {"hex": "00ff"}. */
 void job_result_json(const struct job_result *r, FILE *out);
 
 /* Appends `text` as a table cell: escaped, and truncated to JOB_RESULT_CELL_MAX columns. */

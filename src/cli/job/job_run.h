@@ -10,15 +10,16 @@
 
 #include <stdio.h>
 
-/* The exit status after Ctrl-C. The job keeps running, and a message has explained that. */
+/* The exit status when the user presses Ctrl-C while watching a job. The job keeps running in the
+ * cluster, and a printed message informs the user of that. */
 enum { JOB_INTERRUPTED = 130 };
 
 /* Submits the job. Once it is accepted, it runs even if this process exits. */
 int job_run_submit(struct retry_client *client, const struct job_args *w);
 
-/* The parameters of job_run_watch. Progress is written to `progress_out`. If `on_poll` is not NULL,
- * it is called with each new status; if it returns false, the watch ends with EXIT_FAILED and no
- * message. A timeout_ms of 0 waits forever. */
+/* The parameters for watching a map-reduce job until it ends (job_run_watch). Progress is written
+ * to `progress_out`. If `on_poll` is not NULL, it is called with each new status; if it returns
+ * false, the watch ends with EXIT_FAILED and no message. A timeout_ms of 0 waits forever. */
 struct job_watch {
     const char *name;
     FILE *progress_out;
@@ -31,13 +32,14 @@ struct job_watch {
  * and JOB_INTERRUPTED after Ctrl-C. */
 int job_run_watch(struct retry_client *client, struct job_watch *w);
 
-/* Prints the job's result on stdout, as JSON or as a table of at most rows_max rows. A job with
- * INTO has no result to print. */
+/* Prints the job's result on stdout, as JSON or as a table of at most rows_max rows. A job that
+ * stores its output in keys (the INTO option) has no result to print. */
 int job_run_show(struct retry_client *client, const char *name, size_t rows_max, bool json);
-/* Returns the reply of JOB RESULT, which is valid until the next call on `client`. Returns NULL
- * after printing an error. */
+/* Fetches the result of the named map-reduce job with the JOB RESULT command. Returns the reply,
+ * which is valid until the next call on `client`, or NULL after printing an error. */
 const struct client_reply *job_run_result(struct retry_client *client, const char *name);
-/* Removes the job from the history. Succeeds if the job was already removed. */
+/* Removes the named job from the cluster's history of finished jobs. Also succeeds if the job was
+ * already removed. */
 int job_run_forget(struct retry_client *client, const char *name);
 
 /* Prints an error for a failed or unexpected reply about the job `name`, and returns EXIT_FAILED.

@@ -8,13 +8,15 @@
 
 #define JOB_VIEW_NAME_MAX 129 /* Includes the NUL. */
 
-/* The steps of a job. The progress display has one bar for each. */
+/* The steps of a map-reduce job: take a snapshot, map, reduce, and publish the result. The progress
+ * display has one bar for each. */
 enum job_step { JOB_STEP_SNAPSHOT, JOB_STEP_MAP, JOB_STEP_REDUCE, JOB_STEP_PUBLISH, JOB_STEPS };
 
 struct job_view {
     char name[JOB_VIEW_NAME_MAX], id[20], state[16], snapshot[20], error[800];
-    /* `owner` is the id of the node that coordinates the job. It is 0 if a list reply omits it, as
-     * are running, failures, records and bytes. */
+    /* The job's numeric status fields. `owner` is the id of the node that coordinates the job. A
+     * reply that lists many jobs may omit the owner and the counts of running tasks, failures,
+     * records and bytes; these fields are then 0. */
     int64_t owner, maps, maps_done, reduces, reduces_done, running, failures, records, bytes,
         submitted_ms, spent_ms;
 };
@@ -26,8 +28,8 @@ bool job_view_read(const struct client_reply *r, struct job_view *v);
 bool job_view_has_ended(
     const struct job_view *v); /* Done, failed or cancelled; false if *v is empty. */
 bool job_view_done(const struct job_view *v);
-/* Returns the job's current step, or JOB_STEPS if the job is done. For a failed or cancelled job,
- * returns the step that its tasks had reached. */
+/* Returns the job's current step (snapshot, map, reduce or publish), or JOB_STEPS if the job has
+ * completed. For a failed or cancelled job, returns the step that its tasks had reached. */
 unsigned job_view_step(const struct job_view *v);
 
 #endif

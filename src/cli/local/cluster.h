@@ -38,17 +38,19 @@ struct cluster {
     struct buf extra;    /* "name value" lines of options for every server, without a NUL. */
 };
 
-/* Loads *c from DIR/cluster.conf. If `found` is not NULL, a missing file is not an error, and
- * *found reports whether the file exists. */
+/* Loads the description of a local test cluster from DIR/cluster.conf into *c. If `found` is not
+ * NULL, a missing file is not an error, and *found reports whether the file exists. */
 int cluster_open(struct cluster *c, const char *dir, bool *found);
-/* Creates the directory c->dir if necessary, makes that path absolute, and saves cluster.conf. */
+/* Creates the local test cluster's directory (c->dir) if necessary, makes that path absolute, and
+ * saves the cluster's settings there in cluster.conf. */
 int cluster_create(struct cluster *c);
-/* Replaces cluster.conf atomically. */
+/* Saves the local test cluster's settings by atomically replacing its file cluster.conf. */
 int cluster_save(const struct cluster *c);
 void cluster_close(struct cluster *c);
 
-/* Generates certificates, a peer secret and ACL users in DIR/secure unless they exist, and saves
- * the server options that use them. */
+/* Sets up security for the local test cluster. Generates TLS certificates, the secret with which
+ * nodes authenticate each other, and ACL users in DIR/secure unless they exist, and saves the
+ * server options that use them. */
 int cluster_secure(struct cluster *c);
 /* Returns true if the cluster was created with --secure. In that case, sets the environment
  * variables with which this process connects as the admin user (cli/client.h). */
@@ -71,9 +73,9 @@ int cluster_add(struct cluster *c, unsigned *n);
 int cluster_forget(struct cluster *c, unsigned n);
 /* Returns the lowest number of a running node other than `except`, or 0 if there is none. */
 unsigned cluster_running(const struct cluster *c, unsigned except);
-/* Waits until node n (or every node, if n is 0) reports a leader for every group. With `any_state`,
- * any reply is enough. Fails after timeout_ms. If a node exits, fails at once and prints the end of
- * its log. */
+/* Waits until node n (or every node, if n is 0) reports that every replication group has a leader.
+ * If `any_state` is true, waits only until the node replies at all. Fails after timeout_ms. If a
+ * node exits, fails at once and prints the end of its log. */
 int cluster_wait(const struct cluster *c, unsigned n, bool any_state, uint32_t timeout_ms);
 /* Sends a signal to node n, which must be running. After SIGKILL or SIGTERM, waits until the
  * process has exited. */

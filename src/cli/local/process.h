@@ -16,18 +16,21 @@ struct process {
 /* Reads the identity of a running process. Returns false if the process does not exist or is a
  * zombie. Reaps a zombie that is our child. */
 bool process_identify(pid_t pid, struct process *out);
-/* Returns true if exactly this process is running and has `argument` on its command line. The
- * argument is checked because both pid and start time can repeat after a reboot. */
+/* Returns true if the process with this pid and start time is still running and has `argument` on
+ * its command line. The argument is checked because both pid and start time can repeat after a
+ * reboot. */
 bool process_alive(const struct process *p, const char *argument);
-/* Returns a pidfd for exactly this process (see process_alive), or -1 if it has exited. A signal
- * sent through the pidfd cannot reach another process. The caller closes it. */
+/* Opens a pidfd (a Linux process handle) for the process that has this pid and start time, and
+ * `argument` on its command line. Returns -1 if that process has exited. A signal sent through the
+ * pidfd cannot reach another process that reuses the pid. The caller closes the pidfd. */
 int process_open(const struct process *p, const char *argument);
 int process_signal(int pidfd, int signal); /* Returns 0 or a negative errno. */
 /* Waits until the process exits, and reaps it if it is our child. Returns false after
  * timeout_ms. */
 bool process_wait(int pidfd, pid_t pid, uint32_t timeout_ms);
 
-/* Reads a pid file, which contains "PID START". Returns false if it is missing or malformed. */
+/* Reads a pid file, which contains a process's id and start time ("PID START"). Returns false if
+ * the file is missing or malformed. */
 bool process_file_read(const char *path, struct process *out);
 /* Replaces a pid file atomically. Returns 0 or a negative errno. */
 int process_file_write(const char *path, const struct process *p);

@@ -5,11 +5,14 @@
 
 #include "cli/server/config.h"
 
-/* Resolves o->listen, o->peer and o->http to the numeric o->bind_listen, o->bind_peer and
- * o->bind_http, and then rewrites the first three as the advertised addresses. The advertised host
- * is that of `announce`, if it is not empty. Otherwise a wildcard host (0.0.0.0 or [::]) becomes
- * this machine's address as the other nodes see it. Also sets o->initial_self. May block on DNS.
- * Returns EXIT_DONE, or EXIT_USAGE after printing an error. */
+/* Computes the server's addresses for clients, peers and HTTP. Resolves each configured address
+ * (o->listen, o->peer, o->http) to a numeric address to bind to (o->bind_*), and then replaces the
+ * configured address with the one to advertise.
+ *
+ * The advertised host is that of `announce`, if it is not empty. Otherwise a wildcard host (0.0.0.0
+ * or [::]) becomes this machine's address as the other nodes see it. Also sets o->initial_self,
+ * this node's index in the list of initial members. May block on DNS. Returns EXIT_DONE, or
+ * EXIT_USAGE after printing an error. */
 int addresses_resolve(struct server_options *o, const char *command, const char *announce);
 
 #endif

@@ -17,9 +17,13 @@ struct bugs {
     void (*fault)(void);
 };
 
-/* `fault` is NULL or the value of --command-fault: "assert:", "segfault:" or "overflow:", followed
- * by a command's name in lower case. Returns false, with one line in `error`, if it is invalid.
- * Containment is off if the environment variable SYNOD_FATAL_ASSERTIONS is 1. */
+/* Sets up bug containment, by which a failed assertion in a command fails only that command instead
+ * of ending the process. Containment is off if the environment variable SYNOD_FATAL_ASSERTIONS is
+ * 1.
+ *
+ * `fault` is NULL, or a bug to inject for tests (--command-fault): "assert:", "segfault:" or
+ * "overflow:", followed by a command's name in lower case. Returns false, with one line in `error`,
+ * if `fault` is invalid. */
 bool bugs_init(struct bugs *b, const char *fault, bugs_log *log, char *error, size_t error_size);
 
 #endif

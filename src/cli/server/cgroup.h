@@ -4,10 +4,10 @@
 
 #include <stdint.h>
 
-/* Returns the smallest limit, in bytes, of the process's control group and of its visible
- * ancestors: memory.max and memory.high in version 2, memory.limit_in_bytes in version 1. Returns
- * UINT64_MAX if no limit can be read. `proc` is "/proc/self", or in a test another directory with
- * the files `cgroup` and `mountinfo`. Blocks on file I/O. */
+/* Returns the smallest memory limit, in bytes, of the process's control group and of its visible
+ * ancestors: memory.max and memory.high in cgroup version 2, memory.limit_in_bytes in version 1.
+ * Returns UINT64_MAX if no limit can be read. `proc` is "/proc/self", or in a test another
+ * directory with the files `cgroup` and `mountinfo`. Blocks on file I/O. */
 uint64_t cgroup_memory_limit(const char *proc);
 
 #endif

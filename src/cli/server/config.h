@@ -39,7 +39,8 @@ struct server_options {
 
     unsigned groups;   /* Used at bootstrap. 0 if not given. */
     unsigned capacity; /* The node's weight in placement; 100 is the standard. */
-    /* Used at bootstrap. A node that is down for longer is replaced. */
+    /* The number of seconds that a node may be unreachable before its replicas are rebuilt on other
+     * nodes. The option is used only when a new cluster is created. */
     unsigned dead_node_timeout_s;
     unsigned replicas;    /* Per group, used at bootstrap. 0 if not given. */
     uint64_t wal_segment; /* The size of a WAL file in bytes. */
@@ -59,14 +60,16 @@ struct server_options {
     bool scripting_disabled;
     bool protected_mode, hold_cluster_version, no_client_handoff;
     bool witness; /* Join as a node that votes and stores the log, but no data. */
-    /* All nodes were restored from backups, so accept disks that have been rolled back. */
+    /* True if the operator declared that all nodes were restored from backups. A data directory
+     * with an older state than the node once had is then accepted instead of rejected. */
     bool restored_from_backup;
     uint8_t databases; /* 0 for the default. */
     bool redirect;     /* Reply with MOVED instead of forwarding commands. */
 };
 
-/* Parses the command line into *options. *text must outlive *options. Returns the same statuses as
- * options_parse. */
+/* Parses the command line and config file of `synod server` into *options. *text receives the
+ * config file's contents and must outlive *options, which points into it. Returns EXIT_DONE on
+ * success, or another status from cli/options.h after printing the help or an error. */
 int server_options_parse(struct server_options *options, struct options_text *text, int argc,
                          char **argv);
 

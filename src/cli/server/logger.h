@@ -13,10 +13,12 @@ enum log_format { LOG_FORMAT_TEXT, LOG_FORMAT_JSON };
  * 0x7e becomes \xNN. */
 void logger_escape(struct buf *out, const char *message);
 
-/* Appends exactly one line, with its newline. `wall_ms` counts milliseconds since 1970.
+/* Formats one line of the server's log, with its newline, and appends it to `out`. `wall_ms` is the
+ * Unix time in milliseconds. The two formats are:
  *   text: 2026-01-31T09:15:02.123Z WARN  message
  *   JSON: {"time":"2026-01-31T09:15:02.123Z","level":"warn","message":"message"}
- * In both formats the message is the result of logger_escape. */
+ *
+ * In both formats, unprintable bytes in the message are escaped (logger_escape). */
 void logger_format(struct buf *out, enum log_format format, int64_t wall_ms, enum log_level level,
                    const char *message);
 

@@ -8,9 +8,10 @@
 #include "base/io.h"
 #include "base/log_level.h"
 
-/* Quarantines the data directory `dir` if it is marked as rolled back, and otherwise does nothing.
- * Call it before opening the storage engine. A call after a crash completes an interrupted move.
- * Returns false, with a message in `error`, if the move fails. */
+/* If the data directory `dir` is marked as rolled back (reverted to an older state, as by restoring
+ * a VM snapshot), moves its files to a subdirectory so that the node starts empty. Otherwise does
+ * nothing. Call it before opening the storage engine. A call after a crash completes an interrupted
+ * move. Returns false, with a message in `error`, if the move fails. */
 bool quarantine_if_rolled_back(struct io *io, const char *dir, log_line_fn *log, char *error,
                                size_t error_size);
 

@@ -17,7 +17,8 @@ struct security {
     char bind_client[SECURITY_ADDRESS_MAX], bind_tls[SECURITY_ADDRESS_MAX],
         bind_peer[SECURITY_ADDRESS_MAX], bind_http[SECURITY_ADDRESS_MAX];
     struct host *host;
-    /* TLS settings changed by CONFIG SET, indexed like tls_settings; NULL where unchanged. */
+    /* The TLS settings that CONFIG SET has changed at run time, one string per setting in the order
+     * of the table tls_settings; NULL for an unchanged setting. */
     char *tls[NODE_SETTINGS_MAX];
     int audit_file;
     bool audit_fails;
@@ -25,13 +26,15 @@ struct security {
     int64_t warned_s;
 };
 
-/* Switches to --user, reads the secrets, opens the audit log and decides where the peer port may
- * listen. Set `options` and `log` first, and call this before opening the data directory. Returns
- * EXIT_DONE, or EXIT_FAILED after printing an error. */
+/* Does the security setup at startup: switches to the operating system user given by --user, reads
+ * the secrets that authenticate other nodes, and opens the audit log. In protected mode, also
+ * restricts an unauthenticated node-to-node port to loopback. Set the fields `options` and `log`
+ * first, and call this before opening the data directory. Returns EXIT_DONE, or EXIT_FAILED after
+ * printing an error. */
 int security_init(struct security *g);
-/* Fills in the security fields, bind addresses and `ctx` of the node's configuration, and loads the
- * TLS files. Call it once the host has locked the data directory. Returns false with a message in
- * `error`. */
+/* Fills in the security settings, listening addresses and callback context of the node's
+ * configuration, and loads the TLS certificate and key files. Call it once the process has locked
+ * the data directory. On failure, returns false with a message in `error`. */
 bool security_configure(struct security *g, struct host *h, struct node_config *config, char *error,
                         size_t error_size);
 /* Writes buffered audit records and warns if the certificate expires soon. Call it at the end of

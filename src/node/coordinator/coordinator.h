@@ -25,13 +25,14 @@ void db_snapshot_creations_tick(struct node *n);
 /* Abandons all database snapshots that this node is creating, at shutdown. */
 void db_snapshot_creations_free(struct node *n);
 /* Requests that every group release the data that it retains for the database snapshot, without
- * waiting for replies. An unreachable group releases the data later, at its next check of snapshot
- * leases or when the snapshot expires. */
+ * waiting for replies. An unreachable group releases the data later, when it next checks which
+ * snapshots still exist, or when the snapshot expires. */
 void db_snapshot_release(struct node *n, uint64_t snapshot_id);
 
 /* ---- snapshot_lease.c ---- */
-/* Extends or releases the replica states that this node retains for database snapshots, according
- * to the expiry times that group 0 stores for those snapshots. */
+/* Periodically checks how long this node must keep the old versions of its data that database
+ * snapshots read. Keeps or releases each version according to the snapshot's expiry time, which
+ * group 0 (the metadata group) stores. */
 void snapshot_leases_tick(struct node *n);
 
 /* ---- txn_interactive.c ---- */
@@ -55,23 +56,26 @@ void txn_session_rollback(struct client *c, const struct cmd_args *a, struct rep
 void txn_session_savepoint(struct client *c, const struct cmd_args *a, struct reply *out);
 /* Rolls back the client's interactive transaction, if it has one, and frees its state. */
 void txn_session_free(struct client *c);
-/* upper limit of the begin-timeout-max setting: one hour */
+/* The highest value, one hour, to which an operator may set begin-timeout-max, the limit on the
+ * duration of a BEGIN transaction. */
 #define TXN_SESSION_TIMEOUT_MS_MAX 3600000
 
 /* ---- snapshot_stream.c ---- */
-/* Continues or times out the pending snapshot_open calls. */
+/* Periodically continues, or times out, the unfinished requests to open a database snapshot for
+ * reading on this node. */
 void snapshot_opens_tick(struct node *n);
-/* Cancels the pending snapshot_open calls at shutdown, without calling their callbacks. */
+/* At shutdown, cancels the unfinished requests to open a database snapshot for reading, without
+ * calling their callbacks. */
 void snapshot_opens_free(struct node *n);
 
 /* ---- txn_coordinator.c ---- */
 /* Starts a cross-group transaction for a client's command or EXEC whose keys are in several groups.
  * The client receives the reply when the transaction ends. `traced` requests TRACE output. */
 void txn_begin(struct client *c, const struct command *cmd, const struct cmd_args *a, bool traced);
-/* Runs a command that this node itself issues, for example for a job, as a cross-group transaction.
- * The transaction locks the command's keys and its internal record (txn_row_key), and needs at
- * least one of these. The request's `done` callback is never called before this function
- * returns. */
+/* Runs a command that this node itself issues, for example for a map-reduce job, as a cross-group
+ * transaction. The transaction locks the command's keys and any internal record that the command
+ * updates (txn_row_key), and must have at least one of these to lock. The completion callback is
+ * never called before this function returns. */
 void txn_run(struct node *n, const struct router_command *c);
 /* Turns a client's request, which was routed to a single group but turned out to need others, into
  * a cross-group transaction. No part of the request may have been executed. */
@@ -79,7 +83,8 @@ void txn_from_request(struct request *r);
 /* Implements SCRIPT KILL for cross-group transactions: aborts those that contain a script and have
  * not started to commit. They change no data. Returns the number aborted. */
 uint32_t txn_kill_scripts(struct node *n);
-/* Returns true if the request waits for contended keys (txn_queue.h) and has not been executed. */
+/* Returns true if the request's transaction has not started yet, because it is queued on this node
+ * behind other transactions that write the same keys (txn_queue.h). */
 bool txn_is_queued(const struct request *r);
 /* Abandons all transactions that this node coordinates, at shutdown. */
 void txn_free_all(struct node *n);
@@ -93,11 +98,12 @@ void txn_gc_free(struct node *n);
 void txn_list(struct node *n, struct reply *out);
 
 /* ---- txn_recover.c ---- */
-/* On a group's leader: releases the locks of transactions whose coordinator has failed or stalled,
- * and starts recovery for those that are prepared or decided. */
+/* Periodic cleanup on a group's leader after transactions whose coordinator has failed or stalled.
+ * Releases their locks, or, if a transaction is already prepared or decided in two-phase commit,
+ * starts the recovery that finishes it. */
 void txn_recover_tick(struct group *g);
-/* Returns true if transaction `o` is prepared in this group and is in doubt: its coordinator has
- * failed, or the transaction began more than 3 s ago. */
+/* Returns true if transaction `o` is prepared (two-phase commit) in this group and may need
+ * recovery, because its coordinator has failed or it began more than 3 s ago. */
 bool txn_is_in_doubt(struct group *g, const struct lock_owner *o);
 /* Returns true if the node that coordinates transaction `id` is unreachable, has been removed, or
  * has restarted since the transaction began. */

@@ -18,11 +18,13 @@
 
 /* A key or internal record that the transaction must lock. */
 struct txn_lock_item {
-    /* points into the request's arguments or the transaction's `token`, unless `owned` */
+    /* The key to lock. Unless `owned` is set, its bytes are borrowed from the request's arguments
+     * or from the transaction's `token` buffer. */
     struct bytes key;
     uint8_t mode; /* enum lock_mode */
     uint32_t part;
-    uint32_t round;   /* the last locking round that requested this lock or a stronger mode */
+    /* the last batch of lock requests that included this lock or a stronger mode */
+    uint32_t round;
     uint32_t used_in; /* number of the last evaluation that accessed this key */
     bool owned;       /* `key` is a private copy, which is freed with the transaction */
 };
@@ -30,36 +32,38 @@ struct txn_lock_item {
 /* The coordinator's state for one group that participates in the transaction. */
 struct txn_participant {
     uint32_t group;
-    /* A position in the group's log. A replica that has applied it has everything that the
-     * transaction read or prepared in this group. */
+    /* An index in this group's replicated log. A replica that has applied the log up to it has
+     * everything that the transaction read or prepared in this group. */
     uint64_t read_position;
     uint64_t token;
-    /* sequence number of the latest request; replies to earlier ones are ignored */
+    /* sequence number of the latest request to this group; replies to earlier ones are ignored */
     uint64_t request_seq;
     uint64_t requested_at; /* time in ns at which the last request was sent to this group */
-    /* The last request that the two-phase commit state machine issued for this group (enum
-     * txn_effect_type). TXN_FX_RETRY resends it. */
+    /* The type of the last request, such as LOCK or PREPARE, that two-phase commit sent to this
+     * group (enum txn_effect_type). It is kept so that the request can be resent. */
     uint8_t last_effect;
     bool commit, resend;
     struct buf items, watches, effects;
-    /* Bytes of the encoded lock list `items` that have been sent so far. A long list is sent in
-     * several LOCK requests. */
+    /* The number of bytes of this group's encoded list of keys to lock that have been sent so far.
+     * A long list is sent in several LOCK requests. */
     size_t items_requested;
-    /* A range of rows [lo, hi) that the next LOCK request should also read; empty if none. */
+    /* A range [lo, hi) of stored key-value records that the group should read and return with its
+     * reply to the next LOCK request; empty if none. */
     struct buf lo, hi;
     bool reverse;
     /* The transaction locks all keys of this group, for a command such as KEYS or SCAN. */
     bool scans;
-    /* if `scans`: one of the group's slots (big-endian), which names the group lock */
+    /* for a lock on all keys of the group: one of its slots (big-endian), which names the lock */
     uint8_t slot[2];
 };
 
 /* State for detecting that a transaction holds locks while one group does not reply. The
  * coordinator then releases the locks and retries (txn_stall.c). */
 struct txn_stall {
-    /* time in ns at which this attempt got its first lock; 0 if it has none */
+    /* time in ns at which this transaction attempt got its first lock; 0 if it has none */
     uint64_t locked_since;
-    /* time in ns of the last liveness probe to the groups that have not replied */
+    /* time in ns of the last liveness probe to the groups that have not replied to the
+     * transaction */
     uint64_t probed_at;
     uint32_t probes;  /* number of liveness probes still waiting for a reply */
     uint32_t count;   /* number of this request's attempts that have stalled */
@@ -69,41 +73,47 @@ struct txn_stall {
     struct buf items; /* the encoded locks that the stalled attempt had requested in `group` */
 };
 
-/* The evaluation of a transaction's current command (txn_eval.c, txn_offload.c). */
+/* The state of executing a transaction's current command on the coordinator, over data fetched from
+ * the group leaders (txn_eval.c, txn_offload.c). */
 struct txn_evaluation {
     uint64_t loop_ns; /* total time in ns that its evaluations have taken on the event loop */
-    /* Number of locked keys that the current evaluation accessed before its first unlocked key. */
+    /* The number of already locked keys that the current run of the transaction's command accessed
+     * before it reached a key that is not locked yet. */
     uint32_t keys_used;
     /* number of locks requested for keys that were discovered at run time */
     uint32_t keys_discovered;
-    /* The current evaluation accessed keys that are not locked yet. The current locking round
-     * requests them. */
+    /* True if the current run of the transaction's command accessed keys that are not locked yet.
+     * The coordinator must lock them and run the command again. */
     bool needs_locks;
     bool discovers_keys; /* the command discovers its keys while it runs, as a script does */
-    /* the command takes too long for the event loop and runs on a worker thread */
+    /* the transaction's command takes too long for the event loop and runs on a worker thread */
     bool long_running;
-    /* An abort was requested while `offload` was set. It is carried out afterwards. */
+    /* True if the transaction was to be aborted while its command was running on a worker thread or
+     * was postponed. The abort is carried out when that run ends. */
     bool abort_pending;
-    /* Not NULL while the evaluation runs on a worker thread or waits for a time slice. */
+    /* The state of a run of the transaction's command that is on a worker thread, or is postponed
+     * until the event loop has time for it; NULL otherwise. */
     struct txn_offload *offload;
-    /* For an interactive transaction: its write set before the current evaluation, so that the
-     * evaluation can be undone. */
+    /* For a transaction opened by BEGIN: a savepoint in its buffered writes, taken before the
+     * current command ran, so that the command's writes can be undone. */
     struct view_mark mark;
-    /* The random generator's state before the evaluation, so that a repeated evaluation accesses
-     * the same keys. */
+    /* The random generator's state before the transaction's command first ran. It is restored when
+     * the command runs again, so that the command accesses the same keys. */
     struct prng random;
 };
 
-/* The copy of a large value between groups that is in progress (txn_copy.c). */
+/* The progress of copying a large value in pieces from one group to another, for COPY or RENAME
+ * (txn_copy.c). */
 struct txn_copy {
     struct buf row, lo, hi, staged;
     uint32_t from, to;
 };
 
-/* The client's side of a transaction that BEGIN opened (txn_interactive.c). */
+/* The state that connects an interactive transaction (opened by BEGIN) to its client
+ * (txn_interactive.c). */
 struct txn_interactive {
-    /* The client's session. NULL once the client has disconnected or has sent COMMIT or
-     * ROLLBACK. */
+    /* The client connection's state for this BEGIN transaction. NULL once the client has
+     * disconnected or has sent COMMIT or ROLLBACK. */
     struct session *session;
     /* the current command is waiting for the client's earlier commands to finish */
     bool command_waiting;
@@ -115,21 +125,24 @@ struct transaction {
     struct list link; /* in the node's list of transactions that it coordinates */
     struct node *node;
     struct timer timer;
-    /* The client's request. NULL once the reply is sent or a retry has taken the request over. */
+    /* The client's request that this transaction attempt executes. NULL once the reply is sent or a
+     * new attempt has taken the request over. */
     struct request *r;
     struct txn_id id;
     uint64_t start, began_at, tried_at, deadline, begin_at, resend_at;
-    /* Time in ns, set when PREPARE is first sent. It extends the deadline, so that a commit that
-     * starts late can still finish. */
+    /* A second deadline in ns, set when two-phase commit first sends PREPARE. The transaction times
+     * out at the later of its two deadlines, so that a commit that starts late can still finish. */
     uint64_t commit_until;
-    /* Earlier attempts; requests to groups that await a reply; and extra rounds of fetching locks
-     * or rows. */
+    /* Three counters of the transaction: its earlier attempts, its requests to groups that await a
+     * reply, and the extra round trips that it made to fetch locks or data. */
     uint32_t tries, in_flight, fetches;
     bool begun, over, retryable, watch_failed, allowed_on_full_disk;
-    /* This attempt retries an EXEC with an idempotency token after a watched key changed. It
-     * replies nil, unless the token shows that the EXEC has already been executed. */
+    /* True if a WATCHed key has changed and this attempt only checks the EXEC's idempotency token
+     * (the client's id for detecting resends). The reply is nil, unless the token shows that the
+     * EXEC has already been executed. */
     bool nil;
-    /* Its entry in the queue for contended keys (txn_queue.h), or NULL if it has none. */
+    /* The transaction's entry in this node's queue of transactions that compete for the same keys
+     * (txn_queue.h), or NULL if it has none. */
     struct queue_entry *queued;
     struct txn machine;
     struct txn_stall stall;
@@ -139,8 +152,8 @@ struct transaction {
     struct map part_of; /* maps a group id to its index in `part`, plus 1 */
     struct txn_lock_item *item;
     uint32_t items, item_capacity;
-    /* Key of the internal record that the transaction also locks, such as the record of its
-     * idempotency token (txn_row_key); empty if there is none. */
+    /* The key of an internal record that the transaction locks in addition to user keys, such as
+     * the record that detects a resent IDEMPOTENT request (txn_row_key); empty if there is none. */
     struct buf token;
     struct remote_rows *rows;
     int64_t now_ms;
@@ -148,7 +161,8 @@ struct transaction {
     bool undeclared_keys; /* a script or a scan accessed keys that the command did not declare */
     struct txn_evaluation eval;
     uint32_t evaluations;
-    /* Maps the hash of a collection to how often a row of it had to be fetched from its leader. */
+    /* Counts, for each collection (such as a set or list, identified by a hash), how often the
+     * transaction lacked part of it and had to fetch that part from the group's leader. */
     struct map missed;
     struct buf reply, error, messages;
     uint32_t expired; /* number of expired keys that the transaction's writes delete */
@@ -158,7 +172,8 @@ struct transaction {
      * arrive one by one. */
     struct view *view; /* the uncommitted writes of its commands; NULL if it is not interactive */
     struct txn_interactive interactive;
-    uint32_t round; /* number of the current locking round; each command starts a new one */
+    /* number of the current batch of lock requests; each command starts a new one */
+    uint32_t round;
 };
 
 /* Returns true for an interactive transaction that is waiting for its client's next command. */
@@ -170,66 +185,79 @@ static inline bool transaction_idle(const struct transaction *t)
 /* Determines the transaction's keys and lock modes from the request's arguments, and assigns the
  * keys to groups by the current cluster map (txn_plan.c). */
 void transaction_plan(struct transaction *t);
-/* Fills t->item with the transaction's keys and lock modes, without assigning them to groups. It is
- * the first step of transaction_plan and may be called before it. */
+/* Lists the keys that the transaction must lock, with their lock modes, in t->item. Does not assign
+ * the keys to groups yet. This is the first step of transaction_plan and may be called before
+ * it. */
 void transaction_plan_keys(struct transaction *t);
 /* For an interactive transaction: adds the keys of its current command to the keys that it
  * locks. */
 void transaction_plan_command(struct transaction *t);
-/* Adds a key that was discovered during evaluation to the current locking round, or raises the
- * key's lock mode. */
+/* Adds a key that the transaction's command accessed without declaring it, as a script may, to the
+ * next batch of lock requests. If the key is already listed, raises its lock mode. */
 void transaction_plan_key(struct transaction *t, struct bytes key, enum lock_mode mode);
-/* Adds a lock on all keys of one group, for a command such as KEYS or SCAN. `page` identifies the
- * batch of keys that the scan needs next, and thereby the group (redis/command/scan_txn.h). */
+/* Adds a lock on all keys of one group to the transaction, for a command such as KEYS or SCAN.
+ * `page` identifies the batch of keys that the scan needs next, and thereby the group
+ * (redis/command/scan_txn.h). */
 void transaction_plan_scan(struct transaction *t, struct bytes page);
-/* Returns the index of the group in the transaction's participants (t->part). Adds the group,
- * without any keys, if it is not a participant yet. */
+/* Returns the index of the group in the transaction's array of participating groups. Adds the
+ * group, without any keys, if it does not participate yet. */
 uint32_t transaction_plan_group(struct transaction *t, uint32_t group);
-/* Adds a lock on the record of the idempotency token that the client sent with COMMIT. */
+/* For `IDEMPOTENT token COMMIT`: makes the transaction also lock the stored record of that token,
+ * which detects a resent COMMIT. */
 void transaction_plan_token(struct transaction *t);
-/* Encodes the locks that the current locking round needs from participant `part` into that
- * participant's `items` buffer. */
+/* Builds the key list for the next LOCK request to the participating group with index `part`. The
+ * list has the locks that the transaction newly needs there, and is stored in that participant's
+ * `items` buffer. */
 void transaction_put_items(struct transaction *t, uint32_t part);
-/* Encodes all of the transaction's locks, from every round, into the `items` buffers of their
- * participants. */
+/* Builds, for each participating group, the encoded list of all of the transaction's locks in that
+ * group, including those requested earlier. Each list is stored in the participant's `items`
+ * buffer. */
 void transaction_put_all_items(struct transaction *t);
-/* Returns the index of the group in t->part, or t->parts if the group is not a participant. */
+/* Returns the index of the group in the transaction's array of participating groups, or the length
+ * of that array if the group does not participate. */
 uint32_t transaction_part_of(const struct transaction *t, uint32_t group);
 /* Returns the transaction's lock entry for a user key, or NULL if it has none. */
 struct txn_lock_item *transaction_item_of(const struct transaction *t, struct bytes key);
 
-/* Evaluates the transaction's command over the rows fetched from the leaders (txn_eval.c).
- * Depending on the result, it then fetches missing locks or rows, starts the commit, or replies. */
+/* Runs the transaction's command on the coordinator, over the data fetched from the group leaders
+ * (txn_eval.c). Depending on the result, it then fetches missing locks or data, starts the commit,
+ * or replies to the client. */
 void transaction_evaluate(struct transaction *t);
-/* Requests the locks of the current locking round from all their groups in parallel. A group that
- * was last contacted before `confirm_before` (a time in ns; 0 disables this) also gets a request,
- * to confirm that its locks are still held. Returns false if no request was sent. */
+/* Requests the locks that the transaction newly needs from all their groups in parallel. A group
+ * that was last contacted before `confirm_before` (a time in ns; 0 disables this) also gets a
+ * request, to confirm that its locks are still held. Returns false if no request was sent. */
 bool transaction_lock_round(struct transaction *t, uint64_t confirm_before);
-/* Creates t->view, which buffers the writes of an interactive transaction until COMMIT. */
+/* Creates the private buffer (t->view) that holds the writes of a BEGIN transaction until
+ * COMMIT. */
 void transaction_open_view(struct transaction *t);
-/* The three steps of evaluating a transaction on a worker thread. transaction_prepare_view sets up
- * `v` on the event loop, transaction_run executes the command on the worker, and
- * transaction_offload_done handles the result on the event loop. `v` is t->view for an interactive
- * transaction, and a new view otherwise. */
+/* The three steps of running a transaction's command on a worker thread. transaction_prepare_view
+ * sets up the view `v` (the command's private buffer of reads and writes) on the event loop.
+ * transaction_run executes the command on the worker. transaction_offload_done handles the result
+ * on the event loop. A transaction opened by BEGIN passes its own view, t->view; any other passes a
+ * new one. */
 void transaction_prepare_view(struct transaction *t, struct view *v);
 void transaction_run(struct transaction *t, struct view *v);
 void transaction_offload_done(struct transaction *t, struct view *v);
 
 /* ---- txn_offload.c ---- */
-/* Postpones the transaction's evaluation to a later time slice of the event loop. */
+/* Postpones running the transaction's command until the event loop has time for it, so that other
+ * clients are not delayed. */
 void transaction_yield(struct transaction *t);
 /* Starts the evaluation of a long-running transaction on a worker thread. */
 void transaction_offload(struct transaction *t);
-/* Frees the state of an offloaded or postponed evaluation, when the node shuts down. */
+/* At shutdown, frees the state of a transaction's command that was handed to a worker thread or
+ * postponed. */
 void transaction_offload_free(struct transaction *t);
 
 /* ---- txn_coordinator.c ---- */
-/* Creates an attempt with a new transaction id. `r` is its request, or NULL for BEGIN. */
+/* Creates the coordinator's state for one attempt at a transaction, with a new transaction id. `r`
+ * is the request to execute, or NULL for a transaction opened by BEGIN. */
 struct transaction *transaction_new(struct node *n, struct request *r);
 /* Frees the transaction if it has ended and no request to a group is still in flight. */
 void transaction_free_if_over(struct transaction *t);
-/* Passes an event (enum txn_event_type) about participant `part` to the two-phase commit state
- * machine, and carries out the resulting effects. */
+/* Passes an event (enum txn_event_type) about the participating group with index `part` to the
+ * two-phase commit state machine. Then carries out the actions that the state machine returns, such
+ * as sending requests. */
 void transaction_event(struct transaction *t, uint8_t event, uint32_t part);
 /* Aborts a transaction that cannot be executed and releases its locks. transaction_reject sends the
  * client the error that is already in t->reply, and transaction_reject_with sends `error`.
@@ -238,12 +266,15 @@ void transaction_event(struct transaction *t, uint8_t event, uint32_t part);
 void transaction_reject(struct transaction *t);
 void transaction_reject_with(struct transaction *t, const char *error);
 void transaction_retry(struct transaction *t);
-/* Sends t->reply to the client as the reply to the current command, and detaches the request. */
+/* Sends the transaction's buffered reply (t->reply) to the client, and detaches the finished
+ * request from the transaction. */
 void transaction_reply(struct transaction *t);
 
-/* Sends participant `part` a LOCK request without new keys, bypassing the state machine. The
- * request confirms the existing locks and reads the rows [lo, hi) if that range is not empty.
- * `done` receives `t` as its context and must decrement t->in_flight. */
+/* Reads more data for a transaction from the participating group with index `part`, outside the
+ * two-phase commit state machine. Sends a LOCK request without new keys, which confirms the
+ * existing locks and returns the stored records in [lo, hi) if that range is not empty. `done`
+ * receives `t` as its context and must decrement t->in_flight, the count of outstanding
+ * requests. */
 void transaction_read(struct transaction *t, uint32_t part, struct bytes lo, struct bytes hi,
                       router_done_fn *done);
 /* Ensures that the transaction's timer fires no later than node time `at`, in ns. */
@@ -259,33 +290,38 @@ static inline bool transaction_must_wait(const struct transaction *t)
     return t->r->client && request_must_wait_in_pipeline(t->r->client, t->r);
 }
 
-/* Copies a large value to another slot in pieces, for COPY or RENAME, and then evaluates the
- * transaction again (txn_copy.c). `row` is the key, reported missing by the evaluation, that
- * describes the copy (redis/internal/staged_copy.h). */
+/* Copies a large value to another hash slot in pieces, for COPY or RENAME, and then runs the
+ * transaction's command again (txn_copy.c). `row` is an internal key, produced by the command's
+ * previous run, that describes the needed copy (redis/internal/staged_copy.h). */
 void transaction_copy(struct transaction *t, struct bytes row);
 
 /* ---- txn_stall.c: releases the locks of a transaction that waits too long for one group ---- */
-/* Records that a request is being sent to participant `part`, and arms the stall timeout. */
+/* Records that the transaction is sending a request to the participating group with index `part`,
+ * and starts the timeout that detects a group that does not reply. */
 void transaction_stall_on_request(struct transaction *t, uint32_t part);
-/* Records that a group has granted a LOCK request. The stall timeout applies from the first
- * grant. */
+/* Records that a group has granted locks to the transaction. From the first grant on, the
+ * transaction may block others, so its wait for the remaining groups is limited by a timeout. */
 void transaction_stall_on_grant(struct transaction *t);
 /* Checks whether a group has left a request without a reply for too long while the transaction
  * holds locks. If so, aborts the attempt, or probes the group if the transaction is interactive.
  * Sets the transaction's timer for the next check. */
 void transaction_stall_tick(struct transaction *t);
-/* Passes the stall count and the stalled group from attempt `t` to its retry `next`. */
+/* When transaction attempt `t` is retried as `next`, passes on how many attempts timed out waiting
+ * for a group, and which group that was. */
 void transaction_stall_carry_over(struct transaction *t, struct transaction *next);
-/* If the previous attempt stalled on a group, or a participant's leader is unreachable, starts this
- * attempt by locking only that group and returns true. Otherwise returns false, and the caller
- * locks all groups at once. Call it after transaction_plan. */
+/* Avoids holding locks in healthy groups while waiting for an unresponsive one. If the
+ * transaction's previous attempt timed out on a group, or a group's leader is unreachable, requests
+ * only that group's locks and returns true. Otherwise returns false, and the caller locks all
+ * groups at once. Call it after transaction_plan. */
 bool transaction_lock_stalled_first(struct transaction *t);
-/* After transaction_lock_stalled_first has obtained the first group's locks, requests the locks of
- * all other groups. Returns false if there is nothing left to lock. */
+/* For a transaction that first locked only a previously unresponsive group: requests the locks of
+ * all other groups, now that the first has granted its locks. Returns false if there is nothing
+ * left to lock. */
 bool transaction_lock_others(struct transaction *t);
 
-/* Schedules the deletion of a finished transaction's decision record in its primary group.
- * Deletions are sent in batches (txn_gc.c). */
+/* Schedules the deletion of the record that stores a finished transaction's commit or abort
+ * decision. `group` is the group that holds the record. Deletions are sent in batches
+ * (txn_gc.c). */
 void txn_gc_schedule(struct node *n, uint32_t group, struct txn_id id);
 
 /* Returns the client that owns the interactive transaction (txn_interactive.c). */
@@ -305,27 +341,33 @@ bool txn_get_name(struct bytes name, struct txn_id *id);
 /* Returns the transaction's phase as a static string, for TXN LIST and TXN STATUS. */
 const char *txn_phase_name(const struct transaction *t);
 
-/* Starts recording the transaction's steps for TRACE (txn_trace.c). The other txn_trace functions
- * may be called only if t->trace is set. */
+/* Starts recording the transaction's steps for the TRACE command, which reports them to the client
+ * (txn_trace.c). The other txn_trace functions may be called only for a transaction whose recording
+ * has been started (t->trace is set). */
 void txn_trace_begin(struct transaction *t);
-/* Shares the trace of attempt `t` with its retry `next`. */
+/* When transaction attempt `t` is retried as `next`, makes both record into the same TRACE
+ * report. */
 void txn_trace_retry(const struct transaction *t, struct transaction *next);
-/* Releases this attempt's reference to the trace. The last release sends the pending reply. */
+/* Releases a transaction attempt's reference to its TRACE report. When the last attempt does so,
+ * the client receives its delayed reply together with the report. */
 void txn_trace_end(struct transaction *t);
-/* Sends the traced reply to the client if it has been delayed for 2 s, even if some steps are
- * unfinished. Otherwise sets the transaction's timer. */
+/* The reply to a transaction under TRACE is delayed until all its steps are recorded. This function
+ * sends the reply anyway once it has waited for 2 s, and otherwise sets the transaction's timer to
+ * check again. */
 void txn_trace_tick(struct transaction *t);
-/* Detaches the client's request from the trace at shutdown, so that no reply is sent. */
+/* At shutdown, detaches the client's request from the transaction's TRACE report, so that no reply
+ * is sent. */
 void txn_trace_drop(struct transaction *t);
-/* Records in the trace that the internal command `name`, such as "synod|lock", is sent to
- * participant `part`. Returns the step number for txn_trace_response, or 0 if the trace is full. */
+/* Records in the transaction's TRACE report that the internal command `name`, such as "synod|lock",
+ * is sent to the participating group with index `part`. Returns the step number to pass to
+ * txn_trace_response, or 0 if the report is full. */
 uint32_t txn_trace_request(struct transaction *t, uint32_t part, const char *name);
 void txn_trace_response(struct transaction *t, uint32_t step, uint32_t part,
                         struct parsed_reply result, struct bytes report);
 void txn_trace_eval_begin(struct transaction *t);
 void txn_trace_eval_end(struct transaction *t, const char *outcome);
-/* Records that the reply to `r` is ready. The reply is sent together with the trace once all
- * participants have finished, or after 2 s. */
+/* For a transaction under TRACE: records that the reply to request `r` is ready. The reply is sent
+ * together with the report once all participating groups have finished, or after 2 s. */
 void txn_trace_client_reply(struct transaction *t, struct request *r);
 
 #endif

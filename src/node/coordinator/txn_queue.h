@@ -23,31 +23,37 @@ struct transaction;
 
 enum txn_admission {
     TXN_ADMIT_START,
-    /* The transaction stays queued. Its timer fires when the decision may have changed. */
+    /* The transaction must keep waiting for a key that another transaction is using. Its timer
+     * fires when it should check again whether it may start. */
     TXN_ADMIT_WAIT,
-    /* The remaining values reject the transaction, which has not been executed. */
+    /* The following results reject a queued transaction without executing it. */
     TXN_ADMIT_OVERLOAD, /* the key's queue is too long to finish before the deadline */
-    /* The deadline passed while the transactions ahead of it were still waiting for their locks. */
+    /* The transaction is rejected because its deadline passed while the transactions ahead of it in
+     * the queue were still waiting for their locks. */
     TXN_ADMIT_LOCKED,
     TXN_ADMIT_NO_LEADER, /* one of its keys is in a group without a reachable leader */
 };
 
-/* Decides whether a transaction attempt may start, must wait for a contended key, or is rejected.
- * The first call enters the queue with the declared keys. Blocking commands and the node's own
- * transactions always start. */
+/* Decides whether a transaction attempt may start, must wait behind other transactions of this node
+ * that write the same keys, or is rejected. The first call registers the keys in the command's
+ * arguments with the queue. Blocking commands and the node's own internal transactions always
+ * start. */
 enum txn_admission txn_queue_admit(struct transaction *t);
 
-/* Registers the undeclared keys that a running transaction is about to lock. Returns true if one of
- * them is contended and the transaction now waits for it; the caller must then abort this attempt
- * and start another. */
+/* Registers with the queue the keys that a running transaction is about to lock but did not
+ * declare, such as keys that a script computed. Returns true if the transaction must now wait
+ * behind another one for such a key; the caller must then abort this attempt and start a new
+ * one. */
 bool txn_queue_defer(struct transaction *t);
 
-/* Call whenever the timer of a running transaction fires. If the transaction has waited long for
- * the locks of some group, its keys there are marked as blocked, and it passes its other keys on to
- * the transactions that are queued for them. */
+/* Prevents one slow group from delaying queued transactions that do not need it. If a running
+ * transaction has waited long for some group's locks, the transactions queued behind it for its
+ * keys in other groups may start. Transactions that need its keys in the slow group then queue only
+ * for those keys. Call it whenever the timer of a running transaction fires. */
 void txn_queue_check_blocked(struct transaction *t);
 
-/* Moves the queue position and the owned keys from attempt `from` to its retry `to`. */
+/* When transaction attempt `from` is retried as `to`, hands over its place in the queue and the
+ * keys that are reserved for it, so that the retry does not lose its turn. */
 void txn_queue_move(struct transaction *from, struct transaction *to);
 
 /* Removes a transaction that needs no more locks, or has ended, from the queue. The transactions

@@ -38,11 +38,12 @@ static inline int64_t clock_local(const struct clock *c, int64_t boot_ms)
 {
     return boot_ms + c->offset_ms;
 }
-/* Returns by how many ms the local clock is ahead (positive) or behind (negative) of the allowed
- * range around the cluster's median; 0 if it is within the range. */
+/* Returns by how many ms the local clock is ahead of (positive) or behind (negative) the allowed
+ * range around the median of all nodes' clocks; 0 if it is within the range. */
 int64_t clock_correction_ms(const struct clock *c);
-/* Recomputes the median from the offsets of the other nodes' uncorrected clocks. Sorts `offset_ms`
- * in place; the array must have space for count + 1 elements. */
+/* Recomputes the median of all nodes' clocks, which limits how wrong this node's time can be.
+ * `offset_ms` has the other nodes' clocks, each as its wall-clock time minus this machine's time
+ * since boot. The array is sorted in place and must have space for count + 1 elements. */
 void clock_update_median(struct clock *c, int64_t *offset_ms, uint32_t count);
 
 #endif

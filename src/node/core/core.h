@@ -20,7 +20,8 @@
 
 #define MS   1000000ull /* one millisecond in ns */
 #define TICK (10 * MS)  /* resolution of node and group timers */
-/* Writes stall when all memtables together exceed this multiple of memtable_bytes. */
+/* Writes stall when all memtables (in-memory write buffers) together exceed this multiple of their
+ * configured size limit. */
 #define MEMTABLE_STALL_FACTOR 8
 
 #define INVALIDATE_ALL UINT64_MAX
@@ -34,7 +35,8 @@ struct node {
     struct node_listeners listeners;
     struct node_lifecycle lifecycle;
 
-    /* Services for all modules. */
+    /* The fields below are services that all of the node's modules share: time, timers, random
+     * numbers, memory accounting and statistics. */
     uint64_t now;    /* monotonic ns at the start of this iteration or handler */
     int64_t wall_ms; /* Unix time in ms according to `clock` */
     struct clock clock;
@@ -49,7 +51,8 @@ struct node {
     struct group_log group_log;
     struct trace trace;
 
-    /* Groups and their storage. */
+    /* The fields below hold the replication groups (one for each range of hash slots) and their
+     * storage. */
     struct group **group; /* indexed by id; no NULL below group_count */
     uint32_t group_count, group_capacity;
     uint32_t *slot_group;  /* slot -> group id */
@@ -60,7 +63,8 @@ struct node {
     struct replicas_state replicas;
     struct storage_state storage;
 
-    /* The cluster. */
+    /* The fields below hold this node's knowledge of the cluster: its settings, the other nodes and
+     * the connections to them. */
     struct ring_settings ring;                      /* settings row of the local cluster map */
     struct ring_node ring_node[RING_NODES_MAX + 1]; /* node rows, by id */
     struct peer *peers[NODE_NODES_MAX + 1]; /* by id; NULL for this node and for unknown ids */
@@ -69,7 +73,8 @@ struct node {
     struct transport_state transport;
     struct cluster_state cluster;
 
-    /* Commands and clients. */
+    /* The fields below hold the state of client connections and of commands, transactions and jobs
+     * in progress. */
     struct router_state router;
     struct coordinator_state coordinator;
     struct jobs
@@ -85,29 +90,29 @@ struct node {
 };
 
 /* ---- time (monotonic, in ns) ---- */
-/* Rounds `at` up to the next future multiple of TICK, so that timers with nearby deadlines wake the
- * node only once. */
+/* Rounds a deadline up to the next future multiple of the timer resolution (10 ms), so that timers
+ * with nearby deadlines wake the node only once. */
 static inline uint64_t node_round_to_tick(const struct node *n, uint64_t at)
 {
     if (at <= n->now) at = n->now + 1;
     return at > UINT64_MAX - TICK ? UINT64_MAX
                                   : at + (TICK - (at - n->lifecycle.started_at) % TICK) % TICK;
 }
-/* Schedules the node's periodic work (node_on_timer) for time `at`, unless it is scheduled earlier.
- * That work also runs within one TICK of any event. */
+/* Schedules the node's periodic work for time `at`, unless it is already scheduled earlier. That
+ * work also runs within 10 ms of any event. */
 static inline void node_schedule_tick(struct node *n, uint64_t at)
 {
     timer_set(&n->timers, &n->loop.tick_timer, node_round_to_tick(n, at));
 }
-/* Returns true if time `at` has been reached. Otherwise schedules a node tick for that time, so
- * that the caller is certain to run again. */
+/* Returns true if time `at` has been reached. Otherwise schedules the node's periodic work for that
+ * time, so that the caller is certain to run again. */
 static inline bool node_due(struct node *n, uint64_t at)
 {
     if (n->now < at) node_schedule_tick(n, at);
     return n->now >= at;
 }
-/* node_due for periodic work. *at is the next due time; when that is reached, the function advances
- * it by one period and returns true. */
+/* Returns true once per `period`, for recurring work. *at holds the next due time, and advances by
+ * one period when it is reached. Also sets the node's timer for the next due time. */
 static inline bool node_every(struct node *n, uint64_t *at, uint64_t period)
 {
     bool due = n->now >= *at;
@@ -117,7 +122,8 @@ static inline bool node_every(struct node *n, uint64_t *at, uint64_t period)
 }
 
 /* ---- notifications to the modules that own parts of the node ---- */
-/* Makes the transport send STATE frames to the peers without waiting for their period. */
+/* Makes this node send its periodic status report (the STATE message) to the other nodes now,
+ * instead of at the next interval. */
 static inline void node_send_state_now(struct node *n)
 {
     n->transport.state_at = 0;
@@ -139,18 +145,20 @@ static inline void node_recheck_availability(struct node *n)
 }
 
 /* ---- core.c ---- */
-/* Returns the highest cluster version that this node offers to its peers. With
- * --hold-cluster-version that is the present cluster version, which prevents an upgrade of the
- * version. */
+/* Returns the highest cluster version (the level of wire and disk formats) that this node offers to
+ * other nodes. With --hold-cluster-version it offers only the version now in use, so that the
+ * cluster does not upgrade its formats. */
 static inline uint8_t node_cluster_version_max(const struct node *n)
 {
     return n->config.hold_cluster_version ? n->ring.cluster_version : CLUSTER_VERSION;
 }
-/* Returns the highest cluster version that all nodes support. If `strict` is set, a disconnected
- * node counts as version 0. Otherwise only versions that nodes have announced count. */
+/* Returns the highest cluster version (the level of wire and disk formats) that all nodes support.
+ * If `strict` is set, a disconnected node counts as version 0. Otherwise only versions that nodes
+ * have announced count. */
 uint8_t node_cluster_version_common(const struct node *n, bool strict);
-/* Returns the cluster version whose features may be used. Before the first cluster map exists, this
- * is the highest version common to the nodes seen so far. */
+/* Returns the cluster version, which determines the wire and disk format features that may be used.
+ * While a new cluster is still forming, this is the highest version common to the nodes seen so
+ * far. */
 static inline uint8_t node_cluster_version(const struct node *n)
 {
     return n->ring.epoch ? n->ring.cluster_version : node_cluster_version_common(n, false);
@@ -160,16 +168,16 @@ static inline uint8_t node_databases(const struct node *n)
     if (node_cluster_version(n) < DATABASE_CLUSTER_VERSION) return 1;
     return n->config.databases ? n->config.databases : DATABASE_COUNT;
 }
-/* Bytes of working memory for one command. It is the quarter of the budget that is reserved for
- * running work, but at least enough to compute the largest reply. */
+/* The working memory that one command may use, in bytes: a quarter of the node's memory limit, but
+ * at least this minimum, which is enough to compute the largest reply. */
 #define NODE_WORKING_MEMORY_MIN (128u << 20)
 static inline size_t node_working_memory(const struct node *n)
 {
     uint64_t share = n->config.budget_bytes / 4;
     return share > NODE_WORKING_MEMORY_MIN ? (size_t)share : NODE_WORKING_MEMORY_MIN;
 }
-/* Fills a command's view (its execution context) with the cluster settings and the ACL user that
- * `user_id` names (users_request_id). */
+/* Prepares a command's execution context (its view): fills in the cluster settings and the ACL user
+ * whose id is `user_id`. */
 static inline void node_prepare_view(const struct node *n, uint32_t user_id, struct view *v)
 {
     v->user = users_by_request_id(n->access.users, user_id);
@@ -184,13 +192,15 @@ static inline void node_prepare_view(const struct node *n, uint32_t user_id, str
 }
 void node_log(struct node *n, enum log_level level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* Marks the node dead and calls node_config.callbacks.fatal with the formatted reason. Only the
- * first call has an effect. The function returns in the simulator. */
+/* Stops the node after an unrecoverable error: marks it as dead and passes the formatted reason to
+ * the program's fatal error callback. Only the first call has an effect. The function returns only
+ * in the simulator. */
 void node_fatal(struct node *n, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* Like node_fatal, but calls node_config.callbacks.restart, because a restart needs no operator
- * action. */
+/* Stops the node after an error that a restart fixes without an operator, and passes the formatted
+ * reason to the program's restart callback. */
 void node_restart(struct node *n, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* Call first in every I/O handler: refreshes the node's clocks and selects its trace buffer. */
+/* Refreshes the node's cached time and selects the buffer that records this node's debug events.
+ * Every I/O handler calls it first. */
 void node_begin_event(struct node *n);
 /* Returns true for this node, and for a connected peer from which a message arrived within the
  * election timeout. */
@@ -204,10 +214,11 @@ static inline bool node_is_member(const struct node *n, uint16_t id)
 {
     return n->ring_node[id].id && n->ring_node[id].state != RING_NODE_REMOVED;
 }
-/* Returns false if the peer reports a slow WAL, a partition, a full disk or a shutdown. */
+/* Returns true if another node is fit to become a group's leader. It is unfit while it reports slow
+ * WAL writes, a network partition, a full disk or a shutdown. */
 bool peer_accepts_leadership(const struct node *n, uint16_t other);
-/* Returns the ms since the first attempt of the transaction whose age (see txn_clock) is
- * `start`. */
+/* Returns the ms since a transaction was first attempted. `start` is the timestamp that the
+ * transaction received then (see txn_clock). */
 int64_t txn_age_ms(const struct node *n, uint64_t start);
 /* Returns the client address of node `id`. The string belongs to the node. */
 const char *node_client_address(const struct node *n, uint16_t id);

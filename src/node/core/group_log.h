@@ -30,7 +30,9 @@ struct group_log {
     uint32_t led_by[NODE_NODES_MAX + 1]; /* by node id: summarized GROUP_EVENT_NEW_LEADER events */
 };
 
-/* Logs "group ID: " and the formatted text. Returns false if the event is only summarized. */
+/* Writes a line about one replication group to the server log: "group ID: " and the formatted text.
+ * Returns false if too many similar events occurred in this second, so that this one is only
+ * counted in a summary line. */
 bool group_log(struct node *n, uint32_t group, enum group_event event, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
 void group_log_tick(struct node *n);  /* writes the summaries once the window has ended */

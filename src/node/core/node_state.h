@@ -26,7 +26,7 @@ struct health { /* of the WAL device, network, disk space and clock (health.c) *
 
 struct availability { /* cluster/availability.c; times are node times in ns */
     bool changed; /* a peer's reports or reachability changed since the last scan of the groups */
-    uint64_t leader_epoch, scanned_at; /* at that scan */
+    uint64_t leader_epoch, scanned_at; /* both as of the last scan of the groups */
     uint64_t scan_at;                  /* the next scan, if nothing changes; UINT64_MAX: none */
     uint64_t ticked_at;                /* the last tick while the node was active; 0: none */
     uint64_t remind_at; /* next warning about peers that never connected; UINT64_MAX: none */
@@ -81,7 +81,7 @@ struct append_mark { /* maps a WAL sequence number to a group's Paxos sequence n
 
 struct txn_queue {     /* transactions that wait for contended keys (coordinator/txn_queue.h) */
     struct map keys;   /* hash of a contended key -> its FIFO */
-    uint32_t waiting;  /* in all FIFOs */
+    uint32_t waiting;  /* transactions in all FIFOs */
     uint64_t arrivals; /* transactions that ever waited */
 };
 
@@ -92,20 +92,23 @@ struct time_slice {  /* the time allowance of the current phase of an iteration 
 };
 
 struct memory_budget { /* memory use, and offloaded work that waits for memory (memory_budget.c) */
-    /* Resident bytes and mem_allocated_total() at the last refresh; time of the next refresh. */
+    /* The process's resident bytes and its total allocated bytes at the last memory measurement,
+     * and the time of the next measurement. */
     uint64_t resident_bytes, allocated_bytes, at;
-    /* Queued budget_work items, by thread pool; items that hold key locks are queued separately. */
+    /* Background tasks that wait for their turn to build a large reply, in one queue per thread
+     * pool. Tasks that hold key locks have a separate queue. */
     struct list waiting[2], waiting_with_locks;
     bool prefer_lock_holders;
     uint32_t running[2];
 };
 
-/* Invalidations for client-side caching. replica/key_watchers.c collects the keys, and
- * frontend/pubsub_bus.c sends them. */
+/* Invalidation messages for Redis client-side caching (CLIENT TRACKING). replica/key_watchers.c
+ * collects the written keys, and frontend/pubsub_bus.c sends them. */
 struct cache_invalidation {
     bool enabled; /* some node has a tracking client */
-    /* Keys written here in this iteration. Each item is a writer id (8 bytes) and a key (blob), or
-     * INVALIDATE_ALL (8 bytes). */
+    /* The keys written on this node in this event loop iteration, which clients must drop from
+     * their caches. Each item is the writing client's id (8 bytes) and a length-prefixed key, or
+     * the marker INVALIDATE_ALL (8 bytes). */
     struct buf keys;
     uint64_t acked_round; /* all tracking clients' nodes have acknowledged this pubsub.round */
 };
@@ -121,35 +124,40 @@ struct node_stats {
     uint64_t expiry_prefetches;
     uint64_t denied[DENIED_AUTH + 1];
     uint64_t slow_clients_closed; /* clients disconnected because they read no replies */
-    /* cross-group transactions coordinated here */
+    /* Counts of the committed, retried and aborted multi-group transactions that this node has
+     * coordinated. */
     uint64_t txn_committed, txn_retried, txn_aborted;
     uint64_t lock_conflicts; /* attempts, in groups led here, that found a key locked */
     uint64_t txn_stalled; /* attempts that released their locks early (coordinator/txn_stall.c) */
     uint64_t txn_readers_aborted; /* in groups led here (replica/lock_order.c) */
-    /* Requests that were not executed, by cause (router/timeout.c, coordinator/txn_queue.h). */
+    /* Counts of the commands that were rejected without being executed, by cause: overload, a
+     * locked key, no leader, or a timeout. */
     uint64_t refused_overload, refused_locked, refused_no_leader, refused_timeout;
-    /* coordinated here; aborts count attempts */
+    /* Counts of the cluster-wide database snapshots that this node has created, and of its attempts
+     * that were aborted. */
     uint64_t db_snapshots_created, db_snapshots_aborted;
-    /* how long groups led here were frozen for database snapshots */
+    /* The latest and the longest time, in ns, for which a group led by this node delayed its
+     * replies while a database snapshot was created. */
     uint64_t freeze_last_ns, freeze_max_ns;
 };
 
-/* The last observed liveness of another node. A change of it is the only event that wakes quiescent
- * (idle) groups. */
+/* The last observed connection and heartbeat status of another node. Idle replication groups run no
+ * timers, so a change of this status wakes them, for example to elect a new leader. */
 struct peer_liveness {
     bool silent, connected, supports;
     uint64_t mark;
 };
 
-/* This node's cache of the Lua function libraries that the meta group (group 0) stores
- * (script.c). */
+/* This node's cache of the Lua function libraries (FUNCTION LOAD). Replication group 0 stores the
+ * authoritative copy (script.c). */
 struct scripts {
     struct script_engine *engine;
     struct buf rows;          /* all libraries, as blobs */
     struct script_name *name; /* their functions, sorted; the names point into `rows` */
     uint32_t names;
     uint64_t version;
-    /* when the last successful and the last failed fetch were sent; 0: never */
+    /* The send times of the last successful and the last failed request to fetch the cluster's Lua
+     * function libraries; 0: never. */
     uint64_t requested_at, failed_at;
     uint64_t changed_at;        /* when a client of this node last changed a library, or may have */
     uint64_t pending_since;     /* when the fetch in flight was sent; 0: none */
@@ -179,8 +187,9 @@ struct command_stats {            /* since startup or CONFIG RESETSTAT (command_
         uint64_t count;
     } error[COMMAND_STATS_ERRORS_MAX];
     uint64_t errors;
-    /* Latency histograms for groups led here (replica/hot_keys.c): a request's wait before
-     * evaluation, the evaluation, and an entry's time from proposal until it is chosen. */
+    /* Latency histograms for the groups that this node leads: a command's wait before it runs, its
+     * execution, and a log entry's time from proposal until it is committed
+     * (replica/hot_keys.c). */
     struct latency_histogram queue, evaluate, replicate;
     struct hot_key {
         uint64_t hash, weight;

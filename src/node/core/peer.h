@@ -28,13 +28,15 @@ struct peer {
     struct io_conn *out;   /* dialled by this node; carries this node's messages */
     struct peer_auth auth; /* authentication state of `out` */
     bool out_ready;        /* the peer's HELLO arrived on `out`, at up_since */
-    /* a HELLO arrived on that connection and is not yet recorded on disk */
+    /* True if the peer's handshake message (HELLO) has arrived on the outgoing or the incoming
+     * connection, respectively, but this node has not yet saved the peer's identity to disk. */
     bool out_hello_pending, in_hello_pending;
     uint64_t up_since, last_received_at;
     uint64_t state_sent_at;     /* when this node last sent it a STATE frame */
     uint64_t full_state_at;     /* when it last sent a STATE frame that lists all its replicas */
     uint64_t heartbeat_sent_at; /* send time of its latest heartbeat, by its own clock */
-    /* by the local clock: its latest STATE frame was built no earlier than this */
+    /* A local time that is no later than the moment at which the peer built its latest status
+     * report. It bounds how stale this node's follower replicas can be. */
     uint64_t state_valid_at;
     struct io_conn *in; /* dialled by the peer; set after its HELLO */
     uint64_t dial_at, backoff;
@@ -57,32 +59,37 @@ struct peer {
     struct buf commands;   /* encoded commands for the next COMMAND frame on `out` */
     struct buf replies;    /* encoded replies for the next REPLY frame on `in` */
     struct buf out_frames, in_frames; /* frames to send at the end of this loop iteration */
-    /* Size of out_frames while it contains only low-priority frames, which may wait. */
+    /* The size of the send buffer for this peer while it contains only low-priority messages, which
+     * need not be sent at once. */
     size_t lazy_bytes;
     uint64_t lazy_deadline;                 /* when those frames must be sent */
     struct chunker out_chunker, in_chunker; /* large frames on each connection */
 };
 
 /* ---- peer.c ---- */
-/* Copies a complete frame into the send buffer for node `to`. Drops it if peer_out returns NULL. */
+/* Copies a complete message frame into the send buffer for node `to`. Drops it if that node is
+ * disconnected or too much data is already queued for it. */
 void peer_send(struct node *n, uint16_t to, struct bytes frame);
 /* Queues a Paxos message for node `to`. Large entry values are referenced instead of copied. The
  * message is dropped if the peer is disconnected or its backlog is too long. */
 void peer_put_paxos(struct node *n, uint16_t to, uint32_t group, const struct paxos_message *m);
-/* Like peer_put_paxos, for a small message that is not urgent. It is sent with the next other
- * frame, or within one TICK, which saves a system call here and a wake-up on the peer. */
+/* Queues a small consensus (Paxos) message that is not urgent for node `to`. It is sent with the
+ * next other message, or within 10 ms, which saves a system call here and a wake-up on the peer. */
 void peer_put_paxos_lazy(struct node *n, uint16_t to, uint32_t group,
                          const struct paxos_message *m);
-/* Returns true if a large frame for the group's replica on node `to` is still queued. */
+/* Returns true if a large message for this replication group's replica on node `to` is still
+ * waiting to be sent. */
 bool peer_sending(const struct node *n, uint16_t to, uint32_t group);
-/* Like peer_out, for frames that may be large. Also returns NULL if too many bytes of large frames
- * are queued. */
+/* Returns the send buffer for node `to`, for appending a message that may be large. Returns NULL if
+ * that node is disconnected or too much data, including other large messages, is already queued for
+ * it. */
 struct buf *peer_out_large(struct node *n, uint16_t to);
 /* Returns the buffer to which frames for node `to` are appended, or NULL if the peer is
  * disconnected or its backlog is too long. */
 struct buf *peer_out(struct node *n, uint16_t to);
-/* Add a forwarded command, or a reply to one, to the batch of this loop iteration. peer_put_command
- * requires that peer_out returns a buffer; peer_put_reply requires the connection `in`. */
+/* These functions queue a forwarded command, or the reply to one, for sending to the peer at the
+ * end of this event loop iteration. A command requires a usable outgoing connection (peer_out
+ * returns a buffer); a reply requires the incoming connection. */
 void peer_put_command(struct peer *p, const struct wire_command *c);
 void peer_put_reply(struct peer *p, const struct wire_reply *r);
 void peers_flush(struct node *n); /* sends the buffered frames; ends each loop iteration */

@@ -23,7 +23,8 @@
 /* The result of fetching the script code or decoding the RESTORE payload that a command needs. */
 enum resolve_result {
     RESOLVE_READY,
-    /* The client is stalled. The command stays in the input buffer and is parsed again later. */
+    /* The client must wait while script code is fetched or a RESTORE payload is decoded. Its
+     * command stays in the input buffer and is parsed again later. */
     RESOLVE_STALLED,
     /* The command has been rejected with an error, or by closing the connection. */
     RESOLVE_REJECTED
@@ -46,7 +47,8 @@ void acl_log_clear(struct node *n);
  * client `c`, or the node itself if `c` is NULL. */
 void audit_event(struct node *n, const struct client *c, const char *event,
                  const struct bytes *word, uint32_t count);
-/* Reports a command that has passed admission to the audit log and to MONITOR clients. */
+/* Reports a client's command to the audit log and to MONITOR clients, once it has passed the checks
+ * that allow it to run, such as ACL. */
 void audit_command(struct client *c, const struct command *cmd, const struct cmd_args *a);
 /* Writes a command that a script called to the audit log. This is the `called` callback of struct
  * users. */
@@ -58,10 +60,11 @@ void audit_script_command(void *node, const struct user *u, const struct command
  * `error`, if the file cannot be read or is invalid. */
 bool auth_init(struct node *n, char *error, size_t error_size);
 void auth_deinit(struct node *n);
-/* Offers the users of the ACL file to the cluster once a second, until the cluster has users. */
+/* Seeds the cluster-wide ACL user list: once a second, submits the users from this node's ACL file,
+ * until the cluster has stored a user list. */
 void auth_tick(struct node *n);
-/* Replaces the node's users with those encoded in `row`, a row of the cluster map. Closes the
- * connections that lose a permission on which they depend. */
+/* Replaces the node's ACL users with the cluster-wide user list that is encoded in `row`. Closes
+ * the connections that lose a permission on which they depend. */
 void auth_apply_users(struct node *n, struct bytes row);
 /* Appends the SHA-256 hash of the password as USER_HASH_SIZE hexadecimal digits. */
 void auth_hash(struct bytes password, struct buf *out);
@@ -73,21 +76,23 @@ struct user *auth_implicit_user(const struct node *n, const struct io_conn *conn
 /* Returns true if protected mode rejects the connection: it comes from another machine, and the
  * default user has no password. */
 bool auth_protected_mode_rejects(const struct node *n, const struct io_conn *conn);
-/* Detaches the client from its user, and releases its share of the user's maxclients limit. */
+/* Detaches the client from its ACL user, so that the connection no longer counts toward that user's
+ * connection limit (maxclients). */
 void auth_end(struct client *c);
 /* Returns the enabled user with this name and password. Otherwise returns NULL and sets *error to a
  * static error reply. Failed attempts are rate-limited per address and user name. */
 struct user *auth_identify(struct node *n, const struct io_conn *conn, struct bytes name,
                            struct bytes password, const char **error);
-/* Returns this client's equal share of its user's maxbytes limit, in bytes. Returns SIZE_MAX if the
- * user has no such limit. */
+/* Returns the bytes of buffer memory that this client may use: its ACL user's limit (maxbytes),
+ * divided equally among that user's connections. Returns SIZE_MAX if the user has no such limit. */
 static inline size_t auth_client_bytes_max(const struct client *c)
 {
     return c->user->bytes_max ? c->user->bytes_max / (c->user->clients ? c->user->clients : 1)
                               : SIZE_MAX;
 }
-/* Charges one command to the user's maxops rate limit, which must be set. Returns false, and
- * charges nothing, if the client must wait. */
+/* Counts one command against the commands-per-second limit (maxops) of the client's ACL user, which
+ * must have such a limit. Returns false, and counts nothing, if the limit is reached and the client
+ * must wait. */
 bool auth_rate_limit_admit(struct client *c);
 /* Authenticates the client as `user`, for AUTH and HELLO. On failure, writes an error to `out`,
  * leaves the client's user unchanged and returns false. */
@@ -100,15 +105,18 @@ const char *auth_connection_error(const struct node *n, const struct io_conn *co
 /* Ends the client's blocking command, for CLIENT UNBLOCK. The reply is `error`, or that of a
  * timeout if `error` is NULL. Returns false if the client is not blocked. */
 bool blocked_unblock(struct client *c, const char *error);
-/* Starts a blocking command by waiting for its keys, without running it first. Returns false, and
- * does nothing, if the command cannot block or its arguments are invalid. */
+/* Starts a blocking command, such as BLPOP, by waiting for its keys to become ready, without first
+ * trying to run it. Returns false, and does nothing, if the command cannot block or its arguments
+ * are invalid. */
 bool blocked_wait_first(struct client *c, const struct command *cmd, const struct cmd_args *a);
 /* Called when a client's request has its reply. Returns true if the request is a blocking command
  * that found nothing: the reply is then withheld, and the request waits for its keys. */
 bool blocked_on_reply(struct request *r);
-/* Cancels the wait of a request and frees r->frontend.blocked, which must not be NULL. */
+/* Stops a blocking command, such as BLPOP, from waiting for its keys, and frees its blocking state
+ * (r->frontend.blocked), which must exist. */
 void blocked_free(struct request *r);
-/* Returns true if the request is waiting for its keys to become ready. `r` may be NULL. */
+/* Returns true if the request is a blocking command, such as BLPOP, that is waiting for data in its
+ * keys. `r` may be NULL. */
 bool blocked_is_waiting(const struct request *r);
 /* Called when the client has closed or half-closed its connection. Cancels its blocking command, if
  * it has one. */
@@ -130,8 +138,8 @@ struct address {
 /* Returns the address at which this client can reach `node`: the TLS port if the client uses TLS
  * here, otherwise the plain port. The text is empty if the address is unknown. */
 struct address client_address_of(const struct client *c, uint16_t node);
-/* Marks the client to be closed at the next tick. It receives no further pushes. `why` is a static
- * string for the log. */
+/* Marks the client's connection to be closed at the next periodic check of clients. The client
+ * receives no further push messages. `why` is a static string for the log. */
 void client_close_async(struct client *c, const char *why);
 /* Sends a push message to the client. Closes the client instead if it has too much unread
  * output. */
@@ -151,29 +159,33 @@ struct client *client_by_id(struct node *n, uint64_t id);
 bool client_may_select(struct client *c, int64_t db, struct reply *out);
 
 /* ---- cluster_config.c ---- */
-/* Advances pending changes of cluster-wide settings: sends them to group 0, and replies to the
- * client once all reachable nodes have them. */
+/* Runs at the end of each event loop iteration to advance pending changes of cluster-wide settings.
+ * Sends each change to group 0, which stores the settings, and replies to the client once all
+ * reachable nodes have it. */
 void cluster_config_end_iteration(struct node *n);
 
 /* ---- dispatch.c ---- */
 /* Returns true if CLIENT PAUSE WRITE delays this command. */
 bool dispatch_is_pausable_write(struct node *n, const struct command *cmd,
                                 const struct cmd_args *a);
-/* Runs the admission check (redis/command/admission.h) for a command that the client will run in
- * database `db`. Returns false after writing an error to `out`. */
+/* Checks that the client is allowed to run the command in database `db`, for example by its ACL
+ * permissions (redis/command/admission.h). Returns false after writing an error to `out`. */
 bool dispatch_admits(struct client *c, uint8_t db, const struct command *cmd,
                      const struct cmd_args *a, struct reply *out);
-/* Dispatches the complete command in c->args. Returns false if the client must wait: the command
- * then stays in the input buffer and is parsed again later. */
+/* Looks up the command that has just been parsed from the client (c->args), and runs, queues or
+ * forwards it. Returns false if the client must wait: the command then stays in the input buffer
+ * and is parsed again later. */
 bool dispatch_command(struct client *c);
 /* Implements DEBUG SLEEP: delays this client's reply, and its later commands, by `ns`
  * nanoseconds. */
 void request_sleep(struct client *c, const struct command *cmd, const struct cmd_args *a,
                    uint64_t ns);
-/* Implements TRACE: runs the command that follows it, and adds a trace of its path to the reply. */
+/* Implements `TRACE command ...`: runs the given command, and adds to its reply a report of the
+ * steps that it took through the cluster. */
 void request_trace(struct client *c, const struct cmd_args *a, struct reply *out);
-/* Called by the router when a client's request has its reply. Updates the state of key tracking,
- * WATCH and SELECT. Returns true if the request is a blocking command that goes on waiting. */
+/* Called by the router when a client's request has its reply. Updates the client's state for CLIENT
+ * TRACKING, WATCH and SELECT. Returns true if the reply must be withheld, because the request is a
+ * blocking command that found no data and keeps waiting. */
 bool frontend_on_reply(struct request *r);
 
 /* ---- http.c, metrics.c ---- */
@@ -183,7 +195,8 @@ void http_tick(struct node *n);
 void http_free(struct node *n);
 /* Appends all metrics in the Prometheus text format. */
 void metrics_put(struct node *n, struct buf *out);
-/* Appends the HELP and TYPE lines of a metric, which must have a row in info_fields[]. */
+/* Appends the Prometheus HELP and TYPE lines of the named metric, which must be listed in the
+ * catalog in info_fields.h. */
 void metrics_head(struct buf *out, const char *name);
 void command_stats_put_metrics(struct node *n, struct buf *out);
 bool cluster_has_any_leader(struct node *n); /* Returns true if at least one group has a leader. */
@@ -198,21 +211,25 @@ void info_command(struct client *c, const struct cmd_args *a, struct reply *out)
 uint64_t info_memory_bytes(struct node *n);
 
 /* ---- job_command.c ---- */
-/* Polls group 0 for the JOB commands that are waiting for a job to end. */
+/* For clients whose JOB command waits for a map-reduce job to end: periodically polls group 0,
+ * which stores the state of all jobs. */
 void job_commands_tick(struct node *n);
 void job_commands_free(struct node *n);
 
 /* ---- shutdown.c ---- */
-/* Sends a MOVING push, with the address of another node, to clients that enabled CLIENT
- * MAINT_NOTIFICATIONS. Returns the number of notified clients that are still connected. */
+/* Before this node shuts down, sends a MOVING push message, with the address of another node to
+ * reconnect to, to clients that enabled CLIENT MAINT_NOTIFICATIONS. Returns the number of notified
+ * clients that are still connected. */
 uint32_t shutdown_notify_clients(struct node *n);
 
 /* ---- server_commands.c ---- */
-/* Runs a CMD_LOCAL command, which the node handles itself. The handler either writes the reply to
- * `out`, or adds a request to the client's queue that supplies the reply later. */
+/* Runs a command that the client's node handles itself instead of routing it to a group, such as
+ * CLIENT or CONFIG (flag CMD_LOCAL). The handler either writes the reply to `out`, or adds a
+ * request to the client's queue that supplies the reply later. */
 void local_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
                    struct reply *out);
-/* Builds the table that maps each CMD_LOCAL command to its handler. */
+/* Builds the table that finds the handler function for each command that a node handles itself,
+ * such as CLIENT or CONFIG (flag CMD_LOCAL). */
 void local_handlers_init(struct node *n);
 
 /* ---- multi.c ---- */
@@ -235,8 +252,8 @@ void multi_mark_failed(struct client *c);
  * Redis and returns true. */
 bool multi_reject_exec_args(struct client *c, const struct cmd_args *a, struct reply *out);
 void multi_begin(struct client *c, struct reply *out);
-/* Implements EXEC. `traced` is true for TRACE EXEC. `token` is the token of IDEMPOTENT token EXEC,
- * or empty. */
+/* Implements EXEC. `traced` is true for TRACE EXEC, which also reports the steps of the execution.
+ * `token` is the client's id for detecting a resend, from `IDEMPOTENT token EXEC`, or empty. */
 void multi_send_exec(struct client *c, bool traced, struct bytes token, struct reply *out);
 void multi_discard(struct client *c, struct reply *out);
 void multi_watch_keys(struct client *c, const struct cmd_args *a, struct reply *out);
@@ -251,29 +268,33 @@ void multi_on_exec_reply(struct request *r);
 uint32_t multi_flags(const struct client *c);
 
 /* ---- idempotency.c ---- */
-/* Implements IDEMPOTENT token command. The arguments must have passed admission. */
+/* Implements `IDEMPOTENT token command`, which executes the command at most once even if the client
+ * resends it with the same token. The caller must have checked that the client may run the
+ * command. */
 void idempotency_dispatch(struct client *c, const struct cmd_args *a, struct reply *out);
 
 /* ---- restore.c ---- */
 /* Replaces the payload argument of RESTORE with the commands that rebuild its value. The first call
- * starts the decoding in the background and stalls the client; the second call takes the result. */
+ * starts the decoding in the background and makes the client wait; the second call takes the
+ * result. */
 enum resolve_result restore_resolve(struct client *c, struct bytes *payload);
 /* Drops the client's RESTORE payload, if one is being decoded or waiting to be used. */
 void restore_cancel(struct client *c);
 void restore_free_all(struct node *n);
 
 /* ---- script.c ---- */
-/* Returns true unless the script or function that the command names has the no-writes flag. Call it
- * before script_resolve. Returns false for code that this node has not cached, because the command
- * is checked again after the code has been fetched. */
+/* Returns true if the script or function that the command names may write, that is, it lacks the
+ * no-writes flag. Call it before script_resolve. Returns false for code that this node has not
+ * cached, because the command is checked again after the code has been fetched. */
 bool script_may_write(struct node *n, const struct command *cmd, const struct cmd_args *a);
 void script_init(struct node *n);
 void script_deinit(struct node *n);
-/* If the command names a script by SHA-1, or a function, puts the code into its arguments. Stalls
- * the client while the code is fetched from group 0. Also prepares the payload of RESTORE. */
+/* If the command names a script by SHA-1, or a function, puts the Lua code into the command's
+ * arguments. If the code is not cached, the client waits while it is fetched from group 0, which
+ * stores all scripts. Also decodes the payload of RESTORE. */
 enum resolve_result script_resolve(struct client *c, const struct command *cmd, struct cmd_args *a);
-/* Clears the client's state for fetching code. Call it once the stalled command will not be parsed
- * again, so that the result is not used for the next command. */
+/* Clears the state of the client's wait for script code. Call it once the command that waited is
+ * finished with, so that the result of the fetch is not used for the client's next command. */
 void script_reset_lookup(struct client *c);
 /* Detaches a closing client from any fetch of script code that is in flight. */
 void script_client_closed(struct client *c);
@@ -287,15 +308,17 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
 /* Runs a PUBLISH or SPUBLISH outside a transaction. It runs on this node, because it involves no
  * group. */
 void dispatch_publish(struct client *c, const struct command *cmd, const struct cmd_args *a);
-/* Runs a client's request again from the start, after a blocking command was woken. The request
- * must be neither queued nor in flight. */
+/* Runs a client's blocking command, such as BLPOP, again from the start, after a write to one of
+ * its keys woke it. The request must be neither queued nor in flight. */
 void dispatch_retry(struct request *r);
-/* Like dispatch_group, for TRACE. The reply is an array of lines that describe the command's path,
- * followed by the command's own reply. */
+/* Runs a command under TRACE whose keys all belong to group `g`, on this node or at the group's
+ * leader. The reply is an array of lines that describe the steps of the execution, followed by the
+ * command's own reply. */
 void dispatch_traced(struct client *c, const struct command *cmd, const struct cmd_args *a,
                      struct group *g, int32_t slot);
-/* Finds the group of the command's keys, and calls dispatch_group or dispatch_traced. Starts a
- * cross-group transaction if the keys belong to several groups. Writes routing errors to `out`. */
+/* Finds the group that owns the command's keys and runs the command there, with a TRACE report if
+ * `traced` is set. Starts a cross-group transaction if the keys belong to several groups. Writes
+ * routing errors to `out`. */
 void dispatch_keyed(struct client *c, const struct command *cmd, const struct cmd_args *a,
                     bool traced, struct reply *out);
 /* With --redirect moved, replies with a MOVED error that names the leader of `g`. Returns false,
@@ -312,8 +335,8 @@ void config_describe(struct buf *out);
 void snapshot_scans_free(struct node *n);
 
 /* ---- status.c ---- */
-/* Fills in the status that this node reports to its peers, except for the totals over its groups
- * (keys and leaderships). */
+/* Fills in the status that this node reports to other nodes, except for two totals: its number of
+ * keys and the number of groups that it leads. */
 void status_report(struct node *n, struct wire_report *r);
 /* Appends the JSON reply of SYNOD STATUS (see cli/admin/status.h). */
 void status_json(struct node *n, struct buf *out);

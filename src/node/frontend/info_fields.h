@@ -21,12 +21,13 @@ enum info_type {
 enum info_unit { INFO_NO_UNIT, INFO_BYTES, INFO_SECONDS, INFO_MS, INFO_US, INFO_PPM };
 
 struct info_field {
-    /* The name in INFO, in which <...> stands for a variable part. NULL: the row is only a metric.
-     */
+    /* The field's name in INFO output, in which <...> stands for a variable part. NULL if the value
+     * appears only as a Prometheus metric. */
     const char *name;
     enum info_type type;
     enum info_unit unit; /* of the value in INFO */
-    /* Must not name the unit, because a metric converts the value to seconds or to a ratio. */
+    /* The help text of the INFO field and its metric. The text must not name the unit, because the
+     * Prometheus metric converts the value to seconds or to a ratio. */
     const char *description;
     const char *alias;        /* deprecated name in INFO, or NULL */
     const char *metric;       /* name in /metrics, or NULL */
@@ -37,8 +38,8 @@ extern const struct info_field info_fields[];
 
 struct info_unit_names {
     const char *in_info, *in_metric; /* empty for a plain number */
-    const char
-        *exponent; /* appended to the digits from INFO to convert them to the metric's unit */
+    /* an exponent suffix, appended to a number from INFO to convert it to the metric's unit */
+    const char *exponent;
 };
 extern const struct info_unit_names info_units[]; /* indexed by enum info_unit */
 extern const char *const info_type_names[];       /* indexed by enum info_type, from INFO_TEXT on */

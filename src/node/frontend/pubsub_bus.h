@@ -28,7 +28,8 @@
 struct topic {
     struct topic *hash_next; /* next topic with the same hash of its name */
     struct list link;        /* in pubsub_bus.topics[kind] */
-    struct list changed; /* in pubsub_bus.changed, until local_count has been sent to the peers */
+    /* in pubsub_bus.changed, until the new subscriber count has been sent to the peers */
+    struct list changed;
     struct list subscriptions;
     uint64_t id;
     uint32_t local_count, remote_count; /* subscribers on this node, and on all others */
@@ -51,30 +52,36 @@ struct subscriber {
     uint32_t count[TOPIC_KINDS];
 };
 
-/* The progress of a search for the topics that match one message (topics_search). Zero it before
- * use. */
+/* The progress of a resumable search for the subscribed channels and patterns that match one
+ * published message. Zero it before use. */
 struct topic_search {
-    /* next entry of pubsub_bus.topics[TOPIC_PATTERN]; NULL before the search begins */
+    /* the next subscribed pattern to match against the message; NULL before the search begins */
     const struct list *next;
     struct glob glob; /* state of the match against that pattern */
 };
 
 /* The pub/sub state that this node keeps for one other node. */
 struct pubsub_peer {
-    /* Identifies the connection on which the peer was sent all subscriber counts; 0 if none. */
+    /* The start time of the connection on which the peer was sent all of this node's subscriber
+     * counts, used to detect a reconnect; 0 if they have not been sent. */
     uint64_t up_since;
-    uint64_t acked_round; /* the last of this node's rounds that the peer acknowledged */
-    /* The last round received from the peer; 0 while its subscriptions are unknown. */
+    /* sequence number of this node's last pub/sub report that the peer acknowledged */
+    uint64_t acked_round;
+    /* The sequence number of the last report of subscription changes received from the peer; 0
+     * while the peer's subscriptions are unknown. */
     uint64_t received_round;
-    bool ack_due; /* received_round has not been acknowledged yet */
+    bool ack_due; /* the peer's last report has not been acknowledged yet */
     bool lagging, tracking;
-    /* Invalidations for the peer were dropped, so it must invalidate all keys. */
+    /* True if client-side caching invalidations for the peer were dropped, so the peer must make
+     * its tracking clients discard all cached keys. */
     bool missed_invalidations;
-    struct buf records; /* records to send to the peer at the end of this loop iteration */
+    /* encoded pub/sub updates to send to the peer at the end of this event loop iteration */
+    struct buf records;
 };
 
 struct pubsub_bus {
-    /* must be the first field: a pointer to it is cast to the whole struct */
+    /* This member must come first, because code that receives a pointer to it casts that pointer to
+     * the enclosing struct pubsub_bus. */
     struct audience audience;
     struct map by_name;
     struct list topics[TOPIC_KINDS], changed;
@@ -82,45 +89,57 @@ struct pubsub_bus {
     uint32_t used[TOPIC_KINDS]; /* number of topics that have subscribers on this node */
     /* Whether a client of this node uses CLIENT TRACKING, as last reported to the peers. */
     bool tracking;
-    /* A peer may have lost the `tracking` flag, or its invalidations may have been lost. */
+    /* True if this node must announce again that it has CLIENT TRACKING clients, because a peer may
+     * have missed that announcement, or invalidations from a peer may have been lost. */
     bool tracking_resync;
-    /* A peer that has acknowledged this round sends invalidations for all its writes. */
+    /* The sequence number of the report in which this node announced that it has CLIENT TRACKING
+     * clients. A peer that has acknowledged that report sends this node a cache invalidation for
+     * every key that it writes. */
     uint64_t tracking_since_round;
     bool round_due;
-    /* Requests that wait until all peers have acknowledged the round in their `cursor` field. */
+    /* Client requests, such as SUBSCRIBE, whose replies wait until all peers have acknowledged this
+     * node's subscription changes. Each request's `cursor` field holds the sequence number of the
+     * report that must be acknowledged. */
     struct list awaiting_round;
     struct pubsub_peer peer[NODE_NODES_MAX + 1];
-    /* messages for this node's subscribers; the undelivered ones start at queue_at */
+    /* Published messages for this node's subscribers. The undelivered ones start at byte offset
+     * `queue_at`. */
     struct buf queue;
     size_t queue_at;
-    /* Progress in delivering the message at queue_at, which may take many loop iterations. */
+    /* The progress of matching the oldest undelivered message against the subscribed channels and
+     * patterns, which may take many event loop iterations. */
     struct topic_search delivery;
     bool lagging;     /* the queue is long, so publishers should wait */
     uint64_t dropped; /* number of messages dropped because a queue was full */
 };
 
 /* ---- topics.c ---- */
-/* Returns the topic with this kind (enum topic_kind) and name, or NULL if there is none. */
+/* Returns the subscribed channel, shard channel or pattern with this kind (enum topic_kind) and
+ * name, or NULL if there is none. */
 struct topic *topic_find(const struct pubsub_bus *p, uint8_t kind, struct bytes name);
-/* Calls `each` for every topic that matches the channel of the message, and subtracts the work from
- * *steps (see base/glob.h). `each` may subtract its own work too. Returns false if the steps ran
- * out first. Only the search in pubsub_bus.delivery survives the removal of topics, so no other
- * search may be resumed later. */
+/* Calls `each` for every subscribed channel or pattern that matches the channel of a published
+ * message. *steps is a budget of CPU work (see base/glob.h), which the search reduces; `each` may
+ * reduce it too. Returns false if the budget ran out before the search ended. Only the search in
+ * pubsub_bus.delivery may be resumed later, because any other is invalidated when a pattern is
+ * removed. */
 bool topics_search(const struct pubsub_bus *p, struct topic_search *s,
                    const struct message *message, int64_t *steps,
                    void (*each)(void *ctx, struct topic *t), void *ctx);
-/* Records how many subscribers another node has for a topic. Creates or frees the topic as
- * needed. */
+/* Records how many subscribers another node has for a channel or pattern. Creates or frees the
+ * entry for that channel or pattern as needed. */
 void topic_set_remote_count(struct pubsub_bus *p, uint8_t kind, struct bytes name, uint16_t node,
                             uint32_t count);
-/* Frees the topic if it has no subscribers on any node and no change left to report. */
+/* Frees the entry of a channel or pattern if it has no subscribers on any node, and no change of
+ * its subscriber count remains to be sent to the peers. */
 void topic_free_if_unused(struct pubsub_bus *p, struct topic *t);
-/* Subscribes the client to a topic. Does nothing if it is already subscribed. */
+/* Subscribes the client to a channel, shard channel or pattern. Does nothing if it is already
+ * subscribed. */
 void subscriber_add(struct client *c, uint8_t kind, struct bytes name);
-/* Unsubscribes the client from `t`, which may be NULL. The topic stays valid until the end of the
- * event loop iteration. */
+/* Unsubscribes the client from the channel or pattern `t`, which may be NULL. The pointer `t` stays
+ * valid until the end of the event loop iteration. */
 void subscriber_remove(struct client *c, const struct topic *t);
-/* Returns the client's oldest subscribed topic of this kind, or NULL if it has none. */
+/* Returns the client's oldest subscription of the given kind (channel, shard channel or pattern),
+ * or NULL if it has none. */
 struct topic *subscriber_first(const struct client *c, uint8_t kind);
 /* Ends all subscriptions of the client. */
 void subscriber_free(struct client *c);
@@ -133,15 +152,16 @@ static inline uint32_t subscriber_count(const struct client *c, uint8_t kind)
 void pubsub_init(struct node *n);
 /* Frees the pub/sub state. Call it after all clients and their requests have been freed. */
 void pubsub_free(struct node *n);
-/* Routes and delivers the messages and invalidations of this loop iteration, and sends changed
- * subscriber counts to the peers. Returns true if messages remain for another iteration. */
+/* Routes and delivers the pub/sub messages and client-side caching invalidations of this event loop
+ * iteration, and sends changed subscriber counts to the peers. Returns true if messages remain for
+ * another iteration. */
 bool pubsub_end_iteration(struct node *n);
 /* Returns true if publishers should wait, because this node or a peer is behind in delivering
  * messages, or because this node has just started and is still connecting to its peers. */
 bool pubsub_is_lagging(const struct node *n);
-/* Adds a request to the client's queue that completes once every reachable node has acknowledged
- * all subscription changes made so far on this node. The caller writes the reply into the
- * request. */
+/* Delays the reply to a command such as SUBSCRIBE until every reachable node has acknowledged all
+ * subscription changes made so far on this node. Returns a request in the client's queue, into
+ * which the caller writes the reply. */
 struct request *pubsub_reply_after_sync(struct client *c, const struct command *cmd);
 /* Handles a WIRE_PUBSUB frame from a peer. Returns false if the frame is malformed. */
 bool pubsub_on_frame(struct peer *p, struct bytes payload);
@@ -158,13 +178,15 @@ struct tracker {
     struct client *client;
     uint64_t redirect; /* id of the client that receives the invalidations instead; 0 if none */
     uint64_t seq;      /* sequence number of the reply to CLIENT TRACKING ON */
-    /* Replies with a lower sequence number may come from scripts whose reads are tracked. */
+    /* The sequence number that follows the client's latest script under CLIENT TRACKING. Only
+     * replies with a lower number are checked for keys that a script has read. */
     uint64_t scripts_until;
     bool bcast, optin, optout, noloop;
     bool caching;         /* CLIENT CACHING was sent, and applies to the next command */
     bool redirect_broken; /* the client named by `redirect` has disconnected */
     struct buf prefixes;  /* BCAST prefixes, each preceded by its length */
-    struct buf batch;     /* keys for the next invalidation message, as RESP bulk strings */
+    /* keys for the client's next cache invalidation message, as RESP bulk strings */
+    struct buf batch;
     uint32_t batched;
     const void *batch_prefix; /* the prefix that the keys in `batch` match */
 };
@@ -178,27 +200,29 @@ struct tracking {
     uint64_t keys_max, items, bytes, prefixes;
     bool degraded; /* some node may not be sending its invalidations to this one */
     uint64_t flush_at;
-    /* The time of the last write, indexed by key hash. It is needed for scripts, whose reads are
-     * known only after they have run. */
+    /* The time of the last write to each key, indexed by key hash. The keys that a script read are
+     * known only after it has run, so this table detects those that were overwritten meanwhile and
+     * need a cache invalidation. */
     uint64_t written_at[TRACKING_RECENT_WRITES];
 };
 
 void tracking_init(struct node *n);
-/* Turns tracking on for the client, or changes its options. Takes ownership of
+/* Turns CLIENT TRACKING on for the client, or changes its tracking options. Takes ownership of
  * options->prefixes. */
 void tracking_begin(struct client *c, const struct tracker *options);
 void tracking_end(struct client *c);
-/* Records the keys that a tracking client's command is about to read. Call it before the command
- * runs. */
+/* For a client with CLIENT TRACKING on: records the keys that its command is about to read, so that
+ * later writes to them send it invalidations. Call it before the command runs. */
 void tracking_on_command(struct client *c, const struct command *cmd, const struct cmd_args *a);
-/* Records the keys that a tracking client's scripts have read. Call it when the request has its
- * reply. */
+/* For a client with CLIENT TRACKING on: records the keys that its scripts have read, so that later
+ * writes to them send it invalidations. Call it when the request has its reply. */
 void tracking_on_reply(struct request *r);
-/* Sends invalidations for written keys to the clients that track them. `keys` has the encoding of
- * node->invalidation.keys. */
+/* Sends cache invalidation messages for written keys to the CLIENT TRACKING clients that have read
+ * them or follow their prefix. `keys` is a list in the encoding of node->invalidation.keys. */
 void tracking_invalidate(struct node *n, struct bytes keys);
-/* Evicts tracked keys above the limits. `complete` is false while this node may be missing the
- * invalidations of another node; clients are then sent a full invalidation once a second. */
+/* Evicts keys from the CLIENT TRACKING table while it exceeds its size limits. `complete` is false
+ * while this node may be missing invalidations from another node; tracking clients are then
+ * instructed once a second to discard their whole cache. */
 void tracking_end_iteration(struct node *n, bool complete);
 
 #endif

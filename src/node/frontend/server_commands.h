@@ -8,7 +8,8 @@
 #include "base/assert.h"
 #include "node/frontend/frontend.h"
 
-/* The arguments of a local command's handler. */
+/* The context passed to the handler of a command that the client's node runs itself, such as CLIENT
+ * or CONFIG: the client, the command, its arguments and the reply buffer. */
 struct local_context {
     struct client *c;
     struct node *n;
@@ -18,13 +19,14 @@ struct local_context {
     const struct local_handler *handler;
 };
 
-/* Returns true if argument `i` exists and equals `word`, ignoring case. */
+/* Returns true if the command has an argument at index `i` that equals `word`, ignoring case. */
 static inline bool arg_is(const struct local_context *l, uint32_t i, const char *word)
 {
     return i < l->a->count && bytes_equal_nocase(l->a->v[i], word);
 }
 
-/* Copies `from` into the buffer `to` of `size` bytes and adds a NUL. It must fit. */
+/* Copies the bytes `from` into the buffer `to` of `size` bytes as a NUL-terminated string. The
+ * bytes and the NUL must fit. */
 static inline void copy_to_string(char *to, size_t size, struct bytes from)
 {
     ASSERT(from.size < size);
@@ -43,8 +45,8 @@ static inline bool name_is_printable(struct bytes s)
 
 typedef void local_fn(struct local_context *l);
 
-/* Connects a CMD_LOCAL row of the command table to the function that handles it. An array of these
- * ends with {0}. */
+/* Maps the name of a command that a node runs itself, such as CLIENT ID, to the function that
+ * handles it. An array of these ends with {0}. */
 struct local_handler {
     const char *name; /* full name of the command, such as "client|id" */
     local_fn *fn;
@@ -55,9 +57,9 @@ extern const struct local_handler acl_handlers[], audit_handlers[], client_handl
     cluster_handlers[], config_handlers[], job_handlers[], shutdown_handlers[], pubsub_handlers[],
     snapshot_handlers[], tracking_handlers[];
 
-/* Changes a cluster-wide setting. Sends `args` to group 0 as the arguments of SYNOD MAP, and passes
- * its reply to the client once all reachable nodes have the change (cluster_config.c). Copies
- * `args`. */
+/* Changes a cluster-wide setting. Sends a copy of `args`, as the internal command SYNOD MAP, to
+ * group 0, which stores the settings. The client receives the reply once all reachable nodes have
+ * the change (cluster_config.c). */
 void cluster_config_change(struct local_context *l, struct bytes *args, uint32_t count);
 
 /* Sets the password of the `default` user on all nodes, for CONFIG SET requirepass. An empty

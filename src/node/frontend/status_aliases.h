@@ -8,8 +8,9 @@
 
 #include <jansson.h>
 
-/* Adds the other name wherever the document has a field under only one of its two names. Parts of
- * the document that are missing or have the wrong type are skipped. */
+/* Some fields in the JSON reply of SYNOD STATUS have both a current and a deprecated name. Wherever
+ * the document has such a field under only one name, this function adds it under the other. Parts
+ * of the document that are missing or have the wrong type are skipped. */
 void status_aliases_fill(json_t *document);
 
 #endif

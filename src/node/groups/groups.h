@@ -1,9 +1,11 @@
-/* Operations on all groups of a node: the group table and the slot-to-group map (groups.c), the
- * choice of memtables to flush (flush.c, shadow.c), the scan for corrupt files (scrub.c), and read
- * access for checkers (inspect.c).
+/* Operations on all replication groups of a node: the table of groups and the map from hash slot to
+ * group (groups.c), the choice of memtables to flush (flush.c, shadow.c), the scan for corrupt
+ * files (scrub.c), and read access for tests (inspect.c).
  *
  * This is the lowest module that may access more than one replica; tools/layers enforces that. A
- * struct group keeps its address until the node is freed. Threading: event loop only. */
+ * struct group keeps its address until the node is freed.
+ *
+ * Threading: event loop only. */
 #ifndef SYNOD_NODE_GROUPS_GROUPS_H
 #define SYNOD_NODE_GROUPS_GROUPS_H
 
@@ -15,8 +17,9 @@ static inline struct group *group_find(const struct node *n, uint32_t id)
     return id < n->group_count ? n->group[id] : NULL;
 }
 
-/* Returns whether the reply behind this barrier may be sent. In addition to group_barrier_state, it
- * waits until client-side cache invalidations are acknowledged. */
+/* Returns whether a command's delayed reply may now be sent. The conditions recorded in its barrier
+ * must hold (its data is committed and current), and other nodes must have acknowledged the
+ * client-side cache invalidations that the command caused. */
 static inline enum barrier_state barrier_state(const struct node *n, const struct reply_barrier *h)
 {
     if (h->group == UINT32_MAX) return BARRIER_READY;
@@ -27,16 +30,20 @@ static inline enum barrier_state barrier_state(const struct node *n, const struc
 }
 
 /* ---- groups.c ---- */
-/* also creates all missing lower ids */
+/* Returns the replication group with this id. Creates its struct if it is missing, and those of all
+ * missing lower ids too. */
 struct group *group_get_or_create(struct node *n, uint32_t id);
-/* Rebuilds node->slot_group and retries all waiting requests. */
+/* Rebuilds the node's table from hash slot to replication group, and retries all waiting commands
+ * with the new routes. */
 void groups_update_routes(struct node *n);
-/* Returns true if `g` has absorbed another group by a merge that is not yet flushed to disk. */
+/* Returns true if this replication group has taken over a neighboring group's slots and data in a
+ * merge, and the result is not yet flushed to disk. */
 bool group_has_unflushed_merge(const struct group *g);
-/* Returns how many local replicas have pinned their state for this database snapshot. */
+/* Returns how many of this node's replicas retain (pin) a point-in-time version of their data for
+ * this database snapshot. */
 uint32_t groups_count_pins(const struct node *n, uint64_t snapshot_id);
-/* Returns the local pinned state of this database snapshot that covers all slots in [slot_lo,
- * slot_hi), or NULL. */
+/* Returns the point-in-time data (pin) that a local replica retains for this database snapshot and
+ * that covers all hash slots in [slot_lo, slot_hi). Returns NULL if there is none. */
 struct pin *groups_find_pin(const struct node *n, uint64_t snapshot_id, uint16_t slot_lo,
                             uint16_t slot_hi);
 

@@ -22,47 +22,52 @@
 #include "job/job_state.h"
 #include "job/spec.h"
 
-/* ---- messages ---- */
+/* ---- messages between the nodes that schedule and run a job ---- */
 
 enum job_msg_type {
-    /* Owner to node: run this task attempt and report its progress to the sender. */
+    /* Message from the job's scheduling node to a worker node: run this task and report its
+     * progress to the sender. */
     JOB_MSG_START = 1,
     JOB_MSG_KILL, /* Owner to node: abort this task attempt and discard its output. */
-    /* Owner to all nodes, every few seconds: the job is still running under this owner epoch. The
-     * receiver aborts the job's attempts of lower epochs. */
+    /* Message from the job's scheduling node to all nodes, every few seconds: the job is still
+     * running, under this epoch (the scheduler's term number). The receiver aborts the job's tasks
+     * that were started under lower epochs. */
     JOB_MSG_FENCE,
-    /* Owner to node: the job has ended, so discard all of its attempts and output. */
+    /* Message from the job's scheduling node to a worker node: the job has ended, so discard all of
+     * its tasks and their output. */
     JOB_MSG_DROP,
-    /* Owner to node: acknowledges an attempt's final REPORT, so that the node stops resending
-     * it. */
+    /* Message from the job's scheduling node to a worker node: acknowledges the report of a task's
+     * outcome, so that the worker node stops resending it. */
     JOB_MSG_ACK,
     JOB_MSG_REPORT, /* Node to owner: the progress or the final status of a task attempt. */
-    /* A reduce task's node to a map task's node: requests the next piece of the map's output. */
+    /* Message from a node that runs a reduce task to the node that ran a map task: requests the
+     * next piece of the map task's output. */
     JOB_MSG_FETCH,
     JOB_MSG_PIECE, /* The reply to FETCH, which carries one piece of the map's output. */
 };
 
 enum job_report_status {
-    /* The attempt is in progress; `records` and `bytes` are its counters so far. Sent once per
-     * second. */
+    /* Status in a task's report, sent once per second: the task is still running, and has processed
+     * `records` input records and `bytes` bytes so far. */
     JOB_REPORT_RUNNING,
-    /* The attempt succeeded, with the final `records` and `bytes`. Its complete output is on the
-     * reporting node (map) or stored in the meta group (reduce). */
+    /* Status in a task's report: the task succeeded, and `records` and `bytes` are its totals. A
+     * map task's output is on the reporting node. A reduce task's output is in replicated storage
+     * (group 0). */
     JOB_REPORT_DONE,
     JOB_REPORT_FAILED, /* The attempt failed; `text` has the reason. */
-    /* The node cannot run the attempt, because it lacks the snapshot or the slot range; `text` has
-     * the details. */
+    /* Status in a task's report: the node cannot run the task, because it lacks the job's database
+     * snapshot or the task's hash slots. `text` has the details. */
     JOB_REPORT_UNFIT,
-    /* A reduce attempt cannot continue, because the output of attempt `winner` of the map task
-     * `input` is lost. */
+    /* Status in a task's report: a reduce task cannot continue, because the output of a map task is
+     * lost. `input` names that map task, and `winner` the execution that produced the output. */
     JOB_REPORT_LOST,
 };
 
 enum job_piece_status { JOB_PIECE_MORE, JOB_PIECE_END, JOB_PIECE_LOST };
 
 #define JOB_PIECE_BYTES (256u << 10) /* Maximum data in one PIECE message, in bytes. */
-/* Target size of one write of reduce output to the meta group. A single large pair may exceed it,
- * up to JOB_PAIR_MAX. */
+/* A reduce task saves its output to replicated storage (group 0) in writes of about this many
+ * bytes. A single large key-value pair may exceed it, up to JOB_PAIR_MAX. */
 #define JOB_STAGE_BYTES (512u << 10)
 /* Maximum size of one key-value pair that a reduce task emits, in bytes. */
 #define JOB_PAIR_MAX (8u << 20)
@@ -70,33 +75,37 @@ enum job_piece_status { JOB_PIECE_MORE, JOB_PIECE_END, JOB_PIECE_LOST };
 struct job_msg {
     uint8_t type;
     uint64_t job;
-    /* The epoch of the attempt that the message concerns. For FENCE and DROP, the owner's epoch. */
+    /* The epoch (term number) of the scheduling node that started the task which this message
+     * concerns. In messages about a whole job (FENCE and DROP), the sender's epoch. */
     uint64_t epoch;
     uint32_t task; /* Index among all tasks of the job; map tasks come first, then reduce tasks. */
     uint32_t number; /* The attempt's number within its epoch. */
 
-    /* Fields of START. */
+    /* Fields used by the message that starts a task on a node (START). */
     uint32_t maps, reduces;
     /* The database snapshot from which a map task reads the hash slots [slot_lo, slot_hi). */
     uint64_t snapshot;
     /* `slot_hi` is 0 for a map task that reads no keys (a TASKS job). */
     uint16_t slot_lo, slot_hi;
     struct bytes spec; /* The job specification, as encoded by job_spec_encode(). */
-    /* For a reduce task: the location of each map task's output, as JOB_INPUT_BYTES bytes per map
-     * task. */
+    /* In the message that starts a reduce task: the location of each map task's output, as
+     * JOB_INPUT_BYTES bytes per map task. */
     struct bytes inputs;
 
-    /* Fields of REPORT. */
-    /* An enum job_report_status in REPORT, or an enum job_piece_status in PIECE. */
+    /* Fields used by the message that reports a task's progress or outcome (REPORT). */
+    /* In a task's report, the task's state (enum job_report_status). In a message with a piece of
+     * map output, whether more follows, the output ends or it is lost (enum job_piece_status). */
     uint8_t status;
     uint64_t records, bytes;
     uint32_t input; /* For JOB_REPORT_LOST: the map task whose output is lost. */
-    /* For JOB_REPORT_LOST: the attempt that had produced the lost output. */
+    /* In a report that a map task's output is lost: the execution of the map task that had produced
+     * that output. */
     struct job_attempt winner;
     struct bytes text;
 
-    /* Fields of FETCH and PIECE. In these messages `task`, `epoch` and `number` identify the map
-     * attempt, and `offset` counts bytes within the partition. */
+    /* Fields used by the messages that request (FETCH) and deliver (PIECE) a map task's output. In
+     * these messages `task`, `epoch` and `number` identify the map task's execution, and `offset`
+     * counts bytes within the partition (one reduce task's share of the output). */
     uint32_t partition;
     uint64_t offset;
     struct bytes piece;
@@ -111,7 +120,8 @@ struct job_input {
 void job_input_put(struct buf *out, const struct job_input *in);
 struct job_input job_input_get(struct bytes inputs, uint32_t map);
 
-/* Appends the encoded message to `out`, as the payload of a WIRE_JOB frame. */
+/* Encodes a job message and appends it to `out`, as the payload of a network frame (WIRE_JOB) for
+ * another node. */
 void job_msg_put(struct buf *out, const struct job_msg *m);
 /* Decodes a job message; the byte fields of `m` point into `payload`. Returns false if the message
  * is malformed. That includes task numbers beyond JOB_TASKS_MAX, text beyond JOB_TEXT_MAX,
@@ -123,24 +133,27 @@ bool job_msg_get(struct bytes payload, struct job_msg *m);
  * queued and handled in this or the next event loop iteration. Returns false if the message cannot
  * be sent now. */
 bool job_send(struct node *n, uint16_t to, const struct job_msg *m);
-/* Handles a WIRE_JOB frame received from a peer. */
+/* Decodes and handles a job message (a WIRE_JOB frame) received from another node. */
 void job_on_frame(struct peer *p, struct bytes payload);
 
-/* ---- task attempts on this node (task.c) ---- */
+/* ---- running map and reduce tasks on this node (task.c) ---- */
 
-/* Allocates node->tasks, the state of the task attempts on this node. node_new() calls it before
- * any other function of this section. */
+/* Allocates the state with which this node runs map and reduce tasks. node_new() calls it before
+ * any other tasks_* function. */
 void tasks_init(struct node *n);
-/* At node shutdown, kills the worker processes and frees all attempts without waiting for them to
- * finish. */
+/* At node shutdown, kills the worker processes and frees all map and reduce tasks without waiting
+ * for them to finish. */
 void tasks_free(struct node *n);
-/* Handles a START, KILL, FENCE, DROP, ACK, FETCH or PIECE message from node `from`, which may be
- * this node. The message is borrowed only during the call. */
+/* Handles a job message for this node's task runner: a request to start, abort or discard tasks, an
+ * acknowledged report, or a request for or piece of map output. The sender `from` may be this node.
+ * The message is borrowed only during the call. */
 void tasks_on_message(struct node *n, uint16_t from, const struct job_msg *m);
-/* Periodic work, about 20 times per second: sends progress reports, retries fetches of map output,
- * and discards jobs whose owner has been silent for a minute. */
+/* Periodic work for the tasks on this node, about 20 times per second: sends progress reports,
+ * retries fetches of map output, and discards jobs whose scheduling node has sent no message for a
+ * minute. */
 void tasks_tick(struct node *n);
-/* Returns how many task attempts this node runs concurrently, or 0 if it runs none. */
+/* Returns how many map and reduce tasks this node can run concurrently, or 0 if it runs no
+ * tasks. */
 uint32_t tasks_slots(const struct node *n);
 /* Statistics for INFO and status: the running and queued task attempts on this node, and the bytes
  * of task output that it stores. */
@@ -150,20 +163,22 @@ struct tasks_load {
 };
 struct tasks_load tasks_load(const struct node *n);
 
-/* ---- job ownership (owner.c) ---- */
+/* ---- scheduling jobs (owner.c) ---- */
 
 void jobs_init(struct node *n);
 void jobs_free(struct node *n);
 void jobs_on_report(struct node *n, uint16_t from, const struct job_msg *m);
-/* Periodic work of the job owner. On the leader of the meta group, takes over unfinished jobs and
- * drives their timeouts. On other nodes, releases any jobs that are still owned. */
+/* Periodic work of the job scheduler, which runs on the leader of replication group 0. On that
+ * leader, takes over unfinished jobs and checks their timeouts. On any other node, stops scheduling
+ * jobs left from an earlier term as leader. */
 void jobs_tick(struct node *n);
 
 /* Handles the job messages that this node sent to itself; call it once per event loop iteration.
  * Returns true if handling them queued more, so that another iteration is needed. */
 bool jobs_end_iteration(struct node *n);
-/* Signals that this node, as leader of the meta group, has executed a command that may have created
- * or cancelled a job. The owner then reloads the list of active jobs. */
+/* Signals that this node has executed a command that may have created or cancelled a job. The job
+ * scheduler, which runs on this node as the leader of group 0, then reloads the list of unfinished
+ * jobs. */
 void jobs_mark_changed(struct node *n);
 
 #endif

@@ -22,24 +22,27 @@
 #include "job/engine.h"
 #include "job/output.h"
 
-/* Maximum number of attempts that this node tracks. The same limit applies separately to
- * tombstones. */
+/* Maximum number of task executions that this node tracks. The same limit applies separately to
+ * tombstones (ids of ended executions, kept to ignore delayed start messages). */
 #define TASK_ATTEMPTS_MAX 4096
 #define TASK_JOBS_MAX     1024
-/* Maximum bytes of job specifications and reduce input lists that this node stores. */
+/* Maximum bytes that this node stores for its tasks' job specifications and for the lists of map
+ * output locations that its reduce tasks read. */
 #define TASK_HELD_MAX (256u << 20)
-/* The node discards a job after this long without a message from the job's owner, which normally
- * sends one every 5 s. */
+/* A node discards its tasks of a job after this long without a message from the job's scheduling
+ * node, which normally sends one every 5 s. */
 #define TASK_JOB_TIMEOUT     (60000 * MS)
 #define TASK_REPORT_INTERVAL (1000 * MS)
 #define TASK_FETCH_RETRY     (2000 * MS)
-/* A reduce attempt fails if a map's node sends it no data for this long. */
+/* A reduce task fails if a node that stores some of its input (a map task's output) sends no data
+ * for this long. */
 #define TASK_FETCH_TIMEOUT (20000 * MS)
 #define TASK_OPEN_TIMEOUT  (10000 * MS)
 #define TASK_RETRY_DELAY   (500 * MS)
-/* The number of map outputs that one reduce attempt fetches concurrently. */
+/* The number of map tasks whose output one reduce task fetches concurrently. */
 #define TASK_FETCHES 3
-/* Maximum number of FETCH replies that may be waiting for a file read. */
+/* Maximum number of requests for this node's stored map output that may be waiting for a disk read
+ * at once. */
 #define TASK_SENDS_MAX 64
 /* A task's output moves from memory to a file when it exceeds this many bytes. */
 #define TASK_OUTPUT_MEMORY (1u << 20)
@@ -52,13 +55,15 @@ enum task_state {
     TASK_RUNNING,
     TASK_STAGING,
     TASK_ENDED, /* The attempt has finished, and `status` holds the outcome. */
-    /* The attempt was acknowledged or killed. Only its id is kept, to ignore a delayed START. */
+    /* State of a task execution that was killed, or whose outcome the scheduler has acknowledged.
+     * Only its id is kept, so that a delayed start message does not run it again. */
     TASK_TOMBSTONE,
-    /* The attempt has been removed from its job, and is freed once no step or callback uses it. */
+    /* State of a task execution that has been removed from its job. It is freed once no background
+     * thread or callback uses it. */
     TASK_DETACHED
 };
 
-/* This node's view of one job for which it runs, or has run, task attempts. */
+/* This node's local state for one job for which it runs, or has run, tasks. */
 struct task_job {
     struct list link;    /* Link in tasks->jobs. */
     uint64_t job, epoch; /* The job's id, and the highest owner epoch received for it. */
@@ -68,7 +73,7 @@ struct task_job {
     struct list attempts;
 };
 
-/* The transfer of one map task's output to a reduce attempt. */
+/* The transfer of one map task's output to a reduce task that runs on this node. */
 struct fetch {
     bool open;
     uint32_t map;
@@ -77,20 +82,23 @@ struct fetch {
     bool in_flight;  /* A FETCH has been sent and its reply has not arrived. */
     uint64_t sent_at, last_message_at;
     struct buf arrived; /* A received piece that has not been handed to a computation step yet. */
-    /* Whether a piece (possibly empty) has arrived, and whether it is the last one. */
+    /* Whether a requested piece of the map task's output (possibly empty) has arrived, and whether
+     * it is the last piece. */
     bool has_arrived, last;
     struct job_output *local; /* The map's output if it is stored on this node, otherwise NULL. */
     struct buf taken;         /* Bytes that have not been fed to the task engine yet. */
-    /* The number of bytes in `taken` that belong to a pair whose end has not arrived. */
+    /* The number of bytes at the end of the buffered map output that form an incomplete key-value
+     * pair, whose rest has not arrived. */
     size_t partial_bytes;
     bool complete; /* `taken` reaches the end of the partition. */
     bool fed;      /* The task engine has received the whole partition. */
 };
 
-/* The state of an attempt's computation. While a computation step runs, its thread owns these
- * fields. */
+/* The state of a task's computation, which proceeds in steps on background threads. While a step
+ * runs, only its thread may access these fields. */
 struct task_step {
-    /* Step state: while a computation step runs, its thread owns the fields below. */
+    /* While a background thread runs a step of the task's computation, only that thread may access
+     * the fields below. */
     struct task_engine *engine;
     struct snapshot_stream *stream;
     uint64_t cursor;
@@ -98,8 +106,8 @@ struct task_step {
     struct buf key; /* The key most recently read from the snapshot, for error messages. */
     uint64_t records_done, bytes_done;
     struct job_output *output;
-    /* Bytes of reduce output already stored in the meta group. The next piece is read from this
-     * offset. */
+    /* How many bytes of this reduce task's output are already saved in replicated storage (group
+     * 0). The next piece to save starts at this offset. */
     uint64_t staged;
     struct buf pairs;
     bool all_read, no_more_maps, end_fed;
@@ -127,7 +135,8 @@ struct task_attempt {
     struct job_spec spec;
     char *text; /* The error message if the status is FAILED or UNFIT, otherwise NULL. */
     uint32_t lost;
-    /* If the status is LOST: the attempt of the map task `lost` whose output is missing. */
+    /* If this reduce task failed because a map task's output is lost: the execution of the map task
+     * that had produced that output. */
     struct job_attempt winner;
     uint64_t records, bytes;
     uint64_t report_at, retry_at, began_at;
@@ -138,7 +147,8 @@ struct task_attempt {
     struct fetch fetch[TASK_FETCHES];
 
     uint32_t piece; /* The index of the next piece of reduce output to store in the meta group. */
-    /* That piece has been sent to the meta group, and the reply is outstanding. */
+    /* True while a piece of this reduce task's output has been sent to replicated storage (group 0)
+     * and the reply is outstanding. */
     bool stage_in_flight;
 
     struct task_step step;
@@ -148,9 +158,11 @@ struct tasks {
     struct list jobs, waiting, tombstones, detached, sends;
     size_t held_bytes; /* Total size of the stored job specifications and reduce input lists. */
     uint32_t job_count, attempt_count, tombstone_count, running, send_count;
-    /* Starts worker processes. If NULL, user Lua code runs in this process. */
+    /* The helper process that forks sandboxed worker processes for tasks. If NULL, user Lua code
+     * runs in this process. */
     struct fork_server *fork_server;
-    /* Parses RESTORE payloads in a worker process from the same fork server. */
+    /* The parser for the payloads of RESTORE commands. It runs in a sandboxed worker process, as
+     * the Lua code of tasks does. */
     struct restore_worker *restore_worker;
 };
 
@@ -159,50 +171,52 @@ static inline bool attempt_is_reduce(const struct task_attempt *a)
     return a->task >= a->maps;
 }
 
-/* Defined in task.c. */
+/* The lifecycle of a task's execution on this node (defined in task.c). */
 struct task_attempt *attempt_find(struct node *n, uint64_t job, uint64_t epoch, uint32_t task,
                                   uint32_t number);
 void attempt_fail(struct task_attempt *a, uint8_t status, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* Ends the attempt with `status` (an enum job_report_status), reports that to the job's owner, and
- * frees the attempt's worker slot. If a computation step is running, this happens when the step
- * completes. */
+/* Ends an attempt (one execution of a task) with the outcome `status` (an enum job_report_status),
+ * reports it to the job's scheduling node, and frees capacity for another task. If a background
+ * thread is computing a step of the task, this happens when the step completes. */
 void attempt_end(struct task_attempt *a, uint8_t status);
-/* Discards the attempt and its output, and keeps only its id so that a delayed START is ignored. */
+/* Discards an attempt (one execution of a task) and its output. Keeps only its id, so that a
+ * delayed start message does not run it again. */
 void attempt_make_tombstone(struct task_attempt *a);
-/* Advances the attempt according to its state. Call it when a computation step completes or input
- * arrives. */
+/* Starts the next piece of work for an attempt (one execution of a task), according to its state.
+ * Call it when a background thread completes a step of the task or when input arrives. */
 void attempt_next(struct task_attempt *a);
 
-/* Schedules `run` on a batch thread as the attempt's next computation step. Call it on the event
- * loop, while no other step of the attempt is running. */
+/* Schedules the function `run` on a low-priority background thread, as the next step of a task's
+ * computation. Call it on the event loop, while no other step of that task is running. */
 void attempt_step(struct task_attempt *a, void (*run)(struct task_attempt *a));
 
-/* The following four functions are computation steps for attempt_step(), and run on a batch
- * thread. */
+/* The following four functions each perform one step of a task's computation. attempt_step() runs
+ * them on a background thread. */
 void attempt_run_map(struct task_attempt *a);
 void attempt_run_reduce(struct task_attempt *a);
 void attempt_read_staged(struct task_attempt *a);
-/* Frees the attempt's task engine, which kills and reaps its worker process. */
+/* Frees the executor of a map or reduce task, which kills and reaps the task's worker process. */
 void attempt_close(struct task_attempt *a);
-/* Returns the size in bytes of the longest prefix of `s` that consists of complete encoded pairs
- * and does not exceed `max`. The first complete pair is included even if it exceeds `max`. */
+/* Returns the size in bytes of the longest prefix of `s` that consists of complete encoded
+ * key-value pairs and does not exceed `max`. The first complete pair is included even if it exceeds
+ * `max`. */
 size_t complete_pairs_size(struct bytes s, size_t max);
 
-/* Defined in fetch.c. */
-/* Prepares the next step of a reduce attempt: hands it the map output received so far, and requests
- * more. No step may be running. */
+/* Fetching map output as the input of a reduce task (defined in fetch.c). */
+/* Prepares the next computation step of a reduce task: hands it the map output received so far, and
+ * requests more. No background thread may be running a step of the task. */
 void fetch_advance(struct task_attempt *a);
 void fetch_tick(struct task_attempt *a);
 void fetch_on_piece(struct task_attempt *a, uint16_t from, const struct job_msg *m);
 void fetch_free(struct task_attempt *a);
 
-/* Defined in stage.c. */
-/* Sends `a->pairs`, the next piece of a reduce's output, to the meta group. If the piece is empty,
- * all output is stored and the attempt ends successfully. */
+/* Saving a reduce task's output to replicated storage (defined in stage.c). */
+/* Sends the next piece of a reduce task's output to the replication group that stores job results
+ * (group 0). If the piece is empty, all output is stored and the task ends successfully. */
 void stage_next(struct task_attempt *a);
 
-/* Defined in output.c. */
+/* Serving this node's stored map output to reduce tasks (defined in output.c). */
 void output_on_fetch(struct node *n, uint16_t from, const struct job_msg *m);
 void outputs_free(struct node *n);
 

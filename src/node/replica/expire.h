@@ -1,9 +1,12 @@
-/* Schedules the expiry sweeps (shard/sweep.h) of the groups that this node leads.
+/* Schedules the background deletion of expired keys (shard/sweep.h) in the groups that this node
+ * leads.
  *
- * Groups with expired rows are served round-robin. The node runs one step in each iteration of the
- * event loop, so clients wait for at most one step. A step grows with the number of commands since
- * the previous one, so that expiry keeps up with clients that create keys. The node runs one
- * prefetch at a time, which leaves the other pool threads to flushes and to clients' reads.
+ * Groups with expired keys are served round-robin. The node runs one deletion step in each
+ * iteration of the event loop, so clients wait for at most one step. A step grows with the number
+ * of commands since the previous one, so that expiry keeps up with clients that create keys. The
+ * node runs only one disk prefetch for expiry at a time, which leaves the other background threads
+ * to flushes and to clients' reads.
+ *
  * Threading: event loop only. */
 #ifndef SYNOD_NODE_REPLICA_EXPIRE_H
 #define SYNOD_NODE_REPLICA_EXPIRE_H
@@ -23,10 +26,11 @@ struct group_expiry {
 
 void expiry_init(struct node *n);
 void expiry_free(struct node *n); /* after the pool has stopped, before the engine is closed */
-/* Queues the group for an expiry step if it has expired rows, and otherwise sets its timer. */
+/* Queues the group for background deletion of expired keys if it has any. Otherwise sets the
+ * group's timer to check again later. */
 void group_expire(struct group *g);
-/* Runs one expiry step, and starts a prefetch if one is needed. Returns true if another step is
- * ready. */
+/* Deletes one batch of expired keys, and starts a background disk read if the deletion needs data
+ * that is not in memory. Returns true if another batch is ready. */
 bool expiry_turn(struct node *n);
 
 #endif

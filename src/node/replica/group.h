@@ -19,19 +19,22 @@
 
 /* ---- reply barriers ---- */
 
-/* The conditions that must hold before a reply may be sent to the client. Log entry `position` must
- * be applied, and the leadership must be confirmed for read round `read_seq` (0 for a write), both
- * within leader term `term`. If `group` is UINT32_MAX, there are no conditions. */
+/* A reply barrier: the conditions that must hold before a command's reply may be sent to the
+ * client. The log entry at index `position` must be applied. For a read, the node must also have
+ * confirmed that it was still the leader after the batch of reads numbered `read_seq` (0 for a
+ * write). Both must happen within leader term `term`. If `group` is UINT32_MAX, there are no
+ * conditions. */
 struct reply_barrier {
     uint32_t group, term;
     uint64_t position, read_seq;
-    /* A replica that has applied this position has all the data that the reply reflects. */
+    /* The log index that a replica must have applied in order to have all the data that this reply
+     * reflects. */
     uint64_t visible_position;
-    /* The reply also waits until cache invalidations of this round are acknowledged
-     * (node->invalidation); 0: none. */
+    /* Sequence number of the client-side cache invalidations that other nodes must acknowledge
+     * before this reply is sent; 0: none. */
     uint64_t invalidation_round;
-    /* The reply belongs to a database snapshot command, so the snapshot's freeze does not delay
-     * it. */
+    /* True if this reply belongs to a command that creates a database snapshot. A leader briefly
+     * delays (freezes) other replies during that creation, but not this one. */
     bool ignores_freeze;
 };
 #define BARRIER_NONE ((struct reply_barrier){.group = UINT32_MAX})
@@ -40,14 +43,16 @@ enum barrier_state { BARRIER_WAIT, BARRIER_READY, BARRIER_NOT_DONE, BARRIER_UNKN
 
 /* ---- groups ---- */
 
-/* most undecided positions that an ended term can have */
+/* The maximum number of log entries whose outcome can still be unknown when a node stops being the
+ * leader. */
 #define GROUP_OPEN_PROPOSALS_MAX      1024
 #define GROUP_PROPOSAL_RESULT_TIMEOUT (5000 * MS)
 
 enum proposal_result { PROPOSAL_PENDING, PROPOSAL_APPLIED, PROPOSAL_DISCARDED };
 
-/* A leader term of this node that has ended. It records whether each of the term's undecided
- * proposals is eventually applied, so that the waiting replies can be resolved. */
+/* A finished period in which this node was the group's leader. It records whether each log entry
+ * that was still uncommitted at its end is eventually applied, so that the clients that wait for
+ * those writes get the correct reply. */
 struct past_term {
     uint32_t term;
     paxos_ballot ballot;
@@ -73,7 +78,8 @@ struct group_peer {
     bool leads;     /* it reported that it serves the group as leader */
     bool has_lease; /* it reported a valid lease, so no other leader exists */
     bool suspect;   /* it reported that its data is unreliable */
-    /* if it is suspect: lowest position that a snapshot for it must cover */
+    /* If the other replica's data is unreliable and must be replaced: the lowest log index that a
+     * snapshot sent to it must cover. */
     uint64_t snapshot_position_min;
     bool reading;            /* log entries are being read from the WAL for it */
     bool needs_snapshot;     /* it needs entries that the WAL no longer has */
@@ -87,9 +93,9 @@ struct group_peer {
 #define GROUP_PEERS       (PAXOS_MEMBERS_MAX + 2)
 #define GROUP_NON_MEMBERS 4
 
-/* The reason why a request waits in its group's queue. The values are bit flags. Two other waits
- * have their own mechanisms: blocking commands (shard/wait_table.h) and evaluated replies (struct
- * reply_barrier). */
+/* The reason why a command waits in its replication group's queue before it can run. The values are
+ * bit flags. Two other kinds of wait have their own mechanisms: commands such as BLPOP that block
+ * on a key (shard/wait_table.h), and replies that wait for replication (struct reply_barrier). */
 enum wait_reason {
     WAIT_LEADER = 1,       /* a reachable leader that serves the request's slot */
     WAIT_PIPELINE = 2,     /* earlier commands of the same client */
@@ -106,7 +112,8 @@ enum replica_health {
     REPLICA_LOST     /* suspect, and unable to apply further log entries */
 };
 
-/* A split or a merge that waits for older transactions to finish (txn_drain_for_reshape). */
+/* A pending split or merge of the group's hash slot range, which waits for older transactions to
+ * finish first (txn_drain_for_reshape). */
 struct reshape_wait {
     uint64_t age;                 /* comparable to a transaction's age; 0: nothing waits */
     uint64_t since, requested_at; /* times of the first and the latest call */
@@ -123,23 +130,24 @@ struct group {
     uint32_t id;
     struct ring_group row;      /* its cluster map row; id 0 and state FREE: not in the map yet */
     uint16_t slot_lo, slot_hi;  /* from the local replica if there is one, else from `row` */
-    struct paxos_config config; /* likewise */
+    struct paxos_config config; /* the members, from the same source as the slots */
     struct paxos_id config_id;
 
-    /* Routing and scheduling, with or without a local replica. */
+    /* The fields below route commands to the group and schedule its work. They are used whether or
+     * not this node has a replica of the group. */
     uint16_t leader_hint;   /* last known leader's node; 0: unknown */
     uint64_t seen_position; /* highest position that a reply from a remote leader reflected */
     struct group_queue queue;
     struct group_schedule schedule;
     struct group_availability availability;
 
-    /* The local replica. */
+    /* The fields below hold the state of this node's replica of the group, if it has one. */
     uint16_t replica;   /* id of the local replica; 0: none */
     bool broken;        /* an entry failed to apply; the replica has stopped */
     bool damaged;       /* it has keys in a corrupt file, which must be deleted first (scrub.c) */
     uint64_t installed; /* position of the last installed snapshot; 0: none */
     struct paxos *px;
-    struct shard *shard; /* NULL while a snapshot is installed */
+    struct shard *shard; /* NULL while a snapshot is being installed */
     struct group_window window;
     struct group_wal wal;
     struct deferred_messages deferred;
@@ -155,7 +163,7 @@ struct group {
     struct group_peer peer[GROUP_PEERS];
     struct group_non_member non_member[GROUP_NON_MEMBERS];
 
-    /* The local replica as the leader. */
+    /* The fields below hold the state that this node's replica needs as the group's leader. */
     uint32_t term; /* incremented when this node starts or stops leading; 0: never led */
     bool leading;  /* this node is the leader and has begun its term */
     struct group_leadership leadership;
@@ -179,21 +187,21 @@ static inline uint16_t group_replica_on(const struct group *g, uint16_t node)
     int at = paxos_config_member(&g->config, node);
     return at < 0 ? 0 : g->config.member[at].replica;
 }
-/* Schedules the group's periodic work (group_on_timer) for time `at`, unless it is scheduled
- * earlier. That work also runs within one TICK of any event in the group. */
+/* Schedules the group's periodic work for time `at`, unless it is already scheduled earlier. That
+ * work also runs within 10 ms of any event in the group. */
 static inline void group_schedule_tick(struct group *g, uint64_t at)
 {
     timer_set(&g->node->timers, &g->schedule.tick_timer, node_round_to_tick(g->node, at));
 }
-/* Returns true if time `at` has been reached. Otherwise schedules a group tick for that time, so
- * that the caller is certain to run again. */
+/* Returns true if time `at` has been reached. Otherwise schedules the group's periodic work for
+ * that time, so that the caller is certain to run again. */
 static inline bool group_due(struct group *g, uint64_t at)
 {
     if (g->node->now < at) group_schedule_tick(g, at);
     return g->node->now >= at;
 }
-/* Records that the group had an event or has work in progress. The group stops being quiescent and
- * gets a tick within one TICK. */
+/* Records that the group had an event or has work in progress. The group leaves its idle state, and
+ * its periodic work runs within 10 ms. */
 static inline void group_mark_active(struct group *g)
 {
     if (g->schedule.busy) return;
@@ -201,7 +209,8 @@ static inline void group_mark_active(struct group *g)
     g->report.due = g->schedule.busy = true;
     group_schedule_tick(g, 0);
 }
-/* Schedules group_end_iteration for the end of this event loop iteration. */
+/* Queues the group for processing at the end of this event loop iteration, when its batched writes
+ * are proposed and its reads are confirmed (group_end_iteration). */
 static inline void group_mark_ready(struct group *g)
 {
     if (g->schedule.ready) return;
@@ -214,26 +223,29 @@ static inline void group_wake(struct group *g)
     group_mark_active(g);
     group_mark_ready(g);
 }
-/* Signals that these wait reasons (a mask of enum wait_reason) may have ended. Requests that wait
- * for one of them are retried in this loop iteration. */
+/* Signals that conditions for which queued commands wait, such as a missing leader or a locked key,
+ * may have ended. `reasons` is a mask of enum wait_reason. The matching commands are retried in
+ * this event loop iteration. */
 static inline void group_signal(struct group *g, uint8_t reasons)
 {
     if (!(g->queue.wait_reasons & reasons)) return;
     g->queue.signalled |= reasons;
     group_mark_ready(g);
 }
-/* Makes the transport compare the replica's state with the last report when it next sends STATE
- * frames. */
+/* Notes that the replica's state may have changed, so that the node checks it for changes when it
+ * next sends its status report to the other nodes. */
 static inline void group_mark_report_due(struct group *g)
 {
     g->report.due = true;
 }
-/* Makes the group's next tick compare the group with the cluster map (cluster/reconcile.c). */
+/* Makes the group's next periodic run check whether its members and hash slots match the ones that
+ * the cluster has planned for it (cluster/reconcile.c). */
 static inline void group_reconcile_soon(struct group *g)
 {
     g->reconcile.next_at = 0;
 }
-/* Reports a lifecycle event of the local replica to the simulator's checker, if there is one. */
+/* Reports an event of the local replica, such as its creation or deletion, to the simulator's
+ * correctness checks. Does nothing outside the simulator. */
 static inline void group_notify_checker(const struct group *g, enum node_replica_event event)
 {
     const struct node_config *c = &g->node->config;
@@ -252,7 +264,8 @@ static inline uint64_t group_flushed(const struct group *g)
 {
     return g->shard ? g->shard->flushed : 0;
 }
-/* Returns true if the local replica's data is suspect and another replica can serve instead. */
+/* Returns true if the local replica should give up the leader role, because its data may be damaged
+ * and another replica can lead instead. */
 static inline bool group_should_step_down(const struct group *g)
 {
     return g->rebuild.suspect && !g->rebuild.no_successor;

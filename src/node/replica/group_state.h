@@ -9,7 +9,8 @@
 
 #define GROUP_PAST_TERMS 4
 
-/* The creation and removal of the local replica (cluster/replica_lifecycle.c). */
+/* The progress of creating or removing this node's replica of a group
+ * (cluster/replica_lifecycle.c). */
 struct group_lifecycle {
     uint16_t tombstone; /* replica ids up to this were dropped here and must never be reused */
     bool pending;       /* the replica's creation or removal is being written to disk */
@@ -18,8 +19,8 @@ struct group_lifecycle {
         absorbed_group; /* last group that this replica absorbed since it was opened; 0: none */
     struct shard_write *writing;
     struct replica_creation *creation; /* set if `writing` is a creation */
-    /* The group that took over this one's slots and data, at position merged_at of its log
-     * (merge.c). */
+    /* After a merge of two groups: the group that took over this one's hash slots and data, and the
+     * index of the merge in that group's log (merge.c). */
     struct group *merged_into;
     uint64_t merged_at;
 };
@@ -29,8 +30,8 @@ struct group_rebuild {
     uint8_t suspect;     /* enum replica_health */
     bool no_successor;   /* the replica is suspect, but no other replica could lead */
     bool map_unreadable; /* the cluster map rows could not be read, so it must not serve */
-    /* Node of a healthy leader that is ahead of this replica, even if group.config does not list
-     * it; 0: none. */
+    /* The node id of a healthy leader whose log is ahead of this replica's, even if the membership
+     * known here does not list that node; 0: none. */
     uint16_t ahead_leader_node;
     char *reason;               /* short text; NULL while the replica is healthy */
     uint64_t since;             /* when the replica became suspect */
@@ -51,7 +52,8 @@ struct group_window {
     uint32_t capacity;
 };
 
-/* The local replica's WAL writes and reads (group.c). */
+/* The progress of this replica's writes to, and reads from, the node's write-ahead log
+ * (group.c). */
 struct group_wal {
     uint64_t lsn_synced; /* last durable append, in Paxos's sequence numbers */
     uint64_t synced_to;  /* temporary, while a WAL completion is distributed (node.c) */
@@ -69,8 +71,9 @@ struct deferred_messages {
 struct group_leadership {
     paxos_ballot ballot;
     uint64_t started_at;
-    /* The read round that collects new reads, and the last round for which the leadership was
-     * confirmed. */
+    /* Reads are confirmed in numbered batches, by proving that this node was still the leader after
+     * they ran. These are the numbers of the batch that collects new reads and of the last
+     * confirmed batch. */
     uint64_t read_open, read_confirmed;
     bool has_unconfirmed_reads;
     bool dirty;         /* has a batch of writes that is not yet proposed */
@@ -80,14 +83,16 @@ struct group_leadership {
     struct past_term *past_terms[GROUP_PAST_TERMS];
 };
 
-/* The local replica's part in elections (group.c). */
+/* The local replica's state in leader elections: its latest vote, and whether it is a candidate
+ * (group.c). */
 struct group_election {
     paxos_ballot last_promise; /* the promised ballot at the last check, and since when */
     uint64_t last_promise_at;
     bool campaigning; /* counted in node->replicas.campaigning */
 };
 
-/* The requests that wait for this group (router/request.c). Other modules call group_signal. */
+/* The queue of commands that cannot run in this replication group yet (router/request.c). Other
+ * modules call group_signal to have them retried. */
 struct group_queue {
     struct list waiting;  /* waiting requests, in order, each with its wait reason */
     uint8_t wait_reasons; /* enum wait_reason: superset of the waiting requests' reasons */
@@ -105,14 +110,16 @@ struct group_schedule {
     struct timer tick_timer;
 };
 
-/* The local replica's entry in this node's STATE frames (cluster/transport.c). */
+/* This replica's part of the status report (STATE message) that the node regularly sends to the
+ * other nodes (cluster/transport.c). */
 struct replica_report {
     struct wire_state sent; /* the state last sent to peers */
     bool due;               /* `sent` may be out of date */
 };
 
-/* The leader's progress toward the members and slots that the cluster map prescribes
- * (cluster/reconcile.c, cluster/merge.c). The end of a term discards the planned changes. */
+/* The leader's progress in changing its group's members and hash slots to the ones that the cluster
+ * has planned for it (cluster/reconcile.c, cluster/merge.c). Changes that are not yet proposed are
+ * discarded when the node stops leading. */
 struct group_reconcile {
     uint64_t next_at;          /* next run of reconcile; 0: at the next tick */
     struct buf desired_config; /* membership to propose after the open batch; empty: none */
@@ -125,18 +132,20 @@ struct group_reconcile {
     uint64_t sealed_since;
 };
 
-/* The durable progress of the local replica, which determines how much of the WAL must be kept
- * (retention.c). */
+/* Tracks how much of the local replica's progress is safely on disk, which determines how much of
+ * the write-ahead log must be kept (retention.c). */
 struct group_retention {
     uint64_t flush_retry_at;
     uint64_t
         chosen_durable; /* Position known to be chosen even after a crash; reported to peers. */
-    /* Chosen positions in WAL records that are not yet durable, oldest and newest; they will raise
-     * chosen_durable. 0: none. */
+    /* The oldest and the newest commit index that were appended to the WAL but are not yet on disk,
+     * each with its WAL sequence number; 0: none. Once on disk, they raise the commit index that
+     * survives a crash. */
     uint64_t hint_next, hint_next_lsn, hint_last, hint_last_lsn;
 };
 
-/* The node of a replica that sent messages but is not in group.config (members.c). */
+/* Records which node hosts a replica that has sent messages but is not in the membership known
+ * here, so that replies can reach it (members.c). */
 struct group_non_member {
     uint16_t replica, node;
 };
@@ -145,7 +154,8 @@ struct group_non_member {
 struct group_follower {
     struct lock_table prepared; /* locks of prepared transactions */
     bool prepared_known;        /* `prepared` is loaded; the first follower read loads it */
-    /* no follower reads before this time, because the leader may be frozen */
+    /* This follower serves no reads before this time, because its leader may be delaying replies
+     * for a database snapshot, and a follower read could reveal those writes early. */
     uint64_t reads_after;
 };
 
@@ -155,13 +165,15 @@ struct latency_sample {
     uint64_t proposed_at;
 };
 
-/* A pause for new transactions at the leader (txn_locks.c). */
+/* A temporary pause during which the leader starts no new transactions, so that the running ones
+ * can finish (txn_locks.c). */
 struct txn_pause {
     uint64_t until; /* new transactions wait until this time, so that old ones drain */
     uint64_t age;   /* the pause applies only to transactions younger than this age */
 };
 
-/* The commands evaluated in the group on this node. loop.c derives the rate. */
+/* The number and the rate of commands that this node has executed in the group. loop.c computes the
+ * rate. */
 struct group_load {
     uint64_t total;
     uint64_t before; /* `total` a second ago */

@@ -10,33 +10,35 @@
 #include "node/replica/group.h"
 #include "redis/command/command.h"
 
-/* Returns true if locks_take will now grant the request; conflicting lock owners have then been
- * aborted. Otherwise the request is queued in *claim. If *claim is already set, its copy of the
- * request is used. */
+/* Returns true if a transaction's request for key locks can be granted now; any transactions that
+ * held conflicting locks have then been aborted. Otherwise the request joins the lock queue, and
+ * *claim is set to its place. If *claim is already set, the request stored there is used. */
 bool lock_order_admits_locks(struct group *g, const struct lock_request *request,
                              struct lock_claim **claim);
-/* Returns true if the queued request may now proceed, and then aborts the conflicting lock
- * owners. */
+/* Retries a request that waits in the queue for key locks. Returns true if it may now proceed, and
+ * then aborts the transactions that hold conflicting locks. */
 bool lock_order_retry(struct group *g, struct lock_claim *claim);
-/* Returns true if no transaction has locked the keys of this single-group command; the command
- * itself takes no locks. Otherwise queues it in *claim. If *claim is already set, call
- * lock_order_retry first. */
+/* Returns true if an ordinary single-group command may run, because no transaction has locked its
+ * keys; the command itself takes no locks. Otherwise the command joins the lock queue, and *claim
+ * is set to its place. If *claim is already set, call lock_order_retry first. */
 bool lock_order_admits_command(struct group *g, const struct command *cmd, const struct cmd_args *a,
                                struct lock_claim **claim);
-/* Call after an evaluation stopped with VIEW_LOCKED. Adds the locked key that it reached
- * (v->locked) to the command's place in the lock queue. */
+/* Call after a running command, such as a script, was stopped because it reached a key that a
+ * transaction has locked. Adds that key (v->locked) to the keys for which the command waits in the
+ * lock queue. */
 void lock_order_add_key(struct group *g, const struct command *cmd, const struct cmd_args *a,
                         const struct view *v, struct lock_claim **claim);
-/* Both remove a request from the lock queue: they free *claim, if it is set, and set it to NULL.
- * Use lock_order_granted if the request obtained its locks. */
+/* These two functions remove a request from the queue for key locks: they free its queue entry
+ * (*claim), if it has one, and set the pointer to NULL. Use lock_order_granted if the request
+ * obtained its locks. */
 void lock_order_leave(struct lock_claim **claim);
 void lock_order_granted(struct lock_claim **claim);
-/* Call when the key was written, or when a woken client passed its wake-up on. `woke` means that a
- * blocked client was woken; newer pops of the key are then delayed so that this client is served
- * first. */
+/* Keeps blocking pops such as BLPOP fair. Call it when the key was written, or when a woken client
+ * passes its wake-up to the next blocked client. `woke` means that a client blocked on the key was
+ * woken; newer pops of the key are then delayed so that this client is served first. */
 void lock_order_key_written(struct group *g, struct bytes key, bool woke);
-/* Call when a blocked client found the key empty. Resumes the pops that were delayed for that
- * client. */
+/* Call when a client in a blocking pop such as BLPOP found the key empty. Resumes other clients'
+ * pops of the key, which were delayed so that this client would be served first. */
 void lock_order_key_empty(struct group *g, struct bytes key);
 
 #endif

@@ -1,14 +1,16 @@
-/* One replica of a group: its Paxos state machine, WAL records and shard (group.c), its leader
- * terms (term.c), command evaluation (evaluate.c), transaction locks (txn_locks.c), and watched and
- * awaited keys (key_watchers.c).
+/* One replica of a replication group: its Paxos state machine, WAL records and data (group.c), its
+ * terms as leader (term.c), command execution (evaluate.c), transaction locks (txn_locks.c), and
+ * keys that clients WATCH or block on (key_watchers.c).
  *
  * The router module passes commands to a replica, and the cluster module creates, moves and drops
  * it. A replica has no access to clients, requests or other replicas; it notifies higher modules
  * through struct replica_hooks.
  *
- * Guarantee: a reply from replica_evaluate may be sent once its barrier is BARRIER_READY. Its data
- * is then durable on a majority and not stale. BARRIER_NOT_DONE means that the command will never
- * take effect. Threading: event loop only. */
+ * Guarantee: each reply from replica_evaluate has a barrier, the conditions that it waits for. The
+ * reply may be sent once the barrier is BARRIER_READY. Its data is then durable on a majority and
+ * not stale. BARRIER_NOT_DONE means that the command will never take effect.
+ *
+ * Threading: event loop only. */
 #ifndef SYNOD_NODE_REPLICA_REPLICA_H
 #define SYNOD_NODE_REPLICA_REPLICA_H
 
@@ -21,15 +23,18 @@
 struct timeline;
 
 struct replica_hooks {
-    /* A cluster map row was applied, or was found when the replica was opened. */
+    /* Called for each record of the cluster map (the table of nodes, groups and settings) that the
+     * replica applies from its log, or finds on disk when it is opened. */
     void (*map_row)(void *group, struct bytes suffix, struct bytes value);
-    /* The group was split; `child` describes the new group's replica. */
+    /* Called after the group's hash slots were divided between it and a new group. `child`
+     * describes the new group's local replica. */
     void (*split_applied)(void *group, struct shard *s, const struct shard_record *child);
-    /* Called before a valid data entry is applied. Returns false for a merge that this replica
-     * cannot apply. */
+    /* Called before the replica applies a committed log entry that changes data. Returns false if
+     * the entry merges two groups and this replica cannot perform that merge. */
     bool (*can_apply)(struct group *g, const struct paxos_entry *e);
     void (*member_left)(struct group *g, struct group_peer *gp);
-    /* Returns the first log position that running snapshot transfers need. */
+    /* Returns the oldest log index that must be kept for followers that are now receiving a
+     * snapshot. */
     uint64_t (*log_needed)(const struct group *g);
     waits_wake *wake; /* a key that a blocked client waits for was written */
     void (*txn_ended)(struct group *g, struct txn_id id);
@@ -41,19 +46,22 @@ struct replica_hooks {
 
 /* ---- consistency_check.c ---- */
 enum consistency { CONSISTENCY_UNKNOWN, CONSISTENCY_SAME, CONSISTENCY_DIFFERENT };
-/* Compares the state checksum in a peer's report with the local one. Starts a rebuild if the local
- * replica is the one that has diverged. */
+/* Compares the data checksum that another replica has reported with the local replica's. If the
+ * local replica is the one that has diverged, starts replacing its data with a peer's. */
 void consistency_check(struct group *g, struct group_peer *gp, const struct wire_state *s);
 void consistency_reset(struct group *g); /* discards all results; call after a snapshot install */
 
 /* ---- snapshot_freeze.c ---- */
-/* Call these at the leader before and after it evaluates an internal command of the database
- * snapshot protocol. */
+/* The leader calls these two functions before and after it executes one of the internal commands
+ * that create a database snapshot. They maintain the freeze, a short period in which the leader
+ * delays replies. */
 void group_freeze_before_command(struct group *g);
 void group_freeze_after_command(struct group *g);
-/* true while the leader delays replies for a database snapshot */
+/* Returns true while the group's leader delays its replies to clients, because a cluster-wide
+ * database snapshot is being created. */
 bool group_is_frozen(struct group *g);
-/* Returns true if a database snapshot's freeze delays the reply behind this barrier. */
+/* Returns true if this waiting reply must be delayed further, because the leader briefly withholds
+ * replies while a cluster-wide database snapshot is created. */
 bool group_freeze_delays(struct group *g, const struct reply_barrier *h);
 void group_freeze_tick(struct group *g);
 void group_freeze_term_end(struct group *g);
@@ -62,67 +70,75 @@ void group_freeze_term_end(struct group *g);
 void group_term_begin(struct group *g);
 void group_term_end(struct group *g);
 void group_past_terms_tick(struct group *g);
-/* Records, for replies that still wait from an ended leader term, whether this chosen entry is that
- * term's own proposal and was applied. */
+/* Resolves writes that were in flight when this node stopped leading. For a newly committed log
+ * entry, records whether it is the one that this node had proposed at that index and was applied,
+ * so that the waiting clients get the correct reply. */
 void group_record_proposal_result(struct group *g, const struct paxos_entry *e, bool valid);
-/* Returns the Unix time in ms by which the group's keys expire. It never precedes the time of the
- * group's log entries. */
+/* Returns the group's current Unix time in ms, against which its keys' expiry times are compared.
+ * It is never earlier than the timestamps in the group's log. */
 int64_t group_time_ms(struct group *g);
-/* Returns the barrier for the reply to a command that was just evaluated. `seen_position` is the
- * last log position that the command depends on. Also schedules the proposal of a write, or the
- * leadership confirmation for a read. */
+/* Returns the conditions (the barrier) that must hold before the reply to a just-executed command
+ * may be sent. `seen_position` is the last log index that the command depends on. Also schedules
+ * the replication of a write or, for a read, the check that this node is still the leader. */
 struct reply_barrier group_barrier(struct group *g, uint64_t seen_position, bool wrote);
-/* Returns whether the reply may be sent (READY), must wait (WAIT), certainly had no effect
- * (NOT_DONE), or belongs to a write whose outcome was lost with the leadership (UNKNOWN). */
+/* Returns the state of a command's delayed reply: it may be sent (READY), it must wait (WAIT), the
+ * command certainly had no effect (NOT_DONE), or the command is a write whose outcome is unknown
+ * because this node stopped leading (UNKNOWN). */
 enum barrier_state group_barrier_state(struct group *g, const struct reply_barrier *h);
 
 /* ---- group.c ---- */
-/* Executes one effect that the Paxos state machine emits. `ctx` is the group. */
+/* Performs one action that the Paxos state machine requests, such as sending a message, writing to
+ * the WAL or applying a committed entry. `ctx` is the group. */
 void group_emit(void *ctx, const struct paxos_effect *fx);
 void group_window_grow(struct group *g, uint32_t wanted);
-/* Enlarges the Paxos log window enough to process the event; `ev` may be NULL. */
+/* Enlarges the in-memory buffer of recent log entries, so that the Paxos state machine has enough
+ * space to process the event; `ev` may be NULL. */
 void group_window_fit(struct group *g, const struct paxos_event *ev);
 void group_set_campaigning(struct group *g,
                            bool campaigning); /* maintains node->replicas.campaigning */
-/* Frees unfinished WAL reads for followers. Call it after the WAL is closed, which abandons its
- * reads. */
+/* Frees the unfinished WAL reads that were fetching old log entries for lagging followers. Call it
+ * after the WAL is closed, which abandons its reads. */
 void group_free_learns(struct node *n);
 /* Handles a Paxos message from node `from`. If `parent_buf` is not NULL, it contains `payload`, and
  * entry values reference it instead of being copied. */
 void group_message(struct group *g, struct bytes payload, struct shared_buf *parent_buf,
                    uint16_t from);
-/* Reports that the group's WAL appends up to Paxos sequence number `lsn` are durable. */
+/* Notifies the group's Paxos state machine that its WAL records up to sequence number `lsn` (in
+ * Paxos's own numbering) are now on disk. */
 void group_synced(struct group *g, uint64_t lsn);
-/* Leader: confirms this loop iteration's reads, proposes the batch of its writes, and starts a
- * requested membership change or hand-over. */
+/* Does the leader's work at the end of an event loop iteration: confirms that it was still the
+ * leader for the iteration's reads, proposes the iteration's writes as one log entry, and starts
+ * any requested membership change or leadership transfer. */
 void group_end_iteration(struct group *g);
-/* Passes one event to the group's Paxos state machine and executes the resulting effects. */
+/* Passes one event, such as a message or a timeout, to the group's Paxos state machine, and
+ * performs the actions that it requests. */
 void group_step(struct group *g, struct paxos_event *ev);
-/* Follower: stops following a ballot whose replica has been dropped from its node, so that a new
- * leader can be elected. */
+/* Makes a follower stop following a leader or candidate whose replica is known to have been deleted
+ * from its node, so that a new leader can be elected. */
 void group_release_dead_ballot(struct group *g);
-/* Copies the membership from Paxos after it has changed. */
+/* Updates the group's cached list of members from the Paxos state machine after a membership
+ * change. */
 void group_config_changed(struct group *g);
-/* Runs the timeouts of the group's Paxos state machine and schedules the next one, unless the group
- * is quiescent. */
+/* Runs the due timeouts of the group's Paxos state machine and schedules the next one. An idle
+ * (quiescent) group gets no further timer. */
 void group_paxos_tick(struct group *g);
 
 /* ---- retention.c ---- */
 void group_note_chosen_hint(struct group *g, uint64_t chosen, uint64_t wal_lsn);
 void group_flush_done(void *ctx, struct shard *s, int error);
-/* Returns the position up to which this replica would know the chosen entries even after a
- * crash. */
+/* Returns this replica's durable commit index: the log index up to which it would still know, after
+ * a crash, that the entries are committed. */
 uint64_t group_durable_chosen(struct group *g);
-/* Returns the position up to which a majority of the voters would know the chosen entries even
- * after a crash. */
+/* Returns the log index up to which a majority of the voters would still know, after a crash, that
+ * the entries are committed. */
 uint64_t group_majority_durable(struct group *g);
-/* Returns the position up to which every data replica has the chosen entries on disk; `all`
- * includes witnesses. Members on dead or removed nodes are ignored. Returns 0 if no data replica
- * remains. */
+/* Returns the log index up to which every replica that stores data has the committed entries on
+ * disk. If `all` is set, witnesses (voters without data) count too. Members on dead or removed
+ * nodes are ignored. Returns 0 if no replica with data remains. */
 uint64_t group_all_durable(struct group *g, bool all);
 bool group_wal_covers_applied(
     const struct group *g); /* true if all applied entries are durable in the local WAL */
-/* Recomputes the first position of the group that the WAL must retain. */
+/* Recomputes the oldest log index of this group that the node's write-ahead log must still keep. */
 void group_update_wal_floor(struct group *g);
 /* Starts a flush of the group's memtable. Returns false if a flush is not allowed now or there is
  * nothing to flush. */
@@ -133,17 +149,19 @@ void group_peer_state(struct group *g, uint16_t node, const struct wire_state *s
 uint64_t group_staleness(struct group *g);
 
 /* ---- key_watchers.c ---- */
-/* Leader: wakes the clients that are blocked on a written key. replica_wake_all wakes all blocked
- * clients, for example when any key may have changed or the leadership has ended. */
+/* At the leader, replica_wake_key wakes the clients that are blocked (for example in BLPOP) on a
+ * key that was just written. replica_wake_all wakes all blocked clients, for example when any key
+ * may have changed or this node has stopped leading. */
 void replica_wake_key(struct group *g, struct bytes key);
 void replica_wake_all(struct group *g);
 /* Leader: call after a command has written. Marks its keys as modified for WATCH and wakes the
  * clients that are blocked on them. */
 void replica_wrote(struct group *g, const struct command *cmd, const struct cmd_args *a);
 void replica_wrote_key(struct group *g, struct bytes key);
-/* Leader, if client-side caching is in use: queues invalidations for the keys that the last
- * evaluation (node->view) changed. `touched` lists the keys that scripts wrote, as blobs. Returns
- * the invalidation round that the writer's reply must wait for, or 0. */
+/* Queues client-side cache invalidations (CLIENT TRACKING) for the keys that the command just
+ * executed at the leader has changed. `touched` lists the keys that scripts wrote, each with a
+ * length prefix. Returns the sequence number of the invalidations, which other nodes must
+ * acknowledge before the writer gets its reply, or 0 if there are none. */
 uint64_t replica_invalidate(struct group *g, const struct command *cmd, const struct cmd_args *a,
                             struct bytes touched, uint64_t writer);
 void replica_invalidate_key(struct node *n, struct bytes key, uint64_t writer);
@@ -154,41 +172,48 @@ static inline uint64_t replica_writer_id(uint16_t node, uint64_t client)
 }
 
 /* ---- open.c ---- */
-/* Opens the replica that record `r` in the storage engine describes. It takes part in Paxos after
- * group_start. On failure returns false and writes the cause to `error`. */
+/* Opens a replica from its metadata record `r` in the storage engine. The replica takes part in
+ * consensus only after group_start. On failure returns false and writes the cause to `error`. */
 bool group_open(struct group *g, const struct shard_record *r, char *error, size_t error_size);
-/* Frees the Paxos state and the messages that wait for the WAL. The shard stays open. */
+/* Stops the replica's part in consensus: frees its Paxos state and the outgoing messages that wait
+ * for a WAL write. The replica's stored data stays open. */
 void group_stop(struct group *g);
 bool group_open_shard(struct group *g, char *error, size_t error_size);
 /* Replays one WAL record at startup. */
 void group_restore(struct group *g, const struct wal_record *r);
 void group_start(struct group *g);
 void group_free(struct group *g);
-/* Keeps WAL entries below the last installed snapshot from being served to followers. Call it once
- * the WAL is open. */
+/* Prevents WAL entries that precede the replica's last installed snapshot from being sent to
+ * followers, because they may never have been committed. Call it once the WAL is open. */
 void group_skip_wal_before_snapshot(struct group *g);
 void group_install_begin(struct group *g);
-/* Resumes Paxos after a snapshot was installed. The shard must be open. */
+/* Resumes the replica's part in consensus after it has installed a snapshot from the leader. The
+ * replica's stored data (its shard) must already be open. */
 void group_installed(struct group *g, const struct paxos_config *config);
 
 /* ---- members.c ---- */
 bool group_can_write(struct group *g); /* true if the leader has capacity for another write */
-/* Returns true if this node is the group's working leader. See also group_accepts_commands. */
+/* Returns true if this node is the group's leader and its replica can still apply log entries.
+ * group_accepts_commands is the stricter test for running a command. */
 bool group_serves(const struct group *g);
-/* Returns true if this node has won the election but is still learning the entries of earlier
- * leaders, or if it was the last leader and campaigns again. Forwarded commands must be queued
- * meanwhile: if one were rejected and the next executed, the first could not be resent in order. */
+/* Returns true if this node is likely to lead the group soon: it has won the election but is still
+ * fetching earlier leaders' log entries, or it was the last leader and is a candidate again.
+ * Forwarded commands must be queued meanwhile: if one were rejected and the next executed, the
+ * first could not be resent in order. */
 bool group_may_serve_soon(const struct group *g);
-/* Returns true if a command may be evaluated now. That excludes a leadership hand-over, because the
- * command's outcome could be lost with the old term, while the successor can simply execute it. */
+/* Returns true if this node leads the group and may execute a command now. It may not while it is
+ * transferring the leader role, because the command's outcome could become unknown, whereas the
+ * next leader can simply execute it. */
 bool group_accepts_commands(const struct group *g);
 uint16_t group_leader_node(const struct group *g); /* 0: unknown */
 /* Returns true if this node leads the group or is in contact with its last known leader. */
 bool group_leader_is_reachable(const struct group *g);
-/* Returns the record for the group's replica on `node`, and creates it if needed. Returns NULL for
- * this node, for a non-member, or if the table is full. */
+/* Returns this replica's record of the progress of the group's replica on another node, and creates
+ * the record if needed. Returns NULL if `node` is this node or is not a member, or if the table of
+ * records is full. */
 struct group_peer *group_peer(struct group *g, uint16_t node);
-/* Leader: transfers the leadership to `replica` once all evaluated writes are proposed. */
+/* Makes the leader transfer its role to `replica`, once all writes that it has already executed are
+ * proposed to the log. */
 void group_hand_over(struct group *g, uint16_t replica);
 void group_hand_over_to_best(
     struct group *g); /* to the healthy, connected voter with the longest log */
@@ -196,7 +221,7 @@ uint16_t group_preferred_leader(const struct group *g); /* the node that should 
 /* Leader: records that this follower can catch up only by a snapshot. */
 void group_peer_needs_snapshot(struct group *g, struct group_peer *gp);
 bool group_member_is_reachable(const struct group *g, uint16_t node);
-/* true if this node can reach a majority of the voters */
+/* Returns true if this node can reach a majority of the group's voting replicas. */
 bool group_has_majority(const struct group *g);
 /* Returns true if Redis Cluster clients see this node as the master of the group's slots. */
 bool group_master_is_local(const struct group *g);
@@ -210,17 +235,21 @@ void group_note_non_member(struct group *g, uint16_t replica, uint16_t node);
 uint16_t group_master(const struct group *g);
 
 /* ---- rebuild.c ---- */
-/* Marks the local replica's data as suspect; `reason` is a short clause for the log and is copied.
- * Once another replica could lead, this one gives up its leadership and is rebuilt from a snapshot.
- * Until then it keeps its data. May be called at any time and repeatedly. */
+/* Marks the local replica's data as possibly damaged (suspect); `reason` is a short clause for the
+ * server log and is copied. Once another replica could lead, this one gives up any leader role and
+ * replaces its data with a peer's snapshot. Until then it keeps its data. May be called at any time
+ * and repeatedly. */
 void group_rebuild(struct group *g, const char *reason);
-/* Like group_rebuild, for a replica that can no longer apply log entries either. */
+/* Marks the local replica as so damaged that it can no longer apply log entries. Its data will be
+ * replaced with a snapshot from another replica. */
 void rebuild_lost(struct group *g, const char *reason);
-/* Call when the storage engine failed to read the group's data; starts a rebuild and a scrub.
- * Returns true if another replica is about to lead, so that the command can be retried there. */
+/* Call when the storage engine failed to read the group's data. Schedules the replacement of this
+ * replica's data from a peer, and a scan for corrupt files. Returns true if another replica is
+ * about to lead, so that the failed command can be retried there. */
 bool rebuild_on_read_error(struct group *g);
-/* Call when a newly elected leader cannot read the rows that it needs (prepared transactions or the
- * cluster map). It serves nothing, and resigns once another replica could lead. */
+/* Call when a newly elected leader cannot read from disk the records that it needs (prepared
+ * two-phase commit transactions, or the cluster's metadata). The leader then serves no commands,
+ * and resigns once another replica could lead. */
 void rebuild_on_election_error(struct group *g);
 /* Marks the replica as healthy, after its data was replaced or dropped. */
 void rebuild_reset(struct group *g);
@@ -231,20 +260,22 @@ void rebuild_tick(struct group *g);
 #define ERR_DISK_FULL                                                                              \
     "OOM the disk of the group's leader is nearly full: writes are rejected, reads and deletes "   \
     "still work; delete data or add disk space"
-/* The result of replica_evaluate. With any result except EVAL_DONE, the command had no effect and
- * produced no reply. */
+/* The outcome of trying to execute a command at the group's leader (replica_evaluate). With any
+ * result except EVAL_DONE, the command had no effect and produced no reply. */
 enum eval_result {
     EVAL_DONE,
     EVAL_CACHE_MISS,   /* data must be read from disk; node->view names the rows */
     EVAL_LOCKED,       /* a script reached a key that a transaction has locked; retry later */
     EVAL_CROSS_GROUP,  /* the command reached a key of another group */
     EVAL_NEEDS_CREDIT, /* the reply needs node->replicas.reply_bytes_needed, more than its credit */
-    /* a split or merge is running, or a read failed and the leader will change */
+    /* The command must be retried later: the group's hash slots are being split or merged, or a
+     * disk read failed and another replica is about to lead. */
     EVAL_RETRY_LATER,
     EVAL_LONG_RUNNING, /* too slow for the event loop; offload it (offload.c) */
     EVAL_BLOCKED,      /* a blocking command found no data (blocked.c) */
 };
-/* The result of a write that was evaluated on a pool thread while its keys were locked. */
+/* The changes and the reply of a slow write command that ran on a background thread while its keys
+ * were locked. */
 struct offload_result {
     const struct view *view;
     struct bytes effects; /* the encoded changes; empty if the command was rejected */
@@ -259,18 +290,23 @@ struct eval_options {
     uint64_t writer;   /* replica_writer_id; 0: no client */
     bool long_running; /* known to be slow: return EVAL_LONG_RUNNING as early as possible */
     bool cheap_only;   /* return EVAL_LONG_RUNNING above slice_cheap_ns of work */
-    /* if set, apply this result instead of running the command */
+    /* The result of a command that has already run on a background thread. If set, the leader
+     * applies this result instead of running the command. */
     const struct offload_result *offloaded;
-    /* the already staged part of a large string argument, or NULL */
+    /* The part of a very large string argument that was replicated in pieces before the command
+     * runs, or NULL. */
     struct staged_string *staged_string;
-    /* the already staged part of the effects, or NULL */
+    /* The part of a very large command's writes that was replicated in pieces in advance, still
+     * invisible to readers, or NULL. */
     const struct write_set_staging *staged_effects;
-    /* on EVAL_LOCKED, receives the key that stopped a script; may be NULL */
+    /* Output: if a script stops because it reached a key that a transaction has locked
+     * (EVAL_LOCKED), this receives the key. May be NULL. */
     struct lock_wait *wait;
 };
-/* Evaluates a command in a group that this node leads, and appends the reply to `out`. The reply
- * may be sent once *barrier is ready. It has at most o.reply_credit bytes; pass REPLY_MAX for no
- * extra limit. The command's pub/sub messages are left in node->view. */
+/* Executes a command in a group that this node leads, and appends the reply to `out`. The reply may
+ * be sent only once the conditions returned in *barrier hold, for example that the command's writes
+ * are committed. The reply has at most o.reply_credit bytes; pass REPLY_MAX for no extra limit.
+ * Pub/sub messages that the command published are left in node->view. */
 enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
                                   const struct cmd_args *a, struct eval_options o, struct buf *out,
                                   struct reply_barrier *barrier);
@@ -278,31 +314,36 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
  * nothing appended, if the read cannot be completed from memory. */
 bool replica_follower_read(struct group *g, const struct command *cmd, const struct cmd_args *a,
                            struct eval_options o, struct buf *out);
-/* Writes the error reply for a command whose evaluation was aborted (v->refused). `effects_max` is
- * the limit on one command's writes, in bytes. */
+/* Writes the error reply for a command that was aborted while it ran, for example because it
+ * exceeded a size limit; v->refused holds the cause. `effects_max` is the limit on one command's
+ * writes, in bytes. */
 void replica_reply_refused(struct reply *out, const struct view *v, size_t effects_max);
-/* the error reply for a failed storage engine read */
+/* Writes the error reply for a command that failed because the storage engine could not read its
+ * data. */
 void replica_reply_io_error(struct reply *out);
 /* Returns true if the command must be rejected because it needs space and the disk is nearly
  * full. */
 bool replica_rejects_disk_full(const struct node *n, const struct command *cmd,
                                const struct cmd_args *a);
-/* Charges an evaluation that ran on the event loop to the current time slice. */
+/* Deducts the cost of a command that just ran on the event loop from the loop's current time
+ * allowance (slice), which keeps each iteration short. */
 void replica_charge_slice(struct node *n, const struct command *cmd, const struct view *v);
 /* Adds an evaluated command to the INFO counters. */
 void replica_count_command(struct node *n, const struct command *cmd, const struct view *v);
 /* Call after a command has run. Returns the size of its reply in bytes, or an estimate if the reply
- * was cut short. Marks the view as refused if the reply exceeds its limit. `before` is the size
- * that v->reply had before the command. */
+ * was cut short. If the reply exceeds its size limit, marks the command as aborted (v->refused).
+ * `before` is the size that the reply buffer had before the command. */
 size_t replica_reply_bytes_needed(struct view *v, size_t before);
-/* Returns true for a read that can be offloaded to a pool thread without locking its keys. */
+/* Returns true if the command is a read that can run on a background thread without locking its
+ * keys. */
 bool replica_is_offloadable_read(const struct command *cmd);
 /* Returns the estimated CPU time in ns that the command may use on the event loop before it is
- * offloaded; UINT64_MAX if it cannot be offloaded. */
+ * moved to a background thread; UINT64_MAX if it cannot be moved. */
 uint64_t replica_inline_ns_max(const struct node *n, const struct command *cmd,
                                const struct cmd_args *a);
-/* Like node_prepare_view, for a command that runs on a pool thread. Returns a reference to the ACL
- * users, which the caller releases when the command has finished. */
+/* Prepares the execution context (view) of a command that will run on a background thread, by
+ * filling in the cluster settings and the ACL user. Returns a reference to the table of ACL users,
+ * which the caller releases when the command has finished. */
 struct users *replica_prepare_offload_view(struct node *n, uint32_t user_id, struct view *v);
 
 /* ---- hot_keys.c ---- */
@@ -310,7 +351,8 @@ struct users *replica_prepare_offload_view(struct node *n, uint32_t user_id, str
 void sample_command(struct node *n, const struct command *cmd, const struct cmd_args *a,
                     uint64_t began);
 void sample_chosen(struct group *g);
-/* Ages the weights of the hot keys and sorts them, hottest first. */
+/* Reduces the access scores of the node's hottest (most used) keys as time passes, so that old
+ * activity fades, and sorts the keys, hottest first. */
 void hot_keys_decay(struct node *n);
 
 /* ---- trace.c ---- */
@@ -328,43 +370,52 @@ void trace_report(const struct group *g, const struct timeline *t, struct buf *o
 void trace_put_lines(struct reply *out, struct bytes text, struct bytes reply);
 
 /* ---- txn_locks.c ---- */
-/* Return the id and the age for a transaction that begins now. The age is a Lamport timestamp; a
- * smaller value means an older transaction. */
+/* These two functions return the id and the start timestamp (age) for a transaction that begins
+ * now. The age is a Lamport timestamp; a smaller value means an older transaction, which wins lock
+ * conflicts. */
 struct txn_id txn_new_id(struct node *n);
 uint64_t txn_age(struct node *n);
-/* Locks the keys of a single-group command exclusively, as a new transaction of this age. Returns
- * the lock owner, or NULL if the command must wait. A command that has waited keeps the age of its
- * `claim` (lock_order.h). */
+/* Locks the keys of a single-group command exclusively, on behalf of a new transaction with start
+ * timestamp `age`. Returns the record of the lock's owner, or NULL if the command must wait. A
+ * command that has already waited keeps the timestamp of its place in the lock queue (`claim`,
+ * lock_order.h). */
 struct lock_owner *txn_lock_local(struct group *g, uint64_t age, const struct command *cmd,
                                   const struct cmd_args *a, struct lock_claim **claim);
-/* Adds locks to an owner from txn_lock_local. `items` must be a valid encoded list of lock items.
- * Returns false if the request must wait. */
+/* Locks further keys for a command that already holds locks from txn_lock_local. `items` must be a
+ * valid encoded list of the keys to lock. Returns false if the command must wait for another
+ * transaction. */
 bool txn_lock_more_local(struct group *g, struct txn_id id, uint64_t age, struct bytes items,
                          struct lock_claim **claim);
-/* Returns true if the command may be evaluated now, or false if it must wait for transaction locks.
- * `arrived_at` is when the request reached this node. `claim` is its place in the lock queue
- * (lock_order.h), or NULL if the caller will not wait; a LOCK command always waits. */
+/* Returns true if the command may run now, or false if it must wait for transactions' key locks.
+ * `arrived_at` is when the command reached this node. `claim` is its place in the lock queue
+ * (lock_order.h), or NULL if the caller will not wait; the internal command that takes a
+ * transaction's locks (LOCK) always waits. */
 bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
                  uint64_t arrived_at, struct lock_claim **claim);
-/* Updates the leader's lock table after an internal transaction command was evaluated. */
+/* Updates the leader's table of key locks after it has executed an internal two-phase commit
+ * command, such as a prepare or a commit. */
 void txn_after_evaluate(struct group *g, const struct command *cmd, const struct cmd_args *a);
-/* Restores the locks of prepared and decided transactions on a new leader. Returns false if the
- * storage engine cannot be read. */
+/* On a newly elected leader, restores from disk the key locks of two-phase commit transactions that
+ * are prepared or decided but not yet finished. Returns false if the storage engine cannot be
+ * read. */
 bool txn_term_begin(struct group *g);
 void txn_term_end(struct group *g);
 bool txn_allowed_when_sealed(const struct group *g, const struct command *cmd);
-/* Aborts the group's unprepared transactions and delays new ones for 500 ms. Returns true if no
- * transaction holds locks in the group any more. */
+/* Clears the group of transactions: aborts those that have not yet prepared (phase one of two-phase
+ * commit), and delays new ones for 500 ms. Returns true if no transaction holds locks in the group
+ * any more. */
 bool txn_drain(struct group *g);
-/* txn_drain for a split or a merge, which calls it repeatedly. Transactions that began before the
- * first call get up to 10 s to finish, and the group keeps accepting transactions meanwhile. */
+/* Clears the group of transactions before its hash slot range is split or merged. Call it
+ * repeatedly until it returns true. Transactions that began before the first call get up to 10 s to
+ * finish, and the group keeps accepting transactions meanwhile. */
 bool txn_drain_for_reshape(struct group *g);
-/* Lets transactions begin again, after the split or merge is applied. */
+/* Lets transactions begin in the group again, after they were paused for a split or merge of its
+ * hash slot range. */
 void txn_drain_end(struct group *g);
 
 /* ---- txn_follower.c ---- */
-/* Shard callback for each applied transaction record. Keeps a follower's set of prepared
- * transactions up to date. */
+/* Called whenever the replica applies a change to a stored two-phase commit record. Keeps a
+ * follower's set of prepared transactions up to date, so that it serves no reads of their keys. */
 void txn_row_applied(void *ctx, struct shard *s, struct bytes key, struct bytes value,
                      bool deleted);
 void txn_prepared_reset(struct group *g);

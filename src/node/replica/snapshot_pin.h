@@ -19,18 +19,21 @@ struct pin {
     struct buf transactions;
 };
 
-/* Shard callback for an applied SNAP entry. Pins the replica's current state for `ttl_ms`, or
- * releases the snapshot's pin if `ttl_ms` is 0. */
+/* Called when a replica applies the log entry (SNAP) that marks a database snapshot. Retains (pins)
+ * the replica's current data for `ttl_ms` so that the snapshot can be read, or releases the
+ * retained data if `ttl_ms` is 0. */
 void pin_on_snap_applied(void *ctx, struct shard *s, uint64_t snapshot_id, uint64_t ttl_ms);
 void pins_tick(struct group *g); /* releases expired pins */
 void pins_drop(struct group *g); /* releases all pins; readers may finish */
 void pins_free(struct group *g); /* frees all pins at shutdown */
 struct pin *pin_find(const struct group *g, uint64_t snapshot_id); /* NULL: none */
-/* Frees the pin at once. It must have no readers. */
+/* Immediately frees a pin, the point-in-time data that a replica retains for a database snapshot.
+ * The pin must have no readers. */
 void pin_end(struct pin *p);
-/* Extends the pins of live database snapshots and releases the others. `leases` is group 0's reply
- * (redis/internal/db_snapshot.h, LEASES) to a request that was sent at `requested_at`, in monotonic
- * ns. */
+/* Keeps the replica's retained data (pins) for database snapshots that still exist, and releases
+ * the data of the others. `leases` lists the existing snapshots and their remaining lifetimes
+ * (LEASES in redis/internal/db_snapshot.h). It was requested from group 0 at `requested_at`, in
+ * monotonic ns. */
 void pins_apply_leases(struct group *g, struct bytes leases, uint64_t requested_at);
 
 #endif

@@ -13,20 +13,21 @@ struct queued_reply { /* one per command, in command order */
     bool silent;   /* CLIENT REPLY OFF or SKIP */
     uint64_t began;
     const struct command *command; /* NULL: unknown command */
-    /* Size of its arguments in client->replies.args_buf: complete if evaluated_command is set,
-     * otherwise shortened for SLOWLOG. */
+    /* The size in bytes of this command's arguments, as saved in the client's argument buffer. They
+     * are saved in full if the command may have to be resent, and otherwise shortened for
+     * SLOWLOG. */
     uint32_t args_size;
     uint32_t user_id;
     uint8_t version, db;
     int16_t slot;
-    /* The command that was evaluated at once, kept so that it can be resent after a leader change;
-     * or NULL. */
+    /* The command, if this node executed it immediately as its group's leader; otherwise NULL. It
+     * is kept so that it can be resent if the leader changes before its result is committed. */
     const struct command *evaluated_command;
     struct request *request;
 };
 
-/* State of CLIENT REPLY. SKIP_NEXT means that the CLIENT REPLY SKIP command itself is being
- * processed, which gets no reply either. */
+/* The client's CLIENT REPLY mode, which can suppress replies. SKIP_NEXT means that the CLIENT REPLY
+ * SKIP command itself is being processed, which gets no reply either. */
 enum client_reply_mode {
     CLIENT_REPLY_ON,
     CLIENT_REPLY_OFF,
@@ -48,7 +49,9 @@ enum client_handoff {
  * never reads older data than it has already read or written. */
 struct read_floor {
     uint64_t position; /* a follower must have applied this log position */
-    /* `position` is complete once all replies before this one are sent */
+    /* The sequence number that follows the client's latest command for this group. Follower reads
+     * wait until all earlier replies are sent, because only then is the required log index
+     * known. */
     uint64_t after_reply_seq;
 };
 
@@ -60,28 +63,34 @@ struct client_replies {
     uint64_t seq;   /* sequence number of item[head] */
     struct buf buf; /* encoded replies of evaluated commands, in order, from buf_at */
     size_t buf_at;
-    struct buf args_buf; /* arguments of commands in progress, as blobs, from args_buf_at */
+    /* arguments of the client's unfinished commands, length-prefixed, from offset args_buf_at */
+    struct buf args_buf;
     size_t args_buf_at;
-    uint64_t terms_ended; /* node->replicas.terms_ended when its replies were last checked */
+    /* the node's count of ended leader terms when this client's replies were last checked */
+    uint64_t terms_ended;
 };
 
-/* Totals over the client's commands that became requests (client_queue.c). */
+/* Counts and memory totals for those commands of a client that could not complete at once, because
+ * they must wait or were forwarded to another node (client_queue.c). */
 struct client_requests {
     uint32_t count; /* queued replies that have a request */
     size_t bytes;   /* bytes of arguments that those requests hold */
-    /* bytes reserved for their replies: the limit, or the size once known */
+    /* The bytes of the client's output limit that are reserved for replies to its unfinished
+     * requests: each reply's maximum size, or its actual size once known. */
     size_t reserved_bytes;
     size_t reply_expected; /* expected size of their next reply, from earlier ones */
-    uint64_t epoch;        /* node->leader_epoch when the oldest of them was created */
+    /* the node's count of leader changes when the client's oldest request was created */
+    uint64_t epoch;
 };
 
-/* How fast the client reads its replies (frontend/client.c). */
+/* State for detecting a client that has stopped reading its replies (frontend/client.c). */
 struct client_output {
     size_t unread_bytes;  /* output that it had not read at the last check */
     uint64_t progress_at; /* when it last read output, or had none to read */
 };
 
-/* The limits for a READONLY client's reads from followers (client_queue.c). */
+/* The limits on how stale the data may be when a READONLY client reads from follower replicas
+ * (client_queue.c). */
 struct client_follower_reads {
     struct read_floor *floors; /* by group id; NULL: it never sent READONLY */
     uint32_t floor_count;
@@ -90,7 +99,8 @@ struct client_follower_reads {
 
 enum script_fetch { SCRIPT_FETCH_UNFINISHED, SCRIPT_FETCH_DONE, SCRIPT_FETCH_FAILED };
 
-/* The wait of the client's next command for Lua code from the meta group (frontend/script.c). */
+/* The state of a client whose next command waits while its Lua script or function is fetched from
+ * group 0, which stores all scripts (frontend/script.c). */
 struct client_script_wait {
     uint64_t since;     /* when the wait for script code began; 0: it has not waited */
     uint8_t fetch;      /* enum script_fetch */
@@ -124,15 +134,18 @@ struct client {
     uint32_t user_id;   /* from users_request_id */
     bool authenticated; /* it has authenticated as `user` */
     bool needs_auth;    /* it must authenticate before it may run commands */
-    /* if set, it gets no more output and is closed soon for this reason */
+    /* If not NULL, the reason why the client's connection is about to be closed. The client then
+     * gets no more output. */
     const char *close_reason;
     struct list monitor; /* in node->access.monitors, or unlinked */
-    bool deferred;       /* its next command waits for a later tick: CLIENT PAUSE or a limit */
-    bool fenced;         /* its next command waits until all its replies are sent */
-    /* its last blocking command had to wait, so the next probably will (blocked.c) */
+    bool deferred;       /* the client's next command is postponed by CLIENT PAUSE or by a limit */
+    bool fenced;         /* the client's next command waits until all earlier replies are sent */
+    /* True if the client's last blocking command, such as BLPOP, found no data and had to wait, so
+     * its next one probably will too (blocked.c). */
     bool expects_to_block;
     struct client_follower_reads follower_reads;
-    bool stalled; /* its next command waits: it is deferred, or needs script code (script.c) */
+    /* the client's next command waits: it is postponed, or needs script code (script.c) */
+    bool stalled;
     struct client_script_wait script_wait;
     struct restore_task *restore;  /* RESTORE payload that is being parsed (restore.c) */
     struct subscriber *subscriber; /* its subscriptions (pubsub_bus.h); NULL: none */
@@ -149,75 +162,86 @@ struct client {
 };
 
 /* ---- client_queue.c ---- */
-/* Stops parsing the client's commands until `r` is done. */
+/* Stops parsing the client's pipelined commands until request `r` has completed. */
 static inline void client_block_pipeline(struct client *c, struct request *r)
 {
     c->pipeline_blocker = r;
 }
-/* Call after queueing a request whose order depends on routing. If it is the client's only request,
- * records the node's leader_epoch, which shows later whether a leader has changed since. */
+/* Call after queueing a client's request that is routed to a group leader. If it is the client's
+ * only request, records the node's count of leader changes. A later difference in that count shows
+ * that the client's next commands could take another route and overtake this one. */
 static inline void client_note_request_epoch(struct client *c)
 {
     if (c->requests.count == 1) c->requests.epoch = c->node->leader_epoch;
 }
-/* Clears client->pipeline_blocker, so that the client's next command can be parsed. */
+/* Lets the client's next pipelined command be parsed, after the request that held it up has
+ * finished. */
 void client_resume_pipeline(struct client *c);
-/* pauses or resumes reading, as client_must_pause requires */
+/* Pauses or resumes reading from the client's socket, according to whether the client must
+ * currently wait (backpressure). */
 void client_update_pause(struct client *c);
-/* Creates a request for the current command and queues a reply that waits for it. */
+/* Creates a request object for the client's current command, which cannot complete at once, and
+ * reserves its place in the client's ordered queue of replies. */
 struct request *client_queue_request(struct client *c);
-/* Queues the reply that was appended to c->replies.buf at offset `reply_start`. It is sent once
- * `barrier` is ready. */
+/* Adds a finished reply, already written to the client's reply buffer at offset `reply_start`, to
+ * the client's reply queue. The reply is sent once `barrier` is ready, that is, once the data that
+ * the command wrote or read is committed. */
 void client_queue_reply(struct client *c, struct reply_barrier barrier, size_t reply_start);
-/* Like client_queue_reply, for a command that this node evaluated as leader. Saves the command, so
- * that it can be resent if the leadership is lost. `slot` is -1 if it has none. */
+/* Queues the reply to a command that this node executed as its group's leader. The reply is sent
+ * once the data that the command wrote or read is committed (`barrier`). Also saves the command, so
+ * that it can be resent if this node stops being the leader first. `slot` is the command's hash
+ * slot, or -1. */
 void client_queue_evaluated(struct client *c, struct reply_barrier barrier, size_t reply_start,
                             const struct command *cmd, const struct cmd_args *a, int32_t slot);
-/* Turns the queued replies whose leader term has ended into requests, so that commands that did not
+/* Handles the client's commands that this node executed as a group's leader, but whose replies were
+ * still unsent when its term as leader ended. Turns them into requests, so that those that did not
  * take effect are resent to the new leader. */
 void client_requeue_lost(struct client *c);
-/* Appends the arguments of the client's oldest queued command to `out` as blobs, shortened as
- * SLOWLOG shows them. */
+/* Appends the arguments of the client's oldest queued command to `out` as length-prefixed strings,
+ * shortened as SLOWLOG shows them. */
 void client_put_slowlog_args(const struct client *c, struct buf *out);
-/* Returns the i-th queued reply; 0 is the oldest. */
+/* Returns entry `i` of the client's queue of unsent replies; 0 is the oldest. */
 static inline struct queued_reply *client_reply_at(const struct client *c, uint32_t i)
 {
     return &c->replies.item[(c->replies.head + i) & (c->replies.capacity - 1)];
 }
-/* Sends an out-of-band message, such as a pub/sub message, to the client. It is sent at once, or
- * queued if replies before sequence number c->pushes_after are still waiting. */
+/* Sends an out-of-band message, such as a pub/sub message, to the client. The message is sent at
+ * once, unless replies that must precede it (those numbered below c->pushes_after) are still
+ * unsent; it is then queued. */
 void client_push(struct client *c, struct bytes push);
 void client_charge_bytes(struct client *c, struct request *r, size_t bytes);
 /* Sets how many bytes of its client's output limit are reserved for the request's reply. */
 void client_reserve_reply(struct request *r, size_t bytes);
-/* Returns true if the client delays its own requests: it is not reading its output, or its oldest
- * request waits for the transfer of a large reply. */
+/* Returns true if the client itself is the reason why its requests are delayed: it is not reading
+ * its output, or its oldest request waits for the transfer of a large reply. */
 bool client_is_slow_reader(const struct client *c);
-/* Returns true if `r` is the client's oldest request and the client has read enough of its earlier
- * replies. */
+/* Returns true if the reply to request `r` is the next one due to the client, and the client's
+ * socket has no large backlog of unread output. */
 bool client_is_next_reply(const struct client *c, const struct request *r);
-/* Returns true if the waiting request may be evaluated now. Returns false if its reply would only
- * add to a full output buffer. */
+/* Returns true if the client has room for the reply to its waiting request `r`, so that the request
+ * may be executed now. Returns false if the reply would only add to a full output buffer. */
 bool client_can_take_reply(const struct client *c, const struct request *r);
 void client_note_write(struct client *c, uint32_t group);
 /* Enables follower reads (READONLY). From now on the client's reads are monotonic and include its
  * own writes. */
 void client_set_readonly(struct client *c);
 void client_raise_read_floor(struct client *c, uint32_t group, uint64_t visible_position);
-/* Notes that the client's newest queued command went to this group. The client gets no follower
- * read there until that reply is sent. */
+/* Records that the client's newest command was sent to this group. Until that command's reply is
+ * sent, the client's reads in this group are not served by a follower, which might not have its
+ * result yet. */
 void client_note_pending_group(struct client *c, uint32_t group);
 /* Returns true if the local replica of `g` has applied everything that this READONLY client may
  * have read or written. */
 bool client_may_follower_read(struct client *c, const struct group *g);
-/* Restarts the command's duration for SLOWLOG, so that the time for which it was blocked does not
- * count. */
+/* Restarts the SLOWLOG timer of a blocking command, such as BLPOP, so that the time it spent
+ * waiting for data does not count as execution time. */
 void client_restart_timing(struct client *c, const struct request *r);
 /* Returns the bytes held for the client's unfinished commands and unsent replies. */
 size_t client_in_flight(const struct client *c);
 bool client_reply_buffer_full(const struct client *c);
 bool client_must_pause(const struct client *c);
-/* Returns the request of the client's oldest queued reply, or NULL if there is none. */
+/* Returns the request that will supply the client's next reply, or NULL if no reply is queued or
+ * the next one does not depend on a request. */
 const struct request *client_first_request(const struct client *c);
 
 /* ---- route.c ---- */

@@ -14,9 +14,11 @@
     "-ERR internal error: the node crashed while it ran this command, which is a bug in synod; "   \
     "nothing was changed; do not send it again\r\n"
 
-/* Callbacks for crash_note.on_crash (base/crash.h). */
+/* Callbacks for the crash signal handler (base/crash.h). Each tries to send an error reply for the
+ * command that was running when the node crashed, so that the command is not resent. */
 void last_reply_to_request(void *request); /* a struct request that is being evaluated */
-/* a struct client whose command has no queued reply yet */
+/* Called from the crash signal handler: tries to send an error reply to `client`, a struct client
+ * whose running command has no entry in its reply queue yet. */
 void last_reply_to_client(void *client);
 
 static inline bool last_reply_is(struct bytes reply)

@@ -8,7 +8,8 @@
 #include "node/core/time_slice.h"
 #include "node/replica/replica.h"
 
-/* The reasons why a command cannot run, in the order in which they are checked. */
+/* The reasons why this node cannot execute a command right now, in the order in which they are
+ * checked. */
 enum obstacle {
     OBSTACLE_NONE,
     OBSTACLE_TIME_SLICE,  /* this loop iteration has no time left for the command */
@@ -32,8 +33,9 @@ struct obstacle_query {
     struct lock_claim **claim; /* its place in the lock queue; NULL: it will not wait there */
 };
 
-/* Returns the first reason why the command cannot be evaluated now. The last check has side
- * effects: it may queue the command for locks, or abort younger transactions (txn_may_run). */
+/* Returns the first reason why this node cannot execute the command in group `g` now, or
+ * OBSTACLE_NONE. The last check, for locked keys, has side effects: it may queue the command for
+ * those locks, or abort younger transactions that hold them (txn_may_run). */
 static inline enum obstacle obstacle_find(struct group *g, struct obstacle_query q)
 {
     struct node *n = g->node;

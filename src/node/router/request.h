@@ -11,11 +11,13 @@
 #include "redis/command/admission.h"
 
 struct router_hooks {
-    /* A client's request has its reply. Returns true if the frontend keeps the request to wait for
-     * another result, as for a blocking command. */
+    /* Hook that the router calls when a client's request has its reply. Returns true if the
+     * client-facing code withholds the reply and keeps the request waiting, as for a BLPOP that
+     * found no data. */
     bool (*intercept_reply)(struct request *r);
     void (*on_free)(struct request *r); /* a request that the frontend kept is being freed */
-    /* its keys span groups after all; run it as a transaction */
+    /* Hook that the router calls when a request turns out to need keys of several groups, so that
+     * it is run as a cross-group transaction. */
     void (*cross_group)(struct request *r);
     /* Returns true for a blocking command that must not run because its client has disconnected. */
     bool (*abandoned)(const struct request *r);
@@ -30,7 +32,8 @@ enum request_state {
 };
 
 struct request {
-    /* in group->queue.waiting, peer->forwarded, node->router.evaluated, or none */
+    /* Links the request into at most one list: its group's waiting requests, the requests forwarded
+     * to a peer, or the executed requests whose replies wait for a commit. */
     struct list link;
     struct list all; /* in `requests`, `parked` or `spares` of node->router */
     struct node *node;
@@ -38,12 +41,13 @@ struct request {
     uint8_t state;       /* enum request_state */
     uint8_t wait_reason; /* enum wait_reason, in state WAITING */
     bool abandoned;      /* the requester has disconnected: discard the reply */
-    bool sent;   /* it was forwarded or evaluated, so later commands of its client may have run */
-    bool parked; /* in node->router.parked */
+    /* the request was forwarded or executed, so later commands of its client may have run */
+    bool sent;
+    bool parked;         /* in node->router.parked */
     uint64_t arrived_at; /* when it was created on this node */
     uint64_t deadline;
 
-    /* The command. */
+    /* The command that the request executes, with its arguments and the requester's settings. */
     const struct command *command;
     struct cmd_args args;           /* point into `bytes`, or into shared_args */
     struct shared_buf *shared_args; /* holds large arguments; otherwise NULL */
@@ -52,30 +56,34 @@ struct request {
     uint8_t db;                     /* the database in which it starts */
     bool writes;
 
-    /* The destination. */
+    /* The destination of the request: the hash slot or group to which it is routed. */
     bool keyed; /* it is routed by `slot`, so it follows splits and merges */
     uint16_t slot;
     uint16_t slot_hi; /* a child covers the slots [slot, slot_hi); else 0 */
     uint32_t group;
     struct request_forwarding forward;
 
-    /* The requester is one of client, origin, parent and callback. */
+    /* The recipient of the request's reply, which is exactly one of: a local client, the node that
+     * forwarded the request, a parent request that spans groups, or a callback. */
     struct client *client; /* a local client; `seq` identifies the queued reply */
     uint64_t seq;
     struct request_origin origin;
     struct request *parent; /* a fan-out over groups */
     struct request_callback callback;
 
-    /* The execution. */
+    /* The state of executing the request on this node. */
     uint32_t misses;
     struct request_failure failure;
     struct reply_barrier barrier; /* set once it is evaluated here */
-    struct slice_waiter slice; /* waits for a time slice; it stays WAITING in its group's queue */
+    /* the request's wait for CPU time on the event loop; it stays in its group's queue meanwhile */
+    struct slice_waiter slice;
     struct layers_fetch fetch;
-    /* Timer of the coordinator that executes the request, or NULL. It fires when the request may be
-     * next in its pipeline, or its client has disconnected. */
+    /* The timer of the transaction coordinator that executes the request, or NULL. The router fires
+     * it to wake the coordinator when the client's earlier commands may have finished, or the
+     * client has disconnected. */
     struct timer *owner_timer;
-    /* data written to the log before it runs; NULL: none (staged_write.c) */
+    /* The state of replicating a large value in pieces before the command that stores it runs; NULL
+     * if there is none (staged_write.c). */
     struct staged_write *staged;
     struct request_charge charge;
     struct request_credit credit;
@@ -88,7 +96,8 @@ struct request {
     struct request_trace trace;
     struct request_frontend frontend;
 
-    struct buf messages;     /* pub/sub messages, published when it is freed in state DONE */
+    /* pub/sub messages that the command produced; published when the completed request is freed */
+    struct buf messages;
     struct buf bytes, reply; /* must be last: a recycled request keeps their memory */
 };
 
@@ -104,12 +113,13 @@ void request_peer_lost(struct peer *p);
 /* Call when a connection on which a peer forwarded commands has closed. Its reads are dropped; its
  * writes may still be executed. */
 void request_conn_lost(struct node *n, struct io_conn *conn);
-/* retries the requests whose wait reason was signalled */
+/* Retries those waiting requests of the group whose awaited condition, such as a leader or a free
+ * lock, may now hold. */
 void request_retry_group(struct group *g);
 void requests_check(struct node *n); /* asserts that every waiting request has a reason to wait */
 void request_release_evaluated(struct node *n);
-/* Wakes the client's oldest unfinished request, which may be able to proceed because another one
- * has returned. `c` may be NULL. */
+/* Schedules a retry of the client's oldest unfinished request, which may have been waiting for
+ * another request of that client that has now returned. `c` may be NULL. */
 void request_wake_pipeline(const struct client *c);
 void request_set_deadline(struct request *r, uint64_t deadline);
 void request_check_deadlines(struct timer *timer);
@@ -138,13 +148,14 @@ struct request *request_new(struct node *n);
  * the RESP version. */
 void request_set_command(struct request *r, const struct command *cmd, const struct cmd_args *a,
                          uint8_t version);
-/* Creates a RUNNING request for a client's command that spans groups or that another module drives.
- * The client's later commands wait until it is done. */
+/* Creates a request for a client's command that is not routed to a single group, because it spans
+ * groups or another module executes it. The request starts in state RUNNING. The client's later
+ * commands wait until it is done. */
 struct request *request_new_parent(struct client *c, const struct command *cmd,
                                    const struct cmd_args *a);
-/* Marks a parent request as driven by the calling module, so that the router does not complete it,
- * not even at its deadline. The module calls request_release_parent before it completes the
- * request. */
+/* Makes the calling module responsible for completing a multi-group request, so that the router
+ * does not complete it, not even at its deadline. The module must call request_release_parent
+ * before it completes the request. */
 static inline void request_claim_parent(struct request *r)
 {
     r->fanout.children = 1;
@@ -155,25 +166,28 @@ static inline void request_release_parent(struct request *r)
 }
 /* Clears the results of the previous attempt, before the request is executed again. */
 void request_reset_attempt(struct request *r);
-/* Parks or unparks a request. A parked request has no deadline, so the periodic deadline check
- * skips it. */
+/* Sets whether the request is parked, that is, waits without a deadline, as a blocking command may.
+ * The periodic check for timed-out requests skips parked ones. */
 void request_set_parked(struct request *r, bool parked);
-/* Schedules a retry of the request, and of the requests that wait behind it. */
+/* Schedules another attempt to execute a waiting request, and the requests that wait behind it. */
 void request_wake(struct request *r);
-/* Copies the pub/sub messages that belong to the request's current reply, replacing earlier
- * ones. */
+/* Stores in the request a copy of the pub/sub messages that its command produced, to be published
+ * when it completes. Replaces the messages of any earlier attempt. */
 void request_set_messages(struct request *r, struct bytes messages);
-/* Delivers the complete reply to the requester. The request may be freed by this call. */
+/* Completes a request: delivers its reply to the client, node or module that issued it. The request
+ * may be freed by this call. */
 void request_done(struct request *r);
-/* Marks the request as evaluated on this node. Its reply is delivered once its reply barrier is
- * ready. */
+/* Marks the request as executed on this node. Its reply is held back until the data that the
+ * command wrote or read is committed. */
 void request_evaluated(struct request *r);
-/* Appends the request to the group's queue, where it is tried within one TICK. */
+/* Appends the request to the group's queue of waiting requests. The router tries to execute or
+ * forward it at the group's next periodic check, within 10 ms. */
 void request_wait(struct request *r, struct group *g);
-/* Like request_wait, but the request is tried in this loop iteration. */
+/* Appends the request to the group's queue of waiting requests, and has the router try to execute
+ * or forward it in the current event loop iteration. */
 void request_start(struct request *r, uint32_t group);
-/* Loads the rows that the last evaluation missed in the cache, and then retries the request. It
- * stays in the group's queue meanwhile. */
+/* Loads from disk the data that the request's last attempt did not find in the cache, and then
+ * retries the request. The request stays in the group's queue meanwhile. */
 void request_fetch(struct request *r, struct group *g);
 /* Sends the request to the node of the group's leader. Returns false if no other node is known to
  * lead, or if that node is disconnected or its send queue is full. */
@@ -183,11 +197,12 @@ bool request_forward(struct request *r, struct group *g);
  * again later. */
 enum attempt { ATTEMPT_FINISHED, ATTEMPT_WAITING };
 enum attempt request_evaluate(struct request *r, struct group *g);
-/* Call when a request's outcome is unknown. Returns true if it should be resent, which is safe
- * because it has an idempotency token and its deadline has not passed. */
+/* Call when it is unknown whether a request took effect. Returns true if the request should be
+ * resent, because its deadline has not passed and it has an idempotency token, by which the leader
+ * detects a duplicate. */
 bool request_retry_if_idempotent(struct request *r);
-/* Returns the id by which the leader keeps requests in order. Requests with the same id run in
- * arrival order; the id is usually the client's. */
+/* Returns the id that the group's leader uses to preserve command order: requests with the same id
+ * run in arrival order. The id is usually that of the request's client. */
 uint64_t request_order_id(const struct request *r);
 /* Returns true if `r` must wait to preserve its client's command order: an earlier request is
  * unfinished, or a later one for the same group is in flight. */
@@ -198,73 +213,85 @@ static inline struct parsed_reply request_outcome(const struct request *r)
     return reply_parse(buf_bytes(&r->reply));
 }
 void request_cancel_locks(struct group *g, struct txn_id id);
-/* Ends the request with a failure status instead of a command reply. A local requester gets a
- * TRYAGAIN or UNKNOWN error, and a peer gets the status. */
+/* Ends the request with a failure status instead of a command reply. A requester on this node gets
+ * a TRYAGAIN error (no effect) or an UNKNOWN error (outcome unknown). A node that forwarded the
+ * request gets the status code. */
 void request_fail(struct request *r, enum wire_status status);
 
 /* ---- staged_write.c ---- */
 /* Returns the command's string argument that is too large for one log entry, or empty bytes if
  * there is none. */
 struct bytes staged_string_arg(const struct command *cmd, const struct cmd_args *a);
-/* Writes the next piece of a request's oversized data to the log. The leader calls it on every
- * attempt at the request. `offloaded` is the result of offload_result. Returns true once the
- * command may run, with the options from staged_fill_options. */
+/* Replicates the next piece of a value that is too large for one log entry, before the command that
+ * stores the value runs. The leader calls it on every attempt at the request. `offloaded` is the
+ * command's result if a worker thread computed it (offload_result). Returns true once all pieces
+ * are written and the command may run, with the options from staged_fill_options. */
 bool staged_write_step(struct request *r, struct group *g, const struct offload_result *offloaded);
 void staged_fill_options(struct request *r, struct eval_options *o);
 void staged_free(struct request *r);
 
 /* ---- offload.c ---- */
-/* Copies of rows that were read from a pinned state; all are freed together. Each row is copied
- * once, because a command that iterates over a collection reads the same row repeatedly. {0} is an
- * empty set. */
+/* Copies of the key-value records that a long-running command has read from a point-in-time state
+ * of the store; all are freed together. Each record is copied only once, because a command that
+ * iterates over a collection reads the same record repeatedly. {0} is an empty set. */
 struct row_copies {
     struct map rows; /* by hash64(key, 0) */
     size_t bytes;    /* allocated for all rows */
 };
 bool row_copies_find(const struct row_copies *l, struct bytes key, struct bytes *value);
-/* Copies a row that is not in the set yet, and returns the copy of its value. */
+/* Adds a copy of a key-value record to the set of copied records, which must not have the key yet.
+ * Returns the copy of the value. */
 struct bytes row_copies_add(struct row_copies *l, struct bytes key, struct bytes value);
 void row_copies_free(struct row_copies *l);
-/* Advances a long-running request toward its execution on a pool thread. The request must be in its
- * group's queue, be ready for evaluation and own its arguments. Returns false if it must wait for
- * more locks. */
+/* Takes the next step toward running a slow command on a worker thread instead of the event loop.
+ * The request must be in its group's queue, be ready to execute and own its arguments. Returns
+ * false if it must first wait for more key locks. */
 bool offload_step(struct request *r, struct group *g);
-/* Locks the keys of a write that has just turned out to be long-running, so that it can be
- * offloaded. Returns false if it must wait for the locks. */
+/* Locks the keys of a write command that has just turned out to be slow, so that it can run on a
+ * worker thread while the event loop serves other commands. Returns false if it must wait for the
+ * locks. */
 bool offload_lock(struct request *r, struct group *g);
-/* Returns true if the offloaded request still holds its key locks. If it has lost them, or the
- * leader term has changed, discards its partial result. */
+/* Returns true if a request that was moved to a worker thread still holds its key locks. If it has
+ * lost them, or the leader's term has changed, discards its partial result. */
 bool offload_has_locks(struct request *r, struct group *g);
-/* Returns the result of an offloaded write, or NULL if it is not ready. It is valid until
- * offload_free. */
+/* Returns the result of a write command that ran on a worker thread, or NULL if it is not ready.
+ * The result is valid until offload_free. */
 const struct offload_result *offload_result(const struct request *r);
-/* Releases the request's offload state and locks, if any. No pool work may be running for it. */
+/* Releases the state and key locks, if any, that the request holds for running on a worker thread.
+ * No worker may still be running it. */
 void offload_free(struct request *r);
 
 /* ---- key_wait.c ---- */
-/* Updates the argument of a local SYNOD AWAIT that states how long its client has been blocked. */
+/* Updates the argument that states how long the client has been blocked, in a SYNOD AWAIT request
+ * that this node issued. SYNOD AWAIT is the internal command that waits at a leader for a key to be
+ * written, for commands such as BLPOP. */
 void key_wait_set_age(struct request *q);
-/* At the leader: key_wait_begin parks a SYNOD AWAIT request until one of its keys is written, and
- * key_wait_end returns it to the group's queue. */
+/* The leader's side of blocking commands such as BLPOP. key_wait_begin suspends an internal wait
+ * request (SYNOD AWAIT) until one of its keys is written. key_wait_end returns the request to the
+ * group's queue, so that it runs again. */
 void key_wait_begin(struct request *r, struct group *g);
 void key_wait_end(struct request *r);
 void key_wait_wake(void *ctx, void *request);
 
 /* ---- flow_control.c ---- */
-/* Grants reply credit to the forwarded requests whose clients are ready for a large reply. */
+/* Flow control for forwarded requests: allows leaders to send the large replies that they are
+ * holding back, for those clients that are now ready to receive them. */
 void credit_grant_waiting(struct node *n);
-/* At the leader: handles a peer's grant or cancellation for a request that waits for credit. */
+/* At a leader that is holding back a large reply: handles the forwarding node's message that either
+ * allows the reply to be sent or cancels the request. */
 void credit_received(struct peer *p, const struct wire_command *w);
-/* Handles a leader's report that a forwarded request's reply exceeds its credit; `size` is the
- * needed size, encoded in 8 bytes. credit_release returns the credit once the request is no longer
- * forwarded. */
+/* Flow control at the node that forwarded a request. credit_on_request handles the leader's report
+ * that the reply exceeds its credit (the reply size that this node allowed); `size` is the needed
+ * size, encoded in 8 bytes. credit_release frees the request's credit once the request is no longer
+ * at the leader. */
 void credit_on_request(struct request *r, struct bytes size);
 void credit_release(struct request *r);
-/* Notifies the leader that the request's reply is no longer wanted. With `all`, that also applies
- * to its client's later requests in the group. */
+/* Notifies the leader to which the request was forwarded that its reply is no longer wanted. With
+ * `all`, that also applies to the same client's later requests in the group. */
 void credit_cancel(struct request *r, bool all);
-/* At the leader: credit_available returns the bytes that the request's reply may use now.
- * credit_request reports to the forwarding node that the reply needs more. */
+/* Flow control at the leader, for a forwarded request. credit_available returns the reply size in
+ * bytes that the forwarding node currently allows. credit_request reports to that node that the
+ * reply needs more. */
 size_t credit_available(const struct request *r);
 void credit_request(struct request *r);
 /* Requests of one client for one group run in arrival order. If an earlier one is waiting, queues
@@ -278,14 +305,17 @@ void order_advance(struct request *r);     /* lets the next request of its clien
 
 /* ---- fanout.c ---- */
 void request_fanout(struct client *c, const struct command *cmd, const struct cmd_args *a);
-/* Creates and starts a child of `parent` for the slots [slot_lo, slot_hi) of one group. If slot_hi
- * is 0, the child covers the whole group, regardless of its slots. */
+/* Creates and starts the sub-request that runs a multi-group command `parent`, such as DBSIZE, on
+ * the hash slots [slot_lo, slot_hi) of one group. If slot_hi is 0, the sub-request covers the whole
+ * group, regardless of its slots. */
 struct request *fanout_child(struct request *parent, uint32_t group, uint16_t slot_lo,
                              uint16_t slot_hi);
-/* If a split has moved some of the child's slots to another group, narrows the child and creates
- * further children for those slots. */
+/* Adjusts one group's sub-request of a multi-group command if that group was split and some of its
+ * hash slots now belong to another group. Shrinks the sub-request's slot range, and creates further
+ * sub-requests for the moved slots. */
 void fanout_narrow(struct request *child);
-/* Returns true if a command for all slots must be sent to this group. */
+/* Returns true if a command that covers all hash slots, such as DBSIZE, must be sent to this group,
+ * because the group currently serves slots. */
 bool fanout_includes(const struct group *g);
 void fanout_child_done(struct request *parent, struct request *child);
 

@@ -8,17 +8,19 @@
 #include "node/router/router.h"
 #include "shard/lock_table.h"
 
-/* The meaning of a request's error reply. The module that writes the error sets these flags, and
- * several can be set at once. */
+/* Flags that classify a failed request, mainly by whether its command may have taken effect. The
+ * module that writes the error reply sets them, and several can be set at once. */
 struct request_failure {
     bool refused; /* the reply is an error that guarantees no effect */
     bool unknown; /* the reply is an error that leaves the outcome unknown */
     bool gave_up; /* that error is due to a missing leader or unavailable locks */
-    /* it has an idempotency token, and an earlier attempt may have taken effect */
+    /* True if an earlier attempt at the request may have taken effect. Such a request is resent
+     * only because its idempotency token lets the leader detect a duplicate. */
     bool maybe_executed;
 };
 
-/* The request's share of its client's memory limits (client_queue.c). */
+/* The bytes of arguments and reply that one request counts against its client's memory limits
+ * (client_queue.c). */
 struct request_charge {
     size_t args_bytes;  /* its share of client->requests.bytes */
     size_t reply_bytes; /* its share of client->requests.reserved_bytes */
@@ -29,26 +31,32 @@ struct request_origin {
     uint16_t node;        /* the peer's node id; 0: the request was not forwarded to this node */
     struct io_conn *conn; /* the connection on which it arrived; NULL once that has closed */
     uint64_t id;          /* the request's id at the peer */
-    uint64_t client;      /* the peer's request_order_id for it */
+    /* the id, usually of the peer's client, whose requests must run in arrival order */
+    uint64_t client;
 };
 
 /* The completion callback of a request that a module of this node sent (router.c). */
 struct request_callback {
     router_done_fn *done; /* see router.h; NULL: the request has another requester */
     void *ctx;
-    /* receives barrier.visible_position before `done` is called; or NULL */
+    /* If not NULL, receives the index of the log entry whose state the reply reflects, before the
+     * completion callback is called. */
     uint64_t *visible_position_out;
 };
 
-/* The forwarding of the request to its group's leader (request.c). */
+/* The state of a request that this node has forwarded to the node that leads its group
+ * (request.c). */
 struct request_forwarding {
     uint16_t to; /* the leader's node */
-    bool moved;  /* the leader replied WIRE_MOVED, and the local map still names its group */
+    /* the leader replied that the slot has moved, but this node's cluster map does not show it
+     * yet */
+    bool moved;
     bool mapped; /* in node->router.by_id */
 };
 
-/* Reply credit, which limits the size of the reply that a leader may send to the forwarding node
- * (flow_control.c).  */
+/* Flow control state of a forwarded request. Its credit is the number of reply bytes that the
+ * leader may send to the forwarding node; a larger reply waits at the leader for more credit
+ * (flow_control.c). */
 struct request_credit {
     size_t bytes;     /* bytes that the leader may send as the reply */
     size_t needed;    /* size of a reply that waits for credit; 0: it does not wait */
@@ -59,19 +67,21 @@ struct request_credit {
 
 enum order_role {
     ORDER_NONE,
-    ORDER_HEAD, /* its client's oldest waiting request in the group; in node->router.order_heads */
-    ORDER_FOLLOWER /* in the `followers` list of that request */
+    /* the oldest waiting request of its client in the group; listed in node->router.order_heads */
+    ORDER_HEAD,
+    ORDER_FOLLOWER /* a request that is queued behind an older one of the same client */
 };
 
-/* At the leader: the request's place among the waiting requests of one remote client for one group
- * (flow_control.c). */
+/* At the leader: the request's place among the waiting requests of one remote client for one group,
+ * which must run in arrival order (flow_control.c). */
 struct request_order {
     uint8_t role;          /* enum order_role */
     struct list followers; /* for ORDER_HEAD: the later requests, oldest first */
 };
 
-/* The progress of a parent request, which sends child requests to groups and combines their replies
- * (fanout.c). A module that drives a parent itself uses `begun`, `children` and `cursor` too. */
+/* The progress of a multi-group command, such as DBSIZE, which sends a child request to each group
+ * and combines their replies (fanout.c). Other modules that complete such a request themselves also
+ * use its `begun`, `children` and `cursor` fields. */
 struct request_fanout {
     bool begun;   /* a child was forwarded or evaluated */
     bool failed;  /* the reply is final */
@@ -82,28 +92,32 @@ struct request_fanout {
     uint64_t cursor; /* SCAN: the position to continue from */
 };
 
-/* The execution of a long-running request on a pool thread (offload.c). */
+/* The state of a slow command that runs on a worker thread, so that it does not block the event
+ * loop (offload.c). */
 struct request_offload {
     struct offload *state; /* state of the offload; NULL: not started */
-    uint64_t age;          /* its transaction age, if the offload needs locks; 0: none yet */
-    bool long_running;     /* it must be offloaded from the event loop */
+    /* the age that sets its priority in lock conflicts, as for a transaction; 0: none yet */
+    uint64_t age;
+    bool long_running; /* it must be offloaded from the event loop */
 };
 
-/* A SYNOD AWAIT request, which waits for a write to a key on behalf of a blocked client
- * (key_wait.c). */
+/* The state of an internal request (SYNOD AWAIT) that waits at a leader for a key to be written, on
+ * behalf of a client blocked in a command such as BLPOP (key_wait.c). */
 struct request_key_wait {
     struct waiter *waiter;  /* at the leader: it is in group->waits instead of the group's queue */
     uint64_t blocked_since; /* SYNOD AWAIT: when its client began to block; 0: it does not */
 };
 
-/* A WAIT or WAITAOF command (wait_replicas.c). */
+/* The state of a WAIT or WAITAOF command, which waits until enough replicas have the client's
+ * writes (wait_replicas.c). */
 struct request_replica_wait {
     uint64_t position;
     uint32_t replicas; /* WAIT: required replicas plus one; 0: not a WAIT */
     bool disks;        /* WAITAOF: the reply has two numbers */
 };
 
-/* The timing report of a TRACE command (request.c, replica/trace.c). */
+/* The state of a command run under TRACE, which reports the steps of its execution and their times
+ * (request.c, replica/trace.c). */
 struct request_trace {
     bool enabled;              /* the reply is wrapped in the report */
     uint64_t began;            /* monotonic ns at which the trace started */
@@ -111,7 +125,7 @@ struct request_trace {
     struct timeline *timeline; /* the steps recorded at the leader */
 };
 
-/* The request's wait for keys that a transaction has locked (request.c). */
+/* The state of a request that waits for keys that a transaction has locked (request.c). */
 struct request_lock {
     struct lock_wait wait;    /* WAIT_LOCK: it is not retried while this key blocks it */
     struct lock_claim *claim; /* its place in the group's lock queue; NULL: none */
@@ -119,7 +133,8 @@ struct request_lock {
     bool cancelled;           /* LOCK: its transaction has ended meanwhile */
 };
 
-/* The frontend's reason to treat a request specially. */
+/* Marks a client's request that needs extra handling on the client's node, such as saving the
+ * result of WATCH. */
 enum request_purpose {
     PURPOSE_NONE,
     PURPOSE_SETTING, /* it changes a cluster-wide setting (cluster_config.c) */
@@ -128,7 +143,8 @@ enum request_purpose {
     PURPOSE_SELECT   /* EXEC: on success, its client switches database (multi.c) */
 };
 
-/* The frontend's state for a request of a local client (node/frontend). */
+/* The state that the client-facing code (node/frontend) keeps in a request from a client of this
+ * node, for blocking commands, setting changes, WATCH and SELECT. */
 struct request_frontend {
     struct blocked *blocked; /* its client is or was blocked on a key (blocked.c); else NULL */
     uint64_t retry_at;       /* PURPOSE_SETTING: when the change may be sent again */

@@ -17,9 +17,10 @@
 struct node;
 struct request;
 
-/* Completion callback of a routed command, called once. The outcome's bytes are valid until it
- * returns. When the node shuts down, only commands of transactions, database snapshots and jobs get
- * the callback, with status UNKNOWN. */
+/* The callback that receives the result of a command sent through the router to a group's leader.
+ * It is called once, and the result's bytes are valid until it returns. When the node shuts down,
+ * only commands of transactions, database snapshots and jobs get the callback, with status
+ * UNKNOWN. */
 typedef void router_done_fn(void *ctx, struct parsed_reply outcome);
 
 struct router_command {
@@ -28,8 +29,10 @@ struct router_command {
     uint32_t count;
     router_done_fn *done; /* NULL: the reply is discarded */
     void *ctx;
-    struct buf *report; /* receives the leader's TRACE text before `done` is called; or NULL */
-    /* likewise receives the log position that the reply reflects; or NULL */
+    /* if not NULL, receives the leader's TRACE report before the completion callback is called */
+    struct buf *report;
+    /* If not NULL, receives the index of the log entry whose state the reply reflects, before the
+     * completion callback is called. */
     uint64_t *visible_position;
     uint64_t timeout_ns; /* 0: REQUEST_DEADLINE */
     uint8_t db;
@@ -38,18 +41,20 @@ struct router_command {
 /* Sends the command to the leader of `group`. The callback runs later, unless this node does not
  * know the group; then it runs at once with a TRYAGAIN error. */
 void router_send(struct node *n, uint32_t group, const struct router_command *c);
-/* Sends the command to the leader of the group that owns `slot`, following splits and merges. The
- * returned request is valid until its callback has returned. */
+/* Sends the command to the leader of the group that owns hash slot `slot`. If the slot moves
+ * because groups are split or merged, the command is rerouted to the new owner. The returned
+ * request is valid until its callback has returned. */
 struct request *router_send_to_slot(struct node *n, uint16_t slot, const struct router_command *c);
-/* Sends one group's part of a multi-group command. The child's reply is combined into the reply of
- * `parent` (fanout.c). */
+/* Sends one group's part of a multi-group command, such as DBSIZE, as a child request. The child's
+ * reply is combined into the reply of the request `parent` (fanout.c). */
 struct request *router_send_child(struct request *parent, const struct command *cmd,
                                   const struct cmd_args *a, uint32_t group);
-/* Creates a request that is not sent to any group. A coordinator on this node executes it and ends
- * it with request_done. */
+/* Creates a request that is not sent to any group. A module of this node, such as the transaction
+ * coordinator, executes it and completes it with request_done. */
 struct request *router_new_local(struct node *n, const struct router_command *c);
 
-/* Shorthand for router_send with the default timeout and database 0. */
+/* Sends the named command to the leader of `group`, with the default timeout and in database 0, and
+ * calls `done` with the result. This is a shorthand for router_send. */
 static inline void router_send_args(struct node *n, uint32_t group, const char *name,
                                     const struct bytes *arg, uint32_t count, router_done_fn *done,
                                     void *ctx)

@@ -22,20 +22,22 @@ struct chunker {
     struct list lanes;           /* one queue per order key; the first is served next */
     size_t queued_bytes;         /* bytes not yet in the connection's output buffer */
     struct shared_buf *incoming; /* the frame being reassembled, or NULL */
-    size_t received_bytes;       /* of `incoming` */
+    size_t received_bytes;       /* bytes of `incoming` received so far */
     size_t chunk_left;           /* bytes of the current chunk that have not arrived yet */
 };
 
 void chunker_init(struct chunker *b);
 void chunker_reset(struct chunker *b); /* call when the connection has closed */
 
-/* Queues a frame that consists of `head` followed by the bytes of `values`. Takes over the memory
- * of `head`, and retains the values until they are sent. `order` is the frame's ordering key; 0
- * means unordered. */
+/* Queues a frame (a message to another node) for sending in chunks. The frame consists of `head`
+ * followed by the bytes of `values`. Takes over the memory of `head`, and retains the values until
+ * they are sent. Frames with the same nonzero `order` arrive in sending order; 0 means
+ * unordered. */
 void chunker_send(struct chunker *b, uint64_t order, struct buf *head,
                   struct shared_buf *const *values, uint32_t count);
-/* Returns true if a frame with this ordering key is queued or partly sent. Further frames with the
- * key must then use chunker_send. */
+/* Returns true if a frame (a message to another node) with the ordering key `order` is queued or
+ * partly sent. Further frames with that key must then be queued with chunker_send too, so that they
+ * do not overtake it. */
 bool chunker_has_queued(const struct chunker *b, uint64_t order);
 /* Moves queued data to the connection until its output buffer is full. Call it in every loop
  * iteration, and when the buffer has drained. */

@@ -1,5 +1,6 @@
-/* A node's persistent identity, the only state that cannot be rebuilt from peers. The file
- * "identity" holds four checksummed copies of one block each, and startup needs two valid copies
+/* A node's persistent identity (its cluster, node and disk ids, and the history of its restarts),
+ * the only state that cannot be rebuilt from other nodes. The file "identity" holds four
+ * checksummed copies of one block each, and startup needs two valid copies
  * (docs/internals/formats.md). */
 #ifndef SYNOD_NODE_WIRE_IDENTITY_H
 #define SYNOD_NODE_WIRE_IDENTITY_H
@@ -7,13 +8,12 @@
 #include "base/io.h"
 #include "node/node.h"
 
-/* Incarnations detect a data directory that was rolled back to an older copy.
- *
- * Each start of a node begins an incarnation with a counter and a random id. The node persists it
- * before it sends any message, and each peer persists it before it accepts any message from the
- * node. If a node's history lacks an incarnation that a peer has recorded, its disk was rolled back
- * and it has lost Paxos promises (docs/internals/paxos.md, P20). The counter alone is not enough,
- * because the next start of the copy would reuse the number. */
+/* An incarnation is one run of a node's process, identified by a start counter and a random id.
+ * Incarnations reveal a data directory that was rolled back to an older copy. The node persists its
+ * incarnation before it sends any message, and each peer persists it before it accepts any message
+ * from the node. If a node's history lacks an incarnation that a peer has recorded, its disk was
+ * rolled back and it has lost the record of its votes (docs/internals/paxos.md, P20). The counter
+ * alone is not enough, because the next start of the copy would reuse the number. */
 #define IDENTITY_INCARNATIONS 32
 #define IDENTITY_JOIN_MAX     1000
 
@@ -21,7 +21,9 @@ struct incarnation {
     uint64_t number, id; /* id 0: unknown */
 };
 
-struct incarnation_history { /* random ids: [0] is the current incarnation, [i] is i starts ago */
+/* The random ids of this node's recent process runs: [0] is the current run, and [i] is the run i
+ * starts ago. */
+struct incarnation_history {
     uint64_t id[IDENTITY_INCARNATIONS];
 };
 
@@ -36,15 +38,19 @@ struct identity {
         known[NODE_NODES_MAX + 1]; /* by node id: that peer's last recorded incarnation */
     bool rolled_back; /* a peer knows a later incarnation, so this node must not participate */
     uint32_t groups, replicas;
-    /* it has joined, or a majority of the other initial members know its disk id */
+    /* True once this node is a confirmed member of the cluster: it has joined, or a majority of the
+     * other initial members have recorded its data directory's id. */
     bool bootstrapped;
     bool witness;        /* permanent: the node's replicas vote but store no data */
     uint16_t node_count; /* number of initial members; 0: this node joined later */
-    char address[NODE_INITIAL_NODES_MAX + 1][64]; /* their peer addresses, by node id */
-    uint64_t disks[NODE_INITIAL_NODES_MAX + 1]; /* their disk ids as first seen; 0: not seen yet */
-    /* Comma-separated peer addresses through which the node joins if none are configured. If `node`
-     * is also set, the data directory must first be moved aside, and the node joins with an empty
-     * one (node_reset_for_rejoin). */
+    /* the initial members' peer addresses, by node id */
+    char address[NODE_INITIAL_NODES_MAX + 1][64];
+    /* the initial members' disk ids as first seen; 0: not seen yet */
+    uint64_t disks[NODE_INITIAL_NODES_MAX + 1];
+    /* Comma-separated addresses of cluster members through which this node joins if none are
+     * configured. If the node also has a node id already, it is rejoining as a new node: its data
+     * directory must first be moved aside, and it joins with an empty one
+     * (node_reset_for_rejoin). */
     char join[IDENTITY_JOIN_MAX];
 };
 
@@ -55,17 +61,21 @@ enum identity_result identity_load(struct io *io, struct identity *id);
  * errno. */
 int identity_save(struct io *io, struct identity *id);
 
-/* Begins a new incarnation with a random id. The caller must then save the identity. */
+/* Records a new start of the node's process (an incarnation) in its identity, under the given
+ * random id. The caller must then save the identity to disk. */
 void identity_new_incarnation(struct identity *id, uint64_t random);
-void identity_forget_peers(
-    struct identity *id); /* Forgets the peers' recorded incarnations and clears `rolled_back`. */
+/* Erases the process runs recorded for other nodes, and clears the flag that marks this node's disk
+ * as rolled back. */
+void identity_forget_peers(struct identity *id);
 enum identity_verdict {
     IDENTITY_SAME,        /* the recorded incarnation */
     IDENTITY_LATER,       /* a successor of it, or none was recorded */
     IDENTITY_ROLLED_BACK, /* the peer's history lacks the recorded incarnation */
 };
-/* Checks a peer for a disk rollback. `known` is the incarnation that this node has recorded for the
- * peer. `incarnation` and `history` (IDENTITY_INCARNATIONS ids) come from the peer's HELLO. */
+/* Checks whether another node's disk has reverted to an older state. `known` is the last
+ * incarnation (process run) of that node which this node has recorded. `incarnation` and `history`
+ * are the start counter and the ids of the last IDENTITY_INCARNATIONS runs, from that node's
+ * handshake. The history must contain the recorded run. */
 enum identity_verdict identity_compare(struct incarnation known, uint64_t incarnation,
                                        const uint64_t *history);
 

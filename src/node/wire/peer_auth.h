@@ -17,7 +17,8 @@
 
 #define PEER_AUTH_SIZE 32
 
-/* CHALLENGE and RESPONSE name the frame that is expected next. */
+/* The progress of the authentication between two nodes. In the states CHALLENGE and RESPONSE, this
+ * node waits for the other node's challenge or response, respectively. */
 enum peer_auth_state { PEER_AUTH_FAILED, PEER_AUTH_CHALLENGE, PEER_AUTH_RESPONSE, PEER_AUTH_DONE };
 
 struct peer_auth {
@@ -28,13 +29,13 @@ struct peer_auth {
     uint8_t challenge[2][PEER_AUTH_SIZE]; /* [0]: the listener's; [1]: the dialler's */
 };
 
-/* Starts the authentication of a connection, and appends any frame to send to `out`. With an empty
- * secret the state is PEER_AUTH_DONE at once. `nonce` must never have been used by any node of the
- * cluster; it need not be secret. */
+/* Starts the mutual authentication of a connection between two nodes by their shared secret, and
+ * appends any message to send to `out`. With an empty secret, authentication succeeds at once.
+ * `nonce` must never have been used by any node of the cluster; it need not be secret. */
 void peer_auth_begin(struct peer_auth *p, struct bytes secret, bool dials, const uint64_t nonce[4],
                      struct buf *out);
-/* Processes the other side's next frame, and appends any response to `out`. Check p->state
- * afterwards; an unexpected or wrong frame gives PEER_AUTH_FAILED. */
+/* Processes the other node's next authentication message, and appends any response to `out`. Check
+ * p->state afterwards: an unexpected or wrong message sets it to PEER_AUTH_FAILED. */
 void peer_auth_step(struct peer_auth *p, uint8_t type, struct bytes payload, struct buf *out);
 
 #endif

@@ -16,7 +16,8 @@ struct shared_buf {
 struct shared_buf *shared_buf_copy(struct bytes s);
 struct shared_buf *shared_buf_alloc(size_t size);  /* the caller fills in the bytes */
 struct shared_buf *shared_buf_take(struct buf *b); /* takes b's memory and empties b */
-/* `s` must lie within the parent; not copied */
+/* Creates a reference-counted buffer for the byte range `s` of the buffer `parent`, without
+ * copying. The range must lie within the parent. */
 struct shared_buf *shared_buf_slice(struct shared_buf *parent, struct bytes s);
 struct shared_buf *shared_buf_retain(struct shared_buf *v); /* adds a reference */
 void shared_buf_release(struct shared_buf *v);              /* accepts NULL */

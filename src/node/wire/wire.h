@@ -55,8 +55,10 @@ struct wire_hello {
     uint64_t cluster;
     uint16_t node;
     uint64_t disk; /* random id of the sender's data directory */
-    /* The sender's incarnation history, and the end of its WAL when the current incarnation began.
-     * The history is empty if the sender knows that it is rolled back and does not participate. */
+    /* The ids of the sender's recent process runs, and the end of its write-ahead log when the
+     * current run began. The receiver uses them to detect a disk that has reverted to an older
+     * state. The list is empty if the sender knows that its disk has reverted and does not take
+     * part in consensus. */
     struct incarnation_history history;
     uint64_t wal_end;
     uint64_t incarnation;
@@ -66,19 +68,20 @@ struct wire_hello {
     struct bytes peer, client, http, zone; /* the sender's addresses and zone */
 };
 
-/* A node's status at the start of each STATE frame, before the rows of its replicas. It feeds
- * `synod status` and the health checks. */
+/* A node's overall status, which it sends to the other nodes at the start of each periodic status
+ * message (STATE frame), before the entries for its replicas. `synod status` and the health checks
+ * use it. */
 struct wire_report {
     uint64_t leads, keys, disk_bytes, wal_bytes, disk_free_bytes, memory_bytes, ops_per_s, uptime_s;
     bool uring;
-    /* Reasons why the sender declines leaderships: its WAL device is slow, it reaches fewer nodes
-     * than others do, its disk is full, or it is shutting down. */
+    /* Reasons why the sending node declines to lead replication groups: its write-ahead log device
+     * is slow, it reaches fewer nodes than others do, its disk is full, or it is shutting down. */
     bool slow_wal, partitioned, disk_full, stopping;
-    int64_t wall_ms;          /* as in HELLO */
+    int64_t wall_ms;          /* the sender's uncorrected Unix time */
     uint64_t reachable_nodes; /* not counting the sender */
     bool complete;            /* the frame has a row for every replica of the sender */
     uint64_t write_us;        /* recent duration of its WAL writes */
-    uint64_t epoch;           /* of its cluster map */
+    uint64_t epoch;           /* version of the sender's cluster map */
     uint64_t echo;    /* t_send of the last heartbeat that the sender got from the receiver */
     uint64_t workers; /* task attempts of jobs that it can run concurrently */
     uint64_t tasks;   /* task attempts that are running or queued */
@@ -88,8 +91,10 @@ struct wire_report {
 struct wire_state {
     uint32_t group;
     uint16_t replica; /* id of the sender's replica */
-    /* The replica's state checksum (shard/metadata.h): its origin, its value at `applied`, and its
-     * value at the last multiple of SHARD_CHECKPOINT_INTERVAL (0: unknown). */
+    /* A running checksum of the replica's applied log entries, which replicas compare to detect
+     * divergence (shard/metadata.h). The fields are the id of the point where summing began, the
+     * sum at the applied log index, and the sum at the last index that is a multiple of
+     * SHARD_CHECKPOINT_INTERVAL (0: unknown). */
     uint64_t checksum_origin, checksum, checkpoint_checksum;
     uint64_t chosen, applied, flushed, log_first;
     uint64_t keys, load; /* the replica's key count; commands per second, if it leads */
@@ -108,21 +113,26 @@ struct wire_command {
     uint8_t db;
     bool traced;
     uint64_t reply_credit; /* bytes that the sender can accept for the reply */
-    /* when sending: the buffer that holds the last argument, or NULL */
+    /* When sending a forwarded command: the reference-counted buffer that holds the command's last
+     * argument, or NULL. */
     struct shared_buf *shared_args;
-    /* Without arguments, the row grants reply_credit to the waiting command `id`. A credit of 0
-     * cancels that command's reply; with id 0 it cancels all of the client's replies. */
+    /* The arguments of a command that is forwarded to another node. An entry without arguments is a
+     * flow control message instead: it allows the waiting command `id` to send a reply of
+     * `reply_credit` bytes. A credit of 0 cancels that command's reply; with id 0 it cancels all of
+     * the client's replies. */
     struct cmd_args args;
 };
 
 enum wire_status {
     WIRE_DONE, /* executed; `reply` is the reply for the client */
-    /* No effect, so resend it: the receiver is not the leader, or lost the leadership before the
-     * entry was chosen. */
+    /* The forwarded command had no effect and may be resent: the receiving node is not the leader,
+     * or stopped being the leader before the command's log entry was committed. */
     WIRE_NOT_DONE,
     WIRE_UNKNOWN,     /* it may or may not have taken effect */
     WIRE_CROSS_GROUP, /* no effect: a script reached keys of other groups */
-    /* No effect yet: the reply exceeds its credit. `reply` has the needed size in 8 bytes. */
+    /* The forwarded command has had no effect yet, because its reply is larger than the forwarding
+     * node offered to accept (flow control). The `reply` field holds the needed size, as an 8-byte
+     * number. */
     WIRE_NEEDS_CREDIT,
     WIRE_MOVED, /* no effect: the slot has left this group; since cluster version 3 */
 };
@@ -130,10 +140,13 @@ enum wire_status {
 struct wire_reply {
     uint64_t id;
     uint8_t status;
-    /* a replica that has applied this position has all that the reply reflects */
+    /* The log index that this reply depends on. A replica that has applied the log up to this index
+     * has every write that the reply reflects. */
     uint64_t visible_position;
     struct bytes reply;
-    /* pub/sub messages, with WIRE_DONE (redis/command/message.h); since cluster version 1 */
+    /* The Pub/Sub messages that the forwarded command published, returned with its reply if it was
+     * executed (redis/command/message.h). Sent only since cluster version 1 (a level of the
+     * protocol between nodes). */
     struct bytes messages;
 };
 
@@ -151,8 +164,8 @@ struct wire_joined {
     struct bytes rows; /* the cluster map's encoded rows, as blobs */
 };
 
-/* Describes the replica that the receiver must create, or (in SNAP_BEGIN) the replica that receives
- * a snapshot. */
+/* Describes the replica that a message from a group's leader concerns: the one that the receiving
+ * node must create, or the one for which a snapshot transfer begins. */
 struct wire_create {
     uint32_t group;
     uint16_t replica;
@@ -163,7 +176,7 @@ struct wire_create {
 
 struct wire_snap {
     uint32_t group;
-    uint16_t replica;   /* the receiver's */
+    uint16_t replica;   /* id of the replica that receives the snapshot */
     uint64_t id;        /* of this transfer; chosen at random by the sender */
     uint64_t sequence;  /* chunk number, from 1; in an ack, see wire_snap_status */
     uint8_t status;     /* in an ack: enum wire_snap_status */
@@ -173,8 +186,9 @@ enum wire_snap_status {
     WIRE_SNAP_CONTINUE, /* chunks up to `sequence` have arrived, and more may be sent */
     WIRE_SNAP_DONE,
     WIRE_SNAP_REFUSED,
-    /* Reply to BEGIN: the receiver has the chunks up to `sequence`, and `bytes` is their last
-     * key. */
+    /* The receiver's reply to the start of a snapshot transfer. It already has the chunks up to
+     * number `sequence`, and `bytes` is the last key in them, so the sender can resume from
+     * there. */
     WIRE_SNAP_BEGUN,
 };
 
@@ -189,20 +203,23 @@ bool wire_frame_may_disturb(struct bytes frame);
  * wire_end, which fills in the size and the checksum. */
 size_t wire_begin(struct buf *out, uint8_t type);
 void wire_end(struct buf *out, size_t begun);
-/* Like wire_end, for a frame whose payload continues with `tail`. The size and the checksum include
- * `tail`, but the caller sends those bytes separately. */
+/* Finishes a frame (a message between nodes) whose payload continues with the bytes `tail`, by
+ * filling in the header's size and checksum. Both include `tail`, but the caller sends those bytes
+ * separately. */
 void wire_end_with_tail(struct buf *out, size_t begun, struct bytes tail);
-/* Writes a WIRE_PAXOS frame. If `values` is false, the entries' values are omitted and the caller
- * sends them right after it, in order. The frame checksum excludes the values, so the receiver must
- * verify each one against its entry's hash. */
+/* Encodes a Paxos message for another node as a frame. If `values` is false, the contents of the
+ * message's log entries are omitted, and the caller sends them right after the frame, in order. The
+ * frame's checksum excludes those contents, so the receiver must verify each one against its
+ * entry's hash. */
 void wire_put_paxos(struct buf *out, uint32_t group, const struct paxos_message *m,
                     struct bytes (*value_of)(void *handle), bool values);
 bool wire_get_paxos(struct bytes payload, uint32_t *group, struct bytes *message);
-/* Writes the header for `size` bytes at offset `at` of a frame of `total` bytes. The caller appends
- * the bytes. */
+/* Writes the header of one chunk of a large frame (a message between nodes). The chunk holds `size`
+ * bytes at offset `at` of a frame of `total` bytes. The caller appends the chunk's bytes. */
 void wire_put_chunk(struct buf *out, uint32_t total, uint32_t at, uint32_t size);
-/* Parses a chunk header at the start of `in`. Returns 1 on success, even if the chunk's data is
- * incomplete; 0 for another frame type or too few bytes; -1 for a corrupt header. */
+/* Parses the header of a chunk (one piece of a large message between nodes) at the start of `in`.
+ * Returns 1 on success, even if the chunk's data is incomplete; 0 for another frame type or too few
+ * bytes; -1 for a corrupt header. */
 int wire_get_chunk(struct bytes in, struct wire_chunk *p);
 /* Returns the frame's ordering key. Frames with the same key must arrive in sending order, and
  * other frames may overtake each other. 0 means unordered. */
@@ -216,17 +233,18 @@ bool wire_open(struct bytes frame, uint8_t *type, struct bytes *payload);
 void wire_put_hello(struct buf *out, const struct wire_hello *h);
 bool wire_get_hello(struct bytes payload, struct wire_hello *h);
 void wire_put_text(struct buf *out, uint8_t type, const char *text);
-/* Writes a heartbeat frame. `synced` is the durable end of the sender's WAL. */
+/* Encodes a heartbeat message for another node. `synced` is the position up to which the sender's
+ * write-ahead log is durable. */
 void wire_put_heartbeat(struct buf *out, const struct lease_heartbeat *h, uint64_t synced);
 bool wire_get_heartbeat(struct bytes payload, struct lease_heartbeat *h, uint64_t *synced);
 void wire_put_heartbeat_reply(struct buf *out, const struct lease_reply *a);
 bool wire_get_heartbeat_reply(struct bytes payload, struct lease_reply *a);
 void wire_put_report(struct buf *out, const struct wire_report *r);
 void wire_get_report(struct reader *r, struct wire_report *report);
-void wire_put_state(
-    struct buf *out,
-    /* Appends one replica's row to a STATE frame, between wire_begin and wire_end. */
-    const struct wire_state *s);
+void wire_put_state(struct buf *out,
+                    /* Appends the status of one replica to a node's periodic status message (STATE
+                     * frame). Call it between wire_begin and wire_end. */
+                    const struct wire_state *s);
 bool wire_get_state(struct reader *r, struct wire_state *s);
 void wire_put_join(struct buf *out, const struct wire_join *j);
 bool wire_get_join(struct bytes payload, struct wire_join *j);
@@ -236,14 +254,16 @@ void wire_put_create(struct buf *out, const struct wire_create *c);
 bool wire_get_create(struct bytes payload, struct wire_create *c);
 void wire_put_snap(struct buf *out, uint8_t type, const struct wire_snap *s);
 bool wire_get_snap(struct bytes payload, struct wire_snap *s);
-/* Appends one forwarded command to `rows`, the payload of a COMMAND frame, which may hold many. */
+/* Appends one client command to `rows`, the payload of a message (COMMAND frame) that forwards a
+ * batch of commands to the node that leads their groups. */
 void wire_put_command(struct buf *rows, const struct wire_command *c);
-/* Like wire_put_command, but omits the bytes of the last argument, which the caller sends
- * separately. */
+/* Appends one client command to a batch that is forwarded to another node, but omits the bytes of
+ * its last argument, which the caller sends separately. */
 void wire_put_command_head(struct buf *rows, const struct wire_command *c);
 void wire_put_reply(struct buf *rows, const struct wire_reply *r);
-/* Decodes the next command of a COMMAND frame; returns false if it is malformed. The arguments
- * point into the payload, and their array is built in the caller's `storage`. */
+/* Decodes the next client command from a batch that another node has forwarded; returns false if it
+ * is malformed. The arguments point into the received payload, and their array is built in the
+ * caller's `storage`. */
 bool wire_get_command(struct reader *r, struct wire_command *c, struct buf *storage);
 bool wire_get_reply(struct reader *r, struct wire_reply *reply);
 

@@ -16,8 +16,8 @@ int acl_category_find(struct bytes name);
 uint32_t acl_command_categories(const struct command *c);
 
 enum acl_access {
-    /* Any matching key rule suffices, because the command reveals only metadata such as existence
-     * and size. */
+    /* The command needs neither read nor write permission on the key: any ACL key pattern that
+     * matches suffices, because the command reveals only metadata such as existence and size. */
     ACL_ACCESS_ANY = 0,
     ACL_ACCESS_READ = 1,
     ACL_ACCESS_WRITE = 2,
@@ -26,8 +26,8 @@ enum acl_access {
 };
 
 struct acl_key_access {
-    /* Masks of enum acl_access for the first key and for all other keys, in the order of
-     * command_keys. */
+    /* The access that a command needs to its first key and to all its other keys, as masks of enum
+     * acl_access (read, write). */
     uint8_t first, others;
 };
 /* Returns the access that the command needs to the keys named in its arguments. */

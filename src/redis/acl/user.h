@@ -12,22 +12,24 @@
 #define USER_NAME_MAX     128
 #define USER_HASH_SIZE    64          /* hex digits of a SHA-256 password hash */
 #define USER_TEXT_MAX     (32u << 10) /* bytes of one user's rules */
-#define USER_COMMANDS_MAX 1024        /* upper bound on the rows of the command table */
+#define USER_COMMANDS_MAX 1024        /* upper bound on the size of the command table */
 
-/* Flag of a key pattern that is a literal prefix followed by a single *. */
+/* Flag that marks an ACL key pattern as a literal prefix followed by a single *. */
 #define USER_PREFIX 0x80
 
 /* One set of ACL permissions. A command is allowed if a single selector of the user grants
  * everything that the command needs. */
 struct selector {
     uint64_t commands[USER_COMMANDS_MAX / 64]; /* allowed commands, as bits by command_index */
-    bool from_all;    /* the command rules start from +@all, not from -@all */
-    struct buf rules; /* the command rules applied after that, as length-prefixed blobs */
+    /* True if the selector's command rules start from +@all (allow all) instead of -@all. */
+    bool from_all;
+    /* The command rules that follow the initial +@all or -@all, each preceded by its length. */
+    struct buf rules;
     /* Commands that are allowed only with a given first argument, such as +select|0. Each entry is
-     * command_index:2 followed by the argument as a blob. */
+     * the command's 2-byte index in the command table, followed by the length-prefixed argument. */
     struct buf first_args;
-    /* Key and channel patterns. Each entry is one byte (a mask of enum acl_access and USER_PREFIX)
-     * followed by the pattern as a blob. */
+    /* The key patterns and pub/sub channel patterns that the selector allows. Each entry is one
+     * byte (a mask of enum acl_access and USER_PREFIX) followed by the length-prefixed pattern. */
     struct buf keys, channels;
     uint8_t all_keys_access; /* mask of enum acl_access: the access granted to every key */
     bool all_channels;
@@ -41,7 +43,8 @@ struct selector {
 struct user_cache_entry {
     const struct command *command; /* NULL if the entry is unused */
     struct bytes prefix;
-    /* The first 8 bytes of the prefix as a big-endian number, and the mask of its valid bits. */
+    /* For fast comparison: the first 8 bytes of the cached key prefix as a big-endian number, and a
+     * mask of the bits that the prefix fills. */
     uint64_t prefix_bits, mask;
     uint8_t db;
 };
@@ -53,17 +56,19 @@ struct user {
     bool on, nopass;
     bool unrestricted; /* may do everything, so permission checks are skipped */
     uint8_t audit;     /* mask of enum acl_access: which key commands go to the audit log */
-    /* Limits on each node: connections, commands per second, and bytes in flight. 0 means
-     * unlimited. */
+    /* The user's limits on each node: connections, commands per second, and bytes in flight. 0
+     * means unlimited. */
     uint32_t clients_max, ops_max, bytes_max;
     struct buf hashes;
-    /* The first is the root selector. The others come from rules in parentheses. */
+    /* The user's ACL selectors (sets of permissions). The first holds the user's top-level rules;
+     * each of the others comes from rules in parentheses. */
     struct selector *selector;
     uint32_t selectors;
     struct user_cache_entry *cache; /* USER_CACHE_SIZE entries; event loop thread only */
 
     uint32_t clients; /* current connections of this user on this node */
-    /* Rate limiter state: the time at which the commands run so far are within ops_max again. */
+    /* State of the user's rate limiter: the time at which the commands run so far no longer exceed
+     * the limit on commands per second. */
     uint64_t rate_limit_until;
 };
 
@@ -106,8 +111,9 @@ static inline struct user_cache_entry *user_cache_slot(const struct user *u,
 {
     return &u->cache[((uintptr_t)c * 0x9e3779b97f4a7c15ull >> 32) % USER_CACHE_SIZE];
 }
-/* Fast path of user_check_command. Returns true if the permission cache shows that the command is
- * allowed. If it returns false, the caller must run the full check. */
+/* Fast path of the ACL permission check. Returns true if the user's cache of recent checks shows
+ * that the command is allowed. If it returns false, the caller must run the full check,
+ * user_check_command. */
 static inline bool user_cache_allows(const struct user *u, const struct command *c,
                                      const struct cmd_args *a, uint8_t db)
 {
@@ -117,8 +123,8 @@ static inline bool user_cache_allows(const struct user *u, const struct command 
         return memcmp(a->v[1].data, p->prefix.data, p->prefix.size) == 0;
     return (be64_get(a->v[1].data) & p->mask) == p->prefix_bits;
 }
-/* Adds an allowed command to the permission cache, if it has a single key that a prefix rule of the
- * root selector covers. */
+/* Adds an allowed command to the user's cache of permission checks, if the command has a single key
+ * and a top-level rule of the form "~prefix*" covers that key. */
 void user_cache_add(const struct user *u, const struct command *c, const struct cmd_args *a,
                     uint8_t db);
 /* Returns true if the user may read `key`. Used for keys that a command discovers while it runs, as
@@ -138,7 +144,8 @@ bool user_may_use(const struct user *u, const struct command *c, unsigned need, 
 /* Returns true if the user may run any command that changes a named key. EVAL and FCALL do not
  * count, because they change keys only through other commands. A NULL user is unrestricted. */
 bool user_has_write_command(const struct user *u);
-/* Returns true if both users have identical selectors. Passwords, flags and limits are ignored. */
+/* Returns true if both users have identical ACL selectors (rules for commands, keys, channels and
+ * databases). Passwords, flags and limits are ignored. */
 bool user_same_permissions(const struct user *a, const struct user *b);
 /* Returns true if the user may subscribe to the channel `name` or, if `pattern` is true, to the
  * pattern `name`. */

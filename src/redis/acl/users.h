@@ -14,33 +14,35 @@
 #define USERS_BYTES_MAX  (256u << 10)
 #define USERS_ID_MAX     (UINT32_MAX - 2) /* ids are never reused; the top two are reserved */
 #define USERS_CACHE_SIZE 64
-#define USERS_RESCUE     "synod-rescue" /* reserved: no stored user may have this name */
+#define USERS_RESCUE     "synod-rescue" /* a reserved user name that no stored user may have */
 
 struct users {
     uint32_t refcount, last_id, count;
     struct user **user; /* user[0] is `default` */
     struct map by_id;
-    /* lookup cache, indexed by the low bits of the id */
+    /* Cache that speeds up the lookup of a user by id, indexed by the low bits of the id. */
     const struct user *cache[USERS_CACHE_SIZE];
     struct user unknown_user;
     uint32_t *categories;
-    /* Called when admission control denies a command to one of these users. May be NULL. */
+    /* Called when the ACL check denies a command to a user in this table. May be NULL. */
     void (*on_denied)(void *ctx, const struct user *u, const struct denial *d, const char *context);
-    /* Called when admission control lets a script run a command for a user whose commands are
-     * audited. May be NULL. */
+    /* Called when a script is allowed to run a command for a user whose commands go to the audit
+     * log. May be NULL. */
     void (*on_script_call)(void *ctx, const struct user *u, const struct command *c,
                            const struct cmd_args *a, uint8_t db);
     void *ctx;
 };
 
-/* Decodes the user table from its cluster map row. A user whose rules cannot be parsed gets no
- * permissions. The result has a reference count of 1; drop it with users_release. */
+/* Decodes the table of ACL users from its stored form in the cluster map (the cluster's replicated
+ * configuration). A user whose rules cannot be parsed gets no permissions. The result has a
+ * reference count of 1; drop it with users_release. */
 struct users *users_decode(struct bytes row);
-/* Appends the table in the row format described above. */
+/* Appends the table of ACL users to `out`, in the binary form in which the cluster stores it. */
 void users_encode(const struct users *all, struct buf *out);
-/* Drops one reference, and frees the table with the last one. `all` may be NULL. */
+/* Drops one reference to the table of ACL users, and frees the table with the last one. `all` may
+ * be NULL. */
 void users_release(struct users *all);
-/* NULL if there is no such user */
+/* Returns the ACL user with this name, or NULL if there is none. */
 struct user *users_find(const struct users *all, struct bytes name);
 /* Returns the ACL category mask of each command, indexed by command_index. The array is computed on
  * first use and owned by `all`. */
@@ -50,14 +52,14 @@ const uint32_t *users_categories(struct users *all);
  * number to `error`. The table is then partly modified and must be discarded. */
 bool users_load(struct users *all, struct bytes text, struct buf *error);
 
-/* Returns the user id that a request carries to the group's leader, or 0 if the user needs neither
- * permission checks nor auditing. */
+/* Returns the user id that a forwarded request carries, so that the leader that runs it can check
+ * permissions. Returns 0 if the user needs neither permission checks nor auditing. */
 static inline uint32_t users_request_id(const struct user *u)
 {
     return u->unrestricted && !(u->audit && u->owner) ? 0 : u->id;
 }
-/* Returns the user for an id from users_request_id, or NULL (unrestricted) for id 0. An id that
- * this node does not know yields a user without permissions. */
+/* Returns the ACL user whose id a forwarded request carries, or NULL (unrestricted) for id 0. An id
+ * that this node does not know yields a user without permissions. */
 static inline const struct user *users_by_request_id(const struct users *all, uint32_t user_id)
 {
     if (!user_id) return NULL;

@@ -10,7 +10,8 @@
 
 #include "redis/command/command.h"
 
-/* Where a command comes from. */
+/* The source of a command that is checked before it runs: a client (directly, after MULTI or after
+ * BEGIN), a script, or another node. */
 enum admission_source {
     ADMISSION_CLIENT,
     ADMISSION_MULTI,
@@ -19,15 +20,16 @@ enum admission_source {
     ADMISSION_PEER
 };
 
-/* The circumstances in which a command is about to run. */
+/* The state of the client and the node that decides whether a command is allowed to run. */
 struct admission {
     enum admission_source source;
-    bool read_only;          /* writes are rejected, as in BEGIN READ ONLY and EVAL_RO */
-    uint8_t cluster_version; /* commands that need a newer version are rejected */
-    bool unauthenticated;    /* the client must still authenticate */
-    bool subscribed;         /* the client uses RESP2 and has subscriptions */
-    bool unjoined; /* the node has not joined its cluster, so it knows no groups or users */
-    const struct user *user; /* NULL allows everything */
+    bool read_only; /* writes are rejected, as in BEGIN READ ONLY and EVAL_RO */
+    /* The feature version that all nodes support. Commands that need a newer one are rejected. */
+    uint8_t cluster_version;
+    bool unauthenticated; /* the client must still authenticate */
+    bool subscribed;      /* the client uses RESP2 and has subscriptions */
+    bool unjoined;        /* the node has not joined its cluster, so it knows no groups or users */
+    const struct user *user; /* the ACL user; NULL allows everything */
     uint8_t db;
     bool scripting_disabled; /* commands that run or load Lua are rejected */
 };
@@ -36,14 +38,15 @@ struct admission {
     "CLUSTERDOWN this node has not joined its cluster yet; retry later, and check the node's log " \
     "if this persists"
 
-/* Returns true if the command may run. Otherwise writes an error to `out`. `c` is the result of
- * command_find for `a`, and may be NULL. */
+/* Returns true if the command may run on this node, now, for this user. Otherwise writes an error
+ * reply to `out`. `c` is the command table entry for the arguments `a`, or NULL if the command is
+ * unknown. */
 bool admission_check(const struct admission *g, const struct command *c, const struct cmd_args *a,
                      struct reply *out);
 
-/* Returns the command that follows TRACE or IDEMPOTENT token, or NULL if that command is unknown.
- * Returns any other command unchanged. Sets `inner` to the arguments of the returned command, which
- * are a slice of `a`. */
+/* Strips a wrapper from a command: for "TRACE command..." or "IDEMPOTENT token command...", returns
+ * the wrapped command, or NULL if it is unknown. Returns any other command unchanged. Sets `inner`
+ * to the arguments of the returned command, which are a slice of `a`. */
 static inline const struct command *command_unwrap(const struct command *c,
                                                    const struct cmd_args *a, struct cmd_args *inner)
 {

@@ -35,12 +35,13 @@ bool args_check_timeout(struct bytes seconds, struct reply *out);
 struct args_mpop {
     const struct bytes *keys;
     uint32_t key_count;
-    bool second; /* the second of the two keywords was given */
+    /* The second direction was given: RIGHT instead of LEFT, or MAX instead of MIN. */
+    bool second;
     uint64_t count;
 };
-/* Parses those arguments, starting at argument `at`. `keywords` holds the two directions in lower
- * case, such as "left" and "right". If `at` is above 1, argument 1 is checked as a timeout. Returns
- * false after writing an error. */
+/* Parses the arguments of LMPOP, ZMPOP or their blocking forms, starting with numkeys at index
+ * `at`. `keywords` holds the two directions in lower case, such as "left" and "right". If `at` is
+ * above 1, argument 1 is checked as a timeout. Returns false after writing an error. */
 bool args_parse_mpop(const struct cmd_args *a, uint32_t at, const char *const keywords[2],
                      struct args_mpop *m, struct reply *out);
 

@@ -29,12 +29,15 @@
  * false for invalid arguments, which the command itself reports when it runs. */
 bool blocking_timeout(const struct command *c, const struct cmd_args *a, uint64_t *ms);
 
-/* One condition that a blocking command waits for; see SYNOD AWAIT above. */
+/* One condition that a blocking command such as BLPOP waits for: a key, and the kind of data that
+ * must arrive in it. */
 struct blocking_item {
     struct bytes key;
     uint8_t kind;
     struct bytes arg;
-    uint32_t arg_index; /* for kind 's': the index of `arg` among the command's arguments */
+    /* When waiting for a stream entry after an id: the index of that id in the command's
+     * arguments. */
+    uint32_t arg_index;
 };
 /* A callback that receives each condition that a blocking command waits for. */
 typedef void blocking_each(void *ctx, const struct blocking_item *item);
@@ -52,7 +55,8 @@ bool blocking_narrow(const struct command *c, const struct cmd_args *a, struct b
 /* The layout of the arguments of XREAD or XREADGROUP. stream_read_shape (stream_read.c) fills it
  * in, and returns false if the arguments are invalid. */
 struct stream_read_shape {
-    /* index of the first key, and the number of keys; as many ids follow them */
+    /* The index of XREAD's first key argument, and the number of keys. One stream id per key
+     * follows the keys. */
     uint32_t first, streams;
     int64_t block_ms;   /* -1 without BLOCK */
     struct bytes group; /* the consumer group; empty for XREAD */
@@ -62,19 +66,21 @@ bool stream_read_shape(const struct cmd_args *a, struct stream_read_shape *s);
  * the consumer group. */
 bool blocking_reads_only_new(const struct cmd_args *a);
 
-/* Calls `each` for every condition in the arguments of a SYNOD AWAIT command. */
+/* Calls `each` for every condition (a key and the kind of data awaited) in a SYNOD AWAIT, the
+ * internal command that waits at a leader on behalf of a blocked client. */
 void blocking_await_items(const struct cmd_args *a, blocking_each *each, void *ctx);
 
 void blocking_cmd_await(struct view *v, const struct cmd_args *a, struct reply *out);
 void blocking_cmd_pass(struct view *v, const struct cmd_args *a, struct reply *out);
-/* Returns true if `reply` is the reply of SYNOD AWAIT that a key is ready. This reply may be sent
- * before the writes that it saw are chosen, because it is only a hint: the pop that follows is
- * ordered after those writes. */
+/* Returns true if `reply` reports to a blocked client's node that an awaited key now has data (the
+ * reply of SYNOD AWAIT). This reply may be sent before the writes that it saw are committed,
+ * because it is only a hint: the pop that follows is ordered after those writes. */
 static inline bool blocking_is_wakeup(const struct command *c, struct bytes reply)
 {
     return c->fn == blocking_cmd_await && reply_parse(reply).type == REPLY_TYPE_STRING;
 }
-/* Returns true for SYNOD AWAIT and SYNOD PASS. */
+/* Returns true for the two internal commands behind blocking commands such as BLPOP: SYNOD AWAIT
+ * (wait for data in a key) and SYNOD PASS (wake the next waiting client instead). */
 static inline bool blocking_is_internal(const struct command *c)
 {
     return c->fn == blocking_cmd_await || c->fn == blocking_cmd_pass;

@@ -28,52 +28,66 @@ enum cmd_flag {
     CMD_FAST = 1 << 2,
     CMD_ADMIN = 1 << 3,
     CMD_DENYOOM = 1 << 4, /* rejected when the disk is nearly full, unlike deletions */
-    CMD_LOADING = 1 << 5, /* also allowed while the node is starting */
+    CMD_LOADING = 1 << 5, /* The command is also allowed while the node is starting. */
     CMD_NOSCRIPT = 1 << 6,
-    /* Handled by the node that receives it (node/frontend/server_commands.c); fn is NULL. */
+    /* The node that the client is connected to handles the command itself, instead of routing it to
+     * a leader (node/frontend/server_commands.c). Its table entry has no function. */
     CMD_LOCAL = 1 << 7,
-    /* Argument `first` is the number of keys. The keys follow it, `step` arguments apart. If `last`
-     * is not 0, that argument is one more key. */
+    /* The command has a numkeys argument, like ZUNION, at the index in the table entry's `first`
+     * field. The keys follow it, `step` arguments apart. If the `last` field is not 0, it is the
+     * index of one more key. */
     CMD_NUMKEYS = 1 << 8,
     CMD_INTERNAL = 1 << 9,   /* sent only between nodes; hidden from COMMAND */
     CMD_CONTAINER = 1 << 10, /* its first argument names a subcommand; fn is NULL */
-    /* has no keys; evaluated in group 0, which holds the cluster's metadata */
+    /* The command has no keys, and runs at the leader of group 0, the replication group that holds
+     * the cluster's metadata. */
     CMD_SYSTEM = 1 << 11,
-    CMD_GROUP = 1 << 12, /* runs in the group that it is sent to, regardless of slots */
-    /* Runs a script. As with CMD_NUMKEYS, but the number of keys may be 0, and the script may
-     * access keys that it did not declare. */
+    /* The command is addressed to a replication group by its id, instead of being routed by the
+     * hash slot of a key. */
+    CMD_GROUP = 1 << 12,
+    /* The command runs a Lua script and has a numkeys argument, like EVAL. The number of keys may
+     * be 0, and the script may access keys that it did not declare. */
     CMD_SCRIPT = 1 << 13,
-    /* reads keys that it does not name: KEYS, SCAN, DBSIZE and so on */
+    /* The command reads keys that it does not name: KEYS, SCAN, DBSIZE and so on. */
     CMD_SCANS_KEYSPACE = 1 << 14,
-    CMD_STORES = 1 << 15, /* stores one of its arguments unchanged as a string value */
-    /* may access keys that it does not name (view_touch), as scripts do */
+    /* The command stores one of its arguments unchanged as a string value, as SET does. */
+    CMD_STORES = 1 << 15,
+    /* The command may access keys that its arguments do not name, as scripts do. */
     CMD_UNDECLARED_KEYS = 1 << 16,
     CMD_SECRET = 1 << 17,   /* its arguments may contain passwords, so SLOWLOG omits them */
     CMD_UNQUEUED = 1 << 18, /* runs at once, even between MULTI and EXEC */
     /* A command that the client's node answers itself and that is not allowed inside MULTI, because
      * it replies later or changes the format of replies. */
     CMD_NOMULTI = 1 << 19,
-    CMD_NOBEGIN = 1 << 20, /* a local command that is not allowed between BEGIN and COMMIT */
-    /* A local command that sends requests to groups, so the node must have joined its cluster. */
+    /* The command is handled by the client's own node, and is not allowed inside an interactive
+     * transaction (between BEGIN and COMMIT). */
+    CMD_NOBEGIN = 1 << 20,
+    /* The command is handled by the client's own node, but sends requests to the leaders of
+     * replication groups. The node must therefore have joined its cluster. */
     CMD_NEEDS_CLUSTER = 1 << 21,
-    CMD_NOPAUSE = 1 << 22,   /* not delayed by CLIENT PAUSE */
-    CMD_LIBRARY = 1 << 23,   /* concerns function libraries (FUNCTION) */
-    CMD_NOAUTH = 1 << 24,    /* allowed before the client has authenticated */
-    CMD_SCRIPT_OK = 1 << 25, /* a local command that scripts may call nevertheless */
-    /* Has no keys, and adds a pub/sub message to the view that it runs on
+    CMD_NOPAUSE = 1 << 22, /* not delayed by CLIENT PAUSE */
+    CMD_LIBRARY = 1 << 23, /* concerns function libraries (FUNCTION) */
+    CMD_NOAUTH = 1 << 24,  /* allowed before the client has authenticated */
+    /* Scripts may call the command, although the client's own node normally handles it (ECHO,
+     * TIME). */
+    CMD_SCRIPT_OK = 1 << 25,
+    /* The command has no keys and publishes a pub/sub message, as PUBLISH does
      * (redis/command/message.h). */
     CMD_PUBLISH = 1 << 26,
     CMD_SUBSCRIBED_OK = 1 << 27, /* also allowed on a RESP2 connection that has subscriptions */
-    /* Only reads in synod but writes in Redis, so CLIENT PAUSE WRITE delays it. */
+    /* The command only reads in synod but counts as a write in Redis, so CLIENT PAUSE WRITE delays
+     * it. */
     CMD_PAUSED = 1 << 28,
-    /* A local or system command with a large reply; rejected when the memory budget is used up. */
+    /* The command is a server or cluster command whose reply may be large. It is rejected when the
+     * node's memory budget is used up. */
     CMD_LARGE_REPLY = 1 << 29,
-    /* A local command that starts only after all earlier commands of its client have their
-     * replies. */
+    /* The command is handled by the client's own node, and starts only after all earlier pipelined
+     * commands of that client have their replies. */
     CMD_FENCE = 1 << 30,
 };
 
-/* Identifies the few commands that need special handling by the node, in addition to being run. */
+/* Identifies the few commands, such as EXEC, WAIT and EVAL, that the node must recognize because it
+ * does more for them than call their function. */
 enum cmd_kind {
     CMD_IS_PLAIN,
     /* Commands that clients send. */
@@ -90,15 +104,22 @@ enum cmd_kind {
     CMD_IS_RESTORE,
     CMD_IS_SUBSCRIBE,
     CMD_IS_PSUBSCRIBE,
-    CMD_IS_ECHO, /* ECHO or PING; this kind and the next three are CMD_SCRIPT_OK */
+    /* ECHO or PING. Scripts may call commands of this kind and of the next three kinds. */
+    CMD_IS_ECHO,
     CMD_IS_TIME,
     CMD_IS_SELECT,
     CMD_IS_DEBUG_PROTOCOL,
     /* Commands that nodes send to each other. */
     CMD_IS_BATCH, /* the commands between MULTI and EXEC (redis/command/multi.h) */
-    CMD_IS_ONCE,  /* SYNOD ONCE (redis/command/idempotency.h) */
-    CMD_IS_PASS,  /* SYNOD PASS (redis/command/blocking.h) */
-    CMD_IS_LOCK,  /* this and the rest: two-phase commit (redis/internal/participant.h) */
+    /* SYNOD ONCE, the internal form of a request with an idempotency token
+     * (redis/command/idempotency.h). */
+    CMD_IS_ONCE,
+    /* SYNOD PASS, which wakes the next client that is blocked on a key
+     * (redis/command/blocking.h). */
+    CMD_IS_PASS,
+    /* This and the remaining kinds are the commands of two-phase commit
+     * (redis/internal/participant.h). */
+    CMD_IS_LOCK,
     CMD_IS_HOLDS,
     CMD_IS_FINISH,
     CMD_IS_RESOLVE,
@@ -106,21 +127,22 @@ enum cmd_kind {
     CMD_IS_STATE,
 };
 
-/* How the replies are combined for a command that has no keys and concerns all groups. Such a
- * command runs once at the leader of each group. */
+/* How the replies are combined for a command on the whole key space, such as DBSIZE. Such a command
+ * runs once at the leader of each replication group. */
 enum cmd_fanout {
     CMD_FANOUT_NONE,
     CMD_FANOUT_SUM,    /* DBSIZE: the integers are added */
     CMD_FANOUT_CONCAT, /* KEYS: the arrays are concatenated */
     CMD_FANOUT_OK,     /* FLUSHALL: OK if every group replies OK */
-    /* RANDOMKEY: the groups are tried in order, starting at a random one, until a reply is not
-     * nil. */
+    /* For RANDOMKEY: the replication groups are tried in order, starting at a random one, until a
+     * reply is not nil. */
     CMD_FANOUT_ANY,
-    /* SCAN: starts at the group of the cursor's slot, and continues until COUNT keys have been
-     * visited. */
+    /* For SCAN: the command starts at the replication group that holds the cursor's hash slot, and
+     * continues through the following groups until COUNT keys have been visited. */
     CMD_FANOUT_CURSOR,
     CMD_FANOUT_DELETE, /* DELMATCH: runs a SCAN page by page, and deletes the keys of each page. */
-    /* FLUSHDB: like FLUSHALL for groups that have only database 0, otherwise like DELMATCH. */
+    /* For FLUSHDB: a replication group that has only database 0 is cleared at once, as by FLUSHALL.
+     * In other groups, the database's keys are scanned and deleted page by page. */
     CMD_FANOUT_FLUSH,
 };
 
@@ -129,10 +151,11 @@ enum cmd_fanout {
 typedef bool command_key_finder(const struct cmd_args *a, void (*each)(void *ctx, struct bytes key),
                                 void *ctx);
 
-/* One row of the command table. */
+/* One entry of the command table: a command's name, arity, flags, key positions, implementation and
+ * documentation. */
 struct command {
     const char *name; /* lower case */
-    /* for a subcommand, the name of its container ("client" for "id"); else NULL */
+    /* For a subcommand, the name of its parent command ("client" for CLIENT ID). Otherwise NULL. */
     const char *parent;
     int8_t arity;             /* as in Redis: the argument count, or the minimum count negated */
     uint32_t flags;           /* enum cmd_flag */
@@ -140,27 +163,31 @@ struct command {
     uint8_t fanout;           /* enum cmd_fanout */
     cmd_fn *fn;
     const char *group; /* as in COMMAND DOCS: "string", "list", "generic" and so on */
-    /* the Redis version that introduced it, or a synod version such as "synod 0.1" */
+    /* The Redis version that introduced the command, or a synod version such as "synod 0.1". */
     const char *since;
     const char *complexity;
     const char *summary;
-    /* the arguments in the notation of the Redis documentation, for HELP and docs */
+    /* The command's arguments in the notation of the Redis documentation, for HELP and the
+     * reference. */
     const char *syntax;
-    /* Finds the keys if fixed positions cannot describe them; `first` must then be nonzero. */
+    /* A function that finds the keys among the command's arguments, for commands whose keys are not
+     * at fixed positions. If it is set, the first key position (`first`) must be nonzero. */
     command_key_finder *keys;
     /* For a blocking command, the kind of data that it waits for: 'l' a list, 'z' a sorted set, 's'
      * a stream entry, 'g' an entry that is new to a consumer group (redis/command/blocking.h). 0
      * for other commands. */
     char blocks_on;
-    /* For a blocking command, the index of its timeout in seconds; a negative index counts from the
-     * end. 0 means that the timeout is given as BLOCK ms. */
+    /* For a blocking command, the index of the argument that holds its timeout in seconds; a
+     * negative index counts from the end. 0 means that the timeout is given as BLOCK ms, as in
+     * XREAD. */
     int8_t timeout;
     uint8_t kind; /* enum cmd_kind */
-    /* The lowest cluster version at which all nodes support the command (ring/ring.h). */
+    /* The lowest cluster version (the feature level that all nodes support, ring/ring.h) at which
+     * the command may be used. */
     uint8_t cluster_version;
 };
 
-/* One array of command rows. The table has one such array per data type or source file
+/* One section of the command table: the array of commands that one data type or source file defines
  * (redis/command/tables.h). */
 struct command_rows {
     const struct command *row;
@@ -169,25 +196,28 @@ struct command_rows {
 #define COMMAND_TABLE_COUNT 26
 extern const struct command_rows command_table[COMMAND_TABLE_COUNT];
 
-/* Looks a command up by name, ignoring case. For a container such as CLIENT, returns the row of the
- * subcommand. A container without a subcommand is returned itself, and its arity rejects it if it
- * means nothing alone. Takes some tens of nanoseconds.
+/* Looks a command up by name, ignoring case. For a container (a command with subcommands, such as
+ * CLIENT), returns the subcommand's table entry. If no subcommand is given, returns the container's
+ * own entry, whose arity rejects the call if a subcommand is required. Takes some tens of
+ * nanoseconds.
  *
  * Returns NULL if the command is unknown. *container is then true if only the subcommand is
  * unknown. `container` may be NULL. */
 const struct command *command_find(const struct cmd_args *a, bool *container);
-size_t command_rows(void); /* Returns the number of rows in the command table. */
-/* Returns the index of a row, from 0 to command_rows() - 1. */
+size_t command_rows(void); /* Returns the number of entries in the command table. */
+/* Returns a command's index in the command table, from 0 to command_rows() - 1. */
 size_t command_index(const struct command *c);
-/* Returns the row with this full name in lower case, such as "get" or "client|id", or NULL. */
+/* Returns the command with this full name in lower case, such as "get" or "client|id", or NULL if
+ * there is none. */
 const struct command *command_named(const char *full_name);
 #define COMMAND_NAME_MAX 64
 /* Writes the command's full name, such as "get" or "client|id", as a C string. */
 void command_full_name(const struct command *c, char out[COMMAND_NAME_MAX]);
-/* A callback that receives rows of the command table. */
+/* A callback that receives entries of the command table. */
 typedef void command_each(void *ctx, const struct command *c);
-/* Calls `each` for every subcommand of the container `c`, or for every top-level command if `c` is
- * NULL. Skips internal commands. Returns the number of commands; `each` may be NULL. */
+/* Calls `each` for every subcommand of the command `c`, such as CLIENT, or for every top-level
+ * command if `c` is NULL. Skips commands that only nodes send. Returns the number of commands;
+ * `each` may be NULL. */
 size_t command_children(const struct command *c, command_each *each, void *ctx);
 static inline bool command_arity_fits(const struct command *c, const struct cmd_args *a)
 {
@@ -196,8 +226,8 @@ static inline bool command_arity_fits(const struct command *c, const struct cmd_
 /* Returns true if the number of arguments is valid. Otherwise writes the Redis error "wrong number
  * of arguments for 'x' command". */
 bool command_check_arity(const struct command *c, const struct cmd_args *a, struct reply *out);
-/* Returns true if no key is longer than COMMAND_KEY_MAX. Otherwise writes an error that names the
- * limit. */
+/* Returns true if none of the command's keys exceeds the maximum key length (COMMAND_KEY_MAX).
+ * Otherwise writes an error that names the limit. */
 bool command_check_keys(const struct command *c, const struct cmd_args *a, struct reply *out);
 /* Writes the Redis error for an unknown command or an unknown subcommand. */
 void command_unknown(const struct cmd_args *a, struct reply *out);
@@ -209,8 +239,8 @@ bool command_keys(const struct command *c, const struct cmd_args *a,
 /* Implements COMMAND and its subcommands COUNT, LIST, INFO, DOCS, GETKEYS, GETKEYSANDFLAGS and
  * HELP. The caller has checked the arity. */
 void command_command(const struct cmd_args *a, struct reply *out);
-/* Writes the reply of `<container> HELP`: the syntax and summary of each subcommand, from the
- * table. */
+/* Writes the reply of a HELP subcommand, such as CLIENT HELP: the syntax and summary of each
+ * subcommand, from the command table. */
 void command_help(const char *container, struct reply *out);
 /* Appends the command reference (docs/reference/commands.md) in Markdown, generated from the
  * table. */

@@ -23,10 +23,12 @@
 
 struct containment {
     bool enabled;              /* if false, all assertions are fatal */
-    _Atomic uint64_t failures; /* number of failures contained so far */
-    /* Called for each contained failure, on the thread that ran the command. */
+    _Atomic uint64_t failures; /* number of failed assertions survived so far */
+    /* Called to report each failed assertion that aborted only its command instead of the process.
+     * Runs on the thread that ran the command. */
     void (*report)(void *ctx, const struct command *c, const struct assert_failure *failure);
-    /* For tests; may be NULL. Called as the last step of each command that had no cache miss. */
+    /* A hook with which tests inject a failed assertion; may be NULL. Called as the last step of
+     * each command, unless the command must be rerun because its data was not in memory. */
     void (*planted_fault)(void *ctx, const struct command *c);
     void *ctx;
 };
@@ -34,8 +36,9 @@ struct containment {
 typedef void command_runner(const struct command *c, struct view *v, const struct cmd_args *a,
                             struct reply *out);
 
-/* Calls `run` with failed assertions contained as v->containment specifies. During the call, a
- * crash report names the command. After a contained failure, `out` is as it was before the call. */
+/* Runs a command by calling `run`. If v->containment enables it, a failed assertion aborts only the
+ * command instead of the process, and the reply `out` is restored to its state before the call.
+ * During the call, a crash report names the command. */
 void contain_run(command_runner *run, const struct command *c, struct view *v,
                  const struct cmd_args *a, struct reply *out);
 

@@ -1,13 +1,11 @@
-/* Numbered databases (SELECT).
+/* Numbered databases (SELECT). Each request carries its connection's database number to the node
+ * that runs it. There the number becomes part of the storage key of every Redis key that the
+ * command accesses (shard/key_layout.h). Commands ignore the number, except those that change it:
+ * MOVE, COPY, and SELECT in a script or inside MULTI.
  *
- * Each request carries its connection's database number to the node that evaluates it. There the
- * number becomes the view's `db` field, which is part of the storage key of every object
- * (shard/key_layout.h). Commands ignore it, except those that change it: MOVE, COPY, and SELECT in
- * a script or inside MULTI.
- *
- * A key name has the same slot, and therefore the same group, in all databases. It also has a
- * single lock for all databases, so a transaction need not know in advance which databases its
- * commands will use. */
+ * A key name has the same hash slot, and therefore the same replication group, in all databases. It
+ * also has a single lock for all databases, so a transaction need not know in advance which
+ * databases its commands will use. */
 #ifndef SYNOD_REDIS_COMMAND_DATABASE_H
 #define SYNOD_REDIS_COMMAND_DATABASE_H
 

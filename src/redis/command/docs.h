@@ -8,8 +8,8 @@
 /* Writes one entry of the COMMAND DOCS reply: the command's name, followed by a map of its summary,
  * since, group, complexity, arguments and subcommands. */
 void docs_command(const struct command *c, struct reply *out);
-/* Returns true if the whole syntax string of the command can be parsed. A test checks this for
- * every row. */
+/* Returns true if the command's syntax string, from which COMMAND DOCS derives its list of
+ * arguments, can be parsed completely. A test checks this for every command. */
 bool docs_syntax_ok(const struct command *c);
 
 #endif

@@ -10,7 +10,8 @@
 #include "redis/command/contain.h"
 #include "redis/command/message.h"
 
-/* The changes to a key that are recorded while a command runs. */
+/* The kinds of change to a key that are recorded while a command runs, and from which keyspace
+ * notifications are generated. */
 enum notify_change {
     EVENT_WROTE = 1 << 0,
     EVENT_NEW = 1 << 1,
@@ -22,8 +23,8 @@ enum notify_change {
     EVENT_CONSUMER = 1 << 7, /* a consumer was added to a stream's consumer group */
 };
 
-/* Converts the letters of `notify-keyspace-events` to the bit set that view.events holds. Returns
- * false for an unknown letter. */
+/* Converts the letters of the `notify-keyspace-events` setting to a bit set of enabled event
+ * classes. Returns false for an unknown letter. */
 bool notify_parse_flags(struct bytes letters, uint16_t *events);
 /* Appends the letters of `notify-keyspace-events` for a bit set. */
 void notify_format_flags(uint16_t events, struct buf *out);
@@ -32,13 +33,14 @@ void notify_format_flags(uint16_t events, struct buf *out);
  * read. */
 bool notify_may_receive(const struct user *u, const struct message *n);
 
-/* Publishes the event `name` for a key at once, if its class is enabled and it has subscribers.
- * `class` is a letter of `notify-keyspace-events`. */
+/* Publishes the keyspace notification `name` for a key at once, if its event class is enabled and
+ * it has subscribers. `class` is a letter of `notify-keyspace-events`. */
 void notify_publish(struct view *v, char class, const char *name, struct bytes key);
-/* Records changes (enum notify_change) to a key. Use notify_record, which skips this when
- * notifications are off. */
+/* Records that the running command changed a key (a mask of enum notify_change), for the keyspace
+ * notifications that follow. Prefer notify_record, which skips this when notifications are off. */
 void notify_add(struct view *v, unsigned changes, struct bytes key);
-/* Runs a command, and publishes the events for its recorded changes if it succeeds. */
+/* Runs a command and, if it succeeds, publishes keyspace notifications for the keys that it
+ * changed. */
 void notify_run(const struct command *c, struct view *v, const struct cmd_args *a,
                 struct reply *out);
 
@@ -47,8 +49,9 @@ static inline void notify_record(struct view *v, unsigned changes, struct bytes 
     if (v->events) notify_add(v, changes, key);
 }
 
-/* Runs a command that a client or a script has issued. Adds keyspace notifications, the limit on
- * reply size, and containment of failed assertions (redis/command/contain.h). */
+/* Runs a command that a client or a script has issued. Also generates its keyspace notifications,
+ * limits its reply size, and turns a failed assertion into an error reply
+ * (redis/command/contain.h). */
 static inline void command_run(const struct command *c, struct view *v, const struct cmd_args *a,
                                struct reply *out)
 {

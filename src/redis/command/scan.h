@@ -17,9 +17,9 @@
 
 #define SCAN_COUNT_MAX 10000 /* caps COUNT, so that one call cannot stall the event loop */
 
-/* Parses a cursor. Any number of up to SCAN_CURSOR_BITS bits is valid, even one that SCAN never
- * returned; the scan continues after that position. A larger number is an error, because the scan
- * would end too early. Returns false after writing an error. */
+/* Parses a SCAN cursor. Any number of up to SCAN_CURSOR_BITS bits is valid, even one that SCAN
+ * never returned; the scan continues after that position. A larger number is an error, because the
+ * scan would end too early. Returns false after writing an error. */
 bool scan_cursor_parse(struct bytes text, uint64_t *cursor, struct reply *out);
 
 struct scan_options {
@@ -27,7 +27,9 @@ struct scan_options {
     struct bytes pattern;
     bool has_pattern;
     bool has_type;
-    uint8_t type; /* with has_type, OBJECT_NONE stands for an unknown type, which matches no key */
+    /* The type of SCAN's TYPE option. OBJECT_NONE stands for an unknown type name, which matches no
+     * key. */
+    uint8_t type;
     bool no_values; /* NOVALUES of HSCAN */
 };
 
@@ -36,9 +38,10 @@ struct scan_options {
  * for hashes. Returns false after writing an error. */
 bool scan_options_parse(struct scan_options *s, const struct cmd_args *a, uint32_t at, uint8_t of,
                         struct reply *out);
-/* Returns true if there is no MATCH pattern or the name matches it. The worst-case cost is charged
- * to the view's work limit, which moves a long command to another thread. A view without that
- * limit, such as a script's, stays on the event loop, and its matching steps are capped instead. */
+/* Returns true if the scan has no MATCH pattern or `name` matches it. The worst-case cost of
+ * matching counts toward the CPU limit beyond which a command is restarted on a worker thread. A
+ * command that cannot leave the event loop, such as a script, has its matching steps capped
+ * instead. */
 static inline bool scan_matches(struct view *v, const struct scan_options *s, struct bytes name)
 {
     if (!s->has_pattern) return true;
@@ -50,7 +53,8 @@ static inline bool scan_matches(struct view *v, const struct scan_options *s, st
  * are already encoded in `items`. */
 void scan_reply(struct reply *out, uint64_t cursor, size_t count, struct buf *items);
 
-/* Returns the cursor of the start of a slot. For SLOT_COUNT, returns the end of the key space. */
+/* Returns the SCAN cursor at which a hash slot starts. For SLOT_COUNT, returns the end of the key
+ * space. */
 static inline uint64_t scan_slot_cursor(uint16_t slot)
 {
     return (uint64_t)slot << SCAN_HASH_BITS;
@@ -60,17 +64,19 @@ static inline uint64_t scan_slot_cursor(uint16_t slot)
  * expired key, o->type is OBJECT_NONE; a scan does not delete such keys. */
 typedef bool scan_each(void *ctx, uint64_t cursor, const struct object *o);
 
-/* Visits the keys in order, from cursor `from` to the end of slot `slot_end` - 1, until `each`
- * returns false. `each` must not write to the view. Returns false after a cache miss. The cost is
- * the keys visited, plus one seek for each slot that holds collections, expiry times or keys of
- * other databases. */
+/* Visits the keys in SCAN order, from cursor `from` to the end of hash slot `slot_end` - 1, until
+ * `each` returns false. `each` must not write any data. Returns false if data must first be loaded
+ * from disk. The cost is the keys visited, plus one seek for each slot that holds collections,
+ * expiry times or keys of other databases. */
 bool scan_slots(struct view *v, uint64_t from, uint16_t slot_end, scan_each *each, void *ctx);
 
-/* Returns a bit set of the databases that have keys in slots [slot, slot_end). The result is
- * invalid after a cache miss. Costs one or two seeks for each slot and database that has keys. */
+/* Returns a bit set of the numbered databases that have keys in hash slots [slot, slot_end). The
+ * result is invalid if data must first be loaded from disk. Costs one or two seeks for each slot
+ * and database that has keys. */
 uint64_t scan_databases(struct view *v, uint16_t slot, uint16_t slot_end);
 
-/* Returns true if the view's user may read every key of the view's database. */
+/* Returns true if the ACL user of the running command may read every key of the selected
+ * database. */
 bool scan_reads_all(const struct view *v);
 
 void scan_cmd_scan(struct view *v, const struct cmd_args *a, struct reply *out);

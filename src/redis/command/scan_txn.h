@@ -28,12 +28,13 @@ static inline bool scan_txn_accepts(const struct command *c)
 {
     return c->fanout && c->fn && !(c->flags & CMD_INTERNAL);
 }
-/* Runs one of those commands at the coordinator of a cross-group transaction. Anywhere else, it
- * stops the evaluation, so that the request is restarted as such a transaction. */
+/* Runs a command on the whole key space (KEYS, SCAN, FLUSHALL and so on) inside a script or MULTI.
+ * This is possible only at the coordinator of a transaction across replication groups. Anywhere
+ * else, the function stops the request, so that it is restarted as such a transaction. */
 void scan_txn_run(const struct command *c, struct view *v, const struct cmd_args *a,
                   struct reply *out);
-/* Runs a command that is part of a script or of MULTI. Commands on the whole key space use
- * scan_txn_run, and all others use command_run. */
+/* Runs one command inside a script or MULTI. Commands on the whole key space, such as KEYS, take a
+ * special path (scan_txn_run), because they involve all replication groups. */
 static inline void command_run_inner(const struct command *c, struct view *v,
                                      const struct cmd_args *a, struct reply *out)
 {
@@ -52,12 +53,14 @@ static inline bool scan_txn_is_first_page(struct bytes key)
 {
     return scan_txn_is_page(key) && !be64_get(key.data + 4);
 }
-/* Writes the key of the page that starts at `slot` and has the same database and pattern as
- * `page`. */
+/* A transaction scans the key space in pages (batches of keys), and requests each page by a special
+ * storage key. Writes to `out` the key for the page that starts at hash slot `slot` and has the
+ * same database and MATCH pattern as `page`. */
 void scan_txn_page_at(struct buf *out, struct bytes page, uint16_t slot);
-/* Computes the page named by `key` at a group's leader, and appends it as an encoded row
- * (shard/remote_rows.h). The view must be in the page's database. Returns false after a cache miss,
- * or if the page is not in this group. */
+/* Computes one page (batch of keys) of a transaction's key space scan at the leader of a
+ * replication group, and appends it in the format of shard/remote_rows.h. `key` encodes the page's
+ * database, cursor and pattern, and `v` must have that database selected. Returns false if data
+ * must first be loaded from disk, or if the page belongs to another group. */
 bool scan_txn_build_page(struct view *v, struct bytes key, struct buf *out);
 
 #endif

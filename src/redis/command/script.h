@@ -20,7 +20,7 @@
 #include "redis/command/command.h"
 
 #define SCRIPT_CODE_MAX (1u << 20) /* bytes of one script or library */
-/* bytes of all loaded scripts, and separately of all libraries */
+/* Limits the total bytes of all loaded scripts, and separately of all function libraries. */
 #define SCRIPT_ROWS_MAX (8u << 20)
 #define SCRIPT_NAME_MAX 256u
 #define SCRIPT_DISABLED "ERR scripting is disabled on this node (--scripting no)"
@@ -49,7 +49,7 @@ uint8_t script_flag_named(struct bytes name);
 
 struct script_call {
     struct bytes code;
-    /* a function of the library in `code`; NULL data if `code` is a script */
+    /* For FCALL, the name of the function to call in the library's code. Has NULL data for EVAL. */
     struct bytes function;
     struct cmd_args keys, args;
     bool read_only;
@@ -58,12 +58,12 @@ struct script_call {
 /* The interface to the Lua engine.
  * - `run` runs a script or function and writes its reply.
  * - `compile` checks that a script compiles.
- * - `describe` loads a library, and appends the functions that it registers to `functions`, encoded
- *   as in the library's row.
+ * - `describe` loads a function library, and appends the encoded list of the functions that it
+ *   registers to `functions`.
  *
  * On failure, `compile` and `describe` return false and put an error reply, including its error
- * code, in `error`. Once the evaluation has spent too long in Lua, `run` and `describe` mark the
- * view as refused and produce no error text. */
+ * code, in `error`. Once the request has spent too long in Lua, `run` and `describe` mark it as
+ * rejected in `v` and produce no error text. */
 struct script_runner {
     void (*run)(struct script_runner *r, struct view *v, const struct script_call *call,
                 struct reply *out);
@@ -91,8 +91,8 @@ bool script_name_valid(struct bytes name);
 /* Returns true if the command runs a script: directly, wrapped in an idempotency token, or inside a
  * transaction. */
 bool script_is_contained_in(const struct command *c, const struct cmd_args *a);
-/* Returns true if the command has work to do even if it names no key, because it or one of its
- * inner commands runs a script, publishes a message or scans the key space. */
+/* Returns true if the command must be executed even if it names no key, because it, or a command
+ * that it contains (as EXEC does), runs a script, publishes a message or scans the key space. */
 bool script_needs_no_keys(const struct command *c, const struct cmd_args *a);
 /* Returns true if the command is a transaction that contains a command on the whole key space, such
  * as KEYS. */
@@ -109,38 +109,44 @@ bool script_check_keys(const struct cmd_args *a, struct reply *out);
  * newline and the library's code. */
 void script_put_function(struct buf *out, struct bytes function, struct bytes code);
 
-/* The decoded row of a function library. The fields point into the row. */
+/* A stored function library (FUNCTION LOAD), decoded into its code and its list of functions. The
+ * fields point into the stored record. */
 struct script_library {
-    /* `functions` is the rest of the row, starting with their count */
+    /* The library's Lua source code, and the encoded list of the functions that it registers, which
+     * starts with their count. */
     struct bytes code, functions;
 };
 struct script_function {
     struct bytes name, description;
     uint8_t flags;
 };
-/* Decodes a library's row. Returns false if it is malformed. */
+/* Decodes the stored record of a function library (FUNCTION LOAD). Returns false if it is
+ * malformed. */
 bool script_library_get(struct bytes row, struct script_library *l);
 void script_function_put(struct buf *out, const struct script_function *f);
-/* Reads the next function of a library's row. The reader must be positioned after the count.
- * Returns false if the input is malformed. */
+/* Decodes the next function (name, flags and description) from the function list of a stored
+ * library. The reader must already be past the count that starts the list. Returns false if the
+ * input is malformed. */
 bool script_function_get(struct reader *functions, struct script_function *f);
 
-/* The decoded 'v' row: the version of the libraries, and the total bytes of stored scripts and of
- * stored libraries. */
+/* The stored counters for scripts and function libraries: a version that each change to a library
+ * increments, the total bytes of stored scripts, and the total bytes of stored libraries. */
 struct script_counts {
     uint64_t version, scripts, libraries;
 };
-/* Reads the 'v' row; all counts are 0 if it does not exist. Returns false after a cache miss. */
+/* Reads the stored counters: the version of the function libraries, and the total bytes of scripts
+ * and of libraries. All are 0 if none were stored yet. Returns false if they must first be loaded
+ * from disk. */
 bool script_counts_get(struct view *v, struct script_counts *c);
 void script_counts_put(struct view *v, const struct script_counts *c);
-/* Replaces the contents of `out` with the storage key of the row with this kind ('v', 's' or 'f')
- * and name. */
+/* Replaces the contents of `out` with the storage key of a script (kind 's'), of a function library
+ * ('f'), or of the record that holds their version and total sizes ('v'). */
 void script_row_key(struct buf *out, uint8_t kind, struct bytes name);
-/* Visits the stored scripts (kind 's') or libraries (kind 'f') in order of name. Returns false
- * after a cache miss. */
+/* Visits the stored scripts (kind 's') or function libraries (kind 'f') in order of name. Returns
+ * false if they must first be loaded from disk. */
 bool script_rows(struct view *v, uint8_t kind, view_each *each, void *ctx);
-/* Deletes all stored scripts (kind 's') or libraries (kind 'f'). Returns false after a cache
- * miss. */
+/* Deletes all stored scripts (kind 's') or function libraries (kind 'f'). Returns false if they
+ * must first be loaded from disk. */
 bool script_rows_delete(struct view *v, uint8_t kind);
 /* Returns true if SCRIPT FLUSH or FUNCTION FLUSH is followed by SYNC, ASYNC or nothing. Otherwise
  * replies with `error`. */

@@ -1,13 +1,11 @@
 /* Declares the arrays that make up the command table. Each source file that implements commands
- * also defines their rows, and table.c joins the arrays.
+ * also defines their table entries, and table.c joins the arrays.
  *
- * Within an array, rows are sorted bytewise by full name, which is "name", or "parent|name" for a
- * subcommand: "client" < "client|id" < "command". HELP and the reference list them in this order,
- * and a test checks it.
- *
- * A container such as "client" has its own row, with the flag CMD_CONTAINER and a NULL fn. Its
- * subcommands may be in other arrays: "memory|usage" is a data command, whereas "memory|doctor" is
- * a local one. */
+ * Within an array, entries are sorted bytewise by full name, which is "name", or "parent|name" for
+ * a subcommand: "client" < "client|id" < "command". HELP and the reference list them in this order,
+ * and a test checks it. A command with subcommands, such as "client", has its own entry, with the
+ * flag CMD_CONTAINER and no function. Its subcommands may be in other arrays: "memory|usage" runs
+ * at a key's leader, whereas "memory|doctor" runs on the client's node. */
 #ifndef SYNOD_REDIS_COMMAND_TABLES_H
 #define SYNOD_REDIS_COMMAND_TABLES_H
 

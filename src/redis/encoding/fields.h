@@ -17,7 +17,7 @@
  *
  * An expired field is invisible to all commands. A command that opens a hash with expired fields
  * deletes some of them, so that a later leader with a slower clock cannot expose them again. An
- * expiry index row (KEYS_FIELD_EXPIRY) makes the background sweep delete the rest.
+ * expiry index row (KEYS_FIELD_EXPIRY) makes background expiry delete the rest.
  *
  * Field names have the same length limit as keys, because the legacy format puts them into storage
  * keys. */
@@ -33,13 +33,16 @@ static inline bool fields_packed(const struct object *o)
     return o->type == OBJECT_HASH && !o->maps && o->objid == 0;
 }
 
-/* Looks up a hash; a missing key is not an error. Returns false after a WRONGTYPE reply or a cache
- * miss. The functions below take the resulting `o`. */
+/* Looks up the hash at `key`, and fills in `o` for the functions that access its fields. A missing
+ * key is not an error. Returns false after a WRONGTYPE reply, or if data must first be loaded from
+ * disk. */
 bool fields_open(struct view *v, struct bytes key, struct object *o, struct reply *out);
 
-/* Sets *count to the number of unexpired fields. Returns false after a cache miss. */
+/* Sets *count to the number of unexpired fields of a hash. Returns false if data must first be
+ * loaded from disk. */
 bool fields_count(struct view *v, const struct object *o, uint64_t *count);
-/* Looks up a field. The value is borrowed until the next write to the view. */
+/* Looks up a field of a hash. The returned value is valid until the command next writes any
+ * data. */
 enum view_result fields_get(struct view *v, const struct object *o, struct bytes name,
                             struct bytes *value);
 /* Looks up a field's expiry, in Unix milliseconds. Sets *expire_ms to -1 if the field does not
@@ -47,40 +50,46 @@ enum view_result fields_get(struct view *v, const struct object *o, struct bytes
 enum view_result fields_expiry(struct view *v, const struct object *o, struct bytes name,
                                int64_t *expire_ms);
 
-/* Each field has a *scan position* below 2^53 (fields_scan_position), which HSCAN uses as its
- * cursor. fields_each visits the fields in position order, starting at position `from`, until the
- * callback returns false. The callback must not write to the view. fields_each returns false after
- * a cache miss. */
+/* Each field of a hash has a *scan position* below 2^53 (fields_scan_position), which HSCAN uses as
+ * its cursor. fields_each visits the fields in position order, starting at position `from`, until
+ * the callback returns false. The callback must not write any data. fields_each returns false if
+ * data must first be loaded from disk. */
 typedef bool fields_visit(void *ctx, struct bytes name, struct bytes value);
 bool fields_each(struct view *v, const struct object *o, uint64_t from, fields_visit *each,
                  void *ctx);
 uint64_t fields_scan_position(const struct object *o, struct bytes name);
-/* Visits the field with the 0-based `rank` in scan order. Returns false after a cache miss, or if
- * the field can be reached only by a linear scan; use fields_each in that case. */
+/* Visits the field of a hash that has the 0-based `rank` in HSCAN order. Returns false if data must
+ * first be loaded from disk, or if the field can be reached only by a linear scan; use fields_each
+ * in that case. */
 bool fields_at(struct view *v, const struct object *o, uint64_t rank, fields_visit *each,
                void *ctx);
 
 /* ---- writing ---- */
 
-/* One command's changes to one hash. Call fields_begin, make the changes, and then call fields_end,
- * even after a cache miss. The names and values passed in must not point into the view. */
+/* One command's changes to one hash. Call fields_begin, make the changes, and then always call
+ * fields_end, even if a step failed because data was not in memory. The names and values passed in
+ * must not point into the view (the command's buffer of reads and writes). */
 struct fields_edit {
     struct view *v;
-    struct object o, original; /* o: the current state of a packed or legacy hash */
+    /* The hash's metadata: `o` is current unless the fields are stored in B+ trees, and `original`
+     * is from before the edit. */
+    struct object o, original;
     bool changed;
     uint8_t active_pack;
-    /* Two buffers used alternately. After the first change, o.string points into one of them. */
+    /* Two buffers for the encoded fields of a small hash. Each change copies the fields from one
+     * buffer to the other, and o.string points to the latest copy. */
     uint8_t pack[2][FIELDS_PACKED_MAX + 16];
-    struct collection maps; /* used only if o.maps is true */
+    struct collection maps; /* used only if the hash is stored in B+ trees */
     uint64_t due_ms;        /* earliest field expiry before the edit; UINT64_MAX if none */
     struct buf key, value;
 };
 void fields_begin(struct fields_edit *e, struct view *v, const struct object *o);
 /* Sets `n` fields from alternating names and values in `pairs`, and clears their expiry. If a name
  * occurs twice, the last value wins. Creates the hash if necessary. Sets *added to the number of
- * new fields. Returns false after a cache miss. */
+ * new fields. Returns false if data must first be loaded from disk. */
 bool fields_put_all(struct fields_edit *e, const struct bytes *pairs, uint32_t n, uint64_t *added);
-/* Sets one field and keeps its expiry. `existed` is true if fields_get found the field. */
+/* Sets one field of a hash and keeps the field's expiry. The caller passes in `existed` whether its
+ * earlier lookup found the field. */
 void fields_put(struct fields_edit *e, struct bytes name, struct bytes value, bool existed);
 /* Looks up a field's value and expiry (-1 for none), including the changes made by this edit. The
  * value is borrowed until the next change. */
@@ -90,11 +99,13 @@ enum view_result fields_edit_get(struct fields_edit *e, struct bytes name, struc
 enum view_result fields_delete(struct fields_edit *e, struct bytes name, struct bytes *value);
 /* Sets the expiry of an existing field, in Unix milliseconds. -1 removes the expiry. */
 void fields_expire(struct fields_edit *e, struct bytes name, int64_t expire_ms);
-/* Writes the changes to the view and frees the edit. A hash with no fields left is deleted. */
+/* Finishes editing a hash: adds the changes to the command's writes and frees the edit state. A
+ * hash with no fields left is deleted. */
 void fields_end(struct fields_edit *e);
 
-/* Replaces the key of `to` with a hash that has the key expiry of `from`. `blobs` contains its
- * `from->count` fields in the packed format. */
+/* Stores a new hash at the key of `to`, replacing any value there. `blobs` holds the fields as
+ * alternating length-prefixed names and values, sorted by name. `from` supplies the number of
+ * fields and the key's expiry time. */
 void fields_write(struct view *v, struct bytes blobs, const struct object *from,
                   const struct object *to);
 
@@ -102,12 +113,12 @@ void fields_write(struct view *v, struct bytes blobs, const struct object *from,
 
 /* Deletes a bounded number of the expired fields of the hash at `key`, if it has any. */
 void fields_sweep(struct view *v, struct bytes key);
-/* Deletes a bounded number of expired fields for the expiry index row `row`, which is due. Replaces
- * the row with one for the next field to expire, if any. Returns true if more fields have already
- * expired. */
+/* Background expiry of hash fields: deletes a bounded number of expired fields of one hash. `row`
+ * is the hash's entry in the index of expiry times, and is due. Replaces that entry with one for
+ * the next field to expire, if any. Returns true if more fields have already expired. */
 bool fields_sweep_row(struct view *v, struct bytes row);
-/* Writes the expiry index row for the hash at `key`. Call this when a hash gets a key without a
- * fields_edit, as in COPY and RENAME. */
+/* Adds the hash at `key` to the index of expiry times, so that its expiring fields are deleted in
+ * the background. Call this when a whole hash is placed under a new key, as in COPY and RENAME. */
 void fields_index(struct view *v, struct bytes key);
 
 #endif

@@ -20,7 +20,8 @@ struct geohash_point {
 /* Returns the 52-bit geohash of `p`. Latitudes range from -latitude_max to latitude_max. Pass
  * GEOHASH_LATITUDE_MAX for scores, or 90 for the reply of GEOHASH. */
 uint64_t geohash_encode(struct geohash_point p, double latitude_max);
-/* Returns the center of the smallest cell that `score` identifies. */
+/* Converts a geohash, stored as a sorted set score, back to coordinates: the center of the map cell
+ * that it identifies. */
 struct geohash_point geohash_decode(uint64_t score);
 
 /* Returns the great-circle distance between two points in metres, treating the Earth as a

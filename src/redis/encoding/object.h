@@ -1,12 +1,13 @@
 /* Reads and writes Redis keys through a view, the command's read/write overlay on the group's state
- * (shard/view.h). Each key has one *meta record*. The elements of large collections and the chunks
- * of long strings are separate rows under the key's object id (objid).
+ * (shard/view.h). Each key has one *meta record*, which stores its type, expiry and any small
+ * value. The elements of large collections and the chunks of long strings are separate rows
+ * (records in the storage engine) under the key's object id (objid).
  *
  * The value of a meta record starts with:
  *
  *   type:1
- *   flags:1      bit 0: has an expiry, bit 1: packed, bit 2: long string, bit 3: hash in counted
- *   maps
+ *   flags:1      bit 0: has an expiry, bit 1: packed, bit 2: long string,
+ *                bit 3: hash in counted maps (B+ trees)
  *   expire_ms:8  little-endian; present only if bit 0 is set
  *
  * The rest depends on the type:
@@ -40,62 +41,68 @@ enum object_type {
 };
 
 struct object {
-    bool maps;    /* the elements are stored in counted maps (redis/encoding/collection.h) */
+    /* True if the key's elements are stored in B+ trees (redis/encoding/collection.h). */
+    bool maps;
     uint8_t type; /* OBJECT_NONE if the key is absent or has expired */
     uint16_t slot;
     struct bytes key;
     int64_t expire_ms; /* Unix milliseconds, or -1 for no expiry */
-    /* A short string, a packed hash, or the map headers of a collection. Borrowed from the view. */
+    /* The data that is stored inline with the key: a short string, the fields of a small hash, or
+     * the headers of a collection's B+ trees. Points into the command's read buffer (its view). */
     struct bytes string;
-    /* Used by collections and long strings. objid is 0 if the whole value is in the meta record. */
+    /* For a collection or long string: the object id under which its elements are stored, and its
+     * element count or length. The id is 0 if the whole value is stored inline with the key. */
     uint64_t objid, count;
 };
 
-/* Bytes that the storage engine needs for a row besides its key and value: sequence number,
+/* Bytes that the storage engine needs for each record besides its key and value: sequence number,
  * lengths, and a share of the index and the filter. */
 #define OBJECT_ROW_OVERHEAD 16
 
 enum object_result { OBJECT_OK, OBJECT_MISSED };
 
-/* Looks up `key` in the view's current database. An absent or expired key yields type OBJECT_NONE.
- * On OBJECT_MISSED (a cache miss) the command must return at once; it runs again after the data is
- * loaded. */
+/* Looks up a Redis key in the command's selected database, and fills in `o` with its type, expiry
+ * and inline data. An absent or expired key yields type OBJECT_NONE. If the key is not in memory,
+ * returns OBJECT_MISSED and the command must return at once; it runs again after the data is loaded
+ * from disk. */
 enum object_result object_get(struct view *v, struct bytes key, struct object *o);
 /* Returns true if the key, or a hash field of it, that expired at Unix time `ms` may be deleted
- * now. Returns false while a transaction has the key locked.
- *
- * That transaction may have seen the key before it expired, and may extend its life. In that case
- * no client may observe the key as expired, so the view is also refused with VIEW_LOCKED and the
- * command waits for the lock. */
+ * now. Returns false while a transaction has the key locked, because that transaction may have seen
+ * the key before it expired and may extend its life. No client may then observe the key as expired,
+ * so the current command is also stopped (VIEW_LOCKED) and waits for the lock. */
 bool object_may_expire(struct view *v, struct bytes key, int64_t ms);
-/* Like object_get, but looks in database `db` instead of the view's current database. */
+/* Looks up a Redis key as object_get does, but in database `db` instead of the command's selected
+ * database. */
 enum object_result object_get_in(struct view *v, uint8_t db, struct bytes key, struct object *o);
-/* Like object_get, but also checks the type. If the key exists with another type, writes a
- * WRONGTYPE error to `out` and returns OBJECT_MISSED, so that the command simply returns. An absent
- * key passes the check. */
+/* Looks up a Redis key and checks its type. If the key exists with another type, writes a WRONGTYPE
+ * error to `out` and returns OBJECT_MISSED, the same result as for data that is not in memory, so
+ * that the command simply returns. An absent key passes the check. */
 enum object_result object_get_typed(struct view *v, struct bytes key, uint8_t type,
                                     struct object *o, struct reply *out);
 
-/* Replaces the key's value, of any type, with a string stored in the meta record. `o` is the result
- * of object_get, and `expire_ms` is in Unix milliseconds or -1. Use string_value_put for strings
- * that may be long. */
+/* Replaces the key's value, of any type, with a short string that is stored inline with the key.
+ * `o` is the key's current state from object_get, and `expire_ms` is in Unix milliseconds or -1 for
+ * no expiry. Use string_value_put for strings that may be long. */
 void object_put_string(struct view *v, const struct object *o, struct bytes value,
                        int64_t expire_ms);
-/* Writes the meta record of a collection or long string from `o`: type, objid, count, packed data
- * and expiry. `original` is the result of object_get. If o->count is 0, deletes only the key
- * itself; the caller must already have deleted the elements. */
+/* Stores the metadata `o` of a collection or long string under its key: type, object id, element
+ * count, inline data and expiry. `original` is the key's state before the command changed it. If
+ * the count is 0, deletes only the key itself; the caller must already have deleted the
+ * elements. */
 void object_put_collection(struct view *v, const struct object *original, struct object *o);
 /* Changes only the key's expiry. As in Redis, this counts as a write for WATCH even if the expiry
- * is unchanged. Invalidates o->string. */
+ * is unchanged. Afterwards the key's inline data (o->string) must not be used. */
 void object_set_expiry(struct view *v, struct object *o, int64_t expire_ms);
-/* Deletes the key and all its element rows. Does nothing for OBJECT_NONE. */
+/* Deletes a Redis key and all its stored elements. Does nothing if the key is absent. */
 void object_delete(struct view *v, const struct object *o);
 const char *object_type_name(uint8_t type);
 
-/* Decodes a meta record that a range scan returned. Returns false if it is corrupt. */
+/* Decodes a Redis key's meta record (the stored record with its type, expiry and inline data), as
+ * found by a range scan of the storage. Returns false if the record is corrupt. */
 bool object_decode(struct bytes meta_key, struct bytes meta_value, struct object *o);
-/* Appends the meta record value for the collection `o`, with `objid` in place of its own object
- * id. */
+/* Appends the stored form of the metadata of the collection `o` (type, expiry, count and inline
+ * data). Writes `objid` in place of the collection's own object id, the id under which its elements
+ * are stored. */
 void object_encode(struct buf *out, const struct object *o, uint64_t objid);
 
 #endif

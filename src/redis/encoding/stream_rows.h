@@ -1,4 +1,5 @@
-/* Storage of Redis streams. A stream consists of three counted maps (redis/encoding/collection.h).
+/* Storage of Redis streams. A stream consists of three counted maps (B+ trees with entry counts,
+ * redis/encoding/collection.h).
  *
  * Map 0 holds the entries: id (16 bytes, big-endian) -> field, value, ... as blobs.
  *
@@ -40,15 +41,16 @@ static inline bool stream_id_is_zero(struct stream_id id)
 {
     return !id.ms && !id.seq;
 }
-/* Change `id` to the next or the previous possible id. Return false, leaving it unchanged, if there
- * is none. */
+/* These two functions change a stream entry id to the next or the previous possible id. They return
+ * false, leaving it unchanged, if there is none. */
 bool stream_id_increment(struct stream_id *id);
 bool stream_id_decrement(struct stream_id *id);
 
 /* Parses an id of the form "ms" or "ms-seq". `seq` is the default sequence number. On invalid
  * input, returns false and writes an error reply unless `out` is NULL. */
 bool stream_id_parse(struct bytes text, uint64_t seq, struct stream_id *id, struct reply *out);
-/* Like stream_id_parse with a default of 0, but also accepts "ms-*" and sets *any in that case. */
+/* Parses a stream entry id of the form "ms", "ms-seq" or "ms-*", as XADD accepts. A missing
+ * sequence number is 0. Sets *any for "ms-*", which requests an automatic sequence number. */
 bool stream_id_parse_any(struct bytes text, struct stream_id *id, bool *any, struct reply *out);
 /* Parse the start or end of an id range, as in XRANGE. They also accept "-", "+" and the exclusive
  * form "(id", which becomes the nearest id inside the range. */
@@ -62,15 +64,16 @@ struct stream {
     struct stream_id last;        /* the greatest id ever added */
     struct stream_id max_deleted; /* the greatest id deleted individually, as by XDEL */
     uint64_t added;               /* the number of entries ever added */
-    uint64_t last_number;         /* the last number assigned to a group or consumer */
+    uint64_t last_number;         /* the last internal id given to a consumer group or consumer */
     uint64_t idmp_duration_s;     /* how long an idempotency token stays valid, in seconds */
     uint64_t idmp_max_size;       /* how many tokens are kept per producer */
-    struct buf key, value;        /* scratch buffers for a lookup or write in map 2 */
+    /* Scratch buffers for reading and writing the records of the stream's consumer groups. */
+    struct buf key, value;
 };
 
 /* stream_get opens the stream at `key`, or an empty one if the key is absent. It returns false
- * after a WRONGTYPE reply or a cache miss. Otherwise the caller must call stream_end, which writes
- * the changes and frees the stream. */
+ * after a WRONGTYPE reply, or if data must first be loaded from disk. Otherwise the caller must
+ * call stream_end, which writes the changes and frees the stream. */
 bool stream_get(struct view *v, struct bytes key, struct stream *s, struct reply *out);
 void stream_end(struct stream *s);
 
@@ -80,16 +83,17 @@ static inline uint64_t stream_length(const struct stream *s)
 {
     return s->c.map[0].count;
 }
-struct stream_span { /* a range of consecutive ranks in a map */
+struct stream_span { /* a range of consecutive items, by 0-based index */
     uint64_t rank, count;
 };
-/* Returns the ranks of the entries with ids from `from` to `to`, inclusive. */
+/* Returns the index range (first index and count) of the stream entries with ids from `from` to
+ * `to`, inclusive. */
 struct stream_span stream_between(struct stream *s, struct stream_id from, struct stream_id to);
 bool stream_entry_at(struct stream *s, uint64_t rank, struct counted_map_cursor *p);
 struct stream_id stream_entry_id(const struct counted_map_cursor *p);
 bool stream_find(struct stream *s, struct stream_id id, struct counted_map_cursor *p);
-/* Appends an entry. `id` must be greater than s->last. `fields` holds alternating name and value
- * blobs. */
+/* Appends an entry to the stream. `id` must be greater than every id added before. `fields` holds
+ * alternating names and values, each preceded by its length. */
 void stream_append(struct stream *s, struct stream_id id, struct bytes fields);
 void stream_remove(struct stream *s, uint64_t rank, uint64_t count);
 /* Writes the entry at cursor `p` as the reply [id, [field, value, ...]]. */
@@ -98,9 +102,11 @@ void stream_reply_entry(const struct counted_map_cursor *p, struct reply *out);
 void stream_reply_span(struct stream *s, struct stream_span span, bool reverse, struct reply *out);
 
 /* ---- consumer groups, consumers and pending (unacknowledged) entries ----
- * The _find functions return false if the item is absent, or after a cache miss. The _put functions
- * create a group or consumer whose number is 0. Items of one kind are adjacent in map 2, sorted by
- * name or id. A stream_span gives their ranks, and the _at functions read one item by rank. */
+ *
+ * The _find functions return false if the item is absent, or if data must first be loaded from
+ * disk. The _put functions create the group or consumer if its internal id (`number`) is 0. Items
+ * of one kind are stored next to each other, sorted by name or id. A stream_span gives their range
+ * of indexes, and the _at functions read one item by index. */
 
 struct stream_group {
     struct bytes name;
@@ -113,8 +119,8 @@ bool stream_group_at(struct stream *s, uint64_t rank, struct stream_group *g);
 bool stream_group_find(struct stream *s, struct bytes name, struct stream_group *g);
 void stream_group_put(struct stream *s, struct stream_group *g);
 void stream_group_drop(struct stream *s, const struct stream_group *g);
-/* Records that the entry `id`, which follows g->last, is delivered to a consumer of the group.
- * Updates only `g`; store it with stream_group_put. */
+/* Advances the consumer group's last delivered id to the next entry, `id`, and updates its count of
+ * entries read. Changes only the struct `g`; store it with stream_group_put. */
 void stream_group_advance(struct stream *s, struct stream_group *g, struct stream_id id);
 /* Sets *lag to the number of entries not yet delivered to the group. As in Redis, returns false if
  * deleted entries make that number unknown. */
@@ -123,8 +129,8 @@ bool stream_group_lag(struct stream *s, const struct stream_group *g, int64_t *l
 struct stream_consumer {
     struct bytes name;
     uint64_t number;
-    /* Unix times of the last attempted and the last successful read or claim. active_ms is 0 if
-     * none has succeeded. */
+    /* Unix times, in milliseconds, of the consumer's last attempted and last successful read or
+     * claim. The latter is 0 if none has succeeded. */
     int64_t seen_ms, active_ms;
 };
 struct stream_span stream_consumers(struct stream *s, const struct stream_group *g);
@@ -142,14 +148,16 @@ struct stream_pending {
     int64_t delivered_ms;
     uint64_t delivery_count;
 };
-/* Returns the ranks of the pending entries with ids from `from` to `to`, inclusive. `owner` is the
- * number of a group or a consumer. A consumer's records contain only the id; use
- * stream_pending_find for the delivery time and count. */
+/* Returns the index range of the pending (delivered but unacknowledged) entries with ids from
+ * `from` to `to`, inclusive. `owner` is the internal id of the consumer group or consumer whose
+ * pending list is searched. A consumer's list contains only entry ids; use stream_pending_find for
+ * the delivery time and count. */
 struct stream_span stream_pending(struct stream *s, uint64_t owner, struct stream_id from,
                                   struct stream_id to);
 bool stream_pending_at(struct stream *s, uint64_t rank, struct stream_pending *p);
-/* Like stream_pending_at, but faster for consecutive ranks, because it reuses the cursor `at`. Zero
- * the cursor before the first call, and do not change the stream between calls. */
+/* Reads the pending (unacknowledged) stream entry at index `rank`. Faster than stream_pending_at
+ * for consecutive indexes, because it reuses the cursor `at`. Zero the cursor before the first
+ * call, and do not change the stream between calls. */
 bool stream_pending_walk(struct stream *s, uint64_t rank, struct counted_map_cursor *at,
                          struct stream_pending *p);
 bool stream_pending_find(struct stream *s, const struct stream_group *g, struct stream_id id,
@@ -164,11 +172,11 @@ void stream_pending_drop(struct stream *s, const struct stream_group *g,
 struct stream_token {
     struct bytes producer, token;
 };
-/* Sets *id to the entry that was added with token `t`. Returns false if the token is unknown or has
- * expired. */
+/* Sets *id to the stream entry that an earlier XADD added with the idempotency token `t`. Returns
+ * false if the token is unknown or has expired. */
 bool stream_idmp_find(struct stream *s, const struct stream_token *t, struct stream_id *id);
-/* Records `t` as the token of the stream's last entry, and evicts the producer's expired or surplus
- * tokens. */
+/* Records `t` as the idempotency token of the entry that XADD has just added. Evicts the same
+ * producer's tokens that have expired or exceed the per-producer limit. */
 void stream_idmp_put(struct stream *s, const struct stream_token *t);
 void stream_idmp_clear(struct stream *s);
 
@@ -181,8 +189,9 @@ enum stream_policy {
 };
 /* Parses KEEPREF, DELREF or ACKED, ignoring case. Returns false for any other argument. */
 bool stream_policy_parse(struct bytes word, enum stream_policy *policy);
-/* Deletes an entry according to `policy`. Returns the result code of XDELEX: 1 if deleted, -1 if
- * there is no such entry, or 2 if it is kept because a consumer group still needs it. */
+/* Deletes a stream entry, treating consumer groups' references to it according to `policy`
+ * (KEEPREF, DELREF or ACKED). Returns the result code of XDELEX: 1 if deleted, -1 if there is no
+ * such entry, or 2 if it is kept because a consumer group still needs it. */
 int stream_erase(struct stream *s, struct stream_id id, enum stream_policy policy);
 
 #endif

@@ -1,12 +1,12 @@
-/* Access to the bytes of a Redis string, independent of its storage format.
+/* Access to the bytes of a Redis string, independent of its storage format. A string of at most
+ * STRING_VALUE_CHUNK bytes is stored inline, in the record that holds the key's type and expiry
+ * (o->string, redis/encoding/object.h).
  *
- * A string of at most STRING_VALUE_CHUNK bytes is stored in o->string of its meta record
- * (redis/encoding/object.h). A longer string is split into *chunks* of that size, and o->count is
- * its length. Each chunk is a row with the key 's' objid number:4, big-endian (shard/key_layout.h).
- * A missing chunk, or the missing tail of a chunk, reads as zeros.
- *
- * The cost of changing or replacing a long string therefore depends on the bytes written, not on
- * the string's length. */
+ * A longer string is split into *chunks* of that size, and o->count is its length. Each chunk is a
+ * separate record whose storage key is 's', the string's object id and the 4-byte big-endian chunk
+ * number (shard/key_layout.h). A missing chunk, or the missing tail of a chunk, reads as zeros. The
+ * cost of changing or replacing a long string therefore depends on the bytes written, not on the
+ * string's length. */
 #ifndef SYNOD_REDIS_ENCODING_STRING_VALUE_H
 #define SYNOD_REDIS_ENCODING_STRING_VALUE_H
 
@@ -21,44 +21,47 @@ static inline size_t string_value_size(const struct object *o)
 }
 
 /* Appends `size` bytes of the string, starting at offset `from`, to `out`. The range must lie
- * within the string. Returns false after a cache miss. */
+ * within the string. Returns false if data must first be loaded from disk. */
 bool string_value_read(struct view *v, const struct object *o, size_t from, size_t size,
                        struct buf *out);
-/* Sets *out to the whole string. A short string is borrowed from the view until the next write. A
- * long string is assembled in `scratch`, which the caller owns. Returns false after a cache
- * miss. */
+/* Sets *out to the whole string. A short string is not copied, and is valid until the command next
+ * writes any data. A long string is assembled in `scratch`, which the caller owns. Returns false if
+ * data must first be loaded from disk. */
 bool string_value_get(struct view *v, const struct object *o, struct buf *scratch,
                       struct bytes *out);
-/* Sets *equal to whether the string equals `other`. Returns false after a cache miss. */
+/* Sets *equal to whether the stored string equals `other`. Returns false if data must first be
+ * loaded from disk. */
 bool string_value_equals(struct view *v, const struct object *o, struct bytes other, bool *equal);
-/* Computes the string's 64-bit XXH3 hash, as returned by DIGEST. Returns false after a cache
- * miss. */
+/* Computes the stored string's 64-bit XXH3 hash, as the DIGEST command returns it. Returns false if
+ * data must first be loaded from disk. */
 bool string_value_digest(struct view *v, const struct object *o, uint64_t *digest);
 /* Writes `size` bytes of the string, starting at offset `from`, as one bulk string reply. */
 void string_value_reply(struct view *v, const struct object *o, size_t from, size_t size,
                         struct reply *out);
 
-/* Replaces the key's value, of any type, with a string. `bytes` must not point into the view.
- * `original` is the result of object_get, and `expire_ms` is in Unix milliseconds or -1. */
+/* Replaces the key's value, of any type, with a string. `bytes` must not point into the view (the
+ * command's buffer of reads and writes). `original` is the key's current state from object_get, and
+ * `expire_ms` is in Unix milliseconds or -1 for no expiry. */
 void string_value_put(struct view *v, const struct object *original, struct bytes bytes,
                       int64_t expire_ms);
-/* Overwrites the string with `bytes` at `offset`, padding any gap with zeros and keeping the
- * expiry. `bytes` must not point into the view. `original` must be a string or OBJECT_NONE. Returns
- * false after a cache miss. */
+/* Overwrites the string with `bytes` at `offset`, as SETRANGE does, padding any gap with zeros and
+ * keeping the expiry. `bytes` must not point into the view (the command's buffer of reads and
+ * writes). The key `original` must be a string or absent. Returns false if data must first be
+ * loaded from disk. */
 bool string_value_write(struct view *v, const struct object *original, size_t offset,
                         struct bytes bytes);
 
-/* ---- staged strings ---- */
+/* ---- staged strings: long values that are replicated in chunks before their command runs ---- */
 
-/* lifetime of staged chunks; longer than any command is retried */
+/* How long the chunks of a long string, written ahead of the command that stores it, are kept if
+ * that command never completes. This is longer than any command is retried. */
 #define STAGED_STRING_TTL_MS 60000
 
 /* A very long string is *staged*: its chunks are written in several log entries before the command
  * that assigns it to a key. This keeps each log entry and each event loop iteration small. Staged
- * chunks are invisible to clients.
- *
- * A marker row (KEYS_STAGED) records that no key owns the chunks yet. The command deletes the
- * marker. If the marker expires first, it is deleted together with the chunks. */
+ * chunks are invisible to clients. A marker record (KEYS_STAGED) shows that no key owns the chunks
+ * yet. The command deletes the marker. If the marker expires first, it is deleted together with the
+ * chunks. */
 struct staged_string {
     struct bytes bytes; /* the command argument that is being staged */
     uint16_t slot;
@@ -68,15 +71,18 @@ struct staged_string {
     bool used;
 };
 
-/* Writes the next chunks of a staged string: about `max` bytes, rounded up to whole chunks. The
- * first call also writes the marker row. */
+/* Writes the next chunks of a long string ahead of the command that will assign it to a key: about
+ * `max` bytes, rounded up to whole chunks. The first call also writes an expiring marker record, so
+ * that abandoned chunks are deleted. */
 void staged_string_write(struct view *v, struct staged_string *a, size_t max);
-/* Call these before and after the command, on the command's view. In between, string_value_put uses
- * the staged chunks instead of writing them again. If the chunks have expired or FLUSHALL has
- * removed them, the command writes the whole string itself. */
+/* Call these two functions before and after running a command whose long string argument was
+ * already written in chunks (staged). In between, storing that argument reuses the chunks instead
+ * of writing them again. If the chunks have expired or FLUSHALL has removed them, the command
+ * writes the whole string itself. */
 void staged_string_open(struct view *v, struct staged_string *a);
 void staged_string_close(struct view *v);
-/* Deletes the expired marker row `row` and the staged chunks that it refers to. */
+/* Deletes the chunks of a long string that were written in advance but never assigned to a key.
+ * `row` is the storage key of their expired marker record, which is deleted too. */
 void staged_string_expire(struct view *v, struct bytes row);
 
 #endif

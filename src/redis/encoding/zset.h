@@ -1,4 +1,4 @@
-/* Storage of sorted sets in two counted maps (redis/encoding/collection.h):
+/* Storage of sorted sets in two B+ trees with entry counts (redis/encoding/collection.h):
  *
  *   map[0]  ordered by score, then member: score:8, member -> empty
  *   map[1]  the index by member:           hash:8, member -> score:8
@@ -38,36 +38,42 @@ static inline bool zset_get(struct view *v, struct bytes key, struct collection 
 }
 
 /* ---- lookup ----
- * Each function returns false if there is no such member, or after a cache miss. */
+ *
+ * Each lookup function returns false if the sorted set has no such member, or if data must first be
+ * loaded from disk. */
 
 bool zset_find(struct collection *c, struct bytes member, double *score);
-/* The result of zset_lookup, a lookup by member that a following zset_put can reuse. */
+/* The result of looking up a member of a sorted set: whether it exists, its score and its position.
+ * A following zset_put reuses it to avoid a second search. */
 struct zset_found {
     bool exists;
     double score;
-    struct counted_map_cursor cursor; /* the member's entry or insertion point in map[1] */
+    /* The member's entry, or its insertion point, in the sorted set's index by member. */
+    struct counted_map_cursor cursor;
 };
 bool zset_lookup(struct collection *c, struct bytes member, struct zset_found *f);
 /* Sets *rank to the 0-based rank of `entry`, whose score must be the member's current score. */
 bool zset_rank(struct collection *c, const struct zset_entry *entry, uint64_t *rank);
-/* Decode the entry at a cursor in map[0] (zset_at) or in map[1] (zset_at_hash). The member is
- * borrowed like the cursor's key. */
+/* These two functions decode the member and score at a cursor: zset_at in the sorted set's tree
+ * ordered by score, and zset_at_hash in its index by member. The member is not copied, and is valid
+ * as long as the cursor's key. */
 struct zset_entry zset_at(const struct counted_map_cursor *p);
 struct zset_entry zset_at_hash(const struct counted_map_cursor *p);
-/* Returns true if the plain, unsorted set `c` (redis/types/sets.c) contains `member`. A plain set
- * keeps its members in map[0], ordered by hash. */
+/* Returns true if `c`, which is an ordinary Redis set (redis/types/sets.c) rather than a sorted
+ * set, contains `member`. */
 bool zset_find_plain(struct collection *c, struct bytes member);
 
-/* Declares that about `count` members will be read. If that is a large enough part of the set, a
- * cache miss fetches all its rows at once. */
+/* Hints that about `count` members of the sorted set will be read. If that is a large enough part
+ * of the set, the first disk read loads the whole set at once. */
 static inline void zset_prefetch_hint(struct collection *c, uint64_t count)
 {
     c->rows.prefetch_all = count >= c->map[0].count / 256;
 }
 
 /* ---- modification ----
- * The members passed in must not point into the set itself. Each function returns false after a
- * cache miss. */
+ *
+ * The members passed to the functions that change a sorted set must not point into the set itself.
+ * Each function returns false if data must first be loaded from disk. */
 
 /* Adds a member or changes its score. `f` must be the result of zset_lookup for this member, with
  * no change to the set since then. */
@@ -76,18 +82,20 @@ bool zset_remove(struct collection *c, const struct zset_entry *entry);
 /* Removes `count` entries, starting at rank `from`. The whole range must exist, and this must be
  * the first change since the collection was opened. */
 bool zset_remove_ranks(struct collection *c, uint64_t from, uint64_t count);
-/* Fills an empty sorted set. The entries must be sorted and have distinct members. They may be
- * borrowed from the view. */
+/* Fills an empty sorted set. The entries must be sorted and have distinct members. They may point
+ * into data that the command has read, such as another sorted set. */
 bool zset_fill(struct collection *c, const struct zset_entry *entries, size_t count);
 /* Replaces the key's value, of any type, with a sorted set of `entries` (sorted and distinct), or
- * deletes the key if `count` is 0. `o` is the result of an object_get that was made before the
- * entries were read. */
+ * deletes the key if `count` is 0. `o` is the destination key's state, which must have been looked
+ * up (object_get) before the entries were read. */
 bool zset_store(struct view *v, const struct object *o, const struct zset_entry *entries,
                 size_t count);
 /* qsort comparator for struct zset_entry: orders by score, then by member. */
 int zset_compare(const void *a, const void *b);
 
-/* For tests: reads the whole set and returns true if Z1 and Z2 hold and both maps agree. */
+/* For tests: reads the whole sorted set and returns true if its index by member agrees with its
+ * tree ordered by score, and is complete or empty as the set's size requires (invariants Z1 and
+ * Z2). */
 bool zset_is_valid(struct collection *c);
 
 /* ---- replies ---- */

@@ -3,7 +3,8 @@
  *
  * To create one, a coordinator freezes every group, has each append a SNAP entry to its log, and
  * resumes them. A frozen leader withholds its replies to clients. Numbers in arguments are 8 bytes,
- * little-endian. In the formats, name:N is a field of N bytes.
+ * little-endian. In the formats, name:N is a field of N bytes, and `leadership` identifies the
+ * leader's current term.
  *
  * Subcommands of SYNOD at a group's leader:
  * - FREEZE id: starts to withhold replies. Replies with a bulk string: leadership:8 slot_lo:2
@@ -44,13 +45,15 @@
 #include "txn/freeze.h"
 
 #define DB_SNAPSHOTS_MAX                  32
-#define DB_SNAPSHOT_LEASE_CLUSTER_VERSION 3 /* adds RENEW and LEASES */
+#define DB_SNAPSHOT_LEASE_CLUSTER_VERSION 3 /* adds SNAPSHOT RENEW and LEASES */
 #define DB_SNAPSHOT_TTL_MAX_MS            (24 * 3600 * 1000ull)
-/* A snapshot attempt fails if a group's list of transactions exceeds this many bytes. */
+/* While a database snapshot is created, each replication group reports its prepared and decided
+ * two-phase commit transactions. The attempt fails if one group's list exceeds this many bytes. */
 #define DB_SNAPSHOT_TXN_BYTES_MAX (1u << 20)
 
 cmd_fn db_snapshot_cmd_freeze, db_snapshot_cmd_snap, db_snapshot_cmd_resume, db_snapshot_cmd_letgo;
-/* Returns true for FREEZE, SNAP, RESUME and LETGO. A freeze never withholds the replies to these
+/* Returns true for the internal commands that create a database snapshot: FREEZE, SNAP, RESUME and
+ * LETGO. Leaders withhold other replies while a snapshot is created, but never the replies to these
  * commands. */
 static inline bool db_snapshot_is_freeze_command(const struct command *c)
 {
@@ -58,27 +61,32 @@ static inline bool db_snapshot_is_freeze_command(const struct command *c)
            c->fn == db_snapshot_cmd_resume || c->fn == db_snapshot_cmd_letgo;
 }
 
-/* A callback for shard_txns_each. Appends one stored transaction record to the list of transactions
- * in the reply of RESUME. */
-/* `rows` is a struct buf */
+/* Appends one stored two-phase commit record to the list of prepared and decided transactions that
+ * a leader reports while a database snapshot is created. A callback for shard_txns_each. The
+ * output list, `rows`, is a struct buf. */
 void db_snapshot_txn_put(void *rows, struct bytes key, struct bytes value);
-/* Reads the next entry from the list of transactions in the reply of RESUME. The caller sets
- * row->group. Returns false at the end, or with r->bad set if the input is malformed. */
+/* Decodes the next entry in the list of prepared and decided transactions that a leader reports
+ * while a database snapshot is created. The caller sets row->group. Returns false at the end, or
+ * with r->bad set if the input is malformed. */
 bool db_snapshot_txn_next(struct reader *r, struct db_snapshot_txn_row *row);
 
-/* The decoded metadata row of a database snapshot. */
+/* The metadata of a database snapshot: its id, creation and expiry times, the log index of each
+ * replication group, and the transactions that count as committed in it. */
 struct db_snapshot_meta {
     uint64_t id, created_ms, expires_ms, freeze_ns;
     uint16_t node;
     uint64_t job; /* the job that created the snapshot for its own use; 0 if none */
     uint32_t parts;
-    struct bytes part;           /* the encoded parts, DB_SNAPSHOT_PART_BYTES bytes each */
-    struct bytes committed_txns; /* transaction ids, DB_SNAPSHOT_TXN_ID_BYTES bytes each */
+    /* Each replication group's slots and log index, encoded in DB_SNAPSHOT_PART_BYTES bytes. */
+    struct bytes part;
+    /* The ids of the prepared transactions that count as committed in the snapshot,
+     * DB_SNAPSHOT_TXN_ID_BYTES bytes each. */
+    struct bytes committed_txns;
 };
 #define DB_SNAPSHOT_PART_BYTES   16
 #define DB_SNAPSHOT_TXN_ID_BYTES 16
-/* One group's part of a database snapshot: its slots [slot_lo, slot_hi) and the log position of its
- * SNAP entry. */
+/* One replication group's part of a database snapshot: its hash slots [slot_lo, slot_hi), and the
+ * log index at which its state was captured. */
 struct db_snapshot_meta_part {
     uint32_t group;
     uint16_t slot_lo, slot_hi;
@@ -87,18 +95,21 @@ struct db_snapshot_meta_part {
 void db_snapshot_part_put(struct buf *out, const struct db_snapshot_meta_part *p);
 struct db_snapshot_meta_part db_snapshot_part_get(const struct db_snapshot_meta *s, uint32_t i);
 void db_snapshot_meta_put(struct buf *out, const struct db_snapshot_meta *s);
-/* Decodes a metadata row; the fields point into `in`. Returns false if it is malformed. */
+/* Decodes the stored metadata of a database snapshot; the fields point into `in`. Returns false if
+ * it is malformed. */
 bool db_snapshot_meta_get(struct bytes in, struct db_snapshot_meta *s);
 
 /* The length of a snapshot id as users see it, in hexadecimal digits. */
 #define DB_SNAPSHOT_NAME_BYTES 16
 void db_snapshot_name_put(char name[DB_SNAPSHOT_NAME_BYTES + 1], uint64_t id);
-/* Parses a snapshot id in that form. Returns false if it is invalid or 0. */
+/* Parses a database snapshot's id from the 16 hexadecimal digits that users see. Returns false if
+ * it is invalid or 0. */
 bool db_snapshot_name_get(struct bytes name, uint64_t *id);
 
-/* Completes the transactions that count as committed in a snapshot but were only prepared in this
- * group. `v` is a view of the group's part of the snapshot, and receives their writes.
- * `committed_txns` is that field of the metadata row. Returns false after a cache miss. */
+/* Makes a snapshot consistent across replication groups. Some two-phase commit transactions count
+ * as committed in the snapshot, but were only prepared in this group when its state was captured.
+ * This function applies their writes to `v`, the reader's private overlay on that state.
+ * `committed_txns` lists their ids. Returns false if data must first be loaded from disk. */
 bool db_snapshot_apply_prepared(struct view *v, struct bytes committed_txns);
 
 /* ---- reading the keys of a snapshot ---- */
@@ -108,7 +119,7 @@ struct db_snapshot_read_options {
     size_t bytes_max; /* stop once the records reach this size; the last one may exceed it */
     size_t value_max; /* a value with more bytes ends the read with DB_SNAPSHOT_READ_TOO_LARGE */
     bool no_values;
-    /* return values in the Redis dump format, and only the key if a value is too large */
+    /* Return values in the Redis dump format. If a value is too large, return only its key. */
     bool dumps;
     /* Returns true for the keys to include. NULL includes all keys. */
     bool (*filter)(void *ctx, struct bytes key, uint8_t type);
@@ -119,9 +130,10 @@ enum db_snapshot_read_result {
     DB_SNAPSHOT_READ_TOO_LARGE,
     DB_SNAPSHOT_READ_MISSED
 };
-/* Appends one record per key, from *cursor to the end of slot `slot_end` - 1 or until a limit in
- * `options` is reached. Sets *cursor to the continuation, or to DB_SNAPSHOT_CURSOR_END. Keys with
- * the same cursor (redis/command/scan.h) are always returned by the same call.
+/* Reads a batch of keys from a database snapshot. Appends one record per key, from *cursor to the
+ * end of hash slot `slot_end` - 1 or until a limit in `options` is reached. Sets *cursor to the
+ * continuation, or to DB_SNAPSHOT_CURSOR_END. Keys with the same cursor (redis/command/scan.h) are
+ * always returned by the same call.
  *
  * A record is the type (1 byte), the key as a blob (a length followed by the bytes), and the value
  * unless no_values is set. A string is one blob. A collection is the number of items (LEB128),
@@ -132,28 +144,28 @@ enum db_snapshot_read_result db_snapshot_read(struct view *v, uint64_t *cursor, 
                                               const struct db_snapshot_read_options *options,
                                               struct buf *records);
 #define DB_SNAPSHOT_CURSOR_END UINT64_MAX
-/* One decoded record of db_snapshot_read. A string is in `value`. A collection has `items`
- * items. */
+/* One key and its value, as read from a database snapshot. A string's bytes are in `value`; for a
+ * collection, `items` is the number of its encoded items. */
 struct db_snapshot_record {
     uint8_t type; /* enum object_type */
     struct bytes key, value;
     uint64_t items;
     struct reader item; /* read the items with reader_blob */
 };
-/* Reads the next record; its fields point into the reader's buffer. Returns false at the end, or if
- * the input is malformed. */
+/* Decodes the next key and value from a batch that was read from a database snapshot; the fields
+ * point into the reader's buffer. Returns false at the end, or if the input is malformed. */
 bool db_snapshot_record_next(struct reader *r, bool no_values, struct db_snapshot_record *out);
 
-/* One decoded record of db_snapshot_read with the `dumps` option. It is encoded as the key (blob),
- * the expiry time plus one (LEB128; 0 for none), and the type and value as one blob
- * (redis/types/dump.h). That blob is empty if the value is too large; read it with
- * db_snapshot_read_part. */
+/* One key read from a database snapshot, with its value in the Redis dump format. It is encoded as
+ * the length-prefixed key, the expiry time plus one (LEB128; 0 for none), and the length-prefixed
+ * type and value (redis/types/dump.h). The last is empty if the value is too large; read it in
+ * parts with db_snapshot_read_part. */
 struct db_snapshot_dump {
     struct bytes key, dump;
     int64_t expire_ms; /* -1 if the key does not expire */
 };
 bool db_snapshot_dump_next(struct reader *r, struct db_snapshot_dump *out);
-/* Selects a part of a large value (redis/types/dump.h). */
+/* Selects one part of a large value that is serialized in several parts (redis/types/dump.h). */
 struct dump_part;
 /* Appends one part of a key's value in the dump format, and sets part->next to the start of the
  * next part. Appends nothing if the key does not exist. */

@@ -73,7 +73,7 @@
 #include "job/spec.h"
 #include "redis/command/command.h"
 
-#define JOB_LIVE_MAX      16 /* jobs that have not ended */
+#define JOB_LIVE_MAX      16 /* limit on jobs that have not ended */
 #define JOB_HISTORY_MAX   64 /* ended jobs that are retained */
 #define JOB_LOG_MAX       (16u << 10)
 #define JOB_PUBLISH_KEYS  10000
@@ -81,10 +81,11 @@
 
 cmd_fn job_publish;
 
-/* A job's progress as its owner last reported it, stored in the job's 'p' row. */
+/* The progress of a map-reduce job, as last reported by its owner (the node that schedules it): its
+ * phase, task counts and totals. */
 struct job_progress {
     uint64_t epoch;
-    uint16_t node;  /* the owner */
+    uint16_t node;  /* the node that schedules the job */
     uint64_t at_ms; /* the owner's wall clock time */
     uint8_t phase;
     uint32_t maps, maps_done, reduces, reduces_done, running, failures;
@@ -94,8 +95,8 @@ void job_progress_put(struct buf *out, const struct job_progress *progress);
 /* Decodes a progress report. Returns false if `in` is empty or malformed. */
 bool job_progress_get(struct bytes in, struct job_progress *progress);
 
-/* One job in the reply of SYNOD JOB-READ LIST. A job that has no record yet has the phase
- * JOB_SUBMITTED and zero counts. */
+/* The summary of one map-reduce job in the list of all jobs (SYNOD JOB-READ LIST). A job whose
+ * scheduler has stored no state yet has the phase JOB_SUBMITTED and zero counts. */
 struct job_summary {
     uint64_t job, submitted_ms, spent_ms;
     uint8_t phase;
@@ -106,30 +107,36 @@ struct job_summary {
 void job_summary_put(struct buf *out, const struct job_summary *s);
 bool job_summary_get(struct bytes in, struct job_summary *s);
 
-struct job_rows { /* the reply of SYNOD JOB-READ GET; the fields point into it */
+/* All stored data of one job, decoded from the reply of SYNOD JOB-READ GET. The fields point into
+ * that reply. */
+struct job_rows {
     uint64_t job, submitted_ms;
     bool cancelled;
     struct bytes name, spec, record, progress, log;
 };
 bool job_rows_get(struct bytes in, struct job_rows *r);
-struct job_owned { /* the reply of SYNOD JOB OWN; the fields point into it */
+/* The job data that a node receives when it takes over scheduling a job (SYNOD JOB OWN). The fields
+ * point into that reply. */
+struct job_owned {
     uint64_t epoch, submitted_ms;
     bool cancelled;
     struct bytes name, spec, record;
 };
 bool job_owned_get(struct bytes in, struct job_owned *o);
 
-/* If the command may replace or delete a job's record, writes the storage key of the record's head
- * ('h') and returns true. The transaction that publishes a job's result locks this key, so such
- * commands must wait for it. */
+/* If the command may replace or delete a job's stored state, writes the storage key of that state's
+ * summary (struct job_head) and returns true. The transaction that publishes a job's result locks
+ * this key, so such commands must wait for it. */
 bool job_row_key(const struct command *c, const struct cmd_args *a, struct buf *out);
-/* Returns true for SYNOD JOB NEW and SYNOD JOB CANCEL, after which the node that owns the jobs has
- * work to do. */
+/* Returns true for the internal commands that submit or cancel a job (SYNOD JOB NEW and CANCEL),
+ * after which the node that schedules jobs must be woken. */
 bool job_wakes_owner(const struct command *c, const struct cmd_args *a);
-/* Returns true for SYNOD JOB NEW and SYNOD JOB STAGE, which are rejected when the disk is nearly
- * full. CMD_DENYOOM cannot express this, because all SYNOD JOB subcommands share one table row. */
+/* Returns true for the internal commands that submit a job or store its output (SYNOD JOB NEW and
+ * STAGE), which are rejected when the disk is nearly full. The command table's flag for this,
+ * CMD_DENYOOM, cannot be used, because all SYNOD JOB subcommands share one table entry. */
 bool job_needs_disk_space(const struct command *c, const struct cmd_args *a);
-/* Returns true for SYNOD JOB, SYNOD JOB-READ and SYNOD JOB-PUBLISH. */
+/* Returns true for the internal commands with which nodes read and change the stored state of jobs:
+ * SYNOD JOB, SYNOD JOB-READ and SYNOD JOB-PUBLISH. */
 bool job_is_internal_command(const struct command *c);
 
 #endif

@@ -60,13 +60,18 @@
 #define TXN_LOST                                                                                   \
     "TXNLOST the transaction lost its locks in this group to an older transaction or a leader "    \
     "change; retry the transaction"
-#define TXN_WIDE_CLUSTER_VERSION    2          /* adds key space scans and staged copies */
-#define TXN_COMMAND_CLUSTER_VERSION 3          /* adds enum txn_command to LOCK */
-#define TXN_REPLY_ROWS_BYTES        (1u << 20) /* approximate limit on the rows in one reply */
-/* Limits the new objects of a transaction in one group. A log entry may hold twice as many. */
+/* The cluster version that adds key space scans and copies of large values to transactions. */
+#define TXN_WIDE_CLUSTER_VERSION 2
+/* The cluster version from which a lock request may state whether its command reads or writes. */
+#define TXN_COMMAND_CLUSTER_VERSION 3
+/* Approximate limit on the bytes of data in one reply to a transaction's lock-and-read request. */
+#define TXN_REPLY_ROWS_BYTES (1u << 20)
+/* Limits the number of object ids that one transaction allocates for new collections and long
+ * strings. A log entry may allocate twice as many. */
 #define TXN_OBJECTS_MAX 0x7fffu
 
-/* The row in which a group stores a prepared or committed transaction. */
+/* The durable record in which a participant of two-phase commit (a replication group) stores a
+ * prepared or committed transaction. */
 struct txn_record {
     uint8_t state; /* TXN_PREPARED or TXN_DECIDED */
     uint64_t start;
@@ -77,17 +82,19 @@ struct txn_record {
 enum { TXN_PREPARED = 'P', TXN_DECIDED = 'D' };
 enum txn_command { TXN_COMMAND_READS = 'r', TXN_COMMAND_WRITES = 'w' };
 
-/* The reply of SYNOD STATE: one group's knowledge of a transaction. It is encoded as the state (1
- * byte, enum lock_state) and `start` (8 bytes). Unless the state is LOCK_OPEN, the primary and the
- * groups that prepare follow, 4 bytes each. */
+/* A participant's reply to a query about a two-phase commit transaction (SYNOD STATE): whether it
+ * is open, prepared or decided there. It is encoded as the state (1 byte, enum lock_state) and the
+ * transaction's start time (8 bytes). Unless it is still open, the ids of the primary (the
+ * replication group that stores the decision) and of all groups that prepare follow, 4 bytes
+ * each. */
 struct txn_state {
     uint8_t state;
     uint64_t start;
     uint32_t primary;
     struct bytes groups;
 };
-/* Decodes the reply of SYNOD STATE; s->groups points into `in`. Returns false if it is
- * malformed. */
+/* Decodes a participant's reply to a query about a transaction's state (SYNOD STATE); s->groups
+ * points into `in`. Returns false if it is malformed. */
 bool txn_state_get(struct bytes in, struct txn_state *s);
 
 void txn_record_put(struct buf *out, const struct txn_record *r);
@@ -100,16 +107,16 @@ bool txn_get_id(struct bytes in, struct txn_id *id);
  * other key. */
 bool txn_row_id(struct bytes engine_key, struct txn_id *id);
 
-/* Returns the `start` argument of a SYNOD LOCK: the transaction's age, which decides lock
- * conflicts. */
+/* Returns the transaction's start time from its lock request (SYNOD LOCK). In a lock conflict, the
+ * older transaction wins. */
 static inline uint64_t txn_start(const struct cmd_args *lock)
 {
     struct reader r = reader_of(lock->v[3]);
     return reader_u64(&r);
 }
 
-/* Returns true for commands that are addressed to a group rather than to keys (CMD_GROUP), such as
- * the two-phase commit commands. */
+/* Returns true for commands that are addressed to a replication group by its id instead of being
+ * routed by key, such as the two-phase commit commands. */
 static inline bool txn_is_group_command(const struct command *c)
 {
     return c->flags & CMD_GROUP;
@@ -120,62 +127,65 @@ static inline enum lock_mode txn_mode(const struct command *c)
 {
     return c->flags & CMD_WRITE ? LOCK_EXCLUSIVE : LOCK_SHARED;
 }
-/* Returns the slot of a lock item. For LOCK_RECORD and higher modes, `key` is a storage key;
- * otherwise it is a user's key. */
+/* Returns the hash slot of a key that a transaction locks. For the modes that lock an internal
+ * record or a whole replication group, `key` is a storage key, which starts with its slot;
+ * otherwise it is a user's Redis key. */
 static inline uint16_t txn_slot(enum lock_mode mode, struct bytes key)
 {
     return mode >= LOCK_RECORD ? be16_get(key.data) : slot_of(key);
 }
-/* Writes the storage key of the row that the command uses in addition to its keys: that of an
- * idempotency token (redis/command/idempotency.h) or of a job (redis/internal/job.h). A transaction
- * locks this row as LOCK_RECORD, and a single-group command waits for that lock. Returns false if
- * there is no such row. */
+/* Writes the storage key of the internal record that the command uses in addition to its Redis
+ * keys: that of an idempotency token (redis/command/idempotency.h) or of a job
+ * (redis/internal/job.h). A transaction locks this record, and a command outside a transaction
+ * waits for that lock. Returns false if the command uses no such record. */
 bool txn_row_key(const struct command *c, const struct cmd_args *a, struct buf *out);
 /* Returns true if the command may be evaluated now, or false if it must wait for the locks of a
  * transaction. For SYNOD LOCK, this call also acquires the requested locks. */
 bool txn_admits(struct lock_table *l, const struct command *c, const struct cmd_args *a,
                 uint64_t now);
-/* For a command that must wait for locks, returns the first key that blocks it
- * (shard/lock_table.h). Returns {0} if the command waits for another reason, and must be retried
- * after every change. */
+/* For a command that must wait for a transaction's locks, returns the first locked key that blocks
+ * it (shard/lock_table.h). Returns {0} if the command waits for another reason; it must then be
+ * retried after every change to the lock table. */
 struct lock_wait txn_blocking_key(const struct lock_table *l, const struct command *c,
                                   const struct cmd_args *a);
-/* Decodes a SYNOD LOCK into `out`; the items point into `a`. Returns false if the LOCK will be
- * rejected, because it is malformed or its transaction has lost its locks. Raises l->newest to the
- * transaction's `start`. */
+/* Decodes a transaction's lock request (SYNOD LOCK) into `out`; the list of keys points into `a`.
+ * Returns false if the request will be rejected, because it is malformed or its transaction has
+ * lost its locks. Also updates l->newest, the latest transaction start time that this leader has
+ * seen. */
 bool txn_lock_request(struct lock_table *l, const struct cmd_args *a, struct lock_request *out);
-/* Appends lock items (shard/lock_table.h) for a single-group command: its keys in `mode`, and the
- * row from txn_row_key, if any. */
+/* Appends the encoded list of locks (shard/lock_table.h) that a command within one replication
+ * group needs: its keys in `mode`, and the record of its idempotency token or job, if any. */
 void txn_items(const struct command *c, const struct cmd_args *a, enum lock_mode mode,
                struct buf *items);
-/* If the command is a SYNOD APPLY whose transaction still holds its locks, returns its encoded
- * writes. Otherwise returns empty bytes. */
+/* If the command is a one-phase commit (SYNOD APPLY) whose transaction still holds its locks,
+ * returns the transaction's encoded writes. Otherwise returns empty bytes. */
 struct bytes txn_apply_effects(const struct lock_table *l, const struct command *c,
                                const struct cmd_args *a);
-/* Updates the lock table after a two-phase commit command was evaluated. Call it once only a loss
- * of leadership can undo that evaluation. */
+/* Updates the leader's lock table after it has run a two-phase commit command, such as PREPARE or
+ * FINISH. Call this when the command's result is final unless this node stops being the leader. */
 void txn_evaluated(struct lock_table *l, const struct command *c, const struct cmd_args *a,
                    uint64_t now);
-/* Returns the log position that must be chosen before the command's reply may be sent.
- * `read_position` is the position of the latest write that the command read.
- *
- * For SYNOD LOCK the result is 0, so the reply is sent at once, and the position is remembered with
- * the locks. This is safe because the reply to SYNOD HOLDS waits for that position, and because the
- * transaction's own writes get a later position. */
+/* Returns the log index that must be committed before the command's reply may be sent.
+ * `read_position` is the index of the latest write that the command read. For a transaction's lock
+ * request (SYNOD LOCK) the result is 0, so the reply is sent at once, and the index is remembered
+ * with the locks. This is safe because the later validation of the locks (SYNOD HOLDS) waits for
+ * that index, and because the transaction's own writes get a later index. */
 uint64_t txn_reply_position(struct lock_table *l, const struct command *c, const struct cmd_args *a,
                             uint64_t read_position);
-/* Extracts the encoded writes and lock items from a SYNOD PREPARE or SYNOD APPLY. Returns false for
- * other commands and for malformed ones. */
+/* Extracts a transaction's encoded writes and its list of locked keys from a prepare request (SYNOD
+ * PREPARE) or a one-phase commit (SYNOD APPLY). Returns false for other commands and for malformed
+ * ones. */
 bool txn_parse_write(const struct command *c, const struct cmd_args *a, struct bytes *effects,
                      struct bytes *items);
-/* If the evaluated command committed a transaction in this group, calls `each` for every key that
- * the transaction locked for writing, so that WATCH notices the change. Call it before
- * txn_evaluated. */
+/* If the command that has just run committed a transaction in this replication group, calls `each`
+ * for every key that the transaction locked for writing, so that WATCH notices the change. Call
+ * this before txn_evaluated updates the lock table. */
 void txn_written(const struct lock_table *l, const struct command *c, const struct cmd_args *a,
                  void (*each)(void *ctx, struct bytes key), void *ctx);
 
-/* The implementations of the subcommands described at the top of this file. txn_validate implements
- * HOLDS. */
+/* The handlers of the internal two-phase commit commands at a participant's leader: SYNOD LOCK,
+ * HOLDS (txn_validate), APPLY, PREPARE, DECIDE, FINISH, PREPARED, RESOLVE, FORGET and STATE. The
+ * top of this file specifies each. */
 void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out);
 void txn_validate(struct view *v, const struct cmd_args *a, struct reply *out);
 void txn_apply(struct view *v, const struct cmd_args *a, struct reply *out);

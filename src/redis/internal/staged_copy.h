@@ -6,7 +6,7 @@
  *
  * Until the commit, a marker row (KEYS_STAGED) records that the object is unreferenced, and names
  * its destination key. If the marker still exists when that key is no longer locked, the copy was
- * abandoned, and the expiry sweep deletes both the marker and the object.
+ * abandoned, and background expiry deletes both the marker and the object.
  *
  * The command requests the copy by reading a virtual row, which is never stored (name:N is a field
  * of N bytes):
@@ -21,22 +21,26 @@
 
 #define STAGED_COPY_HEAD (3 + KEYS_SUB_HEAD + 8)
 
-/* Returns true if `key` is the key of that virtual row. */
+/* Returns true if `key` is the special storage key that a COPY or RENAME reads to request that the
+ * transaction's coordinator copy a large value in pieces. Nothing is stored under such a key. */
 static inline bool staged_copy_is_request(struct bytes key)
 {
     return key.size >= STAGED_COPY_HEAD && key.data[2] == KEYS_COPY;
 }
-/* Copies a large value from `from` to `to` by staging, or causes a cache miss so that the command
- * runs again once the rows are staged. Returns false, and changes nothing, if the value is small or
- * staging is unavailable; the caller then copies it directly. */
+/* Copies a value that is too large for one log entry from `from` to `to`. If its pieces have not
+ * yet been written to the destination (staged), requests that and makes the command run again
+ * afterwards. Returns false, and changes nothing, if the value is small or staging is unavailable;
+ * the caller then copies it directly. */
 bool staged_copy_run(struct view *v, const struct object *from, const struct object *to);
-/* Writes a batch of copied `rows` (shard/remote_rows.h) at the leader of the destination `key`. The
- * rows go to the object of the marker row `marker`, or to a new object if `marker` is empty.
- * Replies with the storage key of the marker row. Returns false if the input is malformed. */
+/* Writes one batch of a large value's storage records (`rows`, shard/remote_rows.h) during a COPY
+ * or RENAME, at the leader of the destination `key`. `marker` is the storage key of the marker
+ * record that identifies the unfinished copy, or empty to start a new copy. Replies with the
+ * marker's storage key. Returns false if the input is malformed. */
 bool staged_copy_write_rows(struct view *v, struct bytes key, struct bytes marker,
                             struct bytes rows, struct reply *out);
-/* Returns true if the copy that a marker row (KEYS_STAGED) belongs to is still running, because its
- * destination key is locked. The expiry sweep calls this before it deletes the staged rows. */
+/* Returns true if an unfinished COPY or RENAME of a large value, identified by its marker record
+ * (KEYS_STAGED), is still running, because its destination key is locked. Background expiry checks
+ * this before it deletes the partial copy as abandoned. */
 bool staged_copy_in_progress(struct view *v, const struct lock_table *l, struct bytes marker);
 
 #endif

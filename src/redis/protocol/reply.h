@@ -13,9 +13,9 @@ struct view; /* shard/view.h */
 struct reply {
     struct buf *out;
     uint8_t version; /* RESP version: 2 or 3 */
-    /* If not NULL, this view limits the reply's size. A string that does not fit is omitted and the
-     * view is marked as refused, so the incomplete reply is never sent. command_run sets this
-     * field. */
+    /* If not NULL, the state of the running command (its view), which limits the reply's size. A
+     * string that does not fit is omitted and the command is marked as rejected, so the incomplete
+     * reply is never sent. command_run sets this field. */
     struct view *view;
 };
 
@@ -62,7 +62,8 @@ void reply_move_header(struct reply *r, size_t from, size_t to);
 /* Writes a double in the shortest form that parses back to the same value, as Redis does. In RESP2
  * it is a bulk string. */
 void reply_double(struct reply *r, long double v);
-/* Like reply_double, but formats the number with reply_format_human. */
+/* Writes a floating-point reply in the notation of INCRBYFLOAT: up to 17 decimal places and no
+ * exponent. In RESP2 it is a bulk string. */
 void reply_human(struct reply *r, long double v);
 void reply_bool(struct reply *r, bool v);                /* RESP2: the integer 0 or 1 */
 void reply_verbatim(struct reply *r, struct bytes text); /* RESP2: bulk string, RESP3: =txt: */

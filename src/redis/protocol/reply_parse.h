@@ -15,12 +15,14 @@
 #define REPLY_PARSE_DEPTH_MAX 32        /* aggregates nested in each other */
 #define REPLY_PARSE_BYTES_MAX (1 << 30) /* bytes of one string or line */
 
-/* Results of the functions that otherwise return a size. */
+/* The results that the reply parsing functions return instead of a size if the input is incomplete
+ * or malformed. */
 enum { REPLY_INCOMPLETE = 0, REPLY_MALFORMED = -1 };
 
 enum reply_status {
     REPLY_STATUS_OK,
-    /* The command may or may not have been executed. All later statuses mean that it was not. */
+    /* The outcome is unknown: the command may or may not have been executed. All statuses after
+     * this one mean that it was not executed. */
     REPLY_STATUS_UNKNOWN,
     REPLY_STATUS_TRYAGAIN,    /* the leader changed or the slot moved */
     REPLY_STATUS_CLUSTERDOWN, /* no leader was reachable */
@@ -42,7 +44,7 @@ enum reply_type {
     REPLY_TYPE_DOUBLE,
     REPLY_TYPE_BIG_NUMBER,
     REPLY_TYPE_VERBATIM, /* `bytes` starts with the format, such as "txt:" */
-    /* This and all later types are aggregates. */
+    /* Arrays and all later types in this enum are aggregates: they contain nested replies. */
     REPLY_TYPE_ARRAY,
     REPLY_TYPE_SET,
     REPLY_TYPE_PUSH,
@@ -55,7 +57,8 @@ struct parsed_reply {
     enum reply_type type;
     /* The value of an integer or boolean, or the item count of an aggregate. Otherwise 0. */
     int64_t number;
-    /* The value as text. For an aggregate, the rest of the input from its first item on. */
+    /* The reply's value as text. For an array, map or other aggregate, the rest of the input from
+     * its first item on. */
     struct bytes bytes;
 };
 

@@ -44,7 +44,8 @@ struct resp_args {
     /* State for resuming a partial request. It uses offsets because the input may move between
      * calls. */
     size_t at; /* offset of the first unparsed byte */
-    /* Arguments announced by the array header (0 until it arrives), and arguments parsed so far. */
+    /* The number of arguments that the request's array header announced (0 until it arrives), and
+     * the number parsed so far. */
     uint32_t expected, have;
     uint32_t span_capacity;
     struct resp_span *spans; /* the parsed arguments of an unfinished request */

@@ -12,9 +12,9 @@ struct dump_part {
     uint64_t next;    /* output: where the next part starts; 0 after the last part */
 };
 
-/* Appends the serialized form of `o` (a type byte and the value), or the part of it that `part`
- * selects. Appends nothing for a hash whose fields have all expired. Returns false after a cache
- * miss. */
+/* Appends the value of the key `o` in Redis's dump format (a type byte and the value), or the part
+ * of it that `part` selects. Appends nothing for a hash whose fields have all expired. Returns
+ * false if data must first be loaded from disk. */
 bool dump_put(struct view *v, const struct object *o, struct dump_part *part, struct buf *out);
 /* Appends the RDB version (2 bytes) and a CRC-64 (8 bytes), which turns the value in `out` into a
  * DUMP payload. */

@@ -25,7 +25,8 @@ enum set_option {
     SET_LBOUND = 1 << 16,
     SET_UBOUND = 1 << 17,
     SET_SATURATE = 1 << 18,
-    /* Not a client option. In the `allowed` mask, it makes a repeated option a syntax error. */
+    /* Not an option that clients send. A command adds this flag to its mask of allowed options to
+     * make a repeated option a syntax error. */
     SET_NO_REPEATS = 1 << 19,
 };
 #define SET_TIMES      (SET_EX | SET_PX | SET_EXAT | SET_PXAT)
@@ -40,16 +41,18 @@ struct set_options {
     struct bytes by, lower, upper;
 };
 
-/* Parses the arguments from index `from` to the end. `allowed` is the mask of options that the
- * command accepts. Returns false after an error reply. */
+/* Parses the options of SET or a similar command (NX, EX and so on), from argument `from` to the
+ * end. `allowed` is the mask of options that the command accepts. Returns false after an error
+ * reply. */
 bool set_options_parse(const struct cmd_args *a, uint32_t from, uint32_t allowed,
                        struct set_options *o, struct reply *out);
 /* Converts the EX, PX, EXAT or PXAT option to Unix milliseconds. If the time is invalid, writes an
  * error reply that names `command` and returns false. */
 bool set_options_expiry(const struct view *v, const struct set_options *o, const char *command,
                         int64_t *ms, struct reply *out);
-/* Sets *satisfied to whether the key `o` meets the condition (NX, XX or IF*). For an IF* comparison
- * the key must be a string or absent. Returns false after a cache miss. */
+/* Sets *satisfied to whether the key `o` meets the condition of a SET-like command (NX, XX, IFEQ
+ * and so on). For an IF* comparison the key must be a string or absent. Returns false if data must
+ * first be loaded from disk. */
 bool set_options_check(struct view *v, const struct object *o, const struct set_options *opt,
                        bool *satisfied);
 

@@ -4,8 +4,9 @@
 
 #include "redis/types/dump.h"
 
-/* Serializes the stream `o`, or one part of it, like dump_put. The part ends once `out` holds at
- * least `end` bytes. Returns false after a cache miss. */
+/* Appends the stream `o`, or the part of it that `part` selects, to `out` in Redis's dump format.
+ * The part ends once `out` holds at least `end` bytes. Returns false if data must first be loaded
+ * from disk. */
 bool stream_dump(struct view *v, const struct object *o, struct dump_part *part, size_t end,
                  struct buf *out);
 

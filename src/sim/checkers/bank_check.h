@@ -33,7 +33,8 @@
 
 #define BANK_CLIENTS_MAX  5
 #define BANK_ACCOUNTS_MAX 12
-/* divisible by every possible distance between two account indexes */
+/* A transfer's amount is this number divided by the distance between the indexes of its two
+ * accounts. The number is divisible by every possible distance. */
 #define BANK_STEP 27720
 
 struct bank_transfer;
@@ -54,12 +55,15 @@ struct bank_checker {
     struct bank_pair *pair; /* writes of the pair, indexed by the value written */
     uint32_t pairs, pairs_capacity;
     uint64_t time; /* logical clock that advances with the requests and replies for the pair */
-    /* send time of the newest write of the pair that is known to have taken effect */
+    /* The bank test always writes one pair of keys together. This is the send time of the newest
+     * such write that is known to have taken effect. */
     uint64_t pair_newest;
     char why[300];
 };
 
-/* An audit in flight: the lower bound on each client's counter at the time the audit was sent. */
+/* The state of an audit (an atomic read of all bank keys) that awaits its reply. It holds the
+ * lowest value that the audit may return for each client's transfer counter, as known when the
+ * audit was sent. */
 struct bank_audit {
     uint32_t floor[BANK_CLIENTS_MAX];
 };
@@ -70,30 +74,34 @@ struct bank_view { /* The values that an audit read. A missing key counts as 0. 
 void bank_checker_init(struct bank_checker *j, uint32_t clients, uint32_t accounts);
 void bank_checker_deinit(struct bank_checker *j);
 
-/* Returns the amount of a transfer between the accounts with indexes `from` and `to`. Even clients
- * must use to > from, and odd clients to < from. */
+/* Returns the amount that the bank test transfers between the accounts with indexes `from` and
+ * `to`. Even-numbered clients must use to > from, and odd-numbered clients to < from. */
 int64_t bank_amount(uint32_t from, uint32_t to);
 
-/* Records that a client sends a transfer, and returns its serial number. If no outcome is ever
- * recorded, the transfer may take effect at any later time. */
+/* Records that a client sends a transfer between two bank accounts, and returns the transfer's
+ * serial number. If no outcome is ever recorded, the checker assumes that the transfer may take
+ * effect at any later time. */
 uint32_t bank_transfer_sent(struct bank_checker *j, uint32_t client);
-/* Records a successful transfer. `counter` is the client's counter after the increment, and
- * `before` is the previous value of its key `last`, or 0 if that key was missing. */
+/* Records and checks a successful bank transfer. `counter` is the client's transfer count as the
+ * transaction returned it. `before` is the serial number of the client's previously applied
+ * transfer, which the transaction read from the key `last`, or 0 if that key was missing. */
 bool bank_transfer_done(struct bank_checker *j, uint32_t client, uint32_t serial, int64_t counter,
                         int64_t before);
 bool bank_transfer_rejected(struct bank_checker *j, uint32_t client, uint32_t serial);
 
-/* Call when an audit is sent, and pass the result to bank_audit_done together with the values
- * read. */
+/* Call this when a client sends an audit (an atomic read of all bank keys). When the reply arrives,
+ * pass the result and the values read to bank_audit_done, which checks them. */
 struct bank_audit bank_audit_sent(const struct bank_checker *j);
 bool bank_audit_done(struct bank_checker *j, const struct bank_audit *audit,
                      const struct bank_view *view);
 
-/* Records that a write of the pair is being sent. Returns the value to write to both keys. */
+/* Records that a client is sending an atomic write of the two keys that must always hold equal
+ * values. Returns the value to write to both keys. */
 uint32_t bank_pair_sent(struct bank_checker *j);
 void bank_pair_done(struct bank_checker *j, uint32_t value);
 bool bank_pair_rejected(struct bank_checker *j, uint32_t value);
-/* Call when a read of the pair is sent. Returns the `since` argument for bank_pair_read. */
+/* Call this when a client sends a read of the two keys that are always written together. Pass the
+ * result as `since` to bank_pair_read, which uses it to detect a stale read. */
 uint64_t bank_pair_read_sent(const struct bank_checker *j);
 bool bank_pair_read(struct bank_checker *j, uint64_t since, int64_t a, int64_t b);
 

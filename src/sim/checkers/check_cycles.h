@@ -42,12 +42,12 @@ struct cycles_op {
 struct cycles_txn {
     uint32_t client;
     enum cycles_outcome outcome;
-    /* Start and end time in any unit. Equal times count as overlapping. `ret` is ignored if the
-     * outcome is unknown. */
+    /* The transaction's start time (`call`) and end time (`ret`), in any one unit. Transactions
+     * with equal times count as concurrent. The end time is ignored if the outcome is unknown. */
     uint64_t call, ret;
     const struct cycles_op *op;
-    /* Number of operations in `op`, which is in execution order. Reads count only if the
-     * transaction committed. */
+    /* The number of operations (list appends and reads) in the transaction's array `op`, which is
+     * in execution order. The checker uses the reads only if the transaction committed. */
     uint32_t ops;
 };
 
@@ -58,7 +58,8 @@ enum cycles_anomaly {
     CYCLES_INTERNAL,  /* a read contradicts the earlier reads or appends of its own transaction */
     CYCLES_G1A,       /* a read returned a value that an aborted transaction appended */
     CYCLES_ORDER,     /* neither of two reads of a key is a prefix of the other */
-    /* a read saw one append of another transaction but not its later append to that key */
+    /* Isolation anomaly G1b (intermediate read): a read saw one append of another transaction, but
+     * not that transaction's later append to the same key. */
     CYCLES_G1B,
     CYCLES_G0,
     CYCLES_G1C,
@@ -79,9 +80,10 @@ void cycles_free(struct cycles_history *h);
  * as T0, T1 and so on. */
 uint32_t cycles_add(struct cycles_history *h, const struct cycles_txn *t);
 
-/* Returns the first anomaly found, or CYCLES_NONE. Anomalies that the reads show directly are
- * reported before those that need a dependency cycle. Replaces the contents of `why` with an
- * explanation: one sentence for each edge of the cycle, followed by the transactions involved. */
+/* Checks the recorded transactions for strict serializability, and returns the first anomaly found
+ * or CYCLES_NONE. Anomalies that the reads show directly are reported before those that need a
+ * dependency cycle. Replaces the contents of `why` with an explanation: one sentence for each edge
+ * of the cycle, followed by the transactions involved. */
 enum cycles_anomaly cycles_check(const struct cycles_history *h, struct buf *why);
 
 #endif

@@ -33,13 +33,13 @@ enum check_kind {
     CHECK_PUT,    /* stores the argument; returns "1" if the key was absent, else "0" (HSET) */
     CHECK_CREATE, /* stores the argument and returns "1" if the key was absent, else "0" (SETNX) */
     CHECK_SWAP,   /* stores the argument; returns the old value or nil (GETSET) */
-    /* Stores the argument and returns "1" if the value equals `expected`, which may be nil.
-     * Otherwise returns "0". */
+    /* A compare-and-set operation. It stores the argument and returns "1" if the key's value equals
+     * `expected`, which may be nil. Otherwise it returns "0". */
     CHECK_CAS,
     CHECK_DELETE, /* deletes the key; returns "1" if it existed, else "0" */
     CHECK_TAKE,   /* deletes the key; returns the old value or nil (GETDEL) */
-    /* Adds the numeric argument and returns the new value. An absent key counts as 0 (INCRBY,
-     * HINCRBY). */
+    /* An increment, like INCRBY or HINCRBY. It adds the numeric argument to the key's value and
+     * returns the new value. An absent key counts as 0. */
     CHECK_ADD,
     CHECK_KINDS
 };
@@ -69,11 +69,13 @@ struct check_op {
     struct bytes key;
     uint32_t client;
     uint8_t kind, outcome;
-    /* Values that the operation's kind does not use are ignored. So is `result` if the outcome is
-     * unknown. */
+    /* The operation's argument, its expected value (for compare-and-set) and its result. The
+     * checker ignores the values that this kind of operation does not use, and ignores the result
+     * if the outcome is unknown. */
     struct check_value argument, expected, result;
-    /* Call and return time in any one unit, with ret >= call. Equal times count as overlapping.
-     * `ret` is ignored if the outcome is unknown. */
+    /* The times at which the client sent the operation (`call`) and received the reply (`ret`), in
+     * any one unit, with ret >= call. Operations with equal times count as concurrent. `ret` is
+     * ignored if the outcome is unknown. */
     uint64_t call, ret;
 };
 
@@ -88,16 +90,19 @@ void check_free(struct check_history *h);
  * argument is not a number. */
 bool check_add(struct check_history *h, const struct check_op *op);
 size_t check_count(const struct check_history *h);
-/* Returns the i-th operation added. Its bytes are borrowed until the history next changes. */
+/* Returns the i-th operation that was added to the history. Its strings are borrowed and stay valid
+ * until the history next changes. */
 struct check_op check_get(const struct check_history *h, size_t i);
 
-/* default limit on search steps per key, which takes a few seconds at most */
+/* The default limit on the steps of the linearizability search for one key. That many steps take a
+ * few seconds at most. */
 #define CHECK_BUDGET ((uint64_t)4000000)
 
-/* Checks every key, with at most `budget` search steps for each. A violation on one key takes
- * precedence over CHECK_TOO_HARD on another. Unless `explanation` is NULL, its contents are
- * replaced by the shortest non-linearizable prefix of the first failing key's history, in the text
- * format below, or by the name of a key that was too hard. */
+/* Checks whether each key's history is linearizable, with at most `budget` search steps per key. A
+ * violation on one key takes precedence over an exhausted budget (CHECK_TOO_HARD) on another.
+ * Unless `explanation` is NULL, its contents are replaced by the shortest non-linearizable prefix
+ * of the first failing key's history, as text, or by the name of a key that exhausted the
+ * budget. */
 enum check_verdict check_linearizable(const struct check_history *h, uint64_t budget,
                                       struct buf *explanation);
 

@@ -19,8 +19,9 @@ enum dependency {
 struct graph_edge {
     uint32_t from, to;
     uint8_t kind;
-    /* The append that causes the edge; unused for DEPENDS_RT. For DEPENDS_WW, `before` is the value
-     * that `from` wrote. */
+    /* The list key and the appended value that cause this dependency between two transactions;
+     * unused for a real-time dependency. For a write-write dependency, `before` is the value that
+     * the earlier transaction appended. */
     uint32_t key, value, before;
 };
 
@@ -40,9 +41,10 @@ void graph_deinit(struct graph *g);
  * cycle. Call it exactly once, after adding all edges. */
 bool graph_components(struct graph *g);
 
-/* Finds the shortest cycle that has one edge of a kind in `first` and any number of edges of the
- * kinds in `rest`. Stores the edges in path order in `cycle`, which needs space for g->nodes edges.
- * Returns the length, or 0 if there is no such cycle. Call graph_components first. */
+/* Finds the shortest cycle of transaction dependencies that has one edge of a kind in the bit set
+ * `first` and any number of edges of the kinds in the bit set `rest`. Stores the edges in path
+ * order in `cycle`, which needs space for one edge per graph node. Returns the length, or 0 if
+ * there is no such cycle. Call graph_components first. */
 uint32_t graph_shortest_cycle(const struct graph *g, unsigned first, unsigned rest,
                               struct graph_edge *cycle);
 

@@ -49,16 +49,17 @@ struct history {
 };
 
 void history_deinit(struct history *h);
-/* Records the start of an operation and returns its index for history_return. */
+/* Records that a simulated client has sent an operation. Returns the operation's index, which
+ * history_return needs to record the reply. */
 size_t history_call(struct history *h, struct history_op op);
 /* Records the outcome and result of the operation with this index. */
 void history_return(struct history *h, size_t index, enum history_outcome outcome, bool nil,
                     int64_t result);
 
 struct buf;
-/* Returns true if the history of every object is linearizable. Otherwise writes the failing part to
- * `why`. Sets *hard if the search budget ran out for some object, which does not count as a
- * failure. */
+/* Returns true if the recorded operations on every object (string key or hash field) are
+ * linearizable. Otherwise writes the failing operations to `why`. Sets *hard if the search reached
+ * its step limit for some object, which does not count as a failure. */
 bool history_check(const struct history *h, struct buf *why, bool *hard);
 
 #endif

@@ -7,7 +7,7 @@
 
 #include "base/buf.h"
 
-/* buffer size for one key or value of a result, including the terminator */
+/* Buffer size for one key or value of a MapReduce job's result, including the terminating NUL. */
 #define JOBS_TEXT_MAX 40
 #define JOBS_ARGS_MAX 10
 
@@ -16,9 +16,11 @@ enum jobs_kind {
     JOBS_SUM,   /* the built-in query MAP SUM over the bank's accounts */
     JOBS_GROUP, /* the built-in query MAP GROUP COUNT, grouped by the first part of the key */
     JOBS_BANK,  /* Lua: returns every key of the bank (sim/workloads/bank.h) with its value */
-    /* Lua with combine and reduce: counts keys by type and sums key lengths by first letter. */
+    /* A MapReduce test job in Lua, with combine and reduce steps. It counts keys by type and sums
+     * key lengths by first letter. */
     JOBS_WORDS,
-    /* like JOBS_WORDS, but raises an error on keys that start with a chosen letter */
+    /* A MapReduce test job in Lua that counts keys like JOBS_WORDS, but deliberately raises an
+     * error on keys that start with a given letter. */
     JOBS_FAILING,
     JOBS_TASKS, /* TASKS n: sums the task numbers, grouped by their remainder modulo 3 */
     JOBS_KINDS
@@ -31,20 +33,23 @@ struct jobs_plan {
     char number[12];     /* buffer for the task count that jobs_plan_args formats */
     char source[400];    /* buffer for the Lua source that jobs_plan_args generates */
 };
-/* Stores the arguments that follow the job name in JOB SUBMIT, and returns their number. The
- * strings are borrowed from the plan. */
+/* Builds the arguments that follow the job name in the JOB SUBMIT command for the test job `p`.
+ * Stores them in `word` and returns their number. The strings are borrowed from `p`. */
 uint32_t jobs_plan_args(struct jobs_plan *p, const char *word[JOBS_ARGS_MAX]);
 static inline bool jobs_is_lua(const struct jobs_plan *p)
 {
     return p->kind >= JOBS_BANK;
 }
 
-/* The records that a client read from a snapshot. Each key appears once. */
+/* The keys, with types and values, that a client read from a database snapshot. The expected result
+ * of a MapReduce job is computed from them. Each key appears once. */
 struct jobs_records {
-    /* a sequence of key, type and value; the value is empty unless the type is string */
+    /* The records of a database snapshot, serialized as a sequence of key, type and value. The
+     * value is empty unless the type is string. */
     struct buf blobs;
 };
-/* Adds a copy of a record. Returns false if the key is already present. */
+/* Adds a copy of one key, with its type and value, to the records read from a database snapshot.
+ * Returns false if the key is already present. */
 bool jobs_records_add(struct jobs_records *r, struct bytes key, struct bytes type,
                       struct bytes value);
 
@@ -56,28 +61,34 @@ struct jobs_rows {
     struct jobs_row *row;
     uint32_t count, capacity;
 };
-/* Appends a copy of a pair. Returns false if the key or value is too long. This function and the
- * two that follow accept a zero-initialized `rows`. */
+/* Appends a copy of a key-value pair to the MapReduce result `rows`. Returns false if the key or
+ * value is too long. A zero-initialized `rows` is a valid empty result, also for clearing and
+ * freeing. */
 bool jobs_rows_add(struct jobs_rows *rows, struct bytes key, struct bytes value);
 void jobs_rows_clear(struct jobs_rows *rows);
 void jobs_rows_deinit(struct jobs_rows *rows);
 const struct jobs_row *jobs_rows_find(const struct jobs_rows *rows, struct bytes key);
 
-/* Computes the job's expected result into `rows`, which must be empty. Returns false if the job
- * must fail, because it would reach a key that raises the deliberate error. */
+/* Computes the expected result of a MapReduce test job into `rows`, which must be empty. Returns
+ * false if the job must fail, because its input has a key on which the job's code deliberately
+ * raises an error. */
 bool jobs_expected(const struct jobs_plan *p, const struct jobs_records *r, struct jobs_rows *rows);
-/* Returns true if `got` has exactly the expected pairs, in any order and without duplicates.
- * Otherwise describes a difference in `why`. */
+/* Returns true if a job's actual result, `got`, has exactly the expected key-value pairs, in any
+ * order and without duplicates. Otherwise describes a difference in `why`. */
 bool jobs_rows_equal(const struct jobs_rows *got, const struct jobs_rows *expected, char *why,
                      size_t size);
 
-/* Conditions of a run that can explain the failure of a job, as bit flags for jobs_may_fail. */
-/* lost nodes, missing leaders or snapshot timeouts were possible */
+/* Conditions in a simulation that make the failure of a MapReduce job acceptable, as bit flags for
+ * jobs_may_fail. */
+/* The job may fail because injected faults could have caused lost nodes, missing leaders or
+ * snapshot timeouts. */
 #define JOBS_FAULTS  1u
 #define JOBS_DROPPED 2u /* the job's snapshot was dropped while it ran */
-/* the job may have reached a key that raises the deliberate error */
+/* The job may fail because it may have read a key on which its test code deliberately raises an
+ * error. */
 #define JOBS_HIT_FAILING_KEY 4u
-/* Returns true if one of the given conditions explains the error message `reason`. */
+/* Returns true if a job's failure with the error message `reason` is acceptable under the given
+ * `conditions`, such as injected faults or a dropped snapshot. */
 bool jobs_may_fail(uint32_t conditions, struct bytes reason);
 
 #endif

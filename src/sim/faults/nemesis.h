@@ -41,16 +41,16 @@ enum fault {
     FAULT_REPLACE_LOST_NODE,
     FAULT_LONG_OUTAGE,
     FAULT_LAST_COPY,
-    /* The faults below were added after many seeds had been cited in comments. They do not advance
-     * the random generator when the nemesis is created, so the other faults draw the same values as
-     * before. */
+    /* The fault kinds from here on consume no random numbers when the fault injector is created.
+     * They were added later, and this keeps the random choices of the other faults unchanged for
+     * the seeds that comments cite. */
     FAULT_STORE_ERROR,
     FAULT_STORE_CORRUPTION,
     FAULTS,
 };
 
-/* A scheduled action, such as the end of a fault or the next step of a scenario. `run` defines the
- * meaning of the arguments a, b and c. */
+/* An action that the fault injector has scheduled, such as ending a fault or taking the next step
+ * of a multi-step fault. The callback `run` defines the meaning of the arguments a, b and c. */
 struct task {
     struct list in_nemesis;
     struct nemesis *n;
@@ -65,8 +65,9 @@ struct fault_schedule {
     uint64_t mean_ns; /* mean interval between injections; 0 if this seed does not use the fault */
 };
 
-/* State of the scenario inject_stale_log, of which only one runs at a time. `leader` and `laggard`
- * are host indexes. */
+/* State of the multi-step fault (inject_stale_log) that tests whether a lagging replica can receive
+ * an uncommitted log entry from a former leader. Only one runs at a time. `leader` and `laggard`
+ * are the host indexes of those two replicas. */
 struct stale_log_scenario {
     bool active;
     bool laggard_is_learner;
@@ -81,7 +82,8 @@ struct nemesis {
     struct prng random;
     struct list tasks;
     struct fault_schedule schedule[FAULTS];
-    /* number of active faults that block each link */
+    /* For each pair of hosts, the number of active faults that block the network link from the
+     * first to the second. */
     uint32_t block_count[WORLD_HOSTS_MAX][WORLD_HOSTS_MAX];
     bool restart[SIM_NODES_MAX]; /* a restart is already scheduled for this host */
     struct stale_log_scenario stale;
@@ -97,17 +99,18 @@ static inline uint64_t draw_ms(struct nemesis *n, uint64_t min, uint64_t max)
     return draw(n, min * MILLISECOND, max * MILLISECOND);
 }
 
-/* Schedules a task. `run` is called once: after `delay`, or earlier when the fault phase ends, in
- * which case s->faults_ended is true. */
+/* Schedules an action of the fault injector. The callback `run` is called once: after `delay` ns,
+ * or earlier if the simulation stops injecting faults, in which case s->faults_ended is true. */
 void nemesis_after(struct nemesis *n, uint64_t delay, void (*run)(struct task *t), uint32_t a,
                    uint32_t b, uint32_t c);
-/* Schedules the start of a stopped member after `delay`, unless a start is already scheduled. */
+/* Schedules the start of a stopped simulated node after `delay` ns, unless a start is already
+ * scheduled. */
 void nemesis_restart(struct nemesis *n, struct member *m, uint64_t delay);
-/* Returns the leader of a random group, or else any running member. Returns NULL if no node is
- * running. */
+/* Returns the node that leads a random replication group, or else any running node. Returns NULL if
+ * no node is running. */
 struct member *nemesis_leader(struct nemesis *n);
-/* Returns a random running member if the fault budget allows destroying its data, and otherwise
- * NULL. */
+/* Returns a random running node if its data can be destroyed without making any replication group
+ * unrecoverable, and otherwise NULL. */
 struct member *nemesis_victim(struct nemesis *n);
 
 /* Blocks the link between two hosts in one direction. Blocks are counted, so a link works again
@@ -115,12 +118,12 @@ struct member *nemesis_victim(struct nemesis *n);
 void nemesis_block_link(struct nemesis *n, uint32_t from, uint32_t to);
 void nemesis_unblock_link(struct nemesis *n, uint32_t from, uint32_t to);
 void nemesis_block_link_for(struct nemesis *n, uint32_t from, uint32_t to, uint64_t time);
-/* true if any link between nodes is blocked */
+/* Returns true if an injected fault currently blocks any network link between nodes. */
 bool nemesis_has_partition(const struct nemesis *n);
 /* Returns a random fault duration on the order of the lease duration plus the election timeout. */
 uint64_t nemesis_election_time(struct nemesis *n);
 
-/* ---- scenarios.c ---- */
+/* ---- Faults that take several coordinated steps (scenarios.c) ---- */
 void inject_lease_amnesia(struct nemesis *n);
 void inject_format(struct nemesis *n);
 void inject_stale_log(struct nemesis *n);

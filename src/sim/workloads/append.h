@@ -15,18 +15,22 @@
 struct sim;
 struct append_workload;
 
-/* Creates the workload. Call it after registers_new, which boots the clients' host. Returns NULL if
- * this seed does not run the workload; the functions below accept NULL. */
+/* Creates the simulated clients that run list-append transactions. Call it after registers_new,
+ * which boots the clients' host. Returns NULL if this run's seed does not select the workload; the
+ * other functions in this header accept NULL. */
 struct append_workload *append_new(struct sim *s);
-/* Frees the workload. Call it after registers_free. */
+/* Frees the list-append workload and its simulated clients. Call it after the main client workload
+ * was freed with registers_free. */
 void append_free(struct append_workload *a);
 void append_require_progress(
     struct append_workload *a); /* Requires each client to commit one more transaction. */
 /* Stops the clients from starting new requests. */
 void append_stop_requests(struct append_workload *a);
-/* Requires a final read of every list that was ever used. */
+/* Makes the clients read every list that the workload ever used, as a final check at the end of the
+ * simulation. */
 void append_require_final_reads(struct append_workload *a);
-/* Returns true if all required requests have succeeded. Otherwise describes an outstanding one in
+/* Returns true if the clients have completed the transactions and final reads that must succeed
+ * after the faults end (the liveness check). Otherwise describes an outstanding one in
  * `missing`. */
 bool append_made_progress(const struct append_workload *a, char *missing, size_t size);
 /* Checks the recorded history and fails the run if it is not strictly serializable. */

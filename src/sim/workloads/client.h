@@ -28,21 +28,25 @@ struct sim_client {
     uint32_t id, node;
     struct io_conn *conn;
     bool open;
-    /* number of connections made so far, which identifies the current one */
+    /* The number of connections that this simulated client has opened so far. It also serves as the
+     * id of the current connection. */
     uint32_t connection_count;
     bool switch_node; /* disconnect when idle and connect to a random node */
     uint64_t next_at; /* time of the next request or connection attempt */
     uint64_t sent_at; /* start of the current wait for a reply or connection, for the timeout */
-    /* description of the request in flight, for messages; NULL if there is none */
+    /* A description of the request that awaits its reply, for the simulator's log and failure
+     * messages. NULL if there is no such request. */
     const char *request_name;
     struct buf text;
     size_t end[SIM_CLIENT_COMMANDS_MAX]; /* end offset of each command in `text` */
     uint32_t commands, sent, replies_received;
     bool step_by_step; /* send each command only after the reply to the previous one */
-    /* the request is BEGIN ... COMMIT, and `replies` collects the enclosed replies */
+    /* True if the request is an interactive transaction (BEGIN ... COMMIT). The buffer `replies`
+     * then collects the replies to the commands between those two. */
     bool interactive;
     struct buf replies;
-    /* An interactive transaction pauses for pause_ns after this many replies. 0 means no pause. */
+    /* The client pauses for `pause_ns` in the middle of an interactive transaction (BEGIN ...
+     * COMMIT) after this many replies. 0 means no pause. */
     uint32_t pause_after;
     uint64_t pause_ns;
     uint64_t resume_at;   /* end of the current pause; 0 if the client is not pausing */
@@ -50,22 +54,24 @@ struct sim_client {
     char last_error[80];  /* the error of the most recent failed request */
 };
 
-/* The callbacks and settings through which a workload drives a pool. `ctx` is the pool's
- * context. */
+/* The callbacks and settings through which a test workload supplies requests to a pool of simulated
+ * clients and checks their replies. Each callback receives the pool's context pointer as `ctx`. */
 struct client_ops {
     const char *label; /* name of the clients in messages, such as "bank client" */
     uint64_t hash_tag; /* identifies this workload's replies in the run's hash */
     /* Called when a client is ready for a new request. Builds one with sim_client_begin and
      * sim_client_put and returns true, or returns false if there is nothing to send. */
     bool (*next_request)(void *ctx, struct sim_client *c);
-    /* Called with the outcome of a request. For OUTCOME_DONE, `raw` is the reply to the last
-     * command, or for an interactive transaction an array of the replies between BEGIN and
-     * COMMIT. */
+    /* Called with the outcome of a simulated client's request. If the request succeeded, `raw` is
+     * the RESP reply to its last command, or for an interactive transaction an array of the replies
+     * between BEGIN and COMMIT. */
     void (*on_result)(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw);
-    /* Called for an error reply that is not a known rejection. Returns true to treat it as a normal
-     * result (OUTCOME_DONE). If the callback is NULL, such an error fails the run. */
+    /* Called for an error reply that is not one of the errors that the simulated clients expect
+     * under faults. Returns true to treat the error as the request's normal result. If the callback
+     * is NULL, such an error fails the simulation. */
     bool (*accepts_error)(void *ctx, const struct sim_client *c, struct bytes text);
-    /* No other workload reads these keys, so the pool may use any logical database. */
+    /* If true, the clients may SELECT any logical database, because no other workload reads their
+     * keys. */
     bool any_database;
     /* Called for a RESP3 push. Returns false if the push is the reply to the current request. If
      * the callback is NULL, every push is treated as a reply. */
@@ -77,7 +83,8 @@ struct client_pool {
     const struct client_ops *ops;
     void *ctx;
     struct io *io;
-    /* the event loop callback that the pool replaced, and calls before its own work */
+    /* The event loop callback that was installed on the clients' host before this pool installed
+     * its own. The pool calls it first, so that several client pools can share the host. */
     struct io_client previous_client;
     struct prng random;
     uint64_t think_ns, timeout_ns;
@@ -87,18 +94,21 @@ struct client_pool {
     uint32_t count;
 };
 
-/* Starts the pool's clients and draws their think time and timeout. The caller must have set ops,
- * ctx, random and count, and must not move the pool afterwards. Call it after registers_new, which
- * boots the clients' host. */
+/* Starts a pool of simulated clients, with a random delay between requests and a random reply
+ * timeout. The caller must have set the fields ops, ctx, random and count, and must not move the
+ * pool afterwards. Call it after registers_new, which boots the clients' host. */
 void client_pool_start(struct client_pool *pool, struct sim *s);
-/* Frees the clients' buffers. Call it after registers_free. */
+/* Frees the buffers of a pool's simulated clients. Call it after the main client workload was freed
+ * with registers_free. */
 void client_pool_deinit(struct client_pool *pool);
-/* Raises the reply timeout to 10 s, for the phase after the faults. */
+/* Raises the simulated clients' reply timeout to 10 s, for the final phase of the simulation, in
+ * which no more faults are injected. */
 void client_pool_extend_timeout(struct client_pool *pool);
 /* Returns a random number in [min, max] from the pool's generator. */
 uint64_t client_pool_draw(struct client_pool *pool, uint64_t min, uint64_t max);
 
-/* Starts a new request. `request_name` describes it in messages and must stay valid until it
+/* Starts building a simulated client's next request, which consists of one or more commands.
+ * `request_name` describes it in log and failure messages, and must stay valid until the request
  * ends. */
 void sim_client_begin(struct sim_client *c, const char *request_name);
 /* Starts an interactive transaction, whose first command must be BEGIN and whose last must be
@@ -111,12 +121,13 @@ void sim_client_put(struct sim_client *c, const char *name, const char *key, con
 void sim_client_put_head(struct sim_client *c, uint32_t args);
 void sim_client_put_arg(struct sim_client *c, const char *arg);
 void sim_client_put_end(struct sim_client *c);
-/* Fails the run with SIM_PROTOCOL because the reply `raw` is malformed or unexpected. */
+/* Fails the simulation with a protocol error (SIM_PROTOCOL), because the client received the
+ * malformed or unexpected reply `raw`. */
 void sim_client_fail_protocol(struct sim_client *c, struct bytes raw);
 
-/* Divides the slots into `parts` equal ranges and stores the first key of the form "prefix:number"
- * that hashes into range number `part`. Workloads use it to spread their keys over as many groups
- * as possible. */
+/* Generates a key name in a given range of hash slots, so that workloads can spread their keys over
+ * many replication groups. Divides the slots into `parts` equal ranges, and stores in `key` the
+ * first name of the form "prefix:number" that hashes into range number `part`. */
 void sim_key_in_range(char key[SIM_KEY_MAX], const char *prefix, uint32_t part, uint32_t parts);
 
 #endif

@@ -21,15 +21,18 @@
 struct sim;
 struct snapshot_workload;
 
-/* Creates the workload. Call it after bank_new. Returns NULL if this seed does not run the
- * workload; the functions below accept NULL. */
+/* Creates the simulated clients that take and check database snapshots. Call it after creating the
+ * bank workload (bank_new), whose keys they check. Returns NULL if this run's seed does not select
+ * the workload; the other functions in this header accept NULL. */
 struct snapshot_workload *snapshot_workload_new(struct sim *s);
-/* Frees the workload. Call it after registers_free and before bank_free. */
+/* Frees the database snapshot workload. Call it after freeing the main client workload
+ * (registers_free) and before freeing the bank workload (bank_free). */
 void snapshot_workload_free(struct snapshot_workload *k);
-/* Requires one more snapshot to be created and read, unless the network is too slow for that. */
+/* Starts the liveness check that follows the faults: the client must create and read one more
+ * database snapshot, unless the simulated network is too slow for that. */
 void snapshot_workload_require_progress(struct snapshot_workload *k);
-/* Returns true if no snapshot is still required. Otherwise describes the last failure in
- * `missing`. */
+/* Returns true if the liveness check that follows the faults is no longer waiting for a database
+ * snapshot to be created and read. Otherwise describes the last failed attempt in `missing`. */
 bool snapshot_workload_made_progress(const struct snapshot_workload *k, char *missing, size_t size);
 /* Stops the clients from starting new requests. */
 void snapshot_workload_stop_requests(struct snapshot_workload *k);

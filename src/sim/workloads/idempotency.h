@@ -14,19 +14,22 @@
 struct sim;
 struct retry_workload;
 
-/* Creates the workload. Call it after bank_new. Returns NULL if this seed does not run the
- * workload; the functions below accept NULL. */
+/* Creates the simulated clients that retry writes with idempotency tokens. Call it after creating
+ * the bank workload (bank_new). Returns NULL if this run's seed does not select the workload; the
+ * other functions in this header accept NULL. */
 struct retry_workload *retry_workload_new(struct sim *s);
-/* Frees the workload. Call it after registers_free. */
+/* Frees the workload that retries idempotent writes. Call it after the main client workload was
+ * freed with registers_free. */
 void retry_workload_free(struct retry_workload *a);
 void retry_workload_require_progress(
     struct retry_workload *a); /* Requires each client to complete one more request. */
 void retry_workload_require_final_reads(
     struct retry_workload *a); /* Requires each client to read and verify its whole collection. */
-/* Returns true if all required requests have succeeded. Otherwise describes an outstanding one in
- * `missing`. */
+/* Returns true if the clients have completed the requests and final reads that must succeed after
+ * the faults end (the liveness check). Otherwise describes an outstanding one in `missing`. */
 bool retry_workload_made_progress(const struct retry_workload *a, char *missing, size_t size);
-/* Stops the clients from starting new requests. Unresolved requests are still retried. */
+/* Stops the simulated clients from starting new requests. They still retry the requests whose
+ * outcome is unknown. */
 void retry_workload_stop_requests(struct retry_workload *a);
 
 #endif

@@ -26,21 +26,25 @@
 struct sim;
 struct job_workload;
 
-/* Creates the workload. Call it after bank_new. Returns NULL if this seed does not run the
- * workload; the functions below accept NULL. */
+/* Creates the simulated clients that submit MapReduce jobs. Call it after creating the bank
+ * workload (bank_new), whose keys the jobs read. Returns NULL if this run's seed does not select
+ * the workload; the other functions in this header accept NULL. */
 struct job_workload *job_workload_new(struct sim *s);
-/* Frees the workload. Call it after registers_free and before bank_free. */
+/* Frees the MapReduce job workload. Call it after freeing the main client workload (registers_free)
+ * and before freeing the bank workload (bank_free). */
 void job_workload_free(struct job_workload *k);
-/* Stops random rounds. Each client must finish its current round and then complete one more job. */
+/* Starts the liveness check that follows the faults. Each simulated client stops submitting random
+ * MapReduce jobs, finishes its current ones, and must then complete one more job. */
 void job_workload_require_progress(struct job_workload *k);
-/* Returns true if every client has completed its required job. Otherwise describes an outstanding
- * request in `missing`. */
+/* Returns true if every client has completed the MapReduce job that must succeed after the faults
+ * end (the liveness check). Otherwise describes an outstanding request in `missing`. */
 bool job_workload_made_progress(const struct job_workload *k, char *missing, size_t size);
-/* Starts the final cleanup, which cancels and forgets all jobs and then looks for leftovers. Call
- * it once job_workload_made_progress returns true. */
+/* Starts the end-of-simulation cleanup, which cancels all MapReduce jobs, deletes their records
+ * with JOB FORGET and then checks that no job data was leaked. Call it once
+ * job_workload_made_progress returns true. */
 void job_workload_start_cleanup(struct job_workload *k);
-/* Returns true if the cleanup has finished and no node retains job data. Otherwise describes the
- * leftovers in `missing`. */
+/* Returns true if all MapReduce jobs have been cancelled or deleted at the end of the simulation
+ * and no node retains job data. Otherwise describes the leftovers in `missing`. */
 bool job_workload_is_clean(struct job_workload *k, char *missing, size_t size);
 
 #endif

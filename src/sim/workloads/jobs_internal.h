@@ -1,5 +1,6 @@
-/* Internal state of the job workload. It is shared by jobs.c (rounds and requests), jobs_answers.c
- * (replies) and jobs_sweep.c (final cleanup). */
+/* Internal state of the simulated clients that submit and check MapReduce jobs. It is shared by
+ * jobs.c (sending requests), jobs_answers.c (checking replies) and jobs_sweep.c (deleting all jobs
+ * at the end of the simulation). */
 #ifndef SYNOD_SIM_WORKLOADS_JOBS_INTERNAL_H
 #define SYNOD_SIM_WORKLOADS_JOBS_INTERNAL_H
 
@@ -29,7 +30,8 @@ enum job_request_kind {
     REQ_FORGET,
     REQ_DROP,
     REQ_DUPLICATE_SUBMIT, /* submit a job that the other client has already submitted */
-    /* The remaining requests belong to the final cleanup. */
+    /* The request kinds from here on are sent at the end of the simulation, to cancel and delete
+     * all MapReduce jobs and to check for leaked data. */
     REQ_LIST,
     REQ_END_CANCEL,
     REQ_HISTORY,
@@ -45,13 +47,15 @@ enum tracked_state { TRACKED_RUNNING, TRACKED_DONE, TRACKED_FAILED, TRACKED_CANC
 struct tracked_job { /* A client's record of one job that it submits. */
     struct jobs_plan plan;
     char name[24], prefix[24], id[20];
-    /* into: the job writes its result to keys; uses_client_snapshot: it reads a snapshot that the
-     * client created */
+    /* `into` is true if the MapReduce job writes its result to database keys.
+     * `uses_client_snapshot` is true if the job reads a database snapshot that the client
+     * created. */
     bool into, uses_client_snapshot;
     bool sent;         /* JOB SUBMIT was sent, so the job may exist */
     bool after_faults; /* the job was submitted after the fault phase */
     bool cancelled;    /* a client sent JOB CANCEL */
-    /* A SUBMIT had an unknown outcome. It may arrive late and create the job again. */
+    /* True if a JOB SUBMIT command for this job had an unknown outcome. That command may still
+     * arrive late and create the job again. */
     bool submit_unresolved;
     bool known; /* the client can predict the outcome, and `expected` holds the result */
     bool fails; /* the predicted outcome is an error */
@@ -67,10 +71,12 @@ struct job_client {
     enum job_request_kind next;
     struct tracked_job job[ROUND_JOBS_MAX];
     uint32_t jobs, at;
-    /* the other client's job that this client is submitting again */
+    /* A job that the other simulated client has already submitted, and that this client is
+     * submitting again to test deduplication. */
     struct tracked_job *duplicate;
     bool progress_required; /* the client must still complete one job */
-    /* The snapshot that the client created for this round. */
+    /* The id of the database snapshot that the client created as input for its current MapReduce
+     * jobs, and the client's scan cursor in that snapshot. */
     char id[20], cursor[24];
     reply_split split[REPLY_SPLITS_MAX];
     bool drops_early, dropped, read;
@@ -93,9 +99,11 @@ struct job_workload {
     uint32_t serial; /* number in the name of the last job */
     struct job_output_keys *output;
     uint32_t outputs, outputs_capacity;
-    /* State of the final cleanup. */
+    /* Whether the end-of-simulation cleanup, which cancels and deletes all MapReduce jobs, has
+     * started, and whether it has finished. */
     bool cleaning, cleaned;
-    /* Some SUBMIT had an unknown outcome. It may arrive after all jobs were forgotten. */
+    /* True if some JOB SUBMIT command had an unknown outcome. That command may still arrive, and
+     * create a job, after the workload has deleted all job records. */
     bool any_submit_unresolved;
     char name[40];
     int64_t wall_ms; /* wall clock of node `wall_node` */
@@ -107,23 +115,25 @@ static inline uint64_t job_workload_draw(struct job_workload *k, uint64_t min, u
 {
     return client_pool_draw(&k->pool, min, max);
 }
-/* Fails the run with SIM_ATOMICITY because of a problem with the job `name`. */
+/* Fails the simulation, as an atomicity violation, because the MapReduce job `name` behaved
+ * incorrectly. `problem` describes the error. */
 void job_workload_fail(struct job_workload *k, const char *name, const char *problem);
-/* Updates the expected output keys of a job with INTO from the job's current state. */
+/* For a MapReduce job that writes its result to database keys (INTO), updates from the job's
+ * current state whether those keys must or may exist at the end of the simulation. */
 void job_workload_record_output(struct job_workload *k, struct tracked_job *e);
 
 /* Checks a successful reply and chooses the client's next request (jobs_answers.c). */
 void job_client_on_reply(struct job_workload *k, struct job_client *w, struct sim_client *c,
                          struct bytes raw);
-/* The next three functions advance a client's round after, respectively, the scan of its snapshot
- * has ended (`read` is false if it failed), the snapshot was dropped, or a duplicate submission has
- * ended. */
+/* These three functions select a simulated client's next request after, respectively, its scan of a
+ * database snapshot has ended (`read` is false if the scan failed), it has dropped that snapshot,
+ * or its resubmission of the other client's job has ended. */
 void job_client_scan_ended(struct job_client *w, bool read);
 void job_client_snapshot_dropped(struct job_client *w);
 void job_client_duplicate_ended(struct job_client *w, enum request_outcome how);
 
-/* The next two functions build the requests of the final cleanup and handle their replies
- * (jobs_sweep.c). */
+/* These two functions build the requests, and handle the replies, that cancel and delete all
+ * MapReduce jobs at the end of the simulation and check for leaked data (jobs_sweep.c). */
 void job_cleanup_next_request(struct job_workload *k, struct sim_client *c);
 void job_cleanup_on_reply(struct job_workload *k, struct sim_client *c, struct bytes raw);
 

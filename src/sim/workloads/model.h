@@ -15,7 +15,8 @@
 
 struct model;
 
-/* Creates a model of a random type for `key`. The model borrows `key` and `random` until it is
+/* Creates a reference model that predicts the replies of commands on `key`, which is randomly a
+ * sorted set, a stream or a hash. The model borrows `key` and the generator `random` until it is
  * freed. */
 struct model *model_new(const char *key, struct prng *random);
 void model_free(struct model *t);
@@ -25,18 +26,21 @@ void model_free(struct model *t);
  * when a field must have expired. It must come from a monotonic clock that is at most a few seconds
  * ahead of every node's clock. If there is no such clock, always pass 0. */
 
-/* Generates a random write command. */
+/* Generates a random write command for the modelled collection, and the reply that the database
+ * should return. */
 void model_next_write(struct model *t, uint64_t now_ms, struct buf *text, struct buf *expected);
-/* Generates the read command number `which`, below MODEL_READ_KINDS. Number 0 reads the whole
+/* Generates a read command for the modelled collection, and the reply that the database should
+ * return. `which` selects the kind of read and must be below MODEL_READ_KINDS; 0 reads the whole
  * collection. */
 void model_next_read(struct model *t, uint32_t which, uint64_t now_ms, struct buf *text,
                      struct buf *expected);
 
-/* Returns true if every command has exactly one correct reply. This is false for the hash, because
- * its fields expire. */
+/* Returns true if the reference model can predict every reply exactly. This is false if it models a
+ * hash, because the hash's fields expire. */
 bool model_is_exact(const struct model *t);
-/* Returns true if `raw` differs from the expected reply to the last command only in fields that may
- * have expired. The model treats those fields as deleted from then on. */
+/* Returns true if the actual reply `raw` differs from the predicted reply to the last command only
+ * in hash fields that may have expired. The reference model treats those fields as deleted from
+ * then on. */
 bool model_accepts_reply(struct model *t, struct bytes expected, struct bytes raw);
 
 #endif

@@ -8,23 +8,25 @@
 
 #include "sim/members.h"
 
-/* Returns node_config.txn_queue_ms for this run. The value is often so small that bursts are
- * rejected. */
+/* Returns the time limit, in ms, for transactions that queue for contended keys in this simulation
+ * (node_config.txn_queue_ms). The limit is often so small that nodes reject bursts of requests. */
 uint32_t overload_queue_ms(const struct sim *s);
 
-/* Creates the workload. Returns NULL if this seed does not run it; the functions below accept
- * NULL. */
+/* Creates the simulated clients that overload two hot keys in bursts. Returns NULL if this run's
+ * seed does not select the workload; the other functions in this header accept NULL. */
 struct overload_workload *overload_new(struct sim *s);
 void overload_free(struct overload_workload *overload);
-/* Requires each pool of clients to complete one more request. */
+/* Starts the liveness check that follows the faults: each pool of five simulated clients must
+ * complete one more request. */
 void overload_require_progress(struct overload_workload *overload);
 void overload_stop_requests(struct overload_workload *overload);
-/* Returns the time that the requests completed since overload_require_progress needed on this run's
- * network and disks. The hot keys serve one writer at a time, so a pool may have to wait that long
- * for its turn. The time is bounded, because a served pool sends no new request. */
+/* Returns extra time, in ns, to allow for the liveness check: an estimate of how long the requests
+ * completed since the check began took on this run's network and disks. The hot keys serve one
+ * writer at a time, so the remaining clients may have waited that long. The time is bounded,
+ * because a client pool stops sending after one success. */
 uint64_t overload_service_ns(const struct overload_workload *overload);
-/* Returns true if every pool has completed its required request. Otherwise names one that has not
- * in `missing`. */
+/* Returns true if every pool of clients has completed one request since the faults ended (the
+ * liveness check). Otherwise names in `missing` a pool that has not. */
 bool overload_made_progress(const struct overload_workload *overload, char *missing, size_t size);
 
 #endif

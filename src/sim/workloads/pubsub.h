@@ -11,15 +11,16 @@
 
 #include "sim/members.h"
 
-/* Creates the workload. Returns NULL if this seed does not run it; the functions below accept
- * NULL. */
+/* Creates the simulated clients that test pub/sub and client-side caching. Returns NULL if this
+ * run's seed does not select the workload; the other functions in this header accept NULL. */
 struct pubsub_workload *pubsub_workload_new(struct sim *s);
 void pubsub_workload_free(struct pubsub_workload *l);
-/* Requires each subscriber to receive one more message. */
+/* Starts the liveness check that follows the faults: each simulated subscriber must receive one
+ * more message. */
 void pubsub_workload_require_progress(struct pubsub_workload *l);
 void pubsub_workload_stop_requests(struct pubsub_workload *l);
-/* Returns true if every subscriber has received its required message. Otherwise names one that has
- * not in `missing`. */
+/* Returns true if every subscriber has received a message since the faults ended (the liveness
+ * check). Otherwise names in `missing` a subscriber that has not. */
 bool pubsub_workload_made_progress(const struct pubsub_workload *l, char *missing, size_t size);
 
 #endif

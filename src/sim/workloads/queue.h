@@ -12,18 +12,23 @@
 struct sim;
 struct queues;
 
-/* Creates the workload. Call it after registers_new, which boots the clients' host. Returns NULL if
- * this seed does not run the workload; the functions below accept NULL. */
+/* Creates the simulated clients that push list items and pop them with blocking commands. Call it
+ * after registers_new, which boots the clients' host. Returns NULL if this run's seed does not
+ * select the workload; the other functions in this header accept NULL. */
 struct queues *queues_new(struct sim *s);
 void queues_free(struct queues *q); /* Frees the workload. Call it after registers_free. */
-/* Requires each consumer to receive one more item. */
+/* Starts the liveness check that follows the faults: each simulated consumer must pop one more list
+ * item. */
 void queues_require_progress(struct queues *q);
-/* Stops the producer. The consumers then drain the queues. */
+/* Stops the simulated client that pushes items. The consumers then pop the remaining items until
+ * the lists are empty. */
 void queues_stop_requests(struct queues *q);
-/* Returns true if every consumer has received its required item and, once the producer has stopped,
- * the queues are empty. Otherwise describes the problem in `missing`. */
+/* Returns true if every consumer has popped an item since the faults ended (the liveness check)
+ * and, once the producer has stopped, the lists are empty. Otherwise describes the problem in
+ * `missing`. */
 bool queues_made_progress(const struct queues *q, char *missing, size_t size);
-/* Fails the run if more items were lost than there were pops with an unknown outcome. */
+/* Fails the simulation if more pushed list items went missing than can be explained by pop commands
+ * whose reply never arrived. */
 void queues_check_losses(struct queues *q);
 
 #endif

@@ -13,16 +13,18 @@
 struct sim;
 struct readers;
 
-/* Creates the workload. Call it after registers_new. Returns NULL if this seed does not run the
- * workload; the functions below accept NULL. */
+/* Creates the simulated clients that test read-only transactions against concurrent writers. Call
+ * it after registers_new, which boots the clients' host. Returns NULL if this run's seed does not
+ * select the workload; the other functions in this header accept NULL. */
 struct readers *readers_new(struct sim *s);
 void readers_free(struct readers *r); /* Frees the workload. Call it after registers_free. */
-/* Requires each writer to succeed while an idle reader has a transaction open. */
+/* Starts the liveness check that follows the faults: each writing client must complete a write
+ * while an idle reader has a read-only transaction open. */
 void readers_require_progress(struct readers *r);
 /* Stops new requests and lets the idle readers finish their transactions. */
 void readers_stop_requests(struct readers *r);
-/* Returns true if both writers have completed their required writes. Otherwise names one that has
- * not in `missing`. */
+/* Returns true if both writing clients have completed the writes that must succeed after the faults
+ * end (the liveness check). Otherwise names in `missing` a writer that has not. */
 bool readers_made_progress(const struct readers *r, char *missing, size_t size);
 
 #endif

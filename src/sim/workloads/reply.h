@@ -1,4 +1,4 @@
-/* Helpers for the simulated clients, on top of the reply parser. */
+/* Helpers with which the simulated Redis clients examine parsed RESP replies. */
 #ifndef SYNOD_SIM_WORKLOADS_REPLY_H
 #define SYNOD_SIM_WORKLOADS_REPLY_H
 
@@ -9,15 +9,17 @@ static inline bool reply_is_text(struct parsed_reply v)
 {
     return v.type == REPLY_TYPE_STRING || v.type == REPLY_TYPE_SIMPLE;
 }
-/* Splits a complete reply into its items, which are borrowed from the input. Returns false unless
- * it is an aggregate of exactly `count` items. */
+/* Splits a complete RESP reply into its items, which are borrowed from the input. Returns false
+ * unless the reply is an array or other aggregate of exactly `count` items. */
 bool reply_items(struct bytes raw, struct bytes *item, uint32_t count);
 
-/* Maximum number of splits (slot ranges of a snapshot) that reply_splits accepts. */
+/* Maximum number of slot ranges that the simulated clients accept in a reply to SNAPSHOT SPLITS,
+ * which divides a database snapshot into ranges for scanning. */
 #define REPLY_SPLITS_MAX 64
 typedef char reply_split[16];
-/* Extracts the split names from a SNAPSHOT SPLITS reply, [[split, [address, ...]], ...]. Returns
- * their number, or 0 if the reply is malformed. */
+/* Extracts the names of a database snapshot's splits (slot ranges that are scanned separately) from
+ * a SNAPSHOT SPLITS reply, [[split, [address, ...]], ...]. Returns their number, or 0 if the reply
+ * is malformed. */
 uint32_t reply_splits(struct bytes raw, reply_split name[REPLY_SPLITS_MAX]);
 
 #endif

@@ -11,10 +11,12 @@
 struct visibility_workload;
 struct sim;
 
-/* Creates the workload. Call it after registers_new, which boots the clients' host. Returns NULL if
- * this seed does not run the workload; the functions below accept NULL. */
+/* Creates the simulated clients that check that every command sees acknowledged writes. Call it
+ * after registers_new, which boots the clients' host. Returns NULL if this run's seed does not
+ * select the workload; the other functions in this header accept NULL. */
 struct visibility_workload *visibility_new(struct sim *s);
-/* Frees the workload. Call it after registers_free. */
+/* Frees the write-visibility workload and its simulated clients. Call it after the main client
+ * workload was freed with registers_free. */
 void visibility_free(struct visibility_workload *o);
 /* Stops the clients from starting new requests. */
 void visibility_stop_requests(struct visibility_workload *o);

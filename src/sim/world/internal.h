@@ -34,11 +34,13 @@ struct host {
 
     uint64_t paused_until; /* in the world's time, not the host's clock */
     uint64_t busy_until;
-    /* ns by which stalls have moved the current iteration ahead of the world's time */
+    /* The time, in ns, that simulated CPU stalls have added during the host's current event loop
+     * iteration. The host is ahead of the simulation's global time by this much. */
     uint64_t skew;
     struct event *next_iteration;
 
-    /* the host's clock showed clock_base at the world's time clock_since */
+    /* The reference point of the host's drifting monotonic clock: the clock showed `clock_base` at
+     * the global simulated time `clock_since`. */
     uint64_t clock_base, clock_since;
     uint64_t clock_last; /* the last clock reading, which keeps the clock monotonic */
     int32_t clock_ppm;
@@ -57,10 +59,12 @@ struct host {
     struct list queued;   /* struct job: disk operations issued in the current iteration */
     struct list inflight; /* struct job: disk operations in progress */
     struct list finished; /* struct job: completed operations whose callbacks have not run yet */
-    /* logical clock that advances with every disk request and write acknowledgement */
+    /* A counter that orders the host's disk events. It advances with every disk request and every
+     * write acknowledgement. */
     uint64_t disk_order;
     bool write_failed;
-    /* disk_order at which the most recently issued acknowledged write was issued */
+    /* The latest point, on the counter `disk_order`, at which a write that has since completed was
+     * issued. The simulator corrupts only disk blocks that were acknowledged before this point. */
     uint64_t covered_to;
 
     struct world_disk disk;
@@ -84,8 +88,8 @@ struct world {
     struct world_link link[WORLD_HOSTS_MAX][WORLD_HOSTS_MAX];
 };
 
-/* Schedules run(ctx) after `delay` ns. The world owns the returned event and frees it when it is
- * due. */
+/* Schedules the callback run(ctx) after `delay` ns of simulated time. The simulator owns the
+ * returned event and frees it when it is due. */
 struct event *world_event(struct world *w, uint64_t delay, void (*run)(void *ctx), void *ctx);
 static inline void event_cancel(struct event **e)
 {
@@ -109,7 +113,7 @@ static inline uint64_t world_draw(struct world *w, uint64_t min, uint64_t spread
     return min + prng_below(&w->random, spread);
 }
 
-/* ---- net.c ---- */
+/* ---- The simulated network (net.c) ---- */
 struct conn;
 extern const struct io_ops world_ops;
 int net_listen(struct io *io, const char *address, const struct io_handler *h, void *ctx,
@@ -124,13 +128,14 @@ void net_dirty(struct io *io, struct io_conn *c);
 void net_handle(struct host *h, struct conn *c); /* runs the handlers of one ready connection */
 struct conn *net_ready(struct host *h); /* dequeues the first ready connection, or returns NULL */
 void net_flush(struct host *h);         /* sends buffered output at the end of an iteration */
-/* frees closed connections unless the program's code is on the stack */
+/* Frees the host's closed connections, unless code of the simulated program is on the call stack
+ * and could still use them. */
 void net_free_closed(struct host *h);
 void net_reap(struct host *h, enum world_death how);
 void net_unblocked(struct world *w, uint32_t from, uint32_t to);
 void net_free(struct world *w);
 
-/* ---- disk.c ---- */
+/* ---- The simulated disk (disk.c) ---- */
 struct job;
 int disk_open(struct io *io, const char *name, uint64_t create_size, struct io_file **out);
 void disk_close(struct io *io, struct io_file *f);
@@ -147,7 +152,7 @@ int disk_list(struct io *io, const char *prefix, void (*each)(void *ctx, const c
 int64_t disk_free_bytes(struct io *io);
 void disk_work(struct io *io, struct io_work *w);
 void disk_start(struct host *h); /* starts the queued operations at the end of an iteration */
-/* runs one completion callback; returns false if there is none */
+/* Runs the callback of one completed disk operation on the host. Returns false if there is none. */
 bool disk_handle(struct host *h);
 void disk_crash(struct host *h); /* tears the writes that are in flight */
 void disk_reap(struct host *h);

@@ -32,13 +32,15 @@ struct world;
 struct world_options {
     uint64_t seed;
     uint32_t hosts;
-    /* Links between hosts with an index below this number carry frames, which can be dropped,
-     * duplicated or delayed individually. */
+    /* Hosts with an index below this number exchange frames (whole messages between nodes), which
+     * the simulated network can drop, duplicate or delay individually. */
     uint32_t framed_hosts;
-    /* Returns the size of the first frame in `in`, 0 if it is incomplete, or SIZE_MAX if the bytes
-     * are not a frame. */
+    /* Callback that finds message boundaries in network data. Returns the size of the first frame
+     * (message between nodes) in `in`, 0 if it is incomplete, or SIZE_MAX if the bytes are not a
+     * frame. */
     size_t (*frame)(struct bytes in);
-    /* Returns true if the frame may be dropped, duplicated, delayed or reordered. */
+    /* Callback that returns true if the simulated network may drop, duplicate, delay or reorder
+     * this frame (message between nodes). */
     bool (*may_disturb)(struct bytes frame);
     void (*died)(void *ctx,
                  /* Called after a program has called world_die on itself. The callback must free
@@ -53,39 +55,43 @@ struct world_options {
 
 /* The properties and faults of the network path from one host to another, in one direction. */
 struct world_link {
-    /* Set only through world_block. Data waits while the link is blocked, and its connections
-     * eventually time out. */
+    /* True if a simulated partition blocks this network link; set it only through world_block. Data
+     * waits while the link is blocked, and its connections eventually time out. */
     bool blocked;
     uint64_t latency_ns, jitter_ns;
     uint64_t ns_per_kib;
     uint32_t split_ppm;  /* probability that a write arrives in pieces */
     uint32_t reset_ppm;  /* probability that a write resets the connection */
     uint32_t refuse_ppm; /* probability that a connection attempt is refused */
-    /* probabilities that a frame is dropped, duplicated or delayed */
+    /* Probabilities, in parts per million, that this link drops, duplicates or delays a message
+     * between nodes. */
     uint32_t drop_ppm, duplicate_ppm, delay_ppm;
     uint64_t delay_ns; /* maximum extra delay of a delayed frame */
 };
 
 struct world_disk {
-    /* base latency of a write, and its maximum random addition */
+    /* The base latency of a simulated disk write and the maximum random delay that is added to it,
+     * both in ns. */
     uint64_t write_ns, write_jitter_ns;
     bool stalled;       /* writes do not complete until world_disk_resume is called */
     uint32_t error_ppm; /* probability that a write is torn and fails with -EIO */
-    /* Probability that the program crashes in the middle of a blocking write, as used at startup
-     * and on pool threads. */
+    /* Probability, in parts per million, that the simulated program crashes in the middle of a
+     * blocking disk write. Nodes use such writes at startup and on worker threads. */
     uint32_t crash_in_write_ppm;
     uint64_t capacity, taken; /* in bytes; `taken` is space used by other programs */
 };
 
 struct world_cpu {
-    /* Probability that a clock reading or the start of a handler is delayed by up to stall_ns. The
-     * delays of clock readings in one iteration add up to at most three times stall_ns. */
+    /* Probability, in parts per million, of a simulated CPU stall of up to `stall_ns` when the
+     * program reads the clock or starts an I/O handler. The stalls at clock readings in one event
+     * loop iteration add up to at most three times `stall_ns`. */
     uint32_t stall_ppm;
     uint64_t stall_ns;
     uint64_t iteration_ns; /* maximum CPU time of one event loop iteration */
 };
 
-/* Counters of the events in the world, for the coverage report. */
+/* Counters of simulated network, disk and CPU events, for the report that shows which situations
+ * the simulation has covered. */
 struct world_counts {
     uint64_t events, iterations, bytes, connects, refused, resets, timeouts, half_open, held;
     uint64_t frames, frames_lost, frames_duplicated, frames_delayed;
@@ -93,7 +99,8 @@ struct world_counts {
 };
 
 struct world *world_new(const struct world_options *options);
-/* Frees the world. Every program must have been ended and reaped. */
+/* Frees the simulated world with its hosts, disks and network. Every simulated program must already
+ * have been ended (world_die) and cleaned up (world_reap). */
 void world_free(struct world *w);
 
 /* Returns the virtual time since the world was created, in ns, without any host's clock drift. */
@@ -101,30 +108,34 @@ uint64_t world_now(const struct world *w);
 /* Returns a hash of all events so far. Two runs with equal hashes behaved identically. */
 uint64_t world_hash(const struct world *w);
 const struct world_counts *world_counts(const struct world *w);
-/* Mixes an event, given as a tag and two values, into the hash that world_hash returns. */
+/* Mixes an event, given as a tag and two values, into the simulation's running hash, which is used
+ * to verify that two runs of one seed behave identically. */
 void world_hash_event(struct world *w, uint64_t kind, uint64_t a, uint64_t b);
-/* Writes a printf-style line to a host's trace and passes it to the `line` callback. */
+/* Writes a printf-style line to a simulated host's debug trace, and also passes it to the output
+ * callback world_options.line. */
 void world_log(struct world *w, uint32_t host, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
 /* Schedules fn(ctx) to run after `delay` ns of virtual time. */
 void world_after(struct world *w, uint64_t delay, void (*fn)(void *ctx), void *ctx);
-/* Runs the next event. Returns false if the queue is empty. */
+/* Runs the next scheduled event of the simulation. Returns false if no event is scheduled. */
 bool world_step(struct world *w);
 /* Runs events until the virtual time `until`, or until *stop becomes true. `stop` may be NULL. */
 void world_run(struct world *w, uint64_t until, const bool *stop);
 
 struct io *world_io(struct world *w, uint32_t host);
-/* Returns the trace buffer for the host's program. */
+/* Returns the buffer that holds the debug trace of the program on a simulated host. */
 struct trace *world_trace(struct world *w, uint32_t host);
-/* Returns true if a program was booted on the host and has not been reaped. */
+/* Returns true if a program was started on the simulated host and has not yet been cleaned up after
+ * its exit (world_reap). */
 bool world_is_running(const struct world *w, uint32_t host);
 bool world_dead(const struct world *w,
                 uint32_t host); /* Returns true between world_die and world_reap. */
 
 enum world_death {
     WORLD_EXIT, /* the process exits, and the kernel closes or resets its connections */
-    /* Power loss: peers are not notified, and the monotonic clock restarts at a new value. */
+    /* The simulated host loses power: its network peers are not notified, and its monotonic clock
+     * restarts at a new value. */
     WORLD_POWER,
 };
 void world_boot(struct world *w, uint32_t host);
@@ -141,7 +152,8 @@ void world_reset_one(struct world *w); /* resets one random open connection */
 struct world_disk *world_disk(struct world *w, uint32_t host);
 /* Ends a disk stall, so that the waiting writes complete. */
 void world_disk_resume(struct world *w, uint32_t host);
-/* Returns true if the host's program has received a write error and has not been reaped since. */
+/* Returns true if a simulated disk write has failed for the host's current program. Cleaning up the
+ * program after its exit (world_reap) resets this. */
 bool world_write_failed(struct world *w, uint32_t host);
 struct world_cpu *world_cpu(struct world *w, uint32_t host);
 /* Suspends the host's program for `duration` ns. Its sockets and disk keep working. */
@@ -158,9 +170,10 @@ void world_wall_jump(struct world *w, uint32_t host, int64_t ms);
 void world_set_rate(struct world *w, uint32_t host, int32_t ppm);
 
 enum world_damage { WORLD_FLIP, WORLD_ZERO, WORLD_MISDIRECT, WORLD_DAMAGES };
-/* Corrupts one disk block of a stopped host and writes a description of the damage. The block was
- * acknowledged before a later completed write was issued, so the synced position that the WAL
- * records covers it. Returns false if there is no such block. */
+/* Corrupts one disk block of a stopped host and writes a description of the damage. It selects a
+ * block that was acknowledged before a later completed write was issued, so that WAL recovery
+ * cannot mistake the damage for an unfinished last write. Returns false if there is no such
+ * block. */
 bool world_damage(struct world *w, uint32_t host, enum world_damage kind, char *description,
                   size_t description_size);
 
