@@ -61,8 +61,7 @@ bool demo_dask(struct demo *d)
              log);
     if (d->verbose)
         demo_print(
-            d,
-            "Dask computes these tables. Of alternative dependencies, it counts only the first.");
+            d, "Dask computes these tables. It counts only the first of alternative dependencies.");
     int status = run_and_show(d, command);
     if (status != 0) {
         cli_fail("%s failed with exit status %d; its error output is in %s", path, status, log);

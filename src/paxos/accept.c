@@ -59,8 +59,8 @@ static void stream_all(struct step_ctx *t)
     }
 }
 
-/* Re-proposes one position at the new leader's ballot. Of the entries that this replica and its
- * quorum accepted there, takes the one with the highest ballot (P4). If none accepted an entry,
+/* Re-proposes one position at the new leader's ballot. The leader takes the entry with the
+ * highest ballot that it or its quorum accepted there (P4). If none accepted an entry,
  * none can have been chosen, and a no-op fills the gap. */
 static void adopt(struct step_ctx *t, uint64_t position)
 {

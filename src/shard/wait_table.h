@@ -38,8 +38,8 @@ void waits_drop(struct wait_table *w, struct waiter *x);
 /* The callback for each blocked client that a write wakes. It may unregister that client or leave
  * it queued, but must not change the table of blocked clients otherwise. */
 typedef void waits_wake(void *ctx, void *owner);
-/* Wakes blocked clients after a write to the key. Of each class of clients that compete for the
- * same data, only the oldest is woken. Clients that consume nothing (class 0) are all woken. */
+/* Wakes blocked clients after a write to the key. Only the oldest is woken in each class of
+ * clients that compete for the same data. Clients that consume nothing (class 0) are all woken. */
 void waits_written(struct wait_table *w, struct bytes key, waits_wake *wake, void *ctx);
 /* Wakes every blocked client in the table, regardless of its keys. */
 void waits_written_all(struct wait_table *w, waits_wake *wake, void *ctx);

@@ -28,7 +28,7 @@ struct memtable {
     /* The pending versions in write order, at indexes [pending_first, pending_end). */
     struct btree_record **pending;
     size_t pending_first, pending_end, pending_capacity;
-    /* Sorted by position. Of the applied wipes, only the newest is kept. */
+    /* Sorted by position. Only the newest applied wipe is kept. */
     struct marks wipes, trash;
     struct buf hi;  /* If not empty, wipes affect only keys below it (memtable_narrow). */
     uint64_t *pins; /* The pinned positions, unsorted. */

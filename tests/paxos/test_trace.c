@@ -191,7 +191,7 @@ TEST(a_gap_below_an_adopted_entry_is_filled_with_a_noop)
     node_end(&n);
 }
 
-/* Of two competing candidates, the rejected one retries above the ballot in the rejection. */
+/* A candidate that loses to another one retries above the ballot in the rejection. */
 TEST(a_rejected_candidate_retries_above_the_reported_ballot)
 {
     NODE(n, .id = 2, .replicas = 3);

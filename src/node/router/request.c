@@ -578,8 +578,8 @@ static enum attempt wait_for_slice(struct request *r, struct group *g)
     return waits_for(r, g, WAIT_LEADER);
 }
 
-/* Returns true for client work, which the memory budget applies to. Of the internal commands, that
- * includes those that carry a client's commands, and a LOCK that returns rows. An empty LOCK is
+/* Returns true for client work, which the memory budget applies to. That work includes internal
+ * commands that carry a client's commands, and a LOCK that returns rows. An empty LOCK is
  * only a keepalive. */
 static bool is_for_client(const struct request *r)
 {
