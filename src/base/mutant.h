@@ -669,6 +669,22 @@ enum mutant {
     MUTANT_SHADOW_ALWAYS_FLUSHED = 256,
     /* Planted test bug: compaction runs in vain on garbage that a snapshot still needs. */
     MUTANT_RECLAIM_IGNORES_SNAPSHOTS = 257,
+    /* Planted test bug: one load measurement above a threshold changes the number of groups,
+     * although the load must last. */
+    MUTANT_LAYOUT_ACTS_AT_ONCE = 300,
+    /* Planted test bug: a split may follow a merge at once, or a merge a split. */
+    MUTANT_LAYOUT_NO_COOLDOWN = 301,
+    /* Planted test bug: a group is split although one hash slot causes its load or its size. */
+    MUTANT_LAYOUT_SPLITS_ONE_SLOT = 302,
+    /* Planted test bug: replicas move to a new node before the groups have been split. */
+    MUTANT_LAYOUT_MOVES_FIRST = 303,
+    /* Planted test bug: a new leader of group 0 abandons an unfinished series of splits or
+     * merges. */
+    MUTANT_LAYOUT_FORGETS_GOAL = 304,
+    /* Planted test bug: groups are still merged after a new node has made a split necessary. */
+    MUTANT_LAYOUT_MERGE_IGNORES_JOIN = 305,
+    /* Planted test bug: the cluster changes a number of groups that the operator has fixed. */
+    MUTANT_LAYOUT_IGNORES_PIN = 306,
 };
 
 #ifdef SYNOD_MUTANTS
