@@ -467,6 +467,12 @@ enum mutant {
     /* Planted test bug: a database snapshot omits, instead of aborting, a transaction that has
      * passed its final lock check but is not yet prepared (rule G8). */
     MUTANT_DB_SNAPSHOT_IGNORES_VALIDATED = 211,
+    /* Planted test bug: a group that a transaction only read confirms the final lock check although
+     * it has no locks of the transaction, as if an earlier copy of the check had released them. */
+    MUTANT_TXN_RELEASE_UNCHECKED = 325,
+    /* Planted test bug: a transaction releases its locks in the groups that it only read before the
+     * groups that it writes have confirmed that they block readers (rule G8). */
+    MUTANT_TXN_RELEASE_IN_PARALLEL = 326,
     /* Planted test bug: a command creates a key while a transaction that scanned all keys is
      * open. */
     MUTANT_SCAN_PHANTOM_BY_COMMAND = 212,
