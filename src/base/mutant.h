@@ -675,6 +675,15 @@ enum mutant {
     MUTANT_SHADOW_ALWAYS_FLUSHED = 256,
     /* Planted test bug: compaction runs in vain on garbage that a snapshot still needs. */
     MUTANT_RECLAIM_IGNORES_SNAPSHOTS = 257,
+
+    /* Deliberate bugs in reducing and pacing disk writes. */
+
+    /* Planted test bug: when repeated writes of a row are removed from a log entry, a write is
+     * combined with one on the other side of a wipe (FLUSHALL) or a prefix deletion. */
+    MUTANT_COMPACTION_ACROSS_WIPE = 350,
+    /* Planted test bug: writers are not slowed down before unflushed memtables use up the node's
+     * memory budget, so their commands are rejected. */
+    MUTANT_STALL_IGNORES_BUDGET = 351,
     /* Planted test bug: one load measurement above a threshold changes the number of groups,
      * although the load must last. */
     MUTANT_LAYOUT_ACTS_AT_ONCE = 300,
