@@ -4,8 +4,10 @@ is killed and a group moves.
 
 Usage: apps.py SYNOD [--node-modules DIR] [--long]
 
-The default is BullMQ, Sidekiq and Celery. --long runs all libraries, as `make apps` does.
+The default is BullMQ, Sidekiq and Celery. --long runs all libraries, as `make apps` does. It also
+makes library calls that touch thousands of keys in one script or transaction, with 1 and 16 groups.
 """
+import importlib.util
 import os
 import re
 import signal
@@ -15,10 +17,20 @@ import tempfile
 import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import expect, main, scenario, until
-from programs import APPLICATIONS, application
+from harness import Skip, expect, main, run, scenario, until
+from programs import APPLICATIONS, APPS, application, npm_folder
 
 JOBS, PAUSE_MS, TRIES = 200, 25, 4
+REQUEUED = 16000
+# Returns a dead worker's messages to their queue with two calls per message, as brokers do. No key
+# is declared, and the keys are in different groups if there are 16.
+REQUEUE = """
+local taken = redis.call('SMEMBERS', 'broker:taken')
+for i = 1, #taken do
+    if redis.call('HEXISTS', 'broker:bodies', taken[i]) == 1 then redis.call('RPUSH', 'broker:queue', taken[i]) end
+end
+return redis.call('DEL', 'broker:taken')
+"""
 
 
 def kill_leader_and_move_group(c, key):
@@ -84,7 +96,59 @@ def does_each_job_once(name):
     return test
 
 
+def bullmq(env, groups, call, count, prefix):
+    program = os.path.join(npm_folder(env, APPS), "large.js")
+    port = env.cluster(groups=groups).up().nodes[0].port
+    print("#", run(["node", program, call, str(port), str(count), prefix], timeout=600, check=True).stdout.strip())
+
+
+def bullmq_runs_a_flow_of_1000_children(env, groups):
+    bullmq(env, groups, "flow", 1000, "bull")
+
+
+def bullmq_runs_a_flow_of_1000_children_that_no_rule_colocates(env, groups):
+    bullmq(env, groups, "flow", 1000, "spread")
+
+
+def bullmq_drains_100000_jobs(env, groups):
+    bullmq(env, groups, "drain", 100000, "bull")
+
+
+def dramatiq_requeues_16000_messages(env, groups):
+    if not importlib.util.find_spec("dramatiq"):
+        raise Skip(f"Dramatiq is not installed for {sys.executable}, and Debian 12 and 13 have no package of it")
+    port = env.cluster(groups=groups).up().nodes[0].port
+    print("#", run([sys.executable, "-B", os.path.join(APPS, "requeue.py"), str(port), str(REQUEUED)], timeout=600, check=True).stdout.strip())
+
+
+def one_script_requeues_16000_messages(env, groups):
+    """Covers the access pattern of Dramatiq's recovery on machines that lack the library."""
+    ids = [b"%036d" % n for n in range(REQUEUED)]
+    with env.cluster(groups=groups).up().nodes[0].conn(60) as c:
+        for at in range(0, REQUEUED, 1000):
+            part = ids[at:at + 1000]
+            expect(c.do("SADD", "broker:taken", *part) == len(part))
+            expect(c.do("HSET", "broker:bodies", *(x for i in part for x in (i, b"m" * 200))) == len(part))
+        reply = c.do("EVAL", REQUEUE, 0)
+        expect(reply == 1, reply)
+        expect(sorted(c.do("LRANGE", "broker:queue", 0, -1)) == ids, "the queue does not hold each message once")
+
+
+LARGE_CALLS = (bullmq_runs_a_flow_of_1000_children, bullmq_runs_a_flow_of_1000_children_that_no_rule_colocates, bullmq_drains_100000_jobs,
+               dramatiq_requeues_16000_messages, one_script_requeues_16000_messages)
+
+
+def with_groups(check, groups):
+    def test(env):
+        check(env, groups)
+    test.__name__ = f"{check.__name__}_with_{'one_group' if groups == 1 else f'{groups}_groups'}"
+    return test
+
+
 if __name__ == "__main__":
     for each in APPLICATIONS if "--long" in sys.argv else ("bullmq", "sidekiq", "celery"):
         scenario(limit=400, backends=("epoll",))(does_each_job_once(each))
+    for each in LARGE_CALLS if "--long" in sys.argv else ():
+        for count in (1, 16):
+            scenario(limit=200, backends=("epoll",))(with_groups(each, count))
     sys.exit(main())
