@@ -170,6 +170,12 @@ enum mutant {
     /* Planted test bug: an older record of the cluster map (the metadata on nodes and groups)
      * overwrites a newer one. */
     MUTANT_MAP_ACCEPTS_OLDER_ROW = 74,
+    /* Planted test bug: a node that joins a cluster does not adopt its colocation rules, and no
+     * peer checks them, so that it computes other hash slots for some keys. */
+    MUTANT_COLOCATION_JOIN_IGNORES = 345,
+    /* Planted test bug: nodes that bootstrap a cluster with different colocation rules accept each
+     * other's connections. */
+    MUTANT_COLOCATION_UNCHECKED = 346,
     /* Planted test bug: a replica sends peers, as committed, stale log entries that precede a
      * snapshot that it installed. */
     MUTANT_SERVE_LOG_BELOW_SNAPSHOT = 75,
