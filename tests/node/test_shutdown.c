@@ -93,6 +93,27 @@ TEST(a_stopping_node_replies_to_forwarded_commands_that_wait_for_its_election)
     cluster_deinit(&c);
 }
 
+/* A node that is descheduled during the hand-over still takes the stopping node for the leader when
+ * it resumes, and forwards its clients' writes there. */
+TEST(a_stopping_node_waits_for_a_descheduled_peer_that_may_forward_a_write)
+{
+    for (uint32_t offset = 1; offset <= 2; offset++) {
+        for (uint64_t pause_ms = 100; pause_ms <= 400; pause_ms += 100) {
+            struct cluster c;
+            cluster_init(&c, 3, 1, 3);
+            cluster_run(&c, 4000); /* leaderships have stopped moving */
+            uint32_t leader = cluster_leader(&c, 0), paused = (leader + offset) % 3;
+            struct client *k = client_open(&c, paused);
+            client_check(k, "INCR a", ":1\r\n");
+            world_pause(c.w, paused, pause_ms * MILLISECOND);
+            client_sendf(k, "INCR a");
+            stop_node(&c, leader, NULL);
+            client_expect(k, ":2\r\n");
+            cluster_deinit(&c);
+        }
+    }
+}
+
 /* With slow disks, the queue has more work than the node can finish before it stops. */
 static void stop_with_long_queue(uint64_t write_ms)
 {

@@ -291,6 +291,7 @@ static void on_heartbeat(struct node *n, struct peer *p, struct bytes payload)
     if (!wire_get_heartbeat(payload, &hb, &synced) || !n->lifecycle.active) return;
     if (synced > p->wal_synced) p->wal_synced = synced;
     p->heartbeat_sent_at = hb.t_send;
+    if (p->report.stopping) node_send_state_now(n); /* the peer exits after the echo */
     struct lease_reply a = lease_on_heartbeat(&n->leases, p->id, &hb, io_now(n->io));
     struct buf *out = peer_out(n, p->id);
     if (out) wire_put_heartbeat_reply(out, &a);

@@ -10,7 +10,7 @@
 #define FINISH_TIMEOUT_NS (2000 * MS)
 /* a queued transaction needs the rest of FINISH_TIMEOUT_NS to finish */
 #define TXN_START_TIMEOUT_NS (1000 * MS)
-/* no forwarded command for this long: all peers know the new leaders */
+/* the node exits once no peer has forwarded a command for this long */
 #define QUIET_PERIOD_NS (50 * MS)
 
 static void maint_notifications(struct local_context *l)
@@ -105,6 +105,19 @@ static bool has_commands_awaiting_election(const struct node *n)
     return false;
 }
 
+/* Returns true if a connected peer has not yet echoed a heartbeat that was sent after the
+ * hand-over. Such a peer may be descheduled. When it resumes, it would forward writes to this node,
+ * and their outcome would be unknown to it if this node had exited. */
+static bool has_lagging_peer(const struct node *n)
+{
+    for (uint16_t id = 1; id <= n->node_id_max; id++) {
+        const struct peer *p = n->peers[id];
+        if (p && p->in && p->out_ready && p->state_valid_at < n->frontend.shutdown.since)
+            return true;
+    }
+    return false;
+}
+
 /* Returns true if the client only waits for something that will not be executed any more. */
 static bool waits_for_nothing(const struct client *c)
 {
@@ -152,7 +165,7 @@ bool node_stop(struct node *n)
     close_clients(n);
     if (n->clients.count || !list_empty(&n->router.evaluated) ||
         !list_empty(&n->coordinator.txns) || v->peer_commands != n->stats.forwarded_in ||
-        has_commands_awaiting_election(n))
+        has_commands_awaiting_election(n) || has_lagging_peer(n))
         v->busy_at = n->now;
     v->peer_commands = n->stats.forwarded_in;
     bool done = n->now > v->busy_at + QUIET_PERIOD_NS || n->now > v->since + FINISH_TIMEOUT_NS;
