@@ -138,6 +138,10 @@ static int number_set(const char *command, const char *label, const struct optio
 {
     char error[QUANTITY_ERROR_SIZE], min[QUANTITY_TEXT_SIZE], max[QUANTITY_TEXT_SIZE];
     uint64_t number;
+    if (o->zero_word && strcmp(value, o->zero_word) == 0) {
+        *(uint64_t *)o->target = 0;
+        return EXIT_DONE;
+    }
     if (!quantity_parse(value, o->unit, &number, error))
         return cli_usage(command, "%s cannot be '%s': %s", label, value, error);
     if (number < o->min || number > o->max)

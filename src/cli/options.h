@@ -54,6 +54,7 @@ struct option {
     const char *help;  /* Full sentences, ending with the default. --help wraps them. */
     bool *given;       /* If not NULL, set to true when the option is present. */
     enum quantity_unit unit; /* For OPTION_NUMBER: the unit of the target and of its bounds. */
+    const char *zero_word;   /* For OPTION_NUMBER: a word such as "auto" that stores 0, or NULL. */
     const char *alias;       /* A former name that is still accepted, or NULL. */
 };
 

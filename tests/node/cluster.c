@@ -170,8 +170,7 @@ void cluster_join_witness(struct cluster *c, uint32_t node, uint32_t through)
     join(c, node, through, true);
 }
 
-static void bootstrap(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas,
-                      const struct node_config *knobs)
+void cluster_prepare(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas)
 {
     size_t at = 0;
     *c = (struct cluster){.nodes = nodes};
@@ -189,16 +188,25 @@ static void bootstrap(struct cluster *c, uint32_t nodes, uint32_t groups, uint32
         member_init(c, i);
         c->member[i].config.initial_cluster = nodes > 1 ? c->initial_cluster : NULL;
         c->member[i].config.groups = groups;
+        c->member[i].config.replicas = replicas;
+        c->member[i].config.wal_segment_bytes = 1u << 20;
+    }
+    world_boot(c->w, CLIENT_HOST);
+    world_io(c->w, CLIENT_HOST)->client = (struct io_client){client_iterate, c};
+}
+
+static void bootstrap(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas,
+                      const struct node_config *knobs)
+{
+    cluster_prepare(c, nodes, groups, replicas);
+    for (uint32_t i = 0; i < nodes; i++) {
         c->member[i].config.wal_segment_bytes = knobs->wal_segment_bytes;
         c->member[i].config.wal_quota_bytes = knobs->wal_quota_bytes;
         c->member[i].config.memtable_bytes = knobs->memtable_bytes;
         c->member[i].config.hold_cluster_version = knobs->hold_cluster_version;
         c->member[i].config.age = knobs->age;
-        c->member[i].config.replicas = replicas;
         cluster_start(c, i);
     }
-    world_boot(c->w, CLIENT_HOST);
-    world_io(c->w, CLIENT_HOST)->client = (struct io_client){client_iterate, c};
     cluster_settle(c);
 }
 

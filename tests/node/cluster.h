@@ -54,6 +54,9 @@ struct cluster {
  * `replicas` to get the default. WAL segments have only 1 MiB, because a node reads them completely
  * at each start. A log entry is therefore limited to 768 KiB. */
 void cluster_init(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);
+/* Like cluster_init, but starts no node. The test may change each member's `config`, and then calls
+ * cluster_start and cluster_settle. */
+void cluster_prepare(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);
 /* Like cluster_init, with the production WAL segment size of 64 MiB, so that the largest values
  * fit. */
 void cluster_init_large(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);

@@ -169,7 +169,7 @@ def a_graceful_stop_under_load_loses_nothing(env):
     def synod(*args):
         return run([env.synod, "cluster", *args, *where], check=True)
     env.cleanup(lambda: run([env.synod, "cluster", "down", *where], timeout=30))
-    synod("up", "--port", str(port), "--io", env.io)
+    synod("up", "--groups", "16", "--port", str(port), "--io", env.io)
     nodes = [ManagedNode(port + i, i + 1) for i in range(3)]
     with Load(nodes) as load:
         load.wait_progress(100)

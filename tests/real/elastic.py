@@ -68,7 +68,7 @@ def a_fourth_node_joins_under_load_and_takes_its_share(env):
 def one_node_alone_grows_to_three_and_its_groups_to_three_replicas(env):
     c = env.cluster(nodes=1, spares=2)
     first = c.nodes[0]
-    c.bootstrap_args = []
+    c.bootstrap_args = ["--groups", "16"]
     c.up()
     with Load([first], pause=0.001) as load:
         load.wait_progress(200)

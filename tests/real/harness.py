@@ -306,10 +306,12 @@ def free_ports(count):
 
 class Cluster:
     def __init__(self, env, nodes=3, groups=16, directory=None, addresses=None, spares=0, replicas=None, log_mib=16):
-        """`spares` is the number of addresses reserved for nodes that join later (see newcomer).
+        """`groups` is a number or "auto". The option --default-layout replaces it with "auto".
+        `spares` is the number of addresses reserved for nodes that join later (see newcomer).
         `log_mib` is the WAL segment size: a node writes and reads a whole segment at startup, and
         one command may write three quarters of a segment.
         """
+        groups = "auto" if env.options.default_layout else groups
         self.synod, self.io, self.groups, self.log_mib = env.synod, env.io, groups, log_mib
         self.dir = directory or os.path.join(env.dir, f"cluster{len(env.clusters)}")
         os.makedirs(self.dir, exist_ok=True)
@@ -324,7 +326,8 @@ class Cluster:
         self.spares = addresses
         for _ in range(len(addresses) - spares):
             self._add()
-        self.bootstrap_args = ["--found", ",".join(n.peer for n in self.nodes), "--groups", str(groups)]
+        self.bootstrap_args = ["--found", ",".join(n.peer for n in self.nodes)]
+        self.bootstrap_args += ["--groups", str(groups)] if groups != "auto" else []
         self.bootstrap_args += ["--replicas", str(replicas)] if replicas else []
         env.clusters.append(self)
 
@@ -735,6 +738,7 @@ def options_parse(description):
     parser.add_argument("--hiredis", help="the hiredis test program (tests/clients)")
     parser.add_argument("--node-modules", help="directory for the npm packages (default: a temporary directory)")
     parser.add_argument("--io", choices=[*BACKENDS, "both"], default="both")
+    parser.add_argument("--default-layout", action="store_true", help="start all clusters without --groups, so that small ones have one group")
     parser.add_argument("--at-once", action="store_true", help="run both backends in parallel")
     parser.add_argument("--long", action="store_true", help="run the longer variants, for make soak")
     parser.add_argument("--minutes", type=float, help="the duration of soak.py")

@@ -105,9 +105,9 @@ int cluster_open(struct cluster *c, const char *dir, bool *found)
     }
     fclose(in);
     if (status == EXIT_DONE &&
-        (c->initial_nodes == 0 || c->nodes > CLUSTER_NODES_MAX || c->port == 0 || c->groups == 0))
-        status = cli_fail(
-            "%s lacks a valid nodes, port or groups line; correct it, or use another --dir", path);
+        (c->initial_nodes == 0 || c->nodes > CLUSTER_NODES_MAX || c->port == 0))
+        status =
+            cli_fail("%s lacks a valid nodes or port line; correct it, or use another --dir", path);
     if (status == EXIT_DONE && found) *found = true;
     (void)cluster_use_credentials(c);
     return status;
@@ -133,8 +133,8 @@ int cluster_save(const struct cluster *c)
     snprintf(draft, sizeof draft, "%s.new", path);
     FILE *out = fopen(draft, "we");
     if (!out) return cli_fail("cannot write %s: %s", draft, strerror(errno));
-    fprintf(out, "# Written by `synod cluster`.\nnodes %u\nport %u\ngroups %u\n", c->initial_nodes,
-            c->port, c->groups);
+    fprintf(out, "# Written by `synod cluster`.\nnodes %u\nport %u\n", c->initial_nodes, c->port);
+    if (c->groups) fprintf(out, "groups %u\n", c->groups);
     if (c->nodes > c->initial_nodes) fprintf(out, "added %u\n", c->nodes - c->initial_nodes);
     for (unsigned n = 1; n <= c->nodes; n++)
         if (c->removed[n]) fprintf(out, "removed %u\n", n);
@@ -190,7 +190,7 @@ static void args_initial_cluster(const struct cluster *c, struct args *a)
     buf_u8(&peers, 0);
     args_add(a, "--initial-cluster"), args_add(a, (const char *)peers.data);
     snprintf(text, sizeof text, "%u", c->groups);
-    args_add(a, "--groups"), args_add(a, text);
+    if (c->groups) args_add(a, "--groups"), args_add(a, text);
     buf_deinit(&peers);
 }
 

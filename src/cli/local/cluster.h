@@ -33,7 +33,7 @@ struct cluster {
     bool removed[CLUSTER_NODES_MAX + 1];
     bool bootstrapped;
     unsigned port;
-    unsigned groups;
+    unsigned groups;     /* 0: the cluster chooses the number. */
     const char *program; /* The server's path (borrowed), or NULL for this program. */
     struct buf extra;    /* "name value" lines of options for every server, without a NUL. */
 };

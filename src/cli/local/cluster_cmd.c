@@ -61,11 +61,13 @@ static int shape_check(const struct cluster *c, const struct cluster_request *q)
     if (q->secure && !cluster_use_credentials(c))
         return cli_fail("%s holds a cluster that was created without --secure; use another --dir",
                         c->dir);
+    char groups[16] = "auto";
+    if (c->groups) snprintf(groups, sizeof groups, "%u", c->groups);
     if ((q->nodes_given && q->nodes != c->initial_nodes) || (q->port_given && q->port != c->port) ||
         (q->groups_given && q->groups != c->groups))
-        return cli_fail("%s holds a cluster that was created with %u nodes and %u groups at port "
+        return cli_fail("%s holds a cluster that was created with %u nodes and --groups %s at port "
                         "%u; omit --nodes, --groups and --port, or use another --dir",
-                        c->dir, c->initial_nodes, c->groups, c->port);
+                        c->dir, c->initial_nodes, groups, c->port);
     return EXIT_DONE;
 }
 
@@ -280,7 +282,7 @@ static int verb_check(const char *command, const char *verb)
 
 int cmd_cluster(int argc, char **argv)
 {
-    struct cluster_request q = {.dir = "./synod-data", .nodes = 3, .port = 7001, .groups = 16};
+    struct cluster_request q = {.dir = "./synod-data", .nodes = 3, .port = 7001};
     struct option table[5 + PASSED + 1] = {
         {"dir", OPTION_TEXT, &q.dir, .value = "DIR",
          .help = "The directory for the nodes' data, logs and pid files. Default: ./synod-data."},
@@ -289,8 +291,10 @@ int cmd_cluster(int argc, char **argv)
         {"port", OPTION_NUMBER, &q.port, 1, 55535, .value = "PORT",
          .help = "The client port of node 1. Node N uses PORT + N - 1. Default: 7001.",
          .given = &q.port_given},
-        {"groups", OPTION_NUMBER, &q.groups, 1, 16384, .value = "N",
-         .help = "The number of groups (shards). Default: 16.", .given = &q.groups_given},
+        {"groups", OPTION_NUMBER, &q.groups, 1, 16384, .value = "N", .zero_word = "auto",
+         .help = "The number of groups (shards). With auto, the cluster chooses and changes the "
+                 "number. Default: auto.",
+         .given = &q.groups_given},
         {"secure", OPTION_FLAG, &q.secure,
          .help =
              "Generate certificates and users, and enable TLS, authentication and the audit log."},

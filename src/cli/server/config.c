@@ -321,8 +321,9 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
         {"restored-from-backup", OPTION_FLAG, &o->restored_from_backup, .alias = "restored",
          .help = "Start after restoring every node from backup. Writes made after the backup are "
                  "lost."},
-        {"groups", OPTION_NUMBER, &groups, 1, 16384, .value = "N",
-         .help = "The number of groups (shards) of a new cluster. Default: 16."},
+        {"groups", OPTION_NUMBER, &groups, 1, 16384, .value = "N", .zero_word = "auto",
+         .help = "The number of groups (shards) of a new cluster. With auto, the cluster chooses "
+                 "and changes the number. Default: auto."},
         {"replicas", OPTION_NUMBER, &replicas, 1, SERVER_INITIAL_NODES_MAX, .value = "N",
          .help = "The number of replicas per group in a new cluster. Default: one on each initial "
                  "node, up to 5."},

@@ -49,6 +49,28 @@ static uint64_t cluster_id(const struct identity *id)
     return h;
 }
 
+/* Returns the number of groups of a new cluster without --groups. Cluster versions before 3 cannot
+ * change that number by themselves, so they start with enough groups to grow. */
+static uint32_t default_groups(const struct identity *id, uint8_t cluster_version)
+{
+    return cluster_version >= 3 && id->node_count <= id->replicas ? 1 : 16;
+}
+
+bool bootstrap_conflicts(const struct node *n, const struct wire_hello *h, char *text, size_t size)
+{
+    const struct identity *id = &n->identity;
+    uint32_t groups = h->groups;
+    /* An older node does not report its number, but must have been given the same options. */
+    if (h->cluster_version < 3 && !n->config.groups)
+        groups = default_groups(id, h->cluster_version);
+    if (id->bootstrapped || !groups || groups == id->groups) return false;
+    snprintf(text, size,
+             "connection rejected: node %u bootstraps with %u groups, but node %u with %u; empty "
+             "their data directories and start all initial nodes with the same --groups",
+             id->node, id->groups, h->node, groups);
+    return true;
+}
+
 static bool identity_create_bootstrap(struct node *n, char *error, size_t error_size)
 {
     struct identity *id = &n->identity;
@@ -72,8 +94,8 @@ static bool identity_create_bootstrap(struct node *n, char *error, size_t error_
                  c->peer);
         return false;
     }
-    id->groups = c->groups ? c->groups : 16;
     id->replicas = c->replicas ? c->replicas : (id->node_count < 5 ? id->node_count : 5);
+    id->groups = c->groups ? c->groups : default_groups(id, node_cluster_version_max(n));
     if (id->groups > NODE_GROUPS_MAX || id->replicas > id->node_count ||
         id->replicas > PAXOS_MEMBERS_MAX) {
         snprintf(error, error_size,

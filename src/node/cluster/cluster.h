@@ -100,6 +100,9 @@ void node_on_id_assigned(struct node *n);
  * identity if the data directory is empty, and then sets *fresh. Returns false with a message in
  * `error` on failure. */
 bool identity_open(struct node *n, bool *fresh, char *error, size_t error_size);
+/* Returns true, with the reason in `text`, if this node is still bootstrapping and the sender of
+ * the handshake message `h` would divide the hash slots into a different number of groups. */
+bool bootstrap_conflicts(const struct node *n, const struct wire_hello *h, char *text, size_t size);
 /* Builds the first version of the cluster map (the record of all nodes and replication groups) from
  * the node's identity file. Every node listed in --initial-cluster computes the same map. */
 void ring_bootstrap(struct node *n);

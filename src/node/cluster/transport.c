@@ -57,6 +57,7 @@ static void send_hello(struct node *n, struct io_conn *c, uint16_t to)
                                         .history = lives,
                                         .wal_end = n->wal_status.end_at_open,
                                         .cluster_version = node_cluster_version_max(n),
+                                        .groups = n->identity.groups,
                                         .incarnation = n->identity.incarnation,
                                         .receiver_disk = disk_of(n, to),
                                         .wall_ms = clock_local(&n->clock, boot_ms(n)),
@@ -225,6 +226,11 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
                   "connection rejected because that node does not support the current cluster "
                   "version; upgrade it and start it without --hold-cluster-version",
                   c->peer);
+        return NULL;
+    }
+    if (bootstrap_conflicts(n, h, text, sizeof text)) {
+        wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
+        peer_warn(p, text, c->peer);
         return NULL;
     }
     if (rollback_detect(n, p, h)) {

@@ -63,8 +63,11 @@ struct wire_hello {
     uint64_t wal_end;
     uint64_t incarnation;
     uint8_t cluster_version; /* the highest that the sender supports (ring/ring.h) */
-    uint64_t receiver_disk;  /* the receiver's disk id as the sender has recorded it; 0: not yet */
-    int64_t wall_ms;         /* the sender's uncorrected Unix time (node/core/clock.h) */
+    /* The number of groups with which the sender bootstraps the cluster; 0: unknown. Sent since
+     * cluster version 3. */
+    uint32_t groups;
+    uint64_t receiver_disk; /* the receiver's disk id as the sender has recorded it; 0: not yet */
+    int64_t wall_ms;        /* the sender's uncorrected Unix time (node/core/clock.h) */
     struct bytes peer, client, http, zone; /* the sender's addresses and zone */
 };
 
