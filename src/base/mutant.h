@@ -706,6 +706,24 @@ enum mutant {
     MUTANT_LAYOUT_MERGE_IGNORES_JOIN = 305,
     /* Planted test bug: the cluster changes a number of groups that the operator has fixed. */
     MUTANT_LAYOUT_IGNORES_PIN = 306,
+    /* Planted test bug: a read-only member of a batch gets its reply before the batch commits. */
+    MUTANT_BATCH_EARLY_REPLY = 310,
+    /* Planted test bug: a request joins a batch whose locks have already been validated. */
+    MUTANT_BATCH_LATE_JOIN = 311,
+    /* Planted test bug: the writes of a member that was refused stay in its batch. */
+    MUTANT_BATCH_NO_UNDO = 312,
+    /* Planted test bug: a batch does not validate the groups that only a failed member read. */
+    MUTANT_BATCH_DROPS_READS = 313,
+    /* Planted test bug: a member leaves a batch, and later members of its connection stay. */
+    MUTANT_BATCH_REORDERS = 314,
+    /* Planted test bug: an EXEC with watched keys joins a batch. */
+    MUTANT_BATCH_WATCH_JOINS = 315,
+    /* Planted test bug: the members of a batch run again after its outcome was unknown. */
+    MUTANT_BATCH_RERUNS = 316,
+    /* Planted test bug: a batch of unrelated reads keeps waiting for one member's locked key. */
+    MUTANT_BATCH_NEVER_DISSOLVES = 317,
+    /* Planted test bug: pipelined transactions run although their client reads no replies. */
+    MUTANT_BATCH_IGNORES_SLOW_READER = 318,
 };
 
 #ifdef SYNOD_MUTANTS
