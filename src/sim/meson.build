@@ -13,6 +13,6 @@ sim_model_dep = declare_dependency(link_with: sim_model_lib, dependencies: [redi
 
 # Simulated clusters with their workloads, fault injection and checks.
 sim_lib = static_library('synod_sim',
-  files('run.c', 'members.c', 'checkers/agreement.c', 'faults/nemesis.c', 'faults/scenarios.c', 'workloads/registers.c', 'workloads/client.c', 'workloads/bank.c', 'workloads/db_snapshot.c', 'workloads/append.c', 'workloads/idempotency.c', 'workloads/queue.c', 'workloads/readers.c', 'workloads/visibility.c', 'workloads/pubsub.c', 'workloads/overload.c', 'workloads/jobs.c', 'workloads/jobs_answers.c', 'workloads/jobs_sweep.c', 'faults/operator.c', 'checkers/convergence.c', 'faults/faulty_engine.c', 'checkers/history.c'),
+  files('run.c', 'members.c', 'checkers/agreement.c', 'faults/nemesis.c', 'faults/scenarios.c', 'workloads/registers.c', 'workloads/client.c', 'workloads/bank.c', 'workloads/db_snapshot.c', 'workloads/append.c', 'workloads/append_requests.c', 'workloads/append_replies.c', 'workloads/idempotency.c', 'workloads/queue.c', 'workloads/readers.c', 'workloads/visibility.c', 'workloads/pubsub.c', 'workloads/overload.c', 'workloads/jobs.c', 'workloads/jobs_answers.c', 'workloads/jobs_sweep.c', 'faults/operator.c', 'checkers/convergence.c', 'faults/faulty_engine.c', 'checkers/history.c'),
   include_directories: inc, dependencies: [sim_world_dep, check_dep, sim_model_dep, node_dep, layers_dep])
 sim_dep = declare_dependency(link_with: sim_lib, dependencies: [sim_world_dep, check_dep, sim_model_dep, node_dep, layers_dep])

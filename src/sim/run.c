@@ -32,8 +32,8 @@
 #define CONVERGENCE_BOUND (60 * SECOND)
 #define TICKS_DEFAULT     20000
 
-const char *const sim_mode_names[] = {"swarm", "calm",   "crashes", "network",
-                                      "disks", "clocks", "elastic", NULL};
+const char *const sim_mode_names[] = {"swarm",  "calm",    "crashes", "network", "disks",
+                                      "clocks", "elastic", "batches", NULL};
 
 const char *sim_class_name(enum sim_class class)
 {
@@ -91,7 +91,8 @@ static void draw_witness(struct sim *s, uint64_t spares)
 static void draw_elastic(struct sim *s)
 {
     struct node_config *c = &s->knobs;
-    bool wanted = s->options.mode == SIM_ELASTIC || (s->options.mode == SIM_SWARM && draw(s, 0, 1));
+    bool may = s->options.mode == SIM_SWARM || s->options.mode == SIM_BATCHES;
+    bool wanted = s->options.mode == SIM_ELASTIC || (may && draw(s, 0, 1));
     uint64_t spares = draw(s, 0, 3);
     if (!wanted) return;
     s->elastic = true;
@@ -125,6 +126,7 @@ static void draw_knobs(struct sim *s)
     uint64_t roll = draw(s, 0, 99);
     s->initial_nodes = s->options.nodes ? s->options.nodes : roll < 80 ? 3 : roll < 90 ? 5 : 1;
     s->initial_groups = s->groups = (uint32_t)PICK(s, 1, 1, 2, 3, 4, 8);
+    if (s->options.mode == SIM_BATCHES && s->groups == 1) s->initial_groups = s->groups = 6;
     s->nodes = s->initial_nodes;
     draw_elastic(s);
     draw_counter_start(s);
@@ -393,6 +395,22 @@ static void cover_world(struct sim *s)
     s->result->virtual_ms = world_now(s->w) / MILLISECOND;
 }
 
+static void workloads_new(struct sim *s)
+{
+    s->registers = registers_new(s);
+    s->append = append_new(s);
+    s->snapshots = snapshot_workload_new(s);
+    if (s->options.mode == SIM_BATCHES) return;
+    s->bank = bank_new(s);
+    s->retries = retry_workload_new(s);
+    s->queues = queues_new(s);
+    s->readers = readers_new(s);
+    s->visibility = visibility_new(s);
+    s->pubsub = pubsub_workload_new(s);
+    s->overload = overload_new(s);
+    s->jobs = job_workload_new(s);
+}
+
 void sim_run(const struct sim_options *options, struct sim_result *result)
 {
     struct sim *s = mem_zalloc(sizeof *s);
@@ -406,17 +424,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     agreement_init(&s->agreement, s->groups, s->knobs.age.counters);
     s->nemesis = nemesis_new(s);
     s->operator= operator_new(s);
-    s->registers = registers_new(s);
-    s->bank = bank_new(s);
-    s->append = append_new(s);
-    s->retries = retry_workload_new(s);
-    s->queues = queues_new(s);
-    s->readers = readers_new(s);
-    s->visibility = visibility_new(s);
-    s->pubsub = pubsub_workload_new(s);
-    s->overload = overload_new(s);
-    s->snapshots = snapshot_workload_new(s);
-    s->jobs = job_workload_new(s);
+    workloads_new(s);
     for (uint32_t i = 0; i < s->initial_nodes; i++)
         world_after(s->w, draw(s, 0, 100 * MILLISECOND), start_one, &s->member[i]);
     if (s->witness)

@@ -48,6 +48,9 @@ enum sim_mode {
     SIM_DISKS,
     SIM_CLOCKS,
     SIM_ELASTIC, /* like SIM_SWARM, but nodes join and leave in every run */
+    /* like SIM_SWARM, but every run has several groups and the list-append workload, and no other
+     * optional workload except for database snapshots */
+    SIM_BATCHES,
     SIM_MODES
 };
 extern const char *const sim_mode_names[]; /* indexed by enum sim_mode and terminated by NULL */
@@ -98,6 +101,10 @@ struct sim_options {
     /* counters of optional client workloads; a name in _runs counts the runs that had one */      \
     X(bank_runs) X(transfers) X(audits) X(pairs) X(bank_rejected) X(bank_unknown) X(list_runs)     \
     X(lists) X(lists_interactive) X(lists_done) X(lists_rejected) X(lists_unknown)                 \
+    X(pipelines) X(hang_ups) X(scripts) X(scripts_undeclared) X(scripts_in_multi)                  \
+    X(scripts_failed) X(scripts_stopped) X(script_kills) X(oversized) X(idle_writers)              \
+    X(pipelined_selects) X(list_watches) X(list_watch_aborts) X(list_messages) X(expiries_seen)    \
+    X(probes_allowed) X(probes_denied)                                                             \
     X(visibility_runs) X(visibility_checks) X(readonly_reads) X(pubsub_runs) X(messages)           \
     X(invalidated) X(overload_runs) X(overload_done) X(overload_rejected) X(queue_runs)            \
     X(queue_pushed) X(queue_popped) X(queue_unknown) X(queue_lost) X(reader_runs)                  \

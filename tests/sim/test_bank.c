@@ -394,4 +394,17 @@ TEST(a_rejected_pair_that_is_read_is_caught)
     BAD(&k, "after a client had read it", bank_pair_rejected(&k.j, value));
 }
 
+TEST(a_request_must_see_what_earlier_requests_of_its_pipeline_saw)
+{
+    struct bank_model k;
+    struct bank_audit pipeline = {0};
+    setup(&k);
+    GOOD(&k, bank_pipeline_saw(&k.j, &pipeline, 0, 3, true));
+    GOOD(&k, bank_pipeline_saw(&k.j, &pipeline, 0, 3, false));
+    GOOD(&k, bank_pipeline_saw(&k.j, &pipeline, 1, 0, false));
+    BAD(&k, "at 2, but an earlier request", bank_pipeline_saw(&k.j, &pipeline, 0, 2, false));
+    setup(&k);
+    BAD(&k, "at 2, but an earlier request", bank_pipeline_saw(&k.j, &pipeline, 0, 3, true));
+}
+
 TEST_MAIN

@@ -4,7 +4,8 @@
  *     CALL RETURN OUTCOME OPERATION...      OUTCOME: ok, no (aborted), ? (unknown)
  *
  * a+5 appends 5 to the list a. b=1,2 reads the list b and finds 1 and 2. b= finds the list
- * empty. */
+ * empty. a+5? is an append that may have been undone. The word 1| before the operations puts the
+ * transaction into pipeline 1. */
 #include "test.h"
 #include "base/mem.h"
 #include "base/prng.h"
@@ -17,12 +18,12 @@
 #define CLIENTS_MAX 8
 
 struct op {
-    bool append;
+    bool append, optional;
     uint32_t key, value, count, values[READ_MAX];
 };
 
 struct txn {
-    uint64_t call, ret;
+    uint64_t call, ret, pipeline;
     enum cycles_outcome outcome;
     uint32_t ops;
     struct op op[OPS_MAX];
@@ -33,9 +34,11 @@ static void history_add(struct cycles_history *h, const struct txn *t, uint32_t 
     struct cycles_op op[OPS_MAX];
     for (uint32_t o = 0; o < t->ops; o++) {
         const struct op *from = &t->op[o];
-        op[o] = (struct cycles_op){from->key, from->append, from->value, from->values, from->count};
+        op[o] = (struct cycles_op){from->key,    from->append, from->value,
+                                   from->values, from->count,  from->optional};
     }
-    (void)cycles_add(h, &(struct cycles_txn){client, t->outcome, t->call, t->ret, op, t->ops});
+    (void)cycles_add(
+        h, &(struct cycles_txn){client, t->outcome, t->call, t->ret, op, t->ops, t->pipeline});
 }
 
 static struct op op_of(const char *word)
@@ -44,6 +47,7 @@ static struct op op_of(const char *word)
     char *at = (char *)&word[2];
     if (word[1] != '+' && word[1] != '=') fail_msg("'%s' is not an operation", word);
     if (op.append) op.value = (uint32_t)strtoul(at, &at, 10);
+    op.optional = *at == '?';
     while (!op.append && *at) {
         op.values[op.count++] = (uint32_t)strtoul(at, &at, 10);
         if (*at == ',') at++;
@@ -59,7 +63,12 @@ static struct txn txn_of(char *line)
     t.ret = strtoull(strtok_r(NULL, " ", &rest), NULL, 10);
     word = strtok_r(NULL, " ", &rest);
     t.outcome = *word == 'o' ? CYCLES_COMMITTED : *word == 'n' ? CYCLES_ABORTED : CYCLES_UNKNOWN;
-    while ((word = strtok_r(NULL, " ", &rest))) t.op[t.ops++] = op_of(word);
+    while ((word = strtok_r(NULL, " ", &rest))) {
+        if (word[1] == '|')
+            t.pipeline = strtoull(word, NULL, 10);
+        else
+            t.op[t.ops++] = op_of(word);
+    }
     return t;
 }
 
@@ -309,6 +318,45 @@ TEST(two_missed_writes_that_form_a_cycle_only_in_real_time_are_g2_realtime)
         "1 20 ok b=1 a=\n"
         "5 6 ok a+1\n"
         "7 8 ok b=\n");
+}
+
+/* ---- pipelines and undone appends ---- */
+
+TEST(transactions_of_one_pipeline_with_a_common_key_must_keep_their_order)
+{
+    GOOD("1 2 ok 1| a+1\n"
+         "1 3 ok 1| a=1 a+2\n"
+         "4 5 ok a=1,2\n");
+    BAD(PIPELINE, "T0 preceded T2 in a pipeline, and both use k0",
+        "1 2 ok 1| a+1\n"
+        "1 3 ok 1| b+2\n"
+        "1 4 ok 1| a=\n");
+    BAD(PIPELINE, "cycle of 3", /* the second read is older than the first */
+        "1 9 ok a+1\n"
+        "1 2 ok 1| a=1\n"
+        "1 3 ok 1| a=\n");
+    BAD(PIPELINE, "cycle of 2", /* the order also holds if the replies were lost */
+        "1 - ? 1| a+1\n"
+        "1 - ? 1| a+2\n"
+        "4 5 ok a=2,1\n");
+}
+
+TEST(other_pipelines_and_other_keys_are_not_ordered)
+{
+    GOOD("1 2 ok 1| a+1\n"
+         "1 3 ok 2| a=\n");
+    GOOD("1 8 ok 1| a+1\n"
+         "1 9 ok 1| b+2\n"
+         "2 3 ok a= b=2\n");
+}
+
+TEST(only_an_optional_append_may_be_missing_from_an_applied_transaction)
+{
+    GOOD("1 - ? a+1 a+2? b+3?\n"
+         "2 3 ok a=1 b=\n");
+    BAD(G_SINGLE, "cycle of 2",
+        "1 - ? a+1? b+3\n"
+        "2 3 ok a=1 b=\n");
 }
 
 /* ---- random histories ---- */

@@ -239,6 +239,20 @@ bool bank_audit_done(struct bank_checker *j, const struct bank_audit *audit,
     return audit_insert(j, &s);
 }
 
+/* ---- pipelines ---- */
+
+bool bank_pipeline_saw(struct bank_checker *j, struct bank_audit *pipeline, uint32_t client,
+                       int64_t counter, bool transfers)
+{
+    if (counter - transfers < pipeline->floor[client])
+        return VIOLATION(j,
+                         "a request found the counter of bank client %u at %" PRId64
+                         ", but an earlier request of its pipeline left it at %u",
+                         client, counter - transfers, pipeline->floor[client]);
+    pipeline->floor[client] = (uint32_t)counter;
+    return true;
+}
+
 /* ---- the pair of keys ---- */
 
 uint32_t bank_pair_sent(struct bank_checker *j)

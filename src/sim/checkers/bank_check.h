@@ -22,6 +22,9 @@
  * B6. The two keys of the pair, which are always written together, hold the same value, and that
  *     value was not overwritten before the read was sent.
  *
+ * B7. A transfer or an audit sees every transfer that an earlier request of its pipeline made or
+ *     saw.
+ *
  * A transfer without a reply may take effect at any later time, or never. Functions that return
  * bool return false on a violation and describe it in `why`. */
 #ifndef SYNOD_SIM_CHECKERS_BANK_CHECK_H
@@ -94,6 +97,12 @@ bool bank_transfer_rejected(struct bank_checker *j, uint32_t client, uint32_t se
 struct bank_audit bank_audit_sent(const struct bank_checker *j);
 bool bank_audit_done(struct bank_checker *j, const struct bank_audit *audit,
                      const struct bank_view *view);
+
+/* Checks rule B7 for a request of a pipeline that returned `counter` as the transfer count of
+ * `client`. `transfers` is true if the request itself is a transfer of that client. `pipeline`
+ * starts as zeros and collects the counts that the pipeline has returned so far. */
+bool bank_pipeline_saw(struct bank_checker *j, struct bank_audit *pipeline, uint32_t client,
+                       int64_t counter, bool transfers);
 
 /* Records that a client is sending an atomic write of the two keys that must always hold equal
  * values. Returns the value to write to both keys. */

@@ -27,6 +27,7 @@ const char *cycles_anomaly_name(enum cycles_anomaly a)
         [CYCLES_G1C_REALTIME] = "G1c-realtime",
         [CYCLES_G_SINGLE_REALTIME] = "G-single-realtime",
         [CYCLES_G2_REALTIME] = "G2-realtime",
+        [CYCLES_PIPELINE] = "pipeline-order",
     };
     ASSERT(a < CYCLES_ANOMALIES);
     return names[a];
@@ -81,6 +82,7 @@ uint32_t cycles_add(struct cycles_history *h, const struct cycles_txn *t)
 struct append {
     uint32_t txn, key, value;
     bool final;          /* this is its transaction's last append to the key */
+    bool optional;       /* see struct cycles_op */
     uint64_t read;       /* number of the last read that returned this value; 0 if none did */
     struct append *next; /* next committed append to the same key that no read returned */
 };
@@ -123,9 +125,10 @@ static void appends_list(struct check *c)
             *a = (struct append){.txn = i, .key = t->op[o].key, .value = t->op[o].value};
             ASSERT(!append_of(c, a->key, a->value));
             map_put(&c->append_of, append_name(a->key, a->value), a);
+            a->optional = t->op[o].optional;
             a->final = true;
             for (uint32_t p = o + 1; p < t->ops; p++)
-                a->final &= !t->op[p].append || t->op[p].key != a->key;
+                a->final &= !t->op[p].append || t->op[p].optional || t->op[p].key != a->key;
         }
     }
     ASSERT(count == c->h->appends);
@@ -176,6 +179,9 @@ static void write_edge(struct check *c, const struct graph_edge *e)
         break;
     case DEPENDS_RW:
         EXPLAIN(c, "read k%u before T%u appended %u to it [rw]", e->key, e->to, e->value);
+        break;
+    case DEPENDS_PIPELINE:
+        EXPLAIN(c, "preceded T%u in a pipeline, and both use k%u [po]", e->to, e->key);
         break;
     default: EXPLAIN(c, "ended before T%u began [rt]", e->to); break;
     }
@@ -324,7 +330,7 @@ static void depend_versions(struct check *c)
 {
     for (uint32_t i = 0; i < c->h->appends; i++) {
         struct append *a = &c->append[i];
-        if (a->read || !c->done[a->txn]) continue;
+        if (a->read || a->optional || !c->done[a->txn]) continue;
         a->next = c->key[a->key].unseen;
         c->key[a->key].unseen = a;
     }
@@ -370,7 +376,7 @@ static int moment_compare(const void *x, const void *y)
 }
 
 /* Adds the rt edges. The frontier holds each finished transaction after whose end no other finished
- * transaction began. These transactions overlap, so there is at most one per client. A starting
+ * transaction began. These transactions overlap, so they are few. A starting
  * transaction gets an edge from each of them, and all other rt edges follow by transitivity. */
 static void depend_time(struct check *c)
 {
@@ -400,6 +406,36 @@ static void depend_time(struct check *c)
     mem_free(begin), mem_free(end), mem_free(frontier);
 }
 
+/* Returns a key that both transactions use, or UINT32_MAX if there is none. */
+static uint32_t common_key(const struct cycles_txn *a, const struct cycles_txn *b)
+{
+    for (uint32_t i = 0; i < a->ops; i++)
+        for (uint32_t j = 0; j < b->ops; j++)
+            if (a->op[i].key == b->op[j].key) return a->op[i].key;
+    return UINT32_MAX;
+}
+
+/* Adds the po edges. */
+static void depend_pipelines(struct check *c)
+{
+    const struct cycles_txn *txn = c->h->txn;
+    /* per transaction: the previous one of its pipeline, plus 1 */
+    uint32_t *previous = mem_zalloc((c->h->txns + 1) * sizeof *previous);
+    struct map newest = {0}; /* maps a pipeline to its newest transaction, plus 1 */
+    for (uint32_t to = 0; to < c->h->txns; to++) {
+        if (!txn[to].pipeline || !c->done[to]) continue;
+        previous[to] = (uint32_t)(uintptr_t)map_get(&newest, txn[to].pipeline);
+        map_put(&newest, txn[to].pipeline, (void *)(uintptr_t)(to + 1));
+        for (uint32_t at = previous[to]; at; at = previous[at - 1]) {
+            struct graph_edge e = {at - 1, to, DEPENDS_PIPELINE,
+                                   common_key(&txn[at - 1], &txn[to])};
+            if (e.key != UINT32_MAX) graph_add(&c->graph, e);
+        }
+    }
+    map_deinit(&newest);
+    mem_free(previous);
+}
+
 /* ---- cycles ---- */
 
 /* Each row describes cycles with one edge of a kind in `first` and any number of edges of the kinds
@@ -417,6 +453,8 @@ static const struct {
     {CYCLES_G1C_REALTIME, DEPENDS_WR, DEPENDS_WW | DEPENDS_WR | DEPENDS_RT},
     {CYCLES_G_SINGLE_REALTIME, DEPENDS_RW, DEPENDS_WW | DEPENDS_WR | DEPENDS_RT},
     {CYCLES_G2_REALTIME, DEPENDS_RW, DEPENDS_WW | DEPENDS_WR | DEPENDS_RW | DEPENDS_RT},
+    {CYCLES_PIPELINE, DEPENDS_PIPELINE,
+     DEPENDS_WW | DEPENDS_WR | DEPENDS_RW | DEPENDS_RT | DEPENDS_PIPELINE},
 };
 
 static enum cycles_anomaly check_graph(struct check *c)
@@ -425,6 +463,7 @@ static enum cycles_anomaly check_graph(struct check *c)
     depend_versions(c);
     (void)each_read(c, depend_read);
     depend_time(c);
+    depend_pipelines(c);
     if (!graph_components(&c->graph)) return CYCLES_NONE;
 
     struct graph_edge *cycle = mem_alloc((c->graph.nodes + 1) * sizeof *cycle);

@@ -4,18 +4,21 @@
  *
  * No value is appended to a key twice, so a read of a list reveals the list's history. The longest
  * read of a key gives the order of its versions, and every other read must be a prefix of it. This
- * yields four kinds of dependency from a transaction A to a transaction B:
+ * yields five kinds of dependency from a transaction A to a transaction B:
  *
  *   ww  B appended the version that follows A's
  *   wr  B read a list whose last element A appended
  *   rw  A read a list that lacks B's append, which is the next version
  *   rt  A ended before B began
+ *   po  A precedes B in one connection's pipeline, and they use a common key
  *
  * A committed append that appears in no read is ordered after all appends that do appear, and after
  * the readers of the longest list. The dependencies of a serial order have no cycle. A cycle is
  * named by the kinds of its edges, after the most basic guarantee that it breaks (Adya 1999): G0
  * (ww), G1c (ww and wr), G-single (one rw) or G2 (several rw). The suffix "-realtime" means that
- * every such cycle needs an rt edge.
+ * every such cycle needs an rt edge. A cycle that needs a po edge is named "pipeline-order". That
+ * edge requires a common key because synod orders a connection's commands only within each group
+ * (guarantee G6 in docs/concepts/guarantees.md).
  *
  * A rejected history is certainly wrong. An accepted history may still be wrong, because reads do
  * not reveal every ordering. A transaction with an unknown outcome has no end time; it counts as
@@ -37,6 +40,9 @@ struct cycles_op {
     uint32_t value;         /* for an append: the value, which must be unique within the key */
     const uint32_t *values; /* for a read: the `count` elements of the list, from first to last */
     uint32_t count;
+    /* For an append: it may have been undone although its transaction committed. This applies to a
+     * script inside a MULTI whose reply was lost. */
+    bool optional;
 };
 
 struct cycles_txn {
@@ -49,6 +55,9 @@ struct cycles_txn {
     /* The number of operations (list appends and reads) in the transaction's array `op`, which is
      * in execution order. The checker uses the reads only if the transaction committed. */
     uint32_t ops;
+    /* Identifies the pipeline that contained the transaction, or 0 for none. The transactions of a
+     * pipeline must be added in the order in which they were sent. */
+    uint64_t pipeline;
 };
 
 enum cycles_anomaly {
@@ -69,6 +78,7 @@ enum cycles_anomaly {
     CYCLES_G1C_REALTIME,
     CYCLES_G_SINGLE_REALTIME,
     CYCLES_G2_REALTIME,
+    CYCLES_PIPELINE,
     CYCLES_ANOMALIES,
 };
 const char *cycles_anomaly_name(enum cycles_anomaly a);

@@ -10,10 +10,11 @@
 /* The reason why transaction `from` must precede transaction `to`. The values are bit flags, and a
  * set of kinds is their bitwise OR. */
 enum dependency {
-    DEPENDS_WW = 1, /* `from` wrote the version that precedes the one that `to` wrote */
-    DEPENDS_WR = 2, /* `to` read a value that `from` wrote */
-    DEPENDS_RW = 4, /* `from` read the key and did not see the write of `to` */
-    DEPENDS_RT = 8, /* `from` ended before `to` began */
+    DEPENDS_WW = 1,        /* `from` wrote the version that precedes the one that `to` wrote */
+    DEPENDS_WR = 2,        /* `to` read a value that `from` wrote */
+    DEPENDS_RW = 4,        /* `from` read the key and did not see the write of `to` */
+    DEPENDS_RT = 8,        /* `from` ended before `to` began */
+    DEPENDS_PIPELINE = 16, /* `from` precedes `to` in one pipeline, and both use the key */
 };
 
 struct graph_edge {

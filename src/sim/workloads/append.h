@@ -2,10 +2,12 @@
  * append to lists in all groups and read them. At the end of the run sim/checkers/check_cycles.h
  * checks the history for strict serializability; a violation is reported as SIM_ISOLATION.
  *
- * Two of five transactions are interactive (BEGIN ... COMMIT), so each command waits for the
- * previous reply. In half of these seeds a list is a Redis list, used with RPUSH and LRANGE. In the
- * other half it is a string that APPEND extends by a number and a comma, such as "17,", and that
- * GET reads. Lists stay short, because each is replaced by a new key after a number of appends. */
+ * A transaction is one command, a script, a MULTI or an interactive transaction (BEGIN ... COMMIT).
+ * Each seed selects further features, such as pipelines, scripts that fail and clients that hang
+ * up; see enum list_feature in append_internal.h. In half of these seeds a list is a Redis list,
+ * used with RPUSH and LRANGE. In the other half it is a string that APPEND extends by a number and
+ * a comma, such as "17,", and that GET reads. Lists stay short, because each is replaced by a new
+ * key after a number of appends. */
 #ifndef SYNOD_SIM_WORKLOADS_APPEND_H
 #define SYNOD_SIM_WORKLOADS_APPEND_H
 
@@ -23,7 +25,7 @@ struct append_workload *append_new(struct sim *s);
  * was freed with registers_free. */
 void append_free(struct append_workload *a);
 void append_require_progress(
-    struct append_workload *a); /* Requires each client to commit one more transaction. */
+    struct append_workload *a); /* Requires each client to commit one more MULTI and script. */
 /* Stops the clients from starting new requests. */
 void append_stop_requests(struct append_workload *a);
 /* Makes the clients read every list that the workload ever used, as a final check at the end of the

@@ -1,6 +1,7 @@
 /* The bank workload, which runs in half of the seeds and does not affect the others. Ordinary Redis
  * clients run transactions over keys in all groups: transfers between accounts, audits that read
- * all accounts, and writes and reads of a pair of keys that always change together.
+ * all accounts, and writes and reads of a pair of keys that always change together. Some seeds
+ * send pipelines, run transfers as scripts that may fail, or hang up before the replies arrive.
  * sim/checkers/bank_check.h defines the rules that the replies must satisfy; a violation is
  * reported as SIM_ATOMICITY. */
 #ifndef SYNOD_SIM_WORKLOADS_BANK_H

@@ -12,12 +12,13 @@ uint64_t client_pool_draw(struct client_pool *pool, uint64_t min, uint64_t max)
 
 void sim_client_put_head(struct sim_client *c, uint32_t args)
 {
-    ASSERT(c->commands < SIM_CLIENT_COMMANDS_MAX);
+    ASSERT(c->commands - c->request[c->requests - 1].first_command < SIM_CLIENT_COMMANDS_MAX);
     buf_printf(&c->text, "*%u\r\n", args);
 }
 
 void sim_client_put_arg(struct sim_client *c, const char *arg)
 {
+    c->request[c->requests - 1].has_script |= bytes_starts_with(bytes_str(arg), "EVAL");
     buf_printf(&c->text, "$%zu\r\n%s\r\n", strlen(arg), arg);
 }
 
@@ -41,11 +42,28 @@ void sim_client_begin(struct sim_client *c, const char *request_name)
     buf_clear(&c->text);
     c->request_name = request_name;
     c->commands = c->sent = c->replies_received = 0;
+    c->request[0] = (struct sim_request){request_name};
+    c->requests = 1;
+    c->current = 0;
+    c->hang_up_ns = 0;
     c->first_error[0] = 0;
     c->step_by_step = prng_chance(&c->pool->random, c->pool->step_ppm);
     c->interactive = false;
     c->pause_after = 0;
     c->pause_ns = 0;
+}
+
+void sim_client_pipeline(struct sim_client *c, const char *request_name)
+{
+    ASSERT(c->request_name && !c->interactive && c->requests < SIM_PIPELINE_MAX);
+    c->request[c->requests++] = (struct sim_request){request_name, c->commands};
+    c->step_by_step = false;
+}
+
+void sim_client_hang_up_soon(struct sim_client *c)
+{
+    const struct sim *s = c->pool->s;
+    c->hang_up_ns = client_pool_draw(c->pool, 1, 10 * s->latency_ns + 3 * s->write_ns);
 }
 
 void sim_client_begin_interactive(struct sim_client *c, const char *request_name)
@@ -81,18 +99,43 @@ static bool is_rejection(struct bytes text)
     return false;
 }
 
+bool sim_error_stops_script(struct bytes text)
+{
+    return bytes_starts_with(text, "ERR") && reply_find(text, "nothing was changed").data &&
+           !reply_find(text, "would write").data;
+}
+
+/* Returns true for an error that guarantees that the client's current request had no effect. */
+static bool rejects_request(const struct sim_client *c, struct bytes text)
+{
+    return is_rejection(text) ||
+           (c->request[c->current].has_script && sim_error_stops_script(text));
+}
+
+static bool is_accepted_error(const struct sim_client *c, struct bytes text)
+{
+    return c->pool->ops->accepts_error && c->pool->ops->accepts_error(c->pool->ctx, c, text);
+}
+
+/* Returns the index that follows the last command of the current request. */
+static uint32_t request_end(const struct sim_client *c)
+{
+    return c->current + 1 < c->requests ? c->request[c->current + 1].first_command : c->commands;
+}
+
 void sim_client_fail_protocol(struct sim_client *c, struct bytes raw)
 {
     sim_fail(c->pool->s, SIM_PROTOCOL,
              "%s %u received an unexpected reply to %s from node %u: %.*s", c->pool->ops->label,
              c->id, c->request_name ? c->request_name : "nothing", c->node + 1,
-             (int)(raw.size < 100 ? raw.size : 100), (const char *)raw.data);
+             (int)(raw.size < 200 ? raw.size : 200), (const char *)raw.data);
 }
 
 static void sim_client_ended(struct sim_client *c, enum request_outcome how, struct bytes raw)
 {
     c->pool->ops->on_result(c->pool->ctx, c, how, raw);
-    c->request_name = NULL;
+    c->request_name = ++c->current < c->requests ? c->request[c->current].name : NULL;
+    c->first_error[0] = 0;
     c->resume_at = 0;
 }
 
@@ -100,8 +143,7 @@ static void sim_client_ended(struct sim_client *c, enum request_outcome how, str
  * cannot have taken effect. */
 static void sim_client_no_reply(struct sim_client *c)
 {
-    if (!c->request_name) return;
-    sim_client_ended(c, c->sent < c->commands ? OUTCOME_REJECTED : OUTCOME_UNKNOWN,
+    sim_client_ended(c, c->sent < request_end(c) ? OUTCOME_REJECTED : OUTCOME_UNKNOWN,
                      (struct bytes){0});
 }
 
@@ -133,8 +175,9 @@ static void sim_client_failed(struct sim_client *c, struct bytes text)
 static void sim_client_continue_multi(struct sim_client *c, struct bytes raw)
 {
     struct parsed_reply v = reply_parse(raw);
-    struct bytes expected = c->replies_received == 1 ? BYTES("OK") : BYTES("QUEUED");
-    if (v.type == REPLY_TYPE_ERROR && c->replies_received > 1 && is_rejection(v.bytes)) {
+    bool queued = c->replies_received > c->request[c->current].first_command + 1;
+    struct bytes expected = queued ? BYTES("QUEUED") : BYTES("OK");
+    if (v.type == REPLY_TYPE_ERROR && queued && is_rejection(v.bytes)) {
         sim_client_note_error(c, v.bytes);
     } else if (!reply_is_text(v) || !bytes_equal(v.bytes, expected)) {
         sim_client_fail_protocol(c, raw);
@@ -148,10 +191,10 @@ static void sim_client_continue_multi(struct sim_client *c, struct bytes raw)
 static void sim_client_continue_interactive(struct sim_client *c, struct bytes raw)
 {
     struct parsed_reply v = reply_parse(raw);
-    if (v.type == REPLY_TYPE_ERROR && is_rejection(v.bytes)) {
+    if (v.type == REPLY_TYPE_ERROR && rejects_request(c, v.bytes)) {
         c->switch_node = true;
         sim_client_failed(c, v.bytes);
-    } else if (v.type == REPLY_TYPE_ERROR) {
+    } else if (v.type == REPLY_TYPE_ERROR && !is_accepted_error(c, v.bytes)) {
         sim_client_fail_protocol(c, raw);
     } else {
         if (c->replies_received > 1) buf_append_bytes(&c->replies, raw);
@@ -179,15 +222,15 @@ static void sim_client_on_reply(struct sim_client *c, struct bytes raw)
     world_hash_event(c->pool->s->w, c->pool->ops->hash_tag, c->id, hash64(raw, 0));
     c->sent_at = io_now(c->pool->io);
     c->replies_received++;
-    if (c->replies_received < c->commands)
+    if (c->replies_received < request_end(c))
         (c->interactive ? sim_client_continue_interactive : sim_client_continue_multi)(c, raw);
     else if (v.type != REPLY_TYPE_ERROR && c->interactive)
         sim_client_committed(c);
     else if (v.type != REPLY_TYPE_ERROR)
         sim_client_ended(c, OUTCOME_DONE, raw);
-    else if (is_rejection(v.bytes) || bytes_starts_with(v.bytes, "UNKNOWN"))
+    else if (rejects_request(c, v.bytes) || bytes_starts_with(v.bytes, "UNKNOWN"))
         sim_client_failed(c, v.bytes);
-    else if (c->pool->ops->accepts_error && c->pool->ops->accepts_error(c->pool->ctx, c, v.bytes))
+    else if (is_accepted_error(c, v.bytes))
         sim_client_ended(c, OUTCOME_DONE, raw);
     else
         sim_client_fail_protocol(c, raw);
@@ -197,7 +240,7 @@ static void sim_client_on_reply(struct sim_client *c, struct bytes raw)
 
 static void sim_client_disconnected(struct sim_client *c, uint64_t wait)
 {
-    sim_client_no_reply(c);
+    while (c->request_name) sim_client_no_reply(c);
     c->conn = NULL;
     c->open = c->switch_node = false;
     c->next_at = io_now(c->pool->io) + wait;
@@ -277,6 +320,19 @@ static void sim_client_close(struct sim_client *c, uint64_t wait)
     sim_client_disconnected(c, wait);
 }
 
+/* Sends the workload's next request or pipeline, if it has one. A pipeline is followed by a longer
+ * delay, so that it does not raise the client's rate of requests. */
+static void sim_client_next(struct sim_client *c, uint64_t now)
+{
+    struct client_pool *pool = c->pool;
+    uint64_t delay = client_pool_draw(pool, 1, 2 * pool->think_ns);
+    c->next_at = now + delay;
+    if (!pool->ops->next_request(pool->ctx, c)) return;
+    c->next_at += (c->requests - 1) * delay;
+    if (pool->in_bursts) c->next_at += pool->think_ns - c->next_at % pool->think_ns;
+    sim_client_send(c);
+}
+
 /* Connects, sends or times out as needed. Returns the time at which to poll again. */
 static uint64_t sim_client_poll(struct sim_client *c, uint64_t now)
 {
@@ -290,16 +346,17 @@ static uint64_t sim_client_poll(struct sim_client *c, uint64_t now)
         sim_client_close(c, client_pool_draw(pool, 1, 60) * MILLISECOND);
         return c->next_at;
     }
-    if (idle && now >= c->next_at) {
-        c->next_at = now + client_pool_draw(pool, 1, 2 * pool->think_ns);
-        if (pool->ops->next_request(pool->ctx, c)) sim_client_send(c);
-    }
+    if (idle && now >= c->next_at) sim_client_next(c, now);
     if (c->open && !c->request_name) return c->next_at;
     if (now < c->resume_at) return c->resume_at;
     if (c->resume_at) c->resume_at = 0, sim_client_send(c);
-    if (now < c->sent_at + pool->timeout_ns) return c->sent_at + pool->timeout_ns;
-    world_log(pool->s->w, pool->s->clients_host, "%s %u timed out waiting for node %u: %s",
-              pool->ops->label, c->id, c->node + 1, c->open ? c->request_name : "connect");
+    bool hangs_up = c->open && c->hang_up_ns;
+    uint64_t until = c->sent_at + (hangs_up ? c->hang_up_ns : pool->timeout_ns);
+    if (now < until) return until;
+    if (hangs_up) SIM_COUNT(pool->s, hang_ups);
+    world_log(pool->s->w, pool->s->clients_host, "%s %u %s waiting for node %u: %s",
+              pool->ops->label, c->id, hangs_up ? "hung up while" : "timed out", c->node + 1,
+              c->open ? c->request_name : "connect");
     sim_client_close(c, client_pool_draw(pool, 0, 30) * MILLISECOND);
     return c->next_at;
 }

@@ -1,6 +1,7 @@
 /* Simulated Redis clients that the workloads share. A pool has up to POOL_CLIENTS_MAX clients, each
- * with one connection to a random node. A client has one request in flight at a time: a single
- * command, a transaction from MULTI to EXEC, or one from BEGIN to COMMIT. This module handles
+ * with one connection to a random node. A request is a single command, a transaction from MULTI to
+ * EXEC, or one from BEGIN to COMMIT. A client sends one request, or a pipeline of several, and
+ * waits for all replies before it sends more. This module handles
  * connecting, timeouts and the classification of errors. The workload supplies the requests and
  * checks the replies through struct client_ops. */
 #ifndef SYNOD_SIM_WORKLOADS_CLIENT_H
@@ -13,6 +14,7 @@
 
 #define POOL_CLIENTS_MAX        5
 #define SIM_CLIENT_COMMANDS_MAX 24 /* commands per request, including MULTI and EXEC */
+#define SIM_PIPELINE_MAX        12 /* requests that a client sends at once */
 #define SIM_KEY_MAX             24
 
 enum request_outcome {
@@ -22,6 +24,12 @@ enum request_outcome {
 };
 
 struct client_pool;
+
+struct sim_request {
+    const char *name;
+    uint32_t first_command; /* index among all commands of the pipeline */
+    bool has_script;
+};
 
 struct sim_client {
     struct client_pool *pool;
@@ -38,8 +46,14 @@ struct sim_client {
      * messages. NULL if there is no such request. */
     const char *request_name;
     struct buf text;
-    size_t end[SIM_CLIENT_COMMANDS_MAX]; /* end offset of each command in `text` */
-    uint32_t commands, sent, replies_received;
+    /* end offset of each command in `text` */
+    size_t end[SIM_PIPELINE_MAX * SIM_CLIENT_COMMANDS_MAX];
+    uint32_t commands, sent, replies_received; /* each counts over the whole pipeline */
+    struct sim_request request[SIM_PIPELINE_MAX];
+    uint32_t requests;
+    uint32_t current; /* index of the oldest request without an outcome */
+    /* If not 0, the client closes its connection after it has waited this long for a reply. */
+    uint64_t hang_up_ns;
     bool step_by_step; /* send each command only after the reply to the previous one */
     /* True if the request is an interactive transaction (BEGIN ... COMMIT). The buffer `replies`
      * then collects the replies to the commands between those two. */
@@ -62,9 +76,9 @@ struct client_ops {
     /* Called when a client is ready for a new request. Builds one with sim_client_begin and
      * sim_client_put and returns true, or returns false if there is nothing to send. */
     bool (*next_request)(void *ctx, struct sim_client *c);
-    /* Called with the outcome of a simulated client's request. If the request succeeded, `raw` is
-     * the RESP reply to its last command, or for an interactive transaction an array of the replies
-     * between BEGIN and COMMIT. */
+    /* Called with the outcome of the client's request number c->current, in sending order. If the
+     * request succeeded, `raw` is the RESP reply to its last command, or for an interactive
+     * transaction an array of the replies between BEGIN and COMMIT. */
     void (*on_result)(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw);
     /* Called for an error reply that is not one of the errors that the simulated clients expect
      * under faults. Returns true to treat the error as the request's normal result. If the callback
@@ -88,6 +102,9 @@ struct client_pool {
     struct io_client previous_client;
     struct prng random;
     uint64_t think_ns, timeout_ns;
+    /* If true, requests start at multiples of think_ns, so that those of several clients reach a
+     * node in the same event loop iteration. */
+    bool in_bursts;
     uint32_t db;
     uint32_t step_ppm; /* probability, in parts per million, that a request is sent step by step */
     struct sim_client client[POOL_CLIENTS_MAX];
@@ -111,6 +128,11 @@ uint64_t client_pool_draw(struct client_pool *pool, uint64_t min, uint64_t max);
  * `request_name` describes it in log and failure messages, and must stay valid until the request
  * ends. */
 void sim_client_begin(struct sim_client *c, const char *request_name);
+/* Starts building another request, which is sent together with the ones before it. */
+void sim_client_pipeline(struct sim_client *c, const char *request_name);
+/* Makes the client close its connection at a random moment while its request or pipeline is
+ * probably being executed. */
+void sim_client_hang_up_soon(struct sim_client *c);
 /* Starts an interactive transaction, whose first command must be BEGIN and whose last must be
  * COMMIT. If a command before COMMIT is rejected, the client disconnects to end the transaction. */
 void sim_client_begin_interactive(struct sim_client *c, const char *request_name);
@@ -121,6 +143,9 @@ void sim_client_put(struct sim_client *c, const char *name, const char *key, con
 void sim_client_put_head(struct sim_client *c, uint32_t args);
 void sim_client_put_arg(struct sim_client *c, const char *arg);
 void sim_client_put_end(struct sim_client *c);
+/* Returns true for an error with which a node stops a script without any effect, because of SCRIPT
+ * KILL or a time limit. */
+bool sim_error_stops_script(struct bytes text);
 /* Fails the simulation with a protocol error (SIM_PROTOCOL), because the client received the
  * malformed or unexpected reply `raw`. */
 void sim_client_fail_protocol(struct sim_client *c, struct bytes raw);

@@ -3,6 +3,7 @@
 #include "base/assert.h"
 
 #include <stdio.h>
+#include <string.h>
 
 bool reply_items(struct bytes raw, struct bytes *item, uint32_t count)
 {
@@ -15,6 +16,15 @@ bool reply_items(struct bytes raw, struct bytes *item, uint32_t count)
         v.bytes = bytes_of(v.bytes.data + size, v.bytes.size - (size_t)size);
     }
     return true;
+}
+
+struct bytes reply_find(struct bytes text, const char *words)
+{
+    size_t size = strlen(words);
+    for (size_t at = 0; at + size <= text.size; at++)
+        if (memcmp(text.data + at, words, size) == 0)
+            return (struct bytes){text.data + at + size, text.size - at - size};
+    return (struct bytes){0};
 }
 
 uint32_t reply_splits(struct bytes raw, reply_split name[REPLY_SPLITS_MAX])

@@ -13,6 +13,10 @@ static inline bool reply_is_text(struct parsed_reply v)
  * unless the reply is an array or other aggregate of exactly `count` items. */
 bool reply_items(struct bytes raw, struct bytes *item, uint32_t count);
 
+/* Returns the part of `text` after the first occurrence of `words`. Its data pointer is NULL if
+ * there is no occurrence. */
+struct bytes reply_find(struct bytes text, const char *words);
+
 /* Maximum number of slot ranges that the simulated clients accept in a reply to SNAPSHOT SPLITS,
  * which divides a database snapshot into ranges for scanning. */
 #define REPLY_SPLITS_MAX 64
