@@ -13,7 +13,7 @@ import time
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "rdb"))
 import redis
-from harness import expect, main, run, scenario
+from harness import expect, main, run, scenario, until
 from redis_data import FUNCTION, Redis, describe, differences, fill
 
 
@@ -165,9 +165,9 @@ def import_and_export_continue_when_a_node_dies(env):
     path, expected = dump_of_redis(env, keys=5000)
     c = env.cluster(groups=4).up()
 
-    def while_one_dies(victim, *args):
+    def while_one_dies(victim, has_begun, *args):
         process = subprocess.Popen(command_line(c, *args, node=victim), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
-        time.sleep(0.3 + env.rng.random() / 2)
+        until(60, f"the {args[0]} begins", lambda: has_begun() or process.poll() is not None)
         victim.kill()
         output, error = process.communicate(timeout=60)
         expect(process.returncode == 0, output, error[-800:])
@@ -175,8 +175,8 @@ def import_and_export_continue_when_a_node_dies(env):
         c.wait_ready()
         return output
 
-    while_one_dies(c.nodes[0], "import", path)
-    while_one_dies(c.nodes[1], "export", f"{env.dir}/synod.rdb")
+    while_one_dies(c.nodes[0], lambda: c.execute("DBSIZE") > 0, "import", path)
+    while_one_dies(c.nodes[1], lambda: c.execute("SNAPSHOT", "LIST"), "export", f"{env.dir}/synod.rdb")
     expect_same(f"{env.dir}/synod.rdb", expected)
 
 

@@ -28,6 +28,8 @@ KILLED = {"UNKNOWN", "CLUSTERDOWN", "TRYAGAIN"}
 # when the slot map no longer lists the node.
 CONNECTION = {"Error: read ECONNRESET", "Error: write ECONNRESET", "Error: Socket closed unexpectedly", "Error: Disconnects client"}
 CONNECTION_MAX = 8
+# While a node is down, each worker of node-redis may also time out once in 5 s.
+QUEUE_TIMEOUT = "Error: Command timed out after 5000ms waiting to be sent"
 
 
 class Script:
@@ -223,6 +225,7 @@ def run_membership_changes(env, redirect):
     env.cleanup(stays.kill)
     all_write([stays])
     victim = c.nodes[2]
+    killed_at = time.monotonic()
     victim.kill()
     check(c, stable=False)
     all_write(writers)
@@ -231,12 +234,14 @@ def run_membership_changes(env, redirect):
     c.wait_ready([m for m in c.nodes if m.alive()])
     all_write(writers)
     errors = {w.name: w.stop() for w in writers}
+    timeouts_max = 4 * int((time.monotonic() - killed_at) / 5)
     print(f"# writes: {', '.join(f'{w.name} {w.count}' for w in (*writers, bench))}; errors reported by clients: {errors}", flush=True)
     # the killed node, until it restarted
     dead = CONNECTION | {f"Error: connect ECONNREFUSED 127.0.0.1:{victim.port}"}
     for name in ("ioredis", "node-redis"):
         lost = sum(count for error, count in errors[name].items() if error in dead)
-        expect(set(errors[name]) <= KILLED | dead and lost <= CONNECTION_MAX, name, "met", errors[name])
+        expect(set(errors[name]) <= KILLED | dead | {QUEUE_TIMEOUT}, name, "met", errors[name])
+        expect(lost <= CONNECTION_MAX and errors[name].get(QUEUE_TIMEOUT, 0) <= timeouts_max, name, "met", errors[name])
     check(c)
     c.expect_equal_digests()
 
