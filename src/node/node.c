@@ -209,6 +209,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     n->loop.tick_timer.fire = node_on_timer;
     n->router.deadline_timer.fire = request_check_deadlines;
     view_init(&n->view);
+    n->view.colocation = &n->identity.colocation;
     script_init(n);
     local_handlers_init(n);
     tasks_init(n);

@@ -126,6 +126,9 @@ struct node_config {
     bool restored_from_backup;
     uint32_t groups;   /* number of groups at bootstrap; 0: 16 */
     uint32_t replicas; /* Replicas per group; 0: 3, or the number of initial nodes up to 5. */
+    /* Changes to the default colocation rules at bootstrap (colocation_edit in ring/colocation.h).
+     * Later they must agree with the cluster's rules. May be NULL. */
+    const char *colocate;
     uint32_t capacity; /* this node's weight in data placement; 0: 100, one share */
     /* How long a node may be unreachable before its replicas are rebuilt on other nodes; 0: 5
      * minutes. The value is read only when the cluster is first created. */

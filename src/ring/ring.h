@@ -3,8 +3,9 @@
  *
  * Group 0, the meta group, stores the map as rows (key-value records) among its own data
  * (shard/key_layout.h, KEYS_SYSTEM), so the map is replicated, snapshotted and moved like any other
- * state. There is one row per node, one per group, one for the settings and one for the users.
- * Every node keeps a copy and fetches newer rows from its peers (node/cluster/map_sync.c).
+ * state. There is one row per node, one per group, and one each for the settings, the users and the
+ * colocation rules. Every node keeps a copy and fetches newer rows from its peers
+ * (node/cluster/map_sync.c).
  *
  * The map's epoch is a version counter that grows with every change. Each row carries the epoch of
  * its last change, and the settings row carries the highest epoch. A node that has all rows up to
@@ -20,7 +21,7 @@
 
 #include "base/buf.h"
 #include "paxos/paxos.h"
-#include "ring/slot.h"
+#include "ring/colocation.h"
 
 /* Node ids are 1 to this, so that a set of nodes fits in 64 bits (as in lease.h). */
 #define RING_NODES_MAX     63
@@ -137,7 +138,8 @@ enum ring_row_type {
     RING_ROW_SETTINGS = 's',
     RING_ROW_NODE = 'n',
     RING_ROW_GROUP = 'g',
-    RING_ROW_USERS = 'u'
+    RING_ROW_USERS = 'u',
+    RING_ROW_COLOCATION = 'c' /* part of the first map if there are rules; never changes */
 };
 
 struct ring_row {
@@ -147,6 +149,7 @@ struct ring_row {
         struct ring_node node;
         struct ring_group group;
         struct ring_users users;
+        struct colocation colocation;
     };
 };
 

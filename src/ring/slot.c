@@ -34,13 +34,17 @@ uint16_t slot_crc16(struct bytes s)
     return (uint16_t)crc;
 }
 
-uint16_t slot_of(struct bytes key)
+struct bytes slot_hash_tag(struct bytes key)
 {
     const uint8_t *open = key.size ? memchr(key.data, '{', key.size) : NULL;
-    if (open) {
-        const uint8_t *tag = open + 1, *end = key.data + key.size;
-        const uint8_t *close = tag < end ? memchr(tag, '}', (size_t)(end - tag)) : NULL;
-        if (close && close > tag) key = bytes_of(tag, (size_t)(close - tag));
-    }
-    return slot_crc16(key) % SLOT_COUNT;
+    if (!open) return (struct bytes){0};
+    const uint8_t *tag = open + 1, *end = key.data + key.size;
+    const uint8_t *close = tag < end ? memchr(tag, '}', (size_t)(end - tag)) : NULL;
+    return bytes_of(tag, close ? (size_t)(close - tag) : 0);
+}
+
+uint16_t slot_of(struct bytes key)
+{
+    struct bytes tag = slot_hash_tag(key);
+    return slot_crc16(tag.size ? tag : key) % SLOT_COUNT;
 }

@@ -10,7 +10,10 @@
 
 /* Returns the CRC-16/XMODEM checksum of `s`, as defined in the Redis Cluster specification. */
 uint16_t slot_crc16(struct bytes s);
-/* Returns the hash slot of `key`, from 0 to SLOT_COUNT - 1. Hash tags are honoured. */
+/* Returns the hash tag of `key`, which is empty if the key has none. */
+struct bytes slot_hash_tag(struct bytes key);
+/* Returns the hash slot that Redis Cluster gives `key`, from 0 to SLOT_COUNT - 1. The server must
+ * also apply its cluster's rules (ring/colocation.h), so it calls node_slot or view_slot. */
 uint16_t slot_of(struct bytes key);
 
 #endif

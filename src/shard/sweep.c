@@ -303,7 +303,8 @@ struct sweep_prefetch {
     bool failed;
 };
 
-struct sweep_prefetch *sweep_prefetch_new(struct shard *s, sweep_fn *fn, int64_t now_ms)
+struct sweep_prefetch *sweep_prefetch_new(struct shard *s, sweep_fn *fn, int64_t now_ms,
+                                          const struct colocation *rules)
 {
     struct sweep_prefetch *p = mem_zalloc(sizeof *p);
     p->pin = layers_pin_new(s->layers);
@@ -311,6 +312,7 @@ struct sweep_prefetch *sweep_prefetch_new(struct shard *s, sweep_fn *fn, int64_t
     p->now_ms = now_ms;
     p->effects_max = s->effects_max;
     view_init(&p->view);
+    p->view.colocation = rules;
     if (!visit_begin(s, now_ms)) return p;
     p->from = buf_copy(buf_bytes(&s->sweep.from));
     for (uint16_t slot = s->sweep.slot; slot < s->slot_hi && p->due_count < PREFETCH_SLOTS;

@@ -77,7 +77,8 @@ void sweep_collect(struct shard *s, struct buf *messages, uint64_t *keys);
  * the replica but not the storage engine. The deletion callback `fn` gets a NULL context and must
  * access data only through its view argument. */
 struct sweep_prefetch;
-struct sweep_prefetch *sweep_prefetch_new(struct shard *s, sweep_fn *fn, int64_t now_ms);
+struct sweep_prefetch *sweep_prefetch_new(struct shard *s, sweep_fn *fn, int64_t now_ms,
+                                          const struct colocation *rules);
 /* Loads the data of the next expired keys into the cache. May run on any thread, and blocks on the
  * disk. Returns false if the storage engine failed to read. */
 bool sweep_prefetch_run(struct sweep_prefetch *p);

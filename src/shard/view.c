@@ -51,7 +51,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     prng_init(&v->random, random_seed);
     v->objids.next = objid_next;
     v->objids.exhausted = false;
-    v->run_id_start = 0;
+    v->objids.run_id_start = 0;
     v->slot_lo = slot_lo;
     v->slot_hi = slot_hi;
     buf_clear(&v->effects);

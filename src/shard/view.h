@@ -32,6 +32,7 @@
 #include "base/buf.h"
 #include "base/glob.h"
 #include "base/prng.h"
+#include "ring/colocation.h"
 
 enum view_result { VIEW_FOUND, VIEW_ABSENT, VIEW_MISS };
 
@@ -174,6 +175,9 @@ struct view_objids {
     /* The group has run out of ids for new collections and long strings, so a command that needs
      * one is rejected. */
     bool exhausted;
+    /* For tests of large ids: a new collection starts the ids of its stored chunks of elements
+     * (runs) above this value. */
+    uint64_t run_id_start;
 };
 
 struct view {
@@ -189,9 +193,9 @@ struct view {
     int64_t keys;
     struct prng random;
     struct view_objids objids;
-    /* For tests of large ids: a new collection starts the ids of its stored chunks of elements
-     * (runs) above this value. */
-    uint64_t run_id_start;
+    /* The cluster's rules for mapping keys to hash slots. NULL, the default, means no rules.
+     * view_begin keeps this field. */
+    const struct colocation *colocation;
     uint16_t slot_lo, slot_hi; /* The hash slots [slot_lo, slot_hi) that the command may access. */
     struct view_leader leader;
     size_t effects_max;      /* Limit on the bytes of effects; SIZE_MAX after view_begin. */
@@ -393,6 +397,11 @@ void view_prevent_wipe(struct view *v, uint16_t slot);
  * all its elements or pieces. */
 uint64_t view_new_objid(struct view *v);
 
+/* Returns the hash slot of a Redis key in this cluster. */
+static inline uint16_t view_slot(const struct view *v, struct bytes key)
+{
+    return colocation_slot(v->colocation, key);
+}
 static inline int64_t view_keys(const struct view *v)
 {
     return v->keys;

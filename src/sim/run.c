@@ -121,6 +121,20 @@ static void draw_counter_start(struct sim *s)
     cover->counters_32 += kind == 2;
 }
 
+/* In one run of four, colocation rules cover the keys of some workloads. Those keys are then in
+ * other slots than a node without the rules would compute. Each set of rules leaves some workloads'
+ * keys spread over the groups. */
+static void draw_colocation(struct sim *s)
+{
+    static const char *const rules[] = {
+        "acct:,pair:,list1,list2,once*:,queue:,into:*:", "teller:,last:,list0,many*:,shared:,x*:,c",
+        "none,acct:1,into:,list*:,once,y*:,z*:,m,h"};
+    uint64_t roll = hash_mix(s->options.seed ^ 0x72756c65) % 12;
+    if (roll >= 3) return;
+    s->knobs.colocate = rules[roll];
+    SIM_COUNT(s, colocation);
+}
+
 static void draw_knobs(struct sim *s)
 {
     uint64_t roll = draw(s, 0, 99);
@@ -130,6 +144,7 @@ static void draw_knobs(struct sim *s)
     s->nodes = s->initial_nodes;
     draw_elastic(s);
     draw_counter_start(s);
+    draw_colocation(s);
     s->clients_host = s->nodes;
     struct node_config *c = &s->knobs;
     c->snapshot_chunk = (size_t)PICK(s, 0, 300, 2000, 30000);
@@ -441,6 +456,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     if (s->knobs.age.counters)
         world_log(s->w, s->clients_host, "counters start at %llu, replica ids at %u",
                   (unsigned long long)s->knobs.age.counters, s->knobs.age.replica_id);
+    if (s->knobs.colocate) world_log(s->w, s->clients_host, "--colocate %s", s->knobs.colocate);
     nemesis_start(s->nemesis);
     run_for(s, (options->ticks ? options->ticks : TICKS_DEFAULT) * MILLISECOND);
 

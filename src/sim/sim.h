@@ -89,6 +89,8 @@ struct sim_options {
     X(store_error) X(store_fatal_errors) X(store_corruption) X(store_repairs)                      \
     /* runs in which the nodes' counters start near 2^16, 2^31 or 2^32, to test overflow */        \
     X(counters_16) X(counters_31) X(counters_32)                                                   \
+    /* runs in which colocation rules cover the keys of some workloads */ \
+    X(colocation) \
     /* counters of membership changes and administrative commands */                               \
     X(elastic) X(witnesses) X(witness_votes) X(witness_last_copies) X(joins) X(joined)             \
     X(joins_rejected) X(wipes) X(lost_nodes_replaced) X(long_outage) X(removed)                    \

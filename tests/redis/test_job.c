@@ -723,7 +723,7 @@ TEST(a_publication_that_is_malformed_or_too_large_is_an_error)
 static bool admits(struct lock_table *l, struct arg_list *s)
 {
     struct cmd_args a = args_of(s);
-    return txn_admits(l, command_find(&a, NULL), &a, 0);
+    return txn_admits(NULL, l, command_find(&a, NULL), &a, 0);
 }
 
 /* While a publishing transaction locks the job's record, no other command can change the record.
@@ -741,7 +741,7 @@ TEST(records_and_publications_exclude_each_other)
     struct arg_list other = job_args("RECORD", 8), o = job_args("OWN", 7), n = job_args("NEWS", 7);
     struct arg_list load = {.v = {BYTES("SCRIPT"), BYTES("LOAD"), BYTES("x")}, .count = 3};
     struct cmd_args pa = args_of(&p), oa = args_of(&o);
-    assert_true(txn_row_key(command_find(&pa, NULL), &pa, &row));
+    assert_true(txn_row_key(NULL, command_find(&pa, NULL), &pa, &row));
     locks_put_item(&items, LOCK_RECORD, buf_bytes(&row));
     assert_int_equal(locks_take(&l, (struct txn_id){1, 1}, 5, buf_bytes(&items), 0), LOCKS_TAKEN);
 
@@ -749,7 +749,7 @@ TEST(records_and_publications_exclude_each_other)
     assert_false(admits(&l, &f));
     assert_false(admits(&l, &p));
     assert_true(admits(&l, &other) && admits(&l, &o) && admits(&l, &n) && admits(&l, &load));
-    assert_false(txn_row_key(command_find(&oa, NULL), &oa, &row));
+    assert_false(txn_row_key(NULL, command_find(&oa, NULL), &oa, &row));
     locks_drop(&l, l.first);
     assert_true(admits(&l, &r) && admits(&l, &f) && admits(&l, &p));
     locks_clear(&l);

@@ -767,7 +767,7 @@ TEST(active_expiry_after_a_restart_prefetches_rows_from_disk)
         if (result == SWEEP_MORE) continue;
         assert_int_equal(result, SWEEP_MISS);
         assert_int_equal(++fetches, 1); /* One prefetch covers all slots. */
-        struct sweep_prefetch *p = sweep_prefetch_new(r->leader.shard, touch, r->now_ms);
+        struct sweep_prefetch *p = sweep_prefetch_new(r->leader.shard, touch, r->now_ms, NULL);
         assert_true(sweep_prefetch_run(p));
         sweep_prefetch_free(p);
     }

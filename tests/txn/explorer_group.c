@@ -408,7 +408,7 @@ void group_deliver(struct xrequest *a)
     args_make(&c, a);
     if (kind >= APPEND) args_make_plain(&c, a);
     bool ignores_locks = kind != LOCK && MUTANT(MUTANT_TXN_COMMAND_IGNORES_LOCKS);
-    if (ignores_locks || txn_admits(&table, command[kind], &c.args, 0)) {
+    if (ignores_locks || txn_admits(NULL, &table, command[kind], &c.args, 0)) {
         evaluate(a, &c.args);
         if (narrate)
             printf("      -> %.*s\n", (int)(reply_text.size > 30 ? 3 : reply_text.size - 2),

@@ -20,6 +20,7 @@
  *                  a node that is down for longer is replaced
  *   moves_max      the most groups that may change members at once
  *   split_keys     a group with more keys is split; 0 disables this
+ *   colocate       the colocation rules, separated by commas, or "none" (optional)
  *   snapshot_pins  replica states that the replying node retains for database snapshots
  *   certificate_expiry_s
  *                  the Unix time at which the replying node's TLS certificate expires (optional)
@@ -47,6 +48,7 @@
  *   memory_bytes   resident memory
  *   ops_per_s      the recent command rate (optional)
  *   tasks          job tasks that are running or waiting
+ *   colocate       the colocation rules, separated by commas, or "none" (optional)
  *   snapshot_pins  replica states that it retains for database snapshots
  *   io             "io_uring" or "epoll"
  *

@@ -26,6 +26,8 @@ static const struct {
     const char *name, *value, *help;
 } passed_options[] = {
     {"replicas", "N", "The number of replicas per group. Default: one on each node, up to 5."},
+    {"colocate", "RULES",
+     "Changes to the colocation rules, as for `synod server`. Default: no changes."},
     {"io", "auto|uring|epoll", "The nodes' I/O backend. Default: auto."},
     {"read-mode", "lease|quorum",
      "How a leader confirms its leadership for a read. Default: lease."},

@@ -4,6 +4,7 @@
 
 #include "base/bytes.h"
 #include "cli/server/addresses.h"
+#include "ring/colocation.h"
 #include "shard/key_layout.h"
 
 #include <stdio.h>
@@ -81,6 +82,9 @@ static int server_options_finish(struct server_options *o, const char *command,
     if (o->witness && !*o->join)
         return cli_usage(command,
                          "--witness requires --join, because the initial nodes must store data");
+    char problem[256];
+    if (!colocation_init(&(struct colocation){0}, o->colocate, problem, sizeof problem))
+        return cli_usage(command, "%s", problem);
     int status = address_default(command, o->listen, "peer", 10000, o->peer);
     if (status == EXIT_DONE) status = address_default(command, o->listen, "http", 1000, o->http);
     if (status == EXIT_DONE && initial_cluster)
@@ -327,6 +331,11 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
         {"replicas", OPTION_NUMBER, &replicas, 1, SERVER_INITIAL_NODES_MAX, .value = "N",
          .help = "The number of replicas per group in a new cluster. Default: one on each initial "
                  "node, up to 5."},
+        {"colocate", OPTION_TEXT, &o->colocate, .value = "RULES",
+         .help = "Change the colocation rules of a new cluster, which keep keys with a common "
+                 "prefix in one slot. RULES is a comma-separated list: `app:*:` adds a rule, "
+                 "`-bull:*:` removes one, and `none` removes all. It must be the same on all "
+                 "initial nodes. Default: `" COLOCATION_DEFAULT "`."},
         {"capacity", OPTION_NUMBER, &capacity, 1, 1000000, .value = "N",
          .help = "The node's relative share of the data, recorded when it joins. A node with 200 "
                  "receives twice as much as a node with 100. Default: 100."},

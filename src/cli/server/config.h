@@ -37,8 +37,9 @@ struct server_options {
     unsigned initial_self; /* The index of `peer` in initial_cluster, if that is not empty. */
     char join[OPTION_ADDRESS_MAX]; /* Any member's peer address, or empty. */
 
-    unsigned groups;   /* Used at bootstrap. 0 if not given. */
-    unsigned capacity; /* The node's weight in placement; 100 is the standard. */
+    unsigned groups;      /* Used at bootstrap. 0 if not given. */
+    const char *colocate; /* Changes to the default colocation rules. NULL if not given. */
+    unsigned capacity;    /* The node's weight in placement; 100 is the standard. */
     /* The number of seconds that a node may be unreachable before its replicas are rebuilt on other
      * nodes. The option is used only when a new cluster is created. */
     unsigned dead_node_timeout_s;

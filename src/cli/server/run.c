@@ -297,6 +297,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                  .dead_node_timeout_ms = o->dead_node_timeout_s * 1000,
                                  .initial_cluster = o->initial_count ? s->initial_cluster : NULL,
                                  .groups = o->groups,
+                                 .colocate = o->colocate,
                                  .replicas = o->replicas,
                                  .read_mode = o->read_mode == SERVER_READ_QUORUM ? NODE_READ_QUORUM
                                                                                  : NODE_READ_LEASE,

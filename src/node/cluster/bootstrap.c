@@ -108,7 +108,7 @@ static bool identity_create_bootstrap(struct node *n, char *error, size_t error_
     id->disk = io_random(n->io) | 1;
     id->disks[id->node] = id->disk;
     id->bootstrapped = id->node_count == 1;
-    return true;
+    return colocation_bootstrap(n, error, error_size);
 }
 
 /* A joining node starts with only a data directory id. The cluster supplies the rest (join.c). */
@@ -231,7 +231,9 @@ bool identity_open(struct node *n, bool *fresh, char *error, size_t error_size)
                      "and neither --initial-cluster nor --join was given");
         break;
     case IDENTITY_FOUND:
-        if (!identity_matches_config(n, error, error_size)) return false;
+        if (!identity_matches_config(n, error, error_size) ||
+            !colocation_resume(n, error, error_size))
+            return false;
         if (n->config.restored_from_backup) identity_forget_peers(&n->identity);
         break;
     }

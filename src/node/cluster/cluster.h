@@ -176,6 +176,20 @@ void rollback_record_peer(struct node *n, const struct peer *p, const struct wir
 bool rollback_records_durable(const struct node *n);
 void rollback_free(struct node *n);
 
+/* ---- agreement on the colocation rules (colocation_rules.c) ---- */
+/* Sets the rules in the identity of a node that bootstraps a new cluster, from its options. On
+ * failure returns false and writes the cause and the remedy to `error`. */
+bool colocation_bootstrap(struct node *n, char *error, size_t error_size);
+/* Checks --colocate against the rules in an existing identity. An initial node that has never taken
+ * part in its cluster adopts the option instead. Fails like colocation_bootstrap. */
+bool colocation_resume(struct node *n, char *error, size_t error_size);
+/* Sets the rules in the identity of a joining node from the cluster map's encoded `rows`. Stops the
+ * node and returns false if its --colocate option contradicts them. */
+bool colocation_adopt(struct node *n, struct bytes rows);
+/* Returns true if the sender of a HELLO has this node's rules. Otherwise writes a rejection to
+ * `c`. */
+bool colocation_accepts_peer(struct node *n, struct io_conn *c, const struct wire_hello *h);
+
 /* ---- connections to the other nodes (transport.c) ---- */
 #define TEXT_VERSION_TOO_OLD                                                                       \
     "the cluster has been upgraded beyond the version that the rejected node supports; start "     \

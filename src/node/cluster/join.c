@@ -74,6 +74,7 @@ static const char *on_joined(struct node *n, struct bytes payload)
                    (unsigned long long)w.cluster);
         return "the address belongs to another cluster";
     }
+    if (!colocation_adopt(n, w.rows)) return "--colocate differs from the cluster's rules";
     n->identity.cluster = w.cluster;
     struct reader r = reader_of(w.rows);
     while (reader_remaining(&r)) {

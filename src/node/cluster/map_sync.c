@@ -67,6 +67,7 @@ void ring_apply_row(struct node *n, const struct ring_row *row)
         n->access.epoch = row->users.epoch;
         n->hooks.cluster->users_changed(n, row->users.list);
         break;
+    case RING_ROW_COLOCATION: return; /* the identity has the same rules (colocation_rules.c) */
     default: apply_group_row(n, &row->group); break;
     }
     n->cluster.map.dirty = true;
@@ -108,6 +109,8 @@ void ring_put_rows(struct node *n, uint64_t above, struct buf *out)
     }
     row = (struct ring_row){RING_ROW_USERS, .users = {n->access.epoch, buf_bytes(&n->access.row)}};
     if (row.users.epoch > above) put_row(&row, &one, out);
+    row = (struct ring_row){RING_ROW_COLOCATION, .colocation = n->identity.colocation};
+    if (!above && row.colocation.text[0]) put_row(&row, &one, out);
     row = (struct ring_row){.type = RING_ROW_SETTINGS, .settings = n->ring};
     put_row(&row, &one, out);
     buf_deinit(&one);
@@ -322,7 +325,7 @@ static bool propose_first_map(struct node *n)
     ring_put_rows(n, 0, &rows);
     n->ring.cluster_version = 0; /* until the proposed map is chosen */
     struct reader r = reader_of(buf_bytes(&rows));
-    size_t most = 1 + 1 + RING_NODES_MAX + (size_t)n->group_count;
+    size_t most = 1 + 2 + RING_NODES_MAX + (size_t)n->group_count;
     struct cmd_args a = {mem_zalloc(most * sizeof(struct bytes)), 1};
     a.v[0] = BYTES("BOOT");
     while (reader_remaining(&r)) a.v[a.count++] = reader_blob(&r);

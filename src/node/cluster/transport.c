@@ -61,6 +61,7 @@ static void send_hello(struct node *n, struct io_conn *c, uint16_t to)
                                         .incarnation = n->identity.incarnation,
                                         .receiver_disk = disk_of(n, to),
                                         .wall_ms = clock_local(&n->clock, boot_ms(n)),
+                                        .colocation = bytes_str(n->identity.colocation.text),
                                         .peer = bytes_str(n->advertised.peer),
                                         .client = bytes_str(n->advertised.client),
                                         .http = bytes_str(n->advertised.http),
@@ -233,6 +234,7 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
         peer_warn(p, text, c->peer);
         return NULL;
     }
+    if (!colocation_accepts_peer(n, c, h)) return NULL;
     if (rollback_detect(n, p, h)) {
         rollback_reject_peer(n, c, p);
         return NULL;

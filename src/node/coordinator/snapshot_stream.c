@@ -26,6 +26,7 @@ struct snapshot_stream {
     void (*done)(void *ctx, struct snapshot_stream *s, const char *error);
     void *ctx;
     /* state of the reading thread */
+    const struct colocation *colocation;
     struct view view;
     uint8_t db;
     bool begun, failed;
@@ -141,6 +142,7 @@ void snapshot_open(struct node *n, uint64_t snapshot_id, uint16_t slot_lo, uint1
     }
     struct snapshot_stream *s = mem_zalloc(sizeof *s);
     *s = (struct snapshot_stream){.node = n,
+                                  .colocation = &n->identity.colocation,
                                   .pin = p,
                                   .slot_lo = slot_lo,
                                   .slot_hi = slot_hi,
@@ -228,6 +230,7 @@ static void stream_overlay(struct snapshot_stream *s)
     s->begun = true;
     s->read_ahead.state = p->state;
     view_init(&s->view);
+    s->view.colocation = s->colocation;
     view_begin(&s->view, &(struct view_source){source_get, source_range, s}, p->now_ms, 0,
                OVERLAY_OBJID_FIRST, p->slot_lo, p->slot_hi);
     s->failed = !db_snapshot_apply_prepared(&s->view, buf_bytes(&p->transactions));

@@ -270,7 +270,8 @@ static bool uses_locked_slot(const struct transaction *t, const struct command *
                    !(cmd->flags & (CMD_NUMKEYS | CMD_UNDECLARED_KEYS)) && !cmd->keys;
     for (uint32_t i = 0; i < t->items; i++)
         if (t->item[i].part == part &&
-            (!one_key || txn_slot(t->item[i].mode, t->item[i].key) == slot))
+            (!one_key ||
+             txn_slot(&t->node->identity.colocation, t->item[i].mode, t->item[i].key) == slot))
             return true;
     return t->part[part].scans;
 }

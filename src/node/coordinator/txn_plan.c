@@ -76,7 +76,8 @@ static void plan_parts(struct transaction *t)
 {
     const struct node *n = t->node;
     for (uint32_t i = 0; i < t->items; i++) {
-        uint32_t group = n->slot_group[txn_slot(t->item[i].mode, t->item[i].key)];
+        uint32_t group =
+            n->slot_group[txn_slot(&n->identity.colocation, t->item[i].mode, t->item[i].key)];
         uint32_t part = transaction_part_of(t, group);
         t->item[i].part = part < t->parts ? part : part_add(t, group);
     }
@@ -132,7 +133,8 @@ void transaction_plan_keys(struct transaction *t)
     if (t->items) return;
     if (!t->nil) plan_keys(&p, c, &a);
     p.mode = LOCK_RECORD;
-    if (txn_row_key(r->command, &r->args, &t->token)) plan_key(&p, buf_bytes(&t->token));
+    if (txn_row_key(&t->node->identity.colocation, r->command, &r->args, &t->token))
+        plan_key(&p, buf_bytes(&t->token));
     plan_sort(t);
 }
 
@@ -202,7 +204,7 @@ void transaction_plan_command(struct transaction *t)
     for (uint32_t i = 0; i < t->items; i++)
         if (t->item[i].part == UINT32_MAX)
             t->item[i].part =
-                transaction_plan_group(t, t->node->slot_group[slot_of(t->item[i].key)]);
+                transaction_plan_group(t, t->node->slot_group[node_slot(t->node, t->item[i].key)]);
     if (r->command->flags & CMD_DENYOOM) t->allowed_on_full_disk = false;
 }
 
@@ -213,7 +215,7 @@ void transaction_plan_key(struct transaction *t, struct bytes key, enum lock_mod
     add_key(&p, key);
     struct txn_lock_item *item = transaction_item_of(t, key);
     if (item->part == UINT32_MAX)
-        item->part = transaction_plan_group(t, t->node->slot_group[slot_of(key)]);
+        item->part = transaction_plan_group(t, t->node->slot_group[node_slot(t->node, key)]);
 }
 
 void transaction_plan_scan(struct transaction *t, struct bytes page)

@@ -69,9 +69,9 @@ static struct key_queue *queue_of(const struct queue_entry *e, const struct queu
 }
 
 /* The hash includes the slot, because hand_over needs all keys of a FIFO to be in one group. */
-static struct queue_key key_of(const struct txn_lock_item *item)
+static struct queue_key key_of(const struct node *n, const struct txn_lock_item *item)
 {
-    uint16_t slot = slot_of(item->key);
+    uint16_t slot = node_slot(n, item->key);
     return (struct queue_key){hash64(item->key, 0) * SLOT_COUNT + slot, slot,
                               item->mode == LOCK_EXCLUSIVE};
 }
@@ -382,7 +382,7 @@ static void enter(struct transaction *t)
     if (e->reentered) e->arrival = 1;
     transaction_plan_keys(t);
     for (uint32_t i = 0; i < t->items && e->keys < KEYS_MAX; i++)
-        if (t->item[i].mode < LOCK_RECORD) (void)key_append(e, key_of(&t->item[i]));
+        if (t->item[i].mode < LOCK_RECORD) (void)key_append(e, key_of(t->node, &t->item[i]));
     MUTANT(MUTANT_ADMISSION_NONE) ? start(e) : place(e, false);
 }
 
@@ -446,7 +446,7 @@ bool txn_queue_defer(struct transaction *t)
     if (!e || MUTANT(MUTANT_ADMISSION_DECLARED_ONLY)) return false;
     for (uint32_t i = 0; i < t->items && e->keys < KEYS_MAX; i++) {
         if (t->item[i].round != t->round || t->item[i].mode >= LOCK_RECORD) continue;
-        const struct queue_key *k = key_add(e, key_of(&t->item[i]));
+        const struct queue_key *k = key_add(e, key_of(t->node, &t->item[i]));
         if (k && busier(e, k, contended ? &best : NULL) == k) best = *k, contended = true;
     }
     /* The owner of a busier key keeps running, because that key already limits the load. */

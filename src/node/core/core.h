@@ -150,7 +150,10 @@ static inline void node_recheck_availability(struct node *n)
  * cluster does not upgrade its formats. */
 static inline uint8_t node_cluster_version_max(const struct node *n)
 {
-    return n->config.hold_cluster_version ? n->ring.cluster_version : CLUSTER_VERSION;
+    if (!n->config.hold_cluster_version) return CLUSTER_VERSION;
+    /* A cluster uses its colocation rules even before its first map is chosen. */
+    bool forming_with_rules = !n->ring.epoch && n->identity.colocation.text[0];
+    return forming_with_rules ? COLOCATION_CLUSTER_VERSION : n->ring.cluster_version;
 }
 /* Returns the highest cluster version (the level of wire and disk formats) that all nodes support.
  * If `strict` is set, a disconnected node counts as version 0. Otherwise only versions that nodes
@@ -176,14 +179,21 @@ static inline size_t node_working_memory(const struct node *n)
     uint64_t share = n->config.budget_bytes / 4;
     return share > NODE_WORKING_MEMORY_MIN ? (size_t)share : NODE_WORKING_MEMORY_MIN;
 }
+/* Returns the hash slot of a Redis key in this cluster. The node must have joined the cluster, as
+ * it has if it knows any group. */
+static inline uint16_t node_slot(const struct node *n, struct bytes key)
+{
+    return colocation_slot(&n->identity.colocation, key);
+}
 /* Prepares a command's execution context (its view): fills in the cluster settings and the ACL user
  * whose id is `user_id`. */
 static inline void node_prepare_view(const struct node *n, uint32_t user_id, struct view *v)
 {
     v->user = users_by_request_id(n->access.users, user_id);
     v->cluster_version = node_cluster_version(n);
+    v->colocation = &n->identity.colocation;
     v->containment = n->config.containment;
-    v->run_id_start = n->config.age.counters;
+    v->objids.run_id_start = n->config.age.counters;
     v->databases = node_databases(n);
     v->audience = n->pubsub.subscribers;
     v->events = n->ring.events;

@@ -126,7 +126,7 @@ static void cancel_if_ended(struct blocked *b)
 
 static uint32_t group_of(const struct node *n, struct bytes key)
 {
-    return n->slot_group[slot_of(key)];
+    return n->slot_group[node_slot(n, key)];
 }
 
 struct await_args { /* collects the arguments that concern one group */
@@ -168,7 +168,7 @@ static struct request *send_to_group(struct request *r, uint32_t group, const ch
     struct router_command c = {name, (struct bytes *)(void *)g.v.data,
                                (uint32_t)(g.v.size / sizeof first), .db = r->db};
     struct request *q =
-        c.count > head ? router_send_to_slot(r->node, slot_of(c.arg[head]), &c) : NULL;
+        c.count > head ? router_send_to_slot(r->node, node_slot(r->node, c.arg[head]), &c) : NULL;
     buf_deinit(&g.v);
     return q;
 }

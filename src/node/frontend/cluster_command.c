@@ -371,7 +371,7 @@ static void cluster_myid(struct local_context *l)
 
 static void cluster_keyslot(struct local_context *l)
 {
-    reply_i64(l->out, slot_of(l->a->v[2]));
+    reply_i64(l->out, node_slot(l->n, l->a->v[2]));
 }
 
 static void cluster_epoch(struct local_context *l)

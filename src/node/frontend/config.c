@@ -37,6 +37,11 @@ static void get_always(struct node *n, struct buf *out)
     buf_append_bytes(out, BYTES("always"));
 }
 
+static void get_colocate(struct node *n, struct buf *out)
+{
+    if (n->identity.node) buf_printf(out, "%s", colocation_name(&n->identity.colocation));
+}
+
 static void get_databases(struct node *n, struct buf *out)
 {
     buf_printf(out, "%u", node_databases(n));
@@ -305,6 +310,7 @@ static const struct setting settings[] = {
     {"daemonize", get_no, .help = "Always no."},
     {"replicaof", get_empty, .help = "Always empty, because synod does not use Redis replication."},
     {"slaveof", get_empty, .help = "Another name for replicaof."},
+    {"colocate", get_colocate, .help = "The cluster's colocation rules, or none. See --colocate."},
     {"databases", get_databases, .help = "The value of --databases."},
     {"lua-time-limit", get_script_time, set_script_time,
      .help = "Another name for busy-reply-threshold."},

@@ -16,7 +16,7 @@ static bool queue_moved(struct client *c, const struct command *cmd, const struc
     struct node *n = c->node;
     uint16_t slot;
     struct group *g = n->config.redirect ? route_keys(n, cmd, a, &slot) : NULL;
-    if (!g || group_serves(g) || !dispatch_moved(c, g, slot)) return false;
+    if (!g || group_serves(g) || !dispatch_moved(c, cmd, a, g, slot)) return false;
     multi_mark_failed(c);
     return true;
 }

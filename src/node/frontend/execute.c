@@ -92,13 +92,15 @@ void dispatch_publish(struct client *c, const struct command *cmd, const struct 
 }
 
 /* Implements --redirect moved. */
-bool dispatch_moved(struct client *c, struct group *g, uint16_t slot)
+bool dispatch_moved(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                    struct group *g, uint16_t slot)
 {
     struct node *n = c->node;
     uint16_t leader = group_leader_node(g);
     struct peer *p = n->peers[leader];
     size_t before = c->replies.buf.size;
-    if (!n->config.redirect || !p || !p->client[0]) return false;
+    if (!n->config.redirect || !p || !p->client[0] || route_has_colocated_key(n, cmd, a))
+        return false;
     reply_errorf(&(struct reply){&c->replies.buf, c->version}, "MOVED %u %s", slot,
                  client_address_of(c, leader).text);
     client_queue_reply(c, BARRIER_NONE, before);
@@ -164,7 +166,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
     if (!served || overtakes || waits) {
         if (!waits && try_follower_read(c, cmd, a, g, slot)) return;
         bool may_move = cmd->first > 0 && slot >= 0 && !group_serves(g);
-        if (may_move && dispatch_moved(c, g, (uint16_t)slot)) return;
+        if (may_move && dispatch_moved(c, cmd, a, g, (uint16_t)slot)) return;
         if (waits && c->expects_to_block && blocked_wait_first(c, cmd, a)) return;
         struct request *r = dispatch_later(c, cmd, a, g, slot, false);
         if (waits) client_block_pipeline(c, r);

@@ -322,8 +322,11 @@ void dispatch_traced(struct client *c, const struct command *cmd, const struct c
 void dispatch_keyed(struct client *c, const struct command *cmd, const struct cmd_args *a,
                     bool traced, struct reply *out);
 /* With --redirect moved, replies with a MOVED error that names the leader of `g`. Returns false,
- * without a reply, if this node forwards commands instead or does not know the leader's address. */
-bool dispatch_moved(struct client *c, struct group *g, uint16_t slot);
+ * without a reply, if this node forwards commands instead or does not know the leader's address.
+ * Also returns false for a command with a colocated key, because a client that computes slots
+ * itself would be redirected every time. */
+bool dispatch_moved(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                    struct group *g, uint16_t slot);
 
 /* ---- config.c ---- */
 void config_deinit(struct node *n);

@@ -352,10 +352,10 @@ static void watch_part(struct request *parent, const struct cmd_args *a, uint32_
     struct cmd_args part = {mem_alloc(a->count * sizeof(struct bytes)), 2};
     part.v[0] = a->v[0], part.v[1] = a->v[1];
     for (uint32_t i = 2; i < a->count; i++)
-        if (n->slot_group[slot_of(a->v[i])] == group) part.v[part.count++] = a->v[i];
+        if (n->slot_group[node_slot(n, a->v[i])] == group) part.v[part.count++] = a->v[i];
     struct request *r = router_send_child(parent, command_named("synod|watch"), &part, group);
     r->keyed = true;
-    r->slot = slot_of(part.v[2]);
+    r->slot = node_slot(n, part.v[2]);
     mem_free(part.v);
 }
 
@@ -367,7 +367,7 @@ static void watch_groups(struct client *c, const struct cmd_args *a)
     bool *sent = mem_zalloc(n->group_count * sizeof *sent);
     r->frontend.purpose = PURPOSE_WATCH;
     for (uint32_t i = 2; i < a->count; i++) {
-        uint32_t group = n->slot_group[slot_of(a->v[i])];
+        uint32_t group = n->slot_group[node_slot(n, a->v[i])];
         if (!sent[group]) watch_part(r, a, group);
         sent[group] = true;
     }

@@ -510,7 +510,7 @@ static void part(struct local_context *l)
     int64_t from;
     uint16_t lo, hi;
     if (!get_name(l->a, &snapshot_id, l->out) || !get_split(l->a->v[3], &lo, &hi, l->out)) return;
-    uint16_t slot = slot_of(l->a->v[4]);
+    uint16_t slot = node_slot(l->n, l->a->v[4]);
     if (slot < lo || slot >= hi)
         return reply_error(l->out, "ERR the key's slot is outside the given split; use the split "
                                    "whose scan returned the key");

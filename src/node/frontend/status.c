@@ -244,6 +244,9 @@ void status_json(struct node *n, struct buf *out)
         (json_int_t)n->ring.dead_node_timeout_ms, "moves_max", (int)n->ring.moves_max, "split_keys",
         (json_int_t)n->ring.split_keys, "snapshot_pins", (json_int_t)n->replicas.pin_count, "nodes",
         nodes, "groups", groups);
+    if (n->identity.node)
+        json_object_set_new(json_object_get(whole, "cluster"), "colocate",
+                            json_string(colocation_name(&n->identity.colocation)));
     if (n->frontend.host_info.certificate_expiry_s)
         json_object_set_new(json_object_get(whole, "cluster"), "certificate_expiry_s",
                             json_integer(n->frontend.host_info.certificate_expiry_s));

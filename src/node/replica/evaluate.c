@@ -71,7 +71,7 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
     struct evaluation *r = ctx;
     struct group *g = r->group;
     const struct lock_table *locks = r->at_leader ? &g->locks : &g->follower.prepared;
-    if (!group_has_slot(g, slot_of(key)))
+    if (!group_has_slot(g, view_slot(v, key)))
         v->refused = VIEW_CROSS_GROUP;
     else if (locks_conflict(locks, key, writes ? LOCK_EXCLUSIVE : LOCK_SHARED))
         view_refuse_locked(v, key, writes);

@@ -133,7 +133,8 @@ static void prefetch_done(void *ctx)
 static void prefetch_start(struct expiry *x, struct group *g)
 {
     g->expiry.prefetches++;
-    x->prefetch = sweep_prefetch_new(g->shard, delete_due, group_time_ms(g));
+    x->prefetch =
+        sweep_prefetch_new(g->shard, delete_due, group_time_ms(g), &g->node->identity.colocation);
     x->prefetch_group = g;
     x->prefetch_term = g->term;
     x->work = (struct io_work){.run = prefetch_run, .done = prefetch_done, .ctx = x};

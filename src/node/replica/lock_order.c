@@ -96,7 +96,7 @@ static struct lock_claim *command_claim(struct group *g, const struct command *c
                                         const struct cmd_args *a)
 {
     struct buf items = {0};
-    txn_items(cmd, a, txn_mode(cmd), &items);
+    txn_items(&g->node->identity.colocation, cmd, a, txn_mode(cmd), &items);
     struct lock_request request = {.start = ++g->locks.newest, .items = buf_bytes(&items)};
     if (MUTANT(MUTANT_LOCK_WRITER_OLDEST)) request.start = 0;
     struct lock_claim *claim =
@@ -108,10 +108,11 @@ static struct lock_claim *command_claim(struct group *g, const struct command *c
 bool lock_order_admits_command(struct group *g, const struct command *cmd, const struct cmd_args *a,
                                struct lock_claim **claim)
 {
-    if (txn_admits(&g->locks, cmd, a, g->node->now)) return true;
+    if (txn_admits(&g->node->identity.colocation, &g->locks, cmd, a, g->node->now)) return true;
     if (*claim) return false;
     *claim = command_claim(g, cmd, a);
-    return lock_order_retry(g, *claim) && txn_admits(&g->locks, cmd, a, g->node->now);
+    return lock_order_retry(g, *claim) &&
+           txn_admits(&g->node->identity.colocation, &g->locks, cmd, a, g->node->now);
 }
 
 void lock_order_add_key(struct group *g, const struct command *cmd, const struct cmd_args *a,

@@ -47,5 +47,5 @@ bool txn_allows_follower_read(struct group *g, const struct command *cmd, const 
     }
     g->follower.prepared_known = true;
     if (cmd->flags & CMD_SCANS_KEYSPACE) return !g->follower.prepared.owners;
-    return txn_admits(&g->follower.prepared, cmd, a, g->node->now);
+    return txn_admits(&g->node->identity.colocation, &g->follower.prepared, cmd, a, g->node->now);
 }

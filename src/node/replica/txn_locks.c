@@ -40,7 +40,7 @@ struct slot_check {
 static void check_slot(void *ctx, enum lock_mode mode, struct bytes key)
 {
     struct slot_check *p = ctx;
-    p->here &= group_has_slot(p->group, txn_slot(mode, key));
+    p->here &= group_has_slot(p->group, txn_slot(&p->group->node->identity.colocation, mode, key));
 }
 
 /* Locked keys must belong to this group, even if the coordinator's cluster map is out of date. */
@@ -94,7 +94,7 @@ struct lock_owner *txn_lock_local(struct group *g, uint64_t age, const struct co
     if (*claim && !(*claim)->request.acquires)
         lock_order_leave(claim); /* replaced by a claim that takes locks */
     struct txn_id id = *claim ? (*claim)->request.id : txn_new_id(g->node);
-    txn_items(cmd, a, LOCK_EXCLUSIVE, &items);
+    txn_items(&g->node->identity.colocation, cmd, a, LOCK_EXCLUSIVE, &items);
     (void)txn_lock_more_local(g, id, age, buf_bytes(&items), claim);
     buf_deinit(&items);
     group_mark_active(g);
@@ -107,11 +107,11 @@ static bool admits_in_order(struct group *g, const struct command *cmd, const st
 {
     struct lock_request request;
     if (!claim || cmd->fanout != CMD_FANOUT_NONE)
-        return txn_admits(&g->locks, cmd, a, g->node->now);
+        return txn_admits(&g->node->identity.colocation, &g->locks, cmd, a, g->node->now);
     if (cmd->kind != CMD_IS_LOCK) return lock_order_admits_command(g, cmd, a, claim);
     if (!txn_lock_request(&g->locks, a, &request)) return true; /* the evaluation will reject it */
     if (!lock_order_admits_locks(g, &request, claim) ||
-        !txn_admits(&g->locks, cmd, a, g->node->now))
+        !txn_admits(&g->node->identity.colocation, &g->locks, cmd, a, g->node->now))
         return false;
     lock_order_granted(claim);
     return true;

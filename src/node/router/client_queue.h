@@ -263,5 +263,9 @@ int32_t route_slot(struct node *n, const struct command *cmd, const struct cmd_a
  * Returns NULL if there are no keys or they span groups. */
 struct group *route_keys(struct node *n, const struct command *cmd, const struct cmd_args *a,
                          uint16_t *slot);
+/* Returns true if a colocation rule gives one of the command's keys another slot than the one that
+ * a Redis Cluster client computes. */
+bool route_has_colocated_key(const struct node *n, const struct command *cmd,
+                             const struct cmd_args *a);
 
 #endif

@@ -204,7 +204,7 @@ static void delete_add(struct request *p, struct parsed_reply got)
         uint32_t count = 1;
         p->fanout.cursor = (uint64_t)cursor.number;
         while (reply_parse_next(&keys, &key)) v[count++] = key.bytes;
-        if (count > 1) delete_send(p, "unlink", v, count, slot_of(v[1]));
+        if (count > 1) delete_send(p, "unlink", v, count, node_slot(p->node, v[1]));
         mem_free(v);
     } else {
         reply_errorf(&(struct reply){&p->reply, p->version},

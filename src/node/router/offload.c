@@ -191,7 +191,8 @@ static bool is_lock_blocked(struct offload *a)
     keys_kind(&lo, a->slot_lo, KEYS_TXN);
     keys_kind(&hi, a->slot_lo, KEYS_TXN + 1);
     (void)source_range(a, buf_bytes(&lo), buf_bytes(&hi), false, prepared_row, &prepared);
-    bool lock_blocked = !txn_admits(&prepared, r->command, &r->args, 0);
+    bool lock_blocked =
+        !txn_admits(&r->node->identity.colocation, &prepared, r->command, &r->args, 0);
     locks_clear(&prepared);
     buf_deinit(&lo), buf_deinit(&hi);
     return lock_blocked;
@@ -203,7 +204,8 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
 {
     struct offload *a = ctx;
     (void)writes;
-    if (slot_of(key) < v->slot_lo || slot_of(key) >= v->slot_hi) v->refused = VIEW_CROSS_GROUP;
+    uint16_t slot = view_slot(v, key);
+    if (slot < v->slot_lo || slot >= v->slot_hi) v->refused = VIEW_CROSS_GROUP;
     if (locks_conflict(&a->locks, key, LOCK_EXCLUSIVE) || MUTANT(MUTANT_WRITE_SET_UNDECLARED_KEYS))
         return !v->refused;
     locks_put_item(&a->missing_locks, LOCK_EXCLUSIVE, key);

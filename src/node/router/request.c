@@ -428,7 +428,7 @@ static void prefetch_key(void *ctx, struct bytes key)
 {
     struct request *r = ctx;
     struct buf meta = {0};
-    keys_meta(&meta, slot_of(key), r->db, key);
+    keys_meta(&meta, node_slot(r->node, key), r->db, key);
     buf_blob(&r->fetch.extra_keys, buf_bytes(&meta));
     buf_deinit(&meta);
 }

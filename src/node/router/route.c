@@ -40,7 +40,7 @@ struct key_locator {
 static void keys_each(void *ctx, struct bytes key)
 {
     struct key_locator *k = ctx;
-    uint16_t slot = slot_of(key);
+    uint16_t slot = node_slot(k->n, key);
     int32_t group = (int32_t)k->n->slot_group[slot];
     k->count++;
     if (key.size > COMMAND_KEY_MAX) k->too_long = true;
@@ -68,11 +68,38 @@ static enum slot_found slot_named(const struct command *cmd, const struct cmd_ar
 
 /* Visits the command's keys. For MULTI/EXEC, these are the keys of all queued commands and the
  * watched keys. */
+static bool keys_visit(const struct command *cmd, const struct cmd_args *a,
+                       void (*each)(void *ctx, struct bytes key), void *ctx)
+{
+    if (cmd->kind != CMD_IS_BATCH) return cmd->first && command_keys(cmd, a, each, ctx);
+    multi_keys(a, each, ctx);
+    return multi_watched_keys(a->v[2], each, ctx);
+}
+
 static bool keys_of(const struct command *cmd, const struct cmd_args *a, struct key_locator *k)
 {
-    if (cmd->kind != CMD_IS_BATCH) return cmd->first && command_keys(cmd, a, keys_each, k);
-    multi_keys(a, keys_each, k);
-    return multi_watched_keys(a->v[2], keys_each, k);
+    return keys_visit(cmd, a, keys_each, k);
+}
+
+struct rule_search {
+    const struct node *n;
+    bool found;
+};
+
+static void note_colocated(void *ctx, struct bytes key)
+{
+    struct rule_search *s = ctx;
+    s->found |= node_slot(s->n, key) != colocation_slot(NULL, key);
+}
+
+bool route_has_colocated_key(const struct node *n, const struct command *cmd,
+                             const struct cmd_args *a)
+{
+    struct rule_search s = {n, false};
+    struct cmd_args request;
+    cmd = idempotency_unwrap(cmd, a, &request);
+    (void)keys_visit(cmd, &request, note_colocated, &s);
+    return s.found;
 }
 
 int32_t route_slot(struct node *n, const struct command *cmd, const struct cmd_args *a)

@@ -4,10 +4,12 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 
-#define IDENTITY_FILE    "identity"
-#define IDENTITY_COPIES  4
-#define IDENTITY_MAGIC   0x797469746e656469u /* "identity" */
-#define IDENTITY_VERSION 2 /* version 1 lacks the incarnation history and later fields */
+#define IDENTITY_FILE   "identity"
+#define IDENTITY_COPIES 4
+#define IDENTITY_MAGIC  0x797469746e656469u /* "identity" */
+/* Version 1 lacks the incarnation history and later fields. Version 3 adds the colocation rules. It
+ * is written only if there are rules, so that a release that would ignore them does not start. */
+#define IDENTITY_VERSION 3
 
 /* Each copy fills one block of IO_BLOCK bytes: magic:8, version:4, body size:4, body checksum:8,
  * body. */
@@ -62,6 +64,7 @@ static void body_encode(const struct identity *id, struct buf *out)
     }
     history_encode(id, out);
     buf_blob(out, bytes_str(id->join));
+    if (id->colocation.text[0]) buf_blob(out, bytes_str(id->colocation.text));
 }
 
 static bool text_decode(struct reader *r, char *text, size_t size)
@@ -100,7 +103,8 @@ static bool body_decode(struct bytes body, uint32_t version, struct identity *id
         id->disks[i] = reader_u64(&r);
     }
     if (version == 1) return !r.bad;
-    return history_decode(&r, id) && text_decode(&r, id->join, sizeof id->join);
+    if (!history_decode(&r, id) || !text_decode(&r, id->join, sizeof id->join)) return false;
+    return version == 2 || (colocation_decode(reader_blob(&r), &id->colocation) && !r.bad);
 }
 
 static bool copy_decode(const uint8_t *block, struct identity *id)
@@ -154,7 +158,7 @@ int identity_save(struct io *io, struct identity *id)
     body_encode(id, &body);
     ASSERT(body.size <= IO_BLOCK - IDENTITY_HEAD);
     buf_u64(&block, IDENTITY_MAGIC);
-    buf_u32(&block, IDENTITY_VERSION);
+    buf_u32(&block, id->colocation.text[0] ? IDENTITY_VERSION : 2);
     buf_u32(&block, (uint32_t)body.size);
     buf_u64(&block, hash64(buf_bytes(&body), IDENTITY_MAGIC));
     buf_append_bytes(&block, buf_bytes(&body));

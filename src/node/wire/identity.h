@@ -7,6 +7,7 @@
 
 #include "base/io.h"
 #include "node/node.h"
+#include "ring/colocation.h"
 
 /* An incarnation is one run of a node's process, identified by a start counter and a random id.
  * Incarnations reveal a data directory that was rolled back to an older copy. The node persists its
@@ -52,6 +53,10 @@ struct identity {
      * directory must first be moved aside, and it joins with an empty one
      * (node_reset_for_rejoin). */
     char join[IDENTITY_JOIN_MAX];
+    /* The cluster's rules for mapping keys to slots. They are stored here as well as in the cluster
+     * map, because the initial nodes serve clients before the first map is chosen. They do not
+     * change once `bootstrapped` is set, so any thread may read them. */
+    struct colocation colocation;
 };
 
 enum identity_result { IDENTITY_FOUND, IDENTITY_NONE, IDENTITY_E_DAMAGED, IDENTITY_E_IO };

@@ -184,6 +184,7 @@ void wire_put_hello(struct buf *out, const struct wire_hello *h)
     buf_blob(out, h->zone);
     if (h->cluster_version) buf_u8(out, h->cluster_version);
     if (h->cluster_version >= 3) buf_varint(out, h->groups);
+    if (h->colocation.size) buf_blob(out, h->colocation);
     wire_end(out, begun);
 }
 
@@ -204,6 +205,7 @@ bool wire_get_hello(struct bytes payload, struct wire_hello *h)
     h->zone = reader_blob(&r);
     h->cluster_version = reader_remaining(&r) ? reader_u8(&r) : 0;
     h->groups = reader_remaining(&r) ? (uint32_t)reader_bounded(&r, NODE_GROUPS_MAX) : 0;
+    h->colocation = reader_remaining(&r) ? reader_blob(&r) : BYTES("");
     return !r.bad;
 }
 

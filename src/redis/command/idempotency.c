@@ -53,31 +53,37 @@ const struct command *idempotency_unwrap(const struct command *c, const struct c
     return inner ? inner : c;
 }
 
+struct first_key {
+    const struct colocation *rules;
+    int32_t slot; /* -1: no key yet */
+};
+
 static void first_key(void *ctx, struct bytes key)
 {
-    int32_t *slot = ctx;
-    if (*slot < 0) *slot = slot_of(key);
+    struct first_key *first = ctx;
+    if (first->slot < 0) first->slot = colocation_slot(first->rules, key);
 }
 
 /* Writes the key of the token's row, in the slot of the request's first key. Returns false if the
  * request has no key. */
-static bool row_of(const struct command *c, const struct cmd_args *request, struct bytes token,
-                   struct buf *out)
+static bool row_of(const struct colocation *rules, const struct command *c,
+                   const struct cmd_args *request, struct bytes token, struct buf *out)
 {
-    int32_t slot = -1;
+    struct first_key first = {rules, -1};
     if (c->fn == multi_exec)
-        multi_keys(request, first_key, &slot);
+        multi_keys(request, first_key, &first);
     else
-        (void)command_keys(c, request, first_key, &slot);
-    if (slot >= 0) keys_idempotency(out, (uint16_t)slot, token);
-    return slot >= 0;
+        (void)command_keys(c, request, first_key, &first);
+    if (first.slot >= 0) keys_idempotency(out, (uint16_t)first.slot, token);
+    return first.slot >= 0;
 }
 
-bool idempotency_row_key(const struct command *c, const struct cmd_args *a, struct buf *out)
+bool idempotency_row_key(const struct colocation *rules, const struct command *c,
+                         const struct cmd_args *a, struct buf *out)
 {
     struct cmd_args request;
     const struct command *inner = c->fn == idempotency_run ? request_of(a, &request) : NULL;
-    return inner && row_of(inner, &request, a->v[2], out);
+    return inner && row_of(rules, inner, &request, a->v[2], out);
 }
 
 static void fold_command(void *ctx, const struct command *c, const struct cmd_args *a)
@@ -216,7 +222,7 @@ static void run_with_token(struct view *v, const struct cmd_args *a, struct repl
     struct buf row = {0};
     struct completion stored;
     const struct command *c = request_of(a, &request);
-    if (!c || !row_of(c, &request, a->v[2], &row)) {
+    if (!c || !row_of(v->colocation, c, &request, a->v[2], &row)) {
         reply_error(out, c ? "ERR a request sent with IDEMPOTENT must have at least one key, "
                              "because its reply is stored in that key's slot"
                            : ERR_BAD);

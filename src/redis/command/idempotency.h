@@ -41,7 +41,8 @@ const struct command *idempotency_unwrap(const struct command *c, const struct c
 bool idempotency_accepts(const struct command *c);
 /* Writes the storage key under which the reply for the command's idempotency token is saved. A
  * transaction also locks this key. Returns false if the command has no token. */
-bool idempotency_row_key(const struct command *c, const struct cmd_args *a, struct buf *out);
+bool idempotency_row_key(const struct colocation *rules, const struct command *c,
+                         const struct cmd_args *a, struct buf *out);
 
 /* Runs a request with an idempotency token (SYNOD ONCE). Replies with the stored reply if the token
  * is known, and otherwise runs the request and stores its reply. */

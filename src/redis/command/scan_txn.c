@@ -37,12 +37,12 @@ static void found_add(struct found *f, const struct object *o)
     f->count++;
 }
 
-static bool found_next(struct reader *r, struct object *o)
+static bool found_next(const struct view *v, struct reader *r, struct object *o)
 {
     if (!reader_remaining(r)) return false;
     *o = (struct object){.key = reader_blob(r)};
     o->type = reader_u8(r), o->expire_ms = (int64_t)reader_u64(r), o->objid = reader_u64(r);
-    o->slot = slot_of(o->key);
+    o->slot = view_slot(v, o->key);
     return !r->bad;
 }
 
@@ -143,7 +143,7 @@ static bool read_page(struct found *f)
     struct reader r;
     uint64_t from = f->next;
     if (!open_page(f, &r)) return false;
-    for (struct object o; found_next(&r, &o);) {
+    for (struct object o; found_next(v, &r, &o);) {
         keys_meta(&key, o.slot, v->db, o.key);
         if (!view_has_written(v, buf_bytes(&key))) found_add(f, &o);
     }
@@ -171,7 +171,7 @@ static size_t reply_visible(const struct found *f, size_t from, size_t to, struc
     const struct view *v = f->view;
     size_t count = 0;
     struct reader r = reader_of(buf_bytes(&f->keys));
-    for (struct object o; !v->missed && found_next(&r, &o);) {
+    for (struct object o; !v->missed && found_next(v, &r, &o);) {
         if (!o.type || (o.expire_ms >= 0 && o.expire_ms < v->now_ms)) continue;
         if (f->options.has_type && o.type != f->options.type) continue;
         if (v->user && !user_may_read(v->user, v->db, o.key)) continue;
@@ -246,7 +246,7 @@ static void lock_found(const struct found *f)
     struct bytes *key = mem_alloc((f->count + 1) * sizeof *key);
     struct reader r = reader_of(buf_bytes(&f->keys));
     size_t count = 0;
-    for (struct object o; found_next(&r, &o);) key[count++] = o.key;
+    for (struct object o; found_next(f->view, &r, &o);) key[count++] = o.key;
     qsort(key, count, sizeof *key, key_order);
     for (size_t i = 0; i < count; i++) (void)view_touch(f->view, key[i], true);
     mem_free(key);
@@ -267,7 +267,7 @@ static void flush(struct found *f, bool all, struct reply *out)
     struct object o;
     lock_found(f);
     v->db = 0;
-    for (uint64_t i = 0; !v->missed && found_next(&r, &o); i++) {
+    for (uint64_t i = 0; !v->missed && found_next(v, &r, &o); i++) {
         while (i >= count[v->db]) v->db++;
         if (!o.type) o.type = OBJECT_STRING; /* the key has expired but is still stored */
         object_delete(v, &o);

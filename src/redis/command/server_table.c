@@ -145,7 +145,7 @@ const struct command local_commands[] = {
         "Returns the syntax and summary of each subcommand", ""),
     SUB("info", "cluster", 2, CMD_LOADING, "cluster", "3.0.0", "O(1)",
         "Returns a summary of the state of the cluster", ""),
-    SUB("keyslot", "cluster", 3, CMD_LOADING, "cluster", "3.0.0",
+    SUB("keyslot", "cluster", 3, CMD_LOADING | CMD_NEEDS_CLUSTER, "cluster", "3.0.0",
         "O(N) where N is the number of bytes in the key", "Returns the hash slot of a key", "key"),
     SUB("links", "cluster", 2, CMD_LOADING, "cluster", "7.0.0",
         "O(N) where N is the number of nodes",

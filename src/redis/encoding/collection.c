@@ -14,8 +14,8 @@ static void decode_heads(struct view *v, struct collection *c)
     (void)counted_map_allocates(&c->rows, c->heads.size); /* if refused, the next read fails */
     if (reader_remaining(&r))
         c->rows.last_id = reader_varint(&r);
-    else if (v->run_id_start)
-        c->rows.last_id = v->run_id_start;
+    else if (v->objids.run_id_start)
+        c->rows.last_id = v->objids.run_id_start;
     for (unsigned i = 0; i < COLLECTION_MAPS; i++) {
         c->map[i] = (struct counted_map){.rows = &c->rows};
         if (!reader_remaining(&r)) continue;

@@ -150,7 +150,7 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
     struct bytes value;
     size_t size = KEYS_META_HEAD + key.size;
 
-    *o = (struct object){.slot = slot_of(key), .key = key, .expire_ms = -1};
+    *o = (struct object){.slot = view_slot(v, key), .key = key, .expire_ms = -1};
     struct buf *meta = scratch_init(&s, size);
     keys_meta(meta, o->slot, v->db, key);
     enum view_result r = view_get(v, buf_bytes(meta), &value);

@@ -159,7 +159,7 @@ static void read_item(void *ctx, enum lock_mode mode, struct bytes key)
     if (mode == LOCK_RECORD)
         buf_append_bytes(&meta, key);
     else
-        keys_meta(&meta, slot_of(key), r->v->db, key);
+        keys_meta(&meta, view_slot(r->v, key), r->v->db, key);
     if (!r->failed)
         r->failed = !remote_rows_encode(r->v, buf_bytes(&meta), (struct bytes){0}, false,
                                         TXN_REPLY_ROWS_BYTES, r->out);
@@ -436,12 +436,12 @@ static void list_key(void *ctx, struct bytes key)
     locks_put_item(l->items, l->mode, key);
 }
 
-void txn_items(const struct command *c, const struct cmd_args *a, enum lock_mode mode,
-               struct buf *items)
+void txn_items(const struct colocation *rules, const struct command *c, const struct cmd_args *a,
+               enum lock_mode mode, struct buf *items)
 {
     struct buf row = {0};
     if (!(c->flags & CMD_SYSTEM)) each_key(c, a, list_key, &(struct listing){items, mode});
-    if (txn_row_key(c, a, &row)) locks_put_item(items, LOCK_RECORD, buf_bytes(&row));
+    if (txn_row_key(rules, c, a, &row)) locks_put_item(items, LOCK_RECORD, buf_bytes(&row));
     buf_deinit(&row);
 }
 
@@ -452,29 +452,31 @@ static void check_key(void *ctx, struct bytes key)
     b->blocked |= locks_conflict(b->locks, key, b->mode);
 }
 
-bool txn_row_key(const struct command *c, const struct cmd_args *a, struct buf *out)
+bool txn_row_key(const struct colocation *rules, const struct command *c, const struct cmd_args *a,
+                 struct buf *out)
 {
-    return idempotency_row_key(c, a, out) || job_row_key(c, a, out);
+    return idempotency_row_key(rules, c, a, out) || job_row_key(c, a, out);
 }
 
-static bool row_is_locked(const struct lock_table *l, const struct command *c,
-                          const struct cmd_args *a)
+static bool row_is_locked(const struct colocation *rules, const struct lock_table *l,
+                          const struct command *c, const struct cmd_args *a)
 {
     struct buf row = {0};
-    bool blocked = txn_row_key(c, a, &row) && locks_conflict(l, buf_bytes(&row), LOCK_RECORD);
+    bool blocked =
+        txn_row_key(rules, c, a, &row) && locks_conflict(l, buf_bytes(&row), LOCK_RECORD);
     buf_deinit(&row);
     return blocked;
 }
 
-bool txn_admits(struct lock_table *l, const struct command *c, const struct cmd_args *a,
-                uint64_t now)
+bool txn_admits(const struct colocation *rules, struct lock_table *l, const struct command *c,
+                const struct cmd_args *a, uint64_t now)
 {
     struct lock_check b = {l, txn_mode(c), false};
     struct cmd_args request;
     if (c->fn == txn_lock) return lock_admits(l, a, now);
     if (!l->owners || txn_is_group_command(c)) return true;
     if (!l->held && !l->scanners && c->first) return true;
-    if (row_is_locked(l, c, a)) return false;
+    if (row_is_locked(rules, l, c, a)) return false;
     if (c->flags & CMD_SYSTEM) return true;
     const struct command *inner = idempotency_unwrap(c, a, &request);
     /* a write to all keys must wait for every transaction */

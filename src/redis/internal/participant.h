@@ -130,19 +130,21 @@ static inline enum lock_mode txn_mode(const struct command *c)
 /* Returns the hash slot of a key that a transaction locks. For the modes that lock an internal
  * record or a whole replication group, `key` is a storage key, which starts with its slot;
  * otherwise it is a user's Redis key. */
-static inline uint16_t txn_slot(enum lock_mode mode, struct bytes key)
+static inline uint16_t txn_slot(const struct colocation *rules, enum lock_mode mode,
+                                struct bytes key)
 {
-    return mode >= LOCK_RECORD ? be16_get(key.data) : slot_of(key);
+    return mode >= LOCK_RECORD ? be16_get(key.data) : colocation_slot(rules, key);
 }
 /* Writes the storage key of the internal record that the command uses in addition to its Redis
  * keys: that of an idempotency token (redis/command/idempotency.h) or of a job
  * (redis/internal/job.h). A transaction locks this record, and a command outside a transaction
  * waits for that lock. Returns false if the command uses no such record. */
-bool txn_row_key(const struct command *c, const struct cmd_args *a, struct buf *out);
+bool txn_row_key(const struct colocation *rules, const struct command *c, const struct cmd_args *a,
+                 struct buf *out);
 /* Returns true if the command may be evaluated now, or false if it must wait for the locks of a
  * transaction. For SYNOD LOCK, this call also acquires the requested locks. */
-bool txn_admits(struct lock_table *l, const struct command *c, const struct cmd_args *a,
-                uint64_t now);
+bool txn_admits(const struct colocation *rules, struct lock_table *l, const struct command *c,
+                const struct cmd_args *a, uint64_t now);
 /* For a command that must wait for a transaction's locks, returns the first locked key that blocks
  * it (shard/lock_table.h). Returns {0} if the command waits for another reason; it must then be
  * retried after every change to the lock table. */
@@ -155,8 +157,8 @@ struct lock_wait txn_blocking_key(const struct lock_table *l, const struct comma
 bool txn_lock_request(struct lock_table *l, const struct cmd_args *a, struct lock_request *out);
 /* Appends the encoded list of locks (shard/lock_table.h) that a command within one replication
  * group needs: its keys in `mode`, and the record of its idempotency token or job, if any. */
-void txn_items(const struct command *c, const struct cmd_args *a, enum lock_mode mode,
-               struct buf *items);
+void txn_items(const struct colocation *rules, const struct command *c, const struct cmd_args *a,
+               enum lock_mode mode, struct buf *items);
 /* If the command is a one-phase commit (SYNOD APPLY) whose transaction still holds its locks,
  * returns the transaction's encoded writes. Otherwise returns empty bytes. */
 struct bytes txn_apply_effects(const struct lock_table *l, const struct command *c,

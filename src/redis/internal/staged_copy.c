@@ -53,7 +53,7 @@ bool staged_copy_write_rows(struct view *v, struct bytes key, struct bytes marke
                             struct bytes rows, struct reply *out)
 {
     struct reader r = reader_of(rows);
-    uint16_t slot = slot_of(key);
+    uint16_t slot = view_slot(v, key);
     if (marker.size && marker.size != KEYS_EXPIRY_HEAD + 8) return false;
     struct buf row = buf_copy(marker), name = {0};
     if (!row.size) {
