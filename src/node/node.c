@@ -199,7 +199,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     list_init(&n->access.monitors);
     list_init(&n->frontend.http_clients);
     list_init(&n->replicas.traces);
-    list_init(&n->coordinator.txns);
+    list_init(&n->coordinator.txns), list_init(&n->coordinator.read_pool.waiting);
     list_init(&n->slice.waiting);
     list_init(&n->coordinator.db_snapshots);
     jobs_init(n);

@@ -169,6 +169,7 @@ struct node_config {
      * event loop before it is moved to another thread; 0: 5 times the limit for reads. */
     uint64_t inline_write_ns;
     struct node_timing timing;
+    bool no_txn_batching;   /* for tests: every cross-group request runs alone */
     uint32_t txn_queue_ms;  /* longest expected wait for a contended key; 0: 7000 */
     uint32_t clients_max;   /* maxclients; 0: 10000 */
     uint32_t clients_limit; /* upper bound for changes of clients_max; 0: 1,000,000 */

@@ -205,6 +205,7 @@ static void bootstrap(struct cluster *c, uint32_t nodes, uint32_t groups, uint32
         c->member[i].config.memtable_bytes = knobs->memtable_bytes;
         c->member[i].config.hold_cluster_version = knobs->hold_cluster_version;
         c->member[i].config.age = knobs->age;
+        c->member[i].config.no_txn_batching = knobs->no_txn_batching;
         cluster_start(c, i);
     }
     cluster_settle(c);
@@ -213,6 +214,12 @@ static void bootstrap(struct cluster *c, uint32_t nodes, uint32_t groups, uint32
 void cluster_init(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas)
 {
     bootstrap(c, nodes, groups, replicas, &(struct node_config){.wal_segment_bytes = 1u << 20});
+}
+
+void cluster_init_unbatched(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas)
+{
+    bootstrap(c, nodes, groups, replicas,
+              &(struct node_config){.wal_segment_bytes = 1u << 20, .no_txn_batching = true});
 }
 
 void cluster_init_held(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas)

@@ -63,6 +63,9 @@ void cluster_init_large(struct cluster *c, uint32_t nodes, uint32_t groups, uint
 /* Like cluster_init, with a WAL quota of 256 KiB, so that a node that is down soon needs a snapshot
  * to catch up. */
 void cluster_init_small(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);
+/* Like cluster_init, with nodes that commit each cross-group request separately, so that a few
+ * clients can overload a key. */
+void cluster_init_unbatched(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);
 /* Like cluster_init, with nodes that stay at the previous cluster version. */
 void cluster_init_held(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);
 /* Like cluster_init, with counters that start at `age`. If `held` is true, the nodes stay at the

@@ -167,7 +167,7 @@ static uint32_t throughput(const struct workload *w, uint32_t clients, uint32_t 
     struct cluster c;
     struct load l = {w, clients};
     char value[32];
-    cluster_init(&c, 3, 4, 3);
+    cluster_init_unbatched(&c, 3, 4, 3);
     set_disk_ms(&c, 40);
     uint32_t done = load_run(&c, &l, nodes, 25000);
     assert_int_equal(info_sum(&c, "transaction_queue_length"), 0);
@@ -193,7 +193,7 @@ TEST(a_request_that_would_wait_too_long_is_refused_long_before_its_deadline)
 {
     struct cluster c;
     struct load l = {&workloads[0], 100};
-    cluster_init(&c, 3, 4, 3);
+    cluster_init_unbatched(&c, 3, 4, 3);
     c.member[0].config.txn_queue_ms = 300;
     cluster_kill(&c, 0);
     cluster_start(&c, 0);
@@ -204,6 +204,19 @@ TEST(a_request_that_would_wait_too_long_is_refused_long_before_its_deadline)
     assert_in_range(l.slowest_refusal, 0, 1000 * MILLISECOND);
     /* Rejections are rate-limited, although these clients retry immediately. */
     assert_in_range(l.refused, 0, l.clients * (2000 / (300 / 3) + 1));
+    cluster_deinit(&c);
+}
+
+/* One commit takes so long that these clients would exceed the limit if each needed its own. */
+TEST(the_expected_wait_takes_batches_into_account)
+{
+    struct cluster c;
+    struct load l = {&workloads[0], 130};
+    cluster_init(&c, 3, 4, 3);
+    set_disk_ms(&c, 80);
+    uint32_t done = load_run(&c, &l, 1, 12000);
+    assert_int_equal(l.refused, 0);
+    assert_in_range(done / info_sum(&c, "transaction_batches"), 32, 64);
     cluster_deinit(&c);
 }
 
@@ -228,7 +241,7 @@ static uint64_t ms_to_reply(struct cluster *c, uint32_t node, const char *line)
 TEST(a_long_queue_delays_neither_unrelated_keys_nor_the_other_keys_of_its_waiters)
 {
     struct cluster c;
-    cluster_init(&c, 3, 4, 3);
+    cluster_init_unbatched(&c, 3, 4, 3);
     set_disk_ms(&c, 20);
     (void)send_many(&c, 0, 100, "MSET a 1 b 1");
     (void)send_many(&c, 0, 1, "MSET a 1 c 1");

@@ -89,6 +89,19 @@ bool txn_is_queued(const struct request *r);
 /* Abandons all transactions that this node coordinates, at shutdown. */
 void txn_free_all(struct node *n);
 
+/* ---- txn_pipeline.c ---- */
+/* Returns true if a cross-group command, or a packed EXEC, may share a transaction with others and
+ * may be parsed while earlier ones of its connection are unfinished. */
+bool txn_may_batch(const struct command *cmd, const struct cmd_args *a);
+/* Returns true if `r` is a transaction that waits for its turn, and neither it nor any later
+ * command of its connection has run. */
+bool txn_pipeline_is_waiting(const struct request *r);
+
+/* ---- txn_read_pool.c ---- */
+/* Starts the read-only transactions that are ready, in batches. Call it in every loop iteration,
+ * after the timers. Returns the time in ns by which it must be called again, or UINT64_MAX. */
+uint64_t txn_read_pool_run(struct node *n);
+
 /* ---- txn_gc.c ---- */
 void txn_gc_free(struct node *n);
 

@@ -41,6 +41,7 @@ static void transaction_free(struct transaction *t)
         buf_deinit(&p->lo), buf_deinit(&p->hi);
     }
     list_remove(&t->link);
+    txn_batch_detach(t);
     txn_queue_leave(t);
     if (t->trace) txn_trace_end(t);
     if (t->r) t->r->owner_timer = NULL;
@@ -341,6 +342,7 @@ static void send_part(struct transaction *t, uint32_t i)
 void transaction_reply(struct transaction *t)
 {
     struct request *r = t->r;
+    txn_batch_detach(t);
     txn_queue_leave(t);
     t->r = NULL;
     t->interactive.wait_until = 0;
@@ -376,7 +378,9 @@ static struct transaction *start_retry(struct transaction *t)
     if (t->parts && t->part[0].scans) wait += SCAN_BACKOFF_FACTOR * (n->now - t->tried_at) / MS;
     t->r = NULL;
     if (t->trace) txn_trace_retry(t, next);
+    txn_batch_detach(t);
     txn_queue_move(t, next);
+    next->batching.role = t->batching.role;
     next->start = t->start;
     next->began_at = t->began_at;
     next->deadline = t->deadline;
@@ -413,6 +417,12 @@ static void on_aborted(struct transaction *t)
 {
     struct node *n = t->node;
     struct buf text = {0};
+    /* the error or the slow group may concern only one member of a batch */
+    if ((t->error.size || t->stall.stalled) && txn_batch_dissolve(t)) {
+        buf_clear(&t->error);
+        t->stall.stalled = false;
+        t->retryable = true;
+    }
     /* an earlier copy of this request may have made the write */
     if (t->watch_failed && t->r->command->kind == CMD_IS_ONCE) {
         start_retry(t)->nil = true;
@@ -461,6 +471,7 @@ void transaction_event(struct transaction *t, uint8_t event, uint32_t part)
 
 void transaction_reject(struct transaction *t)
 {
+    if (txn_batch_dissolve(t)) return transaction_retry(t);
     if (t->interactive.session) {
         buf_append_bytes(&t->error, reply_parse(buf_bytes(&t->reply)).bytes);
         buf_u8(&t->error, 0);
@@ -489,28 +500,38 @@ void transaction_retry(struct transaction *t)
     transaction_event(t, TXN_EV_REJECTED, 0);
 }
 
+static void reply_committed(const struct transaction *head, struct transaction *member)
+{
+    struct request *r = member->r;
+    for (uint32_t i = 0; i < head->parts && r->client; i++) {
+        if (head->state[i].writes) client_note_write(r->client, head->part[i].group);
+        client_raise_read_floor(r->client, head->part[i].group, head->part[i].read_position);
+    }
+    r->node->stats.txn_committed++;
+    request_set_messages(r, buf_bytes(&member->messages));
+    transaction_reply(member);
+}
+
+static void reply_unknown(const struct transaction *head, struct transaction *member)
+{
+    bool slow = head->node->now > head->deadline && !lacks_leader(head);
+    member->r->failure.unknown = true;
+    fail_with_error(member, slow ? ERR_WRITE_TIMEOUT : ERR_OUTCOME_UNKNOWN);
+}
+
 static void on_outcome(struct transaction *t, uint8_t outcome)
 {
     switch (outcome) {
     case TXN_COMMITTED:
-        for (uint32_t i = 0; i < t->parts && t->r->client; i++) {
-            if (t->state[i].writes) client_note_write(t->r->client, t->part[i].group);
-            client_raise_read_floor(t->r->client, t->part[i].group, t->part[i].read_position);
-        }
-        t->node->stats.txn_committed++;
         t->node->stats.expired += t->expired;
-        request_set_messages(t->r, buf_bytes(&t->messages));
-        transaction_reply(t);
+        txn_batch_finish(t, true, reply_committed);
         break;
     case TXN_ABORTED: on_aborted(t); break;
     default:
-        if (request_retry_if_idempotent(t->r)) {
+        if (request_retry_if_idempotent(t->r))
             (void)start_retry(t);
-        } else {
-            t->r->failure.unknown = true;
-            bool slow = t->node->now > t->deadline && !lacks_leader(t);
-            fail_with_error(t, slow ? ERR_WRITE_TIMEOUT : ERR_OUTCOME_UNKNOWN);
-        }
+        else
+            txn_batch_finish(t, false, reply_unknown);
     }
 }
 
@@ -560,7 +581,7 @@ static void resend_pending(struct transaction *t)
     }
 }
 
-static void begin(struct transaction *t)
+void transaction_begin(struct transaction *t)
 {
     t->begun = true;
     t->tried_at = t->node->now;
@@ -571,7 +592,7 @@ static void begin(struct transaction *t)
         return;
     }
     transaction_plan(t);
-    if (transaction_lock_stalled_first(t)) return;
+    if (txn_batch_lock_reads(t) || transaction_lock_stalled_first(t)) return;
     if (t->parts) {
         txn_init(&t->machine, t->state, t->parts);
         transaction_event(t, TXN_EV_BEGIN, 0);
@@ -603,10 +624,11 @@ static void reject_queued(struct transaction *t, enum txn_admission why)
 static void begin_if_admitted(struct transaction *t)
 {
     enum txn_admission admission = t->r->abandoned ? TXN_ADMIT_START : txn_queue_admit(t);
-    if (admission == TXN_ADMIT_START)
-        begin(t);
-    else if (admission != TXN_ADMIT_WAIT)
+    if (admission == TXN_ADMIT_WAIT) return;
+    if (admission != TXN_ADMIT_START)
         reject_queued(t, admission);
+    else if (t->r->abandoned || !txn_read_pool_enter(t))
+        transaction_begin(t);
 }
 
 static void transaction_tick(struct timer *a)
@@ -614,6 +636,7 @@ static void transaction_tick(struct timer *a)
     struct transaction *t = LIST_OF(a, struct transaction, timer);
     struct node *n = t->node;
     if (t->trace) txn_trace_tick(t);
+    txn_batch_tick(t);
     /* A client that disconnects before PREPARE cannot receive the result, so its locks are
      * released. */
     bool early = t->machine.phase <= TXN_VALIDATING_READERS;
@@ -622,7 +645,8 @@ static void transaction_tick(struct timer *a)
                 (t->interactive.wait_until && n->now > t->interactive.wait_until) ||
                 (early && t->r && t->r->abandoned);
     if (!t->begun) {
-        if (n->now >= t->begin_at && !transaction_must_wait(t)) begin_if_admitted(t);
+        if (!t->batching.head && n->now >= t->begin_at && txn_pipeline_admit(t))
+            begin_if_admitted(t);
     } else if (late && !t->over && (early || t->resend_at || t->machine.phase == TXN_VOTING)) {
         transaction_event(t, TXN_EV_GIVE_UP, 0);
     } else if (t->resend_at && n->now >= t->resend_at) {
@@ -632,6 +656,8 @@ static void transaction_tick(struct timer *a)
     }
     txn_queue_check_blocked(t);
     transaction_stall_tick(t);
+    if (t->deadline > deadline)
+        deadline = t->deadline; /* it starts when the request's turn comes */
     const uint64_t times[] = {t->begin_at, t->resend_at, deadline + 1,
                               t->interactive.wait_until + 1, t->interactive.keepalive_at};
     for (size_t i = 0; i < sizeof times / sizeof *times; i++)
@@ -640,7 +666,7 @@ static void transaction_tick(struct timer *a)
 }
 
 /* The transaction completes the request itself. */
-static void begin_with(struct request *r, bool traced)
+static struct transaction *begin_with(struct request *r, bool traced)
 {
     struct node *n = r->node;
     request_claim_parent(r);
@@ -648,16 +674,20 @@ static void begin_with(struct request *r, bool traced)
     t->start = txn_age(n);
     t->deadline = n->now + REQUEST_DEADLINE;
     if (traced) txn_trace_begin(t);
+    return t;
 }
 
 void txn_begin(struct client *c, const struct command *cmd, const struct cmd_args *a, bool traced)
 {
-    begin_with(request_new_parent(c, cmd, a), traced);
+    bool behind = c->pipeline_blocker;
+    struct transaction *t = begin_with(request_new_parent(c, cmd, a), traced);
+    if (!traced && txn_may_batch(cmd, a) && !c->node->config.no_txn_batching)
+        txn_pipeline_enter(t, behind);
 }
 
 void txn_run(struct node *n, const struct router_command *c)
 {
-    begin_with(router_new_local(n, c), false);
+    (void)begin_with(router_new_local(n, c), false);
 }
 
 void txn_from_request(struct request *r)
@@ -672,13 +702,12 @@ void txn_from_request(struct request *r)
     r->state = REQUEST_RUNNING;
     r->sent = false;
     if (r->client && !r->client->pipeline_blocker) client_block_pipeline(r->client, r);
-    begin_with(r, traced);
+    (void)begin_with(r, traced);
 }
 
 bool txn_is_queued(const struct request *r)
 {
-    return r->owner_timer &&
-           txn_queue_is_waiting(LIST_OF(r->owner_timer, struct transaction, timer));
+    return transaction_of(r) && txn_queue_is_waiting(transaction_of(r));
 }
 
 uint32_t txn_kill_scripts(struct node *n)
@@ -691,6 +720,9 @@ uint32_t txn_kill_scripts(struct node *n)
         bool early = t->begun && t->machine.phase <= TXN_VALIDATING_READERS && !t->over;
         if (!early || !t->r || t->view || !script_is_contained_in(t->r->command, &t->r->args))
             continue;
+        /* The head of a running batch has finished, and a long member soon runs alone. */
+        if (txn_batch_is_running(t)) continue;
+        txn_batch_detach(t);
         killed++;
         buf_clear(&t->error);
         buf_append_bytes(&t->error, BYTES("ERR Error running script: it was killed by SCRIPT KILL; "

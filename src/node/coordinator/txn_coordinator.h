@@ -4,6 +4,7 @@
  * - txn_coordinator.c runs the lifecycle, sends requests to the groups and replies to the client.
  * - txn_plan.c determines the keys to lock and their groups.
  * - txn_eval.c evaluates the commands.
+ * - txn_batch.h lets one transaction execute several requests.
  * - txn_interactive.c handles transactions opened by BEGIN, whose commands arrive one by one.
  *
  * All functions run on the event loop thread, except transaction_run. */
@@ -11,6 +12,7 @@
 #define SYNOD_NODE_COORDINATOR_TXN_COORDINATOR_H
 
 #include "node/coordinator/coordinator.h"
+#include "node/coordinator/txn_batch.h"
 #include "node/coordinator/txn_queue.h"
 #include "redis/internal/participant.h"
 #include "shard/remote_rows.h"
@@ -144,6 +146,7 @@ struct transaction {
     /* The transaction's entry in this node's queue of transactions that compete for the same keys
      * (txn_queue.h), or NULL if it has none. */
     struct queue_entry *queued;
+    struct txn_batching batching;
     struct txn machine;
     struct txn_stall stall;
     struct txn_part *state;
@@ -175,6 +178,12 @@ struct transaction {
     /* number of the current batch of lock requests; each command starts a new one */
     uint32_t round;
 };
+
+/* Returns the transaction that executes the request, or NULL if there is none. */
+static inline struct transaction *transaction_of(const struct request *r)
+{
+    return r->owner_timer ? LIST_OF(r->owner_timer, struct transaction, timer) : NULL;
+}
 
 /* Returns true for an interactive transaction that is waiting for its client's next command. */
 static inline bool transaction_idle(const struct transaction *t)
@@ -239,6 +248,22 @@ void transaction_prepare_view(struct transaction *t, struct view *v);
 void transaction_run(struct transaction *t, struct view *v);
 void transaction_offload_done(struct transaction *t, struct view *v);
 
+/* The steps of an evaluation, for the members of a batch. */
+/* Resets the limits and counters that apply to each command of a transaction separately. */
+void transaction_reset_evaluation(struct transaction *t);
+/* Runs the command on the event loop, on a view that transaction_prepare_view has set up. If
+ * `bounded` is set, the view refuses a long command with VIEW_LONG_RUNNING. */
+void transaction_run_inline(struct transaction *t, struct view *v, bool bounded);
+/* Requests the locks or rows that the run on `v` lacked. May instead reject or retry `t`. */
+void transaction_fetch_missing(struct transaction *t, const struct view *v);
+/* Upgrades shared locks on keys that the evaluation wrote, which happens when a read finds an
+ * expired key and deletes it. Examines the effects from offset `from`. Returns the participant
+ * to pass to transaction_lock_more, or UINT32_MAX if there is none. */
+uint32_t transaction_upgrade_locks(struct transaction *t, const struct view *v, size_t from);
+void transaction_lock_more(struct transaction *t, uint32_t part);
+/* Starts to commit the writes in `v`, or rejects `t` if they are too large. */
+void transaction_start_commit(struct transaction *t, const struct view *v);
+
 /* ---- txn_offload.c ---- */
 /* Postpones running the transaction's command until the event loop has time for it, so that other
  * clients are not delayed. */
@@ -253,6 +278,8 @@ void transaction_offload_free(struct transaction *t);
 /* Creates the coordinator's state for one attempt at a transaction, with a new transaction id. `r`
  * is the request to execute, or NULL for a transaction opened by BEGIN. */
 struct transaction *transaction_new(struct node *n, struct request *r);
+/* Starts an attempt that has been admitted: plans its keys and requests their locks. */
+void transaction_begin(struct transaction *t);
 /* Frees the transaction if it has ended and no request to a group is still in flight. */
 void transaction_free_if_over(struct transaction *t);
 /* Passes an event (enum txn_event_type) about the participating group with index `part` to the
@@ -262,7 +289,7 @@ void transaction_event(struct transaction *t, uint8_t event, uint32_t part);
 /* Aborts a transaction that cannot be executed and releases its locks. transaction_reject sends the
  * client the error that is already in t->reply, and transaction_reject_with sends `error`.
  * transaction_retry starts a new attempt instead, unless the transaction is interactive or past its
- * deadline. */
+ * deadline. A batch that is rejected is dissolved instead, and no client gets the error. */
 void transaction_reject(struct transaction *t);
 void transaction_reject_with(struct transaction *t, const char *error);
 void transaction_retry(struct transaction *t);

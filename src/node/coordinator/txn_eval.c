@@ -36,10 +36,7 @@
 #define GUESS_AFTER  4
 #define GUESS_FACTOR 16u /* guessed locks per key used (script/key_discovery.c) */
 
-/* Upgrades shared locks on keys that the evaluation wrote, which happens when a read finds an
- * expired key and deletes it. Examines the effects from offset `from`. Returns the participant
- * whose locks were upgraded, or UINT32_MAX if there is none. */
-static uint32_t upgrade_locks(struct transaction *t, const struct view *v, size_t from)
+uint32_t transaction_upgrade_locks(struct transaction *t, const struct view *v, size_t from)
 {
     struct reader r = reader_of(bytes_of(v->effects.data + from, v->effects.size - from));
     struct effect e;
@@ -219,7 +216,7 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
     return false;
 }
 
-static void lock_more(struct transaction *t, uint32_t part)
+void transaction_lock_more(struct transaction *t, uint32_t part)
 {
     buf_clear(&t->part[part].lo);
     transaction_event(t, TXN_EV_LOCK_MORE, part);
@@ -233,13 +230,12 @@ bool transaction_lock_round(struct transaction *t, uint64_t confirm_before)
     for (uint32_t i = 0; i < t->parts; i++)
         if (t->part[i].requested_at < confirm_before) any = requested[i] = true;
     for (uint32_t i = 0; i < t->parts && t->machine.phase <= TXN_EVALUATING; i++)
-        if (requested[i]) lock_more(t, i);
+        if (requested[i]) transaction_lock_more(t, i);
     mem_free(requested);
     return any;
 }
 
-/* Fetches the locks or rows that the evaluation lacked. */
-static void fetch_missing(struct transaction *t, const struct view *v)
+void transaction_fetch_missing(struct transaction *t, const struct view *v)
 {
     uint64_t most =
         SCRIPT_EVAL_TIME_FACTOR * script_engine_limits(t->node->scripts.engine)->time_ns;
@@ -294,7 +290,7 @@ static bool is_overtaken(const struct transaction *t)
     return false;
 }
 
-static void start_commit(struct transaction *t, const struct view *v)
+void transaction_start_commit(struct transaction *t, const struct view *v)
 {
     if (t->undeclared_keys && is_overtaken(t)) return transaction_reject_with(t, ERR_OVERTAKEN);
     if (t->node->hooks.router->abandoned(t->r) && !MUTANT(MUTANT_BLOCK_IN_TXN))
@@ -332,7 +328,7 @@ void transaction_open_view(struct transaction *t)
 
 void transaction_prepare_view(struct transaction *t, struct view *v)
 {
-    if (!t->view) view_open(t, v);
+    if (!t->view && !txn_batch_is_running(t)) view_open(t, v);
     t->eval.mark = view_mark(v);
     t->eval.random = v->random;
     buf_clear(&t->reply);
@@ -382,22 +378,25 @@ static void on_evaluated(struct transaction *t, struct view *v)
         undo_command(t, false);
         return t->view ? transaction_reply(t) : transaction_reject(t);
     }
-    if (v->missed) return undo_command(t, true), fetch_missing(t, v);
-    uint32_t more = upgrade_locks(t, v, t->eval.mark.effects);
-    if (more != UINT32_MAX) return undo_command(t, true), lock_more(t, more);
+    if (v->missed) return undo_command(t, true), transaction_fetch_missing(t, v);
+    uint32_t more = transaction_upgrade_locks(t, v, t->eval.mark.effects);
+    if (more != UINT32_MAX) return undo_command(t, true), transaction_lock_more(t, more);
     if (t->view) return transaction_reply(t);
     if (t->parts == 1) script_note_cross_group(t->node, t->r->command, &t->r->args, false);
-    start_commit(t, v);
+    if (!txn_batch_extend(t, v)) transaction_start_commit(t, v);
 }
 
-/* Evaluates the command, or EXEC with all its commands. An interactive transaction sees the writes
- * of its earlier commands. If `bounded` is set, a long evaluation moves to a worker thread. */
-static void evaluate(struct transaction *t, bool bounded)
+void transaction_reset_evaluation(struct transaction *t)
+{
+    t->fetches = t->eval.keys_discovered = 0;
+    t->eval.loop_ns = 0;
+    t->eval.discovers_keys = t->eval.long_running = false;
+}
+
+void transaction_run_inline(struct transaction *t, struct view *v, bool bounded)
 {
     struct node *n = t->node;
-    struct view *v = t->view ? t->view : &n->view;
     uint64_t before = io_now(n->io);
-    transaction_prepare_view(t, v);
     if (bounded) v->work_max = replica_inline_ns_max(n, t->r->command, &t->r->args);
     struct crash_note note = {.on_crash = last_reply_to_request, .ctx = t->r};
     crash_note_push(&note);
@@ -410,6 +409,15 @@ static void evaluate(struct transaction *t, bool bounded)
         ASSERT(v->missed);         /* INV-SCRIPT-4 */
         v->refused = VIEW_ALLOWED; /* the planned locks must be taken regardless of the result */
     }
+}
+
+/* Evaluates the command, or EXEC with all its commands. An interactive transaction sees the writes
+ * of its earlier commands. If `bounded` is set, a long evaluation moves to a worker thread. */
+static void evaluate(struct transaction *t, bool bounded)
+{
+    struct view *v = t->view ? t->view : &t->node->view;
+    transaction_prepare_view(t, v);
+    transaction_run_inline(t, v, bounded);
     if (v->refused != VIEW_LONG_RUNNING || !bounded) return on_evaluated(t, v);
     undo_command(t, true);
     t->eval.long_running = true;
@@ -445,9 +453,9 @@ static void commit(struct transaction *t)
         transaction_event(t, TXN_EV_REJECTED, 0);
     } else if (done == VIEW_MISS) {
         view_rewind(v, before);
-        fetch_missing(t, v);
+        transaction_fetch_missing(t, v);
     } else {
-        start_commit(t, v);
+        transaction_start_commit(t, v);
     }
 }
 
@@ -455,7 +463,9 @@ void transaction_evaluate(struct transaction *t)
 {
     io_set_activity(t->node->io, t->r->command->name, UINT32_MAX);
     if (t->node->wall_ms > t->now_ms) t->now_ms = t->node->wall_ms;
-    if (t->view && !t->r->command->fn)
+    if (txn_batch_is_running(t))
+        txn_batch_continue(t);
+    else if (t->view && !t->r->command->fn)
         commit(t);
     else if (!budget_available(t->node)) /* the reply needs memory in addition to the rows */
         transaction_reject_with(t, ERR_MEMORY_BUDGET);

@@ -175,9 +175,7 @@ static void command_start(struct transaction *t)
     uint64_t now = t->node->now;
     bool confirms = t->r->command->fn && now > CONFIRM_AFTER;
     t->round++;
-    t->fetches = t->eval.keys_discovered = 0;
-    t->eval.loop_ns = 0;
-    t->eval.discovers_keys = t->eval.long_running = false;
+    transaction_reset_evaluation(t);
     map_deinit(&t->missed);
     if (t->r->command->fn)
         transaction_plan_command(t);

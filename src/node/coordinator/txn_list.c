@@ -45,6 +45,7 @@ const char *txn_phase_name(const struct transaction *t)
 {
     if (transaction_idle(t)) return "open";
     if (txn_queue_is_waiting(t)) return "queued";
+    if (t->batching.head) return "batched";
     return t->begun ? phases[t->machine.phase] : "waiting";
 }
 
@@ -65,7 +66,7 @@ static void put_head(struct reply *out, struct txn_id id, const char *role, cons
 {
     struct buf name = {0};
     txn_put_name(&name, id);
-    reply_map(out, 7);
+    reply_map(out, 8);
     reply_bulk_str(out, "id"), reply_bulk(out, buf_bytes(&name));
     reply_bulk_str(out, "coordinator"), reply_i64(out, txn_node(id));
     reply_bulk_str(out, "role"), reply_bulk_str(out, role);
@@ -85,6 +86,7 @@ static void put_coordinated(const struct transaction *t, struct reply *out)
     put_head(out, t->id, "coordinator", txn_phase_name(t), (n->now - t->began_at) / MS, c,
              t->parts);
     for (uint32_t i = 0; i < t->parts; i++) reply_i64(out, t->part[i].group);
+    reply_bulk_str(out, "members"), reply_i64(out, txn_batch_size(t));
 }
 
 static size_t count_all(const struct node *n)
@@ -105,6 +107,7 @@ void txn_list(struct node *n, struct reply *out)
         for (const struct lock_owner *o = n->group[g]->locks.first; o; o = o->next) {
             put_head(out, o->id, "participant", states[o->state], (n->now - o->at) / MS, NULL, 1);
             reply_i64(out, g);
+            reply_bulk_str(out, "members"), reply_nil(out); /* only the coordinator knows */
         }
     }
 }

@@ -6,6 +6,7 @@
 
 #define KEYS_MAX               1024u /* per transaction; further keys bypass the queue */
 #define DEFERRALS_MAX          3u    /* restarts of one request for undeclared keys */
+#define OFFERS_MAX             256u  /* waiters that a batch examines at a time */
 #define SMOOTHING              32    /* samples in the moving average of service_ns */
 #define OUTLIER_FACTOR         4u
 #define RUN_TIME_MIN           (50 * MS) /* a transaction starts only with this much time left */
@@ -34,10 +35,11 @@ struct key_queue {
     bool passed_on;       /* suspect_key has passed the key on since progress_at */
     uint64_t progress_at; /* when an owner last finished in time */
     uint64_t service_ns;  /* how long an owner keeps the key, on average */
+    uint64_t request_ns;  /* the same for each request, because an owner may execute a batch */
     uint64_t last_ns;     /* how long the last owner kept the key */
 };
 
-enum entry_state { ENTRY_WAITING, ENTRY_READY, ENTRY_RUNNING, ENTRY_REFUSED };
+enum entry_state { ENTRY_WAITING, ENTRY_READY, ENTRY_RUNNING, ENTRY_REFUSED, ENTRY_SUSPENDED };
 
 /* A request's entry in the queue. It passes from attempt to attempt until one needs no more
  * locks. */
@@ -167,7 +169,7 @@ static void refuse(struct queue_entry *e)
 /* Rejects the newest waiters while the FIFO holds more work than the configured wait. */
 static void trim(struct key_queue *q, const struct node *n)
 {
-    while (q->writers * q->service_ns > n->config.txn_queue_ms * MS &&
+    while (q->writers * q->request_ns > n->config.txn_queue_ms * MS &&
            !MUTANT(MUTANT_ADMISSION_UNBOUNDED)) {
         struct queue_entry *last = LIST_OF(q->waiting.prev, struct queue_entry, link);
         unlink_waiter(last);
@@ -228,7 +230,10 @@ static void record_progress(struct key_queue *q, uint64_t now)
 {
     uint64_t took = now - q->owner->started_at;
     uint64_t most = OUTLIER_FACTOR * (q->last_ns > q->service_ns ? q->last_ns : q->service_ns);
-    q->service_ns = (q->service_ns * (SMOOTHING - 1) + (took < most ? took : most)) / SMOOTHING;
+    uint64_t sample = took < most ? took : most;
+    q->service_ns = (q->service_ns * (SMOOTHING - 1) + sample) / SMOOTHING;
+    q->request_ns =
+        (q->request_ns * (SMOOTHING - 1) + sample / txn_batch_size(q->owner->t)) / SMOOTHING;
     q->last_ns = took;
     q->progress_at = now;
     q->passed_on = false;
@@ -246,6 +251,7 @@ static void move_to_blocked_key(struct queue_entry *e, const struct key_queue *f
     place(e, false);
     if (!e->queue || e->queue->last_ns) return;
     e->queue->service_ns = from->service_ns;
+    e->queue->request_ns = from->request_ns;
     e->queue->last_ns = from->last_ns;
 }
 
@@ -409,6 +415,7 @@ enum txn_admission txn_queue_admit(struct transaction *t)
     if (!t->queued && (!t->r->client || t->r->command->blocks_on)) return TXN_ADMIT_START;
     if (!t->queued) enter(t);
     struct queue_entry *e = t->queued;
+    if (e->state == ENTRY_SUSPENDED) place(e, false);
     uint64_t refuse_at = t->began_at + n->config.txn_queue_ms * MS / REFUSAL_DELAY_DIVISOR;
     switch (e->state) {
     case ENTRY_WAITING: return n->now > t->deadline ? refusal_of(e) : TXN_ADMIT_WAIT;
@@ -450,7 +457,7 @@ bool txn_queue_defer(struct transaction *t)
         if (k && busier(e, k, contended ? &best : NULL) == k) best = *k, contended = true;
     }
     /* The owner of a busier key keeps running, because that key already limits the load. */
-    if (!contended || e->deferrals == DEFERRALS_MAX ||
+    if (!contended || e->deferrals == DEFERRALS_MAX || t->batching.batch ||
         queue_of(e, &best)->writers < writers_behind(e)) {
         own_free_keys(e);
         return false;
@@ -466,6 +473,60 @@ void txn_queue_move(struct transaction *from, struct transaction *to)
     to->queued = from->queued;
     from->queued = NULL;
     if (to->queued) to->queued->t = to;
+}
+
+/* ---- batches ---- */
+
+/* A key that the batch owns may still be marked from the wait that has just ended. */
+static bool has_other_blocked_key(const struct queue_entry *e, const struct transaction *batch)
+{
+    for (uint32_t i = 0; i < e->keys; i++) {
+        const struct key_queue *q = queue_of(e, &e->key[i]);
+        if (is_blocked(e, &e->key[i]) && !(q && q->owner == batch->queued)) return true;
+    }
+    return false;
+}
+
+void txn_queue_offer_waiters(struct transaction *t,
+                             bool (*offer)(struct transaction *t, struct transaction *waiter))
+{
+    const struct queue_entry *e = t->queued;
+    uint32_t visits = OFFERS_MAX;
+    for (uint32_t i = 0; e && i < e->keys && queues_of(e)->waiting; i++) {
+        struct key_queue *q = e->key[i].writes ? queue_of(e, &e->key[i]) : NULL;
+        if (!q || q->owner != e) continue;
+        for (struct list *l = q->waiting.next, *next; l != &q->waiting; l = next) {
+            struct queue_entry *waiter = LIST_OF(l, struct queue_entry, link);
+            next = l->next;
+            if (!visits--) return;
+            if (is_abandoned(waiter->t) || has_other_blocked_key(waiter, t)) continue;
+            if (!offer(t, waiter->t)) return;
+        }
+    }
+}
+
+void txn_queue_suspend(struct transaction *t)
+{
+    struct queue_entry *e = t->queued;
+    if (!e) return;
+    if (e->queue) unlink_waiter(e);
+    e->state = ENTRY_SUSPENDED;
+}
+
+bool txn_queue_keys_are_free(const struct transaction *t, const struct transaction *except)
+{
+    const struct queue_entry *e = except->queued;
+    for (uint32_t i = 0; e && i < t->items; i++) {
+        struct queue_key k = key_of(t->node, &t->item[i]);
+        const struct key_queue *q = queue_of(e, &k);
+        if (q ? q->owner != e : lacks_leader(e, &k)) return false;
+    }
+    return true;
+}
+
+bool txn_queue_is_blocked(const struct transaction *t)
+{
+    return t->queued && has_blocked_key(t->queued);
 }
 
 bool txn_queue_is_waiting(const struct transaction *t)

@@ -12,8 +12,8 @@
  *   transaction with several hot keys does not starve.
  * - Readers own nothing and do not wait for each other.
  *
- * The transactions in one FIFO are those that could commit together as a batch. All functions run
- * on the event loop thread. */
+ * An owner takes the transactions in its FIFOs into its batch (txn_batch.h). All functions run on
+ * the event loop thread. */
 #ifndef SYNOD_NODE_COORDINATOR_TXN_QUEUE_H
 #define SYNOD_NODE_COORDINATOR_TXN_QUEUE_H
 
@@ -43,7 +43,7 @@ enum txn_admission txn_queue_admit(struct transaction *t);
 /* Registers with the queue the keys that a running transaction is about to lock but did not
  * declare, such as keys that a script computed. Returns true if the transaction must now wait
  * behind another one for such a key; the caller must then abort this attempt and start a new
- * one. */
+ * one. A batch never has to wait. */
 bool txn_queue_defer(struct transaction *t);
 
 /* Prevents one slow group from delaying queued transactions that do not need it. If a running
@@ -63,5 +63,23 @@ void txn_queue_leave(struct transaction *t);
 
 /* Returns true if the transaction is waiting in the queue of a contended key. */
 bool txn_queue_is_waiting(const struct transaction *t);
+
+/* Calls `offer` for the transactions that wait for the keys of `t`, oldest first in each FIFO,
+ * until it returns false. Omits those that have a blocked key or whose client has given up. The
+ * callback may call txn_queue_suspend for the waiter. */
+void txn_queue_offer_waiters(struct transaction *t,
+                             bool (*offer)(struct transaction *t, struct transaction *waiter));
+
+/* Takes a transaction that joins a batch out of its FIFO, if it is in one. If the batch does not
+ * commit, txn_queue_admit queues the transaction again with its old rank. */
+void txn_queue_suspend(struct transaction *t);
+
+/* Returns true if none of the keys that transaction_plan_keys has listed for `t` is blocked or has
+ * an owner other than `except`. */
+bool txn_queue_keys_are_free(const struct transaction *t, const struct transaction *except);
+
+/* Returns true if an admitted transaction has a key that is known to be locked for long, or whose
+ * group has no reachable leader. */
+bool txn_queue_is_blocked(const struct transaction *t);
 
 #endif

@@ -85,6 +85,25 @@ struct txn_queue {     /* transactions that wait for contended keys (coordinator
     uint64_t arrivals; /* transactions that ever waited */
 };
 
+struct txn_batch_stats {         /* counters of transaction batching (coordinator/txn_batch.h) */
+    uint64_t committed, members; /* committed batches of two or more members, and their members */
+    uint64_t dissolved;          /* batches whose members had to run alone */
+    uint64_t aborted;            /* other batches whose members returned to the queue */
+    uint64_t unknown;            /* batches that ended with an unknown outcome */
+    uint64_t left;               /* members that left a batch before they had run */
+    uint64_t failed;             /* runs of a member other than the head that produced an error */
+};
+
+#define TXN_READ_BATCHES 2
+
+struct txn_read_pool { /* read-only transactions that wait for a batch (txn_read_pool.c) */
+    struct list waiting;
+    struct txn_read_batch {
+        const struct transaction *head; /* NULL: none */
+        uint64_t recent_until;
+    } started[TXN_READ_BATCHES];
+};
+
 struct time_slice {  /* the time allowance of the current phase of an iteration (time_slice.c) */
     int64_t left_ns; /* remaining time of the slice */
     uint64_t at;     /* when left_ns was last updated */

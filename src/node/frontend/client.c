@@ -107,6 +107,13 @@ static bool is_dormant(const struct client *c)
     return c->replies.count == 0 || in_transaction || blocked_is_waiting(r);
 }
 
+/* A pipelined transaction does not start while its client has too many unread replies. */
+static void wake_transaction(struct client *c)
+{
+    struct request *r = c->replies.count ? client_reply_at(c, 0)->request : NULL;
+    if (r && txn_pipeline_is_waiting(r)) request_wake(r);
+}
+
 void client_flush_replies(struct client *c)
 {
     bool was_at_limit = client_reply_buffer_full(c), sent = false;
@@ -117,6 +124,7 @@ void client_flush_replies(struct client *c)
     slice_spend(c->node, 0, c->conn->out.size - before);
     if (sent && was_at_limit && c->pipeline_blocker)
         request_wake(c->pipeline_blocker); /* it may have been waiting for the queue to shrink */
+    if (sent && c->pipeline_blocker) wake_transaction(c);
     buf_drop_consumed(&c->replies.buf, &c->replies.buf_at);
     buf_drop_consumed(&c->replies.args_buf, &c->replies.args_buf_at);
     if (is_dormant(c)) list_remove(&c->waiting);
@@ -315,6 +323,7 @@ static void client_drained(void *ctx, struct io_conn *conn)
     if (!c) return;
     /* it may have been waiting for the output to drain */
     if (c->pipeline_blocker) request_wake(c->pipeline_blocker);
+    wake_transaction(c);
     client_flush_replies(c);
 }
 

@@ -96,6 +96,38 @@ static bool is_fenced(struct client *c, const struct command *cmd, const struct 
     return c->fenced;
 }
 
+static bool is_queued_for_exec(const struct client *c, const struct command *cmd, bool exec)
+{
+    return c->multi && multi_count(c) >= 0 && !exec && !(cmd->flags & CMD_UNQUEUED);
+}
+
+/* Returns true if the command may be dispatched while earlier cross-group requests of the client
+ * are unfinished: it is another such request, or only prepares one. */
+static bool may_pass(struct client *c, const struct command *cmd, struct cmd_args *a, bool exec)
+{
+    if (is_queued_for_exec(c, cmd, exec) || !strcmp(cmd->name, "multi")) return true;
+    if (cmd->kind == CMD_IS_EXEC) return multi_may_batch(c);
+    if (cmd->flags & (CMD_LOCAL | CMD_PUBLISH) || cmd->fanout != CMD_FANOUT_NONE) return false;
+    if (cmd->kind != CMD_IS_EVALSHA) return dispatch_may_batch(c, cmd, a);
+    /* A script's route depends on its code, which script_resolve has not put in place yet. */
+    struct bytes sha = a->v[1];
+    bool may = script_engine_body(c->node->scripts.engine, sha, &a->v[1]) &&
+               dispatch_may_batch(c, command_named("eval"), a);
+    a->v[1] = sha;
+    return may;
+}
+
+/* Returns true, and stops the parser, if the command must wait for the client's unfinished
+ * cross-group requests (coordinator/txn_pipeline.c). */
+static bool waits_for_transactions(struct client *c, const struct command *cmd, struct cmd_args *a,
+                                   bool exec)
+{
+    if (!c->pipeline_blocker || may_pass(c, cmd, a, exec)) return false;
+    c->pipeline_blocker->fanout.passable = false;
+    c->last_command = client_reply_at(c, c->replies.count - 1)->command;
+    return true;
+}
+
 /* Stalls the client and returns true if the command must wait: because of CLIENT PAUSE, because of
  * its user's limits, or because it may publish while subscribers are far behind. */
 static bool must_pause(struct client *c, const struct command *cmd, const struct cmd_args *a)
@@ -182,7 +214,8 @@ static bool dispatch(struct client *c, const struct command *cmd)
     c->last_command = NULL;
     bool rejected = cmd ? exec && multi_reject_exec_args(c, &rest, &out) : reject_http(c, &a, &out);
     if (!rejected && is_admitted(c, cmd, &a, &out))
-        how = is_fenced(c, inner, &rest) || must_pause(c, inner, &rest)
+        how = waits_for_transactions(c, cmd, &a, exec) || is_fenced(c, inner, &rest) ||
+                      must_pause(c, inner, &rest)
                   ? RESOLVE_STALLED
                   : script_resolve(c, inner, &rest);
     if (how == RESOLVE_STALLED) return false;
@@ -193,8 +226,7 @@ static bool dispatch(struct client *c, const struct command *cmd)
             audit_command(c, inner, &rest);
         /* script_resolve may have rewritten it to EVAL */
         if (cmd->kind == CMD_IS_EVALSHA) cmd = command_find(&a, NULL);
-        execute(c, cmd, &a,
-                c->multi && multi_count(c) >= 0 && !exec && !(cmd->flags & CMD_UNQUEUED), &out);
+        execute(c, cmd, &a, is_queued_for_exec(c, cmd, exec), &out);
     } else {
         script_reset_lookup(c);
         multi_mark_failed(c);

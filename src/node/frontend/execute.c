@@ -213,13 +213,24 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
     }
 }
 
+bool dispatch_may_batch(struct client *c, const struct command *cmd, const struct cmd_args *a)
+{
+    struct buf error = {0};
+    int32_t slot = -1;
+    if (txn_may_batch(cmd, a)) (void)route_group(c, cmd, a, &slot, &(struct reply){&error, 2});
+    buf_deinit(&error);
+    return slot == SLOT_CROSS_GROUP;
+}
+
 void dispatch_keyed(struct client *c, const struct command *cmd, const struct cmd_args *a,
                     bool traced, struct reply *out)
 {
     int32_t slot;
     struct group *g = route_group(c, cmd, a, &slot, out);
     if (slot == SLOT_CROSS_GROUP && !traced && blocked_wait_first(c, cmd, a)) return;
-    if (slot == SLOT_CROSS_GROUP)
+    /* A script that has passed a transaction must stay behind it, even if the script cache has just
+     * forgotten that the script spans groups. */
+    if (slot == SLOT_CROSS_GROUP || (g && c->pipeline_blocker))
         txn_begin(c, cmd, a, traced);
     else if (g)
         (traced ? dispatch_traced : dispatch_group)(c, cmd, a, g, slot);

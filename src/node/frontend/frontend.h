@@ -266,6 +266,8 @@ void multi_on_watch_reply(struct request *r);
 void multi_on_exec_reply(struct request *r);
 /* Returns the union of the flags (enum cmd_flag) of the commands queued since MULTI. */
 uint32_t multi_flags(const struct client *c);
+/* Returns true if an EXEC would now start a cross-group transaction that may be batched. */
+bool multi_may_batch(struct client *c);
 
 /* ---- idempotency.c ---- */
 /* Implements `IDEMPOTENT token command`, which executes the command at most once even if the client
@@ -321,6 +323,9 @@ void dispatch_traced(struct client *c, const struct command *cmd, const struct c
  * routing errors to `out`. */
 void dispatch_keyed(struct client *c, const struct command *cmd, const struct cmd_args *a,
                     bool traced, struct reply *out);
+/* Returns true if dispatch_keyed would start a cross-group transaction that may be batched. Has no
+ * side effects. */
+bool dispatch_may_batch(struct client *c, const struct command *cmd, const struct cmd_args *a);
 /* With --redirect moved, replies with a MOVED error that names the leader of `g`. Returns false,
  * without a reply, if this node forwards commands instead or does not know the leader's address.
  * Also returns false for a command with a colocated key, because a client that computes slots

@@ -226,6 +226,20 @@ static void reply_local_exec(const struct cmd_args *a, bool traced, struct reply
         buf_append(out->out, a->v[i].data + 1, a->v[i].size - 1);
 }
 
+/* Local commands run as soon as EXEC is dispatched, so they must not pass earlier requests. */
+bool multi_may_batch(struct client *c)
+{
+    const struct multi *m = c->multi;
+    if (!m || !m->active || m->flags & CMD_LOCAL) return false;
+    struct cmd_args a = {mem_zalloc((3 + m->count) * sizeof *a.v), 3 + m->count};
+    struct reader r = reader_of(buf_bytes(&m->items));
+    a.v[2] = buf_bytes(&m->watches);
+    for (uint32_t i = 3; i < a.count; i++) a.v[i] = reader_blob(&r);
+    bool may = dispatch_may_batch(c, exec_named(m->flags), &a);
+    mem_free(a.v);
+    return may;
+}
+
 /* Sends the transaction. If it changes the client's database, later commands must wait until its
  * outcome is known. It then runs as a cross-group transaction, which blocks the client's
  * pipeline. */
@@ -238,6 +252,7 @@ static void exec_send(struct client *c, const struct command *cmd, const struct 
         dispatch_keyed(c, cmd, a, traced, out);
     } else if (route_group(c, cmd, a, &slot, out) || slot == SLOT_CROSS_GROUP) {
         txn_begin(c, cmd, a, traced);
+        c->pipeline_blocker->fanout.passable = false;
         c->pipeline_blocker->frontend.purpose = PURPOSE_SELECT;
         c->pipeline_blocker->frontend.selected = dbs.last;
     }

@@ -122,12 +122,14 @@ static bool has_lagging_peer(const struct node *n)
 static bool waits_for_nothing(const struct client *c)
 {
     const struct request *r = client_first_request(c);
-    bool too_late = c->node->now > c->node->frontend.shutdown.since + TXN_START_TIMEOUT_NS;
-    return blocked_is_waiting(r) || (too_late && r && c->replies.count == 1 && txn_is_queued(r));
+    if (blocked_is_waiting(r)) return true;
+    return r && c->node->coordinator.stopping &&
+           (txn_pipeline_is_waiting(r) || (c->replies.count == 1 && txn_is_queued(r)));
 }
 
 static void close_clients(struct node *n)
 {
+    n->coordinator.stopping = n->now > n->frontend.shutdown.since + TXN_START_TIMEOUT_NS;
     for (struct list *l = n->clients.all.next, *next; l != &n->clients.all; l = next) {
         struct client *c = LIST_OF(l, struct client, link);
         next = l->next;

@@ -283,8 +283,9 @@ size_t client_in_flight(const struct client *c)
 
 bool client_must_pause(const struct client *c)
 {
-    return c->pipeline_blocker || c->stalled || c->fenced || c->closing ||
-           c->replies.count >= CLIENT_QUEUED_REPLIES_MAX || client_reply_buffer_full(c) ||
+    return (c->pipeline_blocker && !c->pipeline_blocker->fanout.passable) || c->stalled ||
+           c->fenced || c->closing || c->replies.count >= CLIENT_QUEUED_REPLIES_MAX ||
+           client_reply_buffer_full(c) ||
            c->requests.bytes + c->replies.args_buf.size - c->replies.args_buf_at >
                CLIENT_REQUEST_BYTES_MAX;
 }

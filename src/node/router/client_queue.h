@@ -124,9 +124,10 @@ struct client {
     struct resp_args args;
     struct client_replies replies;
     struct client_requests requests;
-    struct request *pipeline_blocker; /* no further command is parsed until this request is done */
-    bool paused, closing;             /* closing: close once all replies are sent */
-    bool in_doubt;                    /* close the connection instead of sending the next reply */
+    /* Unless this request is passable, no further command is parsed until it is done. */
+    struct request *pipeline_blocker;
+    bool paused, closing; /* closing: close once all replies are sent */
+    bool in_doubt;        /* close the connection instead of sending the next reply */
     struct client_output output;
     uint8_t reply_mode, handoff;
     bool readonly, no_evict, no_touch;

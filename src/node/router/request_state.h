@@ -86,6 +86,9 @@ struct request_fanout {
     bool begun;   /* a child was forwarded or evaluated */
     bool failed;  /* the reply is final */
     bool deletes; /* it deletes keys page by page */
+    /* The request is a cross-group transaction that, as its client's pipeline blocker, does not
+     * stop the parser yet (coordinator/txn_pipeline.c). */
+    bool passable;
     uint32_t children, next_group;
     int64_t sum;
     uint64_t items;

@@ -1,0 +1,541 @@
+/* Forms, runs and ends a batch of client requests that commit as one transaction (txn_batch.h).
+ *
+ * Members join once the head has been evaluated. By then the head holds the contended locks, so the
+ * batch takes every request that arrived while the head waited for them, and no member shares that
+ * wait. Only unrelated reads join earlier, because their purpose is to share the LOCK requests. */
+#include "base/mem.h"
+#include "node/coordinator/txn_coordinator.h"
+#include "redis/command/scan_txn.h"
+#include "redis/internal/staged_copy.h"
+
+#define MEMBER_KEYS_MAX   256u
+#define KEYS_MAX          1000u
+#define ARGS_BYTES_MAX    (1u << 20)
+#define EFFECTS_BYTES_MAX (4u << 20)
+#define ROWS_BYTES_MAX    (32u << 20) /* no member joins a batch that has read more */
+#define MISSES_MAX        16u         /* round trips of one member for locks and rows */
+#define JOIN_TIME_MAX     (100 * MS)  /* no member joins an older batch */
+#define RUN_TIME_MAX      (1000 * MS) /* no member starts in an older batch */
+#define HEAD_TIME_MIN     (2000 * MS) /* a head with less time until its deadline commits alone */
+/* The batch is dissolved if one round of requests takes longer. Unrelated reads have a short limit,
+ * because one locked key delays all of them. */
+#define WAIT_MAX       (1000 * MS)
+#define READS_WAIT_MAX (50 * MS)
+
+struct txn_batch {
+    /* The members other than the head, in the order of execution. An entry is NULL if its member
+     * has left. The members before `next` have run, and hold their own replies and messages. */
+    struct transaction *member[TXN_BATCH_MEMBERS_MAX - 1];
+    uint32_t count, next;
+    uint32_t misses;     /* round trips of member[next] */
+    uint32_t head_parts; /* groups of the transaction when the head had been evaluated */
+    size_t args_bytes, reply_bytes;
+    uint64_t formed_at, waiting_since;
+    bool unrelated_reads; /* it was formed from the pool of reads */
+    bool running;         /* the head has been evaluated, and `view` has its writes */
+    bool closed;          /* no more members may join */
+    bool has_failed_member;
+    struct view view;
+    struct buf head_reply;
+};
+
+static struct txn_batch_stats *stats_of(const struct transaction *t)
+{
+    return &t->node->coordinator.batches;
+}
+
+/* Returns true if the transaction can still be aborted. */
+static bool is_undecided(const struct transaction *t)
+{
+    return t->begun && t->machine.phase <= TXN_VALIDATING_READERS;
+}
+
+bool txn_batch_is_running(const struct transaction *t)
+{
+    return t->batching.batch && t->batching.batch->running;
+}
+
+uint32_t txn_batch_size(const struct transaction *t)
+{
+    const struct txn_batch *b = t->batching.batch;
+    uint32_t size = 1;
+    for (uint32_t i = 0; b && i < b->count; i++) size += b->member[i] != NULL;
+    return size;
+}
+
+/* ---- leaving ---- */
+
+static void limit_role(struct transaction *t, enum txn_batch_role role)
+{
+    if (t->batching.role > role) t->batching.role = (uint8_t)role;
+}
+
+/* Returns a member to the queue, as if it had never joined. */
+static void release(struct txn_batch *b, uint32_t i)
+{
+    struct transaction *m = b->member[i];
+    b->member[i] = NULL;
+    m->batching.head = NULL;
+    buf_deinit(&m->reply), buf_deinit(&m->messages);
+    transaction_tick_at(m, m->node->now);
+}
+
+static void release_from(struct txn_batch *b, uint32_t first)
+{
+    for (uint32_t i = first; i < b->count; i++)
+        if (b->member[i]) release(b, i);
+}
+
+/* Releases a member that has not run. B5: the later members of its connection leave with it. */
+static void leave(struct txn_batch *b, uint32_t i, enum txn_batch_role role)
+{
+    struct transaction *m = b->member[i];
+    const struct client *c = m->r->client;
+    stats_of(m)->left++;
+    limit_role(m, role);
+    release(b, i);
+    while (++i < b->count && !MUTANT(MUTANT_BATCH_REORDERS))
+        if (b->member[i] && b->member[i]->r->client == c) release(b, i);
+}
+
+static uint32_t index_of(const struct txn_batch *b, const struct transaction *m)
+{
+    uint32_t i = 0;
+    while (b->member[i] != m) i++;
+    return i;
+}
+
+static void batch_free(struct txn_batch *b)
+{
+    view_deinit(&b->view);
+    buf_deinit(&b->head_reply);
+    mem_free(b);
+}
+
+static void disband(struct transaction *t)
+{
+    release_from(t->batching.batch, 0);
+    batch_free(t->batching.batch);
+    t->batching.batch = NULL;
+}
+
+void txn_batch_detach(struct transaction *t)
+{
+    struct transaction *head = t->batching.head;
+    txn_read_pool_leave(t);
+    /* Only a node that stops frees a member before its head. */
+    if (head) release(head->batching.batch, index_of(head->batching.batch, t));
+    if (!t->batching.batch) return;
+    stats_of(t)->aborted++;
+    disband(t);
+}
+
+bool txn_batch_dissolve(struct transaction *t)
+{
+    struct txn_batch *b = t->batching.batch;
+    if (!b) return false;
+    stats_of(t)->dissolved++;
+    limit_role(t, TXN_BATCH_ALONE);
+    for (uint32_t i = 0; i < b->count; i++)
+        if (b->member[i]) limit_role(b->member[i], TXN_BATCH_ALONE);
+    disband(t);
+    return true;
+}
+
+/* ---- joining ---- */
+
+static size_t effects_bytes_max(const struct node *n)
+{
+    size_t half_entry = n->replicas.effects_max / 2;
+    return half_entry < EFFECTS_BYTES_MAX ? half_entry : EFFECTS_BYTES_MAX;
+}
+
+static bool has_room_to_write(const struct transaction *t, const struct view *v)
+{
+    return v->effects.size - v->overwritten <= effects_bytes_max(t->node) / 2;
+}
+
+/* An EXEC that changes its connection's database has a purpose. */
+static bool is_eligible(const struct transaction *t, enum txn_batch_role role)
+{
+    return t->batching.role >= role && !t->r->abandoned && t->r->frontend.purpose == PURPOSE_NONE;
+}
+
+static bool may_join(const struct transaction *t, struct transaction *m)
+{
+    const struct txn_batch *b = t->batching.batch;
+    if (!is_eligible(m, TXN_BATCH_ANY) || m->batching.head || m->stall.locks_first ||
+        m->r->db != t->r->db)
+        return false;
+    if (b && (b->count == TXN_BATCH_MEMBERS_MAX - 1 || (b->unrelated_reads && m->r->writes)))
+        return false;
+    if ((b ? b->args_bytes : t->r->charge.args_bytes) + m->r->charge.args_bytes > ARGS_BYTES_MAX)
+        return false;
+    transaction_plan_keys(m);
+    return m->items <= MEMBER_KEYS_MAX;
+}
+
+static void join(struct transaction *t, struct transaction *m)
+{
+    struct txn_batch *b = t->batching.batch;
+    if (!b) {
+        b = t->batching.batch = mem_zalloc(sizeof *b);
+        b->formed_at = t->node->now;
+        b->args_bytes = t->r->charge.args_bytes;
+    }
+    b->member[b->count++] = m;
+    b->args_bytes += m->r->charge.args_bytes;
+    m->batching.head = t;
+    txn_queue_suspend(m);
+}
+
+/* Adds the member's declared keys to the next round of lock requests. */
+static void plan_member(struct transaction *t, const struct transaction *m)
+{
+    for (uint32_t i = 0; i < m->items; i++) {
+        const struct txn_lock_item *held = transaction_item_of(t, m->item[i].key);
+        if (!held || held->mode < m->item[i].mode)
+            transaction_plan_key(t, m->item[i].key, (enum lock_mode)m->item[i].mode);
+    }
+    if (m->r->command->flags & CMD_DENYOOM) t->allowed_on_full_disk = false;
+}
+
+/* Returns false if the batch is full, so that no further request needs to be offered. */
+static bool offer(struct transaction *t, struct transaction *m)
+{
+    if (may_join(t, m) && t->items + m->items <= KEYS_MAX) {
+        join(t, m);
+        plan_member(t, m);
+    }
+    return !t->batching.batch || t->batching.batch->count < TXN_BATCH_MEMBERS_MAX - 1;
+}
+
+/* A request whose keys another transaction of this node is using would have had to wait. In a
+ * batch, it would wound that transaction or delay all members. */
+static void offer_successor(struct transaction *t, const struct transaction *of)
+{
+    struct transaction *next = txn_pipeline_next(of);
+    if (next && may_join(t, next) && txn_queue_keys_are_free(next, t)) (void)offer(t, next);
+}
+
+/* Takes one more request from each connection in turn, so that a long pipeline does not displace
+ * the others. */
+static void gather_pipelines(struct transaction *t)
+{
+    offer_successor(t, t);
+    const struct txn_batch *b = t->batching.batch;
+    for (uint32_t i = 0; b && i < b->count; i++)
+        if (b->member[i]) offer_successor(t, b->member[i]);
+}
+
+/* Adds the requests that wait for the batch's keys or behind its members. Returns true if any
+ * joined; the caller must then request their locks. */
+static bool gather(struct transaction *t)
+{
+    uint32_t before = t->batching.batch ? t->batching.batch->count : 0;
+    if (remote_rows_bytes(t->rows) > ROWS_BYTES_MAX) return false;
+    t->round++;
+    txn_queue_offer_waiters(t, offer);
+    gather_pipelines(t);
+    if (!t->batching.batch || t->batching.batch->count == before) return false;
+    (void)txn_queue_defer(t); /* a running batch is never deferred, but owns its new keys */
+    return true;
+}
+
+static void start_waiting(struct transaction *t)
+{
+    struct txn_batch *b = t->batching.batch;
+    b->waiting_since = t->node->now;
+    transaction_tick_at(t, b->waiting_since + (b->unrelated_reads ? READS_WAIT_MAX : WAIT_MAX));
+}
+
+bool txn_batch_add_read(struct transaction *t, struct transaction *member)
+{
+    const struct txn_batch *b = t->batching.batch;
+    uint32_t keys = t->items + member->items;
+    for (uint32_t i = 0; b && i < b->count; i++) keys += b->member[i]->items;
+    if (!is_eligible(t, TXN_BATCH_ANY) || t->items > MEMBER_KEYS_MAX || keys > KEYS_MAX ||
+        !may_join(t, member))
+        return false;
+    join(t, member);
+    t->batching.batch->unrelated_reads = t->batching.batch->closed = true;
+    return true;
+}
+
+bool txn_batch_lock_reads(struct transaction *t)
+{
+    const struct txn_batch *b = t->batching.batch;
+    if (!b) return false;
+    txn_init_interactive(&t->machine);
+    txn_grow(&t->machine, t->state, t->parts);
+    for (uint32_t i = 0; i < b->count; i++) plan_member(t, b->member[i]);
+    gather_pipelines(t);
+    start_waiting(t);
+    return transaction_lock_round(t, 0);
+}
+
+/* ---- running ---- */
+
+static void advance(struct transaction *t)
+{
+    struct txn_batch *b = t->batching.batch;
+    b->next++;
+    b->misses = 0;
+    transaction_reset_evaluation(t);
+}
+
+/* Every run of a member starts from the same seed, so that it accesses the same keys. */
+static void evaluate_member(struct transaction *t, const struct transaction *m)
+{
+    struct request *own = t->r;
+    struct view *v = &t->batching.batch->view;
+    t->r = m->r;
+    io_set_activity(t->node->io, m->r->command->name, UINT32_MAX);
+    prng_init(&v->random, m->seed);
+    transaction_prepare_view(t, v);
+    v->effects_max = effects_bytes_max(t->node);
+    transaction_run_inline(t, v, true);
+    t->r = own;
+}
+
+/* B1: the reply and the messages wait in the member's transaction until the batch commits. B4: the
+ * locks of a member that replied with an error stay, because the error depends on what it read. */
+static void keep_result(struct transaction *t, struct transaction *m)
+{
+    struct txn_batch *b = t->batching.batch;
+    bool failed = t->reply.size && t->reply.data[0] == '-';
+    stats_of(t)->failed += failed;
+    b->has_failed_member |= failed;
+    b->reply_bytes += t->reply.size;
+    buf_move(&m->reply, &t->reply);
+    buf_move(&m->messages, &b->view.messages);
+    if (MUTANT(MUTANT_BATCH_EARLY_REPLY) && !m->r->writes) {
+        b->member[b->next] = m->batching.head = NULL;
+        m->begun = m->over = true;
+        transaction_reply(m);
+        transaction_free_if_over(m);
+    }
+}
+
+/* Returns true if the members before `m` have produced enough replies for its connection. */
+static bool exceeds_reply_limit(const struct transaction *t, const struct transaction *m)
+{
+    const struct txn_batch *b = t->batching.batch;
+    size_t bytes = t->r->client == m->r->client ? b->head_reply.size : 0;
+    if (b->reply_bytes <= IO_OUT_HIGH || MUTANT(MUTANT_BATCH_IGNORES_SLOW_READER)) return false;
+    for (uint32_t i = 0; i < b->next; i++)
+        if (b->member[i] && b->member[i]->r->client == m->r->client)
+            bytes += b->member[i]->reply.size;
+    return bytes > IO_OUT_HIGH;
+}
+
+/* A scan of the keyspace and a staged copy hold their locks for too long to have company. */
+static bool must_run_alone(const struct transaction *t, const struct view *v)
+{
+    struct bytes missing = buf_bytes(&v->miss.lo);
+    return v->refused || (v->missed && !t->eval.needs_locks &&
+                          (scan_txn_is_page(missing) || staged_copy_is_request(missing)));
+}
+
+/* Runs the next member once. Returns false if the batch now waits for a group, or has ended. */
+static bool run_member(struct transaction *t)
+{
+    struct txn_batch *b = t->batching.batch;
+    struct transaction *m = b->member[b->next];
+    struct view *v = &b->view;
+    evaluate_member(t, m);
+    if (v->refused == VIEW_INTERNAL_ERROR) { /* the view cannot be trusted any more */
+        transaction_reject(t);
+        return false;
+    }
+    if (must_run_alone(t, v)) {
+        view_rewind(v, MUTANT(MUTANT_BATCH_NO_UNDO) ? view_mark(v) : t->eval.mark); /* B3 */
+        leave(b, b->next, TXN_BATCH_HEAD_ONLY);
+        return true;
+    }
+    bool missed = v->missed;
+    uint32_t upgraded = missed ? UINT32_MAX : transaction_upgrade_locks(t, v, t->eval.mark.effects);
+    if (!missed && upgraded == UINT32_MAX) {
+        keep_result(t, m);
+        advance(t);
+        return true;
+    }
+    view_rewind(v, t->eval.mark);
+    b->misses++;
+    start_waiting(t);
+    missed ? transaction_fetch_missing(t, v) : transaction_lock_more(t, upgraded);
+    return false;
+}
+
+/* Releases the next member, or all remaining ones, if a limit is reached. Returns true if it
+ * did. */
+static bool enforce_limits(struct transaction *t)
+{
+    struct txn_batch *b = t->batching.batch;
+    const struct transaction *m = b->member[b->next];
+    if (t->node->now > b->formed_at + RUN_TIME_MAX || !has_room_to_write(t, &b->view)) {
+        b->closed = true;
+        release_from(b, b->next);
+    } else if (b->misses > MISSES_MAX || m->r->abandoned) {
+        leave(b, b->next, TXN_BATCH_HEAD_ONLY);
+    } else if (exceeds_reply_limit(t, m)) {
+        b->closed = true;
+        leave(b, b->next, TXN_BATCH_ANY);
+    }
+    return !b->member[b->next];
+}
+
+/* B2: validation begins here, and no code adds a member afterwards. */
+static void commit(struct transaction *t)
+{
+    struct txn_batch *b = t->batching.batch;
+    buf_clear(&t->reply);
+    buf_move(&t->reply, &b->head_reply);
+    if (MUTANT(MUTANT_BATCH_DROPS_READS) && b->has_failed_member)
+        t->machine.count = b->head_parts, t->machine.primary = 0;
+    start_waiting(t);
+    transaction_start_commit(t, &b->view);
+}
+
+/* Returns true if new members need locks, which are then requested. */
+static bool lock_new_members(struct transaction *t)
+{
+    start_waiting(t);
+    return transaction_lock_round(t, 0);
+}
+
+void txn_batch_continue(struct transaction *t)
+{
+    struct txn_batch *b = t->batching.batch;
+    for (;;) {
+        if (b->next == b->count) {
+            if (b->closed || t->node->now > b->formed_at + JOIN_TIME_MAX || !gather(t))
+                return commit(t);
+            if (lock_new_members(t)) return;
+        } else if (!b->member[b->next] || enforce_limits(t)) {
+            advance(t);
+        } else if (!budget_available(t->node)) {
+            return transaction_reject(t);
+        } else if (slice_is_over(t->node)) {
+            return transaction_yield(t);
+        } else if (!run_member(t)) {
+            return;
+        }
+    }
+}
+
+static bool scans_keyspace(const struct transaction *t)
+{
+    for (uint32_t i = 0; i < t->parts; i++)
+        if (t->part[i].scans) return true;
+    return false;
+}
+
+/* The members of a large transaction would repeat all its work if one of them aborted the batch. */
+static bool may_be_head(const struct transaction *t, const struct view *v)
+{
+    return is_eligible(t, TXN_BATCH_HEAD_ONLY) && !t->eval.long_running && !t->copy.row.size &&
+           (t->batching.batch || t->items <= MEMBER_KEYS_MAX) && has_room_to_write(t, v) &&
+           t->node->now + HEAD_TIME_MIN < t->deadline && !scans_keyspace(t);
+}
+
+bool txn_batch_extend(struct transaction *t, struct view *v)
+{
+    bool has_members = t->batching.batch;
+    if (!may_be_head(t, v)) {
+        if (has_members) disband(t);
+        return false;
+    }
+    uint32_t head_parts = t->parts;
+    if (!has_members && !gather(t)) return false;
+    struct txn_batch *b = t->batching.batch;
+    b->running = true;
+    b->head_parts = head_parts;
+    b->view = *v;
+    view_init(v);
+    b->reply_bytes = t->reply.size;
+    buf_move(&b->head_reply, &t->reply);
+    buf_move(&t->messages, &b->view.messages);
+    transaction_reset_evaluation(t);
+    if (has_members || !lock_new_members(t)) txn_batch_continue(t);
+    return true;
+}
+
+/* ---- ending ---- */
+
+/* Has an effect only with the planted bug for B2. */
+static void run_late_members(struct transaction *t)
+{
+    struct txn_batch *b = t->batching.batch;
+    struct transaction *last = b->member[b->count - 1];
+    struct transaction *late = last ? txn_pipeline_next(last) : NULL;
+    if (!MUTANT(MUTANT_BATCH_LATE_JOIN) || !late || late->r->writes || !may_join(t, late)) return;
+    buf_move(&b->head_reply, &t->reply);
+    join(t, late);
+    evaluate_member(t, late);
+    b->view.missed ? release(b, b->next) : keep_result(t, late);
+    buf_clear(&t->reply);
+    buf_move(&t->reply, &b->head_reply);
+}
+
+/* B7: after an unknown outcome, every member gets that outcome and none runs again. */
+void txn_batch_finish(struct transaction *t, bool committed, txn_reply_fn *reply)
+{
+    struct txn_batch *b = t->batching.batch;
+    if (!b) return reply(t, t);
+    if (MUTANT(MUTANT_BATCH_LATE_JOIN) && committed) run_late_members(t);
+    if (MUTANT(MUTANT_BATCH_RERUNS) && !committed) release_from(b, 0);
+    uint32_t size = txn_batch_size(t);
+    if (size > 1 && committed) stats_of(t)->committed++, stats_of(t)->members += size;
+    stats_of(t)->unknown += size > 1 && !committed;
+    t->batching.batch = NULL;
+    reply(t, t);
+    for (uint32_t i = 0; i < b->count; i++) {
+        struct transaction *m = b->member[i];
+        if (!m) continue;
+        m->batching.head = NULL;
+        m->begun = m->over = true;
+        reply(t, m);
+        transaction_free_if_over(m);
+    }
+    batch_free(b);
+}
+
+/* Aborts the attempt. The head is retried, and the members return to the queue. */
+static void abort_and_retry(struct transaction *t)
+{
+    t->retryable = true;
+    transaction_event(t, TXN_EV_GIVE_UP, 0);
+}
+
+/* The writes of a member that has run cannot be removed from under the later members. */
+static void member_tick(struct transaction *m)
+{
+    struct transaction *t = m->batching.head;
+    struct txn_batch *b = t->batching.batch;
+    bool late = !m->batching.pipelined && m->node->now > m->deadline;
+    if (!(late || m->r->abandoned) || !is_undecided(t)) return;
+    uint32_t i = index_of(b, m);
+    i < b->next ? abort_and_retry(t) : leave(b, i, TXN_BATCH_HEAD_ONLY);
+}
+
+static void head_tick(struct transaction *t)
+{
+    const struct txn_batch *b = t->batching.batch;
+    uint64_t due = b->waiting_since + (b->unrelated_reads ? READS_WAIT_MAX : WAIT_MAX);
+    bool evaluating = t->machine.phase == TXN_EVALUATING;
+    if (!is_undecided(t) || (evaluating && b->running) || MUTANT(MUTANT_BATCH_NEVER_DISSOLVES))
+        return;
+    if (t->node->now < due) return transaction_tick_at(t, due);
+    (void)txn_batch_dissolve(t);
+    /* A head that is still being evaluated has all its locks, and no other member has run. */
+    if (!evaluating) abort_and_retry(t);
+}
+
+void txn_batch_tick(struct transaction *t)
+{
+    if (t->batching.head)
+        member_tick(t);
+    else if (t->batching.batch)
+        head_tick(t);
+}

@@ -1,0 +1,64 @@
+/* Pipelines of cross-group requests on one connection.
+ *
+ * A cross-group request is its client's pipeline blocker. If it may be batched, it is passable: the
+ * parser goes on for as long as it finds more such requests, and the newest becomes the blocker.
+ * Any other command stops the parser until all of them are done (frontend/dispatch.c).
+ *
+ * A pipelined request runs either in the batch of its predecessor, or after the predecessor is
+ * done. The order of the connection is therefore kept. */
+#include "node/coordinator/txn_coordinator.h"
+#include "redis/command/script.h"
+
+#define PIPELINED_MAX (2 * TXN_BATCH_MEMBERS_MAX) /* unfinished requests of one connection */
+
+/* B6: the leaders check watched keys, and cannot see the writes of earlier members. */
+bool txn_may_batch(const struct command *cmd, const struct cmd_args *a)
+{
+    if (cmd->kind != CMD_IS_BATCH) return !cmd->blocks_on && cmd->kind != CMD_IS_ONCE;
+    return (!a->v[2].size || MUTANT(MUTANT_BATCH_WATCH_JOINS)) && !script_scans_keyspace(cmd, a);
+}
+
+void txn_pipeline_enter(struct transaction *t, bool behind)
+{
+    t->batching.role = TXN_BATCH_ANY;
+    t->batching.pipelined = behind;
+    t->r->fanout.passable = t->r->client->requests.count < PIPELINED_MAX;
+}
+
+bool txn_pipeline_admit(struct transaction *t)
+{
+    struct node *n = t->node;
+    const struct client *c = t->r->client;
+    if (transaction_must_wait(t)) return false;
+    if (!t->batching.pipelined || !c) return true;
+    if (n->coordinator.stopping) return false;
+    if (!client_can_take_reply(c, t->r) && !MUTANT(MUTANT_BATCH_IGNORES_SLOW_READER)) {
+        if (io_conn_backlog(c->conn) > IO_OUT_HIGH) io_conn_request_drained(c->conn);
+        return false;
+    }
+    t->batching.pipelined = false;
+    t->start = txn_age(n);
+    t->began_at = n->now;
+    t->deadline = n->now + REQUEST_DEADLINE;
+    return true;
+}
+
+struct transaction *txn_pipeline_next(const struct transaction *t)
+{
+    const struct client *c = t->r->client;
+    if (!c) return NULL;
+    for (uint32_t i = (uint32_t)(t->r->seq - c->replies.seq) + 1; i < c->replies.count; i++) {
+        const struct request *r = client_reply_at(c, i)->request;
+        if (!r) continue; /* MULTI, a queued command, or an error */
+        struct transaction *next = transaction_of(r);
+        return next && next->batching.pipelined ? next : NULL;
+    }
+    return NULL;
+}
+
+bool txn_pipeline_is_waiting(const struct request *r)
+{
+    const struct transaction *t = transaction_of(r);
+    return t && t->batching.role != TXN_BATCH_INELIGIBLE && !t->batching.head &&
+           (t->batching.pipelined || txn_queue_is_waiting(t));
+}

@@ -1,0 +1,469 @@
+/* Transaction batching and pipelines of cross-group requests, on a simulated cluster. The keys a,
+ * b, c and d are in four different groups. B1 to B7 are the rules in
+ * docs/internals/two-phase-commit.md. */
+#include "cluster.h"
+
+#include "ring/slot.h"
+
+#define OK        "+OK\r\n"
+#define INCR_BOTH "EVAL \"redis.call('INCR',KEYS[1]) return redis.call('INCR',KEYS[2])\" 2 a b"
+
+static uint64_t info(struct cluster *c, uint32_t node, const char *field)
+{
+    struct buf reply = {0};
+    char name[64];
+    size_t size = (size_t)snprintf(name, sizeof name, "\n%s:", field);
+    struct client *k = client_open(c, node);
+    client_sendf(k, "INFO stats");
+    struct bytes text = client_reply(k, &reply);
+    const char *at = memmem(text.data, text.size, name, size);
+    assert_non_null(at);
+    uint64_t value = strtoull(at + size, NULL, 10);
+    client_close(k);
+    buf_deinit(&reply);
+    return value;
+}
+
+static void expect_batches(struct cluster *c, uint64_t batches, uint64_t members)
+{
+    assert_int_equal(info(c, 0, "transaction_batches"), batches);
+    assert_int_equal(info(c, 0, "transaction_batch_members"), members);
+}
+
+static void expect_like(struct client *k, const char *pattern)
+{
+    struct buf storage = {0};
+    struct bytes reply = client_reply(k, &storage);
+    if (!bytes_glob(bytes_str(pattern), reply, false))
+        fail_msg("got %.*s", (int)(reply.size < 500 ? reply.size : 500), (const char *)reply.data);
+    buf_deinit(&storage);
+}
+
+static void expect_number(struct client *k, uint32_t number)
+{
+    char text[32];
+    snprintf(text, sizeof text, ":%u\r\n", number);
+    client_expect(k, text);
+}
+
+static void set_disk_ms(struct cluster *c, uint64_t ms)
+{
+    for (uint32_t n = 0; n < c->nodes; n++) world_disk(c->w, n)->write_ns = ms * MILLISECOND;
+}
+
+static uint32_t leader_of(struct cluster *c, const char *key)
+{
+    return cluster_leader(c, slot_of(bytes_str(key)) * 4u / SLOT_COUNT);
+}
+
+/* Opens a transaction that sets the key to `held`, and keeps it locked until the test ends it. */
+static struct client *hold_key(struct cluster *c, const char *key)
+{
+    struct client *k = client_open(c, 0);
+    client_check(k, "BEGIN TIMEOUT 60000", OK);
+    client_sendf(k, "SET %s held", key);
+    client_expect(k, OK);
+    return k;
+}
+
+/* Sends `lines` on a new connection to node 0, and lets them arrive. While a key is held, the first
+ * request for it becomes the head of a batch, and the others its members in this order. */
+static struct client *send_new(struct cluster *c, const char *lines)
+{
+    struct client *k = client_open(c, 0);
+    client_sendf(k, "%s", lines);
+    cluster_run(c, 2);
+    return k;
+}
+
+/* ---- forming batches ---- */
+
+TEST(requests_that_wait_for_the_same_keys_commit_together)
+{
+    enum { CLIENTS = 70 };
+    struct cluster c;
+    struct client *k[CLIENTS];
+    cluster_init(&c, 3, 4, 3);
+    struct client *holder = hold_key(&c, "a");
+    for (uint32_t i = 0; i < CLIENTS; i++) k[i] = send_new(&c, INCR_BOTH);
+    client_check(holder, "ROLLBACK", OK);
+    for (uint32_t i = 0; i < CLIENTS; i++) expect_number(k[i], i + 1);
+    expect_batches(&c, 2, CLIENTS);
+    assert_int_equal(info(&c, 0, "transactions_committed"), CLIENTS);
+    client_check(holder, "MGET a b", "*2\r\n$2\r\n70\r\n$2\r\n70\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(unrelated_reads_share_a_batch_and_unrelated_writes_do_not)
+{
+    enum { CLIENTS = 10 };
+    struct cluster c;
+    struct client *k[CLIENTS];
+    cluster_init(&c, 3, 4, 3);
+    for (uint32_t i = 0; i < CLIENTS; i++)
+        client_check(k[i] = client_open(&c, 0), "PING", "+PONG\r\n");
+    for (uint32_t i = 0; i < CLIENTS; i++) client_sendf(k[i], "MSET {a}%u %u {b}%u x", i, i, i);
+    for (uint32_t i = 0; i < CLIENTS; i++) client_expect(k[i], OK);
+    expect_batches(&c, 0, 0);
+    cluster_run(&c, 100);
+    for (uint32_t i = 0; i < CLIENTS; i++) client_sendf(k[i], "MGET {a}%u {b}%u", i, i);
+    for (uint32_t i = 0; i < CLIENTS; i++) {
+        char expected[32];
+        snprintf(expected, sizeof expected, "*2\r\n$1\r\n%u\r\n$1\r\nx\r\n", i);
+        client_expect(k[i], expected);
+    }
+    assert_in_range(info(&c, 0, "transaction_batch_members"), CLIENTS - 2, CLIENTS);
+    cluster_deinit(&c);
+}
+
+TEST(a_locked_key_delays_the_unrelated_reads_of_its_batch_only_briefly)
+{
+    enum { CLIENTS = 10 };
+    struct cluster c;
+    struct client *k[CLIENTS];
+    cluster_init(&c, 3, 4, 3);
+    struct client *holder = hold_key(&c, "a");
+    for (uint32_t i = 0; i < CLIENTS; i++)
+        client_check(k[i] = client_open(&c, 0), "PING", "+PONG\r\n");
+    for (uint32_t i = 0; i < CLIENTS; i++) client_sendf(k[i], i == 5 ? "EXISTS a b" : "EXISTS c d");
+    cluster_run(&c, 100);
+    for (uint32_t i = 0; i < CLIENTS; i++)
+        EXPECT_BYTES(buf_bytes(&k[i]->got), i == 5 ? "" : ":0\r\n");
+    assert_int_equal(info(&c, 0, "transaction_batches_dissolved"), 1);
+    client_check(holder, "COMMIT", OK);
+    client_expect(k[5], ":1\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(a_batch_of_writers_is_dissolved_if_one_member_needs_a_locked_key)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *holder = hold_key(&c, "a"), *idle = hold_key(&c, "c");
+    struct client *head = send_new(&c, INCR_BOTH), *free = send_new(&c, INCR_BOTH);
+    struct client *stuck = send_new(&c, "MSET b 7 c 7");
+    client_check(holder, "ROLLBACK", OK);
+    expect_like(head, ":[12]\r\n"), expect_like(free, ":[12]\r\n");
+    assert_int_equal(info(&c, 0, "transaction_batches_dissolved"), 1);
+    client_check(idle, "COMMIT", OK);
+    client_expect(stuck, OK);
+    cluster_deinit(&c);
+}
+
+TEST(txn_list_shows_the_members_of_a_batch)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    set_disk_ms(&c, 50);
+    (void)send_new(&c, "MSET a 1 b 1\r\nMSET a 2 b 2\r\nMSET a 3 b 3");
+    cluster_run(&c, 10);
+    expect_like(send_new(&c, "TXN LIST"), "*voting*members\r\n:3\r\n*batched*batched*");
+    cluster_deinit(&c);
+}
+
+/* ---- each member is its own request ---- */
+
+TEST(members_keep_their_own_user_protocol_and_database)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *admin = client_open(&c, 0);
+    client_check(admin, "ACL SETUSER limited on nopass +@all ~a ~b", OK);
+    struct client *holder = hold_key(&c, "a"), *head = send_new(&c, "MSET a 1 b 1");
+    const char *read_c = "EVAL \"return redis.call('GET','c')\" 2 a b";
+    struct client *limited = send_new(&c, "AUTH limited x"), *resp3 = send_new(&c, "HELLO 3");
+    client_expect(limited, OK), expect_like(resp3, "%*");
+    client_sendf(limited, "%s", read_c), client_sendf(resp3, "%s", read_c);
+    struct client *resp2 = send_new(&c, read_c);
+    struct client *other_db = send_new(&c, "SELECT 1\r\nMSETNX a 2 b 2");
+    client_check(holder, "ROLLBACK", OK);
+    client_expect(head, OK);
+    expect_like(limited, "-*permission*");
+    client_expect(resp3, "_\r\n");
+    client_expect(resp2, "$-1\r\n");
+    client_expect(other_db, OK ":1\r\n");
+    expect_batches(&c, 1, 4);
+    cluster_deinit(&c);
+}
+
+TEST(messages_are_published_in_order_and_not_for_a_failed_member)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *listener = client_open(&c, 0), *k = client_open(&c, 0);
+    client_sendf(listener, "SUBSCRIBE news"), expect_like(listener, "*subscribe*");
+    const char *script = "EVAL \"redis.call('INCR','a') redis.call('PUBLISH','news',ARGV[1]) "
+                         "return redis.call(ARGV[2],'b')\" 2 a b";
+    client_sendf(k, "%s m1 INCR\r\n%s m2 LPOP\r\n%s m3 INCR\r\n%s m4 INCR", script, script, script,
+                 script);
+    client_expect(k, ":1\r\n"), expect_like(k, "-WRONGTYPE*"), client_expect(k, ":2\r\n:3\r\n");
+    expect_like(listener, "*m1\r\n"), expect_like(listener, "*m3\r\n");
+    expect_like(listener, "*m4\r\n");
+    client_check(k, "GET a", "$1\r\n3\r\n");
+    assert_int_equal(listener->got.size, 0);
+    expect_batches(&c, 1, 4);
+    cluster_deinit(&c);
+}
+
+TEST(members_lock_undeclared_keys_without_repeating_the_earlier_members)
+{
+    enum { JOBS = 20 };
+    struct cluster c;
+    struct buf lines = {0};
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    for (uint32_t i = 0; i < JOBS; i++)
+        buf_printf(&lines, "EVAL \"local id = redis.call('INCR','a') redis.call('HSET','job'..id,"
+                           "'f',1) return redis.call('RPUSH','b',id)\" 2 a b\r\n");
+    client_send(k, buf_bytes(&lines));
+    for (uint32_t i = 0; i < JOBS; i++) expect_number(k, i + 1);
+    expect_batches(&c, 1, JOBS);
+    client_check(k, "DBSIZE", ":22\r\n");
+    buf_deinit(&lines);
+    cluster_deinit(&c);
+}
+
+TEST(the_other_members_commit_if_a_client_is_disconnected)
+{
+    for (uint32_t victim = 0; victim < 3; victim++) {
+        struct cluster c;
+        struct client *k[3];
+        cluster_init(&c, 3, 4, 3);
+        struct client *holder = hold_key(&c, "a"), *slow = hold_key(&c, "c");
+        struct client *admin = client_open(&c, 0);
+        client_check(admin, "ACL SETUSER victim on nopass +@all ~*", OK);
+        for (uint32_t i = 0; i < 3; i++) {
+            k[i] = client_open(&c, 0);
+            if (i == victim) client_check(k[i], "AUTH victim x", OK);
+            client_sendf(k[i], INCR_BOTH);
+            cluster_run(&c, 2);
+        }
+        struct client *last = send_new(&c, "EVAL \"return redis.call('GET','c')\" 2 a b");
+        client_check(holder, "ROLLBACK", OK);
+        cluster_run(&c, 20);
+        client_check(admin, "CLIENT KILL USER victim", ":1\r\n");
+        client_check(slow, "ROLLBACK", OK);
+        for (uint32_t i = 0; i < 3; i++)
+            if (i != victim) expect_like(k[i], ":[12]\r\n");
+        client_expect(last, "$-1\r\n");
+        client_check(admin, "GET b", "$1\r\n2\r\n");
+        cluster_deinit(&c);
+    }
+}
+
+/* ---- the rules ---- */
+
+TEST(b1_a_read_gets_no_reply_before_its_batch_commits)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *holder = hold_key(&c, "a");
+    struct client *head = send_new(&c, "MSET a 1 b 1"), *reader = send_new(&c, "MGET a b");
+    set_disk_ms(&c, 100);
+    client_check(holder, "ROLLBACK", OK);
+    cluster_run(&c, 50);
+    assert_int_equal(reader->got.size, 0);
+    client_expect(head, OK);
+    client_expect(reader, "*2\r\n$1\r\n1\r\n$1\r\n1\r\n");
+    expect_batches(&c, 1, 2);
+    cluster_deinit(&c);
+}
+
+/* The batch has read c, but its lock on c ends with the validation. */
+TEST(b2_a_request_that_arrives_during_the_commit_does_not_join)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    set_disk_ms(&c, 100);
+    struct client *k = send_new(&c, "MSET a 1 b 1\r\nEXISTS a c");
+    cluster_run(&c, 20);
+    struct client *writer = send_new(&c, "SET c 1");
+    client_sendf(k, "EXISTS a c");
+    client_expect(k, OK ":1\r\n:2\r\n");
+    client_expect(writer, OK);
+    expect_batches(&c, 1, 2);
+    cluster_deinit(&c);
+}
+
+/* A log entry has 768 KiB here, and a batch writes at most half of that. */
+#define INCR_AND_WRITE_MUCH                                                                        \
+    "EVAL \"local n = redis.call('INCR','b') redis.call('SET','a',string.rep('x',500000)) "        \
+    "return n\" 2 a b"
+
+TEST(b3_a_member_that_is_too_large_leaves_no_writes_and_runs_afterwards)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *holder = hold_key(&c, "a"), *head = send_new(&c, INCR_BOTH);
+    struct client *large = send_new(&c, INCR_AND_WRITE_MUCH), *last = send_new(&c, INCR_BOTH);
+    client_check(holder, "ROLLBACK", OK);
+    client_expect(head, ":1\r\n"), client_expect(last, ":2\r\n"), client_expect(large, ":3\r\n");
+    expect_batches(&c, 1, 2);
+    cluster_deinit(&c);
+}
+
+/* An older transaction writes c and d between the member's two reads, and so wounds the batch in a
+ * group that only the failed member uses. */
+TEST(b4_the_reads_of_a_failed_member_are_validated)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *older = hold_key(&c, "d");
+    struct client *k = send_new(&c, "MSET a 1 b 1\r\nEVAL \"error('saw '..redis.call('EXISTS','c')"
+                                    "..redis.call('EXISTS','d')..' keys')\" 2 a b");
+    cluster_run(&c, 20);
+    client_check(older, "SET c 1", OK);
+    client_check(older, "COMMIT", OK);
+    client_expect(k, OK);
+    expect_like(k, "-*saw 11 keys*");
+    cluster_deinit(&c);
+}
+
+TEST(b5_a_member_that_leaves_takes_the_rest_of_its_pipeline_with_it)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = send_new(&c, INCR_BOTH "\r\n" INCR_AND_WRITE_MUCH "\r\nMSET a 1 b 9");
+    client_expect(k, ":1\r\n:2\r\n" OK);
+    client_check(k, "GET b", "$1\r\n9\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(b6_an_exec_with_watched_keys_sees_the_writes_of_the_batch_before_it)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *watcher = client_open(&c, 0);
+    client_check(watcher, "WATCH a", OK);
+    struct client *holder = hold_key(&c, "b"), *head = send_new(&c, "MSET a 1 b 1");
+    client_check(watcher, "MULTI\r\nINCR a\r\nINCR b\r\nEXEC", OK QUEUED QUEUED);
+    client_check(holder, "ROLLBACK", OK);
+    client_expect(head, OK);
+    client_expect(watcher, "*-1\r\n");
+    cluster_deinit(&c);
+}
+
+/* The batch writes to one group, whose leader commits it but cannot reply. */
+TEST(b7_no_member_runs_again_after_an_unknown_outcome)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    uint32_t leader = leader_of(&c, "a"), coordinator = (leader + 1) % 3;
+    struct client *k = client_open(&c, coordinator);
+    const char *script = "EVAL \"return redis.call('INCR','a')\" 2 a b";
+    set_disk_ms(&c, 50);
+    client_sendf(k, "%s\r\n%s\r\n%s", script, script, script);
+    cluster_run(&c, 20);
+    world_block(c.w, leader, coordinator, true);
+    cluster_run(&c, 200);
+    cluster_kill(&c, leader);
+    world_block(c.w, leader, coordinator, false);
+    for (int i = 0; i < 3; i++) expect_like(k, "-UNKNOWN*");
+    cluster_settle(&c);
+    client_check(k, "GET a", "$1\r\n3\r\n");
+    cluster_deinit(&c);
+}
+
+/* ---- pipelines ---- */
+
+TEST(a_pipeline_of_commands_scripts_and_execs_is_one_batch)
+{
+    struct cluster c;
+    struct buf sha = {0};
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    client_sendf(k, "SCRIPT LOAD \"return redis.call('INCR','b')\"");
+    const char *name = (const char *)client_reply(k, &sha).data + strlen("$40\r\n");
+    client_sendf(k, "EVALSHA %.40s 2 a b", name), client_expect(k, ":1\r\n");
+    client_sendf(k,
+                 "MSET a 1 b 1\r\nMULTI\r\nINCR a\r\nINCR b\r\nEXEC\r\nNOSUCHCOMMAND\r\n"
+                 "EVALSHA %.40s 2 a b\r\nRENAME a c\r\nMGET a b c",
+                 name);
+    client_expect(k, OK OK QUEUED QUEUED "*2\r\n:2\r\n:2\r\n"), expect_like(k, "-ERR unknown*");
+    client_expect(k, ":3\r\n" OK "*3\r\n$-1\r\n$1\r\n3\r\n$1\r\n2\r\n");
+    expect_batches(&c, 1, 5);
+    buf_deinit(&sha);
+    cluster_deinit(&c);
+}
+
+TEST(other_commands_of_a_pipeline_keep_their_place)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    for (uint32_t node = 0; node < 3; node++) {
+        struct client *k = client_open(&c, node);
+        client_check(
+            k,
+            "FLUSHALL\r\nMSET a 1 b 1\r\nMSET a 2 b 2\r\nINCR a\r\n" INCR_BOTH "\r\n"
+            "SELECT 1\r\nEXISTS a b\r\nMULTI\r\nSELECT 0\r\nINCR a\r\nINCR b\r\nEXEC\r\n"
+            "EXISTS a b\r\nWATCH a\r\nMSET a 5 b 5\r\nMULTI\r\nINCR a\r\nINCR b\r\nEXEC\r\n"
+            "MSET a 6 b 6\r\nMULTI\r\nINCR a\r\nEXEC\r\nDEL a b\r\nDBSIZE",
+            OK OK OK ":3\r\n:3\r\n" OK ":0\r\n" OK QUEUED QUEUED QUEUED "*3\r\n" OK
+                     ":5\r\n:4\r\n:2\r\n" OK OK OK QUEUED QUEUED "*-1\r\n" OK OK QUEUED
+                     "*1\r\n:7\r\n:2\r\n:0\r\n");
+    }
+    cluster_deinit(&c);
+}
+
+TEST(the_deadline_of_a_pipelined_request_starts_with_its_turn)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    (void)hold_key(&c, "a");
+    struct client *holder = hold_key(&c, "c"), *k = send_new(&c, "MSET a 1 b 1\r\nMSET c 1 d 1");
+    expect_like(k, "-TXNABORT*");
+    cluster_run(&c, 2000);
+    client_check(holder, "ROLLBACK", OK);
+    client_expect(k, OK);
+    cluster_deinit(&c);
+}
+
+TEST(a_pipeline_pauses_while_its_client_reads_no_replies)
+{
+    enum { REQUESTS = 30 };
+    struct cluster c;
+    struct buf lines = {0};
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0), *observer = client_open(&c, 0);
+    client_check(k, "SETRANGE a 399999 x", ":400000\r\n");
+    client_pause_reads(k, true);
+    for (uint32_t i = 0; i < REQUESTS; i++) buf_printf(&lines, "MGET a b\r\n");
+    client_send(k, buf_bytes(&lines));
+    cluster_run(&c, 1000);
+    assert_in_range(info(&c, 0, "transactions_committed"), 1, REQUESTS / 2);
+    client_check(observer, "MSET a 1 b 1", OK);
+    client_pause_reads(k, false);
+    for (uint32_t i = 0; i < REQUESTS; i++) assert_true(client_reply(k, &lines).data[0] == '*');
+    buf_deinit(&lines);
+    cluster_deinit(&c);
+}
+
+/* A client may therefore safely resend any command that got no reply. */
+TEST(a_stopping_node_replies_to_every_pipelined_request_that_it_executed)
+{
+    struct cluster c;
+    struct buf lines = {0};
+    cluster_init(&c, 3, 4, 3);
+    set_disk_ms(&c, 20);
+    struct client *k = client_open(&c, 0);
+    /* These scripts scan the keyspace, so each needs a commit of its own. */
+    for (uint32_t i = 0; i < 120; i++)
+        buf_printf(&lines, "EVAL \"redis.call('DBSIZE') redis.call('INCR','a') "
+                           "return redis.call('INCR','b')\" 2 a b\r\n");
+    client_send(k, buf_bytes(&lines));
+    for (bool done = false; !done; cluster_run(&c, 5)) {
+        world_enter(c.w, 0);
+        done = node_stop(c.member[0].node);
+        world_leave(c.w, 0);
+    }
+    cluster_kill(&c, 0);
+    uint32_t replies = 0;
+    while (k->got.size) expect_number(k, ++replies);
+    assert_in_range(replies, 1, 119);
+    k = client_open(&c, 1);
+    client_sendf(k, "INCR b"), expect_number(k, replies + 1);
+    buf_deinit(&lines);
+    cluster_deinit(&c);
+}
+
+TEST_MAIN
