@@ -57,7 +57,7 @@ static void finish(struct step *s, bool commit)
     t->phase = TXN_FINISHING;
     t->commits = commit;
     for (uint32_t i = 0; i < t->count; i++) {
-        if (commit && i == t->primary) continue;
+        if (t->part[i].released || (commit && i == t->primary)) continue;
         send_request(s, TXN_FX_FINISH, i, commit && t->part[i].writes);
     }
     if (commit && MUTANT(MUTANT_TXN_FORGET_EARLY)) forget(s);
@@ -94,7 +94,7 @@ static void prepare_all(struct step *s)
         if (s->t->part[i].writes) send_request(s, TXN_FX_PREPARE, i, true);
 }
 
-/* All read locks are still held, so the data that was read is unchanged. */
+/* Every group held its locks until it validated them, so all reads saw one state. */
 static void on_validated(struct step *s)
 {
     struct txn *t = s->t;
@@ -126,8 +126,11 @@ static void validate(struct step *s, bool writes)
     bool enabled =
         !MUTANT(MUTANT_TXN_SKIP_VALIDATION) && !(MUTANT(MUTANT_TXN_WRITE_SKEW) && count_writers(t));
     t->phase = writes ? TXN_VALIDATING_WRITERS : TXN_VALIDATING_READERS;
-    for (uint32_t i = 0; i < t->count; i++)
-        if (t->part[i].writes == writes && enabled) send_request(s, TXN_FX_VALIDATE, i, false);
+    for (uint32_t i = 0; i < t->count && enabled; i++) {
+        bool releases = t->releases && !t->part[i].writes;
+        if (t->part[i].writes == writes || MUTANT(MUTANT_TXN_RELEASE_IN_PARALLEL))
+            send_request(s, releases ? TXN_FX_RELEASE : TXN_FX_VALIDATE, i, false);
+    }
     if (!t->outstanding) on_validated(s);
 }
 
@@ -157,19 +160,21 @@ static void on_evaluated(struct step *s)
     ASSERT(t->phase == TXN_EVALUATING);
     for (uint32_t i = t->count; i-- > 0 && !t->part[t->primary].writes;)
         if (t->part[i].writes) t->primary = i;
-    validate(s, count_writers(t) && count_writers(t) < t->count &&
-                    !MUTANT(MUTANT_TXN_READERS_NOT_BLOCKED));
+    bool writers_first = count_writers(t) && count_writers(t) < t->count;
+    if (MUTANT(MUTANT_TXN_READERS_NOT_BLOCKED) || MUTANT(MUTANT_TXN_RELEASE_IN_PARALLEL))
+        writers_first = false;
+    validate(s, writers_first);
 }
 
-/* The only written group has finished APPLY. Releases the locks in the groups that were only
- * read. */
+/* The only written group has finished APPLY. Releases the remaining locks in the groups that were
+ * only read. */
 static void on_applied(struct step *s, enum txn_outcome outcome)
 {
     struct txn *t = s->t;
     reply_once(s, outcome);
     t->phase = TXN_FINISHING;
     for (uint32_t i = 0; i < t->count; i++)
-        if (i != t->primary) send_request(s, TXN_FX_FINISH, i, false);
+        if (i != t->primary && !t->part[i].released) send_request(s, TXN_FX_FINISH, i, false);
     if (!t->outstanding) done(s);
 }
 
@@ -290,6 +295,8 @@ static void on_reply(struct step *s, const struct txn_event *ev)
             break;
         }
         if (t->phase == TXN_LOCKING) t->primary = ev->part;
+        if (t->phase == TXN_VALIDATING_READERS)
+            t->part[ev->part].released = t->releases && !t->part[ev->part].writes;
         if (!t->outstanding) advance(s);
     }
 }

@@ -10,7 +10,7 @@
  * 1. LOCK the keys in all groups, then EVALUATE the commands, repeating while more keys are needed.
  *    An interactive transaction starts with no participants and adds them as it goes.
  * 2. If some groups are only read, VALIDATE that the locks are still held: first in the written
- *    groups, then in the others.
+ *    groups, then in the others. The others get RELEASE instead, which also ends their part.
  * 3. If no group is written, reply. If one is written, APPLY there and reply. If several are
  *    written, PREPARE them all and reply; then DECIDE at the primary, FINISH the others, and FORGET
  *    at the primary.
@@ -58,6 +58,7 @@ struct txn_part { /* The coordinator's state for one group that takes part in th
     bool outstanding; /* a request to this group awaits its reply */
     bool prepared;    /* the group has confirmed that it is prepared */
     bool reply_lost;  /* the reply to the PREPARE request for this group was lost */
+    bool released;    /* the group has confirmed RELEASE, so it needs no FINISH */
 };
 
 enum txn_outcome { TXN_COMMITTED, TXN_ABORTED, TXN_UNKNOWN };
@@ -67,6 +68,10 @@ struct txn {
     uint32_t count;
     uint8_t phase;
     bool replied;
+    /* True if groups that were only read release their locks when they validate them. Otherwise
+     * they keep the locks until FINISH, which nodes of older versions require. The caller sets this
+     * before it reports TXN_EV_EVALUATED. */
+    bool releases;
     /* True if a participant group was found not to be prepared after the reply to its PREPARE
      * request was lost. The outcome is then unclear: the group either never prepared, or has
      * already finished the transaction. */
@@ -117,6 +122,7 @@ enum txn_effect_type {
     TXN_FX_LOCK,
     TXN_FX_EVALUATE,
     TXN_FX_VALIDATE,
+    TXN_FX_RELEASE, /* validate the locks in a group that was only read, and release them */
     TXN_FX_PREPARE,
     TXN_FX_QUERY_PREPARED,
     TXN_FX_RESOLVE,

@@ -144,6 +144,58 @@ TEST(a_writer_that_times_out_unblocks_the_readers_behind_it)
     cluster_deinit(&c);
 }
 
+/* ---- release at validation ---- */
+
+/* Returns a node that leads neither group. */
+static uint32_t neither_leader(struct cluster *c, uint32_t group, uint32_t other)
+{
+    uint32_t node = 0;
+    while (node == cluster_leader(c, group) || node == cluster_leader(c, other)) node++;
+    return node;
+}
+
+/* The coordinator does not get the reply to its validation, so it cannot have sent a FINISH. */
+TEST(a_group_that_was_only_read_releases_its_locks_when_it_validates_them)
+{
+    struct cluster c;
+    (void)start(&c);
+    uint32_t leader = cluster_leader(&c, 3), coordinator = neither_leader(&c, 3, 3);
+    struct client *reader = begin_with(&c, coordinator, "GET a", ONE);
+    struct client *writer = client_open(&c, leader);
+    client_sendf(writer, "SET a 2");
+    expect_nothing_for(writer, 20);
+    world_block(c.w, leader, coordinator, true);
+    client_sendf(reader, "COMMIT");
+    expect_nothing_for(reader, 20);
+    assert_int_not_equal(writer->got.size, 0);
+    client_expect(writer, OK);
+    world_block(c.w, leader, coordinator, false);
+    client_expect(reader, OK);
+    cluster_deinit(&c);
+}
+
+/* G8. Otherwise a client could overwrite a, then read the old c, and so be ordered both after and
+ * before the transaction. */
+TEST(read_locks_are_kept_until_the_written_groups_block_readers)
+{
+    struct cluster c;
+    (void)start(&c);
+    uint32_t coordinator = neither_leader(&c, 3, 1), written = cluster_leader(&c, 1);
+    assert_int_not_equal(cluster_leader(&c, 3), written);
+    struct client *txn = begin_with(&c, coordinator, "GET a", ONE);
+    struct client *writer = client_open(&c, cluster_leader(&c, 3));
+    client_check(txn, "SET c 2", OK);
+    world_block(c.w, coordinator, written, true);
+    client_sendf(txn, "COMMIT");
+    client_sendf(writer, "SET a 2");
+    expect_nothing_for(writer, 50);
+    world_block(c.w, coordinator, written, false);
+    client_expect(writer, OK);
+    client_check(writer, "GET c", TWO);
+    client_expect(txn, OK);
+    cluster_deinit(&c);
+}
+
 /* ---- long-lived readers ---- */
 
 TEST(a_writer_aborts_an_idle_reader_which_can_neither_read_on_nor_commit)

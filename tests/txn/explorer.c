@@ -60,9 +60,9 @@ struct world *w;
 const char *violation;
 bool narrate;
 
-static const char *const request_name[] = {"LOCK",    "HOLDS",  "APPLY",  "PREPARE",
-                                           "DECIDE",  "FINISH", "FORGET", "PREPARED",
-                                           "RESOLVE", "APPEND", "GET"};
+static const char *const request_name[] = {"LOCK",     "HOLDS",   "RELEASE", "APPLY",
+                                           "PREPARE",  "DECIDE",  "FINISH",  "FORGET",
+                                           "PREPARED", "RESOLVE", "APPEND",  "GET"};
 
 void violate(const char *message)
 {
@@ -187,7 +187,8 @@ void group_session_lost(uint32_t g, uint32_t t)
 
 static bool is_read(const struct xrequest *a)
 {
-    return a->kind == LOCK || a->kind == HOLDS || a->kind == PREPARED || a->kind == GET;
+    return a->kind == LOCK || a->kind == HOLDS || a->kind == RELEASE || a->kind == PREPARED ||
+           a->kind == GET;
 }
 
 /* ---- coordinators; a "part" is a participating group ---- */
@@ -210,12 +211,13 @@ static void driver_load(struct driver *d, uint32_t t)
     for (uint32_t i = 0; i < d->count; i++) {
         uint32_t g = d->group[i];
         d->part[i] = (struct txn_part){c->part[g].writes, c->part[g].open, c->part[g].prepared,
-                                       c->part[g].lost};
+                                       c->part[g].lost, c->part[g].released};
     }
     d->machine = (struct txn){.part = d->part,
                               .count = c->parts,
                               .phase = c->phase,
                               .replied = c->replied,
+                              .releases = !bound.keeps,
                               .in_doubt = c->in_doubt,
                               .commits = c->commits,
                               .primary = c->primary,
@@ -231,6 +233,7 @@ static void driver_store(const struct driver *d)
         c->part[d->group[i]].open = d->part[i].outstanding;
         c->part[d->group[i]].prepared = d->part[i].prepared;
         c->part[d->group[i]].lost = d->part[i].reply_lost;
+        c->part[d->group[i]].released = d->part[i].released;
     }
     c->phase = m->phase;
     c->parts = (uint8_t)m->count;
@@ -302,13 +305,10 @@ bool exclusive(uint32_t t, uint32_t g)
 }
 
 static const uint8_t kind_of[] = {
-    [TXN_FX_LOCK] = LOCK,
-    [TXN_FX_VALIDATE] = HOLDS,
-    [TXN_FX_PREPARE] = PREPARE,
-    [TXN_FX_APPLY] = APPLY,
-    [TXN_FX_DECIDE] = DECIDE,
-    [TXN_FX_FINISH] = FINISH,
-    [TXN_FX_QUERY_PREPARED] = PREPARED,
+    [TXN_FX_LOCK] = LOCK,       [TXN_FX_VALIDATE] = HOLDS,
+    [TXN_FX_RELEASE] = RELEASE, [TXN_FX_PREPARE] = PREPARE,
+    [TXN_FX_APPLY] = APPLY,     [TXN_FX_DECIDE] = DECIDE,
+    [TXN_FX_FINISH] = FINISH,   [TXN_FX_QUERY_PREPARED] = PREPARED,
     [TXN_FX_RESOLVE] = RESOLVE,
 };
 
@@ -352,6 +352,7 @@ static void evaluate(struct driver *d)
         }
     }
     for (uint32_t i = 0; i < d->count; i++) d->part[i].writes = exclusive(d->t, d->group[i]);
+    d->machine.releases = !bound.keeps;
     step(d, TXN_EV_EVALUATED, 0);
 }
 

@@ -21,6 +21,7 @@ enum { SESSION_NONE, SESSION_LIVE, SESSION_STALE };
 enum request_kind {
     LOCK,
     HOLDS,
+    RELEASE,
     APPLY,
     PREPARE,
     DECIDE,
@@ -93,7 +94,7 @@ struct xcoordinator {
      * bytes. */
     uint8_t parts;
     struct {
-        uint8_t writes, open, last_sent, commit, again, session, prepared, lost;
+        uint8_t writes, open, last_sent, commit, again, session, prepared, lost, released, unused;
         uint16_t read; /* the key's value as it was read */
     } part[GROUPS];
 };
@@ -129,6 +130,7 @@ struct world {
 struct bounds {
     uint32_t groups, txns, crashes, changes, losses, failures, impatience;
     uint32_t recoveries; /* recoveries of a transaction whose coordinator is still active */
+    bool keeps;          /* no RELEASE is sent, as below cluster version 3 */
     bool open;           /* participants are added one by one, as after BEGIN */
     bool retries;        /* the last transaction is a retry of the first */
     /* Each transaction's access to each group's key: w (write), r (read), u (read, then write) or .

@@ -19,9 +19,9 @@ static struct name {
     size_t size;
 } cell_name[GROUPS][CELLS], key_name[GROUPS];
 static const struct command *command[REQUEST_KINDS];
-static const char *const command_text[REQUEST_KINDS] = {"lock",    "holds",  "apply",  "prepare",
-                                                        "decide",  "finish", "forget", "prepared",
-                                                        "resolve", "append", "get"};
+static const char *const command_text[REQUEST_KINDS] = {"lock",     "holds",   "release", "apply",
+                                                        "prepare",  "decide",  "finish",  "forget",
+                                                        "prepared", "resolve", "append",  "get"};
 
 static struct view view;
 static struct lock_table table; /* the lock table of the current group */
@@ -393,9 +393,8 @@ static void evaluate(struct xrequest *a, const struct cmd_args *args)
         log_add(a->group, a->txn);
         from.saw = w->group[a->group].pending;
     }
-    if (a->kind != LOCK && a->kind < APPEND) txn_evaluated(&table, command[a->kind], args, 0);
     if (a->kind < APPEND)
-        from.saw = (uint32_t)txn_reply_position(&table, command[a->kind], args, from.saw);
+        from.saw = (uint32_t)txn_evaluated(&table, command[a->kind], args, from.saw, 0);
     a->place = (uint8_t)from.saw;
     a->stage = from.saw && !MUTANT(MUTANT_REPLY_BEFORE_CHOSEN) ? HELD : REPLIED;
 }

@@ -318,6 +318,9 @@ static void send_part(struct transaction *t, uint32_t i)
     case TXN_FX_VALIDATE:
         send(t, i, "synod|holds", (struct bytes[]){d, buf_bytes(&number)}, 2);
         break;
+    case TXN_FX_RELEASE:
+        send(t, i, "synod|release", (struct bytes[]){d, buf_bytes(&number)}, 2);
+        break;
     case TXN_FX_PREPARE:
         put_record(t, i, &record);
         send(t, i, t->allowed_on_full_disk ? "synod|prepare-free" : "synod|prepare",
@@ -461,6 +464,8 @@ static void on_effect(void *ctx, const struct txn_effect *fx);
 void transaction_event(struct transaction *t, uint8_t event, uint32_t part)
 {
     ASSERT(!t->eval.offload || event == TXN_EV_GIVE_UP);
+    if (event == TXN_EV_EVALUATED)
+        t->machine.releases = node_cluster_version(t->node) >= TXN_RELEASE_CLUSTER_VERSION;
     if (t->eval.offload)
         t->eval.abort_pending = true;
     else

@@ -171,7 +171,9 @@ static const char *describe_result(const struct transaction *t, uint32_t part, c
     case 'L': return nil ? "rejected: a watched key was modified" : "locked";
     case 'H': return "all is still locked";
     case 'P': return reply_is_integer(result, 0) ? "not prepared" : "prepared";
-    case 'R': return reply_is_integer(result, 1) ? "committed" : "ended";
+    case 'R':
+        if (strcmp(phase, "RELEASE") == 0) return "all was still locked, and is released";
+        return reply_is_integer(result, 1) ? "committed" : "ended";
     case 'A': return "committed and applied";
     case 'D':
         return reply_is_integer(result, 1) ? "committed: this group is the primary"

@@ -269,7 +269,8 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     }
     buf_deinit(&run.written);
     if (cmd->kind == CMD_IS_PASS) (void)command_keys(cmd, a, wake_next_waiter, g);
-    if (result == SHARD_DONE && txn_is_group_command(cmd)) txn_after_evaluate(g, cmd, a);
+    if (result == SHARD_DONE && txn_is_group_command(cmd))
+        seen_position = txn_after_evaluate(g, cmd, a, seen_position);
     if (result == SHARD_DONE && job_wakes_owner(cmd, a)) n->hooks.replica->job_written(n);
     if (result != SHARD_DONE) { /* the command had no effect */
         buf_truncate(out, before);
@@ -286,8 +287,6 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     if (result == SHARD_FAILED) replica_reply_io_error(&reply);
     if (result == SHARD_REFUSED) replica_reply_refused(&reply, &n->view, g->shard->effects_max);
     uint64_t visible_position = result == SHARD_DONE ? g->shard->depends_on : 0;
-    if (result == SHARD_DONE && txn_is_group_command(cmd))
-        seen_position = txn_reply_position(&g->locks, cmd, a, seen_position);
     *barrier = group_barrier(g, seen_position, result == SHARD_DONE && view_wrote(&n->view));
     barrier->visible_position = visible_position;
     barrier->invalidation_round = round;

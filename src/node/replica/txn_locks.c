@@ -147,17 +147,18 @@ bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_ar
     return may;
 }
 
-void txn_after_evaluate(struct group *g, const struct command *cmd, const struct cmd_args *a)
+uint64_t txn_after_evaluate(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                            uint64_t read_position)
 {
     struct txn_id id;
-    bool one = txn_get_id(a->v[2], &id);
-    if (cmd->kind == CMD_IS_FORGET) txn_evaluated(&g->locks, cmd, a, g->node->now);
-    if (!one || cmd->kind == CMD_IS_LOCK || cmd->kind == CMD_IS_STATE || cmd->kind == CMD_IS_FORGET)
-        return;
-    txn_evaluated(&g->locks, cmd, a, g->node->now);
+    uint64_t position = txn_evaluated(&g->locks, cmd, a, read_position, g->node->now);
+    bool keeps_locks = cmd->kind == CMD_IS_LOCK || cmd->kind == CMD_IS_HOLDS ||
+                       cmd->kind == CMD_IS_STATE || cmd->kind == CMD_IS_FORGET;
+    if (keeps_locks || !txn_get_id(a->v[2], &id)) return position;
     if (cmd->kind == CMD_IS_FINISH || cmd->kind == CMD_IS_RESOLVE)
         g->node->hooks.replica->txn_ended(g, id);
-    if (cmd->kind != CMD_IS_HOLDS) group_signal(g, WAIT_LOCK);
+    group_signal(g, WAIT_LOCK);
+    return position;
 }
 
 /* Unprepared transactions are aborted, because they may be waiting for one that the pause

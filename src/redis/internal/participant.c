@@ -210,6 +210,16 @@ void txn_validate(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_error(out, TXN_LOST);
 }
 
+/* A missing owner may have been released by an earlier copy of this request, but it may also have
+ * lost its locks. The two cannot be distinguished, so the transaction must abort. */
+void txn_release(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    if (MUTANT(MUTANT_TXN_RELEASE_UNCHECKED))
+        reply_ok(out);
+    else
+        txn_validate(v, a, out);
+}
+
 static void txn_stage(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     if (!open_owner_of(v, a))
@@ -519,27 +529,12 @@ struct lock_wait txn_blocking_key(const struct lock_table *l, const struct comma
     return b.found;
 }
 
-uint64_t txn_reply_position(struct lock_table *l, const struct command *c, const struct cmd_args *a,
-                            uint64_t read_position)
+/* Changes the owner's state as the command requires. May free the owner. */
+static void update_owner(struct lock_table *l, struct lock_owner *o, const struct command *c,
+                         const struct cmd_args *a, uint64_t now)
 {
-    if (c->fn != txn_lock && c->fn != txn_validate) return read_position;
-    struct lock_owner *o = locks_find(l, id_of(a));
-    if (!o) return read_position;
-    if (read_position > o->read_position) o->read_position = read_position;
-    return c->fn == txn_lock || MUTANT(MUTANT_TXN_DIRTY_READ) ? 0 : o->read_position;
-}
-
-void txn_evaluated(struct lock_table *l, const struct command *c, const struct cmd_args *a,
-                   uint64_t now)
-{
-    if (c->fn == txn_forget) {
-        drop_decided(l, a);
-        return;
-    }
-    struct lock_owner *o = locks_find(l, id_of(a));
     struct txn_record r;
     struct buf record = {0};
-    if (!o || c->fn == txn_lock || c->fn == txn_state) return;
     if (c->fn == txn_stage) {
         o->at = now;
     } else if (c->fn == txn_validate) {
@@ -553,13 +548,33 @@ void txn_evaluated(struct lock_table *l, const struct command *c, const struct c
         txn_record_put(&record, &r);
         locks_advance(l, o, LOCK_DECIDED, buf_bytes(&record), now);
         buf_deinit(&record);
-    } else if (c->fn == txn_apply) {
+    } else if (c->fn == txn_apply || c->fn == txn_release) {
         if (o->state == LOCK_OPEN && o->token == number_of(a->v[3])) locks_drop(l, o);
     } else if (c->fn == txn_prepared) {
         if (o->state == LOCK_OPEN && !MUTANT(MUTANT_TXN_PREPARE_AFTER_DENIAL)) locks_drop(l, o);
-    } else if (o->state != LOCK_DECIDED) {
-        locks_drop(l, o); /* FINISH or RESOLVE */
+    } else if (c->fn == txn_finish || c->fn == txn_resolve) {
+        if (o->state != LOCK_DECIDED) locks_drop(l, o);
     }
+}
+
+/* G7: a validation waits until everything that the transaction has read here is chosen. */
+static uint64_t reply_position(struct lock_owner *o, const struct command *c, uint64_t position)
+{
+    if (c->fn != txn_lock && c->fn != txn_validate && c->fn != txn_release) return position;
+    if (position > o->read_position) o->read_position = position;
+    return c->fn == txn_lock || MUTANT(MUTANT_TXN_DIRTY_READ) ? 0 : o->read_position;
+}
+
+uint64_t txn_evaluated(struct lock_table *l, const struct command *c, const struct cmd_args *a,
+                       uint64_t read_position, uint64_t now)
+{
+    struct txn_id id;
+    if (c->fn == txn_forget) drop_decided(l, a);
+    struct lock_owner *o = txn_get_id(a->v[2], &id) ? locks_find(l, id) : NULL;
+    if (!o) return read_position;
+    uint64_t position = reply_position(o, c, read_position);
+    update_owner(l, o, c, a, now);
+    return position;
 }
 
 struct bytes txn_apply_effects(const struct lock_table *l, const struct command *c,
@@ -627,6 +642,8 @@ const struct command txn_commands[] = {
     TXN("prepare-free", 5, CMD_WRITE, txn_prepare, "Like PREPARE, but allowed on a full disk"),
     TXN("prepared", 3, CMD_READONLY, txn_prepared,
         "Returns whether a transaction is prepared, and prevents a later prepare if it is not"),
+    TXN("release", 4, CMD_READONLY, txn_release,
+        "Checks that a transaction still holds its locks, and releases them"),
     TXN("resolve", 3, CMD_WRITE, txn_resolve,
         "Returns the decision on a transaction, and aborts it if it is undecided",
         .kind = CMD_IS_RESOLVE),

@@ -15,6 +15,9 @@
  *       (shard/remote_rows.h). Replies nil if a watched key has changed.
  *   HOLDS txn token
  *       Validates the locks. Replies OK if they are all still held; they then block readers too.
+ *   RELEASE txn token
+ *       Validates the locks like HOLDS and releases them, in a group that was only read. A second
+ *       copy of the request gets TXNLOST. Needs cluster version 3.
  *   STAGE txn token ...
  *       Writes part of a large copy (redis/internal/staged_copy.h).
  *   APPLY txn token effects items
@@ -64,6 +67,8 @@
 #define TXN_WIDE_CLUSTER_VERSION 2
 /* The cluster version from which a lock request may state whether its command reads or writes. */
 #define TXN_COMMAND_CLUSTER_VERSION 3
+/* The cluster version from which a group that was only read gets SYNOD RELEASE. */
+#define TXN_RELEASE_CLUSTER_VERSION 3
 /* Approximate limit on the bytes of data in one reply to a transaction's lock-and-read request. */
 #define TXN_REPLY_ROWS_BYTES (1u << 20)
 /* Limits the number of object ids that one transaction allocates for new collections and long
@@ -163,17 +168,16 @@ void txn_items(const struct colocation *rules, const struct command *c, const st
  * returns the transaction's encoded writes. Otherwise returns empty bytes. */
 struct bytes txn_apply_effects(const struct lock_table *l, const struct command *c,
                                const struct cmd_args *a);
-/* Updates the leader's lock table after it has run a two-phase commit command, such as PREPARE or
- * FINISH. Call this when the command's result is final unless this node stops being the leader. */
-void txn_evaluated(struct lock_table *l, const struct command *c, const struct cmd_args *a,
-                   uint64_t now);
-/* Returns the log index that must be committed before the command's reply may be sent.
- * `read_position` is the index of the latest write that the command read. For a transaction's lock
- * request (SYNOD LOCK) the result is 0, so the reply is sent at once, and the index is remembered
- * with the locks. This is safe because the later validation of the locks (SYNOD HOLDS) waits for
- * that index, and because the transaction's own writes get a later index. */
-uint64_t txn_reply_position(struct lock_table *l, const struct command *c, const struct cmd_args *a,
-                            uint64_t read_position);
+/* Updates the leader's lock table after it has run a command that is addressed to its group
+ * (txn_is_group_command). Call this when the command's result is final unless this node stops being
+ * the leader. `read_position` is the log position of the latest write that the command read.
+ *
+ * Returns the position that must be chosen before the reply may be sent. For SYNOD LOCK the result
+ * is 0, so the reply is sent at once, and the position is remembered with the locks. This is safe
+ * because the later validation (HOLDS or RELEASE) waits for that position, and because the
+ * transaction's own writes get a later one. */
+uint64_t txn_evaluated(struct lock_table *l, const struct command *c, const struct cmd_args *a,
+                       uint64_t read_position, uint64_t now);
 /* Extracts a transaction's encoded writes and its list of locked keys from a prepare request (SYNOD
  * PREPARE) or a one-phase commit (SYNOD APPLY). Returns false for other commands and for malformed
  * ones. */
@@ -186,10 +190,11 @@ void txn_written(const struct lock_table *l, const struct command *c, const stru
                  void (*each)(void *ctx, struct bytes key), void *ctx);
 
 /* The handlers of the internal two-phase commit commands at a participant's leader: SYNOD LOCK,
- * HOLDS (txn_validate), APPLY, PREPARE, DECIDE, FINISH, PREPARED, RESOLVE, FORGET and STATE. The
- * top of this file specifies each. */
+ * HOLDS (txn_validate), RELEASE, APPLY, PREPARE, DECIDE, FINISH, PREPARED, RESOLVE, FORGET and
+ * STATE. The top of this file specifies each. */
 void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out);
 void txn_validate(struct view *v, const struct cmd_args *a, struct reply *out);
+void txn_release(struct view *v, const struct cmd_args *a, struct reply *out);
 void txn_apply(struct view *v, const struct cmd_args *a, struct reply *out);
 void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out);
 void txn_decide(struct view *v, const struct cmd_args *a, struct reply *out);
