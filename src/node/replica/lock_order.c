@@ -1,6 +1,7 @@
 /* The rules for requests that wait for locks at a group's leader
  * (docs/internals/two-phase-commit.md): their order, when their claims stall, and when they abort a
  * reader. The data structures are in shard/lock_table.h and shard/lock_queue.h. */
+#include "base/assert.h"
 #include "base/mutant.h"
 #include "node/replica/replica.h"
 #include "redis/internal/participant.h"
@@ -120,6 +121,25 @@ void lock_order_add_key(struct group *g, const struct command *cmd, const struct
 {
     if (!*claim) *claim = command_claim(g, cmd, a);
     lock_queue_extend(*claim, buf_bytes(&v->locked));
+}
+
+/* Checks only claims of one key that is to be written, because a longer claim may have grown since
+ * it began. One younger transaction may take the key if it is free and the claim has stalled. A
+ * second one finds the key locked, so it must wait behind the claim. */
+void lock_order_check(const struct group *g, const struct lock_claim *claim)
+{
+    struct reader r = reader_of(claim->request.items);
+    uint8_t mode = reader_u8(&r);
+    struct bytes key = reader_blob(&r);
+    uint32_t overtakers = 0;
+    if (r.bad || reader_remaining(&r) || mode != LOCK_EXCLUSIVE) return;
+    for (const struct lock_owner *o = g->locks.first; o; o = o->next) {
+        struct lock_request holder = {.id = o->id, .start = o->start};
+        overtakers += o->state == LOCK_OPEN && o->began_at > claim->since &&
+                      locks_older(&claim->request, &holder) &&
+                      locks_has(&g->locks, o->id, key, LOCK_SHARED);
+    }
+    ASSERT(overtakers <= 1);
 }
 
 /* ---- blocking pops ----

@@ -40,5 +40,8 @@ void lock_order_key_written(struct group *g, struct bytes key, bool woke);
 /* Call when a client in a blocking pop such as BLPOP found the key empty. Resumes other clients'
  * pops of the key, which were delayed so that this client would be served first. */
 void lock_order_key_empty(struct group *g, struct bytes key);
+/* For tests. Asserts that younger transactions have not overtaken the waiting request that has this
+ * claim. */
+void lock_order_check(const struct group *g, const struct lock_claim *claim);
 
 #endif

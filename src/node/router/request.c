@@ -963,6 +963,7 @@ void requests_check(struct node *n)
              l = l->next) {
             const struct request *r = LIST_OF(l, struct request, link);
             ASSERT(r->wait_reason & g->queue.wait_reasons);
+            if (r->lock.claim) lock_order_check(g, r->lock.claim);
             ASSERT(r->state != REQUEST_WAITING || r->wait_reason & g->queue.signalled ||
                    wait_reason_holds(r, g));
         }
