@@ -130,7 +130,8 @@ void *mem_zalloc(size_t size)
 
 void *mem_realloc(void *old, size_t size)
 {
-    return mem_check(realloc(old, size), size);
+    /* jemalloc's malloc has a fast path, which realloc lacks. */
+    return mem_check(old ? realloc(old, size) : malloc(size), size);
 }
 
 void *mem_dup(const void *data, size_t size)
@@ -147,5 +148,5 @@ char *mem_strdup(const char *text)
 
 void mem_free(void *p)
 {
-    free(p);
+    if (p) free(p); /* jemalloc handles NULL on its slow path */
 }

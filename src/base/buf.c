@@ -2,6 +2,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 
+#include <endian.h>
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -120,12 +121,17 @@ struct bytes reader_take(struct reader *r, size_t size)
     return s;
 }
 
-static uint64_t reader_fixed(struct reader *r, size_t size)
+/* `size` is a constant in each caller, so the copy becomes one load. */
+static inline uint64_t reader_fixed(struct reader *r, size_t size)
 {
-    struct bytes s = reader_take(r, size);
     uint64_t v = 0;
-    for (size_t i = 0; i < s.size; i++) v |= (uint64_t)s.data[i] << 8 * i;
-    return v;
+    if (r->bad || reader_remaining(r) < size) {
+        r->bad = true;
+        return 0;
+    }
+    memcpy(&v, r->at, size);
+    r->at += size;
+    return le64toh(v);
 }
 
 uint8_t reader_u8(struct reader *r)

@@ -11,6 +11,26 @@ TEST(slots_match_redis_cluster)
     assert_int_equal(slot_of(BYTES("somekey")), 11058);
 }
 
+static uint16_t crc16_bit_by_bit(const uint8_t *data, size_t size)
+{
+    uint32_t crc = 0;
+    for (size_t i = 0; i < size; i++) {
+        crc ^= (uint32_t)data[i] << 8;
+        for (int bit = 0; bit < 8; bit++) crc = (crc << 1 ^ (crc & 0x8000 ? 0x1021 : 0)) & 0xffff;
+    }
+    return (uint16_t)crc;
+}
+
+TEST(the_crc_matches_its_definition_for_every_byte_at_every_position)
+{
+    for (size_t size = 1; size <= 11; size++)
+        for (size_t i = 0; i < size * 256; i++) {
+            uint8_t data[12] = "hello world";
+            data[i / 256] = (uint8_t)i;
+            assert_int_equal(slot_crc16(bytes_of(data, size)), crc16_bit_by_bit(data, size));
+        }
+}
+
 TEST(only_the_first_hash_tag_counts_and_only_if_it_is_not_empty)
 {
     assert_int_equal(slot_of(BYTES("{foo}bar")), slot_of(BYTES("foo")));
