@@ -31,22 +31,27 @@ static struct item item_of(enum lock_mode mode, struct bytes key)
     return (struct item){mode, key, hash64(key, 0)};
 }
 
-static bool item_next(struct reader *r, struct item *i)
+/* Decodes the next item without hashing its key. Returns false at the end of the list. */
+static inline bool item_read(struct reader *r, struct item *i)
 {
-    if (!reader_remaining(r)) return false;
-    enum lock_mode mode = reader_u8(r);
-    *i = item_of(mode, reader_blob(r));
+    if (r->bad || !reader_remaining(r)) return false;
+    i->mode = *r->at++;
+    i->key = reader_blob(r);
+    return true;
+}
+
+static inline bool item_next(struct reader *r, struct item *i)
+{
+    if (!item_read(r, i)) return false;
+    i->hash = hash64(i->key, 0);
     return true;
 }
 
 bool locks_items_valid(struct bytes items)
 {
     struct reader r = reader_of(items);
-    while (reader_remaining(&r)) {
-        uint8_t mode = reader_u8(&r);
-        struct bytes key = reader_blob(&r);
-        if (r.bad || mode > LOCK_GROUP || (mode >= LOCK_RECORD && key.size < 2)) return false;
-    }
+    for (struct item i; item_read(&r, &i);)
+        if (r.bad || i.mode > LOCK_GROUP || (i.mode >= LOCK_RECORD && i.key.size < 2)) return false;
     return true;
 }
 
@@ -60,7 +65,7 @@ void locks_items(struct bytes items, void (*each)(void *ctx, enum lock_mode mode
                  void *ctx)
 {
     struct reader r = reader_of(items);
-    for (struct item i; item_next(&r, &i);) each(ctx, i.mode, i.key);
+    for (struct item i; item_read(&r, &i);) each(ctx, i.mode, i.key);
 }
 
 /* ---- owners ---- */
@@ -126,8 +131,8 @@ static struct lock **bucket_of(const struct lock_table *l, uint64_t hash)
 }
 
 /* Returns the next lock on the item's key after `after`, or the first if `after` is NULL. */
-static struct lock *lock_next(const struct lock_table *l, const struct item *i,
-                              const struct lock *after)
+static inline struct lock *lock_next(const struct lock_table *l, const struct item *i,
+                                     const struct lock *after)
 {
     if (!l->held || i->mode == LOCK_GROUP) return NULL;
     struct lock *k = after ? after->chain : *bucket_of(l, i->hash);
@@ -257,6 +262,21 @@ static bool group_conflict(const struct lock_owner *o, struct group_use use, str
     return conflicts && !txn_equal(o->id, id) && !MUTANT(MUTANT_SCAN_PHANTOM_BY_TXN);
 }
 
+bool locks_any_conflict(const struct lock_table *l, const struct lock_request *request)
+{
+    if (!l->owners) return false;
+    const struct lock_owner *self = locks_find(l, request->id);
+    struct reader r = reader_of(request->items);
+    struct group_use use = {0};
+    for (struct item i; item_next(&r, &i);) {
+        group_use_add(&use, &i);
+        if (conflict(l, &i, self, NULL)) return true;
+    }
+    for (const struct lock_owner *o = l->first; o && (use.scans || l->scanners); o = o->next)
+        if (group_conflict(o, use, request->id)) return true;
+    return false;
+}
+
 bool locks_blocked(const struct lock_table *l, const struct lock_request *request, uint64_t *began)
 {
     const struct lock_owner *self = locks_find(l, request->id);
@@ -308,8 +328,10 @@ enum locks_result locks_take(struct lock_table *l, struct txn_id id, uint64_t st
     uint64_t began;
 
     ASSERT(!o || o->state == LOCK_OPEN);
-    if (locks_blocked(l, &request, &began)) return LOCKS_WAIT;
-    (void)locks_wound(l, &request);
+    if (locks_any_conflict(l, &request)) {
+        if (locks_blocked(l, &request, &began)) return LOCKS_WAIT;
+        (void)locks_wound(l, &request);
+    }
     if (!o) {
         o = owner_begin(l, id, start, LOCK_OPEN);
         o->began_at = now;

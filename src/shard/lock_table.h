@@ -140,6 +140,9 @@ struct lock_request {
 /* Returns true if lock request `a` is older than `b`, and so wins a conflict with it. Compares the
  * transactions' start times, then their ids. */
 bool locks_older(const struct lock_request *a, const struct lock_request *b);
+/* Returns true if another transaction holds a lock that conflicts with the request. Otherwise the
+ * request neither waits nor aborts a transaction, which this one pass over its keys establishes. */
+bool locks_any_conflict(const struct lock_table *l, const struct lock_request *request);
 /* Returns true if the lock request must wait for a transaction that holds a conflicting lock.
  * *began is then the earliest time at which one of those transactions took its first lock in this
  * group. */

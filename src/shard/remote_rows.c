@@ -340,25 +340,40 @@ static struct bytes key_above(struct buf *out, struct bytes key)
     return buf_bytes(out);
 }
 
+static uint8_t *write_blob(uint8_t *at, struct bytes s)
+{
+    at = varint_write(at, s.size);
+    if (s.size) memcpy(at, s.data, s.size);
+    return at + s.size;
+}
+
+/* Encodes the range [key, key 0x00) in place, because a LOCK does this for each of its keys.
+ * `value` is NULL if the key is absent. */
+static void encode_point(struct bytes key, const struct bytes *value, struct buf *out)
+{
+    enum { OVERHEAD_MAX = 4 * 10 + 1 + 4 }; /* four lengths, the zero byte and the count */
+    uint8_t *start = buf_reserve(out, 3 * key.size + (value ? value->size : 0) + OVERHEAD_MAX);
+    uint8_t *at = varint_write(write_blob(start, key), key.size + 1);
+    if (key.size) memcpy(at, key.data, key.size);
+    at += key.size;
+    *at++ = 0;
+    memcpy(at, (uint8_t[4]){value != NULL}, 4);
+    at += 4;
+    if (value) at = write_blob(write_blob(at, key), *value);
+    out->size += (size_t)(at - start);
+}
+
 /* An empty range (lo >= hi) is encoded unchanged, and remote_rows_add rejects it. */
-bool remote_rows_encode(struct view *v, struct bytes lo, struct bytes hi, bool reverse,
-                        size_t bytes_max, struct buf *out)
+static bool encode_range(struct view *v, struct bytes lo, struct bytes hi, bool reverse,
+                         size_t bytes_max, struct buf *out)
 {
     struct collected t = {.bytes_max = bytes_max};
     struct buf end = {0};
-    struct bytes value;
-    enum view_result result;
-    if (hi.size == 0) {
-        result = view_get(v, lo, &value);
-        if (result == VIEW_FOUND) (void)collect_row(&t, lo, value);
-        hi = key_above(&end, lo);
-    } else {
-        result = view_range(v, lo, hi, reverse, collect_row, &t);
-        /* collect_row stopped the scan, after at least one row. */
-        bool truncated = result == VIEW_FOUND;
-        if (truncated && reverse) lo = buf_bytes(&t.last);
-        if (truncated && !reverse) hi = key_above(&end, buf_bytes(&t.last));
-    }
+    enum view_result result = view_range(v, lo, hi, reverse, collect_row, &t);
+    /* collect_row stopped the scan, after at least one row. */
+    bool truncated = result == VIEW_FOUND;
+    if (truncated && reverse) lo = buf_bytes(&t.last);
+    if (truncated && !reverse) hi = key_above(&end, buf_bytes(&t.last));
     if (result != VIEW_MISS) {
         buf_blob(out, lo);
         buf_blob(out, hi);
@@ -371,13 +386,19 @@ bool remote_rows_encode(struct view *v, struct bytes lo, struct bytes hi, bool r
     return result != VIEW_MISS;
 }
 
+bool remote_rows_encode(struct view *v, struct bytes lo, struct bytes hi, bool reverse,
+                        size_t bytes_max, struct buf *out)
+{
+    struct bytes value;
+    if (hi.size) return encode_range(v, lo, hi, reverse, bytes_max, out);
+    enum view_result result = view_get(v, lo, &value);
+    if (result != VIEW_MISS) encode_point(lo, result == VIEW_FOUND ? &value : NULL, out);
+    return result != VIEW_MISS;
+}
+
 void remote_rows_encode_one(struct bytes key, struct bytes value, struct buf *out)
 {
-    struct buf end = {0};
-    buf_blob(out, key), buf_blob(out, key_above(&end, key));
-    buf_u32(out, 1);
-    buf_blob(out, key), buf_blob(out, value);
-    buf_deinit(&end);
+    encode_point(key, &value, out);
 }
 
 /* ---- the view source ---- */

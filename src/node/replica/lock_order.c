@@ -52,6 +52,8 @@ static bool try_proceed(struct group *g, const struct lock_request *request, uin
         *stalls_at = ahead->stalls_at;
         return false;
     }
+    *stalls_at = n->now + SLOW_HOLDER; /* it may still have to wait for the disk */
+    if (!locks_any_conflict(&g->locks, request)) return true;
     if (locks_blocked(&g->locks, request, &began)) {
         *stalls_at = began + SLOW_HOLDER;
         return false;
@@ -59,7 +61,6 @@ static bool try_proceed(struct group *g, const struct lock_request *request, uin
     uint32_t owners = g->locks.owners;
     n->stats.txn_readers_aborted += locks_wound(&g->locks, request);
     if (g->locks.owners != owners) group_signal(g, WAIT_LOCK); /* their other keys are free */
-    *stalls_at = n->now + SLOW_HOLDER; /* it may still have to wait for the disk */
     return true;
 }
 

@@ -148,22 +148,20 @@ struct reading {
     struct view *v;
     struct buf *out;
     bool failed;
+    struct buf meta; /* the storage key of the current item */
 };
 
 static void read_item(void *ctx, enum lock_mode mode, struct bytes key)
 {
     struct reading *r = ctx;
-    struct buf meta = {0};
     /* the coordinator requests the remaining rows later */
-    if (r->out->size > REPLY_BYTES_MAX) return;
-    if (mode == LOCK_RECORD)
-        buf_append_bytes(&meta, key);
-    else
-        keys_meta(&meta, view_slot(r->v, key), r->v->db, key);
-    if (!r->failed)
-        r->failed = !remote_rows_encode(r->v, buf_bytes(&meta), (struct bytes){0}, false,
-                                        TXN_REPLY_ROWS_BYTES, r->out);
-    buf_deinit(&meta);
+    if (r->failed || r->out->size > REPLY_BYTES_MAX) return;
+    if (mode != LOCK_RECORD) {
+        keys_meta(&r->meta, view_slot(r->v, key), r->v->db, key);
+        key = buf_bytes(&r->meta);
+    }
+    r->failed =
+        !remote_rows_encode(r->v, key, (struct bytes){0}, false, TXN_REPLY_ROWS_BYTES, r->out);
 }
 
 void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -199,7 +197,7 @@ void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
     else
         locks_items(a->v[9], read_item, &r);
     if (!r.failed) reply_bulk(out, buf_bytes(&payload));
-    buf_deinit(&payload);
+    buf_deinit(&payload), buf_deinit(&r.meta);
 }
 
 void txn_validate(struct view *v, const struct cmd_args *a, struct reply *out)
