@@ -682,6 +682,25 @@ enum mutant {
     /* Planted test bug: compaction runs in vain on garbage that a snapshot still needs. */
     MUTANT_RECLAIM_IGNORES_SNAPSHOTS = 257,
 
+    /* Deliberate bugs in scripts that pause. */
+
+    /* Planted test bug: a script restarts on every miss instead of pausing. */
+    MUTANT_SCRIPT_RESTARTS = 335,
+    /* Planted test bug: a command is repeated after a miss without undoing its earlier writes. */
+    MUTANT_SCRIPT_REPEATS_WRITES = 336,
+    /* Planted test bug: a forwarded script that pauses lets its client's later commands pass. */
+    MUTANT_SCRIPT_OVERTAKEN = 337,
+    /* Planted test bug: any number of scripts may be paused at once. */
+    MUTANT_SCRIPTS_UNBOUNDED = 338,
+    /* Planted test bug: a paused script sees a key alive that expired before it was locked. */
+    MUTANT_SCRIPT_SEES_EXPIRED = 339,
+    /* Planted test bug: a long script never lets the event loop run. */
+    MUTANT_SCRIPT_NEVER_YIELDS = 340,
+    /* Planted test bug: the time that a script waits counts towards its time limit. */
+    MUTANT_SCRIPT_WAITING_COUNTS = 341,
+    /* Planted test bug: SCRIPT KILL does not reach other nodes. */
+    MUTANT_SCRIPT_KILL_LOCAL = 342,
+
     /* Deliberate bugs in reducing and pacing disk writes. */
 
     /* Planted test bug: when repeated writes of a row are removed from a log entry, a write is

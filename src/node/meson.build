@@ -17,6 +17,7 @@ node_sources = files(
   'coordinator/txn_eval.c', 'coordinator/txn_gc.c', 'coordinator/txn_list.c', 'coordinator/txn_plan.c',
   'coordinator/txn_queue.c', 'coordinator/txn_recover.c', 'coordinator/txn_stall.c', 'coordinator/txn_status.c',
   'coordinator/txn_trace.c', 'coordinator/txn_batch.c', 'coordinator/txn_pipeline.c', 'coordinator/txn_read_pool.c',
+  'coordinator/txn_script.c', 'coordinator/txn_at_leader.c',
   'cluster/availability.c', 'cluster/handshake.c', 'cluster/placement_driver.c', 'cluster/bootstrap.c', 'cluster/colocation_rules.c',
   'cluster/health.c', 'cluster/join.c', 'cluster/map_log.c', 'cluster/merge.c', 'cluster/disk_rollback.c',
   'cluster/transport.c', 'cluster/reconcile.c', 'cluster/unsafe_recovery.c', 'cluster/replica_lifecycle.c',

@@ -149,6 +149,7 @@ static const struct replica_hooks replica_hooks = {.map_row = ring_row_stored,
 static const struct router_hooks router_hooks = {.intercept_reply = frontend_on_reply,
                                                  .on_free = blocked_free,
                                                  .cross_group = txn_from_request,
+                                                 .long_script = txn_from_leader,
                                                  .abandoned = blocked_is_abandoned};
 static const struct cluster_hooks cluster_hooks = {.job_frame = job_on_frame,
                                                    .pubsub_frame = pubsub_on_frame,
@@ -200,6 +201,8 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     list_init(&n->frontend.http_clients);
     list_init(&n->replicas.traces);
     list_init(&n->coordinator.txns), list_init(&n->coordinator.read_pool.waiting);
+    list_init(&n->coordinator.txns);
+    list_init(&n->coordinator.scripts.spares);
     list_init(&n->slice.waiting);
     list_init(&n->coordinator.db_snapshots);
     jobs_init(n);
@@ -280,6 +283,7 @@ void node_free(struct node *n)
     }
     map_deinit(&n->clients.by_id);
     txn_free_all(n);
+    txn_scripts_free(n);
     db_snapshot_creations_free(n);
     snapshot_opens_free(n);
     restore_free_all(n);

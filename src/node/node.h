@@ -103,6 +103,9 @@ struct node_callbacks {
     /* Returns the process's resident memory in bytes. If that exceeds `target_bytes`, first returns
      * free memory to the kernel. May be NULL. */
     uint64_t (*resident_bytes)(void *ctx, uint64_t target_bytes);
+    /* Returns the CPU time that the calling thread has used, in ns. If NULL, the time limit of
+     * scripts applies to an estimate. */
+    uint64_t (*thread_cpu_ns)(void *ctx);
     void *ctx;
 };
 

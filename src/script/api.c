@@ -114,27 +114,39 @@ static void run_local(struct script_engine *e, const struct command *c, const st
     }
 }
 
-/* Executes the command and leaves its reply in e->reply. On a miss, either guesses the reply or
- * stops the run without returning. */
-static void run_command(struct script_engine *e, lua_State *L, const struct command *c,
-                        const struct cmd_args *a)
+static void try_command(struct script_engine *e, const struct command *c, const struct cmd_args *a)
 {
     struct view *v = e->view;
     struct reply out = {&e->reply, e->version};
     struct touching touching = {v, (c->flags & CMD_WRITE) != 0};
     const struct buf *reply = v->reply;
     size_t reply_max = v->reply_max;
+    buf_clear(&e->reply);
     (void)command_keys(c, a, touch_key, &touching);
-    if (v->missed && key_discovery_guess(e, c)) return;
-    if (!v->missed) {
-        v->reply = &e->reply;
-        v->reply_max = e->limits.memory;
-        command_run_inner(c, v, a, &out);
-        v->reply = reply;
-        v->reply_max = reply_max;
+    if (v->missed) {
+        key_discovery_guess(e, c);
+        return;
     }
-    if (v->missed) (void)engine_stop(e, L, STOP_VIEW);
-    key_discovery_record_reply(&e->key_discovery, c, buf_bytes(&e->reply));
+    v->reply = &e->reply;
+    v->reply_max = e->limits.memory;
+    command_run_inner(c, v, a, &out);
+    v->reply = reply;
+    v->reply_max = reply_max;
+    if (!v->missed) key_discovery_record_reply(&e->key_discovery, c, buf_bytes(&e->reply));
+}
+
+/* Executes the command and leaves its reply in e->reply. On a miss, guesses the reply, or waits and
+ * repeats the command, or stops the run without returning. */
+static void run_command(struct script_engine *e, lua_State *L, const struct command *c,
+                        const struct cmd_args *a)
+{
+    struct view_restart start = view_restart_point(e->view);
+    for (try_command(e, c, a); e->view->missed; try_command(e, c, a)) {
+        uint64_t paused_ns = engine_paused_ns(e);
+        if (e->key_discovery.active || !view_wait(e->view, &start))
+            (void)engine_stop(e, L, STOP_VIEW);
+        e->key_discovery.waits += engine_paused_ns(e) != paused_ns;
+    }
 }
 
 /* Raises an error unless a script or function is running. The function `name` is unavailable while

@@ -1,5 +1,6 @@
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/mutant.h"
 #include "script/internal.h"
 
 #define STRIDE_MAX 200u /* The maximum number of instructions between two checks of the limits. */
@@ -17,7 +18,8 @@
 /* All scripts of one command together may take this multiple of limits.time_ns. */
 #define SHARED_TIME_LIMITS 2
 /* For each byte of source, this much of a run's time is not charged to the shared limit. */
-#define FREE_NS_PER_BYTE 32
+#define FREE_NS_PER_BYTE    32
+#define SIBLING_CACHE_BYTES (1u << 20)
 
 /* ---- memory ---- */
 
@@ -50,6 +52,71 @@ static void *allocate(void *ctx, void *old, size_t had, size_t wanted)
 
 /* ---- limits ---- */
 
+static uint64_t steps_to_ns(uint64_t steps)
+{
+    return steps * 1000 / SCRIPT_STEPS_PER_US;
+}
+
+static const struct view_pause *pause_of(const struct script_engine *e)
+{
+    return e->view ? e->view->miss.pause : NULL;
+}
+
+/* Returns the host's clock without the pauses of the evaluation. */
+static uint64_t running_ns(const struct script_engine *e)
+{
+    return e->host.now ? e->host.now(e->host.ctx) - engine_paused_ns(e) : 0;
+}
+
+/* Returns the clock to which the time limit applies; `now` is running_ns. The CPU time is measured
+ * at each pause and estimated in between, so it may step back a little. */
+static uint64_t limit_clock(const struct script_engine *e, uint64_t now)
+{
+    const struct view_pause *p = pause_of(e);
+    if (p && MUTANT(MUTANT_SCRIPT_WAITING_COUNTS)) return now + p->paused_ns;
+    return p ? p->cpu_ns + e->view->work - p->cpu_at_work : now;
+}
+
+static uint64_t used_ns(const struct script_engine *e, uint64_t now)
+{
+    uint64_t clock = limit_clock(e, now);
+    return clock > e->time.began ? clock - e->time.began : 0;
+}
+
+/* Code that cannot pause has a lower limit. */
+static uint64_t time_limit_ns(const struct script_engine *e)
+{
+    bool capped = !pause_of(e) && e->limits.time_ns > SCRIPT_BLOCKING_NS;
+    return capped ? SCRIPT_BLOCKING_NS : e->limits.time_ns;
+}
+
+static void time_begin(struct script_engine *e)
+{
+    uint64_t now = running_ns(e), work = e->view ? e->view->work : 0;
+    uint64_t steps_max = pause_of(e) ? UINT64_MAX : SCRIPT_BLOCKING_NS / 1000 * SCRIPT_STEPS_PER_US;
+    e->time =
+        (struct run_time){.limit_ns = time_limit_ns(e),
+                          .limit_steps = e->limits.steps < steps_max ? e->limits.steps : steps_max,
+                          .began = limit_clock(e, now),
+                          .began_work = work,
+                          .charged_at = now,
+                          .charged_work = work};
+}
+
+/* Adds the run's latest work to its view, which may yield or refuse. The work is estimated from the
+ * instructions, or is the elapsed time that no command has charged, whichever is larger. Returns
+ * false if the run must stop. */
+static bool charge_view(struct script_engine *e, uint64_t now)
+{
+    struct run_time *t = &e->time;
+    uint64_t ns = steps_to_ns(e->steps - t->charged_steps), elapsed = now - t->charged_at,
+             by_commands = e->view->work - t->charged_work;
+    if (elapsed > by_commands + ns) ns = elapsed - by_commands;
+    bool may_go_on = view_work(e->view, ns);
+    t->charged_steps = e->steps, t->charged_at = now, t->charged_work = e->view->work;
+    return may_go_on;
+}
+
 /* Adds `steps` to the run's instruction count. Returns false, with the reason in e->stop_reason, if
  * the run must stop. */
 static bool charge_steps(struct script_engine *e, uint64_t steps)
@@ -57,10 +124,13 @@ static bool charge_steps(struct script_engine *e, uint64_t steps)
     e->steps += steps;
     if (e->stop_reason || e->steps < e->check_at) return !e->stop_reason;
     e->check_at = e->steps + e->stride;
-    if (e->steps > e->limits.steps ||
-        (e->key_discovery.active && e->steps > e->key_discovery.step_deadline))
+    uint64_t now = running_ns(e);
+    if (e->view && !charge_view(e, now))
+        e->stop_reason = STOP_VIEW;
+    else if (e->steps > e->time.limit_steps ||
+             (e->key_discovery.active && e->steps > e->key_discovery.step_deadline))
         e->stop_reason = STOP_STEPS;
-    else if (e->host.now && e->host.now(e->host.ctx) - e->began > e->limits.time_ns)
+    else if (used_ns(e, now) > e->time.limit_ns)
         e->stop_reason = STOP_TIME;
     return !e->stop_reason;
 }
@@ -159,7 +229,7 @@ static bool run_bounded(struct script_engine *e, lua_CFunction fn)
     e->version = 2;
     e->steps = 0;
     e->check_at = e->stride = STRIDE_MAX;
-    e->began = e->host.now ? e->host.now(e->host.ctx) : 0;
+    time_begin(e);
     e->random = RANDOM_UNSEEDED;
     e->used_max = e->used + e->limits.memory;
     json_begin(&e->json);
@@ -188,7 +258,7 @@ static void run_end(struct script_engine *e)
 /* Returns false, and fails the whole command, if its scripts have used up their shared time. */
 static bool shared_time_left(const struct script_engine *e, struct view *v)
 {
-    if (v->meters.script_ns <= SHARED_TIME_LIMITS * e->limits.time_ns) return true;
+    if (v->meters.script_ns <= SHARED_TIME_LIMITS * time_limit_ns(e)) return true;
     view_refuse(v, VIEW_SCRIPTS_TOO_LONG);
     return false;
 }
@@ -197,10 +267,10 @@ static bool shared_time_left(const struct script_engine *e, struct view *v)
  * the clock stands still in the simulator. The free allowance grows with the source size, which the
  * request size bounds. This lets job-queue libraries send thousands of short calls of a long script
  * in one EXEC. */
-static void shared_time_charge(const struct script_engine *e, struct view *v, struct bytes code)
+static void shared_time_charge(const struct script_engine *e, struct view *v, struct bytes code,
+                               uint64_t now)
 {
-    uint64_t ns = e->steps * (SCRIPT_TIME_NS / 1000) / (SCRIPT_STEPS / 1000);
-    uint64_t elapsed_ns = e->host.now ? e->host.now(e->host.ctx) - e->began : 0;
+    uint64_t ns = steps_to_ns(e->steps), elapsed_ns = used_ns(e, now);
     uint64_t free_ns = FREE_NS_PER_BYTE * code.size;
     if (elapsed_ns > ns) ns = elapsed_ns;
     if (ns > free_ns) v->meters.script_ns += ns - free_ns;
@@ -240,14 +310,14 @@ static void limit_text(const struct script_engine *e, struct buf *text)
     else if (e->stop_reason == STOP_TIME)
         buf_printf(text,
                    "ERR the script ran for more than %llu ms and was stopped; nothing was changed. "
-                   "Do less work per call, or raise lua-time-limit with CONFIG SET",
-                   (unsigned long long)(e->limits.time_ns / 1000000));
+                   "Do less work per call; lua-time-limit sets the limit",
+                   (unsigned long long)(e->time.limit_ns / 1000000));
     else
         buf_printf(
             text,
             "ERR the script ran for more than %llu million instructions and was stopped; nothing "
-            "was changed. Do less work per call, or raise lua-time-limit with CONFIG SET",
-            (unsigned long long)(e->limits.steps / 1000000));
+            "was changed. Do less work per call; lua-time-limit sets the limit",
+            (unsigned long long)(e->time.limit_steps / 1000000));
 }
 
 /* Writes an error reply, which must be a single line. */
@@ -345,12 +415,28 @@ static void run_failed(struct script_engine *e, struct view_mark mark, size_t be
     buf_deinit(&text);
 }
 
+static void run_call(struct script_engine *e)
+{
+    struct view *v = e->view;
+    struct view_mark mark = view_mark(v);
+    size_t before = e->out->out->size;
+    e->out_max = v->reply ? v->reply_max : before + OUTPUT_MAX;
+    e->read_only = e->call->read_only;
+    bool ok = run_bounded(e, run_protected);
+    key_discovery_end(&e->key_discovery, v);
+    ASSERT(e->stop_reason != STOP_VIEW || v->missed);
+    if (!ok && !v->missed) run_failed(e, mark, before);
+    run_end(e);
+    if (v->missed) return;
+    uint64_t now = running_ns(e);
+    shared_time_charge(e, v, e->call->code, now);
+    (void)charge_view(e, now);
+}
+
 static void engine_run(struct script_runner *r, struct view *v, const struct script_call *call,
                        struct reply *out)
 {
     struct script_engine *e = (struct script_engine *)r;
-    struct view_mark mark = view_mark(v);
-    size_t before = out->out->size;
     if (call->code.size > SCRIPT_CODE_MAX) {
         reply_errorf(
             out,
@@ -362,16 +448,8 @@ static void engine_run(struct script_runner *r, struct view *v, const struct scr
         reply_error(out, open_error(e));
         return;
     }
-    if (!shared_time_left(e, v)) return;
     e->view = v, e->call = call, e->out = out;
-    e->out_max = v->reply ? v->reply_max : before + OUTPUT_MAX;
-    e->read_only = call->read_only;
-    bool ok = run_bounded(e, run_protected);
-    key_discovery_end(&e->key_discovery, v);
-    ASSERT(e->stop_reason != STOP_VIEW || v->missed);
-    if (!ok && !v->missed) run_failed(e, mark, before);
-    run_end(e);
-    shared_time_charge(e, v, call->code);
+    if (shared_time_left(e, v)) run_call(e);
     e->view = NULL, e->call = NULL, e->out = NULL;
 }
 
@@ -400,7 +478,7 @@ static bool engine_describes(struct script_runner *r, struct view *v, struct byt
     struct script_engine *e = (struct script_engine *)r;
     if (!shared_time_left(e, v)) return false;
     bool ok = library_describe(r, code, functions, error);
-    if (ok) shared_time_charge(e, v, code);
+    if (ok) shared_time_charge(e, v, code, running_ns(e));
     return ok;
 }
 
@@ -415,6 +493,20 @@ struct script_engine *script_engine_new(const struct script_host *host)
                                        SCRIPT_COUNT};
     chunks_init(e);
     return e;
+}
+
+struct script_engine *script_engine_new_sibling(const struct script_engine *e)
+{
+    struct script_engine *sibling = script_engine_new(&e->host);
+    sibling->limits.cache_bytes = SIBLING_CACHE_BYTES;
+    return sibling;
+}
+
+void script_engine_copy_limits(struct script_engine *to, const struct script_engine *from)
+{
+    to->limits.time_ns = from->limits.time_ns;
+    to->limits.steps = from->limits.steps;
+    to->limits.memory = from->limits.memory;
 }
 
 void script_engine_free(struct script_engine *e)

@@ -1,11 +1,13 @@
-/* Runs Lua scripts (EVAL) and functions (FCALL); see docs/concepts/scripts.md. Each node owns one
- * engine with one Lua 5.1 state, and uses it only on the event loop thread. Commands reach the
- * engine through a struct script_runner in their view, the object through which a command reads
- * keys and buffers its writes.
+/* Runs Lua scripts (EVAL) and functions (FCALL); see docs/concepts/scripts.md. An engine has one
+ * Lua 5.1 state, runs one script at a time, and is used only on the event loop thread. Commands
+ * reach the engine through a struct script_runner in their view, the object through which a command
+ * reads keys and buffers its writes.
  *
- * A run is a pure function of the view and the arguments. If the script needs a key that is not in
- * memory or not locked (a miss), the run is discarded and later restarted from the beginning. Only
- * compiled code is therefore kept between runs.
+ * A run is a pure function of the view and the arguments, and only compiled code is kept between
+ * runs. A script may need a key that is not in memory or not locked (a miss). If the view can pause
+ * (struct view_pause), the script waits and repeats one command. Otherwise the run is discarded and
+ * later restarted from the beginning. A run's work counts as work of its view, so a long run either
+ * yields to the event loop or is refused.
  *
  * Invariants:
  * - INV-SCRIPT-1: Every run starts with the same Lua environment. No earlier run can change it.
@@ -21,8 +23,8 @@
 enum script_log { SCRIPT_LOG_DEBUG, SCRIPT_LOG_VERBOSE, SCRIPT_LOG_NOTICE, SCRIPT_LOG_WARNING };
 
 struct script_limits {
-    /* Time limit of one script run in ns, measured with the clock callback script_host.now. The
-     * limit is not enforced if that callback is NULL. */
+    /* Time limit of one script run in ns. A run that can pause is limited by its CPU time. Any
+     * other run is timed with the clock callback script_host.now, unless that is NULL. */
     uint64_t time_ns;
     /* Approximate limit on the Lua instructions that one script run may execute. Work in C library
      * functions counts as an equivalent number of instructions. */
@@ -31,13 +33,15 @@ struct script_limits {
     size_t cache_bytes; /* Limit on the total source size of the cached scripts, in bytes. */
     uint32_t cache_count;
 };
-/* The default time limit of a script run. It is short because a script blocks the event loop, and
- * other nodes start an election after 300 ms without a heartbeat. */
-#define SCRIPT_TIME_NS (200 * 1000000ull)
-#define SCRIPT_STEPS   (80 * 1000000ull)
-#define SCRIPT_MEMORY  (64u << 20)
-#define SCRIPT_CACHE   (16u << 20)
-#define SCRIPT_COUNT   1000u
+#define SCRIPT_TIME_NS      (5000 * 1000000ull)
+#define SCRIPT_STEPS_PER_US 400u /* Converts between Lua instructions and estimated time. */
+#define SCRIPT_STEPS        (SCRIPT_TIME_NS / 1000 * SCRIPT_STEPS_PER_US)
+/* The highest time limit for Lua code that cannot pause, such as a library that is being loaded. It
+ * blocks the event loop, and other nodes start an election after 300 ms without a heartbeat. */
+#define SCRIPT_BLOCKING_NS (200 * 1000000ull)
+#define SCRIPT_MEMORY      (64u << 20)
+#define SCRIPT_CACHE       (16u << 20)
+#define SCRIPT_COUNT       1000u
 
 struct script_host {
     /* Clock callback for the script time limit, which returns nanoseconds. If NULL, only the Lua
@@ -56,6 +60,11 @@ struct script_engine;
 /* Creates a script engine with default limits, and copies `host`. The Lua state is created on first
  * use. */
 struct script_engine *script_engine_new(const struct script_host *host);
+/* Creates an engine with the same host as `e` and a small cache, for one paused script at a time.
+ */
+struct script_engine *script_engine_new_sibling(const struct script_engine *e);
+/* Copies the limits on the time, instructions and memory of a run. */
+void script_engine_copy_limits(struct script_engine *to, const struct script_engine *from);
 void script_engine_free(struct script_engine *e);
 /* Returns the interface through which commands run scripts on this engine. It is valid until the
  * engine is freed. */

@@ -79,6 +79,9 @@ struct key_discovery {
      * yet. The run then only discovers keys to lock, and its result is discarded. */
     bool active;
     uint32_t commands; /* The number of commands that this run has actually executed. */
+    uint32_t waits;    /* The number of times that this run has paused for a lock or a row. */
+    /* The number of commands that the previous run executed if it ended in discovery, else 0. */
+    uint32_t commands_before;
     /* How many more keys could be locked speculatively for the script (view->miss.guesses) when it
      * last received a guessed reply. A decrease shows that the script has since accessed a new
      * key. */
@@ -91,6 +94,15 @@ struct key_discovery {
         const struct command *command;
         struct buf reply; /* The command's most recent real reply, which serves as the guess. */
     } sample[KEY_DISCOVERY_SAMPLES];
+};
+
+/* The time accounts of one run, in nanoseconds. */
+struct run_time {
+    uint64_t limit_ns, limit_steps;
+    uint64_t began;      /* The run's CPU time if it can pause, otherwise the host's clock. */
+    uint64_t began_work; /* view.work at the start. */
+    /* The instruction count, the clock and view.work when the view was last charged. */
+    uint64_t charged_steps, charged_at, charged_work;
 };
 
 struct script_engine {
@@ -127,7 +139,8 @@ struct script_engine {
     bool read_only, loading;
     /* The RESP version of the replies that the script receives, set by redis.setresp(). */
     uint8_t version;
-    uint64_t steps, check_at, began;
+    uint64_t steps, check_at;
+    struct run_time time;
     uint64_t random; /* The 48-bit state of math.random, or RANDOM_UNSEEDED. */
     uint32_t registered;
     struct json_options json;
@@ -146,6 +159,12 @@ static inline struct script_engine *engine_of(lua_State *L)
     void *e;
     (void)lua_getallocf(L, &e);
     return e;
+}
+
+/* Returns the total duration of the pauses of the running script's evaluation. */
+static inline uint64_t engine_paused_ns(const struct script_engine *e)
+{
+    return e->view && e->view->miss.pause ? e->view->miss.pause->paused_ns : 0;
 }
 
 /* Compiling and running Lua code under resource limits (engine.c). */
@@ -208,10 +227,10 @@ void key_discovery_begin(struct key_discovery *s);
  * can continue and reveal more keys to lock. */
 void key_discovery_record_reply(struct key_discovery *s, const struct command *c,
                                 struct bytes reply);
-/* Call this when the script's command `c` needs a key that is not locked yet. Returns true if the
- * script may continue, only to reveal more keys to lock, with a guessed reply that is placed in
- * `e->reply`. Returns false if the script must stop. */
-bool key_discovery_guess(struct script_engine *e, const struct command *c);
+/* Call this when the script's command `c` needs a key that is not locked yet. If the script should
+ * continue, only to reveal more keys to lock, clears the view's miss and places a guessed reply in
+ * `e->reply`. */
+void key_discovery_guess(struct script_engine *e, const struct command *c);
 void key_discovery_end(const struct key_discovery *s, struct view *v);
 void key_discovery_deinit(struct key_discovery *s);
 

@@ -35,7 +35,14 @@ void view_deinit(struct view *v)
     mem_free(v->writes.item);
     mem_free(v->writes.index);
     mem_free(v->writes.order);
+    buf_deinit(&v->writes.undo);
     *v = (struct view){0};
+}
+
+static void writes_clear(struct view *v)
+{
+    v->writes.count = v->writes.order_count = 0; /* The index is rebuilt on demand. */
+    v->writes.undo.size = 0;
 }
 
 void view_begin(struct view *v, const struct view_source *source, int64_t now_ms,
@@ -56,7 +63,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->slot_hi = slot_hi;
     buf_clear(&v->effects);
     v->overwritten = 0;
-    v->writes.count = v->writes.order_count = 0; /* The index is rebuilt on demand. */
+    writes_clear(v);
     v->wiped = v->structural = v->missed = v->miss.touch_denied = false;
     v->refused = VIEW_ALLOWED;
     v->effects_max = SIZE_MAX;
@@ -83,6 +90,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     buf_clear(&v->event_facts);
     buf_clear(&v->messages);
     v->miss.guesses = 0;
+    v->miss.pause = NULL;
     v->leader.freeze = NULL;
     v->cluster_version = UINT8_MAX;
     v->leader.config = (struct bytes){0};
@@ -145,6 +153,8 @@ bool view_work(struct view *v, uint64_t ns)
 {
     v->work = ns < UINT64_MAX - v->work ? v->work + ns : UINT64_MAX;
     if (v->work > v->work_max) view_refuse(v, VIEW_LONG_RUNNING);
+    if (v->miss.pause && v->work > v->miss.pause->yield_at && !MUTANT(MUTANT_SCRIPT_NEVER_YIELDS))
+        v->miss.pause->yield(v);
     return !v->missed;
 }
 
@@ -258,10 +268,19 @@ static struct view_write *write_find(const struct view *v, struct bytes key)
     return NULL;
 }
 
+/* An element of view_writes.undo. */
+struct replaced_write {
+    uint32_t index; /* In view_writes.item. */
+    uint32_t by_at; /* The key_at of the write that replaced it. */
+    struct view_write old;
+};
+
 static void write_add(struct view *v, const struct view_write *w)
 {
     struct view_write *old = write_find(v, write_key(v, w));
     if (old) {
+        struct replaced_write undo = {(uint32_t)(old - v->writes.item), w->key_at, *old};
+        buf_append(&v->writes.undo, &undo, sizeof undo);
         v->overwritten += old->key_size + old->value_size;
         *old = *w;
         return;
@@ -420,21 +439,47 @@ static void write_reindex(struct view *v, const struct effect *e)
     if (e->op == EFFECT_PUT || e->op == EFFECT_DEL) write_add(v, &w);
 }
 
+/* Removes the writes at or after offset `from` of the effects from the index. The newest keys are
+ * removed first, so no probe sequence of a remaining key passes through a freed bucket. */
+static void writes_undo(struct view *v, size_t from)
+{
+    struct view_writes *w = &v->writes;
+    for (struct replaced_write undo; w->undo.size; w->undo.size -= sizeof undo) {
+        memcpy(&undo, w->undo.data + w->undo.size - sizeof undo, sizeof undo);
+        if (undo.by_at < from) break;
+        w->item[undo.index] = undo.old;
+        v->overwritten -= undo.old.key_size + undo.old.value_size;
+    }
+    for (; w->count && w->item[w->count - 1].key_at >= from; w->count--)
+        if (w->count > INDEX_FROM) *index_slot(v, write_key(v, &w->item[w->count - 1])) = 0;
+    if (w->order_count > w->count) w->order_count = 0;
+}
+
 void view_rewind(struct view *v, struct view_mark to)
 {
-    size_t effects = to.effects;
-    struct effect e;
-    ASSERT(effects <= v->effects.size && !v->wiped && !v->structural);
+    ASSERT(to.effects <= v->effects.size && !v->wiped && !v->structural);
     v->missed = v->miss.touch_denied = false;
     v->refused = VIEW_ALLOWED;
     v->messages.size = to.messages;
     v->counts.expired = to.expired;
-    if (effects == v->effects.size) return;
-    v->effects.size = effects;
-    v->overwritten = 0;
-    v->writes.count = v->writes.order_count = 0;
-    struct reader r = reader_of(buf_bytes(&v->effects));
-    while (effects_next(&r, &e) == 1) write_reindex(v, &e);
+    writes_undo(v, to.effects);
+    v->effects.size = to.effects;
+}
+
+void view_restart(struct view *v, const struct view_restart *from)
+{
+    view_rewind(v, MUTANT(MUTANT_SCRIPT_REPEATS_WRITES) ? view_mark(v) : from->mark);
+    v->random = from->random;
+    v->objids.next = from->objid;
+    v->db = from->db;
+}
+
+bool view_wait(struct view *v, const struct view_restart *from)
+{
+    if (!v->miss.pause || v->refused) return false;
+    view_restart(v, from);
+    v->miss.pause->wait(v);
+    return !v->missed;
 }
 
 bool view_is_last(const struct view *v, const struct effect *e)
@@ -456,7 +501,7 @@ void view_compact(struct view *v)
     buf_deinit(&v->effects);
     v->effects = all;
     v->overwritten = 0;
-    v->writes.count = v->writes.order_count = 0;
+    writes_clear(v);
     r = reader_of(buf_bytes(&v->effects));
     while (effects_next(&r, &e) == 1) write_reindex(v, &e);
 }
@@ -659,7 +704,7 @@ void view_wipe(struct view *v)
     }
     if (!v->missed) {
         effects_wipe(&v->effects);
-        v->writes.count = v->writes.order_count = 0;
+        writes_clear(v);
         v->wiped = true;
     }
     struct reader r = reader_of(buf_bytes(&rows));

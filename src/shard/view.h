@@ -18,6 +18,10 @@
  * working memory that depends on its arguments or on stored data before allocating it
  * (view_allocates). Beyond memory_max the view refuses.
  *
+ * Pausing. A runner that gives an evaluation a stack of its own sets miss.pause. The evaluation
+ * then waits for missing data and repeats only its current command (view_wait), and it lets the
+ * event loop run at intervals instead of being refused.
+ *
  * Scripts may use keys that were not declared in advance. Each is announced through view_touch, so
  * that the runner can check or acquire its lock.
  *
@@ -155,6 +159,18 @@ struct view_writes {
     uint32_t *order; /* Indexes of `item` sorted by key, built when a range is read. */
     uint32_t index_mask;
     uint32_t order_count; /* The number of writes that `order` covers. */
+    struct buf undo;      /* The elements of `item` that later writes replaced, for view_rewind. */
+};
+
+/* The runner's interface for an evaluation that can pause. Either callback may return with the view
+ * refused, if the evaluation is abandoned. */
+struct view_pause {
+    void (*wait)(struct view *v);  /* Returns once the missed locks or rows have arrived. */
+    void (*yield)(struct view *v); /* Returns once other work has had its turn. */
+    uint64_t yield_at;             /* view_work calls `yield` when view.work exceeds this. */
+    uint64_t paused_ns;            /* The total duration of the pauses so far. */
+    /* The evaluation had used cpu_ns of CPU time when view.work was cpu_at_work. */
+    uint64_t cpu_ns, cpu_at_work;
 };
 
 /* The data that must be loaded after a cache miss before the command can run again. */
@@ -166,7 +182,8 @@ struct view_miss {
      * caller is willing to lock speculatively before it reruns the script. */
     uint32_t guesses;
     bool reverse;
-    bool touch_denied; /* view.missed is set only because `touch` denied a key. */
+    bool touch_denied;        /* view.missed is set only because `touch` denied a key. */
+    struct view_pause *pause; /* NULL after view_begin: the evaluation cannot wait for the data. */
 };
 
 /* The allocator of the unique ids that a command gives to new collections and long strings. */
@@ -333,8 +350,26 @@ static inline struct view_mark view_mark(const struct view *v)
 }
 /* Rolls the running command back to a savepoint from view_mark. Undoes its later writes and Pub/Sub
  * messages, and clears any cache miss or abort. Not allowed after the command has erased all of the
- * group's data or begun a split or merge of the group. */
+ * group's data or begun a split or merge of the group. Takes time in proportion to the undone
+ * writes. */
 void view_rewind(struct view *v, struct view_mark to);
+
+/* A savepoint from which a command can be repeated with the same random numbers and object ids. */
+struct view_restart {
+    struct view_mark mark;
+    struct prng random;
+    uint64_t objid;
+    uint8_t db;
+};
+static inline struct view_restart view_restart_point(const struct view *v)
+{
+    return (struct view_restart){view_mark(v), v->random, v->objids.next, v->db};
+}
+void view_restart(struct view *v, const struct view_restart *from);
+/* Call after a command has missed. If the evaluation can pause, undoes the command, waits for the
+ * missing locks or rows, and returns true; the caller then discards the command's reply and repeats
+ * the command. Otherwise returns false, and the caller must return as after any miss. */
+bool view_wait(struct view *v, const struct view_restart *from);
 
 /* Returns true if the buffered write `e` is the command's last write to its key. */
 bool view_is_last(const struct view *v, const struct effect *e);

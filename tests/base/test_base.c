@@ -2,6 +2,9 @@
 #include "test.h"
 #include "base/timer.h"
 #include "base/buf.h"
+#include "base/assert.h"
+#include "base/assert_scope.h"
+#include "base/fiber.h"
 #include "base/glob.h"
 #include "base/hash.h"
 #include "base/map.h"
@@ -231,6 +234,44 @@ TEST(timers_fire_at_the_same_times_as_in_a_reference_model)
         assert_true(next > now && timer_heap_next(&all) == next);
     }
     timer_heap_deinit(&all);
+}
+
+struct stepper {
+    struct fiber *fiber;
+    int steps;
+    bool caught;
+};
+
+static void step_and_fail(void *ctx)
+{
+    struct stepper *s = ctx;
+    for (int i = 0; i < 3; i++) s->steps++, fiber_suspend(s->fiber);
+    ASSERT(s->steps == 0);
+}
+
+static void step_in_scope(void *ctx)
+{
+    struct stepper *s = ctx;
+    struct assert_failure failure;
+    s->caught = !assert_try(step_and_fail, s, &failure);
+}
+
+TEST(fibers_take_turns_and_keep_their_own_assertion_scopes)
+{
+    struct stepper s[2] = {{fiber_new()}, {fiber_new()}};
+    for (int run = 0; run < 2; run++) {
+        for (int i = 0; i < 2; i++) {
+            s[i] = (struct stepper){s[i].fiber};
+            fiber_start(s[i].fiber, step_in_scope, &s[i]);
+        }
+        for (int turn = 0; turn < 6; turn++) {
+            assert_false(fiber_resume(s[turn % 2].fiber));
+            assert_int_equal(s[turn % 2].steps, turn / 2 + 1);
+            assert_null(assert_scope_current);
+        }
+        for (int i = 0; i < 2; i++) assert_true(fiber_resume(s[i].fiber) && s[i].caught);
+    }
+    for (int i = 0; i < 2; i++) fiber_free(s[i].fiber);
 }
 
 TEST_MAIN

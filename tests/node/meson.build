@@ -46,6 +46,8 @@ test('node_addresses', executable('test_addresses', 'test_addresses.c', 'cluster
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_script', executable('test_node_script', 'test_script.c', 'cluster.c', mutant_env, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
+test('node_script_pause', executable('test_script_pause', 'test_script_pause.c', 'cluster.c', mutant_env, include_directories: test_inc,
+  dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_db_snapshot', executable('test_db_snapshot', 'test_db_snapshot.c', 'cluster.c', mutant_env, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_job', executable('test_job_node', 'test_job.c', 'cluster.c', mutant_env, include_directories: test_inc,

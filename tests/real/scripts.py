@@ -92,6 +92,7 @@ def endless_scripts_are_aborted_and_delay_other_clients_only_briefly(env):
     leader = c.leader_of("k")
     stats = {n: n.do("INFO", "stats") for n in c.nodes}
     expect(all(stats.values()))
+    expect(leader.do("CONFIG", "SET", "lua-time-limit", 200) == b"OK")
     ended, worst = [], [0.0]
 
     def hostile():

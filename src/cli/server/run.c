@@ -143,6 +143,14 @@ static uint64_t resident(void *ctx, uint64_t enough)
     return resident_now();
 }
 
+static uint64_t thread_cpu_ns(void *ctx)
+{
+    struct timespec t = {0};
+    (void)ctx;
+    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
+    return (uint64_t)t.tv_sec * 1000000000 + (uint64_t)t.tv_nsec;
+}
+
 /* Returns the budget in bytes: --memory, or half of the memory that the process may use. */
 static uint64_t memory_budget(const struct server_options *o)
 {
@@ -316,6 +324,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                  .callbacks.restart = restart,
                                  .wal_segment_bytes = o->wal_segment,
                                  .budget_bytes = memory,
+                                 .callbacks.thread_cpu_ns = thread_cpu_ns,
                                  .callbacks.resident_bytes = resident};
     if (!security_configure(&s->security, s->host, &config, error, error_size)) return false;
     s->node = node_new(host_io(s->host), &config, error, error_size);

@@ -80,8 +80,9 @@ void txn_run(struct node *n, const struct router_command *c);
 /* Turns a client's request, which was routed to a single group but turned out to need others, into
  * a cross-group transaction. No part of the request may have been executed. */
 void txn_from_request(struct request *r);
-/* Implements SCRIPT KILL for cross-group transactions: aborts those that contain a script and have
- * not started to commit. They change no data. Returns the number aborted. */
+/* Implements SCRIPT KILL on this node: aborts the transactions that contain a script, have not
+ * started to commit, and are long-running or at least 100 ms old. They change no data. Returns the
+ * number aborted. */
 uint32_t txn_kill_scripts(struct node *n);
 /* Returns true if the request's transaction has not started yet, because it is queued on this node
  * behind other transactions that write the same keys (txn_queue.h). */
@@ -101,6 +102,18 @@ bool txn_pipeline_is_waiting(const struct request *r);
 /* Starts the read-only transactions that are ready, in batches. Call it in every loop iteration,
  * after the timers. Returns the time in ns by which it must be called again, or UINT64_MAX. */
 uint64_t txn_read_pool_run(struct node *n);
+
+/* ---- txn_at_leader.c ---- */
+/* Turns a waiting request with a script, for a group that this node leads, into a transaction
+ * within that group, so that the script can pause. No part of the request may have been executed.
+ * The request may return to the group's queue later. */
+void txn_from_leader(struct request *r);
+
+/* ---- txn_script.c ---- */
+/* The number of requests on one node whose scripts can be paused at once. */
+#define TXN_SCRIPTS_MAX 64u
+/* Frees the spare stacks and Lua states, at shutdown. Call it after txn_free_all. */
+void txn_scripts_free(struct node *n);
 
 /* ---- txn_gc.c ---- */
 void txn_gc_free(struct node *n);

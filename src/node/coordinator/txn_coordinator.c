@@ -16,7 +16,10 @@
 /* a failed scan backs off up to this many times as long as it blocked writers */
 #define SCAN_BACKOFF_FACTOR 8
 #define BACKOFF_MS_MAX      2000
-#define RESEND_AFTER        (20 * MS)
+#define STACK_RETRY_AFTER   (20 * MS)
+/* SCRIPT KILL spares a younger script unless it is known to be long. */
+#define KILL_AFTER   (100 * MS)
+#define RESEND_AFTER (20 * MS)
 /* Locks per LOCK request; the leader handles them in one loop iteration. */
 #define LOCK_ITEMS_MAX 1000
 
@@ -52,15 +55,13 @@ static void transaction_free(struct transaction *t)
     buf_deinit(&t->copy.row), buf_deinit(&t->copy.lo), buf_deinit(&t->copy.hi),
         buf_deinit(&t->copy.staged);
     buf_deinit(&t->reply), buf_deinit(&t->error), buf_deinit(&t->token);
-    for (uint32_t i = 0; i < t->items; i++)
-        if (t->item[i].owned) mem_free((void *)t->item[i].key.data);
+    transaction_free_items(t);
     if (t->view) view_deinit(t->view);
     mem_free(t->view);
     map_deinit(&t->part_of);
     map_deinit(&t->missed);
     mem_free(t->part);
     mem_free(t->state);
-    mem_free(t->item);
     mem_free(t);
 }
 
@@ -345,6 +346,7 @@ static void send_part(struct transaction *t, uint32_t i)
 void transaction_reply(struct transaction *t)
 {
     struct request *r = t->r;
+    transaction_script_end(t);
     txn_batch_detach(t);
     txn_queue_leave(t);
     t->r = NULL;
@@ -379,6 +381,7 @@ static struct transaction *start_retry(struct transaction *t)
     n->stats.txn_retried++;
     uint64_t wait = 1ull << (t->tries < 6 ? t->tries : 6);
     if (t->parts && t->part[0].scans) wait += SCAN_BACKOFF_FACTOR * (n->now - t->tried_at) / MS;
+    transaction_script_end(t);
     t->r = NULL;
     if (t->trace) txn_trace_retry(t, next);
     txn_batch_detach(t);
@@ -389,6 +392,9 @@ static struct transaction *start_retry(struct transaction *t)
     next->deadline = t->deadline;
     next->tries = t->tries + 1;
     next->nil = t->nil;
+    next->eval.at_leader = t->eval.at_leader;
+    next->eval.long_running =
+        t->eval.long_running && script_is_contained_in(next->r->command, &next->r->args);
     transaction_stall_carry_over(t, next);
     next->begin_at =
         n->now + prng_below(&n->random, (wait < BACKOFF_MS_MAX ? wait : BACKOFF_MS_MAX) * MS) + 1;
@@ -410,6 +416,8 @@ static const char *explain_timeout(struct transaction *t)
     enum timeout_cause cause = TIMEOUT_LOCKED;
     if (lacks_leader(t))
         cause = TIMEOUT_NO_LEADER;
+    else if (t->eval.script && t->machine.phase == TXN_EVALUATING)
+        cause = TIMEOUT_LONG;
     else if (t->eval.abort_pending) /* it was being evaluated, or waited for a time slice */
         cause = t->eval.long_running ? TIMEOUT_LONG : TIMEOUT_BUSY;
     if (t->r->client) timeout_count(t->node, cause);
@@ -528,12 +536,15 @@ static void on_outcome(struct transaction *t, uint8_t outcome)
 {
     switch (outcome) {
     case TXN_COMMITTED:
+        if (t->eval.at_leader.group) t->r->barrier.visible_position = t->part[0].read_position;
         t->node->stats.expired += t->expired;
         txn_batch_finish(t, true, reply_committed);
         break;
     case TXN_ABORTED: on_aborted(t); break;
     default:
-        if (request_retry_if_idempotent(t->r))
+        if (t->eval.at_leader.group)
+            transaction_unknown_at_leader(t);
+        else if (request_retry_if_idempotent(t->r))
             (void)start_retry(t);
         else
             txn_batch_finish(t, false, reply_unknown);
@@ -597,6 +608,7 @@ void transaction_begin(struct transaction *t)
         return;
     }
     transaction_plan(t);
+    if (t->eval.at_leader.group && !transaction_may_begin_at_leader(t)) return;
     if (txn_batch_lock_reads(t) || transaction_lock_stalled_first(t)) return;
     if (t->parts) {
         txn_init(&t->machine, t->state, t->parts);
@@ -613,10 +625,10 @@ void transaction_begin(struct transaction *t)
 static void reject_queued(struct transaction *t, enum txn_admission why)
 {
     t->begun = t->over = true;
-    t->r->failure.gave_up = why != TXN_ADMIT_OVERLOAD;
-    if (why == TXN_ADMIT_OVERLOAD) {
+    t->r->failure.gave_up = why == TXN_ADMIT_LOCKED || why == TXN_ADMIT_NO_LEADER;
+    if (!t->r->failure.gave_up) {
         timeout_count(t->node, TIMEOUT_BUSY);
-        fail_with_error(t, TEXT_CONTENDED);
+        fail_with_error(t, why == TXN_ADMIT_OVERLOAD ? TEXT_CONTENDED : timeout_text(TIMEOUT_LONG));
     } else if (why == TXN_ADMIT_LOCKED) {
         timeout_count(t->node, TIMEOUT_LOCKED);
         fail_with_error(t, TEXT_TXN_LOCKED);
@@ -626,9 +638,23 @@ static void reject_queued(struct transaction *t, enum txn_admission why)
     }
 }
 
+/* An attempt whose script is known to pause waits for a stack before it takes any lock. */
+static enum txn_admission admit(struct transaction *t)
+{
+    struct node *n = t->node;
+    if (t->r->abandoned) return TXN_ADMIT_START;
+    if (t->eval.long_running && !transaction_script_reserve(t)) {
+        t->begin_at = n->now + STACK_RETRY_AFTER + prng_below(&n->random, STACK_RETRY_AFTER);
+        return t->begin_at < t->deadline ? TXN_ADMIT_WAIT : TXN_ADMIT_NO_STACK;
+    }
+    enum txn_admission admission = t->eval.at_leader.group ? TXN_ADMIT_START : txn_queue_admit(t);
+    if (admission == TXN_ADMIT_WAIT) transaction_script_end(t);
+    return admission;
+}
+
 static void begin_if_admitted(struct transaction *t)
 {
-    enum txn_admission admission = t->r->abandoned ? TXN_ADMIT_START : txn_queue_admit(t);
+    enum txn_admission admission = admit(t);
     if (admission == TXN_ADMIT_WAIT) return;
     if (admission != TXN_ADMIT_START)
         reject_queued(t, admission);
@@ -650,7 +676,8 @@ static void transaction_tick(struct timer *a)
                 (t->interactive.wait_until && n->now > t->interactive.wait_until) ||
                 (early && t->r && t->r->abandoned);
     if (!t->begun) {
-        if (!t->batching.head && n->now >= t->begin_at && txn_pipeline_admit(t))
+        if (!t->batching.head && n->now >= t->begin_at &&
+            (t->eval.at_leader.group || txn_pipeline_admit(t)))
             begin_if_admitted(t);
     } else if (late && !t->over && (early || t->resend_at || t->machine.phase == TXN_VOTING)) {
         transaction_event(t, TXN_EV_GIVE_UP, 0);
@@ -715,6 +742,16 @@ bool txn_is_queued(const struct request *r)
     return transaction_of(r) && txn_queue_is_waiting(transaction_of(r));
 }
 
+static bool is_killable(const struct transaction *t)
+{
+    if (t->over || !t->r || t->machine.phase > TXN_VALIDATING_READERS) return false;
+    /* The head of a running batch has finished, and a long member soon runs alone. */
+    if (t->batching.head || txn_batch_is_running(t)) return false;
+    if (t->view || t->eval.script) return t->eval.script;
+    bool old = t->begun && t->node->now - t->began_at >= KILL_AFTER;
+    return (old || t->eval.long_running) && script_is_contained_in(t->r->command, &t->r->args);
+}
+
 uint32_t txn_kill_scripts(struct node *n)
 {
     uint32_t killed = 0;
@@ -722,19 +759,19 @@ uint32_t txn_kill_scripts(struct node *n)
     for (struct list *l = n->coordinator.txns.next; l != &n->coordinator.txns; l = next) {
         struct transaction *t = LIST_OF(l, struct transaction, link);
         next = l->next;
-        bool early = t->begun && t->machine.phase <= TXN_VALIDATING_READERS && !t->over;
-        if (!early || !t->r || t->view || !script_is_contained_in(t->r->command, &t->r->args))
-            continue;
-        /* The head of a running batch has finished, and a long member soon runs alone. */
-        if (txn_batch_is_running(t)) continue;
+        if (!is_killable(t)) continue;
         txn_batch_detach(t);
         killed++;
         buf_clear(&t->error);
-        buf_append_bytes(&t->error, BYTES("ERR Error running script: it was killed by SCRIPT KILL; "
+        buf_append_bytes(&t->error, bytes_str(t->view ? "TXNABORT" : "ERR"));
+        buf_append_bytes(&t->error, BYTES(" Error running script: it was killed by SCRIPT KILL; "
                                           "nothing was changed"));
-        t->retryable = false;
+        t->retryable = t->watch_failed = false;
+        if (!t->begun) txn_init_interactive(&t->machine);
+        t->begun = true;
         transaction_event(t, TXN_EV_GIVE_UP, 0);
     }
+    n->stats.scripts_killed += killed;
     return killed;
 }
 
@@ -746,6 +783,7 @@ void txn_free_all(struct node *n)
         next = l->next;
         struct transaction *t = LIST_OF(l, struct transaction, link);
         t->over = true;
+        transaction_script_end(t);
         if (t->r) t->r->owner_timer = NULL;
         t->r = NULL;
         if (t->interactive.session)

@@ -5,6 +5,8 @@
  * - txn_plan.c determines the keys to lock and their groups.
  * - txn_eval.c evaluates the commands.
  * - txn_batch.h lets one transaction execute several requests.
+ * - txn_script.c runs scripts so that they can pause, and txn_at_leader.c extends that to scripts
+ *   of a single group.
  * - txn_interactive.c handles transactions opened by BEGIN, whose commands arrive one by one.
  *
  * All functions run on the event loop thread, except transaction_run. */
@@ -27,8 +29,25 @@ struct txn_lock_item {
     uint32_t part;
     /* the last batch of lock requests that included this lock or a stronger mode */
     uint32_t round;
-    uint32_t used_in; /* number of the last evaluation that accessed this key */
-    bool owned;       /* `key` is a private copy, which is freed with the transaction */
+    uint32_t used_in;   /* number of the last evaluation that accessed this key */
+    uint32_t hash_next; /* in txn_item_index.by_hash: the next item's index plus 1, or 0 */
+    bool owned;         /* `key` is a private copy, which is freed with the transaction */
+};
+
+/* Finds a transaction's lock items without searching them all (txn_plan.c). */
+struct txn_item_index {
+    uint32_t sorted;    /* this many items, the declared ones, come first and are sorted by key */
+    struct map by_hash; /* the later items: maps the hash of a key to an index plus 1 */
+    uint32_t round;     /* the batch of lock requests that `in_round` describes */
+    uint32_t *in_round; /* the indexes of the items in that batch */
+    uint32_t count, capacity;
+};
+
+/* Set for a transaction that a group's leader coordinates for a script of that group
+ * (txn_at_leader.c). */
+struct txn_at_leader {
+    struct group *group; /* NULL for any other transaction */
+    uint32_t term;       /* the leader term in which the transaction may run */
 };
 
 /* The coordinator's state for one group that participates in the transaction. */
@@ -87,8 +106,8 @@ struct txn_evaluation {
     /* True if the current run of the transaction's command accessed keys that are not locked yet.
      * The coordinator must lock them and run the command again. */
     bool needs_locks;
-    bool discovers_keys; /* the command discovers its keys while it runs, as a script does */
-    /* the transaction's command takes too long for the event loop and runs on a worker thread */
+    /* The command cannot simply run on the event loop. It runs on a worker thread or, if it
+     * contains a script, on its own stack. */
     bool long_running;
     /* True if the transaction was to be aborted while its command was running on a worker thread or
      * was postponed. The abort is carried out when that run ends. */
@@ -96,6 +115,9 @@ struct txn_evaluation {
     /* The state of a run of the transaction's command that is on a worker thread, or is postponed
      * until the event loop has time for it; NULL otherwise. */
     struct txn_offload *offload;
+    struct txn_script *script; /* the stack and Lua state of a script that can pause, or NULL */
+    struct txn_at_leader at_leader;
+    uint32_t runs; /* how often the evaluation has started */
     /* For a transaction opened by BEGIN: a savepoint in its buffered writes, taken before the
      * current command ran, so that the command's writes can be undone. */
     struct view_mark mark;
@@ -155,6 +177,7 @@ struct transaction {
     struct map part_of; /* maps a group id to its index in `part`, plus 1 */
     struct txn_lock_item *item;
     uint32_t items, item_capacity;
+    struct txn_item_index item_index;
     /* The key of an internal record that the transaction locks in addition to user keys, such as
      * the record that detects a resent IDEMPOTENT request (txn_row_key); empty if there is none. */
     struct buf token;
@@ -163,7 +186,6 @@ struct transaction {
     uint64_t seed;        /* random seed, the same for every evaluation of this attempt */
     bool undeclared_keys; /* a script or a scan accessed keys that the command did not declare */
     struct txn_evaluation eval;
-    uint32_t evaluations;
     /* Counts, for each collection (such as a set or list, identified by a hash), how often the
      * transaction lacked part of it and had to fetch that part from the group's leader. */
     struct map missed;
@@ -225,6 +247,13 @@ void transaction_put_all_items(struct transaction *t);
 /* Returns the index of the group in the transaction's array of participating groups, or the length
  * of that array if the group does not participate. */
 uint32_t transaction_part_of(const struct transaction *t, uint32_t group);
+/* Iterate over the locks in the current batch of lock requests (t->round): `i` is below the count.
+ */
+uint32_t transaction_round_count(const struct transaction *t);
+struct txn_lock_item *transaction_round_item(const struct transaction *t, uint32_t i);
+/* Raises the mode of one of the transaction's locks, and adds it to the current batch. */
+void transaction_raise_item(struct transaction *t, struct txn_lock_item *item, enum lock_mode mode);
+void transaction_free_items(struct transaction *t);
 /* Returns the transaction's lock entry for a user key, or NULL if it has none. */
 struct txn_lock_item *transaction_item_of(const struct transaction *t, struct bytes key);
 
@@ -245,7 +274,7 @@ void transaction_open_view(struct transaction *t);
  * on the event loop. A transaction opened by BEGIN passes its own view, t->view; any other passes a
  * new one. */
 void transaction_prepare_view(struct transaction *t, struct view *v);
-void transaction_run(struct transaction *t, struct view *v);
+void transaction_run(struct transaction *t, struct view *v, struct buf *reply);
 void transaction_offload_done(struct transaction *t, struct view *v);
 
 /* The steps of an evaluation, for the members of a batch. */
@@ -263,6 +292,35 @@ uint32_t transaction_upgrade_locks(struct transaction *t, const struct view *v, 
 void transaction_lock_more(struct transaction *t, uint32_t part);
 /* Starts to commit the writes in `v`, or rejects `t` if they are too large. */
 void transaction_start_commit(struct transaction *t, const struct view *v);
+/* Handles the result of a run that could pause, whose reply is in t->reply. */
+void transaction_evaluated(struct transaction *t, struct view *v);
+
+/* ---- txn_script.c ---- */
+/* Gives the transaction a stack and a Lua state (t->eval.script), unless it has them. Returns false
+ * if the node has TXN_SCRIPTS_MAX in use. */
+bool transaction_script_reserve(struct transaction *t);
+/* Starts or continues the evaluation on the reserved stack. The stack is released when the
+ * evaluation ends. */
+void transaction_script_run(struct transaction *t);
+bool transaction_script_is_paused(const struct transaction *t);
+/* Abandons a paused evaluation, if there is one, and releases the stack. Call it before the request
+ * is detached from the transaction. */
+void transaction_script_end(struct transaction *t);
+
+/* ---- txn_at_leader.c: only the first function accepts other transactions too ---- */
+/* Returns false if the transaction is bound to a leader term that has ended. */
+bool transaction_leader_is_unchanged(const struct transaction *t);
+/* Call after transaction_plan. If the leader or the keys' group has changed, ends the transaction,
+ * returns its request to the router, and returns false. */
+bool transaction_may_begin_at_leader(struct transaction *t);
+/* Aborts the transaction because its script needs another group, and restarts the request as a
+ * cross-group transaction on its client's node. */
+void transaction_leave_group(struct transaction *t);
+/* Returns true if the forwarding node can accept the reply now. Otherwise aborts the transaction;
+ * the request runs again when credit arrives (router/flow_control.c). */
+bool transaction_reply_has_credit(struct transaction *t, const struct view *v);
+/* Fails the request like any other write whose outcome the leader does not know. */
+void transaction_unknown_at_leader(struct transaction *t);
 
 /* ---- txn_offload.c ---- */
 /* Postpones running the transaction's command until the event loop has time for it, so that other

@@ -1,6 +1,7 @@
 /* Evaluates a transaction over several groups. The command, or EXEC with all its commands, runs on
  * a view over the rows that the groups' leaders have returned. If a row is missing, it is fetched
- * and the evaluation starts again. The resulting writes are split by group. */
+ * and the evaluation starts again, or continues if it can pause (txn_script.c). The resulting
+ * writes are split by group. */
 #include "base/assert.h"
 #include "redis/encoding/counted_map.h"
 #include "redis/internal/staged_copy.h"
@@ -22,9 +23,11 @@
 /* bytes of a Prepared record besides its effects and locks */
 #define RECORD_SPARE 8192
 #define FETCHES_MAX  100000u
-/* all evaluations of a script may take this many times lua-time-limit */
-#define SCRIPT_EVAL_TIME_FACTOR 4
-/* the same limit for a command that uses only declared keys */
+/* A script is restarted this often after a miss, and then pauses instead. The second limit applies
+ * while the node has no stack for it. */
+#define SCRIPT_RESTARTS     2u
+#define SCRIPT_RESTARTS_MAX 16u
+/* time of all evaluations of one command on the event loop */
 #define EVAL_TIME_MAX (10000 * MS)
 /* the fetch size doubles after this many misses in a collection */
 #define PREFETCH_AFTER         4
@@ -47,8 +50,7 @@ uint32_t transaction_upgrade_locks(struct transaction *t, const struct view *v, 
             meta ? transaction_item_of(t, keys_suffix(e.key, KEYS_META_HEAD)) : NULL;
         if (!item || item->mode == LOCK_EXCLUSIVE || (part != UINT32_MAX && part != item->part))
             continue;
-        item->mode = LOCK_EXCLUSIVE;
-        item->round = t->round;
+        transaction_raise_item(t, item, LOCK_EXCLUSIVE);
         part = item->part;
     }
     if (part != UINT32_MAX && !t->view && !t->undeclared_keys) transaction_put_all_items(t);
@@ -148,10 +150,7 @@ static void fetch_more(struct transaction *t, const struct view *v)
     if (scan_txn_is_page(buf_bytes(&lo))) transaction_plan_scan(t, buf_bytes(&lo));
     if (lo.size >= 2 && be16_get(lo.data) < SLOT_COUNT)
         i = transaction_part_of(t, t->node->slot_group[be16_get(lo.data)]);
-    if (remote_rows_bytes(t->rows) > ROWS_MAX) {
-        transaction_reject_with(t, "ERR the transaction reads more than 128 MiB; nothing was "
-                                   "changed; split it into smaller transactions");
-    } else if (!budget_available(t->node)) {
+    if (!budget_available(t->node)) {
         transaction_reject_with(t, ERR_MEMORY_BUDGET);
     } else if (i == t->parts) {
         transaction_retry(t); /* the cluster map has changed */
@@ -202,11 +201,15 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
     enum lock_mode mode = writes ? LOCK_EXCLUSIVE : LOCK_SHARED;
     struct txn_lock_item *item = transaction_item_of(t, key);
     bool planned = item && item->mode >= mode;
-    t->eval.discovers_keys = true;
     if (planned && !(t->eval.needs_locks && item->round == t->round)) {
-        if (!t->eval.needs_locks && item->used_in != t->evaluations) t->eval.keys_used++;
-        item->used_in = t->evaluations;
+        if (!t->eval.needs_locks && item->used_in != t->eval.runs) t->eval.keys_used++;
+        item->used_in = t->eval.runs;
         return true;
+    }
+    const struct group *only = t->eval.at_leader.group;
+    if (only && t->node->slot_group[node_slot(t->node, key)] != only->id) {
+        view_refuse(v, VIEW_CROSS_GROUP);
+        return false;
     }
     if (!t->eval.needs_locks) t->round++;
     t->eval.needs_locks = true;
@@ -225,8 +228,8 @@ void transaction_lock_more(struct transaction *t, uint32_t part)
 bool transaction_lock_round(struct transaction *t, uint64_t confirm_before)
 {
     bool any = false, *requested = mem_zalloc((t->parts + 1) * sizeof *requested);
-    for (uint32_t i = 0; i < t->items; i++)
-        if (t->item[i].round == t->round) any = requested[t->item[i].part] = true;
+    for (uint32_t i = 0; i < transaction_round_count(t); i++)
+        any = requested[transaction_round_item(t, i)->part] = true;
     for (uint32_t i = 0; i < t->parts; i++)
         if (t->part[i].requested_at < confirm_before) any = requested[i] = true;
     for (uint32_t i = 0; i < t->parts && t->machine.phase <= TXN_EVALUATING; i++)
@@ -237,10 +240,10 @@ bool transaction_lock_round(struct transaction *t, uint64_t confirm_before)
 
 void transaction_fetch_missing(struct transaction *t, const struct view *v)
 {
-    uint64_t most =
-        SCRIPT_EVAL_TIME_FACTOR * script_engine_limits(t->node->scripts.engine)->time_ns;
-    if (!t->eval.discovers_keys) most = EVAL_TIME_MAX;
-    if (t->eval.loop_ns > most || ++t->fetches > FETCHES_MAX)
+    if (remote_rows_bytes(t->rows) > ROWS_MAX)
+        transaction_reject_with(t, "ERR the transaction reads more than 128 MiB; nothing was "
+                                   "changed; split it into smaller transactions");
+    else if (!t->eval.script && (t->eval.loop_ns > EVAL_TIME_MAX || ++t->fetches > FETCHES_MAX))
         transaction_reject_with(t, "ERR the transaction needed too many round trips for undeclared "
                                    "keys or for parts of large values; nothing was changed; "
                                    "declare its keys, or split it into smaller transactions");
@@ -348,16 +351,16 @@ void transaction_prepare_view(struct transaction *t, struct view *v)
     v->touch_ctx = t;
     t->eval.needs_locks = false;
     t->eval.keys_used = 0;
-    t->evaluations++;
+    t->eval.runs++;
 }
 
-void transaction_run(struct transaction *t, struct view *v)
+void transaction_run(struct transaction *t, struct view *v, struct buf *reply)
 {
     const struct request *r = t->r;
-    struct reply out = {&t->reply, r->version};
+    struct reply out = {reply, r->version};
     t->nil ? idempotency_run_watch_failed(v, &r->args, &out)
            : command_run(r->command, v, &r->args, &out);
-    if (t->reply.size > REPLY_MAX && !v->refused) v->refused = VIEW_REPLY_TOO_LARGE;
+    if (reply->size > REPLY_MAX && !v->refused) v->refused = VIEW_REPLY_TOO_LARGE;
 }
 
 /* Undoes the writes of an interactive transaction's current command. */
@@ -371,6 +374,8 @@ static void undo_command(struct transaction *t, bool will_rerun)
 static void on_evaluated(struct transaction *t, struct view *v)
 {
     if (t->trace) txn_trace_eval_end(t, v->missed ? "rows are missing" : "all commands are done");
+    if (t->eval.at_leader.group && (v->refused == VIEW_CROSS_GROUP || t->parts > 1))
+        return transaction_leave_group(t);
     if (v->refused) {
         reply_refused(t, v);
         /* also aborts an interactive transaction */
@@ -382,15 +387,52 @@ static void on_evaluated(struct transaction *t, struct view *v)
     uint32_t more = transaction_upgrade_locks(t, v, t->eval.mark.effects);
     if (more != UINT32_MAX) return undo_command(t, true), transaction_lock_more(t, more);
     if (t->view) return transaction_reply(t);
+    if (t->eval.at_leader.group && !transaction_reply_has_credit(t, v)) return;
     if (t->parts == 1) script_note_cross_group(t->node, t->r->command, &t->r->args, false);
     if (!txn_batch_extend(t, v)) transaction_start_commit(t, v);
+}
+
+/* Locks that a run has planned must be taken, regardless of how the run ended. */
+static void keep_planned_locks(const struct transaction *t, struct view *v)
+{
+    if (!t->eval.needs_locks) return;
+    ASSERT(v->missed); /* INV-SCRIPT-4 */
+    v->refused = VIEW_ALLOWED;
+}
+
+void transaction_evaluated(struct transaction *t, struct view *v)
+{
+    keep_planned_locks(t, v);
+    on_evaluated(t, v);
+}
+
+/* Runs a script so that it can pause. A transaction does not wait for a stack while it holds locks,
+ * because the scripts that have the stacks may need those locks. */
+static void evaluate_script(struct transaction *t)
+{
+    if (transaction_script_reserve(t)) return transaction_script_run(t);
+    t->eval.long_running = true;
+    if (t->view)
+        transaction_reject_with(t, "TXNABORT this node runs too many long scripts; nothing was "
+                                   "changed; start the transaction again after a pause");
+    else
+        transaction_retry(t);
+}
+
+static bool script_must_pause(struct transaction *t)
+{
+    if (!t->eval.long_running && (t->fetches < SCRIPT_RESTARTS || MUTANT(MUTANT_SCRIPT_RESTARTS)))
+        return false;
+    return script_is_contained_in(t->r->command, &t->r->args) &&
+           (t->eval.long_running || t->fetches >= SCRIPT_RESTARTS_MAX ||
+            transaction_script_reserve(t));
 }
 
 void transaction_reset_evaluation(struct transaction *t)
 {
     t->fetches = t->eval.keys_discovered = 0;
     t->eval.loop_ns = 0;
-    t->eval.discovers_keys = t->eval.long_running = false;
+    t->eval.long_running = false;
 }
 
 void transaction_run_inline(struct transaction *t, struct view *v, bool bounded)
@@ -400,15 +442,12 @@ void transaction_run_inline(struct transaction *t, struct view *v, bool bounded)
     if (bounded) v->work_max = replica_inline_ns_max(n, t->r->command, &t->r->args);
     struct crash_note note = {.on_crash = last_reply_to_request, .ctx = t->r};
     crash_note_push(&note);
-    transaction_run(t, v);
+    transaction_run(t, v, &t->reply);
     crash_note_pop(&note);
     t->eval.loop_ns += io_now(n->io) - before;
     slice_spend(n, v->work, t->reply.size);
     slice_measure(n);
-    if (t->eval.needs_locks) {
-        ASSERT(v->missed);         /* INV-SCRIPT-4 */
-        v->refused = VIEW_ALLOWED; /* the planned locks must be taken regardless of the result */
-    }
+    keep_planned_locks(t, v);
 }
 
 /* Evaluates the command, or EXEC with all its commands. An interactive transaction sees the writes
@@ -421,7 +460,8 @@ static void evaluate(struct transaction *t, bool bounded)
     if (v->refused != VIEW_LONG_RUNNING || !bounded) return on_evaluated(t, v);
     undo_command(t, true);
     t->eval.long_running = true;
-    transaction_offload(t);
+    script_is_contained_in(t->r->command, &t->r->args) ? evaluate_script(t)
+                                                       : transaction_offload(t);
 }
 
 void transaction_offload_done(struct transaction *t, struct view *v)
@@ -461,6 +501,7 @@ static void commit(struct transaction *t)
 
 void transaction_evaluate(struct transaction *t)
 {
+    if (transaction_script_is_paused(t)) return transaction_script_run(t);
     io_set_activity(t->node->io, t->r->command->name, UINT32_MAX);
     if (t->node->wall_ms > t->now_ms) t->now_ms = t->node->wall_ms;
     if (txn_batch_is_running(t))
@@ -469,6 +510,8 @@ void transaction_evaluate(struct transaction *t)
         commit(t);
     else if (!budget_available(t->node)) /* the reply needs memory in addition to the rows */
         transaction_reject_with(t, ERR_MEMORY_BUDGET);
+    else if (script_must_pause(t))
+        evaluate_script(t);
     else if (t->eval.long_running)
         transaction_offload(t);
     else if (slice_is_over(t->node))

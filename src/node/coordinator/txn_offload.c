@@ -28,7 +28,7 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
 static void run(void *ctx)
 {
     struct txn_offload *a = ctx;
-    transaction_run(a->t, view_of(a));
+    transaction_run(a->t, view_of(a), &a->t->reply);
 }
 
 static void txn_offload_free(struct txn_offload *a)

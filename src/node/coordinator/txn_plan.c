@@ -1,4 +1,5 @@
 /* Determines a cross-group transaction's keys, their lock modes and their groups. */
+#include "base/hash.h"
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"
 #include "redis/command/multi.h"
@@ -52,7 +53,7 @@ static void plan_sort(struct transaction *t)
         if (i == 0 || t->item[i].mode == LOCK_RECORD ||
             !bytes_equal(t->item[i].key, t->item[kept - 1].key))
             t->item[kept++] = t->item[i];
-    t->items = kept;
+    t->items = t->item_index.sorted = kept;
 }
 
 uint32_t transaction_part_of(const struct transaction *t, uint32_t group)
@@ -84,10 +85,10 @@ static void plan_parts(struct transaction *t)
     t->state = mem_zalloc((t->parts + 1) * sizeof *t->state);
 }
 
-/* Returns the index at which the key is, or would be inserted. */
+/* Returns the index of the first declared item whose key is not less than `key`. */
 static uint32_t item_place(const struct transaction *t, struct bytes key)
 {
-    uint32_t lo = 0, hi = t->items;
+    uint32_t lo = 0, hi = t->item_index.sorted;
     while (lo < hi) {
         uint32_t mid = lo + (hi - lo) / 2;
         const struct txn_lock_item *item = &t->item[mid];
@@ -102,8 +103,13 @@ static uint32_t item_place(const struct transaction *t, struct bytes key)
 struct txn_lock_item *transaction_item_of(const struct transaction *t, struct bytes key)
 {
     uint32_t i = item_place(t, key);
-    bool is = i < t->items && t->item[i].mode != LOCK_RECORD && bytes_equal(t->item[i].key, key);
-    return is ? &t->item[i] : NULL;
+    if (i < t->item_index.sorted && t->item[i].mode != LOCK_RECORD &&
+        bytes_equal(t->item[i].key, key))
+        return &t->item[i];
+    if (!t->item_index.by_hash.count) return NULL;
+    i = (uint32_t)(uintptr_t)map_get(&t->item_index.by_hash, hash64(key, 0));
+    while (i && !bytes_equal(t->item[i - 1].key, key)) i = t->item[i - 1].hash_next;
+    return i ? &t->item[i - 1] : NULL;
 }
 
 static void plan_watch(void *ctx, struct bytes key, struct bytes watch)
@@ -152,23 +158,66 @@ void transaction_plan(struct transaction *t)
 
 /* ---- adding locks incrementally ---- */
 
-static void add_key(void *ctx, struct bytes key)
+/* The first batch has all items, so it needs no list. */
+uint32_t transaction_round_count(const struct transaction *t)
 {
-    struct planning *p = ctx;
-    struct transaction *t = p->t;
-    uint32_t i = item_place(t, key);
-    if (i == t->items || !bytes_equal(t->item[i].key, key)) {
-        items_reserve(t);
-        memmove(&t->item[i + 1], &t->item[i], (t->items++ - i) * sizeof *t->item);
-        t->item[i] = (struct txn_lock_item){.key = bytes_of(mem_dup(key.data, key.size), key.size),
-                                            .mode = (uint8_t)p->mode,
-                                            .part = UINT32_MAX,
-                                            .round = t->round,
-                                            .owned = true};
-    } else if (t->item[i].mode < p->mode) {
-        t->item[i].mode = (uint8_t)p->mode;
-        t->item[i].round = t->round;
+    if (!t->round) return t->items;
+    return t->item_index.round == t->round ? t->item_index.count : 0;
+}
+
+struct txn_lock_item *transaction_round_item(const struct transaction *t, uint32_t i)
+{
+    return &t->item[t->round ? t->item_index.in_round[i] : i];
+}
+
+void transaction_raise_item(struct transaction *t, struct txn_lock_item *item, enum lock_mode mode)
+{
+    struct txn_item_index *x = &t->item_index;
+    item->mode = (uint8_t)mode;
+    if (item->round == t->round) return;
+    item->round = t->round;
+    if (x->round != t->round) x->round = t->round, x->count = 0;
+    if (x->count == x->capacity) {
+        x->capacity = x->capacity ? 2 * x->capacity : 16;
+        x->in_round = mem_realloc(x->in_round, x->capacity * sizeof *x->in_round);
     }
+    x->in_round[x->count++] = (uint32_t)(item - t->item);
+}
+
+/* Appends a lock on a copy of `key` to the current batch. */
+static struct txn_lock_item *item_append(struct transaction *t, struct bytes key,
+                                         enum lock_mode mode)
+{
+    uint16_t slot = txn_slot(&t->node->identity.colocation, mode, key);
+    uint32_t part = transaction_plan_group(t, t->node->slot_group[slot]);
+    items_reserve(t);
+    struct txn_lock_item *item = &t->item[t->items++];
+    *item = (struct txn_lock_item){
+        .key = bytes_of(mem_dup(key.data, key.size), key.size), .part = part, .owned = true};
+    transaction_raise_item(t, item, mode);
+    return item;
+}
+
+static void add_key(struct transaction *t, struct bytes key, enum lock_mode mode)
+{
+    struct txn_lock_item *item = transaction_item_of(t, key);
+    if (item) {
+        if (item->mode < mode) transaction_raise_item(t, item, mode);
+        return;
+    }
+    uint64_t hash = hash64(key, 0);
+    item = item_append(t, key, mode);
+    item->hash_next = (uint32_t)(uintptr_t)map_get(&t->item_index.by_hash, hash);
+    map_put(&t->item_index.by_hash, hash, (void *)(uintptr_t)t->items);
+}
+
+void transaction_free_items(struct transaction *t)
+{
+    for (uint32_t i = 0; i < t->items; i++)
+        if (t->item[i].owned) mem_free((void *)t->item[i].key.data);
+    mem_free(t->item);
+    mem_free(t->item_index.in_round);
+    map_deinit(&t->item_index.by_hash);
 }
 
 uint32_t transaction_plan_group(struct transaction *t, uint32_t group)
@@ -193,7 +242,7 @@ static void add_command_key(void *ctx, struct bytes key)
 {
     struct command_planning *p = ctx;
     uint8_t need = p->keys++ ? p->needs.others : p->needs.first;
-    add_key(&(struct planning){p->t, need & ACL_ACCESS_WRITE ? LOCK_EXCLUSIVE : LOCK_SHARED}, key);
+    add_key(p->t, key, need & ACL_ACCESS_WRITE ? LOCK_EXCLUSIVE : LOCK_SHARED);
 }
 
 void transaction_plan_command(struct transaction *t)
@@ -201,21 +250,13 @@ void transaction_plan_command(struct transaction *t)
     const struct request *r = t->r;
     struct command_planning p = {t, acl_required_key_access(r->command, &r->args)};
     (void)command_keys(r->command, &r->args, add_command_key, &p);
-    for (uint32_t i = 0; i < t->items; i++)
-        if (t->item[i].part == UINT32_MAX)
-            t->item[i].part =
-                transaction_plan_group(t, t->node->slot_group[node_slot(t->node, t->item[i].key)]);
     if (r->command->flags & CMD_DENYOOM) t->allowed_on_full_disk = false;
 }
 
 void transaction_plan_key(struct transaction *t, struct bytes key, enum lock_mode mode)
 {
-    struct planning p = {t, mode};
     t->undeclared_keys = true;
-    add_key(&p, key);
-    struct txn_lock_item *item = transaction_item_of(t, key);
-    if (item->part == UINT32_MAX)
-        item->part = transaction_plan_group(t, t->node->slot_group[node_slot(t->node, key)]);
+    add_key(t, key, mode);
 }
 
 void transaction_plan_scan(struct transaction *t, struct bytes page)
@@ -225,17 +266,9 @@ void transaction_plan_scan(struct transaction *t, struct bytes page)
     memcpy(t->part[i].slot, page.data, 2);
 }
 
-/* The token's record is appended after all keys, which keeps the items sorted. */
 void transaction_plan_token(struct transaction *t)
 {
-    struct bytes row = buf_bytes(&t->token);
-    items_reserve(t);
-    t->item[t->items++] = (struct txn_lock_item){
-        .key = bytes_of(mem_dup(row.data, row.size), row.size),
-        .mode = LOCK_RECORD,
-        .part = transaction_plan_group(t, t->node->slot_group[be16_get(row.data)]),
-        .round = t->round,
-        .owned = true};
+    (void)item_append(t, buf_bytes(&t->token), LOCK_RECORD);
 }
 
 static void put_item(struct transaction *t, const struct txn_lock_item *item)
@@ -246,8 +279,8 @@ static void put_item(struct transaction *t, const struct txn_lock_item *item)
 void transaction_put_items(struct transaction *t, uint32_t i)
 {
     buf_clear(&t->part[i].items);
-    for (uint32_t k = 0; k < t->items; k++)
-        if (t->item[k].part == i && t->item[k].round == t->round) put_item(t, &t->item[k]);
+    for (uint32_t k = 0; k < transaction_round_count(t); k++)
+        if (transaction_round_item(t, k)->part == i) put_item(t, transaction_round_item(t, k));
 }
 
 void transaction_put_all_items(struct transaction *t)

@@ -451,9 +451,11 @@ bool txn_queue_defer(struct transaction *t)
     struct queue_key best = {0};
     bool contended = false;
     if (!e || MUTANT(MUTANT_ADMISSION_DECLARED_ONLY)) return false;
-    for (uint32_t i = 0; i < t->items && e->keys < KEYS_MAX; i++) {
-        if (t->item[i].round != t->round || t->item[i].mode >= LOCK_RECORD) continue;
-        const struct queue_key *k = key_add(e, key_of(t->node, &t->item[i]));
+    if (e->keys == KEYS_MAX) return false;
+    for (uint32_t i = 0; i < transaction_round_count(t) && e->keys < KEYS_MAX; i++) {
+        const struct txn_lock_item *item = transaction_round_item(t, i);
+        if (item->mode >= LOCK_RECORD) continue;
+        const struct queue_key *k = key_add(e, key_of(t->node, item));
         if (k && busier(e, k, contended ? &best : NULL) == k) best = *k, contended = true;
     }
     /* The owner of a busier key keeps running, because that key already limits the load. */

@@ -31,6 +31,7 @@ enum txn_admission {
     /* The transaction is rejected because its deadline passed while the transactions ahead of it in
      * the queue were still waiting for their locks. */
     TXN_ADMIT_LOCKED,
+    TXN_ADMIT_NO_STACK,  /* other long scripts used all stacks until the deadline (txn_script.c) */
     TXN_ADMIT_NO_LEADER, /* one of its keys is in a group without a reachable leader */
 };
 

@@ -25,6 +25,11 @@ struct slice_waiter {
  * later removes the waiter from the queue and calls its `resume` callback. */
 void slice_wait(struct node *n, struct slice_waiter *w);
 void slice_run_waiters(struct node *n);
+/* Uses up the event loop's current time allowance (slice). */
+static inline void slice_end(struct node *n)
+{
+    n->slice.left_ns = 0;
+}
 static inline bool slice_is_over(const struct node *n)
 {
     return n->slice.left_ns <= 0;

@@ -214,15 +214,14 @@ static void get_script_time(struct node *n, struct buf *out)
     buf_printf(out, "%llu", (unsigned long long)(ns / MS));
 }
 
-/* A limit above about 250 ms may cost the node its leaderships, because a script blocks the event
- * loop (see election_ms in node.h). */
+/* A longer script could not finish within the deadline of its request. */
 static bool set_script_time(struct node *n, struct bytes value)
 {
     int64_t ms;
     if (!bytes_to_i64(value, &ms) || ms < 1 || ms > 5000) return false;
     struct script_limits *l = script_engine_limits(n->scripts.engine);
     l->time_ns = (uint64_t)ms * MS;
-    l->steps = SCRIPT_STEPS / (SCRIPT_TIME_NS / MS) * (uint64_t)ms;
+    l->steps = (uint64_t)ms * 1000 * SCRIPT_STEPS_PER_US;
     return true;
 }
 
@@ -302,8 +301,8 @@ static const struct setting settings[] = {
      .help = "The longest timeout that BEGIN may request, in milliseconds, from 1 to 3600000. "
              "Default: 3600000."},
     {"busy-reply-threshold", get_script_time, set_script_time,
-     .help = "The time limit of a script in milliseconds, from 1 to 5000. Values above about 250 "
-             "can delay heartbeats and cause elections. Default: 200."},
+     .help =
+         "The limit on the CPU time of a script in milliseconds, from 1 to 5000. Default: 5000."},
     {"cluster-enabled", get_cluster,
      .help = "yes if the cluster has other nodes, and otherwise no."},
     {"bind", get_bind, .help = "The host of the address on which the node listens for clients."},

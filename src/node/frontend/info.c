@@ -150,6 +150,17 @@ static void info_overload(const struct node *n, struct buf *out)
         buf_printf(out, "%s:%llu\r\n", fields[i].name, (unsigned long long)fields[i].value);
 }
 
+static void info_scripts(const struct node *n, struct buf *out)
+{
+    const struct node_stats *s = &n->stats;
+    buf_printf(out,
+               "scripts_running:%u\r\nscripts_paused:%llu\r\nscript_waits:%llu\r\n"
+               "script_yields:%llu\r\nscripts_killed:%llu\r\n",
+               n->coordinator.scripts.running, (unsigned long long)s->scripts_paused,
+               (unsigned long long)s->script_waits, (unsigned long long)s->script_yields,
+               (unsigned long long)s->scripts_killed);
+}
+
 static void info_stats(struct node *n, struct buf *out)
 {
     const struct node_stats *s = &n->stats;
@@ -208,6 +219,7 @@ static void info_stats(struct node *n, struct buf *out)
                (unsigned long long)s->txn_aborted);
     buf_printf(out, "transactions_stalled:%llu\r\ntransactions_readers_aborted:%llu\r\n",
                (unsigned long long)s->txn_stalled, (unsigned long long)s->txn_readers_aborted);
+    info_scripts(n, out);
     const struct containment *containment = n->config.containment;
     buf_printf(out, "internal_errors:%llu\r\n",
                containment ? (unsigned long long)containment->failures : 0);

@@ -307,6 +307,21 @@ const struct info_field info_fields[] = {
      "Transactions that were aborted, in groups that this node leads, because their read locks "
      "blocked a writer.",
      .metric = "synod_transactions_readers_aborted_total"},
+    {"scripts_running", INFO_GAUGE, INFO_NO_UNIT,
+     "Scripts that have a stack of their own on this node now, so that they can pause. At most 64.",
+     .metric = "synod_scripts_running"},
+    {"scripts_paused", INFO_COUNTER, INFO_NO_UNIT,
+     "Runs of scripts that needed a stack of their own, because they were long or often lacked a "
+     "lock or a row.",
+     .metric = "synod_scripts_paused_total"},
+    {"script_waits", INFO_COUNTER, INFO_NO_UNIT, "Times that a script paused for a lock or a row.",
+     .metric = "synod_script_waits_total"},
+    {"script_yields", INFO_COUNTER, INFO_NO_UNIT,
+     "Times that a long script paused to let other work run.",
+     .metric = "synod_script_yields_total"},
+    {"scripts_killed", INFO_COUNTER, INFO_NO_UNIT,
+     "Scripts that SCRIPT KILL or FUNCTION KILL aborted on this node.",
+     .metric = "synod_scripts_killed_total"},
     {"internal_errors", INFO_COUNTER, INFO_NO_UNIT,
      "Commands that failed an assertion. Each one is a bug in synod, and the log has its "
      "backtrace.",

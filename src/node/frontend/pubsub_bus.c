@@ -10,6 +10,8 @@
  *                                  Flag 1: publishers must wait. Flag 2: it has tracking clients.
  *   'n' message                    A published message (redis/command/message.h).
  *   's' blob                       Keys that were written (node->invalidation).
+ *   'k' round:8                    SCRIPT KILL, sent in this round. Since cluster version 3.
+ *   'K' round:8                    The SCRIPT KILL of the receiver's round has aborted a script.
  *
  * A new connection starts with all subscriber counts. Until a node's counts have arrived, it is
  * sent every message. */
@@ -17,7 +19,8 @@
 #include "redis/command/notify.h"
 #include "base/mem.h"
 
-#define FRAME_BYTES (32u << 10)
+#define KILL_CLUSTER_VERSION 3
+#define FRAME_BYTES          (32u << 10)
 /* matching steps (base/glob.h) for routing, and again for delivery */
 #define ITERATION_STEPS_MAX 2000000
 /* publishers wait once a local or peer backlog exceeds this */
@@ -157,6 +160,25 @@ static void receive_round(struct peer *p, struct reader *r)
     p->node->invalidation.enabled |= pp->tracking = flags & 2;
 }
 
+/* The answer precedes the acknowledgement of the round, which releases the client's reply. */
+static void receive_kill(struct peer *p, struct reader *r)
+{
+    uint64_t round = reader_u64(r);
+    if (!r->bad && txn_kill_scripts(p->node) && connected_peer(p->node, p->id))
+        buf_u64(record_begin(p, 'K'), round);
+}
+
+static void receive_killed(struct node *n, uint64_t round)
+{
+    struct list *waiting = &n->pubsub.bus->awaiting_round;
+    for (struct list *l = waiting->next; l != waiting; l = l->next) {
+        struct request *r = LIST_OF(l, struct request, link);
+        if (r->fanout.cursor != round) continue;
+        buf_clear(&r->reply);
+        reply_ok(&(struct reply){&r->reply, r->version});
+    }
+}
+
 bool pubsub_on_frame(struct peer *p, struct bytes payload)
 {
     struct reader r = reader_of(payload);
@@ -167,6 +189,10 @@ bool pubsub_on_frame(struct peer *p, struct bytes payload)
             receive_count(p, &r);
         else if (type == 'r')
             receive_round(p, &r);
+        else if (type == 'k')
+            receive_kill(p, &r);
+        else if (type == 'K')
+            receive_killed(p->node, reader_u64(&r));
         else if (type == 's')
             tracking_invalidate(p->node, reader_blob(&r));
         else if (type == 'n' && message_next(&r, &message))
@@ -249,6 +275,13 @@ struct request *pubsub_reply_after_sync(struct client *c, const struct command *
     bus->round_due = true;
     list_push(&bus->awaiting_round, &r->link);
     return r;
+}
+
+void pubsub_kill_scripts(struct node *n, const struct request *r)
+{
+    if (node_cluster_version(n) < KILL_CLUSTER_VERSION || MUTANT(MUTANT_SCRIPT_KILL_LOCAL)) return;
+    for (uint16_t i = 1; i <= n->node_id_max; i++)
+        if (connected_peer(n, i)) buf_u64(record_begin(n->peers[i], 'k'), r ? r->fanout.cursor : 0);
 }
 
 /* Returns true if all reachable peers have acknowledged the round. An unreachable peer receives all

@@ -163,6 +163,10 @@ bool pubsub_is_lagging(const struct node *n);
  * subscription changes made so far on this node. Returns a request in the client's queue, into
  * which the caller writes the reply. */
 struct request *pubsub_reply_after_sync(struct client *c, const struct command *cmd);
+/* Makes the other nodes abort their scripts, for SCRIPT KILL. `r` is NULL, or has just been
+ * returned by pubsub_reply_after_sync; its reply is replaced by OK if another node aborts a script.
+ */
+void pubsub_kill_scripts(struct node *n, const struct request *r);
 /* Handles a WIRE_PUBSUB frame from a peer. Returns false if the frame is malformed. */
 bool pubsub_on_frame(struct peer *p, struct bytes payload);
 /* Forgets the subscriber counts of a peer whose connection was lost. */

@@ -511,12 +511,15 @@ static void local_txn_status(struct local_context *l)
     txn_status(l->c, l->cmd, l->a, l->out);
 }
 
+/* Inside MULTI the reply cannot wait for the other nodes, so it covers only this node. */
 static void local_script_kill(struct local_context *l)
 {
-    if (txn_kill_scripts(l->n))
-        reply_ok(l->out);
-    else
-        reply_error(l->out, "NOTBUSY No scripts in execution right now.");
+    bool killed = txn_kill_scripts(l->n);
+    struct request *r =
+        l->out->out == &l->c->replies.buf ? pubsub_reply_after_sync(l->c, l->cmd) : NULL;
+    struct reply out = r ? (struct reply){&r->reply, r->version} : *l->out;
+    pubsub_kill_scripts(l->n, r);
+    killed ? reply_ok(&out) : reply_error(&out, "NOTBUSY No scripts in execution right now.");
 }
 
 static void local_slowlog_len(struct local_context *l)

@@ -23,15 +23,16 @@ bool replica_is_offloadable_read(const struct command *cmd)
                                                         CMD_UNDECLARED_KEYS | CMD_INTERNAL));
 }
 
-/* Scripts and PUBLISH cannot be offloaded, because the Lua engine and the subscriber counts belong
- * to the event loop. */
+/* PUBLISH cannot be offloaded, because the subscriber counts belong to the event loop. A long
+ * script stays on the event loop too, but takes turns with other work (coordinator/txn_script.c).
+ */
 uint64_t replica_inline_ns_max(const struct node *n, const struct command *cmd,
                                const struct cmd_args *a)
 {
     if (replica_is_offloadable_read(cmd)) return n->config.inline_read_ns;
     bool may = cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE
-                   ? !script_needs_no_keys(cmd, a)
-                   : cmd->first && !(cmd->flags & (CMD_SCRIPT | CMD_SYSTEM | CMD_INTERNAL));
+                   ? !script_needs_no_keys(cmd, a) || script_is_contained_in(cmd, a)
+                   : cmd->first && !(cmd->flags & (CMD_SYSTEM | CMD_INTERNAL));
     return may ? n->config.inline_write_ns : UINT64_MAX;
 }
 
@@ -177,7 +178,7 @@ void replica_reply_refused(struct reply *out, const struct view *v, size_t effec
         reply_error(out, GLOB_TOO_COSTLY);
     else if (v->refused == VIEW_SCRIPTS_TOO_LONG)
         reply_error(out, "ERR the scripts of this command together ran for too long; nothing was "
-                         "changed. Send fewer at once, or raise lua-time-limit (CONFIG SET)");
+                         "changed. Send fewer at once; lua-time-limit sets the limit");
     else if (v->refused == VIEW_RETRY_LATER)
         reply_error(out, "TRYAGAIN the group of these keys is being split; nothing was changed, "
                          "send the command again");

@@ -338,7 +338,8 @@ size_t replica_reply_bytes_needed(struct view *v, size_t before);
  * keys. */
 bool replica_is_offloadable_read(const struct command *cmd);
 /* Returns the estimated CPU time in ns that the command may use on the event loop before it is
- * moved to a background thread; UINT64_MAX if it cannot be moved. */
+ * moved to a background thread or, for a script, to its own stack; UINT64_MAX if it cannot be
+ * moved. */
 uint64_t replica_inline_ns_max(const struct node *n, const struct command *cmd,
                                const struct cmd_args *a);
 /* Prepares the execution context (view) of a command that will run on a background thread, by

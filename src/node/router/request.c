@@ -29,6 +29,8 @@
 
 #define MISSES_MAX                                                                                 \
     12 /* then read synchronously: a value larger than the cache would miss forever */
+/* A script is restarted this often for a cache miss or a locked key, and then pauses instead. */
+#define SCRIPT_RESTARTS_MAX     2
 #define FETCH_KEYS              1024u
 #define EARLY_REJECT_MARGIN     (1000 * MS)
 #define DEADLINE_CHECK_INTERVAL (250 * MS) /* longest interval, because deadlines can be paused */
@@ -524,7 +526,7 @@ static bool later_command_started(const struct request *r)
 /* A script reached keys of other groups, or a split separated the command's keys. The command
  * becomes a cross-group transaction on its client's node. The script will start as one from now
  * on. */
-static void become_cross_group(struct request *r)
+void request_become_cross_group(struct request *r)
 {
     if (r->origin.node) {
         request_fail(r, WIRE_CROSS_GROUP);
@@ -556,7 +558,8 @@ void request_evaluated(struct request *r)
 static enum attempt start_offload(struct request *r, struct group *g)
 {
     r->offload.long_running = true;
-    r->lock.blocked = !replica_is_offloadable_read(r->command) && !offload_lock(r, g);
+    r->lock.blocked = !replica_is_offloadable_read(r->command) &&
+                      !script_is_contained_in(r->command, &r->args) && !offload_lock(r, g);
     if (r->lock.blocked) return waits_for(r, g, WAIT_LOCK);
     group_signal(g, WAIT_ANY_REASON);
     return ATTEMPT_WAITING;
@@ -621,6 +624,19 @@ static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
     return result;
 }
 
+static bool script_must_pause(const struct request *r)
+{
+    return r->misses > SCRIPT_RESTARTS_MAX && script_is_contained_in(r->command, &r->args) &&
+           !MUTANT(MUTANT_SCRIPT_RESTARTS);
+}
+
+/* The trace of a transaction has another format, and is made on the client's node. */
+static enum attempt start_long_script(struct request *r)
+{
+    r->trace.enabled ? request_become_cross_group(r) : r->node->hooks.router->long_script(r);
+    return ATTEMPT_FINISHED;
+}
+
 static enum attempt evaluate(struct request *r, struct group *g)
 {
     struct node *n = r->node;
@@ -630,19 +646,22 @@ static enum attempt evaluate(struct request *r, struct group *g)
         lock_order_leave(&r->lock.claim);
     switch (result) {
     case EVAL_CACHE_MISS:
-        if (++r->misses >= MISSES_MAX && replica_is_offloadable_read(r->command))
+        if ((++r->misses >= MISSES_MAX && replica_is_offloadable_read(r->command)) ||
+            script_must_pause(r))
             return start_offload(r, g);
         request_fetch(r, g);
         return ATTEMPT_WAITING;
     case EVAL_LONG_RUNNING: return cheap_only ? wait_for_slice(r, g) : start_offload(r, g);
     case EVAL_LOCKED:
         lock_order_add_key(g, r->command, &r->args, &n->view, &r->lock.claim);
+        r->misses += script_is_contained_in(r->command, &r->args);
+        if (script_must_pause(r)) return start_offload(r, g);
         r->lock.blocked = true;
         return waits_for(r, g, WAIT_LOCK);
     case EVAL_NEEDS_CREDIT: credit_request(r); return ATTEMPT_WAITING;
     case EVAL_BLOCKED: key_wait_begin(r, g); return ATTEMPT_WAITING;
     case EVAL_RETRY_LATER: return ATTEMPT_WAITING;
-    case EVAL_CROSS_GROUP: become_cross_group(r); return ATTEMPT_FINISHED;
+    case EVAL_CROSS_GROUP: request_become_cross_group(r); return ATTEMPT_FINISHED;
     case EVAL_DONE: break;
     }
     if (blocking_is_wakeup(r->command, buf_bytes(&r->reply))) r->barrier = BARRIER_NONE;
@@ -702,6 +721,8 @@ enum attempt request_evaluate(struct request *r, struct group *g)
     if (r->wait.replicas) return wait_evaluate(r, g, n->now >= r->deadline);
     if (!staged_write_step(r, g, offload_result(r))) return ATTEMPT_WAITING;
     if (r->trace.enabled && !r->trace.timeline) r->trace.timeline = trace_begin(g, r->command);
+    if (r->offload.long_running && script_is_contained_in(r->command, &r->args))
+        return start_long_script(r);
     bool offload = locked ? !offload_result(r)
                           : r->offload.long_running && replica_is_offloadable_read(r->command);
     if (!offload) return evaluate(r, g);
@@ -917,6 +938,24 @@ static void request_try(struct request *r, struct group *g)
     if (leader && leader->out_ready) group_mark_active(g);
 }
 
+/* Returns the request with this id if no later one exists, and NULL otherwise. */
+static struct request *newest_request(struct node *n, uint64_t id)
+{
+    if (list_empty(&n->router.requests)) return NULL;
+    struct request *r = LIST_OF(n->router.requests.prev, struct request, all);
+    return r->id == id ? r : NULL;
+}
+
+void request_try_newest_lock(struct node *n)
+{
+    uint64_t id = n->router.last_id;
+    struct request *r = newest_request(n, id);
+    if (!r || r->command->kind != CMD_IS_LOCK || !group_serves(n->group[r->group])) return;
+    request_try(r, n->group[r->group]);
+    r = newest_request(n, id); /* a request that failed has been freed */
+    if (r && r->state == REQUEST_RUNNING) request_done(r);
+}
+
 /* Returns true if a retry would only find the same key locked again. The first waiter that takes a
  * released key thereby keeps the others asleep. */
 static bool is_still_lock_blocked(const struct request *r, const struct group *g)
@@ -1106,7 +1145,7 @@ void request_on_reply(struct peer *p, const struct wire_reply *w)
     } else if (w->status == WIRE_UNKNOWN && r->writes) {
         request_fail(r, WIRE_UNKNOWN);
     } else if (w->status == WIRE_CROSS_GROUP) {
-        become_cross_group(r);
+        request_become_cross_group(r);
     } else {
         r->forward.moved = w->status == WIRE_MOVED;
         requeue(r);

@@ -19,6 +19,9 @@ struct router_hooks {
     /* Hook that the router calls when a request turns out to need keys of several groups, so that
      * it is run as a cross-group transaction. */
     void (*cross_group)(struct request *r);
+    /* Hook that the router calls, at the leader, for a request with a script that must be able to
+     * pause, because it is long or has missed several times. */
+    void (*long_script)(struct request *r);
     /* Returns true for a blocking command that must not run because its client has disconnected. */
     bool (*abandoned)(const struct request *r);
 };
@@ -169,6 +172,14 @@ void request_reset_attempt(struct request *r);
 /* Sets whether the request is parked, that is, waits without a deadline, as a blocking command may.
  * The periodic check for timed-out requests skips parked ones. */
 void request_set_parked(struct request *r, bool parked);
+/* Handles a waiting request that has turned out to need keys of several groups, and has had no
+ * effect. The request becomes a cross-group transaction on its client's node. */
+void request_become_cross_group(struct request *r);
+/* If the node's newest request is a LOCK for a group that the node leads, tries it now instead of
+ * at the end of the loop iteration. If the LOCK succeeds, its callback runs before this function
+ * returns. The reply does not wait until the leadership is confirmed, so nothing that depends on it
+ * may leave the node before its transaction has committed. */
+void request_try_newest_lock(struct node *n);
 /* Schedules another attempt to execute a waiting request, and the requests that wait behind it. */
 void request_wake(struct request *r);
 /* Stores in the request a copy of the pub/sub messages that its command produced, to be published

@@ -144,6 +144,19 @@ static void run_select(struct view *v, const struct cmd_args *a, struct reply *o
     if (database_parse(a->v[1], KEYS_DATABASES, &v->db, out)) reply_ok(out);
 }
 
+/* Repeats the command after each miss for as long as the evaluation can wait. */
+static void run_item(const struct command *c, struct view *v, const struct cmd_args *a,
+                     struct reply *out)
+{
+    struct view_restart start = view_restart_point(v);
+    size_t before = out->out->size;
+    command_run_inner(c, v, a, out);
+    while (v->missed && view_wait(v, &start)) {
+        out->out->size = before;
+        command_run_inner(c, v, a, out);
+    }
+}
+
 static void run_items(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct buf storage = {0};
@@ -159,7 +172,7 @@ static void run_items(struct view *v, const struct cmd_args *a, struct reply *ou
         if (!c || !(multi_accepts(c) || scan_txn_accepts(c) || c->kind == CMD_IS_SELECT))
             reply_error(out, ERR_BAD_ITEM);
         else if (command_check_arity(c, &inner, out))
-            c->fn ? command_run_inner(c, v, &inner, out) : run_select(v, &inner, out);
+            c->fn ? run_item(c, v, &inner, out) : run_select(v, &inner, out);
     }
     buf_deinit(&storage);
 }

@@ -1,12 +1,9 @@
 #include "redis/command/scan_txn.h"
-#include "base/mem.h"
 #include "redis/command/database.h"
 #include "redis/command/scan.h"
 #include "redis/acl/user.h"
 #include "shard/effects.h"
 #include "shard/remote_rows.h"
-
-#include <stdlib.h>
 
 #define PAGE_KEYS  1000 /* matching keys per page; few enough for Lua's unpack */
 #define PAGE_BYTES (1u << 20)
@@ -234,22 +231,10 @@ static void randomkey(struct found *f, struct reply *out)
     reply_nil(out);
 }
 
-static int key_order(const void *a, const void *b)
-{
-    return bytes_compare(*(const struct bytes *)a, *(const struct bytes *)b);
-}
-
-/* Locks the collected keys in sorted order, which is the order in which the coordinator stores
- * them. */
 static void lock_found(const struct found *f)
 {
-    struct bytes *key = mem_alloc((f->count + 1) * sizeof *key);
     struct reader r = reader_of(buf_bytes(&f->keys));
-    size_t count = 0;
-    for (struct object o; found_next(f->view, &r, &o);) key[count++] = o.key;
-    qsort(key, count, sizeof *key, key_order);
-    for (size_t i = 0; i < count; i++) (void)view_touch(f->view, key[i], true);
-    mem_free(key);
+    for (struct object o; found_next(f->view, &r, &o);) (void)view_touch(f->view, o.key, true);
 }
 
 static void flush(struct found *f, bool all, struct reply *out)

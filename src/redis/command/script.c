@@ -70,11 +70,16 @@ static void run(struct view *v, const struct cmd_args *a, struct script_call *ca
     (void)bytes_to_i64(a->v[2], &keys);
     call->keys = (struct cmd_args){a->v + 3, (uint32_t)keys};
     call->args = (struct cmd_args){a->v + 3 + keys, a->count - 3 - (uint32_t)keys};
-    uint8_t db = v->db;
+    struct view_restart start = view_restart_point(v);
+    size_t before = out->out->size;
     v->scripted = true;
     v->scripts->run(v->scripts, v, call, out);
+    while (v->missed && view_wait(v, &start)) { /* the run has only discovered keys to lock */
+        out->out->size = before;
+        v->scripts->run(v->scripts, v, call, out);
+    }
     v->scripted = false;
-    v->db = db; /* a SELECT inside the script ends with the script */
+    v->db = start.db; /* a SELECT inside the script ends with the script */
 }
 
 static void eval(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -320,8 +325,7 @@ const struct command script_commands[] = {
     SUB("script", "help", 2, CMD_LOCAL, "5.0.0", "O(1)", NULL,
         "Returns the syntax and summary of each subcommand", ""),
     SUB("script", "kill", 2, CMD_LOCAL, "2.6.0", "O(1)", NULL,
-        "Stops the scripts that are waiting for keys of other groups, and discards their writes",
-        ""),
+        "Stops the long-running and waiting scripts on all nodes, and discards their writes", ""),
     SUB("script", "load", 3, CMD_SYSTEM | CMD_WRITE | CMD_DENYOOM, "2.6.0",
         "O(N) where N is the length of the script", load,
         "Stores a script durably for the whole cluster, for use with EVALSHA", "script"),

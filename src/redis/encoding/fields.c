@@ -136,6 +136,14 @@ static void maps_of(struct view *v, const struct object *o, struct maps *m)
     ASSERT(valid); /* the storage engine verifies checksums */
 }
 
+bool fields_may_expire(struct view *v, const struct object *o)
+{
+    struct maps m;
+    if (o->type != OBJECT_HASH || !o->maps) return false;
+    maps_of(v, o, &m);
+    return m.due.count > 0;
+}
+
 static struct bytes field_key(struct buf *key, struct bytes name)
 {
     uint8_t order[COLLECTION_PREFIX_SIZE];

@@ -111,6 +111,9 @@ void fields_write(struct view *v, struct bytes blobs, const struct object *from,
 
 /* ---- field expiry ---- */
 
+/* Returns true if `o` is a hash in which some field has an expiry. Reads no rows. */
+bool fields_may_expire(struct view *v, const struct object *o);
+
 /* Deletes a bounded number of the expired fields of the hash at `key`, if it has any. */
 void fields_sweep(struct view *v, struct bytes key);
 /* Background expiry of hash fields: deletes a bounded number of expired fields of one hash. `row`

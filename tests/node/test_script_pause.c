@@ -1,0 +1,453 @@
+/* Scripts that pause on a miss or yield to the event loop (coordinator/txn_script.c), in one group
+ * and in several, and everything that can happen while they are paused. */
+#include "cluster.h"
+
+#include "node/core/core.h"
+#include "redis/command/contain.h"
+
+#define OK "+OK\r\n"
+/* A loop that outlasts the limit on the event loop, so that the script gets its own stack. */
+#define SPIN "for i = 1, 100000 do end "
+/* Writes `a`, and then needs the key `{a}gate`. */
+#define GATED   "EVAL \"" SPIN "redis.call('incr', 'a') return redis.call('incr', '{a}gate')\" "
+#define FOREVER "EVAL \"redis.call('incr', KEYS[1]) while true do end\" 1 "
+#define KILLED  "-ERR Error running script: it was killed by SCRIPT KILL; nothing was changed\r\n"
+
+struct rig {
+    struct cluster c;
+    struct containment counter;
+    uint64_t commands;      /* the commands that were executed to their end, on all nodes */
+    uint32_t leader, other; /* nodes that do and do not lead the group of key `a` */
+    struct buf reply;
+};
+
+static void count_command(void *ctx, const struct command *c)
+{
+    ((struct rig *)ctx)->commands += !(c->flags & (CMD_INTERNAL | CMD_SCRIPT));
+}
+
+static void find_leader(struct rig *r)
+{
+    uint32_t group = r->c.member[0].node->slot_group[15495]; /* the slot of `a` */
+    r->leader = cluster_leader(&r->c, group);
+    r->other = cluster_other(&r->c, group);
+}
+
+/* A loop iteration takes some microseconds of simulated time, and a script's turn is made as
+ * short. */
+static void rig_init(struct rig *r, uint32_t groups)
+{
+    *r = (struct rig){.counter = {.planted_fault = count_command, .ctx = r}};
+    cluster_init_large(&r->c, 3, groups, 3);
+    for (uint32_t i = 0; i < 3; i++) {
+        r->c.member[i].node->config.inline_write_ns = 100000;
+        r->c.member[i].node->config.containment = &r->counter;
+    }
+    find_leader(r);
+}
+
+static uint64_t total(const struct rig *r, size_t offset)
+{
+    uint64_t sum = 0;
+    for (uint32_t i = 0; i < 3; i++) {
+        const struct node *n = r->c.member[i].node;
+        if (n) sum += *(const uint64_t *)(const void *)((const char *)&n->stats + offset);
+    }
+    return sum;
+}
+#define TOTAL(r, counter) total(r, offsetof(struct node_stats, counter))
+
+static uint32_t running(const struct rig *r)
+{
+    uint32_t sum = 0;
+    for (uint32_t i = 0; i < 3; i++)
+        if (r->c.member[i].node) sum += r->c.member[i].node->coordinator.scripts.running;
+    return sum;
+}
+
+static void await_running(struct rig *r, uint32_t count)
+{
+    for (int ms = 0; running(r) != count; ms++) {
+        assert_true(ms < 5000);
+        cluster_run(&r->c, 1);
+    }
+}
+
+static void rig_deinit(struct rig *r)
+{
+    await_running(r, 0);
+    buf_deinit(&r->reply);
+    cluster_deinit(&r->c);
+}
+
+static void expect_prefix(struct rig *r, struct client *k, const char *prefix)
+{
+    struct bytes got = client_reply(k, &r->reply);
+    if (!bytes_starts_with(got, prefix)) fail_msg("%.*s", (int)got.size, (const char *)got.data);
+}
+
+/* Returns a client whose open transaction has set `{a}gate` to 10. */
+static struct client *close_gate(struct rig *r, uint32_t node)
+{
+    struct client *holder = client_open(&r->c, node);
+    client_check(holder, "BEGIN", OK);
+    client_check(holder, "SET {a}gate 10", OK);
+    cluster_run(&r->c, 5); /* every later transaction is younger */
+    return holder;
+}
+
+/* Sends a command from a node that does not lead the group of `a`, and returns its client once the
+ * script has paused. With `a` declared, the script runs at the leader. */
+static struct client *send_and_pause(struct rig *r, const char *line)
+{
+    struct client *k = client_open(&r->c, r->other);
+    client_sendf(k, "%s", line);
+    await_running(r, 1);
+    cluster_run(&r->c, 30);
+    assert_int_equal(running(r), 1);
+    assert_int_equal(k->got.size, 0);
+    return k;
+}
+
+static const char *const gated[] = {GATED "1 a", GATED "0"};
+
+/* ---- cost ---- */
+
+#define CHAIN_FILL "EVAL \"for i = 1, 400 do redis.call('set', 'n' .. i, 'n' .. i + 1) end\" 0"
+#define CHAIN_WALK                                                                                 \
+    "EVAL \"local at, n = 'n1', 0 while at do at = redis.call('get', at) n = n + 1 end return "    \
+    "n\" "
+
+/* Each key depends on the previous value, so no key can be guessed. */
+TEST(a_chain_of_undeclared_keys_costs_a_linear_number_of_commands)
+{
+    for (uint32_t groups = 1; groups <= 4; groups += 3) {
+        struct rig r;
+        rig_init(&r, groups);
+        struct client *k = client_open(&r.c, r.other);
+        client_check(k, CHAIN_FILL, "$-1\r\n");
+        for (int declared = 0; declared < 2; declared++) {
+            r.commands = 0;
+            client_check(k, declared ? CHAIN_WALK "1 n1" : CHAIN_WALK "0", ":401\r\n");
+            assert_in_range(r.commands, 401, 3 * 401 + 100);
+        }
+        rig_deinit(&r);
+    }
+}
+
+TEST(a_loop_over_undeclared_keys_needs_few_round_trips)
+{
+    struct rig r;
+    rig_init(&r, 4);
+    struct client *k = client_open(&r.c, 0);
+    client_check(k, "EVAL \"for i = 1, 5000 do redis.call('incr', 'k' .. i) end\" 0", "$-1\r\n");
+    assert_in_range(r.commands, 5000, 3 * 5000);
+    assert_in_range(TOTAL(&r, script_waits), 1, 60);
+    client_check(k, "MGET k1 k5000", "*2\r\n$1\r\n1\r\n$1\r\n1\r\n");
+    client_check(k, "DBSIZE", ":5000\r\n");
+    rig_deinit(&r);
+}
+
+/* The leader needs no round trips, so it does not guess either. */
+TEST(a_leader_locks_the_keys_of_its_script_without_waiting)
+{
+    struct rig r;
+    rig_init(&r, 1);
+    struct client *k = client_open(&r.c, r.other);
+    client_check(k, "EVAL \"" SPIN "for i = 1, 500 do redis.call('incr', 'k' .. i) end\" 1 a",
+                 "$-1\r\n");
+    assert_int_equal(r.c.member[r.leader].node->stats.scripts_paused, 1);
+    assert_in_range(r.commands, 500, 3 * 500);
+    rig_deinit(&r);
+}
+
+TEST(a_miss_inside_multi_repeats_only_its_own_command)
+{
+    enum { SCRIPTS = 200 };
+    for (uint32_t groups = 1; groups <= 4; groups += 3) {
+        struct rig r;
+        rig_init(&r, groups);
+        struct client *k = client_open(&r.c, r.other);
+        client_check(k, "MULTI", OK);
+        for (int i = 0; i < SCRIPTS; i++)
+            client_sendf(
+                k, "EVAL \"return redis.call('incr', 'job' .. redis.call('incr', KEYS[1]))\" 1 a");
+        for (int i = 0; i < SCRIPTS; i++) client_expect(k, QUEUED);
+        client_check(k, "EXEC", "*200\r\n");
+        for (int i = 0; i < SCRIPTS; i++) client_expect(k, ":1\r\n");
+        assert_in_range(r.commands, 2 * SCRIPTS, 4 * SCRIPTS);
+        client_check(k, "GET a", "$3\r\n200\r\n");
+        rig_deinit(&r);
+    }
+}
+
+/* Each command writes to one collection before it misses a row of another. */
+TEST(a_repeated_command_takes_effect_once)
+{
+    struct rig r;
+    rig_init(&r, 4);
+    struct client *k = client_open(&r.c, 0);
+    client_check(
+        k,
+        "EVAL \"for i = 1, 2000 do redis.call('rpush', 'a', i) redis.call('rpush', 'b', i) "
+        "redis.call('sadd', 'c', i) redis.call('sadd', 'd', -i) end\" 4 a b c d",
+        "$-1\r\n");
+    client_check(k,
+                 "EVAL \"" SPIN "for i = 1, 300 do redis.call('lmove', 'a', 'b', 'left', 'right') "
+                 "redis.call('smove', 'c', 'd', i) end return {redis.call('llen', 'a'), "
+                 "redis.call('lindex', 'b', 2000) + 0, redis.call('scard', 'c'), "
+                 "redis.call('scard', 'd')}\" 4 a b c d",
+                 "*4\r\n:1700\r\n:1\r\n:1700\r\n:2300\r\n");
+    assert_true(TOTAL(&r, script_waits) > 0);
+    rig_deinit(&r);
+}
+
+/* ---- events during a pause ---- */
+
+TEST(a_paused_script_continues_where_it_stopped)
+{
+    for (int i = 0; i < 2; i++) {
+        struct rig r;
+        rig_init(&r, 4);
+        struct client *holder = close_gate(&r, r.leader), *k = send_and_pause(&r, gated[i]);
+        r.commands = 0;
+        client_check(holder, "COMMIT", OK);
+        client_expect(k, ":11\r\n");
+        assert_int_equal(r.commands, 1);
+        client_check(k, "GET a", "$1\r\n1\r\n");
+        rig_deinit(&r);
+    }
+}
+
+TEST(a_paused_script_that_is_wounded_starts_again)
+{
+    for (int i = 0; i < 2; i++) {
+        struct rig r;
+        rig_init(&r, 4);
+        struct client *holder = close_gate(&r, r.leader), *k = send_and_pause(&r, gated[i]);
+        client_check(holder, "INCRBY a 5", ":5\r\n");
+        client_check(holder, "COMMIT", OK);
+        client_expect(k, ":11\r\n");
+        client_check(k, "GET a", "$1\r\n6\r\n");
+        rig_deinit(&r);
+    }
+}
+
+TEST(a_paused_script_survives_a_change_of_leader)
+{
+    for (int i = 0; i < 3; i++) {
+        struct rig r;
+        rig_init(&r, 1);
+        uint32_t old = r.leader;
+        (void)close_gate(&r, r.leader);
+        if (i == 2) r.other = r.leader; /* the request is not forwarded */
+        struct client *k = send_and_pause(&r, gated[i % 2]);
+        cluster_resign(&r.c, old);
+        client_expect(k, ":1\r\n"); /* the holder has lost its lock too */
+        assert_int_not_equal(cluster_leader(&r.c, 0), old);
+        client_check(k, "GET a", "$1\r\n1\r\n");
+        rig_deinit(&r);
+    }
+}
+
+/* The split waits for the older transactions, and separates `a` from `b`. */
+TEST(a_paused_script_meets_a_split)
+{
+    struct rig r;
+    rig_init(&r, 1);
+    struct client *admin = client_open(&r.c, r.leader);
+    client_sendf(admin, "SYNOD GROUP SPLIT 0");
+    struct client *holder = close_gate(&r, r.leader);
+    struct client *k = send_and_pause(
+        &r, "EVAL \"" SPIN "redis.call('incr', 'b') return redis.call('incr', '{a}gate')\" 1 b");
+    expect_prefix(&r, admin, ":");
+    cluster_run(&r.c, 1000);
+    client_check(holder, "ROLLBACK", OK);
+    client_expect(k, ":1\r\n");
+    cluster_run(&r.c, 3000);
+    assert_int_equal(r.c.member[0].node->slot_group[15495], 1);
+    client_check(k, "MGET b {a}gate", "*2\r\n$1\r\n1\r\n$1\r\n1\r\n");
+    rig_deinit(&r);
+}
+
+TEST(a_paused_script_is_dropped_when_its_client_hangs_up)
+{
+    for (int i = 0; i < 2; i++) {
+        struct rig r;
+        rig_init(&r, 1);
+        struct client *holder = close_gate(&r, r.leader);
+        r.other = r.leader;
+        (void)send_and_pause(&r, gated[i]);
+        client_check(holder, "CLIENT KILL TYPE normal", ":1\r\n");
+        await_running(&r, 0);
+        client_check(holder, "COMMIT", OK);
+        client_check(holder, "MGET a {a}gate", "*2\r\n$-1\r\n$2\r\n10\r\n");
+        rig_deinit(&r);
+    }
+}
+
+/* The sanitizers report anything that the paused scripts leak or still use. */
+TEST(a_node_stops_while_scripts_are_paused)
+{
+    struct rig r;
+    rig_init(&r, 1);
+    (void)close_gate(&r, r.leader);
+    (void)send_and_pause(&r, gated[0]);
+    client_sendf(client_open(&r.c, r.leader), FOREVER "b");
+    await_running(&r, 2);
+    cluster_run(&r.c, 2);
+    cluster_kill(&r.c, r.leader);
+    cluster_settle(&r.c);
+    client_check(client_open(&r.c, r.other), "EXISTS a b", ":0\r\n");
+    rig_deinit(&r);
+}
+
+TEST(a_paused_script_keeps_its_code_and_its_user)
+{
+    struct rig r;
+    rig_init(&r, 1);
+    struct client *admin = client_open(&r.c, r.leader);
+    client_check(admin,
+                 "FUNCTION LOAD \"#!lua name=l\\nredis.register_function('f', function() " SPIN
+                 "return redis.call('incr', '{a}gate') + redis.call('incr', 'a') end)\"",
+                 "$1\r\nl\r\n");
+    struct client *holder = close_gate(&r, r.leader), *k = send_and_pause(&r, "FCALL f 1 a");
+    client_check(admin, "SCRIPT FLUSH", OK);
+    client_check(admin, "FUNCTION DELETE l", OK);
+    client_check(admin, "ACL SETUSER another on", OK);
+    client_check(holder, "COMMIT", OK);
+    client_expect(k, ":12\r\n");
+    rig_deinit(&r);
+}
+
+TEST(pipelined_commands_wait_for_a_script_that_pauses_at_the_leader)
+{
+    struct rig r;
+    rig_init(&r, 1);
+    struct client *holder = close_gate(&r, r.leader);
+    struct client *k = send_and_pause(&r, "EVAL \"" SPIN "redis.call('incr', '{a}gate') "
+                                          "return redis.call('incr', 'b')\" 1 a\r\nINCR b");
+    client_check(holder, "COMMIT", OK);
+    client_expect(k, ":1\r\n:2\r\n");
+    rig_deinit(&r);
+}
+
+TEST(a_script_that_pauses_at_the_leader_may_need_another_group_or_a_large_reply)
+{
+    struct rig r;
+    rig_init(&r, 4);
+    struct client *k = client_open(&r.c, r.other);
+    client_check(k, "EVAL \"" SPIN "redis.call('incr', 'a') return redis.call('incr', 'b')\" 1 a",
+                 ":1\r\n");
+    client_check(k, "EVAL \"" SPIN "redis.call('incr', 'a') return #redis.call('keys', '*')\" 1 a",
+                 ":2\r\n");
+    client_sendf(k, "EVAL \"" SPIN "redis.call('incr', 'a') return ('x'):rep(400000)\" 1 a");
+    expect_prefix(&r, k, "$400000\r\nxxx");
+    client_check(k, "GET a", "$1\r\n3\r\n");
+    rig_deinit(&r);
+}
+
+/* The key `{a}short` expires while the script waits, and before the script has locked it. */
+TEST(a_paused_script_does_not_revive_a_key_that_expired_meanwhile)
+{
+    struct rig r;
+    rig_init(&r, 1);
+    struct client *holder = close_gate(&r, r.leader);
+    client_check(holder, "SET {a}short 1 PX 100", OK);
+    struct client *k = send_and_pause(&r, "EVAL \"" SPIN "redis.call('incr', '{a}gate') return "
+                                          "redis.call('persist', '{a}short')\" 1 a");
+    cluster_run(&r.c, 120);
+    client_check(holder, "COMMIT", OK);
+    client_expect(k, ":0\r\n");
+    client_check(k, "MGET {a}gate {a}short", "*2\r\n$2\r\n11\r\n$-1\r\n");
+    rig_deinit(&r);
+}
+
+/* ---- limits ---- */
+
+TEST(a_long_script_delays_no_other_key_and_is_killed_from_any_node)
+{
+    static const char *const forever[] = {FOREVER "a", "EVAL \"while true do end\" 0"};
+    struct rig r;
+    rig_init(&r, 1);
+    client_check(client_open(&r.c, r.leader), "CONFIG SET lua-time-limit 500", OK);
+    for (uint32_t i = 0; i < 6; i++) {
+        struct client *k = client_open(&r.c, r.other), *other = client_open(&r.c, i / 2);
+        client_sendf(k, "%s", forever[i % 2]);
+        await_running(&r, 1);
+        client_check(other, "SET b 1", OK);
+        assert_int_equal(k->got.size, 0);
+        client_check(other, i % 3 ? "SCRIPT KILL" : "FUNCTION KILL", OK);
+        client_expect(k, KILLED);
+        client_check(other, "SCRIPT KILL", "-NOTBUSY No scripts in execution right now.\r\n");
+        client_check(other, "EXISTS a", ":0\r\n");
+    }
+    assert_int_equal(TOTAL(&r, scripts_killed), 6);
+    rig_deinit(&r);
+}
+
+TEST(a_long_script_between_begin_and_commit_is_killed_with_its_transaction)
+{
+    struct rig r;
+    rig_init(&r, 1);
+    struct client *k = close_gate(&r, r.other), *other = client_open(&r.c, r.leader);
+    client_check(k, GATED "0", ":11\r\n");
+    client_sendf(k, FOREVER "a");
+    await_running(&r, 1);
+    client_check(other, "SCRIPT KILL", OK);
+    expect_prefix(&r, k, "-TXNABORT Error running script: it was killed");
+    client_check(other, "INCR a", ":1\r\n");
+    rig_deinit(&r);
+}
+
+TEST(the_time_limit_counts_computing_but_not_waiting)
+{
+    struct rig r;
+    rig_init(&r, 1);
+    client_check(client_open(&r.c, r.leader), "CONFIG SET lua-time-limit 5", OK);
+    struct client *holder = close_gate(&r, r.leader);
+    struct client *k =
+        send_and_pause(&r, "EVAL \"" SPIN "redis.call('incr', '{a}gate') " SPIN "return 1\" 1 a");
+    client_check(holder, "COMMIT", OK);
+    client_expect(k, ":1\r\n");
+    client_sendf(k, FOREVER "a");
+    expect_prefix(&r, k, "-ERR the script ran for more than ");
+    client_check(k, "EXISTS a", ":0\r\n");
+    rig_deinit(&r);
+}
+
+/* The script needs 400 round trips of more than 50 ms each. */
+TEST(a_script_that_keeps_waiting_fails_at_its_deadline)
+{
+    struct rig r;
+    rig_init(&r, 1);
+    struct client *k = client_open(&r.c, r.other);
+    client_check(k, CHAIN_FILL, "$-1\r\n");
+    world_link(r.c.w, r.other, r.leader)->latency_ns = 50 * MILLISECOND;
+    client_sendf(k, CHAIN_WALK "0");
+    cluster_run(&r.c, 9000);
+    assert_int_equal(k->got.size, 0);
+    expect_prefix(&r, k, "-ERR the script did not finish within its deadline");
+    client_check(k, "DEL n1", ":1\r\n");
+    rig_deinit(&r);
+}
+
+TEST(scripts_beyond_the_bound_wait_for_a_stack)
+{
+    enum { STACKS = 64, CLIENTS = STACKS + 10 };
+    struct rig r;
+    struct client *k[CLIENTS];
+    rig_init(&r, 1);
+    struct client *holder = close_gate(&r, r.leader);
+    for (int i = 0; i < CLIENTS; i++) {
+        k[i] = client_open(&r.c, r.other);
+        client_sendf(k[i], "EVAL \"" SPIN "return redis.call('exists', '{a}gate')\" 1 k%d", i);
+    }
+    cluster_run(&r.c, 150);
+    assert_int_equal(running(&r), STACKS);
+    client_check(holder, "COMMIT", OK);
+    for (int i = 0; i < CLIENTS; i++) client_expect(k[i], ":1\r\n");
+    rig_deinit(&r);
+}
+
+TEST_MAIN
