@@ -121,7 +121,7 @@ static void stop_with_long_queue(uint64_t write_ms)
     struct cluster c;
     char next[32];
     int replied = 0;
-    cluster_init(&c, 3, 4, 3);
+    cluster_init_unbatched(&c, 3, 4, 3);
     for (uint32_t n = 0; n < c.nodes; n++) world_disk(c.w, n)->write_ns = write_ms * MILLISECOND;
     for (int i = 0; i < CLIENTS; i++)
         client_sendf(client_open(&c, 0), "MULTI\r\nINCR a\r\nINCR b\r\nEXEC");
