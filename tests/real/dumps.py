@@ -97,6 +97,21 @@ def import_and_export_preserve_all_databases(env):
 
 
 @scenario(limit=60, backends=("epoll",))
+def export_and_import_move_keys_between_clusters_with_different_colocation_rules(env):
+    source, target, path = env.cluster(nodes=1, groups=4), env.cluster(nodes=1, groups=4), f"{env.dir}/synod.rdb"
+    target.bootstrap_args += ["--colocate", "-bull:*:,app:*:"]
+    lists = {f"{prefix}:q{i}:wait": [os.urandom(1000) for _ in range(1 if i else 3000)] for prefix in ("bull", "app") for i in range(8)}
+    source.up(), target.up()
+    for key, items in lists.items():  # the two long lists are transferred in several parts
+        source.execute("RPUSH", key, *items)
+    synod(source, "export", path)
+    synod(target, "import", path)
+    for key, items in lists.items():
+        expect(target.execute("LRANGE", key, 0, -1) == items, key, "changed")
+        expect(source.execute("CLUSTER", "KEYSLOT", key) != target.execute("CLUSTER", "KEYSLOT", key), key, "has the same slot in both clusters")
+
+
+@scenario(limit=60, backends=("epoll",))
 def values_move_by_dump_and_restore(env):
     """Moves values between redis-server and synod in both directions, and checks that corrupt
     payloads do no harm.

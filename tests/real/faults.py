@@ -373,6 +373,7 @@ def wrong_arguments_are_reported_in_one_line(env):
     for args, status, text in (
             (["--groups", "0"], 2, "groups"), (["--groups", "many"], 2, "groups"), (["--io", "kqueue"], 2, "io"), (["--nosuch"], 2, "nosuch"),
             (["--found", f"127.0.0.1:{port + 1},127.0.0.1:{port + 2}"], 2, "--initial-cluster"), (["--read-mode", "guess"], 2, "read-mode"),
+            (["--colocate", "app:*"], 2, "must not end with *"), (["--colocate", "-bul:*:"], 2, "does not exist"),
             (["--replicas", "3"], 1, "replicas"), (["--fault", "gremlins=1"], 1, "fault"), (["--config", f"{env.dir}/none"], 1, "none")):
         refused(base + args, text, status=status)
     refused([env.synod, "server", "--data", f"{env.dir}/v", "--listen", "no.such.host.invalid:7000"], "no.such.host.invalid", status=2)

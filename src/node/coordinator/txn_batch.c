@@ -453,6 +453,7 @@ bool txn_batch_extend(struct transaction *t, struct view *v)
     b->head_parts = head_parts;
     b->view = *v;
     view_init(v);
+    v->colocation = b->view.colocation; /* the node's view must always have the rules */
     b->reply_bytes = t->reply.size;
     buf_move(&b->head_reply, &t->reply);
     buf_move(&t->messages, &b->view.messages);
