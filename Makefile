@@ -21,6 +21,8 @@ endif
 WERROR    ?= false
 SYNOD      = $(BUILD)/synod
 SEEDS     ?= 5000
+# More options for bench/multi_key, such as --redis, --kvrocks and --earlier.
+MULTI_KEY ?=
 SOAK_HOURS ?= 8
 SOAK_MINUTES ?= 60
 FUZZ_SECONDS ?= 60
@@ -94,6 +96,7 @@ bench: all ## Run the benchmarks, with comparisons to Redis and etcd
 	bench/run --synod $(SYNOD)
 	bench/ring --synod $(SYNOD)
 	bench/jobs --synod $(SYNOD)
+	bench/multi_key --synod $(SYNOD) --node-modules $(BUILD)/tests/real/apps $(MULTI_KEY)
 
 check: all ## Check formatting, source conventions and module layering
 	tools/deps --test

@@ -27,18 +27,18 @@ async function sockets(adapterAt) {
 }
 
 const apps = {
-  async bullmq(queueName = 'jobs') {
+  async bullmq(queueName = 'jobs', prefix = 'bull') {
     const { FlowProducer, Queue, QueueEvents, Worker } = require('bullmq');
-    const queue = trackErrors(new Queue(queueName, { connection: here }));
+    const queue = trackErrors(new Queue(queueName, { connection: here, prefix }));
     let ticks = 0, completed = 0;
     trackErrors(new Worker(queueName, async job => {
       if (job.name === 'tick') return ticks++;
       if (job.name === 'child') return job.data.n;
       return recordDone(job.name === 'parent' ? Object.values(await job.getChildrenValues())[0] : job.data.n);
-    }, { connection: there, concurrency: 10 })).on('failed', (_, error) => errors.push(error));
+    }, { connection: there, prefix, concurrency: 10 })).on('failed', (_, error) => errors.push(error));
     if (!pause) return n => queue.add('job', { n });
-    const flows = trackErrors(new FlowProducer({ connection: here }));
-    await trackErrors(new QueueEvents(queueName, { connection: here })).on('completed', () => completed++).waitUntilReady();
+    const flows = trackErrors(new FlowProducer({ connection: here, prefix }));
+    await trackErrors(new QueueEvents(queueName, { connection: here, prefix })).on('completed', () => completed++).waitUntilReady();
     await queue.upsertJobScheduler('tick', { every: 500 }, { name: 'tick' });
     awaited.push(() => ticks >= 3 && completed >= jobs);
     return n => (n % 7 ? queue.add('job', { n }, { delay: delayOf(n), priority: n % 3 })
@@ -46,6 +46,8 @@ const apps = {
   },
 
   'bullmq-tagged': () => apps.bullmq('{jobs}'),
+  // No colocation rule covers this prefix, so each step is a cross-group transaction.
+  'bullmq-spread': () => apps.bullmq('jobs', 'spread'),
 
   async bull() {
     const Bull = require('bull'), queue = trackErrors(new Bull('old', { redis: here }));

@@ -16,7 +16,8 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 NPM = os.path.join(os.path.dirname(HERE), "clients")
 APPS = os.path.join(os.path.dirname(HERE), "apps")
 APPLICATIONS = {  # library: its busiest key, or "any" if it only publishes
-    "bullmq": "bull:jobs:marker", "bullmq-tagged": "{jobs}", "bull": "bull:old:wait", "bee-queue": "bq:jobs:waiting", "node-resque": "resque:queue:b",
+    "bullmq": "bull:jobs:marker", "bullmq-tagged": "{jobs}", "bullmq-spread": "spread:jobs:marker",
+    "bull": "bull:old:wait", "bee-queue": "bq:jobs:waiting", "node-resque": "resque:queue:b",
     "sidekiq": "queue:default", "celery": "celery", "rq": "rq:queue:a", "django-redis": ":1:lock",
     "socket.io": "any", "socket.io-streams": "socket.io", "nestjs": "any", "graphql": "any"}
 
