@@ -4,12 +4,18 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "shard/effects.h"
+#include "shard/effects_compact.h"
 #include "shard/key_layout.h"
 
 #include <stdio.h>
 
 #define VALUE_VERSION 1
 #define VALUE_HEAD    9
+/* Compaction of a batch (effects_compact.h) costs time for every effect. It runs only if commands
+ * that probably rewrote rows of the batch make up 1/REWRITTEN_DIVISOR of it. Commands with fewer
+ * than REWRITE_BYTES_MIN bytes of effects, such as INCR, have too little to save. */
+#define REWRITTEN_DIVISOR 8
+#define REWRITE_BYTES_MIN 96
 
 /* A replica that a split has created and whose record is not flushed yet. */
 struct split_child {
@@ -22,6 +28,8 @@ struct shard_owner {
     struct shard shard; /* Must be first, because owner_of casts a shard to its owner. */
     struct split_child *children;
     uint32_t child_count;
+    /* Bytes in the open batch from commands that read a row which the batch had written. */
+    size_t rewritten_bytes;
     void (*flushed)(void *ctx, struct shard *s, int error);
     void (*child_created)(void *ctx, struct shard *s, const struct shard_record *child);
     void (*system)(void *ctx, struct shard *s, struct bytes suffix, struct bytes value,
@@ -509,6 +517,7 @@ void shard_begin_leading(struct shard *s, uint64_t next)
 /* Empties the batch, and frees its buffer if it has grown unusually large. */
 static void batch_reset(struct shard *s)
 {
+    owner_of(s)->rewritten_bytes = 0;
     if (s->batch.capacity > 2 * SHARD_BATCH_MAX)
         buf_deinit(&s->batch);
     else
@@ -656,6 +665,8 @@ enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct s
     if (task->reads_all && s->written_high > s->applied) source.pending_position = s->written_high;
     if (view_wrote(v)) {
         batch_add(s, v);
+        if (source.pending_position == s->next && v->effects.size >= REWRITE_BYTES_MIN)
+            owner_of(s)->rewritten_bytes += v->effects.size;
         source.pending_position = s->next;
     }
     *pending_position = source.pending_position;
@@ -676,6 +687,17 @@ enum shard_result shard_read(struct shard *s, struct view *v, const struct shard
     if (source.failed) return SHARD_FAILED;
     if (v->refused) return SHARD_REFUSED;
     return v->missed ? SHARD_MISS : SHARD_DONE;
+}
+
+void shard_compact_batch(struct shard *s)
+{
+    if (owner_of(s)->rewritten_bytes <= s->batch.size / REWRITTEN_DIVISOR) return;
+    struct buf kept = {0};
+    effects_compact(bytes_of(s->batch.data + VALUE_HEAD, s->batch.size - VALUE_HEAD), &kept);
+    s->batch.size = VALUE_HEAD;
+    buf_append_bytes(&s->batch, buf_bytes(&kept));
+    buf_deinit(&kept);
+    owner_of(s)->rewritten_bytes = 0;
 }
 
 void shard_proposed(struct shard *s)

@@ -235,6 +235,9 @@ enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct s
  * clock, so that a key never expires here before it does at the leader. */
 enum shard_result shard_read(struct shard *s, struct view *v, const struct shard_task *task,
                              uint64_t random);
+/* Removes repeated writes of the same row from s->batch, if there are enough to be worth the time
+ * (effects_compact.h). Call it just before proposing the batch. */
+void shard_compact_batch(struct shard *s);
 /* Call after the leader has proposed its batch of writes as a log entry. Starts an empty batch for
  * the following log position. The caller must have copied s->batch or taken its memory. */
 void shard_proposed(struct shard *s);

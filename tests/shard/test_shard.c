@@ -208,6 +208,7 @@ static void propose(struct rig *r)
     if (!s->batch.size) return;
     assert_true(r->count < sizeof r->log / sizeof *r->log);
     struct proposed *p = &r->log[r->count++];
+    shard_compact_batch(s);
     p->entry = (struct paxos_entry){.position = s->next,
                                     .ballot = r->ballot,
                                     .origin = r->ballot,
@@ -368,6 +369,28 @@ TEST(a_follower_reaches_the_state_that_the_leader_evaluated)
 TEST(misses_and_fetches_change_nothing)
 {
     for (uint64_t seed = 101; seed <= 110; seed++) random_run(seed, 200000);
+}
+
+TEST(a_follower_reaches_the_same_state_from_compacted_entries)
+{
+    static const char *const forms[] = {"LPUSH %s %060d", "RPUSH %s %060d", "LPUSH %s %0200d",
+                                        "LSET %s 0 %d",   "RPOP %s",        "LPOP %s"};
+    struct rig *r = rig_new(1, 0);
+    char key[2][40], line[300];
+    uint64_t saw, evaluated_bytes = 0, logged_bytes = 0;
+    random_key(r, key[0]), random_key(r, key[1]);
+    for (int step = 0; step < 3000; step++) {
+        uint64_t dice = prng_below(&r->random, 120);
+        const char *form = dice == 0 ? "FLUSHALL" : dice == 1 ? "DEL %s" : forms[dice % 6];
+        snprintf(line, sizeof line, form, key[prng_below(&r->random, 2)], step);
+        assert_int_equal(evaluate(r, line, &saw), SHARD_DONE);
+        evaluated_bytes += r->view.effects.size;
+        if (prng_below(&r->random, 30) == 0) settle(r);
+    }
+    settle(r);
+    for (uint64_t i = 0; i < r->count; i++) logged_bytes += r->log[i].value.size;
+    assert_true(logged_bytes < evaluated_bytes / 2);
+    rig_free(r);
 }
 
 /* ---- pending writes ---- */

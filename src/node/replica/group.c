@@ -464,6 +464,7 @@ static void propose(struct group *g)
     if (batch->size <= WIRE_CHUNK_BYTES && wal_is_batching(g->node->wal, g->node->now))
         return list_push(&g->node->replicas.batching_groups, &g->schedule.batching);
 
+    shard_compact_batch(g->shard);
     struct shared_buf *v =
         batch->size > WIRE_CHUNK_BYTES ? shared_buf_take(batch) : shared_buf_copy(buf_bytes(batch));
     ASSERT(paxos_next_position(g->px) == g->shard->next);
