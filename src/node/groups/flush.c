@@ -1,5 +1,6 @@
 /* Decides which group's memtable is flushed to the storage engine next. One flush runs at a
  * time. */
+#include "node/core/memory_budget.h"
 #include "node/groups/groups.h"
 
 #define CHECK_INTERVAL             (50 * MS)
@@ -7,6 +8,7 @@
 #define COMPACTION_RESERVE_DIVISOR 4 /* 1/4 of the engine's size is kept free for compaction */
 #define COMPACTION_RESERVE_MAX     (1ull << 30) /* enough for nearly every compaction */
 #define RECLAIM_EVERY              (200 * MS)   /* on a full disk */
+#define STALL_MARGIN_DIVISOR       8 /* writes wait 1/8 of the budget before rejections begin */
 
 /* Reserves the disk space that the engine needs regardless of client load: all memtables, plus one
  * compaction. A compaction writes its output before it deletes its input, and without compaction
@@ -48,6 +50,16 @@ static void reclaim_disk_space(struct node *n, struct group *largest)
     io_work(n->io, &n->storage.flush.reclaim);
 }
 
+/* Returns true if writes must wait for flushes. Memtables of `total` bytes may fill the memory that
+ * the caches and clients leave free, but not so far that the node starts to reject commands. Writes
+ * never wait below the memtables' limit, because no flush would end the wait. */
+static bool must_stall(struct node *n, size_t total)
+{
+    if (total > MEMTABLE_STALL_FACTOR * n->config.memtable_bytes) return true;
+    return total > n->config.memtable_bytes && !MUTANT(MUTANT_STALL_IGNORES_BUDGET) &&
+           !budget_has(n, n->config.budget_bytes / STALL_MARGIN_DIVISOR);
+}
+
 /* Flushes the largest memtable if all memtables together are too large. If the WAL is too long,
  * flushes a group that retains its oldest segment. */
 void groups_flush_tick(struct node *n)
@@ -60,6 +72,10 @@ void groups_flush_tick(struct node *n)
         !n->storage.flush.memtables_over_limit && !n->wal_status.full &&
         !wal_pressure(n->wal, &oldest))
         return; /* nothing was applied, and no work is pending */
+    /* Fast writers must not cross the margin between two checks. */
+    uint64_t applied = n->replicas.applied_bytes - n->storage.flush.applied_bytes_at_check;
+    if (n->config.budget_bytes && applied > n->config.budget_bytes / STALL_MARGIN_DIVISOR / 8)
+        n->storage.flush.check_at = n->now;
     if (!node_every(n, &n->storage.flush.check_at, CHECK_INTERVAL)) return;
     n->storage.flush.applied_bytes_at_check = n->replicas.applied_bytes;
     for (uint32_t i = 0; i < n->group_count; i++) {
@@ -73,7 +89,7 @@ void groups_flush_tick(struct node *n)
     }
     n->storage.flush.memtables_over_limit = total > n->config.memtable_bytes;
     bool was_full = n->storage.flush.write_stall;
-    n->storage.flush.write_stall = total > MEMTABLE_STALL_FACTOR * n->config.memtable_bytes;
+    n->storage.flush.write_stall = must_stall(n, total);
     for (uint32_t i = 0; was_full && !n->storage.flush.write_stall && i < n->group_count; i++)
         group_mark_active(n->group[i]);
     reserve_disk_space(n, total);
