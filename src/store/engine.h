@@ -123,7 +123,8 @@ struct engine_rocks_options {
     const char *path; /* The engine's directory, created if it is missing. The string is copied. */
     size_t cache_bytes;
     /* Minimum time between background searches for deleted or overwritten data to compact
-     * (rocks_reclaim.h). 0 leaves compaction entirely to RocksDB. */
+     * (rocks_reclaim.h). 0 disables these searches and the merges of rocks_merge.h, and leaves
+     * compaction entirely to RocksDB. */
     uint32_t reclaim_pause_ms;
     /* Called once, on any thread, with a one-line reason, when the storage engine fails to write an
      * essential file, such as its manifest. The engine then stops changing its files and must be

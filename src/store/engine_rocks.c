@@ -1,9 +1,9 @@
 /* The storage engine on RocksDB. RocksDB manages the sorted files (SSTs): compaction, checksums,
  * Bloom filters and the block cache. Its own memtable and write-ahead log stay empty.
  *
- * A batch is written as SST files under PATH/ingest, with a new file every FILE_BYTES. The system
- * keys (prefix 0xffff, the applied records) get a separate file, so that no file spans from a
- * group's keys to the end of the key space. One call ingests all the files. It adds one record to
+ * A batch is written as SST files under PATH/ingest, with a new file every ROCKS_FILE_BYTES. The
+ * system keys (prefix 0xffff, the applied records) get a separate file, so that no file spans from
+ * a group's keys to the end of the key space. One call ingests all the files. It adds one record to
  * RocksDB's manifest, so it is atomic even across a crash.
  *
  * INV-ROCKS-1: the store holds no range deletions. A wiped range becomes one deletion per existing
@@ -21,6 +21,7 @@
  * again. */
 #include "store/engine.h"
 #include "store/rocks_fs.h"
+#include "store/rocks_merge.h"
 #include "store/rocks_repair.h"
 #include "store/rocks_reclaim.h"
 
@@ -39,7 +40,6 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#define FILE_BYTES           (64u << 20)
 #define LEVEL_BYTES          (256u << 20)
 #define NEVER                (1 << 20) /* A file count that no trigger ever reaches. */
 #define SCAN_READAHEAD_BYTES (1u << 20)
@@ -56,6 +56,10 @@
 #define CACHE_SPARE    (32u << 20)
 #define ROW_LARGE      (16u << 10)
 #define DAMAGED_MAX    64u
+/* RocksDB compacts level 0 itself at this many files, when the merges have fallen behind. */
+#define LEVEL0_FILES_MAX 64
+/* RocksDB cuts its output so that compacting one of the files later rewrites about this much. */
+#define COMPACTION_BYTES (4 * ROCKS_FILE_BYTES)
 
 struct engine_rocks {
     struct engine engine;
@@ -466,6 +470,7 @@ static uint64_t reclaim_score(const rocksdb_livefiles_t *files, int i, int last_
 static void rocks_reclaim(struct engine *e)
 {
     struct engine_rocks *r = rocks_of(e);
+    rocks_merge_split_wide_files(r->db, ROCKS_FILE_BYTES, compaction_budget(r));
     const rocksdb_livefiles_t *files = rocksdb_livefiles(r->db);
     int count = rocksdb_livefiles_count(files), last = 0, best = -1;
     uint64_t most = 0;
@@ -534,7 +539,7 @@ static bool key_is_system(struct bytes key)
 static void ingest_key(struct ingest *g, struct bytes key, struct bytes value, bool deleted)
 {
     bool system = key_is_system(key);
-    if (g->open_bytes >= FILE_BYTES || (g->open_bytes && g->open_system != system))
+    if (g->open_bytes >= ROCKS_FILE_BYTES || (g->open_bytes && g->open_system != system))
         ingest_finish(g);
     if (g->open_bytes == 0 && !g->error) ingest_open(g);
     if (g->error) return; /* No file is open: finishing or opening one failed. */
@@ -758,6 +763,7 @@ static void reclaim_stats(struct engine_rocks *r, struct buf *text)
                (unsigned long long)(s.live_bytes < files ? s.live_bytes : files));
     buf_printf(text, "engine_garbage_surveys:%llu\r\nengine_garbage_compactions:%llu\r\n",
                (unsigned long long)s.surveys, (unsigned long long)s.compactions);
+    buf_printf(text, "engine_merges:%llu\r\n", (unsigned long long)s.merges);
 }
 
 static void rocks_stats(struct engine *e, struct buf *text)
@@ -803,6 +809,7 @@ static void rocks_stats(struct engine *e, struct buf *text)
 static void rocks_close(struct engine *e)
 {
     struct engine_rocks *r = rocks_of(e);
+    if (r->db) rocksdb_cancel_all_background_work(r->db, 0); /* Interrupts a running merge. */
     rocks_reclaim_stop(r->reclaim);
     if (r->db) {
         rocksdb_cancel_all_background_work(r->db, 1);
@@ -858,8 +865,9 @@ static void rocks_options(struct engine_rocks *r, size_t cache_bytes)
     rocksdb_options_set_paranoid_checks(o, 1);
     rocksdb_options_set_compression(o, rocksdb_lz4_compression);
     rocksdb_options_set_max_background_jobs(o, 2);
-    rocksdb_options_set_target_file_size_base(o, FILE_BYTES);
+    rocksdb_options_set_target_file_size_base(o, ROCKS_FILE_BYTES);
     rocksdb_options_set_max_bytes_for_level_base(o, LEVEL_BYTES);
+    rocksdb_options_set_max_compaction_bytes(o, COMPACTION_BYTES);
     rocksdb_options_compaction_readahead_size(o, 1u << 20);
     rocksdb_options_set_bytes_per_sync(o, 1u << 20);
     rocksdb_options_add_compact_on_deletion_collector_factory(o, DELETED_WINDOW, DELETED_MANY);
@@ -1059,6 +1067,8 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
     pthread_rwlock_init(&r->ingest_lock, NULL);
     r->fs = rocks_fs_new(r->path, rocks_fatal, r, options->plan);
     rocks_options(r, options->cache_bytes);
+    if (options->reclaim_pause_ms)
+        rocksdb_options_set_level0_file_num_compaction_trigger(r->options, LEVEL0_FILES_MAX);
     r->env_options = rocksdb_envoptions_create();
     r->read_blocking = read_options_new(true);
     r->read_cached = read_options_new(false);

@@ -424,3 +424,13 @@ bool rocks_fs_versions(rocksdb_t *db, const uint8_t *lo, const uint8_t *hi, size
     }
     return s.ok();
 }
+
+bool rocks_fs_compact_files(rocksdb_t *db, const char *const *names, size_t count, int level,
+                            uint64_t file_bytes)
+{
+    rocksdb::CompactionOptions options;
+    options.compression = rocksdb::kDisableCompressionOption; /* Use the store's compression. */
+    options.output_file_size_limit = file_bytes;
+    std::vector<std::string> files(names, names + count);
+    return db->rep->CompactFiles(options, files, level).ok();
+}

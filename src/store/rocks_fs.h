@@ -88,6 +88,13 @@ struct rocks_versions {
 bool rocks_fs_versions(rocksdb_t *db, const uint8_t *lo, const uint8_t *hi, size_t key_size,
                        size_t versions_max, struct rocks_versions *out);
 
+/* Merges the `count` SSTs in `names` (as rocksdb_livefiles_name returns them) into files of about
+ * `file_bytes` in `level`, on the calling thread. RocksDB adds any other files that must take part
+ * to keep the versions of each key in order. Returns false, and leaves the store unchanged, if a
+ * file is gone or is being compacted, or if the merge failed. RocksDB's C API lacks this call. */
+bool rocks_fs_compact_files(rocksdb_t *db, const char *const *names, size_t count, int level,
+                            uint64_t file_bytes);
+
 #ifdef __cplusplus
 }
 #endif

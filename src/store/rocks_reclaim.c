@@ -3,6 +3,7 @@
 #include "base/mutant.h"
 #include "base/prng.h"
 #include "store/rocks_fs.h"
+#include "store/rocks_merge.h"
 
 #include <errno.h>
 #include <pthread.h>
@@ -29,6 +30,8 @@ struct rocks_reclaim {
     pthread_mutex_t lock; /* Protects the fields below. */
     pthread_cond_t wake;
     bool stopping;
+    bool merge_requested;  /* Level 0 may have enough files for a merge. */
+    bool merge_postponed;  /* The last merge could not run, and must be tried again. */
     bool survey_requested; /* Another survey may find garbage to compact. */
     bool await_snapshot;   /* Releasing a snapshot should request a survey. */
     bool released;         /* A snapshot was released since the survey began. */
@@ -204,34 +207,59 @@ static struct survey survey_run(struct rocks_reclaim *r, bool quiet)
 
 /* ---- the thread ---- */
 
-/* Waits, with the lock held, until `at_ms` has passed and a survey is requested. Returns false if
- * the thread must end. */
-static bool await_survey(struct rocks_reclaim *r, uint64_t at_ms)
+/* Merges the upper levels if level 0 is full. Called with the lock held, and releases it
+ * meanwhile. */
+static void merge_step(struct rocks_reclaim *r)
 {
-    struct timespec at = {(time_t)(at_ms / 1000), (long)(at_ms % 1000) * 1000000};
-    while (!r->stopping && clock_ms(CLOCK_MONOTONIC) < at_ms)
-        (void)pthread_cond_timedwait(&r->wake, &r->lock, &at);
-    while (!r->stopping && !r->survey_requested) (void)pthread_cond_wait(&r->wake, &r->lock);
-    return !r->stopping;
+    r->merge_requested = false;
+    pthread_mutex_unlock(&r->lock);
+    enum rocks_merge_result result =
+        rocks_merge_run(r->options.db, r->options.budget(r->options.ctx));
+    pthread_mutex_lock(&r->lock);
+    r->stats.merges += result == ROCKS_MERGE_DONE;
+    r->merge_postponed = result == ROCKS_MERGE_POSTPONED;
 }
 
+/* Runs one survey, and returns the pause before the next. Called with the lock held, and releases
+ * it meanwhile. */
+static uint64_t survey_step(struct rocks_reclaim *r)
+{
+    uint64_t pause_ms = r->options.pause_ms;
+    bool quiet = clock_ms(CLOCK_MONOTONIC) - r->ingested_ms >= QUIET_PAUSES * pause_ms;
+    r->survey_requested = false;
+    r->await_snapshot = r->released = false;
+    pthread_mutex_unlock(&r->lock);
+    struct survey s = survey_run(r, quiet);
+    pthread_mutex_lock(&r->lock);
+    r->survey_requested |= s.again || (s.pinned && r->released);
+    r->await_snapshot = s.pinned;
+    r->stats.surveys++;
+    if (!s.failed) r->stats.live_bytes = s.live_bytes;
+    return pause_ms + PAUSE_FACTOR * s.cpu_ms;
+}
+
+/* Merges and surveys share this thread, so that they never count on the same free disk space. A
+ * merge starts right after a flush. Surveys and postponed merges wait for the end of a pause. */
 static void *thread_run(void *ctx)
 {
     struct rocks_reclaim *r = ctx;
-    uint64_t pause_min_ms = r->options.pause_ms, pause_ms = pause_min_ms;
+    uint64_t at_ms = clock_ms(CLOCK_MONOTONIC) + r->options.pause_ms;
     pthread_mutex_lock(&r->lock);
-    while (await_survey(r, clock_ms(CLOCK_MONOTONIC) + pause_ms)) {
-        bool quiet = clock_ms(CLOCK_MONOTONIC) - r->ingested_ms >= QUIET_PAUSES * pause_min_ms;
-        r->survey_requested = false;
-        r->await_snapshot = r->released = false;
-        pthread_mutex_unlock(&r->lock);
-        struct survey s = survey_run(r, quiet);
-        pause_ms = pause_min_ms + PAUSE_FACTOR * s.cpu_ms;
-        pthread_mutex_lock(&r->lock);
-        r->survey_requested |= s.again || (s.pinned && r->released);
-        r->await_snapshot = s.pinned;
-        r->stats.surveys++;
-        if (!s.failed) r->stats.live_bytes = s.live_bytes;
+    while (!r->stopping) {
+        bool pausing = clock_ms(CLOCK_MONOTONIC) < at_ms;
+        if (!pausing && (r->survey_requested || r->merge_postponed)) {
+            r->merge_requested |= r->merge_postponed;
+            uint64_t pause_ms = r->survey_requested ? survey_step(r) : r->options.pause_ms;
+            at_ms = clock_ms(CLOCK_MONOTONIC) + pause_ms;
+            if (r->merge_requested) merge_step(r);
+        } else if (r->merge_requested) {
+            merge_step(r);
+        } else if (pausing) {
+            struct timespec at = {(time_t)(at_ms / 1000), (long)(at_ms % 1000) * 1000000};
+            (void)pthread_cond_timedwait(&r->wake, &r->lock, &at);
+        } else {
+            (void)pthread_cond_wait(&r->wake, &r->lock);
+        }
     }
     pthread_mutex_unlock(&r->lock);
     return NULL;
@@ -248,6 +276,7 @@ struct rocks_reclaim *rocks_reclaim_start(const struct rocks_reclaim_options *op
 {
     struct rocks_reclaim *r = mem_alloc(sizeof *r);
     *r = (struct rocks_reclaim){.options = *options,
+                                .merge_requested = true,
                                 .survey_requested = true,
                                 .ingested_ms = clock_ms(CLOCK_MONOTONIC),
                                 .stats.live_bytes = UINT64_MAX};
@@ -282,7 +311,7 @@ void rocks_reclaim_note_ingest(struct rocks_reclaim *r)
     if (!r) return;
     pthread_mutex_lock(&r->lock);
     r->ingested_ms = clock_ms(CLOCK_MONOTONIC);
-    r->survey_requested = true;
+    r->merge_requested = r->survey_requested = true;
     pthread_cond_signal(&r->wake);
     pthread_mutex_unlock(&r->lock);
 }

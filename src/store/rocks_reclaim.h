@@ -14,6 +14,8 @@
  * oldest snapshot may need does not count until that snapshot is released. A compaction starts only
  * if the disk has space for the live data of its region.
  *
+ * The same thread merges the upper levels after flushes (rocks_merge.h).
+ *
  * Threading: any thread. */
 #ifndef SYNOD_STORE_ROCKS_RECLAIM_H
 #define SYNOD_STORE_ROCKS_RECLAIM_H
@@ -38,6 +40,7 @@ struct rocks_reclaim_options {
 
 struct rocks_reclaim_stats {
     uint64_t surveys, compactions;
+    uint64_t merges; /* Completed merges of the upper levels (rocks_merge.h). */
     /* Estimated bytes of live (not deleted or overwritten) data on disk, from the last background
      * sampling of the store; UINT64_MAX before the first one ends. */
     uint64_t live_bytes;
@@ -45,8 +48,9 @@ struct rocks_reclaim_stats {
 
 /* Starts the background compaction thread. Returns NULL, with errno set, if that fails. */
 struct rocks_reclaim *rocks_reclaim_start(const struct rocks_reclaim_options *options);
-/* Stops the background compaction thread: cancels a running compaction, joins the thread and frees
- * `r`. This function and those below accept a NULL `r`. */
+/* Stops the background compaction thread: cancels a running compaction of garbage, joins the thread
+ * and frees `r`. It waits for a running merge, unless rocksdb_cancel_all_background_work was called
+ * first. This function and those below accept a NULL `r`. */
 void rocks_reclaim_stop(struct rocks_reclaim *r);
 void rocks_reclaim_note_ingest(struct rocks_reclaim *r);
 void rocks_reclaim_note_snapshot_released(struct rocks_reclaim *r);

@@ -1,8 +1,12 @@
 /* Tests that the RocksDB engine reclaims the disk space of garbage automatically
- * (store/rocks_reclaim.h). */
+ * (store/rocks_reclaim.h), and that it merges flushed files cheaply (store/rocks_merge.h). */
 #include "world.h"
 #include "base/prng.h"
+#include "store/rocks_fs.h"
+#include "store/rocks_merge.h"
 #include "store/rocks_reclaim.h"
+
+#include <errno.h>
 
 #define MB        1000000u
 #define ROWS      1000
@@ -12,6 +16,7 @@
 struct store {
     char dir[64];
     struct engine *engine;
+    struct rocks_fs_plan *plan;
 };
 
 /* Reopens the engine. A `pause_ms` of 0 disables the background thread. */
@@ -19,10 +24,10 @@ static void store_reopen(struct store *s, uint32_t pause_ms)
 {
     char error[256];
     if (s->engine) engine_close(s->engine);
-    s->engine = engine_rocks_open(&(struct engine_rocks_options){.path = s->dir,
-                                                                 .cache_bytes = 8u << 20,
-                                                                 .reclaim_pause_ms = pause_ms},
-                                  error, sizeof error);
+    s->engine = engine_rocks_open(
+        &(struct engine_rocks_options){
+            .path = s->dir, .cache_bytes = 8u << 20, .reclaim_pause_ms = pause_ms, .plan = s->plan},
+        error, sizeof error);
     if (!s->engine) fail_msg("%s", error);
 }
 
@@ -61,12 +66,17 @@ static bool rows_next(void *ctx, struct bytes *key, struct bytes *value, bool *d
     return true;
 }
 
-static void ingest(struct store *s, unsigned first, unsigned end, unsigned step, size_t value_bytes)
+static int try_ingest(struct store *s, unsigned first, unsigned end, unsigned step,
+                      size_t value_bytes)
 {
     struct rows r = {.next = first, .end = end, .step = step, .value_bytes = value_bytes};
     prng_init(&r.random, first + 1);
-    assert_int_equal(
-        engine_ingest(s->engine, &(struct engine_source){.next = rows_next, .ctx = &r}), 0);
+    return engine_ingest(s->engine, &(struct engine_source){.next = rows_next, .ctx = &r});
+}
+
+static void ingest(struct store *s, unsigned first, unsigned end, unsigned step, size_t value_bytes)
+{
+    assert_int_equal(try_ingest(s, first, end, step, value_bytes), 0);
 }
 
 static uint64_t stat_of(struct store *s, const char *name)
@@ -185,6 +195,151 @@ TEST(a_compaction_waits_until_the_disk_has_space_for_the_live_rows)
     rocks_reclaim_stop(r);
     rocksdb_close(db);
     rocksdb_options_destroy(options);
+    store_deinit(&s);
+}
+
+/* ---- merges ---- */
+
+#define NO_SURVEYS_MS 3600000
+
+static int choose(uint64_t budget_mb, const uint64_t level_mb[ROCKS_LEVELS])
+{
+    struct rocks_levels levels = {.level0_files = ROCKS_MERGE_FILES};
+    for (int i = 0; i < ROCKS_LEVELS; i++) levels.bytes[i] = level_mb[i] * MB;
+    return rocks_merge_choose(&levels, budget_mb * MB);
+}
+#define CHOOSE(budget_mb, ...) choose(budget_mb, (uint64_t[ROCKS_LEVELS]){__VA_ARGS__})
+
+TEST(a_merge_takes_the_levels_of_similar_size_and_ends_in_the_deepest_free_level)
+{
+    struct rocks_levels few = {.level0_files = ROCKS_MERGE_FILES - 1, .bytes = {MB}};
+    assert_int_equal(rocks_merge_choose(&few, UINT64_MAX), 0);
+    assert_int_equal(CHOOSE(9000, 50, 10, 10, 10, 10, 10, 10), 6);
+    assert_int_equal(CHOOSE(9000, 50, 10, 10, 10, 10, 10, 400), 5);
+    assert_int_equal(CHOOSE(9000, 50, 10, 0, 0, 400, 10, 10), 3);
+    assert_int_equal(CHOOSE(9000, 50, 250, 2500), 1);
+}
+
+TEST(a_merge_is_limited_by_its_maximum_size_and_by_the_free_disk_space)
+{
+    assert_int_equal(CHOOSE(9000, 100, 100, 200, 400, 800, 1600), 3);
+    assert_int_equal(CHOOSE(1000, 100, 100, 200, 400, 800, 1600), 2);
+    assert_int_equal(CHOOSE(200, 100, 100, 200, 400, 800, 1600), 1);
+    assert_int_equal(CHOOSE(199, 100, 100, 200, 400, 800, 1600), 0);
+}
+
+static uint64_t process_written_bytes(void)
+{
+    unsigned long long bytes = 0;
+    FILE *file = fopen("/proc/self/io", "r");
+    if (!file) skip(); /* The kernel has no I/O accounting. */
+    assert_int_equal(fscanf(file, "rchar: %*u wchar: %llu", &bytes), 1);
+    fclose(file);
+    return bytes;
+}
+
+static void await_merged(struct store *s)
+{
+    for (int i = 0; i < 10 * POLLS_MAX && stat_of(s, "engine_files_level0") >= ROCKS_MERGE_FILES;
+         i++)
+        usleep(1000);
+    assert_in_range(stat_of(s, "engine_files_level0"), 0, ROCKS_MERGE_FILES - 1);
+}
+
+static void assert_rows_exist(struct store *s, unsigned end)
+{
+    struct buf value = {0};
+    char key[16];
+    for (unsigned i = 0; i < end; i++) {
+        (void)snprintf(key, sizeof key, "k%07u", i);
+        assert_int_equal(engine_get(s->engine, bytes_str(key), true, &value), ENGINE_FOUND);
+    }
+    buf_deinit(&value);
+}
+
+TEST(overlapping_flushes_are_rewritten_less_than_twice_and_open_with_default_compaction)
+{
+    enum { FLUSHES = 80, FLUSH_ROWS = 16 };
+    struct store s;
+    store_init(&s);
+    store_reopen(&s, NO_SURVEYS_MS);
+    uint64_t before = process_written_bytes();
+    for (unsigned i = 0; i < FLUSHES; i++) {
+        ingest(&s, i, FLUSHES * FLUSH_ROWS, FLUSHES, ROW_BYTES);
+        await_merged(&s);
+    }
+    uint64_t data = FLUSHES * FLUSH_ROWS * ROW_BYTES;
+    assert_in_range(process_written_bytes() - before, data, 3 * data);
+    store_reopen(&s, 0);
+    assert_rows_exist(&s, FLUSHES * FLUSH_ROWS);
+    store_deinit(&s);
+}
+
+TEST(a_merge_that_meets_a_full_disk_loses_nothing_and_is_repeated)
+{
+    enum { FLUSHES = ROCKS_LEVELS - 1 + ROCKS_MERGE_FILES };
+    /* The store's SSTs have names like 000012.sst, unlike the files that wait for ingestion. */
+    struct rocks_fs_plan plan = {.calls = ROCKS_FS_CREATE, .part = "/0", .error = ENOSPC};
+    struct store s;
+    store_init(&s);
+    s.plan = &plan;
+    store_reopen(&s, 1);
+    for (unsigned i = 0; i < FLUSHES - 2; i++) ingest(&s, i, 4 * FLUSHES, FLUSHES, ROW_BYTES);
+    uint64_t before = plan.count;
+    ingest(&s, FLUSHES - 2, 4 * FLUSHES, FLUSHES, ROW_BYTES);
+    /* The next ingestion makes as many matching calls as this one, and starts a merge. */
+    plan.nth = plan.count + (plan.count - before) + 1;
+    ingest(&s, FLUSHES - 1, 4 * FLUSHES, FLUSHES, ROW_BYTES);
+    await_merged(&s);
+    assert_true(__atomic_load_n(&plan.count, __ATOMIC_RELAXED) > plan.nth);
+    int error = -ENOSPC; /* RocksDB rejects ingestion until it has seen free space again. */
+    for (int i = 0; i < POLLS_MAX && error == -ENOSPC; i++, usleep(10000))
+        error = try_ingest(&s, 4 * FLUSHES, 5 * FLUSHES, 1, ROW_BYTES);
+    assert_rows_exist(&s, 5 * FLUSHES);
+    store_deinit(&s);
+}
+
+/* Returns the most bytes that one file of level 5 overlaps in level 6. */
+static uint64_t widest_overlap(rocksdb_t *db)
+{
+    uint64_t widest = 0;
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(db);
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
+        struct bytes lo, hi;
+        lo.data = (const uint8_t *)rocksdb_livefiles_smallestkey(files, i, &lo.size);
+        hi.data = (const uint8_t *)rocksdb_livefiles_largestkey(files, i, &hi.size);
+        uint64_t bytes = rocks_range_bytes(db, lo, hi);
+        if (rocksdb_livefiles_level(files, i) == 5 && bytes > widest) widest = bytes;
+    }
+    rocksdb_livefiles_destroy(files);
+    return widest;
+}
+
+TEST(a_small_file_of_deletions_above_a_large_level_is_split_for_a_nearly_full_disk)
+{
+    enum { FILES = 8, FILE_ROWS = 5000 };
+    struct store s;
+    char *error = NULL;
+    store_init(&s);
+    for (unsigned i = 0; i < FILES; i++) ingest(&s, i * FILE_ROWS, (i + 1) * FILE_ROWS, 1, 200);
+    ingest(&s, 0, FILES * FILE_ROWS, 4, 0);
+    engine_close(s.engine);
+    rocksdb_options_t *options = rocksdb_options_create();
+    rocksdb_t *db = rocksdb_open(options, s.dir, &error);
+    assert_non_null(db);
+    rocks_merge_split_wide_files(db, MB, 1000);     /* The file does not fit. */
+    rocks_merge_split_wide_files(db, MB, 100 * MB); /* The whole compaction fits. */
+    assert_true(widest_overlap(db) > 8 * MB);
+    rocks_merge_split_wide_files(db, MB, MB);
+    assert_in_range(widest_overlap(db), 1, 3 * MB);
+    rocksdb_close(db);
+    rocksdb_options_destroy(options);
+    s.engine = NULL;
+    store_reopen(&s, 0);
+    struct buf value = {0};
+    assert_int_equal(engine_get(s.engine, BYTES("k0020000"), true, &value), ENGINE_ABSENT);
+    assert_int_equal(engine_get(s.engine, BYTES("k0020001"), true, &value), ENGINE_FOUND);
+    buf_deinit(&value);
     store_deinit(&s);
 }
 

@@ -173,6 +173,8 @@ const struct info_field info_fields[] = {
      "Passes that sampled the SST files to estimate their garbage."},
     {"engine_garbage_compactions", INFO_COUNTER, INFO_NO_UNIT,
      "Compactions that were started to reclaim disk space."},
+    {"engine_merges", INFO_COUNTER, INFO_NO_UNIT,
+     "Merges of recently flushed files into a deeper level."},
     {"engine_gets", INFO_COUNTER, INFO_NO_UNIT,
      "Point reads. Only the in-memory engine reports this field."},
     {"engine_ingests", INFO_COUNTER, INFO_NO_UNIT,

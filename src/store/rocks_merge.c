@@ -1,0 +1,105 @@
+#include "store/rocks_merge.h"
+#include "base/bytes.h"
+#include "base/mem.h"
+#include "store/rocks_fs.h"
+
+/* A level joins a merge if it is at most this many times as large as the levels above it. */
+#define SIZE_RATIO      1
+#define SPLIT_BYTES_MIN (12u << 10) /* RocksDB cuts files only between blocks of 4 KiB. */
+
+/* ---- merging the upper levels ---- */
+
+int rocks_merge_choose(const struct rocks_levels *levels, uint64_t budget_bytes)
+{
+    /* The output must lie below level 0, so level 1 always takes part. */
+    uint64_t bytes = levels->bytes[0] + levels->bytes[1];
+    if (levels->level0_files < ROCKS_MERGE_FILES || bytes > budget_bytes) return 0;
+    /* Further levels are optional, so they should not make the node reject writes for lack of disk
+     * space while the merge runs. */
+    uint64_t bytes_max =
+        budget_bytes / 2 < ROCKS_MERGE_BYTES_MAX ? budget_bytes / 2 : ROCKS_MERGE_BYTES_MAX;
+    int output = 1;
+    for (; output + 1 < ROCKS_LEVELS; output++) {
+        uint64_t next = levels->bytes[output + 1];
+        if (next && (next > SIZE_RATIO * bytes || bytes + next > bytes_max)) break;
+        bytes += next;
+    }
+    return output;
+}
+
+static struct rocks_levels levels_of(const rocksdb_livefiles_t *files)
+{
+    struct rocks_levels levels = {0};
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
+        int level = rocksdb_livefiles_level(files, i);
+        levels.level0_files += level == 0;
+        if (level < ROCKS_LEVELS) levels.bytes[level] += rocksdb_livefiles_size(files, i);
+    }
+    return levels;
+}
+
+static bool merge_into(rocksdb_t *db, const rocksdb_livefiles_t *files, int output)
+{
+    size_t count = 0;
+    const char **names = mem_alloc((size_t)rocksdb_livefiles_count(files) * sizeof *names);
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++)
+        if (rocksdb_livefiles_level(files, i) <= output)
+            names[count++] = rocksdb_livefiles_name(files, i);
+    bool merged = rocks_fs_compact_files(db, names, count, output, ROCKS_FILE_BYTES);
+    mem_free(names);
+    return merged;
+}
+
+enum rocks_merge_result rocks_merge_run(rocksdb_t *db, uint64_t budget_bytes)
+{
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(db);
+    struct rocks_levels levels = levels_of(files);
+    int output = rocks_merge_choose(&levels, budget_bytes);
+    bool merged = output && merge_into(db, files, output);
+    rocksdb_livefiles_destroy(files);
+    if (merged) return ROCKS_MERGE_DONE;
+    return levels.level0_files < ROCKS_MERGE_FILES ? ROCKS_MERGE_NOT_NEEDED : ROCKS_MERGE_POSTPONED;
+}
+
+/* ---- splitting wide files ---- */
+
+static bool ends_before(const rocksdb_livefiles_t *files, int a, int b)
+{
+    struct bytes end, start;
+    end.data = (const uint8_t *)rocksdb_livefiles_largestkey(files, a, &end.size);
+    start.data = (const uint8_t *)rocksdb_livefiles_smallestkey(files, b, &start.size);
+    return bytes_compare(end, start) < 0;
+}
+
+/* Returns the bytes that a file overlaps in the first deeper level in which it overlaps any.
+ * Returns 0 for one or two files, because even the smallest piece may overlap two. */
+static uint64_t overlap_below(const rocksdb_livefiles_t *files, int file)
+{
+    uint64_t bytes[ROCKS_LEVELS] = {0};
+    uint32_t count[ROCKS_LEVELS] = {0};
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
+        int level = rocksdb_livefiles_level(files, i);
+        if (level >= ROCKS_LEVELS || ends_before(files, i, file) || ends_before(files, file, i))
+            continue;
+        bytes[level] += rocksdb_livefiles_size(files, i);
+        count[level]++;
+    }
+    for (int level = rocksdb_livefiles_level(files, file) + 1; level < ROCKS_LEVELS; level++)
+        if (count[level]) return count[level] > 2 ? bytes[level] : 0;
+    return 0;
+}
+
+void rocks_merge_split_wide_files(rocksdb_t *db, uint64_t overlap_bytes, uint64_t budget_bytes)
+{
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(db);
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
+        const char *name = rocksdb_livefiles_name(files, i);
+        int level = rocksdb_livefiles_level(files, i);
+        uint64_t size = rocksdb_livefiles_size(files, i);
+        if (level == 0 || size < SPLIT_BYTES_MIN || size > budget_bytes) continue;
+        uint64_t overlap = overlap_below(files, i), pieces = overlap / overlap_bytes;
+        if (overlap > budget_bytes && pieces >= 2)
+            (void)rocks_fs_compact_files(db, &name, 1, level, size / pieces + 1);
+    }
+    rocksdb_livefiles_destroy(files);
+}

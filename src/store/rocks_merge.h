@@ -1,0 +1,52 @@
+/* Decides which sorted files (SSTs) are merged, so that each byte is rewritten only a few times.
+ *
+ * RocksDB ingests a file into the deepest level that has no overlapping file in or above it. Empty
+ * levels therefore take flushes at no cost, and only later flushes collect in level 0. RocksDB's
+ * own compaction would merge those into level 1 again and again. This module instead merges level 0
+ * and the levels of similar size below it in one pass, into the deepest level that is then free.
+ * The levels above are empty afterwards. This is size-tiered compaction, with a limit on the size
+ * of one merge (docs/internals/storage.md).
+ *
+ * The store remains an ordinary leveled RocksDB database. RocksDB still compacts levels that exceed
+ * their target size, and level 0 if these merges fall behind.
+ *
+ * Threading: any thread. The functions that take a database block until the files are written. */
+#ifndef SYNOD_STORE_ROCKS_MERGE_H
+#define SYNOD_STORE_ROCKS_MERGE_H
+
+#include <rocksdb/c.h>
+#include <stdint.h>
+
+#define ROCKS_LEVELS     7           /* RocksDB's default, which all versions of synod use. */
+#define ROCKS_FILE_BYTES (64u << 20) /* Target size of an SST. */
+/* A merge starts at this many files in level 0. A flush adds two: its data and its applied record.
+ * A higher number saves writes, but every read searches more files. */
+#define ROCKS_MERGE_FILES     10
+#define ROCKS_MERGE_BYTES_MAX (1ull << 30)
+
+struct rocks_levels {
+    uint32_t level0_files;
+    uint64_t bytes[ROCKS_LEVELS];
+};
+
+/* Returns the level into which all levels above it should be merged now, or 0 for no merge.
+ * `budget_bytes` is the disk space that the merge may use. */
+int rocks_merge_choose(const struct rocks_levels *levels, uint64_t budget_bytes);
+
+enum rocks_merge_result {
+    ROCKS_MERGE_NOT_NEEDED,
+    ROCKS_MERGE_DONE,
+    /* The disk lacks space, another compaction is using the files, or the merge failed. */
+    ROCKS_MERGE_POSTPONED,
+};
+
+/* Runs the merge that rocks_merge_choose selects for the database, if any. */
+enum rocks_merge_result rocks_merge_run(rocksdb_t *db, uint64_t budget_bytes);
+
+/* Prepares the compactions on a nearly full disk. A compaction rewrites one file and all files that
+ * it overlaps in the next level, so a small file above a large level can need as much space as that
+ * level. This function cuts each file that overlaps more than `budget_bytes` into pieces that
+ * overlap about `overlap_bytes` each. It skips files that are themselves larger than the budget. */
+void rocks_merge_split_wide_files(rocksdb_t *db, uint64_t overlap_bytes, uint64_t budget_bytes);
+
+#endif
