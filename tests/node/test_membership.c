@@ -673,4 +673,34 @@ TEST(pipelined_writes_meet_no_error_during_a_split)
     cluster_deinit(&c);
 }
 
+/* The split separates the keys of the MSET, and the commands behind it use only the one that stays.
+ * The first key of an MSET either stays or moves. */
+TEST(pipelined_multi_key_commands_keep_their_order_and_meet_no_error_during_a_split)
+{
+    enum { NODES = 4, CLIENTS = 2 * NODES, ROUNDS = 150 };
+    struct cluster c;
+    struct client *k[CLIENTS];
+    char expected[40];
+    cluster_init(&c, NODES, 1, 3);
+    await_booted(&c);
+    for (uint32_t i = 0; i < CLIENTS; i++) k[i] = client_open(&c, i % NODES);
+
+    client_sendf(client_open(&c, 0), "SYNOD GROUP SPLIT 0"); /* {b} stays, and {a} moves */
+    for (int ms = 100; ms < 100 + ROUNDS; ms++) {
+        for (int i = 0; i < CLIENTS; i++) {
+            client_sendf(k[i], i < NODES ? "MSET {a}%d %d {b}%d %d" : "MSET {b}%d %d {a}%d %d", i,
+                         ms, i, ms);
+            client_sendf(k[i], "INCRBY {b}%d 1000", i);
+        }
+        cluster_run(&c, 1);
+    }
+
+    for (int ms = 100; ms < 100 + ROUNDS; ms++) {
+        snprintf(expected, sizeof expected, "+OK\r\n:%d\r\n", ms + 1000);
+        for (int i = 0; i < CLIENTS; i++) client_expect(k[i], expected);
+    }
+    assert_int_not_equal(cluster_leader(&c, 1), UINT32_MAX);
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

@@ -196,3 +196,43 @@ void order_advance(struct request *r)
     list_push_front(last ? n->group[r->group]->queue.waiting.prev : &r->link, link);
     group_signal(n->group[r->group], WAIT_ANY_REASON);
 }
+
+/* ---- returning the commands behind one that belongs to other groups ----
+ *
+ * A fence stores the highest request id that it has stopped. New requests have higher ids, so a
+ * lower or equal one is being resent. The client's node has then learned of the returned command
+ * and keeps the order itself, which ends the fence. That node also detects a command that has
+ * overtaken another, so a lost fence can cause an error reply, and a needless one costs a round
+ * trip. */
+
+#define FENCE_DURATION (5000 * MS)
+#define FENCES_MAX     65536
+
+static void fence_put(const struct request *r, uint64_t stopped_id)
+{
+    struct router_state *router = &r->node->router;
+    map_put(&router->order_fences, key_of(r), (void *)(uintptr_t)(stopped_id + 1));
+    router->order_fences_until = r->node->now + FENCE_DURATION;
+}
+
+/* Only a client's requests share an order id (request_order_id). */
+void order_fence_set(const struct request *r)
+{
+    struct node *n = r->node;
+    if (!r->origin.client || r->origin.client >> 63 || node_cluster_version(n) < 3) return;
+    if (n->router.order_fences.count >= FENCES_MAX) map_deinit(&n->router.order_fences);
+    fence_put(r, 0);
+}
+
+bool order_fence_stops(const struct request *r)
+{
+    struct map *fences = &r->node->router.order_fences;
+    if (r->node->now > r->node->router.order_fences_until) map_deinit(fences);
+    uintptr_t next_id = r->origin.node ? (uintptr_t)map_get(fences, key_of(r)) : 0;
+    if (!next_id) return false;
+    if (r->origin.id < next_id)
+        (void)map_remove(fences, key_of(r));
+    else
+        fence_put(r, r->origin.id);
+    return r->origin.id >= next_id;
+}

@@ -7,7 +7,9 @@
  * - A command that must wait blocks the client's later ones: by client->pipeline_blocker on the
  *   client's node, and by the group's queue at the leader.
  * - Commands that return after a leader change are resent one at a time, and only after all of the
- *   client's commands in flight to that group have returned. */
+ *   client's commands in flight to that group have returned.
+ * - A leader that returns a command because its keys are in other groups also returns the client's
+ *   commands behind it (order_fence_set). */
 #include "node/router/request.h"
 #include "base/assert.h"
 #include "base/crash.h"
@@ -524,11 +526,12 @@ static bool later_command_started(const struct request *r)
 }
 
 /* A script reached keys of other groups, or a split separated the command's keys. The command
- * becomes a cross-group transaction on its client's node. The script will start as one from now
- * on. */
+ * becomes a cross-group transaction on its client's node, once the client's later commands have
+ * returned from the leader. The script will start as one from now on. */
 void request_become_cross_group(struct request *r)
 {
     if (r->origin.node) {
+        order_fence_set(r);
         request_fail(r, WIRE_CROSS_GROUP);
         return;
     }
@@ -536,7 +539,7 @@ void request_become_cross_group(struct request *r)
     if (r->abandoned)
         request_free(r);
     else if (later_command_started(r))
-        request_error(r, ERR_OVERTAKEN);
+        r->forward.cross_group = true, requeue(r);
     else
         r->node->hooks.router->cross_group(r);
 }
@@ -687,6 +690,7 @@ static enum attempt wait_or_reject(struct request *r, struct group *g, enum obst
     case OBSTACLE_SLOT_MOVED:
         /* until the cluster map shows the slot's new group */
         if (!r->origin.node) return waits_for(r, g, WAIT_LEADER);
+        order_fence_set(r);
         request_fail(r, node_cluster_version(n) >= 3 ? WIRE_MOVED : WIRE_NOT_DONE);
         return ATTEMPT_FINISHED;
     case OBSTACLE_LOG_FULL: return waits_for(r, g, WAIT_APPLY);
@@ -701,6 +705,10 @@ static enum attempt wait_or_reject(struct request *r, struct group *g, enum obst
 enum attempt request_evaluate(struct request *r, struct group *g)
 {
     struct node *n = r->node;
+    if (n->router.order_fences.count && order_fence_stops(r)) {
+        request_fail(r, WIRE_FENCED);
+        return ATTEMPT_FINISHED;
+    }
     if (!list_empty(&r->slice.link)) return wait_for_slice(r, g);
     bool locked = r->offload.state && offload_has_locks(r, g);
     struct obstacle_query query = {.command = r->command,
@@ -805,10 +813,12 @@ bool request_forward(struct request *r, struct group *g)
     return true;
 }
 
-/* Compares by the current cluster map, because a slot may have moved since the request was sent. */
+/* Compares by the current cluster map, because a slot may have moved since the request was sent. A
+ * cross-group request may have keys anywhere in the group to which it was sent. */
 static bool same_group(const struct request *a, const struct request *b)
 {
     const uint32_t *now = a->node->slot_group;
+    if (b->forward.cross_group) return a->group == b->group;
     return (a->keyed ? now[a->slot] : a->group) == (b->keyed ? now[b->slot] : b->group);
 }
 
@@ -873,6 +883,17 @@ static void was_overtaken(struct request *r, struct group *g)
     group_mark_active(g);
 }
 
+/* Continues request_become_cross_group, now that the client has no other command in flight to the group. */
+static void resume_cross_group(struct request *r)
+{
+    bool in_order = may_resend_in_order(r);
+    r->forward.cross_group = false;
+    if (in_order)
+        r->node->hooks.router->cross_group(r);
+    else
+        request_error(r, ERR_OVERTAKEN);
+}
+
 /* Makes one attempt at a waiting request: evaluates it, forwards it, fails it, or leaves it
  * waiting. */
 static void request_try(struct request *r, struct group *g)
@@ -893,7 +914,8 @@ static void request_try(struct request *r, struct group *g)
     }
     if (r->slot_hi && !r->origin.node) fanout_narrow(r);
     /* the slot has moved to another group */
-    if (r->keyed && !r->origin.node && g->node->slot_group[r->slot] != g->id) {
+    if (r->keyed && !r->origin.node && !r->forward.cross_group &&
+        g->node->slot_group[r->slot] != g->id) {
         r->forward.moved = false;
         request_start(r, g->node->slot_group[r->slot]);
         return;
@@ -914,6 +936,7 @@ static void request_try(struct request *r, struct group *g)
     if (root->client && request_must_wait_in_pipeline(root->client, root))
         return offload_free(r), (void)waits_for(r, g, WAIT_PIPELINE);
     if (r->parent) r->parent->fanout.begun = true;
+    if (r->forward.cross_group) return resume_cross_group(r);
     if (r->client && r->sent && !may_resend_in_order(r)) return was_overtaken(r, g);
     if (group_serves(g)) {
         bool unread = r->credit.awaited || (r->client && !client_can_take_reply(r->client, r));
@@ -1149,6 +1172,7 @@ void request_on_reply(struct peer *p, const struct wire_reply *w)
     } else {
         r->forward.moved = w->status == WIRE_MOVED;
         requeue(r);
+        if (w->status == WIRE_FENCED) group_signal(n->group[r->group], WAIT_LEADER);
     }
 }
 
@@ -1308,6 +1332,7 @@ void request_free_all(struct node *n)
     }
     map_deinit(&n->router.by_id);
     map_deinit(&n->router.order_heads);
+    map_deinit(&n->router.order_fences);
     struct list *spare;
     while ((spare = list_pop(&n->router.spares)))
         request_destroy(LIST_OF(spare, struct request, all));

@@ -313,6 +313,11 @@ bool order_queue_behind(struct request *r);
 bool order_head_is_lock_blocked(const struct request *r);
 void order_become_head(struct request *r); /* later requests of its client queue behind it */
 void order_advance(struct request *r);     /* lets the next request of its client proceed */
+/* Call when the leader returns a forwarded request because its keys are in other groups. The
+ * client's commands that are already on their way must not overtake that request, so
+ * order_fence_stops returns true for them, and the caller returns them with WIRE_FENCED. */
+void order_fence_set(const struct request *r);
+bool order_fence_stops(const struct request *r);
 
 /* ---- fanout.c ---- */
 void request_fanout(struct client *c, const struct command *cmd, const struct cmd_args *a);

@@ -51,6 +51,9 @@ struct request_forwarding {
     /* the leader replied that the slot has moved, but this node's cluster map does not show it
      * yet */
     bool moved;
+    /* the leader replied that the command spans several groups, and the request waits until the
+     * client's later commands have returned */
+    bool cross_group;
     bool mapped; /* in node->router.by_id */
 };
 

@@ -503,5 +503,5 @@ bool wire_get_reply(struct reader *r, struct wire_reply *reply)
     reply->reply = reader_blob(r);
     reply->messages = reply->status & WITH_MESSAGES ? reader_blob(r) : (struct bytes){0};
     reply->status &= WITH_MESSAGES - 1;
-    return !r->bad && reply->status <= WIRE_MOVED;
+    return !r->bad && reply->status <= WIRE_FENCED;
 }

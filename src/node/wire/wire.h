@@ -139,6 +139,9 @@ enum wire_status {
      * number. */
     WIRE_NEEDS_CREDIT,
     WIRE_MOVED, /* no effect: the slot has left this group; since cluster version 3 */
+    /* No effect, because an earlier command of the same client was returned. The command may be
+     * resent at once. Since cluster version 3. */
+    WIRE_FENCED,
 };
 
 struct wire_reply {
