@@ -135,6 +135,7 @@ void loop_stats_get(struct io *io, struct io_loop_stats *out)
         return;
     }
     *out = t->total;
+    out->cpu_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID);
     if (now - t->minute_at <= 2 * RECENT_NS) out->longest_recent = t->minute;
     if (now - t->minute_at <= RECENT_NS && t->previous_minute.ns > out->longest_recent.ns)
         out->longest_recent = t->previous_minute;

@@ -97,6 +97,7 @@ void node_on_timer(struct timer *a)
     health_rebalance_leaders(n);
     update_rates(n);
     ring_tick(n);
+    load_report_tick(n);
     placement_driver_tick(n);
     join_tick(n);
     health_tick(n);

@@ -310,6 +310,7 @@ void node_free(struct node *n)
     }
     mem_free(n->group);
     placement_driver_free(n);
+    load_report_free(n);
     txn_gc_free(n);
     ring_free(n);
     mem_free(n->slot_group);

@@ -127,7 +127,10 @@ struct node_config {
      * gone back in time; this flag erases the records that this check relies on, and any earlier
      * rejection of this node. */
     bool restored_from_backup;
-    uint32_t groups;   /* number of groups at bootstrap; 0: 16 */
+    /* The number of groups at bootstrap; 0: the cluster chooses the number, and changes it later.
+     */
+    uint32_t groups;
+    uint32_t layout_period_ms; /* the setting layout-period-ms at bootstrap; 0: its default */
     uint32_t replicas; /* Replicas per group; 0: 3, or the number of initial nodes up to 5. */
     /* Changes to the default colocation rules at bootstrap (colocation_edit in ring/colocation.h).
      * Later they must agree with the cluster's rules. May be NULL. */

@@ -31,6 +31,17 @@ uint64_t ring_row_epoch(const struct ring_row *row)
                                           : row->group.epoch;
 }
 
+static void layout_put(const struct ring_layout *l, struct buf *out)
+{
+    buf_u8(out, l->automatic);
+    buf_varint(out, l->goal);
+    buf_varint(out, (uint64_t)l->changed_ms);
+    buf_u8(out, l->merged);
+    buf_varint(out, l->busy_percent);
+    buf_varint(out, l->period_ms);
+    buf_varint(out, l->split_bytes);
+}
+
 static void settings_put(const struct ring_settings *s, struct buf *out)
 {
     buf_u64(out, s->cluster);
@@ -44,6 +55,7 @@ static void settings_put(const struct ring_settings *s, struct buf *out)
     buf_varint(out, s->split_ops);
     buf_varint(out, s->merge_keys);
     if (s->cluster_version) buf_u8(out, s->cluster_version), buf_u16(out, s->events);
+    if (s->cluster_version >= 3) layout_put(&s->layout, out);
 }
 
 static void node_put(const struct ring_node *n, struct buf *out)
@@ -106,6 +118,17 @@ static void text_get(struct reader *r, char *to, size_t size)
     if (!r->bad && b.size) memcpy(to, b.data, b.size);
 }
 
+static void layout_get(struct reader *r, struct ring_layout *l)
+{
+    l->automatic = reader_u8(r) != 0;
+    l->goal = (uint32_t)reader_bounded(r, RING_GROUPS_MAX);
+    l->changed_ms = (int64_t)reader_bounded(r, INT64_MAX);
+    l->merged = reader_u8(r) != 0;
+    l->busy_percent = (uint8_t)reader_bounded(r, 100);
+    l->period_ms = (uint32_t)reader_bounded(r, UINT32_MAX);
+    l->split_bytes = reader_varint(r);
+}
+
 static void settings_get(struct reader *r, uint8_t version, struct ring_settings *s)
 {
     s->cluster = reader_u64(r);
@@ -120,6 +143,7 @@ static void settings_get(struct reader *r, uint8_t version, struct ring_settings
     s->merge_keys = version > 1 ? reader_varint(r) : 0;
     s->cluster_version = reader_remaining(r) ? reader_u8(r) : 0;
     s->events = s->cluster_version ? reader_u16(r) : 0;
+    if (s->cluster_version >= 3 && reader_remaining(r)) layout_get(r, &s->layout);
 }
 
 static void node_get(struct reader *r, struct ring_node *n)

@@ -107,6 +107,21 @@ struct ring_group {
     uint64_t sealed;
 };
 
+/* The settings that determine the number of groups (layout.h). With all zeros, as in an upgraded
+ * cluster, the number stays as it is. They are stored since cluster version 3. */
+struct ring_layout {
+    bool automatic; /* the cluster chooses the number of groups */
+    uint32_t goal;  /* groups are being split or merged until there are this many; 0: no change */
+    /* The start of the last automatic change, in ms by the clock of group 0, or 0 if there was
+     * none; and whether that change merged groups. */
+    int64_t changed_ms;
+    bool merged;
+    /* The thresholds of struct layout_limits; 0 selects the default. */
+    uint8_t busy_percent;
+    uint32_t period_ms;
+    uint64_t split_bytes;
+};
+
 /* The record in the cluster map that holds the cluster-wide settings. Its epoch (version number) is
  * also the version of the whole map. */
 struct ring_settings {
@@ -124,6 +139,7 @@ struct ring_settings {
     /* Two groups with adjacent hash slot ranges are merged into one if they have fewer keys than
      * this in total; 0 disables this rule. */
     uint64_t merge_keys;
+    struct ring_layout layout;
 };
 
 /* The record in the cluster map that holds the ACL users. */

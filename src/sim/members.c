@@ -502,6 +502,7 @@ void members_check_invariants(struct sim *s)
     observe_node_states(s);
     observe_behind(s);
     observe_group_count(s);
+    members_observe_layout(s);
     count_rival_leaders(s);
     for (uint32_t i = 0; i < s->nodes && !s->stop; i++) {
         struct member *m = &s->member[i];

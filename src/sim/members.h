@@ -15,7 +15,7 @@
 #include "sim/world/world.h"
 
 #define SIM_NODES_MAX  7 /* maximum number of hosts that can run a node */
-#define SIM_GROUPS_MAX 64
+#define SIM_GROUPS_MAX 128
 
 struct sim;
 
@@ -155,6 +155,13 @@ struct registers;
 struct visibility_workload;
 struct operator;
 
+/* The state of a change of the number of groups, as last seen by members_observe_layout. */
+struct layout_observation {
+    uint64_t epoch; /* of the cluster map */
+    uint32_t goal;
+    uint16_t driver; /* the last node that led group 0 */
+};
+
 struct sim {
     struct sim_options options;
     struct sim_result *result;
@@ -167,9 +174,10 @@ struct sim {
      * index below `nodes` are spares that may join later. */
     uint32_t initial_nodes, nodes;
     bool witness; /* the first spare is a witness node */
-    /* The initial number of replication groups, the highest number of groups that any node has
-     * known, and the index of the host that runs the simulated clients. */
+    /* The initial number of replication groups (0: the cluster chooses), the highest number of
+     * groups that any node has known, and the index of the host that runs the simulated clients. */
     uint32_t initial_groups, groups, clients_host;
+    struct layout_observation layout;
     uint8_t node_state[64]; /* state of each node id in the newest cluster map */
     uint64_t lost_ids;      /* one bit per node id whose disk was lost or damaged */
     uint64_t removed_ids;   /* one bit per node id whose removal was requested */
@@ -326,5 +334,8 @@ void operator_free(struct operator* o);
 /* Lets the simulated administrator send random cluster management commands, such as removing a
  * node. Returns the time at which to call this function again. */
 uint64_t operator_poll(struct operator* o, uint64_t now);
+
+/* Updates the coverage counters for changes of the number of groups. */
+void members_observe_layout(struct sim *s);
 
 #endif

@@ -5,7 +5,7 @@
 #include "sim/workloads/pubsub.h"
 
 #include "node/wire/wire.h"
-#include "ring/ring.h"
+#include "ring/layout.h"
 #include "sim/workloads/append.h"
 #include "sim/workloads/bank.h"
 #include "sim/workloads/db_snapshot.h"
@@ -135,6 +135,19 @@ static void draw_colocation(struct sim *s)
     SIM_COUNT(s, colocation);
 }
 
+/* Most runs fix their number of groups. One in four elastic runs, and one in sixteen others, starts
+ * with the default instead, and with a period so short that the number changes during the run. Like
+ * draw_counter_start, this does not change the other runs. */
+static void draw_layout(struct sim *s)
+{
+    uint64_t roll = hash_mix(s->options.seed ^ 0x6c61796f7574);
+    if (roll % (s->elastic ? 4 : 16)) return;
+    s->initial_groups = 0;
+    s->groups = s->knobs.replicas && s->knobs.replicas < s->initial_nodes ? LAYOUT_GROUPS : 1;
+    s->knobs.layout_period_ms = roll / 16 % 2 ? 100 : 200;
+    SIM_COUNT(s, layout_runs);
+}
+
 static void draw_knobs(struct sim *s)
 {
     uint64_t roll = draw(s, 0, 99);
@@ -145,6 +158,7 @@ static void draw_knobs(struct sim *s)
     draw_elastic(s);
     draw_counter_start(s);
     draw_colocation(s);
+    draw_layout(s);
     s->clients_host = s->nodes;
     struct node_config *c = &s->knobs;
     c->snapshot_chunk = (size_t)PICK(s, 0, 300, 2000, 30000);

@@ -100,6 +100,9 @@ struct sim_options {
     X(admin_unknown) X(drains) X(undrains) X(removes) X(moves) X(split_requests) X(merge_requests) \
     X(leadership_yields) X(transactions) X(watched) X(watch_aborts) X(leader_requests) X(settings) \
     X(capacity_requests)                                                                           \
+    /* counters of changes of the number of groups */                                              \
+    X(layout_runs) X(layouts_sharded) X(layouts_merged) X(layouts_requested)                       \
+    X(layout_merges_reversed) X(layout_drivers_changed)                                            \
     /* counters of optional client workloads; a name in _runs counts the runs that had one */      \
     X(bank_runs) X(transfers) X(audits) X(pairs) X(bank_rejected) X(bank_unknown) X(list_runs)     \
     X(lists) X(lists_interactive) X(lists_done) X(lists_rejected) X(lists_unknown)                 \

@@ -52,6 +52,7 @@ if is_variable('synod')
     'jobs_faults': [],
     'jobs_failover': [],
     'jobs_hostile': [],
+    'layout': [],
     'memory': [],
     'outages': ['--clock', clock],
     'partitions': [],

@@ -88,8 +88,9 @@ static const struct kind {
     {"query how", NULL, "count sum", STRINGS},
     {"ip ip:port", NULL, "10.0.0.9 10.0.0.9:1", STRINGS},
     {"yes/no", NULL, "yes no", STRINGS},
-    {"replicas dead-node-timeout-ms grace-ms moves-max split-keys split-ops merge-keys", NULL,
-     "m#2", STRINGS},
+    {"replicas dead-node-timeout-ms grace-ms moves-max split-keys split-ops merge-keys groups "
+     "layout-period-ms split-bytes split-busy-percent",
+     NULL, "m#2", STRINGS},
 };
 
 #define KEY_PLACEHOLDERS   "key key1 key2 newkey source sourcekey destination destkey"

@@ -13,7 +13,8 @@ static const char usage[] =
 /* A change to one setting. */
 struct change {
     char at[OPTION_ADDRESS_MAX];
-    const char *name; /* The name to send to the cluster. */
+    const char *name;      /* The name to send to the cluster. */
+    const char *zero_word; /* The word to send instead of 0, or NULL. */
     enum quantity_unit unit;
     uint64_t value;
 };
@@ -42,6 +43,7 @@ static int parse_arguments(const struct option *settings, struct change *change,
     /* Nodes of every release accept the former name. */
     change->name = setting->alias ? setting->alias : setting->name;
     change->unit = setting->unit;
+    change->zero_word = setting->zero_word;
     return option_set(argv[0], argv[1], setting, argv[2]);
 }
 
@@ -59,13 +61,28 @@ static int parse_change(struct change *change, int argc, char **argv)
         {"moves-max", OPTION_NUMBER, value, 0, 16384, .value = "N",
          .help = "The most groups that may move replicas at the same time; 0 stops all moves. "
                  "Default: 4."},
+        {"groups", OPTION_NUMBER, value, 1, 16384, .value = "N", .zero_word = "auto",
+         .help = "Split or merge groups until there are this many, and keep them. With auto, the "
+                 "cluster chooses the number. Default: the value of --groups at bootstrap."},
+        {"layout-period-ms", OPTION_NUMBER, value, 100, 86400000, .value = "DURATION",
+         .unit = QUANTITY_MILLISECONDS,
+         .help = "With automatic groups, how long a load must last to cause a split. A merge takes "
+                 "10 times as long, and a reversal 60 times. Default: 1m."},
+        {"split-bytes", OPTION_NUMBER, value, 1024, INT64_MAX, .value = "SIZE",
+         .unit = QUANTITY_BYTES,
+         .help = "With automatic groups, split a group that is larger than this on disk, and merge "
+                 "groups only below half of it. Default: 16gb."},
+        {"split-busy-percent", OPTION_NUMBER, value, 1, 100, .value = "N",
+         .help = "With automatic groups, split a group whose leader uses more than this share of a "
+                 "core for its event loop; 100 disables it. Default: 70."},
         {"split-keys", OPTION_NUMBER, value, 0, INT64_MAX, .value = "N",
          .help = "Split a group that has more keys than this; 0 disables it. Default: 0."},
         {"split-ops", OPTION_NUMBER, value, 0, INT64_MAX, .value = "N",
          .help = "Split a group that serves more commands per second than this; 0 disables it. "
                  "Default: 0."},
         {"merge-keys", OPTION_NUMBER, value, 0, INT64_MAX, .value = "N",
-         .help = "Merge two groups with adjacent slots that together have fewer keys than this; 0 "
+         .help = "Merge two groups with adjacent slots that together have fewer keys than this, "
+                 "unless groups is auto; 0 "
                  "disables it. Default: 0."},
         {0},
     };
@@ -81,9 +98,12 @@ int cmd_set(int argc, char **argv)
 
     struct client *c = admin_connect(change.at);
     if (!c) return EXIT_FAILED;
-    status = admin_call_ok(c, "SYNOD SET %s %llu", change.name, (unsigned long long)change.value);
+    const char *word = change.value ? NULL : change.zero_word;
+    snprintf(text, sizeof text, "%llu", (unsigned long long)change.value);
+    status = admin_call_ok(c, "SYNOD SET %s %s", change.name, word ? word : text);
     if (status == EXIT_DONE)
-        printf("%s is %s now\n", argv[1], quantity_format(change.value, change.unit, text));
+        printf("%s is %s now\n", argv[1],
+               word ? word : quantity_format(change.value, change.unit, text));
     client_free(c);
     return status;
 }

@@ -194,6 +194,9 @@ static void print_move(FILE *out, const struct status_group *g)
 
 void status_print_moves(FILE *out, const struct cluster_status *o)
 {
+    if (o->layout.goal)
+        fprintf(out, "the number of groups is changing from %lld to %lld\n",
+                (long long)o->layout.groups, (long long)o->layout.goal);
     for (size_t i = 0; i < o->group_count; i++) {
         const struct status_group *g = &o->group[i];
         if (g->target_count) print_move(out, g);
@@ -314,6 +317,12 @@ void status_print(FILE *out, const struct cluster_status *o)
     status_print_transactions(out, o);
     print_summary(out, o);
     print_recovered(out, o);
+    if (o->layout.faster_in_one_group)
+        fprintf(out,
+                "warning: %lld %% of the commands involve several slots, and these cost more since "
+                "the cluster has more nodes than replicas and is sharded; give related keys the "
+                "same {tags}, or run `synod set groups 1`\n",
+                (long long)o->layout.multi_slot_percent);
     int64_t days = (o->certificate_expiry_s - time(NULL)) / 86400;
     if (o->certificate_expiry_s && days < 30)
         fprintf(

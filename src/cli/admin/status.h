@@ -21,6 +21,16 @@
  *   moves_max      the most groups that may change members at once
  *   split_keys     a group with more keys is split; 0 disables this
  *   colocate       the colocation rules, separated by commas, or "none" (optional)
+ *   layout         an object about the number of groups (docs/how-to/scale.md), with:
+ *     automatic    true if the cluster chooses the number
+ *     groups       the present number, without a group 0 that has only slot 0
+ *     goal         the number to which it is being changed; 0 if it is not
+ *     multi_slot_percent
+ *                  the recent share of commands with keys in several slots; -1 if unknown
+ *     faster_in_one_group
+ *                  true if that share is high, but the number of nodes keeps the cluster sharded
+ *     period_ms, split_bytes, split_busy_percent
+ *                  the thresholds for automatic changes
  *   snapshot_pins  replica states that the replying node retains for database snapshots
  *   certificate_expiry_s
  *                  the Unix time at which the replying node's TLS certificate expires (optional)

@@ -16,6 +16,15 @@ static void text_copy(char *to, size_t size, const char *from)
     snprintf(to, size, "%s", from ? from : "");
 }
 
+static struct status_layout read_layout(const json_t *j)
+{
+    return (struct status_layout){
+        .groups = json_integer_value(json_object_get(j, "groups")),
+        .goal = json_integer_value(json_object_get(j, "goal")),
+        .multi_slot_percent = json_integer_value(json_object_get(j, "multi_slot_percent")),
+        .faster_in_one_group = json_is_true(json_object_get(j, "faster_in_one_group"))};
+}
+
 static bool read_cluster(struct cluster_status *o, json_t *j, json_error_t *error)
 {
     const char *id, *version, *state;
@@ -31,6 +40,7 @@ static bool read_cluster(struct cluster_status *o, json_t *j, json_error_t *erro
     o->epoch = epoch, o->self = self, o->replicas = replicas;
     o->certificate_expiry_s = json_integer_value(json_object_get(j, "certificate_expiry_s"));
     o->dead_node_timeout_ms = dead_node_timeout, o->moves_max = moves;
+    o->layout = read_layout(json_object_get(j, "layout"));
     return true;
 }
 

@@ -70,6 +70,11 @@ struct cluster_status {
     /* The Unix time at which the replying node's TLS certificate expires; 0 without a
      * certificate. */
     int64_t certificate_expiry_s;
+    /* The "layout" object of the reply. All zeros if the node is too old to report it. */
+    struct status_layout {
+        int64_t groups, goal, multi_slot_percent;
+        bool faster_in_one_group;
+    } layout;
     struct status_node node[STATUS_NODES_MAX];
     size_t node_count;
     struct status_group *group;

@@ -53,7 +53,8 @@ static uint64_t cluster_id(const struct identity *id)
  * change that number by themselves, so they start with enough groups to grow. */
 static uint32_t default_groups(const struct identity *id, uint8_t cluster_version)
 {
-    return cluster_version >= 3 && id->node_count <= id->replicas ? 1 : 16;
+    bool small = id->node_count <= id->replicas;
+    return small && cluster_version >= LAYOUT_CLUSTER_VERSION ? 1 : LAYOUT_GROUPS;
 }
 
 bool bootstrap_conflicts(const struct node *n, const struct wire_hello *h, char *text, size_t size)
@@ -61,7 +62,7 @@ bool bootstrap_conflicts(const struct node *n, const struct wire_hello *h, char 
     const struct identity *id = &n->identity;
     uint32_t groups = h->groups;
     /* An older node does not report its number, but must have been given the same options. */
-    if (h->cluster_version < 3 && !n->config.groups)
+    if (h->cluster_version < LAYOUT_CLUSTER_VERSION && !n->config.groups)
         groups = default_groups(id, h->cluster_version);
     if (id->bootstrapped || !groups || groups == id->groups) return false;
     snprintf(text, size,

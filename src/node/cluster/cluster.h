@@ -17,6 +17,7 @@
 #define SYNOD_NODE_CLUSTER_CLUSTER_H
 
 #include "node/router/request.h"
+#include "ring/layout.h"
 
 /* Callbacks from the cluster module into the modules above it. */
 struct cluster_hooks {
@@ -88,6 +89,17 @@ void placement_driver_describe_plan(struct node *n, struct buf *out);
 uint64_t placement_driver_group_keys(const struct node *n, uint32_t group);
 uint64_t placement_driver_group_load(const struct node *n, uint32_t group);
 
+/* ---- measuring load and data size, to choose the number of groups (load_report.c) ---- */
+/* Measures this node and sends the result to the other nodes, once per load_report_interval. */
+void load_report_tick(struct node *n);
+uint64_t load_report_interval(const struct node *n); /* in ns */
+/* Stores another node's measurements. Returns false if the frame is malformed. */
+bool load_report_on_frame(struct peer *p, struct bytes payload);
+/* Fills in `in` from the cluster map and the nodes' recent measurements. It has no groups if this
+ * node has no map yet. The caller frees in->group with mem_free. */
+void load_report_describe(struct node *n, struct layout_input *in);
+void load_report_free(struct node *n);
+
 /* ---- starting a node and forming a new cluster (bootstrap.c) ---- */
 /* Starts this node's leader leases and its Paxos replicas, so that it takes part in consensus.
  * Called once, when the node is a confirmed member of the cluster. */
@@ -136,6 +148,9 @@ void join_free_requests(struct node *n);
  * Writes a log message for each change: a replica moved to another node, or the group was split or
  * merged. */
 void map_log_group(struct node *n, const struct ring_group *old, const struct ring_group *row);
+/* Logs the placement driver's decision `l` about the number of groups, with its reason. `in` is the
+ * input from which it was made. */
+void map_log_layout(struct node *n, const struct layout_input *in, const struct layout_decision *l);
 
 /* ---- merging two replication groups with adjacent hash slots (merge.c) ---- */
 /* If this replica has applied the merge of two replication groups, but the cluster's metadata does

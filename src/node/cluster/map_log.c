@@ -1,6 +1,6 @@
 /* Logs moves, splits and merges as the rows of the cluster map report them, so that they appear in
  * the log of every node. A node that was offline receives only the newest row and logs the net
- * change. */
+ * change. The leader of group 0 also logs why it changes the number of groups. */
 #include "node/cluster/cluster.h"
 
 #include <stdio.h>
@@ -72,4 +72,69 @@ void map_log_group(struct node *n, const struct ring_group *old, const struct ri
         return;
     log_move(n, old, row);
     log_resize(n, old, row);
+}
+
+/* ---- decisions about the number of groups ---- */
+
+static void put_action(const struct layout_input *in, const struct layout_decision *l,
+                       struct buf *out)
+{
+    uint32_t groups = layout_data_groups(in);
+    if (l->action == LAYOUT_SET_GOAL && l->goal)
+        buf_printf(out, "changing the number of groups from %u to %u", groups, l->goal);
+    else if (l->action == LAYOUT_SET_GOAL)
+        buf_printf(out, "the number of groups stays at %u", groups);
+    else if (l->action == LAYOUT_SPLIT)
+        buf_printf(out, "splitting group %u at slot %u", l->group, l->slot);
+    else if (l->action == LAYOUT_MERGE)
+        buf_printf(out, "merging the next group into group %u", l->group);
+    else
+        buf_printf(out, "not splitting group %u", l->group);
+}
+
+static void put_reason(const struct layout_input *in, const struct layout_decision *l,
+                       struct buf *out)
+{
+    const struct ring_settings *s = in->settings;
+    switch (l->reason) {
+    case LAYOUT_FOR_NODES:
+        return buf_printf(out, "there are %u data nodes for %u replicas",
+                          layout_data_nodes(in, RING_NODE_SERVING), s->replicas);
+    case LAYOUT_FOR_SIZE:
+        return buf_printf(out, "group %u has %llu bytes and split-bytes is %llu", l->group,
+                          (unsigned long long)l->peak.amount,
+                          (unsigned long long)layout_limits(&s->layout).split_bytes);
+    case LAYOUT_FOR_LOAD:
+        return buf_printf(out, "node %u is %u %% busy and group %u has %u %% of its commands",
+                          l->node, in->node[l->node].report.busy_percent, l->group,
+                          (unsigned)l->peak.amount);
+    case LAYOUT_FOR_COMMANDS:
+        return buf_printf(
+            out, "%d %% of the commands involve several slots and every data node stores all data",
+            layout_spread_percent(in));
+    case LAYOUT_FOR_GOAL: return buf_printf(out, "the goal is %u", s->layout.goal);
+    default: return buf_printf(out, "no group id or slot is left for another split");
+    }
+}
+
+void map_log_layout(struct node *n, const struct layout_input *in, const struct layout_decision *l)
+{
+    bool declined = l->action == LAYOUT_DECLINE;
+    struct buf text = {0};
+    if (l->action == LAYOUT_TRANSFER)
+        return node_log(n, LOG_LEVEL_INFO,
+                        "layout: node %u takes over the leadership of group %u, because both "
+                        "halves of a busy group have the same leader",
+                        l->node, l->group);
+    put_action(in, l, &text);
+    buf_printf(&text, declined ? " although " : ", because ");
+    put_reason(in, l, &text);
+    if (declined)
+        buf_printf(
+            &text,
+            ", because slot %u alone causes %u %% of that; divide its keys among more hash tags",
+            l->peak.median, l->peak.median_percent);
+    node_log(n, declined ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "layout: %.*s", (int)text.size,
+             (const char *)text.data);
+    buf_deinit(&text);
 }

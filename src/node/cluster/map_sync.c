@@ -322,8 +322,11 @@ static bool propose_first_map(struct node *n)
         if (!is_participating(n, i) && !recovered) return false;
     for (int i = 1; i <= id->node_count; i++) n->ring_node[i].disk = id->disks[i];
     n->ring.cluster_version = node_cluster_version_common(n, false);
+    n->ring.layout = (struct ring_layout){.automatic = !n->config.groups,
+                                          .period_ms = n->config.layout_period_ms};
     ring_put_rows(n, 0, &rows);
-    n->ring.cluster_version = 0; /* until the proposed map is chosen */
+    n->ring.cluster_version = 0; /* both until the proposed map is chosen */
+    n->ring.layout = (struct ring_layout){0};
     struct reader r = reader_of(buf_bytes(&rows));
     size_t most = 1 + 2 + RING_NODES_MAX + (size_t)n->group_count;
     struct cmd_args a = {mem_zalloc(most * sizeof(struct bytes)), 1};

@@ -3,8 +3,9 @@
  * writes the desired state into the map: node states, target nodes, preferred leaders, splits and
  * merges. Each group's leader then carries out the change (reconcile.c).
  *
- * The driver keeps no decision outside the map. Only the time for which a node has been unreachable
- * is in memory, and it restarts from zero when group 0 changes its leader. */
+ * The driver keeps no decision outside the map. Only the times for which a node has been
+ * unreachable or a load has lasted are in memory, and they restart from zero when group 0 changes
+ * its leader. */
 #include "node/cluster/cluster.h"
 #include "base/mem.h"
 #include "ring/placement.h"
@@ -32,6 +33,7 @@ struct placement_driver {
     uint64_t seen_at[RING_NODES_MAX + 1];       /* by node id: when the node was last reachable */
     struct group_report *reports;
     uint32_t report_count;
+    struct layout_state layout;
 };
 
 static struct placement_driver *driver_of(struct node *n)
@@ -368,10 +370,12 @@ static bool are_small(struct node *n, uint32_t left, uint32_t right)
            (!n->ring.split_ops || load <= n->ring.split_ops / 2);
 }
 
-/* Merges only small neighbours that are on the same nodes, so that no data has to move. */
+/* Merges only small neighbours that are on the same nodes, so that no data has to move. An
+ * automatic layout would split them again. */
 static bool request_merge(struct placement_driver *d)
 {
     struct node *n = d->node;
+    if (n->ring.layout.automatic) return false;
     for (uint32_t i = 1; i < n->group_count && n->ring.merge_keys; i++) {
         const struct ring_group *left = &n->group[i]->row;
         if (ring_group_is_changing(left) || left->slot_hi == SLOT_COUNT) continue;
@@ -397,10 +401,18 @@ static bool may_move(const struct placement_driver *d, const struct plan *p,
     return !g || g->count > d->node->ring.replicas;
 }
 
+/* Returns true if the move only improves the balance, and neither adds redundancy nor empties a
+ * node. */
+static bool is_optional(const struct node *n, const struct placement_move *m)
+{
+    return m->add && m->drop && n->ring_node[m->drop].state == RING_NODE_SERVING;
+}
+
 #define MOVE_CANDIDATES_MAX 64
 
 /* Stores the most urgent permitted move in `out`. Returns false if there is none. */
-static bool next_move(struct placement_driver *d, struct plan *p, struct placement_move *out)
+static bool next_move(struct placement_driver *d, struct plan *p, bool hold_optional,
+                      struct placement_move *out)
 {
     struct placement_move move[MOVE_CANDIDATES_MAX];
     if (p->running_count >= d->node->ring.moves_max) return false;
@@ -408,11 +420,33 @@ static bool next_move(struct placement_driver *d, struct plan *p, struct placeme
         &p->in, p->target, p->running, p->running_count,
         (struct placement_limits){MOVE_CANDIDATES_MAX, MOVES_PER_NODE_MAX}, p->scratch, move);
     for (size_t i = 0; i < count; i++) {
-        if (!may_move(d, p, &move[i])) continue;
+        if (!may_move(d, p, &move[i]) || (hold_optional && is_optional(d->node, &move[i])))
+            continue;
         *out = move[i];
         return true;
     }
     return false;
+}
+
+/* Takes the next step towards the right number of groups (ring/layout.h), and logs its reason.
+ * Returns true if optional moves should wait. */
+static bool change_layout(struct placement_driver *d)
+{
+    struct node *n = d->node;
+    struct layout_input in;
+    load_report_describe(n, &in);
+    struct layout_decision l =
+        in.group_count ? layout_decide(&in, &d->layout) : (struct layout_decision){0};
+    if (l.action != LAYOUT_NOTHING) map_log_layout(n, &in, &l);
+    mem_free(in.group);
+    switch (l.action) {
+    case LAYOUT_SET_GOAL: send_command(d, "GOAL", (uint64_t[]){n->ring.epoch, l.goal}, 2); break;
+    case LAYOUT_SPLIT: send_command(d, "SPLIT", (uint64_t[]){l.group, l.slot}, 2); break;
+    case LAYOUT_MERGE: send_command(d, "MERGE", (uint64_t[]){l.group}, 1); break;
+    case LAYOUT_TRANSFER: send_command(d, "LEADER", (uint64_t[]){l.group, l.node}, 2); break;
+    default: break;
+    }
+    return l.hold_moves;
 }
 
 static void rebalance_groups(struct placement_driver *d)
@@ -420,10 +454,13 @@ static void rebalance_groups(struct placement_driver *d)
     struct plan p;
     struct placement_move move;
     if (!d->node->ring.moves_max) return;
+    bool hold = change_layout(d);
+    if (d->command_pending) return;
     if (plan_make(&p, d->node) && !cancel_invalid_move(d, &p)) {
-        if (next_move(d, &p, &move))
+        if (next_move(d, &p, hold, &move))
             request_move(d, &p, &move);
-        else if (!d->command_pending && !request_leader_change(d, &p) && !request_split(d))
+        else if (!hold && !request_leader_change(d, &p) && !d->node->ring.layout.goal &&
+                 !request_split(d))
             (void)request_merge(d);
     }
     plan_free(&p);
@@ -448,6 +485,9 @@ void placement_driver_tick(struct node *n)
     if (!d->leading) { /* a new leader counts unreachable time from now */
         for (uint16_t i = 1; i <= RING_NODES_MAX; i++) d->seen_at[i] = n->now;
         d->leading = true;
+        d->layout = (struct layout_state){0};
+        if (MUTANT(MUTANT_LAYOUT_FORGETS_GOAL))
+            send_command(d, "GOAL", (uint64_t[]){n->ring.epoch, 0}, 2);
         d->plan_at = n->now + 5 * PLAN_EVERY;
     }
     if (d->command_pending || update_node_states(d) || raise_cluster_version(d)) return;
@@ -457,7 +497,8 @@ void placement_driver_tick(struct node *n)
     rebalance_groups(d);
     uint64_t took = io_now(n->io) - began;
     d->plan_soonest = n->now + PLAN_EVERY + PLAN_TIME_DIVISOR * took;
-    d->plan_at = d->plan_soonest + (d->command_pending ? 0 : PLAN_IDLE);
+    uint64_t idle = n->ring.layout.automatic ? load_report_interval(n) : PLAN_IDLE;
+    d->plan_at = d->plan_soonest + (d->command_pending || n->ring.layout.goal ? 0 : idle);
 }
 
 /* ---- plan description for operators ---- */

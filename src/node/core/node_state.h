@@ -139,6 +139,9 @@ struct node_stats {
         elections, learned, refused_full, refused_memory, expired, snapshots_sent,
         snapshots_received;
     uint64_t keys_found, keys_absent; /* keyspace hits and misses of read-only commands */
+    /* Counts of the commands with keys from this node's clients, and of those that involve more
+     * than one hash slot. */
+    uint64_t keyed, multi_slot;
     uint64_t net_in, net_out;
     uint64_t expiry_prefetches;
     uint64_t denied[DENIED_AUTH + 1];
@@ -202,6 +205,16 @@ struct command_stat {
     uint64_t failed;
 };
 
+#define SLOT_SAMPLES_MAX 512
+
+/* A ring buffer of the hash slots of commands that this node has evaluated as leader, one slot for
+ * each sampled command (replica/hot_keys.c). */
+struct slot_samples {
+    uint16_t slot[SLOT_SAMPLES_MAX];
+    uint32_t count, next;
+    bool wanted; /* the slot of the current command is not recorded yet */
+};
+
 struct command_stats {            /* since startup or CONFIG RESETSTAT (command_stats.c) */
     struct command_stat *command; /* by command index; NULL: nothing recorded yet */
     struct error_stat {
@@ -219,6 +232,7 @@ struct command_stats {            /* since startup or CONFIG RESETSTAT (command_
         uint8_t name[126]; /* prefix of the key */
     } hot[32];
     uint64_t decayed_at;
+    struct slot_samples slots;
 };
 
 /* Estimate, from a sample, of how many keys of one database have a TTL

@@ -228,6 +228,21 @@ static const char *cluster_state(struct node *n)
     return state;
 }
 
+static json_t *layout_json(struct node *n)
+{
+    struct layout_input in;
+    load_report_describe(n, &in);
+    struct layout_limits limits = layout_limits(&n->ring.layout);
+    json_t *j = json_pack(
+        "{s:b, s:i, s:i, s:i, s:b, s:I, s:I, s:i}", "automatic", (int)n->ring.layout.automatic,
+        "groups", (int)layout_data_groups(&in), "goal", (int)n->ring.layout.goal,
+        "multi_slot_percent", layout_spread_percent(&in), "faster_in_one_group",
+        (int)layout_should_warn(&in), "period_ms", (json_int_t)limits.period_ms, "split_bytes",
+        (json_int_t)limits.split_bytes, "split_busy_percent", (int)limits.busy_percent);
+    mem_free(in.group);
+    return j;
+}
+
 void status_json(struct node *n, struct buf *out)
 {
     char id[17];
@@ -247,6 +262,7 @@ void status_json(struct node *n, struct buf *out)
     if (n->identity.node)
         json_object_set_new(json_object_get(whole, "cluster"), "colocate",
                             json_string(colocation_name(&n->identity.colocation)));
+    json_object_set_new(json_object_get(whole, "cluster"), "layout", layout_json(n));
     if (n->frontend.host_info.certificate_expiry_s)
         json_object_set_new(json_object_get(whole, "cluster"), "certificate_expiry_s",
                             json_integer(n->frontend.host_info.certificate_expiry_s));

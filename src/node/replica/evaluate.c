@@ -63,6 +63,8 @@ struct evaluation {
     size_t reply_bytes_needed; /* set when the command ends */
     bool at_leader;            /* false for a follower read */
     struct buf written;        /* keys that scripts accessed for writing, as blobs */
+    uint16_t last_slot;        /* of the keys that scripts accessed */
+    uint8_t slots;             /* how many slots those keys have, counted up to 2 */
 };
 
 /* Checks the group and the locks of each key that a script accesses. The keys of other commands
@@ -72,7 +74,9 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
     struct evaluation *r = ctx;
     struct group *g = r->group;
     const struct lock_table *locks = r->at_leader ? &g->locks : &g->follower.prepared;
-    if (!group_has_slot(g, view_slot(v, key)))
+    uint16_t slot = view_slot(v, key);
+    if (!r->slots || (r->slots == 1 && slot != r->last_slot)) r->slots++, r->last_slot = slot;
+    if (!group_has_slot(g, slot))
         v->refused = VIEW_CROSS_GROUP;
     else if (locks_conflict(locks, key, writes ? LOCK_EXCLUSIVE : LOCK_SHARED))
         view_refuse_locked(v, key, writes);
@@ -295,6 +299,9 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     if (barrier->ignores_freeze) group_freeze_after_command(g);
     replica_count_command(n, cmd, &n->view);
     g->load.total++;
+    /* The router counts declared keys, and cannot know that such a script uses further slots. */
+    if (run.slots > 1 && cmd->flags & CMD_SCRIPT && bytes_equal(a->v[2], BYTES("1")))
+        n->stats.multi_slot++;
     if (began) sample_command(n, cmd, a, began);
     return EVAL_DONE;
 }

@@ -1,4 +1,5 @@
-/* Samples the commands that this node evaluates as leader, for latency histograms and hot keys.
+/* Samples the commands that this node evaluates as leader, for latency histograms, hot keys and hot
+ * hash slots.
  *
  * Hot keys are found with the algorithm of Misra and Gries ("Finding repeated elements", 1982),
  * which keeps every key that has more than 1/33 of the samples. Weights are halved every ten
@@ -27,11 +28,21 @@ void hot_keys_decay(struct node *n)
     qsort(u->hot, HOT_KEYS, sizeof *u->hot, by_weight);
 }
 
+static void note_slot(struct node *n, struct bytes key)
+{
+    struct slot_samples *s = &n->command_stats.slots;
+    s->wanted = false;
+    s->slot[s->next] = node_slot(n, key);
+    s->next = (s->next + 1) % SLOT_SAMPLES_MAX;
+    if (s->count < SLOT_SAMPLES_MAX) s->count++;
+}
+
 static void note_key(void *ctx, struct bytes key)
 {
     struct node *n = ctx;
     struct hot_key *hot = n->command_stats.hot, *unused = NULL;
     uint64_t hash = hash64(key, n->view.db);
+    if (n->command_stats.slots.wanted) note_slot(n, key);
     for (size_t i = 0; i < HOT_KEYS; i++) {
         if (hot[i].hash == hash) return (void)hot[i].weight++;
         if (!hot[i].weight) unused = &hot[i];
@@ -62,6 +73,7 @@ void sample_command(struct node *n, const struct command *cmd, const struct cmd_
 {
     latency_histogram_add(&n->command_stats.evaluate, (io_now(n->io) - began) / 1000);
     if (n->now - n->command_stats.decayed_at >= HALF_LIFE) hot_keys_decay(n);
+    n->command_stats.slots.wanted = true;
     cmd->kind == CMD_IS_BATCH ? (void)multi_commands(a, note_command, n) : note_command(n, cmd, a);
 }
 

@@ -35,6 +35,7 @@ struct key_locator {
     int32_t slot;  /* of the first key */
     bool too_long;
     uint32_t count;
+    bool multi_slot;
 };
 
 static void keys_each(void *ctx, struct bytes key)
@@ -48,6 +49,7 @@ static void keys_each(void *ctx, struct bytes key)
         k->group = group, k->slot = slot;
     else if (k->group != group)
         k->group = -2;
+    k->multi_slot |= slot != k->slot;
 }
 
 enum slot_found { SLOT_FOUND, SLOT_NONE, SLOT_BAD };
@@ -104,7 +106,7 @@ bool route_has_colocated_key(const struct node *n, const struct command *cmd,
 
 int32_t route_slot(struct node *n, const struct command *cmd, const struct cmd_args *a)
 {
-    struct key_locator k = {n, -1, -1, false, 0};
+    struct key_locator k = {.n = n, .group = -1, .slot = -1};
     struct cmd_args request;
     if (cmd->flags & (CMD_SYSTEM | CMD_GROUP)) return -1;
     cmd = idempotency_unwrap(cmd, a, &request);
@@ -116,7 +118,7 @@ struct group *route_group(struct client *c, const struct command *cmd, const str
                           int32_t *slot, struct reply *out)
 {
     struct node *n = c->node;
-    struct key_locator k = {n, -1, -1, false, 0};
+    struct key_locator k = {.n = n, .group = -1, .slot = -1};
     struct cmd_args request;
 
     *slot = -1;
@@ -137,21 +139,24 @@ struct group *route_group(struct client *c, const struct command *cmd, const str
         return NULL;
     }
     *slot = k.slot;
-    if (k.too_long)
+    if (k.too_long) {
         reply_error(out, "ERR key is longer than 64 KiB, the limit in synod");
-    else if (k.group == -2 || keyless || k.count > SINGLE_COMMAND_KEYS_MAX ||
-             (cmd->kind == CMD_IS_BATCH && script_scans_keyspace(cmd, &request)) ||
-             script_known_cross_group(n, cmd, &request))
-        *slot = SLOT_CROSS_GROUP;
-    else
-        return n->group[k.group];
+        return NULL;
+    }
+    bool cross_group = k.group == -2 || keyless || k.count > SINGLE_COMMAND_KEYS_MAX ||
+                       (cmd->kind == CMD_IS_BATCH && script_scans_keyspace(cmd, &request)) ||
+                       script_known_cross_group(n, cmd, &request);
+    n->stats.keyed++;
+    n->stats.multi_slot += k.multi_slot || cross_group || c->session;
+    if (!cross_group) return n->group[k.group];
+    *slot = SLOT_CROSS_GROUP;
     return NULL;
 }
 
 struct group *route_keys(struct node *n, const struct command *cmd, const struct cmd_args *a,
                          uint16_t *slot)
 {
-    struct key_locator k = {n, -1, -1, false, 0};
+    struct key_locator k = {.n = n, .group = -1, .slot = -1};
     if (!keys_of(cmd, a, &k) || k.group < 0) return NULL;
     *slot = (uint16_t)k.slot;
     return n->group[k.group];

@@ -43,6 +43,7 @@ enum wire_type {
     WIRE_CHUNK,    /* part of a large frame: position and bytes (node/wire/chunking.h) */
     WIRE_AUTH,     /* proof of the cluster secret, before HELLO or JOIN (peer_auth.h) */
     WIRE_PUBSUB,   /* subscriptions and messages (frontend/pubsub_bus.c); since cluster version 1 */
+    WIRE_LOAD,     /* the sender's load and data size (ring/layout.h); since cluster version 3 */
 };
 
 #define WIRE_CHUNK_HEAD                                                                            \

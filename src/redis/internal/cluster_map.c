@@ -315,21 +315,14 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
     static const struct {
         const char *name;
         void (*fn)(struct view *v, const struct cmd_args *a, struct reply *out);
-    } part[] = {{"boot", map_boot},
-                {"join", map_join},
-                {"state", map_state},
-                {"report", map_report},
-                {"target", map_target},
-                {"born", map_split_done},
-                {"leader", map_leader},
-                {"split", cmd_group},
-                {"merge", map_merge},
-                {"sealed", map_sealed},
-                {"open", map_open},
-                {"merged", map_merged},
-                {"level", map_cluster_version},
-                {"events", map_events},
-                {"users", map_users}};
+    } part[] = {{"boot", map_boot},     {"join", map_join},
+                {"state", map_state},   {"report", map_report},
+                {"target", map_target}, {"born", map_split_done},
+                {"leader", map_leader}, {"split", cmd_group},
+                {"merge", map_merge},   {"sealed", map_sealed},
+                {"open", map_open},     {"merged", map_merged},
+                {"goal", map_goal},     {"level", map_cluster_version},
+                {"events", map_events}, {"users", map_users}};
     for (size_t i = 0; i < sizeof part / sizeof *part; i++) {
         if (!arg_is(a, 2, part[i].name)) continue;
         part[i].fn(v, a, out);
@@ -614,7 +607,8 @@ static void cmd_set(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
     int64_t value;
-    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &value)) return;
+    if (!map_change_begin(&c, v, out) || map_set_layout(&c, a) || !arg_i64(&c, a, 3, &value))
+        return;
     if (arg_is(a, 2, "replicas") && value >= 1 && value <= 5)
         c.settings.replicas = (uint32_t)value;
     else if ((arg_is(a, 2, "dead-node-timeout-ms") || arg_is(a, 2, "grace-ms")) && value >= 1000 &&
@@ -630,10 +624,11 @@ static void cmd_set(struct view *v, const struct cmd_args *a, struct reply *out)
         c.settings.merge_keys = (uint64_t)value;
     else {
         reply_error(
-            out,
-            "ERR unknown setting or value out of range; the settings are replicas "
-            "1-5, dead-node-timeout-ms 1000-86400000, moves-max 0-16384 (0 stops all moves), and "
-            "split-keys, split-ops and merge-keys (0 disables each)");
+            out, "ERR unknown setting or value out of range; the settings are replicas "
+                 "1-5, dead-node-timeout-ms 1000-86400000, moves-max 0-16384 (0 stops all moves), "
+                 "groups 1-16384 or auto, layout-period-ms 100-86400000, split-bytes 1024 or more, "
+                 "split-busy-percent 1-100, and "
+                 "split-keys, split-ops and merge-keys (0 disables each)");
         return;
     }
     c.settings.epoch++;
@@ -677,7 +672,7 @@ const struct command ring_commands[] = {
      "Runs a request at most once per idempotency token", "", .kind = CMD_IS_ONCE},
     SYSTEM("set", 4, 0, cmd_set, "Changes a cluster-wide setting",
            "<replicas | dead-node-timeout-ms | grace-ms | moves-max | split-keys | split-ops | "
-           "merge-keys> value"),
+           "merge-keys | groups | layout-period-ms | split-bytes | split-busy-percent> value"),
     {"watch", "synod", -3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY, 2, -1, 1, CMD_FANOUT_NONE,
      multi_watch, "cluster", "synod 0.1", "O(1) for every key",
      "Starts watching keys of one group, and returns their versions", "key [key ...]"},

@@ -78,4 +78,11 @@ void map_merged(struct view *v, const struct cmd_args *a, struct reply *out);
  * if data must first be loaded from disk, or after an error reply. */
 bool merge_keep_colocated(struct map_change *c, struct ring_group *g);
 
+/* The internal command SYNOD MAP GOAL, which starts or ends a change of the number of groups. See
+ * cluster_map_layout.c. */
+void map_goal(struct view *v, const struct cmd_args *a, struct reply *out);
+/* Runs SYNOD SET for a setting that concerns the number of groups, and replies. Returns false,
+ * without a reply, if the command names another setting or its value is out of range. */
+bool map_set_layout(struct map_change *c, const struct cmd_args *a);
+
 #endif

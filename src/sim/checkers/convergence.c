@@ -161,6 +161,7 @@ struct convergence {
     struct ring_settings settings;
     uint32_t serving; /* number of nodes that accept data replicas */
     bool enough; /* those nodes, plus a tie-breaking witness, suffice for the replication factor */
+    bool degraded;  /* a replica is on a node that is not serving, so merges must wait */
     uint32_t slots; /* number of slots that belong to a group */
     char *why;
     size_t size;
@@ -218,6 +219,7 @@ static bool replica_converged(struct convergence *t, const struct ring_group *ro
     if (p->role == PAXOS_WITNESS && t->serving >= t->settings.replicas)
         return NOT_CONVERGED(t, "group %u still has a witness although there are enough data nodes",
                              row->id);
+    t->degraded |= !m || m->damaged || state_of(t, p->node) != RING_NODE_SERVING;
     if (!m || m->damaged) return true; /* a node that lost its data counts as down */
     if (!node_group(m->node, row->id, &v) || v.replica != p->replica || v.installing)
         return NOT_CONVERGED(
@@ -326,6 +328,8 @@ bool members_converged(struct sim *s, char *why, size_t size)
         if (!group_converged(&t, g)) return false;
     for (uint32_t i = 0; i < s->nodes; i++)
         if (s->member[i].state == MEMBER_UP && !member_converged(&t, &s->member[i])) return false;
+    if (t.settings.layout.goal && !t.degraded)
+        return NOT_CONVERGED(&t, "the number of groups has not reached %u", t.settings.layout.goal);
     return t.slots == SLOT_COUNT
                ? true
                : NOT_CONVERGED(&t, "the groups cover %u slots instead of 16384", t.slots);

@@ -201,6 +201,15 @@ static void send_setting(struct operator* o)
     }
 }
 
+/* Fixes the number of groups, or lets the cluster choose it again. */
+static void send_layout(struct operator* o)
+{
+    if (draw(o, 0, 2) || o->s->groups >= SIM_GROUPS_MAX / 4)
+        send_command(o, "SYNOD SET groups auto");
+    else
+        send_command(o, "SYNOD SET groups %u", (unsigned)draw(o, 1, 6));
+}
+
 /* After the fault phase, re-enables replica moves and then removes drained and dead nodes. */
 static void send_cleanup_command(struct operator* o)
 {
@@ -222,6 +231,7 @@ static void send_next_command(struct operator* o)
         send_cleanup_command(o);
         return;
     }
+    if (!o->s->initial_groups && draw(o, 0, 3) == 0) return send_layout(o);
     for (int v = 0; v < VERBS; v++) all += o->chance[v];
     roll = draw(o, 0, all - 1);
     for (int v = 0; v < VERBS; v++) {

@@ -163,6 +163,11 @@ static void io_wake_sim(struct io *io)
     host_ready(h);
 }
 
+static void io_loop_stats_sim(struct io *io, struct io_loop_stats *out)
+{
+    if (out) out->cpu_ns = host_of(io)->cpu_ns;
+}
+
 const struct io_ops world_ops = {
     .now = io_now_sim,
     .wall_ms = io_wall_sim,
@@ -187,6 +192,7 @@ const struct io_ops world_ops = {
     .file_list = disk_list,
     .disk_free_bytes = disk_free_bytes,
     .work = disk_work,
+    .loop_stats = io_loop_stats_sim,
 };
 
 /* ---- event loop iterations ---- */
@@ -271,6 +277,7 @@ static void host_iteration(void *ctx)
         disk_start(h);
         h->busy_until =
             w->now + h->skew + ITERATION_COST_MIN + prng_below(&w->random, h->cpu.iteration_ns);
+        h->cpu_ns += h->busy_until - w->now;
     }
     uint64_t end = w->now + h->skew;
     h->depth--;

@@ -1,0 +1,257 @@
+/* Measures this node's load and data size, and exchanges the results with the other nodes in LOAD
+ * frames. The placement driver chooses the number of groups from them (ring/layout.h). Nothing is
+ * measured or sent while the operator has fixed that number. */
+#include "node/cluster/cluster.h"
+#include "base/mem.h"
+
+#include <stdlib.h>
+
+#define INTERVAL_MIN         (100 * MS)
+#define INTERVAL_MAX         (2000 * MS)
+#define INTERVALS_PER_PERIOD 30
+#define INTERVALS_PER_SIZE   5  /* the sizes are measured less often, because that reads files */
+#define SAMPLES_MIN          32 /* fewer sampled commands do not show which slots are hot */
+#define MINUTE_NS            60e9
+
+struct slot_range {
+    uint16_t lo, hi;
+};
+
+/* A measurement of sizes on a pool thread, which owns the struct while `running` is set. */
+struct size_survey {
+    struct io_work work;
+    struct engine *engine;
+    struct slot_range *range; /* of the local replicas */
+    uint32_t range_count;
+    uint64_t split_bytes, bytes;
+    struct layout_peak largest;
+};
+
+struct load_reports {
+    struct node *node;
+    uint64_t next_at, size_at;
+    uint64_t measured_at, cpu_ns, keyed, spread; /* the time and the counters of the last report */
+    double busy, keyed_per_minute, spread_per_minute; /* moving averages */
+    bool running, has_sizes;
+    struct size_survey sizes;
+    struct layout_report report[RING_NODES_MAX + 1]; /* by node id, including this node */
+    uint64_t report_at[RING_NODES_MAX + 1];          /* 0: no report */
+};
+
+static struct load_reports *reports_of(struct node *n)
+{
+    if (!n->cluster.load_reports) {
+        n->cluster.load_reports = mem_zalloc(sizeof *n->cluster.load_reports);
+        n->cluster.load_reports->node = n;
+    }
+    return n->cluster.load_reports;
+}
+
+void load_report_free(struct node *n)
+{
+    if (n->cluster.load_reports) mem_free(n->cluster.load_reports->sizes.range);
+    mem_free(n->cluster.load_reports);
+    n->cluster.load_reports = NULL;
+}
+
+uint64_t load_report_interval(const struct node *n)
+{
+    uint64_t ns = layout_limits(&n->ring.layout).period_ms * MS / INTERVALS_PER_PERIOD;
+    return ns < INTERVAL_MIN ? INTERVAL_MIN : ns > INTERVAL_MAX ? INTERVAL_MAX : ns;
+}
+
+/* ---- sizes ---- */
+
+static uint64_t weigh_bytes(void *ctx, uint16_t lo, uint16_t hi)
+{
+    struct engine *e = ctx;
+    struct buf from = {0}, to = {0};
+    keys_slot(&from, lo), keys_slot(&to, hi);
+    uint64_t bytes = e->ops->range_bytes(e, buf_bytes(&from), buf_bytes(&to));
+    buf_deinit(&from), buf_deinit(&to);
+    return bytes;
+}
+
+/* A group that cannot be split must not hide a smaller one that can. */
+static bool is_more_urgent(const struct layout_peak *a, const struct layout_peak *b)
+{
+    bool x = layout_peak_is_divisible(a), y = layout_peak_is_divisible(b);
+    return x != y ? x : a->amount > b->amount;
+}
+
+static void sizes_run(void *ctx)
+{
+    struct size_survey *s = &((struct load_reports *)ctx)->sizes;
+    s->bytes = weigh_bytes(s->engine, 0, SLOT_COUNT);
+    s->largest = (struct layout_peak){0};
+    for (uint32_t i = 0; i < s->range_count && s->bytes > s->split_bytes; i++) {
+        struct slot_range r = s->range[i];
+        if (weigh_bytes(s->engine, r.lo, r.hi) <= s->split_bytes) continue;
+        struct layout_peak p = layout_peak_measure(r.lo, r.hi, weigh_bytes, s->engine);
+        if (is_more_urgent(&p, &s->largest)) s->largest = p;
+    }
+}
+
+static void sizes_done(void *ctx)
+{
+    struct load_reports *l = ctx;
+    struct layout_report *own = &l->report[l->node->identity.node];
+    own->bytes = l->sizes.bytes;
+    own->largest = l->sizes.largest;
+    l->running = false;
+    l->has_sizes = true;
+}
+
+static void sizes_start(struct load_reports *l)
+{
+    struct node *n = l->node;
+    struct size_survey *s = &l->sizes;
+    s->range = mem_realloc(s->range, n->group_count * sizeof *s->range);
+    s->range_count = 0;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct group *g = n->group[i];
+        if (g->shard && g->slot_lo < g->slot_hi)
+            s->range[s->range_count++] = (struct slot_range){g->slot_lo, g->slot_hi};
+    }
+    s->engine = n->config.engine;
+    s->split_bytes = layout_limits(&n->ring.layout).split_bytes;
+    s->work = (struct io_work){.run = sizes_run, .done = sizes_done, .ctx = l};
+    l->running = true;
+    l->size_at = n->now + INTERVALS_PER_SIZE * load_report_interval(n);
+    io_work(n->io, &s->work);
+}
+
+/* ---- load ---- */
+
+static uint64_t weigh_samples(void *ctx, uint16_t lo, uint16_t hi)
+{
+    const struct slot_samples *s = ctx;
+    uint64_t count = 0;
+    for (uint32_t i = 0; i < s->count; i++) count += lo <= s->slot[i] && s->slot[i] < hi;
+    return count;
+}
+
+static struct layout_peak hottest_group(struct node *n)
+{
+    struct slot_samples *samples = &n->command_stats.slots;
+    const struct group *hottest = NULL;
+    uint64_t most = 0, all = 0;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct group *g = n->group[i];
+        if (!g->leading) continue;
+        all += g->load.rate;
+        if (g->load.rate > most) most = g->load.rate, hottest = g;
+    }
+    if (!hottest) return (struct layout_peak){0};
+    struct layout_peak p =
+        layout_peak_measure(hottest->slot_lo, hottest->slot_hi, weigh_samples, samples);
+    p.amount = p.amount < SAMPLES_MIN ? 0 : most * 100 / all;
+    return p;
+}
+
+/* Adds the growth of a counter to an exponential moving average. `scale` converts the growth to the
+ * unit of the average. CONFIG RESETSTAT may have set the counter back. */
+static void average_add(double *average, uint64_t *before, uint64_t counter, double scale)
+{
+    uint64_t growth = counter >= *before ? counter - *before : counter;
+    *average += ((double)growth * scale - *average) / 4;
+    *before = counter;
+}
+
+static void measure_load(struct load_reports *l)
+{
+    struct node *n = l->node;
+    struct layout_report *own = &l->report[n->identity.node];
+    struct io_loop_stats loop;
+    io_get_loop_stats(n->io, &loop);
+    double per_ns = l->measured_at ? 1 / (double)(n->now - l->measured_at) : 0;
+    l->measured_at = n->now;
+    average_add(&l->busy, &l->cpu_ns, loop.cpu_ns, 100 * per_ns);
+    average_add(&l->keyed_per_minute, &l->keyed, n->stats.keyed, MINUTE_NS * per_ns);
+    average_add(&l->spread_per_minute, &l->spread, n->stats.multi_slot, MINUTE_NS * per_ns);
+    own->busy_percent = (uint8_t)(l->busy < 100 ? l->busy : 100);
+    own->keyed_per_minute = (uint64_t)l->keyed_per_minute;
+    own->spread_per_minute = (uint64_t)l->spread_per_minute;
+    own->hottest = hottest_group(n);
+}
+
+/* ---- frames ---- */
+
+static void broadcast(struct node *n, const struct layout_report *r)
+{
+    for (uint16_t i = 1; i <= n->node_id_max; i++) {
+        struct buf *out = n->peers[i] ? peer_out(n, i) : NULL;
+        if (!out) continue;
+        size_t begun = wire_begin(out, WIRE_LOAD);
+        layout_report_encode(r, out);
+        wire_end(out, begun);
+    }
+}
+
+void load_report_tick(struct node *n)
+{
+    if (!n->ring.layout.automatic || !n->lifecycle.active || !n->group_count) return;
+    struct load_reports *l = reports_of(n);
+    if (!node_every(n, &l->next_at, load_report_interval(n))) return;
+    if (!l->running && n->now >= l->size_at) sizes_start(l);
+    measure_load(l);
+    if (!l->has_sizes) return;
+    l->report_at[n->identity.node] = n->now;
+    broadcast(n, &l->report[n->identity.node]);
+}
+
+bool load_report_on_frame(struct peer *p, struct bytes payload)
+{
+    struct layout_report r;
+    if (!layout_report_decode(payload, &r)) return false;
+    struct load_reports *l = reports_of(p->node);
+    l->report[p->id] = r;
+    l->report_at[p->id] = p->node->now;
+    return true;
+}
+
+/* ---- the input for decisions ---- */
+
+static struct layout_group describe_group(struct group *g)
+{
+    const struct ring_group *r = &g->row;
+    struct layout_group out = {.id = r->id,
+                               .slot_lo = r->slot_lo,
+                               .slot_hi = r->slot_hi,
+                               .leader = availability_serving_node(g),
+                               .moving = r->target_count > 0,
+                               .resizing = r->split_id || r->merge_id || r->merging,
+                               .healthy = true};
+    for (int i = 0; i < r->config.count; i++) {
+        const struct paxos_member *m = &r->config.member[i];
+        if (m->role == PAXOS_VOTER) out.voters |= 1ull << m->node;
+        out.healthy &= g->node->ring_node[m->node].state == RING_NODE_SERVING &&
+                       node_is_reachable(g->node, m->node);
+    }
+    return out;
+}
+
+static int by_slot(const void *a, const void *b)
+{
+    const struct layout_group *x = a, *y = b;
+    return (x->slot_lo > y->slot_lo) - (x->slot_lo < y->slot_lo);
+}
+
+void load_report_describe(struct node *n, struct layout_input *in)
+{
+    const struct load_reports *l = reports_of(n);
+    uint64_t age_max = 3 * load_report_interval(n) + 1000 * MS;
+    *in = (struct layout_input){
+        .settings = &n->ring, .now_ms = n->now / MS + 1, .wall_ms = n->wall_ms};
+    for (int i = 1; i <= RING_NODES_MAX; i++)
+        in->node[i] =
+            (struct layout_node){.state = n->ring_node[i].state,
+                                 .witness = n->ring_node[i].witness,
+                                 .reported = l->report_at[i] && n->now - l->report_at[i] <= age_max,
+                                 .report = l->report[i]};
+    in->group = mem_alloc((n->group_count + 1) * sizeof *in->group);
+    for (uint32_t i = 0; i < n->group_count; i++)
+        if (n->group[i]->row.state == RING_GROUP_SERVING)
+            in->group[in->group_count++] = describe_group(n->group[i]);
+    qsort(in->group, in->group_count, sizeof *in->group, by_slot);
+}

@@ -1,0 +1,352 @@
+/* The rules by which a cluster splits and merges its groups (layout.h).
+ *
+ * Three things keep a layout from oscillating. The thresholds for opposite changes are far apart. A
+ * load must last before it counts. And a change is not reversed within 60 periods, unless a new
+ * node requires it. */
+#include "ring/layout.h"
+#include "base/mutant.h"
+
+#define PERIOD_MS_DEFAULT    60000
+#define SPLIT_BYTES_DEFAULT  (16ull << 30)
+#define BUSY_PERCENT_DEFAULT 70
+
+#define MERGE_PERIODS    10 /* how long the commands must call for a merge */
+#define REVERSAL_PERIODS 60 /* between a split and a merge; also between two LAYOUT_DECLINE */
+#define SPLIT_SPREAD_MAX 10 /* percent of multi-slot commands below which load causes sharding */
+#define MERGE_SPREAD_MIN 25 /* percent of multi-slot commands above which groups are merged */
+#define HOT_PERCENT_MIN  50 /* a hot group has more than this share of its leader's commands */
+#define GROUPS_PER_NODE  16 /* load causes no splits beyond this many groups per node */
+/* Group ids are never reused. This many are left for splits, which matter more than merges. */
+#define IDS_RESERVED 1000
+
+struct layout_limits layout_limits(const struct ring_layout *s)
+{
+    return (struct layout_limits){
+        .period_ms = s->period_ms ? s->period_ms : PERIOD_MS_DEFAULT,
+        .split_bytes = s->split_bytes ? s->split_bytes : SPLIT_BYTES_DEFAULT,
+        .busy_percent = s->busy_percent ? s->busy_percent : BUSY_PERCENT_DEFAULT};
+}
+
+/* ---- facts about the input ---- */
+
+static uint32_t width(const struct layout_group *g)
+{
+    return (uint32_t)(g->slot_hi - g->slot_lo);
+}
+
+uint32_t layout_data_groups(const struct layout_input *in)
+{
+    return in->group_count - (in->group_count > 1 && width(&in->group[0]) == 1);
+}
+
+int layout_spread_percent(const struct layout_input *in)
+{
+    uint64_t keyed = 0, spread = 0;
+    for (int i = 1; i <= RING_NODES_MAX; i++) {
+        if (!in->node[i].reported) continue;
+        keyed += in->node[i].report.keyed_per_minute;
+        spread += in->node[i].report.spread_per_minute;
+    }
+    if (keyed < 60) return -1;
+    return spread < keyed ? (int)(spread * 100 / keyed) : 100;
+}
+
+static bool is_serving(const struct layout_node *n)
+{
+    return n->state == RING_NODE_SERVING && !n->witness;
+}
+
+uint32_t layout_data_nodes(const struct layout_input *in, uint8_t state)
+{
+    uint32_t count = 0;
+    for (int i = 1; i <= RING_NODES_MAX; i++)
+        count += in->node[i].state == state && !in->node[i].witness;
+    return count;
+}
+
+bool layout_should_warn(const struct layout_input *in)
+{
+    return in->settings->layout.automatic &&
+           layout_data_nodes(in, RING_NODE_SERVING) > in->settings->replicas &&
+           layout_spread_percent(in) > MERGE_SPREAD_MIN;
+}
+
+/* The context of one call of layout_decide. */
+struct decider {
+    const struct layout_input *in;
+    const struct ring_layout *layout;
+    struct layout_state *state;
+    struct layout_decision *out;
+    struct layout_limits limits;
+    uint32_t groups, serving, ids_left; /* data groups, serving data nodes, unused group ids */
+    int spread_percent;
+    bool any_resizing, any_moving, all_led, all_healthy;
+};
+
+static void survey(struct decider *d)
+{
+    const struct layout_input *in = d->in;
+    d->layout = &in->settings->layout;
+    d->limits = layout_limits(d->layout);
+    d->groups = layout_data_groups(in);
+    d->serving = layout_data_nodes(in, RING_NODE_SERVING);
+    d->ids_left = RING_GROUPS_MAX - in->settings->next_group;
+    d->spread_percent = layout_spread_percent(in);
+    d->all_led = d->all_healthy = true;
+    for (uint32_t i = 0; i < in->group_count; i++) {
+        d->any_resizing |= in->group[i].resizing;
+        d->any_moving |= in->group[i].moving;
+        d->all_led &= in->group[i].leader != 0;
+        d->all_healthy &= in->group[i].healthy;
+    }
+}
+
+static const struct layout_group *group_at(const struct decider *d, uint16_t slot_lo)
+{
+    for (uint32_t i = 0; i < d->in->group_count; i++)
+        if (d->in->group[i].slot_lo == slot_lo) return &d->in->group[i];
+    return NULL;
+}
+
+/* Returns the measured group, or NULL if there is none or its slots have changed since. */
+static const struct layout_group *group_of_peak(const struct decider *d,
+                                                const struct layout_peak *p)
+{
+    const struct layout_group *g = p->amount ? group_at(d, p->slot_lo) : NULL;
+    return g && g->slot_hi == p->slot_hi ? g : NULL;
+}
+
+/* Returns the least busy node in the set `among` that is not overloaded, or 0. */
+static uint16_t least_busy_node(const struct decider *d, uint64_t among)
+{
+    uint16_t best = 0;
+    unsigned least = d->limits.busy_percent + 1u;
+    for (uint16_t i = 1; i <= RING_NODES_MAX; i++) {
+        const struct layout_node *n = &d->in->node[i];
+        if (among >> i & 1 && is_serving(n) && n->reported && n->report.busy_percent < least)
+            best = i, least = n->report.busy_percent;
+    }
+    return best;
+}
+
+/* Records the action and its reason. Always returns true. */
+static bool decide(struct decider *d, uint8_t action, uint8_t reason)
+{
+    d->out->action = action;
+    d->out->reason = reason;
+    return true;
+}
+
+/* ---- conditions that must last ---- */
+
+/* A split moves no load away from a node unless another node can lead the new group. While the
+ * cluster has few groups, a split also makes multi-slot commands more expensive. */
+static bool load_calls_for_split(const struct decider *d, uint16_t id)
+{
+    const struct layout_node *n = &d->in->node[id];
+    if (!n->reported || n->report.busy_percent <= d->limits.busy_percent || d->serving < 2)
+        return false;
+    const struct layout_group *g = group_of_peak(d, &n->report.hottest);
+    if (!g || g->leader != id || n->report.hottest.amount <= HOT_PERCENT_MIN) return false;
+    if (d->groups < LAYOUT_GROUPS) return d->spread_percent < SPLIT_SPREAD_MAX;
+    return d->groups < GROUPS_PER_NODE * d->serving && least_busy_node(d, g->voters);
+}
+
+/* A node that is down or joining counts, because it will probably serve soon. */
+static bool commands_call_for_merge(const struct decider *d)
+{
+    const struct ring_settings *s = d->in->settings;
+    uint32_t nodes = d->serving + layout_data_nodes(d->in, RING_NODE_DOWN) +
+                     layout_data_nodes(d->in, RING_NODE_JOINING);
+    return d->groups > 1 && nodes <= s->replicas && d->spread_percent > MERGE_SPREAD_MIN &&
+           !s->split_keys && !s->split_ops;
+}
+
+static void track(uint64_t *since, bool holds, uint64_t now_ms)
+{
+    if (!holds)
+        *since = 0;
+    else if (!*since)
+        *since = now_ms;
+}
+
+static bool has_lasted(const struct decider *d, uint64_t since, uint64_t periods)
+{
+    if (MUTANT(MUTANT_LAYOUT_ACTS_AT_ONCE)) periods = 0;
+    return since && d->in->now_ms - since >= periods * d->limits.period_ms;
+}
+
+/* Returns true unless a recent change went in the other direction. The stored time may lie in the
+ * future if a clock was wrong, and must not then block changes forever. */
+static bool may_turn(const struct decider *d, bool to_merge)
+{
+    int64_t age_ms = d->in->wall_ms - d->layout->changed_ms;
+    return !d->layout->changed_ms || d->layout->merged == to_merge ||
+           (uint64_t)(age_ms < 0 ? -age_ms : age_ms) >= REVERSAL_PERIODS * d->limits.period_ms ||
+           MUTANT(MUTANT_LAYOUT_NO_COOLDOWN);
+}
+
+/* ---- the rules ---- */
+
+static bool has_ids_to_shard(const struct decider *d)
+{
+    return d->groups + d->ids_left >= LAYOUT_GROUPS;
+}
+
+/* This rule also ends a merge that is in progress, and does not wait after one. A new node gets no
+ * share of the work until there are groups to give to it. */
+static bool split_for_nodes(struct decider *d)
+{
+    uint32_t planned = d->layout->goal ? d->layout->goal : d->groups;
+    if (d->serving <= d->in->settings->replicas || planned >= LAYOUT_GROUPS || !has_ids_to_shard(d))
+        return false;
+    if (d->layout->goal && MUTANT(MUTANT_LAYOUT_MERGE_IGNORES_JOIN)) return false;
+    d->out->goal = d->groups > LAYOUT_GROUPS ? d->groups : LAYOUT_GROUPS;
+    return decide(d, LAYOUT_SET_GOAL, LAYOUT_FOR_NODES);
+}
+
+/* Reacts to a group that is too large or too busy. A cluster with two or three groups pays for
+ * cross-group commands like one with 16, so a small layout goes to 16 at once. */
+static bool split_peak(struct decider *d, const struct layout_peak *p, uint8_t reason)
+{
+    const struct layout_group *g = group_of_peak(d, p);
+    struct layout_state *s = d->state;
+    d->out->group = g->id, d->out->peak = *p;
+    if (!layout_peak_is_divisible(p)) {
+        if (s->declined_at && !has_lasted(d, s->declined_at, REVERSAL_PERIODS)) return false;
+        s->declined_at = d->in->now_ms;
+        return decide(d, LAYOUT_DECLINE, reason);
+    }
+    if (d->groups < LAYOUT_GROUPS) {
+        if (!may_turn(d, false) || !has_ids_to_shard(d)) return false;
+        d->out->goal = LAYOUT_GROUPS;
+        return decide(d, LAYOUT_SET_GOAL, reason);
+    }
+    if (g->moving || !g->leader || !d->ids_left) return false;
+    d->out->slot = p->split_at;
+    return decide(d, LAYOUT_SPLIT, reason);
+}
+
+static bool split_for_size(struct decider *d)
+{
+    for (int i = 1; i <= RING_NODES_MAX; i++) {
+        const struct layout_node *n = &d->in->node[i];
+        const struct layout_peak *p = &n->report.largest;
+        if (n->reported && p->amount > d->limits.split_bytes && group_of_peak(d, p) &&
+            split_peak(d, p, LAYOUT_FOR_SIZE))
+            return true;
+    }
+    return false;
+}
+
+static bool split_for_load(struct decider *d)
+{
+    for (uint16_t i = 1; i <= RING_NODES_MAX; i++) {
+        if (!has_lasted(d, d->state->busy_since[i], 1) ||
+            !split_peak(d, &d->in->node[i].report.hottest, LAYOUT_FOR_LOAD))
+            continue;
+        d->out->node = i;
+        if (d->out->action == LAYOUT_SPLIT) d->state->relieve_slot = d->out->slot;
+        return true;
+    }
+    return false;
+}
+
+/* Placement balances leaders by their number. It would leave both halves of a hot group on the
+ * overloaded node. */
+static bool separate_halves(struct decider *d)
+{
+    const struct layout_group *g =
+        d->state->relieve_slot ? group_at(d, d->state->relieve_slot) : NULL;
+    if (g && !g->leader) return false;
+    d->state->relieve_slot = 0;
+    if (!g || g == d->in->group || g->leader != g[-1].leader) return false;
+    d->out->group = g->id;
+    d->out->node = least_busy_node(d, g->voters & ~(1ull << g->leader));
+    return d->out->node && decide(d, LAYOUT_TRANSFER, LAYOUT_FOR_LOAD);
+}
+
+/* Every data node has a replica of every group here, so any of them knows the total size. */
+static bool merge_for_commands(struct decider *d)
+{
+    if (!has_lasted(d, d->state->spread_since, MERGE_PERIODS) || !may_turn(d, true) ||
+        d->ids_left < IDS_RESERVED || !d->all_healthy || d->any_moving)
+        return false;
+    for (int i = 1; i <= RING_NODES_MAX; i++) {
+        const struct layout_node *n = &d->in->node[i];
+        if (is_serving(n) && (!n->reported || n->report.bytes >= d->limits.split_bytes / 2))
+            return false;
+    }
+    d->out->goal = 1;
+    return decide(d, LAYOUT_SET_GOAL, LAYOUT_FOR_COMMANDS);
+}
+
+/* ---- steps towards the goal ---- */
+
+static void split_step(struct decider *d, const struct layout_group *g, uint16_t slot)
+{
+    if (!d->ids_left || width(g) < 2) {
+        decide(d, LAYOUT_SET_GOAL, LAYOUT_FOR_LIMIT);
+    } else if (!g->moving && g->leader) {
+        d->out->group = g->id, d->out->slot = slot;
+        decide(d, LAYOUT_SPLIT, LAYOUT_FOR_GOAL);
+    }
+}
+
+static void split_widest(struct decider *d)
+{
+    const struct layout_group *g = d->in->group;
+    for (uint32_t i = 1; i < d->in->group_count; i++)
+        if (width(&d->in->group[i]) > width(g)) g = &d->in->group[i];
+    split_step(d, g, (uint16_t)(g->slot_lo + width(g) / 2));
+}
+
+/* A merge that was cancelled has stopped its group for up to two seconds, so it is retried only
+ * after a period. */
+static void merge_narrowest(struct decider *d)
+{
+    const struct layout_group *all = d->in->group, *g = &all[1];
+    if (width(&all[0]) > 1 && width(&all[0]) < SLOT_COUNT / d->layout->goal)
+        return split_step(d, &all[0], 1);
+    for (const struct layout_group *h = g; h + 1 < all + d->in->group_count; h++)
+        if (width(h) + width(h + 1) < width(g) + width(g + 1)) g = h;
+    if (g[0].moving || g[1].moving || !g[0].healthy || !g[1].healthy || !d->all_led) return;
+    if (d->state->merge_absorbs == g[1].id && !has_lasted(d, d->state->merge_at, 1)) return;
+    d->state->merge_absorbs = g[1].id, d->state->merge_at = d->in->now_ms;
+    d->out->group = g->id;
+    decide(d, LAYOUT_MERGE, LAYOUT_FOR_GOAL);
+}
+
+/* Moves are not held for a change that cannot advance. */
+static void step_to_goal(struct decider *d)
+{
+    uint32_t goal = d->layout->goal;
+    d->out->hold_moves =
+        d->all_led && (d->groups <= goal || d->all_healthy) && !MUTANT(MUTANT_LAYOUT_MOVES_FIRST);
+    if (d->any_resizing) return;
+    if (d->groups < goal)
+        split_widest(d);
+    else if (d->groups > goal)
+        merge_narrowest(d);
+    else
+        decide(d, LAYOUT_SET_GOAL, LAYOUT_FOR_GOAL);
+}
+
+struct layout_decision layout_decide(const struct layout_input *in, struct layout_state *state)
+{
+    struct layout_decision out = {0};
+    struct decider d = {.in = in, .state = state, .out = &out};
+    survey(&d);
+    bool automatic = d.layout->automatic || MUTANT(MUTANT_LAYOUT_IGNORES_PIN);
+    for (uint16_t i = 1; i <= RING_NODES_MAX; i++)
+        track(&state->busy_since[i], automatic && load_calls_for_split(&d, i), in->now_ms);
+    track(&state->spread_since, automatic && commands_call_for_merge(&d), in->now_ms);
+
+    if (automatic && split_for_nodes(&d)) return out;
+    if (d.layout->goal)
+        step_to_goal(&d);
+    else if (automatic && !d.any_resizing)
+        (void)(separate_halves(&d) || split_for_size(&d) || split_for_load(&d) ||
+               merge_for_commands(&d));
+    return out;
+}

@@ -1,0 +1,44 @@
+/* Encodes and decodes the measurements from which a cluster chooses its layout (layout.h). */
+#include "ring/layout.h"
+
+#define RATE_MAX  (1ull << 40) /* bounds a peer's numbers, so that their sums cannot overflow */
+#define BYTES_MAX (1ull << 56)
+
+static void peak_put(const struct layout_peak *p, struct buf *out)
+{
+    const uint64_t v[] = {p->amount,   p->slot_lo, p->slot_hi,
+                          p->split_at, p->median,  p->median_percent};
+    for (size_t i = 0; i < sizeof v / sizeof *v; i++) buf_varint(out, v[i]);
+}
+
+static void peak_get(struct reader *r, struct layout_peak *p)
+{
+    p->amount = reader_bounded(r, BYTES_MAX);
+    p->slot_lo = (uint16_t)reader_bounded(r, SLOT_COUNT);
+    p->slot_hi = (uint16_t)reader_bounded(r, SLOT_COUNT);
+    p->split_at = (uint16_t)reader_bounded(r, SLOT_COUNT);
+    p->median = (uint16_t)reader_bounded(r, SLOT_COUNT);
+    p->median_percent = (uint8_t)reader_bounded(r, 100);
+}
+
+void layout_report_encode(const struct layout_report *r, struct buf *out)
+{
+    buf_varint(out, r->busy_percent);
+    buf_varint(out, r->keyed_per_minute);
+    buf_varint(out, r->spread_per_minute);
+    buf_varint(out, r->bytes);
+    peak_put(&r->largest, out);
+    peak_put(&r->hottest, out);
+}
+
+bool layout_report_decode(struct bytes in, struct layout_report *out)
+{
+    struct reader r = reader_of(in);
+    out->busy_percent = (uint8_t)reader_bounded(&r, 100);
+    out->keyed_per_minute = reader_bounded(&r, RATE_MAX);
+    out->spread_per_minute = reader_bounded(&r, RATE_MAX);
+    out->bytes = reader_bounded(&r, BYTES_MAX);
+    peak_get(&r, &out->largest);
+    peak_get(&r, &out->hottest);
+    return !r.bad;
+}

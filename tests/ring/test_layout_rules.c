@@ -1,0 +1,378 @@
+/* The rules by which a cluster chooses its number of groups (ring/layout.h), on a model of a
+ * cluster in which every decision takes effect at once. */
+#include "test.h"
+
+#include "base/prng.h"
+#include "ring/layout.h"
+
+#define MINUTE     60 /* the model's steps are seconds */
+#define GIB        (1ull << 30)
+#define GROUPS_MAX 128
+
+struct model {
+    struct ring_settings settings;
+    struct layout_group group[GROUPS_MAX];
+    struct layout_input in;
+    struct layout_state state;
+    uint32_t count[LAYOUT_DECLINE + 1]; /* by action */
+    uint32_t changes;                   /* goals that were set */
+    struct layout_decision cause;       /* the last decision that was not a step towards a goal */
+};
+
+static void set_nodes(struct model *m, uint16_t nodes)
+{
+    for (uint16_t i = 1; i <= RING_NODES_MAX; i++) {
+        m->in.node[i].state = i <= nodes ? RING_NODE_SERVING : RING_NODE_FREE;
+        m->in.node[i].reported = i <= nodes;
+    }
+}
+
+static void model_init(struct model *m, uint16_t nodes, uint32_t groups)
+{
+    *m =
+        (struct model){.settings = {.replicas = 3, .next_group = groups, .layout.automatic = true}};
+    m->in = (struct layout_input){&m->settings, .group = m->group, .group_count = groups,
+                                  .now_ms = 1, .wall_ms = 1700000000000};
+    for (uint32_t i = 0; i < groups; i++)
+        m->group[i] = (struct layout_group){i,
+                                            (uint16_t)(SLOT_COUNT * i / groups),
+                                            (uint16_t)(SLOT_COUNT * (i + 1) / groups),
+                                            .leader = 1,
+                                            .voters = 0xe,
+                                            .healthy = true};
+    set_nodes(m, nodes);
+}
+
+static void set_spread(struct model *m, uint64_t percent)
+{
+    m->in.node[2].report.keyed_per_minute = 100000;
+    m->in.node[2].report.spread_per_minute = 1000 * percent;
+}
+
+static struct layout_peak peak_of(const struct model *m, uint32_t index, uint64_t amount,
+                                  uint8_t median_percent)
+{
+    const struct layout_group *g = &m->group[index];
+    uint16_t at = (uint16_t)(g->slot_lo + 100);
+    return (struct layout_peak){amount, g->slot_lo, g->slot_hi, at, at, median_percent};
+}
+
+/* Lets node 1 spend `busy` percent of its time, nearly all on the group at `index`. */
+static void set_load(struct model *m, uint32_t index, uint8_t busy, uint8_t median_percent)
+{
+    m->in.node[1].report.busy_percent = busy;
+    m->in.node[1].report.hottest = peak_of(m, index, 90, median_percent);
+}
+
+static void apply(struct model *m, const struct layout_decision *l)
+{
+    struct layout_group *g = m->group, *end = g + m->in.group_count;
+    struct ring_layout *layout = &m->settings.layout;
+    while (g < end && g->id != l->group) g++;
+    if (l->action == LAYOUT_SET_GOAL) {
+        layout->goal = l->goal;
+        if (l->goal)
+            layout->merged = l->goal == 1, layout->changed_ms = m->in.wall_ms, m->changes++;
+    } else if (l->action == LAYOUT_SPLIT) {
+        assert_true(g < end && g->slot_lo < l->slot && l->slot < g->slot_hi);
+        assert_true(m->in.group_count++ < GROUPS_MAX && m->settings.next_group < RING_GROUPS_MAX);
+        memmove(g + 1, g, (size_t)(end - g) * sizeof *g);
+        g[0].slot_hi = g[1].slot_lo = l->slot;
+        g[1].id = m->settings.next_group++;
+    } else if (l->action == LAYOUT_MERGE) {
+        assert_true(g + 1 < end && g->id != 0);
+        g->slot_hi = g[1].slot_hi;
+        memmove(g + 1, g + 2, (size_t)(end - g - 2) * sizeof *g);
+        m->in.group_count--;
+    } else if (l->action == LAYOUT_TRANSFER) {
+        g->leader = l->node;
+    }
+}
+
+static struct layout_decision decide(struct model *m)
+{
+    m->in.now_ms += 1000, m->in.wall_ms += 1000;
+    return layout_decide(&m->in, &m->state);
+}
+
+/* Returns the number of data groups afterwards. */
+static uint32_t run(struct model *m, uint32_t seconds)
+{
+    while (seconds--) {
+        struct layout_decision l = decide(m);
+        m->count[l.action]++;
+        if (l.action != LAYOUT_NOTHING && l.reason != LAYOUT_FOR_GOAL) m->cause = l;
+        apply(m, &l);
+    }
+    return layout_data_groups(&m->in);
+}
+
+/* ---- nodes ---- */
+
+TEST(a_fourth_data_node_causes_16_equal_groups)
+{
+    struct model m;
+    model_init(&m, 4, 1);
+    m.in.node[4].witness = true;
+    assert_int_equal(run(&m, MINUTE), 1);
+    m.in.node[4].witness = false;
+    m.in.node[3].state = RING_NODE_DOWN; /* the new node may be its replacement */
+    assert_int_equal(run(&m, MINUTE), 1);
+    m.in.node[3].state = RING_NODE_SERVING;
+    assert_int_equal(run(&m, MINUTE), 16);
+    assert_int_equal(m.cause.reason, LAYOUT_FOR_NODES);
+    assert_int_equal(m.settings.layout.goal, 0);
+    for (int i = 0; i < 16; i++) assert_int_equal(m.group[i].slot_lo, 1024 * i);
+}
+
+TEST(moves_wait_for_splits_unless_a_group_is_unavailable)
+{
+    struct model m;
+    model_init(&m, 4, 1);
+    run(&m, 3);
+    m.group[0].resizing = true;
+    struct layout_decision l = decide(&m);
+    assert_true(l.action == LAYOUT_NOTHING && l.hold_moves);
+    m.group[1].leader = 0;
+    assert_false(decide(&m).hold_moves);
+    m.group[0].resizing = false, m.group[1].leader = 1;
+    run(&m, MINUTE);
+    assert_false(decide(&m).hold_moves);
+}
+
+TEST(a_fixed_number_is_reached_and_then_kept)
+{
+    static const uint32_t goals[] = {8, 1, 5, 40, 2, 1};
+    struct model m;
+    model_init(&m, 5, 16);
+    m.settings.layout.automatic = false;
+    for (size_t i = 0; i < sizeof goals / sizeof *goals; i++) {
+        m.settings.layout.goal = goals[i];
+        assert_int_equal(run(&m, 5 * MINUTE), goals[i]);
+        assert_int_equal(m.settings.layout.goal, 0);
+        for (uint32_t k = 0; k < m.in.group_count && goals[i] <= 8; k++)
+            assert_true((uint32_t)(m.group[k].slot_hi - m.group[k].slot_lo) <=
+                        2 * SLOT_COUNT / goals[i]);
+    }
+}
+
+TEST(a_goal_is_abandoned_when_the_group_ids_run_out)
+{
+    struct model m;
+    model_init(&m, 4, 1);
+    m.settings.next_group = RING_GROUPS_MAX - 3;
+    assert_int_equal(run(&m, MINUTE), 1);
+    m.settings.layout = (struct ring_layout){.goal = 16};
+    assert_int_equal(run(&m, MINUTE), 4);
+    assert_true(m.cause.reason == LAYOUT_FOR_LIMIT && !m.settings.layout.goal);
+}
+
+/* ---- size and load ---- */
+
+TEST(a_large_group_is_split_unless_one_slot_has_most_of_its_data)
+{
+    struct model m;
+    model_init(&m, 1, 1);
+    m.in.node[1].report.largest = peak_of(&m, 0, 16 * GIB, 1);
+    assert_int_equal(run(&m, MINUTE), 1);
+    m.in.node[1].report.largest = peak_of(&m, 0, 17 * GIB, 80);
+    assert_int_equal(run(&m, 90 * MINUTE), 1);
+    assert_int_equal(m.count[LAYOUT_DECLINE], 2); /* once an hour */
+    m.in.node[1].report.largest = peak_of(&m, 0, 17 * GIB, 1);
+    assert_int_equal(run(&m, MINUTE), 16);
+    assert_int_equal(m.cause.reason, LAYOUT_FOR_SIZE);
+}
+
+TEST(a_large_group_of_a_sharded_cluster_is_split_once_at_its_median)
+{
+    struct model m;
+    model_init(&m, 5, 16);
+    m.in.node[4].report.largest = peak_of(&m, 3, 17 * GIB, 1); /* and is not updated */
+    assert_int_equal(run(&m, MINUTE), 17);
+    assert_int_equal(m.group[4].slot_lo, 3 * 1024 + 100);
+}
+
+TEST(a_busy_leader_causes_a_split_after_a_minute)
+{
+    struct model m;
+    model_init(&m, 3, 1);
+    set_spread(&m, 9), set_load(&m, 0, 71, 1);
+    assert_int_equal(run(&m, MINUTE), 1);
+    assert_int_equal(run(&m, MINUTE), 16);
+    assert_true(m.cause.reason == LAYOUT_FOR_LOAD && m.cause.node == 1);
+}
+
+TEST(load_causes_no_split_that_would_not_help)
+{
+    static const struct {
+        uint16_t nodes;
+        uint32_t groups;
+        uint8_t busy, others_busy, spread, median_percent, group_percent;
+    } row[] = {
+        {3, 1, 70, 0, 0, 1, 100},  /* the leader copes */
+        {3, 1, 99, 0, 10, 1, 100}, /* multi-slot commands would become slower */
+        {3, 1, 99, 0, 0, 51, 100}, /* one slot causes the load */
+        {3, 16, 99, 0, 0, 51, 100}, {1, 1, 99, 0, 0, 1, 100}, /* no other node could lead */
+        {3, 16, 99, 99, 0, 1, 90},                            /* the other nodes are just as busy */
+        {3, 16, 99, 0, 0, 1, 20},                             /* no group stands out */
+        {3, 48, 99, 0, 0, 1, 90},                             /* there are plenty of groups */
+    };
+    for (size_t i = 0; i < sizeof row / sizeof *row; i++) {
+        struct model m;
+        model_init(&m, row[i].nodes, row[i].groups);
+        set_spread(&m, row[i].spread), set_load(&m, 0, row[i].busy, row[i].median_percent);
+        m.in.node[1].report.hottest.amount = row[i].group_percent;
+        m.in.node[2].report.busy_percent = m.in.node[3].report.busy_percent = row[i].others_busy;
+        assert_int_equal(run(&m, 5 * MINUTE), row[i].groups);
+    }
+}
+
+TEST(half_of_a_hot_group_goes_to_the_least_busy_node)
+{
+    struct model m;
+    model_init(&m, 5, 16);
+    set_spread(&m, 50), set_load(&m, 7, 95, 1);
+    m.in.node[2].report.busy_percent = 30, m.in.node[3].report.busy_percent = 20;
+    assert_int_equal(run(&m, 5 * MINUTE), 17);
+    assert_true(m.group[7].leader == 1 && m.group[8].leader == 3);
+    assert_int_equal(m.count[LAYOUT_TRANSFER], 1);
+}
+
+/* ---- merges ---- */
+
+TEST(multi_slot_commands_cause_a_merge_after_ten_minutes)
+{
+    struct model m;
+    model_init(&m, 3, 16);
+    set_spread(&m, 26);
+    assert_int_equal(run(&m, 10 * MINUTE), 16);
+    assert_int_equal(run(&m, MINUTE), 1);
+    assert_int_equal(m.cause.reason, LAYOUT_FOR_COMMANDS);
+    assert_true(m.in.group_count == 2 && m.group[0].slot_hi == 1);
+}
+
+TEST(each_obstacle_prevents_a_merge)
+{
+    for (int obstacle = 0; obstacle < 10; obstacle++) {
+        struct model m;
+        model_init(&m, 3, 16);
+        set_spread(&m, obstacle == 0 ? 25 : 90);
+        if (obstacle == 1) set_nodes(&m, 4);
+        if (obstacle == 2) m.in.node[4].state = RING_NODE_DOWN;
+        if (obstacle == 3) m.in.node[3].report.bytes = 8 * GIB;
+        if (obstacle == 4) m.in.node[3].reported = false;
+        if (obstacle == 5) m.settings.next_group = RING_GROUPS_MAX - 999;
+        if (obstacle == 6) m.group[9].healthy = false;
+        if (obstacle == 7) m.settings.split_keys = 1000;
+        if (obstacle == 8) m.settings.layout.automatic = false;
+        if (obstacle == 9) m.in.node[2].report.keyed_per_minute = 59;
+        assert_int_equal(run(&m, 12 * MINUTE), 16);
+        assert_int_equal(layout_should_warn(&m.in), obstacle == 1);
+    }
+}
+
+TEST(a_new_node_ends_a_merge_at_once)
+{
+    struct model m;
+    model_init(&m, 3, 16);
+    set_spread(&m, 90);
+    while (run(&m, 1) > 9) continue;
+    set_nodes(&m, 4);
+    assert_int_equal(run(&m, 1), 9);
+    assert_int_equal(run(&m, 10), 16);
+}
+
+TEST(a_cancelled_merge_is_retried_only_after_a_minute)
+{
+    struct model m;
+    model_init(&m, 3, 16);
+    m.settings.layout = (struct ring_layout){.goal = 1};
+    run(&m, 1);
+    assert_int_equal(decide(&m).action, LAYOUT_MERGE);
+    for (int i = 1; i < MINUTE; i++) assert_int_equal(decide(&m).action, LAYOUT_NOTHING);
+    assert_int_equal(decide(&m).action, LAYOUT_MERGE);
+}
+
+/* ---- stability ---- */
+
+TEST(a_load_that_wavers_around_a_threshold_changes_nothing)
+{
+    struct model one, many;
+    model_init(&one, 3, 1), model_init(&many, 3, 16);
+    for (int i = 0; i < 200; i++) {
+        set_load(&one, 0, i % 2 ? 72 : 68, 1), set_spread(&many, i % 2 ? 27 : 23);
+        assert_int_equal(run(&one, 50), 1);
+        assert_int_equal(run(&many, 50), 16);
+    }
+}
+
+TEST(alternating_workloads_reverse_the_layout_at_most_once_an_hour)
+{
+    struct model m;
+    model_init(&m, 3, 1);
+    for (int quarter = 0; quarter < 16; quarter++) {
+        set_spread(&m, quarter % 2 ? 90 : 0), set_load(&m, m.in.group_count - 1, 99, 1);
+        run(&m, 15 * MINUTE);
+    }
+    assert_in_range(m.changes, 3, 4);
+}
+
+TEST(a_change_that_a_wrong_clock_dated_in_the_future_does_not_block_a_merge)
+{
+    struct model m;
+    model_init(&m, 3, 16);
+    m.settings.layout.changed_ms = m.in.wall_ms + 365ll * 86400000;
+    set_spread(&m, 90);
+    assert_int_equal(run(&m, 11 * MINUTE), 1);
+}
+
+/* ---- measurements ---- */
+
+static uint64_t weigh(void *ctx, uint16_t lo, uint16_t hi)
+{
+    const uint64_t *weight = ctx;
+    uint64_t sum = 0;
+    while (lo < hi) sum += weight[lo++];
+    return sum;
+}
+
+TEST(a_measurement_finds_a_dominant_slot_or_else_the_best_place_to_split)
+{
+    struct prng r;
+    prng_init(&r, 1);
+    for (int round = 0; round < 2000; round++) {
+        uint64_t weight[40], most = 0;
+        uint16_t lo = 3, hi = (uint16_t)(4 + prng_below(&r, 36));
+        for (uint16_t s = lo; s < hi; s++) {
+            weight[s] = 1 + prng_below(&r, prng_below(&r, 8) ? 4 : 100);
+            if (weight[s] > most) most = weight[s];
+        }
+        struct layout_peak p = layout_peak_measure(lo, hi, weigh, weight);
+        assert_int_equal(p.amount, weigh(weight, lo, hi));
+        assert_int_equal(layout_peak_is_divisible(&p), most * 100 / p.amount <= 50);
+        int64_t error = llabs((int64_t)(2 * weigh(weight, lo, p.split_at) - p.amount));
+        for (uint16_t at = lo + 1; at < hi; at++)
+            assert_true(error <= llabs((int64_t)(2 * weigh(weight, lo, at) - p.amount)));
+    }
+}
+
+TEST(a_report_survives_a_round_trip_and_a_truncated_one_is_rejected)
+{
+    struct layout_report sent = {70,
+                                 1000,
+                                 300,
+                                 5 * GIB,
+                                 {GIB, 1, 9, 5, 4, 30},
+                                 {80, 9, 99, 50, 50, 2}},
+                         got;
+    struct buf a = {0}, b = {0};
+    layout_report_encode(&sent, &a);
+    assert_true(layout_report_decode(buf_bytes(&a), &got));
+    layout_report_encode(&got, &b);
+    assert_true(bytes_equal(buf_bytes(&a), buf_bytes(&b)));
+    for (size_t size = 0; size < a.size; size++)
+        assert_false(layout_report_decode(bytes_of(a.data, size), &got));
+    buf_deinit(&a), buf_deinit(&b);
+}
+
+TEST_MAIN
