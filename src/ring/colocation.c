@@ -5,11 +5,11 @@
 /* ---- matching ---- */
 
 /* Returns the size of the prefix of `key` that matches the pattern at `at`, or 0. The pattern ends
- * at a comma or NUL. */
+ * at a comma or NUL, and its first byte is known to match. */
 static size_t match(const char *at, struct bytes key)
 {
-    size_t size = 0;
-    for (; *at && *at != ','; at++, size++) {
+    size_t size = 1;
+    for (at++; *at && *at != ','; at++, size++) {
         if (*at == '*') {
             const uint8_t *next = memchr(key.data + size, *++at, key.size - size);
             if (!next) return 0;
@@ -25,10 +25,11 @@ static size_t match(const char *at, struct bytes key)
 struct bytes colocation_hashed_part(const struct colocation *rules, struct bytes key)
 {
     size_t longest = 0;
-    for (const char *at = rules->text; *at; at += *at == ',') {
-        size_t size = match(at, key);
+    for (size_t i = rules->first_rule[key.data[0]] - 1u; i < rules->count; i++) {
+        const char *pattern = rules->text + rules->offset[i];
+        if ((uint8_t)pattern[0] != key.data[0]) break; /* the patterns are sorted */
+        size_t size = match(pattern, key);
         if (size > longest) longest = size;
-        while (*at && *at != ',') at++;
     }
     return longest && !slot_hash_tag(key).size ? bytes_of(key.data, longest) : key;
 }
@@ -107,8 +108,9 @@ static bool patterns_store(const struct patterns *set, struct colocation *rules)
         if (size) made.text[size++] = ',';
         if (p->size >= sizeof made.text - size) return false;
         memcpy(made.text + size, p->data, p->size);
+        made.offset[made.count++] = (uint8_t)size;
+        if (!made.first_rule[p->data[0]]) made.first_rule[p->data[0]] = made.count;
         size += p->size;
-        made.first_bytes[p->data[0] / 8] |= (uint8_t)(1 << p->data[0] % 8);
     }
     *rules = made;
     return true;

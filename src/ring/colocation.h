@@ -24,8 +24,11 @@
 
 /* A set of rules. A zeroed struct is the empty set. */
 struct colocation {
-    uint8_t first_bytes[32];          /* one bit for each byte value with which a pattern starts */
-    char text[COLOCATION_TEXT_BYTES]; /* the patterns, sorted and separated by commas */
+    /* For each byte value: 1 plus the index of the first pattern that starts with it, or 0. Most
+     * keys therefore need one lookup. */
+    uint8_t first_rule[256];
+    uint8_t count, offset[COLOCATION_RULES_MAX]; /* where each pattern starts in `text` */
+    char text[COLOCATION_TEXT_BYTES];            /* the patterns, sorted and separated by commas */
 };
 
 /* Changes *rules as the comma-separated items of `edits` specify, in order: `PATTERN` adds a rule,
@@ -44,13 +47,14 @@ static inline const char *colocation_name(const struct colocation *rules)
     return rules->text[0] ? rules->text : "none";
 }
 
-/* Returns the part of `key` that is hashed. Use colocation_slot instead. */
+/* For colocation_slot only: returns the part of `key` that is hashed. Some pattern must start with
+ * the first byte of the key. */
 struct bytes colocation_hashed_part(const struct colocation *rules, struct bytes key);
 
 /* Returns the hash slot of `key` under `rules`, which may be NULL for no rules. */
 static inline uint16_t colocation_slot(const struct colocation *rules, struct bytes key)
 {
-    if (rules && key.size && rules->first_bytes[key.data[0] / 8] >> key.data[0] % 8 & 1)
+    if (rules && key.size && rules->first_rule[key.data[0]])
         key = colocation_hashed_part(rules, key);
     return slot_of(key);
 }
