@@ -251,6 +251,90 @@ TEST(the_other_members_commit_if_a_client_is_disconnected)
     }
 }
 
+TEST(a_long_script_leaves_its_batch_and_does_not_delay_the_others)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *holder = hold_key(&c, "a"), *head = send_new(&c, INCR_BOTH);
+    struct client *slow = send_new(&c, "EVAL \"local n = redis.call('INCR','b') "
+                                       "for i = 1, 5e6 do end return n\" 2 a b");
+    struct client *last = send_new(&c, INCR_BOTH);
+    client_check(holder, "ROLLBACK", OK);
+    client_expect(head, ":1\r\n"), client_expect(last, ":2\r\n"), client_expect(slow, ":3\r\n");
+    expect_batches(&c, 1, 2);
+    cluster_deinit(&c);
+}
+
+/* The second member waits for the lock on d, and c expires meanwhile. */
+TEST(a_key_can_expire_between_two_members)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *holder = hold_key(&c, "d"), *k = client_open(&c, 0);
+    client_check(k, "SET c 1 PX 60", OK);
+    client_sendf(k, "EXISTS a c\r\nEVAL \"return redis.call('EXISTS','d')\" 2 a b\r\nEXISTS a c");
+    cluster_run(&c, 100);
+    client_check(holder, "ROLLBACK", OK);
+    client_expect(k, ":1\r\n:0\r\n:0\r\n");
+    expect_batches(&c, 1, 3);
+    client_check(k, "DBSIZE", ":0\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(each_member_has_its_own_keyspace_events_invalidations_and_slow_log_entry)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *admin = client_open(&c, 0), *listener = client_open(&c, 0);
+    struct client *cache = client_open(&c, 0);
+    client_check(admin, "CONFIG SET notify-keyspace-events K$", OK);
+    client_sendf(listener, "SUBSCRIBE __keyspace@0__:b"), expect_like(listener, "*subscribe*");
+    client_sendf(cache, "HELLO 3\r\nCLIENT TRACKING ON");
+    expect_like(cache, "%*"), client_expect(cache, OK);
+    struct client *holder = hold_key(&c, "a"), *head = send_new(&c, "MSET a 1 b 1");
+    client_sendf(cache, "EVAL \"return redis.call('GET','c')\" 2 a b");
+    cluster_run(&c, 2);
+    struct client *last = send_new(&c, INCR_BOTH);
+    client_check(admin, "CONFIG SET slowlog-log-slower-than 0", OK);
+    client_check(holder, "ROLLBACK", OK);
+    client_expect(head, OK), client_expect(last, ":2\r\n"), client_expect(cache, "_\r\n");
+    expect_batches(&c, 1, 3);
+    expect_like(listener, "*\r\nset\r\n"), expect_like(listener, "*\r\nincrby\r\n");
+    assert_int_equal(listener->got.size, 0);
+    client_check(admin, "SET c 1", OK);
+    cluster_run(&c, 100);
+    assert_true(bytes_glob(BYTES("*invalidate*\r\nc\r\n*"), buf_bytes(&cache->got), false));
+    client_sendf(admin, "SLOWLOG GET 20"), expect_like(admin, "*'GET','c'*");
+    client_sendf(admin, "SLOWLOG GET 20"), expect_like(admin, "*'INCR'*");
+    cluster_deinit(&c);
+}
+
+/* Takes space from the only node's disk until it rejects writes but still accepts deletions. */
+static void fill_disk(struct cluster *c, struct client *k)
+{
+    struct buf reply = {0};
+    struct world_disk *disk = world_disk(c->w, 0);
+    do {
+        disk->taken += (disk->capacity - disk->taken) / 10;
+        cluster_run(c, 1100);
+        client_sendf(k, "SET probe 1");
+    } while (client_reply(k, &reply).data[0] == '+');
+    buf_deinit(&reply);
+}
+
+TEST(a_full_disk_rejects_only_the_members_that_need_space)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 4, 1);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "MSET a 1 b 1 c 1 d 1", OK);
+    fill_disk(&c, k);
+    client_sendf(k, "DEL a b\r\nMSET a 2 b 2\r\nDEL c d");
+    client_expect(k, ":2\r\n"), expect_like(k, "-*disk*"), client_expect(k, ":2\r\n");
+    assert_int_equal(info(&c, 0, "transaction_batches_dissolved"), 1);
+    cluster_deinit(&c);
+}
+
 /* ---- the rules ---- */
 
 TEST(b1_a_read_gets_no_reply_before_its_batch_commits)
