@@ -181,8 +181,7 @@ TEST(a_miss_inside_multi_repeats_only_its_own_command)
     }
 }
 
-/* Each command writes to one collection before it misses a row of another. */
-TEST(a_repeated_command_takes_effect_once)
+TEST(a_script_pauses_for_the_rows_of_large_collections)
 {
     struct rig r;
     rig_init(&r, 4);

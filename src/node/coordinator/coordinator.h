@@ -98,18 +98,16 @@ bool txn_may_batch(const struct command *cmd, const struct cmd_args *a);
  * command of its connection has run. */
 bool txn_pipeline_is_waiting(const struct request *r);
 
-/* ---- txn_read_pool.c ---- */
+/* ---- txn_batch.c ---- */
 /* Starts the read-only transactions that are ready, in batches. Call it in every loop iteration,
  * after the timers. Returns the time in ns by which it must be called again, or UINT64_MAX. */
 uint64_t txn_read_pool_run(struct node *n);
 
-/* ---- txn_at_leader.c ---- */
+/* ---- txn_script.c ---- */
 /* Turns a waiting request with a script, for a group that this node leads, into a transaction
  * within that group, so that the script can pause. No part of the request may have been executed.
  * The request may return to the group's queue later. */
 void txn_from_leader(struct request *r);
-
-/* ---- txn_script.c ---- */
 /* The number of requests on one node whose scripts can be paused at once. */
 #define TXN_SCRIPTS_MAX 64u
 /* Frees the spare stacks and Lua states, at shutdown. Call it after txn_free_all. */

@@ -7,8 +7,8 @@
  * their own transactions. A batch gives them either their replies, if it commits, or an unknown
  * outcome. In every other case they return to the queue unchanged.
  *
- * - txn_batch.c chooses the members, runs them and ends the batch.
- * - txn_read_pool.c collects unrelated read-only requests for a batch.
+ * - txn_batch.c chooses the members, runs them and ends the batch. It also collects unrelated
+ *   read-only requests for a batch.
  * - txn_pipeline.c lets one connection have several cross-group requests.
  *
  * All functions run on the event loop thread. */
@@ -76,7 +76,7 @@ void txn_batch_detach(struct transaction *t);
  * member's deadline and disconnection. */
 void txn_batch_tick(struct transaction *t);
 
-/* ---- txn_read_pool.c ---- */
+/* ---- txn_batch.c: the pool of reads ---- */
 /* Call when `t` may begin. Returns true if it is a read that now waits in the pool instead, at
  * least until the end of this loop iteration. */
 bool txn_read_pool_enter(struct transaction *t);

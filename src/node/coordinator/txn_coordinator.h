@@ -5,8 +5,7 @@
  * - txn_plan.c determines the keys to lock and their groups.
  * - txn_eval.c evaluates the commands.
  * - txn_batch.h lets one transaction execute several requests.
- * - txn_script.c runs scripts so that they can pause, and txn_at_leader.c extends that to scripts
- *   of a single group.
+ * - txn_script.c runs scripts so that they can pause, including those of a single group.
  * - txn_interactive.c handles transactions opened by BEGIN, whose commands arrive one by one.
  *
  * All functions run on the event loop thread, except transaction_run. */
@@ -44,7 +43,7 @@ struct txn_item_index {
 };
 
 /* Set for a transaction that a group's leader coordinates for a script of that group
- * (txn_at_leader.c). */
+ * (txn_script.c). */
 struct txn_at_leader {
     struct group *group; /* NULL for any other transaction */
     uint32_t term;       /* the leader term in which the transaction may run */
@@ -307,8 +306,9 @@ bool transaction_script_is_paused(const struct transaction *t);
  * is detached from the transaction. */
 void transaction_script_end(struct transaction *t);
 
-/* ---- txn_at_leader.c: only the first function accepts other transactions too ---- */
-/* Returns false if the transaction is bound to a leader term that has ended. */
+/* ---- txn_script.c: transactions that a leader coordinates for a script of its group ---- */
+/* Returns false if the transaction is bound to a leader term that has ended. The other functions of
+ * this section accept only such a bound transaction. */
 bool transaction_leader_is_unchanged(const struct transaction *t);
 /* Call after transaction_plan. If the leader or the keys' group has changed, ends the transaction,
  * returns its request to the router, and returns false. */
@@ -419,7 +419,7 @@ void txn_session_aborted(struct session *s, const char *why);
  * held. */
 void txn_session_tick(struct transaction *t);
 
-/* Convert a transaction id to and from its text form, node.incarnation.sequence (txn_list.c).
+/* Convert a transaction id to and from its text form, node.incarnation.sequence (txn_name.c).
  * txn_put_name appends to `out`. txn_get_name returns false if `name` is malformed. */
 void txn_put_name(struct buf *out, struct txn_id id);
 bool txn_get_name(struct bytes name, struct txn_id *id);

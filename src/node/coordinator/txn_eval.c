@@ -298,7 +298,8 @@ void transaction_start_commit(struct transaction *t, const struct view *v)
     if (t->undeclared_keys && is_overtaken(t)) return transaction_reject_with(t, ERR_OVERTAKEN);
     if (t->node->hooks.router->abandoned(t->r) && !MUTANT(MUTANT_BLOCK_IN_TXN))
         return transaction_reject_with(t, ERR_CLIENT_DISCONNECTED);
-    txn_queue_leave(t); /* the successor's LOCK travels while this transaction commits */
+    /* The successor's LOCK travels while this transaction commits. */
+    txn_queue_leave_evaluated(t, txn_batch_size(t));
     if (t->view || t->undeclared_keys) transaction_put_all_items(t);
     split_effects(t, v);
     buf_append_bytes(&t->messages, buf_bytes(&v->messages));

@@ -47,8 +47,9 @@ struct queue_entry {
     struct transaction *t;
     uint8_t state;
     uint8_t deferrals;
-    bool reentered;   /* an earlier attempt left the queue and failed to commit; it goes first */
-    uint64_t arrival; /* sequence number of its first wait; 0: it never waited */
+    uint32_t requests; /* that its transaction serves; more than 1 for a batch */
+    bool reentered;    /* an earlier attempt left the queue and failed to commit; it goes first */
+    uint64_t arrival;  /* sequence number of its first wait; 0: it never waited */
     uint64_t started_at;
     uint64_t check_at;       /* RUNNING: when txn_queue_check_blocked next checks it */
     struct key_queue *queue; /* WAITING: the FIFO that it is in */
@@ -232,8 +233,7 @@ static void record_progress(struct key_queue *q, uint64_t now)
     uint64_t most = OUTLIER_FACTOR * (q->last_ns > q->service_ns ? q->last_ns : q->service_ns);
     uint64_t sample = took < most ? took : most;
     q->service_ns = (q->service_ns * (SMOOTHING - 1) + sample) / SMOOTHING;
-    q->request_ns =
-        (q->request_ns * (SMOOTHING - 1) + sample / txn_batch_size(q->owner->t)) / SMOOTHING;
+    q->request_ns = (q->request_ns * (SMOOTHING - 1) + sample / q->owner->requests) / SMOOTHING;
     q->last_ns = took;
     q->progress_at = now;
     q->passed_on = false;
@@ -296,6 +296,12 @@ static void release_all(struct queue_entry *e, bool progress)
         if (q && q->owner == e) q->blocked = false;
     }
     for (uint32_t i = 0; i < e->keys; i++) release(e, &e->key[i], progress);
+}
+
+void txn_queue_leave_evaluated(struct transaction *t, uint32_t requests)
+{
+    if (t->queued) t->queued->requests = requests;
+    txn_queue_leave(t);
 }
 
 void txn_queue_leave(struct transaction *t)
@@ -384,6 +390,7 @@ static void enter(struct transaction *t)
 {
     struct queue_entry *e = t->queued = mem_zalloc(sizeof *e);
     e->t = t;
+    e->requests = 1;
     e->reentered = t->tries > 0;
     if (e->reentered) e->arrival = 1;
     transaction_plan_keys(t);

@@ -18,6 +18,7 @@
 #define SYNOD_NODE_COORDINATOR_TXN_QUEUE_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
 struct transaction;
 
@@ -61,6 +62,8 @@ void txn_queue_move(struct transaction *from, struct transaction *to);
  * that wait for its keys start in a later step of the event loop. Does nothing if the transaction
  * is not in the queue. */
 void txn_queue_leave(struct transaction *t);
+/* Like txn_queue_leave, for a transaction that has evaluated `requests` requests as a batch. */
+void txn_queue_leave_evaluated(struct transaction *t, uint32_t requests);
 
 /* Returns true if the transaction is waiting in the queue of a contended key. */
 bool txn_queue_is_waiting(const struct transaction *t);

@@ -96,7 +96,7 @@ struct txn_batch_stats {         /* counters of transaction batching (coordinato
 
 #define TXN_READ_BATCHES 2
 
-struct txn_read_pool { /* read-only transactions that wait for a batch (txn_read_pool.c) */
+struct txn_read_pool { /* read-only transactions that wait for a batch (txn_batch.c) */
     struct list waiting;
     struct txn_read_batch {
         const struct transaction *head; /* NULL: none */
