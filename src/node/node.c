@@ -246,12 +246,12 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
     bool has_map =
         n->identity.node && n->cluster.map.known; /* otherwise fetch it from any known node */
     if (!has_map && !join_start(n, error, error_size)) goto fail;
-    const char *peer = config->bind_peer ? config->bind_peer : n->advertised.peer;
-    const char *client = config->bind_client ? config->bind_client : n->advertised.client;
+    const char *peer = config->bind.peer ? config->bind.peer : n->advertised.peer;
+    const char *client = config->bind.client ? config->bind.client : n->advertised.client;
     if (!listen_on(n, peer, &peer_in_handler, &n->listeners.peer, error, error_size)) goto fail;
     if (!listen_on(n, client, &client_handler, &n->listeners.client, error, error_size)) goto fail;
-    if (!listen_on(n, config->bind_tls, &client_handler, &n->listeners.tls, error, error_size) ||
-        !listen_on(n, config->bind_http, &http_handler, &n->listeners.http, error, error_size))
+    if (!listen_on(n, config->bind.tls, &client_handler, &n->listeners.tls, error, error_size) ||
+        !listen_on(n, config->bind.http, &http_handler, &n->listeners.http, error, error_size))
         goto fail;
     if (has_map) node_on_id_assigned(n);
     if (has_map && n->identity.bootstrapped && !n->identity.rolled_back)

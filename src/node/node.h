@@ -109,10 +109,16 @@ struct node_callbacks {
     void *ctx;
 };
 
+/* The addresses on which a node listens. */
+struct node_bind {
+    const char *client, *peer; /* NULL: the advertised address */
+    const char *tls, *http;    /* for TLS clients and for HTTP; NULL: disabled */
+};
+
 struct node_config {
-    const char *listen;                  /* advertised client address, "host:port" */
-    const char *peer;                    /* advertised address for other nodes */
-    const char *bind_client, *bind_peer; /* addresses to bind; NULL: the advertised ones */
+    const char *listen; /* advertised client address, "host:port" */
+    const char *peer;   /* advertised address for other nodes */
+    struct node_bind bind;
     const char *http; /* advertised HTTP address, for display only; may be NULL */
     const char *zone; /* failure domain; may be NULL */
     /* Comma-separated node-to-node addresses of the nodes that form a new cluster, identical on
@@ -149,7 +155,6 @@ struct node_config {
     const char *rescue_password;
     struct node_callbacks callbacks;
     const struct node_settings *settings; /* may be NULL */
-    const char *bind_tls, *bind_http;     /* addresses for TLS clients and HTTP; NULL: disabled */
     int tls_port_offset;                  /* TLS port minus plaintext port; the same on all nodes */
     struct bytes other_secret;            /* second secret accepted on incoming connections */
     bool no_client_handoff; /* never send clients another node's address to reconnect to */

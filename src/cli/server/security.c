@@ -266,14 +266,14 @@ bool security_configure(struct security *g, struct host *h, struct node_config *
     c->rescue_password = rescue_password_create(g);
     c->callbacks.users_file = o->users_file ? users_file : NULL;
     c->callbacks.audit = o->audit_file ? audit_line : NULL;
-    c->bind_peer = g->bind_peer;
-    c->bind_client = address_put(g->bind_client, o->tls_only ? HOST_TLS : "", o->bind_listen);
+    c->bind.peer = g->bind_peer;
+    c->bind.client = address_put(g->bind_client, o->tls_only ? HOST_TLS : "", o->bind_listen);
     if (*o->bind_http)
-        c->bind_http = address_put(g->bind_http, o->tls_only ? HOST_TLS : "", o->bind_http);
+        c->bind.http = address_put(g->bind_http, o->tls_only ? HOST_TLS : "", o->bind_http);
     if (o->tls_port) {
         snprintf(g->bind_tls, sizeof g->bind_tls, HOST_TLS "%.*s:%d", (int)(port - o->bind_listen),
                  o->bind_listen, (int)o->tls_port);
-        c->bind_tls = g->bind_tls;
+        c->bind.tls = g->bind_tls;
         c->tls_port_offset = (int)o->tls_port - atoi(port + 1);
     }
     return !o->tls.cert_file || tls_load(g, g->tls, error, error_size);

@@ -66,7 +66,7 @@ static void get_cluster(struct node *n, struct buf *out)
 
 static void get_bind(struct node *n, struct buf *out)
 {
-    const char *at = n->config.bind_client ? n->config.bind_client : n->advertised.client;
+    const char *at = n->config.bind.client ? n->config.bind.client : n->advertised.client;
     if (strchr(at, '/')) at = strrchr(at, '/') + 1;
     buf_append(out, at, (size_t)(strrchr(at, ':') - at));
 }
@@ -80,7 +80,7 @@ static void get_port(struct node *n, struct buf *out)
 static void get_tls_port(struct node *n, struct buf *out)
 {
     buf_append_bytes(out,
-                     bytes_str(n->config.bind_tls ? strrchr(n->config.bind_tls, ':') + 1 : "0"));
+                     bytes_str(n->config.bind.tls ? strrchr(n->config.bind.tls, ':') + 1 : "0"));
 }
 
 static void get_clients(struct node *n, struct buf *out)
