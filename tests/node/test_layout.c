@@ -315,4 +315,50 @@ TEST(load_causes_a_split_unless_it_is_on_one_slot)
     stop(&c);
 }
 
+/* ---- one group that has all the load ---- */
+
+/* Sends `count` writes of 1 KB, and lets 10 ms pass. Does not wait for the replies. */
+static void write_for_10_ms(struct client *k, int count)
+{
+    for (int i = 0; i < count; i++) client_sendf(k, "SET k%d %01000d", i, 0);
+    cluster_run(k->cluster, 10);
+    buf_clear(&k->got);
+}
+
+/* The memtable is never small for long, because flushes are slow and writes go on meanwhile. */
+TEST(a_group_splits_although_its_memtable_refills_during_every_flush)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    cluster_run(&c, 1000);
+    struct client *k = client_open(&c, 0), *admin = client_open(&c, 0);
+    for (int i = 0; i < 100 && shape_of(k).groups == 1; i++) {
+        if (i == 5) client_sendf(admin, "SYNOD GROUP SPLIT 0");
+        for (int key = 0; key < 4; key++) client_sendf(k, "SET k%d:%d %060000d", i, key, 0);
+        write_for_10_ms(k, 0);
+    }
+    assert_int_equal(shape_of(k).groups, 2);
+    cluster_deinit(&c);
+}
+
+/* The writes during the transfer exceed the WAL's quota several times. */
+TEST(one_snapshot_suffices_although_the_log_outgrows_its_quota_meanwhile)
+{
+    struct cluster c;
+    cluster_init_small(&c, 1, 1, 1);
+    cluster_kill(&c, 0);
+    c.member[0].config.snapshot_chunk = 10000;
+    c.member[0].config.snapshot_rate = 100000;
+    cluster_start(&c, 0);
+    cluster_run(&c, 2000);
+    struct client *k = client_open(&c, 0);
+    fill(k, "old", 300);
+    cluster_join(&c, 1, 0);
+    for (int i = 0; i < 1500 && !(c.member[1].installs && !shape_of(k).moving); i++)
+        write_for_10_ms(k, 5);
+    assert_int_equal(c.member[0].sends, 1);
+    assert_int_equal(shape_of(k).moving, 0);
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

@@ -18,6 +18,7 @@
 #define DRAIN_MAX       (2000 * MS) /* maximum time for which a step may block writes */
 /* A larger memtable is flushed before a split, seal or merge. */
 #define EXCLUSIVE_MEMTABLE_BYTES_MAX (256u << 10)
+#define EXCLUSIVE_FLUSHES_MAX        2
 
 /* ---- reports to group 0 ---- */
 
@@ -230,7 +231,8 @@ static bool supersede_map_config(struct group *g)
 /* ---- exclusive entries: split, seal and merge ---- */
 
 /* The memtable is flushed before the entry is proposed, so that the flush after the entry, for
- * which clients wait, is small. */
+ * which clients wait, is small. A busy group refills its memtable during every flush, so the number
+ * of attempts is limited. */
 void reconcile_propose_exclusive(struct group *g, void (*run)(void *ctx, struct view *v))
 {
     struct node *n = g->node;
@@ -238,8 +240,12 @@ void reconcile_propose_exclusive(struct group *g, void (*run)(void *ctx, struct 
     if (g->reconcile.desired_config.size || g->reconcile.reshape_position) return;
     if (!g->reconcile.draining) {
         if (layers_flushing(s->layers)) return;
-        if (layers_memtable_bytes(s->layers) > EXCLUSIVE_MEMTABLE_BYTES_MAX && group_flush(g))
+        if (layers_memtable_bytes(s->layers) > EXCLUSIVE_MEMTABLE_BYTES_MAX &&
+            g->reconcile.flushes < EXCLUSIVE_FLUSHES_MAX && group_flush(g)) {
+            g->reconcile.flushes++;
             return;
+        }
+        g->reconcile.flushes = 0;
         g->reconcile.draining = true;
         g->reconcile.drain_since = n->now;
     }

@@ -10,6 +10,10 @@
  * A broken connection loses only the chunks that were not ingested yet. The leader announces the
  * same snapshot again, and the reply names the last key that the receiver has.
  *
+ * The leader retains the log entries after the snapshot, regardless of the WAL's quota, until the
+ * receiver has caught up. A large group may write more than the quota during a transfer, and would
+ * otherwise send one snapshot after another.
+ *
  * The shard layer marks, wipes and ingests on the receiver (shard/snapshot.h). The receiver's
  * acceptor keeps voting meanwhile. A witness needs only the header. */
 #include "node/cluster/cluster.h"
@@ -56,6 +60,7 @@ static bool may_send(const struct group *g)
 void transfer_stop(struct group *g, struct group_peer *gp)
 {
     struct sending *s = gp->sending;
+    gp->catch_up_check_at = 0;
     if (!s) return;
     if (g->node->lifecycle.dead)
         snapshot_out_abandon(s->out);
@@ -69,10 +74,26 @@ void transfer_stop(struct group *g, struct group_peer *gp)
 uint64_t transfer_floor(const struct group *g)
 {
     uint64_t floor = UINT64_MAX;
-    for (int i = 0; i < GROUP_PEERS && g->transfer.active; i++)
-        if (g->peer[i].sending && g->peer[i].sending->position + 1 < floor)
-            floor = g->peer[i].sending->position + 1;
+    for (int i = 0; i < GROUP_PEERS && g->transfer.active; i++) {
+        const struct group_peer *gp = &g->peer[i];
+        uint64_t has = gp->sending ? gp->sending->position : gp->chosen;
+        if ((gp->sending || gp->catch_up_check_at) && has + 1 < floor) floor = has + 1;
+    }
     return floor;
+}
+
+/* Stops retaining the log for a member that has installed a snapshot, once it has all entries that
+ * could be deleted, or if it has not gained on the leader since the last check. */
+static void catch_up_tick(struct group *g, struct group_peer *gp)
+{
+    uint64_t chosen = paxos_chosen(g->px), lag = chosen > gp->chosen ? chosen - gp->chosen : 0;
+    bool due = g->node->now >= gp->catch_up_check_at;
+    if (gp->chosen >= g->shard->flushed || (due && lag >= gp->catch_up_lag)) {
+        gp->catch_up_check_at = 0;
+    } else if (due) {
+        gp->catch_up_lag = lag;
+        gp->catch_up_check_at = g->node->now + PROGRESS_TIMEOUT;
+    }
 }
 
 bool transfer_progress(struct group *g, uint16_t node, struct transfer_progress *out)
@@ -234,6 +255,8 @@ void transfer_on_ack(struct peer *p, struct bytes payload)
     if (w.status == WIRE_SNAP_DONE || w.status == WIRE_SNAP_REFUSED) {
         gp->snapshot_retry_at = n->now + RETRY_AFTER;
         transfer_stop(g, gp);
+        if (w.status == WIRE_SNAP_DONE)
+            gp->catch_up_lag = UINT64_MAX, gp->catch_up_check_at = n->now;
         group_update_wal_floor(g);
         return;
     }
@@ -588,6 +611,7 @@ void transfer_tick(struct group *g)
             gp->needs_snapshot = false;
         }
         if (gp->node && (gp->needs_snapshot || gp->sending)) sender_tick(g, gp);
-        g->transfer.active |= gp->needs_snapshot || gp->sending;
+        if (gp->catch_up_check_at) catch_up_tick(g, gp);
+        g->transfer.active |= gp->needs_snapshot || gp->sending || gp->catch_up_check_at;
     }
 }

@@ -101,7 +101,8 @@ void groups_flush_tick(struct node *n)
                n->group[oldest]->shard && !n->group[oldest]->lifecycle.dropping &&
                n->now >= n->group[oldest]->retention.flush_retry_at) {
         struct group *g = n->group[oldest];
-        begun = group_flush(g);
+        /* A flush frees no segment whose entries a snapshot's receiver still needs. */
+        begun = n->hooks.replica->log_needed(g) > g->shard->flushed && group_flush(g);
         if (!begun) group_update_wal_floor(g);
     }
     if (!begun && n->wal_status.full && n->now >= n->storage.flush.reclaim_at)

@@ -89,6 +89,9 @@ struct group_peer {
         checkpoint_checksum;    /* its last reported state checksum checkpoint (wire_state) */
     uint64_t snapshot_retry_at; /* do not start a snapshot transfer before this time */
     struct sending *sending;    /* snapshot transfer to it (snapshot_transfer.c), or NULL */
+    /* While it fetches the log entries after an installed snapshot: how many it lacked at the last
+     * check, and the time of the next check. That time is 0 otherwise. */
+    uint64_t catch_up_lag, catch_up_check_at;
 };
 #define GROUP_PEERS       (PAXOS_MEMBERS_MAX + 2)
 #define GROUP_NON_MEMBERS 4

@@ -127,6 +127,7 @@ struct group_reconcile {
     bool may_unseal; /* the group is sealed, and the meta group has allowed it to reopen */
     bool meta_request_pending;  /* a request about this group to the meta group is in flight */
     uint32_t meta_request_term; /* the term in which that request was sent */
+    uint8_t flushes;            /* started in preparation for the next SPLIT, SEAL or MERGE entry */
     uint64_t drain_since;
     uint64_t reshape_position; /* position of a SPLIT, SEAL or MERGE entry in progress; 0: none */
     uint64_t sealed_since;
