@@ -13,7 +13,7 @@ static const struct {
     [FEATURE_SPIN] = {40, 20},     [FEATURE_BALLAST] = {40, 20},     [FEATURE_KILL] = {40, 20},
     [FEATURE_HANG_UP] = {50, 15},  [FEATURE_WATCH] = {60, 40},       [FEATURE_SELECT] = {50, 30},
     [FEATURE_HELLO] = {40, 10},    [FEATURE_USERS] = {40, 60},       [FEATURE_PUBLISH] = {50, 40},
-    [FEATURE_TIMER] = {40, 70},
+    [FEATURE_TIMER] = {40, 70},    [FEATURE_GAPS] = {60, 80},
 };
 
 static const struct client_ops ops_table = {"list client",
@@ -22,7 +22,8 @@ static const struct client_ops ops_table = {"list client",
                                             append_on_result,
                                             append_accepts_error,
                                             .any_database = true,
-                                            .on_push = append_on_push};
+                                            .on_push = append_on_push,
+                                            .on_send = append_on_send};
 
 static uint32_t draw(struct append_workload *a, uint32_t min, uint32_t max)
 {
@@ -33,7 +34,7 @@ struct append_workload *append_new(struct sim *s)
 {
     struct prng random;
     prng_init(&random, hash_mix(s->options.seed ^ 0x6c69737473));
-    if (prng_below(&random, 4) && s->options.mode != SIM_BATCHES) return NULL;
+    if (prng_below(&random, 2) && s->options.mode != SIM_BATCHES) return NULL;
     struct append_workload *a = mem_zalloc(sizeof *a);
     a->pool = (struct client_pool){.ops = &ops_table, .ctx = a, .random = random};
     a->pool.count = draw(a, 2, POOL_CLIENTS_MAX);

@@ -24,6 +24,7 @@
 /* The behaviours that a seed may select. Each occurs with a probability that the seed draws. */
 enum list_feature {
     FEATURE_PIPELINE,
+    FEATURE_GAPS, /* a pipeline's requests are sent at intervals, without waiting for replies */
     FEATURE_INTERACTIVE,
     FEATURE_IDLE, /* an interactive transaction keeps a written key locked for up to 3 s */
     FEATURE_SCRIPT,
@@ -93,6 +94,7 @@ struct list_request {
     struct list_op op[OPS_MAX];
     struct list_step step[OPS_MAX];
     uint32_t ops, steps;
+    uint64_t call;  /* logical time at which it was sent */
     bool other_db;  /* it runs in the workload's second database */
     bool variant;   /* HELLO selects RESP3, or AUTH selects the restricted user */
     bool oversized; /* it writes more than fits into a log entry */
@@ -112,8 +114,8 @@ struct list_connection {
 struct list_client {
     struct list_request request[SIM_PIPELINE_MAX]; /* parallel to sim_client.request */
     struct list_connection connection;
-    uint64_t call; /* logical time at which the pipeline was sent; it also names the pipeline */
-    char age[24];  /* argument for BEGIN RETRY from the last TXNABORT error, or empty */
+    uint64_t pipeline; /* names the current pipeline in the history */
+    char age[24];      /* argument for BEGIN RETRY from the last TXNABORT error, or empty */
     /* The client must still commit a MULTI, and a script with undeclared keys. */
     bool multi_required, script_required;
     /* range of lists assigned to this client for the final reads, and whether the client has read
@@ -155,6 +157,7 @@ void append_begin_list(struct append_workload *a, uint32_t i);
 bool append_next_request(void *ctx, struct sim_client *c);
 
 /* ---- append_replies.c: these implement the callbacks of the same names in client_ops ---- */
+void append_on_send(void *ctx, struct sim_client *c, uint32_t index);
 void append_on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw);
 bool append_accepts_error(void *ctx, const struct sim_client *c, struct bytes text);
 bool append_on_push(void *ctx, struct sim_client *c, struct bytes raw);

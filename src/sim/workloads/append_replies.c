@@ -167,8 +167,8 @@ static void record(struct append_workload *a, const struct sim_client *c,
     const struct list_client *t = &a->client[c->id];
     const struct list_request *r = &t->request[c->current];
     struct cycles_op kept[OPS_MAX], undone[OPS_MAX], op;
-    struct cycles_txn txn = {c->id, outcome, t->call, ++a->time, kept, 0, t->call};
-    struct cycles_txn aborted = {c->id, CYCLES_ABORTED, t->call, a->time, undone};
+    struct cycles_txn txn = {c->id, outcome, r->call, ++a->time, kept, 0, t->pipeline};
+    struct cycles_txn aborted = {c->id, CYCLES_ABORTED, r->call, a->time, undone};
     for (const struct list_step *step = r->step; step < r->step + r->steps; step++) {
         uint32_t from = aborted.ops;
         for (uint32_t i = step->first_op; i < step->first_op + step->ops; i++) {
@@ -187,6 +187,12 @@ static void record(struct append_workload *a, const struct sim_client *c,
     if (aborted.ops) (void)cycles_add(a->history, &aborted);
     world_log(a->pool.s->w, a->pool.s->clients_host, "list client %u, node %u: T%u, %s, is %s",
               c->id, c->node + 1, number, c->request_name, outcomes[outcome]);
+}
+
+void append_on_send(void *ctx, struct sim_client *c, uint32_t index)
+{
+    struct append_workload *a = ctx;
+    a->client[c->id].request[index].call = ++a->time;
 }
 
 bool append_on_push(void *ctx, struct sim_client *c, struct bytes raw)

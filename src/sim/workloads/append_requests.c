@@ -376,6 +376,7 @@ static void send_watched(struct append_workload *a, struct sim_client *c, uint32
  * database, and may be enclosed by WATCH and its EXEC. */
 static void send_pipeline(struct append_workload *a, struct sim_client *c)
 {
+    const struct sim *s = a->pool.s;
     uint32_t total = draw(a, 2, PIPELINE_MAX), before = draw(a, 0, total - 1),
              middle = draw(a, 0, total - before);
     bool other_db = draw_feature(a, FEATURE_SELECT);
@@ -390,6 +391,8 @@ static void send_pipeline(struct append_workload *a, struct sim_client *c)
     if (other_db) send_select(a, c, false);
     (void)send_control(a, c);
     send_transactions(a, c, total - before - middle, false, false);
+    if (draw_feature(a, FEATURE_GAPS))
+        c->gap_max_ns = draw(a, 0, 1) ? 4 * (s->latency_ns + s->write_ns) : 40 * MILLISECOND;
 }
 
 static void send_interactive(struct append_workload *a, struct sim_client *c)
@@ -467,7 +470,7 @@ bool append_next_request(void *ctx, struct sim_client *c)
     if (a->final_reads ? !assign_final_keys(a, t) : a->quiet) return false;
     if (t->connection.id != c->connection_count)
         t->connection = (struct list_connection){c->connection_count};
-    t->call = ++a->time;
+    t->pipeline = ++a->time;
     if (a->final_reads)
         send_final_read(a, c);
     else if (t->multi_required || t->script_required)

@@ -45,7 +45,7 @@ void sim_client_begin(struct sim_client *c, const char *request_name)
     c->request[0] = (struct sim_request){request_name};
     c->requests = 1;
     c->current = 0;
-    c->hang_up_ns = 0;
+    c->hang_up_ns = c->gap_max_ns = c->gap_ends_at = 0;
     c->first_error[0] = 0;
     c->step_by_step = prng_chance(&c->pool->random, c->pool->step_ppm);
     c->interactive = false;
@@ -76,12 +76,22 @@ void sim_client_begin_interactive(struct sim_client *c, const char *request_name
 /* Sends the next commands of the request. */
 static void sim_client_send(struct sim_client *c)
 {
+    struct client_pool *pool = c->pool;
     uint32_t until = c->step_by_step ? c->sent + 1 : c->commands;
+    for (uint32_t i = 0; i < c->requests && c->request[i].first_command < until; i++) {
+        uint32_t first = c->request[i].first_command;
+        if (first > c->sent && c->gap_max_ns)
+            until = first;
+        else if (first >= c->sent && pool->ops->on_send)
+            pool->ops->on_send(pool->ctx, c, i);
+    }
     size_t start = c->sent ? c->end[c->sent - 1] : 0;
     ASSERT(c->sent < until && until <= c->commands);
     buf_append(io_conn_out(c->conn), c->text.data + start, c->end[until - 1] - start);
     c->sent = until;
-    c->sent_at = io_now(c->pool->io);
+    c->sent_at = io_now(pool->io);
+    bool gap = c->gap_max_ns && until < c->commands;
+    c->gap_ends_at = gap ? c->sent_at + client_pool_draw(pool, 1, c->gap_max_ns) : 0;
 }
 
 /* ---- replies ---- */
@@ -242,6 +252,7 @@ static void sim_client_disconnected(struct sim_client *c, uint64_t wait)
 {
     while (c->request_name) sim_client_no_reply(c);
     c->conn = NULL;
+    c->gap_ends_at = 0;
     c->open = c->switch_node = false;
     c->next_at = io_now(c->pool->io) + wait;
 }
@@ -350,6 +361,8 @@ static uint64_t sim_client_poll(struct sim_client *c, uint64_t now)
     if (c->open && !c->request_name) return c->next_at;
     if (now < c->resume_at) return c->resume_at;
     if (c->resume_at) c->resume_at = 0, sim_client_send(c);
+    if (c->gap_ends_at && now >= c->gap_ends_at) sim_client_send(c);
+    if (c->gap_ends_at) return c->gap_ends_at;
     bool hangs_up = c->open && c->hang_up_ns;
     uint64_t until = c->sent_at + (hangs_up ? c->hang_up_ns : pool->timeout_ns);
     if (now < until) return until;

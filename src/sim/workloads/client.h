@@ -52,6 +52,9 @@ struct sim_client {
     struct sim_request request[SIM_PIPELINE_MAX];
     uint32_t requests;
     uint32_t current; /* index of the oldest request without an outcome */
+    /* If not 0, the requests of a pipeline are sent one by one, up to this long apart. */
+    uint64_t gap_max_ns;
+    uint64_t gap_ends_at; /* time at which to send the next of them; 0 if all are sent */
     /* If not 0, the client closes its connection after it has waited this long for a reply. */
     uint64_t hang_up_ns;
     bool step_by_step; /* send each command only after the reply to the previous one */
@@ -90,6 +93,8 @@ struct client_ops {
     /* Called for a RESP3 push. Returns false if the push is the reply to the current request. If
      * the callback is NULL, every push is treated as a reply. */
     bool (*on_push)(void *ctx, struct sim_client *c, struct bytes raw);
+    /* Called when the client starts to send its request number `index`. May be NULL. */
+    void (*on_send)(void *ctx, struct sim_client *c, uint32_t index);
 };
 
 struct client_pool {
