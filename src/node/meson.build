@@ -14,7 +14,7 @@ node_sources = files(
   'router/timeout.c', 'router/wait_replicas.c',
   'coordinator/db_snapshot.c', 'coordinator/snapshot_lease.c', 'coordinator/read_ahead.c', 'coordinator/txn_interactive.c',
   'coordinator/snapshot_stream.c', 'coordinator/txn_coordinator.c', 'coordinator/txn_offload.c', 'coordinator/txn_copy.c',
-  'coordinator/txn_eval.c', 'coordinator/txn_gc.c', 'coordinator/txn_list.c', 'coordinator/txn_plan.c',
+  'coordinator/txn_eval.c', 'coordinator/txn_gc.c', 'coordinator/txn_inspect.c', 'coordinator/txn_list.c', 'coordinator/txn_plan.c',
   'coordinator/txn_queue.c', 'coordinator/txn_recover.c', 'coordinator/txn_stall.c', 'coordinator/txn_status.c',
   'coordinator/txn_trace.c', 'coordinator/txn_batch.c', 'coordinator/txn_pipeline.c',
   'coordinator/txn_name.c', 'coordinator/txn_script.c',

@@ -53,6 +53,7 @@ struct node_settings {
     bool (*set)(void *ctx, const struct bytes *const *value, char *error, size_t error_size);
 };
 
+struct batch_event; /* node/coordinator/txn_inspect.h */
 struct containment; /* redis/command/contain.h */
 
 /* The timing settings for leader leases, heartbeats and elections. */
@@ -100,6 +101,9 @@ struct node_callbacks {
      * describe the replica's state after the event, or the snapshot that it sends. May be NULL. */
     void (*on_replica_event)(void *ctx, enum node_replica_event event, uint32_t group,
                              uint16_t replica, uint64_t position, struct paxos_id last_valid);
+    /* Hook for the simulator's coverage counts: something has happened to a batch of transactions
+     * that this node coordinates. May be NULL. */
+    void (*on_batch_event)(void *ctx, const struct batch_event *event);
     /* Returns the process's resident memory in bytes. If that exceeds `target_bytes`, first returns
      * free memory to the kernel. May be NULL. */
     uint64_t (*resident_bytes)(void *ctx, uint64_t target_bytes);
@@ -272,6 +276,8 @@ struct node_group_view {
     struct paxos_id last_valid;
     bool installing; /* a snapshot is being installed; applied, flushed and last_valid are 0 */
     bool suspect;    /* the replica will be rebuilt from a peer */
+    /* The leader delays replies for a database snapshot, or transactions for a split or a merge. */
+    bool frozen, splitting, merging;
     uint16_t replica, slot_lo, slot_hi;
     uint64_t config_position;
     struct paxos_config config;

@@ -8,6 +8,7 @@
 #include "sim/sim.h"
 
 #include <errno.h>
+#include <fnmatch.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdlib.h>
@@ -28,7 +29,7 @@ struct settings {
     uint64_t seed, seeds, ticks, nodes, jobs, soak_hours, drift;
     int mode;
     bool verbose, twice, first, quiet;
-    const char *mutant;
+    const char *mutant, *require;
 };
 
 /* ---- running one seed ---- */
@@ -108,6 +109,41 @@ static void total_print(const struct total *t, double seconds)
                    (unsigned long long)t->by_class[c]);
     printf("%llu seeds passed, %llu failed\n", (unsigned long long)t->passed,
            (unsigned long long)t->failed);
+}
+
+/* Returns true if some counters match the shell pattern and none of them is 0. Otherwise prints the
+ * reason. */
+static bool pattern_is_covered(const struct total *t, const char *pattern)
+{
+#define COUNTER(name) {#name, t->sum.name},
+    const struct {
+        const char *name;
+        uint64_t count;
+    } counters[] = {SIM_COVER(COUNTER)};
+#undef COUNTER
+    bool known = false, covered = true;
+    for (size_t i = 0; i < sizeof counters / sizeof *counters; i++) {
+        if (fnmatch(pattern, counters[i].name, 0) != 0) continue;
+        known = true;
+        covered &= counters[i].count > 0;
+        if (!counters[i].count) printf("FAILED coverage: no seed reached %s\n", counters[i].name);
+    }
+    if (!known) printf("FAILED coverage: no counter matches %s\n", pattern);
+    return known && covered;
+}
+
+/* Checks each of the comma-separated `patterns`, which may be NULL. */
+static bool total_covers(const struct total *t, const char *patterns)
+{
+    bool covered = true;
+    while (patterns && *patterns) {
+        char pattern[64];
+        size_t size = strcspn(patterns, ",");
+        snprintf(pattern, sizeof pattern, "%.*s", (int)size, patterns);
+        covered &= pattern_is_covered(t, pattern);
+        patterns += size + (patterns[size] == ',');
+    }
+    return covered;
 }
 
 /* ---- running many seeds in worker processes ---- */
@@ -273,7 +309,7 @@ static int run_one(const struct settings *s)
     if (!s->quiet) total_print(&t, seconds_now() - start);
     printf("seed %llu: %s, hash %016llx\n", (unsigned long long)s->seed, sim_class_name(r.class),
            (unsigned long long)r.hash);
-    return r.class == SIM_PASSED ? EXIT_DONE : EXIT_FAILED;
+    return total_covers(&t, s->require) && r.class == SIM_PASSED ? EXIT_DONE : EXIT_FAILED;
 }
 
 static int run_many(const struct settings *s)
@@ -282,12 +318,13 @@ static int run_many(const struct settings *s)
     double start = seconds_now();
     uint64_t end = s->soak_hours ? UINT64_MAX - WORKERS_MAX : s->seed + s->seeds;
     seeds_run(s, end, s->soak_hours ? start + 3600.0 * (double)s->soak_hours : 0, &t);
+    bool covered = total_covers(&t, s->require);
     if (!s->quiet)
         total_print(&t, seconds_now() - start);
     else
         printf("%llu seeds passed, %llu failed\n", (unsigned long long)t.passed,
                (unsigned long long)t.failed);
-    return t.failed ? EXIT_FAILED : EXIT_DONE;
+    return t.failed || !covered ? EXIT_FAILED : EXIT_DONE;
 }
 
 static int simulate(int argc, char **argv)
@@ -313,6 +350,10 @@ static int simulate(int argc, char **argv)
          NULL},
         {"twice", OPTION_FLAG, &s.twice, 0, 0, NULL, NULL,
          "run each seed twice and fail if the runs differ", NULL},
+        {"require", OPTION_TEXT, &s.require, 0, 0, NULL, "PATTERNS",
+         "fail if a coverage counter stays at 0 that matches one of these comma-separated shell "
+         "patterns",
+         NULL},
         {"first", OPTION_FLAG, &s.first, 0, 0, NULL, NULL, "stop at the first failure", NULL},
         {"mutant", OPTION_TEXT, &s.mutant, 0, 0, NULL, "NUMBER",
          "enable this deliberate bug (needs a build with SYNOD_MUTANTS; see src/base/mutant.h)",

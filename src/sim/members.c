@@ -38,6 +38,8 @@ static void member_reap(struct member *m, enum world_death how)
 {
     struct sim *s = m->s;
     member_refresh_configs(m);
+    batch_cases_on_death(m);
+    for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++) m->observed[g].serving = false;
     if (m->node) node_free(m->node);
     m->node = NULL;
     faulty_engine_close(m);
@@ -241,6 +243,7 @@ void members_init(struct sim *s)
         m->config.callbacks.fatal = member_fatal;
         m->config.callbacks.on_applied = on_applied;
         m->config.callbacks.on_replica_event = on_replica;
+        m->config.callbacks.on_batch_event = batch_cases_on_event;
         m->config.callbacks.ctx = m;
         if (i >= s->initial_nodes) m->state = MEMBER_IDLE;
         m->config.witness = s->witness && i == s->initial_nodes;
@@ -367,6 +370,8 @@ static void observe_group(struct sim *s, struct member *m, uint32_t g)
                  ", applied %" PRIu64 ", chosen %" PRIu64,
                  m->host + 1, g, v.flushed, v.applied, v.chosen);
     if (v.serving) observe_serving(s, m, g, v.promised);
+    if (m->observed[g].serving && !v.serving) batch_cases_on_leader_lost(m, g);
+    m->observed[g].serving = v.serving;
 }
 
 static void print_config(struct buf *out, const struct paxos_config *c)
@@ -504,6 +509,7 @@ void members_check_invariants(struct sim *s)
     observe_group_count(s);
     members_observe_layout(s);
     count_rival_leaders(s);
+    batch_cases_poll(s);
     for (uint32_t i = 0; i < s->nodes && !s->stop; i++) {
         struct member *m = &s->member[i];
         if (m->state != MEMBER_UP) continue;

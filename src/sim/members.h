@@ -10,6 +10,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "node/node.h"
+#include "sim/checkers/batch_cases.h"
 #include "sim/checkers/history.h"
 #include "sim/sim.h"
 #include "sim/world/world.h"
@@ -62,6 +63,7 @@ struct replica_observation {
     /* The version number (epoch) of this group's record in the node's copy of the cluster map, as
      * the simulator last observed it since the node started. */
     uint64_t row_epoch;
+    bool serving;    /* the replica served as the leader when last observed */
     bool installing; /* the replica was installing a snapshot when last observed */
     /* The replica's last observed membership configuration, and the log index of that
      * configuration. Both are kept across restarts of the node. */
@@ -104,6 +106,7 @@ struct member {
     bool killed_in_write; /* the simulator killed the process in the middle of a blocking write */
     char exit_message[200];
     struct replica_observation observed[SIM_GROUPS_MAX];
+    struct batch_notes batch_notes[SIM_BATCHES_MAX]; /* a cache, indexed by the batch's id */
 };
 
 /* The entry committed at one log index, as reported by the first replica that applied it. The
@@ -302,6 +305,8 @@ void nemesis_start(struct nemesis *n);
 /* Handles a simulated node that exited by itself. Schedules a restart, unless the disk is damaged,
  * in which case the node is marked as lost and can return only with an empty disk. */
 void nemesis_on_node_exit(struct nemesis *n, struct member *m);
+/* Call after each event loop iteration of a host, so that a fault can strike at a batch's step. */
+void nemesis_after_iteration(struct nemesis *n, uint32_t host);
 /* Shuts the node down gracefully and then restarts it. */
 void nemesis_graceful_restart(struct nemesis *n, struct member *m);
 /* Ends all faults and restarts every stopped node whose data is not lost. Host `keep_down` stays

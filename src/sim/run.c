@@ -191,6 +191,11 @@ static void draw_knobs(struct sim *s)
     s->write_ns = PICK(s, 80 * MICROSECOND, 80 * MICROSECOND, MILLISECOND, 8 * MILLISECOND);
     /* A value of 1 offloads every command to another thread. */
     c->inline_read_ns = PICK(s, 0, 0, 1, 1000);
+    /* This limit lets short scripts run on the event loop and in batches, and pauses longer ones.
+     */
+    if (!c->inline_read_ns && draw(s, 0, 1)) c->inline_write_ns = 100 * MICROSECOND;
+    /* Without batches, the overload workload fills the queue of transactions much sooner. */
+    c->no_txn_batching = c->txn_queue_ms && s->options.mode != SIM_BATCHES && draw(s, 0, 1);
     s->result->cover.quorum_reads += c->read_mode == NODE_READ_QUORUM;
     s->result->cover.one_node += s->initial_nodes == 1;
     s->result->cover.five_nodes += s->initial_nodes == 5;
@@ -233,6 +238,12 @@ static void join_witness(void *ctx)
     start_one(m);
 }
 
+static void after_iteration(void *ctx, uint32_t host)
+{
+    struct sim *s = ctx;
+    if (s->nemesis) nemesis_after_iteration(s->nemesis, host);
+}
+
 static struct world *world_make(struct sim *s)
 {
     struct world_options o = {
@@ -242,6 +253,7 @@ static struct world *world_make(struct sim *s)
         .frame = wire_frame_size,
         .may_disturb = wire_frame_may_disturb,
         .died = member_died,
+        .after_iteration = after_iteration,
         .line = s->options.verbose ? on_line : NULL,
         .ctx = s,
     };

@@ -89,8 +89,8 @@ struct sim_options {
     X(store_error) X(store_fatal_errors) X(store_corruption) X(store_repairs)                      \
     /* runs in which the nodes' counters start near 2^16, 2^31 or 2^32, to test overflow */        \
     X(counters_16) X(counters_31) X(counters_32)                                                   \
-    /* runs in which colocation rules cover the keys of some workloads */ \
-    X(colocation) \
+    /* runs in which colocation rules cover the keys of some workloads */                          \
+    X(colocation)                                                                                  \
     /* counters of membership changes and administrative commands */                               \
     X(elastic) X(witnesses) X(witness_votes) X(witness_last_copies) X(joins) X(joined)             \
     X(joins_rejected) X(wipes) X(lost_nodes_replaced) X(long_outage) X(removed)                    \
@@ -103,6 +103,20 @@ struct sim_options {
     /* counters of changes of the number of groups */                                              \
     X(layout_runs) X(layouts_sharded) X(layouts_merged) X(layouts_requested)                       \
     X(layout_merges_reversed) X(layout_drivers_changed)                                            \
+    /* counters of batches of transactions (checkers/batch_cases.h), first those of a            \
+     * coordinator's death and of a participant's leader change in each step */                    \
+    X(batch_death_lock) X(batch_death_execute) X(batch_death_validate) X(batch_death_commit)       \
+    X(batch_death_reply) X(batch_failover_lock) X(batch_failover_execute)                          \
+    X(batch_failover_validate) X(batch_failover_commit) X(batch_failover_reply) X(aimed_faults)    \
+    X(batches) X(batches_of_reads) X(batch_lost_reply) X(batch_lost_reply_commits)                 \
+    X(batch_unknown) X(batch_lost_locks) X(batch_lost_to_rival) X(batch_undeclared_keys)           \
+    X(batch_fails_first) X(batch_fails_middle) X(batch_fails_last) X(batch_large_first)            \
+    X(batch_large_middle) X(batch_large_last) X(batch_long_member) X(batch_hang_up)                \
+    X(batch_meets_kill) X(batch_dissolved) X(batch_reads_dissolved) X(batch_expired_key)           \
+    X(batch_mixed_users) X(batch_meets_snapshot) X(batch_meets_split) X(batch_meets_merge)         \
+    /* counters of scripts that ran on a stack of their own */                                     \
+    X(paused_scripts) X(paused_script_waits) X(paused_script_yields) X(paused_script_death)        \
+    X(paused_script_failover) X(killed_scripts)                                                    \
     /* counters of optional client workloads; a name in _runs counts the runs that had one */      \
     X(bank_runs) X(transfers) X(audits) X(pairs) X(bank_rejected) X(bank_unknown) X(list_runs)     \
     X(lists) X(lists_interactive) X(lists_done) X(lists_rejected) X(lists_unknown)                 \

@@ -5,6 +5,7 @@
  * wait. Only unrelated reads join earlier, because their purpose is to share the LOCK requests. */
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"
+#include "node/coordinator/txn_inspect.h"
 #include "redis/command/scan_txn.h"
 #include "redis/internal/staged_copy.h"
 
@@ -61,6 +62,49 @@ uint32_t txn_batch_size(const struct transaction *t)
     uint32_t size = 1;
     for (uint32_t i = 0; b && i < b->count; i++) size += b->member[i] != NULL;
     return size;
+}
+
+/* ---- observation by the simulator ---- */
+
+struct batch_view txn_batch_view(const struct transaction *t)
+{
+    const struct txn_batch *b = t->batching.batch;
+    struct batch_view v = {.id = t->id.seq, .step = BATCH_REPLIED};
+    uint8_t phase = t->machine.phase;
+    for (uint32_t i = 0; i < t->parts; i++)
+        if (t->part[i].group < 64) v.groups |= 1ull << t->part[i].group;
+    if (!b) return v;
+    if (phase > TXN_EVALUATING)
+        v.step = phase <= TXN_VALIDATING_READERS ? BATCH_VALIDATING : BATCH_COMMITTING;
+    else
+        v.step =
+            b->running && (b->misses || phase == TXN_EVALUATING) ? BATCH_EXECUTING : BATCH_LOCKING;
+    v.positions = 1 + b->count;
+    v.unrelated_reads = b->unrelated_reads;
+    return v;
+}
+
+void txn_batch_report(const struct transaction *t, struct batch_event event)
+{
+    const struct node_callbacks *callbacks = &t->node->config.callbacks;
+    if (!callbacks->on_batch_event || !t->batching.batch) return;
+    event.batch = txn_batch_view(t);
+    callbacks->on_batch_event(callbacks->ctx, &event);
+}
+
+static void report(const struct transaction *t, enum batch_event_type type, uint32_t position)
+{
+    txn_batch_report(t, (struct batch_event){type, .position = position});
+}
+
+/* Reports the run that has just left its reply in `t`. */
+static void report_run(const struct transaction *t, const struct request *r, uint32_t position)
+{
+    bool expired = t->batching.batch->view.counts.expired > t->eval.mark.expired;
+    txn_batch_report(t, (struct batch_event){BATCH_MEMBER_RAN, .position = position,
+                                             .user_id = r->user_id,
+                                             .failed = reply_is_error(buf_bytes(&t->reply)),
+                                             .found_expired = expired});
 }
 
 /* ---- leaving ---- */
@@ -135,6 +179,7 @@ bool txn_batch_dissolve(struct transaction *t)
     struct txn_batch *b = t->batching.batch;
     if (!b) return false;
     stats_of(t)->dissolved++;
+    report(t, BATCH_DISSOLVED, 0);
     limit_role(t, TXN_BATCH_ALONE);
     for (uint32_t i = 0; i < b->count; i++)
         if (b->member[i]) limit_role(b->member[i], TXN_BATCH_ALONE);
@@ -305,6 +350,7 @@ static void keep_result(struct transaction *t, struct transaction *m)
     struct txn_batch *b = t->batching.batch;
     bool failed = t->reply.size && t->reply.data[0] == '-';
     stats_of(t)->failed += failed;
+    report_run(t, m->r, 1 + b->next);
     b->has_failed_member |= failed;
     b->reply_bytes += t->reply.size;
     buf_move(&m->reply, &t->reply);
@@ -349,6 +395,8 @@ static bool run_member(struct transaction *t)
         return false;
     }
     if (must_run_alone(t, v)) {
+        bool large = v->refused == VIEW_EFFECTS_TOO_LARGE;
+        report(t, large ? BATCH_MEMBER_TOO_LARGE : BATCH_MEMBER_TOO_LONG, 1 + b->next);
         view_rewind(v, MUTANT(MUTANT_BATCH_NO_UNDO) ? view_mark(v) : t->eval.mark); /* B3 */
         leave(b, b->next, TXN_BATCH_HEAD_ONLY);
         return true;
@@ -362,6 +410,7 @@ static bool run_member(struct transaction *t)
     }
     view_rewind(v, t->eval.mark);
     b->misses++;
+    if (t->eval.needs_locks) report(t, BATCH_MEMBER_NEEDS_KEY, 1 + b->next);
     start_waiting(t);
     missed ? transaction_fetch_missing(t, v) : transaction_lock_more(t, upgraded);
     return false;
@@ -377,6 +426,7 @@ static bool enforce_limits(struct transaction *t)
         b->closed = true;
         release_from(b, b->next);
     } else if (b->misses > MISSES_MAX || m->r->abandoned) {
+        report(t, m->r->abandoned ? BATCH_MEMBER_HUNG_UP : BATCH_MEMBER_TOO_LONG, 1 + b->next);
         leave(b, b->next, TXN_BATCH_HEAD_ONLY);
     } else if (exceeds_reply_limit(t, m)) {
         b->closed = true;
@@ -454,6 +504,7 @@ bool txn_batch_extend(struct transaction *t, struct view *v)
     b->view = *v;
     view_init(v);
     v->colocation = b->view.colocation; /* the node's view must always have the rules */
+    report_run(t, t->r, 0);
     b->reply_bytes = t->reply.size;
     buf_move(&b->head_reply, &t->reply);
     buf_move(&t->messages, &b->view.messages);
@@ -489,6 +540,8 @@ void txn_batch_finish(struct transaction *t, bool committed, txn_reply_fn *reply
     uint32_t size = txn_batch_size(t);
     if (size > 1 && committed) stats_of(t)->committed++, stats_of(t)->members += size;
     stats_of(t)->unknown += size > 1 && !committed;
+    if (size > 1) report(t, committed ? BATCH_COMMITTED : BATCH_UNKNOWN, 0);
+    t->batching.committed_batch = size > 1 && committed;
     t->batching.batch = NULL;
     reply(t, t);
     for (uint32_t i = 0; i < b->count; i++) {
@@ -517,6 +570,7 @@ static void member_tick(struct transaction *m)
     bool late = !m->batching.pipelined && m->node->now > m->deadline;
     if (!(late || m->r->abandoned) || !is_undecided(t)) return;
     uint32_t i = index_of(b, m);
+    if (m->r->abandoned) report(t, BATCH_MEMBER_HUNG_UP, 1 + i);
     i < b->next ? abort_and_retry(t) : leave(b, i, TXN_BATCH_HEAD_ONLY);
 }
 

@@ -36,6 +36,7 @@ struct txn_batching {
     struct list pool_link;    /* in the node's pool of reads, if `pooled` is set */
     uint8_t role;             /* enum txn_batch_role */
     bool pooled;
+    bool committed_batch; /* it was the head of a batch that has committed */
     /* The request was parsed behind another cross-group request of its connection, and its turn has
      * not come yet. Its deadline does not run meanwhile. */
     bool pipelined;

@@ -5,6 +5,7 @@
  * An attempt that is aborted by a lock conflict or a leader change is retried with a new id and the
  * same age, so that it eventually wins under wound-wait. */
 #include "node/coordinator/txn_coordinator.h"
+#include "node/coordinator/txn_inspect.h"
 #include "redis/command/scan_txn.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -116,6 +117,8 @@ static uint8_t event_for_error(struct transaction *t, struct parsed_reply result
     bool lost = result.status == REPLY_STATUS_UNKNOWN;
     t->retryable =
         lost || result.status == REPLY_STATUS_TXNLOST || result.status == REPLY_STATUS_TRYAGAIN;
+    if (lost || result.status == REPLY_STATUS_TXNLOST)
+        txn_batch_report(t, (struct batch_event){lost ? BATCH_LOST_REPLY : BATCH_LOST_LOCKS});
     if (lost) return TXN_EV_LOST;
     if (!t->retryable) keep_error(t, result.bytes);
     return result.status == REPLY_STATUS_TRYAGAIN || result.status == REPLY_STATUS_CLUSTERDOWN
@@ -759,6 +762,7 @@ uint32_t txn_kill_scripts(struct node *n)
     for (struct list *l = n->coordinator.txns.next; l != &n->coordinator.txns; l = next) {
         struct transaction *t = LIST_OF(l, struct transaction, link);
         next = l->next;
+        txn_batch_report(t, (struct batch_event){BATCH_MEETS_KILL});
         if (!is_killable(t)) continue;
         txn_batch_detach(t);
         killed++;

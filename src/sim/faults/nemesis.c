@@ -764,6 +764,7 @@ static const struct fault_kind kinds[FAULTS] = {
     [FAULT_STORE_ERROR] = {"store-error", FAMILY_DISK, 300000, 4000, 1, inject_store_error},
     [FAULT_STORE_CORRUPTION] = {"store-corruption", FAMILY_DISK, 300000, 4000, 3,
                                 inject_store_corruption},
+    [FAULT_BATCH] = {"batch", FAMILY_CRASH | FAMILY_NET, 400000, 800, 1, inject_batch_fault},
 };
 
 static void schedule_fire(void *ctx)
@@ -798,6 +799,9 @@ struct nemesis *nemesis_new(struct sim *s)
     struct prng others = n->random;
     for (uint32_t f = 0; f < FAULTS; f++) {
         bool has = prng_chance(&n->random, kinds[f].chance_ppm);
+        /* In this mode the aimed fault always occurs, and the others are rarer, so that the
+         * cluster is often healthy enough to form batches. */
+        if (s->options.mode == SIM_BATCHES) has = f == FAULT_BATCH || (has && draw(n, 0, 1));
         uint64_t mean = draw_ms(n, kinds[f].interval_ms / 3, 3 * kinds[f].interval_ms);
         if (!mode_allows(s->options.mode, kinds[f].family) || s->nodes < kinds[f].nodes_min)
             has = false;

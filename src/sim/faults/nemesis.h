@@ -46,6 +46,7 @@ enum fault {
      * the seeds that comments cite. */
     FAULT_STORE_ERROR,
     FAULT_STORE_CORRUPTION,
+    FAULT_BATCH,
     FAULTS,
 };
 
@@ -77,6 +78,12 @@ struct stale_log_scenario {
     uint64_t first;           /* first position that remains in the new leader's log */
 };
 
+/* The step at which the next batch of transactions is to be hit by a fault (aimed.c). */
+struct batch_aim {
+    bool armed;
+    enum batch_step step;
+};
+
 struct nemesis {
     struct sim *s;
     struct prng random;
@@ -87,6 +94,7 @@ struct nemesis {
     uint32_t block_count[WORLD_HOSTS_MAX][WORLD_HOSTS_MAX];
     bool restart[SIM_NODES_MAX]; /* a restart is already scheduled for this host */
     struct stale_log_scenario stale;
+    struct batch_aim aim;
 };
 
 static inline uint64_t draw(struct nemesis *n, uint64_t min, uint64_t max)
@@ -128,5 +136,8 @@ void inject_lease_amnesia(struct nemesis *n);
 void inject_format(struct nemesis *n);
 void inject_stale_log(struct nemesis *n);
 void inject_last_copy(struct nemesis *n);
+
+/* ---- A fault that is aimed at a batch of transactions (aimed.c) ---- */
+void inject_batch_fault(struct nemesis *n);
 
 #endif

@@ -8,12 +8,15 @@
 static const struct {
     uint8_t runs_percent, percent_max;
 } features[FEATURES] = {
-    [FEATURE_PIPELINE] = {85, 90}, [FEATURE_INTERACTIVE] = {60, 40}, [FEATURE_IDLE] = {40, 10},
-    [FEATURE_SCRIPT] = {85, 80},   [FEATURE_FAIL] = {75, 40},        [FEATURE_SWEEP] = {50, 20},
-    [FEATURE_SPIN] = {40, 20},     [FEATURE_BALLAST] = {40, 20},     [FEATURE_KILL] = {40, 20},
-    [FEATURE_HANG_UP] = {50, 15},  [FEATURE_WATCH] = {60, 40},       [FEATURE_SELECT] = {50, 30},
-    [FEATURE_HELLO] = {40, 10},    [FEATURE_USERS] = {40, 60},       [FEATURE_PUBLISH] = {50, 40},
-    [FEATURE_TIMER] = {40, 70},    [FEATURE_GAPS] = {60, 80},
+    [FEATURE_PIPELINE] = {85, 90}, [FEATURE_INTERACTIVE] = {60, 40},
+    [FEATURE_IDLE] = {40, 10},     [FEATURE_SCRIPT] = {85, 80},
+    [FEATURE_FAIL] = {75, 40},     [FEATURE_SWEEP] = {50, 20},
+    [FEATURE_SPIN] = {40, 20},     [FEATURE_BALLAST] = {40, 20},
+    [FEATURE_KILL] = {40, 20},     [FEATURE_HANG_UP] = {50, 15},
+    [FEATURE_WATCH] = {60, 40},    [FEATURE_SELECT] = {50, 30},
+    [FEATURE_HELLO] = {40, 10},    [FEATURE_USERS] = {40, 60},
+    [FEATURE_PUBLISH] = {50, 40},  [FEATURE_TIMER] = {40, 70},
+    [FEATURE_GAPS] = {60, 80},     [FEATURE_READ_BURST] = {70, 30},
 };
 
 static const struct client_ops ops_table = {"list client",

@@ -25,6 +25,7 @@
 enum list_feature {
     FEATURE_PIPELINE,
     FEATURE_GAPS, /* a pipeline's requests are sent at intervals, without waiting for replies */
+    FEATURE_READ_BURST, /* all clients read several lists at the same moment */
     FEATURE_INTERACTIVE,
     FEATURE_IDLE, /* an interactive transaction keeps a written key locked for up to 3 s */
     FEATURE_SCRIPT,

@@ -296,7 +296,7 @@ void append_on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     case REQ_WATCH: connection->watching = done, connection->watched_length = -1; break;
     case REQ_SELECT:
         /* The rest of the pipeline would run in the wrong database. */
-        if (how == OUTCOME_REJECTED) sim_client_fail_protocol(c, raw);
+        if (reply_is_error(raw)) sim_client_fail_protocol(c, raw);
         break;
     case REQ_HELLO: connection->resp3 = done ? r->variant : connection->resp3; break;
     case REQ_AUTH: connection->restricted = done ? r->variant : connection->restricted; break;

@@ -131,7 +131,7 @@ static void add_extra_ops(struct append_workload *a, struct list_request *r)
     else if (draw_feature(a, FEATURE_SWEEP))
         add_op(r, (struct list_op){OP_SWEEP, .value = draw(a, 2, draw(a, 0, 3) ? 6 : 30)});
     else if (draw_feature(a, FEATURE_SPIN))
-        add_op(r, (struct list_op){OP_SPIN, .value = draw(a, 1000, 30000)});
+        add_op(r, (struct list_op){OP_SPIN, .value = draw(a, 1000, 60000)});
     if (draw_feature(a, FEATURE_USERS)) add_op(r, (struct list_op){OP_PROBE});
     if (!r->other_db && draw_feature(a, FEATURE_TIMER)) add_timer_op(a, r);
     if (draw_feature(a, FEATURE_PUBLISH)) add_op(r, (struct list_op){OP_PUBLISH, ++a->messages});
@@ -167,6 +167,12 @@ static void add_commands(struct append_workload *a, struct list_request *r)
         add_command(r, (struct list_op){OP_PUBLISH, ++a->messages});
 }
 
+static void draw_reads(struct append_workload *a, struct list_request *r)
+{
+    r->kind = a->uses_redis_lists ? REQ_MULTI : REQ_MGET;
+    for (uint32_t i = draw(a, 2, 4); i; i--) add_command(r, draw_list_op(a, false));
+}
+
 /* Draws any transaction that can be part of a pipeline. */
 static void draw_transaction(struct append_workload *a, struct list_request *r)
 {
@@ -174,8 +180,7 @@ static void draw_transaction(struct append_workload *a, struct list_request *r)
     if (roll < 18) {
         add_command(r, draw_list_op(a, roll % 2));
     } else if (roll < 33) {
-        r->kind = a->uses_redis_lists ? REQ_MULTI : REQ_MGET;
-        for (uint32_t i = draw(a, 2, 4); i; i--) add_command(r, draw_list_op(a, false));
+        draw_reads(a, r);
     } else if (draw_feature(a, FEATURE_SCRIPT)) {
         add_script(a, r, draw(a, 1, 5), true);
     } else {
@@ -446,6 +451,13 @@ static void send_final_read(struct append_workload *a, struct sim_client *c)
 
 /* ---- choosing the next request ---- */
 
+/* The result depends only on the time, so that all clients of a burst agree. */
+static bool is_read_burst(const struct append_workload *a)
+{
+    uint64_t burst = io_now(a->pool.io) / a->pool.think_ns;
+    return a->pool.in_bursts && hash_mix(burst) % 100 < a->percent[FEATURE_READ_BURST];
+}
+
 static void send_random(struct append_workload *a, struct sim_client *c)
 {
     bool subscribes = c->id == LISTENER && a->percent[FEATURE_PUBLISH];
@@ -453,6 +465,10 @@ static void send_random(struct append_workload *a, struct sim_client *c)
         send_hello(a, c, true);
         add_request(a, c, &(struct list_request){REQ_SUBSCRIBE});
         sim_client_put(c, "SUBSCRIBE", "lists", NULL);
+    } else if (is_read_burst(a)) {
+        struct list_request r = {0};
+        draw_reads(a, &r);
+        send_transaction(a, c, &r);
     } else if (draw_feature(a, FEATURE_INTERACTIVE)) {
         send_interactive(a, c);
     } else if (draw_feature(a, FEATURE_PIPELINE)) {

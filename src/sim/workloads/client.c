@@ -325,9 +325,11 @@ static void sim_client_connect(struct sim_client *c)
 
 /* ---- event loop ---- */
 
-static void sim_client_close(struct sim_client *c, uint64_t wait)
+/* A node cannot tell an orderly close from a half-close, so only a reset shows it at once that the
+ * client is gone. */
+static void sim_client_close(struct sim_client *c, uint64_t wait, bool reset)
 {
-    io_conn_close(c->conn, false);
+    reset ? world_close_with_reset(c->conn) : io_conn_close(c->conn, false);
     sim_client_disconnected(c, wait);
 }
 
@@ -354,7 +356,7 @@ static uint64_t sim_client_poll(struct sim_client *c, uint64_t now)
     }
     bool idle = c->open && !c->request_name;
     if (idle && c->switch_node) {
-        sim_client_close(c, client_pool_draw(pool, 1, 60) * MILLISECOND);
+        sim_client_close(c, client_pool_draw(pool, 1, 60) * MILLISECOND, false);
         return c->next_at;
     }
     if (idle && now >= c->next_at) sim_client_next(c, now);
@@ -370,7 +372,8 @@ static uint64_t sim_client_poll(struct sim_client *c, uint64_t now)
     world_log(pool->s->w, pool->s->clients_host, "%s %u %s waiting for node %u: %s",
               pool->ops->label, c->id, hangs_up ? "hung up while" : "timed out", c->node + 1,
               c->open ? c->request_name : "connect");
-    sim_client_close(c, client_pool_draw(pool, 0, 30) * MILLISECOND);
+    bool reset = hangs_up && client_pool_draw(pool, 0, 3);
+    sim_client_close(c, client_pool_draw(pool, 0, 30) * MILLISECOND, reset);
     return c->next_at;
 }
 

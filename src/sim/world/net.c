@@ -484,18 +484,25 @@ static void conn_send_close(struct conn *c, bool reset)
         pipe_append(&s->pipe[c->side], CHUNK_FIN, (struct bytes){0});
 }
 
-void net_close(struct io *io, struct io_conn *base, bool flush)
+static void conn_close(struct conn *c, bool flush, bool reset)
 {
-    struct host *h = host_of(io);
-    struct conn *c = (struct conn *)(void *)base;
-    if (h->dead) return;
     ASSERT(!c->retired);
     if (c->stream) {
         if (flush) conn_flush(c, true);
-        conn_send_close(c, c->stream->pipe[!c->side].arrived.size > 0 && !flush);
+        conn_send_close(c, reset || (c->stream->pipe[!c->side].arrived.size > 0 && !flush));
     }
     conn_retire(c);
     conn_detach(c);
+}
+
+void net_close(struct io *io, struct io_conn *base, bool flush)
+{
+    if (!host_of(io)->dead) conn_close((struct conn *)(void *)base, flush, false);
+}
+
+void world_close_with_reset(struct io_conn *base)
+{
+    conn_close((struct conn *)(void *)base, false, true);
 }
 
 void net_pause(struct io *io, struct io_conn *base, bool paused)

@@ -163,6 +163,8 @@ bool world_paused(const struct world *w, uint32_t host);
 /* Simulates shutdown(SHUT_WR) on an open connection: the peer sees the end of the stream, and this
  * side can still receive. */
 void world_half_close(struct io_conn *c);
+/* Closes a connection as io_conn_close does, but the peer gets a reset, as with SO_LINGER 0. */
+void world_close_with_reset(struct io_conn *c);
 /* Moves the host's wall clock by `ms` milliseconds, forwards or backwards. */
 void world_wall_jump(struct world *w, uint32_t host, int64_t ms);
 /* Makes the host's monotonic clock run fast (positive) or slow (negative) by `ppm` parts per

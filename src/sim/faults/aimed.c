@@ -1,0 +1,67 @@
+/* A fault that waits for a batch of cross-group transactions to reach a chosen step. Most steps
+ * last for microseconds, so the faults that strike at random times almost never hit them. */
+#include "sim/faults/nemesis.h"
+
+enum strike {
+    STRIKE_COORDINATOR, /* the coordinator dies */
+    STRIKE_LEADER,      /* the leader of a participating group dies */
+    STRIKE_REPLIES,     /* that leader receives requests, but nothing that it sends arrives */
+    /* That leader pauses for less than an election timeout, while the other groups go on. */
+    STRIKE_DELAY,
+};
+
+void inject_batch_fault(struct nemesis *n)
+{
+    n->aim =
+        (struct batch_aim){.armed = true, .step = (enum batch_step)draw(n, 0, BATCH_STEPS - 1)};
+}
+
+/* a: the coordinator's host; b: the leader's host. */
+static void strike(struct task *t)
+{
+    struct nemesis *n = t->n;
+    struct sim *s = n->s;
+    enum strike how = (enum strike)draw(n, STRIKE_COORDINATOR, STRIKE_DELAY);
+    struct member *victim = &s->member[how == STRIKE_COORDINATOR ? t->a : t->b];
+    if (s->faults_ended || victim->state != MEMBER_UP) return;
+    SIM_COUNT(s, aimed_faults);
+    world_log(s->w, victim->host, "fault of kind %u, aimed at a batch of node %u", how, t->a + 1);
+    if (how == STRIKE_DELAY) {
+        world_pause(s->w, victim->host, draw_ms(n, 1, s->knobs.timing.election_ms / 2));
+    } else if (how == STRIKE_REPLIES) {
+        uint64_t time = nemesis_election_time(n);
+        for (uint32_t to = 0; to < s->nodes; to++)
+            if (to == t->a || draw(n, 0, 1)) nemesis_block_link_for(n, t->b, to, time);
+    } else {
+        member_kill(victim, draw(n, 0, 3) ? WORLD_EXIT : WORLD_POWER);
+        nemesis_restart(n, victim, draw_ms(n, 1, 500));
+    }
+}
+
+/* Returns the host that leads one of the groups, if possible not the coordinator's. */
+static uint32_t draw_leader(struct nemesis *n, uint64_t groups, uint32_t coordinator)
+{
+    const struct sim *s = n->s;
+    uint32_t from = (uint32_t)draw(n, 0, s->groups - 1);
+    for (uint32_t i = 0; i < s->groups; i++) {
+        uint32_t g = (from + i) % s->groups;
+        if (groups >> g & 1 && s->serving_host[g] != coordinator) return s->serving_host[g];
+    }
+    return coordinator;
+}
+
+void nemesis_after_iteration(struct nemesis *n, uint32_t host)
+{
+    struct sim *s = n->s;
+    struct batch_view batch[SIM_BATCHES_MAX];
+    if (!n->aim.armed || s->faults_ended || host >= s->nodes || s->member[host].state != MEMBER_UP)
+        return;
+    for (uint32_t i = txn_inspect_batches(s->member[host].node, batch, SIM_BATCHES_MAX); i--;) {
+        if (batch[i].step != n->aim.step) continue;
+        /* A delay lets the batch's requests arrive first. */
+        uint64_t delay = draw(n, 0, 1) ? 0 : draw(n, 0, 3 * s->latency_ns + s->write_ns);
+        n->aim.armed = false;
+        nemesis_after(n, delay, strike, host, draw_leader(n, batch[i].groups, host), 0);
+        return;
+    }
+}
