@@ -1,6 +1,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
+#include "redis/encoding/object.h"
 #include "script/internal.h"
 
 #define STRIDE_MAX 200u /* The maximum number of instructions between two checks of the limits. */
@@ -403,7 +404,8 @@ static int run_protected(lua_State *L)
 static void run_failed(struct script_engine *e, struct view_mark mark, size_t before)
 {
     struct buf text = {0};
-    view_rewind(e->view, mark);
+    /* An error that the script raised may reveal what it read. */
+    e->stop_reason ? view_rewind(e->view, mark) : object_rewind_except_expiry(e->view, mark);
     e->out->out->size = before;
     if (e->stop_reason)
         limit_text(e, &text);

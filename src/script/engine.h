@@ -12,7 +12,8 @@
  * Invariants:
  * - INV-SCRIPT-1: Every run starts with the same Lua environment. No earlier run can change it.
  * - INV-SCRIPT-2: Lua code cannot catch the error that stops a run after a miss or at a limit.
- * - INV-SCRIPT-3: A run that ends with an error leaves no writes in the view.
+ * - INV-SCRIPT-3: A run that ends with an error leaves no writes in the view, except that keys
+ *   which it found expired stay deleted.
  * - INV-SCRIPT-4: A run that received a guessed reply (key_discovery.c) ends as a miss, so it is
  *   discarded. */
 #ifndef SYNOD_SCRIPT_ENGINE_H

@@ -38,6 +38,23 @@ TEST(a_failed_script_is_rolled_back)
     fixture_deinit(&f);
 }
 
+/* The error shows that the key was absent, so a slower clock must not bring the key back (G9). */
+TEST(a_key_that_a_failed_script_found_expired_stays_deleted)
+{
+    struct fixture f;
+    fixture_init(&f);
+    EXPECT_RUN(&f.w, "SET lease 1 PX 10", "OK");
+    EXPECT_RUN(&f.w, "SET live 1 PX 1000", "OK");
+    f.w.now_ms += 20;
+    expect_error(&f,
+                 "local seen = redis.call('exists', 'lease') redis.call('set', 'lease', 2) "
+                 "redis.call('del', 'live') error('found ' .. seen)",
+                 "found 0");
+    f.w.now_ms -= 20;
+    EXPECT_RUN(&f.w, "MGET lease live", "[nil, '1']");
+    fixture_deinit(&f);
+}
+
 TEST(a_script_reads_its_own_writes)
 {
     struct fixture f;

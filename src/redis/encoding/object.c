@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/assert_scope.h"
 #include "ring/slot.h"
+#include "shard/effects.h"
 #include "shard/key_layout.h"
 #include "shard/lock_table.h"
 
@@ -172,6 +173,30 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
     notify_record(v, EVENT_ABSENT, key);
     *o = (struct object){.slot = o->slot, .key = key, .expire_ms = -1};
     return OBJECT_OK;
+}
+
+/* Looks up every key that was deleted since the mark, which deletes the expired ones again. */
+void object_rewind_except_expiry(struct view *v, struct view_mark to)
+{
+    if (v->counts.expired == to.expired) return view_rewind(v, to);
+    struct reader r =
+        reader_of(bytes_of(v->effects.data + to.effects, v->effects.size - to.effects));
+    struct buf deleted = {0};
+    struct effect e;
+    struct object o;
+    uint8_t db = v->db;
+    size_t facts = v->event_facts.size;
+    while (effects_next(&r, &e) == 1)
+        if (e.op == EFFECT_DEL && keys_is_meta(e.key)) buf_blob(&deleted, e.key);
+    view_rewind(v, to);
+    for (r = reader_of(buf_bytes(&deleted)); reader_remaining(&r) && !v->missed;) {
+        struct bytes row = reader_blob(&r);
+        v->db = row.data[2] == KEYS_META ? 0 : row.data[2] - KEYS_DB_META;
+        (void)object_get(v, keys_suffix(row, KEYS_META_HEAD), &o);
+    }
+    v->db = db;
+    v->event_facts.size = facts;
+    buf_deinit(&deleted);
 }
 
 enum object_result object_get_in(struct view *v, uint8_t db, struct bytes key, struct object *o)

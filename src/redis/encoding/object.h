@@ -66,6 +66,10 @@ enum object_result { OBJECT_OK, OBJECT_MISSED };
  * returns OBJECT_MISSED and the command must return at once; it runs again after the data is loaded
  * from disk. */
 enum object_result object_get(struct view *v, struct bytes key, struct object *o);
+/* Undoes the writes since the savepoint, as view_rewind does, but keeps the deletion of keys that
+ * were found expired. The client may learn that such a key was absent, so a node with a slower
+ * clock must not find it again (guarantee G9). May leave the view with a miss. */
+void object_rewind_except_expiry(struct view *v, struct view_mark to);
 /* Returns true if the key, or a hash field of it, that expired at Unix time `ms` may be deleted
  * now. Returns false while a transaction has the key locked, because that transaction may have seen
  * the key before it expired and may extend its life. No client may then observe the key as expired,
