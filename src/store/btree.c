@@ -54,6 +54,13 @@ static inline unsigned head_lower(const struct btree_node *n, uint64_t h)
     return base + (left && n->head[base] < h);
 }
 
+/* Prefetches the start of a record, so that reading its key and then a short value waits for memory
+ * once. A prefetch beyond the end of the record is harmless. */
+static inline void record_prefetch(const struct btree_record *r)
+{
+    for (uintptr_t at = 0; at < 192; at += 64) __builtin_prefetch((void *)((uintptr_t)r + at));
+}
+
 /* Returns the index of the first key >= `key`. Sets *equal if it is exactly that key. */
 static unsigned node_find(const struct btree_node *n, struct bytes key, bool *equal)
 {
@@ -65,6 +72,7 @@ static unsigned node_find(const struct btree_node *n, struct bytes key, bool *eq
     unsigned low = head_lower(n, h);
     if (low == n->count || n->head[low] != h) return low;
 
+    if (n->leaf) record_prefetch(n->record[low]);
     unsigned high = h == UINT64_MAX ? n->count : head_lower(n, h + 1);
     while (low < high) {
         unsigned middle = low + (high - low) / 2;

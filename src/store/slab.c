@@ -92,6 +92,8 @@ void *slab_alloc(struct slab *s, size_t size)
     void *block = s->free ? s->free[class] : NULL;
     if (block) {
         memcpy(&s->free[class], block, sizeof(void *));
+        /* Free blocks are scattered, so the next allocation would otherwise wait for memory. */
+        __builtin_prefetch(s->free[class], 1);
         return block;
     }
     while ((size_t)(s->end - s->at) < block_size)
