@@ -84,6 +84,11 @@ static uint64_t used_ns(const struct script_engine *e, uint64_t now)
     return clock > e->time.began ? clock - e->time.began : 0;
 }
 
+uint64_t engine_used_ns(const struct script_engine *e)
+{
+    return used_ns(e, running_ns(e));
+}
+
 /* Code that cannot pause has a lower limit. */
 static uint64_t time_limit_ns(const struct script_engine *e)
 {
@@ -99,7 +104,6 @@ static void time_begin(struct script_engine *e)
         (struct run_time){.limit_ns = time_limit_ns(e),
                           .limit_steps = e->limits.steps < steps_max ? e->limits.steps : steps_max,
                           .began = limit_clock(e, now),
-                          .began_work = work,
                           .charged_at = now,
                           .charged_work = work};
 }

@@ -99,8 +99,7 @@ struct key_discovery {
 /* The time accounts of one run, in nanoseconds. */
 struct run_time {
     uint64_t limit_ns, limit_steps;
-    uint64_t began;      /* The run's CPU time if it can pause, otherwise the host's clock. */
-    uint64_t began_work; /* view.work at the start. */
+    uint64_t began; /* The run's CPU time if it can pause, otherwise the host's clock. */
     /* The instruction count, the clock and view.work when the view was last charged. */
     uint64_t charged_steps, charged_at, charged_work;
 };
@@ -171,6 +170,8 @@ static inline uint64_t engine_paused_ns(const struct script_engine *e)
 /* Adds `steps` to the running script's instruction count, to account for work done in C. Raises a
  * Lua error, and does not return, if the script exceeds a limit or is already being stopped. */
 void engine_charge(struct script_engine *e, lua_State *L, uint64_t steps);
+/* Returns the time that the running script has used towards its limit. */
+uint64_t engine_used_ns(const struct script_engine *e);
 /* Makes `L` (the main state or a coroutine) the running Lua thread, and installs the hook that
  * counts its instructions. */
 void engine_watch(struct script_engine *e, lua_State *L);

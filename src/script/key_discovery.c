@@ -56,7 +56,7 @@ static bool restart_pays_off(const struct script_engine *e)
     const struct key_discovery *s = &e->key_discovery;
     if (!e->view->miss.pause) return true;
     return s->waits >= WAITS_MIN && s->commands >= 2 * s->commands_before &&
-           (uint64_t)s->waits * WAIT_NS >= e->view->work - e->time.began_work;
+           (uint64_t)s->waits * WAIT_NS >= engine_used_ns(e);
 }
 
 void key_discovery_guess(struct script_engine *e, const struct command *c)

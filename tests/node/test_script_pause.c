@@ -135,6 +135,23 @@ TEST(a_chain_of_undeclared_keys_costs_a_linear_number_of_commands)
     }
 }
 
+/* The loop reads keys that do not exist, and each such read goes to the disk. */
+TEST(a_script_pauses_for_keys_that_are_not_cached)
+{
+    for (uint32_t groups = 1; groups <= 4; groups += 3) {
+        struct rig r;
+        rig_init(&r, groups);
+        struct client *k = client_open(&r.c, r.other);
+        for (uint32_t i = 0; i < 3; i++) engine_mem_set_miss(r.c.member[i].engine, 1000000, 1);
+        client_check(k, "EVAL \"for i = 1, 2000 do redis.call('incr', '{a}' .. i) end\" 1 a",
+                     "$-1\r\n");
+        assert_in_range(r.commands, 2000, 3 * 2000);
+        assert_in_range(TOTAL(&r, misses), 4, 100);
+        client_check(k, "DBSIZE", ":2000\r\n");
+        rig_deinit(&r);
+    }
+}
+
 TEST(a_loop_over_undeclared_keys_needs_few_round_trips)
 {
     struct rig r;
@@ -148,8 +165,7 @@ TEST(a_loop_over_undeclared_keys_needs_few_round_trips)
     rig_deinit(&r);
 }
 
-/* The leader needs no round trips, so it does not guess either. */
-TEST(a_leader_locks_the_keys_of_its_script_without_waiting)
+TEST(a_long_script_of_one_group_runs_at_its_leader)
 {
     struct rig r;
     rig_init(&r, 1);
@@ -428,6 +444,28 @@ TEST(a_script_that_keeps_waiting_fails_at_its_deadline)
     assert_int_equal(k->got.size, 0);
     expect_prefix(&r, k, "-ERR the script did not finish within its deadline");
     client_check(k, "DEL n1", ":1\r\n");
+    rig_deinit(&r);
+}
+
+static uint64_t all_memory(void *ctx, uint64_t target_bytes)
+{
+    (void)ctx;
+    return target_bytes;
+}
+
+TEST(a_paused_script_fails_when_the_node_runs_out_of_memory)
+{
+    struct rig r;
+    rig_init(&r, 1);
+    struct client *k = client_open(&r.c, r.other);
+    client_sendf(k, FOREVER "a");
+    await_running(&r, 1);
+    struct node_config *config = &r.c.member[r.leader].node->config;
+    config->budget_bytes = 1u << 30;
+    config->callbacks.resident_bytes = all_memory;
+    expect_prefix(&r, k, "-OOM ");
+    config->budget_bytes = 0;
+    client_check(k, "EXISTS a", ":0\r\n");
     rig_deinit(&r);
 }
 

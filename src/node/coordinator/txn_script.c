@@ -310,25 +310,56 @@ static void wait_for_slice(struct txn_script *s)
     slice_wait(s->t->node, &s->slice);
 }
 
+/* The clocks at the start of a turn, and the part of it that went into requesting locks and rows.
+ */
+struct turn {
+    uint64_t began_at, cpu_ns, requesting_ns;
+};
+
+static struct turn turn_begin(struct txn_script *s)
+{
+    const struct node *n = s->t->node;
+    const struct view *v = view_of(s);
+    struct turn turn = {io_now(n->io), cpu_now(n, v)};
+    uint64_t length = n->config.inline_write_ns / TURNS_PER_INLINE;
+    s->pause.yield_at = v->work + (length > TURN_NS_MIN ? length : TURN_NS_MIN);
+    s->pause.paused_ns += turn.began_at - s->paused_at;
+    s->driving = true;
+    return turn;
+}
+
+/* A leader's work on locks and rows does not count towards the script's time limit, even if that
+ * leader is this node. Its share is taken from the wall clock, which is much cheaper to read. */
+static void turn_end(struct txn_script *s, const struct turn *turn)
+{
+    const struct node *n = s->t->node;
+    const struct view *v = view_of(s);
+    uint64_t cpu_ns = cpu_now(n, v) - turn->cpu_ns;
+    s->paused_at = io_now(n->io);
+    if (turn->requesting_ns) {
+        double share = (double)turn->requesting_ns / (double)(s->paused_at - turn->began_at);
+        cpu_ns -= (uint64_t)((double)cpu_ns * share);
+    }
+    s->pause.cpu_ns += cpu_ns;
+    s->pause.cpu_at_work = v->work;
+    s->driving = false;
+}
+
 /* Continues the run until it has returned, must wait for another event, or has used up its turn. */
 static void take_turn(struct txn_script *s)
 {
     struct transaction *t = s->t;
     struct node *n = t->node;
-    struct view *v = view_of(s);
-    uint64_t turn = n->config.inline_write_ns / TURNS_PER_INLINE, cpu = cpu_now(n, v);
-    s->pause.yield_at = v->work + (turn > TURN_NS_MIN ? turn : TURN_NS_MIN);
-    s->pause.paused_ns += io_now(n->io) - s->paused_at;
-    s->driving = true;
+    struct turn turn = turn_begin(s);
     for (s->state = RUN_READY; s->state == RUN_READY;) {
         if (fiber_resume(s->fiber)) return slice_measure(n), finish(s);
-        if (s->state != RUN_YIELDED) request_missing(s);
+        if (s->state == RUN_YIELDED) break;
+        uint64_t before = io_now(n->io);
+        request_missing(s);
         if (t->eval.script != s) return;
+        turn.requesting_ns += io_now(n->io) - before;
     }
-    s->driving = false;
-    s->paused_at = io_now(n->io);
-    s->pause.cpu_ns += cpu_now(n, v) - cpu;
-    s->pause.cpu_at_work = v->work;
+    turn_end(s, &turn);
     slice_measure(n);
     if (s->state != RUN_YIELDED) return;
     n->stats.script_yields++;
