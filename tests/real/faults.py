@@ -628,10 +628,10 @@ def a_full_disk_rejects_writes_until_space_is_freed(env):
 
 
 def fill(node, value):
-    """Writes until every write has been rejected for three seconds, because a memtable flush can
-    free space in that time. Returns the acknowledged keys.
+    """Writes until the disk stays full: writes are rejected, the memtables are flushed, and no flush
+    or merge has changed the engine for three seconds. Returns the acknowledged keys.
     """
-    done, refused = [], None
+    done, refused, engine = [], None, None
     with node.conn(20) as conn:
         for i in range(20000):
             reply = conn.do("SET", f"{{{i % 97}}}{i}", value)
@@ -640,7 +640,10 @@ def fill(node, value):
                 refused = None
                 continue
             expect(reply.startswith("OOM"), "unexpected error:", reply)
-            refused = refused or time.monotonic()
+            info = dict(line.split(b":", 1) for line in conn.do("INFO").splitlines() if b":" in line)
+            before, engine = engine, [info[name] for name in (b"engine_ingests", b"engine_disk_bytes")]
+            busy = int(info[b"memtable_bytes"]) > MIB or int(info[b"engine_compactions_running"])
+            refused = time.monotonic() if busy or engine != before or not refused else refused
             if time.monotonic() > refused + 3:
                 return done
             time.sleep(0.01)
