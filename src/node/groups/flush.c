@@ -60,6 +60,16 @@ static bool must_stall(struct node *n, size_t total)
            !budget_has(n, n->config.budget_bytes / STALL_MARGIN_DIVISOR);
 }
 
+/* Returns true if the memtables must be checked in this tick, regardless of CHECK_INTERVAL. Stalled
+ * writers wait for the next flush to start, and fast writers must not cross the stall's margin
+ * between two checks. */
+static bool is_check_urgent(const struct node *n)
+{
+    uint64_t applied = n->replicas.applied_bytes - n->storage.flush.applied_bytes_at_check;
+    uint64_t margin = n->config.budget_bytes / STALL_MARGIN_DIVISOR;
+    return n->storage.flush.write_stall || (margin && applied > margin / 8);
+}
+
 /* Flushes the largest memtable if all memtables together are too large. If the WAL is too long,
  * flushes a group that retains its oldest segment. */
 void groups_flush_tick(struct node *n)
@@ -72,10 +82,7 @@ void groups_flush_tick(struct node *n)
         !n->storage.flush.memtables_over_limit && !n->wal_status.full &&
         !wal_pressure(n->wal, &oldest))
         return; /* nothing was applied, and no work is pending */
-    /* Fast writers must not cross the margin between two checks. */
-    uint64_t applied = n->replicas.applied_bytes - n->storage.flush.applied_bytes_at_check;
-    if (n->config.budget_bytes && applied > n->config.budget_bytes / STALL_MARGIN_DIVISOR / 8)
-        n->storage.flush.check_at = n->now;
+    if (is_check_urgent(n)) n->storage.flush.check_at = n->now;
     if (!node_every(n, &n->storage.flush.check_at, CHECK_INTERVAL)) return;
     n->storage.flush.applied_bytes_at_check = n->replicas.applied_bytes;
     for (uint32_t i = 0; i < n->group_count; i++) {
