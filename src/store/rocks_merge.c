@@ -4,8 +4,9 @@
 #include "store/rocks_fs.h"
 
 /* A level joins a merge if it is at most this many times as large as the levels above it. */
-#define SIZE_RATIO      1
-#define SPLIT_BYTES_MIN (12u << 10) /* RocksDB cuts files only between blocks of 4 KiB. */
+#define SIZE_RATIO        1
+#define PARTIAL_FILES_MIN 4           /* Fewer files of level 0 are not worth rewriting level 1. */
+#define SPLIT_BYTES_MIN   (12u << 10) /* RocksDB cuts files only between blocks of 4 KiB. */
 
 /* ---- merging the upper levels ---- */
 
@@ -38,11 +39,24 @@ static struct rocks_levels levels_of(const rocksdb_livefiles_t *files)
     return levels;
 }
 
-static bool merge_into(rocksdb_t *db, const rocksdb_livefiles_t *files, int output)
+/* Leaves the newest files of level 0 out of a merge that would not fit on the disk. Otherwise level
+ * 0 would keep growing, and no later merge would fit either. RocksDB lists these files first.
+ * Returns their number, and subtracts their size from `levels`. */
+static int skip_newest(const rocksdb_livefiles_t *files, struct rocks_levels *levels,
+                       uint64_t budget_bytes)
+{
+    int skipped = 0;
+    while (levels->bytes[0] + levels->bytes[1] > budget_bytes &&
+           skipped + PARTIAL_FILES_MIN < (int)levels->level0_files)
+        levels->bytes[0] -= rocksdb_livefiles_size(files, skipped++);
+    return skipped;
+}
+
+static bool merge_into(rocksdb_t *db, const rocksdb_livefiles_t *files, int first, int output)
 {
     size_t count = 0;
     const char **names = mem_alloc((size_t)rocksdb_livefiles_count(files) * sizeof *names);
-    for (int i = 0; i < rocksdb_livefiles_count(files); i++)
+    for (int i = first; i < rocksdb_livefiles_count(files); i++)
         if (rocksdb_livefiles_level(files, i) <= output)
             names[count++] = rocksdb_livefiles_name(files, i);
     bool merged = rocks_fs_compact_files(db, names, count, output, ROCKS_FILE_BYTES);
@@ -54,8 +68,10 @@ enum rocks_merge_result rocks_merge_run(rocksdb_t *db, uint64_t budget_bytes)
 {
     const rocksdb_livefiles_t *files = rocksdb_livefiles(db);
     struct rocks_levels levels = levels_of(files);
+    int first = skip_newest(files, &levels, budget_bytes);
     int output = rocks_merge_choose(&levels, budget_bytes);
-    bool merged = output && merge_into(db, files, output);
+    if (!output) output = rocks_merge_choose(&levels, 2 * budget_bytes);
+    bool merged = output && merge_into(db, files, first, output);
     rocksdb_livefiles_destroy(files);
     if (merged) return ROCKS_MERGE_DONE;
     return levels.level0_files < ROCKS_MERGE_FILES ? ROCKS_MERGE_NOT_NEEDED : ROCKS_MERGE_POSTPONED;

@@ -40,7 +40,10 @@ enum rocks_merge_result {
     ROCKS_MERGE_POSTPONED,
 };
 
-/* Runs the merge that rocks_merge_choose selects for the database, if any. */
+/* Runs the merge that rocks_merge_choose selects for the database, if any. `budget_bytes` is half
+ * of the free disk space. If level 0 does not fit into it, merges only its oldest files; call the
+ * function again for the rest. The smallest merge may use twice the budget, because level 0 only
+ * grows while it waits. */
 enum rocks_merge_result rocks_merge_run(rocksdb_t *db, uint64_t budget_bytes);
 
 /* Prepares the compactions on a nearly full disk. A compaction rewrites one file and all files that

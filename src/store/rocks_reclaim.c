@@ -217,6 +217,7 @@ static void merge_step(struct rocks_reclaim *r)
         rocks_merge_run(r->options.db, r->options.budget(r->options.ctx));
     pthread_mutex_lock(&r->lock);
     r->stats.merges += result == ROCKS_MERGE_DONE;
+    r->merge_requested |= result == ROCKS_MERGE_DONE; /* Level 0 may still be full. */
     r->merge_postponed = result == ROCKS_MERGE_POSTPONED;
 }
 

@@ -299,6 +299,45 @@ TEST(a_merge_that_meets_a_full_disk_loses_nothing_and_is_repeated)
     store_deinit(&s);
 }
 
+TEST(a_level_0_that_is_larger_than_the_free_space_is_merged_in_parts)
+{
+    enum { FLUSHES = 26, FLUSH_ROWS = 10, FLUSH_BYTES = FLUSH_ROWS * ROW_BYTES };
+    struct store s;
+    char *error = NULL;
+    store_init(&s);
+    engine_close(s.engine);
+    s.engine = NULL;
+    rocksdb_options_t *options = rocksdb_options_create();
+    rocksdb_options_set_disable_auto_compactions(options, 1);
+    rocksdb_t *db = rocksdb_open(options, s.dir, &error);
+    assert_non_null(db);
+    rocksdb_writeoptions_t *write = rocksdb_writeoptions_create();
+    rocksdb_flushoptions_t *flush = rocksdb_flushoptions_create();
+    for (unsigned i = 0; i < FLUSHES; i++) {
+        struct rows r = {
+            .next = i, .end = FLUSHES * FLUSH_ROWS, .step = FLUSHES, .value_bytes = ROW_BYTES};
+        struct bytes key, value;
+        prng_init(&r.random, i + 1);
+        for (bool deleted; rows_next(&r, &key, &value, &deleted);)
+            rocksdb_put(db, write, r.key, key.size, (const char *)value.data, value.size, &error);
+        rocksdb_flush(db, flush, &error);
+    }
+    assert_null(error);
+    assert_int_equal(rocks_merge_run(db, FLUSH_BYTES), ROCKS_MERGE_POSTPONED);
+    /* The smallest merge takes four files, and the next ones six each, which leaves four. */
+    assert_int_equal(rocks_merge_run(db, 3 * FLUSH_BYTES), ROCKS_MERGE_DONE);
+    for (int i = 0; i < 3; i++)
+        assert_int_equal(rocks_merge_run(db, 7 * FLUSH_BYTES), ROCKS_MERGE_DONE);
+    assert_int_equal(rocks_merge_run(db, 7 * FLUSH_BYTES), ROCKS_MERGE_NOT_NEEDED);
+    rocksdb_close(db);
+    rocksdb_flushoptions_destroy(flush);
+    rocksdb_writeoptions_destroy(write);
+    rocksdb_options_destroy(options);
+    store_reopen(&s, 0);
+    assert_rows_exist(&s, FLUSHES * FLUSH_ROWS);
+    store_deinit(&s);
+}
+
 /* Returns the most bytes that one file of level 5 overlaps in level 6. */
 static uint64_t widest_overlap(rocksdb_t *db)
 {
