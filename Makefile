@@ -29,7 +29,7 @@ FUZZ_SECONDS ?= 60
 PREFIX    ?= /usr/local
 RUN       ?=
 
-.PHONY: all program simulator run test quick apps sim soak soak-real upgrade-test \
+.PHONY: all program simulator run test test-default-layout quick apps sim soak soak-real upgrade-test \
     canary fuzz bench check format deb deb-test install clean deps help
 all: $(BUILD)/build.ninja ## Build the programs and the tests (the default)
 	@ninja -C $(BUILD)
@@ -54,6 +54,10 @@ run: $(BUILD)/build.ninja ## Build and run the demo; RUN=--help lists its option
 test: all ## Run all tests
 	@tools/deps --test
 	@tools/run-tests $(BUILD)
+
+test-default-layout: all ## Run the client, application, large-value and job tests with one group
+	@tools/deps --test
+	@tools/run-tests $(BUILD) default-layout
 
 quick: all ## Run the unit tests, 20 simulator seeds and one real cluster
 	@tools/deps --test
@@ -96,6 +100,7 @@ bench: all ## Run the benchmarks, with comparisons to Redis and etcd
 	bench/run --synod $(SYNOD)
 	bench/ring --synod $(SYNOD)
 	bench/jobs --synod $(SYNOD)
+	bench/one_group --synod $(SYNOD)
 	bench/multi_key --synod $(SYNOD) --node-modules $(BUILD)/tests/real/apps $(MULTI_KEY)
 
 check: all ## Check formatting, source conventions and module layering
@@ -123,4 +128,4 @@ clean: ## Delete the build directory of VARIANT
 	rm -rf $(BUILD)
 
 help: ## Print this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-20s %s\n", $$1, $$2 }' Makefile

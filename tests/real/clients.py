@@ -78,6 +78,8 @@ def redis_benchmark_runs_its_tests(env):
     for args in (["-t", "ping,set,get,incr,hset", "-n", "5000"], ["-t", "set,get", "-n", "20000", "-P", "16", "-r", "1000"],
                  ["-t", "set,get", "-n", "5000", "-d", "4096", "--cluster"], ["-t", "get,set", "-n", "5000", "-3"],
                  ["-n", "3000", "-r", "1000", "hset", "h:__rand_int__", "f", "v"]):
+        if "--cluster" in args and c.groups == "auto":
+            continue  # redis-benchmark requires two nodes that lead slots
         done = run(["redis-benchmark", "-p", port, "-q", *args], timeout=50)
         text = re.sub(r"[^\n]*\r", "", done.stdout)
         expect(done.returncode == 0, args, done.stdout[-400:], done.stderr[-400:])

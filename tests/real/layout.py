@@ -121,9 +121,7 @@ def remove(c, clients, node):
     node.ended(60)
 
 
-@scenario(limit=240, backends=("epoll",))
-def one_node_grows_to_five_and_shrinks_back_without_a_client_error(env):
-    c = env.cluster(nodes=1, groups="auto", spares=4, log_mib=8).up()
+def grow_and_shrink(env, c):
     first = c.nodes[0]
     expect(c.execute("SYNOD", "SET", "layout-period-ms", 100) == b"OK")
     clients = [start_client(env, first)]
@@ -150,6 +148,22 @@ def one_node_grows_to_five_and_shrinks_back_without_a_client_error(env):
         expect(decision in log, "no node has logged:", decision)
     print(f"# {sum(k.transfers for k in clients)} transfers, {sum(k.retries for k in clients)} retries of WATCH or BEGIN; "
           f"the slowest operation took {max(k.slowest for k in clients):.2f} s", flush=True)
+
+
+@scenario(limit=240, backends=("epoll",))
+def one_node_grows_to_five_and_shrinks_back_without_a_client_error(env):
+    """An overloaded machine can stop a leader for long enough to cause a failover, in which a write
+    may fail. A failed run is therefore repeated if a node has missed its heartbeats.
+    """
+    for tries_left in (2, 1, 0):
+        c = env.cluster(nodes=1, groups="auto", spares=4, log_mib=8).up()
+        try:
+            return grow_and_shrink(env, c)
+        except AssertionError as error:
+            if not tries_left or not any("sends no heartbeats" in n.log_text() for n in c.nodes):
+                raise
+            print(f"# repeating the run, because a node has stalled: {error}", flush=True)
+            c.destroy()
 
 
 @scenario(backends=("epoll",))

@@ -86,4 +86,18 @@ if is_variable('synod')
     test('long-' + name.replace('_', '-'), python3, suite: 'slow', timeout: 3600, is_parallel: false,
       args: [files(name + '.py'), synod, more, '--long'])
   endforeach
+
+  # The tests above fix their number of groups. `make test-default-layout` repeats these on the
+  # default layout, which has one group. A text selects scenarios by name.
+  default_layout = {'clients': '', 'apps': '', 'engines': '', 'queues': '', 'scripts': '', 'dumps': '', 'jobs': '', 'job_cli': '',
+    'jobs_hostile': '', 'tls': 'large_values', 'transactions': 'large_and_expired', 'memory': 'a_node_stays'}
+  foreach name, only : default_layout
+    test('default-layout-' + name.replace('_', '-'), python3, suite: 'default-layout', timeout: 2700, is_parallel: name not in alone,
+      args: [files(name + '.py'), synod, real_tests[name], '--default-layout', '--only=' + only])
+  endforeach
+  # `make test` runs this sample of them.
+  foreach name, only : {'clients': 'redis_py_works', 'jobs': 'reads_a_consistent_snapshot'}
+    test('real-default-layout-' + name, python3, suite: 'real', timeout: 2700,
+      args: [files(name + '.py'), synod, '--default-layout', '--io', 'epoll', '--only', only])
+  endforeach
 endif

@@ -33,7 +33,9 @@ class Workers(ThreadGroup):
         self.threads = [threading.Thread(target=self.run, args=(i,), daemon=True) for i in range(WORKERS + 1)]
 
     def keys(self, *names):
-        """Returns one key per name, all in different groups."""
+        """Returns one key per name, all in different groups unless the cluster has its default layout."""
+        if self.c.groups == "auto":
+            return names
         results = []
         for name in names:
             results.append(next(k for k in (f"{name}:{n}" for n in itertools.count()) if self.c.group_of(k) not in map(self.c.group_of, results)))

@@ -78,7 +78,8 @@ def small_and_large_values_pass_over_both_tls_versions_and_between_nodes(env):
     silent, value = Conn((c.nodes[0].host, c.nodes[0].port + SHIFT), timeout=30), os.urandom(3 << 20)
     for n, version in zip(c.nodes, (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3)):
         k = ca.conn(n, version=version)
-        expect(k.pipeline([("INCR", n.id)] * 5000) == list(range(1, 5001)) and k.do("SET", "v", value) == b"OK")
+        wrong = [(i, got) for i, got in enumerate(k.pipeline([("INCR", n.id)] * 5000), 1) if got != i]
+        expect(not wrong and k.do("SET", "v", value) == b"OK", wrong[:2])
         expect({row[2][1] - SHIFT for row in k.do("CLUSTER", "SLOTS")} <= {m.port for m in c.nodes})
         k.raw(encode(("GET", "v")) * 8 + encode(["QUIT"]))
         time.sleep(0.3)

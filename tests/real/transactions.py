@@ -124,7 +124,9 @@ def dialogues(env, keys_of, coarse):
 
 
 def spread(c, count=4):
-    """Returns `count` keys, each in a different group."""
+    """Returns `count` keys, each in a different group unless the cluster has its default layout."""
+    if c.groups == "auto":
+        return [f"k{i}" for i in range(count)]
     of = {c.group_of(f"k{i}"): f"k{i}" for i in range(100)}
     return sorted(of.values())[:count]
 
