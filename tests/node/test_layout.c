@@ -315,6 +315,19 @@ TEST(load_causes_a_split_unless_it_is_on_one_slot)
     stop(&c);
 }
 
+TEST(a_node_with_the_only_replica_of_a_group_can_be_drained)
+{
+    struct cluster c;
+    cluster_init(&c, 2, 2, 1);
+    cluster_run(&c, 1000);
+    struct client *k = client_open(&c, 0);
+    assert_int_equal(shape_of(k).nodes, 1 << 1 | 1 << 2);
+    client_check(k, "SYNOD NODE DRAIN 2", "+OK\r\n");
+    for (int i = 0; i < 200 && shape_of(k).nodes != 1 << 1; i++) multi_slot_load(k);
+    assert_int_equal(shape_of(k).nodes, 1 << 1);
+    cluster_deinit(&c);
+}
+
 /* ---- one group that has all the load ---- */
 
 /* Sends `count` writes of 1 KB, and lets 10 ms pass. Does not wait for the replies. */

@@ -336,6 +336,7 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
 /* The consequences of draining or removing a node. */
 struct leaving {
     uint16_t node;
+    bool drains;            /* the node keeps voting until its replicas have moved */
     uint32_t replica_count; /* groups that have a replica on the node */
     uint32_t serving;       /* other serving nodes that can hold data */
     bool witness;           /* another serving node is a witness node */
@@ -367,7 +368,8 @@ static void leaving_group(void *ctx, const struct ring_group *g)
         voters++;
         alive += (uint32_t)(l->alive >> g->config.member[i].node & 1);
     }
-    if (alive > voters / 2 || l->danger) return;
+    /* A group of one or two voters needs the node, but that does not endanger a drain. */
+    if (alive > voters / 2 || (l->drains && alive + 1 >= voters) || l->danger) return;
     l->danger = true;
     l->endangered = g->id;
 }
@@ -414,7 +416,7 @@ static void node_set_state(struct map_change *c, struct ring_node *n, uint8_t st
 
 static void node_drain(struct map_change *c, struct ring_node *n)
 {
-    struct leaving l = {.node = n->id};
+    struct leaving l = {.node = n->id, .drains = true};
     if (n->state == RING_NODE_DRAINING) {
         reply_ok(c->out);
         return;
