@@ -8,6 +8,9 @@ enum strike {
     STRIKE_REPLIES,     /* that leader receives requests, but nothing that it sends arrives */
     /* That leader pauses for less than an election timeout, while the other groups go on. */
     STRIKE_DELAY,
+    /* Requests to that leader are slow for some seconds. Other transactions can then commit between
+     * the validation of a batch and its reply. */
+    STRIKE_SLOW_LINK,
 };
 
 void inject_batch_fault(struct nemesis *n)
@@ -21,13 +24,16 @@ static void strike(struct task *t)
 {
     struct nemesis *n = t->n;
     struct sim *s = n->s;
-    enum strike how = (enum strike)draw(n, STRIKE_COORDINATOR, STRIKE_DELAY);
+    enum strike how = (enum strike)draw(n, STRIKE_COORDINATOR, STRIKE_SLOW_LINK);
     struct member *victim = &s->member[how == STRIKE_COORDINATOR ? t->a : t->b];
     if (s->faults_ended || victim->state != MEMBER_UP) return;
     SIM_COUNT(s, aimed_faults);
     world_log(s->w, victim->host, "fault of kind %u, aimed at a batch of node %u", how, t->a + 1);
     if (how == STRIKE_DELAY) {
         world_pause(s->w, victim->host, draw_ms(n, 1, s->knobs.timing.election_ms / 2));
+    } else if (how == STRIKE_SLOW_LINK) {
+        uint64_t latency = s->latency_ns + draw_ms(n, 3, 20);
+        nemesis_slow_link_for(n, t->a, t->b, latency, draw_ms(n, 1000, 5000));
     } else if (how == STRIKE_REPLIES) {
         uint64_t time = nemesis_election_time(n);
         for (uint32_t to = 0; to < s->nodes; to++)

@@ -434,6 +434,13 @@ static void link_ends(struct task *t)
     link_reset(t->n->s, t->a, t->b);
 }
 
+void nemesis_slow_link_for(struct nemesis *n, uint32_t from, uint32_t to, uint64_t latency,
+                           uint64_t time)
+{
+    world_link(n->s->w, from, to)->latency_ns = latency;
+    nemesis_after(n, time, link_ends, from, to, 0);
+}
+
 static void inject_slow_link(struct nemesis *n)
 {
     uint32_t i = (uint32_t)draw(n, 0, n->s->nodes - 1),
@@ -441,10 +448,10 @@ static void inject_slow_link(struct nemesis *n)
     if (i == j) return;
     SIM_COUNT(n->s, slow_link);
     struct world_link *l = world_link(n->s->w, i, j);
-    l->latency_ns = draw_ms(n, 1, 100);
+    uint64_t latency = draw_ms(n, 1, 100);
     l->jitter_ns = draw_ms(n, 1, 100);
     l->ns_per_kib = draw(n, 1000, 2 * MILLISECOND);
-    nemesis_after(n, duration(n), link_ends, i, j, 0);
+    nemesis_slow_link_for(n, i, j, latency, duration(n));
 }
 
 static void frames_end(struct task *t)

@@ -126,6 +126,9 @@ struct member *nemesis_victim(struct nemesis *n);
 void nemesis_block_link(struct nemesis *n, uint32_t from, uint32_t to);
 void nemesis_unblock_link(struct nemesis *n, uint32_t from, uint32_t to);
 void nemesis_block_link_for(struct nemesis *n, uint32_t from, uint32_t to, uint64_t time);
+/* Sets the latency of a link in one direction, and restores all its properties after `time`. */
+void nemesis_slow_link_for(struct nemesis *n, uint32_t from, uint32_t to, uint64_t latency,
+                           uint64_t time);
 /* Returns true if an injected fault currently blocks any network link between nodes. */
 bool nemesis_has_partition(const struct nemesis *n);
 /* Returns a random fault duration on the order of the lease duration plus the election timeout. */

@@ -8,15 +8,16 @@
 static const struct {
     uint8_t runs_percent, percent_max;
 } features[FEATURES] = {
-    [FEATURE_PIPELINE] = {85, 90}, [FEATURE_INTERACTIVE] = {60, 40},
-    [FEATURE_IDLE] = {40, 10},     [FEATURE_SCRIPT] = {85, 80},
-    [FEATURE_FAIL] = {75, 40},     [FEATURE_SWEEP] = {50, 20},
-    [FEATURE_SPIN] = {40, 20},     [FEATURE_BALLAST] = {40, 20},
-    [FEATURE_KILL] = {40, 20},     [FEATURE_HANG_UP] = {50, 15},
-    [FEATURE_WATCH] = {60, 40},    [FEATURE_SELECT] = {50, 30},
-    [FEATURE_HELLO] = {40, 10},    [FEATURE_USERS] = {40, 60},
-    [FEATURE_PUBLISH] = {50, 40},  [FEATURE_TIMER] = {40, 70},
-    [FEATURE_GAPS] = {60, 80},     [FEATURE_READ_BURST] = {70, 30},
+    [FEATURE_PIPELINE] = {85, 90},   [FEATURE_INTERACTIVE] = {60, 40},
+    [FEATURE_IDLE] = {40, 10},       [FEATURE_SCRIPT] = {85, 80},
+    [FEATURE_FAIL] = {75, 40},       [FEATURE_SWEEP] = {50, 20},
+    [FEATURE_SPIN] = {40, 20},       [FEATURE_BALLAST] = {40, 20},
+    [FEATURE_KILL] = {40, 20},       [FEATURE_HANG_UP] = {50, 15},
+    [FEATURE_WATCH] = {60, 40},      [FEATURE_SELECT] = {50, 30},
+    [FEATURE_HELLO] = {40, 10},      [FEATURE_USERS] = {40, 60},
+    [FEATURE_PUBLISH] = {50, 40},    [FEATURE_TIMER] = {40, 70},
+    [FEATURE_GAPS] = {50, 60},       [FEATURE_LATE_READ] = {60, 90},
+    [FEATURE_READ_BURST] = {70, 30},
 };
 
 static const struct client_ops ops_table = {"list client",
@@ -42,6 +43,7 @@ struct append_workload *append_new(struct sim *s)
     a->pool = (struct client_pool){.ops = &ops_table, .ctx = a, .random = random};
     a->pool.count = draw(a, 2, POOL_CLIENTS_MAX);
     a->pool.in_bursts = draw(a, 0, 1);
+    a->pool.shares_nodes = draw(a, 0, 1);
     a->lists = draw(a, 2, draw(a, 0, 1) ? 4 : LISTS_MAX); /* few lists are hot keys */
     a->appends_max = draw(a, APPENDS_MIN, APPENDS_MAX);
     a->uses_redis_lists = draw(a, 0, 1);

@@ -25,6 +25,10 @@
 enum list_feature {
     FEATURE_PIPELINE,
     FEATURE_GAPS, /* a pipeline's requests are sent at intervals, without waiting for replies */
+    /* A pipeline ends with a read that is held back until another client's append to one of its
+     * lists is acknowledged. The read must see that append, although the requests before it may
+     * still be committing on older data. */
+    FEATURE_LATE_READ,
     FEATURE_READ_BURST, /* all clients read several lists at the same moment */
     FEATURE_INTERACTIVE,
     FEATURE_IDLE, /* an interactive transaction keeps a written key locked for up to 3 s */
@@ -100,6 +104,7 @@ struct list_request {
     bool variant;   /* HELLO selects RESP3, or AUTH selects the restricted user */
     bool oversized; /* it writes more than fits into a log entry */
     bool final;     /* it is one of the final reads */
+    bool late;      /* see FEATURE_LATE_READ */
     /* The first operation reads the watched list, directly after WATCH or inside the EXEC. */
     bool follows_watch, watched_exec;
 };

@@ -241,6 +241,26 @@ static void check_watch(struct append_workload *a, struct sim_client *c,
                  length);
 }
 
+static bool reads_list(const struct list_request *r, uint32_t key)
+{
+    for (uint32_t i = 0; i < r->ops; i++)
+        if (r->op[i].kind == OP_READ && r->op[i].key == key) return true;
+    return false;
+}
+
+/* Lets the other clients send the reads that were waiting for an append of `committed`. */
+static void release_late_reads(struct append_workload *a, const struct list_request *committed)
+{
+    for (struct sim_client *c = a->pool.client; c < a->pool.client + a->pool.count; c++) {
+        if (!c->gap_ends_at) continue;
+        const struct list_request *r = &a->client[c->id].request[c->requests - 1];
+        if (!r->late || committed == &a->client[c->id].request[c->current]) continue;
+        for (const struct list_op *op = committed->op; op < committed->op + committed->ops; op++)
+            if (op->kind == OP_APPEND && reads_list(r, op->key))
+                c->gap_ends_at = io_now(a->pool.io);
+    }
+}
+
 static void note_progress(struct append_workload *a, struct list_client *t,
                           const struct list_request *r)
 {
@@ -282,6 +302,7 @@ static void on_transaction_result(struct append_workload *a, struct sim_client *
         SIM_COUNT(s, lists_done);
         record(a, c, CYCLES_COMMITTED, result);
         check_watch(a, c, r, result[0].count);
+        release_late_reads(a, r);
         note_progress(a, t, r);
     }
 }

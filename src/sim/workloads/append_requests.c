@@ -7,8 +7,8 @@
 #define BALLAST_SEGMENT_MAX (256u << 10)
 
 _Static_assert(OPS_MAX + 2 <= SIM_CLIENT_COMMANDS_MAX, "a transaction must fit into one request");
-_Static_assert(PIPELINE_MAX + 7 <= SIM_PIPELINE_MAX,
-               "a pipeline must fit with two SELECTs, WATCH, its read and EXEC, and two others");
+_Static_assert(PIPELINE_MAX + 8 <= SIM_PIPELINE_MAX,
+               "a pipeline must fit with two SELECTs, WATCH, its read and EXEC, and three others");
 
 static const char *const request_names[REQ_KINDS] = {"a list command",
                                                      "a read of several lists",
@@ -377,11 +377,37 @@ static void send_watched(struct append_workload *a, struct sim_client *c, uint32
     send_transaction(a, c, &exec);
 }
 
+/* Returns the approximate time of one step of a commit. */
+static uint64_t round_ns(const struct append_workload *a)
+{
+    return 4 * (a->pool.s->latency_ns + a->pool.s->write_ns);
+}
+
+static void draw_gaps(struct append_workload *a, struct sim_client *c)
+{
+    uint64_t most = draw(a, 0, 1) ? round_ns(a) : 40 * MILLISECOND;
+    for (uint32_t i = 1; i < c->requests; i++)
+        c->request[i].gap_ns = client_pool_draw(&a->pool, 0, most);
+}
+
+/* Reads the lists that the pipeline's last request reads. A script without declared keys runs at
+ * the coordinator even if they are all in one group. */
+static void send_late_read(struct append_workload *a, struct sim_client *c)
+{
+    const struct list_request *last = &a->client[c->id].request[c->requests - 1];
+    struct list_request r = {REQ_COMMAND, .late = true};
+    add_step(&r, true)->declares = DECLARES_NONE;
+    for (uint32_t i = 0; i < last->ops; i++)
+        if (last->op[i].kind == OP_READ) add_op(&r, last->op[i]);
+    if (!r.ops) return;
+    send_transaction(a, c, &r);
+    c->request[c->requests - 1].gap_ns = 4 * round_ns(a) + 100 * MILLISECOND;
+}
+
 /* A pipeline has three parts, each of which may be empty. The middle part may run in the second
  * database, and may be enclosed by WATCH and its EXEC. */
 static void send_pipeline(struct append_workload *a, struct sim_client *c)
 {
-    const struct sim *s = a->pool.s;
     uint32_t total = draw(a, 2, PIPELINE_MAX), before = draw(a, 0, total - 1),
              middle = draw(a, 0, total - before);
     bool other_db = draw_feature(a, FEATURE_SELECT);
@@ -397,7 +423,9 @@ static void send_pipeline(struct append_workload *a, struct sim_client *c)
     (void)send_control(a, c);
     send_transactions(a, c, total - before - middle, false, false);
     if (draw_feature(a, FEATURE_GAPS))
-        c->gap_max_ns = draw(a, 0, 1) ? 4 * (s->latency_ns + s->write_ns) : 40 * MILLISECOND;
+        draw_gaps(a, c);
+    else if (draw_feature(a, FEATURE_LATE_READ))
+        send_late_read(a, c);
 }
 
 static void send_interactive(struct append_workload *a, struct sim_client *c)

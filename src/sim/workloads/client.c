@@ -45,7 +45,7 @@ void sim_client_begin(struct sim_client *c, const char *request_name)
     c->request[0] = (struct sim_request){request_name};
     c->requests = 1;
     c->current = 0;
-    c->hang_up_ns = c->gap_max_ns = c->gap_ends_at = 0;
+    c->hang_up_ns = c->gap_ends_at = 0;
     c->first_error[0] = 0;
     c->step_by_step = prng_chance(&c->pool->random, c->pool->step_ppm);
     c->interactive = false;
@@ -78,11 +78,12 @@ static void sim_client_send(struct sim_client *c)
 {
     struct client_pool *pool = c->pool;
     uint32_t until = c->step_by_step ? c->sent + 1 : c->commands;
+    uint64_t gap_ns = 0;
     for (uint32_t i = 0; i < c->requests && c->request[i].first_command < until; i++) {
-        uint32_t first = c->request[i].first_command;
-        if (first > c->sent && c->gap_max_ns)
-            until = first;
-        else if (first >= c->sent && pool->ops->on_send)
+        const struct sim_request *r = &c->request[i];
+        if (r->first_command > c->sent && r->gap_ns)
+            until = r->first_command, gap_ns = r->gap_ns;
+        else if (r->first_command >= c->sent && pool->ops->on_send)
             pool->ops->on_send(pool->ctx, c, i);
     }
     size_t start = c->sent ? c->end[c->sent - 1] : 0;
@@ -90,8 +91,7 @@ static void sim_client_send(struct sim_client *c)
     buf_append(io_conn_out(c->conn), c->text.data + start, c->end[until - 1] - start);
     c->sent = until;
     c->sent_at = io_now(pool->io);
-    bool gap = c->gap_max_ns && until < c->commands;
-    c->gap_ends_at = gap ? c->sent_at + client_pool_draw(pool, 1, c->gap_max_ns) : 0;
+    c->gap_ends_at = gap_ns ? c->sent_at + gap_ns : 0;
 }
 
 /* ---- replies ---- */
@@ -314,6 +314,8 @@ static void sim_client_connect(struct sim_client *c)
     struct client_pool *pool = c->pool;
     char address[32];
     uint32_t nodes = pool->s->nodes, to = (uint32_t)client_pool_draw(pool, 0, nodes - 1);
+    const struct sim_client *neighbour = &pool->client[(c->id + 1) % pool->count];
+    if (pool->shares_nodes && neighbour->conn && client_pool_draw(pool, 0, 4)) to = neighbour->node;
     for (uint32_t i = 0; i < nodes && !host_is_usable(pool->s, to); i++) to = (to + 1) % nodes;
     c->node = to;
     c->connection_count++;

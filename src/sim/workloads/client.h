@@ -14,7 +14,7 @@
 
 #define POOL_CLIENTS_MAX        5
 #define SIM_CLIENT_COMMANDS_MAX 24 /* commands per request, including MULTI and EXEC */
-#define SIM_PIPELINE_MAX        12 /* requests that a client sends at once */
+#define SIM_PIPELINE_MAX        16 /* requests that a client sends at once */
 #define SIM_KEY_MAX             24
 
 enum request_outcome {
@@ -29,6 +29,7 @@ struct sim_request {
     const char *name;
     uint32_t first_command; /* index among all commands of the pipeline */
     bool has_script;
+    uint64_t gap_ns; /* delay after the previous request of the pipeline was sent; usually 0 */
 };
 
 struct sim_client {
@@ -52,9 +53,9 @@ struct sim_client {
     struct sim_request request[SIM_PIPELINE_MAX];
     uint32_t requests;
     uint32_t current; /* index of the oldest request without an outcome */
-    /* If not 0, the requests of a pipeline are sent one by one, up to this long apart. */
-    uint64_t gap_max_ns;
-    uint64_t gap_ends_at; /* time at which to send the next of them; 0 if all are sent */
+    /* Time at which to send the request that waits for its gap; 0 if none does. The workload may
+     * move it to an earlier time. */
+    uint64_t gap_ends_at;
     /* If not 0, the client closes its connection after it has waited this long for a reply. */
     uint64_t hang_up_ns;
     bool step_by_step; /* send each command only after the reply to the previous one */
@@ -110,6 +111,9 @@ struct client_pool {
     /* If true, requests start at multiples of think_ns, so that those of several clients reach a
      * node in the same event loop iteration. */
     bool in_bursts;
+    /* If true, a client usually connects to the node of its neighbour in the pool, so that one
+     * coordinator receives conflicting requests from several connections. */
+    bool shares_nodes;
     uint32_t db;
     uint32_t step_ppm; /* probability, in parts per million, that a request is sent step by step */
     struct sim_client client[POOL_CLIENTS_MAX];
