@@ -5,6 +5,7 @@
 #include "base/mutant.h"
 
 #define BUCKETS_MIN 16u
+#define MANY_LOCKS  1000u
 
 /* One owner's lock on one key, in the strongest mode that it has requested. */
 struct lock {
@@ -210,8 +211,22 @@ static void lock_grant(struct lock_table *l, struct lock_owner *o, const struct 
     lock_link(l, k);
 }
 
+/* Frees the hash table with all its locks, which must belong to `o`. Unlinking them one by one
+ * would cost a CPU cache miss each. */
+static void release_table(struct lock_table *l, struct lock_owner *o)
+{
+    for (struct lock *next; o->locks; o->locks = next) {
+        next = o->locks->next;
+        mem_free(o->locks);
+    }
+    mem_free(l->bucket);
+    l->bucket = NULL;
+    l->held = l->mask = 0;
+}
+
 static void release_all(struct lock_table *l, struct lock_owner *o)
 {
+    if (l->owners == 1 && l->held > MANY_LOCKS) release_table(l, o);
     for (struct lock *k = o->locks, *next; k; k = next) {
         next = k->next;
         struct lock **at = bucket_of(l, k->hash);

@@ -503,4 +503,24 @@ TEST(the_lock_table_agrees_with_a_reference_model)
     }
 }
 
+TEST(a_table_stays_usable_after_its_only_owner_drops_many_locks)
+{
+    struct lock_table l = {0};
+    struct buf items = {0};
+    const uint32_t last = 2999;
+    for (uint32_t i = 0; i <= last; i++)
+        locks_put_item(&items, LOCK_EXCLUSIVE, bytes_of(&i, sizeof i));
+    for (uint64_t seq = 1; seq <= 2; seq++) {
+        struct txn_id id = {1, seq};
+        assert_int_equal(locks_take(&l, id, seq, buf_bytes(&items), 0), LOCKS_TAKEN);
+        assert_true(locks_conflict(&l, bytes_of(&last, sizeof last), LOCK_EXCLUSIVE));
+        locks_drop(&l, locks_find(&l, id));
+        locks_check(&l);
+        assert_null(l.bucket);
+        assert_false(locks_conflict(&l, bytes_of(&last, sizeof last), LOCK_EXCLUSIVE));
+    }
+    locks_clear(&l);
+    buf_deinit(&items);
+}
+
 TEST_MAIN
