@@ -5,20 +5,26 @@
 
 /* A level joins a merge if it is at most this many times as large as the levels above it. */
 #define SIZE_RATIO        1
+#define IDLE_SIZE_RATIO   2
+#define IDLE_RUNS_MIN     4
 #define PARTIAL_FILES_MIN 4           /* Fewer files of level 0 are not worth rewriting level 1. */
 #define SPLIT_BYTES_MIN   (12u << 10) /* RocksDB cuts files only between blocks of 4 KiB. */
 
 /* ---- merging the upper levels ---- */
+
+/* Returns the size limit of a merge that is larger than necessary. Such a merge should not make the
+ * node reject writes for lack of disk space while it runs. */
+static uint64_t optional_bytes_max(uint64_t budget_bytes)
+{
+    return budget_bytes / 2 < ROCKS_MERGE_BYTES_MAX ? budget_bytes / 2 : ROCKS_MERGE_BYTES_MAX;
+}
 
 int rocks_merge_choose(const struct rocks_levels *levels, uint64_t budget_bytes)
 {
     /* The output must lie below level 0, so level 1 always takes part. */
     uint64_t bytes = levels->bytes[0] + levels->bytes[1];
     if (levels->level0_files < ROCKS_MERGE_FILES || bytes > budget_bytes) return 0;
-    /* Further levels are optional, so they should not make the node reject writes for lack of disk
-     * space while the merge runs. */
-    uint64_t bytes_max =
-        budget_bytes / 2 < ROCKS_MERGE_BYTES_MAX ? budget_bytes / 2 : ROCKS_MERGE_BYTES_MAX;
+    uint64_t bytes_max = optional_bytes_max(budget_bytes);
     int output = 1;
     for (; output + 1 < ROCKS_LEVELS; output++) {
         uint64_t next = levels->bytes[output + 1];
@@ -75,6 +81,25 @@ enum rocks_merge_result rocks_merge_run(rocksdb_t *db, uint64_t budget_bytes)
     rocksdb_livefiles_destroy(files);
     if (merged) return ROCKS_MERGE_DONE;
     return levels.level0_files < ROCKS_MERGE_FILES ? ROCKS_MERGE_NOT_NEEDED : ROCKS_MERGE_POSTPONED;
+}
+
+bool rocks_merge_idle(rocksdb_t *db, uint64_t budget_bytes)
+{
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(db);
+    struct rocks_levels levels = levels_of(files);
+    uint32_t runs = (levels.level0_files + 1) / 2; /* Every other file is an applied record. */
+    uint64_t bytes = levels.bytes[0];
+    int output = 0;
+    for (; output + 1 < ROCKS_LEVELS; output++) {
+        uint64_t next = levels.bytes[output + 1];
+        if (bytes && next > IDLE_SIZE_RATIO * bytes) break;
+        if (bytes + next > optional_bytes_max(budget_bytes)) break;
+        bytes += next;
+        runs += next > 0;
+    }
+    bool merged = output && runs >= IDLE_RUNS_MIN && merge_into(db, files, 0, output);
+    rocksdb_livefiles_destroy(files);
+    return merged;
 }
 
 /* ---- splitting wide files ---- */

@@ -15,6 +15,7 @@
 #define SYNOD_STORE_ROCKS_MERGE_H
 
 #include <rocksdb/c.h>
+#include <stdbool.h>
 #include <stdint.h>
 
 #define ROCKS_LEVELS     7           /* RocksDB's default, which all versions of synod use. */
@@ -45,6 +46,10 @@ enum rocks_merge_result {
  * function again for the rest. The smallest merge may use twice the budget, because level 0 only
  * grows while it waits. */
 enum rocks_merge_result rocks_merge_run(rocksdb_t *db, uint64_t budget_bytes);
+
+/* Speeds up the reads of a store that no longer receives flushes. Merges the upper levels before
+ * level 0 is full, if that combines at least four sorted runs. Returns true if it did. */
+bool rocks_merge_idle(rocksdb_t *db, uint64_t budget_bytes);
 
 /* Prepares the compactions on a nearly full disk. A compaction rewrites one file and all files that
  * it overlaps in the next level, so a small file above a large level can need as much space as that

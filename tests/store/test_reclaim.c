@@ -275,6 +275,20 @@ TEST(overlapping_flushes_are_rewritten_less_than_twice_and_open_with_default_com
     store_deinit(&s);
 }
 
+TEST(an_idle_store_is_merged_before_level_0_is_full)
+{
+    enum { FLUSHES = 9 };
+    struct store s;
+    store_init(&s);
+    for (unsigned i = 0; i < FLUSHES; i++) ingest(&s, i, 4 * FLUSHES, FLUSHES, ROW_BYTES);
+    assert_int_equal(stat_of(&s, "engine_files_level0"), 3);
+    store_reopen(&s, 1);
+    for (int i = 0; i < POLLS_MAX && !stat_of(&s, "engine_merges"); i++) usleep(10000);
+    assert_int_equal(stat_of(&s, "engine_files_level0"), 0);
+    assert_rows_exist(&s, 4 * FLUSHES);
+    store_deinit(&s);
+}
+
 TEST(a_merge_that_meets_a_full_disk_loses_nothing_and_is_repeated)
 {
     enum { FLUSHES = ROCKS_LEVELS - 1 + ROCKS_MERGE_FILES };
@@ -283,18 +297,20 @@ TEST(a_merge_that_meets_a_full_disk_loses_nothing_and_is_repeated)
     struct store s;
     store_init(&s);
     s.plan = &plan;
-    store_reopen(&s, 1);
+    store_reopen(&s, NO_SURVEYS_MS);
     for (unsigned i = 0; i < FLUSHES - 2; i++) ingest(&s, i, 4 * FLUSHES, FLUSHES, ROW_BYTES);
     uint64_t before = plan.count;
     ingest(&s, FLUSHES - 2, 4 * FLUSHES, FLUSHES, ROW_BYTES);
     /* The next ingestion makes as many matching calls as this one, and starts a merge. */
     plan.nth = plan.count + (plan.count - before) + 1;
     ingest(&s, FLUSHES - 1, 4 * FLUSHES, FLUSHES, ROW_BYTES);
-    await_merged(&s);
-    assert_true(__atomic_load_n(&plan.count, __ATOMIC_RELAXED) > plan.nth);
+    for (int i = 0; i < POLLS_MAX && __atomic_load_n(&plan.count, __ATOMIC_RELAXED) < plan.nth; i++)
+        usleep(10000);
+    assert_int_equal(__atomic_load_n(&plan.count, __ATOMIC_RELAXED), plan.nth);
     int error = -ENOSPC; /* RocksDB rejects ingestion until it has seen free space again. */
     for (int i = 0; i < POLLS_MAX && error == -ENOSPC; i++, usleep(10000))
         error = try_ingest(&s, 4 * FLUSHES, 5 * FLUSHES, 1, ROW_BYTES);
+    await_merged(&s);
     assert_rows_exist(&s, 5 * FLUSHES);
     store_deinit(&s);
 }
