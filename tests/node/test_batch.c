@@ -3,6 +3,7 @@
  * docs/internals/two-phase-commit.md. */
 #include "cluster.h"
 
+#include "node/core/core.h"
 #include "ring/slot.h"
 
 #define OK        "+OK\r\n"
@@ -519,6 +520,19 @@ TEST(a_pipeline_pauses_while_its_client_reads_no_replies)
     client_pause_reads(k, false);
     for (uint32_t i = 0; i < REQUESTS; i++) assert_true(client_reply(k, &lines).data[0] == '*');
     buf_deinit(&lines);
+    cluster_deinit(&c);
+}
+
+/* The share of multi-slot commands decides whether an automatic layout merges its groups. */
+TEST(a_pipelined_request_counts_once_in_the_share_of_multi_slot_commands)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    const struct node_stats *stats = &c.member[0].node->stats;
+    struct client *k = send_new(&c, "DEL a b\r\nDEL a b\r\nMULTI\r\nDEL a b\r\nEXEC\r\nDEL a");
+    client_expect(k, ":0\r\n:0\r\n" OK QUEUED "*1\r\n:0\r\n:0\r\n");
+    assert_int_equal(stats->keyed, 4);
+    assert_int_equal(stats->multi_slot, 3);
     cluster_deinit(&c);
 }
 

@@ -215,11 +215,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
 
 bool dispatch_may_batch(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
-    struct buf error = {0};
-    int32_t slot = -1;
-    if (txn_may_batch(cmd, a)) (void)route_group(c, cmd, a, &slot, &(struct reply){&error, 2});
-    buf_deinit(&error);
-    return slot == SLOT_CROSS_GROUP;
+    return txn_may_batch(cmd, a) && route_is_cross_group(c, cmd, a);
 }
 
 void dispatch_keyed(struct client *c, const struct command *cmd, const struct cmd_args *a,

@@ -254,9 +254,12 @@ bool script_known_cross_group(struct node *n, const struct command *cmd, const s
 #define SLOT_CROSS_GROUP (-2) /* the command needs a cross-group transaction */
 /* Returns the group that owns the command's keys, and sets *slot to the first key's slot (-1: no
  * keys). For invalid arguments, writes an error to `out` and returns NULL. If the command needs a
- * cross-group transaction, returns NULL without a reply and sets *slot to SLOT_CROSS_GROUP. */
+ * cross-group transaction, returns NULL without a reply and sets *slot to SLOT_CROSS_GROUP. Counts
+ * the command in the statistics from which the number of groups is chosen. */
 struct group *route_group(struct client *c, const struct command *cmd, const struct cmd_args *a,
                           int32_t *slot, struct reply *out);
+/* Returns true if route_group would report SLOT_CROSS_GROUP. Does not count the command. */
+bool route_is_cross_group(struct client *c, const struct command *cmd, const struct cmd_args *a);
 /* Returns the slot of the command's first key, or the slot that it names explicitly; -1 if there is
  * none. */
 int32_t route_slot(struct node *n, const struct command *cmd, const struct cmd_args *a);

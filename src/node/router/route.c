@@ -114,8 +114,9 @@ int32_t route_slot(struct node *n, const struct command *cmd, const struct cmd_a
     return keys_of(cmd, &request, &k) ? k.slot : -1;
 }
 
-struct group *route_group(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                          int32_t *slot, struct reply *out)
+static struct group *find_group(struct client *c, const struct command *cmd,
+                                const struct cmd_args *a, int32_t *slot, struct reply *out,
+                                bool counted)
 {
     struct node *n = c->node;
     struct key_locator k = {.n = n, .group = -1, .slot = -1};
@@ -146,11 +147,28 @@ struct group *route_group(struct client *c, const struct command *cmd, const str
     bool cross_group = k.group == -2 || keyless || k.count > SINGLE_COMMAND_KEYS_MAX ||
                        (cmd->kind == CMD_IS_BATCH && script_scans_keyspace(cmd, &request)) ||
                        script_known_cross_group(n, cmd, &request);
-    n->stats.keyed++;
-    n->stats.multi_slot += k.multi_slot || cross_group || c->session;
+    if (counted) {
+        n->stats.keyed++;
+        n->stats.multi_slot += k.multi_slot || cross_group || c->session;
+    }
     if (!cross_group) return n->group[k.group];
     *slot = SLOT_CROSS_GROUP;
     return NULL;
+}
+
+struct group *route_group(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                          int32_t *slot, struct reply *out)
+{
+    return find_group(c, cmd, a, slot, out, true);
+}
+
+bool route_is_cross_group(struct client *c, const struct command *cmd, const struct cmd_args *a)
+{
+    struct buf error = {0};
+    int32_t slot;
+    (void)find_group(c, cmd, a, &slot, &(struct reply){&error, 2}, false);
+    buf_deinit(&error);
+    return slot == SLOT_CROSS_GROUP;
 }
 
 struct group *route_keys(struct node *n, const struct command *cmd, const struct cmd_args *a,
