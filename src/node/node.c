@@ -200,8 +200,8 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     list_init(&n->access.monitors);
     list_init(&n->frontend.http_clients);
     list_init(&n->replicas.traces);
-    list_init(&n->coordinator.txns), list_init(&n->coordinator.read_pool.waiting);
     list_init(&n->coordinator.txns);
+    list_init(&n->coordinator.read_pool.waiting);
     list_init(&n->coordinator.scripts.spares);
     list_init(&n->slice.waiting);
     list_init(&n->coordinator.db_snapshots);

@@ -1,9 +1,8 @@
-/* Discovers several undeclared keys of a script in one run. A script cannot use a key before
- * it is locked. Stopping or pausing there would cost one
- * round trip per undeclared key. Instead the run continues, only to collect more keys, which
- * are then locked together. Commands on locked keys execute normally. Other commands receive a
- * guess: the last real reply of the same command. (See the reconnaissance queries in Thomson et
- * al., "Calvin", 2012, section 3.2.1.)
+/* Discovers several undeclared keys of a script in one run. A script cannot use a key before it is
+ * locked. Stopping or pausing there would cost one round trip per undeclared key. Instead the run
+ * continues, only to collect more keys, which are then locked together. Commands on locked keys
+ * execute normally. Other commands receive a guess: the last real reply of the same command. (See
+ * the reconnaissance queries in Thomson et al., "Calvin", 2012, section 3.2.1.)
  *
  * A wrong guess only locks a key unnecessarily, because the run always ends as a miss and its
  * writes and reply are discarded (INV-SCRIPT-4). The run stops when the view accepts no more keys,

@@ -6,10 +6,10 @@
  * same age, so that it eventually wins under wound-wait. */
 #include "node/coordinator/txn_coordinator.h"
 #include "node/coordinator/txn_inspect.h"
-#include "redis/command/scan_txn.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "redis/command/idempotency.h"
+#include "redis/command/scan_txn.h"
 #include "redis/command/script.h"
 
 #include <inttypes.h>

@@ -12,7 +12,7 @@
  * - The run refers to the transaction's request, so transaction_script_end unwinds it before the
  *   request is detached.
  * - No rows arrive while the run waits for a time slice, so it may do so in the middle of a
- * command. It waits for rows only between commands. */
+ *   command. It waits for rows only between commands. */
 #include "base/assert.h"
 #include "base/crash.h"
 #include "base/fiber.h"

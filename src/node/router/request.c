@@ -883,7 +883,8 @@ static void was_overtaken(struct request *r, struct group *g)
     group_mark_active(g);
 }
 
-/* Continues request_become_cross_group, now that the client has no other command in flight to the group. */
+/* Continues request_become_cross_group, now that the client has no other command in flight to the
+ * group. */
 static void resume_cross_group(struct request *r)
 {
     bool in_order = may_resend_in_order(r);
