@@ -363,6 +363,55 @@ TEST(a_script_that_pauses_at_the_leader_may_need_another_group_or_a_large_reply)
 }
 
 /* The key `{a}short` expires while the script waits, and before the script has locked it. */
+/* The leader is cut off at each millisecond from the script's last lock until after its reply. */
+TEST(an_idempotent_script_that_pauses_at_the_leader_runs_once_across_a_failover)
+{
+    struct rig r;
+    rig_init(&r, 1);
+    for (uint32_t i = 0; i < 3; i++) world_disk(r.c.w, i)->write_ns = 3 * MILLISECOND;
+    for (uint32_t ms = 0; ms < 4; ms++) {
+        char line[200], count[32];
+        snprintf(line, sizeof line, "IDEMPOTENT t%u " GATED "1 a", ms);
+        struct client *holder = close_gate(&r, r.other), *k = send_and_pause(&r, line);
+        client_check(holder, "ROLLBACK", OK);
+        cluster_run(&r.c, ms);
+        cluster_isolate(&r.c, r.leader, true);
+        snprintf(count, sizeof count, ":%u\r\n", ms + 1);
+        client_expect(k, count);
+        cluster_isolate(&r.c, r.leader, false);
+        cluster_run(&r.c, 3000);
+        cluster_settle(&r.c);
+        client_check(k, "INCRBY a 0", count);
+        find_leader(&r);
+    }
+    rig_deinit(&r);
+}
+
+TEST(a_script_that_pauses_at_the_leader_checks_watched_keys_wakes_waiters_and_publishes_once)
+{
+    static const char exec[] = "MULTI\r\nEVAL \"" SPIN "redis.call('publish', 'news', 'x') "
+                               "return redis.call('rpush', '{a}list', 1)\" 1 a\r\nEXEC";
+    struct rig r;
+    rig_init(&r, 4);
+    struct client *k = client_open(&r.c, r.other), *other = client_open(&r.c, r.leader),
+                  *waiter = client_open(&r.c, r.other), *listener = client_open(&r.c, r.other);
+    client_sendf(listener, "SUBSCRIBE news"), expect_prefix(&r, listener, "*3");
+    client_sendf(waiter, "BLPOP {a}list 0");
+    client_check(k, "WATCH {a}watched", OK);
+    client_check(other, "SET {a}watched 1", OK);
+    client_check(k, exec, OK QUEUED "*-1\r\n");
+    client_check(k, "WATCH {a}watched", OK);
+    client_check(k, exec, OK QUEUED "*1\r\n:1\r\n");
+    assert_int_equal(TOTAL(&r, scripts_paused), 1);
+    client_expect(waiter, "*2\r\n$7\r\n{a}list\r\n$1\r\n1\r\n");
+    cluster_run(&r.c, 100);
+    EXPECT_BYTES(buf_bytes(&listener->got), "*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$1\r\nx\r\n");
+    client_check(other, "WATCH {a}list", OK);
+    client_check(k, exec, OK QUEUED "*1\r\n:1\r\n");
+    client_check(other, "MULTI\r\nGET a\r\nEXEC", OK QUEUED "*-1\r\n");
+    rig_deinit(&r);
+}
+
 TEST(a_paused_script_does_not_revive_a_key_that_expired_meanwhile)
 {
     struct rig r;
