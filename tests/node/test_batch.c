@@ -536,6 +536,45 @@ TEST(a_pipelined_request_counts_once_in_the_share_of_multi_slot_commands)
     cluster_deinit(&c);
 }
 
+/* Pipelines `command` behind replies that its client does not read, and then applies `rules` to the
+ * client's user. Returns true if the client then receives a value that was written afterwards, and
+ * false if it is disconnected. */
+static bool reads_after_acl_change(const char *command, uint32_t node_offset, const char *rules)
+{
+    struct cluster c;
+    struct buf lines = {0};
+    cluster_init(&c, 3, 4, 3);
+    struct client *admin = client_open(&c, 0);
+    struct client *k = client_open(&c, (leader_of(&c, "a") + node_offset) % 3);
+    client_check(admin, "ACL SETUSER u on nopass +@all ~a ~b ~{a}secret", OK);
+    client_check(admin, "SETRANGE a 399999 x", ":400000\r\n");
+    client_check(k, "AUTH u x", OK);
+    client_pause_reads(k, true);
+    for (uint32_t i = 0; i < 30; i++)
+        buf_printf(&lines, node_offset ? "GET a\r\n" : "MGET a b\r\n");
+    buf_printf(&lines, "%s\r\n", command);
+    client_send(k, buf_bytes(&lines));
+    cluster_run(&c, 200);
+    client_sendf(admin, "ACL SETUSER u %s", rules), client_expect(admin, OK);
+    client_check(admin, "SET {a}secret later", OK);
+    client_pause_reads(k, false);
+    cluster_run(&c, 3000);
+    bool seen = k->got.size && memmem(k->got.data, k->got.size, "later", 5);
+    assert_true(seen || !k->conn);
+    buf_deinit(&lines);
+    cluster_deinit(&c);
+    return seen;
+}
+
+TEST(a_postponed_pipeline_does_not_outlive_its_permissions)
+{
+    const char *exec = "MULTI\r\nGET {a}secret\r\nGET b\r\nEXEC";
+    assert_false(reads_after_acl_change("MGET {a}secret b", 0, "resetkeys ~a ~b"));
+    assert_false(reads_after_acl_change(exec, 0, "-get"));
+    assert_false(reads_after_acl_change("GET {a}secret", 1, "resetkeys ~a ~b"));
+    assert_true(reads_after_acl_change(exec, 0, "-set"));
+}
+
 /* A client may therefore safely resend any command that got no reply. */
 TEST(a_stopping_node_replies_to_every_pipelined_request_that_it_executed)
 {

@@ -2,6 +2,9 @@
  * redis/command/admission.h. */
 #include "node/frontend/frontend.h"
 #include "base/hash.h"
+#include "redis/command/database.h"
+#include "redis/command/idempotency.h"
+#include "redis/command/multi.h"
 
 #include <openssl/crypto.h>
 #include <openssl/sha.h>
@@ -180,6 +183,41 @@ static bool may_keep_subscriptions(const struct client *c, const struct user *u)
     return true;
 }
 
+struct recheck {
+    const struct user *user;
+    uint8_t db;
+    bool denied;
+};
+
+/* A script needs no check here, because each of its commands is checked when it runs. */
+static void recheck_command(void *ctx, const struct command *cmd, const struct cmd_args *a)
+{
+    struct recheck *check = ctx;
+    if (cmd->kind == CMD_IS_BATCH)
+        multi_commands(a, recheck_command, check);
+    else if (cmd->kind == CMD_IS_SELECT)
+        check->db = (uint8_t)database_of_select(a);
+    else if (multi_accepts(cmd) && !(cmd->flags & CMD_SCRIPT))
+        check->denied |= user_check_command(check->user, cmd, a, check->db).kind != DENIED_NOTHING;
+}
+
+/* Returns true if the client's user may still run its unfinished commands. They were checked when
+ * they were parsed, but the client can postpone them indefinitely by not reading earlier replies. A
+ * command that has no such reply before it ends by its deadline, and is left alone. */
+static bool may_keep_pipeline(const struct client *c)
+{
+    struct recheck check = {c->user};
+    for (uint32_t i = io_conn_backlog(c->conn) ? 0 : 1; i < c->replies.count; i++) {
+        const struct request *r = client_reply_at(c, i)->request;
+        struct cmd_args a;
+        if (!r || r->state == REQUEST_DONE) continue;
+        check.db = r->db;
+        const struct command *cmd = idempotency_unwrap(r->command, &r->args, &a);
+        recheck_command(&check, cmd, &a);
+    }
+    return !check.denied;
+}
+
 /* Returns true if the connection may stay open after the users have changed. An open transaction
  * and key tracking depend on earlier checks that cannot be repeated, so any change ends them. */
 static bool may_stay_connected(const struct client *c, const struct user *old_user)
@@ -189,6 +227,7 @@ static bool may_stay_connected(const struct client *c, const struct user *old_us
     if ((c->session || c->tracker) && !u->unrestricted && !user_same_permissions(u, old_user))
         return false;
     if (c->subscriber && !may_keep_subscriptions(c, u)) return false;
+    if (!c->user->unrestricted && !may_keep_pipeline(c)) return false;
     if (r && r->command->blocks_on && user_check_command(u, r->command, &r->args, r->db).kind)
         return false;
     return list_empty(&c->monitor) ||
