@@ -512,7 +512,8 @@ TEST(a_paused_script_fails_when_the_node_runs_out_of_memory)
     struct node_config *config = &r.c.member[r.leader].node->config;
     config->budget_bytes = 1u << 30;
     config->callbacks.resident_bytes = all_memory;
-    expect_prefix(&r, k, "-OOM ");
+    expect_prefix(&r, k,
+                  "-OOM this node has used up its memory budget (node-memory), which includes");
     config->budget_bytes = 0;
     client_check(k, "EXISTS a", ":0\r\n");
     rig_deinit(&r);

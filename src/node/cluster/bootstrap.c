@@ -157,8 +157,9 @@ static bool identity_matches_config(struct node *n, char *error, size_t error_si
     }
     if ((c->groups && c->groups != id->groups) || (c->replicas && c->replicas != id->replicas)) {
         snprintf(error, error_size,
-                 "--groups or --replicas differs from this data directory, which was created with "
-                 "%u groups and %u replicas; remove both options",
+                 "--groups and --replicas apply only to a new cluster, and this data directory was "
+                 "created with --groups %u --replicas %u; remove both options, and change the "
+                 "running cluster with `synod set groups N` or `synod set replicas N`",
                  id->groups, id->replicas);
         return false;
     }

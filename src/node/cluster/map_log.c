@@ -112,7 +112,8 @@ static void put_reason(const struct layout_input *in, const struct layout_decisi
         return buf_printf(
             out, "%d %% of the commands involve several slots and every data node stores all data",
             layout_spread_percent(in));
-    case LAYOUT_FOR_GOAL: return buf_printf(out, "the goal is %u", s->layout.goal);
+    case LAYOUT_FOR_GOAL:
+        return buf_printf(out, "the target number of groups is %u", s->layout.goal);
     default: return buf_printf(out, "no group id or slot is left for another split");
     }
 }

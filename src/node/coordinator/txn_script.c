@@ -34,6 +34,11 @@
     "ERR the script did not finish within its deadline of 10 s, which includes waiting for keys "  \
     "and for other scripts; nothing was changed. Declare its keys, or do less work per call"
 
+#define ERR_MEMORY                                                                                 \
+    "OOM this node has used up its memory budget (node-memory), which includes the memory of all " \
+    "scripts that are running; nothing was changed. Retry later, or run fewer large scripts at "   \
+    "once"
+
 enum run_state {
     RUN_IDLE,    /* not started, or finished */
     RUN_READY,   /* it can continue */
@@ -380,7 +385,7 @@ void transaction_script_run(struct transaction *t)
         timeout_count(n, TIMEOUT_LONG);
         transaction_reject_with(t, ERR_DEADLINE);
     } else if (!budget_available(n)) {
-        transaction_reject_with(t, ERR_MEMORY_BUDGET);
+        transaction_reject_with(t, ERR_MEMORY);
     } else if (slice_is_over(n)) {
         wait_for_slice(s);
     } else {
