@@ -523,6 +523,27 @@ TEST(a_pipeline_pauses_while_its_client_reads_no_replies)
     cluster_deinit(&c);
 }
 
+/* A script that times out closes its connection, and its client resends all commands that had no
+ * reply. One node commits so fast that a later request could finish before that close. */
+TEST(a_pipelined_request_does_not_run_if_an_earlier_failure_closes_its_connection)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 4, 1);
+    struct client *holder = hold_key(&c, "a");
+    struct client *script = send_new(&c, INCR_BOTH "\r\nMSET c 1 d 1");
+    cluster_run(&c, 12000);
+    assert_null(script->conn);
+    client_check(client_open(&c, 0), "EXISTS c d", ":0\r\n");
+
+    /* The failure of any other command is an error reply, and the pipeline goes on. */
+    struct client *plain = send_new(&c, "MSET a 1 b 1\r\nMULTI\r\nMSET c 1 d 1\r\nEXEC");
+    cluster_run(&c, 12000);
+    expect_like(plain, "-TXNABORT*");
+    client_expect(plain, OK QUEUED "*1\r\n" OK);
+    client_check(holder, "ROLLBACK", OK);
+    cluster_deinit(&c);
+}
+
 /* The share of multi-slot commands decides whether an automatic layout merges its groups. */
 TEST(a_pipelined_request_counts_once_in_the_share_of_multi_slot_commands)
 {

@@ -25,13 +25,25 @@ void txn_pipeline_enter(struct transaction *t, bool behind)
     t->r->fanout.passable = t->r->client->requests.count < PIPELINED_MAX;
 }
 
+/* Returns true if an earlier request has failed in a way that may close the connection when its
+ * reply is due (frontend/client.c). The client would then resend `r` without knowing that it ran.
+ */
+static bool follows_unsent_failure(const struct client *c, const struct request *r)
+{
+    for (uint32_t i = 0; i < r->seq - c->replies.seq; i++) {
+        const struct request *earlier = client_reply_at(c, i)->request;
+        if (earlier && earlier->failure.gave_up) return true;
+    }
+    return false;
+}
+
 bool txn_pipeline_admit(struct transaction *t)
 {
     struct node *n = t->node;
     const struct client *c = t->r->client;
     if (transaction_must_wait(t)) return false;
     if (!t->batching.pipelined || !c) return true;
-    if (n->coordinator.stopping) return false;
+    if (n->coordinator.stopping || follows_unsent_failure(c, t->r)) return false;
     if (!client_can_take_reply(c, t->r) && !MUTANT(MUTANT_BATCH_IGNORES_SLOW_READER)) {
         if (io_conn_backlog(c->conn) > IO_OUT_HIGH) io_conn_request_drained(c->conn);
         return false;

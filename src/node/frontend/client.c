@@ -107,7 +107,8 @@ static bool is_dormant(const struct client *c)
     return c->replies.count == 0 || in_transaction || blocked_is_waiting(r);
 }
 
-/* A pipelined transaction does not start while its client has too many unread replies. */
+/* A pipelined transaction does not start while its client has too many unread replies, or while an
+ * earlier failure has not been reported. */
 static void wake_transaction(struct client *c)
 {
     struct request *r = c->replies.count ? client_reply_at(c, 0)->request : NULL;
