@@ -133,9 +133,9 @@ void request_free_all(struct node *n);
     "TRYAGAIN the group's leader changed before this command took effect; nothing was changed, "   \
     "send it again"
 #define ERR_OVERTAKEN                                                                              \
-    "TRYAGAIN this command turned out to span several groups (a script used undeclared keys, or "  \
-    "a group was split) after later commands of the connection had run; nothing was changed, "     \
-    "send it again"
+    "TRYAGAIN this command turned out to need a transaction (a script scanned the keyspace or "    \
+    "used an undeclared key of another group, or a group was split) after later commands of the "  \
+    "connection had run; nothing was changed, send it again"
 #define ERR_CLIENT_DISCONNECTED "TRYAGAIN the client has disconnected; nothing was changed"
 #define ERR_OUTCOME_UNKNOWN                                                                        \
     "UNKNOWN the leader was lost before the outcome was known; the write may or may not have "     \
