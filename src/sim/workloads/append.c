@@ -38,7 +38,7 @@ struct append_workload *append_new(struct sim *s)
 {
     struct prng random;
     prng_init(&random, hash_mix(s->options.seed ^ 0x6c69737473));
-    if (prng_below(&random, 2) && s->options.mode != SIM_BATCHES) return NULL;
+    if (prng_below(&random, 3) && s->options.mode != SIM_BATCHES) return NULL;
     struct append_workload *a = mem_zalloc(sizeof *a);
     a->pool = (struct client_pool){.ops = &ops_table, .ctx = a, .random = random};
     a->pool.count = draw(a, 2, POOL_CLIENTS_MAX);

@@ -1,4 +1,4 @@
-/* The list-append workload, which runs in half of the seeds. Its clients run transactions that
+/* The list-append workload, which runs in a third of the seeds. Its clients run transactions that
  * append to lists in all groups and read them. At the end of the run sim/checkers/check_cycles.h
  * checks the history for strict serializability; a violation is reported as SIM_ISOLATION.
  *
