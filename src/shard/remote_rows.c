@@ -96,16 +96,22 @@ static void point_add(struct remote_rows *r, struct bytes key, const struct byte
     map_put(&r->points, hash, p);
 }
 
+/* The map's order is random in memory, so the points are prefetched in groups. */
 static void points_clear(struct remote_rows *r)
 {
-    size_t at = 0;
+    enum { GROUP = 32 };
+    size_t at = 0, count;
     uint64_t hash;
-    void *value;
-    while (map_next(&r->points, &at, &hash, &value))
-        for (struct point *p = value, *next; p; p = next) {
-            next = p->hash_next;
-            point_drop(r, p);
-        }
+    void *head[GROUP];
+    do {
+        for (count = 0; count < GROUP && map_next(&r->points, &at, &hash, &head[count]); count++)
+            __builtin_prefetch(head[count], 1);
+        for (size_t i = 0; i < count; i++)
+            for (struct point *p = head[i], *next; p; p = next) {
+                next = p->hash_next;
+                point_drop(r, p);
+            }
+    } while (count == GROUP);
     map_deinit(&r->points);
 }
 

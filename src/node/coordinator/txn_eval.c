@@ -372,7 +372,8 @@ static void undo_command(struct transaction *t, bool will_rerun)
     if (will_rerun) t->view->random = t->eval.random;
 }
 
-static void on_evaluated(struct transaction *t, struct view *v)
+/* `upgraded` is true if the run has already obtained exclusive locks for all its writes. */
+static void on_evaluated(struct transaction *t, struct view *v, bool upgraded)
 {
     if (t->trace) txn_trace_eval_end(t, v->missed ? "rows are missing" : "all commands are done");
     if (t->eval.at_leader.group && (v->refused == VIEW_CROSS_GROUP || t->parts > 1))
@@ -385,7 +386,7 @@ static void on_evaluated(struct transaction *t, struct view *v)
         return t->view ? transaction_reply(t) : transaction_reject(t);
     }
     if (v->missed) return undo_command(t, true), transaction_fetch_missing(t, v);
-    uint32_t more = transaction_upgrade_locks(t, v, t->eval.mark.effects);
+    uint32_t more = upgraded ? UINT32_MAX : transaction_upgrade_locks(t, v, t->eval.mark.effects);
     if (more != UINT32_MAX) return undo_command(t, true), transaction_lock_more(t, more);
     if (t->view) return transaction_reply(t);
     if (t->eval.at_leader.group && !transaction_reply_has_credit(t, v)) return;
@@ -404,7 +405,7 @@ static void keep_planned_locks(const struct transaction *t, struct view *v)
 void transaction_evaluated(struct transaction *t, struct view *v)
 {
     keep_planned_locks(t, v);
-    on_evaluated(t, v);
+    on_evaluated(t, v, true);
 }
 
 /* Runs a script so that it can pause. A transaction does not wait for a stack while it holds locks,
@@ -458,7 +459,7 @@ static void evaluate(struct transaction *t, bool bounded)
     struct view *v = t->view ? t->view : &t->node->view;
     transaction_prepare_view(t, v);
     transaction_run_inline(t, v, bounded);
-    if (v->refused != VIEW_LONG_RUNNING || !bounded) return on_evaluated(t, v);
+    if (v->refused != VIEW_LONG_RUNNING || !bounded) return on_evaluated(t, v, false);
     undo_command(t, true);
     t->eval.long_running = true;
     script_is_contained_in(t->r->command, &t->r->args) ? evaluate_script(t)
@@ -467,7 +468,7 @@ static void evaluate(struct transaction *t, bool bounded)
 
 void transaction_offload_done(struct transaction *t, struct view *v)
 {
-    if (v->refused != VIEW_LOCKED) return on_evaluated(t, v);
+    if (v->refused != VIEW_LOCKED) return on_evaluated(t, v, false);
     undo_command(t, true);
     evaluate(t, false); /* run on the event loop up to the keys that are not locked */
 }

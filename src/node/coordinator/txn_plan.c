@@ -283,6 +283,15 @@ void transaction_put_items(struct transaction *t, uint32_t i)
         if (transaction_round_item(t, k)->part == i) put_item(t, transaction_round_item(t, k));
 }
 
+/* Sizes the only participant's lock list at once, because growing a list of many MiB by doubling
+ * costs more than filling it. Each item is assumed to need 3 bytes besides its key. */
+static void reserve_all_items(struct transaction *t)
+{
+    size_t size = 0;
+    for (uint32_t k = 0; k < t->items; k++) size += t->item[k].key.size + 3;
+    if (size) (void)buf_reserve(&t->part[0].items, size);
+}
+
 void transaction_put_all_items(struct transaction *t)
 {
     for (uint32_t i = 0; i < t->parts; i++) {
@@ -290,5 +299,6 @@ void transaction_put_all_items(struct transaction *t)
         buf_clear(&p->items);
         if (p->scans) locks_put_item(&p->items, LOCK_GROUP, bytes_of(p->slot, 2));
     }
+    if (t->parts == 1) reserve_all_items(t);
     for (uint32_t k = 0; k < t->items; k++) put_item(t, &t->item[k]);
 }

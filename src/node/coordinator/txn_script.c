@@ -27,7 +27,8 @@
 #define SPARE_LUA_BYTES  (4u << 20) /* a larger Lua state is not kept */
 #define TURNS_PER_INLINE 5u /* a turn is this fraction of a write's limit on the event loop */
 #define TURN_NS_MIN      10000u
-#define WAIT_WORK_NS     5000u      /* estimated cost of a fetch from a leader on this node */
+#define WAIT_WORK_NS     5000u /* estimated cost of a fetch from a leader on this node */
+#define CHECK_WORK_NS    5u    /* estimated cost per written byte of transaction_upgrade_locks */
 #define COMMIT_MARGIN    (250 * MS) /* a run is stopped this long before its deadline */
 
 #define ERR_DEADLINE                                                                               \
@@ -190,6 +191,9 @@ static void run_once(struct txn_script *s, struct view *v)
            (s->upgrade_part = transaction_upgrade_locks(s->t, v, s->t->eval.mark.effects)) !=
                UINT32_MAX)
         suspend(s, v, RUN_UPGRADE);
+    /* A long check ends the turn, so that it does not add to the commit's loop iteration. */
+    if (!v->missed && !v->refused)
+        (void)view_work(v, (v->effects.size - s->t->eval.mark.effects) * CHECK_WORK_NS);
 }
 
 /* Time stands still during a run, but locks are granted later. A key that expired in between may
