@@ -99,7 +99,8 @@ def does_each_job_once(name):
 
 def bullmq(env, groups, call, count, prefix):
     program = os.path.join(npm_folder(env, APPS), "large.js")
-    port = env.cluster(groups=groups).up().nodes[0].port
+    # The server's default segment size: the drain needs more than the harness's smaller one allows.
+    port = env.cluster(groups=groups, log_mib=64).up().nodes[0].port
     print("#", run(["node", program, call, str(port), str(count), prefix], timeout=600, check=True).stdout.strip())
 
 
