@@ -14,10 +14,13 @@ from harness import expect, main, scenario, until
 KEYS = 300
 
 
-def write(node, value):
+def write(node, value, followers=0):
+    """Writes all keys, and waits until this many followers have them on disk."""
     with node.conn() as c:
         replies = c.pipeline([("SET", f"k{i}", f"{value}{i}") for i in range(KEYS)])
         expect(replies == [b"OK"] * KEYS, "the writes returned", {str(r) for r in replies})
+        if followers:
+            until(30, "the followers have the writes", lambda: c.do("WAIT", followers, 1000) == followers)
 
 
 def expect_all(node, value):
@@ -66,7 +69,7 @@ def a_node_with_a_rolled_back_disk_rejoins_with_a_new_id_and_no_write_is_lost(en
 def a_lone_survivor_is_recovered_and_replicates_its_data_to_new_nodes(env):
     c = env.cluster(spares=2).up()
     survivor = c.nodes[1]
-    write(survivor, "v")
+    write(survivor, "v", followers=2)  # a majority need not include the survivor
     c.kill_all()
     for n in c.others(survivor):
         shutil.rmtree(n.dir)
