@@ -39,6 +39,8 @@
 #define HOST_SPARES          256u
 #define HOST_CLOSE_NS        (5 * 1000000000ull) /* time limit for flushing after a close */
 #define HOST_ACCEPT_PAUSE_NS (100 * 1000000ull)
+/* unconsumed input at which a connection that has yielded is no longer read */
+#define HOST_YIELDED_INPUT_BYTES_MAX (1u << 20)
 
 struct poller;
 
@@ -269,11 +271,14 @@ void conn_eof(struct conn *c);
  * a later step of the event loop. */
 void conn_broken(struct conn *c, int error);
 void conn_sent(struct conn *c, size_t size);
+/* Returns true if the socket should be read. An owner that yields to other connections may consume
+ * its input more slowly than it arrives, so reading then waits until the buffer has shrunk. */
 static inline bool conn_reading(const struct conn *c)
 {
-    return !c->eof && !c->on_pool_thread &&
-           (c->state == CONN_OPEN ? !c->paused || io_conn_reads_while_paused(&c->io)
-                                  : c->state == CONN_FLUSHING || c->state == CONN_LINGERING);
+    if (c->eof || c->on_pool_thread) return false;
+    if (c->state != CONN_OPEN) return c->state == CONN_FLUSHING || c->state == CONN_LINGERING;
+    if (c->paused) return io_conn_reads_while_paused(&c->io);
+    return !c->resumed || c->io.input_bytes < HOST_YIELDED_INPUT_BYTES_MAX;
 }
 static inline void conn_make_ready(struct host *h, struct conn *c)
 {

@@ -611,6 +611,48 @@ BOTH(pausing_at_the_input_limit_does_not_close_the_connection)
     world_end(&w);
 }
 
+enum { YIELDING_STREAM_BYTES = 48 << 20 };
+
+struct yielding_reader {
+    struct end end;
+    size_t buffered_max;
+};
+
+/* Consumes far less in each call than one read of the socket returns. */
+static size_t yielding_reader_data(void *ctx, struct io_conn *c, struct bytes in)
+{
+    struct yielding_reader *s = ctx;
+    size_t used = in.size < 4096 ? in.size : 4096;
+    io_conn_set_limit(c, 2 * YIELDING_STREAM_BYTES); /* so that one call sees all input */
+    if (c->input_bytes > s->buffered_max) s->buffered_max = c->input_bytes;
+    s->end.received += used;
+    io_conn_pause(c, true);
+    io_conn_pause(c, false);
+    return used;
+}
+
+static const struct io_handler yielding_reader_handler = {end_opened, yielding_reader_data, NULL,
+                                                          end_closed};
+
+static bool yielding_reader_has_all(void *ctx)
+{
+    return ((struct yielding_reader *)ctx)->end.received == YIELDING_STREAM_BYTES;
+}
+
+BOTH(a_reader_that_yields_leaves_a_fast_senders_input_in_the_socket)
+{
+    struct world w = {0};
+    struct yielding_reader server = {0};
+    struct end client = {0};
+    char address[32];
+    world_start(&w, backend, NULL);
+    world_listen(&w, &yielding_reader_handler, &server, address);
+    stream_append(io_conn_out(end_connect(&w, &client, address)), 0, YIELDING_STREAM_BYTES);
+    world_run(&w, yielding_reader_has_all, &server);
+    assert_in_range(server.buffered_max, 1, YIELDING_STREAM_BYTES / 3);
+    world_end(&w);
+}
+
 /* ---- Many connections ---- */
 
 enum { MANY = 2000 };

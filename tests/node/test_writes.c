@@ -86,4 +86,23 @@ TEST(writers_wait_for_lagging_flushes_before_memtables_use_up_the_memory_budget)
     cluster_deinit(&c);
 }
 
+TEST(the_input_of_a_pipeline_that_waits_for_the_disk_stays_in_the_socket)
+{
+    enum { SETS = 1000, VALUE_BYTES = 30000 };
+    struct cluster c;
+    cluster_init(&c, 1, 1, 0);
+    struct client *writer = client_open(&c, 0);
+    world_disk(c.w, 0)->write_ns = 200 * MILLISECOND;
+    for (int i = 0; i < SETS; i++) client_sendf(writer, "SET key%d %0*d", i, VALUE_BYTES, 0);
+    size_t buffered_max = 0;
+    for (int ms = 0; ms < 300; ms++) {
+        cluster_run(&c, 1);
+        size_t buffered = c.member[0].node->io->input_memory;
+        if (buffered > buffered_max) buffered_max = buffered;
+    }
+    assert_in_range(buffered_max, 1, 6u << 20);
+    for (int i = 0; i < SETS; i++) client_expect(writer, "+OK\r\n");
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

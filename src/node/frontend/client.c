@@ -19,6 +19,9 @@
 
 #define REPLY_TIMEOUT_NS       (10000 * MS)
 #define CLIENT_INPUT_BYTES_MAX (64u << 20)
+/* input buffered for a client with at most this many unsent reply bytes (limit_paused_input) */
+#define READER_INPUT_BYTES_MAX   (1u << 20)
+#define READER_BACKLOG_BYTES_MAX (64u << 10)
 /* bytes of an incomplete request above which the memory budget applies */
 #define REQUEST_LARGE             (1u << 20)
 #define UNAUTHENTICATED_BYTES_MAX (16u << 10) /* per request before AUTH */
@@ -115,6 +118,22 @@ static void wake_transaction(struct client *c)
     if (r && txn_pipeline_is_waiting(r)) request_wake(r);
 }
 
+/* Sets how much input the node buffers while the client is paused. A large buffer prevents a
+ * deadlock with a client that sends its whole pipeline before it reads, and lets the node see the
+ * end of the stream behind a blocking command. Any other client only waits for the node, so its
+ * input stays in the socket, where it slows the client down and uses none of the memory budget. */
+static void limit_paused_input(struct client *c)
+{
+    bool blocks = c->pipeline_blocker && c->pipeline_blocker->command->blocks_on;
+    bool unread = io_conn_backlog(c->conn) > READER_BACKLOG_BYTES_MAX;
+    size_t bytes = blocks || unread ? CLIENT_INPUT_BYTES_MAX : READER_INPUT_BYTES_MAX;
+    if (bytes > auth_client_bytes_max(c)) bytes = auth_client_bytes_max(c);
+    if (c->needs_auth) bytes = 0;
+    bool raised = bytes > c->conn->paused_input_max;
+    io_conn_set_paused_input_max(c->conn, bytes);
+    if (raised && c->paused) io_conn_pause(c->conn, true); /* makes the backend read again */
+}
+
 void client_flush_replies(struct client *c)
 {
     bool was_at_limit = client_reply_buffer_full(c), sent = false;
@@ -135,6 +154,7 @@ void client_flush_replies(struct client *c)
         return;
     }
     client_update_pause(c);
+    if (c->paused) limit_paused_input(c);
 }
 
 /* ---- the connection ---- */
@@ -304,10 +324,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     if (conn->ended) blocked_client_ended(c); /* a blocking command may have started only now */
     c->in_bytes += done;
     n->stats.net_in += done;
-    io_conn_set_paused_input_max(conn, c->needs_auth ? 0
-                                       : auth_client_bytes_max(c) < CLIENT_INPUT_BYTES_MAX
-                                           ? auth_client_bytes_max(c)
-                                           : CLIENT_INPUT_BYTES_MAX);
+    limit_paused_input(c);
     if (c->closing &&
         c->replies.count == 0) { /* QUIT with nothing in flight: the out-buffer has the OK */
         client_disconnect(c, true);
