@@ -743,6 +743,18 @@ enum mutant {
     MUTANT_BATCH_NEVER_DISSOLVES = 317,
     /* Planted test bug: pipelined transactions run although their client reads no replies. */
     MUTANT_BATCH_IGNORES_SLOW_READER = 318,
+    /* Planted test bug: eviction also deletes keys of a database that has no eviction policy. */
+    MUTANT_EVICTS_WITHOUT_POLICY = 370,
+    /* Planted test bug: a volatile-* eviction policy also deletes keys that have no expiry. */
+    MUTANT_EVICTS_PERSISTENT = 371,
+    /* Planted test bug: eviction deletes a key that a transaction has locked. */
+    MUTANT_EVICTS_LOCKED = 372,
+    /* Planted test bug: the count of live bytes ignores a key that shrinks. */
+    MUTANT_LIVE_BYTES_DRIFT = 373,
+    /* Planted test bug: writers never wait for eviction. */
+    MUTANT_EVICTION_NO_THROTTLE = 374,
+    /* Planted test bug: a leader does not tell its followers which keys are in use. */
+    MUTANT_ACCESS_NOT_SHARED = 375,
 };
 
 #ifdef SYNOD_MUTANTS
