@@ -743,6 +743,16 @@ enum mutant {
     MUTANT_BATCH_NEVER_DISSOLVES = 317,
     /* Planted test bug: pipelined transactions run although their client reads no replies. */
     MUTANT_BATCH_IGNORES_SLOW_READER = 318,
+    /* Planted test bug: the messages of a write are published by its client's node. */
+    MUTANT_MESSAGES_FROM_ORIGIN = 360,
+    /* Planted test bug: a command completes before other nodes have received its messages. */
+    MUTANT_MESSAGES_UNCONFIRMED = 361,
+    /* Planted test bug: a message is delivered after that of a later write to the same key. */
+    MUTANT_MESSAGES_LATE = 362,
+    /* Planted test bug: UNSUBSCRIBE discards the messages that are still on their way. */
+    MUTANT_MESSAGES_UNSUBSCRIBED_EARLY = 363,
+    /* Planted test bug: a client's next command overtakes the blocked client that it woke. */
+    MUTANT_WAITER_OVERTAKEN = 364,
     /* Planted test bug: eviction also deletes keys of a database that has no eviction policy. */
     MUTANT_EVICTS_WITHOUT_POLICY = 370,
     /* Planted test bug: a volatile-* eviction policy also deletes keys that have no expiry. */
