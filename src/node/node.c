@@ -1,6 +1,7 @@
 /* Startup and teardown of a node: recovers its state, initializes its modules and connects their
  * hooks. */
 #include "node/loop.h"
+#include "node/core/settings.h"
 #include "node/frontend/frontend.h"
 #include "base/assert.h"
 #include "base/hash.h"
@@ -42,7 +43,6 @@ static void config_defaults(struct node_config *c)
     default_u32(&c->timing.election_ms, 300);
     default_u32(&c->timing.campaigns_max, 128);
     default_u32(&c->txn_queue_ms, 7000);
-    default_u32(&c->clients_max, 10000);
     default_u32(&c->clients_limit, 1000000);
     default_u32(&c->capacity, 100);
     default_u32(&c->dead_node_timeout_ms, 300000);
@@ -214,16 +214,14 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     view_init(&n->view);
     n->view.colocation = &n->identity.colocation;
     script_init(n);
+    settings_init(n);
     local_handlers_init(n);
     tasks_init(n);
     scrub_init(n);
     expiry_init(n);
     shadows_init(n);
     prng_init(&n->random, io_random(io));
-    n->frontend.slowlog.micros = 10000;
-    n->frontend.slowlog.max = SLOW_ENTRIES;
     clock_init(&n->clock, (int64_t)(io_now(io) / MS), io_wall_ms(io));
-    n->frontend.begin_timeout_ms_max = TXN_SESSION_TIMEOUT_MS_MAX;
     node_begin_event(n);
     n->lifecycle.started_at = n->now;
     n->lifecycle.started_ms = n->wall_ms;
@@ -268,7 +266,6 @@ void node_free(struct node *n)
 {
     if (!n) return;
     command_stats_deinit(n);
-    config_deinit(n);
     mem_free(n->frontend.server_commands);
     trace_use(n->config.trace ? n->config.trace : &n->trace);
     n->lifecycle.dead = true;
@@ -322,6 +319,7 @@ void node_free(struct node *n)
     expiry_free(n);
     shadows_free(n);
     auth_deinit(n);
+    settings_free(n);
     timer_heap_deinit(&n->timers);
     buf_deinit(&n->scratch);
     buf_deinit(&n->scratch2);

@@ -149,7 +149,7 @@ struct node_config {
     /* How long a node may be unreachable before its replicas are rebuilt on other nodes; 0: 5
      * minutes. The value is read only when the cluster is first created. */
     uint32_t dead_node_timeout_ms;
-    uint8_t read_mode; /* enum node_read_mode */
+    uint8_t read_mode; /* enum node_read_mode; the startup value of the setting read-mode */
     uint8_t databases; /* number of databases for SELECT; 0: DATABASE_COUNT */
     bool redirect;     /* reply -MOVED instead of forwarding to another node's leader */
     /* Shared secret for authentication between nodes; borrowed until node_free; empty: none. */
@@ -186,8 +186,10 @@ struct node_config {
     struct node_timing timing;
     bool no_txn_batching;   /* for tests: every cross-group request runs alone */
     uint32_t txn_queue_ms;  /* longest expected wait for a contended key; 0: 7000 */
-    uint32_t clients_max;   /* maxclients; 0: 10000 */
-    uint32_t clients_limit; /* upper bound for changes of clients_max; 0: 1,000,000 */
+    uint32_t clients_limit; /* the most clients, whatever maxclients says; 0: 1,000,000 */
+    /* This node's values for the settings that the cluster has not set (node/core/settings.h), as a
+     * list that setting_append built. node_new copies it. */
+    struct bytes startup_settings;
     struct node_job_config jobs;
     uint64_t snapshot_rate; /* bytes per second for each outgoing snapshot; 0: no limit */
     size_t snapshot_chunk;  /* bytes per snapshot chunk; 0: SNAPSHOT_CHUNK */

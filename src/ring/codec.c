@@ -2,6 +2,7 @@
  * the fields as LEB128 numbers and blobs in the order in which this file writes them
  * (docs/internals/formats.md). */
 #include "ring/ring.h"
+#include "ring/parameters.h"
 
 #include <string.h>
 
@@ -25,6 +26,7 @@ void ring_row_key(struct buf *out, uint8_t type, uint32_t id)
 uint64_t ring_row_epoch(const struct ring_row *row)
 {
     if (row->type == RING_ROW_COLOCATION) return 1; /* the epoch of the first map */
+    if (row->type == RING_ROW_PARAMETERS) return row->parameters.epoch;
     return row->type == RING_ROW_SETTINGS ? row->settings.epoch
            : row->type == RING_ROW_NODE   ? row->node.epoch
            : row->type == RING_ROW_USERS  ? row->users.epoch
@@ -106,6 +108,10 @@ void ring_row_encode(const struct ring_row *row, struct buf *out)
     case RING_ROW_SETTINGS: settings_put(&row->settings, out); break;
     case RING_ROW_NODE: node_put(&row->node, out); break;
     case RING_ROW_USERS: buf_varint(out, row->users.epoch), buf_blob(out, row->users.list); break;
+    case RING_ROW_PARAMETERS:
+        buf_varint(out, row->parameters.epoch);
+        buf_blob(out, row->parameters.list);
+        break;
     case RING_ROW_COLOCATION: buf_blob(out, bytes_str(row->colocation.text)); break;
     default: group_put(&row->group, out);
     }
@@ -210,6 +216,11 @@ bool ring_row_decode(struct bytes in, struct ring_row *row)
     case RING_ROW_USERS:
         row->users.epoch = reader_varint(&r);
         row->users.list = reader_blob(&r);
+        break;
+    case RING_ROW_PARAMETERS:
+        row->parameters.epoch = reader_varint(&r);
+        row->parameters.list = reader_blob(&r);
+        if (row->parameters.list.size > PARAMETERS_BYTES_MAX) return false;
         break;
     case RING_ROW_COLOCATION:
         if (!colocation_decode(reader_blob(&r), &row->colocation)) return false;

@@ -3,9 +3,9 @@
  *
  * Group 0, the meta group, stores the map as rows (key-value records) among its own data
  * (shard/key_layout.h, KEYS_SYSTEM), so the map is replicated, snapshotted and moved like any other
- * state. There is one row per node, one per group, and one each for the settings, the users and the
- * colocation rules. Every node keeps a copy and fetches newer rows from its peers
- * (node/cluster/map_sync.c).
+ * state. There is one row per node, one per group, and one each for the settings, the users, the
+ * CONFIG parameters and the colocation rules. Every node keeps a copy and fetches newer rows from
+ * its peers (node/cluster/map_sync.c).
  *
  * The map's epoch is a version counter that grows with every change. Each row carries the epoch of
  * its last change, and the settings row carries the highest epoch. A node that has all rows up to
@@ -130,7 +130,7 @@ struct ring_settings {
     uint32_t next_group; /* the lowest group id that has never been assigned */
     uint16_t next_node;
     uint8_t cluster_version;
-    uint16_t events; /* flags of the notify-keyspace-events setting (redis/command/notify.h) */
+    uint16_t events; /* notify-keyspace-events (redis/command/notify.h), if set before version 3 */
     uint32_t dead_node_timeout_ms; /* a node that is DOWN for longer than this becomes DEAD */
     uint32_t moves_max;  /* maximum number of groups that change members at the same time */
     uint64_t split_keys; /* a group with more keys than this is split; 0 disables this rule */
@@ -148,6 +148,12 @@ struct ring_users {
     struct bytes list; /* encoded users (redis/acl/users.h); points into the decoded input */
 };
 
+/* The record in the cluster map that holds the results of CONFIG SET. */
+struct ring_parameters {
+    uint64_t epoch;
+    struct bytes list; /* see ring/parameters.h; points into the decoded input */
+};
+
 /* ---- encoding of the cluster map's records for storage (docs/internals/formats.md) ---- */
 
 enum ring_row_type {
@@ -155,6 +161,7 @@ enum ring_row_type {
     RING_ROW_NODE = 'n',
     RING_ROW_GROUP = 'g',
     RING_ROW_USERS = 'u',
+    RING_ROW_PARAMETERS = 'p',
     RING_ROW_COLOCATION = 'c' /* part of the first map if there are rules; never changes */
 };
 
@@ -165,6 +172,7 @@ struct ring_row {
         struct ring_node node;
         struct ring_group group;
         struct ring_users users;
+        struct ring_parameters parameters;
         struct colocation colocation;
     };
 };
@@ -177,8 +185,8 @@ void ring_row_key(struct buf *out, uint8_t type, uint32_t id);
 /* Serializes one record of the cluster map and appends it to `out`. */
 void ring_row_encode(const struct ring_row *row, struct buf *out);
 /* Decodes one record of the cluster map and checks every field against its bounds. Returns false if
- * the input is malformed or has an unknown format version. A decoded record of ACL users points
- * into `in` instead of copying it. */
+ * the input is malformed or has an unknown format version. A decoded record of ACL users or
+ * of parameters points into `in` instead of copying it. */
 bool ring_row_decode(struct bytes in, struct ring_row *row);
 /* Returns the epoch (version number) that the cluster map had when this record of it last
  * changed. */

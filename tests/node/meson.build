@@ -30,6 +30,8 @@ test('node_txn_interactive', executable('test_txn_interactive', 'test_txn_intera
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_readonly', executable('test_readonly', 'test_readonly.c', 'cluster.c', mutant_env, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
+test('node_settings', executable('test_settings', 'test_settings.c', 'cluster.c', include_directories: test_inc,
+  dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_trace', executable('test_trace', 'test_trace.c', 'cluster.c', include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_idempotency', executable('test_idempotency', 'test_idempotency.c', 'cluster.c', mutant_env, include_directories: test_inc,

@@ -311,7 +311,6 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                                                                  : NODE_READ_LEASE,
                                  .redirect = o->redirect,
                                  .databases = o->databases,
-                                 .clients_max = limit < CLIENTS_MAX ? limit : CLIENTS_MAX,
                                  .clients_limit = limit,
                                  .engine = s->engine,
                                  .containment = &s->bugs.containment,

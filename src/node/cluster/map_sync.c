@@ -6,6 +6,7 @@
  * starts. If the file is lost, an initial node falls back on the --initial-cluster addresses, and a
  * node that joined must fetch the map again with --join. */
 #include "node/cluster/cluster.h"
+#include "node/core/settings.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -51,7 +52,9 @@ void ring_apply_row(struct node *n, const struct ring_row *row)
             row->settings.cluster_version > n->ring.cluster_version)
             node_log(n, LOG_LEVEL_INFO, "all nodes are upgraded; the cluster version is now %u",
                      row->settings.cluster_version);
+        bool events_changed = n->ring.events != row->settings.events;
         n->ring = row->settings;
+        if (events_changed) settings_refresh(n);
         n->cluster.map.known = true;
         node_send_state_now(n); /* announce the new epoch to the peers at once */
         break;
@@ -66,6 +69,9 @@ void ring_apply_row(struct node *n, const struct ring_row *row)
         if (row->users.epoch <= n->access.epoch) return;
         n->access.epoch = row->users.epoch;
         n->hooks.cluster->users_changed(n, row->users.list);
+        break;
+    case RING_ROW_PARAMETERS:
+        if (!settings_apply_row(n, &row->parameters)) return;
         break;
     case RING_ROW_COLOCATION: return; /* the identity has the same rules (colocation_rules.c) */
     default: apply_group_row(n, &row->group); break;
@@ -109,6 +115,9 @@ void ring_put_rows(struct node *n, uint64_t above, struct buf *out)
     }
     row = (struct ring_row){RING_ROW_USERS, .users = {n->access.epoch, buf_bytes(&n->access.row)}};
     if (row.users.epoch > above) put_row(&row, &one, out);
+    const struct settings *s = n->cluster.settings;
+    row = (struct ring_row){RING_ROW_PARAMETERS, .parameters = {s->epoch, buf_bytes(&s->cluster)}};
+    if (s->epoch > above) put_row(&row, &one, out);
     row = (struct ring_row){RING_ROW_COLOCATION, .colocation = n->identity.colocation};
     if (!above && row.colocation.text[0]) put_row(&row, &one, out);
     row = (struct ring_row){.type = RING_ROW_SETTINGS, .settings = n->ring};

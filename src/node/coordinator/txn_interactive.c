@@ -9,6 +9,7 @@
  * changes, or it times out. The connection then rejects commands until COMMIT or ROLLBACK, so that
  * the rest of a pipeline does not run outside the transaction. */
 #include "base/mem.h"
+#include "node/core/settings.h"
 #include "node/coordinator/txn_coordinator.h"
 #include "redis/command/multi.h"
 #include "redis/command/tables.h"
@@ -102,18 +103,17 @@ static bool age_is_valid(struct node *n, int64_t age)
 static bool parse_begin(struct node *n, const struct cmd_args *a, struct options *o,
                         struct reply *out)
 {
-    *o = (struct options){.timeout_ms = TIMEOUT_MS < n->frontend.begin_timeout_ms_max
-                                            ? TIMEOUT_MS
-                                            : n->frontend.begin_timeout_ms_max};
+    int64_t ms_max = setting_number(n, SETTING_BEGIN_TIMEOUT_MS_MAX);
+    *o = (struct options){.timeout_ms = TIMEOUT_MS < ms_max ? TIMEOUT_MS : ms_max};
     for (uint32_t i = 1; i < a->count; i += 2) {
         int64_t v = 0;
         bool more = i + 1 < a->count;
         if (more && is_word(a->v[i], "read") && is_word(a->v[i + 1], "only")) {
             o->read_only = true;
         } else if (more && is_word(a->v[i], "timeout")) {
-            if (!bytes_to_i64(a->v[i + 1], &v) || v < 1 || v > n->frontend.begin_timeout_ms_max) {
+            if (!bytes_to_i64(a->v[i + 1], &v) || v < 1 || v > ms_max) {
                 reply_errorf(out, "ERR BEGIN TIMEOUT must be an integer from 1 to %lld ms",
-                             (long long)n->frontend.begin_timeout_ms_max);
+                             (long long)ms_max);
                 return false;
             }
             o->timeout_ms = v;

@@ -40,8 +40,6 @@ struct handshake_state { /* peer connections that have not completed the handsha
 
 #define ACCESS_THROTTLE_SOURCES 64
 
-#define ACCESS_DENIALS_MAX 128 /* default length of ACL LOG */
-
 struct access { /* client authentication (auth.c), audit log and MONITOR (audit.c) */
     struct users *users;
     struct buf row;      /* the cluster map row from which `users` was parsed */
@@ -57,7 +55,7 @@ struct access { /* client authentication (auth.c), audit log and MONITOR (audit.
     struct rate_limit http_warning_rate;
     struct client *current_client; /* client whose permissions are being checked; NULL: a script */
     struct acl_log_entry *denials; /* ACL LOG, newest first */
-    uint64_t denial_id, denials_max;
+    uint64_t denial_id;
     struct list monitors;
 };
 

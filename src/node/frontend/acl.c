@@ -1,6 +1,7 @@
 /* The ACL command. Passwords are hashed here, so a plain-text password never leaves the client's
  * node. */
 #include "node/frontend/server_commands.h"
+#include "node/core/settings.h"
 #include "base/mem.h"
 
 #include <openssl/rand.h>
@@ -27,13 +28,16 @@ static void put_rule(struct bytes rule, struct buf *out)
     auth_hash(bytes_of(rule.data + 1, rule.size - 1), out);
 }
 
+struct bytes acl_first_row(const struct node *n)
+{
+    return n->access.epoch ? BYTES("") : buf_bytes(&n->access.row);
+}
+
 static void change_users(struct local_context *l, const char *operation, const struct bytes *args,
                          uint32_t count)
 {
-    const struct access *a = &l->n->access;
     struct bytes *v = mem_alloc((3 + count) * sizeof *v);
-    v[0] = BYTES("users"), v[1] = a->epoch ? BYTES("") : buf_bytes(&a->row),
-    v[2] = bytes_str(operation);
+    v[0] = BYTES("users"), v[1] = acl_first_row(l->n), v[2] = bytes_str(operation);
     memcpy(v + 3, args, count * sizeof *v);
     cluster_config_change(l, v, 3 + count);
     mem_free(v);
@@ -68,12 +72,10 @@ static void setuser(struct local_context *l)
     buf_deinit(&rules);
 }
 
-void acl_set_default_password(struct local_context *l, struct bytes password)
+void acl_put_password_rules(struct bytes password, struct buf *rules)
 {
-    struct buf rules = buf_copy(password.size ? BYTES("resetpass #") : BYTES("nopass"));
-    if (password.size) auth_hash(password, &rules);
-    change_users(l, "set", (struct bytes[]){BYTES("default"), buf_bytes(&rules)}, 2);
-    buf_deinit(&rules);
+    buf_append_bytes(rules, password.size ? BYTES("resetpass #") : BYTES("nopass"));
+    if (password.size) auth_hash(password, rules);
 }
 
 static void deluser(struct local_context *l)
@@ -234,7 +236,8 @@ void acl_log_clear(struct node *n)
 static struct acl_log_entry *log_take_or_create(struct node *n, const struct acl_log_key *key)
 {
     struct acl_log_entry **at = &n->access.denials, *r;
-    for (uint64_t i = 1; i < n->access.denials_max && (r = *at); i++, at = &r->older)
+    for (int64_t i = 1; i < setting_number(n, SETTING_ACL_LOG_ENTRIES) && (r = *at);
+         i++, at = &r->older)
         if (memcmp(&r->key, key, sizeof *key) == 0 && n->wall_ms - r->last_ms < LOG_MERGE_WINDOW_MS)
             return *at = r->older, r;
     log_truncate(at);
@@ -260,7 +263,7 @@ void acl_log_add(struct node *n, struct client *c, struct bytes user, const stru
     r->count++, r->last_ms = n->wall_ms;
     buf_clear(&r->client);
     if (c) client_put_info(c, &r->client), r->client.size--;
-    if (!n->access.denials_max) acl_log_clear(n);
+    if (!setting_number(n, SETTING_ACL_LOG_ENTRIES)) acl_log_clear(n);
     n->stats.denied[d->kind]++;
     audit_event(n, c, "denied",
                 (struct bytes[]){user, bytes_str(key.reason), bytes_str(key.object)}, 3);

@@ -1,6 +1,7 @@
 /* Authentication: determines the user of a connection. Permissions are checked by
  * redis/command/admission.h. */
 #include "node/frontend/frontend.h"
+#include "node/core/settings.h"
 #include "base/hash.h"
 #include "redis/command/database.h"
 #include "redis/command/idempotency.h"
@@ -156,7 +157,7 @@ bool auth_rate_limit_admit(struct client *c)
 
 const char *auth_connection_error(const struct node *n, const struct io_conn *conn)
 {
-    if (n->clients.count >= n->config.clients_max) return "ERR max number of clients reached";
+    if (n->clients.count >= setting_clients_max(n)) return "ERR max number of clients reached";
     if (!auth_protected_mode_rejects(n, conn)) return NULL;
     return "DENIED synod is in protected mode: no password is set, so it accepts only connections "
            "from its own machine. Start it with --requirepass or, on a trusted network, with "
@@ -303,7 +304,6 @@ bool auth_init(struct node *n, char *error, size_t error_size)
 {
     struct access *a = &n->access;
     struct buf row = {0};
-    a->denials_max = ACCESS_DENIALS_MAX;
     if (n->config.password && *n->config.password)
         buf_u8(&a->password, '#'), auth_hash(bytes_str(n->config.password), &a->password);
     user_init(&a->rescue_user, NULL, UINT32_MAX - 1, BYTES(USERS_RESCUE));

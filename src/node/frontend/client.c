@@ -11,6 +11,7 @@
  * input. A client that reaches that limit and reads no reply for CLIENT_STUCK_NS is deadlocked, so
  * its connection is closed. */
 #include "node/frontend/frontend.h"
+#include "node/core/settings.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -172,7 +173,7 @@ static void client_opened(void *ctx, struct io_conn *conn)
 {
     struct node *n = ctx;
     node_begin_event(n);
-    if (n->clients.count >= n->config.clients_max) evict_unauthenticated(n);
+    if (n->clients.count >= setting_clients_max(n)) evict_unauthenticated(n);
     const char *refusal = auth_connection_error(n, conn);
     if (refusal) {
         n->stats.rejected++;
@@ -402,7 +403,7 @@ static void close_marked(struct client *c)
  * for anything. */
 static bool is_idle(const struct client *c)
 {
-    uint64_t timeout_ns = c->node->clients.idle_timeout_ns;
+    uint64_t timeout_ns = (uint64_t)setting_number(c->node, SETTING_IDLE_TIMEOUT_S) * 1000 * MS;
     return timeout_ns && !c->replies.count && !c->session && !c->stalled && !c->subscriber &&
            c->node->now - c->active_at > timeout_ns;
 }

@@ -1,4 +1,4 @@
-/* Settings that a client changes for the whole cluster, such as users and notify-keyspace-events.
+/* Settings that a client changes for the whole cluster, such as users and CONFIG parameters.
  *
  * Each is an ordinary change of the cluster map. The client gets its reply once every reachable
  * node has the change. An unreachable node receives it when it reconnects.
@@ -38,9 +38,7 @@ void cluster_config_change(struct local_context *l, struct bytes *args, uint32_t
     if (l->c->last_command != l->cmd || l->c->session)
         return reply_error(l->out, "ERR a cluster-wide setting cannot be changed inside a "
                                    "transaction; send the command on its own");
-    if (node_cluster_version(l->n) < 1)
-        return reply_error(l->out, "ERR this cluster-wide setting cannot be changed until all "
-                                   "nodes are upgraded (see INFO server)");
+    if (node_cluster_version(l->n) < 1) return reply_error(l->out, TEXT_SETTING_NEEDS_UPGRADE);
     struct request *r = request_new_parent(l->c, l->cmd, &(struct cmd_args){args, count});
     r->frontend.purpose = PURPOSE_SETTING;
     request_claim_parent(r);

@@ -4,6 +4,7 @@
  * Latency is measured from a command's arrival until its reply can be sent. Unlike in Redis, it
  * includes the time spent on disks and other nodes, because that dominates the execution time. */
 #include "node/frontend/frontend.h"
+#include "node/core/settings.h"
 #include "base/mem.h"
 
 #include <stdio.h>
@@ -38,9 +39,8 @@ static void count_error(struct command_stats *u, struct bytes error)
 static void slowlog_add(struct client *c, int64_t micros)
 {
     struct node *n = c->node;
-    if (n->frontend.slowlog.micros < 0 || micros < n->frontend.slowlog.micros ||
-        !n->frontend.slowlog.max)
-        return;
+    int64_t least = setting_number(n, SETTING_SLOWLOG_MICROS);
+    if (least < 0 || micros < least || !setting_number(n, SETTING_SLOWLOG_ENTRIES)) return;
     struct slow_entry *e = &n->frontend.slowlog.entry[n->frontend.slowlog.count++ % SLOW_ENTRIES];
     buf_deinit(&e->args);
     *e = (struct slow_entry){.id = n->frontend.slowlog.id++, .at_ms = n->wall_ms, .micros = micros};
@@ -51,8 +51,8 @@ static void slowlog_add(struct client *c, int64_t micros)
 
 uint64_t slowlog_length(const struct node *n)
 {
-    return n->frontend.slowlog.count < n->frontend.slowlog.max ? n->frontend.slowlog.count
-                                                               : n->frontend.slowlog.max;
+    uint64_t most = (uint64_t)setting_number(n, SETTING_SLOWLOG_ENTRIES);
+    return n->frontend.slowlog.count < most ? n->frontend.slowlog.count : most;
 }
 
 void slowlog_reply(struct node *n, int64_t want, struct reply *out)

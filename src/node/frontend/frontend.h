@@ -334,7 +334,6 @@ bool dispatch_moved(struct client *c, const struct command *cmd, const struct cm
                     struct group *g, uint16_t slot);
 
 /* ---- config.c ---- */
-void config_deinit(struct node *n);
 /* Appends one line of tab-separated fields for each CONFIG parameter: its name, its scope (cluster,
  * node, read-only or ignored), and its description or, if it is ignored, its initial value. */
 void config_describe(struct buf *out);

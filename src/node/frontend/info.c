@@ -1,6 +1,7 @@
 /* The INFO command. It has the sections and fields that Redis tools read. A field either has a true
  * value or is omitted. */
 #include "node/frontend/frontend.h"
+#include "node/core/settings.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/frontend/info_fields.h"
@@ -50,7 +51,7 @@ static void info_server(struct node *n, struct buf *out)
 static void info_clients(struct node *n, struct buf *out)
 {
     buf_printf(out, "connected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:%u\r\n",
-               n->clients.count, n->config.clients_max,
+               n->clients.count, setting_clients_max(n),
                n->clients.deferred_count + n->clients.blocked_count);
     const struct tracking *t = n->frontend.tracking;
     buf_printf(out,

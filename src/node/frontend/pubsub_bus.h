@@ -201,7 +201,7 @@ struct tracking {
     struct list broadcast;
     struct map keys;    /* keys that clients have read, by hash */
     struct list oldest; /* the same keys, oldest first */
-    uint64_t keys_max, items, bytes, prefixes;
+    uint64_t items, bytes, prefixes;
     bool degraded; /* some node may not be sending its invalidations to this one */
     uint64_t flush_at;
     /* The time of the last write to each key, indexed by key hash. The keys that a script read are

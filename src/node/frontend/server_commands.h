@@ -57,13 +57,18 @@ extern const struct local_handler acl_handlers[], audit_handlers[], client_handl
     cluster_handlers[], config_handlers[], job_handlers[], shutdown_handlers[], pubsub_handlers[],
     snapshot_handlers[], tracking_handlers[];
 
+#define TEXT_SETTING_NEEDS_UPGRADE                                                                 \
+    "ERR this cluster-wide setting cannot be changed until all nodes are upgraded (see INFO "      \
+    "server)"
+
 /* Changes a cluster-wide setting. Sends a copy of `args`, as the internal command SYNOD MAP, to
  * group 0, which stores the settings. The client receives the reply once all reachable nodes have
  * the change (cluster_config.c). */
 void cluster_config_change(struct local_context *l, struct bytes *args, uint32_t count);
 
-/* Sets the password of the `default` user on all nodes, for CONFIG SET requirepass. An empty
- * password removes it. */
-void acl_set_default_password(struct local_context *l, struct bytes password);
+/* Appends the ACL rules that make `password` a user's only one. An empty password removes it. */
+void acl_put_password_rules(struct bytes password, struct buf *rules);
+/* Returns the users with which a change starts if the cluster map has no users yet. */
+struct bytes acl_first_row(const struct node *n);
 
 #endif

@@ -10,10 +10,10 @@
  * A node cannot forward invalidations that it does not receive. While any other node is
  * unreachable, it therefore invalidates its clients' whole caches once a second. */
 #include "node/frontend/frontend.h"
+#include "node/core/settings.h"
 #include "base/hash.h"
 #include "base/mem.h"
 
-#define KEYS_MAX          1000000 /* the default of tracking-table-max-keys */
 #define BYTES_MAX         (128u << 20)
 #define EVICT_MAX         10000 /* keys per loop iteration */
 #define FLUSH_INTERVAL_NS (1000 * MS)
@@ -28,7 +28,6 @@ struct tracked {
 void tracking_init(struct node *n)
 {
     n->frontend.tracking = mem_zalloc(sizeof *n->frontend.tracking);
-    n->frontend.tracking->keys_max = KEYS_MAX;
     list_init(&n->frontend.tracking->broadcast), list_init(&n->frontend.tracking->oldest);
 }
 
@@ -135,10 +134,12 @@ void tracking_invalidate(struct node *n, struct bytes keys)
             send_invalidation(LIST_OF(l, struct tracker, link));
 }
 
-static bool is_over_limit(const struct tracking *all)
+static bool is_over_limit(const struct node *n)
 {
+    const struct tracking *all = n->frontend.tracking;
+    uint64_t keys_max = (uint64_t)setting_number(n, SETTING_TRACKED_KEYS_MAX);
     if (!all->trackers.count) return all->keys.count;
-    return all->bytes > BYTES_MAX || (all->keys_max && all->keys.count > all->keys_max);
+    return all->bytes > BYTES_MAX || (keys_max && all->keys.count > keys_max);
 }
 
 void tracking_end_iteration(struct node *n, bool complete)
@@ -151,7 +152,7 @@ void tracking_end_iteration(struct node *n, bool complete)
         invalidate_all(n);
     }
     for (int i = 0;
-         is_over_limit(all) && (i < EVICT_MAX || all->bytes > BYTES_MAX || n->lifecycle.dead); i++)
+         is_over_limit(n) && (i < EVICT_MAX || all->bytes > BYTES_MAX || n->lifecycle.dead); i++)
         invalidate_key(n, LIST_OF(all->oldest.next, struct tracked, link), 0);
     if (!all->keys.count) map_deinit(&all->keys);
 }

@@ -1,6 +1,7 @@
 /* Connects a replica's Paxos state machine to the WAL, the network and the shard. The effects that
  * Paxos emits are executed here in the order of emission. */
 #include "node/replica/replica.h"
+#include "node/core/settings.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -503,7 +504,7 @@ static void confirm_reads(struct group *g)
     struct node *n = g->node;
     uint64_t now = MUTANT(MUTANT_LEASE_BEFORE_READ) ? n->loop.last_iteration_at : io_now(n->io);
     g->leadership.has_unconfirmed_reads = false;
-    if (n->config.read_mode == NODE_READ_LEASE && now < paxos_lease_end(g->px)) {
+    if (setting_number(n, SETTING_READ_MODE) == NODE_READ_LEASE && now < paxos_lease_end(g->px)) {
         g->leadership.read_confirmed = g->leadership.read_open;
         node_mark_replies_ready(n);
         n->stats.reads_lease++;

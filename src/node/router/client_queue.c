@@ -1,5 +1,6 @@
 /* A client's reply queue, which keeps replies in command order, and the limits on its size. */
 #include "node/router/request.h"
+#include "node/core/settings.h"
 #include "base/assert.h"
 #include "base/mem.h"
 
@@ -44,7 +45,7 @@ static void put_slowlog_args(struct buf *out, const struct command *cmd,
 static void save_args(struct client *c, struct queued_reply *a)
 {
     size_t before = c->replies.args_buf.size;
-    if (!a->command || c->node->frontend.slowlog.micros < 0 ||
+    if (!a->command || setting_number(c->node, SETTING_SLOWLOG_MICROS) < 0 ||
         before - c->replies.args_buf_at > SLOWLOG_PENDING_BYTES_MAX)
         return;
     put_slowlog_args(&c->replies.args_buf, a->command,

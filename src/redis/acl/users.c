@@ -164,19 +164,16 @@ static bool uses_version_2_rules(const struct user *u)
     return u->bytes_max;
 }
 
-void map_users(struct view *v, const struct cmd_args *a, struct reply *out)
+bool map_change_users(struct map_change *c, const struct cmd_args *a, uint32_t *removed)
 {
-    struct map_change c;
     struct ring_row row;
     struct buf error = {0}, list = {0};
-    if (!map_change_begin(&c, v, out)) return;
-    if (a->count < 5 || !c.settings.cluster_version) return reply_error(out, ERR_SYNTAX);
-    enum row_found found = map_get_row(v, RING_ROW_USERS, 0, &row);
-    if (found == ROW_MISS) return;
+    enum row_found found = map_get_row(c->v, RING_ROW_USERS, 0, &row);
+    if (found == ROW_MISS) return false;
     struct users *all = users_decode(found == ROW_FOUND ? row.users.list : a->v[3]);
     uint32_t before = all->count;
     if (apply_change(all, a, &error)) users_encode(all, &list);
-    for (uint32_t i = 0; c.settings.cluster_version < 2 && i < all->count && !error.size; i++)
+    for (uint32_t i = 0; c->settings.cluster_version < 2 && i < all->count && !error.size; i++)
         if (uses_version_2_rules(all->user[i]))
             buf_printf(&error, "maxbytes, first-argument rules and rules for Redis-only commands "
                                "need cluster version 2; "
@@ -184,13 +181,24 @@ void map_users(struct view *v, const struct cmd_args *a, struct reply *out)
     if (list.size > USERS_BYTES_MAX)
         buf_printf(&error, "The ACL rules of all users together exceed the limit of 256 KiB; "
                            "remove users or rules");
-    if (error.size) {
-        reply_errorf(out, "ERR %.*s", (int)error.size, error.data);
-    } else {
-        map_put_row(&c, &(struct ring_row){RING_ROW_USERS, .users.list = buf_bytes(&list)});
-        map_change_end_with_epoch(&c);
-        arg_is(a, 4, "del") ? reply_i64(out, before - all->count) : reply_ok(out);
-    }
+    bool good = !error.size;
+    if (good)
+        map_put_row(c, &(struct ring_row){RING_ROW_USERS, .users.list = buf_bytes(&list)});
+    else
+        reply_errorf(c->out, "ERR %.*s", (int)error.size, error.data);
+    *removed = before - all->count;
     users_release(all);
     buf_deinit(&error), buf_deinit(&list);
+    return good;
+}
+
+void map_users(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct map_change c;
+    uint32_t removed;
+    if (!map_change_begin(&c, v, out)) return;
+    if (a->count < 5 || !c.settings.cluster_version) return reply_error(out, ERR_SYNTAX);
+    if (!map_change_users(&c, a, &removed)) return;
+    map_change_end_with_epoch(&c);
+    arg_is(a, 4, "del") ? reply_i64(out, removed) : reply_ok(out);
 }

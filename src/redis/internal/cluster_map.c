@@ -281,7 +281,7 @@ static void map_leader(struct view *v, const struct cmd_args *a, struct reply *o
 
 static void cmd_group(struct view *v, const struct cmd_args *a, struct reply *out);
 
-/* MAP EVENTS letters: sets notify-keyspace-events for the whole cluster. */
+/* MAP EVENTS letters: sets notify-keyspace-events in a cluster of version 1 or 2. */
 static void map_events(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
@@ -322,7 +322,8 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
                 {"merge", map_merge},   {"sealed", map_sealed},
                 {"open", map_open},     {"merged", map_merged},
                 {"goal", map_goal},     {"level", map_cluster_version},
-                {"events", map_events}, {"users", map_users}};
+                {"events", map_events}, {"users", map_users},
+                {"config", map_config}};
     for (size_t i = 0; i < sizeof part / sizeof *part; i++) {
         if (!arg_is(a, 2, part[i].name)) continue;
         part[i].fn(v, a, out);

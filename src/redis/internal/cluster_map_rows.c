@@ -29,6 +29,7 @@ void map_put_row(struct map_change *c, struct ring_row *row)
     if (row->type == RING_ROW_NODE) row->node.epoch = c->settings.epoch;
     if (row->type == RING_ROW_GROUP) row->group.epoch = c->settings.epoch;
     if (row->type == RING_ROW_USERS) row->users.epoch = c->settings.epoch;
+    if (row->type == RING_ROW_PARAMETERS) row->parameters.epoch = c->settings.epoch;
     ring_row_key(&suffix, row->type, id);
     keys_system(&key, buf_bytes(&suffix));
     ring_row_encode(row, &value);

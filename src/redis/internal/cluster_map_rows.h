@@ -85,4 +85,13 @@ void map_goal(struct view *v, const struct cmd_args *a, struct reply *out);
  * without a reply, if the command names another setting or its value is out of range. */
 bool map_set_layout(struct map_change *c, const struct cmd_args *a);
 
+/* The internal command `SYNOD MAP CONFIG set removed [first rules]`, which changes the CONFIG
+ * parameters in one step. `set` and `removed` are lists (ring/parameters.h). `first` and `rules`
+ * also change the default user, as in SYNOD MAP USERS (redis/acl/users.h). */
+void map_config(struct view *v, const struct cmd_args *a, struct reply *out);
+/* Writes the users row that the SYNOD MAP USERS command `a` asks for, and sets *removed to the
+ * number of users that a DEL removed. Returns false, having written nothing, after an error reply
+ * or if the row must first be loaded from disk. Defined in redis/acl/users.c. */
+bool map_change_users(struct map_change *c, const struct cmd_args *a, uint32_t *removed);
+
 #endif

@@ -1,0 +1,193 @@
+#include "node/core/setting_table.h"
+#include "base/quantity.h"
+#include "node/core/node_state.h"
+#include "redis/command/notify.h"
+#include "ring/parameters.h"
+#include "shard/key_layout.h"
+
+#include <stdio.h>
+
+static const char *const no_yes[] = {"no", "yes", NULL};
+static const char *const read_modes[] = {"lease", "quorum", NULL};
+static const char *const eviction_policies[] = {"noeviction", NULL};
+
+const struct setting setting_table[SETTING_COUNT] = {
+    [SETTING_ACL_LOG_ENTRIES] = {"acllog-max-len", SETTING_INTEGER, "128", 0, 10000,
+                                 .local_before_upgrade = true,
+                                 .help = "The most entries in each node's ACL LOG."},
+    [SETTING_BEGIN_TIMEOUT_MS_MAX] =
+        {"begin-timeout-max", SETTING_INTEGER, "3600000", 1, 3600000, .local_before_upgrade = true,
+         .help = "The longest timeout that BEGIN may request, in milliseconds."},
+    [SETTING_CLIENTS_MAX] = {"maxclients", SETTING_INTEGER, "10000", 1, UINT32_MAX,
+                             .local_before_upgrade = true,
+                             .help = "The most client connections of each node. A node's limit on "
+                                     "open files caps it."},
+    [SETTING_EVENTS] = {"notify-keyspace-events", SETTING_EVENT_CLASSES, "",
+                        .help = "The classes of keyspace events to publish, with the same letters "
+                                "as in Redis."},
+    [SETTING_IDLE_TIMEOUT_S] = {"timeout", SETTING_INTEGER, "0", 0, INT32_MAX,
+                                .local_before_upgrade = true,
+                                .help = "The idle time in seconds after which a client is "
+                                        "disconnected; 0 means never."},
+    [SETTING_LFU_DECAY_TIME] = {"lfu-decay-time", SETTING_INTEGER, "1", 0, INT32_MAX},
+    [SETTING_LFU_LOG_FACTOR] = {"lfu-log-factor", SETTING_INTEGER, "10", 0, INT32_MAX},
+    [SETTING_MAXMEMORY] = {"maxmemory", SETTING_CHOICE, "0",
+                           .choices = (const char *const[]){"0", NULL}, .per_database = true,
+                           .cluster_only = true,
+                           .help = "Data is stored on disk and has no limit. See node-memory."},
+    [SETTING_MAXMEMORY_POLICY] = {"maxmemory-policy", SETTING_CHOICE, "noeviction",
+                                  .choices = eviction_policies, .per_database = true,
+                                  .cluster_only = true, .help = "synod never evicts keys."},
+    [SETTING_MAXMEMORY_SAMPLES] = {"maxmemory-samples", SETTING_INTEGER, "5", 1, 64},
+    [SETTING_READ_MODE] = {"read-mode", SETTING_CHOICE, "lease", .choices = read_modes,
+                           .local_before_upgrade = true,
+                           .help = "How a leader confirms its leadership for a read. See "
+                                   "--read-mode."},
+    /* A longer script could not finish within the deadline of its request. */
+    [SETTING_SCRIPT_TIME_MS] = {"busy-reply-threshold", SETTING_INTEGER, "5000", 1, 5000,
+                                .alias = "lua-time-limit", .local_before_upgrade = true,
+                                .help = "The limit on the CPU time of a script, in milliseconds."},
+    [SETTING_SLOWLOG_ENTRIES] = {"slowlog-max-len", SETTING_INTEGER, "128", 0, SLOW_ENTRIES,
+                                 .alias = "commandlog-slow-execution-max-len", .capped = true,
+                                 .local_before_upgrade = true,
+                                 .help = "The most entries in each node's SLOWLOG."},
+    [SETTING_SLOWLOG_MICROS] = {"slowlog-log-slower-than", SETTING_INTEGER, "10000", -1,
+                                .alias = "commandlog-execution-slower-than",
+                                .local_before_upgrade = true,
+                                .help = "The duration in microseconds from which a command enters "
+                                        "SLOWLOG; -1 disables the log."},
+    [SETTING_TRACKED_KEYS_MAX] = {"tracking-table-max-keys", SETTING_INTEGER, "1000000",
+                                  .local_before_upgrade = true,
+                                  .help = "The most keys that each node tracks for client-side "
+                                          "caching; 0 means no limit."},
+};
+
+const struct setting *setting_at(size_t i)
+{
+    if (i < SETTING_COUNT) return &setting_table[i];
+    return i - SETTING_COUNT < inert_setting_count ? &inert_settings[i - SETTING_COUNT] : NULL;
+}
+
+/* Removes a suffix such as "-db3" from *name, and returns its database, or -1 if there is none. */
+static int take_database(struct bytes *name)
+{
+    size_t at = name->size;
+    int64_t db;
+    while (at && name->data[at - 1] >= '0' && name->data[at - 1] <= '9') at--;
+    if (at < 3 || !bytes_equal_nocase(bytes_of(name->data + at - 3, 3), "-db") ||
+        !bytes_to_i64(bytes_of(name->data + at, name->size - at), &db) || db >= KEYS_DATABASES)
+        return -1;
+    name->size = at - 3;
+    return (int)db;
+}
+
+bool setting_find(struct bytes name, struct setting_key *out)
+{
+    if (name.size >= SETTING_NAME_SIZE) return false;
+    int db = take_database(&name);
+    const struct setting *s;
+    for (size_t i = 0; (s = setting_at(i)); i++)
+        if (bytes_equal_nocase(name, s->name) || (s->alias && bytes_equal_nocase(name, s->alias)))
+            break;
+    if (!s || (db >= 0 && !s->per_database)) return false;
+    *out = (struct setting_key){s, db};
+    if (db < 0)
+        snprintf(out->name, sizeof out->name, "%s", s->name);
+    else
+        snprintf(out->name, sizeof out->name, "%s-db%d", s->name, db);
+    return true;
+}
+
+/* ---- values; the reasons for a refusal follow Redis's, because test suites match them ---- */
+
+#define FAIL(...) (why ? buf_printf(why, __VA_ARGS__) : (void)0, false)
+
+static bool parse_size(struct bytes text, int64_t *number)
+{
+    char copy[QUANTITY_TEXT_SIZE] = "", error[QUANTITY_ERROR_SIZE];
+    if (!text.size || text.size >= sizeof copy || memchr(text.data, 0, text.size)) return false;
+    uint8_t unit = bytes_lower(text.data[text.size - 1]);
+    int64_t decimal = unit == 'k' ? 1000 : unit == 'm' ? 1000000 : unit == 'g' ? 1000000000 : 1;
+    uint64_t count;
+    memcpy(copy, text.data, text.size - (decimal > 1));
+    return quantity_parse(copy, decimal > 1 ? QUANTITY_COUNT : QUANTITY_BYTES, &count, error) &&
+           !__builtin_mul_overflow((int64_t)count, decimal, number);
+}
+
+static bool check_range(const struct setting *s, int64_t *number, struct buf *why)
+{
+    int64_t max = s->max ? s->max : INT64_MAX;
+    if (s->capped && *number > max) *number = max;
+    return (*number >= s->min && *number <= max) ||
+           FAIL("argument must be between %lld and %lld inclusive", (long long)s->min,
+                (long long)max);
+}
+
+static bool parse_choice(const char *const *choices, struct bytes text, int64_t *number,
+                         struct buf *why)
+{
+    for (*number = 0; choices[*number]; ++*number)
+        if (bytes_equal_nocase(text, choices[*number])) return true;
+    if (choices == no_yes) return FAIL("argument must be 'yes' or 'no'");
+    for (size_t i = 0; why && choices[i]; i++)
+        buf_printf(why, "%s %s", i ? "," : "argument(s) must be one of the following:", choices[i]);
+    return false;
+}
+
+static bool check_text(const struct setting *s, struct bytes text, struct buf *why)
+{
+    int64_t max = s->max && s->max < SETTING_TEXT_MAX ? s->max : SETTING_TEXT_MAX;
+    if ((int64_t)text.size < s->min || (int64_t)text.size > max)
+        return FAIL("argument must have from %lld to %lld bytes", (long long)s->min,
+                    (long long)max);
+    for (size_t i = 0; i < text.size; i++)
+        if (text.data[i] < ' ') return FAIL("argument must not contain control characters");
+    return true;
+}
+
+static bool parse_events(struct bytes text, int64_t *number, struct buf *why)
+{
+    uint16_t events;
+    if (text.size > SETTING_TEXT_MAX || !notify_parse_flags(text, &events))
+        return FAIL("Invalid event class character. Use the letters that Redis documents for "
+                    "notify-keyspace-events.");
+    *number = events;
+    return true;
+}
+
+bool setting_parse(const struct setting *s, struct bytes text, int64_t *number, struct buf *why)
+{
+    *number = 0;
+    switch (s->kind) {
+    case SETTING_INTEGER:
+        if (!bytes_to_i64(text, number)) return FAIL("argument couldn't be parsed into an integer");
+        return check_range(s, number, why);
+    case SETTING_SIZE:
+        if (!parse_size(text, number)) return FAIL("argument must be a memory value");
+        return check_range(s, number, why);
+    case SETTING_YES_NO: return parse_choice(no_yes, text, number, why);
+    case SETTING_CHOICE: return parse_choice(s->choices, text, number, why);
+    case SETTING_TEXT: return check_text(s, text, why);
+    case SETTING_EVENT_CLASSES: return parse_events(text, number, why);
+    }
+    return false;
+}
+
+bool setting_append(const struct setting_key *key, struct bytes text, struct buf *list,
+                    struct buf *why)
+{
+    struct buf value = {0};
+    int64_t number;
+    if (!setting_parse(key->row, text, &number, why)) return false;
+    switch (key->row->kind) {
+    case SETTING_INTEGER:
+    case SETTING_SIZE: buf_printf(&value, "%lld", (long long)number); break;
+    case SETTING_YES_NO: buf_printf(&value, "%s", no_yes[number]); break;
+    case SETTING_CHOICE: buf_printf(&value, "%s", key->row->choices[number]); break;
+    case SETTING_TEXT: buf_append_bytes(&value, text); break;
+    case SETTING_EVENT_CLASSES: notify_format_flags((uint16_t)number, &value); break;
+    }
+    parameters_append(list, bytes_str(key->name), buf_bytes(&value));
+    buf_deinit(&value);
+    return true;
+}

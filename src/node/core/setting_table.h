@@ -1,0 +1,98 @@
+/* The catalog of cluster-wide settings, which CONFIG SET changes on all nodes (settings.h).
+ *
+ * To add a setting, add an enumerator here and a row in setting_table.c. CONFIG GET, SET and RESET,
+ * the config file, the command line and the reference page all read this table. The cluster map
+ * stores names and text, so the order of the enumerators does not matter.
+ *
+ * The functions are pure. */
+#ifndef SYNOD_NODE_CORE_SETTING_TABLE_H
+#define SYNOD_NODE_CORE_SETTING_TABLE_H
+
+#include "base/buf.h"
+
+enum setting_id {
+    SETTING_ACL_LOG_ENTRIES,
+    SETTING_BEGIN_TIMEOUT_MS_MAX,
+    SETTING_CLIENTS_MAX,
+    SETTING_EVENTS,
+    SETTING_IDLE_TIMEOUT_S,
+    SETTING_LFU_DECAY_TIME,
+    SETTING_LFU_LOG_FACTOR,
+    SETTING_MAXMEMORY,
+    SETTING_MAXMEMORY_POLICY, /* enum eviction_policy */
+    SETTING_MAXMEMORY_SAMPLES,
+    SETTING_READ_MODE, /* enum node_read_mode */
+    SETTING_SCRIPT_TIME_MS,
+    SETTING_SLOWLOG_ENTRIES,
+    SETTING_SLOWLOG_MICROS,
+    SETTING_TRACKED_KEYS_MAX,
+    SETTING_COUNT
+};
+
+enum eviction_policy {
+    EVICT_NOTHING,
+    EVICT_ALLKEYS_LRU,
+    EVICT_ALLKEYS_LFU,
+    EVICT_ALLKEYS_RANDOM,
+    EVICT_VOLATILE_LRU,
+    EVICT_VOLATILE_LFU,
+    EVICT_VOLATILE_RANDOM,
+    EVICT_VOLATILE_TTL,
+};
+
+/* The syntax of a value, and the number that represents it. */
+enum setting_kind {
+    SETTING_INTEGER, /* from min to max */
+    SETTING_SIZE,    /* bytes from min to max, with Redis's units: 1k is 1000, and 1kb is 1024 */
+    SETTING_YES_NO,  /* 1 or 0 */
+    SETTING_CHOICE,  /* the index in `choices` */
+    SETTING_TEXT,    /* from min to max bytes without control characters; the number is 0 */
+    SETTING_EVENT_CLASSES, /* the letters and bits of redis/command/notify.h */
+};
+
+#define SETTING_TEXT_MAX  256 /* the most bytes of any value */
+#define SETTING_NAME_SIZE 64  /* fits any name with a database suffix and a NUL */
+
+struct setting {
+    const char *name;
+    enum setting_kind kind;
+    const char *initial;        /* the default, as CONFIG GET shows it */
+    int64_t min, max;           /* a max of 0 selects the largest value that the kind allows */
+    const char *const *choices; /* ends with NULL */
+    const char *alias;          /* another name, or NULL */
+    bool capped;                /* a number above `max` is lowered to it instead of refused */
+    bool per_database;          /* NAME-dbN is a separate value for database N */
+    bool cluster_only;          /* a node's flags and config file may not give a value */
+    /* During an upgrade from a release without cluster-wide settings, CONFIG SET changes this
+     * setting on one node, as that release did. Other settings are refused until then. */
+    bool local_before_upgrade;
+    const char *help; /* for the reference page; NULL: the setting has no effect in synod */
+};
+
+extern const struct setting setting_table[SETTING_COUNT];
+/* Redis's settings that have no effect in synod (setting_inert.c). */
+extern const struct setting inert_settings[];
+extern const size_t inert_setting_count;
+
+/* Returns row `i` of both tables together, or NULL past the last one. */
+const struct setting *setting_at(size_t i);
+
+/* One value of the catalog: a row and, for a name such as maxmemory-db1, a database. */
+struct setting_key {
+    const struct setting *row;
+    int db;                       /* -1: the name has no database suffix */
+    char name[SETTING_NAME_SIZE]; /* the spelling under which the value is stored */
+};
+
+/* Looks up a name or an alias, ignoring case. Returns false if there is no such setting. */
+bool setting_find(struct bytes name, struct setting_key *out);
+
+/* Converts `text` to its number. On failure returns false, and appends the reason to `why` if that
+ * is not NULL. */
+bool setting_parse(const struct setting *s, struct bytes text, int64_t *number, struct buf *why);
+/* Validates `text`, and appends it to `list` (ring/parameters.h) in the form that CONFIG GET shows.
+ * On failure returns false and appends the reason to `why`. */
+bool setting_append(const struct setting_key *key, struct bytes text, struct buf *list,
+                    struct buf *why);
+
+#endif

@@ -1,0 +1,102 @@
+#include "node/core/settings.h"
+#include "base/mem.h"
+#include "redis/command/notify.h"
+#include "ring/parameters.h"
+
+/* Overrides the current values with the valid entries of a list. */
+static void take_values(struct settings *all, struct bytes list)
+{
+    struct parameter p;
+    struct setting_key key;
+    int64_t number;
+    for (struct reader r = reader_of(list); parameters_next(&r, &p);) {
+        if (!setting_find(p.name, &key) || !setting_parse(key.row, p.value, &number, NULL))
+            continue;
+        for (size_t id = 0; id < SETTING_COUNT; id++) {
+            struct setting_value *v = &all->value[id];
+            if (key.row != &setting_table[id]) continue;
+            if (key.db < 0)
+                v->number = number, v->text = p.value;
+            else
+                v->databases |= 1ull << key.db, v->of_database[key.db] = number;
+        }
+    }
+}
+
+/* Cluster versions 1 and 2 store notify-keyspace-events in the map's settings row. */
+static void take_old_events(struct node *n, struct settings *all)
+{
+    buf_clear(&all->old_events);
+    if (!n->ring.events) return;
+    notify_format_flags(n->ring.events, &all->old_events);
+    all->value[SETTING_EVENTS].number = n->ring.events;
+    all->value[SETTING_EVENTS].text = buf_bytes(&all->old_events);
+}
+
+void settings_refresh(struct node *n)
+{
+    struct settings *all = n->cluster.settings;
+    for (size_t id = 0; id < SETTING_COUNT; id++) {
+        struct setting_value *v = &all->value[id];
+        v->text = bytes_str(setting_table[id].initial);
+        v->databases = 0;
+        (void)setting_parse(&setting_table[id], v->text, &v->number, NULL);
+    }
+    take_values(all, buf_bytes(&all->startup));
+    take_old_events(n, all);
+    take_values(all, buf_bytes(&all->cluster));
+    all->generation++;
+
+    /* These values are copied to modules that do not know the settings. */
+    struct script_limits *limits = script_engine_limits(n->scripts.engine);
+    uint64_t script_ms = (uint64_t)setting_number(n, SETTING_SCRIPT_TIME_MS);
+    limits->time_ns = script_ms * MS;
+    limits->steps = script_ms * 1000 * SCRIPT_STEPS_PER_US;
+    n->pubsub.events = (uint32_t)setting_number(n, SETTING_EVENTS);
+}
+
+void settings_init(struct node *n)
+{
+    struct settings *all = n->cluster.settings = mem_zalloc(sizeof *all);
+    if (n->config.read_mode == NODE_READ_QUORUM)
+        parameters_append(&all->startup, BYTES("read-mode"), BYTES("quorum"));
+    parameters_update(&all->startup, n->config.startup_settings, BYTES(""));
+    settings_refresh(n);
+}
+
+void settings_free(struct node *n)
+{
+    struct settings *all = n->cluster.settings;
+    buf_deinit(&all->cluster), buf_deinit(&all->startup), buf_deinit(&all->old_events);
+    mem_free(all);
+}
+
+bool settings_apply_row(struct node *n, const struct ring_parameters *row)
+{
+    struct settings *all = n->cluster.settings;
+    if (row->epoch <= all->epoch) return false;
+    all->epoch = row->epoch;
+    buf_clear(&all->cluster);
+    buf_append_bytes(&all->cluster, row->list);
+    settings_refresh(n);
+    return true;
+}
+
+void settings_change_locally(struct node *n, struct bytes list)
+{
+    parameters_update(&n->cluster.settings->startup, list, BYTES(""));
+    n->cluster.settings->changed_locally = true;
+    settings_refresh(n);
+}
+
+struct bytes settings_lookup(const struct node *n, const struct setting *row, struct bytes name)
+{
+    const struct settings *all = n->cluster.settings;
+    bool plain = bytes_equal(name, bytes_str(row->name));
+    struct bytes text = bytes_str(plain ? row->initial : "");
+    for (size_t id = 0; id < SETTING_COUNT && plain; id++)
+        if (row == &setting_table[id]) return all->value[id].text;
+    if (!parameters_find(buf_bytes(&all->cluster), name, &text))
+        (void)parameters_find(buf_bytes(&all->startup), name, &text);
+    return text;
+}

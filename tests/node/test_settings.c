@@ -1,0 +1,203 @@
+/* Cluster-wide settings: CONFIG SET, GET, RESET and REWRITE on simulated clusters. */
+#include "cluster.h"
+#include "node/core/setting_table.h"
+#include "ring/parameters.h"
+
+#include <stdio.h>
+
+#define OK "+OK\r\n"
+
+static void expect_setting(struct client *k, const char *name, const char *value)
+{
+    char reply[256];
+    snprintf(reply, sizeof reply, "*2\r\n$%zu\r\n%s\r\n$%zu\r\n%s\r\n", strlen(name), name,
+             strlen(value), value);
+    client_sendf(k, "CONFIG GET %s", name);
+    client_expect(k, reply);
+}
+
+static void expect_at(struct cluster *c, uint32_t node, const char *name, const char *value)
+{
+    struct client *k = client_open(c, node);
+    expect_setting(k, name, value);
+    client_close(k);
+}
+
+static void expect_error(struct client *k, const char *line, const char *part)
+{
+    struct buf reply = {0};
+    client_sendf(k, "%s", line);
+    struct bytes got = client_reply(k, &reply);
+    if (got.data[0] != '-' || !memmem(got.data, got.size, part, strlen(part)))
+        fail_msg("%s: %.*s", line, (int)got.size, got.data);
+    buf_deinit(&reply);
+}
+
+TEST(every_default_is_valid_and_every_name_finds_its_own_row)
+{
+    const struct setting *s;
+    for (size_t i = 0; (s = setting_at(i)); i++) {
+        struct setting_key key;
+        struct buf list = {0};
+        struct bytes shown;
+        assert_true(!s->alias || (setting_find(bytes_str(s->alias), &key) && key.row == s));
+        assert_true(setting_find(bytes_str(s->name), &key) && key.row == s);
+        assert_true(strlen(s->name) + sizeof "-db63" <= SETTING_NAME_SIZE);
+        assert_true(setting_append(&key, bytes_str(s->initial), &list, NULL));
+        assert_true(parameters_find(buf_bytes(&list), bytes_str(s->name), &shown));
+        assert_true(bytes_equal(shown, bytes_str(s->initial)));
+        buf_deinit(&list);
+    }
+}
+
+TEST(sizes_have_the_units_of_redis)
+{
+    static const struct {
+        const char *text;
+        int64_t bytes; /* -1: refused */
+    } cases[] = {{"7", 7},
+                 {"2k", 2000},
+                 {"2KB", 2048},
+                 {"3M", 3000000},
+                 {"1gb", 1 << 30},
+                 {"1g", 1000000000},
+                 {"k", -1},
+                 {"-1", -1},
+                 {"1kbk", -1},
+                 {"", -1},
+                 {"9223372036854775807g", -1}};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        int64_t bytes;
+        if (!setting_parse(&(struct setting){"x", SETTING_SIZE}, bytes_str(cases[i].text), &bytes,
+                           NULL))
+            bytes = -1;
+        assert_int_equal(bytes, cases[i].bytes);
+    }
+}
+
+TEST(a_setting_reaches_nodes_that_are_up_or_down_or_join_later_and_survives_restarts)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 2, 3);
+    cluster_run(&c, 1500);
+    cluster_kill(&c, 2);
+    cluster_settle(&c);
+    client_check(client_open(&c, 0), "CONFIG SET TIMEOUT 70 hash-max-ziplist-value 1kb", OK);
+    expect_at(&c, 1, "timeout", "70");
+    cluster_start(&c, 2);
+    cluster_join_witness(&c, 3, 0); /* a witness has only its saved copy of the map */
+    cluster_run(&c, 3000);
+    for (uint32_t i = 0; i < 4; i++) cluster_kill(&c, i);
+    for (uint32_t i = 0; i < 4; i++) { /* one node alone has no peer to learn from */
+        cluster_start(&c, i);
+        expect_at(&c, i, "timeout", "70");
+        expect_at(&c, i, "hash-max-listpack-value", "1024");
+        cluster_kill(&c, i);
+    }
+    cluster_deinit(&c);
+}
+
+TEST(a_setting_takes_effect_at_another_node)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    struct client *idle = client_open(&c, 2), *k = client_open(&c, 1);
+    client_check(client_open(&c, 0), "CONFIG SET begin-timeout-max 50 timeout 2", OK);
+    expect_error(k, "BEGIN TIMEOUT 51", "from 1 to 50 ms");
+    cluster_run(&c, 4000);
+    assert_null(idle->conn);
+    cluster_deinit(&c);
+}
+
+TEST(the_cluster_overrides_a_startup_value_until_the_setting_is_reset)
+{
+    struct cluster c;
+    struct buf startup = {0};
+    parameters_append(&startup, BYTES("timeout"), BYTES("500"));
+    cluster_prepare(&c, 2, 1, 2);
+    c.member[1].config.startup_settings = buf_bytes(&startup);
+    cluster_start(&c, 0), cluster_start(&c, 1);
+    cluster_settle(&c);
+    struct client *k = client_open(&c, 0);
+    expect_at(&c, 1, "timeout", "500");
+    client_check(k, "CONFIG SET timeout 0 hz 20", OK);
+    expect_at(&c, 1, "timeout", "0");
+    expect_error(k, "CONFIG RESET hz port", "'port' is not among");
+    client_check(k, "CONFIG RESET timeout", OK);
+    expect_at(&c, 1, "timeout", "500");
+    expect_at(&c, 1, "hz", "20");
+    expect_setting(k, "timeout", "0");
+    cluster_deinit(&c);
+    buf_deinit(&startup);
+}
+
+TEST(a_refused_argument_changes_nothing_and_accepted_ones_change_together)
+{
+    static const char *const wrong[][2] = {
+        {"hz many", "parsed into an integer"},
+        {"acllog-max-len -1", "between 0 and 10000"},
+        {"lua-time-limit 5 busy-reply-threshold 6", "duplicate"},
+        {"appendfsync everysec", "durable before its reply"},
+        {"appendonly no", "immutable"},
+        {"maxmemory-policy-db16 noeviction", "no such database"},
+        {"timeout-db1 5", "Unknown option"},
+        {"node-memory 1gb", "separate command"},
+    };
+    struct cluster c;
+    char line[128];
+    cluster_init(&c, 2, 1, 2);
+    struct client *k = client_open(&c, 0);
+    for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
+        snprintf(line, sizeof line, "CONFIG SET timeout 80 requirepass x %s", wrong[i][0]);
+        expect_error(k, line, wrong[i][1]);
+        expect_at(&c, 0, "timeout", "0");
+    }
+    expect_setting(k, "node-memory", "0");
+    client_check(k, "CONFIG SET timeout 80 requirepass x notify-keyspace-events EK appendonly yes",
+                 OK);
+    k = client_open(&c, 1);
+    expect_error(k, "PING", "NOAUTH");
+    client_check(k, "AUTH x", OK);
+    expect_setting(k, "timeout", "80");
+    expect_setting(k, "notify-keyspace-events", "KE");
+    cluster_deinit(&c);
+}
+
+TEST(a_database_has_a_value_of_its_own_only_while_it_is_set)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 0);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "CONFIG SET maxmemory-policy-DB3 noeviction", OK);
+    expect_setting(k, "maxmemory-policy-db3", "noeviction");
+    client_check(k, "CONFIG RESET maxmemory-policy-db3", OK);
+    client_check(k, "CONFIG GET maxmemory-policy-db*", "*0\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(rewrite_succeeds_unless_a_change_would_be_lost)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 0);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "CONFIG SET timeout 90\r\nCONFIG REWRITE", OK OK);
+    client_check(k, "CONFIG SET snapshot-rate 1mb", OK);
+    expect_error(k, "CONFIG REWRITE", "for this node only");
+    cluster_deinit(&c);
+}
+
+TEST(before_the_upgrade_a_setting_changes_one_node_or_is_refused)
+{
+    struct cluster c;
+    cluster_init_held(&c, 2, 1, 2);
+    cluster_run(&c, 2000);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "CONFIG SET timeout 90", OK);
+    expect_setting(k, "timeout", "90");
+    expect_at(&c, 1, "timeout", "0");
+    expect_error(k, "CONFIG SET maxmemory-policy noeviction", "until all nodes are upgraded");
+    expect_error(k, "CONFIG RESET timeout", "until all nodes are upgraded");
+    cluster_deinit(&c);
+}
+
+TEST_MAIN
