@@ -29,7 +29,7 @@ static void read_payload(struct bytes in, uint16_t version)
 {
     struct buf payload = {0};
     struct seen s = {.size = in.size};
-    struct rdb_reading r = {.on_command = take, .ctx = &s, .now_ms = 1000};
+    struct rdb_reading r = {.on_command = take, .ctx = &s, .options = {1000, in.size % 2}};
     buf_append_bytes(&payload, in);
     buf_u16(&payload, version);
     buf_u64(&payload, rdb_crc64(0, buf_bytes(&payload)));
@@ -43,7 +43,7 @@ static void read_file(struct bytes in)
 {
     struct buf file = {0};
     struct seen s = {.size = in.size + 9};
-    struct rdb_reading r = {.on_command = take, .ctx = &s, .now_ms = 1000};
+    struct rdb_reading r = {.on_command = take, .ctx = &s, .options = {1000, in.size % 2}};
     buf_append(&file, "REDIS0012", 9);
     buf_append_bytes(&file, in);
     bool good = rdb_read(buf_bytes(&file), &r);

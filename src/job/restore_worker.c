@@ -3,7 +3,6 @@
 #include "base/mem.h"
 #include "job/fork_server.h"
 #include "job/worker.h"
-#include "rdb/read.h"
 
 #include <errno.h>
 #include <pthread.h>
@@ -93,13 +92,14 @@ static bool receive_all(int fd, uint8_t *to, size_t size)
 
 /* Sends one payload and receives the reply, in the frame format of worker.h. */
 static enum restore_worker_result exchange(struct restore_worker *u, struct bytes payload,
-                                           int64_t now_ms, struct buf *out)
+                                           struct rdb_options options, struct buf *out)
 {
     struct buf head = {0};
     uint8_t reply[5];
-    buf_u32(&head, (uint32_t)(1 + 8 + payload.size));
+    buf_u32(&head, (uint32_t)(1 + 8 + 1 + payload.size));
     buf_u8(&head, WORKER_RESTORE);
-    buf_u64(&head, (uint64_t)now_ms);
+    buf_u64(&head, (uint64_t)options.now_ms);
+    buf_u8(&head, options.exact_streams);
     bool sent = send_all(u->fd, buf_bytes(&head)) && send_all(u->fd, payload);
     buf_deinit(&head);
     if (!sent || !receive_all(u->fd, reply, sizeof reply)) return RESTORE_WORKER_E_PROCESS;
@@ -117,12 +117,12 @@ static enum restore_worker_result exchange(struct restore_worker *u, struct byte
 /* If a fresh process dies on its first payload, the payload is the cause. An older process may have
  * died for another reason, so the payload is retried in a fresh one. */
 static enum restore_worker_result parse_in_process(struct restore_worker *u, struct bytes payload,
-                                                   int64_t now_ms, struct buf *out)
+                                                   struct rdb_options options, struct buf *out)
 {
     for (;;) {
         if (!process_start(u)) return RESTORE_WORKER_E_PROCESS;
         bool first = u->payloads++ == 0;
-        enum restore_worker_result result = exchange(u, payload, now_ms, out);
+        enum restore_worker_result result = exchange(u, payload, options, out);
         if (result != RESTORE_WORKER_E_PROCESS) return result;
         process_stop(u);
         if (first) return RESTORE_WORKER_E_FORMAT;
@@ -130,15 +130,15 @@ static enum restore_worker_result parse_in_process(struct restore_worker *u, str
 }
 
 enum restore_worker_result restore_worker_parse(struct restore_worker *u, struct bytes payload,
-                                                int64_t now_ms, struct buf *out)
+                                                struct rdb_options options, struct buf *out)
 {
     char error[RDB_ERROR_MAX];
     if (!u->fork_server)
-        return rdb_payload_commands(payload, now_ms, RESTORE_WORKER_OUTPUT_MAX, out, error)
+        return rdb_payload_commands(payload, options, RESTORE_WORKER_OUTPUT_MAX, out, error)
                    ? RESTORE_WORKER_OK
                    : RESTORE_WORKER_E_FORMAT;
     pthread_mutex_lock(&u->mutex);
-    enum restore_worker_result result = parse_in_process(u, payload, now_ms, out);
+    enum restore_worker_result result = parse_in_process(u, payload, options, out);
     pthread_mutex_unlock(&u->mutex);
     return result;
 }

@@ -5,7 +5,7 @@
 #ifndef SYNOD_JOB_RESTORE_WORKER_H
 #define SYNOD_JOB_RESTORE_WORKER_H
 
-#include "base/buf.h"
+#include "rdb/read.h"
 
 /* Maximum size in bytes of the Redis commands that are generated from one RESTORE payload to
  * recreate its value. */
@@ -27,6 +27,6 @@ enum restore_worker_result { RESTORE_WORKER_OK, RESTORE_WORKER_E_FORMAT, RESTORE
  * checksum. Thread-safe; blocks until the worker replies. Returns RESTORE_WORKER_E_FORMAT for an
  * invalid payload and RESTORE_WORKER_E_PROCESS if no worker can be started. */
 enum restore_worker_result restore_worker_parse(struct restore_worker *u, struct bytes payload,
-                                                int64_t now_ms, struct buf *out);
+                                                struct rdb_options options, struct buf *out);
 
 #endif

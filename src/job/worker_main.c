@@ -204,10 +204,11 @@ static bool read_dump(struct work *w, struct bytes payload)
         w->restore_mode = true;
     }
     struct reader r = reader_of(payload);
-    int64_t now_ms = (int64_t)reader_u64(&r);
+    struct rdb_options options = {.now_ms = (int64_t)reader_u64(&r)};
+    options.exact_streams = reader_u8(&r);
     struct bytes dump = reader_take(&r, reader_remaining(&r));
     if (rdb_payload_check(dump) &&
-        rdb_payload_commands(dump, now_ms, RESTORE_WORKER_OUTPUT_MAX, &commands, error))
+        rdb_payload_commands(dump, options, RESTORE_WORKER_OUTPUT_MAX, &commands, error))
         frame_send(w, WORKER_OUT, buf_bytes(&commands));
     else
         frame_send(w, WORKER_ERROR, bytes_str(error));

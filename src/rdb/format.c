@@ -14,6 +14,23 @@
 #define COMPRESS_MIN 64
 #define COMPRESS_MAX (64u << 20)
 
+/* ---- versions ---- */
+
+const char *const rdb_target_names[RDB_TARGETS + 1] = {
+    [RDB_FOR_REDIS_7_0] = "redis-7.0", [RDB_FOR_REDIS] = "redis", [RDB_FOR_VALKEY] = "valkey"};
+
+uint8_t rdb_version_of_type(uint8_t type)
+{
+    switch (type) {
+    case RDB_STREAM_3: return 11;
+    case RDB_HASH_TTL: return 12;
+    case RDB_STREAM_4: return 13;
+    case RDB_STREAM_5: return 14;
+    case RDB_HASH_VALKEY: return RDB_VALKEY;
+    default: return RDB_VERSION;
+    }
+}
+
 /* ---- checksum ---- */
 
 #define CRC_TABLE_MIN_BYTES 4096

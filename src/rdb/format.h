@@ -24,9 +24,11 @@
 
 /* The RDB version that synod normally writes, that of Redis 7.0. */
 #define RDB_VERSION 10
-/* The RDB version that synod writes if hash fields have expiry times, that of Redis 7.4. */
-#define RDB_VERSION_FIELD_TTL 12
-#define RDB_VALKEY            80 /* RDB versions from this number upward belong to Valkey. */
+#define RDB_VALKEY  80 /* RDB versions from this number upward belong to Valkey. */
+/* The latest expiry time of a hash field that Redis accepts, in Unix milliseconds (the year 4199).
+ * Later times are reduced to it, because Redis rejects a whole dump for one time of 2^48 or more.
+ */
+#define RDB_FIELD_EXPIRY_MAX_MS (((int64_t)1 << 46) - 1)
 /* Maximum string size in bytes, the same as in Redis. */
 #define RDB_STRING_MAX (512u << 20)
 /* Size in bytes of a stream entry id in its raw, big-endian form. */
@@ -61,6 +63,7 @@ enum rdb_type {
     RDB_HASH_LISTPACK_TTL = 25,
     RDB_STREAM_4 = 26,
     RDB_STREAM_5 = 27,
+    RDB_ARRAY = 28,
     /* In Valkey dumps, type 22 is Valkey's own encoding of a hash with field expiry times. */
     RDB_HASH_VALKEY = 22
 };
@@ -81,6 +84,21 @@ enum rdb_opcode {
     RDB_OP_DATABASE = 254,
     RDB_OP_END = 255
 };
+
+/* The server that is to load a dump. The servers differ in their encodings of streams and of hash
+ * fields that expire. */
+enum rdb_target {
+    /* Streams lose their consumers' active times and their idempotency tokens. Pending entries
+     * without a consumer are given to the consumer with the empty name. */
+    RDB_FOR_REDIS_7_0,
+    RDB_FOR_REDIS,  /* Each value has the oldest encoding that holds all of its state. */
+    RDB_FOR_VALKEY, /* Like RDB_FOR_REDIS_7_0, but consumers keep their active times. */
+    RDB_TARGETS
+};
+extern const char *const rdb_target_names[RDB_TARGETS + 1]; /* Ends with NULL. */
+
+/* Returns the lowest RDB version, at least RDB_VERSION, that has a value type that synod writes. */
+uint8_t rdb_version_of_type(uint8_t type);
 
 /* Extends `crc` over the bytes `s`, using Redis's CRC-64 (Jones polynomial). Start with `crc` =
  * 0. */

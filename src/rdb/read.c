@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 
+#include <ctype.h>
 #include <math.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -12,6 +13,8 @@
 #define NEWEST_VALKEY 81
 #define CHECKED_FROM  5 /* Dumps of this version and later end with a checksum. */
 #define FOOTER        10
+#define END_MARKER    40 /* Hexadecimal digits that end a dump in diskless replication. */
+#define TYPE_NAME_MAX 10
 
 /* ---- errors and command output ---- */
 
@@ -65,14 +68,25 @@ void rdb_arg_u64(struct rdb_parse *p, uint64_t v)
     rdb_arg(p, bytes_of(text, (size_t)snprintf(text, sizeof text, "%llu", (unsigned long long)v)));
 }
 
+void rdb_arg_i64(struct rdb_parse *p, int64_t v)
+{
+    char text[24];
+    rdb_arg(p, bytes_of(text, (size_t)snprintf(text, sizeof text, "%lld", (long long)v)));
+}
+
+static struct rdb_command command_of(const struct rdb_parse *p, uint32_t count, struct bytes *arg)
+{
+    return (struct rdb_command){.kind = p->kind,
+                                .database = p->database,
+                                .key = p->key,
+                                .count = count,
+                                .arg = arg,
+                                .at = (uint64_t)(p->in.at - p->begin)};
+}
+
 static bool emit_command(struct rdb_parse *p, uint32_t count, struct bytes *arg)
 {
-    struct rdb_command c = {.kind = p->kind,
-                            .database = p->database,
-                            .key = p->key,
-                            .count = count,
-                            .arg = arg,
-                            .at = (uint64_t)(p->in.at - p->begin)};
+    struct rdb_command c = command_of(p, count, arg);
     if (!p->stopped && !p->to->on_command(p->to->ctx, &c)) p->stopped = true;
     return !p->stopped;
 }
@@ -182,7 +196,7 @@ static bool read_quicklist(struct rdb_parse *p, bool second)
 
 static bool put_field(struct rdb_parse *p, struct bytes name, struct bytes value, int64_t expire_ms)
 {
-    if (expire_ms > 0 && expire_ms < p->to->now_ms) {
+    if (expire_ms > 0 && expire_ms < p->to->options.now_ms) {
         /* Count the expired field, so that the hash is not reported as empty in the dump. */
         p->items++;
         return true;
@@ -191,6 +205,7 @@ static bool put_field(struct rdb_parse *p, struct bytes name, struct bytes value
     rdb_arg(p, value);
     if (expire_ms > 0) {
         char text[24];
+        if (expire_ms > RDB_FIELD_EXPIRY_MAX_MS) expire_ms = RDB_FIELD_EXPIRY_MAX_MS;
         int size = snprintf(text, sizeof text, "%lld", (long long)expire_ms);
         buf_blob(&p->field_ttls, bytes_of(text, (size_t)size));
         buf_blob(&p->field_ttls, name);
@@ -343,9 +358,34 @@ static bool skip_module(struct rdb_parse *p)
     }
 }
 
-static int kind_of(const struct rdb_parse *p, uint8_t type)
+/* Skips a module's value, and writes the name of its type. The value starts with an id that holds
+ * nine characters of 6 bits each, followed by a version of 10 bits. */
+static bool skip_module_value(struct rdb_parse *p, char name[TYPE_NAME_MAX])
 {
-    if (rdb_is_valkey(p) && type > RDB_HASH_VALKEY) return -1;
+    static const char letter[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+    uint64_t id = rdb_get_length(&p->in);
+    for (int i = 0; i < 9; i++) name[i] = letter[id >> (58 - 6 * i) & 63];
+    name[9] = 0;
+    return skip_module(p);
+}
+
+/* Skips an array of Redis 8.8: the item count, a flag that announces an insert position, and for
+ * each item its index, a tag, and either a string (tags 0 and 3) or an 8-byte number. */
+static bool skip_array(struct rdb_parse *p)
+{
+    uint64_t n = rdb_get_length(&p->in);
+    if (rdb_get_length(&p->in)) (void)rdb_get_length(&p->in);
+    for (; n && !p->in.bad; n--) {
+        (void)rdb_get_length(&p->in);
+        uint64_t tag = rdb_get_length(&p->in);
+        if (tag > 3) return rdb_fail(p, "an array item has an unknown tag");
+        (void)(tag == 0 || tag == 3 ? get_string(p, 0) : reader_take(&p->in, 8));
+    }
+    return rdb_check_reader(p, &p->in, "an array");
+}
+
+int rdb_kind_of_type(uint8_t type)
+{
     switch (type) {
     case RDB_STRING: return RDB_KIND_STRING;
     case RDB_LIST:
@@ -403,7 +443,7 @@ static bool read_items(struct rdb_parse *p, uint8_t type)
 
 static bool read_value(struct rdb_parse *p, uint8_t type)
 {
-    int kind = kind_of(p, type);
+    int kind = rdb_is_valkey(p) && type > RDB_HASH_VALKEY ? -1 : rdb_kind_of_type(type);
     if (kind < 0)
         return rdb_fail(
             p, "unsupported value type %u; the dump is corrupt or comes from a newer server", type);
@@ -418,7 +458,7 @@ static bool read_value(struct rdb_parse *p, uint8_t type)
 
 static bool is_expired(const struct rdb_parse *p)
 {
-    return p->expire_ms >= 0 && p->expire_ms < p->to->now_ms;
+    return p->expire_ms >= 0 && p->expire_ms < p->to->options.now_ms;
 }
 
 static bool take_nothing(void *ctx, const struct rdb_command *c)
@@ -439,16 +479,27 @@ static bool skip_value(struct rdb_parse *p, uint8_t type)
     return good;
 }
 
+static bool skip_unsupported(struct rdb_parse *p, uint8_t type)
+{
+    char name[TYPE_NAME_MAX] = "array";
+    if (!(type == RDB_MODULE ? skip_module_value(p, name) : skip_array(p))) return false;
+    p->kind = RDB_KIND_STRING;
+    struct rdb_command c = command_of(p, 0, NULL);
+    if (is_expired(p))
+        p->to->skipped.expired++;
+    else if (p->to->on_unsupported)
+        p->to->on_unsupported(p->to->ctx, &c, name);
+    return true;
+}
+
 static bool read_key(struct rdb_parse *p, uint8_t type)
 {
     struct bytes key = rdb_get_string(&p->in, &p->name);
     bool good;
     if (!rdb_check_reader(p, &p->in, "a key")) return false;
     p->key = key.size ? key : BYTES("");
-    if (type == RDB_MODULE) {
-        (void)rdb_get_length(&p->in);
-        good = skip_module(p);
-        p->to->skipped.modules++;
+    if (type == RDB_MODULE || (type == RDB_ARRAY && !rdb_is_valkey(p))) {
+        good = skip_unsupported(p, type);
     } else if (is_expired(p)) {
         good = skip_value(p, type);
     } else {
@@ -570,21 +621,36 @@ static uint32_t get_version(struct reader *r, char error[RDB_ERROR_MAX])
     return 0;
 }
 
-bool rdb_check(struct bytes file, char error[RDB_ERROR_MAX])
+/* A dump cannot end with such a marker itself, because the byte before its checksum is 0xff. */
+static struct bytes without_end_marker(struct bytes file)
 {
-    struct reader r = reader_of(file);
+    if (file.size <= END_MARKER) return file;
+    for (size_t i = file.size - END_MARKER; i < file.size; i++)
+        if (!isxdigit(file.data[i])) return file;
+    return bytes_of(file.data, file.size - END_MARKER);
+}
+
+static bool is_well_formed(struct bytes file, char error[RDB_ERROR_MAX])
+{
+    struct rdb_reading discard = {.on_command = take_nothing};
+    if (rdb_read(file, &discard)) return true;
+    memcpy(error, discard.error, RDB_ERROR_MAX);
+    return false;
+}
+
+bool rdb_check(struct bytes *file, char error[RDB_ERROR_MAX])
+{
+    *file = without_end_marker(*file);
+    struct reader r = reader_of(*file);
     uint32_t version = get_version(&r, error);
     if (!version) return false;
-    if (version < CHECKED_FROM) return true;
-    if (reader_remaining(&r) < 9) {
-        (void)snprintf(error, RDB_ERROR_MAX,
-                       "the dump is truncated after its header; copy or save it again");
-        return false;
-    }
-    struct bytes body = bytes_of(file.data, file.size - 8);
+    if (version < CHECKED_FROM || reader_remaining(&r) < 9) return is_well_formed(*file, error);
+    struct bytes body = bytes_of(file->data, file->size - 8);
     struct reader end = reader_of(bytes_of(body.data + body.size, 8));
     uint64_t sum = reader_u64(&end);
-    if (sum == 0 || sum == rdb_crc64(0, body)) return true;
+    /* The writer computed no checksum, or the file was cut off after eight zero bytes. */
+    if (sum == 0) return is_well_formed(*file, error);
+    if (sum == rdb_crc64(0, body)) return true;
     (void)snprintf(
         error, RDB_ERROR_MAX,
         "the dump is corrupt or truncated: its checksum is wrong; copy or save it again");
@@ -651,11 +717,11 @@ static bool write_command(void *ctx, const struct rdb_command *c)
     return w->out->size <= w->max_bytes;
 }
 
-bool rdb_payload_commands(struct bytes payload, int64_t now_ms, size_t max_bytes, struct buf *out,
-                          char error[RDB_ERROR_MAX])
+bool rdb_payload_commands(struct bytes payload, struct rdb_options options, size_t max_bytes,
+                          struct buf *out, char error[RDB_ERROR_MAX])
 {
     struct writing w = {.out = out, .max_bytes = max_bytes};
-    struct rdb_reading r = {.now_ms = now_ms, .on_command = write_command, .ctx = &w};
+    struct rdb_reading r = {.options = options, .on_command = write_command, .ctx = &w};
     bool good = rdb_payload_read(payload, (struct bytes){0}, &r);
     const char *why = r.error[0] ? r.error : "the value exceeds the size limit for RESTORE";
     if (!good) (void)snprintf(error, RDB_ERROR_MAX, "%s", why);

@@ -1,7 +1,7 @@
 /* Converts a Redis or Valkey dump (RDB) into plain Redis commands, so that no other module needs to
  * parse the format. The commands are SET, RPUSH, SADD, HSET, HPEXPIREAT, ZADD, XADD, XSETID,
- * XGROUP, XCLAIM, PEXPIREAT and FUNCTION LOAD. The commands for one key are consecutive. Executing
- * each once, in order, recreates the key if it did not exist.
+ * XGROUP, XCLAIM, XRESTORE, PEXPIREAT and FUNCTION LOAD. The commands for one key are consecutive.
+ * Executing each once, in order, recreates the key if it did not exist.
  *
  * The dump must be in memory or memory-mapped. The reader buffers only one item and one command of
  * a few hundred arguments. For any input, it either succeeds or returns an error with the position
@@ -29,6 +29,9 @@ enum rdb_kind {
     RDB_KINDS
 };
 
+/* Returns the enum rdb_kind of an enum rdb_type, or -1 if synod does not support the type. */
+int rdb_kind_of_type(uint8_t type);
+
 /* One Redis command generated from a dump, or a marker for the end of a key's commands. */
 struct rdb_command {
     uint8_t kind;      /* An enum rdb_kind. */
@@ -45,25 +48,39 @@ struct rdb_command {
 struct rdb_skipped {
     uint64_t expired; /* Keys that had already expired. */
     uint64_t empty;   /* Empty collections. */
-    uint64_t modules; /* Values of a type defined by a Redis module. */
     uint64_t meta;    /* Module metadata about a key or about the whole dump. */
 };
 
-struct rdb_reading {
-    /* Input to the dump reader: keys and hash fields that expired before this Unix time in ms are
-     * skipped. 0 skips nothing. */
+/* The cluster version (ring/ring.h) that adds XRESTORE and the FOR option of SNAPSHOT. */
+#define RDB_EXACT_CLUSTER_VERSION 3
+
+struct rdb_options {
+    /* Keys and hash fields that expired before this Unix time in ms are skipped. 0 skips nothing.
+     */
     int64_t now_ms;
+    /* The state of a stream is set with synod's XRESTORE. Otherwise only commands of Redis 7.0 are
+     * used, which lose consumers' times, idempotency tokens and pending entries that were deleted.
+     */
+    bool exact_streams;
+};
+
+struct rdb_reading {
+    struct rdb_options options;
     /* Input to the dump reader: a callback that receives each Redis command generated from the
      * dump. Returning false stops the reader. */
     bool (*on_command)(void *ctx, const struct rdb_command *c);
+    /* An optional callback for each key that is skipped because synod lacks its type, such as an
+     * array or a module's value. `c` has no arguments, and `type` is a printable name. */
+    void (*on_unsupported)(void *ctx, const struct rdb_command *c, const char *type);
     void *ctx;
     struct rdb_skipped skipped; /* Output: counts of the skipped contents. */
     char error[RDB_ERROR_MAX];  /* Output: the error message if the dump is invalid. */
 };
 
-/* Verifies that `file` is an RDB dump of a supported version with a correct checksum, in one pass
- * over the file. Returns false with a message in `error` otherwise. */
-bool rdb_check(struct bytes file, char error[RDB_ERROR_MAX]);
+/* Verifies that *file is a complete RDB dump of a supported version, by its checksum, or by parsing
+ * it if it has none. Returns false with a message in `error` otherwise. Shortens *file by the
+ * replication marker that `redis-cli --rdb -` leaves after a dump. */
+bool rdb_check(struct bytes *file, char error[RDB_ERROR_MAX]);
 /* Parses a whole dump file and passes each generated command to the callback in `r`. Does not
  * verify the checksum, so call rdb_check() first. Returns false if the dump is malformed (see
  * `r->error`) or the callback stopped the reader. */
@@ -79,7 +96,7 @@ bool rdb_payload_read(struct bytes payload, struct bytes key, struct rdb_reading
  * name, and serializes them into `out`. Each command is a length-prefixed blob that contains its
  * arguments as blobs. Returns false with a message in `error` if the payload is malformed or `out`
  * grows beyond `max_bytes`. */
-bool rdb_payload_commands(struct bytes payload, int64_t now_ms, size_t max_bytes, struct buf *out,
-                          char error[RDB_ERROR_MAX]);
+bool rdb_payload_commands(struct bytes payload, struct rdb_options options, size_t max_bytes,
+                          struct buf *out, char error[RDB_ERROR_MAX]);
 
 #endif

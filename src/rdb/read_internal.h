@@ -54,6 +54,7 @@ void rdb_begin(struct rdb_parse *p, const char *verb);
 void rdb_arg(struct rdb_parse *p, struct bytes s);
 void rdb_arg_str(struct rdb_parse *p, const char *text);
 void rdb_arg_u64(struct rdb_parse *p, uint64_t v);
+void rdb_arg_i64(struct rdb_parse *p, int64_t v);
 /* Finishes the Redis command being built from the dump and passes it to the caller's callback,
  * unless it has no arguments. Returns false if the callback stops the reader. */
 bool rdb_end(struct rdb_parse *p);

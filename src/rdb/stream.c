@@ -13,7 +13,9 @@
  *       consumer count, then for each: name, seen ms:8; v3: active ms:8;
  *           pending count, ids:16
  *       v5: the count and ids:16 of pending entries without a consumer
- *   v4: the ids that producers sent recently, for deduplication
+ *   v4: the idempotency tokens' lifetime in seconds, and their maximum count per producer;
+ *       producer count, then for each: name, token count, then for each: token, entry id;
+ *       the numbers of tokens ever added and of duplicates ever detected
  *
  * An id that is not in the raw 16-byte form is two RDB lengths. */
 #include "rdb/read_internal.h"
@@ -160,15 +162,36 @@ static bool read_pending(struct rdb_parse *p, struct group *g)
     return rdb_check_reader(p, &p->in, "the pending list of a consumer group");
 }
 
-static bool claim(struct rdb_parse *p, const struct group *g, struct bytes consumer, struct id id)
+static void begin_restore(struct rdb_parse *p, const char *part)
+{
+    rdb_begin(p, "XRESTORE");
+    rdb_arg_str(p, part);
+}
+
+/* `consumer` is NULL for an entry that its consumer released with XNACK. */
+static bool restore_pending(struct rdb_parse *p, const struct group *g,
+                            const struct bytes *consumer, const struct pending *e)
+{
+    begin_restore(p, "PENDING");
+    rdb_arg(p, g->name);
+    arg_id(p, e->id);
+    rdb_arg_i64(p, (int64_t)e->ms);
+    rdb_arg_i64(p, (int64_t)e->deliveries);
+    if (consumer) rdb_arg(p, *consumer);
+    return rdb_end(p);
+}
+
+static bool claim(struct rdb_parse *p, const struct group *g, const struct bytes *consumer,
+                  struct id id)
 {
     const struct pending key = {.id = id},
                          *e = g->count ? bsearch(&key, g->pending, g->count, sizeof key, by_id)
                                        : NULL;
     if (!e) return rdb_fail(p, "a consumer owns an entry that is not in its group's pending list");
+    if (p->to->options.exact_streams) return restore_pending(p, g, consumer, e);
     rdb_begin(p, "XCLAIM");
     rdb_arg(p, g->name);
-    rdb_arg(p, consumer);
+    rdb_arg(p, consumer ? *consumer : BYTES(""));
     rdb_arg_str(p, "0");
     arg_id(p, id);
     rdb_arg_str(p, "TIME");
@@ -180,7 +203,7 @@ static bool claim(struct rdb_parse *p, const struct group *g, struct bytes consu
     return rdb_end(p);
 }
 
-static bool read_claims(struct rdb_parse *p, const struct group *g, struct bytes consumer)
+static bool read_claims(struct rdb_parse *p, const struct group *g, const struct bytes *consumer)
 {
     for (uint64_t n = rdb_get_length(&p->in); n && !p->in.bad; n--) {
         struct bytes id = reader_take(&p->in, RDB_ID);
@@ -191,35 +214,42 @@ static bool read_claims(struct rdb_parse *p, const struct group *g, struct bytes
 
 static bool read_consumer(struct rdb_parse *p, const struct group *g, uint8_t type)
 {
+    bool exact = p->to->options.exact_streams;
     struct bytes name = rdb_get_string(&p->in, &p->plain[1]);
-    /* Skip the consumer's seen and active times. */
-    (void)reader_take(&p->in, type >= RDB_STREAM_3 ? 16 : 8);
+    int64_t seen_ms = (int64_t)reader_u64(&p->in);
+    int64_t active_ms = type >= RDB_STREAM_3 ? (int64_t)reader_u64(&p->in) : seen_ms;
     if (!rdb_check_reader(p, &p->in, "a consumer")) return false;
-    rdb_begin(p, "XGROUP CREATECONSUMER");
+    exact ? begin_restore(p, "CONSUMER") : rdb_begin(p, "XGROUP CREATECONSUMER");
     rdb_arg(p, g->name);
     rdb_arg(p, name);
-    return rdb_end(p) && read_claims(p, g, name);
+    if (exact) rdb_arg_i64(p, seen_ms), rdb_arg_i64(p, active_ms);
+    return rdb_end(p) && read_claims(p, g, &name);
+}
+
+/* `entries_read` is negative if the count is unknown. */
+static bool create_group(struct rdb_parse *p, struct bytes name, struct id last,
+                         int64_t entries_read)
+{
+    bool exact = p->to->options.exact_streams;
+    exact ? begin_restore(p, "GROUP") : rdb_begin(p, "XGROUP CREATE");
+    rdb_arg(p, name);
+    arg_id(p, last);
+    if (!exact && entries_read < 0) return rdb_end(p);
+    if (!exact) rdb_arg_str(p, "ENTRIESREAD");
+    rdb_arg_i64(p, entries_read);
+    return rdb_end(p);
 }
 
 static bool read_group(struct rdb_parse *p, uint8_t type)
 {
     struct group g = {.name = rdb_get_string(&p->in, &p->plain[0])};
     struct id last = get_id(&p->in);
-    uint64_t entries_read = type >= RDB_STREAM_2 ? rdb_get_length(&p->in) : UINT64_MAX;
+    int64_t entries_read = type >= RDB_STREAM_2 ? (int64_t)rdb_get_length(&p->in) : -1;
     if (!rdb_check_reader(p, &p->in, "a group")) return false;
-    rdb_begin(p, "XGROUP CREATE");
-    rdb_arg(p, g.name);
-    arg_id(p, last);
-    if (entries_read <= INT64_MAX) { /* A larger value means that the count is unknown. */
-        rdb_arg_str(p, "ENTRIESREAD");
-        rdb_arg_u64(p, entries_read);
-    }
-    bool good = rdb_end(p) && read_pending(p, &g);
+    bool good = create_group(p, g.name, last, entries_read) && read_pending(p, &g);
     for (uint64_t n = good ? rdb_get_length(&p->in) : 0; good && n && !p->in.bad; n--)
         good = read_consumer(p, &g, type);
-    /* Entries that a consumer released with XNACK. XPENDING shows them with an empty consumer
-     * name. */
-    if (good && type >= RDB_STREAM_5) good = read_claims(p, &g, BYTES(""));
+    if (good && type >= RDB_STREAM_5) good = read_claims(p, &g, NULL);
     mem_free(g.pending);
     return good && rdb_check_reader(p, &p->in, "a group");
 }
@@ -251,8 +281,15 @@ static bool read_head(struct rdb_parse *p, uint8_t type)
     }
     if (!rdb_check_reader(p, &p->in, "a stream")) return false;
     if (count != p->items) return rdb_fail(p, "a stream's entry count does not match its entries");
-    if (!count && !make_empty(p)) return false;
     p->items++; /* A stream exists even if it has no entries. */
+    if (p->to->options.exact_streams) {
+        begin_restore(p, "STREAM");
+        arg_id(p, last);
+        arg_id(p, deleted);
+        rdb_arg_i64(p, (int64_t)entries_added);
+        return rdb_end(p);
+    }
+    if (!count && !make_empty(p)) return false;
     rdb_begin(p, "XSETID");
     arg_id(p, last);
     rdb_arg_str(p, "ENTRIESADDED");
@@ -262,21 +299,37 @@ static bool read_head(struct rdb_parse *p, uint8_t type)
     return rdb_end(p);
 }
 
-/* Skips the producers' deduplication state, because no command can restore it. The layout is two
- * numbers, a list of producers, and two more numbers. Each producer has a name and a list of
- * (producer's id, entry id). */
-static bool skip_producers(struct rdb_parse *p)
+/* Ends a command that only synod has. */
+static bool end_if_exact(struct rdb_parse *p)
 {
-    (void)rdb_get_length(&p->in), (void)rdb_get_length(&p->in);
-    for (uint64_t n = rdb_get_length(&p->in); n && !p->in.bad; n--) {
-        (void)rdb_get_string(&p->in, &p->plain[0]);
-        for (uint64_t ids = rdb_get_length(&p->in); ids && !p->in.bad; ids--) {
-            (void)rdb_get_string(&p->in, &p->plain[0]);
-            (void)get_id(&p->in);
-        }
+    return rdb_check_reader(p, &p->in, "the idempotency state of a stream") &&
+           (!p->to->options.exact_streams || rdb_end(p));
+}
+
+static bool read_producer(struct rdb_parse *p)
+{
+    struct bytes producer = rdb_get_string(&p->in, &p->plain[0]);
+    for (uint64_t n = rdb_get_length(&p->in); n; n--) {
+        begin_restore(p, "TOKEN");
+        rdb_arg(p, producer);
+        rdb_arg(p, rdb_get_string(&p->in, &p->plain[1]));
+        arg_id(p, get_id(&p->in));
+        if (!end_if_exact(p)) return false;
     }
-    (void)rdb_get_length(&p->in), (void)rdb_get_length(&p->in);
-    return rdb_check_reader(p, &p->in, "a stream");
+    return true;
+}
+
+static bool read_producers(struct rdb_parse *p)
+{
+    uint64_t duration_s = rdb_get_length(&p->in), max_size = rdb_get_length(&p->in);
+    for (uint64_t n = rdb_get_length(&p->in); n && !p->in.bad; n--)
+        if (!read_producer(p)) return false;
+    begin_restore(p, "IDMP");
+    rdb_arg_u64(p, duration_s);
+    rdb_arg_u64(p, max_size);
+    rdb_arg_i64(p, (int64_t)rdb_get_length(&p->in));
+    rdb_arg_i64(p, (int64_t)rdb_get_length(&p->in));
+    return end_if_exact(p);
 }
 
 bool rdb_read_stream(struct rdb_parse *p, uint8_t type)
@@ -286,5 +339,5 @@ bool rdb_read_stream(struct rdb_parse *p, uint8_t type)
     if (!rdb_check_reader(p, &p->in, "a stream") || !read_head(p, type)) return false;
     for (uint64_t n = rdb_get_length(&p->in); n && !p->in.bad; n--)
         if (!read_group(p, type)) return false;
-    return rdb_check_reader(p, &p->in, "a stream") && (type < RDB_STREAM_4 || skip_producers(p));
+    return rdb_check_reader(p, &p->in, "a stream") && (type < RDB_STREAM_4 || read_producers(p));
 }

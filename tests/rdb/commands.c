@@ -1,6 +1,7 @@
 /* Test tool for the RDB reader.
  *
  *   rdb_commands FILE            prints the dump as RESP commands
+ *   rdb_commands --exact FILE    does the same, with synod's XRESTORE for streams
  *   rdb_commands --corrupt FILE  checks that the reader survives every truncation and bit flip
  *
  * With --corrupt, the input ends at an inaccessible page, so an overrun of one byte crashes the
@@ -49,7 +50,7 @@ static bool count(void *ctx, const struct rdb_command *c)
 static bool read_guarded(struct bytes in, uint8_t *guard_page)
 {
     uint64_t bytes = 0;
-    struct rdb_reading r = {.on_command = count, .ctx = &bytes};
+    struct rdb_reading r = {.options.exact_streams = true, .on_command = count, .ctx = &bytes};
     uint8_t *at = guard_page - in.size;
     memcpy(at, in.data, in.size);
     bool good = rdb_read(bytes_of(at, in.size), &r);
@@ -72,7 +73,8 @@ static int check_corruptions(struct buf *file)
         char error[RDB_ERROR_MAX];
         file->data[bit / 8] ^= (uint8_t)(1 << bit % 8);
         read += read_guarded(buf_bytes(file), guard_page);
-        if (has_checksum && bit % 97 == 0) ASSERT(!rdb_check(buf_bytes(file), error));
+        struct bytes flipped = buf_bytes(file);
+        if (has_checksum && bit % 97 == 0) ASSERT(!rdb_check(&flipped, error));
         file->data[bit / 8] ^= (uint8_t)(1 << bit % 8);
     }
     printf("%zu truncations, %zu bit flips, of which %zu are still readable\n", file->size,
@@ -84,11 +86,14 @@ int main(int argc, char **argv)
 {
     bool corrupt = argc == 3 && strcmp(argv[1], "--corrupt") == 0;
     struct buf file = read_file(argv[argc - 1]);
-    struct rdb_reading r = {.on_command = print_command, .now_ms = (int64_t)time(NULL) * 1000};
+    struct rdb_reading r = {.on_command = print_command,
+                            .options.now_ms = (int64_t)time(NULL) * 1000};
+    struct bytes dump = buf_bytes(&file);
     int status = 0;
+    r.options.exact_streams = argc == 3 && strcmp(argv[1], "--exact") == 0;
     if (corrupt) {
         status = check_corruptions(&file);
-    } else if (!rdb_check(buf_bytes(&file), r.error) || !rdb_read(buf_bytes(&file), &r)) {
+    } else if (!rdb_check(&dump, r.error) || !rdb_read(dump, &r)) {
         (void)fprintf(stderr, "%s\n", r.error);
         status = 1;
     }

@@ -57,7 +57,7 @@ def main(to_commands, drive):
         fill(source.client)
         source.client.function_flush()
         source.client.save()
-        commands = subprocess.run([to_commands, source.dump], capture_output=True, check=True).stdout
+        commands = subprocess.run([to_commands, "--exact", source.dump], capture_output=True, check=True).stdout
         there = describe(source.client)
         functions = there.pop("functions")
         dumps = execute(drive, (commands, b"".join(encode(b"DUMP", key) for key in there)), len(there))

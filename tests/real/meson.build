@@ -43,6 +43,7 @@ if is_variable('synod')
     'db_snapshots': [],
     'clients': ['--node-modules', meson.current_build_dir() / 'npm'],
     'dumps': [],
+    'dump_round_trips': [],
     'elastic': [],
     'elastic_clients': ['--node-modules', meson.current_build_dir() / 'npm'],
     'engines': [],

@@ -243,10 +243,11 @@ bool world_try(struct world *w, const struct cmd_args *a, struct world_limits li
 struct bytes world_restore_payload(const struct world *w, struct bytes payload, struct buf *out)
 {
     char error[RDB_ERROR_MAX];
+    struct rdb_options options = {w->now_ms, w->cluster_version >= RDB_EXACT_CLUSTER_VERSION};
     buf_clear(out);
     buf_u8(out, rdb_payload_check(payload) ? RESTORE_COMMANDS : RESTORE_E_SUM);
     if (out->data[0] == RESTORE_COMMANDS &&
-        !rdb_payload_commands(payload, w->now_ms, COMMAND_VALUE_MAX, out, error))
+        !rdb_payload_commands(payload, options, COMMAND_VALUE_MAX, out, error))
         out->data[0] = RESTORE_E_FORMAT;
     return buf_bytes(out);
 }

@@ -1,30 +1,46 @@
 #include "cli/dump/dump_file.h"
 
 #include "cli/options.h"
-#include "rdb/format.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
+#include <limits.h>
+#include <poll.h>
 #include <stdio.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #define WRITE_BYTES (1u << 20)
 #define HEAD        9
+#define WAIT_MS     100
 #define FOOTER      10 /* The version and checksum bytes that end a DUMP payload. */
 
 static bool failed(const struct dump_file *f, const char *operation)
 {
-    (void)cli_fail("cannot %s %s: %s", operation, f->part, strerror(errno));
+    (void)cli_fail("cannot %s %s: %s", operation, f->part[0] ? f->part : f->path, strerror(errno));
     return false;
+}
+
+/* Waits until a pipe can take PIPE_BUF bytes without blocking. The descriptor cannot be made
+ * non-blocking instead, because other processes may share it. */
+static bool wait_writable(struct dump_file *f)
+{
+    struct pollfd p = {.fd = f->fd, .events = POLLOUT};
+    while (poll(&p, 1, WAIT_MS) <= 0)
+        if (!f->on_wait(f->ctx)) return false;
+    return true;
 }
 
 static bool write_out(struct dump_file *f)
 {
     f->sum = rdb_crc64(f->sum, buf_bytes(&f->out));
     for (size_t done = 0; done < f->out.size;) {
-        ssize_t n = write(f->fd, f->out.data + done, f->out.size - done);
-        if (n < 0 && errno == EINTR) continue;
+        size_t size = f->out.size - done;
+        if (!f->part[0] && size > PIPE_BUF) size = PIPE_BUF;
+        if (!f->part[0] && !wait_writable(f)) return false;
+        ssize_t n = write(f->fd, f->out.data + done, size);
+        if (n < 0 && (errno == EINTR || errno == EAGAIN)) continue;
         if (n <= 0) return failed(f, "write");
         done += (size_t)n;
     }
@@ -45,19 +61,45 @@ static void put_aux_field(struct buf *out, const char *name, const char *value)
     rdb_put_string(out, bytes_str(value));
 }
 
-bool dump_file_open(struct dump_file *f, const char *path)
+static bool is_stdout(const char *path)
 {
-    *f = (struct dump_file){.fd = -1, .version = RDB_VERSION};
+    struct stat named, out;
+    return strcmp(path, "-") == 0 || (stat(path, &named) == 0 && fstat(STDOUT_FILENO, &out) == 0 &&
+                                      named.st_dev == out.st_dev && named.st_ino == out.st_ino);
+}
+
+static bool open_destination(struct dump_file *f)
+{
+    struct stat s;
+    f->is_stdout = is_stdout(f->path);
+    if (f->is_stdout) {
+        strcpy(f->path, "standard output");
+        f->fd = fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 3);
+    } else if (stat(f->path, &s) == 0 && !S_ISREG(s.st_mode)) {
+        f->fd = open(f->path, O_WRONLY | O_NOCTTY | O_CLOEXEC);
+    } else {
+        (void)snprintf(f->part, sizeof f->part, "%s.part", f->path);
+        (void)unlink(
+            f->part); /* An existing file would keep its mode, or could be a symbolic link. */
+        f->fd = open(f->part, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    }
+    if (f->fd < 0) return failed(f, f->part[0] ? "create" : "open");
+    if (!isatty(f->fd)) return true;
+    (void)cli_fail("a dump is binary, but %s is a terminal; name a file or use a pipe", f->path);
+    return false;
+}
+
+bool dump_file_open(struct dump_file *f, const char *path, enum rdb_target target)
+{
+    *f = (struct dump_file){.fd = -1};
+    f->version = f->header_version = target == RDB_FOR_VALKEY ? RDB_VALKEY : RDB_VERSION;
     int size = snprintf(f->path, sizeof f->path, "%s", path);
     if (size <= 0 || (size_t)size >= sizeof f->path) {
         (void)cli_fail("cannot create the dump file: its path is empty or too long");
         return false;
     }
-    (void)snprintf(f->part, sizeof f->part, "%s.part", path);
-    (void)unlink(f->part); /* An existing file would keep its mode, or could be a symbolic link. */
-    f->fd = open(f->part, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    if (f->fd < 0) return failed(f, "create");
-    buf_printf(&f->out, "REDIS%04u", f->version);
+    if (!open_destination(f)) return false;
+    buf_printf(&f->out, target == RDB_FOR_VALKEY ? "VALKEY%03u" : "REDIS%04u", f->version);
     put_aux_field(&f->out, "synod-ver", SYNOD_VERSION);
     return true;
 }
@@ -80,13 +122,10 @@ void dump_file_select(struct dump_file *f, uint8_t db)
 
 static void count(struct dump_file *f, uint8_t type)
 {
-    static const uint8_t kind[] = {[RDB_STRING] = RDB_KIND_STRING,   [RDB_LIST] = RDB_KIND_LIST,
-                                   [RDB_SET] = RDB_KIND_SET,         [RDB_ZSET] = RDB_KIND_ZSET,
-                                   [RDB_STREAM_2] = RDB_KIND_STREAM, [RDB_HASH] = RDB_KIND_HASH,
-                                   [RDB_HASH_TTL] = RDB_KIND_HASH};
-    if (type < sizeof kind) f->keys[kind[type]]++;
+    int kind = rdb_kind_of_type(type);
+    if (kind >= 0) f->keys[kind]++;
     f->total++;
-    if (type == RDB_HASH_TTL) f->version = RDB_VERSION_FIELD_TTL;
+    if (rdb_version_of_type(type) > f->version) f->version = rdb_version_of_type(type);
 }
 
 bool dump_file_key(struct dump_file *f, struct bytes key, int64_t expire_ms, struct bytes value)
@@ -108,7 +147,7 @@ bool dump_file_more(struct dump_file *f, struct bytes value)
     return flush_if_full(f);
 }
 
-/* Hash fields with an expiry need a newer RDB version. This rewrites the version in the header, and
+/* Some values need a newer RDB version. This rewrites the version in the header, and
  * recomputes the checksum because it covers the header. */
 static bool rewrite_header(struct dump_file *f)
 {
@@ -133,13 +172,19 @@ static bool sync_directory(const struct dump_file *f)
     return synced;
 }
 
+/* The header in a pipe cannot be rewritten, so it keeps the version of Redis 7.0. Redis decodes
+ * each value by its type, whatever the header's version, and stops at a type that it does not know.
+ */
 bool dump_file_finish(struct dump_file *f)
 {
     buf_u8(&f->out, RDB_OP_END);
-    if (!write_out(f) || (f->version != RDB_VERSION && !rewrite_header(f))) return false;
+    if (!write_out(f)) return false;
+    if (f->part[0] && f->version != f->header_version && !rewrite_header(f)) return false;
     buf_u64(&f->out, f->sum);
     if (!write_out(f)) return false;
-    if (fsync(f->fd) != 0) return failed(f, "sync");
+    /* EINVAL means that the destination, such as a pipe, has nothing to sync. */
+    if (fsync(f->fd) != 0 && (f->part[0] || errno != EINVAL)) return failed(f, "sync");
+    if (!f->part[0]) return true;
     if (rename(f->part, f->path) != 0 || !sync_directory(f)) return failed(f, "rename");
     f->part[0] = 0;
     return true;

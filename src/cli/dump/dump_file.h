@@ -1,24 +1,32 @@
-/* Writes a Redis dump (RDB) file for `synod export`. The data goes to FILE.part, which is renamed
- * to FILE once it is complete and synced, so FILE is never partial. Every function that returns
- * bool prints an error and returns false on failure. */
+/* Writes a Redis dump (RDB) for `synod export`. A regular file is written as FILE.part, which is
+ * renamed to FILE once it is complete and synced, so FILE is never partial. Standard output, a pipe
+ * or a device is written directly; its reader detects a failed export by the missing checksum.
+ * Every function that returns bool prints an error and returns false on failure. */
 #ifndef SYNOD_CLI_DUMP_DUMP_FILE_H
 #define SYNOD_CLI_DUMP_DUMP_FILE_H
 
+#include "rdb/format.h"
 #include "rdb/read.h"
 
 struct dump_file {
-    char path[4096], part[4096 + 8];
+    char path[4096], part[4096 + 8]; /* `part` is empty if `path` is written directly. */
     int fd;
+    bool is_stdout;
+    /* Called about ten times a second while a pipe is full. Returns false, after printing an error,
+     * to end the export. The owner sets it after dump_file_open. */
+    bool (*on_wait)(void *ctx);
+    void *ctx;
     struct buf out;
     uint64_t size, sum;
     uint64_t keys[RDB_KINDS], total;
-    uint8_t version;
-    uint8_t db; /* The database to which new keys belong. */
+    uint8_t header_version; /* The RDB version that the header was written with. */
+    uint8_t version;        /* The RDB version that the values so far need. */
+    uint8_t db;             /* The database to which new keys belong. */
 };
 
-/* Creates the temporary file PATH.part, into which the dump is written, and starts the RDB header.
- * Call dump_file_close even after a failure. */
-bool dump_file_open(struct dump_file *f, const char *path);
+/* Opens the destination, where "-" is standard output, and starts the RDB header. Waits until a
+ * named pipe has a reader. Call dump_file_close even after a failure. */
+bool dump_file_open(struct dump_file *f, const char *path, enum rdb_target target);
 /* Writes the function libraries. `payload` is the reply of FUNCTION DUMP. */
 bool dump_file_functions(struct dump_file *f, struct bytes payload);
 /* Selects the database for the following keys. Must not be called while a value is partly

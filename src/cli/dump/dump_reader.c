@@ -5,11 +5,13 @@
 #include "cli/options.h"
 #include "job/worker_sandbox.h"
 #include "redis/command/command.h"
+#include "redis/protocol/resp.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
@@ -18,10 +20,11 @@
 #include <unistd.h>
 #include <linux/close_range.h>
 
-#define FRAME_MAX  (COMMAND_VALUE_MAX + (1u << 20))
-#define READ_BYTES (256u << 10)
-#define MEMORY     (2ull << 30) /* A compressed string is expanded in one piece. */
-#define CPU_MS     (24 * 3600 * 1000ull)
+#define COMMAND_BYTES_MAX (RESP_REQUEST_MAX - (1u << 20)) /* Leaves room for the protocol. */
+#define FRAME_MAX         RESP_REQUEST_MAX
+#define READ_BYTES        (256u << 10)
+#define MEMORY            (2ull << 30) /* A compressed string is expanded in one piece. */
+#define CPU_MS            (24 * 3600 * 1000ull)
 
 /* ---- the child process ---- */
 
@@ -29,6 +32,7 @@ struct child {
     int fd;
     struct buf out;
     struct rdb_reading reading;
+    bool refused; /* The current key was refused, so its remaining commands are dropped. */
     char error[RDB_ERROR_MAX];
 };
 
@@ -57,24 +61,55 @@ static void frame_end(struct child *t, size_t from)
     for (int i = 0; i < 4; i++) t->out.data[from + (size_t)i] = (uint8_t)(size >> 8 * i);
 }
 
-static bool child_send_command(void *ctx, const struct rdb_command *c)
+static size_t key_frame_begin(struct child *t, enum dump_event type, const struct rdb_command *c)
 {
-    struct child *t = ctx;
-    size_t size = 0;
-    for (uint32_t i = 0; i < c->count; i++) size += c->arg[i].size;
-    if (size > COMMAND_VALUE_MAX) {
-        (void)snprintf(t->error, sizeof t->error,
-                       "key '%.*s' has a value of %zu bytes, but synod's limit is %u MiB; remove "
-                       "or split the key at the source",
-                       (int)(c->key.size < 60 ? c->key.size : 60), (const char *)c->key.data, size,
-                       COMMAND_VALUE_MAX >> 20);
-        return false;
-    }
-    size_t from = frame_begin(t, DUMP_COMMAND);
+    size_t from = frame_begin(t, type);
     buf_u8(&t->out, c->kind);
     buf_varint(&t->out, c->database);
     buf_varint(&t->out, c->at);
-    buf_blob(&t->out, c->key);
+    buf_blob(&t->out,
+             bytes_of(c->key.data, c->key.size < COMMAND_KEY_MAX ? c->key.size : COMMAND_KEY_MAX));
+    return from;
+}
+
+static void child_send_refusal(struct child *t, const struct rdb_command *c, const char *reason)
+{
+    size_t from = key_frame_begin(t, DUMP_REFUSED, c);
+    buf_append_bytes(&t->out, bytes_str(reason));
+    frame_end(t, from);
+    child_flush(t);
+}
+
+static void child_send_unsupported(void *ctx, const struct rdb_command *c, const char *type)
+{
+    char reason[64];
+    (void)snprintf(reason, sizeof reason, "synod does not support its type, %s", type);
+    child_send_refusal(ctx, c, reason);
+}
+
+/* Returns the reason why a node would not accept the command, or NULL. */
+static const char *exceeded_limit(const struct rdb_command *c)
+{
+    size_t size = 0;
+    if (c->key.size > COMMAND_KEY_MAX) return "its name is longer than synod's limit of 64 KiB";
+    for (uint32_t i = 0; i < c->count; i++) {
+        size += c->arg[i].size + 16;
+        if (c->arg[i].size > COMMAND_VALUE_MAX || size > COMMAND_BYTES_MAX)
+            return "it has a value that is larger than synod's limit of 32 MiB";
+    }
+    return NULL;
+}
+
+static bool child_send_command(void *ctx, const struct rdb_command *c)
+{
+    struct child *t = ctx;
+    const char *limit = t->refused ? NULL : exceeded_limit(c);
+    if (limit) child_send_refusal(t, c, limit);
+    if (limit || t->refused) {
+        t->refused = c->count > 0;
+        return true;
+    }
+    size_t from = key_frame_begin(t, DUMP_COMMAND, c);
     buf_varint(&t->out, c->count);
     for (uint32_t i = 0; i < c->count; i++) buf_blob(&t->out, c->arg[i]);
     frame_end(t, from);
@@ -89,7 +124,7 @@ static void child_send_end(struct child *t, bool good)
     size_t from = frame_begin(t, good ? DUMP_DONE : DUMP_FAILED);
     if (good) {
         buf_varint(&t->out, skipped->expired), buf_varint(&t->out, skipped->empty);
-        buf_varint(&t->out, skipped->modules), buf_varint(&t->out, skipped->meta);
+        buf_varint(&t->out, skipped->meta);
     } else {
         buf_append_bytes(&t->out, bytes_str(error));
     }
@@ -109,14 +144,17 @@ static bool enter_sandbox(struct child *t)
     return false;
 }
 
-static _Noreturn void child_main(int fd, struct bytes file)
+static _Noreturn void child_main(int fd, struct bytes file, bool exact_streams)
 {
-    struct child t = {.fd = fd, .reading = {.on_command = child_send_command, .ctx = &t}};
+    struct child t = {.fd = fd,
+                      .reading = {.on_command = child_send_command,
+                                  .on_unsupported = child_send_unsupported,
+                                  .ctx = &t}};
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     (void)close_range(3, (unsigned)fd - 1, 0);
     (void)close_range((unsigned)fd + 1, ~0u, 0);
-    t.reading.now_ms = (int64_t)time(NULL) * 1000;
-    bool good = enter_sandbox(&t) && rdb_check(file, t.error);
+    t.reading.options = (struct rdb_options){(int64_t)time(NULL) * 1000, exact_streams};
+    bool good = enter_sandbox(&t) && rdb_check(&file, t.error);
     if (good) {
         frame_end(&t, frame_begin(&t, DUMP_CHECKED));
         child_flush(&t);
@@ -128,13 +166,66 @@ static _Noreturn void child_main(int fd, struct bytes file)
 
 /* ---- the parent process ---- */
 
+/* Returns false after printing an error. */
+static bool copy_all(int from, const char *path, int to, const char *directory)
+{
+    uint8_t data[64 << 10];
+    for (ssize_t size; (size = read(from, data, sizeof data)) != 0;) {
+        if (size < 0 && errno == EINTR) continue;
+        if (size < 0) return (void)cli_fail("cannot read %s: %s", path, strerror(errno)), false;
+        for (ssize_t done = 0, n; done < size; done += n) {
+            if ((n = write(to, data + done, (size_t)(size - done))) > 0) continue;
+            (void)cli_fail("cannot copy the dump into %s: %s; set TMPDIR to a directory with "
+                           "enough space",
+                           directory, strerror(errno));
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Copies the input to a file without a name, and returns that file, or -1 after printing an error.
+ * The default is not /tmp, which is often in memory. */
+static int spool(int from, const char *path)
+{
+    char name[4096];
+    const char *directory = getenv("TMPDIR");
+    if (!directory || !*directory) directory = "/var/tmp";
+    (void)snprintf(name, sizeof name, "%s/synod-import-XXXXXX", directory);
+    int fd = mkostemp(name, O_CLOEXEC);
+    if (fd < 0) {
+        (void)cli_fail("cannot create a temporary file in %s: %s; set TMPDIR to a writable "
+                       "directory",
+                       directory, strerror(errno));
+        return -1;
+    }
+    (void)unlink(name);
+    if (copy_all(from, path, fd, directory)) return fd;
+    (void)close(fd);
+    return -1;
+}
+
+/* Returns a regular file that holds exactly the input, or -1 after printing an error. */
+static int open_input(const char *path)
+{
+    struct stat s;
+    int fd = strcmp(path, "-") == 0 ? fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 3)
+                                    : open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) return (void)cli_fail("cannot read %s: %s", path, strerror(errno)), -1;
+    if (fstat(fd, &s) == 0 && S_ISREG(s.st_mode) && lseek(fd, 0, SEEK_CUR) == 0) return fd;
+    int copy = spool(fd, path);
+    (void)close(fd);
+    return copy;
+}
+
 static bool map_file(struct dump_reader *d, const char *path, struct bytes *file)
 {
     struct stat s;
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0 || fstat(fd, &s) < 0) {
+    int fd = open_input(path);
+    if (fd < 0) return false;
+    if (fstat(fd, &s) < 0) {
         (void)cli_fail("cannot read %s: %s", path, strerror(errno));
-        if (fd >= 0) (void)close(fd);
+        (void)close(fd);
         return false;
     }
     d->size = (uint64_t)s.st_size;
@@ -149,7 +240,7 @@ static bool map_file(struct dump_reader *d, const char *path, struct bytes *file
     return true;
 }
 
-bool dump_reader_open(struct dump_reader *d, const char *path)
+bool dump_reader_open(struct dump_reader *d, const char *path, bool exact_streams)
 {
     int ends[2];
     struct bytes file;
@@ -158,7 +249,7 @@ bool dump_reader_open(struct dump_reader *d, const char *path)
     if (pipe2(ends, O_CLOEXEC) == 0) {
         d->fd = ends[0];
         d->pid = fork();
-        if (d->pid == 0) child_main(ends[1], file);
+        if (d->pid == 0) child_main(ends[1], file, exact_streams);
         (void)close(ends[1]);
     }
     (void)munmap((void *)file.data, file.size);
@@ -183,9 +274,9 @@ void dump_reader_close(struct dump_reader *d)
  * run any other command. */
 static bool is_known(struct bytes verb)
 {
-    static const char *const known[] = {"SET",        "RPUSH",  "SADD",      "HSET",
-                                        "HPEXPIREAT", "ZADD",   "XADD",      "XSETID",
-                                        "XGROUP",     "XCLAIM", "PEXPIREAT", "FUNCTION"};
+    static const char *const known[] = {"SET",       "RPUSH",    "SADD",    "HSET",   "HPEXPIREAT",
+                                        "ZADD",      "XADD",     "XSETID",  "XGROUP", "XCLAIM",
+                                        "PEXPIREAT", "FUNCTION", "XRESTORE"};
     for (size_t i = 0; i < sizeof known / sizeof *known; i++)
         if (bytes_equal(verb, bytes_str(known[i]))) return true;
     return false;
@@ -198,13 +289,26 @@ static enum dump_event failed(struct dump_reader *d, const char *why)
     return DUMP_FAILED;
 }
 
-static enum dump_event take_command(struct dump_reader *d, struct reader *r)
+static void take_key(struct rdb_command *c, struct reader *r)
 {
-    struct rdb_command *c = &d->command;
     *c = (struct rdb_command){.kind = reader_u8(r)};
     c->database = reader_varint(r);
     c->at = reader_varint(r);
     c->key = reader_blob(r);
+}
+
+static void take_error(struct dump_reader *d, struct reader *r)
+{
+    (void)snprintf(d->error, sizeof d->error, "%.*s", (int)reader_remaining(r),
+                   (const char *)r->at);
+    for (char *c = d->error; *c; c++)
+        if (*c < ' ' || *c > '~') *c = '?';
+}
+
+static enum dump_event take_command(struct dump_reader *d, struct reader *r)
+{
+    struct rdb_command *c = &d->command;
+    take_key(c, r);
     c->count = (uint32_t)reader_bounded(r, reader_remaining(r));
     buf_clear(&d->args);
     c->arg = (struct bytes *)buf_reserve(&d->args, (c->count + 1) * sizeof *c->arg);
@@ -220,16 +324,14 @@ static enum dump_event take(struct dump_reader *d, struct reader *r)
     uint8_t type = reader_u8(r);
     if (type == DUMP_COMMAND) return take_command(d, r);
     if (type == DUMP_CHECKED) return DUMP_CHECKED;
+    if (type == DUMP_REFUSED) return take_key(&d->command, r), take_error(d, r), DUMP_REFUSED;
     d->ended = true;
     if (type == DUMP_DONE) {
         d->skipped.expired = reader_varint(r), d->skipped.empty = reader_varint(r);
-        d->skipped.modules = reader_varint(r), d->skipped.meta = reader_varint(r);
+        d->skipped.meta = reader_varint(r);
         return DUMP_DONE;
     }
-    (void)snprintf(d->error, sizeof d->error, "%.*s", (int)reader_remaining(r),
-                   (const char *)r->at);
-    for (char *c = d->error; *c; c++)
-        if (*c < ' ' || *c > '~') *c = '?';
+    take_error(d, r);
     return DUMP_FAILED;
 }
 

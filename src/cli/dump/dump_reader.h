@@ -13,6 +13,9 @@ enum dump_event {
      * a marker for the end of one key's commands (rdb/read.h). The item is in `command` and is
      * valid until the next call. */
     DUMP_COMMAND,
+    /* The key in `command` cannot be imported, for the reason in `error`. The event replaces the
+     * key's remaining commands and its end marker. */
+    DUMP_REFUSED,
     DUMP_DONE,  /* The whole file was read, and `skipped` is set. */
     DUMP_FAILED /* Reading failed, and `error` has the reason. */
 };
@@ -29,9 +32,11 @@ struct dump_reader {
     char error[RDB_ERROR_MAX];
 };
 
-/* Maps the dump file into memory and starts the sandboxed child process that parses it. Returns
- * false after printing an error. */
-bool dump_reader_open(struct dump_reader *d, const char *path);
+/* Maps the dump file into memory and starts the sandboxed child process that parses it. `path` may
+ * be "-" for standard input. A pipe is first copied to a temporary file in $TMPDIR or /var/tmp, so
+ * that its checksum is verified before any key is written. `exact_streams` is that of struct
+ * rdb_options. Returns false after printing an error. */
+bool dump_reader_open(struct dump_reader *d, const char *path, bool exact_streams);
 /* Kills the child process that parses the dump file, and frees the reader's buffers. */
 void dump_reader_close(struct dump_reader *d);
 /* Returns the next event from parsing the dump file, without blocking: a command that recreates

@@ -20,9 +20,9 @@
 
 static const char usage[] =
     "usage: synod export FILE.rdb [options]\n\n"
-    "Writes a consistent snapshot of all keys, and all functions, to a dump file that Redis\n"
-    "7.0 or later, Valkey and `synod import` can read. FILE.rdb appears only when it is\n"
-    "complete.\n";
+    "Writes a consistent snapshot of all keys, and all functions, to a dump file that Redis,\n"
+    "Valkey or `synod import` can read. FILE.rdb appears only when it is complete. It may also\n"
+    "be a pipe, or - for standard output.\n";
 
 struct export
 {
@@ -50,19 +50,23 @@ static void print_result(const struct export *e)
 {
     static const char *const name[] = {"strings",     "lists",  "sets",
                                        "sorted sets", "hashes", "streams"};
+    static const char *const redis_of_version[] = {"7.2", "7.4", "8.6", "8.8"}; /* From 11 on. */
     const struct dump_file *f = &e->exporter.file;
+    FILE *out = f->is_stdout ? stderr : stdout;
     const char *before = ": ";
-    printf("exported %llu keys, %.1f MB, in %.1f s", (unsigned long long)f->total,
-           (double)f->size / 1e6, (double)(clock_ms() - e->began_ms) / 1000);
+    fprintf(out, "exported %llu keys, %.1f MB, in %.1f s", (unsigned long long)f->total,
+            (double)f->size / 1e6, (double)(clock_ms() - e->began_ms) / 1000);
     for (size_t k = 0; k < sizeof name / sizeof *name; k++) {
         if (!f->keys[k]) continue;
-        printf("%s%llu %s", before, (unsigned long long)f->keys[k], name[k]);
+        fprintf(out, "%s%llu %s", before, (unsigned long long)f->keys[k], name[k]);
         before = ", ";
     }
-    putchar('\n');
-    if (f->version != RDB_VERSION)
-        puts("some hash fields have an expiry, so loading this file into Redis needs version 7.4 "
-             "or later");
+    fputc('\n', out);
+    if (f->version > RDB_VERSION && f->version < RDB_VALKEY)
+        fprintf(out,
+                "loading this dump into Redis needs version %s or later, because of its streams or "
+                "expiring hash fields; see --for in `synod export --help`\n",
+                redis_of_version[f->version - 11]);
 }
 
 /* Returns a successful reply, or NULL after printing an error. */
@@ -141,10 +145,34 @@ static bool lease_snapshot(struct export *e)
     return CALL(e, "SNAPSHOT", "DROP", e->exporter.snapshot) && create_snapshot(e, LEASE_MAX_S);
 }
 
+/* Handles signals and the lease. Returns false after printing an error. */
+static bool may_continue(void *ctx)
+{
+    struct export *e = ctx;
+    if (!is_stopped(e)) return exporter_is_done(&e->exporter) || renew_if_due(e);
+    (void)cli_fail("the export was interrupted; %s",
+                   e->exporter.file.part[0] ? "no file was written" : "its output is incomplete");
+    return false;
+}
+
+/* An older cluster writes only for Redis 7.0. Returns false after printing an error. */
+static bool check_target(struct export *e)
+{
+    struct exporter *x = &e->exporter;
+    int version = retry_client_cluster_version(&e->client, RDB_EXACT_CLUSTER_VERSION);
+    if (version < 0 || version >= RDB_EXACT_CLUSTER_VERSION) return version >= 0;
+    if (x->target != RDB_FOR_VALKEY) return x->target = RDB_FOR_REDIS_7_0, true;
+    (void)cli_fail("--for valkey needs cluster version %d; upgrade all nodes first",
+                   RDB_EXACT_CLUSTER_VERSION);
+    return false;
+}
+
 static bool save(struct export *e)
 {
     struct exporter *x = &e->exporter;
-    if (!lease_snapshot(e)) return false;
+    x->file.on_wait = may_continue;
+    x->file.ctx = e;
+    if (!check_target(e) || !lease_snapshot(e)) return false;
     const struct client_reply *r = CALL(e, "FUNCTION", "DUMP");
     if (!r || !dump_file_functions(&x->file, r->text)) return false;
     r = CALL(e, "SNAPSHOT", "SPLITS", x->snapshot, "128");
@@ -154,16 +182,13 @@ static bool save(struct export *e)
                               "compatible version"),
                false;
     while (!exporter_is_done(x)) {
-        if (!exporter_run(x, e->client.stop_fd)) return false;
-        if (is_stopped(e))
-            return (void)cli_fail("the export was interrupted; no file was written"), false;
-        if (!exporter_is_done(x) && !renew_if_due(e)) return false;
+        if (!exporter_run(x, e->client.stop_fd) || !may_continue(e)) return false;
         show(e);
     }
     return dump_file_finish(&x->file);
 }
 
-static int run(struct export *e, const char *address, const char *path)
+static int run(struct export *e, const char *address)
 {
     sigset_t set;
     (void)sigemptyset(&set);
@@ -173,13 +198,12 @@ static int run(struct export *e, const char *address, const char *path)
     e->client.stop_fd = signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
     e->began_ms = clock_ms();
     progress_begin(&e->bar, stderr, "exporting");
-    bool good = dump_file_open(&e->exporter.file, path) && save(e);
+    bool good = save(e);
     progress_end(&e->bar, good);
     if (good) print_result(e);
     if (e->client.stop_fd >= 0) (void)close(e->client.stop_fd);
     e->client.stop_fd = -1;
     if (e->exporter.snapshot[0]) (void)CALL(e, "SNAPSHOT", "DROP", e->exporter.snapshot);
-    exporter_deinit(&e->exporter);
     retry_client_close(&e->client);
     return good ? EXIT_DONE : EXIT_FAILED;
 }
@@ -188,8 +212,14 @@ int cmd_export(int argc, char **argv)
 {
     char address[OPTION_ADDRESS_MAX] = "";
     uint64_t lease_s = LEASE_DEFAULT_S;
+    int target = RDB_FOR_REDIS;
     const struct option table[] = {
         ADMIN_OPTION_AT(address),
+        {"for", OPTION_CHOICE, &target, .choices = rdb_target_names, .value = "SERVER",
+         .help = "The server that will load the dump. redis keeps all state, and the summary names "
+                 "the version of Redis that the dump needs. valkey is for Valkey 9 or later. "
+                 "redis-7.0 also suits Valkey 7 and 8, if no hash field expires. The last two omit "
+                 "the state of streams that these servers lack. Default: redis."},
         {"lease", OPTION_NUMBER, &lease_s, .value = "DURATION", .unit = QUANTITY_SECONDS, .min = 1,
          .max = LEASE_MAX_S,
          .help = "How long the cluster keeps the snapshot if the export is killed or stalls. "
@@ -201,7 +231,11 @@ int cmd_export(int argc, char **argv)
     if (arg_count != 1) return cli_usage(argv[0], "expected one argument: the dump file to write");
     struct export *e = mem_zalloc(sizeof *e);
     e->lease_s = lease_s;
-    status = run(e, address, argv[1]);
+    e->exporter.target = (enum rdb_target)target;
+    /* Opening a named pipe may wait, so it must precede the blocking of signals. */
+    bool opened = dump_file_open(&e->exporter.file, argv[1], e->exporter.target);
+    status = opened ? run(e, address) : EXIT_FAILED;
+    exporter_deinit(&e->exporter);
     mem_free(e);
     return status;
 }

@@ -44,10 +44,17 @@ static void send_request(struct exporter *x, struct export_reader *r)
 {
     char number[24];
     struct reader large = reader_of(buf_bytes(&r->large));
-    struct bytes args[] = {
-        BYTES("SNAPSHOT"),    BYTES("SCAN"),  bytes_str(x->snapshot), bytes_str(r->split->range),
-        bytes_str(r->cursor), BYTES("COUNT"), BYTES("5000"),          BYTES("WITHDUMPS")};
-    size_t arg_count = sizeof args / sizeof *args;
+    struct bytes args[] = {BYTES("SNAPSHOT"),
+                           BYTES("SCAN"),
+                           bytes_str(x->snapshot),
+                           bytes_str(r->split->range),
+                           bytes_str(r->cursor),
+                           BYTES("COUNT"),
+                           BYTES("5000"),
+                           BYTES("WITHDUMPS"),
+                           {0},
+                           {0}};
+    size_t arg_count = 8;
     if (!r->dbs) {
         args[1] = BYTES("DATABASES");
         arg_count = 4;
@@ -59,6 +66,11 @@ static void send_request(struct exporter *x, struct export_reader *r)
         (void)snprintf(number, sizeof number, "%lld", (long long)r->from);
         args[1] = BYTES("PART"), args[4] = reader_blob(&large), args[5] = bytes_str(number);
         arg_count = 6;
+    }
+    /* Older nodes lack FOR, and write for Redis 7.0. */
+    if (r->dbs && r->selected == db_of(r) && x->target != RDB_FOR_REDIS_7_0) {
+        args[arg_count++] = BYTES("FOR");
+        args[arg_count++] = bytes_str(rdb_target_names[x->target]);
     }
     client_append(r->client, arg_count, args);
     r->in_flight = true;
@@ -78,7 +90,7 @@ static enum reply_outcome take_scan(struct exporter *x, struct export_reader *r,
         const struct client_reply *item = items->items + i;
         if (item[2].type == CLIENT_NIL) {
             buf_blob(&r->large, item[0].text);
-            buf_varint(&r->large, (uint64_t)(item[1].integer + 1));
+            buf_varint(&r->large, (uint64_t)item[1].integer + 1);
         } else if (!dump_file_key(&x->file, item[0].text, item[1].integer, item[2].text)) {
             return OUTCOME_WRITE_FAILED;
         }
@@ -95,7 +107,7 @@ static enum reply_outcome take_part(struct exporter *x, struct export_reader *r,
 {
     struct reader large = reader_of(buf_bytes(&r->large));
     struct bytes key = reader_blob(&large);
-    int64_t expire_ms = (int64_t)reader_varint(&large) - 1;
+    int64_t expire_ms = (int64_t)(reader_varint(&large) - 1);
     if (next->type != CLIENT_INTEGER || part->type != CLIENT_BULK) return OUTCOME_UNEXPECTED;
     bool good = r->from ? dump_file_more(&x->file, part->text)
                         : dump_file_key(&x->file, key, expire_ms, part->text);

@@ -40,6 +40,7 @@ struct export_reader {
 
 struct exporter {
     struct dump_file file;
+    enum rdb_target target;
     char snapshot[17];
     struct export_split *split;
     size_t splits, next, done;

@@ -8,15 +8,19 @@
 #include "cli/retry_client.h"
 
 #include <stdio.h>
+#include <unistd.h>
 
 #define REJECTED_MAX 100
+#define REPORTED_MAX 100 /* Further refused keys are only counted. */
 
 static const char usage[] =
     "usage: synod import FILE.rdb [options]\n\n"
     "Loads the keys and functions from a dump made by Redis (up to version 8), Valkey (up to\n"
     "version 9) or `synod export`. Nothing is written unless the file's checksum is valid. An\n"
     "interrupted import can be repeated; use --replace then, because a large key may be\n"
-    "incomplete.\n";
+    "incomplete. FILE.rdb may be a pipe, or - for standard input; it is then copied to $TMPDIR\n"
+    "or /var/tmp first. Keys that synod cannot store, such as arrays and values of modules, are\n"
+    "reported and skipped, and the exit status is then 1.\n";
 
 struct import {
     const char *path;
@@ -27,6 +31,7 @@ struct import {
     struct importer *importer;
     struct progress_bar bar;
     uint64_t began_ms, shown_ms;
+    uint64_t refused_keys;       /* Keys skipped because of their type or size. */
     uint64_t other_db_keys;      /* Keys skipped because of their database. */
     uint64_t dropped_field_ttls; /* Hash field expiry times that this cluster cannot store. */
     bool has_field_ttls, done;
@@ -82,7 +87,7 @@ static void print_result(const struct import *m)
     print_count(skipped->expired, "keys had expired and were skipped");
     print_count(skipped->empty, "keys were empty and were skipped");
     print_count(m->other_db_keys, "keys belong to other databases and were skipped");
-    print_count(skipped->modules, "keys have Redis module types and were skipped");
+    print_count(m->refused_keys, "keys have an unsupported type or size and were skipped");
     print_count(
         m->dropped_field_ttls,
         "hash fields were imported without their expiry, which this cluster does not support");
@@ -90,13 +95,33 @@ static void print_result(const struct import *m)
 
 /* ---- importing ---- */
 
+static bool is_wanted(const struct import *m, const struct rdb_command *c)
+{
+    return c->kind == RDB_KIND_FUNCTION ||
+           (m->only ? c->database == m->database : c->database < m->databases);
+}
+
+static void refuse(struct import *m)
+{
+    const struct rdb_command *c = &m->dump.command;
+    char name[201] = "";
+    if (!is_wanted(m, c)) return (void)m->other_db_keys++;
+    importer_discard(m->importer);
+    if (m->refused_keys++ >= REPORTED_MAX) return;
+    for (size_t i = 0; i < c->key.size && i < sizeof name - 1; i++)
+        name[i] = c->key.data[i] < ' ' || c->key.data[i] > '~' ? '?' : (char)c->key.data[i];
+    /* On a terminal, the line replaces the progress bar. */
+    fprintf(stderr, "%sskipped key '%s' in database %llu: %s\n",
+            isatty(STDERR_FILENO) ? "\r\033[K" : "", name, (unsigned long long)c->database,
+            m->dump.error);
+}
+
 static void take(struct import *m)
 {
     const struct rdb_command *c = &m->dump.command;
     struct rdb_command placed = *c;
-    bool wanted = m->only ? c->database == m->database : c->database < m->databases;
     if (m->only || c->kind == RDB_KIND_FUNCTION) placed.database = 0;
-    if (c->kind != RDB_KIND_FUNCTION && !wanted) {
+    if (!is_wanted(m, c)) {
         m->other_db_keys += c->count == 0;
     } else if (c->count && bytes_equal(c->arg[0], BYTES("HPEXPIREAT")) && !m->has_field_ttls) {
         m->dropped_field_ttls++;
@@ -114,6 +139,7 @@ static bool read_some(struct import *m)
         case DUMP_NOTHING: return true;
         case DUMP_CHECKED: break;
         case DUMP_COMMAND: take(m); break;
+        case DUMP_REFUSED: refuse(m); break;
         case DUMP_DONE: m->done = true; break;
         case DUMP_FAILED: return false;
         }
@@ -142,6 +168,7 @@ static int run(struct import *m)
         return cli_fail("import stopped after the cluster rejected %llu keys; the last was %s",
                         (unsigned long long)c->rejected, c->error);
     print_result(m);
+    (void)fflush(stdout);
     if (c->rejected)
         return cli_fail("the cluster rejected %llu keys; the last was %s",
                         (unsigned long long)c->rejected, c->error);
@@ -149,6 +176,10 @@ static int run(struct import *m)
         return cli_fail("the dump has more databases than the cluster's %llu; restart the nodes "
                         "with a higher --databases, or import one with --database",
                         (unsigned long long)m->databases);
+    if (m->refused_keys)
+        return cli_fail("%llu keys were skipped because synod cannot store them; all other keys "
+                        "were imported",
+                        (unsigned long long)m->refused_keys);
     return EXIT_DONE;
 }
 
@@ -176,8 +207,10 @@ static int import(struct import *m, const char *address, bool replace)
     if (!retry_client_open(&client, address)) return EXIT_FAILED;
     m->has_field_ttls = has_command(&client, "hpexpireat");
     m->databases = count_databases(&client);
+    int version = retry_client_cluster_version(&client, RDB_EXACT_CLUSTER_VERSION);
     retry_client_close(&client);
-    if (!dump_reader_open(&m->dump, m->path)) return EXIT_FAILED;
+    if (version < 0 || !dump_reader_open(&m->dump, m->path, version >= RDB_EXACT_CLUSTER_VERSION))
+        return EXIT_FAILED;
     m->importer = importer_new(client.address, client.addresses, replace);
     m->began_ms = clock_ms();
     progress_begin(&m->bar, stderr, "importing");

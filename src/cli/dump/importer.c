@@ -17,8 +17,10 @@
 #define RETRY_MS         20
 #define STEP_COMMANDS    512
 #define STEP_BYTES       (256u << 10)
-#define KEYS_MAX         16384
-#define BYTES_MAX        (128u << 20)
+/* A command of this size is a step of its own, because a transaction is limited to 32 MiB. */
+#define ALONE_BYTES (16u << 20)
+#define KEYS_MAX    16384
+#define BYTES_MAX   (128u << 20)
 
 struct step {
     struct step *next;
@@ -36,6 +38,7 @@ struct key {
     bool busy;     /* A step is in flight or queued. */
     bool exists;   /* The key already existed, so it is not written. */
     bool rejected;
+    bool discarded; /* The key's last step deletes it. */
     struct step *first, **last;
     struct buf name;
 };
@@ -205,7 +208,7 @@ static void key_end(struct importer *i, struct key *k)
         i->counts.existing++;
     else if (k->rejected)
         i->counts.rejected++;
-    else
+    else if (!k->discarded)
         i->counts.written[k->kind]++;
     key_free(i, k);
 }
@@ -215,6 +218,9 @@ void importer_take(struct importer *i, const struct rdb_command *c)
     if (!i->current_key && c->count) key_begin(i, c);
     struct key *k = i->current_key;
     if (!k) return;
+    size_t bytes = 0;
+    for (uint32_t w = 0; w < c->count; w++) bytes += c->arg[w].size;
+    if (bytes >= ALONE_BYTES) step_end(i);
     if (c->count && c->kind == RDB_KIND_FUNCTION && i->replace) {
         put_command(i, (struct bytes[]){c->arg[0], c->arg[1], BYTES("REPLACE"), c->arg[2]}, 4);
     } else if (c->count) {
@@ -226,6 +232,15 @@ void importer_take(struct importer *i, const struct rdb_command *c)
     k->complete = true;
     i->current_key = NULL;
     if (!k->first && !k->busy) key_end(i, k);
+}
+
+void importer_discard(struct importer *i)
+{
+    struct key *k = i->current_key;
+    if (!k) return;
+    k->discarded = true;
+    put_command(i, (struct bytes[]){BYTES("DEL"), buf_bytes(&k->name)}, 2);
+    importer_take(i, &(struct rdb_command){0});
 }
 
 /* ---- replies ---- */

@@ -35,6 +35,9 @@ void importer_free(struct importer *i);
  * that recreates data, or a marker for the end of one key's commands (rdb/read.h). The command's
  * database number must exist in the cluster. */
 void importer_take(struct importer *i, const struct rdb_command *c);
+/* Ends the current key, if there is one, whose remaining commands cannot be imported. The key is
+ * deleted again if the import has begun to write it, and is not counted. */
+void importer_discard(struct importer *i);
 /* Returns true if the importer's queue of commands to send is full. The caller must then run the
  * importer (importer_run) before adding more commands. */
 bool importer_is_full(const struct importer *i);

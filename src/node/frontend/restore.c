@@ -15,7 +15,7 @@ struct restore_task {
     struct client *client; /* NULL if the client has disconnected */
     struct io_work work;
     struct buf payload, commands;
-    int64_t now_ms;
+    struct rdb_options options;
     enum restore_worker_result result;
 };
 
@@ -36,7 +36,7 @@ static void run(void *ctx)
 {
     struct restore_task *u = ctx;
     u->result = restore_worker_parse(u->node->tasks->restore_worker, buf_bytes(&u->payload),
-                                     u->now_ms, &u->commands);
+                                     u->options, &u->commands);
 }
 
 static void done(void *ctx)
@@ -56,7 +56,10 @@ static void begin(struct client *c, struct bytes payload)
     struct node *n = c->node;
     struct restore_task *u = mem_zalloc(sizeof *u);
     *u = (struct restore_task){
-        .node = n, .client = c, .payload = buf_copy(payload), .now_ms = n->wall_ms};
+        .node = n,
+        .client = c,
+        .payload = buf_copy(payload),
+        .options = {n->wall_ms, node_cluster_version(n) >= RDB_EXACT_CLUSTER_VERSION}};
     u->work = (struct io_work){.run = run, .done = done, .ctx = u, .client_waiting = true};
     buf_u8(&u->commands, RESTORE_COMMANDS);
     list_push(&n->frontend.restores, &u->link);

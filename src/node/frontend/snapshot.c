@@ -339,6 +339,7 @@ static void scan_run(void *ctx)
                                                    s->dumps ? PART_BYTES : SNAPSHOT_VALUE_MAX / 2,
                                                .no_values = !s->values && !s->dumps,
                                                .dumps = s->dumps,
+                                               .dump_target = s->of_value.target,
                                                .filter = scan_filter,
                                                .ctx = s};
     s->result = snapshot_read_batch(s->stream, &s->cursor, &options, &s->records);
@@ -462,7 +463,16 @@ static void scan_opened(void *ctx, struct snapshot_stream *stream, const char *e
     budget_work_submit(s->node, &s->job);
 }
 
-/* Parses WITHVALUES and WITHDUMPS, and passes the other options to scan_options_parse. */
+/* Parses "FOR server" at argument `i`. Returns false if the arguments are anything else. */
+static bool get_target(const struct cmd_args *a, uint32_t i, uint8_t *target)
+{
+    if (i + 1 >= a->count || !bytes_equal_nocase(a->v[i], "for")) return false;
+    for (uint8_t t = 0; t < RDB_TARGETS; t++)
+        if (bytes_equal_nocase(a->v[i + 1], rdb_target_names[t])) return *target = t, true;
+    return false;
+}
+
+/* Parses WITHVALUES, WITHDUMPS and FOR, and passes the other options to scan_options_parse. */
 static bool get_options(const struct cmd_args *a, struct scan *s, struct reply *out)
 {
     struct cmd_args rest = {mem_alloc(a->count * sizeof *rest.v), 0};
@@ -472,6 +482,8 @@ static bool get_options(const struct cmd_args *a, struct scan *s, struct reply *
             s->values = true;
         else if (!value && bytes_equal_nocase(a->v[i], "withdumps"))
             s->dumps = true;
+        else if (!value && s->dumps && get_target(a, i, &s->of_value.target))
+            i++;
         else
             rest.v[rest.count++] = a->v[i];
     }
@@ -502,13 +514,16 @@ static void scan(struct local_context *l)
     snapshot_open(s->node, snapshot_id, lo, hi, scan_opened, s);
 }
 
-/* SNAPSHOT PART id split key from: reads a part of a value that is too large for SNAPSHOT SCAN
- * WITHDUMPS. */
+/* SNAPSHOT PART id split key from [FOR server]: reads a part of a value that is too large for
+ * SNAPSHOT SCAN WITHDUMPS. */
 static void part(struct local_context *l)
 {
     uint64_t snapshot_id;
     int64_t from;
     uint16_t lo, hi;
+    uint8_t target = RDB_FOR_REDIS_7_0;
+    if (l->a->count > 6 && (l->a->count != 8 || !get_target(l->a, 6, &target)))
+        return reply_error(l->out, ERR_SYNTAX);
     if (!get_name(l->a, &snapshot_id, l->out) || !get_split(l->a->v[3], &lo, &hi, l->out)) return;
     uint16_t slot = node_slot(l->n, l->a->v[4]);
     if (slot < lo || slot >= hi)
@@ -516,9 +531,10 @@ static void part(struct local_context *l)
                                    "whose scan returned the key");
     if (!bytes_to_i64(l->a->v[5], &from) || from < 0) return reply_error(l->out, ERR_NOT_INTEGER);
     struct scan *s = mem_zalloc(sizeof *s);
-    *s = (struct scan){.node = l->c->node,
-                       .part = true,
-                       .of_value = {.from = (uint64_t)from, .bytes_max = PART_BYTES}};
+    *s = (struct scan){
+        .node = l->c->node,
+        .part = true,
+        .of_value = {.target = target, .from = (uint64_t)from, .bytes_max = PART_BYTES}};
     s->r = new_request(l->c, l->cmd, l->a);
     list_push(&s->node->frontend.snapshot_scans, &s->link);
     snapshot_open(s->node, snapshot_id, lo, hi, scan_opened, s);

@@ -103,7 +103,7 @@ struct acl_key_access acl_required_key_access(const struct command *c, const str
          "setex psetex setnx setrange hset hmset hsetnx hsetex hdel hexpire hexpireat hpexpire "
          "hpexpireat hpersist lpush lpushx rpush rpushx linsert lrem lset ltrim sadd srem zadd "
          "zrem zremrangebylex zremrangebyrank zremrangebyscore geoadd pfadd xadd xack xdel xgroup "
-         "xsetid xtrim "},
+         "xrestore xsetid xtrim "},
         {{ACL_ACCESS_WRITE, ACL_ACCESS_READ},
          " bitop sdiffstore sinterstore sunionstore zdiffstore zinterstore zunionstore zrangestore "
          "geosearchstore "},

@@ -2,6 +2,7 @@
  * Redis and synod. Each library is the byte 0xf5 followed by its code as an RDB string. The payload
  * ends with the RDB version and a checksum, like any dump (rdb/format.h). */
 #include "rdb/format.h"
+#include "rdb/read.h"
 #include "redis/command/script.h"
 
 #define FOOTER 10
@@ -26,11 +27,8 @@ void function_dump_end(struct buf *out)
 bool function_dump_read(struct bytes payload, bool (*each)(void *ctx, struct bytes code), void *ctx)
 {
     struct buf plain = {0};
-    if (payload.size < FOOTER) return false;
-    struct bytes body = bytes_of(payload.data, payload.size - 8);
-    struct reader footer = reader_of(bytes_of(payload.data + payload.size - FOOTER, FOOTER));
-    uint16_t version = reader_u16(&footer);
-    bool valid = version <= RDB_VERSION + 2 && reader_u64(&footer) == rdb_crc64(0, body);
+    if (!rdb_payload_check(payload)) return false;
+    bool valid = true;
     struct reader r = reader_of(bytes_of(payload.data, payload.size - FOOTER));
     while (valid && reader_remaining(&r)) {
         bool is_function = reader_u8(&r) == RDB_OP_FUNCTION;

@@ -404,11 +404,11 @@ const struct command local_commands[] = {
         "id"),
     SUB("list", "snapshot", 2, CMD_NOMULTI | CMD_NEEDS_CLUSTER | CMD_NOSCRIPT, "snapshots",
         "synod 0.1", "O(N) where N is the number of snapshots", "Returns all snapshots", ""),
-    SUB("part", "snapshot", 6, CMD_NOMULTI | CMD_NEEDS_CLUSTER | CMD_NOSCRIPT, "snapshots",
+    SUB("part", "snapshot", -6, CMD_NOMULTI | CMD_NEEDS_CLUSTER | CMD_NOSCRIPT, "snapshots",
         "synod 0.1", "O(log N + M) where M is the number of items returned",
         "Returns one part of a value that is too large for SNAPSHOT SCAN WITHDUMPS, and the start "
         "of the next part",
-        "id split key from"),
+        "id split key from [FOR redis|redis-7.0|valkey]"),
     SUB("renew", "snapshot", 4, CMD_NOMULTI | CMD_NEEDS_CLUSTER | CMD_NOSCRIPT, "snapshots",
         "synod 0.9", "O(N) where N is the number of groups",
         "Keeps a snapshot for at least the given number of seconds from now", "id seconds",
@@ -417,7 +417,8 @@ const struct command local_commands[] = {
         "synod 0.1",
         "O(1) for every call. O(N) for a complete iteration, where N is the number of keys",
         "Iterates over the keys in a split of a snapshot; send it to a node that holds the split",
-        "id split cursor [MATCH pattern] [COUNT count] [TYPE type] [WITHVALUES|WITHDUMPS]"),
+        "id split cursor [MATCH pattern] [COUNT count] [TYPE type] [WITHVALUES|WITHDUMPS "
+        "[FOR redis|redis-7.0|valkey]]"),
     SUB("splits", "snapshot", 4, CMD_NOMULTI | CMD_NEEDS_CLUSTER | CMD_NOSCRIPT, "snapshots",
         "synod 0.1", "O(N) where N is the number of splits",
         "Divides a snapshot into about the given number of slot ranges (splits), and returns each "

@@ -119,7 +119,8 @@ static struct stream_id get_id(struct reader *r)
 bool stream_get(struct view *v, struct bytes key, struct stream *s, struct reply *out)
 {
     struct counted_map_cursor p;
-    *s = (struct stream){.idmp_duration_s = 100, .idmp_max_size = 100};
+    *s = (struct stream){.idmp_duration_s = STREAM_IDMP_DEFAULT,
+                         .idmp_max_size = STREAM_IDMP_DEFAULT};
     if (!collection_get(v, key, OBJECT_STREAM, &s->c, out)) return false;
     s->exists = s->c.map[1].count && counted_map_at(&s->c.map[1], 0, &p);
     if (!s->exists) return true;
@@ -704,23 +705,52 @@ static bool evict_token(struct stream *s, struct bytes producer, uint64_t max)
     return !s->c.rows.view->missed;
 }
 
-void stream_idmp_put(struct stream *s, const struct stream_token *t)
+static void put_token(struct stream *s, const struct stream_token *t, struct stream_id id,
+                      uint64_t since_ms)
 {
-    uint64_t now_ms = (uint64_t)s->c.rows.view->now_ms;
-    while (evict_token(s, t->producer, s->idmp_max_size)) {
-    }
     buf_append_bytes(key_producer(s, TOKEN, t->producer), t->token);
     buf_clear(&s->value);
-    put_id(&s->value, s->last);
-    buf_varint(&s->value, now_ms);
+    put_id(&s->value, id);
+    buf_varint(&s->value, since_ms);
     put(s);
     (void)key_producer(s, TOKEN_BY_ID, t->producer);
-    put_number(&s->key, s->last.ms);
-    put_number(&s->key, s->last.seq);
+    put_number(&s->key, id.ms);
+    put_number(&s->key, id.seq);
     buf_clear(&s->value);
-    buf_varint(&s->value, now_ms);
+    buf_varint(&s->value, since_ms);
     buf_append_bytes(&s->value, t->token);
     put(s);
+}
+
+void stream_idmp_put(struct stream *s, const struct stream_token *t)
+{
+    while (evict_token(s, t->producer, s->idmp_max_size)) {
+    }
+    put_token(s, t, s->last, (uint64_t)s->c.rows.view->now_ms);
+}
+
+void stream_idmp_restore(struct stream *s, const struct stream_token *t, struct stream_id id)
+{
+    uint64_t now_ms = (uint64_t)s->c.rows.view->now_ms;
+    put_token(s, t, id, id.ms < now_ms ? id.ms : now_ms);
+}
+
+void stream_idmp_each(struct stream *s,
+                      void (*each)(void *ctx, const struct stream_token *t, struct stream_id id),
+                      void *ctx)
+{
+    struct reader key;
+    struct bytes value;
+    (void)key_of(s, TOKEN_BY_ID, 0);
+    struct stream_span all = prefix_span(s);
+    for (uint64_t i = 0; i < all.count && read_at(s, all.rank + i, &key, &value); i++) {
+        struct reader r = reader_of(value);
+        if (token_is_expired(s, (int64_t)reader_varint(&r))) continue;
+        struct stream_token t = {reader_blob(&key), bytes_of(r.at, reader_remaining(&r))};
+        struct stream_id id = {.ms = get_number(&key)};
+        id.seq = get_number(&key);
+        each(ctx, &t, id);
+    }
 }
 
 void stream_idmp_clear(struct stream *s)

@@ -169,6 +169,8 @@ void stream_pending_drop(struct stream *s, const struct stream_group *g,
 
 /* ---- idempotent XADD (IDMP): a producer's retry with the same token adds nothing ---- */
 
+#define STREAM_IDMP_DEFAULT 100 /* of both idmp_duration_s and idmp_max_size */
+
 struct stream_token {
     struct bytes producer, token;
 };
@@ -179,6 +181,14 @@ bool stream_idmp_find(struct stream *s, const struct stream_token *t, struct str
  * producer's tokens that have expired or exceed the per-producer limit. */
 void stream_idmp_put(struct stream *s, const struct stream_token *t);
 void stream_idmp_clear(struct stream *s);
+/* Records `t` as the token of the entry `id`, as in a dump. The token's age counts from the time in
+ * `id`. Evicts nothing. */
+void stream_idmp_restore(struct stream *s, const struct stream_token *t, struct stream_id id);
+/* Visits the unexpired tokens, producer by producer, in the order of their entries. The callback
+ * must not use the stream. */
+void stream_idmp_each(struct stream *s,
+                      void (*each)(void *ctx, const struct stream_token *t, struct stream_id id),
+                      void *ctx);
 
 /* ---- deleting entries that consumer groups may refer to ---- */
 

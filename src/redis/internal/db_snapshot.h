@@ -121,6 +121,7 @@ struct db_snapshot_read_options {
     bool no_values;
     /* Return values in the Redis dump format. If a value is too large, return only its key. */
     bool dumps;
+    uint8_t dump_target; /* An enum rdb_target (rdb/format.h). */
     /* Returns true for the keys to include. NULL includes all keys. */
     bool (*filter)(void *ctx, struct bytes key, uint8_t type);
     void *ctx;

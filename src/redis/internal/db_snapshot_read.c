@@ -140,12 +140,12 @@ static void put_items(struct reading *r, const struct object *o)
 
 static void put_dump(struct reading *r, const struct object *o)
 {
-    struct dump_part part = {.bytes_max = r->options->value_max};
+    struct dump_part part = {.target = r->options->dump_target, .bytes_max = r->options->value_max};
     struct buf dump = {0};
     (void)dump_put(r->view, o, &part, &dump);
     if (part.next) buf_clear(&dump);
     buf_blob(r->records, o->key);
-    buf_varint(r->records, (uint64_t)(o->expire_ms + 1));
+    buf_varint(r->records, (uint64_t)o->expire_ms + 1);
     buf_blob(r->records, buf_bytes(&dump));
     buf_deinit(&dump);
 }
@@ -208,7 +208,7 @@ bool db_snapshot_dump_next(struct reader *r, struct db_snapshot_dump *out)
 {
     if (!reader_remaining(r)) return false;
     out->key = reader_blob(r);
-    out->expire_ms = (int64_t)reader_varint(r) - 1;
+    out->expire_ms = (int64_t)(reader_varint(r) - 1);
     out->dump = reader_blob(r);
     return !r->bad;
 }

@@ -1,10 +1,11 @@
 #include "redis/types/dump.h"
 
-#include "rdb/format.h"
 #include "redis/encoding/collection.h"
 #include "redis/encoding/string_value.h"
 #include "redis/encoding/fields.h"
+#include "rdb/read.h"
 #include "redis/types/stream_dump.h"
+#include "redis/types/stream_restore.h"
 #include "redis/command/tables.h"
 #include "redis/encoding/zset.h"
 
@@ -33,9 +34,15 @@ struct hash_writer {
     const struct object *o;
     struct dump_writer to;
     int64_t first_ms; /* earliest field expiry, or 0 if no field expires */
+    uint8_t type;     /* an enum rdb_type */
     uint64_t position;
     bool begun;
 };
+
+static int64_t loadable_expiry(int64_t ms)
+{
+    return ms < RDB_FIELD_EXPIRY_MAX_MS ? ms : RDB_FIELD_EXPIRY_MAX_MS;
+}
 
 /* Returns the earliest expiry among the unexpired fields, or 0 if none has an expiry. */
 static int64_t first_expiry(struct view *v, const struct object *o)
@@ -49,7 +56,7 @@ static int64_t first_expiry(struct view *v, const struct object *o)
     bool found = counted_map_seek(&c.map[1], bytes_of(now, sizeof now), &p);
     int64_t ms = found ? (int64_t)be64_get(p.key.data) : 0;
     collection_end(&c);
-    return ms;
+    return loadable_expiry(ms);
 }
 
 /* Fields with the same scan position must stay in one part, because the next part resumes at a
@@ -66,12 +73,13 @@ static bool put_field(void *ctx, struct bytes name, struct bytes value)
     }
     f->begun = true;
     f->position = position;
-    if (f->first_ms) {
-        (void)fields_expiry(f->view, f->o, name, &expire_ms);
+    if (f->type != RDB_HASH) (void)fields_expiry(f->view, f->o, name, &expire_ms);
+    expire_ms = loadable_expiry(expire_ms);
+    if (f->type == RDB_HASH_TTL)
         rdb_put_length(out, expire_ms < 0 ? 0 : (uint64_t)(expire_ms - f->first_ms) + 1);
-    }
     rdb_put_string(out, name);
     rdb_put_string(out, value);
+    if (f->type == RDB_HASH_VALKEY) buf_u64(out, (uint64_t)expire_ms);
     return true;
 }
 
@@ -80,9 +88,12 @@ static bool put_hash(struct view *v, const struct object *o, const struct dump_w
     uint64_t count, from = to->part->from;
     struct hash_writer f = {.view = v, .o = o, .to = *to, .first_ms = first_expiry(v, o)};
     if (!fields_count(v, o, &count)) return false;
+    f.type = !f.first_ms                          ? RDB_HASH
+             : to->part->target == RDB_FOR_VALKEY ? RDB_HASH_VALKEY
+                                                  : RDB_HASH_TTL;
     if (!from && count) {
-        buf_u8(to->out, f.first_ms ? RDB_HASH_TTL : RDB_HASH);
-        if (f.first_ms) buf_u64(to->out, (uint64_t)f.first_ms);
+        buf_u8(to->out, f.type);
+        if (f.type == RDB_HASH_TTL) buf_u64(to->out, (uint64_t)f.first_ms);
         rdb_put_length(to->out, count);
     }
     return fields_each(v, o, from ? from - 1 : 0, put_field, &f);
@@ -142,8 +153,7 @@ bool dump_put(struct view *v, const struct object *o, struct dump_part *part, st
 
 void dump_put_footer(struct buf *out)
 {
-    bool times = out->data[0] == RDB_HASH_TTL;
-    buf_u16(out, times ? RDB_VERSION_FIELD_TTL : RDB_VERSION);
+    buf_u16(out, rdb_version_of_type(out->data[0]));
     buf_u64(out, rdb_crc64(0, buf_bytes(out)));
 }
 
@@ -154,7 +164,7 @@ static void cmd_dump(struct view *v, const struct cmd_args *a, struct reply *out
 {
     struct object o;
     struct buf payload = {0};
-    struct dump_part all = {.bytes_max = v->memory_max};
+    struct dump_part all = {.target = RDB_FOR_REDIS, .bytes_max = v->memory_max};
     if (object_get(v, a->v[1], &o) != OBJECT_OK) return;
     if (o.type == OBJECT_NONE) return reply_nil(out);
     bool read = dump_put(v, &o, &all, &payload);
@@ -212,8 +222,9 @@ static bool parse_restore(const struct cmd_args *a, struct restore_args *r, stru
 /* Returns the command if it is one of those that a decoded payload may contain, or else NULL. */
 static const struct command *find_restore_command(const struct cmd_args *a)
 {
-    static const char *const verb[] = {"set",  "rpush",  "sadd",   "zadd",   "hset",
-                                       "xadd", "xsetid", "xgroup", "xclaim", "hpexpireat"};
+    static const char *const verb[] = {"set",    "rpush",      "sadd",    "zadd",
+                                       "hset",   "xadd",       "xsetid",  "xgroup",
+                                       "xclaim", "hpexpireat", "xrestore"};
     for (size_t i = 0; i < sizeof verb / sizeof *verb; i++)
         if (bytes_equal_nocase(a->v[0], verb[i])) return command_find(a, NULL);
     return NULL;
@@ -306,5 +317,15 @@ const struct command dump_commands[] = {
      .summary = "Creates a key from the output of DUMP on synod, Redis or Valkey",
      .syntax = "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
      .kind = CMD_IS_RESTORE},
+    {"xrestore", NULL, -6, CMD_WRITE | CMD_DENYOOM, .first = 1, .last = 1, .step = 1,
+     .group = "stream", .fn = stream_restore, .since = "synod 0.9", .complexity = "O(log N)",
+     .summary =
+         "Sets one part of a stream's state exactly as given; RESTORE and synod import use it",
+     .syntax =
+         "key <STREAM last-id max-deleted-id entries-added | GROUP group last-id entries-read "
+         "| CONSUMER group consumer seen-ms active-ms | PENDING group id delivered-ms "
+         "deliveries [consumer] | TOKEN producer token id | IDMP seconds max-size added "
+         "duplicates>",
+     .cluster_version = RDB_EXACT_CLUSTER_VERSION},
 };
 const size_t dump_command_count = sizeof dump_commands / sizeof *dump_commands;

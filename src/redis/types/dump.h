@@ -1,12 +1,14 @@
-/* Serializes values in Redis's dump format (rdb/format.h), using encodings that Redis 7.0 can read.
+/* Serializes values in Redis's dump format (rdb/format.h), for a chosen server.
  * Used by DUMP and for saving a database snapshot. A large collection can be serialized in
  * consecutive parts. */
 #ifndef SYNOD_REDIS_TYPES_DUMP_H
 #define SYNOD_REDIS_TYPES_DUMP_H
 
+#include "rdb/format.h"
 #include "redis/encoding/object.h"
 
 struct dump_part {
+    uint8_t target;   /* input: an enum rdb_target, the same for all parts */
     uint64_t from;    /* input: 0 to start, or `next` of the previous part */
     size_t bytes_max; /* input: approximate size of a part; a string is never split */
     uint64_t next;    /* output: where the next part starts; 0 after the last part */

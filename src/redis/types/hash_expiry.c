@@ -1,6 +1,7 @@
 /* Expiry of hash fields: the HEXPIRE family (Redis 7.4), and HGETEX and HSETEX (Redis 8.0).
  * redis/encoding/fields.h describes the storage. */
 #include "base/assert.h"
+#include "rdb/format.h"
 #include "redis/encoding/fields.h"
 #include "redis/command/tables.h"
 
@@ -50,7 +51,7 @@ static bool parse_time(struct view *v, struct bytes text, const struct expiry *x
     int64_t base = x->absolute ? 0 : v->now_ms;
     if (!bytes_to_i64(text, ms)) return reply_error(out, ERR_NOT_INTEGER), false;
     if (*ms < 0) return reply_error(out, "ERR invalid expire time, must be >= 0"), false;
-    if (*ms > INT64_MAX / x->unit_ms || *ms * x->unit_ms > INT64_MAX - base)
+    if (*ms > INT64_MAX / x->unit_ms || *ms * x->unit_ms > RDB_FIELD_EXPIRY_MAX_MS - base)
         return reply_errorf(out, ERR_EXPIRE, x->command), false;
     *ms = *ms * x->unit_ms + base;
     return true;

@@ -1,4 +1,4 @@
-/* Writes a stream in the dump format of Redis 7.0. rdb/stream.c describes the format in detail. */
+/* Writes a stream in the dump format of Redis. rdb/stream.c describes the format in detail. */
 #include "redis/types/stream_dump.h"
 
 #include "rdb/format.h"
@@ -147,51 +147,176 @@ static uint64_t node_entries(struct view *v, const struct object *o, uint64_t le
 
 /* ---- groups ---- */
 
+static struct stream_span pending_of(struct stream *s, uint64_t owner)
+{
+    return stream_pending(s, owner, (struct stream_id){0}, STREAM_ID_MAX);
+}
+
+/* Returns the number of the group's pending entries that have no consumer, because of XNACK. */
+static uint64_t count_released(struct stream *s, const struct stream_group *g)
+{
+    struct stream_span consumers = stream_consumers(s, g);
+    struct stream_consumer c;
+    uint64_t count = pending_of(s, g->number).count;
+    for (uint64_t k = 0; k < consumers.count && stream_consumer_at(s, consumers.rank + k, &c); k++)
+        count -= pending_of(s, c.number).count;
+    return s->c.rows.view->missed ? 0 : count;
+}
+
 static void put_group_pending(struct stream *s, const struct stream_group *g, struct buf *out)
 {
-    struct stream_span all = stream_pending(s, g->number, (struct stream_id){0}, STREAM_ID_MAX);
+    struct stream_span all = pending_of(s, g->number);
+    struct counted_map_cursor at = {0};
     struct stream_pending p;
     rdb_put_length(out, all.count);
-    for (uint64_t i = 0; i < all.count && stream_pending_at(s, all.rank + i, &p); i++) {
+    for (uint64_t i = 0; i < all.count && stream_pending_walk(s, all.rank + i, &at, &p); i++) {
         put_raw_id(out, p.id);
         buf_u64(out, (uint64_t)p.delivered_ms);
         rdb_put_length(out, p.delivery_count);
     }
 }
 
-static void put_consumer(struct stream *s, const struct stream_consumer *c, struct buf *out)
+/* Writes the ids of the group's entries that have no consumer. */
+static void put_released(struct stream *s, const struct stream_group *g, struct buf *out)
 {
-    struct stream_span all = stream_pending(s, c->number, (struct stream_id){0}, STREAM_ID_MAX);
+    struct stream_span all = pending_of(s, g->number);
+    struct counted_map_cursor at = {0};
+    struct stream_pending p;
+    for (uint64_t i = 0; i < all.count && stream_pending_walk(s, all.rank + i, &at, &p); i++)
+        if (!p.consumer) put_raw_id(out, p.id);
+}
+
+/* The caller writes `extra_ids` more pending ids for this consumer. */
+static void put_consumer(struct stream *s, const struct stream_consumer *c, uint8_t type,
+                         uint64_t extra_ids, struct buf *out)
+{
+    struct stream_span all = c->number ? pending_of(s, c->number) : (struct stream_span){0};
+    struct counted_map_cursor at = {0};
     struct stream_pending p;
     rdb_put_string(out, c->name);
     buf_u64(out, (uint64_t)c->seen_ms);
-    rdb_put_length(out, all.count);
-    for (uint64_t i = 0; i < all.count && stream_pending_at(s, all.rank + i, &p); i++)
+    if (type >= RDB_STREAM_3) buf_u64(out, c->active_ms ? (uint64_t)c->active_ms : UINT64_MAX);
+    rdb_put_length(out, all.count + extra_ids);
+    for (uint64_t i = 0; i < all.count && stream_pending_walk(s, all.rank + i, &at, &p); i++)
         put_raw_id(out, p.id);
 }
 
-static void put_groups(struct stream *s, struct buf *out)
+/* Before RDB_STREAM_5, every pending entry needs a consumer. Released entries are then given to the
+ * consumer with the empty name, which sorts first and is added if necessary. */
+static void put_consumers(struct stream *s, const struct stream_group *g, uint8_t type,
+                          struct buf *out)
+{
+    struct stream_span all = stream_consumers(s, g);
+    struct stream_consumer c;
+    uint64_t released = count_released(s, g), k = 0;
+    if (released && type < RDB_STREAM_5) {
+        k = stream_consumer_find(s, g, BYTES(""), &c);
+        rdb_put_length(out, all.count + 1 - k);
+        put_consumer(s, &c, type, released, out);
+        put_released(s, g, out);
+    } else {
+        rdb_put_length(out, all.count);
+    }
+    for (; k < all.count && stream_consumer_at(s, all.rank + k, &c); k++)
+        put_consumer(s, &c, type, 0, out);
+    if (type < RDB_STREAM_5) return;
+    rdb_put_length(out, released);
+    if (released) put_released(s, g, out);
+}
+
+static void put_groups(struct stream *s, uint8_t type, struct buf *out)
 {
     struct stream_span groups = stream_groups(s);
     struct stream_group g;
-    struct stream_consumer c;
     rdb_put_length(out, groups.count);
     for (uint64_t i = 0; i < groups.count && stream_group_at(s, groups.rank + i, &g); i++) {
         rdb_put_string(out, g.name);
         put_id(out, g.last);
         rdb_put_length(out, (uint64_t)g.entries_read);
         put_group_pending(s, &g, out);
-        struct stream_span consumers = stream_consumers(s, &g);
-        rdb_put_length(out, consumers.count);
-        for (uint64_t k = 0; k < consumers.count; k++)
-            if (stream_consumer_at(s, consumers.rank + k, &c)) put_consumer(s, &c, out);
+        put_consumers(s, &g, type, out);
     }
+}
+
+/* ---- idempotency tokens ---- */
+
+/* Both lists are preceded by their lengths, so they are collected first. */
+struct producers {
+    struct buf finished, name, tokens; /* `name` and `tokens` belong to the current producer */
+    uint64_t count, token_count;
+};
+
+static void producer_end(struct producers *p)
+{
+    if (!p->token_count) return;
+    rdb_put_string(&p->finished, buf_bytes(&p->name));
+    rdb_put_length(&p->finished, p->token_count);
+    buf_append_bytes(&p->finished, buf_bytes(&p->tokens));
+    buf_clear(&p->name), buf_clear(&p->tokens);
+    p->token_count = 0;
+    p->count++;
+}
+
+static void put_token(void *ctx, const struct stream_token *t, struct stream_id id)
+{
+    struct producers *p = ctx;
+    if (!bytes_equal(t->producer, buf_bytes(&p->name))) producer_end(p);
+    if (!p->token_count++) buf_append_bytes(&p->name, t->producer);
+    rdb_put_string(&p->tokens, t->token);
+    put_id(&p->tokens, id);
+}
+
+static void put_idmp_state(struct stream *s, struct buf *out)
+{
+    struct producers p = {0};
+    stream_idmp_each(s, put_token, &p);
+    producer_end(&p);
+    rdb_put_length(out, s->idmp_duration_s);
+    rdb_put_length(out, s->idmp_max_size);
+    rdb_put_length(out, p.count);
+    buf_append_bytes(out, buf_bytes(&p.finished));
+    rdb_put_length(out, 0);
+    rdb_put_length(out, 0);
+    buf_deinit(&p.finished), buf_deinit(&p.name), buf_deinit(&p.tokens);
+}
+
+static void note_token(void *ctx, const struct stream_token *t, struct stream_id id)
+{
+    (void)t, (void)id;
+    *(bool *)ctx = true;
+}
+
+static bool has_idmp_state(struct stream *s)
+{
+    bool found =
+        s->idmp_duration_s != STREAM_IDMP_DEFAULT || s->idmp_max_size != STREAM_IDMP_DEFAULT;
+    if (!found) stream_idmp_each(s, note_token, &found);
+    return found;
 }
 
 /* ---- the whole stream ---- */
 
-/* Writes everything after the entries: metadata and consumer groups. */
-static void put_rest(struct stream *s, struct buf *out)
+/* Returns the oldest encoding that holds all the state that the target server can load. */
+static uint8_t type_for(struct stream *s, enum rdb_target target)
+{
+    struct stream_group g;
+    struct stream_consumer c;
+    if (target == RDB_FOR_REDIS_7_0) return RDB_STREAM_2;
+    if (target == RDB_FOR_VALKEY) return RDB_STREAM_3;
+    struct stream_span groups = stream_groups(s);
+    uint8_t type = has_idmp_state(s) ? RDB_STREAM_4 : RDB_STREAM_2;
+    for (uint64_t i = 0; i < groups.count && stream_group_at(s, groups.rank + i, &g); i++) {
+        struct stream_span consumers = stream_consumers(s, &g);
+        if (count_released(s, &g)) return RDB_STREAM_5;
+        for (uint64_t k = 0; k < consumers.count && type == RDB_STREAM_2; k++)
+            if (stream_consumer_at(s, consumers.rank + k, &c) && c.active_ms != c.seen_ms)
+                type = RDB_STREAM_3;
+    }
+    return type;
+}
+
+/* Writes everything after the entries: metadata, consumer groups and idempotency tokens. */
+static void put_rest(struct stream *s, uint8_t type, struct buf *out)
 {
     struct counted_map_cursor p;
     bool any = stream_length(s) && stream_entry_at(s, 0, &p);
@@ -200,7 +325,8 @@ static void put_rest(struct stream *s, struct buf *out)
     put_id(out, any ? stream_entry_id(&p) : (struct stream_id){0});
     put_id(out, s->max_deleted);
     rdb_put_length(out, s->added);
-    put_groups(s, out);
+    put_groups(s, type, out);
+    if (type >= RDB_STREAM_4) put_idmp_state(s, out);
 }
 
 bool stream_dump(struct view *v, const struct object *o, struct dump_part *part, size_t end,
@@ -212,7 +338,7 @@ bool stream_dump(struct view *v, const struct object *o, struct dump_part *part,
     if (!stream_get(v, o->key, &s, &(struct reply){&reply_bytes, 2})) return false;
     uint64_t length = stream_length(&s), each = node_entries(v, o, length), rank = part->from;
     if (!rank) {
-        buf_u8(out, RDB_STREAM_2);
+        buf_u8(out, type_for(&s, part->target));
         rdb_put_length(out, (length + each - 1) / each);
     }
     while (rank < length && out->size < end && !v->missed) {
@@ -223,7 +349,7 @@ bool stream_dump(struct view *v, const struct object *o, struct dump_part *part,
     if (rank < length)
         part->next = rank;
     else
-        put_rest(&s, out);
+        put_rest(&s, type_for(&s, part->target), out);
     buf_deinit(&n.names), buf_deinit(&n.pack), buf_deinit(&reply_bytes);
     stream_end(&s);
     return !v->missed;
