@@ -1,6 +1,6 @@
 /* One iteration of the node's event loop: fire the due timers, propose the evaluated writes, write
  * the WAL and release replies. */
-#include "node/frontend/frontend.h"
+#include "node/frontend/client_bus.h"
 #include "node/loop.h"
 #include "base/mem.h"
 
@@ -85,6 +85,9 @@ void node_on_timer(struct timer *a)
     auth_tick(n);
     http_tick(n);
     clients_tick(n);
+    client_bus_tick(n);
+    redirect_tick(n);
+    monitor_tick(n);
     db_snapshot_creations_tick(n);
     snapshot_leases_tick(n);
     job_commands_tick(n);

@@ -27,6 +27,7 @@ node_sources = files(
   'jobs/compute.c', 'jobs/task.c', 'jobs/wire.c',
   'frontend/acl.c', 'frontend/audit.c', 'frontend/auth.c', 'frontend/blocked.c', 'frontend/expiry_stats.c',
   'frontend/client.c', 'frontend/client_admin.c', 'frontend/cluster_command.c', 'frontend/connection.c',
+  'frontend/client_bus.c', 'frontend/client_filter.c', 'frontend/client_frames.c', 'frontend/tracking_redirect.c',
   'frontend/cluster_config.c', 'frontend/dispatch.c', 'frontend/http.c', 'frontend/info.c',
   'frontend/job_command.c', 'frontend/shutdown.c', 'frontend/server_commands.c', 'frontend/metrics.c',
   'frontend/multi.c', 'frontend/idempotency.c', 'frontend/pubsub_bus.c', 'frontend/pubsub.c', 'frontend/restore.c',

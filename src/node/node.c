@@ -2,7 +2,7 @@
  * hooks. */
 #include "node/loop.h"
 #include "node/core/settings.h"
-#include "node/frontend/frontend.h"
+#include "node/frontend/client_bus.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -153,6 +153,7 @@ static const struct router_hooks router_hooks = {.intercept_reply = frontend_on_
                                                  .abandoned = blocked_is_abandoned};
 static const struct cluster_hooks cluster_hooks = {.job_frame = job_on_frame,
                                                    .pubsub_frame = pubsub_on_frame,
+                                                   .clients_frame = client_frame_receive,
                                                    .peer_lost = pubsub_peer_lost,
                                                    .fill_report = status_report,
                                                    .users_changed = auth_apply_users};
@@ -177,8 +178,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     n->config = *config;
     config_defaults(&n->config);
     set_entry_limits(n);
-    n->clients.last_id = n->router.last_id = n->replicas.txn_seq = n->frontend.slowlog.id =
-        config->age.counters;
+    n->router.last_id = n->replicas.txn_seq = n->frontend.slowlog.id = config->age.counters;
     n->transport.state_round = (uint32_t)config->age.counters;
     snprintf(n->advertised.client, sizeof n->advertised.client, "%s", config->listen);
     snprintf(n->advertised.peer, sizeof n->advertised.peer, "%s", config->peer);
@@ -216,6 +216,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     script_init(n);
     settings_init(n);
     local_handlers_init(n);
+    client_bus_init(n);
     tasks_init(n);
     scrub_init(n);
     expiry_init(n);
@@ -279,6 +280,7 @@ void node_free(struct node *n)
         client_disconnect(c, false);
     }
     map_deinit(&n->clients.by_id);
+    client_bus_free(n);
     txn_free_all(n);
     txn_scripts_free(n);
     db_snapshot_creations_free(n);

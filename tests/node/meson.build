@@ -16,6 +16,8 @@ test('node_requests', executable('test_requests', 'test_requests.c', mutant_env,
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_clients', executable('test_clients', 'test_clients.c', 'cluster.c', include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
+test('node_client_bus', executable('test_client_bus', 'test_client_bus.c', 'cluster.c', mutant_env, include_directories: test_inc,
+  dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_blocked', executable('test_blocked', 'test_blocked.c', 'cluster.c', mutant_env, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_membership', executable('test_membership', 'test_membership.c', 'cluster.c', mutant_env, include_directories: test_inc,

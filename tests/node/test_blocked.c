@@ -98,12 +98,12 @@ TEST(client_unblock_works_at_any_moment_of_a_wake_up)
         struct client *w = client_open(&c, other);
         client_sendf(w, "CLIENT ID");
         struct bytes reply = client_reply(w, &id);
-        int number = atoi((const char *)reply.data + 1);
+        long long number = atoll((const char *)reply.data + 1);
         client_sendf(w, "BLPOP q 0");
         cluster_run(&c, 60);
         client_sendf(k, "RPUSH q x\r\nSET q string\r\nDEL q");
         cluster_run(&c, us);
-        client_sendf(admin, "CLIENT UNBLOCK %d ERROR", number);
+        client_sendf(admin, "CLIENT UNBLOCK %lld ERROR", number);
         client_expect(admin, ":1\r\n");
         client_expect(w, "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n");
         cluster_run(&c, 60);

@@ -148,7 +148,7 @@ static void expect_error(struct client *client, const char *start)
     buf_deinit(&storage);
 }
 
-TEST(client_list_does_not_repeat_a_client_without_limit)
+TEST(client_list_shows_a_client_once_however_often_it_is_named)
 {
     static struct bytes v[40000] = {0};
     struct cluster c;
@@ -161,7 +161,7 @@ TEST(client_list_does_not_repeat_a_client_without_limit)
     for (size_t i = 3; i < sizeof v / sizeof *v; i++)
         v[i] = bytes_of(reply.data + 1, reply.size - 3);
     send_request(client, &(struct cmd_args){v, sizeof v / sizeof *v});
-    expect_error(client, "-ERR the reply would be larger than 4 MiB");
+    assert_in_range(client_reply(client, &id).size, 100, 1000);
     buf_deinit(&id);
     cluster_deinit(&c);
 }

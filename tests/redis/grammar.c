@@ -69,7 +69,8 @@ static const struct kind {
     {"field member member1 member2 element pivot", NULL, "m#3 m#9 m#200 #9", STRINGS},
     {"value compare-value message arg", NULL, "m#3 #9 #200 1.5", STRINGS},
     {"group producer-id idempotent-id token name savepoint channel shardchannel prefix "
-     "username password clientname connection-name libname libver node-id module-name event option",
+     "username password clientname connection-name libname libver capability node-id module-name "
+     "event option",
      NULL, "m#2", STRINGS},
     {"pattern library-name-pattern", NULL, "* m* # nosort {a}string* {a}hash*->m1 *[1-3] m?",
      "[ [^ [a- \\ *\\ *-> ->* " STRINGS},

@@ -26,6 +26,8 @@ struct cluster_hooks {
     void (*job_frame)(struct peer *p, struct bytes payload);
     /* Handles a Pub/Sub frame from another node. Returns false if the frame is malformed. */
     bool (*pubsub_frame)(struct peer *p, struct bytes payload);
+    /* Handles a frame about client connections. Returns false if the frame is malformed. */
+    bool (*clients_frame)(struct peer *p, struct bytes payload);
     /* Called when the incoming connection from another node, which carried that node's job and
      * Pub/Sub messages, has closed. */
     void (*peer_lost)(struct peer *p);
@@ -189,6 +191,8 @@ void rollback_record_peer(struct node *n, const struct peer *p, const struct wir
 /* Returns true if all disk ids and process run ids that this node has recorded about other nodes
  * (rollback_record_peer) have been written to disk. */
 bool rollback_records_durable(const struct node *n);
+/* Writes the identity file in the background. A failed write stops the node. */
+void identity_save_async(struct node *n);
 void rollback_free(struct node *n);
 
 /* ---- agreement on the colocation rules (colocation_rules.c) ---- */

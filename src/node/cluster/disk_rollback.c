@@ -77,6 +77,14 @@ static void identity_write_start(struct node *n)
     io_work(n->io, &w->work);
 }
 
+void identity_save_async(struct node *n)
+{
+    if (n->cluster.identity_write)
+        n->cluster.identity_dirty = true;
+    else
+        identity_write_start(n);
+}
+
 void rollback_free(struct node *n)
 {
     mem_free(n->cluster.identity_write);
@@ -98,10 +106,7 @@ void rollback_record_peer(struct node *n, const struct peer *p, const struct wir
     if (!new_disk && known->id == h->history.id[0]) return;
     if (new_disk) id->disks[p->id] = h->disk;
     *known = (struct incarnation){h->incarnation, h->history.id[0]};
-    if (n->cluster.identity_write)
-        n->cluster.identity_dirty = true;
-    else
-        identity_write_start(n);
+    identity_save_async(n);
 }
 
 /* ---- rejecting a peer ---- */

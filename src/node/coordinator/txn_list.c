@@ -29,9 +29,8 @@ const char *txn_phase_name(const struct transaction *t)
 static void put_client(struct reply *out, const struct client *c)
 {
     struct buf text = {0};
-    if (c)
-        buf_printf(&text, "id=%llu addr=%s name=%s", (unsigned long long)c->id, c->conn->peer,
-                   c->name);
+    if (c) buf_printf(&text, "id=%llu addr=%s name=", (unsigned long long)c->id, c->conn->peer);
+    if (c) buf_append_bytes(&text, buf_bytes(&c->labels.name));
     reply_bulk_str(out, "client"), reply_bulk(out, buf_bytes(&text));
     buf_deinit(&text);
 }

@@ -57,6 +57,7 @@ struct access { /* client authentication (auth.c), audit log and MONITOR (audit.
     struct acl_log_entry *denials; /* ACL LOG, newest first */
     uint64_t denial_id;
     struct list monitors;
+    bool monitored; /* another node has MONITOR clients */
 };
 
 struct shutdown_state { /* progress of a graceful shutdown (shutdown.c) */
@@ -192,7 +193,8 @@ struct slow_entry {
     uint64_t id;
     int64_t at_ms, micros; /* micros: from the command's arrival until its reply could be sent */
     struct buf args;       /* the command's arguments, as blobs */
-    char client[64], client_name[64];
+    char client[64];
+    struct buf client_name;
 };
 
 #define SLOW_ENTRIES             128

@@ -10,7 +10,7 @@
  * stops running the client's commands, but keeps reading up to CLIENT_INPUT_BYTES_MAX bytes of
  * input. A client that reaches that limit and reads no reply for CLIENT_STUCK_NS is deadlocked, so
  * its connection is closed. */
-#include "node/frontend/frontend.h"
+#include "node/frontend/client_bus.h"
 #include "node/core/settings.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -185,7 +185,7 @@ static void client_opened(void *ctx, struct io_conn *conn)
     struct client *c = mem_zalloc(sizeof *c);
     c->node = n;
     c->conn = conn;
-    c->id = ++n->clients.last_id;
+    c->id = client_new_id(n);
     c->version = 2;
     list_init(&c->monitor);
     auth_begin(c);
@@ -212,6 +212,7 @@ static void client_destroy(struct client *c)
     subscriber_free(c);
     tracking_end(c);
     (void)map_remove(&n->clients.by_id, c->id);
+    (void)map_remove(&n->frontend.client_bus->listeners, c->id);
     script_client_closed(c);
     restore_cancel(c);
     list_remove(&c->link);
@@ -221,6 +222,9 @@ static void client_destroy(struct client *c)
     resp_args_deinit(&c->args);
     buf_deinit(&c->replies.buf);
     buf_deinit(&c->replies.args_buf);
+    buf_deinit(&c->labels.name);
+    buf_deinit(&c->labels.lib_name);
+    buf_deinit(&c->labels.lib_version);
     multi_free(c);
     mem_free(c->replies.item);
     mem_free(c->written.bits);

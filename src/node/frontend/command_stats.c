@@ -42,11 +42,11 @@ static void slowlog_add(struct client *c, int64_t micros)
     int64_t least = setting_number(n, SETTING_SLOWLOG_MICROS);
     if (least < 0 || micros < least || !setting_number(n, SETTING_SLOWLOG_ENTRIES)) return;
     struct slow_entry *e = &n->frontend.slowlog.entry[n->frontend.slowlog.count++ % SLOW_ENTRIES];
-    buf_deinit(&e->args);
+    buf_deinit(&e->args), buf_deinit(&e->client_name);
     *e = (struct slow_entry){.id = n->frontend.slowlog.id++, .at_ms = n->wall_ms, .micros = micros};
     client_put_slowlog_args(c, &e->args);
     snprintf(e->client, sizeof e->client, "%s", c->conn->peer);
-    memcpy(e->client_name, c->name, sizeof e->client_name);
+    e->client_name = buf_copy(buf_bytes(&c->labels.name));
 }
 
 uint64_t slowlog_length(const struct node *n)
@@ -74,7 +74,7 @@ void slowlog_reply(struct node *n, int64_t want, struct reply *out)
         for (r = reader_of(buf_bytes(&e->args)); reader_remaining(&r);)
             reply_bulk(out, reader_blob(&r));
         reply_bulk_str(out, e->client);
-        reply_bulk_str(out, e->client_name);
+        reply_bulk(out, buf_bytes(&e->client_name));
     }
 }
 
@@ -104,7 +104,10 @@ void command_stats_reset(struct node *n)
 void command_stats_deinit(struct node *n)
 {
     command_stats_reset(n);
-    for (int i = 0; i < SLOW_ENTRIES; i++) buf_deinit(&n->frontend.slowlog.entry[i].args);
+    for (int i = 0; i < SLOW_ENTRIES; i++) {
+        buf_deinit(&n->frontend.slowlog.entry[i].args);
+        buf_deinit(&n->frontend.slowlog.entry[i].client_name);
+    }
 }
 
 /* ---- INFO and LATENCY HISTOGRAM ---- */
@@ -288,31 +291,54 @@ void command_stats_put_metrics(struct node *n, struct buf *out)
 
 /* ---- CLIENT LIST ---- */
 
+struct client_flags client_flags_of(const struct client *c)
+{
+    const struct tracker *t = c->tracker;
+    const struct {
+        char letter;
+        bool set;
+    } all[] = {{'O', !list_empty(&c->monitor)},
+               {'P', c->subscriber},
+               {'x', multi_count(c) >= 0},
+               {'b', c->pipeline_blocker && c->pipeline_blocker->frontend.blocked},
+               {'t', t},
+               {'R', t && t->redirect_broken},
+               {'B', t && t->bcast},
+               {'c', c->closing},
+               {'r', c->readonly},
+               {'e', c->no_evict},
+               {'T', c->no_touch}};
+    struct client_flags flags = {"N"};
+    for (size_t i = 0, size = 0; i < sizeof all / sizeof *all; i++)
+        if (all[i].set) flags.text[size++] = all[i].letter;
+    return flags;
+}
+
 void client_put_info(struct client *c, struct buf *out)
 {
     struct node *n = c->node;
     char command[COMMAND_NAME_MAX] = "NULL";
     if (c->last_command) command_full_name(c->last_command, command);
+    buf_printf(out, "id=%llu addr=%s laddr=%s fd=%llu name=", (unsigned long long)c->id,
+               c->conn->peer, n->advertised.client, (unsigned long long)(c->id & INT32_MAX));
+    buf_append_bytes(out, buf_bytes(&c->labels.name));
     buf_printf(out,
-               "id=%llu addr=%s laddr=%s fd=%llu name=%s age=%llu idle=%llu flags=%s db=%u sub=%u "
-               "psub=%u ssub=%u multi=%lld qbuf=0 qbuf-free=0 ",
-               (unsigned long long)c->id, c->conn->peer, n->advertised.client,
-               (unsigned long long)c->id, c->name,
+               " age=%llu idle=%llu flags=%s capa=%s db=%u sub=%u psub=%u ssub=%u multi=%lld "
+               "watch=%u qbuf=0 qbuf-free=0 ",
                (unsigned long long)((n->now - c->created_at) / (1000 * MS)),
-               (unsigned long long)((n->now - c->active_at) / (1000 * MS)),
-               c->pipeline_blocker && c->pipeline_blocker->frontend.blocked ? "b"
-               : multi_count(c) >= 0                                        ? "x"
-               : c->subscriber                                              ? "P"
-               : !list_empty(&c->monitor)                                   ? "O"
-               : c->tracker                                                 ? "t"
-               : c->readonly                                                ? "r"
-                                                                            : "N",
-               c->db, subscriber_count(c, TOPIC_CHANNEL), subscriber_count(c, TOPIC_PATTERN),
-               subscriber_count(c, TOPIC_SHARD), (long long)multi_count(c));
+               (unsigned long long)((n->now - c->active_at) / (1000 * MS)), client_flags_of(c).text,
+               c->labels.follows_redirects ? "r" : "", c->db, subscriber_count(c, TOPIC_CHANNEL),
+               subscriber_count(c, TOPIC_PATTERN), subscriber_count(c, TOPIC_SHARD),
+               (long long)multi_count(c), multi_watch_count(c));
     buf_printf(out,
                "argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=%zu oll=0 omem=%zu tot-mem=%zu events=r "
-               "cmd=%s user=%s redir=%lld resp=%u lib-name=%s lib-ver=%s\n",
+               "cmd=%s user=%s redir=%lld resp=%u lib-name=",
                c->conn->out.size, c->replies.buf.capacity, sizeof *c + c->replies.buf.capacity,
                command, c->user->name, c->tracker ? (long long)c->tracker->redirect : -1,
-               c->version, c->lib_name, c->lib_version);
+               c->version);
+    buf_append_bytes(out, buf_bytes(&c->labels.lib_name));
+    buf_append_bytes(out, BYTES(" lib-ver="));
+    buf_append_bytes(out, buf_bytes(&c->labels.lib_version));
+    buf_printf(out, " tot-net-in=%llu tot-cmds=%llu\n", (unsigned long long)c->in_bytes,
+               (unsigned long long)c->commands);
 }

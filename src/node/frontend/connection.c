@@ -61,3 +61,32 @@ struct client *client_by_id(struct node *n, uint64_t id)
 {
     return map_get(&n->clients.by_id, id);
 }
+
+/* A client id has the node id in bits 37 to 52, and a sequence number below. JavaScript's numbers
+ * are exact up to 2^53. */
+#define ID_SEQUENCE_BITS 37
+/* Sequence numbers are reserved on disk in blocks, so that a restarted node does not repeat them.
+ * Each start reserves a block, and identity.client_id_blocks counts the further ones. */
+#define ID_BLOCK (1ull << 20)
+
+static uint64_t next_sequence(struct node *n)
+{
+    uint64_t last_block = (n->identity.incarnation + n->identity.client_id_blocks) * ID_BLOCK;
+    if (!n->clients.last_id) n->clients.last_id = last_block;
+    /* The other half of the block lasts far longer than the write takes. */
+    if (n->clients.last_id >= last_block + ID_BLOCK / 2) {
+        n->identity.client_id_blocks++;
+        identity_save_async(n);
+    }
+    return ++n->clients.last_id;
+}
+
+uint64_t client_new_id(struct node *n)
+{
+    uint64_t node = n->identity.node, id;
+    /* All nodes have the id 0 until they have joined, so they start at random numbers. */
+    uint64_t offset = node ? 0 : n->identity.history.id[0];
+    do id = node << ID_SEQUENCE_BITS | (next_sequence(n) + offset) % (1ull << ID_SEQUENCE_BITS);
+    while (!id || client_by_id(n, id));
+    return id;
+}

@@ -222,7 +222,7 @@ static bool dispatch(struct client *c, const struct command *cmd)
     c->node->stats.commands++;
     c->commands++;
     if (how == RESOLVE_READY) {
-        if (c->node->config.callbacks.audit || !list_empty(&c->node->access.monitors))
+        if (c->node->config.callbacks.audit || monitor_is_on(c->node))
             audit_command(c, inner, &rest);
         /* script_resolve may have rewritten it to EVAL */
         if (cmd->kind == CMD_IS_EVALSHA) cmd = command_find(&a, NULL);

@@ -50,6 +50,11 @@ void audit_event(struct node *n, const struct client *c, const char *event,
 /* Reports a client's command to the audit log and to MONITOR clients, once it has passed the checks
  * that allow it to run, such as ACL. */
 void audit_command(struct client *c, const struct command *cmd, const struct cmd_args *a);
+/* Returns true if some node has a MONITOR client that must see this node's commands. */
+static inline bool monitor_is_on(const struct node *n)
+{
+    return n->access.monitored || !list_empty(&n->access.monitors);
+}
 /* Writes a command that a script called to the audit log. This is the `called` callback of struct
  * users. */
 void audit_script_command(void *node, const struct user *u, const struct command *cmd,
@@ -158,6 +163,13 @@ struct client *client_by_id(struct node *n, uint64_t id);
  * to be closed after that reply. */
 bool client_may_select(struct client *c, int64_t db, struct reply *out);
 
+/* Returns the id for a new connection. It is unique in the cluster and below 2^53. */
+uint64_t client_new_id(struct node *n);
+
+/* ---- client_admin.c ---- */
+/* Sets the connection's name; an empty name removes it. Returns false after writing an error. */
+bool client_set_name(struct client *c, struct bytes name, struct reply *out);
+
 /* ---- cluster_config.c ---- */
 /* Runs at the end of each event loop iteration to advance pending changes of cluster-wide settings.
  * Sends each change to group 0, which stores the settings, and replies to the client once all
@@ -241,6 +253,8 @@ uint8_t multi_database(const struct client *c);
 void multi_free(struct client *c);
 /* Returns the number of commands queued since MULTI, or -1 if the client is not inside MULTI. */
 int64_t multi_count(const struct client *c);
+/* Returns the number of keys that the client watches. A key counts each time it is named. */
+uint32_t multi_watch_count(const struct client *c);
 /* Queues a command for EXEC and replies QUEUED. If the transaction would exceed its size limits,
  * replies with an error and makes EXEC fail. */
 void multi_queue(struct client *c, const struct command *cmd, const struct cmd_args *a,
@@ -350,6 +364,11 @@ void status_json(struct node *n, struct buf *out);
 void status_digest(struct node *n, uint32_t group, struct buf *out);
 
 /* ---- command_stats.c ---- */
+struct client_flags {
+    char text[16];
+};
+/* Returns the letters that CLIENT LIST shows in the field `flags`. */
+struct client_flags client_flags_of(const struct client *c);
 /* Appends the client's line of CLIENT LIST, including the newline. */
 void client_put_info(struct client *c, struct buf *out);
 /* Records a command's latency and errors, and adds it to the slow log if needed. Called when its

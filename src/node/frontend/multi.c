@@ -30,6 +30,7 @@ struct multi {
     /* the queued commands, encoded as in redis/command/multi.h, each preceded by its length */
     struct buf items;
     struct buf watches; /* the `watches` argument of SYNOD EXEC */
+    uint32_t watch_count;
 };
 
 static struct multi *multi_of(struct client *c)
@@ -65,6 +66,11 @@ void multi_free(struct client *c)
 int64_t multi_count(const struct client *c)
 {
     return c->multi && c->multi->active ? (int64_t)c->multi->count : -1;
+}
+
+uint32_t multi_watch_count(const struct client *c)
+{
+    return c->multi && c->multi->watches.size ? c->multi->watch_count : 0;
 }
 
 /* ---- queueing ---- */
@@ -429,8 +435,9 @@ void multi_on_watch_reply(struct request *r)
 {
     struct parsed_reply got = request_outcome(r), watch;
     if (got.status != REPLY_STATUS_OK) return;
-    while (reply_parse_next(&got, &watch))
-        buf_append_bytes(&multi_of(r->client)->watches, watch.bytes);
+    struct multi *m = multi_of(r->client);
+    m->watch_count = multi_watch_count(r->client) + r->args.count - 2;
+    while (reply_parse_next(&got, &watch)) buf_append_bytes(&m->watches, watch.bytes);
     buf_clear(&r->reply);
     reply_ok(&(struct reply){&r->reply, r->version});
 }

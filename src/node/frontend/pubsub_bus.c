@@ -266,14 +266,19 @@ static void deliver(struct pubsub_bus *bus)
 
 /* ---- end of a loop iteration ---- */
 
-struct request *pubsub_reply_after_sync(struct client *c, const struct command *cmd)
+void pubsub_finish_after_sync(struct request *r)
 {
-    struct pubsub_bus *bus = c->node->pubsub.bus;
-    struct request *r = request_new_parent(c, cmd, &(struct cmd_args){0});
-    request_claim_parent(r);
-    r->fanout.cursor = ++c->node->pubsub.round;
+    struct pubsub_bus *bus = r->node->pubsub.bus;
+    r->fanout.cursor = ++r->node->pubsub.round;
     bus->round_due = true;
     list_push(&bus->awaiting_round, &r->link);
+}
+
+struct request *pubsub_reply_after_sync(struct client *c, const struct command *cmd)
+{
+    struct request *r = request_new_parent(c, cmd, &(struct cmd_args){0});
+    request_claim_parent(r);
+    pubsub_finish_after_sync(r);
     return r;
 }
 

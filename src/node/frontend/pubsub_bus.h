@@ -163,6 +163,8 @@ bool pubsub_is_lagging(const struct node *n);
  * subscription changes made so far on this node. Returns a request in the client's queue, into
  * which the caller writes the reply. */
 struct request *pubsub_reply_after_sync(struct client *c, const struct command *cmd);
+/* Does the same for an existing request, which the caller has claimed (request_claim_parent). */
+void pubsub_finish_after_sync(struct request *r);
 /* Makes the other nodes abort their scripts, for SCRIPT KILL. `r` is NULL, or has just been
  * returned by pubsub_reply_after_sync; its reply is replaced by OK if another node aborts a script.
  */
@@ -181,13 +183,15 @@ struct tracker {
     struct list link; /* in tracking.broadcast if `bcast` is set, otherwise unlinked */
     struct client *client;
     uint64_t redirect; /* id of the client that receives the invalidations instead; 0 if none */
-    uint64_t seq;      /* sequence number of the reply to CLIENT TRACKING ON */
+    uint16_t redirect_node; /* the node of that client; 0 if it is this node */
+    uint64_t seq;           /* sequence number of the reply to CLIENT TRACKING ON */
     /* The sequence number that follows the client's latest script under CLIENT TRACKING. Only
      * replies with a lower number are checked for keys that a script has read. */
     uint64_t scripts_until;
     bool bcast, optin, optout, noloop;
     bool caching;         /* CLIENT CACHING was sent, and applies to the next command */
-    bool redirect_broken; /* the client named by `redirect` has disconnected */
+    bool redirect_broken; /* the last invalidation did not reach `redirect` */
+    bool redirect_gone;   /* `redirect_node` has reported that the client has disconnected */
     struct buf prefixes;  /* BCAST prefixes, each preceded by its length */
     /* keys for the client's next cache invalidation message, as RESP bulk strings */
     struct buf batch;
@@ -204,6 +208,7 @@ struct tracking {
     uint64_t items, bytes, prefixes;
     bool degraded; /* some node may not be sending its invalidations to this one */
     uint64_t flush_at;
+    uint64_t lossy_until; /* treated as degraded, because a redirected invalidation was dropped */
     /* The time of the last write to each key, indexed by key hash. The keys that a script read are
      * known only after it has run, so this table detects those that were overwritten meanwhile and
      * need a cache invalidation. */
@@ -212,9 +217,14 @@ struct tracking {
 
 void tracking_init(struct node *n);
 /* Turns CLIENT TRACKING on for the client, or changes its tracking options. Takes ownership of
- * options->prefixes. */
+ * options->prefixes. options->seq is ignored if tracking is already on. */
 void tracking_begin(struct client *c, const struct tracker *options);
 void tracking_end(struct client *c);
+/* Sends a client an invalidation of `count` keys, which are encoded as RESP bulk strings, or of all
+ * keys if `count` is 0. `redirected` is true if another connection has read the keys. */
+void tracking_push(struct client *to, bool redirected, uint32_t count, struct bytes keys);
+/* Notifies a tracking client that an invalidation has not reached its REDIRECT target. */
+void tracking_report_broken(struct tracker *t);
 /* For a client with CLIENT TRACKING on: records the keys that its command is about to read, so that
  * later writes to them send it invalidations. Call it before the command runs. */
 void tracking_on_command(struct client *c, const struct command *cmd, const struct cmd_args *a);

@@ -56,7 +56,7 @@ static void local_reset(struct local_context *l)
     c->version = l->out->version = 2;
     c->db = 0;
     c->reply_mode = CLIENT_REPLY_ON;
-    c->name[0] = 0;
+    buf_deinit(&c->labels.name);
     auth_begin(c);
     list_remove(&c->monitor);
     c->readonly = c->no_evict = c->no_touch = false;
@@ -185,12 +185,7 @@ static void local_hello(struct local_context *l)
                     "client and select the RESP protocol version at the same time");
         return;
     }
-    if (name.size >= sizeof c->name || !name_is_printable(name)) {
-        reply_error(l->out,
-                    "ERR Client names cannot contain spaces, newlines or special characters.");
-        return;
-    }
-    if (name.size) copy_to_string(c->name, sizeof c->name, name);
+    if (name.data && !client_set_name(c, name, l->out)) return;
     c->version = l->out->version = version;
     /* pushes in the new version must follow this reply */
     c->pushes_after = c->replies.seq + c->replies.count + 1;

@@ -34,15 +34,6 @@ static inline void copy_to_string(char *to, size_t size, struct bytes from)
     to[from.size] = 0;
 }
 
-/* Returns true if CLIENT LIST can print the name: it has only printable ASCII characters and no
- * spaces. */
-static inline bool name_is_printable(struct bytes s)
-{
-    for (size_t i = 0; i < s.size; i++)
-        if (s.data[i] < '!' || s.data[i] > '~') return false;
-    return true;
-}
-
 typedef void local_fn(struct local_context *l);
 
 /* Maps the name of a command that a node runs itself, such as CLIENT ID, to the function that

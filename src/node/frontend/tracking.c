@@ -9,7 +9,7 @@
  *
  * A node cannot forward invalidations that it does not receive. While any other node is
  * unreachable, it therefore invalidates its clients' whole caches once a second. */
-#include "node/frontend/frontend.h"
+#include "node/frontend/client_bus.h"
 #include "node/core/settings.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -33,28 +33,49 @@ void tracking_init(struct node *n)
 
 /* ---- sending invalidations ---- */
 
+void tracking_push(struct client *to, bool redirected, uint32_t count, struct bytes keys)
+{
+    struct buf text = {0};
+    struct reply out = {&text, to->version};
+    if (to->needs_auth || (to->version == 2 && !(redirected && to->subscriber))) return;
+    reply_push(&out, to->version == 3 ? 2 : 3);
+    if (to->version == 2) reply_bulk_str(&out, "message");
+    reply_bulk_str(&out, to->version == 2 ? "__redis__:invalidate" : "invalidate");
+    count ? reply_array(&out, count) : reply_nil(&out);
+    buf_append_bytes(&text, keys);
+    client_push_or_close(to, buf_bytes(&text));
+    buf_deinit(&text);
+}
+
+void tracking_report_broken(struct tracker *t)
+{
+    struct buf text = {0};
+    struct reply out = {&text, 3};
+    t->redirect_broken = true;
+    if (t->client->version == 2 || t->client->needs_auth) return;
+    reply_push(&out, 2);
+    reply_bulk_str(&out, "tracking-redir-broken"), reply_i64(&out, (int64_t)t->redirect);
+    client_push_or_close(t->client, buf_bytes(&text));
+    buf_deinit(&text);
+}
+
+/* Returns false if the REDIRECT target cannot be reached. */
+static bool deliver_batch(struct tracker *t)
+{
+    if (t->redirect_node) return redirect_send(t);
+    struct client *to = t->redirect ? client_by_id(t->client->node, t->redirect) : t->client;
+    if (to && to->user == t->client->user)
+        tracking_push(to, t->redirect, t->batched, buf_bytes(&t->batch));
+    return to;
+}
+
 /* Sends an invalidation for the keys in the tracker's batch. An empty batch invalidates all
  * keys. */
 static void send_invalidation(struct tracker *t)
 {
-    struct client *to = t->redirect ? client_by_id(t->client->node, t->redirect) : t->client;
-    struct buf text = {0};
-    t->redirect_broken = !to;
-    if (!to) to = t->client;
-    struct reply out = {&text, to->version};
-    reply_push(&out, to->version == 3 ? 2 : 3);
-    if (t->redirect_broken) {
-        reply_bulk_str(&out, "tracking-redir-broken"), reply_i64(&out, (int64_t)t->redirect);
-    } else {
-        if (to->version == 2) reply_bulk_str(&out, "message");
-        reply_bulk_str(&out, to->version == 2 ? "__redis__:invalidate" : "invalidate");
-        t->batched ? reply_array(&out, t->batched) : reply_nil(&out);
-        buf_append_bytes(&text, buf_bytes(&t->batch));
-    }
-    bool listens = to->version == 3 || (to->subscriber && t->redirect && !t->redirect_broken);
-    if (listens && to->user == t->client->user && !to->needs_auth)
-        client_push_or_close(to, buf_bytes(&text));
-    buf_deinit(&text), buf_deinit(&t->batch);
+    t->redirect_broken = false;
+    if (!deliver_batch(t)) tracking_report_broken(t);
+    buf_deinit(&t->batch);
     t->batched = 0;
 }
 
@@ -145,6 +166,7 @@ static bool is_over_limit(const struct node *n)
 void tracking_end_iteration(struct node *n, bool complete)
 {
     struct tracking *all = n->frontend.tracking;
+    complete &= node_due(n, all->lossy_until);
     complete |= MUTANT(MUTANT_INVALIDATION_IGNORES_PARTITION);
     if (complete == all->degraded || (!complete && node_due(n, all->flush_at))) {
         all->degraded = !complete;
@@ -232,7 +254,7 @@ void tracking_begin(struct client *c, const struct tracker *options)
     struct tracking *all = c->node->frontend.tracking;
     struct tracker *t = mem_dup(options, sizeof *t);
     t->client = c;
-    t->seq = c->tracker ? c->tracker->seq : c->replies.seq + c->replies.count;
+    if (c->tracker) t->seq = c->tracker->seq;
     t->scripts_until = c->tracker ? c->tracker->scripts_until : 0;
     tracking_end(c);
     c->tracker = t;

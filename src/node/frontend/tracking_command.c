@@ -1,8 +1,10 @@
 /* CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO. */
-#include "node/frontend/server_commands.h"
+#include "node/frontend/client_bus.h"
 
 #define PREFIXES_MAX 4096 /* bytes per client; every written key is matched against them */
-#define REFUSE(...)  (reply_errorf(l->out, __VA_ARGS__), false)
+#define ERR_NO_TARGET                                                                              \
+    "ERR The client ID you want redirect to does not exist, or belongs to another user"
+#define REFUSE(...) (reply_errorf(l->out, __VA_ARGS__), false)
 
 static bool add_prefix(struct local_context *l, struct tracker *t, struct bytes prefix)
 {
@@ -30,10 +32,8 @@ static bool set_redirect(struct local_context *l, struct tracker *t, struct byte
     int64_t id;
     if (t->redirect) return REFUSE("ERR A client can only redirect to a single other client");
     if (!bytes_to_i64(text, &id)) return REFUSE(ERR_NOT_INTEGER);
-    const struct client *to = client_by_id(l->n, t->redirect = (uint64_t)id);
-    return (to && to->user == l->c->user) ||
-           REFUSE("ERR The client ID you want redirect to does not exist on this node, or belongs "
-                  "to another user");
+    t->redirect = (uint64_t)id;
+    return id > 0 || REFUSE(ERR_NO_TARGET);
 }
 
 /* Invalidations do not name a database, so BCAST is allowed only for a user that may access all
@@ -81,18 +81,57 @@ static bool parse(struct local_context *l, struct tracker *t)
     return !t->bcast || t->prefixes.size || add_prefix(l, t, BYTES(""));
 }
 
-/* CLIENT TRACKING. The reply to ON is sent once all reachable nodes know that this node needs
- * invalidations. */
+/* Turns tracking on. The reply is sent once all reachable nodes know that this node needs
+ * invalidations. `r` is the command's request, or NULL if it has none yet. */
+static void turn_on(struct local_context *l, struct tracker *options, struct request *r)
+{
+    if (r)
+        pubsub_finish_after_sync(r);
+    else
+        r = pubsub_reply_after_sync(l->c, l->cmd);
+    options->seq = r->seq;
+    tracking_begin(l->c, options);
+    l->c->pushes_after = r->seq + 1;
+    reply_ok(&(struct reply){&r->reply, r->version});
+}
+
+/* Looks for the REDIRECT target. The arguments are its id:8 and the name of the caller's user. */
+static bool find_target(struct local_context *l, uint16_t from, struct client_result *result)
+{
+    struct reader id = reader_of(l->a->v[0]);
+    struct client *c = client_by_id(l->n, reader_u64(&id));
+    result->count = c && bytes_equal(l->a->v[1], bytes_str(c->user->name));
+    if (result->count && from != l->n->identity.node)
+        map_put(&l->n->frontend.client_bus->listeners, c->id, c);
+    return true;
+}
+
+/* The options are parsed again, because the user's permissions may have changed meanwhile. */
+static bool on_target_found(struct local_context *l, const struct client_result *sum,
+                            struct request *r)
+{
+    struct tracker options = {.redirect_node = sum->node == l->n->identity.node ? 0 : sum->node};
+    if (!sum->count) return reply_error(l->out, ERR_NO_TARGET), true;
+    if (!parse(l, &options)) return buf_deinit(&options.prefixes), true;
+    turn_on(l, &options, r);
+    return false;
+}
+
+const struct client_call_type client_call_redirect = {CLIENT_CALL_REDIRECT, 2, false, find_target,
+                                                      on_target_found};
+
 static void tracking(struct local_context *l)
 {
     struct tracker options = {0};
     if (arg_is(l, 2, "off")) return tracking_end(l->c), reply_ok(l->out);
     if (!arg_is(l, 2, "on")) return reply_error(l->out, ERR_SYNTAX);
     if (!parse(l, &options)) return buf_deinit(&options.prefixes);
-    tracking_begin(l->c, &options);
-    struct request *r = pubsub_reply_after_sync(l->c, l->cmd);
-    l->c->pushes_after = r->seq + 1;
-    reply_ok(&(struct reply){&r->reply, r->version});
+    if (!options.redirect) return turn_on(l, &options, NULL);
+    struct buf id = {0};
+    buf_u64(&id, options.redirect);
+    struct bytes args[] = {buf_bytes(&id), bytes_str(l->c->user->name)};
+    client_bus_call(l, &client_call_redirect, &(struct cmd_args){args, 2});
+    buf_deinit(&id), buf_deinit(&options.prefixes);
 }
 
 static void caching(struct local_context *l)

@@ -113,6 +113,12 @@ struct client_written {
     uint32_t words;
 };
 
+/* The description that a client gives of itself (frontend/client_admin.c). */
+struct client_labels {
+    struct buf name, lib_name, lib_version; /* printable ASCII; empty if not set */
+    bool follows_redirects;                 /* CLIENT CAPA redirect */
+};
+
 struct client {
     struct list link;    /* node->clients.all */
     struct list waiting; /* in node->clients.with_replies, unless is_dormant (client.c) */
@@ -155,7 +161,7 @@ struct client {
     struct multi *multi;     /* MULTI and WATCH (multi.c); NULL: neither */
     struct session *session; /* BEGIN (txn_interactive.c); NULL: none */
     struct client_written written;
-    char name[64], lib_name[64], lib_version[32];
+    struct client_labels labels;
     uint64_t created_at, active_at;
     int64_t created_ms;
     const struct command *last_command; /* NULL: none, or unknown command */

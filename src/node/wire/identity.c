@@ -65,6 +65,7 @@ static void body_encode(const struct identity *id, struct buf *out)
     history_encode(id, out);
     buf_blob(out, bytes_str(id->join));
     if (id->colocation.text[0]) buf_blob(out, bytes_str(id->colocation.text));
+    if (id->client_id_blocks) buf_varint(out, id->client_id_blocks); /* older releases ignore it */
 }
 
 static bool text_decode(struct reader *r, char *text, size_t size)
@@ -104,7 +105,9 @@ static bool body_decode(struct bytes body, uint32_t version, struct identity *id
     }
     if (version == 1) return !r.bad;
     if (!history_decode(&r, id) || !text_decode(&r, id->join, sizeof id->join)) return false;
-    return version == 2 || (colocation_decode(reader_blob(&r), &id->colocation) && !r.bad);
+    if (version > 2 && !colocation_decode(reader_blob(&r), &id->colocation)) return false;
+    if (reader_remaining(&r)) id->client_id_blocks = reader_varint(&r);
+    return !r.bad;
 }
 
 static bool copy_decode(const uint8_t *block, struct identity *id)

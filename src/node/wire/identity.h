@@ -34,6 +34,9 @@ struct identity {
     uint16_t node;        /* from 1; 0: not assigned yet, because the node has not joined */
     uint64_t disk;        /* random id of the data directory; a replaced disk has a new one */
     uint64_t incarnation; /* incremented at every start */
+    /* The blocks of client ids that were reserved in addition to the one of each start
+     * (frontend/connection.c). */
+    uint64_t client_id_blocks;
     struct incarnation_history history;
     struct incarnation
         known[NODE_NODES_MAX + 1]; /* by node id: that peer's last recorded incarnation */

@@ -44,6 +44,7 @@ enum wire_type {
     WIRE_AUTH,     /* proof of the cluster secret, before HELLO or JOIN (peer_auth.h) */
     WIRE_PUBSUB,   /* subscriptions and messages (frontend/pubsub_bus.c); since cluster version 1 */
     WIRE_LOAD,     /* the sender's load and data size (ring/layout.h); since cluster version 3 */
+    WIRE_CLIENTS,  /* about client connections (frontend/client_bus.c); since cluster version 3 */
 };
 
 #define WIRE_CHUNK_HEAD                                                                            \

@@ -478,7 +478,7 @@ static const char differences[] =
     "| Digits of scores; stream and ACL errors; BLOCK in scripts | These follow Redis 7.2. |\n"
     "| The environment of a function library while it loads | More is available than in Redis, but "
     "keys are still not accessible. |\n"
-    "| MONITOR, commandstats, SLOWLOG, CLIENT PAUSE | These cover the clients of one node. They do "
+    "| MONITOR, commandstats, SLOWLOG | The last two cover the clients of one node. The three do "
     "not cover commands that scripts call, or expiry. |\n"
     "| A rejected SELECT | The connection is closed, because clients would otherwise continue in "
     "the wrong database. |\n"

@@ -1,0 +1,32 @@
+/* Passes each WIRE_CLIENTS frame from another node to the module that handles it (client_bus.h). */
+#include "node/frontend/client_bus.h"
+
+static const struct client_call_type *const call_types[] = {
+    &client_call_list,    &client_call_kill,     &client_call_unblock, &client_call_pause,
+    &client_call_unpause, &client_call_redirect, &client_call_monitor};
+
+static const struct client_call_type *call_type_of(uint8_t message)
+{
+    for (size_t i = 0; i < sizeof call_types / sizeof *call_types; i++)
+        if (call_types[i]->message == message) return call_types[i];
+    return NULL;
+}
+
+bool client_frame_receive(struct peer *p, struct bytes payload)
+{
+    struct reader r = reader_of(payload);
+    uint8_t message = reader_u8(&r);
+    switch (message) {
+    case CLIENT_MESSAGE_ANSWER: client_bus_on_answer(p, &r); break;
+    case CLIENT_NOTICE_INVALIDATE: redirect_on_invalidate(p, &r); break;
+    case CLIENT_NOTICE_REDIRECT_GONE: redirect_on_gone(p, &r); break;
+    case CLIENT_NOTICE_MONITORING: monitor_on_monitoring(p->node, p->id); break;
+    case CLIENT_NOTICE_MONITOR_LINE:
+        monitor_on_line(p->node, reader_take(&r, reader_remaining(&r)));
+        break;
+    default:
+        if (!call_type_of(message)) return false;
+        client_bus_on_call(p, call_type_of(message), &r);
+    }
+    return !r.bad;
+}
