@@ -122,7 +122,7 @@ bool demo_digests(struct demo *d)
 
 /* ---- redis-cli ---- */
 
-bool demo_redis_check(struct demo *d)
+static bool redis_cli_check(struct demo *d)
 {
     char command[OPTION_ADDRESS_MAX + 80], line[512];
     bool covered = false, agree = false, bad = false;
@@ -147,4 +147,22 @@ bool demo_redis_check(struct demo *d)
                "`redis-cli --cluster check` confirms that all nodes agree and all 16384 slots are "
                "covered.");
     return true;
+}
+
+static bool set_cluster_mode(struct demo *d, const char *value)
+{
+    struct client *c = demo_connect_any(d);
+    if (!c) return false;
+    const struct client_reply *r = client_call(c, "CONFIG SET cluster-enabled %s", value);
+    bool done = (r && r->type != CLIENT_ERROR) || demo_unexpected_reply(c, r);
+    client_free(c);
+    return done;
+}
+
+/* redis-cli refuses to check a node that presents itself as a standalone server. */
+bool demo_redis_check(struct demo *d)
+{
+    if (!set_cluster_mode(d, "yes")) return false;
+    bool good = redis_cli_check(d);
+    return set_cluster_mode(d, "no") && good;
 }

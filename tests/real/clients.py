@@ -113,7 +113,7 @@ def redis_py_works_plain_and_pipelined(env):
         p.execute()
     expect(len(set(a.scan_iter("scan:*", count=37))) == 500)
     expect(len(dict(b.hscan_iter("h"))) == 2)
-    expect(a.info()["redis_mode"] == "cluster" or "redis_version" in a.info())
+    expect(a.info()["redis_mode"] == "standalone")
     expect(a.client_setname("me") and a.client_getname() in ("me", b"me") and a.client_id() > 0)
     expect(a.object("encoding", "k") is not None and a.memory_usage("k") > 0)
     with a.pipeline(transaction=True) as p:
@@ -193,6 +193,37 @@ def the_cluster_client_of_redis_py_follows_the_leaders(env):
     logging.disable()  # redis-py logs tracebacks for expected errors, and its destructors raise
     sys.unraisablehook = lambda _: None
     until(20, "the client finds the new leaders after a node was killed", all_again)
+
+
+@scenario(backends=("epoll",))
+def a_setting_enables_cluster_clients_that_check_the_mode(env):
+    """redis-py 4.3 (Debian 12) insists on cluster_enabled:1. Later versions, like the npm clients in
+    the other scenarios, only need CLUSTER SLOTS.
+    """
+    c = env.cluster().up()
+
+    def expect_mode(name, flag):
+        for n in c.nodes:
+            info, hello = n.do("INFO"), n.do("HELLO")
+            expect(b"\nredis_mode:%s\r" % name in info and hello[hello.index(b"mode") + 1] == name, hello)
+            expect(all(b"cluster_enabled:%d\r" % flag in text for text in (info, n.do("CLUSTER", "INFO"))), info)
+            expect(n.do("CLUSTER", "SLOTS") and len(n.do("CLUSTER", "SHARDS")) == len(n.do("CLUSTER", "NODES").splitlines()) == 3)
+
+    def increment():
+        with RedisCluster(startup_nodes=[ClusterNode(*c.nodes[1].address)], socket_timeout=15) as r:
+            return r.incr("n")
+    expect_mode(b"standalone", 0)
+    if redis.VERSION[:2] == (4, 3):
+        logging.disable()  # redis-py logs tracebacks for expected errors, and its destructors raise
+        sys.unraisablehook = lambda _: None
+        try:
+            increment()
+            raise AssertionError("redis-py 4.3 accepted a standalone server")
+        except RedisClusterException as error:
+            expect("Cluster mode is not enabled" in str(error), error)
+    expect(c.execute("CONFIG", "SET", "cluster-enabled", "yes") == b"OK")
+    until(20, "all nodes have the setting", lambda: expect_mode(b"cluster", 1) or True)
+    expect(increment() == 1)
 
 
 def program_passes(command, **kwargs):

@@ -182,6 +182,8 @@ def run_membership_changes(env, redirect):
     for n in c.nodes:
         n.extra = ["--redirect", redirect]
     c.up()
+    if redirect == "forward":  # redis-cli and redis-py 4.3 check the mode
+        expect(c.execute("CONFIG", "SET", "cluster-enabled", "yes") == b"OK", "CONFIG SET")
     check(c)
     writers = [Script("ioredis", where, c.nodes), Script("node-redis", where, c.nodes), Python(list(c.nodes))]
     bench = Benchmark(c.nodes)

@@ -205,6 +205,7 @@ def redis_cli_finds_every_slot_covered_on_three_and_on_four_nodes(env):
     if not shutil.which("redis-cli"):
         return
     c = Local(env)
+    until(20, "cluster mode is on", lambda: run(["redis-cli", "-u", f"redis://{c.at(1)}", "config", "set", "cluster-enabled", "yes"]).stdout == "OK\n")
     for number in (3, 4):
         if number == 4:
             c.cluster("add")

@@ -80,6 +80,7 @@ def load(c, count):
 @scenario()
 def connection_commands_and_pipelines_reply_as_redis_does(env):
     c = env.cluster(groups=8).up()
+    expect(c.execute("CONFIG", "SET", "cluster-enabled", "yes") == b"OK")
     for n in c.nodes:
         with n.conn(5) as conn:
             info = dict(line.split(b":", 1) for line in conn.do("INFO").splitlines() if b":" in line)

@@ -325,6 +325,7 @@ def cluster_up_secure_accepts_clients_with_rediss_urls(env):
                     ["php", "-r", f"require 'Predis/Autoloader.php'; Predis\\Autoloader::register(); (new Predis\\Client('{url}'))->incr('n');"],
                     [env.synod, "export", home / "all.rdb", "--at", f"127.0.0.1:{port}"]):
         run(command, cwd=where, env=own, check=True)
+    run(["redis-cli", "--cacert", ca, "-u", f"rediss://admin:{admin}@127.0.0.1:{port}", "config", "set", "cluster-enabled", "yes"], check=True)
     expect(redis.RedisCluster.from_url(url, ssl_ca_certs=ca).incr("n") == 6)
     expect("NOAUTH" in run(["redis-cli", "--tls", "--cacert", ca, "-p", str(port), "get", "n"]).stdout)
     web = Conn(("127.0.0.1", port + 1000), tls=ssl.create_default_context(cafile=ca))

@@ -22,6 +22,10 @@ const struct setting setting_table[SETTING_COUNT] = {
                              .local_before_upgrade = true,
                              .help = "The most client connections of each node. A node's limit on "
                                      "open files caps it."},
+    [SETTING_CLUSTER_ENABLED] =
+        {"cluster-enabled", SETTING_YES_NO, "no",
+         .help = "With yes, INFO and HELLO report cluster mode, which older cluster clients "
+                 "require. Nodes with --redirect moved report it in any case."},
     [SETTING_EVENTS] = {"notify-keyspace-events", SETTING_EVENT_CLASSES, "",
                         .help = "The classes of keyspace events to publish, with the same letters "
                                 "as in Redis."},

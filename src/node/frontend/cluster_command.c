@@ -5,6 +5,7 @@
 #include "node/frontend/server_commands.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "node/core/settings.h"
 #include "ring/slot.h"
 
 #include <stdio.h>
@@ -97,6 +98,11 @@ bool cluster_has_any_leader(struct node *n)
     return cluster_leaderless_groups(n) < ranges_of(n, false, 0, NULL, NULL);
 }
 
+bool cluster_mode_enabled(const struct node *n)
+{
+    return setting_number(n, SETTING_CLUSTER_ENABLED) || (n->config.redirect && node_has_peers(n));
+}
+
 static void cluster_info(struct local_context *l)
 {
     struct buf text = {0};
@@ -110,7 +116,7 @@ static void cluster_info(struct local_context *l)
     buf_printf(&text,
                "cluster_enabled:%d\r\ncluster_state:%s\r\ncluster_slots_assigned:%d\r\ncluster_"
                "slots_ok:%u\r\ncluster_slots_pfail:0\r\ncluster_slots_fail:%u\r\n",
-               nodes > 1, leaderless[0] || !groups ? "fail" : "ok", assigned,
+               cluster_mode_enabled(l->n), leaderless[0] || !groups ? "fail" : "ok", assigned,
                (uint32_t)assigned - leaderless[1], leaderless[1]);
     buf_printf(
         &text,

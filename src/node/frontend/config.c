@@ -46,11 +46,6 @@ static void get_dir(struct node *n, struct buf *out)
     if (n->config.jobs.dir) buf_printf(out, "%s", n->config.jobs.dir);
 }
 
-static void get_cluster(struct node *n, struct buf *out)
-{
-    put_yes_no(node_has_peers(n), out);
-}
-
 static void get_bind(struct node *n, struct buf *out)
 {
     const char *at = n->config.bind.client ? n->config.bind.client : n->advertised.client;
@@ -140,8 +135,6 @@ static const struct node_parameter node_parameters[] = {
     {"cluster-allow-reads-when-down", .fixed = "no",
      .help = "Always no: a read needs a majority of its group."},
     {"cluster-announce-ip", .fixed = "", .help = "Always empty. See --announce."},
-    {"cluster-enabled", get_cluster,
-     .help = "yes if the cluster has other nodes, and otherwise no."},
     {"colocate", get_colocate, .help = "The cluster's colocation rules, or none. See --colocate."},
     {"daemonize", .fixed = "no", .help = "Always no."},
     {"databases", get_databases, .help = "The value of --databases."},

@@ -212,6 +212,9 @@ void metrics_put(struct node *n, struct buf *out);
 void metrics_head(struct buf *out, const char *name);
 void command_stats_put_metrics(struct node *n, struct buf *out);
 bool cluster_has_any_leader(struct node *n); /* Returns true if at least one group has a leader. */
+/* Returns true if INFO and HELLO present this node as part of a Redis Cluster. A node that forwards
+ * commands does so only on request, because tools would add up its whole-database replies. */
+bool cluster_mode_enabled(const struct node *n);
 /* Returns the number of groups for which this node knows of no leader. */
 uint32_t cluster_leaderless_groups(struct node *n);
 

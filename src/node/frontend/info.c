@@ -26,7 +26,7 @@ static void info_server(struct node *n, struct buf *out)
     buf_printf(out,
                "redis_version:7.2.0\r\nsynod_version:" SYNOD_VERSION
                "\r\nredis_mode:%s\r\nos:Linux\r\narch_bits:64\r\n",
-               node_has_peers(n) ? "cluster" : "standalone");
+               cluster_mode_enabled(n) ? "cluster" : "standalone");
     buf_printf(out,
                "multiplexing_api:%s\r\nprocess_id:%ld\r\nrun_id:%s\r\ntcp_port:%s\r\n"
                "server_time_usec:%lld\r\n",
@@ -289,7 +289,7 @@ static void info_cluster(struct node *n, struct buf *out)
     buf_printf(out,
                "cluster_enabled:%d\r\ncluster_nodes:%u\r\ncluster_groups:%u\r\n"
                "cluster_map_epoch:%llu\r\n",
-               node_has_peers(n), nodes, groups, (unsigned long long)n->ring.epoch);
+               cluster_mode_enabled(n), nodes, groups, (unsigned long long)n->ring.epoch);
     buf_printf(out, "cluster_nodes_unreachable:%u\r\ncluster_groups_without_leader:%u\r\n",
                unreachable, cluster_leaderless_groups(n));
 }

@@ -36,7 +36,7 @@ const struct info_field info_fields[] = {
      "Version of Redis that synod reports, so that client libraries enable the matching features."},
     {"synod_version", INFO_TEXT, INFO_NO_UNIT, "Version of synod."},
     {"redis_mode", INFO_TEXT, INFO_NO_UNIT,
-     "`cluster` if the node has peers, otherwise `standalone`."},
+     "`cluster` if `cluster_enabled` is 1, otherwise `standalone`."},
     {"os", INFO_TEXT, INFO_NO_UNIT, "Always `Linux`."},
     {"arch_bits", INFO_TEXT, INFO_NO_UNIT, "Always 64."},
     {"multiplexing_api", INFO_TEXT, INFO_NO_UNIT,
@@ -450,7 +450,9 @@ const struct info_field info_fields[] = {
      .alias = "turn_lately_did"},
 
     {"Cluster", INFO_SECTION, INFO_NO_UNIT, "The cluster as this node sees it."},
-    {"cluster_enabled", INFO_GAUGE, INFO_NO_UNIT, "1 if the node has peers, otherwise 0."},
+    {"cluster_enabled", INFO_GAUGE, INFO_NO_UNIT,
+     "1 with the setting `cluster-enabled`, or with `--redirect moved` if the node has peers; "
+     "otherwise 0."},
     {"cluster_nodes", INFO_GAUGE, INFO_NO_UNIT, "Nodes that are members of the cluster.",
      .metric = "synod_nodes"},
     {"cluster_groups", INFO_GAUGE, INFO_NO_UNIT, "Replication groups in the cluster.",

@@ -195,7 +195,7 @@ static void local_hello(struct local_context *l)
     reply_bulk_str(l->out, "proto"), reply_i64(l->out, version);
     reply_bulk_str(l->out, "id"), reply_i64(l->out, (int64_t)c->id);
     reply_bulk_str(l->out, "mode"),
-        reply_bulk_str(l->out, node_has_peers(l->n) ? "cluster" : "standalone");
+        reply_bulk_str(l->out, cluster_mode_enabled(l->n) ? "cluster" : "standalone");
     reply_bulk_str(l->out, "role"), reply_bulk_str(l->out, "master");
     reply_bulk_str(l->out, "modules"), reply_array(l->out, 0);
 }
