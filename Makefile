@@ -66,6 +66,7 @@ quick: all ## Run the unit tests, 20 simulator seeds and one real cluster
 apps: program ## Test job libraries such as Sidekiq and BullMQ during a failover
 	@tools/deps --apps
 	/usr/bin/python3 tests/real/apps.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/apps
+	/usr/bin/python3 tests/real/sentinel.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/npm
 
 simulator: $(BUILD)/build.ninja ## Build only the simulator, synod-sim
 	@ninja -C $(BUILD) synod-sim

@@ -1,6 +1,7 @@
 /* One iteration of the node's event loop: fire the due timers, propose the evaluated writes, write
  * the WAL and release replies. */
 #include "node/frontend/client_bus.h"
+#include "node/frontend/sentinel.h"
 #include "node/loop.h"
 #include "base/mem.h"
 
@@ -105,6 +106,7 @@ void node_on_timer(struct timer *a)
     join_tick(n);
     health_tick(n);
     availability_tick(n);
+    sentinel_tick(n);
     group_log_tick(n);
     if (n->lifecycle.active && node_every(n, &n->loop.wal_probe_at, WAL_PROBE_INTERVAL)) {
         if (n->now - wal_last_completion(n->wal) > WAL_PROBE_INTERVAL)

@@ -32,6 +32,7 @@ node_sources = files(
   'frontend/job_command.c', 'frontend/shutdown.c', 'frontend/server_commands.c', 'frontend/metrics.c',
   'frontend/multi.c', 'frontend/idempotency.c', 'frontend/pubsub_bus.c', 'frontend/pubsub.c', 'frontend/restore.c',
   'frontend/script.c', 'frontend/execute.c', 'frontend/config.c', 'frontend/snapshot.c',
+  'frontend/sentinel.c', 'frontend/sentinel_events.c', 'cluster/sentinel_master.c',
   'frontend/status.c', 'frontend/topics.c', 'frontend/tracking.c', 'frontend/tracking_command.c',
   'frontend/command_stats.c', 'frontend/info_fields.c', 'frontend/status_aliases.c',
   'node.c', 'loop.c')

@@ -58,6 +58,7 @@ static void settings_put(const struct ring_settings *s, struct buf *out)
     buf_varint(out, s->merge_keys);
     if (s->cluster_version) buf_u8(out, s->cluster_version), buf_u16(out, s->events);
     if (s->cluster_version >= 3) layout_put(&s->layout, out);
+    if (s->sentinel.epoch) buf_varint(out, s->sentinel.master), buf_varint(out, s->sentinel.epoch);
 }
 
 static void node_put(const struct ring_node *n, struct buf *out)
@@ -150,6 +151,11 @@ static void settings_get(struct reader *r, uint8_t version, struct ring_settings
     s->cluster_version = reader_remaining(r) ? reader_u8(r) : 0;
     s->events = s->cluster_version ? reader_u16(r) : 0;
     if (s->cluster_version >= 3 && reader_remaining(r)) layout_get(r, &s->layout);
+    if (s->cluster_version >= RING_SENTINEL_CLUSTER_VERSION && reader_remaining(r)) {
+        s->sentinel.master = (uint16_t)reader_bounded(r, RING_NODES_MAX);
+        s->sentinel.epoch = reader_bounded(r, INT64_MAX);
+        r->bad |= !s->sentinel.epoch;
+    }
 }
 
 static void node_get(struct reader *r, struct ring_node *n)

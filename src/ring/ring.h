@@ -122,6 +122,13 @@ struct ring_layout {
     uint64_t split_bytes;
 };
 
+/* The node that the SENTINEL commands name as the master (node/cluster/sentinel_master.c). */
+#define RING_SENTINEL_CLUSTER_VERSION 3
+struct ring_sentinel {
+    uint16_t master; /* 0 until the first change; node 1 is the master meanwhile */
+    uint64_t epoch;  /* the number of changes */
+};
+
 /* The record in the cluster map that holds the cluster-wide settings. Its epoch (version number) is
  * also the version of the whole map. */
 struct ring_settings {
@@ -140,6 +147,7 @@ struct ring_settings {
      * this in total; 0 disables this rule. */
     uint64_t merge_keys;
     struct ring_layout layout;
+    struct ring_sentinel sentinel;
 };
 
 /* The record in the cluster map that holds the ACL users. */

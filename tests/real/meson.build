@@ -59,6 +59,7 @@ if is_variable('synod')
     'partitions': [],
     'queues': [],
     'scripts': [],
+    'sentinel': ['--node-modules', meson.current_build_dir() / 'npm'],
     'disk_rollback': [],
     'snapshot_transfer': [],
     'soak': [],

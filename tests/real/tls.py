@@ -227,6 +227,21 @@ def the_ca_is_rotated_under_load_and_a_node_with_an_old_certificate_is_rejected(
     expect(c.wait_ready().execute("GET", "k", node=last) == b"v")
 
 
+@scenario(backends=("epoll",))
+def a_sentinel_gives_tls_ports_to_tls_clients(env):
+    ca = Authority(env)
+    c = secured(env, ca, "--tls-auth-clients", "no", groups=1)
+    with ca.conn(c.nodes[2]) as secure, c.nodes[2].conn() as plain:
+        for conn, shift in ((secure, SHIFT), (plain, 0)):
+            ports = {b"%d" % (n.port + shift) for n in c.nodes}
+            expect(conn.do("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")[1] in ports)
+            expect({row[row.index(b"port") + 1] for row in conn.do("SENTINEL", "SENTINELS", "mymaster")} < ports)
+            conn.do("SUBSCRIBE", "+switch-master")
+        until(20, "the master changes", lambda: c.nodes[2].do("SENTINEL", "FAILOVER", "mymaster") == b"OK")
+        with_tls, without = secure.reply()[2].split(), plain.reply()[2].split()
+        expect(all(int(with_tls[i]) == int(without[i]) + SHIFT for i in (2, 4)), with_tls, without)
+
+
 def proxy(listener, port, traffic, corrupt_every=0):
     """Proxies connections to `port` and records the traffic. If `corrupt_every` is not 0, flips a
     bit after each interval of that many bytes.

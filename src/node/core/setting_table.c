@@ -51,6 +51,12 @@ const struct setting setting_table[SETTING_COUNT] = {
     [SETTING_SCRIPT_TIME_MS] = {"busy-reply-threshold", SETTING_INTEGER, "5000", 1, 5000,
                                 .alias = "lua-time-limit", .local_before_upgrade = true,
                                 .help = "The limit on the CPU time of a script, in milliseconds."},
+    [SETTING_SENTINEL_CLOSE_CLIENTS] = {"sentinel-close-clients", SETTING_YES_NO, "no",
+                                        .help = "With yes, a node closes its client connections "
+                                                "when it stops being Sentinel's master."},
+    [SETTING_SENTINEL_MASTER_NAMES] =
+        {"sentinel-master-names", SETTING_TEXT, "mymaster",
+         .help = "The names under which Sentinel clients find the master, separated by spaces."},
     [SETTING_SLOWLOG_ENTRIES] = {"slowlog-max-len", SETTING_INTEGER, "128", 0, SLOW_ENTRIES,
                                  .alias = "commandlog-slow-execution-max-len", .capped = true,
                                  .local_before_upgrade = true,

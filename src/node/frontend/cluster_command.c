@@ -27,6 +27,15 @@ static void split_address(const char *address, char *host, size_t size, int64_t 
     *port = colon ? atoi(colon + 1) : 0;
 }
 
+struct node_name cluster_node_name(const struct node *n, uint16_t id)
+{
+    struct node_name name = {""};
+    for (int i = 0; i < 40; i++)
+        name.text[i] =
+            "0123456789abcdef"[hash_mix(n->identity.cluster ^ (uint64_t)(id * 64 + i)) & 15];
+    return name;
+}
+
 /* Returns node `id` as clients see it: a name of 40 hex digits, its client address, and whether it
  * is reachable. */
 static struct node_info node_info_of(const struct client *c, uint16_t id)
@@ -35,8 +44,7 @@ static struct node_info node_info_of(const struct client *c, uint16_t id)
     struct node_info p = {.up = true};
     char peer_host[64];
     struct address at = client_address_of(c, id);
-    for (int i = 0; i < 40; i++)
-        p.id[i] = "0123456789abcdef"[hash_mix(n->identity.cluster ^ (uint64_t)(id * 64 + i)) & 15];
+    memcpy(p.id, cluster_node_name(n, id).text, sizeof p.id);
     split_address(n->ring_node[id].peer, peer_host, sizeof peer_host, &p.bus);
     split_address(at.text, p.host, sizeof p.host, &p.port);
     if (!at.text[0]) { /* never connected: assume the usual offset between the two ports */

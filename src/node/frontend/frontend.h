@@ -170,6 +170,13 @@ uint64_t client_new_id(struct node *n);
 /* Sets the connection's name; an empty name removes it. Returns false after writing an error. */
 bool client_set_name(struct client *c, struct bytes name, struct reply *out);
 
+/* ---- cluster_command.c ---- */
+struct node_name {
+    char text[41];
+};
+/* Returns the 40 hexadecimal digits by which Redis Cluster and Sentinel clients know node `id`. */
+struct node_name cluster_node_name(const struct node *n, uint16_t id);
+
 /* ---- cluster_config.c ---- */
 /* Runs at the end of each event loop iteration to advance pending changes of cluster-wide settings.
  * Sends each change to group 0, which stores the settings, and replies to the client once all
@@ -236,6 +243,9 @@ void job_commands_free(struct node *n);
  * reconnect to, to clients that enabled CLIENT MAINT_NOTIFICATIONS. Returns the number of notified
  * clients that are still connected. */
 uint32_t shutdown_notify_clients(struct node *n);
+/* Stops reading from the client, and closes its connection after the last reply that it is owed. A
+ * blocked client is closed at once. May free the client. */
+void shutdown_close_client(struct client *c);
 
 /* ---- server_commands.c ---- */
 /* Runs a command that the client's node handles itself instead of routing it to a group, such as

@@ -2,6 +2,7 @@
  * command's full name. Larger families, such as INFO and CLUSTER, have their own files. */
 #include "node/frontend/server_commands.h"
 #include "node/frontend/frontend.h"
+#include "node/frontend/sentinel.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "redis/command/command.h"
@@ -626,7 +627,7 @@ void local_handlers_init(struct node *n)
     const struct local_handler *all[] = {server_handlers,   acl_handlers,      audit_handlers,
                                          client_handlers,   cluster_handlers,  config_handlers,
                                          job_handlers,      shutdown_handlers, pubsub_handlers,
-                                         snapshot_handlers, tracking_handlers};
+                                         snapshot_handlers, tracking_handlers, sentinel_handlers};
     n->frontend.server_commands = mem_zalloc(command_rows() * sizeof *n->frontend.server_commands);
     for (size_t i = 0; i < sizeof all / sizeof *all; i++)
         for (const struct local_handler *row = all[i]; row->name; row++)

@@ -95,6 +95,15 @@ static bool transfer_leaderships(struct node *n)
     return any;
 }
 
+/* Returns true if Sentinel clients are still sent to this node, but soon will not be. Closing their
+ * connections now would only make them try this node again. */
+static bool awaits_sentinel_switch(struct node *n)
+{
+    if (!n->frontend.sentinel.serving) return false;
+    if (sentinel_master(n) != n->identity.node) return true; /* the event is not yet published */
+    return sentinel_successor(n) && group_has_majority(n->group[0]);
+}
+
 /* Returns true if commands wait for the result of an election. Exiting now would leave their
  * outcome unknown to the nodes that forwarded them. */
 static bool has_commands_awaiting_election(const struct node *n)
@@ -127,14 +136,18 @@ static bool waits_for_nothing(const struct client *c)
            (txn_pipeline_is_waiting(r) || (c->replies.count == 1 && txn_is_queued(r)));
 }
 
+void shutdown_close_client(struct client *c)
+{
+    c->closing = true;
+    waits_for_nothing(c) ? client_disconnect(c, true) : client_flush_replies(c);
+}
+
 static void close_clients(struct node *n)
 {
     n->coordinator.stopping = n->now > n->frontend.shutdown.since + TXN_START_TIMEOUT_NS;
     for (struct list *l = n->clients.all.next, *next; l != &n->clients.all; l = next) {
-        struct client *c = LIST_OF(l, struct client, link);
         next = l->next;
-        c->closing = true;
-        waits_for_nothing(c) ? client_disconnect(c, true) : client_flush_replies(c);
+        shutdown_close_client(LIST_OF(l, struct client, link));
     }
 }
 
@@ -157,7 +170,8 @@ bool node_stop(struct node *n)
     if (!node_every(n, &v->check_at, TICK)) return false;
     bool leads = transfer_leaderships(n);
     if (n->listeners.client) {
-        if ((shutdown_notify_clients(n) || leads) && n->now < v->since + MOVE_SECONDS * 1000 * MS)
+        if ((shutdown_notify_clients(n) || leads || awaits_sentinel_switch(n)) &&
+            n->now < v->since + MOVE_SECONDS * 1000 * MS)
             return false;
         io_unlisten(n->io, n->listeners.client);
         if (n->listeners.tls) io_unlisten(n->io, n->listeners.tls);

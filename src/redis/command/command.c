@@ -419,6 +419,7 @@ static const struct {
     {"connection", "Connection"},
     {"server", "Server"},
     {"cluster", "Cluster"},
+    {"sentinel", "Sentinel"},
     {"bitmap", "Bitmaps"},
     {"hyperloglog", "HyperLogLogs"},
 };

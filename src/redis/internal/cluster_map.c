@@ -295,6 +295,27 @@ static void map_events(struct view *v, const struct cmd_args *a, struct reply *o
     reply_ok(out);
 }
 
+/* MAP MASTER epoch node: names the node as Sentinel's master, unless the master has changed since
+ * Sentinel's `epoch`. A late or repeated request therefore has no effect. */
+static void map_master(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct map_change c;
+    struct ring_node n;
+    int64_t epoch, id;
+    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &epoch) || !arg_i64(&c, a, 4, &id) ||
+        !map_get_node(&c, id, &n))
+        return;
+    if (c.settings.cluster_version < RING_SENTINEL_CLUSTER_VERSION || n.witness)
+        return reply_error(out, ERR_SYNTAX);
+    if ((uint64_t)epoch == c.settings.sentinel.epoch) {
+        c.settings.sentinel = (struct ring_sentinel){n.id, c.settings.sentinel.epoch + 1};
+        c.settings.epoch++;
+        c.changed = true;
+    }
+    map_change_end_with_epoch(&c);
+    reply_ok(out);
+}
+
 /* MAP LEVEL n: raises the cluster version to n, which all nodes support. */
 static void map_cluster_version(struct view *v, const struct cmd_args *a, struct reply *out)
 {
@@ -323,7 +344,7 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
                 {"open", map_open},     {"merged", map_merged},
                 {"goal", map_goal},     {"level", map_cluster_version},
                 {"events", map_events}, {"users", map_users},
-                {"config", map_config}};
+                {"master", map_master}, {"config", map_config}};
     for (size_t i = 0; i < sizeof part / sizeof *part; i++) {
         if (!arg_is(a, 2, part[i].name)) continue;
         part[i].fn(v, a, out);

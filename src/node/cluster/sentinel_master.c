@@ -1,0 +1,77 @@
+/* Chooses the node that the SENTINEL commands name as the master.
+ *
+ * Every node serves every command, so the choice affects no guarantee. It only tells Sentinel
+ * clients where to connect. The choice is stored in the cluster map, so all nodes give the same
+ * answer, also after a restart. The placement driver changes it only if another node is fitter than
+ * the named one. A leader election or the return of a former master therefore changes nothing. */
+#include "node/cluster/cluster.h"
+
+enum fitness {
+    UNFIT,       /* unreachable, shutting down, or a witness */
+    LAST_RESORT, /* serves clients, but is being drained or reaches only some of the nodes */
+    FIT
+};
+
+/* Returns the parts of a node's status that the choice depends on. The node must be reachable. */
+static struct wire_report report_of(const struct node *n, uint16_t id)
+{
+    if (id != n->identity.node) return n->peers[id]->report;
+    return (struct wire_report){.leads = n->transport.reported_leads,
+                                .partitioned = n->cluster.health.partitioned.unhealthy,
+                                .stopping = n->frontend.shutdown.stopping,
+                                .reachable_nodes = n->cluster.health.reachable_nodes};
+}
+
+static enum fitness fitness_of(struct node *n, uint16_t id)
+{
+    const struct ring_node *row = &n->ring_node[id];
+    if (!node_is_member(n, id) || row->witness || !node_is_reachable(n, id)) return UNFIT;
+    struct wire_report report = report_of(n, id);
+    if (report.stopping) return UNFIT;
+    return row->state == RING_NODE_SERVING && !report.partitioned ? FIT : LAST_RESORT;
+}
+
+/* Returns the best node other than the master whose fitness exceeds `above`, or 0. Among equally
+ * fit nodes, prefers the one that reaches the most nodes, and then the one that leads the most
+ * groups, because it forwards the fewest commands. */
+static uint16_t best_node(struct node *n, enum fitness above)
+{
+    uint16_t best = 0;
+    uint64_t best_rank = 0;
+    for (uint16_t id = 1; id <= n->node_id_max; id++) {
+        enum fitness fitness = fitness_of(n, id);
+        if (fitness <= above || id == sentinel_master(n)) continue;
+        struct wire_report report = report_of(n, id);
+        uint64_t rank = (uint64_t)fitness << 48 | report.reachable_nodes << 32 | report.leads;
+        if (rank > best_rank) best = id, best_rank = rank;
+    }
+    return best;
+}
+
+uint16_t sentinel_master(const struct node *n)
+{
+    return n->ring.sentinel.master ? n->ring.sentinel.master : 1;
+}
+
+uint16_t sentinel_successor(struct node *n)
+{
+    if (node_cluster_version(n) < RING_SENTINEL_CLUSTER_VERSION) return 0;
+    return best_node(n, LAST_RESORT);
+}
+
+uint16_t sentinel_replacement(struct node *n, uint64_t *suspected_at)
+{
+    uint16_t master = sentinel_master(n);
+    if (node_cluster_version(n) < RING_SENTINEL_CLUSTER_VERSION) return 0;
+    /* The time counts only while this node reaches a majority. Otherwise this node, and not the
+     * master, may be the one that is cut off or was paused. */
+    if (!group_has_majority(n->group[0])) return *suspected_at = 0, 0;
+    if (node_is_reachable(n, master) || !ring_node_is_live(&n->ring_node[master])) {
+        *suspected_at = 0;
+    } else {
+        if (!*suspected_at) *suspected_at = n->now;
+        if (n->now - *suspected_at < SENTINEL_DOWN_AFTER_MS * MS) return 0;
+        *suspected_at = 0;
+    }
+    return best_node(n, fitness_of(n, master));
+}
