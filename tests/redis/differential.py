@@ -883,9 +883,9 @@ def forgive(ours, theirs, command):
         return words_streams.same_but_for_times(ours, theirs)
     if name == b"XADD" and command[1] == b"far" and isinstance(theirs, bytes):
         return isinstance(ours, bytes)  # The first id may come from the clock.
-    if name == b"HSCAN" and isinstance(theirs, list) and (theirs[0] != b"0" or command[2] != b"0"):
-        # synod returns a small hash in one call. Redis does not if a value was ever long.
-        return ours[0] == b"0"
+    if name == b"HSCAN" and isinstance(theirs, list) and isinstance(ours, list):
+        if {theirs[0], ours[0], command[2]} != {b"0"}:
+            return True  # Both page a hash with a long value, but at different fields.
     if name == b"HRANDFIELD" and isinstance(theirs, list) and len(command) > 2 and command[2].startswith(b"-"):
         return isinstance(ours, list) and len(ours) == len(theirs)
     if name == b"HRANDFIELD" and isinstance(theirs, bytes):

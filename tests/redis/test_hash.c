@@ -367,6 +367,21 @@ static uint32_t scan_under_churn(struct world *w, struct prng *r, uint32_t field
     return calls;
 }
 
+/* BullMQ pages through the results of a job's children, whose keys are long. */
+TEST(hscan_pages_a_hash_of_few_fields_only_if_one_is_long)
+{
+    WORLD(w);
+    char line[100];
+    for (int i = 0; i < 72; i++) {
+        snprintf(line, sizeof line, "hset h %064d v", i);
+        EXPECT_RUN(&w, line, "1");
+    }
+    EXPECT_RUN(&w, "hscan h 0 count 50 match none", "['0', []]");
+    put_sized(&w, "h", "long", 65);
+    assert_int_not_equal(strncmp(world_run(&w, "hscan h 0 count 50 match none"), "['0',", 5), 0);
+    world_deinit(&w);
+}
+
 TEST(hscan_returns_every_field_that_exists_throughout_the_scan)
 {
     enum { FIELDS = 2400 };

@@ -414,7 +414,8 @@ static void cmd_hrandfield(struct view *v, const struct cmd_args *a, struct repl
 }
 
 /* ---- HSCAN ----
- * As in Redis, a hash of up to SCAN_WHOLE fields is returned in one call. For a larger hash, the
+ * As in Redis, a hash of up to SCAN_WHOLE fields is returned in one call, unless a name or a value
+ * is longer than SCAN_WHOLE_BYTES. A packed hash is always returned whole. For any other hash, the
  * cursor is the scan position of the next field (redis/encoding/fields.h). It needs no server state
  * and stays valid when the hash changes, so every field that exists throughout the scan is
  * returned.
@@ -423,7 +424,8 @@ static void cmd_hrandfield(struct view *v, const struct cmd_args *a, struct repl
  * chance, except in the legacy format. The first call returns all fields at position 0, so a
  * returned cursor of 0 always means that the scan is complete. */
 
-#define SCAN_WHOLE 512
+#define SCAN_WHOLE       512
+#define SCAN_WHOLE_BYTES 64
 
 struct hscan {
     struct view *view;
@@ -456,6 +458,11 @@ static bool hscan_one(void *ctx, struct bytes name, struct bytes value)
     return true;
 }
 
+static bool check_short(void *all_short, struct bytes name, struct bytes value)
+{
+    return *(bool *)all_short = name.size <= SCAN_WHOLE_BYTES && value.size <= SCAN_WHOLE_BYTES;
+}
+
 /* HSCAN key cursor [MATCH pattern] [COUNT n] [NOVALUES] */
 static void cmd_hscan(struct view *v, const struct cmd_args *a, struct reply *out)
 {
@@ -469,6 +476,7 @@ static void cmd_hscan(struct view *v, const struct cmd_args *a, struct reply *ou
     if (!scan_options_parse(&options, a, 3, OBJECT_HASH, out)) return;
 
     bool whole = o.count <= SCAN_WHOLE;
+    if (whole && !fields_packed(&o) && !fields_each(v, &o, 0, check_short, &whole)) return;
     struct hscan s = {v, &o, &options, reply_part(out, &items),
                       .limit = whole ? UINT64_MAX : options.count};
     if (fields_each(v, &o, whole ? 0 : cursor, hscan_one, &s)) {
