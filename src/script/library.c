@@ -95,11 +95,8 @@ static void check_name(lua_State *L, struct registering *r)
 {
     size_t size;
     const char *name = lua_tolstring(L, 2, &size);
+    if (!r->error) r->error = script_name_error(bytes_of(name, size));
     if (r->error) return;
-    if (!script_name_valid(bytes_of(name, size))) {
-        r->error = FUNCTION_NO_NAME;
-        return;
-    }
     lua_getfield(L, LUA_REGISTRYINDEX, REGISTRY);
     lua_pushvalue(L, 2), lua_rawget(L, -2);
     if (!lua_isnil(L, -1)) r->error = "ERR Function already exists in the library";

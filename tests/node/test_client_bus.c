@@ -311,4 +311,15 @@ TEST(names_of_4096_bytes_are_accepted_and_longer_ones_get_an_error_that_names_th
     cluster_deinit(&c);
 }
 
+TEST(an_overlong_function_name_gets_an_error_that_names_the_limit)
+{
+    struct cluster c;
+    char line[400];
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    snprintf(line, sizeof line, "FUNCTION LOAD \"#!lua name=%0257d\\n\"", 7);
+    assert_non_null(strstr(ask(k, line), "cannot be longer than 256 bytes"));
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

@@ -45,6 +45,22 @@ TEST(a_confirmed_subscriber_receives_messages_published_on_any_node)
     cluster_deinit(&c);
 }
 
+/* A client library resubscribes to all its channels in one command after a reconnection. */
+TEST(one_command_can_subscribe_to_more_than_ten_thousand_channels)
+{
+    struct cluster c;
+    struct buf request = {0};
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    buf_printf(&request, "*10002\r\n$9\r\nSUBSCRIBE\r\n");
+    for (int i = 0; i <= 10000; i++) buf_printf(&request, "$5\r\n%05d\r\n", i);
+    client_send(k, buf_bytes(&request));
+    client_expect(k, "*3\r\n$9\r\nsubscribe\r\n$5\r\n00000\r\n:1\r\n");
+    client_check(client_open(&c, 0), "PUBLISH 10000 x", ":1\r\n");
+    buf_deinit(&request);
+    cluster_deinit(&c);
+}
+
 TEST(a_clients_messages_arrive_in_order_and_only_if_their_command_took_effect)
 {
     struct cluster c;

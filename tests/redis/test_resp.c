@@ -69,7 +69,9 @@ TEST(inline_commands_are_parsed_with_redis_quoting)
 TEST(malformed_requests_are_rejected_with_the_errors_of_redis)
 {
     expect_error(BYTES("*x\r\n"), "Protocol error: invalid multibulk length");
-    expect_error(BYTES("*10000000\r\n"), "Protocol error: invalid multibulk length");
+    expect_error(BYTES("*3000000000\r\n"), "Protocol error: invalid multibulk length");
+    expect_error(BYTES("*1048577\r\n"),
+                 "Protocol error: too many arguments (the limit is 1048576)");
     expect_error(BYTES("*1\rX"), "Protocol error: invalid multibulk length");
     expect_error(BYTES("*99999999999999999999999999999999999999"),
                  "Protocol error: too big mbulk count string");

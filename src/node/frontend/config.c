@@ -373,7 +373,8 @@ static bool add_argument(struct node *n, struct change *c, const struct bytes *p
     if (setting_find(pair[0], &key)) return add_setting(n, c, &key, pair[1]);
     if (!bytes_equal_nocase(pair[0], "requirepass")) return false;
     c->password = &pair[1];
-    if (pair[1].size > NODE_PASSWORD_MAX) return refuse(c, "the password is too long");
+    if (pair[1].size > NODE_PASSWORD_MAX)
+        return refuse(c, "the password is longer than 512 bytes; use ACL SETUSER");
     return note_name(c, "requirepass");
 }
 

@@ -3,8 +3,9 @@
 #include "node/frontend/server_commands.h"
 #include "redis/command/notify.h"
 
-#define PATTERN_MAX 1024u  /* bytes; every message is matched against every pattern */
-#define NAMES_MAX   10000u /* per command */
+#define PATTERN_MAX 1024u /* bytes; every message is matched against every pattern */
+/* per command; after a reconnection, client libraries resubscribe to everything in one command */
+#define NAMES_MAX 100000u
 
 /* Appends the confirmation for one topic. `name` is NULL if there was no subscription to end. */
 static void confirm(const struct local_context *l, struct request *r, const struct bytes *name)

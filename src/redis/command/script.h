@@ -84,9 +84,9 @@ struct shebang {
  * point into `code`. */
 bool shebang_parse_script(struct bytes code, struct shebang *h, struct buf *error);
 bool shebang_parse_library(struct bytes code, struct shebang *h, struct buf *error);
-/* Returns true if a library or function name has 1 to SCRIPT_NAME_MAX letters, digits or
- * underscores. */
-bool script_name_valid(struct bytes name);
+/* Returns NULL if a library or function name has 1 to SCRIPT_NAME_MAX letters, digits or
+ * underscores. Otherwise returns a static error reply. */
+const char *script_name_error(struct bytes name);
 
 /* Returns true if the command runs a script: directly, wrapped in an idempotency token, or inside a
  * transaction. */

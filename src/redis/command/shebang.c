@@ -14,14 +14,16 @@ uint8_t script_flag_named(struct bytes name)
     return 0;
 }
 
-bool script_name_valid(struct bytes name)
+const char *script_name_error(struct bytes name)
 {
+    if (name.size > SCRIPT_NAME_MAX)
+        return "ERR Library and function names cannot be longer than 256 bytes";
     for (size_t i = 0; i < name.size; i++) {
         uint8_t c = name.data[i];
         bool letter = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
-        if (!letter && !(c >= '0' && c <= '9') && c != '_') return false;
+        if (!letter && !(c >= '0' && c <= '9') && c != '_') return FUNCTION_NO_NAME;
     }
-    return name.size > 0 && name.size <= SCRIPT_NAME_MAX;
+    return name.size ? NULL : FUNCTION_NO_NAME;
 }
 
 static bool is_blank(uint8_t c)
@@ -132,7 +134,7 @@ bool shebang_parse_library(struct bytes code, struct shebang *h, struct buf *err
         if (bytes_glob(BYTES("\"*\""), h->name, false))
             h->name = bytes_of(h->name.data + 1, h->name.size - 2);
         if (!wrong && !h->name.data) wrong = "ERR Library name was not given";
-        if (!wrong && !script_name_valid(h->name)) wrong = FUNCTION_NO_NAME;
+        if (!wrong) wrong = script_name_error(h->name);
     }
     if (wrong) {
         buf_append_bytes(error, bytes_str(wrong));

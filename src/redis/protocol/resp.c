@@ -111,7 +111,9 @@ static int64_t parse_header(struct resp_args *a, struct bytes in)
     case LINE_BAD: return protocol_error(a, "Protocol error: invalid multibulk length");
     case LINE_WHOLE: break;
     }
-    if (count > RESP_ARGS_MAX) return protocol_error(a, "Protocol error: invalid multibulk length");
+    if (count > INT32_MAX) return protocol_error(a, "Protocol error: invalid multibulk length");
+    if (count > RESP_ARGS_MAX)
+        return protocol_error(a, "Protocol error: too many arguments (the limit is 1048576)");
     a->at = (size_t)(next - in.data);
     a->expected = count > 0 ? (uint32_t)count : 0;
     return 1;
