@@ -60,6 +60,26 @@ static uint64_t scan(struct world *w, uint64_t cursor, bool *seen, int *most)
     return (uint64_t)next;
 }
 
+TEST(sscan_and_zscan_return_up_to_128_short_members_whole)
+{
+    static const char *const commands[][2] = {{"sadd s", "sscan s"}, {"zadd z 1", "zscan z"}};
+    char line[120], scan[40];
+    for (int i = 0; i < 4; i++) {
+        WORLD(w);
+        const char *add = commands[i % 2][0];
+        snprintf(scan, sizeof scan, "%s 0 count 5 match none", commands[i % 2][1]);
+        for (int member = 0; member < (i < 2 ? 128 : 30); member++) {
+            snprintf(line, sizeof line, "%s m%063d", add, member);
+            EXPECT_RUN(&w, line, "1");
+        }
+        EXPECT_RUN(&w, scan, "['0', []]");
+        snprintf(line, sizeof line, "%s m%0*d", add, i < 2 ? 5 : 64, 0); /* one more, or longer */
+        EXPECT_RUN(&w, line, "1");
+        assert_string_not_equal(world_run(&w, scan), "['0', []]");
+        world_deinit(&w);
+    }
+}
+
 TEST(sscan_returns_every_member_that_exists_throughout_the_scan)
 {
     WORLD(w);

@@ -17,6 +17,11 @@
 
 #define SCAN_COUNT_MAX 10000 /* caps COUNT, so that one call cannot stall the event loop */
 
+/* Redis ignores COUNT and returns a whole set or sorted set if it has at most this many members,
+ * none longer than SCAN_WHOLE_BYTES. Applications such as BullMQ depend on that. */
+#define SCAN_WHOLE_MEMBERS 128
+#define SCAN_WHOLE_BYTES   64
+
 /* Parses a SCAN cursor. Any number of up to SCAN_CURSOR_BITS bits is valid, even one that SCAN
  * never returned; the scan continues after that position. A larger number is an error, because the
  * scan would end too early. Returns false after writing an error. */

@@ -424,8 +424,7 @@ static void cmd_hrandfield(struct view *v, const struct cmd_args *a, struct repl
  * chance, except in the legacy format. The first call returns all fields at position 0, so a
  * returned cursor of 0 always means that the scan is complete. */
 
-#define SCAN_WHOLE       512
-#define SCAN_WHOLE_BYTES 64
+#define SCAN_WHOLE 512
 
 struct hscan {
     struct view *view;

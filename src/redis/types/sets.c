@@ -299,13 +299,23 @@ static void cmd_spop(struct view *v, const struct cmd_args *a, struct reply *out
  * valid when the set changes. Members that share these bits are always returned in the same call.
  * The first call returns all members at position 0, so a returned cursor of 0 always means that the
  * scan is complete. A set that fits in its meta record is returned whole, because that costs no
- * extra reads. */
+ * extra reads. So is a set that Redis would keep in a compact encoding. */
 
 #define POSITION_SHIFT (64 - SCAN_CURSOR_BITS)
 
 static uint64_t position_of(struct bytes key)
 {
     return be64_get(key.data) >> POSITION_SHIFT;
+}
+
+static bool is_scanned_whole(struct counted_map *e)
+{
+    struct counted_map_cursor p;
+    if (!e->depth) return true;
+    if (e->count > SCAN_WHOLE_MEMBERS) return false;
+    for (bool more = counted_map_seek(e, BYTES(""), &p); more; more = counted_map_next(e, &p))
+        if (collection_member(p.key).size > SCAN_WHOLE_BYTES) return false;
+    return true;
 }
 
 /* Writes one page of members to `items`, and returns the next cursor. */
@@ -316,10 +326,11 @@ static uint64_t scan(struct counted_map *e, uint64_t cursor, const struct scan_o
     struct counted_map_cursor p;
     uint8_t first[COLLECTION_PREFIX_SIZE];
     uint64_t visited = 0, position = 0;
-    be64_put(first, e->depth ? cursor << POSITION_SHIFT : 0);
+    bool whole = is_scanned_whole(e);
+    be64_put(first, whole ? 0 : cursor << POSITION_SHIFT);
     bool more = counted_map_seek(e, bytes_of(first, sizeof first), &p);
     for (; more; more = counted_map_next(e, &p), visited++) {
-        bool enough = e->depth && visited && (visited >= s->count || view_should_yield(v));
+        bool enough = !whole && visited && (visited >= s->count || view_should_yield(v));
         if (enough && position_of(p.key) != position) return position_of(p.key);
         position = position_of(p.key);
         if (!scan_matches(v, s, collection_member(p.key))) continue;

@@ -362,24 +362,36 @@ static void cmd_zrandmember(struct view *v, const struct cmd_args *a, struct rep
 }
 
 /* ---- ZSCAN ----
- * A small set without the index by member is returned in one call. Otherwise the cursor is the
- * first 53 bits of the next member's hash. It needs no server state and stays valid when the set
- * changes. Members that share these bits are always returned in the same call, so a returned cursor
- * of 0 always means that the scan is complete. */
+ * A small set without the index by member is returned in one call. So is a set that Redis would
+ * keep in a compact encoding. Otherwise the cursor is the first 53 bits of the next member's hash.
+ * It needs no server state and stays valid when the set changes. Members that share these bits are
+ * always returned in the same call, so a returned cursor of 0 always means that the scan is
+ * complete. */
 
 #define POSITION_SHIFT (64 - SCAN_CURSOR_BITS)
+
+static bool is_scanned_whole(struct collection *c)
+{
+    struct counted_map *e = &c->map[0];
+    struct counted_map_cursor p;
+    if (!c->map[1].count) return true;
+    if (e->count > SCAN_WHOLE_MEMBERS) return false;
+    for (bool more = counted_map_seek(e, BYTES(""), &p); more; more = counted_map_next(e, &p))
+        if (zset_at(&p).member.size > SCAN_WHOLE_BYTES) return false;
+    return true;
+}
 
 /* Writes one page of members and scores to `items`. Returns the next cursor, or 0 at the end. */
 static uint64_t scan(struct collection *c, uint64_t cursor, const struct scan_options *options,
                      struct reply *items, size_t *count)
 {
-    struct counted_map *e = c->map[1].count ? &c->map[1] : &c->map[0];
+    bool all = is_scanned_whole(c);
+    struct counted_map *e = &c->map[all ? 0 : 1];
     struct counted_map_cursor p;
     struct view *v = e->rows->view;
     uint8_t from[8];
     char text[BYTES_DOUBLE_MAX];
     uint64_t position = 0;
-    bool all = !c->map[1].count;
     be64_put(from, all ? 0 : cursor << POSITION_SHIFT);
     bool more = e->count && counted_map_seek(e, bytes_of(from, sizeof from), &p);
     for (uint64_t seen = 0; more; more = counted_map_next(e, &p), seen++) {
