@@ -8,5 +8,6 @@ redis_lib = static_library('synod_redis',
         'types/keys.c', 'command/database.c', 'command/scan.c', 'command/scan_txn.c', 'internal/staged_copy.c', 'internal/cluster_map.c', 'internal/cluster_map_rows.c', 'internal/cluster_map_merge.c', 'internal/cluster_map_layout.c', 'command/multi.c', 'command/idempotency.c', 'internal/write_set.c', 'internal/participant.c', 'internal/db_snapshot.c', 'internal/db_snapshot_read.c',
         'internal/job.c', 'internal/job_rows.c', 'command/script.c', 'command/script_sha.c', 'command/shebang.c', 'command/function.c', 'command/function_dump.c', 'types/dump.c', 'types/stream_dump.c', 'types/stream_restore.c'),
   files('internal/cluster_map_config.c'),
+  files('command/key_spec.c', 'command/unsupported.c'),
   include_directories: inc, dependencies: [base_dep, reply_parse_dep, ring_dep, view_dep, txn_dep, job_dep, rdb_dep, crypto, libm])
 redis_dep = declare_dependency(link_with: redis_lib, dependencies: [base_dep, reply_parse_dep, ring_dep, view_dep, txn_dep, job_dep, rdb_dep, crypto, libm])

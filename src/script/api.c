@@ -1,4 +1,5 @@
-/* The `redis` table that scripts use: redis.call, redis.pcall and the helper functions. */
+/* The `redis` table that scripts use, also named `server`: redis.call, redis.pcall and the helper
+ * functions. */
 #include "base/mem.h"
 #include "redis/command/message.h"
 #include "redis/command/scan_txn.h"
@@ -8,16 +9,22 @@
 #include "redis/command/database.h"
 #include "redis/command/admission.h"
 
+#include <math.h>
 #include <stdio.h>
 #include <string.h>
 
-#define REDIS_VERSION     "7.2.0" /* Must match the version that INFO reports. */
-#define REDIS_VERSION_NUM 0x00070200
-#define REPL_NONE         0
-#define REPL_AOF          1
-#define REPL_REPLICA      2
-#define REPL_ALL          3
-#define LOG_TEXT_MAX      1024u /* Maximum bytes that one redis.log() call passes to the node. */
+/* The release of Valkey whose additions to the scripting API are implemented. */
+#define VALKEY_VERSION     "9.1.0"
+#define VALKEY_VERSION_NUM 0x00090100
+
+#define REPL_NONE      0
+#define REPL_AOF       1
+#define REPL_REPLICA   2
+#define REPL_ALL       3
+#define LOG_TEXT_MAX   1024u /* Maximum bytes that one redis.log() call passes to the node. */
+#define LOCAL_STEPS    2000u /* The cost of a command such as INFO, apart from its reply. */
+#define ERR_NO_COMMAND "ERR Please specify at least one argument for this redis lib call"
+#define ERR_NO_NODE    "ERR this command needs a node, and the script runs outside one"
 
 /* ---- errors ---- */
 
@@ -47,6 +54,15 @@ static int call_error(lua_State *L, bool raise, const char *text)
 
 /* ---- redis.call ---- */
 
+/* Writes a whole number without an exponent, so that commands accept it as an integer, and any
+ * other number in its shortest form. Returns the length. */
+static size_t format_number(char text[BYTES_DOUBLE_MAX], double number)
+{
+    if (isnan(number)) return (size_t)(stpcpy(text, "nan") - text);
+    if (number != trunc(number) || fabs(number) > 0x1p62) return bytes_put_double(text, number);
+    return (size_t)snprintf(text, BYTES_DOUBLE_MAX, "%lld", (long long)number);
+}
+
 /* Converts numeric arguments to strings as Redis does, and points e->args at the strings on the Lua
  * stack. Returns false for an argument of another type. */
 static bool take_args(struct script_engine *e, lua_State *L, uint32_t count)
@@ -56,12 +72,11 @@ static bool take_args(struct script_engine *e, lua_State *L, uint32_t count)
         e->args = mem_realloc(e->args, e->args_capacity * sizeof *e->args);
     }
     for (uint32_t i = 0; i < count; i++) {
-        char number[64];
+        char number[BYTES_DOUBLE_MAX];
         size_t size;
         int at = (int)i + 1;
         if (lua_type(L, at) == LUA_TNUMBER) {
-            int n = snprintf(number, sizeof number, "%.17g", lua_tonumber(L, at));
-            lua_pushlstring(L, number, (size_t)n);
+            lua_pushlstring(L, number, format_number(number, lua_tonumber(L, at)));
             lua_replace(L, at);
         } else if (lua_type(L, at) != LUA_TSTRING) {
             return false;
@@ -94,10 +109,9 @@ static void touch_key(void *ctx, struct bytes key)
         message_put(&t->view->messages, &(struct message){MESSAGE_KEY_READ, key});
 }
 
-/* Executes the few keyless server commands that scripts may call, such as PING, ECHO, TIME and
- * SELECT. */
-static void run_local(struct script_engine *e, const struct command *c, const struct cmd_args *a,
-                      struct reply *out)
+/* Executes the keyless server commands that scripts may call, such as PING, TIME and INFO. */
+static void run_local(struct script_engine *e, lua_State *L, const struct command *c,
+                      const struct cmd_args *a, struct reply *out)
 {
     int64_t ms = e->view->now_ms;
     switch (c->kind) {
@@ -110,7 +124,13 @@ static void run_local(struct script_engine *e, const struct command *c, const st
     case CMD_IS_SELECT:
         if (database_parse(a->v[1], e->view->databases, &e->view->db, out)) reply_ok(out);
         break;
-    default: a->count == 1 ? reply_simple(out, "PONG") : reply_bulk(out, a->v[a->count - 1]);
+    case CMD_IS_ECHO:
+        a->count == 1 ? reply_simple(out, "PONG") : reply_bulk(out, a->v[a->count - 1]);
+        break;
+    default:
+        if (!e->host.run_local) return reply_error(out, ERR_NO_NODE);
+        e->host.run_local(e->host.ctx, e->view, c, a, out);
+        engine_charge(e, L, LOCAL_STEPS + e->reply.size);
     }
 }
 
@@ -149,6 +169,20 @@ static void run_command(struct script_engine *e, lua_State *L, const struct comm
     }
 }
 
+/* Executes RESTORE. The host always replaces the payload, so a script cannot supply the decoded
+ * form itself. */
+static void run_restore(struct script_engine *e, lua_State *L, const struct command *c,
+                        struct cmd_args *a)
+{
+    if (!e->host.decode_payload)
+        return reply_error(&(struct reply){&e->reply, e->version}, ERR_NO_NODE);
+    buf_clear(&e->text);
+    e->host.decode_payload(e->host.ctx, e->view, a->v[3], &e->text);
+    if (e->view->missed) (void)engine_stop(e, L, STOP_VIEW);
+    a->v[3] = buf_bytes(&e->text);
+    run_command(e, L, c, a);
+}
+
 /* Raises an error unless a script or function is running. The function `name` is unavailable while
  * a library loads. */
 static void need_call(lua_State *L, const char *name)
@@ -162,9 +196,7 @@ static int call(lua_State *L, bool raise)
 {
     struct script_engine *e = engine_of(L);
     uint32_t count = (uint32_t)lua_gettop(L);
-    if (count == 0)
-        return call_error(L, raise,
-                          "ERR Please specify at least one argument for this redis lib call");
+    if (count == 0) return call_error(L, raise, ERR_NO_COMMAND);
     need_call(L, raise ? "call" : "pcall");
     if (!take_args(e, L, count))
         return call_error(L, raise,
@@ -181,8 +213,12 @@ static int call(lua_State *L, bool raise)
     struct admission gate = {ADMISSION_SCRIPT, .read_only = e->read_only,
                              .cluster_version = e->view->cluster_version, .user = e->view->user,
                              .db = e->view->db};
-    if (admission_check(&gate, c, &a, &out) && command_check_keys(c, &a, &out))
-        c->fn ? run_command(e, L, c, &a) : run_local(e, c, &a, &out);
+    if (admission_check(&gate, c, &a, &out) && command_check_keys(c, &a, &out)) {
+        if (c->kind == CMD_IS_RESTORE)
+            run_restore(e, L, c, &a);
+        else
+            c->fn ? run_command(e, L, c, &a) : run_local(e, L, c, &a, &out);
+    }
     lua_settop(L, 0); /* Free stack space, because the arguments may have filled the stack. */
     convert_to_lua(e, L, buf_bytes(&e->reply));
     bool failed = e->reply.size && e->reply.data[0] == '-';
@@ -248,7 +284,7 @@ static int api_log(lua_State *L)
         return api_error(L, "ERR First argument must be a number (log level).");
     double level = lua_tonumber(L, 1);
     if (!(level >= SCRIPT_LOG_DEBUG && level <= SCRIPT_LOG_WARNING))
-        return api_error(L, "ERR Invalid debug level.");
+        return api_error(L, "ERR Invalid log level.");
     buf_clear(&e->text);
     for (int i = 2; i <= count && e->text.size < LOG_TEXT_MAX; i++) {
         const char *text = lua_tolstring(L, i, &size);
@@ -271,8 +307,10 @@ static int api_acl_check(lua_State *L)
     bool taken = count && take_args(e, L, count);
     struct cmd_args a = {e->args, count};
     const struct command *c = taken ? command_find(&a, NULL) : NULL;
-    if (!c || !command_arity_fits(c, &a))
-        return api_error(L, "ERR Invalid command passed to redis.acl_check_cmd()");
+    if (!count) return api_error(L, ERR_NO_COMMAND);
+    if (!c) return api_error(L, "ERR Invalid command passed to redis.acl_check_cmd()");
+    if (!command_arity_fits(c, &a))
+        return api_error(L, "ERR Wrong number of args for redis.acl_check_cmd()");
     engine_charge(e, L, 20);
     lua_pushboolean(L,
                     !e->view->user || !user_check_command(e->view->user, c, &a, e->view->db).kind);
@@ -310,6 +348,19 @@ static int api_true(lua_State *L)
     return 1;
 }
 
+/* redis.breakpoint and redis.debug do nothing outside a debugging session, and synod has none. */
+static int api_breakpoint(lua_State *L)
+{
+    lua_pushboolean(L, false);
+    return 1;
+}
+
+static int api_debug(lua_State *L)
+{
+    (void)L;
+    return 0;
+}
+
 /* ---- registration ---- */
 
 static void set_number(lua_State *L, const char *name, int value)
@@ -341,6 +392,9 @@ static void push_common(lua_State *L)
     set_number(L, "REDIS_VERSION_NUM", REDIS_VERSION_NUM);
     lua_pushliteral(L, REDIS_VERSION);
     lua_setfield(L, -2, "REDIS_VERSION");
+    set_number(L, "VALKEY_VERSION_NUM", VALKEY_VERSION_NUM);
+    lua_pushliteral(L, VALKEY_VERSION), lua_setfield(L, -2, "VALKEY_VERSION");
+    lua_pushliteral(L, "synod"), lua_setfield(L, -2, "SERVER_NAME");
 }
 
 void api_push(lua_State *L)
@@ -349,6 +403,8 @@ void api_push(lua_State *L)
     lua_pushcfunction(L, api_call), lua_setfield(L, -2, "call");
     lua_pushcfunction(L, api_pcall), lua_setfield(L, -2, "pcall");
     lua_pushcfunction(L, api_acl_check), lua_setfield(L, -2, "acl_check_cmd");
+    lua_pushcfunction(L, api_breakpoint), lua_setfield(L, -2, "breakpoint");
+    lua_pushcfunction(L, api_debug), lua_setfield(L, -2, "debug");
     lua_pushcfunction(L, api_true), lua_setfield(L, -2, "replicate_commands");
     lua_pushcfunction(L, library_register), lua_setfield(L, -2, "register_function");
 }

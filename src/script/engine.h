@@ -54,6 +54,13 @@ struct script_host {
     /* Disables scripting: no Lua state is created, and running or compiling code returns an
      * error. */
     bool disabled;
+    /* Runs a command that describes the node (CMD_LOCAL), such as INFO, for the user and database
+     * of `v`. If NULL, scripts cannot call such commands. */
+    void (*run_local)(void *ctx, const struct view *v, const struct command *c,
+                      const struct cmd_args *a, struct reply *out);
+    /* Writes the decoded form of a RESTORE payload (redis/types/dump.h) to the empty buffer `out`.
+     * It may pause the run, or refuse the view instead. If NULL, scripts cannot call RESTORE. */
+    void (*decode_payload)(void *ctx, struct view *v, struct bytes payload, struct buf *out);
 };
 
 struct script_engine;

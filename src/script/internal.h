@@ -66,6 +66,7 @@ struct chunk { /* A cached script or function library. */
 /* The settings of Lua's cjson library. They are reset before each script run. */
 struct json_options {
     bool sparse_convert, decode_invalid;
+    bool mark_arrays; /* Decoded arrays get a metatable, so that empty ones are encoded as []. */
     int sparse_ratio, sparse_safe, encode_depth, decode_depth, precision;
     enum { JSON_INVALID_ERROR, JSON_INVALID_ON, JSON_INVALID_NULL } invalid;
 };
@@ -102,6 +103,7 @@ struct run_time {
     uint64_t began; /* The run's CPU time if it can pause, otherwise the host's clock. */
     /* The instruction count, the clock and view.work when the view was last charged. */
     uint64_t charged_steps, charged_at, charged_work;
+    uint64_t reported; /* The last result of os.clock(), which must not decrease. */
 };
 
 struct script_engine {

@@ -128,12 +128,23 @@ static void encode_object(struct encoder *j, int depth)
     buf_u8(j->out, '}');
 }
 
+#define ARRAY_MARK "__is_cjson_array" /* A field of the metatable, as in Redis. */
+
+static bool is_marked_as_array(lua_State *L)
+{
+    if (!luaL_getmetafield(L, -1, ARRAY_MARK)) return false;
+    bool marked = lua_toboolean(L, -1);
+    lua_pop(L, 1);
+    return marked;
+}
+
 static void encode_table(struct encoder *j, int depth)
 {
     if (++depth > j->e->json.encode_depth || !lua_checkstack(j->L, 5))
         (void)luaL_error(j->L, "Cannot serialise, excessive nesting (%d)", depth);
-    lua_Number size = array_size(j);
-    if (size > 0)
+    bool marked = is_marked_as_array(j->L);
+    lua_Number size = marked ? (lua_Number)lua_objlen(j->L, -1) : array_size(j);
+    if (marked || size > 0)
         encode_array(j, size, depth);
     else
         encode_object(j, depth);
@@ -390,6 +401,11 @@ static void decode_object(struct decoder *d, int depth)
 static void decode_array(struct decoder *d, int depth)
 {
     lua_newtable(d->L);
+    if (d->e->json.mark_arrays) {
+        lua_createtable(d->L, 0, 1);
+        lua_pushboolean(d->L, true), lua_setfield(d->L, -2, ARRAY_MARK);
+        (void)lua_setmetatable(d->L, -2);
+    }
     next_token(d);
     if (d->type == T_ARR_END) return;
     for (int i = 1;; i++) {
@@ -513,6 +529,14 @@ static int json_decode_invalid(lua_State *L)
     return 1;
 }
 
+static int json_mark_arrays(lua_State *L)
+{
+    struct json_options *o = &engine_of(L)->json;
+    if (!lua_isnoneornil(L, 1)) o->mark_arrays = lua_toboolean(L, 1);
+    lua_pushboolean(L, o->mark_arrays);
+    return 1;
+}
+
 static int json_new(lua_State *L)
 {
     json_push(L);
@@ -530,6 +554,7 @@ void json_push(lua_State *L)
                                    {"encode_keep_buffer", json_keep_buffer},
                                    {"encode_invalid_numbers", json_encode_invalid},
                                    {"decode_invalid_numbers", json_decode_invalid},
+                                   {"decode_array_with_array_mt", json_mark_arrays},
                                    {"new", json_new},
                                    {NULL, NULL}};
     lua_createtable(L, 0, 14);

@@ -1,4 +1,4 @@
-/* The global environment of scripts, which contains only names that Redis also provides. Every
+/* The global environment of scripts, which contains only names that Redis or Valkey provides. Every
  * table in it is hidden behind a proxy: an empty table that forwards reads and rejects writes. A
  * script therefore cannot affect later runs (INV-SCRIPT-1). Functions that bypass metatables are
  * guarded in safe_stdlib.c. Scripts cannot create userdata and so have no finalizers, which means
@@ -186,15 +186,33 @@ static void coroutine_push(lua_State *L)
     pick(L, "coroutine", names);
 }
 
+/* Returns the seconds that this run has used. Scripts use only the difference of two results. */
+static int os_clock(lua_State *L)
+{
+    struct script_engine *e = engine_of(L);
+    uint64_t ns = e->loading ? 0 : engine_used_ns(e);
+    if (ns > e->time.reported) e->time.reported = ns;
+    lua_pushnumber(L, (double)e->time.reported / 1e9);
+    return 1;
+}
+
+static void os_push(lua_State *L)
+{
+    lua_createtable(L, 0, 1);
+    lua_pushcfunction(L, os_clock), lua_setfield(L, -2, "clock");
+}
+
 void sandbox_make(struct script_engine *e, lua_State *L)
 {
     static const lua_CFunction open[] = {luaopen_base, luaopen_table, luaopen_string, luaopen_math};
     static const struct {
         const char *name;
         void (*push)(lua_State *L);
-    } library[] = {{"string", string_push},       {"table", table_push},   {"math", math_push},
-                   {"coroutine", coroutine_push}, {"redis", api_push},     {"cjson", json_push},
-                   {"cmsgpack", msgpack_push},    {"struct", struct_push}, {"bit", bit_push}};
+    } library[] = {{"string", string_push},    {"table", table_push},
+                   {"math", math_push},        {"coroutine", coroutine_push},
+                   {"redis", api_push},        {"cjson", json_push},
+                   {"cmsgpack", msgpack_push}, {"struct", struct_push},
+                   {"bit", bit_push},          {"os", os_push}};
     for (size_t i = 0; i < sizeof open / sizeof *open; i++)
         lua_pushcfunction(L, open[i]), lua_call(L, 0, 0);
     safe_stdlib_install(L);
@@ -204,6 +222,7 @@ void sandbox_make(struct script_engine *e, lua_State *L)
         protect(L);
         lua_setfield(L, -2, library[i].name);
     }
+    lua_getfield(L, -1, "redis"), lua_setfield(L, -2, "server");
     lua_pushvalue(L, -1);
     protect(L);
     lua_pushvalue(L, -1), lua_setfield(L, -3, "_G");

@@ -162,13 +162,16 @@ struct view_writes {
     struct buf undo;      /* The elements of `item` that later writes replaced, for view_rewind. */
 };
 
-/* The runner's interface for an evaluation that can pause. Either callback may return with the view
+/* The runner's interface for an evaluation that can pause. A pause may end with the view
  * refused, if the evaluation is abandoned. */
 struct view_pause {
     void (*wait)(struct view *v);  /* Returns once the missed locks or rows have arrived. */
     void (*yield)(struct view *v); /* Returns once other work has had its turn. */
-    uint64_t yield_at;             /* view_work calls `yield` when view.work exceeds this. */
-    uint64_t paused_ns;            /* The total duration of the pauses so far. */
+    /* `sleep` returns once other code on the event loop has called `wake`, or earlier. */
+    void (*sleep)(struct view *v);
+    void (*wake)(struct view_pause *p);
+    uint64_t yield_at;  /* view_work calls `yield` when view.work exceeds this. */
+    uint64_t paused_ns; /* The total duration of the pauses so far. */
     /* The evaluation had used cpu_ns of CPU time when view.work was cpu_at_work. */
     uint64_t cpu_ns, cpu_at_work;
 };

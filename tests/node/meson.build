@@ -22,6 +22,8 @@ test('node_blocked', executable('test_blocked', 'test_blocked.c', 'cluster.c', m
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_membership', executable('test_membership', 'test_membership.c', 'cluster.c', mutant_env, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
+test('node_server_commands', executable('test_server_commands', 'test_server_commands.c', 'cluster.c', include_directories: test_inc,
+  dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_multi', executable('test_multi', 'test_multi.c', 'cluster.c', mutant_env, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_txn', executable('test_txn', 'test_txn.c', 'cluster.c', mutant_env, include_directories: test_inc,

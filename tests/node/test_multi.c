@@ -32,7 +32,7 @@ TEST(a_command_rejected_while_queuing_aborts_the_transaction)
     struct client *k = client_open(&c, 0);
     client_check(k, "SET {t}a 1", "+OK\r\n");
     for (int i = 0; i < 4; i++) {
-        static const char *const wrong[] = {"NOSUCH x", "GET", "DELMATCH *", "WAIT 0 0"};
+        static const char *const wrong[] = {"NOSUCH x", "GET", "DELMATCH *", "SAVE"};
         struct buf reply = {0};
         client_check(k, "MULTI", "+OK\r\n");
         client_check(k, "INCR {t}a", QUEUED);

@@ -736,8 +736,7 @@ for
 """.splitlines() if line]
 
 
-# synod follows Redis 7.0. These scripts behave differently in later versions, so they are skipped
-# if the installed redis-server is newer.
+# synod follows Redis 8.8. These scripts behave differently in Redis 7.0, so they are skipped there.
 CHANGED = {
     'return {type(os), 1}',  # Later versions have os.clock.
     # Later versions use the shortest form, not 17 digits.
@@ -1013,8 +1012,9 @@ def main():
         print("skipped: redis-server is not installed, so there is nothing to compare with (tools/deps installs it)")
         return SKIP
     redis = Redis()
-    if redis.release() > (7, 0):
+    if redis.release() <= (7, 0):
         SCRIPTS[:] = [text for text in SCRIPTS if text not in CHANGED]
+    else:
         # Their behavior changed after 7.0.
         for area in ("sort", "groups of consumers", "large groups"):
             print(f"skip {area}: redis-server is newer than 7.0")

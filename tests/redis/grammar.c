@@ -67,7 +67,7 @@ static const struct kind {
     {"unix-time-seconds", NULL, "+1s +100s 1", INTEGERS},
     {"unix-time-milliseconds", NULL, "+0 +100 +100000 1", INTEGERS},
     {"field member member1 member2 element pivot", NULL, "m#3 m#9 m#200 #9", STRINGS},
-    {"value compare-value message arg", NULL, "m#3 #9 #200 1.5", STRINGS},
+    {"value compare-value message text arg", NULL, "m#3 #9 #200 1.5", STRINGS},
     {"group producer-id idempotent-id token name savepoint channel shardchannel prefix "
      "username password clientname connection-name libname libver capability node-id module-name "
      "event option",
@@ -87,8 +87,12 @@ static const struct kind {
     {"section", NULL, "all server keyspace", STRINGS},
     {"parameter", NULL, "* slowlog-max-len notify-keyspace-events", STRINGS},
     {"query how", NULL, "count sum", STRINGS},
-    {"ip ip:port", NULL, "10.0.0.9 10.0.0.9:1", STRINGS},
+    {"host ip ip:port", NULL, "10.0.0.9 10.0.0.9:1", STRINGS},
     {"yes/no", NULL, "yes no", STRINGS},
+    {"redis redis-7.0 valkey", NULL, "redis redis-7.0 valkey", STRINGS},
+    {"seen-ms active-ms delivered-ms deliveries max-size added duplicates", NULL, "0 #9 #200",
+     INTEGERS},
+    {"producer", NULL, "m#2", STRINGS},
     {"replicas dead-node-timeout-ms grace-ms moves-max split-keys split-ops merge-keys groups "
      "layout-period-ms split-bytes split-busy-percent",
      NULL, "m#2", STRINGS},

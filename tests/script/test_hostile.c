@@ -416,6 +416,8 @@ static const char *const tampering[] = {
     "io.open('/etc/passwd')",
     "os.execute('true')",
     "os.exit()",
+    "os.clock = nil",
+    "rawset(server, 'call', 1)",
     "dofile('/etc/passwd')",
     "loadfile('/etc/passwd')",
     "ffi.C.exit(1)",
@@ -428,7 +430,8 @@ TEST(a_script_cannot_change_the_environment_of_the_next_run)
     uint64_t seed = f.w.seed;
     char *before = strdup(fixture_eval(&f, DESCRIBE_GLOBALS));
     assert_non_null(strstr(before, "_G.string.upper=function"));
-    assert_null(strstr(before, "_G.os"));
+    assert_non_null(strstr(before, "_G.os.clock=function"));
+    assert_null(strstr(before, "_G.os.ex"));
     for (size_t i = 0; i < sizeof tampering / sizeof *tampering; i++) {
         (void)fixture_eval(&f, tampering[i]);
         f.w.seed = seed;

@@ -313,4 +313,29 @@ TEST(a_payload_of_redis_is_understood)
     fixture_deinit(&f);
 }
 
+TEST(the_api_has_the_additions_of_redis_8_and_valkey)
+{
+    struct fixture f;
+    fixture_init(&f);
+    EXPECT_EVAL(&f, "return {server.call('ping'), server.SERVER_NAME}", "[PONG, 'synod']");
+    expect_error(&f, "server.call = nil", "readonly table");
+    EXPECT_EVAL(&f, "local t = os.clock() return os.clock() >= t", "1");
+    EXPECT_EVAL(&f, "redis.debug('x') return redis.breakpoint()", "nil");
+    EXPECT_EVAL(
+        &f, "cjson.decode_array_with_array_mt(true) return cjson.encode(cjson.decode('[[],{}]'))",
+        "'[[],{}]'");
+    EXPECT_EVAL(&f, "return cjson.encode(cjson.decode('[[]]'))", "'[{}]'");
+    fixture_deinit(&f);
+}
+
+TEST(numbers_become_arguments_in_their_shortest_form)
+{
+    struct fixture f;
+    fixture_init(&f);
+    EXPECT_EVAL(&f, "return redis.call('echo', 0.1)", "'0.1'");
+    EXPECT_EVAL(&f, "return redis.call('incrby', KEYS[1], 1e17)", "100000000000000000");
+    EXPECT_EVAL(&f, "return redis.call('echo', -1/0)", "'-inf'");
+    fixture_deinit(&f);
+}
+
 TEST_MAIN

@@ -1,10 +1,11 @@
 /* Runs a request that contains scripts on a stack of its own, so that it can pause instead of
- * restarting (docs/concepts/scripts.md). The run has its own Lua state and view. It pauses in two
+ * restarting (docs/concepts/scripts.md). The run has its own Lua state and view. It pauses in three
  * cases:
  *
  * - A command lacks a lock or a row. The transaction fetches it as for any other evaluation, and
  *   only that command is repeated.
  * - The run has used up its turn on the event loop, and waits for a later time slice.
+ * - A worker process decodes the payload of a RESTORE that the script calls.
  *
  * Invariants:
  * - The run never calls the transaction's state machine. All events happen on the event loop's own
@@ -44,6 +45,7 @@ enum run_state {
     RUN_IDLE,    /* not started, or finished */
     RUN_READY,   /* it can continue */
     RUN_YIELDED, /* it has used up its turn */
+    RUN_ASLEEP,  /* it waits for view_pause.wake */
     RUN_MISSED,  /* it needs the locks or rows that its view has missed */
     RUN_UPGRADE, /* it needs exclusive locks in participant `upgrade_part` */
     RUN_WAITING, /* the locks or rows have been requested */
@@ -144,6 +146,11 @@ static void on_turn_over(struct view *v)
     suspend(LIST_OF(v->miss.pause, struct txn_script, pause), v, RUN_YIELDED);
 }
 
+static void on_sleep(struct view *v)
+{
+    suspend(LIST_OF(v->miss.pause, struct txn_script, pause), v, RUN_ASLEEP);
+}
+
 static void on_miss(struct view *v)
 {
     struct txn_script *s = LIST_OF(v->miss.pause, struct txn_script, pause);
@@ -224,6 +231,15 @@ static void run(void *ctx)
 
 /* ---- on the event loop's stack ---- */
 
+static void wait_for_slice(struct txn_script *s);
+
+static void on_wake(struct view_pause *pause)
+{
+    struct txn_script *s = LIST_OF(pause, struct txn_script, pause);
+    list_remove(&s->slice.link);
+    wait_for_slice(s);
+}
+
 static void start(struct txn_script *s)
 {
     struct transaction *t = s->t;
@@ -231,7 +247,8 @@ static void start(struct txn_script *s)
     struct view *v = view_of(s);
     transaction_prepare_view(t, v);
     script_engine_copy_limits(s->engine, n->scripts.engine);
-    s->pause = (struct view_pause){.yield = on_turn_over, .wait = on_miss};
+    s->pause = (struct view_pause){
+        .yield = on_turn_over, .wait = on_miss, .sleep = on_sleep, .wake = on_wake};
     s->paused_at = io_now(n->io);
     s->users = n->access.users;
     s->users->refcount++;
@@ -362,7 +379,7 @@ static void take_turn(struct txn_script *s)
     struct turn turn = turn_begin(s);
     for (s->state = RUN_READY; s->state == RUN_READY;) {
         if (fiber_resume(s->fiber)) return slice_measure(n), finish(s);
-        if (s->state == RUN_YIELDED) break;
+        if (s->state == RUN_YIELDED || s->state == RUN_ASLEEP) break;
         uint64_t before = io_now(n->io);
         request_missing(s);
         if (t->eval.script != s) return;

@@ -2,6 +2,7 @@
  * node. */
 #include "node/frontend/server_commands.h"
 #include "node/core/settings.h"
+#include "redis/command/unsupported.h"
 #include "base/mem.h"
 
 #include <openssl/rand.h>
@@ -164,7 +165,7 @@ static void cat(struct local_context *l)
     struct bytes name = l->a->v[l->a->count - 1];
     struct bytes v[] = {BYTES("command"), BYTES("list"), BYTES("filterby"), BYTES("aclcat"), name};
     if (l->a->count > 3) return reply_error(l->out, ERR_SYNTAX);
-    if (l->a->count == 3 && acl_category_find(name) < 0)
+    if (l->a->count == 3 && acl_category_find(name) < 0 && !unsupported_category(name))
         return reply_errorf(l->out, "ERR Unknown category '%.*s'", shown_size(name), name.data);
     if (l->a->count == 3) return command_command(&(struct cmd_args){v, 5}, l->out);
     reply_array(l->out, ACL_CATEGORY_COUNT);

@@ -132,8 +132,7 @@ void client_bus_call(struct local_context *l, const struct client_call_type *typ
     call->sum.node = n->identity.node;
     bool alone = node_cluster_version(n) < CLIENT_BUS_CLUSTER_VERSION ||
                  (call->type->per_node ? n->config.redirect : call->sum.count > 0);
-    bool in_multi = l->out->out != &l->c->replies.buf;
-    if (alone || !call_advance(n, call) || in_multi) {
+    if (alone || !call_advance(n, call) || !local_may_wait(l)) {
         (void)call->type->reply(l, &call->sum, NULL);
         return call_free(call);
     }

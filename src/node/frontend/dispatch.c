@@ -4,6 +4,7 @@
 #include "node/frontend/server_commands.h"
 #include "base/assert.h"
 #include "base/crash.h"
+#include "base/mem.h"
 #include "redis/command/blocking.h"
 
 /* unread reply bytes allowed per client once the memory budget is used up */
@@ -92,7 +93,8 @@ static bool is_fenced(struct client *c, const struct command *cmd, const struct 
     uint64_t ms;
     bool blocks =
         c->requests.count && cmd->blocks_on && multi_count(c) < 0 && blocking_timeout(cmd, a, &ms);
-    c->fenced = blocks || (cmd->flags & CMD_FENCE && c->replies.count);
+    bool runs_early = c->requests.count && admission_runs_when_queued(cmd) && multi_count(c) >= 0;
+    c->fenced = blocks || runs_early || (cmd->flags & CMD_FENCE && c->replies.count);
     return c->fenced;
 }
 
@@ -144,14 +146,6 @@ static bool must_pause(struct client *c, const struct command *cmd, const struct
     return (waits || (c->user->ops_max && !auth_rate_limit_admit(c))) && pause_client(c);
 }
 
-void local_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                   struct reply *out)
-{
-    const struct local_handler *row = c->node->frontend.server_commands[command_index(cmd)];
-    ASSERT(row); /* tests/node/test_clients.c runs every local command */
-    row->fn(&(struct local_context){c, c->node, cmd, a, out, row});
-}
-
 /* Runs or queues an admitted command. Either writes its reply to `out`, or adds a pending entry to
  * the client's reply queue. */
 static void execute(struct client *c, const struct command *cmd, const struct cmd_args *a,
@@ -200,6 +194,27 @@ static bool reject_http(struct client *c, const struct cmd_args *a, struct reply
     return true;
 }
 
+/* Fetches what the command needs before it can run or be queued. This may replace arguments. */
+static enum resolve_result resolve(struct client *c, const struct command *cmd, struct cmd_args *a)
+{
+    enum resolve_result how = script_resolve(c, cmd, a);
+    return how == RESOLVE_READY && c->multi && multi_must_run_early(c, cmd, a) ? RESOLVE_STALLED
+                                                                               : how;
+}
+
+/* Reports a command that is ready to MONITOR and the audit log, with the arguments that the client
+ * sent. */
+static enum resolve_result resolve_and_audit(struct client *c, const struct command *cmd,
+                                             struct cmd_args *a)
+{
+    if (!c->node->config.callbacks.audit && !monitor_is_on(c->node)) return resolve(c, cmd, a);
+    struct cmd_args sent = {mem_dup(a->v, a->count * sizeof *a->v), a->count};
+    enum resolve_result how = resolve(c, cmd, a);
+    if (how == RESOLVE_READY) audit_command(c, cmd, &sent);
+    mem_free(sent.v);
+    return how;
+}
+
 static bool dispatch(struct client *c, const struct command *cmd)
 {
     struct cmd_args a = {c->args.v, c->args.count}, rest;
@@ -217,13 +232,11 @@ static bool dispatch(struct client *c, const struct command *cmd)
         how = waits_for_transactions(c, cmd, &a, exec) || is_fenced(c, inner, &rest) ||
                       must_pause(c, inner, &rest)
                   ? RESOLVE_STALLED
-                  : script_resolve(c, inner, &rest);
+                  : resolve_and_audit(c, inner, &rest);
     if (how == RESOLVE_STALLED) return false;
     c->node->stats.commands++;
     c->commands++;
     if (how == RESOLVE_READY) {
-        if (c->node->config.callbacks.audit || monitor_is_on(c->node))
-            audit_command(c, inner, &rest);
         /* script_resolve may have rewritten it to EVAL */
         if (cmd->kind == CMD_IS_EVALSHA) cmd = command_find(&a, NULL);
         execute(c, cmd, &a, is_queued_for_exec(c, cmd, exec), &out);

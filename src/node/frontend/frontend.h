@@ -248,11 +248,6 @@ uint32_t shutdown_notify_clients(struct node *n);
 void shutdown_close_client(struct client *c);
 
 /* ---- server_commands.c ---- */
-/* Runs a command that the client's node handles itself instead of routing it to a group, such as
- * CLIENT or CONFIG (flag CMD_LOCAL). The handler either writes the reply to `out`, or adds a
- * request to the client's queue that supplies the reply later. */
-void local_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                   struct reply *out);
 /* Builds the table that finds the handler function for each command that a node handles itself,
  * such as CLIENT or CONFIG (flag CMD_LOCAL). */
 void local_handlers_init(struct node *n);
@@ -275,6 +270,10 @@ void multi_queue(struct client *c, const struct command *cmd, const struct cmd_a
 /* Called after a command was rejected. If the client is inside MULTI, its EXEC will fail with
  * EXECABORT. */
 void multi_mark_failed(struct client *c);
+/* Call before a command is queued; `c->multi` must exist. If the command runs when it is queued
+ * (admission_runs_when_queued) and has not run yet, sends it to group 0, stalls the client and
+ * returns true. The command is then parsed again once its reply has been saved. */
+bool multi_must_run_early(struct client *c, const struct command *cmd, const struct cmd_args *a);
 /* If EXEC was sent with arguments, discards the transaction, writes the same EXECABORT error as
  * Redis and returns true. */
 bool multi_reject_exec_args(struct client *c, const struct cmd_args *a, struct reply *out);
@@ -307,6 +306,8 @@ void idempotency_dispatch(struct client *c, const struct cmd_args *a, struct rep
  * starts the decoding in the background and makes the client wait; the second call takes the
  * result. */
 enum resolve_result restore_resolve(struct client *c, struct bytes *payload);
+/* Decodes the payload of a RESTORE that a script calls. This is script_host.decode_payload. */
+void restore_decode_for_script(void *node, struct view *v, struct bytes payload, struct buf *out);
 /* Drops the client's RESTORE payload, if one is being decoded or waiting to be used. */
 void restore_cancel(struct client *c);
 void restore_free_all(struct node *n);

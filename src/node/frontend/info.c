@@ -24,7 +24,7 @@ static void info_server(struct node *n, struct buf *out)
 {
     uint64_t up = (n->now - n->lifecycle.started_at) / (1000 * MS);
     buf_printf(out,
-               "redis_version:7.2.0\r\nsynod_version:" SYNOD_VERSION
+               "redis_version:" REDIS_VERSION "\r\nsynod_version:" SYNOD_VERSION
                "\r\nredis_mode:%s\r\nos:Linux\r\narch_bits:64\r\n",
                cluster_mode_enabled(n) ? "cluster" : "standalone");
     buf_printf(out,
@@ -53,6 +53,13 @@ static void info_clients(struct node *n, struct buf *out)
     buf_printf(out, "connected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:%u\r\n",
                n->clients.count, setting_clients_max(n),
                n->clients.deferred_count + n->clients.blocked_count);
+    uint32_t subscribed = 0, watching = 0;
+    for (struct list *l = n->clients.all.next; l != &n->clients.all; l = l->next) {
+        const struct client *c = LIST_OF(l, struct client, link);
+        subscribed += c->subscriber != NULL;
+        watching += multi_watch_count(c) > 0;
+    }
+    buf_printf(out, "pubsub_clients:%u\r\nwatching_clients:%u\r\n", subscribed, watching);
     const struct tracking *t = n->frontend.tracking;
     buf_printf(out,
                "tracking_clients:%zu\r\ntracking_total_keys:%zu\r\ntracking_total_items:%llu\r\n"
@@ -83,6 +90,8 @@ static void info_memory(struct node *n, struct buf *out)
                (unsigned long long)memory, (double)memory / 1048576.0, (unsigned long long)memory,
                (unsigned long long)peak, (unsigned long long)n->config.budget_bytes, memtable_bytes,
                n->config.memtable_bytes);
+    buf_printf(out, "used_memory_rss_human:%.2fM\r\nused_memory_peak_human:%.2fM\r\n",
+               (double)memory / 1048576.0, (double)peak / 1048576.0);
     buf_printf(out,
                "used_memory_vm_eval:%zu\r\nnumber_of_cached_scripts:%u\r\n"
                "number_of_functions:%u\r\n",
@@ -100,6 +109,7 @@ static void info_persistence(struct node *n, struct buf *out)
                "loading:%d\r\naof_enabled:1\r\nrdb_changes_since_last_save:0\r\n"
                "rdb_bgsave_in_progress:0\r\naof_last_write_status:ok\r\n",
                !n->lifecycle.active); /* ioredis waits until `loading` is 0 */
+    buf_printf(out, "rdb_last_save_time:%lld\r\n", (long long)n->wall_ms / 1000);
     buf_printf(out,
                "wal_records:%llu\r\nwal_bytes:%llu\r\nwal_writes:%llu\r\nwal_segments:%llu\r\n"
                "wal_segment_bytes:%llu\r\nwal_segments_recycled:%llu\r\n",

@@ -4,7 +4,7 @@
  * commands to its leader as one command (redis/command/multi.h), and their writes become one log
  * entry. Otherwise this node coordinates a cross-group transaction (txn_coordinator.c). Local
  * commands such as PING run on this node at EXEC, and their replies travel with the transaction. */
-#include "node/frontend/frontend.h"
+#include "node/frontend/server_commands.h"
 #include "base/mem.h"
 #include "redis/command/script.h"
 #include "redis/command/multi.h"
@@ -31,6 +31,10 @@ struct multi {
     struct buf items;
     struct buf watches; /* the `watches` argument of SYNOD EXEC */
     uint32_t watch_count;
+    /* The replies of the commands that ran when they were queued (admission_runs_when_queued), in
+     * order, each preceded by its length. */
+    struct buf early;
+    bool ran_early; /* `early` ends with the reply of the command that is about to be queued */
 };
 
 static struct multi *multi_of(struct client *c)
@@ -59,6 +63,7 @@ void multi_free(struct client *c)
     if (!c->multi) return;
     buf_deinit(&c->multi->items);
     buf_deinit(&c->multi->watches);
+    buf_deinit(&c->multi->early);
     mem_free(c->multi);
     c->multi = NULL;
 }
@@ -80,6 +85,40 @@ void multi_mark_failed(struct client *c)
     if (c->multi && c->multi->active) c->multi->failed = true;
 }
 
+/* Saves the reply of SCRIPT LOAD, which is a string, or of SCRIPT EXISTS, which is an array. */
+static void on_early_reply(void *ctx, struct parsed_reply got)
+{
+    struct client *c = ctx;
+    struct buf text = {0};
+    struct reply out = {&text, c->version};
+    if (got.type == REPLY_TYPE_ERROR)
+        reply_error_bytes(&out, got.bytes);
+    else if (got.type == REPLY_TYPE_ARRAY)
+        reply_array(&out, (size_t)got.number);
+    else
+        reply_bulk(&out, got.bytes);
+    for (struct parsed_reply item; reply_parse_next(&got, &item);) reply_i64(&out, item.number);
+    buf_blob(&c->multi->early, buf_bytes(&text));
+    buf_deinit(&text);
+    c->multi->ran_early = true;
+    c->stalled = false;
+    client_update_pause(c);
+}
+
+/* If the client disconnects meanwhile, script_client_closed cancels the callback. */
+bool multi_must_run_early(struct client *c, const struct command *cmd, const struct cmd_args *a)
+{
+    char name[COMMAND_NAME_MAX];
+    struct multi *m = c->multi;
+    if (!m->active || m->failed || m->ran_early || !admission_runs_when_queued(cmd)) return false;
+    command_full_name(cmd, name);
+    c->stalled = true;
+    c->script_wait.for_functions = false;
+    router_send(c->node, 0,
+                &(struct router_command){name, a->v + 2, a->count - 2, on_early_reply, c});
+    return true;
+}
+
 void multi_queue(struct client *c, const struct command *cmd, const struct cmd_args *a,
                  struct reply *out)
 {
@@ -88,12 +127,13 @@ void multi_queue(struct client *c, const struct command *cmd, const struct cmd_a
     if (cmd->kind == CMD_IS_SELECT && !client_may_select(c, database_of_select(a), out))
         return multi_mark_failed(c);
     if (cmd->kind == CMD_IS_SELECT) m->selects = true, m->selected = (uint8_t)database_of_select(a);
+    m->ran_early = false;
     multi_put_command(&item, a);
-    bool fits = m->count < COUNT_MAX && m->items.size + item.size <= ITEMS_MAX;
+    bool fits = m->count < COUNT_MAX && m->items.size + m->early.size + item.size <= ITEMS_MAX;
     if (fits) {
         buf_blob(&m->items, buf_bytes(&item));
         m->count++;
-        m->flags |= cmd->flags;
+        m->flags |= admission_runs_when_queued(cmd) ? CMD_LOCAL : cmd->flags;
         if (cmd->kind == CMD_IS_FCALL || dispatch_is_pausable_write(c->node, cmd, a))
             m->flags |= CMD_PAUSED;
         reply_simple(out, "QUEUED");
@@ -111,11 +151,12 @@ void multi_queue(struct client *c, const struct command *cmd, const struct cmd_a
 
 static void multi_reset(struct multi *m)
 {
-    m->active = m->failed = m->selects = false;
+    m->active = m->failed = m->selects = m->ran_early = false;
     m->flags = 0;
     m->count = 0;
     buf_deinit(&m->items);
     buf_deinit(&m->watches);
+    buf_deinit(&m->early);
 }
 
 bool multi_reject_exec_args(struct client *c, const struct cmd_args *a, struct reply *out)
@@ -164,15 +205,19 @@ struct exec_databases {
 
 /* If the item is a local command, runs it and replaces the item with its reply, which is stored in
  * `own`. A SELECT that changes the database after the first command on keys stays in place, because
- * the leader must see it. */
+ * the leader must see it. `early` reads the replies that were saved when commands were queued. */
 static void run_local_item(struct client *c, struct bytes *item, struct buf *own,
-                           struct exec_databases *dbs)
+                           struct reader *early, struct exec_databases *dbs)
 {
     struct buf storage = {0};
     struct cmd_args a;
     bool good = multi_get_command(*item, &a, &storage);
     const struct command *cmd = good ? command_find(&a, NULL) : NULL;
-    if (cmd && cmd->flags & CMD_LOCAL) {
+    if (cmd && admission_runs_when_queued(cmd)) {
+        buf_u8(own, MULTI_REPLY);
+        buf_append_bytes(own, reader_blob(early));
+        *item = buf_bytes(own);
+    } else if (cmd && cmd->flags & CMD_LOCAL) {
         buf_u8(own, MULTI_REPLY);
         struct reply out = {own, c->version};
         local_command(c, cmd, &a, &out);
@@ -187,14 +232,14 @@ static void run_local_item(struct client *c, struct bytes *item, struct buf *own
 
 /* Fills in the items of `a` from the queued ones. Returns false, after writing an error, if the
  * replies of this node grow too large: a short command such as COMMAND DOCS has a long reply. */
-static bool run_local_items(struct client *c, struct bytes queued, struct cmd_args *a,
+static bool run_local_items(struct client *c, const struct multi *m, struct cmd_args *a,
                             struct buf *own, struct exec_databases *dbs, struct reply *out)
 {
-    struct reader r = reader_of(queued);
+    struct reader r = reader_of(buf_bytes(&m->items)), early = reader_of(buf_bytes(&m->early));
     size_t growth = 0;
     for (uint32_t i = 3; i < a->count && growth <= GROWTH_MAX; i++, own++) {
         struct bytes item = a->v[i] = reader_blob(&r);
-        run_local_item(c, &a->v[i], own, dbs);
+        run_local_item(c, &a->v[i], own, &early, dbs);
         if (own->size > item.size) growth += own->size - item.size;
     }
     if (growth <= GROWTH_MAX) return true;
@@ -341,7 +386,7 @@ void multi_send_exec(struct client *c, bool traced, struct bytes token, struct r
     struct exec_databases dbs = {false, c->db, c->db, c->db};
     if (head) all.v[0] = BYTES("SYNOD"), all.v[1] = BYTES("ONCE"), all.v[2] = token;
     a.v[0] = BYTES("SYNOD"), a.v[1] = BYTES("EXEC"), a.v[2] = buf_bytes(&whole.watches);
-    bool fits = run_local_items(c, buf_bytes(&whole.items), &a, own, &dbs, out);
+    bool fits = run_local_items(c, &whole, &a, own, &dbs, out);
     /* Only the leader can check watched keys. The write flag keeps a READONLY client's transaction
      * away from followers. */
     uint32_t flags = whole.watches.size ? whole.flags | CMD_WRITE : whole.flags;

@@ -66,8 +66,9 @@ static void unsubscribe(struct local_context *l)
  * results. */
 static uint32_t subscribers(const struct local_context *l, const struct topic *t)
 {
-    if (!t || !user_may_subscribe(l->c->user, t->name, t->kind == TOPIC_PATTERN) ||
-        (l->c->user_id && !notify_may_receive(l->c->user, &(struct message){t->kind, t->name})))
+    if (!t) return 0;
+    if (l->c->user_id && (!user_may_subscribe(l->c->user, t->name, t->kind == TOPIC_PATTERN) ||
+                          !notify_may_receive(l->c->user, &(struct message){t->kind, t->name})))
         return 0;
     return l->n->config.redirect ? t->local_count : t->local_count + t->remote_count;
 }

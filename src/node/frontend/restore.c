@@ -1,7 +1,10 @@
 /* RESTORE, on the node that the client is connected to. The payload is untrusted, so a separate
  * worker process (job/restore_worker.h) converts it into the commands that rebuild the value
  * (redis/types/dump.h). Meanwhile the client's command stays in its input buffer, and is parsed
- * again afterwards, as for scripts. */
+ * again afterwards, as for scripts.
+ *
+ * A RESTORE that a script calls is decoded in the same way, on the node that runs the script. The
+ * script sleeps meanwhile (struct view_pause). */
 #include "base/mem.h"
 #include "job/restore_worker.h"
 #include "node/frontend/frontend.h"
@@ -12,7 +15,9 @@
 struct restore_task {
     struct list link; /* in the node's list of RESTORE payloads being decoded */
     struct node *node;
-    struct client *client; /* NULL if the client has disconnected */
+    struct client *client;     /* NULL for a script, or if the client has disconnected */
+    struct view_pause *script; /* NULL for a client, or if the script has been abandoned */
+    bool finished;
     struct io_work work;
     struct buf payload, commands;
     struct rdb_options options;
@@ -43,60 +48,76 @@ static void done(void *ctx)
 {
     struct restore_task *u = ctx;
     node_begin_event(u->node);
-    if (!u->client) {
+    u->finished = true;
+    if (u->script) {
+        u->script->wake(u->script);
+    } else if (u->client) {
+        u->client->stalled = false;
+        client_update_pause(u->client);
+    } else {
         restore_task_free(u);
-        return;
     }
-    u->client->stalled = false;
-    client_update_pause(u->client);
 }
 
-static void begin(struct client *c, struct bytes payload)
+/* Starts to decode a payload. The caller sets the task's client or script. */
+static struct restore_task *begin(struct node *n, struct bytes payload, int64_t now_ms)
 {
-    struct node *n = c->node;
     struct restore_task *u = mem_zalloc(sizeof *u);
     *u = (struct restore_task){
         .node = n,
-        .client = c,
         .payload = buf_copy(payload),
-        .options = {n->wall_ms, node_cluster_version(n) >= RDB_EXACT_CLUSTER_VERSION}};
+        .options = {now_ms, node_cluster_version(n) >= RDB_EXACT_CLUSTER_VERSION}};
     u->work = (struct io_work){.run = run, .done = done, .ctx = u, .client_waiting = true};
     buf_u8(&u->commands, RESTORE_COMMANDS);
     list_push(&n->frontend.restores, &u->link);
-    c->restore = u;
-    c->stalled = true;
-    c->script_wait.for_functions = false;
     io_work(n->io, &u->work);
+    return u;
 }
 
-/* Returns the decoded commands, or a one-byte error code. The bytes are valid until the next
- * command is resolved. */
-static struct bytes take_result(struct client *c)
+/* Frees a finished task. Replaces the contents of `out` with the decoded commands, or with a
+ * one-byte error code. */
+static void take_result(struct restore_task *u, struct buf *out)
 {
-    static const uint8_t bad_format = RESTORE_E_FORMAT, no_process = RESTORE_E_PROCESS;
-    struct restore_task *u = c->restore;
-    struct buf *text = &c->node->scripts.text, was = *text;
-    enum restore_worker_result result = u->result;
-    c->restore = NULL;
-    *text = u->commands;
+    struct buf was = *out;
+    *out = u->commands;
     u->commands = was;
+    if (u->result != RESTORE_WORKER_OK) {
+        buf_clear(out);
+        buf_u8(out, u->result == RESTORE_WORKER_E_FORMAT ? RESTORE_E_FORMAT : RESTORE_E_PROCESS);
+    }
     restore_task_free(u);
-    if (result == RESTORE_WORKER_OK) return buf_bytes(text);
-    return bytes_of(result == RESTORE_WORKER_E_FORMAT ? &bad_format : &no_process, 1);
+}
+
+void restore_decode_for_script(void *node, struct view *v, struct bytes payload, struct buf *out)
+{
+    struct view_pause *pause = v->miss.pause;
+    if (!pause) return view_refuse(v, VIEW_LONG_RUNNING); /* restarts it so that it can pause */
+    if (!view_work(v, payload.size)) return;
+    if (!rdb_payload_check(payload)) return buf_u8(out, RESTORE_E_SUM);
+    struct restore_task *u = begin(node, payload, v->now_ms);
+    u->script = pause;
+    while (!u->finished && !v->refused) pause->sleep(v);
+    u->script = NULL;
+    if (u->finished) take_result(u, out);
 }
 
 enum resolve_result restore_resolve(struct client *c, struct bytes *payload)
 {
     static const uint8_t wrong = RESTORE_E_SUM;
     if (c->restore) {
-        *payload = take_result(c);
+        take_result(c->restore, &c->node->scripts.text);
+        c->restore = NULL;
+        *payload = buf_bytes(&c->node->scripts.text); /* valid until the next command is resolved */
         return RESOLVE_READY;
     }
     if (!rdb_payload_check(*payload)) {
         *payload = bytes_of(&wrong, 1);
         return RESOLVE_READY;
     }
-    begin(c, *payload);
+    c->restore = begin(c->node, *payload, c->node->wall_ms);
+    c->restore->client = c;
+    c->stalled = true;
+    c->script_wait.for_functions = false;
     return RESOLVE_STALLED;
 }
 

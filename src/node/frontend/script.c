@@ -9,7 +9,7 @@
  * cached libraries are used for at most LIBRARY_CACHE_NS after they were requested, and not at all
  * once a client of this node has changed a library. "Function not found" is returned only after a
  * fresh fetch. */
-#include "node/frontend/frontend.h"
+#include "node/frontend/server_commands.h"
 #include "base/mem.h"
 #include "redis/command/script.h"
 
@@ -61,9 +61,24 @@ static void log_line(void *ctx, enum script_log level, struct bytes text)
     buf_deinit(&line);
 }
 
+/* Runs a command such as INFO or PUBSUB NUMSUB for a script. The script's client may be connected
+ * to another node, so the handler gets a temporary client without a connection. */
+static void run_local_command(void *ctx, const struct view *v, const struct command *cmd,
+                              const struct cmd_args *a, struct reply *out)
+{
+    struct client c = {.node = ctx, .db = v->db, .version = out->version};
+    if (v->user) c.user = (struct user *)v->user, c.user_id = v->user->id;
+    local_command(&c, cmd, a, out);
+}
+
 void script_init(struct node *n)
 {
-    struct script_host host = {now_ns, log_line, n, .disabled = n->config.scripting_disabled};
+    struct script_host host = {now_ns,
+                               log_line,
+                               n,
+                               .disabled = n->config.scripting_disabled,
+                               .run_local = run_local_command,
+                               .decode_payload = restore_decode_for_script};
     n->scripts.engine = script_engine_new(&host);
 }
 
@@ -245,20 +260,26 @@ static void fetch_body(struct client *c, struct bytes sha)
     send_to_meta_group(c->node, "synod|script", bytes_of(lower, sizeof lower), on_body_reply, c);
 }
 
+/* Stalls the client until the script is in this node's cache, or is known not to exist. */
+static enum resolve_result await_body(struct client *c, struct bytes sha)
+{
+    struct bytes body;
+    if (script_engine_body(c->node->scripts.engine, sha, &body)) return RESOLVE_READY;
+    if (c->script_wait.fetch == SCRIPT_FETCH_FAILED) return RESOLVE_REJECTED;
+    if (c->script_wait.fetch != SCRIPT_FETCH_UNFINISHED || sha.size != SHA1_HEX)
+        return RESOLVE_READY;
+    fetch_body(c, sha);
+    return RESOLVE_STALLED;
+}
+
+/* Rewrites EVALSHA to EVAL. If the script does not exist, the leader replies NOSCRIPT. */
 static enum resolve_result resolve_sha(struct client *c, struct bytes *name, struct bytes *sha)
 {
     struct bytes body;
-    if (script_engine_body(c->node->scripts.engine, *sha, &body)) {
-        *name = name->size == strlen("evalsha") ? BYTES("EVAL") : BYTES("EVAL_RO");
-        *sha = body;
-        return RESOLVE_READY;
-    }
-    if (c->script_wait.fetch == SCRIPT_FETCH_FAILED) return RESOLVE_REJECTED;
-    /* the leader then replies NOSCRIPT */
-    if (c->script_wait.fetch != SCRIPT_FETCH_UNFINISHED || sha->size != SHA1_HEX)
-        return RESOLVE_READY;
-    fetch_body(c, *sha);
-    return RESOLVE_STALLED;
+    if (!script_engine_body(c->node->scripts.engine, *sha, &body)) return await_body(c, *sha);
+    *name = name->size == strlen("evalsha") ? BYTES("EVAL") : BYTES("EVAL_RO");
+    *sha = body;
+    return RESOLVE_READY;
 }
 
 /* For SCRIPT EXISTS, replaces each SHA-1 in this node's cache with "+", so that group 0 reports it
@@ -300,6 +321,7 @@ enum resolve_result script_resolve(struct client *c, const struct command *cmd, 
     case CMD_IS_FCALL: resolved = resolve_function(c, &a->v[1]); break;
     case CMD_IS_RESTORE: resolved = restore_resolve(c, &a->v[3]); break;
     case CMD_IS_SCRIPT_EXISTS: mark_known(n, a); break;
+    case CMD_IS_SCRIPT_SHOW: resolved = await_body(c, a->v[2]); break;
     case CMD_IS_SCRIPT_FLUSH: script_engine_cache_clear(n->scripts.engine); break;
     default: return RESOLVE_READY;
     }

@@ -192,7 +192,7 @@ static void local_hello(struct local_context *l)
     c->pushes_after = c->replies.seq + c->replies.count + 1;
     reply_map(l->out, 7);
     reply_bulk_str(l->out, "server"), reply_bulk_str(l->out, "redis");
-    reply_bulk_str(l->out, "version"), reply_bulk_str(l->out, "7.2.0");
+    reply_bulk_str(l->out, "version"), reply_bulk_str(l->out, REDIS_VERSION);
     reply_bulk_str(l->out, "proto"), reply_i64(l->out, version);
     reply_bulk_str(l->out, "id"), reply_i64(l->out, (int64_t)c->id);
     reply_bulk_str(l->out, "mode"),
@@ -282,6 +282,14 @@ static void local_role(struct local_context *l)
     reply_array(l->out, 0);
 }
 
+static void local_replicaof(struct local_context *l)
+{
+    if (arg_is(l, 1, "no") && arg_is(l, 2, "one")) return reply_ok(l->out);
+    reply_error(l->out,
+                "ERR replicating from another server is not supported by synod; to copy its "
+                "data, run `synod import`");
+}
+
 /* SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]. On success there is no reply, and the connection
  * is closed. */
 static void local_shutdown(struct local_context *l)
@@ -317,6 +325,12 @@ static void local_debug_digest(struct local_context *l)
     reply_simple(l->out, text);
 }
 
+static void local_debug_error(struct local_context *l)
+{
+    struct bytes text = l->a->v[2];
+    reply_errorf(l->out, "%.*s", (int)(text.size < 256 ? text.size : 256), (const char *)text.data);
+}
+
 static void local_debug_protocol(struct local_context *l)
 {
     reply_sample(l->out, l->a->v[2], true);
@@ -332,6 +346,24 @@ static void local_debug_sleep(struct local_context *l)
     request_sleep(l->c, l->cmd, l->a, (uint64_t)(seconds * 1e9L));
 }
 
+/* Returns the number of data replicas, besides the leader, that certainly have every acknowledged
+ * write on disk. WAIT replies with it inside MULTI and scripts, where it must not block. */
+static int64_t replicas_guaranteed(const struct node *n)
+{
+    int64_t least = INT64_MAX;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct paxos_config *config = &n->group[i]->config;
+        int64_t voters = 0, witnesses = 0;
+        if (n->group[i]->row.state != RING_GROUP_SERVING) continue;
+        for (int m = 0; m < config->count; m++) {
+            voters += config->member[m].role != PAXOS_LEARNER;
+            witnesses += config->member[m].role == PAXOS_WITNESS;
+        }
+        if (voters / 2 - witnesses < least) least = voters / 2 - witnesses;
+    }
+    return least < 0 || least == INT64_MAX ? 0 : least;
+}
+
 static void local_wait(struct local_context *l)
 {
     int64_t replicas, timeout;
@@ -339,6 +371,8 @@ static void local_wait(struct local_context *l)
         reply_error(l->out, ERR_NOT_INTEGER);
     } else if (timeout < 0) {
         reply_error(l->out, "ERR timeout is negative");
+    } else if (!local_may_wait(l)) {
+        reply_i64(l->out, replicas_guaranteed(l->n));
     } else {
         (void)request_wait_replicas(l->c, l->cmd, l->a, (uint64_t)timeout);
     }
@@ -357,6 +391,8 @@ static void local_waitaof(struct local_context *l)
         reply_error(l->out, "ERR value is out of range, value must between 0 and 1");
     } else if (timeout < 0) {
         reply_error(l->out, "ERR timeout is negative");
+    } else if (!local_may_wait(l)) {
+        reply_array(l->out, 2), reply_i64(l->out, 1), reply_i64(l->out, replicas_guaranteed(l->n));
     } else {
         request_wait_replicas(l->c, command_named("wait"), &(struct cmd_args){v, 3},
                               (uint64_t)timeout)
@@ -471,6 +507,13 @@ static void local_latency_doctor(struct local_context *l)
                                  "(log_write_*) and `synod status` instead.\n"));
 }
 
+static void local_latency_graph(struct local_context *l)
+{
+    struct bytes event = l->a->v[2];
+    reply_errorf(l->out, "ERR No samples available for event '%.*s'",
+                 (int)(event.size < 64 ? event.size : 64), (const char *)event.data);
+}
+
 static void local_memory_doctor(struct local_context *l)
 {
     reply_verbatim(
@@ -507,12 +550,21 @@ static void local_txn_status(struct local_context *l)
     txn_status(l->c, l->cmd, l->a, l->out);
 }
 
+/* script_resolve has fetched the script into this node's cache, if it exists. */
+static void local_script_show(struct local_context *l)
+{
+    struct bytes body;
+    if (script_engine_body(l->n->scripts.engine, l->a->v[2], &body))
+        reply_bulk(l->out, body);
+    else
+        reply_error(l->out, "NOSCRIPT No matching script.");
+}
+
 /* Inside MULTI the reply cannot wait for the other nodes, so it covers only this node. */
 static void local_script_kill(struct local_context *l)
 {
     bool killed = txn_kill_scripts(l->n);
-    struct request *r =
-        l->out->out == &l->c->replies.buf ? pubsub_reply_after_sync(l->c, l->cmd) : NULL;
+    struct request *r = local_may_wait(l) ? pubsub_reply_after_sync(l->c, l->cmd) : NULL;
     struct reply out = r ? (struct reply){&r->reply, r->version} : *l->out;
     pubsub_kill_scripts(l->n, r);
     killed ? reply_ok(&out) : reply_error(&out, "NOTBUSY No scripts in execution right now.");
@@ -553,6 +605,8 @@ static const struct local_handler server_handlers[] = {
     {"quit", local_quit},
     {"readonly", local_readonly},
     {"readwrite", local_readwrite},
+    {"replicaof", local_replicaof},
+    {"slaveof", local_replicaof},
     {"reset", local_reset},
     {"role", local_role},
     {"rollback", local_rollback},
@@ -570,6 +624,7 @@ static const struct local_handler server_handlers[] = {
     {"cluster|saveconfig", local_ok},
     {"config|resetstat", local_config_resetstat},
     {"debug|digest", local_debug_digest},
+    {"debug|error", local_debug_error},
     {"debug|protocol", local_debug_protocol},
     {"debug|quicklist-packed-threshold", local_ok},
     {"debug|loadaof", local_ok},
@@ -578,12 +633,17 @@ static const struct local_handler server_handlers[] = {
     {"debug|set-disable-deny-scripts", local_ok},
     {"debug|sleep", local_debug_sleep},
     {"latency|doctor", local_latency_doctor},
+    {"latency|graph", local_latency_graph},
     {"latency|histogram", local_latency_histogram},
     {"latency|history", local_empty_array},
     {"latency|latest", local_empty_array},
     {"latency|reset", local_zero},
     {"memory|doctor", local_memory_doctor},
+    {"memory|malloc-stats", local_memory_doctor},
+    {"memory|purge", local_ok},
     {"memory|stats", local_memory_stats},
+    {"module|list", local_empty_array},
+    {"script|show", local_script_show},
     {"function|kill", local_script_kill},
     {"script|kill", local_script_kill},
     {"slowlog|get", local_slowlog_get},

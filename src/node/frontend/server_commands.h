@@ -25,6 +25,12 @@ static inline bool arg_is(const struct local_context *l, uint32_t i, const char 
     return i < l->a->count && bytes_equal_nocase(l->a->v[i], word);
 }
 
+/* Returns true if the handler may reply later. Inside MULTI or a script, it must reply at once. */
+static inline bool local_may_wait(const struct local_context *l)
+{
+    return l->out->out == &l->c->replies.buf;
+}
+
 /* Copies the bytes `from` into the buffer `to` of `size` bytes as a NUL-terminated string. The
  * bytes and the NUL must fit. */
 static inline void copy_to_string(char *to, size_t size, struct bytes from)
@@ -51,6 +57,17 @@ extern const struct local_handler acl_handlers[], audit_handlers[], client_handl
 #define TEXT_SETTING_NEEDS_UPGRADE                                                                 \
     "ERR this cluster-wide setting cannot be changed until all nodes are upgraded (see INFO "      \
     "server)"
+
+/* Runs a command that the client's node handles itself instead of routing it to a group, such as
+ * CLIENT or CONFIG (flag CMD_LOCAL). The handler either writes the reply to `out`, or adds a
+ * request to the client's queue that supplies the reply later. */
+static inline void local_command(struct client *c, const struct command *cmd,
+                                 const struct cmd_args *a, struct reply *out)
+{
+    const struct local_handler *row = c->node->frontend.server_commands[command_index(cmd)];
+    ASSERT(row); /* tests/node/test_clients.c runs every local command */
+    row->fn(&(struct local_context){c, c->node, cmd, a, out, row});
+}
 
 /* Changes a cluster-wide setting. Sends a copy of `args`, as the internal command SYNOD MAP, to
  * group 0, which stores the settings. The client receives the reply once all reachable nodes have

@@ -81,10 +81,21 @@ static bool parse(struct local_context *l, struct tracker *t)
     return !t->bcast || t->prefixes.size || add_prefix(l, t, BYTES(""));
 }
 
+/* The reply cannot wait for the other nodes. The client is instead told to discard its cache once
+ * they know that this node needs invalidations (tracking_end_iteration). */
+static void turn_on_in_multi(struct local_context *l, struct tracker *options)
+{
+    options->seq = l->c->replies.seq + l->c->replies.count;
+    tracking_begin(l->c, options);
+    l->c->pushes_after = options->seq + 1;
+    reply_ok(l->out);
+}
+
 /* Turns tracking on. The reply is sent once all reachable nodes know that this node needs
  * invalidations. `r` is the command's request, or NULL if it has none yet. */
 static void turn_on(struct local_context *l, struct tracker *options, struct request *r)
 {
+    if (!r && !local_may_wait(l)) return turn_on_in_multi(l, options);
     if (r)
         pubsub_finish_after_sync(r);
     else

@@ -1,7 +1,6 @@
 #include "redis/acl/required.h"
+#include "redis/command/key_spec.h"
 #include "shard/key_layout.h"
-
-#include <ctype.h>
 
 /* Returns true if `names` lists the command. Each name in the list has a space before and after it.
  * The name of a container command covers all its subcommands. */
@@ -57,15 +56,21 @@ int acl_category_find(struct bytes name)
     return -1;
 }
 
+bool acl_command_blocks(const struct command *c)
+{
+    return c->blocks_on || is_named_in(c, " wait waitaof ");
+}
+
 /* Granting @read or @write must not also grant scripting or cluster administration, so those
  * commands are excluded from both categories. */
 uint32_t acl_command_categories(const struct command *c)
 {
-    uint32_t flags = c->flags, in = (c->blocks_on ? 1u : 0) | (flags & CMD_FAST ? 0 : 2u);
+    uint32_t flags = c->flags, in = (acl_command_blocks(c) ? 1u : 0) | (flags & CMD_FAST ? 0 : 2u);
     if (flags & (CMD_SCRIPT | CMD_SYSTEM) || is_named_in(c, " script function cluster debug "))
         flags &= ~(uint32_t)CMD_READONLY;
     if (flags & (CMD_SCRIPT | CMD_SYSTEM) && !(flags & CMD_LIBRARY)) flags &= ~(uint32_t)CMD_WRITE;
-    bool grouped = !is_named_in(c, " sort sort_ro wait waitaof txn ");
+    bool grouped =
+        !is_named_in(c, " sort sort_ro wait waitaof txn ") && c != command_named("pubsub|help");
     for (unsigned i = 0; i < ACL_CATEGORY_COUNT; i++) {
         const struct category *it = &categories[i];
         if (flags & it->flag || is_named_in(c, it->extra_commands) ||
@@ -75,60 +80,30 @@ uint32_t acl_command_categories(const struct command *c)
     return in;
 }
 
-/* Returns true if SET reads the old value: it has the GET option or an IF* condition. */
-static bool set_reads(const struct cmd_args *a)
+static uint8_t access_for(unsigned key_flags)
 {
-    for (uint32_t i = 3; i < a->count; i++)
-        if (a->v[i].size && (tolower(a->v[i].data[0]) == 'g' || tolower(a->v[i].data[0]) == 'i'))
-            return true;
-    return false;
+    return (key_flags & KEY_ACCESS ? ACL_ACCESS_READ : 0) |
+           (key_flags & (KEY_UPDATE | KEY_INSERT | KEY_DELETE) ? ACL_ACCESS_WRITE : 0);
 }
 
-static bool bitfield_writes(const struct cmd_args *a)
+/* Returns true if the request reveals or changes more than its key specification states. Redis
+ * requires only one permission for these requests; synod requires both. */
+static bool reads_and_writes(const struct command *c, const struct cmd_args *a)
 {
+    if (is_named_in(c, " xreadgroup xclaim xautoclaim delifeq pfdebug "))
+        return c->flags & CMD_WRITE;
+    if (is_named_in(c, " delex ")) return a->count > 2;
     for (uint32_t i = 2; i < a->count; i++)
-        if (bytes_equal_nocase(a->v[i], "set") || bytes_equal_nocase(a->v[i], "incrby"))
-            return true;
+        if (bytes_equal_nocase(a->v[i], "incr") && is_named_in(c, " zadd ")) return true;
     return false;
 }
 
 struct acl_key_access acl_required_key_access(const struct command *c, const struct cmd_args *a)
 {
-    static const struct {
-        struct acl_key_access needs;
-        const char *commands;
-    } exceptions[] = {
-        {{ACL_ACCESS_WRITE, ACL_ACCESS_WRITE},
-         " append del unlink expire expireat pexpire pexpireat persist restore mset msetex msetnx "
-         "setex psetex setnx setrange hset hmset hsetnx hsetex hdel hexpire hexpireat hpexpire "
-         "hpexpireat hpersist lpush lpushx rpush rpushx linsert lrem lset ltrim sadd srem zadd "
-         "zrem zremrangebylex zremrangebyrank zremrangebyscore geoadd pfadd xadd xack xdel xgroup "
-         "xrestore xsetid xtrim "},
-        {{ACL_ACCESS_WRITE, ACL_ACCESS_READ},
-         " bitop sdiffstore sinterstore sunionstore zdiffstore zinterstore zunionstore zrangestore "
-         "geosearchstore "},
-        {{ACL_ACCESS_READ, ACL_ACCESS_WRITE}, " copy sort georadius georadiusbymember "},
-        {{ACL_ACCESS_READ_WRITE, ACL_ACCESS_WRITE},
-         " rename renamenx lmove blmove lmovem rpoplpush brpoplpush smove "},
-        {{ACL_ACCESS_READ_WRITE, ACL_ACCESS_READ}, " pfmerge "},
-    };
-    if (!(c->flags & CMD_WRITE)) {
-        uint8_t need =
-            is_named_in(c, " exists type touch watch object memory strlen hlen llen scard "
-                           "zcard xlen hstrlen hexists sismember ")
-                ? ACL_ACCESS_ANY
-                : ACL_ACCESS_READ;
-        return (struct acl_key_access){need, need};
-    }
-    for (uint32_t i = 2; i < a->count; i++)
-        if (bytes_equal_nocase(a->v[i], "incr") && is_named_in(c, " zadd "))
-            return (struct acl_key_access){ACL_ACCESS_READ_WRITE, ACL_ACCESS_READ_WRITE};
-    if (is_named_in(c, " bitfield ") && !bitfield_writes(a))
-        return (struct acl_key_access){ACL_ACCESS_READ, ACL_ACCESS_READ};
-    if (is_named_in(c, " set ") && !set_reads(a)) return exceptions[0].needs;
-    for (size_t i = 0; i < sizeof exceptions / sizeof *exceptions; i++)
-        if (is_named_in(c, exceptions[i].commands)) return exceptions[i].needs;
-    return (struct acl_key_access){ACL_ACCESS_READ_WRITE, ACL_ACCESS_READ_WRITE};
+    if (reads_and_writes(c, a))
+        return (struct acl_key_access){ACL_ACCESS_READ_WRITE, ACL_ACCESS_READ_WRITE};
+    struct key_flags flags = key_spec_flags(c, a);
+    return (struct acl_key_access){access_for(flags.first), access_for(flags.others)};
 }
 
 unsigned acl_required_global_access(const struct command *c)

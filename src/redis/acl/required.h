@@ -1,8 +1,9 @@
 /* Computes the ACL permissions that a command requires: its categories, key access and databases.
  *
  * Everything is derived from the command's row in the command table, so a new command is protected
- * by default. A write command requires read and write access to all its keys, unless required.c
- * lists it as needing less. The functions have no state and may run on any thread. */
+ * by default. A write command requires read and write access to all its keys, unless its key
+ * specification (redis/command/key_spec.h) needs less. The functions have no state and may run on
+ * any thread. */
 #ifndef SYNOD_REDIS_ACL_REQUIRED_H
 #define SYNOD_REDIS_ACL_REQUIRED_H
 
@@ -12,6 +13,8 @@
 const char *acl_category_name(unsigned category); /* for example "@read" */
 /* Returns the index of the ACL category `name`, given without the @, or -1 if it is unknown. */
 int acl_category_find(struct bytes name);
+/* Returns true if the command may block its client, which puts it in @blocking. */
+bool acl_command_blocks(const struct command *c);
 /* Returns a bit mask of the ACL categories that the command belongs to. */
 uint32_t acl_command_categories(const struct command *c);
 

@@ -1,6 +1,7 @@
 /* Parses and prints ACL rules. Each function that applies a rule returns NULL on success, or a
  * static error message. */
 #include "redis/acl/users.h"
+#include "redis/command/unsupported.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "shard/key_layout.h"
@@ -90,21 +91,40 @@ static void record_rule(struct buf *rules, struct bytes rule)
     buf_blob(rules, rule);
 }
 
-/* Returns true if the rule names a command that Redis 7 has and synod lacks. Such rules are
- * accepted so that ACL files written for Redis load. Redis allows DEBUG with any first argument, so
- * "+debug|x" is accepted. "-debug|x" is not, because a mistyped prohibition must remain an
- * error. */
-static bool is_redis_only_command(const char *rule)
+/* Returns true if the rule names a command or category that Redis or Valkey has and synod lacks.
+ * Such rules are kept, so that ACL files written for those servers load, and take effect if a later
+ * release adds the command. Redis allows DEBUG with any first argument, so "+debug|x" is accepted.
+ * "-debug|x" is not, because a mistyped prohibition must remain an error. */
+static bool is_unsupported(const char *rule)
 {
-    static const char *const names[] = {
-        "+debug|?*",      "failover",     "latency|graph", "memory|malloc-stats",
-        "memory|purge",   "migrate",      "module",        "module|?*",
-        "pfselftest",     "psync",        "replconf",      "replicaof",
-        "restore-asking", "script|debug", "slaveof",       "sync"};
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
-        if (bytes_glob(bytes_str(names[i]), bytes_str(rule + (*names[i] != '+')), false))
-            return true;
-    return false;
+    if (rule[1] == '@') return unsupported_category(bytes_str(rule + 2));
+    return unsupported_reason(rule + 1) || bytes_glob(BYTES("+debug|?*"), bytes_str(rule), false);
+}
+
+static bool is_listed(const char *name, const char *const *patterns)
+{
+    while (*patterns && !bytes_glob(bytes_str(*patterns), bytes_str(name), false)) patterns++;
+    return *patterns;
+}
+
+/* Returns the lowest cluster version at which all nodes can parse a valid command rule. */
+static uint8_t rule_cluster_version(const char *rule)
+{
+    const char *name = rule + 1;
+    static const char *const accepted_by_2[] = {
+        "failover",  "latency|graph",  "memory|malloc-stats", "memory|purge", "migrate",
+        "module",    "module|?*",      "pfselftest",          "psync",        "replconf",
+        "replicaof", "restore-asking", "script|debug",        "slaveof",      "sync",
+        NULL};
+    /* Add each new row of the command table here, unless it has its own cluster version. */
+    static const char *const added_in_3[] = {"client|capa", "commandlog*", "config|reset",
+                                             "debug|error", "hotkeys*",    "script|show",
+                                             "sentinel*",   "xnack*",      NULL};
+    if (is_listed(name, accepted_by_2) || strcmp(rule, "+debug|error") == 0) return 2;
+    if (is_listed(name, added_in_3)) return 3;
+    if (name[0] == '@') return acl_category_find(bytes_str(name + 1)) < 0 ? 3 : 0;
+    if (command_named(name)) return command_named(name)->cluster_version >= 3 ? 3 : 0;
+    return unsupported_reason(name) ? 3 : 2;
 }
 
 /* Applies a rule that allows a command only with one first argument, such as +select|0 or
@@ -146,11 +166,12 @@ static const char *apply_commands(struct selector *s, struct users *owner, struc
     } else if (c) {
         mark_command(&g, c);
         grant_rows(&g);
-    } else {
-        const char *problem = is_redis_only_command(text) ? NULL : grant_first_arg(&g, text + 1);
+    } else if (!is_unsupported(text)) {
+        const char *problem = grant_first_arg(&g, text + 1);
         if (problem) return problem;
-        s->needs_version_2 = true;
     }
+    uint8_t version = rule_cluster_version(text);
+    if (version > s->cluster_version) s->cluster_version = version;
     return record_rule(&s->rules, bytes_str(text)), NULL;
 }
 

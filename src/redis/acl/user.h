@@ -33,7 +33,7 @@ struct selector {
     struct buf keys, channels;
     uint8_t all_keys_access; /* mask of enum acl_access: the access granted to every key */
     bool all_channels;
-    bool needs_version_2; /* uses rules that need cluster version 2 */
+    uint8_t cluster_version; /* the lowest at which all nodes can parse these rules */
     uint64_t databases;
 };
 

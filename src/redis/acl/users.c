@@ -157,11 +157,17 @@ static bool apply_change(struct users *all, const struct cmd_args *a, struct buf
     return true;
 }
 
-static bool uses_version_2_rules(const struct user *u)
+/* Returns the lowest cluster version at which all nodes can parse the rules of all users. */
+static unsigned required_cluster_version(const struct users *all)
 {
-    for (uint32_t i = 0; i < u->selectors; i++)
-        if (u->selector[i].needs_version_2) return true;
-    return u->bytes_max;
+    unsigned version = 0;
+    for (uint32_t i = 0; i < all->count; i++) {
+        const struct user *u = all->user[i];
+        if (u->bytes_max && version < 2) version = 2;
+        for (const struct selector *s = u->selector; s < u->selector + u->selectors; s++)
+            if (s->cluster_version > version) version = s->cluster_version;
+    }
+    return version;
 }
 
 bool map_change_users(struct map_change *c, const struct cmd_args *a, uint32_t *removed)
@@ -173,11 +179,11 @@ bool map_change_users(struct map_change *c, const struct cmd_args *a, uint32_t *
     struct users *all = users_decode(found == ROW_FOUND ? row.users.list : a->v[3]);
     uint32_t before = all->count;
     if (apply_change(all, a, &error)) users_encode(all, &list);
-    for (uint32_t i = 0; c->settings.cluster_version < 2 && i < all->count && !error.size; i++)
-        if (uses_version_2_rules(all->user[i]))
-            buf_printf(&error, "maxbytes, first-argument rules and rules for Redis-only commands "
-                               "need cluster version 2; "
-                               "retry once all nodes are upgraded");
+    if (!error.size && required_cluster_version(all) > c->settings.cluster_version)
+        buf_printf(&error,
+                   "maxbytes, first-argument rules and rules for newer or unsupported commands "
+                   "need cluster version %u; retry once all nodes are upgraded",
+                   required_cluster_version(all));
     if (list.size > USERS_BYTES_MAX)
         buf_printf(&error, "The ACL rules of all users together exceed the limit of 256 KiB; "
                            "remove users or rules");

@@ -5,6 +5,7 @@
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/script.h"
+#include "redis/command/unsupported.h"
 
 #define REFUSE(...) (reply_errorf(out, __VA_ARGS__), false)
 
@@ -63,6 +64,23 @@ static bool check_common(const struct admission *g, const struct command *c,
     return check_acl(g, c, a, out);
 }
 
+bool admission_runs_when_queued(const struct command *c)
+{
+    return c->kind == CMD_IS_SCRIPT_LOAD || c->kind == CMD_IS_SCRIPT_EXISTS;
+}
+
+bool admission_allows_in_multi(const struct command *c)
+{
+    if (c->flags & CMD_LOCAL) return !(c->flags & CMD_NOMULTI);
+    return multi_accepts(c) || scan_txn_accepts(c) || admission_runs_when_queued(c);
+}
+
+bool admission_allows_in_script(const struct command *c)
+{
+    if (c->flags & CMD_LOCAL) return c->flags & CMD_SCRIPT_OK || strcmp(c->name, "help") == 0;
+    return scan_txn_accepts(c) || (multi_accepts(c) && !(c->flags & CMD_NOSCRIPT));
+}
+
 /* Returns true if the command is allowed inside a transaction. A local command is allowed only if
  * it replies at once. A delayed reply would be sent in addition to that of EXEC, and the client
  * would match all later replies to the wrong commands. */
@@ -89,7 +107,8 @@ static bool check_source(const struct admission *g, const struct command *c,
 {
     switch (g->source) {
     case ADMISSION_MULTI:
-        return inner->kind == CMD_IS_EXEC || may_scan_keyspace(g, c) || may_queue(c, out);
+        return inner->kind == CMD_IS_EXEC || may_scan_keyspace(g, c) ||
+               admission_runs_when_queued(c) || may_queue(c, out);
     case ADMISSION_BEGIN:
         if (c->flags & CMD_NOBEGIN && inner->kind != CMD_IS_COMMIT)
             return REFUSE("ERR %s is not allowed between BEGIN and COMMIT", c->name);
@@ -113,12 +132,14 @@ static bool check_source(const struct admission *g, const struct command *c,
 static bool check_script_call(const struct admission *g, const struct command *c,
                               const struct cmd_args *a, struct reply *out)
 {
+    if (!c && unsupported_request_reason(a))
+        return REFUSE("ERR Unknown Redis command called from script: %s",
+                      unsupported_request_reason(a));
     if (!c || c->flags & CMD_INTERNAL)
         return REFUSE("ERR Unknown Redis command called from script");
     if (!command_arity_fits(c, a))
         return REFUSE("ERR Wrong number of args calling Redis command from script");
-    if (!(c->flags & CMD_SCRIPT_OK) && !may_scan_keyspace(g, c) &&
-        (!multi_accepts(c) || c->flags & CMD_NOSCRIPT))
+    if (!admission_allows_in_script(c) || (scan_txn_accepts(c) && !may_scan_keyspace(g, c)))
         return REFUSE("ERR This Redis command is not allowed from script");
     if (g->read_only && c->flags & (CMD_WRITE | CMD_PUBLISH))
         return REFUSE("ERR Write commands are not allowed from read-only scripts.");

@@ -44,6 +44,14 @@ struct admission {
 bool admission_check(const struct admission *g, const struct command *c, const struct cmd_args *a,
                      struct reply *out);
 
+/* These two functions return true if MULTI or a script may contain the command, once all nodes run
+ * this release. COMMAND reports the results as the flags no_multi and noscript. */
+bool admission_allows_in_multi(const struct command *c);
+bool admission_allows_in_script(const struct command *c);
+/* Returns true for SCRIPT LOAD and SCRIPT EXISTS. Stored scripts cannot be part of a transaction,
+ * so after MULTI these commands run when they are queued, and EXEC returns their saved replies. */
+bool admission_runs_when_queued(const struct command *c);
+
 /* Strips a wrapper from a command: for "TRACE command..." or "IDEMPOTENT token command...", returns
  * the wrapped command, or NULL if it is unknown. Returns any other command unchanged. Sets `inner`
  * to the arguments of the returned command, which are a slice of `a`. */

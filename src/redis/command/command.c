@@ -1,6 +1,8 @@
 /* COMMAND, HELP and the Markdown command reference, all generated from the command table. */
 #include "redis/command/docs.h"
 #include "redis/acl/user.h"
+#include "redis/command/admission.h"
+#include "redis/command/key_spec.h"
 #include "redis/command/tables.h"
 #include "base/assert.h"
 
@@ -48,7 +50,7 @@ static const struct command *named(struct bytes name)
 
 /* ---- COMMAND INFO ---- */
 
-#define FLAG_NAMES_MAX 12
+#define FLAG_NAMES_MAX 16
 struct names {
     const char *name[FLAG_NAMES_MAX];
     size_t count;
@@ -66,25 +68,39 @@ static void reply_names(const struct names *n, struct reply *out)
     for (size_t i = 0; i < n->count; i++) reply_simple(out, n->name[i]);
 }
 
-static bool has_movable_keys(const struct command *c)
+/* Returns true for a row such as CLIENT, which cannot run without a subcommand. As in Redis, only
+ * its subcommands report flags and categories. DEBUG is an ordinary command there. */
+static bool is_bare_container(const struct command *c)
 {
-    return c->keys || c->flags & (CMD_NUMKEYS | CMD_UNDECLARED_KEYS);
+    return c->flags & CMD_CONTAINER && c->arity != -1 && !(c->flags & CMD_ADMIN);
 }
 
+static bool is_in_category(const struct command *c, const char *name)
+{
+    return acl_command_categories(c) >> acl_category_find(bytes_str(name)) & 1;
+}
+
+/* `write` and `readonly` describe access to keys, as the categories do. The row's own flags also
+ * cover access to stored scripts and to the cluster map. */
 static struct names flag_names(const struct command *c)
 {
     struct names n = {0};
-    name_if(&n, c->flags & CMD_WRITE, "write");
-    name_if(&n, c->flags & CMD_READONLY, "readonly");
-    name_if(&n, c->flags & CMD_DENYOOM, "denyoom");
+    if (is_bare_container(c)) return n;
+    bool script = c->flags & CMD_SCRIPT,
+         writes = c->flags & CMD_WRITE && is_in_category(c, "write");
+    name_if(&n, writes, "write");
+    name_if(&n, c->flags & CMD_READONLY && (script || is_in_category(c, "read")), "readonly");
+    name_if(&n, c->flags & CMD_DENYOOM && writes, "denyoom");
     name_if(&n, c->flags & CMD_ADMIN, "admin");
-    name_if(&n, strcmp(c->group, "pubsub") == 0, "pubsub");
-    name_if(&n, c->flags & CMD_NOSCRIPT, "noscript");
-    name_if(&n, c->blocks_on, "blocking");
+    name_if(&n, is_in_category(c, "pubsub"), "pubsub");
+    name_if(&n, !admission_allows_in_script(c), "noscript");
+    name_if(&n, acl_command_blocks(c), "blocking");
     name_if(&n, c->flags & CMD_LOADING, "loading");
     name_if(&n, c->flags & CMD_FAST, "fast");
     name_if(&n, c->flags & CMD_NOAUTH, "no_auth");
-    name_if(&n, has_movable_keys(c), "movablekeys");
+    name_if(&n, script, "no_mandatory_keys");
+    name_if(&n, !admission_allows_in_multi(c), "no_multi");
+    name_if(&n, key_spec_range(c).movable, "movablekeys");
     return n;
 }
 
@@ -92,56 +108,10 @@ static struct names category_names(const struct command *c)
 {
     struct names n = {0};
     uint32_t in = acl_command_categories(c);
+    if (is_bare_container(c)) in &= 1u << acl_category_find(BYTES("slow"));
     for (unsigned i = 2; i < ACL_CATEGORY_COUNT + 2; i++) /* @slow comes last */
         name_if(&n, in >> i % ACL_CATEGORY_COUNT & 1, acl_category_name(i % ACL_CATEGORY_COUNT));
     return n;
-}
-
-static void reply_unknown_spec(struct reply *out)
-{
-    reply_map(out, 2);
-    reply_bulk_str(out, "type");
-    reply_bulk_str(out, "unknown");
-    reply_bulk_str(out, "spec");
-    reply_map(out, 0);
-}
-
-/* Writes the key positions as a Redis 7 key specification: a start index, followed by either a
- * range of keys or a key count. */
-static void reply_key_spec(const struct command *c, struct reply *out)
-{
-    bool counted = c->flags & CMD_NUMKEYS;
-
-    reply_map(out, 3);
-    reply_bulk_str(out, "flags");
-    reply_set(out, 2);
-    reply_simple(out, c->flags & CMD_WRITE ? "RW" : "RO");
-    reply_simple(out, c->flags & CMD_WRITE ? "update" : "access");
-    reply_bulk_str(out, "begin_search");
-    if (c->keys) {
-        reply_unknown_spec(out);
-        reply_bulk_str(out, "find_keys");
-        return reply_unknown_spec(out);
-    }
-    reply_map(out, 2);
-    reply_bulk_str(out, "type");
-    reply_bulk_str(out, "index");
-    reply_bulk_str(out, "spec");
-    reply_map(out, 1);
-    reply_bulk_str(out, "index");
-    reply_i64(out, c->first);
-    reply_bulk_str(out, "find_keys");
-    reply_map(out, 2);
-    reply_bulk_str(out, "type");
-    reply_bulk_str(out, counted ? "keynum" : "range");
-    reply_bulk_str(out, "spec");
-    reply_map(out, 3);
-    reply_bulk_str(out, counted ? "keynumidx" : "lastkey");
-    reply_i64(out, counted ? 0 : c->last < 0 ? c->last : c->last - c->first);
-    reply_bulk_str(out, counted ? "firstkey" : "keystep");
-    reply_i64(out, counted ? 1 : c->step);
-    reply_bulk_str(out, counted ? "keystep" : "limit");
-    reply_i64(out, counted ? c->step : 0);
 }
 
 static void reply_info(void *ctx, const struct command *c)
@@ -149,19 +119,19 @@ static void reply_info(void *ctx, const struct command *c)
     struct reply *out = ctx;
     char name[COMMAND_NAME_MAX];
     struct names flags = flag_names(c), categories = category_names(c);
+    struct key_range keys = key_spec_range(c);
 
     command_full_name(c, name);
     reply_array(out, 10);
     reply_bulk_str(out, name);
     reply_i64(out, c->arity);
     reply_names(&flags, out);
-    reply_i64(out, has_movable_keys(c) ? 0 : c->first);
-    reply_i64(out, has_movable_keys(c) ? 0 : c->last);
-    reply_i64(out, has_movable_keys(c) ? 0 : c->step);
+    reply_i64(out, keys.first);
+    reply_i64(out, keys.last);
+    reply_i64(out, keys.step);
     reply_names(&categories, out);
     reply_array(out, 0); /* tips */
-    reply_array(out, c->first > 0);
-    if (c->first > 0) reply_key_spec(c, out);
+    key_spec_reply(c, out);
     reply_array(out, command_children(c, NULL, NULL));
     (void)command_children(c, reply_info, out);
 }
@@ -280,7 +250,7 @@ static void command_list(const struct cmd_args *a, struct reply *out)
 
 struct keys {
     struct reply *out; /* NULL to count the keys only */
-    const struct command *command;
+    struct key_flags of_keys;
     bool flags;
     size_t count;
 };
@@ -293,30 +263,26 @@ static void keys_each(void *ctx, struct bytes key)
     if (k->flags) reply_array(k->out, 2);
     reply_bulk(k->out, key);
     if (!k->flags) return;
-    bool writes = k->command->flags & CMD_WRITE;
-    reply_set(k->out, 2);
-    reply_simple(k->out, writes ? "RW" : "RO");
-    reply_simple(k->out, writes ? "update" : "access");
+    key_spec_reply_flags(k->count == 1 ? k->of_keys.first : k->of_keys.others, k->out);
 }
 
 static void command_getkeys(const struct cmd_args *a, struct reply *out, bool flags)
 {
     struct cmd_args inner = {a->v + 2, a->count - 2};
     const struct command *c = command_find(&inner, NULL);
-    struct keys k = {NULL, c, flags, 0};
+    struct keys k = {.flags = flags};
 
-    if (!c) {
+    if (!c || c->flags & CMD_INTERNAL) {
         reply_error(out, "ERR Invalid command specified");
     } else if (c->first == 0) {
         reply_error(out, "ERR The command has no key arguments");
-    } else if (c->arity > 0 ? inner.count != (uint32_t)c->arity
-                            : inner.count < (uint32_t)-c->arity) {
+    } else if (!command_arity_fits(c, &inner)) {
         reply_error(out, "ERR Invalid number of arguments specified for command");
-    } else if (!command_keys(c, &inner, keys_each, &k)) {
+    } else if (!command_keys(c, &inner, keys_each, &k) && !(c->flags & CMD_SCRIPT)) {
         reply_error(out, "ERR Invalid arguments specified for command");
     } else {
         reply_array(out, k.count);
-        k.out = out;
+        k = (struct keys){out, key_spec_flags(c, &inner), flags};
         (void)command_keys(c, &inner, keys_each, &k);
     }
 }
@@ -459,37 +425,6 @@ static void page_row(void *ctx, const struct command *c)
     (void)command_children(c, page_row, ctx);
 }
 
-static const char differences[] =
-    "\n## Differences from Redis 7.0\n\n"
-    "The tests of the Redis test suite that fail on synod fall into these categories.\n\n"
-    "| Area | Behaviour in synod |\n|---|---|\n"
-    "| maxmemory, eviction, idle times | Data is stored on disk, and nothing is evicted. |\n"
-    "| Client-side caching: the order of pushes, and a flush inside MULTI | Pushes come from the "
-    "leaders of the keys. A flush inside MULTI invalidates its keys by name. |\n"
-    "| Features of later versions and forks: XNACK, ZMOVE, expiring set members, conditions on "
-    "EXEC | Not implemented. |\n"
-    "| MIGRATE, SWAPDB, PFSELFTEST, LATENCY events | Not implemented. |\n"
-    "| BUSY, SCRIPT KILL, long scripts | Other clients are served while a script runs. A script "
-    "that is killed or "
-    "reaches its limit changes nothing, even if it has written. |\n"
-    "| DEBUG, CONFIG and INFO items about buffers, AOF, lazy freeing and reference counts | These "
-    "describe Redis internals that synod does not have. |\n"
-    "| Order of small hashes, sets and geo results; the cache in HyperLogLogs; trimming with `~` | "
-    "Redis guarantees none of these. Trimming is always exact. |\n"
-    "| Digits of scores; stream and ACL errors; BLOCK in scripts | These follow Redis 7.2. |\n"
-    "| The environment of a function library while it loads | More is available than in Redis, but "
-    "keys are still not accessible. |\n"
-    "| MONITOR, commandstats, SLOWLOG | The last two cover the clients of one node. The three do "
-    "not cover commands that scripts call, or expiry. |\n"
-    "| A rejected SELECT | The connection is closed, because clients would otherwise continue in "
-    "the wrong database. |\n"
-    "| WATCH; COMMAND GETKEYSANDFLAGS | All keys of a write command count as written. |\n"
-    "| 100,000 members at once; values over 32 MiB | Rejected, because they would delay other "
-    "clients. |\n"
-    "| Patterns with thousands of stars | These are matched, whereas Redis gives up. |\n"
-    "| Streams restored from Redis 6 | The number of entries that a consumer group has read is "
-    "unknown. |\n";
-
 void command_reference(struct buf *out)
 {
     buf_printf(out, "# Commands\n\n"
@@ -514,5 +449,4 @@ void command_reference(struct buf *out)
                    sections[i].title);
         (void)each_below(NULL, page_row, &p);
     }
-    buf_append_bytes(out, bytes_str(differences));
 }

@@ -69,7 +69,7 @@ enum cmd_flag {
     CMD_LIBRARY = 1 << 23, /* concerns function libraries (FUNCTION) */
     CMD_NOAUTH = 1 << 24,  /* allowed before the client has authenticated */
     /* Scripts may call the command, although the client's own node normally handles it (ECHO,
-     * TIME). */
+     * INFO). Its handler must reply at once and must not use the client's connection. */
     CMD_SCRIPT_OK = 1 << 25,
     /* The command has no keys and publishes a pub/sub message, as PUBLISH does
      * (redis/command/message.h). */
@@ -101,10 +101,12 @@ enum cmd_kind {
     CMD_IS_FCALL,
     CMD_IS_SCRIPT_EXISTS,
     CMD_IS_SCRIPT_FLUSH,
+    CMD_IS_SCRIPT_LOAD,
+    CMD_IS_SCRIPT_SHOW,
     CMD_IS_RESTORE,
     CMD_IS_SUBSCRIBE,
     CMD_IS_PSUBSCRIBE,
-    /* ECHO or PING. Scripts may call commands of this kind and of the next three kinds. */
+    /* ECHO or PING. The script engine itself runs commands of this kind and of the next three. */
     CMD_IS_ECHO,
     CMD_IS_TIME,
     CMD_IS_SELECT,
@@ -245,6 +247,11 @@ void command_help(const char *container, struct reply *out);
 /* Appends the command reference (docs/reference/commands.md) in Markdown, generated from the
  * table. */
 void command_reference(struct buf *out);
+
+/* The version of Redis that INFO, HELLO and Lua report. It is the last one whose features synod has
+ * in full: clients assume that version 8 has vector sets, JSON and search. */
+#define REDIS_VERSION     "7.4.0"
+#define REDIS_VERSION_NUM 0x00070400
 
 /* The maximum sizes of a key and of a string value, in bytes. */
 #define COMMAND_KEY_MAX   (64u << 10)

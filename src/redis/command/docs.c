@@ -8,6 +8,7 @@
  * Values are in lower case and tokens are not. The values that follow a token belong to it. "x [x
  * ...]" means that x may be repeated. */
 #include "redis/command/docs.h"
+#include "redis/command/key_spec.h"
 #include "redis/command/tables.h"
 #include "base/assert.h"
 
@@ -30,6 +31,7 @@ struct syntax {
     struct arg args[ARGS_MAX];
     int16_t count;
     bool bad;
+    unsigned key_specs, keys_written; /* for the index of each key argument's specification */
 };
 
 /* ---- parsing ---- */
@@ -232,22 +234,23 @@ static bool in_list(struct bytes name, const char *const *list)
     return false;
 }
 
-static const char *value_type(struct bytes name)
+static const char *value_type(const struct syntax *s, struct bytes name)
 {
-    static const char *const keys[] = {"key",    "key1",        "key2", "newkey",
-                                       "source", "destination", NULL};
+    static const char *const keys[] = {"key",    "key1",        "key2",    "newkey",
+                                       "source", "destination", "destkey", "sourcekey",
+                                       "dst",    "src",         NULL};
     static const char *const integers[] = {
         "seconds", "milliseconds", "decrement", "count",       "offset",  "cursor",
         "start",   "end",          "len",       "numfields",   "index",   "destination-db",
         "slot",    "protover",     "client-id", "numreplicas", "timeout", NULL};
     static const char *const times[] = {"unix-time-seconds", "unix-time-milliseconds", NULL};
-    if (in_list(name, keys)) return "key";
+    if (s->key_specs && in_list(name, keys)) return "key";
     if (in_list(name, integers)) return "integer";
     if (in_list(name, times)) return "unix-time";
     return bytes_equal(name, BYTES("pattern")) ? "pattern" : "string";
 }
 
-static void reply_args(const struct syntax *s, int16_t first, struct reply *out);
+static void reply_args(struct syntax *s, int16_t first, struct reply *out);
 
 static void reply_lower(struct reply *out, struct bytes name)
 {
@@ -257,10 +260,10 @@ static void reply_lower(struct reply *out, struct bytes name)
     reply_bulk(out, bytes_of(text, size));
 }
 
-static void reply_arg(const struct syntax *s, const struct arg *a, struct reply *out)
+static void reply_arg(struct syntax *s, const struct arg *a, struct reply *out)
 {
     static const char *const types[] = {NULL, "pure-token", "oneof", "block"};
-    const char *type = a->kind == ARG_VALUE ? value_type(a->name) : types[a->kind];
+    const char *type = a->kind == ARG_VALUE ? value_type(s, a->name) : types[a->kind];
     bool flags = a->optional || a->multiple,
          is_key = a->kind == ARG_VALUE && strcmp(type, "key") == 0;
 
@@ -276,7 +279,12 @@ static void reply_arg(const struct syntax *s, const struct arg *a, struct reply 
     }
     if (is_key) {
         reply_bulk_str(out, "key_spec_index");
-        reply_i64(out, 0);
+        bool last =
+            s->keys_written >= s->key_specs ||
+            (a->token.size && bytes_equal(a->name, BYTES("destination"))); /* SORT's STORE */
+        ;
+        reply_i64(out, last ? s->key_specs - 1 : s->keys_written);
+        s->keys_written++;
     }
     if (a->token.size > 0) {
         reply_bulk_str(out, "token");
@@ -294,7 +302,7 @@ static void reply_arg(const struct syntax *s, const struct arg *a, struct reply 
     }
 }
 
-static void reply_args(const struct syntax *s, int16_t first, struct reply *out)
+static void reply_args(struct syntax *s, int16_t first, struct reply *out)
 {
     size_t count = 0;
     for (int16_t i = first; i >= 0; i = s->args[i].next) count++;
@@ -327,6 +335,7 @@ void docs_command(const struct command *c, struct reply *out)
     int16_t args = parse_syntax(&s, c->syntax);
     bool container = c->flags & CMD_CONTAINER;
 
+    s.key_specs = key_spec_count(c);
     command_full_name(c, name);
     reply_bulk_str(out, name);
     reply_map(out, 3 + (c->complexity[0] != 0) + (args >= 0) + container);

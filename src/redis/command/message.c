@@ -55,8 +55,8 @@ static void cmd_spublish(struct view *v, const struct cmd_args *a, struct reply 
             CMD_NOSCRIPT,                                                                          \
         NULL, since, "O(N) where N is the number of names", summary, syntax, __VA_ARGS__)
 #define PUBSUB(name, arity, since, summary, syntax)                                                \
-    ROW(name, "pubsub", arity, CMD_LOCAL, NULL, since, "O(N) where N is the number of names",      \
-        summary, syntax)
+    ROW(name, "pubsub", arity, CMD_LOCAL | CMD_SCRIPT_OK, NULL, since,                             \
+        "O(N) where N is the number of names", summary, syntax)
 
 const struct command message_commands[] = {
     SUBSCRIPTION("psubscribe", -2, "2.0.0",

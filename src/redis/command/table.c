@@ -1,6 +1,7 @@
 /* The command table: joins the rows of all data types, looks commands up by name, and checks
  * arguments before a command runs. */
 #include "redis/command/tables.h"
+#include "redis/command/unsupported.h"
 #include "base/assert.h"
 
 #include <ctype.h>
@@ -175,7 +176,11 @@ void command_unknown(const struct cmd_args *a, struct reply *out)
     const struct command *hidden = command_find(a, &container);
 
     ASSERT(!hidden || (hidden->flags & CMD_INTERNAL));
-    if (container) {
+    const char *reason = unsupported_request_reason(a);
+    if (reason) { /* clients that probe for a command look for the word "unknown" */
+        buf_printf(&text, "ERR unknown %scommand '%.*s': %s", container ? "sub" : "",
+                   shown_size(v[container], 128), (const char *)v[container].data, reason);
+    } else if (container) {
         buf_printf(&text, "ERR unknown subcommand '%.*s'. Try ", shown_size(v[1], 128),
                    (const char *)v[1].data);
         for (size_t i = 0; i < v[0].size; i++) buf_u8(&text, (uint8_t)toupper(v[0].data[i]));

@@ -311,7 +311,7 @@ const struct command dump_commands[] = {
      .fn = cmd_dump, .since = "2.6.0", .complexity = "O(N) where N is the size of the value",
      .summary = "Serializes a key's value in Redis's dump format, for use with RESTORE",
      .syntax = "key"},
-    {"restore", NULL, -4, CMD_WRITE | CMD_DENYOOM | CMD_NOSCRIPT, .first = 1, .last = 1, .step = 1,
+    {"restore", NULL, -4, CMD_WRITE | CMD_DENYOOM, .first = 1, .last = 1, .step = 1,
      .group = "generic", .fn = cmd_restore, .since = "2.6.0",
      .complexity = "O(N log N) where N is the size of the value",
      .summary = "Creates a key from the output of DUMP on synod, Redis or Valkey",

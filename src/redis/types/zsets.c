@@ -439,13 +439,13 @@ const struct command zsets_commands[] = {
          "O(K + M*log N) where K is the number of keys and M is the number of members removed",
      .summary = "Pops members like ZMPOP, blocking while all the sorted sets are empty",
      .syntax = "timeout numkeys key [key ...] <MIN|MAX> [COUNT count]"},
-    {"bzpopmax", NULL, -3, CMD_WRITE | CMD_NOSCRIPT | CMD_FAST, .first = 1, .last = -2, .step = 1,
+    {"bzpopmax", NULL, -3, CMD_WRITE | CMD_FAST, .first = 1, .last = -2, .step = 1,
      .group = "sorted-set", .fn = cmd_bzpopmax, .blocks_on = 'z', .timeout = -1, .since = "5.0.0",
      .complexity = "O(K + log N) where K is the number of keys",
      .summary = "Pops the highest-scoring member of the first non-empty sorted set, blocking while "
                 "all are empty",
      .syntax = "key [key ...] timeout"},
-    {"bzpopmin", NULL, -3, CMD_WRITE | CMD_NOSCRIPT | CMD_FAST, .first = 1, .last = -2, .step = 1,
+    {"bzpopmin", NULL, -3, CMD_WRITE | CMD_FAST, .first = 1, .last = -2, .step = 1,
      .group = "sorted-set", .fn = cmd_bzpopmin, .blocks_on = 'z', .timeout = -1, .since = "5.0.0",
      .complexity = "O(K + log N) where K is the number of keys",
      .summary = "Pops the lowest-scoring member of the first non-empty sorted set, blocking while "
