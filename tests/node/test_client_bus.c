@@ -254,6 +254,20 @@ TEST(a_listener_must_belong_to_the_same_user)
     cluster_deinit(&c);
 }
 
+TEST(a_redirect_inside_multi_can_name_only_a_client_of_the_same_node)
+{
+    struct cluster c;
+    struct client *k[3];
+    begin(&c, k);
+    const long long ids[] = {id_of(k[1]), id_of(client_open(&c, 0))};
+    for (int i = 0; i < 2; i++) {
+        client_check(k[0], "MULTI", OK);
+        assert_string_equal(ask_about(k[0], "CLIENT TRACKING ON REDIRECT", ids[i]), QUEUED);
+        assert_non_null(strstr(ask(k[0], "EXEC"), i ? OK : "outside MULTI"));
+    }
+    cluster_deinit(&c);
+}
+
 TEST(a_listener_that_is_cut_off_from_the_tracking_client_drops_its_cache)
 {
     struct cluster c;

@@ -138,6 +138,11 @@ static void tracking(struct local_context *l)
     if (!arg_is(l, 2, "on")) return reply_error(l->out, ERR_SYNTAX);
     if (!parse(l, &options)) return buf_deinit(&options.prefixes);
     if (!options.redirect) return turn_on(l, &options, NULL);
+    if (!local_may_wait(l) && !client_by_id(l->n, options.redirect)) {
+        reply_error(l->out, "ERR The client ID you want redirect to does not exist on this node; "
+                            "to redirect to another node, send CLIENT TRACKING outside MULTI");
+        return buf_deinit(&options.prefixes);
+    }
     struct buf id = {0};
     buf_u64(&id, options.redirect);
     struct bytes args[] = {buf_bytes(&id), bytes_str(l->c->user->name)};
