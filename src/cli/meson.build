@@ -1,4 +1,4 @@
-# The code that does not depend on a node. synod, synod-demo, synod-sim and the tests link it.
+# The code that does not run a node. synod, synod-demo, synod-sim and the tests link it.
 cli_sources = files(
   'admin/diagram.c', 'admin/status.c', 'admin/status_parse.c', 'admin/trace_diagram.c',
   'bench/bench.c',
@@ -6,7 +6,7 @@ cli_sources = files(
   'job/job_print.c', 'job/job_progress.c', 'job/job_result.c', 'job/job_run.c', 'job/job_view.c',
   'local/cluster.c', 'local/cluster_secure.c', 'local/process.c', 'options.c', 'progress.c',
   'request.c', 'retry_client.c', 'server/addresses.c', 'server/cgroup.c',
-  'server/config.c', 'server/logger.c', 'suggest.c')
+  'server/config.c', 'server/directives.c', 'server/redis_conf.c', 'server/logger.c', 'suggest.c')
 # The CLI shares this one file with the node, and is also linked without the node.
 cli_sources += files('../node/frontend/status_aliases.c')
 cli_dependencies = [base_dep, reply_parse_dep, jansson, ssl, crypto]
@@ -20,4 +20,4 @@ cli_main = files(
   'dump/export_cmd.c',
   'dump/exporter.c', 'dump/import_cmd.c', 'dump/importer.c', 'job/job_cmd.c', 'local/cluster_cmd.c',
   'main.c', 'server/bugs.c', 'server/quarantine.c', 'server/run.c', 'server/security.c',
-  'server/server_cmd.c')
+  'server/redis_files.c', 'server/server_cmd.c')

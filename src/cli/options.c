@@ -1,19 +1,16 @@
-/* The option parser. The command line and the config file are read through the same table. */
+/* The option parser. */
 #include "cli/options.h"
 
 #include "base/bytes.h"
-#include "base/mem.h"
 
-#include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
-#define CONFIG_BYTES_MAX (1u << 20)
-#define LABEL_SIZE       512 /* An option's name, possibly after a config file's path and line. */
-#define HELP_INDENT      32  /* The column at which descriptions start. */
-#define HELP_WIDTH       100
+#define LABEL_SIZE  512 /* An option's name. */
+#define HELP_INDENT 32  /* The column at which descriptions start. */
+#define HELP_WIDTH  100
 
 int cli_fail(const char *format, ...)
 {
@@ -41,12 +38,6 @@ int cli_unknown(const char *command, const char *kind, struct suggestion *s)
 {
     return cli_usage(command, "unknown %s '%.*s'%s", kind, (int)s->typed.size,
                      (const char *)s->typed.data, suggest_hint(s, ""));
-}
-
-void options_text_free(struct options_text *text)
-{
-    mem_free(text->text);
-    text->text = NULL;
 }
 
 bool address_split(const char *address, char *host, size_t host_size, uint16_t *port)
@@ -110,7 +101,7 @@ static int choice_parse(const char *command, const char *label, const char *cons
     struct suggestion nearest = {.typed = bytes_str(value)};
     for (int i = 0; choices[i]; i++) {
         suggest_offer(&nearest, choices[i]);
-        if (strcmp(choices[i], value) != 0) continue;
+        if (strcasecmp(choices[i], value) != 0) continue;
         *index = i;
         return EXIT_DONE;
     }
@@ -182,7 +173,6 @@ int option_set(const char *command, const char *label, const struct option *o, c
             return cli_usage(command, "%s must be HOST:PORT, not '%s'", label, value);
         strcpy(o->target, value);
         return EXIT_DONE;
-    case OPTION_CONFIG: return EXIT_DONE; /* Already handled by configs_read. */
     }
     return EXIT_USAGE;
 }
@@ -234,7 +224,7 @@ void options_describe(const struct option *table, const char *dashes, struct buf
     }
 }
 
-static void options_help(const struct options *options)
+void options_help(const struct options *options)
 {
     struct buf text = buf_copy(bytes_str(options->usage));
     if (options->table->name) buf_printf(&text, "\nOptions:\n");
@@ -243,63 +233,7 @@ static void options_help(const struct options *options)
     buf_deinit(&text);
 }
 
-/* ---- the config file and the command line ---- */
-
-static int config_line(const struct option *table, const char *command, const char *file,
-                       int number, char *line)
-{
-    line += strspn(line, " \t");
-    size_t size = strlen(line);
-    while (size && strchr(" \t\r", line[size - 1])) line[--size] = 0;
-    if (size == 0 || *line == '#') return EXIT_DONE;
-
-    size_t name_size = strcspn(line, " \t");
-    struct suggestion nearest = {.typed = bytes_of(line, name_size)};
-    const struct option *o = option_find(table, nearest.typed);
-    if (!o) {
-        option_suggest(table, &nearest);
-        return cli_usage(command, "%s:%d: unknown option '%.*s'%s", file, number, (int)name_size,
-                         line, suggest_hint(&nearest, ""));
-    }
-    if (o->kind == OPTION_CONFIG)
-        return cli_usage(command, "%s:%d: a config file cannot include another one", file, number);
-    char label[LABEL_SIZE];
-    snprintf(label, sizeof label, "%s:%d: %.*s", file, number, (int)name_size, line);
-
-    char *value = line + name_size;
-    value += strspn(value, " \t");
-    size = strlen(value);
-    if (size >= 2 && (*value == '"' || *value == '\'') && value[size - 1] == *value) {
-        value[size - 1] = 0;
-        value++;
-    }
-    return option_set(command, label, o, *value ? value : NULL);
-}
-
-static int config_read(const struct option *table, const char *command, const char *file,
-                       struct options_text *text)
-{
-    FILE *in = fopen(file, "re");
-    if (!in) return cli_fail("cannot read the config file %s: %s", file, strerror(errno));
-    options_text_free(text);
-    text->text = mem_alloc(CONFIG_BYTES_MAX + 1);
-    size_t size = fread(text->text, 1, CONFIG_BYTES_MAX + 1, in);
-    bool bad = ferror(in);
-    fclose(in);
-    if (bad) return cli_fail("cannot read the config file %s: %s", file, strerror(EIO));
-    if (size > CONFIG_BYTES_MAX)
-        return cli_fail("the config file %s is larger than 1 MiB; check the path", file);
-    text->text[size] = 0;
-
-    int status = EXIT_DONE, number = 1;
-    for (char *line = text->text; line && status == EXIT_DONE; number++) {
-        char *end = strchr(line, '\n');
-        if (end) *end = 0;
-        status = config_line(table, command, file, number, line);
-        line = end ? end + 1 : NULL;
-    }
-    return status;
-}
+/* ---- the command line ---- */
 
 /* Returns the option named by argv[*at], sets *value, and advances *at past both. Returns NULL
  * after printing an error. */
@@ -322,27 +256,6 @@ static const struct option *option_take(const struct option *table, int argc, ch
     return o;
 }
 
-/* Reads the config files that the command line names, before any other option is set. */
-static int configs_read(const struct option *table, int argc, char **argv,
-                        struct options_text *text)
-{
-    int status = EXIT_DONE;
-    for (int at = 1; at < argc && status == EXIT_DONE;) {
-        if (strncmp(argv[at], "--", 2) != 0 || strcmp(argv[at], "--help") == 0) {
-            at++;
-            continue;
-        }
-        if (strcmp(argv[at], "--") == 0) break;
-        const char *value;
-        const struct option *o = option_take(table, argc, argv, &at, &value);
-        if (!o) return EXIT_USAGE;
-        if (o->kind != OPTION_CONFIG) continue;
-        if (!value) return cli_usage(argv[0], "--%s needs a file name", o->name);
-        status = config_read(table, argv[0], value, text);
-    }
-    return status;
-}
-
 /* Sets the option at argv[*at], and advances *at past it and its value. */
 static int argument_set(const struct option *table, int argc, char **argv, int *at)
 {
@@ -353,11 +266,10 @@ static int argument_set(const struct option *table, int argc, char **argv, int *
     return o ? option_set(argv[0], label, o, value) : EXIT_USAGE;
 }
 
-int options_parse(const struct options *options, int argc, char **argv, int *positional_count,
-                  struct options_text *text)
+int options_parse(const struct options *options, int argc, char **argv, int *positional_count)
 {
     const struct option *table = options->table;
-    int status = text ? configs_read(table, argc, argv, text) : EXIT_DONE;
+    int status = EXIT_DONE;
     int kept = 1;
     bool ended = false;
 

@@ -1,10 +1,8 @@
-/* A table-driven parser for command-line options (--name VALUE, --name=VALUE, --flag) and for
- * config files that use the same names.
+/* A table-driven parser for command-line options (--name VALUE, --name=VALUE, --flag). The server
+ * also reads its config files through such a table (server/directives.h).
  *
  * Each entry of the table gives an option's name, type, bounds, help text and the variable that
- * receives its value. A later value overrides an earlier one. The config file is read first, so the
- * command line overrides it. A line of the file is "name value" or "flag", quotes around a value
- * are removed, and a line that starts with "#" is a comment.
+ * receives its value. A later value overrides an earlier one.
  *
  * A usage error is reported as one line on stderr, and the caller then exits with EXIT_USAGE. */
 #ifndef SYNOD_CLI_OPTIONS_H
@@ -29,12 +27,11 @@ enum {
 
 enum option_kind {
     OPTION_FLAG,    /* bool *: takes no value, or =yes or =no */
-    OPTION_TEXT,    /* const char **: points into argv or into a struct options_text */
+    OPTION_TEXT,    /* const char **: points to the text that was given */
     OPTION_NUMBER,  /* uint64_t *: a count, size or duration in `unit`, from min to max */
     OPTION_CHOICE,  /* int *: an index into `choices` */
     OPTION_LIST,    /* struct option_list *: like OPTION_TEXT, but may be repeated */
     OPTION_ADDRESS, /* char[OPTION_ADDRESS_MAX]: a valid HOST:PORT */
-    OPTION_CONFIG,  /* The path of a config file; `target` is unused. */
 };
 
 #define OPTION_LIST_MAX 16
@@ -56,6 +53,8 @@ struct option {
     enum quantity_unit unit; /* For OPTION_NUMBER: the unit of the target and of its bounds. */
     const char *zero_word;   /* For OPTION_NUMBER: a word such as "auto" that stores 0, or NULL. */
     const char *alias;       /* A former name that is still accepted, or NULL. */
+    /* For the server's OPTION_TEXT: the value may be several arguments; an empty one means NULL. */
+    bool words, may_be_empty;
 };
 
 struct options {
@@ -64,22 +63,14 @@ struct options {
     bool stop_at_positional; /* The first positional argument ends the options, like "--". */
 };
 
-/* Owns the text of a config file, into which OPTION_TEXT values may point. Initialize it with {0},
- * and free it after the last use of those values. */
-struct options_text {
-    char *text;
-};
-void options_text_free(struct options_text *text);
-
 /* Parses argv[1..] and stores the values. argv[0] is the subcommand's full name ("synod server"),
  * for messages. Positional arguments are moved to argv[1..] and counted in *positional_count; if
- * that pointer is NULL, they are an error. "--" ends the options. `text` may be NULL if the table
- * has no OPTION_CONFIG.
+ * that pointer is NULL, they are an error. "--" ends the options.
  *
- * Returns EXIT_DONE, or OPTIONS_HELP_SHOWN after --help. After printing an error, returns
- * EXIT_USAGE, or EXIT_FAILED if the config file cannot be read. */
-int options_parse(const struct options *options, int argc, char **argv, int *positional_count,
-                  struct options_text *text);
+ * Returns EXIT_DONE, OPTIONS_HELP_SHOWN after --help, or EXIT_USAGE after printing an error. */
+int options_parse(const struct options *options, int argc, char **argv, int *positional_count);
+/* Prints the usage lines and the options on standard output. */
+void options_help(const struct options *options);
 
 /* Looks up a command-line option in `table` by its name or its former name (alias). Returns NULL if
  * there is no such option. */

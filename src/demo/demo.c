@@ -316,8 +316,7 @@ int main(int argc, char **argv)
          .help = "The --read-mode option for the nodes of a new cluster."},
         {0},
     };
-    struct options_text text = {0};
-    int status = options_parse(&(struct options){usage, table}, argc, argv, NULL, &text);
+    int status = options_parse(&(struct options){usage, table}, argc, argv, NULL);
     if (status == EXIT_DONE) {
         struct demo *d = mem_zalloc(sizeof *d);
         d->loader.packages = &d->packages;
@@ -330,6 +329,5 @@ int main(int argc, char **argv)
         cluster_close(&d->cluster);
         mem_free(d);
     }
-    options_text_free(&text);
     return status == OPTIONS_HELP_SHOWN ? EXIT_DONE : status;
 }

@@ -11,6 +11,8 @@
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 /* ---- addresses ---- */
@@ -473,25 +475,43 @@ void conn_accepted(struct io_listener *l, int fd)
     if (h->stats.connections >= h->conns_max) conn_evict_one(h);
     struct conn *c = conn_new(h, CONN_OPEN, fd, l->handler, l->ctx);
     socklen_t size = sizeof c->address;
-    if (getpeername(fd, &c->address.any, &size) == 0)
+    bool known = getpeername(fd, &c->address.any, &size) == 0;
+    if (known && c->address.any.sa_family == AF_UNIX)
+        strcpy(c->io.peer, HOST_UNIX "0");
+    else if (known)
         host_address_print(&c->address, c->io.peer, sizeof c->io.peer);
     h->stats.accepts++;
     conn_opened(h, c, l->role);
 }
 
-static int conn_listen_socket(const union host_address *a, socklen_t size, int flags, int *fd)
+static int conn_listen_socket(const struct sockaddr *a, socklen_t size, int flags, int *fd)
 {
     int on = 1;
-    *fd = socket(a->any.sa_family, SOCK_STREAM | SOCK_CLOEXEC | flags, 0);
+    *fd = socket(a->sa_family, SOCK_STREAM | SOCK_CLOEXEC | flags, 0);
     if (*fd < 0) return -errno;
     conn_tune(*fd);
     (void)setsockopt(*fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-    if (a->any.sa_family == AF_INET6)
-        (void)setsockopt(*fd, IPPROTO_IPV6, IPV6_V6ONLY, &on, sizeof on);
-    if (bind(*fd, &a->any, size) == 0 && listen(*fd, 1024) == 0) return 0;
+    if (a->sa_family == AF_INET6) (void)setsockopt(*fd, IPPROTO_IPV6, IPV6_V6ONLY, &on, sizeof on);
+    if (bind(*fd, a, size) == 0 && listen(*fd, 1024) == 0) return 0;
     int error = -errno;
     close(*fd);
     return error;
+}
+
+/* Replaces a socket file that a dead process left behind, but no other file. */
+static int conn_listen_unix(const char *path, int flags, int *fd)
+{
+    struct sockaddr_un a = {AF_UNIX};
+    struct stat st;
+    if (strlen(path) >= sizeof a.sun_path) return -ENAMETOOLONG;
+    strcpy(a.sun_path, path);
+    int probe = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (probe < 0) return -errno;
+    if (lstat(path, &st) == 0 && S_ISSOCK(st.st_mode) &&
+        connect(probe, (struct sockaddr *)&a, sizeof a) != 0 && errno == ECONNREFUSED)
+        (void)unlink(path);
+    close(probe);
+    return conn_listen_socket((struct sockaddr *)&a, sizeof a, flags, fd);
 }
 
 int conn_listen(struct io *io, const char *address, const struct io_handler *handler, void *ctx,
@@ -499,15 +519,17 @@ int conn_listen(struct io *io, const char *address, const struct io_handler *han
 {
     struct host *h = host_of(io);
     union host_address a;
-    socklen_t size;
-    int fd;
+    socklen_t size = 0;
+    int fd = -1;
     *out = NULL;
     enum tls_role role = bytes_starts_with(bytes_str(address), HOST_TLS)         ? TLS_ACCEPT_CLIENT
                          : bytes_starts_with(bytes_str(address), HOST_TLS_NODES) ? TLS_ACCEPT_NODE
                                                                                  : TLS_NONE;
     if (role) address = strrchr(address, '/') + 1;
-    if ((role && !h->tls) || !host_address_parse(address, &a, &size)) return -EINVAL;
-    int error = conn_listen_socket(&a, size, h->ops->socket_flags, &fd);
+    bool local = bytes_starts_with(bytes_str(address), HOST_UNIX);
+    if ((role && !h->tls) || !(local || host_address_parse(address, &a, &size))) return -EINVAL;
+    int error = local ? conn_listen_unix(address + strlen(HOST_UNIX), h->ops->socket_flags, &fd)
+                      : conn_listen_socket(&a.any, size, h->ops->socket_flags, &fd);
     if (error) return error;
 
     struct io_listener *l = mem_zalloc(sizeof *l);

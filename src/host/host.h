@@ -61,6 +61,9 @@ void host_stop(struct host *h);
  * accepts only peers that present a node's certificate (mutual TLS). */
 #define HOST_TLS       "tls://"
 #define HOST_TLS_NODES "mtls://"
+/* The prefix for listening on a Unix socket, before its path. The peer of its connections is
+ * "unix:0". */
+#define HOST_UNIX "unix:"
 
 enum host_certs { HOST_CERTS_NO, HOST_CERTS_YES, HOST_CERTS_OPTIONAL };
 

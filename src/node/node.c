@@ -252,6 +252,10 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
     if (!listen_on(n, config->bind.tls, &client_handler, &n->listeners.tls, error, error_size) ||
         !listen_on(n, config->bind.http, &http_handler, &n->listeners.http, error, error_size))
         goto fail;
+    for (size_t i = 0; i < NODE_MORE_LISTENERS_MAX; i++)
+        if (!listen_on(n, config->bind.more[i], &client_handler, &n->listeners.more[i], error,
+                       error_size))
+            goto fail;
     if (has_map) node_on_id_assigned(n);
     if (has_map && n->identity.bootstrapped && !n->identity.rolled_back)
         node_start_participating(n);
@@ -271,8 +275,7 @@ void node_free(struct node *n)
     trace_use(n->config.trace ? n->config.trace : &n->trace);
     n->lifecycle.dead = true;
     n->io->client = (struct io_client){0};
-    if (n->listeners.client) io_unlisten(n->io, n->listeners.client);
-    if (n->listeners.tls) io_unlisten(n->io, n->listeners.tls);
+    shutdown_close_listeners(n);
     http_free(n);
     if (n->listeners.peer) io_unlisten(n->io, n->listeners.peer);
     while (!list_empty(&n->clients.all)) {
@@ -342,4 +345,9 @@ bool node_wants_restart(const struct node *n)
 struct node_host_info *node_host_info(struct node *n)
 {
     return &n->frontend.host_info;
+}
+
+enum log_level node_log_level(const struct node *n)
+{
+    return setting_log_level(setting_number(n, SETTING_LOG_LEVEL));
 }

@@ -113,10 +113,13 @@ struct node_callbacks {
     void *ctx;
 };
 
+#define NODE_MORE_LISTENERS_MAX 32
+
 /* The addresses on which a node listens. */
 struct node_bind {
-    const char *client, *peer; /* NULL: the advertised address */
-    const char *tls, *http;    /* for TLS clients and for HTTP; NULL: disabled */
+    const char *client, *peer;                 /* NULL: the advertised address */
+    const char *tls, *http;                    /* for TLS clients and for HTTP; NULL: disabled */
+    const char *more[NODE_MORE_LISTENERS_MAX]; /* further client addresses; NULL: unused */
 };
 
 struct node_config {
@@ -251,6 +254,9 @@ struct node_host_info {
     uint64_t audit_lost_bytes;    /* audit log output that could not be written */
 };
 struct node_host_info *node_host_info(struct node *n);
+
+/* Returns the lowest severity that the setting loglevel wants logged. */
+enum log_level node_log_level(const struct node *n);
 
 /* Makes this node hand the leader role of every replication group that it leads to another node,
  * and stops it from becoming a leader again. */

@@ -369,7 +369,7 @@ static int simulate(int argc, char **argv)
         {0},
     };
     const struct options options = {"usage: synod-sim --seed S | --seeds N [options]\n", table};
-    int status = options_parse(&options, argc, argv, NULL, NULL);
+    int status = options_parse(&options, argc, argv, NULL);
     if (status != EXIT_DONE) return status;
     if (s.mutant && !mutant_set(s.mutant))
         return cli_usage(argv[0],

@@ -1,8 +1,10 @@
 # Tests with real processes: the command line, clusters with and without faults, and real client
 # libraries.
 if is_variable('cli_dep')
-  test('cli', executable('test_cli', 'test_cli.c', include_directories: test_inc, dependencies: [demo_dep, cmocka]),
+  test('cli', executable('test_cli', 'test_cli.c', include_directories: test_inc, dependencies: [demo_dep, node_dep, cmocka]),
     suite: 'unit')
+  test('cli-redis-conf', executable('test_redis_conf', 'test_redis_conf.c', include_directories: test_inc,
+    dependencies: [cli_dep, node_dep, cmocka]), suite: 'unit')
   test('etcd-wire', executable('test_etcd_wire', 'test_etcd_wire.c', '../../bench/etcd_wire.c',
     include_directories: test_inc, dependencies: [base_dep, cmocka]), suite: 'unit')
   test('cli-diagram', executable('test_diagram', 'test_diagram.c', include_directories: test_inc, dependencies: [cli_dep, cmocka]),
@@ -58,6 +60,7 @@ if is_variable('synod')
     'outages': ['--clock', clock],
     'partitions': [],
     'queues': [],
+    'redis_conf': [],
     'scripts': [],
     'sentinel': ['--node-modules', meson.current_build_dir() / 'npm'],
     'disk_rollback': [],

@@ -79,7 +79,7 @@ int cmd_explain(int argc, char **argv)
     };
     int arg_count;
     int status = options_parse(&(struct options){usage, table, .stop_at_positional = true}, argc,
-                               argv, &arg_count, NULL);
+                               argv, &arg_count);
     if (status != EXIT_DONE) return status;
     if (arg_count == 0)
         return cli_usage(argv[0], "missing argument: the command to run, such as SET a 1");

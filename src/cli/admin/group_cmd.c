@@ -103,7 +103,7 @@ int cmd_group(int argc, char **argv)
     const struct option table[] = {ADMIN_OPTION_AT(at), {0}};
     int arg_count;
     int64_t number[3] = {0};
-    int status = options_parse(&(struct options){group_usage, table}, argc, argv, &arg_count, NULL);
+    int status = options_parse(&(struct options){group_usage, table}, argc, argv, &arg_count);
     if (status != EXIT_DONE) return status;
     if (arg_count == 0)
         return cli_usage(argv[0],
@@ -165,7 +165,7 @@ int cmd_rebalance(int argc, char **argv)
         ADMIN_OPTION_AT(at),
         {0},
     };
-    int status = options_parse(&(struct options){rebalance_usage, table}, argc, argv, NULL, NULL);
+    int status = options_parse(&(struct options){rebalance_usage, table}, argc, argv, NULL);
     if (status != EXIT_DONE) return status;
     struct client *c = admin_connect(at);
     if (!c) return EXIT_FAILED;

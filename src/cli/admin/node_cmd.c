@@ -161,7 +161,7 @@ int cmd_node(int argc, char **argv)
         {0},
     };
     int arg_count;
-    int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count, NULL);
+    int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count);
     if (status != EXIT_DONE) return status;
     if (arg_count == 0)
         return cli_usage(argv[0], "missing subcommand: list, drain, undrain, remove or capacity");

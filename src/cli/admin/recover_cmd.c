@@ -136,7 +136,7 @@ int group_recover(int argc, char **argv)
     struct data_directory p = {0};
     char error[512];
     int arg_count;
-    int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count, NULL);
+    int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count);
     if (status != EXIT_DONE) return status;
     if (arg_count == 0) return cli_usage(argv[0], "missing argument: the data directory");
     if (!open_all(&p, argv[1], error, sizeof error)) {

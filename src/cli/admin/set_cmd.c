@@ -28,8 +28,8 @@ static int parse_arguments(const struct option *settings, struct change *change,
     int arg_count;
     options_describe(settings, "", &help);
     buf_u8(&help, 0);
-    int status = options_parse(&(struct options){(const char *)help.data, table}, argc, argv,
-                               &arg_count, NULL);
+    int status =
+        options_parse(&(struct options){(const char *)help.data, table}, argc, argv, &arg_count);
     buf_deinit(&help);
     if (status != EXIT_DONE) return status;
     if (arg_count != 2) return cli_usage(argv[0], "expected a setting's name and its new value");

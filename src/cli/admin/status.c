@@ -378,7 +378,7 @@ int cmd_status(int argc, char **argv)
             "Shows the nodes, the groups with their leaders and replication lag, and the moves\n"
             "in progress. Exits with 1 unless every group has a leader.\n",
             table},
-        argc, argv, NULL, NULL);
+        argc, argv, NULL);
     if (status != EXIT_DONE) return status;
     struct client *c = admin_connect(at);
     if (!c) return EXIT_FAILED;

@@ -25,7 +25,7 @@ int cmd_log(int argc, char **argv)
     char error[512];
     int arg_count;
     int status =
-        options_parse(&(struct options){usage, &(struct option){0}}, argc, argv, &arg_count, NULL);
+        options_parse(&(struct options){usage, &(struct option){0}}, argc, argv, &arg_count);
     if (status != EXIT_DONE) return status;
     if (arg_count == 0) return cli_usage(argv[0], "missing subcommand: dump or check");
     bool dump = strcmp(argv[1], "dump") == 0;

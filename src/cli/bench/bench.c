@@ -568,8 +568,7 @@ int bench_main(int argc, char **argv, const struct bench_protocol *protocol, con
         {"json", OPTION_FLAG, &b->as_json, .help = "Print the results as one JSON object."},
         {0},
     };
-    struct options_text text = {0};
-    int status = options_parse(&(struct options){usage, table}, argc, argv, NULL, &text);
+    int status = options_parse(&(struct options){usage, table}, argc, argv, NULL);
     if (status == EXIT_DONE) status = zipf_parse(b, argv[0], zipf);
     if (status == EXIT_DONE) status = bench_begin(b, argv[0], at, pids, mix);
     if (status == EXIT_DONE) {
@@ -582,7 +581,6 @@ int bench_main(int argc, char **argv, const struct bench_protocol *protocol, con
                               at);
     }
     bench_end(b);
-    options_text_free(&text);
     return status;
 }
 

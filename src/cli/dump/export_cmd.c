@@ -226,7 +226,7 @@ int cmd_export(int argc, char **argv)
                  "Default: 60s."},
         {0}};
     int arg_count;
-    int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count, NULL);
+    int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count);
     if (status != EXIT_DONE) return status;
     if (arg_count != 1) return cli_usage(argv[0], "expected one argument: the dump file to write");
     struct export *e = mem_zalloc(sizeof *e);

@@ -285,7 +285,7 @@ static int verb_parse(const struct verb *v, struct job_command *q, int argc, cha
     char head[160];
     options_of(v, q, table);
     snprintf(head, sizeof head, "usage: %s%s [options]\n", argv[0], v->syntax);
-    int status = options_parse(&(struct options){head, table}, argc, argv, &q->arg_count, NULL);
+    int status = options_parse(&(struct options){head, table}, argc, argv, &q->arg_count);
     q->arg = argv + 1;
     if (status != EXIT_DONE) return status;
     if (q->arg_count < v->args_min || q->arg_count > v->args_max)

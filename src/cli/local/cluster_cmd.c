@@ -310,9 +310,7 @@ int cmd_cluster(int argc, char **argv)
                                        .help = passed_options[i].help};
 
     int arg_count;
-    struct options_text text = {0};
-    int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count, &text);
-    options_text_free(&text);
+    int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count);
     if (status != EXIT_DONE) return status;
 
     const char *verb = arg_count > 0 ? argv[1] : NULL;

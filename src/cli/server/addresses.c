@@ -55,6 +55,19 @@ static bool is_wildcard(const char *address)
     return strncmp(address, "0.0.0.0:", 8) == 0 || strncmp(address, "[::]:", 5) == 0;
 }
 
+/* Only an address of this machine can be bound. */
+static bool is_on_this_machine(struct sockaddr_storage a, socklen_t size)
+{
+    int fd = socket(a.ss_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (a.ss_family == AF_INET)
+        ((struct sockaddr_in *)&a)->sin_port = 0;
+    else
+        ((struct sockaddr_in6 *)&a)->sin6_port = 0;
+    bool here = fd >= 0 && bind(fd, (struct sockaddr *)&a, size) == 0;
+    if (fd >= 0) close(fd);
+    return here;
+}
+
 /* Returns true if `address`, an entry of --initial-cluster, reaches the socket bound to `bound`. */
 static bool is_own_address(const char *address, const char *bound)
 {
@@ -68,15 +81,7 @@ static bool is_own_address(const char *address, const char *bound)
     if (port != own) return false;
     if (!is_wildcard(bound))
         return to_number("", address, number) == EXIT_DONE && !strcmp(number, bound);
-    /* Only an address of this machine can be bound. */
-    int fd = socket(a.ss_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    if (a.ss_family == AF_INET)
-        ((struct sockaddr_in *)&a)->sin_port = 0;
-    else
-        ((struct sockaddr_in6 *)&a)->sin6_port = 0;
-    bool here = fd >= 0 && bind(fd, (struct sockaddr *)&a, size) == 0;
-    if (fd >= 0) close(fd);
-    return here;
+    return is_on_this_machine(a, size);
 }
 
 /* Finds the local source address that the kernel would use to reach `address`. Sends no packet. */
@@ -135,5 +140,41 @@ int addresses_resolve(struct server_options *o, const char *command, const char 
     for (size_t i = 0; i < 3; i++)
         if (is_wildcard(advertised[i])) put_host(advertised[i], host);
     if (o->initial_self < o->initial_count) strcpy(o->peer, o->initial_cluster[o->initial_self]);
+    return EXIT_DONE;
+}
+
+/* Adds one word of --bind to o->redis.more_binds, unless it is optional and unavailable. */
+static int add_bind(struct server_options *o, const char *command, struct bytes word)
+{
+    char host[256], address[OPTION_ADDRESS_MAX];
+    struct sockaddr_storage a;
+    socklen_t size;
+    bool optional = bytes_starts_with(word, "-");
+    if (word.size >= sizeof host || o->redis.more_bind_count == SERVER_BINDS_MAX)
+        return cli_usage(command, "bind has a host name that is too long, or more than %d hosts",
+                         SERVER_BINDS_MAX);
+    snprintf(host, sizeof host, "%.*s", (int)word.size - optional, word.data + optional);
+    strcpy(address, o->listen);
+    put_host(address, !strcmp(host, "*") ? "0.0.0.0" : !strcmp(host, "::*") ? "::" : host);
+    if (optional && !(resolve(address, &a, &size) && is_on_this_machine(a, size))) return EXIT_DONE;
+    return to_number(command, address, o->redis.more_binds[o->redis.more_bind_count++]);
+}
+
+int addresses_bind(struct server_options *o, const char *command, const char *hosts)
+{
+    struct redis_options *r = &o->redis;
+    for (const char *at = hosts; *(at += strspn(at, " \t")); at += strcspn(at, " \t")) {
+        int status = add_bind(o, command, bytes_of(at, strcspn(at, " \t")));
+        if (status != EXIT_DONE) return status;
+    }
+    if (!r->more_bind_count)
+        return cli_usage(command, "this machine has none of the addresses in `bind %s`", hosts);
+    unsigned first = 0;
+    while (first < r->more_bind_count && io_is_loopback(r->more_binds[first])) first++;
+    if (first == r->more_bind_count) first = 0;
+    strcpy(o->listen, r->more_binds[first]);
+    r->more_bind_count--;
+    memmove(r->more_binds + first, r->more_binds + first + 1,
+            (r->more_bind_count - first) * sizeof *r->more_binds);
     return EXIT_DONE;
 }

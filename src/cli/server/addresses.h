@@ -15,4 +15,10 @@
  * EXIT_USAGE after printing an error. */
 int addresses_resolve(struct server_options *o, const char *command, const char *announce);
 
+/* Applies --bind, a list of hosts with spaces between them, to o->listen, whose port stays. The
+ * first host that is not a loopback address, or else the first host, replaces the host of
+ * o->listen. The others go into o->redis.more_binds. Returns EXIT_DONE, or EXIT_USAGE after
+ * printing an error. */
+int addresses_bind(struct server_options *o, const char *command, const char *hosts);
+
 #endif

@@ -4,6 +4,7 @@
 
 #include "base/bytes.h"
 #include "cli/server/addresses.h"
+#include "cli/server/redis_conf.h"
 #include "ring/colocation.h"
 #include "shard/key_layout.h"
 
@@ -18,11 +19,13 @@ static const char *const no_yes_choices[] = {"no", "yes", NULL};
 static const char *const redirect_choices[] = {"forward", "moved", NULL};
 
 static const char usage[] =
-    "usage: synod server --data DIR [options]\n\n"
+    "usage: synod server --data DIR [options]\n"
+    "       synod server redis.conf [options]\n\n"
     "Runs one node. With an empty DIR, the node bootstraps a new cluster together with the\n"
     "nodes in --initial-cluster, or joins an existing cluster through --join. With neither\n"
     "option it becomes a single-node cluster. SIGTERM stops the node; SIGHUP reopens its logs\n"
-    "and reloads its TLS files.\n";
+    "and reloads its TLS files. A cluster-wide CONFIG parameter, such as --maxclients or\n"
+    "--timeout, is also an option, which counts until CONFIG SET overrides it.\n";
 
 /* Parses "HOST:PORT,HOST:PORT,..." into o->initial_cluster. */
 static int initial_cluster_parse(struct server_options *o, const char *command, const char *list)
@@ -120,11 +123,27 @@ static const char *const names_choices[] = {"off", "CN", NULL};
 
 struct tls_choices {
     int only, cluster, certs, names, prefers;
+    bool certs_given;
 };
 
-static int tls_apply_options(struct server_options *o, const char *command,
+/* In a redis.conf, clients need a certificate unless the file says otherwise, and TLS files are
+ * allowed while TLS is off. */
+static void tls_use_redis_defaults(struct server_options *o, struct tls_choices *given)
+{
+    bool for_clients = o->tls_port || o->tls_only;
+    if (!given->certs_given && for_clients) given->certs = HOST_CERTS_YES;
+    if (for_clients || given->only || given->cluster) return;
+    o->tls.cert_file = NULL;
+    given->certs = HOST_CERTS_NO;
+}
+
+static int tls_apply_options(struct server_options *o, const struct redis_conf *redis,
                              struct tls_choices given)
 {
+    const char *command = redis->command;
+    given.cluster |= redis->tls_replication;
+    if (redis->has_file) tls_use_redis_defaults(o, &given);
+    given.only |= o->tls_only;
     bool wanted = o->tls_port || given.only || given.cluster;
     if (wanted && !(o->tls.cert_file && o->tls.key_file))
         return cli_usage(command, "TLS requires --tls-cert-file and --tls-key-file");
@@ -162,9 +181,11 @@ static void add_security_options(struct buf *all, struct server_options *o, stru
         {"audit-log", OPTION_TEXT, &o->audit_file, .value = "FILE",
          .help = "Append logins, denied commands and administrative changes to this file, as one "
                  "JSON object per line. Default: none."},
-        {"user", OPTION_TEXT, &o->user, .value = "NAME",
-         .help = "Switch to this operating system user at startup. Default: do not switch."},
-        {"tls-port", OPTION_NUMBER, &o->tls_port, 1, 65535, .value = "PORT",
+        {"user", OPTION_TEXT, &o->user, .value = "NAME", .words = true,
+         .help = "Switch to this operating system user at startup. In a redis.conf, or if ACL "
+                 "rules follow the name, define an ACL user instead, like a line of --aclfile. "
+                 "Default: do not switch."},
+        {"tls-port", OPTION_NUMBER, &o->tls_port, 0, 65535, .value = "PORT",
          .help = "An additional client port that uses TLS. Its offset from the port of --listen "
                  "must be the same on all nodes. Default: none."},
         {"tls-only", OPTION_CHOICE, &tls->only, .choices = no_yes_choices, .value = "yes|no",
@@ -194,8 +215,9 @@ static void add_security_options(struct buf *all, struct server_options *o, stru
          .help = "Choose the cipher by the server's order of preference instead of the client's. "
                  "Default: yes."},
         {"tls-auth-clients", OPTION_CHOICE, &tls->certs, .choices = server_certs_choices,
-         .value = "yes|no|optional",
-         .help = "Whether clients must present a certificate. Default: no."},
+         .value = "yes|no|optional", .given = &tls->certs_given,
+         .help =
+             "Whether clients must present a certificate. Default: no, but yes with a redis.conf."},
         {"tls-auth-clients-user", OPTION_CHOICE, &tls->names, .choices = names_choices,
          .value = "CN|off",
          .help = "With CN, log a client in as the ACL user named by its certificate's common name. "
@@ -256,7 +278,7 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
         {"command-fault", OPTION_TEXT, &o->command_fault, .value = "SPEC",
          .help = "For tests only: inject a bug into a command (assert:NAME, segfault:NAME or "
                  "overflow:NAME). Default: none."},
-        {"config", OPTION_CONFIG, .value = "FILE",
+        {"config", OPTION_TEXT, .value = "FILE",
          .help = "Read options from this file, as one \"name value\" per line without the dashes. "
                  "The command line overrides the file. Default: none."},
     };
@@ -276,22 +298,19 @@ static void tuning_apply(struct server_options *o, const struct tuning *t)
     o->scripting_disabled = !t->scripting;
 }
 
-int server_options_parse(struct server_options *o, struct options_text *text, int argc, char **argv)
+struct shape {
+    uint64_t groups, replicas, capacity, dead_node_timeout_s;
+    const char *initial_cluster;
+    char announce[OPTION_ADDRESS_MAX];
+};
+
+/* Appends the options for the node's addresses and its place in the cluster. */
+static void add_cluster_options(struct buf *all, struct server_options *o, struct shape *s)
 {
-    *o = (struct server_options){.listen = "127.0.0.1:6379", .zone = "default"};
-    int protected_mode = 1;
-    uint64_t groups = 0, replicas = 0, capacity = 100, dead_node_timeout_s = 300;
-    struct tuning tuning = {.wal_segment = 64,
-                            .scripting = 1,
-                            .io = SERVER_IO_AUTO,
-                            .read_mode = SERVER_READ_LEASE,
-                            .log_level = LOG_LEVEL_INFO};
-    const char *initial_cluster = NULL;
-    struct tls_choices tls = {.prefers = 1};
-    char announce[OPTION_ADDRESS_MAX] = "";
     const struct option table[] = {
         {"data", OPTION_TEXT, &o->data_dir, .value = "DIR",
-         .help = "The directory for this node's data. Each node needs its own. Required."},
+         .help = "The directory for this node's data. Each node needs its own. Required, unless "
+                 "--dir or a redis.conf is given. Default: `synod-data` in --dir."},
         {"listen", OPTION_ADDRESS, o->listen, .value = "HOST:PORT",
          .help = "The address for client connections. Default: 127.0.0.1:6379."},
         {"peer", OPTION_ADDRESS, o->peer, .value = "HOST:PORT",
@@ -300,13 +319,13 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
         {"http", OPTION_ADDRESS, o->http, .value = "HOST:PORT",
          .help = "The address of the HTTP endpoints /metrics, /healthz and /readyz. Default: no "
                  "HTTP server."},
-        {"announce", OPTION_ADDRESS, announce, .value = "HOST:PORT",
+        {"announce", OPTION_ADDRESS, s->announce, .value = "HOST:PORT",
          .help = "The client address to advertise if it differs from --listen, for example behind "
                  "NAT. Other nodes use its host too. Default: the --listen address."},
         {"zone", OPTION_TEXT, &o->zone, .value = "NAME",
          .help = "The node's failure zone, such as a rack or data center. Each group's replicas "
                  "are spread over zones. Default: a zone named \"default\"."},
-        {"initial-cluster", OPTION_TEXT, &initial_cluster, .alias = "found",
+        {"initial-cluster", OPTION_TEXT, &s->initial_cluster, .alias = "found",
          .value = "HOST:PORT,...",
          .help = "Bootstrap a new cluster from the nodes with these peer addresses. Give every "
                  "node the same list, including its own address. Default: a single-node cluster."},
@@ -325,10 +344,10 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
         {"restored-from-backup", OPTION_FLAG, &o->restored_from_backup, .alias = "restored",
          .help = "Start after restoring every node from backup. Writes made after the backup are "
                  "lost."},
-        {"groups", OPTION_NUMBER, &groups, 1, 16384, .value = "N", .zero_word = "auto",
+        {"groups", OPTION_NUMBER, &s->groups, 1, 16384, .value = "N", .zero_word = "auto",
          .help = "The number of groups (shards) of a new cluster. With auto, the cluster chooses "
                  "and changes the number. Default: auto."},
-        {"replicas", OPTION_NUMBER, &replicas, 1, SERVER_INITIAL_NODES_MAX, .value = "N",
+        {"replicas", OPTION_NUMBER, &s->replicas, 1, SERVER_INITIAL_NODES_MAX, .value = "N",
          .help = "The number of replicas per group in a new cluster. Default: one on each initial "
                  "node, up to 5."},
         {"colocate", OPTION_TEXT, &o->colocate, .value = "RULES",
@@ -336,27 +355,60 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
                  "prefix in one slot. RULES is a comma-separated list: `app:*:` adds a rule, "
                  "`-bull:*:` removes one, and `none` removes all. It must be the same on all "
                  "initial nodes. Default: `" COLOCATION_DEFAULT "`."},
-        {"capacity", OPTION_NUMBER, &capacity, 1, 1000000, .value = "N",
+        {"capacity", OPTION_NUMBER, &s->capacity, 1, 1000000, .value = "N",
          .help = "The node's relative share of the data, recorded when it joins. A node with 200 "
                  "receives twice as much as a node with 100. Default: 100."},
-        {"dead-node-timeout", OPTION_NUMBER, &dead_node_timeout_s, 1, 86400, .value = "DURATION",
+        {"dead-node-timeout", OPTION_NUMBER, &s->dead_node_timeout_s, 1, 86400, .value = "DURATION",
          .unit = QUANTITY_SECONDS, .alias = "grace",
          .help = "How long a node may be down before its replicas are rebuilt on other nodes. "
                  "Applies to a new cluster; change it later with `synod set`. Default: 5m."},
     };
-    struct buf all = buf_copy(bytes_of(table, sizeof table));
+    buf_append(all, table, sizeof table);
+}
+
+/* In Redis, `protected-mode no` leaves the password in force, but an open peer port would bypass
+ * it. Redis's directives alone therefore never open that port without a secret. */
+static bool wants_open_peer_port(const struct server_options *o, const struct redis_conf *redis,
+                                 const struct shape *shape)
+{
+    return !o->protected_mode && !redis->protected_mode_from_redis &&
+           (!redis->bind || *o->peer || *o->join || shape->initial_cluster);
+}
+
+int server_options_parse(struct server_options *o, struct options_text *text, int argc, char **argv)
+{
+    *o = (struct server_options){.listen = "127.0.0.1:6379", .zone = "default"};
+    int protected_mode = 1;
+    struct shape shape = {.capacity = 100, .dead_node_timeout_s = 300};
+    struct tuning tuning = {.wal_segment = 64,
+                            .scripting = 1,
+                            .io = SERVER_IO_AUTO,
+                            .read_mode = SERVER_READ_LEASE,
+                            .log_level = LOG_LEVEL_INFO};
+    struct tls_choices tls = {.prefers = 1};
+    struct redis_conf redis = {argv[0], o, text,
+                               .has_file = directives_have_redis_file(argc, argv)};
+    struct buf all = {0};
+    add_cluster_options(&all, o, &shape);
     add_tuning_options(&all, o, &tuning);
+    redis_conf_options(&redis, &all);
     add_security_options(&all, o, &tls, &protected_mode);
-    int status = options_parse(&(struct options){usage, (void *)all.data}, argc, argv, NULL, text);
+    redis.table = (void *)all.data;
+    struct options options = {usage, redis.table};
+    int status = directives_read(
+        &(struct directive_reader){&options, text, redis_conf_apply, &redis}, argc, argv);
+    tuning_apply(o, &tuning);
+    if (status == EXIT_DONE) status = redis_conf_finish(&redis);
+    if (status == EXIT_DONE) status = tls_apply_options(o, &redis, tls);
+    redis_conf_deinit(&redis);
     buf_deinit(&all);
-    if (status == EXIT_DONE) status = tls_apply_options(o, argv[0], tls);
     if (status != EXIT_DONE) return status;
 
     strcpy(o->bind_http, o->http);
-    o->groups = (unsigned)groups;
-    o->capacity = (unsigned)capacity;
-    o->dead_node_timeout_s = (unsigned)dead_node_timeout_s;
-    tuning_apply(o, &tuning);
+    o->groups = (unsigned)shape.groups;
+    o->capacity = (unsigned)shape.capacity;
+    o->dead_node_timeout_s = (unsigned)shape.dead_node_timeout_s;
     o->protected_mode = protected_mode;
-    return server_options_finish(o, argv[0], initial_cluster, announce, replicas);
+    o->peer_port_unprotected = wants_open_peer_port(o, &redis, &shape);
+    return server_options_finish(o, argv[0], shape.initial_cluster, shape.announce, shape.replicas);
 }

@@ -2,13 +2,13 @@
  * validated. docs/reference/configuration.md describes each option.
  *
  * Addresses are HOST:PORT strings, ready for io_listen and io_connect. Defaults are filled in, so a
- * field is empty only where its comment allows that. String pointers refer to argv or to the config
- * file's text, which both outlive server_run. */
+ * field is empty only where its comment allows that. String pointers refer to a struct
+ * options_text, which outlives server_run. */
 #ifndef SYNOD_CLI_SERVER_CONFIG_H
 #define SYNOD_CLI_SERVER_CONFIG_H
 
 #include "cli/server/logger.h"
-#include "cli/options.h"
+#include "cli/server/directives.h"
 #include "host/host.h"
 
 #define SERVER_INITIAL_NODES_MAX 32 /* The most addresses in --initial-cluster. */
@@ -19,6 +19,23 @@ enum server_read_mode { SERVER_READ_LEASE, SERVER_READ_QUORUM };
 extern const char *const server_certs_choices[]; /* Indexed by enum host_certs; ends with NULL. */
 
 #define SERVER_MEMORY_MIN (256ull << 20)
+
+#define SERVER_BINDS_MAX 16 /* The most hosts in --bind. */
+
+/* The options that come from Redis's directives (redis_conf.h). A string is NULL if not given. */
+struct redis_options {
+    const char *dir;
+    bool replaces_redis; /* The data directory was derived from `dir`. */
+    /* The names of the files in `dir` that would hold a Redis server's data. */
+    const char *dump_name, *aof_name, *aof_dir_name;
+    const char *log_file, *pid_file, *socket, *socket_group;
+    unsigned socket_mode;
+    const char *users;   /* The `user` directives, as the text of an ACL file. */
+    const char *warning; /* The line that lists the ignored directives. */
+    /* The numeric client addresses to bind to besides bind_listen. */
+    char more_binds[SERVER_BINDS_MAX][OPTION_ADDRESS_MAX];
+    unsigned more_bind_count;
+};
 
 struct server_options {
     const char *data_dir;
@@ -65,11 +82,14 @@ struct server_options {
      * with an older state than the node once had is then accepted instead of rejected. */
     bool restored_from_backup;
     uint8_t databases; /* 0 for the default. */
-    bool redirect;     /* Reply with MOVED instead of forwarding commands. */
+    struct redis_options redis;
+    struct bytes startup_settings; /* For node_config.startup_settings. */
+    bool peer_port_unprotected; /* The operator accepts a reachable peer port without a secret. */
+    bool redirect;              /* Reply with MOVED instead of forwarding commands. */
 };
 
 /* Parses the command line and config file of `synod server` into *options. *text receives the
- * config file's contents and must outlive *options, which points into it. Returns EXIT_DONE on
+ * strings and must outlive *options, which points into it. Returns EXIT_DONE on
  * success, or another status from cli/options.h after printing the help or an error. */
 int server_options_parse(struct server_options *options, struct options_text *text, int argc,
                          char **argv);

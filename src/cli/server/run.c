@@ -4,9 +4,12 @@
 #include "cli/server/quarantine.h"
 #include "cli/server/bugs.h"
 #include "cli/server/cgroup.h"
+#include "cli/server/redis_files.h"
 #include "cli/server/security.h"
 #include "host/host.h"
+#include "node/core/setting_table.h"
 #include "node/node.h"
+#include "ring/parameters.h"
 #include "store/engine.h"
 
 #include <errno.h>
@@ -25,7 +28,6 @@
 
 #define CACHE_MIN     (32u << 20)
 #define JOB_SLOTS_MAX 8
-#define CLIENTS_MAX   10000u
 #define FILES_OWN     512u /* Descriptors reserved for RocksDB, the WAL and peers. */
 
 /* Set by the signal handler. They can be global because a process runs one server. */
@@ -51,8 +53,9 @@ struct server {
     char log[4096]; /* The path of standard output at startup; empty if it is not a file. */
 };
 
-/* A process has one log. These are set once, before any thread starts. */
-static enum log_level log_level_least;
+/* A process has one log. The format is set before any thread starts. The level follows the
+ * setting loglevel. */
+static _Atomic enum log_level log_level_least;
 static enum log_format log_format;
 
 /* May be called from any thread: one fwrite is never interleaved with another. */
@@ -205,18 +208,22 @@ static void log_reopen(struct server *s)
 }
 
 /* Returns the number of clients that the limit on open files permits. */
-static uint32_t clients_limit(void)
+static uint32_t clients_limit(const struct server_options *o)
 {
+    struct bytes text = bytes_str(setting_table[SETTING_CLIENTS_MAX].initial);
+    int64_t wanted = 0;
+    (void)parameters_find(o->startup_settings, BYTES("maxclients"), &text);
+    (void)bytes_to_i64(text, &wanted);
     struct rlimit files;
     char line[160];
     if (getrlimit(RLIMIT_NOFILE, &files) != 0 || files.rlim_cur > UINT32_MAX) return UINT32_MAX;
     uint32_t all = (uint32_t)files.rlim_cur;
     uint32_t limit = all > 2 * FILES_OWN ? all - FILES_OWN : all / 2;
-    if (limit < CLIENTS_MAX) {
+    if (limit < wanted) {
         snprintf(line, sizeof line,
                  "maxclients is reduced to %u from %u because this process may open only %u files; "
                  "raise the limit (ulimit -n, or LimitNOFILE in systemd)",
-                 limit, CLIENTS_MAX, all);
+                 limit, (uint32_t)wanted, all);
         log_line(NULL, LOG_LEVEL_WARN, line);
     }
     return limit;
@@ -229,6 +236,8 @@ static uint64_t server_end_iteration(void *ctx, uint64_t now)
     if ((stop_requested || node_wants_stop(s->node)) && node_stop(s->node)) host_stop(s->host);
     uint64_t deadline = s->inner.end_iteration(s->inner.ctx, now);
     security_end_iteration(&s->security, s->node);
+    enum log_level level = node_log_level(s->node);
+    if (level != log_level_least) log_level_least = level;
     return deadline;
 }
 
@@ -288,7 +297,6 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                   error, error_size);
     if (!s->engine) return false;
     initial_cluster_join(o, s->initial_cluster, sizeof s->initial_cluster);
-    uint32_t limit = clients_limit();
     struct node_config config = {.listen = o->listen,
                                  .peer = o->peer,
                                  .password = o->password,
@@ -311,7 +319,8 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                                                                  : NODE_READ_LEASE,
                                  .redirect = o->redirect,
                                  .databases = o->databases,
-                                 .clients_limit = limit,
+                                 .clients_limit = clients_limit(o),
+                                 .startup_settings = o->startup_settings,
                                  .engine = s->engine,
                                  .containment = &s->bugs.containment,
                                  .jobs.slots = job_slots(),
@@ -357,12 +366,14 @@ int server_run(const struct server_options *options)
     sigaction(SIGTERM, &act, NULL);
     sigaction(SIGINT, &act, NULL);
     sigaction(SIGHUP, &act, NULL);
-    log_find(&s);
     allocator_tune();
     signal(SIGPIPE, SIG_IGN);
     int status = security_init(&s.security);
+    if (status == EXIT_DONE) status = redis_files_open(options, log_line);
     if (status != EXIT_DONE) return status;
+    log_find(&s);
     if (!server_open(&s, options, error, sizeof error)) return cli_fail("%s", error);
+    if (redis_files_publish(options, log_line) != EXIT_DONE) return EXIT_FAILED;
 
     s.inner = host_io(s.host)->client;
     host_io(s.host)->client = (struct io_client){server_end_iteration, &s};
@@ -379,6 +390,7 @@ int server_run(const struct server_options *options)
         log_line(NULL, LOG_LEVEL_ERROR,
                  "this node could not restart itself; start it again manually");
     }
+    redis_files_remove(options);
     log_line(NULL, LOG_LEVEL_INFO, "stopped");
     /* Every acknowledged write is in the WAL, and the kernel reclaims memory and files. */
     fflush(NULL);

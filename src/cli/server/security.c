@@ -49,9 +49,12 @@ static int file_replace(const char *path, struct bytes text, bool durable)
     return result ? result : rename(fresh, path) ? -errno : 0;
 }
 
+/* The `user` directives of a config file act as an ACL file that cannot be written. */
 static int users_file(void *ctx, bool writes, struct buf *text)
 {
-    const char *path = ((struct security *)ctx)->options->users_file;
+    const struct server_options *o = ((struct security *)ctx)->options;
+    const char *path = o->users_file;
+    if (!path) return writes ? -ENOENT : (buf_append_bytes(text, bytes_str(o->redis.users)), 0);
     return writes ? file_replace(path, buf_bytes(text), true) : file_read(path, text);
 }
 
@@ -204,7 +207,7 @@ static int protect_peer_port(struct security *g, const struct server_options *o)
 {
     address_put(g->bind_peer, o->tls.cluster ? HOST_TLS_NODES : "", o->bind_peer);
     if (g->secret.size || o->tls.cluster) return EXIT_DONE;
-    if (!o->protected_mode && !io_is_loopback(o->bind_peer)) {
+    if (o->peer_port_unprotected && !io_is_loopback(o->bind_peer)) {
         g->log(NULL, LOG_LEVEL_WARN,
                "the peer port is unauthenticated (no --secret-file, and --protected-mode no): any "
                "host that can reach it can read and write all data; set --secret-file unless the "
@@ -216,13 +219,13 @@ static int protect_peer_port(struct security *g, const struct server_options *o)
             return cli_fail(
                 "refusing to open the peer port %s to other machines without authentication; set "
                 "--secret-file FILE with the same secret on all nodes (head -c 32 /dev/urandom | "
-                "base64 > FILE), or, on a trusted network, --protected-mode no",
+                "base64 > FILE), or, on a trusted network, the flag --protected-mode no",
                 o->peer);
         snprintf(g->bind_peer, sizeof g->bind_peer, "127.0.0.1%s", strrchr(o->bind_peer, ':'));
         g->log(NULL, LOG_LEVEL_WARN,
                "no --secret-file is set, so the peer port listens on loopback only; set it before "
                "adding nodes on other machines");
-    } else if (o->password || o->users_file) {
+    } else if (o->password || o->users_file || o->redis.users) {
         g->log(NULL, LOG_LEVEL_WARN,
                "no --secret-file is set, so local users can bypass the password through the peer "
                "port; set --secret-file to prevent this");
@@ -254,6 +257,29 @@ static const char *rescue_password_create(struct security *g)
     return file_replace(path, bytes_str(g->rescue), false) ? NULL : g->rescue;
 }
 
+/* Writes the TLS listener's address on the host of `plain` to `out`, and returns `out`. */
+static const char *tls_address_put(char out[SECURITY_ADDRESS_MAX], const struct server_options *o,
+                                   const char *plain)
+{
+    snprintf(out, SECURITY_ADDRESS_MAX, HOST_TLS "%.*s:%d", (int)(strrchr(plain, ':') - plain),
+             plain, (int)o->tls_port);
+    return out;
+}
+
+static void add_more_listeners(struct security *g, struct node_bind *bind)
+{
+    _Static_assert(2 * (SERVER_BINDS_MAX - 1) + 1 <= NODE_MORE_LISTENERS_MAX, "too few listeners");
+    const struct server_options *o = g->options;
+    size_t count = 0;
+    for (unsigned i = 0; i < o->redis.more_bind_count; i++) {
+        const char *plain = o->redis.more_binds[i];
+        address_put(g->bind_more[count++], o->tls_only ? HOST_TLS : "", plain);
+        if (o->tls_port) tls_address_put(g->bind_more[count++], o, plain);
+    }
+    if (o->redis.socket) address_put(g->bind_more[count++], HOST_UNIX, o->redis.socket);
+    for (size_t i = 0; i < count; i++) bind->more[i] = g->bind_more[i];
+}
+
 bool security_configure(struct security *g, struct host *h, struct node_config *c, char *error,
                         size_t error_size)
 {
@@ -264,18 +290,17 @@ bool security_configure(struct security *g, struct host *h, struct node_config *
     c->settings = &tls_settings;
     c->secret = buf_bytes(&g->secret), c->other_secret = buf_bytes(&g->other_secret);
     c->rescue_password = rescue_password_create(g);
-    c->callbacks.users_file = o->users_file ? users_file : NULL;
+    c->callbacks.users_file = o->users_file || o->redis.users ? users_file : NULL;
     c->callbacks.audit = o->audit_file ? audit_line : NULL;
     c->bind.peer = g->bind_peer;
     c->bind.client = address_put(g->bind_client, o->tls_only ? HOST_TLS : "", o->bind_listen);
     if (*o->bind_http)
         c->bind.http = address_put(g->bind_http, o->tls_only ? HOST_TLS : "", o->bind_http);
     if (o->tls_port) {
-        snprintf(g->bind_tls, sizeof g->bind_tls, HOST_TLS "%.*s:%d", (int)(port - o->bind_listen),
-                 o->bind_listen, (int)o->tls_port);
-        c->bind.tls = g->bind_tls;
+        c->bind.tls = tls_address_put(g->bind_tls, o, o->bind_listen);
         c->tls_port_offset = (int)o->tls_port - atoi(port + 1);
     }
+    add_more_listeners(g, &c->bind);
     return !o->tls.cert_file || tls_load(g, g->tls, error, error_size);
 }
 

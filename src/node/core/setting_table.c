@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 static const char *const no_yes[] = {"no", "yes", NULL};
+static const char *const log_levels[] = {"debug", "verbose", "notice", "warning", "nothing", NULL};
 static const char *const read_modes[] = {"lease", "quorum", NULL};
 static const char *const eviction_policies[] = {"noeviction", NULL};
 
@@ -43,6 +44,10 @@ const struct setting setting_table[SETTING_COUNT] = {
                                   .choices = eviction_policies, .per_database = true,
                                   .cluster_only = true, .help = "synod never evicts keys."},
     [SETTING_MAXMEMORY_SAMPLES] = {"maxmemory-samples", SETTING_INTEGER, "5", 1, 64},
+    [SETTING_LOG_LEVEL] = {"loglevel", SETTING_CHOICE, "notice", .choices = log_levels,
+                           .local_before_upgrade = true,
+                           .help = "The lowest severity to log: debug or verbose (debug), notice "
+                                   "(info), warning (warn) or nothing (error). See --log-level."},
     [SETTING_READ_MODE] = {"read-mode", SETTING_CHOICE, "lease", .choices = read_modes,
                            .local_before_upgrade = true,
                            .help = "How a leader confirms its leadership for a read. See "

@@ -9,6 +9,7 @@
 #define SYNOD_NODE_CORE_SETTING_TABLE_H
 
 #include "base/buf.h"
+#include "base/log_level.h"
 
 enum setting_id {
     SETTING_ACL_LOG_ENTRIES,
@@ -19,6 +20,7 @@ enum setting_id {
     SETTING_IDLE_TIMEOUT_S,
     SETTING_LFU_DECAY_TIME,
     SETTING_LFU_LOG_FACTOR,
+    SETTING_LOG_LEVEL, /* see setting_log_level */
     SETTING_MAXMEMORY,
     SETTING_MAXMEMORY_POLICY, /* enum eviction_policy */
     SETTING_MAXMEMORY_SAMPLES,
@@ -42,6 +44,13 @@ enum eviction_policy {
     EVICT_VOLATILE_RANDOM,
     EVICT_VOLATILE_TTL,
 };
+
+/* Returns the severity for a number of the setting loglevel: debug, verbose, notice, warning or
+ * nothing. Errors are logged even with the last. */
+static inline enum log_level setting_log_level(int64_t number)
+{
+    return number ? (enum log_level)(number - 1) : LOG_LEVEL_DEBUG;
+}
 
 /* The syntax of a value, and the number that represents it. */
 enum setting_kind {

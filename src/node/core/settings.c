@@ -71,10 +71,36 @@ void settings_free(struct node *n)
     mem_free(all);
 }
 
+static void log_change(struct node *n, struct parameter p, const char *how)
+{
+    node_log(n, LOG_LEVEL_INFO, "cluster setting %.*s '%.*s' %s", (int)p.name.size,
+             (const char *)p.name.data, (int)p.value.size, (const char *)p.value.data, how);
+}
+
+/* Logs how the cluster's new list differs from the old one. At startup, that is the whole list. */
+static void log_changes(struct node *n, struct bytes list)
+{
+    const struct settings *all = n->cluster.settings;
+    struct parameter p;
+    struct bytes other;
+    for (struct reader r = reader_of(list); parameters_next(&r, &p);) {
+        if (parameters_find(buf_bytes(&all->cluster), p.name, &other) &&
+            bytes_equal(other, p.value))
+            continue;
+        bool overrides = parameters_find(buf_bytes(&all->startup), p.name, &other) &&
+                         !bytes_equal(other, p.value);
+        log_change(n, p,
+                   overrides ? "overrides this node's option; CONFIG RESET removes it" : "applies");
+    }
+    for (struct reader r = reader_of(buf_bytes(&all->cluster)); parameters_next(&r, &p);)
+        if (!parameters_find(list, p.name, &other)) log_change(n, p, "was removed");
+}
+
 bool settings_apply_row(struct node *n, const struct ring_parameters *row)
 {
     struct settings *all = n->cluster.settings;
     if (row->epoch <= all->epoch) return false;
+    log_changes(n, row->list);
     all->epoch = row->epoch;
     buf_clear(&all->cluster);
     buf_append_bytes(&all->cluster, row->list);

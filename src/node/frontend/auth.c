@@ -71,7 +71,7 @@ struct user *auth_implicit_user(const struct node *n, const struct io_conn *conn
 bool auth_protected_mode_rejects(const struct node *n, const struct io_conn *conn)
 {
     return n->config.protected_mode && needs_no_password(default_user(n)) &&
-           !io_is_loopback(conn->peer);
+           !io_is_loopback(conn->peer) && !bytes_starts_with(bytes_str(conn->peer), "unix:");
 }
 
 void auth_begin(struct client *c)

@@ -41,11 +41,6 @@ static void get_databases(struct node *n, struct buf *out)
     buf_printf(out, "%u", node_databases(n));
 }
 
-static void get_dir(struct node *n, struct buf *out)
-{
-    if (n->config.jobs.dir) buf_printf(out, "%s", n->config.jobs.dir);
-}
-
 static void get_bind(struct node *n, struct buf *out)
 {
     const char *at = n->config.bind.client ? n->config.bind.client : n->advertised.client;
@@ -127,19 +122,21 @@ static bool set_protected(struct node *n, struct bytes value, bool apply)
 static const struct node_parameter node_parameters[] = {
     {"acl-pubsub-default", .fixed = "resetchannels",
      .help = "Always resetchannels: a new ACL user may use no pub/sub channel."},
+    {"aclfile", .fixed = "", .help = "The value of --aclfile."},
     {"appendfsync", .fixed = "always",
      .help = "Fixed at always: a write is durable before its reply."},
     {"appendonly", .fixed = "yes",
      .help = "Always yes, because every write goes to the write-ahead log."},
-    {"bind", get_bind, .help = "The host of the address on which the node listens for clients."},
+    {"bind", get_bind, .help = "The hosts on which the node listens for clients."},
     {"cluster-allow-reads-when-down", .fixed = "no",
      .help = "Always no: a read needs a majority of its group."},
     {"cluster-announce-ip", .fixed = "", .help = "Always empty. See --announce."},
     {"colocate", get_colocate, .help = "The cluster's colocation rules, or none. See --colocate."},
     {"daemonize", .fixed = "no", .help = "Always no."},
     {"databases", get_databases, .help = "The value of --databases."},
-    {"dir", get_dir, .help = "The value of --data."},
+    {"dir", .fixed = "", .help = "The value of --dir, or else of --data."},
     {"io-threads", .fixed = "1", .help = "Always 1: one event loop serves all connections."},
+    {"logfile", .fixed = "", .help = "The value of --logfile."},
     {"maxmemory-clients", .fixed = "0", .help = "Always 0. See node-memory."},
     {"min-replicas-to-write", .fixed = "0",
      .help = "Always 0, because every write already needs a majority of its group."},
@@ -149,6 +146,7 @@ static const struct node_parameter node_parameters[] = {
     {"node-memory", get_budget, set_budget,
      .help = "The memory budget in bytes or with a unit such as 2gb: at least 256mb, or 0 for no "
              "limit. Default: the value of --memory."},
+    {"pidfile", .fixed = "", .help = "The value of --pidfile."},
     {"port", get_port, .help = "The advertised client port."},
     {"protected-mode", get_protected, set_protected,
      .help = "With yes, the node accepts only local clients while no password is set. Default: the "
@@ -165,6 +163,7 @@ static const struct node_parameter node_parameters[] = {
      .help = "The most bytes per second for each snapshot that the node sends to another replica. "
              "A unit is accepted, as in 50mb. Default: 0 (no limit)."},
     {"tls-port", get_tls_port, .help = "The value of --tls-port, or 0."},
+    {"unixsocket", .fixed = "", .help = "The value of --unixsocket."},
     {0},
 };
 
@@ -175,9 +174,14 @@ static const struct node_parameter *node_parameter_find(struct bytes name)
     return NULL;
 }
 
+/* The host program passes paths and similar facts among the startup settings. */
 static void node_parameter_get(struct node *n, const struct node_parameter *p, struct buf *out)
 {
-    p->get ? p->get(n, out) : buf_append_bytes(out, bytes_str(p->fixed));
+    struct bytes given;
+    if (parameters_find(buf_bytes(&n->cluster.settings->startup), bytes_str(p->name), &given))
+        buf_append_bytes(out, given);
+    else
+        p->get ? p->get(n, out) : buf_append_bytes(out, bytes_str(p->fixed));
 }
 
 /* Returns the name of setting `i` among those that the host program provides

@@ -246,6 +246,8 @@ uint32_t shutdown_notify_clients(struct node *n);
 /* Stops reading from the client, and closes its connection after the last reply that it is owed. A
  * blocked client is closed at once. May free the client. */
 void shutdown_close_client(struct client *c);
+/* Stops accepting client connections. */
+void shutdown_close_listeners(struct node *n);
 
 /* ---- server_commands.c ---- */
 /* Builds the table that finds the handler function for each command that a node handles itself,

@@ -162,6 +162,19 @@ void node_resign(struct node *n)
     (void)transfer_leaderships(n);
 }
 
+static void close_listener(struct node *n, struct io_listener **l)
+{
+    if (*l) io_unlisten(n->io, *l);
+    *l = NULL;
+}
+
+void shutdown_close_listeners(struct node *n)
+{
+    close_listener(n, &n->listeners.client);
+    close_listener(n, &n->listeners.tls);
+    for (size_t i = 0; i < NODE_MORE_LISTENERS_MAX; i++) close_listener(n, &n->listeners.more[i]);
+}
+
 bool node_stop(struct node *n)
 {
     struct shutdown_state *v = &n->frontend.shutdown;
@@ -173,9 +186,7 @@ bool node_stop(struct node *n)
         if ((shutdown_notify_clients(n) || leads || awaits_sentinel_switch(n)) &&
             n->now < v->since + MOVE_SECONDS * 1000 * MS)
             return false;
-        io_unlisten(n->io, n->listeners.client);
-        if (n->listeners.tls) io_unlisten(n->io, n->listeners.tls);
-        n->listeners.client = n->listeners.tls = NULL;
+        shutdown_close_listeners(n);
         v->since = v->busy_at = n->now;
     }
     close_clients(n);

@@ -1,0 +1,274 @@
+#include "cli/server/directives.h"
+#include "base/mem.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <glob.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#define FILE_BYTES_MAX (1u << 20)
+#define FILES_MAX      200 /* in total, which also ends a cycle of includes */
+#define LABEL_SIZE     512
+#define BLANKS         " \t\r"
+
+char *options_text_keep(struct options_text *text, struct bytes bytes)
+{
+    char *copy = mem_zalloc(bytes.size + 1);
+    if (bytes.size) memcpy(copy, bytes.data, bytes.size);
+    buf_append(&text->strings, &copy, sizeof copy);
+    return copy;
+}
+
+const char *options_text_path(struct options_text *text, const char *dir, const char *path)
+{
+    if (!dir || !path || *path == '/') return path;
+    struct buf joined = {0};
+    buf_printf(&joined, "%s%s%s", dir, dir[strlen(dir) - 1] == '/' ? "" : "/", path);
+    path = options_text_keep(text, buf_bytes(&joined));
+    buf_deinit(&joined);
+    return path;
+}
+
+void options_text_free(struct options_text *text)
+{
+    for (size_t at = 0; at < text->strings.size; at += sizeof(char *)) {
+        char *string;
+        memcpy(&string, text->strings.data + at, sizeof string);
+        mem_free(string);
+    }
+    buf_deinit(&text->strings);
+    *text = (struct options_text){0};
+}
+
+struct reading {
+    const struct directive_reader *reader;
+    const char *command;
+    const char *dir; /* the last `dir`, to which a later `include` is relative, as in Redis */
+    unsigned files;
+};
+
+/* ---- the arguments of one directive ---- */
+
+struct arguments {
+    struct buf joined;
+    size_t count;
+    bool blanks; /* see directive.ambiguous */
+};
+
+static void arguments_add(struct arguments *a, struct bytes word)
+{
+    if (a->count++) buf_u8(&a->joined, ' ');
+    buf_append_bytes(&a->joined, word);
+    for (size_t i = 0; i < word.size; i++)
+        a->blanks |= word.data[i] < ' ' || (word.data[i] == ' ' && word.data[0] != '(');
+}
+
+/* Decodes the escape sequence after a backslash in double quotes. Returns the text after it. */
+static const char *take_escape(const char *at, struct buf *word)
+{
+    static const char letters[] = "nrtba", bytes[] = "\n\r\t\b\a";
+    if (at[0] == 'x' && isxdigit((uint8_t)at[1]) && isxdigit((uint8_t)at[2])) {
+        buf_u8(word, (uint8_t)strtol((char[]){at[1], at[2], 0}, NULL, 16));
+        return at + 3;
+    }
+    const char *letter = strchr(letters, *at);
+    buf_u8(word, (uint8_t)(letter ? bytes[letter - letters] : *at));
+    return at + 1;
+}
+
+/* Decodes one word of a redis.conf line. Returns the text after it, or NULL if a quote is not
+ * closed at the end of the word. */
+static const char *take_word(const char *at, struct buf *word)
+{
+    while (*at && !strchr(BLANKS "\"'", *at)) buf_u8(word, (uint8_t)*at++);
+    if (*at != '"' && *at != '\'') return at;
+    for (char quote = *at++; *at != quote;) {
+        if (!*at) return NULL;
+        if (at[0] == '\\' && at[1] && (quote == '"' || at[1] == '\''))
+            at = take_escape(at + 1, word);
+        else
+            buf_u8(word, (uint8_t)*at++);
+    }
+    return !at[1] || strchr(BLANKS, at[1]) ? at + 1 : NULL;
+}
+
+/* Splits `rest`, the part of a redis.conf line after the name. Returns an error message or NULL. */
+static const char *split_redis(const char *rest, struct arguments *a)
+{
+    struct buf word = {0};
+    while (rest && *(rest += strspn(rest, BLANKS))) {
+        buf_clear(&word);
+        rest = take_word(rest, &word);
+        arguments_add(a, buf_bytes(&word));
+    }
+    buf_deinit(&word);
+    if (!rest) return "has unbalanced quotes";
+    return a->joined.size && memchr(a->joined.data, 0, a->joined.size) ? "has a NUL byte" : NULL;
+}
+
+static void split_synod(const char *rest, struct arguments *a)
+{
+    struct bytes value = bytes_str(rest + strspn(rest, BLANKS));
+    while (value.size && strchr(BLANKS, value.data[value.size - 1])) value.size--;
+    if (!value.size) return;
+    if (value.size >= 2 && strchr("\"'", value.data[0]) &&
+        value.data[value.size - 1] == value.data[0])
+        value = bytes_of(value.data + 1, value.size - 2);
+    arguments_add(a, value);
+}
+
+/* ---- files ---- */
+
+static int read_file(struct reading *r, enum directive_source source, const char *path);
+
+/* A pattern with wildcards may match no file, but a plain name must exist. */
+static int include(struct reading *r, const struct directive *d)
+{
+    enum directive_source source = d->source == DIRECTIVE_FLAG ? DIRECTIVE_REDIS_FILE : d->source;
+    glob_t found = {0};
+    if (d->count != 1) return cli_usage(r->command, "%s needs one file name", d->label);
+    const char *pattern = options_text_path(r->reader->text, r->dir, d->value);
+    if (!strpbrk(d->value, "*?[")) return read_file(r, source, pattern);
+    int status = EXIT_DONE, result = glob(pattern, GLOB_ERR, NULL, &found);
+    if (result && result != GLOB_NOMATCH && errno != ENOENT)
+        status = cli_fail("cannot list the config files %s: %s", pattern, strerror(errno));
+    for (size_t i = 0; i < found.gl_pathc && status == EXIT_DONE; i++)
+        status = read_file(r, source, found.gl_pathv[i]);
+    globfree(&found);
+    return status;
+}
+
+/* Completes the directive with its name and arguments, frees the arguments, and applies it. */
+static int deliver(struct reading *r, struct directive d, struct bytes name, struct arguments *a)
+{
+    char *lower = options_text_keep(r->reader->text, name);
+    for (char *c = lower; *c; c++) *c = (char)bytes_lower((uint8_t)*c);
+    d.name = lower;
+    d.value = a->count ? options_text_keep(r->reader->text, buf_bytes(&a->joined)) : NULL;
+    d.count = a->count;
+    d.ambiguous = a->count > 1 && a->blanks;
+    buf_deinit(&a->joined);
+    if (strcmp(d.name, "include") == 0) return include(r, &d);
+    if (strcmp(d.name, "dir") == 0 && d.value && *d.value) r->dir = d.value;
+    if (strcmp(d.name, "config") != 0) return r->reader->apply(r->reader->ctx, &d);
+    if (d.source != DIRECTIVE_FLAG)
+        return cli_usage(r->command, "%s is only a flag; use `include FILE` in a file", d.label);
+    if (!d.value) return cli_usage(r->command, "--config needs a file name");
+    return read_file(r, DIRECTIVE_SYNOD_FILE, d.value);
+}
+
+static int read_line(struct reading *r, enum directive_source source, const char *path, int number,
+                     const char *line)
+{
+    char label[LABEL_SIZE];
+    struct arguments a = {0};
+    const char *wrong = NULL;
+    line += strspn(line, BLANKS);
+    if (!*line || *line == '#') return EXIT_DONE;
+    struct bytes name = bytes_of(line, strcspn(line, BLANKS));
+    snprintf(label, sizeof label, "%s:%d: %.*s", path, number, (int)name.size, line);
+    if (source == DIRECTIVE_REDIS_FILE)
+        wrong = split_redis(line + name.size, &a);
+    else
+        split_synod(line + name.size, &a);
+    if (!wrong) return deliver(r, (struct directive){source, .label = label}, name, &a);
+    buf_deinit(&a.joined);
+    return cli_usage(r->command, "%s %s", label, wrong);
+}
+
+/* Reads the whole file into `text`, followed by a NUL. */
+static int load_file(const char *path, struct buf *text)
+{
+    FILE *in = fopen(path, "re");
+    if (!in) return cli_fail("cannot read the config file %s: %s", path, strerror(errno));
+    size_t size;
+    do {
+        size = fread(buf_reserve(text, 4096), 1, 4096, in);
+        text->size += size;
+    } while (size && text->size <= FILE_BYTES_MAX);
+    int error = ferror(in) ? errno : 0;
+    fclose(in);
+    if (error) return cli_fail("cannot read the config file %s: %s", path, strerror(error));
+    if (text->size > FILE_BYTES_MAX)
+        return cli_fail("the config file %s is larger than 1 MiB; check the path", path);
+    if (memchr(text->data, 0, text->size))
+        return cli_fail("the config file %s is not a text file; check the path", path);
+    buf_u8(text, 0);
+    return EXIT_DONE;
+}
+
+static int read_file(struct reading *r, enum directive_source source, const char *path)
+{
+    struct buf text = {0};
+    if (++r->files > FILES_MAX)
+        return cli_usage(r->command,
+                         "more than %d config files are included; does %s include itself?",
+                         FILES_MAX, path);
+    int status = load_file(path, &text), number = 1;
+    for (char *line = (char *)text.data; line && status == EXIT_DONE; number++) {
+        char *end = strchr(line, '\n');
+        if (end) *end = 0;
+        status = read_line(r, source, path, number, line);
+        line = end ? end + 1 : NULL;
+    }
+    buf_deinit(&text);
+    return status;
+}
+
+/* ---- the command line ---- */
+
+static bool is_flag(const char *word)
+{
+    return strncmp(word, "--", 2) == 0;
+}
+
+/* Collects the arguments of the flag argv[*at], and advances *at past them. Returns its name. */
+static struct bytes take_flag(const struct option *table, int argc, char **argv, int *at,
+                              struct arguments *a)
+{
+    const char *flag = argv[(*at)++] + 2;
+    struct bytes name = bytes_of(flag, strcspn(flag, "="));
+    const struct option *o = option_find(table, name);
+    if (flag[name.size])
+        arguments_add(a, bytes_str(flag + name.size + 1));
+    else if (!o || o->words)
+        while (*at < argc && !is_flag(argv[*at])) arguments_add(a, bytes_str(argv[(*at)++]));
+    else if (o->kind != OPTION_FLAG && *at < argc)
+        arguments_add(a, bytes_str(argv[(*at)++]));
+    return name;
+}
+
+enum flag_pass { PASS_HELP, PASS_CONFIG, PASS_OTHERS };
+
+/* Handles the flags from argv[at] on that belong to the pass. */
+static int read_flags(struct reading *r, int argc, char **argv, int at, enum flag_pass pass)
+{
+    int status = EXIT_DONE;
+    while (at < argc && status == EXIT_DONE) {
+        char label[LABEL_SIZE];
+        struct arguments a = {0};
+        if (strcmp(argv[at], "--help") == 0 || strcmp(argv[at], "-h") == 0)
+            return options_help(r->reader->options), OPTIONS_HELP_SHOWN;
+        if (!is_flag(argv[at]))
+            return cli_usage(r->command, "unexpected argument '%s'; a redis.conf must come first",
+                             argv[at]);
+        struct bytes name = take_flag(r->reader->options->table, argc, argv, &at, &a);
+        snprintf(label, sizeof label, "--%.*s", (int)name.size, (const char *)name.data);
+        if (pass == (bytes_equal_nocase(name, "config") ? PASS_CONFIG : PASS_OTHERS))
+            status = deliver(r, (struct directive){DIRECTIVE_FLAG, .label = label}, name, &a);
+        else
+            buf_deinit(&a.joined);
+    }
+    return status;
+}
+
+int directives_read(const struct directive_reader *reader, int argc, char **argv)
+{
+    struct reading r = {reader, argv[0]};
+    bool redis = directives_have_redis_file(argc, argv);
+    int status = read_flags(&r, argc, argv, 1 + redis, PASS_HELP);
+    if (status == EXIT_DONE && redis) status = read_file(&r, DIRECTIVE_REDIS_FILE, argv[1]);
+    if (status == EXIT_DONE) status = read_flags(&r, argc, argv, 1 + redis, PASS_CONFIG);
+    return status == EXIT_DONE ? read_flags(&r, argc, argv, 1 + redis, PASS_OTHERS) : status;
+}

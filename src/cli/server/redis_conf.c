@@ -1,0 +1,333 @@
+#include "cli/server/redis_conf.h"
+#include "cli/server/addresses.h"
+#include "node/core/setting_table.h"
+#include "ring/parameters.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <strings.h>
+#include <unistd.h>
+
+#define DATA_SUBDIRECTORY "synod-data"
+
+void redis_conf_options(struct redis_conf *r, struct buf *table)
+{
+    struct redis_options *o = &r->o->redis;
+    const struct option rows[] = {
+        {"dir", OPTION_TEXT, &o->dir, .value = "DIR",
+         .help = "As in Redis: the base of relative paths in Redis's directives. Without --data, "
+                 "the data goes into `DIR/" DATA_SUBDIRECTORY "`. Default: the working directory "
+                 "with a redis.conf."},
+        {"bind", OPTION_TEXT, &r->bind, .value = "HOST...", .words = true,
+         .help = "The hosts on which to listen for clients, instead of the host of --listen. `*` "
+                 "and `::*` mean all addresses. A host with the prefix `-` is skipped if it is "
+                 "unavailable. Default: `* -::*` with a redis.conf."},
+        {"port", OPTION_NUMBER, &r->port, 0, 65535, .value = "PORT", .given = &r->port_given,
+         .help = "The port for clients, instead of the port of --listen. With 0, clients can use "
+                 "only --tls-port. Default: 6379."},
+        {"unixsocket", OPTION_TEXT, &o->socket, .value = "FILE", .may_be_empty = true,
+         .help = "Also listen for clients on this Unix socket. Default: none."},
+        {"unixsocketperm", OPTION_TEXT, &r->socket_mode, .value = "MODE",
+         .help = "The octal permissions of the Unix socket. Default: 700."},
+        {"unixsocketgroup", OPTION_TEXT, &o->socket_group, .value = "NAME", .may_be_empty = true,
+         .help = "The group of the Unix socket. Default: the group of the process."},
+        {"logfile", OPTION_TEXT, &o->log_file, .value = "FILE", .may_be_empty = true,
+         .help = "Append the log to this file. Default: standard output."},
+        {"pidfile", OPTION_TEXT, &o->pid_file, .value = "FILE", .may_be_empty = true,
+         .help = "Write the process id to this file, and remove it at a clean stop. Default: "
+                 "none."},
+    };
+    buf_append(table, rows, sizeof rows);
+}
+
+/* ---- directives that have no server option ---- */
+
+static const char replication_remedy[] =
+    "this node would accept writes as a separate database; copy the data with `synod import`, and "
+    "add nodes with --join";
+static const char quorum_remedy[] =
+    "a single node would accept writes without any replica; run three nodes, whose majority stores "
+    "every write, and remove the directive";
+
+static const struct refusal {
+    const char *name;
+    const char *harmless; /* a value that requests nothing, or NULL */
+    const char *why;
+} refusals[] = {
+    {"rename-command", NULL,
+     "the command would stay available under its usual name; deny it with an ACL rule instead, as "
+     "in `user default on >PASSWORD ~* &* +@all -flushall`"},
+    {"replicaof", "no one", replication_remedy},
+    {"slaveof", "no one", replication_remedy},
+    {"min-replicas-to-write", "0", quorum_remedy},
+    {"min-slaves-to-write", "0", quorum_remedy},
+    {"loadmodule", NULL,
+     "synod has no modules, so the module's commands, data and access checks would be missing; "
+     "remove the directive if the application does not need them"},
+    {"sentinel", NULL,
+     "this is a Sentinel's file, and the node would start as an empty database; every synod node "
+     "answers the SENTINEL commands, so run no separate Sentinel"},
+    {"tls-ca-cert-dir", "",
+     "certificates would not be verified against these authorities; concatenate them into one "
+     "file for tls-ca-cert-file"},
+};
+
+/* Patterns for the directives of Redis 8.8 and Valkey 9.1 that have no meaning in synod, besides
+ * those in node/core/setting_inert.c. */
+static const char ignored_patterns[] =
+    "acl-pubsub-default active-defrag-* always-show-logo aof[-_]* append* array-* bgsave?cpulist "
+    "bind-source-addr bio?cpulist cluster-* commandlog-* crash-* daemonize dbfilename disable-thp "
+    "dual-channel-replication-enabled enable-debug-* enable-module-command "
+    "enable-protected-configs events-per-io-thread extended-redis-compatibility gopher-enabled "
+    "hash-seed hide-user-data-from-log ignore-warnings import-mode io-threads* "
+    "key-memory-histograms list-max-ziplist-* locale-collate log-timestamp-format lookahead "
+    "lua-replicate-commands masterauth masteruser max-new-* maxmemory-clients mptcp "
+    "no-appendfsync-on-rewrite oom-score-adj* prefetch-batch-max-size primaryauth primaryuser "
+    "proc-title-template propagation-error-behavior proto-max-bulk-len rdb* rdma-* repl-* "
+    "replica-* sanitize-dump-payload server?cpulist set-proc-title shutdown-* slave-* "
+    "slot-migration-* slowlog-entry-* socket-mark-id stream-idmp-* supervised syslog-* tcp-backlog "
+    "tls-auto-reload-interval tls-client-* tls-dh-params-file tls-session-* vset-* ";
+
+static bool is_ignored(const char *name)
+{
+    for (const char *at = ignored_patterns; *at; at = strchr(at, ' ') + 1)
+        if (bytes_glob(bytes_of(at, strcspn(at, " ")), bytes_str(name), false)) return true;
+    return false;
+}
+
+static bool is(const struct directive *d, const char *name)
+{
+    return strcmp(d->name, name) == 0;
+}
+
+static bool has_value(const struct directive *d, const char *value)
+{
+    return d->value && value && strcasecmp(d->value, value) == 0;
+}
+
+static void put(struct buf *list, const char *name, const char *value)
+{
+    struct buf one = {0};
+    parameters_append(&one, bytes_str(name), bytes_str(value));
+    parameters_update(list, buf_bytes(&one), BYTES(""));
+    buf_deinit(&one);
+}
+
+static int ignore(struct redis_conf *r, const struct directive *d)
+{
+    if (is(d, "dbfilename")) r->o->redis.dump_name = d->value;
+    if (is(d, "appendfilename")) r->o->redis.aof_name = d->value;
+    if (is(d, "appenddirname")) r->o->redis.aof_dir_name = d->value;
+    bool already_true = (is(d, "appendonly") && has_value(d, "yes")) ||
+                        (is(d, "appendfsync") && has_value(d, "always")) ||
+                        (is(d, "daemonize") && has_value(d, "no"));
+    if (!already_true) put(&r->ignored, d->name, "");
+    return EXIT_DONE;
+}
+
+static int apply_setting(struct redis_conf *r, const struct directive *d,
+                         const struct setting_key *key)
+{
+    struct buf one = {0}, why = {0};
+    int status = EXIT_DONE;
+    if (!key->row->help || key->row->cluster_only) return ignore(r, d);
+    if (d->count != 1) return cli_usage(r->command, "%s needs one value", d->label);
+    if (setting_append(key, bytes_str(d->value), &one, &why))
+        parameters_update(&r->settings, buf_bytes(&one), BYTES(""));
+    else
+        status = cli_usage(r->command, "%s cannot be '%s': %.*s", d->label, d->value, (int)why.size,
+                           (const char *)why.data);
+    buf_deinit(&one), buf_deinit(&why);
+    return status;
+}
+
+static int add_user(struct redis_conf *r, const struct directive *d)
+{
+    if (!d->value) return cli_usage(r->command, "%s needs a name and ACL rules", d->label);
+    if (d->ambiguous)
+        return cli_usage(r->command,
+                         "%s has a rule with a blank in it; write such a password as #SHA256",
+                         d->label);
+    buf_printf(&r->users, "user %s\n", d->value);
+    return EXIT_DONE;
+}
+
+static int unknown(struct redis_conf *r, const struct directive *d)
+{
+    struct suggestion nearest = {.typed = bytes_str(d->name)};
+    bool flag = d->source == DIRECTIVE_FLAG;
+    option_suggest(r->table, &nearest);
+    if (flag) suggest_offer(&nearest, "help");
+    for (size_t i = 0; i < SETTING_COUNT; i++) suggest_offer(&nearest, setting_table[i].name);
+    size_t place = flag ? 0 : strlen(d->label) - strlen(d->name); /* the size of "FILE:LINE: " */
+    return cli_usage(r->command, "%.*sunknown option '%s%s'%s", (int)place, d->label,
+                     flag ? "--" : "", d->name, suggest_hint(&nearest, flag ? "--" : ""));
+}
+
+/* ---- all directives ---- */
+
+static int apply_option(struct redis_conf *r, const struct directive *d, const struct option *o)
+{
+    bool redis = d->source == DIRECTIVE_REDIS_FILE;
+    if (d->count > 1 && !o->words)
+        return cli_usage(r->command, "%s takes one value; put quotes around a value with blanks",
+                         d->label);
+    if (o->kind == OPTION_TEXT && has_value(d, "") && (redis || o->may_be_empty) &&
+        !is(d, "zone") && !is(d, "bind")) {
+        *(const char **)o->target = NULL;
+        return EXIT_DONE;
+    }
+    if (is(d, "listen")) r->listen_given = true, r->bind = NULL, r->port_given = false;
+    if (is(d, "protected-mode")) r->protected_mode_from_redis = redis;
+    if (is(d, "log-level")) { /* the later of the two spellings counts */
+        struct buf name = {0};
+        parameters_append(&name, BYTES("loglevel"), BYTES(""));
+        parameters_update(&r->settings, BYTES(""), buf_bytes(&name));
+        buf_deinit(&name);
+    }
+    return option_set(r->command, d->label, o, d->value);
+}
+
+int redis_conf_apply(void *redis_conf, const struct directive *d)
+{
+    struct redis_conf *r = redis_conf;
+    struct setting_key key;
+    const struct option *o = option_find(r->table, bytes_str(d->name));
+    /* With one word, synod's own --user names an account of the operating system. */
+    if (is(d, "user") && (d->source == DIRECTIVE_REDIS_FILE || (d->value && strchr(d->value, ' '))))
+        return add_user(r, d);
+    if (is(d, "log-format") && (has_value(d, "legacy") || has_value(d, "logfmt")))
+        return ignore(r, d);
+    if (is(d, "availability-zone"))
+        return has_value(d, "") ? EXIT_DONE
+                                : apply_option(r, d, option_find(r->table, BYTES("zone")));
+    if (is(d, "tls-replication"))
+        return option_set(r->command, d->label,
+                          &(struct option){d->name, OPTION_FLAG, &r->tls_replication}, d->value);
+    if (o) return apply_option(r, d, o);
+    for (const struct refusal *f = refusals; f < refusals + sizeof refusals / sizeof *f; f++) {
+        if (!is(d, f->name)) continue;
+        if (has_value(d, f->harmless)) return EXIT_DONE;
+        return cli_usage(r->command, "%s is not supported: %s", d->label, f->why);
+    }
+    if (setting_find(bytes_str(d->name), &key)) return apply_setting(r, d, &key);
+    return is_ignored(d->name) ? ignore(r, d) : unknown(r, d);
+}
+
+/* ---- after the last directive ---- */
+
+/* Redis shares its `dir` with other files, and it is often the working directory. A node needs a
+ * directory of its own, because it restricts its permissions and may move all its files aside. */
+static void finish_paths(struct redis_conf *r)
+{
+    struct server_options *o = r->o;
+    const char **paths[] = {&o->redis.socket, &o->redis.log_file, &o->redis.pid_file,
+                            &o->users_file,   &o->tls.cert_file,  &o->tls.key_file,
+                            &o->tls.ca_file,  &o->tls.crl_file};
+    const char *dir = o->redis.dir;
+    for (size_t i = 0; i < sizeof paths / sizeof *paths; i++)
+        *paths[i] = options_text_path(r->text, dir, *paths[i]);
+    if (o->data_dir || !(dir || r->has_file)) return;
+    o->redis.dir = dir = dir ? dir : ".";
+    o->redis.replaces_redis = true;
+    bool is_node = access(options_text_path(r->text, dir, "identity"), F_OK) == 0 &&
+                   access(options_text_path(r->text, dir, "engine"), F_OK) == 0;
+    o->data_dir = is_node ? dir : options_text_path(r->text, dir, DATA_SUBDIRECTORY);
+}
+
+static int finish_addresses(struct redis_conf *r)
+{
+    struct server_options *o = r->o;
+    if (r->port_given && !r->port) {
+        if (!o->tls_port)
+            return cli_usage(r->command, "port 0 is supported only with tls-port, because a node "
+                                         "needs a TCP port; set a port, and `bind 127.0.0.1` and "
+                                         "a password to protect it");
+        r->port = o->tls_port, o->tls_port = 0, o->tls_only = true;
+    }
+    if (r->port_given) (void)address_with_port(o->listen, (uint32_t)r->port, o->listen);
+    if (!r->bind && r->has_file && !r->listen_given) r->bind = "* -::*";
+    return r->bind ? addresses_bind(o, r->command, r->bind) : EXIT_DONE;
+}
+
+static int finish_socket_mode(struct redis_conf *r)
+{
+    char *end = NULL;
+    unsigned long mode = r->socket_mode ? strtoul(r->socket_mode, &end, 8) : 0;
+    if (end && (*end || mode > 0777))
+        return cli_usage(r->command, "unixsocketperm must be an octal mode such as 770, not '%s'",
+                         r->socket_mode);
+    r->o->redis.socket_mode = mode ? (unsigned)mode : 0700;
+    return EXIT_DONE;
+}
+
+/* The setting loglevel is the one that the running node uses, so --log-level is translated. The
+ * paths are added for CONFIG GET. */
+static void finish_settings(struct redis_conf *r)
+{
+    struct server_options *o = r->o;
+    const struct setting *levels = &setting_table[SETTING_LOG_LEVEL];
+    char cwd[PATH_MAX];
+    const char *dir = o->redis.dir ? o->redis.dir : o->data_dir;
+    const char *facts[][2] = {{"dir", options_text_path(r->text, getcwd(cwd, sizeof cwd), dir)},
+                              {"aclfile", o->users_file},
+                              {"logfile", o->redis.log_file},
+                              {"pidfile", o->redis.pid_file},
+                              {"unixsocket", o->redis.socket},
+                              {"bind", r->bind}};
+    struct bytes name;
+    int64_t level = 0;
+    if (parameters_find(buf_bytes(&r->settings), BYTES("loglevel"), &name))
+        (void)setting_parse(levels, name, &level, NULL);
+    else
+        while (setting_log_level(level) != o->log_level) level++;
+    o->log_level = setting_log_level(level);
+    put(&r->settings, "loglevel", levels->choices[level]);
+    for (size_t i = 0; i < sizeof facts / sizeof *facts; i++)
+        if (facts[i][1]) put(&r->settings, facts[i][0], facts[i][1]);
+    o->startup_settings =
+        bytes_of(options_text_keep(r->text, buf_bytes(&r->settings)), r->settings.size);
+}
+
+static void finish_warning(struct redis_conf *r)
+{
+    static const char *const notes[][2] = {
+        {"maxmemory*", "one node's file must not limit or evict the cluster's data, so use CONFIG "
+                       "SET for maxmemory and its policy"},
+        {"append*", "every write is durable before its reply"},
+        {"save", "synod writes no dump files, so use `synod export` for backups"},
+        {"daemonize", "the server stays in the foreground"}};
+    struct buf line = {0};
+    struct parameter p;
+    unsigned needed = 0;
+    for (struct reader list = reader_of(buf_bytes(&r->ignored)); parameters_next(&list, &p);) {
+        buf_printf(&line, "%s %.*s",
+                   line.size ? "," : "ignoring directives without effect here:", (int)p.name.size,
+                   (const char *)p.name.data);
+        for (size_t i = 0; i < sizeof notes / sizeof *notes; i++)
+            needed |= (unsigned)bytes_glob(bytes_str(notes[i][0]), p.name, false) << i;
+    }
+    for (size_t i = 0; i < sizeof notes / sizeof *notes; i++)
+        if (needed >> i & 1) buf_printf(&line, "; %s", notes[i][1]);
+    if (line.size) r->o->redis.warning = options_text_keep(r->text, buf_bytes(&line));
+    buf_deinit(&line);
+}
+
+int redis_conf_finish(struct redis_conf *r)
+{
+    if (r->users.size && r->o->users_file)
+        return cli_usage(r->command, "`user` directives cannot be combined with aclfile; move "
+                                     "them into that file");
+    if (r->users.size) r->o->redis.users = options_text_keep(r->text, buf_bytes(&r->users));
+    finish_paths(r);
+    int status = finish_addresses(r);
+    finish_settings(r);
+    finish_warning(r);
+    return status == EXIT_DONE ? finish_socket_mode(r) : status;
+}
+
+void redis_conf_deinit(struct redis_conf *r)
+{
+    buf_deinit(&r->settings), buf_deinit(&r->users), buf_deinit(&r->ignored);
+}

@@ -1,0 +1,93 @@
+#!/usr/bin/env python3
+"""A server that is started with a redis.conf.
+
+Usage: redis_conf.py SYNOD [--long]
+"""
+import os
+import signal
+import socket
+import stat
+import subprocess
+import sys
+
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from harness import Conn, Err, Skip, die_with_parent, encode, expect, free_ports, main, refused, scenario, until
+
+DEBIAN_FILE = "/etc/redis/redis.conf"
+
+
+def start(env, port, *args):
+    process = subprocess.Popen([env.synod, "server", *args, "--port", str(port), "--io", env.io, "--wal-segment-size", "8mb"],
+                               stdout=subprocess.DEVNULL, stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL, preexec_fn=die_with_parent)
+    env.cleanup(lambda: (process.kill(), process.wait()))
+    return process, until(30, "the server listens", lambda: Conn(("127.0.0.1", port)))
+
+
+def write(path, text):
+    with open(path, "w", encoding="utf-8") as file:
+        file.write(text)
+    return path
+
+
+def read(path):
+    with open(path, encoding="utf-8") as file:
+        return file.read()
+
+
+@scenario(backends=("epoll",))
+def debians_default_file_starts_a_node_with_one_warning(env):
+    if not os.access(DEBIAN_FILE, os.R_OK):
+        raise Skip(f"{DEBIAN_FILE} is not readable")
+    _, k = start(env, free_ports(1), DEBIAN_FILE, "--dir", env.dir, "--logfile", "log", "--pidfile", "")
+    expect(k.do("SET", "a", 1) == b"OK" and k.do("CONFIG", "GET", "appendfsync") == [b"appendfsync", b"always"])
+    warnings = [line for line in read(f"{env.dir}/log").splitlines() if "ignoring directives" in line]
+    expect(len(warnings) == 1 and "daemonize" in warnings[0] and "appendfsync" in warnings[0], warnings)
+
+
+@scenario()
+def directives_for_addresses_users_and_files_take_effect(env):
+    port, path = free_ports(1), f"{env.dir}/s"
+    with socket.socket(socket.AF_UNIX) as stale:
+        stale.bind(path)
+    conf = write(f"{env.dir}/redis.conf", f"""
+        dir "{env.dir}"
+        bind 127.0.0.1 127.0.0.2 -192.0.2.1
+        unixsocket s
+        unixsocketperm 770
+        pidfile pid
+        logfile log
+        loglevel warning
+        databases 2
+        timeout 77
+        maxmemory 1
+        user default on nopass sanitize-payload ~* &* +@all
+        user ann on >sesame ~a* +get
+        """)
+    process, k = start(env, port, conf)
+    expect(k.do("SET", "a", 1) == b"OK" and k.do("CONFIG", "GET", "dir") == [b"dir", env.dir.encode()])
+    for name, value in (("timeout", b"77"), ("databases", b"2"), ("maxmemory", b"0"), ("loglevel", b"warning")):
+        expect(k.do("CONFIG", "GET", name)[1] == value, name)
+    with Conn(("127.0.0.2", port)) as ann:
+        expect(ann.do("AUTH", "ann", "sesame") == b"OK" and ann.do("GET", "a") == b"1" and isinstance(ann.do("GET", "b"), Err))
+    with socket.socket(socket.AF_UNIX) as local:
+        local.connect(path)
+        local.sendall(encode(["GET", "a"]))
+        expect(local.recv(7, socket.MSG_WAITALL) == b"$1\r\n1\r\n")
+    expect(stat.S_IMODE(os.stat(path).st_mode) == 0o770 and read(f"{env.dir}/pid") == f"{process.pid}\n")
+    expect(" INFO " not in read(f"{env.dir}/log") and k.do("CONFIG", "SET", "loglevel", "notice") == b"OK")
+    k.close()
+    process.send_signal(signal.SIGTERM)
+    expect(process.wait(30) == 0 and "INFO  stopped" in read(f"{env.dir}/log"))
+    expect(not os.path.exists(path) and not os.path.exists(f"{env.dir}/pid"))
+
+
+@scenario(backends=("epoll",))
+def a_new_node_does_not_hide_the_data_of_redis(env):
+    conf = write(f"{env.dir}/redis.conf", f"dir {env.dir}\nbind 127.0.0.1\nport {free_ports(1)}\ndbfilename old.rdb\n")
+    for name in ("old.rdb", "appendonly.aof"):
+        refused([env.synod, "server", conf], write(f"{env.dir}/{name}", "data"), "synod import")
+    expect(not os.path.exists(f"{env.dir}/synod-data"))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,201 @@
+/* The server's options when they come from a redis.conf, or from flags with Redis's names. */
+#include "test.h"
+#include "cli/server/config.h"
+#include "ring/parameters.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+struct parsed {
+    int status;
+    struct server_options o;
+    struct options_text text;
+    char error[1024]; /* the output on stderr */
+};
+
+static char directory[] = "/tmp/synod-test-XXXXXX";
+
+static void leave_directory(void)
+{
+    (void)unlink("redis.conf"), (void)unlink("more-1.conf"), (void)unlink("more-2.conf");
+    (void)rmdir(directory);
+}
+
+static void write_file(const char *name, const char *text)
+{
+    static bool entered;
+    if (!entered) assert_true(mkdtemp(directory) && !chdir(directory) && !atexit(leave_directory));
+    entered = true;
+    FILE *f = fopen(name, "w");
+    fputs(text, f);
+    fclose(f);
+}
+
+/* Writes `file` to redis.conf, and parses `arguments`, which are separated by spaces. The result is
+ * valid until the next call. */
+static const struct parsed *parse(const char *file, const char *arguments)
+{
+    static struct parsed p;
+    char line[256], *argv[32] = {"synod server"}, *rest = line;
+    int argc = 1;
+    write_file("redis.conf", file);
+    snprintf(line, sizeof line, "%s", arguments);
+    while (rest) argv[argc++] = strsep(&rest, " ");
+    options_text_free(&p.text);
+    p.error[0] = 0;
+    FILE *saved = stderr;
+    stderr = fmemopen(p.error, sizeof p.error, "w");
+    p.status = server_options_parse(&p.o, &p.text, argc, argv);
+    fclose(stderr);
+    stderr = saved;
+    return &p;
+}
+
+static const struct server_options *accepted(const char *file, const char *arguments)
+{
+    const struct parsed *p = parse(file, arguments);
+    if (p->status != EXIT_DONE) fail_msg("%s: %s", file, p->error);
+    return &p->o;
+}
+
+static bool has_setting(const struct server_options *o, const char *name, const char *value)
+{
+    struct bytes found;
+    return parameters_find(o->startup_settings, bytes_str(name), &found) &&
+           bytes_equal(found, bytes_str(value));
+}
+
+TEST(values_are_quoted_as_in_redis)
+{
+    static const char *const cases[][2] = {
+        {"requirepass plain#1\\n", "plain#1\\n"},
+        {"  RequirePass\t\"a b\"  \r", "a b"},
+        {"requirepass \"\\x41\\t\\\"\\\\\\q\\xZ\"", "A\t\"\\qxZ"},
+        {"requirepass 'it\\'s \\n\"'", "it's \\n\""},
+        {"requirepass a\"b c\"", "ab c"},
+        {"requirepass first\n # requirepass no\nrequirepass last", "last"},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++)
+        assert_string_equal(accepted(cases[i][0], "redis.conf")->password, cases[i][1]);
+    assert_null(accepted("requirepass x\nrequirepass \"\"", "redis.conf")->password);
+    /* The syntax of --config has no escapes, so that existing passwords keep their meaning. */
+    assert_string_equal(accepted("requirepass a \"b\\n", "--data d --config redis.conf")->password,
+                        "a \"b\\n");
+}
+
+TEST(unsafe_unknown_and_malformed_directives_are_refused)
+{
+    static const char *const cases[][2] = {
+        {"\nrename-command FLUSHALL \"\"", "redis.conf:2: rename-command is not supported"},
+        {"replicaof 10.0.0.1 6379", "synod import"},
+        {"SLAVEOF 10.0.0.1 6379", "synod import"},
+        {"min-replicas-to-write 1", "three nodes"},
+        {"loadmodule /m.so", "no modules"},
+        {"sentinel monitor m 10.0.0.1 6379 2", "Sentinel"},
+        {"tls-ca-cert-dir /etc/ssl/certs", "tls-ca-cert-file"},
+        {"requirepas x", "did you mean 'requirepass'"},
+        {"requirepass a b", "takes one value"},
+        {"requirepass \"a", "unbalanced quotes"},
+        {"requirepass \"a\"b", "unbalanced quotes"},
+        {"requirepass \"a\\x00b\"", "NUL"},
+        {"user ann on \">a nopass\"", "blank"},
+        {"user ann on\naclfile users.acl", "cannot be combined"},
+        {"timeout soon", "timeout cannot be 'soon'"},
+        {"port 0\nunixsocket /tmp/s", "only with tls-port"},
+        {"unixsocketperm 778", "octal"},
+        {"bind -192.0.2.1", "none of the addresses"},
+        {"include redis.conf", "include itself"},
+        {"include absent.conf", "cannot read"},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        const struct parsed *p = parse(cases[i][0], "redis.conf");
+        if (p->status == EXIT_DONE || !strstr(p->error, cases[i][1]))
+            fail_msg("%s: %s", cases[i][0], p->error);
+    }
+    assert_int_equal(parse("", "--data d --replicaof h 1")->status, EXIT_USAGE);
+    assert_null(accepted("replicaof no one\nmin-slaves-to-write 0", "redis.conf")->redis.warning);
+}
+
+TEST(included_files_count_where_they_are_named_and_flags_count_last)
+{
+    write_file("more-1.conf", "port 7001\ntimeout 1\nmaxclients 11\n");
+    write_file("more-2.conf", "timeout 2\nloglevel WARNING\n");
+    const struct server_options *o =
+        accepted("timeout 9\ninclude more-*.conf\ninclude none/*.conf\nport 7002\nbind 0.0.0.0",
+                 "redis.conf --bind 127.0.0.1 -192.0.2.1 --maxclients 12");
+    assert_string_equal(o->bind_listen, "127.0.0.1:7002");
+    assert_string_equal(o->peer, "127.0.0.1:17002");
+    assert_int_equal(o->redis.more_bind_count, 0);
+    assert_true(has_setting(o, "timeout", "2") && has_setting(o, "maxclients", "12"));
+    assert_int_equal(o->log_level, LOG_LEVEL_WARN);
+    o = accepted("port 7002\nbind 0.0.0.0\nloglevel debug",
+                 "redis.conf --listen 127.0.0.1:7003 --log-level error");
+    assert_string_equal(o->bind_listen, "127.0.0.1:7003");
+    assert_true(has_setting(o, "loglevel", "nothing"));
+}
+
+TEST(the_advertised_address_is_the_first_that_is_not_loopback)
+{
+    const struct server_options *o = accepted("bind 127.0.0.1 192.0.2.1 127.0.0.2", "redis.conf");
+    assert_string_equal(o->listen, "192.0.2.1:6379");
+    assert_int_equal(o->redis.more_bind_count, 2);
+    assert_string_equal(o->redis.more_binds[0], "127.0.0.1:6379");
+    assert_string_equal(o->redis.more_binds[1], "127.0.0.2:6379");
+    assert_string_equal(accepted("", "redis.conf")->bind_listen, "0.0.0.0:6379");
+    assert_string_equal(accepted("", "--dir d --port 7")->bind_listen, "127.0.0.1:7");
+}
+
+TEST(the_data_gets_a_directory_of_its_own_and_paths_are_relative_to_dir)
+{
+    const struct server_options *o = accepted("logfile r.log\ndir /d/\npidfile /p", "redis.conf");
+    assert_string_equal(o->data_dir, "/d/synod-data");
+    assert_string_equal(o->redis.log_file, "/d/r.log");
+    assert_string_equal(o->redis.pid_file, "/p");
+    assert_string_equal(accepted("", "redis.conf")->data_dir, "./synod-data");
+    assert_string_equal(accepted("dir /d", "redis.conf --data /e")->data_dir, "/e");
+}
+
+TEST(one_warning_lists_each_ignored_directive_once)
+{
+    const struct server_options *o = accepted("save 1 1\nmaxmemory 1gb\nsave 2 2\nappendonly yes\n"
+                                              "maxmemory-policy allkeys-lru\ntimeout 5",
+                                              "redis.conf --appendfsync no");
+    assert_non_null(strstr(o->redis.warning, ": maxmemory, save, maxmemory-policy, appendfsync; "));
+    assert_false(parameters_find(o->startup_settings, BYTES("maxmemory"), &(struct bytes){0}));
+}
+
+TEST(redis_directives_never_open_the_peer_port_without_a_secret)
+{
+    const char *open = "bind 0.0.0.0\nprotected-mode no\nrequirepass x";
+    assert_false(accepted(open, "redis.conf")->protected_mode);
+    assert_false(accepted(open, "redis.conf")->peer_port_unprotected);
+    assert_false(accepted(open, "redis.conf --join 192.0.2.1:1")->peer_port_unprotected);
+    assert_false(accepted("", "--dir d --bind * --protected-mode no")->peer_port_unprotected);
+    assert_true(
+        accepted(open, "redis.conf --join 192.0.2.1:1 --protected-mode no")->peer_port_unprotected);
+    assert_true(
+        accepted("", "--data d --listen 0.0.0.0:1 --protected-mode no")->peer_port_unprotected);
+}
+
+#define TLS_FILES "tls-cert-file c\ntls-key-file k\ntls-ca-cert-file a\n"
+
+TEST(tls_has_the_defaults_of_redis)
+{
+    const struct server_options *o = accepted(TLS_FILES "port 0\ntls-port 7005", "redis.conf");
+    assert_true(o->tls_only && !o->tls_port && o->tls.client_certs == HOST_CERTS_YES);
+    assert_string_equal(o->bind_listen, "0.0.0.0:7005");
+    o = accepted(TLS_FILES "tls-port 7005\ntls-auth-clients no\ntls-replication yes", "redis.conf");
+    assert_true(!o->tls_only && o->tls.cluster && o->tls.client_certs == HOST_CERTS_NO);
+    assert_null(accepted(TLS_FILES "tls-port 0", "redis.conf")->tls.cert_file);
+}
+
+TEST(user_defines_an_acl_user_unless_it_is_the_flag_for_an_account)
+{
+    const struct server_options *o =
+        accepted("user ann\nuser bob on \"(~a* +get)\"", "redis.conf --user eve on >x --user root");
+    assert_string_equal(o->redis.users, "user ann\nuser bob on (~a* +get)\nuser eve on >x\n");
+    assert_string_equal(o->user, "root");
+}
+
+TEST_MAIN
