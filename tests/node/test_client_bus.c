@@ -192,6 +192,18 @@ TEST(a_lost_node_is_left_out_and_a_caller_may_disconnect_while_it_waits)
     cluster_deinit(&c);
 }
 
+TEST(a_node_that_is_silent_for_longer_than_an_election_timeout_is_still_listed)
+{
+    struct cluster c;
+    struct client *k[3];
+    begin(&c, k);
+    for (uint32_t from = 0; from < 3; from++)
+        for (uint32_t to = 0; to < 3; to++)
+            if ((from == 2) != (to == 2)) world_link(c.w, from, to)->latency_ns = 600 * MILLISECOND;
+    assert_string_equal(names(k[0], ""), "abc");
+    cluster_deinit(&c);
+}
+
 TEST(cluster_clients_and_clusters_of_the_previous_version_see_one_node)
 {
     struct cluster c;

@@ -45,17 +45,21 @@ static bool is_backlogged(const struct io_conn *conn, const struct chunker *chun
     return io_conn_backlog(conn) + chunker->queued_bytes + frames->size > BACKLOG_BYTES_MAX;
 }
 
-static bool may_send(struct node *n, uint16_t to)
+/* This is more patient than node_is_reachable, so that a node that stalls for a moment is not left
+ * out of a result. */
+bool client_bus_reaches(const struct node *n, uint16_t to)
 {
-    return n->peers[to] && node_is_reachable(n, to) &&
-           n->peers[to]->cluster_version >= CLIENT_BUS_CLUSTER_VERSION;
+    const struct peer *p = n->peers[to];
+    return p && p->out_ready && p->cluster_version >= CLIENT_BUS_CLUSTER_VERSION &&
+           n->now < p->last_received_at + CALL_TIMEOUT_NS;
 }
 
 bool client_bus_notify(struct node *n, uint16_t to, enum client_message type, struct bytes head,
                        struct bytes body)
 {
     struct peer *p = n->peers[to];
-    if (!may_send(n, to) || is_backlogged(p->out, &p->out_chunker, &p->out_frames)) return false;
+    if (!client_bus_reaches(n, to) || is_backlogged(p->out, &p->out_chunker, &p->out_frames))
+        return false;
     put_frame(&p->out_frames, (uint8_t)type, head, body);
     return true;
 }
@@ -71,7 +75,7 @@ static bool call_advance(struct node *n, struct call *call)
         if (*progress == NODE_UNSENT &&
             client_bus_notify(n, i, call->type->message, buf_bytes(&call->message), BYTES("")))
             *progress = NODE_SENT;
-        if (!may_send(n, i) && !(starting && n->peers[i])) *progress = NODE_DONE;
+        if (!client_bus_reaches(n, i) && !(starting && n->peers[i])) *progress = NODE_DONE;
         waits |= *progress != NODE_DONE;
     }
     return waits;

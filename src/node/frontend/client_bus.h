@@ -90,6 +90,8 @@ void client_bus_free(struct node *n);
  * the reply cannot wait, so the other nodes run the call but the reply covers only this node. */
 void client_bus_call(struct local_context *l, const struct client_call_type *type,
                      const struct cmd_args *a);
+/* Returns true if node `to` is connected and has sent something within the last two seconds. */
+bool client_bus_reaches(const struct node *n, uint16_t to);
 /* Sends a notice whose payload is `head` followed by `body`. Returns false, and drops the notice,
  * if node `to` is unreachable or too much data is already queued for it. Frames for one node arrive
  * in order, unless the connection is lost. */

@@ -31,7 +31,7 @@ bool redirect_send(struct tracker *t)
 {
     struct node *n = t->client->node;
     struct buf head = {0};
-    bool reachable = node_is_reachable(n, t->redirect_node);
+    bool reachable = client_bus_reaches(n, t->redirect_node);
     if (t->redirect_gone || (!reachable && is_written_off(n, t->redirect_node))) return false;
     put_ids(&head, t->client->id, t->redirect);
     buf_blob(&head, bytes_str(t->client->user->name));
