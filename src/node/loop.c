@@ -185,6 +185,7 @@ uint64_t loop_iterate(void *ctx, uint64_t now)
     if (n->loop.replies_ready) release_replies(n);
     credit_grant_waiting(n);
     more |= pubsub_end_iteration(n);
+    monitor_end_iteration(n);
     peers_flush(n);
     value_cache_end_iteration(n->cache);
     scratch_trim(n);

@@ -25,7 +25,7 @@ node_sources = files(
   'jobs/inspect.c', 'jobs/effects.c', 'jobs/fetch.c', 'jobs/results.c',
   'jobs/output.c', 'jobs/owner.c', 'jobs/ranges.c', 'jobs/stage.c',
   'jobs/compute.c', 'jobs/task.c', 'jobs/wire.c',
-  'frontend/acl.c', 'frontend/audit.c', 'frontend/auth.c', 'frontend/blocked.c', 'frontend/expiry_stats.c',
+  'frontend/acl.c', 'frontend/audit.c', 'frontend/monitor.c', 'frontend/auth.c', 'frontend/blocked.c', 'frontend/expiry_stats.c',
   'frontend/client.c', 'frontend/client_admin.c', 'frontend/cluster_command.c', 'frontend/connection.c',
   'frontend/client_bus.c', 'frontend/client_filter.c', 'frontend/client_frames.c', 'frontend/tracking_redirect.c',
   'frontend/cluster_config.c', 'frontend/dispatch.c', 'frontend/http.c', 'frontend/info.c',

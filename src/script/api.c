@@ -214,6 +214,8 @@ static int call(lua_State *L, bool raise)
                              .cluster_version = e->view->cluster_version, .user = e->view->user,
                              .db = e->view->db};
     if (admission_check(&gate, c, &a, &out) && command_check_keys(c, &a, &out)) {
+        if (e->host.describe_call)
+            e->host.describe_call(e->host.ctx, e->view->db, c, &a, &e->calls);
         if (c->kind == CMD_IS_RESTORE)
             run_restore(e, L, c, &a);
         else

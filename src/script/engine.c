@@ -433,6 +433,8 @@ static void run_call(struct script_engine *e)
     ASSERT(e->stop_reason != STOP_VIEW || v->missed);
     if (!ok && !v->missed) run_failed(e, mark, before);
     run_end(e);
+    if (e->calls.size && !v->missed) e->host.report_calls(e->host.ctx, buf_bytes(&e->calls));
+    buf_deinit(&e->calls);
     if (v->missed) return;
     uint64_t now = running_ns(e);
     shared_time_charge(e, v, e->call->code, now);

@@ -61,6 +61,11 @@ struct script_host {
     /* Writes the decoded form of a RESTORE payload (redis/types/dump.h) to the empty buffer `out`.
      * It may pause the run, or refuse the view instead. If NULL, scripts cannot call RESTORE. */
     void (*decode_payload)(void *ctx, struct view *v, struct bytes payload, struct buf *out);
+    /* For MONITOR; both may be NULL. `describe_call` may append a line for a command that a script
+     * calls. `report_calls` receives the lines of a run, unless the run is discarded. */
+    void (*describe_call)(void *ctx, uint8_t db, const struct command *c, const struct cmd_args *a,
+                          struct buf *lines);
+    void (*report_calls)(void *ctx, struct bytes lines);
 };
 
 struct script_engine;

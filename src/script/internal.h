@@ -151,6 +151,7 @@ struct script_engine {
     uint32_t args_capacity;
     /* The reply of the current redis.call(), and a scratch buffer for encoders and error text. */
     struct buf reply, text;
+    struct buf calls; /* The output of script_host.describe_call in this run. */
     /* During FUNCTION LOAD, receives the list of functions that the library registers. */
     struct buf *described;
 };

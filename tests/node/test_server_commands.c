@@ -215,6 +215,25 @@ TEST(monitor_shows_commands_as_the_client_sent_them)
     cluster_deinit(&c);
 }
 
+/* The script restarts when it finds its keys in several groups, and must still appear once. */
+TEST(monitor_shows_the_commands_that_a_script_calls)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *monitor = client_open(&c, 0);
+    client_check(monitor, "MONITOR", "+OK\r\n");
+    for (uint32_t node = 0; node < 3; node++) {
+        client_check(client_open(&c, node),
+                     "EVAL \"redis.call('get', 'a') redis.call('get', 'b')\" 1 a", "$-1\r\n");
+        assert_true(next_reply_has(monitor, "] \"EVAL\""));
+        assert_true(next_reply_has(monitor, " [0 lua] \"get\" \"a\"\r\n"));
+        assert_true(next_reply_has(monitor, " [0 lua] \"get\" \"b\"\r\n"));
+        cluster_run(&c, 100);
+        assert_int_equal(monitor->got.size, 0);
+    }
+    cluster_deinit(&c);
+}
+
 TEST(unsupported_commands_get_an_error_with_the_reason)
 {
     struct cluster c;

@@ -1,17 +1,11 @@
-/* The audit log, which has one JSON object per line (docs/how-to/secure.md), and MONITOR. Both show
- * commands after admission, and never a password. The audit log covers this node's clients.
- *
- * MONITOR covers all nodes. A node with monitors sends the notice MONITORING once a second
- * (client_bus.h), and the other nodes send it their lines until those notices stop. */
+/* The audit log, which has one JSON object per line (docs/how-to/secure.md). It shows the commands
+ * of this node's clients after admission, and never a password. */
 #include "base/assert.h"
-#include "node/frontend/client_bus.h"
+#include "node/frontend/frontend.h"
 
 #include <jansson.h>
 
-#define ARG_BYTES_MAX          1024u /* longer arguments are truncated */
-#define MONITOR_ARGS_MAX       1024u /* MONITOR omits further arguments */
-#define MONITORING_INTERVAL_NS (1000 * MS)
-#define MONITORING_VALID_NS    (3 * MONITORING_INTERVAL_NS)
+#define ARG_BYTES_MAX 1024u /* longer arguments are truncated */
 
 /* Returns a JSON string in which each byte of `s` is the code point of the same value. Arguments
  * are arbitrary bytes, and jansson rejects a string that is not valid UTF-8. */
@@ -130,98 +124,8 @@ void audit_script_command(void *node, const struct user *u, const struct command
     if (n->config.callbacks.audit) record(n, NULL, u, db, cmd, a);
 }
 
-/* Appends an argument as MONITOR shows it: in quotes, with unprintable bytes as \xHH. */
-static void put_quoted(struct buf *out, struct bytes s)
-{
-    buf_u8(out, '"');
-    for (size_t i = 0; i < s.size && i < ARG_BYTES_MAX; i++) {
-        uint8_t b = s.data[i];
-        if (b == '"' || b == '\\') buf_u8(out, '\\');
-        if (b < ' ' || b > '~') {
-            buf_append_bytes(out, BYTES("\\x"));
-            buf_append(out, &"0123456789abcdef"[b / 16], 1);
-            b = (uint8_t) "0123456789abcdef"[b % 16];
-        }
-        buf_u8(out, b);
-    }
-    buf_append_bytes(out, s.size > ARG_BYTES_MAX ? BYTES("...\"") : BYTES("\""));
-}
-
-/* Sends a line to this node's monitors, except for the client `source`, which may be NULL. */
-static void show_line(struct node *n, const struct client *source, struct bytes line)
-{
-    for (struct list *l = n->access.monitors.next; l != &n->access.monitors; l = l->next) {
-        struct client *c = LIST_OF(l, struct client, monitor);
-        if (c != source) client_push_or_close(c, line);
-    }
-}
-
-/* Sends a line to the monitors of all nodes. A node with a long backlog misses it. */
-static void publish_line(struct node *n, const struct client *source, struct bytes line)
-{
-    show_line(n, source, line);
-    for (uint16_t i = 1; n->access.monitored && i <= n->node_id_max; i++)
-        if (n->now < n->frontend.client_bus->monitored_until[i])
-            (void)client_bus_notify(n, i, CLIENT_NOTICE_MONITOR_LINE, BYTES(""), line);
-}
-
 void audit_command(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
-    struct node *n = c->node;
-    struct buf line = {0};
-    if (n->config.callbacks.audit) record(n, c, c->user, multi_database(c), cmd, a);
-    if (!monitor_is_on(n) || cmd->flags & CMD_ADMIN) return;
-    buf_printf(&line, "+%lld.%03d000 [%u %s]", (long long)n->wall_ms / 1000,
-               (int)(n->wall_ms % 1000), c->db, c->conn->peer);
-    for (uint32_t i = 0; i < a->count && i < MONITOR_ARGS_MAX; i++)
-        buf_u8(&line, ' '), put_quoted(&line, acl_redact_argument(cmd, a, i));
-    buf_append_bytes(&line, BYTES("\r\n"));
-    publish_line(n, c, buf_bytes(&line));
-    buf_deinit(&line);
+    if (c->node->config.callbacks.audit) record(c->node, c, c->user, multi_database(c), cmd, a);
+    monitor_command(c, cmd, a);
 }
-
-void monitor_on_line(struct node *n, struct bytes line)
-{
-    show_line(n, NULL, line);
-}
-
-void monitor_on_monitoring(struct node *n, uint16_t from)
-{
-    n->frontend.client_bus->monitored_until[from] = n->now + MONITORING_VALID_NS;
-    n->access.monitored = true;
-}
-
-void monitor_tick(struct node *n)
-{
-    struct client_bus *bus = n->frontend.client_bus;
-    bool announces = !list_empty(&n->access.monitors) && !n->config.redirect &&
-                     node_cluster_version(n) >= CLIENT_BUS_CLUSTER_VERSION &&
-                     node_every(n, &bus->monitoring_at, MONITORING_INTERVAL_NS);
-    if (!announces && !n->access.monitored) return;
-    n->access.monitored = false;
-    for (uint16_t i = 1; i <= n->node_id_max; i++) {
-        if (announces)
-            (void)client_bus_notify(n, i, CLIENT_NOTICE_MONITORING, BYTES(""), BYTES(""));
-        n->access.monitored |= n->now < bus->monitored_until[i];
-    }
-}
-
-static bool monitor_run(struct local_context *l, uint16_t from, struct client_result *result)
-{
-    (void)result;
-    struct client *c = l->c;
-    if (!c) return monitor_on_monitoring(l->n, from), true;
-    if (list_empty(&c->monitor)) list_push(&l->n->access.monitors, &c->monitor);
-    c->pushes_after = c->replies.seq + c->replies.count + 1;
-    return true;
-}
-
-const struct client_call_type client_call_monitor = {CLIENT_CALL_MONITOR, 1, true, monitor_run,
-                                                     client_call_reply_ok};
-
-static void monitor(struct local_context *l)
-{
-    client_bus_call(l, &client_call_monitor, l->a);
-}
-
-const struct local_handler audit_handlers[] = {{"monitor", monitor}, {0}};

@@ -249,5 +249,6 @@ void client_bus_free(struct node *n)
     struct client_bus *bus = n->frontend.client_bus;
     while (!list_empty(&bus->calls)) call_free(LIST_OF(bus->calls.next, struct call, link));
     map_deinit(&bus->listeners);
+    buf_deinit(&bus->script_lines);
     mem_free(bus);
 }

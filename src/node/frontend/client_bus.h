@@ -11,7 +11,7 @@
  *   client_filter.c       the filters of CLIENT LIST and CLIENT KILL
  *   client_admin.c        CLIENT LIST, KILL, UNBLOCK, PAUSE and UNPAUSE
  *   tracking_redirect.c   cache invalidations for a client of another node
- *   audit.c               MONITOR
+ *   monitor.c             MONITOR
  *
  * Threading: everything runs on the event loop. */
 #ifndef SYNOD_NODE_FRONTEND_CLIENT_BUS_H
@@ -79,7 +79,8 @@ struct client_bus {
     uint64_t listeners_flush_at;
     /* By node id: the time until which that node is sent the lines of MONITOR. */
     uint64_t monitored_until[NODE_NODES_MAX + 1];
-    uint64_t monitoring_at; /* when to tell the other nodes again that this one has monitors */
+    uint64_t monitoring_at;  /* when to tell the other nodes again that this one has monitors */
+    struct buf script_lines; /* MONITOR lines of the scripts that ended in this loop iteration */
 };
 
 /* ---- client_bus.c ---- */
@@ -120,10 +121,12 @@ void redirect_on_gone(struct peer *p, struct reader *r);
 /* Periodic work: flushes the caches of listeners while invalidations may not arrive. */
 void redirect_tick(struct node *n);
 
-/* ---- audit.c ---- */
+/* ---- monitor.c ---- */
 void monitor_on_line(struct node *n, struct bytes line);
 void monitor_on_monitoring(struct node *n, uint16_t from);
 /* Periodic work: announces this node's monitors, and forgets those of silent nodes. */
 void monitor_tick(struct node *n);
+/* Sends the lines of the scripts that have ended. */
+void monitor_end_iteration(struct node *n);
 
 #endif

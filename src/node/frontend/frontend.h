@@ -50,11 +50,6 @@ void audit_event(struct node *n, const struct client *c, const char *event,
 /* Reports a client's command to the audit log and to MONITOR clients, once it has passed the checks
  * that allow it to run, such as ACL. */
 void audit_command(struct client *c, const struct command *cmd, const struct cmd_args *a);
-/* Returns true if some node has a MONITOR client that must see this node's commands. */
-static inline bool monitor_is_on(const struct node *n)
-{
-    return n->access.monitored || !list_empty(&n->access.monitors);
-}
 /* Writes a command that a script called to the audit log. This is the `called` callback of struct
  * users. */
 void audit_script_command(void *node, const struct user *u, const struct command *cmd,
@@ -302,6 +297,20 @@ bool multi_may_batch(struct client *c);
  * resends it with the same token. The caller must have checked that the client may run the
  * command. */
 void idempotency_dispatch(struct client *c, const struct cmd_args *a, struct reply *out);
+
+/* ---- monitor.c ---- */
+/* Shows a client's command to the MONITOR clients of all nodes. */
+void monitor_command(struct client *c, const struct command *cmd, const struct cmd_args *a);
+/* Returns true if some node has a MONITOR client that must see this node's commands. */
+static inline bool monitor_is_on(const struct node *n)
+{
+    return n->access.monitored || !list_empty(&n->access.monitors);
+}
+/* The callbacks of struct script_host that show the commands of scripts in MONITOR. The lines are
+ * sent by monitor_end_iteration, because a monitor's own reply may be half written meanwhile. */
+void monitor_describe_script_call(void *node, uint8_t db, const struct command *cmd,
+                                  const struct cmd_args *a, struct buf *lines);
+void monitor_report_script_calls(void *node, struct bytes lines);
 
 /* ---- restore.c ---- */
 /* Replaces the payload argument of RESTORE with the commands that rebuild its value. The first call

@@ -78,7 +78,9 @@ void script_init(struct node *n)
                                n,
                                .disabled = n->config.scripting_disabled,
                                .run_local = run_local_command,
-                               .decode_payload = restore_decode_for_script};
+                               .decode_payload = restore_decode_for_script,
+                               .describe_call = monitor_describe_script_call,
+                               .report_calls = monitor_report_script_calls};
     n->scripts.engine = script_engine_new(&host);
 }
 

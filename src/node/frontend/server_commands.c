@@ -684,7 +684,7 @@ static void bind_help(void *ctx, const struct command *cmd)
 
 void local_handlers_init(struct node *n)
 {
-    const struct local_handler *all[] = {server_handlers,   acl_handlers,      audit_handlers,
+    const struct local_handler *all[] = {server_handlers,   acl_handlers,      monitor_handlers,
                                          client_handlers,   cluster_handlers,  config_handlers,
                                          job_handlers,      shutdown_handlers, pubsub_handlers,
                                          snapshot_handlers, tracking_handlers, sentinel_handlers};

@@ -50,7 +50,7 @@ struct local_handler {
     int variant;      /* selects the behaviour of a function that handles several commands */
     const char *text; /* a text for such a function, such as its error message */
 };
-extern const struct local_handler acl_handlers[], audit_handlers[], client_handlers[],
+extern const struct local_handler acl_handlers[], monitor_handlers[], client_handlers[],
     cluster_handlers[], config_handlers[], job_handlers[], shutdown_handlers[], pubsub_handlers[],
     snapshot_handlers[], tracking_handlers[];
 
