@@ -110,6 +110,17 @@ static void start(struct cluster *c, uint32_t groups)
     cluster_run(c, 1000);
 }
 
+static void make_leader(struct cluster *c, uint32_t node)
+{
+    char line[40];
+    snprintf(line, sizeof line, "SYNOD GROUP TRANSFER 0 %u", node + 1);
+    expect_at(c, 0, line, "+OK\r\n");
+    for (int i = 0; cluster_leader(c, 0) != node; i++) {
+        assert_true(i < 100);
+        cluster_run(c, 100);
+    }
+}
+
 TEST(every_node_describes_the_cluster_in_both_protocols)
 {
     struct cluster c;
@@ -183,13 +194,7 @@ TEST(faults_of_other_nodes_and_short_stalls_of_the_master_change_nothing)
     expect_changes(&c, 1, 0);
     for (int fault = 0; fault < 3; fault++) {
         uint32_t victim = 1 + (uint32_t)fault % 2;
-        char line[40];
-        snprintf(line, sizeof line, "SYNOD GROUP TRANSFER 0 %u", victim + 1);
-        expect_at(&c, 0, line, "+OK\r\n");
-        for (int i = 0; cluster_leader(&c, 0) != victim; i++) {
-            assert_true(i < 100);
-            cluster_run(&c, 100);
-        }
+        make_leader(&c, victim);
         struct client *k = client_open(&c, 3 - victim);
         if (fault == 0) world_pause(c.w, victim, 2500 * 1000000ull);
         if (fault == 1) cluster_isolate(&c, victim, true);
@@ -201,6 +206,22 @@ TEST(faults_of_other_nodes_and_short_stalls_of_the_master_change_nothing)
         }
     }
     expect_changes(&c, 0, 0);
+    cluster_deinit(&c);
+}
+
+TEST(a_leader_that_is_paused_while_it_suspects_the_master_does_not_replace_it)
+{
+    struct cluster c;
+    start(&c, 1);
+    make_leader(&c, 1);
+    world_pause(c.w, 0, 800 * 1000000ull);
+    cluster_run(&c, 700);
+    cluster_isolate(&c, 1, true); /* after the pause, its timers run before any message arrives */
+    world_pause(c.w, 1, 2000 * 1000000ull);
+    cluster_run(&c, 2100);
+    cluster_isolate(&c, 1, false);
+    cluster_run(&c, 3000);
+    expect_changes(&c, 2, 0);
     cluster_deinit(&c);
 }
 
@@ -227,7 +248,8 @@ TEST(an_isolated_master_names_no_master_and_later_accepts_its_successor)
 TEST(a_partial_partition_moves_the_master_to_the_node_that_reaches_all_others)
 {
     struct cluster c;
-    start(&c, 4);
+    start(&c, 1);
+    make_leader(&c, 1);
     world_block(c.w, 0, 1, true), world_block(c.w, 1, 0, true);
     cluster_run(&c, 6000);
     assert_int_equal(agreed(&c, NOBODY), 2);

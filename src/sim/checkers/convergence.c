@@ -316,6 +316,17 @@ static bool member_converged(struct convergence *t, struct member *m)
     return true;
 }
 
+static bool sentinel_converged(struct convergence *t)
+{
+    uint16_t master = t->settings.sentinel.master ? t->settings.sentinel.master : 1;
+    uint8_t state = state_of(t, master);
+    if (t->settings.cluster_version < RING_SENTINEL_CLUSTER_VERSION || !t->serving) return true;
+    if (!is_witness(t, master) && (state == RING_NODE_SERVING || state == RING_NODE_DRAINING))
+        return true;
+    return NOT_CONVERGED(t, "Sentinel's master is node id %u, which is %s", master,
+                         is_witness(t, master) ? "a witness" : ring_node_state_name(state));
+}
+
 bool members_converged(struct sim *s, char *why, size_t size)
 {
     struct convergence t = {.s = s, .map = members_newest_map(s), .why = why, .size = size};
@@ -328,6 +339,7 @@ bool members_converged(struct sim *s, char *why, size_t size)
         if (!group_converged(&t, g)) return false;
     for (uint32_t i = 0; i < s->nodes; i++)
         if (s->member[i].state == MEMBER_UP && !member_converged(&t, &s->member[i])) return false;
+    if (!sentinel_converged(&t)) return false;
     if (t.settings.layout.goal && !t.degraded)
         return NOT_CONVERGED(&t, "the number of groups has not reached %u", t.settings.layout.goal);
     return t.slots == SLOT_COUNT
