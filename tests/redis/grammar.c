@@ -86,6 +86,8 @@ static const struct kind {
     {"rule", NULL, "on off ~* +@all -get nopass reset", STRINGS},
     {"section", NULL, "all server keyspace", STRINGS},
     {"parameter", NULL, "* slowlog-max-len notify-keyspace-events", STRINGS},
+    {"master-name primary-name", NULL, "mymaster mymaster other", STRINGS},
+    {"quorum", NULL, "1 2", INTEGERS},
     {"query how", NULL, "count sum", STRINGS},
     {"host ip ip:port", NULL, "10.0.0.9 10.0.0.9:1", STRINGS},
     {"yes/no", NULL, "yes no", STRINGS},
