@@ -31,6 +31,7 @@ void group_on_timer(struct timer *a)
     replica_lifecycle_tick(g);
     pins_tick(g);
     group_past_terms_tick(g);
+    handoffs_tick(g);
     if (!g->px || g->broken) return;
     group_paxos_tick(g);
     rebuild_tick(g);
@@ -177,11 +178,13 @@ uint64_t loop_iterate(void *ctx, uint64_t now)
     uint64_t reads_at = txn_read_pool_run(n);
     cluster_config_end_iteration(n);
     slice_run_waiters(n);
+    txn_publish_turn(n);
     bool more = jobs_end_iteration(n);
     more |= expiry_turn(n);
     groups_end_iteration(n);
     if (n->lifecycle.dead) return UINT64_MAX;
     wal_end_iteration(n->wal);
+    outboxes_turn(n);
     if (n->loop.replies_ready) release_replies(n);
     credit_grant_waiting(n);
     more |= pubsub_end_iteration(n);

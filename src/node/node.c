@@ -141,6 +141,8 @@ static const struct replica_hooks replica_hooks = {.map_row = ring_row_stored,
                                                    .member_left = transfer_stop,
                                                    .log_needed = transfer_floor,
                                                    .wake = key_wait_wake,
+                                                   .publish = pubsub_publish,
+                                                   .is_confirmed = pubsub_is_confirmed,
                                                    .txn_ended = request_cancel_locks,
                                                    .job_written = jobs_mark_changed,
                                                    .slots_changed = groups_update_routes,
@@ -201,6 +203,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     list_init(&n->frontend.http_clients);
     list_init(&n->replicas.traces);
     list_init(&n->coordinator.txns);
+    list_init(&n->coordinator.publishing);
     list_init(&n->coordinator.read_pool.waiting);
     list_init(&n->coordinator.scripts.spares);
     list_init(&n->slice.waiting);

@@ -47,7 +47,6 @@ void sweep_deinit(struct sweep *w)
 {
     mem_free(w->hint_ms);
     buf_deinit(&w->from);
-    buf_deinit(&w->pending.messages);
     *w = (struct sweep){0};
 }
 
@@ -191,7 +190,6 @@ static void chunk_commit(struct shard *s, const struct chunk *c, const struct vi
         w->pending.position = s->next;
         w->pending.bytes += v->effects.size + v->messages.size;
         w->pending.keys += v->counts.expired;
-        buf_append_bytes(&w->pending.messages, buf_bytes(&v->messages));
     }
     lower(&w->next_ms, c->next_ms);
     w->within_row = c->within_row;
@@ -218,6 +216,7 @@ static enum sweep_result step_chunk(struct shard *s, struct view *v, struct swee
         chunk_commit(s, &c, v);
     else if (result != SHARD_MISS)
         visit_end(w); /* Skip the slot so that it does not delay the others. Its hint stays due. */
+    if (result == SHARD_DONE && view_wrote(v) && step->deleted) step->deleted(step->ctx, v);
     buf_deinit(&c.to);
     if (result == SHARD_MISS) {
         if (MUTANT(MUTANT_SWEEP_COUNTS_MISSED)) w->pending.keys += v->counts.expired;
@@ -272,13 +271,11 @@ enum sweep_result sweep_step(struct shard *s, struct view *v, struct sweep_step 
     return result;
 }
 
-void sweep_collect(struct shard *s, struct buf *messages, uint64_t *keys)
+void sweep_collect(struct shard *s, uint64_t *keys)
 {
     struct sweep *w = &s->sweep;
-    if (s->applied < w->pending.position && !MUTANT(MUTANT_EXPIRED_EARLY)) return;
-    buf_append_bytes(messages, buf_bytes(&w->pending.messages));
+    if (s->applied < w->pending.position) return;
     *keys += w->pending.keys;
-    buf_deinit(&w->pending.messages);
     w->pending.position = w->pending.bytes = w->pending.keys = 0;
 }
 

@@ -34,7 +34,6 @@ struct sweep {
          * reported yet; 0 if there are none. */
         uint64_t position;
         uint64_t bytes, keys;
-        struct buf messages;
     } pending; /* Deletions that sweep_collect has not returned yet. */
 };
 
@@ -45,6 +44,9 @@ typedef bool sweep_fn(void *ctx, struct view *v, struct bytes row);
 
 struct sweep_step {
     sweep_fn *fn;
+    /* If not NULL, is called with the view of each evaluation whose deletions have joined the next
+     * log entry. The view holds their effects and keyspace notifications. */
+    void (*deleted)(void *ctx, struct view *v);
     void *ctx;
     int64_t now_ms;     /* The group's time. */
     uint64_t random;    /* Random seed for the view. */
@@ -67,10 +69,9 @@ enum sweep_result sweep_step(struct shard *s, struct view *v, struct sweep_step 
 /* Returns the time (ms since 1970) after which the background scan for expired keys may find any,
  * or 0 if the scan should run now. */
 uint64_t sweep_due_ms(const struct shard *s);
-/* Reports the keys that active expiry has deleted, once all those deletions are applied: appends
- * their keyspace notifications to `messages` and adds their number to `*keys`. Does nothing before
- * then. */
-void sweep_collect(struct shard *s, struct buf *messages, uint64_t *keys);
+/* Adds the number of keys that active expiry has deleted to `*keys`, once all those deletions are
+ * applied. Does nothing before then. */
+void sweep_collect(struct shard *s, uint64_t *keys);
 
 /* A dry run of the next deletions of expired keys, which loads their data from disk into the cache
  * so that the real deletions need not wait. It reads a snapshot of the replica, so it may outlive

@@ -98,7 +98,7 @@ static void prepare_all(struct step *s)
 static void on_validated(struct step *s)
 {
     struct txn *t = s->t;
-    if (count_writers(t) > 1) {
+    if (count_writers(t) > (t->always_prepares ? 0 : 1)) {
         prepare_all(s);
     } else if (count_writers(t) == 1) {
         t->phase = TXN_APPLYING;

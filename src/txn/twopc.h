@@ -72,6 +72,9 @@ struct txn {
      * they keep the locks until FINISH, which nodes of older versions require. The caller sets this
      * before it reports TXN_EV_EVALUATED. */
     bool releases;
+    /* True if a transaction that writes to one group uses PREPARE too, instead of APPLY. It then
+     * still holds its locks when it is committed. The caller sets this like `releases`. */
+    bool always_prepares;
     /* True if a participant group was found not to be prepared after the reply to its PREPARE
      * request was lost. The outcome is then unclear: the group either never prepared, or has
      * already finished the transaction. */

@@ -93,7 +93,9 @@ TEST(client_unblock_works_at_any_moment_of_a_wake_up)
     struct buf id = {0};
     cluster_init(&c, 3, 1, 0);
     uint32_t leader = cluster_leader(&c, 0), other = (leader + 1) % 3;
-    struct client *k = client_open(&c, leader), *admin = client_open(&c, other);
+    struct client *k = client_open(&c, leader), *admin = client_open(&c, other),
+                  *rival = client_open(&c, leader);
+    world_link(c.w, other, leader)->latency_ns = 5 * MILLISECOND;
     for (uint32_t us = 0; us < 40; us++) {
         struct client *w = client_open(&c, other);
         client_sendf(w, "CLIENT ID");
@@ -101,7 +103,9 @@ TEST(client_unblock_works_at_any_moment_of_a_wake_up)
         long long number = atoll((const char *)reply.data + 1);
         client_sendf(w, "BLPOP q 0");
         cluster_run(&c, 60);
-        client_sendf(k, "RPUSH q x\r\nSET q string\r\nDEL q");
+        client_sendf(k, "RPUSH q x");
+        cluster_run(&c, 1);
+        client_sendf(rival, "SET q string\r\nDEL q");
         cluster_run(&c, us);
         client_sendf(admin, "CLIENT UNBLOCK %lld ERROR", number);
         client_expect(admin, ":1\r\n");
@@ -589,6 +593,179 @@ TEST(a_stream_entry_goes_to_all_readers_but_to_one_consumer_of_a_group)
     cluster_run(&c, 50);
     assert_non_null(memmem(g2->got.data, g2->got.size, "4-1", 3));
     cluster_deinit(&c);
+}
+
+/* ---- woken clients go before the writer's next command ---- */
+
+static void set_latency(struct cluster *c, uint64_t ms)
+{
+    for (uint32_t from = 0; from < c->nodes; from++)
+        for (uint32_t to = 0; to < c->nodes; to++)
+            if (from != to) world_link(c->w, from, to)->latency_ns = ms * MILLISECOND;
+}
+
+/* With 16 groups, the keys q, to and other are in three groups. */
+TEST(a_blocked_client_is_served_before_the_next_command_of_the_pusher)
+{
+    static const struct {
+        const char *waits, *pipeline, *replies, *served;
+    } cases[] = {
+        {"BLPOP q 0", "RPUSH q a\r\nDEL q", ":1\r\n:0\r\n", "*2\r\n$1\r\nq\r\n$1\r\na\r\n"},
+        {"BLPOP other q 0", "LPUSH q a\r\nLPUSH q b\r\nLPOP q", ":1\r\n:1\r\n$1\r\nb\r\n",
+         "*2\r\n$1\r\nq\r\n$1\r\na\r\n"},
+        {"BLPOP q 0", "RPUSH q a\r\nDEL q other", ":1\r\n:0\r\n", "*2\r\n$1\r\nq\r\n$1\r\na\r\n"},
+        {"BLPOP q 0", "RPUSH q a\r\nFLUSHALL", ":1\r\n+OK\r\n", "*2\r\n$1\r\nq\r\n$1\r\na\r\n"},
+        {"BLPOP q 0", "MULTI\r\nRPUSH q a\r\nRPUSH to a\r\nEXEC\r\nDEL q\r\nDEL to",
+         "+OK\r\n" QUEUED QUEUED "*2\r\n:1\r\n:1\r\n:0\r\n:1\r\n", "*2\r\n$1\r\nq\r\n$1\r\na\r\n"},
+        {"BRPOPLPUSH q to 0", "RPUSH q a\r\nDEL q", ":1\r\n:0\r\n", "$1\r\na\r\n"},
+        {"BZPOPMIN q 0", "ZADD q 1 a\r\nEVAL \"return redis.call('del',KEYS[1])\" 1 q",
+         ":1\r\n:0\r\n", "*3\r\n$1\r\nq\r\n$1\r\na\r\n$1\r\n1\r\n"},
+        {"XREAD BLOCK 0 STREAMS q 0", "XADD q 1-1 f v\r\nDEL q", "$3\r\n1-1\r\n:1\r\n",
+         "*1\r\n*2\r\n$1\r\nq\r\n*1\r\n*2\r\n$3\r\n1-1\r\n*2\r\n$1\r\nf\r\n$1\r\nv\r\n"},
+    };
+    for (uint32_t groups = 1; groups <= 16; groups += 15) {
+        struct cluster c;
+        cluster_init(&c, 3, groups, 0);
+        set_latency(&c, 2);
+        for (uint32_t node = 0; node < 3; node++) {
+            struct client *k = client_open(&c, node), *w = client_open(&c, (node + 1) % 3);
+            for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+                client_sendf(w, "%s", cases[i].waits);
+                cluster_run(&c, 50);
+                client_check(k, cases[i].pipeline, cases[i].replies);
+                client_expect(w, cases[i].served);
+                client_sendf(k, "DEL q to");
+                cluster_run(&c, 100);
+                buf_clear(&k->got);
+            }
+        }
+        cluster_deinit(&c);
+    }
+}
+
+TEST(a_pusher_sees_the_effects_of_all_clients_that_its_items_served)
+{
+    struct cluster c;
+    struct client *w[3];
+    cluster_init(&c, 3, 16, 0);
+    set_latency(&c, 1);
+    struct client *k = client_open(&c, 0);
+    for (uint32_t i = 0; i < 3; i++) w[i] = wait_for(&c, i, "BLPOP q 0");
+    client_check(k, "RPUSH q a b c d\r\nLPOP q", ":4\r\n$1\r\nd\r\n");
+    expect_popped(w[2], "q", "c");
+    for (uint32_t i = 0; i < 3; i++) {
+        (void)wait_for(&c, i, "BRPOPLPUSH q to 0");
+        client_check(k, "RPUSH q a", ":1\r\n");
+        client_check(k, "LPOP to", "$1\r\na\r\n");
+    }
+    cluster_deinit(&c);
+}
+
+TEST(a_woken_client_on_a_silent_node_delays_only_the_pusher_and_for_at_most_50_ms)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 0);
+    cluster_run(&c, 4000);
+    uint32_t leader = cluster_leader(&c, 0), silent = (leader + 1) % 3;
+    struct client *k = client_open(&c, leader), *other = client_open(&c, leader);
+    (void)wait_for(&c, silent, "BLPOP q 0");
+    cluster_isolate(&c, silent, true);
+    client_sendf(k, "RPUSH q a\r\nLLEN q");
+    cluster_run(&c, 5);
+    client_check(other, "RPUSH q b", ":2\r\n");
+    assert_int_equal(k->got.size, 0);
+    cluster_run(&c, 45);
+    assert_true(bytes_equal(buf_bytes(&k->got), BYTES(":1\r\n:2\r\n")));
+    cluster_deinit(&c);
+}
+
+TEST(a_woken_client_that_needs_no_item_does_not_delay_the_writer)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 0);
+    struct client *k = client_open(&c, 0), *w = wait_for(&c, 1, "BLPOP q 0");
+    client_sendf(k, "SET q a\r\nDEL q");
+    cluster_run(&c, 20);
+    assert_true(bytes_equal(buf_bytes(&k->got), BYTES("+OK\r\n:1\r\n")));
+    expect_nothing(w);
+    cluster_deinit(&c);
+}
+
+/* ---- the commands that wake a client ---- */
+
+/* Sends the commands and discards their replies. */
+static void run_all(struct client *k, const char *commands)
+{
+    client_sendf(k, "%s\r\nECHO end", commands);
+    for (struct buf reply = {0};;) {
+        struct bytes got = client_reply(k, &reply);
+        assert_true(got.data[0] != '-');
+        if (bytes_equal(got, BYTES("$3\r\nend\r\n"))) return buf_deinit(&reply);
+    }
+}
+
+TEST(a_consumer_gets_an_error_however_its_stream_disappears)
+{
+    static const char *const cases[][2] = {
+        {"PEXPIRE q 30", "-NOGROUP"},
+        {"PEXPIRE q 0", "-NOGROUP"},
+        {"UNLINK q other", "-NOGROUP"},
+        {"RENAME q to", "-NOGROUP"},
+        {"MOVE q 1", "-NOGROUP"},
+        {"XGROUP DESTROY q g", "-NOGROUP"},
+        {"SORT none STORE q", "-NOGROUP"},
+        {"FLUSHALL", "-NOGROUP"},
+        {"SET to 1\r\nMOVE to 1\r\nFLUSHDB", "-NOGROUP"},
+        {"MULTI\r\nFLUSHDB\r\nEXEC", "-NOGROUP"},
+        {"EVAL \"return redis.call('del','q')\" 0", "-NOGROUP"},
+        {"SET q 1", "-WRONGTYPE"},
+        {"SET to 1\r\nCOPY to q REPLACE", "-WRONGTYPE"},
+    };
+    struct buf reply = {0};
+    for (uint32_t groups = 1; groups <= 16; groups += 15) {
+        struct cluster c;
+        cluster_init(&c, 3, groups, 0);
+        struct client *k = client_open(&c, 0), *w[2] = {client_open(&c, 1), client_open(&c, 2)};
+        for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+            run_all(k, "FLUSHALL\r\nXGROUP CREATE q g $ MKSTREAM");
+            for (int j = 0; j < 2; j++)
+                client_sendf(w[j], "XREADGROUP GROUP g c%d BLOCK 0 STREAMS q >", j);
+            cluster_run(&c, 50);
+            run_all(k, cases[i][0]);
+            for (int j = 0; j < 2; j++)
+                assert_true(bytes_starts_with(client_reply(w[j], &reply), cases[i][1]));
+        }
+        cluster_deinit(&c);
+    }
+    buf_deinit(&reply);
+}
+
+TEST(a_pop_is_served_however_its_list_appears)
+{
+    static const char *const cases[] = {
+        "RENAME to q",
+        "RENAMENX to q",
+        "COPY to q",
+        "SORT to ALPHA STORE q",
+        "LMOVE to q LEFT LEFT",
+        "SET q 1\r\nRENAME to q",
+        "SELECT 1\r\nRPUSH q a\r\nMOVE q 0\r\nSELECT 0",
+        "SELECT 1\r\nRPUSH to a\r\nCOPY to q DB 0\r\nSELECT 0",
+        "BEGIN\r\nRPUSH q a\r\nCOMMIT",
+    };
+    for (uint32_t groups = 1; groups <= 16; groups += 15) {
+        struct cluster c;
+        cluster_init(&c, 3, groups, 0);
+        struct client *k = client_open(&c, 0), *w = client_open(&c, 1);
+        for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+            run_all(k, "FLUSHALL\r\nRPUSH to a");
+            client_sendf(w, "BLPOP q 0");
+            cluster_run(&c, 50);
+            run_all(k, cases[i]);
+            expect_popped(w, "q", "a");
+        }
+        cluster_deinit(&c);
+    }
 }
 
 TEST_MAIN

@@ -260,12 +260,10 @@ static bool touch(void *ctx, struct view *v, struct bytes row)
 
 static enum sweep_result sweep(struct rig *r, uint64_t budget_ns, bool locked)
 {
-    struct buf messages = {0};
     uint64_t keys = 0;
     struct sweep_step step = {
         .fn = touch, .ctx = &locked, .now_ms = r->now_ms, .budget_ns = budget_ns};
-    sweep_collect(r->leader.shard, &messages, &keys);
-    buf_deinit(&messages);
+    sweep_collect(r->leader.shard, &keys);
     return sweep_step(r->leader.shard, &r->view, &step);
 }
 

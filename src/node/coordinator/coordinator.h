@@ -89,6 +89,8 @@ uint32_t txn_kill_scripts(struct node *n);
 bool txn_is_queued(const struct request *r);
 /* Abandons all transactions that this node coordinates, at shutdown. */
 void txn_free_all(struct node *n);
+/* Continues the transactions whose messages have been confirmed. Call it in every iteration. */
+void txn_publish_turn(struct node *n);
 
 /* ---- txn_pipeline.c ---- */
 /* Returns true if a cross-group command, or a packed EXEC, may share a transaction with others and

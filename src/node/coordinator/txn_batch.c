@@ -64,6 +64,15 @@ uint32_t txn_batch_size(const struct transaction *t)
     return size;
 }
 
+void txn_batch_each(struct transaction *t, void (*each)(void *ctx, struct transaction *member),
+                    void *ctx)
+{
+    const struct txn_batch *b = t->batching.batch;
+    each(ctx, t);
+    for (uint32_t i = 0; b && i < b->count; i++)
+        if (b->member[i]) each(ctx, b->member[i]);
+}
+
 /* ---- observation by the simulator ---- */
 
 struct batch_view txn_batch_view(const struct transaction *t)
@@ -120,7 +129,7 @@ static void release(struct txn_batch *b, uint32_t i)
     struct transaction *m = b->member[i];
     b->member[i] = NULL;
     m->batching.head = NULL;
-    buf_deinit(&m->reply), buf_deinit(&m->messages);
+    buf_deinit(&m->reply), buf_deinit(&m->publishing.messages);
     transaction_tick_at(m, m->node->now);
 }
 
@@ -354,7 +363,7 @@ static void keep_result(struct transaction *t, struct transaction *m)
     b->has_failed_member |= failed;
     b->reply_bytes += t->reply.size;
     buf_move(&m->reply, &t->reply);
-    buf_move(&m->messages, &b->view.messages);
+    buf_move(&m->publishing.messages, &b->view.messages);
     if (MUTANT(MUTANT_BATCH_EARLY_REPLY) && !m->r->writes) {
         b->member[b->next] = m->batching.head = NULL;
         m->begun = m->over = true;
@@ -507,7 +516,7 @@ bool txn_batch_extend(struct transaction *t, struct view *v)
     report_run(t, t->r, 0);
     b->reply_bytes = t->reply.size;
     buf_move(&b->head_reply, &t->reply);
-    buf_move(&t->messages, &b->view.messages);
+    buf_move(&t->publishing.messages, &b->view.messages);
     transaction_reset_evaluation(t);
     if (has_members || !lock_new_members(t)) txn_batch_continue(t);
     return true;

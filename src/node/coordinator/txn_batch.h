@@ -60,6 +60,10 @@ bool txn_batch_add_read(struct transaction *t, struct transaction *member);
 bool txn_batch_lock_reads(struct transaction *t);
 /* Returns the number of requests that the transaction executes, which is 1 without a batch. */
 uint32_t txn_batch_size(const struct transaction *t);
+/* Calls `each` for `t` and for the other members of its batch, if any, in the order of execution.
+ */
+void txn_batch_each(struct transaction *t, void (*each)(void *ctx, struct transaction *member),
+                    void *ctx);
 
 /* Gives the request of `member` the outcome of the transaction `head`, and completes it. */
 typedef void txn_reply_fn(const struct transaction *head, struct transaction *member);

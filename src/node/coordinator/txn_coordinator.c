@@ -52,7 +52,8 @@ static void transaction_free(struct transaction *t)
     timer_cancel(&t->node->timers, &t->timer);
     transaction_offload_free(t);
     remote_rows_free(t->rows);
-    buf_deinit(&t->messages), buf_deinit(&t->stall.items);
+    transaction_free_messages(t);
+    buf_deinit(&t->stall.items);
     buf_deinit(&t->copy.row), buf_deinit(&t->copy.lo), buf_deinit(&t->copy.hi),
         buf_deinit(&t->copy.staged);
     buf_deinit(&t->reply), buf_deinit(&t->error), buf_deinit(&t->token);
@@ -85,6 +86,7 @@ struct transaction *transaction_new(struct node *n, struct request *r)
     struct transaction *t = mem_zalloc(sizeof *t);
     t->node = n;
     t->timer.fire = transaction_tick;
+    list_init(&t->publishing.link);
     transaction_attach_request(t, r);
     t->id = txn_new_id(n);
     t->began_at = n->now;
@@ -135,9 +137,9 @@ static bool parse_lock_reply(struct transaction *t, struct txn_participant *p,
     struct reader r = reader_of(result.bytes);
     p->token = reader_u64(&r);
     transaction_stall_on_grant(t);
-    int64_t now_ms = (int64_t)reader_u64(&r);
+    p->locked_ms = (int64_t)reader_u64(&r);
     uint64_t newest = reader_u64(&r);
-    if (now_ms > t->now_ms) t->now_ms = now_ms;
+    if (p->locked_ms > t->now_ms) t->now_ms = p->locked_ms;
     if (newest > t->node->replicas.txn_clock) t->node->replicas.txn_clock = newest;
     while (reader_remaining(&r))
         if (!remote_rows_add(t->rows, &r, !p->lo.size || !p->hi.size)) return false;
@@ -168,12 +170,12 @@ static void handle_reply(struct transaction *t, uint32_t i, struct parsed_reply 
         }
     } else if (result.type == REPLY_TYPE_INTEGER) { /* replies to PREPARED, RESOLVE and DECIDE */
         t->retryable = true;
-        transaction_event(t,
-                          result.number > 0    ? TXN_EV_YES
-                          : result.number == 0 ? TXN_EV_NO
-                                               : TXN_EV_NO_RECORD,
-                          i);
-    } else {
+        t->publishing.overtaken |= result.number == 1;
+        if (result.number <= 0)
+            transaction_event(t, result.number == 0 ? TXN_EV_NO : TXN_EV_NO_RECORD, i);
+        else if (!transaction_publish_on_vote(t, i))
+            transaction_event(t, TXN_EV_YES, i);
+    } else if (!transaction_publish_on_vote(t, i)) {
         transaction_event(t, TXN_EV_YES, i);
     }
 }
@@ -274,8 +276,12 @@ static void send_lock(struct transaction *t, uint32_t i, struct bytes id)
     struct buf start = {0}, number = {0};
     struct bytes watches = buf_bytes(&p->watches);
     buf_u64(&start, t->start);
-    if (t->view && t->r && node_cluster_version(t->node) >= TXN_COMMAND_CLUSTER_VERSION)
-        buf_u8(&start, command_may_write(t) ? TXN_COMMAND_WRITES : TXN_COMMAND_READS);
+    if (t->r && node_cluster_version(t->node) >= TXN_COMMAND_CLUSTER_VERSION) {
+        if (t->view)
+            buf_u8(&start, command_may_write(t) ? TXN_COMMAND_WRITES : TXN_COMMAND_READS);
+        else if (t->r->command->blocks_on)
+            buf_u8(&start, TXN_COMMAND_BLOCKS);
+    }
     buf_u64(&number, p->token);
     buf_u64(&number, p->reverse);
     if (scan_txn_is_page(buf_bytes(&p->lo)))
@@ -485,6 +491,13 @@ void transaction_event(struct transaction *t, uint8_t event, uint32_t part)
 
 /* ---- driving the state machine ---- */
 
+void txn_publish_turn(struct node *n)
+{
+    for (struct transaction *t; (t = transaction_take_confirmed(n));)
+        if (t->machine.phase == TXN_VOTING)
+            transaction_event(t, TXN_EV_YES, t->publishing.last_voter);
+}
+
 void transaction_reject(struct transaction *t)
 {
     if (txn_batch_dissolve(t)) return transaction_retry(t);
@@ -524,7 +537,7 @@ static void reply_committed(const struct transaction *head, struct transaction *
         client_raise_read_floor(r->client, head->part[i].group, head->part[i].read_position);
     }
     r->node->stats.txn_committed++;
-    request_set_messages(r, buf_bytes(&member->messages));
+    request_set_messages(r, buf_bytes(&member->publishing.messages));
     transaction_reply(member);
 }
 
@@ -715,7 +728,9 @@ static struct transaction *begin_with(struct request *r, bool traced)
 void txn_begin(struct client *c, const struct command *cmd, const struct cmd_args *a, bool traced)
 {
     bool behind = c->pipeline_blocker;
+    bool after_replies = publish_order_enter(c, cmd, a, SENDER_COORDINATOR);
     struct transaction *t = begin_with(request_new_parent(c, cmd, a), traced);
+    t->r->order.after_replies = after_replies;
     if (!traced && txn_may_batch(cmd, a) && !c->node->config.no_txn_batching)
         txn_pipeline_enter(t, behind);
 }
@@ -736,6 +751,7 @@ void txn_from_request(struct request *r)
     r->barrier = BARRIER_NONE;
     r->state = REQUEST_RUNNING;
     r->sent = false;
+    r->order.after_replies = r->order.publisher.epoch > 0; /* its messages get another sender */
     if (r->client && !r->client->pipeline_blocker) client_block_pipeline(r->client, r);
     (void)begin_with(r, traced);
 }

@@ -56,6 +56,7 @@ struct txn_participant {
      * everything that the transaction read or prepared in this group. */
     uint64_t read_position;
     uint64_t token;
+    int64_t locked_ms; /* the group's time in its latest reply to a LOCK */
     /* sequence number of the latest request to this group; replies to earlier ones are ignored */
     uint64_t request_seq;
     uint64_t requested_at; /* time in ns at which the last request was sent to this group */
@@ -143,6 +144,16 @@ struct txn_interactive {
     uint64_t wait_until, keepalive_at;
 };
 
+/* The pub/sub messages of a transaction (txn_publish.c). */
+struct txn_publishing {
+    struct buf messages; /* of its own request; those that remain here travel with the reply */
+    struct buf ordered, stamps; /* the batch's messages that are published at the commit */
+    struct message_receipt receipt;
+    struct list link;    /* in node->coordinator.publishing while the receipt is outstanding */
+    uint32_t last_voter; /* the participant whose vote waits for the receipt */
+    bool overtaken;      /* recovery has committed the transaction and released some of its locks */
+};
+
 /* One attempt at a cross-group transaction. A retry is a new object with a new id. */
 struct transaction {
     struct list link; /* in the node's list of transactions that it coordinates */
@@ -188,7 +199,8 @@ struct transaction {
     /* Counts, for each collection (such as a set or list, identified by a hash), how often the
      * transaction lacked part of it and had to fetch that part from the group's leader. */
     struct map missed;
-    struct buf reply, error, messages;
+    struct buf reply, error;
+    struct txn_publishing publishing;
     uint32_t expired; /* number of expired keys that the transaction's writes delete */
     struct txn_copy copy;
     struct txn_trace *trace; /* NULL unless the client requested TRACE output */
@@ -321,6 +333,17 @@ void transaction_leave_group(struct transaction *t);
 bool transaction_reply_has_credit(struct transaction *t, const struct view *v);
 /* Fails the request like any other write whose outcome the leader does not know. */
 void transaction_unknown_at_leader(struct transaction *t);
+
+/* ---- txn_publish.c ---- */
+/* Call for each member of the evaluated transaction `head` (txn_batch_each), once its writes are
+ * known. If it writes, takes over the member's messages and makes the commit use PREPARE. */
+void transaction_collect_messages(void *head, struct transaction *member);
+/* Call before TXN_EV_YES is reported for a participant. If that vote commits the transaction,
+ * publishes its messages. Returns true if txn_publish_turn will report the event instead. */
+bool transaction_publish_on_vote(struct transaction *t, uint32_t part);
+/* Returns a transaction whose last vote no longer has to wait, or NULL. */
+struct transaction *transaction_take_confirmed(struct node *n);
+void transaction_free_messages(struct transaction *t);
 
 /* ---- txn_offload.c ---- */
 /* Postpones running the transaction's command until the event loop has time for it, so that other

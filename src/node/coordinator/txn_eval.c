@@ -302,7 +302,8 @@ void transaction_start_commit(struct transaction *t, const struct view *v)
     txn_queue_leave_evaluated(t, txn_batch_size(t));
     if (t->view || t->undeclared_keys) transaction_put_all_items(t);
     split_effects(t, v);
-    buf_append_bytes(&t->messages, buf_bytes(&v->messages));
+    buf_append_bytes(&t->publishing.messages, buf_bytes(&v->messages));
+    txn_batch_each(t, transaction_collect_messages, t);
     t->expired = v->counts.expired;
     if (fits(t, v))
         transaction_event(t, TXN_EV_EVALUATED, 0);

@@ -63,7 +63,7 @@ struct transaction *txn_pipeline_next(const struct transaction *t)
         const struct request *r = client_reply_at(c, i)->request;
         if (!r) continue; /* MULTI, a queued command, or an error */
         struct transaction *next = transaction_of(r);
-        return next && next->batching.pipelined ? next : NULL;
+        return next && next->batching.pipelined && !r->order.after_replies ? next : NULL;
     }
     return NULL;
 }

@@ -74,6 +74,8 @@ static bool send_next_reply(struct client *c)
 
     if (a->request) {
         if (a->request->state != REQUEST_DONE) return false;
+        bool publishes = a->request->messages.size || c->replies.publishing.receipt.nodes;
+        if (publishes && !publish_order_may_reply(c)) return false;
         c->node->stats.unknown += a->request->failure.unknown;
         if (a->request->failure.gave_up && closes_on_failure(c, a)) return false;
         command_stats_record(c, a, buf_bytes(&a->request->reply));
@@ -116,7 +118,7 @@ static bool is_dormant(const struct client *c)
 static void wake_transaction(struct client *c)
 {
     struct request *r = c->replies.count ? client_reply_at(c, 0)->request : NULL;
-    if (r && txn_pipeline_is_waiting(r)) request_wake(r);
+    if (r && (r->order.after_replies || txn_pipeline_is_waiting(r))) request_wake(r);
 }
 
 /* Sets how much input the node buffers while the client is paused. A large buffer prevents a
@@ -143,7 +145,7 @@ void client_flush_replies(struct client *c)
     while (c->replies.count && io_conn_backlog(c->conn) <= IO_OUT_HIGH && send_next_reply(c))
         sent = true;
     slice_spend(c->node, 0, c->conn->out.size - before);
-    if (sent && was_at_limit && c->pipeline_blocker)
+    if (sent && c->pipeline_blocker && (was_at_limit || c->pipeline_blocker->order.after_replies))
         request_wake(c->pipeline_blocker); /* it may have been waiting for the queue to shrink */
     if (sent && c->pipeline_blocker) wake_transaction(c);
     buf_drop_consumed(&c->replies.buf, &c->replies.buf_at);

@@ -76,6 +76,7 @@ static void reply_with_messages(struct request *r, struct reply_barrier barrier,
 void dispatch_publish(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     struct view *v = &c->node->view;
+    (void)publish_order_enter(c, cmd, a, SENDER_CLIENT_NODE);
     struct request *r = client_queue_request(c);
     client_note_request_epoch(c);
     r->command = cmd;
@@ -150,12 +151,14 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
 
     struct eval_options options = options_of(c);
     options.cheap_only = slice_is_over(n);
+    options.publisher = publish_order_place(c, c->replies.seq + c->replies.count);
     /* Admission has checked the memory budget, except for EXEC, which is a local command there. */
     struct obstacle_query query = {.command = cmd,
                                    .args = a,
                                    .slot = slot,
                                    .time_sliced = true,
                                    .budgeted = cmd->kind == CMD_IS_BATCH,
+                                   .writer = options.writer,
                                    .arrived_at = n->now};
     enum obstacle obstacle = obstacle_find(g, query);
     /* A full disk is reported below, without the cost of a request. */
@@ -213,6 +216,21 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
     }
 }
 
+/* Returns true, and queues the command, if its messages could overtake those of earlier ones. */
+static bool waits_to_publish(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                             struct group *g, int32_t slot)
+{
+    bool composite =
+        cmd->flags & CMD_SCRIPT || cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE;
+    if (!composite || !publish_order_enter(c, cmd, a, g->id)) return false;
+    if (slot >= 0 && !group_serves(g) && dispatch_moved(c, cmd, a, g, (uint16_t)slot)) return true;
+    struct request *r = make_request(c, cmd, a, g, slot);
+    r->order.after_replies = true;
+    request_wait(r, g);
+    client_block_pipeline(c, r);
+    return true;
+}
+
 bool dispatch_may_batch(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     return txn_may_batch(cmd, a) && route_is_cross_group(c, cmd, a);
@@ -228,7 +246,7 @@ void dispatch_keyed(struct client *c, const struct command *cmd, const struct cm
      * forgotten that the script spans groups. */
     if (slot == SLOT_CROSS_GROUP || (g && c->pipeline_blocker))
         txn_begin(c, cmd, a, traced);
-    else if (g)
+    else if (g && (traced || !waits_to_publish(c, cmd, a, g, slot)))
         (traced ? dispatch_traced : dispatch_group)(c, cmd, a, g, slot);
 }
 

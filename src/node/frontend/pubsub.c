@@ -19,13 +19,11 @@ static void confirm(const struct local_context *l, struct request *r, const stru
                                                              subscriber_count(l->c, TOPIC_PATTERN));
 }
 
-/* Returns the request that carries the confirmations. No pushed message overtakes it, and CLIENT
- * REPLY does not suppress it. */
+/* Returns the request that carries the confirmations. CLIENT REPLY does not suppress it. */
 static struct request *confirmation_request(struct local_context *l)
 {
     struct request *r = pubsub_reply_after_sync(l->c, l->cmd);
     client_reply_at(l->c, l->c->replies.count - 1)->silent = false;
-    l->c->pushes_after = r->seq + 1;
     return r;
 }
 
@@ -40,12 +38,14 @@ static void subscribe(struct local_context *l)
                 l->out, "ERR '%s' accepts at most %u names per command, each of at most %u bytes",
                 l->cmd->name, NAMES_MAX, limit);
     struct request *r = confirmation_request(l);
+    l->c->pushes_after = r->seq + 1; /* no message overtakes the confirmations */
     for (uint32_t i = 1; i < l->a->count; i++) {
         subscriber_add(l->c, kind, l->a->v[i]);
         confirm(l, r, &l->a->v[i]);
     }
 }
 
+/* The messages that were published before precede the confirmations (finish_synced_requests). */
 static void unsubscribe(struct local_context *l)
 {
     uint8_t kind = (uint8_t)l->handler->variant;
@@ -59,6 +59,7 @@ static void unsubscribe(struct local_context *l)
         confirm(l, r, &t->name);
     }
     if (!r->reply.size) confirm(l, r, NULL);
+    if (MUTANT(MUTANT_MESSAGES_UNSUBSCRIBED_EARLY)) subscriber_finish_leaving(l->c);
 }
 
 /* Returns the number of subscribers of a topic, or 0 if the user may not see it. With --redirect

@@ -9,6 +9,8 @@
  *                                  received everything up to the receiver's round `echo`.
  *                                  Flag 1: publishers must wait. Flag 2: it has tracking clients.
  *   'n' message                    A published message (redis/command/message.h).
+ *   'o' stamps messages (blobs)    The messages of a write, which are dropped if they are late
+ *                                  (message_order.c). Since cluster version 3.
  *   's' blob                       Keys that were written (node->invalidation).
  *   'k' round:8                    SCRIPT KILL, sent in this round. Since cluster version 3.
  *   'K' round:8                    The SCRIPT KILL of the receiver's round has aborted a script.
@@ -24,8 +26,12 @@
 /* matching steps (base/glob.h) for routing, and again for delivery */
 #define ITERATION_STEPS_MAX 2000000
 /* publishers wait once a local or peer backlog exceeds this */
-#define LAG_BYTES          (4u << 20)
-#define QUEUE_MAX          (64u << 20) /* messages are dropped above this backlog */
+#define LAG_BYTES    (4u << 20)
+#define QUEUE_MAX    (64u << 20) /* messages are dropped above this backlog */
+#define RECORD_BYTES (1u << 20)  /* the messages of one write are split above this size */
+/* The longest wait for a node to confirm messages. A transaction may wait twice, and must finish
+ * before its participants start recovery (coordinator/txn_recover.c). */
+#define CONFIRM_TIMEOUT_NS (1000 * MS)
 #define STARTUP_CONNECT_NS (1000 * MS) /* a node has connected to all live peers by then */
 
 /* ---- sending to other nodes ---- */
@@ -96,31 +102,107 @@ static void enqueue(struct pubsub_bus *bus, const struct message *message)
         message_put(&bus->queue, message);
 }
 
-/* Adds the nodes that have subscribers for `t` to the bit set in `ctx`. Bit 0 stands for this
- * node. */
-static void add_nodes(void *ctx, struct topic *t)
+/* Queues the messages of one write for this node's subscribers, unless they are late. */
+static void enqueue_in_order(struct pubsub_bus *bus, struct bytes stamps, struct bytes messages)
 {
-    uint64_t *nodes = ctx;
-    *nodes |= t->local_count > 0;
-    for (uint16_t i = 1; i < t->nodes; i++) *nodes |= (uint64_t)(t->count_by_node[i] > 0) << i;
+    struct message message;
+    bool in_order = messages.size && message_order_admit(bus, stamps);
+    for (struct reader r = reader_of(messages); message_next(&r, &message);)
+        in_order ? enqueue(bus, &message) : (void)bus->dropped++;
 }
 
-/* Sends a message to the nodes that have subscribers for it. Once the iteration's steps are used
- * up, every node gets the message and matches it at its own pace. */
-static void route(struct node *n, const struct message *message, int64_t *steps)
+/* The subscribers of one message. */
+struct recipients {
+    uint64_t nodes; /* a bit for each node that has some; bit 0 stands for this node */
+    int64_t count;
+};
+
+static void add_recipients(void *ctx, struct topic *t)
 {
-    uint64_t nodes = 0;
-    if (!topics_search(n->pubsub.bus, &(struct topic_search){0}, message, steps, add_nodes, &nodes))
-        nodes = UINT64_MAX;
-    if (nodes & 1) enqueue(n->pubsub.bus, message);
+    struct recipients *r = ctx;
+    r->count += t->local_count + t->remote_count;
+    r->nodes |= t->local_count > 0;
+    for (uint16_t i = 1; i < t->nodes; i++) r->nodes |= (uint64_t)(t->count_by_node[i] > 0) << i;
+}
+
+/* Turns the messages that were collected for the peer into a record. */
+static void send_stamped(struct peer *p, struct bytes stamps)
+{
+    struct buf *messages = &p->node->pubsub.bus->peer[p->id].messages;
+    if (!messages->size) return;
+    struct buf *row = record_begin(p, 'o');
+    buf_blob(row, stamps);
+    buf_blob(row, buf_bytes(messages));
+    buf_deinit(messages);
+}
+
+static void send_message(struct peer *p, const struct message *message, struct bytes stamps)
+{
+    struct pubsub_peer *pp = &p->node->pubsub.bus->peer[p->id];
+    message_put(stamps.size ? &pp->messages : record_begin(p, 'n'), message);
+    if (pp->messages.size > RECORD_BYTES) send_stamped(p, stamps);
+    pp->ack_due = true; /* sends the round, which the peer acknowledges */
+}
+
+/* Sends a message to the other nodes among `nodes`, and to those whose subscriptions are unknown.
+ * Returns the nodes that were sent it. */
+static uint64_t send_to_nodes(struct node *n, const struct message *message, struct bytes stamps,
+                              uint64_t nodes)
+{
+    uint64_t sent = 0;
     for (uint16_t i = 1; i <= n->node_id_max; i++) {
         struct peer *p = connected_peer(n, i);
         if (!p || (n->pubsub.bus->peer[i].received_round && !(nodes >> i & 1))) continue;
-        if (backlog_bytes(p) > QUEUE_MAX / 2)
+        if (backlog_bytes(p) > QUEUE_MAX / 2) {
             n->pubsub.bus->dropped++; /* leave the rest of the buffer for replication */
-        else
-            message_put(record_begin(p, 'n'), message);
+            continue;
+        }
+        send_message(p, message, stamps);
+        sent |= 1ull << i;
     }
+    return sent;
+}
+
+/* Once the iteration's steps are used up, every node gets the messages and matches them at its own
+ * pace. */
+int64_t pubsub_publish(struct node *n, struct bytes messages, struct bytes stamps,
+                       struct message_receipt *receipt)
+{
+    struct pubsub_bus *bus = n->pubsub.bus;
+    struct message message;
+    uint64_t sent = 0;
+    int64_t count = 0;
+    if (node_cluster_version(n) < OUTBOX_CLUSTER_VERSION) stamps = (struct bytes){0};
+    for (struct reader r = reader_of(messages); message_next(&r, &message);) {
+        struct recipients to = {0};
+        if (message.kind == MESSAGE_KEY_READ) continue;
+        if (!topics_search(bus, &(struct topic_search){0}, &message, &bus->route_steps,
+                           add_recipients, &to))
+            to.nodes = UINT64_MAX, count = -1;
+        if (count >= 0) count += to.count;
+        if (to.nodes & 1) message_put(&bus->peer[0].messages, &message);
+        sent |= send_to_nodes(n, &message, stamps, to.nodes);
+    }
+    enqueue_in_order(bus, stamps, buf_bytes(&bus->peer[0].messages));
+    buf_deinit(&bus->peer[0].messages);
+    for (uint64_t left = sent; left; left &= left - 1)
+        send_stamped(n->peers[__builtin_ctzll(left)], stamps);
+    if (sent && !MUTANT(MUTANT_MESSAGES_UNCONFIRMED))
+        *receipt = (struct message_receipt){receipt->nodes | sent, ++n->pubsub.round,
+                                            n->now + CONFIRM_TIMEOUT_NS};
+    return count;
+}
+
+bool pubsub_is_confirmed(struct node *n, struct message_receipt *receipt)
+{
+    for (; receipt->nodes; receipt->nodes &= receipt->nodes - 1) {
+        uint16_t id = (uint16_t)__builtin_ctzll(receipt->nodes);
+        if (n->pubsub.bus->peer[id].acked_round >= receipt->round) continue;
+        if (n->now >= receipt->until || !node_is_reachable(n, id)) continue;
+        node_schedule_tick(n, 0);
+        return false;
+    }
+    return true;
 }
 
 bool pubsub_is_lagging(const struct node *n)
@@ -155,9 +237,16 @@ static void receive_round(struct peer *p, struct reader *r)
     uint64_t echoed = reader_u64(r);
     /* a later round is from before a restart */
     pp->acked_round = echoed <= p->node->pubsub.round ? echoed : 0;
+    node_mark_replies_ready(p->node);
     uint8_t flags = reader_u8(r);
     pp->lagging = flags & 1;
     p->node->invalidation.enabled |= pp->tracking = flags & 2;
+}
+
+static void receive_stamped(struct peer *p, struct reader *r)
+{
+    struct bytes stamps = reader_blob(r), messages = reader_blob(r);
+    if (!r->bad) enqueue_in_order(p->node->pubsub.bus, stamps, messages);
 }
 
 /* The answer precedes the acknowledgement of the round, which releases the client's reply. */
@@ -193,6 +282,8 @@ bool pubsub_on_frame(struct peer *p, struct bytes payload)
             receive_kill(p, &r);
         else if (type == 'K')
             receive_killed(p->node, reader_u64(&r));
+        else if (type == 'o')
+            receive_stamped(p, &r);
         else if (type == 's')
             tracking_invalidate(p->node, reader_blob(&r));
         else if (type == 'n' && message_next(&r, &message))
@@ -235,7 +326,7 @@ static void deliver_to(void *ctx, struct topic *t)
     static const char *const word[] = {"message", "smessage", "pmessage"};
     struct delivery *d = ctx;
     struct reply out = {&d->text, 2};
-    if (!t->local_count) return;
+    if (list_empty(&t->subscriptions)) return;
     buf_clear(&d->text);
     reply_push(&out, t->kind == TOPIC_PATTERN ? 4 : 3);
     reply_bulk_str(&out, word[t->kind]);
@@ -257,9 +348,11 @@ static void deliver(struct pubsub_bus *bus)
     struct reader r =
         reader_of(bytes_of(bus->queue.data + bus->queue_at, bus->queue.size - bus->queue_at));
     struct delivery d = {.steps = ITERATION_STEPS_MAX};
+    size_t began_at = bus->queue_at;
     while (d.steps > 0 && message_next(&r, &d.message) &&
            topics_search(bus, &bus->delivery, &d.message, &d.steps, deliver_to, &d))
         bus->queue_at = bus->queue.size - reader_remaining(&r);
+    bus->delivered_bytes += bus->queue_at - began_at;
     buf_deinit(&d.text);
     buf_drop_consumed(&bus->queue, &bus->queue_at);
 }
@@ -302,13 +395,38 @@ static bool all_acked(struct node *n, uint64_t round)
     return true;
 }
 
+static void finish_request(struct request *r)
+{
+    if (r->client) subscriber_finish_leaving(r->client);
+    request_release_parent(r);
+    request_done(r);
+}
+
+static bool is_leaving(const struct client *c)
+{
+    return c && c->subscriber && !list_empty(&c->subscriber->leaving);
+}
+
+/* A peer acknowledges an UNSUBSCRIBE after all the messages for which it has counted the client.
+ * These messages are therefore in the queue, and the confirmation waits for their delivery. */
 static void finish_synced_requests(struct node *n)
 {
-    while (!list_empty(&n->pubsub.bus->awaiting_round)) {
-        struct request *r = LIST_OF(n->pubsub.bus->awaiting_round.next, struct request, link);
-        if (!all_acked(n, r->fanout.cursor) && !node_due(n, r->deadline)) return;
-        request_release_parent(r);
-        request_done(r);
+    struct pubsub_bus *bus = n->pubsub.bus;
+    while (!list_empty(&bus->awaiting_round)) {
+        struct request *r = LIST_OF(bus->awaiting_round.next, struct request, link);
+        if (!all_acked(n, r->fanout.cursor) && !node_due(n, r->deadline)) break;
+        if (!is_leaving(r->client)) {
+            finish_request(r);
+            continue;
+        }
+        r->fanout.cursor = bus->delivered_bytes + bus->queue.size - bus->queue_at;
+        list_remove(&r->link);
+        list_push(&bus->awaiting_delivery, &r->link);
+    }
+    while (!list_empty(&bus->awaiting_delivery)) {
+        struct request *r = LIST_OF(bus->awaiting_delivery.next, struct request, link);
+        if (bus->delivered_bytes < r->fanout.cursor && !node_due(n, r->deadline)) break;
+        finish_request(r);
     }
 }
 
@@ -375,14 +493,12 @@ static void flush_invalidations(struct node *n)
 bool pubsub_end_iteration(struct node *n)
 {
     struct pubsub_bus *bus = n->pubsub.bus;
-    struct message message;
     if (n->pubsub.messages.size) {
-        int64_t steps = ITERATION_STEPS_MAX;
-        for (struct reader r = reader_of(buf_bytes(&n->pubsub.messages));
-             message_next(&r, &message);)
-            if (message.kind != MESSAGE_KEY_READ) route(n, &message, &steps);
+        (void)pubsub_publish(n, buf_bytes(&n->pubsub.messages), (struct bytes){0},
+                             &(struct message_receipt){0});
         buf_deinit(&n->pubsub.messages);
     }
+    bus->route_steps = ITERATION_STEPS_MAX;
     if (bus->queue.size) {
         io_set_activity(n->io, "delivering pub/sub messages", UINT32_MAX);
         deliver(bus);
@@ -397,26 +513,22 @@ bool pubsub_end_iteration(struct node *n)
         topic_free_if_unused(bus, LIST_OF(l, struct topic, changed));
     bus->round_due = false;
     finish_synced_requests(n);
+    n->pubsub.has_subscribers = bus->by_name.count > 0;
     return bus->queue.size > 0;
 }
 
 /* ---- setup and teardown ---- */
 
-static void add_subscribers(void *ctx, struct topic *t)
-{
-    *(uint64_t *)ctx += t->local_count + t->remote_count;
-}
-
 static uint64_t audience_count(const struct audience *a, struct view *v, uint8_t kind,
                                struct bytes channel)
 {
-    uint64_t count = 0;
+    struct recipients to = {0};
     int64_t before = AUDIENCE_STEPS_MAX - v->meters.audience_steps, steps = before;
     bool exact = topics_search((const struct pubsub_bus *)a, &(struct topic_search){0},
-                               &(struct message){kind, channel}, &steps, add_subscribers, &count);
+                               &(struct message){kind, channel}, &steps, add_recipients, &to);
     v->meters.audience_steps += before - steps;
     v->work += (uint64_t)(before - steps);
-    return exact || count ? count : 1;
+    return exact || to.count ? (uint64_t)to.count : 1;
 }
 
 void pubsub_init(struct node *n)
@@ -430,7 +542,7 @@ void pubsub_init(struct node *n)
      * from before a restart, and still allows more than 2^63 rounds. */
     n->pubsub.round = n->identity.history.id[0] >> 1;
     for (int kind = 0; kind < TOPIC_KINDS; kind++) list_init(&bus->topics[kind]);
-    list_init(&bus->changed), list_init(&bus->awaiting_round);
+    list_init(&bus->changed), list_init(&bus->awaiting_round), list_init(&bus->awaiting_delivery);
 }
 
 void pubsub_free(struct node *n)
@@ -441,6 +553,7 @@ void pubsub_free(struct node *n)
         topic_free_if_unused(bus, LIST_OF(l, struct topic, changed));
     for (uint16_t i = 1; i <= n->node_id_max; i++) forget_node(bus, i);
     map_deinit(&bus->by_name);
+    mem_free(bus->key_stamps);
     tracking_end_iteration(n, true);
     mem_free(n->frontend.tracking), buf_deinit(&n->invalidation.keys);
     buf_deinit(&bus->queue), buf_deinit(&n->pubsub.messages);

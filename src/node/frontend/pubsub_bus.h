@@ -1,15 +1,16 @@
 /* Publish/subscribe across the cluster.
  *
  * A subscription exists only on the node that its client is connected to, and ends with the
- * connection. Groups and leaders are not involved. Each node reports to every other node how many
- * subscribers it has for each topic (a channel, shard channel or pattern). A message therefore
- * travels from the publisher's node directly to the nodes that have subscribers for it.
+ * connection. Each node reports to every other node how many subscribers it has for each topic (a
+ * channel, shard channel or pattern). A message therefore travels from its sender directly to the
+ * nodes that have subscribers for it. docs/internals/pubsub.md explains which node is the sender.
  *
  * A node numbers its reports with a counter called the round. Peers echo the last round that they
  * received, so the node knows when all of them have seen a change.
  *
  *   topics.c             the table of topics and subscriptions
  *   pubsub_bus.c         the exchange between nodes, and delivery to subscribers
+ *   message_order.c      the detection of messages that were overtaken
  *   pubsub.c             the SUBSCRIBE and PUBSUB commands
  *   tracking.c           client-side caching, whose invalidations use the same bus
  *   tracking_command.c   the CLIENT TRACKING commands
@@ -50,6 +51,8 @@ struct subscriber {
     struct map by_topic; /* topic id -> struct subscription */
     struct list subscriptions[TOPIC_KINDS];
     uint32_t count[TOPIC_KINDS];
+    /* Ended subscriptions that still receive the messages which were published before. */
+    struct list leaving;
 };
 
 /* The progress of a resumable search for the subscribed channels and patterns that match one
@@ -77,6 +80,7 @@ struct pubsub_peer {
     bool missed_invalidations;
     /* encoded pub/sub updates to send to the peer at the end of this event loop iteration */
     struct buf records;
+    struct buf messages; /* the peer's share of the messages that pubsub_publish is routing */
 };
 
 struct pubsub_bus {
@@ -101,16 +105,22 @@ struct pubsub_bus {
      * node's subscription changes. Each request's `cursor` field holds the sequence number of the
      * report that must be acknowledged. */
     struct list awaiting_round;
-    struct pubsub_peer peer[NODE_NODES_MAX + 1];
+    /* UNSUBSCRIBE requests whose round is acknowledged. Each waits until `delivered_bytes` has
+     * reached its `cursor`. */
+    struct list awaiting_delivery;
+    struct pubsub_peer peer[NODE_NODES_MAX + 1]; /* by node id; 0 collects this node's messages */
     /* Published messages for this node's subscribers. The undelivered ones start at byte offset
      * `queue_at`. */
     struct buf queue;
     size_t queue_at;
+    uint64_t delivered_bytes;     /* bytes that have ever left the queue */
+    int64_t route_steps;          /* matching steps left for routing in this loop iteration */
+    struct key_stamp *key_stamps; /* message_order.c; NULL until it is needed */
     /* The progress of matching the oldest undelivered message against the subscribed channels and
      * patterns, which may take many event loop iterations. */
     struct topic_search delivery;
     bool lagging;     /* the queue is long, so publishers should wait */
-    uint64_t dropped; /* number of messages dropped because a queue was full */
+    uint64_t dropped; /* number of messages dropped because they were late or a queue was full */
 };
 
 /* ---- topics.c ---- */
@@ -135,9 +145,11 @@ void topic_free_if_unused(struct pubsub_bus *p, struct topic *t);
 /* Subscribes the client to a channel, shard channel or pattern. Does nothing if it is already
  * subscribed. */
 void subscriber_add(struct client *c, uint8_t kind, struct bytes name);
-/* Unsubscribes the client from the channel or pattern `t`, which may be NULL. The pointer `t` stays
- * valid until the end of the event loop iteration. */
+/* Unsubscribes the client from the channel or pattern `t`, which may be NULL. The client is no
+ * longer counted, but receives the messages that reach this node until subscriber_finish_leaving.
+ */
 void subscriber_remove(struct client *c, const struct topic *t);
+void subscriber_finish_leaving(struct client *c);
 /* Returns the client's oldest subscription of the given kind (channel, shard channel or pattern),
  * or NULL if it has none. */
 struct topic *subscriber_first(const struct client *c, uint8_t kind);
@@ -148,7 +160,20 @@ static inline uint32_t subscriber_count(const struct client *c, uint8_t kind)
     return c->subscriber ? c->subscriber->count[kind] : 0;
 }
 
+/* ---- message_order.c ---- */
+/* Returns false if messages about a later write to one of the stamps' keys have been admitted.
+ * Otherwise records the stamps (struct message_stamp), which may be empty. */
+bool message_order_admit(struct pubsub_bus *bus, struct bytes stamps);
+
 /* ---- pubsub_bus.c ---- */
+/* Sends encoded messages to the nodes that have subscribers for them, and adds these nodes to the
+ * receipt. `stamps` describes the write that caused the messages, and may be empty. Returns the
+ * number of subscribers, or -1 if the patterns were too costly to match at once. */
+int64_t pubsub_publish(struct node *n, struct bytes messages, struct bytes stamps,
+                       struct message_receipt *receipt);
+/* Returns true if each node of the receipt has queued the messages for its subscribers, is
+ * unreachable, or has not answered for a second. Otherwise schedules a loop iteration. */
+bool pubsub_is_confirmed(struct node *n, struct message_receipt *receipt);
 void pubsub_init(struct node *n);
 /* Frees the pub/sub state. Call it after all clients and their requests have been freed. */
 void pubsub_free(struct node *n);

@@ -33,7 +33,7 @@ static struct topic *topic_of(struct pubsub_bus *p, uint8_t kind, struct bytes n
 
 void topic_free_if_unused(struct pubsub_bus *p, struct topic *t)
 {
-    if (t->local_count || t->remote_count || !list_empty(&t->changed)) return;
+    if (!list_empty(&t->subscriptions) || t->remote_count || !list_empty(&t->changed)) return;
     uint64_t hash = hash64(t->name, p->seed);
     struct topic *first = map_remove(&p->by_name, hash), **at = &first;
     while (*at != t) at = &(*at)->hash_next;
@@ -98,6 +98,7 @@ void subscriber_add(struct client *c, uint8_t kind, struct bytes name)
     if (!c->subscriber) {
         c->subscriber = mem_zalloc(sizeof *c->subscriber);
         for (int i = 0; i < TOPIC_KINDS; i++) list_init(&c->subscriber->subscriptions[i]);
+        list_init(&c->subscriber->leaving);
     }
     if (map_get(&c->subscriber->by_topic, t->id)) return;
     struct subscription *s = mem_alloc(sizeof *s);
@@ -114,8 +115,19 @@ void subscriber_remove(struct client *c, const struct topic *t)
         c->subscriber && t ? map_remove(&c->subscriber->by_topic, t->id) : NULL;
     if (!s) return;
     add_local_count(c, s->topic, -1u);
-    list_remove(&s->topic_link), list_remove(&s->subscriber_link);
-    mem_free(s);
+    list_remove(&s->subscriber_link);
+    list_push(&c->subscriber->leaving, &s->subscriber_link);
+}
+
+void subscriber_finish_leaving(struct client *c)
+{
+    if (!c->subscriber) return;
+    for (struct list *l; (l = list_pop(&c->subscriber->leaving));) {
+        struct subscription *s = LIST_OF(l, struct subscription, subscriber_link);
+        list_remove(&s->topic_link);
+        topic_free_if_unused(c->node->pubsub.bus, s->topic);
+        mem_free(s);
+    }
     if (c->subscriber->by_topic.count) return;
     map_deinit(&c->subscriber->by_topic);
     mem_free(c->subscriber);
@@ -133,4 +145,5 @@ void subscriber_free(struct client *c)
 {
     for (uint8_t kind = 0; kind < TOPIC_KINDS; kind++)
         while (subscriber_count(c, kind)) subscriber_remove(c, subscriber_first(c, kind));
+    subscriber_finish_leaving(c);
 }

@@ -231,14 +231,18 @@ void tracking_on_reply(struct request *r)
 {
     struct tracker *t = r->client->tracker;
     struct reader all = reader_of(buf_bytes(&r->messages));
-    bool reads = false;
+    bool reads = false, incomplete = false;
     if (r->seq >= t->scripts_until) return;
     if (r->messages.size >= MESSAGE_READS_BYTES_MAX) return send_invalidation(t);
-    for (struct message read; message_next(&all, &read);)
-        if (read.kind == MESSAGE_KEY_READ) track_script_read(r, read.channel), reads = true;
+    for (struct message read; message_next(&all, &read);) {
+        if (read.kind != MESSAGE_KEY_READ) continue;
+        incomplete |= read.payload.size > 0;
+        if (!incomplete) track_script_read(r, read.channel), reads = true;
+    }
     if (reads && !t->batched && r->command->flags & CMD_SCRIPT)
         (void)command_keys(r->command, &r->args, track_script_read, r);
     if (t->batched) send_invalidation(t);
+    if (incomplete) send_invalidation(t); /* without keys, it invalidates the whole cache */
 }
 
 static uint64_t prefix_count(const struct tracker *t)

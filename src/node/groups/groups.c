@@ -81,3 +81,27 @@ struct pin *groups_find_pin(const struct node *n, uint64_t snapshot_id, uint16_t
         p = pin_find(n->group[i], snapshot_id);
     return has_slots(p, slot_lo, slot_hi) ? p : NULL;
 }
+
+static void publish_chosen(struct group *g)
+{
+    for (const struct reply_barrier *b; (b = outbox_next_barrier(&g->leadership.outbox));) {
+        enum barrier_state state = group_barrier_state(g, b);
+        /* A leader has applied every entry of its earlier terms that can still take effect. */
+        bool superseded = g->leading && b->term != g->term;
+        if (state == BARRIER_WAIT && !superseded) return;
+        outbox_resolve_next(g, state == BARRIER_READY);
+    }
+}
+
+void outboxes_turn(struct node *n)
+{
+    for (struct group **at = &n->pubsub.outboxes, *g; (g = *at);) {
+        publish_chosen(g);
+        outbox_remove_confirmed(g);
+        if (g->leading && g->leadership.successor && !outbox_delays_hand_over(g)) group_wake(g);
+        if (g->leadership.outbox.first)
+            at = &g->leadership.outbox.next_busy;
+        else
+            *at = g->leadership.outbox.next_busy;
+    }
+}

@@ -23,13 +23,19 @@ static inline struct group *group_find(const struct node *n, uint32_t id)
 static inline enum barrier_state barrier_state(const struct node *n, const struct reply_barrier *h)
 {
     if (h->group == UINT32_MAX) return BARRIER_READY;
-    enum barrier_state state = group_barrier_state(n->group[h->group], h);
+    struct group *g = n->group[h->group];
+    if (h->message_ticket > g->leadership.outbox.done) return BARRIER_WAIT;
+    if (h->handoff_chain && handoff_chain_is_open(g, h->handoff_chain)) return BARRIER_WAIT;
+    enum barrier_state state = group_barrier_state(g, h);
     return state == BARRIER_READY && h->invalidation_round > n->invalidation.acked_round
                ? BARRIER_WAIT
                : state;
 }
 
 /* ---- groups.c ---- */
+/* Publishes the messages whose writes are chosen (replica/outbox.h). Call it in every loop
+ * iteration, before replies are released. */
+void outboxes_turn(struct node *n);
 /* Returns the replication group with this id. Creates its struct if it is missing, and those of all
  * missing lower ids too. */
 struct group *group_get_or_create(struct node *n, uint32_t id);

@@ -83,7 +83,7 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
     if (v->refused == VIEW_LOCKED && r->o->wait)
         locks_note_wait(locks, key, writes ? LOCK_WAITER_WRITE : LOCK_WAITER_READ, 0, r->o->wait);
     bool observed = watch_any(&g->watch) || g->waits.count || g->lock_queue.pops ||
-                    g->node->invalidation.enabled;
+                    g->node->invalidation.enabled || g->node->pubsub.has_subscribers;
     if (writes && r->at_leader && observed) buf_blob(&r->written, key);
     return !v->refused;
 }
@@ -243,6 +243,35 @@ void replica_charge_slice(struct node *n, const struct command *cmd, const struc
         slice_measure(n);
 }
 
+/* Notifies blocked clients, WATCH, client-side caches and subscribers of a command that has run.
+ * Sets the fields of `waits` that make its reply wait for them. */
+static void notify_watchers(const struct evaluation *run, uint64_t seen_position,
+                            struct reply_barrier *waits)
+{
+    struct group *g = run->group;
+    struct node *n = g->node;
+    const struct command *cmd = run->command;
+    struct bytes touched = buf_bytes(&run->written);
+    bool wrote = view_wrote(&n->view), blocked = g->waits.count || g->leadership.handoffs.count;
+    if (n->view.messages.size) {
+        *waits = group_barrier(g, seen_position, wrote);
+        replica_publish(g, cmd, run->args, touched, run->o->publisher, waits);
+    } else if (cmd->fn == txn_prepare || cmd->fn == txn_prepared) {
+        /* the coordinator may publish once it has this vote */
+        waits->message_ticket = g->leadership.outbox.added;
+    }
+    if (blocked) handoff_begin_command(g, cmd, run->args, run->o->writer);
+    if (wrote) {
+        replica_wrote(g, cmd, run->args);
+        note_written(g, touched);
+    }
+    if (cmd->kind == CMD_IS_PASS) (void)command_keys(cmd, run->args, wake_next_waiter, g);
+    if (blocked) waits->handoff_chain = handoff_end_command(g, cmd);
+    if (!wrote || !n->invalidation.enabled) return;
+    uint64_t writer = cmd->flags & CMD_WRITE && !n->view.counts.expired ? run->o->writer : 0;
+    waits->invalidation_round = replica_invalidate(g, cmd, run->args, touched, writer);
+}
+
 enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
                                   const struct cmd_args *a, struct eval_options o, struct buf *out,
                                   struct reply_barrier *barrier)
@@ -256,7 +285,7 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     struct shard_task task = {
         run_command, &run, sees_all, o.block, .on_sealed = txn_is_group_command(cmd), .db = o.db};
     size_t before = out->size;
-    uint64_t seen_position, round = 0, random = prng_u64(&n->random),
+    uint64_t seen_position, random = prng_u64(&n->random),
                             began = random % SAMPLE_EVERY ? 0 : io_now(n->io);
 
     io_set_activity(n->io, cmd->name, g->id);
@@ -264,16 +293,9 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     enum shard_result result =
         shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), random, &seen_position);
     replica_charge_slice(n, cmd, &n->view);
-    if (result == SHARD_DONE && view_wrote(&n->view)) {
-        replica_wrote(g, cmd, a);
-        note_written(g, buf_bytes(&run.written));
-        if (n->invalidation.enabled)
-            round = replica_invalidate(g, cmd, a, buf_bytes(&run.written),
-                                       cmd->flags & CMD_WRITE && !n->view.counts.expired ? o.writer
-                                                                                         : 0);
-    }
+    struct reply_barrier watchers = {0};
+    if (result == SHARD_DONE) notify_watchers(&run, seen_position, &watchers);
     buf_deinit(&run.written);
-    if (cmd->kind == CMD_IS_PASS) (void)command_keys(cmd, a, wake_next_waiter, g);
     if (result == SHARD_DONE && txn_is_group_command(cmd))
         seen_position = txn_after_evaluate(g, cmd, a, seen_position);
     if (result == SHARD_DONE && job_wakes_owner(cmd, a)) n->hooks.replica->job_written(n);
@@ -294,7 +316,9 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     uint64_t visible_position = result == SHARD_DONE ? g->shard->depends_on : 0;
     *barrier = group_barrier(g, seen_position, result == SHARD_DONE && view_wrote(&n->view));
     barrier->visible_position = visible_position;
-    barrier->invalidation_round = round;
+    barrier->invalidation_round = watchers.invalidation_round;
+    barrier->message_ticket = watchers.message_ticket;
+    barrier->handoff_chain = watchers.handoff_chain;
     barrier->ignores_freeze = db_snapshot_is_freeze_command(cmd);
     if (barrier->ignores_freeze) group_freeze_after_command(g);
     replica_count_command(n, cmd, &n->view);

@@ -74,6 +74,11 @@ static bool delete_unless_locked(void *ctx, struct view *v, struct bytes row)
     return delete_due(NULL, v, row);
 }
 
+static void announce(void *ctx, struct view *v)
+{
+    replica_publish_deletions(ctx, v);
+}
+
 /* ---- scheduling ---- */
 
 static bool is_leading(const struct group *g)
@@ -87,10 +92,10 @@ static void pause_for(struct group *g, int64_t ms)
     group_schedule_tick(g, g->node->now + (uint64_t)ms * MS);
 }
 
-/* Notifications are published, and keys counted, only after the deletion is applied. */
+/* Keys are counted only after the deletion is applied. */
 static void collect(struct group *g)
 {
-    sweep_collect(g->shard, &g->node->pubsub.messages, &g->node->stats.expired);
+    sweep_collect(g->shard, &g->node->stats.expired);
 }
 
 void group_expire(struct group *g)
@@ -148,6 +153,7 @@ static void run_step(struct expiry *x, struct group *g, uint64_t budget_ns)
     /* the cache is too small to keep prefetched rows */
     bool block = g->expiry.prefetches >= PREFETCHES_MAX;
     struct sweep_step step = {.fn = delete_unless_locked,
+                              .deleted = announce,
                               .ctx = g,
                               .now_ms = group_time_ms(g),
                               .random = io_random(n->io),

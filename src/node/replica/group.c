@@ -521,7 +521,8 @@ void group_end_iteration(struct group *g)
     if (g->leadership.has_unconfirmed_reads) confirm_reads(g);
     if (g->leading && g->shard->batch.size) propose(g);
     if (g->leading && g->reconcile.desired_config.size) reconfigure(g);
-    if (g->leading && g->leadership.successor && !g->shard->batch.size) {
+    if (g->leading && g->leadership.successor && !g->shard->batch.size &&
+        !outbox_delays_hand_over(g)) {
         uint16_t to = g->leadership.successor;
         bool was_transferring = paxos_transferring(g->px);
         g->leadership.successor = 0;

@@ -33,6 +33,10 @@ struct reply_barrier {
     /* Sequence number of the client-side cache invalidations that other nodes must acknowledge
      * before this reply is sent; 0: none. */
     uint64_t invalidation_round;
+    /* The group's outbox must have finished this entry (replica/outbox.h); 0: none. */
+    uint64_t message_ticket;
+    /* This chain of hand-offs to blocked clients must have ended (replica/handoff.h); 0: none. */
+    uint64_t handoff_chain;
     /* True if this reply belongs to a command that creates a database snapshot. A leader briefly
      * delays (freezes) other replies during that creation, but not this one. */
     bool ignores_freeze;

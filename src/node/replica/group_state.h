@@ -5,6 +5,8 @@
 #define SYNOD_NODE_REPLICA_GROUP_STATE_H
 
 #include "node/core/core.h"
+#include "node/replica/handoff.h"
+#include "node/replica/outbox.h"
 #include "shard/lock_table.h"
 
 #define GROUP_PAST_TERMS 4
@@ -81,6 +83,8 @@ struct group_leadership {
     int64_t time_ms;    /* the group's Unix time at time_at (group_time_ms) */
     uint64_t time_at;
     struct past_term *past_terms[GROUP_PAST_TERMS];
+    struct outbox outbox;
+    struct handoffs handoffs;
 };
 
 /* The local replica's state in leader elections: its latest vote, and whether it is a candidate

@@ -106,6 +106,7 @@ bool group_accepts_commands(const struct group *g)
 
 void group_hand_over(struct group *g, uint16_t replica)
 {
+    outbox_begin_drain(g);
     g->leadership.successor = replica;
     group_wake(g);
 }
@@ -114,6 +115,9 @@ bool group_can_write(struct group *g)
 {
     if (g->shard->batch.size >= g->shard->batch_max || g->node->storage.flush.write_stall ||
         g->reconcile.draining)
+        return false;
+    if (g->leadership.outbox.first &&
+        (g->leadership.outbox.bytes > OUTBOX_BYTES_MAX || outbox_delays_hand_over(g)))
         return false;
     return g->leadership.dirty || paxos_can_propose(g->px, 0) || g->shard->batch.size > 0;
 }

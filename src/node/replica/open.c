@@ -189,6 +189,8 @@ void group_free(struct group *g)
         buf_deinit(&g->deferred.item[(g->deferred.head + i) % g->deferred.capacity].frame);
     mem_free(g->deferred.item);
     for (int i = 0; i < GROUP_PAST_TERMS; i++) mem_free(g->leadership.past_terms[i]);
+    outbox_free(&g->leadership.outbox);
+    handoffs_clear(&g->leadership.handoffs);
     buf_deinit(&g->reconcile.desired_config);
     shard_free(g->shard);
     watch_clear(&g->watch);

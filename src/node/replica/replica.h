@@ -37,6 +37,10 @@ struct replica_hooks {
      * snapshot. */
     uint64_t (*log_needed)(const struct group *g);
     waits_wake *wake; /* a key that a blocked client waits for was written */
+    /* pubsub_publish and pubsub_is_confirmed (frontend/pubsub_bus.h) */
+    int64_t (*publish)(struct node *n, struct bytes messages, struct bytes stamps,
+                       struct message_receipt *receipt);
+    bool (*is_confirmed)(struct node *n, struct message_receipt *receipt);
     void (*txn_ended)(struct group *g, struct txn_id id);
     void (*job_written)(struct node *n);
     void (*slots_changed)(struct node *n);
@@ -171,6 +175,16 @@ static inline uint64_t replica_writer_id(uint16_t node, uint64_t client)
     return (uint64_t)node << 56 | client;
 }
 
+/* Gives the messages of a command that has just run on n->view to the group's outbox, unless they
+ * must travel with its reply. `touched` is as for replica_invalidate, and `publisher` may be NULL.
+ * Updates the barrier. */
+void replica_publish(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                     struct bytes touched, const struct publisher *publisher,
+                     struct reply_barrier *barrier);
+/* Call after an evaluation on `v` that has deleted keys outside a command, such as expired ones.
+ * Publishes its messages once the deletions are chosen, and wakes the keys' blocked clients. */
+void replica_publish_deletions(struct group *g, struct view *v);
+
 /* ---- open.c ---- */
 /* Opens a replica from its metadata record `r` in the storage engine. The replica takes part in
  * consensus only after group_start. On failure returns false and writes the cause to `error`. */
@@ -286,8 +300,9 @@ struct eval_options {
     uint8_t db;
     bool block; /* read from disk synchronously instead of reporting a cache miss */
     size_t reply_credit;
-    uint32_t user_id;  /* the requester's ACL user (redis/acl/users.h) */
-    uint64_t writer;   /* replica_writer_id; 0: no client */
+    uint32_t user_id;                  /* the requester's ACL user (redis/acl/users.h) */
+    uint64_t writer;                   /* replica_writer_id; 0: no client */
+    const struct publisher *publisher; /* orders the command's messages; may be NULL */
     bool long_running; /* known to be slow: return EVAL_LONG_RUNNING as early as possible */
     bool cheap_only;   /* return EVAL_LONG_RUNNING above slice_cheap_ns of work */
     /* The result of a command that has already run on a background thread. If set, the leader

@@ -51,6 +51,7 @@ void group_term_end(struct group *g)
     node_recheck_availability(g->node);
     watch_clear(&g->watch);
     replica_wake_all(g);
+    handoffs_clear(&g->leadership.handoffs);
     txn_term_end(g);
     group_freeze_term_end(g);
     drop_pending_changes(g);

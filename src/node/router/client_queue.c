@@ -170,6 +170,7 @@ static struct request *request_for(struct client *c, uint32_t i)
     r->version = c->version;
     r->db = c->db;
     r->user_id = c->user_id;
+    if (publish_order_place(c, r->seq)) r->order.publisher = c->replies.publishing.publisher;
     c->requests.count++;
     r->credit.bytes = initial_credit(c);
     client_reserve_reply(r, r->credit.bytes);

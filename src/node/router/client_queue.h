@@ -55,6 +55,18 @@ struct read_floor {
     uint64_t after_reply_seq;
 };
 
+/* The senders of messages other than a group's leader, which is named by the id of its group. */
+#define SENDER_COORDINATOR (UINT32_MAX - 1)
+#define SENDER_CLIENT_NODE UINT32_MAX
+
+/* The messages that a client's unfinished commands publish (publish_order.c). */
+struct client_publishing {
+    uint64_t until;  /* sequence number that follows the latest command that may publish */
+    uint32_t sender; /* the sender of that command's messages */
+    struct publisher publisher;     /* that command's place */
+    struct message_receipt receipt; /* for the messages that this node has sent for the client */
+};
+
 /* A client's queue of replies, with one entry for each command (client_queue.c). frontend/client.c
  * sends and removes the entries. */
 struct client_replies {
@@ -68,6 +80,7 @@ struct client_replies {
     size_t args_buf_at;
     /* the node's count of ended leader terms when this client's replies were last checked */
     uint64_t terms_ended;
+    struct client_publishing publishing;
 };
 
 /* Counts and memory totals for those commands of a client that could not complete at once, because
@@ -250,6 +263,22 @@ bool client_must_pause(const struct client *c);
 /* Returns the request that will supply the client's next reply, or NULL if no reply is queued or
  * the next one does not depend on a request. */
 const struct request *client_first_request(const struct client *c);
+
+/* ---- publish_order.c ---- */
+/* Call before the client's command starts in `group`, which may also be a SENDER constant, and
+ * before it is added to the reply queue. Returns true if the command must wait until all earlier
+ * replies are sent. */
+bool publish_order_enter(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                         uint32_t group);
+/* Returns the place of the client's command with the reply number `seq` if that was the last one to
+ * enter and may publish, and otherwise NULL. */
+static inline const struct publisher *publish_order_place(const struct client *c, uint64_t seq)
+{
+    return c->replies.publishing.until == seq + 1 ? &c->replies.publishing.publisher : NULL;
+}
+/* Publishes the messages that travelled with the client's next replies. Returns true if all
+ * messages that this node has published for the client are confirmed. */
+bool publish_order_may_reply(struct client *c);
 
 /* ---- route.c ---- */
 /* Records whether this script accessed keys of several groups. If it did, its next run starts as a

@@ -53,6 +53,7 @@ void key_wait_begin(struct request *r, struct group *g)
                                   : r->node->now; /* when the wait time was measured */
     blocking_await_items(&r->args, add_item, &p);
     if (g->lock_queue.pops) blocking_await_items(&r->args, found_empty, g);
+    handoff_decline(g, r->key_wait.handoff);
     list_remove(&r->link);
     r->deadline = UINT64_MAX;
     r->misses = 0;
@@ -75,6 +76,8 @@ void key_wait_end(struct request *r)
 
 void key_wait_wake(void *ctx, void *request)
 {
-    (void)ctx;
-    key_wait_end(request);
+    struct handoff *h = ctx; /* NULL if all clients are woken */
+    struct request *r = request;
+    if (h) r->key_wait.handoff = h->id, h->waiters++;
+    key_wait_end(r);
 }

@@ -18,6 +18,7 @@ enum obstacle {
     OBSTACLE_MEMORY,      /* the memory budget is used up, and the command must be rejected */
     OBSTACLE_SLOT_MOVED,  /* the group does not have all of the command's slots */
     OBSTACLE_LOG_FULL,    /* the group has no capacity for another write */
+    OBSTACLE_HANDOFF,     /* blocked clients that were woken must be served first */
     OBSTACLE_LOCKED,      /* a transaction has locked the command's keys */
 };
 
@@ -30,6 +31,8 @@ struct obstacle_query {
     bool budgeted;             /* it must be checked against the memory budget */
     bool holds_locks;          /* it has already locked its keys */
     uint64_t arrived_at;       /* when it reached this node */
+    uint64_t writer;           /* replica_writer_id of its client */
+    uint64_t *delayed_until;   /* see handoff_delays */
     struct lock_claim **claim; /* its place in the lock queue; NULL: it will not wait there */
 };
 
@@ -47,6 +50,9 @@ static inline enum obstacle obstacle_find(struct group *g, struct obstacle_query
     if (!group_has_slot(g, q.slot) || (q.slot_hi && !group_has_slot(g, q.slot_hi - 1)))
         return OBSTACLE_SLOT_MOVED;
     if (cmd->flags & CMD_WRITE && !group_can_write(g)) return OBSTACLE_LOG_FULL;
+    if (g->leadership.handoffs.count && !q.holds_locks &&
+        handoff_delays(g, cmd, q.args, q.writer, q.delayed_until))
+        return OBSTACLE_HANDOFF;
     if (!q.holds_locks && !txn_may_run(g, cmd, q.args, q.arrived_at, q.claim))
         return OBSTACLE_LOCKED;
     return OBSTACLE_NONE;

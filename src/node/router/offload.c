@@ -268,11 +268,13 @@ static bool delete_expired(struct offload *a)
         return false;
     if (!view_wrote(&n->view)) return true;
     a->view.counts.expired = n->view.counts.expired;
-    request_set_messages(r, buf_bytes(&n->view.messages));
     if (n->invalidation.enabled)
         (void)replica_invalidate(g, r->command, &r->args, (struct bytes){0}, 0);
     a->barrier = group_barrier(g, seen_position, true);
     a->barrier.visible_position = g->shard->depends_on;
+    replica_wrote(g, r->command, &r->args);
+    replica_publish(g, r->command, &r->args, (struct bytes){0}, NULL, &a->barrier);
+    request_set_messages(r, buf_bytes(&n->view.messages));
     return true;
 }
 

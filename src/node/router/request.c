@@ -158,8 +158,7 @@ void request_set_messages(struct request *r, struct bytes messages)
     if (r->client) client_charge_bytes(r->client, r, messages.size);
 }
 
-/* A client's requests are freed in order, as their replies are sent. Its messages are therefore
- * published in order, and a subscriber can read all of the client's earlier writes. */
+/* A request still has its messages if its requester has disconnected, or is not a client. */
 static void publish(struct request *r)
 {
     if (r->state == REQUEST_DONE)
@@ -389,7 +388,7 @@ bool request_retry_if_idempotent(struct request *r)
 /* `text` is the error for a requester on this node; a peer gets only the status. */
 static void end_with_status(struct request *r, enum wire_status status, const char *text)
 {
-    if (!MUTANT(MUTANT_PUBLISH_UNCOMMITTED)) buf_clear(&r->messages);
+    buf_clear(&r->messages);
     if (r->origin.node) {
         if (r->origin.conn)
             peer_put_reply(r->node->peers[r->origin.node],
@@ -602,6 +601,12 @@ static bool is_time_sliced(const struct request *r)
     return is_for_client(r) && !r->offload.long_running && !r->staged;
 }
 
+static uint64_t writer_of(const struct request *r)
+{
+    return r->origin.node ? replica_writer_id(r->origin.node, r->origin.client)
+                          : replica_writer_id(r->node->identity.node, request_order_id(r));
+}
+
 static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
 {
     const struct offload_result *offloaded = offload_result(r);
@@ -616,6 +621,7 @@ static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
         .long_running = r->offload.long_running,
         .cheap_only = cheap_only,
         .offloaded = offloaded,
+        .publisher = &r->order.publisher,
         .wait = &r->lock.wait};
     staged_fill_options(r, &o);
     buf_clear(&r->reply);
@@ -694,6 +700,9 @@ static enum attempt wait_or_reject(struct request *r, struct group *g, enum obst
         request_fail(r, node_cluster_version(n) >= 3 ? WIRE_MOVED : WIRE_NOT_DONE);
         return ATTEMPT_FINISHED;
     case OBSTACLE_LOG_FULL: return waits_for(r, g, WAIT_APPLY);
+    case OBSTACLE_HANDOFF:
+        lock_order_leave(&r->lock.claim); /* the woken client may need the locks */
+        return waits_for(r, g, WAIT_APPLY);
     case OBSTACLE_LOCKED:
         r->lock.blocked = !txn_is_group_command(r->command);
         r->lock.wait = txn_blocking_key(&g->locks, r->command, &r->args);
@@ -719,6 +728,8 @@ enum attempt request_evaluate(struct request *r, struct group *g)
                                    .budgeted = is_for_client(r),
                                    .holds_locks = locked,
                                    .arrived_at = r->arrived_at,
+                                   .writer = g->leadership.handoffs.count ? writer_of(r) : 0,
+                                   .delayed_until = &r->key_wait.delayed_until,
                                    .claim = &r->lock.claim};
     enum obstacle obstacle = obstacle_find(g, query);
     if (obstacle == OBSTACLE_TIME_SLICE) return wait_for_slice(r, g);
@@ -793,6 +804,7 @@ bool request_forward(struct request *r, struct group *g)
                              .db = r->db,
                              .user_id = MUTANT(MUTANT_USER_ID_LOST) ? 0 : r->user_id,
                              .traced = r->trace.enabled,
+                             .publisher = r->order.publisher,
                              .reply_credit = r->credit.bytes,
                              .shared_args = r->shared_args,
                              .args = r->args};
@@ -827,6 +839,7 @@ static bool same_group(const struct request *a, const struct request *b)
  * for credit in the same group, `r` has been overtaken (may_resend_in_order). */
 bool request_must_wait_in_pipeline(const struct client *c, const struct request *r)
 {
+    if (r->order.after_replies && c->replies.seq < r->seq) return true;
     for (uint32_t i = 0; i < c->replies.count; i++) {
         const struct request *o = client_reply_at(c, i)->request;
         if (!o || o == r || o->state == REQUEST_DONE) continue;
@@ -1071,6 +1084,7 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
     r->writes = (cmd->flags & CMD_WRITE) != 0;
     request_set_deadline(r, n->now + REQUEST_DEADLINE);
     r->trace.enabled = w->traced;
+    r->order.publisher = w->publisher;
     int32_t slot = route_slot(n, cmd, &w->args);
     r->keyed = slot >= 0 || w->slot_hi;
     r->slot = slot >= 0 ? (uint16_t)slot : w->slot_lo;

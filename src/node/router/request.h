@@ -99,7 +99,7 @@ struct request {
     struct request_trace trace;
     struct request_frontend frontend;
 
-    /* pub/sub messages that the command produced; published when the completed request is freed */
+    /* pub/sub messages that the client's node must publish before it sends the reply */
     struct buf messages;
     struct buf bytes, reply; /* must be last: a recycled request keeps their memory */
 };

@@ -6,6 +6,7 @@
 
 #include "base/list.h"
 #include "node/router/router.h"
+#include "redis/command/message.h"
 #include "shard/lock_table.h"
 
 /* Flags that classify a failed request, mainly by whether its command may have taken effect. The
@@ -78,8 +79,12 @@ enum order_role {
 /* At the leader: the request's place among the waiting requests of one remote client for one group,
  * which must run in arrival order (flow_control.c). */
 struct request_order {
-    uint8_t role;          /* enum order_role */
-    struct list followers; /* for ORDER_HEAD: the later requests, oldest first */
+    uint8_t role; /* enum order_role */
+    /* On the client's node: the request starts only when all earlier replies are sent, because it
+     * may publish messages (publish_order.c). */
+    bool after_replies;
+    struct publisher publisher; /* the request's place among its client's messages */
+    struct list followers;      /* for ORDER_HEAD: the later requests, oldest first */
 };
 
 /* The progress of a multi-group command, such as DBSIZE, which sends a child request to each group
@@ -112,6 +117,8 @@ struct request_offload {
 struct request_key_wait {
     struct waiter *waiter;  /* at the leader: it is in group->waits instead of the group's queue */
     uint64_t blocked_since; /* SYNOD AWAIT: when its client began to block; 0: it does not */
+    uint64_t handoff; /* SYNOD AWAIT: id of the hand-off that woke it (replica/handoff.h), or 0 */
+    uint64_t delayed_until; /* any other command: the end of its wait for woken clients, or 0 */
 };
 
 /* The state of a WAIT or WAITAOF command, which waits until enough replicas have the client's

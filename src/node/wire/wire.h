@@ -15,7 +15,7 @@
 #include "node/wire/shared_buf.h"
 #include "paxos/lease.h"
 #include "paxos/paxos.h"
-#include "redis/command/command.h"
+#include "redis/command/message.h"
 
 #define WIRE_VERSION 9
 #define WIRE_HEAD    16
@@ -118,7 +118,8 @@ struct wire_command {
     uint8_t version;           /* RESP version */
     uint8_t db;
     bool traced;
-    uint64_t reply_credit; /* bytes that the sender can accept for the reply */
+    struct publisher publisher; /* since cluster version 3 */
+    uint64_t reply_credit;      /* bytes that the sender can accept for the reply */
     /* When sending a forwarded command: the reference-counted buffer that holds the command's last
      * argument, or NULL. */
     struct shared_buf *shared_args;

@@ -1,6 +1,7 @@
 /* The encoding of pub/sub messages, PUBLISH and SPUBLISH, and the table rows of all pub/sub
  * commands. */
 #include "redis/command/message.h"
+#include "base/hash.h"
 #include "redis/command/tables.h"
 
 void message_put(struct buf *out, const struct message *n)
@@ -17,6 +18,51 @@ bool message_next(struct reader *r, struct message *n)
     n->channel = reader_blob(r);
     n->payload = reader_blob(r);
     r->bad |= n->kind >= TOPIC_PATTERN && n->kind != MESSAGE_KEY_READ;
+    return !r->bad;
+}
+
+void messages_take_deliverable(struct buf *messages, struct buf *out)
+{
+    struct buf kept = {0};
+    struct message m;
+    for (struct reader r = reader_of(buf_bytes(messages)); message_next(&r, &m);)
+        message_put(m.kind == MESSAGE_KEY_READ ? &kept : out, &m);
+    if (messages->size >= MESSAGE_READS_BYTES_MAX)
+        message_put(&kept, &(struct message){MESSAGE_KEY_READ, .payload = BYTES("*")});
+    buf_clear(messages);
+    buf_append_bytes(messages, buf_bytes(&kept));
+    buf_deinit(&kept);
+}
+
+void message_stamp_add_key(struct buf *keys, struct bytes key)
+{
+    if (keys->size < 8 * MESSAGE_STAMP_KEYS_MAX) buf_u64(keys, hash64(key, 0));
+}
+
+void message_stamp_put(struct buf *out, const struct message_stamp *s)
+{
+    buf_varint(out, s->group);
+    buf_varint(out, s->version);
+    buf_varint(out, (uint64_t)s->time_ms);
+    buf_blob(out, s->keys);
+}
+
+void message_stamp_put_publisher(struct buf *out, struct publisher p)
+{
+    uint8_t key[8];
+    if (!p.epoch) return;
+    for (int i = 0; i < 8; i++) key[i] = (uint8_t)(p.id >> 8 * i);
+    message_stamp_put(out, &(struct message_stamp){UINT32_MAX, p.epoch, 0, bytes_of(key, 8)});
+}
+
+bool message_stamp_next(struct reader *r, struct message_stamp *s)
+{
+    if (!reader_remaining(r)) return false;
+    s->group = (uint32_t)reader_varint(r);
+    s->version = reader_varint(r);
+    s->time_ms = (int64_t)reader_varint(r);
+    s->keys = reader_blob(r);
+    r->bad |= s->keys.size % 8 != 0;
     return !r->bad;
 }
 
@@ -52,7 +98,7 @@ static void cmd_spublish(struct view *v, const struct cmd_args *a, struct reply 
 #define SUBSCRIPTION(name, arity, since, summary, syntax, ...)                                     \
     ROW(name, NULL, arity,                                                                         \
         CMD_LOCAL | CMD_NEEDS_CLUSTER | CMD_SUBSCRIBED_OK | CMD_NOMULTI | CMD_NOBEGIN |            \
-            CMD_NOSCRIPT,                                                                          \
+            CMD_NOSCRIPT | CMD_FENCE,                                                              \
         NULL, since, "O(N) where N is the number of names", summary, syntax, __VA_ARGS__)
 #define PUBSUB(name, arity, since, summary, syntax)                                                \
     ROW(name, "pubsub", arity, CMD_LOCAL | CMD_SCRIPT_OK, NULL, since,                             \

@@ -1,7 +1,7 @@
 /* Pub/sub messages that commands publish. Messages are collected in the command's view (its private
  * buffer of reads and writes). Like the writes, they are discarded unless the command completes.
- * The node that receives the command's reply then delivers them to the subscribers
- * (node/frontend/pubsub_bus.c). Messages are never written to a log.
+ * docs/internals/pubsub.md describes how they reach the subscribers. Messages are never written to
+ * a log.
  *
  * Encoding, repeated for each message: the kind (1 byte), the channel and the payload, the last two
  * each preceded by their length. */
@@ -16,7 +16,8 @@ enum topic_kind { TOPIC_CHANNEL, TOPIC_SHARD, TOPIC_PATTERN, TOPIC_KINDS };
 
 /* The kind of a pseudo-message that is not delivered to subscribers. It records for client-side
  * caching (node/frontend/tracking.c) that a script read the key in its `channel` field. No more are
- * added once the command's messages reach MESSAGE_READS_BYTES_MAX bytes. */
+ * added once the command's messages reach MESSAGE_READS_BYTES_MAX bytes. One with a payload
+ * records that this limit was reached. */
 #define MESSAGE_KEY_READ        TOPIC_KINDS
 #define MESSAGE_READS_BYTES_MAX (1u << 20)
 /* Limits the bytes of pub/sub messages that one command or transaction publishes. */
@@ -45,5 +46,36 @@ void message_put(struct buf *out, const struct message *n);
 /* Decodes the next pub/sub message from a buffer; its fields point into that buffer. Returns false
  * at the end, or with r->bad set if the input is malformed. */
 bool message_next(struct reader *r, struct message *n);
+/* Moves the messages for subscribers from `messages` to the end of `out`. Those of the kind
+ * MESSAGE_KEY_READ stay. */
+void messages_take_deliverable(struct buf *messages, struct buf *out);
+
+/* The place of a write in the history of its keys in one group. A receiver compares stamps to
+ * detect messages that have been overtaken. Encoding: the first three fields (LEB128), and `keys`
+ * preceded by its length. */
+struct message_stamp {
+    uint32_t group;
+    /* twice the write's log position; for a transaction, twice that of its PREPARE, plus 1 */
+    uint64_t version;
+    int64_t time_ms;   /* the group's time when the write was evaluated */
+    struct bytes keys; /* the 8-byte hashes of the written keys */
+};
+#define MESSAGE_STAMP_KEYS_MAX 4096u
+
+/* The place of a command among those of its connection that publish. All zeroes mean unknown. */
+struct publisher {
+    uint64_t id;    /* identifies the connection in the cluster, also across restarts */
+    uint64_t epoch; /* rises only when all earlier messages of the connection have been sent */
+};
+
+/* Appends a stamp that orders messages like a write to a key that stands for the connection. Does
+ * nothing if the publisher is unknown. */
+void message_stamp_put_publisher(struct buf *out, struct publisher p);
+/* Appends a key to the `keys` of a stamp, unless they already have MESSAGE_STAMP_KEYS_MAX. */
+void message_stamp_add_key(struct buf *keys, struct bytes key);
+void message_stamp_put(struct buf *out, const struct message_stamp *s);
+/* Decodes the next stamp; s->keys points into the input. Returns false at the end, or with r->bad
+ * set if the input is malformed. */
+bool message_stamp_next(struct reader *r, struct message_stamp *s);
 
 #endif

@@ -410,9 +410,9 @@ static bool lock_admits(struct lock_table *l, const struct cmd_args *a, uint64_t
     struct lock_request request;
     if (!txn_lock_request(l, a, &request)) return true; /* txn_lock replies with the error */
     if (locks_take(l, request.id, request.start, request.items, now) == LOCKS_WAIT) return false;
-    if (a->v[3].size > 8)
+    if (txn_lock_purpose(a) && txn_lock_purpose(a) != TXN_COMMAND_BLOCKS)
         locks_note_command(l, locks_find(l, request.id), request.items,
-                           a->v[3].data[8] == TXN_COMMAND_READS, now);
+                           txn_lock_purpose(a) == TXN_COMMAND_READS, now);
     return true;
 }
 

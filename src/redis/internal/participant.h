@@ -41,7 +41,8 @@
  *       Replies with an encoded struct txn_state, or nil if the transaction is unknown here.
  *
  * `txn` is the id, who:8 seq:8. `start` is the transaction's age (8 bytes). From cluster version 3,
- * a LOCK for a command between BEGIN and COMMIT appends one byte to it, an enum txn_command.
+ * a LOCK for a command between BEGIN and COMMIT, or for a blocking command such as BLMOVE, appends
+ * one byte to it, an enum txn_command.
  * `token` identifies the locks that one leader granted; the first LOCK returns it. `lo`, `hi` and
  * `reverse` give a range to read. If `hi` is empty, only the row `lo` is read. If `lo` is empty,
  * the meta row of each item's key is read, in the database of the request.
@@ -85,7 +86,7 @@ struct txn_record {
     struct bytes items, effects;
 };
 enum { TXN_PREPARED = 'P', TXN_DECIDED = 'D' };
-enum txn_command { TXN_COMMAND_READS = 'r', TXN_COMMAND_WRITES = 'w' };
+enum txn_command { TXN_COMMAND_READS = 'r', TXN_COMMAND_WRITES = 'w', TXN_COMMAND_BLOCKS = 'b' };
 
 /* A participant's reply to a query about a two-phase commit transaction (SYNOD STATE): whether it
  * is open, prepared or decided there. It is encoded as the state (1 byte, enum lock_state) and the
@@ -118,6 +119,12 @@ static inline uint64_t txn_start(const struct cmd_args *lock)
 {
     struct reader r = reader_of(lock->v[3]);
     return reader_u64(&r);
+}
+
+/* Returns the enum txn_command of a lock request (SYNOD LOCK), or 0 if it has none. */
+static inline uint8_t txn_lock_purpose(const struct cmd_args *lock)
+{
+    return lock->v[3].size > 8 ? lock->v[3].data[8] : 0;
 }
 
 /* Returns true for commands that are addressed to a replication group by its id instead of being

@@ -3,8 +3,11 @@
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
 
-#define PUBLISHER 0 /* index of the publishing client */
-#define REJECTED  1 /* flag in a message's byte; bit i > 0 means that client i received it */
+#define PUBLISHERS 3 /* the first clients publish, and the others subscribe */
+#define SCRIPT                                                                                     \
+    "local n = redis.call('incr', KEYS[1]) if KEYS[2] then redis.call('incr', KEYS[2]) end "       \
+    "redis.call('publish', 'news', ARGV[1] .. ':' .. n) return n"
+#define REJECTED 1 /* flag in a message's byte; bit i > 0 means that client i received it */
 /* minimum number of PING replies before a missing invalidation counts as a failure */
 #define STALE_PINGS 20
 
@@ -14,7 +17,7 @@ struct subscriber {
     uint32_t connection;
     enum step step;
     int64_t value;
-    int64_t newest; /* the highest message number received on this connection */
+    int64_t newest; /* the counter's value in the last message on this connection */
     uint64_t stale_since;
     uint32_t pings; /* PING replies since the cached value became stale */
     bool progress_required;
@@ -23,10 +26,9 @@ struct subscriber {
 struct pubsub_workload {
     struct client_pool pool;
     struct subscriber subscriber[POOL_CLIENTS_MAX];
-    struct buf message;
-    uint32_t connection; /* identifies the publisher's current connection */
-    size_t first;        /* the first message published on that connection */
-    int64_t value;       /* the last acknowledged value of the key */
+    struct buf message;         /* a byte of flags for each message number */
+    size_t sending[PUBLISHERS]; /* the message number of each publisher's current request */
+    int64_t value;              /* the highest acknowledged value of the key */
     bool quiet;
 };
 
@@ -37,21 +39,35 @@ static bool is_stale(const struct pubsub_workload *l, uint32_t i)
            h->value < l->value;
 }
 
-/* Builds the publisher's transaction. The publisher waits while any cache is stale, because another
- * write would hide a lost invalidation. */
+/* Increments the counter and, unless it is NULL, the key `other`. Publishes "number:counter". */
+static void put_script(struct sim_client *c, const char *other, const char *number)
+{
+    sim_client_put_head(c, other ? 6 : 5);
+    sim_client_put_arg(c, "EVAL"), sim_client_put_arg(c, SCRIPT);
+    sim_client_put_arg(c, other ? "2" : "1"), sim_client_put_arg(c, "heard");
+    if (other) sim_client_put_arg(c, other);
+    sim_client_put_arg(c, number);
+    sim_client_put_end(c);
+    c->request[0].has_script = true;
+}
+
+/* Builds a publisher's script or transaction, in one group or in two. The publishers wait while any
+ * cache is stale, because another write would hide a lost invalidation. */
 static bool put_publish(struct pubsub_workload *l, struct sim_client *c)
 {
     char number[24];
-    for (uint32_t i = 1; i < l->pool.count; i++)
+    for (uint32_t i = PUBLISHERS; i < l->pool.count; i++)
         if (is_stale(l, i)) return false;
-    if (l->connection != c->connection_count)
-        l->connection = c->connection_count, l->first = l->message.size;
+    l->sending[c->id] = l->message.size;
     snprintf(number, sizeof number, "%zu", l->message.size);
     buf_u8(&l->message, 0);
+    const char *other = client_pool_draw(&l->pool, 0, 1) ? "{heard}too" : "elsewhere";
     sim_client_begin(c, "an increment with PUBLISH");
-    sim_client_put(c, "MULTI", NULL, NULL), sim_client_put(c, "INCR", "heard", NULL);
-    sim_client_put(c, "INCR", client_pool_draw(&l->pool, 0, 1) ? "{heard}too" : "elsewhere", NULL);
-    sim_client_put(c, "PUBLISH", "news", number), sim_client_put(c, "EXEC", NULL, NULL);
+    if (client_pool_draw(&l->pool, 0, 1)) return put_script(c, other, number), true;
+    sim_client_put(c, "MULTI", NULL, NULL), put_script(c, NULL, number);
+    /* A transaction that only reads the other group has a shorter commit. */
+    sim_client_put(c, client_pool_draw(&l->pool, 0, 1) ? "INCR" : "GET", other, NULL);
+    sim_client_put(c, "EXEC", NULL, NULL);
     return true;
 }
 
@@ -65,7 +81,7 @@ static bool next_request(void *ctx, struct sim_client *c)
     struct pubsub_workload *l = ctx;
     struct subscriber *h = &l->subscriber[c->id];
     if (l->quiet) return false;
-    if (c->id == PUBLISHER) return put_publish(l, c);
+    if (c->id < PUBLISHERS) return put_publish(l, c);
     /* After a reconnect, another node may deliver a delayed message again. */
     if (h->connection != c->connection_count) {
         h->connection = c->connection_count, h->step = STEP_HELLO, h->newest = 0;
@@ -86,25 +102,36 @@ static void mark(struct pubsub_workload *l, size_t message, uint8_t bit)
     *bits |= bit;
 }
 
+static bool parse_payload(struct bytes payload, int64_t *number, int64_t *value)
+{
+    const uint8_t *colon = payload.size ? memchr(payload.data, ':', payload.size) : NULL;
+    size_t at = colon ? (size_t)(colon - payload.data) : 0;
+    return colon && bytes_to_i64(bytes_of(payload.data, at), number) &&
+           bytes_to_i64(bytes_of(colon + 1, payload.size - at - 1), value);
+}
+
 static bool on_push(void *ctx, struct sim_client *c, struct bytes raw)
 {
     struct pubsub_workload *l = ctx;
     struct subscriber *h = &l->subscriber[c->id];
     struct bytes item[3];
-    int64_t number;
+    int64_t number, value;
     if (!reply_items(raw, item, 3)) {
         if (h->step == STEP_CACHED) h->step = STEP_READ;
         SIM_COUNT(l->pool.s, invalidated);
         return true;
     }
     if (!bytes_equal(reply_parse(item[0]).bytes, BYTES("message"))) return false;
-    if (!bytes_to_i64(reply_parse(item[2]).bytes, &number) || (size_t)number >= l->message.size)
+    if (!parse_payload(reply_parse(item[2]).bytes, &number, &value) ||
+        (size_t)number >= l->message.size)
         return false;
     mark(l, (size_t)number, (uint8_t)(1 << c->id));
-    if (number < h->newest && (size_t)number >= l->first)
-        sim_fail(l->pool.s, SIM_ATOMICITY, "message %lld was delivered after message %lld",
-                 (long long)number, (long long)h->newest);
-    if (number > h->newest) h->newest = number;
+    if (value <= h->newest)
+        sim_fail(l->pool.s, SIM_LINEARIZABILITY,
+                 "subscriber %u, node %u: the message of increment %lld was delivered after that "
+                 "of increment %lld",
+                 c->id, c->node + 1, (long long)value, (long long)h->newest);
+    h->newest = value;
     h->progress_required = false;
     SIM_COUNT(l->pool.s, messages);
     return true;
@@ -129,10 +156,11 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     struct pubsub_workload *l = ctx;
     struct subscriber *h = &l->subscriber[c->id];
     struct bytes item[3];
-    if (c->id == PUBLISHER && how == OUTCOME_REJECTED) mark(l, l->message.size - 1, REJECTED);
+    if (c->id < PUBLISHERS && how == OUTCOME_REJECTED) mark(l, l->sending[c->id], REJECTED);
     if (how != OUTCOME_DONE) return;
-    if (c->id == PUBLISHER) {
-        if (reply_items(raw, item, 3)) l->value = reply_parse(item[0]).number;
+    if (c->id < PUBLISHERS) {
+        int64_t value = reply_parse(reply_items(raw, item, 2) ? item[0] : raw).number;
+        if (value > l->value) l->value = value;
     } else if (!strcmp(c->request_name, "PING")) {
         on_ping_reply(l, c);
     } else if (h->step++ == STEP_READ) {
@@ -150,7 +178,8 @@ struct pubsub_workload *pubsub_workload_new(struct sim *s)
     prng_init(&random, hash_mix(s->options.seed ^ 0x6c697374656e));
     if (prng_below(&random, 4)) return NULL;
     struct pubsub_workload *l = mem_zalloc(sizeof *l);
-    l->pool = (struct client_pool){.ops = &ops_table, .ctx = l, .random = random, .count = 3};
+    l->pool = (struct client_pool){
+        .ops = &ops_table, .ctx = l, .random = random, .count = PUBLISHERS + 2};
     client_pool_start(&l->pool, s);
     SIM_COUNT(s, pubsub_runs);
     return l;
@@ -167,7 +196,7 @@ void pubsub_workload_free(struct pubsub_workload *l)
 void pubsub_workload_require_progress(struct pubsub_workload *l)
 {
     if (!l) return;
-    for (uint32_t i = 1; i < l->pool.count; i++) l->subscriber[i].progress_required = true;
+    for (uint32_t i = PUBLISHERS; i < l->pool.count; i++) l->subscriber[i].progress_required = true;
     client_pool_extend_timeout(&l->pool);
 }
 
@@ -178,7 +207,7 @@ void pubsub_workload_stop_requests(struct pubsub_workload *l)
 
 bool pubsub_workload_made_progress(const struct pubsub_workload *l, char *missing, size_t size)
 {
-    for (uint32_t i = 1; l && i < l->pool.count; i++)
+    for (uint32_t i = PUBLISHERS; l && i < l->pool.count; i++)
         if (l->subscriber[i].progress_required)
             return snprintf(missing, size, "subscriber %u received no message", i), false;
     return true;

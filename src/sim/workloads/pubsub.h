@@ -1,8 +1,7 @@
-/* The pub/sub and client-side caching workload, which runs in a quarter of the seeds. One client
- * increments a key and publishes a message in the same transaction. The other clients subscribe to
- * the channel and cache the key with CLIENT TRACKING. The workload checks that:
- * - a message is delivered at most once per connection, and in the order of the publisher's
- *   connection;
+/* The pub/sub and client-side caching workload, which runs in a quarter of the seeds. Three clients
+ * increment one key and publish its new value in the same script or transaction. Two others
+ * subscribe to the channel and cache the key with CLIENT TRACKING. The workload checks that:
+ * - a message is delivered at most once per connection, and in the order of the increments;
  * - no message of a rejected transaction is delivered;
  * - a stale cached value is eventually invalidated;
  * - every subscriber receives messages again after the faults have ended. */

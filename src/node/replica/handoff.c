@@ -1,0 +1,203 @@
+/* Lets woken clients go before the next command of the client that woke them (handoff.h). */
+#include "node/replica/replica.h"
+#include "base/hash.h"
+#include "base/mem.h"
+#include "base/mutant.h"
+#include "redis/command/blocking.h"
+#include "redis/internal/participant.h"
+
+/* The longest delay. It leaves 5 ms of the 50 ms of guarantee G20 to the event loop. */
+#define HANDOFF_NS   (45 * MS)
+#define HANDOFFS_MAX 1024u /* per group; further wake-ups delay no command */
+
+static struct handoffs *handoffs_of(struct group *g)
+{
+    return &g->leadership.handoffs;
+}
+
+/* ---- starting and ending ---- */
+
+static void handoff_end(struct group *g, struct handoff *h)
+{
+    struct handoffs *all = handoffs_of(g);
+    all->count--;
+    memmove(h, h + 1, (size_t)(all->item + all->count - h) * sizeof *h);
+    group_signal(g, WAIT_APPLY);
+    node_mark_replies_ready(g->node);
+}
+
+static void count_as_served(struct group *g, struct handoff *h)
+{
+    h->txn = (struct txn_id){0};
+    if (--h->waiters == 0) handoff_end(g, h);
+}
+
+void handoff_wake(struct group *g, struct bytes key)
+{
+    struct handoffs *all = handoffs_of(g);
+    struct handoff h = {.id = ++all->last_id, .chain = all->current};
+    waits_written(&g->waits, key, g->node->hooks.replica->wake, &h);
+    if (!h.waiters || !h.chain.id || all->count == HANDOFFS_MAX || MUTANT(MUTANT_WAITER_OVERTAKEN))
+        return;
+    if (all->count == all->capacity) {
+        all->capacity = all->capacity ? 2 * all->capacity : 4;
+        all->item = mem_realloc(all->item, all->capacity * sizeof *all->item);
+    }
+    h.key_hash = hash64(key, 0);
+    all->item[all->count++] = h;
+    timer_set(&g->node->timers, &g->schedule.tick_timer, h.chain.until);
+}
+
+void handoff_decline(struct group *g, uint64_t id)
+{
+    struct handoffs *all = handoffs_of(g);
+    for (uint32_t i = 0; i < all->count; i++)
+        if (all->item[i].id == id) return count_as_served(g, &all->item[i]);
+}
+
+void handoffs_tick(struct group *g)
+{
+    struct handoffs *all = handoffs_of(g);
+    for (uint32_t i = all->count; i-- > 0;) {
+        if (g->node->now >= all->item[i].chain.until)
+            handoff_end(g, &all->item[i]);
+        else
+            timer_set(&g->node->timers, &g->schedule.tick_timer, all->item[i].chain.until);
+    }
+}
+
+void handoffs_clear(struct handoffs *all)
+{
+    mem_free(all->item);
+    *all = (struct handoffs){.last_id = all->last_id};
+}
+
+/* ---- finding the hand-off of a command ---- */
+
+struct search {
+    struct handoffs *all;
+    bool only_from_transactions;
+    uint64_t until_max; /* hand-offs with a later deadline are ignored */
+    struct handoff *found;
+};
+
+static void search_key(void *ctx, struct bytes key)
+{
+    struct search *s = ctx;
+    uint64_t hash = hash64(key, 0);
+    for (uint32_t i = 0; i < s->all->count && !s->found; i++) {
+        struct handoff *h = &s->all->item[i];
+        if (h->key_hash == hash && h->chain.until <= s->until_max &&
+            !(s->only_from_transactions && h->chain.writer))
+            s->found = h;
+    }
+}
+
+static void search_item(void *ctx, enum lock_mode mode, struct bytes key)
+{
+    if (mode < LOCK_RECORD) search_key(ctx, key);
+}
+
+/* Returns the oldest hand-off for the first key of the command that has one, or NULL. */
+static struct handoff *search_keys(struct group *g, const struct command *cmd,
+                                   const struct cmd_args *a, struct search s)
+{
+    struct buf items = {0};
+    if (cmd->kind == CMD_IS_LOCK) {
+        if (locks_items_valid(a->v[9])) locks_items(a->v[9], search_item, &s);
+    } else if (cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE) {
+        txn_items(&g->node->identity.colocation, cmd, a, LOCK_SHARED, &items);
+        locks_items(buf_bytes(&items), search_item, &s);
+    } else if (cmd->first) {
+        (void)command_keys(cmd, a, search_key, &s);
+    }
+    buf_deinit(&items);
+    return s.found;
+}
+
+/* Returns true for a command that a woken client may have caused. */
+static bool may_serve(const struct command *cmd, const struct cmd_args *a)
+{
+    uint64_t ms;
+    if (cmd->kind == CMD_IS_LOCK) return txn_lock_purpose(a) == TXN_COMMAND_BLOCKS;
+    return cmd->kind == CMD_IS_PASS || blocking_timeout(cmd, a, &ms);
+}
+
+/* Returns the hand-off whose client's transaction has ended with this command, or NULL. */
+static struct handoff *search_transaction(struct group *g, const struct command *cmd,
+                                          const struct cmd_args *a)
+{
+    struct handoffs *all = handoffs_of(g);
+    struct txn_id id;
+    bool ends = cmd->fn == txn_apply || cmd->fn == txn_decide || cmd->fn == txn_finish ||
+                cmd->fn == txn_release;
+    if (!ends || !txn_get_id(a->v[2], &id)) return NULL;
+    for (uint32_t i = 0; i < all->count; i++)
+        if (txn_equal(all->item[i].txn, id)) return &all->item[i];
+    return NULL;
+}
+
+/* Returns the chain of the hand-off that the command has served; its id is 0 if there is none. */
+static struct handoff_chain serve(struct group *g, const struct command *cmd,
+                                  const struct cmd_args *a)
+{
+    struct search any = {.all = handoffs_of(g), .until_max = UINT64_MAX};
+    struct handoff *h =
+        may_serve(cmd, a) ? search_keys(g, cmd, a, any) : search_transaction(g, cmd, a);
+    if (!h) return (struct handoff_chain){0};
+    struct handoff_chain chain = h->chain;
+    /* The last client counts when its transaction ends, so that the writer also sees its changes in
+     * other groups, such as the destination of a BLMOVE. */
+    if (cmd->kind == CMD_IS_LOCK && h->waiters == 1)
+        (void)txn_get_id(a->v[2], &h->txn);
+    else
+        count_as_served(g, h);
+    return chain;
+}
+
+void handoff_begin_command(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                           uint64_t writer)
+{
+    struct handoffs *all = handoffs_of(g);
+    if (all->count) all->current = serve(g, cmd, a);
+    if (all->current.id || cmd->kind == CMD_IS_PASS) return;
+    all->current = (struct handoff_chain){++all->last_id, txn_is_group_command(cmd) ? 0 : writer,
+                                          g->node->now + HANDOFF_NS};
+}
+
+uint64_t handoff_end_command(struct group *g, const struct command *cmd)
+{
+    struct handoffs *all = handoffs_of(g);
+    uint64_t chain = all->current.id;
+    all->current = (struct handoff_chain){0};
+    /* A delayed DECIDE would keep the keys of the other groups locked. */
+    bool waits = !cmd->blocks_on && !txn_is_group_command(cmd) && !blocking_is_internal(cmd);
+    return waits && all->count && all->item[all->count - 1].chain.id == chain ? chain : 0;
+}
+
+/* ---- delaying the writer ---- */
+
+bool handoff_chain_is_open(const struct group *g, uint64_t chain)
+{
+    const struct handoffs *all = &g->leadership.handoffs;
+    for (uint32_t i = 0; i < all->count; i++)
+        if (all->item[i].chain.id == chain) return true;
+    return false;
+}
+
+bool handoff_delays(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                    uint64_t writer, uint64_t *until)
+{
+    struct search s = {.all = handoffs_of(g),
+                       .only_from_transactions = cmd->kind != CMD_IS_LOCK,
+                       .until_max = until && *until ? *until : UINT64_MAX};
+    if (blocking_is_internal(cmd) || (txn_is_group_command(cmd) && cmd->kind != CMD_IS_LOCK))
+        return false;
+    for (uint32_t i = 0; i < s.all->count && writer && !s.found; i++) {
+        struct handoff *h = &s.all->item[i];
+        if (h->chain.writer == writer && h->chain.until <= s.until_max) s.found = h;
+    }
+    if (!s.found && !may_serve(cmd, a)) s.found = search_keys(g, cmd, a, s);
+    if (s.found && until && !*until) *until = g->node->now + HANDOFF_NS;
+    return s.found;
+}

@@ -1,0 +1,91 @@
+/* Keeps the messages that one connection publishes in the order of its commands.
+ *
+ * A message is published by one of three senders: the leader of the group that its command writes
+ * to (replica/outbox.h), the coordinator of a cross-group transaction, or the client's node if the
+ * command cannot write. Each sender keeps its own order. A command that may publish therefore waits
+ * only if an unfinished earlier one has another sender. */
+#include "node/router/request.h"
+#include "base/hash.h"
+#include "redis/command/idempotency.h"
+#include "redis/command/message.h"
+#include "redis/command/multi.h"
+
+static bool mentions_publish(struct bytes text)
+{
+    return text.size &&
+           (memmem(text.data, text.size, "ublish", 6) || memmem(text.data, text.size, "UBLISH", 6));
+}
+
+/* Sets the bool in `ctx` if the command may publish. A script counts if its code or a short
+ * argument contains the name of a publishing command. */
+static void note_publisher(void *ctx, const struct command *cmd, const struct cmd_args *a)
+{
+    bool *may = ctx;
+    *may |= (cmd->flags & CMD_PUBLISH) != 0;
+    for (uint32_t i = 1; cmd->flags & CMD_SCRIPT && i < a->count && !*may; i++)
+        *may = (i == 1 || a->v[i].size <= strlen("spublish")) && mentions_publish(a->v[i]);
+}
+
+static bool may_publish(const struct node *n, const struct command *cmd, const struct cmd_args *a)
+{
+    struct cmd_args inner;
+    bool may = false;
+    if (!n->pubsub.has_subscribers && !(cmd->flags & CMD_PUBLISH)) return false;
+    cmd = idempotency_unwrap(cmd, a, &inner);
+    if (cmd->kind == CMD_IS_BATCH)
+        multi_commands(&inner, note_publisher, &may);
+    else
+        note_publisher(&may, cmd, &inner);
+    return may;
+}
+
+bool publish_order_enter(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                         uint32_t group)
+{
+    struct node *n = c->node;
+    struct client_publishing *p = &c->replies.publishing;
+    if (!may_publish(n, cmd, a) || node_cluster_version(n) < OUTBOX_CLUSTER_VERSION) return false;
+    uint32_t sender = cmd->flags & CMD_WRITE ? group : SENDER_CLIENT_NODE;
+    bool unfinished = c->replies.seq < p->until, switches = sender != p->sender;
+    p->publisher.id = hash_mix(n->identity.history.id[0] ^ hash_mix(c->id));
+    p->publisher.epoch += switches || !unfinished;
+    p->sender = sender;
+    p->until = c->replies.seq + c->replies.count + 1;
+    /* The client's node sends messages in the order of the replies, so they never need to wait. */
+    return unfinished && switches && sender != SENDER_CLIENT_NODE;
+}
+
+static void publish_for(struct request *r, struct message_receipt *receipt)
+{
+    struct node *n = r->node;
+    struct buf *stamps = &n->scratch;
+    buf_clear(stamps);
+    message_stamp_put_publisher(stamps, r->order.publisher);
+    int64_t count =
+        n->hooks.replica->publish(n, buf_bytes(&r->messages), buf_bytes(stamps), receipt);
+    slice_spend(n, 0, r->messages.size);
+    buf_deinit(&r->messages);
+    if (count < 0 || !(r->command->flags & CMD_PUBLISH) || r->trace.enabled) return;
+    buf_clear(&r->reply); /* subscribers may have left since the command ran */
+    reply_i64(&(struct reply){&r->reply, r->version}, count);
+}
+
+/* Publishes the messages of the finished commands at the head of the client's queue. */
+static void publish_finished(struct client *c)
+{
+    struct node *n = c->node;
+    for (uint32_t i = 0; i < c->replies.count; i++) {
+        const struct queued_reply *a = client_reply_at(c, i);
+        struct request *r = a->request;
+        if (r ? r->state != REQUEST_DONE : barrier_state(n, &a->barrier) != BARRIER_READY) return;
+        if (r && r->messages.size) publish_for(r, &c->replies.publishing.receipt);
+    }
+}
+
+bool publish_order_may_reply(struct client *c)
+{
+    struct message_receipt *receipt = &c->replies.publishing.receipt;
+    const struct request *r = client_first_request(c);
+    if (r && r->messages.size) publish_finished(c);
+    return c->node->hooks.replica->is_confirmed(c->node, receipt);
+}

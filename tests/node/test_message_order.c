@@ -1,0 +1,205 @@
+/* The order of pub/sub messages and keyspace events across nodes (guarantee G21). */
+#include "cluster.h"
+
+#include <stdlib.h>
+
+#define COUNT_AND_PUBLISH(more)                                                                    \
+    "EVAL \"" more " return redis.call('publish','c',redis.call('incr',KEYS[1]))\""
+#define PONG "*2\r\n$4\r\npong\r\n$0\r\n\r\n"
+
+static struct client *subscriber(struct cluster *c, uint32_t node, const char *channel)
+{
+    struct buf reply = {0};
+    struct client *k = client_open(c, node);
+    client_sendf(k, "SUBSCRIBE %s", channel);
+    (void)client_reply(k, &reply);
+    buf_deinit(&reply);
+    return k;
+}
+
+/* Checks that the next push is a message with this payload. */
+static void expect_message(struct client *s, const char *payload)
+{
+    struct buf reply = {0};
+    char pattern[64];
+    snprintf(pattern, sizeof pattern, "*message*\r\n%s\r\n", payload);
+    struct bytes got = client_reply(s, &reply);
+    if (!bytes_glob(bytes_str(pattern), got, false))
+        fail_msg("expected the message %s, got %.*s", payload, (int)got.size, got.data);
+    buf_deinit(&reply);
+}
+
+static void skip_replies(struct client *k, int count)
+{
+    struct buf reply = {0};
+    while (count--) assert_true(client_reply(k, &reply).data[0] != '-');
+    buf_deinit(&reply);
+}
+
+/* Starts three nodes. Messages from node 1 to node 0 take much longer than any commit. */
+static void init_with_slow_link(struct cluster *c, uint32_t groups)
+{
+    cluster_init(c, 3, groups, 3);
+    cluster_run(c, 4000);
+    world_link(c->w, 1, 0)->latency_ns = 30 * MILLISECOND;
+}
+
+TEST(the_messages_of_writes_to_one_key_arrive_in_commit_order_and_none_is_lost)
+{
+    static const struct {
+        const char *commands;
+        int replies;
+    } writers[] = {
+        {COUNT_AND_PUBLISH("") " 1 n", 1},
+        {COUNT_AND_PUBLISH("redis.call('incr',KEYS[2])") " 2 n a", 1},
+        {COUNT_AND_PUBLISH("redis.call('get',KEYS[2])") " 2 n b", 1},
+        {COUNT_AND_PUBLISH("redis.call('incr','c')") " 1 n", 1},
+        {"MULTI\r\nINCR a\r\nINCR b\r\n" COUNT_AND_PUBLISH("") " 1 n\r\nEXEC", 5},
+    };
+    enum { KINDS = sizeof writers / sizeof *writers, PIPELINED = 3 };
+    for (uint32_t groups = 1; groups <= 16; groups += 15) {
+        struct cluster c;
+        struct client *k[3 * KINDS];
+        char number[16];
+        init_with_slow_link(&c, groups);
+        struct client *s[2] = {subscriber(&c, 0, "c"), subscriber(&c, 2, "c")};
+        for (uint32_t i = 0; i < 3 * KINDS; i++) {
+            k[i] = client_open(&c, i % 3);
+            for (int j = 0; j < PIPELINED; j++) client_sendf(k[i], "%s", writers[i / 3].commands);
+        }
+        for (int i = 0; i < 3 * KINDS; i++) skip_replies(k[i], PIPELINED * writers[i / 3].replies);
+        for (int i = 1; i <= 3 * KINDS * PIPELINED; i++) {
+            snprintf(number, sizeof number, "%d", i);
+            expect_message(s[0], number), expect_message(s[1], number);
+        }
+        cluster_deinit(&c);
+    }
+}
+
+TEST(a_message_follows_those_of_commands_that_have_finished_on_other_nodes)
+{
+    struct cluster c;
+    init_with_slow_link(&c, 4);
+    struct client *s = subscriber(&c, 0, "c"), *slow = client_open(&c, 1),
+                  *fast = client_open(&c, 2);
+    client_check(slow, "PUBLISH c first", ":1\r\n");
+    client_check(fast, "PUBLISH c second", ":1\r\n");
+    expect_message(s, "first"), expect_message(s, "second");
+    cluster_deinit(&c);
+}
+
+TEST(keyspace_events_of_commands_and_of_expiry_arrive_in_commit_order)
+{
+    for (uint32_t groups = 1; groups <= 16; groups += 15) {
+        struct cluster c;
+        init_with_slow_link(&c, groups);
+        struct client *s = subscriber(&c, 0, "__keyspace@0__:n"), *k[3];
+        for (uint32_t i = 0; i < 3; i++) k[i] = client_open(&c, i);
+        client_check(k[0], "CONFIG SET notify-keyspace-events KA", "+OK\r\n");
+        for (uint32_t i = 0; i < 3; i++) {
+            client_check(k[i], "SET n 1 PX 1", "+OK\r\n");
+            cluster_run(&c, 120);
+            client_check(k[(i + 1) % 3], "MSET n 1 a 1", "+OK\r\n");
+            client_check(k[(i + 2) % 3], "DEL n", ":1\r\n");
+            expect_message(s, "set"), expect_message(s, "expire"), expect_message(s, "expired");
+            expect_message(s, "set"), expect_message(s, "del");
+        }
+        cluster_deinit(&c);
+    }
+}
+
+TEST(a_message_that_a_later_write_has_overtaken_is_dropped)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    cluster_run(&c, 4000);
+    uint32_t old = cluster_leader(&c, 0), far = (old + 1) % 3;
+    struct client *s = subscriber(&c, far, "c"), *k = client_open(&c, old);
+    world_link(c.w, old, far)->latency_ns = 800 * MILLISECOND;
+    client_sendf(k, COUNT_AND_PUBLISH("") " 1 n");
+    cluster_run(&c, 10);
+    cluster_resign(&c, old);
+    cluster_run(&c, 200);
+    assert_int_not_equal(cluster_leader(&c, 0), old);
+    client_sendf(client_open(&c, (old + 2) % 3), COUNT_AND_PUBLISH("") " 1 n");
+    expect_message(s, "2");
+    cluster_run(&c, 2000);
+    client_check(s, "PING", PONG);
+    cluster_deinit(&c);
+}
+
+TEST(a_planned_leader_change_loses_no_message)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    cluster_run(&c, 4000);
+    uint32_t old = cluster_leader(&c, 0), far = (old + 1) % 3;
+    struct client *s = subscriber(&c, far, "c"), *k = client_open(&c, old);
+    world_link(c.w, old, far)->latency_ns = 60 * MILLISECOND;
+    client_sendf(k, COUNT_AND_PUBLISH("") " 1 n");
+    cluster_run(&c, 5);
+    cluster_resign(&c, old);
+    cluster_run(&c, 15);
+    client_sendf(client_open(&c, (old + 2) % 3), COUNT_AND_PUBLISH("") " 1 n");
+    expect_message(s, "1"), expect_message(s, "2");
+    cluster_run(&c, 200);
+    assert_int_not_equal(cluster_leader(&c, 0), old);
+    cluster_deinit(&c);
+}
+
+TEST(a_silent_node_does_not_delay_delivery_to_others_and_delays_writers_once)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    cluster_run(&c, 4000);
+    uint32_t leader = cluster_leader(&c, 0), silent = (leader + 1) % 3;
+    struct client *s = subscriber(&c, (leader + 2) % 3, "c"), *k = client_open(&c, leader),
+                  *unrelated = client_open(&c, leader);
+    (void)subscriber(&c, silent, "c");
+    cluster_isolate(&c, silent, true);
+    client_sendf(k, COUNT_AND_PUBLISH("") " 1 n");
+    client_sendf(unrelated, "INCR a");
+    cluster_run(&c, 20);
+    assert_true(s->got.size && unrelated->got.size);
+    cluster_run(&c, 1100);
+    assert_true(k->got.size);
+    cluster_run(&c, 1000);
+    buf_clear(&k->got);
+    client_sendf(k, COUNT_AND_PUBLISH("") " 1 n");
+    cluster_run(&c, 20);
+    assert_true(k->got.size);
+    expect_message(s, "1"), expect_message(s, "2");
+    cluster_deinit(&c);
+}
+
+/* The publisher runs every millisecond while the UNSUBSCRIBE crosses the slow links. */
+TEST(every_message_that_was_counted_precedes_the_confirmation_of_unsubscribe)
+{
+    static const char *const publishers[] = {"PUBLISH c m"};
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 3, 1, 3);
+    cluster_run(&c, 4000);
+    uint32_t leader = cluster_leader(&c, 0), far = (leader + 1) % 3;
+    world_link(c.w, leader, far)->latency_ns = 5 * MILLISECOND;
+    world_link(c.w, far, leader)->latency_ns = 5 * MILLISECOND;
+    for (size_t kind = 0; kind < sizeof publishers / sizeof *publishers; kind++) {
+        struct client *s = subscriber(&c, far, "c"), *k = client_open(&c, leader);
+        long counted = 0, received = 0;
+        for (int i = 0; i < 30; i++) {
+            if (i == 10) client_sendf(s, "UNSUBSCRIBE\r\nPING");
+            client_sendf(k, "%s", publishers[kind]);
+            cluster_run(&c, 1);
+        }
+        for (int i = 0; i < 30; i++)
+            counted += atol((const char *)client_reply(k, &reply).data + 1);
+        while (bytes_glob(BYTES("*message*"), client_reply(s, &reply), false)) received++;
+        assert_in_range(counted, 10, 29);
+        assert_int_equal(received, counted);
+        client_expect(s, "+PONG\r\n");
+    }
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+TEST_MAIN
