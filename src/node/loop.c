@@ -3,6 +3,9 @@
 #include "node/frontend/client_bus.h"
 #include "node/frontend/sentinel.h"
 #include "node/loop.h"
+#include "node/replica/data_limit.h"
+#include "node/replica/evict.h"
+#include "node/replica/recount.h"
 #include "base/mem.h"
 
 #define TIMERS_PER_ITERATION_MAX 256 /* bounds the work of one iteration */
@@ -99,6 +102,7 @@ void node_on_timer(struct timer *a)
     scrub_tick(n);
     groups_flush_tick(n);
     shadows_tick(n);
+    recount_tick(n);
     health_rebalance_leaders(n);
     update_rates(n);
     ring_tick(n);
@@ -176,11 +180,13 @@ uint64_t loop_iterate(void *ctx, uint64_t now)
     peers_tick(n);
     timer_heap_fire(&n->timers, now, TIMERS_PER_ITERATION_MAX);
     uint64_t reads_at = txn_read_pool_run(n);
+    data_limit_turn(n);
     cluster_config_end_iteration(n);
     slice_run_waiters(n);
     txn_publish_turn(n);
     bool more = jobs_end_iteration(n);
     more |= expiry_turn(n);
+    if (n->replicas.limits.limited_dbs) more |= evict_turn(n);
     groups_end_iteration(n);
     if (n->lifecycle.dead) return UINT64_MAX;
     wal_end_iteration(n->wal);

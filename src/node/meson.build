@@ -7,6 +7,7 @@ node_sources = files(
   'replica/consistency_check.c', 'replica/snapshot_freeze.c', 'replica/term.c', 'replica/expire.c', 'replica/group.c',
   'replica/retention.c', 'replica/key_watchers.c', 'replica/open.c', 'replica/lock_order.c', 'replica/members.c',
   'replica/snapshot_pin.c', 'replica/rebuild.c', 'replica/evaluate.c', 'replica/hot_keys.c', 'replica/trace.c',
+  'replica/data_limit.c', 'replica/evict.c', 'replica/recount.c',
   'replica/txn_locks.c', 'replica/txn_follower.c', 'replica/outbox.c', 'replica/handoff.c',
   'groups/inspect.c', 'groups/flush.c', 'groups/groups.c', 'groups/scrub.c', 'groups/shadow.c',
   'router/staged_write.c', 'router/offload.c', 'router/router.c', 'router/last_reply.c', 'router/client_queue.c',

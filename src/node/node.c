@@ -1,6 +1,9 @@
 /* Startup and teardown of a node: recovers its state, initializes its modules and connects their
  * hooks. */
 #include "node/loop.h"
+#include "node/replica/data_limit.h"
+#include "node/replica/evict.h"
+#include "node/replica/recount.h"
 #include "node/core/settings.h"
 #include "node/frontend/client_bus.h"
 #include "base/assert.h"
@@ -223,12 +226,15 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     tasks_init(n);
     scrub_init(n);
     expiry_init(n);
+    evict_init(n);
+    recount_init(n);
     shadows_init(n);
     prng_init(&n->random, io_random(io));
     clock_init(&n->clock, (int64_t)(io_now(io) / MS), io_wall_ms(io));
     node_begin_event(n);
     n->lifecycle.started_at = n->now;
     n->lifecycle.started_ms = n->wall_ms;
+    data_limit_init(n);
     return n;
 }
 
@@ -325,6 +331,9 @@ void node_free(struct node *n)
     script_deinit(n);
     scrub_free(n);
     expiry_free(n);
+    recount_free(n);
+    evict_free(n);
+    data_limit_free(n);
     shadows_free(n);
     auth_deinit(n);
     settings_free(n);

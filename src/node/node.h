@@ -76,6 +76,14 @@ struct node_job_config {
 };
 
 /* The functions through which a node calls the program that contains it. Each receives `ctx`. */
+/* A key that the leader of `group` is evicting. `name` is borrowed. */
+struct node_eviction {
+    uint32_t group;
+    uint8_t db;
+    struct bytes name;
+    int64_t expire_ms; /* -1: the key has no expiry */
+};
+
 struct node_callbacks {
     log_line_fn *log_line; /* receives each operator log line; may be NULL */
     /* Callback that receives each line of the security audit log: JSON, including the newline. May
@@ -104,6 +112,8 @@ struct node_callbacks {
     /* Hook for the simulator's coverage counts: something has happened to a batch of transactions
      * that this node coordinates. May be NULL. */
     void (*on_batch_event)(void *ctx, const struct batch_event *event);
+    /* Hook for the simulator's correctness checks: this node is evicting a key. May be NULL. */
+    void (*on_eviction)(void *ctx, const struct node_eviction *key);
     /* Returns the process's resident memory in bytes. If that exceeds `target_bytes`, first returns
      * free memory to the kernel. May be NULL. */
     uint64_t (*resident_bytes)(void *ctx, uint64_t target_bytes);
@@ -308,6 +318,11 @@ void node_jobs(struct node *n, struct node_jobs *out);
  * has no data of the group or a read fails. */
 bool node_digest(struct node *n, uint32_t group, uint64_t *position, uint64_t *digest,
                  uint64_t *keys);
+/* Reads all keys of the local replica of a group, and compares them with its counts of keys and
+ * live bytes. Returns false, with the difference in `why`, if they disagree. Blocks. */
+bool node_counts_match_data(struct node *n, uint32_t group, char *why, size_t why_size);
+/* Returns true if this node leads the group and a transaction holds any lock on the key. */
+bool node_key_is_locked(struct node *n, uint32_t group, struct bytes key);
 uint16_t node_id(const struct node *n);    /* 0: not yet a member of a cluster */
 bool node_is_active(const struct node *n); /* true after bootstrap or join has completed */
 /* Returns true if node `n` has recorded the current incarnation (process start) of node `of`. */

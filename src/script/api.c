@@ -150,6 +150,8 @@ static void try_command(struct script_engine *e, const struct command *c, const 
     v->reply = &e->reply;
     v->reply_max = e->limits.memory;
     command_run_inner(c, v, a, &out);
+    /* As in Redis, a script that has begun to write is not stopped by maxmemory. */
+    if (c->flags & CMD_WRITE && !v->missed) v->eviction.full_dbs = 0;
     v->reply = reply;
     v->reply_max = reply_max;
     if (!v->missed) key_discovery_record_reply(&e->key_discovery, c, buf_bytes(&e->reply));

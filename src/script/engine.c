@@ -352,6 +352,15 @@ bool engine_protected(struct script_engine *e, lua_CFunction fn, struct buf *err
 
 /* ---- running a script ---- */
 
+void engine_check_data_limit(struct script_engine *e, lua_State *L, unsigned flags)
+{
+    struct view *v = e->view;
+    if (flags & (SCRIPT_NO_WRITES | SCRIPT_ALLOW_OOM)) v->eviction.full_dbs = 0;
+    if (!(v->eviction.full_dbs >> v->db & 1)) return;
+    view_refuse(v, VIEW_DATA_LIMIT);
+    (void)engine_stop(e, L, STOP_VIEW);
+}
+
 /* Pushes the function to call and its arguments, and returns the number of arguments. */
 static int push_script(struct script_engine *e, lua_State *L)
 {
@@ -365,6 +374,7 @@ static int push_script(struct script_engine *e, lua_State *L)
         return lua_error(L);
     }
     e->read_only |= only_reads;
+    if (c->declared) engine_check_data_limit(e, L, c->flags);
     return 0;
 }
 

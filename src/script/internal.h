@@ -188,6 +188,9 @@ int engine_stop(struct script_engine *e, lua_State *L, enum stop_reason why);
 /* Calls `fn` in Lua's protected mode, under the engine's time and memory limits. On error, appends
  * the message to `error` and returns false. */
 bool engine_protected(struct script_engine *e, lua_CFunction fn, struct buf *error);
+/* Call before a script or function that declares its `flags` (enum script_flag) starts. Stops the
+ * run without returning if the database is full (maxmemory) and the flags do not allow that. */
+void engine_check_data_limit(struct script_engine *e, lua_State *L, unsigned flags);
 /* Creates the Lua state if it does not exist yet. Returns false if scripting is disabled or
  * creation fails. */
 bool engine_open(struct script_engine *e);

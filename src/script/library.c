@@ -159,6 +159,7 @@ void library_push(struct script_engine *e, lua_State *L)
         (void)lua_error(L);
     }
     e->read_only |= only_reads;
+    engine_check_data_limit(e, L, (unsigned)lua_tointeger(L, -1));
     lua_pop(L, 1);
     lua_rawgeti(L, -1, 1);
     lua_replace(L, -3);

@@ -31,7 +31,25 @@ void effects_count(struct buf *out, uint16_t slot, uint8_t db, int64_t delta)
     buf_u8(out, db ? EFFECT_COUNT_IN : EFFECT_COUNT);
     if (db) buf_u8(out, db);
     buf_u16(out, slot);
-    buf_varint(out, (uint64_t)delta << 1 ^ (uint64_t)(delta >> 63));
+    buf_varint(out, zigzag_encode(delta));
+}
+
+void effects_count_change(struct buf *out, struct key_count change)
+{
+    if (!change.exact) return effects_count(out, change.slot, change.db, change.keys);
+    uint8_t *start = buf_reserve(out, 4 + 2 * 10), *at = start;
+    *at++ = EFFECT_COUNT_BYTES, *at++ = change.db;
+    *at++ = (uint8_t)change.slot, *at++ = (uint8_t)(change.slot >> 8);
+    at = varint_write(varint_write(at, zigzag_encode(change.keys)), zigzag_encode(change.bytes));
+    out->size += (size_t)(at - start);
+}
+
+void effects_recount(struct buf *out, uint16_t slot, uint8_t db, int64_t bytes)
+{
+    buf_u8(out, EFFECT_RECOUNT);
+    buf_u8(out, db);
+    buf_u16(out, slot);
+    buf_varint(out, zigzag_encode(bytes));
 }
 
 void effects_split(struct buf *out, uint32_t group, uint16_t at, struct bytes config)
@@ -62,6 +80,18 @@ void effects_db_snapshot(struct buf *out, uint64_t snapshot_id, uint64_t ttl_ms)
     buf_u64(out, ttl_ms);
 }
 
+/* Reads the fields of any effect that changes counts. Returns false if they are out of range. */
+static inline bool read_count(struct reader *r, struct effect *e)
+{
+    uint8_t op = e->op;
+    if (op != EFFECT_COUNT) e->db = reader_u8(r);
+    e->slot = reader_u16(r);
+    e->exact = op == EFFECT_COUNT_BYTES;
+    if (op != EFFECT_RECOUNT) e->op = EFFECT_COUNT, e->delta = zigzag_decode(reader_varint(r));
+    if (op == EFFECT_RECOUNT || e->exact) e->bytes = zigzag_decode(reader_varint(r));
+    return e->slot < SLOT_COUNT && e->db < KEYS_DATABASES;
+}
+
 int effects_next(struct reader *r, struct effect *e)
 {
     *e = (struct effect){0};
@@ -76,16 +106,12 @@ int effects_next(struct reader *r, struct effect *e)
     case EFFECT_DEL:
     case EFFECT_TRASH: e->key = reader_blob(r); break;
     case EFFECT_WIPE: break;
+    case EFFECT_COUNT:
     case EFFECT_COUNT_IN:
-    case EFFECT_COUNT: {
-        if (e->op == EFFECT_COUNT_IN) e->db = reader_u8(r);
-        e->op = EFFECT_COUNT;
-        e->slot = reader_u16(r);
-        uint64_t z = reader_varint(r);
-        e->delta = (int64_t)(z >> 1) ^ -(int64_t)(z & 1);
-        if (e->slot >= SLOT_COUNT || e->db >= KEYS_DATABASES) return -1;
+    case EFFECT_COUNT_BYTES:
+    case EFFECT_RECOUNT:
+        if (!read_count(r, e)) return -1;
         break;
-    }
     case EFFECT_SPLIT:
         e->group = reader_u32(r);
         e->slot = reader_u16(r);

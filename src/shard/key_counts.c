@@ -16,15 +16,35 @@ static struct key_counts_db *db_at(struct key_counts *t, uint8_t db)
     return &t->db[db];
 }
 
-void key_counts_add(struct key_counts *t, uint8_t db, uint16_t slot, int64_t delta,
-                    bool was_pending)
+/* An empty slot with 0 bytes is exact, whatever its history. */
+static void set_inexact(struct key_counts *t, struct key_counts_slot *s, bool inexact)
 {
-    struct key_counts_db *d = db_at(t, db);
-    ASSERT(slot >= t->slot_lo && slot < t->slot_hi);
+    inexact = inexact && (s->keys || s->bytes);
+    t->inexact_slots += (uint32_t)(inexact - s->inexact);
+    s->inexact = inexact;
+}
+
+void key_counts_add(struct key_counts *t, struct key_count change, bool was_pending)
+{
+    struct key_counts_db *d = db_at(t, change.db);
+    ASSERT(change.slot >= t->slot_lo && change.slot < t->slot_hi);
     if (!d->slot) d->slot = mem_zalloc((size_t)(t->slot_hi - t->slot_lo) * sizeof *d->slot);
-    d->slot[slot - t->slot_lo] += delta;
-    d->keys += delta;
-    if (was_pending) d->pending -= delta;
+    struct key_counts_slot *s = &d->slot[change.slot - t->slot_lo];
+    s->keys += change.keys, s->bytes += change.bytes;
+    d->keys += change.keys, d->bytes += change.bytes;
+    if (was_pending) d->pending -= change.keys, d->pending_bytes -= change.bytes;
+    if (change.exact && !s->inexact) return;
+    t->inexact_changes += !change.exact;
+    set_inexact(t, s, true);
+}
+
+void key_counts_correct(struct key_counts *t, uint8_t db, uint16_t slot, int64_t bytes)
+{
+    if (!key_counts_at(t, db, slot).inexact) return;
+    struct key_counts_slot *s = &t->db[db].slot[slot - t->slot_lo];
+    s->bytes += bytes;
+    t->db[db].bytes += bytes;
+    set_inexact(t, s, false);
 }
 
 void key_counts_wipe(struct key_counts *t, bool was_pending)
@@ -32,23 +52,30 @@ void key_counts_wipe(struct key_counts *t, bool was_pending)
     for (uint8_t db = 0; db < t->dbs; db++) {
         struct key_counts_db *d = &t->db[db];
         mem_free(d->slot);
-        *d = (struct key_counts_db){.pending = d->pending + (was_pending ? d->keys : 0)};
+        *d = (struct key_counts_db){.pending = d->pending + (was_pending ? d->keys : 0),
+                                    .pending_bytes =
+                                        d->pending_bytes + (was_pending ? d->bytes : 0)};
     }
+    t->inexact_slots = 0;
 }
 
-void key_counts_add_pending(struct key_counts *t, uint8_t db, int64_t delta)
+void key_counts_add_pending(struct key_counts *t, struct key_count change)
 {
-    db_at(t, db)->pending += delta;
+    struct key_counts_db *d = db_at(t, change.db);
+    d->pending += change.keys, d->pending_bytes += change.bytes;
 }
 
 void key_counts_wipe_pending(struct key_counts *t)
 {
-    for (uint8_t db = 0; db < t->dbs; db++) t->db[db].pending = -t->db[db].keys;
+    for (uint8_t db = 0; db < t->dbs; db++) {
+        t->db[db].pending = -t->db[db].keys;
+        t->db[db].pending_bytes = -t->db[db].bytes;
+    }
 }
 
 void key_counts_drop_pending(struct key_counts *t)
 {
-    for (uint8_t db = 0; db < t->dbs; db++) t->db[db].pending = 0;
+    for (uint8_t db = 0; db < t->dbs; db++) t->db[db].pending = t->db[db].pending_bytes = 0;
 }
 
 void key_counts_resize(struct key_counts *t, uint16_t slot_hi)
@@ -57,9 +84,12 @@ void key_counts_resize(struct key_counts *t, uint16_t slot_hi)
     for (uint8_t db = 0; db < t->dbs; db++) {
         struct key_counts_db *d = &t->db[db];
         if (!d->slot) continue;
-        for (size_t i = slots; i < had; i++) d->keys -= d->slot[i];
+        for (size_t i = slots; i < had; i++) {
+            d->keys -= d->slot[i].keys, d->bytes -= d->slot[i].bytes;
+            t->inexact_slots -= d->slot[i].inexact;
+        }
         d->slot = mem_realloc(d->slot, slots * sizeof *d->slot);
-        for (size_t i = had; i < slots; i++) d->slot[i] = 0;
+        for (size_t i = had; i < slots; i++) d->slot[i] = (struct key_counts_slot){0};
     }
     t->slot_hi = slot_hi;
 }
@@ -71,12 +101,13 @@ void key_counts_encode(const struct key_counts *t, uint16_t lo, uint16_t hi, str
     for (uint8_t db = 0; db < t->dbs; db++) {
         size_t before = out->size;
         for (uint16_t slot = lo; t->db[db].slot && slot < hi; slot++) {
-            int64_t keys = t->db[db].slot[slot - t->slot_lo];
-            if (keys > 0)
-                shard_record_encode_count(out, (struct shard_slot_count){slot, db, (uint64_t)keys});
+            struct key_counts_slot s = t->db[db].slot[slot - t->slot_lo];
+            if (s.keys > 0 || (!s.keys && s.bytes))
+                shard_record_encode_count(
+                    out, (struct key_count){slot, db, s.keys, s.bytes, !s.inexact});
         }
         if (db && db + 1 == t->dbs && out->size == before)
-            shard_record_encode_count(out, (struct shard_slot_count){lo, db, 0});
+            shard_record_encode_count(out, (struct key_count){.slot = lo, .db = db});
     }
 }
 
@@ -84,8 +115,8 @@ int64_t key_counts_sum(const struct key_counts *t, uint16_t lo, uint16_t hi)
 {
     int64_t sum = 0;
     for (uint8_t db = 0; db < t->dbs; db++) {
-        const int64_t *keys = t->db[db].slot;
-        for (int slot = lo; keys && slot < hi; slot++) sum += keys[slot - t->slot_lo];
+        const struct key_counts_slot *s = t->db[db].slot;
+        for (int slot = lo; s && slot < hi; slot++) sum += s[slot - t->slot_lo].keys;
     }
     return sum;
 }

@@ -1,6 +1,10 @@
-/* The number of keys that a replication group holds, per Redis database and per hash slot. DBSIZE
- * uses the counts per database, and dividing a group in two uses the counts per slot. A database
- * uses memory only once it has had a key.
+/* The number of keys and of live bytes that a replication group holds, per Redis database and per
+ * hash slot. DBSIZE and maxmemory use the totals per database, and dividing a group in two uses the
+ * counts per slot. A database uses memory only once it has had a key.
+ *
+ * The live bytes of a key are a function of its meta row (redis/encoding/object.h), and every write
+ * logs their change. Writes before cluster version 3 log no such change, so they mark their slot as
+ * *inexact*. A later recount corrects the slot (node/replica/recount.h).
  *
  * Threading: event loop only. */
 #ifndef SYNOD_SHARD_KEY_COUNTS_H
@@ -8,10 +12,25 @@
 
 #include "base/buf.h"
 
+/* A change to the counts of one database in one hash slot, or those counts themselves. */
+struct key_count {
+    uint16_t slot;
+    uint8_t db;
+    int64_t keys, bytes;
+    bool exact; /* False if `bytes` may leave out some writes. */
+};
+
+struct key_counts_slot {
+    int64_t keys, bytes; /* `bytes` may be negative while the slot is inexact. */
+    bool inexact;
+};
+
 struct key_counts_db {
-    int64_t keys;    /* The key count at the applied position. */
-    int64_t pending; /* At the leader: the change from writes that are not applied yet. */
-    int64_t *slot;   /* Applied key counts, indexed by slot - slot_lo. NULL if all are 0. */
+    int64_t keys, bytes; /* The totals at the applied position. */
+    /* At the leader: the changes from writes that are not applied yet. */
+    int64_t pending, pending_bytes;
+    struct key_counts_slot
+        *slot; /* Applied counts, indexed by slot - slot_lo. NULL if all are 0. */
 };
 
 /* The hash slots whose keys are counted. To initialize the struct, set this range and zero the
@@ -20,25 +39,29 @@ struct key_counts {
     uint16_t slot_lo, slot_hi;
     uint8_t dbs; /* One more than the highest database that was ever counted. Never decreases. */
     struct key_counts_db *db;
+    uint32_t inexact_slots;   /* The number of inexact slots, summed over all databases. */
+    uint64_t inexact_changes; /* Grows with each change that has no exact number of bytes. */
 };
 
 void key_counts_deinit(struct key_counts *t);
-/* Adds `delta` to a hash slot's key count when a log entry is applied. was_pending is true if this
- * leader already counted the change when it ran the command (key_counts_add_pending). */
-void key_counts_add(struct key_counts *t, uint8_t db, uint16_t slot, int64_t delta,
-                    bool was_pending);
-/* Sets all applied key counts to zero when a wipe (FLUSHALL) is applied. */
+/* Adds a change to the counts when a log entry is applied. was_pending is true if this leader
+ * already counted the change when it ran the command (key_counts_add_pending). */
+void key_counts_add(struct key_counts *t, struct key_count change, bool was_pending);
+/* Adds `bytes` to an inexact slot and makes it exact. Does nothing if the slot is exact, so that a
+ * repeated correction, or one that follows a wipe, is harmless. */
+void key_counts_correct(struct key_counts *t, uint8_t db, uint16_t slot, int64_t bytes);
+/* Sets all applied counts to zero when a wipe (FLUSHALL) is applied. */
 void key_counts_wipe(struct key_counts *t, bool was_pending);
-/* These functions track how a leader's uncommitted writes change the number of keys.
+/* These functions track how a leader's uncommitted writes change the totals.
  * key_counts_drop_pending discards those changes when a leader term begins or ends. */
-void key_counts_add_pending(struct key_counts *t, uint8_t db, int64_t delta);
+void key_counts_add_pending(struct key_counts *t, struct key_count change);
 void key_counts_wipe_pending(struct key_counts *t);
 void key_counts_drop_pending(struct key_counts *t);
 /* Moves the upper end of the counted hash slot range when the group merges with another or splits
- * in two. Added slots start with no keys, and the keys of removed slots are subtracted from the
+ * in two. Added slots start with no keys, and the counts of removed slots are subtracted from the
  * totals. */
 void key_counts_resize(struct key_counts *t, uint16_t slot_hi);
-/* Appends the key counts of the hash slots [lo, hi) to `out`, encoded as in a replica's on-disk
+/* Appends the counts of the hash slots [lo, hi) to `out`, encoded as in a replica's on-disk
  * metadata record (shard/metadata.h). */
 void key_counts_encode(const struct key_counts *t, uint16_t lo, uint16_t hi, struct buf *out);
 /* Returns the number of keys in the slots [lo, hi), over all databases. */
@@ -47,6 +70,19 @@ int64_t key_counts_sum(const struct key_counts *t, uint16_t lo, uint16_t hi);
 static inline struct key_counts_db key_counts_get(const struct key_counts *t, uint8_t db)
 {
     return db < t->dbs ? t->db[db] : (struct key_counts_db){0};
+}
+/* Returns the applied counts of one database in `slot`, which must be in the counted range. */
+static inline struct key_counts_slot key_counts_at(const struct key_counts *t, uint8_t db,
+                                                   uint16_t slot)
+{
+    return db < t->dbs && t->db[db].slot ? t->db[db].slot[slot - t->slot_lo]
+                                         : (struct key_counts_slot){0};
+}
+/* Returns the live bytes of a database, including a leader's uncommitted writes. */
+static inline int64_t key_counts_bytes(const struct key_counts *t, uint8_t db)
+{
+    int64_t bytes = db < t->dbs ? t->db[db].bytes + t->db[db].pending_bytes : 0;
+    return bytes > 0 ? bytes : 0;
 }
 /* Returns true if FLUSHDB must delete keys one by one instead of erasing all of the group's data.
  * That is so if the group ever had keys in a database other than 0, or holds other data that must

@@ -9,6 +9,7 @@
  *   then for each slot with keys:
  *     in database 0:      slot:2, varint count
  *     in other databases: slot:2 with bit 15 set, db:1, varint count
+ *     if bit 14 of the slot is set, then also: zigzag varint live bytes, exact:1
  *
  * A record is valid if its state is known, its replica id is not 0, slot_lo < slot_hi <= 16384, its
  * counts ascend by database and then by slot within the range, and no bytes follow. */
@@ -17,14 +18,16 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "ring/slot.h"
+#include "shard/effects.h"
 #include "shard/key_layout.h"
 
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#define RECORD_VERSION 3
-#define COUNT_HAS_DB   0x8000
+#define RECORD_VERSION  3
+#define COUNT_HAS_DB    0x8000
+#define COUNT_HAS_BYTES 0x4000 /* arises only from effects of cluster version 3 */
 
 /* ---- encoding ---- */
 
@@ -64,29 +67,33 @@ void shard_record_encode(const struct shard_record *r, struct buf *out)
     buf_blob(out, r->config);
 }
 
-void shard_record_encode_count(struct buf *out, struct shard_slot_count c)
+void shard_record_encode_count(struct buf *out, struct key_count c)
 {
-    buf_u16(out, c.db ? c.slot | COUNT_HAS_DB : c.slot);
+    bool has_bytes = c.exact || c.bytes;
+    buf_u16(out, c.slot | (c.db ? COUNT_HAS_DB : 0) | (has_bytes ? COUNT_HAS_BYTES : 0));
     if (c.db) buf_u8(out, c.db);
-    buf_varint(out, c.keys);
+    buf_varint(out, (uint64_t)c.keys);
+    if (has_bytes) buf_varint(out, zigzag_encode(c.bytes)), buf_u8(out, c.exact);
 }
 
 int shard_record_next_count(const struct shard_record *r, struct reader *counts,
-                            struct shard_slot_count *c)
+                            struct key_count *c)
 {
     if (reader_remaining(counts) == 0) return counts->bad ? -1 : 0;
     uint16_t slot = reader_u16(counts);
-    c->slot = slot % COUNT_HAS_DB;
+    c->slot = slot % COUNT_HAS_BYTES;
     c->db = slot & COUNT_HAS_DB ? reader_u8(counts) : 0;
-    c->keys = reader_varint(counts);
+    c->keys = (int64_t)reader_varint(counts);
+    c->bytes = slot & COUNT_HAS_BYTES ? zigzag_decode(reader_varint(counts)) : 0;
+    c->exact = slot & COUNT_HAS_BYTES && reader_u8(counts);
     bool good = !counts->bad && c->slot >= r->slot_lo && c->slot < r->slot_hi &&
-                c->db < KEYS_DATABASES && c->keys <= INT64_MAX;
+                c->db < KEYS_DATABASES && c->keys >= 0;
     return good ? 1 : -1;
 }
 
 static bool counts_valid(const struct shard_record *r, struct reader counts)
 {
-    struct shard_slot_count c;
+    struct key_count c;
     int more, last = -1;
     while ((more = shard_record_next_count(r, &counts, &c)) == 1) {
         int place = c.db * SLOT_COUNT + c.slot;

@@ -18,6 +18,7 @@
 
 #include "base/io.h"
 #include "paxos/paxos.h"
+#include "shard/key_counts.h"
 #include "store/engine.h"
 
 enum shard_state {
@@ -124,16 +125,10 @@ void shard_write_abandon(struct shard_write *w);
 
 /* ---- for the other files in src/shard ---- */
 
-struct shard_slot_count {
-    uint16_t slot;
-    uint8_t db;
-    uint64_t keys;
-};
-
 /* Appends the encoding of a replica's metadata record to `out`, except for the key counts per hash
  * slot, which the caller appends afterwards. */
 void shard_record_encode(const struct shard_record *r, struct buf *out);
-void shard_record_encode_count(struct buf *out, struct shard_slot_count c);
+void shard_record_encode_count(struct buf *out, struct key_count c);
 /* Decodes and validates a replica's metadata record. Sets *counts to a reader of the record's key
  * counts per hash slot, for shard_record_next_count. The decoded membership points into `value`.
  * Returns false if the record is damaged. */
@@ -142,7 +137,7 @@ bool shard_record_decode(uint32_t group, struct bytes value, struct shard_record
 /* Decodes the next key count of a hash slot from a replica's metadata record. Returns 1 on success,
  * 0 at the end, and -1 if the data is damaged. */
 int shard_record_next_count(const struct shard_record *r, struct reader *counts,
-                            struct shard_slot_count *c);
+                            struct key_count *c);
 /* Checks whether these replica metadata records may be written to this node's disk. Returns 0 if
  * so, -EEXIST if two replicas' hash slot ranges would overlap, -ESTALE if a replica id was already
  * used, or -EIO if reading failed. Blocks. */

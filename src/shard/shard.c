@@ -49,9 +49,9 @@ static struct shard_owner *owner_of(struct shard *s)
 /* Adds a record's key counts, which shard_record_decode has validated. */
 static void counts_load(struct shard *s, const struct shard_record *r, struct reader counts)
 {
-    for (struct shard_slot_count c; shard_record_next_count(r, &counts, &c) == 1;) {
-        key_counts_add(&s->key_counts, c.db, c.slot, (int64_t)c.keys, false);
-        s->keys += (int64_t)c.keys;
+    for (struct key_count c; shard_record_next_count(r, &counts, &c) == 1;) {
+        key_counts_add(&s->key_counts, c, false);
+        s->keys += c.keys;
     }
 }
 
@@ -227,8 +227,10 @@ static void count_effect(struct shard *s, uint64_t position, const struct effect
         key_counts_wipe(&s->key_counts, was_pending);
         s->keys = 0;
     } else if (e->op == EFFECT_COUNT && e->slot >= s->slot_lo && e->slot < s->slot_hi) {
-        key_counts_add(&s->key_counts, e->db, e->slot, e->delta, was_pending);
+        key_counts_add(&s->key_counts, effect_count_change(e), was_pending);
         s->keys += e->delta;
+    } else if (e->op == EFFECT_RECOUNT && e->slot >= s->slot_lo && e->slot < s->slot_hi) {
+        key_counts_correct(&s->key_counts, e->db, e->slot, e->bytes);
     }
 }
 
@@ -600,7 +602,7 @@ static void batch_add(struct shard *s, struct view *v)
     buf_append_bytes(&s->batch, buf_bytes(&v->effects));
     while (effects_next(&r, &e) == 1) {
         write_effect(s, s->next, &e);
-        if (e.op == EFFECT_COUNT) key_counts_add_pending(&s->key_counts, e.db, e.delta);
+        if (e.op == EFFECT_COUNT) key_counts_add_pending(&s->key_counts, effect_count_change(&e));
         if (e.op == EFFECT_WIPE) key_counts_wipe_pending(&s->key_counts);
         if (effect_needs_own_entry(&e)) s->boundary = s->next;
     }

@@ -31,7 +31,7 @@ void view_deinit(struct view *v)
     buf_deinit(&v->event_facts);
     buf_deinit(&v->miss.lo);
     buf_deinit(&v->miss.hi);
-    buf_deinit(&v->locked);
+    buf_deinit(&v->miss.locked);
     mem_free(v->writes.item);
     mem_free(v->writes.index);
     mem_free(v->writes.order);
@@ -69,6 +69,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->effects_max = SIZE_MAX;
     v->work = 0;
     v->meters = (struct view_meters){0};
+    v->eviction = (struct view_eviction){0};
     v->counts.hits = v->counts.keys_absent = v->counts.expired = 0;
     v->work_max = UINT64_MAX;
     v->reply = NULL;
@@ -107,8 +108,8 @@ void view_refuse(struct view *v, enum view_refusal why)
 void view_refuse_locked(struct view *v, struct bytes key, bool writes)
 {
     if (!v->refused) {
-        buf_clear(&v->locked);
-        locks_put_item(&v->locked, writes ? LOCK_EXCLUSIVE : LOCK_SHARED, key);
+        buf_clear(&v->miss.locked);
+        locks_put_item(&v->miss.locked, writes ? LOCK_EXCLUSIVE : LOCK_SHARED, key);
     }
     view_refuse(v, VIEW_LOCKED);
 }
@@ -385,11 +386,18 @@ void view_db_snapshot(struct view *v, uint64_t snapshot_id, uint64_t ttl_ms)
     effects_db_snapshot(&v->effects, snapshot_id, ttl_ms);
 }
 
-void view_count(struct view *v, uint16_t slot, int64_t delta)
+void view_count(struct view *v, struct key_count change)
 {
     ASSERT(!v->structural);
-    v->dbs_written |= 1ull << v->db;
-    effects_count(&v->effects, slot, v->db, delta);
+    v->dbs_written |= 1ull << change.db;
+    change.exact &= v->cluster_version >= EFFECT_COUNT_BYTES_VERSION;
+    effects_count_change(&v->effects, change);
+}
+
+void view_recount(struct view *v, uint8_t db, uint16_t slot, int64_t bytes)
+{
+    ASSERT(!v->structural);
+    effects_recount(&v->effects, slot, db, bytes);
 }
 
 /* A count of zero in any database but 0 has this effect, which survives restarts, splits and merges
@@ -398,7 +406,8 @@ void view_count(struct view *v, uint16_t slot, int64_t delta)
 void view_prevent_wipe(struct view *v, uint16_t slot)
 {
     ASSERT(!v->structural);
-    effects_count(&v->effects, slot, KEYS_DATABASES - 1, 0);
+    bool exact = v->cluster_version >= EFFECT_COUNT_BYTES_VERSION;
+    effects_count_change(&v->effects, (struct key_count){slot, KEYS_DATABASES - 1, .exact = exact});
 }
 
 uint64_t view_new_objid(struct view *v)

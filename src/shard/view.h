@@ -37,6 +37,7 @@
 #include "base/glob.h"
 #include "base/prng.h"
 #include "ring/colocation.h"
+#include "shard/key_counts.h"
 
 enum view_result { VIEW_FOUND, VIEW_ABSENT, VIEW_MISS };
 
@@ -67,7 +68,8 @@ enum view_refusal {
     /* A blocking command found no data. Retry when one of its keys is written
      * (redis/command/blocking.h). */
     VIEW_BLOCKS,
-    VIEW_MEMORY, /* The command needs more working memory than memory_max. */
+    VIEW_DATA_LIMIT, /* The command may add data to a database that is full (maxmemory). */
+    VIEW_MEMORY,     /* The command needs more working memory than memory_max. */
     /* The command was aborted because it failed an assertion. Discard its buffered writes and other
      * state (redis/command/contain.h). */
     VIEW_INTERNAL_ERROR,
@@ -186,6 +188,7 @@ struct view_miss {
     uint32_t guesses;
     bool reverse;
     bool touch_denied;        /* view.missed is set only because `touch` denied a key. */
+    struct buf locked;        /* After view_refuse_locked: the lock item that the command needs. */
     struct view_pause *pause; /* NULL after view_begin: the evaluation cannot wait for the data. */
 };
 
@@ -198,6 +201,14 @@ struct view_objids {
     /* For tests of large ids: a new collection starts the ids of its stored chunks of elements
      * (runs) above this value. */
     uint64_t run_id_start;
+};
+
+/* The state of data limits and eviction (node/replica/data_limit.h). Zero after view_begin. */
+struct view_eviction {
+    uint64_t full_dbs; /* The bit set of the databases that accept no more data. */
+    uint64_t lfu_dbs;  /* The bit set of the databases with an LFU policy. */
+    /* Records the keys that the command uses. NULL on other threads and at a coordinator. */
+    struct access_table *access;
 };
 
 struct view {
@@ -232,6 +243,7 @@ struct view {
     struct script_runner *scripts;
     struct view_staged staged;
     struct view_counts counts;
+    struct view_eviction eviction;
     /* The command's estimated CPU time so far, and the limit beyond which it is restarted on
      * another thread, in nanoseconds. There is no limit by default. */
     uint64_t work, work_max;
@@ -274,8 +286,7 @@ struct view {
     bool structural; /* The effects are a split, seal or merge, so nothing else may be written. */
 
     bool missed;
-    uint8_t refused;   /* enum view_refusal */
-    struct buf locked; /* After view_refuse_locked: the lock item that the command needs. */
+    uint8_t refused; /* enum view_refusal */
 };
 
 void view_init(struct view *v); /* Call once, and then call view_begin for each evaluation. */
@@ -424,9 +435,12 @@ void view_merge(struct view *v, uint32_t group, uint64_t sealed);
 /* Makes each replica keep its state as of this command's log entry readable for ttl_ms, as part of
  * the cluster-wide database snapshot snapshot_id. A ttl_ms of 0 releases that state. */
 void view_db_snapshot(struct view *v, uint64_t snapshot_id, uint64_t ttl_ms);
-/* Records that the selected database's key count in `slot` changed by `delta`: +1 for a created key
- * and -1 for a deleted one. A delta of 0 only marks the database as written. */
-void view_count(struct view *v, uint16_t slot, int64_t delta);
+/* Records a change in a slot's keys (+1 for a created key, -1 for a deleted one) and live bytes. A
+ * change of nothing only marks the database as written. The bytes are left out while some nodes
+ * cannot read them. */
+void view_count(struct view *v, struct key_count change);
+/* Corrects the live bytes of a slot that are inexact (shard/key_counts.h). */
+void view_recount(struct view *v, uint8_t db, uint16_t slot, int64_t bytes);
 /* Permanently makes FLUSHDB delete keys one by one in the group that owns `slot`, instead of
  * erasing all of the group's data. All nodes must run a version that supports numbered
  * databases. */

@@ -2,6 +2,7 @@
  * inspecting their state. */
 #include "ring/ring.h"
 #include "sim/members.h"
+#include "sim/workloads/cache.h"
 
 #include <inttypes.h>
 
@@ -244,6 +245,7 @@ void members_init(struct sim *s)
         m->config.callbacks.on_applied = on_applied;
         m->config.callbacks.on_replica_event = on_replica;
         m->config.callbacks.on_batch_event = batch_cases_on_event;
+        m->config.callbacks.on_eviction = caches_on_eviction;
         m->config.callbacks.ctx = m;
         if (i >= s->initial_nodes) m->state = MEMBER_IDLE;
         m->config.witness = s->witness && i == s->initial_nodes;
@@ -530,6 +532,7 @@ void members_check_invariants(struct sim *s)
 
 void members_check_digests(struct sim *s)
 {
+    char why[160];
     for (uint32_t g = 0; g < s->groups; g++) {
         uint64_t position[2], digest[2], keys[2];
         uint32_t first = UINT32_MAX;
@@ -542,6 +545,8 @@ void members_check_digests(struct sim *s)
             int at = first != UINT32_MAX;
             world_enter(s->w, i);
             bool known = node_digest(m->node, g, &position[at], &digest[at], &keys[at]);
+            if (!node_counts_match_data(m->node, g, why, sizeof why))
+                sim_fail(s, SIM_DIVERGED, "node %u, group %u: %s", i + 1, g, why);
             world_leave(s->w, i);
             if (!known)
                 sim_fail(s, SIM_DIVERGED, "node %u could not compute a digest of group %u", i + 1,

@@ -206,6 +206,7 @@ struct sim {
     struct append_workload *append;
     struct retry_workload *retries;
     struct queues *queues;
+    struct caches *caches;
     struct readers *readers;
     struct visibility_workload *visibility;
     struct pubsub_workload *pubsub;

@@ -8,6 +8,7 @@
 #include "ring/layout.h"
 #include "sim/workloads/append.h"
 #include "sim/workloads/bank.h"
+#include "sim/workloads/cache.h"
 #include "sim/workloads/db_snapshot.h"
 #include "sim/workloads/jobs.h"
 #include "sim/workloads/idempotency.h"
@@ -305,6 +306,7 @@ static bool clients_done(struct sim *s, char *missing, size_t size)
            retry_workload_made_progress(s->retries, missing, size) &&
            snapshot_workload_made_progress(s->snapshots, missing, size) &&
            queues_made_progress(s->queues, missing, size) &&
+           caches_made_progress(s->caches, missing, size) &&
            readers_made_progress(s->readers, missing, size) &&
            pubsub_workload_made_progress(s->pubsub, missing, size);
 }
@@ -386,6 +388,7 @@ static void phase_liveness(struct sim *s)
     append_stop_requests(s->append);
     retry_workload_stop_requests(s->retries);
     queues_stop_requests(s->queues);
+    caches_stop_requests(s->caches);
     readers_stop_requests(s->readers);
     pubsub_workload_stop_requests(s->pubsub);
     overload_stop_requests(s->overload);
@@ -445,6 +448,7 @@ static void workloads_new(struct sim *s)
     s->bank = bank_new(s);
     s->retries = retry_workload_new(s);
     s->queues = queues_new(s);
+    s->caches = caches_new(s);
     s->readers = readers_new(s);
     s->visibility = visibility_new(s);
     s->pubsub = pubsub_workload_new(s);
@@ -500,6 +504,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     append_free(s->append);
     retry_workload_free(s->retries);
     queues_free(s->queues);
+    caches_free(s->caches);
     readers_free(s->readers);
     pubsub_workload_free(s->pubsub);
     overload_free(s->overload);

@@ -123,7 +123,7 @@ struct sim_options {
     X(pipelines) X(hang_ups) X(scripts) X(scripts_undeclared) X(scripts_in_multi)                  \
     X(scripts_failed) X(scripts_stopped) X(script_kills) X(oversized) X(idle_writers)              \
     X(pipelined_selects) X(list_watches) X(list_watch_aborts) X(list_messages) X(expiries_seen)    \
-    X(probes_allowed) X(probes_denied)                                                             \
+    X(probes_allowed) X(probes_denied) X(cache_runs) X(evictions)                                  \
     X(visibility_runs) X(visibility_checks) X(readonly_reads) X(pubsub_runs) X(messages)           \
     X(invalidated) X(overload_runs) X(overload_done) X(overload_rejected) X(queue_runs)            \
     X(queue_pushed) X(queue_popped) X(queue_unknown) X(queue_lost) X(reader_runs)                  \

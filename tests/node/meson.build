@@ -42,6 +42,8 @@ test('node_idempotency', executable('test_idempotency', 'test_idempotency.c', 'c
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_expiry', executable('test_expiry', 'test_expiry.c', 'cluster.c', mutant_env, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
+test('node_eviction', executable('test_eviction', 'test_eviction.c', 'cluster.c', mutant_env, include_directories: test_inc,
+  dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_writes', executable('test_writes', 'test_writes.c', 'cluster.c', mutant_env, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, layers_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_health', executable('test_health', 'test_health.c', 'cluster.c', include_directories: test_inc,

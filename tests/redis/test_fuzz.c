@@ -43,7 +43,7 @@ static void run_seed(uint64_t seed, struct session_stats *stats)
 
 static bool always_fails(const char *name)
 {
-    return strcmp(name, "object|freq") == 0 || strcmp(name, "object|idletime") == 0;
+    return strcmp(name, "object|freq") == 0; /* it needs an LFU policy */
 }
 
 /* Returns true and sets `name` if some command has not succeeded yet. */

@@ -301,8 +301,10 @@ TEST(object_encoding_returns_the_names_that_redis_uses)
     EXPECT_RUN(&w, "object refcount h", "1");
     EXPECT_RUN(&w, "object refcount none", "nil");
     EXPECT_RUN(&w, "object freq h",
-               "ERR access frequency is not tracked: synod does not evict keys");
-    EXPECT_RUN(&w, "object idletime h", "ERR idle time is not tracked: synod does not evict keys");
+               "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please "
+               "note that when switching between policies at runtime LRU and LFU data will take "
+               "some time to adjust.");
+    EXPECT_RUN(&w, "object idletime h", "0");
     EXPECT_RUN(&w, "object idletime none", "nil");
     world_run(&w, "set e 01234567890123456789012345678901234567890123");
     EXPECT_RUN(&w, "object encoding e", "'embstr'");

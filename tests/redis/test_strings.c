@@ -637,6 +637,7 @@ static void set_whole(struct world *w)
     size_t more = 3 * STRING_VALUE_CHUNK - 1;
     memset(buf_reserve(value, more), 'b', more);
     value->size += more;
+    w->live_bytes += (int64_t)more;
 }
 
 TEST(a_legacy_long_string_without_chunks_is_read_and_changed)

@@ -179,11 +179,13 @@ void world_apply(struct world *w, struct bytes effects)
         case EFFECT_WIPE:
             rows_remove(w, 0, w->count);
             memset(w->keys_of_slot, 0, SLOT_COUNT * sizeof *w->keys_of_slot);
-            w->keys = 0;
+            w->keys = w->live_bytes = 0;
             break;
         case EFFECT_COUNT:
             w->keys_of_slot[e.slot] += e.delta;
             w->keys += e.delta;
+            w->live_bytes += e.bytes;
+            w->has_inexact_bytes |= !e.exact;
             break;
         default: fail_msg("unknown effect type %d", e.op);
         }
@@ -518,7 +520,7 @@ static size_t collection_check(struct world *w, const struct object *o, uint8_t 
 void world_check(struct world *w)
 {
     size_t metas = 0, expiries = 0, elements = 0;
-    int64_t counted = 0;
+    int64_t counted = 0, live_bytes = 0;
     struct buf key = {0};
 
     for (size_t i = 0; i < w->count; i++) {
@@ -531,6 +533,7 @@ void world_check(struct world *w)
         metas++;
         assert_true(object_decode(buf_bytes(&w->rows[i].key), buf_bytes(&w->rows[i].value), &o));
         assert_int_equal(o.slot, slot_of(o.key));
+        live_bytes += (int64_t)o.live_bytes;
         if (o.expire_ms >= 0) {
             expiries++;
             keys_expiry(&key, o.slot, db, (uint64_t)o.expire_ms, o.key);
@@ -572,5 +575,6 @@ void world_check(struct world *w)
     }
     assert_int_equal(counted, metas);
     assert_int_equal(w->keys, metas);
+    if (!w->has_inexact_bytes) assert_int_equal(w->live_bytes, live_bytes);
     buf_deinit(&key);
 }

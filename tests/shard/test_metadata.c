@@ -240,8 +240,8 @@ TEST(a_damaged_record_is_reported_and_not_opened)
     }
     write_raw(&r, 1, buf_bytes(&good));
     assert_true(list(&r));
-    shard_record_encode_count(&good, (struct shard_slot_count){3, 0, 10});
-    shard_record_encode_count(&good, (struct shard_slot_count){7, 0, 1});
+    shard_record_encode_count(&good, (struct key_count){3, 0, 10});
+    shard_record_encode_count(&good, (struct key_count){7, 0, 1});
     write_raw(&r, 1, buf_bytes(&good));
     assert_true(list(&r));
     struct shard *s = open_shard(&r, 1, NULL);
@@ -249,7 +249,7 @@ TEST(a_damaged_record_is_reported_and_not_opened)
     shard_check(s);
     shard_free(s);
     /* The slot is outside the replica's range. */
-    shard_record_encode_count(&good, (struct shard_slot_count){8, 0, 1});
+    shard_record_encode_count(&good, (struct key_count){8, 0, 1});
     write_raw(&r, 1, buf_bytes(&good));
     assert_false(list(&r));
     assert_null(open_shard(&r, 1, NULL));

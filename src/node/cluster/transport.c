@@ -3,6 +3,7 @@
  * authentication, the first frame in each direction is a HELLO. A node whose data directory id
  * differs from the recorded one is rejected, and stops. */
 #include "node/cluster/cluster.h"
+#include "node/replica/data_limit.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -379,6 +380,9 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
         return true;
     case WIRE_LOAD:
         if (!load_report_on_frame(p, payload)) break;
+        return true;
+    case WIRE_USAGE:
+        if (!data_limit_on_frame(n, payload)) break;
         return true;
     case WIRE_COMMAND:
         if (!on_commands(n, p, c, payload, whole)) break;

@@ -63,15 +63,19 @@ static void effect_copy(struct buf *out, const struct effect *e)
     case EFFECT_PUT: effects_put(out, e->key, e->value); break;
     case EFFECT_DEL: effects_del(out, e->key); break;
     case EFFECT_TRASH: effects_trash(out, e->key); break;
-    default: effects_count(out, e->slot, e->db, e->delta);
+    default: effects_count_change(out, effect_count_change(e));
     }
 }
 
 /* The rows of collection elements do not name their database, but the leader needs it for WATCH. */
-static void put_databases(struct buf *out, uint16_t slot, uint64_t dbs)
+static void put_databases(struct buf *out, uint16_t slot, const struct view *v)
 {
-    if (dbs == 1 || MUTANT(MUTANT_DB_WRITES_UNREPORTED)) return;
-    for (; dbs; dbs &= dbs - 1) effects_count(out, slot, (uint8_t)__builtin_ctzll(dbs), 0);
+    struct key_count mark = {slot, .exact = v->cluster_version >= EFFECT_COUNT_BYTES_VERSION};
+    if (v->dbs_written == 1 || MUTANT(MUTANT_DB_WRITES_UNREPORTED)) return;
+    for (uint64_t dbs = v->dbs_written; dbs; dbs &= dbs - 1) {
+        mark.db = (uint8_t)__builtin_ctzll(dbs);
+        effects_count_change(out, mark);
+    }
 }
 
 static void split_effects(struct transaction *t, const struct view *v)
@@ -86,7 +90,7 @@ static void split_effects(struct transaction *t, const struct view *v)
         if (at != slot) i = transaction_part_of(t, n->slot_group[slot]);
         at = slot;
         if (i == t->parts) continue; /* the map has changed; the leader will reject the request */
-        if (!t->part[i].effects.size) put_databases(&t->part[i].effects, slot, v->dbs_written);
+        if (!t->part[i].effects.size) put_databases(&t->part[i].effects, slot, v);
         effect_copy(&t->part[i].effects, &e);
         t->state[i].writes = true;
     }

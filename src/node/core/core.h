@@ -199,6 +199,8 @@ static inline void node_prepare_view(const struct node *n, uint32_t user_id, str
     v->events = (uint16_t)n->pubsub.events;
     v->reports_reads = n->invalidation.enabled;
     v->memory_max = node_working_memory(n);
+    v->eviction.full_dbs = n->replicas.limits.full_dbs;
+    v->eviction.lfu_dbs = n->replicas.limits.lfu_dbs;
 }
 void node_log(struct node *n, enum log_level level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));

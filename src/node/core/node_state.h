@@ -143,7 +143,7 @@ struct node_stats {
     uint64_t commands, connections, rejected, forwarded, forwarded_in, evaluated, misses, entries,
         effects_bytes;
     uint64_t offloaded, follower_reads, not_done, unknown, bad_frames, reads_lease, reads_quorum,
-        elections, learned, refused_full, refused_memory, expired, snapshots_sent,
+        elections, learned, refused_full, refused_memory, expired, evicted, snapshots_sent,
         snapshots_received;
     uint64_t keys_found, keys_absent; /* keyspace hits and misses of read-only commands */
     /* Counts of the commands with keys from this node's clients, and of those that involve more

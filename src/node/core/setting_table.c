@@ -10,7 +10,9 @@
 static const char *const no_yes[] = {"no", "yes", NULL};
 static const char *const log_levels[] = {"debug", "verbose", "notice", "warning", "nothing", NULL};
 static const char *const read_modes[] = {"lease", "quorum", NULL};
-static const char *const eviction_policies[] = {"noeviction", NULL};
+static const char *const eviction_policies[] = {"noeviction",      "allkeys-lru",  "allkeys-lfu",
+                                                "allkeys-random",  "volatile-lru", "volatile-lfu",
+                                                "volatile-random", "volatile-ttl", NULL};
 
 const struct setting setting_table[SETTING_COUNT] = {
     [SETTING_ACL_LOG_ENTRIES] = {"acllog-max-len", SETTING_INTEGER, "128", 0, 10000,
@@ -34,16 +36,25 @@ const struct setting setting_table[SETTING_COUNT] = {
                                 .local_before_upgrade = true,
                                 .help = "The idle time in seconds after which a client is "
                                         "disconnected; 0 means never."},
-    [SETTING_LFU_DECAY_TIME] = {"lfu-decay-time", SETTING_INTEGER, "1", 0, INT32_MAX},
-    [SETTING_LFU_LOG_FACTOR] = {"lfu-log-factor", SETTING_INTEGER, "10", 0, INT32_MAX},
-    [SETTING_MAXMEMORY] = {"maxmemory", SETTING_CHOICE, "0",
-                           .choices = (const char *const[]){"0", NULL}, .per_database = true,
+    [SETTING_LFU_DECAY_TIME] =
+        {"lfu-decay-time", SETTING_INTEGER, "1", 0, INT32_MAX,
+         .help = "The idle minutes after which a key's LFU counter falls by one; 0 means never."},
+    [SETTING_LFU_LOG_FACTOR] =
+        {"lfu-log-factor", SETTING_INTEGER, "10", 0, INT32_MAX,
+         .help = "The higher this is, the more accesses an increment of an LFU counter takes."},
+    [SETTING_MAXMEMORY] = {"maxmemory", SETTING_SIZE, "0", .per_database = true,
                            .cluster_only = true,
-                           .help = "Data is stored on disk and has no limit. See node-memory."},
-    [SETTING_MAXMEMORY_POLICY] = {"maxmemory-policy", SETTING_CHOICE, "noeviction",
-                                  .choices = eviction_policies, .per_database = true,
-                                  .cluster_only = true, .help = "synod never evicts keys."},
-    [SETTING_MAXMEMORY_SAMPLES] = {"maxmemory-samples", SETTING_INTEGER, "5", 1, 64},
+                           .help =
+                               "The limit on the bytes of live data in the cluster; 0 means none. "
+                               "A database with a limit of its own does not count towards it."},
+    [SETTING_MAXMEMORY_POLICY] =
+        {"maxmemory-policy", SETTING_CHOICE, "noeviction", .choices = eviction_policies,
+         .per_database = true, .cluster_only = true,
+         .help = "The rule for evicting keys when the data exceeds maxmemory."},
+    [SETTING_MAXMEMORY_SAMPLES] =
+        {"maxmemory-samples", SETTING_INTEGER, "5", 1, 64,
+         .help =
+             "The higher this is, the more keys a leader examines for each key that it evicts."},
     [SETTING_LOG_LEVEL] = {"loglevel", SETTING_CHOICE, "notice", .choices = log_levels,
                            .local_before_upgrade = true,
                            .help = "The lowest severity to log: debug or verbose (debug), notice "

@@ -156,6 +156,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
     struct obstacle_query query = {.command = cmd,
                                    .args = a,
                                    .slot = slot,
+                                   .db = c->db,
                                    .time_sliced = true,
                                    .budgeted = cmd->kind == CMD_IS_BATCH,
                                    .writer = options.writer,

@@ -222,7 +222,7 @@ uint32_t cluster_leaderless_groups(struct node *n);
 
 /* ---- info.c ---- */
 /* Appends the INFO sections that the arguments of the INFO command `a` select. */
-void info_put(struct node *n, const struct cmd_args *a, struct buf *text);
+void info_put(struct node *n, uint8_t db, const struct cmd_args *a, struct buf *text);
 void info_command(struct client *c, const struct cmd_args *a, struct reply *out);
 /* Returns the resident memory of the process in bytes, or 0 if it is unknown. */
 uint64_t info_memory_bytes(struct node *n);

@@ -1,6 +1,7 @@
 /* The INFO command. It has the sections and fields that Redis tools read. A field either has a true
  * value or is omitted. */
 #include "node/frontend/frontend.h"
+#include "node/replica/data_limit.h"
 #include "node/core/settings.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -97,8 +98,21 @@ static void info_memory(struct node *n, struct buf *out)
                "number_of_functions:%u\r\n",
                script_engine_memory(n->scripts.engine), script_engine_count(n->scripts.engine),
                n->scripts.names);
-    buf_printf(out, "maxmemory:0\r\nmaxmemory_human:0B\r\nmaxmemory_policy:noeviction\r\n"
-                    "mem_allocator:jemalloc\r\n");
+    buf_printf(out, "mem_allocator:jemalloc\r\n");
+}
+
+/* These fields end the Memory section. They depend on the connection's database. */
+static void info_data_limit(struct node *n, uint8_t db, struct buf *out)
+{
+    struct data_limit_info l = data_limit_of(n, db);
+    buf_printf(out, "used_memory_dataset:%llu\r\nmaxmemory:%llu\r\n",
+               (unsigned long long)l.used_bytes, (unsigned long long)l.limit_bytes);
+    if (l.limit_bytes)
+        buf_printf(out, "maxmemory_human:%.2fM\r\n", (double)l.limit_bytes / 1048576.0);
+    else
+        buf_printf(out, "maxmemory_human:0B\r\n");
+    buf_printf(out, "maxmemory_policy:%s\r\n",
+               setting_table[SETTING_MAXMEMORY_POLICY].choices[l.policy]);
 }
 
 static void info_persistence(struct node *n, struct buf *out)
@@ -220,9 +234,9 @@ static void info_stats(struct node *n, struct buf *out)
                "pubsub_dropped:%llu\r\n",
                bus->used[TOPIC_CHANNEL], bus->used[TOPIC_PATTERN], bus->used[TOPIC_SHARD],
                (unsigned long long)bus->dropped);
-    buf_append_bytes(
-        out, BYTES("evicted_keys:0\r\nevicted_clients:0\r\nlatest_fork_usec:0\r\ntotal_forks:0\r\n"
-                   "sync_full:0\r\nsync_partial_ok:0\r\nsync_partial_err:0\r\n"));
+    buf_printf(out, "evicted_keys:%llu\r\n", (unsigned long long)s->evicted);
+    buf_append_bytes(out, BYTES("evicted_clients:0\r\nlatest_fork_usec:0\r\ntotal_forks:0\r\n"
+                                "sync_full:0\r\nsync_partial_ok:0\r\nsync_partial_err:0\r\n"));
     buf_printf(out,
                "transactions_committed:%llu\r\ntransactions_retried:%llu\r\n"
                "transactions_aborted:%llu\r\n",
@@ -444,7 +458,7 @@ static void put_aliases(const struct info_field *heading, struct buf *text, size
     buf_deinit(&aliases);
 }
 
-void info_put(struct node *n, const struct cmd_args *a, struct buf *text)
+void info_put(struct node *n, uint8_t db, const struct cmd_args *a, struct buf *text)
 {
     size_t i = 0;
     for (const struct info_field *f = info_fields; f->type != INFO_END; f++) {
@@ -455,6 +469,7 @@ void info_put(struct node *n, const struct cmd_args *a, struct buf *text)
             size_t start = text->size;
             buf_printf(text, "%s# %s\r\n", start ? "\r\n" : "", title);
             sections[i].fn(n, text);
+            if (sections[i].fn == info_memory) info_data_limit(n, db, text);
             put_aliases(f, text, start);
         }
         i++;
@@ -464,7 +479,7 @@ void info_put(struct node *n, const struct cmd_args *a, struct buf *text)
 void info_command(struct client *c, const struct cmd_args *a, struct reply *out)
 {
     struct buf text = {0};
-    info_put(c->node, a, &text);
+    info_put(c->node, c->db, a, &text);
     reply_verbatim(out, buf_bytes(&text));
     buf_deinit(&text);
 }

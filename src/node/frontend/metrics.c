@@ -63,7 +63,7 @@ static void put_groups(struct node *n, struct buf *out)
 void metrics_put(struct node *n, struct buf *out)
 {
     struct buf info = {0};
-    info_put(n, &(struct cmd_args){.count = 1}, &info);
+    info_put(n, 0, &(struct cmd_args){.count = 1}, &info);
     metrics_head(out, "redis_up");
     buf_printf(out, "redis_up %d\n", n->lifecycle.active);
     for (const struct info_field *f = info_fields; f->type != INFO_END; f++)

@@ -1,6 +1,9 @@
 /* Read-only access to a node's state for tests and checkers (node.h). */
 #include "node/groups/groups.h"
 #include "base/assert.h"
+#include "redis/encoding/object.h"
+
+#include <stdio.h>
 
 bool node_group(struct node *n, uint32_t group, struct node_group_view *out)
 {
@@ -44,6 +47,49 @@ bool node_digest(struct node *n, uint32_t group, uint64_t *position, uint64_t *d
     if (!g || !g->px || !g->shard || n->identity.witness) return false;
     *position = g->shard->applied;
     return layers_digest(g->shard->layers, digest, keys) != ENGINE_E_IO;
+}
+
+struct audit {
+    int64_t keys[KEYS_DATABASES], bytes[KEYS_DATABASES];
+};
+
+static bool audit_row(void *ctx, struct bytes row, struct bytes value)
+{
+    struct audit *a = ctx;
+    struct object o;
+    if (!object_decode(row, value, &o)) return true;
+    uint8_t db = access_key_of(row).db;
+    a->keys[db]++;
+    a->bytes[db] += (int64_t)o.live_bytes;
+    return true;
+}
+
+bool node_counts_match_data(struct node *n, uint32_t group, char *why, size_t why_size)
+{
+    struct group *g = group_find(n, group);
+    struct audit a = {0};
+    struct buf lo = {0}, hi = {0};
+    if (!g || !g->px || !g->shard || n->identity.witness) return true;
+    keys_slot(&lo, g->shard->slot_lo), keys_slot(&hi, g->shard->slot_hi);
+    enum engine_result end =
+        layers_range_applied(g->shard->layers, buf_bytes(&lo), buf_bytes(&hi), true, audit_row, &a);
+    buf_deinit(&lo), buf_deinit(&hi);
+    for (uint8_t db = 0; db < KEYS_DATABASES && end == ENGINE_ABSENT; db++) {
+        struct key_counts_db c = key_counts_get(&g->shard->key_counts, db);
+        if (c.keys == a.keys[db] && (c.bytes == a.bytes[db] || g->shard->key_counts.inexact_slots))
+            continue;
+        snprintf(why, why_size, "database %u has %lld keys of %lld bytes, but counts %lld of %lld",
+                 db, (long long)a.keys[db], (long long)a.bytes[db], (long long)c.keys,
+                 (long long)c.bytes);
+        return false;
+    }
+    return true;
+}
+
+bool node_key_is_locked(struct node *n, uint32_t group, struct bytes key)
+{
+    struct group *g = group_find(n, group);
+    return g && locks_conflict(&g->locks, key, LOCK_EXCLUSIVE);
 }
 
 uint16_t node_id(const struct node *n)

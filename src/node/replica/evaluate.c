@@ -2,6 +2,7 @@
  * (READONLY) sees only applied entries. */
 #include "node/replica/replica.h"
 #include "base/assert.h"
+#include "node/replica/data_limit.h"
 #include "redis/command/scan_txn.h"
 #include "redis/command/blocking.h"
 #include "redis/encoding/string_value.h"
@@ -123,6 +124,7 @@ static void run_command(void *ctx, struct view *v)
     v->scripts = script_engine_runner(r->group->node->scripts.engine);
     node_prepare_view(r->group->node, r->o->user_id, v);
     v->reports_reads &= r->at_leader;
+    v->eviction.access = r->group->node->replicas.limits.access;
     v->touch = touch;
     v->touch_ctx = r;
     if (!r->o->offloaded && !r->o->staged_string)
@@ -164,6 +166,8 @@ void replica_reply_refused(struct reply *out, const struct view *v, size_t effec
                      "ERR the command would write more than %zu KiB at once; nothing was changed, "
                      "do it in parts",
                      effects_max >> 10);
+    else if (v->refused == VIEW_DATA_LIMIT)
+        reply_error(out, ERR_DATA_LIMIT);
     else if (v->refused == VIEW_MEMORY)
         reply_errorf(out,
                      "ERR the command needs more than %zu MiB of working memory; nothing was "
@@ -293,6 +297,8 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     enum shard_result result =
         shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), random, &seen_position);
     replica_charge_slice(n, cmd, &n->view);
+    if (result == SHARD_DONE && n->replicas.limits.limited_dbs)
+        data_limit_charge(g, buf_bytes(&n->view.effects));
     struct reply_barrier watchers = {0};
     if (result == SHARD_DONE) notify_watchers(&run, seen_position, &watchers);
     buf_deinit(&run.written);

@@ -121,7 +121,7 @@ void lock_order_add_key(struct group *g, const struct command *cmd, const struct
                         const struct view *v, struct lock_claim **claim)
 {
     if (!*claim) *claim = command_claim(g, cmd, a);
-    lock_queue_extend(*claim, buf_bytes(&v->locked));
+    lock_queue_extend(*claim, buf_bytes(&v->miss.locked));
 }
 
 /* Checks only claims of one key that is to be written, because a longer claim may have grown since

@@ -24,8 +24,8 @@ bool lock_order_retry(struct group *g, struct lock_claim *claim);
 bool lock_order_admits_command(struct group *g, const struct command *cmd, const struct cmd_args *a,
                                struct lock_claim **claim);
 /* Call after a running command, such as a script, was stopped because it reached a key that a
- * transaction has locked. Adds that key (v->locked) to the keys for which the command waits in the
- * lock queue. */
+ * transaction has locked. Adds that key (v->miss.locked) to the keys for which the command waits in
+ * the lock queue. */
 void lock_order_add_key(struct group *g, const struct command *cmd, const struct cmd_args *a,
                         const struct view *v, struct lock_claim **claim);
 /* These two functions remove a request from the queue for key locks: they free its queue entry

@@ -5,6 +5,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
+#include "shard/access_table.h"
 
 /* Discards the changes that this leader planned to propose. */
 static void drop_pending_changes(struct group *g)
@@ -77,6 +78,7 @@ void group_term_begin(struct group *g)
     g->leadership.read_confirmed =
         g->leadership.read_open++; /* read rounds keep rising across terms */
     g->expiry.resume_ms = 0;
+    g->node->replicas.limits.access->leading_since_ms = g->node->wall_ms;
     g->node->stats.elections++;
     shard_begin_leading(g->shard, paxos_next_position(g->px));
     node_send_state_now(g->node); /* nodes without a replica learn the leader from STATE frames */

@@ -6,6 +6,7 @@
 
 #include "node/core/memory_budget.h"
 #include "node/core/time_slice.h"
+#include "node/replica/data_limit.h"
 #include "node/replica/replica.h"
 
 /* The reasons why this node cannot execute a command right now, in the order in which they are
@@ -17,7 +18,7 @@ enum obstacle {
     OBSTACLE_DISK_FULL,   /* the command needs disk space, and must be rejected */
     OBSTACLE_MEMORY,      /* the memory budget is used up, and the command must be rejected */
     OBSTACLE_SLOT_MOVED,  /* the group does not have all of the command's slots */
-    OBSTACLE_LOG_FULL,    /* the group has no capacity for another write */
+    OBSTACLE_LOG_FULL,    /* the group or the database has no capacity for a write now */
     OBSTACLE_HANDOFF,     /* blocked clients that were woken must be served first */
     OBSTACLE_LOCKED,      /* a transaction has locked the command's keys */
 };
@@ -25,8 +26,9 @@ enum obstacle {
 struct obstacle_query {
     const struct command *command;
     const struct cmd_args *args;
-    int32_t slot;              /* the command's first slot; negative: it is not routed by slot */
-    uint16_t slot_hi;          /* it covers the slots [slot, slot_hi); 0: only `slot` */
+    int32_t slot;     /* the command's first slot; negative: it is not routed by slot */
+    uint16_t slot_hi; /* it covers the slots [slot, slot_hi); 0: only `slot` */
+    uint8_t db;
     bool time_sliced;          /* it must wait if the time slice is used up */
     bool budgeted;             /* it must be checked against the memory budget */
     bool holds_locks;          /* it has already locked its keys */
@@ -50,6 +52,7 @@ static inline enum obstacle obstacle_find(struct group *g, struct obstacle_query
     if (!group_has_slot(g, q.slot) || (q.slot_hi && !group_has_slot(g, q.slot_hi - 1)))
         return OBSTACLE_SLOT_MOVED;
     if (cmd->flags & CMD_WRITE && !group_can_write(g)) return OBSTACLE_LOG_FULL;
+    if (data_limit_delays(n, cmd, q.db, q.arrived_at) && !q.holds_locks) return OBSTACLE_LOG_FULL;
     if (g->leadership.handoffs.count && !q.holds_locks &&
         handoff_delays(g, cmd, q.args, q.writer, q.delayed_until))
         return OBSTACLE_HANDOFF;

@@ -724,6 +724,7 @@ enum attempt request_evaluate(struct request *r, struct group *g)
                                    .args = &r->args,
                                    .slot = r->keyed ? r->slot : -1,
                                    .slot_hi = r->keyed ? r->slot_hi : 0,
+                                   .db = r->db,
                                    .time_sliced = is_time_sliced(r),
                                    .budgeted = is_for_client(r),
                                    .holds_locks = locked,

@@ -45,6 +45,7 @@ enum wire_type {
     WIRE_PUBSUB,   /* subscriptions and messages (frontend/pubsub_bus.c); since cluster version 1 */
     WIRE_LOAD,     /* the sender's load and data size (ring/layout.h); since cluster version 3 */
     WIRE_CLIENTS,  /* about client connections (frontend/client_bus.c); since cluster version 3 */
+    WIRE_USAGE,    /* live bytes and used keys (replica/data_limit.c); since cluster version 3 */
 };
 
 #define WIRE_CHUNK_HEAD                                                                            \

@@ -221,6 +221,13 @@ typedef void command_each(void *ctx, const struct command *c);
  * command if `c` is NULL. Skips commands that only nodes send. Returns the number of commands;
  * `each` may be NULL. */
 size_t command_children(const struct command *c, command_each *each, void *ctx);
+/* Returns true for a data command that is rejected when its database is full (maxmemory). A script
+ * or a transaction is judged by the commands that it runs. */
+static inline bool command_adds_data(const struct command *c)
+{
+    return (c->flags & (CMD_DENYOOM | CMD_SCRIPT | CMD_INTERNAL | CMD_SYSTEM)) == CMD_DENYOOM &&
+           c->first;
+}
 static inline bool command_arity_fits(const struct command *c, const struct cmd_args *a)
 {
     return c->arity >= 0 ? a->count == (uint32_t)c->arity : a->count >= (uint32_t)-c->arity;

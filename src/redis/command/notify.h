@@ -57,6 +57,8 @@ static inline void command_run(const struct command *c, struct view *v, const st
 {
     struct reply limited = {out->out, out->version, v};
     size_t memory = v->memory;
+    if (v->eviction.full_dbs >> v->db & 1 && command_adds_data(c))
+        return view_refuse(v, VIEW_DATA_LIMIT);
     contain_run(notify_run, c, v, a, &limited);
     v->memory = memory; /* a command frees its working memory before it returns */
 }

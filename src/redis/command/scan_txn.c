@@ -14,7 +14,8 @@
 #define ERR_MANY                                                                                   \
     "ERR the command covers too many keys to run inside a script or transaction; nothing was "     \
     "changed; send it as a separate command"
-#define CURSOR_END scan_slot_cursor(SLOT_COUNT)
+#define TYPE_HAS_BYTES 0x80 /* in a page: the key's live bytes follow its object id */
+#define CURSOR_END     scan_slot_cursor(SLOT_COUNT)
 
 /* A list of keys in the encoding of a page, and the progress of the scan that collects them. */
 struct found {
@@ -28,9 +29,11 @@ struct found {
 
 static void found_add(struct found *f, const struct object *o)
 {
+    bool has_bytes = f->view->cluster_version >= EFFECT_COUNT_BYTES_VERSION;
     buf_blob(&f->keys, o->key);
-    buf_u8(&f->keys, o->type), buf_u64(&f->keys, (uint64_t)o->expire_ms),
-        buf_u64(&f->keys, o->objid);
+    buf_u8(&f->keys, o->type | (has_bytes ? TYPE_HAS_BYTES : 0));
+    buf_u64(&f->keys, (uint64_t)o->expire_ms), buf_u64(&f->keys, o->objid);
+    if (has_bytes) buf_varint(&f->keys, o->live_bytes);
     f->count++;
 }
 
@@ -39,6 +42,8 @@ static bool found_next(const struct view *v, struct reader *r, struct object *o)
     if (!reader_remaining(r)) return false;
     *o = (struct object){.key = reader_blob(r)};
     o->type = reader_u8(r), o->expire_ms = (int64_t)reader_u64(r), o->objid = reader_u64(r);
+    if (o->type & TYPE_HAS_BYTES) o->live_bytes = reader_varint(r);
+    o->type &= (uint8_t)~TYPE_HAS_BYTES;
     o->slot = view_slot(v, o->key);
     return !r->bad;
 }

@@ -72,13 +72,16 @@ static void run(struct view *v, const struct cmd_args *a, struct script_call *ca
     call->args = (struct cmd_args){a->v + 3 + keys, a->count - 3 - (uint32_t)keys};
     struct view_restart start = view_restart_point(v);
     size_t before = out->out->size;
+    uint64_t full_dbs = v->eviction.full_dbs; /* cleared once the script may ignore maxmemory */
     v->scripted = true;
     v->scripts->run(v->scripts, v, call, out);
     while (v->missed && view_wait(v, &start)) { /* the run has only discovered keys to lock */
         out->out->size = before;
+        v->eviction.full_dbs = full_dbs;
         v->scripts->run(v->scripts, v, call, out);
     }
     v->scripted = false;
+    v->eviction.full_dbs = full_dbs;
     v->db = start.db; /* a SELECT inside the script ends with the script */
 }
 

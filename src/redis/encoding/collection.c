@@ -1,9 +1,11 @@
 #include "redis/encoding/collection.h"
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "shard/effects.h"
 #include "shard/key_layout.h"
 
-#define HEADS_SPARE 64 /* bytes; the map headers rarely grow by more */
+#define MEASURE_SAMPLES 64 /* entries of each map that collection_measure reads */
+#define HEADS_SPARE     64 /* bytes; the map headers rarely grow by more */
 
 static void decode_heads(struct view *v, struct collection *c)
 {
@@ -21,7 +23,10 @@ static void decode_heads(struct view *v, struct collection *c)
         if (!reader_remaining(&r)) continue;
         bool valid = counted_map_decode(&c->map[i], &c->rows, &r);
         ASSERT(valid); /* the storage engine verifies checksums */
+        c->rows.entries += (int64_t)c->map[i].count;
+        c->rows.entry_bytes += (int64_t)c->map[i].root.size;
     }
+    if (c->o.objid) c->rows.entry_bytes = (int64_t)c->o.element_bytes;
 }
 
 void collection_open(struct view *v, const struct object *o, struct collection *c)
@@ -52,6 +57,22 @@ bool collection_get(struct view *v, struct bytes key, uint8_t type, struct colle
     return true;
 }
 
+/* Returns the new value of o.element_bytes. A collection that has had rows without that number
+ * stays without it until it is measured. */
+static uint64_t element_bytes_of(const struct collection *c)
+{
+    int64_t in_roots = 0;
+    bool has_rows = false, had_rows = !c->replaces && c->original.objid;
+    bool known = had_rows ? c->original.element_bytes > 0
+                          : c->rows.view->cluster_version >= EFFECT_COUNT_BYTES_VERSION;
+    if (!c->o.objid || !known) return 0;
+    for (unsigned i = 0; i < COLLECTION_MAPS; i++) {
+        in_roots += (int64_t)c->map[i].root.size;
+        has_rows |= c->map[i].depth > 0;
+    }
+    return (uint64_t)(has_rows && c->rows.entry_bytes > in_roots ? c->rows.entry_bytes : in_roots);
+}
+
 static void write_heads(struct collection *c)
 {
     struct buf heads = {0};
@@ -64,7 +85,9 @@ static void write_heads(struct collection *c)
     for (unsigned i = 0; i < collection_maps(c->o.type); i++)
         counted_map_encode(&c->map[i], &heads);
     c->o.string = buf_bytes(&heads);
-    if (!bytes_equal(c->o.string, buf_bytes(&c->heads)))
+    c->o.element_bytes = element_bytes_of(c);
+    if (!bytes_equal(c->o.string, buf_bytes(&c->heads)) ||
+        c->o.element_bytes != c->original.element_bytes)
         object_put_collection(c->rows.view, &c->original, &c->o);
     buf_deinit(&heads);
 }
@@ -146,6 +169,25 @@ uint64_t collection_bytes(struct view *v, const struct object *o, uint64_t sampl
         bytes += estimate_rows(&c.map[i], samples);
     collection_end(&c);
     return bytes;
+}
+
+uint64_t collection_measure(struct view *v, const struct object *o)
+{
+    struct collection c;
+    struct counted_map_cursor p;
+    double bytes = 0;
+    collection_open(v, o, &c);
+    for (struct counted_map *e = c.map; e < c.map + COLLECTION_MAPS; e++) {
+        uint64_t samples = e->count < MEASURE_SAMPLES ? e->count : MEASURE_SAMPLES;
+        for (uint64_t i = 0; i < samples; i++) {
+            double share = (double)e->count / (double)samples;
+            if (!counted_map_at(e, (uint64_t)(((double)i + 0.5) * share), &p)) break;
+            bytes += share * (double)(varint_size(p.key.size) + p.key.size +
+                                      varint_size(p.value.size) + p.value.size);
+        }
+    }
+    collection_end(&c);
+    return (uint64_t)bytes;
 }
 
 /* ---- copying ---- */

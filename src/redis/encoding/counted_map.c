@@ -570,6 +570,7 @@ static void insert(struct counted_map *e, struct counted_map_cursor *p, struct b
     for (unsigned l = 0; l < e->depth; l++) recount(e, p, l, 1);
     enum insert_side end = p->rank == e->count ? BACK : p->rank == 0 ? FRONT : MIDDLE;
     e->count++;
+    e->rows->entries++, e->rows->entry_bytes += (int64_t)size;
     split_overfull(e, p, end);
 }
 
@@ -689,6 +690,7 @@ bool counted_map_replace(struct counted_map *e, struct counted_map_cursor *p, st
     size_t at = p->level[e->depth].at;
     struct entry x = entry_read(p->level[e->depth].run, at);
     at += blob_size(x.key);
+    e->rows->entry_bytes += (int64_t)blob_size(value) - (int64_t)blob_size(x.value);
     blob_write(resize_range(e, p, e->depth, at, x.end - at, blob_size(value)), value);
     split_overfull(e, p, MIDDLE);
     return collapse_root(e); /* a single leaf may now fit in the root */
@@ -714,6 +716,15 @@ static bool rebalance(struct counted_map *e, struct counted_map_cursor *p)
     return collapse_root(e);
 }
 
+/* Estimates the size of an unread leaf with `count` entries. The error does not accumulate, because
+ * it becomes part of the average by which the next leaves are estimated. */
+static int64_t leaf_bytes_estimate(const struct counted_map_rows *r, uint64_t count)
+{
+    if (r->entries <= 0) return 0;
+    int64_t bytes = (int64_t)((double)r->entry_bytes * (double)count / (double)r->entries + 0.5);
+    return count > 1 && bytes > COUNTED_MAP_LEAF_BYTES ? COUNTED_MAP_LEAF_BYTES : bytes;
+}
+
 /* If a leaf starts at rank `from` and has at most `count` entries, empties it without reading it.
  * Returns the number of entries removed, or 0. */
 static uint64_t remove_whole_leaf(struct counted_map *e, struct counted_map_cursor *p,
@@ -731,6 +742,7 @@ static uint64_t remove_whole_leaf(struct counted_map *e, struct counted_map_curs
     p->level[e->depth].id = b.id;
     p->level[e->depth].run = (struct bytes){0};
     p->level[e->depth].copy = NULL;
+    e->rows->entry_bytes -= leaf_bytes_estimate(e->rows, b.count);
     return b.count;
 }
 
@@ -744,6 +756,7 @@ static uint64_t remove_from_leaf(struct counted_map *e, struct counted_map_curso
     struct bytes run = p->level[e->depth].run;
     size_t at = p->level[e->depth].at;
     for (; n < count && at < run.size; n++) at = entry_read(run, at).end;
+    e->rows->entry_bytes -= (int64_t)(at - p->level[e->depth].at);
     splice(e, p, e->depth, at - p->level[e->depth].at, (struct bytes){0});
     return n;
 }
@@ -758,6 +771,7 @@ bool counted_map_remove(struct counted_map *e, uint64_t from, uint64_t count)
         if (!n) n = remove_from_leaf(e, &p, from, count);
         if (!n) return false;
         e->count -= n;
+        e->rows->entries -= (int64_t)n;
         count -= n;
         unsigned above = e->depth; /* an empty leaf's parent entry is removed, not recounted */
         if (above && !p.level[e->depth].run.size) above--;

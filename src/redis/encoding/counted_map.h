@@ -48,6 +48,9 @@ struct counted_map_rows {
      * node. */
     uint64_t objid;
     uint64_t last_id; /* the highest tree node id allocated so far */
+    /* The number and the encoded size of the entries of all maps. The size is an estimate after
+     * counted_map_remove has dropped whole leaves, because it does not read them. */
+    int64_t entries, entry_bytes;
     /* Set by a caller that will read most of the collection. If a tree node is not in memory, all
      * of the collection's nodes are then loaded from disk at once. */
     bool prefetch_all;

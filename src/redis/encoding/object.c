@@ -11,7 +11,11 @@
 #define FLAG_PACKED  2
 #define FLAG_LONG    4
 #define FLAG_MAPS    8
-#define FLAGS        15
+#define FLAG_SIZED   16
+#define FLAGS        31
+
+/* The assumed size of an element of a collection that has no element_bytes. */
+#define ELEMENT_BYTES_GUESS 64
 
 /* A temporary buffer that uses the stack if the data fits, as most keys and values do. `size_max`
  * is an upper bound on the bytes that will be written. */
@@ -45,7 +49,17 @@ static uint64_t le64_get(const uint8_t *p)
     return v;
 }
 
-static bool decode_value(struct bytes value, struct object *o)
+/* For a short string, the result equals MEMORY USAGE. */
+static inline uint64_t live_bytes_of(const struct object *o)
+{
+    uint64_t bytes = KEYS_META_HEAD + o->key.size + 2 + OBJECT_ROW_OVERHEAD;
+    if (o->expire_ms >= 0) bytes += 8 + KEYS_EXPIRY_HEAD + o->key.size + OBJECT_ROW_OVERHEAD;
+    if (!o->objid) return bytes + o->string.size;
+    if (o->type == OBJECT_STRING) return bytes + o->count;
+    return bytes + (o->element_bytes ? o->element_bytes : o->count * ELEMENT_BYTES_GUESS);
+}
+
+static inline bool decode_fields(struct bytes value, struct object *o)
 {
     if (value.size < 2 || value.data[1] > FLAGS) return false;
     const uint8_t *p = value.data + 2, *end = value.data + value.size;
@@ -55,7 +69,7 @@ static bool decode_value(struct bytes value, struct object *o)
     o->maps = o->type >= OBJECT_LIST || value.data[1] & FLAG_MAPS;
     o->expire_ms = -1;
     o->string = (struct bytes){0};
-    o->objid = o->count = 0;
+    o->objid = o->count = o->element_bytes = 0;
     if (value.data[1] & FLAG_EXPIRES) {
         if (end - p < 8) return false;
         o->expire_ms = (int64_t)le64_get(p);
@@ -72,6 +86,7 @@ static bool decode_value(struct bytes value, struct object *o)
         struct reader r = {p, end, false};
         o->objid = reader_u64(&r);
         o->count = reader_varint(&r);
+        if (value.data[1] & FLAG_SIZED) o->element_bytes = reader_varint(&r);
         o->string = bytes_of(r.at, reader_remaining(&r));
         return !r.bad && o->objid != 0 && o->count != 0;
     }
@@ -86,6 +101,13 @@ static bool decode_value(struct bytes value, struct object *o)
     return o->objid != 0 && o->count != 0;
 }
 
+static bool decode_value(struct bytes value, struct object *o)
+{
+    if (!decode_fields(value, o)) return false;
+    o->live_bytes = live_bytes_of(o);
+    return true;
+}
+
 bool object_decode(struct bytes meta_key, struct bytes meta_value, struct object *o)
 {
     if (!keys_is_meta(meta_key)) return false;
@@ -97,9 +119,10 @@ bool object_decode(struct bytes meta_key, struct bytes meta_value, struct object
 static void encode_value(struct buf *out, const struct object *o)
 {
     bool is_string = o->type == OBJECT_STRING, packed = !is_string && o->objid == 0;
+    bool sized = !is_string && !packed && o->maps && o->element_bytes;
     buf_u8(out, o->type);
     buf_u8(out, (o->expire_ms >= 0 ? FLAG_EXPIRES : 0) | (packed ? FLAG_PACKED : 0) |
-                    (is_string && o->objid ? FLAG_LONG : 0) |
+                    (is_string && o->objid ? FLAG_LONG : 0) | (sized ? FLAG_SIZED : 0) |
                     (o->type == OBJECT_HASH && o->maps ? FLAG_MAPS : 0));
     if (o->expire_ms >= 0) buf_u64(out, (uint64_t)o->expire_ms);
     if (is_string && !o->objid) {
@@ -110,6 +133,7 @@ static void encode_value(struct buf *out, const struct object *o)
     } else if (o->maps) {
         buf_u64(out, o->objid);
         buf_varint(out, o->count);
+        if (sized) buf_varint(out, o->element_bytes);
         buf_append_bytes(out, o->string);
     } else {
         buf_u64(out, o->objid);
@@ -155,6 +179,8 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
     struct buf *meta = scratch_init(&s, size);
     keys_meta(meta, o->slot, v->db, key);
     enum view_result r = view_get(v, buf_bytes(meta), &value);
+    if (r == VIEW_FOUND && v->eviction.access)
+        access_touch(v->eviction.access, buf_bytes(meta), v->now_ms);
     scratch_deinit(&s, size);
 
     if (r == VIEW_MISS) return OBJECT_MISSED;
@@ -173,6 +199,39 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
     notify_record(v, EVENT_ABSENT, key);
     *o = (struct object){.slot = o->slot, .key = key, .expire_ms = -1};
     return OBJECT_OK;
+}
+
+enum object_result object_peek(struct view *v, struct bytes key, struct object *o)
+{
+    struct access_table *access = v->eviction.access;
+    v->eviction.access = NULL;
+    enum object_result result = object_get(v, key, o);
+    v->eviction.access = access;
+    return result;
+}
+
+/* Unless the nodes share their accesses, a leader knows nothing about the time before its term. */
+struct access_info object_access(const struct view *v, const struct object *o)
+{
+    const struct access_table *t = v->eviction.access;
+    struct buf meta = {0};
+    if (!t) return (struct access_info){0};
+    keys_meta(&meta, o->slot, v->db, o->key);
+    struct access_info info = access_lookup(t, buf_bytes(&meta), v->now_ms);
+    buf_deinit(&meta);
+    int64_t led_ms = v->now_ms > t->leading_since_ms ? v->now_ms - t->leading_since_ms : 0;
+    bool complete = t->shared_dbs >> v->db & 1;
+    if (!complete && info.idle_ms > led_ms) info.idle_ms = led_ms;
+    return info;
+}
+
+void object_set_access(struct view *v, const struct object *o, int64_t idle_ms, uint8_t frequency)
+{
+    struct buf meta = {0};
+    if (!v->eviction.access) return;
+    keys_meta(&meta, o->slot, v->db, o->key);
+    access_set(v->eviction.access, buf_bytes(&meta), v->now_ms - idle_ms, frequency);
+    buf_deinit(&meta);
 }
 
 /* Looks up every key that was deleted since the mark, which deletes the expired ones again. */
@@ -255,12 +314,24 @@ static void trash_elements(struct view *v, const struct object *o)
     scratch_deinit(&s, KEYS_SUB_HEAD);
 }
 
-/* Writes the meta record of `o`. The value is encoded into a temporary buffer first, because
- * o->string may be borrowed from the view. */
-static void put_meta(struct view *v, const struct object *o)
+/* Records that the key `was` now has `live_bytes`; 0 means that it is deleted. */
+static void count_change(struct view *v, const struct object *was, uint64_t live_bytes)
+{
+    bool existed = was->type != OBJECT_NONE;
+    int64_t keys = (live_bytes > 0) - existed;
+    int64_t bytes = (int64_t)(live_bytes - (existed ? was->live_bytes : 0));
+    if (MUTANT(MUTANT_LIVE_BYTES_DRIFT) && !keys && bytes < 0) return;
+    if (keys || bytes)
+        view_count(v,
+                   (struct key_count){was->slot, v->db, keys, bytes, !existed || was->live_bytes});
+}
+
+/* Replaces the meta record of `original` with that of `o`, and sets o->live_bytes. The value is
+ * encoded into a temporary buffer first, because o->string may be borrowed from the view. */
+static void put_meta(struct view *v, const struct object *original, struct object *o)
 {
     struct scratch s, t;
-    size_t key_size = KEYS_META_HEAD + o->key.size, value_size = 2 + 8 + 18 + o->string.size;
+    size_t key_size = KEYS_META_HEAD + o->key.size, value_size = 2 + 8 + 28 + o->string.size;
     struct buf *key = scratch_init(&s, key_size), *value = scratch_init(&t, value_size);
 
     ASSERT((o->type == OBJECT_STRING && !o->objid) ||
@@ -269,6 +340,11 @@ static void put_meta(struct view *v, const struct object *o)
     keys_meta(key, o->slot, v->db, o->key);
     encode_value(value, o);
     view_put(v, buf_bytes(key), buf_bytes(value));
+    uint64_t live_bytes = live_bytes_of(o);
+    count_change(v, original, live_bytes);
+    o->live_bytes = live_bytes;
+    if (original->type == OBJECT_NONE && v->eviction.access)
+        access_set(v->eviction.access, buf_bytes(key), v->now_ms, ACCESS_FREQUENCY_NEW);
     scratch_deinit(&t, value_size);
     scratch_deinit(&s, key_size);
 }
@@ -291,10 +367,9 @@ void object_put_string(struct view *v, const struct object *o, struct bytes valu
     n.objid = n.count = 0;
 
     note_put(v, o, expire_ms);
-    put_meta(v, &n); /* must come first: a write invalidates a borrowed `value` */
+    put_meta(v, o, &n); /* must come first: a write invalidates a borrowed `value` */
     index_expiry(v, o, o->expire_ms, expire_ms);
     trash_elements(v, o);
-    if (o->type == OBJECT_NONE) view_count(v, o->slot, 1);
 }
 
 void object_put_collection(struct view *v, const struct object *original, struct object *o)
@@ -311,10 +386,9 @@ void object_put_collection(struct view *v, const struct object *original, struct
     bool same = original->type == o->type && original->objid == o->objid &&
                 original->count == o->count && original->expire_ms == o->expire_ms;
     if (same && o->objid && !o->maps) return; /* only elements changed */
-    put_meta(v, o); /* must come first: a write invalidates borrowed packed data */
+    put_meta(v, original, o); /* must come first: a write invalidates borrowed packed data */
     if (original->objid != o->objid) trash_elements(v, original);
     index_expiry(v, original, original->expire_ms, o->expire_ms);
-    if (original->type == OBJECT_NONE) view_count(v, o->slot, 1);
 }
 
 void object_set_expiry(struct view *v, struct object *o, int64_t expire_ms)
@@ -323,7 +397,7 @@ void object_set_expiry(struct view *v, struct object *o, int64_t expire_ms)
     ASSERT(o->type != OBJECT_NONE);
     notify_record(v, expire_ms < 0 ? EVENT_PERSISTS : EVENT_EXPIRES, o->key);
     o->expire_ms = expire_ms;
-    put_meta(v, o);
+    put_meta(v, o, o);
     index_expiry(v, o, was_ms, expire_ms);
 }
 
@@ -339,6 +413,6 @@ void object_delete(struct view *v, const struct object *o)
     scratch_deinit(&s, size);
     index_expiry(v, o, o->expire_ms, -1);
     trash_elements(v, o);
-    view_count(v, o->slot, -1);
+    count_change(v, o, 0);
     notify_record(v, EVENT_DELETED, o->key);
 }

@@ -7,27 +7,29 @@
  *
  *   type:1
  *   flags:1      bit 0: has an expiry, bit 1: packed, bit 2: long string,
- *                bit 3: hash in counted maps (B+ trees)
+ *                bit 3: hash in counted maps (B+ trees), bit 4: has element_bytes
  *   expire_ms:8  little-endian; present only if bit 0 is set
  *
  * The rest depends on the type:
  * - Short string: its bytes.
  * - Long string (redis/encoding/string_value.h) or legacy hash: objid:8 and count:8, little-endian.
  * - Packed hash: the count (LEB128) and the fields (redis/encoding/fields.h).
- * - Any other collection: objid:8 (omitted if packed), the count (LEB128), and the map headers
- *   (redis/encoding/collection.h).
+ * - Any other collection: objid:8 (omitted if packed), the count (LEB128), element_bytes (LEB128;
+ *   only if bit 4 is set), and the map headers (redis/encoding/collection.h).
  *
  * All commands treat an expired key as absent. The first command that finds it also deletes it, so
  * that a later leader with a slower clock cannot expose it again. Even a read can therefore produce
  * writes. As in Redis, a key is still live during the millisecond of its expiry.
  *
  * A key with an expiry also has a row in the expiry index (shard/key_layout.h, 'x'). Only this
- * module writes and deletes that row, and only this module updates the count of live keys
- * (view_count). */
+ * module writes and deletes that row, and only this module updates the counts of keys and of
+ * live bytes (view_count). A key's *live bytes* follow from its meta record alone: the size of its
+ * name and value, and a fixed overhead. */
 #ifndef SYNOD_REDIS_ENCODING_OBJECT_H
 #define SYNOD_REDIS_ENCODING_OBJECT_H
 
 #include "redis/command/notify.h"
+#include "shard/access_table.h"
 
 enum object_type {
     OBJECT_NONE = 0,
@@ -53,6 +55,12 @@ struct object {
     /* For a collection or long string: the object id under which its elements are stored, and its
      * element count or length. The id is 0 if the whole value is stored inline with the key. */
     uint64_t objid, count;
+    /* For a collection with an object id: the size of all entries of its B+ trees. It is 0 for a
+     * collection from before cluster version 3 that has not been measured yet. */
+    uint64_t element_bytes;
+    /* The live bytes of the key as it is stored. It is 0 if the key is absent, or if the object did
+     * not come from a meta record. */
+    uint64_t live_bytes;
 };
 
 /* Bytes that the storage engine needs for each record besides its key and value: sequence number,
@@ -66,6 +74,13 @@ enum object_result { OBJECT_OK, OBJECT_MISSED };
  * returns OBJECT_MISSED and the command must return at once; it runs again after the data is loaded
  * from disk. */
 enum object_result object_get(struct view *v, struct bytes key, struct object *o);
+/* Looks up a Redis key as object_get does, but does not count as a use of the key for eviction. */
+enum object_result object_peek(struct view *v, struct bytes key, struct object *o);
+/* Returns when and how often the existing key `o` was used. The result is zero if the view has no
+ * access table. */
+struct access_info object_access(const struct view *v, const struct object *o);
+/* Replaces that history of the existing key `o`. */
+void object_set_access(struct view *v, const struct object *o, int64_t idle_ms, uint8_t frequency);
 /* Undoes the writes since the savepoint, as view_rewind does, but keeps the deletion of keys that
  * were found expired. The client may learn that such a key was absent, so a node with a slower
  * clock must not find it again (guarantee G9). May leave the view with a miss. */

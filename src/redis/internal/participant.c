@@ -11,6 +11,7 @@
 #include "redis/command/idempotency.h"
 #include "redis/command/tables.h"
 #include "ring/slot.h"
+#include "shard/access_table.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 #include "shard/remote_rows.h"
@@ -159,6 +160,7 @@ static void read_item(void *ctx, enum lock_mode mode, struct bytes key)
     if (mode != LOCK_RECORD) {
         keys_meta(&r->meta, view_slot(r->v, key), r->v->db, key);
         key = buf_bytes(&r->meta);
+        if (r->v->eviction.access) access_touch(r->v->eviction.access, key, r->v->now_ms);
     }
     r->failed =
         !remote_rows_encode(r->v, key, (struct bytes){0}, false, TXN_REPLY_ROWS_BYTES, r->out);

@@ -1,6 +1,7 @@
 #include "redis/internal/write_set.h"
 #include "base/mutant.h"
 #include "redis/encoding/string_value.h"
+#include "shard/access_table.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 
@@ -77,17 +78,28 @@ bool write_set_needs_objids(struct bytes effects)
     return false;
 }
 
+/* A key that was created on another thread or node would otherwise be the first to be evicted. */
+static void note_new_key(struct view *v, struct bytes row)
+{
+    struct access_table *t = v->eviction.access;
+    if (t && keys_is_meta(row) && !access_lookup(t, row, v->now_ms).known)
+        access_touch(t, row, v->now_ms);
+}
+
 static void apply_effect(struct binding *b, const struct effect *e)
 {
     struct bytes key = bind_key(b, e->key);
     switch (e->op) {
-    case EFFECT_PUT: view_put(b->v, key, bind_value(b, key, e->value)); break;
+    case EFFECT_PUT:
+        note_new_key(b->v, key);
+        view_put(b->v, key, bind_value(b, key, e->value));
+        break;
     case EFFECT_DEL: view_del(b->v, key); break;
     case EFFECT_TRASH: view_trash(b->v, key); break;
     case EFFECT_COUNT:
         b->v->db = e->db;
         if (e->slot >= b->v->slot_lo && e->slot < b->v->slot_hi)
-            view_count(b->v, e->slot, e->delta);
+            view_count(b->v, effect_count_change(e));
         break;
     default: break; /* excluded by write_set_valid */
     }

@@ -177,19 +177,23 @@ static void cmd_dump(struct view *v, const struct cmd_args *a, struct reply *out
     buf_deinit(&payload);
 }
 
+#define IDLE_S_MAX (365 * 24 * 3600) /* longer idle times do not fit in the access table */
+
 struct restore_args {
     struct bytes payload;
     int64_t ttl;
+    int64_t idle_s, frequency;
     bool replace, absolute;
 };
 
-/* Validates IDLETIME or FREQ. Both are eviction hints and are otherwise ignored, because synod does
- * not evict keys. */
-static bool parse_hint(struct bytes word, struct bytes value, struct reply *out)
+/* Parses the value of IDLETIME or FREQ, which are hints for eviction. */
+static bool parse_hint(struct bytes word, struct bytes value, struct restore_args *r,
+                       struct reply *out)
 {
     int64_t v;
     bool idle = bytes_equal_nocase(word, "idletime");
     if (!bytes_to_i64(value, &v)) return reply_error(out, ERR_NOT_INTEGER), false;
+    *(idle ? &r->idle_s : &r->frequency) = v < IDLE_S_MAX ? v : IDLE_S_MAX;
     if (v >= 0 && (idle || v <= 255)) return true;
     reply_error(out, idle ? "ERR Invalid IDLETIME value, must be >= 0"
                           : "ERR Invalid FREQ value, must be >= 0 and <= 255");
@@ -201,7 +205,7 @@ static bool parse_hint(struct bytes word, struct bytes value, struct reply *out)
 static bool parse_restore(const struct cmd_args *a, struct restore_args *r, struct reply *out)
 {
     bool hinted = false;
-    *r = (struct restore_args){.payload = a->v[3]};
+    *r = (struct restore_args){.payload = a->v[3], .frequency = ACCESS_FREQUENCY_NEW};
     for (uint32_t i = 4; i < a->count; i++) {
         struct bytes word = a->v[i];
         bool hint = bytes_equal_nocase(word, "idletime") || bytes_equal_nocase(word, "freq");
@@ -210,7 +214,7 @@ static bool parse_restore(const struct cmd_args *a, struct restore_args *r, stru
         } else if (bytes_equal_nocase(word, "absttl")) {
             r->absolute = true;
         } else if (hint && i + 1 < a->count && !hinted) {
-            if (!parse_hint(word, a->v[++i], out)) return false;
+            if (!parse_hint(word, a->v[++i], r, out)) return false;
             hinted = true;
         } else {
             return reply_error(out, ERR_SYNTAX), false;
@@ -280,6 +284,8 @@ static void restore(struct view *v, const struct restore_args *r, struct object 
         }
         if (object_get(v, key, o) != OBJECT_OK) return;
         if (expire_ms >= 0 && o->type != OBJECT_NONE) object_set_expiry(v, o, expire_ms);
+        if (o->type != OBJECT_NONE)
+            object_set_access(v, o, r->idle_s * 1000, (uint8_t)r->frequency);
     }
     reply_ok(out);
 }

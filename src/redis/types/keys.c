@@ -29,21 +29,31 @@ static void cmd_del(struct view *v, const struct cmd_args *a, struct reply *out)
 }
 
 /* EXISTS, TOUCH key [key ...] -> the number of existing keys; a repeated key counts each time */
-static void cmd_exists(struct view *v, const struct cmd_args *a, struct reply *out)
+static void count_keys(struct view *v, const struct cmd_args *a, struct reply *out, bool touches)
 {
     struct object o;
     int64_t count = 0;
     for (uint32_t i = 1; i < a->count; i++) {
-        if (object_get(v, a->v[i], &o) == OBJECT_MISSED) return;
+        if ((touches ? object_get : object_peek)(v, a->v[i], &o) == OBJECT_MISSED) return;
         count += o.type != OBJECT_NONE;
     }
     reply_i64(out, count);
 }
 
+static void cmd_exists(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    count_keys(v, a, out, false);
+}
+
+static void cmd_touch(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    count_keys(v, a, out, true);
+}
+
 static void cmd_type(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
-    if (object_get(v, a->v[1], &o) == OBJECT_OK) reply_simple(out, object_type_name(o.type));
+    if (object_peek(v, a->v[1], &o) == OBJECT_OK) reply_simple(out, object_type_name(o.type));
 }
 
 /* ---- expiry ---- */
@@ -139,7 +149,7 @@ static void ttl(struct view *v, const struct cmd_args *a, struct reply *out, int
                 int64_t base_ms)
 {
     struct object o;
-    if (object_get(v, a->v[1], &o) == OBJECT_MISSED) return;
+    if (object_peek(v, a->v[1], &o) == OBJECT_MISSED) return;
     if (o.type == OBJECT_NONE) return reply_i64(out, -2);
     if (o.expire_ms < 0) return reply_i64(out, -1);
     int64_t left = o.expire_ms - base_ms;
@@ -384,7 +394,7 @@ static const char *encoding_of(struct view *v, struct object *o)
 static void cmd_object_encoding(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
-    if (object_get(v, a->v[2], &o) == OBJECT_MISSED) return;
+    if (object_peek(v, a->v[2], &o) == OBJECT_MISSED) return;
     if (o.type == OBJECT_NONE) return reply_nil(out);
     const char *name = encoding_of(v, &o);
     if (!v->missed) reply_bulk_str(out, name);
@@ -394,7 +404,7 @@ static void cmd_debug_object(struct view *v, const struct cmd_args *a, struct re
 {
     struct object o;
     char line[128];
-    if (object_get(v, a->v[2], &o) == OBJECT_MISSED) return;
+    if (object_peek(v, a->v[2], &o) == OBJECT_MISSED) return;
     if (o.type == OBJECT_NONE) return reply_error(out, ERR_NO_KEY);
     const char *name = encoding_of(v, &o);
     if (v->missed) return;
@@ -406,27 +416,37 @@ static void cmd_debug_object(struct view *v, const struct cmd_args *a, struct re
 static void cmd_object_refcount(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
-    if (object_get(v, a->v[2], &o) == OBJECT_MISSED) return;
+    if (object_peek(v, a->v[2], &o) == OBJECT_MISSED) return;
     if (o.type == OBJECT_NONE) return reply_nil(out);
     reply_i64(out, 1);
 }
 
-/* OBJECT IDLETIME and FREQ always fail for an existing key. synod does not evict keys, so it tracks
- * neither access times nor frequencies. */
+#define POLICY_NOTE                                                                                \
+    " Please note that when switching between policies at runtime LRU and LFU data will take "     \
+    "some time to adjust."
+
+/* OBJECT IDLETIME key -> seconds since the key was last used, as far as its leader knows */
 static void cmd_object_idletime(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
-    if (object_get(v, a->v[2], &o) == OBJECT_MISSED) return;
+    if (object_peek(v, a->v[2], &o) == OBJECT_MISSED) return;
     if (o.type == OBJECT_NONE) return reply_nil(out);
-    reply_error(out, "ERR idle time is not tracked: synod does not evict keys");
+    if (v->eviction.lfu_dbs >> v->db & 1)
+        return reply_error(
+            out, "ERR An LFU maxmemory policy is selected, idle time not tracked." POLICY_NOTE);
+    reply_i64(out, object_access(v, &o).idle_ms / 1000);
 }
 
+/* OBJECT FREQ key -> the key's logarithmic access counter */
 static void cmd_object_freq(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
-    if (object_get(v, a->v[2], &o) == OBJECT_MISSED) return;
+    if (object_peek(v, a->v[2], &o) == OBJECT_MISSED) return;
     if (o.type == OBJECT_NONE) return reply_nil(out);
-    reply_error(out, "ERR access frequency is not tracked: synod does not evict keys");
+    if (!(v->eviction.lfu_dbs >> v->db & 1))
+        return reply_error(out, "ERR An LFU maxmemory policy is not selected, access frequency "
+                                "not tracked." POLICY_NOTE);
+    reply_i64(out, object_access(v, &o).frequency);
 }
 
 #define USAGE_SAMPLES 16 /* default for SAMPLES; each sample may be a disk read */
@@ -452,7 +472,7 @@ static void cmd_memory_usage(struct view *v, const struct cmd_args *a, struct re
         return reply_error(out, ERR_SYNTAX);
     if (a->count == 5 && !bytes_to_i64(a->v[4], &samples)) return reply_error(out, ERR_NOT_INTEGER);
     if (samples < 0) return reply_error(out, ERR_SYNTAX);
-    if (object_get(v, a->v[2], &o) == OBJECT_MISSED) return;
+    if (object_peek(v, a->v[2], &o) == OBJECT_MISSED) return;
     if (o.type == OBJECT_NONE) return reply_nil(out);
 
     uint64_t bytes = KEYS_META_HEAD + o.key.size + 2 + OBJECT_ROW_OVERHEAD;
@@ -582,12 +602,12 @@ const struct command keys_commands[] = {
      .syntax = "key"},
     {"freq", "object", 3, CMD_READONLY, KEY_OF, .fn = cmd_object_freq, .group = "generic",
      .since = "4.0.0", .complexity = "O(1)",
-     .summary = "Returns an error, because synod does not track access frequency", .syntax = "key"},
+     .summary = "Returns a key's logarithmic access counter, under an LFU policy", .syntax = "key"},
     {"help", "object", 2, CMD_LOCAL | CMD_LOADING, .group = "generic", .since = "6.2.0",
      .complexity = "O(1)", .summary = "Lists the subcommands of OBJECT", .syntax = ""},
     {"idletime", "object", 3, CMD_READONLY, KEY_OF, .fn = cmd_object_idletime, .group = "generic",
      .since = "2.2.3", .complexity = "O(1)",
-     .summary = "Returns an error, because synod does not track access times", .syntax = "key"},
+     .summary = "Returns the approximate seconds since a key was last used", .syntax = "key"},
     {"refcount", "object", 3, CMD_READONLY, KEY_OF, .fn = cmd_object_refcount, .group = "generic",
      .since = "2.2.3", .complexity = "O(1)",
      .summary = "Returns 1 for an existing key, because values are never shared", .syntax = "key"},
@@ -622,10 +642,9 @@ const struct command keys_commands[] = {
      .fn = scan_cmd_expiry_sample, .group = "cluster", .since = "synod 0.9", .complexity = "O(1)",
      .summary = "Samples keys and reports how many of them have an expiry", .syntax = "",
      .cluster_version = 2},
-    {"touch", NULL, -2, CMD_READONLY | CMD_FAST, KEYS_ALL, .fn = cmd_exists, .since = "3.2.1",
+    {"touch", NULL, -2, CMD_READONLY | CMD_FAST, KEYS_ALL, .fn = cmd_touch, .since = "3.2.1",
      .complexity = "O(N) where N is the number of keys",
-     .summary = "Returns how many of the given keys exist. Same as EXISTS, because synod does not "
-                "track access times",
+     .summary = "Marks keys as used, for eviction, and returns how many of them exist",
      .syntax = "key [key ...]"},
     {"ttl", NULL, 2, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_ttl, .since = "1.0.0",
      .complexity = "O(1)", .summary = "Returns a key's time to live in seconds", .syntax = "key"},

@@ -1,0 +1,347 @@
+/* Live bytes, maxmemory and eviction (node/replica/data_limit.h, evict.h and recount.h), in
+ * simulated clusters. */
+#include "cluster.h"
+
+#define OK  "+OK\r\n"
+#define OOM "-OOM command not allowed when used memory > 'maxmemory'.\r\n"
+/* With a key name of five characters, a key that is set by SET_KEY has KEY_BYTES live bytes. */
+#define SET_KEY   "SET %c%04d %068d%s"
+#define KEY_BYTES 100
+
+static long number_of(struct client *k, const char *line)
+{
+    struct buf reply = {0};
+    client_sendf(k, "%s", line);
+    struct bytes r = client_reply(k, &reply);
+    assert_int_equal(r.data[0], ':');
+    long number = strtol((const char *)r.data + 1, NULL, 10);
+    buf_deinit(&reply);
+    return number;
+}
+
+static void expect_reply_with(struct client *k, const char *line, const char *text, long *number)
+{
+    struct buf reply = {0};
+    client_sendf(k, "%s", line);
+    struct bytes r = client_reply(k, &reply);
+    const char *at = memmem(r.data, r.size, text, strlen(text));
+    if (!at) fail_msg("%s: no '%s' in '%.*s'", line, text, (int)r.size, r.data);
+    if (number) *number = strtol(at + strlen(text), NULL, 10);
+    buf_deinit(&reply);
+}
+
+static long used_bytes(struct client *k)
+{
+    long bytes = 0;
+    expect_reply_with(k, "INFO memory", "used_memory_dataset:", &bytes);
+    return bytes;
+}
+
+static struct client *client_in(struct cluster *c, uint32_t node, int db)
+{
+    struct client *k = client_open(c, node);
+    client_sendf(k, "SELECT %d", db);
+    client_expect(k, OK);
+    return k;
+}
+
+static void fill(struct client *k, char prefix, int from, int to, const char *options)
+{
+    for (int i = from; i < to; i++) client_sendf(k, SET_KEY, prefix, i, 0, options);
+    for (int i = from; i < to; i++) client_expect(k, OK);
+}
+
+/* Runs `command` on each key, and returns the sum of the replies. */
+static long sum_over(struct client *k, const char *command, char prefix, int from, int to)
+{
+    struct buf reply = {0};
+    long sum = 0;
+    for (int i = from; i < to; i++) client_sendf(k, "%s %c%04d", command, prefix, i);
+    for (int i = from; i < to; i++)
+        sum += strtol((const char *)client_reply(k, &reply).data + 1, NULL, 10);
+    buf_deinit(&reply);
+    return sum;
+}
+
+static void assert_counts_match_data(struct cluster *c)
+{
+    char why[200];
+    for (uint32_t i = 0; i < c->nodes; i++) {
+        struct node *n = c->member[i].node;
+        for (uint32_t g = 0; n && g < node_group_count(n); g++)
+            if (!node_counts_match_data(n, g, why, sizeof why)) fail_msg("group %u: %s", g, why);
+    }
+}
+
+/* ---- the count of live bytes ---- */
+
+TEST(live_bytes_follow_each_kind_of_write)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 4, 1);
+    struct client *k = client_in(&c, 0, 0);
+    fill(k, 'k', 0, 10, "");
+    assert_int_equal(used_bytes(k), 10 * KEY_BYTES);
+    assert_int_equal(number_of(k, "MEMORY USAGE k0000"), KEY_BYTES);
+    client_check(k, "MSET k0000 x k0001 x k0002 x k0003 x", OK); /* a cross-group transaction */
+    assert_int_equal(used_bytes(k), 10 * KEY_BYTES - 4 * 67);
+    client_check(k, "MULTI\r\nFLUSHDB\r\nEXEC", OK QUEUED "*1\r\n" OK);
+    assert_int_equal(used_bytes(k), 0);
+    for (int i = 0; i < 200; i++) client_sendf(k, "RPUSH list %098d", i);
+    for (int i = 0; i < 200; i++) expect_reply_with(k, "", ":", NULL);
+    assert_int_equal(used_bytes(k), 31 + 200 * 100);
+    client_check(k, "LTRIM list 0 99\r\nRENAME list moved", OK OK);
+    assert_int_equal(used_bytes(k), 32 + 100 * 100);
+    client_check(k, "LSET moved 50 x\r\nSETRANGE long 99999 x", OK ":100000\r\n");
+    assert_int_equal(used_bytes(k), 32 + 100 * 100 - 97 + 31 + 100000);
+    assert_counts_match_data(&c);
+    client_check(k, "FLUSHALL", OK);
+    assert_int_equal(used_bytes(k), 0);
+    cluster_deinit(&c);
+}
+
+TEST(live_bytes_survive_splits_merges_rebuilds_and_restarts)
+{
+    static const char *const step[][2] = {{"SYNOD GROUP SPLIT 1", ":2\r\n"},
+                                          {"SYNOD GROUP MERGE 1", ":2\r\n"},
+                                          {"SYNOD REBUILD 1", OK}};
+    struct cluster c;
+    cluster_init(&c, 3, 2, 3);
+    client_check(client_open(&c, 0), "CONFIG SET maxmemory-db9 5000 maxmemory-policy allkeys-lru",
+                 OK);
+    fill(client_in(&c, 0, 0), 'k', 0, 30, ""), fill(client_in(&c, 0, 9), 'k', 0, 50, "");
+    for (size_t i = 0; i < sizeof step / sizeof *step; i++) {
+        client_check(client_open(&c, 0), step[i][0], step[i][1]);
+        cluster_run(&c, 3000);
+        cluster_kill(&c, 0), cluster_start(&c, 0);
+        cluster_run(&c, 2000);
+        /* The database is exactly at its limit, so counting any slot twice would evict a key. */
+        assert_int_equal(used_bytes(client_in(&c, 0, 9)), 50 * KEY_BYTES);
+        assert_int_equal(used_bytes(client_in(&c, 1, 0)), 30 * KEY_BYTES);
+        assert_counts_match_data(&c);
+    }
+    cluster_deinit(&c);
+}
+
+TEST(data_from_before_the_upgrade_is_recounted)
+{
+    struct cluster c;
+    cluster_init_held(&c, 1, 2, 1);
+    struct client *k = client_open(&c, 0);
+    fill(k, 'k', 0, 600, "");
+    for (int i = 0; i < 100; i++) client_sendf(k, "RPUSH list %0997d", i);
+    for (int i = 0; i < 100; i++) expect_reply_with(k, "", ":", NULL);
+    assert_int_equal(used_bytes(k), 0);
+    cluster_kill(&c, 0);
+    c.member[0].config.hold_cluster_version = false;
+    cluster_start(&c, 0);
+    cluster_settle(&c);
+    k = client_open(&c, 0);
+    for (int i = 0; i < 300; i++, cluster_run(&c, 10)) /* while the recount runs */
+        assert_int_equal(sum_over(k, "DEL", 'k', i, i + 1), 1);
+    cluster_run(&c, 2000);
+    assert_int_equal(used_bytes(k), 300 * KEY_BYTES + 31 + 100 * 1000);
+    assert_counts_match_data(&c);
+    cluster_deinit(&c);
+}
+
+/* ---- policies ---- */
+
+TEST(only_the_database_with_a_policy_loses_keys)
+{
+    struct cluster c;
+    long evicted = 0, of_node = 0;
+    cluster_init(&c, 3, 4, 3);
+    struct client *durable = client_in(&c, 0, 0), *cache = client_in(&c, 1, 1);
+    client_check(durable, "CONFIG SET maxmemory 30000 maxmemory-policy-db1 allkeys-random", OK);
+    fill(durable, 'k', 0, 200, ""), fill(cache, 'k', 0, 400, "");
+    cluster_run(&c, 500);
+    assert_int_equal(number_of(durable, "DBSIZE"), 200);
+    assert_in_range(number_of(cache, "DBSIZE"), 85, 100);
+    expect_reply_with(durable, "INFO memory", "maxmemory_policy:noeviction", NULL);
+    expect_reply_with(cache, "INFO memory", "maxmemory_policy:allkeys-random", NULL);
+    for (uint32_t i = 0; i < 3; i++, evicted += of_node)
+        expect_reply_with(client_open(&c, i), "INFO stats", "evicted_keys:", &of_node);
+    assert_int_equal(evicted, 400 - number_of(cache, "DBSIZE"));
+    client_check(durable, "CONFIG SET maxmemory 10000", OK);
+    cluster_run(&c, 500);
+    assert_int_equal(number_of(durable, "DBSIZE"), 200);
+    assert_int_equal(number_of(cache, "DBSIZE"), 0);
+    client_check(durable, "SET a 1", OOM);
+    cluster_deinit(&c);
+}
+
+/* The keys 'h' are older, but are used more often and more recently, and expire later. */
+static void check_policy(const char *policy, bool fail_over, int hot_min)
+{
+    struct cluster c;
+    cluster_init(&c, fail_over ? 3 : 1, 1, 0);
+    struct client *k = client_in(&c, cluster_other(&c, 0), 2);
+    client_sendf(k, "CONFIG SET maxmemory-policy-db2 %s", policy);
+    client_expect(k, OK);
+    fill(k, 'h', 0, 100, " EX 2000"), fill(k, 'p', 0, 20, "");
+    cluster_run(&c, 100);
+    fill(k, 'c', 0, 300, " EX 1000");
+    cluster_run(&c, 1100);
+    assert_int_equal(sum_over(k, "TOUCH", 'h', 0, 100), 100);
+    cluster_run(&c, 100);
+    if (fail_over) cluster_kill(&c, cluster_leader(&c, 0)), cluster_settle(&c);
+    client_check(k, "CONFIG SET maxmemory-db2 30000", OK);
+    cluster_run(&c, 500);
+    assert_in_range(used_bytes(k), 29000, 30000);
+    assert_in_range(sum_over(k, "EXISTS", 'h', 0, 100), hot_min, hot_min == 100 ? 100 : 80);
+    if (policy[0] == 'v') assert_int_equal(sum_over(k, "EXISTS", 'p', 0, 20), 20);
+    cluster_deinit(&c);
+}
+
+TEST(each_policy_evicts_the_keys_that_it_names)
+{
+    static const char *const informed[] = {"allkeys-lru", "allkeys-lfu", "volatile-lru",
+                                           "volatile-lfu", "volatile-ttl"};
+    for (size_t i = 0; i < sizeof informed / sizeof *informed; i++)
+        check_policy(informed[i], false, 100);
+    check_policy("allkeys-random", false, 20), check_policy("volatile-random", false, 20);
+}
+
+TEST(a_new_leader_knows_which_keys_are_in_use)
+{
+    check_policy("allkeys-lru", true, 100), check_policy("allkeys-lfu", true, 100);
+}
+
+TEST(a_volatile_policy_rejects_writes_when_no_key_has_an_expiry)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_in(&c, 0, 0);
+    fill(k, 'p', 0, 50, ""), fill(k, 'v', 0, 50, " EX 1000");
+    client_check(k, "CONFIG SET maxmemory 4950 maxmemory-policy volatile-lru", OK);
+    cluster_run(&c, 500);
+    assert_int_equal(number_of(k, "DBSIZE"), 50);
+    client_check(k, "SET a 1", OOM);
+    client_check(k, "EXPIRE p0007 1000", ":1\r\n");
+    cluster_run(&c, 500);
+    client_check(k, "EXISTS p0007\r\nSET a 1", ":0\r\n" OK);
+    cluster_deinit(&c);
+}
+
+TEST(a_locked_key_is_evicted_only_after_its_transaction)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 2, 1);
+    struct client *k = client_in(&c, 0, 0), *txn = client_in(&c, 0, 0);
+    fill(k, 'k', 0, 20, "");
+    client_check(txn, "BEGIN", OK), client_check(txn, "STRLEN k0003", ":68\r\n");
+    client_check(k, "CONFIG SET maxmemory 1 maxmemory-policy allkeys-lru", OK);
+    cluster_run(&c, 500);
+    client_check(k, "DBSIZE", ":1\r\n");
+    client_check(txn, "COMMIT", OK);
+    cluster_run(&c, 500);
+    client_check(k, "DBSIZE", ":0\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(an_eviction_reaches_subscribers_watchers_and_client_caches)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 2, 3);
+    struct client *k = client_in(&c, 0, 0), *subscriber = client_open(&c, 1);
+    struct client *tracker = client_open(&c, 2);
+    client_check(k, "CONFIG SET notify-keyspace-events Ee\r\nSET a 1\r\nWATCH a", OK OK OK);
+    expect_reply_with(subscriber, "SUBSCRIBE __keyevent@0__:evicted", "subscribe", NULL);
+    expect_reply_with(tracker, "HELLO 3", "proto", NULL);
+    client_check(tracker, "CLIENT TRACKING ON\r\nGET a", OK "$1\r\n1\r\n");
+    client_check(k, "CONFIG SET maxmemory 1 maxmemory-policy allkeys-lfu", OK);
+    client_expect(subscriber,
+                  "*3\r\n$7\r\nmessage\r\n$22\r\n__keyevent@0__:evicted\r\n$1\r\na\r\n");
+    client_expect(tracker, ">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\na\r\n");
+    client_check(k, "MULTI\r\nGET a\r\nEXEC", OK QUEUED "*-1\r\n");
+    cluster_deinit(&c);
+}
+
+/* ---- writers ---- */
+
+/* With two replicas for each group, no node has all the data. */
+TEST(writers_that_outrun_eviction_wait_instead_of_failing)
+{
+    enum { LIMIT = 400 * KEY_BYTES, EACH = 600 };
+    struct cluster c;
+    struct client *writer[4];
+    long highest = 0;
+    cluster_init(&c, 4, 8, 2);
+    for (uint32_t i = 0; i < 4; i++) writer[i] = client_open(&c, i);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "CONFIG SET maxmemory 40000 maxmemory-policy allkeys-lru", OK);
+    for (int w = 0; w < 4; w++)
+        for (int i = 0; i < EACH; i++) client_sendf(writer[w], SET_KEY, 'a' + w, i, 0, "");
+    for (int w = 0; w < 4; w++) {
+        for (int waited = 0; writer[w]->got.size < EACH * strlen(OK);
+             waited++, cluster_run(&c, 3)) {
+            long bytes = number_of(k, "DBSIZE") * KEY_BYTES;
+            if (bytes > highest) highest = bytes;
+            assert_true(waited < 3000);
+        }
+        for (int i = 0; i < EACH; i++) client_expect(writer[w], OK);
+    }
+    cluster_run(&c, 200);
+    assert_in_range(highest, LIMIT, LIMIT * 110 / 100);
+    assert_in_range(number_of(k, "DBSIZE") * KEY_BYTES, LIMIT * 90 / 100, LIMIT);
+    cluster_deinit(&c);
+}
+
+TEST(a_full_database_rejects_only_commands_that_add_data)
+{
+    static const char *const rejected[] = {
+        "SET a 1",
+        "MSET a 1 b 1 c 1 d 1",
+        "LMOVE list list LEFT RIGHT",
+        "IDEMPOTENT token SET a 1",
+        "EVAL \"return redis.call('set', KEYS[1], 1)\" 1 a",
+        "EVAL \"#!lua\\nreturn 1\" 1 a",
+    };
+    static const char *const accepted[] = {
+        "EVAL \"redis.call('del', KEYS[1]) return redis.call('incr', KEYS[1])\" 1 n",
+        "EVAL \"#!lua flags=allow-oom\\nreturn redis.call('incr', KEYS[1])\" 1 m",
+        "EVAL \"#!lua flags=no-writes\\nreturn 1\" 1 a",
+        "EVAL \"return 1\" 1 a",
+        "EXPIRE list 1000",
+    };
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_in(&c, 0, 1);
+    client_check(k, "RPUSH list a b\r\nCONFIG SET maxmemory-db1 1", ":2\r\n" OK);
+    cluster_run(&c, 100);
+    for (size_t i = 0; i < sizeof rejected / sizeof *rejected; i++)
+        client_check(k, rejected[i], OOM);
+    for (size_t i = 0; i < sizeof accepted / sizeof *accepted; i++)
+        client_check(k, accepted[i], ":1\r\n");
+    client_check(k, "MULTI\r\nDEL list\r\nSET a 1\r\nEXEC", OK QUEUED QUEUED OOM);
+    client_check(k, "LPOP list", "$1\r\na\r\n");
+    client_check(client_in(&c, 0, 0), "SET a 1", OK);
+    client_check(k, "CONFIG SET maxmemory-db1 0", OK);
+    client_check(k, "IDEMPOTENT token SET a 1", OK);
+    cluster_deinit(&c);
+}
+
+/* ---- OBJECT ---- */
+
+TEST(object_reports_the_idle_time_or_the_frequency)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_in(&c, 0, 0);
+    client_check(k, "SET a 1", OK);
+    cluster_run(&c, 3100);
+    client_check(k, "TTL a\r\nEXISTS a\r\nOBJECT IDLETIME a", ":-1\r\n:1\r\n:3\r\n");
+    client_check(k, "STRLEN a\r\nOBJECT IDLETIME a", ":1\r\n:0\r\n");
+    expect_reply_with(k, "OBJECT FREQ a", "-ERR An LFU maxmemory policy is not selected", NULL);
+    client_check(k, "CONFIG SET maxmemory-policy allkeys-lfu lfu-log-factor 0", OK);
+    expect_reply_with(k, "OBJECT IDLETIME a", "-ERR An LFU maxmemory policy is selected", NULL);
+    client_check(k, "SET b 1\r\nOBJECT FREQ b", OK ":5\r\n");
+    client_check(k, "TOUCH b b b\r\nOBJECT FREQ b", ":3\r\n:8\r\n");
+    cluster_run(&c, 61000);
+    client_check(k, "OBJECT FREQ b", ":7\r\n");
+    client_check(k, "DEL b\r\nSET b 1\r\nOBJECT FREQ b", ":1\r\n" OK ":5\r\n");
+    cluster_deinit(&c);
+}
+
+TEST_MAIN
