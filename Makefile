@@ -67,6 +67,7 @@ apps: program ## Test job libraries such as Sidekiq and BullMQ during a failover
 	@tools/deps --apps
 	/usr/bin/python3 tests/real/apps.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/apps
 	/usr/bin/python3 tests/real/sentinel.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/npm
+	/usr/bin/python3 tests/real/cache_and_queue.py $(SYNOD)
 
 simulator: $(BUILD)/build.ninja ## Build only the simulator, synod-sim
 	@ninja -C $(BUILD) synod-sim
