@@ -3,9 +3,9 @@
 #include "node/frontend/client_bus.h"
 #include "node/frontend/sentinel.h"
 #include "node/loop.h"
-#include "node/replica/data_limit.h"
+#include "node/groups/data_limit.h"
 #include "node/replica/evict.h"
-#include "node/replica/recount.h"
+#include "node/groups/recount.h"
 #include "base/mem.h"
 
 #define TIMERS_PER_ITERATION_MAX 256 /* bounds the work of one iteration */

@@ -1,9 +1,9 @@
 /* Startup and teardown of a node: recovers its state, initializes its modules and connects their
  * hooks. */
 #include "node/loop.h"
-#include "node/replica/data_limit.h"
+#include "node/groups/data_limit.h"
 #include "node/replica/evict.h"
-#include "node/replica/recount.h"
+#include "node/groups/recount.h"
 #include "node/core/settings.h"
 #include "node/frontend/client_bus.h"
 #include "base/assert.h"
@@ -147,6 +147,7 @@ static const struct replica_hooks replica_hooks = {.map_row = ring_row_stored,
                                                    .publish = pubsub_publish,
                                                    .is_confirmed = pubsub_is_confirmed,
                                                    .txn_ended = request_cancel_locks,
+                                                   .charge_limits = data_limit_charge,
                                                    .job_written = jobs_mark_changed,
                                                    .slots_changed = groups_update_routes,
                                                    .unreadable = node_scrub,

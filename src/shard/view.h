@@ -203,12 +203,13 @@ struct view_objids {
     uint64_t run_id_start;
 };
 
-/* The state of data limits and eviction (node/replica/data_limit.h). Zero after view_begin. */
+/* The state of data limits and eviction (node/groups/data_limit.h). Zero after view_begin. */
 struct view_eviction {
     uint64_t full_dbs; /* The bit set of the databases that accept no more data. */
     uint64_t lfu_dbs;  /* The bit set of the databases with an LFU policy. */
     /* Records the keys that the command uses. NULL on other threads and at a coordinator. */
     struct access_table *access;
+    bool no_touch; /* Looking up a key does not count as a use. */
 };
 
 struct view {

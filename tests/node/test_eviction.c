@@ -1,4 +1,4 @@
-/* Live bytes, maxmemory and eviction (node/replica/data_limit.h, evict.h and recount.h), in
+/* Live bytes, maxmemory and eviction (node/groups/data_limit.h, evict.h and recount.h), in
  * simulated clusters. */
 #include "cluster.h"
 
@@ -208,6 +208,34 @@ TEST(a_new_leader_knows_which_keys_are_in_use)
     check_policy("allkeys-lru", true, 100), check_policy("allkeys-lfu", true, 100);
 }
 
+/* Most keys are in the storage engine, and every read of it misses the cache. One slot holds half of
+ * them, and the keys of another database lie between the others. */
+TEST(a_cold_cache_is_evicted_around_other_data)
+{
+    static const char *const policies[] = {"allkeys-lru", "volatile-ttl"};
+    struct cluster c;
+    cluster_prepare(&c, 1, 1, 1);
+    c.member[0].config.memtable_bytes = 16u << 10;
+    cluster_start(&c, 0), cluster_settle(&c);
+    struct client *k = client_in(&c, 0, 3), *other = client_in(&c, 0, 2);
+    fill(other, 'd', 0, 1500, " EX 100");
+    for (size_t p = 0; p < 2; p++) {
+        engine_mem_set_miss(c.member[0].engine, 0, 1);
+        client_check(k, "CONFIG SET maxmemory-db3 0", OK);
+        for (int i = 0; i < 1400; i++) client_sendf(k, "SET %s%d 1 EX 1000", i % 2 ? "{t}" : "", i);
+        for (int i = 0; i < 1400; i++) client_expect(k, OK);
+        cluster_run(&c, 500);
+        engine_mem_set_miss(c.member[0].engine, 1000000, 1);
+        client_sendf(k, "CONFIG SET maxmemory-db3 5000 maxmemory-policy-db3 %s", policies[p]);
+        client_expect(k, OK);
+        cluster_run(&c, 2000);
+        assert_in_range(used_bytes(k), 4800, 5000);
+    }
+    assert_int_equal(number_of(other, "DBSIZE"), 1500);
+    assert_counts_match_data(&c);
+    cluster_deinit(&c);
+}
+
 TEST(a_volatile_policy_rejects_writes_when_no_key_has_an_expiry)
 {
     struct cluster c;
@@ -327,12 +355,13 @@ TEST(a_full_database_rejects_only_commands_that_add_data)
 TEST(object_reports_the_idle_time_or_the_frequency)
 {
     struct cluster c;
-    cluster_init(&c, 1, 1, 1);
-    struct client *k = client_in(&c, 0, 0);
+    cluster_init(&c, 2, 1, 2);
+    struct client *k = client_in(&c, cluster_other(&c, 0), 0);
     client_check(k, "SET a 1", OK);
     cluster_run(&c, 3100);
     client_check(k, "TTL a\r\nEXISTS a\r\nOBJECT IDLETIME a", ":-1\r\n:1\r\n:3\r\n");
-    client_check(k, "STRLEN a\r\nOBJECT IDLETIME a", ":1\r\n:0\r\n");
+    client_check(k, "CLIENT NO-TOUCH ON\r\nSTRLEN a\r\nOBJECT IDLETIME a", OK ":1\r\n:3\r\n");
+    client_check(k, "CLIENT NO-TOUCH OFF\r\nSTRLEN a\r\nOBJECT IDLETIME a", OK ":1\r\n:0\r\n");
     expect_reply_with(k, "OBJECT FREQ a", "-ERR An LFU maxmemory policy is not selected", NULL);
     client_check(k, "CONFIG SET maxmemory-policy allkeys-lfu lfu-log-factor 0", OK);
     expect_reply_with(k, "OBJECT IDLETIME a", "-ERR An LFU maxmemory policy is selected", NULL);

@@ -3,7 +3,7 @@
  * authentication, the first frame in each direction is a HELLO. A node whose data directory id
  * differs from the recorded one is rejected, and stops. */
 #include "node/cluster/cluster.h"
-#include "node/replica/data_limit.h"
+#include "node/groups/data_limit.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"

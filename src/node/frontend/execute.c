@@ -16,6 +16,7 @@ static struct request *make_request(struct client *c, const struct command *cmd,
     client_note_request_epoch(c);
     request_set_command(r, cmd, a, c->version);
     r->group = g->id;
+    r->frontend.no_touch = c->no_touch;
     r->keyed = slot >= 0;
     r->slot = (uint16_t)slot;
     if (r->writes) client_note_write(c, g->id);
@@ -110,8 +111,11 @@ bool dispatch_moved(struct client *c, const struct command *cmd, const struct cm
 
 static struct eval_options options_of(const struct client *c)
 {
-    return (struct eval_options){c->version, c->db, .reply_credit = REPLY_MAX,
+    return (struct eval_options){c->version,
+                                 c->db,
+                                 .reply_credit = REPLY_MAX,
                                  .user_id = c->user_id,
+                                 .no_touch = c->no_touch,
                                  .writer = replica_writer_id(c->node->identity.node, c->id)};
 }
 

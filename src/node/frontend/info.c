@@ -1,7 +1,7 @@
 /* The INFO command. It has the sections and fields that Redis tools read. A field either has a true
  * value or is omitted. */
 #include "node/frontend/frontend.h"
-#include "node/replica/data_limit.h"
+#include "node/groups/data_limit.h"
 #include "node/core/settings.h"
 #include "base/assert.h"
 #include "base/mem.h"

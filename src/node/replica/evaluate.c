@@ -2,7 +2,6 @@
  * (READONLY) sees only applied entries. */
 #include "node/replica/replica.h"
 #include "base/assert.h"
-#include "node/replica/data_limit.h"
 #include "redis/command/scan_txn.h"
 #include "redis/command/blocking.h"
 #include "redis/encoding/string_value.h"
@@ -125,6 +124,7 @@ static void run_command(void *ctx, struct view *v)
     node_prepare_view(r->group->node, r->o->user_id, v);
     v->reports_reads &= r->at_leader;
     v->eviction.access = r->group->node->replicas.limits.access;
+    v->eviction.no_touch = r->o->no_touch;
     v->touch = touch;
     v->touch_ctx = r;
     if (!r->o->offloaded && !r->o->staged_string)
@@ -298,7 +298,7 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
         shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), random, &seen_position);
     replica_charge_slice(n, cmd, &n->view);
     if (result == SHARD_DONE && n->replicas.limits.limited_dbs)
-        data_limit_charge(g, buf_bytes(&n->view.effects));
+        n->hooks.replica->charge_limits(g, buf_bytes(&n->view.effects));
     struct reply_barrier watchers = {0};
     if (result == SHARD_DONE) notify_watchers(&run, seen_position, &watchers);
     buf_deinit(&run.written);

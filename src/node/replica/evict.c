@@ -10,6 +10,7 @@
 #define STEP_KEYS      100 /* deletions per step, plus one per command since the previous step */
 #define STEP_KEYS_MAX  2000
 #define PREFETCH_BYTES (64u << 10) /* of key names */
+#define SAMPLED_MIN    64          /* keys to choose from, unless the group has fewer */
 /* Redis also keeps the best candidates of earlier samples. This many more samples make up for it.
  */
 #define EXTRA_SAMPLES 3
@@ -32,8 +33,10 @@ struct evictor {
     double debt_bytes; /* valid during `round` */
     uint64_t round;
 
-    struct buf cursor; /* of the sampling */
-    struct buf keys;
+    struct buf cursor;       /* of the sampling */
+    struct buf keys;         /* as in struct key_sample */
+    uint32_t sampled;        /* the number of `keys` while they are being collected; otherwise 0 */
+    bool sampled_from_start; /* the collection has passed the first slot */
     struct candidate *candidate; /* ascending by rank */
     uint32_t candidates;
     bool prefetched; /* the candidates were loaded once, so a further miss blocks on the disk */
@@ -186,6 +189,13 @@ uint64_t evict_note_put(struct group *g, struct bytes row)
 
 /* ---- choosing candidates ---- */
 
+static bool is_locked(const struct evictor *e, struct bytes meta_key)
+{
+    return locks_conflict(&e->group->locks, keys_suffix(meta_key, KEYS_META_HEAD),
+                          LOCK_EXCLUSIVE) &&
+           !MUTANT(MUTANT_EVICTS_LOCKED);
+}
+
 static uint64_t rank_of(struct node *n, enum eviction_policy policy, struct access_info used,
                         uint64_t expire_ms)
 {
@@ -209,32 +219,42 @@ static struct bytes meta_key_of(const struct evictor *e, const struct candidate 
     return reader_blob(&r);
 }
 
-/* Keeps the keys of the sample that rank highest. */
-static void choose_candidates(struct node *n, struct evictor *e, const struct key_sample *sample)
+/* Keeps the unlocked keys of e->keys that rank highest. */
+static void choose_candidates(struct node *n, struct evictor *e)
 {
-    struct reader r = reader_of(buf_bytes(&sample->keys));
-    uint32_t count = sample->count;
+    uint32_t count = 0;
     uint32_t one_in = (uint32_t)setting_number(n, SETTING_MAXMEMORY_SAMPLES) + EXTRA_SAMPLES;
     if (e->policy == EVICT_ALLKEYS_RANDOM || e->policy == EVICT_VOLATILE_RANDOM) one_in = 2;
-    buf_clear(&e->keys);
-    buf_append_bytes(&e->keys, buf_bytes(&sample->keys));
-    e->candidate = mem_realloc(e->candidate, (count + 1) * sizeof *e->candidate);
-    for (uint32_t i = 0; i < count; i++) {
-        uint32_t at = (uint32_t)(r.at - sample->keys.data);
-        struct access_info used =
-            access_lookup(n->replicas.limits.access, reader_blob(&r), n->wall_ms);
+    e->candidate = mem_realloc(e->candidate, (e->sampled + 1) * sizeof *e->candidate);
+    for (struct reader r = reader_of(buf_bytes(&e->keys)); reader_remaining(&r);) {
+        uint32_t at = (uint32_t)(r.at - e->keys.data);
+        struct bytes row = reader_blob(&r);
+        struct access_info used = access_lookup(n->replicas.limits.access, row, n->wall_ms);
         uint64_t rank = rank_of(n, e->policy, used, reader_u64(&r));
-        e->candidate[i] = (struct candidate){rank, used.stamp, at};
+        if (!is_locked(e, row)) e->candidate[count++] = (struct candidate){rank, used.stamp, at};
     }
     qsort(e->candidate, count, sizeof *e->candidate, by_rank);
     e->candidates = (count + one_in - 1) / one_in;
-    /* A small group would otherwise offer the same locked key again and again. */
-    if (e->fruitless && count)
-        e->candidates += (uint32_t)prng_below(&n->random, count - e->candidates + 1);
     memmove(e->candidate, e->candidate + count - e->candidates,
             e->candidates * sizeof *e->candidate);
-    e->prefetched = false;
-    e->fruitless = count > 0;
+    e->sampled = 0;
+    e->prefetched = e->sampled_from_start = false;
+    e->fruitless = true;
+}
+
+/* Collects samples until there are enough keys to choose from, or all that the group has. Returns
+ * true if it has chosen candidates. */
+static bool add_sample(struct node *n, struct evictor *e, const struct key_sample *sample)
+{
+    if (!e->sampled) buf_clear(&e->keys);
+    buf_append_bytes(&e->keys, buf_bytes(&sample->keys));
+    e->sampled += sample->count;
+    e->sampled_from_start |= !e->cursor.size;
+    buf_clear(&e->cursor);
+    buf_append_bytes(&e->cursor, buf_bytes(&sample->cursor));
+    if (e->sampled < SAMPLED_MIN && (e->cursor.size || !e->sampled_from_start)) return false;
+    choose_candidates(n, e);
+    return true;
 }
 
 /* ---- background reads ---- */
@@ -261,12 +281,11 @@ static void sample_done(void *ctx)
     if (e && sample->failed) (void)rebuild_on_read_error(e->group);
     if (e && !sample->failed) {
         bool complete = x->sample_position >= e->eligible_position;
-        buf_clear(&e->cursor);
-        buf_append_bytes(&e->cursor, buf_bytes(&sample->cursor));
+        bool chosen = add_sample(x->node, e, sample);
         if (!e->cursor.size) e->empty_passes++;
         if (sample->count || !complete) e->empty_passes = 0;
-        choose_candidates(x->node, e, sample);
-        if (sample->count || complete) enqueue(x, e); /* otherwise the next round does */
+        /* After a search without result, the next round starts another. */
+        if (!chosen || e->candidates) enqueue(x, e);
     }
     key_sample_free(x->sample);
     x->sample = NULL;
@@ -354,8 +373,7 @@ static enum shard_result evict_next(struct node *n, struct evictor *e)
     struct deletion d = {e, {g->id, access_key_of(row).db, keys_suffix(row, KEYS_META_HEAD)}};
     bool used = eviction_uses_accesses(e->policy) &&
                 access_lookup(n->replicas.limits.access, row, n->wall_ms).stamp != c->stamp;
-    if (used ||
-        (locks_conflict(&g->locks, d.key.name, LOCK_EXCLUSIVE) && !MUTANT(MUTANT_EVICTS_LOCKED))) {
+    if (used || is_locked(e, row)) {
         e->candidates--;
         return SHARD_DONE;
     }

@@ -1,5 +1,5 @@
-/* Evicts keys in the groups that this node leads. data_limit.h decides how many bytes each group
- * must free, and this module chooses the keys.
+/* Evicts keys in the groups that this node leads. groups/data_limit.h decides how many bytes each
+ * group must free, and this module chooses the keys.
  *
  * A pool thread reads the next keys of the group (shard/key_sample.h). The event loop ranks them by
  * the policy and keeps the worst as *candidates*. An eviction is an ordinary replicated delete of a

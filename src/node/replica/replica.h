@@ -42,6 +42,8 @@ struct replica_hooks {
                        struct message_receipt *receipt);
     bool (*is_confirmed)(struct node *n, struct message_receipt *receipt);
     void (*txn_ended)(struct group *g, struct txn_id id);
+    /* Called with the effects of each command at the leader while a maxmemory limit is set. */
+    void (*charge_limits)(struct group *g, struct bytes effects);
     void (*job_written)(struct node *n);
     void (*slots_changed)(struct node *n);
     void (*unreadable)(struct node *n); /* a read from the storage engine failed */
@@ -270,7 +272,8 @@ void rebuild_reset(struct group *g);
 void rebuild_tick(struct group *g);
 
 /* ---- evaluate.c ---- */
-#define REPLY_MAX (64u << 20) /* per command and group, because a reply must fit in one frame */
+#define REPLY_MAX      (64u << 20) /* per command and group, because a reply must fit in one frame */
+#define ERR_DATA_LIMIT "OOM command not allowed when used memory > 'maxmemory'."
 #define ERR_DISK_FULL                                                                              \
     "OOM the disk of the group's leader is nearly full: writes are rejected, reads and deletes "   \
     "still work; delete data or add disk space"
@@ -303,6 +306,7 @@ struct eval_options {
     uint32_t user_id;                  /* the requester's ACL user (redis/acl/users.h) */
     uint64_t writer;                   /* replica_writer_id; 0: no client */
     const struct publisher *publisher; /* orders the command's messages; may be NULL */
+    bool no_touch;                     /* the client has set CLIENT NO-TOUCH */
     bool long_running; /* known to be slow: return EVAL_LONG_RUNNING as early as possible */
     bool cheap_only;   /* return EVAL_LONG_RUNNING above slice_cheap_ns of work */
     /* The result of a command that has already run on a background thread. If set, the leader

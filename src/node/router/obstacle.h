@@ -6,7 +6,7 @@
 
 #include "node/core/memory_budget.h"
 #include "node/core/time_slice.h"
-#include "node/replica/data_limit.h"
+#include "node/groups/data_limit.h"
 #include "node/replica/replica.h"
 
 /* The reasons why this node cannot execute a command right now, in the order in which they are

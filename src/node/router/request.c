@@ -620,6 +620,7 @@ static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
         .writer = replica_writer_id(node, r->client ? r->client->id : r->origin.client),
         .long_running = r->offload.long_running,
         .cheap_only = cheap_only,
+        .no_touch = r->frontend.no_touch,
         .offloaded = offloaded,
         .publisher = &r->order.publisher,
         .wait = &r->lock.wait};
@@ -805,6 +806,7 @@ bool request_forward(struct request *r, struct group *g)
                              .db = r->db,
                              .user_id = MUTANT(MUTANT_USER_ID_LOST) ? 0 : r->user_id,
                              .traced = r->trace.enabled,
+                             .no_touch = r->frontend.no_touch && node_cluster_version(n) >= 3,
                              .publisher = r->order.publisher,
                              .reply_credit = r->credit.bytes,
                              .shared_args = r->shared_args,
@@ -1085,6 +1087,7 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
     r->writes = (cmd->flags & CMD_WRITE) != 0;
     request_set_deadline(r, n->now + REQUEST_DEADLINE);
     r->trace.enabled = w->traced;
+    r->frontend.no_touch = w->no_touch;
     r->order.publisher = w->publisher;
     int32_t slot = route_slot(n, cmd, &w->args);
     r->keyed = slot >= 0 || w->slot_hi;

@@ -162,6 +162,7 @@ struct request_frontend {
     struct blocked *blocked; /* its client is or was blocked on a key (blocked.c); else NULL */
     uint64_t retry_at;       /* PURPOSE_SETTING: when the change may be sent again */
     uint8_t purpose;         /* enum request_purpose */
+    bool no_touch;           /* its client has set CLIENT NO-TOUCH */
     uint8_t selected;        /* PURPOSE_SELECT: the database to switch to */
 };
 

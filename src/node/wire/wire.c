@@ -446,7 +446,7 @@ void wire_put_command_head(struct buf *rows, const struct wire_command *c)
     buf_varint(rows, c->group);
     buf_u8(rows, (uint8_t)(c->version | (c->traced ? 0x80 : 0) | (c->slot_hi ? 0x40 : 0) |
                            (c->db ? 0x20 : 0) | (c->user_id ? 0x10 : 0) |
-                           (c->publisher.epoch ? 0x08 : 0)));
+                           (c->publisher.epoch ? 0x08 : 0) | (c->no_touch ? 0x04 : 0)));
     if (c->db) buf_u8(rows, c->db);
     if (c->user_id) buf_u32(rows, c->user_id);
     if (c->publisher.epoch) buf_u64(rows, c->publisher.id), buf_varint(rows, c->publisher.epoch);
@@ -476,7 +476,8 @@ bool wire_get_command(struct reader *r, struct wire_command *c, struct buf *stor
     c->user_id = c->version & 0x10 ? reader_u32(r) : 0;
     c->publisher = (struct publisher){0};
     if (c->version & 0x08) c->publisher.id = reader_u64(r), c->publisher.epoch = reader_varint(r);
-    c->version &= 0x07;
+    c->no_touch = (c->version & 0x04) != 0;
+    c->version &= 0x03;
     c->slot_lo = ranged ? reader_u16(r) : 0;
     c->slot_hi = ranged ? reader_u16(r) : 0;
     if (c->slot_hi > SLOT_COUNT || (ranged && c->slot_lo >= c->slot_hi)) return false;

@@ -45,7 +45,7 @@ enum wire_type {
     WIRE_PUBSUB,   /* subscriptions and messages (frontend/pubsub_bus.c); since cluster version 1 */
     WIRE_LOAD,     /* the sender's load and data size (ring/layout.h); since cluster version 3 */
     WIRE_CLIENTS,  /* about client connections (frontend/client_bus.c); since cluster version 3 */
-    WIRE_USAGE,    /* live bytes and used keys (replica/data_limit.c); since cluster version 3 */
+    WIRE_USAGE,    /* live bytes and used keys (groups/data_limit.c); since cluster version 3 */
 };
 
 #define WIRE_CHUNK_HEAD                                                                            \
@@ -119,6 +119,7 @@ struct wire_command {
     uint8_t version;           /* RESP version */
     uint8_t db;
     bool traced;
+    bool no_touch;              /* CLIENT NO-TOUCH; since cluster version 3 */
     struct publisher publisher; /* since cluster version 3 */
     uint64_t reply_credit;      /* bytes that the sender can accept for the reply */
     /* When sending a forwarded command: the reference-counted buffer that holds the command's last

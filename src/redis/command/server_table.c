@@ -111,9 +111,7 @@ const struct command local_commands[] = {
         "Sets the no-evict flag of the connection; it has no effect, because synod does not evict",
         "<ON | OFF>"),
     SUB("no-touch", "client", 3, CMD_NOPAUSE | CMD_NOSCRIPT | CMD_LOADING, "connection", "7.2.0",
-        "O(1)",
-        "Sets the no-touch flag of the connection; it has no effect, because synod keeps no access "
-        "times",
+        "O(1)", "Makes the connection's commands within one group not count as uses of their keys",
         "<ON | OFF>"),
     SUB("pause", "client", -3, CMD_NOPAUSE | CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING, "connection",
         "3.0.0", "O(1)",

@@ -179,7 +179,7 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
     struct buf *meta = scratch_init(&s, size);
     keys_meta(meta, o->slot, v->db, key);
     enum view_result r = view_get(v, buf_bytes(meta), &value);
-    if (r == VIEW_FOUND && v->eviction.access)
+    if (r == VIEW_FOUND && v->eviction.access && !v->eviction.no_touch)
         access_touch(v->eviction.access, buf_bytes(meta), v->now_ms);
     scratch_deinit(&s, size);
 
@@ -203,10 +203,10 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
 
 enum object_result object_peek(struct view *v, struct bytes key, struct object *o)
 {
-    struct access_table *access = v->eviction.access;
-    v->eviction.access = NULL;
+    bool no_touch = v->eviction.no_touch;
+    v->eviction.no_touch = true;
     enum object_result result = object_get(v, key, o);
-    v->eviction.access = access;
+    v->eviction.no_touch = no_touch;
     return result;
 }
 

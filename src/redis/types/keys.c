@@ -33,11 +33,12 @@ static void count_keys(struct view *v, const struct cmd_args *a, struct reply *o
 {
     struct object o;
     int64_t count = 0;
-    for (uint32_t i = 1; i < a->count; i++) {
-        if ((touches ? object_get : object_peek)(v, a->v[i], &o) == OBJECT_MISSED) return;
+    bool no_touch = v->eviction.no_touch;
+    v->eviction.no_touch = !touches; /* TOUCH overrides CLIENT NO-TOUCH */
+    for (uint32_t i = 1; i < a->count && object_get(v, a->v[i], &o) == OBJECT_OK; i++)
         count += o.type != OBJECT_NONE;
-    }
-    reply_i64(out, count);
+    v->eviction.no_touch = no_touch;
+    if (!v->missed) reply_i64(out, count);
 }
 
 static void cmd_exists(struct view *v, const struct cmd_args *a, struct reply *out)

@@ -6,7 +6,7 @@
  *
  * 1. sends the live bytes of the groups that it leads to the other nodes, in a USAGE frame;
  * 2. adds up each pool from its own groups and the others' latest reports;
- * 3. tells each of its groups to evict a proportional part of any excess (evict.h);
+ * 3. tells each of its groups to evict a proportional part of any excess (replica/evict.h);
  * 4. grants its writers a part of the space up to 6% above the limit. Writers that use up this
  *    allowance wait for the next round, so they cannot outrun eviction.
  *
@@ -14,13 +14,12 @@
  * are then rejected.
  *
  * Threading: event loop only. */
-#ifndef SYNOD_NODE_REPLICA_DATA_LIMIT_H
-#define SYNOD_NODE_REPLICA_DATA_LIMIT_H
+#ifndef SYNOD_NODE_GROUPS_DATA_LIMIT_H
+#define SYNOD_NODE_GROUPS_DATA_LIMIT_H
 
 #include "node/core/setting_table.h"
 #include "node/replica/group.h"
 
-#define ERR_DATA_LIMIT "OOM command not allowed when used memory > 'maxmemory'."
 /* A transaction's writes wait at most this long, because its locks may be what stops eviction. */
 #define DATA_LIMIT_TXN_WAIT (200 * MS)
 

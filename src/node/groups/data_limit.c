@@ -3,7 +3,7 @@
  *   rows blob, then hints up to the end (shard/access_table.h)
  *   row = group varint, slot_lo:2, slot_hi:2, exhausted databases (a bit set, varint), dbs:1, and a
  *         varint with the live bytes of each database below `dbs` */
-#include "node/replica/data_limit.h"
+#include "node/groups/data_limit.h"
 #include "base/mem.h"
 #include "node/core/peer.h"
 #include "node/core/settings.h"
@@ -320,7 +320,8 @@ static void run_round(struct node *n, struct data_limits *l)
     }
     evict_begin_round(n);
     for (uint32_t i = 0; i < n->group_count && (over || was_throttled); i++) {
-        struct group *g = n->group[i];
+        /* The order changes, so that no group's writers always come last. */
+        struct group *g = n->group[(i + n->now / TICK) % n->group_count];
         if (over && group_serves(g) && g->shard) assign_debts(l, g);
         if (was_throttled) group_signal(g, WAIT_APPLY);
     }

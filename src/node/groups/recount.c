@@ -1,4 +1,4 @@
-#include "node/replica/recount.h"
+#include "node/groups/recount.h"
 #include "base/mem.h"
 #include "node/replica/replica.h"
 #include "redis/encoding/collection.h"

@@ -8,8 +8,8 @@
  * The same pass measures each old collection and stores the size in its meta row.
  *
  * Threading: event loop only. */
-#ifndef SYNOD_NODE_REPLICA_RECOUNT_H
-#define SYNOD_NODE_REPLICA_RECOUNT_H
+#ifndef SYNOD_NODE_GROUPS_RECOUNT_H
+#define SYNOD_NODE_GROUPS_RECOUNT_H
 
 struct node;
 
