@@ -172,33 +172,38 @@ TEST(a_silent_node_does_not_delay_delivery_to_others_and_delays_writers_once)
     cluster_deinit(&c);
 }
 
-/* The publisher runs every millisecond while the UNSUBSCRIBE crosses the slow links. */
+/* Publishes every millisecond while an UNSUBSCRIBE crosses the links. Returns how many more
+ * messages the subscriber received than were counted. */
+static long unsubscribe_during(struct client *k, const char *publish, uint32_t node)
+{
+    struct buf reply = {0};
+    struct client *s = subscriber(k->cluster, node, "c");
+    long counted = 0, received = 0;
+    for (int i = 0; i < 40; i++) {
+        if (i == 25) client_sendf(s, "UNSUBSCRIBE\r\nPING");
+        client_sendf(k, "%s", publish);
+        cluster_run(k->cluster, 1);
+    }
+    for (int i = 0; i < 40; i++) counted += atol((const char *)client_reply(k, &reply).data + 1);
+    while (bytes_glob(BYTES("*message*"), client_reply(s, &reply), false)) received++;
+    client_expect(s, "+PONG\r\n");
+    assert_in_range(counted, 1, 39);
+    buf_deinit(&reply);
+    return received - counted;
+}
+
 TEST(every_message_that_was_counted_precedes_the_confirmation_of_unsubscribe)
 {
-    static const char *const publishers[] = {"PUBLISH c m"};
     struct cluster c;
-    struct buf reply = {0};
-    cluster_init(&c, 3, 1, 3);
+    cluster_init(&c, 3, 4, 3);
     cluster_run(&c, 4000);
-    uint32_t leader = cluster_leader(&c, 0), far = (leader + 1) % 3;
-    world_link(c.w, leader, far)->latency_ns = 5 * MILLISECOND;
-    world_link(c.w, far, leader)->latency_ns = 5 * MILLISECOND;
-    for (size_t kind = 0; kind < sizeof publishers / sizeof *publishers; kind++) {
-        struct client *s = subscriber(&c, far, "c"), *k = client_open(&c, leader);
-        long counted = 0, received = 0;
-        for (int i = 0; i < 30; i++) {
-            if (i == 10) client_sendf(s, "UNSUBSCRIBE\r\nPING");
-            client_sendf(k, "%s", publishers[kind]);
-            cluster_run(&c, 1);
-        }
-        for (int i = 0; i < 30; i++)
-            counted += atol((const char *)client_reply(k, &reply).data + 1);
-        while (bytes_glob(BYTES("*message*"), client_reply(s, &reply), false)) received++;
-        assert_in_range(counted, 10, 29);
-        assert_int_equal(received, counted);
-        client_expect(s, "+PONG\r\n");
+    for (uint32_t i = 0; i < 9; i++) world_link(c.w, i / 3, i % 3)->latency_ns = 3 * MILLISECOND;
+    struct client *k = client_open(&c, 0);
+    for (uint32_t node = 0; node < 3; node++) {
+        assert_int_equal(unsubscribe_during(k, "PUBLISH c m", node), 0);
+        assert_true(unsubscribe_during(k, COUNT_AND_PUBLISH("") " 1 n", node) >= 0);
+        assert_true(unsubscribe_during(k, COUNT_AND_PUBLISH("") " 2 a b", node) >= 0);
     }
-    buf_deinit(&reply);
     cluster_deinit(&c);
 }
 

@@ -91,6 +91,8 @@ bool txn_is_queued(const struct request *r);
 void txn_free_all(struct node *n);
 /* Continues the transactions whose messages have been confirmed. Call it in every iteration. */
 void txn_publish_turn(struct node *n);
+/* Returns true if an attempt that started at or before that time may hold unsent messages. */
+bool txn_has_unsent_messages(const struct node *n, uint64_t started_by);
 
 /* ---- txn_pipeline.c ---- */
 /* Returns true if a cross-group command, or a packed EXEC, may share a transaction with others and

@@ -81,6 +81,19 @@ struct transaction *transaction_take_confirmed(struct node *n)
     return NULL;
 }
 
+/* The members of a batch hold their own messages until the batch has been evaluated. */
+bool txn_has_unsent_messages(const struct node *n, uint64_t started_by)
+{
+    const struct list *all = &n->coordinator.txns;
+    for (struct list *l = all->next; l != all; l = l->next) {
+        const struct transaction *t = LIST_OF(l, struct transaction, link);
+        bool evaluates = t->batching.batch && t->machine.phase <= TXN_EVALUATING;
+        bool commits = t->publishing.ordered.size && t->machine.phase <= TXN_VOTING;
+        if (t->tried_at <= started_by && (evaluates || commits)) return true;
+    }
+    return false;
+}
+
 void transaction_free_messages(struct transaction *t)
 {
     struct txn_publishing *p = &t->publishing;

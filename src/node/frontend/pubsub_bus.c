@@ -32,6 +32,8 @@
 /* The longest wait for a node to confirm messages. A transaction may wait twice, and must finish
  * before its participants start recovery (coordinator/txn_recover.c). */
 #define CONFIRM_TIMEOUT_NS (1000 * MS)
+/* The longest time for which UNSUBSCRIBE waits for a write that has counted its client. */
+#define COUNTED_WAIT_NS    (500 * MS)
 #define STARTUP_CONNECT_NS (1000 * MS) /* a node has connected to all live peers by then */
 
 /* ---- sending to other nodes ---- */
@@ -69,6 +71,25 @@ static void send_count(struct peer *p, const struct topic *t)
     buf_varint(row, t->local_count);
 }
 
+/* Returns true if a write that ran at or before `at` has yet to send its messages. */
+static bool owes_messages(struct node *n, uint64_t at)
+{
+    return (outboxes_have_unsent(n, at) || txn_has_unsent_messages(n, at)) &&
+           !node_due(n, at + COUNTED_WAIT_NS);
+}
+
+static void update_echo(struct node *n, struct pubsub_peer *pp)
+{
+    struct ack_delay *d = &pp->delay;
+    uint64_t before = pp->echoed_round;
+    if (d->since && owes_messages(n, d->since)) return;
+    if (d->since) pp->echoed_round = d->round;
+    bool delays = d->needed && owes_messages(n, n->now);
+    *d = (struct ack_delay){.since = delays ? n->now : 0, .round = pp->received_round};
+    if (!delays) pp->echoed_round = pp->received_round;
+    pp->ack_due |= pp->echoed_round != before;
+}
+
 static void send_changes(struct pubsub_bus *bus, struct peer *p)
 {
     struct pubsub_peer *pp = &bus->peer[p->id];
@@ -81,10 +102,11 @@ static void send_changes(struct pubsub_bus *bus, struct peer *p)
                 send_count(p, LIST_OF(l, struct topic, link));
     for (struct list *l = bus->changed.next; l != &bus->changed; l = l->next)
         send_count(p, LIST_OF(l, struct topic, changed));
+    update_echo(p->node, pp);
     if (!fresh && !pp->ack_due && !bus->round_due) return;
     struct buf *row = record_begin(p, 'r');
     buf_u64(row, p->node->pubsub.round);
-    buf_u64(row, pp->received_round);
+    buf_u64(row, pp->echoed_round);
     buf_u8(row, (uint8_t)(bus->lagging | bus->tracking << 1));
     pp->ack_due = false;
 }
@@ -163,6 +185,21 @@ static uint64_t send_to_nodes(struct node *n, const struct message *message, str
     return sent;
 }
 
+/* Returns the nodes where subscribers are leaving that a write may have counted when it ran. They
+ * get all its messages. PUBLISH has no such stamp, and counts its subscribers only now. */
+static uint64_t nodes_with_leavers(const struct node *n, struct bytes stamps)
+{
+    const struct pubsub_bus *bus = n->pubsub.bus;
+    struct message_stamp s;
+    bool is_write = false;
+    for (struct reader r = reader_of(stamps); message_stamp_next(&r, &s);)
+        is_write |= s.group != MESSAGE_STAMP_PUBLISHER;
+    uint64_t nodes = !list_empty(&bus->awaiting_round);
+    for (uint16_t i = 1; i <= n->node_id_max; i++)
+        nodes |= (uint64_t)(bus->peer[i].delay.needed || bus->peer[i].delay.since) << i;
+    return is_write ? nodes : 0;
+}
+
 /* Once the iteration's steps are used up, every node gets the messages and matches them at its own
  * pace. */
 int64_t pubsub_publish(struct node *n, struct bytes messages, struct bytes stamps,
@@ -170,11 +207,11 @@ int64_t pubsub_publish(struct node *n, struct bytes messages, struct bytes stamp
 {
     struct pubsub_bus *bus = n->pubsub.bus;
     struct message message;
-    uint64_t sent = 0;
+    uint64_t sent = 0, leavers = nodes_with_leavers(n, stamps);
     int64_t count = 0;
     if (node_cluster_version(n) < OUTBOX_CLUSTER_VERSION) stamps = (struct bytes){0};
     for (struct reader r = reader_of(messages); message_next(&r, &message);) {
-        struct recipients to = {0};
+        struct recipients to = {.nodes = leavers};
         if (message.kind == MESSAGE_KEY_READ) continue;
         if (!topics_search(bus, &(struct topic_search){0}, &message, &bus->route_steps,
                            add_recipients, &to))
@@ -225,14 +262,18 @@ static void receive_count(struct peer *p, struct reader *r)
     struct bytes name = reader_blob(r);
     uint32_t count = (uint32_t)reader_varint(r);
     r->bad |= kind >= TOPIC_KINDS;
-    if (!r->bad) topic_set_remote_count(p->node->pubsub.bus, kind, name, p->id, count);
+    if (r->bad) return;
+    struct pubsub_bus *bus = p->node->pubsub.bus;
+    const struct topic *t = topic_find(bus, kind, name);
+    /* An equal count may hide one subscriber that has left and another that has come. */
+    bus->peer[p->id].delay.needed |= t && p->id < t->nodes && count <= t->count_by_node[p->id];
+    topic_set_remote_count(bus, kind, name, p->id, count);
 }
 
 static void receive_round(struct peer *p, struct reader *r)
 {
     struct pubsub_peer *pp = &p->node->pubsub.bus->peer[p->id];
     uint64_t round = reader_u64(r);
-    pp->ack_due |= round != pp->received_round;
     pp->received_round = round;
     uint64_t echoed = reader_u64(r);
     /* a later round is from before a restart */
@@ -304,6 +345,8 @@ static void forget_node(struct pubsub_bus *bus, uint16_t node)
                 topic_set_remote_count(bus, t->kind, t->name, node, 0);
         }
     bus->peer[node].received_round = bus->peer[node].acked_round = 0;
+    bus->peer[node].echoed_round = 0;
+    bus->peer[node].delay = (struct ack_delay){0};
     bus->tracking_resync = true;
     bus->peer[node].lagging = false;
 }
@@ -419,6 +462,7 @@ static void finish_synced_requests(struct node *n)
             finish_request(r);
             continue;
         }
+        if (owes_messages(n, r->arrived_at)) break;
         r->fanout.cursor = bus->delivered_bytes + bus->queue.size - bus->queue_at;
         list_remove(&r->link);
         list_push(&bus->awaiting_delivery, &r->link);

@@ -63,6 +63,14 @@ struct topic_search {
     struct glob glob; /* state of the match against that pattern */
 };
 
+/* Delays the acknowledgement of a peer's round in which subscribers have left, until this node has
+ * sent the messages for which it had counted them. */
+struct ack_delay {
+    bool needed;    /* subscribers have left since the current delay began */
+    uint64_t since; /* when the current delay began; 0: there is none */
+    uint64_t round; /* the round that is acknowledged when it ends */
+};
+
 /* The pub/sub state that this node keeps for one other node. */
 struct pubsub_peer {
     /* The start time of the connection on which the peer was sent all of this node's subscriber
@@ -73,7 +81,9 @@ struct pubsub_peer {
     /* The sequence number of the last report of subscription changes received from the peer; 0
      * while the peer's subscriptions are unknown. */
     uint64_t received_round;
-    bool ack_due; /* the peer's last report has not been acknowledged yet */
+    uint64_t echoed_round; /* the peer's round that this node acknowledges */
+    struct ack_delay delay;
+    bool ack_due; /* the peer must be sent both rounds in this loop iteration */
     bool lagging, tracking;
     /* True if client-side caching invalidations for the peer were dropped, so the peer must make
      * its tracking clients discard all cached keys. */

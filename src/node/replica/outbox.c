@@ -12,6 +12,7 @@ struct outbox_entry {
     struct message_receipt receipt;
     struct buf messages, stamps; /* freed when the messages are sent */
     size_t bytes;
+    uint64_t added_at;
 };
 
 void outbox_add(struct group *g, struct buf *messages, struct bytes keys,
@@ -23,6 +24,7 @@ void outbox_add(struct group *g, struct buf *messages, struct bytes keys,
     if (!deliverable.size) return;
     struct outbox_entry *e = mem_zalloc(sizeof *e);
     e->barrier = *barrier;
+    e->added_at = g->node->now;
     e->messages = deliverable;
     message_stamp_put(&e->stamps, &(struct message_stamp){g->id, 2 * barrier->position,
                                                           g->node->view.now_ms, keys});
@@ -76,6 +78,14 @@ void outbox_remove_confirmed(struct group *g)
     if (o->done == done) return;
     node_mark_replies_ready(n);
     group_signal(g, WAIT_APPLY);
+}
+
+bool outboxes_have_unsent(const struct node *n, uint64_t added_by)
+{
+    for (const struct group *g = n->pubsub.outboxes; g; g = g->leadership.outbox.next_busy)
+        if (g->leadership.outbox.unsent && g->leadership.outbox.unsent->added_at <= added_by)
+            return true;
+    return false;
 }
 
 void outbox_begin_drain(struct group *g)

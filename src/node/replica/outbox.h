@@ -18,6 +18,7 @@
 #define OUTBOX_BYTES_MAX (16u << 20)
 
 struct group;
+struct node;
 struct publisher;
 struct reply_barrier;
 
@@ -50,6 +51,8 @@ const struct reply_barrier *outbox_next_barrier(const struct outbox *o);
 void outbox_resolve_next(struct group *g, bool chosen);
 /* Removes the entries whose messages are confirmed, which releases their replies. */
 void outbox_remove_confirmed(struct group *g);
+/* Returns true if any outbox has unsent messages that were added at or before that time. */
+bool outboxes_have_unsent(const struct node *n, uint64_t added_by);
 /* Call when the leader decides to hand the group over. Writes and the hand-over then wait briefly
  * (outbox_delays_hand_over), so that the next leader's messages cannot overtake this one's. */
 void outbox_begin_drain(struct group *g);

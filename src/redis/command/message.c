@@ -52,7 +52,8 @@ void message_stamp_put_publisher(struct buf *out, struct publisher p)
     uint8_t key[8];
     if (!p.epoch) return;
     for (int i = 0; i < 8; i++) key[i] = (uint8_t)(p.id >> 8 * i);
-    message_stamp_put(out, &(struct message_stamp){UINT32_MAX, p.epoch, 0, bytes_of(key, 8)});
+    message_stamp_put(
+        out, &(struct message_stamp){MESSAGE_STAMP_PUBLISHER, p.epoch, 0, bytes_of(key, 8)});
 }
 
 bool message_stamp_next(struct reader *r, struct message_stamp *s)

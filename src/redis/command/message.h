@@ -60,7 +60,8 @@ struct message_stamp {
     int64_t time_ms;   /* the group's time when the write was evaluated */
     struct bytes keys; /* the 8-byte hashes of the written keys */
 };
-#define MESSAGE_STAMP_KEYS_MAX 4096u
+#define MESSAGE_STAMP_KEYS_MAX  4096u
+#define MESSAGE_STAMP_PUBLISHER UINT32_MAX /* the `group` of a connection's stamp */
 
 /* The place of a command among those of its connection that publish. All zeroes mean unknown. */
 struct publisher {
