@@ -29,7 +29,7 @@ FUZZ_SECONDS ?= 60
 PREFIX    ?= /usr/local
 RUN       ?=
 
-.PHONY: all program simulator run test test-default-layout quick apps sim soak soak-real upgrade-test \
+.PHONY: all program simulator run test test-default-layout quick compat apps sim soak soak-real upgrade-test \
     canary fuzz bench check format deb deb-test install clean deps help
 all: $(BUILD)/build.ninja ## Build the programs and the tests (the default)
 	@ninja -C $(BUILD)
@@ -62,6 +62,11 @@ test-default-layout: all ## Run the client, application, large-value and job tes
 quick: all ## Run the unit tests, 20 simulator seeds and one real cluster
 	@tools/deps --test
 	@tools/run-tests --quick $(BUILD)
+
+compat: $(BUILD)/build.ninja ## Compare the data commands with Redis 8.8 and Valkey 9.1
+	@ninja -C $(BUILD) synod tests/redis/redis_drive
+	@tools/deps --test
+	@tools/compat $(BUILD)
 
 apps: program ## Test job libraries such as Sidekiq and BullMQ during a failover
 	@tools/deps --apps

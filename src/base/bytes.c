@@ -69,13 +69,45 @@ bool bytes_to_double(struct bytes text, long double *out)
     return true;
 }
 
+/* Finds the fewest significant digits that identify the finite, nonzero `v`. Writes `v` with them
+ * in the form "-d.ddde+xx", returns their number, and sets *exponent. */
+static int shortest_digits(char text[BYTES_DOUBLE_MAX], double v, int *exponent)
+{
+    /* For a normal number, a shorter form is the one with 15 digits without its final zeros. */
+    int digits = isnormal(v) ? 15 : 1;
+    do snprintf(text, BYTES_DOUBLE_MAX, "%.*e", digits - 1, v);
+    while (strtod(text, NULL) != v && ++digits <= 17);
+    const char *e = strchr(text, 'e');
+    *exponent = atoi(e + 1);
+    while (*--e == '0') digits--;
+    return digits;
+}
+
+static int format_double(char text[BYTES_DOUBLE_MAX], double v)
+{
+    int exponent;
+    if (isnan(v)) return snprintf(text, BYTES_DOUBLE_MAX, "nan");
+    if (v == rint(v) && (fabs(v) <= 0x1p62 || isinf(v)))
+        return snprintf(text, BYTES_DOUBLE_MAX, "%.0f", v);
+    int digits = shortest_digits(text, v, &exponent), decimals = digits - 1 - exponent;
+    int sign = v < 0, size = sign + digits;
+    if (decimals < -7 || (decimals >= 7 && abs(exponent) >= 4)) {
+        size += digits > 1;
+        return size + snprintf(text + size, BYTES_DOUBLE_MAX - (size_t)size, "e%+d", exponent);
+    }
+    memmove(text + sign + 1, text + sign + 2, (size_t)digits - 1); /* leaves only the digits */
+    char *first = text + sign;
+    if (decimals <= 0) return memset(first + digits, '0', (size_t)-decimals), size - decimals;
+    int whole = exponent < 0 ? 0 : exponent + 1, shift = exponent < 0 ? 1 - exponent : 1;
+    memmove(first + whole + shift, first + whole, (size_t)(digits - whole));
+    memset(first + whole, '0', (size_t)shift);
+    first[whole ? whole : 1] = '.';
+    return size + shift;
+}
+
 size_t bytes_put_double(char text[BYTES_DOUBLE_MAX], double v)
 {
-    int size = 0;
-    if (v == rint(v) && fabs(v) < 1e17) return (size_t)snprintf(text, BYTES_DOUBLE_MAX, "%.0f", v);
-    for (int digits = 15; digits <= 17; digits++) {
-        size = snprintf(text, BYTES_DOUBLE_MAX, "%.*g", digits, v);
-        if (strtod(text, NULL) == v) break;
-    }
+    int size = format_double(text, v);
+    text[size] = 0;
     return (size_t)size;
 }

@@ -66,8 +66,10 @@ bool bytes_to_hex64(struct bytes text, uint64_t *out);
 bool bytes_to_double(struct bytes text, long double *out);
 
 /* bytes_put_double writes the shortest decimal text that parses back to `v`, or "inf" or "nan",
- * followed by a NUL. Integers below 1e17 get no exponent. It returns the length of the text, which
- * is less than BYTES_DOUBLE_MAX. */
+ * followed by a NUL. The layout is that of Redis 7.2 and later: whole numbers up to 2^62 appear in
+ * full, and an exponent is used only for more than seven final zeros, or for seven or more decimals
+ * in a number outside [0.001, 10000). It returns the length of the text, which is less than
+ * BYTES_DOUBLE_MAX. */
 #define BYTES_DOUBLE_MAX 32
 size_t bytes_put_double(char text[BYTES_DOUBLE_MAX], double v);
 

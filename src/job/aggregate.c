@@ -204,9 +204,16 @@ void agg_note_number(struct aggregate *a, const char *name, uint64_t value)
     agg_note(a, name, agg_int128((__int128)value, text));
 }
 
+/* Unlike bytes_put_double, uses an exponent only where printf does. */
 struct bytes agg_double(double v, char *text)
 {
-    return bytes_of(text, bytes_put_double(text, v));
+    bool whole = v == rint(v) && fabs(v) < 1e17;
+    int size = 0;
+    for (int digits = 15; digits <= 17; digits++) {
+        size = snprintf(text, BYTES_DOUBLE_MAX, "%.*g", whole ? 17 : digits, v);
+        if (strtod(text, NULL) == v) break;
+    }
+    return bytes_of(text, (size_t)size);
 }
 
 struct bytes agg_int128(__int128 v, char *text)

@@ -271,7 +271,7 @@ struct view {
     bool scripted;          /* A script is calling the command. */
     /* The enabled classes of keyspace notifications, as a bit mask (redis/command/notify.h); none
      * by default. */
-    uint16_t events;
+    uint32_t events;
     /* The running command's key accesses, from which its keyspace notifications are derived. */
     struct buf event_facts;
     struct view_miss miss;

@@ -580,7 +580,7 @@ TEST(a_stream_entry_goes_to_all_readers_but_to_one_consumer_of_a_group)
     client_expect(g1, ENTRY);
     expect_nothing(g2);
 
-    /* A client that blocked last time registers its wait first, and still gets the entry. */
+    /* A client that blocked last time still gets the next entry. */
     client_check(k, "XADD s 3-1 f new", "$3\r\n3-1\r\n");
     cluster_run(&c, 50);
     buf_clear(&g2->got);
@@ -766,6 +766,48 @@ TEST(a_pop_is_served_however_its_list_appears)
         }
         cluster_deinit(&c);
     }
+}
+
+#define ENTRY_1(rest)                                                                              \
+    "*1\r\n*2\r\n$1\r\ns\r\n*1\r\n" rest "\r\n$3\r\n1-1\r\n*2\r\n$1\r\nf\r\n$1\r\nv\r\n"
+
+TEST(xread_with_a_plus_waits_for_the_first_entry_of_an_empty_stream)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 2, 0);
+    struct client *w = wait_for(&c, 1, "XREAD BLOCK 0 STREAMS s t + +");
+    client_check(client_open(&c, 0), "XADD s 1-1 f v", "$3\r\n1-1\r\n");
+    client_expect(w, ENTRY_1("*2"));
+    cluster_deinit(&c);
+}
+
+TEST(every_blocking_read_of_a_group_creates_its_consumer)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 0);
+    struct client *k = client_open(&c, cluster_other(&c, 0));
+    client_check(k, "XGROUP CREATE s g $ MKSTREAM", "+OK\r\n");
+    client_check(k, "XREADGROUP GROUP g one BLOCK 100 STREAMS s >", "*-1\r\n");
+    client_check(k, "XREADGROUP GROUP g two BLOCK 100 STREAMS s >", "*-1\r\n");
+    client_check(k, "XGROUP CREATECONSUMER s g one\r\nXGROUP CREATECONSUMER s g two",
+                 ":0\r\n:0\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(a_blocked_read_with_claim_takes_an_entry_once_it_has_become_idle)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 0);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "XGROUP CREATE s g $ MKSTREAM\r\nXADD s 1-1 f v", "+OK\r\n$3\r\n1-1\r\n");
+    client_check(k, "XREADGROUP GROUP g one STREAMS s >", ENTRY_1("*2"));
+    client_check(k, "XREADGROUP GROUP g two BLOCK 600 CLAIM 9000 STREAMS s >", "*-1\r\n");
+    struct client *w = wait_for(&c, 1, "XREADGROUP GROUP g two BLOCK 0 CLAIM 5000 STREAMS s >");
+    cluster_run(&c, 2000);
+    expect_nothing(w);
+    cluster_run(&c, 3000);
+    assert_true(bytes_starts_with(buf_bytes(&w->got), ENTRY_1("*4")));
+    cluster_deinit(&c);
 }
 
 TEST_MAIN

@@ -128,9 +128,9 @@ def describe(c):
 
 
 def stream_info(c, key):
-    """Returns a stream's XINFO data without the memory layout and the consumers' idle times."""
+    """Returns a stream's XINFO data without the memory layout, idle times and the fields of Redis 8."""
     info = c.execute_command("XINFO", "STREAM", key)
-    about = {name: value for name, value in zip(info[::2], info[1::2]) if not name.startswith(b"radix-tree")}
+    about = {name: value for name, value in zip(info[::2], info[1::2]) if not name.startswith((b"radix-tree", b"idmp", b"pids", b"iids"))}
     groups = []
     for group in c.xinfo_groups(key):
         consumers = [(x["name"], x["pending"]) for x in c.xinfo_consumers(key, group["name"])]

@@ -1,137 +1,33 @@
 #!/usr/bin/env python3
-"""Sends the same random commands to redis-server and to synod (drive.c) and compares the replies.
+"""Sends the same random commands to synod (drive.c) and to real servers, and compares the results.
 
-    differential.py DRIVE [COMMANDS [SEED]]
+    differential.py DRIVE [COMMANDS [SEED [AREA ...]]]
 
-Every area of commands runs in RESP2 and RESP3. Replies with an unspecified order (HGETALL, KEYS)
-are sorted first, and times (TTL) are compared with a tolerance. `forgive` lists the intended
-differences with their reasons. The test is skipped (exit status 77) if redis-server is not
-installed.
+Every area of commands runs in RESP2 and RESP3 against each installed server (references.py). Replies
+with an unspecified order (HGETALL, KEYS) are sorted first, and times (TTL) are compared with a
+tolerance. With Redis 8.8, the keyspace events are compared too. `forgive` lists the intended
+differences from Redis 8.8 with their reasons, and versions.py lists where other servers differ from
+it. The test is skipped (exit status 77) if no server is installed.
 """
 import hashlib
-import math
+import itertools
 import random
-import re
-import shutil
-import socket
 import subprocess
 import sys
-import tempfile
 import time
 
+import references
+import versions
 import words_geo
 import words_lists
 import words_sets
 import words_sort
 import words_streams
 import words_zsets
+from references import Error, Peer, encode
 
-SKIP = 77
 AT_ONCE = 50  # Commands per pipeline. Waiting for each reply would cost a context switch each time.
 PIPE_BYTES = 32 << 10  # Half the capacity of a pipe.
-
-
-class Error(str):
-    """An error reply."""
-
-
-class Simple(str):
-    """A RESP simple string, which must not compare equal to a bulk string."""
-
-
-def read_reply(f):
-    line = f.readline()
-    if not line.endswith(b"\r\n"):
-        raise EOFError("the server closed the connection")
-    kind, rest = line[:1], line[1:-2]
-    if kind == b"+":
-        return Simple(rest.decode("latin1"))
-    if kind == b"-":
-        return Error(rest.decode("latin1"))
-    if kind == b":":
-        return int(rest)
-    if kind in b"$=":
-        return None if int(rest) < 0 else f.read(int(rest) + 2)[:-2]
-    if kind == b"*":
-        return "nil array" if int(rest) < 0 else [read_reply(f) for _ in range(int(rest))]
-    if kind == b"~":
-        return ["set"] + [read_reply(f) for _ in range(int(rest))]
-    if kind == b"%":
-        return {"map": [[read_reply(f), read_reply(f)] for _ in range(int(rest))]}
-    if kind == b"_":
-        return None
-    if kind == b"#":
-        return rest == b"t"
-    if kind == b",":
-        return float(rest)
-    if kind == b"(":
-        return ("big", rest)
-    raise ValueError(f"unknown RESP type {kind!r}")
-
-
-def encode(args):
-    return b"*%d\r\n" % len(args) + b"".join(b"$%d\r\n%s\r\n" % (len(a), a) for a in args)
-
-
-class Redis:
-    """A private redis-server without persistence, on a free loopback port."""
-
-    def __init__(self):
-        with socket.socket() as probe:
-            probe.bind(("127.0.0.1", 0))
-            self.port = probe.getsockname()[1]
-        self.directory = tempfile.TemporaryDirectory()
-        self.process = subprocess.Popen(
-            ["redis-server", "--port", str(self.port), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no",
-             "--proto-max-bulk-len", str(32 << 20), "--dir", self.directory.name],
-            stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        self.wait()
-
-    def wait(self):
-        for _ in range(100):
-            try:
-                socket.create_connection(("127.0.0.1", self.port)).close()
-                return
-            except OSError:
-                time.sleep(0.05)
-        raise RuntimeError("redis-server does not accept connections")
-
-    def release(self):
-        """Returns the major and minor version, such as (7, 0) for 7.0.15."""
-        output = subprocess.run(["redis-server", "--version"], capture_output=True, text=True, check=True).stdout
-        return tuple(int(n) for n in re.search(r"v=(\d+)\.(\d+)", output).groups())
-
-    def connect(self, version):
-        stream = socket.create_connection(("127.0.0.1", self.port), timeout=60).makefile("rwb")
-        peer = Peer(stream, stream)
-        for command in ([b"FLUSHALL"], [b"SCRIPT", b"FLUSH"], *([b"FUNCTION", b"DELETE", library[1]] for library in peer.run([b"FUNCTION", b"LIST"]))):
-            peer.run(command)
-        if version == 3:
-            peer.run([b"HELLO", b"3"])
-        return peer
-
-    def stop(self):
-        self.process.terminate()
-        self.process.wait()
-        self.directory.cleanup()
-
-
-class Peer:
-    """A RESP connection to redis-server or to the driver."""
-
-    def __init__(self, stream_in, stream_out):
-        self.stream_in, self.stream_out = stream_in, stream_out
-
-    def send(self, data):
-        self.stream_in.write(data)
-        self.stream_in.flush()
-
-    def reply(self):
-        return read_reply(self.stream_out)
-
-    def run(self, args):
-        self.send(encode(args))
-        return self.reply()
 
 
 class Driver(Peer):
@@ -139,6 +35,15 @@ class Driver(Peer):
         self.process = subprocess.Popen([path], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         super().__init__(self.process.stdin, self.process.stdout)
         self.run([b"HELLO", b"%d" % version])
+
+    def watch_events(self, classes):
+        assert self.run([b"NOTIFY", classes]) == "OK"
+
+    def observe(self, command):
+        return encode(command) + encode([b"EVENTS"])
+
+    def observation(self):
+        return self.reply(), self.reply()
 
     def stop(self):
         self.stream_in.close()
@@ -852,7 +757,7 @@ def plain(reply, command):
     if isinstance(reply, list) and name == b"HGETALL":
         return pairs(reply)
     if isinstance(reply, list) and name == b"HSCAN":
-        return [reply[0], pairs(reply[1])]
+        return [reply[0], sorted(reply[1]) if b"NOVALUES" in command else pairs(reply[1])]
     if isinstance(reply, list) and name == b"HRANDFIELD":
         values = len(command) > 3 and reply and not isinstance(reply[0], list)
         return pairs(reply) if values else sorted(reply, key=repr)
@@ -860,11 +765,13 @@ def plain(reply, command):
 
 
 ERR_BIT_OFFSET = "ERR bit offset is not an integer or out of range"
-CLOCKS = {b"TTL": 2, b"PTTL": 2000, b"EXPIRETIME": 2, b"PEXPIRETIME": 2000}
+CLOCKS = {prefix + name: 2000 if b"P" + name in prefix + name else 2 for name in (b"TTL", b"EXPIRETIME") for prefix in (b"", b"P", b"H", b"HP")}
 
 
 def same(ours, theirs, command):
     within = CLOCKS.get(command[0].upper())
+    if within and isinstance(ours, list) and isinstance(theirs, list):
+        return len(ours) == len(theirs) and all(same(a, b, command) for a, b in zip(ours, theirs))
     if within and isinstance(ours, int) and isinstance(theirs, int) and ours > 0 and theirs > 0:
         return abs(ours - theirs) <= within
     return type(ours) is type(theirs) and plain(ours, command) == plain(theirs, command)
@@ -878,21 +785,21 @@ def forgive(ours, theirs, command):
         return isinstance(ours, (int, bytes)) and type(ours) is type(theirs)
     if name in (b"SCAN", b"HSCAN") and ours == "ERR invalid cursor":
         return True  # Redis uses strtoul, which accepts a minus sign and an empty string.
-    if name in (b"XPENDING", b"XINFO"):
+    if name in (b"XPENDING", b"XINFO") or name == b"XREADGROUP" and b"CLAIM" in command:
         return words_streams.same_but_for_times(ours, theirs)
     if name == b"XADD" and command[1] == b"far" and isinstance(theirs, bytes):
         return isinstance(ours, bytes)  # The first id may come from the clock.
     if name == b"HSCAN" and isinstance(theirs, list) and isinstance(ours, list):
         if {theirs[0], ours[0], command[2]} != {b"0"}:
             return True  # Both page a hash with a long value, but at different fields.
-    if name == b"HRANDFIELD" and isinstance(theirs, list) and len(command) > 2 and command[2].startswith(b"-"):
-        return isinstance(ours, list) and len(ours) == len(theirs)
+    if name == b"HRANDFIELD" and isinstance(theirs, list) and len(command) > 2 and int(command[2]) < 10:
+        return isinstance(ours, list) and len(ours) == len(theirs)  # Any fields are valid.
     if name == b"HRANDFIELD" and isinstance(theirs, bytes):
         return isinstance(ours, bytes)  # Any field is valid.
     if name == b"HRANDFIELD" and isinstance(theirs, Error) and "must between" in theirs:
         return "must between" in ours  # synod's error names its own limit.
-    if name == b"BITCOUNT" and len(command) == 5 and ours == "ERR syntax error":
-        return theirs == 0  # Redis 7.0 does not check the unit if the range is empty.
+    if name == b"BITCOUNT" and len(command) == 3:
+        return theirs == "ERR syntax error"  # As in Valkey, the end is optional.
     if name == b"BITPOS" and len(command) == 6 and ours == "ERR value is not an integer or out of range":
         # Both end and unit are invalid, and Redis checks the unit first.
         return theirs == "ERR syntax error"
@@ -903,30 +810,27 @@ def forgive(ours, theirs, command):
     return any(words.forgive(ours, theirs, command) for words in (words_sets, words_sort, words_zsets, words_geo))
 
 
-def same_numbers(a, b):
-    if isinstance(a, (list, tuple)) and isinstance(b, (list, tuple)):
-        return len(a) == len(b) and all(map(same_numbers, a, b))
-    if type(a) is not type(b) or a == b or not isinstance(a, (bytes, str, float)):
-        return a == b
-    try:
-        return math.isclose(float(a), float(b), rel_tol=1e-15, abs_tol=1e-17)
-    except ValueError:
-        return False
-
-
-def changed_since_7_0(command):
-    """Returns true if the meaning changed after Redis 7.0: a negative LIMIT offset, or + in XREAD.
+def same_events(ours, theirs, command, replies):
+    """Compares two lists of [channel, message], and accepts these differences. synod merges equal
+    events that follow each other, and does not keep the place of a key miss or report it for a
+    command that fails. It reports MSETEX in the same order as SET, and a BITFIELD that only extends
+    the string as a write.
     """
-    return (b"LIMIT", b"-") in zip(command, (word[:1] for word in command[1:])) or (command[0] == b"XREAD" and b"+" in command)
+    name = command[0].upper()
+
+    def normal(events):
+        misses = {channel for channel, message in events if message == b"keymiss" and not any(isinstance(r, Error) for r in replies)}
+        others = [e for e in events if e[1] != b"keymiss" and not (name == b"BITFIELD" and None in replies[0] and e[1] == b"setbit")]
+        return misses, [event for event, _ in itertools.groupby(sorted(others) if name == b"MSETEX" else others)]
+
+    return ours == theirs or normal(ours) == normal(theirs)
 
 
-def forgive_newer(ours, theirs, command):
-    """Accepts the differences between Redis 7.0, which synod follows, and later versions. Those
-    word errors and format numbers differently, and check BITCOUNT's arguments before its key.
-    """
-    if isinstance(theirs, Error):
-        return isinstance(ours, Error) or command[0].upper() in (b"BITCOUNT", b"BITPOS")
-    return same_numbers(plain(ours, command), plain(theirs, command))
+def agree(server, ours, theirs, command):
+    if same(ours, theirs, command):
+        return True
+    ours, theirs = versions.comparable(server, ours, theirs, command)
+    return same(ours, theirs, command) or forgive(ours, theirs, command) or versions.forgive(server, ours, theirs, command)
 
 
 def parts(commands):
@@ -944,30 +848,34 @@ def parts(commands):
     yield part, data
 
 
-def replies(ours, theirs, commands):
-    """Yields each command with the replies of synod and of redis-server."""
+def results(ours, theirs, commands, with_events):
+    """Yields each command with (reply, events) from synod and from the other server."""
     for part, data in parts(commands):
-        ours.send(data)
-        theirs.send(data)
+        for peer in (ours, theirs):
+            peer.send(b"".join(map(peer.observe, part)) if with_events else data)
         for command in part:
-            yield command, ours.reply(), theirs.reply()
+            yield command, *(peer.observation() if with_events else (peer.reply(), []) for peer in (ours, theirs))
 
 
-def compare(area, redis, driver_path, version, commands, seed):
+def compare(area, server, driver_path, version, commands, seed):
     w = Words(random.Random(f"{area} {version} {seed}"))
-    theirs, ours = redis.connect(version), Driver(driver_path, version)
-    last, newer = [], redis.release() > (7, 0)
-    generated = (c for c in (AREAS[area](w) for _ in range(commands)) if not (newer and changed_since_7_0(c)))
-    for number, (command, a, b) in enumerate(replies(ours, theirs, generated)):
+    theirs, ours = server.connect(version), Driver(driver_path, version)
+    with_events, last = server.is_reference and area != "scripts", []
+    for peer in (ours, theirs) if with_events else ():
+        peer.watch_events(versions.event_classes(server))
+    generated = versions.adapt(server, (AREAS[area](w) for _ in range(commands)))
+    if versions.before(server, 7, 4):
+        generated = (c for c in generated if not any(text.encode() in c or sha_of(text.encode()) in c for text in CHANGED))
+    for number, (command, a, b) in enumerate(results(ours, theirs, generated, with_events)):
         last = (last + [command])[-12:]
-        if not same(a, b, command) and not forgive(a, b, command) and not (newer and forgive_newer(a, b, command)):
-            print(f"not ok {area}: RESP{version} replies match redis-server")
-            print(f"  seed {seed}, command {number}: {command}\n  synod: {a!r}\n  redis: {b!r}\n  preceding commands:")
+        if not agree(server, a[0], b[0], command) or not same_events(a[1], b[1], command, (a[0], b[0])):
+            print(f"not ok {area}: RESP{version} matches {server}")
+            print(f"  seed {seed}, command {number}: {command}\n  synod: {a!r}\n  other: {b!r}\n  preceding commands:")
             for c in last[:-1]:
                 print(f"    {c}")
             return False
     ours.stop()
-    print(f"ok {area}: RESP{version} replies match redis-server ({commands} random commands)")
+    print(f"ok {area}: RESP{version} matches {server} ({commands} random commands)")
     return True
 
 
@@ -987,20 +895,21 @@ def send_raw(peer, data):
     return peer.reply()
 
 
-def compare_bytes(redis, driver_path):
+def compare_bytes(server, driver_path):
     """Compares inline commands and malformed requests. Each malformed request gets a new
     connection, because the server closes the connection afterwards.
     """
     good = True
-    theirs, ours = redis.connect(2), Driver(driver_path, 2)
-    for data in LINES + MALFORMED:
+    requests = [data for data in LINES + MALFORMED if len(data) < 100 or server.release == (7, 0)]  # Limits differ in later versions.
+    theirs, ours = server.connect(2), Driver(driver_path, 2)
+    for data in requests:
         if data in MALFORMED:
-            theirs, ours = redis.connect(2), Driver(driver_path, 2)
+            theirs, ours = server.connect(2), Driver(driver_path, 2)
         a, b = send_raw(ours, data), send_raw(theirs, data)
         if a != b and not a.startswith(b + " ("):  # synod may append its limit to Redis's error.
             print(f"  {data[:60]}\n  synod: {a!r}\n  redis: {b!r}")
             good = False
-    print(f"{'ok' if good else 'not ok'} replies to inline and malformed requests match redis-server ({len(LINES + MALFORMED)} requests)")
+    print(f"{'ok' if good else 'not ok'} replies to inline and malformed requests match {server} ({len(requests)} requests)")
     return good
 
 
@@ -1008,23 +917,12 @@ def main():
     driver = sys.argv[1]
     commands = int(sys.argv[2]) if len(sys.argv) > 2 else 2000
     seed = sys.argv[3] if len(sys.argv) > 3 else "1"
-    if not shutil.which("redis-server"):
-        print("skipped: redis-server is not installed, so there is nothing to compare with (tools/deps installs it)")
-        return SKIP
-    redis = Redis()
-    if redis.release() <= (7, 0):
-        SCRIPTS[:] = [text for text in SCRIPTS if text not in CHANGED]
-    else:
-        # Their behavior changed after 7.0.
-        for area in ("sort", "groups of consumers", "large groups"):
-            print(f"skip {area}: redis-server is newer than 7.0")
-            del AREAS[area]
-    try:
-        results = [compare_bytes(redis, driver)]
-        results += [compare(area, redis, driver, version, commands // words_streams.SLOW.get(area, 1), seed) for area in AREAS for version in (2, 3)]
-    finally:
-        redis.stop()
-    return 0 if all(results) else 1
+
+    def test(server):
+        return all([compare_bytes(server, driver)] + [compare(area, server, driver, version, commands // words_streams.SLOW.get(area, 1), seed)
+                                                      for area in sys.argv[4:] or AREAS if versions.has_area(server, area) for version in (2, 3)])
+
+    return references.with_each(test)
 
 
 if __name__ == "__main__":

@@ -4,8 +4,12 @@
  * and HELLO 3 select the RESP version.
  *
  * Two extra commands help to set up keys. The prefix UNCHECKED runs a request once, without the
- * fixture's checks. BACKDATE key sets the key's expiry in the past without deleting the key. */
+ * fixture's checks. BACKDATE key sets the key's expiry in the past without deleting the key.
+ *
+ * NOTIFY classes enables keyspace events, like the setting notify-keyspace-events. EVENTS returns
+ * the events of the previous request, each as [channel, message]. */
 #include "redis/world.h"
+#include "redis/command/notify.h"
 #include "script/engine.h"
 
 #include <time.h>
@@ -82,12 +86,32 @@ static struct bytes backdate(struct world *w, struct bytes key)
     return world_run_raw(w, (struct bytes[]){BYTES("pexpire"), key, BYTES("1")}, 3);
 }
 
+static struct bytes events(struct world *w)
+{
+    struct reply out = {&w->text, 2};
+    struct message m;
+    size_t count = 0;
+    buf_clear(&w->text);
+    for (struct reader r = reader_of(buf_bytes(&w->messages)); message_next(&r, &m); count++) {
+        reply_array(&out, 2);
+        reply_bulk(&out, m.channel);
+        reply_bulk(&out, m.payload);
+    }
+    size_t end = w->text.size;
+    reply_array(&out, count);
+    reply_move_header(&out, end, 0);
+    return buf_bytes(&w->text);
+}
+
 static struct bytes run(struct world *w, struct script_engine *e, struct resp_args *args)
 {
     if (args->count == 2 && bytes_equal_nocase(args->v[0], "hello")) {
         w->version = (uint8_t)(args->v[1].data[0] - '0');
         return BYTES("+OK\r\n");
     }
+    if (args->count == 2 && bytes_equal_nocase(args->v[0], "notify"))
+        return notify_parse_flags(args->v[1], &w->events) ? BYTES("+OK\r\n") : BYTES("-ERR\r\n");
+    if (bytes_equal_nocase(args->v[0], "events")) return events(w);
     w->unchecked = args->count > 1 && bytes_equal_nocase(args->v[0], "unchecked");
     struct resp_args rest = {.v = args->v + w->unchecked, .count = args->count - w->unchecked};
     if (rest.count == 2 && bytes_equal_nocase(rest.v[0], "backdate")) return backdate(w, rest.v[1]);

@@ -55,6 +55,7 @@ static const struct kind {
     {"radius width height", NULL, "#9 #200 #60000", FLOATS},
     {"timeout", NULL, "0.001 0.01 1", FLOATS},
     {"start stop end index offset rank", NULL, "0 -1 #9 -#9 #200 -#200", INTEGERS},
+    {"num-vertices", NULL, "3", INTEGERS},
     {"count", NULL, "1 2 #9 #200 -#9 -3000", INTEGERS},
     {"cursor db destination-db index1 index2 min-idle-time split from numlocal numreplicas", NULL,
      "0 0 0 1", INTEGERS},

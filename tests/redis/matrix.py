@@ -6,18 +6,20 @@
 The list of commands comes from COMMAND, and the test fails if a command with keys has no template
 in matrix_templates.py. Each key of each template is put into every state of STATES in turn. Then
 each number that is marked with # is replaced by extreme values. The reply and the resulting
-contents of the keys must equal those of redis-server 7.0, and an expired key must behave like a
-missing one. Commands that Redis 7.0 lacks get only the expiry check and the driver's own checks
-(world.h).
+contents of the keys must equal those of each installed server (references.py), and an expired key
+must behave like a missing one. Commands that a server lacks get only the expiry check and the
+driver's own checks (world.h).
 """
 import hashlib
 import re
-import shutil
 import sys
 
 import differential
-from differential import Error, encode
+import references
+import versions
+from contents import CONTENTS
 from matrix_templates import NEEDS_A_NODE, TEMPLATES, WITHOUT_KEYS
+from references import Error, encode
 
 EXTREMES = [b"0", b"-1", b"2147483648", b"-2147483649", b"4294967296", b"4611686018427387904", b"9223372036854775807",
             b"-9223372036854775807", b"-9223372036854775808", b"18446744073709551615", b"1e308", b"-inf", b"nan", b""]
@@ -29,45 +31,9 @@ LIBRARY = (b"#!lua name=matrix\nredis.register_function{function_name='length', 
            b"callback=function(keys) return redis.pcall('strlen', keys[1]) end}")
 WORDS = {"SCRIPT": SCRIPT, "SHA": hashlib.sha1(SCRIPT).hexdigest().encode(), "PAYLOAD": b"\x00\xc0\n\n\x00n\x9fWE\x0e\xaec\xbb"}
 
-# A script that returns the contents of keys in a form that both servers must agree on.
-CONTENTS = b"""
-local function sorted(t) table.sort(t) return t end
-local function text(t)
-    if type(t) ~= 'table' then return tostring(t) end
-    local parts = {}
-    for i, x in ipairs(t) do parts[i] = text(x) end
-    return '[' .. table.concat(parts, ' ') .. ']'
-end
-local read = {
-    none = function(k) return '' end,
-    string = function(k)
-        local s = redis.call('getrange', k, 0, 99)
-        local count = s:sub(1, 4) == 'HYLL' and redis.pcall('pfcount', k)
-        return type(count) == 'number' and count or {redis.call('strlen', k), redis.call('bitcount', k), s, redis.call('getrange', k, -99, -1)}
-    end,
-    list = function(k) return redis.call('lrange', k, 0, -1) end,
-    set = function(k) return sorted(redis.call('smembers', k)) end,
-    hash = function(k)
-        local all, pairs = redis.call('hgetall', k), {}
-        for i = 1, #all, 2 do pairs[#pairs + 1] = all[i] .. '=' .. all[i + 1] end
-        return sorted(pairs)
-    end,
-    zset = function(k)
-        local all = redis.call('zrange', k, 0, -1, 'withscores')
-        for i = 2, #all, 2 do all[i] = string.format('%.17g', all[i] + 0) end
-        return all
-    end,
-    stream = function(k) return {redis.call('xrange', k, '-', '+'), redis.call('xinfo', 'groups', k)} end,
-}
-local all = {}
-for i, k in ipairs(KEYS) do
-    local kind = redis.call('type', k).ok
-    all[i] = text({kind, redis.call('pttl', k) >= 0, read[kind](k)})
-end
-return all
-"""
 STREAM = (b"for i = 1, ARGV[1] do redis.call('xadd', KEYS[1], i .. '-1', 'field', i) end "
-          b"redis.call('xgroup', 'create', KEYS[1], 'g', 0, 'mkstream') redis.call('xreadgroup', 'group', 'g', 'c', 'count', 2, 'streams', KEYS[1], '>')")
+          b"redis.call('xgroup', 'create', KEYS[1], 'g', 0, 'mkstream') redis.call('xgroup', 'createconsumer', KEYS[1], 'g', 'c') "
+          b"redis.call('xreadgroup', 'group', 'g', 'c', 'count', 2, 'streams', KEYS[1], '>')")
 
 
 def numbers(count, each=lambda n: [n]):
@@ -109,8 +75,7 @@ class Template:
     def __init__(self, kind, text):
         self.kind, self.text = kind, text
         words = text.split()
-        self.comparable = words[0] != "!"
-        words = words[not self.comparable:]
+        self.mark = words.pop(0) if words[0].startswith("!") else ""
         self.keys = {at: word[2:] or kind for at, word in enumerate(words) if re.fullmatch(r"K(:\w+)?", word)}
         self.numbers = [at for at, word in enumerate(words) if re.match(r"#.", word)]
         self.words = [b"k%d" % at if at in self.keys else word[1:].encode() if at in self.numbers else WORDS.get(word, word.encode())
@@ -149,7 +114,8 @@ def table_of(server):
 class Server:
     """Runs cases on the driver or on redis-server."""
 
-    def __init__(self, peer, is_driver):
+    def __init__(self, peer, is_driver, detail):
+        self.detail = detail
         self.peer, self.is_driver, self.setups, self.pending = peer, is_driver, {}, 0
         for command in ([b"script", b"load", SCRIPT], [b"function", b"load", b"replace", LIBRARY]):
             assert not isinstance(peer.run(command), Error)
@@ -176,7 +142,7 @@ class Server:
         commands += [encode([b"multi"]), encode(request), encode([b"exec"])] if self.queued else [encode(request)]
         if self.writes:
             keys = [b"k%d" % at for at in states]
-            commands.append(encode([b"unchecked"] * self.is_driver + [b"evalsha", self.contents, b"%d" % len(keys)] + keys))
+            commands.append(encode([b"unchecked"] * self.is_driver + [b"evalsha", self.contents, b"%d" % len(keys)] + keys + [self.detail]))
         self.peer.send(b"".join(commands))
 
     def finish(self):
@@ -209,16 +175,17 @@ def is_intended(ours, theirs, request):
 
 
 def rejects_overflow(ours, request):
-    """Redis 7.0 lets these numbers overflow. synod rejects them."""
+    """Redis lets these numbers overflow. synod rejects them."""
     return isinstance(ours, Error) and (request[0] in (b"lpos", b"lrem") and b"-9223372036854775808" in request and "out of range" in ours
+                                        or request[0] == b"lset" and len(request[2]) >= 10 and ours == "ERR index out of range"
                                         or request[0] == b"restore" and request[2] == b"9223372036854775807" and "expire time" in ours)
 
 
-def agree(ours, theirs, request):
+def agree(server, ours, theirs, request):
     if rejects_overflow(ours[0], request):
         return True
-    command = [request[0].upper()] + request[1:]
-    same = differential.same(ours[0], theirs[0], command) or differential.forgive(ours[0], theirs[0], command)
+    command = [word.upper() if word == b"claim" else word for word in [request[0].upper()] + request[1:]]
+    same = differential.agree(server, ours[0], theirs[0], command)
     return (same or is_intended(ours[0], theirs[0], request)) and ours[1] == theirs[1]
 
 
@@ -229,7 +196,7 @@ def report(problem, request, states, *results):
         print(f"  {result[0]!r:.200}, then {result[1]!r:.200}")
 
 
-def check(template, flags, ours, theirs):
+def check(template, flags, reference, ours, theirs):
     """Returns the numbers of cases and of failures."""
     cases = failures = 0
     if_missing = None
@@ -245,11 +212,13 @@ def check(template, flags, ours, theirs):
         expected = theirs.finish() if theirs else got
         if request is template.words and cases % len(STATES) == 1:
             if_missing = got
-        if not agree(got, expected, request):
-            report("synod (first) and redis-server differ", request, states, got, expected)
+        if theirs and versions.changed(reference, [word.upper() for word in request]):
+            continue
+        if theirs and not agree(reference, got, expected, request):
+            report(f"synod (first) and {reference} differ", request, states, got, expected)
         elif any(expired for _, _, expired in states.values()) and not theirs and not same_without_reference(got, if_missing, request):
             report("an expired key (first) differs from a missing one", request, states, got, if_missing)
-        elif states == template.states() and request is template.words and isinstance(got[0], Error) and template.comparable:
+        elif states == template.states() and request is template.words and isinstance(got[0], Error) and template.mark != "!!":
             report("the template is not a valid request", request, states, got)
         else:
             continue
@@ -279,31 +248,27 @@ def run(driver_path, redis, names):
     driver = differential.Driver(driver_path, 2)
     table = table_of(driver)
     covered = check_coverage(templates, table, driver)
-    ours, theirs = Server(driver, True), redis and Server(redis.connect(2), False)
+    detail = versions.detail(redis) if redis else b"all"
+    ours, theirs = Server(driver, True, detail), redis and Server(redis.connect(2), False, detail)
     known = table_of(theirs.peer) if theirs else {}
     cases = compared = failures = 0
     for template in templates:
         name = template.name(table)
         if names and name not in names:
             continue
-        reference = theirs if template.comparable and name in known else None
-        count, failed = check(template, table[name][1], ours, reference)
+        reference = theirs if name in known and template.mark in ("", "!" * redis.is_reference) else None
+        count, failed = check(template, table[name][1], redis, ours, reference)
         cases, compared, failures = cases + count, compared + count * bool(reference), failures + failed
     driver.stop()
-    print(f"{'not ok' if failures else 'ok'} {cases} cases of {len(templates)} templates, {compared} compared with redis-server, {failures} failed")
+    print(f"{'not ok' if failures else 'ok'} {cases} cases of {len(templates)} templates, {compared} compared with {redis}, {failures} failed")
     return covered and not failures
 
 
 def main():
-    redis = differential.Redis() if shutil.which("redis-server") else None
-    try:
-        usable = redis and redis.release() == (7, 0)
-        if not usable:
-            print("skip the comparison of replies: it needs redis-server 7.0")
-        return 0 if run(sys.argv[1], redis if usable else None, set(sys.argv[2:])) else 1
-    finally:
-        if redis:
-            redis.stop()
+    if not references.programs():
+        print("skip the comparison of replies: it needs redis-server")
+        return 0 if run(sys.argv[1], None, set(sys.argv[2:])) else 1
+    return references.with_each(lambda server: run(sys.argv[1], server, set(sys.argv[2:])))
 
 
 if __name__ == "__main__":

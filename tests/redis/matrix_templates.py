@@ -4,7 +4,8 @@ A template is a valid request for keys of the type under which it is listed. Tem
 by newlines or semicolons.
     K       a key of that type; K:set is a key of another type, and K:missing does not exist
     #5      the number 5, which the test also replaces by extreme numbers
-    !       as the first word: Redis 7.0 lacks this form of the command, so it is not compared
+    !       as the first word: Redis 7.0 lacks this form of the command, so only Redis 8.8 is compared
+    !!      as the first word: no server has the same result, so none is compared
 
 A count that only sets the length of a reply or of a wait has no #, because the reference server
 would try to honor it.
@@ -24,7 +25,7 @@ TEMPLATES = {
         copy K K:missing; copy K K replace; move K 1; rename K K:missing; renamenx K K:missing; del K K; unlink K K; exists K K; touch K K; type K
         expire K #100; expire K #100 nx; pexpire K #100000 lt; expireat K #4000000000; pexpireat K #4000000000000 gt; persist K
         ttl K; pttl K; expiretime K; pexpiretime K; dump K; restore K:missing #0 PAYLOAD; restore K #100000 PAYLOAD replace
-        object encoding K; object refcount K; ! object freq K; ! object idletime K; memory usage K; memory usage K samples #0; ! debug object K
+        object encoding K; object refcount K; !! object freq K; !! object idletime K; memory usage K; memory usage K samples #0; !! debug object K
         eval SCRIPT 1 K; eval_ro SCRIPT 1 K; evalsha SHA 1 K; evalsha_ro SHA 1 K; fcall length 1 K; fcall_ro length 1 K
     """,
     "hyperloglog": """
@@ -75,7 +76,9 @@ TEMPLATES = {
         xack K g 1-1 #2; xclaim K g d 0 1-1 #2 retrycount #3 force justid; xclaim K g d 0 1-1 lastid #3; xautoclaim K g d 0 #0 count #2
         xpending K g; xpending K g - + #9 c; xinfo consumers K g; xinfo groups K; xinfo stream K; xinfo stream K full count #2
         xgroup create K h #0 mkstream entriesread #1; xgroup createconsumer K g d; xgroup delconsumer K g c; xgroup destroy K g; xgroup setid K g #1
-        xackdel K g delref ids #1 1-1; xdelex K acked ids #1 1-1; xcfgset K idmp-duration #100 idmp-maxsize #100; ! xadd K idmp p i * f v
+        xackdel K g delref ids #1 1-1; xdelex K acked ids #1 1-1; xcfgset K idmp-duration #100 idmp-maxsize #100; !! xadd K idmp p i * f v
+        xnack K g fail ids #1 1-1 retrycount #3 force; xidmprecord K p i #1-1; ! xreadgroup group g d claim #100000 streams K >; ! xread streams K +
+        ! xtrim K maxlen #1 acked; ! xtrim K minid #2 delref; !! xrestore K group h #1 #1
     """,
 }
 
@@ -83,4 +86,4 @@ TEMPLATES = {
 WITHOUT_KEYS = "keys *; scan 0 count 1000; scan 0 count 1000 type list; dbsize; randomkey; flushall; flushdb"
 
 # The node itself handles these commands, and the driver has no node.
-NEEDS_A_NODE = {"watch", "idempotent"}
+NEEDS_A_NODE = {"watch", "idempotent", "spublish", "ssubscribe", "sunsubscribe"}

@@ -2,7 +2,7 @@
 world_lib = static_library('world', 'world.c', include_directories: test_inc, dependencies: [redis_dep, cmocka])
 world_dep = declare_dependency(link_with: world_lib, include_directories: test_inc, dependencies: [redis_dep, cmocka])
 
-foreach t : ['resp', 'reply', 'table', 'strings', 'counted_map', 'lists', 'hash', 'keys', 'cluster_map', 'idempotency', 'job', 'bitmaps', 'hll', 'sets', 'zsets', 'streams', 'geo']
+foreach t : ['resp', 'reply', 'table', 'strings', 'counted_map', 'lists', 'hash', 'keys', 'cluster_map', 'idempotency', 'job', 'bitmaps', 'hll', 'sets', 'zsets', 'streams', 'geo', 'newer']
   test('redis_' + t, executable('test_' + t, 'test_' + t + '.c', mutant_env, dependencies: world_dep), suite: 'unit')
 endforeach
 
@@ -10,6 +10,8 @@ endforeach
 # installed.
 redis_drive = executable('redis_drive', 'drive.c', dependencies: [world_dep, script_dep])
 test('redis_differential', find_program('python3'), args: [files('differential.py'), redis_drive], suite: 'unit', timeout: 180)
+# Every option in COMMAND DOCS of the installed servers: replies, events and resulting contents.
+test('redis_options', find_program('python3'), args: [files('options.py'), redis_drive], suite: 'unit', timeout: 300)
 # Every command against every type and encoding, in each key position.
 test('redis_matrix', find_program('python3'), args: [files('matrix.py'), redis_drive], suite: 'unit', timeout: 300)
 

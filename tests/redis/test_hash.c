@@ -697,8 +697,7 @@ TEST(hgetex_and_hsetex_read_and_set_fields_with_a_ttl)
     EXPECT_RUN(&w, "hgetall h", "['b', '5']");
     EXPECT_RUN(&w, "hsetex h ex 1 px 1 fields 1 a 1",
                "ERR Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified");
-    EXPECT_RUN(&w, "hsetex h fields 2 a 1",
-               "ERR The `numfields` parameter must match the number of arguments");
+    EXPECT_RUN(&w, "hsetex h fields 2 a 1", "ERR wrong number of arguments");
     EXPECT_RUN(&w, "hexpire h -1 fields 1 a", "ERR invalid expire time, must be >= 0");
     EXPECT_RUN(&w, "hexpire h 9223372036854775807 fields 1 a",
                "ERR invalid expire time in 'hexpire' command");

@@ -545,7 +545,7 @@ TEST(scan_takes_count_keys_and_filters_by_pattern_and_type)
     assert_memory_equal(text, "[0, 50, ", 8);
     EXPECT_RUN(&w, "scan 0 count 1000 type list", "[0, 50, []]");
     EXPECT_RUN(&w, "scan 0 type", "ERR syntax error");
-    EXPECT_RUN(&w, "scan 0 novalues", "ERR syntax error");
+    EXPECT_RUN(&w, "scan 0 novalues", "ERR NOVALUES option can only be used in HSCAN");
     EXPECT_RUN(&w, "scan x", "ERR invalid cursor");
     EXPECT_RUN(&w, "scan 0 count -3", "ERR syntax error");
     EXPECT_RUN(&w, "scan 9007199254740991", "[0, 0, []]"); /* The last cursor of the last slot. */

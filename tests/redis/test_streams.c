@@ -3,6 +3,8 @@
 #include "redis/world.h"
 #include "shard/key_layout.h"
 
+#include <stdlib.h>
+
 TEST(ids_come_from_the_clock_and_always_rise)
 {
     WORLD(w);
@@ -167,10 +169,172 @@ TEST(an_entry_that_is_sent_again_is_added_once)
     EXPECT_RUN(&w, "xadd s idmp p 2 * f v", "'101000-2'");
     EXPECT_RUN(&w, "xadd s idmp p 1 * f v", "'101000-4'");
     EXPECT_RUN(&w, "xadd s idmp p 1 5 f v",
-               "ERR IDMP/IDMPAUTO can be used only with auto-generated IDs");
+               "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
     EXPECT_RUN(&w, "xadd s idmp p 1 idmpauto p * f v",
                "ERR IDMP/IDMPAUTO specified multiple times");
-    EXPECT_RUN(&w, "xcfgset s idmp-duration 0", "ERR IDMP-DURATION must be between 1 and 86400");
+    EXPECT_RUN(&w, "xcfgset s idmp-duration 0",
+               "ERR IDMP-DURATION must be between 1 and 86400 seconds");
+    world_deinit(&w);
+}
+
+/* Checks that the reply contains `expected`. */
+static void expect_field(struct world *w, const char *line, const char *expected)
+{
+    const char *reply = world_run(w, line);
+    if (!strstr(reply, expected)) fail_msg("%s: %s lacks %s", line, reply, expected);
+}
+
+/* Creates the entries 1-0 to 6-0 and the group g, whose consumer c reads the first four at 1000. */
+static void deliver_four(struct world *w)
+{
+    char line[32];
+    w->now_ms = 1000;
+    for (int i = 1; i <= 6; i++)
+        snprintf(line, sizeof line, "xadd s %d f v", i), world_run(w, line);
+    EXPECT_RUN(w, "xgroup create s g 0", "OK");
+    (void)world_run(w, "xreadgroup group g c count 4 streams s >");
+}
+
+TEST(a_read_that_finds_nothing_creates_its_consumer_and_resets_its_idle_time)
+{
+    WORLD(w);
+    deliver_four(&w);
+    EXPECT_RUN(&w, "xgroup setid s g $", "OK");
+    w.now_ms = 4000;
+    EXPECT_RUN(&w, "xreadgroup group g c streams s >", "nil-array");
+    EXPECT_RUN(&w, "xreadgroup group g d streams s >", "nil-array");
+    EXPECT_RUN(&w, "xautoclaim s g e 99999 0", "['0-0', [], []]");
+    w.now_ms = 4100;
+    EXPECT_RUN(&w, "xreadgroup group g c streams s >", "nil-array");
+    assert_false(w.wrote); /* Polling must not cause a write each time. */
+    EXPECT_RUN(&w, "xinfo consumers s g",
+               "[['name', 'c', 'pending', 4, 'idle', 100, 'inactive', 3100], "
+               "['name', 'd', 'pending', 0, 'idle', 100, 'inactive', -1], "
+               "['name', 'e', 'pending', 0, 'idle', 100, 'inactive', -1]]");
+    world_deinit(&w);
+}
+
+TEST(the_lag_of_a_group_excludes_entries_that_were_trimmed_unread)
+{
+    WORLD(w);
+    deliver_four(&w);
+    EXPECT_RUN(&w, "xtrim s maxlen 1", "5");
+    expect_field(&w, "xinfo groups s", "'lag', 1]");
+    (void)world_run(&w, "xreadgroup group g c streams s >");
+    expect_field(&w, "xinfo groups s", "'entries-read', 6, 'lag', 0]");
+    EXPECT_RUN(&w, "xgroup setid s g $ entriesread 70", "OK");
+    expect_field(&w, "xinfo groups s", "'entries-read', 6, 'lag', 0]");
+    world_deinit(&w);
+}
+
+TEST(trimming_with_acked_continues_past_pending_entries)
+{
+    WORLD(w);
+    deliver_four(&w);
+    EXPECT_RUN(&w, "xack s g 2 3 4", "3");
+    EXPECT_RUN(&w, "xtrim s minid 3 acked", "1");
+    EXPECT_RUN(&w, "xtrim s maxlen 4 acked", "1");
+    EXPECT_RUN(&w, "xtrim s maxlen 0 acked", "1");
+    EXPECT_RUN(&w, "xrange s - +",
+               "[['1-0', ['f', 'v']], ['5-0', ['f', 'v']], ['6-0', ['f', 'v']]]");
+    expect_field(&w, "xinfo groups s", "'lag', 2]");
+    world_deinit(&w);
+}
+
+TEST(approximate_trimming_leaves_at_most_a_few_kilobytes_too_many)
+{
+    WORLD(w);
+    char line[600];
+    snprintf(line, sizeof line, "xadd s * f %0510d", 0);
+    for (int i = 0; i < 50; i++) (void)world_run(&w, line);
+    EXPECT_RUN(&w, "xtrim s maxlen ~ 20", "24");
+    world_deinit(&w);
+}
+
+TEST(xnack_releases_entries_and_changes_their_delivery_counts)
+{
+    WORLD(w);
+    deliver_four(&w);
+    EXPECT_RUN(&w, "xnack s g fail ids 2 3 5", "1");
+    EXPECT_RUN(&w, "xnack s g silent ids 1 2", "1");
+    EXPECT_RUN(&w, "xnack s g fatal ids 1 4", "1");
+    EXPECT_RUN(&w, "xnack s g fail ids 2 5 9 retrycount 7 force", "1");
+    EXPECT_RUN(&w, "xpending s g - + 9",
+               "[['1-0', 'c', 0, 1], ['2-0', '', -1, 0], ['3-0', '', -1, 1], "
+               "['4-0', '', -1, 9223372036854775807], ['5-0', '', -1, 7]]");
+    EXPECT_RUN(&w, "xpending s g", "[5, '1-0', '5-0', [['c', '1']]]");
+    expect_field(&w, "xinfo stream s full", "'pel-count', 5, 'nacked-count', 4");
+    EXPECT_RUN(&w, "xack s g 5", "1");
+    EXPECT_RUN(&w, "xgroup delconsumer s g c", "1");
+    EXPECT_RUN(&w, "xautoclaim s g d 99999 0 count 1 justid", "['3-0', ['2-0'], []]");
+    EXPECT_RUN(&w, "xclaim s g d 99999 4", "[['4-0', ['f', 'v']]]");
+    EXPECT_RUN(&w, "xpending s g - + 9 d",
+               "[['2-0', 'd', 0, 0], ['4-0', 'd', 0, 9223372036854775807]]");
+    world_deinit(&w);
+}
+
+TEST(xreadgroup_claim_takes_released_entries_then_the_longest_idle_and_then_new_ones)
+{
+    WORLD(w);
+    deliver_four(&w);
+    w.now_ms = 2000;
+    EXPECT_RUN(&w, "xclaim s g c 0 1 time 1500 justid", "['1-0']");
+    EXPECT_RUN(&w, "xnack s g fail ids 2 4 3", "2");
+    EXPECT_RUN(&w, "xreadgroup group g d claim 500 count 1 streams s >",
+               "[['s', [['4-0', ['f', 'v'], 2000, 1]]]]");
+    EXPECT_RUN(&w, "xreadgroup group g d claim 500 count 4 streams s >",
+               "[['s', [['3-0', ['f', 'v'], 2000, 1], ['2-0', ['f', 'v'], 1000, 1], "
+               "['1-0', ['f', 'v'], 500, 1], ['5-0', ['f', 'v'], 0, 0]]]]");
+    EXPECT_RUN(&w, "xpending s g 1 1 1", "[['1-0', 'd', 0, 2]]");
+    EXPECT_RUN(&w, "xreadgroup group g d claim 1 streams s >",
+               "[['s', [['6-0', ['f', 'v'], 0, 0]]]]");
+    world_deinit(&w);
+}
+
+TEST(xread_with_a_plus_returns_the_last_entry)
+{
+    WORLD(w);
+    EXPECT_RUN(&w, "xread streams s +", "nil-array");
+    deliver_four(&w);
+    EXPECT_RUN(&w, "xdel s 6", "1");
+    EXPECT_RUN(&w, "xread count 5 streams s +", "[['s', [['5-0', ['f', 'v']]]]]");
+    world_deinit(&w);
+}
+
+TEST(xinfo_counts_idempotent_ids_and_those_of_absent_producers_are_deleted)
+{
+    WORLD(w);
+    deliver_four(&w);
+    EXPECT_RUN(&w, "xidmprecord s p i 2", "OK");
+    EXPECT_RUN(&w, "xidmprecord s p j 2", "OK");
+    EXPECT_RUN(&w, "xidmprecord s p j 3",
+               "ERR IID already exists for this producer with a different stream ID");
+    EXPECT_RUN(&w, "xadd s idmp p i * f v", "'2-0'");
+    EXPECT_RUN(&w, "xadd s idmp q i * f v", "'1000-0'");
+    expect_field(&w, "xinfo stream s",
+                 "'idmp-duration', 100, 'idmp-maxsize', 100, 'pids-tracked', 2, 'iids-tracked', 3, "
+                 "'iids-added', 3, 'iids-duplicates', 1");
+    w.now_ms += 100000;
+    expect_field(&w, "xinfo stream s", "'pids-tracked', 0, 'iids-tracked', 0");
+
+    char line[64];
+    for (int i = 0; i < 300; i++) { /* each producer adds one entry and never returns */
+        snprintf(line, sizeof line, "xadd t maxlen 1 idmp producer%d i * f v", i);
+        w.now_ms += 100000;
+        (void)world_run(&w, line);
+    }
+    assert_in_range(atoi(world_run(&w, "memory usage t samples 0")), 1, 3000);
+    world_deinit(&w);
+}
+
+TEST(the_counters_of_idempotent_ids_are_not_stored_below_cluster_version_3)
+{
+    WORLD(w);
+    w.cluster_version = 2;
+    (void)world_run(&w, "xadd s idmp p i * f v");
+    (void)world_run(&w, "xadd s idmp p i * f v");
+    assert_false(w.wrote);
+    expect_field(&w, "xinfo stream s", "'iids-tracked', 1, 'iids-added', 0, 'iids-duplicates', 0");
     world_deinit(&w);
 }
 

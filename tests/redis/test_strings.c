@@ -199,7 +199,7 @@ TEST(increx_sets_the_time_to_live_unless_there_is_one)
     EXPECT_RUN(&w, "increx a ex 0", "ERR invalid expire time in 'increx' command");
     EXPECT_RUN(&w, "increx a byint \"\"", "ERR Increment is not an integer or out of range");
     EXPECT_RUN(&w, "increx a byfloat x", "ERR Increment is not a valid float");
-    EXPECT_RUN(&w, "increx a byfloat inf", "ERR BYFLOAT increment cannot be Infinity or NaN");
+    EXPECT_RUN(&w, "increx a byfloat inf", "ERR BYFLOAT increment cannot be Infinity");
     EXPECT_RUN(&w, "increx a ubound 1.5", "ERR UBOUND is not an integer or out of range");
     EXPECT_RUN(&w, "increx a lbound 5 ubound 4", "ERR LBOUND can't be greater than UBOUND");
     static const char *const wrong[] = {"byint 1 byfloat 1",

@@ -110,7 +110,7 @@ TEST(errors_before_a_command_runs_are_worded_as_redis_words_them)
     WORLD(w);
     EXPECT_RUN(&w, "nosuch a b",
                "ERR unknown command 'nosuch', with args beginning with: 'a' 'b' ");
-    EXPECT_RUN(&w, "nosuch", "ERR unknown command 'nosuch', with args beginning with: ");
+    EXPECT_RUN(&w, "nosuch", "ERR unknown command 'nosuch'");
     EXPECT_RUN(&w, "CLIENT nosuch", "ERR unknown subcommand 'nosuch'. Try CLIENT HELP.");
     EXPECT_RUN(&w, "get", "ERR wrong number of arguments for 'get' command");
     EXPECT_RUN(&w, "get a b", "ERR wrong number of arguments for 'get' command");

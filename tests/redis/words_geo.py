@@ -71,7 +71,23 @@ def geo(w):
     ])()
 
 
-AREAS = {"geo": geo}
+def polygons(w):
+    """Generates searches in polygons, which may be concave or cross themselves."""
+    def points(count, name=lambda: []):
+        x, y = w.one(CITIES[:3] + CITIES[5:])
+        return [word for _ in range(count) for word in [b"%r" % (x + w.rng.uniform(-5, 5)), b"%r" % (y + w.rng.uniform(-5, 5))] + name()]
+
+    count = w.rng.randint(3, 8)
+    shape = [b"BYPOLYGON", b"%d" % count] + points(count)
+    return w.one([
+        lambda: [b"GEOADD", b"g1"] + points(10, lambda: [b"p%d" % w.rng.randint(0, 300)]),
+        lambda: [b"GEOSEARCH", b"g1"] + shape + w.options([[b"WITHDIST"], [b"WITHHASH"], [b"ASC"], [b"DESC"], [b"COUNT", b"3"]]),
+        lambda: [b"GEOSEARCHSTORE", b"g2", b"g1"] + shape,
+        lambda: [b"ZRANGE", b"g2", b"0", b"-1"],
+    ])()
+
+
+AREAS = {"geo": geo, "polygons": polygons}
 
 
 def forgive(ours, theirs, command):

@@ -22,6 +22,10 @@ def sort(w):
     def by_constant():  # Used only on lists, whose order is defined.
         return [b"BY", w.one([b"nosort", b"#"])] + w.options([[b"DESC"], limit, [b"GET", b"#"], [b"GET", b"w_*"]])
 
+    def store():  # Keeps empty strings, which not all versions accept as numbers, out of later sources.
+        chosen = w.options(w.one(ordered), 3)
+        return [b"SORT", k().replace(b"words", b"l2"), b"STORE", b"out" if b"GET" in chosen else w.one([b"l1", b"out", b"s2"])] + chosen
+
     return w.one([
         lambda: [b"RPUSH", w.one([b"l1", b"l2"])] + w.some(number, 10),
         lambda: [b"SADD", w.one([b"s1", b"s2"])] + w.some(number, 10),
@@ -34,7 +38,7 @@ def sort(w):
         lambda: [b"SORT_RO", k()] + w.options(options, 4),
         lambda: [b"SORT", k()] + w.options(options + wrong, 3),
         lambda: [b"SORT", w.one([b"l1", b"l2", b"words"])] + by_constant(),
-        lambda: [b"SORT", k(), b"STORE", w.one([b"l1", b"out", b"s2"])] + w.options(w.one(ordered), 3) if w.rng.random() < 0.4 else [b"LRANGE", b"out", b"0", b"-1"],
+        lambda: store() if w.rng.random() < 0.4 else [b"LRANGE", b"out", b"0", b"-1"],
         lambda: [b"SORT", k(), b"STORE", b"out", b"BY", b"nosort"],
         lambda: [b"SORT_RO", k(), b"STORE", b"out"],
         lambda: [b"LRANGE", b"out", b"0", b"-1"],
@@ -44,11 +48,13 @@ def sort(w):
 
 
 def forgive(ours, theirs, command):
-    """Accepts a different order where it is unspecified: for a set sorted BY a constant, and for
-    elements without a weight under ALPHA.
+    """Accepts a different order where it is unspecified: for a set that is sorted BY a pattern, and
+    for equal weights under ALPHA if LIMIT makes Redis use an unstable sort.
     """
     words = [word.lower() for word in command]
     if words[0] not in (b"sort", b"sort_ro") or not isinstance(ours, list) or not isinstance(theirs, list) or b"by" not in words:
+        return False
+    if words[1].startswith((b"l", b"words")) and b"limit" not in words:
         return False
     return len(ours) == len(theirs) and (b"limit" in words or sorted(ours, key=repr) == sorted(theirs, key=repr))
 

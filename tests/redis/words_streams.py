@@ -207,14 +207,37 @@ def large_groups(w):
     ])()
 
 
-AREAS = {"streams": streams, "long streams": long_streams, "groups of consumers": groups, "large groups": large_groups}
+def released_entries(w):
+    """Mixes the commands and options that Redis 8.2 to 8.8 added into those of `groups`. CLAIM takes
+    only released entries, because the order of others depends on the clock.
+    """
+    last = w.__dict__.setdefault("group_ids", [0])
+    key, group, policy = w.one([b"x1", b"x2"]), w.one([b"g", b"h"]), w.one([[], [b"KEEPREF"], [b"DELREF"], [b"ACKED"], [b"ACKED"]])
+    near = [b"%d" % max(0, last[0] - w.rng.randint(0, 25)) for _ in range(w.rng.randint(1, 8))]
+    ids = [b"IDS", b"%d" % len(near)] + near
+    if w.rng.random() < 0.7:
+        return next(command for command in iter(lambda: groups(w), None) if b"TIME" not in command)
+    return w.one([
+        lambda: [b"XNACK", key, group, w.one([b"SILENT", b"FAIL", b"FATAL"])] + ids + w.options([[b"FORCE"], [b"RETRYCOUNT", number(w)]], 2),
+        lambda: [b"XNACK", key, group, b"FAIL"] + ids,
+        lambda: [b"XREADGROUP", b"GROUP", group, b"c1", b"CLAIM", b"%d" % 10 ** 9] + w.options([[b"COUNT", number(w)], [b"NOACK"]]) + [b"STREAMS", key, b">"],
+        lambda: [b"XDELEX", key] + policy + ids,
+        lambda: [b"XACKDEL", key, group] + policy + ids,
+        lambda: [b"XTRIM", key] + w.one([[b"MAXLEN", number(w)], [b"MINID", near[0]]]) + policy,
+        lambda: [b"XIDMPRECORD", key, w.one([b"p", b"q"]), w.one([b"i", b"j", b"k"]), near[0]],
+        lambda: [b"XCFGSET", key, b"IDMP-MAXSIZE", w.one([b"50", b"100"]), b"IDMP-DURATION", b"10000"],
+        lambda: [b"XINFO", b"STREAM", key, b"FULL"],
+    ])()
+
+
+AREAS = {"streams": streams, "long streams": long_streams, "groups of consumers": groups, "large groups": large_groups,
+         "released entries": released_entries}
 
 
 # ---- comparison of replies ----
 
-TIMES = (b"idle", b"seen-time")
+TIMES = (b"idle", b"seen-time", b"inactive", b"active-time")
 BLOCKS = (b"radix-tree-keys", b"radix-tree-nodes")  # synod has no radix tree.
-SINCE_7_2 = (b"inactive", b"active-time")
 
 
 def is_id(x):
@@ -222,12 +245,12 @@ def is_id(x):
 
 
 def without_times(x, times):
-    """Returns the reply without the fields that Redis 7.2 added, and moves its times to `times`."""
+    """Returns the reply without its times, which it moves to `times`."""
     if isinstance(x, dict):
-        return {"map": [without_times(pair, times) for pair in x["map"] if pair[0] not in SINCE_7_2]}
+        return {"map": [without_times(pair, times) for pair in x["map"]]}
     if not isinstance(x, list):
         return x
-    x = [y for i, y in enumerate(x) if y not in SINCE_7_2 and (i == 0 or x[i - 1] not in SINCE_7_2)] if len(x) > 4 else list(x)
+    x = list(x)
     for i in range(len(x)):
         pending = len(x) in (3, 4) and i == len(x) - 2 and is_id(x[0])  # id, [consumer,] time, count
         if i and x[i - 1] in BLOCKS:

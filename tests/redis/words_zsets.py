@@ -2,7 +2,7 @@
 
 SCORES = [b"0", b"1", b"-1", b"2", b"3", b"5", b"1.5", b"-1.5", b"0.1", b"1e3", b"1e-7", b"3.0e5", b"-0", b"inf", b"-inf", b"+inf", b"1e20", b"1e17",
           b"123456789012345678", b"1234567890123456.5", b"3479099956230698", b"1e15", b"-1e16", b"4.9e-324", b"1.7976931348623157e308", b"3.3333333333333335",
-          b"0x10", b"+5"]
+          b"0x10", b"+5", b"1798271525348000000", b"5e18", b"1234567890123e12", b"12345.1234567", b"0.00012", b"0.000012345", b"0.00123456789"]
 WRONG = [b"nan", b"1e400", b"abc", b"", b" 1", b"1 ", b"1..2", b"-"]
 ENDS = [b"-inf", b"+inf", b"inf", b"(1", b"1", b"(2", b"5", b"(-1", b"0", b"(0", b"-0", b"1.5", b"(1.5", b"100", b"(inf", b"1e400"]
 RANKS = [b"0", b"1", b"-1", b"2", b"-2", b"5", b"-7", b"10", b"30", b"-30", b"1000", b"-1000"]
@@ -120,7 +120,7 @@ def several_sorted_sets(w):
         return [b"%d" % count] + [k() for _ in range(count)]
 
     count = w.rng.choice([1, 2, 2, 3, 3, 4])
-    merging = [[b"WEIGHTS"] + numbers(count), [b"WEIGHTS"] + numbers(count), [b"AGGREGATE", w.one([b"SUM", b"min", b"MAX", b"junk" if w.rng.random() < 0.1 else b"MAX"])],
+    merging = [[b"WEIGHTS"] + numbers(count), [b"WEIGHTS"] + numbers(count), [b"AGGREGATE", w.one([b"SUM", b"min", b"MAX", b"COUNT", b"junk" if w.rng.random() < 0.1 else b"MAX"])],
                [b"AGGREGATE"] if w.rng.random() < 0.1 else [b"WEIGHTS"] + numbers(count)]
     odd = [w.one([b"0", b"-1", b"x", b"9", b"1.5", b""]), k()]
     return w.one([
@@ -152,7 +152,7 @@ def plain(reply, command):
     if not isinstance(reply, list) or name not in (b"ZSCAN", b"ZRANDMEMBER"):
         return reply
     if name == b"ZSCAN":
-        return [reply[0], pairs(reply[1])]
+        return [reply[0], sorted(reply[1]) if b"NOSCORES" in command else pairs(reply[1])]
     flat = len(command) > 3 and reply and not isinstance(reply[0], list)
     return pairs(reply) if flat else sorted(reply, key=repr)
 
@@ -169,8 +169,8 @@ def number(text):
 
 
 def same_scores(ours, theirs):
-    """Compares scores as numbers. Redis 7.0 prints 17 digits (0.10000000000000001), whereas synod
-    and later versions print the shortest form (0.1).
+    """Accepts two differences in scores. Redis drops the sign of zero in small sets, and it prints
+    some numbers with one digit more than necessary.
     """
     if isinstance(ours, list) and isinstance(theirs, list):
         return len(ours) == len(theirs) and all(same_scores(a, b) for a, b in zip(ours, theirs))
@@ -178,8 +178,7 @@ def same_scores(ours, theirs):
         return True
     if not isinstance(ours, bytes) or not isinstance(theirs, bytes) or number(ours) is None:
         return False
-    # Redis also drops the sign of zero in small sets.
-    return b"%.17g" % number(ours) == theirs or number(ours) == number(theirs) == 0
+    return number(ours) == number(theirs) and (number(ours) == 0 or len(theirs) >= max(len(ours), 16) and (b"e" in ours) == (b"e" in theirs))
 
 
 def forgive(ours, theirs, command):
@@ -188,7 +187,9 @@ def forgive(ours, theirs, command):
         return False
     if name == b"ZRANDMEMBER" and isinstance(theirs, bytes):
         return isinstance(ours, bytes)  # Any member is valid.
-    if name == b"ZSCAN" and isinstance(theirs, list) and isinstance(ours, list):
+    if name == b"ZRANDMEMBER" and isinstance(theirs, list) and int(command[2]) < 10:
+        return isinstance(ours, list) and len(ours) == len(theirs)
+    if name == b"ZSCAN" and b"NOSCORES" not in command and isinstance(theirs, list) and isinstance(ours, list):
         if b"0" != theirs[0] or b"0" != ours[0] or command[2] != b"0":
             return True  # The division of a large set into calls is unspecified.
         # For a small set, Redis prints integer scores of up to 19 digits in full here.

@@ -50,6 +50,7 @@ void world_deinit(struct world *w)
     buf_deinit(&w->second);
     buf_deinit(&w->effects);
     buf_deinit(&w->text);
+    buf_deinit(&w->messages);
     *w = (struct world){0};
 }
 
@@ -282,6 +283,7 @@ struct bytes world_run_raw(struct world *w, struct bytes *v, uint32_t count)
     const struct command *c = command_find(&a, NULL);
 
     w->wrote = false;
+    buf_clear(&w->messages);
     buf_clear(&w->first);
     if (!c) {
         command_unknown(&a, &reply);
@@ -298,6 +300,7 @@ struct bytes world_run_raw(struct world *w, struct bytes *v, uint32_t count)
     } else {
         buf_clear(&w->effects);
         buf_append_bytes(&w->effects, buf_bytes(&w->view.effects));
+        buf_append_bytes(&w->messages, buf_bytes(&w->view.messages));
         if (!w->unchecked) evaluate_with_misses(w, c, &a);
         w->wrote = w->effects.size > 0;
         world_apply(w, buf_bytes(&w->effects));

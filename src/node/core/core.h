@@ -196,7 +196,7 @@ static inline void node_prepare_view(const struct node *n, uint32_t user_id, str
     v->objids.run_id_start = n->config.age.counters;
     v->databases = node_databases(n);
     v->audience = n->pubsub.subscribers;
-    v->events = (uint16_t)n->pubsub.events;
+    v->events = n->pubsub.events;
     v->reports_reads = n->invalidation.enabled;
     v->memory_max = node_working_memory(n);
     v->eviction.full_dbs = n->replicas.limits.full_dbs;

@@ -173,7 +173,7 @@ static bool check_text(const struct setting *s, struct bytes text, struct buf *w
 
 static bool parse_events(struct bytes text, int64_t *number, struct buf *why)
 {
-    uint16_t events;
+    uint32_t events;
     if (text.size > SETTING_TEXT_MAX || !notify_parse_flags(text, &events))
         return FAIL("Invalid event class character. Use the letters that Redis documents for "
                     "notify-keyspace-events.");
@@ -211,7 +211,7 @@ bool setting_append(const struct setting_key *key, struct bytes text, struct buf
     case SETTING_YES_NO: buf_printf(&value, "%s", no_yes[number]); break;
     case SETTING_CHOICE: buf_printf(&value, "%s", key->row->choices[number]); break;
     case SETTING_TEXT: buf_append_bytes(&value, text); break;
-    case SETTING_EVENT_CLASSES: notify_format_flags((uint16_t)number, &value); break;
+    case SETTING_EVENT_CLASSES: notify_format_flags((uint32_t)number, &value); break;
     }
     parameters_append(list, bytes_str(key->name), buf_bytes(&value));
     buf_deinit(&value);

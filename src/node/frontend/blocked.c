@@ -32,7 +32,9 @@
 /* a client that is served this quickly has not really waited */
 #define IMMEDIATE_NS (20 * MS)
 /* after this, a command counts as blocked regardless of the cause */
-#define FIRST_TRY_NS        (200 * MS)
+#define FIRST_TRY_NS (200 * MS)
+/* how often a blocked XREADGROUP with CLAIM looks for entries that have become idle */
+#define CLAIM_INTERVAL_NS   (250 * MS)
 #define STREAM_ID_BYTES_MAX 44 /* a stream id as text, "ms-seq" */
 
 struct group_wait { /* the SYNOD AWAIT for one group */
@@ -226,6 +228,14 @@ static bool may_narrow(const struct command *c)
     return (c->blocks_on == 'l' || c->blocks_on == 'z') && c->last != 2;
 }
 
+/* Returns true for XREADGROUP with CLAIM. No write marks the moment at which a pending entry has
+ * been idle long enough, so the command runs again at intervals. */
+static bool polls(const struct request *r)
+{
+    struct stream_read_shape s;
+    return r->command->blocks_on == 'g' && stream_read_shape(&r->args, &s) && s.claims;
+}
+
 static void send_awaits(struct blocked *b)
 {
     ASSERT(!b->wait_count);
@@ -233,7 +243,10 @@ static void send_awaits(struct blocked *b)
     b->probing = b->needs_probe;
     b->needs_probe = false;
     b->waited |= !b->probing;
-    set_timer(b, b->probing ? b->r->node->now + PROBE_TIMEOUT_NS : b->deadline);
+    uint64_t now = b->r->node->now;
+    set_timer(b, b->probing    ? now + PROBE_TIMEOUT_NS
+                 : polls(b->r) ? now + CLAIM_INTERVAL_NS
+                               : b->deadline);
     for (uint32_t i = 0; i < b->wait_count; i++) send_await(b, &b->waits[i]);
     count_as_blocked(b);
     cancel_if_ended(b);
@@ -550,7 +563,8 @@ static enum view_result no_range(void *ctx, struct bytes lo, struct bytes hi, bo
 }
 
 /* Runs the command on an empty database to validate its arguments, and returns true if it replies
- * nil. A NOGROUP error counts as nil, because only the leaders know the consumer groups. */
+ * nil. That excludes XREADGROUP, which must run before it waits, because it records its consumer.
+ */
 static bool replies_nil_when_empty(struct node *n, const struct command *cmd,
                                    const struct cmd_args *a, uint8_t version, struct buf *out)
 {
@@ -559,11 +573,6 @@ static bool replies_nil_when_empty(struct node *n, const struct command *cmd,
     view_begin(&n->view, &nothing, 0, 0, 1, 0, SLOT_COUNT);
     n->view.containment = n->config.containment;
     command_run(cmd, &n->view, a, &reply);
-    if (cmd->blocks_on == 'g' && blocking_reads_only_new(a) &&
-        reply_parse(buf_bytes(out)).status == REPLY_STATUS_NOGROUP) {
-        buf_clear(out);
-        reply_nil_array(&reply);
-    }
     return reply_parse(buf_bytes(out)).type == REPLY_TYPE_NIL;
 }
 
@@ -623,6 +632,8 @@ static void on_timer(struct timer *a)
         end_probe(b);
     } else if (b->r->node->now >= b->deadline || b->r->client->conn->ended) {
         finish(b);
+    } else if (polls(b->r)) {
+        retry_command(b, (struct bytes){0});
     } else {
         stop_waiting(b);
         send_awaits(b);

@@ -27,15 +27,6 @@ bool blocking_timeout(const struct command *c, const struct cmd_args *a, uint64_
     return true;
 }
 
-bool blocking_reads_only_new(const struct cmd_args *a)
-{
-    struct stream_read_shape s;
-    bool only_new = stream_read_shape(a, &s);
-    for (uint32_t i = 0; only_new && i < s.streams; i++)
-        only_new = bytes_equal(a->v[s.first + s.streams + i], BYTES(">"));
-    return only_new;
-}
-
 struct visit {
     blocking_each *each;
     void *ctx;
@@ -117,6 +108,7 @@ static bool has_more(struct stream *s, const struct blocking_item *item)
     struct stream_group g;
     struct stream_id after;
     if (item->kind == 's') {
+        if (bytes_equal(item->arg, BYTES("+"))) return stream_length(s) > 0;
         if (!stream_id_parse(item->arg, 0, &after, NULL)) return true;
     } else {
         if (!stream_group_find(s, item->arg, &g)) return true;

@@ -60,11 +60,9 @@ struct stream_read_shape {
     uint32_t first, streams;
     int64_t block_ms;   /* -1 without BLOCK */
     struct bytes group; /* the consumer group; empty for XREAD */
+    bool claims;        /* CLAIM is given */
 };
 bool stream_read_shape(const struct cmd_args *a, struct stream_read_shape *s);
-/* Returns true if every id of this XREADGROUP is ">", so that it reads only entries that are new to
- * the consumer group. */
-bool blocking_reads_only_new(const struct cmd_args *a);
 
 /* Calls `each` for every condition (a key and the kind of data awaited) in a SYNOD AWAIT, the
  * internal command that waits at a leader on behalf of a blocked client. */

@@ -61,6 +61,7 @@ static const struct family {
      {{KEY_RO}}},
     {" expire expireat pexpire pexpireat persist setrange hset hmset hsetex hexpire hexpireat "
      "hpexpire hpexpireat hpersist lset zadd geoadd xadd xack xnack xclaim xsetid xcfgset "
+     "xidmprecord "
      "xgroup|setid xrestore ",
      {{KEY_RW | KEY_UPDATE}}},
     {" append hsetnx linsert lpush lpushx rpush rpushx pfadd sadd xgroup|create "

@@ -1,5 +1,5 @@
 /* Keyspace notifications. The changes of the running command are recorded in view.event_facts, each
- * as: enum notify_change bits (1 byte), database (1 byte), key preceded by its length. */
+ * as: enum notify_change bits (2 bytes), database (1 byte), key preceded by its length. */
 #include "redis/command/notify.h"
 #include "redis/acl/user.h"
 #include "shard/key_layout.h"
@@ -7,8 +7,8 @@
 
 #include <stdio.h>
 
-/* a letter's index is its bit in the cluster map */
-static const char letters[] = "g$lshzxetdnKEm";
+/* A letter's index is its bit in the cluster map. 'a' (arrays) is accepted but has no events. */
+static const char letters[] = "g$lshzxetdnKEmocSTIVa";
 #define CLASSES_ALL 0x3ffu /* 'A' stands for the first ten letters */
 
 static unsigned bit_of(int letter)
@@ -17,17 +17,17 @@ static unsigned bit_of(int letter)
     return at ? 1u << (at - letters) : letter == 'A' ? CLASSES_ALL : 0;
 }
 
-bool notify_parse_flags(struct bytes text, uint16_t *events)
+bool notify_parse_flags(struct bytes text, uint32_t *events)
 {
     *events = 0;
     for (size_t i = 0; i < text.size; i++) {
         if (!bit_of(text.data[i])) return false;
-        *events |= (uint16_t)bit_of(text.data[i]);
+        *events |= bit_of(text.data[i]);
     }
     return true;
 }
 
-void notify_format_flags(uint16_t events, struct buf *out)
+void notify_format_flags(uint32_t events, struct buf *out)
 {
     if ((events & CLASSES_ALL) == CLASSES_ALL) buf_u8(out, 'A'), events ^= CLASSES_ALL;
     for (const char *l = letters; *l; l++)
@@ -45,17 +45,50 @@ static void publish(struct view *v, const char *space, struct bytes name, struct
     buf_deinit(&channel);
 }
 
+/* Removes the text up to and including the first `end` from *text, and returns the part before
+ * `end`. Without an `end`, takes everything. */
+static struct bytes take_until(struct bytes *text, uint8_t end)
+{
+    const uint8_t *at = text->size ? memchr(text->data, end, text->size) : NULL;
+    struct bytes head = bytes_of(text->data, at ? (size_t)(at - text->data) : text->size);
+    *text = at ? bytes_of(at + 1, text->size - head.size - 1) : (struct bytes){0};
+    return head;
+}
+
+/* Finds the key that a notification is about. `space` is the part of its channel before the @, and
+ * `name` is the part after the database. Returns false if the channel is not one for notifications.
+ */
+static bool key_of(struct bytes space, struct bytes name, struct bytes payload, struct bytes *key)
+{
+    int64_t size = 0;
+    if (bytes_equal(space, BYTES("__keyspace")) || bytes_equal(space, BYTES("__subkeyspace"))) {
+        *key = name;
+    } else if (bytes_equal(space, BYTES("__keyevent"))) {
+        *key = payload;
+    } else if (bytes_equal(space, BYTES("__subkeyspaceitem"))) {
+        *key = take_until(&name, '\n');
+    } else if (bytes_equal(space, BYTES("__subkeyspaceevent"))) {
+        (void)take_until(&name, '|');
+        *key = name;
+    } else if (bytes_equal(space, BYTES("__subkeyevent"))) {
+        (void)bytes_to_i64(take_until(&payload, ':'), &size);
+        *key = bytes_of(payload.data, (uint64_t)size < payload.size ? (size_t)size : payload.size);
+    } else {
+        return false;
+    }
+    return true;
+}
+
 bool notify_may_receive(const struct user *u, const struct message *n)
 {
-    bool space = bytes_starts_with(n->channel, "__keyspace@");
-    if (!space && !bytes_starts_with(n->channel, "__keyevent@")) return true;
-    struct reader r = reader_of(n->channel);
-    unsigned db = 0;
-    (void)reader_take(&r, strlen("__keyspace@"));
-    for (uint8_t digit; (digit = reader_u8(&r)) != '_' && !r.bad;) db = db * 10 + digit - '0';
-    (void)reader_take(&r, strlen("_:"));
-    return db < KEYS_DATABASES &&
-           user_may_read(u, (uint8_t)db, space ? bytes_of(r.at, reader_remaining(&r)) : n->payload);
+    struct bytes name = n->channel, key;
+    int64_t db;
+    if (!bytes_starts_with(name, "__")) return true;
+    struct bytes space = take_until(&name, '@'), number = take_until(&name, '_');
+    (void)take_until(&name, ':');
+    if (space.size == n->channel.size || !key_of(space, name, n->payload, &key)) return true;
+    return bytes_to_i64(number, &db) && db >= 0 && db < KEYS_DATABASES &&
+           user_may_read(u, (uint8_t)db, key);
 }
 
 void notify_publish(struct view *v, char class, const char *name, struct bytes key)
@@ -65,21 +98,88 @@ void notify_publish(struct view *v, char class, const char *name, struct bytes k
     if (v->events & bit_of('E')) publish(v, "keyevent", bytes_str(name), key);
 }
 
+/* Appends "length:name", the form in which subkey notifications list names. */
+static void put_sized(struct buf *out, struct bytes name)
+{
+    buf_printf(out, "%zu:", name.size);
+    buf_append_bytes(out, name);
+}
+
+static struct bytes join(struct buf *out, struct bytes first, char separator, struct bytes second)
+{
+    buf_clear(out);
+    buf_append_bytes(out, first);
+    buf_u8(out, (uint8_t)separator);
+    buf_append_bytes(out, second);
+    return buf_bytes(out);
+}
+
+/* Publishes on the four kinds of subkey channel of Redis 8.8. */
+static void publish_subkeys(struct view *v, struct bytes event, struct bytes key,
+                            struct bytes fields)
+{
+    struct buf list = {0}, sized_key = {0}, text = {0};
+    for (struct reader r = reader_of(fields); reader_remaining(&r);) {
+        if (list.size) buf_u8(&list, ',');
+        put_sized(&list, reader_blob(&r));
+    }
+    put_sized(&sized_key, key);
+    if (v->events & bit_of('S'))
+        publish(v, "subkeyspace", key, join(&text, event, '|', buf_bytes(&list)));
+    if (v->events & bit_of('T'))
+        publish(v, "subkeyevent", event, join(&text, buf_bytes(&sized_key), '|', buf_bytes(&list)));
+    /* A newline in the key would make the name of this channel ambiguous. */
+    bool items = v->events & bit_of('I') && !(key.size && memchr(key.data, '\n', key.size));
+    for (struct reader r = reader_of(fields);
+         items && reader_remaining(&r) && view_work(v, key.size);)
+        publish(v, "subkeyspaceitem", join(&text, key, '\n', reader_blob(&r)), event);
+    if (v->events & bit_of('V'))
+        publish(v, "subkeyspaceevent", join(&text, event, '|', key), buf_bytes(&list));
+    buf_deinit(&list), buf_deinit(&sized_key), buf_deinit(&text);
+}
+
+void notify_publish_fields(struct view *v, const char *name, struct bytes key, struct bytes fields)
+{
+    if (!fields.size || !(v->events & bit_of('h'))) return;
+    notify_publish(v, 'h', name, key);
+    if (v->events & (bit_of('S') | bit_of('T') | bit_of('I') | bit_of('V')))
+        publish_subkeys(v, bytes_str(name), key, fields);
+}
+
 void notify_add(struct view *v, unsigned changes, struct bytes key)
 {
-    buf_u8(&v->event_facts, (uint8_t)changes);
+    buf_u16(&v->event_facts, (uint16_t)changes);
     buf_u8(&v->event_facts, v->db);
     buf_blob(&v->event_facts, key);
 }
 
 /* ---- event names ---- */
 
+#define FIELD_CHANGES                                                                              \
+    (EVENT_FIELD_SET | EVENT_FIELD_EXPIRES | EVENT_FIELD_PERSISTS | EVENT_FIELD_DELETED)
+
+struct fact { /* one record of view.event_facts */
+    unsigned changes;
+    uint8_t db;
+    struct bytes name; /* a key, or a field if `changes` is one of FIELD_CHANGES */
+};
+
+static bool fact_next(struct reader *r, struct fact *f)
+{
+    if (!reader_remaining(r)) return false;
+    f->changes = reader_u16(r);
+    f->db = reader_u8(r);
+    f->name = reader_blob(r);
+    return true;
+}
+
 struct notification {
     struct view *v;
     const struct command *c;
     const struct cmd_args *a;
     char class;
-    const char *event; /* the event for a key that was written; "" for none */
+    const char *event;               /* the event for a key that was written; "" for none */
+    char word[COMMAND_NAME_MAX + 2]; /* the command's name between spaces */
 };
 
 static bool has_arg(const struct cmd_args *a, uint32_t from, const char *word)
@@ -89,20 +189,69 @@ static bool has_arg(const struct cmd_args *a, uint32_t from, const char *word)
     return false;
 }
 
-static bool is_command(const struct notification *t, const char *name)
+/* Returns true if the command is in `names`, a list with a space around each name. */
+static bool is_one_of(const struct notification *t, const char *names)
 {
-    return strcmp(t->c->name, name) == 0;
+    return strstr(names, t->word) != NULL;
+}
+
+/* These commands replace the value of their first key by a result computed from the other keys. */
+#define STORES                                                                                     \
+    " sinterstore sunionstore sdiffstore zinterstore zunionstore zdiffstore zrangestore "          \
+    "geosearchstore "
+
+static bool is_stored_by_sort(const struct cmd_args *a, struct bytes key)
+{
+    for (uint32_t i = 2; i + 1 < a->count; i++)
+        if (bytes_equal_nocase(a->v[i], "store") && bytes_equal(a->v[i + 1], key))
+            return !bytes_equal(key, a->v[1]);
+    return false;
+}
+
+/* Returns true if the command reads this key, so that its absence is a key miss. */
+static bool reads(const struct notification *t, struct bytes key)
+{
+    if (t->c->flags & CMD_READONLY)
+        return !is_one_of(
+            t, " object-encoding object-refcount object-freq object-idletime memory-usage ");
+    if (is_one_of(t, " getdel getex getset delex pfmerge xack xackdel xclaim xautoclaim "))
+        return true;
+    if (is_one_of(t, " set ")) return has_arg(t->a, 3, "get");
+    if (is_one_of(t, " bitfield ")) return !has_arg(t->a, 2, "set") && !has_arg(t->a, 2, "incrby");
+    if (is_one_of(t, " georadius georadiusbymember copy ")) return bytes_equal(key, t->a->v[1]);
+    if (is_one_of(t, " sort ")) return !is_stored_by_sort(t->a, key);
+    if (!is_one_of(t, " bitop" STORES)) return false;
+    /* The destination is read only if it is also a source. */
+    uint32_t destination = is_one_of(t, " bitop ") ? 2 : 1;
+    if (!bytes_equal(key, t->a->v[destination])) return true;
+    for (uint32_t i = destination + 1; i < t->a->count; i++)
+        if (bytes_equal(key, t->a->v[i])) return true;
+    return false;
+}
+
+/* Emits the events that tell whether a written key is new or has lost its old value. */
+static void emit_replacement(const struct notification *t, unsigned changes, struct bytes key)
+{
+    static const char replacing[] =
+        " set setex psetex getset mset msetnx msetex bitop sort georadius "
+        "georadiusbymember copy rename" STORES;
+    if (changes & EVENT_NEW)
+        notify_publish(t->v, 'n', "new", key);
+    else if (changes & EVENT_WROTE && is_one_of(t, replacing))
+        notify_publish(t->v, 'o', "overwritten", key);
+    if (changes & EVENT_RETYPED) notify_publish(t->v, 'c', "type_changed", key);
 }
 
 static void emit_key(const struct notification *t, unsigned changes, struct bytes key)
 {
     struct view *v = t->v;
-    if (changes & EVENT_ABSENT && t->c->flags & CMD_READONLY)
+    if (changes & EVENT_SILENT) return;
+    if (changes & EVENT_ABSENT && v->events & bit_of('m') && reads(t, key))
         notify_publish(v, 'm', "keymiss", key);
-    if (changes & EVENT_NEW) notify_publish(v, 'n', "new", key);
-    if (is_command(t, "restore") && changes & EVENT_WROTE) changes = EVENT_WROTE;
+    emit_replacement(t, changes, key);
     if (changes & EVENT_CONSUMER) notify_publish(v, 't', "xgroup-createconsumer", key);
     if (changes & EVENT_WROTE && *t->event) notify_publish(v, t->class, t->event, key);
+    if (changes & EVENT_ERASED) notify_publish(v, 't', "xdel", key);
     if (changes & EVENT_TRIMMED) notify_publish(v, 't', "xtrim", key);
     if (changes & EVENT_EXPIRES) notify_publish(v, 'g', "expire", key);
     if (changes & EVENT_PERSISTS) notify_publish(v, 'g', "persist", key);
@@ -110,18 +259,17 @@ static void emit_key(const struct notification *t, unsigned changes, struct byte
 }
 
 /* Emits the events key by key, in the order of recording. Consecutive records for the same key are
- * merged. */
+ * merged, unless the command sets that key twice. */
 static void emit_each(struct notification *t)
 {
-    struct reader r = reader_of(buf_bytes(&t->v->event_facts));
     struct bytes key = {0};
     unsigned changes = 0;
-    while (reader_remaining(&r)) {
-        uint8_t more = reader_u8(&r);
-        (void)reader_u8(&r);
-        struct bytes next = reader_blob(&r);
-        if (!bytes_equal(next, key)) emit_key(t, changes, key), changes = 0;
-        key = next, changes |= more;
+    struct fact f;
+    for (struct reader r = reader_of(buf_bytes(&t->v->event_facts)); fact_next(&r, &f);) {
+        if (f.changes & FIELD_CHANGES) continue;
+        bool again = f.changes & changes & EVENT_WROTE && is_one_of(t, " mset msetnx msetex ");
+        if (again || !bytes_equal(f.name, key)) emit_key(t, changes, key), changes = 0;
+        key = f.name, changes |= f.changes;
     }
     emit_key(t, changes, key);
 }
@@ -136,13 +284,13 @@ struct pair {
 static struct pair pair_of(const struct notification *t)
 {
     struct pair p = {.db = t->v->db};
-    for (struct reader r = reader_of(buf_bytes(&t->v->event_facts)); reader_remaining(&r);) {
-        uint8_t changes = reader_u8(&r) & (EVENT_WROTE | EVENT_NEW | EVENT_DELETED),
-                db = reader_u8(&r);
-        if (bytes_equal(reader_blob(&r), t->a->v[1]) && db == t->v->db)
+    struct fact f;
+    for (struct reader r = reader_of(buf_bytes(&t->v->event_facts)); fact_next(&r, &f);) {
+        unsigned changes = f.changes & (EVENT_WROTE | EVENT_NEW | EVENT_RETYPED | EVENT_DELETED);
+        if (bytes_equal(f.name, t->a->v[1]) && f.db == t->v->db)
             p.from |= changes;
         else
-            p.to |= changes, p.db = db;
+            p.to |= changes, p.db = f.db;
     }
     return p;
 }
@@ -152,10 +300,10 @@ static void emit_transfer(struct notification *t)
 {
     struct view *v = t->v;
     struct pair p = pair_of(t);
-    struct bytes to = t->a->v[is_command(t, "move") ? 1 : 2];
+    struct bytes to = t->a->v[is_one_of(t, " move ") ? 1 : 2];
     uint8_t db = v->db;
     char name[16];
-    if (!p.to) return;
+    if (!p.to) return emit_each(t);
     v->db = p.db;
     notify_publish(v, 'n', "new", to);
     v->db = db;
@@ -164,7 +312,19 @@ static void emit_transfer(struct notification *t)
     v->db = p.db;
     snprintf(name, sizeof name, "%s_to", t->event);
     notify_publish(v, 'g', name, to);
+    if (!(p.to & EVENT_NEW)) emit_replacement(t, p.to, to);
     v->db = db;
+}
+
+/* RESTORE deletes the key and rebuilds it with other commands, whose changes have no events. */
+static void emit_restore(struct notification *t)
+{
+    struct bytes key = t->a->v[1];
+    unsigned changes = pair_of(t).from;
+    if (!(changes & EVENT_WROTE)) return emit_key(t, changes, key);
+    emit_key(t, EVENT_NEW | EVENT_WROTE, key);
+    if (changes & EVENT_DELETED) notify_publish(t->v, 'o', "overwritten", key);
+    if (changes & EVENT_RETYPED) notify_publish(t->v, 'c', "type_changed", key);
 }
 
 static void emit_lmove(struct notification *t)
@@ -207,10 +367,36 @@ static void emit_zadd(struct notification *t)
     emit_each(t);
 }
 
-static void emit_hgetex(struct notification *t)
+static void emit_increx(struct notification *t)
 {
-    t->event = bytes_equal_nocase(t->a->v[2], "persist") ? "hpersist" : "hexpire";
+    t->event = has_arg(t->a, 2, "byfloat") ? "incrbyfloat" : "incrby";
     emit_each(t);
+}
+
+/* Emits `event` for the fields that were recorded with `change`, if there are any. */
+static void emit_fields(struct notification *t, unsigned change, const char *event)
+{
+    struct buf fields = {0};
+    struct fact f;
+    for (struct reader r = reader_of(buf_bytes(&t->v->event_facts)); fact_next(&r, &f);)
+        if (f.changes == change) buf_blob(&fields, f.name);
+    notify_publish_fields(t->v, event, t->a->v[1], buf_bytes(&fields));
+    buf_deinit(&fields);
+}
+
+/* The events of a hash follow from the changes to its fields. */
+static void emit_hash(struct notification *t)
+{
+    unsigned changes = 0;
+    struct fact f;
+    for (struct reader r = reader_of(buf_bytes(&t->v->event_facts)); fact_next(&r, &f);)
+        changes |= f.changes;
+    emit_key(t, changes & (EVENT_ABSENT | EVENT_NEW), t->a->v[1]);
+    emit_fields(t, EVENT_FIELD_SET, t->event);
+    emit_fields(t, EVENT_FIELD_EXPIRES, "hexpire");
+    emit_fields(t, EVENT_FIELD_PERSISTS, "hpersist");
+    emit_fields(t, EVENT_FIELD_DELETED, "hdel");
+    emit_key(t, changes & EVENT_DELETED, t->a->v[1]);
 }
 
 /* By default, an event has the name of its command and the class of its data type. This table lists
@@ -221,13 +407,11 @@ static const struct event_rule {
     void (*emit)(struct notification *t);
 } event_rules[] = {
     {" setnx setex psetex getset mset msetnx msetex bitop ", "set"},
-    {" incr decr decrby increx ", "incrby"},
+    {" incr decr decrby ", "incrby"},
+    {" increx ", .emit = emit_increx},
     {" bitfield ", "setbit"},
     {" pfmerge ", "pfadd"},
     {" hmset hsetnx hsetex ", "hset"},
-    {" hgetdel ", "hdel"},
-    {" hexpireat hpexpire hpexpireat ", "hexpire"},
-    {" hgetex ", .emit = emit_hgetex},
     {" lpushx ", "lpush"},
     {" rpushx ", "rpush"},
     {" blpop ", "lpop"},
@@ -242,8 +426,9 @@ static const struct event_rule {
     {" bzpopmax ", "zpopmax"},
     {" geoadd ", "zadd"},
     {" georadius georadiusbymember ", "georadiusstore"},
-    {" xdelex xackdel ", "xdel"},
-    {" pfcount xack xclaim xautoclaim xreadgroup xtrim xgroup-createconsumer ", ""},
+    {" pfcount pfdebug xack xclaim xautoclaim xreadgroup xtrim xgroup-createconsumer ", ""},
+    {" xdelex xackdel xnack xcfgset xidmprecord ", ""},
+    {" restore ", .emit = emit_restore},
     {" copy move rename ", .emit = emit_transfer},
     {" renamenx ", "rename", .emit = emit_transfer},
 };
@@ -259,15 +444,17 @@ static char class_of(const struct command *c)
 
 static void emit_events(const struct command *c, struct view *v, const struct cmd_args *a)
 {
-    char name[COMMAND_NAME_MAX], word[COMMAND_NAME_MAX + 2];
+    char name[COMMAND_NAME_MAX];
+    struct notification t = {v, c, a};
     struct event_rule n = {0};
     command_full_name(c, name);
     if (c->parent) name[strlen(c->parent)] = '-';
-    snprintf(word, sizeof word, " %s ", name);
+    snprintf(t.word, sizeof t.word, " %s ", name);
     for (size_t i = 0; i < sizeof event_rules / sizeof *event_rules && !n.commands; i++)
-        if (strstr(event_rules[i].commands, word)) n = event_rules[i];
-    struct notification t = {v, c, a, n.class ? n.class : class_of(c), n.event ? n.event : name};
-    (n.emit ? n.emit : emit_each)(&t);
+        if (is_one_of(&t, event_rules[i].commands)) n = event_rules[i];
+    t.class = n.class ? n.class : class_of(c);
+    t.event = n.event ? n.event : name;
+    (n.emit ? n.emit : t.class == 'h' ? emit_hash : emit_each)(&t);
 }
 
 void notify_run(const struct command *c, struct view *v, const struct cmd_args *a,

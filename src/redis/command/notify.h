@@ -21,13 +21,24 @@ enum notify_change {
     EVENT_ABSENT = 1 << 5,   /* the key was looked up and not found */
     EVENT_TRIMMED = 1 << 6,  /* a stream was trimmed */
     EVENT_CONSUMER = 1 << 7, /* a consumer was added to a stream's consumer group */
+    EVENT_RETYPED = 1 << 8,  /* a value of another type replaced the key's value */
+    EVENT_ERASED = 1 << 9,   /* XDELEX or XACKDEL deleted a stream entry */
+    EVENT_SILENT = 1 << 10,  /* the write changed only statistics, and has no event */
+    /* These are recorded alone, with the name of a hash field in place of a key. */
+    EVENT_FIELD_SET = 1 << 11,
+    EVENT_FIELD_EXPIRES = 1 << 12,
+    EVENT_FIELD_PERSISTS = 1 << 13,
+    EVENT_FIELD_DELETED = 1 << 14,
 };
+
+/* The event classes that exist below cluster version 3. */
+#define NOTIFY_CLASSES_VERSION_1 0x3fffu
 
 /* Converts the letters of the `notify-keyspace-events` setting to a bit set of enabled event
  * classes. Returns false for an unknown letter. */
-bool notify_parse_flags(struct bytes letters, uint16_t *events);
+bool notify_parse_flags(struct bytes letters, uint32_t *events);
 /* Appends the letters of `notify-keyspace-events` for a bit set. */
-void notify_format_flags(uint16_t events, struct buf *out);
+void notify_format_flags(uint32_t events, struct buf *out);
 
 /* Returns false if the message is a keyspace notification about a key that the user may not
  * read. */
@@ -36,6 +47,9 @@ bool notify_may_receive(const struct user *u, const struct message *n);
 /* Publishes the keyspace notification `name` for a key at once, if its event class is enabled and
  * it has subscribers. `class` is a letter of `notify-keyspace-events`. */
 void notify_publish(struct view *v, char class, const char *name, struct bytes key);
+/* Publishes the notification `name` for a hash at once, and the subkey notifications for its
+ * fields. `fields` holds their names, each preceded by its length. Does nothing if it is empty. */
+void notify_publish_fields(struct view *v, const char *name, struct bytes key, struct bytes fields);
 /* Records that the running command changed a key (a mask of enum notify_change), for the keyspace
  * notifications that follow. Prefer notify_record, which skips this when notifications are off. */
 void notify_add(struct view *v, unsigned changes, struct bytes key);

@@ -57,7 +57,11 @@ bool scan_options_parse(struct scan_options *s, const struct cmd_args *a, uint32
         } else if (more && !of && bytes_equal_nocase(a->v[i], "type")) {
             s->type = parse_type(a->v[++i]);
             s->has_type = true;
-        } else if (of == OBJECT_HASH && bytes_equal_nocase(a->v[i], "novalues")) {
+        } else if (bytes_equal_nocase(a->v[i], "novalues")) {
+            if (of != OBJECT_HASH)
+                return reply_error(out, "ERR NOVALUES option can only be used in HSCAN"), false;
+            s->no_values = true;
+        } else if (of == OBJECT_ZSET && bytes_equal_nocase(a->v[i], "noscores")) {
             s->no_values = true;
         } else {
             return reply_error(out, ERR_SYNTAX), false;

@@ -35,7 +35,7 @@ struct scan_options {
     /* The type of SCAN's TYPE option. OBJECT_NONE stands for an unknown type name, which matches no
      * key. */
     uint8_t type;
-    bool no_values; /* NOVALUES of HSCAN */
+    bool no_values; /* NOVALUES of HSCAN, or NOSCORES of ZSCAN */
 };
 
 /* Parses the options of a SCAN-like command, starting at argument `at`. `of` is the type whose

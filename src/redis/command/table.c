@@ -186,9 +186,8 @@ void command_unknown(const struct cmd_args *a, struct reply *out)
         for (size_t i = 0; i < v[0].size; i++) buf_u8(&text, (uint8_t)toupper(v[0].data[i]));
         buf_printf(&text, " HELP.");
     } else {
-        buf_printf(&text,
-                   "ERR unknown command '%.*s', with args beginning with: ", shown_size(v[0], 128),
-                   (const char *)v[0].data);
+        buf_printf(&text, "ERR unknown command '%.*s'%s", shown_size(v[0], 128),
+                   (const char *)v[0].data, a->count > 1 ? ", with args beginning with: " : "");
         size_t start = text.size;
         for (uint32_t i = 1; i < a->count && text.size - start < 128; i++)
             buf_printf(&text, "'%.*s' ", shown_size(v[i], 128 - (text.size - start)),

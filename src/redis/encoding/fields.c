@@ -580,6 +580,7 @@ static bool sweep(struct view *v, struct bytes key, int max)
     fields_begin(&e, v, &o);
     size_t facts = v->event_facts.size;
     struct counted_map *due = &e.maps.map[1];
+    struct buf names = {0};
     size_t bytes = 0;
     for (int i = 0; i < max && bytes < SWEEP_BYTES && is_expired(v, earliest_expiry(due)); i++) {
         if (!i && !object_may_expire(v, key, v->now_ms)) break;
@@ -587,13 +588,15 @@ static bool sweep(struct view *v, struct bytes key, int max)
         struct bytes field = bytes_of(p.key.data + 8, p.key.size - 8);
         if (!counted_map_find(&e.maps.map[0], field, &p)) break;
         bytes += p.key.size + p.value.size;
+        if (v->events) buf_blob(&names, collection_member(p.key));
         if (!counted_map_remove(&e.maps.map[0], p.rank, 1) || !counted_map_remove(due, 0, 1)) break;
     }
     uint64_t left = e.maps.map[0].count;
     bool more = left < o.count && !v->missed && is_expired(v, earliest_expiry(due));
     fields_end(&e);
     v->event_facts.size = facts; /* do not attribute these keyspace events to the command */
-    if (left < o.count) notify_publish(v, 'h', "hexpired", key);
+    notify_publish_fields(v, "hexpired", key, buf_bytes(&names));
+    buf_deinit(&names);
     if (!left) notify_publish(v, 'g', "del", key);
     return more;
 }

@@ -77,14 +77,44 @@ double geohash_distance(struct geohash_point a, struct geohash_point b)
     return 2 * RADIUS * asin(sqrt(u * u + cos(from) * cos(to) * v * v));
 }
 
+void geohash_shape_polygon(struct geohash_shape *s, const struct geohash_point *vertices,
+                           uint32_t count)
+{
+    double x = 0, y = 0, z = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        double longitude = radians(vertices[i].longitude), latitude = radians(vertices[i].latitude);
+        x += cos(latitude) * cos(longitude);
+        y += cos(latitude) * sin(longitude);
+        z += sin(latitude);
+    }
+    *s = (struct geohash_shape){{degrees(atan2(y, x)), degrees(atan2(z, hypot(x, y)))},
+                                .vertices = vertices,
+                                .vertex_count = count};
+}
+
+/* A point is inside if a ray from it to the east crosses an odd number of edges. */
+static bool polygon_contains(const struct geohash_shape *s, struct geohash_point p)
+{
+    bool inside = false;
+    struct geohash_point b = s->vertices[s->vertex_count - 1];
+    for (uint32_t i = 0; i < s->vertex_count; b = s->vertices[i++]) {
+        struct geohash_point a = s->vertices[i];
+        if ((a.latitude > p.latitude) == (b.latitude > p.latitude)) continue;
+        double share = (p.latitude - a.latitude) / (b.latitude - a.latitude);
+        inside ^= p.longitude < a.longitude + share * (b.longitude - a.longitude);
+    }
+    return inside;
+}
+
 bool geohash_shape_contains(const struct geohash_shape *s, struct geohash_point p, double *distance)
 {
     struct geohash_point east = {s->center.longitude, p.latitude};
     if (s->box && (distance_north(s->center.latitude, p.latitude) > s->height / 2 ||
                    geohash_distance(p, east) > s->width / 2))
         return false;
+    if (s->vertices && !polygon_contains(s, p)) return false;
     *distance = geohash_distance(s->center, p);
-    return s->box || *distance <= s->radius;
+    return s->box || s->vertices || *distance <= s->radius;
 }
 
 /* ---- covering a shape ---- */
@@ -93,9 +123,22 @@ struct bounding_box {
     double south, north, half_width; /* degrees */
 };
 
+static struct bounding_box polygon_box(const struct geohash_shape *s)
+{
+    struct bounding_box in = {90, -90, 0};
+    for (uint32_t i = 0; i < s->vertex_count; i++) {
+        struct geohash_point p = s->vertices[i];
+        in.south = fmin(in.south, p.latitude - 1e-8);
+        in.north = fmax(in.north, p.latitude + 1e-8);
+        in.half_width = fmax(in.half_width, fabs(p.longitude - s->center.longitude) + 1e-8);
+    }
+    return in;
+}
+
 /* Returns the shape's bounding box, enlarged by about a millimetre to absorb rounding errors. */
 static struct bounding_box bounding_box_of(const struct geohash_shape *s)
 {
+    if (s->vertices) return polygon_box(s);
     double up = (s->box ? s->height / 2 : s->radius) / RADIUS, latitude = s->center.latitude;
     struct bounding_box in = {latitude - degrees(up), latitude + degrees(up), 180};
     double farthest = radians(fmax(fabs(in.south), fabs(in.north))); /* from the equator */

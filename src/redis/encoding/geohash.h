@@ -31,9 +31,15 @@ double geohash_distance(struct geohash_point a, struct geohash_point b);
 struct geohash_shape {
     struct geohash_point center;
     bool box;
-    double radius, width, height; /* metres */
+    double radius, width, height;         /* metres */
+    const struct geohash_point *vertices; /* if not NULL, the shape is this polygon */
+    uint32_t vertex_count;
 };
-/* Returns true if `p` lies in the circle or box `s`, and then sets *distance to its distance from
+/* Makes `s` the polygon with these vertices, which it borrows. As in Valkey, its edges are straight
+ * lines in longitude and latitude, and its center is the mean of the vertices on the sphere. */
+void geohash_shape_polygon(struct geohash_shape *s, const struct geohash_point *vertices,
+                           uint32_t count);
+/* Returns true if `p` lies in the shape `s`, and then sets *distance to its distance from
  * the center in metres. */
 bool geohash_shape_contains(const struct geohash_shape *s, struct geohash_point p,
                             double *distance);

@@ -349,11 +349,17 @@ static void put_meta(struct view *v, const struct object *original, struct objec
     scratch_deinit(&s, key_size);
 }
 
-static inline void note_put(struct view *v, const struct object *original, int64_t expire_ms)
+static inline void note_put(struct view *v, const struct object *original, uint8_t type,
+                            int64_t expire_ms)
 {
     if (!v->events) return;
     bool expires = expire_ms >= 0 && expire_ms != original->expire_ms;
-    notify_add(v, EVENT_WROTE | (original->type ? 0 : EVENT_NEW) | (expires ? EVENT_EXPIRES : 0),
+    notify_add(v,
+               EVENT_WROTE |
+                   (!original->type          ? EVENT_NEW
+                    : original->type != type ? EVENT_RETYPED
+                                             : 0) |
+                   (expires ? EVENT_EXPIRES : 0),
                original->key);
 }
 
@@ -366,7 +372,7 @@ void object_put_string(struct view *v, const struct object *o, struct bytes valu
     n.expire_ms = expire_ms;
     n.objid = n.count = 0;
 
-    note_put(v, o, expire_ms);
+    note_put(v, o, OBJECT_STRING, expire_ms);
     put_meta(v, o, &n); /* must come first: a write invalidates a borrowed `value` */
     index_expiry(v, o, o->expire_ms, expire_ms);
     trash_elements(v, o);
@@ -376,7 +382,7 @@ void object_put_collection(struct view *v, const struct object *original, struct
 {
     ASSERT(o->type != OBJECT_NONE && (o->type != OBJECT_STRING || o->objid) &&
            o->slot == original->slot);
-    note_put(v, original, o->expire_ms);
+    note_put(v, original, o->type, o->expire_ms);
     if (o->count == 0) {
         struct object bare = *original;
         bare.objid = 0; /* the caller has already deleted the element rows */

@@ -2,105 +2,6 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 
-#include <inttypes.h>
-#include <stdio.h>
-
-/* ---- ids ---- */
-
-bool stream_id_increment(struct stream_id *id)
-{
-    if (id->ms == UINT64_MAX && id->seq == UINT64_MAX) return false;
-    if (++id->seq == 0) id->ms++;
-    return true;
-}
-
-bool stream_id_decrement(struct stream_id *id)
-{
-    if (stream_id_is_zero(*id)) return false;
-    if (id->seq-- == 0) id->ms--;
-    return true;
-}
-
-/* Parses a decimal number. As in Redis, leading zeros and a leading plus sign are allowed. */
-static bool parse_number(struct bytes text, uint64_t *number)
-{
-    uint64_t n = 0;
-    size_t i = text.size > 1 && text.data[0] == '+';
-    if (text.size == 0) return false;
-    for (; i < text.size; i++) {
-        uint8_t digit = (uint8_t)(text.data[i] - '0');
-        if (digit > 9 || __builtin_mul_overflow(n, 10u, &n) || __builtin_add_overflow(n, digit, &n))
-            return false;
-    }
-    *number = n;
-    return true;
-}
-
-static bool parse_id(struct bytes text, struct stream_id *id, bool *any, struct reply *out)
-{
-    const uint8_t *dash = text.size ? memchr(text.data, '-', text.size) : NULL;
-    struct bytes ms = text, seq = {0};
-    if (dash) {
-        ms.size = (size_t)(dash - text.data);
-        seq = bytes_of(dash + 1, text.size - ms.size - 1);
-    }
-    if (any) *any = dash && bytes_equal(seq, BYTES("*"));
-    if (text.size < 128 && parse_number(ms, &id->ms) &&
-        (!dash || (any && *any) || parse_number(seq, &id->seq)))
-        return true;
-    if (out) reply_error(out, "ERR Invalid stream ID specified as stream command argument");
-    return false;
-}
-
-bool stream_id_parse(struct bytes text, uint64_t seq, struct stream_id *id, struct reply *out)
-{
-    id->seq = seq;
-    return parse_id(text, id, NULL, out);
-}
-
-bool stream_id_parse_any(struct bytes text, struct stream_id *id, bool *any, struct reply *out)
-{
-    id->seq = 0;
-    return parse_id(text, id, any, out);
-}
-
-/* Parses one bound of an id range, and sets *open if it is exclusive. Returns false after an error
- * reply. */
-static bool parse_end(struct bytes text, uint64_t seq, struct stream_id *id, bool *open,
-                      struct reply *out)
-{
-    *open = text.size > 1 && text.data[0] == '(';
-    if (*open) text = bytes_of(text.data + 1, text.size - 1);
-    if (!*open && bytes_equal(text, BYTES("-"))) return *id = (struct stream_id){0}, true;
-    if (!*open && bytes_equal(text, BYTES("+"))) return *id = STREAM_ID_MAX, true;
-    return stream_id_parse(text, seq, id, out);
-}
-
-bool stream_id_parse_start(struct bytes text, struct stream_id *id, struct reply *out)
-{
-    bool open;
-    if (!parse_end(text, 0, id, &open, out)) return false;
-    if (!open || stream_id_increment(id)) return true;
-    reply_error(out, "ERR invalid start ID for the interval");
-    return false;
-}
-
-bool stream_id_parse_end(struct bytes text, struct stream_id *id, struct reply *out)
-{
-    bool open;
-    if (!parse_end(text, UINT64_MAX, id, &open, out)) return false;
-    if (!open || stream_id_decrement(id)) return true;
-    reply_error(out, "ERR invalid end ID for the interval");
-    return false;
-}
-
-void stream_reply_id(struct stream_id id, struct reply *out)
-{
-    char text[2 * REPLY_I64_MAX + 2];
-    int size = snprintf(text, sizeof text, "%" PRIu64 "-%" PRIu64, id.ms, id.seq);
-    reply_bulk(out, bytes_of(text, (size_t)size));
-}
-
 /* ---- stream metadata ---- */
 
 static void put_id(struct buf *out, struct stream_id id)
@@ -131,6 +32,10 @@ bool stream_get(struct view *v, struct bytes key, struct stream *s, struct reply
     s->last_number = reader_varint(&r);
     s->idmp_duration_s = reader_varint(&r);
     s->idmp_max_size = reader_varint(&r);
+    if (reader_remaining(&r)) {
+        s->idmp_added = reader_varint(&r);
+        s->idmp_duplicates = reader_varint(&r);
+    }
     ASSERT(!r.bad);
     return true;
 }
@@ -146,6 +51,11 @@ static void put_metadata(struct stream *s)
     buf_varint(&s->value, s->last_number);
     buf_varint(&s->value, s->idmp_duration_s);
     buf_varint(&s->value, s->idmp_max_size);
+    if ((s->idmp_added || s->idmp_duplicates) &&
+        s->c.rows.view->cluster_version >= STREAM_NACK_CLUSTER_VERSION) {
+        buf_varint(&s->value, s->idmp_added);
+        buf_varint(&s->value, s->idmp_duplicates);
+    }
     if (!counted_map_at(e, 0, &p))
         (void)counted_map_insert(e, &p, (struct bytes){0}, buf_bytes(&s->value));
     else if (!bytes_equal(p.value, buf_bytes(&s->value)))
@@ -232,15 +142,20 @@ void stream_remove(struct stream *s, uint64_t rank, uint64_t count)
     if (count && !s->c.rows.view->missed) (void)counted_map_remove(&s->c.map[0], rank, count);
 }
 
-void stream_reply_entry(const struct counted_map_cursor *p, struct reply *out)
+void stream_reply_fields(const struct counted_map_cursor *p, struct reply *out)
 {
     uint64_t count = 0;
     struct reader r = reader_of(p->value);
     for (; reader_remaining(&r); count++) (void)reader_blob(&r);
-    reply_array(out, 2);
-    stream_reply_id(stream_entry_id(p), out);
     reply_array(out, count);
     for (r = reader_of(p->value); count; count--) reply_bulk(out, reader_blob(&r));
+}
+
+void stream_reply_entry(const struct counted_map_cursor *p, struct reply *out)
+{
+    reply_array(out, 2);
+    stream_reply_id(stream_entry_id(p), out);
+    stream_reply_fields(p, out);
 }
 
 void stream_reply_span(struct stream *s, struct stream_span span, bool reverse, struct reply *out)
@@ -424,33 +339,42 @@ void stream_group_drop(struct stream *s, const struct stream_group *g)
     drop_prefix(s);
 }
 
-/* Returns true if an entry was deleted individually at or after both `from` and the stream's
- * current first entry. */
-static bool has_gap(struct stream *s, struct stream_id from)
+/* Returns true if an entry was deleted individually at or after `from`. */
+static bool has_gap(const struct stream *s, struct stream_id from)
+{
+    return stream_length(s) && !stream_id_is_zero(s->max_deleted) &&
+           stream_id_compare(s->max_deleted, from) >= 0;
+}
+
+/* Returns the id of the first entry, or 0-0 if there is none. */
+static struct stream_id first_id(struct stream *s)
 {
     struct counted_map_cursor p;
-    return stream_length(s) && stream_id_compare(s->max_deleted, from) >= 0 &&
-           stream_entry_at(s, 0, &p) && stream_id_compare(s->max_deleted, stream_entry_id(&p)) >= 0;
+    return stream_entry_at(s, 0, &p) ? stream_entry_id(&p) : (struct stream_id){0};
 }
 
 /* Returns the number of entries ever added up to and including `id`, or -1 if that cannot be
  * determined. */
 static int64_t count_up_to(struct stream *s, struct stream_id id)
 {
-    struct counted_map_cursor p;
     uint64_t length = stream_length(s), removed = s->added - length;
     int last = stream_id_compare(id, s->last);
     if (!s->added) return 0;
-    if (last == 0 || (!length && last < 0)) return (int64_t)s->added;
-    if (last > 0 || !stream_entry_at(s, 0, &p) || has_gap(s, (struct stream_id){0})) return -1;
-    int order = stream_id_compare(id, stream_entry_id(&p));
+    if (!length && last <= 0) return (int64_t)s->added;
+    if (!stream_id_is_zero(id) && stream_id_compare(id, s->max_deleted) < 0) return -1;
+    if (last == 0) return (int64_t)s->added;
+    struct stream_id first = first_id(s);
+    if (last > 0 || has_gap(s, first)) return -1;
+    int order = stream_id_compare(id, first);
     return order < 0 ? (int64_t)removed : order == 0 ? (int64_t)removed + 1 : -1;
 }
 
 void stream_group_advance(struct stream *s, struct stream_group *g, struct stream_id id)
 {
-    if (g->entries_read >= 0 && !has_gap(s, id))
-        g->entries_read++;
+    /* Entries that were trimmed before the group read them count as read. */
+    bool skips = g->entries_read >= 0 && stream_id_compare(g->last, first_id(s)) < 0;
+    if (g->entries_read >= 0 && !skips && !has_gap(s, g->last))
+        g->entries_read += g->entries_read < INT64_MAX;
     else if (s->added)
         g->entries_read = count_up_to(s, id);
     g->last = id;
@@ -458,9 +382,12 @@ void stream_group_advance(struct stream *s, struct stream_group *g, struct strea
 
 bool stream_group_lag(struct stream *s, const struct stream_group *g, int64_t *lag)
 {
-    int64_t read = s->added ? g->entries_read : 0;
+    struct stream_id first = first_id(s);
+    *lag = (int64_t)stream_length(s);
+    if (!*lag || (stream_id_compare(g->last, first) < 0 && !has_gap(s, first))) return true;
+    int64_t read = g->entries_read;
     if (read < 0 || has_gap(s, g->last)) read = count_up_to(s, g->last);
-    *lag = (int64_t)s->added - read;
+    *lag = (int64_t)(s->added - (uint64_t)read);
     return read >= 0;
 }
 
@@ -526,6 +453,17 @@ void stream_consumer_put(struct stream *s, const struct stream_group *g, struct 
     buf_varint(&s->value, (uint64_t)c->active_ms);
     buf_append_bytes(&s->value, c->name);
     put(s);
+}
+
+void stream_consumer_touch(struct stream *s, const struct stream_group *g, struct bytes name,
+                           bool active, struct stream_consumer *c)
+{
+    int64_t now_ms = s->c.rows.view->now_ms;
+    bool exists = stream_consumer_find(s, g, name, c);
+    if (exists && !active && now_ms < c->seen_ms + STREAM_SEEN_STEP_MS) return;
+    c->seen_ms = now_ms;
+    if (active) c->active_ms = now_ms;
+    stream_consumer_put(s, g, c);
 }
 
 /* Returns the consumer's pending ids in key encoding, as blobs. The caller frees the buffer. */
@@ -597,7 +535,9 @@ static void read_pending(struct bytes value, struct stream_pending *p)
 {
     struct reader r = reader_of(value);
     p->consumer = reader_varint(&r);
-    p->delivered_ms = (int64_t)reader_varint(&r);
+    uint64_t when = reader_varint(&r);
+    p->delivered_ms = p->consumer ? (int64_t)when : 0;
+    p->released = p->consumer ? 0 : when;
     p->delivery_count = reader_varint(&r);
     ASSERT(!r.bad);
 }
@@ -646,12 +586,12 @@ void stream_pending_put(struct stream *s, const struct stream_group *g,
         }
         key_pending(s, p->consumer, p->id);
         buf_clear(&s->value);
-        put(s);
+        if (p->consumer) put(s);
     }
     key_pending(s, g->number, p->id);
     buf_clear(&s->value);
     buf_varint(&s->value, p->consumer);
-    buf_varint(&s->value, (uint64_t)p->delivered_ms);
+    buf_varint(&s->value, p->consumer ? (uint64_t)p->delivered_ms : ++s->last_number);
     buf_varint(&s->value, p->delivery_count);
     put(s);
 }
@@ -661,7 +601,7 @@ void stream_pending_drop(struct stream *s, const struct stream_group *g,
 {
     key_pending(s, g->number, p->id);
     drop(s);
-    if (MUTANT(MUTANT_STREAM_ACKED)) return;
+    if (!p->consumer || MUTANT(MUTANT_STREAM_ACKED)) return;
     key_pending(s, p->consumer, p->id);
     drop(s);
 }
@@ -693,15 +633,22 @@ bool stream_idmp_find(struct stream *s, const struct stream_token *t, struct str
  * Returns true if it evicted one. */
 static bool evict_token(struct stream *s, struct bytes producer, uint64_t max)
 {
+    struct counted_map_cursor p;
     struct reader key;
     struct bytes value;
     (void)key_producer(s, TOKEN_BY_ID, producer);
     struct stream_span all = prefix_span(s);
     if (!all.count || !read_at(s, all.rank, &key, &value)) return false;
     struct reader r = reader_of(value);
-    if (!token_is_expired(s, (int64_t)reader_varint(&r)) && all.count < max) return false;
+    uint64_t since_ms = reader_varint(&r);
+    if (!token_is_expired(s, (int64_t)since_ms) && all.count < max) return false;
     buf_append(key_producer(s, TOKEN, producer), r.at, reader_remaining(&r));
-    if (counted_map_remove(&s->c.map[2], all.rank, 1)) drop(s);
+    if (!counted_map_remove(&s->c.map[2], all.rank, 1)) return false;
+    if (find(s, &p)) { /* the token stays if it has been recorded again since it expired */
+        r = reader_of(p.value);
+        (void)get_id(&r);
+        if (reader_varint(&r) == since_ms) drop(s);
+    }
     return !s->c.rows.view->missed;
 }
 
@@ -716,17 +663,56 @@ static void put_token(struct stream *s, const struct stream_token *t, struct str
     (void)key_producer(s, TOKEN_BY_ID, t->producer);
     put_number(&s->key, id.ms);
     put_number(&s->key, id.seq);
+    if (find(s, &(struct counted_map_cursor){0})) put_number(&s->key, ++s->last_number);
     buf_clear(&s->value);
     buf_varint(&s->value, since_ms);
     buf_append_bytes(&s->value, t->token);
     put(s);
 }
 
-void stream_idmp_put(struct stream *s, const struct stream_token *t)
+struct stream_idmp_counts stream_idmp_count(struct stream *s)
+{
+    struct stream_idmp_counts n = {0};
+    struct counted_map_cursor p;
+    struct bytes previous = {0};
+    (void)key_of(s, TOKEN_BY_ID, 0);
+    struct stream_span all = prefix_span(s);
+    bool more = all.count && counted_map_at(&s->c.map[2], all.rank, &p);
+    for (; more; more = --all.count && counted_map_next(&s->c.map[2], &p)) {
+        struct reader key = reader_of(p.key);
+        if (token_is_expired(s, (int64_t)read_number(p.value))) continue;
+        (void)reader_u8(&key);
+        struct bytes producer = reader_blob(&key);
+        n.producers += !bytes_equal(producer, previous);
+        n.tokens++;
+        previous = producer;
+    }
+    return n;
+}
+
+/* Evicts expired tokens of a random producer, because some producers never add another entry. */
+static void evict_abandoned_tokens(struct stream *s)
+{
+    struct reader key;
+    struct bytes value;
+    struct buf producer = {0};
+    (void)key_of(s, TOKEN_BY_ID, 0);
+    struct stream_span all = prefix_span(s);
+    if (!all.count ||
+        !read_at(s, all.rank + prng_below(&s->c.rows.view->random, all.count), &key, &value))
+        return;
+    buf_append_bytes(&producer, reader_blob(&key));
+    (void)evict_token(s, buf_bytes(&producer), UINT64_MAX);
+    buf_deinit(&producer);
+}
+
+void stream_idmp_put(struct stream *s, const struct stream_token *t, struct stream_id id)
 {
     while (evict_token(s, t->producer, s->idmp_max_size)) {
     }
-    put_token(s, t, s->last, (uint64_t)s->c.rows.view->now_ms);
+    put_token(s, t, id, (uint64_t)s->c.rows.view->now_ms);
+    s->idmp_added++;
+    evict_abandoned_tokens(s);
 }
 
 void stream_idmp_restore(struct stream *s, const struct stream_token *t, struct stream_id id)
@@ -798,8 +784,8 @@ int stream_erase(struct stream *s, struct stream_id id, enum stream_policy polic
 {
     struct counted_map_cursor p;
     if (policy == STREAM_DELREF) drop_from_all_groups(s, id);
-    if (!stream_find(s, id, &p)) return -1;
     if (policy == STREAM_ACKED && is_needed(s, id)) return 2;
+    if (!stream_find(s, id, &p)) return -1;
     stream_remove(s, p.rank, 1);
     if (stream_id_compare(id, s->max_deleted) > 0) s->max_deleted = id;
     return 1;

@@ -11,9 +11,13 @@
  *   'c' group number, name     -> consumer number
  *   'n' consumer number        -> consumer: last seen time, last active time, name
  *   'i' producer (blob), token -> id and time of the entry that was added with this token
- *   'o' producer (blob), id    -> time and token of that entry
+ *   'o' producer (blob), id    -> time and token of that entry; a number follows the id if the
+ *                                 entry has several tokens
  *   'p' group number, id       -> pending entry: consumer number, delivery time, delivery count
  *   'p' consumer number, id    -> empty; indexes the consumer's pending entries
+ *
+ * A pending entry that XNACK has released has the consumer number 0 and is in no consumer's index.
+ * In place of the delivery time, it has a number that orders it among the released entries.
  *
  * In these keys a number is a length byte followed by big-endian bytes, so that keys sort
  * numerically. An id is two such numbers. The groups and consumers of a stream draw their numbers
@@ -26,6 +30,10 @@
 #define SYNOD_REDIS_ENCODING_STREAM_ROWS_H
 
 #include "redis/encoding/collection.h"
+
+/* The first cluster version with released pending entries, XIDMPRECORD and the counters of
+ * idempotent XADD. */
+#define STREAM_NACK_CLUSTER_VERSION 3
 
 struct stream_id {
     uint64_t ms, seq;
@@ -67,6 +75,8 @@ struct stream {
     uint64_t last_number;         /* the last internal id given to a consumer group or consumer */
     uint64_t idmp_duration_s;     /* how long an idempotency token stays valid, in seconds */
     uint64_t idmp_max_size;       /* how many tokens are kept per producer */
+    uint64_t idmp_added;          /* the number of tokens ever recorded */
+    uint64_t idmp_duplicates;     /* the number of XADDs that found their token */
     /* Scratch buffers for reading and writing the records of the stream's consumer groups. */
     struct buf key, value;
 };
@@ -98,6 +108,8 @@ void stream_append(struct stream *s, struct stream_id id, struct bytes fields);
 void stream_remove(struct stream *s, uint64_t rank, uint64_t count);
 /* Writes the entry at cursor `p` as the reply [id, [field, value, ...]]. */
 void stream_reply_entry(const struct counted_map_cursor *p, struct reply *out);
+/* Writes only the array [field, value, ...] of that reply. */
+void stream_reply_fields(const struct counted_map_cursor *p, struct reply *out);
 /* Writes the entries of `span` as an array reply, last entry first if `reverse` is true. */
 void stream_reply_span(struct stream *s, struct stream_span span, bool reverse, struct reply *out);
 
@@ -139,15 +151,33 @@ bool stream_consumer_find(struct stream *s, const struct stream_group *g, struct
                           struct stream_consumer *c);
 bool stream_consumer_by_number(struct stream *s, uint64_t number, struct stream_consumer *c);
 void stream_consumer_put(struct stream *s, const struct stream_group *g, struct stream_consumer *c);
+/* Looks up a consumer, creates it if necessary, and records an attempt to read or claim entries,
+ * which has succeeded if `active` is true. An unsuccessful attempt is stored only if the last seen
+ * time is at least STREAM_SEEN_STEP_MS old, so that a polling consumer seldom causes a write. */
+#define STREAM_SEEN_STEP_MS 500
+void stream_consumer_touch(struct stream *s, const struct stream_group *g, struct bytes name,
+                           bool active, struct stream_consumer *c);
 void stream_consumer_drop(struct stream *s, const struct stream_group *g,
                           const struct stream_consumer *c);
 
 struct stream_pending {
     struct stream_id id;
-    uint64_t consumer; /* the consumer's number; 0 if the entry is not pending */
-    int64_t delivered_ms;
+    uint64_t consumer;    /* the consumer's number; 0 if XNACK has released the entry */
+    int64_t delivered_ms; /* 0 for a released entry */
     uint64_t delivery_count;
+    uint64_t released; /* orders the released entries; stream_pending_put assigns it */
 };
+/* Returns true if the entry is released, or was delivered at least `min_idle_ms` ago. */
+static inline bool stream_pending_is_idle(const struct stream_pending *p, int64_t now_ms,
+                                          int64_t min_idle_ms)
+{
+    return !p->consumer || min_idle_ms <= 0 || now_ms - p->delivered_ms >= min_idle_ms;
+}
+/* Counts one more delivery. The count stops at INT64_MAX, which XNACK FATAL sets. */
+static inline void stream_pending_count_delivery(struct stream_pending *p)
+{
+    p->delivery_count += p->delivery_count < INT64_MAX;
+}
 /* Returns the index range of the pending (delivered but unacknowledged) entries with ids from
  * `from` to `to`, inclusive. `owner` is the internal id of the consumer group or consumer whose
  * pending list is searched. A consumer's list contains only entry ids; use stream_pending_find for
@@ -177,9 +207,14 @@ struct stream_token {
 /* Sets *id to the stream entry that an earlier XADD added with the idempotency token `t`. Returns
  * false if the token is unknown or has expired. */
 bool stream_idmp_find(struct stream *s, const struct stream_token *t, struct stream_id *id);
-/* Records `t` as the idempotency token of the entry that XADD has just added. Evicts the same
+/* Records `t` as the idempotency token of the entry `id`. Evicts the same
  * producer's tokens that have expired or exceed the per-producer limit. */
-void stream_idmp_put(struct stream *s, const struct stream_token *t);
+void stream_idmp_put(struct stream *s, const struct stream_token *t, struct stream_id id);
+struct stream_idmp_counts {
+    uint64_t producers, tokens;
+};
+/* Counts the unexpired tokens and their producers, by reading all tokens. */
+struct stream_idmp_counts stream_idmp_count(struct stream *s);
 void stream_idmp_clear(struct stream *s);
 /* Records `t` as the token of the entry `id`, as in a dump. The token's age counts from the time in
  * `id`. Evicts nothing. */
@@ -201,7 +236,8 @@ enum stream_policy {
 bool stream_policy_parse(struct bytes word, enum stream_policy *policy);
 /* Deletes a stream entry, treating consumer groups' references to it according to `policy`
  * (KEEPREF, DELREF or ACKED). Returns the result code of XDELEX: 1 if deleted, -1 if there is no
- * such entry, or 2 if it is kept because a consumer group still needs it. */
+ * such entry, or 2 if a consumer group has not read or acknowledged this id. As in Redis, 2 takes
+ * precedence over -1. */
 int stream_erase(struct stream *s, struct stream_id id, enum stream_policy policy);
 
 #endif

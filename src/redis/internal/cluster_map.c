@@ -285,10 +285,14 @@ static void cmd_group(struct view *v, const struct cmd_args *a, struct reply *ou
 static void map_events(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
+    uint32_t events;
     if (!map_change_begin(&c, v, out)) return;
-    if (a->count != 4 || !c.settings.cluster_version ||
-        !notify_parse_flags(a->v[3], &c.settings.events))
+    if (a->count != 4 || !c.settings.cluster_version || !notify_parse_flags(a->v[3], &events))
         return reply_error(out, ERR_SYNTAX);
+    if (events & ~NOTIFY_CLASSES_VERSION_1)
+        return reply_error(out,
+                           "ERR the event classes o, c, a, S, T, I and V need cluster version 3");
+    c.settings.events = (uint16_t)events;
     c.settings.epoch++;
     c.changed = true;
     map_change_end_with_epoch(&c);

@@ -5,7 +5,6 @@
 #include <math.h>
 #include <stdarg.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #define HEAD_MAX 24 /* a type byte, an int64 in decimal, CR LF */
 
@@ -222,19 +221,12 @@ void reply_move_header(struct reply *r, size_t from, size_t to)
  * shortest form that parses back to the same value, and so does synod. */
 void reply_double(struct reply *r, long double v)
 {
-    char text[BYTES_DOUBLE_MAX] = "nan"; /* for NaN of either sign */
-    size_t size = isnan(v) ? 3 : bytes_put_double(text, (double)v);
+    char text[BYTES_DOUBLE_MAX];
+    size_t size = bytes_put_double(text, (double)v);
     if (r->version >= 3)
         put_line(r->out, ',', bytes_of(text, size));
     else
         reply_bulk(r, bytes_of(text, size));
-}
-
-void reply_human(struct reply *r, long double v)
-{
-    char text[REPLY_HUMAN_MAX];
-    struct bytes s = bytes_of(text, reply_format_human(text, v));
-    r->version >= 3 ? put_line(r->out, ',', s) : reply_bulk(r, s);
 }
 
 void reply_bool(struct reply *r, bool v)

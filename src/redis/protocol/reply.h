@@ -62,9 +62,6 @@ void reply_move_header(struct reply *r, size_t from, size_t to);
 /* Writes a double in the shortest form that parses back to the same value, as Redis does. In RESP2
  * it is a bulk string. */
 void reply_double(struct reply *r, long double v);
-/* Writes a floating-point reply in the notation of INCRBYFLOAT: up to 17 decimal places and no
- * exponent. In RESP2 it is a bulk string. */
-void reply_human(struct reply *r, long double v);
 void reply_bool(struct reply *r, bool v);                /* RESP2: the integer 0 or 1 */
 void reply_verbatim(struct reply *r, struct bytes text); /* RESP2: bulk string, RESP3: =txt: */
 

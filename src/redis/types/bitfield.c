@@ -157,8 +157,9 @@ static bool field_bits(struct chunk_cache *p, const struct field *f, uint64_t *b
     }
     all = (all & ~(mask << trailing_bits)) | (*bits & mask) << trailing_bits;
     for (size_t i = last + 1; i-- > first; all >>= 8) {
-        *byte_of(p, i) = (uint8_t)all;
-        p->changed[i / STRING_VALUE_CHUNK] = true;
+        uint8_t *byte = byte_of(p, i);
+        p->changed[i / STRING_VALUE_CHUNK] |= *byte != (uint8_t)all;
+        *byte = (uint8_t)all;
     }
     return true;
 }

@@ -124,6 +124,16 @@ static bool parse_span(const struct bytes *args, uint32_t count, size_t size, st
     return true;
 }
 
+/* Looks up the string and parses the range that starts at argument `at`. An error in the range
+ * takes precedence over one in the key. Returns false after an error reply or a cache miss. */
+static bool open_span(struct view *v, const struct cmd_args *a, uint32_t at, struct object *o,
+                      struct span *s, struct reply *out)
+{
+    return parse_span(a->v + at, a->count - at, 0, s, out) &&
+           object_get_typed(v, a->v[1], OBJECT_STRING, o, out) == OBJECT_OK &&
+           parse_span(a->v + at, a->count - at, string_value_size(o), s, out);
+}
+
 static uint64_t count_ones(struct bytes s)
 {
     uint64_t ones = 0, word;
@@ -142,16 +152,7 @@ static void bits_bitcount(struct view *v, const struct cmd_args *a, struct reply
     struct buf scratch = {0};
     struct bytes bytes;
 
-    if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
-    if (o.type == OBJECT_NONE) {
-        reply_i64(out, 0);
-        return;
-    }
-    if (a->count == 3) {
-        reply_error(out, ERR_SYNTAX);
-        return;
-    }
-    if (!parse_span(a->v + 2, a->count - 2, string_value_size(&o), &s, out)) return;
+    if (!open_span(v, a, 2, &o, &s, out)) return;
     if (s.from >= s.to || s.crossed) {
         reply_i64(out, 0);
         return;
@@ -219,12 +220,11 @@ static void bits_bitpos(struct view *v, const struct cmd_args *a, struct reply *
         reply_error(out, "ERR The bit argument must be 1 or 0.");
         return;
     }
-    if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
+    if (!open_span(v, a, 3, &o, &s, out)) return;
     if (o.type == OBJECT_NONE) {
         reply_i64(out, bit ? -1 : 0);
         return;
     }
-    if (!parse_span(a->v + 3, a->count - 3, string_value_size(&o), &s, out)) return;
     if (!search(v, &o, s, bit, &found)) return;
     /* As in Redis, the string counts as padded with zeros if the client gave no end offset. */
     bool zeros_follow = !bit && a->count < 5 && s.from < s.to;
@@ -366,7 +366,7 @@ static void bits_bitop(struct view *v, const struct cmd_args *a, struct reply *o
 const struct command bits_commands[] = {
     BITS("bitcount", -2, CMD_READONLY, 1, 1, bits_bitcount, "2.6.0",
          "O(N) where N is the length of the range", "Counts the bits that are set to 1 in a string",
-         "key [start end [BYTE | BIT]]"),
+         "key [start [end [BYTE | BIT]]]"),
     BITS("bitfield", -2, CMD_WRITE | CMD_DENYOOM, 1, 1, bitfield_command, "3.2.0",
          "O(1) for each operation",
          "Reads and changes any number of integer fields of up to 64 bits within a string",

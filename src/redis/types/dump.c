@@ -204,7 +204,7 @@ static bool parse_hint(struct bytes word, struct bytes value, struct restore_arg
  * error. */
 static bool parse_restore(const struct cmd_args *a, struct restore_args *r, struct reply *out)
 {
-    bool hinted = false;
+    const char *hinted = NULL;
     *r = (struct restore_args){.payload = a->v[3], .frequency = ACCESS_FREQUENCY_NEW};
     for (uint32_t i = 4; i < a->count; i++) {
         struct bytes word = a->v[i];
@@ -213,9 +213,9 @@ static bool parse_restore(const struct cmd_args *a, struct restore_args *r, stru
             r->replace = true;
         } else if (bytes_equal_nocase(word, "absttl")) {
             r->absolute = true;
-        } else if (hint && i + 1 < a->count && !hinted) {
+        } else if (hint && i + 1 < a->count && (!hinted || bytes_equal_nocase(word, hinted))) {
             if (!parse_hint(word, a->v[++i], r, out)) return false;
-            hinted = true;
+            hinted = bytes_equal_nocase(word, "freq") ? "freq" : "idletime";
         } else {
             return reply_error(out, ERR_SYNTAX), false;
         }
@@ -274,6 +274,7 @@ static void restore(struct view *v, const struct restore_args *r, struct object 
     struct view_mark mark = view_mark(v);
     struct bytes key = o->key, commands = bytes_of(r->payload.data + 1, r->payload.size - 1);
     int64_t expire_ms = !r->ttl ? -1 : r->absolute ? r->ttl : v->now_ms + r->ttl;
+    uint8_t old_type = o->type;
     object_delete(v, o);
     if (expire_ms < 0 || expire_ms >= v->now_ms) {
         bool replayed = replay_commands(v, key, commands);
@@ -283,6 +284,7 @@ static void restore(struct view *v, const struct restore_args *r, struct object 
             return reply_error(out, "ERR Bad data format");
         }
         if (object_get(v, key, o) != OBJECT_OK) return;
+        if (old_type && o->type != old_type) notify_record(v, EVENT_RETYPED, key);
         if (expire_ms >= 0 && o->type != OBJECT_NONE) object_set_expiry(v, o, expire_ms);
         if (o->type != OBJECT_NONE)
             object_set_access(v, o, r->idle_s * 1000, (uint8_t)r->frequency);

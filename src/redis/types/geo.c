@@ -51,8 +51,8 @@ static void reply_distance(struct reply *out, double distance)
 static void reply_point(struct reply *out, struct geohash_point p)
 {
     reply_array(out, 2);
-    reply_human(out, (long double)p.longitude);
-    reply_human(out, (long double)p.latitude);
+    reply_double(out, (long double)p.longitude);
+    reply_double(out, (long double)p.latitude);
 }
 
 /* ---- members ---- */
@@ -146,6 +146,8 @@ static void cmd_geopos(struct view *v, const struct cmd_args *a, struct reply *o
 
 /* ---- searching ---- */
 
+#define EDGE_NS 4ull /* the cost of testing one point against one edge of a polygon */
+
 enum form { GEOSEARCH, GEOSEARCHSTORE, GEORADIUS, GEORADIUS_RO };
 
 struct search {
@@ -155,7 +157,8 @@ struct search {
     bool has_center, has_shape; /* whether the center and the size were given */
     bool distances, hashes, points, any, ascending, descending, stores_distance;
     int64_t count;
-    const struct bytes *to; /* destination key, or NULL to reply with the matches */
+    const struct bytes *to;         /* destination key, or NULL to reply with the matches */
+    struct geohash_point *vertices; /* owned; NULL unless the shape is a polygon */
 };
 
 struct match {
@@ -198,12 +201,37 @@ static bool parse_box(const struct bytes *v, struct search *s, struct reply *out
     return s->shape.box = s->has_shape = true;
 }
 
+/* Parses the arguments: count longitude latitude [longitude latitude ...], of which there are at
+ * most `left`. */
+static bool parse_polygon(struct view *view, const struct bytes *v, uint32_t left, struct search *s,
+                          struct reply *out)
+{
+    int64_t count;
+    if (!bytes_to_i64(v[0], &count))
+        return reply_error(out, "ERR invalid number of vertices"), false;
+    if (count < 3 || count > (left - 1) / 2)
+        return reply_error(out, "ERR GEOSEARCH BYPOLYGON must have at least 3 vertices"), false;
+    if (!view_allocates(view, (size_t)count * sizeof *s->vertices)) return false;
+    s->vertices = mem_realloc(s->vertices, (size_t)count * sizeof *s->vertices);
+    for (int64_t i = 0; i < count; i++)
+        if (!parse_point(v + 1 + 2 * i, &s->vertices[i], out)) return false;
+    geohash_shape_polygon(&s->shape, s->vertices, (uint32_t)count);
+    s->unit = 1;
+    return s->has_center = s->has_shape = true;
+}
+
 /* Parses one GEOSEARCH option that gives the center or the shape. Returns the number of arguments
  * consumed, 0 if v[0] is not such an option, or -1 after an error reply. */
 static int parse_shape(struct collection *c, const struct bytes *v, uint32_t left, struct search *s,
                        bool *by_member, struct reply *out)
 {
     bool known = s->has_center;
+    if (left > 2 && (s->vertices || (!known && !s->has_shape)) &&
+        bytes_equal_nocase(v[0], "bypolygon"))
+        return parse_polygon(c->rows.view, v + 1, left - 1, s, out)
+                   ? 2 + 2 * (int)s->shape.vertex_count
+                   : -1;
+    if (s->vertices) return 0;
     if (left > 1 && (!known || *by_member) && bytes_equal_nocase(v[0], "frommember"))
         return *by_member = true, parse_member(c, v[1], s, out) ? 2 : -1;
     if (left > 2 && !*by_member && bytes_equal_nocase(v[0], "fromlonlat"))
@@ -309,6 +337,7 @@ static struct match *search(struct collection *c, const struct search *s, size_t
         for (; more && *count < max; more = counted_map_next(e, &p)) {
             struct match f = {.x = zset_at(&p)};
             if (f.x.score >= (double)ranges[i].to) break;
+            if (s->vertices && !view_work(e->rows->view, s->shape.vertex_count * EDGE_NS)) break;
             if (!geohash_shape_contains(&s->shape, point_of(f.x.score), &f.distance)) continue;
             if (!view_allocates(e->rows->view, sizeof f)) break;
             f.distance /= s->unit;
@@ -384,10 +413,12 @@ static void run(struct view *v, const struct cmd_args *a, uint32_t key, uint32_t
     /* Looking up the destination may write to the view, so the source set must be reopened. */
     if (good && s->to) {
         collection_end(&c);
-        if (object_get(v, *s->to, &to) == OBJECT_MISSED || !zset_get(v, a->v[key], &c, out)) return;
+        if (object_get(v, *s->to, &to) == OBJECT_MISSED || !zset_get(v, a->v[key], &c, out))
+            return mem_free(s->vertices);
     }
     if (good && !v->missed) search_and_reply(v, &c, s, &to, out);
     collection_end(&c);
+    mem_free(s->vertices);
 }
 
 /* GEOSEARCH key <FROMMEMBER member|FROMLONLAT longitude latitude> <BYRADIUS radius unit|BYBOX width
@@ -458,8 +489,9 @@ static bool member_keys(const struct cmd_args *a, void (*each)(void *ctx, struct
 #define FOUND                                                                                      \
     "O(log N + M) where M is the number of members in up to nine cells that cover the area"
 #define SEARCH                                                                                     \
-    "<FROMMEMBER member|FROMLONLAT longitude latitude> "                                           \
-    "<BYRADIUS radius <M|KM|FT|MI>|BYBOX width height <M|KM|FT|MI>> [ASC|DESC] "                   \
+    "[FROMMEMBER member|FROMLONLAT longitude latitude] "                                           \
+    "<BYRADIUS radius <M|KM|FT|MI>|BYBOX width height <M|KM|FT|MI>|"                               \
+    "BYPOLYGON num-vertices longitude latitude [longitude latitude ...]> [ASC|DESC] "              \
     "[COUNT count [ANY]] "
 #define OPTIONS "[WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC|DESC]"
 #define STORE   " [STORE key|STOREDIST key]"

@@ -20,30 +20,58 @@ struct field_args {
 
 /* ---- arguments ---- */
 
-/* Parses "FIELDS numfields field [field ...]" from argument `at` to the end. Each field takes
- * `step` arguments. Returns false after an error reply. */
-static bool parse_fields(const struct cmd_args *a, uint32_t at, uint32_t step,
-                         const char *count_error, struct field_args *f, struct reply *out)
+static bool fields_fit(const struct field_args *f, uint32_t step, struct reply *out)
+{
+    for (uint32_t i = 0; i < f->count * step; i += step)
+        if (f->v[i].size > COMMAND_KEY_MAX)
+            return reply_error(out, "ERR field is longer than the limit of 64 KiB"), false;
+    return true;
+}
+
+/* Parses "key FIELDS numfields field [field ...]" of a command without options. Returns false after
+ * an error reply. */
+static bool parse_fields(const struct cmd_args *a, struct field_args *f, struct reply *out)
 {
     int64_t n;
-    if (at + 1 >= a->count || !bytes_equal_nocase(a->v[at], "fields"))
+    *f = (struct field_args){a->v + 4, a->count - 4};
+    if (!bytes_equal_nocase(a->v[2], "fields"))
         reply_error(out, "ERR Mandatory argument FIELDS is missing or not at the right position");
-    else if (!bytes_to_i64(a->v[at + 1], &n) || n < 1)
-        reply_error(out, count_error);
-    else if (n > a->count || (uint64_t)n * step != a->count - at - 2)
+    else if (!bytes_to_i64(a->v[3], &n) || n < 1)
+        reply_error(out, "ERR Number of fields must be a positive integer");
+    else if (n != f->count)
         reply_error(out, "ERR The `numfields` parameter must match the number of arguments");
-    else {
-        *f = (struct field_args){a->v + at + 2, (uint32_t)n};
-        for (uint32_t i = 0; i < f->count * step; i += step)
-            if (f->v[i].size > COMMAND_KEY_MAX)
-                return reply_error(out, "ERR field is longer than the limit of 64 KiB"), false;
-        return true;
-    }
+    else
+        return fields_fit(f, 1, out);
     return false;
 }
 
-#define NOT_COUNT_WRITE "ERR Parameter `numFields` should be greater than 0"
-#define NOT_COUNT_READ  "ERR Number of fields must be a positive integer"
+/* Parses "FIELDS numfields field [field ...]" at argument *at, where options may precede and follow
+ * it, and advances *at past it. Each field takes `step` arguments. Returns false after an error
+ * reply. */
+static bool take_fields(const struct cmd_args *a, uint32_t *at, uint32_t step,
+                        const char *count_error, struct field_args *f, struct reply *out)
+{
+    int64_t n;
+    if (f->v) return reply_error(out, "ERR FIELDS keyword specified multiple times"), false;
+    if (*at + 2 >= a->count)
+        return reply_error(out, "ERR FIELDS requires at least numfields and one field argument"),
+               false;
+    if (!bytes_to_i64(a->v[*at + 1], &n) || n < 1 || n > INT32_MAX)
+        return reply_error(out, count_error), false;
+    if (n > (a->count - *at - 2) / step)
+        return reply_error(out, "ERR wrong number of arguments"), false;
+    *f = (struct field_args){a->v + *at + 2, (uint32_t)n};
+    *at += 2 + f->count * step;
+    return fields_fit(f, step, out);
+}
+
+static void reply_unknown(struct bytes word, struct reply *out)
+{
+    reply_errorf(out, "ERR unknown argument: %.*s", (int)(word.size < 128 ? word.size : 128),
+                 (const char *)word.data);
+}
+
+#define ERR_NO_FIELDS "ERR missing FIELDS argument"
 
 static bool parse_time(struct view *v, struct bytes text, const struct expiry *x, int64_t *ms,
                        struct reply *out)
@@ -59,13 +87,35 @@ static bool parse_time(struct view *v, struct bytes text, const struct expiry *x
 
 /* ---- HEXPIRE ---- */
 
-static bool parse_condition(struct bytes word, enum condition *c)
+static enum condition condition_named(struct bytes word)
 {
     static const char *const name[] = {"", "nx", "xx", "gt", "lt"};
-    for (*c = ONLY_NONE; *c <= LESS; ++*c)
-        if (bytes_equal_nocase(word, name[*c])) return true;
-    *c = ALWAYS;
-    return false;
+    for (enum condition c = ONLY_NONE; c <= LESS; c++)
+        if (bytes_equal_nocase(word, name[c])) return c;
+    return ALWAYS;
+}
+
+/* Parses the condition and the fields, in either order. Returns false after an error reply. */
+static bool parse_expire(const struct cmd_args *a, enum condition *condition, struct field_args *f,
+                         struct reply *out)
+{
+    const char *count_error = "ERR Parameter `numFields` should be greater than 0";
+    *condition = ALWAYS;
+    *f = (struct field_args){0};
+    for (uint32_t at = 3; at < a->count;) {
+        if (bytes_equal_nocase(a->v[at], "fields")) {
+            if (!take_fields(a, &at, 1, count_error, f, out)) return false;
+            continue;
+        }
+        enum condition c = condition_named(a->v[at]);
+        if (!c) return reply_unknown(a->v[at], out), false;
+        if (*condition && *condition != c)
+            return reply_error(out, "ERR Multiple condition flags specified"), false;
+        *condition = c;
+        at++;
+    }
+    if (!f->v) reply_error(out, ERR_NO_FIELDS);
+    return f->v != NULL;
 }
 
 static bool condition_met(enum condition c, int64_t was_ms, int64_t ms)
@@ -79,14 +129,18 @@ static bool condition_met(enum condition c, int64_t was_ms, int64_t ms)
     }
 }
 
-/* Sets the expiry of an existing field, or deletes the field if that time has passed. */
+/* Sets the expiry of an existing field, or deletes the field if that time has passed. -1 removes
+ * the expiry. */
 static void expire_field(struct fields_edit *e, struct bytes name, int64_t ms)
 {
     struct bytes old;
-    if (ms >= 0 && ms <= e->v->now_ms)
-        (void)fields_delete(e, name, &old);
-    else
-        fields_expire(e, name, ms);
+    bool past = ms >= 0 && ms <= e->v->now_ms;
+    past ? (void)fields_delete(e, name, &old) : fields_expire(e, name, ms);
+    notify_record(e->v,
+                  past     ? EVENT_FIELD_DELETED
+                  : ms < 0 ? EVENT_FIELD_PERSISTS
+                           : EVENT_FIELD_EXPIRES,
+                  name);
 }
 
 /* key time [NX|XX|GT|LT] FIELDS n field ... -> for each field: -2 if it does not exist, 0 if the
@@ -99,10 +153,9 @@ static void expire(struct view *v, const struct cmd_args *a, const struct expiry
     struct field_args f;
     enum condition condition;
     int64_t ms;
-    if (!parse_time(v, a->v[2], x, &ms, out)) return;
-    bool conditional = parse_condition(a->v[3], &condition);
-    if (!parse_fields(a, conditional ? 4 : 3, 1, NOT_COUNT_WRITE, &f, out)) return;
-    if (!fields_open(v, a->v[1], &o, out)) return;
+    if (!fields_open(v, a->v[1], &o, out) || !parse_time(v, a->v[2], x, &ms, out) ||
+        !parse_expire(a, &condition, &f, out))
+        return;
     reply_array(out, f.count);
     fields_begin(&e, v, &o);
     for (uint32_t i = 0; i < f.count && !v->missed; i++) {
@@ -147,15 +200,14 @@ static void cmd_hpersist(struct view *v, const struct cmd_args *a, struct reply 
     struct object o;
     struct fields_edit e;
     struct field_args f;
-    if (!parse_fields(a, 2, 1, NOT_COUNT_READ, &f, out) || !fields_open(v, a->v[1], &o, out))
-        return;
+    if (!fields_open(v, a->v[1], &o, out) || !parse_fields(a, &f, out)) return;
     reply_array(out, f.count);
     fields_begin(&e, v, &o);
     for (uint32_t i = 0; i < f.count && !v->missed; i++) {
         int64_t was_ms;
         struct bytes value;
         bool exists = fields_edit_get(&e, f.v[i], &value, &was_ms) == VIEW_FOUND;
-        if (exists && was_ms >= 0) fields_expire(&e, f.v[i], -1);
+        if (exists && was_ms >= 0) expire_field(&e, f.v[i], -1);
         reply_i64(out, !exists ? -2 : was_ms >= 0 ? 1 : -1);
     }
     fields_end(&e);
@@ -170,8 +222,7 @@ static void ttl(struct view *v, const struct cmd_args *a, int64_t unit_ms, int64
 {
     struct object o;
     struct field_args f;
-    if (!parse_fields(a, 2, 1, NOT_COUNT_READ, &f, out) || !fields_open(v, a->v[1], &o, out))
-        return;
+    if (!fields_open(v, a->v[1], &o, out) || !parse_fields(a, &f, out)) return;
     reply_array(out, f.count);
     for (uint32_t i = 0; i < f.count && !v->missed; i++) {
         int64_t ms;
@@ -205,10 +256,12 @@ static void cmd_hpexpiretime(struct view *v, const struct cmd_args *a, struct re
 enum ttl_mode { DEFAULT, SET, KEEP }; /* KEEP: PERSIST in HGETEX, KEEPTTL in HSETEX */
 
 struct options {
-    const char *command, *keep, *conflict_error;
+    bool sets; /* the command is HSETEX */
     enum ttl_mode ttl_mode;
     int64_t ms;
-    bool none, all; /* FNX, FXX */
+    bool none, all;          /* FNX, FXX */
+    bool no_key, key_exists; /* NX and XX of Valkey */
+    struct field_args f;
 };
 
 /* Parses the expiry option at argument *at, and advances *at past it. Returns false after an error
@@ -224,21 +277,55 @@ static bool take_option(struct view *v, const struct cmd_args *a, uint32_t *at, 
                  {"exat", {NULL, 1000, true}},
                  {"pxat", {NULL, 1, true}}};
     struct bytes word = a->v[*at];
-    bool keep = bytes_equal_nocase(word, o->keep);
+    bool keep = bytes_equal_nocase(word, o->sets ? "keepttl" : "persist");
     size_t i = 0;
     while (i < 4 && !bytes_equal_nocase(word, times[i].word)) i++;
-    if (!keep && i == 4)
-        return reply_errorf(out, "ERR unknown argument: %.*s",
-                            (int)(word.size < 128 ? word.size : 128), (const char *)word.data),
-               false;
-    if (o->ttl_mode != DEFAULT) return reply_error(out, o->conflict_error), false;
+    if (!keep && i == 4) return reply_unknown(word, out), false;
+    if (o->ttl_mode != DEFAULT) {
+        reply_errorf(out, "ERR Only one of EX, PX, EXAT, PXAT or %s arguments can be specified",
+                     o->sets ? "KEEPTTL" : "PERSIST");
+        return false;
+    }
     o->ttl_mode = keep ? KEEP : SET;
     ++*at;
     if (keep) return true;
     struct expiry x = times[i].x;
-    x.command = o->command;
-    if (*at == a->count) return reply_error(out, ERR_SYNTAX), false;
+    x.command = o->sets ? "hsetex" : "hgetex";
+    if (*at == a->count) return reply_error(out, "ERR missing expire time"), false;
     return parse_time(v, a->v[(*at)++], &x, &o->ms, out);
+}
+
+/* Returns the flag for a condition of HSETEX, or NULL if `word` is not one. */
+static bool *condition_flag(struct options *o, struct bytes word)
+{
+    if (bytes_equal_nocase(word, "fnx")) return &o->none;
+    if (bytes_equal_nocase(word, "fxx")) return &o->all;
+    if (bytes_equal_nocase(word, "nx")) return &o->no_key;
+    return bytes_equal_nocase(word, "xx") ? &o->key_exists : NULL;
+}
+
+/* Parses the options and the fields, in any order. Returns false after an error reply. */
+static bool parse_options(struct view *v, const struct cmd_args *a, bool sets, struct options *o,
+                          struct reply *out)
+{
+    *o = (struct options){.sets = sets, .ms = -1};
+    for (uint32_t at = 2; at < a->count;) {
+        bool *flag = sets ? condition_flag(o, a->v[at]) : NULL;
+        if (bytes_equal_nocase(a->v[at], "fields")) {
+            if (!take_fields(a, &at, 1 + sets, "ERR invalid number of fields", &o->f, out))
+                return false;
+        } else if (!flag) {
+            if (!take_option(v, a, &at, o, out)) return false;
+        } else if ((flag == &o->none || flag == &o->all) && (o->none || o->all)) {
+            return reply_error(out, "ERR Only one of FXX or FNX arguments can be specified"), false;
+        } else {
+            *flag = true;
+            at++;
+        }
+    }
+    if (o->no_key && o->key_exists) return reply_error(out, ERR_SYNTAX), false;
+    if (!o->f.v) reply_error(out, ERR_NO_FIELDS);
+    return o->f.v != NULL;
 }
 
 /* HGETEX key [EX s|PX ms|EXAT s|PXAT ms|PERSIST] FIELDS n field ... -> the values */
@@ -246,19 +333,9 @@ static void cmd_hgetex(struct view *v, const struct cmd_args *a, struct reply *o
 {
     struct object o;
     struct fields_edit e;
-    struct field_args f;
-    struct options x = {"hgetex",
-                        "persist",
-                        "ERR Only one of EX, PX, EXAT, PXAT or PERSIST arguments can be specified",
-                        DEFAULT,
-                        -1,
-                        false,
-                        false};
-    uint32_t at = 2;
-    while (at < a->count && !bytes_equal_nocase(a->v[at], "fields"))
-        if (!take_option(v, a, &at, &x, out)) return;
-    if (!parse_fields(a, at, 1, NOT_COUNT_READ, &f, out) || !fields_open(v, a->v[1], &o, out))
-        return;
+    struct options x;
+    if (!fields_open(v, a->v[1], &o, out) || !parse_options(v, a, false, &x, out)) return;
+    const struct field_args f = x.f;
     reply_array(out, f.count);
     fields_begin(&e, v, &o);
     for (uint32_t i = 0; i < f.count && !v->missed; i++) {
@@ -269,16 +346,18 @@ static void cmd_hgetex(struct view *v, const struct cmd_args *a, struct reply *o
             continue;
         }
         reply_bulk(out, value);
-        if (x.ttl_mode != DEFAULT) expire_field(&e, f.v[i], x.ms);
+        if (x.ttl_mode == SET || (x.ttl_mode == KEEP && was_ms >= 0))
+            expire_field(&e, f.v[i], x.ms);
     }
     fields_end(&e);
 }
 
-/* Returns true if the FNX or FXX condition is met, or if neither was given. */
-static bool presence_condition_met(struct view *v, const struct object *o, const struct options *x,
-                                   const struct field_args *f)
+/* Returns true if all given conditions are met. */
+static bool presence_condition_met(struct view *v, const struct object *o, const struct options *x)
 {
+    const struct field_args *f = &x->f;
     struct bytes value;
+    if (o->type == OBJECT_NONE ? x->key_exists : x->no_key) return false;
     for (uint32_t i = 0; i < f->count && (x->none || x->all); i++) {
         bool exists = fields_get(v, o, f->v[2 * i], &value) == VIEW_FOUND;
         if (exists ? x->none : x->all) return false;
@@ -286,35 +365,16 @@ static bool presence_condition_met(struct view *v, const struct object *o, const
     return true;
 }
 
-/* HSETEX key [FNX|FXX] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL] FIELDS n field value ... -> 1 if the
- * fields were set */
+/* HSETEX key [NX|XX] [FNX|FXX] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL] FIELDS n field value ... -> 1 if
+ * the fields were set */
 static void cmd_hsetex(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
     struct fields_edit e;
-    struct field_args f;
-    struct options x = {"hsetex",
-                        "keepttl",
-                        "ERR Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified",
-                        DEFAULT,
-                        -1,
-                        false,
-                        false};
-    uint32_t at = 2;
-    while (at < a->count && !bytes_equal_nocase(a->v[at], "fields")) {
-        bool none = bytes_equal_nocase(a->v[at], "fnx"), all = bytes_equal_nocase(a->v[at], "fxx");
-        if ((none || all) && (x.none || x.all))
-            return reply_error(out, "ERR Only one of FXX or FNX arguments can be specified");
-        x.none |= none;
-        x.all |= all;
-        if (none || all)
-            at++;
-        else if (!take_option(v, a, &at, &x, out))
-            return;
-    }
-    if (!parse_fields(a, at, 2, NOT_COUNT_READ, &f, out) || !fields_open(v, a->v[1], &o, out))
-        return;
-    bool set = presence_condition_met(v, &o, &x, &f);
+    struct options x;
+    if (!parse_options(v, a, true, &x, out) || !fields_open(v, a->v[1], &o, out)) return;
+    const struct field_args f = x.f;
+    bool set = presence_condition_met(v, &o, &x);
     if (v->missed) return;
     fields_begin(&e, v, &o);
     for (uint32_t i = 0; set && i < f.count && !v->missed; i++) {
@@ -322,9 +382,13 @@ static void cmd_hsetex(struct view *v, const struct cmd_args *a, struct reply *o
         int64_t was_ms;
         bool exists = fields_edit_get(&e, name, &old, &was_ms) == VIEW_FOUND;
         fields_put(&e, name, f.v[2 * i + 1], exists);
-        if (x.ttl_mode != KEEP) expire_field(&e, name, x.ms);
+        notify_record(v, EVENT_FIELD_SET, name);
+        if (x.ttl_mode == SET) expire_field(&e, name, x.ms);
+        if (x.ttl_mode == DEFAULT) fields_expire(&e, name, -1);
     }
     fields_end(&e);
+    if (set && o.type == OBJECT_NONE && x.ttl_mode == SET && x.ms <= v->now_ms)
+        notify_record(v, EVENT_NEW | EVENT_DELETED, a->v[1]);
     reply_i64(out, set);
 }
 
@@ -368,7 +432,7 @@ const struct command fields_ttl_commands[] = {
     {"hsetex", NULL, -6, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_hsetex,
      .since = "8.0.0", .complexity = EACH,
      .summary = "Sets hash fields and optionally their expiry",
-     .syntax = "key [FNX|FXX] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT "
+     .syntax = "key [NX|XX] [FNX|FXX] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT "
                "unix-time-milliseconds|KEEPTTL] FIELDS numfields field value [field value ...]"},
     {"httl", NULL, -5, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_httl, .since = "7.4.0",
      .complexity = EACH, .summary = "Returns the time to live of hash fields in seconds",

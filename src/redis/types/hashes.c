@@ -43,6 +43,7 @@ static bool put_pairs(struct view *v, const struct cmd_args *a, const char *name
     fields_begin(&e, v, &o);
     (void)fields_put_all(&e, a->v + 2, (a->count - 2) / 2, added);
     fields_end(&e);
+    for (uint32_t i = 2; v->events && i < a->count; i += 2) notify_add(v, EVENT_FIELD_SET, a->v[i]);
     return !v->missed;
 }
 
@@ -67,6 +68,7 @@ static void put_one(struct view *v, struct object *o, struct bytes field, struct
     fields_begin(&e, v, o);
     fields_put(&e, field, value, existed);
     fields_end(&e);
+    notify_record(v, EVENT_FIELD_SET, field);
 }
 
 /* HSETNX key field value -> 1 if it was set */
@@ -126,6 +128,14 @@ static void cmd_hincrbyfloat(struct view *v, const struct cmd_args *a, struct re
 
 /* ---- deleting ---- */
 
+/* Returns true if the field existed, and sets *old to its value. */
+static bool delete_field(struct fields_edit *e, struct bytes name, struct bytes *old)
+{
+    if (fields_delete(e, name, old) != VIEW_FOUND) return false;
+    notify_record(e->v, EVENT_FIELD_DELETED, name);
+    return true;
+}
+
 /* HDEL key field [field ...] -> the number of fields deleted */
 static void cmd_hdel(struct view *v, const struct cmd_args *a, struct reply *out)
 {
@@ -137,7 +147,7 @@ static void cmd_hdel(struct view *v, const struct cmd_args *a, struct reply *out
     if (!hash_get(v, a, &o, out)) return;
     fields_begin(&e, v, &o);
     for (uint32_t i = 2; i < a->count && !v->missed; i++)
-        deleted += fields_delete(&e, a->v[i], &old) == VIEW_FOUND;
+        deleted += delete_field(&e, a->v[i], &old);
     fields_end(&e);
     reply_i64(out, deleted);
 }
@@ -150,6 +160,7 @@ static void cmd_hgetdel(struct view *v, const struct cmd_args *a, struct reply *
     struct bytes old;
     int64_t n;
 
+    if (!hash_get(v, a, &o, out)) return;
     if (!bytes_equal_nocase(a->v[2], "fields"))
         return reply_error(out,
                            "ERR Mandatory argument FIELDS is missing or not at the right position");
@@ -157,12 +168,11 @@ static void cmd_hgetdel(struct view *v, const struct cmd_args *a, struct reply *
         return reply_error(out, "ERR Number of fields must be a positive integer");
     if (n != (int64_t)a->count - 4)
         return reply_error(out, "ERR The `numfields` parameter must match the number of arguments");
-    if (!hash_get(v, a, &o, out)) return;
 
     reply_array(out, (size_t)n);
     fields_begin(&e, v, &o);
     for (uint32_t i = 4; i < a->count; i++) {
-        if (fields_delete(&e, a->v[i], &old) == VIEW_FOUND)
+        if (delete_field(&e, a->v[i], &old))
             reply_bulk(out, old);
         else
             reply_nil(out);

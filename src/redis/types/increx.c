@@ -40,7 +40,9 @@ static void put(struct view *v, const struct object *o, const struct set_options
 {
     bool keeps =
         !(opt->given & (SET_TIMES | SET_PERSIST)) || (opt->given & SET_ENX && o->expire_ms >= 0);
+    if (!keeps && given_ms >= 0 && given_ms <= v->now_ms) return object_delete(v, o);
     object_put_string(v, o, text, keeps ? o->expire_ms : given_ms);
+    if (opt->given & SET_PERSIST && o->expire_ms >= 0) notify_record(v, EVENT_PERSISTS, o->key);
 }
 
 static void add_integer(struct view *v, const struct object *o, const struct set_options *opt,
@@ -79,21 +81,19 @@ static void add_float(struct view *v, const struct object *o, const struct set_o
                       const struct float_args *n, int64_t expire_ms, struct reply *out)
 {
     char text[REPLY_HUMAN_MAX];
-    long double old = 0, by = n->by;
+    long double old = 0;
     if (o->type != OBJECT_NONE && !bytes_to_double(o->string, &old)) {
         reply_error(out, ERR_NOT_FLOAT);
         return;
     }
     if (!isfinite(old)) {
-        reply_error(out, "ERR value cannot be Infinity or NaN");
+        reply_error(out, "ERR value cannot be Infinity");
         return;
     }
-    long double sum = old + by;
+    long double sum = old + n->by;
     bool within = sum >= n->lower && sum <= n->upper;
-    if (!within) {
-        sum = !(opt->given & SET_SATURATE) ? old : sum < n->lower ? n->lower : n->upper;
-        by = sum - old;
-    }
+    if (!within) sum = !(opt->given & SET_SATURATE) ? old : sum < n->lower ? n->lower : n->upper;
+    long double by = sum - old;
     if (!isfinite(by)) {
         reply_error(out, "ERR increment would produce NaN or Infinity");
         return;
@@ -125,13 +125,12 @@ static bool parse_numbers(const struct set_options *opt, struct integer_args *w,
         !parse_float(opt->lower, "LBOUND", &b->lower, out) ||
         !parse_float(opt->upper, "UBOUND", &b->upper, out))
         return false;
-    bool infinite = !isfinite(b->by) || !isfinite(b->lower) || !isfinite(b->upper);
-    if (infinite)
-        reply_errorf(out, "ERR BYFLOAT %s cannot be Infinity or NaN",
-                     isfinite(b->by) ? "bound" : "increment");
-    else if (b->lower > b->upper)
-        reply_error(out, ERR_BOUNDS);
-    return !infinite && b->lower <= b->upper;
+    if (!isfinite(b->by))
+        return reply_error(out, "ERR BYFLOAT increment cannot be Infinity"), false;
+    b->lower = fmaxl(b->lower, -LDBL_MAX); /* an infinite bound is the same as none */
+    b->upper = fminl(b->upper, LDBL_MAX);
+    if (b->lower > b->upper) reply_error(out, ERR_BOUNDS);
+    return b->lower <= b->upper;
 }
 
 void increx_command(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -142,13 +141,12 @@ void increx_command(struct view *v, const struct cmd_args *a, struct reply *out)
     struct object o;
     int64_t expire_ms = -1;
 
-    if (!set_options_parse(a, 2, ALLOWED, &opt, out)) return;
+    if (!set_options_parse(a, 2, ALLOWED, &opt, out) || !parse_numbers(&opt, &w, &b, out)) return;
     if (opt.given & SET_ENX && !(opt.given & SET_TIMES)) {
         reply_error(out, "ERR ENX flag requires an expiration");
         return;
     }
     if ((opt.given & SET_TIMES) && !set_options_expiry(v, &opt, "increx", &expire_ms, out)) return;
-    if (!parse_numbers(&opt, &w, &b, out)) return;
     if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
     if (opt.given & SET_BYFLOAT)
         add_float(v, &o, &opt, &b, expire_ms, out);

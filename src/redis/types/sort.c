@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <math.h>
 #include <stdlib.h>
@@ -29,6 +30,7 @@ struct pattern {
 struct item {
     size_t at, size; /* the element's bytes in `text` */
     size_t weight_at, weight_size;
+    uint64_t rank;   /* in the collection */
     bool has_weight; /* with ALPHA, the weight's bytes are in `text` too */
     double score;
 };
@@ -41,7 +43,7 @@ struct sort {
     uint32_t gets;
     int64_t start, count;
     struct bytes store;
-    bool has_by, desc, alpha, stores;
+    bool has_by, desc, alpha, stores, keeps_ties;
     struct buf text, key, value; /* key and value are scratch buffers for one lookup */
     struct item *item;
     uint64_t items;
@@ -176,6 +178,7 @@ static bool lookup(struct sort *s, const struct pattern *p, const struct item *x
 static bool to_score(struct bytes text, struct buf *scratch, double *score)
 {
     char *end;
+    if (!text.size || isspace(text.data[0])) return false; /* strtod would accept these */
     buf_clear(scratch);
     buf_append_bytes(scratch, text);
     buf_u8(scratch, 0);
@@ -212,7 +215,8 @@ static bool load_weights(struct sort *s, struct reply *out)
     return valid && !s->view->missed;
 }
 
-/* Elements with equal weights are ordered by their own bytes. */
+/* Elements with equal numeric weights are ordered by their own bytes. With ALPHA, equal weights
+ * keep the order of a list or sorted set, even with DESC. */
 static int compare(const void *a, const void *b, void *ctx)
 {
     const struct sort *s = ctx;
@@ -222,6 +226,7 @@ static int compare(const void *a, const void *b, void *ctx)
     if (!c && s->alpha && x->has_weight)
         c = bytes_compare(bytes_of(s->text.data + x->weight_at, x->weight_size),
                           bytes_of(s->text.data + y->weight_at, y->weight_size));
+    if (!c && s->keeps_ties) return (x->rank > y->rank) - (x->rank < y->rank);
     if (!c) c = bytes_compare(item_text(s, x), item_text(s, y));
     return s->desc ? -c : c;
 }
@@ -241,7 +246,7 @@ static void load(struct sort *s, struct collection *c, uint64_t from, uint64_t c
     for (; more; more = reverse ? counted_map_prev(e, &p) : counted_map_next(e, &p)) {
         struct bytes item = c->o.type == OBJECT_LIST ? p.value : collection_member(p.key);
         if (!view_allocates(s->view, item.size)) break;
-        s->item[s->items++] = (struct item){.at = s->text.size, .size = item.size};
+        s->item[s->items++] = (struct item){.at = s->text.size, .size = item.size, .rank = p.rank};
         buf_append_bytes(&s->text, item);
         if (s->items == count) break;
     }
@@ -301,6 +306,7 @@ static void sort(struct sort *s, struct collection *c, struct reply *out)
      * order is defined. */
     if (!sorts && (s->stores || s->view->scripted) && c->o.type == OBJECT_SET)
         sorts = s->alpha = true, s->has_by = false;
+    s->keeps_ties = s->alpha && c->o.type != OBJECT_SET;
     apply_limit(s, size, &from, &count);
     if (!view_sorts(s->view, sorts ? size : count)) return;
     if (!view_work(s->view, count * s->gets * GET_NS)) return;

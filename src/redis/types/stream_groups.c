@@ -3,6 +3,7 @@
  * it. */
 #include "redis/command/args.h"
 #include "redis/types/stream_info.h"
+#include "redis/types/stream_nack.h"
 #include "redis/encoding/stream_rows.h"
 #include "redis/command/tables.h"
 
@@ -43,10 +44,11 @@ static bool parse_group_options(const struct cmd_args *a, bool create, struct gr
                                 struct reply *out)
 {
     *o = (struct group_options){.read = -1};
+    uint32_t max = create ? 8 : 7, end = a->count < max ? a->count : max; /* each option once */
     for (uint32_t i = 5; i < a->count; i++) {
-        if (create && bytes_equal_nocase(a->v[i], "mkstream")) {
+        if (i < end && create && bytes_equal_nocase(a->v[i], "mkstream")) {
             o->make_stream = true;
-        } else if (i + 1 < a->count && bytes_equal_nocase(a->v[i], "entriesread")) {
+        } else if (i + 1 < end && bytes_equal_nocase(a->v[i], "entriesread")) {
             if (!bytes_to_i64(a->v[++i], &o->read)) return reply_error(out, ERR_NOT_INTEGER), false;
             if (o->read >= -1) continue;
             reply_error(out, "ERR value for ENTRIESREAD must be positive or -1");
@@ -100,6 +102,12 @@ static bool parse_last(const struct stream *s, struct bytes text, struct stream_
     return stream_id_parse(text, 0, id, out);
 }
 
+/* A group cannot have read more entries than were ever added. */
+static int64_t entries_read_of(const struct stream *s, const struct group_options *o)
+{
+    return o->read > 0 && (uint64_t)o->read > s->added ? (int64_t)s->added : o->read;
+}
+
 /* XGROUP CREATE key group <id | $> [MKSTREAM] [ENTRIESREAD entries-read] */
 static void cmd_xgroup_create(struct view *v, const struct cmd_args *a, struct reply *out)
 {
@@ -114,7 +122,7 @@ static void cmd_xgroup_create(struct view *v, const struct cmd_args *a, struct r
             reply_error(out, "BUSYGROUP Consumer Group name already exists");
         } else {
             g.last = last;
-            g.entries_read = o.read;
+            g.entries_read = entries_read_of(&s, &o);
             s.exists = true;
             stream_group_put(&s, &g);
             reply_ok(out);
@@ -131,8 +139,9 @@ static void cmd_xgroup_setid(struct view *v, const struct cmd_args *a, struct re
     struct group_options o;
     if (!parse_group_options(a, false, &o, out) || !xgroup_open_group(v, a, &s, &g, out)) return;
     if (parse_last(&s, a->v[4], &g.last, out)) {
-        g.entries_read = o.read;
+        g.entries_read = entries_read_of(&s, &o);
         stream_group_put(&s, &g);
+        notify_record(v, EVENT_WROTE, a->v[2]); /* even if the group was already there */
         reply_ok(out);
     }
     stream_end(&s);
@@ -231,7 +240,7 @@ static bool parse_erase(const struct cmd_args *a, uint32_t i, struct erase *e, s
             has_policy = true;
             continue;
         }
-        if (e->ids || i + 1 == a->count || !bytes_equal_nocase(a->v[i], "ids"))
+        if (i + 1 == a->count || !bytes_equal_nocase(a->v[i], "ids"))
             return reply_error(out, ERR_SYNTAX), false;
         if (!bytes_to_i64(a->v[++i], &count) || count <= 0)
             return reply_error(out, "ERR Number of IDs must be a positive integer"), false;
@@ -249,6 +258,13 @@ static bool parse_erase(const struct cmd_args *a, uint32_t i, struct erase *e, s
     return true;
 }
 
+static int erase(struct stream *s, struct stream_id id, enum stream_policy policy)
+{
+    int result = stream_erase(s, id, policy);
+    if (result == 1) notify_record(s->c.rows.view, EVENT_ERASED, s->c.o.key);
+    return result;
+}
+
 /* XDELEX key [KEEPREF | DELREF | ACKED] IDS numids id [id ...] -> the result of stream_erase for
  * each id */
 static void cmd_xdelex(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -260,7 +276,7 @@ static void cmd_xdelex(struct view *v, const struct cmd_args *a, struct reply *o
     reply_array(out, e.count);
     for (uint32_t i = 0; i < e.count; i++) {
         (void)stream_id_parse(e.ids[i], 0, &id, NULL);
-        reply_i64(out, stream_erase(&s, id, e.policy));
+        reply_i64(out, erase(&s, id, e.policy));
     }
     stream_end(&s);
 }
@@ -281,7 +297,7 @@ static void cmd_xackdel(struct view *v, const struct cmd_args *a, struct reply *
         (void)stream_id_parse(e.ids[i], 0, &id, NULL);
         bool pending = found && stream_pending_find(&s, &g, id, &p);
         if (pending) stream_pending_drop(&s, &g, &p);
-        reply_i64(out, !pending ? -1 : stream_erase(&s, id, e.policy) == 2 ? 2 : 1);
+        reply_i64(out, !pending ? -1 : erase(&s, id, e.policy) == 2 ? 2 : 1);
     }
     stream_end(&s);
 }
@@ -365,12 +381,13 @@ static void reply_pending(struct stream *s, const struct stream_group *g,
     for (uint64_t i = 0; i < span.count && reply_count < q->count; i++) {
         if (!stream_pending_walk(s, span.rank + i, &at, &p)) return;
         if (q->consumer) (void)stream_pending_find(s, g, p.id, &p);
-        if (q->idle_ms && s->c.rows.view->now_ms - p.delivered_ms < q->idle_ms) continue;
+        if (!stream_pending_is_idle(&p, s->c.rows.view->now_ms, q->idle_ms)) continue;
+        if (!p.consumer) c = (struct stream_consumer){0};
         if (c.number != p.consumer && !stream_consumer_by_number(s, p.consumer, &c)) return;
         reply_array(out, 4);
         stream_reply_id(p.id, out);
         reply_bulk(out, c.name);
-        reply_i64(out, idle_of(s, p.delivered_ms));
+        reply_i64(out, p.consumer ? idle_of(s, p.delivered_ms) : -1);
         reply_i64(out, (int64_t)p.delivery_count);
         reply_count++;
     }
@@ -470,17 +487,13 @@ static void claim_entry(struct stream *s, const struct stream_group *g, struct c
                         struct stream_pending *p, const struct counted_map_cursor *entry,
                         struct reply *out)
 {
-    if (!c->to.number) {
-        (void)stream_consumer_find(s, g, c->to.name, &c->to);
-        c->to.seen_ms = c->to.active_ms = s->c.rows.view->now_ms;
-        stream_consumer_put(s, g, &c->to);
-    }
+    if (!c->to.number) stream_consumer_touch(s, g, c->to.name, true, &c->to);
     p->consumer = c->to.number;
     p->delivered_ms = c->delivered_ms;
     if (c->delivery_count >= 0)
         p->delivery_count = (uint64_t)c->delivery_count;
     else if (!c->only_ids)
-        p->delivery_count++;
+        stream_pending_count_delivery(p);
     stream_pending_put(s, g, p);
     c->only_ids ? stream_reply_id(p->id, out) : stream_reply_entry(entry, out);
 }
@@ -500,7 +513,9 @@ static void claim(struct stream *s, struct stream_group *g, struct claim *c,
             if (pending && !s->c.rows.view->missed) stream_pending_drop(s, g, &p);
             continue;
         }
-        if (pending ? idle_of(s, p.delivered_ms) < c->min_idle_ms : !c->force) continue;
+        if (pending ? !stream_pending_is_idle(&p, s->c.rows.view->now_ms, c->min_idle_ms)
+                    : !c->force)
+            continue;
         if (!pending) p.delivery_count = 1;
         claim_entry(s, g, c, &p, &entry, out);
         reply_count++;
@@ -524,6 +539,7 @@ static void cmd_xclaim(struct view *v, const struct cmd_args *a, struct reply *o
             stream_group_put(&s, &g);
         }
         claim(&s, &g, &c, a, out);
+        if (!c.to.number) stream_consumer_touch(&s, &g, c.to.name, false, &c.to);
     }
     stream_end(&s);
 }
@@ -582,7 +598,7 @@ static void claim_idle(struct stream *s, const struct stream_group *g, struct cl
             stream_pending_drop(s, g, &p);
             stream_reply_id(p.id, &deleted_reply);
             deleted_count++;
-        } else if (idle_of(s, p.delivered_ms) >= c->min_idle_ms) {
+        } else if (stream_pending_is_idle(&p, s->c.rows.view->now_ms, c->min_idle_ms)) {
             claim_entry(s, g, c, &p, &entry, &claimed_reply);
             reply_count++;
         }
@@ -606,6 +622,7 @@ static void cmd_xautoclaim(struct view *v, const struct cmd_args *a, struct repl
     if (!parse_autoclaim(a, v->now_ms, &c, out)) return;
     if (!group_open(v, a->v[1], a->v[2], &s, &g, out)) return;
     claim_idle(&s, &g, &c, out);
+    if (!c.to.number) stream_consumer_touch(&s, &g, c.to.name, false, &c.to);
     stream_end(&s);
 }
 
@@ -677,6 +694,12 @@ const struct command stream_groups_commands[] = {
      .complexity = "O(log N); with FULL, O(M) where M is the size of the reply",
      .summary = "Describes a stream. FULL adds its entries, groups and consumers",
      .syntax = "key [FULL [COUNT count]]"},
+    {"xnack", NULL, -7, CMD_WRITE | CMD_FAST, KEY, .fn = stream_nack, .since = "8.8.0",
+     .complexity = "O(log N) for each id", .cluster_version = STREAM_NACK_CLUSTER_VERSION,
+     .summary =
+         "Releases pending entries, so that any consumer of the group can claim them at once",
+     .syntax =
+         "key group <SILENT | FAIL | FATAL> IDS numids id [id ...] [RETRYCOUNT count] [FORCE]"},
     {"xpending", NULL, -3, CMD_READONLY, KEY, .fn = cmd_xpending, .since = "5.0.0",
      .complexity = "O(log N) for each consumer or entry examined",
      .summary = "Describes a consumer group's delivered but unacknowledged entries",

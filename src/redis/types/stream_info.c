@@ -122,6 +122,24 @@ static void put_stream(struct stream *s, struct reply *out)
     struct stream_id first = {0};
     if (length && stream_entry_at(s, 0, &p)) first = stream_entry_id(&p);
     put_id("recorded-first-entry-id", first, out);
+    struct stream_idmp_counts tracked = stream_idmp_count(s);
+    put_i64("idmp-duration", (int64_t)s->idmp_duration_s, out);
+    put_i64("idmp-maxsize", (int64_t)s->idmp_max_size, out);
+    put_i64("pids-tracked", (int64_t)tracked.producers, out);
+    put_i64("iids-tracked", (int64_t)tracked.tokens, out);
+    put_i64("iids-added", (int64_t)s->idmp_added, out);
+    put_i64("iids-duplicates", (int64_t)s->idmp_duplicates, out);
+}
+
+/* Returns the number of the group's pending entries that belong to no consumer. */
+static uint64_t count_released(struct stream *s, const struct stream_group *g)
+{
+    struct stream_consumer c;
+    struct stream_span all = stream_consumers(s, g);
+    uint64_t count = pending_of(s, g->number).count;
+    for (uint64_t i = 0; i < all.count && stream_consumer_at(s, all.rank + i, &c); i++)
+        count -= pending_of(s, c.number).count;
+    return count;
 }
 
 /* Writes up to `max` pending entries (0 for all) of `owner`, a group or consumer number. A
@@ -134,6 +152,7 @@ static void put_pending(struct stream *s, const struct stream_group *g, uint64_t
     struct counted_map_cursor at = {0};
     struct stream_span all = pending_of(s, owner);
     put_i64("pel-count", (int64_t)all.count, out);
+    if (owner == g->number) put_i64("nacked-count", (int64_t)count_released(s, g), out);
     reply_bulk_str(out, "pending");
     if (max && all.count > max) all.count = max;
     reply_array(out, all.count);
@@ -141,6 +160,7 @@ static void put_pending(struct stream *s, const struct stream_group *g, uint64_t
         if (owner != g->number) (void)stream_pending_find(s, g, p.id, &p);
         reply_array(out, owner == g->number ? 4 : 3);
         stream_reply_id(p.id, out);
+        if (!p.consumer) c = (struct stream_consumer){0};
         if (owner == g->number &&
             (c.number == p.consumer || stream_consumer_by_number(s, p.consumer, &c)))
             reply_bulk(out, c.name);
@@ -154,7 +174,7 @@ static void put_group(struct stream *s, const struct stream_group *g, uint64_t m
 {
     struct stream_consumer c;
     struct stream_span all = stream_consumers(s, g);
-    reply_map(out, 7);
+    reply_map(out, 8);
     put_name(g->name, out);
     put_id("last-delivered-id", g->last, out);
     put_lag(s, g, out);
@@ -176,7 +196,7 @@ static void put_full(struct stream *s, uint64_t max, struct reply *out)
     struct stream_group g;
     struct stream_span entries = {.count = stream_length(s)}, all = stream_groups(s);
     if (max && entries.count > max) entries.count = max;
-    reply_map(out, 9);
+    reply_map(out, 15);
     put_stream(s, out);
     reply_bulk_str(out, "entries");
     stream_reply_span(s, entries, false, out);
@@ -204,7 +224,7 @@ void stream_info_stream(struct view *v, const struct cmd_args *a, struct reply *
     } else if (full) {
         put_full(&s, max < 0 ? 10 : (uint64_t)max, out);
     } else {
-        reply_map(out, 10);
+        reply_map(out, 16);
         put_stream(&s, out);
         put_i64("groups", (int64_t)stream_groups(&s).count, out);
         put_entry("first-entry", &s, false, out);

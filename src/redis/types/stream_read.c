@@ -6,8 +6,11 @@
 #include "redis/encoding/stream_rows.h"
 #include "redis/command/tables.h"
 
+#include <stdlib.h>
+
 struct read {
-    bool by_group, noack;
+    bool by_group, noack, claims;
+    int64_t min_idle_ms; /* of CLAIM */
     struct bytes group, consumer;
     int64_t count; /* 0 means no limit */
     const struct bytes *keys, *ids;
@@ -20,6 +23,7 @@ struct read {
 static int option_size(struct bytes word)
 {
     if (bytes_equal_nocase(word, "count") || bytes_equal_nocase(word, "block")) return 1;
+    if (bytes_equal_nocase(word, "claim")) return 1;
     if (bytes_equal_nocase(word, "group")) return 2;
     return bytes_equal_nocase(word, "noack") ? 0 : -1;
 }
@@ -31,6 +35,7 @@ bool stream_read_shape(const struct cmd_args *a, struct stream_read_shape *s)
     for (int size; i < a->count && (size = option_size(a->v[i])) >= 0; i += 1 + (uint32_t)size) {
         if (i + (uint32_t)size >= a->count) return false;
         if (bytes_equal_nocase(a->v[i], "group")) s->group = a->v[i + 1];
+        s->claims |= bytes_equal_nocase(a->v[i], "claim");
         if (bytes_equal_nocase(a->v[i], "block") && !bytes_to_i64(a->v[i + 1], &s->block_ms))
             return false;
     }
@@ -62,10 +67,19 @@ static bool check_block(struct bytes ms, struct reply *out)
     return false;
 }
 
+static bool parse_claim(struct bytes ms, struct read *r, struct reply *out)
+{
+    if (!bytes_to_i64(ms, &r->min_idle_ms))
+        return reply_error(out, "ERR min-idle-time is not an integer or out of range"), false;
+    if (r->min_idle_ms < 0)
+        return reply_error(out, "ERR min-idle-time must be a positive integer"), false;
+    return r->claims = true;
+}
+
 /* Parses the option at argument `i`. The caller has checked that its values are present. */
 static bool parse_option(const struct cmd_args *a, uint32_t i, struct read *r, struct reply *out)
 {
-    bool group = bytes_equal_nocase(a->v[i], "group");
+    bool group = bytes_equal_nocase(a->v[i], "group"), claim = bytes_equal_nocase(a->v[i], "claim");
     if (bytes_equal_nocase(a->v[i], "block")) return check_block(a->v[i + 1], out);
     if (bytes_equal_nocase(a->v[i], "count")) {
         if (!bytes_to_i64(a->v[i + 1], &r->count)) return reply_error(out, ERR_NOT_INTEGER), false;
@@ -75,9 +89,12 @@ static bool parse_option(const struct cmd_args *a, uint32_t i, struct read *r, s
     if (!r->by_group) {
         reply_errorf(out,
                      "ERR The %s option is only supported by XREADGROUP. You called XREAD instead.",
-                     group ? "GROUP" : "NOACK");
+                     group   ? "GROUP"
+                     : claim ? "CLAIM"
+                             : "NOACK");
         return false;
     }
+    if (claim) return parse_claim(a->v[i + 1], r, out);
     if (group) {
         r->group = a->v[i + 1];
         r->consumer = a->v[i + 2];
@@ -103,8 +120,10 @@ static bool parse_read(const struct cmd_args *a, struct read *r, struct reply *o
     r->keys = a->v + i + 1;
     r->ids = r->keys + r->streams;
     if (rest % 2)
-        reply_error(out, "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' "
-                         "must be specified.");
+        reply_errorf(
+            out,
+            "ERR Unbalanced '%s' list of streams: for each stream key an ID%s must be specified.",
+            r->by_group ? "xreadgroup" : "xread", r->by_group ? " or '>'" : ", '+', or '$'");
     else if (r->by_group && !r->group.data)
         reply_error(out, "ERR Missing GROUP option for XREADGROUP");
     else
@@ -112,23 +131,34 @@ static bool parse_read(const struct cmd_args *a, struct read *r, struct reply *o
     return false;
 }
 
+/* Returns the id just before the stream's last entry, or 0-0 if the stream is empty. */
+static struct stream_id before_last_entry(struct stream *s)
+{
+    struct counted_map_cursor p;
+    struct stream_id id = {0};
+    if (stream_length(s) && stream_entry_at(s, stream_length(s) - 1, &p)) id = stream_entry_id(&p);
+    (void)stream_id_decrement(&id);
+    return id;
+}
+
 /* Parses the id after which to read a stream. The id ">" (entries new to the group) yields
  * STREAM_ID_MAX. */
-static bool parse_after(const struct read *r, const struct stream *s, struct bytes text,
+static bool parse_after(const struct read *r, struct stream *s, struct bytes text,
                         struct stream_id *after, struct reply *out)
 {
-    bool last = bytes_equal(text, BYTES("$")), new = bytes_equal(text, BYTES(">"));
-    *after = new ? STREAM_ID_MAX : s->last;
-    if (last && r->by_group)
-        reply_error(out, "ERR The $ ID is meaningless in the context of XREADGROUP: you want to "
-                         "read the history of this consumer by specifying a proper ID, or use the "
-                         "> ID to get new messages. The $ ID would just return an empty result "
-                         "set.");
-    else if (new && !r->by_group)
+    int sign = text.size == 1 ? text.data[0] : 0;
+    if (sign != '$' && sign != '+' && sign != '>') return stream_id_parse(text, 0, after, out);
+    *after = sign == '>' ? STREAM_ID_MAX : sign == '$' ? s->last : before_last_entry(s);
+    if (r->by_group == (sign == '>')) return true;
+    if (r->by_group)
+        reply_errorf(out,
+                     "ERR The %c ID is meaningless in the context of XREADGROUP: you want to read "
+                     "the history of this consumer by specifying a proper ID, or use the > ID to "
+                     "get new messages. The %c ID would just return an empty result set.",
+                     sign, sign);
+    else
         reply_error(out, "ERR The > ID can be specified only when calling XREADGROUP using the "
                          "GROUP <group> <consumer> option.");
-    else
-        return last || new || stream_id_parse(text, 0, after, out);
     return false;
 }
 
@@ -175,32 +205,111 @@ static void reply_key(struct bytes key, struct reply *out)
     reply_bulk(out, key);
 }
 
-/* Creates the consumer if necessary, and sets its last seen and last active times to now. */
-static void touch_consumer(const struct read *r, struct stream *s, const struct stream_group *g,
-                           struct stream_consumer *c)
+/* Writes an entry. With CLAIM, it is followed by its idle time and its earlier deliveries. */
+static void reply_delivery(const struct read *r, const struct counted_map_cursor *entry,
+                           int64_t idle_ms, uint64_t deliveries, struct reply *out)
 {
-    (void)stream_consumer_find(s, g, r->consumer, c);
-    c->seen_ms = c->active_ms = s->c.rows.view->now_ms;
-    stream_consumer_put(s, g, c);
+    if (!r->claims) return stream_reply_entry(entry, out);
+    reply_array(out, 4);
+    stream_reply_id(stream_entry_id(entry), out);
+    stream_reply_fields(entry, out);
+    reply_i64(out, idle_ms);
+    reply_i64(out, (int64_t)deliveries);
+}
+
+/* Orders the released entries first, and then the others by their delivery time. */
+static int longest_idle_first(const void *a, const void *b)
+{
+    const struct stream_pending *x = a, *y = b;
+    if (!x->consumer != !y->consumer) return x->consumer ? 1 : -1;
+    if (x->released != y->released) return x->released < y->released ? -1 : 1;
+    if (x->delivered_ms != y->delivered_ms) return x->delivered_ms < y->delivered_ms ? -1 : 1;
+    return stream_id_compare(x->id, y->id);
+}
+
+/* Sorts an array of struct stream_pending, and keeps at most `max` of them (0 for all). */
+static void keep_longest_idle(struct view *v, struct buf *found, uint64_t max)
+{
+    size_t size = sizeof(struct stream_pending), count = found->size / size;
+    if (count && view_sorts(v, count)) qsort(found->data, count, size, longest_idle_first);
+    if (max && count > max) found->size = max * size;
+}
+
+/* Fills `found` with the struct stream_pending of the entries that CLAIM takes, in their order. No
+ * index orders pending entries by time, because it would slow down every delivery, so all are read.
+ * With COUNT, the memory used is proportional to that count. */
+static void find_claimable(const struct read *r, struct stream *s, const struct stream_group *g,
+                           struct buf *found)
+{
+    struct view *v = s->c.rows.view;
+    struct stream_pending p;
+    struct counted_map_cursor at = {0}, entry;
+    struct stream_span all = stream_pending(s, g->number, (struct stream_id){0}, STREAM_ID_MAX);
+    size_t declared = 0;
+    for (uint64_t i = 0; i < all.count && stream_pending_walk(s, all.rank + i, &at, &p); i++) {
+        if (!stream_pending_is_idle(&p, v->now_ms, r->min_idle_ms) || !stream_find(s, p.id, &entry))
+            continue;
+        if (found->size == declared && !view_allocates(v, sizeof p)) return;
+        buf_append(found, &p, sizeof p);
+        if (found->size > declared) declared = found->size;
+        if (r->count && found->size / sizeof p / 2 >= (uint64_t)r->count)
+            keep_longest_idle(v, found, (uint64_t)r->count);
+    }
+    keep_longest_idle(v, found, (uint64_t)r->count);
+}
+
+static void claim(const struct read *r, struct stream *s, const struct stream_group *g,
+                  uint64_t consumer, struct stream_pending p, struct reply *out)
+{
+    struct counted_map_cursor entry;
+    int64_t now_ms = s->c.rows.view->now_ms;
+    if (!stream_find(s, p.id, &entry)) return; /* cache miss */
+    reply_delivery(r, &entry, now_ms > p.delivered_ms ? now_ms - p.delivered_ms : 0,
+                   p.delivery_count, out);
+    p.consumer = consumer;
+    p.delivered_ms = now_ms;
+    stream_pending_count_delivery(&p);
+    stream_pending_put(s, g, &p);
 }
 
 /* Delivers entries that are new to the group, and marks them as pending unless NOACK is given. */
-static void deliver(const struct read *r, struct stream *s, struct stream_group *g,
-                    struct stream_span span, struct reply *out)
+static void deliver_new(const struct read *r, struct stream *s, struct stream_group *g,
+                        uint64_t consumer, struct stream_span span, struct reply *out)
 {
-    struct stream_consumer c;
     struct counted_map_cursor p;
-    touch_consumer(r, s, g, &c);
-    reply_array(out, span.count);
     for (uint64_t i = 0; i < span.count && stream_entry_at(s, span.rank + i, &p); i++) {
         struct stream_id id = stream_entry_id(&p);
-        stream_reply_entry(&p, out);
+        reply_delivery(r, &p, 0, 0, out);
         stream_group_advance(s, g, id);
         if (!r->noack)
             stream_pending_put(s, g,
-                               &(struct stream_pending){id, c.number, s->c.rows.view->now_ms, 1});
+                               &(struct stream_pending){id, consumer, s->c.rows.view->now_ms, 1});
     }
-    if (!MUTANT(MUTANT_STREAM_LAST)) stream_group_put(s, g);
+    if (span.count && !MUTANT(MUTANT_STREAM_LAST)) stream_group_put(s, g);
+}
+
+/* Serves the id ">": first the idle entries if CLAIM is given, and then new entries. Returns false
+ * and writes no reply if there are none. */
+static bool deliver(const struct read *r, struct stream *s, struct stream_group *g,
+                    struct reply *out)
+{
+    struct stream_consumer c;
+    struct buf found = {0};
+    if (r->claims) find_claimable(r, s, g, &found);
+    const struct stream_pending *idle = (void *)found.data;
+    uint64_t claimed = found.size / sizeof *idle;
+    struct stream_span span = entries_after(r, s, g->last);
+    if (r->count && span.count > (uint64_t)r->count - claimed)
+        span.count = (uint64_t)r->count - claimed;
+    stream_consumer_touch(s, g, r->consumer, claimed || (span.count && !r->noack), &c);
+    if (claimed + span.count) {
+        reply_key(s->c.o.key, out);
+        reply_array(out, claimed + span.count);
+    }
+    for (uint64_t i = 0; i < claimed; i++) claim(r, s, g, c.number, idle[i], out);
+    deliver_new(r, s, g, c.number, span, out);
+    buf_deinit(&found);
+    return claimed + span.count > 0;
 }
 
 /* Delivers the consumer's pending entries after the id `after` again. */
@@ -210,7 +319,8 @@ static void deliver_again(const struct read *r, struct stream *s, const struct s
     struct stream_consumer c;
     struct stream_pending p;
     struct counted_map_cursor place;
-    touch_consumer(r, s, g, &c);
+    stream_consumer_touch(s, g, r->consumer, false, &c);
+    reply_key(s->c.o.key, out);
     (void)stream_id_increment(&after);
     struct stream_span span = at_most(stream_pending(s, c.number, after, STREAM_ID_MAX), r->count);
     reply_array(out, span.count);
@@ -219,7 +329,7 @@ static void deliver_again(const struct read *r, struct stream *s, const struct s
             stream_reply_entry(&place, out);
             (void)stream_pending_find(s, g, p.id, &p);
             p.delivered_ms = s->c.rows.view->now_ms;
-            p.delivery_count++;
+            stream_pending_count_delivery(&p);
             stream_pending_put(s, g, &p);
         } else {
             reply_array(out, 2);
@@ -237,18 +347,18 @@ static bool read_stream(struct view *v, const struct read *r, uint32_t i, struct
     struct stream_group g = {0};
     if (!stream_get(v, r->keys[i], &s, out)) return false;
     if (r->by_group) (void)stream_group_find(&s, r->group, &g);
-    bool again = r->by_group && stream_id_compare(after, STREAM_ID_MAX) != 0;
-    struct stream_span span = {0};
-    if (!again) span = entries_after(r, &s, r->by_group ? g.last : after);
-    if (again || span.count) reply_key(r->keys[i], out);
-    if (again)
+    bool replied = true;
+    if (!r->by_group) {
+        struct stream_span span = entries_after(r, &s, after);
+        replied = span.count > 0;
+        if (replied) reply_key(r->keys[i], out), stream_reply_span(&s, span, false, out);
+    } else if (stream_id_compare(after, STREAM_ID_MAX) != 0) {
         deliver_again(r, &s, &g, after, out);
-    else if (span.count && r->by_group)
-        deliver(r, &s, &g, span, out);
-    else if (span.count)
-        stream_reply_span(&s, span, false, out);
+    } else {
+        replied = deliver(r, &s, &g, out);
+    }
     stream_end(&s);
-    return again || span.count;
+    return replied;
 }
 
 /* Validates all streams before reading the first, because XREADGROUP writes as it reads. */
@@ -295,10 +405,13 @@ const struct command stream_read_commands[] = {
      .summary = "Returns the entries after given ids in one or more streams, optionally blocking",
      .syntax = "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]"},
     {"xreadgroup", NULL, -7, CMD_WRITE, KEYS, .fn = cmd_xreadgroup, .blocks_on = 'g',
-     .since = "5.0.0", .complexity = "O(M log N) where M is the number of entries returned",
+     .since = "5.0.0",
+     .complexity = "O(M log N) where M is the number of entries returned; CLAIM also reads all "
+                   "pending entries of the group",
      .summary = "Delivers new entries, or its own unacknowledged ones, to a consumer of a group, "
                 "optionally blocking",
-     .syntax = "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key "
+     .syntax = "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] "
+               "[NOACK] STREAMS key [key "
                "...] id [id ...]"},
 };
 const size_t stream_read_command_count = sizeof stream_read_commands / sizeof *stream_read_commands;

@@ -7,7 +7,9 @@
 
 /* ---- trimming ---- */
 
-#define TRIM_STEP 100 /* trimming with ~ removes a multiple of this, or all entries */
+/* Trimming with ~ removes whole blocks, or all entries. A block has the size of a node in Redis. */
+#define BLOCK_ENTRIES 100
+#define BLOCK_BYTES   4096
 
 enum trim_by { TRIM_NOTHING, TRIM_LENGTH, TRIM_ID };
 
@@ -78,35 +80,67 @@ static bool check_trim(struct trim *t, bool needed, struct reply *out)
     return false;
 }
 
-/* Returns the number of oldest entries to remove. */
+/* Returns the number of entries in a block, if all are as large as the first. */
+static uint64_t block_entries(struct stream *s)
+{
+    struct counted_map_cursor p;
+    if (!stream_entry_at(s, 0, &p) || p.value.size * BLOCK_ENTRIES <= BLOCK_BYTES)
+        return BLOCK_ENTRIES;
+    return (BLOCK_BYTES + p.value.size - 1) / p.value.size;
+}
+
+/* Returns the number of entries to remove. */
 static uint64_t surplus(struct stream *s, const struct trim *t)
 {
-    uint64_t length = stream_length(s), limit = t->limited ? (uint64_t)t->limit : 100 * TRIM_STEP,
-             n = 0;
+    uint64_t length = stream_length(s), n = 0;
+    uint64_t limit = t->limited ? (uint64_t)t->limit : 100 * BLOCK_ENTRIES;
     struct stream_id last = t->min_id;
     if (t->by == TRIM_LENGTH && length > (uint64_t)t->length) n = length - (uint64_t)t->length;
     if (t->by == TRIM_ID && stream_id_decrement(&last))
         n = stream_between(s, (struct stream_id){0}, last).count;
-    if (!t->approximate) return n;
-    if (n < length) n -= n % TRIM_STEP;
-    return limit && n > limit ? limit - limit % TRIM_STEP : n;
+    if (!t->approximate || !n) return n;
+    /* As in Redis, the other policies visit each entry anyway and need no blocks. */
+    uint64_t step = t->policy == STREAM_KEEPREF ? block_entries(s) : 1;
+    if (n < length) n -= n % step;
+    return limit && n > limit ? limit - limit % step : n;
+}
+
+/* Returns the greatest id that trimming may remove. */
+static struct stream_id last_removable(struct stream *s, const struct trim *t)
+{
+    struct stream_group g;
+    struct stream_id last = STREAM_ID_MAX;
+    if (t->by == TRIM_ID) last = t->min_id, (void)stream_id_decrement(&last);
+    if (t->policy != STREAM_ACKED) return last;
+    struct stream_span all = stream_groups(s);
+    for (uint64_t i = 0; i < all.count && stream_group_at(s, all.rank + i, &g); i++)
+        if (stream_id_compare(g.last, last) < 0) last = g.last;
+    return last;
+}
+
+/* Removes the oldest `max` entries that the policy allows, and returns their number. ACKED
+ * continues past the entries that are still pending. */
+static uint64_t trim_each(struct stream *s, const struct trim *t, uint64_t max)
+{
+    struct counted_map_cursor p;
+    struct stream_id max_deleted = s->max_deleted, last = last_removable(s, t);
+    uint64_t removed = 0, kept = 0;
+    while (removed < max && !s->c.rows.view->missed && stream_entry_at(s, kept, &p) &&
+           stream_id_compare(stream_entry_id(&p), last) <= 0)
+        stream_erase(s, stream_entry_id(&p), t->policy) == 1 ? removed++ : kept++;
+    s->max_deleted = max_deleted; /* every group has read these entries, so no lag is affected */
+    return removed;
 }
 
 static uint64_t trim(struct stream *s, const struct trim *t)
 {
-    struct counted_map_cursor p;
-    struct stream_id max_deleted = s->max_deleted;
-    uint64_t n = surplus(s, t), kept = 0;
-    if (n) notify_record(s->c.rows.view, EVENT_TRIMMED, s->c.o.key);
-    if (t->policy == STREAM_KEEPREF) {
+    uint64_t n = surplus(s, t);
+    if (t->policy == STREAM_KEEPREF)
         stream_remove(s, 0, n);
-        return n;
-    }
-    for (uint64_t i = 0; i < n && stream_entry_at(s, kept, &p); i++)
-        kept += stream_erase(s, stream_entry_id(&p), t->policy) == 2;
-    /* max_deleted advances only if kept entries leave a gap */
-    if (!kept) s->max_deleted = max_deleted;
-    return n - kept;
+    else if (n)
+        n = trim_each(s, t, n);
+    if (n) notify_record(s->c.rows.view, EVENT_TRIMMED, s->c.o.key);
+    return n;
 }
 
 /* XTRIM key <MAXLEN | MINID> [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED] */
@@ -197,18 +231,19 @@ static bool parse_add(const struct cmd_args *a, struct add *add, struct reply *o
         if (!stream_id_parse_any(a->v[i], &add->id, &add->any_seq, out)) return false;
         break;
     }
+    if (add->has_token && !add->any_id && i < a->count) {
+        reply_error(out,
+                    "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
+        return false;
+    }
     if (!check_trim(&add->trim, false, out)) return false;
     add->fields = i + 1;
     if (a->count < add->fields + 2 || (a->count - add->fields) % 2) {
         reply_error(out, "ERR wrong number of arguments for 'xadd' command");
         return false;
     }
-    if (add->has_token && !add->any_id)
-        reply_error(out, "ERR IDMP/IDMPAUTO can be used only with auto-generated IDs");
-    else if (!add->any_id && !add->any_seq && stream_id_is_zero(add->id))
-        reply_error(out, "ERR The ID specified in XADD must be greater than 0-0");
-    else
-        return true;
+    if (add->any_id || add->any_seq || !stream_id_is_zero(add->id)) return true;
+    reply_error(out, "ERR The ID specified in XADD must be greater than 0-0");
     return false;
 }
 
@@ -246,11 +281,13 @@ static void cmd_xadd(struct view *v, const struct cmd_args *a, struct reply *out
     if (add.must_exist && !s.exists) {
         reply_nil(out);
     } else if (add.has_token && stream_idmp_find(&s, &add.idmp, &add.id)) {
+        s.idmp_duplicates++;
+        notify_record(v, EVENT_SILENT, a->v[1]);
         stream_reply_id(add.id, out);
     } else if (choose_id(&s, &add, v->now_ms, out)) {
         for (uint32_t i = add.fields; i < a->count; i++) buf_blob(&fields, a->v[i]);
         stream_append(&s, add.id, buf_bytes(&fields));
-        if (add.has_token) stream_idmp_put(&s, &add.idmp);
+        if (add.has_token) stream_idmp_put(&s, &add.idmp, add.id);
         (void)trim(&s, &add.trim);
         stream_reply_id(add.id, out);
         buf_deinit(&fields);
@@ -327,7 +364,7 @@ static void cmd_xdel(struct view *v, const struct cmd_args *a, struct reply *out
     stream_end(&s);
 }
 
-/* ---- XSETID and XCFGSET ---- */
+/* ---- XSETID, XCFGSET and XIDMPRECORD ---- */
 
 struct setid_args {
     struct stream_id last, max_deleted;
@@ -363,6 +400,9 @@ static bool check_setid(struct stream *s, const struct setid_args *k, struct rep
     uint64_t length = stream_length(s);
     if (!s->exists)
         reply_error(out, ERR_NO_KEY);
+    else if (stream_id_compare(k->last, s->max_deleted) < 0)
+        reply_error(out,
+                    "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id");
     else if (length && (!stream_entry_at(s, length - 1, &p) ||
                         stream_id_compare(k->last, stream_entry_id(&p)) < 0))
         reply_error(out, "ERR The ID specified in XSETID is smaller than the target stream top "
@@ -385,21 +425,43 @@ static void cmd_xsetid(struct view *v, const struct cmd_args *a, struct reply *o
         s.last = k.last;
         if (k.added >= 0) s.added = (uint64_t)k.added;
         if (!stream_id_is_zero(k.max_deleted)) s.max_deleted = k.max_deleted;
+        notify_record(v, EVENT_WROTE, a->v[1]); /* even if nothing has changed */
         reply_ok(out);
     }
     stream_end(&s);
 }
 
-/* Parses an option value between 1 and `max`. */
-static bool parse_setting(struct bytes text, const char *name, uint64_t max, uint64_t *n,
-                          struct reply *out)
+/* Parses an option value between 1 and `max`. *n is 0 unless the option was given before. */
+static bool parse_setting(struct bytes text, const char *name, uint64_t max, const char *unit,
+                          uint64_t *n, struct reply *out)
 {
     int64_t value;
+    if (*n) return reply_errorf(out, "ERR %s specified multiple times", name), false;
     if (!bytes_to_i64(text, &value)) return reply_error(out, ERR_NOT_INTEGER), false;
     *n = (uint64_t)value;
     if (value >= 1 && *n <= max) return true;
-    reply_errorf(out, "ERR %s must be between 1 and %u", name, (unsigned)max);
+    reply_errorf(out, "ERR %s must be between 1 and %u %s", name, (unsigned)max, unit);
     return false;
+}
+
+static bool parse_settings(const struct cmd_args *a, uint64_t *seconds, uint64_t *max,
+                           struct reply *out)
+{
+    *seconds = *max = 0;
+    for (uint32_t i = 2; i < a->count; i += 2) {
+        bool more = i + 1 < a->count;
+        if (more && bytes_equal_nocase(a->v[i], "idmp-duration")) {
+            if (!parse_setting(a->v[i + 1], "IDMP-DURATION", 86400, "seconds", seconds, out))
+                return false;
+        } else if (more && bytes_equal_nocase(a->v[i], "idmp-maxsize")) {
+            if (!parse_setting(a->v[i + 1], "IDMP-MAXSIZE", 10000, "entries", max, out))
+                return false;
+        } else {
+            return reply_error(out, ERR_SYNTAX), false;
+        }
+    }
+    if (a->count == 2) reply_error(out, "ERR At least one parameter must be specified");
+    return a->count > 2;
 }
 
 /* XCFGSET key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]. Changing either setting discards all
@@ -407,21 +469,11 @@ static bool parse_setting(struct bytes text, const char *name, uint64_t max, uin
 static void cmd_xcfgset(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct stream s;
-    uint64_t seconds = 0, max = 0;
-    for (uint32_t i = 2; i < a->count; i += 2) {
-        bool more = i + 1 < a->count;
-        if (more && bytes_equal_nocase(a->v[i], "idmp-duration")) {
-            if (!parse_setting(a->v[i + 1], "IDMP-DURATION", 86400, &seconds, out)) return;
-        } else if (more && bytes_equal_nocase(a->v[i], "idmp-maxsize")) {
-            if (!parse_setting(a->v[i + 1], "IDMP-MAXSIZE", 10000, &max, out)) return;
-        } else {
-            return reply_error(out, ERR_SYNTAX);
-        }
-    }
+    uint64_t seconds, max;
     if (!stream_get(v, a->v[1], &s, out)) return;
     if (!s.exists) {
         reply_error(out, ERR_NO_KEY);
-    } else {
+    } else if (parse_settings(a, &seconds, &max, out)) {
         if (!seconds) seconds = s.idmp_duration_s;
         if (!max) max = s.idmp_max_size;
         if (seconds != s.idmp_duration_s || max != s.idmp_max_size) stream_idmp_clear(&s);
@@ -429,6 +481,34 @@ static void cmd_xcfgset(struct view *v, const struct cmd_args *a, struct reply *
         s.idmp_max_size = max;
         reply_ok(out);
     }
+    stream_end(&s);
+}
+
+static void record_token(struct stream *s, const struct stream_token *t, struct stream_id id,
+                         struct reply *out)
+{
+    struct counted_map_cursor p;
+    struct stream_id known;
+    if (!t->producer.size) return reply_error(out, "ERR producer ID must be non-empty");
+    if (!t->token.size) return reply_error(out, "ERR idempotent ID must be non-empty");
+    if (!s->exists) return reply_error(out, ERR_NO_KEY);
+    if (!stream_find(s, id, &p)) return reply_error(out, "ERR No such message in stream");
+    if (!stream_idmp_find(s, t, &known))
+        stream_idmp_put(s, t, id);
+    else if (stream_id_compare(known, id) != 0)
+        return reply_error(out,
+                           "ERR IID already exists for this producer with a different stream ID");
+    reply_ok(out);
+}
+
+/* XIDMPRECORD key producer-id idempotent-id id. Redis writes this command when it rewrites an
+ * append-only file. */
+static void cmd_xidmprecord(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct stream s;
+    struct stream_id id;
+    if (!stream_id_parse(a->v[4], 0, &id, out) || !stream_get(v, a->v[1], &s, out)) return;
+    record_token(&s, &(struct stream_token){a->v[2], a->v[3]}, id, out);
     stream_end(&s);
 }
 
@@ -444,7 +524,7 @@ const struct command streams_commands[] = {
          "key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [IDMPAUTO producer-id | IDMP producer-id "
          "idempotent-id] [<MAXLEN | MINID> [= | ~] threshold "
          "[LIMIT count]] <* | id> field value [field value ...]"},
-    {"xcfgset", NULL, -4, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_xcfgset, .since = "8.6.0",
+    {"xcfgset", NULL, -2, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_xcfgset, .since = "8.6.0",
      .complexity = "O(log N)",
      .summary = "Sets how many idempotent ids a stream remembers per producer, and for how long",
      .syntax = "key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]"},
@@ -452,6 +532,10 @@ const struct command streams_commands[] = {
      .complexity = "O(log N) for each entry",
      .summary = "Deletes entries from a stream and returns how many existed",
      .syntax = "key id [id ...]"},
+    {"xidmprecord", NULL, 5, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_xidmprecord,
+     .cluster_version = STREAM_NACK_CLUSTER_VERSION, .since = "8.6.2", .complexity = "O(log N)",
+     .summary = "Records a producer's idempotent id for an existing stream entry",
+     .syntax = "key producer-id idempotent-id id"},
     {"xlen", NULL, 2, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_xlen, .since = "5.0.0",
      .complexity = "O(1)", .summary = "Returns the number of entries in a stream", .syntax = "key"},
     {"xrange", NULL, -4, CMD_READONLY, KEY, .fn = cmd_xrange, .since = "5.0.0",

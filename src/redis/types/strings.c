@@ -22,6 +22,15 @@ static bool reply_string(struct view *v, struct reply *out, const struct object 
     return !v->missed;
 }
 
+/* Stores a string whose expiry the client has given. That has an event even if the key already had
+ * the same expiry. */
+static void put_expiring(struct view *v, const struct object *o, struct bytes value,
+                         int64_t expire_ms)
+{
+    string_value_put(v, o, value, expire_ms);
+    notify_record(v, EVENT_EXPIRES, o->key);
+}
+
 static void strings_set(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     const unsigned allowed = SET_TIMES | SET_CONDITIONS | SET_GET | SET_KEEPTTL;
@@ -46,8 +55,13 @@ static void strings_set(struct view *v, const struct cmd_args *a, struct reply *
     } else {
         reply_nil(out);
     }
-    if (opt.given & SET_KEEPTTL) expire_ms = o.expire_ms;
-    if (set) string_value_put(v, &o, a->v[2], expire_ms);
+    if (!set) return;
+    if (!(opt.given & SET_TIMES))
+        string_value_put(v, &o, a->v[2], opt.given & SET_KEEPTTL ? o.expire_ms : -1);
+    else if (expire_ms <= v->now_ms)
+        object_delete(v, &o);
+    else
+        put_expiring(v, &o, a->v[2], expire_ms);
 }
 
 static void strings_setnx(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -66,7 +80,7 @@ static void set_with_expiry(struct view *v, const struct cmd_args *a, struct rep
     int64_t expire_ms;
     if (!set_options_expiry(v, &opt, command, &expire_ms, out)) return;
     if (object_get(v, a->v[1], &o) == OBJECT_MISSED) return;
-    string_value_put(v, &o, a->v[3], expire_ms);
+    put_expiring(v, &o, a->v[3], expire_ms);
     reply_ok(out);
 }
 
@@ -127,7 +141,7 @@ static void strings_delex(struct view *v, const struct cmd_args *a, struct reply
     struct set_options opt;
     struct object o;
 
-    if (!set_options_parse(a, 2, SET_COMPARES, &opt, out)) return;
+    if (!set_options_parse(a, 2, SET_COMPARES | SET_NO_REPEATS, &opt, out)) return;
     if (object_get(v, a->v[1], &o) == OBJECT_MISSED) return;
     if (opt.given && o.type != OBJECT_NONE && o.type != OBJECT_STRING) {
         reply_error(out, "ERR Key should be of string type if conditions are specified");
@@ -252,7 +266,10 @@ static void strings_msetex(struct view *v, const struct cmd_args *a, struct repl
     for (uint32_t i = 0; set && i < pairs.count; i += 2) {
         struct object o;
         if (object_get(v, pairs.v[i], &o) == OBJECT_MISSED) return;
-        string_value_put(v, &o, pairs.v[i + 1], opt.given & SET_KEEPTTL ? o.expire_ms : expire_ms);
+        if (opt.given & SET_TIMES)
+            put_expiring(v, &o, pairs.v[i + 1], expire_ms);
+        else
+            string_value_put(v, &o, pairs.v[i + 1], opt.given & SET_KEEPTTL ? o.expire_ms : -1);
     }
     reply_i64(out, set);
 }

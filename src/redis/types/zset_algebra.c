@@ -9,11 +9,12 @@
 #include <stdlib.h>
 
 enum op { UNION, INTER, DIFF };
-enum aggregate { SUM, MIN, MAX };
+enum aggregate { SUM, MIN, MAX, COUNT /* like SUM, with all scores taken as 1 */ };
 
 struct source {
     struct collection c;
     double weight;
+    bool ignores_scores; /* every score counts as 1 */
 };
 
 struct merge {
@@ -54,8 +55,8 @@ static bool parse_weights(const struct bytes *weights, struct merge *m, struct r
 
 static bool parse_aggregate(struct bytes word, struct merge *m)
 {
-    static const char *const name[] = {"sum", "min", "max"};
-    for (int i = 0; i < 3; i++)
+    static const char *const name[] = {"sum", "min", "max", "count"};
+    for (int i = 0; i <= COUNT; i++)
         if (bytes_equal_nocase(word, name[i])) return m->aggregate = (enum aggregate)i, true;
     return false;
 }
@@ -147,7 +148,7 @@ static struct zset_entry entry_of(const struct source *s, const struct counted_m
     if (s->c.o.type == OBJECT_SET)
         return (struct zset_entry){apply_weight(s, 1), collection_member(p->key)};
     struct zset_entry x = zset_at(p);
-    x.score = apply_weight(s, x.score);
+    x.score = apply_weight(s, s->ignores_scores ? 1 : x.score);
     return x;
 }
 
@@ -156,6 +157,7 @@ static bool find(struct source *s, struct bytes member, double *score)
     bool plain = s->c.o.type == OBJECT_SET;
     *score = 1;
     if (!(plain ? zset_find_plain(&s->c, member) : zset_find(&s->c, member, score))) return false;
+    if (s->ignores_scores) *score = 1;
     *score *= s->weight; /* 0 * inf is NaN, which MIN and MAX ignore, as in Redis */
     return true;
 }
@@ -249,6 +251,7 @@ static bool merge(struct view *v, const struct cmd_args *a, uint32_t at, const c
     uint64_t walked = m->op == UNION ? UINT64_MAX : size_of(m->order[0]);
     uint64_t visited = 0;
     for (uint32_t i = 0; i < m->source_count; i++) {
+        m->sources[i].ignores_scores = m->aggregate == COUNT;
         zset_prefetch_hint(&m->sources[i].c, walked);
         visited += size_of(m->order[i]) < walked ? size_of(m->order[i]) : walked;
     }
@@ -342,22 +345,24 @@ const struct command zmerge_commands[] = {
      .syntax = "destination numkeys key [key ...]"},
     {"zinter", NULL, -3, KEYS, .fn = cmd_zinter, .since = "6.2.0", .complexity = INTER_COST,
      .summary = "Returns the intersection of sorted sets",
-     .syntax = "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX>] "
-               "[WITHSCORES]"},
+     .syntax =
+         "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX|COUNT>] "
+         "[WITHSCORES]"},
     {"zintercard", NULL, -3, KEYS, .fn = cmd_zintercard, .since = "7.0.0", .complexity = INTER_COST,
      .summary = "Returns the size of the intersection of sorted sets",
      .syntax = "numkeys key [key ...] [LIMIT limit]"},
     {"zinterstore", NULL, -4, STORED, .fn = cmd_zinterstore, .since = "2.0.0",
      .complexity = INTER_COST, .summary = "Stores the intersection of sorted sets",
      .syntax = "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] "
-               "[AGGREGATE <SUM|MIN|MAX>]"},
+               "[AGGREGATE <SUM|MIN|MAX|COUNT>]"},
     {"zunion", NULL, -3, KEYS, .fn = cmd_zunion, .since = "6.2.0", .complexity = UNION_COST,
      .summary = "Returns the union of sorted sets",
-     .syntax = "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX>] "
-               "[WITHSCORES]"},
+     .syntax =
+         "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX|COUNT>] "
+         "[WITHSCORES]"},
     {"zunionstore", NULL, -4, STORED, .fn = cmd_zunionstore, .since = "2.0.0",
      .complexity = UNION_COST, .summary = "Stores the union of sorted sets",
      .syntax = "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] "
-               "[AGGREGATE <SUM|MIN|MAX>]"},
+               "[AGGREGATE <SUM|MIN|MAX|COUNT>]"},
 };
 const size_t zmerge_command_count = sizeof zmerge_commands / sizeof *zmerge_commands;

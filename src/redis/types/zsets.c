@@ -390,7 +390,6 @@ static uint64_t scan(struct collection *c, uint64_t cursor, const struct scan_op
     struct counted_map_cursor p;
     struct view *v = e->rows->view;
     uint8_t from[8];
-    char text[BYTES_DOUBLE_MAX];
     uint64_t position = 0;
     be64_put(from, all ? 0 : cursor << POSITION_SHIFT);
     bool more = e->count && counted_map_seek(e, bytes_of(from, sizeof from), &p);
@@ -402,13 +401,13 @@ static uint64_t scan(struct collection *c, uint64_t cursor, const struct scan_op
         struct zset_entry x = all ? zset_at(&p) : zset_at_hash(&p);
         if (!scan_matches(v, options, x.member)) continue;
         reply_bulk(items, x.member);
-        reply_bulk(items, bytes_of(text, bytes_put_double(text, x.score)));
-        *count += 2;
+        if (!options->no_values) reply_double(items, x.score);
+        *count += options->no_values ? 1 : 2;
     }
     return 0;
 }
 
-/* ZSCAN key cursor [MATCH pattern] [COUNT count] */
+/* ZSCAN key cursor [MATCH pattern] [COUNT count] [NOSCORES] */
 static void cmd_zscan(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct collection c;
@@ -417,6 +416,7 @@ static void cmd_zscan(struct view *v, const struct cmd_args *a, struct reply *ou
     struct reply reply = reply_part(out, &items);
     uint64_t cursor;
     size_t count = 0;
+    reply.version = 2; /* the scores are strings in RESP3 too */
     if (!scan_cursor_parse(a->v[2], &cursor, out) || !zset_get(v, a->v[1], &c, out)) return;
     if (!c.map[0].count) {
         scan_reply(out, 0, 0, &items);
@@ -498,7 +498,7 @@ const struct command zsets_commands[] = {
     {"zscan", NULL, -3, CMD_READONLY, KEY, .fn = cmd_zscan, .since = "2.8.0",
      .complexity = "O(COUNT) a call",
      .summary = "Iterates over the members and scores of a sorted set with a cursor",
-     .syntax = "key cursor [MATCH pattern] [COUNT count]"},
+     .syntax = "key cursor [MATCH pattern] [COUNT count] [NOSCORES]"},
     {"zscore", NULL, 3, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_zscore, .since = "1.2.0",
      .complexity = "O(log N)", .summary = "Returns the score of a member of a sorted set",
      .syntax = "key member"},
