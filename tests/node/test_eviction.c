@@ -350,6 +350,23 @@ TEST(a_full_database_rejects_only_commands_that_add_data)
     cluster_deinit(&c);
 }
 
+TEST(a_delete_at_any_leader_makes_room_at_once)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 8, 3);
+    cluster_run(&c, 3000); /* the leaders spread over the nodes */
+    struct client *k = client_in(&c, 0, 0);
+    fill(k, 'k', 0, 20, "");
+    client_check(k, "CONFIG SET maxmemory 1950", OK);
+    for (int i = 0; i < 20; i++) {
+        cluster_run(&c, 50);
+        client_check(k, "SET a 1", OOM);
+        assert_int_equal(sum_over(k, "DEL", 'k', i, i + 1), 1);
+        fill(k, 'n', i, i + 1, "");
+    }
+    cluster_deinit(&c);
+}
+
 /* ---- OBJECT ---- */
 
 TEST(object_reports_the_idle_time_or_the_frequency)

@@ -43,6 +43,7 @@ struct pool {
 struct data_limits {
     uint64_t generation; /* of the settings that the fields below reflect */
     uint64_t round_at, report_at;
+    bool recheck_full;     /* a full pool may have shrunk, which must not wait for the next round */
     uint64_t evicting_dbs; /* the databases with a policy other than noeviction */
     uint8_t policy[KEYS_DATABASES], pool_of[KEYS_DATABASES];
     struct pool pool[KEYS_DATABASES + 1];
@@ -206,6 +207,8 @@ bool data_limit_on_frame(struct node *n, struct bytes payload)
 {
     struct reader hints = reader_of(payload), rows = reader_of(reader_blob(&hints));
     if (hints.bad || reader_remaining(&hints) % ACCESS_HINT_BYTES) return false;
+    if (reader_remaining(&rows) && n->replicas.limits.full_dbs)
+        n->replicas.limits.state->recheck_full = true;
     while (reader_remaining(&rows))
         if (!read_row(n, &rows)) return false;
     while (n->group_count && reader_remaining(&hints)) {
@@ -328,12 +331,29 @@ static void run_round(struct node *n, struct data_limits *l)
     if (over || n->replicas.limits.throttled_dbs) node_schedule_tick(n, 0);
 }
 
+/* The report of a delete reaches the other nodes before the delete is committed. A client that has
+ * made room in a full pool can therefore write at once, at any leader. */
+static void recheck_full_pools(struct node *n, struct data_limits *l)
+{
+    struct totals t;
+    l->recheck_full = false;
+    send_report(n, l);
+    add_up(n, l, &t);
+    for (int i = 0; i <= SHARED_POOL; i++) {
+        struct pool *p = &l->pool[i];
+        if (!(p->dbs & n->replicas.limits.full_dbs)) continue;
+        pool_begin_round(p, t.used[i], t.evictable[i], t.leaders);
+        update_flags(n, p);
+    }
+}
+
 /* A node's tick follows every event within 10 ms, so a change is always followed by a round. */
 void data_limit_turn(struct node *n)
 {
     struct data_limits *l = n->replicas.limits.state;
     if (l->generation != settings_generation(n)) load_settings(n, l);
     if (!(n->replicas.limits.limited_dbs | l->access.shared_dbs)) return;
+    if (l->recheck_full) recheck_full_pools(n, l);
     if (n->now < l->round_at) return node_schedule_tick(n, l->round_at);
     if (!n->group_count || node_cluster_version(n) < EFFECT_COUNT_BYTES_VERSION) return;
     l->round_at = node_round_to_tick(n, n->now);
@@ -346,7 +366,8 @@ void data_limit_charge(struct group *g, struct bytes effects)
     struct data_limits *l = g->node->replicas.limits.state;
     struct effect e;
     for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;) {
-        if (e.op == EFFECT_WIPE) l->round_at = 0;
+        if (g->node->replicas.limits.full_dbs && (e.op == EFFECT_WIPE || e.bytes < 0))
+            l->recheck_full = true;
         uint64_t revived = e.op == EFFECT_PUT ? evict_note_put(g, e.key) : 0;
         if (e.op != EFFECT_COUNT && !revived) continue;
         struct pool *p = &l->pool[l->pool_of[revived ? __builtin_ctzll(revived) : e.db]];

@@ -171,8 +171,11 @@ static void store_size(struct recount *x, struct view *v, const struct measured 
         x->slot[m->owner].incomplete = true;
         return;
     }
+    struct view_mark before = view_mark(v);
     if (object_get(v, buf_bytes(&m->key), &o) == OBJECT_MISSED) return;
-    if (o.type == OBJECT_NONE || o.objid != m->objid || o.element_bytes) return;
+    /* An expired key is left to the sweep, which notifies subscribers and client caches. */
+    if (o.type == OBJECT_NONE) return view_rewind(v, before);
+    if (o.objid != m->objid || o.element_bytes) return;
     struct object sized = o;
     sized.element_bytes = (uint64_t)((double)m->element_bytes * (double)o.count / (double)m->count);
     if (!sized.element_bytes) sized.element_bytes = 1;
