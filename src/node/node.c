@@ -4,6 +4,7 @@
 #include "node/groups/data_limit.h"
 #include "node/replica/evict.h"
 #include "node/groups/recount.h"
+#include "node/replica/hot_session.h"
 #include "node/core/settings.h"
 #include "node/frontend/client_bus.h"
 #include "base/assert.h"
@@ -184,7 +185,8 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     n->config = *config;
     config_defaults(&n->config);
     set_entry_limits(n);
-    n->router.last_id = n->replicas.txn_seq = n->frontend.slowlog.id = config->age.counters;
+    n->router.last_id = n->replicas.txn_seq = config->age.counters;
+    for (int i = 0; i < COMMAND_LOGS; i++) n->frontend.logs[i].id = config->age.counters;
     n->transport.state_round = (uint32_t)config->age.counters;
     snprintf(n->advertised.client, sizeof n->advertised.client, "%s", config->listen);
     snprintf(n->advertised.peer, sizeof n->advertised.peer, "%s", config->peer);
@@ -216,6 +218,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     list_init(&n->coordinator.snapshot_opens);
     list_init(&n->frontend.snapshot_scans);
     list_init(&n->frontend.setting_changes), list_init(&n->frontend.restores);
+    list_init(&n->frontend.migrations);
     n->loop.tick_timer.fire = node_on_timer;
     n->router.deadline_timer.fire = request_check_deadlines;
     view_init(&n->view);
@@ -280,7 +283,9 @@ fail:
 void node_free(struct node *n)
 {
     if (!n) return;
-    command_stats_deinit(n);
+    command_stats_reset(n);
+    command_log_deinit(n);
+    hot_session_free(n);
     mem_free(n->frontend.server_commands);
     trace_use(n->config.trace ? n->config.trace : &n->trace);
     n->lifecycle.dead = true;
@@ -299,6 +304,7 @@ void node_free(struct node *n)
     db_snapshot_creations_free(n);
     snapshot_opens_free(n);
     restore_free_all(n);
+    migrate_free_all(n);
     tasks_free(n);
     snapshot_scans_free(n);
     request_free_all(n);

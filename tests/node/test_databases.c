@@ -50,7 +50,6 @@ TEST(each_database_has_its_own_keys_on_every_node)
         expect_reply_with(k, "CLIENT INFO", " db=15 ");
         expect_reply_with(k, "INFO keyspace", "db1:keys=1,expires=0,avg_ttl=0\r\ndb15:keys=2,");
         expect_reply_with(k, "JOB RUN COUNT", "only database 0");
-        expect_reply_with(k, "SWAPDB 0 1", "not supported");
         client_check(k, "RESET\r\nGET a", "+RESET\r\n" ONE("0"));
     }
     client_check(client_in(&c, 0, 15), "DELMATCH *\r\nSELECT 0\r\nDBSIZE", ":2\r\n" OK ":3\r\n");
@@ -235,6 +234,120 @@ TEST(info_reports_the_number_of_keys_with_an_expiry)
     buf_u8(&reply, 0);
     assert_non_null(strstr((char *)reply.data, "db2:keys=4,expires=1,avg_ttl=99"));
     buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+static void check_swap_of_every_kind_of_key(uint32_t groups)
+{
+    struct cluster c;
+    cluster_init(&c, 3, groups, 3);
+    struct client *zero = client_in(&c, 0, 0), *one = client_in(&c, 1, 1), *k = client_in(&c, 2, 2);
+    client_check(zero, "SET a 0\r\nSETRANGE b 99999 x\r\nSET t 0 PX 3000", OK ":100000\r\n" OK);
+    client_check(one, "RPUSH a x y\r\nHSETEX h PX 3000 FIELDS 1 f v", ":2\r\n:1\r\n");
+    for (int i = 0; i < 300; i++) client_sendf(one, "HSETEX h PX 3000 FIELDS 1 field:%d v", i);
+    for (int i = 0; i < 300; i++) client_expect(one, ":1\r\n");
+    fill(one, 1100);
+    client_check(k, "SET a 2\r\nSWAPDB 0 1\r\nGET a", OK OK ONE("2"));
+    client_check(zero, "DBSIZE\r\nLINDEX a 1\r\nHLEN h", ":1102\r\n" ONE("y") ":301\r\n");
+    client_check(one, "DBSIZE\r\nGET a\r\nGETRANGE b -1 -1", ":3\r\n" ONE("0") ONE("x"));
+    cluster_run(&c, 6000);
+    client_check(zero, "DBSIZE", ":1101\r\n"); /* background expiry has found the hash */
+    client_check(one, "DBSIZE", ":2\r\n");
+    client_check(k, "MULTI\r\nSADD s m\r\nDEL a\r\nSWAPDB 2 1\r\nGET a\r\nSWAPDB 1 3\r\nEXEC",
+                 OK QUEUED QUEUED QUEUED QUEUED QUEUED "*5\r\n:1\r\n:1\r\n" OK ONE("0") OK);
+    client_check(k, "EVAL \"return redis.call('swapdb',3,2)\" 0", OK);
+    client_check(k, "DBSIZE\r\nSMEMBERS s\r\nSWAPDB 2 2", ":1\r\n*1\r\n" ONE("m") OK);
+    expect_reply_with(k, "SWAPDB 0 16", "out of range");
+    cluster_deinit(&c);
+}
+
+TEST(swapdb_exchanges_every_kind_of_key_in_one_group_or_several)
+{
+    check_swap_of_every_kind_of_key(1);
+    check_swap_of_every_kind_of_key(4);
+}
+
+TEST(swapdb_moves_the_counts_of_live_bytes)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 2, 3);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "CONFIG SET maxmemory-db1 50000", OK);
+    client_check(k, "SETRANGE a 99999 x\r\nSWAPDB 0 1\r\nSELECT 1", ":100000\r\n" OK OK);
+    cluster_run(&c, 3000);
+    expect_reply_with(k, "SET b 1", "-OOM");
+    client_check(k, "SWAPDB 0 1", OK);
+    cluster_run(&c, 3000);
+    client_check(k, "SET b 1", OK);
+    cluster_deinit(&c);
+}
+
+TEST(swapdb_notifies_watchers_blocked_clients_and_caches)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 2, 3);
+    struct client *k = client_in(&c, 0, 1), *watcher = client_open(&c, 1),
+                  *blocked = client_open(&c, 2), *cache = client_open(&c, 1);
+    cluster_run(&c, 5000); /* a leadership transfer would notify them too */
+    client_check(k, "RPUSH a x\r\nMSET b 1 c 1", ":1\r\n" OK);
+    client_check(watcher, "WATCH b", OK);
+    expect_reply_with(cache, "HELLO 3", "proto");
+    client_check(cache, "CLIENT TRACKING ON\r\nGET c", OK "_\r\n");
+    client_sendf(blocked, "BLPOP a 0");
+    cluster_run(&c, 100);
+    client_check(k, "SWAPDB 1 0", OK);
+    client_expect(blocked, "*2\r\n" ONE("a") ONE("x"));
+    client_check(watcher, "MULTI\r\nEXEC", OK "*-1\r\n");
+    client_expect(cache, ">2\r\n$10\r\ninvalidate\r\n*1\r\n" ONE("c"));
+    cluster_deinit(&c);
+}
+
+/* Reads a reply, and returns true if it is `text`. */
+static bool next_reply_is(struct client *k, const char *text)
+{
+    struct buf storage = {0};
+    bool same = bytes_equal(client_reply(k, &storage), bytes_str(text));
+    buf_deinit(&storage);
+    return same;
+}
+
+/* Each write creates a key, which a swap that has already listed the keys would miss. */
+TEST(concurrent_writes_come_wholly_before_or_after_a_swap)
+{
+    enum { WRITES = 40 };
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *writer = client_open(&c, 0), *k = client_open(&c, 1);
+    for (int round = 0; round < 8; round++) {
+        client_check(k, "FLUSHALL", OK);
+        for (int i = 0; i < WRITES; i++) {
+            if (i == 3 * round) client_sendf(k, "SWAPDB 0 1");
+            client_sendf(writer, i % 2 ? "SET a:%d 1" : "MSET a:%d 1 other 1", i);
+            client_expect(writer, OK);
+        }
+        client_expect(k, OK);
+        int swapped = 0;
+        for (int i = 0; i < WRITES; i++) {
+            client_sendf(k, "SELECT 1\r\nEXISTS a:%d\r\nSELECT 0\r\nEXISTS a:%d", i, i);
+            client_expect(k, OK);
+            bool in_one = next_reply_is(k, ":1\r\n");
+            client_expect(k, in_one ? OK ":0\r\n" : OK ":1\r\n");
+            if (in_one) assert_int_equal(swapped++, i);
+        }
+        assert_in_range(swapped, 3 * round, WRITES - 1);
+    }
+    cluster_deinit(&c);
+}
+
+TEST(swapdb_refuses_large_databases_and_changes_nothing)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 2, 0);
+    struct client *k = client_open(&c, 0);
+    for (int i = 0; i < 300; i++) client_sendf(k, "SET %030000d 1", i);
+    for (int i = 0; i < 300; i++) client_expect(k, OK);
+    expect_reply_with(k, "SWAPDB 0 1", "let clients SELECT the other database");
+    client_check(k, "DBSIZE", ":300\r\n");
     cluster_deinit(&c);
 }
 

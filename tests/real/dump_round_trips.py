@@ -62,6 +62,19 @@ def real_server(env, program, dump):
             process.wait()
 
 
+def check_migrate(c, conn, real, state):
+    """Moves keys to the real server and back. MIGRATE sends a relative TTL, so deadlines may shift."""
+    def view(about):
+        return about[0], about[1] > 0, about[2]
+    state = {key: about for key, about in state.items() if about[1] < 2**62}
+    conn.pipeline([("DEL", key) for key in conn.do("KEYS", "*") if key not in state])
+    real.do("FLUSHALL")
+    for source, target, port in ((conn, real, real.sock.getpeername()[1]), (real, conn, c.any().port)):
+        reply = source.do("MIGRATE", "127.0.0.1", port, "", 0, 60000, "KEYS", *state)
+        expect(reply == b"OK" and source.do("DBSIZE") == 0, "MIGRATE failed:", reply)
+        expect_same("MIGRATE", state, describe_all(target), view)
+
+
 def through_real_server(env, c, conn, program, state):
     """Moves `state`, which synod holds, to a real server and back, by file and by DUMP."""
     version = subprocess.run([program, "--version"], capture_output=True, text=True, check=True).stdout
@@ -82,6 +95,7 @@ def through_real_server(env, c, conn, program, state):
             copy_by_dump(conn, real, state)
             expect_same(f"DUMP to {program}", state, describe_all(real))
         expect(real.do("SAVE") == b"OK")
+        check_migrate(c, conn, real, {key: about for key, about in state.items() if target == "redis" or about[0] not in (b"hash", b"stream")})
     conn.do("FLUSHALL")
     synod(c, "import", f"{env.dir}/dump.rdb")
     expect_same(f"import from {program}", state, describe_all(conn), view)
@@ -104,6 +118,18 @@ def random_states_survive_dumps(env):
                 expect_same("export and import", state, describe_all(conn))
                 if program:
                     through_real_server(env, c, conn, program, state)
+
+
+@scenario(limit=60, backends=("epoll",))
+def migrate_moves_a_key_between_databases_but_does_not_lose_it_by_moving_it_onto_itself(env):
+    c = env.cluster(nodes=1, groups=2).up()
+    with c.any().conn() as conn:
+        def migrate(*args):
+            return conn.do("MIGRATE", "localhost", c.any().port, "key", *args)
+        conn.do("SET", "key", "value", "EX", 100000)
+        expect("was written during MIGRATE" in migrate(0, 60000, "REPLACE") and conn.do("GET", "key") == b"value")
+        expect([migrate(3, 60000), migrate(3, 60000)] == [b"OK", b"NOKEY"])
+        expect(conn.pipeline([("SELECT", 3), ("GET", "key"), ("PERSIST", "key")]) == [b"OK", b"value", 1])
 
 
 @scenario(limit=120, backends=("epoll",))

@@ -62,6 +62,7 @@ static const struct kind {
     {"len length limit size bits entries-added entries-read frequency n number id to node slot "
      "start-slot end-slot client-id port cluster-bus-port config-epoch version",
      NULL, "1 #9 #9 #200", INTEGERS},
+    {"ratio", NULL, "1 #9", INTEGERS},
     {"protover", NULL, "2 3", INTEGERS},
     {"seconds", NULL, "1 #200", INTEGERS},
     {"milliseconds ms ttl", NULL, "0 #200 #60000", INTEGERS},

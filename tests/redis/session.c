@@ -59,6 +59,14 @@ static struct world_limits tight_limits(struct grammar *g)
     return l;
 }
 
+/* A scan ends its page early under tight limits. A script's command is among its arguments. */
+static bool names_a_scan(const struct cmd_args *a)
+{
+    for (uint32_t i = 0; i < a->count; i++)
+        if (a->v[i].size <= 5 && bytes_glob(BYTES("*scan"), a->v[i], true)) return true;
+    return false;
+}
+
 static void check_limits(struct session *s, const struct command *c, const struct cmd_args *a)
 {
     buf_deinit(&s->reply);
@@ -72,7 +80,7 @@ static void check_limits(struct session *s, const struct command *c, const struc
     }
     if (!world_try(&s->world, a, tight_limits(&s->grammar), &s->other_reply)) {
         s->stats->interrupted++;
-    } else if (done && !(c->flags & CMD_SCANS_KEYSPACE) && !strstr(c->name, "scan") &&
+    } else if (done && !(c->flags & CMD_SCANS_KEYSPACE) && !names_a_scan(a) &&
                !bytes_equal(buf_bytes(&s->reply), buf_bytes(&s->other_reply))) {
         grammar_print(a);
         fail_msg("this request returns a different reply under tight limits");

@@ -43,7 +43,8 @@ static void run_seed(uint64_t seed, struct session_stats *stats)
 
 static bool always_fails(const char *name)
 {
-    return strcmp(name, "object|freq") == 0; /* it needs an LFU policy */
+    /* The first needs an LFU policy, and the second a transaction's coordinator. */
+    return strcmp(name, "object|freq") == 0 || strcmp(name, "swapdb") == 0;
 }
 
 /* Returns true and sets `name` if some command has not succeeded yet. */

@@ -4,6 +4,7 @@
  * batch takes every request that arrived while the head waited for them, and no member shares that
  * wait. Only unrelated reads join earlier, because their purpose is to share the LOCK requests. */
 #include "base/mem.h"
+#include "node/replica/hot_session.h"
 #include "node/coordinator/txn_coordinator.h"
 #include "node/coordinator/txn_inspect.h"
 #include "redis/command/scan_txn.h"
@@ -359,6 +360,7 @@ static void keep_result(struct transaction *t, struct transaction *m)
     struct txn_batch *b = t->batching.batch;
     bool failed = t->reply.size && t->reply.data[0] == '-';
     stats_of(t)->failed += failed;
+    hot_session_charge(t->node, m->r->command, &m->r->args, t->eval.loop_ns, t->reply.size);
     report_run(t, m->r, 1 + b->next);
     b->has_failed_member |= failed;
     b->reply_bytes += t->reply.size;

@@ -10,6 +10,7 @@
 #include "base/crash.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "node/replica/hot_session.h"
 #include "node/router/last_reply.h"
 #include "node/coordinator/txn_coordinator.h"
 #include "redis/command/multi.h"
@@ -393,6 +394,7 @@ static void on_evaluated(struct transaction *t, struct view *v, bool upgraded)
     if (v->missed) return undo_command(t, true), transaction_fetch_missing(t, v);
     uint32_t more = upgraded ? UINT32_MAX : transaction_upgrade_locks(t, v, t->eval.mark.effects);
     if (more != UINT32_MAX) return undo_command(t, true), transaction_lock_more(t, more);
+    hot_session_charge(t->node, t->r->command, &t->r->args, t->eval.loop_ns, t->reply.size);
     if (t->view) return transaction_reply(t);
     if (t->eval.at_leader.group && !transaction_reply_has_credit(t, v)) return;
     if (t->parts == 1) script_note_cross_group(t->node, t->r->command, &t->r->args, false);

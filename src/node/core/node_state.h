@@ -197,15 +197,16 @@ struct scripts {
     struct rate_limit log_rate; /* lines of redis.log() */
 };
 
-struct slow_entry {
+struct command_log_entry {
     uint64_t id;
-    int64_t at_ms, micros; /* micros: from the command's arrival until its reply could be sent */
-    struct buf args;       /* the command's arguments, as blobs */
+    int64_t at_ms;
+    int64_t value;   /* a duration in microseconds, or a size in bytes */
+    struct buf args; /* the command's arguments, as blobs */
     char client[64];
     struct buf client_name;
 };
 
-#define SLOW_ENTRIES             128
+#define COMMAND_LOG_ENTRIES      128
 #define COMMAND_STATS_ERRORS_MAX 32
 
 struct command_stat {

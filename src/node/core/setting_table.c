@@ -36,6 +36,19 @@ const struct setting setting_table[SETTING_COUNT] = {
                                 .local_before_upgrade = true,
                                 .help = "The idle time in seconds after which a client is "
                                         "disconnected; 0 means never."},
+    [SETTING_LARGE_REPLY_BYTES] =
+        {"commandlog-reply-larger-than", SETTING_INTEGER, "1048576", -1,
+         .help = "The size in bytes from which a reply enters COMMANDLOG; -1 disables that log."},
+    [SETTING_LARGE_REPLY_ENTRIES] = {"commandlog-large-reply-max-len", SETTING_INTEGER, "128", 0,
+                                     COMMAND_LOG_ENTRIES, .capped = true,
+                                     .help =
+                                         "The most entries in each node's large-reply COMMANDLOG."},
+    [SETTING_LARGE_REQUEST_BYTES] =
+        {"commandlog-request-larger-than", SETTING_INTEGER, "1048576", -1,
+         .help = "The size in bytes from which a request enters COMMANDLOG; -1 disables that log."},
+    [SETTING_LARGE_REQUEST_ENTRIES] =
+        {"commandlog-large-request-max-len", SETTING_INTEGER, "128", 0, COMMAND_LOG_ENTRIES,
+         .capped = true, .help = "The most entries in each node's large-request COMMANDLOG."},
     [SETTING_LFU_DECAY_TIME] =
         {"lfu-decay-time", SETTING_INTEGER, "1", 0, INT32_MAX,
          .help = "The idle minutes after which a key's LFU counter falls by one; 0 means never."},
@@ -59,6 +72,10 @@ const struct setting setting_table[SETTING_COUNT] = {
                            .local_before_upgrade = true,
                            .help = "The lowest severity to log: debug or verbose (debug), notice "
                                    "(info), warning (warn) or nothing (error). See --log-level."},
+    [SETTING_MIGRATE_TARGETS] = {"migrate-targets", SETTING_TEXT, "*",
+                                 .help =
+                                     "The servers that MIGRATE may connect to: HOST:PORT entries "
+                                     "separated by spaces, * for any, or empty for none."},
     [SETTING_READ_MODE] = {"read-mode", SETTING_CHOICE, "lease", .choices = read_modes,
                            .local_before_upgrade = true,
                            .help = "How a leader confirms its leadership for a read. See "
@@ -73,7 +90,7 @@ const struct setting setting_table[SETTING_COUNT] = {
     [SETTING_SENTINEL_MASTER_NAMES] =
         {"sentinel-master-names", SETTING_TEXT, "mymaster",
          .help = "The names under which Sentinel clients find the master, separated by spaces."},
-    [SETTING_SLOWLOG_ENTRIES] = {"slowlog-max-len", SETTING_INTEGER, "128", 0, SLOW_ENTRIES,
+    [SETTING_SLOWLOG_ENTRIES] = {"slowlog-max-len", SETTING_INTEGER, "128", 0, COMMAND_LOG_ENTRIES,
                                  .alias = "commandlog-slow-execution-max-len", .capped = true,
                                  .local_before_upgrade = true,
                                  .help = "The most entries in each node's SLOWLOG."},

@@ -323,6 +323,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
             break;
         }
         if (size == 0) break;
+        c->replies.request_bytes = (uint32_t)size;
         if (!c->args.count || dispatch_command(c)) done += (size_t)size;
         resp_reset(&c->args);
         commands++;

@@ -12,6 +12,7 @@
  *   client_admin.c        CLIENT LIST, KILL, UNBLOCK, PAUSE and UNPAUSE
  *   tracking_redirect.c   cache invalidations for a client of another node
  *   monitor.c             MONITOR
+ *   hotkeys_command.c     HOTKEYS
  *
  * Threading: everything runs on the event loop. */
 #ifndef SYNOD_NODE_FRONTEND_CLIENT_BUS_H
@@ -40,6 +41,8 @@ enum client_message {
     CLIENT_NOTICE_REDIRECT_GONE,
     CLIENT_NOTICE_MONITOR_LINE,
     CLIENT_NOTICE_MONITORING,
+    /* Further calls. */
+    CLIENT_CALL_HOTKEYS,
 };
 
 /* Why a result lacks its text. */
@@ -69,7 +72,8 @@ struct client_call_type {
     bool (*reply)(struct local_context *l, const struct client_result *sum, struct request *r);
 };
 extern const struct client_call_type client_call_list, client_call_kill, client_call_unblock,
-    client_call_pause, client_call_unpause, client_call_redirect, client_call_monitor;
+    client_call_pause, client_call_unpause, client_call_redirect, client_call_monitor,
+    client_call_hotkeys;
 
 struct client_bus {
     struct list calls; /* calls that wait for answers, oldest first */

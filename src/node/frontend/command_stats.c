@@ -1,10 +1,9 @@
 /* Statistics on the commands of this node's clients: INFO commandstats, latencystats and
- * errorstats, LATENCY HISTOGRAM and SLOWLOG.
+ * errorstats, and LATENCY HISTOGRAM.
  *
  * Latency is measured from a command's arrival until its reply can be sent. Unlike in Redis, it
  * includes the time spent on disks and other nodes, because that dominates the execution time. */
 #include "node/frontend/frontend.h"
-#include "node/core/settings.h"
 #include "base/mem.h"
 
 #include <stdio.h>
@@ -34,50 +33,6 @@ static void count_error(struct command_stats *u, struct bytes error)
     }
 }
 
-/* ---- SLOWLOG ---- */
-
-static void slowlog_add(struct client *c, int64_t micros)
-{
-    struct node *n = c->node;
-    int64_t least = setting_number(n, SETTING_SLOWLOG_MICROS);
-    if (least < 0 || micros < least || !setting_number(n, SETTING_SLOWLOG_ENTRIES)) return;
-    struct slow_entry *e = &n->frontend.slowlog.entry[n->frontend.slowlog.count++ % SLOW_ENTRIES];
-    buf_deinit(&e->args), buf_deinit(&e->client_name);
-    *e = (struct slow_entry){.id = n->frontend.slowlog.id++, .at_ms = n->wall_ms, .micros = micros};
-    client_put_slowlog_args(c, &e->args);
-    snprintf(e->client, sizeof e->client, "%s", c->conn->peer);
-    e->client_name = buf_copy(buf_bytes(&c->labels.name));
-}
-
-uint64_t slowlog_length(const struct node *n)
-{
-    uint64_t most = (uint64_t)setting_number(n, SETTING_SLOWLOG_ENTRIES);
-    return n->frontend.slowlog.count < most ? n->frontend.slowlog.count : most;
-}
-
-void slowlog_reply(struct node *n, int64_t want, struct reply *out)
-{
-    uint64_t have = slowlog_length(n);
-    if (want >= 0 && (uint64_t)want < have) have = (uint64_t)want;
-    reply_array(out, have);
-    for (uint64_t i = 0; i < have; i++) {
-        const struct slow_entry *e =
-            &n->frontend.slowlog.entry[(n->frontend.slowlog.count - 1 - i) % SLOW_ENTRIES];
-        struct reader r = reader_of(buf_bytes(&e->args));
-        size_t words = 0;
-        for (; reader_remaining(&r); words++) (void)reader_blob(&r);
-        reply_array(out, 6);
-        reply_i64(out, (int64_t)e->id);
-        reply_i64(out, e->at_ms / 1000);
-        reply_i64(out, e->micros);
-        reply_array(out, words);
-        for (r = reader_of(buf_bytes(&e->args)); reader_remaining(&r);)
-            reply_bulk(out, reader_blob(&r));
-        reply_bulk_str(out, e->client);
-        reply_bulk(out, buf_bytes(&e->client_name));
-    }
-}
-
 /* ---- recording a reply ---- */
 
 void command_stats_record(struct client *c, const struct queued_reply *a, struct bytes reply)
@@ -92,22 +47,13 @@ void command_stats_record(struct client *c, const struct queued_reply *a, struct
         latency_histogram_add(&u->latency, micros);
         u->failed += error;
     }
-    if (a->command) slowlog_add(c, (int64_t)micros);
+    if (a->command) command_log_record(c, micros, a->request_bytes, reply.size);
 }
 
 void command_stats_reset(struct node *n)
 {
     mem_free(n->command_stats.command);
     n->command_stats = (struct command_stats){0};
-}
-
-void command_stats_deinit(struct node *n)
-{
-    command_stats_reset(n);
-    for (int i = 0; i < SLOW_ENTRIES; i++) {
-        buf_deinit(&n->frontend.slowlog.entry[i].args);
-        buf_deinit(&n->frontend.slowlog.entry[i].client_name);
-    }
 }
 
 /* ---- INFO and LATENCY HISTOGRAM ---- */

@@ -168,6 +168,8 @@ static void execute(struct client *c, const struct command *cmd, const struct cm
         txn_session_command(c, cmd, a, out);
     } else if (cmd->flags & CMD_PUBLISH) {
         dispatch_publish(c, cmd, a);
+    } else if (cmd->fanout == CMD_FANOUT_SWAP) {
+        txn_begin(c, cmd, a, false);
     } else if (cmd->fanout != CMD_FANOUT_NONE) {
         request_fanout(c, cmd, a);
     } else {

@@ -311,6 +311,9 @@ static inline bool monitor_is_on(const struct node *n)
 void monitor_describe_script_call(void *node, uint8_t db, const struct command *cmd,
                                   const struct cmd_args *a, struct buf *lines);
 void monitor_report_script_calls(void *node, struct bytes lines);
+/* ---- migrate.c ---- */
+/* Abandons all MIGRATE commands in progress, at shutdown. */
+void migrate_free_all(struct node *n);
 
 /* ---- restore.c ---- */
 /* Replaces the payload argument of RESTORE with the commands that rebuild its value. The first call
@@ -400,13 +403,16 @@ void client_put_info(struct client *c, struct buf *out);
  * reply is sent. */
 void command_stats_record(struct client *c, const struct queued_reply *a, struct bytes reply);
 void command_stats_reset(struct node *n);
-void command_stats_deinit(struct node *n);
 void command_stats_put_commands(struct node *n, struct buf *out);
 void command_stats_put_latencies(struct node *n, struct buf *out);
 void command_stats_put_errors(struct node *n, struct buf *out);
 void command_stats_reply_histograms(struct node *n, const struct cmd_args *a, struct reply *out);
-uint64_t slowlog_length(const struct node *n);
-/* Replies to SLOWLOG GET with the newest `want` entries, or with all entries if `want` is -1. */
-void slowlog_reply(struct node *n, int64_t want, struct reply *out);
+
+/* ---- command_log.c ---- */
+/* Adds the client's oldest queued command to each log whose threshold it reaches. `micros` is the
+ * time from its arrival until its reply could be sent. */
+void command_log_record(struct client *c, uint64_t micros, size_t request_bytes,
+                        size_t reply_bytes);
+void command_log_deinit(struct node *n);
 
 #endif

@@ -127,12 +127,6 @@ static void local_select(struct local_context *l)
     reply_ok(l->out);
 }
 
-static void local_swapdb(struct local_context *l)
-{
-    reply_error(l->out, "ERR SWAPDB is not supported: each key is stored with its database number, "
-                        "so a swap would have to rewrite every key in all groups atomically");
-}
-
 static void local_auth(struct local_context *l)
 {
     if (l->a->count > 3)
@@ -484,7 +478,7 @@ static void local_config_resetstat(struct local_context *l)
     reply_ok(l->out);
 }
 
-/* ---- LATENCY, MEMORY, SLOWLOG ---- */
+/* ---- LATENCY, MEMORY ---- */
 
 static void local_empty_array(struct local_context *l)
 {
@@ -531,15 +525,6 @@ static void local_memory_stats(struct local_context *l)
     reply_bulk_str(l->out, "recent.limit"), reply_i64(l->out, (int64_t)l->n->config.memtable_bytes);
 }
 
-static void local_slowlog_get(struct local_context *l)
-{
-    int64_t want = 10;
-    if (l->a->count > 2 && (!bytes_to_i64(l->a->v[2], &want) || want < -1))
-        reply_error(l->out, "ERR count should be greater than or equal to -1");
-    else
-        slowlog_reply(l->n, want, l->out);
-}
-
 static void local_txn_list(struct local_context *l)
 {
     txn_list(l->n, l->out);
@@ -568,17 +553,6 @@ static void local_script_kill(struct local_context *l)
     struct reply out = r ? (struct reply){&r->reply, r->version} : *l->out;
     pubsub_kill_scripts(l->n, r);
     killed ? reply_ok(&out) : reply_error(&out, "NOTBUSY No scripts in execution right now.");
-}
-
-static void local_slowlog_len(struct local_context *l)
-{
-    reply_i64(l->out, (int64_t)slowlog_length(l->n));
-}
-
-static void local_slowlog_reset(struct local_context *l)
-{
-    l->n->frontend.slowlog.count = 0;
-    reply_ok(l->out);
 }
 
 /* ---- handler table ---- */
@@ -613,7 +587,6 @@ static const struct local_handler server_handlers[] = {
     {"savepoint", local_savepoint},
     {"select", local_select},
     {"shutdown", local_shutdown},
-    {"swapdb", local_swapdb},
     {"time", local_time},
     {"trace", local_trace},
     {"unwatch", local_unwatch},
@@ -646,9 +619,6 @@ static const struct local_handler server_handlers[] = {
     {"script|show", local_script_show},
     {"function|kill", local_script_kill},
     {"script|kill", local_script_kill},
-    {"slowlog|get", local_slowlog_get},
-    {"slowlog|len", local_slowlog_len},
-    {"slowlog|reset", local_slowlog_reset},
     {"synod|digest", local_synod_digest},
     {"synod|rebuild", local_synod_rebuild},
     {"synod|hot", local_synod_hot},
@@ -684,10 +654,11 @@ static void bind_help(void *ctx, const struct command *cmd)
 
 void local_handlers_init(struct node *n)
 {
-    const struct local_handler *all[] = {server_handlers,   acl_handlers,      monitor_handlers,
-                                         client_handlers,   cluster_handlers,  config_handlers,
-                                         job_handlers,      shutdown_handlers, pubsub_handlers,
-                                         snapshot_handlers, tracking_handlers, sentinel_handlers};
+    const struct local_handler *all[] = {
+        server_handlers,  acl_handlers,      monitor_handlers,    client_handlers,
+        cluster_handlers, config_handlers,   job_handlers,        shutdown_handlers,
+        pubsub_handlers,  snapshot_handlers, tracking_handlers,   sentinel_handlers,
+        migrate_handlers, hotkeys_handlers,  command_log_handlers};
     n->frontend.server_commands = mem_zalloc(command_rows() * sizeof *n->frontend.server_commands);
     for (size_t i = 0; i < sizeof all / sizeof *all; i++)
         for (const struct local_handler *row = all[i]; row->name; row++)

@@ -52,7 +52,8 @@ struct local_handler {
 };
 extern const struct local_handler acl_handlers[], monitor_handlers[], client_handlers[],
     cluster_handlers[], config_handlers[], job_handlers[], shutdown_handlers[], pubsub_handlers[],
-    snapshot_handlers[], tracking_handlers[];
+    snapshot_handlers[], migrate_handlers[], hotkeys_handlers[], command_log_handlers[],
+    tracking_handlers[];
 
 #define TEXT_SETTING_NEEDS_UPGRADE                                                                 \
     "ERR this cluster-wide setting cannot be changed until all nodes are upgraded (see INFO "      \

@@ -1,6 +1,6 @@
 /* Evaluates a command on a replica. The leader evaluates over all pending writes. A follower read
  * (READONLY) sees only applied entries. */
-#include "node/replica/replica.h"
+#include "node/replica/hot_session.h"
 #include "base/assert.h"
 #include "redis/command/scan_txn.h"
 #include "redis/command/blocking.h"
@@ -289,8 +289,9 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     struct shard_task task = {
         run_command, &run, sees_all, o.block, .on_sealed = txn_is_group_command(cmd), .db = o.db};
     size_t before = out->size;
-    uint64_t seen_position, random = prng_u64(&n->random),
-                            began = random % SAMPLE_EVERY ? 0 : io_now(n->io);
+    uint64_t seen_position,
+        random = prng_u64(&n->random),
+        began = random % SAMPLE_EVERY && !hot_session_is_active(n) ? 0 : io_now(n->io);
 
     io_set_activity(n->io, cmd->name, g->id);
     if (db_snapshot_is_freeze_command(cmd)) group_freeze_before_command(g);
@@ -332,7 +333,8 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
     /* The router counts declared keys, and cannot know that such a script uses further slots. */
     if (run.slots > 1 && cmd->flags & CMD_SCRIPT && bytes_equal(a->v[2], BYTES("1")))
         n->stats.multi_slot++;
-    if (began) sample_command(n, cmd, a, began);
+    if (began && random % SAMPLE_EVERY == 0) sample_command(n, cmd, a, began);
+    if (began) hot_session_charge(n, cmd, a, io_now(n->io) - began, out->size - before);
     return EVAL_DONE;
 }
 
@@ -343,11 +345,12 @@ bool replica_follower_read(struct group *g, const struct command *cmd, const str
     struct evaluation run = {cmd, a, {out, o.version}, g, &o};
     struct shard_task task = {.run = run_command, .ctx = &run, .db = o.db};
     size_t before = out->size;
+    uint64_t began = hot_session_is_active(n) ? io_now(n->io) : 0;
     enum shard_result result = shard_read(g->shard, &n->view, &task, prng_u64(&n->random));
     replica_charge_slice(n, cmd, &n->view);
-    if (result == SHARD_DONE && !n->view.messages.size) return true;
-    buf_truncate(out, before);
-    return false;
+    if (result != SHARD_DONE || n->view.messages.size) return buf_truncate(out, before), false;
+    if (began) hot_session_charge(n, cmd, a, io_now(n->io) - began, out->size - before);
+    return true;
 }
 
 bool replica_rejects_disk_full(const struct node *n, const struct command *cmd,

@@ -42,10 +42,17 @@ static void put_slowlog_args(struct buf *out, const struct command *cmd,
     }
 }
 
+static bool may_be_logged(const struct node *n)
+{
+    return setting_number(n, SETTING_SLOWLOG_MICROS) >= 0 ||
+           setting_number(n, SETTING_LARGE_REQUEST_BYTES) >= 0 ||
+           setting_number(n, SETTING_LARGE_REPLY_BYTES) >= 0;
+}
+
 static void save_args(struct client *c, struct queued_reply *a)
 {
     size_t before = c->replies.args_buf.size;
-    if (!a->command || setting_number(c->node, SETTING_SLOWLOG_MICROS) < 0 ||
+    if (!a->command || !may_be_logged(c->node) ||
         before - c->replies.args_buf_at > SLOWLOG_PENDING_BYTES_MAX)
         return;
     put_slowlog_args(&c->replies.args_buf, a->command,
@@ -120,7 +127,8 @@ static struct queued_reply *reply_add_buffered(struct client *c, struct reply_ba
                                .size = (uint32_t)(c->replies.buf.size - reply_start),
                                .silent = silent,
                                .began = c->node->now,
-                               .command = c->last_command};
+                               .command = c->last_command,
+                               .request_bytes = c->replies.request_bytes};
     return a;
 }
 
@@ -186,6 +194,7 @@ struct request *client_queue_request(struct client *c)
                                .silent = reply_silent(c),
                                .began = n->now,
                                .command = c->last_command,
+                               .request_bytes = c->replies.request_bytes,
                                .request = r};
     save_args(c, a);
     return r;

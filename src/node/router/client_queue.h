@@ -17,6 +17,7 @@ struct queued_reply { /* one per command, in command order */
      * are saved in full if the command may have to be resent, and otherwise shortened for
      * SLOWLOG. */
     uint32_t args_size;
+    uint32_t request_bytes; /* the size of the command as the client sent it */
     uint32_t user_id;
     uint8_t version, db;
     int16_t slot;
@@ -78,6 +79,7 @@ struct client_replies {
     /* arguments of the client's unfinished commands, length-prefixed, from offset args_buf_at */
     struct buf args_buf;
     size_t args_buf_at;
+    uint32_t request_bytes; /* the size of the command that is being dispatched */
     /* the node's count of ended leader terms when this client's replies were last checked */
     uint64_t terms_ended;
     struct client_publishing publishing;

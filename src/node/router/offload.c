@@ -17,6 +17,7 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "node/replica/hot_session.h"
 #include "base/mutant.h"
 #include "redis/command/notify.h"
 #include "redis/encoding/fields.h"
@@ -342,6 +343,7 @@ static void done(void *ctx)
     }
     r->barrier = a->barrier;
     replica_count_command(n, r->command, &a->view);
+    hot_session_charge(n, r->command, &r->args, a->view.work, r->reply.size);
     offload_free(r);
     g->load.total++;
     request_evaluated(r);

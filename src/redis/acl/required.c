@@ -21,7 +21,7 @@ static const struct category {
     {"@slow"},
     {"@keyspace", "generic", 0, " dbsize flushall flushdb swapdb "},
     {"@read", NULL, CMD_READONLY},
-    {"@write", NULL, CMD_WRITE, " swapdb job "},
+    {"@write", NULL, CMD_WRITE, " job "},
     {"@set", "set", 0, " sort sort_ro "},
     {"@sortedset", "sorted-set", 0, " sort sort_ro "},
     {"@list", "list", 0, " sort sort_ro "},
@@ -36,7 +36,7 @@ static const struct category {
     {"@fast", NULL, CMD_FAST},
     {"@dangerous", NULL, CMD_ADMIN,
      " debug role lastsave info keys flushall flushdb swapdb restore sort sort_ro delmatch job "
-     "snapshot synod "},
+     "migrate snapshot synod "},
     {"@connection", "connection", 0, " command asking readonly readwrite wait waitaof "},
     {"@transaction", "transactions"},
     {"@scripting", "scripting"},
@@ -109,7 +109,7 @@ struct acl_key_access acl_required_key_access(const struct command *c, const str
 unsigned acl_required_global_access(const struct command *c)
 {
     if (c->first) return 0;
-    if (is_named_in(c, " snapshot monitor slowlog txn "))
+    if (is_named_in(c, " snapshot monitor slowlog commandlog hotkeys txn "))
         return ACL_ACCESS_READ | ACL_ACCESS_ALL_DATABASES;
     if (is_named_in(c, " job ")) return 0; /* user_may_use checks the job's spec */
     if (c->fanout == CMD_FANOUT_FLUSH || c->fanout == CMD_FANOUT_DELETE) return ACL_ACCESS_WRITE;
@@ -154,6 +154,13 @@ static bool is_loggable_rule(struct bytes word)
     return false;
 }
 
+/* Returns true if argument `i` of MIGRATE may be a user name or a password. */
+static bool follows_auth(const struct cmd_args *a, uint32_t i)
+{
+    return bytes_equal_nocase(a->v[i - 1], "auth") || bytes_equal_nocase(a->v[i - 1], "auth2") ||
+           (i > 1 && bytes_equal_nocase(a->v[i - 2], "auth2"));
+}
+
 struct bytes acl_redact_argument(const struct command *c, const struct cmd_args *a, uint32_t i)
 {
     bool loggable = !(c->flags & CMD_SECRET) || i < (c->parent ? 3u : 1u);
@@ -164,6 +171,8 @@ struct bytes acl_redact_argument(const struct command *c, const struct cmd_args 
                    !bytes_glob(BYTES("master*"), a->v[i - 1], true);
     } else if (!loggable && is_named_in(c, " acl ")) {
         loggable = is_loggable_rule(a->v[i]);
+    } else if (!loggable && is_named_in(c, " migrate ")) {
+        loggable = !follows_auth(a, i);
     } else if (!loggable && is_named_in(c, " hello ")) {
         loggable = i == 1 || (i == 2 && bytes_equal_nocase(a->v[i], "auth"));
     }

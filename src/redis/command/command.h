@@ -146,6 +146,7 @@ enum cmd_fanout {
     /* For FLUSHDB: a replication group that has only database 0 is cleared at once, as by FLUSHALL.
      * In other groups, the database's keys are scanned and deleted page by page. */
     CMD_FANOUT_FLUSH,
+    CMD_FANOUT_SWAP, /* SWAPDB: always runs as one transaction (redis/command/scan_txn.h). */
 };
 
 /* Calls `each` for every key in the arguments of a command. Returns false if the arguments are

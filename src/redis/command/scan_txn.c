@@ -2,6 +2,7 @@
 #include "redis/command/database.h"
 #include "redis/command/scan.h"
 #include "redis/acl/user.h"
+#include "redis/encoding/fields.h"
 #include "shard/effects.h"
 #include "shard/remote_rows.h"
 
@@ -14,8 +15,13 @@
 #define ERR_MANY                                                                                   \
     "ERR the command covers too many keys to run inside a script or transaction; nothing was "     \
     "changed; send it as a separate command"
-#define TYPE_HAS_BYTES 0x80 /* in a page: the key's live bytes follow its object id */
-#define CURSOR_END     scan_slot_cursor(SLOT_COUNT)
+#define ERR_SWAP_SIZE                                                                              \
+    "ERR SWAPDB rewrites every key in one transaction, so it is limited to 50,000 keys and "       \
+    "8 MiB of names and small values; nothing was changed; let clients SELECT the other "          \
+    "database, or use MOVE"
+#define TYPE_HAS_RECORD 0x40 /* in a page: the key ends with its meta record */
+#define TYPE_HAS_BYTES  0x80 /* in a page: the key's live bytes follow its object id */
+#define CURSOR_END      scan_slot_cursor(SLOT_COUNT)
 
 /* A list of keys in the encoding of a page, and the progress of the scan that collects them. */
 struct found {
@@ -25,15 +31,27 @@ struct found {
     uint64_t count, visited;
     uint64_t last, next; /* cursors of the last key visited, and of the next page */
     bool mixed;
+    bool records; /* the keys come with their meta records */
 };
+
+static void put_record(struct buf *out, const struct object *o)
+{
+    struct buf record = {0};
+    object_encode(&record, o, o->objid);
+    buf_blob(out, buf_bytes(&record));
+    buf_deinit(&record);
+}
 
 static void found_add(struct found *f, const struct object *o)
 {
     bool has_bytes = f->view->cluster_version >= EFFECT_COUNT_BYTES_VERSION;
+    bool has_record = f->records && o->type != OBJECT_NONE;
     buf_blob(&f->keys, o->key);
-    buf_u8(&f->keys, o->type | (has_bytes ? TYPE_HAS_BYTES : 0));
+    buf_u8(&f->keys,
+           o->type | (has_bytes ? TYPE_HAS_BYTES : 0) | (has_record ? TYPE_HAS_RECORD : 0));
     buf_u64(&f->keys, (uint64_t)o->expire_ms), buf_u64(&f->keys, o->objid);
     if (has_bytes) buf_varint(&f->keys, o->live_bytes);
+    if (has_record) put_record(&f->keys, o);
     f->count++;
 }
 
@@ -44,6 +62,7 @@ static bool found_next(const struct view *v, struct reader *r, struct object *o)
     o->type = reader_u8(r), o->expire_ms = (int64_t)reader_u64(r), o->objid = reader_u64(r);
     if (o->type & TYPE_HAS_BYTES) o->live_bytes = reader_varint(r);
     o->type &= (uint8_t)~TYPE_HAS_BYTES;
+    if (o->type & TYPE_HAS_RECORD && !object_decode_value(reader_blob(r), o)) return false;
     o->slot = view_slot(v, o->key);
     return !r->bad;
 }
@@ -82,6 +101,7 @@ bool scan_txn_build_page(struct view *v, struct bytes key, struct buf *out)
     uint64_t cursor = reader_u64(&r);
     bool counts = !reader_remaining(&r);
     f.options = (struct scan_options){.pattern = reader_blob(&r), .has_pattern = true};
+    f.records = reader_remaining(&r) > 0;
     v->work_max = WORK_MAX;
     /* A count covers the whole group, so the group must start where the previous page ended. */
     uint64_t first = scan_slot_cursor(v->slot_lo);
@@ -130,6 +150,7 @@ static bool open_page(struct found *f, struct reader *keys)
     keys_kind(&key, (uint16_t)(from >> SCAN_HASH_BITS), KEYS_PAGE);
     buf_u8(&key, f->view->db), buf_u64(&key, from);
     if (f->options.has_pattern) buf_blob(&key, f->options.pattern);
+    if (f->records) buf_u8(&key, 1);
     (void)view_get(f->view, buf_bytes(&key), &page);
     buf_deinit(&key);
     *keys = reader_of(page);
@@ -158,10 +179,10 @@ static bool read_page(struct found *f)
  * pages have arrived. Returns false after a cache miss, or after writing an error. */
 static bool read_all(struct found *f, struct reply *out)
 {
-    struct found skim = {f->view, f->options};
+    struct found skim = {f->view, f->options, .records = f->records};
     size_t size = f->keys.size;
     for (struct reader r; size <= FOUND_MAX && open_page(&skim, &r);) size += reader_remaining(&r);
-    if (size > FOUND_MAX) return reply_error(out, ERR_MANY), false;
+    if (size > FOUND_MAX) return reply_error(out, f->records ? ERR_SWAP_SIZE : ERR_MANY), false;
     for (f->next = 0; read_page(f);) continue;
     return !f->view->missed;
 }
@@ -266,6 +287,70 @@ static void flush(struct found *f, bool all, struct reply *out)
     reply_ok(out);
 }
 
+/* Puts a key that is absent from the view's database there. The key keeps its element rows, which
+ * name no database. */
+static void attach(struct view *v, struct object *o)
+{
+    const struct object absent = {.slot = o->slot, .key = o->key, .expire_ms = -1};
+    if (o->type == OBJECT_STRING && !o->objid)
+        return object_put_string(v, &absent, o->string, o->expire_ms);
+    object_put_collection(v, &absent, o);
+    fields_index_now(v, o);
+}
+
+/* The first `in_first` keys of `f` belong to db[0], and the others to db[1]. */
+static void exchange(struct found *f, const uint8_t db[2], uint64_t in_first)
+{
+    struct view *v = f->view;
+    struct object o;
+    struct reader r = reader_of(buf_bytes(&f->keys));
+    for (uint64_t i = 0; !v->missed && found_next(v, &r, &o); i++) {
+        v->db = db[i >= in_first];
+        if (o.type) o.objid = 0; /* keeps object_delete from discarding the element rows */
+        if (!o.type) o.type = OBJECT_STRING; /* the key has expired but is still stored */
+        object_delete(v, &o);
+    }
+    r = reader_of(buf_bytes(&f->keys));
+    for (uint64_t i = 0; !v->missed && found_next(v, &r, &o); i++) {
+        v->db = db[i < in_first];
+        if (o.type) attach(v, &o);
+    }
+}
+
+static bool parse_swap(const struct view *v, const struct cmd_args *a, uint8_t db[2],
+                       struct reply *out)
+{
+    int64_t n;
+    if (!bytes_to_i64(a->v[1], &n)) return reply_error(out, "ERR invalid first DB index"), false;
+    if (!bytes_to_i64(a->v[2], &n)) return reply_error(out, "ERR invalid second DB index"), false;
+    return database_parse(a->v[1], v->databases, &db[0], out) &&
+           database_parse(a->v[2], v->databases, &db[1], out);
+}
+
+static void swap(struct found *f, const struct cmd_args *a, struct reply *out)
+{
+    struct view *v = f->view;
+    uint8_t db[2];
+    if (!parse_swap(v, a, db, out)) return;
+    if (db[0] == db[1]) return reply_ok(out);
+    f->records = true;
+    v->db = db[0];
+    if (!read_all(f, out)) return;
+    uint64_t in_first = f->count;
+    v->db = db[1];
+    if (!read_all(f, out)) return;
+    if (f->count > FLUSH_MAX) return reply_error(out, ERR_SWAP_SIZE);
+    lock_found(f);
+    exchange(f, db, in_first);
+    buf_clear(&v->event_facts); /* as in Redis, a swap emits no keyspace notifications */
+    reply_ok(out);
+}
+
+void scan_txn_swapdb(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    scan_txn_run(command_named("swapdb"), v, a, out);
+}
+
 void scan_txn_run(const struct command *c, struct view *v, const struct cmd_args *a,
                   struct reply *out)
 {
@@ -282,6 +367,7 @@ void scan_txn_run(const struct command *c, struct view *v, const struct cmd_args
     case CMD_FANOUT_CURSOR: scan(&f, a, out); break;
     case CMD_FANOUT_SUM: dbsize(&f, out); break;
     case CMD_FANOUT_ANY: randomkey(&f, out); break;
+    case CMD_FANOUT_SWAP: swap(&f, a, out); break;
     default:
         if (database_flush_parse(a, out)) flush(&f, c->fanout == CMD_FANOUT_OK, out);
     }

@@ -1,5 +1,5 @@
-/* KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB and FLUSHALL inside a script or MULTI. Such a command
- * turns its script or MULTI into a cross-group transaction.
+/* KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB and FLUSHALL inside a script or MULTI, and SWAPDB
+ * anywhere. Such a command turns its script or MULTI into a cross-group transaction.
  *
  * The transaction's coordinator reads the key space in pages. A page is a virtual row that is never
  * stored: a group's leader computes it when a SYNOD LOCK requests it. The leader then blocks all
@@ -9,9 +9,12 @@
  * In the format of a page, name:N is a field of N bytes, and a blob is a length followed by that
  * many bytes:
  *
- *   key:   slot:2, KEYS_PAGE, db:1, cursor:8, [pattern (blob)]
+ *   key:   slot:2, KEYS_PAGE, db:1, cursor:8, [pattern (blob), [1:1]]
  *   value: next cursor:8, keys visited:8, mixed:1, and for each matching key:
  *          key (blob), type:1, expire_ms:8, objid:8
+ *
+ * If the page's key ends with 1, each unexpired key has the bit 0x40 in its type, and ends with the
+ * value of its meta record (blob).
  *
  * The page starts at the cursor (redis/command/scan.h). Without a pattern, it holds only the
  * group's key count. `mixed` is set if the group may hold data outside database 0. */
@@ -21,9 +24,10 @@
 #include "redis/command/notify.h"
 #include "shard/key_layout.h"
 
-#define SCAN_TXN_PAGE_HEAD 12
+#define SCAN_TXN_PAGE_HEAD               12
+#define SCAN_TXN_RECORDS_CLUSTER_VERSION 3 /* adds pages with meta records */
 
-/* Returns true for KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB and FLUSHALL. */
+/* Returns true for KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB, FLUSHALL and SWAPDB. */
 static inline bool scan_txn_accepts(const struct command *c)
 {
     return c->fanout && c->fn && !(c->flags & CMD_INTERNAL);
@@ -33,6 +37,8 @@ static inline bool scan_txn_accepts(const struct command *c)
  * else, the function stops the request, so that it is restarted as such a transaction. */
 void scan_txn_run(const struct command *c, struct view *v, const struct cmd_args *a,
                   struct reply *out);
+/* Implements SWAPDB. Only meta records move, so the size of a collection does not matter. */
+void scan_txn_swapdb(struct view *v, const struct cmd_args *a, struct reply *out);
 /* Runs one command inside a script or MULTI. Commands on the whole key space, such as KEYS, take a
  * special path (scan_txn_run), because they involve all replication groups. */
 static inline void command_run_inner(const struct command *c, struct view *v,

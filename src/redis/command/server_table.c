@@ -2,6 +2,7 @@
  * commands. They have no function here, because they do not run on a view. Their handlers are in
  * node/frontend (see server_commands.h). */
 #include "redis/internal/db_snapshot.h"
+#include "redis/command/migrate_args.h"
 #include "redis/command/tables.h"
 #include "ring/ring.h"
 
@@ -193,6 +194,22 @@ const struct command local_commands[] = {
     LOCAL("command", -1, CMD_SCRIPT_OK | CMD_CONTAINER | CMD_LOADING | CMD_LARGE_REPLY, "server",
           "2.8.13", "O(N) where N is the number of commands", "Returns the details of all commands",
           ""),
+    LOCAL("commandlog", -2, CMD_CONTAINER | CMD_LOADING, "server", "Valkey 8.1",
+          "Depends on subcommand",
+          "Groups the subcommands for this node's logs of slow commands, large requests and large "
+          "replies",
+          ""),
+    SUB("get", "commandlog", 4, CMD_ADMIN | CMD_LOADING, "server", "Valkey 8.1",
+        "O(N) where N is the number of entries returned",
+        "Returns the newest entries of one of this node's command logs; a count of -1 returns all",
+        "count <SLOW | LARGE-REQUEST | LARGE-REPLY>"),
+    SUB("help", "commandlog", 2, CMD_LOADING, "server", "Valkey 8.1", "O(1)",
+        "Returns the syntax and summary of each subcommand", ""),
+    SUB("len", "commandlog", 3, CMD_ADMIN | CMD_LOADING, "server", "Valkey 8.1", "O(1)",
+        "Returns the number of entries in one of this node's command logs",
+        "<SLOW | LARGE-REQUEST | LARGE-REPLY>"),
+    SUB("reset", "commandlog", 3, CMD_ADMIN | CMD_LOADING, "server", "Valkey 8.1", "O(1)",
+        "Empties one of this node's command logs", "<SLOW | LARGE-REQUEST | LARGE-REPLY>"),
     SUB("count", "command", 2, CMD_SCRIPT_OK | CMD_LOADING, "server", "2.8.13", "O(1)",
         "Returns the number of commands", ""),
     SUB("docs", "command", -2, CMD_SCRIPT_OK | CMD_LOADING | CMD_LARGE_REPLY, "server", "7.0.0",
@@ -282,6 +299,24 @@ const struct command local_commands[] = {
         "connection", "6.0.0", "O(1)",
         "Selects the RESP version, optionally authenticates, and returns properties of the server",
         "[protover [AUTH username password] [SETNAME clientname]]"),
+    LOCAL("hotkeys", -2, CMD_CONTAINER | CMD_LOADING, "server", "8.6.0", "Depends on subcommand",
+          "Groups the subcommands that find the keys that cost the most CPU time and network bytes",
+          ""),
+    SUB("get", "hotkeys", 2, CMD_ADMIN | CMD_NOSCRIPT | CMD_FENCE, "server", "8.6.0",
+        "O(N) where N is the number of nodes",
+        "Returns the results of the current or last session, added up over all nodes", ""),
+    SUB("help", "hotkeys", 2, CMD_LOADING, "server", "8.6.0", "O(1)",
+        "Returns the syntax and summary of each subcommand", ""),
+    SUB("reset", "hotkeys", 2, CMD_ADMIN | CMD_NOSCRIPT, "server", "8.6.0",
+        "O(N) where N is the number of nodes", "Discards the results of a session that has stopped",
+        ""),
+    SUB("start", "hotkeys", -2, CMD_ADMIN | CMD_NOSCRIPT | CMD_FENCE, "server", "8.6.0",
+        "O(N) where N is the number of nodes",
+        "Starts a session that measures the cost of keys on all nodes",
+        "METRICS count [CPU] [NET] [COUNT count] [DURATION seconds] [SAMPLE ratio] [SLOTS count "
+        "slot [slot ...]]"),
+    SUB("stop", "hotkeys", 2, CMD_ADMIN | CMD_NOSCRIPT | CMD_FENCE, "server", "8.6.0",
+        "O(N) where N is the number of nodes", "Stops the session and keeps its results", ""),
     {"idempotent", NULL, -3,
      CMD_NOBEGIN | CMD_UNQUEUED | CMD_LOCAL | CMD_NOSCRIPT | CMD_WRITE | CMD_DENYOOM, 3, 3, 1,
      CMD_FANOUT_NONE, NULL, "transactions", "synod 0.1", "That of the wrapped command",
@@ -358,6 +393,14 @@ const struct command local_commands[] = {
         "Does nothing, because the allocator returns unused memory by itself", ""),
     SUB("stats", "memory", 2, CMD_SCRIPT_OK | CMD_LOADING, "server", "4.0.0", "O(1)",
         "Returns the size of this node's memtables and their limit", ""),
+    {"migrate", NULL, -6,
+     CMD_LOCAL | CMD_WRITE | CMD_NEEDS_CLUSTER | CMD_NOMULTI | CMD_NOBEGIN | CMD_NOSCRIPT |
+         CMD_FENCE | CMD_SECRET,
+     3, 3, 1, CMD_FANOUT_NONE, NULL, "generic", "2.6.0", "O(N) where N is the size of the values",
+     "Moves keys to another server, one at a time. A key that is written meanwhile is kept",
+     "host port key destination-db timeout [COPY] [REPLACE] [AUTH password | AUTH2 username "
+     "password] [KEYS key [key ...]]",
+     .keys = migrate_keys},
     LOCAL("module", -2, CMD_CONTAINER, "server", "4.0.0", "Depends on subcommand",
           "Groups the subcommands for modules", ""),
     SUB("help", "module", 2, CMD_LOADING, "server", "5.0.0", "O(1)",
@@ -493,8 +536,6 @@ const struct command local_commands[] = {
         "Divides a snapshot into about the given number of slot ranges (splits), and returns each "
         "with the addresses of the nodes that hold it",
         "id count"),
-    LOCAL("swapdb", 3, CMD_NOSCRIPT, "server", "4.0.0", "O(1)",
-          "Returns an error, because swapping databases would rewrite every key", "index1 index2"),
     LOCAL("synod", -2, CMD_CONTAINER | CMD_LOADING, "cluster", "synod 0.1", "Depends on subcommand",
           "Groups the subcommands that inspect and administer a synod cluster", ""),
     SUB("digest", "synod", -2, CMD_ADMIN | CMD_NOSCRIPT, "cluster", "synod 0.1",

@@ -28,8 +28,6 @@ static const struct {
     {"CLUSTERSCAN is not supported by synod, because SCAN covers the whole cluster", "clusterscan"},
     {"the Lua debugger is not supported by synod", "script|debug"},
     {"this diagnostic command is not supported by synod", "pfselftest"},
-    {"this command is not supported by synod",
-     "migrate hotkeys hotkeys|?* commandlog commandlog|?*"},
 };
 
 static bool matches_any(const char *patterns, struct bytes name)

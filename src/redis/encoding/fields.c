@@ -625,3 +625,8 @@ void fields_index(struct view *v, struct bytes key)
     uint64_t due_ms = earliest_expiry(&m.due);
     if (!v->missed) index_put(v, &o, due_ms, true);
 }
+
+void fields_index_now(struct view *v, const struct object *o)
+{
+    if (fields_may_expire(v, o)) index_put(v, o, (uint64_t)v->now_ms, true);
+}

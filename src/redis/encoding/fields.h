@@ -123,5 +123,8 @@ bool fields_sweep_row(struct view *v, struct bytes row);
 /* Adds the hash at `key` to the index of expiry times, so that its expiring fields are deleted in
  * the background. Call this when a whole hash is placed under a new key, as in COPY and RENAME. */
 void fields_index(struct view *v, struct bytes key);
+/* Has the same purpose as fields_index, but reads no rows. Its index row is due at once, and
+ * background expiry replaces it with the exact one. `o` may be of any type. */
+void fields_index_now(struct view *v, const struct object *o);
 
 #endif

@@ -141,6 +141,11 @@ static void encode_value(struct buf *out, const struct object *o)
     }
 }
 
+bool object_decode_value(struct bytes meta_value, struct object *o)
+{
+    return decode_value(meta_value, o);
+}
+
 void object_encode(struct buf *out, const struct object *o, uint64_t objid)
 {
     struct object other = *o;

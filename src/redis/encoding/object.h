@@ -119,6 +119,9 @@ const char *object_type_name(uint8_t type);
 /* Decodes a Redis key's meta record (the stored record with its type, expiry and inline data), as
  * found by a range scan of the storage. Returns false if the record is corrupt. */
 bool object_decode(struct bytes meta_key, struct bytes meta_value, struct object *o);
+/* Fills in all fields of `o` except its key and slot from the value of a meta record. Returns false
+ * if the value is malformed. */
+bool object_decode_value(struct bytes meta_value, struct object *o);
 /* Appends the stored form of the metadata of the collection `o` (type, expiry, count and inline
  * data). Writes `objid` in place of the collection's own object id, the id under which its elements
  * are stored. */

@@ -7,6 +7,7 @@
 #include "redis/command/database.h"
 #include "redis/encoding/fields.h"
 #include "redis/command/scan.h"
+#include "redis/command/scan_txn.h"
 #include "redis/command/tables.h"
 #include "shard/key_layout.h"
 
@@ -639,6 +640,12 @@ const struct command keys_commands[] = {
      .fn = scan_cmd_scan, .group = "generic", .since = "2.8.0", .complexity = "O(COUNT) a call",
      .summary = "Iterates over the keys of the selected database with a cursor",
      .syntax = "cursor [MATCH pattern] [COUNT count] [TYPE type]"},
+    {"swapdb", NULL, 3, CMD_WRITE | CMD_FAST | CMD_SCANS_KEYSPACE, .fanout = CMD_FANOUT_SWAP,
+     .fn = scan_txn_swapdb, .group = "server", .since = "4.0.0",
+     .complexity = "O(N) where N is the number of keys in both",
+     .summary = "Atomically exchanges the keys of two databases, if they have at most 50,000 keys "
+                "together",
+     .syntax = "index1 index2", .cluster_version = SCAN_TXN_RECORDS_CLUSTER_VERSION},
     {"census", "synod", 3, CMD_READONLY | CMD_SCANS_KEYSPACE | CMD_INTERNAL | CMD_NOSCRIPT,
      .fn = scan_cmd_expiry_sample, .group = "cluster", .since = "synod 0.9", .complexity = "O(1)",
      .summary = "Samples keys and reports how many of them have an expiry", .syntax = "",

@@ -1,0 +1,121 @@
+/* HOTKEYS and COMMANDLOG. With two groups, key b is in the first and key a in the second. */
+#include "cluster.h"
+
+#define OK  "+OK\r\n"
+#define NIL "$-1\r\n"
+
+/* Sends `line` and returns true if the reply contains `text`. */
+static bool reply_has(struct client *k, const char *line, const char *text)
+{
+    struct buf storage = {0};
+    client_sendf(k, "%s", line);
+    struct bytes r = client_reply(k, &storage);
+    bool found = memmem(r.data, r.size, text, strlen(text));
+    buf_deinit(&storage);
+    return found;
+}
+
+TEST(hotkeys_adds_up_the_work_of_all_nodes)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 2, 3);
+    struct client *k[] = {client_open(&c, 0), client_open(&c, 1), client_open(&c, 2)};
+    client_check(k[0], "HOTKEYS GET\r\nHOTKEYS STOP", NIL NIL);
+    client_check(k[0], "HOTKEYS START METRICS 2 CPU NET COUNT 2", OK);
+    assert_true(reply_has(k[1], "HOTKEYS START METRICS 1 NET", "already in progress"));
+    assert_true(reply_has(k[1], "HOTKEYS RESET", "stop tracking first"));
+    for (int i = 0; i < 3; i++) {
+        client_check(k[i], "GET a", NIL);       /* 20 + 5 bytes */
+        client_check(k[i], "MSET a 1 b 1", OK); /* 42 + 5 bytes, divided by two */
+        client_check(k[i], "DEL a", ":1\r\n");  /* 20 + 4 bytes */
+    }
+    client_check(k[1], "GET c", NIL);
+    client_check(k[2], "HOTKEYS STOP\r\nGET a", OK NIL);
+    for (int i = 0; i < 3; i++) {
+        assert_true(reply_has(k[i], "HOTKEYS GET", "tracking-active\r\n:0\r\n"));
+        assert_true(reply_has(k[i], "HOTKEYS GET", "total-net-bytes\r\n:313\r\n"));
+        assert_true(reply_has(k[i], "HOTKEYS GET", "by-cpu-time-us\r\n*4\r\n"));
+        assert_true(reply_has(k[i], "HOTKEYS GET",
+                              "by-net-bytes\r\n*4\r\n$1\r\na\r\n:216\r\n$1\r\nb\r\n:69\r\n"));
+    }
+    client_check(k[1], "HOTKEYS RESET", OK);
+    client_check(k[0], "HOTKEYS GET", NIL);
+    cluster_deinit(&c);
+}
+
+TEST(a_hot_key_is_found_among_more_keys_than_counters)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 2, 0);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "HOTKEYS START METRICS 1 NET COUNT 1", OK);
+    for (int i = 0; i < 2000; i++)
+        client_sendf(k, "GET key:%d", i > 1000 && i % 50 == 0 ? 7777 : i);
+    for (int i = 0; i < 2000; i++) client_expect(k, NIL);
+    assert_true(reply_has(k, "HOTKEYS GET", "by-net-bytes\r\n*2\r\n$8\r\nkey:7777\r\n:608\r\n"));
+    cluster_deinit(&c);
+}
+
+TEST(a_session_covers_its_slots_and_ends_after_its_duration)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 2, 0);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "HOTKEYS START METRICS 1 NET DURATION 2 SLOTS 3 3300 1 2",
+                 OK); /* b is in 3300 */
+    client_check(k, "GET a\r\nMULTI\r\nGET b\r\nEXEC", NIL OK QUEUED "*1\r\n" NIL);
+    cluster_run(&c, 3000);
+    client_check(k, "GET b\r\nHOTKEYS STOP", NIL NIL);
+    assert_true(reply_has(k, "HOTKEYS GET", "slots\r\n*2\r\n*2\r\n:1\r\n:2\r\n*1\r\n:3300\r\n"));
+    assert_true(reply_has(k, "HOTKEYS GET", "net-bytes-all-commands-all-slots\r\n:54\r\n"));
+    assert_true(reply_has(k, "HOTKEYS GET", "by-net-bytes\r\n*2\r\n$1\r\nb\r\n:29\r\n"));
+    assert_false(reply_has(k, "HOTKEYS GET", "by-cpu-time-us"));
+    cluster_deinit(&c);
+}
+
+TEST(commandlog_keeps_large_requests_and_replies_without_passwords)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 2, 3);
+    client_check(client_open(&c, 0),
+                 "CONFIG SET commandlog-request-larger-than 40 commandlog-reply-larger-than 37 "
+                 "commandlog-large-request-max-len 2 slowlog-log-slower-than -1",
+                 OK);
+    for (uint32_t node = 0; node < 3; node++) {
+        struct client *k = client_open(&c, node);
+        client_check(k, "COMMANDLOG RESET large-request", OK);
+        client_check(k, "SET a 0123456789012345678901234567890", OK); /* 39 bytes */
+        client_check(k, "COMMANDLOG LEN large-request", ":0\r\n");
+        client_check(k, "SET b 01234567890123456789012345678901", OK);
+        assert_true(reply_has(k, "GET a", "$31"));
+        assert_true(
+            reply_has(k, "COMMANDLOG GET -1 LARGE-REPLY", ":38\r\n*2\r\n$3\r\nGET\r\n$1\r\na"));
+        assert_true(
+            reply_has(k, "COMMANDLOG GET 1 large-request", ":40\r\n*3\r\n$3\r\nSET\r\n$1\r\nb"));
+        for (int i = 0; i < 2; i++)
+            assert_true(reply_has(k, "AUTH nobody a-password-that-is-long-enough-to-be-logged",
+                                  "-WRONGPASS"));
+        client_check(k, "COMMANDLOG LEN large-request", ":2\r\n");
+        assert_true(reply_has(k, "COMMANDLOG GET 9 large-request", "(redacted)"));
+        assert_false(reply_has(k, "COMMANDLOG GET 9 large-request", "password"));
+    }
+    cluster_deinit(&c);
+}
+
+TEST(slowlog_is_the_slow_commandlog_and_both_tools_need_all_keys)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 2, 0);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "ACL SETUSER u on nopass ~a +@all", OK);
+    client_check(k, "CONFIG SET commandlog-execution-slower-than 0", OK);
+    client_check(k, "SLOWLOG RESET", OK);
+    client_check(k, "COMMANDLOG LEN slow", ":1\r\n");
+    assert_true(reply_has(k, "COMMANDLOG LEN fast", "type should be one of"));
+    client_check(k, "AUTH u x", OK);
+    assert_true(reply_has(k, "COMMANDLOG GET 1 slow", "-NOPERM"));
+    assert_true(reply_has(k, "HOTKEYS GET", "-NOPERM"));
+    cluster_deinit(&c);
+}
+
+TEST_MAIN
