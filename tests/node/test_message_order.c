@@ -147,6 +147,35 @@ TEST(a_planned_leader_change_loses_no_message)
     cluster_deinit(&c);
 }
 
+/* Publishes through the keys a and b, which are in different halves of the slots. */
+static void write_both_halves(struct client *k, struct client *s, int round)
+{
+    char number[16];
+    snprintf(number, sizeof number, "%d", round);
+    client_check(k, COUNT_AND_PUBLISH("") " 1 a\r\n" COUNT_AND_PUBLISH("") " 1 b", ":1\r\n:1\r\n");
+    expect_message(s, number), expect_message(s, number);
+}
+
+/* The absorbed group has the longer log, so the log positions of its keys go back. */
+TEST(a_split_and_a_merge_lose_no_message)
+{
+    struct cluster c;
+    int round = 0;
+    cluster_init(&c, 3, 1, 3);
+    struct client *k = client_open(&c, 0), *s = subscriber(&c, 1, "c");
+    write_both_halves(k, s, ++round);
+    client_check(k, "SYNOD GROUP SPLIT 0", ":1\r\n");
+    for (int i = 0; i < 20; i++) write_both_halves(k, s, ++round), cluster_run(&c, 200);
+    client_check(k, "SYNOD GROUP SPLIT 1", ":2\r\n"); /* group 2 has the key a */
+    for (int i = 0; i < 20; i++) write_both_halves(k, s, ++round), cluster_run(&c, 200);
+    for (int i = 0; i < 200; i++) client_check(k, "SET {a}other 1", "+OK\r\n");
+    write_both_halves(k, s, ++round);
+    client_check(k, "SYNOD SET moves-max 0\r\nSYNOD GROUP MERGE 1", "+OK\r\n:2\r\n");
+    for (int i = 0; i < 20; i++) write_both_halves(k, s, ++round), cluster_run(&c, 500);
+    assert_int_equal(cluster_leader(&c, 2), UINT32_MAX);
+    cluster_deinit(&c);
+}
+
 TEST(a_silent_node_does_not_delay_delivery_to_others_and_delays_writers_once)
 {
     struct cluster c;
