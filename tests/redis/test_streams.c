@@ -338,4 +338,14 @@ TEST(the_counters_of_idempotent_ids_are_not_stored_below_cluster_version_3)
     world_deinit(&w);
 }
 
+TEST(a_stream_that_has_lost_a_block_stays_below_twice_a_small_approximate_maxlen)
+{
+    WORLD(w);
+    add_many(&w, 319);
+    EXPECT_RUN(&w, "xtrim s maxlen ~ 20", "200");
+    EXPECT_RUN(&w, "xtrim s maxlen ~ 20", "80");
+    EXPECT_RUN(&w, "xlen s", "39");
+    world_deinit(&w);
+}
+
 TEST_MAIN

@@ -89,6 +89,17 @@ static uint64_t block_entries(struct stream *s)
     return (BLOCK_BYTES + p.value.size - 1) / p.value.size;
 }
 
+/* Returns the multiple in which trimming with ~ removes entries. Once a stream has lost a whole
+ * block, a small MAXLEN also limits the step, which keeps the stream below twice that length. */
+static uint64_t trim_step(struct stream *s, const struct trim *t)
+{
+    /* As in Redis, the other policies visit each entry anyway and need no blocks. */
+    if (t->policy != STREAM_KEEPREF) return 1;
+    uint64_t step = block_entries(s), length = (uint64_t)t->length;
+    bool capped = t->by == TRIM_LENGTH && s->added >= stream_length(s) + BLOCK_ENTRIES;
+    return capped && length && length < step ? length : step;
+}
+
 /* Returns the number of entries to remove. */
 static uint64_t surplus(struct stream *s, const struct trim *t)
 {
@@ -99,8 +110,7 @@ static uint64_t surplus(struct stream *s, const struct trim *t)
     if (t->by == TRIM_ID && stream_id_decrement(&last))
         n = stream_between(s, (struct stream_id){0}, last).count;
     if (!t->approximate || !n) return n;
-    /* As in Redis, the other policies visit each entry anyway and need no blocks. */
-    uint64_t step = t->policy == STREAM_KEEPREF ? block_entries(s) : 1;
+    uint64_t step = trim_step(s, t);
     if (n < length) n -= n % step;
     return limit && n > limit ? limit - limit % step : n;
 }
