@@ -116,14 +116,14 @@ static uint8_t rule_cluster_version(const char *rule)
         "module",    "module|?*",      "pfselftest",          "psync",        "replconf",
         "replicaof", "restore-asking", "script|debug",        "slaveof",      "sync",
         NULL};
-    /* Add each new row of the command table here, unless it has its own cluster version. */
-    static const char *const added_in_3[] = {"client|capa", "commandlog*", "config|reset",
-                                             "debug|error", "hotkeys*",    "script|show",
-                                             "sentinel*",   "xnack*",      NULL};
+    /* Add each new row of the command table here. */
+    static const char *const added_in_3[] = {
+        "client|capa", "commandlog*",    "config|reset", "debug|error", "hotkeys*", "script|show",
+        "sentinel*",   "snapshot|renew", "xidmprecord",  "xnack",       "xrestore", NULL};
     if (is_listed(name, accepted_by_2) || strcmp(rule, "+debug|error") == 0) return 2;
     if (is_listed(name, added_in_3)) return 3;
     if (name[0] == '@') return acl_category_find(bytes_str(name + 1)) < 0 ? 3 : 0;
-    if (command_named(name)) return command_named(name)->cluster_version >= 3 ? 3 : 0;
+    if (command_named(name)) return 0;
     return unsupported_reason(name) ? 3 : 2;
 }
 

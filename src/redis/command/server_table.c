@@ -18,9 +18,9 @@
     }
 /* A command that reconfigures a Redis Cluster manually. Its reply is an error that names the synod
  * equivalent. */
-#define REFUSED(name, arity, syntax)                                                               \
-    SUB(name, "cluster", arity, CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING, "cluster", "3.0.0",        \
-        "O(1)", "Returns an error that names the equivalent synod command", syntax)
+#define REFUSED(name, arity, since, syntax)                                                        \
+    SUB(name, "cluster", arity, CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING, "cluster", since, "O(1)",  \
+        "Returns an error that names the equivalent synod command", syntax)
 
 #define ACL(name, arity, flags, summary, syntax)                                                   \
     SUB(name, "acl", arity, CMD_NOSCRIPT | CMD_LOADING | (flags), "server", "6.0.0",               \
@@ -42,7 +42,8 @@ const struct command local_commands[] = {
     ACL("cat", -2, 0, "Returns the ACL categories, or the commands in one category", "[category]"),
     ACL("deluser", -3, CMD_ADMIN, "Deletes users, and closes their connections on all nodes",
         "username [username ...]"),
-    ACL("dryrun", -4, CMD_SECRET | CMD_ADMIN,
+    SUB("dryrun", "acl", -4, CMD_NOSCRIPT | CMD_LOADING | CMD_SECRET | CMD_ADMIN, "server", "7.0.0",
+        "O(1)",
         "Checks whether a user may run a command in the selected database, without running it",
         "username command [arg [arg ...]]"),
     ACL("genpass", -2, 0, "Returns a random password", "[bits]"),
@@ -142,18 +143,18 @@ const struct command local_commands[] = {
         "Resumes the clients that CLIENT PAUSE delayed", ""),
     LOCAL("cluster", -2, CMD_CONTAINER | CMD_LOADING, "cluster", "3.0.0", "Depends on subcommand",
           "Groups the subcommands that Redis Cluster clients and tools use", ""),
-    REFUSED("addslots", -3, "slot [slot ...]"),
-    REFUSED("addslotsrange", -4, "start-slot end-slot [start-slot end-slot ...]"),
+    REFUSED("addslots", -3, "3.0.0", "slot [slot ...]"),
+    REFUSED("addslotsrange", -4, "7.0.0", "start-slot end-slot [start-slot end-slot ...]"),
     SUB("bumpepoch", "cluster", 2, CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING, "cluster", "3.0.0",
         "O(1)",
         "Returns the epoch of the cluster map, which increases automatically with each change", ""),
     SUB("count-failure-reports", "cluster", 3, CMD_ADMIN | CMD_LOADING, "cluster", "3.0.0", "O(1)",
         "Returns 1 if the given node is unreachable from this node, and otherwise 0", "node-id"),
-    REFUSED("delslots", -3, "slot [slot ...]"),
-    REFUSED("delslotsrange", -4, "start-slot end-slot [start-slot end-slot ...]"),
-    REFUSED("failover", -2, "[FORCE | TAKEOVER]"),
-    REFUSED("flushslots", 2, ""),
-    REFUSED("forget", 3, "node-id"),
+    REFUSED("delslots", -3, "3.0.0", "slot [slot ...]"),
+    REFUSED("delslotsrange", -4, "7.0.0", "start-slot end-slot [start-slot end-slot ...]"),
+    REFUSED("failover", -2, "3.0.0", "[FORCE | TAKEOVER]"),
+    REFUSED("flushslots", 2, "3.0.0", ""),
+    REFUSED("forget", 3, "3.0.0", "node-id"),
     SUB("help", "cluster", 2, CMD_LOADING, "cluster", "5.0.0", "O(1)",
         "Returns the syntax and summary of each subcommand", ""),
     SUB("info", "cluster", 2, CMD_SCRIPT_OK | CMD_LOADING, "cluster", "3.0.0", "O(1)",
@@ -164,7 +165,7 @@ const struct command local_commands[] = {
     SUB("links", "cluster", 2, CMD_LOADING, "cluster", "7.0.0",
         "O(N) where N is the number of nodes",
         "Returns the connections between this node and the other nodes", ""),
-    REFUSED("meet", -4, "ip port [cluster-bus-port]"),
+    REFUSED("meet", -4, "3.0.0", "ip port [cluster-bus-port]"),
     SUB("myid", "cluster", 2, CMD_LOADING, "cluster", "3.0.0", "O(1)",
         "Returns the Redis Cluster id of this node", ""),
     SUB("myshardid", "cluster", 2, CMD_LOADING, "cluster", "7.2.0", "O(1)",
@@ -175,13 +176,14 @@ const struct command local_commands[] = {
     SUB("replicas", "cluster", 3, CMD_ADMIN | CMD_LOADING, "cluster", "5.0.0",
         "O(N) where N is the number of nodes",
         "Returns the nodes that hold replicas of the groups that the given node leads", "node-id"),
-    REFUSED("replicate", 3, "node-id"),
-    REFUSED("reset", -2, "[HARD | SOFT]"),
+    REFUSED("replicate", 3, "3.0.0", "node-id"),
+    REFUSED("reset", -2, "3.0.0", "[HARD | SOFT]"),
     SUB("saveconfig", "cluster", 2, CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING, "cluster", "3.0.0",
         "O(1)", "Does nothing, because a node saves its copy of the cluster map after every change",
         ""),
-    REFUSED("set-config-epoch", 3, "config-epoch"),
-    REFUSED("setslot", -4, "slot <IMPORTING node-id | MIGRATING node-id | NODE node-id | STABLE>"),
+    REFUSED("set-config-epoch", 3, "3.0.0", "config-epoch"),
+    REFUSED("setslot", -4, "3.0.0",
+            "slot <IMPORTING node-id | MIGRATING node-id | NODE node-id | STABLE>"),
     SUB("shards", "cluster", 2, CMD_LOADING, "cluster", "7.0.0",
         "O(N) where N is the number of nodes",
         "Returns each node with the slot ranges that it leads", ""),
@@ -305,7 +307,7 @@ const struct command local_commands[] = {
     SUB("get", "hotkeys", 2, CMD_ADMIN | CMD_NOSCRIPT | CMD_FENCE, "server", "8.6.0",
         "O(N) where N is the number of nodes",
         "Returns the results of the current or last session, added up over all nodes", ""),
-    SUB("help", "hotkeys", 2, CMD_LOADING, "server", "8.6.0", "O(1)",
+    SUB("help", "hotkeys", 2, CMD_LOADING, "server", "8.6.1", "O(1)",
         "Returns the syntax and summary of each subcommand", ""),
     SUB("reset", "hotkeys", 2, CMD_ADMIN | CMD_NOSCRIPT, "server", "8.6.0",
         "O(N) where N is the number of nodes", "Discards the results of a session that has stopped",
