@@ -61,6 +61,8 @@ TEST(a_session_covers_its_slots_and_ends_after_its_duration)
     struct cluster c;
     cluster_init(&c, 1, 2, 0);
     struct client *k = client_open(&c, 0);
+    assert_true(reply_has(k, "HOTKEYS START METRICS 1 NET SLOTS 1 0", "non-cluster mode"));
+    client_check(k, "CONFIG SET cluster-enabled yes", OK);
     client_check(k, "HOTKEYS START METRICS 1 NET DURATION 2 SLOTS 3 3300 1 2",
                  OK); /* b is in 3300 */
     client_check(k, "GET a\r\nMULTI\r\nGET b\r\nEXEC", NIL OK QUEUED "*1\r\n" NIL);
