@@ -71,6 +71,8 @@ def random_commands(rng, keys):
             if command[0] == "XADD" and "*" in command:  # The tokens must outlast the test.
                 commands += [("XGROUP", "CREATE", key, "g", 0, "MKSTREAM"), ("XCFGSET", key, "IDMP-DURATION", 86400)]
             commands.append(command)
+        if make is stream_command and rng.random() < 0.3:
+            commands.append(("XNACK", key, "g", "FAIL", "IDS", 3, *rng.sample(["1-0", "1-1", "1-2"], 3), "FORCE"))
         if rng.random() < 0.3:
             commands.append(("PEXPIREAT", key, deadline(rng, I64)))
     return commands
@@ -82,8 +84,8 @@ def as_dict(reply, *omitted):
 
 def describe_stream(conn, key):
     # The omitted fields describe a server's memory or are computed from the others.
-    stream = as_dict(conn.do("XINFO", "STREAM", key, "FULL", "COUNT", 0), b"radix-tree", b"recorded-first", b"idmp", b"pids", b"iids")
-    stream["groups"] = [as_dict(group, b"lag", b"nacked") for group in stream["groups"]]
+    stream = as_dict(conn.do("XINFO", "STREAM", key, "FULL", "COUNT", 0), b"radix-tree", b"recorded-first", b"pids")
+    stream["groups"] = [as_dict(group, b"lag") for group in stream["groups"]]
     for group in stream["groups"]:
         group["consumers"] = [as_dict(consumer) for consumer in group["consumers"]]
     return stream
@@ -109,6 +111,13 @@ def describe_key(conn, key):
 
 def describe_all(conn):
     return {key: describe_key(conn, key) for key in conn.do("KEYS", "*")}
+
+
+def claim_order(conn, state):
+    """Returns the order in which each group hands out its released entries, and thereby claims them."""
+    return {(key, group["name"]): [entry[0] for _, entries in conn.do(
+                "XREADGROUP", "GROUP", group["name"], "probe", "CLAIM", 2**50, "STREAMS", key, ">") or [] for entry in entries]
+            for key, (kind, _, value) in state.items() if kind == b"stream" for group in value["groups"] if group["nacked-count"] > 1}
 
 
 def without_newer_state(about, active_times):

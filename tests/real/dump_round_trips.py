@@ -9,15 +9,15 @@ import gzip
 import os
 import pathlib
 import random
-import shutil
 import signal
 import subprocess
 import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "rdb"))
+sys.path += [os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", folder) for folder in ("rdb", "redis")]
 from harness import Conn, Err, Skip, die_with_parent, expect, free_ports, main, scenario, until
-from random_states import FIELD_EXPIRY_MAX, describe_all, random_commands, without_newer_state
+from random_states import FIELD_EXPIRY_MAX, claim_order, describe_all, random_commands, without_newer_state
+from references import programs
 
 
 def synod(c, *args, status=0, **more):
@@ -32,16 +32,14 @@ def expect_same(what, expected, got, view=lambda about: about):
         expect(view(about) == view(got[key]), what, f"changed {key}:\n{view(about)}\n{view(got[key])}".replace("z" * 64, "z"))
 
 
-def copy_by_dump(source, target, state):
-    payloads = source.pipeline([("DUMP", key) for key in state])
+def restore_all(target, state, payloads):
     expect(target.do("FLUSHALL") == b"OK")
     replies = target.pipeline([("RESTORE", key, max(state[key][1], 0), payload, "ABSTTL") for key, payload in zip(state, payloads)])
     expect(set(replies) <= {b"OK"}, "RESTORE failed:", [(key, state[key], r) for key, r in zip(state, replies) if r != b"OK"][:1])
 
 
-def programs():
-    listed = os.environ.get("SYNOD_REFERENCES")
-    return listed.split(":") if listed else [p for p in map(shutil.which, ("redis-server", "valkey-server")) if p]
+def copy_by_dump(source, target, state):
+    restore_all(target, state, source.pipeline([("DUMP", key) for key in state]))
 
 
 @contextlib.contextmanager
@@ -96,6 +94,11 @@ def through_real_server(env, c, conn, program, state):
             expect_same(f"DUMP to {program}", state, describe_all(real))
         expect(real.do("SAVE") == b"OK")
         check_migrate(c, conn, real, {key: about for key, about in state.items() if target == "redis" or about[0] not in (b"hash", b"stream")})
+        if target == "redis":  # Its own states have other encodings, such as deleted entries within a stream's node.
+            real.pipeline(random_commands(env.rng if env.long else random.Random(2), 100))
+            native = describe_all(real)
+            copy_by_dump(real, conn, native)
+            expect_same(f"DUMP of a state that {program} has built", native, describe_all(conn))
     conn.do("FLUSHALL")
     synod(c, "import", f"{env.dir}/dump.rdb")
     expect_same(f"import from {program}", state, describe_all(conn), view)
@@ -111,8 +114,12 @@ def random_states_survive_dumps(env):
             conn.pipeline(random_commands(random.Random(seed), env.scale(120, 300)))
             state = describe_all(conn)
             synod(c, "export", path)
-            copy_by_dump(conn, conn, state)
+            payloads = conn.pipeline([("DUMP", key) for key in state])
+            order = claim_order(conn, state)
+            restore_all(conn, state, payloads)
             expect_same("DUMP and RESTORE", state, describe_all(conn))
+            expect(env.long or any(ids != sorted(ids) for ids in order.values()), "no entries were released out of order")
+            expect(claim_order(conn, state) == order, "RESTORE changed the order of released entries")
             for program in [None, *programs()]:
                 synod(c, "import", path, "--replace")
                 expect_same("export and import", state, describe_all(conn))

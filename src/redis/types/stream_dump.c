@@ -5,6 +5,8 @@
 #include "rdb/pack.h"
 #include "redis/encoding/stream_rows.h"
 
+#include <stdlib.h>
+
 enum { SAME_FIELDS = 2 };
 
 /* Approximate limits of one listpack node in the dump. */
@@ -176,14 +178,26 @@ static void put_group_pending(struct stream *s, const struct stream_group *g, st
     }
 }
 
-/* Writes the ids of the group's entries that have no consumer. */
+static int by_release(const void *a, const void *b)
+{
+    const struct stream_pending *x = a, *y = b;
+    return (x->released > y->released) - (x->released < y->released);
+}
+
+/* Writes the ids of the group's entries that have no consumer, in the order of their release. */
 static void put_released(struct stream *s, const struct stream_group *g, struct buf *out)
 {
     struct stream_span all = pending_of(s, g->number);
     struct counted_map_cursor at = {0};
     struct stream_pending p;
+    struct buf found = {0};
     for (uint64_t i = 0; i < all.count && stream_pending_walk(s, all.rank + i, &at, &p); i++)
-        if (!p.consumer) put_raw_id(out, p.id);
+        if (!p.consumer) buf_append(&found, &p, sizeof p);
+    struct stream_pending *released = (struct stream_pending *)(void *)found.data;
+    size_t count = found.size / sizeof p;
+    if (count) qsort(released, count, sizeof p, by_release);
+    for (size_t i = 0; i < count; i++) put_raw_id(out, released[i].id);
+    buf_deinit(&found);
 }
 
 /* The caller writes `extra_ids` more pending ids for this consumer. */
@@ -275,23 +289,15 @@ static void put_idmp_state(struct stream *s, struct buf *out)
     rdb_put_length(out, s->idmp_max_size);
     rdb_put_length(out, p.count);
     buf_append_bytes(out, buf_bytes(&p.finished));
-    rdb_put_length(out, 0);
-    rdb_put_length(out, 0);
+    rdb_put_length(out, s->idmp_added);
+    rdb_put_length(out, s->idmp_duplicates);
     buf_deinit(&p.finished), buf_deinit(&p.name), buf_deinit(&p.tokens);
-}
-
-static void note_token(void *ctx, const struct stream_token *t, struct stream_id id)
-{
-    (void)t, (void)id;
-    *(bool *)ctx = true;
 }
 
 static bool has_idmp_state(struct stream *s)
 {
-    bool found =
-        s->idmp_duration_s != STREAM_IDMP_DEFAULT || s->idmp_max_size != STREAM_IDMP_DEFAULT;
-    if (!found) stream_idmp_each(s, note_token, &found);
-    return found;
+    return s->idmp_duration_s != STREAM_IDMP_DEFAULT || s->idmp_max_size != STREAM_IDMP_DEFAULT ||
+           s->idmp_added || stream_idmp_count(s).tokens;
 }
 
 /* ---- the whole stream ---- */

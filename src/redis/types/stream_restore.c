@@ -75,7 +75,8 @@ static bool restore_consumer(struct stream *s, const struct cmd_args *a, struct 
     return true;
 }
 
-/* PENDING group id delivered-ms deliveries [consumer] */
+/* PENDING group id delivered-ms deliveries [consumer]. Without a consumer, the entry becomes the
+ * last of those that XNACK has released. */
 static bool restore_pending(struct stream *s, const struct cmd_args *a, struct reply *out)
 {
     struct stream_group g;
@@ -88,8 +89,6 @@ static bool restore_pending(struct stream *s, const struct cmd_args *a, struct r
         return false;
     if (a->count == 5 && !stream_consumer_find(s, &g, a->v[4], &c))
         return fail(out, "ERR the consumer does not exist; restore it first");
-    if (a->count == 4 && !stream_consumer_find(s, &g, BYTES(""), &c))
-        stream_consumer_put(s, &g, &c);
     p.consumer = c.number;
     p.delivery_count = (uint64_t)deliveries;
     stream_pending_put(s, &g, &p);
@@ -99,9 +98,12 @@ static bool restore_pending(struct stream *s, const struct cmd_args *a, struct r
 /* TOKEN producer token id */
 static bool restore_token(struct stream *s, const struct cmd_args *a, struct reply *out)
 {
-    struct stream_id id;
+    struct stream_token t = {a->v[0], a->v[1]};
+    struct stream_id id, known;
     if (!stream_id_parse(a->v[2], 0, &id, out)) return false;
-    stream_idmp_restore(s, &(struct stream_token){a->v[0], a->v[1]}, id);
+    if (!t.producer.size || !t.token.size)
+        return fail(out, "ERR the producer or the token is empty");
+    if (!stream_idmp_find(s, &t, &known)) stream_idmp_restore(s, &t, id);
     return true;
 }
 
@@ -115,6 +117,8 @@ static bool restore_idmp(struct stream *s, const struct cmd_args *a, struct repl
         return fail(out, "ERR the duration or the size is outside the range that XCFGSET accepts");
     s->idmp_duration_s = (uint64_t)n[0];
     s->idmp_max_size = (uint64_t)n[1];
+    s->idmp_added = (uint64_t)n[2];
+    s->idmp_duplicates = (uint64_t)n[3];
     return true;
 }
 
