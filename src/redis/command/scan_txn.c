@@ -12,11 +12,12 @@
 #define WORK_MAX   100000000  /* nanoseconds for one page, with any pattern */
 #define FOUND_MAX  (8u << 20) /* bytes of pages that one command may read */
 #define FLUSH_MAX  50000      /* keys per flush; each is locked and deleted individually */
+#define SWAP_MAX   20000      /* keys per SWAPDB, during which no group accepts writes */
 #define ERR_MANY                                                                                   \
     "ERR the command covers too many keys to run inside a script or transaction; nothing was "     \
     "changed; send it as a separate command"
 #define ERR_SWAP_SIZE                                                                              \
-    "ERR SWAPDB rewrites every key in one transaction, so it is limited to 50,000 keys and "       \
+    "ERR SWAPDB rewrites every key in one transaction, so it is limited to 20,000 keys and "       \
     "8 MiB of names and small values; nothing was changed; let clients SELECT the other "          \
     "database, or use MOVE"
 #define TYPE_HAS_RECORD 0x40 /* in a page: the key ends with its meta record */
@@ -175,15 +176,26 @@ static bool read_page(struct found *f)
     return !v->missed;
 }
 
+/* Fetches the pages of the view's database without decoding them, and adds to *bytes and *keys.
+ * Stops at a cache miss, or once *bytes exceeds FOUND_MAX or *keys exceeds keys_max. */
+static void skim_all(const struct found *f, size_t *bytes, uint64_t *keys, uint64_t keys_max)
+{
+    struct found skim = {f->view, f->options, .records = f->records};
+    for (struct reader r; *bytes <= FOUND_MAX && *keys <= keys_max && open_page(&skim, &r);) {
+        *bytes += reader_remaining(&r);
+        *keys += skim.visited;
+        skim.visited = 0;
+    }
+}
+
 /* Reads all pages. Each missing page restarts the evaluation, so the keys are decoded only once all
  * pages have arrived. Returns false after a cache miss, or after writing an error. */
 static bool read_all(struct found *f, struct reply *out)
 {
-    struct found skim = {f->view, f->options, .records = f->records};
     size_t size = f->keys.size;
-    for (struct reader r; size <= FOUND_MAX && open_page(&skim, &r);) size += reader_remaining(&r);
+    skim_all(f, &size, &(uint64_t){0}, UINT64_MAX);
     if (size > FOUND_MAX) return reply_error(out, f->records ? ERR_SWAP_SIZE : ERR_MANY), false;
-    for (f->next = 0; read_page(f);) continue;
+    for (f->next = 0; !f->view->missed && read_page(f);) continue;
     return !f->view->missed;
 }
 
@@ -333,13 +345,18 @@ static void swap(struct found *f, const struct cmd_args *a, struct reply *out)
     uint8_t db[2];
     if (!parse_swap(v, a, db, out)) return;
     if (db[0] == db[1]) return reply_ok(out);
+    size_t bytes = 0;
+    uint64_t keys = 0;
     f->records = true;
+    for (int i = 0; i < 2 && !v->missed; i++) v->db = db[i], skim_all(f, &bytes, &keys, SWAP_MAX);
+    if (v->missed) return;
+    if (keys > SWAP_MAX || bytes > FOUND_MAX) return reply_error(out, ERR_SWAP_SIZE);
     v->db = db[0];
     if (!read_all(f, out)) return;
     uint64_t in_first = f->count;
     v->db = db[1];
     if (!read_all(f, out)) return;
-    if (f->count > FLUSH_MAX) return reply_error(out, ERR_SWAP_SIZE);
+    if (f->count > SWAP_MAX) return reply_error(out, ERR_SWAP_SIZE);
     lock_found(f);
     exchange(f, db, in_first);
     buf_clear(&v->event_facts); /* as in Redis, a swap emits no keyspace notifications */

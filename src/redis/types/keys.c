@@ -643,7 +643,7 @@ const struct command keys_commands[] = {
     {"swapdb", NULL, 3, CMD_WRITE | CMD_FAST | CMD_SCANS_KEYSPACE, .fanout = CMD_FANOUT_SWAP,
      .fn = scan_txn_swapdb, .group = "server", .since = "4.0.0",
      .complexity = "O(N) where N is the number of keys in both",
-     .summary = "Atomically exchanges the keys of two databases, if they have at most 50,000 keys "
+     .summary = "Atomically exchanges the keys of two databases, if they have at most 20,000 keys "
                 "together",
      .syntax = "index1 index2", .cluster_version = SCAN_TXN_RECORDS_CLUSTER_VERSION},
     {"census", "synod", 3, CMD_READONLY | CMD_SCANS_KEYSPACE | CMD_INTERNAL | CMD_NOSCRIPT,
