@@ -1,6 +1,8 @@
 """A script that returns the contents of its keys in a form that synod and a real server must agree
 on. With the argument "all", it includes the details that only Redis 8.8 reports like synod; with
-"fields", it includes the expiry of hash fields.
+"fields", it includes the expiry of hash fields. The second argument is the present time in
+milliseconds. Expiries are rounded relative to it, so that the result does not depend on the moment
+at which each server runs the script.
 """
 
 CONTENTS = b"""
@@ -11,7 +13,7 @@ local function text(t)
     for i, x in ipairs(t) do parts[i] = text(x) end
     return '[' .. table.concat(parts, ' ') .. ']'
 end
-local function coarse(ms) return ms < 0 and ms or math.floor(ms / 1e6 + 0.25) end
+local function coarse(ms) return ms < 0 and ms or math.floor((ms - ARGV[2]) / 1e6 + 0.25) end
 local function groups(k)
     local all = redis.call('xinfo', 'groups', k)
     for _, g in ipairs(all) do
@@ -37,7 +39,7 @@ local read = {
     hash = function(k)
         local all, pairs = redis.call('hgetall', k), {}
         for i = 1, #all, 2 do
-            local ms = ARGV[1] ~= '' and redis.call('hpttl', k, 'fields', 1, all[i])[1] or -1
+            local ms = ARGV[1] ~= '' and redis.call('hpexpiretime', k, 'fields', 1, all[i])[1] or -1
             pairs[#pairs + 1] = all[i] .. '=' .. all[i + 1] .. '/' .. coarse(ms)
         end
         return sorted(pairs)
@@ -52,7 +54,7 @@ local read = {
 local all = {}
 for i, k in ipairs(KEYS) do
     local kind = redis.call('type', k).ok
-    all[i] = text({kind, coarse(redis.call('pttl', k)), read[kind](k)})
+    all[i] = text({kind, coarse(redis.call('pexpiretime', k)), read[kind](k)})
 end
 return all
 """

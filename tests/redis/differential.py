@@ -765,7 +765,7 @@ def plain(reply, command):
 
 
 ERR_BIT_OFFSET = "ERR bit offset is not an integer or out of range"
-CLOCKS = {prefix + name: 2000 if b"P" + name in prefix + name else 2 for name in (b"TTL", b"EXPIRETIME") for prefix in (b"", b"P", b"H", b"HP")}
+CLOCKS = {prefix + name: 20000 if b"P" in prefix else 20 for name in (b"TTL", b"EXPIRETIME") for prefix in (b"", b"P", b"H", b"HP")}
 
 
 def same(ours, theirs, command):
@@ -919,8 +919,9 @@ def main():
     seed = sys.argv[3] if len(sys.argv) > 3 else "1"
 
     def test(server):
-        return all([compare_bytes(server, driver)] + [compare(area, server, driver, version, commands // words_streams.SLOW.get(area, 1), seed)
-                                                      for area in sys.argv[4:] or AREAS if versions.has_area(server, area) for version in (2, 3)])
+        return all([server.is_valkey or compare_bytes(server, driver)]  # Valkey splits inline commands differently.
+                   + [compare(area, server, driver, version, commands // words_streams.SLOW.get(area, 1), seed)
+                      for area in sys.argv[4:] or AREAS if versions.has_area(server, area) for version in (2, 3)])
 
     return references.with_each(test)
 

@@ -13,6 +13,7 @@ driver's own checks (world.h).
 import hashlib
 import re
 import sys
+import time
 
 import differential
 import references
@@ -132,7 +133,7 @@ class Server:
             self.setups[at, state] = [encode([b"unchecked"] * self.is_driver + command) for command in commands]
         return self.setups[at, state]
 
-    def begin(self, request, states, flags):
+    def begin(self, request, states, flags, now):
         commands = [encode([b"unchecked"] * self.is_driver + [b"flushall"])]
         commands += [command for at, state in states.items() for command in self.setup(at, state)]
         self.pending = len(commands)
@@ -142,7 +143,7 @@ class Server:
         commands += [encode([b"multi"]), encode(request), encode([b"exec"])] if self.queued else [encode(request)]
         if self.writes:
             keys = [b"k%d" % at for at in states]
-            commands.append(encode([b"unchecked"] * self.is_driver + [b"evalsha", self.contents, b"%d" % len(keys)] + keys + [self.detail]))
+            commands.append(encode([b"unchecked"] * self.is_driver + [b"evalsha", self.contents, b"%d" % len(keys)] + keys + [self.detail, now]))
         self.peer.send(b"".join(commands))
 
     def finish(self):
@@ -199,11 +200,11 @@ def report(problem, request, states, *results):
 def check(template, flags, reference, ours, theirs):
     """Returns the numbers of cases and of failures."""
     cases = failures = 0
-    if_missing = None
+    if_missing, now = None, b"%d" % (time.time() * 1000)
     for request, states in template.cases():
         cases += 1
         for server in filter(None, (ours, theirs)):
-            server.begin(request, states, flags)
+            server.begin(request, states, flags, now)
         try:
             got = ours.finish()
         except EOFError:

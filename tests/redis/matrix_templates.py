@@ -77,7 +77,7 @@ TEMPLATES = {
         xpending K g; xpending K g - + #9 c; xinfo consumers K g; xinfo groups K; xinfo stream K; xinfo stream K full count #2
         xgroup create K h #0 mkstream entriesread #1; xgroup createconsumer K g d; xgroup delconsumer K g c; xgroup destroy K g; xgroup setid K g #1
         xackdel K g delref ids #1 1-1; xdelex K acked ids #1 1-1; xcfgset K idmp-duration #100 idmp-maxsize #100; !! xadd K idmp p i * f v
-        xnack K g fail ids #1 1-1 retrycount #3 force; xidmprecord K p i #1-1; ! xreadgroup group g d claim #100000 streams K >; ! xread streams K +
+        xnack K g fail ids #1 1-1 retrycount #3 force; !! xidmprecord K p i #1-1; ! xreadgroup group g d claim #100000 streams K >; ! xread streams K +
         ! xtrim K maxlen #1 acked; ! xtrim K minid #2 delref; !! xrestore K group h #1 #1
     """,
 }

@@ -12,6 +12,7 @@ Each round runs in RESP2 and RESP3.
 import hashlib
 import random
 import sys
+import time
 
 import differential
 import references
@@ -202,7 +203,8 @@ class Pair:
     def run(self, request, keys):
         """Returns the reply, the events and the contents of the keys, for each of the two servers."""
         self.create(keys)
-        read = [b"EVALSHA", hashlib.sha1(CONTENTS).hexdigest().encode(), b"%d" % len(keys), *keys, versions.detail(self.server)]
+        read = [b"EVALSHA", hashlib.sha1(CONTENTS).hexdigest().encode(), b"%d" % len(keys), *keys,
+                versions.detail(self.server), b"%d" % (time.time() * 1000)]
         self.ours.send(self.ours.observe(request) + encode([b"UNCHECKED"] + read))
         self.theirs.send(self.theirs.observe(request) + encode(read))
         return [(*peer.observation(), peer.reply()) for peer in (self.ours, self.theirs)]
@@ -211,7 +213,8 @@ class Pair:
 def is_random(request):
     """Returns true if the reply or the resulting contents are partly unspecified."""
     return (request[0] == b"SPOP" or b"ANY" in request or request[0] == b"XADD" and b"*" in request and request[1].endswith(b"3")
-            or request[0].startswith(b"SORT") and b"BY" in request and (b"LIMIT" in request or request[1].startswith(b"set"))
+            or request[0].startswith(b"SORT") and b"BY" in request and (b"LIMIT" in request or not request[1].startswith(b"list"))
+            or b"BYPOLYGON" in request and b"STOREDIST" in request
             or request[0] == b"SSCAN" and b"COUNT" in request or b"~" in request or request[0] == b"XREADGROUP" and (b"CLAIM", b"0") in zip(request, request[1:]))
 
 

@@ -196,6 +196,7 @@ TEST(sort_keeps_the_order_of_a_list_for_equal_weights_and_rejects_an_empty_numbe
     EXPECT_RUN(&w, "rpush l b c a", "3");
     EXPECT_RUN(&w, "sort l by w* alpha", "['b', 'c', 'a']");
     EXPECT_RUN(&w, "sort l by w* alpha desc", "['b', 'c', 'a']");
+    EXPECT_RUN(&w, "sort l by nosort by w*", "['b', 'c', 'a']");
     EXPECT_RUN(&w, "set wa ''", "OK");
     EXPECT_RUN(&w, "sort l by w*", "ERR One or more scores can't be converted into double");
     world_deinit(&w);

@@ -12,8 +12,12 @@ def before(server, *release):
 
 
 def has_area(server, area):
-    """Returns false for the areas of differential.py whose commands the server lacks."""
-    return server.is_valkey and server.release >= (9, 0) if area == "polygons" else area != "released entries" or not before(server, 8, 8)
+    """Returns false for the areas of differential.py that do not apply to this server."""
+    return {
+        "polygons": server.is_valkey and server.release >= (9, 0),
+        "released entries": not before(server, 8, 8),
+        "scripts": not server.is_valkey,  # Valkey has reworded the errors, which scripts can read.
+    }.get(area, True)
 
 
 def has_field_expiry(server):
@@ -38,6 +42,11 @@ def changed(server, command):
         before(server, 7, 4) and name == b"XREAD" and b"+" in command,
         # A time in the past stored an expired key, and did not delete it.
         before(server, 7, 2) and name == b"SET" and ((b"EXAT", b"1") in pairs or (b"PXAT", b"1") in pairs),
+        # From 7.2 on, a negative offset found members in large sorted sets (findings/).
+        before(server, 8, 8) and server.release >= (7, 2) and name.startswith(b"Z") and any(a == b"LIMIT" and b[:1] == b"-" for a, b in pairs),
+        server.is_valkey and name.startswith(b"Z") and b"0x10" in command,  # Valkey rejects hexadecimal scores.
+        # Valkey has no limit on the expiry of a hash field.
+        server.is_valkey and b"FIELDS" in command and any(word.isdigit() and int(word) >= 2 ** 46 for word in command),
         before(server, 8, 8) and (b"AGGREGATE", b"COUNT") in pairs,
     ))
 
@@ -108,6 +117,7 @@ def forgive(server, ours, theirs, command):
     return any((
         # An empty string, or one with a leading space, counted as a number.
         name.startswith(b"SORT") and ours == "ERR One or more scores can't be converted into double",
+        server.is_valkey and name == b"GETEX" and ours is None and isinstance(theirs, Error),  # Valkey checks the time before the key.
         # The arguments were not checked if the key was missing or the range was empty.
         before(server, 7, 4) and name in (b"BITCOUNT", b"BITPOS") and isinstance(ours, Error) and theirs in (0, -1),
     ))

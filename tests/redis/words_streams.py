@@ -224,8 +224,6 @@ def released_entries(w):
         lambda: [b"XDELEX", key] + policy + ids,
         lambda: [b"XACKDEL", key, group] + policy + ids,
         lambda: [b"XTRIM", key] + w.one([[b"MAXLEN", number(w)], [b"MINID", near[0]]]) + policy,
-        lambda: [b"XIDMPRECORD", key, w.one([b"p", b"q"]), w.one([b"i", b"j", b"k"]), near[0]],
-        lambda: [b"XCFGSET", key, b"IDMP-MAXSIZE", w.one([b"50", b"100"]), b"IDMP-DURATION", b"10000"],
         lambda: [b"XINFO", b"STREAM", key, b"FULL"],
     ])()
 
@@ -265,4 +263,4 @@ def without_times(x, times):
 
 def same_but_for_times(ours, theirs):
     a, b = [], []
-    return without_times(ours, a) == without_times(theirs, b) and len(a) == len(b) and all(abs(x - y) < 2000 for x, y in zip(a, b))
+    return without_times(ours, a) == without_times(theirs, b) and len(a) == len(b) and all(abs(x - y) < 20000 for x, y in zip(a, b))

@@ -214,8 +214,8 @@ static bool reads(const struct notification *t, struct bytes key)
     if (t->c->flags & CMD_READONLY)
         return !is_one_of(
             t, " object-encoding object-refcount object-freq object-idletime memory-usage ");
-    if (is_one_of(t, " getdel getex getset delex pfmerge xack xackdel xclaim xautoclaim "))
-        return true;
+    if (is_one_of(t, " getdel getex getset pfmerge xack xackdel xclaim xautoclaim ")) return true;
+    if (is_one_of(t, " delex ")) return t->a->count > 2;
     if (is_one_of(t, " set ")) return has_arg(t->a, 3, "get");
     if (is_one_of(t, " bitfield ")) return !has_arg(t->a, 2, "set") && !has_arg(t->a, 2, "incrby");
     if (is_one_of(t, " georadius georadiusbymember copy ")) return bytes_equal(key, t->a->v[1]);

@@ -110,7 +110,8 @@ static bool parse(struct sort *s, const struct cmd_args *a, bool may_store, stru
         if (o == OPTIONS || (o == STORE && !may_store)) return reply_error(out, ERR_SYNTAX), false;
         if (o == ASC || o == DESC) s->desc = o == DESC;
         if (o == ALPHA) s->alpha = true;
-        if (o == BY) s->by = pattern_of(*v), s->has_by = true;
+        /* As in Redis, a pattern without a star turns sorting off, whatever patterns follow. */
+        if (o == BY && (!s->has_by || s->by.has_star)) s->by = pattern_of(*v), s->has_by = true;
         if (o == GET) s->get[s->gets++] = pattern_of(*v);
         if (o == STORE) s->store = *v, s->stores = true;
         if (o == LIMIT && (!bytes_to_i64(v[0], &s->start) || !bytes_to_i64(v[1], &s->count)))
