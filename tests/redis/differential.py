@@ -817,6 +817,8 @@ def same_events(ours, theirs, command, replies):
     the string as a write.
     """
     name = command[0].upper()
+    if name.startswith(b"SORT") and b"LIMIT" in command and b"BY" in command:  # Equal weights leave open which keys GET reads.
+        ours, theirs = ([event for event in events if event[1] != b"keymiss"] for events in (ours, theirs))
 
     def normal(events):
         misses = {channel for channel, message in events if message == b"keymiss" and not any(isinstance(r, Error) for r in replies)}

@@ -212,4 +212,22 @@ TEST(bit_ranges_are_checked_before_the_key_and_their_end_is_optional)
     world_deinit(&w);
 }
 
+TEST(object_encoding_names_the_compact_encodings_of_redis_8)
+{
+    WORLD(w);
+    EXPECT_RUN(&w, "rpush l a", "1");
+    EXPECT_RUN(&w, "sadd s 1", "1");
+    EXPECT_RUN(&w, "hsetex h ex 100 fields 1 a 1", "1");
+    EXPECT_RUN(&w, "object encoding l", "'listpack'");
+    EXPECT_RUN(&w, "object encoding h", "'listpackex'");
+    EXPECT_RUN(&w, "object encoding s", "'intset'");
+    world_add(&w, "sadd s", "m", 0, 127);
+    EXPECT_RUN(&w, "object encoding s", "'listpack'");
+    EXPECT_RUN(&w, "sadd s 2", "1");
+    EXPECT_RUN(&w, "object encoding s", "'hashtable'");
+    world_add(&w, "rpush l", "element", 0, 1000);
+    EXPECT_RUN(&w, "object encoding l", "'quicklist'");
+    world_deinit(&w);
+}
+
 TEST_MAIN

@@ -369,11 +369,12 @@ static int64_t count_up_to(struct stream *s, struct stream_id id)
     return order < 0 ? (int64_t)removed : order == 0 ? (int64_t)removed + 1 : -1;
 }
 
-void stream_group_advance(struct stream *s, struct stream_group *g, struct stream_id id)
+void stream_group_advance(struct stream *s, struct stream_group *g,
+                          const struct counted_map_cursor *entry)
 {
-    /* Entries that were trimmed before the group read them count as read. */
-    bool skips = g->entries_read >= 0 && stream_id_compare(g->last, first_id(s)) < 0;
-    if (g->entries_read >= 0 && !skips && !has_gap(s, g->last))
+    struct stream_id id = stream_entry_id(entry);
+    /* Entries before the first one may have been trimmed unread, and then count as read. */
+    if (g->entries_read >= 0 && entry->rank > 0 && !has_gap(s, g->last))
         g->entries_read += g->entries_read < INT64_MAX;
     else if (s->added)
         g->entries_read = count_up_to(s, id);

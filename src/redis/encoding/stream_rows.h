@@ -131,9 +131,10 @@ bool stream_group_at(struct stream *s, uint64_t rank, struct stream_group *g);
 bool stream_group_find(struct stream *s, struct bytes name, struct stream_group *g);
 void stream_group_put(struct stream *s, struct stream_group *g);
 void stream_group_drop(struct stream *s, const struct stream_group *g);
-/* Advances the consumer group's last delivered id to the next entry, `id`, and updates its count of
+/* Advances the consumer group's last delivered id to the next entry and updates its count of
  * entries read. Changes only the struct `g`; store it with stream_group_put. */
-void stream_group_advance(struct stream *s, struct stream_group *g, struct stream_id id);
+void stream_group_advance(struct stream *s, struct stream_group *g,
+                          const struct counted_map_cursor *entry);
 /* Sets *lag to the number of entries not yet delivered to the group. As in Redis, returns false if
  * deleted entries make that number unknown. */
 bool stream_group_lag(struct stream *s, const struct stream_group *g, int64_t *lag);

@@ -354,32 +354,46 @@ static const char *hash_encoding(struct view *v, const struct object *o)
     bool fits = o->count <= LISTPACK_FIELDS;
     if (!fits) return "hashtable";
     (void)fields_each(v, o, 0, fits_listpack, &fits);
-    return fits ? "listpack" : "hashtable";
+    return !fits ? "hashtable" : fields_may_expire(v, o) ? "listpackex" : "listpack";
 }
 
-/* Redis 7.0 keeps small sets of integers in an intset, and small sorted sets in a listpack. */
-#define INTSET_MEMBERS  512
-#define LISTPACK_SCORED 128
+#define INTSET_MEMBERS   512
+#define LISTPACK_MEMBERS 128  /* of a set or a sorted set */
+#define LISTPACK_BYTES   8192 /* of a list, with about two more bytes for each element */
+
+static const char *list_encoding(struct counted_map *list)
+{
+    struct counted_map_cursor p;
+    uint64_t bytes = 2 * list->count;
+    bool more = bytes <= LISTPACK_BYTES && counted_map_at(list, 0, &p);
+    for (; more && bytes <= LISTPACK_BYTES; more = counted_map_next(list, &p))
+        bytes += p.value.size;
+    return bytes <= LISTPACK_BYTES ? "listpack" : "quicklist";
+}
+
+static const char *set_encoding(struct counted_map *set, bool scored)
+{
+    struct counted_map_cursor p;
+    int64_t n;
+    bool integers = !scored && set->count <= INTSET_MEMBERS, fits = set->count <= LISTPACK_MEMBERS;
+    bool more = (integers || fits) && counted_map_at(set, 0, &p);
+    for (; more && (integers || fits); more = counted_map_next(set, &p)) {
+        struct bytes member = collection_member(p.key);
+        integers = integers && bytes_to_i64(member, &n);
+        fits = fits && member.size <= LISTPACK_VALUE;
+    }
+    return integers ? "intset" : fits ? "listpack" : scored ? "skiplist" : "hashtable";
+}
 
 static const char *collection_encoding(struct view *v, const struct object *o)
 {
     struct collection c;
-    struct counted_map_cursor p;
-    int64_t n;
-    bool fits = true, scored = o->type == OBJECT_ZSET;
-    if (o->type == OBJECT_LIST) return "quicklist";
     if (o->type == OBJECT_STREAM) return "stream";
-    if (o->count <= (scored ? LISTPACK_SCORED : INTSET_MEMBERS)) {
-        collection_open(v, o, &c);
-        bool more = counted_map_at(&c.map[0], 0, &p);
-        for (; more && fits; more = counted_map_next(&c.map[0], &p)) {
-            struct bytes member = collection_member(p.key);
-            fits = scored ? member.size <= LISTPACK_VALUE : bytes_to_i64(member, &n);
-        }
-        collection_end(&c);
-        if (fits) return scored ? "listpack" : "intset";
-    }
-    return scored ? "skiplist" : "hashtable";
+    collection_open(v, o, &c);
+    const char *name = o->type == OBJECT_LIST ? list_encoding(&c.map[0])
+                                              : set_encoding(&c.map[0], o->type == OBJECT_ZSET);
+    collection_end(&c);
+    return name;
 }
 
 /* Returns the name of the encoding that Redis would use for this value. */

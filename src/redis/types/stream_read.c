@@ -280,7 +280,7 @@ static void deliver_new(const struct read *r, struct stream *s, struct stream_gr
     for (uint64_t i = 0; i < span.count && stream_entry_at(s, span.rank + i, &p); i++) {
         struct stream_id id = stream_entry_id(&p);
         reply_delivery(r, &p, 0, 0, out);
-        stream_group_advance(s, g, id);
+        stream_group_advance(s, g, &p);
         if (!r->noack)
             stream_pending_put(s, g,
                                &(struct stream_pending){id, consumer, s->c.rows.view->now_ms, 1});
