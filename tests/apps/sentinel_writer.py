@@ -1,9 +1,14 @@
 """A writer for tests/real/sentinel.py, which describes the protocol: sentinel_writer.py NAME"""
+import contextlib
 import itertools
 import os
+import re
+import socket
 import subprocess
 import sys
 import time
+
+import redis
 
 example = {}
 exec(os.environ["CONNECT"], example)
@@ -16,6 +21,29 @@ def job(n):
 
 
 task = app and app.task(job, name="job")
+
+
+def record_deliveries():
+    """Appends to $DELIVERED the number of each job that a node has sent to this worker. When one of
+    its connections ends, Celery closes all of them without reading the reply to a pending BRPOP."""
+    read_response, disconnect = redis.Connection.read_response, redis.Connection.disconnect
+
+    def record(reply):
+        with open(os.environ["DELIVERED"], "a", encoding="ascii") as delivered:
+            delivered.writelines(f"{n}\n" for n in re.findall(r'"argsrepr": "\((\d+),', repr(reply)))
+        return reply
+
+    def read_rest_and_disconnect(self, *args):
+        if self._sock:
+            with contextlib.suppress(OSError):
+                self._sock.shutdown(socket.SHUT_WR)
+            with contextlib.suppress(OSError):
+                self._sock.settimeout(15)
+                record(b"".join(iter(lambda: self._sock.recv(65536), b"")))
+        disconnect(self, *args)
+
+    redis.Connection.read_response = lambda *args, **options: record(read_response(*args, **options))
+    redis.Connection.disconnect = read_rest_and_disconnect
 
 
 def write(n):
@@ -45,3 +73,5 @@ def main():
 
 if __name__ == "__main__":
     main()
+else:
+    record_deliveries()

@@ -8,16 +8,20 @@
 
 #define NOAUTH    "-NOAUTH Authentication required.\r\n"
 #define WRONGPASS "-WRONGPASS invalid username-password pair or user is disabled.\r\n"
+#define NOAUTH_SENTINEL                                                                            \
+    "-NOAUTH Authentication required. Sentinels have the same users as the data; set the "         \
+    "library's sentinel password too.\r\n"
 
 static void try_unauthenticated(void *ctx, const struct command *cmd)
 {
     static const char *const ways[] = {"", "TRACE", "IDEMPOTENT t"};
     int more = abs(cmd->arity) - (cmd->parent ? 2 : 1);
+    bool is_sentinel = cmd->parent && strcmp(cmd->parent, "sentinel") == 0;
     if (command_children(cmd, try_unauthenticated, ctx)) return;
     for (int i = cmd->flags & CMD_NOAUTH ? 1 : 0; i < 3; i++) {
         client_sendf(ctx, "%s %s %s%.*s", ways[i], cmd->parent ? cmd->parent : "", cmd->name,
                      2 * more, " 1 1 1 1 1 1 1 1 1 1");
-        client_expect(ctx, NOAUTH);
+        client_expect(ctx, i == 0 && is_sentinel ? NOAUTH_SENTINEL : NOAUTH);
     }
 }
 
@@ -286,6 +290,33 @@ TEST(a_node_with_scripting_disabled_neither_accepts_nor_runs_lua)
     client_check(k, "FUNCTION LIST\r\nFUNCTION FLUSH\r\nCONFIG GET scripting",
                  "*0\r\n+OK\r\n*2\r\n$9\r\nscripting\r\n$2\r\nno\r\n");
     client_check(k, "CONFIG SET scripting yes", "-ERR CONFIG SET failed");
+    cluster_deinit(&c);
+}
+
+static int password_warnings;
+
+static void count_password_warning(void *ctx, enum log_level level, const char *line)
+{
+    (void)ctx;
+    password_warnings += level == LOG_LEVEL_WARN && strstr(line, "requirepass has no effect");
+}
+
+TEST(a_node_warns_if_the_cluster_overrides_the_password_in_its_options)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    for (int starts = 1; starts <= 2; starts++) {
+        cluster_kill(&c, 0);
+        c.member[0].config.password = "file";
+        c.member[0].config.callbacks.log_line = count_password_warning;
+        cluster_start(&c, 0);
+        cluster_run(&c, 3000);
+        assert_int_equal(password_warnings, starts == 1 ? 0 : 2);
+        struct client *k = client_open(&c, 0);
+        client_check(k, starts == 1 ? "AUTH file" : "AUTH cluster", "+OK\r\n");
+        client_check(k, "CONFIG SET requirepass cluster\r\nACL SETUSER ann", "+OK\r\n+OK\r\n");
+        assert_int_equal(password_warnings, starts);
+    }
     cluster_deinit(&c);
 }
 

@@ -322,7 +322,7 @@ TEST(failover_needs_administrative_rights_and_concurrent_ones_switch_once)
     assert_int_not_equal(agreed(&c, NOBODY), 0);
     expect_changes(&c, 0, 1);
     client_check(a, "CONFIG SET requirepass secret", "+OK\r\n");
-    expect_at(&c, 0, "SENTINEL MASTERS", "-NOAUTH *");
+    expect_at(&c, 0, "SENTINEL MASTERS", "-NOAUTH *sentinel password*");
     cluster_deinit(&c);
 }
 
@@ -335,13 +335,14 @@ TEST(on_request_a_former_master_closes_its_clients_after_their_last_reply)
     client_check(admin, "CONFIG SET sentinel-close-clients yes", "+OK\r\n");
     client_sendf(waits, "BLPOP q 0");
     client_sendf(admin, "SENTINEL FAILOVER mymaster");
-    for (int i = 0; busy->conn; i++) {
+    int grace_ms = 0; /* the consumer is closed first */
+    for (int i = 0; busy->conn; i++, grace_ms += !waits->conn) {
         assert_true(i < 1000);
         client_sendf(busy, "INCR a");
         cluster_run(&c, 1);
     }
     client_expect(admin, "+OK\r\n");
-    assert_true(admin->conn && !waits->conn);
+    assert_true(admin->conn && grace_ms >= 200);
     uint32_t master = named(admin);
     char next[16];
     snprintf(next, sizeof next, ":%d\r\n", occurrences(busy, ":") + 1);
@@ -350,6 +351,28 @@ TEST(on_request_a_former_master_closes_its_clients_after_their_last_reply)
     cluster_isolate(&c, master, true);
     cluster_run(&c, 3000);
     assert_true(!k->conn && elsewhere->conn);
+    cluster_deinit(&c);
+}
+
+TEST(on_request_the_other_nodes_report_the_role_of_a_replica_and_still_accept_writes)
+{
+    struct cluster c;
+    start(&c, 1);
+    char pattern[200];
+    expect_at(&c, 1, "ROLE", "*master*");
+    expect_at(&c, 0, "CONFIG SET sentinel-replica-role yes", "+OK\r\n");
+    expect_at(&c, 0, "ROLE", "*master*");
+    expect_at(&c, 0, "SENTINEL FAILOVER mymaster", "+OK\r\n");
+    uint32_t master = agreed(&c, NOBODY);
+    expect_at(&c, master, "INFO replication", "*role:master\r\nconnected_slaves*");
+    snprintf(pattern, sizeof pattern, "*role:slave\r\nmaster_host:%s\r\nmaster_link_status:up*",
+             address(&c, master, "\r\nmaster_port:").s);
+    expect_at(&c, 0, "INFO replication", pattern);
+    snprintf(pattern, sizeof pattern, "\\*5\r\n$5\r\nslave*%s\r\n$9\r\nconnected*",
+             address(&c, master, "\r\n:").s);
+    expect_at(&c, 0, "ROLE", pattern);
+    expect_at(&c, 0, "HELLO 3", "*role\r\n$7\r\nreplica*");
+    expect_at(&c, 0, "INCR a", ":1\r\n");
     cluster_deinit(&c);
 }
 

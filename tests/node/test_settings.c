@@ -195,7 +195,9 @@ TEST(before_the_upgrade_a_setting_changes_one_node_or_is_refused)
     client_check(k, "CONFIG SET timeout 90", OK);
     expect_setting(k, "timeout", "90");
     expect_at(&c, 1, "timeout", "0");
-    expect_error(k, "CONFIG SET maxmemory-policy noeviction", "until all nodes are upgraded");
+    client_check(k, "CONFIG SET maxmemory 0 maxmemory-policy noeviction cluster-enabled yes", OK);
+    expect_setting(k, "cluster-enabled", "yes");
+    expect_error(k, "CONFIG SET maxmemory-policy allkeys-lru", "until all nodes are upgraded");
     expect_error(k, "CONFIG RESET timeout", "until all nodes are upgraded");
     cluster_deinit(&c);
 }

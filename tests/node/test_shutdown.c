@@ -72,6 +72,29 @@ TEST(a_stopping_node_replies_to_every_command_that_it_executed)
     }
 }
 
+/* Celery pops a job on one connection and then records it on another. It drops the job if that
+ * second connection, or its subscriber's, closes first. */
+TEST(a_stopping_node_closes_a_consumer_before_the_other_connections_of_its_worker)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    struct client *pops = client_open(&c, 0), *records = client_open(&c, 0);
+    client_sendf(pops, "BRPOP q 0");
+    client_check(client_open(&c, 1), "LPUSH q job", ":1\r\n");
+    for (int ms = 0, since_close = 0; since_close < 100; ms++, since_close += !pops->conn) {
+        assert_true(ms < 5000);
+        world_enter(c.w, 0);
+        assert_false(node_stop(c.member[0].node));
+        world_leave(c.w, 0);
+        cluster_run(&c, 1);
+    }
+    assert_true(has(pops, "*job*") && records->conn);
+    client_check(records, "SADD unacked job", ":1\r\n");
+    stop_node(&c, 0, NULL);
+    assert_null(records->conn);
+    cluster_deinit(&c);
+}
+
 /* The successor is descheduled, so the hand-over times out. The stopping node campaigns again, and
  * slow disks make that election last longer than the quiet period. */
 TEST(a_stopping_node_replies_to_forwarded_commands_that_wait_for_its_election)

@@ -9,6 +9,9 @@ ioredis and node-redis. --long, as in `make apps`, adds Sidekiq, Celery and more
 A writer program gets that example in $CONNECT. Until the file $STOP exists, it submits the numbers
 1, 2, 3 and so on, and prints "ok NUMBER PORT" or "error TEXT" for each. It then prints "stopped".
 A plain client adds its numbers to the set done:NAME, and a queue's worker appends them to $DONE.
+Celery's worker also appends each number that reached its socket to $DELIVERED.
+
+Only a kill may lose a job. After an orderly close, a missing job must have been delivered.
 """
 import collections
 import os
@@ -26,7 +29,7 @@ from programs import APPS, npm_folder, tool
 GUIDE = pathlib.Path(__file__).resolve().parents[2] / "docs/how-to/sentinel.md"
 PLAIN, QUEUES = ("redis-py", "ioredis", "node-redis"), ("Sidekiq", "Celery")
 LISTENING = ("ioredis", "node-redis")  # these follow the events
-LOST_MAX = 2  # per queue and lost connection: each worker thread may have just taken a job with BRPOP
+LOST_MAX = 2  # per queue and kill: each worker thread may have just taken a job with BRPOP
 LONG = "--long" in sys.argv
 
 
@@ -46,8 +49,12 @@ class Writer:
             command = tool("sidekiq") and ["ruby", os.path.join(APPS, "sentinel_writer.rb")]
         else:
             command = [sys.executable, "-B", os.path.join(APPS, "sentinel_writer.py")]
+        self.delivered_file = pathlib.Path(env.dir, f"{name}.delivered")
         self.done_file.touch()
-        variables = {**os.environ, "CONNECT": example(name, c.nodes), "DONE": self.done_file, "STOP": self.stop_file}
+        self.delivered_file.touch()
+        self.at_risk = set()  # the jobs that a kill may have lost
+        variables = {**os.environ, "CONNECT": example(name, c.nodes), "DONE": self.done_file, "STOP": self.stop_file,
+                     "DELIVERED": self.delivered_file}
         with self.out.open("w") as out, self.log.open("w") as log:
             self.process = subprocess.Popen([*command, name], env=variables, stdin=subprocess.DEVNULL, stdout=out, stderr=log,
                                             start_new_session=True, preexec_fn=die_with_parent)
@@ -77,12 +84,22 @@ class Writer:
     def wait_at(self, node):
         self.wait(f"uses node {node.number}", lambda: self.acknowledged()[-1][1] == node.port)
 
-    def finish(self, lost_max):
+    def note_kill(self):
+        """Call this once the writer has recovered from a kill."""
+        if self.name in QUEUES:
+            self.wait_progress()
+            self.at_risk = set(range(max(self.done()))) - self.done()
+
+    def has_lost_nothing(self, numbers):
+        missing = numbers - self.done() - set(map(int, self.delivered_file.read_text().split()))
+        return missing <= self.at_risk and len(missing) <= LOST_MAX
+
+    def finish(self):
         self.stop_file.touch()
         self.wait("stops", lambda: "stopped\n" in self.out.read_text())
         numbers = {n for n, _ in self.acknowledged()}
         self.wait("completes its last acknowledged number", lambda: max(numbers) in self.done())
-        self.wait("completes the earlier numbers", lambda: len(numbers - self.done()) <= (lost_max if self.name in QUEUES else 0))
+        self.wait("completes the earlier numbers", lambda: self.has_lost_nothing(numbers))
         print(f"# {self.name}: {len(numbers)} acknowledged, {len(numbers - self.done())} lost, errors: {dict(self.errors())}")
 
 
@@ -134,6 +151,8 @@ def kill_master(c, writers):
     new = master_of(c)
     print(f"# node {new.number} was named {time.monotonic() - began:.1f} s after the kill")
     all_move(writers, PLAIN, new)
+    for w in writers:
+        w.note_kill()
     c.wait_ready([old.start()])
 
 
@@ -154,7 +173,7 @@ def clients_follow_a_master_that_is_killed_and_one_that_is_drained(env):
     expect(drained.ended() == 0, "the drained node failed to stop")
     all_move(writers, PLAIN, master_of(c))
     for w in writers:
-        w.finish(2 * LOST_MAX)
+        w.finish()
 
 
 def a_drain_causes_no_error_and_loses_no_job(env):
@@ -163,7 +182,8 @@ def a_drain_causes_no_error_and_loses_no_job(env):
     until(120, "the node is empty", lambda: all(r["node"] != old.id for g in old.status()["groups"] for r in g["replicas"]), pause=0.5)
     all_progress(writers)
     for w in writers:
-        w.finish(0)
+        w.finish()
+        expect({n for n, _ in w.acknowledged()} <= w.done(), w.name, "lost a job")
         expect(not w.errors(), w.name, w.out.read_text()[-400:])
 
 
@@ -174,7 +194,7 @@ def with_sentinel_close_clients_all_clients_leave_a_former_master(env):
     expect(old.do("SENTINEL", "FAILOVER", "mymaster") == b"OK")
     all_move(writers, PLAIN, master_of(c, old))
     for w in writers:
-        w.finish(LOST_MAX)
+        w.finish()
 
 
 if __name__ == "__main__":

@@ -247,7 +247,8 @@ def every_info_field_and_metric_is_documented_and_equals_its_alias(env):
     expect(admin.do("SET", "a", 1) == b"OK" and "WRONGTYPE" in admin.do("LPOP", "a"))  # fills Keyspace and Errorstats
     lines = admin.do("INFO", "everything").decode().splitlines()
     check_documented("info.md", dict(line.split(":", 1) for line in lines if line and line[0] != "#"),
-                     optional={"tls_certificate_expiry", "engine_gets", "engine_last_error"})
+                     optional={"tls_certificate_expiry", "engine_gets", "engine_last_error", "master_host", "master_port",
+                               "master_link_status"})
     expect(b"\nturns_over_10ms:" in admin.do("INFO", "turns"), "the deprecated section name does not work")
     text = get(n, "metrics", b"admin:sesame1")[1]
     values = dict(re.findall(r"^(\w+)\S* (\S+)$", text, re.M))

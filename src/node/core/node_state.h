@@ -73,6 +73,7 @@ struct sentinel_state { /* the cluster as last reported to subscribers (sentinel
     uint64_t epoch;
     uint64_t listed, down; /* bit sets of node ids; `listed` is 0 before the first report */
     char master_address[64];
+    uint64_t close_at; /* when this former master closes its remaining clients, or 0 */
 };
 
 struct snapshot_poll { /* the periodic read of snapshot leases (coordinator/snapshot_lease.c) */

@@ -26,7 +26,7 @@ const struct setting setting_table[SETTING_COUNT] = {
                              .help = "The most client connections of each node. A node's limit on "
                                      "open files caps it."},
     [SETTING_CLUSTER_ENABLED] =
-        {"cluster-enabled", SETTING_YES_NO, "no",
+        {"cluster-enabled", SETTING_YES_NO, "no", .local_before_upgrade = true,
          .help = "With yes, INFO and HELLO report cluster mode, which older cluster clients "
                  "require. Nodes with --redirect moved report it in any case."},
     [SETTING_EVENTS] = {"notify-keyspace-events", SETTING_EVENT_CLASSES, "",
@@ -90,6 +90,10 @@ const struct setting setting_table[SETTING_COUNT] = {
     [SETTING_SENTINEL_MASTER_NAMES] =
         {"sentinel-master-names", SETTING_TEXT, "mymaster",
          .help = "The names under which Sentinel clients find the master, separated by spaces."},
+    [SETTING_SENTINEL_REPLICA_ROLE] =
+        {"sentinel-replica-role", SETTING_YES_NO, "no",
+         .help = "With yes, all nodes except Sentinel's master report the role of a replica, for "
+                 "clients that check it. They still accept writes."},
     [SETTING_SLOWLOG_ENTRIES] = {"slowlog-max-len", SETTING_INTEGER, "128", 0, COMMAND_LOG_ENTRIES,
                                  .alias = "commandlog-slow-execution-max-len", .capped = true,
                                  .local_before_upgrade = true,

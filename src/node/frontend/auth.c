@@ -254,6 +254,12 @@ static void apply_rules(struct user *u, struct bytes rules)
     buf_deinit(&why);
 }
 
+static bool overrides_password_option(const struct node *n, const struct users *all)
+{
+    return all && n->access.password.size &&
+           !has_password(all->user[0], bytes_str(n->config.password));
+}
+
 void auth_apply_users(struct node *n, struct bytes row)
 {
     struct access *a = &n->access;
@@ -262,6 +268,10 @@ void auth_apply_users(struct node *n, struct bytes row)
     a->row = buf_copy(row);
     all->on_denied = on_denied, all->on_script_call = audit_script_command, all->ctx = n;
     if (all->user[0]->nopass) apply_rules(all->user[0], buf_bytes(&a->password));
+    if (overrides_password_option(n, all) && !overrides_password_option(n, old))
+        node_log(n, LOG_LEVEL_WARN,
+                 "this node's option requirepass has no effect, because the default user has "
+                 "another password; to change that password, use CONFIG SET requirepass");
     for (struct list *l = n->clients.all.next; l != &n->clients.all; l = l->next) {
         struct client *c = LIST_OF(l, struct client, link);
         if (c->user == &a->rescue_user) continue;

@@ -409,12 +409,15 @@ static void change_node(struct local_context *l, const struct change *c)
     reply_ok(l->out);
 }
 
-static bool is_local_before_upgrade(struct bytes settings)
+/* A new setting accepts the value that it has, such as maxmemory-policy noeviction, because
+ * applications send that at startup and the previous release accepted it. */
+static bool is_local_before_upgrade(const struct node *n, struct bytes settings)
 {
     struct parameter p;
     struct setting_key key;
     for (struct reader r = reader_of(settings); parameters_next(&r, &p);)
-        if (setting_find(p.name, &key) && key.row->help && !key.row->local_before_upgrade)
+        if (setting_find(p.name, &key) && key.row->help && !key.row->local_before_upgrade &&
+            !bytes_equal(p.value, settings_lookup(n, key.row, p.name)))
             return false;
     return true;
 }
@@ -428,7 +431,7 @@ static void change_old_cluster(struct local_context *l, const struct change *c, 
     if (c->password && !settings.size) return cluster_config_change(l, users, 5);
     if (l->a->count == 4 && parameters_find(settings, BYTES("notify-keyspace-events"), &letters))
         return cluster_config_change(l, (struct bytes[]){BYTES("events"), letters}, 2);
-    if (c->password || !is_local_before_upgrade(settings))
+    if (c->password || !is_local_before_upgrade(l->n, settings))
         return reply_error(l->out, TEXT_SETTING_NEEDS_UPGRADE);
     settings_change_locally(l->n, settings);
     reply_ok(l->out);

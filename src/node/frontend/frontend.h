@@ -241,6 +241,10 @@ uint32_t shutdown_notify_clients(struct node *n);
 /* Stops reading from the client, and closes its connection after the last reply that it is owed. A
  * blocked client is closed at once. May free the client. */
 void shutdown_close_client(struct client *c);
+/* Does the same for every client whose last command is a blocking one. Returns the time from which
+ * the other clients may be closed. A worker that has just popped a job may still need its other
+ * connections: Celery drops the job if one of them closes before it has recorded the job. */
+uint64_t shutdown_close_consumers(struct node *n);
 /* Stops accepting client connections. */
 void shutdown_close_listeners(struct node *n);
 

@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/frontend/info_fields.h"
+#include "node/frontend/sentinel.h"
 #include "redis/command/contain.h"
 #include "shard/key_layout.h"
 
@@ -257,6 +258,14 @@ static long long staleness_ms(struct group *g)
     return ns == UINT64_MAX ? -1 : (long long)(ns / MS);
 }
 
+static void info_role(struct node *n, struct buf *out)
+{
+    if (!sentinel_reports_replica(n)) return buf_printf(out, "role:master\r\n");
+    struct sentinel_endpoint master = sentinel_master_endpoint(n);
+    buf_printf(out, "role:slave\r\nmaster_host:%s\r\nmaster_port:%d\r\nmaster_link_status:%s\r\n",
+               master.host, master.port, sentinel_is_cut_off(n) ? "down" : "up");
+}
+
 static void info_replication(struct node *n, struct buf *out)
 {
     uint32_t leads = 0, here = 0, followers = 0, suspect = 0, without_source = 0;
@@ -274,8 +283,9 @@ static void info_replication(struct node *n, struct buf *out)
     }
     follower_bits &= ~(1ull << n->identity.node);
     followers = (uint32_t)__builtin_popcountll(follower_bits);
+    info_role(n, out);
     buf_printf(out,
-               "role:master\r\nconnected_slaves:%u\r\nmaster_replid:%s\r\n"
+               "connected_slaves:%u\r\nmaster_replid:%s\r\n"
                "master_repl_offset:%llu\r\nlocal_replicas:%u\r\ngroups_led:%u\r\n"
                "replication_factor:%u\r\n",
                followers, n->cluster.run_id, (unsigned long long)offset, here, leads,

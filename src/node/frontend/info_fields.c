@@ -376,7 +376,15 @@ const struct info_field info_fields[] = {
     {"Replication", INFO_SECTION, INFO_NO_UNIT,
      "The replicas on this node. A group is a set of replicas that holds a range of hash slots and "
      "has its own Paxos log and leader."},
-    {"role", INFO_TEXT, INFO_NO_UNIT, "Always `master`, because every node accepts writes."},
+    {"role", INFO_TEXT, INFO_NO_UNIT,
+     "`master`, because every node accepts writes. With `sentinel-replica-role`, `slave` on all "
+     "nodes except Sentinel's master."},
+    {"master_host", INFO_TEXT, INFO_NO_UNIT,
+     "With the role `slave`: the host of Sentinel's master."},
+    {"master_port", INFO_TEXT, INFO_NO_UNIT,
+     "With the role `slave`: the port of Sentinel's master."},
+    {"master_link_status", INFO_TEXT, INFO_NO_UNIT,
+     "With the role `slave`: `up`, or `down` if this node is cut off from the majority."},
     {"connected_slaves", INFO_GAUGE, INFO_NO_UNIT,
      "Other reachable nodes that hold a replica of a group that this node leads."},
     {"master_replid", INFO_TEXT, INFO_NO_UNIT, "The same value as `run_id`."},

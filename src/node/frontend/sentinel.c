@@ -39,6 +39,14 @@ bool sentinel_is_down(struct node *n, uint16_t id)
     return !p || !p->watch.lost_at || n->now - p->watch.lost_at >= SENTINEL_DOWN_AFTER_MS * MS;
 }
 
+bool sentinel_reports_replica(const struct node *n)
+{
+    return setting_number(n, SETTING_SENTINEL_REPLICA_ROLE) && !n->config.redirect &&
+           node_cluster_version(n) >= RING_SENTINEL_CLUSTER_VERSION &&
+           sentinel_master(n) != n->identity.node &&
+           sentinel_lists(n, sentinel_master(n), SENTINEL_MASTER);
+}
+
 struct bytes sentinel_next_name(struct bytes *names)
 {
     size_t start = 0, end;
@@ -50,14 +58,26 @@ struct bytes sentinel_next_name(struct bytes *names)
     return name;
 }
 
-struct sentinel_endpoint sentinel_endpoint_of(const struct client *c, const char *address)
+static struct sentinel_endpoint parse_endpoint(const char *address)
 {
     struct sentinel_endpoint e = {""};
     const char *colon = strrchr(address, ':');
     if (!colon) return e;
     int size = (int)(colon - address), bracket = size > 2 && address[0] == '[';
     snprintf(e.host, sizeof e.host, "%.*s", size - 2 * bracket, address + bracket);
-    e.port = atoi(colon + 1) + (c->conn->tls ? c->node->config.tls_port_offset : 0);
+    e.port = atoi(colon + 1);
+    return e;
+}
+
+struct sentinel_endpoint sentinel_master_endpoint(const struct node *n)
+{
+    return parse_endpoint(node_client_address(n, sentinel_master(n)));
+}
+
+struct sentinel_endpoint sentinel_endpoint_of(const struct client *c, const char *address)
+{
+    struct sentinel_endpoint e = parse_endpoint(address);
+    if (e.port && c->conn->tls) e.port += c->node->config.tls_port_offset;
     return e;
 }
 

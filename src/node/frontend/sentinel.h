@@ -32,9 +32,13 @@ bool sentinel_is_down(struct node *n, uint16_t id);
 /* Returns true if this node is on the minority side of a partition. The other side may have named
  * a new master, so this node names none. */
 bool sentinel_is_cut_off(struct node *n);
+/* Returns true if INFO, ROLE and HELLO describe this node as a replica of the master. */
+bool sentinel_reports_replica(const struct node *n);
 /* Removes the first name from `names`, a list like the setting sentinel-master-names, and returns
  * it. The result is empty at the end of the list. */
 struct bytes sentinel_next_name(struct bytes *names);
+/* Returns the master's address for a connection without TLS. */
+struct sentinel_endpoint sentinel_master_endpoint(const struct node *n);
 /* Converts a node's advertised "host:port". A TLS client gets the TLS port. */
 struct sentinel_endpoint sentinel_endpoint_of(const struct client *c, const char *address);
 /* Appends the name of node `id` as a replica or as a peer: its address or its id, respectively. */

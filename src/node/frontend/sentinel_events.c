@@ -119,6 +119,7 @@ static void publish_changes(struct event *e, const struct sentinel_state *now)
  * Administrative connections stay, because they may be waiting for this very change. */
 static void close_clients(struct node *n)
 {
+    n->frontend.sentinel.close_at = 0;
     node_log(n, LOG_LEVEL_INFO,
              "this node is no longer the master for Sentinel clients; closing "
              "client connections (sentinel-close-clients)");
@@ -134,7 +135,9 @@ static void close_clients(struct node *n)
 void sentinel_tick(struct node *n)
 {
     struct sentinel_state *old = &n->frontend.sentinel;
-    struct sentinel_state now = {.used = old->used, .epoch = n->ring.sentinel.epoch};
+    if (old->close_at && node_due(n, old->close_at)) close_clients(n);
+    struct sentinel_state now = {
+        .used = old->used, .epoch = n->ring.sentinel.epoch, .close_at = old->close_at};
     uint16_t master = sentinel_master(n);
     if (!n->lifecycle.active || n->config.redirect ||
         node_cluster_version(n) < RING_SENTINEL_CLUSTER_VERSION ||
@@ -154,6 +157,6 @@ void sentinel_tick(struct node *n)
     struct bytes names = setting_text(n, SETTING_SENTINEL_MASTER_NAMES);
     while (old->listed && (e.name = sentinel_next_name(&names)).size) publish_changes(&e, &now);
     if (old->serving && !now.serving && setting_number(n, SETTING_SENTINEL_CLOSE_CLIENTS))
-        close_clients(n);
+        now.close_at = shutdown_close_consumers(n);
     *old = now;
 }

@@ -191,7 +191,8 @@ static void local_hello(struct local_context *l)
     reply_bulk_str(l->out, "id"), reply_i64(l->out, (int64_t)c->id);
     reply_bulk_str(l->out, "mode"),
         reply_bulk_str(l->out, cluster_mode_enabled(l->n) ? "cluster" : "standalone");
-    reply_bulk_str(l->out, "role"), reply_bulk_str(l->out, "master");
+    reply_bulk_str(l->out, "role");
+    reply_bulk_str(l->out, sentinel_reports_replica(l->n) ? "replica" : "master");
     reply_bulk_str(l->out, "modules"), reply_array(l->out, 0);
 }
 
@@ -268,8 +269,20 @@ static void local_lolwut(struct local_context *l)
             "\n"));
 }
 
+static void reply_replica_role(struct local_context *l)
+{
+    struct sentinel_endpoint master = sentinel_master_endpoint(l->n);
+    reply_array(l->out, 5);
+    reply_bulk_str(l->out, "slave");
+    reply_bulk_str(l->out, master.host);
+    reply_i64(l->out, master.port);
+    reply_bulk_str(l->out, sentinel_is_cut_off(l->n) ? "connect" : "connected");
+    reply_i64(l->out, 0);
+}
+
 static void local_role(struct local_context *l)
 {
+    if (sentinel_reports_replica(l->n)) return reply_replica_role(l);
     reply_array(l->out, 3);
     reply_bulk_str(l->out, "master");
     reply_i64(l->out, 0);

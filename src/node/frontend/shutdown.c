@@ -12,6 +12,8 @@
 #define TXN_START_TIMEOUT_NS (1000 * MS)
 /* the node exits once no peer has forwarded a command for this long */
 #define QUIET_PERIOD_NS (50 * MS)
+/* time for a worker to record the last job that it popped */
+#define CONSUMER_GRACE_NS (250 * MS)
 
 static void maint_notifications(struct local_context *l)
 {
@@ -142,6 +144,19 @@ void shutdown_close_client(struct client *c)
     waits_for_nothing(c) ? client_disconnect(c, true) : client_flush_replies(c);
 }
 
+uint64_t shutdown_close_consumers(struct node *n)
+{
+    bool any = false;
+    for (struct list *l = n->clients.all.next, *next; l != &n->clients.all; l = next) {
+        struct client *c = LIST_OF(l, struct client, link);
+        next = l->next;
+        if (!c->last_command || !c->last_command->blocks_on) continue;
+        shutdown_close_client(c);
+        any = true;
+    }
+    return n->now + (any ? CONSUMER_GRACE_NS : 0);
+}
+
 static void close_clients(struct node *n)
 {
     n->coordinator.stopping = n->now > n->frontend.shutdown.since + TXN_START_TIMEOUT_NS;
@@ -187,7 +202,11 @@ bool node_stop(struct node *n)
             n->now < v->since + MOVE_SECONDS * 1000 * MS)
             return false;
         shutdown_close_listeners(n);
-        v->since = v->busy_at = n->now;
+        v->since = v->busy_at = shutdown_close_consumers(n);
+    }
+    if (n->now < v->since) {
+        (void)shutdown_close_consumers(n);
+        return false;
     }
     close_clients(n);
     if (n->clients.count || !list_empty(&n->router.evaluated) ||

@@ -37,6 +37,15 @@ static bool uses_lua(const struct command *c)
     return c->flags & CMD_SCRIPT || (c->flags & CMD_DENYOOM && strcmp(c->group, "scripting") == 0);
 }
 
+/* Libraries have a separate password for sentinels, and send none by default. */
+static const char *auth_hint(const struct command *c)
+{
+    return c->parent && strcmp(c->parent, "sentinel") == 0
+               ? " Sentinels have the same users as the data; set the library's sentinel password "
+                 "too."
+               : "";
+}
+
 /* Runs the checks that apply to commands from every source. */
 static bool check_common(const struct admission *g, const struct command *c,
                          const struct cmd_args *a, struct reply *out)
@@ -45,7 +54,7 @@ static bool check_common(const struct admission *g, const struct command *c,
         return command_unknown(a, out), false;
     if (!command_check_arity(c, a, out)) return false;
     if (g->unauthenticated && !(c->flags & CMD_NOAUTH))
-        return REFUSE("NOAUTH Authentication required.");
+        return REFUSE("NOAUTH Authentication required.%s", auth_hint(c));
     if (g->scripting_disabled && uses_lua(c)) return REFUSE(SCRIPT_DISABLED);
     if (g->unjoined && (!(c->flags & CMD_LOCAL) || c->flags & (CMD_NEEDS_CLUSTER | CMD_ADMIN)))
         return REFUSE(TEXT_NOT_JOINED);
