@@ -33,7 +33,7 @@
  * log or disk format is used only once the cluster version has reached the version that introduced
  * the format. The cluster version rises when every node reports support for the higher version, and
  * it never falls. docs/internals/formats.md lists the features of each version. */
-#define CLUSTER_VERSION 3 /* the highest cluster version that this build supports */
+#define CLUSTER_VERSION 4 /* the highest cluster version that this build supports */
 
 enum ring_node_state {
     RING_NODE_FREE, /* no node has this id */
@@ -123,7 +123,7 @@ struct ring_layout {
 };
 
 /* The node that the SENTINEL commands name as the master (node/cluster/sentinel_master.c). */
-#define RING_SENTINEL_CLUSTER_VERSION 3
+#define RING_SENTINEL_CLUSTER_VERSION 4
 struct ring_sentinel {
     uint16_t master; /* 0 until the first change; node 1 is the master meanwhile */
     uint64_t epoch;  /* the number of changes */
@@ -137,7 +137,7 @@ struct ring_settings {
     uint32_t next_group; /* the lowest group id that has never been assigned */
     uint16_t next_node;
     uint8_t cluster_version;
-    uint16_t events; /* notify-keyspace-events (redis/command/notify.h), if set before version 3 */
+    uint16_t events; /* notify-keyspace-events (redis/command/notify.h), if set before version 4 */
     uint32_t dead_node_timeout_ms; /* a node that is DOWN for longer than this becomes DEAD */
     uint32_t moves_max;  /* maximum number of groups that change members at the same time */
     uint64_t split_keys; /* a group with more keys than this is split; 0 disables this rule */

@@ -48,7 +48,7 @@ enum effect_op {
     EFFECT_RECOUNT
 };
 #define EFFECT_MERGE_DENSE_VERSION 3
-#define EFFECT_COUNT_BYTES_VERSION 3 /* Also the cluster version of RECOUNT. */
+#define EFFECT_COUNT_BYTES_VERSION 4 /* Also the cluster version of RECOUNT. */
 
 struct effect {
     uint8_t op;

@@ -3,7 +3,7 @@
  * counts per slot. A database uses memory only once it has had a key.
  *
  * The live bytes of a key are a function of its meta row (redis/encoding/object.h), and every write
- * logs their change. Writes before cluster version 3 log no such change, so they mark their slot as
+ * logs their change. Writes before cluster version 4 log no such change, so they mark their slot as
  * *inexact*. A later recount corrects the slot (node/groups/recount.h).
  *
  * Threading: event loop only. */

@@ -27,7 +27,7 @@
 
 #define RECORD_VERSION  3
 #define COUNT_HAS_DB    0x8000
-#define COUNT_HAS_BYTES 0x4000 /* arises only from effects of cluster version 3 */
+#define COUNT_HAS_BYTES 0x4000 /* arises only from effects of cluster version 4 */
 
 /* ---- encoding ---- */
 

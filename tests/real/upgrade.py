@@ -5,8 +5,9 @@ Usage: upgrade.py SYNOD [--before OLDER [--only recorded]]
 
 By default, reads a data directory that the previous version wrote (tests/previous_version). With
 that version's binary, as in `make upgrade-test`, a loaded cluster is upgraded node by node, rolled
-back, and upgraded permanently. `--only recorded` regenerates tests/previous_version after its
-commit has changed.
+back, and upgraded permanently. Meanwhile each newer feature must work or ask for the upgrade, and
+afterwards it must work on the old data. `--only recorded` regenerates tests/previous_version after
+its first commit has changed.
 """
 import os
 import re
@@ -17,7 +18,7 @@ import tarfile
 import threading
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import Err, Load, Skip, expect, main, scenario, until
+from harness import Err, Load, Skip, expect, main, run, scenario, until
 
 BEFORE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../previous_version")
 MANY = [str(i) for i in range(300)]
@@ -33,6 +34,30 @@ SAMPLES = [  # (write command, read command, expected reply); # is replaced by a
     (["MSET", "{a}#", 1, "{b}#", 2], ["MGET", "{a}#", "{b}#"], [b"1", b"2"]),
     (["EVAL", "return redis.call('incr', KEYS[1])", 1, "#n"], ["GET", "#n"], b"1"),
     (["IDEMPOTENT", "#", "INCR", "#i"], ["IDEMPOTENT", "#", "INCR", "#i"], 1),
+]
+# These commands would store or send something that cluster version 3 lacks. The stream #q has the
+# pending entry 1-1.
+NEED_VERSION_4 = [
+    ["XNACK", "#q", "g", "FAIL", "IDS", 1, "1-1"],
+    ["XIDMPRECORD", "#q", "producer", "token", "1-1"],
+    ["XRESTORE", "#q", "GROUP", "other", "0-0", 0],
+    ["EVAL", "return redis.call('xnack', KEYS[1], 'g', 'FAIL', 'IDS', 1, '1-1')", 1, "#q"],
+    ["SWAPDB", 2, 3],
+    ["SENTINEL", "MASTERS"],
+    ["CONFIG", "SET", "maxmemory", "100gb"],
+    ["CONFIG", "RESET", "maxmemory"],
+    ["CONFIG", "SET", "notify-keyspace-events", "Ko"],
+    ["ACL", "SETUSER", "newer", "-xnack", "-@array"],
+]
+WORK_AT_ANY_VERSION = [
+    ["CLIENT", "LIST"], ["CLIENT", "KILL", "ID", 1 << 52], ["CLIENT", "UNBLOCK", 1 << 52], ["CLIENT", "UNPAUSE"],
+    ["CLIENT", "NO-TOUCH", "ON"], ["GET", "#s"], ["GET", "{a}#"], ["GET", "{b}#"],
+    ["CONFIG", "SET", "maxmemory-policy", "noeviction"], ["CONFIG", "SET", "slowlog-max-len", 77],
+    ["COMMANDLOG", "LEN", "slow"], ["HOTKEYS", "START", "METRICS", 1, "CPU"], ["HOTKEYS", "STOP"], ["HOTKEYS", "GET"],
+    ["INFO", "everything"],
+    ["XADD", "#y", "IDMP", "producer", "token", "*", "f", "v"], ["XADD", "#y", "IDMP", "producer", "token", "*", "f", "v"],
+    ["RPUSH", "{a}#m", 1], ["BLMOVE", "{a}#m", "{b}#m", "LEFT", "LEFT", 10],
+    ["COPY", "#z", "#copy"], ["PEXPIRE", "#copy", 1], ["HSET", "#f", *MANY], ["HPEXPIRE", "#f", 1, "FIELDS", 1, 0],
 ]
 
 
@@ -59,6 +84,103 @@ def cluster_version(node):
     """
     match = re.search(rb"cluster_level:(\d+)", node.do("INFO"))
     return int(match[1]) if match else 0
+
+
+def do(node, *args):
+    reply = node.cluster.execute(*args, node=node)
+    expect(not isinstance(reply, Err), args[:3], reply)
+    return reply
+
+
+def add_pending_entry(node, key):
+    do(node, "XADD", key, "1-1", "f", "v")
+    do(node, "XGROUP", "CREATE", key, "g", 0)
+    do(node, "XREADGROUP", "GROUP", "g", "consumer", "STREAMS", key, ">")
+
+
+def expect_messages_between_all_nodes(c, tag):
+    """A script that writes has its messages sent by another node from cluster version 4 on."""
+    script = "redis.call('incr', KEYS[1]) redis.call('incr', KEYS[2]) return redis.call('publish', ARGV[1], 'm')"
+    for listener in c.nodes:
+        with listener.conn() as subscriber:
+            subscriber.do("SUBSCRIBE", tag)
+            for n in c.nodes:
+                do(n, "PUBLISH", tag, "m")
+                for second in ("{a}count2", "{b}count"):
+                    do(n, "EVAL", script, 2, "{a}count", second, tag)
+            for _ in range(3 * len(c.nodes)):
+                expect(subscriber.reply() == [b"message", tag.encode(), b"m"])
+
+
+def try_newer_features(env, n, tag):
+    """Uses the features of cluster version 4 at the upgraded node `n`, before the version rises."""
+    add_pending_entry(n, tag + "q")
+    for args in NEED_VERSION_4:
+        reply = n.cluster.execute(*tagged(args, tag), node=n)
+        reasons = ["upgraded"] + ["Unknown Redis command"] * (args[0] == "EVAL")  # an old leader runs the script
+        expect(isinstance(reply, Err) and any(reason in reply for reason in reasons), args, reply)
+    with n.conn() as conn:
+        for args in WORK_AT_ANY_VERSION:
+            reply = conn.do(*tagged(args, tag))
+            expect(not isinstance(reply, Err), args[:3], reply)
+    do(n, "RESTORE", tag + "r", 0, do(n, "DUMP", tag + "q"))
+    for other in n.cluster.nodes:
+        expect(do(other, "XPENDING", tag + "r", "g")[0] == 1 and do(other, "XLEN", tag + "y") == 1)
+    if cluster_version(n) >= 2:  # earlier versions cannot export
+        run([env.synod, "export", os.path.join(env.dir, tag + ".rdb"), "--at", f"{n.host}:{n.port}"], check=True)
+
+
+def fill_database(node, db):
+    """Writes about 700 kB of strings and collections."""
+    with node.conn() as conn:
+        conn.do("SELECT", db)
+        replies = conn.pipeline([["SET", f"s{i}", "x" * 1000] for i in range(400)] +
+                                [["RPUSH", f"l{i}", *["x" * 100] * 300] for i in range(10)])
+        expect(not any(isinstance(r, Err) for r in replies), replies[:3])
+
+
+def in_database(node, db, *args):
+    with node.conn() as conn:
+        return conn.pipeline([["SELECT", db], args])[1]
+
+
+def live_bytes(node, db):
+    return int(re.search(rb"used_memory_dataset:(\d+)", in_database(node, db, "INFO", "memory"))[1])
+
+
+def expect_old_data_is_counted_and_evicted(n):
+    """The old release has filled database 4. The new one fills database 5 for comparison."""
+    fill_database(n, 5)
+    do(n, "CONFIG", "SET", "maxmemory-db4", "1gb", "maxmemory-db5", "1gb")
+    until(60, "the old data is counted", lambda: live_bytes(n, 5) > 700000 and abs(live_bytes(n, 4) / live_bytes(n, 5) - 1) < 0.01)
+    do(n, "CONFIG", "SET", "maxmemory-db4", 300000, "maxmemory-policy-db4", "allkeys-lru")
+    until(60, "the old data is evicted", lambda: live_bytes(n, 4) <= 330000)
+    expect(0 < in_database(n, 4, "DBSIZE") < 410 == in_database(n, 5, "DBSIZE"))
+    do(n, "SWAPDB", 6, 7)
+    expect(in_database(n, 7, "LINDEX", "l9", 299) == b"x" * 100 and in_database(n, 6, "DBSIZE") == 0)
+    expect(in_database(n, 4, "FLUSHDB") == b"OK")
+    until(30, "an empty database has no live bytes", lambda: live_bytes(n, 4) == 0)
+
+
+def expect_newer_features(c):
+    """Uses the features of cluster version 4 on the data that the old release wrote."""
+    n = c.nodes[0]
+    for args in NEED_VERSION_4:
+        do(n, *tagged(args, "old"))
+    expect(do(c.nodes[1], "XPENDING", "oldq", "g", "-", "+", 1)[0][:2] == [b"1-1", b""], "XNACK releases the entry")
+    expect(do(n, "OBJECT", "IDLETIME", "oldq") >= 0)
+    do(n, "CONFIG", "SET", "slowlog-max-len", 78)  # replaces the value that each node had for itself
+    for other in c.nodes:
+        until(10, "the setting reaches every node", lambda other=other: do(other, "CONFIG", "GET", "slowlog-max-len")[1] == b"78")
+    with c.nodes[1].conn() as conn:
+        expect(do(n, "CLIENT", "LIST", "ID", conn.do("CLIENT", "ID")), "CLIENT LIST covers the other nodes")
+    expect_messages_between_all_nodes(c, "upgraded")
+
+
+def has_its_share(node):
+    """Returns true if the node leads a group, or if there are fewer groups than nodes."""
+    leaders = [g["leader"] for g in node.status()["groups"]]
+    return node.id in leaders or len(leaders) < len(node.cluster.nodes)
 
 
 def older(env, **kwargs):
@@ -95,6 +217,10 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
         expect(n.ended() == 0, n.log_text()[-300:])
         n.start(*args)
 
+    add_pending_entry(c.any(), "oldq")
+    if old_version >= 1:  # adds databases and keyspace notifications
+        fill_database(c.any(), 4), fill_database(c.any(), 6)
+        do(c.any(), "CONFIG", "SET", "notify-keyspace-events", "Ex")
     with Load(c.nodes, pause=0.002) as load:
         for c.synod, args in ((env.synod, ["--hold-level"]), (old, []), (env.synod, [])):
             for n in c.nodes:
@@ -102,13 +228,21 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
                 expect(all(cluster_version(other) == old_version for other in c.nodes), "the cluster version rose too early")
                 restart(n, *args)
                 c.wait_ready()
-                until(30, "the node leads a group again", lambda n=n: any(g["leader"] == n.id for g in n.status()["groups"]) and c.leaders_stable())
+                until(30, "the node leads a group again", lambda n=n: has_its_share(n) and c.leaders_stable())
                 tags.append(f"step{len(tags)}")
                 write(n, tags[-1])
+                if args:
+                    try_newer_features(env, n, tags[-1])
+                if old_version >= 1:
+                    expect_messages_between_all_nodes(c, tags[-1])
+                    expect(do(n, "CONFIG", "GET", "notify-keyspace-events")[1] == b"xE")
                 for other in c.nodes:
                     read(other, *tags)
         until(10, "the cluster version rises", lambda: all(cluster_version(n) > old_version for n in c.nodes))
     load.check(c.any())
+    expect_newer_features(c)
+    if old_version >= 1:
+        expect_old_data_is_counted_and_evicted(c.any())
     c.expect_equal_digests()
     print(f"# {load.count()} writes acknowledged; other replies: {load.replies}")
     c.synod = old

@@ -327,10 +327,10 @@ TEST(xinfo_counts_idempotent_ids_and_those_of_absent_producers_are_deleted)
     world_deinit(&w);
 }
 
-TEST(the_counters_of_idempotent_ids_are_not_stored_below_cluster_version_3)
+TEST(the_counters_of_idempotent_ids_are_not_stored_below_cluster_version_4)
 {
     WORLD(w);
-    w.cluster_version = 2;
+    w.cluster_version = 3;
     (void)world_run(&w, "xadd s idmp p i * f v");
     (void)world_run(&w, "xadd s idmp p i * f v");
     assert_false(w.wrote);

@@ -276,10 +276,11 @@ static void send_lock(struct transaction *t, uint32_t i, struct bytes id)
     struct buf start = {0}, number = {0};
     struct bytes watches = buf_bytes(&p->watches);
     buf_u64(&start, t->start);
-    if (t->r && node_cluster_version(t->node) >= TXN_COMMAND_CLUSTER_VERSION) {
+    uint8_t version = node_cluster_version(t->node);
+    if (t->r && version >= TXN_COMMAND_CLUSTER_VERSION) {
         if (t->view)
             buf_u8(&start, command_may_write(t) ? TXN_COMMAND_WRITES : TXN_COMMAND_READS);
-        else if (t->r->command->blocks_on)
+        else if (t->r->command->blocks_on && version >= TXN_BLOCKS_CLUSTER_VERSION)
             buf_u8(&start, TXN_COMMAND_BLOCKS);
     }
     buf_u64(&number, p->token);

@@ -23,7 +23,7 @@ static void take_values(struct settings *all, struct bytes list)
     }
 }
 
-/* Cluster versions 1 and 2 store notify-keyspace-events in the map's settings row. */
+/* Cluster versions 1 to 3 store notify-keyspace-events in the map's settings row. */
 static void take_old_events(struct node *n, struct settings *all)
 {
     buf_clear(&all->old_events);

@@ -21,7 +21,7 @@
 #include "node/frontend/server_commands.h"
 
 /* Below this cluster version, each node sees only its own clients. */
-#define CLIENT_BUS_CLUSTER_VERSION 3
+#define CLIENT_BUS_CLUSTER_VERSION 4
 /* A call is not answered with more text than this, by one node or by all together. */
 #define CLIENT_CALL_TEXT_MAX (32u << 20)
 

@@ -9,6 +9,7 @@
 #include "node/frontend/server_commands.h"
 #include "base/quantity.h"
 #include "node/core/settings.h"
+#include "redis/command/notify.h"
 #include "ring/parameters.h"
 
 #define GET_PATTERNS_MAX 8192u /* bytes; each pattern is matched against every parameter's name */
@@ -422,7 +423,17 @@ static bool is_local_before_upgrade(const struct node *n, struct bytes settings)
     return true;
 }
 
-/* A cluster below version 3 can store only a password or the event classes, one at a time. */
+/* The classes are checked here, because an older leader would report a syntax error. */
+static void change_old_events(struct local_context *l, struct bytes letters)
+{
+    uint32_t events;
+    if (notify_parse_flags(letters, &events) && events & ~NOTIFY_CLASSES_VERSION_1)
+        return reply_error(l->out, "ERR the event classes o, c, a, S, T, I and V need cluster "
+                                   "version 4; retry once all nodes are upgraded");
+    cluster_config_change(l, (struct bytes[]){BYTES("events"), letters}, 2);
+}
+
+/* A cluster below version 4 can store only a password or the event classes, one at a time. */
 static void change_old_cluster(struct local_context *l, const struct change *c, struct bytes rules)
 {
     struct bytes settings = buf_bytes(&c->settings), letters;
@@ -430,7 +441,7 @@ static void change_old_cluster(struct local_context *l, const struct change *c, 
                             rules};
     if (c->password && !settings.size) return cluster_config_change(l, users, 5);
     if (l->a->count == 4 && parameters_find(settings, BYTES("notify-keyspace-events"), &letters))
-        return cluster_config_change(l, (struct bytes[]){BYTES("events"), letters}, 2);
+        return change_old_events(l, letters);
     if (c->password || !is_local_before_upgrade(l->n, settings))
         return reply_error(l->out, TEXT_SETTING_NEEDS_UPGRADE);
     settings_change_locally(l->n, settings);

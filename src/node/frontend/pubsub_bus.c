@@ -10,7 +10,7 @@
  *                                  Flag 1: publishers must wait. Flag 2: it has tracking clients.
  *   'n' message                    A published message (redis/command/message.h).
  *   'o' stamps messages (blobs)    The messages of a write, which are dropped if they are late
- *                                  (message_order.c). Since cluster version 3.
+ *                                  (message_order.c). Since cluster version 4.
  *   's' blob                       Keys that were written (node->invalidation).
  *   'k' round:8                    SCRIPT KILL, sent in this round. Since cluster version 3.
  *   'K' round:8                    The SCRIPT KILL of the receiver's round has aborted a script.

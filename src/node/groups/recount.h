@@ -1,4 +1,4 @@
-/* Counts the live bytes of data that was written before cluster version 3 (shard/key_counts.h).
+/* Counts the live bytes of data that was written before cluster version 4 (shard/key_counts.h).
  *
  * The leader pins the group's applied state and notes the counts of some inexact slots at that
  * moment. A pool thread adds up their keys in bounded steps. Later writes change the count and the

@@ -806,7 +806,8 @@ bool request_forward(struct request *r, struct group *g)
                              .db = r->db,
                              .user_id = MUTANT(MUTANT_USER_ID_LOST) ? 0 : r->user_id,
                              .traced = r->trace.enabled,
-                             .no_touch = r->frontend.no_touch && node_cluster_version(n) >= 3,
+                             .no_touch = r->frontend.no_touch &&
+                                         node_cluster_version(n) >= WIRE_NO_TOUCH_CLUSTER_VERSION,
                              .publisher = r->order.publisher,
                              .reply_credit = r->credit.bytes,
                              .shared_args = r->shared_args,

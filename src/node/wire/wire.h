@@ -19,6 +19,8 @@
 
 #define WIRE_VERSION 9
 #define WIRE_HEAD    16
+
+#define WIRE_NO_TOUCH_CLUSTER_VERSION 4 /* adds CLIENT NO-TOUCH to forwarded commands */
 #define WIRE_FRAME_MAX                                                                             \
     (96u << 20) /* fits a promise with a window of entries, or the largest command */
 
@@ -44,8 +46,8 @@ enum wire_type {
     WIRE_AUTH,     /* proof of the cluster secret, before HELLO or JOIN (peer_auth.h) */
     WIRE_PUBSUB,   /* subscriptions and messages (frontend/pubsub_bus.c); since cluster version 1 */
     WIRE_LOAD,     /* the sender's load and data size (ring/layout.h); since cluster version 3 */
-    WIRE_CLIENTS,  /* about client connections (frontend/client_bus.c); since cluster version 3 */
-    WIRE_USAGE,    /* live bytes and used keys (groups/data_limit.c); since cluster version 3 */
+    WIRE_CLIENTS,  /* about client connections (frontend/client_bus.c); since cluster version 4 */
+    WIRE_USAGE,    /* live bytes and used keys (groups/data_limit.c); since cluster version 4 */
 };
 
 #define WIRE_CHUNK_HEAD                                                                            \
@@ -119,8 +121,8 @@ struct wire_command {
     uint8_t version;           /* RESP version */
     uint8_t db;
     bool traced;
-    bool no_touch;              /* CLIENT NO-TOUCH; since cluster version 3 */
-    struct publisher publisher; /* since cluster version 3 */
+    bool no_touch;              /* CLIENT NO-TOUCH; since cluster version 4 */
+    struct publisher publisher; /* since cluster version 4 */
     uint64_t reply_credit;      /* bytes that the sender can accept for the reply */
     /* When sending a forwarded command: the reference-counted buffer that holds the command's last
      * argument, or NULL. */

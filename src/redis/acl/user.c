@@ -94,11 +94,13 @@ static void record_rule(struct buf *rules, struct bytes rule)
 /* Returns true if the rule names a command or category that Redis or Valkey has and synod lacks.
  * Such rules are kept, so that ACL files written for those servers load, and take effect if a later
  * release adds the command. Redis allows DEBUG with any first argument, so "+debug|x" is accepted.
- * "-debug|x" is not, because a mistyped prohibition must remain an error. */
+ * "-debug|x" is not, because a mistyped prohibition must remain an error. Earlier releases stored
+ * rules for any subcommand of MODULE, and a stored rule that fails to parse disables its user. */
 static bool is_unsupported(const char *rule)
 {
     if (rule[1] == '@') return unsupported_category(bytes_str(rule + 2));
-    return unsupported_reason(rule + 1) || bytes_glob(BYTES("+debug|?*"), bytes_str(rule), false);
+    return unsupported_reason(rule + 1) || bytes_glob(BYTES("+debug|?*"), bytes_str(rule), false) ||
+           bytes_glob(BYTES("?module|?*"), bytes_str(rule), false);
 }
 
 static bool is_listed(const char *name, const char *const *patterns)
@@ -116,15 +118,18 @@ static uint8_t rule_cluster_version(const char *rule)
         "module",    "module|?*",      "pfselftest",          "psync",        "replconf",
         "replicaof", "restore-asking", "script|debug",        "slaveof",      "sync",
         NULL};
-    /* Add each new row of the command table here. */
-    static const char *const added_in_3[] = {
-        "client|capa", "commandlog*",    "config|reset", "debug|error", "hotkeys*", "script|show",
-        "sentinel*",   "snapshot|renew", "xidmprecord",  "xnack",       "xrestore", NULL};
+    /* Add each new row of the command table here. The patterns also cover rules with a first
+     * argument, which an older node accepts only for a command that it has. */
+    static const char *const added_in_4[] = {
+        "client|capa",  "commandlog*", "config|reset", "debug|error", "hotkeys*",
+        "migrate|*",    "replicaof|*", "script|show",  "sentinel*",   "slaveof|*",
+        "xidmprecord*", "xnack*",      "xrestore*",    NULL};
     if (is_listed(name, accepted_by_2) || strcmp(rule, "+debug|error") == 0) return 2;
-    if (is_listed(name, added_in_3)) return 3;
-    if (name[0] == '@') return acl_category_find(bytes_str(name + 1)) < 0 ? 3 : 0;
+    if (strcmp(name, "snapshot|renew") == 0) return 3;
+    if (is_listed(name, added_in_4)) return 4;
+    if (name[0] == '@') return acl_category_find(bytes_str(name + 1)) < 0 ? 4 : 0;
     if (command_named(name)) return 0;
-    return unsupported_reason(name) ? 3 : 2;
+    return unsupported_reason(name) ? 4 : 2;
 }
 
 /* Applies a rule that allows a command only with one first argument, such as +select|0 or

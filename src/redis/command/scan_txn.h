@@ -25,7 +25,7 @@
 #include "shard/key_layout.h"
 
 #define SCAN_TXN_PAGE_HEAD               12
-#define SCAN_TXN_RECORDS_CLUSTER_VERSION 3 /* adds pages with meta records */
+#define SCAN_TXN_RECORDS_CLUSTER_VERSION 4 /* adds pages with meta records */
 
 /* Returns true for KEYS, SCAN, DBSIZE, RANDOMKEY, FLUSHDB, FLUSHALL and SWAPDB. */
 static inline bool scan_txn_accepts(const struct command *c)

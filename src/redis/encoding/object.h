@@ -56,7 +56,7 @@ struct object {
      * element count or length. The id is 0 if the whole value is stored inline with the key. */
     uint64_t objid, count;
     /* For a collection with an object id: the size of all entries of its B+ trees. It is 0 for a
-     * collection from before cluster version 3 that has not been measured yet. */
+     * collection from before cluster version 4 that has not been measured yet. */
     uint64_t element_bytes;
     /* The live bytes of the key as it is stored. It is 0 if the key is absent, or if the object did
      * not come from a meta record. */

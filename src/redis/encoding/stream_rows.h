@@ -33,7 +33,7 @@
 
 /* The first cluster version with released pending entries, XIDMPRECORD and the counters of
  * idempotent XADD. */
-#define STREAM_NACK_CLUSTER_VERSION 3
+#define STREAM_NACK_CLUSTER_VERSION 4
 
 struct stream_id {
     uint64_t ms, seq;

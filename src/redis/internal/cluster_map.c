@@ -281,17 +281,15 @@ static void map_leader(struct view *v, const struct cmd_args *a, struct reply *o
 
 static void cmd_group(struct view *v, const struct cmd_args *a, struct reply *out);
 
-/* MAP EVENTS letters: sets notify-keyspace-events in a cluster of version 1 or 2. */
+/* MAP EVENTS letters: sets notify-keyspace-events in a cluster of version 1 to 3. */
 static void map_events(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
     uint32_t events;
     if (!map_change_begin(&c, v, out)) return;
-    if (a->count != 4 || !c.settings.cluster_version || !notify_parse_flags(a->v[3], &events))
+    if (a->count != 4 || !c.settings.cluster_version || !notify_parse_flags(a->v[3], &events) ||
+        events & ~NOTIFY_CLASSES_VERSION_1)
         return reply_error(out, ERR_SYNTAX);
-    if (events & ~NOTIFY_CLASSES_VERSION_1)
-        return reply_error(out,
-                           "ERR the event classes o, c, a, S, T, I and V need cluster version 3");
     c.settings.events = (uint16_t)events;
     c.settings.epoch++;
     c.changed = true;

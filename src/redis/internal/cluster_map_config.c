@@ -14,7 +14,7 @@ static bool change_password(struct map_change *c, const struct cmd_args *a)
     return map_change_users(c, &(struct cmd_args){words, 7}, &(uint32_t){0});
 }
 
-/* Cluster versions 1 and 2 stored notify-keyspace-events in the settings row. That value counts
+/* Cluster versions 1 to 3 stored notify-keyspace-events in the settings row. That value counts
  * until the setting is next changed. */
 static void forget_old_events(struct map_change *c, struct bytes list)
 {
