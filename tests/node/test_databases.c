@@ -339,6 +339,17 @@ TEST(concurrent_writes_come_wholly_before_or_after_a_swap)
     cluster_deinit(&c);
 }
 
+TEST(swapdb_does_not_reveal_keys_that_a_user_may_only_write)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 0);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "ACL SETUSER u on nopass %W~* +@all \"(+get ~* db=1)\"", OK);
+    client_check(k, "AUTH u x", OK);
+    expect_reply_with(k, "SWAPDB 0 1", "-NOPERM");
+    cluster_deinit(&c);
+}
+
 TEST(swapdb_refuses_large_databases_and_changes_nothing)
 {
     struct cluster c;

@@ -190,4 +190,37 @@ TEST(a_migration_outlives_neither_its_client_nor_its_node)
     rig_deinit(&r);
 }
 
+TEST(a_hung_target_keeps_no_migration_whose_client_has_gone)
+{
+    struct rig r;
+    rig_init(&r);
+    migrate_until_restore(&r, "a 0 3600000");
+    cluster_run(&r.c, 2500);
+    assert_non_null(r.target.conn);
+    client_check(r.other, "CLIENT KILL TYPE normal", ":1\r\n");
+    cluster_run(&r.c, 1500);
+    assert_null(r.target.conn);
+    client_check(r.other, "GET a", ONE("1"));
+    rig_deinit(&r);
+}
+
+TEST(failed_connections_limit_the_lookups_of_unlisted_names)
+{
+    struct rig r;
+    rig_init(&r);
+    for (int i = 0; i < 5; i++) {
+        client_sendf(r.mover, "MIGRATE host-%d 9000 a 0 1", i);
+        expect_with(r.mover, i < 4 ? "-IOERR" : "-TRYAGAIN");
+    }
+    migrate_until_restore(&r, "a 0 100");
+    expect_with(r.mover, "-IOERR");
+    client_check(r.mover, "CONFIG SET migrate-targets \"* listed:9000\"", OK);
+    client_sendf(r.mover, "MIGRATE listed 9000 a 0 1");
+    expect_with(r.mover, "-IOERR");
+    cluster_run(&r.c, 15000);
+    client_sendf(r.mover, "MIGRATE host-5 9000 a 0 1");
+    expect_with(r.mover, "-IOERR");
+    rig_deinit(&r);
+}
+
 TEST_MAIN

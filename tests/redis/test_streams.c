@@ -214,6 +214,27 @@ TEST(a_read_that_finds_nothing_creates_its_consumer_and_resets_its_idle_time)
     world_deinit(&w);
 }
 
+TEST(a_read_replaces_a_restored_seen_time_that_lies_in_the_future)
+{
+    WORLD(w);
+    deliver_four(&w);
+    EXPECT_RUN(&w, "xgroup setid s g $", "OK");
+    EXPECT_RUN(&w, "xrestore s consumer g c 9000000000000 0", "OK");
+    EXPECT_RUN(&w, "xreadgroup group g c streams s >", "nil-array");
+    w.now_ms += 700;
+    expect_field(&w, "xinfo consumers s g", "'idle', 700,");
+    world_deinit(&w);
+}
+
+TEST(xrestore_rejects_fewer_added_entries_than_the_stream_holds)
+{
+    WORLD(w);
+    deliver_four(&w);
+    expect_field(&w, "xrestore s stream 6-0 0-0 5", "smaller than the stream's length");
+    EXPECT_RUN(&w, "xrestore s stream 6-0 0-0 6", "OK");
+    world_deinit(&w);
+}
+
 TEST(the_lag_of_a_group_excludes_entries_that_were_trimmed_unread)
 {
     WORLD(w);

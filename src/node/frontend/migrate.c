@@ -2,8 +2,8 @@
  *
  * The client's node connects to the target and handles one key at a time: it watches the key, reads
  * its DUMP, sends a RESTORE to the target, and then deletes the key if the watch shows no write. A
- * key is therefore deleted only after the target has acknowledged its latest state. After any
- * failure the key is still here, and the target may also have a copy.
+ * key is therefore deleted only after the target has acknowledged its latest state. After a
+ * failure the key is here, on the target, or in both places.
  *
  * The first request to the target is a PING. Bytes that the client has chosen follow only a RESP
  * reply to it, so MIGRATE cannot deliver them to a service that speaks another protocol.
@@ -16,6 +16,7 @@
 #include "redis/command/migrate_args.h"
 #include "redis/command/multi.h"
 
+#include <arpa/inet.h>
 #include <ctype.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -25,6 +26,11 @@
 #define TIMEOUT_MS_MAX   3600000
 #define TARGET_REPLY_MAX 1024 /* bytes */
 #define ADDRESS_MAX      272
+#define CLIENT_CHECK_NS  (1000 * MS) /* how often a wait for the target checks for its client */
+/* A DNS lookup cannot be cancelled, and delays those of other nodes' names. A node therefore stops
+ * looking up unlisted names while too many attempts to connect to such names have failed. */
+#define NAME_FAILURES_MAX 4
+#define NAME_FAILURE_NS   (15000 * MS) /* one failure is forgotten in this time */
 
 enum step { STEP_PING, STEP_AUTH, STEP_SELECT, STEP_RESTORE, STEP_ROUTER };
 
@@ -35,18 +41,24 @@ struct migration {
     struct migrate_args args; /* point into the request */
     struct io_conn *conn;     /* NULL once the target has closed it */
     struct timer timer;       /* set while the migration waits for the target */
-    size_t unsent;            /* the connection's backlog when the timer was set */
+    uint64_t deadline;        /* of that wait */
+    size_t unsent;            /* the connection's backlog when the deadline was set */
     enum step step;
     uint32_t key, attempts; /* the index of the current key, and its attempts so far */
     bool found_key;
-    struct buf watch;  /* the current key's entry in the format of redis/command/multi.h */
-    uint64_t position; /* the log position of the current key's deletion */
+    bool unlisted_name; /* the host is a name that migrate-targets allows only through "*" */
+    struct buf watch;   /* the current key's entry in the format of redis/command/multi.h */
+    uint64_t position;  /* the log position of the current key's deletion */
 };
 
 static void migration_free(struct migration *m)
 {
+    struct node *n = m->node;
+    if (m->unlisted_name && m->step == STEP_PING)
+        (void)rate_limit_admit(&n->frontend.migrate_name_failures, n->now, NAME_FAILURE_NS,
+                               NAME_FAILURES_MAX + MIGRATIONS_MAX);
     if (m->conn) io_conn_close(m->conn, false);
-    timer_cancel(&m->node->timers, &m->timer);
+    timer_cancel(&n->timers, &m->timer);
     list_remove(&m->link);
     buf_deinit(&m->watch);
     mem_free(m);
@@ -106,16 +118,25 @@ static struct bytes current_key(const struct migration *m)
     return m->args.keys[m->key];
 }
 
+static void set_timer(struct migration *m)
+{
+    uint64_t check_at = m->node->now + CLIENT_CHECK_NS;
+    timer_set(&m->node->timers, &m->timer, check_at < m->deadline ? check_at : m->deadline);
+}
+
 static void start_timer(struct migration *m)
 {
     m->unsent = io_conn_backlog(m->conn);
-    timer_set(&m->node->timers, &m->timer, m->node->now + (uint64_t)m->args.timeout_ms * MS);
+    m->deadline = m->node->now + (uint64_t)m->args.timeout_ms * MS;
+    set_timer(m);
 }
 
 /* As in Redis, the timeout limits a pause and not the whole transfer. */
-static void on_timeout(struct timer *timer)
+static void on_timer(struct timer *timer)
 {
     struct migration *m = LIST_OF(timer, struct migration, timer);
+    if (!m->request->client) return finish(m);
+    if (m->node->now < m->deadline) return set_timer(m);
     if (m->step == STEP_RESTORE && io_conn_backlog(m->conn) < m->unsent) return start_timer(m);
     fail_io(m, "it did not reply in time");
 }
@@ -176,8 +197,10 @@ static void on_deleted(void *ctx, struct parsed_reply got)
     } else {
         note_error(m,
                    "ERR key %u of %u was written during MIGRATE, or its leader changed; the key "
-                   "was kept here and the target has an older copy; repeat with REPLACE",
-                   m->key + 1, m->args.key_count);
+                   "was kept here and the target has an older copy; %s",
+                   m->key + 1, m->args.key_count,
+                   m->args.replace ? "stop its writers, and check that the target is another server"
+                                   : "repeat with REPLACE");
     }
     next_key(m);
 }
@@ -307,17 +330,31 @@ static bool put_address(const struct migrate_args *a, char address[ADDRESS_MAX])
     return true;
 }
 
-static bool is_allowed_target(const struct node *n, const char *address)
+/* Returns true if migrate-targets has the entry `wanted`. */
+static bool is_listed(const struct node *n, const char *wanted)
 {
     struct bytes rest = setting_text(n, SETTING_MIGRATE_TARGETS);
     while (rest.size) {
         const uint8_t *space = memchr(rest.data, ' ', rest.size);
         size_t size = space ? (size_t)(space - rest.data) : rest.size;
-        struct bytes entry = bytes_of(rest.data, size);
-        if (bytes_equal(entry, BYTES("*")) || bytes_equal_nocase(entry, address)) return true;
+        if (bytes_equal_nocase(bytes_of(rest.data, size), wanted)) return true;
         rest = space ? bytes_of(space + 1, rest.size - size - 1) : (struct bytes){0};
     }
     return false;
+}
+
+static bool is_unlisted_name(const struct node *n, const char *address)
+{
+    char host[ADDRESS_MAX];
+    struct in_addr ip;
+    (void)snprintf(host, sizeof host, "%.*s", (int)strcspn(address, ":"), address);
+    return address[0] != '[' && inet_pton(AF_INET, host, &ip) != 1 && !is_listed(n, address);
+}
+
+static bool may_look_up_names(const struct node *n)
+{
+    struct rate_limit trial = n->frontend.migrate_name_failures;
+    return rate_limit_admit(&trial, n->now, NAME_FAILURE_NS, NAME_FAILURES_MAX);
 }
 
 /* Returns false after writing an error. */
@@ -329,8 +366,11 @@ static bool may_start(struct local_context *l, char address[ADDRESS_MAX])
     for (const struct list *at = all->next; at != all; at = at->next) running++;
     const char *error = migrate_args_parse(l->a, &args);
     if (!error && !put_address(&args, address)) error = "ERR the host or the port is invalid";
-    if (!error && !is_allowed_target(l->n, address))
+    if (!error && !is_listed(l->n, "*") && !is_listed(l->n, address))
         error = "ERR the setting migrate-targets does not allow MIGRATE to this host and port";
+    if (!error && is_unlisted_name(l->n, address) && !may_look_up_names(l->n))
+        error = "TRYAGAIN MIGRATE has failed to connect to too many host names; wait, use an IP "
+                "address, or list the target in migrate-targets";
     if (!error && running >= MIGRATIONS_MAX)
         error = "TRYAGAIN this node runs too many MIGRATE commands; nothing was changed";
     if (error) reply_error(l->out, error);
@@ -344,7 +384,8 @@ static void local_migrate(struct local_context *l)
     if (!may_start(l, address)) return;
     struct migration *m = mem_zalloc(sizeof *m);
     m->node = l->n;
-    m->timer.fire = on_timeout;
+    m->unlisted_name = is_unlisted_name(l->n, address);
+    m->timer.fire = on_timer;
     m->request = request_new_parent(l->c, l->cmd, l->a);
     request_claim_parent(m->request);
     (void)migrate_args_parse(&m->request->args, &m->args);

@@ -111,6 +111,8 @@ unsigned acl_required_global_access(const struct command *c)
     if (c->first) return 0;
     if (is_named_in(c, " snapshot monitor slowlog commandlog hotkeys txn "))
         return ACL_ACCESS_READ | ACL_ACCESS_ALL_DATABASES;
+    /* A swap could move keys into a database that another selector lets the user read. */
+    if (c->fanout == CMD_FANOUT_SWAP) return ACL_ACCESS_READ_WRITE | ACL_ACCESS_ALL_DATABASES;
     if (is_named_in(c, " job ")) return 0; /* user_may_use checks the job's spec */
     if (c->fanout == CMD_FANOUT_FLUSH || c->fanout == CMD_FANOUT_DELETE) return ACL_ACCESS_WRITE;
     return c->flags & CMD_WRITE && !(c->flags & CMD_SYSTEM)

@@ -461,7 +461,9 @@ void stream_consumer_touch(struct stream *s, const struct stream_group *g, struc
 {
     int64_t now_ms = s->c.rows.view->now_ms;
     bool exists = stream_consumer_find(s, g, name, c);
-    if (exists && !active && now_ms < c->seen_ms + STREAM_SEEN_STEP_MS) return;
+    /* A restored time may lie in the future. */
+    bool recent = c->seen_ms <= now_ms && now_ms - c->seen_ms < STREAM_SEEN_STEP_MS;
+    if (exists && !active && recent) return;
     c->seen_ms = now_ms;
     if (active) c->active_ms = now_ms;
     stream_consumer_put(s, g, c);

@@ -42,6 +42,8 @@ static bool restore_stream(struct stream *s, const struct cmd_args *a, struct re
         return false;
     if (length && stream_id_compare(last, stream_entry_id(&top)) < 0)
         return fail(out, "ERR the last id is smaller than the id of the stream's newest entry");
+    if ((uint64_t)added < length)
+        return fail(out, "ERR entries-added is smaller than the stream's length");
     s->last = last;
     s->max_deleted = max_deleted;
     s->added = (uint64_t)added;
