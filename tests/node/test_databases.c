@@ -339,6 +339,31 @@ TEST(concurrent_writes_come_wholly_before_or_after_a_swap)
     cluster_deinit(&c);
 }
 
+TEST(a_swap_is_atomic_if_its_coordinator_dies_at_any_moment)
+{
+    int outcomes[2] = {0};
+    for (int ms = 0; ms < 1000 && outcomes[1] < 3; ms++) {
+        struct cluster c;
+        cluster_init(&c, 3, 4, 3);
+        struct client *k = client_open(&c, 1), *swapper = client_open(&c, 0);
+        client_check(k, "MSET a 0 b 0 c 0\r\nRPUSH d x\r\nSELECT 1\r\nMSET a 1 b 1",
+                     OK ":1\r\n" OK OK);
+        client_sendf(swapper, "SWAPDB 0 1");
+        cluster_run(&c, (uint64_t)ms);
+        cluster_kill(&c, 0);
+        cluster_settle(&c);
+        cluster_run(&c, 5000);
+        client_sendf(k, "GET a");
+        bool swapped = next_reply_is(k, ONE("0"));
+        outcomes[swapped]++;
+        struct client *four = client_in(&c, 2, swapped), *two = client_in(&c, 2, !swapped);
+        client_check(four, "DBSIZE\r\nGET b\r\nLPOP d", ":4\r\n" ONE("0") ONE("x"));
+        client_check(two, "DBSIZE\r\nGET b\r\nSET c 1", ":2\r\n" ONE("1") OK);
+        cluster_deinit(&c);
+    }
+    assert_true(outcomes[0] && outcomes[1]);
+}
+
 TEST(swapdb_does_not_reveal_keys_that_a_user_may_only_write)
 {
     struct cluster c;
