@@ -56,7 +56,7 @@ WORK_AT_ANY_VERSION = [
     ["COMMANDLOG", "LEN", "slow"], ["HOTKEYS", "START", "METRICS", 1, "CPU"], ["HOTKEYS", "STOP"], ["HOTKEYS", "GET"],
     ["INFO", "everything"],
     ["XADD", "#y", "IDMP", "producer", "token", "*", "f", "v"], ["XADD", "#y", "IDMP", "producer", "token", "*", "f", "v"],
-    ["RPUSH", "{a}#m", 1], ["BLMOVE", "{a}#m", "{b}#m", "LEFT", "LEFT", 10],
+    ["RPUSH", "{a}#m", 1], ["BLMOVE", "{a}#m", "{b}#m", "LEFT", "LEFT", 1],
     ["COPY", "#z", "#copy"], ["PEXPIRE", "#copy", 1], ["HSET", "#f", *MANY], ["HPEXPIRE", "#f", 1, "FIELDS", 1, 0],
 ]
 
@@ -82,7 +82,7 @@ def cluster_version(node):
     """Returns the node's cluster version. Releases before cluster version 1 report none, which
     counts as 0.
     """
-    match = re.search(rb"cluster_level:(\d+)", node.do("INFO"))
+    match = re.search(rb"cluster_level:(\d+)", node.do("INFO", "server"))
     return int(match[1]) if match else 0
 
 
@@ -117,12 +117,14 @@ def try_newer_features(env, n, tag):
     add_pending_entry(n, tag + "q")
     for args in NEED_VERSION_4:
         reply = n.cluster.execute(*tagged(args, tag), node=n)
-        reasons = ["upgraded"] + ["Unknown Redis command"] * (args[0] == "EVAL")  # an old leader runs the script
-        expect(isinstance(reply, Err) and any(reason in reply for reason in reasons), args, reply)
+        # The leader runs scripts and parses ACL rules, and an old one does not know the names.
+        reason = "upgraded|Unknown.* command" if args[0] in ("EVAL", "ACL") else "upgraded"
+        expect(isinstance(reply, Err) and re.search(reason, reply), args, reply)
     with n.conn() as conn:
         for args in WORK_AT_ANY_VERSION:
             reply = conn.do(*tagged(args, tag))
-            expect(not isinstance(reply, Err), args[:3], reply)
+            if isinstance(reply, Err):  # fails again, unless a leader has changed
+                do(n, *tagged(args, tag))
     do(n, "RESTORE", tag + "r", 0, do(n, "DUMP", tag + "q"))
     for other in n.cluster.nodes:
         expect(do(other, "XPENDING", tag + "r", "g")[0] == 1 and do(other, "XLEN", tag + "y") == 1)
@@ -247,9 +249,9 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
     print(f"# {load.count()} writes acknowledged; other replies: {load.replies}")
     c.synod = old
     restart(n)
-    # A release without cluster versions cannot check them. Its peers reject it, unless it stops
-    # earlier at the first entry of a newer format in its own WAL.
-    reasons = ["upgraded beyond"] + (["cannot be applied"] if old_version == 0 else [])
+    # An old release cannot read the version in a cluster map that has newer fields. Its peers then
+    # reject it, unless it stops earlier at a newer format in its own WAL or applied record.
+    reasons = ["upgraded beyond", "cannot be applied", "applied record is damaged"]
     until(15, "the older version logs why it is rejected", lambda: any(r in n.log_text() for r in reasons))
     n.kill()  # a release that supports cluster versions has already exited
     c.synod = env.synod
