@@ -100,6 +100,22 @@ TEST(live_bytes_follow_each_kind_of_write)
     cluster_deinit(&c);
 }
 
+TEST(trimming_entries_of_mixed_sizes_leaks_no_bytes)
+{
+    enum { BATCH = 50, LONG = 20000, KEPT = 4 };
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_in(&c, 0, 0);
+    for (int round = 0; round < 40; round++) {
+        for (int i = 0; i < BATCH; i++) client_sendf(k, "RPUSH list %0*d", i == 25 ? LONG : 20, i);
+        for (int i = 0; i < BATCH; i++) expect_reply_with(k, "", ":", NULL);
+        client_sendf(k, "LTRIM list -%d -1", KEPT * BATCH);
+        client_expect(k, OK);
+    }
+    assert_in_range(used_bytes(k), KEPT * LONG / 2, KEPT * LONG * 2);
+    cluster_deinit(&c);
+}
+
 TEST(live_bytes_survive_splits_merges_rebuilds_and_restarts)
 {
     static const char *const step[][2] = {{"SYNOD GROUP SPLIT 1", ":2\r\n"},
@@ -208,8 +224,8 @@ TEST(a_new_leader_knows_which_keys_are_in_use)
     check_policy("allkeys-lru", true, 100), check_policy("allkeys-lfu", true, 100);
 }
 
-/* Most keys are in the storage engine, and every read of it misses the cache. One slot holds half of
- * them, and the keys of another database lie between the others. */
+/* Most keys are in the storage engine, and every read of it misses the cache. One slot holds half
+ * of them, and the keys of another database lie between the others. */
 TEST(a_cold_cache_is_evicted_around_other_data)
 {
     static const char *const policies[] = {"allkeys-lru", "volatile-ttl"};
@@ -286,7 +302,51 @@ TEST(an_eviction_reaches_subscribers_watchers_and_client_caches)
     cluster_deinit(&c);
 }
 
+/* Each node has one replica, and knows the size of the other groups only from reports. */
+TEST(a_new_limit_ignores_the_sizes_under_an_earlier_limit)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 3, 1);
+    struct client *k = client_in(&c, 0, 0);
+    client_check(k, "CONFIG SET maxmemory 1mb maxmemory-policy allkeys-random", OK);
+    fill(k, 'k', 0, 600, "");
+    cluster_run(&c, 100);
+    client_check(k, "CONFIG RESET maxmemory maxmemory-policy\r\nFLUSHDB", OK OK);
+    fill(k, 'n', 0, 30, "");
+    cluster_run(&c, 500);
+    client_check(k, "CONFIG SET maxmemory 5000 maxmemory-policy allkeys-random", OK);
+    cluster_run(&c, 500);
+    client_check(k, "DBSIZE", ":30\r\n");
+    cluster_deinit(&c);
+}
+
 /* ---- writers ---- */
+
+TEST(cross_group_writers_wait_for_eviction_in_their_own_database)
+{
+    enum { LIMIT = 400 * KEY_BYTES, WRITERS = 6, EACH = 100 };
+    struct cluster c;
+    struct client *writer[WRITERS];
+    long highest = 0;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_in(&c, 0, 1);
+    client_check(k, "CONFIG SET maxmemory-db1 40000 maxmemory-policy-db1 allkeys-lru", OK);
+    for (uint32_t w = 0; w < WRITERS; w++) writer[w] = client_in(&c, w % 3, 1);
+    for (int i = 0; i < WRITERS * EACH; i++)
+        client_sendf(writer[i % WRITERS], "MSET a%04d %068d b%04d %068d c%04d %068d", i, 0, i, 0, i,
+                     0);
+    for (int w = 0; w < WRITERS; w++) {
+        for (int waited = 0; writer[w]->got.size < EACH * strlen(OK); waited++) {
+            cluster_run(&c, 1);
+            long bytes = used_bytes(k);
+            if (bytes > highest) highest = bytes;
+            assert_true(waited < 9000);
+        }
+        for (int i = 0; i < EACH; i++) client_expect(writer[w], OK);
+    }
+    assert_in_range(highest, LIMIT, LIMIT * 115 / 100);
+    cluster_deinit(&c);
+}
 
 /* With two replicas for each group, no node has all the data. */
 TEST(writers_that_outrun_eviction_wait_instead_of_failing)
@@ -344,7 +404,8 @@ TEST(a_full_database_rejects_only_commands_that_add_data)
         client_check(k, accepted[i], ":1\r\n");
     client_check(k, "MULTI\r\nDEL list\r\nSET a 1\r\nEXEC", OK QUEUED QUEUED OOM);
     client_check(k, "LPOP list", "$1\r\na\r\n");
-    client_check(client_in(&c, 0, 0), "SET a 1", OK);
+    client_check(client_in(&c, 0, 0), "SET a 1\r\nCOPY a b DB 1\r\nMOVE a 1", OK OOM OOM);
+    client_check(k, "MOVE list 0", ":1\r\n");
     client_check(k, "CONFIG SET maxmemory-db1 0", OK);
     client_check(k, "IDEMPOTENT token SET a 1", OK);
     cluster_deinit(&c);

@@ -270,7 +270,8 @@ static bool offer(struct transaction *t, struct transaction *m)
 static void offer_successor(struct transaction *t, const struct transaction *of)
 {
     struct transaction *next = txn_pipeline_next(of);
-    if (next && may_join(t, next) && txn_queue_keys_are_free(next, t)) (void)offer(t, next);
+    if (next && may_join(t, next) && txn_queue_keys_are_free(next, t) && transaction_has_room(next))
+        (void)offer(t, next);
 }
 
 /* Takes one more request from each connection in turn, so that a long pipeline does not displace

@@ -660,6 +660,10 @@ static enum txn_admission admit(struct transaction *t)
 {
     struct node *n = t->node;
     if (t->r->abandoned) return TXN_ADMIT_START;
+    if (!transaction_has_room(t)) {
+        t->begin_at = n->now + TICK / 2 + prng_below(&n->random, TICK);
+        return TXN_ADMIT_WAIT;
+    }
     if (t->eval.long_running && !transaction_script_reserve(t)) {
         t->begin_at = n->now + STACK_RETRY_AFTER + prng_below(&n->random, STACK_RETRY_AFTER);
         return t->begin_at < t->deadline ? TXN_ADMIT_WAIT : TXN_ADMIT_NO_STACK;

@@ -17,6 +17,7 @@
 #define EXCESS_DIVISOR  256         /* a round evicts at least this fraction of an exceeded limit */
 #define REPORT_INTERVAL (1000 * MS) /* an unchanged report is repeated this often */
 #define REPORT_LIFETIME (3000 * MS) /* after this time, a local replica is the better source */
+#define REPORT_EARLY    (100 * MS)  /* a report may precede the settings that caused it */
 #define TABLE_DIVISOR   32 /* the access table gets at most this fraction of the memory budget */
 #define TABLE_BYTES     (4u << 20) /* without a memory budget */
 #define GROUP_BYTES_MAX                                                                            \
@@ -87,15 +88,29 @@ static void load_database(struct node *n, struct data_limits *l, uint8_t db)
     if (limit) n->replicas.limits.limited_dbs |= 1ull << db;
 }
 
+static bool has_rounds(const struct node *n, const struct data_limits *l)
+{
+    return n->replicas.limits.limited_dbs | l->access.shared_dbs;
+}
+
+/* Without rounds no leader reports its changes, so the earlier reports become wrong. */
+static void forget_reports(const struct node *n, struct data_limits *l, uint64_t age_min)
+{
+    for (uint32_t i = 0; i < l->usage_count; i++)
+        if (n->now - l->usage[i].at >= age_min) l->usage[i].at = 0;
+}
+
 static void load_settings(struct node *n, struct data_limits *l)
 {
     struct limit_flags *flags = &n->replicas.limits;
+    if (!has_rounds(n, l)) forget_reports(n, l, REPORT_EARLY);
     l->generation = settings_generation(n);
     l->round_at = l->report_at = 0;
     memset(l->pool, 0, sizeof l->pool);
     l->evicting_dbs = l->access.lfu_dbs = l->access.shared_dbs = 0;
     flags->limited_dbs = flags->full_dbs = flags->throttled_dbs = 0;
     for (uint8_t db = 0; db < KEYS_DATABASES; db++) load_database(n, l, db);
+    if (!has_rounds(n, l)) forget_reports(n, l, 0);
     flags->lfu_dbs = l->access.lfu_dbs;
     l->access.log_factor = (uint32_t)setting_number(n, SETTING_LFU_LOG_FACTOR);
     l->access.decay_minutes = (uint32_t)setting_number(n, SETTING_LFU_DECAY_TIME);
@@ -352,7 +367,7 @@ void data_limit_turn(struct node *n)
 {
     struct data_limits *l = n->replicas.limits.state;
     if (l->generation != settings_generation(n)) load_settings(n, l);
-    if (!(n->replicas.limits.limited_dbs | l->access.shared_dbs)) return;
+    if (!has_rounds(n, l)) return;
     if (l->recheck_full) recheck_full_pools(n, l);
     if (n->now < l->round_at) return node_schedule_tick(n, l->round_at);
     if (!n->group_count || node_cluster_version(n) < EFFECT_COUNT_BYTES_VERSION) return;
@@ -379,6 +394,17 @@ void data_limit_charge(struct group *g, struct bytes effects)
             p->evictable += p->evictable == 0;
         update_flags(g->node, p);
     }
+}
+
+bool data_limit_admit(struct node *n, const struct command *cmd, uint8_t db, size_t bytes)
+{
+    struct data_limits *l = n->replicas.limits.state;
+    if (!(n->replicas.limits.limited_dbs >> db & 1) || !(cmd->flags & CMD_DENYOOM)) return true;
+    if (data_limit_delays(n, cmd, db)) return false;
+    struct pool *p = &l->pool[l->pool_of[db]];
+    if (p->allowance > 0) p->allowance -= (int64_t)bytes; /* a full pool accumulates no debt */
+    update_flags(n, p);
+    return true;
 }
 
 struct data_limit_info data_limit_of(struct node *n, uint8_t db)

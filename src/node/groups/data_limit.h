@@ -20,9 +20,6 @@
 #include "node/core/setting_table.h"
 #include "node/replica/group.h"
 
-/* A transaction's writes wait at most this long, because its locks may be what stops eviction. */
-#define DATA_LIMIT_TXN_WAIT (200 * MS)
-
 /* The limit that applies to one database. */
 struct data_limit_info {
     uint64_t limit_bytes; /* 0: there is no limit */
@@ -40,14 +37,16 @@ void data_limit_charge(struct group *g, struct bytes effects);
 bool data_limit_on_frame(struct node *n, struct bytes payload);
 struct data_limit_info data_limit_of(struct node *n, uint8_t db);
 
-/* Returns true if a command in database `db` must wait until eviction has made room. `arrived_at`
- * is when the command reached this node. */
-static inline bool data_limit_delays(const struct node *n, const struct command *cmd, uint8_t db,
-                                     uint64_t arrived_at)
+/* Returns true if a command in database `db` must wait until eviction has made room. The steps of a
+ * transaction never wait, because its locks may be what stops eviction. Its coordinator waits
+ * before it takes them. */
+static inline bool data_limit_delays(const struct node *n, const struct command *cmd, uint8_t db)
 {
-    if (!(n->replicas.limits.throttled_dbs >> db & 1)) return false;
-    if ((cmd->flags & (CMD_DENYOOM | CMD_SYSTEM)) != CMD_DENYOOM) return false;
-    return !(cmd->flags & CMD_GROUP) || n->now < arrived_at + DATA_LIMIT_TXN_WAIT;
+    return n->replicas.limits.throttled_dbs >> db & 1 &&
+           (cmd->flags & (CMD_DENYOOM | CMD_SYSTEM | CMD_GROUP)) == CMD_DENYOOM;
 }
+/* The same for a coordinator, but returns true if the command may start. It then uses up `bytes` of
+ * this node's allowance, because its writes will reach the counts only when it commits. */
+bool data_limit_admit(struct node *n, const struct command *cmd, uint8_t db, size_t bytes);
 
 #endif

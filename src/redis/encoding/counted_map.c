@@ -717,12 +717,12 @@ static bool rebalance(struct counted_map *e, struct counted_map_cursor *p)
 }
 
 /* Estimates the size of an unread leaf with `count` entries. The error does not accumulate, because
- * it becomes part of the average by which the next leaves are estimated. */
+ * it becomes part of the average by which the next leaves are estimated. The estimate must not be
+ * capped at the size of a leaf: the rest of each long entry would then be counted forever. */
 static int64_t leaf_bytes_estimate(const struct counted_map_rows *r, uint64_t count)
 {
     if (r->entries <= 0) return 0;
-    int64_t bytes = (int64_t)((double)r->entry_bytes * (double)count / (double)r->entries + 0.5);
-    return count > 1 && bytes > COUNTED_MAP_LEAF_BYTES ? COUNTED_MAP_LEAF_BYTES : bytes;
+    return (int64_t)((double)r->entry_bytes * (double)count / (double)r->entries + 0.5);
 }
 
 /* If a leaf starts at rank `from` and has at most `count` entries, empties it without reading it.

@@ -246,6 +246,15 @@ static bool copy_contents(struct view *v, const struct object *from, const struc
     return ok;
 }
 
+/* Refuses the command if database `db` is full and the source is not. They then have different
+ * limits, so even a MOVE adds data. */
+static bool has_room_in(struct view *v, uint8_t db)
+{
+    bool full = v->eviction.full_dbs >> db & 1 && !(v->eviction.full_dbs >> v->db & 1);
+    if (full) view_refuse(v, VIEW_DATA_LIMIT);
+    return !full;
+}
+
 /* COPY source destination [DB db] [REPLACE] -> 1 if copied */
 static void cmd_copy(struct view *v, const struct cmd_args *a, struct reply *out)
 {
@@ -267,6 +276,7 @@ static void cmd_copy(struct view *v, const struct cmd_args *a, struct reply *out
         object_get(v, a->v[1], &from) == OBJECT_MISSED)
         return;
     if (from.type == OBJECT_NONE || (to.type != OBJECT_NONE && !replace)) return reply_i64(out, 0);
+    if (!has_room_in(v, db)) return;
     v->db = db;
     if (copy_contents(v, &from, &to, out)) reply_i64(out, 1);
     v->db = own;
@@ -331,7 +341,7 @@ static void cmd_move(struct view *v, const struct cmd_args *a, struct reply *out
         object_get(v, a->v[1], &from) == OBJECT_MISSED)
         return;
     if (from.type == OBJECT_NONE || to.type != OBJECT_NONE) return reply_i64(out, 0);
-    if (rename_object(v, &from, db, &to, out)) reply_i64(out, 1);
+    if (has_room_in(v, db) && rename_object(v, &from, db, &to, out)) reply_i64(out, 1);
 }
 
 /* ---- OBJECT and MEMORY ---- */
