@@ -4,6 +4,7 @@
 #include "internal_requests.h"
 
 #include "node/core/clock.h"
+#include "node/core/core.h"
 
 #include "base/mem.h"
 #include "node/wire/identity.h"
@@ -1367,6 +1368,25 @@ TEST(an_idle_group_rarely_ticks)
         for (int i = 0; i < 3; i++) ticks += next[i] != internal_next_tick(c.member[i].node, 0);
     }
     assert_in_range(ticks, 6, 30); /* out of 3,000 possible ticks */
+    cluster_deinit(&c);
+}
+
+/* The deadline of a request that waits for reply credit is paused, so only its sender can end it.
+ */
+TEST(a_leader_gets_an_answer_when_it_needs_credit_for_a_forgotten_request)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    uint32_t leader = cluster_leader(&c, 0);
+    struct client *holder = client_open(&c, leader), *k = client_open(&c, cluster_other(&c, 0));
+    client_check(holder, "SETRANGE big 20000 x", ":20001\r\n");
+    client_check(holder, "BEGIN", "+OK\r\n"), client_check(holder, "APPEND big x", ":20002\r\n");
+    client_sendf(k, "APPEND big y\r\nGET big"); /* the read waits behind the locked write */
+    cluster_run(&c, 100);
+    client_check(holder, "CLIENT KILL TYPE normal", ":1\r\n");
+    client_check(holder, "COMMIT", "+OK\r\n");
+    cluster_run(&c, 500);
+    assert_int_equal(c.member[leader].node->router.order_heads.count, 0);
     cluster_deinit(&c);
 }
 

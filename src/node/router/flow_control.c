@@ -82,6 +82,12 @@ void credit_cancel(struct request *r, bool all)
     send_credit(r, all ? 0 : r->id, 0);
 }
 
+/* The client and the group are no longer known. A leader of an earlier release ignores the row. */
+void credit_refuse(struct peer *p, uint64_t id)
+{
+    if (p->out_ready) peer_put_command(p, &(struct wire_command){.id = id, .version = 2});
+}
+
 /* ---- at the leader ---- */
 
 size_t credit_available(const struct request *r)
@@ -126,11 +132,25 @@ static uint64_t order_key(uint16_t origin, uint64_t requester, uint32_t group)
     return hash_mix(requester ^ hash_mix((uint64_t)group << 16 | origin));
 }
 
+/* Finds the request of a credit_refuse, which names only its id. */
+static struct request *awaiting_credit(struct peer *p, uint64_t id)
+{
+    void *head;
+    uint64_t key;
+    for (size_t at = 0; map_next(&p->node->router.order_heads, &at, &key, &head);) {
+        struct request *r = head;
+        if (r->origin.node == p->id && r->origin.id == id && r->credit.awaited) return r;
+    }
+    return NULL;
+}
+
 void credit_received(struct peer *p, const struct wire_command *w)
 {
     struct node *n = p->node;
     struct request *r = map_get(&n->router.order_heads, order_key(p->id, w->client, w->group));
-    if (!r || (w->id && w->id != r->origin.id)) return;
+    if (r && w->id && w->id != r->origin.id) r = NULL;
+    if (!r && w->id && !w->client && !w->reply_credit) r = awaiting_credit(p, w->id);
+    if (!r) return;
     if (w->reply_credit) {
         r->credit.bytes = w->reply_credit < REPLY_MAX ? (size_t)w->reply_credit : REPLY_MAX;
         r->credit.awaited = false;

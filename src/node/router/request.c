@@ -1166,6 +1166,7 @@ void request_on_reply(struct peer *p, const struct wire_reply *w)
     /* it ran although it was given up here; still publish its messages */
     if (!r || r->state != REQUEST_FORWARDED) {
         buf_append_bytes(&n->pubsub.messages, w->messages);
+        if (w->status == WIRE_NEEDS_CREDIT) credit_refuse(p, w->id);
         return;
     }
     if (w->status == WIRE_NEEDS_CREDIT) {

@@ -300,6 +300,9 @@ void credit_release(struct request *r);
 /* Notifies the leader to which the request was forwarded that its reply is no longer wanted. With
  * `all`, that also applies to the same client's later requests in the group. */
 void credit_cancel(struct request *r, bool all);
+/* Answers a leader that needs credit for request `id`, which this node has already given up. The
+ * request, and its client's later ones, would otherwise wait at the leader for ever. */
+void credit_refuse(struct peer *p, uint64_t id);
 /* Flow control at the leader, for a forwarded request. credit_available returns the reply size in
  * bytes that the forwarding node currently allows. credit_request reports to that node that the
  * reply needs more. */
