@@ -39,6 +39,8 @@ static void config_defaults(struct node_config *c)
     if (c->budget_bytes && c->memtable_bytes > c->budget_bytes / (2 * MEMTABLE_STALL_FACTOR))
         c->memtable_bytes = (size_t)(c->budget_bytes / (2 * MEMTABLE_STALL_FACTOR));
     if (!c->cache_bytes) c->cache_bytes = 32u << 20;
+    if (c->budget_bytes && c->cache_bytes > c->budget_bytes / 16)
+        c->cache_bytes = (size_t)(c->budget_bytes / 16);
     default_u64(&c->inline_read_ns, 2 * MS);
     default_u64(&c->inline_write_ns, 5 * c->inline_read_ns);
     default_u32(&c->timing.lease_ms, 400);

@@ -26,6 +26,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#define SMALL_MEMORY  (512u << 20)
 #define CACHE_MIN     (32u << 20)
 #define JOB_SLOTS_MAX 8
 #define FILES_OWN     512u /* Descriptors reserved for RocksDB, the WAL and peers. */
@@ -258,10 +259,11 @@ static void initial_cluster_join(const struct server_options *o, char *out, size
 }
 
 /* Returns the size of the storage engine's block cache: a quarter of the memory budget. Clients may
- * use half of the budget (node/core/memory_budget.c). */
+ * use half of the budget (node/core/memory_budget.c). Libraries and buffers do not shrink with the
+ * budget, so a small node gets less. With full caches it would otherwise reject all commands. */
 static size_t cache_of(uint64_t memory)
 {
-    size_t part = (size_t)(memory / 4);
+    size_t part = (size_t)(memory < SMALL_MEMORY ? memory / 8 : memory / 4);
     return part > CACHE_MIN ? part : CACHE_MIN;
 }
 
