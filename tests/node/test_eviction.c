@@ -116,6 +116,23 @@ TEST(trimming_entries_of_mixed_sizes_leaks_no_bytes)
     cluster_deinit(&c);
 }
 
+TEST(pending_entries_do_not_inflate_a_trimmed_stream)
+{
+    enum { BATCH = 20, ROUNDS = 25, VALUE = 1000, PENDING_BYTES_MAX = 100 };
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_in(&c, 0, 0);
+    client_check(k, "XGROUP CREATE s g 0 MKSTREAM", OK);
+    for (int round = 0; round < ROUNDS; round++) {
+        for (int i = 0; i < BATCH; i++) client_sendf(k, "XADD s * f %0*d", VALUE, i);
+        for (int i = 0; i < BATCH; i++) expect_reply_with(k, "", "$", NULL);
+        expect_reply_with(k, "XREADGROUP GROUP g c STREAMS s >", "*", NULL);
+        expect_reply_with(k, "XTRIM s MAXLEN 20", ":", NULL);
+    }
+    assert_in_range(used_bytes(k), BATCH * VALUE, BATCH * (2 * VALUE + ROUNDS * PENDING_BYTES_MAX));
+    cluster_deinit(&c);
+}
+
 TEST(live_bytes_survive_splits_merges_rebuilds_and_restarts)
 {
     static const char *const step[][2] = {{"SYNOD GROUP SPLIT 1", ":2\r\n"},

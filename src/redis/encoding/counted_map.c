@@ -761,13 +761,23 @@ static uint64_t remove_from_leaf(struct counted_map *e, struct counted_map_curso
     return n;
 }
 
+/* The average size says little about a map if most entries belong to the other maps. A removal then
+ * reads its leaves to learn their size, unless that would be expensive. */
+static bool should_read_leaves(const struct counted_map *e, uint64_t count)
+{
+    enum { ENTRIES_MAX = 256, BYTES_MAX = 4 << 20 };
+    if (!count || count > ENTRIES_MAX || e->rows->entries <= 2 * (int64_t)e->count) return false;
+    return e->rows->entry_bytes / (int64_t)e->count <= BYTES_MAX / (int64_t)count;
+}
+
 bool counted_map_remove(struct counted_map *e, uint64_t from, uint64_t count)
 {
     struct counted_map_cursor p;
     ASSERT(from + count <= e->count);
+    bool reads = should_read_leaves(e, count);
     while (count) {
         if (!view_work(e->rows->view, CHANGE_NS)) return false;
-        uint64_t n = remove_whole_leaf(e, &p, from, count);
+        uint64_t n = reads ? 0 : remove_whole_leaf(e, &p, from, count);
         if (!n) n = remove_from_leaf(e, &p, from, count);
         if (!n) return false;
         e->count -= n;
