@@ -328,7 +328,9 @@ TEST(clients_that_are_closed_leave_the_queue)
     cluster_run(&c, 100);
     assert_int_equal(info_sum(&c, "transaction_queue_length"), 8);
     struct client *k = client_open(&c, 0);
-    client_check(k, "CLIENT KILL TYPE normal", ":9\r\n");
+    char kill[128];
+    snprintf(kill, sizeof kill, "CLIENT KILL LADDR %s", c.member[0].listen);
+    client_check(k, kill, ":9\r\n");
     cluster_run(&c, 100);
     assert_int_equal(info_sum(&c, "transaction_queue_length"), 0);
     client_check(holder, "COMMIT", OK);
