@@ -768,6 +768,19 @@ TEST(a_pop_is_served_however_its_list_appears)
     }
 }
 
+/* On keys of two groups, the wait starts before the command has run. */
+TEST(a_key_that_gets_another_type_during_the_wait_causes_no_error)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 2, 0);
+    struct client *k = client_open(&c, 0), *w = wait_for(&c, 1, "BLMOVE a b LEFT LEFT 0");
+    client_check(k, "SET a 1", "+OK\r\n");
+    cluster_run(&c, 50);
+    client_check(k, "DEL a\r\nRPUSH a x", ":1\r\n:1\r\n");
+    client_expect(w, "$1\r\nx\r\n");
+    cluster_deinit(&c);
+}
+
 #define ENTRY_1(rest)                                                                              \
     "*1\r\n*2\r\n$1\r\ns\r\n*1\r\n" rest "\r\n$3\r\n1-1\r\n*2\r\n$1\r\nf\r\n$1\r\nv\r\n"
 

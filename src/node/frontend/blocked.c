@@ -53,7 +53,7 @@ struct blocked {
     struct request *r;
     struct group_wait *waits;
     uint32_t wait_count; /* 0 while the command itself is running */
-    bool first_try;      /* the command has not run yet, so it may still fail with an error */
+    bool first_try;      /* its keys have not been checked yet, so a wrong type is an error */
     bool waited;         /* it has blocked, because its keys had nothing */
     bool probing;        /* the pending SYNOD AWAITs are probes, to which groups reply at once */
     bool needs_probe;    /* the next SYNOD AWAITs must be probes, because a key may have data */
@@ -397,6 +397,7 @@ static void end_probe(struct blocked *b)
     if (c.found) {
         retry_command(b, c.key);
     } else if (now < b->deadline) {
+        b->first_try &= !all_probes_replied(b);
         stop_waiting(b);
         send_awaits(b);
     } else if (all_probes_replied(b) || MUTANT(MUTANT_BLOCK_TIMEOUT_EARLY) ||
