@@ -236,4 +236,57 @@ TEST(every_message_that_was_counted_precedes_the_confirmation_of_unsubscribe)
     cluster_deinit(&c);
 }
 
+/* The commands have different senders: a leader, a coordinator and the client's node. */
+TEST(the_messages_of_one_connection_arrive_in_the_order_of_its_commands)
+{
+    static const char *const before[] = {
+        "PUBLISH c ",
+        "EVAL \"redis.call('incr',KEYS[1]) redis.call('publish','c',ARGV[1])\" 1 n ",
+        "EVAL \"redis.call('mset',KEYS[1],1,KEYS[2],1) redis.call('publish','c',ARGV[1])\" 2 a b ",
+        "SET x 1\r\nSET y 1\r\nEVAL \"redis.call('publish','c',ARGV[1])\" 0 ",
+        "MULTI\r\nGET a\r\nPUBLISH c ",
+        "MULTI\r\nGET b\r\nPUBLISH c ",
+        "MULTI\r\nPUBLISH c ",
+    };
+    enum { KINDS = sizeof before / sizeof *before, FIRST_MULTI = 4 };
+    struct cluster c;
+    init_with_slow_link(&c, 4);
+    struct client *s = subscriber(&c, 0, "c");
+    for (uint32_t node = 0; node < 3; node++) {
+        struct client *k = client_open(&c, node);
+        for (int pair = 0; pair < KINDS * KINDS; pair++) {
+            int kind[2] = {pair / KINDS, pair % KINDS};
+            for (int i = 0; i < 2; i++)
+                client_sendf(k, "%s%d%s", before[kind[i]], i,
+                             kind[i] >= FIRST_MULTI ? "\r\nEXEC" : "");
+            expect_message(s, "0"), expect_message(s, "1");
+        }
+    }
+    cluster_deinit(&c);
+}
+
+/* The coordinator delays the UNSUBSCRIBE until its transaction has committed. The transaction waits
+ * for the leader, whose earlier messages the coordinator must confirm meanwhile. */
+TEST(an_unsubscribe_does_not_stall_transactions_that_publish)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 2, 3);
+    cluster_run(&c, 4000);
+    for (uint32_t i = 0; i < 9; i++) world_link(c.w, i / 3, i % 3)->latency_ns = 3 * MILLISECOND;
+    uint32_t leader = cluster_leader(&c, 1), coordinator = (leader + 1) % 3;
+    struct client *single = client_open(&c, leader), *cross = client_open(&c, coordinator);
+    (void)subscriber(&c, coordinator, "c");
+    for (uint64_t ms = 0; ms < 12; ms++) {
+        struct client *leaving = subscriber(&c, leader, "other");
+        client_sendf(cross, COUNT_AND_PUBLISH("redis.call('incr',KEYS[2])") " 2 a b");
+        cluster_run(&c, ms);
+        client_sendf(single, COUNT_AND_PUBLISH("") " 1 {a}n");
+        client_sendf(leaving, "UNSUBSCRIBE");
+        cluster_run(&c, 100);
+        assert_true(cross->got.size && single->got.size && leaving->got.size);
+        skip_replies(cross, 1), skip_replies(single, 1);
+    }
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

@@ -260,9 +260,11 @@ static bool is_all_local(const struct cmd_args *a)
     return a->v[2].size == 0;
 }
 
+/* A transaction that publishes counts as a write, because a leader sends the messages of every
+ * forwarded EXEC itself. The client's node must expect that sender, and must not resend it. */
 static const struct command *exec_named(uint32_t flags)
 {
-    if (!(flags & CMD_WRITE)) return command_named("synod|exec-read");
+    if (!(flags & (CMD_WRITE | CMD_PUBLISH))) return command_named("synod|exec-read");
     return command_named(flags & CMD_DENYOOM ? "synod|exec" : "synod|exec-free");
 }
 

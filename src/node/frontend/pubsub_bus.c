@@ -8,6 +8,8 @@
  *   'r' round:8 echo:8 flags:1     The sender has sent everything up to its own `round`, and has
  *                                  received everything up to the receiver's round `echo`.
  *                                  Flag 1: publishers must wait. Flag 2: it has tracking clients.
+ *                                  Flag 4: the sender delays `echo` (struct ack_delay), and the
+ *                                  round:8 that it has received follows. Since cluster version 4.
  *   'n' message                    A published message (redis/command/message.h).
  *   'o' stamps messages (blobs)    The messages of a write, which are dropped if they are late
  *                                  (message_order.c). Since cluster version 4.
@@ -107,7 +109,10 @@ static void send_changes(struct pubsub_bus *bus, struct peer *p)
     struct buf *row = record_begin(p, 'r');
     buf_u64(row, p->node->pubsub.round);
     buf_u64(row, pp->echoed_round);
-    buf_u8(row, (uint8_t)(bus->lagging | bus->tracking << 1));
+    bool delayed = pp->echoed_round != pp->received_round &&
+                   node_cluster_version(p->node) >= OUTBOX_CLUSTER_VERSION;
+    buf_u8(row, (uint8_t)(bus->lagging | bus->tracking << 1 | delayed << 2));
+    if (delayed) buf_u64(row, pp->received_round);
     pp->ack_due = false;
 }
 
@@ -274,12 +279,15 @@ static void receive_round(struct peer *p, struct reader *r)
 {
     struct pubsub_peer *pp = &p->node->pubsub.bus->peer[p->id];
     uint64_t round = reader_u64(r);
+    pp->ack_due |= round != pp->received_round;
     pp->received_round = round;
     uint64_t echoed = reader_u64(r);
-    /* a later round is from before a restart */
-    pp->acked_round = echoed <= p->node->pubsub.round ? echoed : 0;
-    node_mark_replies_ready(p->node);
     uint8_t flags = reader_u8(r);
+    uint64_t acked = flags & 4 ? reader_u64(r) : echoed;
+    /* a later round is from before a restart */
+    pp->synced_round = echoed <= p->node->pubsub.round ? echoed : 0;
+    pp->acked_round = acked <= p->node->pubsub.round ? acked : 0;
+    node_mark_replies_ready(p->node);
     pp->lagging = flags & 1;
     p->node->invalidation.enabled |= pp->tracking = flags & 2;
 }
@@ -345,7 +353,7 @@ static void forget_node(struct pubsub_bus *bus, uint16_t node)
                 topic_set_remote_count(bus, t->kind, t->name, node, 0);
         }
     bus->peer[node].received_round = bus->peer[node].acked_round = 0;
-    bus->peer[node].echoed_round = 0;
+    bus->peer[node].echoed_round = bus->peer[node].synced_round = 0;
     bus->peer[node].delay = (struct ack_delay){0};
     bus->tracking_resync = true;
     bus->peer[node].lagging = false;
@@ -433,7 +441,7 @@ static bool all_acked(struct node *n, uint64_t round)
         bool counts = connected_peer(n, i)
                           ? node_is_reachable(n, i)
                           : n->peers[i] && n->now < n->lifecycle.started_at + STARTUP_CONNECT_NS;
-        if (counts && n->pubsub.bus->peer[i].acked_round < round) return false;
+        if (counts && n->pubsub.bus->peer[i].synced_round < round) return false;
     }
     return true;
 }

@@ -64,7 +64,8 @@ struct topic_search {
 };
 
 /* Delays the acknowledgement of a peer's round in which subscribers have left, until this node has
- * sent the messages for which it had counted them. */
+ * sent the messages for which it had counted them. The peer's messages and invalidations are still
+ * confirmed at once, because the awaited writes may depend on that. */
 struct ack_delay {
     bool needed;    /* subscribers have left since the current delay began */
     uint64_t since; /* when the current delay began; 0: there is none */
@@ -78,6 +79,7 @@ struct pubsub_peer {
     uint64_t up_since;
     /* sequence number of this node's last pub/sub report that the peer acknowledged */
     uint64_t acked_round;
+    uint64_t synced_round; /* the same, once the peer's struct ack_delay has ended */
     /* The sequence number of the last report of subscription changes received from the peer; 0
      * while the peer's subscriptions are unknown. */
     uint64_t received_round;
