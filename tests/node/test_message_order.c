@@ -265,6 +265,24 @@ TEST(the_messages_of_one_connection_arrive_in_the_order_of_its_commands)
     cluster_deinit(&c);
 }
 
+/* The first script writes nothing, so its message waits for the delayed reply to RPUSH. */
+TEST(a_transaction_does_not_overtake_the_messages_of_one_that_wrote_nothing)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    cluster_run(&c, 4000);
+    uint32_t leader = cluster_leader(&c, 0), far = (leader + 1) % 3;
+    struct client *s = subscriber(&c, leader, "c");
+    client_sendf(client_open(&c, far), "BLPOP q 0");
+    cluster_run(&c, 50);
+    world_link(c.w, leader, far)->latency_ns = 60 * MILLISECOND;
+    client_sendf(client_open(&c, leader),
+                 "RPUSH q x\r\nEVAL \"redis.call('publish','c',0)\" 0\r\nPING\r\n"
+                 "EVAL \"redis.call('publish','c',redis.call('incr','n'))\" 0");
+    expect_message(s, "0"), expect_message(s, "1");
+    cluster_deinit(&c);
+}
+
 /* The coordinator delays the UNSUBSCRIBE until its transaction has committed. The transaction waits
  * for the leader, whose earlier messages the coordinator must confirm meanwhile. */
 TEST(an_unsubscribe_does_not_stall_transactions_that_publish)

@@ -38,10 +38,23 @@ static bool follows_unsent_failure(const struct client *c, const struct request 
     return false;
 }
 
+/* A transaction that turns out to write nothing leaves its messages with its reply. A later one
+ * that writes would overtake them. */
+static bool follows_unsent_messages(const struct client *c, const struct request *r)
+{
+    for (uint32_t i = 0; i < r->seq - c->replies.seq; i++) {
+        const struct request *earlier = client_reply_at(c, i)->request;
+        if (earlier && earlier->messages.size) return true;
+    }
+    return false;
+}
+
 bool txn_pipeline_admit(struct transaction *t)
 {
     struct node *n = t->node;
     const struct client *c = t->r->client;
+    if (c && t->r->order.publisher.epoch && follows_unsent_messages(c, t->r))
+        t->r->order.after_replies = true;
     if (transaction_must_wait(t)) return false;
     if (!t->batching.pipelined || !c) return true;
     if (n->coordinator.stopping || follows_unsent_failure(c, t->r)) return false;
