@@ -32,7 +32,7 @@ node_sources = files(
   'frontend/client_bus.c', 'frontend/client_filter.c', 'frontend/client_frames.c', 'frontend/tracking_redirect.c',
   'frontend/cluster_config.c', 'frontend/dispatch.c', 'frontend/http.c', 'frontend/info.c',
   'frontend/job_command.c', 'frontend/shutdown.c', 'frontend/server_commands.c', 'frontend/metrics.c',
-  'frontend/multi.c', 'frontend/idempotency.c', 'frontend/pubsub_bus.c', 'frontend/pubsub.c', 'frontend/restore.c',
+  'frontend/multi.c', 'frontend/multi_tail.c', 'frontend/idempotency.c', 'frontend/pubsub_bus.c', 'frontend/pubsub.c', 'frontend/restore.c',
   'frontend/command_log.c', 'frontend/hotkeys_command.c', 'frontend/migrate.c', 'replica/hot_session.c',
   'frontend/script.c', 'frontend/execute.c', 'frontend/config.c', 'frontend/snapshot.c',
   'frontend/sentinel.c', 'frontend/sentinel_events.c', 'cluster/sentinel_master.c',

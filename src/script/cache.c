@@ -36,8 +36,11 @@ void chunks_clear(struct script_engine *e)
 static void evict_for(struct script_engine *e, size_t size)
 {
     while (e->chunk_count && (e->chunk_count >= e->limits.cache_count ||
-                              e->chunk_bytes + size > e->limits.cache_bytes))
-        chunk_drop(e, LIST_OF(e->chunks.prev, struct chunk, used));
+                              e->chunk_bytes + size > e->limits.cache_bytes)) {
+        struct chunk *oldest = LIST_OF(e->chunks.prev, struct chunk, used);
+        e->evicted_scripts += oldest->kind == CHUNK_SCRIPT;
+        chunk_drop(e, oldest);
+    }
 }
 
 static struct chunk *chunk_add(struct script_engine *e, enum chunk_kind kind, struct bytes code,
@@ -157,6 +160,11 @@ bool script_engine_body(struct script_engine *e, struct bytes sha, struct bytes 
 void script_engine_cache_clear(struct script_engine *e)
 {
     chunks_clear(e);
+}
+
+uint64_t script_engine_evicted(const struct script_engine *e)
+{
+    return e->evicted_scripts;
 }
 
 uint32_t script_engine_count(const struct script_engine *e)

@@ -99,6 +99,8 @@ void script_engine_cache_clear(struct script_engine *e); /* Empties the script c
 void script_engine_set_cross_group(struct script_engine *e, struct bytes body, bool cross_group);
 bool script_engine_is_cross_group(struct script_engine *e, struct bytes body);
 uint32_t script_engine_count(const struct script_engine *e);
+/* Returns the number of scripts that were removed from the cache to make room for other code. */
+uint64_t script_engine_evicted(const struct script_engine *e);
 /* Returns the bytes that the Lua state has allocated. */
 size_t script_engine_memory(const struct script_engine *e);
 

@@ -125,6 +125,7 @@ struct script_engine {
     struct list chunks;
     struct map by_hash, by_sha;
     uint32_t chunk_count;
+    uint64_t evicted_scripts;
     size_t chunk_bytes;
 
     /* The state of the running script, starting with its view (its private buffer of key reads and

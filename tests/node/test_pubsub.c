@@ -177,8 +177,6 @@ TEST(the_keyspace_event_setting_is_cluster_wide_and_persistent)
         world_link(c.w, (far + i) % 3, far)->latency_ns = 40 * MILLISECOND;
     client_check(k, "CONFIG SET notify-keyspace-events KA", "+OK\r\n");
     client_check(other, get, got);
-    client_check(k, "MULTI\r\nCONFIG SET notify-keyspace-events E\r\nEXEC",
-                 "+OK\r\n" QUEUED "*1\r\n-ERR a cluster-wide setting cannot");
     client_check(other, "CONFIG SET notify-keyspace-events Q", "-ERR CONFIG SET failed");
     for (uint32_t i = 0; i < 3; i++) cluster_kill(&c, i);
     for (uint32_t i = 0; i < 3; i++) cluster_start(&c, i);

@@ -61,6 +61,109 @@ TEST(a_transaction_may_load_a_script_and_call_it)
     cluster_deinit(&c);
 }
 
+#define OK_REPLY     "+OK\r\n"
+#define SUBSCRIBED_X "3\r\n$9\r\nsubscribe\r\n$1\r\nx\r\n:1\r\n"
+#define TIMEOUT_IS   "*2\r\n$7\r\ntimeout\r\n$3\r\n"
+
+/* The expected replies are those of Redis 8.8. */
+TEST(commands_that_cannot_be_atomic_run_in_order_after_the_commit)
+{
+    for (uint32_t groups = 1; groups <= 4; groups += 3) {
+        struct cluster c;
+        cluster_init(&c, 3, groups, 3);
+        for (uint32_t node = 0; node < 3; node++) {
+            struct client *k = client_open(&c, node);
+            client_check(k,
+                         "MULTI\r\nMSET a 1 b 2\r\nCONFIG SET timeout 900\r\nCONFIG GET timeout\r\n"
+                         "SCRIPT FLUSH\r\nSCRIPT LOAD 'return 1'\r\nFUNCTION LOAD REPLACE \"#!lua "
+                         "name=l\\nredis.register_function('f', function() return 2 end)\"\r\n"
+                         "EXEC\r\nFCALL f 0\r\nEVALSHA " RETURN_1 " 0",
+                         OK_REPLY QUEUED QUEUED QUEUED QUEUED QUEUED QUEUED
+                         "*6\r\n" OK_REPLY OK_REPLY TIMEOUT_IS "900\r\n" OK_REPLY "$40\r\n" RETURN_1
+                         "\r\n$1\r\nl\r\n:2\r\n:1\r\n");
+            client_check(k, "WATCH a\r\nMULTI\r\nFUNCTION FLUSH\r\nFUNCTION LIST\r\nEXEC",
+                         OK_REPLY OK_REPLY QUEUED QUEUED "*2\r\n" OK_REPLY "*0\r\n");
+            client_check(k, "MULTI\r\nPUBLISH y 1\r\nSUBSCRIBE x\r\nUNSUBSCRIBE\r\nEXEC",
+                         OK_REPLY QUEUED QUEUED QUEUED
+                         "*3\r\n:0\r\n*" SUBSCRIBED_X
+                         "*3\r\n$11\r\nunsubscribe\r\n$1\r\nx\r\n:0\r\n");
+            client_sendf(k, "MULTI\r\nGET none\r\nHELLO 3\r\nEXEC");
+            client_half_close(k);
+            client_expect(k, OK_REPLY QUEUED QUEUED "*2\r\n$-1\r\n%7\r\n");
+        }
+        cluster_deinit(&c);
+    }
+}
+
+TEST(nothing_runs_after_a_transaction_that_does_not_commit)
+{
+    static const char *const cases[][2] = {{"DISCARD", OK_REPLY},
+                                           {"EXEC", "*-1\r\n"},
+                                           {"SET b 1\r\nEXEC", "-ERR 'set' must come before"},
+                                           {"WAIT 9 0\r\nEXEC", "-ERR 'wait' must come before"},
+                                           {"IDEMPOTENT t EXEC", "-EXECABORT"},
+                                           {"TRACE EXEC", "-EXECABORT"}};
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *other = client_open(&c, 1);
+    client_check(other, "CONFIG SET timeout 800", OK_REPLY);
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct client *k = client_open(&c, 0);
+        client_check(k, "WATCH a", OK_REPLY);
+        if (i == 1) client_check(other, "SET a 1", OK_REPLY);
+        client_check(k, "MULTI\r\nSET b 1\r\nCONFIG SET timeout 900", OK_REPLY QUEUED QUEUED);
+        expect_with(k, cases[i][0], cases[i][1]);
+        if (strchr(cases[i][0], '\n')) assert_true(next_reply_has(k, "-EXECABORT"));
+        client_check(k, "EXISTS b\r\nCONFIG GET timeout", ":0\r\n" TIMEOUT_IS "800\r\n");
+    }
+    cluster_deinit(&c);
+}
+
+TEST(a_command_after_the_commit_needs_the_permissions_of_that_moment)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    client_check(k,
+                 "MULTI\r\nSET a 1\r\nACL SETUSER u on nopass +multi\r\nAUTH u x\r\n"
+                 "SCRIPT FLUSH\r\nEXEC",
+                 OK_REPLY QUEUED QUEUED QUEUED QUEUED "*4\r\n" OK_REPLY OK_REPLY OK_REPLY);
+    assert_true(next_reply_has(k, "-NOPERM"));
+    client_check(k, "MULTI\r\nSCRIPT FLUSH", OK_REPLY "-NOPERM");
+    cluster_deinit(&c);
+}
+
+TEST(no_message_lands_inside_the_reply_of_exec)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    uint32_t far = cluster_other(&c, 0);
+    struct client *k = client_open(&c, far), *publisher = client_open(&c, far);
+    /* Each SCRIPT FLUSH then takes long enough for the message to arrive meanwhile. */
+    world_link(c.w, far, cluster_leader(&c, 0))->latency_ns = 40 * MS;
+    expect_with(k, "HELLO 3", "proto");
+    client_check(k, "MULTI\r\nSUBSCRIBE x\r\nSCRIPT FLUSH\r\nSCRIPT FLUSH\r\nEXEC",
+                 OK_REPLY QUEUED QUEUED QUEUED "*3\r\n>" SUBSCRIBED_X);
+    client_check(publisher, "PUBLISH x m", ":1\r\n");
+    client_expect(k, OK_REPLY OK_REPLY ">3\r\n$7\r\nmessage\r\n$1\r\nx\r\n$1\r\nm\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(info_counts_the_scripts_that_a_full_cache_evicts)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    expect_with(k, "INFO stats", "evicted_scripts:0\r\n");
+    for (uint32_t i = 0; i < SCRIPT_COUNT + 3; i++) {
+        char body[16];
+        snprintf(body, sizeof body, "return %u", i);
+        script_engine_cache_add(c.member[0].node->scripts.engine, bytes_str(body));
+    }
+    expect_with(k, "INFO stats", "evicted_scripts:3\r\n");
+    cluster_deinit(&c);
+}
+
 TEST(wait_does_not_block_a_transaction_or_a_script)
 {
     struct cluster c;

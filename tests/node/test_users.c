@@ -69,8 +69,10 @@ TEST(permissions_apply_on_the_node_that_evaluates_the_command)
     (void)with_ann(&c, "~a* +@all");
     for (uint32_t node = 0; node < 3; node++) {
         struct client *k = ann(&c, node);
-        expect_prefix(k, "EVAL \"return redis.call('get','b')\" 1 a", "-NOPERM");
-        expect_prefix(k, "EVAL \"return redis.call('get','b')\" 3 a a1 a2", "-NOPERM");
+        expect_prefix(k, "EVAL \"return redis.call('get','b')\" 1 a",
+                      "-ERR ACL failure in script: ");
+        expect_prefix(k, "EVAL \"return redis.call('get','b')\" 3 a a1 a2",
+                      "-ERR ACL failure in script: ");
         client_check(k, "KEYS *\r\nDBSIZE\r\nRANDOMKEY", "*1\r\n$1\r\na\r\n:1\r\n$1\r\na\r\n");
         expect_prefix(k, "RPUSH al b", ":1"), expect_prefix(k, "SORT al BY *", "-NOPERM"),
             expect_prefix(k, "DEL al", ":1");
@@ -172,10 +174,11 @@ TEST(selectors_and_databases_do_not_add_up)
 {
     struct cluster c;
     struct client *admin = with_ann(&c, "~a db=0 +@all (%R~b db=1 +@all)"), *k = ann(&c, 1);
-    const char *refused[] = {"GET b", "MOVE a 1", "COPY a a DB 1", "FLUSHDB",
-                             "EVAL \"redis.call('select',1) return redis.call('get','a')\" 0"};
+    const char *refused[] = {"GET b", "MOVE a 1", "COPY a a DB 1", "FLUSHDB"};
     for (size_t i = 0; i < sizeof refused / sizeof *refused; i++)
         expect_prefix(k, refused[i], "-NOPERM");
+    expect_prefix(k, "EVAL \"redis.call('select',1) return redis.call('get','a')\" 0",
+                  "-ERR ACL failure in script: ");
     client_check(k, "MULTI\r\nSELECT 1\r\nGET b", OK QUEUED QUEUED);
     expect_prefix(k, "GET a", "-NOPERM"), expect_prefix(k, "DISCARD", OK),
         expect_prefix(k, "GET a", "$1");

@@ -24,9 +24,7 @@ CLUSTER_COMMANDS = " ".join("cluster|" + name for name in (
 EXPECTED = {
     "+noscript": CLUSTER_COMMANDS + " asking readonly readwrite slowlog|get slowlog|len slowlog|reset "
                  "commandlog|get commandlog|len commandlog|reset migrate",
-    "+no_multi": "auth hello client|reply monitor subscribe psubscribe ssubscribe unsubscribe punsubscribe sunsubscribe "
-                 "script|flush function|delete function|dump function|flush function|list function|load function|restore "
-                 "function|stats cluster|countkeysinslot cluster|getkeysinslot migrate",
+    "+no_multi": "client|reply monitor cluster|countkeysinslot cluster|getkeysinslot migrate",
     "-denyoom": "subscribe psubscribe ssubscribe",  # Subscriptions take no disk space.
     "arity": "readonly",  # It has the option MAXLAG.
 }

@@ -1,6 +1,6 @@
 /* Operations that other modules perform on a client, outside the flow of commands and replies in
  * client.c. */
-#include "node/frontend/frontend.h"
+#include "node/frontend/multi_tail.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -28,7 +28,9 @@ void client_push_or_close(struct client *c, struct bytes push)
 {
     struct node *n = c->node;
     size_t behind = io_conn_backlog(c->conn) + c->replies.buf.size - c->replies.buf_at;
+    struct multi_tail *tail = c->exec_tail;
     if (c->closing) return;
+    if (tail) behind += tail->pushes.size;
     if (behind + push.size > IO_OUT_LOW) {
         budget_charge(n, push.size);
         if (behind > SUBSCRIBER_BACKLOG_BYTES_MAX || !budget_available(n)) {
@@ -38,7 +40,9 @@ void client_push_or_close(struct client *c, struct bytes push)
         }
     }
     n->stats.net_out += push.size;
-    client_push(c, push);
+    if (!tail) return client_push(c, push);
+    if (!tail->pushes.size) tail->pushes_version = c->version;
+    buf_append_bytes(&tail->pushes, push);
 }
 
 /* Some clients, such as ioredis, ignore a failed SELECT and continue in the previous database. The

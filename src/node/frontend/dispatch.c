@@ -1,6 +1,7 @@
 /* Dispatches a client's command. The command is looked up and checked (redis/command/admission.h).
  * It is then queued for EXEC, handled by the node itself (server_commands.c), or sent to its groups
  * (execute.c). */
+#include "node/frontend/multi_tail.h"
 #include "node/frontend/server_commands.h"
 #include "base/assert.h"
 #include "base/crash.h"
@@ -205,10 +206,11 @@ static enum resolve_result resolve(struct client *c, const struct command *cmd, 
 }
 
 /* Reports a command that is ready to MONITOR and the audit log, with the arguments that the client
- * sent. */
+ * sent. A command that is queued to run after the commit comes here again when it runs. */
 static enum resolve_result resolve_and_audit(struct client *c, const struct command *cmd,
                                              struct cmd_args *a)
 {
+    if (c->multi && multi_runs_after_commit(c, cmd)) return RESOLVE_READY;
     if (!c->node->config.callbacks.audit && !monitor_is_on(c->node)) return resolve(c, cmd, a);
     struct cmd_args sent = {mem_dup(a->v, a->count * sizeof *a->v), a->count};
     enum resolve_result how = resolve(c, cmd, a);
@@ -252,7 +254,7 @@ static bool dispatch(struct client *c, const struct command *cmd)
     return true;
 }
 
-bool dispatch_command(struct client *c)
+static bool dispatch_parsed(struct client *c)
 {
     const struct command *cmd =
         find_command(c->last_command, &(struct cmd_args){c->args.v, c->args.count});
@@ -261,6 +263,12 @@ bool dispatch_command(struct client *c)
     bool taken = dispatch(c, cmd);
     crash_note_pop(&note);
     return taken;
+}
+
+bool dispatch_command(struct client *c)
+{
+    if (c->exec_tail) return multi_tail_step(c, dispatch_parsed);
+    return dispatch_parsed(c) && !c->exec_tail;
 }
 
 /* ---- commands with their own requests ---- */

@@ -268,6 +268,9 @@ uint32_t multi_watch_count(const struct client *c);
  * replies with an error and makes EXEC fail. */
 void multi_queue(struct client *c, const struct command *cmd, const struct cmd_args *a,
                  struct reply *out);
+/* Returns true if the client is inside MULTI, and the command would run only after the transaction
+ * has committed (multi_tail.h). */
+bool multi_runs_after_commit(const struct client *c, const struct command *cmd);
 /* Called after a command was rejected. If the client is inside MULTI, its EXEC will fail with
  * EXECABORT. */
 void multi_mark_failed(struct client *c);

@@ -235,7 +235,8 @@ static void info_stats(struct node *n, struct buf *out)
                "pubsub_dropped:%llu\r\n",
                bus->used[TOPIC_CHANNEL], bus->used[TOPIC_PATTERN], bus->used[TOPIC_SHARD],
                (unsigned long long)bus->dropped);
-    buf_printf(out, "evicted_keys:%llu\r\n", (unsigned long long)s->evicted);
+    buf_printf(out, "evicted_keys:%llu\r\nevicted_scripts:%llu\r\n", (unsigned long long)s->evicted,
+               (unsigned long long)script_engine_evicted(n->scripts.engine));
     buf_append_bytes(out, BYTES("evicted_clients:0\r\nlatest_fork_usec:0\r\ntotal_forks:0\r\n"
                                 "sync_full:0\r\nsync_partial_ok:0\r\nsync_partial_err:0\r\n"));
     buf_printf(out,

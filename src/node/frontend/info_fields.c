@@ -301,6 +301,9 @@ const struct info_field info_fields[] = {
     {"evicted_keys", INFO_COUNTER, INFO_NO_UNIT,
      "Keys that this node has evicted as the leader of their group.",
      .metric = "redis_evicted_keys_total"},
+    {"evicted_scripts", INFO_COUNTER, INFO_NO_UNIT,
+     "Scripts removed from this node's full cache since the node started. Those of SCRIPT LOAD "
+     "stay stored."},
     {"evicted_clients", INFO_TEXT, INFO_NO_UNIT, "Always 0; present for Redis tools."},
     {"latest_fork_usec", INFO_TEXT, INFO_NO_UNIT, "Always 0; present for Redis tools."},
     {"total_forks", INFO_TEXT, INFO_NO_UNIT, "Always 0; present for Redis tools."},

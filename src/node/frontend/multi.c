@@ -3,7 +3,9 @@
  * Commands are queued on the client's node. If all keys belong to one group, EXEC sends the
  * commands to its leader as one command (redis/command/multi.h), and their writes become one log
  * entry. Otherwise this node coordinates a cross-group transaction (txn_coordinator.c). Local
- * commands such as PING run on this node at EXEC, and their replies travel with the transaction. */
+ * commands such as PING run on this node at EXEC, and their replies travel with the transaction.
+ * Commands that cannot be atomic run after the commit (multi_tail.h). */
+#include "node/frontend/multi_tail.h"
 #include "node/frontend/server_commands.h"
 #include "base/mem.h"
 #include "redis/command/script.h"
@@ -35,6 +37,8 @@ struct multi {
      * order, each preceded by its length. */
     struct buf early;
     bool ran_early; /* `early` ends with the reply of the command that is about to be queued */
+    struct buf tail_items; /* like `items`, for the commands that run after the commit */
+    uint32_t tail_count;
 };
 
 static struct multi *multi_of(struct client *c)
@@ -55,7 +59,7 @@ uint8_t multi_database(const struct client *c)
 
 bool multi_is_active(const struct client *c)
 {
-    return c->multi && (c->multi->active || c->multi->watches.size);
+    return c->exec_tail || (c->multi && (c->multi->active || c->multi->watches.size));
 }
 
 void multi_free(struct client *c)
@@ -64,13 +68,15 @@ void multi_free(struct client *c)
     buf_deinit(&c->multi->items);
     buf_deinit(&c->multi->watches);
     buf_deinit(&c->multi->early);
+    buf_deinit(&c->multi->tail_items);
+    multi_tail_free(c);
     mem_free(c->multi);
     c->multi = NULL;
 }
 
 int64_t multi_count(const struct client *c)
 {
-    return c->multi && c->multi->active ? (int64_t)c->multi->count : -1;
+    return c->multi && c->multi->active ? (int64_t)c->multi->count + c->multi->tail_count : -1;
 }
 
 uint32_t multi_watch_count(const struct client *c)
@@ -119,21 +125,47 @@ bool multi_must_run_early(struct client *c, const struct command *cmd, const str
     return true;
 }
 
+bool multi_runs_after_commit(const struct client *c, const struct command *cmd)
+{
+    if (!c->multi || !c->multi->active || cmd->flags & CMD_UNQUEUED || cmd->kind == CMD_IS_EXEC)
+        return false;
+    return c->multi->tail_count || admission_runs_after_commit(cmd);
+}
+
+/* A command on keys would be outside the transaction, and WAIT and WAITAOF would block. */
+static bool may_join_tail(const struct command *cmd, struct reply *out)
+{
+    bool blocks = cmd == command_named("wait") || cmd == command_named("waitaof");
+    if (cmd->flags & CMD_LOCAL
+            ? !blocks
+            : admission_runs_after_commit(cmd) || admission_runs_when_queued(cmd))
+        return true;
+    reply_errorf(
+        out,
+        "ERR '%s' must come before the commands that run after the transaction commits, "
+        "such as AUTH, SUBSCRIBE, CONFIG SET and FUNCTION; send those last or outside MULTI",
+        cmd->name);
+    return false;
+}
+
 void multi_queue(struct client *c, const struct command *cmd, const struct cmd_args *a,
                  struct reply *out)
 {
     struct multi *m = c->multi;
     struct buf item = {0};
+    bool in_tail = multi_runs_after_commit(c, cmd);
+    if (in_tail && !may_join_tail(cmd, out)) return multi_mark_failed(c);
     if (cmd->kind == CMD_IS_SELECT && !client_may_select(c, database_of_select(a), out))
         return multi_mark_failed(c);
     if (cmd->kind == CMD_IS_SELECT) m->selects = true, m->selected = (uint8_t)database_of_select(a);
     m->ran_early = false;
     multi_put_command(&item, a);
-    bool fits = m->count < COUNT_MAX && m->items.size + m->early.size + item.size <= ITEMS_MAX;
+    bool fits = m->count + m->tail_count < COUNT_MAX &&
+                m->items.size + m->early.size + m->tail_items.size + item.size <= ITEMS_MAX;
     if (fits) {
-        buf_blob(&m->items, buf_bytes(&item));
-        m->count++;
-        m->flags |= admission_runs_when_queued(cmd) ? CMD_LOCAL : cmd->flags;
+        buf_blob(in_tail ? &m->tail_items : &m->items, buf_bytes(&item));
+        ++*(in_tail ? &m->tail_count : &m->count);
+        m->flags |= in_tail || admission_runs_when_queued(cmd) ? CMD_LOCAL : cmd->flags;
         if (cmd->kind == CMD_IS_FCALL || dispatch_is_pausable_write(c->node, cmd, a))
             m->flags |= CMD_PAUSED;
         reply_simple(out, "QUEUED");
@@ -153,7 +185,8 @@ static void multi_reset(struct multi *m)
 {
     m->active = m->failed = m->selects = m->ran_early = false;
     m->flags = 0;
-    m->count = 0;
+    m->count = m->tail_count = 0;
+    buf_deinit(&m->tail_items);
     buf_deinit(&m->items);
     buf_deinit(&m->watches);
     buf_deinit(&m->early);
@@ -268,13 +301,15 @@ static const struct command *exec_named(uint32_t flags)
     return command_named(flags & CMD_DENYOOM ? "synod|exec" : "synod|exec-free");
 }
 
-static void reply_local_exec(const struct cmd_args *a, bool traced, struct reply *out)
+static void reply_local_exec(struct multi_tail *tail, const struct cmd_args *a, bool traced,
+                             struct reply *out)
 {
+    if (tail) tail->committed = true;
     if (traced)
         trace_put_lines(
             out, BYTES("the transaction involves no group, so this node replies to it directly\n"),
             (struct bytes){0});
-    reply_array(out, a->count - 3);
+    reply_array(out, a->count - 3 + (tail ? tail->count : 0));
     for (uint32_t i = 3; i < a->count; i++)
         buf_append(out->out, a->v[i].data + 1, a->v[i].size - 1);
 }
@@ -293,15 +328,15 @@ bool multi_may_batch(struct client *c)
     return may;
 }
 
-/* Sends the transaction. If it changes the client's database, later commands must wait until its
- * outcome is known. It then runs as a cross-group transaction, which blocks the client's
- * pipeline. */
+/* Sends the transaction. If it changes the client's database or has a tail, later commands must
+ * wait until its outcome is known. It then runs as a cross-group transaction, which blocks the
+ * client's pipeline. */
 static void exec_send(struct client *c, const struct command *cmd, const struct cmd_args *a,
                       struct exec_databases dbs, bool traced, struct reply *out)
 {
     int32_t slot;
     c->db = dbs.first;
-    if (dbs.last == dbs.before) {
+    if (dbs.last == dbs.before && !c->exec_tail) {
         dispatch_keyed(c, cmd, a, traced, out);
     } else if (route_group(c, cmd, a, &slot, out) || slot == SLOT_CROSS_GROUP) {
         txn_begin(c, cmd, a, traced);
@@ -321,6 +356,8 @@ void multi_on_exec_reply(struct request *r)
     if (got.type == REPLY_TYPE_ARRAY) c->db = r->frontend.selected;
     /* the client's current database is unknown */
     if (got.status == REPLY_STATUS_UNKNOWN) c->closing = true;
+    if (got.type == REPLY_TYPE_ARRAY && c->exec_tail)
+        multi_tail_commit(c->exec_tail, &r->reply, (size_t)got.number);
 }
 
 /* Undoes script_resolve for a queued command, which holds a script's code in place of its name.
@@ -362,23 +399,39 @@ static void track_item(void *ctx, const struct command *cmd, const struct cmd_ar
     tracking_on_command(ctx, cmd, a);
 }
 
+/* Returns false after writing an error. `wrapped` is true for TRACE EXEC and IDEMPOTENT EXEC. */
+static bool may_exec(struct client *c, bool wrapped, struct reply *out)
+{
+    if (c->multi->failed)
+        reply_error(out, "EXECABORT Transaction discarded because of previous errors.");
+    else if (wrapped && c->multi->tail_count)
+        reply_error(out,
+                    "EXECABORT Transaction discarded because TRACE and IDEMPOTENT cannot cover "
+                    "commands that run after the commit; send those outside MULTI");
+    else
+        return !c->user_id || MUTANT(MUTANT_EXEC_SKIPS_ACL_CHECK) || is_still_allowed(c, out);
+    return false;
+}
+
+/* Moves the commands that run after the commit out of `m`. Returns NULL if there are none. */
+static struct multi_tail *take_tail(struct multi *m)
+{
+    if (!m->tail_count) return NULL;
+    struct multi_tail *t = mem_alloc(sizeof *t);
+    *t = (struct multi_tail){.items = m->tail_items, .count = m->tail_count};
+    m->tail_items = (struct buf){0};
+    return t;
+}
+
 void multi_send_exec(struct client *c, bool traced, struct bytes token, struct reply *out)
 {
     struct multi *m = c->multi;
-    if (!m || !m->active) {
-        reply_error(out, "ERR EXEC without MULTI");
-        return;
-    }
-    if (m->failed) {
-        multi_reset(m);
-        reply_error(out, "EXECABORT Transaction discarded because of previous errors.");
-        return;
-    }
-    if (c->user_id && !MUTANT(MUTANT_EXEC_SKIPS_ACL_CHECK) && !is_still_allowed(c, out))
-        return multi_reset(m);
+    if (!m || !m->active) return reply_error(out, "ERR EXEC without MULTI");
+    if (!may_exec(c, traced || token.size, out)) return multi_reset(m);
     /* a copy, because a local command in the transaction may free the original */
     struct multi whole = *m;
     *m = (struct multi){0};
+    c->exec_tail = take_tail(&whole);
     /* arguments for SYNOD ONCE token */
     uint32_t head = token.size && whole.flags & CMD_WRITE ? 3 : 0;
     struct cmd_args all = {mem_alloc((head + 3 + whole.count) * sizeof(struct bytes)),
@@ -394,7 +447,7 @@ void multi_send_exec(struct client *c, bool traced, struct bytes token, struct r
     uint32_t flags = whole.watches.size ? whole.flags | CMD_WRITE : whole.flags;
     if (fits && c->tracker) multi_commands(&a, track_item, c);
     if (fits && is_all_local(&a))
-        reply_local_exec(&a, traced, out);
+        reply_local_exec(c->exec_tail, &a, traced, out);
     else if (fits)
         exec_send(c, head ? command_named("synod|once") : exec_named(flags), &all, dbs, traced,
                   out);

@@ -173,7 +173,9 @@ struct client {
     struct subscriber *subscriber; /* its subscriptions (pubsub_bus.h); NULL: none */
     struct tracker *tracker;       /* CLIENT TRACKING (tracking.c); NULL: off */
     uint64_t pushes_after;
-    struct multi *multi;     /* MULTI and WATCH (multi.c); NULL: neither */
+    struct multi *multi; /* MULTI and WATCH (multi.c); NULL: neither */
+    /* the commands that an EXEC runs after its commit (multi_tail.h); NULL: none */
+    struct multi_tail *exec_tail;
     struct session *session; /* BEGIN (txn_interactive.c); NULL: none */
     struct client_written written;
     struct client_labels labels;

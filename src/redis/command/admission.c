@@ -25,7 +25,9 @@ static bool check_acl(const struct admission *g, const struct command *c, const 
                        : g->source == ADMISSION_CLIENT ? "toplevel"
                                                        : "multi");
     denial_explain(g->user, &d, &text);
-    reply_errorf(out, "NOPERM %.*s", (int)text.size, text.data);
+    reply_errorf(out, "%s %.*s",
+                 g->source == ADMISSION_SCRIPT ? "ERR ACL failure in script:" : "NOPERM",
+                 (int)text.size, text.data);
     buf_deinit(&text);
     return false;
 }
@@ -78,8 +80,21 @@ bool admission_runs_when_queued(const struct command *c)
     return c->kind == CMD_IS_SCRIPT_LOAD || c->kind == CMD_IS_SCRIPT_EXISTS;
 }
 
+bool admission_runs_after_commit(const struct command *c)
+{
+    static const char *const names[] = {
+        "auth",        "hello",        "subscribe",    "psubscribe", "ssubscribe",
+        "unsubscribe", "punsubscribe", "sunsubscribe", "config|set", "config|reset",
+        "acl|setuser", "acl|deluser",  "acl|load"};
+    if (c->flags & CMD_SYSTEM) return c->flags & CMD_LIBRARY || c->kind == CMD_IS_SCRIPT_FLUSH;
+    for (size_t i = 0; c->flags & CMD_LOCAL && i < sizeof names / sizeof *names; i++)
+        if (c == command_named(names[i])) return true;
+    return false;
+}
+
 bool admission_allows_in_multi(const struct command *c)
 {
+    if (admission_runs_after_commit(c)) return true;
     if (c->flags & CMD_LOCAL) return !(c->flags & CMD_NOMULTI);
     return multi_accepts(c) || scan_txn_accepts(c) || admission_runs_when_queued(c);
 }
@@ -117,7 +132,7 @@ static bool check_source(const struct admission *g, const struct command *c,
     switch (g->source) {
     case ADMISSION_MULTI:
         return inner->kind == CMD_IS_EXEC || may_scan_keyspace(g, c) ||
-               admission_runs_when_queued(c) || may_queue(c, out);
+               admission_runs_when_queued(c) || admission_runs_after_commit(c) || may_queue(c, out);
     case ADMISSION_BEGIN:
         if (c->flags & CMD_NOBEGIN && inner->kind != CMD_IS_COMMIT)
             return REFUSE("ERR %s is not allowed between BEGIN and COMMIT", c->name);

@@ -51,6 +51,10 @@ bool admission_allows_in_script(const struct command *c);
 /* Returns true for SCRIPT LOAD and SCRIPT EXISTS. Stored scripts cannot be part of a transaction,
  * so after MULTI these commands run when they are queued, and EXEC returns their saved replies. */
 bool admission_runs_when_queued(const struct command *c);
+/* Returns true for a command that MULTI queues but that cannot be atomic, because it changes the
+ * connection's user, protocol or subscriptions, or uses the cluster's settings or stored code. It
+ * runs once the transaction has committed. */
+bool admission_runs_after_commit(const struct command *c);
 
 /* Strips a wrapper from a command: for "TRACE command..." or "IDEMPOTENT token command...", returns
  * the wrapped command, or NULL if it is unknown. Returns any other command unchanged. Sets `inner`

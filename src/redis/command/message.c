@@ -98,8 +98,8 @@ static void cmd_spublish(struct view *v, const struct cmd_args *a, struct reply 
     }
 #define SUBSCRIPTION(name, arity, since, summary, syntax, ...)                                     \
     ROW(name, NULL, arity,                                                                         \
-        CMD_LOCAL | CMD_NEEDS_CLUSTER | CMD_SUBSCRIBED_OK | CMD_NOMULTI | CMD_NOBEGIN |            \
-            CMD_NOSCRIPT | CMD_FENCE,                                                              \
+        CMD_LOCAL | CMD_NEEDS_CLUSTER | CMD_SUBSCRIBED_OK | CMD_NOBEGIN | CMD_NOSCRIPT |           \
+            CMD_FENCE,                                                                             \
         NULL, since, "O(N) where N is the number of names", summary, syntax, __VA_ARGS__)
 #define PUBSUB(name, arity, since, summary, syntax)                                                \
     ROW(name, "pubsub", arity, CMD_LOCAL | CMD_SCRIPT_OK, NULL, since,                             \

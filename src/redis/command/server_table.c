@@ -63,9 +63,8 @@ const struct command local_commands[] = {
 
     LOCAL("asking", 1, CMD_FAST, "cluster", "3.0.0", "O(1)",
           "Does nothing; cluster clients send it after an ASK redirect", ""),
-    LOCAL("auth", -2, CMD_NOMULTI | CMD_NOAUTH | CMD_SECRET | CMD_NOSCRIPT | CMD_LOADING | CMD_FAST,
-          "connection", "1.0.0", "O(1)",
-          "Authenticates the connection as the given user, or as the default user",
+    LOCAL("auth", -2, CMD_NOAUTH | CMD_SECRET | CMD_NOSCRIPT | CMD_LOADING | CMD_FAST, "connection",
+          "1.0.0", "O(1)", "Authenticates the connection as the given user, or as the default user",
           "[username] password"),
     LOCAL("begin", -1, CMD_NEEDS_CLUSTER | CMD_NOMULTI | CMD_NOSCRIPT | CMD_LOADING | CMD_FAST,
           "transactions", "synod 0.1", "O(1)",
@@ -297,8 +296,8 @@ const struct command local_commands[] = {
           "Depends on commands in the transaction",
           "Atomically runs the commands queued since MULTI", "", .kind = CMD_IS_EXEC),
     LOCAL(
-        "hello", -1, CMD_NOAUTH | CMD_NOMULTI | CMD_SECRET | CMD_NOSCRIPT | CMD_LOADING | CMD_FAST,
-        "connection", "6.0.0", "O(1)",
+        "hello", -1, CMD_NOAUTH | CMD_SECRET | CMD_NOSCRIPT | CMD_LOADING | CMD_FAST, "connection",
+        "6.0.0", "O(1)",
         "Selects the RESP version, optionally authenticates, and returns properties of the server",
         "[protover [AUTH username password] [SETNAME clientname]]"),
     LOCAL("hotkeys", -2, CMD_CONTAINER | CMD_LOADING, "server", "8.6.0", "Depends on subcommand",
