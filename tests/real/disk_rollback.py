@@ -36,6 +36,7 @@ def a_node_with_a_rolled_back_disk_rejoins_with_a_new_id_and_no_write_is_lost(en
     """
     c = env.cluster().up()
     current, rolled_back, lagging = c.nodes
+    until(20, "the cluster map is written", lambda: all(n.status()["cluster"]["epoch"] for n in c.nodes))
     write(current, "old")
     rolled_back.kill()
     shutil.copytree(rolled_back.dir, rolled_back.dir + ".copy")
