@@ -504,9 +504,13 @@ static void fetch_run(void *ctx)
     struct engine_iter *it;
     f->result = engine_iter_new(f->engine, lo, hi, f->reverse, true, &it);
     if (f->result != ENGINE_FOUND) return;
-    for (uint64_t i = 0; i <= f->keys_max && f->result == ENGINE_FOUND;
-         i++) /* One extra key, which the scan reads before it stops. */
+    /* The loop loads one extra key, which the scan reads before it stops. */
+    for (uint64_t i = 0, bytes = 0; i <= f->keys_max && (!f->bytes_max || bytes < f->bytes_max);
+         i++) {
         f->result = engine_iter_next(f->engine, it, &key, &value);
+        if (f->result != ENGINE_FOUND) break;
+        bytes += key.size + value.size;
+    }
     engine_iter_free(f->engine, it);
 }
 

@@ -101,6 +101,7 @@ struct layers_fetch {
     struct buf lo, hi; /* The key range [lo, hi), or the single key `lo` if `hi` is empty. */
     bool reverse;      /* Read the range from its end. */
     uint32_t limit;    /* Maximum number of existing keys to load; 0 loads all. */
+    size_t bytes_max;  /* Stop once keys and values of this size are loaded; 0 means no limit. */
     /* Further keys to load from disk into the storage engine's cache, each prefixed with its
      * length. */
     struct buf extra_keys;

@@ -317,6 +317,37 @@ TEST(a_pin_is_detached_by_a_copy_if_it_is_small_and_by_a_flush_if_not)
     }
 }
 
+static const struct engine_ops *real_ops;
+static int rows_read;
+
+static enum engine_result counting_iter_next(struct engine_iter *it, struct bytes *key,
+                                             struct bytes *value)
+{
+    rows_read++;
+    return real_ops->iter_next(it, key, value);
+}
+
+TEST(a_range_fetch_stops_at_its_limit_of_bytes)
+{
+    BOTH(w, 0)
+    {
+        for (char key[] = "a0"; key[1] <= '9'; key[1]++) world_put(&w, 1, key, "8 bytes.");
+        world_flush(&w, 1, "r");
+        struct engine_ops counting = *(real_ops = w.engine->ops);
+        counting.iter_next = counting_iter_next;
+        w.engine->ops = &counting;
+        int done = rows_read = 0;
+        struct layers_fetch f = {.limit = 100, .bytes_max = 25, .done = fetched, .ctx = &done};
+        buf_append(&f.lo, "a0", 2), buf_append(&f.hi, "az", 2);
+        layers_fetch(w.layers, &f);
+        pool_finish(&w.pool);
+        w.engine->ops = real_ops;
+        assert_int_equal(f.result, ENGINE_FOUND);
+        assert_int_equal(rows_read, 3);
+        buf_deinit(&f.lo), buf_deinit(&f.hi);
+    }
+}
+
 /* A worker reads the old value, the key is then overwritten and flushed, and only then does the
  * read complete. The cache must not store the old value. */
 TEST(a_late_fetch_does_not_cache_an_overwritten_value)

@@ -6,6 +6,22 @@
 #define SAMPLE_INTERVAL_NS (5000 * MS)
 #define SAMPLE_COUNT       16
 
+static void on_sample(void *ctx, struct parsed_reply got);
+
+/* The samples of a round run one after another, because each may read from disk. Together they
+ * would occupy all threads that load data for clients, and overflow a small cache. */
+static void send_next_sample(struct expiry_stats *c)
+{
+    struct node *n = c->node;
+    char text[REPLY_I64_MAX];
+    uint16_t slot = (uint16_t)((c->pending - 1) * (SLOT_COUNT / SAMPLE_COUNT) +
+                               prng_below(&n->random, SLOT_COUNT / SAMPLE_COUNT));
+    struct bytes arg = bytes_of(text, reply_format_i64(text, slot));
+    uint8_t db = (uint8_t)(c - n->frontend.expiry_stats);
+    (void)router_send_to_slot(
+        n, slot, &(struct router_command){"synod|census", &arg, 1, on_sample, c, .db = db});
+}
+
 static void on_sample(void *ctx, struct parsed_reply got)
 {
     struct expiry_stats *c = ctx;
@@ -16,7 +32,7 @@ static void on_sample(void *ctx, struct parsed_reply got)
         c->keys += (double)keys.number, c->expiring += expiring_keys,
             c->ttl_sum += expiring_keys * (double)ttl.number;
     }
-    if (--c->pending) return;
+    if (--c->pending) return send_next_sample(c);
     *c = (struct expiry_stats){c->keys > 0 ? c->expiring / c->keys : 0,
                                c->expiring > 0 ? c->ttl_sum / c->expiring : 0,
                                .next_at = c->next_at};
@@ -29,14 +45,8 @@ const struct expiry_stats *expiry_stats_get(struct node *n, int db)
         node_cluster_version(n) < command_named("synod|census")->cluster_version)
         return c;
     c->next_at = n->now + SAMPLE_INTERVAL_NS;
-    for (uint32_t i = 0; i < SAMPLE_COUNT; i++, c->pending++) {
-        char text[REPLY_I64_MAX];
-        uint16_t slot = (uint16_t)(i * (SLOT_COUNT / SAMPLE_COUNT) +
-                                   prng_below(&n->random, SLOT_COUNT / SAMPLE_COUNT));
-        struct bytes arg = bytes_of(text, reply_format_i64(text, slot));
-        (void)router_send_to_slot(
-            n, slot,
-            &(struct router_command){"synod|census", &arg, 1, on_sample, c, .db = (uint8_t)db});
-    }
+    c->node = n;
+    c->pending = SAMPLE_COUNT;
+    send_next_sample(c);
     return c;
 }

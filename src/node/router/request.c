@@ -34,6 +34,8 @@
 /* A script is restarted this often for a cache miss or a locked key, and then pauses instead. */
 #define SCRIPT_RESTARTS_MAX     2
 #define FETCH_KEYS              1024u
+#define FETCH_BYTES_PER_KEY     128u
+#define FETCH_BUDGET_DIVISOR    16 /* the block cache has at least twice this part of the budget */
 #define EARLY_REJECT_MARGIN     (1000 * MS)
 #define DEADLINE_CHECK_INTERVAL (250 * MS) /* longest interval, because deadlines can be paused */
 #define DEADLINE_CHECK_NS_PER_REQUEST                                                              \
@@ -463,9 +465,12 @@ void request_fetch(struct request *r, struct group *g)
     buf_clear(&r->fetch.hi);
     buf_append_bytes(&r->fetch.lo, buf_bytes(&v->miss.lo));
     buf_append_bytes(&r->fetch.hi, buf_bytes(&v->miss.hi));
-    r->fetch.limit =
-        FETCH_KEYS << 2 * (r->misses < 8 ? r->misses
-                                         : 8); /* a long range is fetched in few, growing steps */
+    /* A long range is fetched in few, growing steps. A step that is larger than the block cache
+     * would evict its own first rows, and the command would miss again. */
+    r->fetch.limit = FETCH_KEYS << 2 * (r->misses < 8 ? r->misses : 8);
+    size_t bytes = (size_t)r->fetch.limit * FETCH_BYTES_PER_KEY,
+           bytes_max = r->node->config.budget_bytes / FETCH_BUDGET_DIVISOR;
+    r->fetch.bytes_max = bytes_max && bytes_max < bytes ? bytes_max : bytes;
     r->fetch.reverse = v->miss.reverse;
     r->fetch.done = request_fetched;
     r->fetch.ctx = r;
