@@ -28,9 +28,10 @@ SOAK_MINUTES ?= 60
 FUZZ_SECONDS ?= 60
 PREFIX    ?= /usr/local
 RUN       ?=
+DEBIAN_ROOTS = $(BUILD)/debian/bookworm $(BUILD)/debian/trixie
 
 .PHONY: all program simulator run test test-default-layout quick compat apps sim soak soak-real upgrade-test \
-    canary fuzz bench check format deb deb-test install clean deps help
+    canary fuzz bench check format deb deb-test dist dist-test install clean deps help
 all: $(BUILD)/build.ninja ## Build the programs and the tests (the default)
 	@ninja -C $(BUILD)
 
@@ -127,6 +128,18 @@ deb: program ## Build the Debian package
 deb-test: deb ## Install the Debian package in three containers and test it (needs root)
 	@tools/deps --deb-test
 	tests/real/package.sh $(BUILD)/synod.deb
+
+dist: deb ## Build the release tarball, the Debian package and their checksums in build/dist/
+	@tools/deps --dist
+	tools/dist $(BUILD)
+
+dist-test: dist $(DEBIAN_ROOTS) ## Run the tarball on bare Debian 12 and 13 (needs root)
+	@tools/deps --dist-test
+	tests/real/tarball.sh $(BUILD)/dist $(DEBIAN_ROOTS)
+
+$(DEBIAN_ROOTS):
+	@tools/deps --dist-test
+	@tools/debian-root $@
 
 install: all ## Install under PREFIX (default: /usr/local; set it at the first build)
 	meson install -C $(BUILD) --no-rebuild
